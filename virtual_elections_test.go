@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -237,19 +237,30 @@ func TestVirtualAllCutsOfThree(t *testing.T) {
 	}
 }
 
-// On a busy machine a vote can arrive later than the election timeout. The voters then wait longer, and one of them wins.
+// On a busy machine answers take longer than Raft's timeouts. The voters still elect a leader, and
+// that leader stays.
 func TestVirtualElectionWithSlowAnswers(t *testing.T) {
-	virtual(t, 3, func(w *world) {
-		w.add(3)
-		w.startVoters(3)
-		leader := w.leader()
-		rest := w.others(leader)
-		leader.crash()
-		w.apart(rest[:1], rest[1:], 620*time.Millisecond)
-		w.within(20*time.Second, "a voter wins an election", func() bool {
-			return slices.ContainsFunc(rest, func(m *member) bool { return m.cluster().Status().Leader == m.cfg.Name })
+	for _, rtt := range []time.Duration{300 * time.Millisecond, 620 * time.Millisecond} {
+		t.Run(rtt.String(), func(t *testing.T) {
+			virtual(t, 3, func(w *world) {
+				w.add(3, func(m *member) { m.cfg.SessionTTL = defaultSessionTTL })
+				w.startVoters(3)
+				rest := w.others(w.leader())
+				w.leader().crash()
+				w.apart(rest[:1], rest[1:], rtt)
+				w.t.Logf("both have had a lock after %s", w.recovers(time.Minute))
+				held := []*Lock{rest[0].lock("a"), rest[1].lock("b")}
+				elections := strings.Count(w.logs.String(), "became leader")
+				time.Sleep(30 * time.Second)
+				if more := strings.Count(w.logs.String(), "became leader") - elections; more > 0 {
+					w.errorf("%d more elections", more)
+				}
+				for _, l := range held {
+					w.unlock(l)
+				}
+			})
 		})
-	})
+	}
 }
 
 // A voter returns after a long time without a majority. Only the voter that waited has the newest log and can win the election. The time in

@@ -27,7 +27,11 @@ func TestVirtualReformWithoutAnyVoter(t *testing.T) {
 			m.cfg.JoinTimeout = time.Hour
 			m.begin()
 		}
-		time.Sleep(time.Duration(w.rng.IntN(60)) * time.Second)
+		wait := time.Duration(w.rng.IntN(60)) * time.Second
+		time.Sleep(wait)
+		if wait > stillJoining && !strings.Contains(w.logs.String(), "file named reform") {
+			w.errorf("the log does not say what to do")
+		}
 		if err := os.WriteFile(filepath.Join(client.cfg.DataDir, "reform"), nil, 0o600); err != nil {
 			w.fatalf("%v", err)
 		}
@@ -36,9 +40,6 @@ func TestVirtualReformWithoutAnyVoter(t *testing.T) {
 		}
 		if n := len(w.running()); n != 6 {
 			w.fatalf("%d of 6 processes have joined a minute after the file \"reform\"", n)
-		}
-		if logs := w.logs.String(); !strings.Contains(logs, "file named reform") {
-			w.errorf("the log does not say what to do")
 		}
 	})
 }

@@ -1,51 +1,67 @@
 package node
 
 import (
-	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/godistlock/distlock/internal/roster"
 )
 
-// longestElection bounds the election timeout of a busy machine.
-const longestElection = 3 * time.Second
+// Raft's timeouts are short, so that a silent leader is replaced soon. On a machine without free
+// processors an answer can take longer than they are. Then no candidate would get its votes in
+// time, and each new leader would step down at once. So the timeouts follow the measured time of
+// votes and heartbeats, as TCP's retransmission timeout follows the round-trip time (RFC 6298).
+const (
+	timeoutFactor  = 3               // a timeout is so many times as long as a slow answer
+	longestTimeout = 3 * time.Second // bounds the result
+	latencyKept    = 5 * time.Second // a slow answer counts for so long
+)
 
-// adaptElections gives the voters more time for each election the longer none of them wins. On a machine without free processors an
-// answer can take longer than electionTimeout. Each candidate would then begin again before the answers arrive, and no one would ever win.
-// While too few voters are alive, the timeout stays short: else the voter that completes the majority would wait for the end of a long election.
-func (f *life) adaptElections() {
-	n, g := f.n, f.n.group.Load()
-	if g == nil {
+// latency measures how long one server takes to answer votes and heartbeats.
+type latency struct {
+	answered time.Time     // when the last measured answer arrived
+	last     time.Duration // how long that answer took
+	peak     time.Duration // the longest recent time that two answers in a row took
+	peakAt   time.Time
+}
+
+// add records an answer. A pause of either process delays all requests that are under way, and says
+// nothing about later ones. So only two slow answers count, one after the other.
+func (l *latency) add(sent, now time.Time) {
+	if sent.Before(l.answered) {
 		return
 	}
+	took := now.Sub(sent)
+	if both := min(took, l.last); both >= l.peak || now.Sub(l.peakAt) >= latencyKept/2 {
+		l.peak, l.peakAt = both, now
+	}
+	l.answered, l.last = now, took
+}
+
+// timeout returns how long to wait for the server. It is electionTimeout unless the server is slow.
+func (l *latency) timeout(now time.Time) time.Duration {
+	if now.Sub(l.peakAt) >= latencyKept {
+		return electionTimeout
+	}
+	return min(max(electionTimeout, timeoutFactor*l.peak), longestTimeout)
+}
+
+// slowButAlive reports whether the server is slow, and has answered within its timeout.
+func (l *latency) slowButAlive(now time.Time) bool {
+	timeout := l.timeout(now)
+	return timeout > electionTimeout && now.Sub(l.answered) < timeout
+}
+
+// adaptTimeouts sets Raft's timeouts for the slowest server. A leader keeps the short ones, because
+// Raft derives the interval of heartbeats from them. gate.heartbeat extends its lease instead.
+func (g *group) adaptTimeouts() error {
 	timeout := electionTimeout
-	switch {
-	case !n.leaderless() || !n.canElect():
-		f.electing = time.Time{}
-	case f.electing.IsZero():
-		f.electing = time.Now()
-	default:
-		timeout = electionTimeoutAfter(time.Since(f.electing))
+	if g.raft.State() != raft.Leader {
+		timeout = g.transport.timeout()
 	}
 	if g.raft.ReloadableConfig().ElectionTimeout == timeout {
-		return
+		return nil
 	}
-	if err := g.reload(func(conf *raft.ReloadableConfig) { conf.ElectionTimeout = timeout }); err != nil {
-		n.logger.Debug("the election timeout stays as it is", "error", err)
-	}
-}
-
-// canElect reports whether enough voters are alive, as far as gossip knows.
-func (n *Node) canElect() bool {
-	others, all := n.otherVoters()
-	return roster.Majority(all, all-len(slices.DeleteFunc(others, lives)))
-}
-
-// electionTimeoutAfter returns the election timeout after the voters have tried to elect a leader for so long.
-func electionTimeoutAfter(electing time.Duration) time.Duration {
-	return min(max(electionTimeout, electing/3), longestElection)
+	return g.reload(func(conf *raft.ReloadableConfig) { conf.ElectionTimeout, conf.HeartbeatTimeout = timeout, timeout })
 }
 
 // reload changes Raft's configuration.

@@ -27,14 +27,19 @@ type gate struct {
 	once   sync.Once
 
 	contacts sync.Map // raft.ServerID -> *contact
+
+	heartbeats sync.WaitGroup // those that Raft does not wait for
 }
 
 // contact is what answers say of a server.
 type contact struct {
+	beating atomic.Bool // a heartbeat that Raft does not wait for is under way
+
 	mu      sync.Mutex // guards the fields below
 	term    uint64     // of this process's leadership in which it answered last
 	heard   time.Time  // when, on Go's monotonic clock
 	matched uint64     // up to which entry its log was equal to this one's then
+	latency latency
 }
 
 func newGate(t raftlog.Transport, wanted func(raft.ServerID, uint64) bool) *gate {
@@ -43,12 +48,7 @@ func newGate(t raftlog.Transport, wanted func(raft.ServerID, uint64) bool) *gate
 
 func (g *gate) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if len(req.Entries) == 0 && req.PrevLogEntry == 0 && req.LeaderCommitIndex == 0 { // a heartbeat, as Raft tells it
-		err := g.Transport.AppendEntries(id, addr, req, resp)
-		if err == nil {
-			g.up(id)
-			g.answered(id, req.Term, 0)
-		}
-		return err
+		return g.heartbeat(id, addr, req, resp)
 	}
 	req.Entries = firstBytes(req.Entries, maxAppendBytes)
 	g.wait(id, req.Term)
@@ -60,6 +60,70 @@ func (g *gate) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raf
 		g.answered(id, req.Term, req.PrevLogEntry+uint64(len(req.Entries)))
 	}
 	return err
+}
+
+// heartbeat sends a heartbeat. A leader steps down if its heartbeats take longer than leaderLease,
+// and Raft cannot change that value while it runs. So for a server that is slow but alive, heartbeat
+// returns before the answer. No grant relies on that lease: only a commit proves leadership.
+func (g *gate) heartbeat(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	c := g.contact(id)
+	c.mu.Lock()
+	slow := c.latency.slowButAlive(time.Now())
+	c.mu.Unlock()
+	if !slow {
+		return g.sendHeartbeat(id, addr, req, resp)
+	}
+	if !c.beating.Swap(true) {
+		own := *req
+		g.heartbeats.Go(func() { // ends with the timeout of the call
+			defer c.beating.Store(false)
+			_ = g.sendHeartbeat(id, addr, &own, &raft.AppendEntriesResponse{}) // without answers, slowButAlive ends
+		})
+	}
+	resp.Success = false // the server has confirmed nothing
+	return nil
+}
+
+func (g *gate) sendHeartbeat(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	err := g.measure(id, func() error { return g.Transport.AppendEntries(id, addr, req, resp) })
+	if err == nil {
+		g.up(id)
+		g.answered(id, req.Term, 0)
+	}
+	return err
+}
+
+func (g *gate) RequestPreVote(id raft.ServerID, addr raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	return g.measure(id, func() error { return g.Transport.RequestPreVote(id, addr, req, resp) })
+}
+
+func (g *gate) RequestVote(id raft.ServerID, addr raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	return g.measure(id, func() error { return g.Transport.RequestVote(id, addr, req, resp) })
+}
+
+// measure makes a call to a server, and records how long the answer took.
+func (g *gate) measure(id raft.ServerID, call func() error) error {
+	sent := time.Now()
+	if err := call(); err != nil {
+		return err
+	}
+	c := g.contact(id)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.latency.add(sent, time.Now())
+	return nil
+}
+
+// timeout returns the timeout for the slowest server.
+func (g *gate) timeout() time.Duration {
+	longest, now := electionTimeout, time.Now()
+	for _, v := range g.contacts.Range {
+		c := v.(*contact)
+		c.mu.Lock()
+		longest = max(longest, c.latency.timeout(now))
+		c.mu.Unlock()
+	}
+	return longest
 }
 
 // maxAppendBytes is about how much one request brings. A follower that is behind would else get
@@ -89,13 +153,18 @@ func (g *gate) InstallSnapshot(id raft.ServerID, addr raft.ServerAddress, req *r
 	return err
 }
 
-// answered notes that id has answered the leader of term, and that its log is equal up to matched, if that is not 0.
-func (g *gate) answered(id raft.ServerID, term, matched uint64) {
+// contact returns the record of a server, and creates it if there is none.
+func (g *gate) contact(id raft.ServerID) *contact {
 	v, ok := g.contacts.Load(id)
 	if !ok {
 		v, _ = g.contacts.LoadOrStore(id, &contact{})
 	}
-	c := v.(*contact)
+	return v.(*contact)
+}
+
+// answered notes that id has answered the leader of term, and that its log is equal up to matched, if that is not 0.
+func (g *gate) answered(id raft.ServerID, term, matched uint64) {
+	c := g.contact(id)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if term > c.term {
@@ -123,6 +192,7 @@ func (g *gate) contactWith(id raft.ServerID, term uint64) (heard time.Time, matc
 
 func (g *gate) Close() error {
 	g.release()
+	defer g.heartbeats.Wait()
 	return g.Transport.Close()
 }
 

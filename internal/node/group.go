@@ -17,11 +17,11 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// Raft's times are constants, the same on all members whatever SessionTTL a process sets: an election must fit into the least of
-// them (2 s) several times. docs/architecture.md has the measurements behind them.
+// Raft's timeouts do not depend on SessionTTL: an election must fit several times into the shortest
+// one (2 s). They are longer only while answers are slow, see elections.go.
 const (
 	heartbeatTimeout = 300 * time.Millisecond
-	electionTimeout  = 300 * time.Millisecond
+	electionTimeout  = heartbeatTimeout
 	leaderLease      = 250 * time.Millisecond
 	commitTimeout    = 50 * time.Millisecond
 	raftCallTimeout  = 2 * time.Second

@@ -52,6 +52,11 @@ func (n *Node) leadLoop() {
 		case <-tick.C:
 		case <-changed:
 		}
+		if g != nil {
+			if err := g.adaptTimeouts(); err != nil {
+				n.logger.Debug("Raft's timeouts stay as they are", "error", err)
+			}
+		}
 		n.followRaft(n.group.Load())
 		n.checkShortage()
 		leader, _ := n.leaderHint()

@@ -36,8 +36,6 @@ type life struct {
 	memory  *memory   // of this server's Raft; with DataDir unused
 	ledAt   time.Time // when Raft here last knew a leader, or began
 
-	electing time.Time // since when enough voters have been alive to elect a leader; zero: there is one, or there are too few
-
 	enlisted uint64 // how often the leader has asked this process to run Raft
 	doubting bool   // the leader is being asked whether this process has a seat
 	doubts   chan doubt

@@ -90,7 +90,6 @@ func (n *Node) leaderlessFor() time.Duration {
 func (f *life) recover() {
 	r, n := &f.recovery, f.n
 	n.rememberVoters()
-	f.adaptElections()
 	f.followRetirement()
 	f.tellLatecomers()
 	f.reformByFile()
