@@ -177,3 +177,35 @@ func lockEach(members []*member, prefix string) (locks []*Lock, took []time.Dura
 	slices.Sort(took)
 	return locks, took
 }
+
+// A fleet without a leader leaves the processors to the election: its members seldom dial each other.
+func TestVirtualFleetWithoutALeaderDialsLittle(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		w.add(12, func(m *member) { m.cfg.SessionTTL = defaultSessionTTL })
+		w.startVoters(3)
+		w.haveRoles(time.Minute, 3, 2, 7)
+		time.Sleep(5 * time.Second)
+		voters, clients := w.withRole(Voter), w.withRole(Client)
+		for i, m := range voters {
+			w.net.Cut(m.ip, voters[(i+1)%3].ip)
+		}
+		before := dialsOf(clients)
+		time.Sleep(5 * time.Second)
+		perSecond := int(dialsOf(clients)-before) / len(clients) / 5
+		w.t.Logf("each client dials %d times a second", perSecond)
+		if perSecond > 25 {
+			w.errorf("that is more than 25")
+		}
+	})
+}
+
+// Nothing runs at most addresses in Peers. The three processes still find each other soon.
+func TestVirtualFirstStartAmongManyAddresses(t *testing.T) {
+	virtual(t, 3, func(w *world) {
+		w.add(300, func(m *member) { m.cfg.Expect = 3 })
+		for _, m := range w.members[:3] {
+			m.begin()
+		}
+		w.within(7*time.Second, "all three have joined", func() bool { return len(w.running()) == 3 })
+	})
+}

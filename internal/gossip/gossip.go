@@ -51,6 +51,10 @@ type Config struct {
 	// Advertise is the IP:port that others send packets to. When empty it is taken from Self.Addr, whose name is looked up.
 	Advertise string
 
+	// Overloaded reports whether this process lacks processor time for the moment; nil: never. Then
+	// all answers seem late. So the process accuses nobody, and tries few addresses at once.
+	Overloaded func() bool
+
 	Logger *slog.Logger // nil: nothing is logged
 }
 
@@ -94,6 +98,9 @@ func Start(cfg Config) (*Gossip, error) {
 	}
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
+	}
+	if cfg.Overloaded == nil {
+		cfg.Overloaded = func() bool { return false }
 	}
 	keys, err := newSeals(cfg.Keys)
 	if err != nil {

@@ -24,6 +24,8 @@ const (
 	calmRetry  = 30 * time.Second
 	firstHurry = time.Second
 
+	nextAddress = 50 * time.Millisecond // after an attempt has failed
+
 	maxSeeds     = 4096 // noted
 	calmAttempts = 2    // at once, and as many again for remembered addresses
 	maxAttempts  = 32   // at once, in a long hurry
@@ -42,6 +44,7 @@ type seedBook struct {
 	exchanged bool                    // with anybody, once
 	err       error                   // of the last time that Seeds was asked
 	known     map[netip.AddrPort]bool // whether an exchange with it has succeeded
+	tried     map[netip.AddrPort]bool // those of known at which an attempt has ended
 	learned   []string                // from Seeds, the last time
 	current   []netip.AddrPort        // of these
 	old       []netip.AddrPort        // remembered from before, as of the last time
@@ -56,6 +59,7 @@ func (b *seedBook) init(advertise netip.AddrPort, bound net.Addr) {
 		}
 	}
 	b.known = map[netip.AddrPort]bool{}
+	b.tried = map[netip.AddrPort]bool{}
 	b.inFlight = map[netip.AddrPort]bool{}
 }
 
@@ -121,9 +125,22 @@ func (b *seedBook) end(ap netip.AddrPort, answered bool) {
 	defer b.mu.Unlock()
 	delete(b.inFlight, ap)
 	b.exchanged = b.exchanged || answered
-	if _, ok := b.known[ap]; ok && answered {
-		b.known[ap] = true
+	if before, ok := b.known[ap]; ok {
+		b.known[ap], b.tried[ap] = before || answered, true
 	}
+}
+
+// beginUntried picks a seed that was never tried, if there is one.
+func (b *seedBook) beginUntried() (netip.AddrPort, bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for ap := range b.known { // in random order
+		if _, running := b.inFlight[ap]; !running && !b.tried[ap] {
+			b.inFlight[ap] = false
+			return ap, true
+		}
+	}
+	return netip.AddrPort{}, false
 }
 
 // Exchanged says that this process has once taken in all that another one knows.
@@ -211,7 +228,7 @@ func (g *Gossip) joiner() {
 	for {
 		g.ask()
 		enough, n := g.members.enough(), calmAttempts
-		if !enough {
+		if !enough && !g.cfg.Overloaded() {
 			n = min(n+int(time.Since(since)/oneMore), maxAttempts)
 		}
 		living := g.members.livingAt()
@@ -263,12 +280,24 @@ func (g *Gossip) ask() {
 	g.seeds.learn(seeds, old, err)
 }
 
-// attempt exchanges all that both sides know.
+// attempt exchanges all that both sides know. While processes are missing, it goes on to an address
+// that was never tried: nothing may run at most addresses of a long list.
 func (g *Gossip) attempt(ap netip.AddrPort) {
-	_, err := g.ml.Join([]string{ap.String()})
-	g.seeds.end(ap, err == nil)
-	if err == nil {
-		hint(g.changed)
+	for more := true; more; ap, more = g.seeds.beginUntried() {
+		_, err := g.ml.Join([]string{ap.String()})
+		g.seeds.end(ap, err == nil)
+		if err == nil {
+			hint(g.changed)
+			return
+		}
+		select {
+		case <-time.After(nextAddress):
+		case <-g.ctx.Done():
+			return
+		}
+		if g.members.enough() || g.cfg.Overloaded() {
+			return
+		}
 	}
 }
 

@@ -109,3 +109,18 @@ func ackPacket(label string, keys seals, seq uint32) (*memberlist.Packet, error)
 	b, err := memberlist.AddLabelHeaderToPacket(b, label)
 	return &memberlist.Packet{Buf: b, From: &net.UDPAddr{}, Timestamp: time.Now()}, err
 }
+
+// acknowledge answers a packet of this process at once if it is a probe. memberlist would accuse
+// the other process if this one were too busy to read the real answer in time.
+func (t *transport) acknowledge(packet []byte) {
+	seq, ok := pingSeq(packet)
+	if !ok {
+		return
+	}
+	if ack, err := ackPacket(t.label, t.seals, seq); err == nil {
+		select {
+		case t.in <- ack:
+		default:
+		}
+	}
+}

@@ -30,6 +30,8 @@ var (
 
 // transport carries memberlist over a socket and streams that belong to others. Once it is shut down every call of it returns at once.
 type transport struct {
+	overloaded func() bool // Config.Overloaded; may be nil
+
 	packets   net.PacketConn
 	dial      func(ctx context.Context, addr string) (net.Conn, error)
 	accept    func(ctx context.Context) (net.Conn, error)
@@ -67,7 +69,8 @@ var _ memberlist.NodeAwareTransport = (*transport)(nil)
 
 func newTransport(cfg Config, keys seals, advertise netip.AddrPort, members *table, log *slog.Logger) *transport {
 	t := &transport{
-		packets: cfg.Packets, dial: cfg.Dial, accept: cfg.Accept, advertise: advertise, members: members, log: log,
+		overloaded: cfg.Overloaded,
+		packets:    cfg.Packets, dial: cfg.Dial, accept: cfg.Accept, advertise: advertise, members: members, log: log,
 		label: cfg.label(len(cfg.Keys) > 0), others: cfg.label(len(cfg.Keys) == 0), seals: keys, strange: strangers{log: log},
 		replays: newReplays(cfg.Self.Instance, keys),
 		in:      make(chan *memberlist.Packet),
@@ -104,8 +107,12 @@ func (t *transport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, e
 	if err != nil || ap.Port() == 0 {
 		return time.Time{}, fmt.Errorf("gossip: %q is no address of a packet", a.Addr)
 	}
-	if !t.pings.note(t.opened(b)) {
+	plain := t.opened(b)
+	if !t.pings.note(plain) {
 		return time.Time{}, errClosed
+	}
+	if t.overloaded != nil && t.overloaded() {
+		t.acknowledge(plain)
 	}
 	if t.seals != nil {
 		to, _ := wire.ParseUUID(a.Name) // the zero one if memberlist does not know the name: nobody takes that packet

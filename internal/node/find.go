@@ -43,7 +43,7 @@ func (n *Node) turn() time.Duration {
 	if !n.linkedOnce.Load() {
 		size = max(size, startingFleet)
 	}
-	return time.Duration(size) * askEach
+	return time.Duration(size)*askEach + n.backoff()
 }
 
 // Link finds the leader and opens a session's connection to it. It blocks until there is one or ctx ends.

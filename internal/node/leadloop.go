@@ -49,7 +49,8 @@ func (n *Node) leadLoop() {
 			return
 		case <-hint:
 		case <-news:
-		case <-tick.C:
+		case due := <-tick.C:
+			n.lag.measure(due)
 		case <-changed:
 		}
 		if g != nil {

@@ -85,6 +85,7 @@ type Node struct {
 
 	leaderLog leaderLog // of the lead loop only
 	shortage  shortage  // of the lead loop only
+	lag       lag       // written by the lead loop only
 
 	delayed     atomic.Int64 // processes whose question for the leader waits in awaitNews
 	failOnce    sync.Once
@@ -168,7 +169,7 @@ func Start(cfg Config) (*Node, error) {
 	}
 	gc := gossip.Config{
 		Self: n.meta(), Stored: n.ident.Server, Group: cfg.Group, Packets: n.packets, Logger: cfg.Logger,
-		Seeds: cfg.Seeds, Remembered: n.remembered, Resolver: cfg.Resolver,
+		Seeds: cfg.Seeds, Remembered: n.remembered, Resolver: cfg.Resolver, Overloaded: n.lag.inBurst,
 		Dial: n.dialing(wire.KindGossip), Accept: n.accepting(wire.KindGossip),
 	}
 	if cfg.Credentials != nil {

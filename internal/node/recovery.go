@@ -103,7 +103,7 @@ func (f *life) recover() {
 		return
 	}
 	r.members = append(slices.Clip(r.members), missingFrom(r.members, n.members())...)
-	each := time.Duration(n.gossip.Size()) * recoverEach
+	each := time.Duration(n.gossip.Size())*recoverEach + 4*n.backoff() // an attempt asks several members
 	began := time.Now()
 	if began.Before(r.next) || n.leaderlessFor() < each || !n.linkedOnce.Load() && n.leaderlessFor() < recoverFirst {
 		return
@@ -192,6 +192,7 @@ func (f *life) giveUp(ev founding.Over) {
 	if ev.Expect > 0 {
 		n.others.drop(func(l otherLocks) bool { return l.cluster == ev.Cluster })
 	}
+	n.closeWarnings(ev.Cluster)
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.listening = time.Now()

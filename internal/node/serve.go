@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/godistlock/distlock/internal/rpc"
@@ -46,8 +47,9 @@ const (
 
 // peerConn serves one connection that another process opened.
 type peerConn struct {
-	node  *Node
-	hello wire.Hello
+	node   *Node
+	hello  wire.Hello
+	called atomic.Bool // a call has arrived
 
 	mu       sync.Mutex // guards the fields below; the lead pushes with its own held, so nothing is asked of it under this one
 	conn     *rpc.Conn
@@ -76,6 +78,7 @@ func (p *peerConn) boundLane() (*lead, *lane) {
 
 // Call answers one call.
 func (p *peerConn) Call(ctx context.Context, c *rpc.Conn, kind uint8, body []byte) ([]byte, error) {
+	p.called.Store(true)
 	if err := p.node.stranger(p.hello.Server, p.hello.Name); err != nil { // it was let in before that was known here
 		return nil, err
 	}

@@ -2,8 +2,11 @@ package node
 
 import (
 	"context"
+	"maps"
 	"math/rand/v2"
+	"net"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/godistlock/distlock/internal/wire"
@@ -58,7 +61,7 @@ func (n *Node) WarnWhileLeaving() (released func()) {
 	ctx, cancel := context.WithCancel(n.ctx)
 	n.spawn(func() { // ends soon after ctx
 		if n.warnFounders(ctx) {
-			n.dialFounders(n.ctx, make(chan struct{}, maxWarnings)) // this Hello says that the locks are released
+			n.dialFounders(n.ctx, newWarnings()) // this Hello says that the locks are released
 		}
 	})
 	return func() {
@@ -77,7 +80,7 @@ func (n *Node) beginWarning(ctx context.Context) (end func()) {
 // warnFounders dials the addresses where a new cluster may be founded, again and again, as long as
 // a lock of this cluster may be held. The Hello says all that the founders must know. It reports whether it has dialed any.
 func (n *Node) warnFounders(ctx context.Context) (warned bool) {
-	dials := make(chan struct{}, maxWarnings) // those under way
+	dials := newWarnings()
 	for wait := max(warnAfter, rand.N(n.warnPause())); ; {
 		select {
 		case <-time.After(wait):
@@ -94,22 +97,62 @@ func (n *Node) warnFounders(ctx context.Context) (warned bool) {
 	}
 }
 
-// dialFounders dials each of these addresses once, and does not wait for the answers. dials bounds the dials that are under way.
-func (n *Node) dialFounders(ctx context.Context, dials chan struct{}) {
+// warnings are the dials of one warnFounders.
+type warnings struct {
+	slots  chan struct{} // holds one value for each dial that is under way
+	warned sync.Map      // the addresses of members that need no further warning now
+}
+
+func newWarnings() *warnings { return &warnings{slots: make(chan struct{}, maxWarnings)} }
+
+// dialFounders dials each of these addresses once, and does not wait for the answers.
+func (n *Node) dialFounders(ctx context.Context, w *warnings) {
 	for _, addr := range n.founderAddresses(ctx) {
-		select {
-		case dials <- struct{}{}:
-		default:
-			continue // addresses that do not answer hold up nobody else
+		if _, ok := w.warned.Load(addr); ok {
+			continue
 		}
-		n.spawn(func() { // ends with its timeout
-			defer func() { <-dials }()
-			ctx, cancel := context.WithTimeout(ctx, warnTimeout)
-			defer cancel()
-			if conn, _, err := n.dial(ctx, addr, wire.KindCall, wire.UUID{}); err == nil {
-				conn.Close()
-			}
-		})
+		select {
+		case w.slots <- struct{}{}:
+			n.spawn(func() { n.warn(ctx, w, addr) }) // ends with its timeouts
+		default: // addresses that do not answer hold up nobody else
+		}
+	}
+}
+
+// warn dials one address. If a member of this process's own cluster answers, no founder is there
+// yet. Then the connection stays open in place of further dials, whose handshakes would take the
+// processor time that an election needs. The member closes it when it stops or leaves the cluster.
+func (n *Node) warn(ctx context.Context, w *warnings, addr string) {
+	dialing, cancel := context.WithTimeout(ctx, warnTimeout)
+	conn, who, err := n.dial(dialing, addr, wire.KindCall, wire.UUID{})
+	cancel()
+	<-w.slots
+	if err != nil {
+		return
+	}
+	defer conn.Close()
+	if who.Cluster != n.clusterID() {
+		return
+	}
+	if _, ok := w.warned.LoadOrStore(addr, true); ok {
+		return
+	}
+	defer w.warned.Delete(addr)
+	open, cancel := context.WithTimeout(ctx, n.heldFor()/2) // the member's record of the Hello must not expire
+	defer cancel()
+	defer context.AfterFunc(open, func() { conn.Close() })()
+	_, _ = conn.Read(make([]byte, 1)) // also ends with the member's first ping, after rpc.PingAfter
+}
+
+// closeWarnings closes the connections that members of cluster keep open in warn. They dial again.
+func (n *Node) closeWarnings(cluster wire.UUID) {
+	n.mu.Lock()
+	peers := maps.Clone(n.peers)
+	n.mu.Unlock()
+	for p, conn := range peers {
+		if p.hello.Cluster == cluster && p.hello.Target.IsZero() && !p.called.Load() {
+			conn.Fail(net.ErrClosed)
+		}
 	}
 }
 
