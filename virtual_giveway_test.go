@@ -53,3 +53,30 @@ func TestVirtualANewClusterGivesWay(t *testing.T) {
 		w.recovers(20 * time.Second)
 	})
 }
+
+// All voters are on one side of the cut, so their cluster misses nobody and seldom dials. The new
+// cluster on the other side must ask for it.
+func TestVirtualANewClusterAsksForTheOldOne(t *testing.T) {
+	virtual(t, 4, func(w *world) {
+		w.add(6, restarts, func(m *member) { m.cfg.SessionTTL, m.cfg.Expect = defaultSessionTTL, 3 })
+		w.startVoters(3)
+		w.haveRoles(time.Minute, 3, 2, 1)
+		held := w.leader().lock("k")
+		rest := append(w.withRole(Standby), w.withRole(Client)...)
+		w.net.Partition([]string{rest[0].ip, rest[1].ip, rest[2].ip})
+		for _, m := range rest {
+			m.crash()
+		}
+		for _, m := range rest {
+			m.begin()
+		}
+		time.Sleep(2*time.Second + chance(w.rng, 7*time.Second))
+		w.net.HealAll()
+		w.within(time.Minute, "all have joined", func() bool { return len(w.running()) == 6 })
+		if _, err := rest[0].cluster().Lock(w.until(20*time.Second), "k"); err == nil {
+			w.fatalf("the key has two holders")
+		}
+		w.unlock(held)
+		w.recovers(20 * time.Second)
+	})
+}

@@ -232,3 +232,58 @@ func TestVirtualReformByAFileOfAClient(t *testing.T) {
 		w.recovers(20 * time.Second)
 	})
 }
+
+// A survivor was cut off during Reform. When the cut ends, the operator calls Reform there too. The
+// survivor must join the new cluster, and not found a third one.
+func TestVirtualReformOnALatecomer(t *testing.T) {
+	virtual(t, 4, func(w *world) {
+		w.add(5, func(m *member) { m.cfg.SessionTTL = defaultSessionTTL })
+		w.startVoters(3)
+		w.haveRoles(time.Minute, 3, 2, 0)
+		for _, m := range w.withRole(Voter)[:2] {
+			m.crash()
+		}
+		late, early := w.running()[0], w.running()[1]
+		w.net.Isolate(late.ip)
+		time.Sleep(25 * time.Second)
+		if err := early.cluster().Reform(w.until(10 * time.Second)); err != nil {
+			w.fatalf("%v", err)
+		}
+		w.unlock(early.lock("k"))
+		w.net.HealAll()
+		if err := late.cluster().Reform(w.until(10 * time.Second)); err == nil {
+			w.errorf("Reform was accepted beside a cluster that grants locks")
+		}
+		w.recovers(10 * time.Second)
+	})
+}
+
+// One of two survivors dies while they found the next cluster. Reform repairs that too.
+func TestVirtualReformAfterADeathInTheFounding(t *testing.T) {
+	virtual(t, 4, func(w *world) {
+		w.net.SetDelays(5*time.Millisecond, time.Millisecond)
+		w.add(4, onDisk)
+		w.startVoters(3)
+		w.haveRoles(time.Minute, 3, 1, 0)
+		time.Sleep(5 * time.Second)
+		for _, m := range w.withRole(Voter)[:2] {
+			m.crash()
+		}
+		survivor, other := w.running()[0], w.running()[1]
+		reform := func() {
+			time.Sleep(12 * time.Second)
+			if err := survivor.cluster().Reform(w.until(10 * time.Second)); err != nil {
+				w.fatalf("%v", err)
+			}
+		}
+		reform()
+		w.within(20*time.Second, "the founding begins", func() bool {
+			cluster, _ := survivor.cluster().node.Cluster()
+			return !cluster.IsZero()
+		})
+		pauseFor(w.rng, 200*time.Millisecond)
+		other.crash()
+		reform()
+		w.recovers(20 * time.Second)
+	})
+}

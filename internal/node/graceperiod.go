@@ -29,7 +29,8 @@ import (
 //  4. The leader commits the end of the grace period when no process knows of a lock that may still
 //     be held, and every configured address has answered. For addresses that do not answer it waits
 //     as long as the longest SessionTTL of its members: see ttl.go.
-//  5. If the other cluster goes on, it has a leader. Then the leader commits the end of its own cluster,
+//  5. A cluster that goes on has a leader and warns nobody, so the new leader asks for it
+//     (watchOtherClusters). If there is one, the new leader commits the end of its own cluster,
 //     which has granted nothing, and the members join the other one.
 //
 // In an ordinary first start all this takes listenFor.
@@ -214,8 +215,12 @@ func (n *Node) endGracePeriod(l *lead) {
 	defer l.allowSessions()
 	began, founders, logged := time.Now(), n.founders(), time.Time{}
 	since := began
-	var heldUntil time.Time // as it was said first
+	var heldUntil time.Time                       // as it was said first
+	n.spawn(func() { n.watchOtherClusters(ctx) }) // ends with ctx
 	for l.group.fsm.View().Silent() {
+		if len(n.others.but(n.clusterID(), time.Now())) > 0 {
+			founders[n.cfg.Name] = true // this process may have heard of them since it vouched
+		}
 		found := n.askFounders(ctx, founders)
 		if last := found.last(); heldUntil.IsZero() {
 			heldUntil = last.until

@@ -1,6 +1,8 @@
 package node
 
 import (
+	"context"
+	"errors"
 	"maps"
 	"net"
 	"slices"
@@ -8,6 +10,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/gossip"
+	"github.com/godistlock/distlock/internal/mux"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -113,6 +116,53 @@ func (n *Node) ended() func(otherLocks) bool {
 			return m.Cluster != l.cluster && (m.Instance == l.instance || l.host != "" && hostOf(m.Addr) == l.host)
 		})
 	}
+}
+
+// askEvery is how often the leader of a new cluster asks for other clusters.
+const askEvery = 250 * time.Millisecond
+
+// watchOtherClusters asks for the locks of other clusters until ctx ends. A cluster that has a
+// leader warns nobody, so the leader of a new cluster would not hear of it when a cut ends.
+func (n *Node) watchOtherClusters(ctx context.Context) {
+	for pause := listenFor + askEvery; ; pause = askEvery { // an ordinary first start is over before
+		select {
+		case <-time.After(pause):
+			n.spawn(func() { n.askForOtherClusters(ctx, n.clusterID()) }) // ends with its timeouts
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// askForOtherClusters dials some known addresses, and records the locks that the answers name. It
+// returns the name of a process whose cluster is not own and may have locks, or "".
+func (n *Node) askForOtherClusters(ctx context.Context, own wire.UUID) (name string) {
+	asked := n.gossip.Conflicts()
+	for _, addr := range n.founderAddresses(ctx) {
+		asked = append(asked, gossip.Member{Meta: gossip.Meta{Addr: addr}})
+	}
+	ctx, cancel := context.WithTimeout(ctx, warnTimeout)
+	defer cancel()
+	var mu sync.Mutex // guards name
+	each(asked, func(m gossip.Member) {
+		conn, w, err := n.dial(ctx, m.Addr, wire.KindCall, wire.UUID{})
+		var refused *mux.RefusedError
+		switch {
+		case err == nil:
+			conn.Close()
+		case errors.As(err, &refused) && hasForgotten(err): // of this group, but of another cluster
+			w = refused.Welcome
+		default:
+			return
+		}
+		if w.HeldFor > 0 && w.Cluster != own {
+			n.noteLocks(w.HeldFor, otherLocks{cluster: w.Cluster, from: w.Name, host: hostOf(m.Addr), instance: w.Instance})
+			mu.Lock()
+			defer mu.Unlock()
+			name = w.Name
+		}
+	})
+	return name
 }
 
 // hostOf returns the host of addr.

@@ -26,7 +26,7 @@ func (n *Node) Reform(ctx context.Context, vouched []string) error {
 		switch {
 		case cluster.IsZero() && len(last) > 0: // the next first start waits for too many processes
 			cluster, forgotten = last[0], true
-		case !f.machine.Joined():
+		case !f.machine.Joined() && len(last) == 0: // else founders of the next cluster may have died
 			return fmt.Errorf("this process belongs to no cluster that has opened: %s", f.machine.Waiting())
 		case !n.leaderless():
 			return errors.New("the cluster has a leader, so nothing is to be repaired")
@@ -37,11 +37,11 @@ func (n *Node) Reform(ctx context.Context, vouched []string) error {
 		return err
 	}
 	if forgotten {
-		return n.foundWith(ctx, cluster, losses{})
+		return n.foundAfter(ctx, cluster)
 	}
 	l := n.lossesOf(cluster, before, true)
 	if l.over {
-		return n.foundWith(ctx, cluster, losses{})
+		return n.foundAfter(ctx, cluster)
 	}
 	if l.unknown && len(vouched) == 0 {
 		if err := n.checkEnded(); err != nil {
@@ -67,6 +67,14 @@ func (n *Node) Reform(ctx context.Context, vouched []string) error {
 		return fmt.Errorf("members that do not answer either and may still run: %s; stop them and name them too", strings.Join(missing, ", "))
 	}
 	return n.foundWith(ctx, cluster, l)
+}
+
+// foundAfter is foundWith for a cluster that is over already. It refuses if the next one exists.
+func (n *Node) foundAfter(ctx context.Context, cluster wire.UUID) error {
+	if name := n.askForOtherClusters(ctx, cluster); name != "" {
+		return fmt.Errorf("%q belongs to a new cluster already, so nothing is to be repaired: this process joins that cluster", name)
+	}
+	return n.foundWith(ctx, cluster, losses{})
 }
 
 // foundWith has the processes that are there forget cluster and found the next one, whatever their Config.Expect is: the members that have
