@@ -31,7 +31,8 @@ func (l *latency) add(sent, now time.Time) {
 		return
 	}
 	took := now.Sub(sent)
-	if both := min(took, l.last); both >= l.peak || now.Sub(l.peakAt) >= latencyKept/2 {
+	inARow := sent.Sub(l.answered) < 2*l.timeout(now) // a candidate asks again within that time
+	if both := min(took, l.last); inARow && (both >= l.peak || now.Sub(l.peakAt) >= latencyKept/2) {
 		l.peak, l.peakAt = both, now
 	}
 	l.answered, l.last = now, took
