@@ -15,8 +15,10 @@ import (
 type logWriter struct {
 	to *slog.Logger
 
-	mu  sync.Mutex // guards udp
-	udp logging.Repeats
+	mu       sync.Mutex // guards the fields below
+	failures int        // probes that failed only by UDP, each within a minute of the one before
+	failedAt time.Time
+	udp      logging.Repeats
 }
 
 // udpBlocked is in memberlist's line for each probe that fails by UDP and succeeds by TCP.
@@ -33,10 +35,20 @@ func (w *logWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
+// udpFailures is how many probes must fail before the warning. A single one also fails when a cut or
+// a pause ends.
+const udpFailures = 5
+
+// udpDue counts a failed probe, and reports whether to warn.
 func (w *logWriter) udpDue() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.udp.Due(time.Now())
+	now := time.Now()
+	if now.Sub(w.failedAt) > time.Minute {
+		w.failures = 0
+	}
+	w.failures, w.failedAt = w.failures+1, now
+	return w.failures >= udpFailures && w.udp.Due(now)
 }
 
 // everyMinute lets one line of a kind through each minute.

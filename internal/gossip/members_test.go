@@ -343,6 +343,10 @@ func TestMemberlistIsQuiet(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var log strings.Builder
 		w := &logWriter{to: slog.New(slog.NewTextHandler(&log, nil))}
+		for range 10 { // now and then a cut ends during a probe
+			fmt.Fprintln(w, string(udpBlocked))
+			time.Sleep(time.Hour)
+		}
 		for range 2 * 65 { // half seconds
 			fmt.Fprintln(w, "[ERR] memberlist: Failed to decode a message")
 			fmt.Fprintln(w, "[WARN] memberlist: Was able to connect to x over TCP but UDP probes failed, network may be misconfigured")

@@ -232,6 +232,25 @@ func TestVirtualAPausedProcessComesBack(t *testing.T) {
 	})
 }
 
+// An overloaded process cannot tell late answers from missing ones, so it accuses nobody meanwhile.
+func TestVirtualAnOverloadedProcessAccusesNobody(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w := newWorld(t, 2)
+		defer w.end()
+		var overloaded atomic.Bool
+		w.startAt(0, 2, func(c *Config) { c.Overloaded = overloaded.Load })
+		w.start(1, 2)
+		w.after(time.Second, states(2, nil), 0, 1)
+		overloaded.Store(true)
+		w.net.Freeze(w.ip(1))
+		time.Sleep(10 * time.Second)
+		w.after(time.Millisecond, states(2, nil), 0)
+		overloaded.Store(false)
+		w.after(10*time.Second, states(2, map[int]State{1: Failed}), 0)
+		w.net.Thaw(w.ip(1))
+	})
+}
+
 // A network that loses a third of all packets, or delays them by more than a probe's time, makes nobody fail: probes go by streams too.
 func TestVirtualNobodyFailsOnABadNetwork(t *testing.T) {
 	for name, spoil := range map[string]func(*simnet.Net){
