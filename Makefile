@@ -1,5 +1,5 @@
 # What a contributor runs. The steps are those of CI, in .ci/run.
-.PHONY: help test race lint vet vulncheck format fuzz malice flood chaos operators faults first-start fleet quiet rolling-versions netns ci demo guards guardcost shop deploy bench gobench clean
+.PHONY: help test race lint vet vulncheck format fuzz malice flood chaos operators faults first-start fleet quiet rolling-versions netns restarts ci demo guards guardcost shop deploy bench gobench clean
 .DEFAULT_GOAL := help
 
 help: ## list the targets
@@ -68,6 +68,9 @@ rolling-versions: ## processes of an earlier commit are replaced one by one by t
 
 netns: ## real processes in network namespaces (Linux; root, or user namespaces): DNS, new addresses, kills, cuts; a minute or two
 	.ci/run netns
+
+restarts: ## in network namespaces, as netns: three processes restart at once, 50 times; two of three are killed, 20 times
+	DISTLOCK_NETNS=1 DISTLOCK_CHAOS=1 go test -v -count=1 -timeout 30m -run 'TestMajorityKilled|TestAllRestartGracefully' ./internal/proctest
 
 ci: ## all that CI runs
 	.ci/run

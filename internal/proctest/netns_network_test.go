@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"net/netip"
 	"os"
 	"os/exec"
@@ -95,6 +96,7 @@ type network struct {
 	number  uint32
 	bridge  string
 	onlyTCP bool // packets of UDP, but for names, come through nowhere
+	inPlace bool // a member that restarts keeps its address
 
 	mu   sync.Mutex // guards pods
 	pods []*pod
@@ -157,11 +159,25 @@ func (n *network) start(m *member, cmd *exec.Cmd) error {
 		life: m.life, pid: cmd.Process.Pid, host: fmt.Sprintf("pod%d.%d", n.number, number),
 		ip: netip.AddrFrom4([4]byte{10, byte(n.number), byte(1 + number/200), byte(1 + number%200)}),
 	}
+	if before, err := netip.ParseAddrPort(m.addr); n.inPlace && err == nil && !before.Addr().IsLoopback() {
+		p.ip = before.Addr()
+	}
+	var earlier *pod // at the same address
+	for _, o := range n.pods {
+		if o.ip == p.ip {
+			earlier = o
+		}
+	}
 	n.pods = append(n.pods, p)
 	n.mu.Unlock()
 	m.addr, m.web = fmt.Sprintf("%s:%d", p.ip, lockPort), fmt.Sprintf("%s:%d", p.ip, webPort)
+	if earlier != nil { // the kernel keeps the namespace of a dead process for a while
+		_ = program("ip", "link", "del", earlier.host) // fails if it is gone already
+	}
+	mac := net.HardwareAddr(append([]byte{2, 0}, p.ip.AsSlice()...)) // the others' ARP caches stay right
 	for _, args := range []string{
-		fmt.Sprintf("link add name %s type veth peer name eth0 netns %d", p.host, p.pid), fmt.Sprintf("link set dev %s master %s up", p.host, n.bridge),
+		fmt.Sprintf("link add name %s type veth peer name eth0 address %s netns %d", p.host, mac, p.pid),
+		fmt.Sprintf("link set dev %s master %s up", p.host, n.bridge),
 	} {
 		if err := program("ip", strings.Fields(args)...); err != nil {
 			return err

@@ -63,6 +63,17 @@ func newPods(t *testing.T, n int, durable bool, ttl time.Duration) *pods {
 	return p
 }
 
+// threeInNamespaces returns a fleet whose members keep their addresses, or nil without DISTLOCK_NETNS.
+func threeInNamespaces(t *testing.T, durable bool) *fleet {
+	t.Helper()
+	if os.Getenv(netnsEnv) == "" {
+		return nil
+	}
+	p := newPods(t, 3, durable, sessionTTL)
+	p.net.inPlace = true
+	return p.fleet
+}
+
 func startPods(t *testing.T, n int, durable bool) *pods {
 	t.Helper()
 	p := newPods(t, n, durable, podTTL)

@@ -15,7 +15,7 @@ const recoveryGoal = 3 * time.Second
 // TestMajorityKilled kills two of three voters in memory at once, and restarts them in place: same name, same address. The cluster begins anew.
 func TestMajorityKilled(t *testing.T) {
 	beside(t)
-	f := startFleet(t, 3, false, sessionTTL)
+	f := startThree(t, false)
 	var served []time.Duration
 	for round := range rounds(2, 20) {
 		f.voters(3)
@@ -39,11 +39,7 @@ func TestAllRestartGracefully(t *testing.T) {
 	for name, durable := range map[string]bool{"memory": false, "durable": true} {
 		t.Run(name, func(t *testing.T) {
 			beside(t)
-			f := newFleet(t, 3, durable, sessionTTL)
-			for i, web := range freeAddrs(t, 3) { // they handle SIGTERM as an application does
-				f.members[i].web = web
-			}
-			f.start(f.members...)
+			f := startThree(t, durable)
 			var served []time.Duration
 			for round := range rounds(2, 25) {
 				f.voters(3)
@@ -70,6 +66,20 @@ func TestAllRestartGracefully(t *testing.T) {
 			reportRecovery(t, "graceful restart of all", served)
 		})
 	}
+}
+
+// startThree starts three processes that restart in place, and handle SIGTERM as an application
+// does. With DISTLOCK_NETNS (make restarts) each has a network namespace.
+func startThree(t *testing.T, durable bool) (f *fleet) {
+	t.Helper()
+	if f = threeInNamespaces(t, durable); f == nil {
+		f = newFleet(t, 3, durable, sessionTTL)
+		for i, web := range freeAddrs(t, 3) {
+			f.members[i].web = web
+		}
+	}
+	f.start(f.members...)
+	return f
 }
 
 func killAll(members []*member) {
