@@ -288,7 +288,7 @@ type Status struct {
 	Name, Addr string
 	Role       Role
 	Leader     string // name of the leader of the Raft group; "" if this process knows none
-	Ready      bool   // this process can take locks now
+	Ready      bool   // this process can take locks now; /readyz also waits until another process may stop
 	Reason     string // why Ready is false, and what to do; "" if Ready is true
 	Members    []Member
 	Conflicts  []Member // processes of another open cluster of this Group, seen in the last minutes: two that were founded apart never merge

@@ -250,6 +250,9 @@ func TestVirtualReformOnALatecomer(t *testing.T) {
 			w.fatalf("%v", err)
 		}
 		w.unlock(early.lock("k"))
+		if !strings.Contains(w.logs.String(), "cluster reformed") {
+			w.errorf("the log does not say that all locks are lost")
+		}
 		w.net.HealAll()
 		if err := late.cluster().Reform(w.until(10 * time.Second)); err == nil {
 			w.errorf("Reform was accepted beside a cluster that grants locks")

@@ -110,7 +110,7 @@ func (m *Machine) waitingGuest() string {
 		}
 	}
 	if len(members) > 0 {
-		return text + fmt.Sprintf(" but has no leader; the log of its members says which voters are missing and what to do: %s", quote(members))
+		return text + fmt.Sprintf(" but has no leader; for the missing voters and what to do, see the log of %s", quote(members))
 	}
 	return text + fmt.Sprintf(" but none of its members is alive; this process leaves it after %v", m.t.Guest)
 }

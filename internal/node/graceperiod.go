@@ -282,7 +282,7 @@ func (a graceReply) describe(now time.Time, left time.Duration) string {
 			last.from, at(time.Until(last.until)))
 	} else {
 		text += fmt.Sprintf(", but from %s on at the latest; a process that does not answer may hold locks of an earlier cluster: start it, "+
-			"or remove its address from Peers: %s", at(left), strings.Join(a.unanswered, ", "))
+			"correct the Secret if it is rejected, or remove its address from Peers: %s", at(left), strings.Join(a.unanswered, ", "))
 	}
 	return strings.ToValidUTF8(text[:min(len(text), maxPending)], "")
 }

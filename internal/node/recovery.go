@@ -14,7 +14,6 @@ import (
 	"github.com/godistlock/distlock/internal/founding"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/mux"
-	"github.com/godistlock/distlock/internal/raftlog"
 	"github.com/godistlock/distlock/internal/roster"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -167,18 +166,7 @@ func (f *life) giveUp(ev founding.Over) {
 			n.fences.keep(state.Counters().LastFence)
 			n.over.add(state.Predecessors()...)
 		}
-		if f.keepsLog() {
-			folder, err := raftlog.KeepCopy(n.cfg.Dir, ev.Cluster)
-			reason := "the log was moved to " + folder
-			if err != nil {
-				reason = err.Error()
-			}
-			text := "the cluster of this DataDir is over; this process joins another one"
-			if ev.Expect > 0 {
-				text = "Reform was called: the cluster of this DataDir and its locks are given up, and a new one is founded"
-			}
-			n.logger.Warn(text, "reason", reason)
-		}
+		f.reportEnd(ev)
 	}
 	heard := n.over.has(ev.Cluster)
 	n.over.add(ev.Cluster) // stored with the next identity
@@ -203,9 +191,6 @@ func (n *Node) isOver(cluster wire.UUID) bool {
 	fsm := n.fsm.Load()
 	return n.over.has(cluster) || fsm != nil && slices.Contains(fsm.View().Predecessors(), cluster)
 }
-
-// keepsLog reports whether this process has the log of a durable cluster.
-func (f *life) keepsLog() bool { return f.n.cfg.Dir != "" && raftlog.HasLog(f.n.cfg.Dir) }
 
 // missingFrom returns the members with a place in a Raft group that are not in known. Gossip does not
 // list them any more when they have started again.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/godistlock/distlock/internal/founding"
 	"github.com/godistlock/distlock/internal/gossip"
+	"github.com/godistlock/distlock/internal/raftlog"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -130,4 +131,27 @@ func (n *Node) checkEnded() error {
 		return errors.New(unknown)
 	}
 	return nil
+}
+
+// reportEnd logs that this process's cluster is over. Of a durable cluster it keeps a copy of the log.
+func (f *life) reportEnd(ev founding.Over) {
+	n := f.n
+	switch {
+	case n.cfg.Dir != "" && raftlog.HasLog(n.cfg.Dir):
+		folder, err := raftlog.KeepCopy(n.cfg.Dir, ev.Cluster)
+		reason := "the log was moved to " + folder
+		if err != nil {
+			reason = err.Error()
+		}
+		text := "the cluster of this DataDir is over; this process joins another one"
+		if ev.Expect > 0 {
+			text = "cluster reformed: the cluster of this DataDir and its locks are given up, and a new one is founded"
+		}
+		n.logger.Warn(text, "reason", reason)
+	case n.session.Load() == nil || n.resigned.Load() || n.GracePeriod() != "": // this process loses nothing
+	case ev.Expect > 0:
+		n.logger.Warn("cluster reformed: all locks are lost, also detached ones and cooldowns")
+	default:
+		n.logger.Warn("the cluster begins anew, since its voters are gone: all locks are lost, also detached ones and cooldowns")
+	}
 }
