@@ -180,7 +180,7 @@ func (c *Conn) dispatch(f frame) error {
 		if len(f.body) > wire.MaxText {
 			return fmt.Errorf("%w: reason of %d bytes, limit %d", wire.ErrMalformed, len(f.body), wire.MaxText)
 		}
-		c.resolve(f.id, result{err: &RemoteError{Text: string(f.body), Code: f.kind}})
+		c.resolve(f.id, result{err: &RemoteError{Text: wire.Printable(string(f.body)), Code: f.kind}})
 	case frameCancel:
 		c.mu.Lock()
 		cancel := c.running[f.id]
