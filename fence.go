@@ -83,9 +83,11 @@ type Guard interface {
 // for that key. It does not block. Its errors match ErrStaleFence, ErrInvalid (no fence or no key), ErrLimit (a key that is too long) or the
 // context's error.
 //
-// The guard remembers about 400,000 keys of 20 bytes. When it forgets a key, it rejects older fences of all unknown keys that have the same
-// beginning, up to a "/" or ":". So a client that may use only keys such as "user:alice:…" cannot shut out the clients of other keys. A
-// holder whose key was forgotten may be rejected although no newer holder exists; it must then take its lock again.
+// The guard remembers about 360,000 keys of 20 bytes. When it forgets a key, it rejects older
+// fences of unknown keys that have the same prefix, up to one of the first 16 "/" or ":". One
+// client that may use only keys such as "user:alice:…" cannot shut out the clients of other keys.
+// A holder whose key was forgotten may be rejected although no newer holder exists; it must then
+// take its lock again.
 //
 // A restart forgets everything: an old fence of a key is then admitted until a newer one has come. If several processes serve the same
 // resource, each knows only the fences that it has seen itself. Where either matters, use StoredGuard or SQLGuard.

@@ -1,23 +1,29 @@
 // Package guard keeps the greatest fence of each key in bounded memory, for servers that check fences without a database.
 //
-// When the memory is full, the guard forgets keys, and must from then on reject old fences of all keys that could be among the forgotten ones.
-// A client that may touch only some keys must not be able to cause that for the keys of others. So the guard keeps keys in spaces, as files
-// are in folders: "u:alice:cart" is in the space "u:alice:", which is in "u:". It forgets keys of the largest space first, and only that
-// space then rejects old fences of unknown keys.
+// When the memory is full, the guard forgets keys. It must then reject old fences of all keys that
+// could be among the forgotten ones. A client that may use only some keys must not cause that for
+// the keys of other clients. So the guard keeps keys in spaces, as files are in folders:
+// "u:alice:cart" is in the space "u:alice:", which is in "u:".
+//
+// A space forgets the entry with the least fence, and never its only entry. All keys of one client
+// are in one entry of each space that the client shares with others. So the floor of a shared space
+// never exceeds the greatest fence of the other clients.
 package guard
 
 import (
 	"container/heap"
 	"hash/maphash"
+	"maps"
+	"slices"
 	"strings"
 	"sync"
 )
 
 const (
 	shards     = 64
-	overhead   = 144 // bytes of a key beside its own: the entry, its places in the map and in the heap, and the room that both keep free
-	ofSpace    = 400 // bytes of a space beside its name
-	maxDepth   = 6   // spaces around a key; what is deeper is in the sixth
+	overhead   = 160 // bytes of an entry beside its name, with its places in the map and in the heap
+	ofSpace    = 400 // bytes of a space beside its entry
+	maxDepth   = 16  // spaces around a key; later separators do not count
 	separators = "/:"
 )
 
@@ -35,27 +41,26 @@ type shard struct {
 
 // space is a set of keys with a common beginning.
 type space struct {
-	parent *space
-	name   string // the part of the key between two separators, and the second of them
-	at     int    // in parent.largest
-	bytes  int    // of this space and all in it
-	floor  uint64 // the greatest fence of a key that was forgotten
+	floor uint64 // no forgotten key without an entry here had a greater fence
+	bytes int    // of all entries, with their spaces
+	keys  int    // in this space and in all inner spaces
+	at    int    // in largest of the outer space
 
-	keys  map[string]*entry
-	least byFence // the same entries, the least fence first
-	own   int     // bytes of them
-
-	inner   map[string]*space
-	largest bySize // the same spaces, the largest first
+	entries map[string]*entry // by name
+	least   byFence           // the same entries, the least fence first
+	largest bySize            // the inner spaces, the largest first
+	removed int               // entries since the last compact
 }
 
+// entry is a key or an inner space.
 type entry struct {
-	key   string
-	fence uint64
-	at    int // in least
+	name  string // a part of a key; the name of a space ends with its separator
+	fence uint64 // the greatest fence of the key, or of all keys of inner
+	inner *space // nil for a key
+	at    int    // in least
 }
 
-// New returns a Guard that uses at most limit bytes.
+// New returns a Guard that uses at most limit bytes. The limit must be at least 1 MiB.
 func New(limit int) *Guard { return &Guard{seed: maphash.MakeSeed(), limit: limit / shards} }
 
 // Admit reports whether no greater fence of key was admitted, and remembers fence. It also returns false if that is no longer known.
@@ -63,105 +68,106 @@ func (g *Guard) Admit(key string, fence uint64) bool {
 	s := &g.shards[maphash.String(g.seed, key)%shards]
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	in, rest, floor := s.all.find(key)
-	if e := in.keys[key]; e != nil {
-		if fence < e.fence {
-			return false
-		}
-		if fence > e.fence {
-			e.fence = fence
-			heap.Fix(&in.least, e.at)
-		}
-		return true
-	}
-	if fence < floor {
+	if !s.all.admit(key, fence, 0) {
 		return false
 	}
-	in.enter(rest).add(key, fence)
-	for s.all.bytes > g.limit {
+	for s.all.bytes > g.limit && s.all.keys > 1 {
 		s.all.forget()
 	}
 	return true
 }
 
-// find returns the innermost known space of key, the names of the unknown ones, and the greatest floor on the way.
-func (s *space) find(key string) (in *space, rest []string, floor uint64) {
-	floor = s.floor
-	for range maxDepth {
-		end := strings.IndexAny(key, separators) + 1
-		if end == 0 {
-			break
-		}
-		name := key[:end]
-		key = key[end:]
-		if next := s.inner[name]; next != nil && rest == nil {
-			s, floor = next, max(floor, next.floor)
-			continue
-		}
-		rest = append(rest, name)
+// admit is Admit for the rest of a key. depth is the number of spaces around s.
+func (s *space) admit(rest string, fence uint64, depth int) bool {
+	name, isSpace := rest, false
+	if end := strings.IndexAny(rest, separators) + 1; end > 0 && depth < maxDepth {
+		name, isSpace = rest[:end], true
 	}
-	return s, rest, floor
+	e := s.entries[name]
+	if e == nil {
+		if fence < s.floor {
+			return false
+		}
+		e = s.add(name, fence, isSpace)
+	}
+	ok := fence >= e.fence
+	if isSpace {
+		s.update(e.inner, func() { ok = e.inner.admit(rest[len(name):], fence, depth+1) })
+	}
+	if ok && fence > e.fence {
+		e.fence = fence
+		heap.Fix(&s.least, e.at)
+	}
+	return ok
 }
 
-// enter returns the space that names lead to from s. It makes those that are missing.
-func (s *space) enter(names []string) *space {
-	for _, name := range names {
-		next := &space{parent: s, name: strings.Clone(name)}
-		if s.inner == nil {
-			s.inner = make(map[string]*space)
-		}
-		s.inner[next.name] = next
-		heap.Push(&s.largest, next)
-		next.grow(ofSpace + 2*len(name))
-		s = next
+// add makes an entry. A new space inherits the floor: s may have forgotten a space of that name.
+func (s *space) add(name string, fence uint64, isSpace bool) *entry {
+	e := &entry{name: strings.Clone(name), fence: fence} // name may be a part of a large request
+	if isSpace {
+		e.inner = &space{floor: s.floor}
+		heap.Push(&s.largest, e.inner)
 	}
-	return s
-}
-
-func (s *space) add(key string, fence uint64) {
-	if s.keys == nil {
-		s.keys = make(map[string]*entry)
+	if s.entries == nil {
+		s.entries = make(map[string]*entry)
 	}
-	e := &entry{key: strings.Clone(key), fence: fence} // a key that was cut out of a request must not keep all of the request in memory
-	s.keys[e.key] = e
+	s.entries[e.name] = e
 	heap.Push(&s.least, e)
-	s.own += size(key)
-	s.grow(size(key))
+	bytes, keys := e.size()
+	s.bytes, s.keys = s.bytes+bytes, s.keys+keys
+	return e
 }
 
-// grow adds n bytes to s and to all spaces around it.
-func (s *space) grow(n int) {
-	for ; s != nil; s = s.parent {
-		s.bytes += n
-		if s.parent != nil {
-			heap.Fix(&s.parent.largest, s.at)
+// update calls change, and then counts the new size of inner.
+func (s *space) update(inner *space, change func()) {
+	bytes, keys := inner.bytes, inner.keys
+	change()
+	if inner.bytes != bytes {
+		s.bytes, s.keys = s.bytes+inner.bytes-bytes, s.keys+inner.keys-keys
+		heap.Fix(&s.largest, inner.at)
+	}
+}
+
+// forget removes one entry from s or from an inner space. s must contain at least two keys.
+//
+// An inner space forgets first if it needs more memory than the list of all entries of s. That is
+// always true for the only entry of s.
+func (s *space) forget() {
+	if len(s.largest) > 0 {
+		if inner := s.largest[0]; inner.keys > 1 && inner.bytes > len(s.entries)*overhead {
+			s.update(inner, inner.forget)
+			return
 		}
 	}
-}
-
-// forget removes the key that was granted longest ago from the largest space. An empty space leaves its floor to the one around it.
-func (s *space) forget() {
-	for len(s.largest) > 0 && s.largest[0].bytes > s.own {
-		s = s.largest[0]
+	e := heap.Pop(&s.least).(*entry)
+	delete(s.entries, e.name)
+	if e.inner != nil {
+		heap.Remove(&s.largest, e.inner.at)
 	}
-	if len(s.least) > 0 {
-		old := heap.Pop(&s.least).(*entry)
-		delete(s.keys, old.key)
-		s.floor = max(s.floor, old.fence)
-		s.own -= size(old.key)
-		s.grow(-size(old.key))
-	}
-	for s.parent != nil && len(s.keys) == 0 && len(s.inner) == 0 {
-		around := s.parent
-		around.floor = max(around.floor, s.floor)
-		s.grow(-s.bytes)
-		heap.Remove(&around.largest, s.at)
-		delete(around.inner, s.name)
-		s = around
+	s.floor = max(s.floor, e.fence)
+	bytes, keys := e.size()
+	s.bytes, s.keys = s.bytes-bytes, s.keys-keys
+	if s.removed++; s.removed > len(s.entries)/4 {
+		s.compact()
 	}
 }
 
-func size(key string) int { return len(key) + len(key)/6 + overhead }
+// compact frees the memory of removed entries: maps and slices do not shrink.
+func (s *space) compact() {
+	entries := make(map[string]*entry, len(s.entries))
+	maps.Copy(entries, s.entries)
+	s.entries, s.removed = entries, 0
+	s.least, s.largest = slices.Clone(s.least), slices.Clone(s.largest)
+}
+
+// size returns the memory and the number of keys of e.
+func (e *entry) size() (bytes, keys int) {
+	bytes = len(e.name) + len(e.name)/6 + overhead
+	if e.inner == nil {
+		return bytes, 1
+	}
+	return bytes + ofSpace + e.inner.bytes, e.inner.keys
+}
 
 type byFence []*entry
 

@@ -30,7 +30,7 @@ func TestAdmit(t *testing.T) {
 // Whatever is forgotten, a fence older than one that was admitted for its key never gets through, and the newest of all always does.
 func TestNeverAnOlderFence(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		g := New(shards * overhead * 3) // three keys a shard at most
+		g := New(shards * overhead * rapid.IntRange(3, 100).Draw(t, "keys of a shard"))
 		greatest := map[string]uint64{}
 		newest := uint64(0)
 		for range rapid.IntRange(1, 600).Draw(t, "steps") {
@@ -51,7 +51,6 @@ func TestNeverAnOlderFence(t *testing.T) {
 	})
 }
 
-// A key that is remembered is judged by its own fences only.
 // A client that may use only keys of its own shows the greatest fence for more keys than the guard can remember. Others notice nothing.
 func TestAClientCannotShutOutOthers(t *testing.T) {
 	for name, form := range map[string]string{"flat": "u:mallory:%d", "deep": "u:mallory:%d/x"} {
@@ -76,6 +75,56 @@ func TestAClientCannotShutOutOthers(t *testing.T) {
 	}
 }
 
+// The fence of one client never rejects a key of another client, whatever the form of the keys.
+func TestAGreatFenceStaysInItsSpace(t *testing.T) {
+	for name, c := range map[string]struct{ others, mallory string }{
+		"many clients":        {"/user/%d/cart", "/user/mallory/%0500d"},
+		"deep spaces":         {"/api/v1/orgs/acme/users/%d/cart", "/api/v1/orgs/acme/users/mallory/%d"},
+		"deep keys":           {"u:%d:cart", "u:mallory:%d" + strings.Repeat("/", 100)},
+		"keys beside a space": {"u:%d", "u:mallory:%d/x"},
+	} {
+		g, fence := New(1<<20), uint64(0)
+		for range 2 {
+			for i := range 1000 {
+				g.Admit(fmt.Sprintf(c.mallory, i), 1<<53-1)
+			}
+			for range 3000 {
+				fence++
+				if key := fmt.Sprintf(c.others, fence); !g.Admit(key, fence) {
+					t.Fatalf("%s: %s is rejected", name, key)
+				}
+			}
+		}
+		for i := range 1000 {
+			if key := fmt.Sprintf(c.mallory, i); g.Admit(key, fence) {
+				t.Fatalf("%s: an old fence of %s is admitted", name, key)
+			}
+		}
+	}
+}
+
+func TestMemoryOfSpacesIsBounded(t *testing.T) {
+	const limit = 1 << 20
+	for form, spaces := range map[string]int{"shrinking/%d/%d": 20, "deep/%d-%d/a/a/a/a/x": 1} {
+		var before, after runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&before)
+		g := New(limit)
+		for s := range spaces {
+			for i := range limit / overhead / (s + 1) {
+				g.Admit(fmt.Sprintf(form, s, i), 7)
+			}
+		}
+		runtime.GC()
+		runtime.ReadMemStats(&after)
+		if took := int64(after.HeapAlloc) - int64(before.HeapAlloc); took > limit {
+			t.Errorf("%s: the keys take %d KiB of the %d allowed", form, took>>10, limit>>10)
+		}
+		runtime.KeepAlive(g)
+	}
+}
+
+// A key that is remembered is judged by its own fences only.
 func TestKeysAreApart(t *testing.T) {
 	g := New(64 << 20)
 	g.Admit("new", 1000)
