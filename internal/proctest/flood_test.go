@@ -80,6 +80,9 @@ func flood(t *testing.T, each time.Duration, newcomer *secure.Credentials, set f
 	ordinary, _ := overhear(t, func(c net.Conn) {
 		_ = tls.Client(c, &tls.Config{ServerName: "shop", NextProtos: []string{"h2"}}).Handshake()
 	})
+	long, _ := overhear(t, func(c net.Conn) { // just below the limit for a first message
+		_ = tls.Client(c, &tls.Config{ServerName: "shop", NextProtos: slices.Repeat([]string{"a"}, 1200)}).Handshake()
+	})
 	for _, kind := range []struct {
 		name string
 		attack
@@ -87,6 +90,7 @@ func flood(t *testing.T, each time.Duration, newcomer *secure.Credentials, set f
 		{"closed at once", attack{Close: true}},
 		{"silent", attack{}},
 		{"ordinary TLS", attack{Hello: ordinary}},
+		{"many protocols", attack{Hello: long}},
 		{"overheard first message", attack{Hello: hello}},
 		{"hostile certificates", attack{Chain: hostileChain(t), Protos: protos}},
 	} {

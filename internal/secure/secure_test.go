@@ -251,7 +251,7 @@ func chain(c tls.Certificate, n int) tls.Certificate {
 }
 
 func TestHandshakeReadsSoMuch(t *testing.T) {
-	m := &metered{left: 10, Conn: endless{}}
+	m := &metered{left: minRead + 2, Conn: endless{}}
 	p := make([]byte, 8)
 	for _, want := range []int{8, 2} {
 		if n, err := m.Read(p); n != want || err != nil {

@@ -21,6 +21,14 @@ const protocol = "distlock/1"
 const (
 	maxChain     = 5        // certificates: a leaf, intermediate authorities and, as some servers send it, the root
 	maxHandshake = 32 << 10 // bytes that are read before the peer has proven anything
+
+	// maxClientHello bounds the bytes of the first message, which is parsed before any budget applies.
+	// A member sends about 1,600.
+	maxClientHello = 4 << 10
+
+	// minRead is the least number of bytes that a read counts for: each read costs a system call.
+	// A full TCP segment is larger.
+	minRead = 512
 )
 
 // proof is where certificates come from.
@@ -97,7 +105,7 @@ func (c *Credentials) Dial(raw net.Conn, self Identity) (*Conn, error) {
 // whether the dialer has proven to be a member as far as its first message can: with a secret, others are rejected before begin. took is how
 // long the handshake has computed after begin.
 func (c *Credentials) Accept(raw net.Conn, self Identity, begin func(member bool) error) (conn *Conn, took time.Duration, err error) {
-	m := &metered{Conn: raw, left: maxHandshake, turn: &c.turn}
+	m := &metered{Conn: raw, left: maxClientHello, turn: &c.turn}
 	conf, err := c.config(c.proof.accepting(m.wait), self, true)
 	if err != nil {
 		return nil, 0, err
@@ -112,6 +120,7 @@ func (c *Credentials) Accept(raw net.Conn, self Identity, begin func(member bool
 		if required && !member {
 			return nil, &StrangerError{Text: "it has another Secret, or repeats the message of a member: give all members the same"}
 		}
+		m.left += maxHandshake - maxClientHello
 		err := begin(member)
 		began, m.waited = time.Now(), 0
 		return nil, err
@@ -259,7 +268,7 @@ type metered struct {
 
 const unmetered = -1
 
-var errTooMuch = fmt.Errorf("more than %d bytes before the peer has said who it is", maxHandshake)
+var errTooMuch = errors.New("the handshake of the peer is too long, or arrives in too many pieces")
 
 func (m *metered) Read(p []byte) (int, error) {
 	if m.left == unmetered {
@@ -270,7 +279,7 @@ func (m *metered) Read(p []byte) (int, error) {
 	}
 	defer m.wait()()
 	n, err := m.Conn.Read(p[:min(len(p), m.left)])
-	m.left -= n
+	m.left = max(0, m.left-max(n, minRead))
 	return n, err
 }
 
