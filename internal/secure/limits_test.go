@@ -3,6 +3,7 @@ package secure
 import (
 	"crypto/tls"
 	"errors"
+	"io"
 	"net"
 	"slices"
 	"testing"
@@ -33,5 +34,17 @@ func TestClientHelloIsBoundedInBytesAndReads(t *testing.T) {
 		if _, _, err := creds.Accept(c.conn, member("a"), free); errors.Is(err, errTooMuch) != c.rejected {
 			t.Errorf("%s: %v", name, err)
 		}
+	}
+}
+
+func TestABusyPeerIsNotReportedAsAnotherSecret(t *testing.T) {
+	creds := fromSecrets(t, one)
+	ours, theirs := net.Pipe()
+	defer ours.Close()
+	go func() { // ends with the pipe
+		_, _, _ = creds.Accept(theirs, member("a"), func(bool) error { return errors.New("busy") })
+	}()
+	if _, err := creds.Dial(ours, member("m")); !errors.Is(err, io.EOF) {
+		t.Errorf("the dial fails with %v, want EOF", err)
 	}
 }

@@ -122,6 +122,9 @@ func (c *Credentials) Accept(raw net.Conn, self Identity, begin func(member bool
 		}
 		m.left += maxHandshake - maxClientHello
 		err := begin(member)
+		if err != nil {
+			raw.Close() // the dialer would take an alert for a rejection of its certificate
+		}
 		began, m.waited = time.Now(), 0
 		return nil, err
 	}
