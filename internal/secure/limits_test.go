@@ -7,6 +7,10 @@ import (
 	"net"
 	"slices"
 	"testing"
+	"time"
+
+	"github.com/godistlock/distlock/internal/testpki"
+	"github.com/godistlock/distlock/internal/wire"
 )
 
 // segmented returns at most size bytes for each read.
@@ -46,5 +50,31 @@ func TestABusyPeerIsNotReportedAsAnotherSecret(t *testing.T) {
 	}()
 	if _, err := creds.Dial(ours, member("m")); !errors.Is(err, io.EOF) {
 		t.Errorf("the dial fails with %v, want EOF", err)
+	}
+}
+
+func TestMembersDoNotWaitForHandshakesOfOutsiders(t *testing.T) {
+	ca := testpki.New(t)
+	own := ca.Issue(t, time.Now().Add(time.Hour), both, "m")
+	creds := fromTLS(t, &tls.Config{Certificates: []tls.Certificate{own}, RootCAs: ca.Pool})
+	self := Identity{Name: "m", Cluster: wire.NewUUID()}
+	var outsider, known recorder
+	_, _ = creds.Dial(&outsider, Identity{})
+	_, _ = creds.Dial(&known, self)
+	answer, ended := &recorder{in: known.sent}, make(chan struct{})
+	_, _, _ = creds.Accept(&recorder{in: outsider.sent}, self, func(bool) error { // holds its turn
+		go func() { // ends after the first message
+			defer close(ended)
+			_, _, _ = creds.Accept(answer, self, free)
+		}()
+		select {
+		case <-ended:
+		case <-time.After(10 * time.Second):
+			t.Error("the member waits for the outsider")
+		}
+		return nil
+	})
+	if <-ended; len(answer.sent) == 0 {
+		t.Error("the member gets no answer")
 	}
 }

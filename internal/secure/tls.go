@@ -55,8 +55,11 @@ type Credentials struct {
 	gossip [][]byte
 	knocks knocks
 
-	// turn is held by the one incoming handshake that computes. Otherwise a flood of them would delay all other goroutines.
-	turn sync.Mutex
+	// An incoming handshake holds one of these locks while it computes. Otherwise a flood of
+	// handshakes would delay all other goroutines. A member never waits for an outsider's cryptography.
+	helloTurn    sync.Mutex // until the first message is parsed
+	memberTurn   sync.Mutex // after a first message with a valid knock
+	unprovenTurn sync.Mutex // after any other first message
 }
 
 // GossipKeys are those of gossip's packets, the one to use first; none without a secret.
@@ -105,7 +108,7 @@ func (c *Credentials) Dial(raw net.Conn, self Identity) (*Conn, error) {
 // whether the dialer has proven to be a member as far as its first message can: with a secret, others are rejected before begin. took is how
 // long the handshake has computed after begin.
 func (c *Credentials) Accept(raw net.Conn, self Identity, begin func(member bool) error) (conn *Conn, took time.Duration, err error) {
-	m := &metered{Conn: raw, left: maxClientHello, turn: &c.turn}
+	m := &metered{Conn: raw, left: maxClientHello, turn: &c.helloTurn}
 	conf, err := c.config(c.proof.accepting(m.wait), self, true)
 	if err != nil {
 		return nil, 0, err
@@ -120,6 +123,11 @@ func (c *Credentials) Accept(raw net.Conn, self Identity, begin func(member bool
 		if required && !member {
 			return nil, &StrangerError{Text: "it has another Secret, or repeats the message of a member: give all members the same"}
 		}
+		m.turn.Unlock()
+		if m.turn = &c.unprovenTurn; member {
+			m.turn = &c.memberTurn
+		}
+		m.turn.Lock()
 		m.left += maxHandshake - maxClientHello
 		err := begin(member)
 		if err != nil {
@@ -128,10 +136,10 @@ func (c *Credentials) Accept(raw net.Conn, self Identity, begin func(member bool
 		began, m.waited = time.Now(), 0
 		return nil, err
 	}
-	c.turn.Lock()
+	m.turn.Lock()
 	conn, err = c.shake(tls.Server(m, conf), m)
+	m.turn.Unlock()
 	m.turn = nil
-	c.turn.Unlock()
 	if !began.IsZero() {
 		took = time.Since(began) - m.waited
 	}
