@@ -1,9 +1,12 @@
 package secure
 
 import (
+	"crypto/rsa"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"io"
+	"math/big"
 	"net"
 	"slices"
 	"testing"
@@ -76,5 +79,16 @@ func TestMembersDoNotWaitForHandshakesOfOutsiders(t *testing.T) {
 	})
 	if <-ended; len(answer.sent) == 0 {
 		t.Error("the member gets no answer")
+	}
+}
+
+func TestKeysOfAChainAreBounded(t *testing.T) {
+	creds := fromTLS(t, &tls.Config{Certificates: []tls.Certificate{{}}, RootCAs: x509.NewCertPool()})
+	for _, bits := range []uint{maxRSABits, maxRSABits + 1} {
+		key := &rsa.PublicKey{N: new(big.Int).Lsh(big.NewInt(1), bits-1), E: 65537}
+		err := creds.verify([]*x509.Certificate{{}, {PublicKey: key}}, true)
+		if errors.Is(err, errLargeKey) != (bits > maxRSABits) {
+			t.Errorf("%d bits: %v", bits, err)
+		}
 	}
 }

@@ -1,6 +1,7 @@
 package secure
 
 import (
+	"crypto/rsa"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -20,6 +21,7 @@ const protocol = "distlock/1"
 // Bounds of what a peer shows.
 const (
 	maxChain     = 5        // certificates: a leaf, intermediate authorities and, as some servers send it, the root
+	maxRSABits   = 8192     // of each key in a chain; the other kinds of keys have fixed sizes
 	maxHandshake = 32 << 10 // bytes that are read before the peer has proven anything
 
 	// maxClientHello bounds the bytes of the first message, which is parsed before any budget applies.
@@ -184,6 +186,8 @@ func (c *Credentials) verify(chain []*x509.Certificate, server bool) error {
 		err = errors.New("there is none")
 	case n > maxChain:
 		err = fmt.Errorf("it has a chain of %d, at most %d", n, maxChain)
+	case slices.ContainsFunc(chain, hasLargeKey):
+		err = errLargeKey
 	default:
 		err = c.proof.verify(chain, server)
 	}
@@ -191,6 +195,14 @@ func (c *Credentials) verify(chain []*x509.Certificate, server bool) error {
 		return &certificateError{err}
 	}
 	return nil
+}
+
+var errLargeKey = fmt.Errorf("the chain has an RSA key of more than %d bits", maxRSABits)
+
+// hasLargeKey reports whether the key of cert exceeds maxRSABits.
+func hasLargeKey(cert *x509.Certificate) bool {
+	key, ok := cert.PublicKey.(*rsa.PublicKey)
+	return ok && key.N.BitLen() > maxRSABits
 }
 
 // certificateError is our no to a peer's certificate.
