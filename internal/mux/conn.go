@@ -25,6 +25,7 @@ type Conn struct {
 
 	kind    wire.Kind // the fields from here are guarded by mux.mu; 0 before an incoming Hello was read
 	pending bool      // incoming, and not yet through its handshake
+	member  bool      // the first message or the certificate has proven that the dialer is a member
 	stays   time.Time // until then its handshake makes no room for others of its host; zero before the first message has come
 	cause   error     // why the Mux closed it
 }

@@ -253,7 +253,7 @@ func (m *Mux) secure(c *Conn, deadline time.Time, server bool) error {
 			return errBusy
 		}
 		m.mu.Lock()
-		if c.stays = deadline; !member {
+		if c.member, c.stays = member, deadline; !member {
 			c.stays = time.Now().Add(stallAfter)
 		}
 		m.mu.Unlock()
@@ -267,6 +267,9 @@ func (m *Mux) secure(c *Conn, deadline time.Time, server bool) error {
 	}
 	if begun {
 		m.budget.succeeded(c.host, price, took)
+		m.mu.Lock()
+		c.member, c.stays = true, deadline
+		m.mu.Unlock()
 	}
 	c.Conn, c.secured = s, s
 	return nil

@@ -334,32 +334,6 @@ func (m *Mux) incoming(raw net.Conn) {
 	}()
 }
 
-// makeRoom ends one handshake of the host that has the most, if all places are taken and host has fewer. Otherwise one of host itself makes room,
-// which has said nothing or has stalled: so an outsider at the address of a member does not keep it out.
-func (m *Mux) makeRoom(host string) {
-	m.mu.Lock()
-	greedy, ok := m.load.greediest(host)
-	var victim *Conn
-	if !ok {
-		greedy = host
-	}
-	if now := time.Now(); m.load.isFull(host) {
-		for c := range m.pending { // in no order, so that nobody knows whose turn it is
-			if c.host == greedy && (ok || !now.Before(c.stays)) {
-				victim = c
-				break
-			}
-		}
-	}
-	m.mu.Unlock()
-	if victim != nil {
-		victim.abort()
-		if m.quiet.may(greedy, "crowd") {
-			m.log.Warn("a stream in its handshake was closed to make room: this address has too many", "addr", greedy)
-		}
-	}
-}
-
 // hostOf returns the host that a stream counts for, as hostIn does.
 func hostOf(nc net.Conn) string { return hostIn(nc.RemoteAddr().String()) }
 

@@ -1,0 +1,51 @@
+package mux
+
+import "time"
+
+// makeRoom closes one pending handshake if there is no place for another handshake of host.
+func (m *Mux) makeRoom(host string) {
+	victim := m.chooseVictim(host)
+	if victim == nil {
+		return
+	}
+	victim.abort()
+	if m.quiet.may(victim.host, "crowd") {
+		m.log.Warn("a stream in its handshake was closed to make room: this address has too many", "addr", victim.host)
+	}
+}
+
+// chooseVictim returns the handshake that makeRoom closes, or nil. Unless another host has more
+// handshakes, the victim is a silent or stalled handshake of host itself. So an outsider at the
+// address of a member does not keep the member out.
+func (m *Mux) chooseVictim(host string) *Conn {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !m.load.isFull(host) {
+		return nil
+	}
+	if greedy, ok := m.load.greediest(host); ok {
+		return m.unprovenFirst(greedy)
+	}
+	now := time.Now()
+	for c := range m.pending { // in random order, so that an outsider cannot predict the victim
+		if c.host == host && !now.Before(c.stays) {
+			return c
+		}
+	}
+	return nil
+}
+
+// unprovenFirst returns an unproven handshake, of greedy if possible. If all handshakes are from
+// members, it returns a handshake of greedy: an outsider may have replayed its first message.
+// m.mu is held.
+func (m *Mux) unprovenFirst(greedy string) (victim *Conn) {
+	for c := range m.pending {
+		switch {
+		case !c.member && c.host == greedy:
+			return c
+		case !c.member, victim == nil && c.host == greedy:
+			victim = c
+		}
+	}
+	return victim
+}

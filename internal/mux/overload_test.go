@@ -1,0 +1,56 @@
+package mux
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/godistlock/distlock/internal/bubble"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// byFirstByte configures 64 places for handshakes, and a Secure that reads one byte: 'k' is a
+// member with a knock, 'c' a member with only a certificate, 'f' fails after begin, and all other
+// bytes fail before begin.
+func byFirstByte(c *Config) {
+	c.Files = func() uint64 { return 1024 }
+	c.Secure = func(raw net.Conn, _ bool, begin func(bool) error) (Secured, time.Duration, error) {
+		first := make([]byte, 1)
+		_, _ = raw.Read(first)
+		switch first[0] {
+		case 'k', 'c':
+			return trusted{raw}, firstPrice, begin(first[0] == 'k')
+		case 'f':
+			_ = begin(false)
+		}
+		return nil, time.Second, io.EOF
+	}
+}
+
+func TestUnprovenHandshakesAreEvictedFirst(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, p, _ := start(t, byFirstByte)
+		var members []net.Conn
+		for _, first := range []byte("kkcc") {
+			c := p.dialFrom(t, "10.0.0.7")
+			_, _ = c.Write([]byte{first})
+			members = append(members, c)
+		}
+		synctest.Wait()
+		for i := range 200 {
+			p.dialFrom(t, fmt.Sprint("10.9.9.", i))
+		}
+		synctest.Wait()
+		h := newIdentity().self(wire.KindCall, wire.UUID{})
+		h.Version, h.Kind = wire.ProtocolVersion, wire.KindCall
+		for i, c := range members {
+			_, _ = c.Write(encodeHello(h))
+			if _, err := readWelcome(c); err != nil {
+				t.Errorf("handshake %d of the member: %v", i, err)
+			}
+		}
+	})
+}
