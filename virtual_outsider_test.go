@@ -42,7 +42,7 @@ func TestVirtualSilentConnectionsHideNoHolder(t *testing.T) {
 		client.cfg.NoVote = true
 		w.startVoters(3)
 		held := client.lock("k")
-		ctx, cancel := context.WithCancel(context.Background())
+		ctx, cancel := context.WithTimeout(context.Background(), 1500*time.Millisecond)
 		for _, m := range voters {
 			w.outsider(ctx, client.ip, m, 520)
 		}
@@ -61,4 +61,30 @@ func TestVirtualSilentConnectionsHideNoHolder(t *testing.T) {
 		cancel()
 		time.Sleep(time.Second) // until the outsider has ended
 	})
+}
+
+// A founder with an overloaded port may miss the warning of a holder. The new cluster waits until
+// the flood ends, but for one SessionTTL at most.
+func TestVirtualFloodExtendsTheGracePeriod(t *testing.T) {
+	const ttl = 2 * time.Second
+	for _, flood := range []time.Duration{500 * time.Millisecond, time.Hour} {
+		t.Run(flood.String(), func(t *testing.T) {
+			virtual(t, 1, func(w *world) {
+				w.add(3, restarts, func(m *member) {
+					m.cfg.Secret, m.cfg.Insecure = "a-secret-of-this-test-and-of-no-other-one", false
+					m.cfg.SessionTTL = ttl
+				})
+				ctx, cancel := context.WithTimeout(context.Background(), flood)
+				began := time.Now()
+				w.outsider(ctx, "10.9.9.9", w.members[1], 520)
+				w.startVoters(3)
+				w.members[0].lock("k")
+				if took, want := time.Since(began), min(flood, ttl); took < want || took > want+time.Second {
+					w.t.Errorf("the first lock is granted after %s, want about %s", took, want)
+				}
+				cancel()
+				time.Sleep(time.Second) // until the outsider has ended
+			})
+		})
+	}
 }

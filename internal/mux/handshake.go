@@ -250,6 +250,7 @@ func (m *Mux) secure(c *Conn, deadline time.Time, server bool) error {
 	begun, price := false, time.Duration(0)
 	s, took, err := m.cfg.Secure(c.raw, server, func(member bool) error {
 		if price, begun = m.budget.begin(time.Now(), c.host, member); !begun {
+			m.noteOverload()
 			return errBusy
 		}
 		m.mu.Lock()

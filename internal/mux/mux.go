@@ -88,8 +88,9 @@ type Mux struct {
 	strangers strangers
 	budget    budget // of processor time for incoming handshakes
 
-	rejected    atomic.Int64          // handshakes for which the accept loop has not paused yet
-	acceptError atomic.Pointer[error] // of the latest try to accept a stream; nil: it was accepted
+	rejected    atomic.Int64              // handshakes for which the accept loop has not paused yet
+	overloaded  atomic.Pointer[time.Time] // see OverloadedSince; nil: never
+	acceptError atomic.Pointer[error]     // of the latest try to accept a stream; nil: it was accepted
 }
 
 // New starts accepting streams.
@@ -264,6 +265,7 @@ const (
 // acceptLoop survives what passes by itself, above all a process that is out of file descriptors.
 func (m *Mux) acceptLoop() {
 	backoff := acceptBackoffMin
+	var resumed time.Time // after the last pause
 	for {
 		raw, err := m.cfg.Listener.Accept()
 		if err == nil {
@@ -272,7 +274,11 @@ func (m *Mux) acceptLoop() {
 			m.incoming(raw)
 			if m.rejected.Load() >= rejectedPerPause {
 				m.rejected.Add(-rejectedPerPause)
+				if time.Since(resumed) < acceptPause { // connections may queue up in the kernel
+					m.noteOverload()
+				}
 				m.pause(acceptPause)
+				resumed = time.Now()
 			}
 			continue
 		}
@@ -321,6 +327,7 @@ func (m *Mux) incoming(raw net.Conn) {
 	}
 	m.mu.Unlock()
 	if !ok {
+		m.noteOverload()
 		raw.Close() // nothing of it has been read, so there is nobody to answer
 		m.rejected.Add(1)
 		if m.ctx.Err() == nil && m.quiet.may(c.host, "pending") {

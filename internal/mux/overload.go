@@ -2,12 +2,26 @@ package mux
 
 import "time"
 
+// OverloadedSince reports whether the Mux has rejected, evicted or throttled incoming handshakes
+// for load at t or later. The Hello of a member may then be lost. Without Config.Secure it reports
+// false: every dialer is a member there.
+func (m *Mux) OverloadedSince(t time.Time) bool {
+	at := m.overloaded.Load()
+	return m.cfg.Secure != nil && at != nil && !at.Before(t)
+}
+
+func (m *Mux) noteOverload() {
+	now := time.Now()
+	m.overloaded.Store(&now)
+}
+
 // makeRoom closes one pending handshake if there is no place for another handshake of host.
 func (m *Mux) makeRoom(host string) {
 	victim := m.chooseVictim(host)
 	if victim == nil {
 		return
 	}
+	m.noteOverload()
 	victim.abort()
 	if m.quiet.may(victim.host, "crowd") {
 		m.log.Warn("a stream in its handshake was closed to make room: this address has too many", "addr", victim.host)

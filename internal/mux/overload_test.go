@@ -54,3 +54,37 @@ func TestUnprovenHandshakesAreEvictedFirst(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyLostOrThrottledHandshakesAreAnOverload(t *testing.T) {
+	for name, c := range map[string]struct {
+		first string
+		dials int
+		pause time.Duration
+		want  bool
+	}{
+		"members":       {"kc", 30, 0, false},
+		"health checks": {"x", 100, 10 * time.Millisecond, false},
+		"evicted":       {"", 33, 0, true},
+		"no place":      {"k", 33, 0, true},
+		"budget spent":  {"f", 30, 10 * time.Millisecond, true},
+		"throttled":     {"x", 100, 0, true},
+	} {
+		bubble.Test(t, func(t *testing.T) {
+			m, p, _ := start(t, byFirstByte)
+			began := time.Now()
+			for i := range c.dials {
+				if conn := p.dialFrom(t, "10.0.0.7"); c.first != "" {
+					_, _ = conn.Write([]byte{c.first[i%len(c.first)]})
+				}
+				synctest.Wait()
+				time.Sleep(c.pause)
+			}
+			if got := m.OverloadedSince(began); got != c.want {
+				t.Errorf("%s: overloaded is %t", name, got)
+			}
+			if m.OverloadedSince(time.Now().Add(1)) {
+				t.Errorf("%s: the overload does not end", name)
+			}
+		})
+	}
+}

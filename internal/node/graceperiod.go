@@ -24,7 +24,8 @@ import (
 //  2. Every process remembers what it hears in this way from its start on (otherClusters).
 //  3. The leader of the new cluster asks every process that it sees (askFounders). Each process
 //     answers once it has listened for listenFor. It also names the configured addresses that have
-//     not answered it yet.
+//     not answered it yet. An overload of its port counts like such an address: the process may
+//     have missed a Hello.
 //     The leader leaves out the processes that have given up their locks since: a client lists few of them.
 //  4. The leader commits the end of the grace period when no process knows of a lock that may still
 //     be held, and every configured address has answered. For addresses that do not answer it waits
@@ -154,11 +155,16 @@ func decodeGraceReply(body []byte, now time.Time) (graceReply, error) {
 
 // vouch answers the leader of a new cluster, once this process has listened for long enough.
 func (n *Node) vouch(ctx context.Context) (graceReply, error) {
-	if err := n.listen(ctx); err != nil {
+	overloaded, err := n.listen(ctx)
+	if err != nil {
 		return graceReply{}, err
 	}
 	n.others.drop(n.ended())
 	a := graceReply{held: n.others.but(n.clusterID(), time.Now()), unanswered: n.withoutOtherGroups(n.gossip.KnownUnanswered())}
+	if overloaded { // first, so that the limit does not remove it
+		text := fmt.Sprintf("any process that cannot reach the overloaded port of %q", n.cfg.Name)
+		a.unanswered = slices.Insert(a.unanswered, 0, text)
+	}
 	a.unanswered = a.unanswered[:min(len(a.unanswered), maxUnanswered)]
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -169,8 +175,8 @@ func (n *Node) vouch(ctx context.Context) (graceReply, error) {
 }
 
 // listen waits until this process has heard of the locks of every process without a leader that can reach it. It begins again when one of
-// them gives up its locks.
-func (n *Node) listen(ctx context.Context) error {
+// them gives up its locks. overloaded reports whether the port may have lost a Hello in that time.
+func (n *Node) listen(ctx context.Context) (overloaded bool, err error) {
 	for {
 		n.mu.Lock()
 		since := n.listening
@@ -182,15 +188,16 @@ func (n *Node) listen(ctx context.Context) error {
 		select {
 		case <-time.After(left):
 		case <-ctx.Done():
-			return ctx.Err()
+			return false, ctx.Err()
 		case <-n.ctx.Done():
-			return n.ctx.Err()
+			return false, n.ctx.Err()
 		}
 	}
+	since := time.Now().Add(-listenFor)
 	late, cancel := context.WithTimeout(ctx, handshakeWait)
 	defer cancel()
 	n.mux.AwaitHandshakes(late) // one of them may come from a process far away, which has dialed in time
-	return nil
+	return n.mux.OverloadedSince(since), nil
 }
 
 // withoutOtherGroups returns addrs except those of processes that belong to another group: these hold no locks of this one.

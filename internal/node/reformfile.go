@@ -38,7 +38,11 @@ func (n *Node) askWhetherOver() bool {
 			over.Store(true)
 		}
 	})
-	return over.Load() && n.listen(n.ctx) == nil && !n.inUse()
+	if !over.Load() {
+		return false
+	}
+	_, err := n.listen(n.ctx)
+	return err == nil && !n.inUse()
 }
 
 // inUse reports whether a lock of this process's cluster may still be held: a member has had a leader within the
