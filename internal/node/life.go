@@ -43,6 +43,7 @@ type life struct {
 	seatless sparse    // what the log says of seats that could not be taken
 	unread   sparse    // what the log says of a file "reform" that can't be read
 	recovery recovery
+	claims   claims
 
 	namesakeAt time.Time // when a process with the same name was last asked
 }
@@ -57,7 +58,7 @@ func newLife(n *Node, saved founding.Saved) *life {
 	return &life{
 		n: n, machine: founding.New(cfg, saved), clock: clock.Monotonic(),
 		memory: newMemory(), events: make(chan founding.Event, maxFounding), calls: make(chan func()), answers: make(chan founding.Led, 1),
-		doubts: make(chan doubt, 1),
+		doubts: make(chan doubt, 1), claims: claims{confirmed: make(map[claim]time.Time)},
 	}
 }
 
@@ -140,6 +141,9 @@ func (n *Node) leavesAlone() bool { return n.resigned.Load() && n.clusterID().Is
 // view is what gossip says now, as the machine wants it.
 func (f *life) view() founding.View {
 	members, complete := f.n.gossip.Survey()
+	if own := f.machine.Cluster(); !own.IsZero() && !f.machine.Joined() && !f.machine.Open() {
+		members = f.confirmedOnly(members, own)
+	}
 	latest := latestAt(members)
 	v := founding.View{Members: make([]founding.Peer, 0, len(members)), Unanswered: !complete}
 	for _, m := range members {

@@ -1,0 +1,83 @@
+package node
+
+import (
+	"errors"
+	"maps"
+	"math/rand/v2"
+	"time"
+
+	"github.com/godistlock/distlock/internal/gossip"
+	"github.com/godistlock/distlock/internal/mux"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// Gossip is a hint: a packet may be late. A founder gives up its unopened cluster for another one
+// that is open or has a leader. So that news counts only after the process that claims it has
+// confirmed it in a call. Other processes give up nothing: they wait, and ask the leader (askNews).
+
+const (
+	confirmEvery = 100 * time.Millisecond // at most one call in this time
+	confirmedFor = 3 * time.Second        // an answer counts for so long
+)
+
+// claim says that a cluster is open, or else that it has a leader.
+type claim struct {
+	cluster wire.UUID
+	open    bool
+}
+
+// claims is the life loop's record of confirmations.
+type claims struct {
+	confirmed map[claim]time.Time
+	asked     time.Time
+}
+
+// confirmedOnly returns a copy of members without the unconfirmed claims about clusters other than
+// own. It begins to ask one of the processes that make such claims.
+func (f *life) confirmedOnly(members []gossip.Member, own wire.UUID) (out []gossip.Member) {
+	c := &f.claims
+	maps.DeleteFunc(c.confirmed, func(_ claim, at time.Time) bool { return time.Since(at) >= confirmedFor })
+	var claimants []gossip.Member
+	for _, m := range members {
+		if lives(m) && m.Cluster != own && (m.Open || m.Leader) {
+			claimants = append(claimants, m)
+			if _, ok := c.confirmed[claim{m.Cluster, m.Open}]; !ok {
+				m.Open, m.Leader = false, false
+			}
+		}
+		out = append(out, m)
+	}
+	if len(claimants) > 0 && time.Since(c.asked) >= confirmEvery {
+		c.asked = time.Now()
+		m := claimants[rand.N(len(claimants))]
+		f.n.spawn(func() { f.confirmClaim(m) }) // ends with the timeout of the call
+	}
+	return out
+}
+
+// confirmClaim records the claim of m if m confirms it.
+func (f *life) confirmClaim(m gossip.Member) {
+	if !f.n.confirms(m) {
+		return
+	}
+	_ = f.onLoop(f.n.ctx, func() error { // fails only when the node ends
+		f.claims.confirmed[claim{m.Cluster, m.Open}] = time.Now()
+		f.step(f.view())
+		return nil
+	})
+}
+
+// confirms reports whether m says in a call what gossip says of it. A member of an open cluster
+// does so by its refusal of a caller from another cluster.
+func (n *Node) confirms(m gossip.Member) bool {
+	body, who, err := n.callAt(n.ctx, m.Addr, wire.UUID{}, callWho, nil)
+	var refused *mux.RefusedError
+	if errors.As(err, &refused) {
+		return hasForgotten(err) && refused.Welcome.Instance == m.Instance && refused.Welcome.Cluster == m.Cluster
+	}
+	if err != nil || m.Open || who.Instance != m.Instance || who.Cluster != m.Cluster {
+		return false
+	}
+	reply, err := decodeLeadReply(body)
+	return err == nil && reply.leads
+}
