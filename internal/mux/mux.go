@@ -11,6 +11,7 @@ import (
 	"maps"
 	"net"
 	"net/netip"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -257,9 +258,10 @@ const (
 	acceptBackoffMax = time.Second
 
 	// A handshake that is rejected by its first message costs 100 to 140 µs. So 1,500 in a second need about a fifth of one core.
-	// Further connections wait in the kernel.
-	rejectedPerPause = 15
-	acceptPause      = 10 * time.Millisecond
+	// Further connections wait in the kernel. Few are served in a row, because a Lock may wait behind them.
+	rejectedPerPause = 3
+	acceptPause      = 2 * time.Millisecond
+	floodFor         = 100 * time.Millisecond // after a pause, the next connections are likely from the same flood
 )
 
 // acceptLoop survives what passes by itself, above all a process that is out of file descriptors.
@@ -272,6 +274,9 @@ func (m *Mux) acceptLoop() {
 			backoff = acceptBackoffMin
 			m.acceptError.Store(nil)
 			m.incoming(raw)
+			if time.Since(resumed) < floodFor {
+				runtime.Gosched() // the handshake runs first: else hundreds are accepted before one is rejected
+			}
 			if m.rejected.Load() >= rejectedPerPause {
 				m.rejected.Add(-rejectedPerPause)
 				if time.Since(resumed) < acceptPause { // connections may queue up in the kernel
