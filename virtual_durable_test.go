@@ -181,3 +181,25 @@ func TestVirtualScaleDownWithDirectories(t *testing.T) {
 		}
 	})
 }
+
+// A process with a DataDir joins a cluster in memory just after its leader has died. It must not
+// store that cluster: after a restart it would wait for voters that can never return.
+func TestVirtualDirectoryDoesNotKeepAMemoryCluster(t *testing.T) {
+	virtual(t, 4, func(w *world) {
+		w.add(2, func(m *member) { m.cfg.Expect = 2 })
+		w.startVoters(2)
+		first := w.leader()
+		second := w.others(first)[0]
+		first.crash()
+		time.Sleep(time.Second + chance(w.rng, time.Second))
+		first.moveTo("10.0.9.1")
+		onDisk(first)
+		first.begin()
+		time.Sleep(10 * time.Second)
+		first.crash()
+		second.crash()
+		onDisk(second)
+		w.start()
+		w.recovers(20 * time.Second)
+	})
+}

@@ -43,6 +43,9 @@ func (m *Machine) led(ev Led) {
 		b.dissolved = m.now
 	}
 	if ev.Open {
+		if ev.Memory {
+			m.memory = ev.Cluster
+		}
 		m.expect(0)
 		m.survivor = true
 		m.s.Open, m.s.Confirmed, m.s.Bootstrap, m.s.Charter = true, true, false, wire.Charter{}

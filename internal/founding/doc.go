@@ -17,6 +17,7 @@
 //   - All founding voters have a DataDir, or none of them has one. If there are free processes of both kinds, only the kind with more
 //     processes votes, and the durable kind if there are as many of both, or if Over.Durable says so. The others confirm. But a process without a DataDir that
 //     has not belonged to an open cluster refuses a durable one.
+//   - An inviter does not bootstrap if two of the founders have the same name.
 //   - A name that should invite but does not is overtaken after Timeouts.Patience.
 //   - Who knows no cluster joins an open one that it sees, or else an unopened one that is led, as a further confirmer, even if it once
 //     refused its invitation.

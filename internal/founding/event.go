@@ -59,6 +59,7 @@ type (
 		Open      bool // the cluster has opened: a committed fact
 		Confirmed bool // this server's confirmation is committed
 		Dissolved bool // the end of the cluster is committed: it will never open
+		Memory    bool // a member has said that the voters have no DataDir
 	}
 
 	// Confirmed answers Confirm: the confirmation is committed.

@@ -160,7 +160,11 @@ func (m *Machine) driveRound() {
 		return
 	}
 	if len(r.accepted) == len(r.invited) {
-		m.bootstrap()
+		if name := duplicateName(m.cfg.Self, r.invited); name != "" { // both have answered, so neither is a dead run
+			m.abort(fmt.Sprintf("two processes have the name %q", name), nil)
+		} else {
+			m.bootstrap()
+		}
 		return
 	}
 	if m.now >= r.deadline {
@@ -190,6 +194,16 @@ func (m *Machine) driveRound() {
 			})
 		}
 	}
+}
+
+// duplicateName returns a name that two of the processes have, or "". others are sorted by name.
+func duplicateName(self Process, others []Process) string {
+	for i, p := range others {
+		if p.Name == self.Name || i > 0 && p.Name == others[i-1].Name {
+			return p.Name
+		}
+	}
+	return ""
 }
 
 // abort releases all who accepted. Those who did not answer, or blamed, are left out next time if possible.

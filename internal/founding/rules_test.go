@@ -388,3 +388,20 @@ func TestOneThatHasPeersAsksThemFirst(t *testing.T) {
 		t.Error("waits for ever for peers that don't answer")
 	}
 }
+
+func TestEqualNamesFoundNoCluster(t *testing.T) {
+	for _, name := range []string{"b", "c"} { // of the inviter, and of another process
+		m, duplicate := machine("b"), peer("d")
+		duplicate.Name = name
+		m.Step(0, view(peer("c"), duplicate))
+		if acts := m.Step(m.t.Settle, view(peer("c"), duplicate)); len(sent(acts, wire.FoundingInvite)) != 2 {
+			t.Fatalf("no round: %+v", acts)
+		}
+		accepted := answer(m.s.Charter, wire.VerdictAccepted)
+		m.Step(m.t.Settle, Received{who("c"), accepted})
+		acts := m.Step(m.t.Settle, Received{duplicate.Process, accepted})
+		if has[StartRaft](acts) || len(sent(acts, wire.FoundingRelease)) != 2 {
+			t.Errorf("two processes are named %q: %+v", name, acts)
+		}
+	}
+}

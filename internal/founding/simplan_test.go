@@ -77,9 +77,6 @@ func newSim(seed uint64, trace bool, change ...func(*plan)) *sim {
 	for i := range s.plan.n {
 		p := &proc{id: i, name: string(rune('a' + names[i])), mayVote: i >= s.plan.noVote, expect: s.plan.expect, rate: 1}
 		p.durable = s.plan.durable && i < s.plan.n-s.plan.memory
-		if s.chance(0.05) {
-			p.name = "a" // names can tie
-		}
 		if i < s.plan.odd {
 			p.expect = 1 + s.rng.IntN(s.plan.n)
 		}

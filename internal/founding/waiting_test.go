@@ -73,7 +73,7 @@ func TestWaiting(t *testing.T) {
 			return m
 		}(), []string{`"b" has Expect 3`, `"a" has 2`, "set the same on all processes"}},
 		"a guest":           {free(machine("b"), peer("a").in(x.Cluster, true, true)), []string{"is open", `an answer from its leader "a"`}},
-		"a leaderless host": {free(machine("b"), peer("a").in(x.Cluster, true, false)), []string{"is open but has no leader", `missing and what to do: "a"`}},
+		"a leaderless host": {free(machine("b"), peer("a").in(x.Cluster, true, false)), []string{"is open but has no leader", `see the log of "a"`}},
 		"voters are missing": {bound([]Peer{peer("c")}, Led{}), []string{
 			"only 1 of its 3 voters are alive and 2 are needed", `reconnect the missing voters: "a", "c"`, "if they have ended, restart this process"}},
 		"voters elect":           {bound([]Peer{in("a")}, Led{}), []string{"2 of its 3 voters are alive and have to elect a leader"}},

@@ -100,7 +100,7 @@ func (n *Node) who(ctx context.Context) leadReply {
 	if g := n.group.Load(); g != nil {
 		view := g.fsm.View()
 		a.applied = g.raft.AppliedIndex()
-		a.cluster, a.open, a.dissolved = view.Cluster(), view.Open(), view.Dissolved()
+		a.cluster, a.open, a.dissolved, a.durable = view.Cluster(), view.Open(), view.Dissolved(), view.Durable()
 	}
 	if l := n.lead.Load(); l != nil && l.isReady() {
 		a.leads, a.leader, a.addr, a.term = true, n.serverID(), n.cfg.Addr, l.term

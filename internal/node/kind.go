@@ -38,6 +38,13 @@ func (n *Node) checkKind(cluster wire.UUID, durable bool) error {
 	return nil
 }
 
+// expectsLogs reports whether missing voters can return with their logs, as far as this process knows.
+func (n *Node) expectsLogs() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.cfg.Dir != "" && n.otherKind != n.ident.Cluster
+}
+
 // Durable reports whether the voters of this process's cluster have DataDirs, as far as its log says.
 func (n *Node) Durable() bool {
 	fsm := n.fsm.Load()

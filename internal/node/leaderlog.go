@@ -65,7 +65,7 @@ func (n *Node) presentLeader() wire.UUID {
 func (n *Node) logLeader() {
 	leader := n.presentLeader()
 	lost := n.leaderLog.lost
-	emptied := !lost.IsZero() && n.cfg.Dir != "" && n.Open() && n.votersEmptied() // a cluster in memory recovers by itself
+	emptied := !lost.IsZero() && n.expectsLogs() && n.Open() && n.votersEmptied() // a cluster in memory recovers by itself
 	took, due := n.leaderLog.note(time.Now(), !leader.IsZero() && n.Open(), emptied)
 	switch {
 	case !due:
@@ -120,7 +120,7 @@ func (n *Node) logNoLeader(lost time.Time, took time.Duration) {
 		}
 	}
 	slices.Sort(missing)
-	n.logger.Warn(noLeaderPhrase+nextStep(reasons, n.cfg.Dir != "", took >= goneFor), "took", took.Round(time.Second),
+	n.logger.Warn(noLeaderPhrase+nextStep(reasons, n.expectsLogs(), took >= goneFor), "took", took.Round(time.Second),
 		"voters", voters, "missing", strings.Join(missing, ", "))
 }
 

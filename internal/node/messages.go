@@ -20,7 +20,7 @@ type leadReply struct {
 	// leadership is, with cluster, the leadership term that answers. It is zero in answers to callWho and
 	// where leads is false.
 	leadership wire.UUID
-	durable    bool // with leads: voters keep their logs on disk
+	durable    bool // voters keep their logs on disk
 }
 
 // leadCall asks a process whether it leads. If it does not know a leader other than that of over and term,

@@ -28,8 +28,8 @@ func (f *life) checkNamesake() {
 	if f.machine.Joined() || time.Since(f.namesakeAt) < namesakeEvery {
 		return
 	}
-	for _, m := range n.gossip.Members() {
-		if m.Name != n.cfg.Name || m.Instance == n.cfg.Instance || m.Addr == n.cfg.Addr || !lives(m) || m.Open {
+	for _, m := range latestAt(n.gossip.Members()) { // in random order, so that a dead run hides no living one
+		if m.Name != n.cfg.Name || m.Instance == n.cfg.Instance || m.Addr == n.cfg.Addr || m.Open {
 			continue
 		}
 		f.namesakeAt = time.Now()

@@ -45,6 +45,7 @@ func (f *life) askNews() {
 		r, err := f.n.askForLeader(ctx, func(r leadReply) bool { return r.leads || r.open && r.cluster == cluster && !r.leader.IsZero() })
 		if err == nil && r.cluster == cluster {
 			led.Leader, led.Founded, led.Open, led.Dissolved = r.leads, true, r.open, r.dissolved
+			led.Memory = !r.durable
 		}
 		f.answers <- led // cap 1, and only one question at a time
 	})

@@ -44,7 +44,7 @@ func (n *Node) Waiting() string {
 	n.mu.Lock()
 	lost := n.leaderLost
 	n.mu.Unlock()
-	return text + "; " + nextStep(reasons, n.cfg.Dir != "", time.Since(lost) >= goneFor)
+	return text + "; " + nextStep(reasons, n.expectsLogs(), time.Since(lost) >= goneFor)
 }
 
 // diskHangs says why this process neither votes nor leads while n.muted is set.
