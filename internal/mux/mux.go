@@ -114,6 +114,8 @@ func New(cfg Config) *Mux {
 }
 
 // AwaitHandshakes waits until the incoming handshakes that are under way now have ended, or ctx ends.
+// If a handshake has begun and is not over by then, that counts as an overload: it may be queued
+// behind those of outsiders.
 func (m *Mux) AwaitHandshakes(ctx context.Context) {
 	m.mu.Lock()
 	begun := maps.Clone(m.pending)
@@ -124,6 +126,7 @@ func (m *Mux) AwaitHandshakes(ctx context.Context) {
 		select {
 		case <-t.C:
 		case <-ctx.Done():
+			m.noteUnfinished(begun)
 			return
 		}
 		m.mu.Lock()

@@ -15,6 +15,17 @@ func (m *Mux) noteOverload() {
 	m.overloaded.Store(&now)
 }
 
+// noteUnfinished notes an overload if one of the handshakes is past its first message.
+func (m *Mux) noteUnfinished(handshakes map[*Conn]struct{}) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for c := range handshakes {
+		if !c.stays.IsZero() {
+			m.noteOverload()
+		}
+	}
+}
+
 // makeRoom closes one pending handshake if there is no place for another handshake of host.
 func (m *Mux) makeRoom(host string) {
 	victim := m.chooseVictim(host)

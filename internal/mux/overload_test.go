@@ -1,6 +1,7 @@
 package mux
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"net"
@@ -84,6 +85,25 @@ func TestOnlyLostOrThrottledHandshakesAreAnOverload(t *testing.T) {
 			}
 			if m.OverloadedSince(time.Now().Add(1)) {
 				t.Errorf("%s: the overload does not end", name)
+			}
+		})
+	}
+}
+
+func TestUnfinishedHandshakeIsAnOverload(t *testing.T) {
+	for first, want := range map[string]bool{"": false, "k": true} {
+		bubble.Test(t, func(t *testing.T) {
+			m, p, _ := start(t, byFirstByte)
+			began := time.Now()
+			if c := p.dialFrom(t, "10.0.0.7"); first != "" {
+				_, _ = c.Write([]byte(first))
+			}
+			synctest.Wait()
+			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+			defer cancel()
+			m.AwaitHandshakes(ctx)
+			if got := m.OverloadedSince(began); got != want {
+				t.Errorf("first message %q: overloaded is %t", first, got)
 			}
 		})
 	}
