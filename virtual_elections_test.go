@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -285,5 +286,26 @@ func TestVirtualElectionAfterALongWait(t *testing.T) {
 			w.errorf("the first lock was granted %s after the voter had returned", took)
 		}
 		<-lost[0].joining.done
+	})
+}
+
+// A former leader has measured a slow standby. That must not delay the next election.
+func TestVirtualSlowStandbyDelaysNoElection(t *testing.T) {
+	virtual(t, 2, func(w *world) {
+		w.add(4, func(m *member) { m.cfg.SessionTTL = defaultSessionTTL })
+		w.startVoters(3)
+		w.haveRoles(time.Minute, 3, 1, 0)
+		first, voters := w.leader(), w.withRole(Voter)
+		w.apart(w.withRole(Standby), voters, 900*time.Millisecond)
+		time.Sleep(5 * time.Second)
+		rest := slices.DeleteFunc(voters, func(m *member) bool { return m == first })
+		for _, m := range rest {
+			w.net.Cut(first.ip, m.ip)
+		}
+		second := w.leader(rest...)
+		w.net.HealAll()
+		time.Sleep(500 * time.Millisecond)
+		w.net.Isolate(second.ip)
+		w.serves(first, 2500*time.Millisecond)
 	})
 }

@@ -13,6 +13,7 @@ import (
 const (
 	timeoutFactor  = 3               // a timeout is so many times as long as a slow answer
 	longestTimeout = 3 * time.Second // bounds the result
+	longestSilence = time.Second     // bounds how long a follower waits for its leader
 	latencyKept    = 5 * time.Second // a slow answer counts for so long
 )
 
@@ -52,17 +53,19 @@ func (l *latency) slowButAlive(now time.Time) bool {
 	return timeout > electionTimeout && now.Sub(l.answered) < timeout
 }
 
-// adaptTimeouts sets Raft's timeouts for the slowest server. A leader keeps the short ones, because
+// adaptTimeouts sets Raft's timeouts so that a majority can answer. A leader keeps the short ones:
 // Raft derives the interval of heartbeats from them. gate.heartbeat extends its lease instead.
 func (g *group) adaptTimeouts() error {
 	timeout := electionTimeout
 	if g.raft.State() != raft.Leader {
-		timeout = g.transport.timeout()
+		timeout = g.transport.timeout(g.raft.GetConfiguration().Configuration())
 	}
 	if g.raft.ReloadableConfig().ElectionTimeout == timeout {
 		return nil
 	}
-	return g.reload(func(conf *raft.ReloadableConfig) { conf.ElectionTimeout, conf.HeartbeatTimeout = timeout, timeout })
+	return g.reload(func(conf *raft.ReloadableConfig) {
+		conf.ElectionTimeout, conf.HeartbeatTimeout = timeout, min(timeout, longestSilence)
+	})
 }
 
 // reload changes Raft's configuration.

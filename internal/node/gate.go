@@ -65,6 +65,9 @@ func (g *gate) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raf
 // heartbeat sends a heartbeat. A leader steps down if its heartbeats take longer than leaderLease,
 // and Raft cannot change that value while it runs. So for a server that is slow but alive, heartbeat
 // returns before the answer. No grant relies on that lease: only a commit proves leadership.
+//
+// Only votes can show that a server has become slow. So a leader whose heartbeats become slow gets
+// no longer lease: faster voters may be able to elect another one.
 func (g *gate) heartbeat(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	c := g.contact(id)
 	c.mu.Lock()
@@ -77,7 +80,8 @@ func (g *gate) heartbeat(id raft.ServerID, addr raft.ServerAddress, req *raft.Ap
 		own := *req
 		g.heartbeats.Go(func() { // ends with the timeout of the call
 			defer c.beating.Store(false)
-			_ = g.sendHeartbeat(id, addr, &own, &raft.AppendEntriesResponse{}) // without answers, slowButAlive ends
+			// Without answers, slowButAlive ends.
+			_ = g.measure(id, func() error { return g.sendHeartbeat(id, addr, &own, &raft.AppendEntriesResponse{}) })
 		})
 	}
 	resp.Success = false // the server has confirmed nothing
@@ -85,7 +89,7 @@ func (g *gate) heartbeat(id raft.ServerID, addr raft.ServerAddress, req *raft.Ap
 }
 
 func (g *gate) sendHeartbeat(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	err := g.measure(id, func() error { return g.Transport.AppendEntries(id, addr, req, resp) })
+	err := g.Transport.AppendEntries(id, addr, req, resp)
 	if err == nil {
 		g.up(id)
 		g.answered(id, req.Term, 0)
@@ -114,16 +118,24 @@ func (g *gate) measure(id raft.ServerID, call func() error) error {
 	return nil
 }
 
-// timeout returns the timeout for the slowest server.
-func (g *gate) timeout() time.Duration {
-	longest, now := electionTimeout, time.Now()
-	for _, v := range g.contacts.Range {
-		c := v.(*contact)
+// timeout returns the timeout in which a majority of the voters in conf answers. Voters without a
+// recent answer do not count.
+func (g *gate) timeout(conf raft.Configuration) time.Duration {
+	timeouts, voters, now := []time.Duration{electionTimeout}, 0, time.Now() // the first is this server's
+	for _, s := range conf.Servers {
+		if s.Suffrage != raft.Voter {
+			continue
+		}
+		voters++
+		c := g.contact(s.ID)
 		c.mu.Lock()
-		longest = max(longest, c.latency.timeout(now))
+		if now.Sub(c.latency.answered) < latencyKept {
+			timeouts = append(timeouts, c.latency.timeout(now))
+		}
 		c.mu.Unlock()
 	}
-	return longest
+	slices.Sort(timeouts)
+	return timeouts[min(voters/2, len(timeouts)-1)]
 }
 
 // maxAppendBytes is about how much one request brings. A follower that is behind would else get
