@@ -80,3 +80,30 @@ func TestVirtualANewClusterAsksForTheOldOne(t *testing.T) {
 		w.recovers(20 * time.Second)
 	})
 }
+
+// A cut ends just while three new processes found a cluster behind it. Then all their addresses
+// have answered, but some belong to a cluster that holds locks.
+func TestVirtualCutEndsDuringAFounding(t *testing.T) {
+	virtual(t, 8, func(w *world) {
+		w.add(6, func(m *member) { m.cfg.SessionTTL, m.cfg.Expect = 4*time.Second, 3 })
+		old, rest := w.members[:3], w.members[3:]
+		for _, m := range old {
+			m.begin()
+		}
+		w.within(time.Minute, "the first cluster runs", func() bool { return len(w.running()) == 3 })
+		held := old[0].lock("k")
+		w.net.SetDelays(time.Millisecond, 0)
+		w.apart(old, rest, 30*time.Millisecond)
+		w.net.Partition([]string{rest[0].ip, rest[1].ip, rest[2].ip})
+		for _, m := range rest {
+			m.begin()
+		}
+		time.Sleep(time.Second + chance(w.rng, 300*time.Millisecond))
+		w.net.HealAll()
+		w.within(time.Minute, "all have joined", func() bool { return len(w.running()) == 6 })
+		if _, err := rest[0].cluster().Lock(w.until(5*time.Second), "k"); err == nil {
+			w.fatalf("the key has two holders")
+		}
+		w.unlock(held)
+	})
+}

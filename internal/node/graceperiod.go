@@ -159,8 +159,9 @@ func (n *Node) vouch(ctx context.Context) (graceReply, error) {
 	if err != nil {
 		return graceReply{}, err
 	}
-	n.others.drop(n.ended())
-	a := graceReply{held: n.others.but(n.clusterID(), time.Now()), unanswered: n.withoutOtherGroups(n.gossip.KnownUnanswered())}
+	// In this order: an address that has answered may belong to another cluster.
+	a := graceReply{unanswered: n.withoutOtherGroups(n.gossip.KnownUnanswered())}
+	a.held = n.foreignLocks(ctx)
 	if overloaded { // first, so that the limit does not remove it
 		text := fmt.Sprintf("any process that cannot reach the overloaded port of %q", n.cfg.Name)
 		a.unanswered = slices.Insert(a.unanswered, 0, text)
@@ -225,10 +226,8 @@ func (n *Node) endGracePeriod(l *lead) {
 	var heldUntil time.Time                       // as it was said first
 	n.spawn(func() { n.watchOtherClusters(ctx) }) // ends with ctx
 	for l.group.fsm.View().Silent() {
-		if len(n.others.but(n.clusterID(), time.Now())) > 0 {
-			founders[n.cfg.Name] = true // this process may have heard of them since it vouched
-		}
 		found := n.askFounders(ctx, founders)
+		found.held = append(found.held, n.foreignLocks(ctx)...) // this process may have heard more since it vouched
 		if last := found.last(); heldUntil.IsZero() {
 			heldUntil = last.until
 		} else if last.until.Sub(heldUntil) >= n.longestTTL() {

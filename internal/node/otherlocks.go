@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"math/rand/v2"
 	"net"
 	"slices"
 	"sync"
@@ -134,13 +135,40 @@ func (n *Node) watchOtherClusters(ctx context.Context) {
 	}
 }
 
-// askForOtherClusters dials some known addresses, and records the locks that the answers name. It
-// returns the name of a process whose cluster is not own and may have locks, or "".
+// maxForeign is how many members of other clusters are asked at a time.
+const maxForeign = 8
+
+// foreignMembers returns some processes that gossip lists in an open cluster other than own. It
+// leaves out clusters that are known to be over: their members have no leader, and warn founders.
+func (n *Node) foreignMembers(own wire.UUID) []gossip.Member {
+	all := slices.DeleteFunc(slices.Concat(n.gossip.Members(), n.gossip.Conflicts()), func(m gossip.Member) bool {
+		return !lives(m) || !m.Open || m.Cluster == own || n.isOver(m.Cluster)
+	})
+	rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+	return all[:min(len(all), maxForeign)]
+}
+
+// foreignLocks returns the locks of other clusters that may still be held. It first asks the members
+// of such clusters that gossip lists.
+func (n *Node) foreignLocks(ctx context.Context) []otherLocks {
+	own := n.clusterID()
+	n.askForLocks(ctx, n.foreignMembers(own), own)
+	n.others.drop(n.ended())
+	return n.others.but(own, time.Now())
+}
+
+// askForOtherClusters is askForLocks at some known addresses.
 func (n *Node) askForOtherClusters(ctx context.Context, own wire.UUID) (name string) {
-	asked := n.gossip.Conflicts()
+	asked := n.foreignMembers(own)
 	for _, addr := range n.founderAddresses(ctx) {
 		asked = append(asked, gossip.Member{Meta: gossip.Meta{Addr: addr}})
 	}
+	return n.askForLocks(ctx, asked, own)
+}
+
+// askForLocks dials processes, and records the locks that their answers name. It returns the name
+// of a process whose cluster is not own and may have locks, or "".
+func (n *Node) askForLocks(ctx context.Context, asked []gossip.Member, own wire.UUID) (name string) {
 	ctx, cancel := context.WithTimeout(ctx, warnTimeout)
 	defer cancel()
 	var mu sync.Mutex // guards name
