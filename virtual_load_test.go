@@ -76,7 +76,7 @@ func (l *load) stopped() bool {
 func (l *load) work(m *member, rng *rand.Rand) {
 	for !l.stopped() {
 		c := m.cluster()
-		if c == nil {
+		if c == nil || c.settings.Group == wrongGroup { // the keys of two groups are independent
 			time.Sleep(20 * time.Millisecond)
 			continue
 		}

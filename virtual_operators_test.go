@@ -42,6 +42,9 @@ const (
 	readyWithin  = 2 * time.Minute  // after that a rolling update stops
 )
 
+// wrongGroup is the Group that operators set by mistake.
+const wrongGroup = "other"
+
 // operation is one kind of step.
 type operation struct {
 	name  string
@@ -217,7 +220,7 @@ var operations = []operation{
 		f.mistake(rng, f.pick(rng, 1), "the name of another process", func(cfg *Config) { cfg.Name = next[cfg.Name] })
 	}},
 	{"wrong group", false, func(f *fleet, rng *rand.Rand) {
-		f.mistake(rng, f.pick(rng, 1), "another Group", func(cfg *Config) { cfg.Group = "other" })
+		f.mistake(rng, f.pick(rng, 1), "another Group", func(cfg *Config) { cfg.Group = wrongGroup })
 	}},
 	{"wrong peers", false, func(f *fleet, rng *rand.Rand) {
 		f.mistake(rng, f.pick(rng, 1), "Peers where nothing runs", func(cfg *Config) { cfg.Peers = []string{"10.9.9.9:7950"} })
@@ -226,7 +229,7 @@ var operations = []operation{
 		if slices.ContainsFunc(f.replicas, func(r *replica) bool { return r.cluster() == nil }) {
 			return // an empty DataDir would belong to the other Group for good
 		}
-		f.mistake(rng, slices.Clone(f.replicas), "another Group", func(cfg *Config) { cfg.Group = "other" })
+		f.mistake(rng, slices.Clone(f.replicas), "another Group", func(cfg *Config) { cfg.Group = wrongGroup })
 	}},
 	{"wrong secret", false, func(f *fleet, rng *rand.Rand) {
 		f.mistake(rng, f.pick(rng, 1), "a Secret that the others lack", func(cfg *Config) { cfg.Secret, cfg.Insecure = strings.Repeat("secret", 8), false })
