@@ -25,6 +25,7 @@ type running struct {
 	seen  []string
 }
 
+// startDemo starts a demo. Tests run one at a time: two demos could pick the same free port.
 func startDemo(t *testing.T, args ...string) *running {
 	t.Helper()
 	exe, err := os.Executable()
@@ -152,7 +153,6 @@ func (r *running) exitCode(t *testing.T) int {
 }
 
 func TestDemo(t *testing.T) {
-	t.Parallel()
 	r := startDemo(t, "-duration", "5s", "-seed", "5")
 	r.until(t, "")
 	code := r.exitCode(t)
@@ -167,7 +167,6 @@ func TestDemo(t *testing.T) {
 }
 
 func TestDemoInterrupted(t *testing.T) {
-	t.Parallel()
 	r := startDemo(t, "-memory")
 	r.until(t, "newest fence")
 	if err := r.cmd.Process.Signal(os.Interrupt); err != nil {
@@ -182,7 +181,6 @@ func TestDemoInterrupted(t *testing.T) {
 
 // TestDemoParentKilled kills the parent while one of its shops is paused: even that one must notice.
 func TestDemoParentKilled(t *testing.T) {
-	t.Parallel()
 	r := startDemo(t, "-duration", "1s")
 	r.until(t, "It holds fence")
 	if err := r.cmd.Process.Kill(); err != nil {
