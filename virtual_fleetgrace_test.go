@@ -1,6 +1,9 @@
 package distlock
 
 import (
+	"context"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -34,5 +37,34 @@ func TestVirtualFleetRecovers(t *testing.T) {
 		if took := time.Since(killed); took > limit {
 			w.errorf("the first grant came %s after the voters had started again", took)
 		}
+	})
+}
+
+// All of a fleet but one holder are killed, and the voters return at new addresses. No other member
+// is left to warn them, so the holder must dial often enough by itself.
+func TestVirtualLastHolderOfAFleetWarns(t *testing.T) {
+	virtual(t, 2, func(w *world) {
+		const size = 24
+		w.add(size, func(m *member) { m.cfg.SessionTTL, m.cfg.Expect, m.cfg.NoVote = defaultSessionTTL, 3, m.i >= 3 })
+		seeds, moved := w.peers[:3], []string{"10.1.0.1:7950", "10.1.0.2:7950", "10.1.0.3:7950"}
+		var peers atomic.Pointer[[]string]
+		peers.Store(&seeds)
+		for _, m := range w.members {
+			m.cfg.Peers, m.cfg.Discover = nil, func(context.Context) ([]string, error) { return *peers.Load(), nil }
+		}
+		w.startVoters(3)
+		time.Sleep(3 * time.Second)
+		held := w.members[size-1].lock("k")
+		for _, m := range w.members[:size-1] {
+			m.crash()
+		}
+		peers.Store(&moved)
+		time.Sleep(500*time.Millisecond + chance(w.rng, 2*time.Second))
+		for i, m := range w.members[:3] {
+			m.moveTo(strings.TrimSuffix(moved[i], ":7950"))
+			m.begin()
+		}
+		<-w.members[0].joining.done
+		w.heldUntilGranted(held, w.members[0])
 	})
 }

@@ -107,3 +107,25 @@ func TestVirtualCutEndsDuringAFounding(t *testing.T) {
 		w.unlock(held)
 	})
 }
+
+// A cluster is scaled up while its ports answer only after seconds, as under a flood. The new
+// processes found a cluster of their own, but it grants nothing.
+func TestVirtualSlowPortsHideNoCluster(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		w.add(3, func(m *member) { m.cfg.SessionTTL = defaultSessionTTL })
+		w.startVoters(3)
+		held := w.members[0].lock("k")
+		w.add(3, func(m *member) { m.cfg.SessionTTL = defaultSessionTTL })
+		w.apart(w.members[:3], w.members[3:], 1500*time.Millisecond)
+		w.start()
+		if _, err := w.members[3].cluster().Lock(w.until(35*time.Second), "k"); err == nil {
+			w.fatalf("the key has two holders")
+		}
+		w.apart(w.members[:3], w.members[3:], time.Millisecond)
+		w.unlock(held)
+		w.recovers(20 * time.Second)
+		if clusters := w.clusters(); len(clusters) != 1 {
+			w.errorf("clusters: %v", clusters)
+		}
+	})
+}

@@ -74,6 +74,7 @@ type Gossip struct {
 	update  chan struct{} // cap 1: Self has changed
 	wake    chan struct{} // cap 1: whether to look for others may have changed
 	hurry   chan struct{} // cap 1: Hurry was called
+	free    chan struct{} // cap 1: this process has left an open cluster
 	news    chan struct{} // cap 1: Members has changed; see sharer
 
 	ctx    context.Context // ends with Close
@@ -113,7 +114,7 @@ func Start(cfg Config) (*Gossip, error) {
 	g := &Gossip{
 		cfg: cfg, log: cfg.Logger, node: cfg.Self.Instance.String(),
 		changed: make(chan struct{}, 1), update: make(chan struct{}, 1), wake: make(chan struct{}, 1), hurry: make(chan struct{}, 1),
-		news: make(chan struct{}, 1),
+		news: make(chan struct{}, 1), free: make(chan struct{}, 1),
 		life: make(turn, 1),
 	}
 	g.members.init(cfg.Self, cfg.Logger)
@@ -204,7 +205,11 @@ func (g *Gossip) Hurry() { hint(g.hurry) }
 
 // Update changes what this process says of itself. It returns at once; a burst of updates is sent as one.
 func (g *Gossip) Update(m Meta) {
+	wasOpen := g.members.selfMeta().Open
 	if g.members.setSelf(m) {
+		if wasOpen && !m.Open {
+			hint(g.free)
+		}
 		hint(g.update)
 		hint(g.wake)
 		hint(g.changed)

@@ -311,6 +311,7 @@ const (
 )
 
 // pause waits for d. A calm one, which has a soon, is over when others are missing, and soon after it began when Hurry is called.
+// Every pause ends when this process leaves its cluster: another cluster may accept it now.
 func (g *Gossip) pause(d, soon time.Duration) ending {
 	began, end := time.Now(), passed
 	timer := time.NewTimer(d)
@@ -323,6 +324,8 @@ func (g *Gossip) pause(d, soon time.Duration) ending {
 			if soon > 0 && !g.members.enough() {
 				return passed
 			}
+		case <-g.free:
+			return passed
 		case <-g.hurry:
 			if soon > 0 && end != hurried {
 				end = hurried

@@ -45,6 +45,10 @@ const (
 	// processes of a first start rarely start at the same moment. Later, locks wait.
 	joinPatience = 3 * time.Second
 
+	// leastGrace is how long each leader waits for silent addresses, however long earlier leaders
+	// have waited. It must ask for other clusters itself.
+	leastGrace = time.Second
+
 	firstTick     = 100 * time.Millisecond // between two rounds of questions, within joinPatience
 	graceTick     = time.Second            // and later
 	graceTimeout  = listenFor + time.Second
@@ -225,7 +229,7 @@ func (n *Node) endGracePeriod(l *lead) {
 	since := began
 	var heldUntil time.Time                       // as it was said first
 	n.spawn(func() { n.watchOtherClusters(ctx) }) // ends with ctx
-	for l.group.fsm.View().Silent() {
+	for l.group.fsm.View().Silent() && !l.group.fsm.View().Dissolved() {
 		found := n.askFounders(ctx, founders)
 		found.held = append(found.held, n.foreignLocks(ctx)...) // this process may have heard more since it vouched
 		if last := found.last(); heldUntil.IsZero() {
@@ -237,7 +241,7 @@ func (n *Node) endGracePeriod(l *lead) {
 		if at := time.Now().Add(-found.waited); at.Before(since) {
 			since = at // so much of the grace period is over
 		}
-		left := n.longestTTL() - time.Since(since)
+		left := max(n.longestTTL()-time.Since(since), leastGrace-time.Since(began))
 		if found.isEmpty() || len(found.held) == 0 && left <= 0 {
 			if _, err := l.propose(ctx, raftfsm.EndSilence{Term: l.term}); err != nil {
 				return // l is over

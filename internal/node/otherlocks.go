@@ -125,10 +125,14 @@ const askEvery = 250 * time.Millisecond
 // watchOtherClusters asks for the locks of other clusters until ctx ends. A cluster that has a
 // leader warns nobody, so the leader of a new cluster would not hear of it when a cut ends.
 func (n *Node) watchOtherClusters(ctx context.Context) {
-	for pause := listenFor + askEvery; ; pause = askEvery { // an ordinary first start is over before
+	for round, pause := 0, listenFor+askEvery; ; round, pause = round+1, askEvery { // an ordinary first start is over before
+		timeout := warnTimeout
+		if round%4 == 0 { // at a flooded port a connection waits for seconds in the kernel's queue
+			timeout = mux.HandshakeTimeout
+		}
 		select {
 		case <-time.After(pause):
-			n.spawn(func() { n.askForOtherClusters(ctx, n.clusterID()) }) // ends with its timeouts
+			n.spawn(func() { n.askForOtherClusters(ctx, n.clusterID(), timeout) }) // ends with its timeouts
 		case <-ctx.Done():
 			return
 		}
@@ -152,24 +156,24 @@ func (n *Node) foreignMembers(own wire.UUID) []gossip.Member {
 // of such clusters that gossip lists.
 func (n *Node) foreignLocks(ctx context.Context) []otherLocks {
 	own := n.clusterID()
-	n.askForLocks(ctx, n.foreignMembers(own), own)
+	n.askForLocks(ctx, n.foreignMembers(own), own, warnTimeout)
 	n.others.drop(n.ended())
 	return n.others.but(own, time.Now())
 }
 
 // askForOtherClusters is askForLocks at some known addresses.
-func (n *Node) askForOtherClusters(ctx context.Context, own wire.UUID) (name string) {
+func (n *Node) askForOtherClusters(ctx context.Context, own wire.UUID, timeout time.Duration) (name string) {
 	asked := n.foreignMembers(own)
 	for _, addr := range n.founderAddresses(ctx) {
 		asked = append(asked, gossip.Member{Meta: gossip.Meta{Addr: addr}})
 	}
-	return n.askForLocks(ctx, asked, own)
+	return n.askForLocks(ctx, asked, own, timeout)
 }
 
 // askForLocks dials processes, and records the locks that their answers name. It returns the name
 // of a process whose cluster is not own and may have locks, or "".
-func (n *Node) askForLocks(ctx context.Context, asked []gossip.Member, own wire.UUID) (name string) {
-	ctx, cancel := context.WithTimeout(ctx, warnTimeout)
+func (n *Node) askForLocks(ctx context.Context, asked []gossip.Member, own wire.UUID, timeout time.Duration) (name string) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var mu sync.Mutex // guards name
 	each(asked, func(m gossip.Member) {

@@ -72,7 +72,7 @@ func (n *Node) Reform(ctx context.Context, vouched []string) error {
 
 // foundAfter is foundWith for a cluster that is over already. It refuses if the next one exists.
 func (n *Node) foundAfter(ctx context.Context, cluster wire.UUID) error {
-	if name := n.askForOtherClusters(ctx, cluster); name != "" {
+	if name := n.askForOtherClusters(ctx, cluster, warnTimeout); name != "" {
 		return fmt.Errorf("%q belongs to a new cluster already, so nothing is to be repaired: this process joins that cluster", name)
 	}
 	return n.foundWith(ctx, cluster, losses{})

@@ -7,6 +7,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/godistlock/distlock/internal/wire"
@@ -25,9 +26,10 @@ const (
 	// election of the next leader needs.
 	warnEach = 20 * time.Millisecond
 
-	warnTimeout = time.Second // of one dial, and of looking the addresses up
-	maxWarned   = 16          // addresses in one round
-	maxWarnings = 64          // dials at a time
+	aloneAfter  = 400 * time.Millisecond // without an answer of another member
+	warnTimeout = time.Second            // of one dial, and of looking the addresses up
+	maxWarned   = 16                     // addresses in one round
+	maxWarnings = 64                     // dials at a time
 )
 
 // loseLeader notes since when this process has had no way to the leader; the zero time says that it
@@ -79,9 +81,14 @@ func (n *Node) beginWarning(ctx context.Context) (end func()) {
 
 // warnFounders dials the addresses where a new cluster may be founded, again and again, as long as
 // a lock of this cluster may be held. The Hello says all that the founders must know. It reports whether it has dialed any.
+//
+// The members of a fleet take turns, since any of them warns for all. Between its turns a process
+// keeps one connection to another member. If no member answers, the process may be the last one
+// alive, and takes every turn.
 func (n *Node) warnFounders(ctx context.Context) (warned bool) {
-	dials := newWarnings()
-	for wait := max(warnAfter, rand.N(n.warnPause())); ; {
+	w := newWarnings()
+	turn, answered := time.Now().Add(rand.N(n.warnPause())), time.Now()
+	for wait := warnAfter; ; wait = warnEvery/2 + rand.N(warnEvery) {
 		select {
 		case <-time.After(wait):
 		case <-ctx.Done():
@@ -90,24 +97,49 @@ func (n *Node) warnFounders(ctx context.Context) (warned bool) {
 		if n.resigned.Load() || n.heldFor() == 0 {
 			return warned
 		}
-		n.dialFounders(ctx, dials)
+		connected := w.open.Load() > 0
+		if connected {
+			answered = time.Now()
+		}
+		pause, alone := n.warnPause(), time.Since(answered) > aloneAfter+4*n.backoff()
+		switch {
+		case pause == warnEvery || alone || time.Until(turn) < warnEvery/2:
+			n.dialFounders(ctx, w)
+			turn = time.Now().Add(pause/2 + rand.N(pause))
+		case !connected && len(w.slots) < 2:
+			n.dialAll(ctx, w, n.anyClient())
+		}
 		warned = true
-		pause := n.warnPause()
-		wait = pause/2 + rand.N(pause)
 	}
+}
+
+// anyClient returns the address of one other living member without a vote, or none.
+func (n *Node) anyClient() []string {
+	members := n.members()
+	for _, i := range rand.Perm(len(members)) {
+		if m := members[i]; lives(m) && !m.Voter && m.Instance != n.cfg.Instance {
+			return []string{m.Addr}
+		}
+	}
+	return nil
 }
 
 // warnings are the dials of one warnFounders.
 type warnings struct {
 	slots  chan struct{} // holds one value for each dial that is under way
 	warned sync.Map      // the addresses of members that need no further warning now
+	open   atomic.Int32  // how many these are
 }
 
 func newWarnings() *warnings { return &warnings{slots: make(chan struct{}, maxWarnings)} }
 
 // dialFounders dials each of these addresses once, and does not wait for the answers.
 func (n *Node) dialFounders(ctx context.Context, w *warnings) {
-	for _, addr := range n.founderAddresses(ctx) {
+	n.dialAll(ctx, w, n.founderAddresses(ctx))
+}
+
+func (n *Node) dialAll(ctx context.Context, w *warnings, addrs []string) {
+	for _, addr := range addrs {
 		if _, ok := w.warned.Load(addr); ok {
 			continue
 		}
@@ -138,6 +170,8 @@ func (n *Node) warn(ctx context.Context, w *warnings, addr string) {
 		return
 	}
 	defer w.warned.Delete(addr)
+	w.open.Add(1)
+	defer w.open.Add(-1)
 	open, cancel := context.WithTimeout(ctx, n.heldFor()/2) // the member's record of the Hello must not expire
 	defer cancel()
 	defer context.AfterFunc(open, func() { conn.Close() })()
