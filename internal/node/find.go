@@ -51,11 +51,11 @@ func (n *Node) Link(ctx context.Context, sink session.Sink) (session.Link, error
 	n.loseLeader(time.Now())
 	defer n.beginWarning(ctx)()
 	for round := 0; ; round++ {
-		was := n.situation()
+		was, cluster := n.situation(), n.clusterID()
 		if k := n.tryLink(ctx, was, sink); k != nil {
 			n.loseLeader(time.Time{})
 			n.linkedOnce.Store(true)
-			return &sessionLink{Link: k, sink: sink, last: &n.session}, nil
+			return &sessionLink{Link: k, sink: sink, node: n, cluster: cluster}, nil
 		}
 		if err := n.waitRetry(ctx, was, retryPause(round)); err != nil {
 			return nil, err

@@ -1,16 +1,18 @@
 package node
 
 import (
-	"sync/atomic"
+	"errors"
 
 	"github.com/godistlock/distlock/internal/session"
+	"github.com/godistlock/distlock/internal/wire"
 )
 
 // sessionLink notes which session this process has.
 type sessionLink struct {
 	session.Link
-	sink session.Sink
-	last *atomic.Pointer[attachedSession]
+	sink    session.Sink
+	node    *Node
+	cluster wire.UUID // of the leader
 }
 
 // attachedSession is a session of this process, and where to report its end.
@@ -19,8 +21,17 @@ type attachedSession struct {
 	sink session.Sink
 }
 
+var errClusterLeft = errors.New("this process has left the cluster of that leader")
+
+// Attach ends the session if this process has left the link's cluster, whose leader may still run.
+// In the next cluster the same number can be the session of another process.
 func (k *sessionLink) Attach(id uint64) error {
-	k.last.Store(&attachedSession{id: id, sink: k.sink})
+	n := k.node
+	n.session.Store(&attachedSession{id: id, sink: k.sink})
+	if n.over.has(k.cluster) || k.cluster != n.clusterID() { // after Store: giveUp adds to over before it ends the session
+		n.endSession()
+		return errClusterLeft
+	}
 	return k.Link.Attach(id)
 }
 
