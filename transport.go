@@ -188,11 +188,13 @@ func seeds(s *settings, names discover.Resolver) func(context.Context) ([]string
 type discovery struct {
 	ask func(context.Context) ([]string, error)
 
-	mu      sync.Mutex      // guards pending
-	pending chan discovered // cap 1; nil while nothing is asked
+	mu      sync.Mutex  // guards pending
+	pending *discovered // nil while nothing is asked
 }
 
+// discovered is the answer to one call. All callers that wait for it get it.
 type discovered struct {
+	done  chan struct{} // closed when the other fields are set
 	peers []string
 	err   error
 }
@@ -200,20 +202,22 @@ type discovered struct {
 // found waits for an answer until ctx ends. A call that has not come back by then is waited for the next time.
 func (d *discovery) found(ctx context.Context) ([]string, error) {
 	d.mu.Lock()
-	if d.pending == nil {
-		answer := make(chan discovered, 1)
-		d.pending = answer
+	a := d.pending
+	if a == nil {
+		a = &discovered{done: make(chan struct{})}
+		d.pending = a
 		go func() { // ends when the user's code does; nobody can make it
-			peers, err := d.ask(ctx)
-			answer <- discovered{peers, err}
+			defer close(a.done)
+			a.peers, a.err = d.ask(ctx)
 		}()
 	}
-	answer := d.pending
 	d.mu.Unlock()
 	select {
-	case a := <-answer:
+	case <-a.done:
 		d.mu.Lock()
-		d.pending = nil
+		if d.pending == a {
+			d.pending = nil
+		}
 		d.mu.Unlock()
 		return a.peers, a.err
 	case <-ctx.Done():

@@ -301,6 +301,12 @@ func (g *Gossip) attempt(ap netip.AddrPort) {
 	}
 }
 
+// Meet exchanges member lists with the process at addr. It blocks for a few seconds at most.
+func (g *Gossip) Meet(addr string) error {
+	_, err := g.ml.Join([]string{addr})
+	return err
+}
+
 // ending is why a pause is over.
 type ending int
 

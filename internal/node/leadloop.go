@@ -119,6 +119,7 @@ func (n *Node) beginLead(g *group) {
 		n.announcer.announce()
 		n.notify()
 		l.wg.Go(func() { n.endGracePeriod(l) }) // ends with the lead
+		l.wg.Go(func() { n.watchSeeds(l) })     // likewise
 		n.steward(l)
 	})
 }

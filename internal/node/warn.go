@@ -124,11 +124,13 @@ func (n *Node) anyClient() []string {
 	return nil
 }
 
-// warnings are the dials of one warnFounders.
+// warnings are the dials of one warnFounders or watchSeeds.
 type warnings struct {
 	slots  chan struct{} // holds one value for each dial that is under way
 	warned sync.Map      // the addresses of members that need no further warning now
 	open   atomic.Int32  // how many these are
+
+	introduce bool // gossip with processes that belong to no cluster, so that they join this one
 }
 
 func newWarnings() *warnings { return &warnings{slots: make(chan struct{}, maxWarnings)} }
@@ -164,6 +166,9 @@ func (n *Node) warn(ctx context.Context, w *warnings, addr string) {
 	}
 	defer conn.Close()
 	if who.Cluster != n.clusterID() {
+		if w.introduce && who.Cluster.IsZero() {
+			_ = n.gossip.Meet(addr) // the next round tries again
+		}
 		return
 	}
 	if _, ok := w.warned.LoadOrStore(addr, true); ok {
