@@ -31,6 +31,7 @@ const (
 type budget struct {
 	mu       sync.Mutex // guards what follows
 	spent    time.Duration
+	knocked  time.Duration  // the part of spent that came with a valid knock; only this keeps members out
 	at       time.Time      // when spent was last reduced
 	price    time.Duration  // the least time of a successful handshake: on a busy machine the others say little; 0 before the first
 	failures map[string]int // of each host
@@ -42,20 +43,21 @@ type budget struct {
 func (b *budget) begin(now time.Time, host string, member bool) (price time.Duration, ok bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.spent = max(0, b.spent-time.Duration(handshakeShare*float64(now.Sub(b.at))))
+	earned := time.Duration(handshakeShare * float64(now.Sub(b.at)))
+	b.spent, b.knocked = max(0, b.spent-earned), max(0, b.knocked-earned)
 	b.at = now
 	if now.Sub(b.since) >= failuresFor {
 		b.failures, b.since = map[string]int{}, now
 	}
-	least, most := failingBurst, unknownBurst
+	spent, least, most := b.spent, failingBurst, unknownBurst
 	if member { // or somebody who repeats what a member has said to another process
-		least, most = unknownBurst/2, memberBurst
+		spent, least, most = b.knocked, unknownBurst/2, memberBurst
 	}
 	limit := least + (most-least)/time.Duration(1+b.failures[host])
 	if price = b.price; price == 0 {
 		price = firstPrice
 	}
-	if b.spent+price > limit {
+	if spent+price > limit {
 		return 0, false
 	}
 	if member { // many may dial at the same time
@@ -90,7 +92,11 @@ func (b *budget) failed(host string, price, took time.Duration) {
 		b.spent += paid
 		b.count(host, 1)
 	}
-	b.spent += min(max(took-paid, 0), mostPrices*paid)
+	extra := min(max(took-paid, 0), mostPrices*paid)
+	b.spent += extra
+	if price == 0 {
+		b.knocked += paid + extra
+	}
 }
 
 // count changes the number of host's failures; b.mu is held.

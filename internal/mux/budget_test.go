@@ -216,3 +216,23 @@ type trusted struct{ net.Conn }
 
 func (trusted) Proves(string, string, wire.UUID) error { return nil }
 func (trusted) Trust()                                 {}
+
+// An outsider begins many handshakes, and sends its costly certificates all at once.
+func TestDebtOfOutsidersKeepsNoMemberOut(t *testing.T) {
+	b, now, begun := budget{price: firstPrice}, time.Now(), 0
+	for range 2500 {
+		now = now.Add(time.Millisecond)
+		if _, ok := b.begin(now, "outsider", false); ok {
+			begun++
+		}
+	}
+	for range begun {
+		b.failed("outsider", firstPrice, 7*firstPrice)
+	}
+	if _, ok := b.begin(now, "outsider", false); ok {
+		t.Error("the outsider is served")
+	}
+	if _, ok := b.begin(now, "member", true); !ok {
+		t.Error("a member is rejected")
+	}
+}
