@@ -136,7 +136,9 @@ func TestVirtualSeedsRestartTogether(t *testing.T) {
 	virtual(t, 3, func(w *world) {
 		w.add(6, func(m *member) { m.cfg.Expect = 3 })
 		for _, m := range w.members {
-			m.cfg.Peers = w.peers[:3]
+			if m.i < 3 || w.seed%2 == 1 { // else the others came later, and name all six
+				m.cfg.Peers = w.peers[:3]
+			}
 		}
 		w.startVoters(3)
 		w.haveRoles(time.Minute, 3, 2, 1)

@@ -11,6 +11,7 @@ import (
 // then restart together, every address that they know answers that it knows no cluster. They would
 // found a second one at once. So a leader that is no seed keeps a connection to a seed, as in
 // warn.go. While it has none, it dials the seeds, and gossips with those that belong to no cluster.
+// A leader that is in its own Peers dials the missing processes: their Peers may be shorter.
 const (
 	seedsAtOnce  = 3                // dials in one round
 	seedsKept    = 30 * time.Second // between two lookups of the seeds
@@ -28,36 +29,56 @@ func (n *Node) watchSeeds(l *lead) {
 	w.introduce = true
 	var seeds []string
 	var lookedUp time.Time
-	for missed := 0; ; { // rounds in a row without a connection
+	var lookup chan []string // nil while none is under way; a slow one must not hold up the dials
+	for missed := 0; ; {     // rounds in a row without a connection
 		select {
 		case <-time.After(warnEvery):
+		case seeds = <-lookup:
+			lookup, lookedUp = nil, time.Now()
 		case <-ctx.Done():
 			return
 		}
-		if age := time.Since(lookedUp); age >= seedsKept || missed > 1 && age >= seedsMissing {
-			seeds, lookedUp = n.seedsToWatch(ctx, seeds), time.Now()
+		if age := time.Since(lookedUp); lookup == nil && (age >= seedsKept || missed > 1 && age >= seedsMissing) {
+			found, before := make(chan []string, 1), seeds
+			lookup = found
+			n.spawn(func() { found <- n.seedsToWatch(ctx, before) }) // ends with its timeout
 		}
 		if len(seeds) == 0 || w.open.Load() > 0 || n.heldFor() == 0 {
 			missed = 0
 			continue
 		}
-		missed++
-		rand.Shuffle(len(seeds), func(i, j int) { seeds[i], seeds[j] = seeds[j], seeds[i] })
-		n.dialAll(ctx, w, seeds[:min(len(seeds), seedsAtOnce)])
+		due := slices.Clone(seeds)
+		if slices.Contains(seeds, n.cfg.Addr) || slices.Contains(seeds, n.cfg.SelfAddr) {
+			due = n.missingSeeds(due)
+		} else {
+			missed++
+		}
+		rand.Shuffle(len(due), func(i, j int) { due[i], due[j] = due[j], due[i] })
+		n.dialAll(ctx, w, due[:min(len(due), seedsAtOnce)])
 	}
 }
 
-// seedsToWatch returns the configured addresses, or none if this process has one of them. If the
-// lookup finds nothing, it returns before.
+// missingSeeds returns the addrs without a living process, if they are enough to found a cluster.
+// It changes addrs.
+func (n *Node) missingSeeds(addrs []string) []string {
+	living := map[string]bool{n.cfg.Addr: true, n.cfg.SelfAddr: true}
+	for _, m := range n.members() {
+		living[m.Addr] = living[m.Addr] || lives(m)
+	}
+	addrs = slices.DeleteFunc(addrs, func(addr string) bool { return living[addr] })
+	if len(addrs) < min(n.cfg.Expect, 2) { // their Expect may be smaller too
+		return nil
+	}
+	return addrs
+}
+
+// seedsToWatch returns the configured addresses. If the lookup finds nothing, it returns before.
 func (n *Node) seedsToWatch(ctx context.Context, before []string) []string {
 	ctx, cancel := context.WithTimeout(ctx, warnTimeout)
 	defer cancel()
 	seeds, _ := n.cfg.Seeds(ctx) // gossip asks too, and logs what fails
-	switch {
-	case len(seeds) == 0:
+	if len(seeds) == 0 {
 		return before
-	case slices.Contains(seeds, n.cfg.Addr) || slices.Contains(seeds, n.cfg.SelfAddr):
-		return nil
 	}
 	return slices.Clone(seeds)
 }
