@@ -20,6 +20,9 @@ import (
 // else loses a lock. DISTLOCK_MEMBERS says how many there are, DISTLOCK_PEERS=all makes all of them everybody's peers (make fleet).
 func TestFleetOnOneMachine(t *testing.T) {
 	n, idle := 16, time.Second
+	if underRace { // each costs ten times as much processor time then
+		n = leastFleet
+	}
 	if s := os.Getenv("DISTLOCK_MEMBERS"); s != "" {
 		var err error
 		if n, err = strconv.Atoi(s); err != nil || n < leastFleet {

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"io"
 	"maps"
 	"math/rand/v2"
 	"net"
@@ -126,9 +127,10 @@ func (n *Node) anyClient() []string {
 
 // warnings are the dials of one warnFounders or watchSeeds.
 type warnings struct {
-	slots  chan struct{} // holds one value for each dial that is under way
-	warned sync.Map      // the addresses of members that need no further warning now
-	open   atomic.Int32  // how many these are
+	slots   chan struct{} // holds one value for each dial that is under way
+	warned  sync.Map      // the addresses of members that need no further warning now
+	open    atomic.Int32  // how many these are
+	dialing sync.Map      // address -> when its latest dial began, while that has no answer
 
 	introduce bool // gossip with processes that belong to no cluster, so that they join this one
 }
@@ -145,9 +147,14 @@ func (n *Node) dialAll(ctx context.Context, w *warnings, addrs []string) {
 		if _, ok := w.warned.Load(addr); ok {
 			continue
 		}
+		if began, ok := w.dialing.Load(addr); ok && time.Since(began.(time.Time)) < n.backoff() {
+			continue // the answer may only be late
+		}
 		select {
 		case w.slots <- struct{}{}:
-			n.spawn(func() { n.warn(ctx, w, addr) }) // ends with its timeouts
+			began := time.Now()
+			w.dialing.Store(addr, began)
+			n.spawn(func() { n.warn(ctx, w, addr, began) }) // ends with its timeouts
 		default: // addresses that do not answer hold up nobody else
 		}
 	}
@@ -156,10 +163,11 @@ func (n *Node) dialAll(ctx context.Context, w *warnings, addrs []string) {
 // warn dials one address. If a member of this process's own cluster answers, no founder is there
 // yet. Then the connection stays open in place of further dials, whose handshakes would take the
 // processor time that an election needs. The member closes it when it stops or leaves the cluster.
-func (n *Node) warn(ctx context.Context, w *warnings, addr string) {
-	dialing, cancel := context.WithTimeout(ctx, warnTimeout)
+func (n *Node) warn(ctx context.Context, w *warnings, addr string, began time.Time) {
+	dialing, cancel := context.WithTimeout(ctx, warnTimeout+n.backoff())
 	conn, who, err := n.dial(dialing, addr, wire.KindCall, wire.UUID{})
 	cancel()
+	w.dialing.CompareAndDelete(addr, began)
 	<-w.slots
 	if err != nil {
 		return
@@ -180,7 +188,10 @@ func (n *Node) warn(ctx context.Context, w *warnings, addr string) {
 	open, cancel := context.WithTimeout(ctx, n.heldFor()/2) // the member's record of the Hello must not expire
 	defer cancel()
 	defer context.AfterFunc(open, func() { conn.Close() })()
-	_, _ = conn.Read(make([]byte, 1)) // also ends with the member's first ping, after rpc.PingAfter
+	// The member sends nothing but a ping after rpc.PingAfter. Only an overloaded process waits longer.
+	if _, err := conn.Read(make([]byte, 1)); err == nil && n.lag.inBurst() {
+		_, _ = io.Copy(io.Discard, conn)
+	}
 }
 
 // closeWarnings closes the connections that members of cluster keep open in warn. They dial again.
