@@ -157,3 +157,34 @@ func TestVirtualSeedsRestartTogether(t *testing.T) {
 		w.recovers(10 * time.Second)
 	})
 }
+
+// A new durable cluster gives way, and its processes are killed when only some have forgotten it.
+// After their restart all join the first cluster.
+func TestVirtualKilledWhileGivingWay(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		w.net.SetDelays(2*time.Millisecond, 2*time.Millisecond)
+		w.add(7, restarts, onDisk, func(m *member) { m.cfg.SessionTTL, m.cfg.Expect = defaultSessionTTL, 3 })
+		old, rest := w.members[:3], w.members[3:]
+		for _, m := range old {
+			m.begin()
+		}
+		time.Sleep(12 * time.Second)
+		w.net.Partition([]string{old[0].ip, old[1].ip, old[2].ip})
+		w.start()
+		w.net.HealAll()
+		second, _ := rest[0].cluster().node.Cluster()
+		rest[2].crash() // a voter and the standby
+		rest[3].crash()
+		for _, m := range rest[:2] {
+			w.within(30*time.Second, "the others forget the second cluster", func() bool {
+				cluster, _ := m.cluster().node.Cluster()
+				return cluster != second
+			})
+			m.crash()
+		}
+		w.net.Partition([]string{old[0].ip, old[1].ip, old[2].ip}) // so that they meet each other first
+		time.AfterFunc(2*time.Second, w.net.HealAll)
+		w.start()
+		w.recovers(30 * time.Second)
+	})
+}

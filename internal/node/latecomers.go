@@ -113,3 +113,15 @@ func (f *life) tellLatecomers() {
 		})
 	})
 }
+
+// withoutEnded returns members except those of clusters that this process has given up, also before
+// a restart. A cluster that has a leader was given up by mistake, so its members stay.
+func (n *Node) withoutEnded(members []gossip.Member) []gossip.Member {
+	ended := slices.DeleteFunc(n.over.latest(maxRecent), func(cluster wire.UUID) bool {
+		return slices.ContainsFunc(members, func(m gossip.Member) bool { return m.Cluster == cluster && m.Leader && lives(m) })
+	})
+	if len(ended) == 0 {
+		return members
+	}
+	return slices.DeleteFunc(slices.Clone(members), func(m gossip.Member) bool { return slices.Contains(ended, m.Cluster) })
+}

@@ -144,6 +144,9 @@ func (f *life) view() founding.View {
 	if own := f.machine.Cluster(); !own.IsZero() && !f.machine.Joined() && !f.machine.Open() {
 		members = f.confirmedOnly(members, own)
 	}
+	if !f.machine.Open() {
+		members = f.n.withoutEnded(members)
+	}
 	latest := latestAt(members)
 	v := founding.View{Members: make([]founding.Peer, 0, len(members)), Unanswered: !complete}
 	for _, m := range members {
