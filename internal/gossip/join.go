@@ -281,7 +281,7 @@ func (g *Gossip) ask() {
 }
 
 // attempt exchanges all that both sides know. While processes are missing, it goes on to an address
-// that was never tried: nothing may run at most addresses of a long list.
+// that was never tried: in a long list, most addresses may have no process.
 func (g *Gossip) attempt(ap netip.AddrPort) {
 	for more := true; more; ap, more = g.seeds.beginUntried() {
 		_, err := g.ml.Join([]string{ap.String()})

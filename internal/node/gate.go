@@ -66,8 +66,8 @@ func (g *gate) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raf
 // and Raft cannot change that value while it runs. So for a server that is slow but alive, heartbeat
 // returns before the answer. No grant relies on that lease: only a commit proves leadership.
 //
-// Only votes can show that a server has become slow. So a leader whose heartbeats become slow gets
-// no longer lease: faster voters may be able to elect another one.
+// Only votes can show that a server has become slow. If heartbeats become slow later, the lease
+// stays short: faster voters may be able to elect another leader.
 func (g *gate) heartbeat(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	c := g.contact(id)
 	c.mu.Lock()

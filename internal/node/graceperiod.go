@@ -30,7 +30,7 @@ import (
 //  4. The leader commits the end of the grace period when no process knows of a lock that may still
 //     be held, and every configured address has answered. For addresses that do not answer it waits
 //     as long as the longest SessionTTL of its members: see ttl.go.
-//  5. A cluster that goes on has a leader and warns nobody, so the new leader asks for it
+//  5. A cluster that goes on has a leader and seldom dials, so the new leader asks for it
 //     (watchOtherClusters). If there is one, the new leader commits the end of its own cluster,
 //     which has granted nothing, and the members join the other one.
 //

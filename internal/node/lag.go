@@ -39,8 +39,8 @@ func (l *lag) add(sample time.Duration) {
 	}
 }
 
-// inBurst reports whether an overload has begun a few seconds ago. One that lasts is the normal
-// state of this process, in which gossip must still find the dead.
+// inBurst reports whether an overload began within the last few seconds. During a longer overload
+// it reports false, because gossip must still detect dead processes.
 func (l *lag) inBurst() bool {
 	high := l.high.Load()
 	return high > 0 && high <= longestBurst

@@ -123,7 +123,7 @@ func (n *Node) ended() func(otherLocks) bool {
 const askEvery = 250 * time.Millisecond
 
 // watchOtherClusters asks for the locks of other clusters until ctx ends. A cluster that has a
-// leader warns nobody, so the leader of a new cluster would not hear of it when a cut ends.
+// leader seldom dials, so the leader of a new cluster might not hear of it when a cut ends.
 func (n *Node) watchOtherClusters(ctx context.Context) {
 	for round, pause := 0, listenFor+askEvery; ; round, pause = round+1, askEvery { // an ordinary first start is over before
 		timeout := warnTimeout

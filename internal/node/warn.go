@@ -81,7 +81,7 @@ func (n *Node) beginWarning(ctx context.Context) (end func()) {
 }
 
 // warnFounders dials the addresses where a new cluster may be founded, again and again, as long as
-// a lock of this cluster may be held. The Hello says all that the founders must know. It reports whether it has dialed any.
+// a lock of this cluster may be held. The Hello says all that the founders must know. It reports whether it may have dialed any.
 //
 // The members of a fleet take turns, since any of them warns for all. Between its turns a process
 // keeps one connection to another member. If no member answers, the process may be the last one
