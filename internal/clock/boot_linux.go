@@ -26,3 +26,6 @@ func (boot) Now() time.Duration {
 	}
 	return time.Duration(ts.Nano())
 }
+
+// systemCall marks the clock for NewEstimate. Go has no fast path (vDSO) for CLOCK_BOOTTIME.
+func (boot) systemCall() {}

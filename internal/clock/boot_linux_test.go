@@ -29,3 +29,9 @@ func TestBootCountsSuspension(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyBootIsEstimated(t *testing.T) {
+	if NewEstimate(Boot()).cheap == nil || NewEstimate(Monotonic()).cheap != nil {
+		t.Error("the boot clock must be estimated, and no other")
+	}
+}

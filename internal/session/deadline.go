@@ -55,6 +55,10 @@ func (m *Manager) checkLocked(now time.Duration) {
 	}
 }
 
+// checkNowLocked is checkLocked for the path of a lock. It rarely needs a system call, and may see
+// a deadline up to a millisecond early.
+func (m *Manager) checkNowLocked() { m.checkLocked(m.estimate.UpperBound()) }
+
 // ttl returns the SessionTTL that the leader reported last. The leader keeps a session for at least
 // this long after it received a renewal.
 func (m *Manager) ttl() time.Duration { return time.Duration(m.sessionTTL.Load()) }
@@ -96,7 +100,7 @@ func (m *Manager) loseLocked(why string) {
 	if m.closed != nil {
 		m.abandonLocked()
 	}
-	m.now = m.cfg.Clock.Now()
+	m.now = max(m.now, m.cfg.Clock.Now())
 	locks := 0
 	for _, g := range m.reqs { // close every Done before anything else
 		if g.state == held {

@@ -157,10 +157,9 @@ func (g *Grant) handleLocked() wire.Handle {
 
 // Done returns a channel that is closed when the holder must stop relying on the grant.
 func (g *Grant) Done() <-chan struct{} {
-	now := g.m.cfg.Clock.Now()
 	g.m.mu.Lock()
 	defer g.m.mu.Unlock()
-	g.m.checkLocked(now)
+	g.m.checkNowLocked()
 	if g.done == nil {
 		g.done = make(chan struct{})
 		if g.err != nil {
@@ -174,9 +173,8 @@ func (g *Grant) Done() <-chan struct{} {
 // closes; its cause is then Err.
 func (g *Grant) Context(parent context.Context) context.Context {
 	m := g.m
-	now := m.cfg.Clock.Now()
 	m.mu.Lock()
-	m.checkLocked(now)
+	m.checkNowLocked()
 	if g.contexts == nil {
 		g.contexts = &contexts{cause: g.err}
 	}
@@ -188,10 +186,9 @@ func (g *Grant) Context(parent context.Context) context.Context {
 // Err returns why Done is closed: ErrUnlocked, ErrExpired, ErrForced, ErrMoved, ErrSessionLost, or
 // an error that matches ErrClosed. It returns nil while Done is open.
 func (g *Grant) Err() error {
-	now := g.m.cfg.Clock.Now()
 	g.m.mu.Lock()
 	defer g.m.mu.Unlock()
-	g.m.checkLocked(now)
+	g.m.checkNowLocked()
 	return g.err
 }
 
@@ -215,9 +212,8 @@ func (g *Grant) Release(ctx context.Context) error {
 
 func (g *Grant) releaseAndWait(ctx context.Context) error {
 	m := g.m
-	now := m.cfg.Clock.Now()
 	m.mu.Lock()
-	m.checkLocked(now)
+	m.checkNowLocked()
 	if g.isHeld() {
 		g.release = true
 		m.unlocking++

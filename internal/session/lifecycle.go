@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/godistlock/distlock/internal/clock"
 	"github.com/godistlock/distlock/internal/lockerr"
 	"github.com/godistlock/distlock/internal/wake"
 	"github.com/godistlock/distlock/internal/wire"
@@ -28,7 +29,7 @@ func Open(ctx context.Context, cfg Config) (*Manager, error) {
 		return nil, fmt.Errorf("session: %w: TTL, Connect, Clock and Create are needed", lockerr.ErrInvalid)
 	}
 	m := &Manager{
-		cfg: cfg, started: time.Now(),
+		cfg: cfg, started: time.Now(), estimate: clock.NewEstimate(cfg.Clock),
 		queued: make(chan struct{}, 1), lost: make(chan struct{}, 1), rearm: make(chan struct{}, 1), changed: make(chan struct{}, 1),
 		opened: make(chan struct{}), failed: make(chan struct{}),
 		wakes:       sync.Pool{New: func() any { return make(chan struct{}, 1) }},
@@ -137,7 +138,7 @@ func (m *Manager) closeForCallers(reason error, withdraw bool) {
 	if m.closed != nil {
 		return
 	}
-	m.closed, m.now = reason, m.cfg.Clock.Now()
+	m.closed, m.now = reason, max(m.now, m.cfg.Clock.Now())
 	var withdrawn []*Grant
 	if withdraw && m.session != 0 {
 		for _, g := range m.inOrderLocked() {

@@ -93,8 +93,9 @@ type Manager struct {
 	// Sent OpForgets, kept until a later renewal shows that they are committed.
 	sentForgets []sentForget
 
-	now       time.Duration // the latest reading of cfg.Clock; saves the metrics a system call
-	measured  metrics.Locks // without Lost and SessionsLost
+	estimate  *clock.Estimate // of cfg.Clock
+	now       time.Duration   // the latest reading or estimate of cfg.Clock
+	measured  metrics.Locks   // without Lost and SessionsLost
 	lostLocks observe.Losses
 
 	refused error // why new requests are refused; nil while they are accepted

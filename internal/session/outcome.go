@@ -15,7 +15,7 @@ func (s *sink) Outcomes(session uint64, outs []wire.Outcome) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	// Check the deadline first: the outcomes may have waited in a buffer while the process was paused.
-	m.checkLocked(m.cfg.Clock.Now())
+	m.checkNowLocked()
 	for i := range outs {
 		if m.session == 0 || session != m.session {
 			return // the outcomes belong to an old session, whose requests end with it

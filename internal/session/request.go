@@ -85,17 +85,16 @@ func (m *Manager) refusalLocked(g *Grant) error {
 // take hands the answer of g to the caller, and reports whether there was an answer. There is none
 // if the token was for the previous user of the pooled channel, or if g was queued again meanwhile.
 func (m *Manager) take(g *Grant, waited time.Duration) (bool, error) {
-	now := m.cfg.Clock.Now()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.checkLocked(now) // if the session has just expired, g goes back to waiting
+	m.checkNowLocked() // if the session has just expired, g goes back to waiting
 	switch g.state {
 	case granted:
 		g.state, g.wake = held, nil
 		m.held++
 		m.measureGrantLocked(g, waited)
 		if g.extras != nil {
-			m.takenLocked(g, now)
+			m.takenLocked(g)
 		}
 		return true, nil
 	case finished:
@@ -144,7 +143,7 @@ func (m *Manager) measureHoldLocked(g *Grant) {
 
 // takenLocked sets the deadline of g, if g has a time limit. It runs when the caller takes the
 // grant.
-func (m *Manager) takenLocked(g *Grant, now time.Duration) {
+func (m *Manager) takenLocked(g *Grant) {
 	x := g.extras
 	x.beganUnlinked, x.blocker = false, ""
 	switch {
@@ -153,8 +152,8 @@ func (m *Manager) takenLocked(g *Grant, now time.Duration) {
 	case x.detached != nil:
 		m.detached++
 		m.setDeadlineLocked(g, x.detached.deadline())
-	case x.ttl > 0:
-		m.setDeadlineLocked(g, now+x.ttl)
+	case x.ttl > 0: // m.now may be ahead of the clock
+		m.setDeadlineLocked(g, min(m.now, m.cfg.Clock.Now())+x.ttl)
 	}
 }
 
