@@ -28,8 +28,20 @@ type Contention struct {
 	next    time.Time                 // earliest start of the next search
 }
 
-// contentionLoop runs until the term ends.
+// contentionLoop runs until the term ends. It has no timer while neither job is needed.
 func (t *Term) contentionLoop() {
+	for {
+		select {
+		case <-t.done:
+			return
+		case <-t.contended:
+			t.resolveContention()
+		}
+	}
+}
+
+// resolveContention ticks until neither job is needed, or the term ends.
+func (t *Term) resolveContention() {
 	ticker := time.NewTicker(ContentionTick)
 	defer ticker.Stop()
 	var c Contention
@@ -39,11 +51,12 @@ func (t *Term) contentionLoop() {
 			return
 		case <-ticker.C:
 		}
-		if !t.IsReady() || !t.Replica.FSM.NeedsLeader() {
-			c = Contention{}
-			continue
+		if !t.Replica.FSM.NeedsLeader() {
+			return
 		}
-		c.Tick(t.View(), t.proposeAsync)
+		if t.IsReady() {
+			c.Tick(t.View(), t.proposeAsync)
+		}
 	}
 }
 

@@ -48,6 +48,8 @@ type Term struct {
 	wg       sync.WaitGroup // the goroutines that End waits for
 	listings Semaphore      // bounds concurrent calls of List
 
+	contended chan struct{} // wakes contentionLoop; cap 1
+
 	id        wire.UUID // random; see wire.Leadership
 	inherited uint64    // at least the last fence of earlier terms; set before ready is closed
 
@@ -83,7 +85,7 @@ func startWith(rep *replica.Replica, number uint64, propose func([]byte) proposa
 		ready: make(chan struct{}), done: make(chan struct{}), sessionsAllowed: make(chan struct{}),
 		leases: make(map[uint64]*lease), sinks: make(map[uint64]wire.Sink), onEnd: make(map[any]func()),
 		watches: make(map[EventSink]string), wake: make(chan struct{}, 1),
-		listings: make(Semaphore, MaxListings),
+		listings: make(Semaphore, MaxListings), contended: make(chan struct{}, 1),
 	}
 	term.batch = newBatcher(number, propose, rep.Wall, term.EndAsync)
 	term.Began = time.Now()
@@ -246,6 +248,9 @@ func (t *Term) Deliver(r *raftfsm.Result) {
 	}
 	if sooner := t.timers.apply(r, now); sooner || len(r.Created) > 0 {
 		wake.Up(t.wake)
+	}
+	if t.Replica.FSM.NeedsLeader() { // the entry of Begin covers the requests of earlier terms
+		wake.Up(t.contended)
 	}
 	if r.HasBacklog {
 		t.serveBacklog()
