@@ -2,6 +2,7 @@ package leader
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -17,22 +18,24 @@ func (t *Term) pushLocked(outs []raftfsm.Routed) {
 	if len(outs) == 0 || len(t.sinks) == 0 {
 		return
 	}
-	if len(outs) == 1 {
-		if s := t.sinks[outs[0].Session]; s != nil {
-			s.Outcomes(outs[0].Session, []wire.Outcome{outs[0].Outcome})
-		}
-		return
-	}
 	bySession := make(map[uint64][]wire.Outcome, 4)
-	var order []uint64
-	for _, o := range outs {
-		if t.sinks[o.Session] == nil {
-			continue
+	order := make([]uint64, 0, 4)
+	for len(outs) > 0 {
+		id, n := outs[0].Session, 1
+		for n < len(outs) && outs[n].Session == id { // most outcomes of a session are adjacent
+			n++
 		}
-		if bySession[o.Session] == nil {
-			order = append(order, o.Session)
+		if t.sinks[id] != nil {
+			own := slices.Grow(bySession[id], n)
+			if len(own) == 0 {
+				order = append(order, id)
+			}
+			for i := range n {
+				own = append(own, outs[i].Outcome)
+			}
+			bySession[id] = own
 		}
-		bySession[o.Session] = append(bySession[o.Session], o.Outcome)
+		outs = outs[n:]
 	}
 	for _, id := range order {
 		t.sinks[id].Outcomes(id, bySession[id])

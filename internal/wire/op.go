@@ -217,10 +217,10 @@ const (
 // the reply to a proposal.
 type Outcome struct {
 	Kind  OutcomeKind
+	Code  Code
 	Seq   uint64
 	Fence uint64
 	Since int64 // microseconds since 1970 on the leader's wall clock; for display only
-	Code  Code
 	Text  string
 	Grant *Grant // OutAdopted
 }
