@@ -1,6 +1,6 @@
 # Commands for contributors. The CI steps are defined in .ci/run.
 # "make help" prints the comments that start with "##".
-.PHONY: help test race lint vet vulncheck format fuzz hostile-input flood chaos operators jobs faults first-start fleet no-elections rolling-versions netns restarts ci demo page screenshots fencing-servers galera recipes fencing-cost shop deploy bench gobench monitoring api tidy release clean
+.PHONY: help test race lint vet vulncheck format fuzz hostile-input flood chaos operators jobs faults first-start fleet no-elections rolling-versions netns restarts ci demo page screenshots fencing-servers galera recipes fencing-cost shop deploy bench bench-peers gobench monitoring api tidy release clean
 .DEFAULT_GOAL := help
 
 ## List the targets.
@@ -177,6 +177,11 @@ bench:
 	DISTLOCK_BENCH=all go test -count=1 ./internal/bench
 	go run ./internal/bench $(BENCH)
 	$(MAKE) gobench
+
+## Compare this library with etcd and Redis (Linux, 3 min, not in CI). REF adds the
+## library of an earlier commit (5 min). BENCH passes flags: see BENCH=-help.
+bench-peers:
+	internal/bench/peers/run $(BENCH)
 
 ## Run the Go benchmarks of every package.
 gobench:

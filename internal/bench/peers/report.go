@@ -1,0 +1,137 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"math"
+	"os/exec"
+	"regexp"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/version"
+)
+
+const conditions = `Each system has three servers and one load process, all on this machine. distlock uses a Secret
+(TLS); etcd and Redis do not encrypt. The etcd client (concurrency.Mutex) talks to the leader. The
+Redis client (redsync) has a connection for each caller, and the servers use "appendfsync always".
+`
+
+const handoffNote = `
+A handoff is a grant to another caller than the previous holder. redsync has no queue: by default a
+waiter retries after 50 to 250 ms, so the previous holder usually takes the key again.
+`
+
+// goal compares the pairs/s of two systems.
+type goal struct {
+	system, baseline *system
+	atLeast          [len(workloads)]float64 // 0 means that the ratio has no goal
+}
+
+// describeSetup names the machine and the versions. It fails if Redis is missing.
+func describeSetup() (string, error) {
+	args := redisCommand("--version")
+	redis, err := exec.Command(args[0], args[1:]...).Output()
+	if err != nil {
+		return "", fmt.Errorf("%w: install Redis", err)
+	}
+	return fmt.Sprintf("%s: %d cores, %s, etcd %s, Redis %s", time.Now().Format(time.DateOnly),
+		runtime.NumCPU(), runtime.Version(), version.Version, regexp.MustCompile(`[0-9.]+`).Find(redis)), nil
+}
+
+// printReport prints the results as Markdown.
+func printReport(out io.Writer, setup string, systems []*system, goals []goal) {
+	fmt.Fprintf(out, "\nMeasured on %s.\nFigures are medians of %d rounds of %v.\n\n%s", setup, *rounds, *measured, conditions)
+
+	printHead(out, "Pairs of Lock and Unlock per second, and median latency of Lock", cells("system", workloadName)...)
+	for _, s := range systems {
+		printRow(out, cells(s.name, func(w int) string { return number(s.pairs(w)) + " (" + number(s.latency(w)) + " ms)" })...)
+	}
+
+	printHead(out, "Ratios of pairs per second, with the lowest and the highest round", cells("ratio", workloadName)...)
+	for _, g := range goals {
+		printRow(out, cells(g.system.name+" / "+g.baseline.name, g.ratio)...)
+	}
+
+	printHead(out, "Handoffs and idle cost", "system", "one key, handoffs/s", "three idle servers, ms of CPU per second", "fsync of 4 KiB before the start, µs")
+	for _, s := range systems {
+		printRow(out, s.name,
+			number(s.median(func(t turn) float64 { return t.results[oneKey].Handoffs })),
+			number(s.median(func(t turn) float64 { return t.idle })),
+			number(s.median(func(t turn) float64 { return t.fsync })))
+	}
+	fmt.Fprint(out, handoffNote)
+}
+
+// ratio compares the systems round by round, because the machine's speed may change during a run.
+func (g goal) ratio(w int) string {
+	var ratios []float64
+	for round, t := range g.system.turns {
+		ratios = append(ratios, t.results[w].Pairs/g.baseline.turns[round].results[w].Pairs)
+	}
+	text := fmt.Sprintf("**%.2f** (%.2f to %.2f)", median(ratios), slices.Min(ratios), slices.Max(ratios))
+	switch {
+	case g.atLeast[w] == 0:
+		return text
+	case median(ratios) < g.atLeast[w]:
+		return fmt.Sprintf("%s, goal %g missed", text, g.atLeast[w])
+	}
+	return fmt.Sprintf("%s, goal %g reached", text, g.atLeast[w])
+}
+
+func (s *system) pairs(w int) float64 {
+	return s.median(func(t turn) float64 { return t.results[w].Pairs })
+}
+
+func (s *system) latency(w int) float64 {
+	return s.median(func(t turn) float64 { return t.results[w].Latency })
+}
+
+// median returns the median of a figure over all rounds.
+func (s *system) median(figure func(turn) float64) float64 {
+	var values []float64
+	for _, t := range s.turns {
+		values = append(values, figure(t))
+	}
+	return median(values)
+}
+
+// median sorts the values and returns their median.
+func median(values []float64) float64 {
+	slices.Sort(values)
+	return (values[(len(values)-1)/2] + values[len(values)/2]) / 2
+}
+
+func workloadName(w int) string { return workloads[w].String() }
+
+// cells returns a label and one cell for each workload.
+func cells(label string, cell func(w int) string) []string {
+	row := []string{label}
+	for w := range workloads {
+		row = append(row, cell(w))
+	}
+	return row
+}
+
+func printHead(out io.Writer, title string, columns ...string) {
+	fmt.Fprintf(out, "\n### %s\n\n", title)
+	printRow(out, columns...)
+	fmt.Fprintf(out, "|%s\n", strings.Repeat("---|", len(columns)))
+}
+
+func printRow(out io.Writer, row ...string) { fmt.Fprintf(out, "| %s |\n", strings.Join(row, " | ")) }
+
+// number formats v like 0.47, 2.1, 850 or 12,923.
+func number(v float64) string {
+	if v < 10 {
+		return fmt.Sprintf("%.2g", v)
+	}
+	text := strconv.Itoa(int(math.Round(v)))
+	for i := len(text) - 3; i > 0; i -= 3 {
+		text = text[:i] + "," + text[i:]
+	}
+	return text
+}
