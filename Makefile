@@ -70,8 +70,9 @@ jobs:
 	DISTLOCK_JOBS=1 go test -v -count=1 -run '^TestVirtualShardsInFleet$$' ./internal/test/simulation
 
 ## Inject each kind of failure into each log operation of a cluster under load.
+## Simulate power losses (10,000 seeds), full disks and flipped bits.
 faults:
-	DISTLOCK_FAULTS=1 go test -v -count=1 -timeout 2h -run TestRaftSurvivesEvery ./internal/raftstore
+	DISTLOCK_FAULTS=1 go test -count=1 -timeout 2h ./internal/raftstore/...
 
 ## Simulate 10,000 first starts and print statistics (SEEDS sets the number).
 ## Inject a fault at each step. Then run 350 first starts of complete members in

@@ -11,7 +11,6 @@ require (
 	github.com/hashicorp/memberlist v0.7.0
 	github.com/hashicorp/raft v1.8.0
 	github.com/vmihailenco/msgpack/v5 v5.4.1
-	go.etcd.io/bbolt v1.5.0
 	golang.org/x/sys v0.47.0
 	pgregory.net/rapid v1.3.0
 )

@@ -102,7 +102,7 @@ func TestKilledTwiceBeforeTheLogIsWiped(t *testing.T) {
 	}
 	open := func() {
 		t.Helper()
-		store, err := raftstore.OpenBolt(dir)
+		store, err := raftstore.OpenDisk(dir)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -24,6 +24,7 @@ var layers = [][]string{
 	{
 		"internal/transport/mux", "internal/transport/tls", "internal/gossip/filter", "internal/logging", "internal/observe",
 		"internal/fault", "internal/discovery", "internal/guard", "internal/sqlfence", "internal/dashboard", "internal/metrics/catalog",
+		"internal/raftstore/wal",
 	},
 	{
 		"internal/transport/rpc", "internal/gossip", "internal/gossip/packetconn", "internal/raftstore",
@@ -69,7 +70,6 @@ var importers = map[string][]string{
 	},
 	"github.com/hashicorp/memberlist":            {"internal/gossip", "internal/gossip/filter"},
 	"github.com/hashicorp/go-hclog":              {"internal/logging", "internal/raftstore", "internal/replica"},
-	"go.etcd.io/bbolt":                           {"internal/raftstore"},
 	"github.com/vmihailenco/msgpack/v5":          {"internal/wire", "internal/gossip/filter"},
 	"github.com/vmihailenco/msgpack/v5/msgpcode": {"internal/raftstore"},
 	"github.com/google/btree":                    {"raftfsm"},

@@ -14,8 +14,8 @@ func BenchmarkStoreLogs(b *testing.B) {
 	const size = 10 << 10
 	data := make([]byte, size)
 	for _, n := range []int{1, 64} {
-		b.Run(fmt.Sprintf("bolt/%dx10KiB", n), func(b *testing.B) {
-			s, err := openBolt(b.TempDir())
+		b.Run(fmt.Sprintf("disk/%dx10KiB", n), func(b *testing.B) {
+			s, err := openDisk(b.TempDir())
 			if err != nil {
 				b.Fatal(err)
 			}
@@ -23,7 +23,7 @@ func BenchmarkStoreLogs(b *testing.B) {
 			benchStore(b, s, n, data)
 		})
 		b.Run(fmt.Sprintf("guarded/%dx10KiB", n), func(b *testing.B) {
-			s, err := openBolt(b.TempDir())
+			s, err := openDisk(b.TempDir())
 			if err != nil {
 				b.Fatal(err)
 			}
@@ -75,7 +75,7 @@ func benchStore(b *testing.B, s Store, n int, data []byte) {
 }
 
 func BenchmarkGetLog(b *testing.B) {
-	s, err := openBolt(b.TempDir())
+	s, err := openDisk(b.TempDir())
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 
@@ -74,5 +75,6 @@ func recordSnapshot(s raft.StableStore, index uint64) error {
 	if err != nil || index <= recorded {
 		return err
 	}
-	return s.Set(keySnapshotIndex, logKey(index)) // SetUint64 may end the goroutine, see Guarded
+	// SetUint64 may end the goroutine; see Guarded.
+	return s.Set(keySnapshotIndex, binary.BigEndian.AppendUint64(nil, index))
 }

@@ -20,7 +20,7 @@ import (
 func installedSnapshot(t *testing.T, dir string) string {
 	t.Helper()
 	mustDo(t, SaveIdentity(dir, Identity{Server: wire.NewUUID()}))
-	b, err := openBolt(dir)
+	b, err := openDisk(dir)
 	mustDo(t, err)
 	g := Guard(b, GuardConfig{Name: dir})
 	files, err := FileSnapshots(dir, nil)

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// ErrLocked matches the errors of LockDir and OpenBolt when another process uses the directory.
+// ErrLocked matches the errors of LockDir and OpenDisk when another process uses the directory.
 var ErrLocked = errors.New("in use by another process")
 
 // DirLock keeps every other process, and every other Cluster of this one, out of a DataDir.

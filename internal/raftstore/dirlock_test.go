@@ -2,12 +2,14 @@ package raftstore
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 
@@ -192,7 +194,7 @@ func TestDamagedIdentity(t *testing.T) {
 		if err := SaveIdentity(dir, Identity{Server: wire.NewUUID()}); err == nil {
 			t.Fatal("a damaged identity was overwritten")
 		}
-		if _, err := OpenBolt(dir); err == nil {
+		if _, err := OpenDisk(dir); err == nil {
 			t.Fatal("a log was opened beside a damaged identity")
 		}
 	}
@@ -204,7 +206,7 @@ func TestDamagedIdentity(t *testing.T) {
 	}
 	future := append([]byte(nil), good[:len(good)-sumSize]...)
 	future[len(identityMagic)+3]++
-	future = appendWithChecksum(nil, nil, future)
+	future = withChecksum(future)
 	try(future, "upgrade this process")
 }
 
@@ -212,7 +214,7 @@ func FuzzIdentity(f *testing.F) {
 	f.Add(encodeIdentity(Identity{Server: wire.NewUUID(), Group: "g", Peers: map[wire.UUID]Peer{{1}: {Name: "a", Addr: "b"}}, EndedClusters: []wire.UUID{wire.NewUUID()}}))
 	f.Fuzz(func(t *testing.T, p []byte) {
 		if len(p) > sumSize {
-			p = appendWithChecksum(nil, nil, p[:len(p)-sumSize])
+			p = withChecksum(p[:len(p)-sumSize])
 		}
 		alloctest.CheckBounded(t, len(p), func() { _, _ = decodeIdentity(p) })
 		id, err := decodeIdentity(p)
@@ -273,4 +275,8 @@ func TestAbandonNeverAllowsTwoHolders(t *testing.T) {
 		}
 		mustDo(t, other.Abandon())
 	}
+}
+
+func withChecksum(p []byte) []byte {
+	return binary.BigEndian.AppendUint32(slices.Clone(p), checksum(p))
 }

@@ -28,10 +28,6 @@ func tryLockFile(f *os.File) error {
 	}
 }
 
-func unlockFile(f *os.File) {
-	_ = unix.Flock(int(f.Fd()), unix.LOCK_UN) // closing f releases the lock anyway
-}
-
 func fileID(info os.FileInfo) string {
 	st, ok := info.Sys().(*syscall.Stat_t)
 	if !ok {

@@ -8,7 +8,7 @@ import (
 )
 
 // lockOffsetHigh places the locked byte far past the end of the file, so that other processes can
-// still read the contents. bbolt locks a different byte.
+// still read the contents.
 const lockOffsetHigh = 1 << 30
 
 // tryLockFile locks f exclusively, or returns ErrLocked at once. The system releases the lock when
@@ -20,11 +20,6 @@ func tryLockFile(f *os.File) error {
 		return ErrLocked
 	}
 	return os.NewSyscallError("LockFileEx", err) // nil if err is nil
-}
-
-func unlockFile(f *os.File) {
-	// Closing f releases the lock anyway.
-	_ = windows.UnlockFileEx(windows.Handle(f.Fd()), 0, 1, 0, &windows.Overlapped{OffsetHigh: lockOffsetHigh})
 }
 
 func fileID(os.FileInfo) string { return "" }

@@ -1,9 +1,7 @@
 package raftstore
 
 import (
-	"encoding/binary"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -12,15 +10,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
-	"go.etcd.io/bbolt"
 	"golang.org/x/sys/unix"
 )
-
-// fillDisk makes every later write and sync of b's file fail.
-func fillDisk(t *testing.T, b *bolt) {
-	t.Helper()
-	fillFile(t, int(b.file.Fd()))
-}
 
 // fillFile replaces the file of the descriptor fd by /dev/full: every later write and sync fails.
 func fillFile(t *testing.T, fd int) {
@@ -131,26 +122,19 @@ func openFiles(t *testing.T) int {
 	return len(fds)
 }
 
-func mappings(t *testing.T, path string) int {
-	t.Helper()
-	maps, err := os.ReadFile("/proc/self/maps")
-	mustDo(t, err)
-	return strings.Count(string(maps), path)
-}
-
-// Hazard 12. After the first failed write the store writes nothing more. The earlier data stays
-// readable, also after reopening.
+// Hazard 12. After the first failed write the store writes nothing more. The earlier data is
+// readable after reopening.
 func TestFailedWriteIsTheLast(t *testing.T) {
-	for name, write := range map[string]func(b *bolt) error{
-		"append": func(b *bolt) error { return b.StoreLogs(entries(701, 900, 3)) },
-		"set":    func(b *bolt) error { return b.SetUint64(keyCurrentTerm, 9) },
-		"delete": func(b *bolt) error { return b.DeleteRange(251, 600) },
+	for name, write := range map[string]func(b *disk) error{
+		"append": func(b *disk) error { return b.StoreLogs(entries(701, 900, 3)) },
+		"set":    func(b *disk) error { return b.SetUint64(keyCurrentTerm, 9) },
+		"delete": func(b *disk) error { return b.DeleteRange(251, 600) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir, _ := sample(t)
 			before := openFiles(t)
 			b := openTest(t, dir)
-			fillDisk(t, b)
+			fillFile(t, int(b.file.(*syncedFile).Fd()))
 			first := write(b)
 			if first == nil || !strings.Contains(first.Error(), b.path) {
 				t.Fatal(first)
@@ -160,57 +144,18 @@ func TestFailedWriteIsTheLast(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			mustDo(t, checkSample(b)) // reads still work
-			b.Close()                 // its unlock fails: the file is /dev/full now
-			if now := openFiles(t); now != before || mappings(t, b.path) != 0 {
-				t.Fatalf("%d files open after Close, %d before; %d mappings", now, before, mappings(t, b.path))
+			mustDo(t, b.Close())
+			if now := openFiles(t); now != before {
+				t.Fatalf("%d files open after Close, %d before", now, before)
 			}
 			mustDo(t, checkSample(openTest(t, dir)))
 		})
 	}
 }
 
-// bbolt rolls back a failed commit by reading the whole file on its own goroutine. An unreadable
-// page would crash the process there.
-func TestFailedCommitReadsNothing(t *testing.T) {
-	dir, file := sample(t)
-	b := openTest(t, dir)
-	damaged := 0
-	b.mu.Lock()
-	err := b.update("append", *b.span.Load(), func(tx *bbolt.Tx) error {
-		if err := tx.Bucket(bucketLogs).Put(logKey(701), []byte("x")); err != nil {
-			return err
-		}
-		// Damage leaf pages that this transaction does not touch.
-		for page := 2 * 4096; page < len(file); page += 4096 {
-			p := file[page:]
-			if native.Uint16(p[8:]) != flagLeaf || native.Uint16(p[10:]) == 0 {
-				continue
-			}
-			at := pageHeader + native.Uint32(p[pageHeader+4:])
-			if key := binary.BigEndian.Uint64(p[at:]); key > 251 && key < 500 {
-				if _, err := b.file.WriteAt(make([]byte, 16), int64(page)); err != nil {
-					return err
-				}
-				damaged++
-			}
-		}
-		fillDisk(t, b)
-		return nil
-	})
-	b.mu.Unlock()
-	if !errors.Is(err, unix.ENOSPC) && !strings.Contains(fmt.Sprint(err), "file size") || damaged == 0 {
-		t.Fatal(err, damaged)
-	}
-	b.Close()
-	if n := mappings(t, b.path); n != 0 {
-		t.Fatalf("%d mappings are left", n)
-	}
-}
-
 // An unreadable page makes the read fail and does not crash the process.
 func TestUnreadablePages(t *testing.T) {
-	for name, size := range map[string]int64{"all": 0, "all but the meta pages": 8192} {
+	for name, size := range map[string]int64{"all": 0, "all but the beginning": 8192} {
 		t.Run(name, func(t *testing.T) {
 			dir, _ := sample(t)
 			before := openFiles(t)
@@ -254,11 +199,11 @@ func TestOpenLeavesNothing(t *testing.T) {
 	dir, file := sample(t)
 	before := openFiles(t)
 	for range 10 {
-		b, err := openBolt(dir)
+		b, err := openDisk(dir)
 		mustDo(t, err)
 		mustDo(t, b.Close())
 		mustDo(t, os.WriteFile(filepath.Join(dir, logFile), file[:5000], 0o600))
-		if _, err := openBolt(dir); err == nil {
+		if _, err := openDisk(dir); err == nil {
 			t.Fatal("opened")
 		}
 		mustDo(t, os.WriteFile(filepath.Join(dir, logFile), file, 0o600))

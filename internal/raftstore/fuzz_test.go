@@ -2,8 +2,8 @@ package raftstore
 
 import (
 	"bytes"
+	"fmt"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -11,30 +11,30 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// FuzzRecord reads any bytes as an entry of the log's file.
+// FuzzRecord reads any bytes as a record of the log's file.
 func FuzzRecord(f *testing.F) {
-	for _, l := range []raft.Log{
-		{Index: 1, Term: 2, Type: raft.LogCommand, Data: []byte("data"), Extensions: []byte("more"), AppendedAt: time.Unix(0, 7)},
-		{Index: 1<<64 - 1, Type: raft.LogConfiguration},
-	} {
+	encoded := func(r record) []byte {
 		w := wire.NewWriter()
-		encodeLog(w, &l)
-		f.Add(bytes.Clone(w.Bytes()))
+		r.encode(w)
+		return w.Bytes()
 	}
+	f.Add(encoded(record{span: span{1, 2}, entries: entries(1, 2, 3)}))
+	f.Add(encoded(record{entries: []*raft.Log{{Index: 1<<64 - 1, Type: raft.LogConfiguration}}}))
+	f.Add(encoded(record{stable: map[string][]byte{"key": {1}}}))
 	f.Fuzz(func(t *testing.T, p []byte) {
-		alloctest.CheckBounded(t, len(p), func() { _, _ = decodeLog(wire.NewReader(p)) })
-		l, err := decodeLog(wire.NewReader(p))
+		alloctest.CheckBounded(t, len(p), func() { _, _ = decodeRecord(p) })
+		r, err := decodeRecord(p)
 		if err != nil {
 			return
 		}
-		w := wire.NewWriter()
-		encodeLog(w, &l)
-		again, err := decodeLog(wire.NewReader(w.Bytes()))
-		w2 := wire.NewWriter()
-		if encodeLog(w2, &again); err != nil || !bytes.Equal(w.Bytes(), w2.Bytes()) {
-			t.Fatalf("%+v came back as %+v, %v", l, again, err)
+		again, err := decodeRecord(encoded(r))
+		if err != nil || fmt.Sprint(again.span, again.stable) != fmt.Sprint(r.span, r.stable) ||
+			!bytes.Equal(encoded(record{entries: again.entries}), encoded(record{entries: r.entries})) {
+			t.Fatalf("%+v came back as %+v, %v", r, again, err)
 		}
-		_ = checkEntry(&l)
+		for _, l := range r.entries {
+			_ = checkEntry(l)
+		}
 	})
 }
 

@@ -18,7 +18,6 @@ const (
 	DefaultMuteAfter   = 500 * time.Millisecond
 	DefaultPoisonAfter = 10 * time.Second
 	closeWait          = 2 * time.Second // how long Close waits for a disk that hangs
-	deleteChunk        = 1024            // entries deleted in one transaction
 )
 
 // ErrPoisoned matches the errors of a Guarded that is poisoned: a failure has stopped it
@@ -387,38 +386,8 @@ func (g *Guarded) StoreLogs(logs []*raft.Log) error {
 	return g.run("append to the log", func() error { return g.store.StoreLogs(logs) })
 }
 
-// DeleteRange deletes in short transactions, so that other writes can run in between and each
-// transaction has its own timeout. It starts at the end of the log that the range touches, so that
-// a crash leaves no gap.
 func (g *Guarded) DeleteRange(lo, hi uint64) error {
-	first, err := g.FirstIndex()
-	if err != nil {
-		return err
-	}
-	last, err := g.LastIndex()
-	if err != nil {
-		return err
-	}
-	gone := span{max(lo, first), min(hi, last)}
-	for gone.first <= gone.last && gone.last > 0 {
-		part := gone
-		if gone.last-gone.first >= deleteChunk {
-			if lo <= first {
-				part.last = part.first + deleteChunk - 1
-			} else {
-				part.first = part.last - deleteChunk + 1
-			}
-		}
-		if err := g.run("shorten the log", func() error { return g.store.DeleteRange(part.first, part.last) }); err != nil {
-			return err
-		}
-		if lo <= first {
-			gone.first = part.last + 1
-		} else {
-			gone.last = part.first - 1
-		}
-	}
-	return nil
+	return g.run("shorten the log", func() error { return g.store.DeleteRange(lo, hi) })
 }
 
 func (g *Guarded) Set(key, val []byte) error {

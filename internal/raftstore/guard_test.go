@@ -76,7 +76,7 @@ func TestGuardPassesThrough(t *testing.T) {
 	}
 	mustDo(t, cache.StoreLogs(entries(1, 5000, 1)))
 	wantLog(t, cache, 1, 5000, 1)
-	mustDo(t, cache.DeleteRange(1, 3000)) // several chunks
+	mustDo(t, cache.DeleteRange(1, 3000))
 	wantLog(t, cache, 3001, 5000, 1)
 	mustDo(t, cache.DeleteRange(3500, 5000))
 	wantLog(t, cache, 3001, 3499, 1)
@@ -86,41 +86,6 @@ func TestGuardPassesThrough(t *testing.T) {
 	if err := g.StoreLogs(entries(3500, 3501, 1)); !errors.Is(err, ErrReleased) {
 		t.Fatal(err)
 	}
-}
-
-// A long deletion proceeds in chunks from the edge of the log, so the log is contiguous after a
-// crash at any point.
-func TestLongDeletionsAreSplitInOrder(t *testing.T) {
-	for name, c := range map[string]struct {
-		lo, hi uint64
-		want   []string
-	}{
-		"compaction": {1, 3000, []string{"1-1024", "1025-2048", "2049-3000"}},
-		"truncation": {2001, 5000, []string{"3977-5000", "2953-3976", "2001-2952"}},
-		"everything": {1, 2048, []string{"1-1024", "1025-2048"}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			m := Memory()
-			mustDo(t, m.StoreLogs(entries(1, 5000, 1)))
-			r := &recorder{Store: m}
-			g := Guard(r, GuardConfig{})
-			defer g.Close()
-			mustDo(t, g.DeleteRange(c.lo, c.hi))
-			if fmt.Sprint(r.got) != fmt.Sprint(c.want) {
-				t.Fatalf("%v, want %v", r.got, c.want)
-			}
-		})
-	}
-}
-
-type recorder struct {
-	Store
-	got []string
-}
-
-func (r *recorder) DeleteRange(lo, hi uint64) error {
-	r.got = append(r.got, fmt.Sprintf("%d-%d", lo, hi))
-	return r.Store.DeleteRange(lo, hi)
 }
 
 func TestFirstErrorPoisons(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"io/fs"
 	"maps"
@@ -27,6 +28,7 @@ const (
 	identityMagic   = "DLKI"
 	identityVersion = 1
 	identityHeader  = len(identityMagic) + 4
+	sumSize         = 4
 )
 
 // Identity is the information that a process with a DataDir keeps about itself across restarts.
@@ -112,7 +114,7 @@ func LoadIdentity(dir string) (id Identity, ok bool, err error) {
 // be set, and the caller must hold dir's lock.
 //
 // A changed Server makes this process a new member, and the caller must Wipe the old server's log.
-// If the process crashes before that, OpenBolt wipes it.
+// If the process crashes before that, OpenDisk wipes it.
 func SaveIdentity(dir string, id Identity) error {
 	if id.Server.IsZero() {
 		return refuse("an identity without a server")
@@ -160,6 +162,14 @@ func exists(path string) bool {
 
 // writeDurably atomically replaces the contents of the file at path with p.
 func writeDurably(path string, p []byte) error {
+	return replaceFile(path, func(f *os.File) error {
+		_, err := f.Write(p)
+		return err
+	})
+}
+
+// replaceFile calls write with a temporary file, makes that file durable and renames it to path.
+func replaceFile(path string, write func(*os.File) error) error {
 	// A temporary file may remain from a crash, or another user may have created it with a wider mode.
 	if err := os.Remove(path + newSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -168,7 +178,7 @@ func writeDurably(path string, p []byte) error {
 	if err != nil {
 		return err
 	}
-	_, err = f.Write(p)
+	err = write(f)
 	if err == nil {
 		err = f.Sync()
 	}
@@ -210,8 +220,10 @@ func encodeIdentity(id Identity) []byte {
 	w.Blob(id.Bootstrap)
 	p := binary.BigEndian.AppendUint32([]byte(identityMagic), identityVersion)
 	p = append(p, w.Bytes()...)
-	return binary.BigEndian.AppendUint32(p, sum(nil, p))
+	return binary.BigEndian.AppendUint32(p, checksum(p))
 }
+
+func checksum(p []byte) uint32 { return crc32.Checksum(p, crc32.MakeTable(crc32.Castagnoli)) }
 
 func decodeIdentity(p []byte) (Identity, error) {
 	if len(p) > maxIdentity {
@@ -220,9 +232,9 @@ func decodeIdentity(p []byte) (Identity, error) {
 	if len(p) < identityHeader+sumSize || string(p[:len(identityMagic)]) != identityMagic {
 		return Identity{}, corrupt("it has no identity header")
 	}
-	body, err := verifyChecksum(nil, p)
-	if err != nil {
-		return Identity{}, err
+	body := p[:len(p)-sumSize]
+	if binary.BigEndian.Uint32(p[len(body):]) != checksum(body) {
+		return Identity{}, corrupt("its checksum does not match")
 	}
 	if v := binary.BigEndian.Uint32(body[len(identityMagic):]); v > identityVersion {
 		return Identity{}, &newerError{what: "file " + identityFile, version: uint64(v), known: identityVersion}

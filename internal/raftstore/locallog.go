@@ -31,7 +31,11 @@ func (h LocalLog) has(index, term uint64) bool {
 		return true
 	}
 	var l raft.Log
-	return h.Log.GetLog(index, &l) == nil && l.Term == term
+	if h.Log.GetLog(index, &l) != nil || l.Term != term {
+		return false
+	}
+	_, err := h.Log.LastIndex() // waits until the entry is durable; see Parallel
+	return err == nil
 }
 
 // adapt changes a request so that Raft handles it according to the algorithm.

@@ -1,7 +1,6 @@
 package raftstore
 
 import (
-	"bytes"
 	"encoding/binary"
 	"sync"
 
@@ -42,7 +41,7 @@ func (m *memory) LastIndex() (uint64, error) {
 func (m *memory) GetLog(index uint64, l *raft.Log) error {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	if m.span.empty() || index < m.span.first || index > m.span.last {
+	if !m.span.contains(index) {
 		return raft.ErrLogNotFound
 	}
 	*l = *m.logs[index-m.span.first]
@@ -104,21 +103,14 @@ func (m *memory) DeleteRange(lo, hi uint64) error {
 func (m *memory) Set(key, val []byte) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if bytes.Equal(key, keyVoteTerm) { // see Store
-		delete(m.stable, string(keyVoteFor))
-	}
-	m.stable[string(key)] = bytes.Clone(val)
+	setStable(m.stable, key, val)
 	return nil
 }
 
 func (m *memory) Get(key []byte) ([]byte, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	v, ok := m.stable[string(key)]
-	if !ok {
-		return nil, errNotFound
-	}
-	return bytes.Clone(v), nil
+	return getStable(m.stable, key)
 }
 
 func (m *memory) SetUint64(key []byte, val uint64) error {
@@ -126,15 +118,3 @@ func (m *memory) SetUint64(key []byte, val uint64) error {
 }
 
 func (m *memory) GetUint64(key []byte) (uint64, error) { return getUint64(m, key) }
-
-// getUint64 reads a number that SetUint64 wrote.
-func getUint64(s raft.StableStore, key []byte) (uint64, error) {
-	v, err := s.Get(key)
-	if err != nil {
-		return 0, err
-	}
-	if len(v) != 8 {
-		return 0, refuse("%q is not a number: %d bytes", key, len(v))
-	}
-	return binary.BigEndian.Uint64(v), nil
-}

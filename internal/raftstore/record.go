@@ -1,9 +1,6 @@
 package raftstore
 
 import (
-	"encoding/binary"
-	"errors"
-	"hash/crc32"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -11,39 +8,52 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Each value in the file ends with a checksum, because bbolt's pages have none and a flipped bit
-// must never change a vote or an entry. Processors compute CRC-32C in hardware.
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+// Bounds of the stable values as they are read from a disk. A server has five short ones.
+const (
+	maxStableValues = 64
+	maxStableBytes  = 64 << 10
+)
 
-const sumSize = 4
+// record is one change of a Store on disk.
+type record struct {
+	span    span              // the log's span after the change
+	stable  map[string][]byte // all stable values, or none if they are unchanged
+	entries []*raft.Log       // the new entries
 
-var errChecksum = errors.New("its checksum does not match")
-
-// appendWithChecksum appends payload and its checksum to dst. The checksum also covers key, so the
-// value is invalid under any other key.
-func appendWithChecksum(dst, key, payload []byte) []byte {
-	dst = append(dst, payload...)
-	return binary.BigEndian.AppendUint32(dst, sum(key, payload))
+	// Entry i takes the bytes [offsets[i]:offsets[i+1]] of the encoded record.
+	offsets []int
 }
 
-// verifyChecksum checks a value from appendWithChecksum and returns the payload, which shares v's
-// memory.
-func verifyChecksum(key, v []byte) ([]byte, error) {
-	if len(v) < sumSize {
-		return nil, errChecksum
+// encode writes r to the empty writer w, and sets r.offsets.
+func (r *record) encode(w *wire.Writer) {
+	w.Uint(r.span.first)
+	w.Uint(r.span.last)
+	w.Array(2 * len(r.stable))
+	for key, val := range r.stable {
+		w.String(key)
+		w.Blob(val)
 	}
-	payload := v[:len(v)-sumSize]
-	if binary.BigEndian.Uint32(v[len(payload):]) != sum(key, payload) {
-		return nil, errChecksum
+	r.offsets = append(make([]int, 0, len(r.entries)+1), w.Len())
+	for _, l := range r.entries {
+		encodeLog(w, l)
+		r.offsets = append(r.offsets, w.Len())
 	}
-	return payload, nil
 }
 
-func sum(key, payload []byte) uint32 {
-	return crc32.Update(crc32.Checksum(key, castagnoli), castagnoli, payload)
+func decodeRecord(p []byte) (record, error) {
+	in := wire.NewReader(p)
+	r := record{span: span{in.Uint(), in.Uint()}, stable: map[string][]byte{}}
+	for range in.Array(2*maxStableValues) / 2 {
+		key := in.String(maxStableBytes)
+		r.stable[key] = in.Blob(maxStableBytes)
+	}
+	r.offsets = []int{len(p) - in.Len()}
+	for in.Len() > 0 && in.Err() == nil {
+		l := decodeLog(in)
+		r.entries, r.offsets = append(r.entries, &l), append(r.offsets, len(p)-in.Len())
+	}
+	return r, in.End()
 }
-
-func logKey(index uint64) []byte { return binary.BigEndian.AppendUint64(nil, index) }
 
 // encodeLog appends l to w.
 func encodeLog(w *wire.Writer, l *raft.Log) {
@@ -61,7 +71,7 @@ func encodeLog(w *wire.Writer, l *raft.Log) {
 }
 
 // decodeLog is the inverse of encodeLog. The result shares no memory with r.
-func decodeLog(r *wire.Reader) (raft.Log, error) {
+func decodeLog(r *wire.Reader) raft.Log {
 	if n := r.Array(6); n != 6 {
 		r.Fail("log entry with %d fields", n)
 	}
@@ -76,5 +86,5 @@ func decodeLog(r *wire.Reader) (raft.Log, error) {
 	if at := r.Int(); at != 0 {
 		l.AppendedAt = time.Unix(0, at)
 	}
-	return l, r.End()
+	return l
 }

@@ -8,6 +8,8 @@
 package raftstore
 
 import (
+	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 
@@ -54,6 +56,41 @@ const raftNotFoundText = "not found"
 // errNotFound is the error for a missing stable key. It must reach Raft unwrapped.
 var errNotFound = errors.New(raftNotFoundText)
 
+// Keys of stable values. All but keyServer come from hashicorp/raft.
+var (
+	keyCurrentTerm = []byte("CurrentTerm")
+	keyVoteTerm    = []byte("LastVoteTerm")
+	keyVoteFor     = []byte("LastVoteCand")
+	keyServer      = []byte("Server") // the server that a log on disk belongs to
+)
+
+func setStable(values map[string][]byte, key, val []byte) {
+	if bytes.Equal(key, keyVoteTerm) { // see Store
+		delete(values, string(keyVoteFor))
+	}
+	values[string(key)] = bytes.Clone(val)
+}
+
+func getStable(values map[string][]byte, key []byte) ([]byte, error) {
+	val, ok := values[string(key)]
+	if !ok {
+		return nil, errNotFound
+	}
+	return bytes.Clone(val), nil
+}
+
+// getUint64 reads a number that SetUint64 wrote.
+func getUint64(s raft.StableStore, key []byte) (uint64, error) {
+	v, err := s.Get(key)
+	if err != nil {
+		return 0, err
+	}
+	if len(v) != 8 {
+		return 0, refuse("%q is not a number: %d bytes", key, len(v))
+	}
+	return binary.BigEndian.Uint64(v), nil
+}
+
 // RefusedError means that a request would break the log's order, or contains data that a correct
 // Raft peer never writes. The store is unchanged and still healthy.
 type RefusedError struct{ Reason string }
@@ -68,6 +105,8 @@ func refuse(format string, args ...any) error {
 type span struct{ first, last uint64 }
 
 func (s span) empty() bool { return s.last == 0 }
+
+func (s span) contains(index uint64) bool { return !s.empty() && s.first <= index && index <= s.last }
 
 // appended returns the span after logs are stored. reset is true if there is a gap between s and
 // logs. Raft leaves such a gap only when a snapshot covers all of s, so the caller deletes the

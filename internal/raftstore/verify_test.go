@@ -2,30 +2,24 @@ package raftstore
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/fnv"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/test/simdisk"
 	"github.com/hashicorp/raft"
-	"go.etcd.io/bbolt"
-
-	"github.com/godistlock/distlock/internal/test/alloctest"
-	"github.com/godistlock/distlock/internal/wire"
 )
 
-// sample writes a log of some hundred entries, with freed pages in the file, and returns its bytes.
+// sample writes a log of some hundred entries, some of them deleted, and returns its bytes.
 func sample(t testing.TB) (dir string, file []byte) {
 	t.Helper()
 	dir = t.TempDir()
-	b, err := openBolt(dir)
+	b, err := openDisk(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,8 +38,8 @@ func sample(t testing.TB) (dir string, file []byte) {
 
 // checkSample checks that b contains all data that sample wrote: the entries, the term and the
 // vote.
-func checkSample(b *bolt) error {
-	if s := *b.span.Load(); s != (span{251, 700}) {
+func checkSample(b *disk) error {
+	if s := b.currentSpan(); s != (span{251, 700}) {
 		return fmt.Errorf("log %v", s)
 	}
 	for i := uint64(251); i <= 700; i++ {
@@ -68,7 +62,7 @@ func TestSampleIsSound(t *testing.T) {
 	mustDo(t, checkSample(b))
 }
 
-// lastByte returns the offset of the last nonzero byte. bbolt makes the file larger than necessary.
+// lastByte returns the offset of the last nonzero byte. Unused segments hold zeros.
 func lastByte(file []byte) int { return len(bytes.TrimRight(file, "\x00")) - 1 }
 
 // A damaged file is refused with an error that says what to do, unless the damage is in unused
@@ -86,11 +80,11 @@ func TestFlippedBytes(t *testing.T) {
 		damaged := bytes.Clone(file)
 		at := rnd.IntN(used + 1)
 		if i%4 == 0 {
-			at = rnd.IntN(used/4096+1)*4096 + rnd.IntN(128) // page headers and first elements
+			at = rnd.IntN(used/4096+1)*4096 + rnd.IntN(128) // the header and the labels of sectors
 		}
 		damaged[at] ^= byte(1 + rnd.IntN(255))
 		mustDo(t, os.WriteFile(path, damaged, 0o600))
-		b, err := openBolt(dir)
+		b, err := openDisk(dir)
 		if err != nil {
 			refused++
 			if !strings.Contains(err.Error(), moveAway) && !strings.Contains(err.Error(), "upgrade") {
@@ -130,7 +124,7 @@ func TestDamagedFiles(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			mustDo(t, os.WriteFile(path, content, 0o600))
-			_, err := OpenBolt(dir)
+			_, err := OpenDisk(dir)
 			if err == nil || !strings.Contains(err.Error(), "corrupt") || !strings.Contains(err.Error(), moveAway) || !strings.Contains(err.Error(), dir) {
 				t.Fatal(err)
 			}
@@ -142,62 +136,40 @@ func TestDamagedFiles(t *testing.T) {
 	t.Run("a directory", func(t *testing.T) {
 		mustDo(t, os.Remove(path))
 		mustDo(t, os.Mkdir(path, 0o700))
-		if _, err := OpenBolt(dir); err == nil {
+		if _, err := OpenDisk(dir); err == nil {
 			t.Fatal("opened a directory")
 		}
 	})
 }
 
-// rewrite changes the file directly through bbolt, as another program would.
-func rewrite(t *testing.T, dir string, noFreelistSync bool, f func(tx *bbolt.Tx) error) {
-	t.Helper()
-	db, err := bbolt.Open(filepath.Join(dir, logFile), 0o600, &bbolt.Options{NoFreelistSync: noFreelistSync})
-	mustDo(t, err)
-	mustDo(t, db.Update(f))
-	mustDo(t, db.Close())
+func TestSoundRecordsWithWrongContents(t *testing.T) {
+	longer := span{251, 701}
+	for want, r := range map[string]record{
+		"entry 701 is missing":   {span: longer},
+		"follows one of term 3":  {span: longer, entries: entries(701, 701, 2)},
+		"the log reaches term 4": {span: longer, entries: entries(701, 701, 4)},
+		"the term is 0":          {span: span{251, 700}, stable: map[string][]byte{"other": nil}},
+		"log entry of type 99":   {span: longer, entries: []*raft.Log{{Index: 701, Term: 3, Type: 99}}},
+		"configuration":          {span: longer, entries: []*raft.Log{{Index: 701, Term: 3, Type: raft.LogConfiguration}}},
+	} {
+		dir, _ := sample(t)
+		d := openTest(t, dir)
+		_, err := d.write(r)
+		mustDo(t, errors.Join(err, d.Close()))
+		if _, err := OpenDisk(dir); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), moveAway) {
+			t.Errorf("%v, want %q", err, want)
+		}
+	}
 }
 
-func TestSoundPagesWithWrongContents(t *testing.T) {
-	put := func(bucket, key, val []byte) func(*bbolt.Tx) error {
-		return func(tx *bbolt.Tx) error { return tx.Bucket(bucket).Put(key, appendWithChecksum(nil, key, val)) }
+func TestLogOfANewerVersion(t *testing.T) {
+	dir, file := sample(t)
+	file[7]++ // the version in the header
+	copy(file, withChecksum(file[:simdisk.SectorSize-sumSize]))
+	mustDo(t, os.WriteFile(filepath.Join(dir, logFile), file, fileMode))
+	if _, err := OpenDisk(dir); err == nil || !strings.Contains(err.Error(), "upgrade this process") {
+		t.Fatal(err)
 	}
-	for name, c := range map[string]struct {
-		change func(*bbolt.Tx) error
-		want   string
-	}{
-		"nothing":          {func(*bbolt.Tx) error { return nil }, ""},
-		"a hole":           {func(tx *bbolt.Tx) error { return tx.Bucket(bucketLogs).Delete(logKey(300)) }, "follows"},
-		"an odd key":       {put(bucketLogs, []byte("odd"), []byte("x")), "entry"},
-		"an unsealed one":  {func(tx *bbolt.Tx) error { return tx.Bucket(bucketLogs).Put(logKey(701), []byte("x")) }, "checksum"},
-		"no bucket":        {func(tx *bbolt.Tx) error { return tx.DeleteBucket(bucketStable) }, "bucket"},
-		"not ours":         {func(tx *bbolt.Tx) error { return tx.DeleteBucket(bucketAbout) }, "not written by this library"},
-		"the term is lost": {func(tx *bbolt.Tx) error { return tx.Bucket(bucketStable).Delete(keyCurrentTerm) }, "term"},
-		"a vote is lost": {func(tx *bbolt.Tx) error {
-			return tx.Bucket(bucketStable).Put(keyVoteFor, tx.Bucket(bucketStable).Get(keyVoteTerm))
-		}, "checksum"},
-		"the future": {put(bucketAbout, keyVersion, binary.BigEndian.AppendUint64(nil, logVersion+1)), "upgrade this process"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			dir, _ := sample(t)
-			rewrite(t, dir, true, c.change)
-			b, err := OpenBolt(dir)
-			if c.want == "" {
-				mustDo(t, err)
-				b.Close()
-				return
-			}
-			if err == nil || !strings.Contains(err.Error(), c.want) || !strings.Contains(err.Error(), dir) {
-				t.Fatal(err)
-			}
-		})
-	}
-	t.Run("another program's file", func(t *testing.T) {
-		dir := t.TempDir()
-		rewrite(t, dir, false, func(tx *bbolt.Tx) error { _, err := tx.CreateBucket([]byte("conf")); return err })
-		if _, err := OpenBolt(dir); err == nil || !strings.Contains(err.Error(), "not written by this library") {
-			t.Fatal(err)
-		}
-	})
 }
 
 // A crash during the creation of the file leaves nothing that could be mistaken for a log.
@@ -207,73 +179,5 @@ func TestIncompleteFileIsRecreated(t *testing.T) {
 	openTest(t, dir)
 	if _, err := os.Stat(filepath.Join(dir, logFile+newSuffix)); !errors.Is(err, os.ErrNotExist) {
 		t.Fatal(err)
-	}
-}
-
-// FuzzVerify recomputes the checksums of the meta pages, so that damage to those pages reaches the
-// later checks.
-func FuzzVerify(f *testing.F) {
-	path := filepath.Join(f.TempDir(), "small")
-	db, err := bbolt.Open(path, 0o600, &bbolt.Options{NoFreelistSync: true, PageSize: minPageSize})
-	if err != nil {
-		f.Fatal(err)
-	}
-	err = db.Update(func(tx *bbolt.Tx) error {
-		about, err1 := tx.CreateBucket(bucketAbout)
-		logs, err2 := tx.CreateBucket(bucketLogs)
-		stable, err3 := tx.CreateBucket(bucketStable)
-		err := errors.Join(err1, err2, err3,
-			about.Put(keyVersion, appendWithChecksum(nil, keyVersion, binary.BigEndian.AppendUint64(nil, logVersion))),
-			stable.Put(keyCurrentTerm, appendWithChecksum(nil, keyCurrentTerm, binary.BigEndian.AppendUint64(nil, 1))))
-		for _, l := range entries(1, 40, 1) {
-			w := wire.NewWriter()
-			encodeLog(w, l)
-			err = errors.Join(err, logs.Put(logKey(l.Index), appendWithChecksum(nil, logKey(l.Index), w.Bytes())))
-		}
-		return err
-	})
-	if err = errors.Join(err, db.Close()); err != nil {
-		f.Fatal(err)
-	}
-	file, err := os.ReadFile(path)
-	if err != nil {
-		f.Fatal(err)
-	}
-	if c, err := verify(bytes.NewReader(file), int64(len(file))); err != nil || c.span != (span{1, 40}) {
-		f.Fatal(c, err)
-	}
-	// The input is a list of changes (two bytes of offset, one byte of value), because the fuzzer
-	// works best with short inputs.
-	f.Add([]byte{0, pageHeader + 40, 255})
-	f.Add([]byte{8, 10, 200, 12, 12, 7, 12, 32, 1})
-	f.Fuzz(func(t *testing.T, changes []byte) {
-		p := bytes.Clone(file)
-		for ; len(changes) >= 3; changes = changes[3:] {
-			p[(int(changes[0])<<8|int(changes[1]))%len(p)] = changes[2]
-		}
-		for _, at := range []int{pageHeader, minPageSize + pageHeader} {
-			h := fnv.New64a()
-			h.Write(p[at : at+metaSize-8])
-			native.PutUint64(p[at+metaSize-8:], h.Sum64())
-		}
-		// verify must not panic or loop for ever.
-		alloctest.CheckBoundedWith(t, len(p), 1<<20, func() { _, _ = verify(bytes.NewReader(p), int64(len(p))) })
-	})
-}
-
-// The lengths that a small file declares must not cost more memory than the file's size.
-func TestVerifyAllocatesNoMoreThanTheFile(t *testing.T) {
-	_, file := sample(t)
-	for at := range 64 {
-		damaged := bytes.Clone(file)
-		page := 4096 * (2 + at%16)
-		binary.NativeEndian.PutUint32(damaged[page+12:], 0xffffff00>>(at/16*4)) // overflow
-		var before, after runtime.MemStats
-		runtime.ReadMemStats(&before)
-		verify(bytes.NewReader(damaged), int64(len(damaged)))
-		runtime.ReadMemStats(&after)
-		if used := after.TotalAlloc - before.TotalAlloc; used > 8*uint64(len(damaged))+1<<20 {
-			t.Fatalf("page %d: %d bytes allocated for a file of %d", page/4096, used, len(damaged))
-		}
 	}
 }

@@ -21,7 +21,7 @@ func HasLeftovers(dir string) bool {
 
 // Wipe durably removes the snapshots and the log from dir. It keeps the identity, which must
 // already name a new server. The caller must have closed the stores. The log is removed last,
-// because it tells OpenBolt which server the snapshots belong to.
+// because it tells OpenDisk which server the snapshots belong to.
 func Wipe(dir string) error {
 	err := os.RemoveAll(filepath.Join(dir, snapshotsDir))
 	if err == nil {

@@ -133,7 +133,7 @@ func TestMemberWithoutItsSnapshotStops(t *testing.T) {
 	if err := errors.Join(n.Local.Replica.Load().Raft.Snapshot().Error(), n.Close()); err != nil {
 		t.Fatal(err)
 	}
-	log, err := raftstore.OpenBolt(c.Dir)
+	log, err := raftstore.OpenDisk(c.Dir)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -57,6 +57,7 @@ type Replica struct {
 	FSM           *raftfsm.FSM
 	Raft          *raft.Raft
 	store         *raftstore.Guarded
+	parallel      *raftstore.Parallel // wraps store for Raft
 	confs         *raftstore.Configurations
 	transport     *transport
 	LeaderChanges chan raft.Observation // only a hint: changes are dropped when the channel is full
@@ -84,14 +85,16 @@ func Start(cfg Config, bootstrap *raft.Configuration) (r *Replica, err error) {
 		Name: storeName(cfg.Dir), OnPoison: cfg.OnFailure, OnMute: cfg.OnDiskHang, LogWrites: cfg.LogWrites,
 	})
 	r.FSM.OnResult(r.checkResult)
-	log := raftstore.CacheRecent(r.store, cachedLog)
 	conf := raftConfig(cfg)
+	r.parallel = raftstore.WriteInParallel(r.store, conf.LocalID, r.running.Load)
+	log := raftstore.CacheRecent(r.parallel, cachedLog)
 	held := raftstore.LocalLog{Log: log, Applied: r.applied}
-	r.transport = newTransport(raftstore.Validate(raft.NewNetworkTransportWithConfig(transportConfig(cfg)), held, r.openVotes, r.follows), r.replicatesTo)
+	network := r.parallel.Transport(raft.NewNetworkTransportWithConfig(transportConfig(cfg)))
+	r.transport = newTransport(raftstore.Validate(network, held, r.openVotes, r.follows), r.replicatesTo)
 	if bootstrap != nil {
 		err = r.store.Do(func() error { return raft.BootstrapCluster(conf, log, r.store, snaps, r.transport, *bootstrap) })
 		if err != nil && !errors.Is(err, raft.ErrCantBootstrap) {
-			return nil, errors.Join(fmt.Errorf("first configuration of the Raft group: %w", err), r.transport.Close(), r.store.Close())
+			return nil, errors.Join(fmt.Errorf("first configuration of the Raft group: %w", err), r.transport.Close(), r.parallel.Close())
 		}
 	}
 	err = r.store.Do(func() (err error) { // recovers a panic of NewRaft
@@ -103,12 +106,12 @@ func Start(cfg Config, bootstrap *raft.Configuration) (r *Replica, err error) {
 			return err
 		}
 		fsm := r.store.FSM(&measuredFSM{FSM: r.FSM, applied: r.compactIfDue})
-		r.Raft, err = raft.NewRaft(conf, fsm, r.confs.Log(), r.store, r.confs.Snapshots(), r.transport)
+		r.Raft, err = raft.NewRaft(conf, fsm, r.confs.Log(), r.parallel, r.confs.Snapshots(), r.transport)
 		r.running.Store(r.Raft)
 		return err
 	})
 	if err != nil {
-		return nil, errors.Join(err, r.transport.Close(), r.store.Close())
+		return nil, errors.Join(err, r.transport.Close(), r.parallel.Close())
 	}
 	r.Raft.RegisterObserver(raft.NewObserver(r.LeaderChanges, false, func(o *raft.Observation) bool {
 		_, leader := o.Data.(raft.LeaderObservation)
@@ -133,7 +136,7 @@ func openStores(cfg Config) (raftstore.Store, raft.SnapshotStore, error) {
 	if cfg.Dir == "" {
 		return cfg.Memory.log, cfg.Memory.snapshots, nil
 	}
-	store, err := raftstore.OpenBolt(cfg.Dir)
+	store, err := raftstore.OpenDisk(cfg.Dir)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -265,7 +268,7 @@ func (r *Replica) Shutdown() (err error) {
 			r.store.Release() // Raft's traffic has stopped, so unblock the calls that wait for the disk
 			e := stopped.Error()
 			r.snapshots.Wait()
-			done <- errors.Join(e, r.transport.Close(), r.store.Close())
+			done <- errors.Join(e, r.transport.Close(), r.parallel.Close())
 		}()
 		t := time.NewTimer(shutdownTimeout)
 		defer t.Stop()

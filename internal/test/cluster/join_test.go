@@ -379,7 +379,7 @@ func flipData(t *testing.T, path string) {
 		t.Fatal(err)
 	}
 	key, flipped := []byte("CurrentTerm"), 0
-	for at := bytes.Index(p, key); at >= 0; flipped++ { // older pages have it too
+	for at := bytes.Index(p, key); at >= 0; flipped++ { // older records have it too
 		at += len(key)
 		flip(t, path, at)
 		if next := bytes.Index(p[at:], key); next >= 0 {

@@ -32,9 +32,9 @@ func entries(first, last, term uint64) []*raft.Log {
 }
 
 // openTest opens the log in dir and closes it when the test ends.
-func openTest(t *testing.T, dir string) *bolt {
+func openTest(t *testing.T, dir string) *disk {
 	t.Helper()
-	b, err := openBolt(dir)
+	b, err := openDisk(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -80,7 +80,7 @@ func stores(t *testing.T, test func(t *testing.T, s Store, reopen func() Store))
 		s := Memory()
 		test(t, s, func() Store { return s })
 	})
-	t.Run("bolt", func(t *testing.T) {
+	t.Run("disk", func(t *testing.T) {
 		dir := t.TempDir()
 		var s Store = openTest(t, dir)
 		test(t, s, func() Store {
@@ -191,7 +191,7 @@ func TestFileModes(t *testing.T) {
 func TestOpenTwiceIsLocked(t *testing.T) {
 	dir := t.TempDir()
 	openTest(t, dir)
-	_, err := OpenBolt(dir)
+	_, err := OpenDisk(dir)
 	if !errors.Is(err, ErrLocked) || !strings.Contains(err.Error(), dir) {
 		t.Fatal(err)
 	}
@@ -207,7 +207,7 @@ func TestLogAndIdentityBelongTogether(t *testing.T) {
 	}
 	fails := func(t *testing.T, dir, text string) {
 		t.Helper()
-		_, err := OpenBolt(dir)
+		_, err := OpenDisk(dir)
 		if err == nil || !strings.Contains(err.Error(), text) || !strings.Contains(err.Error(), moveAway) || !strings.Contains(err.Error(), dir) {
 			t.Fatal(err)
 		}
@@ -292,7 +292,7 @@ func TestNewServerInheritsNothing(t *testing.T) {
 				}
 			}
 			mustDo(t, os.Remove(filepath.Join(dir, logFile)))
-			if _, err := OpenBolt(dir); err == nil {
+			if _, err := OpenDisk(dir); err == nil {
 				t.Fatal("a missing log was created again")
 			}
 		})

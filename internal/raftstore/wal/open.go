@@ -1,0 +1,117 @@
+package wal
+
+import "errors"
+
+// Open checks the whole file and calls visit for each record, the oldest first. It drops a torn
+// last record; the next Append overwrites it. Any other damage is a *CorruptError, and Open then
+// leaves the file unchanged. An error of visit also ends Open.
+func Open(file File, visit func(at Position, record []byte) error) (*Log, error) {
+	l := Create(file)
+	durable, err := l.scan()
+	if err != nil {
+		return nil, err
+	}
+	var last []byte
+	end := l.header.first
+	for {
+		record, err := l.readRecord(end)
+		if errors.Is(err, errIncomplete) {
+			break
+		}
+		if err == nil {
+			err = visit(end, record)
+		}
+		if err != nil {
+			return nil, err
+		}
+		last, end = record, end+Position(sectorsFor(len(record)))
+	}
+	if end < durable {
+		return nil, corrupt("record %d is incomplete, but the log had reached %d", end, durable)
+	}
+	// The last record and the header may exist only in the kernel's cache, if the previous process
+	// died before its sync or the sync failed. Write them again before the caller relies on them.
+	if err := l.write(end-Position(sectorsFor(len(last))), last); err != nil {
+		return nil, err
+	}
+	if err := l.saveHeader(); err != nil {
+		return nil, err
+	}
+	l.header.end = end
+	return l, nil
+}
+
+// scan reads the header, verifies each sector and finds the slot of each segment. All records
+// before the returned position were durable, because a write begins only after the previous sync.
+func (l *Log) scan() (durable Position, err error) {
+	content := make([]byte, segmentSize)
+	if _, err := l.file.ReadAt(content[:sectorSize], 0); err != nil {
+		return 0, endIsCorrupt(err)
+	}
+	if l.header, err = decodeHeader(content[:sectorSize]); err != nil {
+		return 0, err
+	}
+	durable = l.header.end
+	for slot := range l.header.slots {
+		offset := slotOffset(slot)
+		if _, err := l.file.ReadAt(content, offset); err != nil {
+			return 0, endIsCorrupt(err)
+		}
+		use, err := scanSlot(content, offset)
+		if err != nil {
+			return 0, err
+		}
+		durable = max(durable, use.newest)
+		switch _, taken := l.offsets[use.segment]; {
+		case !use.written || use.segment < l.header.first.segment():
+			l.free = append(l.free, offset)
+		case taken:
+			return 0, corrupt("segment %d exists twice", use.segment)
+		default: // also for a part of a torn record, so that the segment never gets a second slot
+			l.offsets[use.segment] = offset
+		}
+	}
+	return durable, nil
+}
+
+// slotUse describes the latest writes to a slot. Its other sectors are from trimmed segments.
+type slotUse struct {
+	written bool
+	segment uint64
+	newest  Position // the newest record that has a sector in the slot
+}
+
+func scanSlot(content []byte, offset int64) (use slotUse, err error) {
+	for i := range Position(segmentSectors) {
+		sector := content[i*sectorSize:][:sectorSize]
+		if isZero(sector) {
+			continue
+		}
+		found := decodeLabel(sector)
+		if !isSealed(sector) || found.position()%segmentSectors != i {
+			return use, corrupt("the sector at byte %d is damaged", offset+int64(i)*sectorSize)
+		}
+		use = slotUse{true, max(use.segment, found.position().segment()), max(use.newest, found.record)}
+	}
+	return use, nil
+}
+
+// readRecord returns the record at the given position, or errIncomplete.
+func (l *Log) readRecord(at Position) ([]byte, error) {
+	sector := make([]byte, sectorSize)
+	if err := l.transfer(l.file.ReadAt, at, sector); err != nil {
+		return nil, err
+	}
+	found := decodeLabel(sector)
+	if found.record != at || found.length == 0 {
+		return nil, errIncomplete
+	}
+	if uint64(found.length) > min(MaxRecord, l.header.slots*segmentSize) {
+		return nil, corrupt("record %d claims %d bytes", at, found.length)
+	}
+	record, err := l.Read(at, 0, int(found.length))
+	if err == nil && checksum(record) != found.sum {
+		return nil, errIncomplete // the sectors come from two torn writes at this position
+	}
+	return record, err
+}

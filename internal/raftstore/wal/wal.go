@@ -1,0 +1,216 @@
+// Package wal is a write-ahead log: a sequence of records in one file that survives a power loss.
+//
+// The file consists of slots, each with room for one segment of the log. A slot is filled with
+// zeros before its first use, and is reused after Trim. So an append changes no metadata of the
+// file, and needs one write and one fdatasync. The model is hashicorp/raft-wal.
+//
+// A record takes whole sectors of 512 bytes. Each sector has a checksum and names its record. After
+// a power loss each sector has its old or its new content, and both have a valid checksum. So Open
+// can tell a torn last record, which it drops, from a flipped bit, which it reports.
+//
+// The package has three limits. The disk must write a sector completely or not at all. The file
+// never shrinks. If a disk loses its last synced writes, the file looks like an older copy, and
+// Open does not detect that.
+package wal
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+)
+
+const (
+	// MaxRecord is the greatest length of a record, in bytes.
+	MaxRecord = 1 << 30
+	// maxGrowth is the number of slots that the file gains at once, unless a record needs more. An
+	// append waits while they are filled with zeros.
+	maxGrowth = 16
+	// keptBuffer bounds the scratch space that a large record leaves behind, in bytes.
+	keptBuffer = 1 << 20
+)
+
+// File is the storage of a Log. Sync makes the data and the size of the file durable.
+type File interface {
+	io.ReaderAt
+	io.WriterAt
+	Sync() error
+}
+
+// Position counts the sectors since the creation of the log. A record is identified by the position
+// of its first sector.
+type Position uint64
+
+func (p Position) segment() uint64 { return uint64(p) / segmentSectors }
+
+// Log is an open log. Calls of Append, Trim and MarkEnd must not overlap. Read may run beside them.
+//
+// After a failed write or sync, the Log never writes again: the kernel may have dropped the pages
+// that it could not write, and a second sync would report success.
+type Log struct {
+	file File
+
+	// Only the writer uses these fields.
+	header header
+	free   []int64 // file offsets of the unused slots
+	buffer []byte
+	failed error
+
+	mu      sync.RWMutex     // guards offsets against Read
+	offsets map[uint64]int64 // the file offset of each segment
+}
+
+// Create starts a log in an empty file. The file is a valid log after the first Append.
+func Create(file File) *Log { return &Log{file: file, offsets: map[uint64]int64{}} }
+
+// Append stores record, which has 1 to MaxRecord bytes, and blocks until it is durable. After an
+// error, the next Open finds all of the record or none of it.
+func (l *Log) Append(record []byte) (Position, error) {
+	if len(record) == 0 || len(record) > MaxRecord {
+		return 0, fmt.Errorf("a record of %d bytes", len(record))
+	}
+	at := l.header.end
+	end := at + Position(sectorsFor(len(record)))
+	return at, l.change(func() error {
+		if err := l.assignSlots(at.segment(), (end - 1).segment()); err != nil {
+			return err
+		}
+		if err := l.write(at, record); err != nil {
+			return err
+		}
+		l.header.end = end
+		return l.file.Sync()
+	})
+}
+
+// Trim durably drops all records before the record first. Later appends reuse their segments.
+func (l *Log) Trim(first Position) error {
+	return l.change(func() error {
+		oldest := l.header.first.segment()
+		l.header.first = first
+		if err := l.saveHeader(); err != nil {
+			return err
+		}
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		for segment := oldest; segment < first.segment(); segment++ {
+			l.free = append(l.free, l.offsets[segment])
+			delete(l.offsets, segment)
+		}
+		return nil
+	})
+}
+
+// MarkEnd durably notes where the log ends, so that Open reports even a missing last record. Call
+// it before closing the file.
+func (l *Log) MarkEnd() error { return l.change(l.saveHeader) }
+
+// change runs write, unless an earlier write has failed.
+func (l *Log) change(write func() error) error {
+	if l.failed != nil {
+		return fmt.Errorf("not written after an earlier failure: %w", l.failed)
+	}
+	l.failed = write()
+	return l.failed
+}
+
+func (l *Log) saveHeader() error {
+	if _, err := l.file.WriteAt(l.header.encode(), 0); err != nil {
+		return err
+	}
+	return l.file.Sync()
+}
+
+// assignSlots gives a slot to each segment from first to last that has none.
+func (l *Log) assignSlots(first, last uint64) error {
+	for segment := first; segment <= last; segment++ {
+		if _, ok := l.offsets[segment]; ok {
+			continue
+		}
+		if len(l.free) == 0 {
+			if err := l.grow(max(last-segment+1, min(l.header.slots, maxGrowth))); err != nil {
+				return err
+			}
+		}
+		l.mu.Lock()
+		l.offsets[segment], l.free = l.free[0], l.free[1:]
+		l.mu.Unlock()
+	}
+	return nil
+}
+
+// grow adds n slots. Their zeros are durable before the header counts them.
+func (l *Log) grow(n uint64) error {
+	zeros := make([]byte, segmentSize)
+	for range n {
+		offset := slotOffset(l.header.slots)
+		if _, err := l.file.WriteAt(zeros, offset); err != nil {
+			return err
+		}
+		l.free = append(l.free, offset)
+		l.header.slots++
+	}
+	if err := l.file.Sync(); err != nil {
+		return err
+	}
+	return l.saveHeader()
+}
+
+func slotOffset(slot uint64) int64 { return headerSpace + int64(slot)*segmentSize }
+
+func (l *Log) write(at Position, record []byte) error {
+	sectors := appendSectors(slices.Grow(l.buffer[:0], sectorsFor(len(record))*sectorSize), at, record)
+	if cap(sectors) <= keptBuffer {
+		l.buffer = sectors
+	}
+	return l.transfer(l.file.WriteAt, at, sectors)
+}
+
+// errIncomplete means that a sector of a record is not in the file.
+var errIncomplete = corrupt("a record is incomplete")
+
+// transfer reads or writes consecutive sectors, with one call of readOrWrite for each segment.
+func (l *Log) transfer(readOrWrite func([]byte, int64) (int, error), at Position, sectors []byte) error {
+	for len(sectors) > 0 {
+		l.mu.RLock()
+		offset, ok := l.offsets[at.segment()]
+		l.mu.RUnlock()
+		if !ok {
+			return errIncomplete
+		}
+		within := int(at%segmentSectors) * sectorSize
+		n := min(len(sectors), segmentSize-within)
+		if _, err := readOrWrite(sectors[:n], offset+int64(within)); err != nil {
+			return endIsCorrupt(err)
+		}
+		at, sectors = at+Position(n/sectorSize), sectors[n:]
+	}
+	return nil
+}
+
+func endIsCorrupt(err error) error {
+	if errors.Is(err, io.EOF) {
+		return corrupt("it is too short")
+	}
+	return err
+}
+
+// Read returns the bytes [from:to] of a record. The record must not be trimmed during the call.
+func (l *Log) Read(record Position, from, to int) ([]byte, error) {
+	skipped := from / payloadSize
+	at := record + Position(skipped)
+	sectors := make([]byte, (sectorsFor(to)-skipped)*sectorSize)
+	if err := l.transfer(l.file.ReadAt, at, sectors); err != nil {
+		return nil, err
+	}
+	payload := sectors[:0] // overwrites only sectors that the loop has checked
+	for sector := range slices.Chunk(sectors, sectorSize) {
+		if found := decodeLabel(sector); !isSealed(sector) || found.record != record || found.position() != at {
+			return nil, errIncomplete
+		}
+		payload = append(payload, sector[labelSize:labelSize+payloadSize]...)
+		at++
+	}
+	return payload[from%payloadSize:][:to-from], nil
+}
