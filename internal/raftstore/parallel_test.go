@@ -213,6 +213,10 @@ func (c *poweredCluster) appliedCount() int {
 func (c *poweredCluster) loadUntil(done func() bool) {
 	for start := time.Now(); !done(); time.Sleep(20 * time.Millisecond) {
 		if time.Since(start) > 5*time.Minute {
+			for _, m := range c.members {
+				r := m.raft.Load()
+				c.t.Log(r, "term", r.CurrentTerm(), "last entry", r.LastIndex(), r.GetConfiguration().Configuration())
+			}
 			c.t.Fatal("the cluster makes no progress")
 		}
 		for _, m := range c.members {
@@ -222,7 +226,9 @@ func (c *poweredCluster) loadUntil(done func() bool) {
 			}
 			switch c.random(12) {
 			case 0, 1:
-				r.DemoteVoter(other.id, 0, time.Millisecond)
+				if other != m { // like the planner: Raft can get stuck if a leader gives up its own vote
+					r.DemoteVoter(other.id, 0, time.Millisecond)
+				}
 			case 2:
 				r.AddVoter(other.id, other.network.LocalAddr(), 0, time.Millisecond)
 			case 3:
