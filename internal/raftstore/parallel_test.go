@@ -159,7 +159,6 @@ func newPoweredCluster(t *testing.T, seed uint64) *poweredCluster {
 		for _, m := range c.members {
 			c.stop(m)
 		}
-		time.Sleep(time.Minute) // Raft does not wait for the goroutines of a leadership transfer
 	})
 	return c
 }
@@ -174,9 +173,6 @@ func (m *poweredMember) config() *raft.Config {
 func (c *poweredCluster) start(m *poweredMember) {
 	m.off.Store(false)
 	m.raft.Store(nil)
-	for _, other := range c.members {
-		m.network.Connect(other.network.LocalAddr(), other.network)
-	}
 	m.store = WriteInParallel(Guard(&poweredDisk{m.disk, c, m}, GuardConfig{}), m.id, m.raft.Load)
 	conf := m.config()
 	conf.PreVoteDisabled = true
@@ -184,6 +180,12 @@ func (c *poweredCluster) start(m *poweredMember) {
 	r, err := raft.NewRaft(conf, &checkingFSM{c: c, m: m}, m.store, m.store, MemorySnapshots(), network)
 	mustDo(c.t, err)
 	m.raft.Store(r)
+}
+
+func (c *poweredCluster) connect(m *poweredMember) {
+	for _, other := range c.members {
+		m.network.Connect(other.network.LocalAddr(), other.network)
+	}
 }
 
 // acceptEveryCandidate does what replica.openVotes does.
@@ -221,7 +223,8 @@ func (c *poweredCluster) loadUntil(done func() bool) {
 		}
 		for _, m := range c.members {
 			r, other := m.raft.Load(), c.members[1+c.random(2)]
-			if r.State() != raft.Leader {
+			if r.State() != raft.Leader || c.random(40) == 0 {
+				c.connect(m)
 				continue
 			}
 			switch c.random(12) {
@@ -232,7 +235,9 @@ func (c *poweredCluster) loadUntil(done func() bool) {
 			case 2:
 				r.AddVoter(other.id, other.network.LocalAddr(), 0, time.Millisecond)
 			case 3:
-				r.LeadershipTransfer()
+				if c.random(8) == 0 { // the leader loses its lease, and another member may replace its entries
+					m.network.DisconnectAll()
+				}
 			default:
 				c.proposed++
 				r.Apply(binary.BigEndian.AppendUint64(nil, c.proposed), time.Millisecond)
