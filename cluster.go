@@ -332,6 +332,7 @@ func (c *Cluster) Watch(ctx context.Context, prefix string) (<-chan Event, error
 // Reform repairs a cluster that has permanently lost the majority of its voters, but cannot prove
 // it. The caller guarantees that the members named in gone have stopped. An empty list means all
 // members that do not answer. If one of them still runs, two processes can hold the same lock.
+// That can also happen if this process is partitioned from other running processes.
 //
 // The remaining members discard the cluster and its locks, and bootstrap a new one, even if they
 // are fewer than Config.Expect. Reform returns an error while a leader is known.

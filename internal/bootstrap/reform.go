@@ -43,12 +43,12 @@ func (dr *Driver) Reform(ctx context.Context, vouched []string) error {
 		return err
 	}
 	if forgotten {
-		return dr.bootstrapAfter(ctx, cluster)
+		return dr.bootstrapAfter(ctx, cluster, vouched)
 	}
 	survey := dr.prober.Survey(cluster, before, true)
 	// This process may have forgotten the cluster meanwhile.
 	if survey.Ended || dr.local.ClusterID() != cluster {
-		return dr.bootstrapAfter(ctx, cluster)
+		return dr.bootstrapAfter(ctx, cluster, vouched)
 	}
 	if survey.Unknown && len(vouched) == 0 {
 		if err := dr.prober.CheckEnded(); err != nil {
@@ -78,12 +78,39 @@ func (dr *Driver) Reform(ctx context.Context, vouched []string) error {
 }
 
 // bootstrapAfter calls bootstrapWith for a cluster that has already ended. It fails if a successor
-// cluster exists.
-func (dr *Driver) bootstrapAfter(ctx context.Context, cluster wire.UUID) error {
+// cluster exists, or may exist among silent processes that the operator has not named.
+func (dr *Driver) bootstrapAfter(ctx context.Context, cluster wire.UUID, vouched []string) error {
 	if name := dr.grace.AskForOtherClusters(ctx, cluster, grace.DialTimeout); name != "" {
 		return fmt.Errorf("%q belongs to a new cluster already, so nothing is to be repaired: this process joins that cluster", name)
 	}
+	if len(vouched) > 0 {
+		// The name of a process that has never answered is unknown, so only the numbers are compared.
+		if silent := dr.silentAddresses(ctx); len(silent) > len(vouched) {
+			return fmt.Errorf("more addresses are silent than members are named, and a new cluster may run there: %s; "+
+				"stop these processes and name each of them, by its name or its address", strings.Join(silent, ", "))
+		}
+	}
 	return dr.bootstrapWith(ctx, cluster, recovery.Survey{})
+}
+
+// silentAddresses returns the configured addresses that do not answer, sorted.
+func (dr *Driver) silentAddresses(ctx context.Context) (silent []string) {
+	var asked []gossip.Member
+	for _, addr := range dr.peers.ConfiguredAddresses() {
+		asked = append(asked, gossip.Member{Meta: gossip.Meta{Addr: addr}})
+	}
+	var mu sync.Mutex // guards silent
+	peers.ForEach(asked, func(m gossip.Member) {
+		ctx, cancel := context.WithTimeout(ctx, recovery.ProbeTimeout)
+		defer cancel()
+		if dr.peers.Identify(ctx, m.Addr).Instance.IsZero() {
+			mu.Lock()
+			defer mu.Unlock()
+			silent = append(silent, m.Addr)
+		}
+	})
+	slices.Sort(silent)
+	return silent
 }
 
 // bootstrapWith makes the reachable processes forget cluster and bootstrap the next cluster,

@@ -152,18 +152,18 @@ func (g *Gossip) ConfirmStopped(cluster wire.UUID) {
 	g.members.stopped = cluster
 }
 
+// justStarted is the age up to which a process keeps its answers when it leaves a cluster. A
+// restarted voter may belong to its dying cluster for a moment.
 const justStarted = 3 * time.Second
 
 // forgetAnswers runs when this process leaves cluster. A process at any address may have taken
 // locks since its answer.
 func (g *Gossip) forgetAnswers(cluster wire.UUID) {
-	g.seeds.reset()
+	if time.Since(g.members.since) > justStarted { // since never changes
+		g.seeds.reset()
+	}
 	g.members.mu.Lock()
 	defer g.members.mu.Unlock()
-	// A restarted voter may belong to its dying cluster for a moment. It has seen no old goodbyes.
-	if time.Since(g.members.since) > justStarted {
-		g.members.forgotAt = time.Now()
-	}
 	if g.members.stopped != cluster {
 		g.members.stopped = wire.UUID{}
 	}
@@ -199,10 +199,10 @@ func (g *Gossip) Survey() (members []Member, complete bool) {
 	return g.Members(), complete
 }
 
-// KnownUnanswered lists the places where unknown processes may run: each address that Seeds has
-// ever returned and that has not replied since this process started or left a cluster, and the text
-// of lookup errors. An empty result means that all known addresses have replied.
-func (g *Gossip) KnownUnanswered() []string {
+// Unverified lists the places where a process may hold locks of another cluster: each address that
+// Seeds has ever returned and that has not replied since this process started or left a cluster,
+// and the text of lookup errors. An empty result means that all known addresses have replied.
+func (g *Gossip) Unverified() []string {
 	silent, all := g.seeds.unanswered()
 	if g.cfg.Seeds == nil {
 		all = nil
@@ -213,6 +213,16 @@ func (g *Gossip) KnownUnanswered() []string {
 	}
 	slices.Sort(all)
 	return all
+}
+
+// KnownUnanswered is like Unverified, but omits the addresses at which gossip lists a live process.
+// The result is for messages only, because gossip may be out of date.
+func (g *Gossip) KnownUnanswered() []string {
+	living := g.members.livingAt()
+	return slices.DeleteFunc(g.Unverified(), func(addr string) bool {
+		ap, err := netip.ParseAddrPort(addr)
+		return err == nil && living[ap]
+	})
 }
 
 // StillUnanswered takes addresses that have not replied to other processes. It returns those for

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/netip"
 	"slices"
 	"sync"
@@ -72,7 +73,6 @@ type table struct {
 	reportedSize  int             // the number of live processes, according to greetings
 	conflicts     map[wire.UUID]Member
 	stopped       wire.UUID // the cluster of ConfirmStopped
-	forgotAt      time.Time // when this process last left a cluster; zero if it never has
 	otherCluster  wire.UUID // the other open cluster of the last conflict
 	conflictSince time.Time // when the conflict with otherCluster began
 	listed        []Member  // the cached result of list, never modified; nil if stale
@@ -352,24 +352,27 @@ func (t *table) everAliveAt() map[netip.AddrPort]bool {
 }
 
 // removeCleared deletes from addrs each address whose process cannot hold a lock of another
-// cluster. A member of another cluster does not count: this process may only have heard of it, or
-// may have seen it long ago. A goodbye counts only if it is newer than the end of this process's
-// last cluster. After an older one, a successor may have taken locks.
+// cluster: it has joined our cluster, or an operator has confirmed that it has stopped. A row that
+// shows a goodbye or no cluster proves nothing, because gossip may be out of date.
 func (t *table) removeCleared(addrs map[netip.AddrPort]bool) {
 	if len(addrs) == 0 {
 		return
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	confirmed := map[netip.AddrPort]bool{}
 	for _, r := range t.rows {
-		ours := !r.Cluster.IsZero() && r.Cluster == t.self.Cluster
-		confirmed := !r.Cluster.IsZero() && r.Cluster == t.stopped && r.Voter
-		current := !r.superseded && (r.State == Alive || r.Since.After(t.forgotAt))
-		holdsNothing := current && (r.Cluster.IsZero() || r.State == Left)
-		if r.everAlive && (ours || confirmed || holdsNothing) {
+		if !r.everAlive || !addrs[r.addr] {
+			continue
+		}
+		if !r.Cluster.IsZero() && r.Cluster == t.self.Cluster {
 			delete(addrs, r.addr)
 		}
+		if all, seen := confirmed[r.addr]; !r.superseded && (all || !seen) { // a voter may return as a client
+			confirmed[r.addr] = !r.Cluster.IsZero() && r.Cluster == t.stopped && r.Voter
+		}
 	}
+	maps.DeleteFunc(addrs, func(addr netip.AddrPort, _ bool) bool { return confirmed[addr] })
 }
 
 // firstRepeat returns the index in repeatDelays of the first repetition of a change.

@@ -79,7 +79,7 @@ func (gd *Guard) ReportOtherLocks(ctx context.Context) (Reply, error) {
 		return Reply{}, err
 	}
 	// Read Unanswered before Held: an address that has just answered may belong to another cluster.
-	a := Reply{Unanswered: gd.withoutOtherGroups(gd.local.Gossip.KnownUnanswered())}
+	a := Reply{Unanswered: gd.withoutOtherGroups(gd.local.Gossip.Unverified())}
 	a.Held = gd.foreignLocks(ctx)
 	if overloaded { // first, so that the limit does not remove it
 		text := fmt.Sprintf("any process that cannot reach the overloaded port of %q", gd.local.Config.Name)
@@ -167,10 +167,9 @@ func (gd *Guard) EndGracePeriod(term *leader.Term) {
 		}
 		left := max(gd.local.LongestTTL()-time.Since(since), minGrace-time.Since(began))
 		if found.isEmpty() || len(found.Held) == 0 && left <= 0 {
-			if term.GraceReason.Load() != nil { // another cluster may have granted locks during the wait
-				if _, err := term.Propose(ctx, raftfsm.RaiseFences{Term: term.Number}); err != nil {
-					return // the term has ended
-				}
+			// Another cluster may have granted locks since the bootstrap.
+			if _, err := term.Propose(ctx, raftfsm.RaiseFences{Term: term.Number}); err != nil {
+				return // the term has ended
 			}
 			if _, err := term.Propose(ctx, raftfsm.EndGracePeriod{Term: term.Number}); err != nil {
 				return // the term has ended

@@ -154,6 +154,12 @@ func (ps *Peers) KnownAddresses() []string {
 	return slices.Compact(out)
 }
 
+// ConfiguredAddresses returns the addresses from the last lookup, without this process's own.
+func (ps *Peers) ConfiguredAddresses() []string {
+	configured, _ := ps.addressLists()
+	return configured
+}
+
 // addressLists returns the configured addresses, and those where this process has last seen others,
 // without its own.
 func (ps *Peers) addressLists() (configured, seen []string) {

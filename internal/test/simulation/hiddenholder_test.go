@@ -3,6 +3,7 @@ package simulation_test
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -253,6 +254,112 @@ func TestVirtualFencesRiseAboveGrantsDuringTheGracePeriod(t *testing.T) {
 			m.crash()
 		}
 		if later := next[0].lock("k"); later.Fence() <= earlier.Fence() {
+			w.errorf("fence %d after fence %d", later.Fence(), earlier.Fence())
+		}
+	})
+}
+
+func withDefaultTTL(m *member) {
+	restarts(m)
+	m.cfg.SessionTTL = fixture.DefaultSessionTTL
+}
+
+// A founder has met the holder before any cluster existed, and has then missed a whole cluster.
+func TestVirtualOldMeetingWithAHolderIsNoAnswer(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		w.add(4, withDefaultTTL, func(m *member) { m.cfg.NoVote = m.i == 3 })
+		founder, holder := w.members[0], w.members[3]
+		founder.begin()
+		holder.begin()
+		time.Sleep(2 * time.Second)
+		w.net.Isolate(founder.ip)
+		w.joinAll(w.members[1:3]...)
+		w.within(time.Minute, "the holder joins", func() bool { return holder.cluster() != nil })
+		held := holder.lock("k")
+		w.net.HealAll()
+		w.net.Isolate(holder.ip)
+		killAndBegin(w.members[1:3])
+		w.contend(held, founder)
+	})
+}
+
+// Reform confirms that voters have stopped. That says nothing about a client that was a voter.
+func TestVirtualReformWaitsForAFormerVoter(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		w.add(4, withDefaultTTL)
+		w.startVoters(3)
+		time.Sleep(5 * time.Second)
+		holder := w.withRole(distlock.Voter)[0]
+		holder.crash()
+		holder.cfg.NoVote = true
+		w.start()
+		time.Sleep(30 * time.Second)
+		voters := w.withRole(distlock.Voter)
+		w.net.Isolate(voters[0].ip)
+		time.Sleep(30 * time.Second)
+		held := holder.lock("k")
+		voters[1].crash()
+		voters[2].crash()
+		w.succeeds(voters[0].cluster().Reform(w.until(10*time.Second), voters[1].cfg.Name, voters[2].cfg.Name))
+		w.contend(held, voters[0])
+	})
+}
+
+// The survivor has forgotten its cluster and is isolated, while the others bootstrap the next one.
+func TestVirtualReformOfAForgottenClusterChecksTheNames(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		w.add(5, withDefaultTTL)
+		w.joinAll(w.members[:3]...)
+		w.awaitRoles(time.Minute, 3, 0, 0)
+		survivor := w.members[0]
+		w.unlock(survivor.lock("k"))
+		w.members[1].crash()
+		w.members[2].crash()
+		for _, m := range w.members[1:3] { // each restart proves a death
+			m.begin()
+			time.Sleep(3 * time.Second)
+			m.crash()
+		}
+		time.Sleep(15 * time.Second)
+		w.net.Isolate(survivor.ip)
+		w.joinAll(w.members[2:]...)
+		if err := survivor.cluster().Reform(w.until(10*time.Second), "m1"); err == nil || !strings.Contains(err.Error(), w.members[4].ip) {
+			w.fatalf("Reform with an incomplete list: %v", err)
+		}
+		for _, m := range w.members[2:] {
+			m.crash()
+		}
+		w.succeeds(survivor.cluster().Reform(w.until(10*time.Second), "m1", "m2", "m3", "m4"))
+		w.unlock(survivor.lock("k"))
+	})
+}
+
+// An old cluster grants a lock during the grace period of a new one, whose leader then changes.
+func TestVirtualFencesRiseAfterAnElectionInTheGracePeriod(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		w.add(6, withDefaultTTL, onDisk, func(m *member) { m.cfg.Expect = 3 })
+		old, next := w.members[:3], w.members[3:]
+		w.joinAll(old...)
+		w.unlock(old[0].lock("k"))
+		for _, m := range old {
+			m.crash()
+			for _, other := range next {
+				w.net.Cut(m.ip, other.ip)
+			}
+		}
+		w.joinAll(next...)
+		w.joinAll(old...)
+		earlier := old[0].lock("k")
+		w.unlock(earlier)
+		for _, m := range old {
+			m.crash()
+			onDisk(m)
+		}
+		w.net.HealAll()
+		leader := w.leader(next...)
+		follower := w.others(leader)[0]
+		killAndBegin(append([]*member{leader}, old...))
+		if later := follower.lock("k"); later.Fence() <= earlier.Fence() {
 			w.errorf("fence %d after fence %d", later.Fence(), earlier.Fence())
 		}
 	})
