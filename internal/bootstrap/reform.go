@@ -74,6 +74,9 @@ func (dr *Driver) Reform(ctx context.Context, vouched []string) error {
 	if len(missing) > 0 {
 		return fmt.Errorf("members that do not answer either and may still run: %s; stop them and name them too", strings.Join(missing, ", "))
 	}
+	if err := dr.checkUnnamed(ctx, vouched); err != nil {
+		return err
+	}
 	return dr.bootstrapWith(ctx, cluster, survey)
 }
 
@@ -83,20 +86,36 @@ func (dr *Driver) bootstrapAfter(ctx context.Context, cluster wire.UUID, vouched
 	if name := dr.grace.AskForOtherClusters(ctx, cluster, grace.DialTimeout); name != "" {
 		return fmt.Errorf("%q belongs to a new cluster already, so nothing is to be repaired: this process joins that cluster", name)
 	}
-	if len(vouched) > 0 {
-		// The name of a process that has never answered is unknown, so only the numbers are compared.
-		if silent := dr.silentAddresses(ctx); len(silent) > len(vouched) {
-			return fmt.Errorf("more addresses are silent than members are named, and a new cluster may run there: %s; "+
-				"stop these processes and name each of them, by its name or its address", strings.Join(silent, ", "))
-		}
+	if err := dr.checkUnnamed(ctx, vouched); err != nil {
+		return err
 	}
 	return dr.bootstrapWith(ctx, cluster, recovery.Survey{})
 }
 
-// silentAddresses returns the configured addresses that do not answer, sorted.
-func (dr *Driver) silentAddresses(ctx context.Context) (silent []string) {
+// checkUnnamed returns an error if the silent addresses, apart from the vouched members, are enough
+// to have bootstrapped another cluster. It compares only numbers, because the name of a process
+// that has never answered is unknown.
+func (dr *Driver) checkUnnamed(ctx context.Context, vouched []string) error {
+	noVote := map[string]bool{}
+	for _, m := range dr.local.Members() {
+		noVote[m.Addr] = !m.MayVote
+	}
+	addrs := slices.DeleteFunc(dr.peers.ConfiguredAddresses(), func(addr string) bool { return noVote[addr] })
+	enough := len(vouched) + dr.local.Config.Expect
+	if len(vouched) == 0 || len(addrs) < enough {
+		return nil
+	}
+	if silent := dr.silentAddresses(ctx, addrs); len(silent) >= enough {
+		return fmt.Errorf("another cluster may run at the addresses that do not answer: %s; "+
+			"stop these processes and name each of them, by its name or its address", strings.Join(silent, ", "))
+	}
+	return nil
+}
+
+// silentAddresses returns those of addrs that do not answer, sorted.
+func (dr *Driver) silentAddresses(ctx context.Context, addrs []string) (silent []string) {
 	var asked []gossip.Member
-	for _, addr := range dr.peers.ConfiguredAddresses() {
+	for _, addr := range addrs {
 		asked = append(asked, gossip.Member{Meta: gossip.Meta{Addr: addr}})
 	}
 	var mu sync.Mutex // guards silent

@@ -368,7 +368,8 @@ func (t *table) removeCleared(addrs map[netip.AddrPort]bool) {
 		if !r.Cluster.IsZero() && r.Cluster == t.self.Cluster {
 			delete(addrs, r.addr)
 		}
-		if all, seen := confirmed[r.addr]; !r.superseded && (all || !seen) { // a voter may return as a client
+		// All processes at the address must be voters, because a voter may return as a client.
+		if all, seen := confirmed[r.addr]; !r.superseded && (all || !seen) {
 			confirmed[r.addr] = !r.Cluster.IsZero() && r.Cluster == t.stopped && r.Voter
 		}
 	}

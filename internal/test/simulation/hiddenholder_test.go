@@ -305,8 +305,8 @@ func TestVirtualReformWaitsForAFormerVoter(t *testing.T) {
 	})
 }
 
-// The survivor has forgotten its cluster and is isolated, while the others bootstrap the next one.
-func TestVirtualReformOfAForgottenClusterChecksTheNames(t *testing.T) {
+// The survivor is isolated, while processes that it has never met bootstrap the next cluster.
+func TestVirtualReformCountsTheSilentAddresses(t *testing.T) {
 	virtual(t, 1, func(w *world) {
 		w.add(5, withDefaultTTL)
 		w.joinAll(w.members[:3]...)
@@ -323,7 +323,7 @@ func TestVirtualReformOfAForgottenClusterChecksTheNames(t *testing.T) {
 		time.Sleep(15 * time.Second)
 		w.net.Isolate(survivor.ip)
 		w.joinAll(w.members[2:]...)
-		if err := survivor.cluster().Reform(w.until(10*time.Second), "m1"); err == nil || !strings.Contains(err.Error(), w.members[4].ip) {
+		if err := survivor.cluster().Reform(w.until(10*time.Second), "m1"); err == nil || !strings.Contains(err.Error(), "do not answer") {
 			w.fatalf("Reform with an incomplete list: %v", err)
 		}
 		for _, m := range w.members[2:] {
