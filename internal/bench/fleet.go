@@ -38,19 +38,24 @@ func (b *bench) startSecretFleet(ctx context.Context, store, part, secret string
 	if err := mkdir(f.folder); err != nil {
 		return nil, err
 	}
-	var joins sync.WaitGroup
-	errs := make([]error, members)
-	for i := range members {
-		joins.Go(func() { errs[i] = f.start(ctx, i) })
-	}
-	joins.Wait()
-	if err := errors.Join(errs...); err != nil {
+	if err := f.startAll(ctx); err != nil {
 		return nil, errors.Join(err, f.end())
 	}
 	if _, err := f.awaitHealthy(ctx); err != nil {
 		return nil, errors.Join(err, f.end())
 	}
 	return f, nil
+}
+
+// startAll starts all members at once, and waits until they have joined.
+func (f *fleet) startAll(ctx context.Context) error {
+	var joins sync.WaitGroup
+	errs := make([]error, members)
+	for i := range members {
+		joins.Go(func() { errs[i] = f.start(ctx, i) })
+	}
+	joins.Wait()
+	return errors.Join(errs...)
 }
 
 // start launches the process of member i and lets it join.

@@ -66,6 +66,7 @@ func TestRunPrintsFullTablesAndLeavesNoFiles(t *testing.T) {
 	wantProfiles := 3 * 3 * 2 * 2
 	others := map[string]int{
 		"Heap of an in-memory cluster that locks and frees 2,000 keys":      1 + 3,
+		"A durable cluster restarts with 2,000 held locks":                  1 + 1,
 		"Memory after 2,000 locks with a value of 4 KiB":                    1 + 2*3,
 		"Lock and Unlock of each kind, in memory, taken by a follower":      1 + len(kinds),
 		"Locks of random keys out of 1,000, in memory, taken by a follower": 1 + 2,

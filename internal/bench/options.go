@@ -51,6 +51,7 @@ const (
 	partFleet      = "fleet"
 	partFlood      = "flood"
 	partSecret     = "secret"
+	partRestart    = "restart"
 	partValues     = "values"
 	partTransfers  = "transfers"
 
@@ -65,7 +66,7 @@ func parse(args []string, usage io.Writer) (options, error) {
 	o := options{args: args}
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
 	flags.SetOutput(usage)
-	parts := flags.String("parts", "throughput,failover,alone,memory,kinds,transfers,fleet,flood,secret,values", "what to measure")
+	parts := flags.String("parts", "throughput,failover,alone,memory,kinds,transfers,fleet,flood,secret,values,restart", "what to measure")
 	stores := flags.String("stores", "durable,memory", "where clusters keep their log in throughput, failover and values")
 	from := flags.String("from", "leader,follower", "which member takes the locks of throughput, or floods")
 	callers := flags.String("callers", "1,64,256", "concurrent callers of throughput and kinds")
@@ -89,7 +90,7 @@ func parse(args []string, usage io.Writer) (options, error) {
 		return o, err
 	}
 	var errs [6]error
-	o.parts, errs[0] = choice("parts", *parts, partThroughput, partFailover, partAlone, partMemory, partKinds, partTransfers, partFleet, partFlood, partSecret, partValues)
+	o.parts, errs[0] = choice("parts", *parts, partThroughput, partFailover, partAlone, partMemory, partKinds, partTransfers, partFleet, partFlood, partSecret, partValues, partRestart)
 	o.stores, errs[1] = choice("stores", *stores, storeDurable, storeMemory)
 	o.from, errs[2] = choice("from", *from, fromLeader, fromFollower)
 	o.callers, errs[3] = numbers("callers", *callers)
