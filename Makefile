@@ -1,6 +1,6 @@
 # Commands for contributors. The CI steps are defined in .ci/run.
 # "make help" prints the comments that start with "##".
-.PHONY: help test race lint vet vulncheck format fuzz hostile-input flood chaos operators jobs faults first-start fleet no-elections rolling-versions netns restarts ci demo page screenshots fencing-servers galera recipes fencing-cost shop deploy bench bench-peers gobench monitoring api tidy release clean
+.PHONY: help test race lint vet vulncheck format fuzz hostile-input flood chaos operators jobs faults power-loss first-start fleet no-elections rolling-versions netns restarts ci demo page screenshots fencing-servers galera recipes fencing-cost shop deploy bench bench-peers gobench monitoring api tidy release clean
 .DEFAULT_GOAL := help
 
 ## List the targets.
@@ -73,6 +73,11 @@ jobs:
 ## Simulate power losses (10,000 seeds), full disks and flipped bits.
 faults:
 	DISTLOCK_FAULTS=1 go test -count=1 -timeout 2h ./internal/raftstore/...
+
+## Cut the power of a durable cluster's ext4 images 500 times under load (Linux,
+## root). DISTLOCK_POWER_LOSS sets the number.
+power-loss:
+	DISTLOCK_POWER_LOSS=$${DISTLOCK_POWER_LOSS:-500} go test -v -count=1 -timeout 1h -run '^TestPowerLoss$$' ./internal/test/cluster
 
 ## Simulate 10,000 first starts and print statistics (SEEDS sets the number).
 ## Inject a fault at each step. Then run 350 first starts of complete members in
