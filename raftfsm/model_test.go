@@ -161,7 +161,7 @@ func (m *model) op(id uint64, ses *modelSession, o wire.Op) {
 		case wire.OpRequest:
 			m.ask(r, *o.Options, o.Try)
 		case wire.OpForce:
-			m.force(r, o.Key)
+			m.force(r, o.Key, o.Options)
 		default:
 			m.byHandle(r, o)
 		}
@@ -281,7 +281,7 @@ func (m *model) parents(r *modelRequest) (all []*modelRequest) {
 	return all
 }
 
-func (m *model) force(r *modelRequest, key string) {
+func (m *model) force(r *modelRequest, key string, only *wire.RequestOptions) {
 	for _, g := range m.holders(key) {
 		if g.state == "granted" {
 			r.ends = append(r.ends, g)
@@ -289,6 +289,17 @@ func (m *model) force(r *modelRequest, key string) {
 	}
 	if len(r.ends) == 0 {
 		m.fail(r, wire.CodeNotHeld, "nobody holds it")
+		return
+	}
+	if only != nil {
+		i := slices.IndexFunc(r.ends, func(g *modelRequest) bool { return g.fence == only.Fence })
+		if i < 0 {
+			m.fail(r, wire.CodeHeld, "its grant has another fence")
+			return
+		}
+		m.revoke(r.ends[i], wire.CodeForced)
+		r.state = "settled"
+		m.emitState(r)
 		return
 	}
 	r.state, r.options.Keys = "forcing", []string{key}

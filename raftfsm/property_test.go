@@ -27,7 +27,7 @@ func drawSession(t *rapid.T, m *model) uint64 {
 
 var worldOps = []wire.OpKind{
 	wire.OpAcquire, wire.OpAcquire, wire.OpRequest, wire.OpRequest, wire.OpRequest, wire.OpRequest, wire.OpRequest, wire.OpFinish, wire.OpFinish,
-	wire.OpFinish, wire.OpConfirm, wire.OpConfirm, wire.OpForce, wire.OpForget, wire.OpExpire, wire.OpSetTimeLimit, wire.OpSetTimeLimit, wire.OpDowngrade, wire.OpRelease,
+	wire.OpFinish, wire.OpConfirm, wire.OpConfirm, wire.OpForce, wire.OpForce, wire.OpForget, wire.OpExpire, wire.OpSetTimeLimit, wire.OpSetTimeLimit, wire.OpDowngrade, wire.OpRelease,
 	wire.OpAdopt, wire.OpReturn,
 }
 
@@ -39,6 +39,12 @@ func drawOps(t *rapid.T, m *model) Command {
 		switch o.Kind {
 		case wire.OpForce:
 			o.Key = rapid.SampledFrom(worldKeys).Draw(t, "key")
+			if rapid.Bool().Draw(t, "fenced") {
+				o.Options = &wire.RequestOptions{Fence: m.fence + 1}
+				if n := len(m.held); n > 0 { // a grant or a cooldown, perhaps of another key
+					o.Options.Fence = m.held[rapid.IntRange(0, n-1).Draw(t, "grant")].fence
+				}
+			}
 		case wire.OpAcquire:
 			o.Key = rapid.SampledFrom(worldKeys).Draw(t, "key")
 			o.Try = rapid.IntRange(0, 5).Draw(t, "try") == 0
@@ -415,7 +421,7 @@ func (p *checker) check(t rapid.TB, e Entry, res *Result, after *View) {
 				words[r] = true
 			case wire.OpForce:
 				for fence, g := range p.grants {
-					handled[fence] = handled[fence] || slices.Contains(g.options.Keys, o.Key)
+					handled[fence] = handled[fence] || slices.Contains(g.options.Keys, o.Key) && (o.Options == nil || o.Options.Fence == fence)
 				}
 			case wire.OpRelease, wire.OpAdopt:
 				handled[o.Options.Handle.Fence] = true
