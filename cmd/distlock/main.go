@@ -9,15 +9,18 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"regexp"
+	"strconv"
 	"strings"
 	"time"
 )
 
 var errUsage = errors.New(`usage:
-  distlock top URL                  show the findings and the keys that have waiters
+  distlock top URL                  show findings and waiting keys; exit 1 unless locks are granted
   distlock ls URL [PREFIX [AFTER]]  list up to 1,000 keys in use
   distlock unlock URL KEY FENCE     force a lock, after a confirmation
 URL is the address of the dashboard, for example http://shop-2:8080/debug/locks/.
+KEY and PREFIX may be in double quotes with escapes, as ls prints them.
 DISTLOCK_AUTHORIZATION sets the Authorization header. URL may also contain user:password@`)
 
 func main() {
@@ -37,18 +40,44 @@ func run(args []string, in io.Reader, out io.Writer) error {
 	}
 	switch {
 	case command == "top" && len(args) == 0:
-		return call(out, http.MethodGet, base, nil)
+		return expect(out, base, `^\S+ Locks are granted`, "the answer does not say that locks are granted")
 	case command == "ls" && len(args) <= 2:
 		args = append(args, "", "") // AFTER is escaped already: the previous page prints it so
-		return call(out, http.MethodGet, base+"keys?prefix="+url.QueryEscape(args[0])+"&after="+args[1], nil)
+		after, err := url.QueryUnescape(args[1])
+		if err != nil {
+			return err
+		}
+		return call(out, http.MethodGet, base+"keys?"+url.Values{"prefix": {unquote(args[0])}, "after": {after}}.Encode(), nil)
 	case command == "unlock" && len(args) == 2:
-		return unlock(in, out, base, args[0], args[1])
+		if fence, err := strconv.ParseUint(args[1], 10, 64); err == nil && fence > 0 && unquote(args[0]) != "" {
+			return unlock(in, out, base, unquote(args[0]), fmt.Sprint(fence))
+		}
 	}
 	return errUsage
 }
 
+func unquote(key string) string {
+	if exact, err := strconv.Unquote(key); err == nil && key[0] == '"' {
+		return exact
+	}
+	return key
+}
+
+// expect copies a page to out, and fails with problem unless the page matches pattern.
+func expect(out io.Writer, address, pattern, problem string) error {
+	var page strings.Builder
+	err := call(io.MultiWriter(out, &page), http.MethodGet, address, nil)
+	if err == nil && !regexp.MustCompile(pattern).MatchString(page.String()) {
+		return errors.New(problem)
+	}
+	return err
+}
+
 func unlock(in io.Reader, out io.Writer, base, key, fence string) error {
-	if err := call(out, http.MethodGet, base+"keys?limit=1&prefix="+url.QueryEscape(key), nil); err != nil {
+	// A row has the key, perhaps in quotes, and then the fence or a count of unlisted holders.
+	quoted := strconv.Quote(key)
+	row := `(?m)^"?` + regexp.QuoteMeta(quoted[1:len(quoted)-1]) + `"?  .* (` + fence + `|more\)) `
+	if err := expect(out, base+"keys?limit=1&prefix="+url.QueryEscape(key), row, "no grant has this key and fence"); err != nil {
 		return err
 	}
 	fmt.Fprintln(out, "A paused holder may still write later; only a fence check rejects such a write.")
