@@ -3,6 +3,7 @@ package distlock
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"os"
 	"os/signal"
 	"sync"
@@ -50,6 +51,9 @@ type Cluster struct {
 	watchMu   sync.Mutex     // guards watched, and orders watchers.Go before watchers.Wait
 	watched   bool           // stop waits for watchers, so no more may be added
 	watchers  sync.WaitGroup // the goroutines of Watch
+
+	makeHandler sync.Once
+	handler     http.Handler // one for all mounts, because it bounds concurrent requests
 
 	cancelLookups context.CancelFunc // ends a running call of Config.Discover
 

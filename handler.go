@@ -27,6 +27,11 @@ import (
 // No request blocks for more than a second. docs/http.md has an example of each. The handler shows
 // keys, addresses and lines of code to every client, so restrict it with your own middleware.
 func (c *Cluster) Handler() http.Handler {
+	c.makeHandler.Do(func() { c.handler = c.newHandler() })
+	return c.handler
+}
+
+func (c *Cluster) newHandler() http.Handler {
 	return &dashboard.Handler{
 		Overview: c.node.Overview,
 		Keys:     c.node.Keys,

@@ -47,3 +47,56 @@ func TestCronReportsNoForcedLocks(t *testing.T) {
 		wantPage(t, m, "/overview", `"events"`, `"warn"`)
 	})
 }
+
+func TestASemaphoreIsStuckOnlyWithoutARecentGrant(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := distlocktest.New(t, 1).Member(0)
+		for range 4 { // an overview lists only the three oldest holders
+			lock(t, m, "units", distlock.Limit(5))
+		}
+		lock(t, m, "readers", distlock.Shared())
+		time.Sleep(11 * time.Second)
+		lock(t, m, "units", distlock.Limit(5))
+		lock(t, m, "readers", distlock.Shared())
+		for range 3 {
+			_, _ = m.Lock(within(t, time.Second), "units", distlock.Limit(5))
+			_, _ = m.Lock(within(t, time.Second), "readers")
+		}
+		time.Sleep(time.Second)
+		wantPage(t, m, "/", "readers: held", "units: held")
+		wantPage(t, m, "/keys?prefix=readers", `"stuck":true`, "units")
+		wantPage(t, m, "/keys?prefix=units", `"gave_up":3`, "stuck")
+		time.Sleep(4 * time.Second)
+		wantPage(t, m, "/", "units: held", "one key")
+	})
+}
+
+func TestAClosedProcessSaysSoAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := distlocktest.New(t, 1).Member(0)
+		wantPage(t, m, "/", "Locks are granted", "has left")
+		m.Close()
+		wantPage(t, m, "/", "has left", "Locks are granted")
+		wantPage(t, m, "/keys", distlock.ErrClosed.Error(), "quorum")
+	})
+}
+
+func TestIdleFollowersAreNotBehindAndADeadLeaderIsNotAlive(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := distlocktest.New(t, 3)
+		old := c.Leader()
+		for range 5 {
+			time.Sleep(1100 * time.Millisecond)
+			wantPage(t, c.Member(old), "/overview", `"answering":3`, `"behind":1`)
+		}
+		alive := c.Member(old).Status().Addr + `","role":"voter","state":"alive"`
+		c.Kill(old)
+		m := c.Member(c.Leader())
+		wantPage(t, m, "/overview", `"all":3,"answering":2`, alive)
+		for _, metric := range m.Metrics() {
+			if metric.Name == "distlock_cluster_voters_answering" && metric.Value != 2 {
+				t.Errorf("%v voters answer, want 2", metric.Value)
+			}
+		}
+	})
+}

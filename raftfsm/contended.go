@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/godistlock/distlock/internal/wire"
 	"github.com/google/btree"
 )
 
@@ -42,10 +43,12 @@ func (v *View) MostRequests() (most int) {
 // Summary describes a key in use. Its LockInfo has only the first holders and waiters.
 type Summary struct {
 	LockInfo
-	MoreHolders int   // holders that are not listed; may include cooldowns
-	AllWaiters  int   // includes the listed waiters
-	GaveUp      int   // requests that gave up behind the oldest holder; at most 65,535
-	OldestGrant int64 // GrantInfo.Since of the oldest holder; 0 without a holder
+	MoreHolders int // holders that are not listed; may include cooldowns
+	AllWaiters  int // includes the listed waiters
+	GaveUp      int // requests that gave up behind the oldest holder; at most 65,535
+	// BlockedSince is GrantInfo.Since of the oldest holder, or of a semaphore's youngest holder. It
+	// is 0 without a holder.
+	BlockedSince int64
 }
 
 func (v *View) summary(l *lock, listed int) Summary {
@@ -54,9 +57,23 @@ func (v *View) summary(l *lock, listed int) Summary {
 		s.MoreHolders = int(l.holders) - listed
 	}
 	if len(s.Holders) > 0 {
-		s.OldestGrant = s.Holders[0].Since
+		s.BlockedSince = s.Holders[0].Since
+		if l.mode == wire.Units {
+			s.BlockedSince = v.youngestSince(l)
+		}
 	}
 	return s
+}
+
+// youngestSince returns when the youngest holder of l got its grant.
+func (v *View) youngestSince(l *lock) (since int64) {
+	v.s.holds.DescendLessOrEqual(place{key: l.key, at: fenceEnd}, func(p place) bool {
+		if p.key == l.key {
+			since = v.s.at(p).since
+		}
+		return false
+	})
+	return since
 }
 
 // EachSummary calls f for the keys that Locks selects, until f returns false. Each Summary has at

@@ -1,5 +1,5 @@
 // Package dashboard serves the page and the HTTP endpoints of a process. docs/http.md describes
-// them. The package keeps no state and starts no goroutine.
+// them. The package starts no goroutine.
 package dashboard
 
 import (
@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/godistlock/distlock/internal/diagnose"
 	"github.com/godistlock/distlock/internal/wire"
@@ -33,6 +34,9 @@ type Handler struct {
 	Operator func(*http.Request) (name string, err error)
 	Force    func(ctx context.Context, operator, key string, fence uint64) error
 	Reform   func(ctx context.Context, operator string, gone []string) error
+
+	makeTurn sync.Once
+	turn     chan struct{} // see render
 }
 
 // endpoints maps the last element of a path to its endpoint. A serve function that returns an error
@@ -98,19 +102,22 @@ func (h *Handler) index(w http.ResponseWriter, r *http.Request) error {
 	w.Header().Add("Vary", "Accept")
 	if accepts(r, "Accept", "text/html") {
 		servePage(w, r)
-	} else {
-		writeOverview(w, h.Overview(r.Context()))
+		return nil
 	}
-	return nil
+	o := h.Overview(r.Context())
+	return h.render(w, func(body io.Writer) error {
+		writeOverview(body, o)
+		return nil
+	})
 }
 
 func (h *Handler) overview(w http.ResponseWriter, r *http.Request) error {
 	o := h.Overview(r.Context())
 	// Operator may be slow, so an ordinary poll does not call it.
-	return writeJSON(w, "", struct {
+	return h.render(w, asJSON(w, "", struct {
 		diagnose.Overview
 		CanReform bool `json:"can_reform,omitempty"`
-	}{o, len(o.Gone) > 0 && h.isOperator(r)})
+	}{o, len(o.Gone) > 0 && h.isOperator(r)}))
 }
 
 func (h *Handler) keys(w http.ResponseWriter, r *http.Request) error {
@@ -127,10 +134,12 @@ func (h *Handler) keys(w http.ResponseWriter, r *http.Request) error {
 		writeKeyPage(w, keys)
 		return nil
 	}
-	return writeJSON(w, "", struct {
+	// Keys bounds its own concurrency, so it needs no turn. Only a broken connection fails here.
+	_ = asJSON(w, "", struct {
 		diagnose.KeyPage
 		CanForce bool `json:"can_force,omitempty"`
-	}{keys, q.Values})
+	}{keys, q.Values})(w)
+	return nil
 }
 
 func parseKeyQuery(params url.Values) (q diagnose.KeyQuery, err error) {
@@ -170,12 +179,11 @@ func keyParam(params url.Values, name string) (string, error) {
 
 func (h *Handler) metrics(w http.ResponseWriter, _ *http.Request) error {
 	w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
-	_ = h.Metrics(w) // fails only if the connection breaks
-	return nil
+	return h.render(w, h.Metrics)
 }
 
 func (h *Handler) status(w http.ResponseWriter, _ *http.Request) error {
-	return writeJSON(w, "  ", h.Status())
+	return h.render(w, func(body io.Writer) error { return asJSON(w, "  ", h.Status())(body) })
 }
 
 func (h *Handler) livez(w http.ResponseWriter, _ *http.Request) error {
@@ -193,14 +201,12 @@ func writeHealth(w io.Writer, err error) error {
 	return err
 }
 
-func writeJSON(w http.ResponseWriter, indent string, v any) error {
-	var body strings.Builder
-	enc := json.NewEncoder(&body)
-	enc.SetIndent("", indent)
-	if err := enc.Encode(v); err != nil {
-		return err
-	}
+// asJSON sets the content type of w, and returns a function that encodes v.
+func asJSON(w http.ResponseWriter, indent string, v any) func(io.Writer) error {
 	w.Header().Set("Content-Type", "application/json")
-	_, _ = io.WriteString(w, body.String()) // fails only if the connection breaks
-	return nil
+	return func(body io.Writer) error {
+		enc := json.NewEncoder(body)
+		enc.SetIndent("", indent)
+		return enc.Encode(v)
+	}
 }

@@ -14,6 +14,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 	"unicode"
 	"unicode/utf8"
@@ -224,4 +225,38 @@ func TestTextHasNoTerminalCommands(t *testing.T) {
 		!utf8.ValidString(got) || !strings.Contains(got, fmt.Sprintf("%q", hostile)) {
 		t.Errorf("%q", got)
 	}
+}
+
+// stalledClient reads no answer until the test ends.
+type stalledClient struct {
+	http.ResponseWriter
+	end <-chan struct{}
+}
+
+func (c stalledClient) Write([]byte) (int, error) {
+	<-c.end
+	return 0, io.ErrClosedPipe
+}
+
+func TestOneAnswerIsRenderedAtATime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, _ := recording()
+		rendered := make(chan struct{})
+		h.Status, h.Live = func() any { return 1 }, func() error { return nil }
+		h.Metrics = func(io.Writer) error { <-rendered; return nil }
+		want := func(status int, paths ...string) {
+			synctest.Wait()
+			for _, path := range paths {
+				began := time.Now()
+				if got := Send(h, "GET "+path).Code; got != status || time.Since(began) > 300*time.Millisecond {
+					t.Errorf("%s: %d after %s, want %d", path, got, time.Since(began), status)
+				}
+			}
+		}
+		go h.ServeHTTP(stalledClient{httptest.NewRecorder(), t.Context().Done()}, httptest.NewRequest("GET", "/metrics", nil))
+		want(503, "/", "/overview", "/status")
+		want(200, "/livez")
+		close(rendered)
+		want(200, "/", "/overview", "/status", "/metrics")
+	})
 }

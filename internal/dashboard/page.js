@@ -52,9 +52,9 @@ const count = (n, noun) => `${number(n)} ${noun}${n === 1 ? '' : 's'}`;
 const join = names => new Intl.ListFormat('en').format(names);
 const hex = c => c.codePointAt(0).toString(16).padStart(2, 0);
 const printable = (text, base64) => base64
-  ? atob(base64).replace(/[^ -~]/g, c => `\\x${hex(c)}`)
-  : text.replace(/[\p{Cc}\p{Cf}]/gu, c => c === '\n' ? '\\n' : `\\u{${hex(c)}}`);
-const keyName = k => printable(k.key, k.key_base64);
+  ? atob(base64).replace(/[^!-~]|\\/g, c => `\\x${hex(c)}`)
+  : text.replace(/[\p{Cc}\p{Cf}\p{DI}]|[^\S ]|^ | (?= |$)/gu, c => c === '\n' ? '\\n' : `\\u{${hex(c)}}`);
+const keyName = k => printable(k.key.replaceAll('\\', '\\\\'), k.key_base64);
 const keyID = k => `${k.key_base64} ${k.key}`;
 const keyParam = (name, k) => k.key_base64 ? { [`${name}_base64`]: k.key_base64 } : { [name]: k.key };
 const holderName = h => h.member || 'detached';
@@ -184,11 +184,10 @@ function keys() {
 function keyRow(k) {
   const id = keyID(k), detail = opened.get(id), [first] = k.holders;
   const others = k.holders.length - 1 + (k.more_holders ?? 0);
-  const stuck = k.gave_up >= 3 && first && seconds(k.holders.at(-1).since) > 10;
   const cells = [
     first ? [holderName(first), others && small(` +${number(others)}`)] : small('nobody'),
     first && age(first.since), code(first?.where) || small('–'), number(k.waiters),
-    stuck ? state('warn', number(k.gave_up)) : small(number(k.gave_up)),
+    k.stuck ? state('warn', number(k.gave_up)) : small(number(k.gave_up)),
     k.next.length && small(k.next[0], k.waiters > 1 && ', …'),
   ];
   const onclick = event => {
@@ -199,7 +198,7 @@ function keyRow(k) {
     poll();
   };
   return el('tbody', { key: id },
-    el('tr', { class: `row ${stuck ? 'warn' : ''}`, onclick },
+    el('tr', { class: `row ${k.stuck ? 'warn' : ''}`, onclick },
       el('th', { scope: 'row' }, el('button', { 'aria-expanded': !!detail, title: keyName(k) }, breakable(shorten(keyName(k))))),
       KEY_COLUMNS.slice(1).map((name, i) => el('td', { class: align(name), 'data-label': name }, cells[i]))),
     detail && el('tr', { class: 'detail' }, el('td', { colspan: KEY_COLUMNS.length }, keyDetail(detail))));
@@ -258,6 +257,8 @@ function askReform() {
   ask(`Reform ${view.group}`, 'reform', {},
     el('p', {}, `You confirm that ${join(gone)} ${many ? 'are' : 'is'} gone for good. `,
       `If ${many ? 'one of them' : 'it'} still runs, two processes may hold the same lock.`),
+    el('p', {}, el('b', {}, `${view.from} cannot tell a dead process from a broken network. `),
+      'Check each machine first. If the page of any process says that locks are granted, repair the network instead.'),
     gone.map(value => el('label', {}, el('input', { type: 'checkbox', name: 'gone', value, required: '' }), `${value} is gone for good`)));
 }
 
@@ -301,7 +302,7 @@ async function loadKeys() {
   if (searching()) found = { prefix, keys, ...await getKeys({ prefix, limit: 50 }) };
   for (const [id, { key, canForce }] of opened) {
     const page = view.proven ? await getKeys({ ...keyParam('prefix', key), limit: 1 }) : { error: 'last known state' };
-    const free = { ...key, mode: 'free', limit: 0, holders: [], next: [], queue: null, waiters: 0, gave_up: 0 };
+    const free = { ...key, mode: 'free', limit: 0, holders: [], next: [], queue: null, waiters: 0, gave_up: 0, stuck: false };
     const current = page.error ? key : page.keys.find(k => keyID(k) === id) ?? free;
     if (opened.has(id)) opened.set(id, { key: current, canForce: page.error ? canForce : page.can_force, error: page.error });
   }

@@ -94,12 +94,11 @@ func (v *View) noMajority() {
 // addOutage adds the finding f about a lost majority, and the finding "gone" if Reform can help.
 func (v *View) addOutage(f Finding, gone []string, alone bool) {
 	help := "Restart them with the same names, addresses and data directories. If they are gone for good, confirm that with Reform."
-	if alone {
-		const risk = " If they still run, Reform gives a lock two holders."
-		help += risk
-		if v.Voters.Answering == 0 {
-			f.Help, gone = f.Help+risk, nil
-		}
+	const risk = " If they still run, Reform gives a lock two holders."
+	if !alone { // otherwise f has this advice
+		help += " They may only be disconnected from " + v.From + ": check their pages first."
+	} else if v.Voters.Answering == 0 {
+		f.Help, gone = f.Help+risk, nil
 	}
 	if len(gone) == 0 || v.At.Sub(f.Since) < GoneAfter || v.Voters.Answering >= v.Voters.Needed {
 		v.add(f)
@@ -111,7 +110,7 @@ func (v *View) addOutage(f Finding, gone []string, alone bool) {
 	v.add(Finding{
 		ID: "gone", Level: Bad, Since: f.Since,
 		Text: fmt.Sprintf("Missing since %s without proof of death: %s.", v.clock(f.Since), strings.Join(v.Gone, ", ")),
-		Help: help,
+		Help: help + risk,
 	})
 }
 
@@ -175,9 +174,11 @@ func (v *View) gracePeriod() {
 
 func (v *View) stuck() {
 	var all []Finding
-	for i, k := range v.Waiting[:min(len(v.Waiting), len(v.LastGrants))] {
-		if k.GaveUp >= stuckRequests && len(k.Holders) > 0 && v.At.Sub(v.LastGrants[i]) > stuckAfter {
-			all = append(all, v.stuckKey(k))
+	v.Waiting = slices.Clone(v.Waiting) // the caller may share the list
+	for i := range min(len(v.Waiting), len(v.LastGrants)) {
+		k := &v.Waiting[i]
+		if k.MarkStuck(v.At.Sub(v.LastGrants[i])); k.Stuck {
+			all = append(all, v.stuckKey(*k))
 		}
 	}
 	for _, f := range all[:min(len(all), maxStuck)] {

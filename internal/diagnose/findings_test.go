@@ -44,7 +44,8 @@ func TestFindings(t *testing.T) {
 			none + "14:02:09: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks end at 14:02:17. | Start one of them."},
 		"gone": {func(v *View) { outage(v, 30); v.Missing[0].Dead = true },
 			none + "14:01:41: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks ended at 14:01:49.\n" +
-				"gone bad Missing since 14:01:41 without proof of death: shop-3." + reform},
+				"gone bad Missing since 14:01:41 without proof of death: shop-3." + reform +
+				" They may only be disconnected from shop-1: check their pages first." + risk},
 		"no majority in memory": {func(v *View) { outage(v, 2); v.Durable = false },
 			none + "14:02:09: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks end at 14:02:17. | Start shop-2 and shop-3."},
 		"an isolated voter": {func(v *View) { outage(v, 30); v.Alone = true },

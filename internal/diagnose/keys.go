@@ -50,6 +50,12 @@ type Key struct {
 	Holders     []Holder `json:"holders"` // the oldest first; at most three in an Overview
 	MoreHolders int      `json:"more_holders,omitempty"`
 	Queue       []Waiter `json:"queue,omitempty"` // the first MaxListed waiters
+	Stuck       bool     `json:"stuck,omitempty"`
+}
+
+// MarkStuck sets k.Stuck. blocked is the age of the grant that the waiters are behind.
+func (k *Key) MarkStuck(blocked time.Duration) {
+	k.Stuck = k.GaveUp >= stuckRequests && len(k.Holders) > 0 && blocked > stuckAfter
 }
 
 // Holder is a grant of a key.

@@ -23,7 +23,7 @@ type View struct {
 	Grace    bool
 	GraceEnd time.Time // zero if it is not known
 
-	LastGrants []time.Time // of the oldest holder, for each key in Waiting
+	LastGrants []time.Time // raftfsm.Summary.BlockedSince, for each key in Waiting
 	Expired    []Event     // the latest expired sessions, the oldest first
 	Disks      []Disk
 	Usage      []Usage

@@ -148,7 +148,7 @@ func (t *Term) Answering() (all, voters, standbys int) {
 	now := time.Now()
 	for _, s := range r.GetConfiguration().Configuration().Servers {
 		server, err := wire.ParseUUID(string(s.ID))
-		answers := err == nil && (server == t.Replica.Server() || t.SilentFor(server, now) <= HeardWithin)
+		answers := err == nil && (server == t.Replica.Server() || t.Answers(server, now))
 		switch {
 		case s.Suffrage == raft.Voter && answers:
 			all, voters = all+1, voters+1

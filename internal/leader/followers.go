@@ -23,6 +23,13 @@ func (t *Term) SilentFor(server wire.UUID, now time.Time) time.Duration {
 	return now.Sub(heard)
 }
 
+// Answers reports whether server has answered in this term, and within HeardWithin. Unlike
+// SilentFor, it does not count the start of the term as an answer.
+func (t *Term) Answers(server wire.UUID, now time.Time) bool {
+	heard, _ := t.Replica.LastContact(server, t.Number)
+	return !heard.IsZero() && now.Sub(heard) <= HeardWithin
+}
+
 // CaughtUp reports whether the log of server is close to the leader's log.
 func (t *Term) CaughtUp(server wire.UUID) bool {
 	heard, matched := t.Replica.LastContact(server, t.Number)

@@ -100,6 +100,7 @@ func pageOf(state *raftfsm.View, q diagnose.KeyQuery) diagnose.KeyPage {
 			return false
 		}
 		key := keyOf(k, q.Values)
+		key.MarkStuck(page.At.Sub(time.UnixMicro(k.BlockedSince)))
 		page.Keys, size, last = append(page.Keys, key), size+sizeOf(key), k.Key
 		return true
 	})

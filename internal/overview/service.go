@@ -19,6 +19,7 @@ import (
 	"github.com/godistlock/distlock/internal/client"
 	"github.com/godistlock/distlock/internal/diagnose"
 	"github.com/godistlock/distlock/internal/leader"
+	"github.com/godistlock/distlock/internal/lockerr"
 	"github.com/godistlock/distlock/internal/membership"
 	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/recovery"
@@ -76,14 +77,15 @@ func New(src Sources) *Service {
 }
 
 // Overview describes the cluster. It blocks for at most 700 ms. Callers share the result and must
-// not modify it. If ctx ends during another caller's request, the result has no data.
+// not modify it. If ctx ends during another caller's request, or the node has stopped, the result
+// has no data.
 func (s *Service) Overview(ctx context.Context) diagnose.Overview {
 	o, err := s.served.get(ctx, func() (diagnose.Overview, error) {
 		o := s.diagnose(s.view())
 		s.shown.Store(&o)
 		return o, nil
 	})
-	if err != nil {
+	if err != nil || s.Local.Ctx.Err() != nil {
 		return s.diagnose(diagnose.View{Overview: diagnose.Overview{At: time.Now()}})
 	}
 	return o
@@ -173,11 +175,13 @@ func (s *Service) Answer(ctx context.Context, kind uint8, body []byte) ([]byte, 
 		return s.answerKeys(ctx, term, body)
 	}
 	return s.built.get(ctx, func() ([]byte, error) {
+		// The barrier returns before all followers have its entry, so it must not count as their lag.
+		committed := term.Replica.Raft.CommitIndex()
 		if err := term.Barrier(ctx); err != nil {
 			return nil, err
 		}
 		s.Builds.Add(1)
-		return json.Marshal(s.leaderView(ctx, term))
+		return json.Marshal(s.leaderView(ctx, term, committed))
 	})
 }
 
@@ -201,6 +205,8 @@ func ask[T any](ctx context.Context, s *Service, kind uint8, body []byte) (none 
 		return reply, err
 	})
 	switch {
+	case err != nil && s.Local.Ctx.Err() != nil:
+		return none, lockerr.ErrClosed
 	case err != nil:
 		return none, err
 	case old:

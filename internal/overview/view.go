@@ -29,8 +29,9 @@ const (
 	diskTimeout = 200 * time.Millisecond
 )
 
-// leaderView builds the view of the leader, which has just passed a barrier.
-func (s *Service) leaderView(ctx context.Context, term *leader.Term) diagnose.View {
+// leaderView builds the view of the leader, which has just passed a barrier. A follower is behind
+// if it lacks entries up to the index committed.
+func (s *Service) leaderView(ctx context.Context, term *leader.Term, committed uint64) diagnose.View {
 	state := term.View()
 	v := diagnose.View{Durable: state.Durable(), Grace: state.InGracePeriod(), WantedVoters: state.Voters(), Usage: term.Usage(state)}
 	v.At, v.Proven = time.Now(), true
@@ -44,7 +45,7 @@ func (s *Service) leaderView(ctx context.Context, term *leader.Term) diagnose.Vi
 	s.record.addTo(&v)
 	s.addOutsiders(&v)
 	members := s.Membership.Members()
-	followers := s.addServers(&v, term, members)
+	followers := s.addServers(&v, term, committed, members)
 	addMembers(&v, members)
 	if disks, err := s.disks.get(ctx, func() ([]diagnose.Disk, error) { return s.askDisks(ctx, followers), ctx.Err() }); err == nil {
 		v.Disks = append(v.Disks, disks...)
@@ -54,21 +55,28 @@ func (s *Service) leaderView(ctx context.Context, term *leader.Term) diagnose.Vi
 
 // addServers adds the voters and standbys, according to their answers to the leader. It returns the
 // followers that answer.
-func (s *Service) addServers(v *diagnose.View, term *leader.Term, members []membership.Member) (followers []gossip.Member) {
+func (s *Service) addServers(v *diagnose.View, term *leader.Term, committed uint64, members []membership.Member) (followers []gossip.Member) {
 	roles, _ := term.Replica.Roles()
-	last := term.Replica.Raft.LastIndex()
 	v.Members = append(v.Members, diagnose.Member{Name: v.Leader.Name, Addr: s.Local.Config.Addr, Role: diagnose.Voter, State: diagnose.Alive})
-	answering := 1
+	all, answering := 1, 1
 	for _, m := range s.Prober.LatestInstances(slices.Collect(maps.Keys(roles))) {
 		m.Voter, m.Standby = roles[m.Server] == planner.Voter, roles[m.Server] == planner.Nonvoter
+		if m.Voter {
+			all++
+		}
 		_, matched := term.Replica.LastContact(m.Server, term.Number)
 		row := diagnose.Member{Name: m.Name, Addr: m.Addr, Role: roleOf(m), State: diagnose.Alive}
 		if matched > 0 {
-			row.Behind = last - min(last, matched)
+			row.Behind = committed - min(committed, matched)
 		}
 		silent := term.SilentFor(m.Server, v.At)
 		restarted := slices.ContainsFunc(members, func(o membership.Member) bool { return recovery.Succeeds(o.Member, m) })
 		if silent <= leader.HeardWithin && !restarted {
+			if !term.Answers(m.Server, v.At) { // the term is too young to call the server failed
+				row.State = string(gossip.Suspect)
+				v.Members = append(v.Members, row)
+				continue
+			}
 			followers, v.Members = append(followers, m), append(v.Members, row)
 			if m.Voter {
 				answering++
@@ -91,7 +99,7 @@ func (s *Service) addServers(v *diagnose.View, term *leader.Term, members []memb
 			})
 		}
 	}
-	v.Voters = votersOf(answering+len(v.Missing), answering)
+	v.Voters = votersOf(all, answering)
 	return followers
 }
 
@@ -153,7 +161,7 @@ func addLocks(v *diagnose.View, state *raftfsm.View) {
 	for _, k := range keys {
 		key := keyOf(k, false)
 		key.Queue = nil
-		v.Waiting, v.LastGrants = append(v.Waiting, key), append(v.LastGrants, time.UnixMicro(k.OldestGrant))
+		v.Waiting, v.LastGrants = append(v.Waiting, key), append(v.LastGrants, time.UnixMicro(k.BlockedSince))
 	}
 	if len(keys) > 0 {
 		k := slices.MaxFunc(keys, func(a, b raftfsm.Summary) int { return a.AllWaiters - b.AllWaiters })

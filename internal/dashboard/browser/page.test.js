@@ -136,6 +136,17 @@ scene('large', 'focus, selection and open rows survive a new order', async page 
   }
 }, fakeTimers);
 
+scene('large', 'different keys look different, and the answer says which are stuck', async page => {
+  await page.route('**/overview', async route => {
+    const json = await (await route.fetch()).json();
+    json.waiting = [' ', 'a  b ', 'a\u00a0b\u3164', 'a\n', 'a\\n'].map((key, i) => ({ ...json.waiting[0], key, stuck: i === 0 }));
+    await route.fulfill({ json });
+  });
+  await page.evaluate('timer.run()');
+  assert.deepEqual([await page.locator('.row button').allInnerTexts(), await page.locator('.row.warn').count()],
+    [['\\u{20}', 'a\\u{20} b\\u{20}', 'a\\u{a0}b\\u{3164}', 'a\\n', 'a\\\\n'], 1]);
+}, fakeTimers);
+
 scene('actions', 'an operator forces a lock by keyboard', async page => {
   await page.keyboard.press('/');
   await page.keyboard.insertText('sku-42');
@@ -232,6 +243,7 @@ scene('no-majority', 'reform needs the right names', async page => {
   await inspect(page, 'no-majority');
   await button(page, 'Reform…').click();
   await see(page, 'dialog', 'You confirm that shop-2 and shop-3 are gone for good.');
+  assert.match(await page.innerText('dialog'), /shop-1 cannot tell a dead process from a broken network/);
   for (const name of ['shop-2', 'shop-3']) {
     assert.equal(await page.locator('form:invalid').count(), 1);
     await page.getByLabel(`${name} is gone`).check();
