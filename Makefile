@@ -103,7 +103,7 @@ no-elections:
 
 # FORMAT_COMMIT is the last commit that changed the log format or the messages without a new
 # version number. Such changes are allowed until the first release. Update it after each one.
-FORMAT_COMMIT := 93540e6
+FORMAT_COMMIT := 820364c
 REF ?= $(FORMAT_COMMIT)
 
 # In older commits, proctest is in internal/proctest.
