@@ -8,7 +8,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -45,7 +47,7 @@ func TestPowerLoss(t *testing.T) {
 		})
 		for _, i := range victims {
 			ms.crash(i)
-			disks[i].run("umount", disks[i].dir)
+			disks[i].unmount()
 			disks[i].mount()
 		}
 		ms.joinAll()
@@ -120,6 +122,24 @@ func newLoopDisk(t *testing.T) *loopDisk {
 }
 
 func (d *loopDisk) mount() { d.run("mount", "-o", "loop", d.image, d.dir) }
+
+// unmount fails if the stopped member has left a file open. The exception is the file of a failed
+// snapshot, which Raft leaves to the garbage collector.
+func (d *loopDisk) unmount() {
+	fds, _ := filepath.Glob("/proc/self/fd/*")
+	for _, fd := range fds {
+		eventually(d.t, testContext(d.t, 10*time.Second), "the snapshot is closed", func() bool {
+			file, _ := os.Readlink(fd)
+			open := strings.HasPrefix(file, d.dir) && strings.Contains(file, ".tmp/state.bin")
+			if open {
+				d.t.Log("the power failed during a snapshot")
+				runtime.GC()
+			}
+			return !open
+		})
+	}
+	d.run("umount", d.dir)
+}
 
 func (d *loopDisk) run(program string, args ...string) {
 	d.t.Helper()
