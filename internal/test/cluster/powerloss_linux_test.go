@@ -158,12 +158,22 @@ func (d *loopDisk) cutPower() {
 	}
 	defer root.Close()
 	// Without the mount, the call would stop a file system of the host.
-	var inside, outside unix.Stat_t
-	if unix.Fstat(int(root.Fd()), &inside) != nil || unix.Stat(filepath.Dir(d.dir), &outside) != nil || inside.Dev == outside.Dev {
+	if !d.holds(root) {
 		d.t.Errorf("%s is not mounted", d.dir)
 		return
 	}
 	if err := unix.IoctlSetPointerInt(int(root.Fd()), shutdown, noLogFlush); err != nil {
 		d.t.Error(err)
 	}
+}
+
+// holds reports whether f is on the loop device of d's image.
+func (d *loopDisk) holds(f *os.File) bool {
+	var stat unix.Stat_t
+	image, err := filepath.EvalSymlinks(d.image)
+	if err != nil || unix.Fstat(int(f.Fd()), &stat) != nil {
+		return false
+	}
+	backing, err := os.ReadFile(fmt.Sprintf("/sys/dev/block/%d:%d/loop/backing_file", unix.Major(stat.Dev), unix.Minor(stat.Dev)))
+	return err == nil && string(backing) == image+"\n"
 }
