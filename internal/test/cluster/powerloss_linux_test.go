@@ -45,6 +45,9 @@ func TestPowerLoss(t *testing.T) {
 			}
 			cuts.Wait()
 		})
+		if len(granted) == 0 {
+			t.Fatalf("no grant in round %d", round)
+		}
 		for _, i := range victims {
 			ms.crash(i)
 			disks[i].unmount()
@@ -60,7 +63,7 @@ func TestPowerLoss(t *testing.T) {
 // grantDuring takes detached locks on all members. It calls during after the first grant, and then
 // returns the fence of each acknowledged grant. Large values make snapshots frequent.
 func grantDuring(all []*distlock.Cluster, prefix string, during func()) map[string]distlock.Fence {
-	ctx, cancel := context.WithCancel(context.Background())
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	var mu sync.Mutex // guards granted
 	granted, first := map[string]distlock.Fence{}, make(chan struct{})
 	var callers sync.WaitGroup
@@ -80,8 +83,11 @@ func grantDuring(all []*distlock.Cluster, prefix string, during func()) map[stri
 			}
 		})
 	}
-	<-first
-	during()
+	select {
+	case <-first:
+		during()
+	case <-ctx.Done():
+	}
 	cancel()
 	callers.Wait()
 	return granted
