@@ -176,7 +176,7 @@ func (c *poweredCluster) start(m *poweredMember) {
 	m.store = WriteInParallel(Guard(&poweredDisk{m.disk, c, m}, GuardConfig{}), m.id, m.raft.Load)
 	conf := m.config()
 	conf.PreVoteDisabled = true
-	network := Validate(m.store.Transport(m.network), LocalLog{Log: m.store, Applied: func() uint64 { return 0 }}, acceptEveryCandidate, nil)
+	network := Validate(anonymousVotes{m.store.Transport(m.network)}, LocalLog{Log: m.store, Applied: func() uint64 { return 0 }}, nil, nil)
 	r, err := raft.NewRaft(conf, &checkingFSM{c: c, m: m}, m.store, m.store, MemorySnapshots(), network)
 	mustDo(c.t, err)
 	m.raft.Store(r)
@@ -188,11 +188,13 @@ func (c *poweredCluster) connect(m *poweredMember) {
 	}
 }
 
-// acceptEveryCandidate does what replica.openVotes does.
-func acceptEveryCandidate(command any) {
-	if vote, ok := command.(*raft.RequestVoteRequest); ok {
-		vote.ID = nil
-	}
+// anonymousVotes makes Raft decide a vote by the candidate's log only, like replica.openVotes.
+type anonymousVotes struct{ Transport }
+
+func (t anonymousVotes) RequestVote(id raft.ServerID, addr raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	own := *req // Raft shares req between its calls
+	own.ID = nil
+	return t.Transport.RequestVote(id, addr, &own, resp)
 }
 
 func (c *poweredCluster) stop(m *poweredMember) {
