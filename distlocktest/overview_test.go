@@ -93,6 +93,7 @@ func TestIdleFollowersAreNotBehindAndADeadLeaderIsNotAlive(t *testing.T) {
 		c.Kill(old)
 		m := c.Member(c.Leader())
 		wantPage(t, m, "/overview", `"all":3,"answering":2`, alive)
+		wantPage(t, m, "/overview", `"help":"`, `"help":""`)
 		for _, metric := range m.Metrics() {
 			if metric.Name == "distlock_cluster_voters_answering" && metric.Value != 2 {
 				t.Errorf("%v voters answer, want 2", metric.Value)

@@ -15,7 +15,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 
 	"github.com/godistlock/distlock/internal/diagnose"
 	"github.com/godistlock/distlock/internal/wire"
@@ -35,8 +34,7 @@ type Handler struct {
 	Force    func(ctx context.Context, operator, key string, fence uint64) error
 	Reform   func(ctx context.Context, operator string, gone []string) error
 
-	makeTurn sync.Once
-	turn     chan struct{} // see render
+	pages, scrapes renderer // separate, so that a flood of other requests fails no scrape
 }
 
 // endpoints maps the last element of a path to its endpoint. A serve function that returns an error
@@ -105,7 +103,7 @@ func (h *Handler) index(w http.ResponseWriter, r *http.Request) error {
 		return nil
 	}
 	o := h.Overview(r.Context())
-	return h.render(w, func(body io.Writer) error {
+	return h.pages.render(w, func(body io.Writer) error {
 		writeOverview(body, o)
 		return nil
 	})
@@ -114,7 +112,7 @@ func (h *Handler) index(w http.ResponseWriter, r *http.Request) error {
 func (h *Handler) overview(w http.ResponseWriter, r *http.Request) error {
 	o := h.Overview(r.Context())
 	// Operator may be slow, so an ordinary poll does not call it.
-	return h.render(w, asJSON(w, "", struct {
+	return h.pages.render(w, asJSON(w, "", struct {
 		diagnose.Overview
 		CanReform bool `json:"can_reform,omitempty"`
 	}{o, len(o.Gone) > 0 && h.isOperator(r)}))
@@ -179,11 +177,11 @@ func keyParam(params url.Values, name string) (string, error) {
 
 func (h *Handler) metrics(w http.ResponseWriter, _ *http.Request) error {
 	w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
-	return h.render(w, h.Metrics)
+	return h.scrapes.render(w, h.Metrics)
 }
 
 func (h *Handler) status(w http.ResponseWriter, _ *http.Request) error {
-	return h.render(w, func(body io.Writer) error { return asJSON(w, "  ", h.Status())(body) })
+	return h.pages.render(w, func(body io.Writer) error { return asJSON(w, "  ", h.Status())(body) })
 }
 
 func (h *Handler) livez(w http.ResponseWriter, _ *http.Request) error {

@@ -242,8 +242,8 @@ func TestOneAnswerIsRenderedAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, _ := recording()
 		rendered := make(chan struct{})
-		h.Status, h.Live = func() any { return 1 }, func() error { return nil }
-		h.Metrics = func(io.Writer) error { <-rendered; return nil }
+		h.Status, h.Live = func() any { <-rendered; return 1 }, func() error { return nil }
+		h.Metrics = func(io.Writer) error { return nil }
 		want := func(status int, paths ...string) {
 			synctest.Wait()
 			for _, path := range paths {
@@ -253,9 +253,9 @@ func TestOneAnswerIsRenderedAtATime(t *testing.T) {
 				}
 			}
 		}
-		go h.ServeHTTP(stalledClient{httptest.NewRecorder(), t.Context().Done()}, httptest.NewRequest("GET", "/metrics", nil))
+		go h.ServeHTTP(stalledClient{httptest.NewRecorder(), t.Context().Done()}, httptest.NewRequest("GET", "/status", nil))
 		want(503, "/", "/overview", "/status")
-		want(200, "/livez")
+		want(200, "/livez", "/metrics")
 		close(rendered)
 		want(200, "/", "/overview", "/status", "/metrics")
 	})

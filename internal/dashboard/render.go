@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"runtime"
+	"sync"
 	"time"
 )
 
@@ -13,29 +14,34 @@ const maxRenderWait = 250 * time.Millisecond
 
 var errBusy = errors.New("too many requests; try again")
 
-// render sends the output of write to w. Only one write runs at a time, so a flood of requests
-// leaves CPU time for Raft. A slow client delays no other one.
-func (h *Handler) render(w io.Writer, write func(io.Writer) error) error {
+// renderer encodes one answer at a time, so a flood of requests leaves CPU time for Raft.
+type renderer struct {
+	makeTurn sync.Once
+	turn     chan struct{}
+}
+
+// render sends the output of write to w. A slow client delays no other one.
+func (r *renderer) render(w io.Writer, write func(io.Writer) error) error {
 	var body bytes.Buffer
-	if err := h.inTurn(&body, write); err != nil {
+	if err := r.inTurn(&body, write); err != nil {
 		return err
 	}
 	_, _ = w.Write(body.Bytes()) // fails only if the connection breaks
 	return nil
 }
 
-func (h *Handler) inTurn(body *bytes.Buffer, write func(io.Writer) error) error {
-	h.makeTurn.Do(func() { h.turn = make(chan struct{}, 1) })
+func (r *renderer) inTurn(body *bytes.Buffer, write func(io.Writer) error) error {
+	r.makeTurn.Do(func() { r.turn = make(chan struct{}, 1) })
 	select {
-	case h.turn <- struct{}{}: // a free turn must not race with the timer
+	case r.turn <- struct{}{}: // a free turn must not race with the timer
 	default:
 		select {
-		case h.turn <- struct{}{}:
+		case r.turn <- struct{}{}:
 		case <-time.After(maxRenderWait):
 			return errBusy
 		}
 	}
-	defer func() { <-h.turn }()
+	defer func() { <-r.turn }()
 	// With one processor, the other requests would otherwise wait in the scheduler, ahead of Raft.
 	runtime.Gosched()
 	return write(body)

@@ -212,6 +212,9 @@ func (v *View) oneLeft() {
 	}
 	f := Finding{ID: "one-left", Text: fmt.Sprintf("%d of %d voters answer. If one more fails, no locks can be granted.", n.Answering, n.All)}
 	var help []string
+	if len(v.Missing) == 0 {
+		help = append(help, "The leader is new and has not heard from all voters yet.")
+	}
 	for i, m := range v.Missing {
 		if m.Since.After(f.Since) {
 			f.Since = m.Since
