@@ -47,29 +47,32 @@ func fsyncTime(dir string) (float64, error) {
 	return median(times), nil
 }
 
-// cpuUsage watches the processes for d and returns their processor time in ms per second.
-func cpuUsage(ctx context.Context, processes []*exec.Cmd, d time.Duration) (float64, error) {
-	before, err := cpuTime(processes)
+// cpuUsage watches the processes for d and returns the processor time of each, in ms per second.
+func cpuUsage(ctx context.Context, processes []*exec.Cmd, d time.Duration) ([]float64, error) {
+	before, err := cpuTimes(processes)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	began := time.Now()
 	pause(ctx, d)
-	after, err := cpuTime(processes)
-	return 1000 * (after - before).Seconds() / time.Since(began).Seconds(), err
+	usage, err := cpuTimes(processes)
+	for i := range usage {
+		usage[i] = (usage[i] - before[i]) / time.Since(began).Seconds()
+	}
+	return usage, err
 }
 
-// cpuTime adds up the processes' CPU clocks. The times in /proc/pid/stat have steps of 10 ms.
-func cpuTime(processes []*exec.Cmd) (sum time.Duration, err error) {
+// cpuTimes reads the processes' CPU clocks, in ms. The times in /proc/pid/stat have steps of 10 ms.
+func cpuTimes(processes []*exec.Cmd) (times []float64, err error) {
 	for _, p := range processes {
 		var t unix.Timespec
 		clock := int32(^p.Process.Pid<<3 | 2) // as in clock_getcpuclockid(3)
 		if err := unix.ClockGettime(clock, &t); err != nil {
-			return 0, fmt.Errorf("processor time of %s: %w", p, err)
+			return nil, fmt.Errorf("processor time of %s: %w", p, err)
 		}
-		sum += time.Duration(t.Nano())
+		times = append(times, float64(t.Nano())/1e6)
 	}
-	return sum, nil
+	return times, nil
 }
 
 // hasExited reports whether p has exited. The caller must still call p.Wait.

@@ -56,11 +56,12 @@ func printReport(out io.Writer, setup string, systems []*system, goals []goal) {
 		printRow(out, cells(g.system.name+" / "+g.baseline.name, g.ratio)...)
 	}
 
-	printHead(out, "Handoffs and idle cost", "system", "one key, handoffs/s", "three idle servers, ms of CPU per second", "fsync of 4 KiB before the start, µs")
+	printHead(out, "Handoffs and idle cost", "system", "one key, handoffs/s", "three idle servers, ms of CPU per second", "an idle client", "fsync of 4 KiB before the start, µs")
 	for _, s := range systems {
 		printRow(out, s.name,
 			number(s.median(func(t turn) float64 { return t.results[oneKey].Handoffs })),
 			number(s.median(func(t turn) float64 { return t.idle })),
+			number(s.median(func(t turn) float64 { return t.client })),
 			number(s.median(func(t turn) float64 { return t.fsync })))
 	}
 	fmt.Fprint(out, handoffNote)

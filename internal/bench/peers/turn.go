@@ -35,6 +35,7 @@ type system struct {
 type turn struct {
 	fsync   float64 // µs
 	idle    float64 // ms of processor time per second, for all servers together
+	client  float64 // the same for the idle load process
 	results [len(workloads)]result
 }
 
@@ -82,9 +83,11 @@ func (c *cluster) measure(ctx context.Context, s *system) (t turn, err error) {
 		return t, err
 	}
 	pause(ctx, settleTime)
-	if t.idle, err = cpuUsage(ctx, c.processes[:serverCount], 2**measured); err != nil {
+	usage, err := cpuUsage(ctx, c.processes, 2**measured)
+	if err != nil {
 		return t, err
 	}
+	t.idle, t.client = usage[0]+usage[1]+usage[2], usage[serverCount]
 	for i, w := range workloads {
 		if err = c.requests.Encode(request{w, *warmUp, *measured}); err != nil {
 			return t, err
