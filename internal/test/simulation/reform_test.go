@@ -477,3 +477,27 @@ func (w *world) restart(members []*member, atOnce bool) {
 		}
 	}
 }
+
+// Peers has room for six processes, but only three run. Two of them are lost. The dashboard accepts
+// only the names that it lists, so it must list everything that Reform requires.
+func TestVirtualDashboardReformsDespiteUnusedAddresses(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		w.add(6, func(m *member) { m.cfg.Expect = fixture.DefaultExpect })
+		w.joinAll(w.members[:3]...)
+		w.awaitRoles(time.Minute, 3, 0, 0)
+		survivor := w.members[0]
+		w.unlock(survivor.lock("k"))
+		w.members[1].crash()
+		w.members[2].crash()
+		var err error
+		for range 2 { // a refusal may add names to the list
+			gone := survivor.awaitOverview(time.Minute, "gone: ").Gone
+			if err = survivor.ownNode().ConfirmGone(context.Background(), "anna", gone); err == nil {
+				break
+			}
+			time.Sleep(5 * time.Second)
+		}
+		w.succeeds(err)
+		w.recovers(20 * time.Second)
+	})
+}
