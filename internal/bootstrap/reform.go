@@ -106,6 +106,7 @@ func (dr *Driver) checkUnnamed(ctx context.Context, vouched []string) error {
 		return nil
 	}
 	if silent := dr.silentAddresses(ctx, addrs); len(silent) >= enough {
+		dr.prober.AddUnproven(silent)
 		return fmt.Errorf("another cluster may run at the addresses that do not answer: %s; "+
 			"stop these processes and name each of them, by its name or its address", strings.Join(silent, ", "))
 	}

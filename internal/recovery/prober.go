@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -19,7 +20,7 @@ type Prober struct {
 
 	voters     atomic.Pointer[map[wire.UUID]gossip.Member] // see RememberVoters; nil at first
 	candidates atomic.Pointer[[]gossip.Member]             // see silentCandidates
-	unproven   atomic.Pointer[[]gossip.Member]             // Survey.Unproven of the last Reform
+	unproven   atomic.Pointer[[]gossip.Member]             // members that the last Reform required
 	leaderLog  leaderLog                                   // used only by LogLeader
 
 	mu      sync.Mutex // guards waiting
@@ -35,4 +36,19 @@ func NewProber(local *state.Local, ps *peers.Peers, gd *grace.Guard) *Prober {
 func (pr *Prober) LeaderFound() {
 	pr.candidates.Store(nil)
 	pr.unproven.Store(nil)
+}
+
+// AddUnproven adds silent addresses to the members that an operator must name in Reform. Outage
+// then lists them, with the address in place of the name.
+func (pr *Prober) AddUnproven(addrs []string) {
+	var all []gossip.Member
+	if known := pr.unproven.Load(); known != nil {
+		all = slices.Clone(*known)
+	}
+	for _, addr := range addrs {
+		if !slices.ContainsFunc(all, func(m gossip.Member) bool { return m.Addr == addr }) {
+			all = append(all, gossip.Member{Meta: gossip.Meta{Name: addr, Addr: addr}})
+		}
+	}
+	pr.unproven.Store(&all)
 }
