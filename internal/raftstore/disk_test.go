@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/godistlock/distlock/internal/test/simdisk"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -296,5 +297,19 @@ func TestNewServerInheritsNothing(t *testing.T) {
 				t.Fatal("a missing log was created again")
 			}
 		})
+	}
+}
+
+func TestDeleteRangeFreesFileAndMemory(t *testing.T) {
+	file := simdisk.New(nil, nil)
+	mustDo(t, formatDisk("simulated", file, wire.UUID{}))
+	d, err := loadDisk("simulated", file)
+	mustDo(t, err)
+	size := len(file.Cache)
+	for last := uint64(100); last <= 10_000; last += 100 {
+		mustDo(t, errors.Join(d.StoreLogs(entries(last-99, last, 0)), d.DeleteRange(1, last-10)))
+	}
+	if len(file.Cache) > 2*size || len(d.entries) != 10 {
+		t.Errorf("the file has grown from %d to %d bytes, and memory holds %d entries", size, len(file.Cache), len(d.entries))
 	}
 }

@@ -212,3 +212,13 @@ func TestOpenLeavesNothing(t *testing.T) {
 		t.Fatalf("%d files open, %d before", now, before)
 	}
 }
+
+// Only a power loss would show a missing fdatasync. On /dev/full the call fails with EINVAL.
+func TestSyncReachesTheKernel(t *testing.T) {
+	file := openTest(t, t.TempDir()).file.(*syncedFile)
+	fillFile(t, int(file.Fd()))
+	file.size = 0 // the size of /dev/full
+	if err := file.Sync(); !errors.Is(err, unix.EINVAL) {
+		t.Fatal(err)
+	}
+}

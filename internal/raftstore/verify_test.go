@@ -181,3 +181,17 @@ func TestIncompleteFileIsRecreated(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+// After Close no write can be torn, so a missing last record is damage.
+func TestClosedLogWithoutItsLastRecordIsRefused(t *testing.T) {
+	dir, _ := sample(t)
+	d := openTest(t, dir)
+	mustDo(t, errors.Join(d.SetUint64(keyCurrentTerm, 4), d.Close()))
+	file, err := os.ReadFile(d.path)
+	mustDo(t, err)
+	clear(file[lastByte(file)/simdisk.SectorSize*simdisk.SectorSize:])
+	mustDo(t, os.WriteFile(d.path, file, fileMode))
+	if _, err := OpenDisk(dir); err == nil || !strings.Contains(err.Error(), moveAway) {
+		t.Fatal(err)
+	}
+}

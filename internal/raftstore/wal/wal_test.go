@@ -154,3 +154,25 @@ func FuzzOpen(f *testing.F) {
 		alloctest.CheckBounded(t, len(content), func() { _, _, _ = reopen(file) })
 	})
 }
+
+// After a failed sync, the header of a Trim may exist only in the kernel's cache. Open must make
+// that header durable before an append reuses the trimmed segments.
+func TestOpenWritesTheHeaderAgain(t *testing.T) {
+	record := make([]byte, segmentSectors*payloadSize)
+	for seed := range uint64(8) {
+		file := simdisk.New(written(t, record, record), rand.New(rand.NewPCG(seed, 0)))
+		l, _, err := reopen(file)
+		file.FailIn = 2 // the sync
+		if err != nil || l.Trim(segmentSectors) == nil {
+			t.Fatal("Trim has not failed:", err)
+		}
+		if l, _, err = reopen(file); err != nil {
+			t.Fatal(err)
+		}
+		mustAppend(t, l, record)
+		file.LosePower()
+		if _, records, err := reopen(file); err != nil || len(records) != 2 {
+			t.Fatalf("seed %d: %d records, %v", seed, len(records), err)
+		}
+	}
+}
