@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/test/simdisk"
+	"github.com/godistlock/distlock/internal/wire"
 	"github.com/hashicorp/raft"
 )
 
@@ -193,5 +194,21 @@ func TestClosedLogWithoutItsLastRecordIsRefused(t *testing.T) {
 	mustDo(t, os.WriteFile(d.path, file, fileMode))
 	if _, err := OpenDisk(dir); err == nil || !strings.Contains(err.Error(), moveAway) {
 		t.Fatal(err)
+	}
+}
+
+// A log has a record from its creation on. If zeros replace all records, the server must not
+// continue with an empty log: it could vote twice in one term.
+func TestLogWithoutAnyRecordIsRefused(t *testing.T) {
+	dir := t.TempDir()
+	mustDo(t, SaveIdentity(dir, Identity{Server: wire.NewUUID(), Group: "g"}))
+	d := openTest(t, dir)
+	mustDo(t, errors.Join(d.SetUint64(keyCurrentTerm, 3), d.StoreLogs(entries(1, 400, 3))))
+	file, err := os.ReadFile(d.path) // as a killed process leaves it
+	mustDo(t, errors.Join(err, d.Close()))
+	clear(file[simdisk.SectorSize:])
+	mustDo(t, os.WriteFile(d.path, file, fileMode))
+	if _, err := OpenDisk(dir); err == nil || !strings.Contains(err.Error(), moveAway) {
+		t.Fatalf("opened a log without records: %v", err)
 	}
 }
