@@ -57,7 +57,10 @@ func newDisk(path string, file diskFile) *disk {
 func formatDisk(path string, file diskFile, server wire.UUID) error {
 	d := newDisk(path, file)
 	d.wal = wal.Create(file)
-	return d.bind(server)
+	if err := d.bind(server); err != nil {
+		return err
+	}
+	return d.wal.MarkEnd() // so that a file without any record is reported as damaged
 }
 
 // loadDisk reads and verifies the log in file. After an error the caller closes the file.
