@@ -258,6 +258,26 @@ func TestVirtualOverviewOfTwoClusters(t *testing.T) {
 	})
 }
 
+func TestVirtualRepairedConflictDoesNotReturnWhenTheProcessLeaves(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		w.add(2, func(m *member) { m.cfg.Expect = 1 })
+		kept, other := w.members[0], w.members[1]
+		w.net.Isolate(kept.ip)
+		w.start()
+		kept.lock("k")
+		other.lock("k")
+		w.net.HealAll()
+		kept.awaitOverview(2*time.Minute, "two-clusters: m1 forms")
+		other.crash()
+		other.cfg.NoVote = true
+		w.start()
+		kept.awaitOverview(5*time.Second, "verdict: Locks are granted")
+		w.succeeds(other.leave(w.until(time.Minute)))
+		time.Sleep(3 * time.Second)
+		kept.awaitOverview(0, "verdict: Locks are granted")
+	})
+}
+
 func TestVirtualOverviewNamesAnOlderLeader(t *testing.T) {
 	virtual(t, 1, func(w *world) {
 		w.add(2, func(m *member) { m.cfg.Expect, m.cfg.NoVote, m.hooks.NoDashboard = 1, m.i == 1, m.i == 0 })
