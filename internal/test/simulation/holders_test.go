@@ -230,6 +230,25 @@ func TestVirtualHoldersWatchSendsOneStatePerChange(t *testing.T) {
 	})
 }
 
+// A grant is detached by a second log entry. A watch on the leader reads between the two.
+func TestVirtualHoldersWatchSeesThatALockIsDetached(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		w.startForJobs(3)
+		lead := w.leader()
+		updates, err := lead.cluster().WatchHolders(w.until(3*time.Second), "deploy")
+		w.succeeds(err)
+		time.Sleep(time.Second)
+		w.others(lead)[0].lockWith("deploy", distlock.Detached(time.Hour))
+		var last []distlock.Holder
+		for holders := range updates {
+			last = holders
+		}
+		if len(last) != 1 || last[0].Member != "" || !last[0].Detached {
+			w.errorf("the last state is %+v, want a detached lock", last)
+		}
+	})
+}
+
 func TestVirtualHoldersWatchGivesSlowReaderLatestState(t *testing.T) {
 	virtual(t, 1, func(w *world) {
 		w.startForJobs(1)
