@@ -262,7 +262,9 @@ func (t *table) put(n *memberlist.Node, s State) bool {
 	a, _ := netip.AddrFromSlice(n.Addr)
 	r.Meta, r.State, r.addr = m, s, netip.AddrPortFrom(a.Unmap(), n.Port)
 	r.everAlive = r.everAlive || s == Alive
-	r.inConflict = t.conflictsWith(m)
+	if r.inConflict = t.conflictsWith(m); s == Alive && !r.inConflict {
+		t.resolveConflicts(m)
+	}
 	t.listed = nil
 	if t.rows[n.Name] == nil {
 		t.add(n.Name, r)
@@ -411,6 +413,12 @@ func (t *table) conflict(m Meta) {
 	if _, ok := t.conflicts[m.Instance]; ok || len(t.conflicts) < maxConflicts {
 		t.conflicts[m.Instance] = Member{Meta: m, State: Alive, Since: now}
 	}
+}
+
+// resolveConflicts removes the conflicts with the live process m, and with earlier processes at its
+// address. They would otherwise be listed again when m stops. t.mu must be held.
+func (t *table) resolveConflicts(m Meta) {
+	maps.DeleteFunc(t.conflicts, func(_ wire.UUID, c Member) bool { return c.Addr == m.Addr && c.Started <= m.Started })
 }
 
 // warn logs a conflict if it persists. A short conflict is normal: when a new cluster replaces one
