@@ -321,6 +321,9 @@ func (c *Cluster) Watch(ctx context.Context, prefix string) (<-chan Event, error
 	c.watch(func() { // ends when in is closed: with ctx or with the Cluster
 		defer close(out)
 		for e := range in {
+			if e.Type == wire.EventDetached {
+				continue
+			}
 			select {
 			case out <- Event{
 				Type: EventType(e.Type), Index: e.Index, Key: e.Key, Member: e.Member, Fence: Fence(e.Fence), Time: e.Time,

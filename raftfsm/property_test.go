@@ -567,7 +567,7 @@ func (w watcher) check(t rapid.TB, events []Event, after *View) {
 		case evGranted:
 			granted[e.Key]++
 			k.fences = append(k.fences, e.Fence)
-		case evMoved:
+		case evMoved, evDetached:
 			if at < 0 {
 				t.Fatalf("%+v of an unknown grant", e)
 			}

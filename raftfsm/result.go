@@ -70,6 +70,7 @@ const (
 	evForced    EventType = "forced"
 	evMoved     EventType = "moved"
 	evCancelled EventType = "cancelled"
+	evDetached  EventType = wire.EventDetached
 )
 
 // Event describes one change of a key.

@@ -31,10 +31,14 @@ func (m *machine) setTimer(ses *session, o *wire.Op) {
 		return
 	}
 	if r.extras == nil || o.Options.Revision > r.extras.timer.revision {
+		attached := !r.isDetached()
 		r = m.mutableRequest(r)
 		r.extras = r.cloneExtras()
 		r.extras.timer = timer{left: o.Options.Time, revision: o.Options.Revision}
 		m.arm(r)
+		if attached {
+			m.event(evDetached, r)
+		}
 	}
 	m.emit(ses.id, wire.Outcome{Kind: wire.OutUpdated, Seq: o.Seq, Fence: r.extras.timer.revision})
 }

@@ -24,6 +24,10 @@ type Event struct {
 // EventMissed is the type of the event that replaces dropped events. It has no key.
 const EventMissed = "missed"
 
+// EventDetached is the type of the event for a grant that has lost its member, because it was
+// detached. WatchHolders needs it. Cluster.Watch does not pass it on.
+const EventDetached = "detached"
+
 // EncodeEvents encodes the body of a MsgEvents.
 func EncodeEvents(all []Event) []byte {
 	w := NewWriter()
