@@ -31,7 +31,7 @@ func (c *Credentials) screen(m *metered, self Identity) (member bool, err error)
 		member = c.knocks.accept(string(rest[1:1+knockSize]), keys)
 	}
 	if required && !member {
-		return false, reject(m, "it has another Secret, or repeats the message of a member: give all members the same")
+		return false, reject(m, "the peer has another Secret, or replays a recorded handshake; give all processes the same Secret")
 	}
 	if m.unread, m.left = hello, maxHandshake-len(hello); required {
 		m.left = maxAfterKnock

@@ -257,7 +257,7 @@ func explain(err error) error {
 	var remote *net.OpError
 	switch {
 	case errors.As(err, &unknown):
-		return &RejectedPeerError{Text: "it has another Secret, or certificates of another authority: give all members the same", Err: err}
+		return &RejectedPeerError{Text: "the peer has another Secret, or a certificate of another authority; use the same Secret or authority in all processes", Err: err}
 	case errors.As(err, &ours):
 		return &RejectedPeerError{Text: "its certificate is not trusted here", Err: err}
 	case errors.As(err, &record):
@@ -274,7 +274,7 @@ func refused(err error) error {
 	if !errors.As(err, &remote) || remote.Op != "remote error" {
 		return err
 	}
-	return &RejectedPeerError{Text: "it rejects this process: it has another Secret or, with TLS, accepts other authorities; give all members the same", Err: err}
+	return &RejectedPeerError{Text: "the peer rejects this process: it has another Secret or certificate authority; use the same one in all processes", Err: err}
 }
 
 // metered limits the bytes that are read from an unauthenticated peer.
