@@ -86,7 +86,7 @@ func (v *View) noMajority() {
 	// An isolated process cannot tell whether the others have died or still grant locks.
 	alone := v.Alone && len(gone) > 0 && len(restarted) == 0
 	if alone {
-		f.Text = v.From + " reaches no other process: check their pages first. " + f.Text
+		f.Text = v.From + " reaches no other process. First check the dashboards of the others. " + f.Text
 	}
 	v.addOutage(f, gone, alone)
 }
@@ -94,9 +94,9 @@ func (v *View) noMajority() {
 // addOutage adds the finding f about a lost majority, and the finding "gone" if Reform can help.
 func (v *View) addOutage(f Finding, gone []string, alone bool) {
 	help := "Restart them with the same names, addresses and data directories. If they are gone for good, confirm that with Reform."
-	const risk = " If they still run, Reform gives a lock two holders."
+	const risk = " If they still run, a lock can have two holders after Reform."
 	if !alone { // otherwise f has this advice
-		help += " They may only be disconnected from " + v.From + ": check their pages first."
+		help += " They may only be disconnected from " + v.From + ". First check their dashboards."
 	} else if v.Voters.Answering == 0 {
 		f.Help, gone = f.Help+risk, nil
 	}
@@ -109,7 +109,7 @@ func (v *View) addOutage(f Finding, gone []string, alone bool) {
 	v.add(f)
 	v.add(Finding{
 		ID: "gone", Level: Bad, Since: f.Since,
-		Text: fmt.Sprintf("Missing since %s without proof of death: %s.", v.clock(f.Since), strings.Join(v.Gone, ", ")),
+		Text: fmt.Sprintf("Missing since %s, but possibly still running: %s.", v.clock(f.Since), strings.Join(v.Gone, ", ")),
 		Help: help + risk,
 	})
 }

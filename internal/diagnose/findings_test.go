@@ -27,9 +27,9 @@ func TestFindings(t *testing.T) {
 		ok    = "ok Locks are granted."
 		but   = "warn Locks are granted, but "
 		none  = "bad No locks can be granted.\nno-majority bad No locks can be granted. Voters missing since "
-		alone = "bad No locks can be granted.\nno-majority bad shop-1 reaches no other process: check their pages first. No locks can be granted. " +
+		alone = "bad No locks can be granted.\nno-majority bad shop-1 reaches no other process. First check the dashboards of the others. No locks can be granted. " +
 			"Voters missing since 14:01:41: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks ended at 14:01:49."
-		risk    = " If they still run, Reform gives a lock two holders."
+		risk    = " If they still run, a lock can have two holders after Reform."
 		oneLeft = but + "no more voters may fail.\none-left warn 2 of 3 voters answer. If one more fails, no locks can be granted. | "
 		reform  = " | Restart them with the same names, addresses and data directories. If they are gone for good, confirm that with Reform."
 	)
@@ -44,12 +44,12 @@ func TestFindings(t *testing.T) {
 			none + "14:02:09: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks end at 14:02:17. | Start one of them."},
 		"gone": {func(v *View) { outage(v, 30); v.Missing[0].Dead = true },
 			none + "14:01:41: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks ended at 14:01:49.\n" +
-				"gone bad Missing since 14:01:41 without proof of death: shop-3." + reform +
-				" They may only be disconnected from shop-1: check their pages first." + risk},
+				"gone bad Missing since 14:01:41, but possibly still running: shop-3." + reform +
+				" They may only be disconnected from shop-1. First check their dashboards." + risk},
 		"no majority in memory": {func(v *View) { outage(v, 2); v.Durable = false },
 			none + "14:02:09: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks end at 14:02:17. | Start shop-2 and shop-3."},
 		"an isolated voter": {func(v *View) { outage(v, 30); v.Alone = true },
-			alone + "\ngone bad Missing since 14:01:41 without proof of death: shop-2, shop-3." + reform + risk},
+			alone + "\ngone bad Missing since 14:01:41, but possibly still running: shop-2, shop-3." + reform + risk},
 		"an isolated client": {func(v *View) { outage(v, 30); v.Alone, v.Voters.Answering = true, 0 },
 			alone + " | Start shop-2 and shop-3." + risk},
 		"a voter has restarted": {func(v *View) { outage(v, 29); v.Missing[0].Restarted = true },

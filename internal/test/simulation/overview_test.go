@@ -178,7 +178,7 @@ func TestVirtualOverviewOfALostMajority(t *testing.T) {
 			}
 		}
 		wantConflict(gone...) // too early
-		client.awaitOverview(35*time.Second, "gone: .* death: "+strings.Join(gone, ", ")+`\.`)
+		client.awaitOverview(35*time.Second, "gone: .* still running: "+strings.Join(gone, ", ")+`\.`)
 		if reason := survivor.cluster().Status().Reason; !durable && strings.Contains(reason, servers[1].cfg.Name) {
 			w.errorf("a restarted voter is listed as missing: %s", reason)
 		}
