@@ -76,7 +76,7 @@ func (a Reply) describe(now time.Time, left time.Duration) string {
 			"if that cluster still has a leader, this one joins it by itself; otherwise restart the process to end this sooner",
 			last.From, at(time.Until(last.Until)))
 	} else {
-		text += fmt.Sprintf(", but from %s on at the latest; a process that does not answer may hold locks of an earlier cluster: start it, "+
+		text += fmt.Sprintf("; the wait ends at %s or earlier; a process that does not answer may hold locks of an earlier cluster: start it, "+
 			"correct the Secret if it is rejected, or remove its address from Peers: %s", at(left), strings.Join(a.Unanswered, ", "))
 	}
 	return strings.ToValidUTF8(text[:min(len(text), wire.MaxReason)], "")
