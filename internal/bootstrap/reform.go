@@ -191,7 +191,7 @@ func (dr *Driver) reportEnd(ev protocol.ClusterEnded) {
 		}
 		text := "the cluster of this DataDir has ended; this process joins another one"
 		if ev.Expect > 0 {
-			text = "cluster reformed: the cluster of this DataDir and its locks are given up, and a new one bootstraps"
+			text = "cluster reformed: all locks in this DataDir are lost, and a new cluster bootstraps"
 		}
 		dr.local.Logger.Warn(text, "reason", reason)
 	case !dr.local.HasSession() || dr.local.Leaving.Load() || dr.grace.GracePeriod() != "":

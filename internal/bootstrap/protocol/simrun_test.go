@@ -155,7 +155,7 @@ func (s *sim) unexplainedWait(reason string) string {
 		case g == nil:
 			ok = says("invit") || says("asks to join")
 		case p.m.s.Spec.IsZero():
-			ok = says(p.m.Cluster().String(), "is open")
+			ok = says(p.m.Cluster().String(), "exists")
 		case !s.majority(g):
 			ok = says(p.m.Cluster().String(), "voters are alive")
 			for _, v := range g.voters {

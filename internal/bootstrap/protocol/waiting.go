@@ -105,7 +105,7 @@ func (m *Machine) waitingIdle() string {
 // waitingJoining returns the text of a process that has found an open cluster and is not a member
 // yet.
 func (m *Machine) waitingJoining() string {
-	text := fmt.Sprintf("cluster %v is open", m.s.Cluster)
+	text := fmt.Sprintf("cluster %v exists", m.s.Cluster)
 	if leader, led := m.leaderOf(m.s.Cluster); led {
 		return text + fmt.Sprintf("; this process waits for an answer from its leader %q", leader.Name)
 	}

@@ -72,8 +72,8 @@ func TestWaiting(t *testing.T) {
 			m.Step(time.Second, Received{process("a"), invitation(other, "b", 1)})
 			return m
 		}(), []string{`"b" has Expect 3`, `"a" has 2`, "set the same on all processes"}},
-		"a joining process": {free(machine("b"), peer("a").in(x.Cluster, true, true)), []string{"is open", `an answer from its leader "a"`}},
-		"a leaderless host": {free(machine("b"), peer("a").in(x.Cluster, true, false)), []string{"is open but has no leader", `see the log of "a"`}},
+		"a joining process": {free(machine("b"), peer("a").in(x.Cluster, true, true)), []string{"exists", `an answer from its leader "a"`}},
+		"a leaderless host": {free(machine("b"), peer("a").in(x.Cluster, true, false)), []string{"exists but has no leader", `see the log of "a"`}},
 		"voters are missing": {bound([]Peer{peer("c")}, RaftStatus{}), []string{
 			"only 1 of its 3 voters are alive and 2 are needed", `reconnect the missing voters: "a", "c"`, "if they have ended, restart this process"}},
 		"voters elect":           {bound([]Peer{in("a")}, RaftStatus{}), []string{"2 of its 3 voters are alive and have to elect a leader"}},
