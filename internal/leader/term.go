@@ -189,14 +189,20 @@ func (t *Term) IsReady() bool {
 	}
 }
 
-// Propose puts one command into the log and waits for its reply.
+// Propose puts one command into the log and waits for its reply. An empty entry follows the commit,
+// so that the followers apply the command at once. Raft reports a commit only in its next request.
 func (t *Term) Propose(ctx context.Context, c raftfsm.Command) (raftfsm.Reply, error) {
 	type answer struct {
 		reply raftfsm.Reply
 		err   error
 	}
 	ch := make(chan answer, 1)
-	t.batch.add(item{cmd: c, done: func(r raftfsm.Reply, err error) { ch <- answer{r, err} }})
+	t.batch.add(item{cmd: c, done: func(r raftfsm.Reply, err error) {
+		if err == nil {
+			t.batch.add(item{done: func(raftfsm.Reply, error) {}})
+		}
+		ch <- answer{r, err}
+	}})
 	select {
 	case a := <-ch:
 		return a.reply, a.err

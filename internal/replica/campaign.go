@@ -13,8 +13,8 @@ import (
 
 const (
 	// missedContact is how long a follower must be without contact to an unreachable leader before it
-	// campaigns. That is three heartbeats: Raft sends ten per HeartbeatTimeout.
-	missedContact = 100 * time.Millisecond
+	// campaigns. At least one heartbeat is missing then.
+	missedContact = heartbeatGap + 25*time.Millisecond
 	// electionStagger separates the campaigns of the followers, so that they do not split the votes.
 	// They campaign in the order of their UUIDs.
 	electionStagger = 150 * time.Millisecond

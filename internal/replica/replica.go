@@ -23,9 +23,15 @@ import (
 const (
 	HeartbeatTimeout = 300 * time.Millisecond
 	ElectionTimeout  = HeartbeatTimeout
-	leaderLease      = 250 * time.Millisecond
-	commitTimeout    = 50 * time.Millisecond
+	leaderLease      = HeartbeatTimeout
 	raftCallTimeout  = 2 * time.Second
+
+	// heartbeatGap is the longest pause between two heartbeats. The shortest is half as long.
+	heartbeatGap = 100 * time.Millisecond
+
+	// commitTimeout is how often an idle leader repeats its commit index. Raft adds a random part of
+	// up to the same length. So a follower applies the last entry up to 500 ms late.
+	commitTimeout = 250 * time.Millisecond
 
 	// maxAppendEntries is how many entries Raft reads for one request, each of up to 1 MiB. The
 	// transport sends only about maxAppendBytes of them.

@@ -53,13 +53,19 @@ func (l *latency) slowButAlive(now time.Time) bool {
 	return timeout > ElectionTimeout && now.Sub(l.answered) < timeout
 }
 
-// AdaptTimeouts sets Raft's timeouts so that a majority can answer. A leader keeps the short
-// timeouts, because Raft derives the heartbeat interval from them. transport.heartbeat extends the
-// leader's lease instead.
+// AdaptTimeouts sets Raft's timeouts so that a majority can answer.
+//
+// A leader uses the timeouts only for its heartbeats: the pause is at most a fifth of
+// HeartbeatTimeout. With slow followers the pause is shorter, because it adds to the round trip.
+// transport.heartbeat then extends the leader's lease.
 func (r *Replica) AdaptTimeouts() error {
-	timeout := ElectionTimeout
-	if r.Raft.State() != raft.Leader {
-		timeout = r.transport.timeout(r.Raft.GetConfiguration().Configuration())
+	timeout := r.transport.timeout(r.Raft.GetConfiguration().Configuration())
+	switch {
+	case r.Raft.State() != raft.Leader:
+	case timeout > ElectionTimeout:
+		timeout = HeartbeatTimeout
+	default:
+		timeout = 5 * heartbeatGap
 	}
 	if r.Raft.ReloadableConfig().ElectionTimeout == timeout {
 		return nil

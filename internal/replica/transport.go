@@ -19,9 +19,6 @@ const (
 	// recheckInterval is how often wait polls wanted. Raft does not signal the end of a term or the
 	// removal of a server.
 	recheckInterval = 100 * time.Millisecond
-
-	// heartbeatGap is the longest pause that Raft makes between two heartbeats.
-	heartbeatGap = HeartbeatTimeout / 5
 )
 
 // transport wraps Raft's transport to avoid its replication backoff. Raft v1.8.0 doubles the
@@ -55,8 +52,6 @@ type contact struct {
 	heard   time.Time  // the time of that answer, on Go's monotonic clock
 	matched uint64     // the index up to which the server's log matched then
 	latency latency
-
-	emptySent time.Time // the send time of the last accepted append without entries
 }
 
 func newTransport(t raftstore.Transport, wanted func(raft.ServerID, uint64) bool) *transport {
@@ -66,51 +61,18 @@ func newTransport(t raftstore.Transport, wanted func(raft.ServerID, uint64) bool
 func (t *transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	// Raft recognizes a heartbeat by the same condition.
 	if len(req.Entries) == 0 && req.PrevLogEntry == 0 && req.LeaderCommitIndex == 0 {
-		if !t.awaitGap(id, req.Term) {
-			return raft.ErrNotLeader
-		}
 		return t.heartbeat(id, addr, req, resp)
 	}
 	req.Entries = firstBytes(req.Entries, maxAppendBytes)
 	t.wait(id, req.Term)
-	sent := time.Now()
 	err := t.Transport.AppendEntries(id, addr, req, resp)
 	switch {
 	case err != nil:
 		t.noAnswer(id)
 	case resp.Success:
 		t.answered(id, req.Term, req.PrevLogEntry+uint64(len(req.Entries)))
-		if len(req.Entries) == 0 {
-			c := t.contact(id)
-			c.mu.Lock()
-			c.emptySent = sent
-			c.mu.Unlock()
-		}
 	}
 	return err
-}
-
-// awaitGap delays a heartbeat until the last empty append is heartbeatGap old. An idle leader sends
-// such appends to repeat its commit index, and both sides count them as contact. The result is
-// false if the heartbeat is no longer wanted.
-func (t *transport) awaitGap(id raft.ServerID, term uint64) bool {
-	c := t.contact(id)
-	for {
-		c.mu.Lock()
-		left := heartbeatGap - time.Since(c.emptySent)
-		c.mu.Unlock()
-		if left <= 0 {
-			return true
-		}
-		select {
-		case <-time.After(left):
-		case <-t.closed:
-			return false
-		}
-		if !t.wanted(id, term) {
-			return false
-		}
-	}
 }
 
 // heartbeat sends a heartbeat. A leader steps down if its heartbeats take longer than leaderLease,
