@@ -30,14 +30,14 @@ var _ Locker = (*Cluster)(nil)
 type Lock struct {
 	cluster *Cluster
 	grant   *session.Grant
-	keys    []string // the distinct keys of LockAll in the caller's order; otherwise nil
-	outer   *Lock    // the lock in which this one is nested, or nil
+	keys    *[]string // the distinct keys of LockAll in the caller's order; otherwise nil
+	outer   *Lock     // the lock in which this one is nested, or nil
 }
 
 // Key returns the locked key. For a lock from LockAll, it returns the first key.
 func (l *Lock) Key() string {
 	if l.keys != nil {
-		return l.keys[0]
+		return (*l.keys)[0]
 	}
 	return l.grant.Key()
 }
@@ -45,7 +45,7 @@ func (l *Lock) Key() string {
 // Keys returns all locked keys, without duplicates.
 func (l *Lock) Keys() []string {
 	if l.keys != nil {
-		return slices.Clone(l.keys)
+		return slices.Clone(*l.keys)
 	}
 	return l.grant.Keys()
 }
@@ -240,7 +240,7 @@ func (c *Cluster) LockAll(ctx context.Context, keys []string, opts ...LockOption
 	if err != nil {
 		return nil, err
 	}
-	return &Lock{cluster: c, grant: grant, keys: named, outer: outer}, nil
+	return &Lock{cluster: c, grant: grant, keys: &named, outer: outer}, nil
 }
 
 // take blocks until r is granted or ctx ends. A positive wait is an additional timeout.

@@ -61,11 +61,9 @@ type Grant struct {
 	origin  *identity     // the session that got the grant; nil if not granted, or adopted
 	extras  *extras       // nil for most requests
 
-	wake   chan struct{} // wakes the caller that waits for a change of state; nil if no caller waits
-	done   chan struct{} // the channel that Done returns; created on demand
-	ended  chan struct{} // closed when a release ends; created on demand by concurrent Release calls
-	err    error         // why Done is closed; nil while it is open
-	result error         // in state finished, the result of the request or of its release
+	wake chan struct{} // wakes the caller that waits for a change of state; nil if no caller waits
+	done chan struct{} // the channel that Done returns; created on demand
+	err  error         // why Done is closed; nil while it is open
 
 	contexts *contexts // created on demand by Context; reset to nil when Done closes
 }
@@ -93,6 +91,9 @@ type extras struct {
 	detached    *detached     // set when the first OpSetTimeLimit is sent
 	downgrading bool          // an OpDowngrade is unanswered
 	changed     chan struct{} // closed when an update is answered or Done closes; nil if unused
+
+	ended  chan struct{} // closed when a release ends; created on demand by concurrent Release calls
+	result error         // in state finished, the error of the request or of its release
 }
 
 // extrasLocked returns g.extras, which it creates on demand.
@@ -101,6 +102,14 @@ func (g *Grant) extrasLocked() *extras {
 		g.extras = &extras{}
 	}
 	return g.extras
+}
+
+// resultLocked returns the result of the finished request g, or of its release.
+func (g *Grant) resultLocked() error {
+	if g.extras == nil {
+		return nil
+	}
+	return g.extras.result
 }
 
 // Key returns the locked key, or the first of several keys.
@@ -231,7 +240,7 @@ func (g *Grant) releaseAndWait(ctx context.Context) error {
 		m.mu.Unlock()
 		return err
 	case g.state == finished:
-		err := g.result
+		err := g.resultLocked()
 		m.mu.Unlock()
 		return err
 	case g.wake == nil: // the usual case: a single caller waits, on a pooled channel
@@ -242,16 +251,17 @@ func (g *Grant) releaseAndWait(ctx context.Context) error {
 		m.wakes.Put(wake)
 		return err
 	}
-	if g.ended == nil {
-		g.ended = make(chan struct{})
+	x := g.extrasLocked()
+	if x.ended == nil {
+		x.ended = make(chan struct{})
 	}
-	ended := g.ended
+	ended := x.ended
 	m.mu.Unlock()
 	select {
 	case <-ended:
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		return g.result
+		return g.resultLocked()
 	case <-ctx.Done():
 		return m.waitEnded(g, ctx.Err())
 	}
@@ -263,14 +273,14 @@ func (g *Grant) awaitRelease(ctx context.Context, wake chan struct{}) error {
 		select {
 		case <-wake:
 			m.mu.Lock()
-			isFinished, end := g.state == finished, g.result
+			isFinished, end := g.state == finished, g.resultLocked()
 			m.mu.Unlock()
 			if isFinished { // otherwise the token was for the previous user of the pooled channel
 				return end
 			}
 		case <-ctx.Done():
 			m.mu.Lock()
-			isFinished, end := g.state == finished, g.result
+			isFinished, end := g.state == finished, g.resultLocked()
 			g.wake = nil
 			m.mu.Unlock()
 			if isFinished {

@@ -99,7 +99,7 @@ func (m *Manager) take(g *Grant, waited time.Duration) (bool, error) {
 		return true, nil
 	case finished:
 		m.countWaitingLocked(g, -1)
-		return true, g.result
+		return true, g.resultLocked()
 	}
 	return false, nil
 }
@@ -165,7 +165,7 @@ func (m *Manager) withdraw(g *Grant, ended error) error {
 	m.checkLocked(now)
 	m.countWaitingLocked(g, -1)
 	if g.state == finished { // the final answer arrived first
-		return g.result
+		return g.resultLocked()
 	}
 	err := m.waitEndedLocked(g, ended, now)
 	g.wake = nil
@@ -250,13 +250,15 @@ func (m *Manager) closeDoneLocked(g *Grant, why error) {
 // finishLocked removes g, stores its result and wakes the callers that wait for it.
 func (m *Manager) finishLocked(g *Grant, result error) {
 	m.removeLocked(g)
-	g.result = result
+	if result != nil {
+		g.extrasLocked().result = result
+	}
 	if g.wake != nil {
 		wake.Up(g.wake)
 		g.wake = nil
 	}
-	if g.ended != nil {
-		close(g.ended)
+	if g.extras != nil && g.extras.ended != nil {
+		close(g.extras.ended)
 	}
 }
 
