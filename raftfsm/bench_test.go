@@ -1,7 +1,9 @@
 package raftfsm
 
 import (
+	"bytes"
 	"fmt"
+	"io"
 	"runtime"
 	"testing"
 
@@ -144,6 +146,22 @@ func BenchmarkView(b *testing.B) {
 	for _, l := range entries {
 		f.View()
 		f.Apply(l)
+	}
+}
+
+// BenchmarkRestore reads a snapshot with a million held keys.
+func BenchmarkRestore(b *testing.B) {
+	f, index := opened(b, 1)
+	hold(b, f, &index, 1, 1_000_000)
+	var snapshot bytes.Buffer
+	if err := f.View().WriteSnapshot(&snapshot); err != nil {
+		b.Fatal(err)
+	}
+	b.ReportAllocs()
+	for b.Loop() {
+		if err := New().Restore(io.NopCloser(bytes.NewReader(snapshot.Bytes()))); err != nil {
+			b.Fatal(err)
+		}
 	}
 }
 

@@ -212,6 +212,9 @@ func readSnapshot(in io.Reader, maxVersion uint64) (state, error) {
 	if err := b.items(h.requests, l.request); err != nil {
 		return state{}, err
 	}
+	if err := l.placeAll(); err != nil {
+		return state{}, fmt.Errorf("%w: %w", ErrSnapshot, err)
+	}
 	if err := b.items(h.due, l.dueRequest); err != nil {
 		return state{}, err
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -61,8 +62,15 @@ type loader struct {
 	state
 	lastGap     gap
 	lastRequest *request
-	forced      []*request // the revoking requests, for check
+	unplaced    []keyedRequest // see placeAll
+	forced      []*request     // the revoking requests, for check
 	extrasCache extrasCache
+}
+
+// A keyedRequest repeats the key of a request, so that sorting does not read the request.
+type keyedRequest struct {
+	key     string
+	request *request
 }
 
 // header reads the header of a snapshot of a version up to maxVersion.
@@ -201,7 +209,7 @@ func (l *loader) request(in *wire.Reader) error {
 	return nil
 }
 
-// add puts a request into the trees where it belongs.
+// add puts a request into the tree of requests.
 func (l *loader) add(r *request) error {
 	last := l.lastRequest
 	if last != nil && (r.session < last.session || r.session == last.session && r.seq <= last.seq) {
@@ -229,7 +237,8 @@ func (l *loader) add(r *request) error {
 	if r.revoked {
 		ses.revoked++
 	}
-	return l.place(r)
+	l.unplaced = append(l.unplaced, keyedRequest{r.key, r})
+	return nil
 }
 
 // consistent returns an error if the fields of r contradict each other.
@@ -272,6 +281,18 @@ func (x *extras) consistent(r *request) error {
 		r.state == cooling && (!runs || x.cooldown == 0),
 		r.session == noSession && r.state == granted && x.origin.IsZero():
 		return errors.New("its extras contradict its other fields")
+	}
+	return nil
+}
+
+// placeAll places the requests in the order of their keys. In any other order, each search in a
+// large tree of locks would miss the processor's cache many times.
+func (l *loader) placeAll() error {
+	slices.SortFunc(l.unplaced, func(a, b keyedRequest) int { return strings.Compare(a.key, b.key) })
+	for _, k := range l.unplaced {
+		if err := l.place(k.request); err != nil {
+			return fmt.Errorf("request %d of session %d: %w", k.request.seq, k.request.session, err)
+		}
 	}
 	return nil
 }
