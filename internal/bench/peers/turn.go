@@ -15,8 +15,8 @@ import (
 
 const (
 	serverCount = 3
-	settleTime  = time.Second // lets the servers finish their start before the idle measurement
-	spareTime   = time.Minute // a turn fails if it takes this much longer than its measurements
+	settleTime  = 5 * time.Second // lets the servers finish their start before the idle measurement
+	spareTime   = time.Minute     // a turn fails if it takes this much longer than its measurements
 )
 
 // system is a lock service and its results.
