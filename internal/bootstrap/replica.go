@@ -157,6 +157,9 @@ func (dr *Driver) startFollower(cluster wire.UUID) error {
 	switch {
 	case cluster.IsZero() || cluster != dr.machine.Cluster():
 		return fmt.Errorf("this process does not belong to cluster %s", cluster)
+	case dr.local.MayGo.Load():
+		// The leader's gossip may still list an earlier instance of this server, which is not leaving.
+		return errors.New("this process has left")
 	case dr.replica != nil:
 		return nil
 	case !dr.local.Config.MayVote:

@@ -37,6 +37,7 @@ func (mg *Manager) Leave(ctx context.Context) error {
 		return nil
 	}
 	err := mg.leaveRaft(ctx)
+	mg.local.MayGo.Store(true)
 	mg.prober.SayGoodbye()
 	if gerr := mg.local.Gossip.Leave(recovery.GoodbyeTimeout); gerr != nil {
 		mg.local.Logger.Debug("the other processes find out by themselves that this process left", "error", gerr)

@@ -42,6 +42,7 @@ type Local struct {
 	Exhausted   atomic.Bool                 // this process is unreachable, or was recently
 
 	Failed          atomic.Bool // Fail was called
+	MayGo           atomic.Bool // Leave no longer waits for the leader, so Raft is about to stop
 	IdentityChecked atomic.Bool // no other process was found that uses the stored server ID
 	Leaving         atomic.Bool // this process is leaving
 	Transferring    atomic.Bool // a leadership transfer is in progress; no term may begin
