@@ -66,8 +66,9 @@ func (mg *Manager) plannerView(term *leader.Term, conf raft.Configuration, index
 	for _, s := range v.Config { // add the servers that gossip does not list
 		if !listed(v.Members, s.ID) {
 			_, leaving := ts.leaving[s.ID]
+			silent := term.SilentFor(s.ID, now)
 			v.Members = append(v.Members, planner.Candidate{
-				Server: s.ID, Leaving: leaving, Lost: term.SilentFor(s.ID, now) >= LostAfter,
+				Server: s.ID, Leaving: leaving, Lost: silent >= LostAfter, Unlisted: silent > leader.HeardWithin,
 			})
 		}
 	}

@@ -9,7 +9,8 @@
 //
 // A lost voter, which has been unreachable for a long time, is not proven dead either. It stays
 // until a replacement has caught up, and is then removed as a surplus voter. It is also removed if
-// the group then tolerates one more failure (see removeLost).
+// the group then tolerates one more failure, or so that another durable voter can leave (see
+// removeLost).
 package planner
 
 import (
@@ -43,6 +44,7 @@ type Candidate struct {
 	MayVote  bool   // false if the user has configured the process never to vote
 	Leaving  bool   // the process itself has asked to leave; it may already be gone
 	Lost     bool   // neither the leader nor gossip has heard from the process for a long time
+	Unlisted bool   // gossip does not list the process, and it does not answer the leader now
 	CaughtUp bool   // its log is close to the leader's
 	Format   uint64 // the highest log format that the process can read
 	Since    uint64 // join time in any ordered unit; the oldest member is preferred
@@ -297,19 +299,31 @@ func (p *plan) promote() (Change, bool) {
 
 // removeLost removes a lost voter if the number of voters is even. The group then tolerates one
 // more failure: 4 voters need 3 answers, and 3 voters need only 2. If the number is odd, the lost
-// voter stays, because its removal gains nothing and it may return. The exception is a durable
-// group with a departing voter, where the lost voter is removed first.
+// voter stays, because its removal gains nothing and it may return. The exception is a voter that
+// blocks the departure of another.
 func (p *plan) removeLost() (Change, bool) {
-	odd := len(p.voters)%2 != 0 && !(p.Durable && slices.ContainsFunc(p.voters, p.departing))
-	if odd || !Majority(len(p.voters), len(filter(p.voters, p.living))) {
+	if !Majority(len(p.voters), len(filter(p.voters, p.living))) {
 		return Change{}, false
 	}
+	even := len(p.voters)%2 == 0
 	for _, s := range p.voters {
-		if p.lost(s) && p.safeToRemove(s) {
+		switch {
+		case !p.safeToRemove(s):
+		case even && p.lost(s):
 			return Change{Kind: Remove, Server: s, Reason: "it is lost, and without it the group tolerates one more failure"}, true
+		case p.blocksDeparture(s):
+			return Change{Kind: Remove, Server: s, Reason: "it is missing, and another voter leaves"}, true
 		}
 	}
 	return Change{}, false
+}
+
+// blocksDeparture reports whether the missing durable voter s must be removed, so that another
+// voter can leave. An unlisted voter need not be lost: it may have left long ago, and a new leader
+// would need more time to find it lost than the departing voter can wait.
+func (p *plan) blocksDeparture(s wire.UUID) bool {
+	another := func(o wire.UUID) bool { return o != s && p.departing(o) }
+	return p.Durable && (p.lost(s) || p.members[s].Unlisted) && slices.ContainsFunc(p.voters, another)
 }
 
 // removeDeparting removes a departing voter once its replacement votes, or if no server could

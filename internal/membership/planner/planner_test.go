@@ -20,7 +20,7 @@ func label(u wire.UUID) string { return strings.TrimRight(string(u[:]), "\x00") 
 // view parses a group. Each word is a server's name, optionally with a colon and flags:
 //
 //	L leader  V voter  N nonvoter  (neither: outside)
-//	- unreachable  ! lost  + proven dead  c behind with the log
+//	- unreachable  ! lost  ? unlisted  + proven dead  c behind with the log
 //	x may not vote  l leaving  o reads only an older log format
 //
 // Servers are listed from the oldest to the youngest.
@@ -31,7 +31,8 @@ func view(voters, standbys int, text string) View {
 		has := func(f string) bool { return strings.Contains(flags, f) }
 		c := Candidate{
 			Server: id(name), Name: name, Since: uint64(i + 1),
-			Alive: !has("-") && !has("+") && !has("!"), Lost: has("!"), MayVote: !has("x"), Leaving: has("l"), CaughtUp: !has("c"), Format: 2,
+			Alive: !has("-") && !has("+") && !has("!") && !has("?"), Lost: has("!"), Unlisted: has("?"),
+			MayVote: !has("x"), Leaving: has("l"), CaughtUp: !has("c"), Format: 2,
 		}
 		if has("o") {
 			c.Format = 1
@@ -257,6 +258,12 @@ func TestDurableVotersThatLeave(t *testing.T) {
 	}{
 		{"one of three", 3, "a:L b:V c:Vl", "keep c"},
 		{"one of three has left", 3, "a:L b:V c:Vl-", "keep c"},
+		{"one of three has left long ago", 3, "a:L b:V c:Vl!", "keep c"},
+		{"one of five has left long ago", 5, "a:L b:V c:V d:V e:Vl!", "keep e"},
+		{"gossip has forgotten the first", 3, "a:L b:V c:V?", "none"},
+		{"the second of three, after gossip has forgotten the first", 3, "a:L b:Vl c:V?", "remove c"},
+		{"the second of three, long after the first", 3, "a:L b:Vl c:Vl!", "remove c"},
+		{"the leader, long after the first", 3, "a:Ll b:V c:Vl!", "remove c"},
 		{"one of two", 3, "a:L b:Vl", "remove b"},
 		{"two of three", 3, "a:L b:Vl c:Vl", "remove b"},
 		{"the second of three", 3, "a:L b:Vl c:Vl-", "remove c"},

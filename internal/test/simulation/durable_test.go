@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/membership"
 	"github.com/godistlock/distlock/internal/raftstore"
 	"github.com/godistlock/distlock/internal/test/fixture"
 	"github.com/godistlock/distlock/internal/testhook"
@@ -164,6 +165,71 @@ func TestVirtualDeathDuringARestart(t *testing.T) {
 		<-restarted.joining.done
 		w.unlock(restarted.lock("k"))
 	})
+}
+
+// One of three durable processes leaves and stays away for longer than membership.LostAfter. Then
+// another dies, and the first returns. Two of three run with their directories, so locks are
+// granted.
+func TestVirtualDeathDuringALongRestart(t *testing.T) {
+	virtual(t, 2, func(w *world) {
+		w.add(3, onDisk)
+		w.startVoters(3)
+		restarted := w.members[w.rng.IntN(3)]
+		if err := restarted.leave(w.until(20 * time.Second)); err != nil {
+			w.fatalf("leave: %v", err)
+		}
+		time.Sleep(membership.LostAfter + 5*time.Second)
+		others := w.others(w.leader())
+		others[0].crash()
+		restarted.begin()
+		w.within(10*time.Second, "the restarted process has joined", func() bool { return len(w.running()) == 2 })
+		w.unlock(restarted.lock("k"))
+	})
+}
+
+// A durable cluster shrinks to one process and grows again. The second process leaves when the
+// first is lost, or just after a restart of the others, which then know nothing about the first.
+func TestVirtualSlowScalingWithDirectories(t *testing.T) {
+	for _, c := range []struct {
+		name             string
+		restart, follows bool
+	}{
+		{"the leader leaves", false, false},
+		{"the follower leaves", false, true},
+		{"the leader leaves after a restart", true, false},
+		{"the follower leaves after a restart", true, true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			virtual(t, 1, func(w *world) {
+				leave := func(m *member) {
+					if err := m.leave(w.until(5 * time.Second)); err != nil {
+						w.fatalf("leave: %v", err)
+					}
+				}
+				w.add(3, onDisk)
+				w.startVoters(3)
+				first := w.members[w.rng.IntN(3)]
+				leave(first)
+				time.Sleep(membership.LostAfter + 5*time.Second)
+				if c.restart {
+					for _, m := range w.running() {
+						m.crash()
+						<-m.begin().done
+					}
+				}
+				second := w.leader()
+				if c.follows {
+					second = w.others(second)[0]
+				}
+				leave(second)
+				w.unlock(w.running()[0].lock("k"))
+				second.begin()
+				first.begin()
+				w.within(time.Minute, "all are voters", func() bool { return w.voterCount() == 3 })
+				w.unlock(first.lock("k"))
+			})
+		})
+	}
 }
 
 // A durable cluster is scaled down from three processes to one. The remaining ones restart in
