@@ -73,7 +73,7 @@ func (s *settings) join(ctx context.Context, env environment) (*Cluster, error) 
 	return c, nil
 }
 
-// openSession waits for the first session, or for the end of ctx or of the node.
+// openSession waits for the first session and the stored log, or for the end of ctx or of the node.
 func (c *Cluster) openSession(ctx context.Context, nc node.Config, env environment) (err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -90,6 +90,12 @@ func (c *Cluster) openSession(ctx context.Context, nc node.Config, env environme
 				}
 			},
 		})
+		if err == nil {
+			select { // a session needs no log, but Join must report a damaged one
+			case <-c.node.Resumed():
+			case <-ctx.Done():
+			}
+		}
 	}()
 	progress := time.NewTimer(slowJoin)
 	defer progress.Stop()

@@ -46,6 +46,8 @@ type Driver struct {
 	stored   raftstore.Identity // the content of the identity file
 	storedAt time.Time
 
+	resumed chan struct{} // see Resumed
+
 	machine *protocol.Machine
 	clock   clock.Clock
 	events  chan protocol.Event // events that wait for the loop
@@ -79,7 +81,7 @@ func NewDriver(local *state.Local, ps *peers.Peers, gd *grace.Guard, pr *recover
 		local: local, peers: ps, grace: gd, prober: pr, client: cl, membership: mg,
 		closeWarnings: closeWarnings, stored: cfg.Identity, clock: clock.Monotonic(), memory: replica.NewMemory(),
 		events: make(chan protocol.Event, maxQueuedEvents), calls: make(chan func()), answers: make(chan protocol.RaftStatus, 1),
-		roleReplies: make(chan roleReply, 1), claims: claims{confirmed: make(map[claim]time.Time)},
+		resumed: make(chan struct{}), roleReplies: make(chan roleReply, 1), claims: claims{confirmed: make(map[claim]time.Time)},
 	}
 	saved, err := dr.restoreIdentity()
 	if err != nil {
@@ -118,6 +120,9 @@ func (dr *Driver) Run() {
 		}
 	}
 	dr.step(dr.view())
+	if !dr.local.Failed.Load() {
+		close(dr.resumed)
+	}
 	t := time.NewTimer(dr.bootstrapTick())
 	defer t.Stop()
 	for {
@@ -173,6 +178,10 @@ func (dr *Driver) Run() {
 		}
 	}
 }
+
+// Resumed returns a channel that is closed when the driver has resumed from the stored state, and
+// has opened the log if there is one. The channel stays open if that fails.
+func (dr *Driver) Resumed() <-chan struct{} { return dr.resumed }
 
 // bootstrapTick returns the timer interval of the driver loop until the cluster is open.
 func (dr *Driver) bootstrapTick() time.Duration {

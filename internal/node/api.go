@@ -35,6 +35,10 @@ func (n *Node) ConnectLeader(ctx context.Context, sink wire.Sink) (wire.Link, er
 	return n.client.ConnectLeader(ctx, sink)
 }
 
+// Resumed returns a channel that is closed when the node has opened its stored log, or has found
+// none. If the log is damaged, the node fails and the channel stays open.
+func (n *Node) Resumed() <-chan struct{} { return n.driver.Resumed() }
+
 // Query makes a linearizable read. It retries until ctx ends.
 func (n *Node) Query(ctx context.Context, q wire.Query) (leader.Answer, error) {
 	return n.client.Query(ctx, q)

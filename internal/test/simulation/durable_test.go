@@ -1,8 +1,12 @@
 package simulation_test
 
 import (
+	"bytes"
 	"context"
 	"net"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -252,6 +256,26 @@ func TestVirtualScaleDownWithDirectories(t *testing.T) {
 				}
 				w.unlock(m.lock("k"))
 			}
+		}
+	})
+}
+
+// Join fails if the stored log is damaged, also if the session opens before the log does. A silent
+// address in Peers delays the start of Raft.
+func TestVirtualJoinWithADamagedLog(t *testing.T) {
+	virtual(t, 2, func(w *world) {
+		w.add(3, onDisk, restarts)
+		w.startVoters(3)
+		m := w.others(w.leader())[0]
+		m.crash()
+		if err := os.WriteFile(filepath.Join(m.cfg.DataDir, "raft.db"), bytes.Repeat([]byte("x"), 8192), 0o600); err != nil {
+			w.fatalf("%v", err)
+		}
+		w.net.Host("10.0.9.1")
+		w.net.Isolate("10.0.9.1")
+		m.cfg.Peers = append(slices.Clone(m.cfg.Peers), "10.0.9.1:7950")
+		if err := m.join(w.until(time.Minute)); err == nil || !strings.Contains(err.Error(), "raft.db is corrupt") {
+			w.errorf("join: %v", err)
 		}
 	})
 }
