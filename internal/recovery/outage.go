@@ -3,6 +3,7 @@ package recovery
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -14,7 +15,8 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// gossipDelay is how long gossip may take to report that a process has died.
+// gossipDelay is how long gossip usually takes at most to report that a process has died. It takes
+// longer if few processes are left to confirm a suspicion.
 const gossipDelay = 10 * time.Second
 
 // maxWitnesses is how many members a process probes to learn whether it is isolated.
@@ -101,10 +103,7 @@ func (pr *Prober) probeOutage(ctx context.Context, lost time.Time) Outage {
 	o, reasons := Outage{Voters: all, Durable: pr.local.ExpectsLogs()}, make(map[absence]int)
 	add := func(m gossip.Member, why absence) {
 		missing := pr.missing(m, why)
-		missing.Since = lost
-		if d := m.Since.Sub(lost); !gossip.IsLive(m) && !m.Since.IsZero() && (d < 0 || d > gossipDelay) {
-			missing.Since = m.Since
-		}
+		missing.Since = pr.missingSince(m, lost)
 		mu.Lock()
 		defer mu.Unlock()
 		o.Missing = append(o.Missing, missing)
@@ -135,6 +134,23 @@ func (pr *Prober) probeOutage(ctx context.Context, lost time.Time) Outage {
 	slices.SortFunc(o.Missing, func(a, b diagnose.Missing) int { return cmp.Compare(a.Name, b.Name) })
 	o.Advice = nextStep(reasons, pr.local.ExpectsLogs(), time.Since(lost) >= diagnose.GoneAfter)
 	return o
+}
+
+// missingSince returns since when m is missing. That is lost, the start of the outage, unless
+// gossip saw m fail earlier or much later. A later report is ignored if m was already missing at
+// the start of the outage.
+func (pr *Prober) missingSince(m gossip.Member, lost time.Time) time.Time {
+	pr.mu.Lock()
+	defer pr.mu.Unlock()
+	maps.DeleteFunc(pr.missedEarly, func(_ wire.UUID, at time.Time) bool { return at.Before(lost) })
+	if time.Since(lost) <= gossipDelay {
+		pr.missedEarly[m.Instance] = time.Now()
+	}
+	_, early := pr.missedEarly[m.Instance]
+	if d := m.Since.Sub(lost); !gossip.IsLive(m) && !m.Since.IsZero() && (d < 0 || d > gossipDelay && !early) {
+		return m.Since
+	}
+	return lost
 }
 
 // answers reports whether the server of m answers at its address.

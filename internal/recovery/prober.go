@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/grace"
@@ -23,13 +24,15 @@ type Prober struct {
 	unproven   atomic.Pointer[[]gossip.Member]             // members that the last Reform required
 	leaderLog  leaderLog                                   // used only by LogLeader
 
-	mu      sync.Mutex // guards waiting
+	mu      sync.Mutex // guards the fields below
 	waiting string     // describes what the bootstrap waits for
+	// missedEarly holds the instances that were missing at the start of an outage, and when.
+	missedEarly map[wire.UUID]time.Time
 }
 
 // NewProber returns a Prober.
 func NewProber(local *state.Local, ps *peers.Peers, gd *grace.Guard) *Prober {
-	return &Prober{local: local, peers: ps, grace: gd}
+	return &Prober{local: local, peers: ps, grace: gd, missedEarly: make(map[wire.UUID]time.Time)}
 }
 
 // LeaderFound discards the result of the last attempt at recovery.

@@ -259,6 +259,24 @@ func TestVirtualLogOfEmptyDirectoriesComesSoon(t *testing.T) {
 	})
 }
 
+// The last voter's gossip needs long to mark the three others as failed. All log lines still give
+// the time of the failure.
+func TestVirtualLogKeepsTheTimeOfAFailure(t *testing.T) {
+	virtual(t, 2, func(w *world) {
+		w.add(4, onDisk)
+		w.startVoters(3)
+		time.Sleep(3 * time.Second)
+		for _, m := range w.others(w.leader()) {
+			m.crash()
+		}
+		time.Sleep(45 * time.Second)
+		times := regexp.MustCompile(`since \d\d:\d\d:\d\d`).FindAllString(w.logs.String(), -1)
+		if len(times) < 4 || len(slices.Compact(slices.Clone(times))) != 1 {
+			w.errorf("the log has %q; want two lines with one time", times)
+		}
+	})
+}
+
 func TestVirtualLogsOfAnotherGroup(t *testing.T) {
 	virtual(t, 1, func(w *world) {
 		d := &goldenLog{w: w}
