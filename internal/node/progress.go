@@ -17,6 +17,9 @@ func (n *Node) JoinProgress(onlyLocal bool) string {
 	}
 	rejected, addrs := n.describeRejected()
 	parts := append([]string{reason}, rejected...)
+	if len(addrs) > 0 && n.local.Open() { // the voters of a stored cluster only seem to be missing
+		parts = append(rejected, reason)
+	}
 	seen, missing := n.Seen()
 	missing = slices.DeleteFunc(missing, func(addr string) bool {
 		return slices.Contains(addrs, addr) || strings.Contains(reason, "("+addr+")") // named already

@@ -277,6 +277,27 @@ func TestVirtualLogKeepsTheTimeOfAFailure(t *testing.T) {
 	})
 }
 
+// A process with a DataDir knows its cluster, and sees no leader if all peers reject it. The error
+// of Join names the rejection first.
+func TestVirtualJoinNamesARejectionFirst(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		w.add(3, onDisk)
+		w.startVoters(3)
+		m := w.members[2]
+		m.crash()
+		for _, other := range w.running() {
+			other.crash()
+			other.cfg.Group = "other"
+			onDisk(other)
+			other.begin()
+		}
+		err := fmt.Sprint(m.join(w.until(5 * time.Second)))
+		if i := strings.Index(err, `"other"`); i < 0 || i > strings.Index(err, "the cluster has no leader") {
+			w.errorf("join: %s", err)
+		}
+	})
+}
+
 func TestVirtualLogsOfAnotherGroup(t *testing.T) {
 	virtual(t, 1, func(w *world) {
 		d := &goldenLog{w: w}
