@@ -29,6 +29,9 @@ func Diagnose(v View) Overview {
 	v.Verdict, v.Findings, v.Gone = Verdict{}, []Finding{}, nil
 	if v.Stopped {
 		v.Verdict = Verdict{Bad, v.From + " has left the cluster. Ask another process."}
+		if v.Failure != "" {
+			v.Verdict.Text = v.From + " has stopped: " + v.Failure + ". Ask another process."
+		}
 		return v.Overview
 	}
 	for _, check := range []func(){ // the worst first
@@ -219,14 +222,18 @@ func (v *View) oneLeft() {
 		if m.Since.After(f.Since) {
 			f.Since = m.Since
 		}
-		failed := fmt.Sprintf("%s failed at %s. ", m, v.clock(m.Since))
+		verb, check := "failed", " Or check its network."
+		if m.Left {
+			verb, check = "left", ""
+		}
+		failed := fmt.Sprintf("%s %s at %s. ", m, verb, v.clock(m.Since))
 		switch left := m.ReplacedAt.Sub(v.At); {
 		case m.Restarted:
 			help = append(help, m.Name+" runs again, but without the old data. The leader replaces the old voter.")
 		case m.DiskHangs:
 			help = append(help, "Repair the disk of "+m.Name+".")
 		case i >= len(v.Standbys):
-			help = append(help, failed+"Start "+m.Name+" again. Or check its network.")
+			help = append(help, failed+"Start "+m.Name+" again."+check)
 		case left > 0:
 			help = append(help, failed+v.Standbys[i]+" replaces it in "+Age(max(left, time.Second))+".")
 		default:

@@ -8,6 +8,7 @@ type View struct {
 	Overview // without Verdict, Findings and Gone
 
 	Stopped    bool      `json:"-"` // the serving process has stopped
+	Failure    string    `json:"-"` // the error that has stopped it, if any
 	Alone      bool      `json:"-"` // no other process answers the serving process
 	LeaderLost time.Time `json:"-"` // zero if the serving process knows a leader
 	LocksEnd   time.Time `json:"-"` // when held locks end without a leader
@@ -40,6 +41,7 @@ type Missing struct {
 	ReplacedAt time.Time // when a standby may take its place
 	Restarted  bool      // its process runs again, without the old data
 	DiskHangs  bool
+	Left       bool // the process has called Leave
 	Dead       bool // the death of the server is proven
 	Candidate  bool // the process is not known as a voter, but may have become one
 }

@@ -135,6 +135,9 @@ func (s *Service) view() diagnose.View {
 func (s *Service) diagnose(v diagnose.View) diagnose.Overview {
 	v.At, v.From, v.Group = v.At.Local(), s.Local.Config.Name, s.Local.Config.Group
 	v.Stopped = s.Local.Ctx.Err() != nil
+	if err := s.Local.Failure(); err != nil {
+		v.Failure = err.Error()
+	}
 	v.SessionTTL = cmp.Or(v.SessionTTL, s.Local.ClusterTTL().Seconds())
 	s.addOutsiders(&v)
 	v.Waiting, v.Members, v.Events = notNull(v.Waiting), notNull(v.Members), notNull(v.Events)

@@ -95,7 +95,7 @@ func (s *Service) addServers(v *diagnose.View, term *leader.Term, committed uint
 		if m.Voter {
 			v.Missing = append(v.Missing, diagnose.Missing{
 				Name: m.Name, Addr: m.Addr, Since: row.Since, ReplacedAt: v.At.Add(membership.LostAfter - silent),
-				Restarted: restarted, DiskHangs: m.DiskHangs && gossip.IsLive(m),
+				Restarted: restarted, DiskHangs: m.DiskHangs && gossip.IsLive(m), Left: m.State == gossip.Left,
 			})
 		}
 	}

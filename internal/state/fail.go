@@ -15,9 +15,18 @@ func (st *Local) Fail(err error) {
 		st.Failed.Store(true)
 		st.Mux.Mute(wire.KindRaft, true)
 		err = st.advise(err)
+		st.failure.Store(&err)
 		st.Logger.Error("cluster member stopped", "error", err)
 		go st.Config.Failed(err) // the owner of the node waits for this goroutine
 	})
+}
+
+// Failure returns the error of the first call of Fail, or nil.
+func (st *Local) Failure() error {
+	if err := st.failure.Load(); err != nil {
+		return *err
+	}
+	return nil
 }
 
 // advise adds advice for the user to errors that have none.

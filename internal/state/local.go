@@ -54,6 +54,7 @@ type Local struct {
 	EndedClusters IDSet // clusters that this process has forgotten
 
 	session      atomic.Pointer[attachedSession] // nil if there is none
+	failure      atomic.Pointer[error]           // nil until Fail is called
 	ttl          receivedTTL
 	campaigning  atomic.Bool // an early campaign is pending
 	announcer    *announcer
