@@ -147,7 +147,8 @@ func (c *Cluster) Leader() int {
 }
 
 // Kill stops process i like SIGKILL. Its own locks report ErrClosed. The other processes get the
-// keys after SessionTTL, or when process i starts again.
+// keys after SessionTTL, or when process i starts again. They need a majority of the voters for
+// that: two of three.
 func (c *Cluster) Kill(i int) {
 	c.t.Helper()
 	c.note("Kill(%d)", i)
@@ -169,7 +170,8 @@ func (c *Cluster) Start(i int) *distlock.Cluster {
 }
 
 // Pause stops network and clock of process i, not its goroutines. Others get its locks, while
-// process i still sees them as held. That takes SessionTTL; Pause itself does not block.
+// process i still sees them as held. That takes SessionTTL; Pause itself does not block. The others
+// need a majority of the voters for that: two of three.
 //
 // Unlock and the end of Do block during the pause, so call Resume first.
 func (c *Cluster) Pause(i int) {
