@@ -3,6 +3,7 @@ package simulation_test
 import (
 	"bytes"
 	"context"
+	"errors"
 	"net"
 	"os"
 	"path/filepath"
@@ -274,6 +275,10 @@ func TestVirtualJoinWithADamagedLog(t *testing.T) {
 		w.net.Host("10.0.9.1")
 		w.net.Isolate("10.0.9.1")
 		m.cfg.Peers = append(slices.Clone(m.cfg.Peers), "10.0.9.1:7950")
+		// This context ends after the session has opened, and before the log is read.
+		if err := m.join(w.until(900 * time.Millisecond)); !errors.Is(err, context.DeadlineExceeded) {
+			w.fatalf("join with a short timeout: %v", err)
+		}
 		if err := m.join(w.until(time.Minute)); err == nil || !strings.Contains(err.Error(), "raft.db is corrupt") {
 			w.errorf("join: %v", err)
 		}
