@@ -91,9 +91,8 @@ func (c *Cluster) openSession(ctx context.Context, nc node.Config, env environme
 			},
 		})
 		if err == nil {
-			select { // a session needs no log, but Join must report a damaged one
-			case <-c.node.Resumed():
-			case <-ctx.Done():
+			if err = c.awaitLog(ctx); err != nil {
+				c.sessions.Stop(ErrClosed)
 			}
 		}
 	}()
@@ -119,6 +118,20 @@ func (c *Cluster) openSession(ctx context.Context, nc node.Config, env environme
 				last = reason
 			}
 		}
+	}
+}
+
+// awaitLog waits until the node has opened its stored log, and fails if ctx ends first. A session
+// needs no log, but Join must report a damaged one.
+func (c *Cluster) awaitLog(ctx context.Context) error {
+	if c.settings.DataDir == "" {
+		return nil
+	}
+	select {
+	case <-c.node.Resumed():
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("the log in DataDir %q is not open yet; allow more time for Join: %w", c.settings.DataDir, ctx.Err())
 	}
 }
 
