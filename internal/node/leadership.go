@@ -10,20 +10,14 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-const (
-	// leadershipPoll is how often leadershipLoop polls Raft. Raft's channels can merge or drop
-	// notifications.
-	leadershipPoll = 100 * time.Millisecond
-	// clientPoll replaces leadershipPoll on a client that has a leader and is not overloaded. Most
-	// processes of a fleet are such clients, and each wake-up costs processor time.
-	clientPoll = 500 * time.Millisecond
-)
+// leadershipPoll is how often leadershipLoop polls Raft. Raft's channels can merge or drop
+// notifications.
+const leadershipPoll = 100 * time.Millisecond
 
 // leadershipLoop keeps Local.Term in step with Raft. It starts one leader.Term for each Raft term
 // in which this process is the leader.
 func (n *Node) leadershipLoop() {
-	poll := leadershipPoll
-	tick := time.NewTicker(poll)
+	tick := time.NewTicker(leadershipPoll)
 	defer tick.Stop()
 	defer n.endTerm()
 	var known wire.UUID
@@ -34,10 +28,6 @@ func (n *Node) leadershipLoop() {
 		rep := n.local.Replica.Load()
 		if rep != nil {
 			hint, news = rep.Raft.LeaderCh(), rep.LeaderChanges
-		}
-		if next := n.pollInterval(rep); next != poll {
-			poll = next
-			tick.Reset(poll)
 		}
 		changed := n.local.Changed()
 		select {
@@ -66,14 +56,6 @@ func (n *Node) leadershipLoop() {
 			n.local.Notify()
 		}
 	}
-}
-
-// pollInterval returns the interval of leadershipLoop. rep is nil on a client.
-func (n *Node) pollInterval(rep *replica.Replica) time.Duration {
-	if rep == nil && !n.peers.ConnectedLeader().IsZero() && n.peers.Backoff() < leadershipPoll {
-		return clientPoll
-	}
-	return leadershipPoll
 }
 
 // countLeaderChange counts a leader that differs from the previous one. The first is no change.
