@@ -312,6 +312,28 @@ func TestRelaysToAClosedPortAreDelayed(t *testing.T) {
 	})
 }
 
+// The first dial to a killed leader may still reach its listener, and is then reset. A follower
+// needs the refusal of the next dial to start the election early.
+func TestFollowerRepeatsADialThatItsLeaderResets(t *testing.T) {
+	nodetest.Virtual(t, func(t *testing.T) {
+		w, f, leader, client := startWithFirewall(t)
+		n := f.Others(leader).Others(client)[0]
+		time.Sleep(5 * time.Second) // the first start has ended
+		var dials atomic.Int32
+		w.block(slices.Index(f, n), func(context.Context) error {
+			if dials.Add(1) == 1 {
+				return syscall.ECONNRESET
+			}
+			return syscall.ECONNREFUSED
+		}, leader)
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+		defer cancel()
+		if _, _, err := n.Peers.Reach(ctx, leader.Server(), peers.NoHandler{}); !peers.ProvesGone(err) {
+			t.Errorf("after %d dials: %v", dials.Load(), err)
+		}
+	})
+}
+
 // If a server's port is closed and one relay confirms it, Reach tries no further relay. So a dead
 // leader does not delay the search for the next one.
 func TestReachStopsWhenARelayConfirmsAClosedPort(t *testing.T) {

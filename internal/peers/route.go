@@ -193,6 +193,11 @@ func (ps *Peers) dialServer(ctx context.Context, server wire.UUID) route {
 		return route{err: fmt.Errorf("%w of server %s", ErrNoAddress, server)}
 	}
 	stream, _, err := ps.Dial(ctx, addr, wire.KindCall, server)
+	if leader, _ := ps.local.RaftLeader(); server == leader && isFull(err) {
+		// The kernel may close the listener of a killed process last, and then resets the dial. Only a
+		// refused dial starts the election early, so a follower dials again at once.
+		stream, _, err = ps.Dial(ctx, addr, wire.KindCall, server)
+	}
 	return route{stream: stream, err: err}
 }
 
