@@ -1,0 +1,51 @@
+package replica_test
+
+import (
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock/internal/test/simnet"
+	"github.com/godistlock/distlock/internal/test/virtualtime"
+	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/raftfsm"
+)
+
+// Each request wakes two processes, and these wake-ups are most of the cost of an idle cluster.
+func TestVirtualIdleLeaderSendsLittle(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		const seconds, followers, most = 20, 2, 17
+		network := simnet.New(1)
+		startVirtualFleet(t, network).Leader(t)
+		time.Sleep(5 * time.Second) // the first start has ended
+		var requests atomic.Int64
+		network.Tap(func(x simnet.Write) (int, simnet.Fate) {
+			if x.Kind == wire.KindRaft && x.Dialer {
+				requests.Add(1)
+			}
+			return len(x.Data), simnet.Deliver
+		})
+		time.Sleep(seconds * time.Second)
+		if n := requests.Load() / seconds / followers; n < 10 || n > most {
+			t.Errorf("a follower gets %d requests per second, want 10 to %d", n, most)
+		}
+	})
+}
+
+func TestVirtualFollowersApplyACommandAtOnce(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		f := startVirtualFleet(t, simnet.New(1))
+		lead, term := f.Leader(t)
+		time.Sleep(5 * time.Second) // the first start has ended
+		index := term.Replica.Raft.LastIndex() + 1
+		if _, err := term.Propose(t.Context(), raftfsm.RaiseFences{Term: term.Number}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(10 * time.Millisecond)
+		for _, n := range f.Others(lead) {
+			if applied := n.Local.Replica.Load().Raft.AppliedIndex(); applied < index {
+				t.Errorf("%s has applied entry %d, but not entry %d", n.Local.Config.Name, applied, index)
+			}
+		}
+	})
+}
