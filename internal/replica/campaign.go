@@ -21,20 +21,25 @@ const (
 )
 
 // CampaignAfter waits for this voter's turn. Then it starts an election if the server with the ID
-// gone is still the leader and is still silent. CampaignAfter returns early when ctx ends.
+// gone is still silent, and this voter has neither followed nor voted for another server since.
+// CampaignAfter returns early when ctx ends.
 func (r *Replica) CampaignAfter(ctx context.Context, gone wire.UUID, logger *slog.Logger) {
 	rank, ok := r.rankWithout(gone)
 	if !ok {
 		return
 	}
-	t := time.NewTimer(time.Duration(rank)*electionStagger + max(0, missedContact-time.Since(r.Raft.LastContact())))
+	heard := r.Raft.LastContact() // Raft also counts a granted vote as contact
+	t := time.NewTimer(time.Duration(rank)*electionStagger + max(0, missedContact-time.Since(heard)))
 	defer t.Stop()
 	select {
 	case <-t.C:
 	case <-ctx.Done():
 		return
 	}
-	if r.Raft.State() != raft.Follower || r.Leader() != gone || time.Since(r.Raft.LastContact()) < missedContact {
+	stillFollows := r.Leader() == gone && time.Since(r.Raft.LastContact()) >= missedContact
+	// Raft forgets the leader when it refuses the vote of a candidate with a shorter log.
+	refusedVote := r.Leader().IsZero() && r.Raft.LastContact().Equal(heard)
+	if r.Raft.State() != raft.Follower || !stillFollows && !refusedVote {
 		return
 	}
 	logger.Debug("the leader's process is gone: this server campaigns early", "leader", gone)

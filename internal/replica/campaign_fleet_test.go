@@ -1,0 +1,48 @@
+package replica_test
+
+import (
+	"log/slog"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock/internal/replica"
+	"github.com/godistlock/distlock/internal/test/nodetest"
+	"github.com/godistlock/distlock/internal/test/simnet"
+	"github.com/godistlock/distlock/internal/test/virtualtime"
+	"github.com/hashicorp/raft"
+)
+
+// Under load, the voter that campaigns first may lack the last entry. The other voter refuses its
+// vote, and must not wait for Raft's timeout afterwards.
+func TestVirtualSecondVoterCampaignsIfTheFirstIsBehind(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		network := simnet.New(1)
+		f := startVirtualFleet(t, network)
+		lead, term := f.Leader(t)
+		time.Sleep(5 * time.Second) // the first start has ended
+		first, second := f.Others(lead)[0], f.Others(lead)[1]
+		if second.Local.ServerID().Less(first.Local.ServerID()) {
+			first, second = second, first
+		}
+		ip := func(n *nodetest.Node) string { return strings.TrimSuffix(n.Local.Config.Addr, ":7950") }
+		network.Cut(ip(lead), ip(first))
+		if err := term.Barrier(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		network.Isolate(ip(lead))
+
+		var campaigns sync.WaitGroup
+		for _, n := range f.Others(lead) {
+			campaigns.Go(func() {
+				n.Local.Replica.Load().CampaignAfter(t.Context(), lead.Local.ServerID(), slog.New(slog.DiscardHandler))
+			})
+		}
+		time.Sleep(replica.HeartbeatTimeout - time.Millisecond)
+		if state := second.Local.Replica.Load().Raft.State(); state != raft.Leader {
+			t.Errorf("the voter with the longer log is a %s", state)
+		}
+		campaigns.Wait()
+	})
+}
