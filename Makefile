@@ -177,15 +177,15 @@ shop:
 deploy:
 	.ci/run deploy
 
-## Measure the figures of docs/benchmarks.md (about 25 min), then run gobench.
-## BENCH selects parts, for example BENCH='-parts failover'.
+## Measure the figures of docs/benchmarks.md and docs/measurements.md (about 25 min),
+## then run gobench. BENCH selects parts, for example BENCH='-parts failover'.
 bench:
 	DISTLOCK_BENCH=all go test -count=1 ./internal/bench
 	go run ./internal/bench $(BENCH)
 	$(MAKE) gobench
 
-## Compare this library with etcd and Redis (Linux, 3 min, not in CI). REF adds the
-## library of an earlier commit (5 min). BENCH passes flags: see BENCH=-help.
+## Compare this library with etcd and Redis (Linux, 5 min, not in CI). REF adds the
+## library of an earlier commit (8 min). BENCH passes flags: see BENCH=-help.
 bench-peers:
 	internal/bench/peers/run $(BENCH)
 

@@ -1,6 +1,6 @@
 // Bench measures a cluster of three real processes on loopback, and larger fleets. The same run
 // measures the machine's own disk and network latency. The output is Markdown for
-// docs/benchmarks.md:
+// docs/benchmarks.md and docs/measurements.md:
 //
 //	go run ./internal/bench
 //

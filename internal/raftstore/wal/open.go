@@ -3,8 +3,9 @@ package wal
 import "errors"
 
 // Open checks the whole file and calls visit for each record, the oldest first. It drops a torn
-// last record; the next Append overwrites it. Any other damage is a *CorruptError, and Open then
-// leaves the file unchanged. An error of visit also ends Open.
+// last record; the next Append overwrites it. Other damage is a *CorruptError, within the limits
+// that the package comment names. Open then leaves the file unchanged. An error of visit also ends
+// Open.
 func Open(file File, visit func(at Position, record []byte) error) (*Log, error) {
 	l := Create(file)
 	durable, err := l.scan()

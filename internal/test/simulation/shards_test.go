@@ -291,7 +291,7 @@ func TestVirtualShardsCheckArguments(t *testing.T) {
 	})
 }
 
-// This test measures the leader's load for docs/benchmarks.md.
+// This test measures the leader's load for docs/measurements.md.
 func TestVirtualShardsInFleet(t *testing.T) {
 	if os.Getenv("DISTLOCK_JOBS") == "" {
 		t.Skip("a measurement; run make jobs")
