@@ -22,6 +22,7 @@ func TestResentCreationRenewsTheSession(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		awaitEmptyEntry(t, term)
 		time.Sleep(ttl - expiryTick/10)
 		f.FSM.OnResult(func(r *raftfsm.Result) {
 			if len(r.Created) > 0 {

@@ -46,6 +46,15 @@ func setTTL(t *testing.T, term *Term, ttl time.Duration) {
 			t.Fatalf("set the SessionTTL: %+v, %v", r, err)
 		}
 	}
+	awaitEmptyEntry(t, term)
+}
+
+// awaitEmptyEntry waits for the commit of the empty entry that follows a command.
+func awaitEmptyEntry(t *testing.T, term *Term) {
+	t.Helper()
+	if err := term.Barrier(t.Context()); err != nil {
+		t.Fatal(err)
+	}
 }
 
 func newSession(t *testing.T, term *Term, name string, sink *fakelog.Sink) uint64 {
@@ -56,6 +65,7 @@ func newSession(t *testing.T, term *Term, name string, sink *fakelog.Sink) uint6
 	if err != nil || r.Code != wire.CodeOK {
 		t.Fatalf("create: %+v, %v", r, err)
 	}
+	awaitEmptyEntry(t, term)
 	term.attach(r.Session, sink)
 	return r.Session
 }
