@@ -30,8 +30,8 @@ func TestLeaveOnContext(t *testing.T) {
 	fixture.WantError(t, "LeaveOnSignal beside Close", <-left, distlock.ErrClosed)
 }
 
-// Two of three durable voters leave at the same time. The second waits until the first is a voter
-// again, because the third alone has no quorum.
+// Two of three durable voters leave at the same time. The leader removes them in turn, so the third
+// keeps the quorum.
 func TestDurableVotersLeaveInTurn(t *testing.T) {
 	t.Parallel()
 	ms := newMembers(t, 3, durable(t))
@@ -53,17 +53,12 @@ func TestDurableVotersLeaveInTurn(t *testing.T) {
 	for range 20 { // the cluster still has a quorum
 		mustUnlock(t, ctx, mustLock(t, ctx, stays, "k"))
 	}
-	select {
-	case second := <-gone:
-		t.Fatalf("the second left (%v) before the first was back", second.err)
-	default:
-	}
-	ms.join(first.i)
 	second := <-gone
 	if second.err != nil {
 		t.Errorf("the second to leave: %v", second.err)
 	}
-	mustUnlock(t, ctx, mustLock(t, ctx, stays, "k"))
+	mustUnlock(t, ctx, mustLock(t, ctx, stays, "k")) // the third grants locks alone
+	ms.join(first.i)
 	ms.join(second.i)
 	eventually(t, ctx, "all vote: a voter with a directory votes again after a restart", func() bool {
 		votes := 0
