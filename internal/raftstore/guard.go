@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -58,7 +57,8 @@ type GuardConfig struct {
 //     loses a term at the next restart, or skips a committed entry. Blocking makes raft.Shutdown
 //     hang. So these methods end the goroutine with runtime.Goexit. Its work stays undone and
 //     Raft's deferred functions run: a pending vote is refused, futures fail with
-//     ErrLeadershipLost, and Shutdown no longer waits for the goroutine.
+//     ErrLeadershipLost, and Shutdown no longer waits for the goroutine. Raft's transport must
+//     offer no pipeline: its reader would outlive the ended goroutine, and block Shutdown.
 //   - NewRaft, BootstrapCluster and similar functions panic in their caller. Call them inside Do,
 //     which turns a Goexit or a panic into an error.
 //
@@ -301,35 +301,12 @@ func (g *Guarded) poisonOnFailure(what string, err error) error {
 	return g.Err()
 }
 
-// exitIfStopped ends the calling goroutine if err comes from a poisoned or released guard and Raft
-// would panic on it.
+// exitIfStopped ends the calling goroutine if err comes from a poisoned or released guard.
 func exitIfStopped(err error) error {
-	if err == nil || !errors.Is(err, ErrPoisoned) && !errors.Is(err, ErrReleased) {
-		return err
+	if errors.Is(err, ErrPoisoned) || errors.Is(err, ErrReleased) {
+		runtime.Goexit()
 	}
-	if replicating() {
-		return err
-	}
-	runtime.Goexit()
-	return nil
-}
-
-// replicating reports whether the caller is one of Raft's replication goroutines. These handle
-// every error, but must not exit early: each must stop its own raft.pipelineDecode goroutine, or
-// Shutdown waits for ever. Only the function name on the stack identifies them. If a later Raft
-// version renames the function, Shutdown hangs, but the process does not crash.
-func replicating() bool {
-	var pcs [64]uintptr
-	frames := runtime.CallersFrames(pcs[:runtime.Callers(2, pcs[:])])
-	for {
-		f, more := frames.Next()
-		if strings.HasSuffix(f.Function, "/raft.(*Raft).replicate") {
-			return true
-		}
-		if !more {
-			return false
-		}
-	}
+	return err
 }
 
 func (g *Guarded) IsMonotonic() bool { return g.store.IsMonotonic() }
@@ -359,8 +336,7 @@ func get[T any](g *Guarded, what string, op func() (T, error)) (T, error) {
 	return v, nil
 }
 
-// GetLog ends the calling goroutine instead of returning an error other than raft.ErrLogNotFound,
-// unless that goroutine replicates.
+// GetLog ends the calling goroutine instead of returning an error other than raft.ErrLogNotFound.
 func (g *Guarded) GetLog(index uint64, l *raft.Log) error {
 	got, err := get(g, "read the log", func() (l raft.Log, err error) {
 		err = g.store.GetLog(index, &l)

@@ -87,6 +87,13 @@ type peer struct {
 	poisoned chan struct{}
 }
 
+// noPipeline is a transport as Guarded requires it.
+type noPipeline struct{ Transport }
+
+func (noPipeline) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
+	return nil, raft.ErrPipelineReplicationNotSupported
+}
+
 // trio is a Raft group of three peers.
 type trio struct {
 	t     *testing.T
@@ -133,7 +140,7 @@ func newTrio(t *testing.T, firstLeads bool) *trio {
 			if err := raft.BootstrapCluster(rc, p.guard, p.guard, snaps, p.trans, conf); err != nil {
 				return err
 			}
-			r, err := raft.NewRaft(rc, p.guard.FSM(p.fsm), p.guard, p.guard, snaps, p.trans)
+			r, err := raft.NewRaft(rc, p.guard.FSM(p.fsm), p.guard, p.guard, snaps, noPipeline{p.trans})
 			p.raft = r
 			return err
 		})
