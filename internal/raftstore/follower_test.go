@@ -22,6 +22,7 @@ type follower struct {
 	fsm   *listFSM
 	news  chan struct{}        // signals that an entry is being applied
 	peer  *raft.InmemTransport // the transport of "b" and "c"
+	trans *Validator
 	raft  atomic.Pointer[raft.Raft]
 	stop  func()
 }
@@ -58,6 +59,7 @@ func (f *follower) start() {
 	r, err := raft.NewRaft(conf, guard.FSM(f.fsm), confs.Log(), guard, confs.Snapshots(), trans)
 	mustDo(f.t, err)
 	f.raft.Store(r)
+	f.trans = trans
 	_, f.peer = raft.NewInmemTransportWithTimeout("b", 10*time.Second)
 	f.peer.Connect("a", inner)
 	f.stop = func() {

@@ -98,7 +98,7 @@ func TestDeposedLeaderWritesNothing(t *testing.T) {
 // other heartbeats wait for the main loop, and Close ends that wait.
 func TestHeartbeatsWhileTheMainLoopIsBlocked(t *testing.T) {
 	_, inner := raft.NewInmemTransport("server")
-	v := Validate(inner, emptyLocalLog(), nil, func(leader raft.ServerID, term uint64) bool { return leader == "leader" && term == 3 }).(*validator)
+	v := Validate(inner, emptyLocalLog(), nil, func(leader raft.ServerID, term uint64) bool { return leader == "leader" && term == 3 })
 	send := func(leader string, term uint64) <-chan raft.RPCResponse {
 		answer := make(chan raft.RPCResponse, 1)
 		v.heartbeat(raft.RPC{

@@ -51,8 +51,8 @@ func (h LocalLog) adapt(a *raft.AppendEntriesRequest) {
 // answerKnownSnapshot answers a snapshot without Raft if the snapshot contains nothing new, and
 // reports whether it did.
 func (h LocalLog) answerKnownSnapshot(rpc raft.RPC) bool {
-	s, ok := rpc.Command.(*raft.InstallSnapshotRequest)
-	if !ok || !h.has(s.LastLogIndex, s.LastLogTerm) {
+	s := rpc.Command.(*raft.InstallSnapshotRequest)
+	if !h.has(s.LastLogIndex, s.LastLogTerm) {
 		return false
 	}
 	// The leader sends the whole snapshot before it reads the response.

@@ -79,6 +79,10 @@ func openDisk(dir string) (*disk, error) {
 		d.Close()
 		return nil, err
 	}
+	if err := catchUpTerm(d, d.span); err != nil {
+		d.Close()
+		return nil, openError(dir, err)
+	}
 	return d, nil
 }
 

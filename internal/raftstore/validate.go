@@ -18,70 +18,87 @@ type Transport interface {
 // it closes t.
 //
 // The wrapper itself answers requests that would make Raft panic or damage its log: a configuration
-// that can't be decoded, entries of an unknown type or out of order, and a snapshot of entries that
-// this server already has (see LocalLog). It also prevents heartbeats from changing Raft's state
-// outside Raft's main loop.
+// that can't be decoded, entries of an unknown type or out of order, entries of a later term than
+// the sender's, and a snapshot of entries that this server already has (see LocalLog). It also
+// prevents heartbeats from changing Raft's state outside Raft's main loop.
 //
-// edit, if not nil, may change a request before Raft gets it. follows reports whether this server
-// is a follower of leader in term. Neither may block.
-func Validate(t Transport, local LocalLog, edit func(command any), follows func(leader raft.ServerID, term uint64) bool) Transport {
-	v := &validator{
+// edit, if not nil, may change a request other than a snapshot before Raft gets it. follows reports
+// whether this server is a follower of leader in term. Neither may block.
+func Validate(t Transport, local LocalLog, edit func(command any), follows func(leader raft.ServerID, term uint64) bool) *Validator {
+	v := &Validator{
 		Transport: t, local: local, edit: edit, follows: follows,
-		heartbeats: make(chan raft.RPC, 1), out: make(chan raft.RPC), stop: make(chan struct{}),
+		heartbeats: make(chan raft.RPC, 1), installations: make(chan raft.RPC), snapshotting: make(chan struct{}, 1),
+		out: make(chan raft.RPC), stop: make(chan struct{}),
 	}
 	v.wg.Go(v.pump) // ends with Close
 	return v
 }
 
-type validator struct {
+// Validator is the Transport that Validate returns.
+type Validator struct {
 	Transport
-	local      LocalLog
-	edit       func(command any)
-	follows    func(leader raft.ServerID, term uint64) bool
-	heartbeats chan raft.RPC // queued for Raft's main loop
-	out        chan raft.RPC
-	stop       chan struct{}
-	once       sync.Once
-	wg         sync.WaitGroup
+	local         LocalLog
+	edit          func(command any)
+	follows       func(leader raft.ServerID, term uint64) bool
+	heartbeats    chan raft.RPC // queued for Raft's main loop
+	installations chan raft.RPC // snapshots of the leader whose turn has come
+	snapshotting  chan struct{} // a lock, held while the server takes or installs a snapshot
+	out           chan raft.RPC
+	stop          chan struct{}
+	once          sync.Once
+	wg            sync.WaitGroup
 }
 
-func (v *validator) Consumer() <-chan raft.RPC { return v.out }
+func (v *Validator) Consumer() <-chan raft.RPC { return v.out }
 
-func (v *validator) Close() error {
+func (v *Validator) Close() error {
 	err := v.Transport.Close()
 	v.once.Do(func() { close(v.stop) })
 	v.wg.Wait()
 	return err
 }
 
-func (v *validator) pump() {
+func (v *Validator) pump() {
 	in := v.Transport.Consumer()
 	for {
-		var rpc raft.RPC
 		select {
-		case rpc = <-in:
-		case rpc = <-v.heartbeats:
+		case rpc := <-in:
+			v.handle(rpc)
+		case rpc := <-v.heartbeats:
+			v.handle(rpc)
+		case rpc := <-v.installations:
+			v.install(rpc)
 		case <-v.stop:
 			return
 		}
-		if err := checkRequest(rpc.Command); err != nil {
-			rpc.Respond(nil, err) // does not block: the response channel is buffered
-			continue
-		}
-		if v.local.answerKnownSnapshot(rpc) {
-			continue
-		}
-		if a, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
-			v.local.adapt(a)
-		}
-		if v.edit != nil {
-			v.edit(rpc.Command)
-		}
-		select {
-		case v.out <- rpc:
-		case <-v.stop:
-			return
-		}
+	}
+}
+
+func (v *Validator) handle(rpc raft.RPC) {
+	if err := checkRequest(rpc.Command); err != nil {
+		rpc.Respond(nil, err) // does not block: the response channel is buffered
+		return
+	}
+	switch c := rpc.Command.(type) {
+	case *raft.InstallSnapshotRequest:
+		v.wg.Go(func() { v.queueInstallation(rpc) }) // ends with its turn, or with Close
+		return
+	case *raft.AppendEntriesRequest:
+		v.local.adapt(c)
+	}
+	if v.edit != nil {
+		v.edit(rpc.Command)
+	}
+	v.forward(rpc)
+}
+
+// forward blocks until Raft's main loop takes rpc. It returns false if v is closed first.
+func (v *Validator) forward(rpc raft.RPC) bool {
+	select {
+	case v.out <- rpc:
+		return true
+	case <-v.stop:
+		return false
 	}
 }
 
@@ -99,10 +116,16 @@ func checkRequest(command any) error {
 			if want := c.PrevLogEntry + 1 + uint64(i); l.Index != want {
 				return refuse("entry has index %d, expected %d", l.Index, want)
 			}
+			if l.Term > c.Term { // deposed leaders of release 0dc3aab send such requests (raft #119)
+				return refuse("the leader of term %d sends an entry of term %d", c.Term, l.Term)
+			}
 		}
 	case *raft.InstallSnapshotRequest:
 		if c.SnapshotVersion != raft.SnapshotVersionMax {
 			return refuse("a snapshot of version %d", c.SnapshotVersion)
+		}
+		if c.LastLogTerm > c.Term {
+			return refuse("the leader of term %d sends a snapshot of term %d", c.Term, c.LastLogTerm)
 		}
 		return checkConfiguration(c.Configuration)
 	}

@@ -30,6 +30,8 @@ func TestInvalidRequestsAreRefused(t *testing.T) {
 		"an empty configuration":       {&raft.AppendEntriesRequest{PrevLogEntry: 5, Entries: []*raft.Log{conf(nil)}}, false},
 		"a snapshot":                   {&raft.InstallSnapshotRequest{SnapshotVersion: 1, Configuration: good}, true},
 		"a snapshot of an old version": {&raft.InstallSnapshotRequest{Configuration: good}, false},
+		"an entry of a later term":     {&raft.AppendEntriesRequest{Term: 2, Entries: []*raft.Log{{Index: 1, Term: 2}, {Index: 2, Term: 3}}}, false},
+		"a snapshot of a later term":   {&raft.InstallSnapshotRequest{Term: 2, LastLogTerm: 3, SnapshotVersion: 1, Configuration: good}, false},
 		"a snapshot of garbage":        {&raft.InstallSnapshotRequest{SnapshotVersion: 1, Configuration: []byte{0xc1}}, false},
 	} {
 		t.Run(name, func(t *testing.T) {

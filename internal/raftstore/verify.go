@@ -14,7 +14,7 @@ func corrupt(format string, args ...any) error {
 }
 
 // verifyLog returns an error unless Raft can start with s: no entry is missing, terms never
-// decrease, and the current term is not behind the log, because Raft saves the term first.
+// decrease, and a log has a current term, because Raft saves the term first.
 func verifyLog(s Store, stored span) error {
 	var term uint64
 	for index := stored.first; stored.contains(index); index++ {
@@ -32,10 +32,27 @@ func verifyLog(s Store, stored span) error {
 		}
 		term = l.Term
 	}
-	if current, _ := s.GetUint64(keyCurrentTerm); current < term { // a missing term counts as 0
-		return corrupt("the term is %d, but the log reaches term %d", current, term)
+	if current, _ := s.GetUint64(keyCurrentTerm); current == 0 && term > 0 { // 0 if missing
+		return corrupt("the term is 0, but the log reaches term %d", term)
 	}
 	return nil
+}
+
+// catchUpTerm raises the current term to that of the last entry. A follower of release 0dc3aab can
+// hold entries of a term that it has not reached (raft #119). A server may enter a later term at
+// any time, and it then rejects the earlier leaders, which could overwrite these entries.
+func catchUpTerm(s Store, stored span) error {
+	if stored.empty() {
+		return nil
+	}
+	var last raft.Log
+	if err := s.GetLog(stored.last, &last); err != nil {
+		return err
+	}
+	if current, err := s.GetUint64(keyCurrentTerm); err != nil || current >= last.Term {
+		return err
+	}
+	return s.SetUint64(keyCurrentTerm, last.Term)
 }
 
 // checkEntry returns an error if Raft would panic on l, because l has an unknown type or is a

@@ -146,12 +146,11 @@ func TestDamagedFiles(t *testing.T) {
 func TestSoundRecordsWithWrongContents(t *testing.T) {
 	longer := span{251, 701}
 	for want, r := range map[string]record{
-		"entry 701 is missing":   {span: longer},
-		"follows one of term 3":  {span: longer, entries: entries(701, 701, 2)},
-		"the log reaches term 4": {span: longer, entries: entries(701, 701, 4)},
-		"the term is 0":          {span: span{251, 700}, stable: map[string][]byte{"other": nil}},
-		"log entry of type 99":   {span: longer, entries: []*raft.Log{{Index: 701, Term: 3, Type: 99}}},
-		"configuration":          {span: longer, entries: []*raft.Log{{Index: 701, Term: 3, Type: raft.LogConfiguration}}},
+		"entry 701 is missing":  {span: longer},
+		"follows one of term 3": {span: longer, entries: entries(701, 701, 2)},
+		"the term is 0":         {span: span{251, 700}, stable: map[string][]byte{"other": nil}},
+		"log entry of type 99":  {span: longer, entries: []*raft.Log{{Index: 701, Term: 3, Type: 99}}},
+		"configuration":         {span: longer, entries: []*raft.Log{{Index: 701, Term: 3, Type: raft.LogConfiguration}}},
 	} {
 		dir, _ := sample(t)
 		d := openTest(t, dir)
@@ -160,6 +159,21 @@ func TestSoundRecordsWithWrongContents(t *testing.T) {
 		if _, err := OpenDisk(dir); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), moveAway) {
 			t.Errorf("%v, want %q", err, want)
 		}
+	}
+}
+
+// Hazard 37. A deposed leader of release 0dc3aab has sent an entry of its successor.
+func TestLogAheadOfItsTermOpens(t *testing.T) {
+	dir, _ := sample(t)
+	d := openTest(t, dir)
+	mustDo(t, errors.Join(d.StoreLogs(entries(701, 701, 5)), d.Close()))
+	d = openTest(t, dir)
+	term, err1 := d.GetUint64(keyCurrentTerm)
+	voted, err2 := d.GetUint64(keyVoteTerm)
+	vote, err3 := d.Get(keyVoteFor)
+	mustDo(t, errors.Join(err1, err2, err3))
+	if s := d.currentSpan(); s != (span{251, 701}) || term != 5 || voted != 3 || string(vote) != "somebody" {
+		t.Errorf("entries %v in term %d, with a vote for %q in term %d", s, term, vote, voted)
 	}
 }
 

@@ -103,14 +103,18 @@ func (r *Replica) compactIfDue(logs []*raft.Log) {
 	})
 }
 
-// compact takes a snapshot. Raft then deletes the older entries, except for the last
-// TrailingLogs entries.
-func (r *Replica) compact() error {
-	trailing := r.lastEntries(enoughLog(r.FSM.Size()))
-	if err := r.reload(func(conf *raft.ReloadableConfig) { conf.TrailingLogs = trailing }); err != nil {
-		return err
-	}
-	return r.running.Load().Snapshot().Error() // Raft logs it
+// compact takes a snapshot, and keeps enough of the log for slow followers.
+func (r *Replica) compact() error { return r.Snapshot(r.lastEntries(enoughLog(r.FSM.Size()))) }
+
+// Snapshot takes a snapshot. Raft then deletes the entries that it covers, except for the last
+// trailing entries of the log.
+func (r *Replica) Snapshot(trailing uint64) error {
+	return r.validator.BetweenInstallations(func() error {
+		if err := r.reload(func(conf *raft.ReloadableConfig) { conf.TrailingLogs = trailing }); err != nil {
+			return err
+		}
+		return r.running.Load().Snapshot().Error() // Raft logs it
+	})
 }
 
 // lastEntries returns how many entries at the end of the log add up to size bytes. For a shorter

@@ -2,11 +2,13 @@ package replica_test
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/replica"
 	"github.com/godistlock/distlock/internal/state"
 	"github.com/godistlock/distlock/internal/test/nodetest"
 	"github.com/godistlock/distlock/internal/test/simnet"
@@ -124,5 +126,47 @@ func TestVirtualLogsAgreeAfterAHeartbeatDeposesTheLeader(t *testing.T) {
 		}
 		awaitApplied(t, f, next.Local.Replica.Load().Raft.LastIndex())
 		sameLogs(t, f)
+	})
+}
+
+// Hazard 37. Raft's replication goroutines outlive the leadership. What they read from the log
+// afterwards may be the successor's, and must reach no follower under the old term.
+func TestDeposedLeaderSendsNothing(t *testing.T) {
+	nodetest.Virtual(t, func(t *testing.T) {
+		f := nodetest.StartFleet(t, 3, 3)
+		old, l := f.Leader(t)
+		if err := l.Barrier(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		awaitApplied(t, f, l.Replica.Raft.LastIndex())
+		next, third := f.Others(old)[0], f.Others(old)[1].Server().String()
+		conf, _, err := l.Replica.Configuration()
+		if err != nil {
+			t.Fatal(err)
+		}
+		self := []byte(old.Server().String())
+		header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: self, Addr: self}
+		id, addr, transport := raft.ServerID(third), raft.ServerAddress(third), l.Replica.Transport()
+		send := func() (entries, snapshot error) {
+			entries = transport.AppendEntries(id, addr, &raft.AppendEntriesRequest{
+				RPCHeader: header, Term: l.Number, PrevLogEntry: 1, PrevLogTerm: 1,
+			}, &raft.AppendEntriesResponse{})
+			snapshot = transport.InstallSnapshot(id, addr, &raft.InstallSnapshotRequest{
+				RPCHeader: header, Term: l.Number, SnapshotVersion: 1, LastLogIndex: 1, LastLogTerm: 1,
+				Configuration: raft.EncodeConfiguration(conf),
+			}, &raft.InstallSnapshotResponse{}, strings.NewReader(""))
+			return entries, snapshot
+		}
+		if err := errors.Join(send()); err != nil {
+			t.Fatalf("the leader cannot send: %v", err)
+		}
+
+		if err := next.Local.Replica.Load().CampaignNow(); err != nil {
+			t.Fatal(err)
+		}
+		nodetest.Await(t, old, "the old leader enters the next term", func() bool { return l.Replica.Raft.CurrentTerm() > l.Number })
+		if entries, snapshot := send(); !errors.Is(entries, replica.ErrDeposed) || !errors.Is(snapshot, replica.ErrDeposed) {
+			t.Errorf("the deposed leader sends entries (error %v) or a snapshot (error %v)", entries, snapshot)
+		}
 	})
 }

@@ -9,6 +9,8 @@ import (
 
 const MinLog = minLog
 
+var ErrDeposed = errDeposed
+
 func (r *Replica) Store() *raftstore.Guarded { return r.store }
 
 func (r *Replica) Configurations() *raftstore.Configurations { return r.confs }

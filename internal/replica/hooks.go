@@ -6,12 +6,15 @@ import (
 	"github.com/godistlock/distlock/internal/raftstore"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
+	"github.com/hashicorp/raft"
 )
 
 // Hooks lets tests inject faults and lets simulations skip steps. The zero value changes nothing.
 type Hooks struct {
 	// Store wraps the log store, below the guard that handles the store's failures.
 	Store func(raftstore.Store) raftstore.Store
+	// Snapshots wraps the snapshot store in the same way.
+	Snapshots func(raft.SnapshotStore) raft.SnapshotStore
 	// Applied runs for each entry on the applying goroutine, before the result is delivered.
 	Applied func(*raftfsm.Result)
 	Wall    func() time.Time // the wall clock; default time.Now
@@ -46,9 +49,12 @@ func (h Hooks) MaxFormat() uint64 {
 	return h.Format
 }
 
-func (h Hooks) store(s raftstore.Store) raftstore.Store {
-	if h.Store == nil {
-		return s
+func (h Hooks) wrap(log raftstore.Store, snaps raft.SnapshotStore) (raftstore.Store, raft.SnapshotStore) {
+	if h.Store != nil {
+		log = h.Store(log)
 	}
-	return h.Store(s)
+	if h.Snapshots != nil {
+		snaps = h.Snapshots(snaps)
+	}
+	return log, snaps
 }

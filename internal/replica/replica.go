@@ -65,6 +65,7 @@ type Replica struct {
 	store         *raftstore.Guarded
 	parallel      *raftstore.Parallel // wraps store for Raft
 	confs         *raftstore.Configurations
+	validator     *raftstore.Validator // the receiving side of transport
 	transport     *transport
 	LeaderChanges chan raft.Observation // only a hint: changes are dropped when the channel is full
 
@@ -87,7 +88,8 @@ func Start(cfg Config, bootstrap *raft.Configuration) (r *Replica, err error) {
 		return nil, err
 	}
 	r = &Replica{cfg: cfg, FSM: cfg.FSM, LeaderChanges: make(chan raft.Observation, 8), kept: keptLog{limit: maxLog}}
-	r.store = raftstore.Guard(cfg.Hooks.store(store), raftstore.GuardConfig{
+	store, snaps = cfg.Hooks.wrap(store, snaps)
+	r.store = raftstore.Guard(store, raftstore.GuardConfig{
 		Name: storeName(cfg.Dir), OnPoison: cfg.OnFailure, OnMute: cfg.OnDiskHang, LogWrites: cfg.LogWrites,
 	})
 	r.FSM.OnResult(r.checkResult)
@@ -96,7 +98,8 @@ func Start(cfg Config, bootstrap *raft.Configuration) (r *Replica, err error) {
 	log := raftstore.CacheRecent(r.parallel, cachedLog)
 	held := raftstore.LocalLog{Log: log, Applied: r.applied}
 	network := r.parallel.Transport(raft.NewNetworkTransportWithConfig(transportConfig(cfg)))
-	r.transport = newTransport(raftstore.Validate(network, held, r.openVotes, r.follows), r.replicatesTo)
+	r.validator = raftstore.Validate(network, held, r.openVotes, r.follows)
+	r.transport = newTransport(currentTermOnly{r.validator, r.currentTerm}, r.replicatesTo)
 	if bootstrap != nil {
 		err = r.store.Do(func() error { return raft.BootstrapCluster(conf, log, r.store, snaps, r.transport, *bootstrap) })
 		if err != nil && !errors.Is(err, raft.ErrCantBootstrap) {
