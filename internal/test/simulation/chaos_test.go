@@ -20,6 +20,7 @@ type chaos struct {
 	w       *world
 	faults  []activeFault
 	crashes bool          // processes crash and come back, one at a time
+	servers *servers      // if set, disks become slow and elections start at any moment
 	joining chan struct{} // closed when the current restart ends; nil before the first
 	counts  map[string]int
 }
@@ -82,6 +83,9 @@ func (c *chaos) target() *member {
 func (c *chaos) begin() {
 	w := c.w
 	m, o := c.target(), c.pick()
+	if c.servers != nil {
+		c.disturbRaft()
+	}
 	switch p := w.rng.IntN(100); {
 	case p < 15:
 		w.net.Isolate(m.ip)
@@ -123,6 +127,39 @@ func (c *chaos) begin() {
 		c.counts["lost request"]++
 	default:
 		c.crash(m)
+	}
+}
+
+// disturbRaft may make a disk slow, or start an election.
+func (c *chaos) disturbRaft() {
+	w, m := c.w, c.target()
+	switch s := c.servers.of[m]; w.rng.IntN(4) {
+	case 0:
+		s.slowReads.Add(1)
+		c.add(6*time.Second, func() { s.slowReads.Add(-1) }, "slow reads", " on %s", m.cfg.Name)
+	case 1:
+		s.slowSnapshots.Add(1)
+		c.add(6*time.Second, func() { s.slowSnapshots.Add(-1) }, "slow snapshots", " on %s", m.cfg.Name)
+	case 2:
+		c.missElection(c.pick())
+	}
+}
+
+// missElection starts an election while m is cut off. The links of m return one by one, so it may
+// hear the old leader before the new one.
+func (c *chaos) missElection(m *member) {
+	w := c.w
+	w.note("fault: %s misses an election", m.cfg.Name)
+	c.counts["missed election"]++
+	w.net.Isolate(m.ip)
+	sleepUpTo(w.rng, time.Second)
+	c.servers.campaign(c.pick())
+	sleepUpTo(w.rng, 2*time.Second)
+	for _, i := range w.rng.Perm(len(w.members)) {
+		if o := w.members[i]; o != m {
+			w.net.Heal(m.ip, o.ip)
+			sleepUpTo(w.rng, time.Second)
+		}
 	}
 }
 
@@ -175,26 +212,31 @@ const recoverWithin = 20 * time.Second
 func TestVirtualChaos(t *testing.T) {
 	t.Parallel()
 	for _, size := range []struct {
-		members int
-		crashes bool
-		opts    []func(*member)
+		members, voters int
+		crashes         bool
+		opts            []func(*member)
 	}{
-		{3, false, nil},
-		{3, true, []func(*member){restarts}},
-		{5, true, []func(*member){restarts}},
+		{3, 3, false, nil},
+		{3, 3, true, []func(*member){restarts}},
+		{5, 3, true, []func(*member){restarts}},
+		{5, 5, false, []func(*member){func(m *member) { m.cfg.Voters = 5 }}},
 	} {
-		t.Run(fmt.Sprintf("%d members, crashes %v", size.members, size.crashes), func(t *testing.T) {
-			if size.members == 3 {
-				longUnderRace(t) // the case of five members has the same faults
+		t.Run(fmt.Sprintf("%d members, %d voters, crashes %v", size.members, size.voters, size.crashes), func(t *testing.T) {
+			if size.members == size.voters {
+				longUnderRace(t) // the case with standbys has the same faults
 			}
 			virtual(t, 2, func(w *world) {
 				w.add(size.members, size.opts...)
-				w.startVoters(3)
+				s := watchServers(w)
+				w.startVoters(size.voters)
 				l := (&load{workers: 3, keys: 3, hold: 100 * time.Millisecond}).begin(w)
-				c := &chaos{w: w, crashes: size.crashes}
+				stopSnapshots := s.takeSnapshots()
+				defer stopSnapshots()
+				c := &chaos{w: w, crashes: size.crashes, servers: s}
 				c.run(time.Minute)
 				l.end()
 				took := w.recovers(recoverWithin)
+				s.report()
 				w.history.check()
 				w.t.Logf("%d grants, %d lost, %d of them by their session; live again after %s; faults %v", w.history.grants, w.history.lost, w.history.expired, took, c.counts)
 			})
