@@ -28,3 +28,7 @@ func (mg *Manager) ReconcileNames(ctx context.Context, l *leader.Term) error {
 func (mg *Manager) PlannerView(l *leader.Term, conf raft.Configuration, index uint64) planner.View {
 	return mg.plannerView(l, conf, index)
 }
+
+func (mg *Manager) TransferLeadership(l *leader.Term, successor wire.UUID) {
+	mg.transferLeadership(l, successor)
+}

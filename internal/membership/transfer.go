@@ -83,12 +83,12 @@ func (mg *Manager) transferLeadership(term *leader.Term, successor wire.UUID) {
 	term.EndAsync() // End would wait for this goroutine
 	id := successor.String()
 	mg.handOver(func() (err error) {
-		if !awaitWholeLog(mg.local.Ctx, term, successor) {
-			return errors.New("the next leader lacks entries")
-		}
 		// Retry, because all connections to the successor can be in use while this process cannot open
 		// another.
 		for range transferTries {
+			if !awaitWholeLog(mg.local.Ctx, term, successor) { // a last entry of term may come late
+				return errors.New("the next leader lacks entries")
+			}
 			if err = term.Replica.Raft.LeadershipTransferToServer(raft.ServerID(id), raft.ServerAddress(id)).Error(); err == nil {
 				break
 			}
@@ -102,8 +102,8 @@ func (mg *Manager) transferLeadership(term *leader.Term, successor wire.UUID) {
 }
 
 // awaitWholeLog waits until server has all entries of the ended term, and reports whether it has.
-// Otherwise Raft would ask its replication goroutine to send the rest. That goroutine may have
-// ended, and two others would then leak (raft #696).
+// Otherwise Raft would ask its replication goroutine to send the rest. If that goroutine is blocked
+// or has ended, the transfer never ends, and the leader rejects every entry (raft #696).
 func awaitWholeLog(ctx context.Context, term *leader.Term, server wire.UUID) bool {
 	for began := time.Now(); time.Since(began) < transferTimeout/2; {
 		_, matched := term.Replica.LastContact(server, term.Number)
