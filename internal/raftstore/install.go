@@ -37,9 +37,12 @@ func (v *Validator) queueInstallation(rpc raft.RPC) {
 // pump, and ends the turn that queueInstallation began.
 func (v *Validator) install(rpc raft.RPC) {
 	defer func() { <-v.snapshotting }()
-	// The previous request may still bring the snapshot's entries. Raft takes the next request only
-	// when it has finished, and rejects this empty one without any effect.
-	if !v.forward(raft.RPC{RespChan: make(chan raft.RPCResponse, 1)}) || v.local.answerKnownSnapshot(rpc) {
+	// A heartbeat goes first, for two reasons. Raft takes it only after the previous request, which
+	// may bring the snapshot's entries. And it makes a candidate a follower, which a snapshot does not:
+	// the candidate would count the votes of the new configuration against the majority of the old.
+	s := rpc.Command.(*raft.InstallSnapshotRequest)
+	heartbeat := &raft.AppendEntriesRequest{RPCHeader: s.RPCHeader, Term: s.Term}
+	if !v.forward(raft.RPC{Command: heartbeat, RespChan: make(chan raft.RPCResponse, 1)}) || v.local.answerKnownSnapshot(rpc) {
 		return
 	}
 	answer := make(chan raft.RPCResponse, 1)

@@ -93,3 +93,21 @@ func TestSnapshotBehindASlowRequest(t *testing.T) {
 		}
 	})
 }
+
+// Hazard 39. A snapshot can enlarge the configuration of a candidate, which has computed its
+// majority already.
+func TestSnapshotEndsACandidacy(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		f := newFollower(t, Memory())
+		f.start()
+		defer f.stop()
+		r := f.raft.Load()
+		for r.State() != raft.Candidate {
+			time.Sleep(time.Minute)
+		}
+		mustDo(t, f.install(r.CurrentTerm(), 20, 1))
+		if r.State() != raft.Follower {
+			t.Errorf("the server is a %s after its leader's snapshot", r.State())
+		}
+	})
+}

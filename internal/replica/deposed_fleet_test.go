@@ -23,17 +23,21 @@ import (
 // cluster is open. It must be called in virtual time.
 func startVirtualFleet(t *testing.T, network *simnet.Net) nodetest.Fleet {
 	t.Helper()
-	return nodetest.StartFleetWith(t, 3, func(i int, c *state.Config) {
-		c.Listener.Close()
-		c.Packets.Close()
-		host := network.Host(fmt.Sprintf("10.0.0.%d", i+1))
-		l, p, err := host.Listen(":7950")
-		if err != nil {
-			t.Fatal(err)
-		}
-		c.Listener, c.Packets, c.Dial = l, p, host.Dial
-		c.Addr, c.SelfAddr, c.Loopback = l.Addr().String(), l.Addr().String(), false
-	})
+	return nodetest.StartFleetWith(t, 3, func(i int, c *state.Config) { moveToHost(t, network, i, c) })
+}
+
+// moveToHost makes c the configuration of a node on host i of network.
+func moveToHost(t *testing.T, network *simnet.Net, i int, c *state.Config) {
+	t.Helper()
+	c.Listener.Close()
+	c.Packets.Close()
+	host := network.Host(fmt.Sprintf("10.0.0.%d", i+1))
+	l, p, err := host.Listen(":7950")
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.Listener, c.Packets, c.Dial = l, p, host.Dial
+	c.Addr, c.SelfAddr, c.Loopback = l.Addr().String(), l.Addr().String(), false
 }
 
 // onlyHeartbeatsTo loses all requests that Raft sends to or from the server at ip, except other

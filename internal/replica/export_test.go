@@ -19,7 +19,7 @@ func (r *Replica) Transport() raft.Transport { return r.transport }
 
 func (r *Replica) Compact() error { return r.compact() }
 
-func (r *Replica) AwaitSnapshot() { r.snapshots.Wait() }
+func (r *Replica) AwaitSnapshot() { r.background.Wait() }
 
 func (r *Replica) SetMaxLog(size int64) {
 	r.kept.mu.Lock()

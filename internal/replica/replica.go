@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -71,8 +72,9 @@ type Replica struct {
 
 	running atomic.Pointer[raft.Raft] // Raft, for callbacks; nil until NewRaft returns
 
-	kept      keptLog
-	snapshots sync.WaitGroup // the snapshot in progress
+	kept        keptLog
+	campaigning atomic.Bool    // campaignIfRemoved is at work
+	background  sync.WaitGroup // the snapshot and the campaign in progress
 
 	reloading sync.Mutex // guards changes of Raft's configuration
 
@@ -97,7 +99,7 @@ func Start(cfg Config, bootstrap *raft.Configuration) (r *Replica, err error) {
 	r.parallel = raftstore.WriteInParallel(r.store, conf.LocalID, r.running.Load)
 	log := raftstore.CacheRecent(r.parallel, cachedLog)
 	held := raftstore.LocalLog{Log: log, Applied: r.applied}
-	network := r.parallel.Transport(raft.NewNetworkTransportWithConfig(transportConfig(cfg)))
+	network := r.parallel.Transport(newPools(cfg, r.isServer))
 	r.validator = raftstore.Validate(network, held, r.openVotes, r.follows)
 	r.transport = newTransport(currentTermOnly{r.validator, r.currentTerm}, r.replicatesTo)
 	if bootstrap != nil {
@@ -172,9 +174,9 @@ func raftConfig(cfg Config) *raft.Config {
 	return conf
 }
 
-func transportConfig(cfg Config) *raft.NetworkTransportConfig {
+func transportConfig(cfg Config, streams raft.StreamLayer) *raft.NetworkTransportConfig {
 	return &raft.NetworkTransportConfig{
-		Stream: cfg.Streams, MaxPool: 3, Timeout: raftCallTimeout, Logger: cfg.Logger,
+		Stream: streams, MaxPool: 3, Timeout: raftCallTimeout, Logger: cfg.Logger,
 		MaxRPCsInFlight: 1, // no pipeline: it can leave a follower behind (raft #612)
 	}
 }
@@ -209,15 +211,24 @@ func (r *Replica) applied() uint64 {
 // configuration.
 func (r *Replica) replicatesTo(to raft.ServerID, term uint64) bool {
 	running := r.running.Load()
-	if running == nil || to == raft.ServerID(r.cfg.Server.String()) || running.State() != raft.Leader || running.CurrentTerm() != term {
-		return false
-	}
-	for _, s := range running.GetConfiguration().Configuration().Servers {
-		if s.ID == to {
-			return true
-		}
-	}
-	return false
+	return running != nil && to != r.id() && running.State() == raft.Leader && running.CurrentTerm() == term && r.isServer(to)
+}
+
+// isServer reports whether the latest configuration has the server id.
+func (r *Replica) isServer(id raft.ServerID) bool {
+	running := r.running.Load()
+	return running != nil && hasServer(running.GetConfiguration().Configuration().Servers, id)
+}
+
+func hasServer(servers []raft.Server, id raft.ServerID) bool {
+	return slices.ContainsFunc(servers, func(s raft.Server) bool { return s.ID == id })
+}
+
+func (r *Replica) id() raft.ServerID { return raft.ServerID(r.cfg.Server.String()) }
+
+// header returns the header of this server's requests.
+func (r *Replica) header() raft.RPCHeader {
+	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(r.id()), Addr: []byte(r.id())}
 }
 
 // follows reports whether this server is a follower of leader in term. The term is read last: while
@@ -244,11 +255,7 @@ func (r *Replica) Leader() wire.UUID {
 // CampaignNow starts an election without waiting for the heartbeat timeout, for example at the
 // first start or on the only voter. The server sends Raft's leadership transfer message to itself.
 func (r *Replica) CampaignNow() error {
-	self := r.cfg.Streams.self()
-	req := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{
-		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self), Addr: []byte(self),
-	}}
-	return r.transport.TimeoutNow(raft.ServerID(self), self, req, &raft.TimeoutNowResponse{})
+	return r.transport.TimeoutNow(r.id(), r.cfg.Streams.self(), &raft.TimeoutNowRequest{RPCHeader: r.header()}, &raft.TimeoutNowResponse{})
 }
 
 // checkResult runs on Raft's applying goroutine for each entry.
@@ -276,7 +283,7 @@ func (r *Replica) Shutdown() (err error) {
 			r.transport.release()
 			r.store.Release() // Raft's traffic has stopped, so unblock the calls that wait for the disk
 			e := stopped.Error()
-			r.snapshots.Wait()
+			r.background.Wait()
 			done <- errors.Join(e, r.transport.Close(), r.parallel.Close())
 		}()
 		t := time.NewTimer(shutdownTimeout)

@@ -42,7 +42,7 @@ func TestRaftConfig(t *testing.T) {
 	if d := 2 * (conf.HeartbeatTimeout*2 + conf.ElectionTimeout*2); d > 3*time.Second {
 		t.Errorf("two elections may take %s", d)
 	}
-	tr := transportConfig(Config{Logger: logging.New(nil)})
+	tr := transportConfig(Config{Logger: logging.New(nil)}, nil)
 	if tr.MaxRPCsInFlight != 1 {
 		t.Errorf("%d requests in flight: pipelined replication can leave a follower behind", tr.MaxRPCsInFlight)
 	}

@@ -50,19 +50,27 @@ func (s *Streams) self() raft.ServerAddress { return raft.ServerAddress(s.server
 
 // Dial opens a stream to a server. address is the server's UUID.
 func (s *Streams) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+	conn, _, err := s.dial(address, timeout)
+	return conn, err
+}
+
+// dial is Dial, and also returns the instance that has answered.
+func (s *Streams) dial(address raft.ServerAddress, timeout time.Duration) (conn net.Conn, instance wire.UUID, err error) {
 	target, err := wire.ParseUUID(string(address))
 	if err != nil {
-		return nil, fmt.Errorf("raft address: %w", err)
+		return nil, instance, fmt.Errorf("raft address: %w", err)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	return s.dialLatest(ctx, target, func(ctx context.Context, addr string) (net.Conn, error) {
+	conn, err = s.dialLatest(ctx, target, func(ctx context.Context, addr string) (net.Conn, error) {
 		conn, w, err := s.Network.Dial(ctx, addr, wire.KindRaft, target)
 		if err != nil {
 			return nil, err
 		}
+		instance = w.Instance
 		return raftConn{raftstore.CheckResponses(s.checked(conn, w.Server, w.Name))}, nil
 	})
+	return conn, instance, err
 }
 
 // checked wraps conn so that it fails as soon as CheckName rejects the peer.

@@ -13,15 +13,35 @@ import (
 // The Raft algorithm grants votes without consulting the configuration (Ongaro's thesis, 4.1). A
 // removed server cannot disrupt the cluster, because voters deny pre-votes while they have a
 // leader.
+//
+// Raft also rejects all candidates while it knows a leader. But a server that is a candidate itself
+// can hear a leader without following it, and then never forgets it. So a candidate's leader does
+// not count.
 func (r *Replica) openVotes(command any) {
+	running := r.running.Load()
+	if running == nil {
+		return
+	}
 	switch c := command.(type) {
 	case *raft.RequestVoteRequest:
 		c.ID = nil // old versions sent no ID, so Raft skips the lookup
+		c.LeadershipTransfer = c.LeadershipTransfer || leaderOfCandidate(running) != ""
 	case *raft.RequestPreVoteRequest:
-		if running := r.running.Load(); running != nil {
-			c.ID = acceptedID(running.GetConfiguration().Configuration(), c.ID)
+		c.ID = acceptedID(running.GetConfiguration().Configuration(), c.ID)
+		if leader := leaderOfCandidate(running); leader != "" {
+			c.Addr = []byte(leader) // Raft only compares it with the leader's
 		}
+		r.campaignIfRemoved(running)
 	}
+}
+
+// leaderOfCandidate returns the leader that a candidate remembers, and otherwise "".
+func leaderOfCandidate(running *raft.Raft) raft.ServerAddress {
+	leader, _ := running.LeaderWithID()
+	if running.State() != raft.Candidate {
+		return ""
+	}
+	return leader
 }
 
 // acceptedID returns candidate if it is a voter in conf, and otherwise any voter. Raft uses the ID

@@ -1,0 +1,169 @@
+package replica
+
+import (
+	"io"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/godistlock/distlock/internal/wire"
+	"github.com/hashicorp/raft"
+)
+
+// pools is Raft's network transport with a separate pool of streams for each server. Raft v1.8.0
+// has one pool, and never checks or closes the streams in it. So:
+//
+//   - A vote can fail on a stream that has died while it was idle, which costs a round of the
+//     election. pools repeats the request on a new stream.
+//   - The streams to a removed server stay open for ever. pools closes them when it first calls
+//     another server.
+//   - A snapshot for a machine that has vanished blocks for 8 s per MiB, even if the server has
+//     restarted elsewhere. The first stream to a new instance closes those to the earlier one.
+type pools struct {
+	*raft.NetworkTransport // accepts streams
+	cfg                    Config
+	isServer               func(raft.ServerID) bool // whether the configuration has that server
+
+	mu sync.Mutex // guards to
+	to map[raft.ServerID]*raft.NetworkTransport
+}
+
+func newPools(cfg Config, isServer func(raft.ServerID) bool) *pools {
+	return &pools{
+		NetworkTransport: raft.NewNetworkTransportWithConfig(transportConfig(cfg, cfg.Streams)),
+		cfg:              cfg, isServer: isServer, to: map[raft.ServerID]*raft.NetworkTransport{},
+	}
+}
+
+// pool returns the transport that calls id.
+func (p *pools) pool(id raft.ServerID) *raft.NetworkTransport {
+	p.mu.Lock()
+	t, known := p.to[id]
+	switch {
+	case known:
+	case p.IsShutdown():
+		t = p.NetworkTransport // keeps no streams
+	default:
+		t = raft.NewNetworkTransportWithConfig(transportConfig(p.cfg, newDialer(p.cfg.Streams)))
+		p.to[id] = t
+	}
+	p.mu.Unlock()
+	if !known {
+		p.closePools(func(other raft.ServerID) bool { return other != id && !p.isServer(other) })
+	}
+	return t
+}
+
+func (p *pools) closePools(unwanted func(raft.ServerID) bool) {
+	var closing []*raft.NetworkTransport
+	p.mu.Lock()
+	for id, t := range p.to {
+		if unwanted(id) {
+			closing = append(closing, t)
+			delete(p.to, id)
+		}
+	}
+	p.mu.Unlock()
+	for _, t := range closing {
+		_ = t.Close() // never fails
+	}
+}
+
+func (p *pools) Close() error {
+	defer p.closePools(func(raft.ServerID) bool { return true })
+	return p.NetworkTransport.Close()
+}
+
+func (p *pools) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	return p.pool(id).AppendEntries(id, addr, req, resp)
+}
+
+func (p *pools) InstallSnapshot(id raft.ServerID, addr raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+	return p.pool(id).InstallSnapshot(id, addr, req, resp, data)
+}
+
+func (p *pools) RequestPreVote(id raft.ServerID, addr raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	return p.electionCall(id, func(t *raft.NetworkTransport) error { return t.RequestPreVote(id, addr, req, resp) })
+}
+
+func (p *pools) RequestVote(id raft.ServerID, addr raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	return p.electionCall(id, func(t *raft.NetworkTransport) error { return t.RequestVote(id, addr, req, resp) })
+}
+
+func (p *pools) TimeoutNow(id raft.ServerID, addr raft.ServerAddress, req *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
+	return p.electionCall(id, func(t *raft.NetworkTransport) error { return t.TimeoutNow(id, addr, req, resp) })
+}
+
+// electionCall makes a call, and repeats it on a new stream if it fails within the same round.
+func (p *pools) electionCall(id raft.ServerID, call func(*raft.NetworkTransport) error) error {
+	t, began := p.pool(id), time.Now()
+	if err := call(t); err == nil || time.Since(began) >= ElectionTimeout {
+		return err
+	}
+	t.CloseStreams() // only the idle ones
+	return call(t)
+}
+
+// dialer is the raft.StreamLayer of one pool. It accepts nothing.
+type dialer struct {
+	*Streams
+	closed chan struct{}
+
+	mu   sync.Mutex             // guards open
+	open map[net.Conn]wire.UUID // the instance that each stream leads to
+}
+
+func newDialer(s *Streams) *dialer {
+	return &dialer{Streams: s, closed: make(chan struct{}), open: map[net.Conn]wire.UUID{}}
+}
+
+func (d *dialer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+	conn, instance, err := d.dial(address, timeout)
+	if err != nil {
+		return nil, err
+	}
+	d.closeStreams(func(other wire.UUID) bool { return other != instance })
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.open[conn] = instance
+	return dialedConn{conn, d}, nil
+}
+
+func (d *dialer) closeStreams(unwanted func(instance wire.UUID) bool) {
+	var closing []net.Conn
+	d.mu.Lock()
+	for conn, instance := range d.open {
+		if unwanted(instance) {
+			closing = append(closing, conn)
+			delete(d.open, conn)
+		}
+	}
+	d.mu.Unlock()
+	for _, conn := range closing {
+		conn.Close()
+	}
+}
+
+func (d *dialer) Accept() (net.Conn, error) {
+	<-d.closed
+	return nil, errStreamsClosed
+}
+
+// Close is called once, by the transport.
+func (d *dialer) Close() error {
+	close(d.closed)
+	d.closeStreams(func(wire.UUID) bool { return true })
+	return nil
+}
+
+type dialedConn struct {
+	net.Conn
+	dialer *dialer
+}
+
+func (c dialedConn) Close() error {
+	c.dialer.mu.Lock()
+	delete(c.dialer.open, c.Conn)
+	c.dialer.mu.Unlock()
+	return c.Conn.Close()
+}

@@ -1,0 +1,161 @@
+package replica_test
+
+import (
+	"context"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock/internal/state"
+	"github.com/godistlock/distlock/internal/test/nodetest"
+	"github.com/godistlock/distlock/internal/test/simnet"
+	"github.com/godistlock/distlock/internal/test/virtualtime"
+	"github.com/godistlock/distlock/internal/wire"
+	"github.com/hashicorp/raft"
+)
+
+func ipOf(n *nodetest.Node) string { return strings.TrimSuffix(n.Local.Config.Addr, ":7950") }
+
+func raftOf(n *nodetest.Node) *raft.Raft { return n.Local.Replica.Load().Raft }
+
+func idOf(n *nodetest.Node) (raft.ServerID, raft.ServerAddress) {
+	return raft.ServerID(n.Server().String()), raft.ServerAddress(n.Server().String())
+}
+
+func headerOf(n *nodetest.Node) raft.RPCHeader {
+	id, _ := idOf(n)
+	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(id), Addr: []byte(id)}
+}
+
+func mustDo(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Hazard 39. A voter that lacks an entry hears the leader during its campaign. Then the leader
+// vanishes, and the third voter needs that vote.
+func TestCandidateForgetsItsLeader(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		network := simnet.New(1)
+		f := startVirtualFleet(t, network)
+		old, l := f.Leader(t)
+		next, behind := f.Others(old)[0], f.Others(old)[1]
+		network.Cut(ipOf(old), ipOf(behind))
+		mustDo(t, l.Barrier(t.Context()))
+		nodetest.Await(t, behind, "a campaign", func() bool { return raftOf(behind).State() == raft.Candidate })
+
+		// After this request a heartbeat does not end the campaign. next sends it for the leader.
+		mustDo(t, behind.Local.Replica.Load().CampaignNow())
+		id, addr := idOf(behind)
+		heartbeat := &raft.AppendEntriesRequest{RPCHeader: headerOf(old), Term: l.Number}
+		mustDo(t, next.Local.Replica.Load().Transport().AppendEntries(id, addr, heartbeat, &raft.AppendEntriesResponse{}))
+		if raftOf(behind).State() != raft.Candidate || behind.Local.Replica.Load().Leader() != old.Server() {
+			t.Fatal("the test needs a candidate that knows a leader")
+		}
+		network.Isolate(ipOf(old))
+		defer network.HealAll()
+		nodetest.AwaitTerm(t, next)
+	})
+}
+
+// Hazard 40. The entry that removes a voter reaches only that voter.
+func TestRemovedVoterCommitsItsRemoval(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		network := simnet.New(1)
+		f := nodetest.StartFleetWith(t, 4, func(i int, c *state.Config) { moveToHost(t, network, i, c); c.Voters = 3 })
+		old, l := f.Leader(t)
+		time.Sleep(15 * time.Second) // the fourth is a standby with the whole log
+		voters, _ := old.Local.VoterSet()
+		rest := f.Others(old)
+		leaving := rest[0]
+		if !voters[leaving.Server()] {
+			leaving = rest[1]
+		}
+		rest = rest.Others(leaving)
+		for _, n := range rest {
+			network.SetDelay(ipOf(old), ipOf(n), 20*time.Millisecond, 0)
+		}
+
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		defer cancel()
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		wg.Go(func() {
+			if err := leaving.Leave(ctx); err != nil {
+				t.Errorf("Leave: %v", err)
+			}
+		})
+		for roles, _ := l.Replica.Roles(); ctx.Err() == nil; roles, _ = l.Replica.Roles() {
+			if _, listed := roles[leaving.Server()]; !listed {
+				break
+			}
+			time.Sleep(time.Millisecond)
+		}
+		time.Sleep(5 * time.Millisecond)
+		network.Isolate(ipOf(old))
+		defer network.HealAll()
+		if last := raftOf(leaving).LastIndex(); last <= max(raftOf(rest[0]).LastIndex(), raftOf(rest[1]).LastIndex()) {
+			t.Fatal("the test needs the longest log on the removed voter")
+		}
+		_, l = rest.Leader(t)
+		mustDo(t, l.Barrier(t.Context()))
+	})
+}
+
+// Hazard 40. The removal is committed, but the removed voter does not learn that.
+func TestRemovedVoterDeposesNoLeader(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		network := simnet.New(1)
+		f := startVirtualFleet(t, network)
+		n, l := f.Leader(t)
+		third, removed := f.Others(n)[0], f.Others(n)[1]
+		time.Sleep(5 * time.Second)
+		network.SetDelay(ipOf(n), ipOf(third), 20*time.Millisecond, 0)
+		id, addr := idOf(removed)
+		_, index, err := l.Replica.Configuration()
+		mustDo(t, err)
+		removal := l.Replica.Raft.RemoveServer(id, index, 0)
+		time.Sleep(10 * time.Millisecond)
+		network.CutOneWay(ipOf(n), ipOf(removed))
+		defer network.HealAll()
+		mustDo(t, removal.Error())
+		nodetest.Await(t, removed, "it misses the leader", func() bool { return removed.Local.Replica.Load().Leader().IsZero() })
+		if r := raftOf(removed); r.LastIndex() != removal.Index() || r.CommitIndex() >= removal.Index() {
+			t.Fatal("the test needs a removal that is stored, but not known to be committed")
+		}
+
+		request := &raft.RequestPreVoteRequest{RPCHeader: headerOf(third), Term: l.Number + 1}
+		mustDo(t, third.Local.Replica.Load().Transport().(raft.WithPreVote).RequestPreVote(id, addr, request, &raft.RequestPreVoteResponse{}))
+		time.Sleep(5 * time.Second)
+		if term := raftOf(third).CurrentTerm(); term != l.Number {
+			t.Errorf("term %d follows the working leader of term %d", term, l.Number)
+		}
+	})
+}
+
+// Hazard 41. The streams between two followers are idle until an election.
+func TestVoteSurvivesDeadStreams(t *testing.T) {
+	nodetest.Virtual(t, func(t *testing.T) {
+		f := nodetest.StartFleet(t, 3, 3)
+		n, l := f.Leader(t)
+		candidate, voter := f.Others(n)[0], f.Others(n)[1]
+		id, addr := idOf(voter)
+		ask := func() {
+			request := &raft.RequestPreVoteRequest{RPCHeader: headerOf(candidate), Term: l.Number + 1}
+			err := candidate.Local.Replica.Load().Transport().(raft.WithPreVote).RequestPreVote(id, addr, request, &raft.RequestPreVoteResponse{})
+			if err != nil {
+				t.Error(err)
+			}
+		}
+		var wg sync.WaitGroup
+		for range 3 { // fills the pool
+			wg.Go(ask)
+		}
+		wg.Wait()
+		voter.Local.Mux.CloseStreams(wire.KindRaft) // as a restart does
+		ask()
+	})
+}
