@@ -183,7 +183,7 @@ func (c UpdateTimers) encode(w *wire.Writer) {
 }
 
 // DecodeEntry is the inverse of Encode. Its error matches wire.ErrMalformed or ErrVersion.
-func DecodeEntry(p []byte) (Entry, error) { return decodeEntry(wire.NewReader(p), Version) }
+func DecodeEntry(p []byte) (Entry, error) { return decodeEntry(wire.NewStrictReader(p), Version) }
 
 // decodeEntry reads an entry of a version up to maxVersion.
 func decodeEntry(r *wire.Reader, maxVersion uint64) (Entry, error) {

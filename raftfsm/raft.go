@@ -48,7 +48,7 @@ var (
 
 // New returns the state machine of a cluster before bootstrap.
 func New() *FSM {
-	f := &FSM{m: newMachine(), reader: wire.NewReader(nil), maxVersion: Version}
+	f := &FSM{m: newMachine(), reader: wire.NewStrictReader(nil), maxVersion: Version}
 	f.saved.Store(&savedSize{})
 	return f
 }

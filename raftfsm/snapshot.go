@@ -184,7 +184,7 @@ func (b *blockReader) finish() error {
 
 // readSnapshot reads and validates a snapshot of a version up to maxVersion.
 func readSnapshot(in io.Reader, maxVersion uint64) (state, error) {
-	b := &blockReader{in: in, sum: crc64.New(crcTable()), r: wire.NewReader(nil)}
+	b := &blockReader{in: in, sum: crc64.New(crcTable()), r: wire.NewStrictReader(nil)}
 	magic := make([]byte, len(snapshotMagic))
 	if err := b.read(magic); err != nil {
 		return state{}, err

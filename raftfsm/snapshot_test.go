@@ -112,8 +112,8 @@ func fullState(t testing.TB) *FSM {
 	return f
 }
 
-// golden compares got with the hexadecimal bytes in testdata. After the first release, processes
-// have such bytes on their disks.
+// golden compares got with the hexadecimal bytes in testdata. Processes have such bytes on their
+// disks.
 func golden(t *testing.T, name string, got []byte) {
 	file := filepath.Join("testdata", name)
 	if *update {
@@ -313,7 +313,7 @@ func TestDamagedSnapshots(t *testing.T) {
 func TestOversizedBlockIsRejected(t *testing.T) {
 	block := func(n int) *blockReader {
 		p := append(binary.BigEndian.AppendUint32(nil, uint32(n)), make([]byte, n)...)
-		return &blockReader{in: bytes.NewReader(p), sum: crc64.New(crcTable()), r: wire.NewReader(nil)}
+		return &blockReader{in: bytes.NewReader(p), sum: crc64.New(crcTable()), r: wire.NewStrictReader(nil)}
 	}
 	if err := block(blockMax).block(blockMax); err != nil {
 		t.Error(err)

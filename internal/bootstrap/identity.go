@@ -20,7 +20,7 @@ const storeEvery = 5 * time.Second
 func (dr *Driver) restoreIdentity() (protocol.Saved, error) {
 	var saved protocol.Saved
 	if len(dr.stored.Bootstrap) > 0 {
-		r := wire.NewReader(dr.stored.Bootstrap)
+		r := wire.NewStrictReader(dr.stored.Bootstrap)
 		saved = protocol.DecodeSaved(r)
 		if err := r.End(); err != nil {
 			return saved, err

@@ -141,13 +141,11 @@ func decodeMeta(p []byte) (Meta, error) {
 		return Meta{}, fmt.Errorf("%w: metadata of %d bytes", wire.ErrMalformed, len(p))
 	}
 	r := wire.NewReader(p)
-	n := r.Array(64)
+	fields := r.Fields("metadata", 1)
 	if v := r.Uint(); r.Err() == nil && v != MetaVersion {
 		return Meta{}, fmt.Errorf("metadata of version %d, this process reads version %d: run the same release of distlock everywhere", v, MetaVersion)
 	}
-	if n != metaFields {
-		r.Fail("metadata with %d fields", n)
-	}
+	fields.Require(metaFields - 1)
 	m := Meta{
 		Instance: r.UUID(), Server: r.UUID(), Cluster: r.UUID(), Name: r.Text(wire.MaxName), Addr: r.Text(wire.MaxAddr),
 		Term: r.Uint(), Expect: readUint8(r), Voters: readUint8(r),
@@ -170,6 +168,7 @@ func decodeMeta(p []byte) (Meta, error) {
 	}
 	m.SessionTTL = time.Duration(ttl) * time.Millisecond
 	_ = r.Blob(maxFiller)
+	fields.End()
 	if err := r.End(); err != nil {
 		return Meta{}, err
 	}

@@ -141,24 +141,22 @@ func encodeLock(w *wire.Writer, k raftfsm.LockInfo) {
 }
 
 func decodeLock(r *wire.Reader) raftfsm.LockInfo {
-	if n := r.Array(5); n != 5 {
-		r.Fail("lock with %d fields", n)
-	}
+	f := r.Fields("lock", 5)
 	k := raftfsm.LockInfo{Key: r.String(wire.MaxKey), Mode: wire.Mode(wire.DecodeAtMost(r, uint64(wire.Units))), Limit: uint32(wire.DecodeAtMost(r, wire.MaxUnits))}
 	for range r.Array(wire.MaxFrame) {
-		if n := r.Array(7); n != 7 {
-			r.Fail("holder with %d fields", n)
-		}
+		holder := r.Fields("holder", 7)
 		h := raftfsm.GrantInfo{
 			Key: k.Key, Mode: k.Mode, Member: r.Text(wire.MaxName), Fence: r.Uint(), Since: r.Int(), Weight: uint32(wire.DecodeAtMost(r, wire.MaxUnits)),
 			Detached: r.Bool(), Value: r.Blob(wire.MaxValue), Where: r.Text(wire.MaxWhere),
 		}
+		holder.End()
 		if r.Err() != nil {
 			return k
 		}
 		k.Holders = append(k.Holders, h)
 	}
 	k.Waiters = decodeWaiters(r)
+	f.End()
 	return k
 }
 
@@ -173,10 +171,9 @@ func encodeWaiters(w *wire.Writer, all []raftfsm.WaiterInfo) {
 
 func decodeWaiters(r *wire.Reader) (all []raftfsm.WaiterInfo) {
 	for range r.Array(wire.MaxFrame) {
-		if n := r.Array(2); n != 2 {
-			r.Fail("waiter with %d fields", n)
-		}
+		f := r.Fields("waiter", 2)
 		x := raftfsm.WaiterInfo{Member: r.Text(wire.MaxName), Since: r.Int()}
+		f.End()
 		if r.Err() != nil {
 			return all
 		}

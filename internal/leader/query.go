@@ -61,11 +61,10 @@ func (a Answer) Encode() []byte {
 // DecodeAnswer decodes the reply to a CallQuery.
 func DecodeAnswer(body []byte) (Answer, error) {
 	r := wire.NewReader(body)
-	if n := r.Array(answerFields); n != answerFields {
-		r.Fail("answer with %d fields", n)
-	}
+	f := r.Fields("answer", answerFields)
 	a := Answer{Found: r.Bool(), Fence: r.Uint()}
 	a.Stats = decodeCounters(r)
+	f.End()
 	return a, r.End()
 }
 
@@ -81,13 +80,13 @@ func encodeCounters(w *wire.Writer, c raftfsm.Counters) {
 }
 
 func decodeCounters(r *wire.Reader) raftfsm.Counters {
-	if n := r.Array(8); n != 8 {
-		r.Fail("counters with %d fields", n)
-	}
-	return raftfsm.Counters{
+	f := r.Fields("counters", 8)
+	c := raftfsm.Counters{
 		Keys: count(r), Holders: count(r), Waiters: count(r), Sessions: count(r),
 		Grants: r.Uint(), Releases: r.Uint(), Expirations: r.Uint(), LastFence: r.Uint(),
 	}
+	f.End()
+	return c
 }
 
 func count(r *wire.Reader) int { return int(wire.DecodeAtMost(r, maxCount)) }

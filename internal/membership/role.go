@@ -246,13 +246,12 @@ func (s RaftRole) Encode() []byte {
 // DecodeRaftRole decodes the result of RaftRole.Encode.
 func DecodeRaftRole(body []byte) (RaftRole, error) {
 	r := wire.NewReader(body)
-	if n := r.Array(3); n != 3 {
-		r.Fail("role with %d fields", n)
-	}
+	f := r.Fields("role", 3)
 	suffrage := r.Uint()
 	if suffrage > uint64(planner.Nonvoter) {
 		r.Fail("suffrage %d", suffrage)
 	}
 	s := RaftRole{Suffrage: planner.Suffrage(suffrage), Pending: r.Text(wire.MaxReason), Risk: r.Text(wire.MaxReason)}
+	f.End()
 	return s, r.End()
 }

@@ -123,7 +123,7 @@ func (d *disk) GetLog(index uint64, l *raft.Log) error {
 	if err != nil {
 		return fmt.Errorf("log %s: entry %d: %w", d.path, index, err)
 	}
-	r := wire.NewReader(p)
+	r := wire.NewStrictReader(p)
 	*l = decodeLog(r)
 	return r.End()
 }

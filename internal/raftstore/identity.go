@@ -241,7 +241,7 @@ func decodeIdentity(p []byte) (Identity, error) {
 	} else if v == 0 {
 		return Identity{}, corrupt("it has no version")
 	}
-	r := wire.NewReader(body[identityHeader:])
+	r := wire.NewStrictReader(body[identityHeader:])
 	if n := r.Array(9); n != 9 {
 		r.Fail("identity with %d fields", n)
 	}

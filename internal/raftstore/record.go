@@ -41,7 +41,7 @@ func (r *record) encode(w *wire.Writer) {
 }
 
 func decodeRecord(p []byte) (record, error) {
-	in := wire.NewReader(p)
+	in := wire.NewStrictReader(p)
 	r := record{span: span{in.Uint(), in.Uint()}, stable: map[string][]byte{}}
 	for range in.Array(2*maxStableValues) / 2 {
 		key := in.String(maxStableBytes)

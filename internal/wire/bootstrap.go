@@ -51,9 +51,7 @@ func (c ClusterSpec) Encode(w *Writer) {
 
 // DecodeClusterSpec reads a ClusterSpec.
 func DecodeClusterSpec(r *Reader) ClusterSpec {
-	if n := r.Array(8); n != 8 {
-		r.Fail("cluster spec with %d fields", n)
-	}
+	f := r.Fields("cluster spec", 8)
 	c := ClusterSpec{Cluster: r.UUID(), Inviter: r.UUID(), Name: r.Text(MaxName)}
 	expect, size := r.Uint(), r.Uint()
 	c.Vouched, c.Durable = r.Bool(), r.Bool()
@@ -73,6 +71,7 @@ func DecodeClusterSpec(r *Reader) ClusterSpec {
 		}
 		c.Voters = append(c.Voters, v)
 	}
+	f.End()
 	if c.Cluster.IsZero() || !c.Has(c.Inviter) {
 		r.Fail("cluster spec without a cluster, or whose inviter is not a voter")
 	}
@@ -159,28 +158,28 @@ func (m Bootstrap) Encode(w *Writer) {
 
 // DecodeBootstrap reads one bootstrap message.
 func DecodeBootstrap(r *Reader) Bootstrap {
-	n := r.Array(5)
+	f := r.Fields("bootstrap message", 2)
 	m := Bootstrap{Kind: BootstrapKind(small(r))}
-	want := 2
 	switch m.Kind {
 	case BootstrapInvite:
-		want, m.Spec, m.Target, m.Round = 4, DecodeClusterSpec(r), r.UUID(), r.Uint()
+		f.Require(2)
+		m.Spec, m.Target, m.Round = DecodeClusterSpec(r), r.UUID(), r.Uint()
 		m.Cluster = m.Spec.Cluster
 	case BootstrapAnswer:
-		want, m.Cluster, m.Verdict, m.Known, m.Text = 5, r.UUID(), Verdict(small(r)), r.UUID(), r.Text(MaxText)
+		f.Require(3)
+		m.Cluster, m.Verdict, m.Known, m.Text = r.UUID(), Verdict(small(r)), r.UUID(), r.Text(MaxText)
 	case BootstrapBegun:
 		m.Spec = DecodeClusterSpec(r)
 		m.Cluster = m.Spec.Cluster
 	case BootstrapBound:
-		want, m.Cluster, m.Target, m.Verdict = 4, r.UUID(), r.UUID(), Verdict(small(r))
+		f.Require(2)
+		m.Cluster, m.Target, m.Verdict = r.UUID(), r.UUID(), Verdict(small(r))
 	case BootstrapRelease, BootstrapAsk:
 		m.Cluster = r.UUID()
 	default:
 		r.Fail("unknown bootstrap message %d", m.Kind)
 	}
-	if r.Err() == nil && n != want {
-		r.Fail("bootstrap message %d with %d fields", m.Kind, n)
-	}
+	f.End()
 	answers := m.Kind == BootstrapAnswer || m.Kind == BootstrapBound
 	if r.Err() == nil && (m.Cluster.IsZero() || answers && (m.Verdict < VerdictAccepted || m.Verdict > VerdictKnown)) {
 		r.Fail("bootstrap message %d without a cluster or with verdict %d", m.Kind, m.Verdict)

@@ -1,6 +1,3 @@
-// Package wire defines the messages between processes, their msgpack encoding and their bounds. It
-// uses no I/O, clock or goroutine. Every decoder accepts hostile input: it reports an error instead
-// of panicking, and allocates at most a constant multiple of the input's length.
 package wire
 
 import (
@@ -65,13 +62,23 @@ type Reader struct {
 	src bytes.Reader
 	dec *msgpack.Decoder
 	err error
+
+	strict bool // unknown fields are errors
 }
 
-// NewReader returns a Reader for p. The caller must not modify p while the Reader is in use.
+// NewReader returns a Reader for the message p, which skips unknown fields. The caller must not
+// modify p while the Reader is in use.
 func NewReader(p []byte) *Reader {
 	r := &Reader{}
 	r.dec = msgpack.NewDecoder(&r.src)
 	r.Reset(p)
+	return r
+}
+
+// NewStrictReader is like NewReader, for stored data. An unknown field is an error.
+func NewStrictReader(p []byte) *Reader {
+	r := NewReader(p)
+	r.strict = true
 	return r
 }
 
@@ -88,14 +95,6 @@ func (r *Reader) Len() int { return r.src.Len() }
 
 // Err returns the first error, which matches ErrMalformed, or nil.
 func (r *Reader) Err() error { return r.err }
-
-// End is like Err, but also fails if unread bytes remain.
-func (r *Reader) End() error {
-	if r.err == nil && r.src.Len() > 0 {
-		r.Fail("%d bytes left over", r.src.Len())
-	}
-	return r.err
-}
 
 // Fail records an error, unless r already has one.
 func (r *Reader) Fail(format string, args ...any) {
@@ -128,8 +127,9 @@ func (r *Reader) Bool() bool {
 	return checked(r, v, err)
 }
 
-// Array reads the length of an array of at most limit elements. An element takes at least one byte,
-// so a length beyond the bytes left is refused before the caller allocates for it.
+// Array reads the length of a list of at most limit elements. An element takes at least one byte,
+// so a length beyond the bytes left is refused before the caller allocates for it. A record of a
+// message is read with Fields.
 func (r *Reader) Array(limit int) int {
 	if r.err != nil {
 		return 0
@@ -189,8 +189,13 @@ func (r *Reader) raw(limit int) []byte {
 		r.Fail("string of %d bytes, limit %d, %d bytes left", n, limit, r.src.Len())
 		return nil
 	}
+	return r.take(n)
+}
+
+// take returns the next n bytes of the input. The caller has checked that they exist.
+func (r *Reader) take(n int) []byte {
 	from := len(r.all) - r.src.Len()
-	_, _ = r.src.Seek(int64(n), io.SeekCurrent) // cannot fail, because n was checked above
+	_, _ = r.src.Seek(int64(n), io.SeekCurrent) // cannot fail for a position in the input
 	return r.all[from : from+n]
 }
 

@@ -144,8 +144,8 @@ func TestFirstErrorSticks(t *testing.T) {
 	}
 }
 
-func TestTrailingBytesAreRejected(t *testing.T) {
-	r := NewReader([]byte{1, 2})
+func TestStrictReaderRejectsTrailingBytes(t *testing.T) {
+	r := NewStrictReader([]byte{1, 2})
 	r.Uint()
 	if err := r.Err(); err != nil {
 		t.Fatal(err)

@@ -50,11 +50,10 @@ func DecodeEvents(body []byte) ([]Event, error) {
 	n := r.Array(MaxEventBatch)
 	all := make([]Event, 0, min(n, r.Len()/7+1)) // an event takes at least seven bytes
 	for range n {
-		if f := r.Array(6); f != 6 {
-			r.Fail("event with %d fields", f)
-		}
+		f := r.Fields("event", 6)
 		e := Event{Type: r.String(maxEventType), Index: r.Uint(), Key: r.String(MaxKey), Member: r.Text(MaxName), Fence: r.Uint()}
 		e.Time = time.UnixMicro(r.Int())
+		f.End()
 		if r.Err() != nil {
 			return nil, r.Err()
 		}

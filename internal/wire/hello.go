@@ -54,14 +54,12 @@ func (h Hello) Encode(w *Writer) {
 
 // DecodeHello reads a Hello. If the version is not ProtocolVersion, it reads only the version.
 func DecodeHello(r *Reader) Hello {
-	n := r.Array(64)
+	f := r.Fields("hello", 1)
 	h := Hello{Version: r.Uint()}
 	if r.Err() != nil || h.Version != ProtocolVersion {
 		return h
 	}
-	if n != 9 {
-		r.Fail("hello with %d fields", n)
-	}
+	f.Require(8)
 	h.Kind = Kind(small(r))
 	h.Group = r.Text(MaxGroup)
 	h.Cluster = r.UUID()
@@ -70,6 +68,7 @@ func DecodeHello(r *Reader) Hello {
 	h.Name = r.Text(MaxName)
 	h.Target = r.UUID()
 	h.HeldFor = DecodeTTL(r)
+	f.End()
 	return h
 }
 
@@ -128,19 +127,18 @@ func (a Welcome) Encode(w *Writer) {
 
 // DecodeWelcome reads a Welcome.
 func DecodeWelcome(r *Reader) Welcome {
-	n := r.Array(64)
+	f := r.Fields("welcome", 3)
 	a := Welcome{Version: r.Uint(), Refusal: Refusal(small(r)), Text: r.Text(MaxText)}
 	if r.Err() != nil || a.Version != ProtocolVersion {
 		return a
 	}
-	if n != 9 {
-		r.Fail("welcome with %d fields", n)
-	}
+	f.Require(6)
 	a.Cluster = r.UUID()
 	a.Server = r.UUID()
 	a.Instance = r.UUID()
 	a.Name = r.Text(MaxName)
 	a.Arrived = r.Text(MaxAddr)
 	a.HeldFor = DecodeTTL(r)
+	f.End()
 	return a
 }

@@ -9,8 +9,7 @@ import (
 	"strings"
 )
 
-// Format is the greatest version of the log's format that this release reads and writes. Until the
-// first release, version 1 may change.
+// Format is the greatest version of the log's format that this release reads and writes.
 const Format = 1
 
 // These constants bound one request. API.md documents the bounds that affect users.
@@ -176,10 +175,9 @@ func (h Handle) Encode(w *Writer) {
 
 // DecodeHandle reads a Handle.
 func DecodeHandle(r *Reader) Handle {
-	if n := r.Array(4); n != 4 {
-		r.Fail("handle with %d fields", n)
-	}
+	f := r.Fields("handle", 4)
 	h := Handle{Origin: Origin{r.Uint(), r.Uint()}, Fence: r.Uint(), Proof: r.UUID()}
+	f.End()
 	if !h.valid() {
 		r.Fail("handle of request %d of session %d with fence %d", h.Seq, h.Session, h.Fence)
 	}
@@ -296,10 +294,9 @@ func (g *Grant) Encode(w *Writer) {
 
 // DecodeGrant reads a Grant.
 func DecodeGrant(r *Reader) *Grant {
-	if n := r.Array(5); n != 5 {
-		r.Fail("grant with %d fields", n)
-	}
+	f := r.Fields("grant", 5)
 	g := &Grant{Keys: DecodeKeys(r), Mode: Mode(small(r)), Limit: units(r), Weight: units(r), TTL: r.Int()}
+	f.End()
 	if g.Mode > Units || !timeOK(g.TTL) {
 		r.Fail("grant of mode %d", g.Mode)
 	}

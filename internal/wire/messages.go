@@ -32,10 +32,9 @@ func (c LeaderCall) Encode() []byte {
 // DecodeLeaderCall decodes a LeaderCall. It rejects a fence above MaxFence.
 func DecodeLeaderCall(body []byte) (LeaderCall, error) {
 	r := NewReader(body)
-	if n := r.Array(5); n != 5 {
-		r.Fail("leader call with %d fields", n)
-	}
+	f := r.Fields("leader call", 5)
 	c := LeaderCall{LastLeader: r.UUID(), Term: r.Uint(), Seen: SeenFence{From: Leadership{Cluster: r.UUID(), ID: r.UUID()}, Fence: r.Uint()}}
+	f.End()
 	if c.Seen.Fence > MaxFence {
 		r.Fail("fence %d, which no state machine can have given", c.Seen.Fence)
 	}
@@ -78,11 +77,10 @@ func EncodeLeaderReply(a LeaderReply) []byte {
 // DecodeLeaderReply decodes a LeaderReply.
 func DecodeLeaderReply(body []byte) (LeaderReply, error) {
 	r := NewReader(body)
-	if n := r.Array(10); n != 10 {
-		r.Fail("leader reply with %d fields", n)
-	}
+	f := r.Fields("leader reply", 10)
 	a := LeaderReply{Leads: r.Bool(), Leader: r.UUID(), Addr: r.Text(MaxAddr), Term: r.Uint(), Applied: r.Uint()}
 	a.Cluster, a.Open, a.Dissolved, a.Leadership, a.Durable = r.UUID(), r.Bool(), r.Bool(), r.UUID(), r.Bool()
+	f.End()
 	return a, r.End()
 }
 
@@ -113,13 +111,12 @@ func (c ConfirmCall) Encode() []byte {
 // DecodeConfirmCall decodes the body of a CallConfirm.
 func DecodeConfirmCall(body []byte) (ConfirmCall, error) {
 	r := NewReader(body)
-	if n := r.Array(6); n != 6 {
-		r.Fail("confirmation with %d fields", n)
-	}
+	f := r.Fields("confirmation", 6)
 	c := ConfirmCall{Cluster: r.UUID(), Server: r.UUID(), Instance: r.UUID(), Name: r.Text(MaxName), Clock: r.Int()}
 	for range r.Array(MaxPredecessors) {
 		c.Predecessors = append(c.Predecessors, r.UUID())
 	}
+	f.End()
 	return c, r.End()
 }
 
@@ -188,11 +185,10 @@ func (q Query) Encode() []byte {
 // DecodeQuery decodes the body of a CallQuery.
 func DecodeQuery(body []byte) (Query, error) {
 	r := NewReader(body)
-	if n := r.Array(3); n != 3 {
-		r.Fail("query with %d fields", n)
-	}
+	f := r.Fields("query", 3)
 	kind := r.Uint()
 	q := Query{Key: r.String(MaxKey), Fence: r.Uint()}
+	f.End()
 	if kind > 255 {
 		r.Fail("query %d", kind)
 	}

@@ -107,32 +107,30 @@ func (o Op) Encode(w *Writer) {
 
 // DecodeOp reads one Op. The caller must check r.Err.
 func DecodeOp(r *Reader) Op {
-	n := r.Array(16)
+	f := r.Fields("operation", 2)
 	o := Op{Kind: OpKind(small(r)), Seq: r.Uint()}
-	want := 2
 	switch o.Kind {
 	case OpAcquire:
-		want = 4
+		f.Require(2)
 		o.Key = r.String(MaxKey)
 		o.Try = r.Bool()
 	case OpForce:
-		want = 3
+		f.Require(1)
 		o.Key = r.String(MaxKey)
-		if n == 4 {
-			want, o.Options = 4, &RequestOptions{Fence: r.Uint()}
+		if f.More() {
+			o.Options = &RequestOptions{Fence: r.Uint()}
 		}
 	case OpRequest:
-		want = 12
+		f.Require(10)
 		decodeRequest(r, &o)
 	case OpSetTimeLimit:
-		want = 4
+		f.Require(2)
 		decodeTime(r, &o)
 	case OpRelease, OpAdopt, OpReturn:
-		want = 3
+		f.Require(1)
 		o.Options = &RequestOptions{Handle: DecodeHandle(r)}
 	case OpFinish, OpConfirm, OpForget, OpExpire, OpDowngrade:
-		if n == 3 {
-			want = 3
+		if f.More() {
 			o.Keys = int(small(r))
 			if o.Keys < 2 || o.Keys > MaxKeys {
 				r.Fail("operation %d on %d keys", o.Kind, o.Keys)
@@ -141,9 +139,7 @@ func DecodeOp(r *Reader) Op {
 	default:
 		r.Fail("unknown operation %d", o.Kind)
 	}
-	if n != want {
-		r.Fail("operation %d with %d fields", o.Kind, n)
-	}
+	f.End()
 	if o.Seq == 0 || o.Seq > MaxSeq {
 		r.Fail("operation %d with sequence number %d", o.Kind, o.Seq)
 	}
@@ -245,19 +241,16 @@ func (o Outcome) Encode(w *Writer) {
 
 // DecodeOutcome reads one Outcome.
 func DecodeOutcome(r *Reader) Outcome {
-	n := r.Array(7)
+	f := r.Fields("outcome", 6)
 	o := Outcome{
 		Kind: OutcomeKind(small(r)), Seq: r.Uint(), Fence: r.Uint(), Since: r.Int(),
 		Code: Code(small(r)), Text: r.Text(MaxText),
 	}
-	want := 6
 	if o.Kind == OutAdopted {
-		want = 7
+		f.Require(1)
 		o.Grant = DecodeGrant(r)
 	}
-	if n != want {
-		r.Fail("outcome %d with %d fields", o.Kind, n)
-	}
+	f.End()
 	return o
 }
 

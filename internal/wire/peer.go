@@ -23,7 +23,11 @@ func EncodePeers(w *Writer, peers map[UUID]Peer) {
 // DecodePeers reads up to MaxPeers peers.
 func DecodePeers(r *Reader) map[UUID]Peer {
 	peers := make(map[UUID]Peer)
-	for range r.Array(3*MaxPeers) / 3 {
+	n := r.Array(3 * MaxPeers)
+	if n%3 != 0 {
+		r.Fail("a list of peers with %d values", n)
+	}
+	for range n / 3 {
 		server := r.UUID()
 		peers[server] = Peer{Name: r.Text(MaxName), Addr: r.Text(MaxAddr)}
 	}

@@ -43,10 +43,10 @@ func (p Proof) Encode(w *Writer) {
 
 // DecodeProof reads a Proof.
 func DecodeProof(r *Reader) Proof {
-	if n := r.Array(5); n != 5 {
-		r.Fail("proof with %d fields", n)
-	}
-	return Proof{Boot: r.String(MaxID), NetNS: r.String(MaxID), Bound: r.Text(MaxAddr), Dir: r.String(MaxID), Started: r.Int()}
+	f := r.Fields("proof", 5)
+	p := Proof{Boot: r.String(MaxID), NetNS: r.String(MaxID), Bound: r.Text(MaxAddr), Dir: r.String(MaxID), Started: r.Int()}
+	f.End()
+	return p
 }
 
 // CreateSession requests a session. A resent request has the same Nonce, and gets the session that
@@ -73,13 +73,12 @@ func (c CreateSession) Encode(w *Writer) {
 
 // DecodeCreateSession reads a CreateSession.
 func DecodeCreateSession(r *Reader) CreateSession {
-	if n := r.Array(6); n != 6 {
-		r.Fail("session with %d fields", n)
-	}
+	f := r.Fields("session", 6)
 	c := CreateSession{
 		Nonce: r.UUID(), Name: r.Text(MaxName), Server: r.UUID(), Instance: r.UUID(),
 		Proof: DecodeProof(r), Previous: r.Uint(),
 	}
+	f.End()
 	if c.Name == "" || c.Nonce.IsZero() || c.Instance.IsZero() {
 		r.Fail("session without a name, a nonce or an instance")
 	}
@@ -111,10 +110,9 @@ func (s SessionReply) Encode(w *Writer) {
 
 // DecodeSessionReply reads a SessionReply.
 func DecodeSessionReply(r *Reader) SessionReply {
-	if n := r.Array(6); n != 6 {
-		r.Fail("session reply with %d fields", n)
-	}
+	f := r.Fields("session reply", 6)
 	s := SessionReply{Code: Code(small(r)), Session: r.Uint(), Term: r.Uint(), Renewals: r.Uint(), Text: r.Text(MaxText), TTL: DecodeTTL(r)}
+	f.End()
 	if s.Code == CodeOK && s.TTL == 0 {
 		r.Fail("session without a SessionTTL")
 	}

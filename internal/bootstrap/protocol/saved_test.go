@@ -86,22 +86,22 @@ func FuzzSaved(f *testing.F) {
 		Refused: []Refusal{{wire.UUID{3}, wire.UUID{4}}}}} {
 		w := wire.NewWriter()
 		s.Encode(w)
-		r := wire.NewReader(w.Bytes())
+		r := wire.NewStrictReader(w.Bytes())
 		if got := DecodeSaved(r); r.End() != nil || !reflect.DeepEqual(got, s) {
 			f.Fatalf("%+v became %+v (%v)", s, got, r.Err())
 		}
 		f.Add(slices.Clone(w.Bytes()))
 	}
 	f.Fuzz(func(t *testing.T, p []byte) {
-		alloctest.CheckBounded(t, len(p), func() { DecodeSaved(wire.NewReader(p)) })
-		r := wire.NewReader(p)
+		alloctest.CheckBounded(t, len(p), func() { DecodeSaved(wire.NewStrictReader(p)) })
+		r := wire.NewStrictReader(p)
 		s := DecodeSaved(r)
 		if r.End() != nil {
 			return
 		}
 		w := wire.NewWriter()
 		s.Encode(w)
-		if r = wire.NewReader(w.Bytes()); !reflect.DeepEqual(DecodeSaved(r), s) || r.End() != nil {
+		if r = wire.NewStrictReader(w.Bytes()); !reflect.DeepEqual(DecodeSaved(r), s) || r.End() != nil {
 			t.Fatalf("%+v does not survive: %v", s, r.Err())
 		}
 	})

@@ -1,0 +1,14 @@
+package membership
+
+import (
+	"testing"
+
+	"github.com/godistlock/distlock/internal/membership/planner"
+	"github.com/godistlock/distlock/internal/test/wiretest"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+func TestMessagesCanGrow(t *testing.T) {
+	wiretest.CheckGrows(t, RoleCall{Server: wire.UUID{1}, First: true}.Encode(), "", DecodeRoleCall)
+	wiretest.CheckGrows(t, RaftRole{Suffrage: planner.Nonvoter, Pending: "a", Risk: "b"}.Encode(), "r", DecodeRaftRole)
+}

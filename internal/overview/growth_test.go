@@ -1,0 +1,12 @@
+package overview
+
+import (
+	"testing"
+
+	"github.com/godistlock/distlock/internal/diagnose"
+	"github.com/godistlock/distlock/internal/test/wiretest"
+)
+
+func TestKeyQueryCanGrow(t *testing.T) {
+	wiretest.CheckGrows(t, encodeQuery(diagnose.KeyQuery{Prefix: "a", After: "b", Limit: 1, Values: true}), "", decodeQuery)
+}

@@ -1,0 +1,117 @@
+package wire
+
+// Revision counts the additions to the messages of ProtocolVersion. Processes of all revisions work
+// together, and rpc.Conn announces the revision to its peer.
+//
+//	0  announces nothing, and rejects unknown fields
+//	1  skips unknown fields
+const Revision = 1
+
+// Fields counts the unread fields of a record. The decoder reads the required fields from the
+// Reader, then each optional field for which More returns true, and then calls End.
+type Fields struct {
+	r     *Reader
+	name  string // for errors
+	total int
+	left  int // fields that neither Require nor More has counted
+}
+
+// Fields begins a record that has at least the required number of fields.
+func (r *Reader) Fields(name string, required int) Fields {
+	n := r.Array(MaxFrame)
+	f := Fields{r: r, name: name, total: n, left: n}
+	f.Require(required)
+	return f
+}
+
+// Require demands n further fields, for a record whose first fields decide which others follow.
+func (f *Fields) Require(n int) {
+	if n > f.left {
+		f.r.Fail("%s with %d fields", f.name, f.total)
+		n = f.left
+	}
+	f.left -= n
+}
+
+// More reports whether the next field is present. If so, the caller must read it.
+func (f *Fields) More() bool {
+	if f.left == 0 {
+		return false
+	}
+	f.left--
+	return f.r.present()
+}
+
+// End skips the unknown fields of the record. A strict Reader fails if there are any.
+func (f *Fields) End() {
+	if f.left > 0 && f.r.strict {
+		f.r.Fail("%s with %d fields", f.name, f.total)
+	}
+	f.r.skip(f.left)
+	f.left = 0
+}
+
+// More is like Fields.More, for a value at the end of a whole body.
+func (r *Reader) More() bool { return r.Len() > 0 && r.present() }
+
+// End skips the unknown values at the end of a body, and returns Err. A strict Reader fails if
+// there are any.
+func (r *Reader) End() error {
+	if r.Len() > 0 && r.strict {
+		r.Fail("%d bytes left over", r.Len())
+	}
+	for r.err == nil && r.Len() > 0 {
+		r.skip(1)
+	}
+	return r.err
+}
+
+// present reports whether the next value is not nil. It consumes a nil.
+func (r *Reader) present() bool {
+	const nilCode = 0xc0
+	if r.peek() == nilCode {
+		r.skip(1)
+		return false
+	}
+	return r.err == nil
+}
+
+// peek returns the first byte of the next value.
+func (r *Reader) peek() byte {
+	if r.err != nil {
+		return 0
+	}
+	c, err := r.dec.PeekCode()
+	return checked(r, c, err)
+}
+
+// skip skips n values of any type. It counts nested values instead of recursing, and copies no
+// string, so neither depth nor length costs memory. (msgpack's own Skip recurses and copies.)
+func (r *Reader) skip(n int) {
+	for left := int64(n); left > 0 && r.err == nil; left-- {
+		var inside, size int // nested values, and bytes after the header
+		var err error
+		switch c := r.peek(); { // the ranges are those of the msgpack specification
+		case c >= 0x90 && c <= 0x9f, c == 0xdc, c == 0xdd: // array
+			inside, err = r.dec.DecodeArrayLen()
+		case c >= 0x80 && c <= 0x8f, c == 0xde, c == 0xdf: // map
+			inside, err = r.dec.DecodeMapLen()
+			left += int64(inside) // the keys
+		case c >= 0xa0 && c <= 0xbf, c >= 0xd9 && c <= 0xdb, c >= 0xc4 && c <= 0xc6: // str, bin
+			size, err = r.dec.DecodeBytesLen()
+		case c >= 0xd4 && c <= 0xd8, c >= 0xc7 && c <= 0xc9: // ext
+			_, size, err = r.dec.DecodeExtHeader()
+		default: // at most nine bytes
+			err = r.dec.Skip()
+		}
+		left += int64(inside)
+		switch { // each remaining value takes at least one byte
+		case err != nil:
+			r.Fail("unknown field: %v", err)
+		case inside < 0 || size < 0 || left-1+int64(size) > int64(r.Len()):
+			r.Fail("unknown fields are longer than the %d bytes left", r.Len())
+		default:
+			r.take(size)
+		}
+	}
+}
