@@ -65,6 +65,8 @@ type Conn struct {
 	writeBy time.Time            // the write deadline; only the writer uses it
 	onward  atomic.Pointer[Conn] // set by Splice; receives the frames instead of handler
 
+	peerRevision atomic.Uint32 // see PeerRevision; only the reader writes it
+
 	mu        sync.Mutex    // guards the fields below
 	err       error         // why the connection broke
 	queue     []byte        // frames that wait for the writer
@@ -217,7 +219,7 @@ func (c *Conn) Call(ctx context.Context, kind uint8, body []byte) ([]byte, error
 	ch := make(chan result, 1)
 	c.mu.Lock()
 	c.lastID++
-	id := c.lastID
+	id := callID(c.lastID)
 	c.calls[id] = ch
 	if err := c.enqueue(frame{typ: frameCall, id: id, kind: kind, body: body}); err != nil {
 		return nil, err

@@ -11,7 +11,7 @@ import (
 )
 
 // Frame types. A frame has a length (4 bytes, big endian, not counting itself), a type, and the
-// fields listed here. The caller chooses the ID of a call.
+// fields listed here. The caller chooses the ID of a call (see callID).
 const (
 	frameMessage byte = 1 // kind, body
 	frameCall    byte = 2 // id, kind, body

@@ -166,7 +166,7 @@ func FuzzConn(f *testing.F) {
 				break
 			}
 			if fr.typ == frameCall {
-				asked[fr.id]++
+				asked[fr.id&^calleeMask]++
 			}
 		}
 		virtualtime.Test(t, func(t *testing.T) {
@@ -196,7 +196,7 @@ func FuzzConn(f *testing.F) {
 				}
 				switch fr.typ {
 				case frameReply, frameFailed:
-					if asked[fr.id]--; asked[fr.id] < 0 {
+					if asked[fr.id&^calleeMask]--; asked[fr.id&^calleeMask] < 0 {
 						t.Errorf("call %d is answered once too often", fr.id)
 					}
 				case framePong:

@@ -201,6 +201,7 @@ func (c *Conn) dispatch(f frame) error {
 
 // resolve passes r to the waiting call with this ID. If no call waits, it drops r.
 func (c *Conn) resolve(id uint64, r result) {
+	id = c.noteAnswer(id)
 	c.mu.Lock()
 	ch := c.calls[id]
 	delete(c.calls, id)
@@ -218,6 +219,7 @@ func (c *Conn) message(f frame) (err error) {
 
 // serve starts an incoming call, or replies with CodeBusy if a limit is reached.
 func (c *Conn) serve(f frame) error {
+	c.noteCall(f.id)
 	c.mu.Lock()
 	if c.running[f.id] != nil {
 		c.mu.Unlock()
@@ -225,7 +227,7 @@ func (c *Conn) serve(f frame) error {
 	}
 	if len(c.running) >= c.opts.maxCalls || c.callBytes+len(f.body) > c.opts.maxCallBytes && c.callBytes > 0 {
 		// A broken connection ends the next read.
-		_ = c.enqueue(frame{typ: frameFailed, id: f.id, kind: CodeBusy, body: []byte("too many calls on one connection")})
+		_ = c.enqueue(frame{typ: frameFailed, id: c.answerID(f.id), kind: CodeBusy, body: []byte("too many calls on one connection")})
 		return nil
 	}
 	ctx, cancel := context.WithCancel(c.ctx)
@@ -248,6 +250,7 @@ func (c *Conn) serve(f frame) error {
 // answer runs the handler and returns its result as a frame.
 func (c *Conn) answer(ctx context.Context, id uint64, kind uint8, body []byte) frame {
 	reply, err := c.handle(ctx, kind, body)
+	id = c.answerID(id) // after the handler, which may have spliced c
 	if err == nil && len(reply) > MaxBody {
 		err = ErrTooLarge
 	}
