@@ -12,7 +12,7 @@ import (
 // Format is the greatest version of the log's format that this release reads and writes.
 const Format = 1
 
-// These constants bound one request. API.md documents the bounds that affect users.
+// These constants bound one request.
 const (
 	MaxKeys    = 64                        // keys of one request
 	MaxValue   = 4 << 10                   // bytes shown beside a holder

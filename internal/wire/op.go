@@ -1,7 +1,6 @@
 package wire
 
-// These constants bound the sizes that a peer controls. API.md documents the bounds that affect
-// users.
+// These constants bound the sizes that a peer controls.
 const (
 	MaxKey   = 1024    // bytes in a key
 	MaxName  = 128     // bytes in a process's name
@@ -193,7 +192,7 @@ const (
 )
 
 // Code is the reason for a failure or a revocation. The client converts it to a sentinel error of
-// API.md.
+// package distlock.
 type Code uint8
 
 const (
