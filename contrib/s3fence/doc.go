@@ -18,7 +18,7 @@
 // A write first reads this line, and fails with distlock.ErrStaleFence if the stored fence is
 // greater. Then it writes on the condition that the ETag has not changed. Every write changes the
 // ETag, so a holder that was paused between the two steps cannot overwrite a newer one. If the
-// condition fails, the write starts again, until ctx ends.
+// condition fails, the write starts again, as long as the object changes and ctx has not ended.
 //
 // The fence is not in the metadata, because an S3 ETag covers only the content. A newer holder that
 // writes or restores the same content would keep the ETag. A late write would then succeed and
@@ -69,6 +69,8 @@
 //	}
 //
 // Some S3-compatible stores silently ignore conditions, so call Verify once at startup.
+// Others return an ETag in quotes, but accept it only without them. Verify reports that too. For
+// such a store, let Put send strings.Trim(etag, `"`).
 //
 // In Google Cloud Storage, use the object's generation as the ETag, with the condition
 // x-goog-if-generation-match (0 means that the object must not exist). In Azure Blob Storage, use

@@ -6,11 +6,9 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	mathrand "math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/godistlock/distlock"
 )
@@ -36,7 +34,8 @@ var ErrChanged = errors.New("the object has changed meanwhile")
 //
 // If the object has a greater fence, Update writes nothing and the error matches
 // distlock.ErrStaleFence. An error of change is returned as it is. After an error of the bucket or
-// of ctx, the outcome is unknown.
+// of ctx, the outcome is unknown. If the store refuses 16 writes although the object stays the
+// same, which takes up to 9 seconds, the error matches distlock.ErrInvalid.
 //
 // A client may resend a write that was stored already. Update recognizes that only within the next
 // 15 writes. Later it applies change again, or returns ErrStaleFence although its write was stored.
@@ -49,6 +48,7 @@ func Update(ctx context.Context, b Bucket, key string, fence distlock.Fence, cha
 	nonce := rand.Text()
 	var content []byte // the result of change for the object with the ETag base
 	var base string
+	var retry retries
 	for try := 0; ; try++ {
 		body, etag, err := b.Get(ctx, key)
 		if err != nil {
@@ -80,7 +80,7 @@ func Update(ctx context.Context, b Bucket, key string, fence distlock.Fence, cha
 		if !errors.Is(err, ErrChanged) {
 			return fmt.Errorf("object %q: %w", key, err)
 		}
-		if err := pause(ctx, try); err != nil {
+		if err := retry.wait(ctx, body, etag); err != nil {
 			return fmt.Errorf("object %q: %w", key, err)
 		}
 	}
@@ -106,31 +106,34 @@ func Get(ctx context.Context, b Bucket, key string) ([]byte, distlock.Fence, err
 
 // Verify returns an error unless the store rejects a write whose condition fails. It writes to key,
 // which must have no other use. Many processes may call it at once. If the error matches
-// distlock.ErrInvalid, the store or b.Put ignores conditions, and fencing cannot work.
+// distlock.ErrInvalid, the store or b.Put ignores conditions or refuses correct ones, and fencing
+// cannot work.
 func Verify(ctx context.Context, b Bucket, key string) error {
 	write := func(etag string) error { return b.Put(ctx, key, object{1, []string{rand.Text()}, nil}.encode(), etag) }
-	for try := 0; ; try++ {
-		_, etag, err := b.Get(ctx, key)
+	var retry retries
+	for {
+		body, etag, err := b.Get(ctx, key)
 		if err != nil {
 			return err
 		}
-		if err := write(etag); errors.Is(err, ErrChanged) { // another process does the same
-			if err := pause(ctx, try); err != nil {
-				return err
-			}
-			continue
-		} else if err != nil {
+		switch err := write(etag); {
+		case errors.Is(err, ErrChanged): // another process may do the same
+		case err != nil:
 			return err
-		}
-		for _, outdated := range []string{etag, ""} {
-			if err := write(outdated); err == nil {
-				return fmt.Errorf("%w bucket: it ignores the condition of a write with the outdated ETag %q", distlock.ErrInvalid, outdated)
-			} else if !errors.Is(err, ErrChanged) {
-				return err
+		default:
+			for _, outdated := range []string{etag, ""} {
+				if err := write(outdated); err == nil {
+					return fmt.Errorf("%w bucket: it ignores the condition of a write with the outdated ETag %q", distlock.ErrInvalid, outdated)
+				} else if !errors.Is(err, ErrChanged) {
+					return err
+				}
+			}
+			if etag != "" { // otherwise only If-None-Match was tested
+				return nil
 			}
 		}
-		if etag != "" { // otherwise only If-None-Match was tested
-			return nil
+		if err := retry.wait(ctx, body, etag); err != nil {
+			return err
 		}
 	}
 }
@@ -159,16 +162,4 @@ func decode(body []byte) (object, error) {
 		}
 	}
 	return object{}, fmt.Errorf("%w object: its first line has no fence, so it was written by something else", distlock.ErrInvalid)
-}
-
-// pause waits for a random backoff, which grows to at most a second.
-func pause(ctx context.Context, try int) error {
-	wait := time.NewTimer(mathrand.N(min(time.Second, 5*time.Millisecond<<min(try, 8))))
-	defer wait.Stop()
-	select {
-	case <-wait.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }
