@@ -24,8 +24,16 @@
 // admits an old fence until a newer one arrives. The volatile-* policies are safe: fences have no
 // TTL.
 //
-// A fence does not stop a script from running twice, and go-redis resends commands by default. Set
-// MaxRetries to -1 if a script is not idempotent.
+// # Resends
+//
+// go-redis resends a command that got no reply. Redis keeps a receipt of each call for 10 minutes,
+// so the second copy changes nothing and returns the first result. If you call Run again after an
+// error, that is a new call.
+//
+// # Legacy keys
+//
+// Release efbe60c stores each fence in a string: "fence:{"+key+"}", or key+":fence" if the key has
+// a "}". Every call checks and raises that string if it exists, but never creates or deletes it.
 //
 // See docs/fencing/redis.md in the repository for details.
 package redisfence

@@ -10,7 +10,7 @@ import (
 	"github.com/godistlock/distlock/contrib/redisfence"
 )
 
-// client comes from go-redis: redis.NewClient(&redis.Options{Addr: "redis:6379", MaxRetries: -1}).
+// client comes from go-redis: redis.NewClient(&redis.Options{Addr: "redis:6379"}).
 var client redisfence.Client[interface{ Result() (any, error) }]
 
 var sell = redisfence.NewScript(1, `

@@ -18,6 +18,7 @@ const (
 // FenceKey returns the name of the hash that stores the fences of key's Redis Cluster slot. The
 // hash is in that slot too. Its field ":"+key holds the fence of key, and its field "floor" holds
 // the greatest removed fence. The sorted set FenceKey(key)+":used" holds the times of last use.
+// Entries that begin with "call:" are the receipts by which Redis recognizes a resent call.
 //
 // Both names begin with "fence:{". Run, Set and Raise reject keys with that prefix.
 func FenceKey(key string) string {

@@ -65,7 +65,36 @@ func New[R Reply](client Client[R], opts ...Option) *Redis {
 // distlock.ErrStaleFence. Invalid arguments match distlock.ErrInvalid. Other errors come from the
 // client, such as redis.Nil for a script without a result. After a network error the outcome is
 // unknown.
+//
+// If the client resends the call within 10 minutes, s runs once and Run returns its first result.
+// Redis keeps a copy of the result for that purpose, so prefer small results.
 func (r *Redis) Run(ctx context.Context, s *Script, fence distlock.Fence, keys []string, args ...any) (any, error) {
+	c, err := newCall(s, fence, keys, args)
+	if err != nil {
+		return nil, err
+	}
+	home := slot(keys[0])
+	c.ticket = lanes.take(home)
+	answer, err := r.admit(ctx, c)
+	if isReply(err, overtaken) {
+		lanes.forget()
+		return nil, fmt.Errorf("key %q: the outcome is unknown: a clone of this process has replaced the call's receipt: %w", keys[0], err)
+	}
+	lanes.release(home, c.ticket)
+	return answer, err
+}
+
+// call is one use of a script.
+type call struct {
+	script *Script
+	fence  distlock.Fence
+	keys   []string // the result of withFenceKeys
+	args   []any
+	legacy []legacyKey // one for each guarded key
+	ticket ticket
+}
+
+func newCall(s *Script, fence distlock.Fence, keys []string, args []any) (*call, error) {
 	if err := checkFence(fence); err != nil {
 		return nil, err
 	}
@@ -73,33 +102,60 @@ func (r *Redis) Run(ctx context.Context, s *Script, fence distlock.Fence, keys [
 	if err != nil {
 		return nil, err
 	}
-	retention := float64(r.retention) / float64(time.Millisecond)
-	args = append(slices.Clone(args), decimal(fence), strconv.FormatFloat(retention, 'f', -1, 64))
-	answer, err := r.run(ctx, s, all, args)
+	return &call{script: s, fence: fence, keys: all, args: args, legacy: legacyKeys(keys, s.guarded)}, nil
+}
+
+// admit sends c, a second time if its legacy keys may have stopped it, and decodes a rejection.
+func (r *Redis) admit(ctx context.Context, c *call) (any, error) {
+	answer, err := r.send(ctx, c)
+	if refusesKeys(err) {
+		if err := r.probeLegacyKeys(ctx, c, err); err != nil {
+			return nil, err
+		}
+		answer, err = r.send(ctx, c)
+	}
 	if err == nil {
 		return answer, nil
 	}
 	if text, ok := strings.CutPrefix(err.Error(), stale); ok {
 		var i int
 		var least distlock.Fence
-		if n, _ := fmt.Sscan(text, &i, &least); n == 2 && 1 <= i && i <= s.guarded && least > fence {
-			return nil, staleError{keys[i-1], fence, least}
+		if n, _ := fmt.Sscan(text, &i, &least); n == 2 && 1 <= i && i <= c.script.guarded && least > c.fence {
+			return nil, staleError{c.keys[i-1], c.fence, least, strings.HasSuffix(text, inLegacyKey)}
 		}
 	}
 	return nil, err
+}
+
+// send appends the keys and arguments that luaCheck expects, and runs the script.
+func (r *Redis) send(ctx context.Context, c *call) (any, error) {
+	keys, args := slices.Clone(c.keys), slices.Clone(c.args)
+	for _, key := range c.legacy {
+		args = append(args, key.name, key.elsewhere)
+		if key.declared {
+			keys = append(keys, key.name)
+		}
+	}
+	retention := float64(r.retention) / float64(time.Millisecond)
+	args = append(args, strconv.Itoa(len(keys)-len(c.keys)), decimal(c.fence), strconv.FormatFloat(retention, 'f', -1, 64))
+	return r.run(ctx, c.script, keys, append(args, c.ticket.args()...))
 }
 
 // staleError reports that key admits no fence below least.
 type staleError struct {
 	key          string
 	fence, least distlock.Fence
+	legacy       bool // least is in the legacy key
 }
 
 func (staleError) Unwrap() error { return distlock.ErrStaleFence }
 
 func (e staleError) Error() string {
-	return fmt.Sprintf("key %q: %v: fence %d is below %d, the key's fence or the floor of its slot",
-		e.key, distlock.ErrStaleFence, e.fence, e.least)
+	source := "the key's fence or the floor of its slot"
+	if e.legacy {
+		source = fmt.Sprintf("the fence in the legacy key %q", legacyName(e.key))
+	}
+	return fmt.Sprintf("key %q: %v: fence %d is below %d, %s", e.key, distlock.ErrStaleFence, e.fence, e.least, source)
 }
 
 // Set sets key to value unless fence is stale. The client encodes value. Errors are those of Run.
@@ -111,7 +167,10 @@ func (r *Redis) Set(ctx context.Context, key string, fence distlock.Fence, value
 // Raise implements distlock.FenceStore with the same fences that Run checks. If fence is stale,
 // Raise returns the smallest fence that key admits, and no error.
 func (r *Redis) Raise(ctx context.Context, key string, fence distlock.Fence) (distlock.Fence, error) {
-	_, err := r.Run(ctx, raiseScript, fence, []string{key})
+	c, err := newCall(raiseScript, fence, []string{key}, nil)
+	if err == nil {
+		_, err = r.admit(ctx, c) // a second copy does no harm, so the call needs no ticket
+	}
 	var rejected staleError
 	switch {
 	case errors.As(err, &rejected):
@@ -125,7 +184,7 @@ func (r *Redis) Raise(ctx context.Context, key string, fence distlock.Fence) (di
 // run sends the script's source only if the server has not cached it.
 func (r *Redis) run(ctx context.Context, s *Script, keys []string, args []any) (any, error) {
 	answer, err := r.evalSHA(ctx, s.sha, keys, args)
-	if err != nil && strings.HasPrefix(err.Error(), "NOSCRIPT") {
+	if isReply(err, "NOSCRIPT") {
 		answer, err = r.eval(ctx, s.source, keys, args)
 	}
 	if answer == nil && err == nil {
@@ -133,6 +192,10 @@ func (r *Redis) run(ctx context.Context, s *Script, keys []string, args []any) (
 	}
 	return answer, err
 }
+
+// isReply reports whether err is an error reply of Redis that begins with code. A Client has no
+// other way to tell the code.
+func isReply(err error, code string) bool { return err != nil && strings.HasPrefix(err.Error(), code) }
 
 func checkFence(fence distlock.Fence) error {
 	const most = 1<<53 - 1

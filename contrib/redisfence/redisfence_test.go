@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -26,8 +27,11 @@ type client struct {
 	calls   []string
 }
 
+var ticketText = regexp.MustCompile(`call:\w+ \d+ \w+`)
+
 func (c *client) call(name, script string, keys []string, args []any) reply {
-	c.calls = append(c.calls, fmt.Sprint(name, " ", len(script), keys, args))
+	request := fmt.Sprint(name, " ", len(script), keys, args)
+	c.calls = append(c.calls, ticketText.ReplaceAllString(request, "ticket"))
 	r := c.replies[0]
 	c.replies = c.replies[1:]
 	return r
@@ -47,7 +51,11 @@ func TestAnswers(t *testing.T) {
 	two := NewScript(2, "return 1")
 	run := func(r *Redis) (any, error) { return r.Run(t.Context(), two, 5, []string{"a", "b", "c"}, "x", 2) }
 	raise := func(r *Redis) (any, error) { return r.Raise(t.Context(), "a", 5) }
-	sent := fmt.Sprintf(" [a b c %s %[1]s:used %s %[2]s:used] [x 2 5 0]", FenceKey("a"), FenceKey("b"))
+	keys := fmt.Sprintf(" [a b c %s %[1]s:used %s %[2]s:used", FenceKey("a"), FenceKey("b"))
+	sent := keys + " fence:{a} fence:{b}] [x 2 fence:{a} 0 fence:{b} 0 2 5 0 ticket]"
+	probed := []string{"EVALSHA 40" + sent, "EVALSHA 40 [fence:{a}] [0]", "EVALSHA 40 [fence:{b}] [0]",
+		"EVALSHA 40" + keys + " fence:{b}] [x 2 fence:{a} 0 fence:{b} 0 1 5 0 ticket]"}
+	migrating := reply{nil, errors.New("TRYAGAIN Multiple keys request during rehashing of slot")}
 	whole := fmt.Sprint("EVAL ", len(two.source), sent)
 	for name, c := range map[string]struct {
 		call    func(*Redis) (any, error)
@@ -62,6 +70,8 @@ func TestAnswers(t *testing.T) {
 		"stale":                {run, []reply{{nil, errors.New("STALEFENCE 2 7")}}, nil, nil, distlock.ErrStaleFence, `key "b"`},
 		"no key of that kind":  {run, []reply{{nil, errors.New("STALEFENCE 3 7")}}, nil, nil, nil, "STALEFENCE 3 7"},
 		"lost":                 {run, []reply{{nil, errGone}}, nil, nil, errGone, ""},
+		"a migration":          {run, []reply{migrating, {"0", nil}, {"4", nil}, {"OK", nil}}, probed, "OK", nil, ""},
+		"a lost probe":         {run, []reply{migrating, {nil, errGone}}, probed[:2], nil, errGone, ""},
 		"a pipeline":           {run, []reply{{nil, nil}}, nil, nil, distlock.ErrInvalid, "pipeline"},
 		"raise":                {raise, []reply{{int64(1), nil}}, nil, distlock.Fence(5), nil, ""},
 		"raised by another":    {raise, []reply{{nil, errors.New("STALEFENCE 1 9007199254740991")}}, nil, distlock.Fence(1<<53 - 1), nil, ""},

@@ -50,8 +50,8 @@ func TestRedisRemovesOldFencesAndStillRejectsLateWrites(t *testing.T) {
 			t.Errorf("%q has TTL %v, so a volatile-* policy can evict it", name, ttl)
 		}
 	}
-	if entries != 3 {
-		t.Errorf("%d entries remain, want the floor, one fence and its last use", entries)
+	if entries != 5 {
+		t.Errorf("%d entries remain, want the floor, one fence, one receipt and their last uses", entries)
 	}
 	for i := range distlock.Fence(keys) {
 		wantSet(t, r, key(i), base-i-1, distlock.ErrStaleFence)
