@@ -59,11 +59,14 @@ func (g SQLGuard) TableSQL() (string, error) {
 	return table.CreateSQL(), nil
 }
 
-// CreateTable creates the table if it is missing. If the table exists, CreateTable needs no right
-// to create one. Many processes may call it at once. It blocks until the table exists or ctx ends.
+// CreateTable creates the table if it is missing, and adds the columns that a table of an earlier
+// release lacks. If nothing is missing, it needs no right to create or change a table. Many
+// processes may call it at once. It blocks until the table is complete or ctx ends. If it cannot
+// add a column, the error has the statements for your migrations, as have those of Admit and Prune.
 //
-// tx may be a *sql.DB. Prefer that for MySQL and MariaDB, which commit a transaction when it
-// creates a table.
+// tx may be a *sql.DB. Prefer that: MySQL and MariaDB commit a transaction when it changes a table.
+// Also, a new column waits for all open transactions of the table, and later ones wait behind it.
+// With a *sql.DB, CreateTable lets them pass after a second and tries again.
 func (g SQLGuard) CreateTable(ctx context.Context, tx SQLTx) error {
 	table, err := g.table()
 	if err != nil {
@@ -83,7 +86,8 @@ func (g SQLGuard) CreateTable(ctx context.Context, tx SQLTx) error {
 // Roll tx back after any error. Retry the whole transaction with the same fence after these wrapped
 // errors: 40001 and 40P01 in PostgreSQL; 1213, 1205 and 1020 in MySQL and MariaDB; SQLITE_BUSY.
 //
-// The error matches ErrInvalid if tx has no Commit method, like *sql.DB, *sql.Conn and GORM's pool.
+// The error matches ErrInvalid if tx can begin transactions and has no Commit method, like *sql.DB,
+// *sql.Conn and GORM's pool. Admit cannot detect a pool in a wrapper that hides its BeginTx method.
 // A rollback to an earlier savepoint undoes Admit.
 func (g SQLGuard) Admit(ctx context.Context, tx SQLTx, key string, fence Fence) error {
 	return g.AdmitAll(ctx, tx, []string{key}, fence)
@@ -120,6 +124,10 @@ func (g SQLGuard) AdmitAll(ctx context.Context, tx SQLTx, keys []string, fence F
 // Prune reads the whole table and removes rows in small transactions. It may run beside other
 // calls. It blocks until it is done or ctx ends. After an error, call it again. MariaDB must be
 // 10.6 or later.
+//
+// The first call adds a trigger that checks the floor for processes of a release without Prune. It
+// waits for the open transactions of the table then. Without the right to add the trigger, Prune
+// fails only if such a release has visibly used the table. docs/fencing/sql.md has the details.
 func (g SQLGuard) Prune(ctx context.Context, db *sql.DB, olderThan time.Duration) (int64, error) {
 	table, err := g.table()
 	switch {

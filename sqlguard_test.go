@@ -147,8 +147,17 @@ func TestTableSQL(t *testing.T) {
 	}
 }
 
-// pinger wraps a *sql.DB. Unlike a wrapped *sql.Tx, it has the Ping methods.
-type pinger struct{ *sql.DB }
+// ormPool begins transactions of its own type, like GORM's connection pool.
+type ormPool struct{ SQLTx }
+
+func (ormPool) BeginTx(context.Context, *sql.TxOptions) (SQLTx, error) {
+	return nil, errors.ErrUnsupported
+}
+
+// nestingTx is a transaction that begins savepoints.
+type nestingTx struct{ ormPool }
+
+func (nestingTx) Commit() error { return errors.ErrUnsupported }
 
 func TestSQLGuardWantsATransaction(t *testing.T) {
 	f := &fakeDB{answer: summary(1, 1, 1)}
@@ -161,8 +170,7 @@ func TestSQLGuardWantsATransaction(t *testing.T) {
 	defer conn.Close()
 	for _, d := range dialects {
 		g := SQLGuard{Dialect: d}
-		// The last value resembles GORM's connection pool.
-		for _, tx := range []SQLTx{db, conn, pinger{db}, struct{ SQLTx }{db}} {
+		for _, tx := range []SQLTx{db, conn, struct{ *sql.DB }{db}, ormPool{db}} {
 			fixture.WantError(t, fmt.Sprintf("%T", tx), g.Admit(t.Context(), tx, "k", 1), ErrInvalid, fmt.Sprintf("%T", tx), "use a *sql.Tx")
 			fixture.WantError(t, fmt.Sprintf("%T", tx), g.AdmitAll(t.Context(), tx, []string{"k"}, 1), ErrInvalid, fmt.Sprintf("%T", tx))
 		}
@@ -174,8 +182,11 @@ func TestSQLGuardWantsATransaction(t *testing.T) {
 	if len(f.queries) != 0 {
 		t.Errorf("it reached the database: %q", f.queries)
 	}
-	if err := (SQLGuard{Dialect: SQLite}).Admit(t.Context(), struct{ *sql.Tx }{fakeTx(t, f)}, "k", 1); err != nil {
-		t.Errorf("a wrapped transaction: %v", err)
+	tx := fakeTx(t, f)
+	for _, wrapped := range []SQLTx{struct{ *sql.Tx }{tx}, struct{ SQLTx }{tx}, nestingTx{ormPool{tx}}} {
+		if err := (SQLGuard{Dialect: SQLite}).Admit(t.Context(), wrapped, "k", 1); err != nil {
+			t.Errorf("a transaction in a %T: %v", wrapped, err)
+		}
 	}
 }
 

@@ -90,8 +90,9 @@ func inTransaction(db DB) bool {
 // TableSQL returns the statement that creates the table, without a semicolon, for your migrations.
 func (g Guard) TableSQL() (string, error) { return g.standard().TableSQL() }
 
-// CreateTable creates the table if it is missing. Many processes may call it at once. It blocks
-// until the table exists or ctx ends.
+// CreateTable creates the table or its columns if they are missing. Many processes may call it at
+// once. It blocks until the table is complete or ctx ends. [distlock.SQLGuard.CreateTable] has the
+// details.
 func (g Guard) CreateTable(ctx context.Context, pool *pgxpool.Pool) error {
 	db := stdlib.OpenDBFromPool(pool)
 	defer db.Close() // pool stays open

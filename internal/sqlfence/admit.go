@@ -18,7 +18,7 @@ type Tx interface {
 }
 
 // ErrNotStored means that the table does not keep the fence that Admit writes.
-var ErrNotStored = errors.New("the table did not store the fence: remove its triggers, and create it with CreateTable")
+var ErrNotStored = errors.New("the table did not store the fence: remove your own triggers, and create it with CreateTable")
 
 // Admit stores fence for keys and locks their rows until tx ends. The error matches ErrStaleFence
 // if a key has a greater fence, or if a key has no row and the floor is greater.
@@ -30,7 +30,7 @@ func (t Table) Admit(ctx context.Context, tx Tx, keys []string, fence int64) err
 	err := a.run(ctx)
 	if err != nil && !errors.Is(err, lockerr.ErrStaleFence) {
 		return fmt.Errorf("%s: fence %d could not be checked in %s (Dialect %q; CreateTable creates that table): %w",
-			a.names(), fence, t.name, t.dialect, err)
+			a.names(), fence, t.name, t.dialect, t.withMigration(ctx, tx, err))
 	}
 	return err
 }
@@ -128,9 +128,8 @@ func (a admission) checkFloor(ctx context.Context) error {
 func (a admission) readFloor(ctx context.Context) (floor int64, err error) {
 	query := "SELECT COALESCE(MAX(fence), 0) FROM " + a.byKey() + " WHERE " + a.key() + " = " + a.floorKey()
 	switch a.dialect {
-	case Postgres: // the insert fails with 40001 if the row has changed since the snapshot
-		query = "WITH fresh AS (INSERT INTO " + a.name + " (" + a.key() + ", fence) SELECT '', 0" +
-			" WHERE current_setting('transaction_isolation') <> 'read committed' ON CONFLICT DO NOTHING) " + query
+	case Postgres:
+		query = "WITH fresh AS (" + refreshFloor(a.name) + ") " + query
 	case MySQL: // without the row, the read would lock a gap and block the inserts of other keys
 		if err := a.tx.Exec(ctx, a.InsertFloorSQL()); err != nil {
 			return 0, err
@@ -139,6 +138,13 @@ func (a admission) readFloor(ctx context.Context) (floor int64, err error) {
 	}
 	err = a.tx.Scan(ctx, query, nil, &floor)
 	return floor, err
+}
+
+// refreshFloor returns a statement of PostgreSQL that fails with 40001 if the floor has changed
+// since the transaction's snapshot.
+func refreshFloor(table string) string {
+	return "INSERT INTO " + table + ` ("key", fence) SELECT '', 0` +
+		" WHERE current_setting('transaction_isolation') <> 'read committed' ON CONFLICT DO NOTHING"
 }
 
 // stale returns the error for a key with the greater fence newer. It names that key if it can.

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// pruneBatch is how many rows one statement removes. Their keys must fit into a socket's buffer:
+// pruneBatch is how many rows one statement changes. Their keys must fit into a socket's buffer:
 // otherwise a paused caller would keep the locking read from ending.
 const pruneBatch = 50
 
@@ -17,13 +17,9 @@ func (t Table) Prune(ctx context.Context, db *sql.DB, olderThan time.Duration) (
 	if t.lacksAutocommit(ctx, db) {
 		return 0, errNoAutocommit
 	}
-	p := pruning{Table: t, db: db, after: []byte{}}
-	err = t.Retry(ctx, func() error { return p.raiseFloor(ctx, olderThan) })
-	for err == nil && !p.done {
-		err = t.Retry(ctx, func() error { return p.removeBatch(ctx) })
-	}
-	if err != nil {
-		return p.removed, fmt.Errorf("SQLGuard: pruning %s: %w", t.name, err)
+	p := pruning{Table: t, db: db}
+	if err := p.run(ctx, olderThan); err != nil {
+		return p.removed, fmt.Errorf("SQLGuard: pruning %s: %w", t.name, t.withMigration(ctx, standardTx{db}, err))
 	}
 	return p.removed, nil
 }
@@ -32,72 +28,93 @@ func (t Table) Prune(ctx context.Context, db *sql.DB, olderThan time.Duration) (
 type pruning struct {
 	Table
 	db      *sql.DB
-	isOld   string // the condition for a row to be removed
-	after   any    // the last key that was visited; at first the floor's key
 	removed int64
-	done    bool
 }
 
-// raiseFloor raises the floor to the greatest fence of the old rows.
-func (p *pruning) raiseFloor(ctx context.Context, olderThan time.Duration) error {
+func (p *pruning) run(ctx context.Context, olderThan time.Duration) error {
+	var hasTrigger bool
 	var now, floor int64
-	if err := p.db.QueryRowContext(ctx, "SELECT "+p.now()).Scan(&now); err != nil {
-		return err
+	err := p.Retry(ctx, func() (err error) {
+		if hasTrigger, err = p.requireTrigger(ctx, p.db); err != nil {
+			return err
+		}
+		return p.db.QueryRowContext(ctx, "SELECT "+p.now()).Scan(&now)
+	})
+	// Without the trigger, a row without a time must stay as it is, for requireTrigger to see.
+	if err == nil && hasTrigger {
+		_, err = p.change(ctx, fmt.Sprintf("UPDATE %s SET admitted_at = %d", p.byKey(), now), "admitted_at = 0")
 	}
-	unused := fmt.Sprintf("%s > %s AND admitted_at <= %d", p.key(), p.floorKey(), now-olderThan.Milliseconds())
-	if err := p.db.QueryRowContext(ctx, "SELECT COALESCE(MAX(fence), 0) FROM "+p.name+" WHERE "+unused).Scan(&floor); err != nil {
-		return err
-	}
-	if p.done = floor == 0; p.done {
-		return nil
-	}
-	// A running transaction may still raise a fence.
-	p.isOld = fmt.Sprintf("%s AND fence <= %d", unused, floor)
-	if _, err := p.db.ExecContext(ctx, p.InsertFloorSQL()); err != nil {
-		return err
-	}
-	_, err := p.db.ExecContext(ctx, fmt.Sprintf("UPDATE %s SET fence = %d WHERE %s = %s AND fence < %[2]d",
-		p.byKey(), floor, p.key(), p.floorKey()))
-	return err
-}
-
-// removeBatch removes the next old rows.
-func (p *pruning) removeBatch(ctx context.Context) error {
-	keys, err := p.selectKeys(ctx, fmt.Sprintf("%s > %s AND %s ORDER BY %[1]s LIMIT %[4]d",
-		p.key(), p.placeholder(1), p.isOld, pruneBatch), p.after)
 	if err != nil {
 		return err
 	}
-	if p.done = len(keys) == 0; p.done {
-		return nil
-	}
-	if err := p.remove(ctx, keys); err != nil {
+	unused := fmt.Sprintf("admitted_at <> 0 AND admitted_at <= %d", now-olderThan.Milliseconds())
+	err = p.Retry(ctx, func() (err error) {
+		floor, err = p.raiseFloor(ctx, unused)
+		return err
+	})
+	if err != nil || floor == 0 {
 		return err
 	}
-	p.after = keys[len(keys)-1]
-	return nil
+	// A running transaction may still raise a fence.
+	p.removed, err = p.change(ctx, p.deleteSQL(), fmt.Sprintf("%s AND fence <= %d", unused, floor))
+	return err
 }
 
-// remove deletes the rows of keys, except those in use. A DELETE that waits for one row would keep
-// the other rows locked.
-func (p *pruning) remove(ctx context.Context, keys []any) (err error) {
+// raiseFloor raises the floor to the greatest fence of the unused rows, and returns that or 0.
+func (p *pruning) raiseFloor(ctx context.Context, unused string) (floor int64, err error) {
+	query := fmt.Sprintf("SELECT COALESCE(MAX(fence), 0) FROM %s WHERE %s > %s AND %s", p.name, p.key(), p.floorKey(), unused)
+	if err := p.db.QueryRowContext(ctx, query).Scan(&floor); err != nil || floor == 0 {
+		return 0, err
+	}
+	_, err = p.db.ExecContext(ctx, fmt.Sprintf("UPDATE %s SET fence = %d WHERE %s = %s AND fence < %[2]d",
+		p.byKey(), floor, p.key(), p.floorKey()))
+	return floor, err
+}
+
+// deleteSQL returns a DELETE without its condition. In MySQL only the form for several tables takes
+// an index hint. MariaDB's sql_safe_updates refuses that form even for a list of primary keys.
+func (p *pruning) deleteSQL() string {
+	if p.dialect == MySQL {
+		return "/*M! SET STATEMENT sql_safe_updates = 0 FOR */ DELETE " + p.name + " FROM " + p.byKey()
+	}
+	return "DELETE FROM " + p.name
+}
+
+// change runs an UPDATE or a DELETE on the rows that meet a condition, in batches, and returns
+// their number. It skips the floor.
+func (p *pruning) change(ctx context.Context, statement, condition string) (changed int64, err error) {
+	next := fmt.Sprintf("%s > %s AND %s ORDER BY %[1]s LIMIT %[4]d", p.key(), p.placeholder(1), condition, pruneBatch)
+	for after := any([]byte{}); ; {
+		var keys []any
+		err := p.Retry(ctx, func() (err error) {
+			if keys, err = p.selectKeys(ctx, next, after); err != nil || len(keys) == 0 {
+				return err
+			}
+			n, err := p.changeBatch(ctx, statement, condition, keys)
+			changed += n
+			return err
+		})
+		if err != nil || len(keys) == 0 {
+			return changed, err
+		}
+		after = keys[len(keys)-1]
+	}
+}
+
+// changeBatch changes the rows of keys, except those in use. A statement that waits for one row
+// would keep the other rows locked.
+func (p *pruning) changeBatch(ctx context.Context, statement, condition string, keys []any) (changed int64, err error) {
 	if p.dialect != SQLite {
 		keys, err = p.selectKeys(ctx, p.keyIn(len(keys))+" FOR UPDATE SKIP LOCKED", keys...)
 		if err != nil || len(keys) == 0 {
-			return err
+			return 0, err
 		}
 	}
-	statement := "DELETE FROM " + p.name
-	if p.dialect == MySQL { // only this form takes an index hint
-		statement = "DELETE " + p.name + " FROM " + p.byKey()
-	}
-	result, err := p.db.ExecContext(ctx, statement+" WHERE "+p.keyIn(len(keys))+" AND "+p.isOld, keys...)
+	result, err := p.db.ExecContext(ctx, statement+" WHERE "+p.keyIn(len(keys))+" AND "+condition, keys...)
 	if err != nil {
-		return err
+		return 0, err
 	}
-	n, err := result.RowsAffected()
-	p.removed += n
-	return err
+	return result.RowsAffected()
 }
 
 func (p *pruning) selectKeys(ctx context.Context, where string, args ...any) (keys []any, err error) {

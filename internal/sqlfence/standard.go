@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
+	"reflect"
 
 	"github.com/godistlock/distlock/internal/lockerr"
 )
@@ -22,50 +23,6 @@ func (t Table) AdmitStandard(ctx context.Context, tx Querier, keys []string, fen
 	return t.Admit(ctx, standardTx{tx}, keys, fence)
 }
 
-// Create creates the table and its floor if they are missing.
-func (t Table) Create(ctx context.Context, tx Querier) (err error) {
-	switch {
-	case tx == nil:
-		return errNoTx
-	case t.lacksAutocommit(ctx, tx):
-		return errNoAutocommit
-	}
-	if !t.hasTable(ctx, tx) {
-		statement := t.CreateSQL()
-		if t.dialect == Postgres { // IF NOT EXISTS fails when two callers race, which would abort tx
-			statement = "DO $$ BEGIN " + statement +
-				"; EXCEPTION WHEN duplicate_table OR duplicate_object OR unique_violation THEN NULL; END $$"
-		}
-		if _, err = tx.ExecContext(ctx, statement); err != nil && !t.hasTable(ctx, tx) {
-			return fmt.Errorf("SQLGuard: creating Table %s with Dialect %q: %w", t.name, t.dialect, err)
-		}
-	}
-	// If a transaction had to insert the floor, it would block other new keys. SQLite has one writer.
-	if t.dialect == SQLite {
-		return nil
-	}
-	insert := func() error { return standardTx{tx}.Exec(ctx, t.InsertFloorSQL()) }
-	if checkTx(tx) == nil { // only the caller can retry its transaction
-		err = insert()
-	} else {
-		err = t.Retry(ctx, insert)
-	}
-	if err != nil {
-		return fmt.Errorf("SQLGuard: inserting the floor into %s: %w", t.name, err)
-	}
-	return nil
-}
-
-// hasTable reports whether tx can see the table.
-func (t Table) hasTable(ctx context.Context, tx Querier) bool {
-	if t.dialect == Postgres { // a failing query would abort tx
-		var exists bool
-		return tx.QueryRowContext(ctx, "SELECT to_regclass($1) IS NOT NULL", t.name).Scan(&exists) == nil && exists
-	}
-	var rows int
-	return tx.QueryRowContext(ctx, "SELECT COUNT(*) FROM "+t.name+" WHERE 1 = 0").Scan(&rows) == nil
-}
-
 var (
 	errNoTx         = fmt.Errorf("%w SQLGuard: there is no transaction (nil)", lockerr.ErrInvalid)
 	errNoAutocommit = fmt.Errorf("%w SQLGuard: CreateTable and Prune need connections with autocommit", lockerr.ErrInvalid)
@@ -73,7 +30,7 @@ var (
 
 // lacksAutocommit reports whether a write to db would leave a transaction open in its pool.
 func (t Table) lacksAutocommit(ctx context.Context, db Querier) bool {
-	if t.dialect != MySQL || checkTx(db) == nil {
+	if t.dialect != MySQL || !isPool(db) {
 		return false
 	}
 	var off bool
@@ -85,10 +42,20 @@ func checkTx(tx Querier) error {
 	if t, is := tx.(*sql.Tx); tx == nil || is && t == nil {
 		return errNoTx
 	}
-	if _, is := tx.(interface{ Commit() error }); !is {
+	if isPool(tx) {
 		return fmt.Errorf("%w SQLGuard: a %T is not a transaction, so it cannot protect a write; use a *sql.Tx", lockerr.ErrInvalid, tx)
 	}
 	return nil
+}
+
+// isPool reports whether q begins transactions and is none itself. Libraries give Begin their own
+// result types, so only the name counts. Some transactions have a Begin for savepoints.
+func isPool(q Querier) bool {
+	if _, isTx := q.(interface{ Commit() error }); isTx {
+		return false
+	}
+	v := reflect.ValueOf(q)
+	return v.MethodByName("BeginTx").IsValid() || v.MethodByName("Begin").IsValid()
 }
 
 // standardTx adapts database/sql to Tx.

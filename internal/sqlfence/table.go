@@ -9,6 +9,8 @@
 //
 // The row with the empty key holds the floor: no row that Prune has removed had a greater fence. A
 // key without a row rejects fences below the floor.
+//
+// Release efbe60c knows only key and fence. Its rows have admitted_at = 0 until Prune dates them.
 package sqlfence
 
 import (

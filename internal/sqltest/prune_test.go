@@ -90,28 +90,62 @@ func TestPruneBesideWritersAdmitsNoLateFence(t *testing.T) {
 	each(t, func(t *testing.T, d database) {
 		db := d.open(t)
 		g := d.guard(t, db)
-		ctx, stop := context.WithCancel(t.Context())
-		var pruners sync.WaitGroup
-		defer pruners.Wait()
-		defer stop()
-		for range 2 {
-			pruners.Go(func() { // ends with stop
-				for ctx.Err() == nil {
-					_, err := g.Prune(t.Context(), db, 0)
-					wants(t, "Prune", err, nil)
-				}
-			})
-		}
-		admit := func(fence int) error {
-			for {
-				if err := admitted(db, g, d.levels[fence%len(d.levels)], distlock.Fence(fence), "k"); retryReason(err) == "" {
-					return err
-				}
+		pruneBesideWriters(t, db, g, func(fence int) error {
+			return admitted(db, g, d.levels[fence%len(d.levels)], distlock.Fence(fence), "k")
+		})
+	})
+}
+
+// pruneBesideWriters admits rising fences of one key with attempt, while two callers prune.
+func pruneBesideWriters(t *testing.T, db *sql.DB, g distlock.SQLGuard, attempt func(fence int) error) {
+	ctx, stop := context.WithCancel(t.Context())
+	var pruners sync.WaitGroup
+	defer pruners.Wait()
+	defer stop()
+	for range 2 {
+		pruners.Go(func() { // ends with stop
+			for ctx.Err() == nil {
+				_, err := g.Prune(t.Context(), db, 0)
+				wants(t, "Prune", err, nil)
+			}
+		})
+	}
+	admit := func(fence int) error {
+		for {
+			if err := attempt(fence); retryReason(err) == "" {
+				return err
 			}
 		}
-		for fence := 2; fence < 100 && !t.Failed(); fence++ {
-			wants(t, "the holder", admit(fence), nil)
-			wants(t, "the holder before", admit(fence-1), distlock.ErrStaleFence)
+	}
+	for fence := 2; fence < 100 && !t.Failed(); fence++ {
+		wants(t, "the holder", admit(fence), nil)
+		wants(t, "the holder before", admit(fence-1), distlock.ErrStaleFence)
+	}
+}
+
+// In this mode the server refuses an UPDATE or DELETE whose plan does not use a key.
+func TestSafeUpdates(t *testing.T) {
+	c := cluster(t)
+	only(t, distlock.MySQL, func(t *testing.T, d database) {
+		db, l := d.openBy(t, d.dsn(t, "")), lockOf(t, c, d.name)
+		db.SetMaxOpenConns(1)
+		exec(t, db, "SET sql_safe_updates = 1")
+		for _, rows := range []int{1, 2, 3, 10, 51, 64} { // the plan depends on the size of the table
+			g, keys := d.twoColumns(t, db), make([]string, rows)
+			for i := range keys {
+				keys[i] = fmt.Sprint("order ", i)
+				wants(t, "an old process", oldAdmitted(db, g, sql.LevelDefault, 5, keys[i]), nil)
+			}
+			wants(t, "CreateTable", g.CreateTable(t.Context(), db), nil)
+			prune(t, db, g, 0, int64(rows))
+			wants(t, "a holder", admitted(db, g, sql.LevelDefault, 7, keys...), nil)
+			wants(t, "a late holder", admitted(db, g, sql.LevelDefault, 6, keys...), distlock.ErrStaleFence)
+			prune(t, db, g, 0, int64(rows))
+			wants(t, "a holder below the floor", admitted(db, g, sql.LevelDefault, 6, keys...), distlock.ErrStaleFence)
+			wants(t, "Tx", g.Tx(t.Context(), db, l, nothing), nil)
+		}
+		if number(t, db, "SELECT @@sql_safe_updates AND @@lock_wait_timeout = @@GLOBAL.lock_wait_timeout") != 1 {
+			t.Error("the settings of the connection have changed")
 		}
 	})
 }
@@ -123,6 +157,7 @@ func TestPruneDoesNotWaitForARowInUse(t *testing.T) {
 		}
 		db := d.open(t)
 		g := d.guard(t, db)
+		prune(t, db, g, 0, 0) // adds the trigger, which waits for all transactions
 		wants(t, "three keys", admitted(db, g, sql.LevelDefault, 1, "a", "b", "c"), nil)
 		wants(t, "a running holder", g.Admit(t.Context(), begin(t, db, sql.LevelDefault), "b", 2), nil)
 		prune(t, db, g, 0, 2)
@@ -155,9 +190,9 @@ func BenchmarkPrune(b *testing.B) {
 			}[d.dialect]
 			for b.Loop() {
 				b.StopTimer()
-				exec(b, db, "INSERT INTO "+g.Table+" ("+d.key()+", fence) "+
+				exec(b, db, "INSERT INTO "+g.Table+" ("+d.key()+", fence, admitted_at) "+
 					"WITH RECURSIVE s (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM s WHERE n < 1000) "+
-					"SELECT "+fmt.Sprintf(key, "1000 * a.n + b.n")+", a.n FROM s a, s b")
+					"SELECT "+fmt.Sprintf(key, "1000 * a.n + b.n")+", a.n, 1 FROM s a, s b")
 				b.StartTimer()
 				if n, err := g.Prune(b.Context(), db, 0); n != 1_000_000 || err != nil {
 					b.Fatalf("Prune removed %d rows, %v", n, err)

@@ -1,0 +1,90 @@
+package sqlfence
+
+import (
+	"errors"
+	"reflect"
+	"slices"
+	"strconv"
+)
+
+// isRetryable reports whether err asks for a retry.
+func (t Table) isRetryable(err error) bool {
+	switch t.dialect {
+	case Postgres:
+		const serializationFailure, deadlock = "40001", "40P01"
+		return t.hasCode(err, serializationFailure, deadlock)
+	case MySQL:
+		const deadlock, lockTimeout, changedSinceRead = "1213", "1205", "1020"
+		return t.hasCode(err, deadlock, lockTimeout, changedSinceRead)
+	}
+	const busy, lockedSharedCache = "5", "262"
+	return t.hasCode(err, busy, lockedSharedCache)
+}
+
+// mayLackColumn reports whether a missing column causes errors like err.
+func (t Table) mayLackColumn(err error) bool {
+	// SQLite has one code for all mistakes in a statement.
+	return t.hasCode(err, map[string]string{Postgres: "42703", MySQL: "1054", SQLite: "1"}[t.dialect])
+}
+
+// isRefusal reports whether the account lacks a right, or the server lacks a feature.
+func (t Table) isRefusal(err error) bool {
+	switch t.dialect {
+	case Postgres:
+		const noRight, noSchema, unsupported = "42501", "3F000", "0A000"
+		return t.hasCode(err, noRight, noSchema, unsupported)
+	case MySQL:
+		const noDatabaseRight, noTableRight, noGlobalRight, noRightWithBinlog = "1044", "1142", "1227", "1419"
+		const syntax, unsupported = "1064", "1235"
+		return t.hasCode(err, noDatabaseRight, noTableRight, noGlobalRight, noRightWithBinlog, syntax, unsupported)
+	}
+	return false
+}
+
+// hasCode reports whether err, or an error that it wraps, has one of the database's codes.
+func (t Table) hasCode(err error, codes ...string) bool {
+	if err == nil {
+		return false
+	}
+	if list, ok := err.(interface{ Unwrap() []error }); ok {
+		return slices.ContainsFunc(list.Unwrap(), func(err error) bool { return t.hasCode(err, codes...) })
+	}
+	return slices.Contains(codes, t.code(err)) || t.hasCode(errors.Unwrap(err), codes...)
+}
+
+// code returns the code of a driver's error, or "". It goes by the error's shape, so that no driver
+// is imported.
+func (t Table) code(err any) string {
+	switch t.dialect {
+	case Postgres: // pgx and lib/pq
+		if e, ok := err.(interface{ SQLState() string }); ok {
+			return e.SQLState()
+		}
+	case MySQL: // go-sql-driver/mysql
+		if number := field(err, "MySQLError", "Number"); number.CanUint() {
+			return strconv.FormatUint(number.Uint(), 10)
+		}
+	case SQLite:
+		code := field(err, "Error", "code") // modernc.org/sqlite
+		if !code.IsValid() {
+			code = field(err, "Error", "ExtendedCode") // mattn/go-sqlite3
+		}
+		if !code.CanInt() {
+			return ""
+		}
+		if code.Int()&0xff == 5 { // all kinds of SQLITE_BUSY count as one
+			return "5"
+		}
+		return strconv.FormatInt(code.Int(), 10)
+	}
+	return ""
+}
+
+// field returns the field name of err if err is a struct of type typeName, or else the zero Value.
+func field(err any, typeName, name string) reflect.Value {
+	v := reflect.Indirect(reflect.ValueOf(err))
+	if v.Kind() != reflect.Struct || v.Type().Name() != typeName {
+		return reflect.Value{}
+	}
+	return v.FieldByName(name)
+}
