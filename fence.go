@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/godistlock/distlock/internal/guard"
 )
@@ -219,9 +220,10 @@ var errFenceText = fmt.Errorf("%w fence: it must be a bare decimal number from 1
 // can lock out others with a large fence.
 //
 // A client may be paused while it sends the body. RequireFence therefore calls g before next
-// begins, and again after each Read of the body. If the fence has become stale, Read returns an
-// error that matches ErrStaleFence, and next must write nothing. The last check and the write of
-// next are still two steps; see Guard.
+// begins, when next has read the end of the body, and at most once a second while it reads. If the
+// fence has become stale, Read returns an error that matches ErrStaleFence, and next must write
+// nothing. So read the body to its end before you write: a JSON decoder stops earlier. The last
+// check and the write of next are still two steps; see Guard.
 func RequireFence(g Guard, key func(*http.Request) string, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		fence, ok, err := FenceOf(r)
@@ -242,7 +244,7 @@ func RequireFence(g Guard, key func(*http.Request) string, next http.Handler) ht
 			if r.Body != nil && r.Body != http.NoBody {
 				r = r.WithContext(r.Context()) // a copy
 				admit := func() error { return g.Admit(r.Context(), touched, fence) }
-				r.Body = &fencedBody{ReadCloser: r.Body, admit: admit}
+				r.Body = &fencedBody{ReadCloser: r.Body, admit: admit, length: r.ContentLength, checked: time.Now()}
 				defer removeUploads(r)
 			}
 			next.ServeHTTP(w, r)
@@ -266,12 +268,19 @@ func removeUploads(r *http.Request) {
 	}
 }
 
-// fencedBody is a request body that checks the fence after every Read. Any Read may be the last one
-// before the handler writes: a JSON decoder, for example, does not wait for io.EOF.
+// recheckInterval is the least time between two checks inside a body. A check may be a round trip.
+const recheckInterval = time.Second
+
+// fencedBody is a request body that checks the fence at its end, and after recheckInterval. Any
+// Read may be the last one before the handler writes, so the check comes before it gets the data.
 type fencedBody struct {
 	io.ReadCloser
-	admit func() error
-	err   error // the error of the first check that failed
+	admit   func() error
+	length  int64     // the announced number of bytes, or -1
+	read    int64     // the number of bytes so far
+	checked time.Time // when the last check ended
+	ended   bool      // the end was checked, and no byte has come since
+	err     error     // the error of the first check that failed
 }
 
 func (b *fencedBody) Read(p []byte) (int, error) {
@@ -279,8 +288,15 @@ func (b *fencedBody) Read(p []byte) (int, error) {
 		return 0, b.err
 	}
 	n, err := b.ReadCloser.Read(p)
-	if b.err = b.admit(); b.err != nil {
-		return 0, b.err
+	b.read += int64(n)
+	b.ended = b.ended && n == 0
+	// A handler that has all announced bytes need not wait for io.EOF.
+	atEnd := errors.Is(err, io.EOF) || n > 0 && b.read == b.length
+	if atEnd && !b.ended || time.Since(b.checked) >= recheckInterval {
+		if b.err = b.admit(); b.err != nil {
+			return 0, b.err
+		}
+		b.checked, b.ended = time.Now(), b.ended || atEnd
 	}
 	return n, err
 }

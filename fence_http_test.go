@@ -2,6 +2,7 @@ package distlock
 
 import (
 	"bufio"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -12,10 +13,12 @@ import (
 	"net/http/httptest"
 	"net/url"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -221,6 +224,58 @@ func TestRequireFenceRejectsAPausedHolder(t *testing.T) {
 	}
 }
 
+type guardFunc func() error
+
+func (g guardFunc) Admit(context.Context, string, Fence) error { return g() }
+
+// The handler reads 100 bytes one by one, and each takes the same time.
+func TestRequireFenceSpacesItsChecks(t *testing.T) {
+	const ms = time.Millisecond
+	for name, c := range map[string]struct {
+		length, reads  int64
+		pace, guarding time.Duration
+		want           []int64 // the number of bytes that the handler has at each check
+	}{
+		"fast":                   {length: 100, reads: 102, want: []int64{0, 99}},
+		"fast, chunked":          {length: -1, reads: 102, want: []int64{0, 100}},
+		"without reading io.EOF": {length: 100, reads: 100, want: []int64{0, 99}},
+		"longer than announced":  {length: 10, reads: 102, want: []int64{0, 9, 100}},
+		"slow":                   {length: 100, reads: 102, pace: 25 * ms, want: []int64{0, 39, 79, 99}},
+		"paused":                 {length: -1, reads: 2, pace: time.Second, want: []int64{0, 0, 1}},
+		"a slow guard":           {length: 100, reads: 102, guarding: 2 * time.Second, want: []int64{0, 99}},
+	} {
+		// Each check in turn finds the fence stale, and at last none.
+		for stale := 2; stale <= len(c.want)+1; stale++ {
+			synctest.Test(t, func(t *testing.T) {
+				var got []int64
+				var read int64
+				var last error
+				g := guardFunc(func() error {
+					time.Sleep(c.guarding)
+					if got = append(got, read); len(got) == stale {
+						return ErrStaleFence
+					}
+					return nil
+				})
+				r := httptest.NewRequest(http.MethodPut, "/a", strings.NewReader(strings.Repeat("x", 100)))
+				r.Header.Set(FenceHeader, "7")
+				r.ContentLength = c.length
+				RequireFence(g, nil, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+					for range c.reads {
+						time.Sleep(c.pace)
+						n, err := r.Body.Read(make([]byte, 1))
+						read, last = read+int64(n), err
+					}
+				})).ServeHTTP(httptest.NewRecorder(), r)
+				want, rejected := c.want[:min(stale, len(c.want))], stale <= len(c.want)
+				if !slices.Equal(got, want) || errors.Is(last, ErrStaleFence) != rejected || rejected && read != want[stale-1] {
+					t.Errorf("%s, stale at check %d: checks after %v bytes, want %v; %d bytes read, %v", name, stale, got, want, read, last)
+				}
+			})
+		}
+	}
+}
+
 // httpCounter is a handler that relies on RequireFence alone.
 type httpCounter struct {
 	atomic.Int64
@@ -254,10 +309,14 @@ func counterGet(fence int) string {
 
 // counterPut returns a request with random padding that is either chunked or of a known length.
 func counterPut(random *rand.Rand, fence int, value int64) (head, body string) {
-	target := []string{"/n", "/n?drain"}[random.IntN(2)]
+	padding, chunked := random.IntN(2)*1000, random.IntN(2) == 0
+	target := "/n?drain"
+	if padding == 0 && !chunked && random.IntN(2) == 0 { // the decoder reads it all
+		target = "/n"
+	}
 	head = fmt.Sprintf("PUT %s HTTP/1.1\r\nHost: a\r\nDistlock-Fence: %d\r\n", target, fence)
-	body = fmt.Sprintf("[%*d]%*s", random.IntN(1000), value, random.IntN(2)*1000, "")
-	if random.IntN(2) == 0 {
+	body = fmt.Sprintf("[%*d]%*s", random.IntN(1000), value, padding, "")
+	if !chunked {
 		return head + fmt.Sprintf("Content-Length: %d\r\n\r\n", len(body)), body
 	}
 	body = fmt.Sprintf("%x\r\n%s\r\n0\r\n\r\n", len(body), body)
