@@ -24,6 +24,7 @@ func (c *Cluster) Status() Status {
 	}
 	for _, x := range c.node.RejectedPeers() {
 		s.Rejected = append(s.Rejected, RejectedPeer(x))
+		s.Strangers = append(s.Strangers, Stranger(x))
 	}
 	if err := c.unready(); err != nil {
 		s.Reason = err.Error()
@@ -85,6 +86,10 @@ type Status struct {
 
 	// Rejected are the peers whose connections were rejected in the last minutes; at most 128.
 	Rejected []RejectedPeer
+	// Strangers has the same entries as Rejected.
+	//
+	// Deprecated: Use Rejected.
+	Strangers []Stranger
 }
 
 // RejectedPeer is a process whose connection was rejected, by this process or by the other one. The
