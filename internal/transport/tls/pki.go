@@ -1,6 +1,8 @@
 package tls
 
 import (
+	"bytes"
+	"cmp"
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/ed25519"
@@ -125,39 +127,69 @@ func (p *pki) roots(server bool) (*x509.CertPool, time.Time) {
 	return pool, time.Now()
 }
 
-// verify checks a chain in the order in which it was sent. It first looks for the signature of a
-// trusted root, so an attacker's chain causes no further checks. Package x509 alone would search
-// all paths through the attacker's certificates.
+// verify checks the first certificate of chain. The others may come in any order. Package x509
+// alone would search all paths through an attacker's certificates, with keys of the attacker's
+// choice. So it gets only the certificates that descend from a root.
 func (p *pki) verify(chain []*x509.Certificate, server bool) error {
 	roots, now := p.roots(server)
 	opts := x509.VerifyOptions{Roots: roots, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}
-	anchored := -1 // the first certificate that a root has signed
-	for i, cert := range chain {
-		_, err := cert.Verify(opts)
-		if err == nil {
-			anchored = i
-			break
-		}
-		if unknown := (x509.UnknownAuthorityError{}); !errors.As(err, &unknown) {
-			return err
-		}
-	}
-	if anchored < 0 {
-		return x509.UnknownAuthorityError{Cert: chain[0]}
+	genuine, err := descendants(chain, opts)
+	if err != nil {
+		return err
 	}
 	opts.Intermediates = x509.NewCertPool()
-	for i := anchored; i > 0; i-- {
-		if err := chain[i-1].CheckSignatureFrom(chain[i]); err != nil {
-			return fmt.Errorf("certificate %d of the chain is not signed by the next: %w", i, err)
-		}
-		opts.Intermediates.AddCert(chain[i])
+	for _, cert := range genuine {
+		opts.Intermediates.AddCert(cert)
 	}
 	opts.KeyUsages = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}
 	if server {
 		opts.KeyUsages = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
 	}
-	_, err := chain[0].Verify(opts)
+	_, err = chain[0].Verify(opts)
 	return err
+}
+
+// descendants returns the certificates of chain that descend from opts.Roots, or an error if
+// chain[0] is not among them. It works from the roots down, so it computes only with the keys of
+// real authorities. It checks a certificate at most once with each key of the issuer that it names.
+func descendants(chain []*x509.Certificate, opts x509.VerifyOptions) (genuine []*x509.Certificate, _ error) {
+	type authority struct{ name, key string }
+	of := func(c *x509.Certificate) authority {
+		return authority{string(c.RawSubject), string(c.RawSubjectPublicKeyInfo)}
+	}
+	tried := map[authority]bool{}
+	var rest []*x509.Certificate
+	var fault error // the first other than an unknown issuer, such as an expired certificate
+	for _, cert := range chain {
+		paths, err := cert.Verify(opts)
+		if err != nil {
+			rest = append(rest, cert)
+			if fault == nil && !errors.As(err, new(x509.UnknownAuthorityError)) {
+				fault = err
+			}
+			continue
+		}
+		genuine = append(genuine, cert)
+		tried[of(paths[0][len(paths[0])-1])] = true // Verify tries this root for all
+	}
+	for i := 0; i < len(genuine); i++ { // genuine grows
+		issuer := genuine[i]
+		if tried[of(issuer)] {
+			continue
+		}
+		tried[of(issuer)] = true
+		rest = slices.DeleteFunc(rest, func(cert *x509.Certificate) bool {
+			signed := bytes.Equal(cert.RawIssuer, issuer.RawSubject) && cert.CheckSignatureFrom(issuer) == nil
+			if signed {
+				genuine = append(genuine, cert)
+			}
+			return signed
+		})
+	}
+	if !slices.Contains(genuine, chain[0]) {
+		return nil, cmp.Or(fault, error(x509.UnknownAuthorityError{Cert: chain[0]}))
+	}
+	return genuine, nil
 }
 
 // proves checks that the peer's name is one of leaf's DNS names. Wildcards do not match, because

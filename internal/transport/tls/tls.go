@@ -22,7 +22,7 @@ const protocol = "distlock/1"
 // Limits on a peer's handshake.
 const (
 	// Certificates: a leaf, intermediate authorities and, as some servers send it, the root.
-	maxChain     = 5
+	maxChain     = 8
 	maxRSABits   = 8192     // for each key in a chain; other key types have fixed sizes
 	maxHandshake = 32 << 10 // bytes read from an unauthenticated peer
 

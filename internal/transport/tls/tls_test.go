@@ -282,8 +282,7 @@ func fromTLS(t testing.TB, c *tls.Config) *Credentials {
 	return creds
 }
 
-// Intermediate authorities are accepted in the order from the leaf to the root, and nothing else
-// beside them.
+// TLS 1.3 allows the certificates after the first in any order, and others among them.
 func TestOwnPKIWithIntermediateAuthorities(t *testing.T) {
 	root := testpki.New(t)
 	upper := root.Intermediate(t)
@@ -292,6 +291,15 @@ func TestOwnPKIWithIntermediateAuthorities(t *testing.T) {
 	rejected := testpki.New(t).Issue(t, time.Now().Add(time.Hour), testpki.Both, "m")
 	creds := fromTLS(t, &tls.Config{Certificates: []tls.Certificate{leaf}, RootCAs: root.Pool})
 	l, m, u, r, x := leaf.Certificate[0], lower.DER(), upper.DER(), root.DER(), rejected.Certificate[0]
+	deep, long := root, [][]byte{nil} // from the root down, after the leaf
+	for range 7 {
+		deep = deep.Intermediate(t)
+		long = append(long, deep.DER())
+	}
+	long[0] = deep.Issue(t, time.Now().Add(time.Hour), testpki.Both, "m").Certificate[0]
+	expired := root.Issue(t, time.Now().Add(-time.Minute), testpki.Both, "old").Certificate[0]
+	namesake := testpki.New(t).Intermediate(t) // has the name of upper
+	forged := namesake.Issue(t, time.Now().Add(time.Hour), testpki.Both, "m").Certificate[0]
 	for _, c := range []struct {
 		name  string
 		chain [][]byte
@@ -299,7 +307,16 @@ func TestOwnPKIWithIntermediateAuthorities(t *testing.T) {
 	}{
 		{"to the root", [][]byte{l, m, u}, true},
 		{"with the root", [][]byte{l, m, u, r}, true},
-		{"in another order", [][]byte{l, u, m}, false},
+		{"in another order", [][]byte{l, u, m}, true},
+		{"the root first", [][]byte{l, r, m, u}, true},
+		{"with duplicates", [][]byte{l, u, m, u, m}, true},
+		{"with unrelated ones", [][]byte{l, expired, x, m, namesake.DER(), u}, true},
+		{"two authorities of one name", [][]byte{l, root.Intermediate(t).DER(), u, m}, true},
+		{"of eight", long, true},
+		{"of nine", append(long, r), false},
+		{"the leaf is not first", [][]byte{x, l, m, u}, false},
+		{"below a namesake", [][]byte{forged, namesake.DER(), u}, false},
+		{"expired", [][]byte{expired, m, u}, false},
 		{"one is missing", [][]byte{l, u}, false},
 		{"alone", [][]byte{l}, false},
 		{"a rejected with authorities that it has seen", [][]byte{x, m, u}, false},
@@ -346,13 +363,23 @@ func TestHostileChainsAreCheap(t *testing.T) {
 	}
 	one := time.Since(began)
 	leaf := ca.Issue(t, time.Now().Add(time.Hour), testpki.Both, "m")
-	for name, creds := range map[string]*Credentials{
-		"secret": fromSecrets(t, strings.Repeat("1", 44)), "PKI": fromTLS(t, &tls.Config{Certificates: []tls.Certificate{leaf}, RootCAs: ca.Pool}),
+	pki := fromTLS(t, &tls.Config{Certificates: []tls.Certificate{leaf}, RootCAs: ca.Pool})
+	seen, err := x509.ParseCertificate(ca.Intermediate(t).DER()) // any dialer can see it
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, c := range map[string]struct {
+		creds *Credentials
+		chain []*x509.Certificate
+	}{
+		"secret":                    {fromSecrets(t, strings.Repeat("1", 44)), chain},
+		"PKI":                       {pki, chain},
+		"PKI with a real authority": {pki, append(chain[:maxChain-1:maxChain-1], seen)},
 	} {
 		fastest := time.Hour
 		for range 5 { // the machine may be busy
 			began := time.Now()
-			if creds.verify(chain, true) == nil {
+			if c.creds.verify(c.chain, true) == nil {
 				t.Fatalf("%s: accepted", name)
 			}
 			fastest = min(fastest, time.Since(began))
