@@ -45,7 +45,7 @@ func run(order func(distlock.Locker) http.Handler) {
 	flag.BoolVar(&cfg.Insecure, "insecure", false, "allow a -bind that other machines can reach without DISTLOCK_SECRET, so without authentication")
 	flag.DurationVar(&cfg.JoinTimeout, "join", 30*time.Second, "how long to wait for the other shops")
 	peers := flag.String("peers", "", "comma-separated -bind addresses of the other shops, or DNS names for them (default: run alone)")
-	web := flag.String("http", "127.0.0.1:8081", "the shop's address")
+	web := flag.String("http", "127.0.0.1:8081", "the shop's address, which also answers /livez and /readyz")
 	status := flag.String("status", "127.0.0.1:0", "the address of /livez, /readyz and /status, which customers must not reach; port 0: a free one")
 	grace := flag.Duration("grace", 20*time.Second, "how long requests may run after SIGTERM; leaving takes up to 10s more")
 	check := flag.String("check", "", "only get this URL, and fail unless the answer is 200: a health check where there is no curl")
@@ -80,6 +80,8 @@ func run(order func(distlock.Locker) http.Handler) {
 	joined.Store(locker.Handler())
 	mux := http.NewServeMux()
 	mux.Handle("POST /order", order(locker))
+	mux.Handle("GET /livez", withoutReason(locker.Handler()))
+	mux.Handle("GET /readyz", withoutReason(locker.Handler()))
 	shop := &http.Server{Addr: *web, Handler: mux}
 	go func() { failed <- shop.ListenAndServe() }() // ended by Shutdown
 	log.Printf("shop %s on http://%s, locks on %s, status on http://%s/status", locker.Status().Name, *web, locker.Status().Addr, listener.Addr())
@@ -109,6 +111,31 @@ func whileJoining(joined *atomic.Value) http.Handler {
 			http.Error(w, "still joining: the log names the missing processes", http.StatusServiceUnavailable)
 		}
 	})
+}
+
+// withoutReason hides why a health check fails, because the reason names other processes.
+func withoutReason(health http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		health.ServeHTTP(&silentFailure{ResponseWriter: w}, r)
+	})
+}
+
+// silentFailure drops the body of a response whose status is not 200.
+type silentFailure struct {
+	http.ResponseWriter
+	failed bool
+}
+
+func (w *silentFailure) WriteHeader(code int) {
+	w.failed = code != http.StatusOK
+	w.ResponseWriter.WriteHeader(code)
+}
+
+func (w *silentFailure) Write(p []byte) (int, error) {
+	if w.failed {
+		return len(p), nil
+	}
+	return w.ResponseWriter.Write(p)
 }
 
 // order sells one item. The lock keeps all other processes from selling at the same time.

@@ -222,8 +222,9 @@ func TestCheck(t *testing.T) {
 	shop.waitUntilServing(t)
 	for url, good := range map[string]bool{
 		shop.status + "/readyz": true, shop.status + "/livez": true, shop.status + "/status": true, shop.status + "/nowhere": false,
+		shop.web + "/readyz": true, shop.web + "/livez": true,
 		// Customers do not see the cluster.
-		shop.web + "/readyz": false, shop.web + "/livez": false, shop.web + "/status": false,
+		shop.web + "/status": false, shop.web + "/keys": false, shop.web + "/": false,
 	} {
 		output, err := start(t, "main", "", "-check", "http://"+url).exit()
 		if (err == nil) != good {
