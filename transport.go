@@ -2,8 +2,10 @@ package distlock
 
 import (
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"net"
+	"net/netip"
 
 	"github.com/godistlock/distlock/internal/address"
 	"github.com/godistlock/distlock/internal/clock"
@@ -129,7 +131,7 @@ func (t *transport) nodeConfig(lifetime context.Context, s *settings, env enviro
 	id := t.identity
 	id.Group = s.Group
 	return node.Config{
-		Name: s.Name, Group: s.Group, Instance: wire.NewUUID(), Addr: s.Advertise, Proof: proof,
+		Name: s.Name, Group: s.Group, Instance: wire.NewUUID(), Addr: s.Advertise, Proof: provenAt(proof, s.Advertise),
 		Listener: t.listener, Packets: t.packets, Dial: env.Network.Dial, Full: env.Network.Full, Credentials: s.Credentials,
 		Dir: s.DataDir, Identity: id,
 		SessionTTL: s.SessionTTL,
@@ -142,3 +144,24 @@ func (t *transport) nodeConfig(lifetime context.Context, s *settings, env enviro
 // namesProven reports whether a PKI authenticates the members' names. With a Secret, each process
 // issues its own certificate and can claim any name.
 func (s *settings) namesProven() bool { return s.TLS != nil }
+
+// provenAt returns p for a process that advertises addr. The result matches only proofs for the
+// same address. Machines that were cloned from one memory snapshot agree in everything else.
+//
+// The address becomes a part of the identifiers that wire.Proof.ProvesDead compares. That rule is
+// applied to the log, so it must be the same in all releases. An identifier stays as it is where it
+// can, so that it also matches the proof of a release that adds no address.
+func provenAt(p wire.Proof, addr string) wire.Proof {
+	if own, err := netip.ParseAddrPort(addr); err == nil && address.Loopback(own.Addr()) {
+		return p // the cluster is on one machine
+	}
+	sum := sha256.Sum256([]byte(addr)) // addr itself could exceed wire.MaxID
+	suffix := fmt.Sprintf(" at %x", sum[:12])
+	if p.NetNS != "" && p.Bound != addr { // NetNS counts only together with Bound
+		p.NetNS += suffix
+	}
+	if p.Dir != "" {
+		p.Dir += suffix
+	}
+	return p
+}
