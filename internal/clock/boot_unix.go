@@ -1,3 +1,5 @@
+//go:build linux || darwin
+
 package clock
 
 import (
@@ -8,11 +10,11 @@ import (
 
 type boot struct{}
 
-// Boot returns CLOCK_BOOTTIME, a monotonic clock that keeps running while the machine is suspended.
+// Boot returns a monotonic clock that keeps running while the machine is suspended.
 func Boot() Clock {
 	var ts unix.Timespec
-	// The call fails on kernels before 2.6.39, and in sandboxes that forbid it.
-	if unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts) != nil {
+	// The call fails on Linux before 2.6.39, and in sandboxes that forbid it.
+	if unix.ClockGettime(bootID, &ts) != nil {
 		return Monotonic()
 	}
 	return boot{}
@@ -20,12 +22,12 @@ func Boot() Clock {
 
 func (boot) Now() time.Duration {
 	var ts unix.Timespec
-	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {
+	if err := unix.ClockGettime(bootID, &ts); err != nil {
 		// This cannot happen: the call has no state, and it succeeded in Boot.
-		panic("distlock: CLOCK_BOOTTIME has stopped working: " + err.Error())
+		panic("distlock: the boot clock has stopped working: " + err.Error())
 	}
 	return time.Duration(ts.Nano())
 }
 
-// systemCall marks the clock for NewEstimate. Go has no fast path (vDSO) for CLOCK_BOOTTIME.
+// systemCall marks the clock for NewEstimate. Go has no fast path (vDSO) for this clock.
 func (boot) systemCall() {}

@@ -1,6 +1,6 @@
 // Package clock is the only source of time for deadlines. The deadline of a lock must count the
-// time during which the machine was suspended. The monotonic clocks of Go and Linux do not count
-// that time.
+// time during which the machine was suspended. On Linux and macOS, Go's monotonic clock does not
+// count that time.
 package clock
 
 import "time"
@@ -12,8 +12,8 @@ type Clock interface {
 
 type monotonic struct{ start time.Time }
 
-// Monotonic returns Go's monotonic clock. This clock stops while the machine is suspended, and
-// follows virtual time in tests.
+// Monotonic returns Go's monotonic clock. This clock may stop while the machine is suspended,
+// and follows virtual time in tests.
 func Monotonic() Clock { return monotonic{time.Now()} }
 
 func (m monotonic) Now() time.Duration { return time.Since(m.start) }
