@@ -185,7 +185,7 @@ func replaceFile(path string, write func(*os.File) error) error {
 	if err = errors.Join(err, f.Close()); err != nil {
 		return err
 	}
-	if err := os.Rename(path+newSuffix, path); err != nil {
+	if err := rename(path+newSuffix, path); err != nil {
 		return err
 	}
 	return syncDir(filepath.Dir(path))
