@@ -13,8 +13,7 @@
 name: shop
 
 x-shop: &shop
-  image: shop
-  build:
+  build: # no "image": each shop gets its own tag, because parallel builds of one tag can fail
     context: ../..
     dockerfile: examples/http/Dockerfile
   command:

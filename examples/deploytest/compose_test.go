@@ -62,6 +62,7 @@ func TestCompose(t *testing.T) {
 		{"    volumes: [\"shop-2:/data\"]", "    volumes: [\"shop-2:/date\"]", "not below"},
 		{"-data=/data/locks", "-data=/data", "not below"},
 		{"hostname: shop-2", "hostname: shop-1", "share"},
+		{"x-shop: &shop\n", "x-shop: &shop\n  image: shop\n", "share the image"},
 		{"context: ../..", "context: ..", "build"},
 		{"dockerfile: examples/http/Dockerfile", "dockerfile: Dockerfile", "build"},
 		{"restart: unless-stopped", "restart: \"no\"", "restart"},
@@ -100,6 +101,9 @@ func checkProject(p *types.Project, img *image) (faults []string) {
 		faults = append(faults, append(more, c.check(len(p.Services))...)...)
 		faults = append(faults, checkService(s, c, img)...)
 		own("hostname "+s.Hostname, name)
+		if s.Build != nil && s.Image != "" { // builds run in parallel, and fail if they write one tag
+			own("the image "+s.Image, name)
+		}
 		for _, v := range s.Volumes {
 			own("volume "+v.Source, name)
 		}
