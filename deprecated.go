@@ -7,11 +7,6 @@ import (
 	"io"
 )
 
-// Stranger is a process whose connection was rejected.
-//
-// Deprecated: Use RejectedPeer, which has the same fields.
-type Stranger RejectedPeer
-
 // Backup writes nothing. Its error matches errors.ErrUnsupported, or ErrClosed if the Cluster has
 // stopped.
 //

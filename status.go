@@ -104,6 +104,11 @@ type RejectedPeer struct {
 	Last     time.Time
 }
 
+// Stranger is a process whose connection was rejected.
+//
+// Deprecated: Use RejectedPeer, which has the same fields.
+type Stranger RejectedPeer
+
 // Member is a process of the cluster, as this process sees it.
 type Member struct {
 	Name, Addr string
