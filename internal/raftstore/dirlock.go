@@ -29,9 +29,10 @@ type DirLock struct {
 // LockDir locks dir, and creates it if necessary. It does not wait: if another process holds the
 // lock, the error matches ErrLocked and names that process if possible.
 //
-// LockDir refuses a directory that contains foreign files and no identity file. It also refuses a
-// directory if the directory or one of our files belongs to another user or is writable by every
-// user. It writes nothing to a refused directory, and leaves nothing behind after an error.
+// LockDir refuses a directory that needs the converter, or that contains foreign files and no
+// identity file. It also refuses a directory if the directory or one of our files belongs to
+// another user or is writable by every user. It writes nothing to a refused directory, and leaves
+// nothing behind after an error.
 func LockDir(dir string) (*DirLock, error) {
 	made := missingDirs(dir)
 	l, err := lockDir(dir)
@@ -66,6 +67,9 @@ func removeEmpty(dirs []string) {
 func lockDir(dir string) (*DirLock, error) {
 	if err := os.MkdirAll(dir, dirMode); err != nil {
 		return nil, dirError(dir, err)
+	}
+	if err := checkNotEarlier(dir); err != nil {
+		return nil, err
 	}
 	if err := checkNotForeign(dir); err != nil {
 		return nil, err
