@@ -55,8 +55,8 @@ var forbidden = []struct {
 	{"one port", "net.DialTimeout", nil},
 	{"the application's process", "signal.Notify", nil},
 	{"the application's process", "signal.NotifyContext", []string{"cluster.go"}},
-	{"the application's process", "os.Stdout", []string{"cmd/distlock/main.go", "internal/dashboard/browser/scene/main.go"}},
-	{"the application's process", "os.Stderr", []string{"cmd/distlock/main.go"}},
+	{"the application's process", "os.Stdout", []string{"cmd/distlock/main.go", "cmd/distlock-convert/main.go", "internal/dashboard/browser/scene/main.go"}},
+	{"the application's process", "os.Stderr", []string{"cmd/distlock/main.go", "cmd/distlock-convert/main.go"}},
 	{"the application's process", "slog.Default", nil},
 }
 

@@ -1,0 +1,21 @@
+package main
+
+import (
+	"errors"
+	"os"
+
+	"golang.org/x/sys/windows"
+)
+
+// lockShared locks f until it is closed. It returns errInUse if a process holds the lock.
+func lockShared(f *os.File) error {
+	lockedByte := &windows.Overlapped{OffsetHigh: 1 << 30} // the byte that the library locks
+	err := windows.LockFileEx(windows.Handle(f.Fd()), windows.LOCKFILE_FAIL_IMMEDIATELY, 0, 1, 0, lockedByte)
+	if errors.Is(err, windows.ERROR_LOCK_VIOLATION) {
+		return errInUse
+	}
+	return os.NewSyscallError("LockFileEx", err)
+}
+
+// syncDir does nothing, because Windows cannot sync a directory.
+func syncDir(string) error { return nil }
