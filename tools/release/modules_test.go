@@ -7,6 +7,7 @@ import (
 	"path"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -15,7 +16,12 @@ import (
 	"golang.org/x/mod/zip"
 )
 
-const library = "github.com/godistlock/distlock"
+const (
+	library = "github.com/godistlock/distlock"
+	// converter is the directory of a published command. It has no API, and "go run" builds it with
+	// exactly the version of the library that it requires.
+	converter = "cmd/distlock-convert"
+)
 
 var (
 	root      = must(filepath.Abs("../.."))
@@ -23,7 +29,7 @@ var (
 )
 
 func TestPublishedModulesRequireTheNewestVersionWithoutReplace(t *testing.T) {
-	for _, dir := range published() {
+	for _, dir := range append(published(), converter) {
 		mod := must(modfile.Parse(dir, []byte(read(root, dir, "go.mod")), nil))
 		if got, want := mod.Module.Mod.Path, path.Join(library, dir); got != want {
 			t.Errorf("%s/go.mod names the module %s, want %s", dir, got, want)
@@ -64,7 +70,7 @@ func main() {
 
 func TestGoGetWorksFromAModuleProxy(t *testing.T) {
 	proxy := t.TempDir()
-	for _, dir := range published() {
+	for _, dir := range append(published(), converter) {
 		publish(t, proxy, dir)
 	}
 	downloads := strings.TrimSpace(run(t, root, nil, "go", "env", "GOMODCACHE")) + "/cache/download"
@@ -85,6 +91,14 @@ func TestGoGetWorksFromAModuleProxy(t *testing.T) {
 			}
 		})
 	}
+	t.Run(path.Base(converter), func(t *testing.T) {
+		downloadDependencies(t, ".") // the converter has no others
+		command := []string{"go", "run", path.Join(library, converter) + "@latest", "-h"}
+		if !releasing {
+			command = slices.Insert(command, 2, "-n") // resolves the imports, but compiles nothing
+		}
+		run(t, t.TempDir(), env, command...)
+	})
 }
 
 // downloadDependencies adds the dependencies of the module in dir to the real module cache.
@@ -125,7 +139,7 @@ func publish(t *testing.T, proxy, dir string) {
 	write(t, archive.String(), into, m.Version+".zip")
 }
 
-// published returns the directories of the published modules, relative to root.
+// published returns the directories of the modules that users import, relative to root.
 func published() []string {
 	dirs := []string{"."}
 	for _, file := range must(filepath.Glob(root + "/contrib/*/go.mod")) {

@@ -8,7 +8,7 @@ import (
 // The script runs in a small repository with a fake CI.
 func TestReleasePrintsTagsOnlyIfAllChecksPass(t *testing.T) {
 	for name, c := range map[string]struct{ before, version, want string }{
-		"ready":            {"", "v0.2.0", `:\ngit tag v0.2.0 .*\ngit tag contrib/a/v0.2.0 .*\n$`},
+		"ready":            {"", "v0.2.0", `:\ngit tag v0.2.0 .*\ngit tag contrib/a/v0.2.0 .*\ngit tag cmd/b/v0.2.0 .*\n$`},
 		"no version":       {"", "", `CHANGELOG.md is v0.2.0\nfailed\n$`},
 		"old version":      {"", "v0.1.0", `CHANGELOG.md is v0.2.0\nfailed\n$`},
 		"untracked file":   {"touch new", "v0.2.0", `new\nfailed\n$`},
@@ -25,6 +25,7 @@ func TestReleasePrintsTagsOnlyIfAllChecksPass(t *testing.T) {
 			write(t, "#!/bin/sh\ntest $DISTLOCK_RELEASE\n", dir, ".ci/run")
 			write(t, "## v0.2.0\n## v0.1.0\n", dir, "CHANGELOG.md")
 			write(t, "", dir, "contrib/a/go.mod")
+			write(t, "", dir, "cmd/b/go.mod")
 			write(t, "", dir, "contrib/storetest/go.mod")
 			shell("git init; git config user.name test; git config user.email test@example.com")
 			shell("git add .; git commit -m first; " + c.before)
