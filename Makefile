@@ -1,6 +1,6 @@
 # Commands for contributors. The CI steps are defined in .ci/run.
 # "make help" prints the comments that start with "##".
-.PHONY: help test race lint vet vulncheck format fuzz hostile-input flood chaos operators jobs faults power-loss first-start fleet no-elections rolling-versions netns restarts ci demo page screenshots fencing-servers galera recipes fencing-cost shop deploy bench bench-peers gobench monitoring api tidy release clean
+.PHONY: help test race lint vet vulncheck format fuzz hostile-input flood chaos operators jobs faults power-loss first-start fleet no-elections compat netns restarts ci demo page screenshots fencing-servers galera recipes fencing-cost shop deploy bench bench-peers gobench monitoring tidy release clean
 .DEFAULT_GOAL := help
 
 ## List the targets.
@@ -101,21 +101,11 @@ fleet:
 no-elections:
 	DISTLOCK_NO_ELECTIONS=$${DISTLOCK_NO_ELECTIONS:-1h} .ci/run no-elections
 
-# FORMAT_COMMIT is the last commit that changed the log format or the messages without a new
-# version number. Such changes are allowed until the first release. Update it after each one.
-FORMAT_COMMIT := 820364c
-REF ?= $(FORMAT_COMMIT)
-
-# In older commits, proctest is in internal/proctest.
-## Upgrade processes from an earlier commit to the current code, one at a time and
-## under load (30 s). REF selects a commit other than FORMAT_COMMIT; it must have
-## the same log format.
-rolling-versions:
-	@set -e; dir=$$(mktemp -d); trap 'rm -rf "$$dir"' EXIT; trap 'exit 130' INT TERM; \
-	git archive --format=tar -o "$$dir/old.tar" $(REF); mkdir "$$dir/old"; tar -x -f "$$dir/old.tar" -C "$$dir/old"; \
-	pkg=internal/test/proctest; [ -d "$$dir/old/$$pkg" ] || pkg=internal/proctest; \
-	go -C "$$dir/old" test -c -o "$$dir/old-member" "./$$pkg"; \
-	DISTLOCK_OLD_MEMBER="$$dir/old-member" go test -v -count=1 -timeout 20m -run TestRollingVersions ./internal/test/proctest
+## Check that the programs and the data of each release in tests/compat/releases.txt
+## work with this code, and update real processes from it and back. Needs the git
+## history. Missing servers come from Debian packages.
+compat:
+	.ci/run compat
 
 ## Test DNS, new addresses, kills and partitions with real processes in network
 ## namespaces (1 to 2 min). Needs Linux, and root or user namespaces.
@@ -196,11 +186,6 @@ gobench:
 ## Test the Prometheus and OpenTelemetry adapters, and the alert rules.
 monitoring:
 	.ci/run monitoring
-
-## Record the public API in tools/release/api. A removed line is an incompatible
-## change.
-api:
-	go -C tools test -count=1 -run TestAPIStaysCompatible ./release -update
 
 ## Require the newest version of CHANGELOG.md in all modules, and run go mod tidy
 ## in the published adapters.

@@ -11,9 +11,11 @@ concurrency:
 jobs:
   run:
     runs-on: ubuntu-latest
-    timeout-minutes: 30
+    timeout-minutes: 40
     steps:
       - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # the step compat builds earlier commits
       - uses: actions/setup-go@v5
         with:
           go-version: "1.26.x"
@@ -23,4 +25,5 @@ jobs:
             examples/*/go.sum
             contrib/*/go.sum
             internal/sqltest/go.sum
+            tests/compat/go.sum
       - run: .ci/run

@@ -135,7 +135,7 @@ func librarySources(t *testing.T) map[string]*ast.File {
 		switch {
 		case err != nil:
 			return err
-		case d.IsDir() && (path == "examples" || path == "tools" || path == "internal/bench" || path == "internal/test/simnet" || path == ".git"):
+		case d.IsDir() && (path == "examples" || path == "tools" || path == "tests" || path == "internal/bench" || path == "internal/test/simnet" || path == ".git"):
 			return fs.SkipDir
 		case d.IsDir() || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go"):
 			return nil

@@ -14,9 +14,6 @@
 //
 // DISTLOCK_FLOOD (make flood) is the duration of each kind of connection flood.
 //
-// DISTLOCK_OLD_MEMBER (make rolling-versions) names the test binary of an earlier commit. The test
-// replaces its processes with current ones, one at a time.
-//
 // DISTLOCK_NETNS=1 (make netns) gives each process its own network namespace, with DNS and
 // partitions.
 package proctest

@@ -65,7 +65,6 @@ type member struct {
 	addr      string
 	web       string // address of /readyz; "" if it serves no HTTP
 	noVote    bool   // sets Config.NoVote
-	exe       string // the binary of its next process
 	instances int
 	*instance // the current instance
 }
@@ -107,12 +106,8 @@ func emptyFleet(t *testing.T, expect int, durable bool, ttl time.Duration) *flee
 // add adds a member with a new name, without starting it.
 func (f *fleet) add() *member {
 	f.t.Helper()
-	exe, err := os.Executable()
-	if err != nil {
-		f.t.Fatal(err)
-	}
 	f.names++
-	m := &member{fleet: f, name: fmt.Sprintf("m%d", f.names), exe: exe}
+	m := &member{fleet: f, name: fmt.Sprintf("m%d", f.names)}
 	f.members = append(f.members, m)
 	return m
 }
@@ -198,7 +193,11 @@ func (m *member) spawn() {
 		t.Fatal(err)
 	}
 	defer log.Close() // the child has its own descriptor
-	l.cmd = exec.Command(m.exe)
+	exe, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	l.cmd = exec.Command(exe)
 	l.cmd.Env = append(os.Environ(), memberEnv+"=1")
 	l.cmd.Stderr = log
 	// The kernel resumes or ends a paused process in an orphaned process group.

@@ -86,12 +86,7 @@ func (p *process) execute(c command) answer {
 			take = p.cluster.TryLock
 		}
 		var l *distlock.Lock
-		if c.Options != nil && c.Options.Also != "" {
-			l, err = p.cluster.LockAll(ctx, []string{c.Key, c.Options.Also}, c.Options.options()...)
-		} else {
-			l, err = take(ctx, c.Key, c.options()...)
-		}
-		if err == nil {
+		if l, err = take(ctx, c.Key, c.options()...); err == nil {
 			a.Fence, a.Handle = uint64(l.Fence()), string(l.Handle())
 			p.mu.Lock()
 			p.held[c.Key] = l
@@ -112,8 +107,6 @@ func (p *process) execute(c command) answer {
 		a.Stats = &st
 	case "used":
 		a.Used, err = processorTime()
-	case "downgrade":
-		err = p.lock(c.Key).Downgrade(ctx)
 	case "take", "keep":
 		err = p.takeFor(ctx, c)
 	case "adopt":

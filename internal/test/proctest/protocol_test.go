@@ -90,12 +90,11 @@ func (a lockOptions) mode() mode {
 	return exclusive
 }
 
-// command is a request from the test to a process. A binary of an earlier commit ignores unknown
-// fields.
+// command is a request from the test to a process.
 type command struct {
 	ID uint64 `json:"id"`
 	// Do is one of join, lock, trylock, unlock, held, status, locks, load, rest, leave, used,
-	// downgrade, stats, take, keep, adopt and release. "take" locks and unlocks, and records the grant
+	// stats, take, keep, adopt and release. "take" locks and unlocks, and records the grant
 	// as a load does. "keep" does the same but never unlocks. "adopt" adopts, then unlocks.
 	Do      string        `json:"do"`
 	Key     string        `json:"key,omitempty"`

@@ -1,0 +1,117 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/godistlock/distlock"
+)
+
+type member struct {
+	name     string
+	cluster  *distlock.Cluster
+	stopping context.Context // ends with SIGTERM
+	loading  sync.WaitGroup  // the goroutines of the load
+	held     sync.Map        // *distlock.Lock by Handle
+}
+
+// ServeHTTP runs an action, and answers with its result as JSON. ErrHeld has the status 409.
+func (m *member) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	result, err := m.do(context.WithoutCancel(r.Context()), r.PathValue("action"), r.URL.Query())
+	switch {
+	case errors.Is(err, distlock.ErrHeld):
+		http.Error(w, err.Error(), http.StatusConflict)
+	case err != nil:
+		http.Error(w, err.Error(), http.StatusInternalServerError)
+	default:
+		_ = json.NewEncoder(w).Encode(result) // the test notices a broken answer
+	}
+}
+
+func (m *member) do(ctx context.Context, action string, q url.Values) (any, error) {
+	handle := distlock.Handle(q.Get("handle"))
+	switch action {
+	case "lock", "trylock":
+		options, err := parseOptions(q)
+		switch {
+		case err != nil:
+			return nil, err
+		case action == "trylock":
+			return m.keep(m.cluster.TryLock(ctx, q.Get("key"), options...))
+		case len(q["key"]) > 1:
+			return m.keep(m.cluster.LockAll(ctx, q["key"], options...))
+		}
+		return m.keep(m.cluster.Lock(ctx, q.Get("key"), options...))
+	case "adopt":
+		return m.keep(m.cluster.Adopt(ctx, handle))
+	case "release":
+		return nil, m.cluster.Release(ctx, handle)
+	case "unlock", "downgrade":
+		lock, ok := m.held.Load(handle)
+		switch {
+		case !ok:
+			return nil, fmt.Errorf("this process has no lock %s", handle)
+		case action == "downgrade":
+			return nil, lock.(*distlock.Lock).Downgrade(ctx)
+		}
+		return nil, lock.(*distlock.Lock).Unlock(ctx)
+	case "locks":
+		return m.cluster.Locks(ctx, q.Get("prefix"))
+	case "status":
+		return m.cluster.Status(), nil
+	case "fill":
+		return nil, m.fill(ctx)
+	case "load":
+		return nil, m.load(ctx, q.Get("history"))
+	}
+	return nil, fmt.Errorf("unknown action %q", action)
+}
+
+type grant struct {
+	Fence  distlock.Fence
+	Handle distlock.Handle
+}
+
+func (m *member) keep(lock *distlock.Lock, err error) (grant, error) {
+	if err != nil {
+		return grant{}, err
+	}
+	m.held.Store(lock.Handle(), lock)
+	return grant{lock.Fence(), lock.Handle()}, nil
+}
+
+func parseOptions(q url.Values) (options []distlock.LockOption, err error) {
+	for name := range q {
+		text := q.Get(name)
+		number, numberErr := strconv.Atoi(text)
+		duration, durationErr := time.ParseDuration(text)
+		switch name {
+		case "key":
+		case "shared":
+			options = append(options, distlock.Shared())
+		case "value":
+			options = append(options, distlock.Value([]byte(text)))
+		case "limit":
+			options, err = append(options, distlock.Limit(number)), numberErr
+		case "weight":
+			options, err = append(options, distlock.Weight(number)), numberErr
+		case "detached":
+			options, err = append(options, distlock.Detached(duration)), durationErr
+		case "cooldown":
+			options, err = append(options, distlock.Cooldown(duration)), durationErr
+		default:
+			err = fmt.Errorf("unknown option %q", name)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return options, nil
+}

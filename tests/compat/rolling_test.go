@@ -1,0 +1,158 @@
+package compat
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+func TestRollingUpdateAndBack(t *testing.T) {
+	eachRelease(t, func(t *testing.T, release *tree) {
+		if release.convert {
+			t.Skip("the processes of the release cannot talk to today's")
+		}
+		for name, s := range map[string]setup{
+			"memory,secret": {}, "memory,PKI": {pki: true}, "durable,secret": {durable: true}, "durable,PKI": {durable: true, pki: true},
+		} {
+			t.Run(name, func(t *testing.T) {
+				t.Parallel()
+				working.member(t) // a slow build must not run while the load does
+				u := &update{t: t, members: startCluster(t, release, 3, s), history: filepath.Join(t.TempDir(), "history")}
+				write(t, u.history, "")
+				u.load(u.members...)
+				u.roll(working)
+				u.roll(release)
+				for _, fault := range checkHistory(read(u.history)) {
+					t.Error(fault)
+				}
+			})
+		}
+	})
+}
+
+// update is a cluster under load whose processes are replaced.
+type update struct {
+	t       *testing.T
+	members []*member
+	history string // the file to which all processes append their grants
+}
+
+// roll replaces a follower, the leader, and the other follower. A roll and its reverse so have a
+// leader of each build with a follower of the other.
+func (u *update) roll(to *tree) {
+	order := leaderFirst(u.members)
+	inSnapshot := newStock(order[0], to.name+"/")
+	order[0].call("fill", "", nil)
+	for i, m := range []*member{order[1], order[0], order[2]} {
+		u.replace(m, to, fmt.Sprint(to.name, "-", i, "/"))
+		inSnapshot.check(m)
+		if i == 0 && m.data == "" && !strings.Contains(read(m.log), "Installed remote snapshot") {
+			u.t.Errorf("%s has not received a snapshot of the other build", m.cmd.Path)
+		}
+	}
+	inSnapshot.use(order[0])
+}
+
+// replace lets m leave, and starts another build in its place. Meanwhile one of the others holds a
+// key, and one waits for it.
+func (u *update) replace(m *member, to *tree, prefix string) {
+	others := slices.DeleteFunc(slices.Clone(u.members), func(o *member) bool { return o == m })
+	holder, waiter, key := others[0], others[1], prefix+"held"
+	left, held, waited := newStock(m, prefix+"left/"), holder.lock("key="+key), make(chan answer, 1)
+	go func() { waited <- waiter.try("lock", "key="+key) }() // ends with the process at the latest
+	holder.await("the waiter", func() bool {
+		list := holder.locks(key)
+		return len(list) == 1 && len(list[0].Waiters) == 1
+	})
+
+	m.cmd.Process.Signal(syscall.SIGTERM) // an ended process fails the next check
+	if m.awaitEnd(); !m.cmd.ProcessState.Success() {
+		u.t.Fatalf("%s of %s leaves with %s", m.name, m.cmd.Path, m.cmd.ProcessState)
+	}
+	u.progress(others...)
+	start(u.t, to, m)
+	leaderFirst(u.members)
+	u.load(m)
+
+	m.wantHeld(key)
+	if len(waited) > 0 {
+		u.t.Fatalf("the wait for the held key %s has ended: %s", key, (<-waited).body)
+	}
+	holder.call("unlock", held.query(), nil) // fails if the lock was lost
+	var next grant
+	if a := <-waited; json.Unmarshal([]byte(a.body), &next) != nil || next.Fence <= held.Fence {
+		u.t.Errorf("after the fence %d, the waiter gets: %s", held.Fence, a.body)
+	}
+	left.use(m)
+	newStock(m, prefix+"joined/").use(holder)
+	for _, each := range u.members { // these pages ask the leader
+		each.await("the dashboard", func() bool {
+			return strings.Contains(request(http.MethodGet, each.web, "/overview").body, `"proven":true`) &&
+				strings.Contains(request(http.MethodGet, each.web, "/keys?prefix="+key).body, next.Fence.String())
+		})
+	}
+	waiter.call("unlock", next.query(), nil)
+}
+
+// load starts the load of members, and waits until the whole cluster makes progress.
+func (u *update) load(members ...*member) {
+	for _, m := range members {
+		m.call("load", "history="+url.QueryEscape(u.history), nil)
+	}
+	u.progress(u.members...)
+}
+
+// progress waits until each of the members has got 20 more grants.
+func (u *update) progress(members ...*member) {
+	before := len(read(u.history))
+	for _, m := range members {
+		m.await("progress", func() bool { return strings.Count(read(u.history)[before:], "begin "+m.name+" ") >= 20 })
+	}
+}
+
+// checkHistory returns the first faults in a history. A holder appends "begin MEMBER KEY FENCE"
+// after its grant and "end …" before it unlocks, so the order of the lines needs no clock.
+func checkHistory(history string) (faults []string) {
+	holders, fences := map[string]fence{}, map[string]fence{}
+	for line := range strings.Lines(history) {
+		if len(faults) == 10 || !strings.HasSuffix(line, "\n") { // the load still writes
+			break
+		}
+		var event, name, key string
+		var f fence
+		_, err := fmt.Sscan(line, &event, &name, &key, &f)
+		switch line = strings.TrimSpace(line); {
+		case err != nil, event != "begin" && event != "end":
+			faults = append(faults, "the load reports: "+line)
+		case event == "end":
+			delete(holders, key)
+		case holders[key] != 0:
+			faults = append(faults, fmt.Sprintf("two holders: %s while %d holds", line, holders[key]))
+		case f <= fences[key]:
+			faults = append(faults, fmt.Sprintf("the fence does not rise: %s after %d", line, fences[key]))
+			fallthrough
+		default:
+			holders[key], fences[key] = f, f
+		}
+	}
+	return faults
+}
+
+func TestFaultsInAHistoryAreFound(t *testing.T) {
+	for history, want := range map[string]string{
+		"begin a k 1\nbegin b other 2\nend a k 1\nbegin b k 3\nbeg": "",
+		"begin a k 1\nbegin b k 2\n":                                "two holders",
+		"begin a k 2\nend a k 2\nbegin b k 2\n":                     "the fence does not rise",
+		"error a: session lost\n":                                   "the load reports",
+	} {
+		if got, _, _ := strings.Cut(strings.Join(checkHistory(history), "\n"), ":"); got != want {
+			t.Errorf("%q: got %q, want %q", history, got, want)
+		}
+	}
+}

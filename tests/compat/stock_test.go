@@ -1,0 +1,75 @@
+package compat
+
+import (
+	"reflect"
+	"strings"
+)
+
+// stock is a set of locks of every kind that outlive their processes. All keys begin with prefix.
+type stock struct {
+	prefix string
+	grants map[string]grant // by the name in kinds
+	listed []lockInfo
+}
+
+// kinds describes the locks of a stock. The @ stands for its prefix.
+var kinds = map[string]string{
+	"plain":    "key=@plain&value=%00%FFtext",
+	"adopted":  "key=@adopted&value=mine",
+	"reader":   "key=@shared&shared=1",
+	"reader 2": "key=@shared&shared=1&value=second",
+	"units":    "key=@semaphore&limit=3&weight=2",
+	"pair":     "key=@left&key=@right",
+	"cooling":  "key=@cooling&cooldown=1h",
+	"cools":    "key=@cools&cooldown=1h",
+}
+
+func newStock(m *member, prefix string) *stock {
+	m.t.Helper()
+	s := &stock{prefix: prefix, grants: map[string]grant{}}
+	for name, query := range kinds {
+		s.grants[name] = m.lock(strings.ReplaceAll(query, "@", prefix) + "&detached=1h")
+	}
+	m.call("release", s.grants["cooling"].query(), nil)
+	if s.listed = m.locks(prefix); len(s.listed) < 7 {
+		m.t.Fatalf("the listing lacks keys: %+v", s.listed)
+	}
+	return s
+}
+
+// check verifies through m that the locks are unchanged.
+func (s *stock) check(m *member) {
+	m.t.Helper()
+	if got := m.locks(s.prefix); !reflect.DeepEqual(got, s.listed) {
+		m.t.Errorf("%s lists\n%+v\nand before the update it was\n%+v", m.cmd.Path, got, s.listed)
+	}
+	for _, key := range []string{"plain", "shared", "right", "cooling", "semaphore&limit=3&weight=2"} {
+		m.wantHeld(s.prefix + key)
+	}
+}
+
+// use checks the stock, and then ends some of its locks through their handles.
+func (s *stock) use(m *member) {
+	m.t.Helper()
+	s.check(m)
+	var adopted grant
+	if m.call("adopt", s.grants["adopted"].query(), &adopted); adopted != s.grants["adopted"] {
+		m.t.Errorf("Adopt returns %+v for %+v", adopted, s.grants["adopted"])
+	}
+	m.call("downgrade", adopted.query(), nil)
+	m.call("unlock", adopted.query(), nil)
+	for _, name := range []string{"plain", "reader", "reader 2", "units", "pair", "cools"} {
+		m.call("release", s.grants[name].query(), nil)
+	}
+	m.wantHeld(s.prefix + "cools")
+	for _, key := range []string{"adopted", "plain", "shared", "semaphore", "left", "right"} {
+		var next grant
+		m.call("trylock", "key="+s.prefix+key, &next)
+		m.call("unlock", next.query(), nil)
+		for _, earlier := range s.grants {
+			if next.Fence <= earlier.Fence {
+				m.t.Errorf("%s gets the fence %d after %d", key, next.Fence, earlier.Fence)
+			}
+		}
+	}
+}

@@ -1,0 +1,211 @@
+package compat
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+)
+
+const library = "github.com/godistlock/distlock"
+
+// tree is the source of a release, or the working tree.
+type tree struct {
+	name, dir string
+	convert   bool // see releases.txt
+	newest    bool // the last line of releases.txt
+}
+
+var (
+	working  = &tree{name: "working-tree", dir: must(filepath.Abs("../.."))}
+	releases []*tree
+)
+
+func TestMain(m *testing.M) {
+	if err := readReleases(); err != nil {
+		fmt.Fprintln(os.Stderr, "releases.txt:", err)
+		os.Exit(1)
+	}
+	os.Exit(m.Run())
+}
+
+func readReleases() error {
+	for line := range strings.Lines(read("releases.txt")) {
+		words := strings.Fields(line)
+		if len(words) == 0 || strings.HasPrefix(words[0], "#") {
+			continue
+		}
+		convert := slices.Equal(words[1:], []string{"convert"})
+		if len(words) > 1 && !convert {
+			return fmt.Errorf("%q: only the word convert may follow the commit", line)
+		}
+		dir, err := extract(words[0])
+		if err != nil {
+			return err
+		}
+		releases = append(releases, &tree{name: words[0], dir: dir, convert: convert})
+	}
+	if len(releases) == 0 {
+		return errors.New("no release is listed")
+	}
+	releases[len(releases)-1].newest = true
+	return nil
+}
+
+// extract returns a directory with the files of a commit. The path is the same in every run,
+// because it is part of the keys of Go's build cache.
+func extract(commit string) (string, error) {
+	hash, err := output(working.dir, nil, "git", "rev-parse", "--verify", "--end-of-options", commit+"^{commit}")
+	if err != nil {
+		return "", fmt.Errorf("%s is not in this clone; a shallow clone needs git fetch --unshallow: %w", commit, err)
+	}
+	hash = strings.TrimSpace(hash)
+	dir := filepath.Join(must(os.UserCacheDir()), "distlock-compat", hash)
+	if exists(dir) {
+		return dir, nil
+	}
+	if err := os.MkdirAll(filepath.Dir(dir), 0o755); err != nil {
+		return "", err
+	}
+	partial := must(os.MkdirTemp(filepath.Dir(dir), "partial"))
+	defer os.RemoveAll(partial)
+	const script = `git archive -o "$2/tar" "$1" && mkdir "$2/files" && tar -x -f "$2/tar" -C "$2/files"`
+	if _, err := output(working.dir, nil, "sh", "-c", script, "sh", hash, partial); err != nil {
+		return "", err
+	}
+	if err := os.Rename(filepath.Join(partial, "files"), dir); !exists(dir) { // another run may win
+		return "", err
+	}
+	return dir, nil
+}
+
+// eachRelease runs check for all releases in parallel.
+func eachRelease(t *testing.T, check func(t *testing.T, release *tree)) {
+	t.Parallel()
+	for _, release := range releases {
+		t.Run(release.name, func(t *testing.T) {
+			t.Parallel()
+			check(t, release)
+		})
+	}
+}
+
+func (tr *tree) has(file string) bool { return exists(filepath.Join(tr.dir, file)) }
+
+// dirsWith returns the directories of the files that match pattern, relative to the tree.
+func (tr *tree) dirsWith(pattern string) (dirs []string) {
+	for _, file := range must(filepath.Glob(filepath.Join(tr.dir, pattern))) {
+		dirs = append(dirs, filepath.ToSlash(must(filepath.Rel(tr.dir, filepath.Dir(file)))))
+	}
+	return slices.Compact(dirs)
+}
+
+// adapters returns the directories of the published modules other than the library.
+func (tr *tree) adapters() []string {
+	return slices.DeleteFunc(tr.dirsWith("contrib/*/go.mod"), func(dir string) bool { return dir == "contrib/storetest" })
+}
+
+// workspace returns the environment in which the go command builds the modules in dirs. They get
+// the library of tr, and its adapters unless dirs has others.
+func (tr *tree) workspace(t *testing.T, dirs ...string) []string {
+	work := fmt.Sprintf("go 1.26.0\nreplace %s => %q\n", library, tr.dir)
+	sums := read(tr.dir, "go.sum") // go would ask the checksum database for these
+	for _, dir := range dirs {
+		work += fmt.Sprintf("use %q\n", dir)
+	}
+	for _, adapter := range tr.adapters() {
+		if !slices.ContainsFunc(dirs, func(dir string) bool { return strings.HasSuffix(filepath.ToSlash(dir), adapter) }) {
+			work += fmt.Sprintf("replace %s => %q\n", path.Join(library, adapter), filepath.Join(tr.dir, adapter))
+			sums += read(tr.dir, adapter, "go.sum")
+		}
+	}
+	file := filepath.Join(t.TempDir(), "go.work")
+	write(t, file, work)
+	write(t, file+".sum", sums)
+	return []string{"GOWORK=" + file}
+}
+
+// command builds the main package in a directory of the tree, and returns the executable.
+func (tr *tree) command(t *testing.T, dir string) string {
+	t.Helper()
+	return tr.build(t, dir, filepath.Join(tr.dir, dir), nil, ".")
+}
+
+// member builds programs/member inside the tree's own module, so that it gets exactly the versions
+// of Raft and memberlist that the tree requires.
+func (tr *tree) member(t *testing.T) string {
+	t.Helper()
+	return tr.build(t, "programs/member", tr.dir, nil, must(filepath.Glob(must(filepath.Abs("programs/member/*.go"))))...)
+}
+
+// program builds a directory in programs with the tree's modules and this module's drivers.
+func (tr *tree) program(t *testing.T, dir string) string {
+	t.Helper()
+	return tr.build(t, dir, dir, tr.workspace(t, must(os.Getwd())), ".")
+}
+
+var builds sync.Map // func() (string, error), by executable
+
+// build runs go build once for each name. The executables stay in bin, so that the next run links
+// only those that have changed.
+func (tr *tree) build(t *testing.T, name, dir string, env []string, sources ...string) string {
+	t.Helper()
+	exe := filepath.Join(working.dir, "bin", "compat", tr.name, name)
+	once, _ := builds.LoadOrStore(exe, sync.OnceValues(func() (string, error) {
+		return output(dir, env, append([]string{"go", "build", "-buildvcs=false", "-ldflags=-w", "-o", exe}, sources...)...)
+	}))
+	if _, err := once.(func() (string, error))(); err != nil {
+		t.Fatalf("build %s of %s: %v", name, tr.name, err)
+	}
+	return exe
+}
+
+// output runs a command with additional environment variables, and returns its standard output.
+func output(dir string, env []string, command ...string) (string, error) {
+	var stderr bytes.Buffer
+	cmd := exec.Command(command[0], command[1:]...)
+	cmd.Dir, cmd.Stderr = dir, &stderr
+	cmd.Env = append(cmd.Environ(), env...)
+	out, err := cmd.Output()
+	if err != nil {
+		err = fmt.Errorf("%s: %w\n%s", filepath.Base(command[0]), err, &stderr)
+	}
+	return string(out), err
+}
+
+func run(t *testing.T, command ...string) string {
+	t.Helper()
+	out, err := output("", nil, command...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return out
+}
+
+func exists(file string) bool {
+	_, err := os.Stat(file)
+	return err == nil
+}
+
+func read(elements ...string) string { return string(must(os.ReadFile(filepath.Join(elements...)))) }
+
+func write(t *testing.T, file, text string) {
+	t.Helper()
+	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
+}
