@@ -16,7 +16,7 @@ func TestRoutes(t *testing.T) {
 	eachRelease(t, func(t *testing.T, release *tree) {
 		routes := func(tr *tree) facts {
 			m := startCluster(t, tr, 1, setup{})[0]
-			m.lock("key=stock&fields=text")
+			m.lock("key=stock&value=text")
 			f := facts{}
 			f.addRoutes(t, "Handler", m.web, release.paths("internal/dashboard"))
 			return f

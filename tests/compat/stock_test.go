@@ -30,7 +30,8 @@ func newStock(m *member, prefix string) *stock {
 	for name, query := range kinds {
 		s.grants[name] = m.lock(strings.ReplaceAll(query, "@", prefix) + "&detached=1h")
 	}
-	m.call("release", s.grants["cooling"].query(), nil)
+	m.call("force", "key="+prefix+"cooling", nil)
+	m.wantHeld(prefix + "cooling")
 	if s.listed = m.locks(prefix); len(s.listed) < 7 {
 		m.t.Fatalf("the listing lacks keys: %+v", s.listed)
 	}

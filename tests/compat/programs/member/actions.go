@@ -53,6 +53,8 @@ func (m *member) do(ctx context.Context, action string, q url.Values) (any, erro
 		return m.keep(m.cluster.Adopt(ctx, handle))
 	case "release":
 		return nil, m.cluster.Release(ctx, handle)
+	case "force":
+		return nil, m.cluster.ForceUnlock(ctx, q.Get("key"))
 	case "unlock", "downgrade":
 		lock, ok := m.held.Load(handle)
 		switch {
