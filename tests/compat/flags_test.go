@@ -38,7 +38,7 @@ func (f facts) addUsage(t *testing.T, dir string, tr *tree) int {
 	exe := tr.command(t, dir)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	out, _ := exec.CommandContext(ctx, exe, "-h").CombinedOutput() // the exit status differs by program
+	out, _ := exec.CommandContext(ctx, exe, "-h").CombinedOutput() // any exit status will do
 	usage, before := string(out), len(f)
 	for _, m := range flagUsage.FindAllStringSubmatch(usage, -1) {
 		f.add("%s %s%s%s", dir, m[1], m[2], flagDefault.FindString(m[3]))

@@ -4,6 +4,8 @@
 //	fences STORE ADDRESS SPACE {create | prune | write KEY FENCE | read KEY}
 //
 // SPACE is the name of the SQL table, or the prefix of the keys.
+//
+//nolint:forbidigo // a standalone program
 package main
 
 import (

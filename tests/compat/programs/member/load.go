@@ -1,3 +1,4 @@
+//nolint:forbidigo // a standalone program
 package main
 
 import (

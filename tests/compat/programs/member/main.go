@@ -1,5 +1,7 @@
 // Member is a process of a cluster that the compatibility tests control over HTTP. It must compile
 // with every release, and may import only the standard library and package distlock.
+//
+//nolint:forbidigo // a standalone program
 package main
 
 import (
@@ -58,7 +60,8 @@ func run() error {
 		cfg.TLS = &tls.Config{Certificates: []tls.Certificate{own}, RootCAs: x509.NewCertPool()}
 		cfg.TLS.RootCAs.AppendCertsFromPEM(roots)
 	}
-	if operator := reflect.ValueOf(&cfg).Elem().FieldByName("Operator"); operator.IsValid() { // not in every release
+	// Not every release has this field.
+	if operator := reflect.ValueOf(&cfg).Elem().FieldByName("Operator"); operator.IsValid() {
 		operator.Set(reflect.ValueOf(func(*http.Request) (string, error) { return "test", nil }))
 	}
 

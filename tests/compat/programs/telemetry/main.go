@@ -1,5 +1,7 @@
 // Telemetry prints the names of the spans, metrics and attributes that distlockotel reports. It
 // must compile with every release that has the adapter.
+//
+//nolint:forbidigo // a standalone program
 package main
 
 import (
