@@ -24,8 +24,26 @@ func tryLockFile(f *os.File) error {
 
 func fileID(os.FileInfo) string { return "" }
 
-// syncDir does nothing: Windows makes a rename durable by itself and can't sync a directory.
-func syncDir(string) error { return nil }
+// syncDir makes renames and removals in dir durable. Only NTFS does that; see "Server Requests
+// Flushing Cached Data" in [MS-FSA]. The flush needs write access, which os.Open does not request.
+func syncDir(dir string) error {
+	name, err := windows.UTF16PtrFromString(dir)
+	if err != nil {
+		return &os.PathError{Op: "open", Path: dir, Err: err}
+	}
+	const shared = windows.FILE_SHARE_READ | windows.FILE_SHARE_WRITE | windows.FILE_SHARE_DELETE
+	h, err := windows.CreateFile(name, windows.GENERIC_WRITE, shared, nil, windows.OPEN_EXISTING, windows.FILE_FLAG_BACKUP_SEMANTICS, 0)
+	if err != nil {
+		return &os.PathError{Op: "open", Path: dir, Err: err}
+	}
+	d := os.NewFile(uintptr(h), dir)
+	defer d.Close()
+	err = d.Sync()
+	if errors.Is(err, windows.ERROR_INVALID_FUNCTION) || errors.Is(err, errors.ErrUnsupported) {
+		return nil // this file system cannot flush a directory
+	}
+	return err
+}
 
 func isReadOnly(err error) bool { return errors.Is(err, windows.ERROR_WRITE_PROTECT) }
 func isFull(err error) bool     { return errors.Is(err, windows.ERROR_DISK_FULL) }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
 
@@ -93,6 +94,9 @@ type fileSink struct {
 func (s *fileSink) Close() error {
 	defer s.end()
 	err := s.SnapshotSink.Close()
+	if err == nil && runtime.GOOS == "windows" { // Raft syncs its rename only on other systems
+		err = syncDir(s.store.folder)
+	}
 	if err != nil {
 		err = errors.Join(err, os.RemoveAll(s.folder))
 	}

@@ -264,7 +264,7 @@ func hostileChain(t *testing.T) (chain [][]byte) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i := range 5 {
+	for i := range 8 {
 		form := &x509.Certificate{SerialNumber: big.NewInt(int64(i + 1)), Subject: pkix.Name{CommonName: "authority"}, NotBefore: time.Now().Add(-time.Hour),
 			NotAfter: time.Now().Add(time.Hour), BasicConstraintsValid: true, IsCA: i > 0, ExtKeyUsage: testpki.Both}
 		der, err := x509.CreateCertificate(rand.Reader, form, &x509.Certificate{Subject: pkix.Name{CommonName: "authority"}}, key.Public(), key)

@@ -149,7 +149,7 @@ func (w *world) allCanLock(limit time.Duration) time.Duration {
 func TestVirtualVoterMoves(t *testing.T) {
 	virtual(t, 4, func(w *world) {
 		w.add(4, onDisk, func(m *member) { m.cfg.NoVote = m.i == 3 }, func(m *member) {
-			if w.seed%2 == 0 { // on the same machine, a restart proves that the old instance is dead
+			if w.seed%2 == 0 { // the same kernel, but at another address that proves no death
 				m.proof = wire.Proof{Boot: "boot of all", NetNS: "net:[1]"}
 			}
 		})
