@@ -47,7 +47,7 @@ type Cluster struct {
 	node      *node.Node
 	sessions  *session.Manager
 	jobs      *jobs.Runner
-	observers observe.Registry
+	observers *observe.Registry
 	watchMu   sync.Mutex     // guards watched, and orders watchers.Go before watchers.Wait
 	watched   bool           // stop waits for watchers, so no more may be added
 	watchers  sync.WaitGroup // the goroutines of Watch
@@ -55,17 +55,22 @@ type Cluster struct {
 	makeHandler sync.Once
 	handler     http.Handler // one for all mounts, because it bounds concurrent requests
 
-	cancelLookups context.CancelFunc // ends a running call of Config.Discover
+	*cancels // behind a pointer, because a Cluster is comparable
 
 	stopOnce sync.Once
-	leaving  context.Context         // ends when Leave (ErrLeaving) or stop (ErrClosed) begins
-	leave    context.CancelCauseFunc // cancels leaving
-	stopping chan struct{}           // closed when stop begins
-	reason   error                   // written before stopping is closed
+	leaving  context.Context // ends when Leave (ErrLeaving) or stop (ErrClosed) begins
+	stopping chan struct{}   // closed when stop begins
+	reason   error           // written before stopping is closed
 	done     chan struct{}
 	err      error // written before done is closed
 	failed   chan error
 	owner    sync.WaitGroup // the goroutine that waits for failed
+}
+
+// cancels holds the functions that end the contexts of a Cluster.
+type cancels struct {
+	cancelLookups context.CancelFunc      // ends a running call of Config.Discover
+	leave         context.CancelCauseFunc // cancels Cluster.leaving
 }
 
 // Leave stops the Cluster in an orderly way. It cancels the jobs of RunSingleton, RunCron and

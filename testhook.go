@@ -3,6 +3,7 @@ package distlock
 import (
 	"context"
 
+	"github.com/godistlock/distlock/internal/observe"
 	"github.com/godistlock/distlock/internal/session"
 	"github.com/godistlock/distlock/internal/testhook"
 )
@@ -16,7 +17,9 @@ func init() {
 	testhook.SetJoin = func(config, join any) {
 		config.(*Config).testJoin = join.(func(context.Context, Config) (*Cluster, error))
 	}
-	testhook.NewLocker = func(sessions *session.Manager) any { return &Cluster{sessions: sessions} }
+	testhook.NewLocker = func(sessions *session.Manager) any {
+		return &Cluster{sessions: sessions, observers: new(observe.Registry)}
+	}
 	testhook.Inspect = func(cluster any) testhook.Internals {
 		c := cluster.(*Cluster)
 		return testhook.Internals{
