@@ -125,9 +125,9 @@ func (g SQLGuard) AdmitAll(ctx context.Context, tx SQLTx, keys []string, fence F
 // calls. It blocks until it is done or ctx ends. After an error, call it again. MariaDB must be
 // 10.6 or later.
 //
-// The first call adds a trigger that checks the floor for processes of a release without Prune. It
-// waits for the open transactions of the table then. Without the right to add the trigger, Prune
-// fails only if such a release has visibly used the table. docs/fencing/sql.md has the details.
+// If release efbe60c has created the table or one of its rows, Prune first adds a trigger that
+// checks the floor for that release. It waits for the open transactions of the table then.
+// docs/fencing/sql.md has the details.
 func (g SQLGuard) Prune(ctx context.Context, db *sql.DB, olderThan time.Duration) (int64, error) {
 	table, err := g.table()
 	switch {

@@ -16,9 +16,10 @@ import (
 // admitted_at = 1 in the floor's row records that the trigger exists or is not needed. MySQL hides
 // triggers from an account that may not create them.
 
-// requireTrigger adds the trigger unless the floor's row records it. If the database refuses, that
-// is an error only for a table that release efbe60c has visibly used: a service that may not change
-// tables can prune all others. recorded is false then.
+// requireTrigger adds the trigger if release efbe60c has created the table or one of its rows. It
+// reports whether the floor's row records the trigger. Other tables get none, because a trigger has
+// a cost: it waits for all open transactions, and in MySQL it fails once its creator's account is
+// gone.
 func (t Table) requireTrigger(ctx context.Context, db *sql.DB) (recorded bool, err error) {
 	isFloor := t.key() + " = " + t.floorKey()
 	if recorded, err = t.hasRow(ctx, db, isFloor+" AND admitted_at <> 0"); recorded || err != nil {
@@ -27,21 +28,17 @@ func (t Table) requireTrigger(ctx context.Context, db *sql.DB) (recorded bool, e
 	if _, err := db.ExecContext(ctx, t.InsertFloorSQL()); err != nil {
 		return false, err
 	}
+	if used, err := t.hasRow(ctx, db, "admitted_at = 0 AND (admissions > 1 OR NOT "+isFloor+")"); !used {
+		return false, err
+	}
 	statements, record := t.triggerSQL(), "UPDATE "+t.name+" SET admitted_at = 1 WHERE "+isFloor
 	for _, statement := range statements {
-		refusal := t.alter(ctx, db, statement)
-		if refusal == nil {
-			continue
+		if err := t.alter(ctx, db, statement); t.isRefusal(err) {
+			return false, fmt.Errorf("processes of an earlier release need a trigger to reject pruned fences: %w; "+
+				"run this migration, or only its last statement if no such process is left:%s", err, lines(append(statements, record)))
+		} else if err != nil {
+			return false, err
 		}
-		if !t.isRefusal(refusal) {
-			return false, refusal
-		}
-		used, err := t.hasRow(ctx, db, "admitted_at = 0 AND (admissions > 1 OR NOT "+isFloor+")")
-		if used {
-			err = fmt.Errorf("processes of an earlier release need a trigger to reject pruned fences: %w; "+
-				"run this migration, or only its last statement if no such process is left:%s", refusal, lines(append(statements, record)))
-		}
-		return false, err
 	}
 	_, err = db.ExecContext(ctx, record)
 	return err == nil, err

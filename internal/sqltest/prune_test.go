@@ -157,7 +157,6 @@ func TestPruneDoesNotWaitForARowInUse(t *testing.T) {
 		}
 		db := d.open(t)
 		g := d.guard(t, db)
-		prune(t, db, g, 0, 0) // adds the trigger, which waits for all transactions
 		wants(t, "three keys", admitted(db, g, sql.LevelDefault, 1, "a", "b", "c"), nil)
 		wants(t, "a running holder", g.Admit(t.Context(), begin(t, db, sql.LevelDefault), "b", 2), nil)
 		prune(t, db, g, 0, 2)

@@ -75,7 +75,8 @@ func oldAdmitted(db *sql.DB, g distlock.SQLGuard, level sql.IsolationLevel, fenc
 	return tx.Commit()
 }
 
-// eachOrigin runs test with a table that CreateTable has extended, and with one that it has made.
+// eachOrigin runs test with a table that CreateTable has extended, and with one that it has made
+// and in which Prune has seen a row of release efbe60c.
 func eachOrigin(t *testing.T, test func(t *testing.T, d database, db *sql.DB, g distlock.SQLGuard)) {
 	each(t, func(t *testing.T, d database) {
 		for origin, guard := range map[string]func(*testing.T, *sql.DB) distlock.SQLGuard{"extended": d.twoColumns, "new": d.withSchema} {
@@ -84,6 +85,10 @@ func eachOrigin(t *testing.T, test func(t *testing.T, d database, db *sql.DB, g 
 				g := guard(t, db)
 				if err := g.CreateTable(t.Context(), db); err != nil {
 					t.Fatal(err)
+				}
+				if origin == "new" {
+					wants(t, "an old process", oldAdmitted(db, g, sql.LevelDefault, 1, "first"), nil)
+					prune(t, db, g, 0, 1)
 				}
 				test(t, d, db, g)
 			})
