@@ -3,6 +3,7 @@ package compat
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"mime"
 	"net/http"
 	"path/filepath"
@@ -46,7 +47,13 @@ func TestRoutesOfTheExample(t *testing.T) {
 			}
 			return f
 		}
-		routes(release).keptBy(t, routes(working), example+" -http: POST /order answers 200 as text/plain")
+		old := routes(release)
+		if len(listeners) == 1 {
+			// Release 0dc3aab keeps the list of members from customers, and no tree can satisfy both
+			// releases. The changelog names this change.
+			maps.DeleteFunc(old, func(fact string, _ bool) bool { return strings.Contains(fact, " /status ") })
+		}
+		old.keptBy(t, routes(working), example+" -http: POST /order answers 200 as text/plain")
 	})
 }
 
