@@ -38,8 +38,8 @@ func (v *Validator) queueInstallation(rpc raft.RPC) {
 func (v *Validator) install(rpc raft.RPC) {
 	defer func() { <-v.snapshotting }()
 	// A heartbeat goes first, for two reasons. Raft takes it only after the previous request, which
-	// may bring the snapshot's entries. And it makes a candidate a follower, which a snapshot does not:
-	// the candidate would count the votes of the new configuration against the majority of the old.
+	// may bring the snapshot's entries. And unlike a snapshot, it makes a candidate a follower. The
+	// candidate would count the votes of the new configuration against the majority of the old.
 	s := rpc.Command.(*raft.InstallSnapshotRequest)
 	heartbeat := &raft.AppendEntriesRequest{RPCHeader: s.RPCHeader, Term: s.Term}
 	if !v.forward(raft.RPC{Command: heartbeat, RespChan: make(chan raft.RPCResponse, 1)}) || v.local.answerKnownSnapshot(rpc) {

@@ -22,9 +22,9 @@ type Transport interface {
 // the sender's, and a snapshot of entries that this server already has (see LocalLog). It also
 // prevents heartbeats from changing Raft's state outside Raft's main loop.
 //
-// edit, if not nil, may change a request other than a snapshot before Raft gets it. follows reports
-// whether this server is a follower of leader in term. Neither may block.
-func Validate(t Transport, local LocalLog, edit func(command any), follows func(leader raft.ServerID, term uint64) bool) *Validator {
+// edit, if not nil, may change or reject a request other than a snapshot before Raft gets it.
+// follows reports whether this server is a follower of leader in term. Neither may block.
+func Validate(t Transport, local LocalLog, edit func(command any) error, follows func(leader raft.ServerID, term uint64) bool) *Validator {
 	v := &Validator{
 		Transport: t, local: local, edit: edit, follows: follows,
 		heartbeats: make(chan raft.RPC, 1), installations: make(chan raft.RPC), snapshotting: make(chan struct{}, 1),
@@ -38,7 +38,7 @@ func Validate(t Transport, local LocalLog, edit func(command any), follows func(
 type Validator struct {
 	Transport
 	local         LocalLog
-	edit          func(command any)
+	edit          func(command any) error
 	follows       func(leader raft.ServerID, term uint64) bool
 	heartbeats    chan raft.RPC // queued for Raft's main loop
 	installations chan raft.RPC // snapshots of the leader whose turn has come
@@ -87,7 +87,10 @@ func (v *Validator) handle(rpc raft.RPC) {
 		v.local.adapt(c)
 	}
 	if v.edit != nil {
-		v.edit(rpc.Command)
+		if err := v.edit(rpc.Command); err != nil {
+			rpc.Respond(nil, err)
+			return
+		}
 	}
 	v.forward(rpc)
 }

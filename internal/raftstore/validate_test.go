@@ -48,10 +48,11 @@ func emptyLocalLog() LocalLog { return LocalLog{Log: Memory(), Applied: func() u
 
 func TestValidatePassesOnlyValidRequests(t *testing.T) {
 	addr, inner := raft.NewInmemTransport("server")
-	v := Validate(inner, emptyLocalLog(), func(command any) {
+	v := Validate(inner, emptyLocalLog(), func(command any) error {
 		if a, ok := command.(*raft.AppendEntriesRequest); ok {
 			a.Term += 10
 		}
+		return nil
 	}, nil)
 	_, client := raft.NewInmemTransportWithTimeout("client", 5*time.Second)
 	client.Connect(addr, inner)

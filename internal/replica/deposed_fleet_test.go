@@ -133,8 +133,8 @@ func TestVirtualLogsAgreeAfterAHeartbeatDeposesTheLeader(t *testing.T) {
 	})
 }
 
-// Hazard 37. Raft's replication goroutines outlive the leadership. What they read from the log
-// afterwards may be the successor's, and must reach no follower under the old term.
+// Hazard 37. Raft's replication goroutines outlive the leadership. They may then read the
+// successor's entries, which must reach no follower under the old term.
 func TestDeposedLeaderSendsNothing(t *testing.T) {
 	nodetest.Virtual(t, func(t *testing.T) {
 		f := nodetest.StartFleet(t, 3, 3)

@@ -1,6 +1,8 @@
 package replica
 
 import (
+	"fmt"
+
 	"github.com/hashicorp/raft"
 )
 
@@ -17,10 +19,13 @@ import (
 // Raft also rejects all candidates while it knows a leader. But a server that is a candidate itself
 // can hear a leader without following it, and then never forgets it. So a candidate's leader does
 // not count.
-func (r *Replica) openVotes(command any) {
+//
+// Only a follower may be told to campaign. A leader would depose itself. A candidate would accept a
+// larger configuration from its leader during its campaign, and could win with too few votes.
+func (r *Replica) openVotes(command any) error {
 	running := r.running.Load()
 	if running == nil {
-		return
+		return nil
 	}
 	switch c := command.(type) {
 	case *raft.RequestVoteRequest:
@@ -32,7 +37,12 @@ func (r *Replica) openVotes(command any) {
 			c.Addr = []byte(leader) // Raft only compares it with the leader's
 		}
 		r.campaignIfRemoved(running)
+	case *raft.TimeoutNowRequest:
+		if state := running.State(); state != raft.Follower {
+			return fmt.Errorf("only a follower can begin a campaign; this server's state is %s", state)
+		}
 	}
+	return nil
 }
 
 // leaderOfCandidate returns the leader that a candidate remembers, and otherwise "".

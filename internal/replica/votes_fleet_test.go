@@ -35,7 +35,7 @@ func mustDo(t *testing.T, err error) {
 	}
 }
 
-// Hazard 39. A voter that lacks an entry hears the leader during its campaign. Then the leader
+// Hazard 39. A voter that lacks an entry hears a leader during its campaign. That leader
 // vanishes, and the third voter needs that vote.
 func TestCandidateForgetsItsLeader(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
@@ -45,19 +45,38 @@ func TestCandidateForgetsItsLeader(t *testing.T) {
 		next, behind := f.Others(old)[0], f.Others(old)[1]
 		network.Cut(ipOf(old), ipOf(behind))
 		mustDo(t, l.Barrier(t.Context()))
-		nodetest.Await(t, behind, "a campaign", func() bool { return raftOf(behind).State() == raft.Candidate })
+		network.Isolate(ipOf(old))
+		defer network.HealAll()
 
 		// After this request a heartbeat does not end the campaign. next sends it for the leader.
 		mustDo(t, behind.Local.Replica.Load().CampaignNow())
+		nodetest.Await(t, next, "a campaign", func() bool { return raftOf(next).CurrentTerm() > l.Number })
 		id, addr := idOf(behind)
-		heartbeat := &raft.AppendEntriesRequest{RPCHeader: headerOf(old), Term: l.Number}
+		heartbeat := &raft.AppendEntriesRequest{RPCHeader: headerOf(old), Term: l.Number + 1}
 		mustDo(t, next.Local.Replica.Load().Transport().AppendEntries(id, addr, heartbeat, &raft.AppendEntriesResponse{}))
 		if raftOf(behind).State() != raft.Candidate || behind.Local.Replica.Load().Leader() != old.Server() {
 			t.Fatal("the test needs a candidate that knows a leader")
 		}
-		network.Isolate(ipOf(old))
-		defer network.HealAll()
 		nodetest.AwaitTerm(t, next)
+	})
+}
+
+// Hazard 39. A request to campaign can come late or twice.
+func TestOnlyAFollowerCampaignsOnRequest(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		network := simnet.New(1)
+		f := startVirtualFleet(t, network)
+		n, l := f.Leader(t)
+		candidate := f.Others(n)[0]
+		network.Cut(ipOf(n), ipOf(candidate))
+		defer network.HealAll()
+		nodetest.Await(t, candidate, "a campaign", func() bool { return raftOf(candidate).State() == raft.Candidate })
+		for _, asked := range []*nodetest.Node{candidate, n} {
+			if state := raftOf(asked).State(); asked.Local.Replica.Load().CampaignNow() == nil {
+				t.Errorf("a %s accepts the request", state)
+			}
+		}
+		mustDo(t, l.Barrier(t.Context()))
 	})
 }
 
