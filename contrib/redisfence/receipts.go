@@ -66,7 +66,8 @@ func (t ticket) args() []any { return []any{t.lane, strconv.FormatUint(t.number,
 // which users test, has no cmsgpack.
 //
 // A string is "s", its length, ":" and its bytes; a number is the same with "n". A table is its
-// keys and values between "{" and "}". "t" is true, "f" is false, and "-" is nil.
+// keys and values between "{" and "}". "t" is true and "-" is nil. "f" is false, or another value
+// that Redis returns as a null, such as cjson.null.
 const luaResults = `
 	local function encode(value, out)
 		local kind = type(value)
@@ -78,7 +79,7 @@ const luaResults = `
 			local text = kind == 'number' and string.format('%.17g', value) or value
 			out[#out + 1] = kind:sub(1, 1) .. #text .. ':' .. text
 		else
-			out[#out + 1] = value == true and 't' or value == false and 'f' or '-'
+			out[#out + 1] = value == true and 't' or value == nil and '-' or 'f'
 		end
 		return out
 	end

@@ -57,6 +57,7 @@ func TestRedisResendReturnsTheFirstResult(t *testing.T) {
 	for i, result := range []string{
 		`9007199254740991`, `-3.7`, `''`, `'\0\255 s3:{}'`, `true`, `false`, `nil`, `{}`, `{1, {'a', {}, false}, 'b'}`, `{1, nil, 3}`,
 		`redis.status_reply('FINE')`, `redis.error_reply('SOLDOUT of all')`, `{err = 'TRYAGAIN later'}`, `string.rep('x', 100000)`,
+		`cjson.decode('[1,null,3]')`,
 	} {
 		want, wantErr := c.Eval(ctx, "return "+result, nil).Result()
 		got, err := r.Run(ctx, redisfence.NewScript(1, `redis.call('INCR', KEYS[1]) return `+result), 5, []string{"runs"})
