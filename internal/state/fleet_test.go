@@ -74,6 +74,7 @@ func TestImpostorGetsNoStream(t *testing.T) {
 	other := f.Others(leader).Others(victim)[0]
 	cluster := leader.Local.ClusterID()
 	m := impostor(t, victim.Server(), cluster)
+	nodetest.Await(t, leader, "the grace period ends, which raises the fences", func() bool { return !l.View().InGracePeriod() })
 	before := fmt.Sprint(leader.Local.Replica.Load().FSM.View().Counters(), leader.Names())
 	term := leader.Term()
 	for _, n := range f.Others(victim) {
