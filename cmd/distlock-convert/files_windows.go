@@ -17,5 +17,5 @@ func lockShared(f *os.File) error {
 	return os.NewSyscallError("LockFileEx", err)
 }
 
-// syncDir does nothing, because Windows cannot sync a directory.
+// syncDir does nothing. If a power loss undoes the rename of the output, the converter runs again.
 func syncDir(string) error { return nil }

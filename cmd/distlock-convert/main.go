@@ -23,6 +23,7 @@ const usage = `usage: distlock-convert -out NEW_DIR OLD_DIR...
 Converts the DataDirs of a cluster that an earlier release wrote. Stop all processes first, and name
 the directories of all of them, or at least those of a majority of the voters. The new directories
 are NEW_DIR/1, NEW_DIR/2 and so on, in the order of the arguments. The old ones do not change.
+The flag -out must come before them.
 `
 
 func main() {

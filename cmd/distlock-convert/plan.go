@@ -58,7 +58,7 @@ func makePlan(dirs []*oldDir) (*plan, error) {
 	if err := raftfsm.New().Restore(io.NopCloser(bytes.NewReader(p.snapshot))); err != nil {
 		return nil, fmt.Errorf("the library does not accept the converted state: %w", err)
 	}
-	p.report = fmt.Sprintf("Converted cluster %s up to entry %d of term %d; %s\n",
+	p.report = fmt.Sprintf("Converted the old cluster %s up to entry %d of term %d; %s\n",
 		newest.id.Cluster, newest.last.index, newest.last.term, state.Summary())
 	for i, d := range dirs {
 		p.report += fmt.Sprintf("%d: %s %q, from %q\n", i+1, p.role(d), d.id.Name, d.path)
@@ -74,7 +74,7 @@ func checkOneCluster(dirs []*oldDir, newest *oldDir) error {
 			return fmt.Errorf("%q and %q belong to different clusters; convert one cluster at a time", newest.path, d.path)
 		}
 		if other, twice := seen[d.server()]; twice {
-			return fmt.Errorf("%q and %q are the same directory, or copies of one; name only the newer one", other, d.path)
+			return fmt.Errorf("%q and %q are the same directory, or copies of one; name each directory once, in its newest state", other, d.path)
 		}
 		seen[d.server()] = d.path
 	}

@@ -68,6 +68,9 @@ func readOld(path string) (*oldDir, error) {
 		if _, current, _ := raftstore.LoadIdentity(path); current {
 			return nil, errors.New("it has today's format already")
 		}
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil, fmt.Errorf("it is no DataDir, or an incomplete copy of one: %w", err)
+		}
 		return nil, err
 	}
 	d := &oldDir{path: path, id: id}

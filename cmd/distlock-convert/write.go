@@ -34,7 +34,7 @@ func (p *plan) write(out string, step func()) error {
 	// An earlier run may have been interrupted after its rename. Its output may be in use by now.
 	if earlier, _ := os.ReadFile(filepath.Join(out, reportFile)); string(earlier) != p.report {
 		if err := removeIfEmpty(out); err != nil {
-			return fmt.Errorf("-out must name a new or an empty directory that is no mount point: %w", err)
+			return fmt.Errorf("-out must name a new or an empty directory that is no mount point, and %q is not one: %w", out, err)
 		}
 		temporary, err := os.MkdirTemp(parent, prefix)
 		if err != nil {
@@ -91,9 +91,9 @@ func removeIfEmpty(dir string) error {
 	case err != nil:
 		return err
 	case !info.IsDir():
-		return fmt.Errorf("%q is a file or a link", dir)
+		return errors.New("it is a file or a link")
 	}
-	return os.Remove(dir)
+	return errors.Unwrap(os.Remove(dir)) // "remove DIR" in the error would read like advice
 }
 
 // fill durably writes the new DataDirs and the report into the empty directory out.

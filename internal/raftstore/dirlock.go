@@ -226,8 +226,8 @@ func checkNotForeign(dir string) error {
 		}
 	}
 	if unknown != "" {
-		return fmt.Errorf("DataDir %q: it holds %q, which is not ours, and no file %q: give an empty directory, or one that this library made",
-			dir, unknown, identityFile)
+		return fmt.Errorf("DataDir %q: it holds %q, which is not ours, and no file %q: give an empty directory, or one that this library made; "+
+			"if a copy of such a directory is inside, move its contents up", dir, unknown, identityFile)
 	}
 	return nil
 }

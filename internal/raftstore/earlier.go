@@ -27,7 +27,7 @@ func checkNotEarlier(dir string) error {
 // version number 1 too, but 11 fields, of which the seventh is a boolean.
 func isEarlierIdentity(p []byte) bool {
 	fields, ok := bytes.CutPrefix(p, []byte(identityMagic+"\x00\x00\x00\x01"))
-	r := wire.NewReader(fields)
+	r := wire.NewStrictReader(fields)
 	n := r.Array(11)
 	_, _, _, _, _, _, _ = r.UUID(), r.Text(wire.MaxGroup), r.Text(wire.MaxName), r.UUID(), r.Bool(), r.UUID(), r.Bool()
 	return ok && n == 11 && r.Err() == nil
