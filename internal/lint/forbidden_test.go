@@ -25,8 +25,9 @@ var forbidden = []struct {
 	{"3", "RestoreCommittedLogs", nil},
 	{"5", "BootstrapCluster", []string{"internal/replica/replica.go"}},
 	{"5, 27", "RecoverCluster", nil},
-	{"9", "raft.NewInmemStore", nil},                                    // Raft must use the guarded stores of raftstore
-	{"11", "LeadershipTransfer", []string{"internal/replica/votes.go"}}, // there, the field of a vote
+	{"9", "raft.NewInmemStore", nil}, // Raft must use the guarded stores of raftstore
+	// The request for a vote has a field of this name.
+	{"11", "LeadershipTransfer", []string{"internal/replica/votes.go"}},
 	{"11", "LeadershipTransferToServer", []string{"internal/membership/transfer.go"}},
 	{"13", "NotifyCh", nil},
 	{"15", "raft.NewInmemSnapshotStore", nil}, // exposes incomplete snapshots
