@@ -29,7 +29,7 @@ linters:
         no-std-log:
           list-mode: lax
           # memberlist and raft need a *log.Logger, which forwards to the configured Logger.
-          files: ["!**/internal/gossip/*.go", "!**/internal/logging/*.go"]
+          files: ["!**/internal/gossip/*.go", "!**/internal/base/*.go"]
           deny:
             - pkg: log$
               desc: log only through the configured Logger
@@ -80,7 +80,7 @@ linters:
     rules:
       - path: ^examples/ # standalone programs
         linters: [depguard, forbidigo]
-      - path: ^(internal/bench|cmd/distlock)/main\.go$ # a program may exit its own process
+      - path: ^(bench|cmd/distlock)/main\.go$ # a program may exit its own process
         linters: [forbidigo]
         text: os\.Exit
       - path: _test\.go$

@@ -7,8 +7,8 @@ import (
 	"runtime/pprof"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/jobs"
-	"github.com/godistlock/distlock/internal/logging"
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/observe"
 	"github.com/godistlock/distlock/internal/session"
@@ -100,7 +100,7 @@ func (c *Cluster) openSession(ctx context.Context, nc node.Config, env environme
 	progress := time.NewTimer(slowJoin)
 	defer progress.Stop()
 	var last string
-	var repeats logging.Repeats
+	var repeats base.Repeats
 	for {
 		select {
 		case <-opened:

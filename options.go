@@ -10,44 +10,44 @@ import (
 	"strings"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/config"
-	"github.com/godistlock/distlock/internal/discovery"
-	"github.com/godistlock/distlock/internal/lockerr"
+	"github.com/godistlock/distlock/internal/transport/discovery"
 )
 
 // Test for these errors with errors.Is. The returned errors wrap them and add the details.
 var (
 	// ErrHeld means that TryLock could not take the key at once.
-	ErrHeld = lockerr.ErrHeld
+	ErrHeld = base.ErrHeld
 	// ErrUnlocked means that the lock was ended by Unlock or Release.
-	ErrUnlocked = lockerr.ErrUnlocked
+	ErrUnlocked = base.ErrUnlocked
 	// ErrExpired means that the lock's TTL or Detached time has passed.
-	ErrExpired = lockerr.ErrExpired
+	ErrExpired = base.ErrExpired
 	// ErrForced means that the lock was ended by ForceUnlock.
-	ErrForced = lockerr.ErrForced
+	ErrForced = base.ErrForced
 	// ErrMoved means that the lock was taken over by Adopt.
-	ErrMoved = lockerr.ErrMoved
+	ErrMoved = base.ErrMoved
 	// ErrSessionLost means that this process did not reach the cluster for 0.8 SessionTTL.
-	ErrSessionLost = lockerr.ErrSessionLost
+	ErrSessionLost = base.ErrSessionLost
 	// ErrNotHeld means that a call tried to change or end a lock that is not held any more.
-	ErrNotHeld = lockerr.ErrNotHeld
+	ErrNotHeld = base.ErrNotHeld
 	// ErrNoQuorum means that this process reached no leader before ctx or JoinTimeout ended.
-	ErrNoQuorum = lockerr.ErrNoQuorum
+	ErrNoQuorum = base.ErrNoQuorum
 	// ErrDeadlock means that nested requests wait for each other in a cycle, or that a request waits
 	// for a key that its own context holds.
-	ErrDeadlock = lockerr.ErrDeadlock
+	ErrDeadlock = base.ErrDeadlock
 	// ErrStaleFence means that a guard has seen a newer grant, or that the grant has ended.
-	ErrStaleFence = lockerr.ErrStaleFence
+	ErrStaleFence = base.ErrStaleFence
 	// ErrLeaving means that this process is leaving and takes no new locks.
-	ErrLeaving = lockerr.ErrLeaving
+	ErrLeaving = base.ErrLeaving
 	// ErrClosed means that the Cluster has stopped.
-	ErrClosed = lockerr.ErrClosed
+	ErrClosed = base.ErrClosed
 	// ErrInvalid means that an argument or a Config field is invalid. The message says how to fix it.
-	ErrInvalid = lockerr.ErrInvalid
+	ErrInvalid = base.ErrInvalid
 	// ErrLimit means that a request exceeds a bound of the library. The message names the bound.
-	ErrLimit = lockerr.ErrLimit
+	ErrLimit = base.ErrLimit
 	// ErrNameTaken means that a running process has this Name, or the identity in this DataDir.
-	ErrNameTaken = lockerr.ErrNameTaken
+	ErrNameTaken = base.ErrNameTaken
 )
 
 // Config configures a process of a cluster. The comment of each field says "All" if every process

@@ -19,15 +19,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/internal/address"
 	"github.com/godistlock/distlock/internal/config"
 	"github.com/godistlock/distlock/internal/session"
-	"github.com/godistlock/distlock/internal/test/fixture"
+	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/harness/fixture"
 )
 
 // office is a fake machine with one network address and two DNS names.
-var office = address.Machine{
+var office = discovery.Machine{
 	Lookup: func(_ context.Context, host string) ([]netip.Addr, error) {
 		switch host {
 		case "office.internal":

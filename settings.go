@@ -9,9 +9,9 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/godistlock/distlock/internal/address"
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/config"
-	"github.com/godistlock/distlock/internal/logging"
+	"github.com/godistlock/distlock/internal/transport/discovery"
 )
 
 // settings is a validated Config with its defaults. The host in Bind is the IP address that was
@@ -19,14 +19,14 @@ import (
 type settings struct {
 	Config
 	config.Resolved
-	log *logging.Async // set by startLog; nil if nothing is logged
+	log *base.LogQueue // set by startLog; nil if nothing is logged
 }
 
 // startLog moves the log handler to its own goroutine, so that the handler may block and call the
 // Cluster. It adds the group to each record. The caller must call endLog later.
 func (s *settings) startLog() {
 	if h := s.Logger.Handler(); h != slog.DiscardHandler {
-		s.log = logging.NewAsync(h.WithAttrs([]slog.Attr{slog.String("distlock", s.Group)}))
+		s.log = base.NewLogQueue(h.WithAttrs([]slog.Attr{slog.String("distlock", s.Group)}))
 		s.Logger = s.log.Logger()
 	}
 }
@@ -42,7 +42,7 @@ func (s *settings) endLog() {
 const logFlushTimeout = time.Second
 
 // resolve applies the defaults and validates the result; see config.Resolve.
-func (c Config) resolve(ctx context.Context, m address.Machine) (*settings, error) {
+func (c Config) resolve(ctx context.Context, m discovery.Machine) (*settings, error) {
 	c = c.withDefaults()
 	r, err := config.Resolve(ctx, m, config.Input{
 		Name: c.Name, Group: c.Group, Bind: c.Bind, Advertise: c.Advertise, Peers: c.Peers,
@@ -64,12 +64,12 @@ func (s *settings) setPort(port int) {
 
 // onlyLocal reports whether Peers names other machines although they cannot reach this process.
 func (s *settings) onlyLocal() bool {
-	if own, err := netip.ParseAddrPort(s.Advertise); err != nil || !address.Loopback(own.Addr()) {
+	if own, err := netip.ParseAddrPort(s.Advertise); err != nil || !discovery.Loopback(own.Addr()) {
 		return false
 	}
 	return slices.ContainsFunc(s.Peers, func(peer string) bool {
 		host, _, err := net.SplitHostPort(peer)
 		ip, noIP := netip.ParseAddr(host)
-		return err == nil && host != "localhost" && (noIP != nil || !address.Loopback(ip))
+		return err == nil && host != "localhost" && (noIP != nil || !discovery.Loopback(ip))
 	})
 }

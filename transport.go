@@ -7,12 +7,11 @@ import (
 	"net"
 	"net/netip"
 
-	"github.com/godistlock/distlock/internal/address"
-	"github.com/godistlock/distlock/internal/clock"
-	"github.com/godistlock/distlock/internal/discovery"
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/node"
-	"github.com/godistlock/distlock/internal/raftstore"
+	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/testhook"
+	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/internal/transport/mux"
 	"github.com/godistlock/distlock/internal/transport/tls"
 	"github.com/godistlock/distlock/internal/wire"
@@ -22,15 +21,15 @@ import (
 type environment = testhook.Environment
 
 func machine() environment {
-	return environment{Network: mux.System(), Clock: clock.Boot(), Proof: node.MachineProof(), Machine: address.This()}
+	return environment{Network: mux.System(), Clock: base.BootClock(), Proof: node.MachineProof(), Machine: discovery.ThisMachine()}
 }
 
 // transport holds the exclusive resources of a Cluster: its open port and its locked directory.
 type transport struct {
 	listener net.Listener
-	packets  net.PacketConn     // nil if gossip runs over streams
-	dir      *raftstore.DirLock // nil without a DataDir
-	identity raftstore.Identity
+	packets  net.PacketConn // nil if gossip runs over streams
+	dir      *store.DirLock // nil without a DataDir
+	identity store.Identity
 }
 
 // openTransport opens one TCP listener and one UDP socket, then locks DataDir. On an error nothing
@@ -48,7 +47,7 @@ func (t *transport) open(s *settings, env environment) (err error) {
 	if t.listener, t.packets, err = env.Network.Listen(s.Bind); err != nil {
 		return fmt.Errorf("Config.Bind: %w", err)
 	}
-	_, port, err := address.Split(t.listener.Addr().String())
+	_, port, err := discovery.SplitAddr(t.listener.Addr().String())
 	if err != nil {
 		return fmt.Errorf("Config.Bind: bound to %s: %w", t.listener.Addr(), err)
 	}
@@ -58,7 +57,7 @@ func (t *transport) open(s *settings, env environment) (err error) {
 			_ = t.packets.Close() // nothing was sent
 			t.packets = nil
 		}
-		if err := s.Credentials.CheckOwn(tls.Identity{Group: s.Group, Name: s.Name}); err != nil {
+		if err := s.Credentials.CheckOwn(tls.Subject{Group: s.Group, Name: s.Name}); err != nil {
 			return fmt.Errorf("%w Config.TLS: %w", ErrInvalid, err)
 		}
 	}
@@ -71,13 +70,13 @@ func (t *transport) open(s *settings, env environment) (err error) {
 // openDir locks and checks DataDir. It runs after the port is bound, so a second process with the
 // same Config fails before it creates a directory.
 func (t *transport) openDir(s *settings) (err error) {
-	if t.dir, err = raftstore.LockDir(s.DataDir); err != nil {
+	if t.dir, err = store.LockDir(s.DataDir); err != nil {
 		return fmt.Errorf("Config.DataDir: %w", err)
 	}
 	for _, remark := range t.dir.Remarks() {
 		s.Logger.Warn("the permissions of DataDir are too wide", "reason", s.DataDir+": "+remark)
 	}
-	if t.identity, _, err = raftstore.LoadIdentity(s.DataDir); err != nil {
+	if t.identity, _, err = store.LoadIdentity(s.DataDir); err != nil {
 		return fmt.Errorf("Config.DataDir: %w", err)
 	}
 	if t.identity.Group != "" && t.identity.Group != s.Group {
@@ -136,8 +135,8 @@ func (t *transport) nodeConfig(lifetime context.Context, s *settings, env enviro
 		Dir: s.DataDir, Identity: id,
 		SessionTTL: s.SessionTTL,
 		Expect:     s.Expect, Voters: s.Voters, MayVote: !s.NoVote, NamesProven: s.namesProven(),
-		Alone: len(s.Peers) == 0 && s.Discover == nil, Loopback: address.ListensOnLoopback(t.listener.Addr()),
-		SelfAddr: address.Local(t.listener.Addr()), Seeds: discovery.Seeds(lifetime, s.Peers, s.Discover, env.Names), Resolver: env.Names, Logger: s.Logger, Hooks: env.Hooks, Failed: failed,
+		Alone: len(s.Peers) == 0 && s.Discover == nil, Loopback: discovery.ListensOnLoopback(t.listener.Addr()),
+		SelfAddr: discovery.Local(t.listener.Addr()), Seeds: discovery.Seeds(lifetime, s.Peers, s.Discover, env.Names), Resolver: env.Names, Logger: s.Logger, Hooks: env.Hooks, Failed: failed,
 	}
 }
 
@@ -152,7 +151,7 @@ func (s *settings) namesProven() bool { return s.TLS != nil }
 // applied to the log, so it must be the same in all releases. An identifier stays as it is where it
 // can, so that it also matches the proof of a release that adds no address.
 func provenAt(p wire.Proof, addr string) wire.Proof {
-	if own, err := netip.ParseAddrPort(addr); err == nil && address.Loopback(own.Addr()) {
+	if own, err := netip.ParseAddrPort(addr); err == nil && discovery.Loopback(own.Addr()) {
 		return p // the cluster is on one machine
 	}
 	sum := sha256.Sum256([]byte(addr)) // addr itself could exceed wire.MaxID

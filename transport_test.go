@@ -11,12 +11,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/internal/clock"
-	"github.com/godistlock/distlock/internal/discovery"
-	"github.com/godistlock/distlock/internal/raftstore"
-	"github.com/godistlock/distlock/internal/test/fixture"
-	"github.com/godistlock/distlock/internal/test/virtualtime"
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/replica/store"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
+	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/harness/fixture"
 )
 
 // Discover may return every form that Peers accepts. An error from one source does not hide the
@@ -82,7 +82,7 @@ func (c contextResolver) LookupNetIP(ctx context.Context, network, host string) 
 // another name. Without a PKI the name may change.
 func TestDataDirOfAnotherName(t *testing.T) {
 	dir := t.TempDir()
-	if err := raftstore.SaveIdentity(dir, raftstore.Identity{Server: wire.NewUUID(), Group: "g", Name: "web-1"}); err != nil {
+	if err := store.SaveIdentity(dir, store.Identity{Server: wire.NewUUID(), Group: "g", Name: "web-1"}); err != nil {
 		t.Fatal(err)
 	}
 	open := func(name string, pki *tls.Config) error {
@@ -104,7 +104,7 @@ func TestDataDirOfAnotherName(t *testing.T) {
 
 // Local deadlines include the time that the machine was suspended, if the system reports it.
 func TestDeadlinesAreOnTheBootClock(t *testing.T) {
-	if got, want := fmt.Sprintf("%T", machine().Clock), fmt.Sprintf("%T", clock.Boot()); got != want {
+	if got, want := fmt.Sprintf("%T", machine().Clock), fmt.Sprintf("%T", base.BootClock()); got != want {
 		t.Errorf("the clock is a %s; want a %s", got, want)
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
-	"github.com/godistlock/distlock/internal/test/simhost"
-	"github.com/godistlock/distlock/internal/test/simnet"
+	"github.com/godistlock/distlock/internal/sim/simhost"
+	"github.com/godistlock/distlock/internal/sim/simnet"
 	"github.com/godistlock/distlock/internal/testhook"
 )
 

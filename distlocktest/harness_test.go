@@ -14,7 +14,7 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
-	"github.com/godistlock/distlock/internal/test/fixture"
+	"github.com/godistlock/distlock/tests/harness/fixture"
 )
 
 // recorder is a test with its own output, result and cleanup.
@@ -97,7 +97,7 @@ func TestTheKitAddsNoDependencyAndNoFlag(t *testing.T) {
 	out, err := exec.Command("go", "list", "-deps", "-f", `{{if .Module}}{{.ImportPath}} {{join .Imports " "}}{{end}}`, "..", ".").Output()
 	wantErr(t, err, nil)
 	_, added, _ := strings.Cut(string(out), "\n"+module+" ")
-	if !strings.Contains(added, "\n"+module+"/internal/test/simnet ") {
+	if !strings.Contains(added, "\n"+module+"/internal/sim/simnet ") {
 		t.Fatalf("unexpected order:\n%s", out)
 	}
 	for line := range strings.Lines(module + " " + added) {

@@ -8,8 +8,8 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/session"
-	"github.com/godistlock/distlock/internal/test/memleader"
-	"github.com/godistlock/distlock/internal/test/simhost"
+	"github.com/godistlock/distlock/internal/sim/memleader"
+	"github.com/godistlock/distlock/internal/sim/simhost"
 	"github.com/godistlock/distlock/internal/testhook"
 	"github.com/godistlock/distlock/internal/wire"
 )

@@ -10,7 +10,7 @@ import (
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/membership/planner"
 	"github.com/godistlock/distlock/internal/node"
-	"github.com/godistlock/distlock/internal/test/simhost"
+	"github.com/godistlock/distlock/internal/sim/simhost"
 	"github.com/godistlock/distlock/internal/testhook"
 )
 

@@ -118,7 +118,7 @@ type (
 
 	// RejectDeadlock breaks the deadlock cycle that Links describes by rejecting the request of the
 	// first link. Reply: CodeOK, or CodeStale if a link is no longer valid.
-	RejectDeadlock struct{ Links []Link }
+	RejectDeadlock struct{ Links []Edge }
 
 	// SetTTL sets the cluster's SessionTTL. Sessions expire after the longer of the new and the
 	// previous value, because processes may still rely on the previous value. The leader repeats the
@@ -157,9 +157,14 @@ type Timer struct {
 // MaxLinks is the length of the longest deadlock cycle that can be found.
 const MaxLinks = 512
 
-// Link is one edge of a deadlock cycle: a waiting request, and the grant that it waits for at Key.
-// The request of the next link was made under this grant.
-type Link struct {
+// Link is Edge under its first name.
+//
+// Deprecated: Use Edge.
+type Link = Edge
+
+// Edge is one step of a deadlock cycle: a waiting request, and the grant that it waits for at Key.
+// The request of the next edge was made under this grant.
+type Edge struct {
 	Session, Seq uint64
 	Key          string
 	Holder       wire.Origin

@@ -290,12 +290,12 @@ func decodeTimers(r *wire.Reader) []Timer {
 	return timers
 }
 
-func decodeLinks(r *wire.Reader) (links []Link) {
+func decodeLinks(r *wire.Reader) (links []Edge) {
 	for range r.Array(MaxLinks) {
 		if f := r.Array(6); f != 6 {
 			r.Fail("link with %d fields", f)
 		}
-		l := Link{Session: r.Uint(), Seq: r.Uint(), Key: r.String(wire.MaxKey)}
+		l := Edge{Session: r.Uint(), Seq: r.Uint(), Key: r.String(wire.MaxKey)}
 		l.Holder, l.Fence = wire.Origin{Session: r.Uint(), Seq: r.Uint()}, r.Uint()
 		links = append(links, l)
 		if r.Err() != nil {

@@ -88,7 +88,7 @@ func (m *machine) rejectDeadlock(c RejectDeadlock) Reply {
 
 // isValidLink reports whether the request of l still waits for the holder of l, and the request of
 // after still waits under that holder's lock.
-func (m *machine) isValidLink(l, after *Link) bool {
+func (m *machine) isValidLink(l, after *Edge) bool {
 	w, n := m.request(l.Session, l.Seq), m.request(after.Session, after.Seq)
 	if w == nil || n == nil || w.state != waiting || n.state != waiting {
 		return false
@@ -110,7 +110,7 @@ func (m *machine) isValidLink(l, after *Link) bool {
 func (r *request) blocks() bool { return r.state == granted && !r.revoked && r.session != noSession }
 
 // describeCycle returns the error text for a deadlock, which names each key and holder.
-func (m *machine) describeCycle(links []Link) string {
+func (m *machine) describeCycle(links []Edge) string {
 	p := []byte("this request waits for ")
 	for i := range links {
 		l := &links[i]
@@ -133,7 +133,7 @@ func (v *View) LastTicket() uint64 { return v.s.lastTicket }
 // Deadlock searches for a cycle, starting from the nested requests with a ticket up to last. The
 // parameter steps is an approximate budget. The result whole reports whether the budget was enough
 // to find a cycle or to complete the search.
-func (v *View) Deadlock(last uint64, steps int) (cycle []Link, whole bool) {
+func (v *View) Deadlock(last uint64, steps int) (cycle []Edge, whole bool) {
 	s := &search{
 		s: &v.s, steps: steps, seen: btree.NewG(treeDegree, byMark), released: btree.NewG(treeDegree, byMark),
 		searched: btree.NewG(treeDegree, func(a, b searchedKey) bool { return a.key < b.key }),
@@ -165,8 +165,8 @@ type search struct {
 	seen     *btree.BTreeG[marked] // visited waiters; each is either free or on the path
 	released *btree.BTreeG[marked] // grants from which no cycle is reachable
 	searched *btree.BTreeG[searchedKey]
-	path     []Link
-	cycle    []Link
+	path     []Edge
+	cycle    []Edge
 }
 
 // A searchedKey records that no cycle is reachable from the holders of key that block claim.
@@ -186,10 +186,10 @@ func (s *search) visit(w *request) bool {
 		return s.recordCycle(w)
 	}
 	s.seen.ReplaceOrInsert(marked{session: w.session, seq: w.seq})
-	s.path = append(s.path, Link{Session: w.session, Seq: w.seq})
+	s.path = append(s.path, Edge{Session: w.session, Seq: w.seq})
 	at := len(s.path) - 1
 	for _, key := range w.keys() {
-		s.path[at] = Link{Session: w.session, Seq: w.seq, Key: key}
+		s.path[at] = Edge{Session: w.session, Seq: w.seq, Key: key}
 		if s.followHolders(w, key, at) {
 			return true
 		}

@@ -24,6 +24,6 @@ jobs:
             tools/go.sum
             examples/*/go.sum
             contrib/*/go.sum
-            internal/sqltest/go.sum
+            tests/external/sqltest/go.sum
             tests/compat/go.sum
       - run: .ci/run

@@ -16,7 +16,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/godistlock/distlock/internal/raftstore"
+	"github.com/godistlock/distlock/internal/replica/store"
 )
 
 const (
@@ -51,7 +51,7 @@ func TestInterruptedRunLeavesNothingThatOpensEmpty(t *testing.T) {
 			t.Fatalf("step %d: %v: %s", steps, err, text)
 		}
 		for _, dir := range must(filepath.Glob(parent + "/*/[123]")) {
-			if lock, err := raftstore.LockDir(dir); err == nil {
+			if lock, err := store.LockDir(dir); err == nil {
 				check(t, lock.Release())
 				checkComplete(t, dir)
 			}
@@ -79,9 +79,9 @@ func TestInterruptedRunLeavesNothingThatOpensEmpty(t *testing.T) {
 func checkComplete(t *testing.T, dirs ...string) {
 	t.Helper()
 	for _, dir := range dirs {
-		id, _, err := raftstore.LoadIdentity(dir)
+		id, _, err := store.LoadIdentity(dir)
 		snapshots := must(filepath.Glob(dir + "/snapshots/*[0-9]/state.bin"))
-		if err != nil || id.Cluster.IsZero() || id.Name != "client" && (len(snapshots) != 1 || !raftstore.HasLog(dir)) {
+		if err != nil || id.Cluster.IsZero() || id.Name != "client" && (len(snapshots) != 1 || !store.HasLog(dir)) {
 			t.Errorf("%s is incomplete: %+v, snapshots %q, error %v", dir, id, snapshots, err)
 		}
 	}
@@ -120,9 +120,9 @@ func TestSecondRunKeepsTheOutput(t *testing.T) {
 	if describe(t, out) != before {
 		t.Error("the output changed")
 	}
-	first, _, err := raftstore.LoadIdentity(out + "/1")
+	first, _, err := store.LoadIdentity(out + "/1")
 	check(t, err)
-	if other, _, _ := raftstore.LoadIdentity(converted(t, dirs...) + "/1"); other.Cluster == first.Cluster {
+	if other, _, _ := store.LoadIdentity(converted(t, dirs...) + "/1"); other.Cluster == first.Cluster {
 		t.Error("the directories of two runs belong to one cluster")
 	}
 }
@@ -158,7 +158,7 @@ func TestDirectoryInUseIsRefused(t *testing.T) {
 	dirs := copyOf(t, "replaced", "a", "b", "client")
 	// The library locks the file as efbe60c did, but it refuses an old directory.
 	running := t.TempDir()
-	defer must(raftstore.LockDir(running)).Release()
+	defer must(store.LockDir(running)).Release()
 	lock := filepath.Join(dirs[2], "distlock.lock")
 	check(t, errors.Join(os.Remove(lock), os.Link(filepath.Join(running, "distlock.lock"), lock)))
 	checkRefused(t, "a running process", dirs...)

@@ -17,7 +17,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/godistlock/distlock/cmd/distlock-convert/internal/efbe60c/raftlog"
-	"github.com/godistlock/distlock/internal/raftstore"
+	"github.com/godistlock/distlock/internal/replica/store"
 )
 
 // oldDir holds the contents of a DataDir of efbe60c.
@@ -65,7 +65,7 @@ func lockOld(dir string) (unlock func(), err error) {
 func readOld(path string) (*oldDir, error) {
 	id, err := raftlog.ReadIdentity(path)
 	if err != nil {
-		if _, current, _ := raftstore.LoadIdentity(path); current {
+		if _, current, _ := store.LoadIdentity(path); current {
 			return nil, errors.New("it has today's format already")
 		}
 		if errors.Is(err, fs.ErrNotExist) {

@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/godistlock/distlock/internal/bootstrap/protocol"
-	"github.com/godistlock/distlock/internal/raftstore"
+	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -102,7 +102,7 @@ func (p *plan) fill(out string, step func()) error {
 		dir := filepath.Join(out, strconv.Itoa(i+1))
 		marker := filepath.Join(dir, unfinished)
 		steps := []func() error{func() error { return errors.Join(os.Mkdir(dir, 0o700), writeFile(marker, "")) }}
-		identity := func() error { return raftstore.SaveIdentity(dir, p.identity(d)) }
+		identity := func() error { return store.SaveIdentity(dir, p.identity(d)) }
 		if p.role(d) == client {
 			steps = append(steps, identity)
 		} else {
@@ -125,22 +125,22 @@ func (p *plan) fill(out string, step func()) error {
 
 // identity returns the identity of a member of the open cluster. Such a process never bootstraps
 // another cluster.
-func (p *plan) identity(d *oldDir) raftstore.Identity {
+func (p *plan) identity(d *oldDir) store.Identity {
 	server := wire.UUID(d.id.Server)
 	saved := wire.NewWriter()
 	protocol.Saved{Server: server, Cluster: p.cluster, Open: true}.Encode(saved)
-	peers := map[wire.UUID]raftstore.Peer{}
+	peers := map[wire.UUID]store.Peer{}
 	for _, other := range p.dirs {
 		if addr := d.id.Peers[string(other.server())]; addr != "" && other != d {
-			peers[wire.UUID(other.id.Server)] = raftstore.Peer{Name: other.id.Name, Addr: addr}
+			peers[wire.UUID(other.id.Server)] = store.Peer{Name: other.id.Name, Addr: addr}
 		}
 	}
-	return raftstore.Identity{Server: server, Group: d.id.Group, Name: d.id.Name, Cluster: p.cluster, Peers: peers, Bootstrap: saved.Bytes()}
+	return store.Identity{Server: server, Group: d.id.Group, Name: d.id.Name, Cluster: p.cluster, Peers: peers, Bootstrap: saved.Bytes()}
 }
 
 // writeSnapshot writes an empty log and the snapshot, as if a leader had just sent it.
 func (p *plan) writeSnapshot(dir string) error {
-	return withStores(dir, func(log raftstore.Store, snapshots raft.SnapshotStore) error {
+	return withStores(dir, func(log store.Store, snapshots raft.SnapshotStore) error {
 		if err := log.SetUint64([]byte("CurrentTerm"), p.at.term); err != nil {
 			return err
 		}
@@ -158,17 +158,17 @@ func (p *plan) writeSnapshot(dir string) error {
 
 // checkOpens opens dir as a process does, which also records in the log that a snapshot exists.
 func checkOpens(dir string) error {
-	return withStores(dir, func(log raftstore.Store, snapshots raft.SnapshotStore) error {
-		return raftstore.CheckSnapshots(dir, log, snapshots)
+	return withStores(dir, func(log store.Store, snapshots raft.SnapshotStore) error {
+		return store.CheckSnapshots(dir, log, snapshots)
 	})
 }
 
-func withStores(dir string, use func(raftstore.Store, raft.SnapshotStore) error) error {
-	log, err := raftstore.OpenDisk(dir)
+func withStores(dir string, use func(store.Store, raft.SnapshotStore) error) error {
+	log, err := store.OpenDisk(dir)
 	if err != nil {
 		return err
 	}
-	snapshots, err := raftstore.FileSnapshots(dir, nil)
+	snapshots, err := store.FileSnapshots(dir, nil)
 	if err == nil {
 		err = use(log, snapshots)
 	}

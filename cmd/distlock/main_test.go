@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/godistlock/distlock/internal/dashboard"
-	"github.com/godistlock/distlock/internal/diagnose"
+	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 )
 
 func TestCommands(t *testing.T) {
@@ -69,7 +69,7 @@ func TestCommands(t *testing.T) {
 
 func TestTopFailsUnlessLocksAreGranted(t *testing.T) {
 	proven := diagnose.Overview{Proven: true}
-	for name, v := range map[string]diagnose.View{
+	for name, v := range map[string]diagnose.Facts{
 		"granted":                 {Overview: proven},
 		"granted, with a warning": {Overview: proven, Rejected: "a peer"},
 		"no leader":               {Rejected: "Locks are granted"},

@@ -12,7 +12,7 @@ import (
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/contrib/gocronlock"
 	"github.com/godistlock/distlock/distlocktest"
-	"github.com/godistlock/distlock/internal/test/virtualtime"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"github.com/godistlock/distlock"
 )
 
-// The tests in contrib/storetest run the scripts on a server.
+// The tests in tests/external/storetest run the scripts on a server.
 
 type reply struct {
 	value any

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/internal/test/virtualtime"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
 )
 
 // play runs the whole demo on goroutines instead of processes, in virtual time.

@@ -5,17 +5,17 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/bootstrap/protocol"
 	"github.com/godistlock/distlock/internal/client"
-	"github.com/godistlock/distlock/internal/clock"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/grace"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership"
 	"github.com/godistlock/distlock/internal/peers"
-	"github.com/godistlock/distlock/internal/raftstore"
 	"github.com/godistlock/distlock/internal/recovery"
 	"github.com/godistlock/distlock/internal/replica"
+	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/state"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
@@ -43,14 +43,14 @@ type Driver struct {
 	membership    *membership.Manager
 	closeWarnings func(cluster wire.UUID)
 
-	stored   raftstore.Identity // the content of the identity file
+	stored   store.Identity // the content of the identity file
 	storedAt time.Time
 
 	resumed chan struct{} // see Resumed
 
 	machine *protocol.Machine
-	clock   clock.Clock
-	events  chan protocol.Event // events that wait for the loop
+	clock   base.Clock
+	events  chan protocol.Input // events that wait for the loop
 	sender  sender              // the sender of the last bootstrap message
 	calls   chan func()         // functions that other goroutines pass to onLoop
 	asking  bool                // a call of pollRaftStatus is in progress
@@ -79,8 +79,8 @@ func NewDriver(local *state.Local, ps *peers.Peers, gd *grace.Guard, pr *recover
 	cfg := &local.Config
 	dr := &Driver{
 		local: local, peers: ps, grace: gd, prober: pr, client: cl, membership: mg,
-		closeWarnings: closeWarnings, stored: cfg.Identity, clock: clock.Monotonic(), memory: replica.NewMemory(),
-		events: make(chan protocol.Event, maxQueuedEvents), calls: make(chan func()), answers: make(chan protocol.RaftStatus, 1),
+		closeWarnings: closeWarnings, stored: cfg.Identity, clock: base.MonotonicClock(), memory: replica.NewMemory(),
+		events: make(chan protocol.Input, maxQueuedEvents), calls: make(chan func()), answers: make(chan protocol.RaftStatus, 1),
 		resumed: make(chan struct{}), roleReplies: make(chan roleReply, 1), claims: claims{confirmed: make(map[claim]time.Time)},
 	}
 	saved, err := dr.restoreIdentity()
@@ -192,7 +192,7 @@ func (dr *Driver) bootstrapTick() time.Duration {
 }
 
 // view converts the current gossip state into an event for the machine.
-func (dr *Driver) view() protocol.View {
+func (dr *Driver) view() protocol.Sightings {
 	members, complete := dr.local.Gossip.Survey()
 	if own := dr.machine.Cluster(); !own.IsZero() && !dr.machine.Joined() && !dr.machine.Open() {
 		members = dr.confirmedOnly(members, own)
@@ -202,9 +202,9 @@ func (dr *Driver) view() protocol.View {
 	if !dr.machine.Open() {
 		members = dr.withoutEnded(members)
 	}
-	v := protocol.View{Members: make([]protocol.Peer, 0, len(members)), Unanswered: !complete}
+	v := protocol.Sightings{Members: make([]protocol.Sighting, 0, len(members)), Unanswered: !complete}
 	for _, m := range members {
-		v.Members = append(v.Members, protocol.Peer{
+		v.Members = append(v.Members, protocol.Sighting{
 			Process: protocol.Process{Server: m.Server, Instance: m.Instance, Name: m.Name, MayVote: m.MayVote},
 			Alive:   gossip.IsLive(m) && latest[m.Addr].Instance == m.Instance && !(m.Leaving && m.Cluster.IsZero()),
 			Cluster: m.Cluster, Open: m.Open, Leads: m.Leader, Memory: !m.Durable,
@@ -215,9 +215,9 @@ func (dr *Driver) view() protocol.View {
 
 // step passes one event to the machine and carries out the resulting actions in order. It reports
 // whether there were actions and all of them succeeded.
-func (dr *Driver) step(ev protocol.Event) (acted bool) {
+func (dr *Driver) step(ev protocol.Input) (acted bool) {
 	was, wasOpen := dr.machine.Cluster(), dr.machine.Open()
-	if _, isView := ev.(protocol.View); isView && dr.local.LeavesAlone() {
+	if _, isView := ev.(protocol.Sightings); isView && dr.local.LeavesAlone() {
 		// This process would bootstrap or wait for a cluster, and then leave it without a leader.
 		return false
 	}
@@ -292,7 +292,7 @@ func (dr *Driver) do(a protocol.Action) error {
 }
 
 // post queues an event for the driver loop. The event is dropped if the node stops.
-func (dr *Driver) post(ev protocol.Event) {
+func (dr *Driver) post(ev protocol.Input) {
 	select {
 	case dr.events <- ev:
 	case <-dr.local.Ctx.Done():

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/gossip"
-	"github.com/godistlock/distlock/internal/lockerr"
 	"github.com/godistlock/distlock/internal/transport/mux"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -37,7 +37,7 @@ func (dr *Driver) checkNameConflict() {
 		dr.local.Go(func() { // ends with the timeout of the probe
 			if dr.instanceAnswers(m) {
 				dr.local.Fail(fmt.Errorf("%w: the process at %s has the name %q too; give each process a name of its own",
-					lockerr.ErrNameTaken, m.Addr, m.Name))
+					base.ErrNameTaken, m.Addr, m.Name))
 			}
 		})
 		return
@@ -149,7 +149,7 @@ func (dr *Driver) confirmDuplicate(m gossip.Member) bool {
 
 func duplicateError(dir string, m gossip.Member) error {
 	return fmt.Errorf("%w: process %q at %s runs with the identity that is stored in DataDir %q: the directory is a copy; give this process an empty one",
-		lockerr.ErrNameTaken, m.Name, m.Addr, dir)
+		base.ErrNameTaken, m.Name, m.Addr, dir)
 }
 
 // checkDuplicate looks for a duplicate of this server, at most once per duplicateEvery. The process

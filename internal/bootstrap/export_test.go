@@ -18,7 +18,7 @@ func (dr *Driver) NewIdle() (*Driver, error) {
 
 func (dr *Driver) Replica() *replica.Replica { return dr.replica }
 
-func (dr *Driver) Events() <-chan protocol.Event { return dr.events }
+func (dr *Driver) Events() <-chan protocol.Input { return dr.events }
 
 func (dr *Driver) OnLoop(ctx context.Context, call func() error) error { return dr.onLoop(ctx, call) }
 

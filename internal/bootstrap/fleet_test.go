@@ -9,9 +9,9 @@ import (
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/replica"
 	"github.com/godistlock/distlock/internal/state"
-	"github.com/godistlock/distlock/internal/test/fakelog"
-	"github.com/godistlock/distlock/internal/test/nodetest"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/harness/fakelog"
+	"github.com/godistlock/distlock/tests/harness/nodetest"
 )
 
 func TestGossipOfAnotherClusterNeedsAConfirmation(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 	"github.com/godistlock/distlock/internal/membership"
 	"github.com/godistlock/distlock/internal/membership/planner"
 	"github.com/godistlock/distlock/internal/recovery"
-	"github.com/godistlock/distlock/internal/test/alloctest"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/harness/alloctest"
 )
 
 // FuzzCalls checks the decoders of call bodies. No decoder panics or allocates without bound, and

@@ -3,8 +3,8 @@ package bootstrap
 import (
 	"testing"
 
-	"github.com/godistlock/distlock/internal/test/wiretest"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/harness/wiretest"
 )
 
 func TestConfirmReplyCanGrow(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/bootstrap/protocol"
-	"github.com/godistlock/distlock/internal/raftstore"
+	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/state"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -30,8 +30,8 @@ func (dr *Driver) restoreIdentity() (protocol.Saved, error) {
 		saved.Server = wire.NewUUID()
 	}
 	// Finish an interrupted wipe.
-	if dr.local.Config.Dir != "" && saved.Cluster.IsZero() && raftstore.HasLeftovers(dr.local.Config.Dir) {
-		if err := raftstore.Wipe(dr.local.Config.Dir); err != nil {
+	if dr.local.Config.Dir != "" && saved.Cluster.IsZero() && store.HasLeftovers(dr.local.Config.Dir) {
+		if err := store.Wipe(dr.local.Config.Dir); err != nil {
 			return saved, err
 		}
 	}
@@ -53,7 +53,7 @@ func (dr *Driver) saveIdentity(saved protocol.Saved) error {
 	ident := dr.stored
 	ident.Server, ident.Cluster, ident.Bootstrap = saved.Server, saved.Cluster, w.Bytes()
 	ident.Peers = dr.peers.KnownServers()
-	ident.EndedClusters = dr.local.EndedClusters.Latest(raftstore.MaxEndedClusters)
+	ident.EndedClusters = dr.local.EndedClusters.Latest(store.MaxEndedClusters)
 	return dr.store(ident)
 }
 
@@ -77,9 +77,9 @@ func (dr *Driver) storeAddresses() {
 }
 
 // store writes the identity file. It runs on the driver loop.
-func (dr *Driver) store(ident raftstore.Identity) error {
+func (dr *Driver) store(ident store.Identity) error {
 	ident.Name = dr.local.Config.Name
-	if err := raftstore.SaveIdentity(dr.local.Config.Dir, ident); err != nil {
+	if err := store.SaveIdentity(dr.local.Config.Dir, ident); err != nil {
 		return err
 	}
 	dr.stored, dr.storedAt = ident, time.Now()

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/internal/raftstore"
+	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/state"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -15,12 +15,12 @@ import (
 // failed write is retried later.
 func TestAddressesAreStored(t *testing.T) {
 	peer := wire.NewUUID()
-	was := raftstore.Identity{Server: wire.NewUUID(), Group: "g", Name: "m", Cluster: wire.NewUUID(), Bootstrap: []byte("promises")}
+	was := store.Identity{Server: wire.NewUUID(), Group: "g", Name: "m", Cluster: wire.NewUUID(), Bootstrap: []byte("promises")}
 	dr := bareDriver(state.Config{Dir: t.TempDir()})
 	dr.peers.Remember(peer, "10.0.0.1:1")
 	stored := func() string {
 		t.Helper()
-		id, known, err := raftstore.LoadIdentity(dr.local.Config.Dir)
+		id, known, err := store.LoadIdentity(dr.local.Config.Dir)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -89,12 +89,12 @@ func TestAddressesAreStored(t *testing.T) {
 // cluster's log. The process must still start.
 func TestKilledTwiceBeforeTheLogIsWiped(t *testing.T) {
 	dir := t.TempDir()
-	save := func() raftstore.Identity {
+	save := func() store.Identity {
 		t.Helper()
-		if err := raftstore.SaveIdentity(dir, raftstore.Identity{Server: wire.NewUUID()}); err != nil {
+		if err := store.SaveIdentity(dir, store.Identity{Server: wire.NewUUID()}); err != nil {
 			t.Fatal(err)
 		}
-		id, _, err := raftstore.LoadIdentity(dir)
+		id, _, err := store.LoadIdentity(dir)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -102,11 +102,11 @@ func TestKilledTwiceBeforeTheLogIsWiped(t *testing.T) {
 	}
 	open := func() {
 		t.Helper()
-		store, err := raftstore.OpenDisk(dir)
+		logs, err := store.OpenDisk(dir)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := store.Close(); err != nil {
+		if err := logs.Close(); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/grace"
 	"github.com/godistlock/distlock/internal/peers"
-	"github.com/godistlock/distlock/internal/raftstore"
 	"github.com/godistlock/distlock/internal/recovery"
+	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -183,8 +183,8 @@ func (dr *Driver) bootstrapWith(ctx context.Context, cluster wire.UUID, survey r
 // of the Raft log.
 func (dr *Driver) reportEnd(ev protocol.ClusterEnded) {
 	switch {
-	case dr.local.Config.Dir != "" && raftstore.HasLog(dr.local.Config.Dir):
-		folder, err := raftstore.KeepCopy(dr.local.Config.Dir, ev.Cluster)
+	case dr.local.Config.Dir != "" && store.HasLog(dr.local.Config.Dir):
+		folder, err := store.KeepCopy(dr.local.Config.Dir, ev.Cluster)
 		reason := "the log was moved to " + folder
 		if err != nil {
 			reason = err.Error()
@@ -209,7 +209,7 @@ func (dr *Driver) reformByFile() {
 	if dr.local.Config.Dir == "" {
 		return
 	}
-	vouched, ok, err := raftstore.TakeReform(dr.local.Config.Dir)
+	vouched, ok, err := store.TakeReform(dr.local.Config.Dir)
 	if err != nil && dr.reformFileLog.due(time.Now(), err.Error()) {
 		dr.local.Logger.Warn("the file \"reform\" in DataDir is not read", "error", err)
 	}

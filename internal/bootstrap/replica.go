@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/bootstrap/protocol"
-	"github.com/godistlock/distlock/internal/logging"
 	"github.com/godistlock/distlock/internal/membership"
 	"github.com/godistlock/distlock/internal/peers"
-	"github.com/godistlock/distlock/internal/raftstore"
 	"github.com/godistlock/distlock/internal/replica"
+	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 	"github.com/hashicorp/raft"
@@ -99,7 +99,7 @@ func (dr *Driver) stopRaft(a protocol.StopRaft) error {
 		if dr.local.Config.Dir == "" {
 			return nil
 		}
-		return raftstore.Wipe(dr.local.Config.Dir)
+		return store.Wipe(dr.local.Config.Dir)
 	}
 	// Post from another goroutine: the driver loop must not block on its own queue.
 	dr.local.Go(func() { dr.post(protocol.Stopped{Cluster: a.Cluster, Empty: empty}) })
@@ -139,7 +139,7 @@ func (dr *Driver) join(a protocol.Join) error {
 			}
 		})
 	}
-	if dr.replica != nil || dr.local.Config.Dir == "" || !raftstore.HasLog(dr.local.Config.Dir) {
+	if dr.replica != nil || dr.local.Config.Dir == "" || !store.HasLog(dr.local.Config.Dir) {
 		return nil
 	}
 	return dr.startReplica(a.Cluster, false, nil)
@@ -187,7 +187,7 @@ func (dr *Driver) openReplica(bootstrap bool, voters []wire.UUID, kept *replica.
 	}
 	server := dr.local.ServerID()
 	cfg := replica.Config{
-		Server: server, Dir: dr.local.Config.Dir, Memory: kept, Logger: logging.NewRaft(dr.local.Logger, raftstore.ErrPoisoned), FSM: raftfsm.New(),
+		Server: server, Dir: dr.local.Config.Dir, Memory: kept, Logger: base.NewRaftLog(dr.local.Logger, store.ErrPoisoned), FSM: raftfsm.New(),
 		Streams: replica.NewStreams(server, replica.Network{
 			Incoming: dr.local.Mux.Accept(wire.KindRaft),
 			CloseAll: func() { dr.local.Mux.CloseStreams(wire.KindRaft) },

@@ -15,8 +15,8 @@ import (
 	"github.com/godistlock/distlock/internal/membership"
 	"github.com/godistlock/distlock/internal/membership/planner"
 	"github.com/godistlock/distlock/internal/state"
-	"github.com/godistlock/distlock/internal/test/nodetest"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/harness/nodetest"
 )
 
 // idleNode starts a node that waits for a second process forever, so its own Driver does nothing.

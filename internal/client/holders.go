@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/leader"
-	"github.com/godistlock/distlock/internal/lockerr"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 )
@@ -30,8 +30,8 @@ func (cl *Client) Holders(ctx context.Context, key string, prefix bool) (grants 
 		return leader.DecodePage(reply)
 	})
 	if err == nil && tooLarge {
-		if locks, err = cl.Locks(ctx, key); err != nil && !errors.Is(err, lockerr.ErrNoQuorum) {
-			err = fmt.Errorf("%w (%w)", err, lockerr.ErrNoQuorum)
+		if locks, err = cl.Locks(ctx, key); err != nil && !errors.Is(err, base.ErrNoQuorum) {
+			err = fmt.Errorf("%w (%w)", err, base.ErrNoQuorum)
 		}
 	}
 	for _, l := range locks {

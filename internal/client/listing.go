@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/leader"
-	"github.com/godistlock/distlock/internal/lockerr"
 	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/transport/rpc"
 	"github.com/godistlock/distlock/internal/wire"
@@ -21,7 +21,7 @@ const maxListing = 2 * leader.MaxState // bytes that a process accepts for one l
 // until ctx ends.
 func (cl *Client) Locks(ctx context.Context, prefix string) ([]raftfsm.LockInfo, error) {
 	if len(prefix) > wire.MaxKey {
-		return nil, fmt.Errorf("%w: a prefix of %d bytes, no key has more than %d", lockerr.ErrInvalid, len(prefix), wire.MaxKey)
+		return nil, fmt.Errorf("%w: a prefix of %d bytes, no key has more than %d", base.ErrInvalid, len(prefix), wire.MaxKey)
 	}
 	if err := cl.listings.Acquire(ctx, cl.local.Ctx.Done()); err != nil {
 		return nil, err

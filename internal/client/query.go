@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/leader"
-	"github.com/godistlock/distlock/internal/lockerr"
 	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -30,7 +30,7 @@ func RetryRead[T any](ctx context.Context, cl *Client, read func() (T, error)) (
 			return v, nil
 		}
 		if werr := cl.peers.WaitRetry(ctx, was, peers.RetryPause(round)); werr != nil {
-			return none, fmt.Errorf("%w (%w; last: %w)", werr, lockerr.ErrNoQuorum, err)
+			return none, fmt.Errorf("%w (%w; last: %w)", werr, base.ErrNoQuorum, err)
 		}
 	}
 }

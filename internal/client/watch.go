@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"sync"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/leader"
-	"github.com/godistlock/distlock/internal/lockerr"
 	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/transport/rpc"
 	"github.com/godistlock/distlock/internal/wire"
@@ -27,7 +27,7 @@ const maxWatches = 256
 // Watch returns ErrLimit if this process or the leader has too many watches.
 func (cl *Client) Watch(ctx context.Context, prefix string) (<-chan wire.Event, error) {
 	if len(prefix) > wire.MaxKey {
-		return nil, fmt.Errorf("%w: a prefix of %d bytes, no key has more than %d", lockerr.ErrInvalid, len(prefix), wire.MaxKey)
+		return nil, fmt.Errorf("%w: a prefix of %d bytes, no key has more than %d", base.ErrInvalid, len(prefix), wire.MaxKey)
 	}
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -45,7 +45,7 @@ func (cl *Client) Watch(ctx context.Context, prefix string) (<-chan wire.Event, 
 	if !cl.local.Go(func() { w.run(ctx, s, out) }) { // ends with ctx or the node
 		s.close()
 		cl.endWatch()
-		return nil, lockerr.ErrClosed
+		return nil, base.ErrClosed
 	}
 	return out, nil
 }
@@ -55,9 +55,9 @@ func (cl *Client) beginWatch() error {
 	defer cl.mu.Unlock()
 	switch {
 	case cl.local.Ctx.Err() != nil:
-		return lockerr.ErrClosed
+		return base.ErrClosed
 	case cl.watches >= maxWatches:
-		return fmt.Errorf("%w: %d watches of one process (maxWatches); end some, or watch a common prefix", lockerr.ErrLimit, maxWatches)
+		return fmt.Errorf("%w: %d watches of one process (maxWatches); end some, or watch a common prefix", base.ErrLimit, maxWatches)
 	}
 	cl.watches++
 	return nil
@@ -133,11 +133,11 @@ func (w *watch) subscribe(ctx context.Context, first bool) (*subscription, error
 			}
 			return s, nil
 		}
-		if first && errors.Is(err, lockerr.ErrLimit) {
+		if first && errors.Is(err, base.ErrLimit) {
 			return nil, err
 		}
 		if werr := w.client.peers.WaitRetry(ctx, was, peers.RetryPause(round)); werr != nil {
-			return nil, fmt.Errorf("%w (%w; last: %w)", werr, lockerr.ErrNoQuorum, err)
+			return nil, fmt.Errorf("%w (%w; last: %w)", werr, base.ErrNoQuorum, err)
 		}
 	}
 }
@@ -176,7 +176,7 @@ func (w *watch) subscribeRemote(ctx context.Context, s *subscription) (err error
 	if err != nil {
 		var remote *rpc.RemoteError
 		if errors.As(err, &remote) && remote.Code == wire.CallErrLimit {
-			return fmt.Errorf("%w: %s", lockerr.ErrLimit, remote.Text)
+			return fmt.Errorf("%w: %s", base.ErrLimit, remote.Text)
 		}
 		return err
 	}

@@ -8,13 +8,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/client"
 	"github.com/godistlock/distlock/internal/leader"
-	"github.com/godistlock/distlock/internal/lockerr"
 	"github.com/godistlock/distlock/internal/replica"
-	"github.com/godistlock/distlock/internal/test/fakelog"
-	"github.com/godistlock/distlock/internal/test/nodetest"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/harness/fakelog"
+	"github.com/godistlock/distlock/tests/harness/nodetest"
 )
 
 // describe formats events like "granted k".
@@ -174,7 +174,7 @@ func TestWatchContinuesAtTheNextLeader(t *testing.T) {
 			t.Fatal(err)
 		}
 		awaitClosed(t, c)
-		if _, err := rest[0].Watch(t.Context(), ""); !errors.Is(err, lockerr.ErrClosed) {
+		if _, err := rest[0].Watch(t.Context(), ""); !errors.Is(err, base.ErrClosed) {
 			t.Errorf("a watch of a node that is closed: %v", err)
 		}
 	})
@@ -207,7 +207,7 @@ func TestWatchesOfOneProcessAreBounded(t *testing.T) {
 			}
 			last = c
 		}
-		if _, err := n.Watch(ctx, ""); !errors.Is(err, lockerr.ErrLimit) {
+		if _, err := n.Watch(ctx, ""); !errors.Is(err, base.ErrLimit) {
 			t.Errorf("one more: %v", err)
 		}
 		cancel()
@@ -215,7 +215,7 @@ func TestWatchesOfOneProcessAreBounded(t *testing.T) {
 		if _, err := n.Watch(ctx, ""); !errors.Is(err, context.Canceled) {
 			t.Errorf("under a context that has ended: %v", err)
 		}
-		if _, err := n.Watch(t.Context(), string(make([]byte, wire.MaxKey+1))); !errors.Is(err, lockerr.ErrInvalid) {
+		if _, err := n.Watch(t.Context(), string(make([]byte, wire.MaxKey+1))); !errors.Is(err, base.ErrInvalid) {
 			t.Errorf("a prefix longer than any key: %v", err)
 		}
 		n.Local.Transferring.Store(true) // prevents a new leadership term
@@ -223,7 +223,7 @@ func TestWatchesOfOneProcessAreBounded(t *testing.T) {
 		nodetest.Await(t, n, "the leadership term has ended", func() bool { return n.Local.Term.Load() == nil })
 		short, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		defer cancel()
-		if _, err := n.Watch(short, ""); !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, lockerr.ErrNoQuorum) {
+		if _, err := n.Watch(short, ""); !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, base.ErrNoQuorum) {
 			t.Errorf("without a leader: %v", err)
 		}
 	})

@@ -11,10 +11,9 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/godistlock/distlock/internal/address"
-	"github.com/godistlock/distlock/internal/discovery"
 	"github.com/godistlock/distlock/internal/fault"
 	"github.com/godistlock/distlock/internal/session"
+	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/internal/transport/tls"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -60,7 +59,7 @@ type Resolved struct {
 
 // Resolve validates in. Its error lists all problems, and matches ErrInvalid. Looking up the host
 // in Bind takes at most five seconds.
-func Resolve(ctx context.Context, m address.Machine, in Input) (Resolved, error) {
+func Resolve(ctx context.Context, m discovery.Machine, in Input) (Resolved, error) {
 	s := resolver{in, Resolved{Listen: in.Bind}}
 	var f fault.List
 	s.resolveName(&f)
@@ -90,7 +89,7 @@ func (s *resolver) resolveName(f *fault.List) {
 	f.Label("Config.Name from the host's name:", s.Hostname, wire.MaxName-len("[]:65535"))
 }
 
-func (s *resolver) resolveAddresses(ctx context.Context, f *fault.List, m address.Machine) {
+func (s *resolver) resolveAddresses(ctx context.Context, f *fault.List, m discovery.Machine) {
 	s.resolveBind(ctx, f, m)
 	if s.Advertise != "" {
 		checkDialable(f, "Config.Advertise", s.Advertise)
@@ -102,9 +101,9 @@ func (s *resolver) resolveAddresses(ctx context.Context, f *fault.List, m addres
 	}
 }
 
-func (s *resolver) resolveBind(ctx context.Context, f *fault.List, m address.Machine) {
+func (s *resolver) resolveBind(ctx context.Context, f *fault.List, m discovery.Machine) {
 	given := strconv.Quote(s.Bind)
-	host, port, err := address.Split(s.Bind)
+	host, port, err := discovery.SplitAddr(s.Bind)
 	if err != nil {
 		f.Invalid("Config.Bind", given, "%w", err)
 		return
@@ -119,7 +118,7 @@ func (s *resolver) resolveBind(ctx context.Context, f *fault.List, m address.Mac
 	if host != "" { // an empty host stays: it works with IPv4, IPv6 or both
 		s.Listen = netip.AddrPortFrom(ip, uint16(port)).String()
 	}
-	if !address.Loopback(ip) && !s.Insecure && s.Secret == "" && len(s.Secrets) == 0 && s.TLS == nil {
+	if !discovery.Loopback(ip) && !s.Insecure && s.Secret == "" && len(s.Secrets) == 0 && s.TLS == nil {
 		f.Invalid("Config.Bind", given, "other machines can reach it and connections are not authenticated; bind to 127.0.0.1, "+
 			"set Secret or TLS, or, if every program in the network may take every lock, set Insecure")
 	}
@@ -132,7 +131,7 @@ func (s *resolver) resolveBind(ctx context.Context, f *fault.List, m address.Mac
 }
 
 func checkDialable(f *fault.List, field, hostport string) {
-	err := address.Dialable(hostport)
+	err := discovery.Dialable(hostport)
 	if err == nil && len(hostport) > wire.MaxAddr {
 		err = fmt.Errorf("it has more than %d bytes", wire.MaxAddr)
 	}

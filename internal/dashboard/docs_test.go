@@ -17,7 +17,7 @@ import (
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
 	"github.com/godistlock/distlock/internal/dashboard"
-	"github.com/godistlock/distlock/internal/diagnose"
+	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 )
 
 // The test runs each example of docs/http.md against a cluster. Before the examples of reform, the

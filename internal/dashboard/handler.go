@@ -16,7 +16,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/godistlock/distlock/internal/diagnose"
+	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/wire"
 )
 

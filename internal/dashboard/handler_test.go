@@ -19,7 +19,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/godistlock/distlock/internal/diagnose"
+	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 )
 
 // recording returns a Handler that authorizes the header "User: anna" and records its last call.

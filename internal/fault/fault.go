@@ -8,7 +8,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/godistlock/distlock/internal/lockerr"
+	"github.com/godistlock/distlock/internal/base"
 )
 
 // List holds errors in the order in which they were found.
@@ -17,13 +17,13 @@ type List []error
 // Invalid adds an error for an invalid value of field. reason is a format that describes the
 // problem and the remedy. The error matches ErrInvalid, and any error that a %w in reason wraps.
 func (l *List) Invalid(field string, value any, reason string, args ...any) {
-	args = append([]any{lockerr.ErrInvalid, field, value}, args...)
+	args = append([]any{base.ErrInvalid, field, value}, args...)
 	*l = append(*l, fmt.Errorf("%w %s %v: "+reason, args...))
 }
 
 // Limit adds an error for input that exceeds a bound of the library. The error matches ErrLimit.
 func (l *List) Limit(bound string, args ...any) {
-	*l = append(*l, fmt.Errorf("%w: "+bound, append([]any{lockerr.ErrLimit}, args...)...))
+	*l = append(*l, fmt.Errorf("%w: "+bound, append([]any{base.ErrLimit}, args...)...))
 }
 
 // Label adds an error if the display text is empty, longer than limit bytes, or not printable.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/godistlock/distlock/internal/wake"
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/hashicorp/memberlist"
 )
 
@@ -99,7 +99,7 @@ func (g *Gossip) put(n *memberlist.Node, s State) {
 }
 
 func (g *Gossip) notifyChanged() {
-	wake.Up(g.changed)
-	wake.Up(g.recheck)
-	wake.Up(g.share)
+	base.Wake(g.changed)
+	base.Wake(g.recheck)
+	base.Wake(g.share)
 }

@@ -16,9 +16,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/godistlock/distlock/internal/discovery"
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/gossip/filter"
-	"github.com/godistlock/distlock/internal/wake"
+	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/hashicorp/memberlist"
 )
@@ -207,7 +207,7 @@ func (g *Gossip) Changed() <-chan struct{} { return g.changed }
 
 // Rediscover starts the next search for peers early, even if enough peers are listed. Call it when
 // a needed process is missing. Repeated calls back off.
-func (g *Gossip) Rediscover() { wake.Up(g.rediscover) }
+func (g *Gossip) Rediscover() { base.Wake(g.rediscover) }
 
 // Update changes the metadata of this process. It does not block. A burst of updates is sent as
 // one.
@@ -216,11 +216,11 @@ func (g *Gossip) Update(m Meta) {
 	if g.members.setSelf(m) {
 		if was.Open && !m.Open {
 			g.forgetAnswers(was.Cluster)
-			wake.Up(g.leftCluster)
+			base.Wake(g.leftCluster)
 		}
-		wake.Up(g.update)
-		wake.Up(g.recheck)
-		wake.Up(g.changed)
+		base.Wake(g.update)
+		base.Wake(g.recheck)
+		base.Wake(g.changed)
 	}
 }
 

@@ -12,8 +12,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/godistlock/distlock/internal/discovery"
-	"github.com/godistlock/distlock/internal/wake"
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -352,7 +352,7 @@ func (g *Gossip) attempt(ap netip.AddrPort) {
 		_, err := g.ml.Join([]string{ap.String()})
 		g.seeds.end(ap, err == nil)
 		if err == nil {
-			wake.Up(g.changed)
+			base.Wake(g.changed)
 			return
 		}
 		select {

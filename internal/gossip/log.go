@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/godistlock/distlock/internal/logging"
+	"github.com/godistlock/distlock/internal/base"
 )
 
 // logWriter receives memberlist's log lines ("[LEVEL] text") and logs them at debug level. A peer
@@ -18,7 +18,7 @@ type logWriter struct {
 	mu       sync.Mutex // guards the fields below
 	failures int        // probes that failed only over UDP, at most a minute apart
 	failedAt time.Time
-	udp      logging.Repeats
+	udp      base.Repeats
 }
 
 // udpBlocked is in memberlist's line for each probe that fails by UDP and succeeds by TCP.

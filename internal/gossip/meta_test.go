@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/internal/test/alloctest"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/harness/alloctest"
 	"pgregory.net/rapid"
 )
 

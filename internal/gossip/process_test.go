@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/internal/wake"
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -156,7 +156,7 @@ func TestGroupsDoNotMix(t *testing.T) {
 	ca, cb := config(ha, "a"), config(hb, "b", ha.addr)
 	cb.Group = "other"
 	cb.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
-		wake.Up(tried)
+		base.Wake(tried)
 		return dialTCP(ctx, addr)
 	}
 	a, b := start(t, ca), start(t, cb)

@@ -4,7 +4,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/godistlock/distlock/internal/wake"
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -218,7 +218,7 @@ func (g *Gossip) sharer() {
 			}
 		}
 		if failed != "" {
-			wake.Up(g.share)
+			base.Wake(g.share)
 		}
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/protocol"
 	"github.com/godistlock/distlock/internal/grace"
 	"github.com/godistlock/distlock/internal/replica"
-	"github.com/godistlock/distlock/internal/test/nodetest"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/harness/nodetest"
 )
 
 // A process gives up its locks while a founder listens for warnings. The founder then listens for

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/internal/test/wiretest"
+	"github.com/godistlock/distlock/tests/harness/wiretest"
 )
 
 func TestReplyCanGrow(t *testing.T) {

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/leader"
-	"github.com/godistlock/distlock/internal/logging"
 	"github.com/godistlock/distlock/raftfsm"
 )
 
@@ -22,7 +22,7 @@ func (gd *Guard) awaitOtherClusters(ctx context.Context, term *leader.Term) {
 		return
 	}
 	defer term.BlockedReason.Store(nil)
-	var repeats logging.Repeats
+	var repeats base.Repeats
 	for ; len(held) > 0; held = gd.heardByMembers(ctx) {
 		why := fmt.Sprintf("another cluster of this group is running, with the process %q, so the cluster in DataDir does not resume; "+
 			"stop all processes of the other cluster, or stop these and start them with an empty DataDir to join it", Reply{Held: held}.last().From)

@@ -8,8 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/godistlock/distlock/internal/lockerr"
-	"github.com/godistlock/distlock/internal/logging"
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/session"
 )
 
@@ -44,7 +43,7 @@ type cron struct {
 
 	// peak is the wall clock's latest reading before any step back. peakAt is its monotonic time.
 	peak, peakAt time.Time
-	skipped      logging.Repeats
+	skipped      base.Repeats
 }
 
 // Cron implements distlock.Cluster.RunCron. next is the method of the schedule.
@@ -53,7 +52,7 @@ func (r *Runner) Cron(ctx context.Context, key string, request session.Request, 
 	c.readClock()
 	err := r.untilLeaving(ctx, func(ctx context.Context) error {
 		return r.runLocked(ctx, key, request, func(ctx context.Context, l Lock) (time.Duration, error) {
-			if err := c.handleTick(ctx, l); !errors.Is(err, lockerr.ErrHeld) {
+			if err := c.handleTick(ctx, l); !errors.Is(err, base.ErrHeld) {
 				return 0, err
 			}
 			return 0, nil // another process has taken the marker
@@ -219,7 +218,7 @@ func (c *cron) removeMarkers(ctx context.Context, older []time.Time, tick time.T
 func nextAfter(next func(time.Time) time.Time, t time.Time) (time.Time, error) {
 	tick := next(t).Round(0).UTC()
 	if !tick.IsZero() && !tick.After(t) {
-		return time.Time{}, fmt.Errorf("%w schedule: Next(%v) is %v; it must return a later time", lockerr.ErrInvalid, t, tick)
+		return time.Time{}, fmt.Errorf("%w schedule: Next(%v) is %v; it must return a later time", base.ErrInvalid, t, tick)
 	}
 	return tick, nil
 }

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/internal/lockerr"
-	"github.com/godistlock/distlock/internal/test/virtualtime"
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
 )
 
 var midnight = time.Date(2026, 12, 18, 0, 0, 0, 0, time.UTC)
@@ -47,8 +47,8 @@ func TestCronRunsTheLatestMissedTickOrWaitsForTheNext(t *testing.T) {
 		{name: "no next time", next: untilTwo(time.Time{}), last: 2 * hour, now: week, err: errNoNextTick},
 		{name: "relative, a little late", next: relative, now: hour + time.Minute, want: hour},
 		{name: "relative, three missed", next: relative, now: 3 * hour, want: 3 * hour},
-		{name: "does not advance", next: func(t time.Time) time.Time { return t }, err: lockerr.ErrInvalid},
-		{name: "goes back later", next: untilTwo(midnight), now: week, err: lockerr.ErrInvalid},
+		{name: "does not advance", next: func(t time.Time) time.Time { return t }, err: base.ErrInvalid},
+		{name: "goes back later", next: untilTwo(midnight), now: week, err: base.ErrInvalid},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {

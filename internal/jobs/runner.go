@@ -11,8 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/godistlock/distlock/internal/lockerr"
-	"github.com/godistlock/distlock/internal/logging"
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/session"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
@@ -67,7 +66,7 @@ func (r *Runner) untilLeaving(ctx context.Context, f func(context.Context) error
 	defer cancel(nil)
 	defer context.AfterFunc(r.Leaving, func() { cancel(context.Cause(r.Leaving)) })()
 	err := f(ctx)
-	if cause := context.Cause(r.Leaving); errors.Is(cause, lockerr.ErrClosed) {
+	if cause := context.Cause(r.Leaving); errors.Is(cause, base.ErrClosed) {
 		return cause
 	}
 	if r.cancelled(ctx) {
@@ -85,10 +84,10 @@ func (r *Runner) cancelled(ctx context.Context) bool {
 // other requests are pending. lock then retries until ctx ends.
 func (r *Runner) lock(ctx context.Context, key string, request session.Request) (Lock, error) {
 	request.Keys = []string{key}
-	var repeats logging.Repeats
+	var repeats base.Repeats
 	for {
 		l, err := r.Acquire(ctx, request)
-		if !errors.Is(err, lockerr.ErrLimit) || ctx.Err() != nil {
+		if !errors.Is(err, base.ErrLimit) || ctx.Err() != nil {
 			return l, err
 		}
 		if repeats.Due(time.Now()) {

@@ -11,8 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/godistlock/distlock/internal/lockerr"
-	"github.com/godistlock/distlock/internal/logging"
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/session"
 	"github.com/godistlock/distlock/internal/shards"
 	"github.com/godistlock/distlock/internal/wire"
@@ -60,7 +59,7 @@ type sharding struct {
 // Shards implements distlock.Cluster.RunShards. request holds the options of the shards' locks.
 func (r *Runner) Shards(ctx context.Context, key string, n int, request session.Request, job func(context.Context, int) error) error {
 	if _, running := r.sharded.LoadOrStore(key, true); running {
-		return fmt.Errorf("%w key %q: this process already runs its shards; call RunShards once", lockerr.ErrInvalid, key)
+		return fmt.Errorf("%w key %q: this process already runs its shards; call RunShards once", base.ErrInvalid, key)
 	}
 	defer r.sharded.Delete(key)
 	s := &sharding{Runner: r, key: key, n: n, request: request, job: job}
@@ -86,7 +85,7 @@ func (s *sharding) lockCount(ctx context.Context) (Lock, error) {
 	request := session.Request{Mode: wire.Units, Limit: uint32(s.n * countUnits), Weight: 1, Cooldown: s.request.Cooldown}
 	for logged := (time.Time{}); ; sleep(ctx, countRetry) {
 		l, err := s.lock(ctx, s.key+countSuffix, request)
-		if !errors.Is(err, lockerr.ErrInvalid) {
+		if !errors.Is(err, base.ErrInvalid) {
 			return l, err
 		}
 		if time.Since(logged) >= countLogInterval {
@@ -112,10 +111,10 @@ func (s *sharding) run(ctx context.Context, count Lock) (_ time.Duration, err er
 // watch opens a watch of the members. Only the first watch of a call may fail with ErrLimit. A
 // later one waits, because another caller may have taken its place during an outage.
 func (s *sharding) watch(ctx context.Context) (<-chan wire.Event, error) {
-	var repeats logging.Repeats
+	var repeats base.Repeats
 	for ; ; sleep(ctx, limitRetry) {
 		events, err := s.Reader.Watch(ctx, s.key)
-		if !s.watched || !errors.Is(err, lockerr.ErrLimit) {
+		if !s.watched || !errors.Is(err, base.ErrLimit) {
 			s.watched = true
 			return events, err
 		}
@@ -261,7 +260,7 @@ func (b *balancer) apply(ctx context.Context, plan []int) {
 		case w.holds() && w.moveAt.IsZero():
 			w.moveAt = now.Add(settleTime)
 		case !w.holds() || !now.Before(w.moveAt):
-			w.cancel(fmt.Errorf("shard %q: %w", b.shardKey(shard), lockerr.ErrMoved))
+			w.cancel(fmt.Errorf("shard %q: %w", b.shardKey(shard), base.ErrMoved))
 			delete(b.workers, shard)
 		}
 	}

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/godistlock/distlock/internal/lockerr"
-	"github.com/godistlock/distlock/internal/test/virtualtime"
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 )
@@ -50,7 +50,7 @@ type fullReader struct {
 
 func (r *fullReader) Watch(context.Context, string) (<-chan wire.Event, error) {
 	if r.refusals--; r.refusals >= 0 {
-		return nil, lockerr.ErrLimit
+		return nil, base.ErrLimit
 	}
 	return nil, nil
 }

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/internal/lockerr"
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/session"
-	"github.com/godistlock/distlock/internal/test/virtualtime"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
 )
 
 // stubLock is a Lock that is never lost.
@@ -111,7 +111,7 @@ func TestSingletonReleasesGrantAfterLeaveBegan(t *testing.T) {
 	l := new(stubLock)
 	r.Leaving = leaving
 	r.Acquire = func(context.Context, session.Request) (Lock, error) {
-		leave(lockerr.ErrLeaving)
+		leave(base.ErrLeaving)
 		return l, nil
 	}
 	err := r.Singleton(t.Context(), "k", session.Request{}, func(context.Context) error {

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/godistlock/distlock/internal/test/virtualtime"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
 )
 
 // The path has the session, the leader and one state machine. A pair needs four objects: the

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/godistlock/distlock/internal/wake"
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 )
@@ -106,7 +106,7 @@ func (b *batcher) add(it item) {
 	due := b.due
 	b.mu.Unlock()
 	if due {
-		wake.Up(b.wake)
+		base.Wake(b.wake)
 	}
 }
 
@@ -117,7 +117,7 @@ func (b *batcher) flushDelayed() {
 	due := b.due
 	b.mu.Unlock()
 	if due {
-		wake.Up(b.wake)
+		base.Wake(b.wake)
 	}
 }
 

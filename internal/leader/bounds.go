@@ -3,7 +3,7 @@ package leader
 import (
 	"fmt"
 
-	"github.com/godistlock/distlock/internal/diagnose"
+	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 )

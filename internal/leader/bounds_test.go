@@ -10,12 +10,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/godistlock/distlock/internal/clock"
-	"github.com/godistlock/distlock/internal/lockerr"
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/session"
-	"github.com/godistlock/distlock/internal/test/fakelog"
-	"github.com/godistlock/distlock/internal/test/virtualtime"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/harness/fakelog"
 )
 
 // testClient submits the operations of one session and collects their outcomes.
@@ -147,7 +146,7 @@ func openFlakySession(t *testing.T, term *Term) *flakySession {
 	c.restore()
 	instance := wire.NewUUID()
 	m, err := session.Open(t.Context(), session.Config{
-		Clock: clock.Monotonic(), TTL: 10 * time.Second, Name: "m",
+		Clock: base.MonotonicClock(), TTL: 10 * time.Second, Name: "m",
 		Connect: func(ctx context.Context, s wire.Sink) (wire.Link, error) {
 			select {
 			case <-*c.gate.Load():
@@ -205,7 +204,7 @@ func TestRefusedRequestLeavesNothing(t *testing.T) {
 		term.bounds.waiting = 1
 		m.disconnect()
 		m.restore()
-		if err := <-got; !errors.Is(err, lockerr.ErrLimit) {
+		if err := <-got; !errors.Is(err, base.ErrLimit) {
 			t.Fatal(err)
 		}
 		m.disconnect() // before the first copy has an outcome

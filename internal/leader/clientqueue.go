@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/godistlock/distlock/internal/wake"
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 )
@@ -79,7 +79,7 @@ func (b *batcher) submit(q *clientQueue, p item) {
 	b.activity.note(q)
 	b.due = true
 	b.mu.Unlock()
-	wake.Up(b.wake)
+	base.Wake(b.wake)
 }
 
 // skip counts operations that need no entry.

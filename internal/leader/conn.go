@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/transport/rpc"
-	"github.com/godistlock/distlock/internal/wake"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -164,7 +164,7 @@ func (p *Conn) ackEvents() bool {
 	w := p.watching
 	p.mu.Unlock()
 	if w != nil {
-		wake.Up(w.acks)
+		base.Wake(w.acks)
 	}
 	return w != nil
 }

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/godistlock/distlock/internal/wake"
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 )
@@ -48,7 +48,7 @@ func (q *EventQueue) Push(all []wire.Event) {
 		}
 	}
 	q.mu.Unlock()
-	wake.Up(q.Wake)
+	base.Wake(q.Wake)
 }
 
 // LastIndex returns the index of the last pushed event, even if that event was dropped.

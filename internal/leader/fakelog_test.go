@@ -5,9 +5,9 @@ import (
 	"testing"
 
 	"github.com/godistlock/distlock/internal/replica"
-	"github.com/godistlock/distlock/internal/test/fakelog"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
+	"github.com/godistlock/distlock/tests/harness/fakelog"
 )
 
 // newFakeTerm starts a Term on a fake log. The term ends with the test.

@@ -13,13 +13,13 @@ import (
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/replica"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/state"
-	"github.com/godistlock/distlock/internal/test/fakelog"
-	"github.com/godistlock/distlock/internal/test/nodetest"
-	"github.com/godistlock/distlock/internal/test/virtualtime"
 	"github.com/godistlock/distlock/internal/transport/rpc"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
+	"github.com/godistlock/distlock/tests/harness/fakelog"
+	"github.com/godistlock/distlock/tests/harness/nodetest"
 )
 
 // After a snapshot of one lock with a large value, the size estimate for each request is far too

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/godistlock/distlock/internal/wake"
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -72,7 +72,7 @@ func (k *localLink) enqueue(call func()) {
 	k.mu.Lock()
 	k.queue = append(k.queue, call)
 	k.mu.Unlock()
-	wake.Up(k.wake)
+	base.Wake(k.wake)
 }
 
 // Outcomes queues outcomes for the session.

@@ -4,8 +4,8 @@ import (
 	"math"
 	"testing"
 
-	"github.com/godistlock/distlock/internal/test/fakelog"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/harness/fakelog"
 )
 
 var (

@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/metrics"
 	"github.com/godistlock/distlock/internal/replica"
-	"github.com/godistlock/distlock/internal/wake"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 	"github.com/hashicorp/raft"
@@ -253,10 +253,10 @@ func (t *Term) Deliver(r *raftfsm.Result) {
 		}
 	}
 	if sooner := t.timers.apply(r, now); sooner || len(r.Created) > 0 {
-		wake.Up(t.wake)
+		base.Wake(t.wake)
 	}
 	if t.Replica.FSM.NeedsLeader() { // the entry of Begin covers the requests of earlier terms
-		wake.Up(t.contended)
+		base.Wake(t.contended)
 	}
 	if r.HasBacklog {
 		t.serveBacklog()

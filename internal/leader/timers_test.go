@@ -6,11 +6,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/godistlock/distlock/internal/test/fakelog"
-	"github.com/godistlock/distlock/internal/test/virtualtime"
-	"github.com/godistlock/distlock/internal/wake"
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
+	"github.com/godistlock/distlock/tests/harness/fakelog"
 )
 
 // detached acquires key as request seq of session id, and sets a time limit of d.
@@ -83,7 +83,7 @@ func TestWakeUpsDoNotDelayExpiry(t *testing.T) {
 		id, idle := newSession(t, term, "m", &sink), newSession(t, term, "idle", &sink)
 		detached(t, term, id, 1, "k", 2*time.Second, &sink)
 		for began := time.Now(); time.Since(began) < 2*time.Second+2*expiryTick; time.Sleep(5 * time.Millisecond) {
-			wake.Up(term.wake)
+			base.Wake(term.wake)
 		}
 		if isHeld(term, "k") {
 			t.Error("the timer has not expired")

@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/godistlock/distlock/internal/lockerr"
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-var errTooManyWatches = fmt.Errorf("%w: %d watches in the whole cluster (maxLeaderWatches); end some, or watch in fewer processes", lockerr.ErrLimit, maxLeaderWatches)
+var errTooManyWatches = fmt.Errorf("%w: %d watches in the whole cluster (maxLeaderWatches); end some, or watch in fewer processes", base.ErrLimit, maxLeaderWatches)
 
 // Subscribe sends sink the events of the keys that begin with prefix, until Unsubscribe or the end
 // of the term. notify runs when the term ends. Subscribe turns events on and then passes a Barrier,

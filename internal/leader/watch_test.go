@@ -7,12 +7,11 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/godistlock/distlock/internal/lockerr"
-	"github.com/godistlock/distlock/internal/test/fakelog"
-	"github.com/godistlock/distlock/internal/test/virtualtime"
-	"github.com/godistlock/distlock/internal/wake"
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
+	"github.com/godistlock/distlock/tests/harness/fakelog"
 )
 
 // heard formats events like "granted k".
@@ -88,7 +87,7 @@ func TestEndOfTermEndsItsWatches(t *testing.T) {
 		f, first := newFakeCluster(t)
 		notified := make(chan struct{}, 1)
 		old, q := NewEventQueue(), NewEventQueue()
-		if err := first.Subscribe(t.Context(), old, "", func() { wake.Up(notified) }); err != nil {
+		if err := first.Subscribe(t.Context(), old, "", func() { base.Wake(notified) }); err != nil {
 			t.Fatal(err)
 		}
 		second := succeed(t, f, first)
@@ -120,7 +119,7 @@ func TestWatchesAreBounded(t *testing.T) {
 				t.Fatalf("watch %d: %v", i, err)
 			}
 		}
-		if err := term.Subscribe(t.Context(), NewEventQueue(), "", func() {}); !errors.Is(err, lockerr.ErrLimit) {
+		if err := term.Subscribe(t.Context(), NewEventQueue(), "", func() {}); !errors.Is(err, base.ErrLimit) {
 			t.Errorf("one more: %v", err)
 		}
 		term.Unsubscribe(last)

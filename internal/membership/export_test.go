@@ -25,7 +25,7 @@ func (mg *Manager) ReconcileNames(ctx context.Context, l *leader.Term) error {
 	return mg.reconcileNames(ctx, l)
 }
 
-func (mg *Manager) PlannerView(l *leader.Term, conf raft.Configuration, index uint64) planner.View {
+func (mg *Manager) PlannerView(l *leader.Term, conf raft.Configuration, index uint64) planner.Situation {
 	return mg.plannerView(l, conf, index)
 }
 

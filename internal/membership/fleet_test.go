@@ -9,10 +9,10 @@ import (
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership"
 	"github.com/godistlock/distlock/internal/state"
-	"github.com/godistlock/distlock/internal/test/fakelog"
-	"github.com/godistlock/distlock/internal/test/nodetest"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
+	"github.com/godistlock/distlock/tests/harness/fakelog"
+	"github.com/godistlock/distlock/tests/harness/nodetest"
 )
 
 // A promoted voter announces its role by gossip, so processes without Raft learn of it too.

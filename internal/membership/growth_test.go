@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"github.com/godistlock/distlock/internal/membership/planner"
-	"github.com/godistlock/distlock/internal/test/wiretest"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/harness/wiretest"
 )
 
 func TestMessagesCanGrow(t *testing.T) {

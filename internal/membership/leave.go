@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/leader"
-	"github.com/godistlock/distlock/internal/lockerr"
 	"github.com/godistlock/distlock/internal/membership/planner"
 	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/recovery"
@@ -111,7 +111,7 @@ func (mg *Manager) RequestLeave(ctx context.Context, server wire.UUID) error {
 		case err == nil || mg.othersStaying() == 0 || mg.local.LeavesAlone():
 			return nil
 		case time.Since(led) > leaderTimeout:
-			return fmt.Errorf("%w: there is no leader: %w", lockerr.ErrNoQuorum, err)
+			return fmt.Errorf("%w: there is no leader: %w", base.ErrNoQuorum, err)
 		}
 		if werr := mg.peers.WaitRetry(ctx, was, peers.RetryPause(round)); werr != nil {
 			return errors.Join(werr, err)

@@ -9,12 +9,12 @@ import (
 
 	"github.com/godistlock/distlock/internal/membership"
 	"github.com/godistlock/distlock/internal/membership/planner"
-	"github.com/godistlock/distlock/internal/raftstore"
 	"github.com/godistlock/distlock/internal/replica"
+	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/state"
-	"github.com/godistlock/distlock/internal/test/nodetest"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
+	"github.com/godistlock/distlock/tests/harness/nodetest"
 	"github.com/hashicorp/raft"
 )
 
@@ -138,7 +138,7 @@ func TestNamesSurviveARestart(t *testing.T) {
 		c := nodetest.Config(t, name, nil)
 		c.NamesProven, c.Dir, c.Alone, c.Failed = true, dir, true, failed
 		var err error
-		if c.Identity, _, err = raftstore.LoadIdentity(dir); err != nil {
+		if c.Identity, _, err = store.LoadIdentity(dir); err != nil {
 			t.Fatal(err)
 		}
 		c.Identity.Group = "g"
@@ -175,7 +175,7 @@ func TestNamesSurviveARestart(t *testing.T) {
 		}
 	}
 	server := n.Server()
-	if id, _, err := raftstore.LoadIdentity(dir); err != nil || id.Name != "web-1" || id.Server != server {
+	if id, _, err := store.LoadIdentity(dir); err != nil || id.Name != "web-1" || id.Server != server {
 		t.Errorf("the directory says %q, %v", id.Name, err)
 	}
 	if err := n.Close(); err != nil {

@@ -151,7 +151,7 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 // othersAnswering counts the voters other than server, and how many of them answer now. Gossip
 // lists a dead process as alive for seconds. Without this check, a voter that leaves just after
 // another has died could cost the majority.
-func (mg *Manager) othersAnswering(ctx context.Context, v planner.View, server wire.UUID) (others, answering int) {
+func (mg *Manager) othersAnswering(ctx context.Context, v planner.Situation, server wire.UUID) (others, answering int) {
 	var asked []gossip.Member
 	for _, s := range v.Config {
 		if s.Suffrage == planner.Voter && s.ID != server && s.ID != mg.local.ServerID() {

@@ -14,7 +14,7 @@ import (
 // kills the processes. The next kill could cost the majority, and a new pod at another address does
 // not prove that the old pod is dead. So the cluster ends while it still has a majority, and the
 // processes with a DataDir bootstrap the next one.
-func (mg *Manager) retire(ctx context.Context, term *leader.Term, v planner.View) error {
+func (mg *Manager) retire(ctx context.Context, term *leader.Term, v planner.Situation) error {
 	state := term.View()
 	if state.Durable() || !state.Open() || state.InGracePeriod() || state.Dissolved() {
 		return nil
@@ -43,7 +43,7 @@ func (mg *Manager) retire(ctx context.Context, term *leader.Term, v planner.View
 }
 
 // lostVoters returns the names of the voters that are lost.
-func (mg *Manager) lostVoters(v planner.View) map[string]bool {
+func (mg *Manager) lostVoters(v planner.Situation) map[string]bool {
 	names := map[string]bool{}
 	for _, c := range v.Members {
 		if c.Lost && planner.SuffrageOf(v.Config, c.Server) == planner.Voter {

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/client"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/leader"
-	"github.com/godistlock/distlock/internal/lockerr"
 	"github.com/godistlock/distlock/internal/membership/planner"
 	"github.com/godistlock/distlock/internal/replica"
 	"github.com/godistlock/distlock/internal/wire"
@@ -205,7 +205,7 @@ func (mg *Manager) RoleStable(ctx context.Context) error {
 	s, err := mg.AskRole(ctx, first)
 	switch {
 	case err != nil:
-		return fmt.Errorf("%w: the leader does not say whether this process's role is stable: %w", lockerr.ErrNoQuorum, err)
+		return fmt.Errorf("%w: the leader does not say whether this process's role is stable: %w", base.ErrNoQuorum, err)
 	case s.Pending != "":
 		return fmt.Errorf("the role of this process is not settled: %s", s.Pending)
 	case first && s.Risk != "":

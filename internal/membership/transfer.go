@@ -26,7 +26,7 @@ const transferRetry = 3 * time.Second
 // stepDownIfLeaving transfers the leadership if this process is leaving or may not vote, because a
 // leader never removes itself. The successor must be a voter that stays. Otherwise leaving voters
 // would pass the leadership among themselves.
-func (mg *Manager) stepDownIfLeaving(term *leader.Term, v planner.View) {
+func (mg *Manager) stepDownIfLeaving(term *leader.Term, v planner.Situation) {
 	successor, ok := planner.Successor(v)
 	if !ok || !mg.mayTransfer() {
 		return

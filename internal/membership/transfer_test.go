@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/state"
-	"github.com/godistlock/distlock/internal/test/virtualtime"
 )
 
 // A leadership transfer can hang forever (hashicorp/raft #696).

@@ -11,10 +11,10 @@ import (
 )
 
 // plannerView builds the planner's input from the Raft configuration, the state and gossip.
-func (mg *Manager) plannerView(term *leader.Term, conf raft.Configuration, index uint64) planner.View {
+func (mg *Manager) plannerView(term *leader.Term, conf raft.Configuration, index uint64) planner.Situation {
 	ts := mg.stateOf(term)
 	state := term.View()
-	v := planner.View{Index: index, Voters: state.Voters(), Standbys: standbys, Leader: mg.local.ServerID(), Durable: state.Durable(), Dead: make(map[wire.UUID]bool)}
+	v := planner.Situation{Index: index, Voters: state.Voters(), Standbys: standbys, Leader: mg.local.ServerID(), Durable: state.Durable(), Dead: make(map[wire.UUID]bool)}
 	roles := make(map[wire.UUID]planner.Suffrage)
 	unnamed := make(map[wire.UUID]bool) // nonvoters that can't be given a vote yet
 	for _, s := range conf.Servers {

@@ -9,13 +9,13 @@ import (
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/peers"
-	"github.com/godistlock/distlock/internal/raftstore"
 	"github.com/godistlock/distlock/internal/replica"
+	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/state"
-	"github.com/godistlock/distlock/internal/test/nodetest"
 	"github.com/godistlock/distlock/internal/transport/rpc"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
+	"github.com/godistlock/distlock/tests/harness/nodetest"
 )
 
 // A connection may be admitted before its server is bound. Its later calls and messages are still
@@ -65,7 +65,7 @@ func TestJoiningClearsAReportThatTheClusterEnded(t *testing.T) {
 func TestCloseWhileRaftStarts(t *testing.T) {
 	t.Parallel()
 	started, closing := make(chan struct{}), make(chan (<-chan struct{}), 1)
-	n, failed := nodetest.StartAlone(t, replica.Hooks{Store: func(s raftstore.Store) raftstore.Store {
+	n, failed := nodetest.StartAlone(t, replica.Hooks{Store: func(s store.Store) store.Store {
 		close(started)
 		<-<-closing
 		return s

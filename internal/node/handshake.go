@@ -41,7 +41,7 @@ func (n *Node) securing() mux.Secure {
 	}
 	return func(raw net.Conn, server bool, begin func(bool) error) (mux.Secured, time.Duration, error) {
 		id := n.local.Identity()
-		self := tls.Identity{Group: n.local.Config.Group, Name: n.local.Config.Name, Server: id.Server, Cluster: id.Cluster}
+		self := tls.Subject{Group: n.local.Config.Group, Name: n.local.Config.Name, Server: id.Server, Cluster: id.Cluster}
 		if !server {
 			c, err := n.local.Config.Credentials.Dial(raw, self)
 			if err != nil {

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/godistlock/distlock/internal/state"
-	"github.com/godistlock/distlock/internal/test/fakelog"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/harness/fakelog"
 )
 
 // A node admits a Raft stream only if the stream names this server and the cluster that its Raft

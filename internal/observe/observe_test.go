@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/godistlock/distlock/internal/lockerr"
+	"github.com/godistlock/distlock/internal/base"
 )
 
 // onEvent receives "W" for Waited and "H" for Held.
@@ -31,7 +31,7 @@ func TestHeldFollowsWaitedIfTheLockIsLostAtOnce(t *testing.T) {
 	r.Add(onEvent(func(e string) { got += e }))
 	c := r.Begin(t.Context(), "k")
 	c.Fence = 1
-	c.Ended(0, lockerr.ErrForced, false)
+	c.Ended(0, base.ErrForced, false)
 	r.Flush()
 	r.End(c, new(error))
 	c.AfterUnlock()
@@ -49,7 +49,7 @@ func TestObserversSeeOnlyCallsBetweenAddAndStop(t *testing.T) {
 	stopC := add("c")
 	stopA()
 	stopA()
-	c.Ended(0, lockerr.ErrUnlocked, true)
+	c.Ended(0, base.ErrUnlocked, true)
 	c.AfterUnlock()
 	c.AfterUnlock()
 	if got != "aW bW bH " {
@@ -72,7 +72,7 @@ func TestBlockedObserverCostsBoundedTimeAndMemory(t *testing.T) {
 				<-unblock
 			}
 		}))
-		grant(&r).Ended(0, lockerr.ErrForced, false)
+		grant(&r).Ended(0, base.ErrForced, false)
 		began := time.Now()
 		if r.Flush(); time.Since(began) != time.Second {
 			t.Errorf("Flush took %v", time.Since(began))
@@ -80,7 +80,7 @@ func TestBlockedObserverCostsBoundedTimeAndMemory(t *testing.T) {
 		synctest.Wait()
 		r.lost = make([]*Call, maxLost-1, maxLost+1)
 		for range 2 {
-			if grant(&r).Ended(0, lockerr.ErrForced, false); len(r.lost) != maxLost {
+			if grant(&r).Ended(0, base.ErrForced, false); len(r.lost) != maxLost {
 				t.Errorf("the queue has %d locks", len(r.lost))
 			}
 		}
@@ -110,7 +110,7 @@ func TestPanicOfAnObserverIsLoggedAndSparesTheOthers(t *testing.T) {
 		r, got := Registry{Logger: slog.New(slog.NewTextHandler(&log, nil))}, ""
 		r.Add(onEvent(func(string) { panic("broken") }))
 		r.Add(onEvent(func(e string) { got += e }))
-		grant(&r).Ended(0, lockerr.ErrForced, false)
+		grant(&r).Ended(0, base.ErrForced, false)
 		if r.Flush(); got != "WH" || strings.Count(log.String(), "broken") != 2 {
 			t.Errorf("got %q and the log %s", got, &log)
 		}
@@ -128,7 +128,7 @@ func TestReportsContinueAfterGoexitInHeld(t *testing.T) {
 			}
 		}))
 		for range 3 {
-			grant(&r).Ended(0, lockerr.ErrForced, false)
+			grant(&r).Ended(0, base.ErrForced, false)
 		}
 		if r.Flush(); held != 3 {
 			t.Errorf("Held ran %d times, want 3", held)

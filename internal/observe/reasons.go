@@ -5,7 +5,7 @@ import (
 	"errors"
 	"sync/atomic"
 
-	"github.com/godistlock/distlock/internal/lockerr"
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/metrics"
 )
 
@@ -17,20 +17,20 @@ type reason struct {
 
 var (
 	failureReasons = [...]reason{
-		{"no_quorum", lockerr.ErrNoQuorum}, // also matches the context's error
+		{"no_quorum", base.ErrNoQuorum}, // also matches the context's error
 		{"timeout", context.DeadlineExceeded},
 		{"cancelled", context.Canceled},
-		{"held", lockerr.ErrHeld},
-		{"deadlock", lockerr.ErrDeadlock},
-		{"limit", lockerr.ErrLimit},
+		{"held", base.ErrHeld},
+		{"deadlock", base.ErrDeadlock},
+		{"limit", base.ErrLimit},
 		{"other", nil},
 	}
 	lossReasons = [...]reason{
-		{"session", lockerr.ErrSessionLost},
-		{"expired", lockerr.ErrExpired},
-		{"forced", lockerr.ErrForced},
-		{"moved", lockerr.ErrMoved},
-		{"closed", lockerr.ErrClosed},
+		{"session", base.ErrSessionLost},
+		{"expired", base.ErrExpired},
+		{"forced", base.ErrForced},
+		{"moved", base.ErrMoved},
+		{"closed", base.ErrClosed},
 	}
 )
 

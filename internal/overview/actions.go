@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/godistlock/distlock/internal/diagnose"
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/gossip"
-	"github.com/godistlock/distlock/internal/lockerr"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 )
@@ -48,11 +48,11 @@ func (s *Service) Force(ctx context.Context, sessions Revoker, operator, key str
 	case err == nil:
 		s.Local.Logger.Warn("lock forced", "operator", operator, "key", key, "member", holder, "fence", fence)
 		return nil
-	case errors.Is(err, lockerr.ErrHeld):
+	case errors.Is(err, base.ErrHeld):
 		return fmt.Errorf("%w: another grant holds %s now", diagnose.ErrConflict, diagnose.KeyText(key))
-	case errors.Is(err, lockerr.ErrNotHeld):
+	case errors.Is(err, base.ErrNotHeld):
 		return diagnose.ErrFree
-	case errors.Is(err, lockerr.ErrLimit):
+	case errors.Is(err, base.ErrLimit):
 		return err
 	default:
 		s.Local.Logger.Warn("lock forced: the outcome is unknown", "operator", operator, "key", key, "member", holder, "fence", fence)
@@ -92,7 +92,7 @@ func (s *Service) ConfirmGone(ctx context.Context, operator string, gone []strin
 		result <- err
 	})
 	if !started {
-		return lockerr.ErrClosed
+		return base.ErrClosed
 	}
 	select {
 	case err := <-result:
@@ -129,5 +129,5 @@ func (s *Service) Reform(ctx context.Context, gone []string) error {
 
 // NoteReform records that the process called by has reformed the cluster.
 func (s *Service) NoteReform(by string) {
-	s.record.add(diagnose.Event{At: time.Now(), Level: diagnose.Warn, Text: "cluster reformed from " + by + "; all locks ended", Member: by})
+	s.record.add(diagnose.Note{At: time.Now(), Level: diagnose.Warn, Text: "cluster reformed from " + by + "; all locks ended", Member: by})
 }

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/godistlock/distlock/internal/diagnose"
+	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/membership"
 	"github.com/godistlock/distlock/internal/transport/rpc"
@@ -77,7 +77,7 @@ func TestPagesAreBoundedAndListEveryKeyOnce(t *testing.T) {
 }
 
 func TestAViewIsBounded(t *testing.T) {
-	var v diagnose.View
+	var v diagnose.Facts
 	addLocks(&v, stateWith(t, maxWaitingKeys+1, 5, wire.RequestOptions{Value: []byte("secret")}))
 	if k := v.Waiting[0]; len(v.Waiting) != maxWaitingKeys || k.Queue != nil || k.Holders[0].Value != "" || len(k.Next) != maxNext {
 		t.Errorf("%d keys, the first: %+v", len(v.Waiting), k)
@@ -128,7 +128,7 @@ func FuzzCalls(f *testing.F) {
 			t.Errorf("limit %d", q.Limit)
 		}
 		_, _ = decode[diagnose.KeyPage](body)
-		if v, err := decode[diagnose.View](body); err == nil && diagnose.Diagnose(v).Verdict.Text == "" {
+		if v, err := decode[diagnose.Facts](body); err == nil && diagnose.Diagnose(v).Verdict.Text == "" {
 			t.Error("no verdict")
 		}
 	})

@@ -3,8 +3,8 @@ package overview
 import (
 	"testing"
 
-	"github.com/godistlock/distlock/internal/diagnose"
-	"github.com/godistlock/distlock/internal/test/wiretest"
+	"github.com/godistlock/distlock/internal/dashboard/diagnose"
+	"github.com/godistlock/distlock/tests/harness/wiretest"
 )
 
 func TestKeyQueryCanGrow(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/godistlock/distlock/internal/diagnose"
+	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/membership"
 	"github.com/godistlock/distlock/internal/replica"
@@ -118,7 +118,7 @@ func (o *observer) observeLeader(rep *replica.Replica, now time.Time) {
 	default:
 		text += " (" + diagnose.Age(without) + " without leader)"
 	}
-	o.record.add(diagnose.Event{At: now, Level: diagnose.Info, Text: text, Member: name})
+	o.record.add(diagnose.Note{At: now, Level: diagnose.Info, Text: text, Member: name})
 	o.leader, o.term, o.lost = leader, term, time.Time{}
 }
 
@@ -182,8 +182,8 @@ func changeOf(old, m gossip.Member) string {
 	return ""
 }
 
-func memberEvent(at time.Time, role string, names []string, change string) diagnose.Event {
-	e := diagnose.Event{At: at, Level: diagnose.Info, Text: role + diagnose.Names(names) + " " + change}
+func memberEvent(at time.Time, role string, names []string, change string) diagnose.Note {
+	e := diagnose.Note{At: at, Level: diagnose.Info, Text: role + diagnose.Names(names) + " " + change}
 	if change == diagnose.Failed {
 		e.Level = diagnose.Warn
 	}

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/godistlock/distlock/internal/diagnose"
+	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 )
@@ -43,9 +43,9 @@ type sample struct{ grants, waiters, gaveUp uint32 }
 type record struct {
 	mu          sync.Mutex // guards the fields below
 	samples     ring[sample]
-	events      ring[diagnose.Event]
-	expired     ring[diagnose.Event] // for the finding "lost", which other events must not displace
-	opened      time.Time            // when the cluster opened
+	events      ring[diagnose.Note]
+	expired     ring[diagnose.Note] // for the finding "lost", which other events must not displace
+	opened      time.Time           // when the cluster opened
 	voters      int
 	votersSince time.Time
 
@@ -53,7 +53,7 @@ type record struct {
 	index   uint64
 }
 
-func (r *record) add(events ...diagnose.Event) {
+func (r *record) add(events ...diagnose.Note) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, e := range events {
@@ -84,12 +84,12 @@ func (r *record) openedSince(t time.Time) bool {
 }
 
 // addTo copies the record to v.
-func (r *record) addTo(v *diagnose.View) {
+func (r *record) addTo(v *diagnose.Facts) {
 	r.mu.Lock()
 	samples := r.samples.list()
 	v.Events, v.Expired, v.VotersSince = r.events.list(), r.expired.list(), cmp.Or(r.votersSince, v.At)
 	r.mu.Unlock()
-	slices.SortStableFunc(v.Events, func(a, b diagnose.Event) int { return a.At.Compare(b.At) })
+	slices.SortStableFunc(v.Events, func(a, b diagnose.Note) int { return a.At.Compare(b.At) })
 	slices.Reverse(v.Events)
 	h := &v.History
 	for _, s := range samples {
@@ -110,10 +110,10 @@ func (r *record) addResult(cluster wire.UUID, res *raftfsm.Result) {
 	at := time.UnixMicro(res.Wall)
 	if res.Opened {
 		r.opened = at
-		r.events.add(diagnose.Event{At: at, Level: diagnose.Info, Text: "cluster opened"}, maxEvents)
+		r.events.add(diagnose.Note{At: at, Level: diagnose.Info, Text: "cluster opened"}, maxEvents)
 	}
 	for _, n := range res.Notices {
-		e := diagnose.Event{At: at, Level: diagnose.Warn, Text: noticeText(n), Member: n.Member}
+		e := diagnose.Note{At: at, Level: diagnose.Warn, Text: noticeText(n), Member: n.Member}
 		switch n.Kind {
 		case raftfsm.SessionClosed:
 			if n.Locks == 0 { // gossip reports that the process has left

@@ -1,7 +1,7 @@
 // Package overview collects the data of the dashboard, and carries out an operator's actions.
 //
 // Voters and standbys record graphs and events all the time, from local data only. All other work
-// begins with a request: the serving process asks the leader for a diagnose.View, or builds the
+// begins with a request: the serving process asks the leader for a diagnose.Facts, or builds the
 // view itself if no leader answers.
 package overview
 
@@ -15,11 +15,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/bootstrap"
 	"github.com/godistlock/distlock/internal/client"
-	"github.com/godistlock/distlock/internal/diagnose"
+	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/leader"
-	"github.com/godistlock/distlock/internal/lockerr"
 	"github.com/godistlock/distlock/internal/membership"
 	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/recovery"
@@ -86,14 +86,14 @@ func (s *Service) Overview(ctx context.Context) diagnose.Overview {
 		return o, nil
 	})
 	if err != nil || s.Local.Ctx.Err() != nil {
-		return s.diagnose(diagnose.View{Overview: diagnose.Overview{At: time.Now()}})
+		return s.diagnose(diagnose.Facts{Overview: diagnose.Overview{At: time.Now()}})
 	}
 	return o
 }
 
 // view returns the leader's view, or else the local one. Several callers wait for it, so it takes
 // no caller's context.
-func (s *Service) view() diagnose.View {
+func (s *Service) view() diagnose.Facts {
 	ctx, cancel := context.WithTimeout(s.Local.Ctx, leaderTimeout)
 	defer cancel()
 	if lost := s.leaderLost(); ctx.Err() != nil || !lost.IsZero() && time.Since(lost) >= diagnose.NoLeaderAfter {
@@ -112,7 +112,7 @@ func (s *Service) view() diagnose.View {
 		}
 		outage = s.Prober.Outage(ctx)
 	})
-	v, err := ask[diagnose.View](ctx, s, wire.CallOverview, nil)
+	v, err := ask[diagnose.Facts](ctx, s, wire.CallOverview, nil)
 	if err == nil {
 		cancel()
 		probe.Wait()
@@ -132,7 +132,7 @@ func (s *Service) view() diagnose.View {
 }
 
 // diagnose adds the facts of the serving process to v, and the findings.
-func (s *Service) diagnose(v diagnose.View) diagnose.Overview {
+func (s *Service) diagnose(v diagnose.Facts) diagnose.Overview {
 	v.At, v.From, v.Group = v.At.Local(), s.Local.Config.Name, s.Local.Config.Group
 	v.Stopped = s.Local.Ctx.Err() != nil
 	if err := s.Local.Failure(); err != nil {
@@ -209,7 +209,7 @@ func ask[T any](ctx context.Context, s *Service, kind uint8, body []byte) (none 
 	})
 	switch {
 	case err != nil && s.Local.Ctx.Err() != nil:
-		return none, lockerr.ErrClosed
+		return none, base.ErrClosed
 	case err != nil:
 		return none, err
 	case old:

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/godistlock/distlock/internal/diagnose"
+	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/gossip/filter"
 	"github.com/godistlock/distlock/internal/leader"
@@ -31,9 +31,9 @@ const (
 
 // leaderView builds the view of the leader, which has just passed a barrier. A follower is behind
 // if it lacks entries up to the index committed.
-func (s *Service) leaderView(ctx context.Context, term *leader.Term, committed uint64) diagnose.View {
+func (s *Service) leaderView(ctx context.Context, term *leader.Term, committed uint64) diagnose.Facts {
 	state := term.View()
-	v := diagnose.View{Durable: state.Durable(), Grace: state.InGracePeriod(), WantedVoters: state.Voters(), Usage: term.Usage(state)}
+	v := diagnose.Facts{Durable: state.Durable(), Grace: state.InGracePeriod(), WantedVoters: state.Voters(), Usage: term.Usage(state)}
 	v.At, v.Proven = time.Now(), true
 	v.Leader = diagnose.Leader{Name: s.Local.Config.Name, Since: term.Began, Term: term.Number}
 	_, expiry := term.Replica.FSM.SessionTTL()
@@ -55,7 +55,7 @@ func (s *Service) leaderView(ctx context.Context, term *leader.Term, committed u
 
 // addServers adds the voters and standbys, according to their answers to the leader. It returns the
 // followers that answer.
-func (s *Service) addServers(v *diagnose.View, term *leader.Term, committed uint64, members []membership.Member) (followers []gossip.Member) {
+func (s *Service) addServers(v *diagnose.Facts, term *leader.Term, committed uint64, members []membership.Member) (followers []gossip.Member) {
 	roles, _ := term.Replica.Roles()
 	v.Members = append(v.Members, diagnose.Member{Name: v.Leader.Name, Addr: s.Local.Config.Addr, Role: diagnose.Voter, State: diagnose.Alive})
 	all, answering := 1, 1
@@ -129,8 +129,8 @@ func (s *Service) askDisks(ctx context.Context, followers []gossip.Member) []dia
 }
 
 // localView builds the view of a process to which no leader answers.
-func (s *Service) localView(outage recovery.Outage) diagnose.View {
-	v := diagnose.View{
+func (s *Service) localView(outage recovery.Outage) diagnose.Facts {
+	v := diagnose.Facts{
 		LeaderLost: s.leaderLost(), LocksEnd: s.Local.LeaseEnd(), Durable: outage.Durable,
 		Missing: outage.Missing, Advice: outage.Advice, Alone: outage.Alone,
 	}
@@ -153,7 +153,7 @@ func (s *Service) localView(outage recovery.Outage) diagnose.View {
 }
 
 // addLocks adds the totals and the waiting keys.
-func addLocks(v *diagnose.View, state *raftfsm.View) {
+func addLocks(v *diagnose.Facts, state *raftfsm.View) {
 	n := state.Counters()
 	v.Now = diagnose.Totals{Keys: n.Keys, Holders: n.Holders, Waiters: n.Waiters, Sessions: n.Sessions}
 	var keys []raftfsm.Summary
@@ -172,7 +172,7 @@ func addLocks(v *diagnose.View, state *raftfsm.View) {
 }
 
 // addMembers adds the members that have no row yet, and the problems that gossip reports.
-func addMembers(v *diagnose.View, members []membership.Member) {
+func addMembers(v *diagnose.Facts, members []membership.Member) {
 	members = onePerName(members)
 	var newest uint64
 	for _, m := range members {
@@ -207,7 +207,7 @@ func addMembers(v *diagnose.View, members []membership.Member) {
 	v.Members = append(v.Members, clients[:min(len(clients), maxClients)]...)
 }
 
-func addLiveMember(v *diagnose.View, m gossip.Member, newestFormat uint64) {
+func addLiveMember(v *diagnose.Facts, m gossip.Member, newestFormat uint64) {
 	if m.Format < newestFormat || !m.Dashboard {
 		v.Old = append(v.Old, m.Name)
 	}
@@ -226,7 +226,7 @@ func onePerName(members []membership.Member) []membership.Member {
 }
 
 // addOutsiders adds the other clusters and the rejected peers that this process has seen.
-func (s *Service) addOutsiders(v *diagnose.View) {
+func (s *Service) addOutsiders(v *diagnose.Facts) {
 	for _, m := range s.Local.Gossip.Conflicts() {
 		v.Conflicts = append(v.Conflicts, m.Name)
 	}

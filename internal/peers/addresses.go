@@ -51,7 +51,7 @@ func (b *addressBook) answered(server wire.UUID, name string) {
 	}
 }
 
-// peers returns the entries in the form that raftstore stores.
+// peers returns the entries in the form that store stores.
 func (b *addressBook) peers() map[wire.UUID]wire.Peer {
 	out := make(map[wire.UUID]wire.Peer, len(b.entries))
 	for u, p := range b.entries {

@@ -15,10 +15,10 @@ import (
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/state"
-	"github.com/godistlock/distlock/internal/test/fakelog"
-	"github.com/godistlock/distlock/internal/test/nodetest"
 	"github.com/godistlock/distlock/internal/transport/rpc"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/harness/fakelog"
+	"github.com/godistlock/distlock/tests/harness/nodetest"
 )
 
 // closedPort is an address on the first simulated host at which no node listens.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/state"
-	"github.com/godistlock/distlock/internal/test/nodetest"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/harness/nodetest"
 )
 
 // A search asks the most likely leader first. It asks other members only if that one is silent or

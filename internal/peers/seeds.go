@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/godistlock/distlock/internal/discovery"
+	"github.com/godistlock/distlock/internal/transport/discovery"
 )
 
 // MaxFounderAddresses bounds the result of FounderAddresses.

@@ -5,8 +5,8 @@ import (
 
 	"github.com/godistlock/distlock/internal/bootstrap/protocol"
 	"github.com/godistlock/distlock/internal/membership/planner"
-	"github.com/godistlock/distlock/internal/test/wiretest"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/harness/wiretest"
 )
 
 func TestMessagesCanGrow(t *testing.T) {

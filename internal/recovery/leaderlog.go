@@ -4,9 +4,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/godistlock/distlock/internal/diagnose"
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/leader"
-	"github.com/godistlock/distlock/internal/logging"
 )
 
 // noLeaderPhrase begins all messages about the lack of a leader.
@@ -16,7 +16,7 @@ const noLeaderPhrase = "no leader: no locks can be granted; "
 type leaderLog struct {
 	lost    time.Time // when the leader was lost; zero if a leader is known, or none ever was
 	known   bool      // a leader has been known
-	repeats logging.Repeats
+	repeats base.Repeats
 	logged  bool
 	emptied bool // the last log line said that all missing voters have lost their data
 }

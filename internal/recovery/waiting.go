@@ -4,7 +4,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/godistlock/distlock/internal/diagnose"
+	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 )
 
 // Waiting describes why this process cannot take locks yet. It returns "" if there is no such

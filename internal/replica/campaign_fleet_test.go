@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/replica"
-	"github.com/godistlock/distlock/internal/test/nodetest"
-	"github.com/godistlock/distlock/internal/test/simnet"
-	"github.com/godistlock/distlock/internal/test/virtualtime"
+	"github.com/godistlock/distlock/internal/sim/simnet"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
+	"github.com/godistlock/distlock/tests/harness/nodetest"
 	"github.com/hashicorp/raft"
 )
 

@@ -6,11 +6,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/internal/raftstore"
 	"github.com/godistlock/distlock/internal/replica"
-	"github.com/godistlock/distlock/internal/test/nodetest"
+	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
+	"github.com/godistlock/distlock/tests/harness/nodetest"
 	"github.com/hashicorp/raft"
 )
 
@@ -70,18 +70,18 @@ func TestKeptLogIsBoundedInBytes(t *testing.T) {
 }
 
 // noSnapshots is a store with which no snapshot can be completed.
-type noSnapshots struct{ raftstore.Store }
+type noSnapshots struct{ store.Store }
 
 func (s noSnapshots) Set(key, val []byte) error {
 	if string(key) == "SnapshotIndex" {
-		return &raftstore.RefusedError{Reason: "no snapshots"}
+		return &store.RefusedError{Reason: "no snapshots"}
 	}
 	return s.Store.Set(key, val)
 }
 
 // A member that can write no snapshots must not fill the disk, or the memory, with its log.
 func TestAMemberThatCanWriteNoSnapshotsStops(t *testing.T) {
-	n, failed := nodetest.StartAlone(t, replica.Hooks{Store: func(s raftstore.Store) raftstore.Store { return noSnapshots{s} }})
+	n, failed := nodetest.StartAlone(t, replica.Hooks{Store: func(s store.Store) store.Store { return noSnapshots{s} }})
 	g := nodetest.AwaitTerm(t, n).Replica
 	g.SetMaxLog(2 * replica.MinLog)
 	entry := largeEntry(1 << 20)

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"io"
 
-	"github.com/godistlock/distlock/internal/raftstore"
+	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/hashicorp/raft"
 )
 
@@ -21,7 +21,7 @@ var errDeposed = errors.New("the term of this request has ended")
 // Raft raises its term before another leader can change its log, and a request is complete before
 // it gets here. So if the term is still the request's, all of it comes from that term's log.
 type currentTermOnly struct {
-	raftstore.Transport
+	store.Transport
 	term func() uint64
 }
 

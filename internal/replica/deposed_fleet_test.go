@@ -8,14 +8,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/replica"
+	"github.com/godistlock/distlock/internal/sim/simnet"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/state"
-	"github.com/godistlock/distlock/internal/test/nodetest"
-	"github.com/godistlock/distlock/internal/test/simnet"
-	"github.com/godistlock/distlock/internal/test/virtualtime"
-	"github.com/godistlock/distlock/internal/wake"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
+	"github.com/godistlock/distlock/tests/harness/nodetest"
 	"github.com/hashicorp/raft"
 )
 
@@ -48,7 +48,7 @@ func onlyHeartbeatsTo(network *simnet.Net, ip string) (answered <-chan struct{})
 		switch {
 		case x.Kind != wire.KindRaft || x.Offset == 0: // the handshake passes
 		case !x.Dialer && x.From == ip:
-			wake.Up(ch)
+			base.Wake(ch)
 		case x.Dialer && (x.From == ip || x.To == ip && !isHeartbeat(x.Data)):
 			return 0, simnet.Lose
 		}

@@ -1,7 +1,7 @@
 package replica
 
 import (
-	"github.com/godistlock/distlock/internal/raftstore"
+	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/hashicorp/raft"
 )
 
@@ -11,9 +11,9 @@ const MinLog = minLog
 
 var ErrDeposed = errDeposed
 
-func (r *Replica) Store() *raftstore.Guarded { return r.store }
+func (r *Replica) Store() *store.FailStop { return r.store }
 
-func (r *Replica) Configurations() *raftstore.Configurations { return r.confs }
+func (r *Replica) Configurations() *store.Configurations { return r.confs }
 
 func (r *Replica) Transport() raft.Transport { return r.transport }
 

@@ -11,12 +11,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/internal/raftstore"
 	"github.com/godistlock/distlock/internal/replica"
-	"github.com/godistlock/distlock/internal/test/alloctest"
-	"github.com/godistlock/distlock/internal/test/nodetest"
+	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
+	"github.com/godistlock/distlock/tests/harness/alloctest"
+	"github.com/godistlock/distlock/tests/harness/nodetest"
 	"github.com/hashicorp/raft"
 )
 
@@ -40,7 +40,7 @@ func TestEntryOfAFutureVersion(t *testing.T) {
 	}
 	_ = future.Error()
 	err := <-failed
-	if !errors.Is(err, raftfsm.ErrVersion) || !errors.Is(err, raftstore.ErrStateMachine) {
+	if !errors.Is(err, raftfsm.ErrVersion) || !errors.Is(err, store.ErrStateMachine) {
 		t.Errorf("the member stops with the wrong error: %v", err)
 	}
 	for _, f := range later {
@@ -133,7 +133,7 @@ func TestMemberWithoutItsSnapshotStops(t *testing.T) {
 	if err := errors.Join(n.Local.Replica.Load().Raft.Snapshot().Error(), n.Close()); err != nil {
 		t.Fatal(err)
 	}
-	log, err := raftstore.OpenDisk(c.Dir)
+	log, err := store.OpenDisk(c.Dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -145,7 +145,7 @@ func TestMemberWithoutItsSnapshotStops(t *testing.T) {
 	again := nodetest.Config(t, "a", nil)
 	failed := make(chan error, 1)
 	again.Alone, again.Dir, again.Failed = true, c.Dir, func(err error) { failed <- err }
-	if again.Identity, _, err = raftstore.LoadIdentity(c.Dir); err != nil {
+	if again.Identity, _, err = store.LoadIdentity(c.Dir); err != nil {
 		t.Fatal(err)
 	}
 	nodetest.Start(t, again)

@@ -10,12 +10,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/gossip"
-	"github.com/godistlock/distlock/internal/logging"
 	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/replica"
-	"github.com/godistlock/distlock/internal/test/simnet"
-	"github.com/godistlock/distlock/internal/test/virtualtime"
+	"github.com/godistlock/distlock/internal/sim/simnet"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/transport/mux"
 	"github.com/godistlock/distlock/internal/transport/rpc"
 	"github.com/godistlock/distlock/internal/wire"
@@ -88,7 +88,7 @@ func startGroups(t *testing.T, network *simnet.Net, self gossip.Member, members 
 		h.peers = peers.New(t.Context(), h, peers.Config{Addr: self.Addr, SelfAddr: self.Addr, Logger: logger})
 		h.peers.Gossip = &gossip.Gossip{}
 		h.replica, err = replica.Start(replica.Config{
-			Server: self.Server, Memory: replica.NewMemory(), FSM: raftfsm.New(), Logger: logging.New(logger),
+			Server: self.Server, Memory: replica.NewMemory(), FSM: raftfsm.New(), Logger: base.NewHCLog(logger),
 			OnResult: func(*raftfsm.Result) {},
 			Streams: replica.NewStreams(self.Server, replica.Network{
 				Incoming: h.incoming, Dial: h.peers.Dial, Resolve: h.peers.AddrOf, Changed: h.Changed,

@@ -3,7 +3,7 @@ package replica
 import (
 	"time"
 
-	"github.com/godistlock/distlock/internal/raftstore"
+	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 	"github.com/hashicorp/raft"
@@ -12,7 +12,7 @@ import (
 // Hooks lets tests inject faults and lets simulations skip steps. The zero value changes nothing.
 type Hooks struct {
 	// Store wraps the log store, below the guard that handles the store's failures.
-	Store func(raftstore.Store) raftstore.Store
+	Store func(store.Store) store.Store
 	// Snapshots wraps the snapshot store in the same way.
 	Snapshots func(raft.SnapshotStore) raft.SnapshotStore
 	// Applied runs for each entry on the applying goroutine, before the result is delivered.
@@ -49,7 +49,7 @@ func (h Hooks) MaxFormat() uint64 {
 	return h.Format
 }
 
-func (h Hooks) wrap(log raftstore.Store, snaps raft.SnapshotStore) (raftstore.Store, raft.SnapshotStore) {
+func (h Hooks) wrap(log store.Store, snaps raft.SnapshotStore) (store.Store, raft.SnapshotStore) {
 	if h.Store != nil {
 		log = h.Store(log)
 	}

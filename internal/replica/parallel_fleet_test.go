@@ -5,18 +5,18 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/internal/raftstore"
+	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/state"
-	"github.com/godistlock/distlock/internal/test/nodetest"
+	"github.com/godistlock/distlock/tests/harness/nodetest"
 	"github.com/hashicorp/raft"
 )
 
 // slowWrite is shorter than the time after which a disk counts as hanging.
-const slowWrite = raftstore.DefaultMuteAfter / 2
+const slowWrite = store.DefaultMuteAfter / 2
 
 // slowStore delays appends by slowWrite while slow is set.
 type slowStore struct {
-	raftstore.Store
+	store.Store
 	slow, appending atomic.Bool
 	overtaken       atomic.Bool // Raft has saved a term during an append
 }
@@ -37,17 +37,17 @@ func (s *slowStore) SetUint64(key []byte, val uint64) error {
 	return s.Store.SetUint64(key, val)
 }
 
-// Start must give Raft the log, the stable store and the transport of one raftstore.Parallel.
+// Start must give Raft the log, the stable store and the transport of one store.Parallel.
 func TestLeaderReliesOnlyOnItsDurableEntries(t *testing.T) {
 	nodetest.Virtual(t, func(t *testing.T) {
 		f := nodetest.StartFleetWith(t, 3, func(_ int, c *state.Config) {
-			c.Hooks.Store = func(s raftstore.Store) raftstore.Store { return &slowStore{Store: s} }
+			c.Hooks.Store = func(s store.Store) store.Store { return &slowStore{Store: s} }
 		})
 		lead, _ := f.Leader(t)
 		time.Sleep(5 * time.Second) // the entries of the first start are written
-		leader, store := lead.Local.Replica.Load().Raft, lead.Log().(*slowStore)
+		leader, logs := lead.Local.Replica.Load().Raft, lead.Log().(*slowStore)
 		next := f.Others(lead)[0].Local.Replica.Load()
-		store.slow.Store(true)
+		logs.slow.Store(true)
 
 		began := time.Now()
 		if err := leader.Barrier(0).Error(); err != nil || time.Since(began) < slowWrite {
@@ -66,7 +66,7 @@ func TestLeaderReliesOnlyOnItsDurableEntries(t *testing.T) {
 		nodetest.Await(t, lead, "the leader steps down", func() bool {
 			return next.Raft.State() == raft.Leader && leader.CurrentTerm() == next.Raft.CurrentTerm()
 		})
-		if store.overtaken.Load() {
+		if logs.overtaken.Load() {
 			t.Error("the former leader enters a new term before its entries are durable")
 		}
 	})

@@ -6,11 +6,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/internal/raftstore"
+	"github.com/godistlock/distlock/internal/replica/store"
+	"github.com/godistlock/distlock/internal/sim/simnet"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/state"
-	"github.com/godistlock/distlock/internal/test/nodetest"
-	"github.com/godistlock/distlock/internal/test/simnet"
-	"github.com/godistlock/distlock/internal/test/virtualtime"
+	"github.com/godistlock/distlock/tests/harness/nodetest"
 	"github.com/hashicorp/raft"
 )
 
@@ -70,7 +70,7 @@ func TestSnapshotEndsWhenItsReceiverRestarts(t *testing.T) {
 		moveToHost(t, network, len(f), &c)
 		c.Expect, c.Voters, c.Dir = 3, 3, gone.Local.Config.Dir
 		var err error
-		c.Identity, _, err = raftstore.LoadIdentity(c.Dir)
+		c.Identity, _, err = store.LoadIdentity(c.Dir)
 		mustDo(t, err)
 		nodetest.Start(t, c)
 		select {

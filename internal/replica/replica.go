@@ -12,7 +12,7 @@ import (
 
 	"github.com/godistlock/distlock/internal/membership/planner"
 	"github.com/godistlock/distlock/internal/metrics"
-	"github.com/godistlock/distlock/internal/raftstore"
+	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 	"github.com/hashicorp/go-hclog"
@@ -63,10 +63,10 @@ type Replica struct {
 	cfg           Config
 	FSM           *raftfsm.FSM
 	Raft          *raft.Raft
-	store         *raftstore.Guarded
-	parallel      *raftstore.Parallel // wraps store for Raft
-	confs         *raftstore.Configurations
-	validator     *raftstore.Validator // the receiving side of transport
+	store         *store.FailStop
+	parallel      *store.Parallel // wraps store for Raft
+	confs         *store.Configurations
+	validator     *store.Validator // the receiving side of transport
 	transport     *transport
 	LeaderChanges chan raft.Observation // only a hint: changes are dropped when the channel is full
 
@@ -85,22 +85,22 @@ type Replica struct {
 // becomes the first configuration. NewRaft panics on data that it cannot decode; Start returns that
 // as an error.
 func Start(cfg Config, bootstrap *raft.Configuration) (r *Replica, err error) {
-	store, snaps, err := openStores(cfg)
+	logs, snaps, err := openStores(cfg)
 	if err != nil {
 		return nil, err
 	}
 	r = &Replica{cfg: cfg, FSM: cfg.FSM, LeaderChanges: make(chan raft.Observation, 8), kept: keptLog{limit: maxLog}}
-	store, snaps = cfg.Hooks.wrap(store, snaps)
-	r.store = raftstore.Guard(store, raftstore.GuardConfig{
+	logs, snaps = cfg.Hooks.wrap(logs, snaps)
+	r.store = store.NewFailStop(logs, store.FailStopConfig{
 		Name: storeName(cfg.Dir), OnPoison: cfg.OnFailure, OnMute: cfg.OnDiskHang, LogWrites: cfg.LogWrites,
 	})
 	r.FSM.OnResult(r.checkResult)
 	conf := raftConfig(cfg)
-	r.parallel = raftstore.WriteInParallel(r.store, conf.LocalID, r.running.Load)
-	log := raftstore.CacheRecent(r.parallel, cachedLog)
-	held := raftstore.LocalLog{Log: log, Applied: r.applied}
+	r.parallel = store.WriteInParallel(r.store, conf.LocalID, r.running.Load)
+	log := store.CacheRecent(r.parallel, cachedLog)
+	held := store.LocalLog{Log: log, Applied: r.applied}
 	network := r.parallel.Transport(newPools(cfg, r.isServer))
-	r.validator = raftstore.Validate(network, held, r.openVotes, r.follows)
+	r.validator = store.Validate(network, held, r.openVotes, r.follows)
 	r.transport = newTransport(currentTermOnly{r.validator, r.currentTerm}, r.replicatesTo)
 	if bootstrap != nil {
 		err = r.store.Do(func() error { return raft.BootstrapCluster(conf, log, r.store, snaps, r.transport, *bootstrap) })
@@ -110,10 +110,10 @@ func Start(cfg Config, bootstrap *raft.Configuration) (r *Replica, err error) {
 	}
 	err = r.store.Do(func() (err error) { // recovers a panic of NewRaft
 		guarded := r.store.Snapshots(snaps)
-		if err := raftstore.CheckSnapshots(storeName(cfg.Dir), r.store, guarded); err != nil {
+		if err := store.CheckSnapshots(storeName(cfg.Dir), r.store, guarded); err != nil {
 			return err
 		}
-		if r.confs, err = raftstore.WatchConfigurations(log, guarded); err != nil {
+		if r.confs, err = store.WatchConfigurations(log, guarded); err != nil {
 			return err
 		}
 		fsm := r.store.FSM(&measuredFSM{FSM: r.FSM, applied: r.compactIfDue})
@@ -134,28 +134,28 @@ func Start(cfg Config, bootstrap *raft.Configuration) (r *Replica, err error) {
 // Memory holds the log and snapshots of a process without a DataDir. It must outlive restarts of
 // the Replica: a server that lost its log could vote twice in a term and forget committed entries.
 type Memory struct {
-	log       raftstore.Store
+	log       store.Store
 	snapshots raft.SnapshotStore
 }
 
 // NewMemory returns empty stores.
 func NewMemory() *Memory {
-	return &Memory{log: raftstore.Memory(), snapshots: raftstore.MemorySnapshots()}
+	return &Memory{log: store.Memory(), snapshots: store.MemorySnapshots()}
 }
 
-func openStores(cfg Config) (raftstore.Store, raft.SnapshotStore, error) {
+func openStores(cfg Config) (store.Store, raft.SnapshotStore, error) {
 	if cfg.Dir == "" {
 		return cfg.Memory.log, cfg.Memory.snapshots, nil
 	}
-	store, err := raftstore.OpenDisk(cfg.Dir)
+	logs, err := store.OpenDisk(cfg.Dir)
 	if err != nil {
 		return nil, nil, err
 	}
-	snaps, err := raftstore.FileSnapshots(filepath.Clean(cfg.Dir), cfg.Logger)
+	snaps, err := store.FileSnapshots(filepath.Clean(cfg.Dir), cfg.Logger)
 	if err != nil {
-		return nil, nil, errors.Join(err, store.Close())
+		return nil, nil, errors.Join(err, logs.Close())
 	}
-	return store, snaps, nil
+	return logs, snaps, nil
 }
 
 func raftConfig(cfg Config) *raft.Config {
@@ -262,7 +262,7 @@ func (r *Replica) CampaignNow() error {
 func (r *Replica) checkResult(result *raftfsm.Result) {
 	if result.Err != nil {
 		// After Poison no entry is applied, and no snapshot of the incomplete state is taken.
-		r.store.Poison(fmt.Errorf("%w: entry %d of the log can't be applied: %w", raftstore.ErrStateMachine, result.Index, result.Err))
+		r.store.Poison(fmt.Errorf("%w: entry %d of the log can't be applied: %w", store.ErrStateMachine, result.Index, result.Err))
 	}
 	if r.store.Err() != nil {
 		return

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/internal/logging"
-	"github.com/godistlock/distlock/internal/raftstore"
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 	"github.com/hashicorp/raft"
@@ -13,7 +13,7 @@ import (
 
 // TestRaftConfig checks the Raft settings that this package relies on.
 func TestRaftConfig(t *testing.T) {
-	conf := raftConfig(Config{Server: wire.UUID{1}, Logger: logging.New(nil)})
+	conf := raftConfig(Config{Server: wire.UUID{1}, Logger: base.NewHCLog(nil)})
 	if err := raft.ValidateConfig(conf); err != nil {
 		t.Fatal(err)
 	}
@@ -26,7 +26,7 @@ func TestRaftConfig(t *testing.T) {
 	if !conf.BatchApplyCh || conf.MaxAppendEntries < 64 || conf.MaxAppendEntries > 256 {
 		t.Errorf("batching: %v, %d entries", conf.BatchApplyCh, conf.MaxAppendEntries)
 	}
-	if conf.MaxAppendEntries > raftstore.MaxEntries || raftfsm.MaxEntry > raftstore.MaxData {
+	if conf.MaxAppendEntries > store.MaxEntries || raftfsm.MaxEntry > store.MaxData {
 		t.Error("followers would reject the leader's largest requests")
 	}
 	if conf.LogOutput != nil || conf.Logger == nil {
@@ -42,7 +42,7 @@ func TestRaftConfig(t *testing.T) {
 	if d := 2 * (conf.HeartbeatTimeout*2 + conf.ElectionTimeout*2); d > 3*time.Second {
 		t.Errorf("two elections may take %s", d)
 	}
-	tr := transportConfig(Config{Logger: logging.New(nil)}, nil)
+	tr := transportConfig(Config{Logger: base.NewHCLog(nil)}, nil)
 	if tr.MaxRPCsInFlight != 1 {
 		t.Errorf("%d requests in flight: pipelined replication can leave a follower behind", tr.MaxRPCsInFlight)
 	}

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/godistlock/distlock/internal/raftstore"
+	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/hashicorp/raft"
 )
 
@@ -29,7 +29,7 @@ const (
 // So after a failure, transport blocks replication to that server until the server answers a
 // heartbeat. Raft sends heartbeats continuously, and failures do not accumulate.
 type transport struct {
-	raftstore.Transport
+	store.Transport
 	wanted func(to raft.ServerID, term uint64) bool // Replica.replicatesTo
 
 	downs  atomic.Int32                    // len(down), for a fast path without mu
@@ -54,7 +54,7 @@ type contact struct {
 	latency latency
 }
 
-func newTransport(t raftstore.Transport, wanted func(raft.ServerID, uint64) bool) *transport {
+func newTransport(t store.Transport, wanted func(raft.ServerID, uint64) bool) *transport {
 	return &transport{Transport: t, wanted: wanted, down: make(map[raft.ServerID]chan struct{}), closed: make(chan struct{})}
 }
 

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/internal/clock"
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/observe"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -59,7 +59,7 @@ func (l *instant) Close()                                     { l.once.Do(func()
 func instantConfig(link wire.Link, l *instant, ttl time.Duration) Config {
 	return Config{
 		Connect: func(_ context.Context, s wire.Sink) (wire.Link, error) { l.sink = s; return link, nil },
-		Clock:   clock.Boot(),
+		Clock:   base.BootClock(),
 		TTL:     ttl,
 		Name:    "bench",
 		Create: func(nonce wire.UUID, previous uint64) wire.CreateSession {

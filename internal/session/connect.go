@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/godistlock/distlock/internal/lockerr"
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -20,8 +20,8 @@ const (
 
 // These errors say what Open was waiting for when its context ended.
 var (
-	errNoLeader  = fmt.Errorf("%w: no leader is known", lockerr.ErrNoQuorum)
-	errNoAnswer  = fmt.Errorf("%w: the leader does not answer", lockerr.ErrNoQuorum)
+	errNoLeader  = fmt.Errorf("%w: no leader is known", base.ErrNoQuorum)
+	errNoAnswer  = fmt.Errorf("%w: the leader does not answer", base.ErrNoQuorum)
 	errNameInUse = errors.New("an earlier session with this name has not expired yet")
 )
 
@@ -197,7 +197,7 @@ func (m *Manager) create(link wire.Link, s *sink, failedAttempts int) (fresh, ok
 			continue
 		case wire.CodeNotOpen:
 			m.endCreate()
-			m.setPending(fmt.Errorf("%w: %s", lockerr.ErrNoQuorum, reply.Text))
+			m.setPending(fmt.Errorf("%w: %s", base.ErrNoQuorum, reply.Text))
 		case wire.CodeNameTaken:
 			m.endCreate()
 			if m.handleNameTaken(reply) {
@@ -206,11 +206,11 @@ func (m *Manager) create(link wire.Link, s *sink, failedAttempts int) (fresh, ok
 			pause = max(m.ttl()/6, minRetry)
 		case wire.CodeLimit:
 			m.endCreate()
-			m.setPending(fmt.Errorf("%w: %s", lockerr.ErrLimit, reply.Text))
+			m.setPending(fmt.Errorf("%w: %s", base.ErrLimit, reply.Text))
 			pause = max(m.ttl()/6, minRetry)
 		default:
 			m.endCreate()
-			m.setPending(fmt.Errorf("%w: the leader answers code %d: %s", lockerr.ErrNoQuorum, reply.Code, reply.Text))
+			m.setPending(fmt.Errorf("%w: the leader answers code %d: %s", base.ErrNoQuorum, reply.Code, reply.Text))
 			pause = max(m.ttl()/6, minRetry)
 		}
 		if !m.sleep(pause, link) {
@@ -246,12 +246,12 @@ func (m *Manager) handleNameTaken(reply wire.SessionReply) bool {
 	if r.increases < aliveAfterIncreases {
 		pending := errNameInUse
 		if r.increases > 0 {
-			pending = fmt.Errorf("%w: give each process another Config.Name", lockerr.ErrNameTaken)
+			pending = fmt.Errorf("%w: give each process another Config.Name", base.ErrNameTaken)
 		}
 		m.setPending(pending)
 		return false
 	}
-	err := fmt.Errorf("open a session for %q: %w: the other process renews its session; give each process a name of its own", m.cfg.Name, lockerr.ErrNameTaken)
+	err := fmt.Errorf("open a session for %q: %w: the other process renews its session; give each process a name of its own", m.cfg.Name, base.ErrNameTaken)
 	m.mu.Lock()
 	m.fatal = err
 	m.mu.Unlock()

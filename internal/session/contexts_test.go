@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/godistlock/distlock/internal/lockerr"
+	"github.com/godistlock/distlock/internal/base"
 )
 
 type (
@@ -51,17 +51,17 @@ func TestContextsEndBeforeTheNextGrant(t *testing.T) {
 		end   func(c *cluster, a, b *Manager, g *Grant)
 		cause error
 	}{
-		"unlock":       {func(_ *cluster, _, _ *Manager, g *Grant) { _ = g.Release(bg) }, lockerr.ErrUnlocked},
-		"force unlock": {func(_ *cluster, _, b *Manager, _ *Grant) { _ = b.Force(bg, "k") }, lockerr.ErrForced},
-		"release":      {func(_ *cluster, _, b *Manager, g *Grant) { _ = b.Release(bg, g.Handle()) }, lockerr.ErrUnlocked},
+		"unlock":       {func(_ *cluster, _, _ *Manager, g *Grant) { _ = g.Release(bg) }, base.ErrUnlocked},
+		"force unlock": {func(_ *cluster, _, b *Manager, _ *Grant) { _ = b.Force(bg, "k") }, base.ErrForced},
+		"release":      {func(_ *cluster, _, b *Manager, g *Grant) { _ = b.Release(bg, g.Handle()) }, base.ErrUnlocked},
 		"adopt": {func(_ *cluster, _, b *Manager, g *Grant) {
 			if adopted, err := b.Adopt(bg, g.Handle(), nil); err == nil {
 				_ = adopted.Release(bg)
 			}
-		}, lockerr.ErrMoved},
-		"expiry":       {func(_ *cluster, _, _ *Manager, g *Grant) { _ = g.Extend(bg, time.Second) }, lockerr.ErrExpired},
-		"lost session": {func(c *cluster, a, _ *Manager, _ *Grant) { time.AfterFunc(2*ttl, c.partition(a)) }, lockerr.ErrSessionLost},
-		"leaving":      {func(_ *cluster, a, _ *Manager, _ *Grant) { _ = a.CloseSession(bg) }, lockerr.ErrClosed},
+		}, base.ErrMoved},
+		"expiry":       {func(_ *cluster, _, _ *Manager, g *Grant) { _ = g.Extend(bg, time.Second) }, base.ErrExpired},
+		"lost session": {func(c *cluster, a, _ *Manager, _ *Grant) { time.AfterFunc(2*ttl, c.partition(a)) }, base.ErrSessionLost},
+		"leaving":      {func(_ *cluster, a, _ *Manager, _ *Grant) { _ = a.CloseSession(bg) }, base.ErrClosed},
 	}
 	for name, how := range ends {
 		t.Run(name, func(t *testing.T) {
@@ -148,10 +148,10 @@ func TestContextOfAGrantFollowsItsParent(t *testing.T) {
 		t.Error("a context without a parent that ends:", separate.Err())
 	}
 	_ = g.Release(bg)
-	if separate.Err() != context.Canceled || context.Cause(separate) != lockerr.ErrUnlocked {
+	if separate.Err() != context.Canceled || context.Cause(separate) != base.ErrUnlocked {
 		t.Error("after the release:", separate.Err(), context.Cause(separate))
 	}
-	if ctx := g.Context(bg); context.Cause(ctx) != lockerr.ErrUnlocked {
+	if ctx := g.Context(bg); context.Cause(ctx) != base.ErrUnlocked {
 		t.Error("context of a released lock:", context.Cause(ctx))
 	}
 }
@@ -192,7 +192,7 @@ func TestEndContexts(t *testing.T) {
 		go func() { waited <- mustLock(t, a, "k") }()
 		synctest.Wait()
 		_ = lost.Release(bg)
-		a.EndContexts(lockerr.ErrLeaving)
+		a.EndContexts(base.ErrLeaving)
 		if g.Err() != nil {
 			t.Error("the lock ended too:", g.Err())
 		}
@@ -202,11 +202,11 @@ func TestEndContexts(t *testing.T) {
 			ctx  context.Context
 			want error
 		}{
-			"made before":                {before, lockerr.ErrLeaving},
-			"made after":                 {after, lockerr.ErrLeaving},
-			"of a request that waited":   {(<-waited).Context(bg), lockerr.ErrLeaving},
-			"of a lock that was over":    {lost.Context(bg), lockerr.ErrUnlocked},
-			"of a lock that is over now": {g.Context(bg), lockerr.ErrUnlocked},
+			"made before":                {before, base.ErrLeaving},
+			"made after":                 {after, base.ErrLeaving},
+			"of a request that waited":   {(<-waited).Context(bg), base.ErrLeaving},
+			"of a lock that was over":    {lost.Context(bg), base.ErrUnlocked},
+			"of a lock that is over now": {g.Context(bg), base.ErrUnlocked},
 			"of a later lock":            {later, nil},
 		} {
 			if cause := context.Cause(c.ctx); cause != c.want {
@@ -225,7 +225,7 @@ func TestLeavingReleasesNothing(t *testing.T) {
 	if err := m.CloseSession(bg); err != nil {
 		t.Fatal(err)
 	}
-	wantErr(t, g.Release(bg), lockerr.ErrNotHeld, lockerr.ErrClosed)
+	wantErr(t, g.Release(bg), base.ErrNotHeld, base.ErrClosed)
 	m.Close()
 	if link.ops != 2 {
 		t.Errorf("%d operations were sent; want the two that took the locks", link.ops)

@@ -6,8 +6,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/godistlock/distlock/internal/lockerr"
-	"github.com/godistlock/distlock/internal/wake"
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -105,7 +104,7 @@ func (m *Manager) loseLocked(why string) {
 	for _, g := range m.reqs { // close every Done before anything else
 		if g.state == held {
 			locks++
-			m.closeDoneLocked(g, lockerr.ErrSessionLost)
+			m.closeDoneLocked(g, base.ErrSessionLost)
 		}
 	}
 	lost, again := m.session, make([]*Grant, 0, len(m.reqs))
@@ -115,9 +114,9 @@ func (m *Manager) loseLocked(why string) {
 		}
 		switch {
 		case g.state == finishing:
-			m.failLocked(g, fmt.Errorf("%s: %w", g.describe(), lockerr.ErrSessionLost))
+			m.failLocked(g, fmt.Errorf("%s: %w", g.describe(), base.ErrSessionLost))
 		case g.kind != kindLock && g.kind != kindReturn && g.sent:
-			m.finishLocked(g, fmt.Errorf("%s: %w before the answer came: the outcome is unknown", g.describe(), lockerr.ErrSessionLost))
+			m.finishLocked(g, fmt.Errorf("%s: %w before the answer came: the outcome is unknown", g.describe(), base.ErrSessionLost))
 		default:
 			again = append(again, g)
 		}
@@ -138,7 +137,7 @@ func (m *Manager) loseLocked(why string) {
 func (m *Manager) dropSessionLocked() {
 	m.session, m.deadline, m.attempts = 0, 0, nil
 	m.unlinkLocked()
-	wake.Up(m.lost)
+	base.Wake(m.lost)
 }
 
 // clearLocked forgets all requests. The caller must finish them or add them again.
@@ -169,7 +168,7 @@ func (m *Manager) establish(session uint64, sent, ttl time.Duration) bool {
 	m.session, m.renewedAt, m.deadline, m.creating = session, sent, sent+m.lease(), false
 	m.identity = &identity{session, m.nonce}
 	m.renumberLocked(m.inOrderLocked()) // closes the gaps that withdrawn requests left
-	wake.Up(m.rearm)
+	base.Wake(m.rearm)
 	m.notifyLocked()
 	return true
 }
@@ -192,5 +191,5 @@ func (m *Manager) unlinkLocked() {
 func (m *Manager) notifyLocked() {
 	close(m.linkChanged)
 	m.linkChanged = make(chan struct{})
-	wake.Up(m.changed)
+	base.Wake(m.changed)
 }

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/godistlock/distlock/internal/lockerr"
+	"github.com/godistlock/distlock/internal/base"
 )
 
 func detach(d time.Duration, r Request) Request {
@@ -46,14 +46,14 @@ func TestDetachedGrantEndsAtItsTimeLimit(t *testing.T) {
 		began := time.Now()
 		next := expectNext(t, c, b, g)
 		<-g.Done()
-		if d := time.Since(began); d != 8*ttl || g.Err() != lockerr.ErrExpired {
+		if d := time.Since(began); d != 8*ttl || g.Err() != base.ErrExpired {
 			t.Error("expired after", d, g.Err())
 		}
 		h := <-next
 		if d := time.Since(began); d < 11*ttl || d > 11*ttl+ttl/10 {
 			t.Error("the next waiter got the key after", d)
 		}
-		wantErr(t, g.Release(bg), lockerr.ErrNotHeld, lockerr.ErrExpired)
+		wantErr(t, g.Release(bg), base.ErrNotHeld, base.ErrExpired)
 		if err := h.Release(bg); err != nil {
 			t.Error(err)
 		}
@@ -63,7 +63,7 @@ func TestDetachedGrantEndsAtItsTimeLimit(t *testing.T) {
 		// An Unlock after Done has closed frees the key before the time limit.
 		g, began = mustRequest(t, a, r), time.Now()
 		<-g.Done()
-		wantErr(t, g.Release(bg), lockerr.ErrNotHeld, lockerr.ErrExpired)
+		wantErr(t, g.Release(bg), base.ErrNotHeld, base.ErrExpired)
 		mustLock(t, b, "k").Release(bg)
 		if d := time.Since(began); d > 8*ttl+ttl/10 {
 			t.Error("free after", d)
@@ -213,12 +213,12 @@ func TestDetachedOutlivesSession(t *testing.T) {
 				g := mustRequest(t, a, detach(1000*ttl, of("k")))
 				back := c.partition(a)
 				time.Sleep(2 * ttl)
-				if rawErr(g) != lockerr.ErrSessionLost {
+				if rawErr(g) != base.ErrSessionLost {
 					t.Error("the session is lost, Done says", rawErr(g))
 				}
 				back()
 				time.Sleep(ttl)
-				if _, err := b.Lock(bg, try(of("k"))); !errors.Is(err, lockerr.ErrHeld) {
+				if _, err := b.Lock(bg, try(of("k"))); !errors.Is(err, base.ErrHeld) {
 					t.Error("free:", err)
 				}
 				if !adopted {
@@ -229,7 +229,7 @@ func TestDetachedOutlivesSession(t *testing.T) {
 				}
 				h := adopt(t, m, g.Handle())
 				// A late Unlock of the previous holder must not affect the adopter.
-				wantErr(t, g.Release(bg), lockerr.ErrNotHeld, lockerr.ErrSessionLost)
+				wantErr(t, g.Release(bg), base.ErrNotHeld, base.ErrSessionLost)
 				time.Sleep(ttl)
 				if err := h.Err(); err != nil || h.Fence() != g.Fence() {
 					t.Error("adopted:", err, h.Fence(), g.Fence())
@@ -257,11 +257,11 @@ func TestUnlockOfDetachedWithoutSession(t *testing.T) {
 			back := c.partition(a)
 			time.Sleep(wait)
 			began := time.Now()
-			wantErr(t, g.Release(bg), lockerr.ErrNotHeld, lockerr.ErrSessionLost)
+			wantErr(t, g.Release(bg), base.ErrNotHeld, base.ErrSessionLost)
 			if d := time.Since(began); d > ttl {
 				t.Error("Unlock took", d)
 			}
-			wantErr(t, g.Release(bg), lockerr.ErrNotHeld, lockerr.ErrSessionLost) // sends no second OpReturn
+			wantErr(t, g.Release(bg), base.ErrNotHeld, base.ErrSessionLost) // sends no second OpReturn
 			drained := make(chan error, 1)
 			go func() { drained <- a.Drain(bg) }()
 			time.Sleep(3 * ttl)
@@ -294,7 +294,7 @@ func TestUnlockOfDetachedRespectsItsContext(t *testing.T) {
 		ctx, cancel := context.WithTimeout(bg, ttl/10)
 		defer cancel()
 		began := time.Now()
-		wantErr(t, g.Release(ctx), context.DeadlineExceeded, lockerr.ErrNoQuorum)
+		wantErr(t, g.Release(ctx), context.DeadlineExceeded, base.ErrNoQuorum)
 		if d := time.Since(began); d > ttl/10 {
 			t.Error("Unlock took", d)
 		}
@@ -323,8 +323,8 @@ func TestUnlockOfLostDetachedWhileExtendWaits(t *testing.T) {
 		a.mu.Lock()
 		a.loseLocked("a test says so")
 		a.mu.Unlock()
-		wantErr(t, g.Release(bg), lockerr.ErrNotHeld, lockerr.ErrSessionLost)
-		wantErr(t, <-extended, lockerr.ErrNotHeld, lockerr.ErrSessionLost)
+		wantErr(t, g.Release(bg), base.ErrNotHeld, base.ErrSessionLost)
+		wantErr(t, <-extended, base.ErrNotHeld, base.ErrSessionLost)
 		back()
 		wantNothingLeft(t, c, a)
 	})
@@ -386,7 +386,7 @@ func TestDetachedExtend(t *testing.T) {
 		time.Sleep(ttl)
 		c.depose(false)
 		ctx, cancel := context.WithTimeout(bg, ttl/10)
-		wantErr(t, g.Extend(ctx, 50*ttl), context.DeadlineExceeded, lockerr.ErrNoQuorum)
+		wantErr(t, g.Extend(ctx, 50*ttl), context.DeadlineExceeded, base.ErrNoQuorum)
 		cancel()
 		g.m.mu.Lock()
 		left := g.extras.deadline - a.cfg.Clock.Now()
@@ -408,7 +408,7 @@ func TestDetachedExtend(t *testing.T) {
 		if d := time.Since(last); d < 5*ttl || d > 5*ttl+ttl/10 {
 			t.Error("the next waiter got the key after", d)
 		}
-		wantErr(t, g.Extend(bg, ttl), lockerr.ErrNotHeld, lockerr.ErrExpired)
+		wantErr(t, g.Extend(bg, ttl), base.ErrNotHeld, base.ErrExpired)
 		h.Release(bg)
 		wantNothingLeft(t, c, a, b)
 	})
@@ -449,7 +449,7 @@ func TestLateExtendOfDetached(t *testing.T) {
 				if when.deaf && when.back > 0 {
 					c.depose(false)
 				}
-				wantErr(t, <-lost, lockerr.ErrNotHeld, lockerr.ErrExpired)
+				wantErr(t, <-lost, base.ErrNotHeld, base.ErrExpired)
 				if when.back > 0 {
 					time.Sleep(when.back)
 					c.elect()
@@ -482,9 +482,9 @@ func TestDetachedOutlivesProcess(t *testing.T) {
 				}
 			}
 			a.Close()
-			wantErr(t, g.Err(), lockerr.ErrClosed)
-			wantErr(t, g.Release(bg), lockerr.ErrNotHeld, lockerr.ErrClosed)
-			if _, err := b.Acquire(bg, "k", true); !errors.Is(err, lockerr.ErrHeld) {
+			wantErr(t, g.Err(), base.ErrClosed)
+			wantErr(t, g.Release(bg), base.ErrNotHeld, base.ErrClosed)
+			if _, err := b.Acquire(bg, "k", true); !errors.Is(err, base.ErrHeld) {
 				t.Error("free:", err)
 			}
 			if err := adopt(t, b, g.Handle()).Release(bg); err != nil {
@@ -536,7 +536,7 @@ func useDetachedLocks(t *testing.T, c *cluster, a, b *Manager, losses bool) {
 	life := detach(10*ttl, of("k"))
 	fine := func(what string, err error) {
 		t.Helper()
-		if err != nil && (!losses || !errors.Is(err, lockerr.ErrNotHeld)) {
+		if err != nil && (!losses || !errors.Is(err, base.ErrNotHeld)) {
 			t.Error(what, err)
 		}
 	}
@@ -562,10 +562,10 @@ func useDetachedLocks(t *testing.T, c *cluster, a, b *Manager, losses bool) {
 	time.Sleep(ttl / 10)
 	held.Release(bg)
 	h := <-got
-	if err := b.Release(bg, h.Handle()); err != nil && !(losses && errors.Is(err, lockerr.ErrNotHeld)) {
+	if err := b.Release(bg, h.Handle()); err != nil && !(losses && errors.Is(err, base.ErrNotHeld)) {
 		t.Error("by handle:", err)
 	}
-	if !losses && (h.Err() != lockerr.ErrUnlocked || a.Losses() > 0) {
+	if !losses && (h.Err() != base.ErrUnlocked || a.Losses() > 0) {
 		t.Error("released by handle:", h.Err(), a.Losses())
 	}
 	h.Release(bg)

@@ -4,8 +4,7 @@ import (
 	"container/heap"
 	"time"
 
-	"github.com/godistlock/distlock/internal/lockerr"
-	"github.com/godistlock/distlock/internal/wake"
+	"github.com/godistlock/distlock/internal/base"
 )
 
 // byDeadline is a min-heap of the held grants that have a deadline.
@@ -41,7 +40,7 @@ func (m *Manager) setDeadlineLocked(g *Grant, deadline time.Duration) {
 		heap.Fix(&m.timers, x.index-1)
 	}
 	if x.index == 1 {
-		wake.Up(m.rearm)
+		base.Wake(m.rearm)
 	}
 }
 
@@ -56,7 +55,7 @@ func (m *Manager) clearDeadlineLocked(g *Grant) {
 func (m *Manager) expireLocked(now time.Duration) {
 	for len(m.timers) > 0 && m.timers[0].extras.deadline <= now {
 		g := m.timers[0]
-		m.closeDoneLocked(g, lockerr.ErrExpired) // removes g from m.timers
+		m.closeDoneLocked(g, base.ErrExpired) // removes g from m.timers
 		if d := g.extras.detached; d != nil && d.acked == d.revision {
 			m.finishLocked(g, nil) // the leader ends the grant by its own clock
 			continue

@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/internal/lockerr"
-	"github.com/godistlock/distlock/internal/test/simhost"
-	"github.com/godistlock/distlock/internal/test/virtualtime"
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/sim/simhost"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
 )
 
 // The test loses each message of a session once, and then each message of the recovery. Every lock
@@ -58,7 +58,7 @@ func TestEveryMessageIsLostOnce(t *testing.T) {
 func useEveryOperation(t *testing.T, c *cluster, a, b *Manager) {
 	theirs := mustLock(t, b, "theirs")
 	g := mustLock(t, a, "k")
-	if _, err := a.Acquire(bg, "theirs", true); !errors.Is(err, lockerr.ErrHeld) {
+	if _, err := a.Acquire(bg, "theirs", true); !errors.Is(err, base.ErrHeld) {
 		t.Error("try:", err)
 	}
 	short, cancel := context.WithTimeout(bg, 100*time.Millisecond)
@@ -66,13 +66,13 @@ func useEveryOperation(t *testing.T, c *cluster, a, b *Manager) {
 	if _, err := a.Acquire(short, "theirs", false); !errors.Is(err, context.DeadlineExceeded) {
 		t.Error("wait:", err)
 	}
-	if err := a.Force(bg, "nobody's"); !errors.Is(err, lockerr.ErrNotHeld) {
+	if err := a.Force(bg, "nobody's"); !errors.Is(err, base.ErrNotHeld) {
 		t.Error("Force of a free key:", err)
 	}
-	if err := a.Force(bg, "theirs"); err != nil || rawErr(theirs) != lockerr.ErrForced {
+	if err := a.Force(bg, "theirs"); err != nil || rawErr(theirs) != base.ErrForced {
 		t.Error("force:", err, rawErr(theirs))
 	}
-	if err := b.Force(bg, "k"); err != nil || rawErr(g) != lockerr.ErrForced {
+	if err := b.Force(bg, "k"); err != nil || rawErr(g) != base.ErrForced {
 		t.Error("forced:", err, rawErr(g))
 	}
 	h := mustLock(t, b, "k")

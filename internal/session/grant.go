@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/godistlock/distlock/internal/lockerr"
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/observe"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -226,7 +226,7 @@ func (g *Grant) releaseAndWait(ctx context.Context) error {
 	if g.isHeld() {
 		g.release = true
 		m.unlocking++
-		m.closeDoneLocked(g, lockerr.ErrUnlocked)
+		m.closeDoneLocked(g, base.ErrUnlocked)
 		m.enqueueLocked(g)
 	}
 	switch {
@@ -311,13 +311,13 @@ func (g *Grant) isDetached() bool { return g.extras != nil && g.extras.detached 
 // needsReturn reports whether the leader may still keep the lost grant g, and no OpReturn for g
 // exists.
 func (g *Grant) needsReturn() bool {
-	return g.isDetached() && !g.extras.detached.returned && (errors.Is(g.err, lockerr.ErrSessionLost) || errors.Is(g.err, lockerr.ErrExpired))
+	return g.isDetached() && !g.extras.detached.returned && (errors.Is(g.err, base.ErrSessionLost) || errors.Is(g.err, base.ErrExpired))
 }
 
 // notHeld returns the error for a call on a lost grant. The caller must hold m.mu, as for describe
 // and name.
 func (g *Grant) notHeld(verb string, why error) error {
-	return fmt.Errorf("%s %s: %w: %w", verb, g.name(), lockerr.ErrNotHeld, why)
+	return fmt.Errorf("%s %s: %w: %w", verb, g.name(), base.ErrNotHeld, why)
 }
 
 // describe returns the action and the keys of the request, for error messages.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/internal/lockerr"
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -31,20 +31,20 @@ func TestReleaseByHandle(t *testing.T) {
 				h := g.Handle()
 				forged := h
 				forged.Proof[0]++
-				wantErr(t, from.Release(bg, forged), lockerr.ErrNotHeld)
+				wantErr(t, from.Release(bg, forged), base.ErrNotHeld)
 				if err := from.Release(bg, h); err != nil {
 					t.Fatal(err)
 				}
-				if !isClosed(g.Done()) || g.Err() != lockerr.ErrUnlocked {
+				if !isClosed(g.Done()) || g.Err() != base.ErrUnlocked {
 					t.Error("Done:", g.Err())
 				}
-				wantErr(t, g.Release(bg), lockerr.ErrNotHeld, lockerr.ErrUnlocked)
+				wantErr(t, g.Release(bg), base.ErrNotHeld, base.ErrUnlocked)
 				if g.Handle() != h {
 					t.Error("the handle changes with the end of the grant")
 				}
-				wantErr(t, from.Release(bg, h), lockerr.ErrNotHeld)
+				wantErr(t, from.Release(bg, h), base.ErrNotHeld)
 				_, err := from.Adopt(bg, h, nil)
-				wantErr(t, err, lockerr.ErrNotHeld)
+				wantErr(t, err, base.ErrNotHeld)
 			}
 		}
 		wantNothingLeft(t, c, a, b)
@@ -63,24 +63,24 @@ func TestAdoptKeepsFenceAndHandle(t *testing.T) {
 				time.Sleep(ttl / 2)
 				h := adopt(t, to, g.Handle())
 				began := time.Now()
-				if rawErr(g) != lockerr.ErrMoved || h.Fence() != g.Fence() || h.Mode() != g.Mode() || h.Key() != g.Key() || len(h.Keys()) != len(g.Keys()) {
+				if rawErr(g) != base.ErrMoved || h.Fence() != g.Fence() || h.Mode() != g.Mode() || h.Key() != g.Key() || len(h.Keys()) != len(g.Keys()) {
 					t.Errorf("adopted: %v, %d, %v", rawErr(g), h.Fence(), h.Keys())
 				}
 				if h.Handle() != g.Handle() {
 					t.Error("the handle has changed")
 				}
-				wantErr(t, g.Release(bg), lockerr.ErrNotHeld, lockerr.ErrMoved)
+				wantErr(t, g.Release(bg), base.ErrNotHeld, base.ErrMoved)
 				if r.Mode == wire.Exclusive {
 					if err := h.Downgrade(bg); err != nil {
 						t.Error(err)
 					}
 				}
 				back := adopt(t, a, h.Handle()) // and back again
-				if back.Handle() != g.Handle() || rawErr(h) != lockerr.ErrMoved {
+				if back.Handle() != g.Handle() || rawErr(h) != base.ErrMoved {
 					t.Error("moved back:", rawErr(h))
 				}
 				<-back.Done()
-				if d := time.Since(began); d != ttl || back.Err() != lockerr.ErrExpired {
+				if d := time.Since(began); d != ttl || back.Err() != base.ErrExpired {
 					t.Error("the timer did not restart:", d, back.Err())
 				}
 			}
@@ -102,7 +102,7 @@ func TestAdoptFromPausedHolder(t *testing.T) {
 		released := make(chan error, 1)
 		go func() { released <- b.Release(bg, mustLock(t, b, "other").Handle()) }()
 		n, err := b.Adopt(bg, h, nil)
-		if err != nil && !errors.Is(err, lockerr.ErrNotHeld) {
+		if err != nil && !errors.Is(err, base.ErrNotHeld) {
 			t.Error(err)
 		}
 		if err == nil {
@@ -174,7 +174,7 @@ func TestAdoptedAndRevokedBeforeTaken(t *testing.T) {
 		t.Error("handle:", o.Options.Handle)
 	}
 	link.sink.Outcomes(1, []wire.Outcome{{Kind: wire.OutRevoked, Seq: 1, Code: wire.CodeForced}})
-	wantErr(t, <-failed, lockerr.ErrNotHeld, lockerr.ErrForced)
+	wantErr(t, <-failed, base.ErrNotHeld, base.ErrForced)
 	link.wait(t, wire.OpConfirm, 1)
 	link.wait(t, wire.OpFinish, 1)
 	// The grant moves to this process, although no caller waits for it any more.
@@ -223,7 +223,7 @@ func TestCallsByHandleReportALostSession(t *testing.T) {
 		} {
 			g := mustLock(t, b, "k")
 			c.depose(true)
-			wantErr(t, call(g.Handle()), lockerr.ErrSessionLost)
+			wantErr(t, call(g.Handle()), base.ErrSessionLost)
 			c.elect()
 			g.Release(bg)
 		}

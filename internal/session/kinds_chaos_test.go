@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/internal/test/simhost"
-	"github.com/godistlock/distlock/internal/test/virtualtime"
+	"github.com/godistlock/distlock/internal/sim/simhost"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/wire"
 )
 

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/godistlock/distlock/internal/lockerr"
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -65,7 +65,7 @@ func TestEveryKindOfLockExcludesConflicts(t *testing.T) {
 		release := func(gs ...*Grant) {
 			t.Helper()
 			for _, g := range gs {
-				if err := g.Release(bg); err != nil || g.Err() != lockerr.ErrUnlocked {
+				if err := g.Release(bg); err != nil || g.Err() != base.ErrUnlocked {
 					t.Error(err, g.Err())
 				}
 			}
@@ -73,7 +73,7 @@ func TestEveryKindOfLockExcludesConflicts(t *testing.T) {
 		held := func(m *Manager, r Request) {
 			t.Helper()
 			_, err := m.Lock(bg, try(r))
-			wantErr(t, err, lockerr.ErrHeld)
+			wantErr(t, err, base.ErrHeld)
 		}
 
 		g, h := mustRequest(t, a, shared("k")), mustRequest(t, b, shared("k"))
@@ -86,10 +86,10 @@ func TestEveryKindOfLockExcludesConflicts(t *testing.T) {
 		g, h = mustRequest(t, a, units(2, 3, "s")), mustRequest(t, a, units(1, 3, "s"))
 		held(b, units(1, 3, "s"))
 		_, err := b.Lock(bg, units(1, 4, "s"))
-		wantErr(t, err, lockerr.ErrInvalid)
+		wantErr(t, err, base.ErrInvalid)
 		_, err = b.Lock(bg, of("s"))
-		wantErr(t, err, lockerr.ErrInvalid)
-		wantErr(t, g.Downgrade(bg), lockerr.ErrInvalid)
+		wantErr(t, err, base.ErrInvalid)
+		wantErr(t, g.Downgrade(bg), base.ErrInvalid)
 		release(g, h)
 
 		g = mustRequest(t, a, of("x", "y", "z"))
@@ -97,7 +97,7 @@ func TestEveryKindOfLockExcludesConflicts(t *testing.T) {
 			t.Error("keys:", g.Keys())
 		}
 		_, err = b.Lock(bg, try(of("w", "y")))
-		wantErr(t, err, lockerr.ErrHeld)
+		wantErr(t, err, base.ErrHeld)
 		if !strings.Contains(err.Error(), `"w" and 1 more`) {
 			t.Error(err)
 		}
@@ -128,20 +128,20 @@ func TestInvalidRequestsAreNotSent(t *testing.T) {
 		Request
 		want error
 	}{
-		{of(), lockerr.ErrInvalid},
-		{of(""), lockerr.ErrInvalid},
-		{of("b", "a"), lockerr.ErrInvalid},
-		{of("a", "a"), lockerr.ErrInvalid},
-		{of(long), lockerr.ErrLimit},
-		{of(many...), lockerr.ErrLimit},
-		{Request{Keys: []string{"k"}, Mode: 3}, lockerr.ErrInvalid},
-		{Request{Keys: []string{"k"}, Limit: 1}, lockerr.ErrInvalid},
-		{units(2, 1, "k"), lockerr.ErrInvalid},
-		{units(0, 1, "k"), lockerr.ErrInvalid},
-		{Request{Keys: []string{"k"}, TTL: -1}, lockerr.ErrInvalid},
-		{Request{Keys: []string{"k"}, Cooldown: 31 * 24 * time.Hour}, lockerr.ErrLimit},
-		{Request{Keys: []string{"k"}, Value: make([]byte, wire.MaxValue+1)}, lockerr.ErrLimit},
-		{Request{Keys: []string{"k"}, Where: strings.Repeat("w", wire.MaxWhere+1)}, lockerr.ErrLimit},
+		{of(), base.ErrInvalid},
+		{of(""), base.ErrInvalid},
+		{of("b", "a"), base.ErrInvalid},
+		{of("a", "a"), base.ErrInvalid},
+		{of(long), base.ErrLimit},
+		{of(many...), base.ErrLimit},
+		{Request{Keys: []string{"k"}, Mode: 3}, base.ErrInvalid},
+		{Request{Keys: []string{"k"}, Limit: 1}, base.ErrInvalid},
+		{units(2, 1, "k"), base.ErrInvalid},
+		{units(0, 1, "k"), base.ErrInvalid},
+		{Request{Keys: []string{"k"}, TTL: -1}, base.ErrInvalid},
+		{Request{Keys: []string{"k"}, Cooldown: 31 * 24 * time.Hour}, base.ErrLimit},
+		{Request{Keys: []string{"k"}, Value: make([]byte, wire.MaxValue+1)}, base.ErrLimit},
+		{Request{Keys: []string{"k"}, Where: strings.Repeat("w", wire.MaxWhere+1)}, base.ErrLimit},
 	} {
 		_, err := m.Lock(bg, r.Request)
 		wantErr(t, err, r.want)
@@ -172,12 +172,12 @@ func TestGrantExpiresAfterItsTTL(t *testing.T) {
 		next := make(chan *Grant)
 		go func() { next <- mustLock(t, b, "k") }()
 		<-g.Done()
-		if d := time.Since(began); d != time.Second || g.Err() != lockerr.ErrExpired {
+		if d := time.Since(began); d != time.Second || g.Err() != base.ErrExpired {
 			t.Error("expired after", d, g.Err())
 		}
-		wantErr(t, g.Release(bg), lockerr.ErrNotHeld, lockerr.ErrExpired)
-		wantErr(t, g.Extend(bg, time.Second), lockerr.ErrNotHeld, lockerr.ErrExpired)
-		wantErr(t, g.Downgrade(bg), lockerr.ErrNotHeld, lockerr.ErrExpired)
+		wantErr(t, g.Release(bg), base.ErrNotHeld, base.ErrExpired)
+		wantErr(t, g.Extend(bg, time.Second), base.ErrNotHeld, base.ErrExpired)
+		wantErr(t, g.Downgrade(bg), base.ErrNotHeld, base.ErrExpired)
 		h := <-next
 		if d := time.Since(began); d < 2*time.Second || d > 2*time.Second+50*time.Millisecond {
 			t.Error("the cooldown does not run: granted after", d)
@@ -207,9 +207,9 @@ func TestGrantExpiresAfterItsTTL(t *testing.T) {
 				t.Error("expired after", d)
 			}
 		}
-		wantErr(t, g.Extend(bg, 0), lockerr.ErrInvalid)
-		wantErr(t, g.Extend(bg, -1), lockerr.ErrInvalid)
-		wantErr(t, g.Extend(bg, 31*24*time.Hour), lockerr.ErrLimit)
+		wantErr(t, g.Extend(bg, 0), base.ErrInvalid)
+		wantErr(t, g.Extend(bg, -1), base.ErrInvalid)
+		wantErr(t, g.Extend(bg, 31*24*time.Hour), base.ErrLimit)
 
 		// After a pause, the first call of any method notices the expiry.
 		for name, look := range map[string]func(g *Grant) error{
@@ -224,7 +224,7 @@ func TestGrantExpiresAfterItsTTL(t *testing.T) {
 			r.TTL = time.Second
 			g := mustRequest(t, a, r)
 			jump.Jump(time.Second)
-			if err := look(g); !errors.Is(err, lockerr.ErrExpired) {
+			if err := look(g); !errors.Is(err, base.ErrExpired) {
 				t.Errorf("%s: %v", name, err)
 			}
 		}
@@ -247,7 +247,7 @@ func TestExpiryWithoutLeader(t *testing.T) {
 				time.Sleep(ttl)
 			}
 			c.elect()
-			wantErr(t, g.Err(), lockerr.ErrExpired)
+			wantErr(t, g.Err(), base.ErrExpired)
 			mustLock(t, a, "k").Release(bg)
 		}
 		if a.Losses() != 1 {
@@ -305,7 +305,7 @@ func TestDowngradeKeepsTheFence(t *testing.T) {
 		c.depose(false) // the downgrade continues under the next leader
 		short, cancel := context.WithTimeout(bg, time.Millisecond)
 		defer cancel()
-		wantErr(t, g.Downgrade(short), context.DeadlineExceeded, lockerr.ErrNoQuorum)
+		wantErr(t, g.Downgrade(short), context.DeadlineExceeded, base.ErrNoQuorum)
 		if g.Mode() != wire.Exclusive {
 			t.Error("the mode changed before Downgrade was confirmed")
 		}
@@ -321,7 +321,7 @@ func TestDowngradeKeepsTheFence(t *testing.T) {
 		}
 		h.Release(bg)
 		g.Release(bg)
-		wantErr(t, mustLose(t, a, b).Downgrade(bg), lockerr.ErrNotHeld, lockerr.ErrForced)
+		wantErr(t, mustLose(t, a, b).Downgrade(bg), base.ErrNotHeld, base.ErrForced)
 		wantNothingLeft(t, c, a, b)
 	})
 }
@@ -345,15 +345,15 @@ func TestNestedRequests(t *testing.T) {
 		inner := mustRequest(t, a, under(outer, of("inner")))
 		for _, key := range []string{"outer", "inner"} {
 			_, err := a.Lock(bg, under(inner, of(key)))
-			wantErr(t, err, lockerr.ErrDeadlock)
+			wantErr(t, err, base.ErrDeadlock)
 			_, err = a.Lock(bg, try(under(inner, of(key))))
-			wantErr(t, err, lockerr.ErrHeld)
+			wantErr(t, err, base.ErrHeld)
 		}
 		if err := inner.Release(bg); err != nil {
 			t.Fatal(err)
 		}
 		_, err := a.Lock(bg, under(inner, of("outer"))) // the session still has the outer lock
-		wantErr(t, err, lockerr.ErrDeadlock)
+		wantErr(t, err, base.ErrDeadlock)
 		c.depose(false)
 		<-outer.Done()
 		c.elect()
@@ -391,7 +391,7 @@ func TestWaitNamesTheHolder(t *testing.T) {
 		synctest.Wait()
 		b.Close()
 		err := <-closed
-		wantErr(t, err, lockerr.ErrClosed)
+		wantErr(t, err, base.ErrClosed)
 		if !strings.Contains(err.Error(), `held by "web-1"`) {
 			t.Error(err)
 		}
@@ -400,7 +400,7 @@ func TestWaitNamesTheHolder(t *testing.T) {
 
 func TestFailedOpRequestReportsTheReason(t *testing.T) {
 	m, link := openManual(t)
-	for code, want := range map[wire.Code]error{wire.CodeDeadlock: lockerr.ErrDeadlock, wire.CodeLimit: lockerr.ErrLimit} {
+	for code, want := range map[wire.Code]error{wire.CodeDeadlock: base.ErrDeadlock, wire.CodeLimit: base.ErrLimit} {
 		failed := make(chan error, 1)
 		go func() {
 			_, err := m.Lock(bg, shared("key"))

@@ -9,10 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/internal/clock"
-	"github.com/godistlock/distlock/internal/test/memleader"
-	"github.com/godistlock/distlock/internal/test/simhost"
-	"github.com/godistlock/distlock/internal/wake"
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/sim/memleader"
+	"github.com/godistlock/distlock/internal/sim/simhost"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 )
@@ -307,14 +306,14 @@ func (l *fakeLink) upward(message func()) error {
 	default:
 	}
 	l.ups = append(l.ups, message)
-	wake.Up(l.wakeUp)
+	base.Wake(l.wakeUp)
 	return nil
 }
 
 // down queues an answer; c.mu is held.
 func (l *fakeLink) down(message func()) {
 	l.downs = append(l.downs, message)
-	wake.Up(l.wakeDown)
+	base.Wake(l.wakeDown)
 }
 
 func (l *fakeLink) Create(ctx context.Context, r wire.CreateSession) (wire.SessionReply, error) {
@@ -408,7 +407,7 @@ func (c *cluster) config(name string, ttl time.Duration) Config {
 	c.ttls[instance] = ttl
 	c.mu.Unlock()
 	return Config{
-		Connect: c.connect, Clock: clock.Monotonic(), TTL: ttl, Name: name,
+		Connect: c.connect, Clock: base.MonotonicClock(), TTL: ttl, Name: name,
 		Create: func(nonce wire.UUID, previous uint64) wire.CreateSession {
 			return wire.CreateSession{Nonce: nonce, Name: name, Server: server, Instance: instance, Previous: previous}
 		},

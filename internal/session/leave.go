@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/godistlock/distlock/internal/lockerr"
+	"github.com/godistlock/distlock/internal/base"
 )
 
 // Refuse makes new lock requests fail with ErrLeaving, unless they are made under a lock that is
@@ -16,7 +16,7 @@ import (
 func (m *Manager) Refuse() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.refused = lockerr.ErrLeaving
+	m.refused = base.ErrLeaving
 }
 
 // EndContexts ends the contexts of all requests so far, with cause; the locks stay held. Contexts

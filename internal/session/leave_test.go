@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/godistlock/distlock/internal/lockerr"
+	"github.com/godistlock/distlock/internal/base"
 )
 
 // A process leaves just when the leader grants one of its waiting requests. The call fails, so no
@@ -39,7 +39,7 @@ func TestLeaveWhileALockIsGranted(t *testing.T) {
 				if err := a.CloseSession(bg); err != nil {
 					t.Error(err)
 				}
-				wantErr(t, <-failed, lockerr.ErrClosed)
+				wantErr(t, <-failed, base.ErrClosed)
 				h, err := b.Lock(bg, try(of("k")))
 				if err != nil {
 					t.Fatal("the process has left, and its Lock has failed:", err)

@@ -8,9 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/godistlock/distlock/internal/clock"
-	"github.com/godistlock/distlock/internal/lockerr"
-	"github.com/godistlock/distlock/internal/wake"
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -26,10 +24,10 @@ func Open(ctx context.Context, cfg Config) (*Manager, error) {
 		cfg.MaxPending = MaxOutstanding
 	}
 	if cfg.TTL <= 0 || cfg.Connect == nil || cfg.Clock == nil || cfg.Create == nil {
-		return nil, fmt.Errorf("session: %w: TTL, Connect, Clock and Create are needed", lockerr.ErrInvalid)
+		return nil, fmt.Errorf("session: %w: TTL, Connect, Clock and Create are needed", base.ErrInvalid)
 	}
 	m := &Manager{
-		cfg: cfg, started: time.Now(), estimate: clock.NewEstimate(cfg.Clock),
+		cfg: cfg, started: time.Now(), estimate: base.NewEstimate(cfg.Clock),
 		queued: make(chan struct{}, 1), lost: make(chan struct{}, 1), rearm: make(chan struct{}, 1), changed: make(chan struct{}, 1),
 		opened: make(chan struct{}), failed: make(chan struct{}),
 		wakes:       sync.Pool{New: func() any { return make(chan struct{}, 1) }},
@@ -48,14 +46,14 @@ func Open(ctx context.Context, cfg Config) (*Manager, error) {
 	case <-m.opened:
 		return m, nil
 	case <-m.failed:
-		m.Stop(lockerr.ErrClosed)
+		m.Stop(base.ErrClosed)
 		return nil, m.fatal
 	case <-ctx.Done():
 	}
 	m.mu.Lock()
 	err := m.openErrorLocked(ctx.Err())
 	m.mu.Unlock()
-	m.Stop(lockerr.ErrClosed)
+	m.Stop(base.ErrClosed)
 	return nil, err
 }
 
@@ -74,7 +72,7 @@ func (m *Manager) openErrorLocked(ended error) error {
 // may have granted one of them by now. Although no caller had the lock, that grant would start a
 // cooldown, or stay until its time limit if it is detached.
 func (m *Manager) CloseSession(ctx context.Context) error {
-	m.closeForCallers(lockerr.ErrClosed, true)
+	m.closeForCallers(base.ErrClosed, true)
 	_ = m.Drain(ctx) // the session is ended in any case
 	for first := m.Session(); ; {
 		m.mu.Lock()
@@ -102,7 +100,7 @@ func (m *Manager) CloseSession(ctx context.Context) error {
 		case <-ctx.Done():
 			return fmt.Errorf("close the session of %q: %w; the session expires within %s", m.cfg.Name, ctx.Err(), m.ttl())
 		case <-m.ctx.Done():
-			return fmt.Errorf("close the session of %q: %w; the session expires within %s", m.cfg.Name, lockerr.ErrClosed, m.ttl())
+			return fmt.Errorf("close the session of %q: %w; the session expires within %s", m.cfg.Name, base.ErrClosed, m.ttl())
 		}
 	}
 }
@@ -121,17 +119,17 @@ func (m *Manager) Stop(reason error) {
 }
 
 // Close calls Stop with ErrClosed. To the leader this looks like a crash.
-func (m *Manager) Close() { m.Stop(lockerr.ErrClosed) }
+func (m *Manager) Close() { m.Stop(base.ErrClosed) }
 
 // closeForCallers ends all grants and calls, but keeps the session and the link. If withdraw is
 // true, it asks the leader to end the requests for which no caller holds a lock. Drain waits for
 // the answers.
 func (m *Manager) closeForCallers(reason error, withdraw bool) {
 	if reason == nil {
-		reason = lockerr.ErrClosed
+		reason = base.ErrClosed
 	}
-	if !errors.Is(reason, lockerr.ErrClosed) {
-		reason = fmt.Errorf("%w: %w", lockerr.ErrClosed, reason)
+	if !errors.Is(reason, base.ErrClosed) {
+		reason = fmt.Errorf("%w: %w", base.ErrClosed, reason)
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -161,7 +159,7 @@ func (m *Manager) closeForCallers(reason error, withdraw bool) {
 		m.unlocking++
 		m.enqueueLocked(w)
 	}
-	wake.Up(m.lost)
+	base.Wake(m.lost)
 }
 
 // withdrawal returns the request that a closing Manager must still send for g. It returns nil if

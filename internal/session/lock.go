@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/godistlock/distlock/internal/lockerr"
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/observe"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -83,24 +83,24 @@ func (r *Request) isPlain() bool {
 func (r *Request) validate() error {
 	switch {
 	case len(r.Keys) == 0:
-		return fmt.Errorf("%w: no key", lockerr.ErrInvalid)
+		return fmt.Errorf("%w: no key", base.ErrInvalid)
 	case len(r.Keys) > wire.MaxKeys:
-		return fmt.Errorf("%w: %d keys at once, at most %d", lockerr.ErrLimit, len(r.Keys), wire.MaxKeys)
+		return fmt.Errorf("%w: %d keys at once, at most %d", base.ErrLimit, len(r.Keys), wire.MaxKeys)
 	case r.Mode > wire.Units:
-		return fmt.Errorf("%w: mode %d", lockerr.ErrInvalid, r.Mode)
+		return fmt.Errorf("%w: mode %d", base.ErrInvalid, r.Mode)
 	case r.Mode == wire.Units && (r.Weight == 0 || r.Weight > r.Limit || r.Limit > wire.MaxUnits), r.Mode != wire.Units && (r.Limit|r.Weight) != 0:
-		return fmt.Errorf("%w: %d units of %d", lockerr.ErrInvalid, r.Weight, r.Limit)
+		return fmt.Errorf("%w: %d units of %d", base.ErrInvalid, r.Weight, r.Limit)
 	case len(r.Value) > wire.MaxValue:
-		return fmt.Errorf("%w: a value of %d bytes, at most %d", lockerr.ErrLimit, len(r.Value), wire.MaxValue)
+		return fmt.Errorf("%w: a value of %d bytes, at most %d", base.ErrLimit, len(r.Value), wire.MaxValue)
 	case len(r.Where) > wire.MaxWhere:
-		return fmt.Errorf("%w: a source location of %d bytes, at most %d", lockerr.ErrLimit, len(r.Where), wire.MaxWhere)
+		return fmt.Errorf("%w: a source location of %d bytes, at most %d", base.ErrLimit, len(r.Where), wire.MaxWhere)
 	}
 	for i, k := range r.Keys {
 		switch {
 		case k == "" || i > 0 && k <= r.Keys[i-1]:
-			return fmt.Errorf("%w: keys must be non-empty and in ascending order", lockerr.ErrInvalid)
+			return fmt.Errorf("%w: keys must be non-empty and in ascending order", base.ErrInvalid)
 		case len(k) > wire.MaxKey:
-			return fmt.Errorf("%w: a key of %d bytes, at most %d", lockerr.ErrLimit, len(k), wire.MaxKey)
+			return fmt.Errorf("%w: a key of %d bytes, at most %d", base.ErrLimit, len(k), wire.MaxKey)
 		}
 	}
 	for _, d := range []time.Duration{r.TTL, r.Cooldown, r.Detached} {
@@ -114,9 +114,9 @@ func (r *Request) validate() error {
 func validateDuration(d time.Duration) error {
 	switch {
 	case d < 0:
-		return fmt.Errorf("%w: a duration of %s", lockerr.ErrInvalid, d)
+		return fmt.Errorf("%w: a duration of %s", base.ErrInvalid, d)
 	case d > wire.MaxTime*time.Millisecond:
-		return fmt.Errorf("%w: a duration of %s, at most %s", lockerr.ErrLimit, d, wire.MaxTime*time.Millisecond)
+		return fmt.Errorf("%w: a duration of %s, at most %s", base.ErrLimit, d, wire.MaxTime*time.Millisecond)
 	}
 	return nil
 }

@@ -11,8 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/godistlock/distlock/internal/lockerr"
-	"github.com/godistlock/distlock/internal/test/virtualtime"
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -70,14 +70,14 @@ func TestLockAndUnlock(t *testing.T) {
 			t.Fatalf("a fresh grant: key %q, fence %d, err %v, held %d", g.Key(), g.Fence(), g.Err(), a.Held())
 		}
 		_, err := b.Acquire(bg, "k", true)
-		wantErr(t, err, lockerr.ErrHeld)
+		wantErr(t, err, base.ErrHeld)
 		got := make(chan *Grant)
 		go func() { got <- mustLock(t, b, "k") }()
 		synctest.Wait()
 		if err := g.Release(bg); err != nil {
 			t.Fatal(err)
 		}
-		if !isClosed(g.Done()) || g.Err() != lockerr.ErrUnlocked {
+		if !isClosed(g.Done()) || g.Err() != base.ErrUnlocked {
 			t.Error("Done of a released grant:", g.Err())
 		}
 		h := <-got
@@ -103,7 +103,7 @@ func TestContextThatHasEndedSendsNothing(t *testing.T) {
 	cancel()
 	_, err := m.Acquire(ctx, "k", false)
 	wantErr(t, err, context.Canceled)
-	if errors.Is(err, lockerr.ErrNoQuorum) {
+	if errors.Is(err, base.ErrNoQuorum) {
 		t.Error("no quorum, with a leader:", err)
 	}
 	m.Close()
@@ -123,7 +123,7 @@ func TestCancelLeavesNothing(t *testing.T) {
 		began := time.Now()
 		_, err := b.Acquire(ctx, "k", false)
 		wantErr(t, err, context.DeadlineExceeded)
-		if errors.Is(err, lockerr.ErrNoQuorum) || time.Since(began) != time.Second {
+		if errors.Is(err, base.ErrNoQuorum) || time.Since(began) != time.Second {
 			t.Errorf("after %s: %v", time.Since(began), err)
 		}
 		synctest.Wait()
@@ -149,9 +149,9 @@ func TestNoQuorumIsNamed(t *testing.T) {
 		}
 		c.depose(false)
 		synctest.Wait()
-		wantErr(t, lock("k", time.Second), context.DeadlineExceeded, lockerr.ErrNoQuorum)
+		wantErr(t, lock("k", time.Second), context.DeadlineExceeded, base.ErrNoQuorum)
 		time.AfterFunc(time.Second, c.elect)
-		if err := lock("held", 10*time.Second); errors.Is(err, lockerr.ErrNoQuorum) || !errors.Is(err, context.DeadlineExceeded) {
+		if err := lock("held", 10*time.Second); errors.Is(err, base.ErrNoQuorum) || !errors.Is(err, context.DeadlineExceeded) {
 			t.Error("the leader was there for nine seconds of ten:", err)
 		}
 		// A leader that does not answer counts as no leader.
@@ -163,7 +163,7 @@ func TestNoQuorumIsNamed(t *testing.T) {
 		if !a.Ready() {
 			t.Fatal("the link was given up: this test looks at the time before")
 		}
-		wantErr(t, lock("k", time.Second), context.DeadlineExceeded, lockerr.ErrNoQuorum)
+		wantErr(t, lock("k", time.Second), context.DeadlineExceeded, base.ErrNoQuorum)
 		c.elect()
 		held.Release(bg)
 	})
@@ -179,7 +179,7 @@ func TestReleaseContinuesAfterItsContextEnds(t *testing.T) {
 		ended, cancel := context.WithCancel(bg)
 		cancel()
 		wantErr(t, g.Release(ended), context.Canceled)
-		if !isClosed(g.Done()) || g.Err() != lockerr.ErrUnlocked {
+		if !isClosed(g.Done()) || g.Err() != base.ErrUnlocked {
 			t.Error("Done must close even when ctx has ended:", g.Err())
 		}
 		// Any number of callers may wait for the same release.
@@ -220,10 +220,10 @@ func TestReleaseOfALostGrantFails(t *testing.T) {
 		c.depose(false)
 		synctest.Wait()
 		err := h.Release(bg) // in flight when the session is lost
-		wantErr(t, err, lockerr.ErrNotHeld, lockerr.ErrSessionLost)
-		wantErr(t, h.Release(bg), lockerr.ErrNotHeld, lockerr.ErrSessionLost)
+		wantErr(t, err, base.ErrNotHeld, base.ErrSessionLost)
+		wantErr(t, h.Release(bg), base.ErrNotHeld, base.ErrSessionLost)
 		<-g.Done()
-		wantErr(t, g.Release(bg), lockerr.ErrNotHeld, lockerr.ErrSessionLost, g.Err())
+		wantErr(t, g.Release(bg), base.ErrNotHeld, base.ErrSessionLost, g.Err())
 	})
 }
 
@@ -232,7 +232,7 @@ func TestForceClosesDoneBeforeTheNextGrant(t *testing.T) {
 		a, b := c.member("a", ttl), c.member("b", ttl)
 		defer a.Close()
 		defer b.Close()
-		wantErr(t, b.Force(bg, "k"), lockerr.ErrNotHeld)
+		wantErr(t, b.Force(bg, "k"), base.ErrNotHeld)
 		g := mustLock(t, a, "k")
 		c.mu.Lock()
 		c.granting = func(string, uint64, uint64) {
@@ -247,15 +247,15 @@ func TestForceClosesDoneBeforeTheNextGrant(t *testing.T) {
 		if err := b.Force(bg, "k"); err != nil {
 			t.Fatal(err)
 		}
-		if !isClosed(g.Done()) || g.Err() != lockerr.ErrForced {
+		if !isClosed(g.Done()) || g.Err() != base.ErrForced {
 			t.Error("forced:", g.Err())
 		}
-		wantErr(t, g.Release(bg), lockerr.ErrNotHeld, lockerr.ErrForced)
+		wantErr(t, g.Release(bg), base.ErrNotHeld, base.ErrForced)
 		h := <-next
 		if err := b.Force(bg, "k"); err != nil { // b forces its own lock
 			t.Fatal(err)
 		}
-		wantErr(t, h.Release(bg), lockerr.ErrForced)
+		wantErr(t, h.Release(bg), base.ErrForced)
 		time.Sleep(ttl)
 		if left := c.leftovers(); left != "" {
 			t.Error("left over:", left)
@@ -282,7 +282,7 @@ func TestForceIsRetriedOnlyIfUnsent(t *testing.T) {
 		unknown := make(chan error, 1)
 		go func() { unknown <- a.Force(bg, "k") }()
 		err := <-unknown
-		wantErr(t, err, lockerr.ErrSessionLost)
+		wantErr(t, err, base.ErrSessionLost)
 		if !strings.Contains(err.Error(), "unknown") {
 			t.Error("the error does not say that the outcome is unknown:", err)
 		}
@@ -303,7 +303,7 @@ func TestForceIsRetriedOnlyIfUnsent(t *testing.T) {
 		h := make(chan *Grant, 1)
 		go func() { h <- mustLock(t, b, "k") }()
 		c.elect()
-		if err := <-waits; err != nil && !errors.Is(err, lockerr.ErrNotHeld) {
+		if err := <-waits; err != nil && !errors.Is(err, base.ErrNotHeld) {
 			t.Error(err)
 		}
 		<-h
@@ -357,7 +357,7 @@ func TestUnknownGrantsAreEnded(t *testing.T) {
 func TestFailureCodesBecomeSentinelErrors(t *testing.T) {
 	m, link := openManual(t)
 	for code, want := range map[wire.Code]error{
-		wire.CodeHeld: lockerr.ErrHeld, wire.CodeLimit: lockerr.ErrLimit, wire.CodeInvalid: lockerr.ErrInvalid, wire.CodeNotHeld: lockerr.ErrNotHeld,
+		wire.CodeHeld: base.ErrHeld, wire.CodeLimit: base.ErrLimit, wire.CodeInvalid: base.ErrInvalid, wire.CodeNotHeld: base.ErrNotHeld,
 	} {
 		failed := make(chan error, 1)
 		go func() {
@@ -402,7 +402,7 @@ func TestPendingIsBounded(t *testing.T) {
 	refused := func() {
 		t.Helper()
 		_, err := m.Acquire(bg, "k", false)
-		wantErr(t, err, lockerr.ErrLimit)
+		wantErr(t, err, base.ErrLimit)
 		if !strings.Contains(err.Error(), "3 calls of this process wait for an answer (Config.MaxPending)") {
 			t.Error("the error does not name the limit:", err)
 		}
@@ -444,12 +444,12 @@ func TestPendingIsBoundedBesideDetached(t *testing.T) {
 		}
 		time.Sleep(9 * ttl)
 		for _, g := range detached {
-			if g.Err() != lockerr.ErrExpired {
+			if g.Err() != base.ErrExpired {
 				t.Fatal(g.Err())
 			}
 		}
 		mustLock(t, a, "free").Release(bg)
-		if _, err := b.Acquire(bg, "k0", true); !errors.Is(err, lockerr.ErrHeld) {
+		if _, err := b.Acquire(bg, "k0", true); !errors.Is(err, base.ErrHeld) {
 			t.Error("the leader's time is not up:", err)
 		}
 		began := time.Now()
@@ -494,7 +494,7 @@ func TestLeaderForgetsDeliveredFailures(t *testing.T) {
 		defer b.Close()
 		mustLock(t, a, "k")
 		for i := range 30 {
-			if _, err := b.Acquire(bg, "k", true); !errors.Is(err, lockerr.ErrHeld) {
+			if _, err := b.Acquire(bg, "k", true); !errors.Is(err, base.ErrHeld) {
 				t.Fatal(err)
 			}
 			if i%10 == 9 {

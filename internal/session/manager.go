@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/godistlock/distlock/internal/clock"
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/metrics"
 	"github.com/godistlock/distlock/internal/observe"
 	"github.com/godistlock/distlock/internal/wire"
@@ -21,7 +21,7 @@ const MaxOutstanding = 1 << 18
 type Config struct {
 	// Connect finds the leader; it blocks until there is one or ctx ends. The Link reports to sink.
 	Connect func(ctx context.Context, sink wire.Sink) (wire.Link, error)
-	Clock   clock.Clock
+	Clock   base.Clock
 	TTL     time.Duration // used as the SessionTTL until the leader reports the committed value
 	Name    string        // the name of this process, for messages
 	// OnTTL, if not nil, is called whenever the leader reports the cluster's SessionTTL. The Manager
@@ -93,9 +93,9 @@ type Manager struct {
 	// Sent OpForgets, kept until a later renewal shows that they are committed.
 	sentForgets []sentForget
 
-	estimate  *clock.Estimate // of cfg.Clock
-	now       time.Duration   // the latest reading or estimate of cfg.Clock
-	measured  metrics.Locks   // without Lost and SessionsLost
+	estimate  *base.Estimate // of cfg.Clock
+	now       time.Duration  // the latest reading or estimate of cfg.Clock
+	measured  metrics.Locks  // without Lost and SessionsLost
 	lostLocks observe.Losses
 
 	refused error // why new requests are refused; nil while they are accepted

@@ -8,14 +8,14 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/godistlock/distlock/internal/lockerr"
+	"github.com/godistlock/distlock/internal/base"
 )
 
 func TestNameTaken(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, c *cluster) {
 		a := c.member("a", ttl)
 		_, err := Open(bg, c.config("a", ttl))
-		wantErr(t, err, lockerr.ErrNameTaken)
+		wantErr(t, err, base.ErrNameTaken)
 		if !strings.Contains(err.Error(), `"a"`) {
 			t.Error(err)
 		}
@@ -27,14 +27,14 @@ func TestNameTaken(t *testing.T) {
 		if d := time.Since(began); d < ttl*2/3 || d > 2*ttl || a.Session() == b.Session() {
 			t.Error("the name was free after", d)
 		}
-		wantErr(t, g.Release(bg), lockerr.ErrNotHeld, lockerr.ErrClosed)
+		wantErr(t, g.Release(bg), base.ErrNotHeld, base.ErrClosed)
 		mustLock(t, b, "k")
 
 		ctx, cancel := context.WithTimeout(bg, ttl/10)
 		defer cancel()
 		_, err = Open(ctx, c.config("a", ttl))
 		wantErr(t, err, context.DeadlineExceeded)
-		if errors.Is(err, lockerr.ErrNoQuorum) {
+		if errors.Is(err, base.ErrNoQuorum) {
 			t.Error("a name conflict is reported as ErrNoQuorum:", err)
 		}
 	})
@@ -59,7 +59,7 @@ func TestNameTakenMeanwhile(t *testing.T) {
 		back()
 		select {
 		case err := <-failed:
-			wantErr(t, err, lockerr.ErrNameTaken)
+			wantErr(t, err, base.ErrNameTaken)
 		case <-time.After(2 * ttl):
 			t.Error("the process still waits for its name")
 		}

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/godistlock/distlock/internal/lockerr"
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -116,13 +116,13 @@ func (m *Manager) endedLocked(g *Grant) {
 		m.retryLocked(g)
 	case held:
 		if g.isDetached() { // the grant expired at the leader first, because the clocks differ
-			m.closeDoneLocked(g, lockerr.ErrExpired)
+			m.closeDoneLocked(g, base.ErrExpired)
 			m.finishLocked(g, nil)
 			return
 		}
 		// This process did not ask to end the grant, but the holder must stop relying on it.
 		m.cfg.Logger.Warn("lock lost: the leader has ended it", "key", g.key, "fence", g.fence)
-		m.closeDoneLocked(g, lockerr.ErrForced)
+		m.closeDoneLocked(g, base.ErrForced)
 		m.finishLocked(g, nil)
 	}
 }
@@ -152,11 +152,11 @@ func (m *Manager) revokedLocked(g *Grant, why error) {
 func revocation(code wire.Code) error {
 	switch code {
 	case wire.CodeMoved:
-		return lockerr.ErrMoved
+		return base.ErrMoved
 	case wire.CodeUnlocked:
-		return lockerr.ErrUnlocked
+		return base.ErrUnlocked
 	}
-	return lockerr.ErrForced
+	return base.ErrForced
 }
 
 // confirmLocked ends the revoked grant seq, which no caller holds. It replaces any request that has
@@ -196,15 +196,15 @@ func failure(g *Grant, o *wire.Outcome) error {
 	var why error
 	switch o.Code {
 	case wire.CodeHeld:
-		why = lockerr.ErrHeld
+		why = base.ErrHeld
 	case wire.CodeNotHeld:
-		why = lockerr.ErrNotHeld
+		why = base.ErrNotHeld
 	case wire.CodeLimit:
-		why = lockerr.ErrLimit
+		why = base.ErrLimit
 	case wire.CodeInvalid:
-		why = lockerr.ErrInvalid
+		why = base.ErrInvalid
 	case wire.CodeDeadlock:
-		why = lockerr.ErrDeadlock
+		why = base.ErrDeadlock
 	default:
 		return fmt.Errorf("%s: refused with code %d: %s", g.describe(), o.Code, o.Text)
 	}

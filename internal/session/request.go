@@ -6,8 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/godistlock/distlock/internal/lockerr"
-	"github.com/godistlock/distlock/internal/wake"
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -36,7 +35,7 @@ func (m *Manager) await(ctx context.Context, g *Grant) error {
 	case ended != nil:
 		err = ended // nothing was sent
 	case len(m.reqs)-m.held >= m.cfg.MaxPending:
-		err = fmt.Errorf("%w: %d calls of this process wait for an answer (Config.MaxPending); make fewer concurrent calls", lockerr.ErrLimit, m.cfg.MaxPending)
+		err = fmt.Errorf("%w: %d calls of this process wait for an answer (Config.MaxPending); make fewer concurrent calls", base.ErrLimit, m.cfg.MaxPending)
 	}
 	if err != nil {
 		m.mu.Unlock()
@@ -254,7 +253,7 @@ func (m *Manager) finishLocked(g *Grant, result error) {
 		g.extrasLocked().result = result
 	}
 	if g.wake != nil {
-		wake.Up(g.wake)
+		base.Wake(g.wake)
 		g.wake = nil
 	}
 	if g.extras != nil && g.extras.ended != nil {
@@ -265,7 +264,7 @@ func (m *Manager) finishLocked(g *Grant, result error) {
 // failLocked finishes g with err. For a release, the result also matches ErrNotHeld.
 func (m *Manager) failLocked(g *Grant, err error) {
 	if g.release {
-		err = fmt.Errorf("%w: the leader did not answer the release: %w", err, lockerr.ErrNotHeld)
+		err = fmt.Errorf("%w: the leader did not answer the release: %w", err, base.ErrNotHeld)
 	}
 	m.finishLocked(g, err)
 }
@@ -274,7 +273,7 @@ func (m *Manager) failLocked(g *Grant, err error) {
 // token only tells its receiver to check the state again.
 func (m *Manager) wakeLocked(g *Grant) {
 	if g.wake != nil {
-		wake.Up(g.wake)
+		base.Wake(g.wake)
 	}
 }
 
@@ -301,7 +300,7 @@ func (m *Manager) waitEndedLocked(g *Grant, ended error, now time.Duration) erro
 		none = m.linkedAt-x.began > (now-x.began)/2
 	}
 	if none {
-		return fmt.Errorf("%s: %w: no leader answers: %w%s", g.describe(), lockerr.ErrNoQuorum, ended, g.waitedFor())
+		return fmt.Errorf("%s: %w: no leader answers: %w%s", g.describe(), base.ErrNoQuorum, ended, g.waitedFor())
 	}
 	return fmt.Errorf("%s: %w%s", g.describe(), ended, g.waitedFor())
 }

@@ -4,7 +4,7 @@ import (
 	"runtime"
 	"slices"
 
-	"github.com/godistlock/distlock/internal/wake"
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -23,7 +23,7 @@ func (m *Manager) enqueueLocked(g *Grant) {
 	}
 	g.sent = true
 	m.queue = g.appendOps(m.queue)
-	wake.Up(m.queued)
+	base.Wake(m.queued)
 }
 
 // queueLocked queues o if there is a link. If o must not get lost, the caller must also record it
@@ -31,7 +31,7 @@ func (m *Manager) enqueueLocked(g *Grant) {
 func (m *Manager) queueLocked(o wire.Op) {
 	if m.link != nil {
 		m.queue = append(m.queue, o)
-		wake.Up(m.queued)
+		base.Wake(m.queued)
 	}
 }
 
@@ -87,7 +87,7 @@ func (m *Manager) flushForgetsLocked() {
 	if n := len(m.sentForgets) - maxSentForgets; n > 0 {
 		m.sentForgets = slices.Delete(m.sentForgets, 0, n)
 	}
-	wake.Up(m.queued)
+	base.Wake(m.queued)
 }
 
 // dropCommittedForgetsLocked runs when the renewal attempt is answered. It drops the OpForgets that
@@ -119,7 +119,7 @@ func (m *Manager) resendLocked() {
 	m.sentForgets = nil
 	m.flushForgetsLocked()
 	if len(m.queue) > 0 {
-		wake.Up(m.queued)
+		base.Wake(m.queued)
 	}
 }
 

@@ -9,9 +9,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/godistlock/distlock/internal/lockerr"
-	"github.com/godistlock/distlock/internal/test/simhost"
-	"github.com/godistlock/distlock/internal/test/virtualtime"
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/sim/simhost"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -56,7 +56,7 @@ func TestDoneClosesBeforeTheNextGrant(t *testing.T) {
 			if d := time.Since(sent); d != ttl/5*4 {
 				t.Errorf("closed %s after the last answered attempt was sent, want %s", d, ttl/5*4)
 			}
-			if g.Err() != lockerr.ErrSessionLost || a.Session() != 0 || a.Ready() {
+			if g.Err() != base.ErrSessionLost || a.Session() != 0 || a.Ready() {
 				t.Error("after the deadline:", g.Err(), a.Session())
 			}
 			if hang {
@@ -133,7 +133,7 @@ func TestLeaderDoesNotKnowTheSession(t *testing.T) {
 			go m.Acquire(bg, "l", false)
 			link.wait(t, wire.OpAcquire, 2)
 			tell(link.sink)
-			if !isClosed(g.Done()) || g.Err() != lockerr.ErrSessionLost {
+			if !isClosed(g.Done()) || g.Err() != base.ErrSessionLost {
 				t.Error("Done is open")
 			}
 			link.wait(t, wire.OpAcquire, 1)
@@ -233,7 +233,7 @@ func TestPause(t *testing.T) {
 					t.Fatal("the renewal in the buffer would revive nothing anyway")
 				}
 				look(m, link, g, n)
-				if rawErr(g) != lockerr.ErrSessionLost {
+				if rawErr(g) != base.ErrSessionLost {
 					t.Fatal("Done is open after a check past the deadline:", rawErr(g))
 				}
 				link.sink.Renewed(1, n, ttl)
@@ -274,7 +274,7 @@ func TestNextSessionEndsThePrevious(t *testing.T) {
 			jump.Jump(ttl)
 			began := time.Now()
 			h := mustLock(t, b, "k")
-			if d := time.Since(began); d > ttl/10 || rawErr(g) != lockerr.ErrSessionLost {
+			if d := time.Since(began); d > ttl/10 || rawErr(g) != base.ErrSessionLost {
 				t.Error("the next waiter got the key after", d, "the former one is", rawErr(g))
 			}
 			h.Release(bg)
@@ -365,13 +365,13 @@ func TestOpenWaits(t *testing.T) {
 			return err
 		}
 		err := open()
-		wantErr(t, err, context.DeadlineExceeded, lockerr.ErrNoQuorum)
+		wantErr(t, err, context.DeadlineExceeded, base.ErrNoQuorum)
 		if !strings.Contains(err.Error(), "not opened") {
 			t.Error("the error does not give the reason for the wait:", err)
 		}
 		c.depose(false)
 		err = open()
-		wantErr(t, err, context.DeadlineExceeded, lockerr.ErrNoQuorum)
+		wantErr(t, err, context.DeadlineExceeded, base.ErrNoQuorum)
 		c.elect()
 		time.AfterFunc(time.Second, func() { c.open() })
 		began := time.Now()
@@ -380,7 +380,7 @@ func TestOpenWaits(t *testing.T) {
 			t.Error("opened after", d)
 		}
 		m.Close()
-		if _, err := Open(bg, Config{}); !errors.Is(err, lockerr.ErrInvalid) {
+		if _, err := Open(bg, Config{}); !errors.Is(err, base.ErrInvalid) {
 			t.Error(err)
 		}
 	})
@@ -398,7 +398,7 @@ func TestLeavingFreesLocksAtOnce(t *testing.T) {
 		}()
 		a.Refuse()
 		_, err := a.Acquire(bg, "m", false)
-		wantErr(t, err, lockerr.ErrLeaving)
+		wantErr(t, err, base.ErrLeaving)
 		short, cancel := context.WithTimeout(bg, time.Second)
 		defer cancel()
 		wantErr(t, a.Drain(short), context.DeadlineExceeded)
@@ -413,21 +413,21 @@ func TestLeavingFreesLocksAtOnce(t *testing.T) {
 		if err := a.CloseSession(bg); err != nil {
 			t.Error(err)
 		}
-		if g.Err() != lockerr.ErrClosed || <-drained != nil {
+		if g.Err() != base.ErrClosed || <-drained != nil {
 			t.Error("closed:", g.Err())
 		}
 		if err := <-waits; err != nil || time.Since(began) > 0 {
 			t.Error("the lock was not free at once:", err, time.Since(began))
 		}
-		a.Stop(lockerr.ErrClosed)
+		a.Stop(base.ErrClosed)
 		a.Stop(nil)
 		if err := a.CloseSession(bg); err != nil {
 			t.Error(err)
 		}
 		_, err = a.Acquire(bg, "m", false)
-		wantErr(t, err, lockerr.ErrClosed)
-		wantErr(t, a.Force(bg, "m"), lockerr.ErrClosed)
-		wantErr(t, g.Release(bg), lockerr.ErrNotHeld, lockerr.ErrClosed)
+		wantErr(t, err, base.ErrClosed)
+		wantErr(t, a.Force(bg, "m"), base.ErrClosed)
+		wantErr(t, g.Release(bg), base.ErrNotHeld, base.ErrClosed)
 		if err := h.Release(bg); err != nil {
 			t.Error("unlocked before:", err)
 		}
@@ -473,20 +473,20 @@ func TestStopFailsAllCallsAtOnce(t *testing.T) {
 		var wg sync.WaitGroup
 		wg.Go(func() {
 			_, err := a.Acquire(bg, "theirs", false)
-			wantErr(t, err, lockerr.ErrClosed, reason)
+			wantErr(t, err, base.ErrClosed, reason)
 		})
-		wg.Go(func() { wantErr(t, released.Release(bg), lockerr.ErrClosed, reason, lockerr.ErrNotHeld) })
-		wg.Go(func() { wantErr(t, a.Force(bg, "theirs"), lockerr.ErrClosed, reason) })
+		wg.Go(func() { wantErr(t, released.Release(bg), base.ErrClosed, reason, base.ErrNotHeld) })
+		wg.Go(func() { wantErr(t, a.Force(bg, "theirs"), base.ErrClosed, reason) })
 		synctest.Wait()
 		began := time.Now()
 		a.Stop(reason)
 		if time.Since(began) > 0 {
 			t.Error("Stop took", time.Since(began))
 		}
-		wantErr(t, g.Err(), lockerr.ErrClosed, reason)
+		wantErr(t, g.Err(), base.ErrClosed, reason)
 		wg.Wait()
 		_, err := a.Acquire(bg, "k", false)
-		wantErr(t, err, lockerr.ErrClosed, reason)
+		wantErr(t, err, base.ErrClosed, reason)
 		c.elect()
 	})
 }

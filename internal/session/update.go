@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/godistlock/distlock/internal/lockerr"
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -21,7 +21,7 @@ func (g *Grant) Extend(ctx context.Context, ttl time.Duration) error {
 		return fmt.Errorf("extend %q: %w", g.key, err)
 	}
 	if ttl == 0 {
-		return fmt.Errorf("extend %q: %w: the duration must not be 0", g.key, lockerr.ErrInvalid)
+		return fmt.Errorf("extend %q: %w: the duration must not be 0", g.key, base.ErrInvalid)
 	}
 	m := g.m
 	now := m.cfg.Clock.Now()
@@ -55,7 +55,7 @@ func (g *Grant) Downgrade(ctx context.Context) error {
 	var err error
 	switch mode := g.modeLocked(); {
 	case mode == wire.Units:
-		err = fmt.Errorf("downgrade %s: %w: units of a semaphore are neither exclusive nor shared", g.name(), lockerr.ErrInvalid)
+		err = fmt.Errorf("downgrade %s: %w: units of a semaphore are neither exclusive nor shared", g.name(), base.ErrInvalid)
 	case !g.isHeld():
 		err = g.notHeld("downgrade", g.err)
 	case mode == wire.Shared:
@@ -102,7 +102,7 @@ func (g *Grant) awaitUpdate(ctx context.Context, verb string, done func() bool) 
 				return nil
 			}
 			if m.link == nil || m.renewalOverdueLocked(m.cfg.Clock.Now()) {
-				return fmt.Errorf("%s %s: %w: no leader answers: %w", verb, g.name(), lockerr.ErrNoQuorum, ctx.Err())
+				return fmt.Errorf("%s %s: %w: no leader answers: %w", verb, g.name(), base.ErrNoQuorum, ctx.Err())
 			}
 			return fmt.Errorf("%s %s: %w", verb, g.name(), ctx.Err())
 		}

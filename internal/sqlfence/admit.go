@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/godistlock/distlock/internal/lockerr"
+	"github.com/godistlock/distlock/internal/base"
 )
 
 // Tx is a running transaction of any driver.
@@ -28,7 +28,7 @@ func (t Table) Admit(ctx context.Context, tx Tx, keys []string, fence int64) err
 		a.keys = append(a.keys, []byte(key))
 	}
 	err := a.run(ctx)
-	if err != nil && !errors.Is(err, lockerr.ErrStaleFence) {
+	if err != nil && !errors.Is(err, base.ErrStaleFence) {
 		return fmt.Errorf("%s: fence %d could not be checked in %s (Dialect %q; CreateTable creates that table): %w",
 			a.names(), fence, t.name, t.dialect, t.withMigration(ctx, tx, err))
 	}
@@ -121,7 +121,7 @@ func (a admission) checkFloor(ctx context.Context) error {
 		return err
 	}
 	return fmt.Errorf("%s: %w: fence %d, and Prune has removed fences up to %d; take the lock again",
-		a.names(), lockerr.ErrStaleFence, a.fence, floor)
+		a.names(), base.ErrStaleFence, a.fence, floor)
 }
 
 // readFloor returns the latest floor, or fails if the transaction's snapshot is too old for that.
@@ -154,7 +154,7 @@ func (a admission) stale(ctx context.Context, newer int64) error {
 	if len(a.keys) > 1 && a.tx.Scan(ctx, a.selectRows("SELECT "+a.key(), " ORDER BY fence DESC LIMIT 1"), a.keys, &key) == nil {
 		names = fmt.Sprintf("key %q", key)
 	}
-	return fmt.Errorf("%s: %w: fence %d, and %d was admitted for a newer holder; take the lock again", names, lockerr.ErrStaleFence, a.fence, newer)
+	return fmt.Errorf("%s: %w: fence %d, and %d was admitted for a newer holder; take the lock again", names, base.ErrStaleFence, a.fence, newer)
 }
 
 func (a admission) names() string {

@@ -7,7 +7,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/godistlock/distlock/internal/lockerr"
+	"github.com/godistlock/distlock/internal/base"
 )
 
 // The backoff between two attempts doubles from firstBackoff to maxBackoff.
@@ -23,7 +23,7 @@ func (t Table) RetryTx(ctx context.Context, attempt func() error) error {
 		began := time.Now()
 		err := attempt()
 		took := time.Since(began)
-		if err == nil || took < idleLimit || t.dialect == SQLite || errors.Is(err, lockerr.ErrStaleFence) {
+		if err == nil || took < idleLimit || t.dialect == SQLite || errors.Is(err, base.ErrStaleFence) {
 			return err
 		}
 		return fmt.Errorf("%w (after %s; the guard ends a transaction that is idle for %s, for example in a paused process)",

@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/internal/test/virtualtime"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
 )
 
-// These types have the shapes of the drivers' errors. internal/sqltest has the real
+// These types have the shapes of the drivers' errors. tests/external/sqltest has the real
 // modernc.org/sqlite.
 type (
 	stateError  string                                      // pgx and lib/pq

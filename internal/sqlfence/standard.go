@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"reflect"
 
-	"github.com/godistlock/distlock/internal/lockerr"
+	"github.com/godistlock/distlock/internal/base"
 )
 
 // Querier has the methods that *sql.DB and *sql.Tx share.
@@ -24,8 +24,8 @@ func (t Table) AdmitStandard(ctx context.Context, tx Querier, keys []string, fen
 }
 
 var (
-	errNoTx         = fmt.Errorf("%w SQLGuard: there is no transaction (nil)", lockerr.ErrInvalid)
-	errNoAutocommit = fmt.Errorf("%w SQLGuard: CreateTable and Prune need connections with autocommit", lockerr.ErrInvalid)
+	errNoTx         = fmt.Errorf("%w SQLGuard: there is no transaction (nil)", base.ErrInvalid)
+	errNoAutocommit = fmt.Errorf("%w SQLGuard: CreateTable and Prune need connections with autocommit", base.ErrInvalid)
 )
 
 // lacksAutocommit reports whether a write to db would leave a transaction open in its pool.
@@ -43,7 +43,7 @@ func checkTx(tx Querier) error {
 		return errNoTx
 	}
 	if isPool(tx) {
-		return fmt.Errorf("%w SQLGuard: a %T is not a transaction, so it cannot protect a write; use a *sql.Tx", lockerr.ErrInvalid, tx)
+		return fmt.Errorf("%w SQLGuard: a %T is not a transaction, so it cannot protect a write; use a *sql.Tx", base.ErrInvalid, tx)
 	}
 	return nil
 }

@@ -19,7 +19,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/godistlock/distlock/internal/lockerr"
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -44,12 +44,12 @@ func NewTable(dialect, name string) (Table, error) {
 	switch {
 	case dialect != Postgres && dialect != MySQL && dialect != SQLite:
 		return Table{}, fmt.Errorf("%w SQLGuard.Dialect %q: it must be %q, %q or %q",
-			lockerr.ErrInvalid, dialect, Postgres, MySQL, SQLite)
+			base.ErrInvalid, dialect, Postgres, MySQL, SQLite)
 	case name == "":
 		name = "distlock_fences"
 	case !tableName.MatchString(name):
 		return Table{}, fmt.Errorf("%w SQLGuard.Table %.200q: it must be a plain name, or schema.name, "+
-			"of up to 63 ASCII letters, digits and underscores, no digit first", lockerr.ErrInvalid, name)
+			"of up to 63 ASCII letters, digits and underscores, no digit first", base.ErrInvalid, name)
 	}
 	t := Table{dialect: dialect}
 	parts := strings.Split(name, ".")

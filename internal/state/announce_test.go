@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 
 	"github.com/godistlock/distlock/internal/gossip"
-	"github.com/godistlock/distlock/internal/test/virtualtime"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
 )
 
 // Two goroutines announce at once, and the first is delayed between reading and publishing. This

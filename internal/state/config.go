@@ -6,9 +6,9 @@ import (
 	"net"
 	"time"
 
-	"github.com/godistlock/distlock/internal/discovery"
-	"github.com/godistlock/distlock/internal/raftstore"
 	"github.com/godistlock/distlock/internal/replica"
+	"github.com/godistlock/distlock/internal/replica/store"
+	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/internal/transport/tls"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -27,8 +27,8 @@ type Config struct {
 
 	Credentials *tls.Credentials // nil: streams are not encrypted
 
-	Dir      string             // the DataDir; "" keeps the state in memory
-	Identity raftstore.Identity // as stored in Dir; zero for a newcomer
+	Dir      string         // the DataDir; "" keeps the state in memory
+	Identity store.Identity // as stored in Dir; zero for a newcomer
 	Expect   int
 	Voters   int
 	MayVote  bool

@@ -12,12 +12,12 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/leader"
-	"github.com/godistlock/distlock/internal/raftstore"
+	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/state"
-	"github.com/godistlock/distlock/internal/test/fakelog"
-	"github.com/godistlock/distlock/internal/test/nodetest"
 	"github.com/godistlock/distlock/internal/transport/mux"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/harness/fakelog"
+	"github.com/godistlock/distlock/tests/harness/nodetest"
 )
 
 // A call must give the right name for its server. A relayed call arrives with the relay's Hello.
@@ -150,7 +150,7 @@ func TestCopyUnderAnotherName(t *testing.T) {
 		c := nodetest.Config(t, name, nodetest.Fleet{lead, other}.Addrs)
 		c.NamesProven, c.Dir, c.Expect, c.Voters = true, dir, 3, 3
 		var err error
-		if c.Identity, _, err = raftstore.LoadIdentity(dir); err != nil {
+		if c.Identity, _, err = store.LoadIdentity(dir); err != nil {
 			t.Fatal(err)
 		}
 		if failed != nil {

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/godistlock/distlock/internal/leader"
-	"github.com/godistlock/distlock/internal/raftstore"
+	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -43,7 +43,7 @@ func (st *Local) markUnusable(reason error) error {
 		if st.Config.Dir == "" {
 			return
 		}
-		if err := raftstore.MarkUnusable(st.Config.Dir, reason.Error()); err != nil {
+		if err := store.MarkUnusable(st.Config.Dir, reason.Error()); err != nil {
 			reason = errors.Join(reason, err)
 		}
 	})

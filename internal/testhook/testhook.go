@@ -7,11 +7,10 @@ package testhook
 import (
 	"context"
 
-	"github.com/godistlock/distlock/internal/address"
-	"github.com/godistlock/distlock/internal/clock"
-	"github.com/godistlock/distlock/internal/discovery"
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/session"
+	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/internal/transport/mux"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -39,9 +38,9 @@ var (
 // Environment holds the parts of the machine that a test can replace.
 type Environment struct {
 	Network mux.Network
-	Clock   clock.Clock
+	Clock   base.Clock
 	Proof   wire.Proof // identifies the machine; if zero, a restart proves no death
-	Machine address.Machine
+	Machine discovery.Machine
 	Names   discovery.Resolver // resolves peers; nil means the system's resolver
 	Hooks   node.Hooks         // injects faults
 }

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/internal/test/wiretest"
+	"github.com/godistlock/distlock/tests/harness/wiretest"
 )
 
 // checkGrows is wiretest.CheckGrows for a part of a message. A value follows the part, which shows

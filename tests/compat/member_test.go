@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/internal/test/testpki"
+	"github.com/godistlock/distlock/tests/harness/testpki"
 )
 
 // setup chooses the storage and the credentials of a cluster.

@@ -69,7 +69,7 @@ func (m *Machine) hasLeader() bool {
 
 // seenOpen reports whether a living peer knows that cluster is open.
 func (m *Machine) seenOpen(cluster wire.UUID) bool {
-	return slices.ContainsFunc(m.peers, func(p Peer) bool { return p.Open && p.Cluster == cluster })
+	return slices.ContainsFunc(m.peers, func(p Sighting) bool { return p.Open && p.Cluster == cluster })
 }
 
 // driveJoining leaves the cluster if no living peer knows that it is open, because the cluster has
@@ -228,7 +228,7 @@ func (m *Machine) abandoned() bool {
 	if m.cfg.Durable || m.now-m.bound.leaderAt < 2*m.t.GiveUp || len(m.peers)+1 < m.cfg.Expect {
 		return false
 	}
-	return !slices.ContainsFunc(m.peers, func(p Peer) bool { return p.Cluster == m.s.Cluster })
+	return !slices.ContainsFunc(m.peers, func(p Sighting) bool { return p.Cluster == m.s.Cluster })
 }
 
 // onStopped completes giveUp: it leaves the cluster or restarts Raft.

@@ -197,7 +197,7 @@ func TestLeavesClusterWhoseLeaderSentNoEntry(t *testing.T) {
 func TestLeavesAbandonedMemoryCluster(t *testing.T) {
 	for name, c := range map[string]struct {
 		durable bool
-		peers   View
+		peers   Sightings
 		want    bool
 	}{
 		"in memory":                 {false, view(peer("d"), peer("e")), true},

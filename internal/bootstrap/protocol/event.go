@@ -19,8 +19,8 @@ func (p Process) before(q Process) bool {
 	return p.Instance.Less(q.Instance)
 }
 
-// Peer is a process as gossip reports it.
-type Peer struct {
+// Sighting is a process as gossip reports it.
+type Sighting struct {
 	Process
 	Alive   bool
 	Cluster wire.UUID // the peer's Machine.Cluster; zero if it knows no cluster
@@ -29,16 +29,16 @@ type Peer struct {
 	Memory  bool      // the peer has no DataDir
 }
 
-// Event is an input of a Machine.
-type Event interface{ event() }
+// Input is something that has happened to a Machine.
+type Input interface{ input() }
 
 type (
 	// Tick signals that time has passed. Send one every TickEvery until Machine.Open is true.
 	Tick struct{}
 
-	// View is gossip's current list of members. It may include this process.
-	View struct {
-		Members    []Peer
+	// Sightings is gossip's current list of members. It may include this process.
+	Sightings struct {
+		Members    []Sighting
 		Unanswered bool // some known address has not answered that it knows no cluster
 	}
 
@@ -92,14 +92,14 @@ type (
 	}
 )
 
-func (Tick) event()         {}
-func (View) event()         {}
-func (Received) event()     {}
-func (SendFailed) event()   {}
-func (RaftStatus) event()   {}
-func (Confirmed) event()    {}
-func (ClusterEnded) event() {}
-func (Stopped) event()      {}
+func (Tick) input()         {}
+func (Sightings) input()    {}
+func (Received) input()     {}
+func (SendFailed) input()   {}
+func (RaftStatus) input()   {}
+func (Confirmed) input()    {}
+func (ClusterEnded) input() {}
+func (Stopped) input()      {}
 
 // Action is an output of a Machine. The caller must complete each action before it starts the next.
 type Action interface{ action() }

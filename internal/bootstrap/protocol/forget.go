@@ -21,7 +21,7 @@ func (m *Machine) forget(ev ClusterEnded) {
 	if len(m.ended) < maxEnded {
 		m.ended[ev.Cluster] = m.now + ignoreEndedFor
 	}
-	m.peers = slices.DeleteFunc(slices.Clone(m.peers), func(p Peer) bool { return p.Cluster == ev.Cluster })
+	m.peers = slices.DeleteFunc(slices.Clone(m.peers), func(p Sighting) bool { return p.Cluster == ev.Cluster })
 	if ev.Expect > 0 && (m.s.Cluster == ev.Cluster || m.s.Cluster.IsZero()) {
 		m.expect(ev.Expect) // stored with the new server ID
 	}

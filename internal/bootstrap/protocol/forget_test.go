@@ -34,12 +34,12 @@ func TestForgetCluster(t *testing.T) {
 	if !ended || !find[StopRaft](t, acts).Wipe {
 		t.Fatalf("forgotten by %+v", acts)
 	}
-	dead := Peer{Process: Process{Server: wire.UUID{3}, Instance: wire.UUID{3}, Name: "a", MayVote: true}, Alive: true, Cluster: old, Open: true, Leads: true}
-	m.Step(2*time.Second, View{Members: []Peer{dead}})
+	dead := Sighting{Process: Process{Server: wire.UUID{3}, Instance: wire.UUID{3}, Name: "a", MayVote: true}, Alive: true, Cluster: old, Open: true, Leads: true}
+	m.Step(2*time.Second, Sightings{Members: []Sighting{dead}})
 	if !m.Cluster().IsZero() {
 		t.Error("the forgotten cluster is joined again")
 	}
-	m.Step(2*time.Second+ignoreEndedFor, View{Members: []Peer{dead}})
+	m.Step(2*time.Second+ignoreEndedFor, Sightings{Members: []Sighting{dead}})
 	if m.Cluster() != old {
 		t.Error("a cluster that lives after all is never joined again")
 	}
@@ -53,7 +53,7 @@ func TestExpectAfterReform(t *testing.T) {
 	m := New(cfg, Saved{Server: cfg.Self.Server, Cluster: old, Open: true})
 	m.Step(time.Second, ClusterEnded{Cluster: old, Expect: 1})
 	m = New(cfg, m.Saved())
-	m.Step(time.Second, View{Unanswered: true})
+	m.Step(time.Second, Sightings{Unanswered: true})
 	acts := pass(m, time.Second, 10*time.Second)
 	m.Step(11*time.Second, RaftStatus{Cluster: find[StartRaft](t, acts).Cluster, Leader: true, Open: true})
 	if !m.Open() || m.Saved().Expect != 0 {
@@ -68,12 +68,12 @@ func TestLooksForTheNextCluster(t *testing.T) {
 	next.Cluster, next.Open = wire.UUID{8}, true
 	m := New(Config{Self: process("a"), Expect: 3, Voters: 3, NewID: sequentialIDs(9)}, Saved{Server: process("a").Server, Cluster: old, Open: true})
 	m.Step(time.Second, ClusterEnded{Cluster: old, HasSuccessor: true})
-	m.Step(time.Second, View{Members: []Peer{peer("b"), peer("c")}})
-	m.Step(3*time.Second, View{Members: []Peer{peer("b"), peer("c")}})
+	m.Step(time.Second, Sightings{Members: []Sighting{peer("b"), peer("c")}})
+	m.Step(3*time.Second, Sightings{Members: []Sighting{peer("b"), peer("c")}})
 	if !m.s.Accepted.IsZero() {
 		t.Fatal("a second cluster is bootstrapped although a successor exists")
 	}
-	m.Step(3*time.Second, View{Members: []Peer{peer("b"), peer("c"), next}})
+	m.Step(3*time.Second, Sightings{Members: []Sighting{peer("b"), peer("c"), next}})
 	if m.Cluster() != next.Cluster {
 		t.Errorf("the process belongs to %v", m.Cluster())
 	}

@@ -34,7 +34,7 @@ func TestLargerKindBootstraps(t *testing.T) {
 			return true
 		}
 		m := machine(c.self, func(cfg *Config) { cfg.Expect, cfg.Durable = c.expect, has(c.self) })
-		v := View{}
+		v := Sightings{}
 		for _, n := range c.others {
 			p := peer(string(n))
 			p.Memory = !has(p.Name)
@@ -61,7 +61,7 @@ func TestDirectoryKeepsNoPromiseToMemory(t *testing.T) {
 	x := newSpec(8, "a", "a", "c", "d")
 	cfg := Config{Self: process("b"), Expect: 3, Voters: 3, Durable: true, NewID: sequentialIDs(9)}
 	m := New(cfg, Saved{})
-	for _, ev := range []Event{
+	for _, ev := range []Input{
 		Received{process("a"), invitation(x, "b", 1)}, Received{process("a"), begun(x)}, RaftStatus{Cluster: x.Cluster, Leader: true, Initialized: true},
 	} {
 		saved := find[Save](t, m.Step(time.Second, ev)).Saved
@@ -87,7 +87,7 @@ func TestDurableMinorityBootstrapsAfterClusterEnded(t *testing.T) {
 		want    bool
 	}{{"c", true, 0, true}, {"a", false, 0, false}, {"a", false, durableFor, true}, {"c", true, durableFor, false}} {
 		m := machine(c.self, func(cfg *Config) { cfg.Expect, cfg.Durable = 3, c.durable })
-		v := View{}
+		v := Sightings{}
 		for _, name := range []string{"a", "b", "c"} {
 			if name != c.self {
 				p := peer(name)

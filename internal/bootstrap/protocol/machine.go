@@ -61,8 +61,8 @@ type Machine struct {
 
 	configured int // the original Config.Expect
 	begun      bool
-	viewed     bool   // a View has arrived
-	peers      []Peer // the other living processes, sorted by name
+	viewed     bool       // a View has arrived
+	peers      []Sighting // the other living processes, sorted by name
 	unanswered bool
 	mayVote    bool                        // Config.Self.MayVote, restricted by chooseKind
 	diskUntil  time.Duration               // until when ClusterEnded.Durable applies
@@ -131,7 +131,7 @@ func (m *Machine) Open() bool { return m.s.Open }
 
 // Step handles one event and returns the actions to perform. now must come from a monotonic clock
 // that counts suspension.
-func (m *Machine) Step(now time.Duration, ev Event) []Action {
+func (m *Machine) Step(now time.Duration, ev Input) []Action {
 	// A long gap means that this process was paused. The pause does not count as time without a leader
 	// or peers.
 	if gap := now - m.now; gap > m.t.Leaderless {
@@ -146,7 +146,7 @@ func (m *Machine) Step(now time.Duration, ev Event) []Action {
 		}
 	}
 	switch ev := ev.(type) {
-	case View:
+	case Sightings:
 		m.onView(ev)
 	case Received:
 		m.receive(ev.From, ev.Message)
@@ -233,7 +233,7 @@ func (m *Machine) remind(key, format string, args ...any) {
 }
 
 // onView stores the other living processes of v, sorted by name and with each instance once.
-func (m *Machine) onView(v View) {
+func (m *Machine) onView(v Sightings) {
 	m.viewed, m.unanswered = true, v.Unanswered
 	m.peers = m.peers[:0:0]
 	for cluster, until := range m.ended { // order does not matter
@@ -246,7 +246,7 @@ func (m *Machine) onView(v View) {
 			m.peers = append(m.peers, p)
 		}
 	}
-	slices.SortFunc(m.peers, func(p, q Peer) int {
+	slices.SortFunc(m.peers, func(p, q Sighting) int {
 		switch {
 		case p.before(q.Process):
 			return -1
@@ -255,7 +255,7 @@ func (m *Machine) onView(v View) {
 		}
 		return 0
 	})
-	m.peers = slices.CompactFunc(m.peers, func(p, q Peer) bool { return p.Instance == q.Instance })
+	m.peers = slices.CompactFunc(m.peers, func(p, q Sighting) bool { return p.Instance == q.Instance })
 	m.chooseKind()
 	for inst, until := range m.backoff { // order does not matter
 		if until <= m.now {
@@ -276,7 +276,7 @@ func (m *Machine) self() Process {
 
 // sees reports whether gossip lists instance as alive.
 func (m *Machine) sees(instance wire.UUID) bool {
-	return slices.ContainsFunc(m.peers, func(p Peer) bool { return p.Instance == instance })
+	return slices.ContainsFunc(m.peers, func(p Sighting) bool { return p.Instance == instance })
 }
 
 // openCluster returns the cluster that the most living peers report as open. The lowest UUID wins a
@@ -299,19 +299,19 @@ func (m *Machine) openCluster() (wire.UUID, bool) {
 }
 
 // leaderOf returns the peer that leads cluster.
-func (m *Machine) leaderOf(cluster wire.UUID) (Peer, bool) {
+func (m *Machine) leaderOf(cluster wire.UUID) (Sighting, bool) {
 	for _, p := range m.peers {
 		if p.Leads && p.Cluster == cluster {
 			return p, true
 		}
 	}
-	return Peer{}, false
+	return Sighting{}, false
 }
 
 // lowestClusterLeader returns the leader whose cluster has the lowest UUID. It ignores the cluster
 // except.
-func (m *Machine) lowestClusterLeader(except wire.UUID) (Peer, bool) {
-	var best Peer
+func (m *Machine) lowestClusterLeader(except wire.UUID) (Sighting, bool) {
+	var best Sighting
 	for _, p := range m.peers {
 		if p.Leads && !p.Cluster.IsZero() && p.Cluster != except && (best.Cluster.IsZero() || p.Cluster.Less(best.Cluster)) {
 			best = p

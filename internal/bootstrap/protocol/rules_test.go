@@ -13,9 +13,9 @@ func process(name string) Process {
 	return Process{Server: wire.UUID{1, name[0]}, Instance: wire.UUID{2, name[0]}, Name: name, MayVote: true}
 }
 
-func peer(name string) Peer { return Peer{Process: process(name), Alive: true, Memory: true} }
+func peer(name string) Sighting { return Sighting{Process: process(name), Alive: true, Memory: true} }
 
-func (p Peer) in(cluster wire.UUID, open, leads bool) Peer {
+func (p Sighting) in(cluster wire.UUID, open, leads bool) Sighting {
 	p.Cluster, p.Open, p.Leads = cluster, open, leads
 	return p
 }
@@ -74,7 +74,7 @@ func savedBefore[A Action](t *testing.T, acts []Action, ok func(Saved) bool) {
 
 var ms = time.Millisecond
 
-func view(peers ...Peer) View { return View{Members: peers} }
+func view(peers ...Sighting) Sightings { return Sightings{Members: peers} }
 
 func TestLowestEligibleNameInvites(t *testing.T) {
 	noVote := func(c *Config) { c.Self.MayVote = false }
@@ -84,7 +84,7 @@ func TestLowestEligibleNameInvites(t *testing.T) {
 	dead.Alive = false
 	for name, c := range map[string]struct {
 		m     *Machine
-		view  View
+		view  Sightings
 		after time.Duration
 		want  bool
 	}{
@@ -100,7 +100,7 @@ func TestLowestEligibleNameInvites(t *testing.T) {
 		"itself in the view counts once":       {machine("a"), view(peer("a"), peer("b")), time.Minute, false},
 		"more voters may come":                 {machine("a", func(c *Config) { c.Expect = 2 }), view(peer("b")), 0, false},
 		"more voters may come, but not now":    {machine("a", func(c *Config) { c.Expect = 2 }), view(peer("b")), time.Second, true},
-		"alone among Peers, before gossip":     {machine("a", func(c *Config) { c.Expect = 1 }), View{}, 0, true},
+		"alone among Peers, before gossip":     {machine("a", func(c *Config) { c.Expect = 1 }), Sightings{}, 0, true},
 		"a led cluster is joined, not rivaled": {machine("a"), view(peer("b"), peer("c"), peer("d").in(wire.UUID{7}, false, true)), time.Minute, false},
 	} {
 		acts := c.m.Step(time.Second, c.view)
@@ -316,7 +316,7 @@ func TestRoundEndsInTime(t *testing.T) {
 }
 
 func TestRoundEndsAtOnce(t *testing.T) {
-	for name, ev := range map[string]Event{
+	for name, ev := range map[string]Input{
 		"refused":           Received{process("c"), wire.Bootstrap{Kind: wire.BootstrapAnswer, Verdict: wire.VerdictRefused}},
 		"known":             Received{process("c"), wire.Bootstrap{Kind: wire.BootstrapAnswer, Verdict: wire.VerdictKnown, Known: wire.UUID{5}}},
 		"unreached":         SendFailed{process("c").Instance},
@@ -338,7 +338,7 @@ func TestRoundEndsAtOnce(t *testing.T) {
 func TestWithdraws(t *testing.T) {
 	x := newSpec(8, "a", "a", "b", "c")
 	for name, c := range map[string]struct {
-		view View
+		view Sightings
 		at   time.Duration
 		want bool
 	}{
@@ -367,25 +367,25 @@ func TestWithdraws(t *testing.T) {
 // A process with Expect 1 and configured peers asks them first, because they may have a cluster.
 func TestProcessWithPeersAsksThemFirst(t *testing.T) {
 	m := machine("a", func(cfg *Config) { cfg.Expect = 1 })
-	m.Step(0, View{Unanswered: true})
+	m.Step(0, Sightings{Unanswered: true})
 	if !m.s.Spec.IsZero() {
 		t.Fatal("the process bootstrapped before its peers could answer")
 	}
 	known := peer("b")
 	known.Cluster, known.Open = wire.UUID{7}, true
-	m.Step(DefaultTimeouts().Takeover/2, View{Members: []Peer{known}})
+	m.Step(DefaultTimeouts().Takeover/2, Sightings{Members: []Sighting{known}})
 	if m.Cluster() != known.Cluster {
 		t.Errorf("the process belongs to %v", m.Cluster())
 	}
 	m = machine("a", func(cfg *Config) { cfg.Expect = 1 })
 	known.Open = false // the cluster is open, but gossip lags behind
-	m.Step(0, View{Members: []Peer{known}})
+	m.Step(0, Sightings{Members: []Sighting{known}})
 	if !m.s.Spec.IsZero() {
 		t.Error("the process bootstrapped although a cluster is about to open")
 	}
 	m = machine("a", func(cfg *Config) { cfg.Expect = 1 })
-	m.Step(0, View{Unanswered: true})
-	m.Step(DefaultTimeouts().Takeover, View{Unanswered: true})
+	m.Step(0, Sightings{Unanswered: true})
+	m.Step(DefaultTimeouts().Takeover, Sightings{Unanswered: true})
 	if m.s.Accepted.IsZero() && m.s.Cluster.IsZero() {
 		t.Error("the process waits forever for unresponsive peers")
 	}

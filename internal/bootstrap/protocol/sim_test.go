@@ -85,13 +85,13 @@ type proc struct {
 	logs       map[wire.UUID]*simLog    // on disk or in memory
 	heard      map[wire.UUID]*heardPeer // peers known through gossip, by instance
 	answered   []bool                   // by process: its address has answered this instance
-	inbox      []Event                  // events that arrived during a pause
+	inbox      []Input                  // events that arrived during a pause
 	rest       []Action                 // actions that a pause has delayed
 	generation int                      // counts restarts, to drop events of earlier instances
 }
 
 type heardPeer struct {
-	peer Peer
+	peer Sighting
 	at   time.Duration
 }
 
@@ -304,7 +304,7 @@ func (s *sim) wipe(p *proc, c wire.UUID) {
 }
 
 // step gives p one event and performs the resulting actions.
-func (s *sim) step(p *proc, ev Event) {
+func (s *sim) step(p *proc, ev Input) {
 	if !p.up {
 		return
 	}
@@ -477,13 +477,13 @@ func (s *sim) gossip(p *proc) {
 		}
 		g := s.groups[q.m.Cluster()]
 		p.answered[q.id] = true
-		p.heard[q.instance] = &heardPeer{at: s.now, peer: Peer{
+		p.heard[q.instance] = &heardPeer{at: s.now, peer: Sighting{
 			Process: Process{Server: q.m.Server(), Instance: q.instance, Name: q.name, MayVote: q.mayVote}, Alive: true,
 			Cluster: q.m.Cluster(), Open: q.m.Open(), Leads: g != nil && g.leader == q, Memory: !q.durable,
 		}}
 	}
 	p.answered[p.id] = true
-	v := View{Unanswered: s.plan.addresses && slices.Contains(p.answered, false)}
+	v := Sightings{Unanswered: s.plan.addresses && slices.Contains(p.answered, false)}
 	for inst, h := range p.heard {
 		if s.now-h.at > 4*time.Second {
 			delete(p.heard, inst)

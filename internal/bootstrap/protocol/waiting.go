@@ -152,7 +152,7 @@ func (m *Machine) waitingLeader() string {
 	var missing []string
 	unknown := 0
 	for _, v := range voters {
-		here := v == m.s.Server || slices.ContainsFunc(m.peers, func(p Peer) bool { return p.Server == v && p.Cluster == m.s.Cluster })
+		here := v == m.s.Server || slices.ContainsFunc(m.peers, func(p Sighting) bool { return p.Server == v && p.Cluster == m.s.Cluster })
 		switch name, ok := m.names[v]; {
 		case here:
 		case ok:

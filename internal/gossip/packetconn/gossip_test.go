@@ -18,8 +18,8 @@ import (
 
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/gossip/packetconn"
-	"github.com/godistlock/distlock/internal/test/simnet"
-	"github.com/godistlock/distlock/internal/test/virtualtime"
+	"github.com/godistlock/distlock/internal/sim/simnet"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/transport/mux"
 	"github.com/godistlock/distlock/internal/wire"
 )

@@ -8,7 +8,7 @@ const maxLookahead = 64
 // FinalConfig returns the configuration after all due changes, assuming that all living nonvoters
 // catch up and nothing else happens. A server whose suffrage differs in the result is about to
 // change its role.
-func FinalConfig(v View) []Server {
+func FinalConfig(v Situation) []Server {
 	config := append([]Server(nil), v.Config...)
 	members := append([]Candidate(nil), v.Members...)
 	for i := range members {

@@ -111,8 +111,8 @@ func (w *world) indexOf(u wire.UUID) int {
 	return slices.IndexFunc(w.config, func(s Server) bool { return s.ID == u })
 }
 
-func (w *world) view() View {
-	v := View{Index: 1, Config: slices.Clone(w.config), Voters: w.voters, Standbys: w.standbys, Leader: w.leader, Durable: w.durable, Dead: w.dead}
+func (w *world) view() Situation {
+	v := Situation{Index: 1, Config: slices.Clone(w.config), Voters: w.voters, Standbys: w.standbys, Leader: w.leader, Durable: w.durable, Dead: w.dead}
 	for _, u := range w.ids {
 		v.Members = append(v.Members, *w.procs[u])
 	}

@@ -5,7 +5,7 @@
 // The planner gives two guarantees. If the living voters are a majority before a change, they are a
 // majority after it. And gossip alone never removes a voter, because an unreachable voter may be
 // alive. A voter is removed if it is proven dead, if it leaves, or if there are more voters than
-// View.Voters.
+// Situation.Voters.
 //
 // A lost voter, which has been unreachable for a long time, is not proven dead either. It stays
 // until a replacement has caught up, and is then removed as a surplus voter. It is also removed if
@@ -50,8 +50,8 @@ type Candidate struct {
 	Since    uint64 // join time in any ordered unit; the oldest member is preferred
 }
 
-// View is the complete input of a decision.
-type View struct {
+// Situation is the complete input of a decision.
+type Situation struct {
 	Index    uint64 // index of the committed configuration, on which a change must be based
 	Config   []Server
 	Voters   int // wanted number of voters; values below 1 mean 1
@@ -99,7 +99,7 @@ type Change struct {
 //
 // The rules are ordered by urgency: changes that protect the majority come before changes that
 // users have requested.
-func Next(v View) (Change, bool) {
+func Next(v Situation) (Change, bool) {
 	p := newPlan(v)
 	for _, rule := range []func(*plan) (Change, bool){
 		(*plan).removeDead,
@@ -121,7 +121,7 @@ func Next(v View) (Change, bool) {
 // Successor returns the voter to which a departing leader should transfer leadership. It returns
 // false if the leader stays or has no successor. It also returns false while a change is due, so
 // that the new leader inherits as few changes as possible.
-func Successor(v View) (wire.UUID, bool) {
+func Successor(v Situation) (wire.UUID, bool) {
 	p := newPlan(v)
 	if !p.departing(v.Leader) {
 		return wire.UUID{}, false
@@ -139,16 +139,16 @@ func Successor(v View) (wire.UUID, bool) {
 
 // plan is a View with lookup tables. All lists of servers are in order of preference.
 type plan struct {
-	View
+	Situation
 	members   map[wire.UUID]Candidate
 	voters    []wire.UUID
 	nonvoters []wire.UUID
 	outside   []wire.UUID // eligible servers that are not in the configuration
 }
 
-func newPlan(v View) *plan {
+func newPlan(v Situation) *plan {
 	v.Voters, v.Standbys = max(v.Voters, 1), max(v.Standbys, 0)
-	p := &plan{View: v, members: make(map[wire.UUID]Candidate, len(v.Members))}
+	p := &plan{Situation: v, members: make(map[wire.UUID]Candidate, len(v.Members))}
 	for _, c := range v.Members {
 		if old, ok := p.members[c.Server]; ok && !c.Server.IsZero() && !better(c, old) {
 			continue
@@ -350,7 +350,7 @@ func (p *plan) keeps(s wire.UUID) bool {
 
 // MayKeep reports whether a leaving voter can stop now and stay in the configuration (see keeps).
 // No change may be due, and the other living voters must be a majority.
-func MayKeep(v View, server wire.UUID) bool {
+func MayKeep(v Situation, server wire.UUID) bool {
 	p := newPlan(v)
 	if _, due := Next(v); due || server == p.Leader || !slices.Contains(p.voters, server) || !p.keeps(server) {
 		return false

@@ -24,8 +24,8 @@ func label(u wire.UUID) string { return strings.TrimRight(string(u[:]), "\x00") 
 //	x may not vote  l leaving  o reads only an older log format
 //
 // Servers are listed from the oldest to the youngest.
-func view(voters, standbys int, text string) View {
-	v := View{Index: 7, Voters: voters, Standbys: standbys, Format: 2, Dead: map[wire.UUID]bool{}}
+func view(voters, standbys int, text string) Situation {
+	v := Situation{Index: 7, Voters: voters, Standbys: standbys, Format: 2, Dead: map[wire.UUID]bool{}}
 	for i, word := range strings.Fields(text) {
 		name, flags, _ := strings.Cut(word, ":")
 		has := func(f string) bool { return strings.Contains(flags, f) }

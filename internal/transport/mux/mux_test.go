@@ -15,9 +15,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/godistlock/distlock/internal/test/alloctest"
-	"github.com/godistlock/distlock/internal/test/virtualtime"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/harness/alloctest"
 )
 
 // pipes is a network of one host, built on net.Pipe for tests in virtual time.
@@ -103,7 +103,7 @@ func TestStreamsAreRoutedByKind(t *testing.T) {
 			if h := far.Hello(); h.Kind != kind || h.Group != "g" || h.Target != id.server || h.Version != wire.ProtocolVersion {
 				t.Errorf("kind %q: hello %+v", kind, h)
 			}
-			want := Peer{id.cluster, id.server, id.instance, id.self(0, wire.UUID{}).Name}
+			want := Remote{id.cluster, id.server, id.instance, id.self(0, wire.UUID{}).Name}
 			if near.Peer() != want || far.Peer() != want {
 				t.Errorf("kind %q: peers %+v, %+v, want %+v", kind, near.Peer(), far.Peer(), want)
 			}

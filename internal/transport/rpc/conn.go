@@ -172,11 +172,11 @@ func (c *Conn) Err() error {
 }
 
 // Peer returns the peer's identity if the stream is a *mux.Conn, and otherwise the zero Peer.
-func (c *Conn) Peer() mux.Peer {
-	if p, ok := c.nc.(interface{ Peer() mux.Peer }); ok {
+func (c *Conn) Peer() mux.Remote {
+	if p, ok := c.nc.(interface{ Peer() mux.Remote }); ok {
 		return p.Peer()
 	}
-	return mux.Peer{}
+	return mux.Remote{}
 }
 
 // Stream returns the underlying stream, for its Hello and addresses. Do not read or write it.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/godistlock/distlock/internal/wake"
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -28,7 +28,7 @@ func (c *Conn) enqueue(f frame) error {
 	c.queue = appendFrame(c.queue, f)
 	c.mu.Unlock()
 	if wasEmpty { // otherwise the writer was already woken
-		wake.Up(c.wake)
+		base.Wake(c.wake)
 	}
 	return nil
 }

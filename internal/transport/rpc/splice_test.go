@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/internal/test/virtualtime"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
 )
 
 // splicer is the relay's handler. Its first call, of kind 0, splices the connection to far.

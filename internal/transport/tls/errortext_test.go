@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/internal/test/testpki"
+	"github.com/godistlock/distlock/tests/harness/testpki"
 )
 
 // Long texts in an attacker's certificate do not fill the log.
@@ -42,7 +42,7 @@ func TestTextsOfACertificateAreShort(t *testing.T) {
 		_ = c.Handshake()
 		_, _ = c.Read(make([]byte, 1))
 	}()
-	_, _, err = creds.Accept(ours, Identity{}, free)
+	_, _, err = creds.Accept(ours, Subject{}, free)
 	if err == nil || len(err.Error()) > 1000 {
 		t.Errorf("an error of %d bytes: %.300s", len(err.Error()), err)
 	}

@@ -17,7 +17,7 @@ const (
 // screen reads the first record of an incoming stream and reports whether it has a valid knock.
 // It returns an error if the dialer cannot be a member. screen only searches the bytes, because an
 // attacker can make a ClientHello costly to parse. Package tls checks the message later.
-func (c *Credentials) screen(m *metered, self Identity) (member bool, err error) {
+func (c *Credentials) screen(m *metered, self Subject) (member bool, err error) {
 	hello, err := readFirstRecord(m)
 	if err != nil {
 		return false, err

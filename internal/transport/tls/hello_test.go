@@ -57,7 +57,7 @@ func FuzzFirstMessage(f *testing.F) {
 	f.Add([]byte("\x16\x03\x01\x00\x0c\x0adistlock/1Z"))
 	f.Add([]byte("DLK1C"))
 	f.Fuzz(func(t *testing.T, message []byte) {
-		_, _, err := creds.Accept(&recorder{in: message}, Identity{}, func(bool) error {
+		_, _, err := creds.Accept(&recorder{in: message}, Subject{}, func(bool) error {
 			t.Error("the handshake has begun")
 			return nil
 		})

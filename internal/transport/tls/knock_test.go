@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/internal/test/testpki"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/harness/testpki"
 )
 
 // A replay of a member's first message is rejected before any expensive work.
@@ -37,7 +37,7 @@ func TestMembersOfAClusterAreKnown(t *testing.T) {
 	cluster := wire.NewUUID()
 	dial := func(cluster wire.UUID) []byte {
 		var hello recorder
-		_, _ = creds.Dial(&hello, Identity{Name: "m", Cluster: cluster})
+		_, _ = creds.Dial(&hello, Subject{Name: "m", Cluster: cluster})
 		return hello.sent
 	}
 	known := dial(cluster)
@@ -54,7 +54,7 @@ func TestMembersOfAClusterAreKnown(t *testing.T) {
 		{"before there is a cluster", dial(wire.UUID{}), wire.UUID{}, false},
 	} {
 		begun := false
-		_, _, _ = creds.Accept(&recorder{in: c.hello}, Identity{Cluster: c.ours}, func(got bool) error {
+		_, _, _ = creds.Accept(&recorder{in: c.hello}, Subject{Cluster: c.ours}, func(got bool) error {
 			if begun = true; got != c.want {
 				t.Errorf("%s: known %t", c.name, got)
 			}
@@ -75,7 +75,7 @@ func TestOrdinaryClientsAreRejectedAtOnce(t *testing.T) {
 		go func() { // ends with the pipe
 			_ = tls.Client(theirs, &tls.Config{InsecureSkipVerify: true, NextProtos: protos}).Handshake()
 		}()
-		_, _, err := creds.Accept(ours, Identity{}, func(bool) error { t.Error("begun"); return nil })
+		_, _, err := creds.Accept(ours, Subject{}, func(bool) error { t.Error("begun"); return nil })
 		if err == nil || !strings.Contains(err.Error(), "not a distlock process") {
 			t.Errorf("%q: %v", protos, err)
 		}

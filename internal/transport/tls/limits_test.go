@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/internal/test/testpki"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/harness/testpki"
 )
 
 // segmented returns at most size bytes for each read.
@@ -60,9 +60,9 @@ func TestMembersDoNotWaitForHandshakesOfOutsiders(t *testing.T) {
 	ca := testpki.New(t)
 	own := ca.Issue(t, time.Now().Add(time.Hour), both, "m")
 	creds := fromTLS(t, &tls.Config{Certificates: []tls.Certificate{own}, RootCAs: ca.Pool})
-	self := Identity{Name: "m", Cluster: wire.NewUUID()}
+	self := Subject{Name: "m", Cluster: wire.NewUUID()}
 	var outsider, known recorder
-	_, _ = creds.Dial(&outsider, Identity{})
+	_, _ = creds.Dial(&outsider, Subject{})
 	_, _ = creds.Dial(&known, self)
 	answer, ended := &recorder{in: known.sent}, make(chan struct{})
 	_, _, _ = creds.Accept(&recorder{in: outsider.sent}, self, func(bool) error { // holds the mutex

@@ -104,14 +104,14 @@ func waitingKey(key crypto.PrivateKey, wait func() (end func())) crypto.PrivateK
 }
 
 // knockKeys returns the cluster's ID, which only members know. New members cannot know it.
-func (p *pki) knockKeys(self Identity) (keys [][]byte, required bool) {
+func (p *pki) knockKeys(self Subject) (keys [][]byte, required bool) {
 	if self.Cluster.IsZero() {
 		return nil, false
 	}
 	return [][]byte{self.Cluster[:]}, false
 }
 
-func (p *pki) certificate(Identity) (*tls.Certificate, error) { return nil, nil } // config has them
+func (p *pki) certificate(Subject) (*tls.Certificate, error) { return nil, nil } // config has them
 
 func (p *pki) roots(server bool) (*x509.CertPool, time.Time) {
 	pool, other := p.given.RootCAs, p.given.ClientCAs
@@ -194,7 +194,7 @@ func descendants(chain []*x509.Certificate, opts x509.VerifyOptions) (genuine []
 
 // proves checks that the peer's name is one of leaf's DNS names. Wildcards do not match, because
 // one member could then impersonate all others.
-func (p *pki) proves(leaf *x509.Certificate, peer Identity) error {
+func (p *pki) proves(leaf *x509.Certificate, peer Subject) error {
 	if !slices.ContainsFunc(leaf.DNSNames, func(name string) bool { return strings.EqualFold(name, peer.Name) }) {
 		return fmt.Errorf("its certificate is for %s, but it claims the name %q: the name must be one of the certificate's DNS names",
 			listed(leaf.DNSNames), peer.Name)
@@ -217,7 +217,7 @@ func listed(names []string) string {
 
 // CheckOwn verifies this process's certificate as its peers will, so that a mistake shows at
 // startup. It checks nothing with a secret, or if only GetCertificate knows the certificate.
-func (c *Credentials) CheckOwn(self Identity) error {
+func (c *Credentials) CheckOwn(self Subject) error {
 	p, ok := c.provider.(*pki)
 	if !ok {
 		return nil

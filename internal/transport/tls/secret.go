@@ -94,7 +94,7 @@ type secrets struct {
 	key ed25519.PrivateKey // this process's key, generated at its start
 
 	mu       sync.Mutex // guards the fields below
-	identity Identity   // the identity in leaf
+	identity Subject    // the identity in leaf
 	leaf     *tls.Certificate
 }
 
@@ -123,7 +123,7 @@ func FromSecrets(texts []string) (*Credentials, error) {
 }
 
 // certificate returns the certificate of self. It issues a new one if the identity has changed.
-func (s *secrets) certificate(self Identity) (*tls.Certificate, error) {
+func (s *secrets) certificate(self Subject) (*tls.Certificate, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.leaf != nil && s.identity == self {
@@ -150,7 +150,7 @@ func (s *secrets) certificate(self Identity) (*tls.Certificate, error) {
 func (s *secrets) dialing() *tls.Config                      { return &tls.Config{} }
 func (s *secrets) accepting(func() (end func())) *tls.Config { return &tls.Config{} }
 
-func (s *secrets) knockKeys(Identity) (keys [][]byte, required bool) {
+func (s *secrets) knockKeys(Subject) (keys [][]byte, required bool) {
 	for _, a := range s.all {
 		keys = append(keys, a.knock)
 	}
@@ -172,7 +172,7 @@ func (s *secrets) verify(chain []*x509.Certificate, _ bool) error {
 }
 
 // proves returns an error unless the verified leaf has the group, name and server ID of peer.
-func (s *secrets) proves(leaf *x509.Certificate, peer Identity) error {
+func (s *secrets) proves(leaf *x509.Certificate, peer Subject) error {
 	if len(leaf.URIs) == 1 {
 		for _, a := range s.all {
 			if hmac.Equal([]byte(leaf.URIs[0].String()), []byte(a.identityURI(peer).String())) {
@@ -185,7 +185,7 @@ func (s *secrets) proves(leaf *x509.Certificate, peer Identity) error {
 
 // identityURI encodes id for a certificate. It uses an HMAC, because every dialer sees the
 // certificate, and only members may learn names from it.
-func (a *authority) identityURI(id Identity) *url.URL {
+func (a *authority) identityURI(id Subject) *url.URL {
 	h := hmac.New(sha256.New, a.identity)
 	for _, field := range []string{id.Group, id.Name, string(id.Server[:])} {
 		_ = binary.Write(h, binary.BigEndian, uint32(len(field))) // writing to a hash never fails
@@ -194,8 +194,8 @@ func (a *authority) identityURI(id Identity) *url.URL {
 	return &url.URL{Scheme: "distlock", Opaque: hex.EncodeToString(h.Sum(nil))}
 }
 
-// Identity identifies a process in a handshake.
-type Identity struct {
+// Subject identifies a process in a handshake.
+type Subject struct {
 	Group, Name string
 	Server      wire.UUID
 	Cluster     wire.UUID // zero before the process belongs to one; not in certificates

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/internal/test/testpki"
+	"github.com/godistlock/distlock/tests/harness/testpki"
 )
 
 // A certificate or a signature that comes from another machine delays only its own handshake.
@@ -59,9 +59,9 @@ func TestSlowKeysDelayNoOtherHandshake(t *testing.T) {
 			for range 2 {
 				ours, theirs := net.Pipe()
 				t.Cleanup(func() { ours.Close() })
-				go func() { _, _ = dialer.Dial(ours, Identity{}) }() // ends with the pipe
-				go func() {                                          // likewise
-					_, _, err := acceptor.Accept(theirs, Identity{}, free)
+				go func() { _, _ = dialer.Dial(ours, Subject{}) }() // ends with the pipe
+				go func() {                                         // likewise
+					_, _, err := acceptor.Accept(theirs, Subject{}, free)
 					theirs.Close()
 					ended <- err
 				}()

@@ -48,14 +48,14 @@ type provider interface {
 	accepting(wait func() (end func())) *tls.Config
 	// knockKeys returns the keys of valid knocks. Dialers use the first. If required is true, dialers
 	// without a valid knock are rejected.
-	knockKeys(self Identity) (keys [][]byte, required bool)
+	knockKeys(self Subject) (keys [][]byte, required bool)
 	// certificate returns this process's certificate, or nil if the configuration has it.
-	certificate(self Identity) (*tls.Certificate, error)
+	certificate(self Subject) (*tls.Certificate, error)
 	// verify returns an error if chain is not trusted. server is true on the accepting side. An
 	// attacker can send any chain, so the cost of a rejection must not depend on the chain.
 	verify(chain []*x509.Certificate, server bool) error
 	// proves returns an error unless the verified leaf belongs to peer.
-	proves(leaf *x509.Certificate, peer Identity) error
+	proves(leaf *x509.Certificate, peer Subject) error
 }
 
 // Credentials authenticate a process and verify its peers. They are safe for concurrent use.
@@ -84,7 +84,7 @@ type Conn struct {
 
 // VerifyIdentity returns an error unless the peer's certificate matches the given identity.
 func (c *Conn) VerifyIdentity(group, name string, server wire.UUID) error {
-	return c.provider.proves(c.leaf, Identity{Group: group, Name: name, Server: server})
+	return c.provider.proves(c.leaf, Subject{Group: group, Name: name, Server: server})
 }
 
 // Read implements net.Conn. It can return a *RejectedPeerError, because in TLS 1.3 a dialer learns
@@ -102,7 +102,7 @@ func (c *Conn) Trust() { c.raw.left = unmetered }
 
 // Dial runs the dialing side of a handshake on raw, within raw's deadline. After an error, which
 // may be a *RejectedPeerError, the caller must close raw.
-func (c *Credentials) Dial(raw net.Conn, self Identity) (*Conn, error) {
+func (c *Credentials) Dial(raw net.Conn, self Subject) (*Conn, error) {
 	conf, err := c.config(c.provider.dialing(), self, false)
 	if err != nil {
 		return nil, err
@@ -118,7 +118,7 @@ func (c *Credentials) Dial(raw net.Conn, self Identity) (*Conn, error) {
 // and gives up if begin returns an error. member reports whether the first message has a valid
 // knock. With a secret, Accept rejects other dialers before begin. took is how long the handshake
 // has computed after begin.
-func (c *Credentials) Accept(raw net.Conn, self Identity, begin func(member bool) error) (conn *Conn, took time.Duration, err error) {
+func (c *Credentials) Accept(raw net.Conn, self Subject, begin func(member bool) error) (conn *Conn, took time.Duration, err error) {
 	m := &metered{Conn: raw, left: maxClientHello}
 	member, err := c.screen(m, self)
 	if err != nil {
@@ -154,7 +154,7 @@ func (c *Credentials) handshake(tc *tls.Conn, m *metered) (*Conn, error) {
 	return &Conn{Conn: tc, raw: m, leaf: state.PeerCertificates[0], provider: c.provider}, nil
 }
 
-func (c *Credentials) config(conf *tls.Config, self Identity, server bool) (*tls.Config, error) {
+func (c *Credentials) config(conf *tls.Config, self Subject, server bool) (*tls.Config, error) {
 	own, err := c.provider.certificate(self)
 	if err != nil {
 		return nil, err

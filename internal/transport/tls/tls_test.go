@@ -19,8 +19,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/internal/test/testpki"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/harness/testpki"
 )
 
 var one, two, three = strings.Repeat("1", 44), strings.Repeat("2", 44), strings.Repeat("3", 44)
@@ -37,10 +37,10 @@ func fromSecrets(t testing.TB, texts ...string) *Credentials {
 // free is a budget without a limit.
 func free(bool) error { return nil }
 
-func member(name string) Identity { return Identity{Group: "g", Name: name, Server: wire.NewUUID()} }
+func member(name string) Subject { return Subject{Group: "g", Name: name, Server: wire.NewUUID()} }
 
 // connect runs a handshake and sends a message in each direction. It returns each side's error.
-func connect(t testing.TB, dialer, acceptor *Credentials, d, a Identity) (client, server *Conn, dialed, accepted error) {
+func connect(t testing.TB, dialer, acceptor *Credentials, d, a Subject) (client, server *Conn, dialed, accepted error) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -126,7 +126,7 @@ func TestProcessesConnectDuringSecretRotation(t *testing.T) {
 
 // A peer may claim only the identity in its certificate.
 func TestCertificatesProveIdentity(t *testing.T) {
-	d, a := Identity{Group: "shop & co?", Name: "m1/ü %", Server: wire.NewUUID()}, member("a")
+	d, a := Subject{Group: "shop & co?", Name: "m1/ü %", Server: wire.NewUUID()}, member("a")
 	client, server, dialed, accepted := connect(t, fromSecrets(t, one), fromSecrets(t, one), d, a)
 	if dialed != nil || accepted != nil {
 		t.Fatal(dialed, accepted)
@@ -137,7 +137,7 @@ func TestCertificatesProveIdentity(t *testing.T) {
 	if err := client.VerifyIdentity(a.Group, a.Name, a.Server); err != nil {
 		t.Error(err)
 	}
-	for what, wrong := range map[string]Identity{
+	for what, wrong := range map[string]Subject{
 		"group": {Group: "shop", Name: d.Name, Server: d.Server}, "name": {Group: d.Group, Name: "m2", Server: d.Server},
 		"server": {Group: d.Group, Name: d.Name, Server: wire.NewUUID()},
 	} {
@@ -169,7 +169,7 @@ func TestDerivedKeysAreStable(t *testing.T) {
 	if got := hex.EncodeToString(a.gossip); got != wantGossip {
 		t.Errorf("gossip's key: %s", got)
 	}
-	mark := a.identityURI(Identity{Group: "g", Name: "n", Server: wire.UUID{1, 2, 3}}).String()
+	mark := a.identityURI(Subject{Group: "g", Name: "n", Server: wire.UUID{1, 2, 3}}).String()
 	if mark != "distlock:"+wantMark {
 		t.Errorf("an identity's mark: %s", mark)
 	}
@@ -236,7 +236,7 @@ func TestNonMembersFailTheHandshake(t *testing.T) {
 			theirs.Close()
 		}()
 		_ = ours.SetDeadline(time.Now().Add(20 * time.Second))
-		if _, _, err := creds.Accept(ours, Identity{}, free); err == nil {
+		if _, _, err := creds.Accept(ours, Subject{}, free); err == nil {
 			t.Errorf("%s: accepted", name)
 		}
 		ours.Close()
@@ -397,7 +397,7 @@ func TestOwnPKI(t *testing.T) {
 		return &tls.Config{Certificates: []tls.Certificate{cert}, RootCAs: roots}
 	}
 	m1, m2 := config(ca.Issue(t, soon, both, "m1", "alias"), ca.Pool), config(ca.Issue(t, soon, both, "m2"), ca.Pool)
-	client, server, dialed, accepted := connect(t, fromTLS(t, m1), fromTLS(t, m2), Identity{}, Identity{})
+	client, server, dialed, accepted := connect(t, fromTLS(t, m1), fromTLS(t, m2), Subject{}, Subject{})
 	if dialed != nil || accepted != nil {
 		t.Fatal(dialed, accepted)
 	}
@@ -416,21 +416,21 @@ func TestOwnPKI(t *testing.T) {
 		"for servers only":              config(ca.Issue(t, soon, both[:1], "m1"), ca.Pool),
 		"who accepts another authority": config(ca.Issue(t, soon, both, "m1"), other.Pool),
 	} {
-		if _, _, dialed, accepted := connect(t, fromTLS(t, bad), fromTLS(t, m2), Identity{}, Identity{}); dialed == nil && accepted == nil {
+		if _, _, dialed, accepted := connect(t, fromTLS(t, bad), fromTLS(t, m2), Subject{}, Subject{}); dialed == nil && accepted == nil {
 			t.Errorf("%s is accepted", what)
 		}
 		if what == "for servers only" {
 			continue
 		}
-		if _, _, dialed, accepted := connect(t, fromTLS(t, m2), fromTLS(t, bad), Identity{}, Identity{}); dialed == nil && accepted == nil {
+		if _, _, dialed, accepted := connect(t, fromTLS(t, m2), fromTLS(t, bad), Subject{}, Subject{}); dialed == nil && accepted == nil {
 			t.Errorf("%s is accepted as a server", what)
 		}
 	}
-	if _, _, dialed, accepted := connect(t, fromTLS(t, m1), fromSecrets(t, one), Identity{}, member("a")); dialed == nil && accepted == nil {
+	if _, _, dialed, accepted := connect(t, fromTLS(t, m1), fromSecrets(t, one), Subject{}, member("a")); dialed == nil && accepted == nil {
 		t.Error("a PKI accepts a secret's certificate")
 	}
 	wild := config(ca.Issue(t, soon, both, "*.shop"), ca.Pool)
-	_, server, dialed, accepted = connect(t, fromTLS(t, wild), fromTLS(t, m2), Identity{}, Identity{})
+	_, server, dialed, accepted = connect(t, fromTLS(t, wild), fromTLS(t, m2), Subject{}, Subject{})
 	if dialed != nil || accepted != nil || server.VerifyIdentity("g", "a.shop", wire.UUID{}) == nil {
 		t.Errorf("a wildcard matches any name: %v, %v", dialed, accepted)
 	}
@@ -451,7 +451,7 @@ func TestOwnPKIIsAskedEachTime(t *testing.T) {
 	given.RootCAs, given.ClientCAs = testpki.New(t).Pool, testpki.New(t).Pool // a copy was made
 	for _, name := range []string{"first", "renewed"} {
 		shown = ca.Issue(t, soon, both, name)
-		client, _, dialed, accepted := connect(t, creds, creds, Identity{}, Identity{})
+		client, _, dialed, accepted := connect(t, creds, creds, Subject{}, Subject{})
 		if dialed != nil || accepted != nil {
 			t.Fatal(dialed, accepted)
 		}
@@ -460,10 +460,10 @@ func TestOwnPKIIsAskedEachTime(t *testing.T) {
 		}
 	}
 	rejected := fromTLS(t, &tls.Config{Certificates: []tls.Certificate{testpki.New(t).Issue(t, soon, both, "x")}, RootCAs: ca.Pool})
-	if _, _, dialed, accepted := connect(t, rejected, creds, Identity{}, Identity{}); dialed == nil && accepted == nil {
+	if _, _, dialed, accepted := connect(t, rejected, creds, Subject{}, Subject{}); dialed == nil && accepted == nil {
 		t.Error("NoClientCert admits an untrusted peer")
 	}
-	if _, _, dialed, accepted := connect(t, creds, rejected, Identity{}, Identity{}); dialed == nil && accepted == nil {
+	if _, _, dialed, accepted := connect(t, creds, rejected, Subject{}, Subject{}); dialed == nil && accepted == nil {
 		t.Error("InsecureSkipVerify connects to an untrusted peer")
 	}
 }
@@ -488,12 +488,12 @@ func TestCheckOwn(t *testing.T) {
 		{config(testpki.New(t).Issue(t, soon, both, "m1")), "refused by the others"},
 		{broken, "no file"},
 	} {
-		err := fromTLS(t, c.conf).CheckOwn(Identity{Name: "m1"})
+		err := fromTLS(t, c.conf).CheckOwn(Subject{Name: "m1"})
 		if (err == nil) != (c.says == "") || err != nil && !strings.Contains(err.Error(), c.says) {
 			t.Errorf("want %q, got %v", c.says, err)
 		}
 	}
-	if err := fromSecrets(t, one).CheckOwn(Identity{}); err != nil {
+	if err := fromSecrets(t, one).CheckOwn(Subject{}); err != nil {
 		t.Error(err)
 	}
 }

@@ -1,0 +1,165 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+)
+
+// fleet is a cluster of real processes on loopback.
+type fleet struct {
+	folder  string
+	durable bool
+	addrs   []string
+	seeds   []string // each member's Config.Peers
+	expect  int
+	secret  string     // empty for no secret
+	procs   []*process // nil for a member that is not running
+}
+
+// startFleet starts a cluster in its own folder and waits until the cluster is healthy.
+func (b *bench) startFleet(ctx context.Context, store, part string) (*fleet, error) {
+	return b.startSecretFleet(ctx, store, part, "")
+}
+
+// startSecretFleet is startFleet with a secret.
+func (b *bench) startSecretFleet(ctx context.Context, store, part, secret string) (*fleet, error) {
+	addrs, err := freePorts(members)
+	if err != nil {
+		return nil, err
+	}
+	f := &fleet{folder: filepath.Join(b.folder, part+"-"+store), durable: store == storeDurable, addrs: addrs, seeds: addrs, expect: members, secret: secret, procs: make([]*process, members)}
+	if err := mkdir(f.folder); err != nil {
+		return nil, err
+	}
+	if err := f.startAll(ctx); err != nil {
+		return nil, errors.Join(err, f.end())
+	}
+	if _, err := f.awaitHealthy(ctx); err != nil {
+		return nil, errors.Join(err, f.end())
+	}
+	return f, nil
+}
+
+// startAll starts all members at once, and waits until they have joined.
+func (f *fleet) startAll(ctx context.Context) error {
+	var joins sync.WaitGroup
+	errs := make([]error, members)
+	for i := range members {
+		joins.Go(func() { errs[i] = f.start(ctx, i) })
+	}
+	joins.Wait()
+	return errors.Join(errs...)
+}
+
+// start launches the process of member i and lets it join.
+func (f *fleet) start(ctx context.Context, i int) error {
+	if err := f.launch(i); err != nil {
+		return err
+	}
+	return f.join(ctx, i)
+}
+
+func (f *fleet) launch(i int) (err error) {
+	name := nameOf(i)
+	f.procs[i], err = launch(name, filepath.Join(f.folder, name+".log"))
+	return err
+}
+
+func (f *fleet) join(ctx context.Context, i int) error {
+	j := &join{Name: nameOf(i), Bind: f.addrs[i], Peers: f.seeds, Expect: f.expect, Secret: f.secret}
+	if f.durable {
+		j.Dir = filepath.Join(f.folder, j.Name)
+	}
+	_, err := f.procs[i].call(ctx, command{Do: doJoin, Join: j})
+	return err
+}
+
+func nameOf(i int) string { return fmt.Sprintf("m%d", i+1) }
+
+// end kills all running processes.
+func (f *fleet) end() error {
+	var errs []error
+	for _, p := range f.procs {
+		if p != nil {
+			errs = append(errs, p.kill())
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// awaitHealthy waits until every member can take locks, sees three live voters and names the same
+// leader. It returns the index of the leader.
+func (f *fleet) awaitHealthy(ctx context.Context) (leader int, err error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	tick := time.NewTicker(20 * time.Millisecond) // there is no event to wait for
+	defer tick.Stop()
+	for {
+		leader, seen, err := f.poll(ctx)
+		if err != nil || leader >= 0 {
+			return leader, err
+		}
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return -1, fmt.Errorf("the cluster is not healthy: %w; %v", ctx.Err(), seen)
+		}
+	}
+}
+
+// poll returns the leader's index, or -1 if the cluster is not healthy, and the members' states.
+func (f *fleet) poll(ctx context.Context) (leader int, seen []state, err error) {
+	for _, p := range f.procs {
+		a, err := p.call(ctx, command{Do: doStatus})
+		if err != nil {
+			return -1, seen, err
+		}
+		seen = append(seen, *a.State)
+	}
+	for _, s := range seen {
+		if !s.Ready || s.Voters != members || s.Leader != seen[0].Leader {
+			return -1, seen, nil
+		}
+	}
+	return slices.IndexFunc(f.procs, func(p *process) bool { return p.name == seen[0].Leader }), seen, nil
+}
+
+// callerIndex returns the index of the member that takes the locks.
+func callerIndex(from string, leader int) int {
+	if from == fromLeader {
+		return leader
+	}
+	return (leader + 1) % members
+}
+
+// freePorts picks n loopback addresses whose port is free for TCP and UDP. The ports are below the
+// ephemeral range, so a member that restarts finds its port still free.
+func freePorts(n int) (addrs []string, err error) {
+	// The tests of other packages use higher ports: see tests/harness/testport.
+	const low, high, tries = 6_000, 10_000, 100
+	for range n * tries {
+		if len(addrs) == n {
+			return addrs, nil
+		}
+		addr := fmt.Sprintf("127.0.0.1:%d", low+rand.N(high-low))
+		l, err := net.Listen("tcp", addr)
+		if err != nil {
+			continue
+		}
+		defer l.Close() // keep the port bound, so that it is not picked twice
+		p, err := net.ListenPacket("udp", addr)
+		if err != nil {
+			continue
+		}
+		defer p.Close()
+		addrs = append(addrs, addr)
+	}
+	return nil, errors.New("no loopback ports are free for both TCP and UDP")
+}

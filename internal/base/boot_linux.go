@@ -1,0 +1,5 @@
+package base
+
+import "golang.org/x/sys/unix"
+
+const bootID = unix.CLOCK_BOOTTIME

@@ -1,0 +1,33 @@
+//go:build linux || darwin
+
+package base
+
+import (
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+type boot struct{}
+
+// BootClock returns a monotonic clock that keeps running while the machine is suspended.
+func BootClock() Clock {
+	var ts unix.Timespec
+	// The call fails on Linux before 2.6.39, and in sandboxes that forbid it.
+	if unix.ClockGettime(bootID, &ts) != nil {
+		return MonotonicClock()
+	}
+	return boot{}
+}
+
+func (boot) Now() time.Duration {
+	var ts unix.Timespec
+	if err := unix.ClockGettime(bootID, &ts); err != nil {
+		// This cannot happen: the call has no state, and it succeeded in BootClock.
+		panic("distlock: the boot clock has stopped working: " + err.Error())
+	}
+	return time.Duration(ts.Nano())
+}
+
+// systemCall marks the clock for NewEstimate. Go has no fast path (vDSO) for this clock.
+func (boot) systemCall() {}

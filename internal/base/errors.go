@@ -1,0 +1,23 @@
+// Package lockerr defines the sentinel errors of the public API, so that internal packages can
+// return them. Package distlock exports and documents them under the same names.
+package base
+
+import "errors"
+
+var (
+	ErrHeld        = errors.New("held by another")
+	ErrUnlocked    = errors.New("unlocked")
+	ErrExpired     = errors.New("expired")
+	ErrForced      = errors.New("forced to unlock")
+	ErrMoved       = errors.New("moved to another holder")
+	ErrSessionLost = errors.New("session lost")
+	ErrNotHeld     = errors.New("not held")
+	ErrNoQuorum    = errors.New("no quorum")
+	ErrDeadlock    = errors.New("deadlock")
+	ErrStaleFence  = errors.New("stale fence")
+	ErrLeaving     = errors.New("leaving")
+	ErrClosed      = errors.New("closed")
+	ErrInvalid     = errors.New("invalid")
+	ErrLimit       = errors.New("limit reached")
+	ErrNameTaken   = errors.New("name taken by a living process")
+)

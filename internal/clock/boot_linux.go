@@ -1,5 +1,0 @@
-package clock
-
-import "golang.org/x/sys/unix"
-
-const bootID = unix.CLOCK_BOOTTIME

@@ -1,7 +1,0 @@
-//go:build !linux && !darwin
-
-package clock
-
-// Boot returns Go's monotonic clock. On Windows that is the interrupt time, which counts sleep
-// (https://go.dev/issue/35482). On other systems it may stop while the machine is suspended.
-func Boot() Clock { return Monotonic() }

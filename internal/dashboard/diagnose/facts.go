@@ -1,0 +1,60 @@
+package diagnose
+
+import "time"
+
+// Facts is the input of Diagnose. The leader sends it to the serving process as JSON, so fields may
+// be added, but not renamed.
+type Facts struct {
+	Overview // without Verdict, Findings and Gone
+
+	Stopped    bool      `json:"-"` // the serving process has stopped
+	Failure    string    `json:"-"` // the error that has stopped it, if any
+	Alone      bool      `json:"-"` // no other process answers the serving process
+	LeaderLost time.Time `json:"-"` // zero if the serving process knows a leader
+	LocksEnd   time.Time `json:"-"` // when held locks end without a leader
+	Advice     string    `json:"-"` // the next step without a leader, if no voter is silent
+
+	Durable   bool
+	Missing   []Missing
+	Standbys  []string // standbys that answer
+	Conflicts []string // processes of another cluster
+	Rejected  string   // the text of the first rejected peer
+	Old       []string // processes with an older version
+
+	Grace    bool
+	GraceEnd time.Time // zero if it is not known
+
+	LastGrants []time.Time // raftfsm.Summary.BlockedSince, for each key in Waiting
+	Expired    []Note      // the latest expired sessions, the oldest first
+	Disks      []Disk
+	Usage      []Usage
+
+	WantedVoters int
+	VotersSince  time.Time // when the number of voters last changed
+	Candidate    string    // a process that can become a voter
+}
+
+// Missing is a voter that takes no part in elections.
+type Missing struct {
+	Name, Addr string
+	Since      time.Time
+	ReplacedAt time.Time // when a standby may take its place
+	Restarted  bool      // its process runs again, without the old data
+	DiskHangs  bool
+	Left       bool // the process has called Leave
+	Dead       bool // the death of the server is proven
+	Candidate  bool // the process is not known as a voter, but may have become one
+}
+
+// Disk describes the disk of a voter or standby.
+type Disk struct {
+	Member  string
+	Slowest time.Duration // the slowest log write of the last minute
+	Hangs   bool
+}
+
+// Usage says how much of a limit is in use. Name is the constant in docs/bounds.md.
+type Usage struct {
+	Used, Limit int
+	What, Name  string
+}

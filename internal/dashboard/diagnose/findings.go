@@ -1,0 +1,311 @@
+package diagnose
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+const (
+	// NoLeaderAfter is how long a cluster is without a leader before the dashboard and the log say
+	// so. An election takes less.
+	NoLeaderAfter = 2 * time.Second
+	// GoneAfter is how long a cluster is without a leader before they name Reform.
+	GoneAfter = 30 * time.Second
+
+	stuckAfter     = 10 * time.Second
+	stuckRequests  = 3
+	maxStuck       = 3 // keys with a finding of their own
+	lostFor        = 10 * time.Minute
+	slowWrite      = 100 * time.Millisecond
+	fullPercent    = 80
+	fewVotersAfter = time.Minute
+)
+
+// Diagnose returns the overview of v with its findings and its verdict.
+func Diagnose(v Facts) Overview {
+	v.Verdict, v.Findings, v.Gone = Verdict{}, []Finding{}, nil
+	if v.Stopped {
+		v.Verdict = Verdict{Bad, v.From + " has left the cluster. Ask another process."}
+		if v.Failure != "" {
+			v.Verdict.Text = v.From + " has stopped: " + v.Failure + ". Ask another process."
+		}
+		return v.Overview
+	}
+	for _, check := range []func(){ // the worst first
+		v.noMajority, v.twoClusters, v.unproven, v.gracePeriod, v.stuck, v.oneLeft, v.lost, v.disk,
+		v.rejectedPeers, v.full, v.fewVoters, v.old,
+	} {
+		check()
+	}
+	v.headline(OK, "Locks are granted.")
+	return v.Overview
+}
+
+// headline sets the verdict, unless a worse finding has set it.
+func (v *Facts) headline(level Level, text string) {
+	v.Verdict = cmp.Or(v.Verdict, Verdict{level, text})
+}
+
+func (v *Facts) add(f Finding) { v.Findings = append(v.Findings, f) }
+
+// warn adds a warning about a cluster that grants locks. short continues the headline.
+func (v *Facts) warn(short string, f Finding) {
+	f.Level = Warn
+	v.add(f)
+	v.headline(Warn, "Locks are granted, but "+short+".")
+}
+
+func (v *Facts) noMajority() {
+	if v.LeaderLost.IsZero() || v.At.Sub(v.LeaderLost) < NoLeaderAfter {
+		return
+	}
+	f := Finding{ID: "no-majority", Level: Bad, Since: v.LeaderLost, Text: "No locks can be granted.", Help: v.startAdvice()}
+	v.headline(Bad, f.Text)
+	var missing, restarted, gone []string
+	for _, m := range v.Missing {
+		if m.Restarted {
+			restarted = append(restarted, m.Name)
+		} else if len(missing) < maxNamed && v.needs(m) {
+			missing = append(missing, m.String())
+		}
+		if !m.DiskHangs && !m.Dead {
+			gone = append(gone, m.Name)
+		}
+	}
+	if len(missing) > 0 {
+		f.Text += fmt.Sprintf(" Voters missing since %s: %s.", v.clock(f.Since), strings.Join(missing, ", "))
+	}
+	if n := len(restarted); n > 0 {
+		f.Text += fmt.Sprintf(" %s %s again, but without the old data.", Names(restarted), plural(n, "runs", "run"))
+	}
+	if v.LocksEnd.After(v.At) {
+		f.Text += " Held locks end at " + v.clock(v.LocksEnd) + "."
+	} else if !v.LocksEnd.IsZero() {
+		f.Text += " Held locks ended at " + v.clock(v.LocksEnd) + "."
+	}
+	// An isolated process cannot tell whether the others have died or still grant locks.
+	alone := v.Alone && len(gone) > 0 && len(restarted) == 0
+	if alone {
+		f.Text = v.From + " reaches no other process. First check the dashboards of the others. " + f.Text
+	}
+	v.addOutage(f, gone, alone)
+}
+
+// addOutage adds the finding f about a lost majority, and the finding "gone" if Reform can help.
+func (v *Facts) addOutage(f Finding, gone []string, alone bool) {
+	help := "Restart them with the same names, addresses and data directories. If they are gone for good, confirm that with Reform."
+	const risk = " If they still run, a lock can have two holders after Reform."
+	if !alone { // otherwise f has this advice
+		help += " They may only be disconnected from " + v.From + ". First check their dashboards."
+	} else if v.Voters.Answering == 0 {
+		f.Help, gone = f.Help+risk, nil
+	}
+	if len(gone) == 0 || v.At.Sub(f.Since) < GoneAfter || v.Voters.Answering >= v.Voters.Needed {
+		v.add(f)
+		return
+	}
+	slices.Sort(gone)
+	f.Help, v.Gone = "", slices.Compact(gone)
+	v.add(f)
+	v.add(Finding{
+		ID: "gone", Level: Bad, Since: f.Since,
+		Text: fmt.Sprintf("Missing since %s, but possibly still running: %s.", v.clock(f.Since), strings.Join(v.Gone, ", ")),
+		Help: help + risk,
+	})
+}
+
+// needs reports whether the return of m helps. Only the recovery of a memory cluster waits for
+// processes other than voters.
+func (v *Facts) needs(m Missing) bool { return !m.Candidate || !v.Durable }
+
+// startAdvice returns the next step for a cluster without a leader.
+func (v *Facts) startAdvice() string {
+	var silent []string
+	running := false // a missing voter needs no start
+	for _, m := range v.Missing {
+		if m.Restarted || m.DiskHangs {
+			running = true
+		} else if v.needs(m) {
+			silent = append(silent, m.Name)
+		}
+	}
+	lacking := max(v.Voters.Needed-v.Voters.Answering, 1)
+	switch {
+	case len(silent) == 0:
+		return sentence(v.Advice)
+	case len(silent) <= lacking || running || !v.Durable: // a restart without DataDir restores no vote
+		return "Start " + Names(silent) + "."
+	}
+	return "Start " + plural(lacking, "one", Number(lacking)) + " of them."
+}
+
+func (v *Facts) twoClusters() {
+	if n := len(v.Conflicts); n > 0 {
+		v.headline(Bad, "Two clusters may grant the same locks.")
+		v.add(Finding{
+			ID: "two-clusters", Level: Bad, Help: "Stop one of the two clusters.",
+			Text: Names(v.Conflicts) + plural(n, " forms", " form") + " another cluster of the same group.",
+		})
+	}
+}
+
+// unproven keeps the headline from saying that locks are granted if no leader has confirmed it.
+func (v *Facts) unproven() {
+	switch {
+	case v.Proven:
+	case slices.Contains(v.Old, v.Leader.Name):
+		v.headline(Warn, "The leader "+v.Leader.Name+" runs an older version and sends no overview.")
+	default:
+		v.headline(Warn, "No leader answers right now.")
+	}
+}
+
+func (v *Facts) gracePeriod() {
+	if !v.Grace {
+		return
+	}
+	text := "New cluster: no locks are granted yet."
+	v.headline(Warn, text)
+	if !v.GraceEnd.IsZero() {
+		text = "New cluster: locks are granted from " + v.clock(v.GraceEnd) + " at the latest."
+	}
+	v.add(Finding{ID: "grace-period", Level: Warn, Since: v.Leader.Since, Text: text + " Processes of an earlier cluster may still hold some."})
+}
+
+func (v *Facts) stuck() {
+	var all []Finding
+	v.Waiting = slices.Clone(v.Waiting) // the caller may share the list
+	for i := range min(len(v.Waiting), len(v.LastGrants)) {
+		k := &v.Waiting[i]
+		if k.MarkStuck(v.At.Sub(v.LastGrants[i])); k.Stuck {
+			all = append(all, v.stuckKey(*k))
+		}
+	}
+	for _, f := range all[:min(len(all), maxStuck)] {
+		v.warn(plural(len(all), "one key is stuck", Number(len(all))+" keys are stuck"), f)
+	}
+}
+
+func (v *Facts) stuckKey(k Key) Finding {
+	h := k.Holders[0]
+	holder, help := h.Member, "Check "+h.Member+", or force the lock."
+	switch {
+	case h.Revoked:
+		help = "The lock is revoked. It ends when the holder confirms that, or its session expires."
+	case h.Member == "":
+		help = "Wait until the lock expires, or force it."
+	case h.Where != "":
+		help = "Check " + h.Where + " on " + h.Member + ", or force the lock."
+	}
+	holder = cmp.Or(holder, "a detached lock")
+	if others := len(k.Holders) - 1 + k.MoreHolders; others > 0 {
+		holder += " and " + Number(others) + " more"
+	}
+	return Finding{ID: "stuck", Since: h.Since, Help: help, Text: fmt.Sprintf("%s: held by %s for %s. %s requests gave up, %s.",
+		KeyText(k.Key), holder, Age(v.At.Sub(h.Since)), Number(k.GaveUp), Count(k.Waiters, "waits", "wait"))}
+}
+
+func (v *Facts) oneLeft() {
+	n := v.Voters
+	if !v.Proven || n.Answering > n.Needed || n.Answering == n.All {
+		return
+	}
+	f := Finding{ID: "one-left", Text: fmt.Sprintf("%d of %d voters answer. If one more fails, no locks can be granted.", n.Answering, n.All)}
+	var help []string
+	if len(v.Missing) == 0 {
+		help = append(help, "The leader is new and has not heard from all voters yet.")
+	}
+	for i, m := range v.Missing {
+		if m.Since.After(f.Since) {
+			f.Since = m.Since
+		}
+		verb, check := "failed", " Or check its network."
+		if m.Left {
+			verb, check = "left", ""
+		}
+		failed := fmt.Sprintf("%s %s at %s. ", m, verb, v.clock(m.Since))
+		switch left := m.ReplacedAt.Sub(v.At); {
+		case m.Restarted:
+			help = append(help, m.Name+" runs again, but without the old data. The leader replaces the old voter.")
+		case m.DiskHangs:
+			help = append(help, "Repair the disk of "+m.Name+".")
+		case i >= len(v.Standbys):
+			help = append(help, failed+"Start "+m.Name+" again."+check)
+		case left > 0:
+			help = append(help, failed+v.Standbys[i]+" replaces it in "+Age(max(left, time.Second))+".")
+		default:
+			help = append(help, failed+v.Standbys[i]+" replaces it once no process reaches it.")
+		}
+	}
+	f.Help = strings.Join(help, " ")
+	v.warn("no more voters may fail", f)
+}
+
+func (v *Facts) lost() {
+	var last Note
+	var others []string
+	for _, e := range slices.Backward(v.Expired) {
+		switch {
+		case v.At.Sub(e.At) >= lostFor:
+		case last.Text == "":
+			last = e
+		case e.Member != last.Member:
+			others = append(others, e.Member)
+		}
+	}
+	if last.Text == "" {
+		return
+	}
+	f := Finding{ID: "lost", Since: last.At, Text: sentence(last.Text), Help: "The process was killed, disconnected, or paused for longer than SessionTTL."}
+	if slices.Sort(others); len(others) > 0 {
+		f.Text += " Earlier: " + Names(slices.Compact(others)) + "."
+	}
+	v.warn("a session expired", f)
+}
+
+func (v *Facts) disk() {
+	for _, d := range v.Disks {
+		switch {
+		case d.Hangs:
+			v.warn("a disk does not respond", Finding{ID: "disk", Text: "The disk of " + d.Member + " does not respond."})
+		case d.Slowest > slowWrite:
+			text := fmt.Sprintf("The disk of %s is slow: %s ms for a log write.", d.Member, Number(int(d.Slowest.Milliseconds())))
+			v.warn("a disk is slow", Finding{ID: "disk", Text: text})
+		}
+	}
+}
+
+func (v *Facts) rejectedPeers() {
+	if v.Rejected != "" {
+		v.warn("a peer was rejected", Finding{ID: "rejected-peers", Text: v.Rejected})
+	}
+}
+
+func (v *Facts) full() {
+	for _, u := range v.Usage {
+		if u.Used*100 >= u.Limit*fullPercent {
+			text := fmt.Sprintf("%s of %s %s are in use (%s).", Number(u.Used), Number(u.Limit), u.What, u.Name)
+			v.warn("the cluster is near a limit", Finding{ID: "full", Text: text})
+		}
+	}
+}
+
+func (v *Facts) fewVoters() {
+	if v.Voters.All >= v.WantedVoters || v.At.Sub(v.VotersSince) < fewVotersAfter {
+		return
+	}
+	help := "No other process may vote. Start one without NoVote."
+	if v.Candidate != "" {
+		help = v.Candidate + " can become a voter."
+	}
+	v.add(Finding{ID: "voters", Level: Info, Since: v.VotersSince, Text: fmt.Sprintf("The cluster has %d of %d voters.", v.Voters.All, v.WantedVoters), Help: help})
+}
+
+func (v *Facts) old() {
+	if n := len(v.Old); n > 0 {
+		v.add(Finding{ID: "old", Level: Info, Text: Names(v.Old) + plural(n, " runs", " run") + " an older version.", Help: plural(n, "Update it.", "Update them.")})
+	}
+}

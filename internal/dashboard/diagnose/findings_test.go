@@ -1,0 +1,117 @@
+package diagnose
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestFindings(t *testing.T) {
+	now := time.Date(2026, 12, 17, 14, 2, 11, 0, time.UTC)
+	ago := func(seconds time.Duration) time.Time { return now.Add(-seconds * time.Second) }
+	two := Missing{Name: "shop-2", Addr: "10.0.0.2:7950"}
+	three := Missing{Name: "shop-3", Addr: "10.0.0.3:7950", Since: ago(10), ReplacedAt: ago(-10)}
+	outage := func(v *Facts, seconds time.Duration) {
+		v.Proven, v.Voters.Answering, v.Missing = false, 1, []Missing{two, three}
+		v.LeaderLost, v.LocksEnd = ago(seconds), ago(seconds-8)
+	}
+	waiting := func(v *Facts, gaveUp int, lastGrant time.Duration) {
+		v.Waiting = []Key{{Key: "sku-42", Waiters: 37, GaveUp: gaveUp, Holders: []Holder{{Member: "shop-7", Since: ago(250), Where: "orders/sell.go:88"}}}}
+		v.LastGrants = []time.Time{ago(lastGrant)}
+	}
+	expired := func(v *Facts, seconds time.Duration) {
+		v.Expired = []Note{{At: ago(seconds), Text: "session of shop-3 expired; 4 locks released"}}
+	}
+	const (
+		ok    = "ok Locks are granted."
+		but   = "warn Locks are granted, but "
+		none  = "bad No locks can be granted.\nno-majority bad No locks can be granted. Voters missing since "
+		alone = "bad No locks can be granted.\nno-majority bad shop-1 reaches no other process. First check the dashboards of the others. No locks can be granted. " +
+			"Voters missing since 14:01:41: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks ended at 14:01:49."
+		risk    = " If they still run, a lock can have two holders after Reform."
+		oneLeft = but + "no more voters may fail.\none-left warn 2 of 3 voters answer. If one more fails, no locks can be granted. | "
+		reform  = " | Restart them with the same names, addresses and data directories. If they are gone for good, confirm that with Reform."
+	)
+	for name, c := range map[string]struct {
+		change func(*Facts)
+		want   string
+	}{
+		"healthy":     {func(*Facts) {}, ok},
+		"stopped":     {func(v *Facts) { v.Stopped = true }, "bad shop-1 has left the cluster. Ask another process."},
+		"an election": {func(v *Facts) { outage(v, 1) }, "warn No leader answers right now."},
+		"stopped by a failure": {func(v *Facts) { v.Stopped, v.Failure = true, "the disk hangs" },
+			"bad shop-1 has stopped: the disk hangs. Ask another process."},
+		"no majority": {func(v *Facts) { outage(v, 2) },
+			none + "14:02:09: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks end at 14:02:17. | Start one of them."},
+		"gone": {func(v *Facts) { outage(v, 30); v.Missing[0].Dead = true },
+			none + "14:01:41: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks ended at 14:01:49.\n" +
+				"gone bad Missing since 14:01:41, but possibly still running: shop-3." + reform +
+				" They may only be disconnected from shop-1. First check their dashboards." + risk},
+		"no majority in memory": {func(v *Facts) { outage(v, 2); v.Durable = false },
+			none + "14:02:09: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks end at 14:02:17. | Start shop-2 and shop-3."},
+		"an isolated voter": {func(v *Facts) { outage(v, 30); v.Alone = true },
+			alone + "\ngone bad Missing since 14:01:41, but possibly still running: shop-2, shop-3." + reform + risk},
+		"an isolated client": {func(v *Facts) { outage(v, 30); v.Alone, v.Voters.Answering = true, 0 },
+			alone + " | Start shop-2 and shop-3." + risk},
+		"a voter has restarted": {func(v *Facts) { outage(v, 29); v.Missing[0].Restarted = true },
+			none + "14:01:42: shop-3 (10.0.0.3:7950). shop-2 runs again, but without the old data. Held locks ended at 14:01:50. | Start shop-3."},
+		"the worst finding is the headline": {func(v *Facts) { v.Conflicts, v.Rejected = []string{"shop-8", "shop-9"}, "Fix it." },
+			"bad Two clusters may grant the same locks.\n" +
+				"two-clusters bad shop-8 and shop-9 form another cluster of the same group. | Stop one of the two clusters.\nrejected-peers warn Fix it."},
+		"grace period": {func(v *Facts) { v.Grace, v.GraceEnd = true, ago(-9) }, "warn New cluster: no locks are granted yet.\n" +
+			"grace-period warn New cluster: locks are granted from 14:02:20 at the latest. Processes of an earlier cluster may still hold some."},
+		"one left": {func(v *Facts) { v.Voters.Answering, v.Missing = 2, []Missing{three} },
+			oneLeft + "shop-3 (10.0.0.3:7950) failed at 14:02:01. Start shop-3 again. Or check its network."},
+		"a voter has left": {func(v *Facts) { v.Voters.Answering, v.Missing = 2, []Missing{three}; v.Missing[0].Left = true },
+			oneLeft + "shop-3 (10.0.0.3:7950) left at 14:02:01. Start shop-3 again."},
+		"one left and a standby": {func(v *Facts) { v.Voters.Answering, v.Missing, v.Standbys = 2, []Missing{three}, []string{"shop-4"} },
+			oneLeft + "shop-3 (10.0.0.3:7950) failed at 14:02:01. shop-4 replaces it in 10 s."},
+		"four of five": {func(v *Facts) { v.Voters = Voters{5, 4, 3} }, ok},
+		"stuck": {func(v *Facts) { waiting(v, 3, 11) }, but + "one key is stuck.\n" +
+			"stuck warn sku-42: held by shop-7 for 4 min. 3 requests gave up, 37 wait. | Check orders/sell.go:88 on shop-7, or force the lock."},
+		"a long wait":    {func(v *Facts) { waiting(v, 2, 250) }, ok},
+		"a recent grant": {func(v *Facts) { waiting(v, 12, 10) }, ok},
+		"lost": {func(v *Facts) { expired(v, 599) }, but + "a session expired.\n" +
+			"lost warn Session of shop-3 expired; 4 locks released. | The process was killed, disconnected, or paused for longer than SessionTTL."},
+		"lost long ago": {func(v *Facts) { expired(v, 600) }, ok},
+		"disks": {func(v *Facts) {
+			v.Disks = []Disk{{"shop-1", slowWrite, false}, {"shop-2", 340 * time.Millisecond, false}, {"shop-3", 0, true}}
+		},
+			but + "a disk is slow.\ndisk warn The disk of shop-2 is slow: 340 ms for a log write.\ndisk warn The disk of shop-3 does not respond."},
+		"full": {func(v *Facts) {
+			v.Usage = []Usage{{80_000, 100_000, "sessions", "MaxSessions"}, {79, 100, "watches", "other"}}
+		},
+			but + "the cluster is near a limit.\nfull warn 80,000 of 100,000 sessions are in use (MaxSessions)."},
+		"few voters": {func(v *Facts) { v.Voters, v.VotersSince = Voters{2, 2, 2}, ago(60) },
+			ok + "\nvoters info The cluster has 2 of 3 voters. | No other process may vote. Start one without NoVote."},
+		"few voters and a candidate": {func(v *Facts) { v.Voters, v.Candidate = Voters{2, 2, 2}, "shop-5" },
+			ok + "\nvoters info The cluster has 2 of 3 voters. | shop-5 can become a voter."},
+		"few voters for a moment": {func(v *Facts) { v.Voters, v.VotersSince = Voters{2, 2, 2}, ago(59) }, ok},
+		"old":                     {func(v *Facts) { v.Old = []string{"shop-5"} }, ok + "\nold info shop-5 runs an older version. | Update it."},
+	} {
+		v := Facts{Overview: Overview{At: now, From: "shop-1", Proven: true, Voters: Voters{3, 3, 2}}, WantedVoters: 3, Durable: true}
+		c.change(&v)
+		o := Diagnose(v)
+		got := string(o.Verdict.Level) + " " + o.Verdict.Text
+		for _, f := range o.Findings {
+			got += strings.TrimSuffix(fmt.Sprintf("\n%s %s %s | %s", f.ID, f.Level, f.Text, f.Help), " | ")
+		}
+		if got != c.want {
+			t.Errorf("%s: got\n%s\nwant\n%s", name, got, c.want)
+		}
+	}
+}
+
+func TestSentencesStayShortAndPrintable(t *testing.T) {
+	for got, want := range map[string]string{
+		KeyText("größe"):                       "größe",
+		KeyText("a\n\x1b\xff"):                 `"a\n\x1b\xff"`,
+		KeyText(strings.Repeat("ä", 512)):      strings.Repeat("ä", maxKeyRunes) + "…",
+		Names(strings.Split("abcdefghij", "")): "a, b, c, d, e, f, g, h and 2 more",
+	} {
+		if got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}

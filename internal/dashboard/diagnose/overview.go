@@ -1,0 +1,119 @@
+package diagnose
+
+import "time"
+
+// Level is the severity of a finding or an event.
+type Level string
+
+const (
+	OK   Level = "ok" // only in a Verdict
+	Info Level = "info"
+	Warn Level = "warn"
+	Bad  Level = "bad"
+)
+
+// Overview is the answer to GET overview. A list without omitempty is never null.
+type Overview struct {
+	At    time.Time `json:"at"`
+	From  string    `json:"from"` // the serving process
+	Group string    `json:"group"`
+	// Proven reports whether the data is from a leader that has just committed an entry.
+	Proven bool `json:"proven"`
+	// Stale is set if Proven is false. It is the time at which Now, History and Waiting were last
+	// known to be true. It is zero if the process has no such data.
+	Stale      time.Time `json:"stale,omitzero"`
+	SessionTTL float64   `json:"session_ttl_s"`
+	Verdict    Verdict   `json:"verdict"`
+	Findings   []Finding `json:"findings"`        // the worst first
+	Gone       []string  `json:"gone,omitempty"`  // the names that the finding "gone" lists
+	Leader     Leader    `json:"leader,omitzero"` // absent without a leader
+	Voters     Voters    `json:"voters"`
+	Now        Totals    `json:"now"`
+	History    History   `json:"history"`
+	Waiting    []Key     `json:"waiting"` // without Queue and values
+	// WaitingPartial reports whether the leader stopped before it had looked at all waiters.
+	WaitingPartial bool     `json:"waiting_partial,omitempty"`
+	Members        []Member `json:"members"` // the leader, voters, standbys, then some clients
+	Clients        Clients  `json:"clients"`
+	Events         []Note   `json:"events"` // the latest first
+}
+
+// Verdict is the headline. Its level is OK, Warn or Bad.
+type Verdict struct {
+	Level Level  `json:"level"`
+	Text  string `json:"text"`
+}
+
+// Finding is one problem. Several findings may have the same ID. Times in the texts are in the
+// time zone of Overview.At.
+type Finding struct {
+	ID    string    `json:"id"`
+	Level Level     `json:"level"`
+	Since time.Time `json:"since,omitzero"`
+	Text  string    `json:"text"`
+	Help  string    `json:"help,omitempty"`
+}
+
+// Leader describes a leadership term.
+type Leader struct {
+	Name  string    `json:"name"`
+	Since time.Time `json:"since,omitzero"`
+	Term  uint64    `json:"term"`
+}
+
+// Voters counts the voters. Needed is the quorum.
+type Voters struct {
+	All       int `json:"all"`
+	Answering int `json:"answering"`
+	Needed    int `json:"needed"`
+}
+
+// Totals holds the current numbers of the cluster.
+type Totals struct {
+	Keys     int `json:"keys"`
+	Holders  int `json:"holders"`
+	Waiters  int `json:"waiters"`
+	Sessions int `json:"sessions"`
+}
+
+// History holds up to 180 samples, the oldest first. Grants and GaveUp count the events of a step.
+type History struct {
+	Step    int      `json:"step_s"`
+	Grants  []uint32 `json:"grants"`
+	Waiters []uint32 `json:"waiters"`
+	GaveUp  []uint32 `json:"gave_up"`
+}
+
+// Roles and states of a Member. The other states are "suspect" and "left".
+const (
+	Voter   = "voter" // also the leader
+	Standby = "standby"
+	Client  = "client"
+
+	Alive  = "alive"
+	Failed = "failed"
+)
+
+// Member is one process.
+type Member struct {
+	Name   string    `json:"name"`
+	Addr   string    `json:"addr"`
+	Role   string    `json:"role"`
+	State  string    `json:"state"`
+	Since  time.Time `json:"since,omitzero"` // when State began, if that is known
+	Behind uint64    `json:"behind"`         // log entries; 0 for a client and without a leader
+}
+
+// Clients counts the processes that run no Raft.
+type Clients struct {
+	All   int `json:"all"`
+	Alive int `json:"alive"`
+}
+
+// Note is an entry of "Recent events".
+type Note struct {
+	At     time.Time `json:"at"`
+	Level  Level     `json:"level"`
+	Text   string    `json:"text"`
+	Member string    `json:"member,omitempty"`
+}

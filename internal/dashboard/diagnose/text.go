@@ -1,0 +1,94 @@
+package diagnose
+
+import (
+	"cmp"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+)
+
+const (
+	maxNamed    = 8  // names in one sentence
+	maxKeyRunes = 80 // characters of a key in a sentence
+)
+
+// String returns name and address of m, and why m is missing. The log and errors use it too.
+func (m Missing) String() string {
+	addr := cmp.Or(m.Addr, "address unknown")
+	switch {
+	case m.Restarted:
+		addr += ", restarted without its old data"
+	case m.DiskHangs:
+		addr += ", its disk does not respond"
+	case m.Candidate:
+		addr += ", a process that may vote by now"
+	}
+	return fmt.Sprintf("%s (%s)", m.Name, addr)
+}
+
+// KeyText returns key for use in a sentence: shortened, and quoted if it has special characters.
+func KeyText(key string) string {
+	if utf8.RuneCountInString(key) > maxKeyRunes {
+		key = fmt.Sprintf("%.*s…", maxKeyRunes, key)
+	}
+	if quoted := strconv.Quote(key); len(quoted) != len(key)+2 {
+		return quoted
+	}
+	return key
+}
+
+// Count returns n with the singular or plural that follows it, such as "1,204 locks".
+func Count(n int, one, many string) string { return Number(n) + " " + plural(n, one, many) }
+
+// Number returns n with commas between the thousands.
+func Number(n int) string {
+	if n < 1000 {
+		return strconv.Itoa(n)
+	}
+	return fmt.Sprintf("%s,%03d", Number(n/1000), n%1000)
+}
+
+// Age returns d in one unit, rounded down, such as "4 min".
+func Age(d time.Duration) string {
+	const day = 24 * time.Hour
+	switch {
+	case d < time.Minute:
+		return fmt.Sprintf("%d s", max(d, 0)/time.Second)
+	case d < time.Hour:
+		return fmt.Sprintf("%d min", d/time.Minute)
+	case d < 2*day:
+		return fmt.Sprintf("%d h", d/time.Hour)
+	}
+	return fmt.Sprintf("%d days", d/day)
+}
+
+// Names joins names for use in a sentence, such as "a, b and c". It shortens a long list.
+func Names(names []string) string {
+	switch n := len(names); {
+	case n > maxNamed:
+		return strings.Join(names[:maxNamed], ", ") + " and " + Number(n-maxNamed) + " more"
+	case n > 1:
+		return strings.Join(names[:n-1], ", ") + " and " + names[n-1]
+	}
+	return strings.Join(names, "")
+}
+
+func plural(n int, one, many string) string {
+	if n == 1 {
+		return one
+	}
+	return many
+}
+
+// clock returns the time of day of t, in the time zone of v.At.
+func (v *Facts) clock(t time.Time) string { return t.In(v.At.Location()).Format(time.TimeOnly) }
+
+// sentence gives text a capital letter and a full stop. text must begin with an ASCII character.
+func sentence(text string) string {
+	if text == "" {
+		return ""
+	}
+	return strings.ToUpper(text[:1]) + text[1:] + "."
+}

@@ -1,8 +1,0 @@
-//go:build !windows
-
-package raftstore
-
-import "os"
-
-// rename replaces the file to by the file from. The change is durable after syncDir.
-func rename(from, to string) error { return os.Rename(from, to) }

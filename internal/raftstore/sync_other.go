@@ -1,8 +1,0 @@
-//go:build !linux
-
-package raftstore
-
-import "os"
-
-// syncData makes the data and the size of f durable.
-func syncData(f *os.File) error { return f.Sync() }

@@ -1,0 +1,127 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+)
+
+// The contents of a DataDir decide which session holds which lock, so only this process's user may
+// write them. The directory itself may also belong to root and be writable by its group, because
+// orchestrators provide volumes in this way. At the next start an orchestrator may also give that
+// group access to the files.
+//
+// LockDir therefore removes the group's access and other users' read access. It refuses files that
+// every user can write or that belong to another user, because their contents can't be trusted.
+const (
+	dirMode  = 0o700
+	fileMode = 0o600
+
+	othersWrite = 0o002
+	groupWrite  = 0o020
+)
+
+// access is the result of checkAccess.
+type access struct {
+	loose  []string // our files and directories that the group or other users can access
+	shared bool     // the directory may be written by its group
+}
+
+// checkAccess checks the owners and modes of dir and of this package's files in it. It changes
+// nothing. On Windows it finds nothing, because file modes do not control access there.
+func checkAccess(dir string) (a access, err error) {
+	if !hasFileModes {
+		return a, nil
+	}
+	info, err := os.Stat(dir)
+	if err != nil {
+		return a, dirError(dir, err)
+	}
+	if err := checkOwner(dir, dir, info, true); err != nil {
+		return a, err
+	}
+	if info.Mode().Perm()&othersWrite != 0 {
+		return a, fmt.Errorf("DataDir %q: every user may write to it (mode %#o): run chmod 700 %s, or give a directory below it, such as %s, which is made for this process alone",
+			dir, info.Mode().Perm(), dir, filepath.Join(dir, "locks"))
+	}
+	a.shared = info.Mode().Perm()&groupWrite != 0
+	err = filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
+		switch {
+		case errors.Is(err, fs.ErrNotExist): // removed during the walk
+			return nil
+		case err != nil:
+			return dirError(dir, err)
+		case path == dir:
+			return nil
+		case filepath.Dir(path) == filepath.Clean(dir) && !isOwnFile(e.Name()):
+			if e.IsDir() {
+				return fs.SkipDir
+			}
+			return nil
+		}
+		info, err := os.Stat(path)
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		} else if err != nil {
+			return dirError(dir, err)
+		}
+		if err := checkOwner(dir, path, info, false); err != nil {
+			return err
+		}
+		mode := info.Mode().Perm()
+		if mode&othersWrite != 0 {
+			return fmt.Errorf("DataDir %q: every user may write to %s (mode %#o), so it can't be trusted: if it is intact, run chmod -R go-rwx %s; otherwise %s",
+				dir, path, mode, dir, moveAway)
+		}
+		if mode&^ownerMode(info) != 0 {
+			a.loose = append(a.loose, path)
+		}
+		return nil
+	})
+	return a, err
+}
+
+// isOwnFile reports whether name, at the top level of a DataDir, belongs to this package.
+func isOwnFile(name string) bool {
+	switch strings.TrimSuffix(name, newSuffix) {
+	case identityFile, unusableFile, lockFileName, logFile, snapshotsDir:
+		return true
+	}
+	return false
+}
+
+// ownerMode returns the mode that gives access to the file's owner only.
+func ownerMode(info fs.FileInfo) fs.FileMode {
+	if info.IsDir() {
+		return dirMode
+	}
+	return fileMode
+}
+
+// checkOwner returns an error unless path belongs to this process's user. With orRoot it also
+// accepts root, which has full access anyway.
+func checkOwner(dir, path string, info fs.FileInfo, orRoot bool) error {
+	owner, me := ownerOf(info), os.Geteuid()
+	if owner < 0 || owner == me || orRoot && owner == 0 {
+		return nil
+	}
+	return fmt.Errorf("DataDir %q: %s belongs to user %d, and this process is user %d: run chown -R %d %s, or give another directory", dir, path, owner, me, me, dir)
+}
+
+// restrict removes the access of the group and of other users. It returns failures as remarks for
+// the log, not as errors, because some file systems enforce their own modes.
+func (a access) restrict() (remarks []string) {
+	for _, path := range a.loose {
+		info, err := os.Stat(path)
+		if err == nil {
+			err = os.Chmod(path, info.Mode().Perm()&ownerMode(info))
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			remarks = append(remarks, fmt.Sprintf("others can read %s: %v", path, err))
+		}
+	}
+	return remarks
+}

@@ -1,0 +1,193 @@
+package store
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/hashicorp/raft"
+)
+
+// Configurations tracks the index of each Raft configuration in the log and in the newest snapshot.
+// Raft needs that index to check that a membership change is based on the current configuration.
+// But GetConfiguration of v1.8.0 returns index 0, which disables the check.
+//
+// Put Configurations between Raft and its stores before Raft starts. It is safe for concurrent use.
+type Configurations struct {
+	log   raft.LogStore
+	snaps raft.SnapshotStore
+
+	mu       sync.Mutex      // guards the fields below
+	entries  []indexedConfig // configurations in the log, oldest first
+	snapshot indexedConfig   // configuration of the newest snapshot; index 0 if there is none
+}
+
+type indexedConfig struct {
+	index uint64
+	conf  raft.Configuration
+}
+
+// maxConfigured bounds the number of tracked log entries. A few are enough: Raft makes one change
+// at a time, so only the last can be uncommitted and truncated.
+const maxConfigured = 64
+
+// WatchConfigurations reads the stored configurations, and then tracks all writes through Log and
+// Snapshots. It first deletes entries that the newest snapshot contradicts.
+func WatchConfigurations(log raft.LogStore, snaps raft.SnapshotStore) (*Configurations, error) {
+	c := &Configurations{log: log, snaps: snaps}
+	metas, err := snaps.List()
+	if err != nil {
+		return nil, err
+	}
+	if len(metas) > 0 {
+		if err := dropContradicted(log, metas[0]); err != nil {
+			return nil, err
+		}
+		c.snapshot = indexedConfig{metas[0].ConfigurationIndex, metas[0].Configuration.Clone()}
+	}
+	first, err := log.FirstIndex()
+	if err != nil {
+		return nil, err
+	}
+	last, err := log.LastIndex()
+	if err != nil {
+		return nil, err
+	}
+	for i := max(first, 1); i <= last; i++ {
+		var l raft.Log
+		if err := log.GetLog(i, &l); err != nil {
+			return nil, fmt.Errorf("entry %d: %w", i, err)
+		}
+		c.record(&l)
+	}
+	return c, nil
+}
+
+// Index returns the index of the latest configuration with the same servers as conf. It can return
+// 0 for a moment after Raft has stored another configuration.
+func (c *Configurations) Index(conf raft.Configuration) (index uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, known := range append(slices.Clone(c.entries), c.snapshot) {
+		if slices.Equal(known.conf.Servers, conf.Servers) {
+			index = max(index, known.index)
+		}
+	}
+	return index
+}
+
+// record tracks l if it is a configuration. l must be newer than all tracked entries.
+func (c *Configurations) record(l *raft.Log) {
+	if l.Type != raft.LogConfiguration {
+		return
+	}
+	// This call panics on invalid data. The log was verified when it was opened, and FailStop checks
+	// new entries.
+	conf := raft.DecodeConfiguration(l.Data)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.entries = append(c.entries, indexedConfig{l.Index, conf}); len(c.entries) > maxConfigured {
+		c.entries = slices.Clone(c.entries[len(c.entries)-maxConfigured:])
+	}
+}
+
+// Log returns the log store that Raft must use.
+func (c *Configurations) Log() raft.LogStore { return &watchedLog{c.log, c} }
+
+type watchedLog struct {
+	raft.LogStore
+	c *Configurations
+}
+
+var _ raft.MonotonicLogStore = (*watchedLog)(nil)
+
+// IsMonotonic reports whether the underlying log is monotonic.
+func (w *watchedLog) IsMonotonic() bool {
+	m, ok := w.LogStore.(raft.MonotonicLogStore)
+	return ok && m.IsMonotonic()
+}
+
+func (w *watchedLog) StoreLog(l *raft.Log) error { return w.StoreLogs([]*raft.Log{l}) }
+
+func (w *watchedLog) StoreLogs(logs []*raft.Log) error {
+	if err := w.LogStore.StoreLogs(logs); err != nil {
+		return err
+	}
+	for _, l := range logs {
+		w.c.record(l)
+	}
+	return nil
+}
+
+// DeleteRange either truncates the end of the log or compacts entries that a snapshot covers. A
+// compacted configuration stays valid. If the log becomes empty, only the snapshot's configuration
+// remains.
+func (w *watchedLog) DeleteRange(lo, hi uint64) error {
+	first, err := w.FirstIndex()
+	if err != nil {
+		return err
+	}
+	last, err := w.LastIndex()
+	if err != nil {
+		return err
+	}
+	if lo <= first && hi >= last {
+		if hi, err = w.c.covered(lo, hi); err != nil {
+			return err
+		}
+	}
+	if err := w.LogStore.DeleteRange(lo, hi); err != nil || hi < last {
+		return err
+	}
+	w.c.mu.Lock()
+	defer w.c.mu.Unlock()
+	w.c.entries = slices.DeleteFunc(w.c.entries, func(e indexedConfig) bool { return lo <= first || e.index >= lo })
+	return nil
+}
+
+// covered returns the last index that may be deleted when Raft asks to delete the whole log, from
+// lo to hi. Raft asks for that after it installs a snapshot, but continues as if the entries after
+// the snapshot still existed. So those entries stay until Raft replaces them with the leader's.
+func (c *Configurations) covered(lo, hi uint64) (uint64, error) {
+	metas, err := c.snaps.List()
+	if err != nil || len(metas) == 0 || metas[0].Index < lo {
+		return hi, err
+	}
+	return min(hi, metas[0].Index), nil
+}
+
+// Snapshots returns the snapshot store that Raft must use.
+func (c *Configurations) Snapshots() raft.SnapshotStore { return &watchedSnapshots{c.snaps, c} }
+
+type watchedSnapshots struct {
+	raft.SnapshotStore
+	c *Configurations
+}
+
+func (w *watchedSnapshots) Create(version raft.SnapshotVersion, index, term uint64, conf raft.Configuration, confIndex uint64,
+	trans raft.Transport) (raft.SnapshotSink, error) {
+	sink, err := w.SnapshotStore.Create(version, index, term, conf, confIndex, trans)
+	if err != nil {
+		return nil, err
+	}
+	return &watchedSink{sink, w.c, indexedConfig{confIndex, conf.Clone()}}, nil
+}
+
+type watchedSink struct {
+	raft.SnapshotSink
+	c    *Configurations
+	conf indexedConfig
+}
+
+// Close completes the snapshot and tracks its configuration.
+func (s *watchedSink) Close() error {
+	if err := s.SnapshotSink.Close(); err != nil {
+		return err
+	}
+	s.c.mu.Lock()
+	defer s.c.mu.Unlock()
+	if s.conf.index >= s.c.snapshot.index {
+		s.c.snapshot = s.conf
+	}
+	return nil
+}

@@ -1,0 +1,257 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// ErrLocked matches the errors of LockDir and OpenDisk when another process uses the directory.
+var ErrLocked = errors.New("in use by another process")
+
+// DirLock keeps every other process, and every other Cluster of this one, out of a DataDir.
+type DirLock struct {
+	f    *os.File
+	id   string
+	dir  string
+	made []string // directories that LockDir made, the innermost first
+
+	remarks []string
+}
+
+// LockDir locks dir, and creates it if necessary. It does not wait: if another process holds the
+// lock, the error matches ErrLocked and names that process if possible.
+//
+// LockDir refuses a directory that needs the converter, or that contains foreign files and no
+// identity file. It also refuses a directory if the directory or one of our files belongs to
+// another user or is writable by every user. It writes nothing to a refused directory, and leaves
+// nothing behind after an error.
+func LockDir(dir string) (*DirLock, error) {
+	made := missingDirs(dir)
+	l, err := lockDir(dir)
+	if err != nil {
+		removeEmpty(made)
+		return nil, err
+	}
+	l.dir, l.made = dir, made
+	return l, nil
+}
+
+// missingDirs returns those of dir and its parents that do not exist, the innermost first.
+func missingDirs(dir string) []string {
+	var missing []string
+	for at := filepath.Clean(dir); ; at = filepath.Dir(at) {
+		if _, err := os.Lstat(at); !errors.Is(err, fs.ErrNotExist) {
+			return missing
+		}
+		missing = append(missing, at)
+	}
+}
+
+// removeEmpty removes dirs in order and stops at the first directory that is not empty.
+func removeEmpty(dirs []string) {
+	for _, d := range dirs {
+		if os.Remove(d) != nil {
+			return
+		}
+	}
+}
+
+func lockDir(dir string) (*DirLock, error) {
+	if err := os.MkdirAll(dir, dirMode); err != nil {
+		return nil, dirError(dir, err)
+	}
+	if err := checkNotEarlier(dir); err != nil {
+		return nil, err
+	}
+	if err := checkNotForeign(dir); err != nil {
+		return nil, err
+	}
+	access, err := checkAccess(dir)
+	if err != nil {
+		return nil, err
+	}
+	path := filepath.Join(dir, lockFileName)
+	for {
+		l, err := lockPath(path)
+		switch {
+		case errors.Is(err, errReplaced):
+			continue
+		case errors.Is(err, ErrLocked):
+			return nil, fmt.Errorf("DataDir %q: %w%s; give each process a directory of its own", dir, ErrLocked, lockedBy(path))
+		case err != nil:
+			return nil, dirError(dir, err)
+		}
+		l.remarks = access.restrict()
+		if access.shared {
+			l.remarks = append(l.remarks, "members of the directory's group can change its contents")
+		}
+		return l, nil
+	}
+}
+
+// errReplaced means that the lock file was removed between opening and locking it. Such a lock
+// excludes no other process.
+var errReplaced = errors.New("the file was removed meanwhile")
+
+// lockFile locks f exclusively and waits at most for wait. It polls, because the blocking system
+// call has no timeout.
+func lockFile(f *os.File, wait time.Duration) error {
+	err := tryLockFile(f)
+	if wait <= 0 || !errors.Is(err, ErrLocked) {
+		return err
+	}
+	timeout, again := time.NewTimer(wait), time.NewTicker(20*time.Millisecond)
+	defer timeout.Stop()
+	defer again.Stop()
+	for errors.Is(err, ErrLocked) {
+		select {
+		case <-again.C:
+			err = tryLockFile(f)
+		case <-timeout.C:
+			return err
+		}
+	}
+	return err
+}
+
+// lockPath locks the file at path and writes the process ID into it. It returns errReplaced if path
+// no longer names the locked file.
+func lockPath(path string) (*DirLock, error) {
+	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, fileMode)
+	if err != nil {
+		return nil, err
+	}
+	if err := tryLockFile(f); err != nil {
+		f.Close()
+		return nil, err
+	}
+	mine, err := f.Stat()
+	if err != nil {
+		f.Close()
+		return nil, err
+	}
+	there, err := os.Stat(path)
+	if errors.Is(err, fs.ErrNotExist) || err == nil && !os.SameFile(mine, there) {
+		err = errReplaced
+	}
+	if err != nil {
+		f.Close()
+		return nil, err
+	}
+	if err := f.Truncate(0); err != nil {
+		f.Close()
+		return nil, err
+	}
+	if _, err := f.WriteAt([]byte(strconv.Itoa(os.Getpid())+"\n"), 0); err != nil {
+		f.Close()
+		return nil, err
+	}
+	return &DirLock{f: f, id: fileID(mine)}, nil
+}
+
+// Remarks returns warnings about permissions that are wider than necessary. The caller logs them.
+func (l *DirLock) Remarks() []string { return l.remarks }
+
+// ID names the locked file on this machine, as "device:inode"; "" on Windows.
+func (l *DirLock) ID() string { return l.id }
+
+// Release unlocks the directory. The file stays: removing it would let two processes lock two
+// different files of that name.
+func (l *DirLock) Release() error { return l.f.Close() }
+
+// Abandon is like Release, but also cleans up an unused directory. If the directory contains only
+// the lock file, Abandon removes that file and the directories that LockDir created. It never
+// removes saved state.
+func (l *DirLock) Abandon() error {
+	path := filepath.Join(l.dir, lockFileName)
+	if !l.unused() {
+		return l.Release()
+	}
+	if runtime.GOOS == "windows" { // an open file can't be removed there
+		defer removeEmpty(append([]string{path}, l.made...))
+		return l.Release()
+	}
+	// Remove the file while it is locked. A process that has already opened it sees that it is gone,
+	// and retries.
+	removeEmpty(append([]string{path}, l.made...))
+	return l.Release()
+}
+
+func (l *DirLock) unused() bool {
+	entries, err := os.ReadDir(l.dir)
+	return err == nil && len(entries) == 1 && entries[0].Name() == lockFileName
+}
+
+// lockedBy describes the process that holds the lock at path, or returns "" if it is unknown.
+func lockedBy(path string) string {
+	f, err := os.Open(path)
+	if err != nil {
+		return ""
+	}
+	defer f.Close()
+	p, _ := io.ReadAll(io.LimitReader(f, 32))
+	pid, err := strconv.Atoi(strings.TrimSpace(string(p)))
+	if err != nil {
+		return ""
+	}
+	return fmt.Sprintf(" (process %d)", pid)
+}
+
+// checkNotForeign returns an error if dir contains foreign files and no identity file.
+func checkNotForeign(dir string) error {
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return dirError(dir, err)
+	}
+	unknown := ""
+	for _, e := range entries {
+		switch name := e.Name(); strings.TrimSuffix(name, newSuffix) {
+		case identityFile:
+			if name == identityFile {
+				return nil
+			}
+		case lockFileName, logFile, snapshotsDir, "lost+found":
+		default:
+			if unknown == "" {
+				unknown = name
+			}
+		}
+	}
+	if unknown != "" {
+		return fmt.Errorf("DataDir %q: it holds %q, which is not ours, and no file %q: give an empty directory, or one that this library made; "+
+			"if a copy of such a directory is inside, move its contents up", dir, unknown, identityFile)
+	}
+	return nil
+}
+
+// dirError adds the directory's name and advice for the operator to err.
+func dirError(dir string, err error) error {
+	var newer *newerError
+	switch {
+	case errors.As(err, &newer):
+		return fmt.Errorf("DataDir %q: %w", dir, err)
+	case errors.Is(err, fs.ErrPermission), isReadOnly(err):
+		return fmt.Errorf("DataDir %q can't be written (%w): let this process's user write to it, or give another directory", dir, err)
+	case isFull(err):
+		return fmt.Errorf("DataDir %q has no space left (%w): free some, or give another directory", dir, err)
+	}
+	return fmt.Errorf("DataDir %q: %w: give a directory that this process can make and write to", dir, err)
+}
+
+// newerError means that a file has a newer format than this library can read.
+type newerError struct {
+	what           string
+	version, known uint64
+}
+
+func (e *newerError) Error() string {
+	return fmt.Sprintf("%s was written by a newer version of this library (format %d, known is %d): upgrade this process", e.what, e.version, e.known)
+}

@@ -1,0 +1,56 @@
+package store
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// checkNotEarlier returns an error if the release of commit efbe60c wrote dir. Either file is
+// enough to tell: a client has no log, and a voter's identity may be damaged.
+func checkNotEarlier(dir string) error {
+	if !isEarlierIdentity(readHead(dir, identityFile)) && !isEarlierLog(readHead(dir, logFile)) {
+		return nil
+	}
+	return fmt.Errorf("DataDir %q was written by an earlier release of this library, and must be converted: "+
+		"keep the directory, stop all processes of the cluster, and run "+
+		"\"go run github.com/godistlock/distlock/cmd/distlock-convert@latest -out NEW_DIR OLD_DIR...\" "+
+		"once, with the directories of all processes; see \"Converting a DataDir\" in docs/upgrading.md", dir)
+}
+
+// isEarlierIdentity reports whether p begins like an identity of efbe60c. That format has the
+// version number 1 too, but 11 fields, of which the seventh is a boolean.
+func isEarlierIdentity(p []byte) bool {
+	fields, ok := bytes.CutPrefix(p, []byte(identityMagic+"\x00\x00\x00\x01"))
+	r := wire.NewStrictReader(fields)
+	n := r.Array(11)
+	_, _, _, _, _, _, _ = r.UUID(), r.Text(wire.MaxGroup), r.Text(wire.MaxName), r.UUID(), r.Bool(), r.UUID(), r.Bool()
+	return ok && n == 11 && r.Err() == nil
+}
+
+// isEarlierLog reports whether p begins with a meta page of bbolt.
+func isEarlierLog(p []byte) bool {
+	const flagsAt, flagMeta, magicAt, magic = 8, 4, 16, 0xED0CDAED
+	return len(p) >= magicAt+4 && binary.NativeEndian.Uint16(p[flagsAt:]) == flagMeta && binary.NativeEndian.Uint32(p[magicAt:]) == magic
+}
+
+// readHead returns the first bytes of a regular file. It ignores errors, because the code that
+// loads the file reports them.
+func readHead(dir, name string) []byte {
+	path := filepath.Join(dir, name)
+	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() { // opening a pipe blocks
+		return nil
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return nil
+	}
+	defer f.Close()
+	p, _ := io.ReadAll(io.LimitReader(f, 512))
+	return p
+}

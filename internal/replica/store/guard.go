@@ -1,0 +1,376 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/godistlock/distlock/internal/metrics"
+	"github.com/hashicorp/raft"
+)
+
+// Defaults for GuardConfig, and fixed limits of FailStop.
+const (
+	DefaultMuteAfter   = 500 * time.Millisecond
+	DefaultPoisonAfter = 10 * time.Second
+	closeWait          = 2 * time.Second // how long Close waits for a disk that hangs
+)
+
+// ErrPoisoned matches the errors of a FailStop that is poisoned: a failure has stopped it
+// permanently.
+var ErrPoisoned = errors.New("this member can't go on")
+
+// ErrStateMachine matches the error if the state machine failed, and not the storage.
+var ErrStateMachine = errors.New("state machine")
+
+// ErrReleased matches the errors of a FailStop after Release.
+var ErrReleased = errors.New("storage released")
+
+// FailStopConfig holds the timeouts and callbacks of a FailStop. The callbacks run one at a time, on
+// any goroutine, including Raft's. They must not wait for Raft or call the FailStop.
+type FailStopConfig struct {
+	Name        string         // names the store in errors; usually its directory
+	MuteAfter   time.Duration  // default DefaultMuteAfter
+	PoisonAfter time.Duration  // default DefaultPoisonAfter
+	LogWrites   *metrics.Timer // measures StoreLogs; may be nil
+
+	// OnMute is called with true when an operation takes longer than MuteAfter, and must then stop all
+	// Raft traffic. Otherwise heartbeats would continue while Raft's main loop is blocked, and no
+	// other leader would be elected. OnMute is called with false when all slow operations have
+	// returned. It is never called after OnPoison.
+	OnMute func(bool)
+	// OnPoison is called once, when the member must stop. After it returns, no Raft traffic may leave
+	// or enter this process. The owner can shut Raft down later.
+	OnPoison func(error)
+}
+
+// FailStop wraps a Store so that a storage failure stops this member and not the process. Raft
+// v1.8.0 handles store errors in three ways:
+//
+//   - For StoreLogs, DeleteRange, Set, Get, GetUint64, FirstIndex and LastIndex, Raft fails the
+//     request or refuses the vote, and continues. These methods return the error.
+//   - For SetUint64 of the term, and for GetLog while it applies entries, Raft panics on its own
+//     goroutine. No return value is safe there. An error crashes the process. A false success
+//     loses a term at the next restart, or skips a committed entry. Blocking makes raft.Shutdown
+//     hang. So these methods end the goroutine with runtime.Goexit. Its work stays undone and
+//     Raft's deferred functions run: a pending vote is refused, futures fail with
+//     ErrLeadershipLost, and Shutdown no longer waits for the goroutine. Raft's transport must
+//     offer no pipeline: its reader would outlive the ended goroutine, and block Shutdown.
+//   - NewRaft, BootstrapCluster and similar functions panic in their caller. Call them inside Do,
+//     which turns a Goexit or a panic into an error.
+//
+// OnPoison returns, and so Raft's traffic stops, before Raft sees any of these failures. Raft may
+// still consider itself the leader for a while, but it reaches no other process.
+//
+// If the store can hang, each operation runs on its own goroutine. When an operation is abandoned
+// (PoisonAfter, Release), Raft continues. The goroutine stays in the system call, which can't be
+// interrupted, until the disk responds. Close waits for it at most for closeWait.
+//
+// CacheRecent wraps the FailStop. FSM, Snapshots and Validate protect Raft's goroutines from other
+// panics.
+type FailStop struct {
+	store Store
+	cfg   FailStopConfig
+	sync  bool // operations can't hang, so they run on the caller's goroutine
+
+	ending atomic.Bool   // set by the first call of end; later calls wait for dead
+	dead   chan struct{} // closed when err is set and OnPoison has returned
+	err    error         // written before dead is closed
+
+	// callbackLock serializes OnMute and OnPoison, and guards slow and ended. It is a channel because
+	// a callback may block, and waiting for a mutex stops the virtual time of tests.
+	callbackLock chan struct{}
+	slow         int  // operations in flight for longer than MuteAfter
+	ended        bool // OnMute is no longer called
+
+	ops     sync.Mutex    // guards the fields below
+	running int           // operations in flight in the store
+	closing bool          // no new operation may start
+	idle    chan struct{} // closed when closing and running is 0
+}
+
+var _ Store = (*FailStop)(nil)
+
+// NewFailStop wraps s. From now on s belongs to the FailStop, which closes it.
+func NewFailStop(s Store, cfg FailStopConfig) *FailStop {
+	if cfg.MuteAfter <= 0 {
+		cfg.MuteAfter = DefaultMuteAfter
+	}
+	if cfg.PoisonAfter <= cfg.MuteAfter {
+		cfg.PoisonAfter = max(DefaultPoisonAfter, 2*cfg.MuteAfter)
+	}
+	if cfg.OnMute == nil {
+		cfg.OnMute = func(bool) {}
+	}
+	if cfg.OnPoison == nil {
+		cfg.OnPoison = func(error) {}
+	}
+	_, volatile := s.(interface{ volatile() })
+	return &FailStop{store: s, cfg: cfg, sync: volatile, dead: make(chan struct{}), callbackLock: make(chan struct{}, 1), idle: make(chan struct{})}
+}
+
+// Poisoned returns a channel that is closed when g is poisoned or released. From then on all
+// operations fail.
+func (g *FailStop) Poisoned() <-chan struct{} { return g.dead }
+
+// Err returns the reason why g was poisoned or released, or nil while g works.
+func (g *FailStop) Err() error {
+	select {
+	case <-g.dead:
+		return g.err
+	default:
+		return nil
+	}
+}
+
+// Poison calls OnPoison and then makes all operations fail. Only the first call has an effect;
+// later calls wait for the first.
+func (g *FailStop) Poison(err error) {
+	g.end(fmt.Errorf("%w: %w", ErrPoisoned, err), true)
+}
+
+// Release unblocks all callers that wait for the store; they get an error. Use it during a
+// shutdown, after Raft's traffic has stopped: call raft.Shutdown, then Release, then wait for the
+// shutdown. A hanging disk then can't block the shutdown.
+func (g *FailStop) Release() { g.end(ErrReleased, false) }
+
+func (g *FailStop) end(err error, notify bool) {
+	if !g.ending.CompareAndSwap(false, true) {
+		<-g.dead
+		return
+	}
+	g.callbackLock <- struct{}{}
+	g.ended = true
+	if notify {
+		g.cfg.OnPoison(err)
+	}
+	<-g.callbackLock
+	g.err = err
+	close(g.dead)
+}
+
+// Do runs f, which may call Raft's constructors, on a new goroutine and waits for it. Do returns an
+// error if f panics or a store failure ends the goroutine. It must be safe to abort f at any store
+// call.
+func (g *FailStop) Do(f func() error) error {
+	done := make(chan error, 1)
+	go func() {
+		finished := false
+		var err error
+		defer func() {
+			if p := recover(); p != nil {
+				err = &panicError{p}
+			} else if !finished {
+				err = g.Err() // Goexit
+			}
+			done <- err
+		}()
+		err = f()
+		finished = true
+	}()
+	return <-done
+}
+
+// Close calls Release, waits for the operations in flight and closes the store. If the disk hangs,
+// Close returns an error after closeWait, and the store is closed when the disk responds.
+func (g *FailStop) Close() error {
+	g.Release()
+	g.ops.Lock()
+	if g.closing {
+		g.ops.Unlock()
+		return nil
+	}
+	g.closing = true
+	if g.running == 0 {
+		close(g.idle)
+	}
+	g.ops.Unlock()
+	if g.sync {
+		<-g.idle
+		return g.store.Close()
+	}
+	done := make(chan error, 1)
+	go func() { // ends when the disk answers
+		<-g.idle
+		done <- catchPanic(g.store.Close)
+	}()
+	timer := time.NewTimer(closeWait)
+	defer timer.Stop()
+	select {
+	case err := <-done:
+		return err
+	case <-timer.C:
+		return fmt.Errorf("%s: the disk still hangs %s after it was asked to close", g.cfg.Name, closeWait)
+	}
+}
+
+// begin registers an operation and reports whether it may start.
+func (g *FailStop) begin() bool {
+	g.ops.Lock()
+	defer g.ops.Unlock()
+	if g.closing {
+		return false
+	}
+	g.running++
+	return true
+}
+
+func (g *FailStop) finish() {
+	g.ops.Lock()
+	defer g.ops.Unlock()
+	if g.running--; g.running == 0 && g.closing {
+		close(g.idle)
+	}
+}
+
+// run runs op with the timeouts MuteAfter and PoisonAfter. If run returns an error, op may still be
+// running, so the caller must not use the memory that op uses.
+func (g *FailStop) run(what string, op func() error) error {
+	select {
+	case <-g.dead:
+		return g.err
+	default:
+	}
+	if !g.begin() {
+		return g.Err()
+	}
+	if g.sync {
+		defer g.finish()
+		return g.poisonOnFailure(what, catchPanic(op))
+	}
+	done := make(chan error, 1)
+	go func() { // ends when the disk answers; Close waits for it
+		err := catchPanic(op)
+		g.finish()
+		done <- err
+	}()
+	// Wait in two halves. When a paused process resumes, the timer can fire before the disk responds.
+	// The disk then still has the second half.
+	half := g.cfg.MuteAfter / 2
+	timer := time.NewTimer(half)
+	defer timer.Stop()
+	for range 2 {
+		select {
+		case err := <-done:
+			return g.poisonOnFailure(what, err)
+		case <-g.dead:
+			return g.err
+		case <-timer.C:
+			timer.Reset(half)
+		}
+	}
+	g.mute(+1)
+	// This runs after poisonOnFailure, so no traffic flows between muting and poisoning.
+	defer g.mute(-1)
+	timer.Reset(g.cfg.PoisonAfter - g.cfg.MuteAfter)
+	select {
+	case err := <-done:
+		return g.poisonOnFailure(what, err)
+	case <-g.dead:
+		return g.err
+	case <-timer.C:
+		return g.poisonOnFailure(what, fmt.Errorf("the disk did not answer for %g seconds", g.cfg.PoisonAfter.Seconds()))
+	}
+}
+
+// mute adds d to the number of slow operations. It calls OnMute when the first one starts and when
+// the last one ends.
+func (g *FailStop) mute(d int) {
+	g.callbackLock <- struct{}{}
+	defer func() { <-g.callbackLock }()
+	before := g.slow
+	g.slow += d
+	if !g.ended && (before == 0 || g.slow == 0) {
+		g.cfg.OnMute(g.slow > 0)
+	}
+}
+
+// poisonOnFailure poisons g unless err is nil or an error that a healthy store can return.
+func (g *FailStop) poisonOnFailure(what string, err error) error {
+	var refused *RefusedError
+	switch {
+	case err == nil, errors.Is(err, raft.ErrLogNotFound), errors.Is(err, ErrPoisoned), errors.Is(err, ErrReleased):
+		return err
+	case err.Error() == raftNotFoundText, errors.As(err, &refused):
+		return err
+	}
+	g.Poison(fmt.Errorf("%s: %s: %w", g.cfg.Name, what, err))
+	return g.Err()
+}
+
+// exitIfStopped ends the calling goroutine if err comes from a poisoned or released guard.
+func exitIfStopped(err error) error {
+	if errors.Is(err, ErrPoisoned) || errors.Is(err, ErrReleased) {
+		runtime.Goexit()
+	}
+	return err
+}
+
+func (g *FailStop) IsMonotonic() bool { return g.store.IsMonotonic() }
+
+func (g *FailStop) FirstIndex() (uint64, error) { return get(g, "first index", g.store.FirstIndex) }
+func (g *FailStop) LastIndex() (uint64, error)  { return get(g, "last index", g.store.LastIndex) }
+
+func (g *FailStop) Get(key []byte) ([]byte, error) {
+	return get(g, "read", func() ([]byte, error) { return g.store.Get(key) })
+}
+
+func (g *FailStop) GetUint64(key []byte) (uint64, error) {
+	return get(g, "read", func() (uint64, error) { return g.store.GetUint64(key) })
+}
+
+// get runs a reading operation.
+func get[T any](g *FailStop, what string, op func() (T, error)) (T, error) {
+	var v T // written by op's goroutine, read only if it returned
+	err := g.run(what, func() (err error) {
+		v, err = op()
+		return err
+	})
+	if err != nil {
+		var none T
+		return none, err
+	}
+	return v, nil
+}
+
+// GetLog ends the calling goroutine instead of returning an error other than raft.ErrLogNotFound.
+func (g *FailStop) GetLog(index uint64, l *raft.Log) error {
+	got, err := get(g, "read the log", func() (l raft.Log, err error) {
+		err = g.store.GetLog(index, &l)
+		return l, err
+	})
+	if err != nil {
+		return exitIfStopped(err)
+	}
+	*l = got
+	return nil
+}
+
+func (g *FailStop) StoreLog(l *raft.Log) error { return g.StoreLogs([]*raft.Log{l}) }
+
+// StoreLogs refuses entries that Raft could not decode later.
+func (g *FailStop) StoreLogs(logs []*raft.Log) error {
+	for _, l := range logs {
+		if err := checkEntry(l); err != nil {
+			return err
+		}
+	}
+	defer g.cfg.LogWrites.Since(time.Now())
+	return g.run("append to the log", func() error { return g.store.StoreLogs(logs) })
+}
+
+func (g *FailStop) DeleteRange(lo, hi uint64) error {
+	return g.run("shorten the log", func() error { return g.store.DeleteRange(lo, hi) })
+}
+
+func (g *FailStop) Set(key, val []byte) error {
+	return g.run("save", func() error { return g.store.Set(key, val) })
+}
+
+// SetUint64 ends the calling goroutine instead of returning an error.
+func (g *FailStop) SetUint64(key []byte, val uint64) error {
+	return exitIfStopped(g.run("save", func() error { return g.store.SetUint64(key, val) }))
+}

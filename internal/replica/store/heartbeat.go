@@ -1,0 +1,30 @@
+package store
+
+import "github.com/hashicorp/raft"
+
+// SetHeartbeatHandler ignores Raft's handler and sets v.heartbeat in its place. The transport calls
+// the handler on its own goroutine, and Raft's handler may then raise the term and end the
+// leadership concurrently with Raft's main loop. The deposed leader would write its next entry
+// under the term of its successor (raft #695).
+func (v *Validator) SetHeartbeatHandler(func(raft.RPC)) { v.Transport.SetHeartbeatHandler(v.heartbeat) }
+
+// heartbeat hands every heartbeat to Raft's main loop. A heartbeat that changes nothing is answered
+// at once, so that a follower keeps its leader while a slow disk blocks the main loop. Raft would
+// give the same answer: it accepts each heartbeat of the current term. The main loop still needs
+// the request, to note when the leader was last heard. One such request in the queue is enough.
+func (v *Validator) heartbeat(rpc raft.RPC) {
+	req := rpc.Command.(*raft.AppendEntriesRequest) // the transport sends nothing else here
+	if !v.follows(raft.ServerID(req.ID), req.Term) {
+		select {
+		case v.heartbeats <- rpc:
+		case <-v.stop: // the transport is closed and does not wait for an answer
+		}
+		return
+	}
+	rpc.Respond(&raft.AppendEntriesResponse{Term: req.Term, Success: true}, nil)
+	rpc.RespChan = make(chan raft.RPCResponse, 1) // Raft's own response is discarded
+	select {
+	case v.heartbeats <- rpc:
+	default:
+	}
+}

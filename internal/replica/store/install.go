@@ -1,0 +1,57 @@
+package store
+
+import (
+	"github.com/hashicorp/raft"
+)
+
+// BetweenInstallations calls take, which takes a snapshot of this server, while the server installs
+// no snapshot of the leader. An installation that arrives meanwhile waits; other requests do not.
+//
+// Raft v1.8.0 lets the two overlap, and remembers the snapshot that ends last (raft #248). If that
+// is the older one, a gap lies between it and the log. As a leader, the server then sends the same
+// snapshot for ever to a follower that needs the first entry of the log.
+func (v *Validator) BetweenInstallations(take func() error) error {
+	select {
+	case v.snapshotting <- struct{}{}:
+	case <-v.stop:
+		return raft.ErrTransportShutdown
+	}
+	defer func() { <-v.snapshotting }()
+	return take()
+}
+
+// queueInstallation gives rpc to the pump as soon as the server takes no snapshot.
+func (v *Validator) queueInstallation(rpc raft.RPC) {
+	select {
+	case v.snapshotting <- struct{}{}:
+	case <-v.stop:
+		return
+	}
+	select {
+	case v.installations <- rpc:
+	case <-v.stop:
+	}
+}
+
+// install has Raft install the leader's snapshot, unless the server has its entries. It runs on the
+// pump, and ends the turn that queueInstallation began.
+func (v *Validator) install(rpc raft.RPC) {
+	defer func() { <-v.snapshotting }()
+	// A heartbeat goes first, for two reasons. Raft takes it only after the previous request, which
+	// may bring the snapshot's entries. And unlike a snapshot, it makes a candidate a follower. The
+	// candidate would count the votes of the new configuration against the majority of the old.
+	s := rpc.Command.(*raft.InstallSnapshotRequest)
+	heartbeat := &raft.AppendEntriesRequest{RPCHeader: s.RPCHeader, Term: s.Term}
+	if !v.forward(raft.RPC{Command: heartbeat, RespChan: make(chan raft.RPCResponse, 1)}) || v.local.answerKnownSnapshot(rpc) {
+		return
+	}
+	answer := make(chan raft.RPCResponse, 1)
+	if !v.forward(raft.RPC{Command: rpc.Command, Reader: rpc.Reader, RespChan: answer}) {
+		return
+	}
+	select {
+	case a := <-answer:
+		rpc.Respond(a.Response, a.Error)
+	case <-v.stop:
+	}
+}

@@ -1,0 +1,170 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/godistlock/distlock/internal/replica/store/wal"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+const lockTimeout = time.Second // how long OpenDisk waits for another process to close the file
+
+// OpenDisk opens or creates the log in dir, an existing directory that the caller has locked
+// (LockDir).
+//
+// OpenDisk verifies the whole file. It returns an error if the file is
+// damaged, foreign, written by a newer version, or does not match the identity in dir. It also
+// returns an error if the identity records a log and the file is missing. OpenDisk never repairs
+// these cases, because a server that continues without its log could vote twice in one term.
+func OpenDisk(dir string) (Store, error) {
+	d, err := openDisk(dir)
+	if err != nil {
+		return nil, err
+	}
+	return d, nil
+}
+
+// SkipSync makes further writes return before they are on the disk. It is for tests in virtual
+// time, where no machine fails and each wait for the disk stops all members. It must be called
+// before the store is used.
+func (d *disk) SkipSync() { d.file.(*syncedFile).skipSync = true }
+
+// syncedFile is a file whose Sync calls syncData.
+type syncedFile struct {
+	*os.File
+	skipSync bool
+	size     int64 // at the previous Sync
+}
+
+// Sync also fails if the file has shrunk. A write to a truncated file would succeed.
+func (f *syncedFile) Sync() error {
+	size, err := f.Seek(0, io.SeekEnd)
+	if err != nil {
+		return err
+	}
+	if size < f.size {
+		return corrupt("another program has truncated the file")
+	}
+	f.size = size
+	if f.skipSync {
+		return nil
+	}
+	return syncData(f.File)
+}
+
+func openDisk(dir string) (*disk, error) {
+	id, known, err := LoadIdentity(dir)
+	if err != nil {
+		return nil, err
+	}
+	d, err := openOrCreate(dir, id, known)
+	if err != nil {
+		return nil, err
+	}
+	// The log is still the previous server's if the process crashed before Wipe finished.
+	if server := d.server(); known && server != id.Server && server == id.former && !server.IsZero() {
+		if err := errors.Join(d.Close(), Wipe(dir)); err != nil {
+			return nil, err
+		}
+		if d, err = openOrCreate(dir, id, known); err != nil {
+			return nil, err
+		}
+	}
+	if err := d.checkIdentity(dir, id, known); err != nil {
+		d.Close()
+		return nil, err
+	}
+	if err := catchUpTerm(d, d.span); err != nil {
+		d.Close()
+		return nil, openError(dir, err)
+	}
+	return d, nil
+}
+
+// openOrCreate opens the log. It creates a log only if dir shows no sign of an earlier one.
+func openOrCreate(dir string, id Identity, known bool) (*disk, error) {
+	path := filepath.Join(dir, logFile)
+	switch _, err := os.Lstat(path); {
+	case err == nil:
+	case !errors.Is(err, os.ErrNotExist):
+		return nil, dirError(dir, err)
+	case known && id.logged:
+		return nil, id.CheckLog(dir)
+	default:
+		if left, _ := os.ReadDir(filepath.Join(dir, snapshotsDir)); len(left) > 0 {
+			return nil, fmt.Errorf("DataDir %q: there are snapshots, but no log %s: %s", dir, logFile, moveAway)
+		}
+		if err := createDisk(path, id.Server); err != nil {
+			return nil, dirError(dir, err)
+		}
+	}
+	d, err := openLocked(path)
+	if err != nil {
+		return nil, openError(dir, err)
+	}
+	return d, nil
+}
+
+// checkIdentity checks that the log and the identity belong to the same server, and records the
+// link in both.
+func (d *disk) checkIdentity(dir string, id Identity, known bool) error {
+	switch server := d.server(); {
+	case !known && server.IsZero():
+		return nil // no identity yet
+	case !known:
+		return fmt.Errorf("DataDir %q: the log %s belongs to server %s, but its file %q is missing: %s", dir, logFile, server, identityFile, moveAway)
+	case server.IsZero():
+		if err := d.bind(id.Server); err != nil {
+			return openError(dir, err)
+		}
+	case server != id.Server:
+		return fmt.Errorf("DataDir %q: the log %s belongs to server %s, but the file %q names %s: %s", dir, logFile, server, identityFile, id.Server, moveAway)
+	}
+	if id.logged {
+		return nil
+	}
+	return markLogCreated(dir, id)
+}
+
+const moveAway = "move the directory away and start this process again; it joins as a new member and the others send it the state"
+
+func openError(dir string, err error) error {
+	var corrupt *wal.CorruptError
+	var newer *wal.VersionError
+	switch {
+	case errors.As(err, &newer):
+		err = &newerError{what: logFile, version: newer.Version, known: wal.Version}
+	case errors.As(err, &corrupt):
+		return fmt.Errorf("DataDir %q: log %s is corrupt (%w): %s", dir, logFile, err, moveAway)
+	case errors.Is(err, ErrLocked):
+		return fmt.Errorf("DataDir %q: %w: another process has the log %s open; give each process a directory of its own", dir, ErrLocked, logFile)
+	}
+	return dirError(dir, err)
+}
+
+// createDisk creates an empty log under a temporary name and renames it when it is durable. So the
+// log file is never incomplete, and an empty file means damage.
+func createDisk(path string, server wire.UUID) error {
+	return replaceFile(path, func(f *os.File) error { return formatDisk(path, &syncedFile{File: f}, server) })
+}
+
+// openLocked locks the file against other processes, and loads it.
+func openLocked(path string) (d *disk, err error) {
+	f, err := os.OpenFile(path, os.O_RDWR, 0)
+	if err != nil {
+		return nil, err
+	}
+	if err = lockFile(f, lockTimeout); err == nil {
+		d, err = loadDisk(path, &syncedFile{File: f})
+	}
+	if err != nil {
+		f.Close()
+		return nil, err
+	}
+	return d, nil
+}

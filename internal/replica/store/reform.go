@@ -1,0 +1,79 @@
+package store
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// KeepCopy backs up the log and the snapshots of a cluster that this process is about to forget. It
+// returns the new folder in dir that holds them. The copies are hard links, so they need no extra
+// space until the originals are wiped.
+func KeepCopy(dir string, cluster wire.UUID) (folder string, err error) {
+	folder = filepath.Join(dir, "given-up-"+cluster.String())
+	for _, part := range []string{identityFile, logFile, snapshotsDir} {
+		err := filepath.WalkDir(filepath.Join(dir, part), func(path string, e fs.DirEntry, err error) error {
+			if errors.Is(err, fs.ErrNotExist) {
+				return nil
+			} else if err != nil {
+				return err
+			}
+			name, err := filepath.Rel(dir, path)
+			if err != nil || e.IsDir() {
+				return err
+			}
+			copied := filepath.Join(folder, name)
+			if err := os.MkdirAll(filepath.Dir(copied), dirMode); err != nil {
+				return err
+			}
+			// The link already exists if an earlier start was interrupted.
+			if err := os.Link(path, copied); !errors.Is(err, fs.ErrExist) {
+				return err
+			}
+			return nil
+		})
+		if err != nil {
+			return folder, err
+		}
+	}
+	return folder, nil
+}
+
+// reformFile is written by an operator; see TakeReform.
+const reformFile = "reform"
+
+const maxReform = 64 << 10 // bytes
+
+// TakeReform removes the file "reform" from dir and returns the names in it, one per line. ok is
+// false if the file does not exist.
+func TakeReform(dir string) (names []string, ok bool, err error) {
+	path := filepath.Join(dir, reformFile)
+	info, err := os.Lstat(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, false, nil
+	} else if err != nil {
+		return nil, false, err
+	}
+	var text []byte
+	if info.Mode().IsRegular() && info.Size() <= maxReform {
+		if text, err = os.ReadFile(path); err != nil {
+			return nil, false, err
+		}
+	} else {
+		err = refuse("a file %q that is not regular, or has more than %d bytes", path, maxReform)
+	}
+	// The removal must be durable, or the file could cause a second reform later.
+	if err := errors.Join(err, os.RemoveAll(path), syncDir(dir)); err != nil {
+		return nil, false, err
+	}
+	for line := range strings.Lines(string(text)) {
+		if name := strings.TrimSpace(line); name != "" {
+			names = append(names, name)
+		}
+	}
+	return names, true, nil
+}

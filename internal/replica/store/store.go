@@ -1,0 +1,147 @@
+// Package store stores Raft's log, stable values and snapshots, in a directory or in memory. It
+// also stores the identity of the server that they belong to. Guard wraps the store so that a bad
+// disk stops this member and never crashes the host process.
+//
+// The package has two limits. If another program changes an open file, the change may be detected
+// late: a read then fails and the member stops. The package does not detect that copies of one
+// directory are in use on two machines.
+package store
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"github.com/hashicorp/raft"
+)
+
+// Store holds a log and the stable values. The log is always contiguous from FirstIndex to
+// LastIndex, even after a crash. So Store is a raft.MonotonicLogStore, and Raft empties it after
+// installing a snapshot.
+//
+// Reading a missing stable key returns an error whose text is exactly raftNotFoundText.
+//
+// Raft saves a vote in two steps: first the term, then the candidate. A process that dies between
+// them must not restart with the new term and the candidate of an earlier vote: Raft v1.8.0 would
+// vote for that candidate again without checking the candidate's log. So a Store deletes the
+// candidate in the same step in which it saves the term.
+type Store interface {
+	raft.LogStore
+	raft.StableStore
+	raft.MonotonicLogStore
+	Close() error
+}
+
+// Names of the files in a DataDir. Other files suggest that the directory belongs to another
+// program.
+const (
+	logFile      = "raft.db"
+	identityFile = "identity"
+	lockFileName = "distlock.lock"
+	snapshotsDir = "snapshots" // named by raft.FileSnapshotStore
+	newSuffix    = ".new"      // marks a temporary file that will be renamed
+)
+
+// Bounds of one log entry as it is read from a disk.
+const (
+	maxEntryData       = 64 << 20
+	maxEntryExtensions = 1 << 20
+)
+
+// raftNotFoundText must never change. hashicorp/raft recognizes a missing stable key by comparing
+// err.Error() with this text, and treats any other error as a store failure (hazard 17).
+const raftNotFoundText = "not found"
+
+// errNotFound is the error for a missing stable key. It must reach Raft unwrapped.
+var errNotFound = errors.New(raftNotFoundText)
+
+// Keys of stable values. All but keyServer come from hashicorp/raft.
+var (
+	keyCurrentTerm = []byte("CurrentTerm")
+	keyVoteTerm    = []byte("LastVoteTerm")
+	keyVoteFor     = []byte("LastVoteCand")
+	keyServer      = []byte("Server") // the server that a log on disk belongs to
+)
+
+func setStable(values map[string][]byte, key, val []byte) {
+	if bytes.Equal(key, keyVoteTerm) { // see Store
+		delete(values, string(keyVoteFor))
+	}
+	values[string(key)] = bytes.Clone(val)
+}
+
+func getStable(values map[string][]byte, key []byte) ([]byte, error) {
+	val, ok := values[string(key)]
+	if !ok {
+		return nil, errNotFound
+	}
+	return bytes.Clone(val), nil
+}
+
+// getUint64 reads a number that SetUint64 wrote.
+func getUint64(s raft.StableStore, key []byte) (uint64, error) {
+	v, err := s.Get(key)
+	if err != nil {
+		return 0, err
+	}
+	if len(v) != 8 {
+		return 0, refuse("%q is not a number: %d bytes", key, len(v))
+	}
+	return binary.BigEndian.Uint64(v), nil
+}
+
+// RefusedError means that a request would break the log's order, or contains data that a correct
+// Raft peer never writes. The store is unchanged and still healthy.
+type RefusedError struct{ Reason string }
+
+func (e *RefusedError) Error() string { return "refused: " + e.Reason }
+
+func refuse(format string, args ...any) error {
+	return &RefusedError{Reason: fmt.Sprintf(format, args...)}
+}
+
+// span is the index range of a contiguous log. The zero span is an empty log.
+type span struct{ first, last uint64 }
+
+func (s span) empty() bool { return s.last == 0 }
+
+func (s span) contains(index uint64) bool { return !s.empty() && s.first <= index && index <= s.last }
+
+// appended returns the span after logs are stored. reset is true if there is a gap between s and
+// logs. Raft leaves such a gap only when a snapshot covers all of s, so the caller deletes the
+// older entries in the same step and the log stays contiguous.
+func (s span) appended(logs []*raft.Log) (after span, reset bool, err error) {
+	first, last := logs[0].Index, logs[len(logs)-1].Index
+	for i, l := range logs {
+		if l.Index == 0 || l.Index != first+uint64(i) {
+			return s, false, refuse("entry has index %d, expected %d", l.Index, first+uint64(i))
+		}
+	}
+	switch {
+	case s.empty():
+		return span{first, last}, false, nil
+	case first > s.last+1:
+		return span{first, last}, true, nil
+	case last+1 < s.first:
+		return s, false, refuse("entries %d to %d would leave a hole before %d", first, last, s.first)
+	}
+	return span{min(s.first, first), max(s.last, last)}, false, nil
+}
+
+// deleted returns the span that remains after deleting lo to hi, and the span that is removed.
+func (s span) deleted(lo, hi uint64) (after, gone span, err error) {
+	if s.empty() || lo > hi || hi < s.first || lo > s.last {
+		return s, span{}, nil
+	}
+	gone = span{max(lo, s.first), min(hi, s.last)}
+	switch {
+	case gone == s:
+		return span{}, gone, nil
+	case gone.first == s.first:
+		return span{gone.last + 1, s.last}, gone, nil
+	case gone.last == s.last:
+		return span{s.first, gone.first - 1}, gone, nil
+	}
+	return s, span{}, refuse("deleting %d to %d would leave a hole in the log from %d to %d", lo, hi, s.first, s.last)
+}

@@ -1,0 +1,261 @@
+package store
+
+import (
+	"math"
+
+	"github.com/vmihailenco/msgpack/v5/msgpcode"
+)
+
+// Bounds of the messages on a Raft stream. Raft's decoder allocates the full declared length only
+// for a timestamp. For all other values it allocates as the data arrives, in steps of 256 KiB or
+// 4,096 list elements.
+const (
+	MaxEntries = 1024    // entries in a request, or values in any list; a leader sends half as many
+	MaxData    = 8 << 20 // bytes in an entry; equals raftfsm.MaxEntry
+	// maxRequest is the size of a request in bytes, without a snapshot's body. 512 entries of the size
+	// that a leader proposes take little more than half of it.
+	maxRequest = 1 << 30
+	maxAnswer  = 64 << 10
+	maxTime    = 16 // bytes in a timestamp or any other extension
+	maxFields  = 64 // Raft's requests have 15 at most
+	maxNested  = 8  // a request's entries and their fields take 3
+)
+
+// Raft's numbers for the request kinds that the walker needs.
+const (
+	kindSnapshot = 2
+	kindLast     = 4
+)
+
+// walker parses the msgpack headers on a Raft stream, however the stream is split into reads. It
+// refuses a header that declares something that Raft never sends. The walker accepts only input
+// that Raft's decoder parses in the same way, so both always agree on where the headers are.
+//
+// A request is a kind byte and a map. A snapshot request is followed by a body whose length is the
+// field Size. A response is a string and a map. Structs must be maps with named fields. The decoder
+// would also accept lists, but in a list only the position identifies a timestamp.
+type walker struct {
+	answers bool
+
+	inside bool   // a message has begun
+	kind   byte   // the request's kind; in a response, 0 for the string and 1 for the map
+	total  uint64 // bytes that the message's headers have declared so far
+	depth  int
+	left   [maxNested + 1]uint64 // values remaining at each depth, including map keys
+	list   [maxNested + 1]bool   // whether the container at each depth is a list or a map
+
+	seen    [32]byte // the current header; for field names and a snapshot's size also the value
+	have    int      // bytes received in seen
+	need    int
+	checked bool   // the header is checked, but the value is not yet
+	skip    uint64 // remaining bytes of a value that needs no check
+	isTime  bool   // the next value is a timestamp
+	isSize  bool   // the next value is a snapshot's size
+	sized   bool
+	size    int64
+	pending int64 // remaining bytes of a snapshot's body
+}
+
+// take returns how many bytes of p Raft may read. Without an error it stops only at the end of p,
+// of a request or of a snapshot's body; the caller passes the rest to the next call. The count
+// never includes the last byte of a refused header.
+func (w *walker) take(p []byte) (n int, err error) {
+	for n < len(p) {
+		switch {
+		case w.pending > 0:
+			k := min(w.pending, int64(len(p)))
+			w.pending -= k
+			return int(k), nil
+		case !w.inside:
+			k, err := w.begin(p[n])
+			if n += k; err != nil {
+				return n, err
+			}
+			continue
+		case w.skip > 0:
+			k := min(w.skip, uint64(len(p)-n))
+			w.skip -= k
+			n += int(k)
+		default:
+			k, err := w.gather(p[n:])
+			if n += k; err != nil {
+				return n, err
+			}
+		}
+		if w.depth == 0 && w.left[0] == 0 && w.have == 0 && w.skip == 0 {
+			if w.end(); !w.answers {
+				return n, nil
+			}
+		}
+	}
+	return n, nil
+}
+
+// begin starts a message and returns the number of bytes before its msgpack value.
+func (w *walker) begin(first byte) (n int, err error) {
+	w.inside, w.left[0] = true, 1
+	if w.answers {
+		return 0, nil
+	}
+	if first > kindLast {
+		return 0, refuse("a Raft request of unknown kind %d", first)
+	}
+	w.kind = first
+	return 1, nil
+}
+
+func (w *walker) end() {
+	w.pending = w.size
+	w.inside, w.total, w.size, w.sized = false, 0, 0, false
+	if w.answers {
+		w.kind = 1 - w.kind
+	}
+}
+
+// gather continues to read a header, or a value that must be inspected.
+func (w *walker) gather(p []byte) (n int, err error) {
+	if w.have == 0 {
+		w.need = 1 + width(p[0])
+	}
+	n = copy(w.seen[w.have:w.need], p)
+	if w.have += n; w.have < w.need {
+		return n, nil
+	}
+	if !w.checked {
+		if err := w.checkHeader(w.seen[:w.have]); err != nil {
+			return n - 1, err
+		}
+		if w.checked = w.have < w.need; w.checked {
+			return n, nil
+		}
+	}
+	if err := w.inspect(w.seen[:w.have]); err != nil {
+		return n - 1, err
+	}
+	w.have, w.checked = 0, false
+	return n, nil
+}
+
+// width returns the size in bytes of the length that follows the type code c.
+func width(c byte) int {
+	switch c {
+	case msgpcode.Str8, msgpcode.Bin8, msgpcode.Ext8:
+		return 1
+	case msgpcode.Str16, msgpcode.Bin16, msgpcode.Ext16, msgpcode.Array16, msgpcode.Map16:
+		return 2
+	case msgpcode.Str32, msgpcode.Bin32, msgpcode.Ext32, msgpcode.Array32, msgpcode.Map32:
+		return 4
+	}
+	return 0
+}
+
+// atName reports whether the next value is a field name.
+func (w *walker) atName() bool { return w.depth > 0 && !w.list[w.depth] && w.left[w.depth]%2 == 0 }
+
+// checkHeader checks a header and prepares the walker for the bytes that follow it.
+func (w *walker) checkHeader(head []byte) error {
+	c := head[0]
+	size, inside, ok := measure(head)
+	if !ok {
+		return refuse("a Raft message with the invalid type code %#x", c)
+	}
+	claim := size - uint64(len(head))
+	limit := uint64(maxRequest)
+	if w.answers {
+		limit = maxAnswer
+	}
+	if w.total += size; w.total > limit {
+		return refuse("a Raft message that claims %d bytes, limit %d", w.total, limit)
+	}
+	list := msgpcode.IsFixedArray(c) || c == msgpcode.Array16 || c == msgpcode.Array32
+	fields := msgpcode.IsFixedMap(c) || c == msgpcode.Map16 || c == msgpcode.Map32
+	text := msgpcode.IsString(c)
+	name := w.atName()
+	switch {
+	case w.depth == 0 && w.answers && w.kind == 0 && !text, w.depth == 0 && !(w.answers && (w.kind == 0 || c == msgpcode.Nil)) && !fields:
+		return refuse("a Raft message that begins with %#x", c)
+	case name && (!msgpcode.IsFixedString(c) || claim == 0):
+		return refuse("a Raft message with a field whose name begins with %#x", c)
+	case list && w.list[w.depth]:
+		return refuse("a Raft message with a list in a list")
+	case list && inside > MaxEntries, fields && inside > 2*maxFields:
+		return refuse("a Raft message with a list or map of %d values", inside)
+	case inside > 0 && w.depth == maxNested:
+		return refuse("a Raft message nested deeper than %d levels", maxNested)
+	case msgpcode.IsExt(c) && claim > 1+maxTime, w.isTime && claim > maxTime && !msgpcode.IsExt(c):
+		return refuse("a Raft message with a timestamp of %d bytes, limit %d", claim, maxTime)
+	case claim > MaxData:
+		return refuse("a Raft message with a string of %d bytes, limit %d", claim, MaxData)
+	case w.isSize && !integer(c):
+		return refuse("a snapshot whose size begins with %#x", c)
+	}
+	if name || w.isSize {
+		w.need += int(claim)
+	} else {
+		w.skip = claim
+	}
+	w.isTime = false
+	w.open(inside, list)
+	return nil
+}
+
+// open advances past a header whose container holds inside values.
+func (w *walker) open(inside uint64, list bool) {
+	w.left[w.depth]--
+	if inside > 0 {
+		w.depth++
+		w.left[w.depth], w.list[w.depth] = inside, list
+	}
+	for w.depth > 0 && w.left[w.depth] == 0 {
+		w.depth--
+	}
+}
+
+// inspect checks a value that is not skipped. Its header has already been checked.
+func (w *walker) inspect(value []byte) error {
+	if w.isSize {
+		w.isSize, w.sized = false, true
+		if w.size = number(value); w.size < 0 {
+			return refuse("a snapshot of %d bytes", w.size)
+		}
+		return nil
+	}
+	if !w.checked { // value is only a header
+		return nil
+	}
+	name := value[1:]
+	// The decoder finds a field by searching for its name between separator bytes. A name that
+	// contains such bytes could match another field.
+	for _, b := range name {
+		if b > 'z' || b < '0' {
+			return refuse("a Raft message with the invalid field name %q", name)
+		}
+	}
+	w.isTime = string(name) == "AppendedAt"
+	w.isSize = !w.answers && w.kind == kindSnapshot && w.depth == 1 && string(name) == "Size"
+	if w.isSize && w.sized {
+		return refuse("a snapshot with two sizes")
+	}
+	return nil
+}
+
+func integer(c byte) bool {
+	return msgpcode.IsFixedNum(c) || c >= msgpcode.Uint8 && c <= msgpcode.Int64
+}
+
+// number decodes an integer. The result is negative if the value overflows an int64.
+func number(p []byte) int64 {
+	c, digits := p[0], p[1:]
+	if len(digits) == 0 {
+		return int64(int8(c))
+	}
+	var u uint64
+	for _, b := range digits {
+		u = u<<8 | uint64(b)
+	}
+	if c <= msgpcode.Uint64 {
+		return int64(min(u, math.MaxInt64+1))
+	}
+	unused := 64 - 8*len(digits)
+	return int64(u<<unused) >> unused
+}

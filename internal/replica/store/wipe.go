@@ -1,0 +1,43 @@
+package store
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+)
+
+// HasLog reports whether dir contains a log of its current server.
+func HasLog(dir string) bool {
+	id, ok, err := LoadIdentity(dir)
+	return err == nil && ok && id.logged && exists(filepath.Join(dir, logFile))
+}
+
+// HasLeftovers reports whether dir contains a log of its current or previous server.
+func HasLeftovers(dir string) bool {
+	id, ok, err := LoadIdentity(dir)
+	return err == nil && ok && (id.logged || !id.former.IsZero()) && exists(filepath.Join(dir, logFile))
+}
+
+// Wipe durably removes the snapshots and the log from dir. It keeps the identity, which must
+// already name a new server. The caller must have closed the stores. The log is removed last,
+// because it tells OpenDisk which server the snapshots belong to.
+func Wipe(dir string) error {
+	err := os.RemoveAll(filepath.Join(dir, snapshotsDir))
+	if err == nil {
+		err = syncDir(dir)
+	}
+	if err == nil {
+		err = os.Remove(filepath.Join(dir, logFile))
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		err = nil
+	}
+	if err == nil {
+		err = syncDir(dir)
+	}
+	if err != nil {
+		return dirError(dir, err)
+	}
+	return nil
+}

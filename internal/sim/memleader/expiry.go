@@ -1,0 +1,92 @@
+package memleader
+
+import (
+	"time"
+
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/leader"
+	"github.com/godistlock/distlock/raftfsm"
+)
+
+const idle = time.Hour // the sleep of run while nothing is due
+
+// timer measures a detached grant or a cooldown.
+type timer struct {
+	raftfsm.Timer
+	end time.Time
+}
+
+// run applies the commands that depend on time, until Close.
+func (l *Leader) run() {
+	sleep := time.NewTimer(idle)
+	defer sleep.Stop()
+	for {
+		select {
+		case <-l.stop:
+			return
+		case <-sleep.C:
+		case <-l.wake:
+		}
+		l.Mu.Lock()
+		if l.elected == nil { // otherwise Elect wakes the loop
+			sleep.Reset(min(l.expireSessions(), l.expireTimers(), l.resolveContention()))
+		}
+		l.Mu.Unlock()
+	}
+}
+
+// expireSessions ends the sessions that are due, and returns the time until the next one.
+func (l *Leader) expireSessions() time.Duration {
+	next := idle
+	for id, lease := range l.Leases {
+		if left := time.Until(lease.Last.Add(lease.TTL)); left > 0 {
+			next = min(next, left)
+			continue
+		}
+		s, _ := l.FSM.Session(id)
+		l.Apply(raftfsm.Expire{Session: id, Term: l.Term, Seen: s.Renewed})
+	}
+	return next
+}
+
+// expireTimers ends the timers that are due, and returns the time until the next one.
+func (l *Leader) expireTimers() time.Duration {
+	next := idle
+	for _, t := range l.timers {
+		if left := time.Until(t.end); left > 0 {
+			next = min(next, left)
+			continue
+		}
+		t.Left = 0
+		l.Apply(raftfsm.UpdateTimers{Term: l.Term, Timers: []raftfsm.Timer{t.Timer}})
+	}
+	return next
+}
+
+// syncTimers starts the state machine's new timers and leaves running timers unchanged.
+func (l *Leader) syncTimers() {
+	now, old := time.Now(), l.timers
+	l.timers = map[uint64]timer{}
+	for _, t := range l.FSM.View().Timers() {
+		running, ok := old[t.Fence]
+		if !ok || running.Armed != t.Armed {
+			running = timer{t, now.Add(time.Duration(t.Left) * time.Millisecond)}
+		}
+		l.timers[t.Fence] = running
+	}
+	base.Wake(l.wake)
+}
+
+// resolveContention runs the real leader's search for deadlocks if it is due, and returns the time
+// until the next search.
+func (l *Leader) resolveContention() time.Duration {
+	if !l.FSM.NeedsLeader() {
+		l.contention, l.nextTick = leader.Contention{}, time.Time{}
+		return idle
+	}
+	if now := time.Now(); !now.Before(l.nextTick) {
+		l.nextTick = now.Add(leader.ContentionTick)
+		l.contention.Tick(l.FSM.View(), func(c raftfsm.Command) { l.Apply(c) })
+	}
+	return time.Until(l.nextTick)
+}

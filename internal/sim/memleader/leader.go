@@ -1,0 +1,185 @@
+// Package memleader is a leader without network and Raft. It applies each command to the real state
+// machine at once, expires sessions and timers, and rejects deadlocks. Unlike a real leader, it
+// does not poll, so hours of virtual time are cheap.
+//
+// distlocktest.NewLocker connects to it through a Client. The session tests bring links with
+// faults.
+package memleader
+
+import (
+	"maps"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/leader"
+	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/raftfsm"
+	"github.com/hashicorp/raft"
+)
+
+// Leader stands for all successive leaders of one cluster.
+type Leader struct {
+	tb   testing.TB
+	wake chan struct{} // cap 1; makes run compute its next deadline
+	stop chan struct{}
+	wg   sync.WaitGroup
+
+	// Mu guards the fields below. The caller holds it for all methods except Close, so that a link can
+	// combine them with its own state. Sinks and Applied run with Mu held.
+	Mu      sync.Mutex
+	FSM     *raftfsm.FSM
+	Term    uint64
+	Leases  map[uint64]*Lease     // by session
+	Sinks   map[uint64]wire.Sink  // by session
+	Applied func(*raftfsm.Result) // if not nil, runs before the outcomes of an entry are delivered
+
+	index      uint64
+	elected    chan struct{}    // closed by Elect; nil while there is a leader
+	timers     map[uint64]timer // by fence
+	contention leader.Contention
+	nextTick   time.Time // of contention; zero while the state machine needs none
+}
+
+// Lease records the renewals of a session.
+type Lease struct {
+	TTL      time.Duration
+	Last     time.Time
+	Renewals uint64
+}
+
+// New returns the leader of a cluster that has not opened yet. The caller must call Close.
+func New(tb testing.TB, ttl time.Duration) *Leader {
+	l := &Leader{
+		tb: tb, wake: make(chan struct{}, 1), stop: make(chan struct{}),
+		FSM: raftfsm.New(), Term: 1, Leases: map[uint64]*Lease{}, Sinks: map[uint64]wire.Sink{},
+	}
+	l.Apply(raftfsm.InitCluster{Cluster: wire.NewUUID(), Expect: 1, Voters: 1, TTL: ttl.Milliseconds()})
+	l.wg.Go(l.run) // ends with Close
+	return l
+}
+
+// Close ends the leader's goroutine and waits for it.
+func (l *Leader) Close() {
+	close(l.stop)
+	l.wg.Wait()
+}
+
+// Open opens the cluster, so that it accepts sessions.
+func (l *Leader) Open() {
+	l.Apply(raftfsm.ConfirmFounder{
+		Cluster: l.FSM.View().Cluster(), Server: wire.NewUUID(), Instance: wire.NewUUID(), Name: "founder", Clock: time.Now().UnixMicro(),
+	})
+}
+
+// Apply applies one command as a log entry, and delivers the outcomes.
+func (l *Leader) Apply(cmd raftfsm.Command) raftfsm.Reply {
+	l.index++
+	e := raftfsm.Entry{Version: raftfsm.Version, Term: l.Term, Wall: time.Now().UnixMicro(), Commands: []raftfsm.Command{cmd}}
+	res := l.FSM.Apply(&raft.Log{Index: l.index, Term: l.Term, Type: raft.LogCommand, Data: e.Encode()}).(*raftfsm.Result)
+	if res.Err != nil {
+		l.tb.Errorf("entry %d: %v", l.index, res.Err)
+		return raftfsm.Reply{}
+	}
+	l.deliver(res)
+	if len(res.Armed)+len(res.Disarmed) > 0 {
+		l.syncTimers()
+	}
+	if len(res.Created) > 0 || l.nextTick.IsZero() && l.FSM.NeedsLeader() {
+		base.Wake(l.wake)
+	}
+	if res.HasBacklog {
+		l.Apply(raftfsm.Noop{})
+	}
+	return res.Replies[0]
+}
+
+func (l *Leader) deliver(res *raftfsm.Result) {
+	if l.Applied != nil {
+		l.Applied(res)
+	}
+	for _, o := range res.Outcomes {
+		if sink := l.Sinks[o.Session]; sink != nil {
+			sink.Outcomes(o.Session, []wire.Outcome{o.Outcome})
+		}
+	}
+	for _, id := range res.Ended {
+		if sink := l.Sinks[id]; sink != nil {
+			sink.Renewed(id, 0, 0)
+		}
+		delete(l.Leases, id)
+		delete(l.Sinks, id)
+	}
+}
+
+// Depose removes the leader until Elect. Nothing expires in that time.
+func (l *Leader) Depose() {
+	if l.elected == nil {
+		l.elected = make(chan struct{})
+	}
+	clear(l.Sinks)
+}
+
+// Election returns a channel that Elect closes, or nil while there is a leader.
+func (l *Leader) Election() <-chan struct{} { return l.elected }
+
+// Elect starts a new term after Depose. The new leader gives every session a full TTL.
+func (l *Leader) Elect() {
+	if l.elected == nil {
+		return
+	}
+	close(l.elected)
+	l.Term++
+	l.elected, l.timers = nil, nil
+	for _, lease := range l.Leases {
+		lease.Last, lease.Renewals = time.Now(), 0
+	}
+	l.Apply(raftfsm.Noop{})
+	l.syncTimers()
+}
+
+// Create creates a session that expires ttl after its last renewal.
+func (l *Leader) Create(r wire.CreateSession, ttl time.Duration) wire.SessionReply {
+	got := l.Apply(raftfsm.Create{CreateSession: r})
+	reply := wire.SessionReply{Code: got.Code, Session: got.Session, Term: l.Term, Text: got.Text, TTL: ttl}
+	switch lease := l.Leases[got.Session]; {
+	case got.Code == wire.CodeNameTaken && lease != nil:
+		reply.Renewals = lease.Renewals
+	case got.Code == wire.CodeOK && lease == nil:
+		l.Leases[got.Session] = &Lease{TTL: ttl, Last: time.Now()}
+	case got.Code == wire.CodeOK:
+		lease.Last = time.Now() // a resent CreateSession counts as a renewal
+	}
+	return reply
+}
+
+// Attach routes the outcomes of session to sink, and repeats its unconfirmed revocations.
+func (l *Leader) Attach(session uint64, sink wire.Sink) {
+	l.Sinks[session] = sink
+	for _, o := range l.FSM.View().Revoked(session) {
+		sink.Outcomes(session, []wire.Outcome{o})
+	}
+}
+
+// Detach stops the delivery of outcomes to sink.
+func (l *Leader) Detach(sink wire.Sink) {
+	maps.DeleteFunc(l.Sinks, func(_ uint64, s wire.Sink) bool { return s == sink })
+}
+
+// Submit applies the operations of session. It tells sink if the session has ended.
+func (l *Leader) Submit(session uint64, ops []wire.Op, sink wire.Sink) {
+	if l.Apply(raftfsm.Ops{Session: session, Ops: ops}).Code == wire.CodeSessionEnded {
+		sink.Renewed(session, 0, 0)
+	}
+}
+
+// Renew extends the lease of session, and answers to sink.
+func (l *Leader) Renew(session, attempt uint64, sink wire.Sink) {
+	var ttl time.Duration
+	if lease := l.Leases[session]; lease != nil {
+		lease.Last, ttl = time.Now(), lease.TTL
+		lease.Renewals++
+	}
+	sink.Renewed(session, attempt, ttl)
+}

@@ -1,0 +1,98 @@
+// Package simhost simulates the machines of a cluster: their clocks, their logs, and the pauses and
+// crashes of their processes. Package distlocktest and the simulations are built on it.
+package simhost
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net"
+	"sync/atomic"
+
+	"github.com/godistlock/distlock/internal/sim/simnet"
+	"github.com/godistlock/distlock/internal/transport/mux"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// IP returns the address of host i. Host 0 has 10.0.0.1.
+func IP(i int) string { return fmt.Sprintf("10.0.%d.%d", i/250, i%250+1) }
+
+// Host is a machine that runs at most one process at a time. None of its methods blocks.
+type Host struct {
+	Net   *simnet.Net
+	IP    string
+	Clock *Clock // survives restarts of the process
+}
+
+// Proof identifies the machine, so that a restart proves the death of the previous instance.
+func (h Host) Proof() wire.Proof { return wire.Proof{Boot: "boot of " + h.IP, NetNS: "net:[1]"} }
+
+// Pause freezes the host's clock and sockets. Goroutines and Go timers keep running.
+func (h Host) Pause() {
+	h.Clock.Stop()
+	h.Net.Freeze(h.IP)
+}
+
+// Resume ends Pause. The clock jumps forward before the first message arrives.
+func (h Host) Resume() {
+	h.Clock.Resume()
+	h.Net.Thaw(h.IP)
+}
+
+// NewInstance returns the network for the next run of the process.
+func (h Host) NewInstance() *Instance { return &Instance{Network: h.Net.Host(h.IP)} }
+
+// Kill is the part of a crash that peers notice. The caller then closes the process's Cluster.
+func (h Host) Kill(in *Instance) {
+	in.Stop()
+	h.Net.CloseHost(h.IP)
+}
+
+// Instance is the network of one run of a process.
+type Instance struct {
+	mux.Network
+	stopped atomic.Bool
+	dials   atomic.Int64
+}
+
+// Stop makes all later dials fail, so goroutines that are still stopping reach no peer.
+func (in *Instance) Stop() { in.stopped.Store(true) }
+
+// Stopped reports whether Stop was called.
+func (in *Instance) Stopped() bool { return in.stopped.Load() }
+
+// Dials returns the number of attempts to dial.
+func (in *Instance) Dials() int64 { return in.dials.Load() }
+
+// Dial implements mux.Network.
+func (in *Instance) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	if in.Stopped() {
+		return nil, net.ErrClosed
+	}
+	in.dials.Add(1)
+	return in.Network.Dial(ctx, addr)
+}
+
+// Logger returns a logger that writes to l until Stop. It returns nil if l is nil.
+func (in *Instance) Logger(l *slog.Logger) *slog.Logger {
+	if l == nil {
+		return nil
+	}
+	return slog.New(instanceHandler{l.Handler(), in})
+}
+
+type instanceHandler struct {
+	slog.Handler
+	instance *Instance
+}
+
+func (h instanceHandler) Handle(ctx context.Context, r slog.Record) error {
+	if h.instance.Stopped() {
+		return nil
+	}
+	return h.Handler.Handle(ctx, r)
+}
+
+func (h instanceHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return instanceHandler{h.Handler.WithAttrs(attrs), h.instance}
+}

@@ -1,8 +1,0 @@
-//go:build unix && !linux
-
-package proctest
-
-import "testing"
-
-// threeInNamespaces returns nil: only Linux has network namespaces.
-func threeInNamespaces(*testing.T, bool) *fleet { return nil }

@@ -1,0 +1,246 @@
+// Package discovery resolves configured peers to addresses that can be dialed, and reads peers
+// files.
+package discovery
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+)
+
+// Bounds of Resolve. The peers come from user code, and a name may have any number of records.
+const (
+	MaxPeers   = 4096 // peers in the input
+	MaxAddrs   = 8192 // addresses in the result
+	maxLookups = 16   // concurrent lookups
+	maxTargets = 4096 // service targets that one call resolves
+	maxPorts   = 64   // ports per target
+	maxPerHost = 64   // addresses per target, which is a single host
+	maxFaults  = 16   // errors of each kind that are reported in full
+)
+
+// Resolver looks up names. *net.Resolver implements it.
+type Resolver interface {
+	LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error)
+	LookupSRV(ctx context.Context, service, proto, name string) (cname string, targets []*net.SRV, err error)
+}
+
+// Resolve returns the IP:port addresses of peers, in order, without duplicates and without the
+// addresses in self. A peer is an IP:port, a name with a port, or a service name. A name may
+// resolve to many processes with the same port. For a service, Resolve uses all SRV records, and
+// ignores priority and weight.
+//
+// Lookups run concurrently. A nil resolver means the system's resolver. If a peer is invalid or
+// does not resolve before ctx ends, Resolve returns the other addresses together with an error.
+func Resolve(ctx context.Context, peers []string, resolver Resolver, self ...string) ([]string, error) {
+	if resolver == nil {
+		resolver = net.DefaultResolver
+	}
+	var f faults
+	if len(peers) > MaxPeers {
+		f.add(fmt.Errorf("%d peers, only the first %d are used", len(peers), MaxPeers))
+		peers = peers[:MaxPeers]
+	}
+	s := &search{resolver: resolver, slots: make(chan struct{}, maxLookups)}
+	found := make([][]netip.AddrPort, len(peers))
+	failed := make([]error, len(peers))
+	var wg sync.WaitGroup
+	for i, peer := range peers {
+		if ap, err := netip.ParseAddrPort(peer); err == nil && Dialable(peer) == nil {
+			// Start no goroutine: callers often pass thousands of IP addresses.
+			found[i] = []netip.AddrPort{netip.AddrPortFrom(ap.Addr().Unmap(), ap.Port())}
+			continue
+		}
+		wg.Go(func() { // ends with its lookups
+			found[i], failed[i] = s.peer(ctx, peer)
+		})
+	}
+	wg.Wait()
+
+	seen := make(map[netip.AddrPort]bool, len(self)+len(peers))
+	for _, s := range self {
+		if ap, err := netip.ParseAddrPort(s); err == nil {
+			seen[netip.AddrPortFrom(ap.Addr().Unmap(), ap.Port())] = true
+		}
+	}
+	var addrs []string
+	for i := range peers {
+		if failed[i] != nil {
+			f.add(fmt.Errorf("peer %q: %w", peers[i], failed[i]))
+		}
+		for _, ap := range found[i] {
+			if !seen[ap] && len(addrs) < MaxAddrs {
+				seen[ap] = true
+				addrs = append(addrs, ap.String())
+			}
+		}
+	}
+	return addrs, f.err("peers")
+}
+
+// Addresses returns the result of Resolve without any lookup. ok is false unless all peers are
+// valid IP:port addresses.
+func Addresses(peers []string) (addrs []string, ok bool) {
+	for _, peer := range peers {
+		if _, err := netip.ParseAddrPort(peer); err != nil || Check(peer) != nil {
+			return nil, false
+		}
+	}
+	addrs, err := Resolve(context.Background(), peers, nil)
+	return addrs, err == nil
+}
+
+// faults keeps the first maxFaults errors and counts the rest.
+type faults struct {
+	named []error
+	more  int
+}
+
+func (f *faults) add(err error) {
+	switch {
+	case err == nil:
+	case len(f.named) < maxFaults:
+		f.named = append(f.named, err)
+	default:
+		f.more++
+	}
+}
+
+// err joins the errors. The argument what is the noun for the count of omitted errors.
+func (f *faults) err(what string) error {
+	if f.more == 0 {
+		return errors.Join(f.named...)
+	}
+	return errors.Join(errors.Join(f.named...), fmt.Errorf("and %d more %s", f.more, what))
+}
+
+// search is the state of one Resolve call.
+type search struct {
+	resolver Resolver
+	slots    chan struct{} // cap maxLookups: held during a lookup
+	targets  atomic.Int64  // counts targets, including those beyond maxTargets
+}
+
+func (s *search) peer(ctx context.Context, peer string) ([]netip.AddrPort, error) {
+	if err := Check(peer); err != nil {
+		return nil, err
+	}
+	if isService(peer) {
+		return s.service(ctx, peer)
+	}
+	host, port, err := SplitAddr(peer)
+	if err != nil {
+		return nil, err
+	}
+	ips, err := s.addrs(ctx, host, MaxAddrs)
+	return join(ips, []uint16{uint16(port)}), err
+}
+
+// service returns the addresses from the SRV records of name. A target may fail to resolve, for
+// example if its process has just ended. service then returns the other addresses together with an
+// error.
+func (s *search) service(ctx context.Context, name string) ([]netip.AddrPort, error) {
+	records, err := s.records(ctx, name)
+	var f faults
+	f.add(err)
+	ports := map[string][]uint16{} // by target
+	var hosts []string
+	for _, r := range records {
+		switch known := ports[r.Target]; {
+		case r.Target == "." || r.Target == "": // RFC 2782: the service is not available
+		case r.Port == 0:
+			f.add(fmt.Errorf("its target %q has port 0", r.Target))
+		case len(known) < maxPorts:
+			if known == nil {
+				hosts = append(hosts, r.Target)
+			}
+			ports[r.Target] = append(known, r.Port)
+		}
+	}
+	if len(hosts) == 0 && len(f.named) == 0 {
+		f.add(errors.New("the service has no processes"))
+	}
+	before := s.targets.Add(int64(len(hosts))) - int64(len(hosts))
+	if room := max(0, maxTargets-before); room < int64(len(hosts)) {
+		f.add(fmt.Errorf("the service has %d targets; across all services, only %d are looked up", len(hosts), maxTargets))
+		hosts = hosts[:room]
+	}
+	found := make([][]netip.AddrPort, len(hosts))
+	failed := make([]error, len(hosts))
+	var wg sync.WaitGroup
+	for i, host := range hosts {
+		wg.Go(func() { // ends with its lookup
+			var ips []netip.Addr
+			ips, failed[i] = s.addrs(ctx, host, maxPerHost)
+			found[i] = join(ips, ports[host])
+		})
+	}
+	wg.Wait()
+	for i, host := range hosts {
+		if failed[i] != nil {
+			f.add(fmt.Errorf("its target %q: %w", host, failed[i]))
+		}
+	}
+	all := slices.Concat(found...)
+	slices.SortFunc(all, netip.AddrPort.Compare) // resolvers shuffle
+	return all, f.err("of its targets")
+}
+
+// records returns the SRV records of name. If some are malformed, it returns the others together
+// with an error.
+func (s *search) records(ctx context.Context, name string) ([]*net.SRV, error) {
+	if err := s.acquire(ctx); err != nil {
+		return nil, err
+	}
+	defer s.release()
+	_, records, err := s.resolver.LookupSRV(ctx, "", "", name)
+	return records, err
+}
+
+// addrs returns at most limit addresses of host.
+func (s *search) addrs(ctx context.Context, host string, limit int) ([]netip.Addr, error) {
+	if a, err := netip.ParseAddr(host); err == nil {
+		return []netip.Addr{a.Unmap()}, nil
+	}
+	if err := s.acquire(ctx); err != nil {
+		return nil, err
+	}
+	defer s.release()
+	ips, err := s.resolver.LookupNetIP(ctx, "ip", host)
+	if err != nil {
+		return nil, err
+	}
+	if len(ips) == 0 {
+		return nil, errors.New("the name has no addresses")
+	}
+	slices.SortFunc(ips, netip.Addr.Compare) // resolvers shuffle
+	return ips[:min(len(ips), limit)], nil
+}
+
+// acquire waits for a lookup slot until ctx ends. IP addresses need no slot, so Resolve returns
+// them even if all lookups hang.
+func (s *search) acquire(ctx context.Context) error {
+	select {
+	case s.slots <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("not looked up: %w", ctx.Err())
+	}
+}
+
+func (s *search) release() { <-s.slots }
+
+func join(ips []netip.Addr, ports []uint16) []netip.AddrPort {
+	var all []netip.AddrPort
+	for _, ip := range ips {
+		for _, port := range ports {
+			all = append(all, netip.AddrPortFrom(ip.Unmap(), port))
+		}
+	}
+	return all
+}

@@ -1,0 +1,53 @@
+package cluster_test
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"runtime"
+	"strconv"
+	"testing"
+
+	"github.com/godistlock/distlock/tests/harness/fixture"
+)
+
+// children maps each value of childEnv to the function that a child process runs.
+var children = map[string]func() error{
+	"quiet": quietChild,
+}
+
+const childEnv = "DISTLOCK_TEST_CHILD"
+
+func minParallel() int {
+	if fixture.Race { // eight clusters would starve each other on two processors
+		return 4
+	}
+	return 8
+}
+
+func TestMain(m *testing.M) {
+	what := os.Getenv(childEnv)
+	if what == "" {
+		// Most parallel tests here wait for timers, so more of them can run than there are processors.
+		// Tests that measure time or memory are not parallel. A -parallel flag overrides this default.
+		flag.Set("test.parallel", strconv.Itoa(max(minParallel(), runtime.GOMAXPROCS(0))))
+		os.Exit(m.Run())
+	}
+	if err := children[what](); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+}
+
+// child returns a command that runs children[what] with additional environment variables.
+func child(t testing.TB, what string, env ...string) *exec.Cmd {
+	t.Helper()
+	exe, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.CommandContext(t.Context(), exe)
+	cmd.Env = append(append(os.Environ(), childEnv+"="+what), env...)
+	return cmd
+}

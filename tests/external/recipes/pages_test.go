@@ -1,0 +1,37 @@
+package recipes
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/godistlock/distlock/tests/external/recipes/proof"
+)
+
+func TestPagesShowTheTestedCode(t *testing.T) {
+	files, _ := filepath.Glob("*/recipe_test.go")
+	if len(files) == 0 {
+		t.Fatal("found no recipes")
+	}
+	goBlock := regexp.MustCompile("(?s)```go\n(.*?)```")
+	for _, file := range files {
+		page := "../../docs/fencing/" + filepath.Dir(file) + ".md"
+		blocks := goBlock.FindAllStringSubmatch(unindented(t, page), -1)
+		if len(blocks) == 0 {
+			t.Errorf("%s shows no code", page)
+		}
+		for _, block := range blocks {
+			if !strings.Contains(unindented(t, file), block[1]) {
+				t.Errorf("%s shows code that is not in %s:\n%s", page, file, block[1])
+			}
+		}
+	}
+}
+
+func unindented(t *testing.T, file string) string {
+	text, err := os.ReadFile(file)
+	proof.Must(t, err)
+	return strings.ReplaceAll(string(text), "\t", "")
+}

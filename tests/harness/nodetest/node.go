@@ -1,0 +1,171 @@
+package nodetest
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock/internal/leader"
+	"github.com/godistlock/distlock/internal/node"
+	"github.com/godistlock/distlock/internal/replica"
+	"github.com/godistlock/distlock/internal/replica/store"
+	"github.com/godistlock/distlock/internal/state"
+	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/harness/fakelog"
+)
+
+// Node is a running node with access to its parts.
+type Node struct {
+	*node.Node
+	node.Parts
+
+	log atomic.Pointer[store.Store] // nil until Raft starts
+}
+
+// Config returns the configuration of a node on a new port. The node finds its peers at addrs,
+// which may be nil. The test fails if the node fails.
+func Config(t *testing.T, name string, addrs func() []string) state.Config {
+	t.Helper()
+	network, bind := newHost(t)
+	l, p, err := network.Listen(bind)
+	if err != nil {
+		t.Fatal(err)
+	}
+	addr := l.Addr().String()
+	return state.Config{
+		Name: name, Group: "g", Instance: wire.NewUUID(), Addr: addr, Listener: l, Packets: p, Dial: network.Dial,
+		Expect: 1, Voters: 1, MayVote: true, Loopback: true, SelfAddr: addr,
+		Seeds: func(context.Context) ([]string, error) {
+			if addrs == nil {
+				return nil, nil
+			}
+			return slices.DeleteFunc(slices.Clone(addrs()), func(a string) bool { return a == addr }), nil
+		},
+		Logger: slog.New(slog.DiscardHandler), Failed: func(err error) { t.Errorf("%s failed: %v", name, err) },
+	}
+}
+
+// Start starts a node and closes it when the test ends.
+func Start(t *testing.T, c state.Config) *Node {
+	t.Helper()
+	n, wrap := &Node{}, c.Hooks.Store
+	c.Hooks.Store = func(s store.Store) store.Store {
+		if wrap != nil {
+			s = wrap(s)
+		}
+		n.log.Store(&s)
+		return s
+	}
+	started, err := node.Start(c)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { started.Close() })
+	n.Node, n.Parts = started, started.Parts()
+	return n
+}
+
+// StartAlone starts a node that forms a cluster by itself. The channel receives its failure.
+func StartAlone(t *testing.T, hooks replica.Hooks) (*Node, chan error) {
+	t.Helper()
+	failed := make(chan error, 1)
+	c := Config(t, "m", nil)
+	c.Alone, c.Hooks, c.Failed = true, hooks, func(err error) { failed <- err }
+	return Start(t, c), failed
+}
+
+// Log returns the store of n's Raft log. The node must run Raft.
+func (n *Node) Log() store.Store { return *n.log.Load() }
+
+// Names returns the bound names in n's state by server, or nil if n has no state.
+func (n *Node) Names() map[wire.UUID]string {
+	fsm := n.Local.FSM.Load()
+	if fsm == nil {
+		return nil
+	}
+	out := make(map[wire.UUID]string)
+	for _, b := range fsm.Bindings().All() {
+		out[b.Server] = b.Name
+	}
+	return out
+}
+
+// OpenSession connects n to the leader and creates a session that reports to sink.
+func (n *Node) OpenSession(t *testing.T, sink *fakelog.Sink) (submit func(ops ...wire.Op)) {
+	t.Helper()
+	k, err := n.ConnectLeader(t.Context(), sink)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(k.Close)
+	r, err := k.Create(t.Context(), wire.CreateSession{Nonce: wire.NewUUID(), Name: n.Local.Config.Name, Server: n.Local.ServerID(), Instance: n.Local.Config.Instance})
+	if err != nil || r.Code != wire.CodeOK {
+		t.Fatalf("create: %+v, %v", r, err)
+	}
+	if err := k.Attach(r.Session); err != nil {
+		t.Fatal(err)
+	}
+	return func(ops ...wire.Op) {
+		if err := k.Submit(r.Session, ops); err != nil {
+			t.Errorf("submit: %v", err)
+		}
+	}
+}
+
+// Request returns the operation that requests a lock with options a.
+func Request(seq uint64, a wire.RequestOptions) wire.Op {
+	return wire.Op{Kind: wire.OpRequest, Seq: seq, Options: &a}
+}
+
+// Await waits until cond returns true. It fails the test after a minute.
+func Await(t *testing.T, n *Node, what string, cond func() bool) {
+	t.Helper()
+	deadline := time.NewTimer(time.Minute)
+	defer deadline.Stop()
+	poll := time.NewTicker(10 * time.Millisecond) // the node does not signal every change
+	defer poll.Stop()
+	for {
+		changed := n.Changed()
+		if cond() {
+			return
+		}
+		select {
+		case <-changed:
+		case <-poll.C:
+		case <-deadline.C:
+			t.Fatalf("%s: not within a minute", what)
+		}
+	}
+}
+
+// AwaitTerm waits until n leads an open cluster, and returns its leadership term.
+func AwaitTerm(t *testing.T, n *Node) *leader.Term {
+	t.Helper()
+	deadline := time.NewTimer(30 * time.Second)
+	defer deadline.Stop()
+	for {
+		changed := n.Changed()
+		if l := n.Local.Term.Load(); l != nil && l.IsReady() && n.Open() {
+			return l
+		}
+		select {
+		case <-changed:
+		case <-deadline.C:
+			t.Fatal("the node does not become the leader")
+		}
+	}
+}
+
+// AwaitNames waits until n's state binds exactly the nodes of f to their names.
+func AwaitNames(t *testing.T, n *Node, f Fleet) {
+	t.Helper()
+	want := make(map[wire.UUID]string)
+	for _, m := range f {
+		want[m.Server()] = m.Local.Config.Name
+	}
+	Await(t, n, "the bound names at "+n.Local.Config.Name+" are "+fmt.Sprint(want), func() bool { return fmt.Sprint(n.Names()) == fmt.Sprint(want) })
+}

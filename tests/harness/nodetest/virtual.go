@@ -1,0 +1,44 @@
+package nodetest
+
+import (
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/godistlock/distlock/internal/sim/simnet"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
+	"github.com/godistlock/distlock/internal/transport/mux"
+)
+
+// virtualNet is the network of one test in virtual time.
+type virtualNet struct {
+	*simnet.Net
+	hosts atomic.Int32
+}
+
+var virtualNets sync.Map // maps the *testing.T of each running Virtual call to its *virtualNet
+
+// Virtual runs f in virtual time. Inside f, Config puts each node on a simulated host.
+//
+// Use Virtual if a test has short time limits or needs the leader to stay the same. In real time, a
+// stall of the machine can cause an election.
+func Virtual(t *testing.T, f func(*testing.T)) {
+	t.Helper()
+	virtualtime.Test(t, func(t *testing.T) {
+		virtualNets.Store(t, &virtualNet{Net: simnet.New(1)})
+		defer virtualNets.Delete(t)
+		f(t)
+	})
+}
+
+// newHost returns the network and the address on which a new node of t listens.
+func newHost(t *testing.T) (network mux.Network, bind string) {
+	v, _ := virtualNets.Load(t)
+	n, ok := v.(*virtualNet)
+	if !ok {
+		return mux.System(), "127.0.0.1:0"
+	}
+	ip := fmt.Sprintf("10.0.0.%d", n.hosts.Add(1))
+	return n.Host(ip), ip + ":7950"
+}

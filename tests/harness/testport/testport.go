@@ -1,0 +1,55 @@
+// Package testport reserves loopback ports for the duration of a test.
+package testport
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"testing"
+
+	"github.com/godistlock/distlock/internal/transport/mux"
+)
+
+// Range is the range of ports from Low up to, but not including, High.
+type Range struct{ Low, High int }
+
+// Packages are tested concurrently in separate processes, so each package has its own range. All
+// ranges are below the ephemeral ports. A restarted process therefore finds its port free, and a
+// dial to a closed port cannot connect to itself. The programs bench (6000 to 10000),
+// bench/peers (5000 to 6000), examples/shop (2000 to 3000), examples/jobs (4000 to 5000)
+// and examples/demo (11000 to 13000) pick their own ports. The tests of cmd/distlock-convert and
+// tests/compat run one after the other, and share 3000 to 4000.
+var (
+	HTTPExample = Range{10000, 11000}
+	Distlock    = Range{13000, 28000}
+	Proctest    = Range{28000, 32000}
+)
+
+var taken sync.Map // addresses reserved by running tests
+
+// Pick returns n loopback addresses in r whose port is free for TCP and UDP. No other test of this
+// process gets them until t ends. Otherwise, another test's process could answer in place of a
+// process that is meant to be down.
+func (r Range) Pick(t testing.TB, n int) []string {
+	t.Helper()
+	var out []string
+	for tries := 0; len(out) < n; tries++ {
+		if tries > 100*(n+10) {
+			t.Fatalf("no %d ports from %d to %d are free for TCP and UDP", n, r.Low, r.High)
+		}
+		addr := fmt.Sprintf("127.0.0.1:%d", r.Low+rand.N(r.High-r.Low))
+		if _, had := taken.LoadOrStore(addr, true); had {
+			continue
+		}
+		tcp, udp, err := mux.System().Listen(addr)
+		if err != nil {
+			taken.Delete(addr)
+			continue
+		}
+		tcp.Close()
+		udp.Close()
+		t.Cleanup(func() { taken.Delete(addr) })
+		out = append(out, addr)
+	}
+	return out
+}

@@ -1,0 +1,265 @@
+package lint_test
+
+import (
+	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"io/fs"
+	"maps"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+const module = "github.com/godistlock/distlock"
+
+// layers lists the packages from the bottom up. A package imports only from lower layers.
+var layers = [][]string{
+	{"internal/wire", "internal/dashboard/diagnose", "internal/base", "internal/base", "internal/base", "internal/metrics", "internal/transport/discovery"},
+	{
+		"internal/transport/mux", "internal/transport/tls", "internal/gossip/filter", "internal/base", "internal/observe",
+		"internal/fault", "internal/transport/discovery", "internal/guard", "internal/sqlfence", "internal/dashboard", "internal/metrics/catalog",
+		"internal/replica/store/wal",
+	},
+	{
+		"internal/transport/rpc", "internal/gossip", "internal/gossip/packetconn", "internal/replica/store",
+		"internal/bootstrap/protocol", "internal/membership/planner", "internal/shards", "raftfsm",
+	},
+	{"internal/replica", "internal/peers"},
+	{"internal/leader"},
+	{"internal/state"},
+	{"internal/grace"},
+	{"internal/recovery", "internal/client"},
+	{"internal/membership"},
+	{"internal/bootstrap"},
+	{"internal/overview"},
+	{"internal/node", "internal/session"},
+	{"internal/testhook", "internal/jobs", "internal/config"},
+	{"."},
+	{"distlocktest", "cmd/distlock", "examples/demo", "examples/http", "examples/jobs"},
+}
+
+// groupless packages must not depend on the Raft group, so that a process can later run several.
+var (
+	groupless = regexp.MustCompile(`^internal/(peers|gossip|transport|session)(/|$)`)
+	ofGroup   = regexp.MustCompile(`^(raftfsm|internal/(raftstore|replica|leader|state|grace|recovery|client|membership|bootstrap))(/|$)`)
+)
+
+// testOnly packages may import any package. Of the library, only distlocktest may import them.
+var testOnly = regexp.MustCompile(`^internal/(test|bench|lint|dashboard/browser)(/|$)`)
+
+// pure packages always give the same output for the same input. They use no clock, I/O, goroutine
+// or randomness. Of this module they import only wire.
+var pure = []string{"raftfsm", "internal/dashboard/diagnose", "internal/bootstrap/protocol", "internal/membership/planner", "internal/shards"}
+
+var impure = []string{
+	"context", "crypto/rand", "log", "log/slog", "math/rand", "math/rand/v2", "net", "net/http", "os", "os/exec", "os/signal", "runtime", "syscall",
+	"time.After", "time.AfterFunc", "time.NewTicker", "time.NewTimer", "time.Now", "time.Since", "time.Sleep", "time.Tick", "time.Until",
+	module + "/internal/wire.NewUUID",
+}
+
+// importers lists the only packages that may import each dependency.
+var importers = map[string][]string{
+	"github.com/hashicorp/raft": {
+		"raftfsm", "internal/replica/store", "internal/replica", "internal/leader", "internal/membership", "internal/bootstrap", "internal/node",
+	},
+	"github.com/hashicorp/memberlist":            {"internal/gossip", "internal/gossip/filter"},
+	"github.com/hashicorp/go-hclog":              {"internal/base", "internal/replica/store", "internal/replica"},
+	"github.com/vmihailenco/msgpack/v5":          {"internal/wire", "internal/gossip/filter"},
+	"github.com/vmihailenco/msgpack/v5/msgpcode": {"internal/replica/store"},
+	"github.com/google/btree":                    {"raftfsm"},
+	"golang.org/x/sys/unix":                      {"internal/base", "internal/replica/store", "examples/demo"},
+	"golang.org/x/sys/windows":                   {"internal/replica/store", "examples/demo"},
+	"github.com/anishathalye/porcupine":          {},
+	"pgregory.net/rapid":                         {},
+}
+
+func TestImportsPointDownward(t *testing.T) {
+	pkgs := readPackages(t, repository)
+	if len(pkgs) < 5 {
+		t.Fatalf("only %d packages found: this test looks in the wrong place", len(pkgs))
+	}
+	for _, fault := range checkImports(pkgs) {
+		t.Error(fault)
+	}
+}
+
+func TestWrongImportsAreFound(t *testing.T) {
+	for _, c := range []struct {
+		pkg   string
+		uses  string
+		fault string
+	}{
+		{"internal/wire", module + "/internal/transport/mux", "upward"},
+		{"internal/transport/mux", module + "/internal/fault", "upward"},
+		{"internal/node", module, "upward"},
+		{"internal/leader", module + "/internal/state", "upward"},
+		{"internal/peers", module + "/raftfsm", "Raft group"},
+		{"internal/node", module + "/internal/sim/simnet", "only tests"},
+		{"raftfsm", module + "/internal/transport/mux", "pure"},
+		{"raftfsm", module + "/internal/base", "pure"},
+		{"internal/membership/planner", "time.Now", "pure"},
+		{"internal/bootstrap/protocol", "go statement", "pure"},
+		{"internal/bootstrap/protocol", "net", "pure"},
+		{"examples/http", module + "/internal/transport/discovery", "public"},
+		{"internal/node", "github.com/hashicorp/memberlist", "may import"},
+		{"internal/node", "pgregory.net/rapid", "may import"},
+		{"internal/attic", "fmt", "no layer"},
+		{"internal/node", module + "/internal/attic", "no layer"},
+	} {
+		faults := checkImports(map[string]map[string]string{c.pkg: {c.uses: "x.go:1"}})
+		if len(faults) != 1 || !strings.Contains(faults[0], c.fault) {
+			t.Errorf("%s uses %s: got %q; want one fault that says %q", c.pkg, c.uses, faults, c.fault)
+		}
+	}
+	for pkg, use := range map[string]string{
+		"internal/transport/mux": module + "/internal/wire", ".": module + "/internal/node", "raftfsm": module + "/internal/wire", "internal/gossip": "time.Now",
+		"examples/demo": module, "internal/sim/simnet": module + "/internal/transport/mux", "internal/membership/planner": "time",
+	} {
+		if faults := checkImports(map[string]map[string]string{pkg: {use: "x.go:1"}}); len(faults) > 0 {
+			t.Errorf("%s uses %s: got %q; want no fault", pkg, use, faults)
+		}
+	}
+}
+
+// checkImports returns the violations in pkgs. For each package, pkgs maps a use to its position. A
+// use is an import path, "path.Name" or "go statement".
+func checkImports(pkgs map[string]map[string]string) []string {
+	var faults []string
+	for _, pkg := range slices.Sorted(maps.Keys(pkgs)) {
+		for _, use := range slices.Sorted(maps.Keys(pkgs[pkg])) {
+			if why := checkUse(pkg, use); why != "" {
+				faults = append(faults, fmt.Sprintf("%s: %s uses %s: %s", pkgs[pkg][use], pkg, use, why))
+			}
+		}
+	}
+	return faults
+}
+
+func checkUse(pkg, use string) string {
+	from, known := layerOf(pkg)
+	isTest := testOnly.MatchString(pkg)
+	if !known && !isTest {
+		return "the package has no layer: add it to imports_test.go and docs/architecture.md"
+	}
+	isPure := slices.Contains(pure, pkg)
+	if isPure && (slices.Contains(impure, use) || use == "go statement") {
+		return "the package is pure"
+	}
+	if users, ours := importers[use]; ours && !slices.Contains(users, pkg) && !isTest {
+		return fmt.Sprintf("only %v may import it", users)
+	}
+	target, inside := strings.CutPrefix(use, module)
+	// A name of the package, not the package.
+	if !inside || target != "" && strings.Contains(path.Base(target), ".") {
+		return ""
+	}
+	if target = strings.TrimPrefix(target, "/"); target == "" {
+		target = "."
+	}
+	to, known := layerOf(target)
+	switch {
+	case isTest, pkg == "distlocktest" && strings.HasPrefix(target, "internal/test/"):
+		return ""
+	case testOnly.MatchString(target):
+		return "only tests may"
+	case !known:
+		return "the package used has no layer: add it to imports_test.go and docs/architecture.md"
+	case isPure && target != "internal/wire":
+		return "the package is pure and imports wire only"
+	case strings.HasPrefix(pkg, "examples/") && target != ".":
+		return "an example shows the public surface only"
+	case groupless.MatchString(pkg) && ofGroup.MatchString(target):
+		return "the package must not depend on the Raft group"
+	case to >= from:
+		return "the import points upward or sideways"
+	}
+	return ""
+}
+
+func layerOf(pkg string) (int, bool) {
+	for i, pkgs := range layers {
+		if slices.Contains(pkgs, pkg) {
+			return i, true
+		}
+	}
+	return 0, false
+}
+
+// readPackages returns the uses of each package, for all systems. It skips tests and other modules.
+func readPackages(t *testing.T, tree fs.FS) map[string]map[string]string {
+	t.Helper()
+	pkgs := map[string]map[string]string{}
+	err := fs.WalkDir(tree, ".", func(p string, d fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		if d.IsDir() {
+			if name := d.Name(); p != "." && (strings.HasPrefix(name, ".") || name == "testdata" || isModule(tree, p)) {
+				return fs.SkipDir
+			}
+			return nil
+		}
+		if path.Ext(p) != ".go" || strings.HasSuffix(p, "_test.go") {
+			return nil
+		}
+		pkg := path.Dir(p)
+		if pkgs[pkg] == nil {
+			pkgs[pkg] = map[string]string{}
+		}
+		return readUses(tree, p, pkgs[pkg])
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return pkgs
+}
+
+func isModule(tree fs.FS, dir string) bool {
+	_, err := fs.Stat(tree, path.Join(dir, "go.mod"))
+	return err == nil
+}
+
+// readUses adds the imports, imported names and go statements of a file to uses.
+func readUses(tree fs.FS, file string, uses map[string]string) error {
+	src, err := fs.ReadFile(tree, file)
+	if err != nil {
+		return err
+	}
+	set := token.NewFileSet()
+	f, err := parser.ParseFile(set, filepath.FromSlash(file), src, parser.SkipObjectResolution)
+	if err != nil {
+		return err
+	}
+	at := func(n ast.Node) string { return set.Position(n.Pos()).String() }
+	imported := map[string]string{} // by the name used in the file
+	for _, s := range f.Imports {
+		p, err := strconv.Unquote(s.Path.Value)
+		if err != nil {
+			return err
+		}
+		name := path.Base(p)
+		if s.Name != nil {
+			name = s.Name.Name
+		}
+		imported[name] = p
+		uses[p] = at(s)
+	}
+	ast.Inspect(f, func(n ast.Node) bool {
+		switch n := n.(type) {
+		case *ast.GoStmt:
+			uses["go statement"] = at(n)
+		case *ast.SelectorExpr:
+			if x, ok := n.X.(*ast.Ident); ok && imported[x.Name] != "" {
+				uses[imported[x.Name]+"."+n.Sel.Name] = at(n)
+			}
+		}
+		return true
+	})
+	return nil
+}

@@ -1,0 +1,39 @@
+//go:build unix
+
+package process
+
+import (
+	"net"
+	"runtime"
+	"testing"
+)
+
+// A member that may open 1,024 files is dialed 2,000 times from outside. The web server in the same
+// process answers all the time.
+func TestWebServerOutlivesDialsFromOutside(t *testing.T) {
+	parallelIfShort(t)
+	f := newFleet(t, 1, false, sessionTTL)
+	f.members[0].web = freeAddrs(t, 1)[0]
+	f.environment = customLoopback{func(_ *member, cfg *config) { cfg.Secret, cfg.Files = floodSecret, 1024 }}
+	f.start(f.members...)
+	for i := range 2000 {
+		d := net.Dialer{Timeout: waitTimeout}
+		if runtime.GOOS == "linux" { // other systems have one loopback address
+			d.LocalAddr = &net.TCPAddr{IP: net.IPv4(127, 0, 0, byte(2+i%200))}
+		}
+		c, err := d.DialContext(t.Context(), "tcp", f.members[0].addr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		// Send the first byte of TLS, because Linux would keep a silent connection in the kernel. The
+		// member may already have closed the connection.
+		_, _ = c.Write([]byte{22})
+		if i%100 != 99 {
+			continue
+		}
+		if err := f.members[0].readyz(); err != nil {
+			t.Fatalf("after %d dials: %v", i+1, err)
+		}
+	}
+}

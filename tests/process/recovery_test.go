@@ -1,0 +1,105 @@
+//go:build unix
+
+package process
+
+import (
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// recoveryGoal bounds the time from the restart of the missing processes to the first lock.
+const recoveryGoal = 3 * time.Second
+
+// TestMajorityKilled kills two of three in-memory voters at once, and restarts them with the same
+// names and addresses. A new cluster forms.
+func TestMajorityKilled(t *testing.T) {
+	parallelIfShort(t)
+	f := startThree(t, false)
+	var served []time.Duration
+	for round := range rounds(2, 20) {
+		f.voters(3)
+		f.load(someLoad)
+		f.progress(20)
+		survivor := f.members[round%3]
+		lost := f.others(survivor)
+		f.excuse(survivor)
+		killAll(lost)
+		began := now()
+		f.start(lost...)
+		served = append(served, time.Duration(f.nextGrant(f.members, round)-began))
+	}
+	f.stopLoad()
+	f.verify()
+	reportRecovery(t, "two of three killed", served)
+}
+
+// TestAllRestartGracefully sends SIGTERM to all processes at once, and starts them again as they
+// end.
+func TestAllRestartGracefully(t *testing.T) {
+	for name, durable := range map[string]bool{"memory": false, "durable": true} {
+		t.Run(name, func(t *testing.T) {
+			parallelIfShort(t)
+			f := startThree(t, durable)
+			var served []time.Duration
+			for round := range rounds(2, 25) {
+				f.voters(3)
+				f.load(someLoad)
+				f.progress(20)
+				f.stopLoad()
+				for _, m := range f.members {
+					m.expectExit()
+				}
+				told := now()
+				for _, m := range f.members {
+					m.signal(syscall.SIGTERM)
+				}
+				for _, m := range f.members {
+					if _, err := m.ended(told); err != nil {
+						t.Fatal(err)
+					}
+				}
+				began := now()
+				f.start(f.members...)
+				served = append(served, time.Duration(f.nextGrant(f.members, round)-began))
+			}
+			f.verify()
+			reportRecovery(t, "graceful restart of all", served)
+		})
+	}
+}
+
+// startThree starts three processes that restart in place, and handle SIGTERM as an application
+// does. With DISTLOCK_NETNS (make restarts) each has a network namespace.
+func startThree(t *testing.T, durable bool) (f *fleet) {
+	t.Helper()
+	if f = threeInNamespaces(t, durable); f == nil {
+		f = newFleet(t, 3, durable, sessionTTL)
+		for i, web := range freeAddrs(t, 3) {
+			f.members[i].web = web
+		}
+	}
+	f.start(f.members...)
+	return f
+}
+
+func killAll(members []*member) {
+	var kills sync.WaitGroup
+	for _, m := range members {
+		kills.Go(func() { m.kill() })
+	}
+	kills.Wait()
+}
+
+func reportRecovery(t *testing.T, what string, served []time.Duration) {
+	t.Helper()
+	var most time.Duration
+	for _, took := range served {
+		most = max(most, took)
+	}
+	t.Logf("%s %d times: the first lock came at most %v after the restart", what, len(served), most)
+	if chaos && most > recoveryGoal {
+		t.Errorf("the first lock should come within %v", recoveryGoal)
+	}
+}

@@ -1,0 +1,189 @@
+package simulation_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/testhook"
+	"github.com/godistlock/distlock/tests/harness/fixture"
+)
+
+// A partition separates two voters from the other three processes. Those three restart in memory
+// and bootstrap a second cluster, because Expect is three. The partition heals during its grace
+// period. The second cluster has granted nothing yet, so it yields to the first.
+func TestVirtualANewClusterYields(t *testing.T) {
+	virtual(t, 2, func(w *world) {
+		w.add(5, func(m *member) { m.cfg.SessionTTL = fixture.DefaultSessionTTL })
+		w.startVoters(3)
+		var voters, rest []*member
+		for _, m := range w.members {
+			if m.cluster().Status().Role == distlock.Voter && len(voters) < 2 {
+				voters = append(voters, m)
+			} else {
+				rest = append(rest, m)
+			}
+		}
+		cluster, _ := testhook.Inspect(voters[0].cluster()).Node.Cluster()
+		w.net.Partition([]string{voters[0].ip, voters[1].ip})
+		time.Sleep(3 * time.Second)
+		held := voters[0].lock("k")
+		for _, m := range rest {
+			m.crash()
+		}
+		for _, m := range rest {
+			m.begin()
+		}
+		time.Sleep(2*time.Second + time.Duration(w.rng.IntN(7000))*time.Millisecond)
+		w.net.HealAll()
+		for _, m := range rest {
+			<-m.joining.done
+			if m.joining.err != nil {
+				w.fatalf("%s: join: %v", m.cfg.Name, m.joining.err)
+			}
+		}
+		w.within(time.Minute, "all belong to the first cluster", func() bool {
+			for _, m := range rest {
+				if now, open := testhook.Inspect(m.cluster()).Node.Cluster(); !open || now != cluster {
+					return false
+				}
+			}
+			return true
+		})
+		if err := held.Err(); err != nil {
+			w.errorf("a lock of the first cluster is lost: %v", err)
+		}
+		w.unlock(held)
+		w.recovers(20 * time.Second)
+	})
+}
+
+// All voters are on one side of the partition, so their cluster misses no voter and seldom dials.
+// The new cluster on the other side must search for the old one.
+func TestVirtualANewClusterAsksForTheOldOne(t *testing.T) {
+	virtual(t, 2, func(w *world) {
+		w.add(6, restarts, func(m *member) { m.cfg.SessionTTL, m.cfg.Expect = fixture.DefaultSessionTTL, 3 })
+		w.startVoters(3)
+		w.awaitRoles(time.Minute, 3, 2, 1)
+		held := w.leader().lock("k")
+		rest := append(w.withRole(distlock.Standby), w.withRole(distlock.Client)...)
+		w.net.Partition([]string{rest[0].ip, rest[1].ip, rest[2].ip})
+		for _, m := range rest {
+			m.crash()
+		}
+		for _, m := range rest {
+			m.begin()
+		}
+		time.Sleep(2*time.Second + randomDuration(w.rng, 7*time.Second))
+		w.net.HealAll()
+		w.within(time.Minute, "all have joined", func() bool { return len(w.running()) == 6 })
+		if _, err := rest[0].cluster().Lock(w.until(20*time.Second), "k"); err == nil {
+			w.fatalf("the key has two holders")
+		}
+		w.unlock(held)
+		w.recovers(20 * time.Second)
+	})
+}
+
+// A partition heals while three new processes bootstrap a cluster behind it. All their peers have
+// then replied, but some belong to a cluster that holds locks.
+func TestVirtualPartitionHealsDuringBootstrap(t *testing.T) {
+	virtual(t, 8, func(w *world) {
+		w.add(6, func(m *member) { m.cfg.SessionTTL, m.cfg.Expect = 4*time.Second, 3 })
+		old, rest := w.members[:3], w.members[3:]
+		for _, m := range old {
+			m.begin()
+		}
+		w.within(time.Minute, "the first cluster runs", func() bool { return len(w.running()) == 3 })
+		held := old[0].lock("k")
+		w.net.SetDelays(time.Millisecond, 0)
+		w.setRTT(old, rest, 30*time.Millisecond)
+		w.net.Partition([]string{rest[0].ip, rest[1].ip, rest[2].ip})
+		for _, m := range rest {
+			m.begin()
+		}
+		time.Sleep(time.Second + randomDuration(w.rng, 300*time.Millisecond))
+		w.net.HealAll()
+		w.within(time.Minute, "all have joined", func() bool { return len(w.running()) == 6 })
+		if _, err := rest[0].cluster().Lock(w.until(5*time.Second), "k"); err == nil {
+			w.fatalf("the key has two holders")
+		}
+		w.unlock(held)
+	})
+}
+
+// A cluster is scaled up while its ports take seconds to reply, as under a flood. The new processes
+// bootstrap their own cluster, but it grants nothing.
+func TestVirtualSlowPortsHideNoCluster(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		w.add(3, func(m *member) { m.cfg.SessionTTL = fixture.DefaultSessionTTL })
+		w.startVoters(3)
+		held := w.members[0].lock("k")
+		w.add(3, func(m *member) { m.cfg.SessionTTL = fixture.DefaultSessionTTL })
+		w.setRTT(w.members[:3], w.members[3:], 1500*time.Millisecond)
+		w.start()
+		if _, err := w.members[3].cluster().Lock(w.until(35*time.Second), "k"); err == nil {
+			w.fatalf("the key has two holders")
+		}
+		w.setRTT(w.members[:3], w.members[3:], time.Millisecond)
+		w.unlock(held)
+		w.recovers(20 * time.Second)
+		if clusters := w.clusters(); len(clusters) != 1 {
+			w.errorf("clusters: %v", clusters)
+		}
+	})
+}
+
+// A new durable cluster yields, and its processes are killed when only some have forgotten it.
+// After their restart all join the first cluster.
+func TestVirtualKilledWhileYielding(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		w.net.SetDelays(2*time.Millisecond, 2*time.Millisecond)
+		w.add(7, restarts, onDisk, func(m *member) { m.cfg.SessionTTL, m.cfg.Expect = fixture.DefaultSessionTTL, 3 })
+		old, rest := w.members[:3], w.members[3:]
+		for _, m := range old {
+			m.begin()
+		}
+		time.Sleep(12 * time.Second)
+		w.net.Partition([]string{old[0].ip, old[1].ip, old[2].ip})
+		w.start()
+		w.net.HealAll()
+		second, _ := testhook.Inspect(rest[0].cluster()).Node.Cluster()
+		rest[2].crash() // a voter and the standby
+		rest[3].crash()
+		for _, m := range rest[:2] {
+			w.within(30*time.Second, "the others forget the second cluster", func() bool {
+				cluster, _ := testhook.Inspect(m.cluster()).Node.Cluster()
+				return cluster != second
+			})
+			m.crash()
+		}
+		w.net.Partition([]string{old[0].ip, old[1].ip, old[2].ip}) // so that they meet each other first
+		time.AfterFunc(2*time.Second, w.net.HealAll)
+		w.start()
+		w.recovers(30 * time.Second)
+	})
+}
+
+// Two of three in-memory voters are killed and restart. The third abandons the old cluster and
+// joins the new one. Status must report no conflict, because an operator would then stop processes.
+func TestVirtualASuccessorIsNoConflict(t *testing.T) {
+	virtual(t, 2, func(w *world) {
+		w.add(3, restarts, func(m *member) { m.cfg.SessionTTL = fixture.DefaultSessionTTL })
+		w.startVoters(3)
+		killed := w.members[w.rng.IntN(3)]
+		for _, m := range w.others(killed) {
+			m.crash()
+			sleepUpTo(w.rng, time.Second)
+			m.begin()
+		}
+		w.within(time.Minute, "all run", func() bool { return len(w.running()) == 3 })
+		w.recovers(20 * time.Second)
+		time.Sleep(5 * time.Second)
+		for _, m := range w.members {
+			if c := m.cluster().Status().Conflicts; len(c) > 0 {
+				w.errorf("%s names a second cluster: %+v", m.cfg.Name, c)
+			}
+		}
+	})
+}

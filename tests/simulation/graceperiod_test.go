@@ -1,0 +1,449 @@
+package simulation_test
+
+import (
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/tests/harness/fixture"
+)
+
+// All voters are killed and restarted in memory while a client holds a lock. The new cluster grants
+// the key once the client has given it up, and not before.
+func TestVirtualRestartOfAllVoters(t *testing.T) {
+	t.Parallel()
+	for _, gap := range []time.Duration{200 * time.Millisecond, 800 * time.Millisecond, 1200 * time.Millisecond} {
+		t.Run(gap.String(), func(t *testing.T) {
+			virtual(t, 2, func(w *world) {
+				w.add(4, restarts)
+				voters, client := w.members[:3], w.members[3]
+				for _, m := range w.members {
+					m.cfg.Peers = w.peers[:3]
+				}
+				client.cfg.NoVote = true
+				w.startVoters(3)
+				held := client.lock("k")
+				for _, m := range voters {
+					m.crash()
+				}
+				time.Sleep(gap)
+				for _, m := range voters {
+					m.begin()
+				}
+				for _, m := range voters {
+					<-m.joining.done
+				}
+				w.heldUntilGranted(held, voters[0])
+			})
+		})
+	}
+}
+
+// Two of three voters restart together with a new process. The third voter survives and reaches
+// only the client. The client must still warn the founders.
+func TestVirtualSurvivingVoterHidesNoHolder(t *testing.T) {
+	virtual(t, 4, func(w *world) {
+		w.add(4, restarts, defaultSessionTTL)
+		voters, client := w.members[:3], w.members[3]
+		seeds := []string{w.peers[0], w.peers[1]}
+		for _, m := range w.members {
+			m.cfg.Peers = seeds
+		}
+		client.cfg.NoVote = true
+		w.startVoters(3)
+		held := client.lock("k")
+		w.net.Isolate(voters[2].ip)
+		w.net.Heal(voters[2].ip, client.ip)
+		for _, m := range voters[:2] {
+			m.crash()
+		}
+		w.add(1, restarts, defaultSessionTTL)
+		sleepUpTo(w.rng, time.Second)
+		for _, m := range []*member{voters[0], voters[1], w.members[4]} {
+			m.cfg.Peers = seeds
+			m.begin()
+		}
+		w.noSecondHolder(held, voters[0], voters[1], w.members[4])
+	})
+}
+
+// noSecondHolder checks that founders, which are joining, do not get the key of held too early.
+// Either they bootstrap a cluster that waits for the holder. Or gossip tells them of the old
+// cluster first, and they all still wait for its leader after the holder has given up.
+func (w *world) noSecondHolder(held *distlock.Lock, founders ...*member) {
+	w.t.Helper()
+	for ctx := w.until(2 * fixture.DefaultSessionTTL); ctx.Err() == nil; time.Sleep(5 * time.Millisecond) {
+		for _, m := range founders {
+			if m.cluster() != nil {
+				w.heldUntilGranted(held, m)
+				return
+			}
+		}
+	}
+	w.t.Log("the founders wait for the old cluster")
+	wantDone(w.t, held, distlock.ErrSessionLost)
+	for _, m := range founders {
+		m.joining.cancel()
+		<-m.joining.done
+		fixture.WantError(w.t, m.cfg.Name, m.joining.err, distlock.ErrNoQuorum, "has no leader")
+	}
+}
+
+// heldUntilGranted waits until m gets the key of held, whose holder must have given it up by then.
+func (w *world) heldUntilGranted(held *distlock.Lock, m *member) {
+	w.t.Helper()
+	granted, err := m.cluster().Lock(w.until(2*time.Minute), held.Key())
+	if err != nil {
+		w.fatalf("no lock after the grace period: %v", err)
+	}
+	select {
+	case <-held.Done():
+	default:
+		w.errorf("fence %d is granted while another process holds fence %d", granted.Fence(), held.Fence())
+	}
+}
+
+// The holder is far away, and its Hello takes several round trips with TLS.
+func TestVirtualDistantHolder(t *testing.T) {
+	virtual(t, 3, func(w *world) {
+		w.add(4, restarts, defaultSessionTTL, func(m *member) { m.cfg.Secret = "a-secret-of-this-test-and-of-no-other-one" })
+		voters, client := w.members[:3], w.members[3]
+		for _, m := range w.members {
+			m.cfg.Peers = w.peers[:3]
+		}
+		client.cfg.NoVote = true
+		for _, m := range voters {
+			w.net.SetDelay(client.ip, m.ip, 50*time.Millisecond, 0)
+			w.net.SetDelay(m.ip, client.ip, 50*time.Millisecond, 0)
+		}
+		w.startVoters(3)
+		held := client.lock("k")
+		for _, m := range voters {
+			m.crash()
+		}
+		time.Sleep(time.Second)
+		for _, m := range voters {
+			m.begin()
+		}
+		w.noSecondHolder(held, voters...)
+	})
+}
+
+// The voters restart with no directory or a new one, while an unreachable client holds a lock. They
+// grant nothing until the client has given up the lock.
+func TestVirtualNewDirectories(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name          string
+		before, after int // members with a DataDir
+	}{{"memory", 0, 0}, {"new directories", 3, 3}, {"first directories", 0, 3}} {
+		t.Run(c.name, func(t *testing.T) {
+			virtual(t, 1, func(w *world) {
+				w.add(4)
+				voters, client := w.members[:3], w.members[3]
+				client.cfg.NoVote, client.cfg.SessionTTL = true, 20*time.Second
+				for _, m := range voters[:c.before] {
+					onDisk(m)
+				}
+				w.startVoters(3)
+				held := client.lock("k")
+				w.net.Isolate(client.ip)
+				for i, m := range voters {
+					m.crash()
+					if m.cfg.DataDir = ""; i < c.after {
+						onDisk(m)
+					}
+				}
+				w.start()
+				w.heldUntilGranted(held, voters[0])
+			})
+		})
+	}
+}
+
+// In an ordinary first start every address answers, and the first lock comes within half a second
+// of the last process. TryLock does not meet the grace period.
+func TestVirtualFirstLockOfANewCluster(t *testing.T) {
+	virtual(t, 5, func(w *world) {
+		w.add(3 + w.rng.IntN(3))
+		for _, m := range w.members {
+			sleepUpTo(w.rng, time.Second)
+			m.begin()
+		}
+		last := time.Now()
+		for _, m := range w.members {
+			<-m.joining.done
+			l, err := m.cluster().TryLock(w.until(time.Second), m.cfg.Name)
+			if err != nil {
+				w.fatalf("%s: the first TryLock: %v", m.cfg.Name, err)
+			}
+			w.unlock(l)
+		}
+		if took := time.Since(last); took > 500*time.Millisecond {
+			w.errorf("all have a lock %s after the last start", took)
+		}
+	})
+}
+
+// An address in Peers that never answers delays the first lock by one SessionTTL, and a change of
+// leader does not make that longer. Until then no process says that it is ready.
+func TestVirtualGracePeriodOutlivesItsLeader(t *testing.T) {
+	virtual(t, 2, func(w *world) {
+		const ttl = 50 * time.Second
+		w.add(5, restarts, func(m *member) { m.cfg.SessionTTL = ttl })
+		for _, m := range w.members[:4] {
+			m.begin()
+		}
+		for _, m := range w.members[:4] {
+			<-m.joining.done
+		}
+		opened := time.Now()
+		for range 2 {
+			time.Sleep(15 * time.Second)
+			for _, m := range w.running() {
+				if s := m.cluster().Status(); s.Ready && s.Role == distlock.Voter {
+					w.errorf("%s says that it is ready", m.cfg.Name)
+				}
+			}
+			leader := w.leader()
+			leader.crash()
+			leader.begin()
+			<-leader.joining.done
+		}
+		w.running()[0].lock("k")
+		if took := time.Since(opened); took < ttl-5*time.Second || took > ttl+2*time.Second {
+			w.errorf("the first lock came %s after the cluster had opened", took)
+		}
+	})
+}
+
+// One of the configured processes does not start, so its address is silent or refuses connections.
+func TestVirtualFirstLockWithoutOne(t *testing.T) {
+	virtual(t, 4, func(w *world) {
+		w.add(4, func(m *member) { m.cfg.SessionTTL = fixture.DefaultSessionTTL })
+		if w.rng.IntN(2) == 0 {
+			w.net.Isolate(w.members[3].ip)
+		}
+		for _, m := range w.members[:3] {
+			sleepUpTo(w.rng, time.Second)
+			m.begin()
+		}
+		last := time.Now()
+		for _, m := range w.members[:3] {
+			<-m.joining.done
+			m.lock(m.cfg.Name)
+		}
+		if took := time.Since(last); took > fixture.DefaultSessionTTL+500*time.Millisecond {
+			w.errorf("all have a lock %s after the last start", took)
+		}
+	})
+}
+
+// The voters get a shorter SessionTTL by a rolling update, and then all are killed at the same
+// time. The new cluster does not know of the longer SessionTTL of a client that is isolated.
+func TestVirtualShorterSessionTTL(t *testing.T) {
+	virtual(t, 2, func(w *world) {
+		w.add(4, func(m *member) { m.cfg.SessionTTL = 30 * time.Second })
+		voters, client := w.members[:3], w.members[3]
+		client.cfg.NoVote = true
+		w.startVoters(3)
+		for _, m := range voters {
+			m.cfg.SessionTTL = 5 * time.Second
+			if err := m.cluster().Leave(w.until(time.Minute)); err != nil {
+				w.fatalf("leave: %v", err)
+			}
+			m.crash()
+			w.start()
+			w.within(time.Minute, "the cluster has all its voters", func() bool { return w.voterCount() == 3 })
+		}
+		held := client.lock("k")
+		time.Sleep(30 * time.Second)
+		w.net.Isolate(client.ip)
+		for _, m := range voters {
+			m.crash()
+		}
+		for _, m := range voters {
+			m.begin()
+		}
+		<-voters[0].joining.done
+		w.heldUntilGranted(held, voters[0])
+	})
+}
+
+// Two rolling updates within a minute change the SessionTTL of the voters. A client that is
+// isolated still relies on the first value.
+func TestVirtualSessionTTLChangesTwice(t *testing.T) {
+	virtual(t, 2, func(w *world) {
+		w.add(4, restarts, func(m *member) { m.cfg.SessionTTL = 60 * time.Second })
+		voters, client := w.members[:3], w.members[3]
+		client.cfg.NoVote = true
+		w.startVoters(3)
+		held := client.lock("k")
+		w.net.Isolate(client.ip)
+		for _, ttl := range []time.Duration{10 * time.Second, 15 * time.Second} {
+			w.note("the voters get a SessionTTL of %s", ttl)
+			for _, m := range voters {
+				m.cfg.SessionTTL = ttl
+				if err := m.leave(w.until(time.Minute)); err != nil {
+					w.fatalf("leave: %v", err)
+				}
+				if err := m.join(w.until(time.Minute)); err != nil {
+					w.fatalf("join: %v", err)
+				}
+				w.within(time.Minute, "the cluster has all its voters", func() bool { return w.voterCount() == 3 })
+			}
+			time.Sleep(time.Second)
+		}
+		w.heldUntilGranted(held, voters[0])
+	})
+}
+
+// A client that is not in Peers holds a lock and is isolated. Gossip marks it as failed. Then two
+// of three voters are killed and restart in place. The new cluster waits until the client's session
+// has expired.
+func TestVirtualSilentClientHolds(t *testing.T) {
+	virtual(t, 2, func(w *world) {
+		w.add(4, func(m *member) { m.cfg.SessionTTL = 60 * time.Second })
+		voters, client := w.members[:3], w.members[3]
+		for _, m := range w.members {
+			m.cfg.Peers = w.peers[:3]
+		}
+		client.cfg.NoVote = true
+		w.startVoters(3)
+		held := client.lock("k")
+		w.net.Isolate(client.ip)
+		time.Sleep(20 * time.Second)
+		for _, m := range voters[:2] {
+			m.crash()
+		}
+		for _, m := range voters[:2] {
+			m.begin()
+		}
+		w.heldUntilGranted(held, voters[2])
+	})
+}
+
+// One voter is isolated for longer than a SessionTTL, and the other two grant a lock to a client.
+// Then those two are killed, the client is isolated, and the first voter returns. The client's
+// session may still be valid.
+func TestVirtualSurvivorWasCutOff(t *testing.T) {
+	virtual(t, 2, func(w *world) {
+		w.add(4, func(m *member) { m.cfg.SessionTTL = fixture.DefaultSessionTTL })
+		voters, client := w.members[:3], w.members[3]
+		for _, m := range w.members {
+			m.cfg.Peers = w.peers[:3]
+		}
+		client.cfg.NoVote = true
+		w.startVoters(3)
+		leader := w.leader(voters...)
+		var survivor *member
+		for _, m := range voters {
+			if m != leader {
+				survivor = m
+			}
+		}
+		w.net.Isolate(survivor.ip)
+		time.Sleep(fixture.DefaultSessionTTL + 2*time.Second)
+		held := client.lock("k")
+		w.net.Isolate(client.ip)
+		for _, m := range voters {
+			if m != survivor {
+				m.crash()
+				w.net.Heal(m.ip, survivor.ip)
+				m.begin()
+			}
+		}
+		w.heldUntilGranted(held, survivor)
+	})
+}
+
+// peersAtRandom sets Peers in one of four common patterns. All members are connected, directly or
+// indirectly.
+func (w *world) peersAtRandom() {
+	seeds := 1 + w.rng.IntN(len(w.members))
+	pattern := w.rng.IntN(4)
+	for i, m := range w.members {
+		switch pattern {
+		case 0: // each member lists all members
+			m.cfg.Peers = w.peers
+		case 1: // each member lists all seeds
+			m.cfg.Peers = w.peers[:seeds]
+		case 2: // each member lists one seed, and the seeds list each other
+			m.cfg.Peers = w.peers[:seeds]
+			if i >= seeds {
+				m.cfg.Peers = w.peers[i%seeds : i%seeds+1]
+			}
+		default: // each member lists an earlier member and itself
+			m.cfg.Peers = []string{w.peers[w.rng.IntN(max(i, 1))], w.peers[i]}
+		}
+	}
+}
+
+// Random in-memory processes are killed and restarted, with random Peers and SessionTTLs. No key
+// ever has two holders.
+func TestVirtualRestartsInMemory(t *testing.T) {
+	virtual(t, 4, func(w *world) {
+		n := 3 + w.rng.IntN(5)
+		w.add(n, func(m *member) {
+			m.cfg.Expect, m.cfg.JoinTimeout = n/2+1, time.Hour
+			m.cfg.SessionTTL = time.Duration(2+w.rng.IntN(19)) * time.Second
+			m.cfg.NoVote = m.i >= 3 && w.rng.IntN(3) == 0
+			if w.rng.IntN(2) == 0 {
+				restarts(m)
+			}
+		})
+		w.peersAtRandom()
+		for _, m := range w.members {
+			m.begin()
+		}
+		w.within(2*time.Minute, "a member has joined", func() bool { return len(w.running()) > 0 })
+		time.Sleep(2 * time.Second)
+		l := (&load{workers: 4, keys: 6, hold: 30 * time.Second, calm: true}).begin(w)
+		for range 1 + w.rng.IntN(3) {
+			sleepUpTo(w.rng, 4*time.Second)
+			w.killAndRestart(w.victims())
+		}
+		time.Sleep(time.Duration(5+w.rng.IntN(20)) * time.Second)
+		l.end()
+		w.history.check()
+		w.t.Logf("%d grants, %d lost", w.history.count(), w.history.lost)
+	})
+}
+
+// victims returns the indexes of random members. Half of the time they include all voters.
+func (w *world) victims() []int {
+	all := w.rng.Perm(len(w.members))
+	victims := all[:1+w.rng.IntN(len(all))]
+	if w.rng.IntN(2) == 0 {
+		return victims
+	}
+	for _, m := range w.running() {
+		if m.cluster().Status().Role == distlock.Voter && !slices.Contains(victims, m.i) {
+			victims = append(victims, m.i)
+		}
+	}
+	return victims
+}
+
+// killAndRestart kills these members within half a second and starts each again within the next
+// one.
+func (w *world) killAndRestart(which []int) {
+	slices.Sort(which)
+	var restarted sync.WaitGroup
+	for _, i := range which {
+		m := w.members[i]
+		kill := time.Duration(w.rng.Int64N(int64(500 * time.Millisecond)))
+		back := []time.Duration{0, time.Duration(w.rng.Int64N(int64(time.Second)))}[w.rng.IntN(2)]
+		restarted.Go(func() {
+			time.Sleep(kill)
+			w.note("%s is killed", m.cfg.Name)
+			m.crash()
+			time.Sleep(back)
+			w.note("%s starts again", m.cfg.Name)
+			m.begin()
+		})
+	}
+	restarted.Wait()
+}

@@ -1,0 +1,354 @@
+package simulation_test
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"log/slog"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock/internal/testhook"
+	"github.com/godistlock/distlock/internal/transport/mux"
+	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/harness/fixture"
+)
+
+// outsider keeps n connections from ip to m open until ctx ends, and sends one byte on each.
+func (w *world) outsider(ctx context.Context, ip string, m *member, n int) {
+	host := w.net.Host(ip)
+	for range n {
+		go func() { // ends with ctx
+			for ctx.Err() == nil {
+				if c, err := host.Dial(ctx, m.cfg.Bind); err == nil {
+					_, _ = c.Write([]byte{22})
+					stop := context.AfterFunc(ctx, func() { _ = c.Close() })
+					_, _ = c.Read(make([]byte, 1))
+					stop()
+					_ = c.Close()
+				}
+				select {
+				case <-ctx.Done():
+				case <-time.After(100 * time.Millisecond):
+				}
+			}
+		}()
+	}
+}
+
+// All in-memory voters restart while a client holds a lock. An outsider without the secret uses up
+// the handshake slots of the client's address. The new cluster must not grant the key before the
+// client has given it up.
+func TestVirtualSilentConnectionsHideNoHolder(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		w.add(4, restarts, func(m *member) {
+			m.cfg.Secret, m.cfg.Insecure = "a-secret-of-this-test-and-of-no-other-one", false
+		})
+		voters, client := w.members[:3], w.members[3]
+		for _, m := range w.members {
+			m.cfg.Peers, m.cfg.SessionTTL = w.peers[:3], 10*time.Second
+		}
+		client.cfg.NoVote = true
+		w.startVoters(3)
+		held := client.lock("k")
+		ctx, cancel := context.WithTimeout(context.Background(), 1500*time.Millisecond)
+		for _, m := range voters {
+			w.outsider(ctx, client.ip, m, 520)
+		}
+		time.Sleep(100 * time.Millisecond)
+		for _, m := range voters {
+			m.crash()
+		}
+		time.Sleep(200 * time.Millisecond)
+		for _, m := range voters {
+			m.begin()
+		}
+		for _, m := range voters {
+			<-m.joining.done
+		}
+		w.heldUntilGranted(held, voters[0])
+		cancel()
+		time.Sleep(time.Second) // until the outsider has ended
+	})
+}
+
+// A founder with an overloaded port may miss the warning of a holder. The new cluster waits until
+// the flood ends, but for one SessionTTL at most.
+func TestVirtualFloodExtendsTheGracePeriod(t *testing.T) {
+	t.Parallel()
+	const ttl = 2 * time.Second
+	for _, flood := range []time.Duration{500 * time.Millisecond, time.Hour} {
+		t.Run(flood.String(), func(t *testing.T) {
+			virtual(t, 1, func(w *world) {
+				w.add(3, restarts, func(m *member) {
+					m.cfg.Secret, m.cfg.Insecure = "a-secret-of-this-test-and-of-no-other-one", false
+					m.cfg.SessionTTL = ttl
+				})
+				ctx, cancel := context.WithTimeout(context.Background(), flood)
+				began := time.Now()
+				w.outsider(ctx, "10.9.9.9", w.members[1], 520)
+				w.startVoters(3)
+				w.members[0].lock("k")
+				if took, want := time.Since(began), min(flood, ttl); took < want || took > want+time.Second {
+					w.t.Errorf("the first lock is granted after %s, want about %s", took, want)
+				}
+				cancel()
+				time.Sleep(time.Second) // until the outsider has ended
+			})
+		})
+	}
+}
+
+// eavesdropper is a host without the secret. It records each packet of gossip and sends the
+// recorded packets again, to all members.
+type eavesdropper struct {
+	w    *world
+	conn net.PacketConn
+
+	mu    sync.Mutex // guards heard
+	heard [][]byte
+}
+
+const (
+	replayEvery = 50 * time.Millisecond
+	replayed    = 8 // packets to each member at a time
+)
+
+// eavesdrop starts an eavesdropper. The returned function ends it.
+func (w *world) eavesdrop() (stop func()) {
+	_, conn, err := w.net.Host("10.9.9.9").Listen("10.9.9.9:7950")
+	if err != nil {
+		w.fatalf("%v", err)
+	}
+	e := &eavesdropper{w: w, conn: conn}
+	w.net.TapPackets(func(from, _ *net.UDPAddr, data []byte) {
+		if from.String() == conn.LocalAddr().String() {
+			return
+		}
+		e.mu.Lock()
+		defer e.mu.Unlock()
+		e.heard = append(e.heard, slices.Clone(data))
+	})
+	done, ended := make(chan struct{}), make(chan struct{})
+	go func() { // ends with stop
+		defer close(ended)
+		rng := rand.New(rand.NewPCG(w.seed, 1))
+		for {
+			select {
+			case <-done:
+				return
+			case <-time.After(replayEvery):
+				e.replay(rng)
+			}
+		}
+	}()
+	return func() {
+		close(done)
+		<-ended
+		w.net.TapPackets(nil)
+		_ = conn.Close()
+	}
+}
+
+func (e *eavesdropper) replay(rng *rand.Rand) {
+	e.mu.Lock()
+	heard := e.heard
+	e.mu.Unlock()
+	if len(heard) == 0 {
+		return
+	}
+	for _, m := range e.w.members {
+		for range replayed {
+			_, _ = e.conn.WriteTo(heard[rng.IntN(len(heard))], &net.UDPAddr{IP: net.ParseIP(m.ip), Port: 7950})
+		}
+	}
+}
+
+// A host without the secret sends overheard packets of gossip again, while the members restart one
+// after the other, and then all at once. That delays nothing, no lock is lost, and the log has no
+// warning.
+func TestVirtualReplayedGossip(t *testing.T) {
+	virtual(t, 2, func(w *world) {
+		w.add(4, restarts, func(m *member) {
+			m.cfg.Secret, m.cfg.Insecure = "a-secret-of-this-test-and-of-no-other-one", false
+			m.cfg.NoVote = m.i == 3
+		})
+		defer w.eavesdrop()()
+		step := func(what string, limit time.Duration, f func()) {
+			began := time.Now()
+			f()
+			if took := time.Since(began); took > limit {
+				w.errorf("%s took %s, want at most %s", what, took, limit)
+			}
+		}
+		step("the first start", time.Second, func() { w.startVoters(3) })
+		client := w.members[3]
+		held := client.lock("held")
+		for _, m := range w.members[:3] {
+			step("the restart of "+m.cfg.Name, 2*time.Second, func() {
+				if err := m.leave(w.until(time.Minute)); err != nil {
+					w.errorf("%s: leave: %v", m.cfg.Name, err)
+				}
+				w.start()
+				w.unlock(m.lock("other"))
+				w.within(time.Minute, "it is ready", func() bool { return testhook.Inspect(m.cluster()).RoleStable(w.until(time.Second)) == nil })
+			})
+		}
+		select {
+		case <-held.Done():
+			w.errorf("the client's lock is lost")
+		default:
+			w.unlock(held)
+		}
+		for range 2 {
+			step("the restart of all", time.Second, func() {
+				for _, m := range w.members {
+					m.crash()
+				}
+				w.startVoters(3)
+				w.unlock(client.lock("other"))
+			})
+			time.Sleep(6 * time.Second) // a conflict of two clusters is logged after five
+		}
+		for _, l := range w.logs.take() {
+			if l.record != nil && l.record.Level >= slog.LevelWarn {
+				w.errorf("m%d logged %s", l.member, l)
+			}
+		}
+	})
+}
+
+// slowPeers lists behaviors that occupy a stream without using it. n is the number of such peers
+// per member, and most is how long a member may tolerate one. Together they exceed the limit of
+// pending handshakes per address.
+var slowPeers = []struct {
+	name string
+	n    int
+	most time.Duration
+	play func(w *world, c net.Conn)
+}{
+	{"silent", mux.MaxPending/4 + 20, mux.FirstByteTimeout + 500*time.Millisecond, func(*world, net.Conn) {}},
+	{"one byte a second", mux.MaxPending/4 + 20, mux.FirstByteTimeout + 500*time.Millisecond, func(w *world, c net.Conn) {
+		for _, b := range openingOf(wire.KindCall) {
+			if _, err := c.Write([]byte{b}); err != nil {
+				return
+			}
+			time.Sleep(time.Second)
+		}
+	}},
+	{"silent when welcomed to calls", 20, 10 * time.Second, func(_ *world, c net.Conn) { _, _ = c.Write(openingOf(wire.KindCall)) }},
+	{"silent when welcomed to gossip", 20, 15 * time.Second, func(_ *world, c net.Conn) { _, _ = c.Write(openingOf(wire.KindGossip)) }},
+	{"half a frame", 20, 10 * time.Second, func(_ *world, c net.Conn) {
+		_, _ = c.Write(binary.BigEndian.AppendUint32(openingOf(wire.KindCall), wire.MaxFrame))
+	}},
+}
+
+func openingOf(kind wire.Kind) []byte {
+	return fixture.StreamOpening(fixture.DefaultGroup, kind)
+}
+
+// startSlowPeers connects slow peers from ip to every member. stop ends them and returns the
+// longest stream lifetime of each kind. refused counts the streams that were closed at once because
+// of the handshake limit.
+func (w *world) startSlowPeers(ip string) (stop func() map[string]time.Duration, refused *atomic.Int64) {
+	ctx, cancel := context.WithCancel(context.Background())
+	from := w.net.Host(ip)
+	refused = new(atomic.Int64)
+	var wg sync.WaitGroup
+	var mu sync.Mutex // guards longest
+	longest := map[string]time.Duration{}
+	for _, kind := range slowPeers {
+		for i := range kind.n * len(w.members) {
+			addr := w.members[i%len(w.members)].cfg.Bind
+			rng := rand.New(rand.NewPCG(w.seed, uint64(i)))
+			wg.Go(func() { // ends with ctx
+				for ctx.Err() == nil {
+					c, err := from.Dial(ctx, addr)
+					if err != nil {
+						continue
+					}
+					end := context.AfterFunc(ctx, func() { c.Close() })
+					began := time.Now()
+					wg.Go(func() { kind.play(w, c) }) // ends with the stream
+					_, _ = io.Copy(io.Discard, c)
+					lasted := time.Since(began)
+					end()
+					c.Close()
+					if ctx.Err() != nil {
+						return
+					}
+					if lasted < 100*time.Millisecond {
+						refused.Add(1)
+					}
+					mu.Lock()
+					longest[kind.name] = max(longest[kind.name], lasted)
+					mu.Unlock()
+					time.Sleep(time.Duration(rng.IntN(1000)) * time.Millisecond)
+				}
+			})
+		}
+	}
+	return func() map[string]time.Duration {
+		cancel()
+		wg.Wait()
+		return longest
+	}, refused
+}
+
+// Slow peers send one byte per second or nothing, before or after the handshake. Members drop them
+// within seconds and enforce the limit per address. Meanwhile locks work, the leader stays, and a
+// new member joins.
+func TestVirtualSlowPeers(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		w.add(3)
+		w.startVoters(3)
+		leader, term := w.leader(), testhook.Inspect(w.leader().cluster()).Node.Term()
+		stop, refused := w.startSlowPeers("10.9.9.9")
+		worst := time.Duration(0)
+		try := func(m *member, key string) {
+			began := time.Now()
+			w.unlock(m.lock(key))
+			worst = max(worst, time.Since(began))
+		}
+		seconds := 60
+		if fixture.Race {
+			seconds = 15
+		}
+		for i := range seconds {
+			for _, m := range w.members {
+				try(m, fmt.Sprint("key ", i%3))
+			}
+			time.Sleep(time.Second)
+		}
+		w.add(1)
+		began := time.Now()
+		w.start()
+		joined := time.Since(began)
+		try(w.members[3], "key 0")
+		longest := stop()
+		w.note("figure: the worst lock took %s, joining %s; %d streams were refused; the others lasted %v", worst, joined, refused.Load(), longest)
+		if worst > time.Second {
+			w.errorf("a lock took %s", worst)
+		}
+		if joined > 10*time.Second {
+			w.errorf("joining took %s", joined)
+		}
+		for _, kind := range slowPeers {
+			if got := longest[kind.name]; got == 0 || got > kind.most {
+				w.errorf("%s lasted %s, limit %s", kind.name, got, kind.most)
+			}
+		}
+		if refused.Load() == 0 {
+			w.errorf("no stream was refused: the crowd was too small")
+		}
+		if now := w.leader(); now != leader || testhook.Inspect(now.cluster()).Node.Term() != term {
+			w.errorf("there was an election")
+		}
+	})
+}

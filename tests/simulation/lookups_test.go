@@ -1,0 +1,164 @@
+package simulation_test
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/transport/discovery"
+	"github.com/godistlock/distlock/tests/harness/fixture"
+)
+
+// slowNames is a name server that answers late.
+type slowNames struct {
+	fixture.Resolver
+	delay time.Duration
+}
+
+func (s *slowNames) LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error) {
+	select {
+	case <-time.After(s.delay):
+		return s.Resolver.LookupNetIP(ctx, network, host)
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+// publish makes the service's name resolve to members.
+func (s *slowNames) publish(members ...*member) {
+	var ips []string
+	for _, m := range members {
+		ips = append(ips, m.ip)
+	}
+	s.Set("shop.test", ips...)
+}
+
+// useSlowNames makes all members find each other by one name.
+func (w *world) useSlowNames(delay time.Duration) *slowNames {
+	names := &slowNames{delay: delay}
+	w.names = names
+	for _, m := range w.members {
+		m.cfg.Peers, m.cfg.Expect, m.cfg.SessionTTL = []string{"shop.test:7950"}, 2, fixture.DefaultSessionTTL
+	}
+	return names
+}
+
+// joinAll starts members and waits until they have joined.
+func (w *world) joinAll(members ...*member) {
+	for _, m := range members {
+		m.begin()
+	}
+	for _, m := range members {
+		if <-m.joining.done; m.joining.err != nil {
+			w.fatalf("%s: %v", m.cfg.Name, m.joining.err)
+		}
+	}
+}
+
+// refusesHeldKey starts members and checks that they do not get the key of held.
+func (w *world) refusesHeldKey(held *distlock.Lock, members []*member, after time.Duration) {
+	for _, m := range members {
+		m.begin()
+	}
+	time.Sleep(after)
+	if err := held.Err(); err != nil {
+		w.fatalf("the lock was lost too early for this test: %v", err)
+	}
+	if c := members[0].cluster(); c != nil {
+		if _, err := c.TryLock(w.until(time.Second), held.Key()); err == nil {
+			w.errorf("the key has two holders")
+		}
+	}
+}
+
+// New pods replace all voters. The holder finds their addresses only by its slow lookups.
+func TestVirtualSlowLookupsHideNoHolder(t *testing.T) {
+	virtual(t, 2, func(w *world) {
+		w.add(7, restarts, func(m *member) { m.cfg.Secret = fixture.Secret }) // no stray gossip
+		old, next, client := w.members[:3], w.members[3:6], w.members[6]
+		client.cfg.NoVote = true
+		names := w.useSlowNames(0)
+		lookup, listedAfter := 2200*time.Millisecond, time.Duration(0)
+		if w.seed%2 == 0 {
+			lookup, listedAfter = time.Second, 2*time.Second
+		}
+		for _, m := range w.members {
+			m.cfg.Peers, m.cfg.Discover = nil, func(ctx context.Context) ([]string, error) {
+				addrs, _ := discovery.Resolve(ctx, []string{"shop.test:7950"}, names) // may be empty
+				select {
+				case <-time.After(lookup):
+					return addrs, nil
+				case <-ctx.Done():
+					return nil, ctx.Err()
+				}
+			}
+		}
+		names.publish(old...)
+		w.joinAll(old...)
+		w.joinAll(client)
+		time.Sleep(5 * time.Second)
+		held := client.lock("k")
+		for _, m := range old {
+			m.crash()
+		}
+		names.publish()
+		sleepUpTo(w.rng, time.Second)
+		time.AfterFunc(listedAfter, func() { names.publish(next...) })
+		synctest.Wait()
+		w.refusesHeldKey(held, next, 5*time.Second)
+	})
+}
+
+// Old directories return beside a living cluster, which they find only by a slow lookup.
+func TestVirtualDurableVotersWaitForTheirFirstLookup(t *testing.T) {
+	virtual(t, 3, func(w *world) {
+		w.add(3, restarts, onDisk)
+		w.add(3, restarts)
+		old, next := w.members[:3], w.members[3:]
+		names := w.useSlowNames(3 * time.Second)
+		names.publish(old...)
+		w.joinAll(old...)
+		time.Sleep(6 * time.Second) // the voters store each other's addresses
+		for _, m := range old {
+			m.crash()
+		}
+		names.publish(next...)
+		w.joinAll(next...)
+		held := next[0].lock("k")
+		names.publish(w.members...)
+		for i, m := range old {
+			if w.seed%3 == 1 {
+				m.cfg.Peers, m.cfg.Discover = nil, func(ctx context.Context) ([]string, error) {
+					return discovery.Resolve(ctx, []string{"shop.test:7950"}, names)
+				}
+			} else if i > 0 { // only one voter can hear the other cluster
+				for _, other := range next {
+					w.net.Cut(m.ip, other.ip)
+				}
+			}
+		}
+		w.refusesHeldKey(held, old, 12*time.Second)
+	})
+}
+
+// A resolver whose first name server is dead needs five seconds for each lookup.
+func TestVirtualMovedVotersMeetDespiteADeadNameServer(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		w.add(3, restarts, onDisk)
+		w.startVoters(3)
+		for i, m := range w.members {
+			m.crash()
+			m.moveTo(fmt.Sprint("10.0.9.", i+1))
+		}
+		w.useSlowNames(5100 * time.Millisecond).publish(w.members...)
+		for _, m := range w.members {
+			m.cfg.Peers = append(m.cfg.Peers, w.peers[0]) // a stale address
+		}
+		w.start()
+		w.recovers(10 * time.Second)
+	})
+}

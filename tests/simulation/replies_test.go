@@ -1,0 +1,240 @@
+package simulation_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/sim/simnet"
+	"github.com/godistlock/distlock/internal/testhook"
+	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/raftfsm"
+	"github.com/godistlock/distlock/tests/harness/fixture"
+)
+
+// breaker disrupts a range of consecutive writes on the call streams from or to one host.
+type breaker struct {
+	ip      string
+	at      int64
+	count   int64
+	disrupt func(simnet.Write) (int, simnet.Fate)
+	writes  atomic.Int64
+}
+
+func (b *breaker) tap(x simnet.Write) (int, simnet.Fate) {
+	if x.Kind != wire.KindCall || x.From != b.ip && x.To != b.ip {
+		return 0, simnet.Deliver
+	}
+	if n := b.writes.Add(1) - 1; n >= b.at && n < b.at+b.count {
+		return b.disrupt(x)
+	}
+	return 0, simnet.Deliver
+}
+
+// A process joins, locks, renews its session, unlocks and leaves. At each step in turn, one or
+// three writes are lost or their stream breaks. There must be exactly one grant, and nothing may
+// stay behind. No other process locks, so a duplicate grant would show in the next fence.
+func TestVirtualRepliesLostAtEveryStep(t *testing.T) {
+	t.Parallel()
+	for name, disrupt := range map[string]func(simnet.Write) (int, simnet.Fate){
+		"lost":                  func(simnet.Write) (int, simnet.Fate) { return 0, simnet.Lose },
+		"lost with its stream":  func(simnet.Write) (int, simnet.Fate) { return 0, simnet.Reset },
+		"cut in the middle":     func(x simnet.Write) (int, simnet.Fate) { return len(x.Data) / 2, simnet.Reset },
+		"the stream then broke": func(x simnet.Write) (int, simnet.Fate) { return len(x.Data), simnet.Reset },
+	} {
+		for _, count := range []int64{1, 3} {
+			t.Run(fmt.Sprintf("%s, %d times", name, count), func(t *testing.T) {
+				t.Parallel()
+				inBubble(t, 1, func(w *world) {
+					w.add(3)
+					w.startVoters(3)
+					w.add(1, restarts)
+					client, leader := w.members[3], w.leader()
+					last := leader.lock("before")
+					w.unlock(last)
+					fence := last.Fence()
+					steps, next := int64(0), int64(1)
+					if fixture.Race {
+						next = 10 // the run without the race detector covers every write
+					}
+					for at, disrupted := int64(0), true; disrupted; at += next {
+						b := &breaker{ip: client.ip, at: at, count: count, disrupt: disrupt}
+						w.net.Tap(b.tap)
+						w.note("write %d is %s", at, name)
+						if err := client.join(context.Background()); err != nil {
+							w.fatalf("write %d: join: %v", at, err)
+						}
+						l := client.lock("k")
+						if l.Fence() != fence+1 {
+							w.fatalf("write %d: fence %d after %d: a grant reached no caller", at, l.Fence(), fence)
+						}
+						fence = l.Fence()
+						time.Sleep(700 * time.Millisecond) // two renewals
+						if err := leader.cluster().CheckFence(w.until(time.Minute), "k", fence); err != nil && l.Err() == nil {
+							w.errorf("write %d: the grant that is held: %v", at, err)
+						}
+						if err := l.Unlock(w.until(10 * time.Second)); err != nil && !errors.Is(err, distlock.ErrSessionLost) {
+							w.fatalf("write %d: unlock: %v", at, err)
+						}
+						w.nothingHeld(leader, fmt.Sprintf("write %d", at))
+						if err := client.cluster().Leave(w.until(10 * time.Second)); err != nil {
+							w.fatalf("write %d: leave: %v", at, err)
+						}
+						client.crash()
+						w.net.Tap(nil)
+						disrupted = b.writes.Load() > at
+						steps = b.writes.Load()
+						if at > 200 {
+							w.fatalf("the conversation has no end: %d writes", steps)
+						}
+					}
+					if client := w.members[3]; steps < 10 {
+						w.errorf("only %d writes from and to %s", steps, client.cfg.Name)
+					}
+					w.t.Logf("a conversation of %d writes", steps)
+				})
+			})
+		}
+	}
+}
+
+// nothingHeld checks that the given member lists no keys.
+func (w *world) nothingHeld(from *member, when string) {
+	w.t.Helper()
+	infos, err := from.cluster().Locks(w.until(20*time.Second), "")
+	if err != nil || len(infos) > 0 {
+		w.fatalf("%s: left behind: %+v %v", when, infos, err)
+	}
+}
+
+// step recognizes one kind of operation in the result of an entry.
+type step struct {
+	name string
+	is   func(session uint64, r *raftfsm.Result) bool
+}
+
+func outcome(kind wire.OutcomeKind) func(uint64, *raftfsm.Result) bool {
+	return func(session uint64, r *raftfsm.Result) bool {
+		for _, o := range r.Outcomes {
+			if o.Session == session && o.Kind == kind {
+				return true
+			}
+		}
+		return false
+	}
+}
+
+// The leader is isolated, frozen or killed after it commits an entry and before it replies. The
+// entry creates a session, grants a lock or releases it. The same fault can hit the next leader.
+// There must be exactly one grant with one fence.
+func TestVirtualLeaderLostBetweenCommitAndAnswer(t *testing.T) {
+	t.Parallel()
+	created := step{"create", func(_ uint64, r *raftfsm.Result) bool { return len(r.Created) > 0 }}
+	granted := step{"grant", outcome(wire.OutGranted)}
+	ended := step{"release", outcome(wire.OutEnded)}
+	for _, s := range []step{created, granted, ended} {
+		for _, how := range []string{"isolated", "frozen", "closed"} {
+			t.Run(s.name+", "+how, func(t *testing.T) {
+				virtual(t, 2, func(w *world) {
+					var mu sync.Mutex // guards armed and struck
+					armed, struck := 0, []*member(nil)
+					strike := func(m *member, r *raftfsm.Result) {
+						mu.Lock()
+						defer mu.Unlock()
+						c := m.cluster()
+						if armed == 0 || c == nil || c.Status().Leader != m.cfg.Name {
+							return
+						}
+						client := uint64(0)
+						if g := w.members[len(w.members)-1].cluster(); g != nil {
+							client = testhook.Inspect(g).Sessions.Session()
+						}
+						if !s.is(client, r) {
+							return
+						}
+						armed--
+						w.note("%s: strike %s at entry %d", s.name, m.cfg.Name, r.Index)
+						struck = append(struck, m)
+						switch how {
+						case "isolated":
+							w.net.Isolate(m.ip)
+						case "frozen":
+							w.net.Freeze(m.ip)
+						default:
+							m.unplug()
+						}
+					}
+					// Longer than several elections.
+					long := func(m *member) { m.cfg.SessionTTL = 10 * time.Second }
+					w.add(5, restarts, long, whenApplied(strike), func(m *member) { m.cfg.Voters = 5 })
+					w.startVoters(5)
+					w.add(1, restarts, long)
+					client := w.members[5]
+					first := w.leader().lock("first")
+					w.unlock(first)
+					arm := func(n int) {
+						mu.Lock()
+						defer mu.Unlock()
+						armed = n
+					}
+					times := 2 // five voters tolerate two failures
+					if s.name == created.name {
+						arm(times)
+					}
+					if err := client.join(context.Background()); err != nil {
+						w.fatalf("join: %v", err)
+					}
+					if s.name == granted.name {
+						arm(times)
+					}
+					l := client.lock("k")
+					if l.Fence() != first.Fence()+1 {
+						w.errorf("fence %d after %d", l.Fence(), first.Fence())
+					}
+					if s.name == ended.name {
+						arm(times)
+					}
+					time.Sleep(time.Second)
+					if l.Err() != nil {
+						w.fatalf("the lock was lost: %v", l.Err())
+					}
+					if err := l.Unlock(w.until(10 * time.Second)); err != nil {
+						w.fatalf("unlock: %v", err)
+					}
+					mu.Lock()
+					hit := struck
+					armed = 0
+					mu.Unlock()
+					if len(hit) == 0 {
+						w.fatalf("no fault hit a leader")
+					}
+					w.nothingHeld(client, "after the unlock")
+					next := client.lock("k")
+					if next.Fence() != l.Fence()+1 {
+						w.errorf("fence %d after %d", next.Fence(), l.Fence())
+					}
+					for _, m := range hit {
+						if how == "closed" {
+							m.crash()
+							w.within(time.Minute, "a majority lives", func() bool { return m.join(context.Background()) == nil })
+						}
+						w.net.Thaw(m.ip)
+					}
+					w.net.HealAll()
+					time.Sleep(2 * time.Second)
+					if next.Err() != nil {
+						w.errorf("the lock was lost: %v", next.Err())
+					}
+					w.unlock(next)
+					w.recovers(10 * time.Second)
+					w.t.Logf("%d leaders struck", len(hit))
+				})
+			})
+		}
+	}
+}

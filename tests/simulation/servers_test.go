@@ -1,0 +1,231 @@
+package simulation_test
+
+import (
+	"context"
+	"hash/crc32"
+	"math/rand/v2"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/godistlock/distlock"
+	raftserver "github.com/godistlock/distlock/internal/replica"
+	"github.com/godistlock/distlock/internal/replica/store"
+	"github.com/godistlock/distlock/internal/testhook"
+	"github.com/godistlock/distlock/raftfsm"
+)
+
+// servers watches the Raft servers of a world that has one cluster. It compares their logs entry
+// by entry, makes their disks slow, and has them take snapshots at any moment.
+type servers struct {
+	w  *world
+	of map[*member]*server
+
+	mu        sync.Mutex // guards the fields below, and server.log and server.compared
+	stored    map[entryPlace]entryContent
+	before    map[entryPlace]uint64 // the term of the preceding entry
+	committed map[uint64]entryContent
+	taken     int // snapshots
+}
+
+type entryPlace struct{ index, term uint64 }
+
+type entryContent struct {
+	Term     uint64
+	Type     raft.LogType
+	Checksum uint32
+}
+
+func contentOf(l *raft.Log) entryContent {
+	return entryContent{l.Term, l.Type, crc32.ChecksumIEEE(l.Data)}
+}
+
+// server is the disk of one member.
+type server struct {
+	all  *servers
+	name string
+
+	slowReads, slowSnapshots atomic.Int32 // the number of such faults in effect
+
+	log      store.Store // of the current Raft, without delays
+	compared uint64      // the entries up to this index were compared with the committed ones
+}
+
+// watchServers must be called before the members start.
+func watchServers(w *world) *servers {
+	all := &servers{
+		w: w, of: map[*member]*server{},
+		stored: map[entryPlace]entryContent{}, before: map[entryPlace]uint64{}, committed: map[uint64]entryContent{},
+	}
+	for _, m := range w.members {
+		s := &server{all: all, name: m.cfg.Name}
+		all.of[m] = s
+		m.hooks.Applied = s.compareApplied
+		m.hooks.Snapshots = func(snaps raft.SnapshotStore) raft.SnapshotStore { return slowSnapshots{snaps, s} }
+		m.hooks.Store = func(log store.Store) store.Store {
+			all.mu.Lock()
+			defer all.mu.Unlock()
+			s.log, s.compared = skipSync(log), 0
+			return watchedLog{log, s}
+		}
+	}
+	return all
+}
+
+// agrees records value under key if it is the first, and reports whether it equals the first.
+func agrees[K, V comparable](seen map[K]V, key K, value V) (first V, ok bool) {
+	first, known := seen[key]
+	if !known {
+		seen[key], first = value, value
+	}
+	return first, first == value
+}
+
+// compareStored checks Raft's log matching property: two logs that have an entry of the same index
+// and term are equal up to that entry.
+func (s *server) compareStored(log store.Store, logs []*raft.Log) {
+	all := s.all
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	current, _ := log.GetUint64([]byte("CurrentTerm")) // a missing term counts as 0
+	if l := logs[len(logs)-1]; l.Term > current {
+		all.w.errorf("%s is in term %d and stores entry %d of term %d", s.name, current, l.Index, l.Term)
+	}
+	previous := new(raft.Log)
+	_ = log.GetLog(logs[0].Index-1, previous) // its term stays 0 if a snapshot has replaced it
+	for _, l := range logs {
+		at := entryPlace{l.Index, l.Term}
+		if first, ok := agrees(all.stored, at, contentOf(l)); !ok {
+			all.w.errorf("entry %d is %+v on %s and %+v on another server", l.Index, contentOf(l), s.name, first)
+		}
+		if previous.Term != 0 {
+			if first, ok := agrees(all.before, at, previous.Term); !ok {
+				all.w.errorf("entry %d of term %d follows term %d on %s and term %d on another server", l.Index, l.Term, previous.Term, s.name, first)
+			}
+		}
+		previous = l
+	}
+}
+
+// compareApplied checks that all servers have the same entries up to the one that they apply.
+func (s *server) compareApplied(r *raftfsm.Result) {
+	all := s.all
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	for index := s.compared + 1; index <= r.Index; index++ {
+		var l raft.Log
+		if s.log.GetLog(index, &l) != nil {
+			continue // a snapshot has replaced it
+		}
+		if first, ok := agrees(all.committed, index, contentOf(&l)); !ok {
+			all.w.errorf("the committed entry %d is %+v on %s and %+v on another server", index, contentOf(&l), s.name, first)
+		}
+	}
+	s.compared = r.Index
+}
+
+type watchedLog struct {
+	store.Store
+	server *server
+}
+
+func (w watchedLog) StoreLogs(logs []*raft.Log) error {
+	w.server.compareStored(w.Store, logs)
+	return w.Store.StoreLogs(logs)
+}
+
+func (w watchedLog) GetLog(index uint64, l *raft.Log) error {
+	delay(&w.server.slowReads, 100*time.Millisecond)
+	return w.Store.GetLog(index, l)
+}
+
+// delay sleeps for up to most while a fault is in effect.
+func delay(faults *atomic.Int32, most time.Duration) {
+	if faults.Load() > 0 {
+		time.Sleep(rand.N(most))
+	}
+}
+
+type slowSnapshots struct {
+	raft.SnapshotStore
+	server *server
+}
+
+func (s slowSnapshots) Create(version raft.SnapshotVersion, index, term uint64, conf raft.Configuration, confIndex uint64,
+	trans raft.Transport) (raft.SnapshotSink, error) {
+	sink, err := s.SnapshotStore.Create(version, index, term, conf, confIndex, trans)
+	return slowSink{sink, s.server}, err
+}
+
+type slowSink struct {
+	raft.SnapshotSink
+	server *server
+}
+
+func (s slowSink) Close() error {
+	delay(&s.server.slowSnapshots, time.Second)
+	return s.SnapshotSink.Close()
+}
+
+// raftServer returns the Raft server of m, or nil if none runs.
+func (m *member) raftServer() *raftserver.Replica {
+	c := m.cluster()
+	if c == nil {
+		return nil
+	}
+	return testhook.Inspect(c).Node.Parts().Local.Replica.Load()
+}
+
+// campaign makes m start an election, if it is a voter.
+func (all *servers) campaign(m *member) {
+	if r := m.raftServer(); r != nil && m.cluster().Status().Role == distlock.Voter {
+		_ = r.CampaignNow() // a fault may lose the request
+	}
+}
+
+// takeSnapshots makes each server take snapshots at random moments, until stop is called. Few
+// entries stay in the log, so a server that falls behind must install a snapshot.
+func (all *servers) takeSnapshots() (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	var wg sync.WaitGroup
+	for m, s := range all.of {
+		rng := all.w.rngFor(m.i, -1)
+		wg.Go(func() {
+			for ; ctx.Err() == nil; sleepUpTo(rng, time.Second) {
+				if r := m.raftServer(); r != nil && r.Snapshot(rng.Uint64N(100)) == nil {
+					s.checkRemembered(r)
+				}
+			}
+		})
+	}
+	return func() {
+		cancel()
+		wg.Wait()
+	}
+}
+
+// checkRemembered checks that the log continues the snapshot that Raft takes for its latest. As a
+// leader, the server could not fill a gap between the two on any follower.
+func (s *server) checkRemembered(r *raftserver.Replica) {
+	s.all.mu.Lock()
+	defer s.all.mu.Unlock()
+	s.all.taken++
+	first, _ := s.log.FirstIndex()
+	remembered, err := strconv.ParseUint(r.Raft.Stats()["last_snapshot_index"], 10, 64)
+	if err != nil || first > remembered+1 {
+		s.all.w.errorf("the log of %s begins at %d, but Raft's latest snapshot ends at %d (%v)", s.name, first, remembered, err)
+	}
+}
+
+// report fails the test if nothing was compared.
+func (all *servers) report() {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	if len(all.stored) == 0 || len(all.committed) == 0 || all.taken == 0 {
+		all.w.errorf("the checks of the logs did not run")
+	}
+	all.w.t.Logf("%d committed entries compared, %d snapshots taken", len(all.committed), all.taken)
+}

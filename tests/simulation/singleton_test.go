@@ -1,0 +1,353 @@
+package simulation_test
+
+import (
+	"context"
+	"io"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/testhook"
+	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/harness/fixture"
+)
+
+const (
+	singletonKey = "mailer"
+
+	// handOverWithin bounds the time from the return of a job to its start in the next process.
+	handOverWithin = 100 * time.Millisecond
+)
+
+// singleton calls RunSingleton in the background.
+func (r *jobRecorder) singleton(ctx context.Context, m *member, job func(context.Context) error, opts ...distlock.LockOption) <-chan error {
+	c, run := m.cluster(), jobRun{m: m, instance: m.instance}
+	return r.call(func() error {
+		return c.RunSingleton(ctx, singletonKey, func(ctx context.Context) error { return r.record(ctx, run, job) }, opts...)
+	})
+}
+
+// queueSingletons calls RunSingleton in each member, after the previous member has queued.
+func (r *jobRecorder) queueSingletons(job func(context.Context) error, members ...*member) (results []<-chan error) {
+	r.w.t.Helper()
+	for _, m := range members {
+		results = append(results, r.singleton(context.Background(), m, job))
+		r.w.within(time.Second, m.cfg.Name+" queues", func() bool {
+			locks, err := m.cluster().Locks(r.w.until(time.Second), singletonKey)
+			r.w.succeeds(err)
+			return len(locks) == 1 && len(locks[0].Holders)+len(locks[0].Waiters) == len(results)
+		})
+	}
+	return results
+}
+
+// leaderFirstOrLast returns the members with the leader first for odd seeds, and otherwise last.
+func (w *world) leaderFirstOrLast() []*member {
+	leader := w.leader()
+	members := append(w.others(leader), leader)
+	if w.seed%2 == 1 {
+		slices.Reverse(members)
+	}
+	return members
+}
+
+func (w *world) forbiddenJob(context.Context) error {
+	w.errorf("the job was called")
+	return nil
+}
+
+func TestVirtualSingletonSurvivesRandomFaults(t *testing.T) {
+	virtual(t, 4, func(w *world) {
+		w.startForJobs(3, restarts)
+		r := w.recordJobs()
+		r.injectFaults(6, func(m *member) <-chan error {
+			return r.singleton(context.Background(), m, stopsAfter(randomDuration(w.rng, 500*time.Millisecond)))
+		})
+		w.within(recoverWithin, "exactly one job runs", func() bool {
+			active := r.active()
+			return len(active) == 1 && active[0].holds()
+		})
+		w.t.Logf("%d runs, %d late writes rejected", len(r.all()), r.lateWrites())
+	})
+}
+
+func TestVirtualSingletonMovesAfterItsJobReturns(t *testing.T) {
+	virtual(t, 2, func(w *world) {
+		w.startForJobs(3)
+		r, ms := w.recordJobs(), w.leaderFirstOrLast()
+		const stopping = 300 * time.Millisecond
+		results := r.queueSingletons(stopsAfter(stopping), ms...)
+		began := time.Now()
+		w.succeeds(ms[0].leave(w.until(10 * time.Second)))
+		r.wantResult(results[0], nil)
+		old := r.ended(0, distlock.ErrLeaving)
+		w.wantBetween("stopping the job", old.ended.Sub(began), stopping, stopping)
+		// The release and the grant take one delay each, and a commit takes two. The release may wait
+		// for one earlier commit.
+		w.wantBetween("the handover", r.started(1, ms[1]).began.Sub(old.ended), 0, 6*jobDelay)
+	})
+}
+
+func TestVirtualSingletonMovesAfterKill(t *testing.T) {
+	virtual(t, 2, func(w *world) {
+		w.startForJobs(3)
+		r, ms := w.recordJobs(), w.leaderFirstOrLast()
+		results := r.queueSingletons(stopsAfter(0), ms...)
+		sleepUpTo(w.rng, time.Second)
+		killed := time.Now()
+		ms[0].crash()
+		r.wantResult(results[0], distlock.ErrClosed)
+		r.ended(0, distlock.ErrClosed)
+		w.wantBetween("the failover", r.started(1, ms[1]).began.Sub(killed), 0, ms[0].cfg.SessionTTL+time.Second)
+	})
+}
+
+func TestVirtualSingletonMovesAtOnceIfRestartProvesDeath(t *testing.T) {
+	virtual(t, 2, func(w *world) {
+		w.startForJobs(3, restarts, func(m *member) { m.cfg.SessionTTL = time.Minute })
+		r, ms := w.recordJobs(), w.leaderFirstOrLast()
+		r.queueSingletons(stopsAfter(0), ms...)
+		killed := time.Now()
+		ms[0].crash()
+		w.start()
+		restart := min(time.Since(killed), 2*time.Second)
+		w.wantBetween("the failover", r.started(1, ms[1]).began.Sub(killed), 0, restart+handOverWithin)
+	})
+}
+
+func TestVirtualSingletonFencesPausedProcess(t *testing.T) {
+	virtualSeeds(t, []uint64{2}, func(w *world) {
+		w.startForJobs(3)
+		r, ms := w.recordJobs(), w.leaderFirstOrLast()
+		r.queueSingletons(stopsAfter(0), ms[:2]...)
+		ms[0].pause()
+		r.started(1, ms[1])
+		ms[0].thaw()
+		r.ended(0, distlock.ErrSessionLost)
+		if n := r.lateWrites(); n != 1 {
+			w.errorf("the guard rejected %d writes, want 1", n)
+		}
+		w.succeeds(ms[1].leave(w.until(10 * time.Second)))
+		r.started(2, ms[0]) // the call has continued after the loss
+	})
+}
+
+func TestVirtualSingletonCannotDelayLeaveBeyondDeadline(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		w.startForJobs(3)
+		r, ms := w.recordJobs(), w.members
+		results := r.queueSingletons(func(ctx context.Context) error {
+			for _, old := range r.all() {
+				select {
+				case <-old.lock.Done():
+				default:
+					if old.lock != distlock.LockFrom(ctx) {
+						w.errorf("the next job started before Done was closed")
+					}
+				}
+			}
+			return stopsAfter(4 * time.Second)(ctx)
+		}, ms...)
+		began := time.Now()
+		fixture.WantError(w.t, "Leave", ms[0].leave(w.until(time.Second)), context.DeadlineExceeded, singletonKey)
+		if len(results[0]) > 0 {
+			w.errorf("Leave waited for the job, or RunSingleton did not")
+		}
+		w.wantBetween("the handover", r.started(1, ms[1]).began.Sub(began), time.Second, time.Second+handOverWithin)
+		r.wantResult(results[0], nil)
+	})
+}
+
+func TestVirtualSingletonSkipsLeavingWaiter(t *testing.T) {
+	virtual(t, 2, func(w *world) {
+		w.startForJobs(3)
+		r, ms := w.recordJobs(), w.leaderFirstOrLast()
+		results := r.queueSingletons(stopsAfter(0), ms...)
+		for _, m := range ms[:2] {
+			results = append(results, r.call(func() error { return m.leave(w.until(10 * time.Second)) }))
+		}
+		r.started(1, ms[2])
+		for _, result := range slices.Delete(results, 2, 3) {
+			r.wantResult(result, nil)
+		}
+	})
+}
+
+// The seeds move the start of Leave across the time in which the grant is committed and delivered.
+func TestVirtualSingletonReleasesGrantThatMeetsLeave(t *testing.T) {
+	virtual(t, 6, func(w *world) {
+		w.startForJobs(3)
+		r, leader := w.recordJobs(), w.leader()
+		m := w.others(leader)[0]
+		result := r.singleton(context.Background(), m, stopsAfter(0))
+		time.Sleep(time.Duration(w.seed%6) * jobDelay)
+		began := time.Now()
+		w.succeeds(m.leave(w.until(10 * time.Second)))
+		r.wantResult(result, nil)
+		if runs := r.all(); len(runs) > 1 || len(runs) == 1 && runs[0].began.After(began) {
+			w.errorf("the job started after Leave had begun")
+		}
+		leader.wantHolders(singletonKey)
+	})
+}
+
+func TestVirtualSingletonDoesNotStartAfterStop(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		c, r, m := w.startForJobs(1), w.recordJobs(), w.members[0]
+		check := func(ctx context.Context, want error) {
+			w.t.Helper()
+			r.wantResult(r.singleton(ctx, m, w.forbiddenJob), want)
+			r.wantResult(r.shards(ctx, m, 2, w.forbiddenJob), want)
+		}
+		check(w.until(0), nil)
+		held := m.lock("delays Leave")
+		left := r.call(func() error { return c.Leave(context.Background()) })
+		<-testhook.Inspect(c).Leaving.Done()
+		check(context.Background(), nil)
+		w.unlock(held)
+		r.wantResult(left, nil)
+		check(context.Background(), distlock.ErrClosed)
+
+		m.crash()
+		w.start()
+		w.succeeds(m.cluster().Close())
+		check(context.Background(), distlock.ErrClosed)
+	})
+}
+
+func TestVirtualSingletonPassesOptionsAndCause(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		c, r, m := w.startForJobs(1), w.recordJobs(), w.members[0]
+		ctx, cancel := context.WithCancelCause(context.Background())
+		result := r.singleton(ctx, m, stopsAfter(0), distlock.Value([]byte("url")), distlock.Caller(), distlock.Cooldown(time.Second))
+		h := m.wantHolders(singletonKey, r.started(0, m).lock)[0]
+		if string(h.Value) != "url" || !strings.Contains(h.Caller, "singleton_test.go") {
+			w.errorf("the holder is %+v", h)
+		}
+		forced := time.Now()
+		w.succeeds(c.ForceUnlock(ctx, singletonKey))
+		w.wantBetween("the cooldown", r.started(1, m).began.Sub(forced), time.Second, 1500*time.Millisecond)
+		cancel(io.EOF)
+		r.wantResult(result, nil)
+		r.ended(1, io.EOF)
+		m.wantHolders(singletonKey)
+	})
+}
+
+func TestVirtualSingletonAndShardsTakeLocksDuringLeave(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		c, r, m := w.startForJobs(1), w.recordJobs(), w.members[0]
+		flushed := make(chan error, 2)
+		job := func(ctx context.Context) error {
+			err := stopsAfter(50 * time.Millisecond)(ctx)
+			flushed <- c.Do(context.WithoutCancel(ctx), "flush", func(ctx context.Context, _ distlock.Fence) error { return ctx.Err() })
+			return err
+		}
+		r.singleton(context.Background(), m, job)
+		r.shards(context.Background(), m, 1, job)
+		r.started(1, m)
+		w.succeeds(m.leave(w.until(10 * time.Second)))
+		r.wantResult(flushed, nil)
+		r.wantResult(flushed, nil)
+	})
+}
+
+// The tests of package jobs cover the longer pauses.
+func TestVirtualSingletonRestartsInNextProcess(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		w.startForJobs(3)
+		r, ms := w.recordJobs(), w.members
+		r.queueSingletons(func(context.Context) error { return []error{nil, io.EOF}[len(r.all())%2] }, ms...)
+		for i, seconds := range []int{1, 1, 1, 2, 2, 2} {
+			pause := time.Duration(seconds) * time.Second
+			next := r.started(i+1, ms[(i+1)%3])
+			w.wantBetween("the pause", next.began.Sub(r.ended(i, nil).ended), pause, pause+handOverWithin)
+		}
+		began := time.Now()
+		w.succeeds(ms[0].leave(w.until(10 * time.Second)))
+		w.wantBetween("the pause after Leave", r.started(7, ms[1]).began.Sub(began), 0, handOverWithin)
+	})
+}
+
+func TestVirtualSingletonKeepsKeyAfterPanic(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		c, r, m := w.startForJobs(1), w.recordJobs(), w.members[0]
+		for i, want := range []any{"bug", nil} {
+			recovered := make(chan any)
+			r.calls.Go(func() {
+				defer func() { recovered <- recover() }()
+				err := c.RunSingleton(context.Background(), singletonKey, func(context.Context) error {
+					if want == nil {
+						runtime.Goexit()
+					}
+					panic(want)
+				})
+				w.errorf("RunSingleton returned %v", err)
+			})
+			if got := <-recovered; got != want {
+				w.errorf("the caller recovered %v, want %v", got, want)
+			}
+			began := time.Now()
+			result := r.singleton(w.until(11*time.Second), m, stopsAfter(0))
+			w.wantBetween("freeing the key", r.started(i, m).began.Sub(began), 10*time.Second, 10500*time.Millisecond)
+			r.wantResult(result, nil)
+		}
+	})
+}
+
+func TestVirtualSingletonMovesOnForceUnlock(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		c, r, ms := w.startForJobs(3), w.recordJobs(), w.members
+		r.queueSingletons(stopsAfter(time.Second), ms...)
+		for i := range ms {
+			began := time.Now()
+			w.succeeds(c.ForceUnlock(w.until(time.Second), singletonKey))
+			w.wantBetween("the handover", r.started(i+1, ms[(i+1)%3]).began.Sub(began), 0, handOverWithin)
+			r.ended(i, distlock.ErrForced)
+		}
+	})
+}
+
+func TestVirtualSingletonRejectsInvalidArguments(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		c, ctx := w.startForJobs(1), w.until(time.Second)
+		for name, o := range map[string]distlock.LockOption{
+			"Shared": distlock.Shared(), "Limit": distlock.Limit(2), "Weight": distlock.Weight(1),
+			"TTL": distlock.TTL(time.Hour), "Detached": distlock.Detached(time.Hour), "Wait": distlock.Wait(time.Hour),
+		} {
+			fixture.WantError(w.t, name, c.RunSingleton(ctx, "k", w.forbiddenJob, o), distlock.ErrInvalid, name)
+		}
+		err := c.RunSingleton(ctx, "", nil, distlock.Shared(), distlock.TTL(time.Hour), distlock.Cooldown(-1))
+		fixture.WantError(w.t, "several faults", err, distlock.ErrInvalid, "key", "nil", "Shared", "TTL", "-1ns")
+		err = c.RunSingleton(ctx, strings.Repeat("k", wire.MaxKey+1), w.forbiddenJob)
+		fixture.WantError(w.t, "a long key", err, distlock.ErrLimit)
+		if stats, err := c.Stats(ctx); err != nil || stats.Grants != 0 {
+			w.errorf("Stats returned %+v, %v; want no grants", stats, err)
+		}
+	})
+}
+
+func TestVirtualSingletonReportsDeadlock(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		w.startForJobs(3)
+		r, keys, inner := w.recordJobs(), []string{"a", "b"}, make(chan error, 2)
+		var bothRun sync.WaitGroup
+		bothRun.Add(2)
+		for i, key := range keys {
+			c := w.members[i].cluster()
+			r.call(func() error {
+				return c.RunSingleton(w.t.Context(), key, func(ctx context.Context) error {
+					bothRun.Done()
+					bothRun.Wait()
+					inner <- c.RunSingleton(ctx, keys[1-i], stopsAfter(0))
+					return stopsAfter(0)(ctx)
+				})
+			})
+		}
+		r.wantResult(inner, distlock.ErrDeadlock)
+	})
+}
