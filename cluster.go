@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/jobs"
+	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/observe"
 	"github.com/godistlock/distlock/internal/session"
@@ -193,8 +194,8 @@ func (c *Cluster) WatchHolders(ctx context.Context, key string) (<-chan []Holder
 	return out, nil
 }
 
-func (c *Cluster) query(ctx context.Context, what string, q wire.Query) (node.Answer, error) {
-	return read(c, what, func() (node.Answer, error) { return c.node.Query(ctx, q) })
+func (c *Cluster) query(ctx context.Context, what string, q wire.Query) (leader.Answer, error) {
+	return read(c, what, func() (leader.Answer, error) { return c.node.Query(ctx, q) })
 }
 
 // read calls ask and wraps its error. If the Cluster stops, read returns that reason instead.
@@ -358,7 +359,7 @@ func (c *Cluster) Reform(ctx context.Context, gone ...string) error {
 	if err := c.usable(); err != nil {
 		return err
 	}
-	if err := c.node.Reform(ctx, gone); err != nil {
+	if err := c.node.Console.Reform(ctx, gone); err != nil {
 		return fmt.Errorf("distlock: reform: %w", err)
 	}
 	return nil

@@ -33,8 +33,8 @@ func (c *Cluster) Handler() http.Handler {
 
 func (c *Cluster) newHandler() http.Handler {
 	return &dashboard.Handler{
-		Overview: c.node.Overview,
-		Keys:     c.node.Keys,
+		Overview: c.node.Console.Overview,
+		Keys:     c.node.Console.Keys,
 		Metrics:  func(w io.Writer) error { return metrics.WriteText(w, c.listMetrics()) },
 		Status:   func() any { return c.Status() },
 		Live:     c.Err,
@@ -46,8 +46,8 @@ func (c *Cluster) newHandler() http.Handler {
 		},
 		Operator: c.settings.Operator,
 		Force: func(ctx context.Context, operator, key string, fence uint64) error {
-			return c.node.Force(ctx, c.sessions, operator, key, fence)
+			return c.node.Console.Force(ctx, c.sessions.Revoke, operator, key, fence)
 		},
-		Reform: c.node.ConfirmGone,
+		Reform: c.node.Console.ConfirmGone,
 	}
 }

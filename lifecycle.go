@@ -82,11 +82,11 @@ func (c *Cluster) openSession(ctx context.Context, nc node.Config, env environme
 	go func() { // ends with openSession
 		defer close(opened)
 		c.sessions, err = session.Open(ctx, session.Config{
-			Connect: c.node.ConnectLeader, Clock: env.Clock, TTL: c.settings.SessionTTL, OnTTL: c.node.SetClusterTTL, Name: c.settings.Name, Logger: c.settings.Logger,
+			Connect: c.node.ConnectLeader, Clock: env.Clock, TTL: c.settings.SessionTTL, OnTTL: c.node.Self.SetClusterTTL, Name: c.settings.Name, Logger: c.settings.Logger,
 			MaxPending: c.settings.MaxPending, Failed: c.node.Fail,
 			Create: func(nonce wire.UUID, previous uint64) wire.CreateSession {
 				return wire.CreateSession{
-					Nonce: nonce, Name: c.settings.Name, Server: c.node.Server(), Instance: nc.Instance,
+					Nonce: nonce, Name: c.settings.Name, Server: c.node.Self.ServerID(), Instance: nc.Instance,
 					Proof: nc.Proof, Previous: previous,
 				}
 			},
@@ -129,7 +129,7 @@ func (c *Cluster) awaitLog(ctx context.Context) error {
 		return nil
 	}
 	select {
-	case <-c.node.Resumed():
+	case <-c.node.Driver.Resumed():
 		return nil
 	case <-ctx.Done():
 		return fmt.Errorf("the log in DataDir %q is not open yet; allow more time for Join: %w", c.settings.DataDir, ctx.Err())
@@ -169,7 +169,7 @@ func (c *Cluster) leaveWithin(ctx context.Context, rest time.Duration) error {
 		}
 	}
 	c.sessions.Refuse()
-	released := c.node.WarnWhileLeaving()
+	released := c.node.Grace.WarnWhileLeaving()
 	err := c.drain(ctx)
 	// The next steps run even if ctx has ended. Otherwise the other processes would have to wait until
 	// this session expires.
@@ -183,7 +183,7 @@ func (c *Cluster) leaveWithin(ctx context.Context, rest time.Duration) error {
 		after, cancel = extend(ctx, rest)
 		defer cancel()
 	}
-	err = errors.Join(err, c.node.Leave(after))
+	err = errors.Join(err, c.node.Membership.Leave(after))
 	c.stop(ErrClosed)
 	if err != nil {
 		return fmt.Errorf("distlock: leave: %w", err)

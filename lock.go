@@ -185,7 +185,7 @@ func (c *Cluster) explain(err error) error {
 	if !errors.Is(err, ErrNoQuorum) || c.node == nil { // distlocktest.NewLocker has no node
 		return err
 	}
-	if why := c.node.Waiting(); why != "" {
+	if why := c.node.Prober.Waiting(); why != "" {
 		return fmt.Errorf("%w; %s", err, why)
 	}
 	return err

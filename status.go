@@ -4,22 +4,22 @@ import (
 	"context"
 	"time"
 
-	"github.com/godistlock/distlock/internal/node"
+	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 )
 
 // Status returns this process's view of the cluster. It never blocks.
 func (c *Cluster) Status() Status {
-	s := Status{Name: c.settings.Name, Addr: c.settings.Advertise, Leader: c.node.Leader()}
-	for _, m := range c.node.Members() {
-		member := Member{Name: m.Name, Addr: m.Addr, Role: roleOf(m), Leader: m.Leader, State: State(m.State)}
+	s := Status{Name: c.settings.Name, Addr: c.settings.Advertise, Leader: c.node.Peers.Leader()}
+	for _, m := range c.node.Membership.Members() {
+		member := Member{Name: m.Name, Addr: m.Addr, Role: roleOf(m.Member), Leader: m.Leader, State: State(m.State)}
 		if m.Self {
 			s.Role = member.Role
 		}
 		s.Members = append(s.Members, member)
 	}
-	for _, m := range c.node.Conflicts() {
+	for _, m := range c.node.Gossip.Conflicts() {
 		s.Conflicts = append(s.Conflicts, Member{Name: m.Name, Addr: m.Addr, Role: roleOf(m), Leader: m.Leader, State: State(m.State)})
 	}
 	for _, x := range c.node.RejectedPeers() {
@@ -29,13 +29,13 @@ func (c *Cluster) Status() Status {
 	if err := c.unready(); err != nil {
 		s.Reason = err.Error()
 	} else {
-		s.Reason = c.node.GracePeriod()
+		s.Reason = c.node.Grace.GracePeriod()
 	}
 	s.Ready = s.Reason == ""
 	return s
 }
 
-func roleOf(m node.Member) Role {
+func roleOf(m gossip.Member) Role {
 	switch {
 	case m.Voter:
 		return Voter
@@ -68,7 +68,7 @@ const roleStableTimeout = 700 * time.Millisecond
 func (c *Cluster) roleStable(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, roleStableTimeout)
 	defer cancel()
-	return c.node.RoleStable(ctx)
+	return c.node.Membership.RoleStable(ctx)
 }
 
 // Status is a process's view of the cluster.

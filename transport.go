@@ -8,6 +8,7 @@ import (
 	"net/netip"
 
 	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/bootstrap"
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/testhook"
@@ -130,13 +131,15 @@ func (t *transport) nodeConfig(lifetime context.Context, s *settings, env enviro
 	id := t.identity
 	id.Group = s.Group
 	return node.Config{
-		Name: s.Name, Group: s.Group, Instance: wire.NewUUID(), Addr: s.Advertise, Proof: provenAt(proof, s.Advertise),
+		Config: bootstrap.Config{
+			Name: s.Name, Group: s.Group, Instance: wire.NewUUID(), Addr: s.Advertise, SelfAddr: discovery.Local(t.listener.Addr()),
+			Dir: s.DataDir, Identity: id, Expect: s.Expect, Voters: s.Voters, MayVote: !s.NoVote, SessionTTL: s.SessionTTL,
+			Alone: len(s.Peers) == 0 && s.Discover == nil, Loopback: discovery.ListensOnLoopback(t.listener.Addr()),
+			Logger: s.Logger, Hooks: env.Hooks,
+		},
+		Proof: provenAt(proof, s.Advertise), Failed: failed,
 		Listener: t.listener, Packets: t.packets, Dial: env.Network.Dial, Full: env.Network.Full, Credentials: s.Credentials,
-		Dir: s.DataDir, Identity: id,
-		SessionTTL: s.SessionTTL,
-		Expect:     s.Expect, Voters: s.Voters, MayVote: !s.NoVote, NamesProven: s.namesProven(),
-		Alone: len(s.Peers) == 0 && s.Discover == nil, Loopback: discovery.ListensOnLoopback(t.listener.Addr()),
-		SelfAddr: discovery.Local(t.listener.Addr()), Seeds: discovery.Seeds(lifetime, s.Peers, s.Discover, env.Names), Resolver: env.Names, Logger: s.Logger, Hooks: env.Hooks, Failed: failed,
+		Seeds: discovery.Seeds(lifetime, s.Peers, s.Discover, env.Names), Resolver: env.Names,
 	}
 }
 

@@ -114,7 +114,7 @@ func (p *process) settled() error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 	defer cancel()
-	role, err := testhook.Inspect(c).Node.Parts().Membership.AskRole(ctx, false)
+	role, err := testhook.Inspect(c).Node.Membership.AskRole(ctx, false)
 	switch {
 	case err != nil:
 		return fmt.Errorf("%s cannot reach the leader: %w", s.Name, err)

@@ -52,7 +52,7 @@ func (dr *Driver) confirmedOnly(members []gossip.Member, own wire.UUID) (out []g
 	if len(claimants) > 0 && time.Since(c.asked) >= confirmEvery {
 		c.asked = time.Now()
 		m := claimants[rand.N(len(claimants))]
-		dr.local.Go(func() { dr.confirmClaim(m) }) // ends with the timeout of the call
+		dr.host.Go(func() { dr.confirmClaim(m) }) // ends with the timeout of the call
 	}
 	return out
 }
@@ -62,7 +62,7 @@ func (dr *Driver) confirmClaim(m gossip.Member) {
 	if !dr.confirms(m) {
 		return
 	}
-	_ = dr.onLoop(dr.local.Ctx, func() error { // fails only when the node ends
+	_ = dr.onLoop(dr.ctx, func() error { // fails only when the node ends
 		dr.claims.confirmed[claim{m.Cluster, m.Open}] = time.Now()
 		dr.step(dr.view())
 		return nil
@@ -72,7 +72,7 @@ func (dr *Driver) confirmClaim(m gossip.Member) {
 // confirms reports whether m confirms its gossiped claim in a call. A member of an open cluster
 // confirms by rejecting a caller from another cluster.
 func (dr *Driver) confirms(m gossip.Member) bool {
-	body, welcome, err := dr.peers.CallAt(dr.local.Ctx, m.Addr, wire.UUID{}, wire.CallFindLeader, nil)
+	body, welcome, err := dr.peers.CallAt(dr.ctx, m.Addr, wire.UUID{}, wire.CallFindLeader, nil)
 	var refused *mux.RefusedError
 	if errors.As(err, &refused) {
 		return peers.HasForgotten(err) && refused.Welcome.Instance == m.Instance && refused.Welcome.Cluster == m.Cluster

@@ -7,16 +7,12 @@ import (
 
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/bootstrap/protocol"
-	"github.com/godistlock/distlock/internal/client"
 	"github.com/godistlock/distlock/internal/gossip"
-	"github.com/godistlock/distlock/internal/grace"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership"
 	"github.com/godistlock/distlock/internal/peers"
-	"github.com/godistlock/distlock/internal/recovery"
 	"github.com/godistlock/distlock/internal/replica"
 	"github.com/godistlock/distlock/internal/replica/store"
-	"github.com/godistlock/distlock/internal/state"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 )
@@ -35,13 +31,10 @@ const (
 // goroutine that calls Run, the driver loop, owns the mutable fields. Only that goroutine starts
 // and stops the local replica.
 type Driver struct {
-	local         *state.Local
-	peers         *peers.Peers
-	grace         *grace.Guard
-	prober        *recovery.Prober
-	client        *client.Client
-	membership    *membership.Manager
-	closeWarnings func(cluster wire.UUID)
+	env
+	self   *Self
+	grace  *Grace
+	prober *Prober
 
 	stored   store.Identity // the content of the identity file
 	storedAt time.Time
@@ -73,13 +66,11 @@ type Driver struct {
 }
 
 // NewDriver restores the stored identity of this process, and returns a Driver that does not run
-// yet. closeWarnings closes the idle connections that the members of a cluster keep to this
-// process.
-func NewDriver(local *state.Local, ps *peers.Peers, gd *grace.Guard, pr *recovery.Prober, cl *client.Client, mg *membership.Manager, closeWarnings func(wire.UUID)) (*Driver, error) {
-	cfg := &local.Config
+// yet.
+func NewDriver(self *Self, gr *Grace, pr *Prober) (*Driver, error) {
+	cfg := &self.cfg
 	dr := &Driver{
-		local: local, peers: ps, grace: gd, prober: pr, client: cl, membership: mg,
-		closeWarnings: closeWarnings, stored: cfg.Identity, clock: base.MonotonicClock(), memory: replica.NewMemory(),
+		env: self.env, self: self, grace: gr, prober: pr, stored: cfg.Identity, clock: base.MonotonicClock(), memory: replica.NewMemory(),
 		events: make(chan protocol.Input, maxQueuedEvents), calls: make(chan func()), answers: make(chan protocol.RaftStatus, 1),
 		resumed: make(chan struct{}), roleReplies: make(chan roleReply, 1), claims: claims{confirmed: make(map[claim]time.Time)},
 	}
@@ -87,7 +78,7 @@ func NewDriver(local *state.Local, ps *peers.Peers, gd *grace.Guard, pr *recover
 	if err != nil {
 		return nil, err
 	}
-	local.IdentityChecked.Store(cfg.Dir == "" || !saved.Open || cfg.Alone || cfg.Hooks.SkipDuplicateCheck)
+	self.checked.Store(cfg.Dir == "" || !saved.Open || cfg.Alone || cfg.Hooks.SkipDuplicateCheck)
 	timeouts := protocol.DefaultTimeouts()
 	if cfg.Hooks.IsFirstStart() {
 		timeouts.Settle /= firstStartSpeedup
@@ -102,48 +93,48 @@ func NewDriver(local *state.Local, ps *peers.Peers, gd *grace.Guard, pr *recover
 
 // Run is the driver loop. It blocks until the node stops.
 func (dr *Driver) Run() {
-	if dr.local.Config.Alone && !dr.local.Config.Loopback {
+	if dr.cfg.Alone && !dr.cfg.Loopback {
 		select {
 		case <-time.After(aloneDelay):
-		case <-dr.local.Ctx.Done():
+		case <-dr.ctx.Done():
 			return
 		}
 	}
-	if !dr.local.IdentityChecked.Load() {
+	if !dr.self.checked.Load() {
 		if !dr.claimIdentity() {
 			return
 		}
 		if dr.prober.AskWhetherEnded() {
 			dr.giveUp(protocol.ClusterEnded{Cluster: dr.machine.Cluster(), HasSuccessor: true})
 			// The members of the next cluster refused to gossip with a member of the old cluster.
-			dr.local.Gossip.Rediscover()
+			dr.peers.Gossip.Rediscover()
 		}
 	}
 	dr.step(dr.view())
-	if !dr.local.Failed.Load() {
+	if dr.host.Failure() == nil {
 		close(dr.resumed)
 	}
 	t := time.NewTimer(dr.bootstrapTick())
 	defer t.Stop()
 	for {
-		changed := dr.local.Changed()
+		changed := dr.host.Changed()
 		for range maxStatusSteps { // initializing, confirming and opening trigger one another
 			if !dr.reportRaftStatus() {
 				break
 			}
 		}
 		select {
-		case <-dr.local.Ctx.Done():
+		case <-dr.ctx.Done():
 			return
-		case <-dr.local.Gossip.Changed():
+		case <-dr.peers.Gossip.Changed():
 			// An open cluster uses only the timer, because gossip changes all the time in a large fleet.
 			if !dr.machine.Open() {
 				dr.checkNameConflict()
 				dr.step(dr.view())
 				dr.peers.NoteAddresses()
-				dr.local.NoteLongestTTL()
+				dr.self.noteLongestTTL()
 			}
-			dr.local.Notify()
+			dr.host.Notify()
 		case ev := <-dr.events:
 			if msg, ok := ev.(received); ok {
 				dr.sender, ev = msg.sender, msg.Received
@@ -163,10 +154,9 @@ func (dr *Driver) Run() {
 				dr.step(dr.view())
 				dr.checkRole()
 				dr.checkDuplicate()
-				dr.checkName()
-				dr.local.CompareTTL()
+				dr.self.compareTTL()
 				dr.peers.NoteAddresses()
-				dr.local.NoteLongestTTL()
+				dr.self.noteLongestTTL()
 				dr.storeAddresses()
 				t.Reset(dr.tickInterval())
 			} else {
@@ -185,7 +175,7 @@ func (dr *Driver) Resumed() <-chan struct{} { return dr.resumed }
 
 // bootstrapTick returns the timer interval of the driver loop until the cluster is open.
 func (dr *Driver) bootstrapTick() time.Duration {
-	if dr.local.Config.Hooks.IsFirstStart() {
+	if dr.cfg.Hooks.IsFirstStart() {
 		return protocol.TickEvery / firstStartSpeedup
 	}
 	return protocol.TickEvery
@@ -193,7 +183,7 @@ func (dr *Driver) bootstrapTick() time.Duration {
 
 // view converts the current gossip state into an event for the machine.
 func (dr *Driver) view() protocol.Sightings {
-	members, complete := dr.local.Gossip.Survey()
+	members, complete := dr.peers.Gossip.Survey()
 	if own := dr.machine.Cluster(); !own.IsZero() && !dr.machine.Joined() && !dr.machine.Open() {
 		members = dr.confirmedOnly(members, own)
 	}
@@ -217,14 +207,14 @@ func (dr *Driver) view() protocol.Sightings {
 // whether there were actions and all of them succeeded.
 func (dr *Driver) step(ev protocol.Input) (acted bool) {
 	was, wasOpen := dr.machine.Cluster(), dr.machine.Open()
-	if _, isView := ev.(protocol.Sightings); isView && dr.local.LeavesAlone() {
+	if _, isView := ev.(protocol.Sightings); isView && dr.membership.LeavesAlone() {
 		// This process would bootstrap or wait for a cluster, and then leave it without a leader.
 		return false
 	}
 	for _, a := range dr.machine.Step(dr.clock.Now(), ev) {
 		if err := dr.do(a); err != nil {
-			if dr.local.Ctx.Err() == nil { // otherwise Close has interrupted the action
-				dr.local.Fail(err)
+			if dr.ctx.Err() == nil { // otherwise Close has interrupted the action
+				dr.host.Fail(err)
 			}
 			return false
 		}
@@ -232,7 +222,7 @@ func (dr *Driver) step(ev protocol.Input) (acted bool) {
 	}
 	dr.prober.SetWaiting(dr.machine.Waiting())
 	if dr.machine.Cluster() != was || dr.machine.Open() != wasOpen {
-		dr.local.SetCluster(dr.machine.Cluster(), dr.machine.Open(), time.Now().Add(-dr.machine.Gathered()))
+		dr.self.SetCluster(dr.machine.Cluster(), dr.machine.Open(), time.Now().Add(-dr.machine.Gathered()))
 	}
 	if dr.machine.Open() && !wasOpen {
 		dr.compareVoters()
@@ -246,9 +236,9 @@ func (dr *Driver) compareVoters() {
 	if dr.replica == nil {
 		return
 	}
-	if committed := dr.replica.FSM.View().Voters(); committed > 0 && committed != dr.local.Config.Voters {
-		dr.local.Logger.Warn("Config.Voters differs from the cluster's value, which counts; set the same value on all processes",
-			"reason", fmt.Sprintf("%d here, %d in the cluster", dr.local.Config.Voters, committed))
+	if committed := dr.replica.FSM.View().Voters(); committed > 0 && committed != dr.cfg.Voters {
+		dr.cfg.Logger.Warn("Config.Voters differs from the cluster's value, which counts; set the same value on all processes",
+			"reason", fmt.Sprintf("%d here, %d in the cluster", dr.cfg.Voters, committed))
 	}
 }
 
@@ -258,7 +248,7 @@ func (dr *Driver) do(a protocol.Action) error {
 	case protocol.Save:
 		return dr.saveIdentity(a.Saved)
 	case protocol.EndSession:
-		dr.local.EndSession()
+		dr.host.EndSession()
 	case protocol.Send:
 		dr.send(a.To, a.Message)
 	case protocol.StartRaft:
@@ -267,9 +257,9 @@ func (dr *Driver) do(a protocol.Action) error {
 		return dr.stopRaft(a)
 	case protocol.InitCluster:
 		// A single process on a loopback address needs no grace period.
-		grace := (!dr.local.Config.Alone || !dr.local.Config.Loopback) && !dr.local.Config.Hooks.IsFirstStart()
+		grace := (!dr.cfg.Alone || !dr.cfg.Loopback) && !dr.cfg.Hooks.IsFirstStart()
 		dr.propose(func(ctx context.Context, term *leader.Term) error {
-			_, err := term.Propose(ctx, raftfsm.InitCluster{Cluster: a.Spec.Cluster, Expect: a.Spec.Expect, Voters: a.Spec.Size, GracePeriod: grace, Durable: a.Spec.Durable, TTL: dr.local.Config.SessionTTL.Milliseconds()})
+			_, err := term.Propose(ctx, raftfsm.InitCluster{Cluster: a.Spec.Cluster, Expect: a.Spec.Expect, Voters: a.Spec.Size, GracePeriod: grace, Durable: a.Spec.Durable, TTL: dr.cfg.SessionTTL.Milliseconds()})
 			return err
 		})
 	case protocol.Dissolve:
@@ -283,9 +273,9 @@ func (dr *Driver) do(a protocol.Action) error {
 		return dr.join(a)
 	case protocol.Log:
 		if a.Warn {
-			dr.local.Logger.Warn(a.Text)
+			dr.cfg.Logger.Warn(a.Text)
 		} else {
-			dr.local.Logger.Debug(a.Text)
+			dr.cfg.Logger.Debug(a.Text)
 		}
 	}
 	return nil
@@ -295,7 +285,7 @@ func (dr *Driver) do(a protocol.Action) error {
 func (dr *Driver) post(ev protocol.Input) {
 	select {
 	case dr.events <- ev:
-	case <-dr.local.Ctx.Done():
+	case <-dr.ctx.Done():
 	}
 }
 
@@ -307,30 +297,30 @@ func (dr *Driver) onLoop(ctx context.Context, call func() error) error {
 	case dr.calls <- func() { done <- call() }:
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-dr.local.Ctx.Done():
-		return dr.local.Ctx.Err()
+	case <-dr.ctx.Done():
+		return dr.ctx.Err()
 	}
 	select {
 	case err := <-done:
 		return err
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-dr.local.Ctx.Done():
-		return dr.local.Ctx.Err()
+	case <-dr.ctx.Done():
+		return dr.ctx.Err()
 	}
 }
 
 // propose runs a bootstrap proposal if this process is the leader. The machine retries a failed
 // proposal.
 func (dr *Driver) propose(do func(context.Context, *leader.Term) error) {
-	term := dr.local.Term.Load()
+	term := dr.host.Term()
 	if term == nil || !term.IsReady() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(dr.local.Ctx, peers.CallTimeout)
+	ctx, cancel := context.WithTimeout(dr.ctx, peers.CallTimeout)
 	defer cancel()
 	if err := do(ctx, term); err != nil {
-		dr.local.Logger.Debug("a bootstrap proposal failed and will be retried", "error", err)
+		dr.cfg.Logger.Debug("a bootstrap proposal failed and will be retried", "error", err)
 	}
 }
 
@@ -338,17 +328,15 @@ func (dr *Driver) propose(do func(context.Context, *leader.Term) error) {
 // block, and posts protocol.Confirmed on success.
 func (dr *Driver) confirm(cluster wire.UUID) {
 	call := wire.ConfirmCall{
-		Cluster: cluster, Server: dr.machine.Server(), Instance: dr.local.Config.Instance, Name: dr.local.Config.Name,
+		Cluster: cluster, Server: dr.machine.Server(), Instance: dr.cfg.Instance, Name: dr.cfg.Name,
 		// The fences of the new cluster must be above both values.
-		Clock:        max(dr.local.Config.Hooks.Now().UnixMicro(), int64(dr.peers.Fences.Greatest())),
-		Predecessors: dr.local.EndedClusters.Latest(raftfsm.MaxPredecessors),
+		Clock:        max(dr.cfg.Hooks.Now().UnixMicro(), int64(dr.peers.Fences.Greatest())),
+		Predecessors: dr.self.EndedClusters.Latest(raftfsm.MaxPredecessors),
 	}
-	dr.local.Go(func() { // ends with the timeout of the call
-		ctx, cancel := context.WithTimeout(dr.local.Ctx, peers.CallTimeout)
+	dr.host.Go(func() { // ends with the timeout of the call
+		ctx, cancel := context.WithTimeout(dr.ctx, peers.CallTimeout)
 		defer cancel()
-		body, err := dr.client.AskLeader(ctx, func(ctx context.Context, term *leader.Term) ([]byte, error) {
-			return ConfirmFounder(ctx, term, call)
-		}, wire.CallConfirm, call.Encode())
+		body, err := dr.host.AskLeader(ctx, wire.CallConfirm, call.Encode())
 		if err != nil {
 			return // the machine asks again
 		}
@@ -365,10 +353,10 @@ func (dr *Driver) reportRaftStatus() bool {
 	if rep == nil || dr.machine.Open() {
 		return false
 	}
-	term := dr.local.Term.Load()
+	term := dr.host.Term()
 	leading := term != nil && term.IsReady()
 	view := rep.FSM.View()
-	cluster := dr.local.RaftClusterID()
+	cluster := dr.self.RaftClusterID()
 	led := !rep.Leader().IsZero()
 	if led {
 		dr.ledAt = time.Now()
@@ -388,9 +376,9 @@ func (dr *Driver) pollRaftStatus() {
 		return
 	}
 	dr.asking = true
-	dr.local.Go(func() { // ends with the timeouts of the calls
+	dr.host.Go(func() { // ends with the timeouts of the calls
 		led := protocol.RaftStatus{Cluster: cluster}
-		ctx, cancel := context.WithTimeout(dr.local.Ctx, peers.CallTimeout)
+		ctx, cancel := context.WithTimeout(dr.ctx, peers.CallTimeout)
 		defer cancel()
 		r, err := dr.peers.AskForLeader(ctx, func(r wire.LeaderReply) bool { return r.Leads || r.Open && r.Cluster == cluster && !r.Leader.IsZero() })
 		if err == nil && r.Cluster == cluster {

@@ -29,14 +29,14 @@ func (dr *Driver) checkNameConflict() {
 		return
 	}
 	// The order is random, so a dead instance cannot hide a live instance.
-	for _, m := range gossip.LatestByAddr(dr.local.Gossip.Members()) {
-		if m.Name != dr.local.Config.Name || m.Instance == dr.local.Config.Instance || m.Addr == dr.local.Config.Addr || m.Open {
+	for _, m := range gossip.LatestByAddr(dr.peers.Gossip.Members()) {
+		if m.Name != dr.cfg.Name || m.Instance == dr.cfg.Instance || m.Addr == dr.cfg.Addr || m.Open {
 			continue
 		}
 		dr.nameProbedAt = time.Now()
-		dr.local.Go(func() { // ends with the timeout of the probe
+		dr.host.Go(func() { // ends with the timeout of the probe
 			if dr.instanceAnswers(m) {
-				dr.local.Fail(fmt.Errorf("%w: the process at %s has the name %q too; give each process a name of its own",
+				dr.host.Fail(fmt.Errorf("%w: the process at %s has the name %q too; give each process a name of its own",
 					base.ErrNameTaken, m.Addr, m.Name))
 			}
 		})
@@ -46,7 +46,7 @@ func (dr *Driver) checkNameConflict() {
 
 // instanceAnswers reports whether the instance m.Instance answers at m.Addr.
 func (dr *Driver) instanceAnswers(m gossip.Member) bool {
-	ctx, cancel := context.WithTimeout(dr.local.Ctx, nameProbeTimeout)
+	ctx, cancel := context.WithTimeout(dr.ctx, nameProbeTimeout)
 	defer cancel()
 	conn, welcome, err := dr.peers.Dial(ctx, m.Addr, wire.KindCall, wire.UUID{})
 	if err == nil {
@@ -75,9 +75,9 @@ func (dr *Driver) claimIdentity() bool {
 	if !dr.identityIsFree() {
 		return false
 	}
-	dr.local.IdentityChecked.Store(true)
-	dr.local.Announce()
-	dr.local.Notify()
+	dr.self.checked.Store(true)
+	dr.host.Announce()
+	dr.host.Notify()
 	return true
 }
 
@@ -86,22 +86,22 @@ func (dr *Driver) identityIsFree() bool {
 	defer t.Stop()
 	for {
 		heard := false
-		for _, m := range dr.local.Gossip.Members() {
-			heard = heard || m.Instance != dr.local.Config.Instance && m.State == gossip.Alive && m.Cluster == dr.local.ClusterID()
+		for _, m := range dr.peers.Gossip.Members() {
+			heard = heard || m.Instance != dr.cfg.Instance && m.State == gossip.Alive && m.Cluster == dr.self.ClusterID()
 		}
 		// After an exchange, this process knows every member that its peer knows.
-		if heard && dr.local.Gossip.Exchanged() {
+		if heard && dr.peers.Gossip.Exchanged() {
 			if m, ok := dr.findDuplicate(dr.suspectedDuplicates()); ok {
-				dr.local.Fail(duplicateError(dr.local.Config.Dir, m))
+				dr.host.Fail(duplicateError(dr.cfg.Dir, m))
 				return false
 			}
 			return true
 		}
 		select {
-		case <-dr.local.Gossip.Changed():
+		case <-dr.peers.Gossip.Changed():
 		case <-t.C:
 			return true
-		case <-dr.local.Ctx.Done():
+		case <-dr.ctx.Done():
 			return false
 		}
 	}
@@ -110,7 +110,7 @@ func (dr *Driver) identityIsFree() bool {
 // suspectedDuplicates returns the processes that gossip lists with this server ID at other
 // addresses. They may be earlier instances of this process that have stopped.
 func (dr *Driver) suspectedDuplicates() []gossip.Member {
-	return duplicatesOf(dr.local.ServerID(), dr.local.Config.Instance, dr.local.Config.Addr, dr.local.Members())
+	return duplicatesOf(dr.self.ServerID(), dr.cfg.Instance, dr.cfg.Addr, dr.peers.Gossip.Members())
 }
 
 func duplicatesOf(server, instance wire.UUID, addr string, members []gossip.Member) (out []gossip.Member) {
@@ -137,14 +137,14 @@ func (dr *Driver) findDuplicate(suspects []gossip.Member) (gossip.Member, bool) 
 // confirmDuplicate reports whether any other instance answers as this server at m.Addr. It dials,
 // because gossip takes seconds to notice that a process has stopped.
 func (dr *Driver) confirmDuplicate(m gossip.Member) bool {
-	ctx, cancel := context.WithTimeout(dr.local.Ctx, duplicateTimeout)
+	ctx, cancel := context.WithTimeout(dr.ctx, duplicateTimeout)
 	defer cancel()
 	conn, welcome, err := dr.peers.Dial(ctx, m.Addr, wire.KindCall, m.Server)
 	if err != nil {
 		return false
 	}
 	conn.Close()
-	return welcome.Server == m.Server && welcome.Instance != dr.local.Config.Instance
+	return welcome.Server == m.Server && welcome.Instance != dr.cfg.Instance
 }
 
 func duplicateError(dir string, m gossip.Member) error {
@@ -155,7 +155,7 @@ func duplicateError(dir string, m gossip.Member) error {
 // checkDuplicate looks for a duplicate of this server, at most once per duplicateEvery. The process
 // that started later stops.
 func (dr *Driver) checkDuplicate() {
-	if dr.local.Config.Dir == "" || time.Since(dr.duplicateProbedAt) < duplicateEvery {
+	if dr.cfg.Dir == "" || time.Since(dr.duplicateProbedAt) < duplicateEvery {
 		return
 	}
 	suspects := dr.suspectedDuplicates()
@@ -163,16 +163,16 @@ func (dr *Driver) checkDuplicate() {
 		return
 	}
 	dr.duplicateProbedAt = time.Now()
-	dr.local.Go(func() { // ends with the timeouts of the probes
+	dr.host.Go(func() { // ends with the timeouts of the probes
 		m, ok := dr.findDuplicate(suspects)
 		if !ok {
 			return
 		}
-		if startedAfter(dr.local.Started, dr.local.Config.Instance, m) {
-			dr.local.Fail(duplicateError(dr.local.Config.Dir, m))
+		if startedAfter(dr.host.Meta().Started, dr.cfg.Instance, m) {
+			dr.host.Fail(duplicateError(dr.cfg.Dir, m))
 			return
 		}
-		dr.local.Logger.Error("another process uses a copy of DataDir: it should stop by itself; if it does not, stop it",
+		dr.cfg.Logger.Error("another process uses a copy of DataDir: it should stop by itself; if it does not, stop it",
 			"member", m.Name, "addr", m.Addr)
 	})
 }

@@ -13,7 +13,7 @@ import (
 
 // NewIdle returns a second Driver for the same node. Its loop does not run.
 func (dr *Driver) NewIdle() (*Driver, error) {
-	return NewDriver(dr.local, dr.peers, dr.grace, dr.prober, dr.client, dr.membership, dr.closeWarnings)
+	return NewDriver(dr.self, dr.grace, dr.prober)
 }
 
 func (dr *Driver) Replica() *replica.Replica { return dr.replica }
@@ -39,4 +39,17 @@ func (dr *Driver) StopRaft(a protocol.StopRaft) error { return dr.stopRaft(a) }
 // ReportRemoved tells the loop that g is not in the leader's Raft configuration.
 func (dr *Driver) ReportRemoved(g *replica.Replica, startRequests uint64) {
 	dr.roleReplies <- roleReply{replica: g, startRequests: startRequests}
+}
+
+const ListenFor = listenFor
+
+var HostOf = hostOf
+
+func (gr *Grace) ForgetAllLocks() { gr.others.drop(func(OtherLocks) bool { return true }) }
+
+const Present = present
+
+func (pr *Prober) Probe(m *gossip.Member) fate {
+	result, _ := pr.fateOf(m)
+	return result
 }

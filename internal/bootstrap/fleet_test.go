@@ -7,8 +7,8 @@ import (
 
 	"github.com/godistlock/distlock/internal/bootstrap/protocol"
 	"github.com/godistlock/distlock/internal/gossip"
+	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/replica"
-	"github.com/godistlock/distlock/internal/state"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/tests/harness/fakelog"
 	"github.com/godistlock/distlock/tests/harness/nodetest"
@@ -16,11 +16,11 @@ import (
 
 func TestGossipOfAnotherClusterNeedsAConfirmation(t *testing.T) {
 	t.Parallel()
-	alone := func(_ int, c *state.Config) { c.Alone = true }
+	alone := func(_ int, c *node.Config) { c.Alone = true }
 	n, other := nodetest.StartFleetWith(t, 1, alone)[0], nodetest.StartFleetWith(t, 1, alone)[0]
 	counts := func(m gossip.Member) (open bool) {
 		err := n.Driver.OnLoop(t.Context(), func() error {
-			open = n.Driver.ConfirmedOnly([]gossip.Member{m}, n.Local.ClusterID())[0].Open
+			open = n.Driver.ConfirmedOnly([]gossip.Member{m}, n.Self.ClusterID())[0].Open
 			return nil
 		})
 		if err != nil {
@@ -28,7 +28,7 @@ func TestGossipOfAnotherClusterNeedsAConfirmation(t *testing.T) {
 		}
 		return open
 	}
-	present := gossip.Member{Meta: other.Local.Meta(), State: gossip.Alive}
+	present := gossip.Member{Meta: other.Meta(), State: gossip.Alive}
 	earlierRun, earlierCluster := present, present
 	earlierRun.Instance, earlierCluster.Cluster = wire.NewUUID(), wire.NewUUID()
 	for name, m := range map[string]gossip.Member{"run": earlierRun, "cluster": earlierCluster} {
@@ -47,7 +47,7 @@ func TestGossipOfAnotherClusterNeedsAConfirmation(t *testing.T) {
 func TestAnswerToAnUnlistedInviter(t *testing.T) {
 	t.Parallel()
 	n, _ := nodetest.StartAlone(t, replica.Hooks{})
-	nodetest.Await(t, n, "the cluster is open", n.Open)
+	nodetest.Await(t, n, "the cluster is open", n.Self.Open)
 	inviter, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -57,7 +57,7 @@ func TestAnswerToAnUnlistedInviter(t *testing.T) {
 	spec := wire.ClusterSpec{Cluster: cluster, Inviter: server, Name: "inviter", Expect: 1, Size: 1, Voters: []wire.UUID{server}}
 	w := wire.NewWriter()
 	w.String(inviter.Addr().String())
-	wire.Bootstrap{Kind: wire.BootstrapInvite, Cluster: cluster, Spec: spec, Target: n.Local.ServerID(), Round: 1}.Encode(w)
+	wire.Bootstrap{Kind: wire.BootstrapInvite, Cluster: cluster, Spec: spec, Target: n.Self.ServerID(), Round: 1}.Encode(w)
 	if err := n.Driver.HandleMessage(t.Context(), wire.Hello{Server: server, Instance: wire.NewUUID(), Name: "inviter"}, w.Bytes()); err != nil {
 		t.Fatal(err)
 	}
@@ -77,7 +77,7 @@ func TestHolderThatForgetsItsCluster(t *testing.T) {
 	t.Parallel()
 	holder, _ := nodetest.StartAlone(t, replica.Hooks{})
 	founder, _ := nodetest.StartAlone(t, replica.Hooks{})
-	nodetest.Await(t, holder, "the cluster is open", holder.Open)
+	nodetest.Await(t, holder, "the cluster is open", holder.Self.Open)
 	held := func() bool {
 		reply, err := founder.Grace.ReportOtherLocks(t.Context())
 		if err != nil {
@@ -85,13 +85,13 @@ func TestHolderThatForgetsItsCluster(t *testing.T) {
 		}
 		return len(reply.Held) > 0
 	}
-	holder.Peers.LearnPeers(map[wire.UUID]wire.Peer{founder.Server(): {Addr: founder.Local.Config.Addr}})
-	holder.Local.SetSession(1, &fakelog.Sink{})
-	holder.Local.SetLeaderLost(time.Now())
+	holder.Peers.LearnPeers(map[wire.UUID]wire.Peer{founder.Self.ServerID(): {Addr: founder.Config.Addr}})
+	holder.OpenSession(t, &fakelog.Sink{})
+	holder.Self.SetLeaderLost(time.Now())
 	defer holder.Grace.BeginWarning(t.Context())()
 	nodetest.Await(t, founder, "the founder is warned", held)
 	err := holder.Driver.OnLoop(t.Context(), func() error {
-		holder.Driver.GiveUp(protocol.ClusterEnded{Cluster: holder.Local.ClusterID()})
+		holder.Driver.GiveUp(protocol.ClusterEnded{Cluster: holder.Self.ClusterID()})
 		return nil
 	})
 	if err != nil {

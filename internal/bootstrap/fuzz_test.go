@@ -5,10 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/internal/grace"
 	"github.com/godistlock/distlock/internal/membership"
 	"github.com/godistlock/distlock/internal/membership/planner"
-	"github.com/godistlock/distlock/internal/recovery"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/tests/harness/alloctest"
 )
@@ -18,16 +16,16 @@ import (
 //
 // It also covers grace, membership and recovery, because each fuzzed package costs CI a build.
 func FuzzCalls(f *testing.F) {
-	f.Add(recovery.LogState{Term: 2, Index: 9, Roles: map[wire.UUID]planner.Suffrage{{2}: planner.Voter}, Voters: map[wire.UUID]wire.Peer{{2}: {Name: "web-1"}}}.Encode())
-	f.Add(recovery.LogState{ // the encoding must not depend on the order of a map
+	f.Add(LogState{Term: 2, Index: 9, Roles: map[wire.UUID]planner.Suffrage{{2}: planner.Voter}, Voters: map[wire.UUID]wire.Peer{{2}: {Name: "web-1"}}}.Encode())
+	f.Add(LogState{ // the encoding must not depend on the order of a map
 		Roles:  map[wire.UUID]planner.Suffrage{{1}: planner.Voter, {2}: planner.Voter, {3}: planner.Nonvoter},
 		Voters: map[wire.UUID]wire.Peer{{1}: {}, {2}: {}, {3}: {}},
 	}.Encode())
 	f.Add(membership.RoleCall{Server: wire.UUID{1}, Instance: wire.UUID{2}, First: true}.Encode())
 	f.Add(membership.RaftRole{Suffrage: planner.Nonvoter, Pending: "it is about to become a voter", Risk: "another voter is about to be added"}.Encode())
 	now := time.Now()
-	locks := []grace.OtherLocks{{Cluster: wire.UUID{1}, Instance: wire.UUID{2}, From: "web-1", Until: now.Add(time.Second)}}
-	f.Add(grace.Reply{Held: locks, Unanswered: []string{"10.0.0.2:7950"}, Waited: 1}.Encode(now))
+	locks := []OtherLocks{{Cluster: wire.UUID{1}, Instance: wire.UUID{2}, From: "web-1", Until: now.Add(time.Second)}}
+	f.Add(GraceReply{Held: locks, Unanswered: []string{"10.0.0.2:7950"}, Waited: 1}.Encode(now))
 	f.Add([]byte{0xdd, 0x00, 0x7f, 0xff, 0xff})                              // a huge array
 	f.Add(append([]byte{0xdc, 1, 0}, bytes.Repeat([]byte{0xdc, 1}, 300)...)) // arrays in arrays
 	f.Fuzz(func(t *testing.T, body []byte) {
@@ -35,14 +33,14 @@ func FuzzCalls(f *testing.F) {
 		// Measure all decoders together, because measuring takes longer than decoding.
 		alloctest.CheckBoundedWith(t, decoders*len(body), decoders*alloctest.Constant, func() {
 			_, _ = membership.DecodeRaftRole(body)
-			_, _ = grace.DecodeReply(body, now)
+			_, _ = DecodeGraceReply(body, now)
 			_, _ = membership.DecodeRoleCall(body)
-			_, _ = recovery.DecodeLogState(body)
+			_, _ = DecodeLogState(body)
 		})
 		alloctest.CheckRoundTrip(t, body, membership.DecodeRaftRole, membership.RaftRole.Encode)
-		alloctest.CheckRoundTrip(t, body, func(b []byte) (grace.Reply, error) { return grace.DecodeReply(b, now) }, func(a grace.Reply) []byte { return a.Encode(now) })
+		alloctest.CheckRoundTrip(t, body, func(b []byte) (GraceReply, error) { return DecodeGraceReply(b, now) }, func(a GraceReply) []byte { return a.Encode(now) })
 		alloctest.CheckRoundTrip(t, body, membership.DecodeRoleCall, membership.RoleCall.Encode)
-		alloctest.CheckRoundTrip(t, body, recovery.DecodeLogState, recovery.LogState.Encode)
+		alloctest.CheckRoundTrip(t, body, DecodeLogState, LogState.Encode)
 		_, _, _ = decodeConfirmReply(body)
 	})
 }

@@ -2,7 +2,10 @@ package bootstrap
 
 import (
 	"testing"
+	"time"
 
+	"github.com/godistlock/distlock/internal/bootstrap/protocol"
+	"github.com/godistlock/distlock/internal/membership/planner"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/tests/harness/wiretest"
 )
@@ -15,4 +18,22 @@ func TestConfirmReplyCanGrow(t *testing.T) {
 		ok, open, err := decodeConfirmReply(p)
 		return [2]bool{ok, open}, err
 	})
+}
+
+func TestReplyCanGrow(t *testing.T) {
+	now := time.Unix(1, 0)
+	reply := GraceReply{Held: []OtherLocks{{From: "a", Until: now.Add(time.Second)}}, Unanswered: []string{"b"}, Waited: time.Second}
+	wiretest.CheckGrows(t, reply.Encode(now), "ll", func(p []byte) (GraceReply, error) { return DecodeGraceReply(p, now) })
+}
+
+func TestMessagesCanGrow(t *testing.T) {
+	log := LogState{Term: 1, Index: 2, Roles: map[wire.UUID]planner.Suffrage{{1}: planner.Nonvoter}, Voters: map[wire.UUID]wire.Peer{{2}: {Name: "a"}}}
+	wiretest.CheckGrows(t, log.Encode(), "ll", DecodeLogState)
+	wiretest.CheckGrows(t, EncodeClusterEnded(protocol.ClusterEnded{Cluster: wire.UUID{1}, Expect: 3, Durable: true}), "", DecodeClusterEnded)
+}
+
+func TestGoodbyesCanGrow(t *testing.T) {
+	var set IDSet
+	set.Add(wire.UUID{1}, wire.UUID{2})
+	wiretest.CheckGrows(t, set.Encode(), "l", DecodeGoodbyes)
 }

@@ -1,13 +1,11 @@
 package bootstrap
 
 import (
-	"fmt"
 	"maps"
 	"time"
 
 	"github.com/godistlock/distlock/internal/bootstrap/protocol"
 	"github.com/godistlock/distlock/internal/replica/store"
-	"github.com/godistlock/distlock/internal/state"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -30,13 +28,13 @@ func (dr *Driver) restoreIdentity() (protocol.Saved, error) {
 		saved.Server = wire.NewUUID()
 	}
 	// Finish an interrupted wipe.
-	if dr.local.Config.Dir != "" && saved.Cluster.IsZero() && store.HasLeftovers(dr.local.Config.Dir) {
-		if err := store.Wipe(dr.local.Config.Dir); err != nil {
+	if dr.cfg.Dir != "" && saved.Cluster.IsZero() && store.HasLeftovers(dr.cfg.Dir) {
+		if err := store.Wipe(dr.cfg.Dir); err != nil {
 			return saved, err
 		}
 	}
-	dr.local.Restore(state.Identity{Server: saved.Server, Cluster: saved.Cluster, Open: saved.Open})
-	dr.local.EndedClusters.Add(dr.stored.EndedClusters...)
+	dr.self.Restore(IDs{Server: saved.Server, Cluster: saved.Cluster, Open: saved.Open})
+	dr.self.EndedClusters.Add(dr.stored.EndedClusters...)
 	dr.peers.LearnPeers(dr.stored.Peers)
 	return saved, nil
 }
@@ -44,8 +42,8 @@ func (dr *Driver) restoreIdentity() (protocol.Saved, error) {
 // saveIdentity publishes the IDs of this process. With a DataDir, it also stores them together with
 // the bootstrap promises.
 func (dr *Driver) saveIdentity(saved protocol.Saved) error {
-	dr.local.SetIDs(saved.Server, saved.Cluster)
-	if dr.local.Config.Dir == "" {
+	dr.self.setIDs(saved.Server, saved.Cluster)
+	if dr.cfg.Dir == "" {
 		return nil
 	}
 	w := wire.NewWriter()
@@ -53,43 +51,35 @@ func (dr *Driver) saveIdentity(saved protocol.Saved) error {
 	ident := dr.stored
 	ident.Server, ident.Cluster, ident.Bootstrap = saved.Server, saved.Cluster, w.Bytes()
 	ident.Peers = dr.peers.KnownServers()
-	ident.EndedClusters = dr.local.EndedClusters.Latest(store.MaxEndedClusters)
+	ident.EndedClusters = dr.self.EndedClusters.Latest(store.MaxEndedClusters)
 	return dr.store(ident)
 }
 
 // storeAddresses stores the addresses of the known servers if they have changed. Otherwise all
 // stored addresses might be stale when this process restarts. It runs on the driver loop.
 func (dr *Driver) storeAddresses() {
-	if dr.local.Config.Dir == "" || dr.stored.Server.IsZero() || time.Since(dr.storedAt) < storeEvery {
+	if dr.cfg.Dir == "" || dr.stored.Server.IsZero() || time.Since(dr.storedAt) < storeEvery {
 		return
 	}
 	known := dr.peers.KnownServers()
-	if maps.Equal(known, dr.stored.Peers) && dr.stored.Name == dr.local.Config.Name {
+	if maps.Equal(known, dr.stored.Peers) && dr.stored.Name == dr.cfg.Name {
 		return
 	}
 	ident := dr.stored // keep the stored bootstrap promises unchanged
 	ident.Peers = known
 	dr.storedAt = time.Now()
 	if err := dr.store(ident); err != nil { // not fatal: the previous file is still there
-		dr.local.Logger.Warn("the addresses of the other servers cannot be stored; this process will retry", "error", err)
+		dr.cfg.Logger.Warn("the addresses of the other servers cannot be stored; this process will retry", "error", err)
 		dr.storedAt = time.Now().Add(time.Minute)
 	}
 }
 
 // store writes the identity file. It runs on the driver loop.
 func (dr *Driver) store(ident store.Identity) error {
-	ident.Name = dr.local.Config.Name
-	if err := store.SaveIdentity(dr.local.Config.Dir, ident); err != nil {
+	ident.Name = dr.cfg.Name
+	if err := store.SaveIdentity(dr.cfg.Dir, ident); err != nil {
 		return err
 	}
 	dr.stored, dr.storedAt = ident, time.Now()
 	return nil
-}
-
-// checkName stops this process if its server ID is bound to another name, because all peers then
-// reject it.
-func (dr *Driver) checkName() {
-	if err := dr.local.CheckName(dr.local.ServerID(), dr.local.Config.Name); err != nil {
-		dr.local.Fail(fmt.Errorf("all peers reject this process: %w", err))
-	}
 }

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/replica/store"
-	"github.com/godistlock/distlock/internal/state"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -16,11 +15,11 @@ import (
 func TestAddressesAreStored(t *testing.T) {
 	peer := wire.NewUUID()
 	was := store.Identity{Server: wire.NewUUID(), Group: "g", Name: "m", Cluster: wire.NewUUID(), Bootstrap: []byte("promises")}
-	dr := bareDriver(state.Config{Dir: t.TempDir()})
+	dr := bareDriver(Config{Dir: t.TempDir()})
 	dr.peers.Remember(peer, "10.0.0.1:1")
 	stored := func() string {
 		t.Helper()
-		id, known, err := store.LoadIdentity(dr.local.Config.Dir)
+		id, known, err := store.LoadIdentity(dr.cfg.Dir)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -50,7 +49,7 @@ func TestAddressesAreStored(t *testing.T) {
 	if got := stored(); got != "10.0.0.1:1" {
 		t.Errorf("stored %q, want the address of the peer", got)
 	}
-	file := filepath.Join(dr.local.Config.Dir, "identity")
+	file := filepath.Join(dr.cfg.Dir, "identity")
 	if err := os.Remove(file); err != nil {
 		t.Fatal(err)
 	}
@@ -65,13 +64,13 @@ func TestAddressesAreStored(t *testing.T) {
 		t.Errorf("stored %q after the peer moved, want its new address", got)
 	}
 
-	dir := dr.local.Config.Dir
-	dr.local.Config.Dir = filepath.Join(dir, "gone")
+	dir := dr.cfg.Dir
+	dr.cfg.Dir = filepath.Join(dir, "gone")
 	dr.peers.Remember(peer, "10.0.0.3:3")
 	later()
 	dr.storeAddresses()
 	later()
-	dr.local.Config.Dir = dir
+	dr.cfg.Dir = dir
 	dr.storeAddresses()
 	if got := stored(); got != "10.0.0.2:2" {
 		t.Errorf("stored %q right after a failed write, want the previous address", got)
@@ -113,7 +112,7 @@ func TestKilledTwiceBeforeTheLogIsWiped(t *testing.T) {
 	save()
 	open()
 	for range 2 {
-		dr := bareDriver(state.Config{Dir: dir, Identity: save()})
+		dr := bareDriver(Config{Dir: dir, Identity: save()})
 		if _, err := dr.restoreIdentity(); err != nil {
 			t.Fatal(err)
 		}

@@ -30,18 +30,18 @@ func (dr *Driver) send(to wire.UUID, msg wire.Bootstrap) {
 	if dr.sender.instance == to {
 		addr = dr.sender.addr
 	}
-	for _, m := range dr.local.Gossip.Members() {
+	for _, m := range dr.peers.Gossip.Members() {
 		if m.Instance == to {
 			addr = m.Addr
 		}
 	}
 	w := wire.NewWriter()
-	w.String(dr.local.Config.Addr)
+	w.String(dr.cfg.Addr)
 	msg.Encode(w)
-	dr.local.Go(func() { // ends with the timeout of the call
+	dr.host.Go(func() { // ends with the timeout of the call
 		err := errors.New("its address is not known")
 		if addr != "" {
-			_, err = dr.peers.CallAddr(dr.local.Ctx, addr, wire.UUID{}, wire.CallBootstrap, w.Bytes())
+			_, err = dr.peers.CallAddr(dr.ctx, addr, wire.UUID{}, wire.CallBootstrap, w.Bytes())
 		}
 		if err != nil {
 			dr.post(protocol.SendFailed{Instance: to})
@@ -58,11 +58,11 @@ func (dr *Driver) HandleMessage(ctx context.Context, from wire.Hello, body []byt
 	if err := r.End(); err != nil {
 		return err
 	}
-	if dr.local.LeavesAlone() {
+	if dr.membership.LeavesAlone() {
 		return errors.New("this process is leaving")
 	}
 	p := protocol.Process{Server: from.Server, Instance: from.Instance, Name: from.Name, MayVote: true}
-	for _, m := range dr.local.Gossip.Members() {
+	for _, m := range dr.peers.Gossip.Members() {
 		if m.Instance == from.Instance {
 			p.MayVote = m.MayVote
 		}
@@ -72,8 +72,8 @@ func (dr *Driver) HandleMessage(ctx context.Context, from wire.Hello, body []byt
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-dr.local.Ctx.Done():
-		return dr.local.Ctx.Err()
+	case <-dr.ctx.Done():
+		return dr.ctx.Err()
 	}
 }
 

@@ -11,9 +11,7 @@ import (
 
 	"github.com/godistlock/distlock/internal/bootstrap/protocol"
 	"github.com/godistlock/distlock/internal/gossip"
-	"github.com/godistlock/distlock/internal/grace"
 	"github.com/godistlock/distlock/internal/peers"
-	"github.com/godistlock/distlock/internal/recovery"
 	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -27,14 +25,14 @@ func (dr *Driver) Reform(ctx context.Context, vouched []string) error {
 	forgotten := false
 	err := dr.onLoop(ctx, func() error {
 		cluster, before = dr.machine.Cluster(), dr.recovery.members
-		last := dr.local.EndedClusters.Latest(1)
+		last := dr.self.EndedClusters.Latest(1)
 		switch {
 		case cluster.IsZero() && len(last) > 0: // the next bootstrap waits for too many processes
 			cluster, forgotten = last[0], true
 		case !dr.machine.Joined() && len(last) == 0:
 			// If an earlier cluster has ended, continue: founders of the next cluster may have died.
 			return fmt.Errorf("this process belongs to no cluster that has opened: %s", dr.machine.Waiting())
-		case !dr.local.Leaderless():
+		case !dr.self.Leaderless():
 			return errors.New("the cluster has a leader, so nothing is to be repaired")
 		}
 		return nil
@@ -47,7 +45,7 @@ func (dr *Driver) Reform(ctx context.Context, vouched []string) error {
 	}
 	survey := dr.prober.Survey(cluster, before, true)
 	// This process may have forgotten the cluster meanwhile.
-	if survey.Ended || dr.local.ClusterID() != cluster {
+	if survey.Ended || dr.self.ClusterID() != cluster {
 		return dr.bootstrapAfter(ctx, cluster, vouched)
 	}
 	if survey.Unknown && len(vouched) == 0 {
@@ -83,13 +81,13 @@ func (dr *Driver) Reform(ctx context.Context, vouched []string) error {
 // bootstrapAfter calls bootstrapWith for a cluster that has already ended. It fails if a successor
 // cluster exists, or may exist among silent processes that the operator has not named.
 func (dr *Driver) bootstrapAfter(ctx context.Context, cluster wire.UUID, vouched []string) error {
-	if name := dr.grace.AskForOtherClusters(ctx, cluster, grace.DialTimeout); name != "" {
+	if name := dr.grace.AskForOtherClusters(ctx, cluster, DialTimeout); name != "" {
 		return fmt.Errorf("%q belongs to a new cluster already, so nothing is to be repaired: this process joins that cluster", name)
 	}
 	if err := dr.checkUnnamed(ctx, vouched); err != nil {
 		return err
 	}
-	return dr.bootstrapWith(ctx, cluster, recovery.Survey{})
+	return dr.bootstrapWith(ctx, cluster, Survey{})
 }
 
 // checkUnnamed returns an error if the silent addresses, apart from the vouched members, are enough
@@ -97,11 +95,11 @@ func (dr *Driver) bootstrapAfter(ctx context.Context, cluster wire.UUID, vouched
 // that has never answered is unknown.
 func (dr *Driver) checkUnnamed(ctx context.Context, vouched []string) error {
 	noVote := map[string]bool{}
-	for _, m := range dr.local.Members() {
+	for _, m := range dr.peers.Gossip.Members() {
 		noVote[m.Addr] = !m.MayVote
 	}
 	addrs := slices.DeleteFunc(dr.peers.ConfiguredAddresses(), func(addr string) bool { return noVote[addr] })
-	enough := len(vouched) + dr.local.Config.Expect
+	enough := len(vouched) + dr.cfg.Expect
 	if len(vouched) == 0 || len(addrs) < enough {
 		return nil
 	}
@@ -121,7 +119,7 @@ func (dr *Driver) silentAddresses(ctx context.Context, addrs []string) (silent [
 	}
 	var mu sync.Mutex // guards silent
 	peers.ForEach(asked, func(m gossip.Member) {
-		ctx, cancel := context.WithTimeout(ctx, recovery.ProbeTimeout)
+		ctx, cancel := context.WithTimeout(ctx, ProbeTimeout)
 		defer cancel()
 		if dr.peers.Identify(ctx, m.Addr).Instance.IsZero() {
 			mu.Lock()
@@ -136,19 +134,19 @@ func (dr *Driver) silentAddresses(ctx context.Context, addrs []string) (silent [
 // bootstrapWith makes the reachable processes forget cluster and bootstrap the next cluster,
 // regardless of their Config.Expect. These are the members that have answered and the processes
 // that belong to no cluster.
-func (dr *Driver) bootstrapWith(ctx context.Context, cluster wire.UUID, survey recovery.Survey) error {
+func (dr *Driver) bootstrapWith(ctx context.Context, cluster wire.UUID, survey Survey) error {
 	var mu sync.Mutex // guards free, ev and failed
 	var free []gossip.Member
 	var failed error
 	ev := protocol.ClusterEnded{Cluster: cluster, Expect: 1 + len(survey.Present)}
-	peers.ForEach(dr.local.Members(), func(m gossip.Member) {
+	peers.ForEach(dr.peers.Gossip.Members(), func(m gossip.Member) {
 		counted := slices.ContainsFunc(survey.Present, func(o gossip.Member) bool { return o.Instance == m.Instance })
-		if counted || !gossip.IsLive(m) || m.Instance == dr.local.Config.Instance {
+		if counted || !gossip.IsLive(m) || m.Instance == dr.cfg.Instance {
 			return
 		}
 		// Gossip may be out of date: a concurrent Reform may just have made m forget the cluster.
 		// The end of the caller's ctx must not make Expect too small, so it does not count here.
-		ctx, cancel := context.WithTimeout(dr.local.Ctx, recovery.ProbeTimeout)
+		ctx, cancel := context.WithTimeout(dr.ctx, ProbeTimeout)
 		defer cancel()
 		if w := dr.peers.Identify(ctx, m.Addr); w.Instance == m.Instance {
 			mu.Lock()
@@ -167,7 +165,7 @@ func (dr *Driver) bootstrapWith(ctx context.Context, cluster wire.UUID, survey r
 		return errors.New("a member did not forget the cluster; try again")
 	}
 	peers.ForEach(free, func(m gossip.Member) {
-		if _, err := dr.peers.CallAddr(ctx, m.Addr, m.Server, wire.CallClusterEnded, recovery.EncodeClusterEnded(ev)); err != nil && !peers.HasForgotten(err) {
+		if _, err := dr.peers.CallAddr(ctx, m.Addr, m.Server, wire.CallClusterEnded, EncodeClusterEnded(ev)); err != nil && !peers.HasForgotten(err) {
 			mu.Lock()
 			defer mu.Unlock()
 			failed = fmt.Errorf("%q was not notified; try again: %w", m.Name, err)
@@ -183,8 +181,8 @@ func (dr *Driver) bootstrapWith(ctx context.Context, cluster wire.UUID, survey r
 // of the Raft log.
 func (dr *Driver) reportEnd(ev protocol.ClusterEnded) {
 	switch {
-	case dr.local.Config.Dir != "" && store.HasLog(dr.local.Config.Dir):
-		folder, err := store.KeepCopy(dr.local.Config.Dir, ev.Cluster)
+	case dr.cfg.Dir != "" && store.HasLog(dr.cfg.Dir):
+		folder, err := store.KeepCopy(dr.cfg.Dir, ev.Cluster)
 		reason := "the log was moved to " + folder
 		if err != nil {
 			reason = err.Error()
@@ -193,32 +191,32 @@ func (dr *Driver) reportEnd(ev protocol.ClusterEnded) {
 		if ev.Expect > 0 {
 			text = "cluster reformed: all locks in this DataDir are lost, and a new cluster bootstraps"
 		}
-		dr.local.Logger.Warn(text, "reason", reason)
-	case !dr.local.HasSession() || dr.local.Leaving.Load() || dr.grace.GracePeriod() != "":
+		dr.cfg.Logger.Warn(text, "reason", reason)
+	case !dr.host.HasSession() || dr.membership.Leaving() || dr.grace.GracePeriod() != "":
 	// Log nothing if this process loses no locks.
 	case ev.Expect > 0:
-		dr.local.Logger.Warn("cluster reformed: all locks are lost, also detached ones and cooldowns")
+		dr.cfg.Logger.Warn("cluster reformed: all locks are lost, also detached ones and cooldowns")
 	default:
-		dr.local.Logger.Warn("the cluster bootstraps again, since its voters are gone: all locks are lost, also detached ones and cooldowns")
+		dr.cfg.Logger.Warn("the cluster bootstraps again, since its voters are gone: all locks are lost, also detached ones and cooldowns")
 	}
 }
 
 // reformByFile calls Reform if an operator has written the file "reform" into the DataDir. The file
 // names the members that have stopped. This is the only way to reform while Join has not returned.
 func (dr *Driver) reformByFile() {
-	if dr.local.Config.Dir == "" {
+	if dr.cfg.Dir == "" {
 		return
 	}
-	vouched, ok, err := store.TakeReform(dr.local.Config.Dir)
+	vouched, ok, err := store.TakeReform(dr.cfg.Dir)
 	if err != nil && dr.reformFileLog.due(time.Now(), err.Error()) {
-		dr.local.Logger.Warn("the file \"reform\" in DataDir is not read", "error", err)
+		dr.cfg.Logger.Warn("the file \"reform\" in DataDir is not read", "error", err)
 	}
 	if !ok {
 		return
 	}
-	dr.local.Go(func() { // ends with the timeouts of the calls
-		if err := dr.Reform(dr.local.Ctx, vouched); err != nil {
-			dr.local.Logger.Warn("the file \"reform\" in DataDir has changed nothing; write it again after you have fixed the error", "error", err)
+	dr.host.Go(func() { // ends with the timeouts of the calls
+		if err := dr.Reform(dr.ctx, vouched); err != nil {
+			dr.cfg.Logger.Warn("the file \"reform\" in DataDir has changed nothing; write it again after you have fixed the error", "error", err)
 		}
 	})
 }

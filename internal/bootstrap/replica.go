@@ -37,20 +37,20 @@ func (dr *Driver) startRaft(a protocol.StartRaft) error {
 // startReplica starts the local replica of cluster. If bootstrap is true, it writes the first Raft
 // configuration from voters and starts the first election early. It must run on the driver loop.
 func (dr *Driver) startReplica(cluster wire.UUID, bootstrap bool, voters []wire.UUID) error {
-	dr.local.SetRaftCluster(cluster)
+	dr.self.setRaftCluster(cluster)
 	rep, err := dr.openReplica(bootstrap, voters, dr.memory)
 	if err != nil {
-		dr.local.SetRaftCluster(wire.UUID{}) // stop accepting Raft streams that no replica would read
-		dr.local.FSM.Store(nil)
+		dr.self.setRaftCluster(wire.UUID{}) // stop accepting Raft streams that no replica would read
+		dr.self.fsm.Store(nil)
 		return fmt.Errorf("raft did not start: %w", err)
 	}
 	dr.replica, dr.booted, dr.ledAt = rep, bootstrap, time.Now()
-	dr.local.Notify()
+	dr.host.Notify()
 	if bootstrap || dr.isOnlyServer(rep) {
-		dr.local.Go(func() { // ends within awaitRaftTimeout plus the timeout of the call
+		dr.host.Go(func() { // ends within awaitRaftTimeout plus the timeout of the call
 			dr.awaitRaft(voters)
 			if err := rep.CampaignNow(); err != nil {
-				dr.local.Logger.Debug("the first election waits for its timeout", "error", err)
+				dr.cfg.Logger.Debug("the first election waits for its timeout", "error", err)
 			}
 		})
 	}
@@ -59,10 +59,10 @@ func (dr *Driver) startReplica(cluster wire.UUID, bootstrap bool, voters []wire.
 
 // awaitRaft waits until the other voters accept Raft streams, at most for awaitRaftTimeout.
 func (dr *Driver) awaitRaft(voters []wire.UUID) {
-	ctx, cancel := context.WithTimeout(dr.local.Ctx, awaitRaftTimeout)
+	ctx, cancel := context.WithTimeout(dr.ctx, awaitRaftTimeout)
 	defer cancel()
 	for _, v := range voters {
-		for v != dr.local.ServerID() && ctx.Err() == nil {
+		for v != dr.self.ServerID() && ctx.Err() == nil {
 			addr, _ := dr.peers.AddrOf(v)
 			conn, _, err := dr.peers.Dial(ctx, addr, wire.KindRaft, v)
 			if err == nil {
@@ -79,7 +79,7 @@ func (dr *Driver) awaitRaft(voters []wire.UUID) {
 
 func (dr *Driver) isOnlyServer(rep *replica.Replica) bool {
 	conf, _, err := rep.Configuration()
-	return err == nil && len(conf.Servers) == 1 && string(conf.Servers[0].ID) == dr.local.ServerID().String()
+	return err == nil && len(conf.Servers) == 1 && string(conf.Servers[0].ID) == dr.self.ServerID().String()
 }
 
 // stopRaft stops the local replica. Then it deletes the log if a.Wipe is set, and otherwise posts
@@ -96,13 +96,13 @@ func (dr *Driver) stopRaft(a protocol.StopRaft) error {
 	}
 	if a.Wipe {
 		dr.memory = replica.NewMemory()
-		if dr.local.Config.Dir == "" {
+		if dr.cfg.Dir == "" {
 			return nil
 		}
-		return store.Wipe(dr.local.Config.Dir)
+		return store.Wipe(dr.cfg.Dir)
 	}
 	// Post from another goroutine: the driver loop must not block on its own queue.
-	dr.local.Go(func() { dr.post(protocol.Stopped{Cluster: a.Cluster, Empty: empty}) })
+	dr.host.Go(func() { dr.post(protocol.Stopped{Cluster: a.Cluster, Empty: empty}) })
 	return nil
 }
 
@@ -113,17 +113,16 @@ func (dr *Driver) stopReplica() error {
 		return nil
 	}
 	dr.replica = nil
-	dr.local.Replica.Store(nil)
-	dr.local.SetRaftCluster(wire.UUID{})
-	dr.local.Notify()
+	dr.self.replica.Store(nil)
+	dr.self.setRaftCluster(wire.UUID{})
+	dr.host.Notify()
 	// End the term first: Raft never answers a proposal that it receives while it stops.
-	if term := dr.local.Term.Load(); term != nil && term.Replica == rep {
-		dr.local.Transferring.Store(true)
-		defer dr.local.Transferring.Store(false)
+	if term := dr.host.Term(); term != nil && term.Replica == rep {
+		defer dr.host.PauseTerms()()
 		term.End()
 	}
 	err := rep.Shutdown()
-	dr.local.FSM.Store(nil) // the state would become stale
+	dr.self.fsm.Store(nil) // the state would become stale
 	return err
 }
 
@@ -131,15 +130,15 @@ func (dr *Driver) stopReplica() error {
 // with that log.
 func (dr *Driver) join(a protocol.Join) error {
 	if server := a.Renounced; !server.IsZero() {
-		dr.local.Go(func() { // ends within removalTimeout
-			ctx, cancel := context.WithTimeout(dr.local.Ctx, removalTimeout)
+		dr.host.Go(func() { // ends within removalTimeout
+			ctx, cancel := context.WithTimeout(dr.ctx, removalTimeout)
 			defer cancel()
 			if err := dr.membership.RequestLeave(ctx, server); err != nil {
-				dr.local.Logger.Debug("an earlier instance of this process is still in the Raft configuration", "server", server, "error", err)
+				dr.cfg.Logger.Debug("an earlier instance of this process is still in the Raft configuration", "server", server, "error", err)
 			}
 		})
 	}
-	if dr.replica != nil || dr.local.Config.Dir == "" || !store.HasLog(dr.local.Config.Dir) {
+	if dr.replica != nil || dr.cfg.Dir == "" || !store.HasLog(dr.cfg.Dir) {
 		return nil
 	}
 	return dr.startReplica(a.Cluster, false, nil)
@@ -157,23 +156,23 @@ func (dr *Driver) startFollower(cluster wire.UUID) error {
 	switch {
 	case cluster.IsZero() || cluster != dr.machine.Cluster():
 		return fmt.Errorf("this process does not belong to cluster %s", cluster)
-	case dr.local.MayGo.Load():
+	case dr.membership.MayGo():
 		// The leader's gossip may still list an earlier instance of this server, which is not leaving.
 		return errors.New("this process has left")
 	case dr.replica != nil:
 		return nil
-	case !dr.local.Config.MayVote:
+	case !dr.cfg.MayVote:
 		return errors.New("this process may not vote")
-	case dr.local.Leaving.Load():
+	case dr.membership.Leaving():
 		return errors.New("this process is leaving")
 	}
 	err := dr.startReplica(cluster, false, nil)
 	// A node that is stopping has already reported the reason.
-	if err == nil || dr.local.Failed.Load() || dr.local.Ctx.Err() != nil {
+	if err == nil || dr.host.Failure() != nil || dr.ctx.Err() != nil {
 		return err
 	}
 	if dr.startFailureLog.due(time.Now(), err.Error()) { // the leader keeps retrying
-		dr.local.Logger.Warn("this process cannot start Raft, so the cluster lacks a voter or a standby; the leader asks again", "error", err)
+		dr.cfg.Logger.Warn("this process cannot start Raft, so the cluster lacks a voter or a standby; the leader asks again", "error", err)
 	}
 	return err
 }
@@ -182,28 +181,28 @@ func (dr *Driver) startFollower(cluster wire.UUID) error {
 func (dr *Driver) openReplica(bootstrap bool, voters []wire.UUID, kept *replica.Memory) (*replica.Replica, error) {
 	// The previous replica may have stopped while its disk hung. The new replica detects a hang
 	// itself.
-	if dr.local.DiskHangs.Swap(false) {
-		dr.local.Mux.Mute(wire.KindRaft, dr.local.Failed.Load())
+	if dr.self.diskHangs.Swap(false) {
+		dr.host.Mux().Mute(wire.KindRaft, dr.host.Failure() != nil)
 	}
-	server := dr.local.ServerID()
+	server := dr.self.ServerID()
 	cfg := replica.Config{
-		Server: server, Dir: dr.local.Config.Dir, Memory: kept, Logger: base.NewRaftLog(dr.local.Logger, store.ErrPoisoned), FSM: raftfsm.New(),
+		Server: server, Dir: dr.cfg.Dir, Memory: kept, Logger: base.NewRaftLog(dr.cfg.Logger, store.ErrPoisoned), FSM: raftfsm.New(),
 		Streams: replica.NewStreams(server, replica.Network{
-			Incoming: dr.local.Mux.Accept(wire.KindRaft),
-			CloseAll: func() { dr.local.Mux.CloseStreams(wire.KindRaft) },
-			Dial:     dr.peers.Dial, CheckName: dr.local.CheckName, Resolve: dr.peers.AddrOf, Changed: dr.local.Changed,
+			Incoming: dr.host.Mux().Accept(wire.KindRaft),
+			CloseAll: func() { dr.host.Mux().CloseStreams(wire.KindRaft) },
+			Dial:     dr.peers.Dial, Resolve: dr.peers.AddrOf, Changed: dr.host.Changed,
 		}),
-		OnResult: dr.local.RouteResult, OnFailure: dr.local.Fail, Hooks: dr.local.Config.Hooks,
-		OnDiskHang: dr.local.SetDiskHangs, LogWrites: &dr.local.LogWrites,
+		OnResult: dr.host.RouteResult, OnFailure: dr.host.Fail, Hooks: dr.cfg.Hooks,
+		OnDiskHang: dr.self.setDiskHangs, LogWrites: &dr.self.LogWrites,
 	}
-	cfg.FSM.SetMaxFormat(dr.local.Config.Hooks.MaxFormat())
-	dr.local.FSM.Store(cfg.FSM)
+	cfg.FSM.SetMaxFormat(dr.cfg.Hooks.MaxFormat())
+	dr.self.fsm.Store(cfg.FSM)
 	rep, err := replica.Start(cfg, replica.FirstConfiguration(bootstrap, voters))
 	if err != nil {
 		return nil, err
 	}
-	dr.local.Replica.Store(rep)
-	if err := dr.local.Ctx.Err(); err != nil { // Close may have stopped waiting for this start
+	dr.self.replica.Store(rep)
+	if err := dr.ctx.Err(); err != nil { // Close may have stopped waiting for this start
 		return nil, errors.Join(err, rep.Shutdown())
 	}
 	return rep, nil
@@ -226,14 +225,14 @@ func (dr *Driver) checkRole() {
 	if rep == nil || dr.checkingRole || rep.Raft.State() == raft.Leader {
 		return
 	}
-	roles, known := dr.local.Roles()
-	if known && roles[dr.local.ServerID()] != 0 && time.Since(rep.Raft.LastContact()) < membership.SilentReplicaAfter {
+	roles, known := dr.self.Roles()
+	if known && roles[dr.self.ServerID()] != 0 && time.Since(rep.Raft.LastContact()) < membership.SilentReplicaAfter {
 		return
 	}
 	dr.checkingRole = true
 	d := roleReply{replica: rep, startRequests: dr.startRequests}
-	dr.local.Go(func() { // ends with the timeout of the call
-		ctx, cancel := context.WithTimeout(dr.local.Ctx, peers.CallTimeout)
+	dr.host.Go(func() { // ends with the timeout of the call
+		ctx, cancel := context.WithTimeout(dr.ctx, peers.CallTimeout)
 		defer cancel()
 		d.role, d.err = dr.membership.AskRole(ctx, false)
 		dr.roleReplies <- d // never blocks: the capacity is 1, and only one call runs at a time
@@ -248,10 +247,10 @@ func (dr *Driver) stopIfRemoved(d roleReply) {
 	if d.err != nil || d.role.Suffrage != 0 || d.role.Pending != "" || dr.replica != d.replica || dr.startRequests != d.startRequests {
 		return
 	}
-	dr.local.Logger.Debug("this process is not in the Raft group any more and takes its locks as a client", "member", dr.local.Config.Name)
+	dr.cfg.Logger.Debug("this process is not in the Raft group any more and takes its locks as a client", "member", dr.cfg.Name)
 	if err := dr.stopReplica(); err != nil {
-		dr.local.Fail(err)
+		dr.host.Fail(err)
 		return
 	}
-	dr.local.Announce()
+	dr.host.Announce()
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership"
 	"github.com/godistlock/distlock/internal/membership/planner"
-	"github.com/godistlock/distlock/internal/state"
+	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/tests/harness/nodetest"
 )
@@ -37,7 +37,7 @@ func TestRaftThatIsStoppedAndStartedKeepsItsLog(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cluster, alone := wire.NewUUID(), []wire.UUID{n.Local.ServerID()}
+	cluster, alone := wire.NewUUID(), []wire.UUID{n.Self.ServerID()}
 	if err := driver.StartRaft(cluster, true, alone); err != nil {
 		t.Fatal(err)
 	}
@@ -83,7 +83,7 @@ func TestFailedRaftStartLeavesAClient(t *testing.T) {
 	c := nodetest.Config(t, "a", nil)
 	c.Voters = 3
 	leader := nodetest.Start(t, c)
-	nodetest.Await(t, leader, "the cluster is open", leader.Open)
+	nodetest.Await(t, leader, "the cluster is open", leader.Self.Open)
 
 	c = nodetest.Config(t, "b", nodetest.Fleet{leader}.Addrs)
 	c.Voters, c.Dir = 3, t.TempDir()
@@ -94,12 +94,12 @@ func TestFailedRaftStartLeavesAClient(t *testing.T) {
 	var logged lines
 	c.Logger = slog.New(slog.NewTextHandler(&logged, nil))
 	n := nodetest.Start(t, c)
-	nodetest.Await(t, n, "the process has joined", n.Open)
+	nodetest.Await(t, n, "the process has joined", n.Self.Open)
 	for i := range 3 { // the leader sends its own requests too
-		if err := n.Driver.HandleStartRaft(t.Context(), leader.Local.ClusterID()); err == nil {
+		if err := n.Driver.HandleStartRaft(t.Context(), leader.Self.ClusterID()); err == nil {
 			t.Fatal("Raft starts without a log")
 		}
-		if id := n.Local.RaftClusterID(); !id.IsZero() {
+		if id := n.Self.RaftClusterID(); !id.IsZero() {
 			t.Errorf("after request %d the process accepts Raft streams without running Raft", i+1)
 		}
 	}
@@ -109,10 +109,10 @@ func TestFailedRaftStartLeavesAClient(t *testing.T) {
 	if err := os.RemoveAll(obstacle); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.Driver.HandleStartRaft(t.Context(), leader.Local.ClusterID()); err != nil {
+	if err := n.Driver.HandleStartRaft(t.Context(), leader.Self.ClusterID()); err != nil {
 		t.Fatal("after the repair:", err)
 	}
-	if id := n.Local.RaftClusterID(); id != leader.Local.ClusterID() || n.Local.Replica.Load() == nil {
+	if id := n.Self.RaftClusterID(); id != leader.Self.ClusterID() || n.Self.Replica() == nil {
 		t.Error("after the repair, the process accepts Raft streams of", id)
 	}
 }
@@ -149,23 +149,23 @@ func TestUnneededReplicaLearnsThatTheClusterIsOpen(t *testing.T) {
 	nodetest.Virtual(t, func(t *testing.T) {
 		f := nodetest.StartFleet(t, 5, 3)
 		leader, _ := f.Leader(t)
-		nodetest.Await(t, leader, "three voters and two standbys", func() bool { roles, _ := leader.Local.Roles(); return len(roles) == 5 })
+		nodetest.Await(t, leader, "three voters and two standbys", func() bool { roles, _ := leader.Self.Roles(); return len(roles) == 5 })
 		c := nodetest.Config(t, "late", nodetest.Fleet{leader}.Addrs)
 		c.Expect, c.Voters = 5, 3
 		n := nodetest.Start(t, c)
 		// Retry until the process has joined the cluster.
 		began := time.Now()
-		for n.Driver.HandleStartRaft(t.Context(), leader.Local.ClusterID()) != nil {
+		for n.Driver.HandleStartRaft(t.Context(), leader.Self.ClusterID()) != nil {
 			time.Sleep(50 * time.Microsecond) // less than a round trip
 			if time.Since(began) > 10*time.Second {
 				t.Fatal("the process does not join the cluster")
 			}
 		}
-		if n.Open() {
+		if n.Self.Open() {
 			t.Fatal("wrong setup: the process knew that the cluster is open before it started Raft")
 		}
-		nodetest.Await(t, n, "the process knows that its cluster is open", n.Open)
-		nodetest.Await(t, n, "Raft has stopped", func() bool { return n.Local.Replica.Load() == nil })
+		nodetest.Await(t, n, "the process knows that its cluster is open", n.Self.Open)
+		nodetest.Await(t, n, "Raft has stopped", func() bool { return n.Self.Replica() == nil })
 	})
 }
 
@@ -174,29 +174,29 @@ func TestUnneededReplicaLearnsThatTheClusterIsOpen(t *testing.T) {
 func TestLeaderRestartsRaftOnAStandby(t *testing.T) {
 	nodetest.Virtual(t, func(t *testing.T) {
 		const voters = 3
-		f := nodetest.StartFleetWith(t, voters+1, func(_ int, c *state.Config) { c.Expect, c.Voters = voters, voters })
+		f := nodetest.StartFleetWith(t, voters+1, func(_ int, c *node.Config) { c.Expect, c.Voters = voters, voters })
 		lead, l := f.Leader(t)
 		var standby *nodetest.Node
 		nodetest.Await(t, lead, "a standby follows the log", func() bool {
 			for _, n := range f.Others(lead) {
-				if roles, known := n.Local.Roles(); known && roles[n.Local.ServerID()] == planner.Nonvoter && l.CaughtUp(n.Local.ServerID()) {
+				if roles, known := n.Self.Roles(); known && roles[n.Self.ServerID()] == planner.Nonvoter && l.CaughtUp(n.Self.ServerID()) {
 					standby = n
 				}
 			}
 			return standby != nil
 		})
 		for requests := range uint64(4) { // only the Driver knows the number of start requests
-			standby.Driver.ReportRemoved(standby.Local.Replica.Load(), requests)
+			standby.Driver.ReportRemoved(standby.Self.Replica(), requests)
 		}
-		nodetest.Await(t, standby, "the standby stops Raft", func() bool { return !standby.RunsRaft() })
+		nodetest.Await(t, standby, "the standby stops Raft", func() bool { return !standby.Self.RunsRaft() })
 		began := time.Now()
-		nodetest.Await(t, standby, "the standby runs Raft again", standby.RunsRaft)
+		nodetest.Await(t, standby, "the standby runs Raft again", standby.Self.RunsRaft)
 		const retry = 5 * time.Second // the interval at which the leader repeats its request
 		if took := time.Since(began); took > membership.SilentReplicaAfter+retry+10*time.Second {
 			t.Errorf("the restart took %s", took)
 		}
 		nodetest.Await(t, lead, "the standby follows the log again", func() bool {
-			return l.SilentFor(standby.Local.ServerID(), time.Now()) < leader.HeardWithin && l.CaughtUp(standby.Local.ServerID())
+			return l.SilentFor(standby.Self.ServerID(), time.Now()) < leader.HeardWithin && l.CaughtUp(standby.Self.ServerID())
 		})
 	})
 }

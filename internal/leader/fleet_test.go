@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/leader"
+	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/replica"
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
-	"github.com/godistlock/distlock/internal/state"
 	"github.com/godistlock/distlock/internal/transport/rpc"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
@@ -52,13 +52,19 @@ func TestDeposedLeaderDoesNotStop(t *testing.T) {
 	lost := func(l *leader.Term) wire.SeenFence {
 		return wire.SeenFence{Fence: l.InheritedFence() + 1, From: wire.Leadership{Cluster: l.Leadership().Cluster, ID: wire.UUID{9}}}
 	}
-	var local *state.Local // stopping the member would panic
+	check := func(t *testing.T, l *leader.Term) error {
+		found, err := l.HasLostFence(t.Context(), lost(l))
+		if found {
+			t.Error("the fence of the successor counts as lost")
+		}
+		return err
+	}
 	virtualtime.Test(t, func(t *testing.T) {
 		f, l := leader.NewFakeCluster(t)
 		f.CommitAll(false)
 		result := make(chan error, 1)
 		// Ends when the entry is lost.
-		go func() { result <- local.CheckSeenFence(t.Context(), l, lost(l), "m") }()
+		go func() { result <- check(t, l) }()
 		synctest.Wait()
 		f.Lose()
 		if err := <-result; err == nil {
@@ -67,7 +73,7 @@ func TestDeposedLeaderDoesNotStop(t *testing.T) {
 	})
 	_, l := leader.NewFakeCluster(t)
 	l.Number-- // Raft has won another term since l began
-	if err := local.CheckSeenFence(t.Context(), l, lost(l), "m"); err != leader.ErrNotLeader {
+	if err := check(t, l); err != leader.ErrNotLeader {
 		t.Errorf("in another term: %v", err)
 	}
 }
@@ -76,25 +82,25 @@ func TestDeposedLeaderDoesNotStop(t *testing.T) {
 func TestLeaderThatLacksGrantsStops(t *testing.T) {
 	nodetest.Virtual(t, func(t *testing.T) {
 		failed := make(chan error, 3)
-		f := nodetest.StartFleetWith(t, 3, func(_ int, c *state.Config) { c.Failed = func(err error) { failed <- err } })
+		f := nodetest.StartFleetWith(t, 3, func(_ int, c *node.Config) { c.Failed = func(err error) { failed <- err } })
 		leader, l := f.Leader(t)
 		asker, owner := f.Others(leader)[0], f.Others(leader)[1]
 		var sink fakelog.Sink
 		owner.OpenSession(t, &sink)
-		call := wire.LeaderCall{Seen: wire.SeenFence{Fence: l.InheritedFence(), From: wire.Leadership{Cluster: asker.Local.ClusterID(), ID: wire.UUID{9}}}}
-		body, err := asker.Peers.CallAddr(t.Context(), leader.Local.Config.Addr, leader.Server(), wire.CallLeader, call.Encode())
+		call := wire.LeaderCall{Seen: wire.SeenFence{Fence: l.InheritedFence(), From: wire.Leadership{Cluster: asker.Self.ClusterID(), ID: wire.UUID{9}}}}
+		body, err := asker.Peers.CallAddr(t.Context(), leader.Config.Addr, leader.Self.ServerID(), wire.CallLeader, call.Encode())
 		if err != nil {
 			t.Fatal(err)
 		}
-		if reply, err := wire.DecodeLeaderReply(body); err != nil || !reply.Leads || reply.Leadership != l.Leadership().ID || reply.Cluster != asker.Local.ClusterID() {
+		if reply, err := wire.DecodeLeaderReply(body); err != nil || !reply.Leads || reply.Leadership != l.Leadership().ID || reply.Cluster != asker.Self.ClusterID() {
 			t.Errorf("a fence that the leader has: %+v, %v", reply, err)
 		}
 		call.Seen.Fence = raftfsm.MaxFence
-		if _, err := asker.Peers.CallAddr(t.Context(), leader.Local.Config.Addr, leader.Server(), wire.CallLeader, call.Encode()); err == nil {
+		if _, err := asker.Peers.CallAddr(t.Context(), leader.Config.Addr, leader.Self.ServerID(), wire.CallLeader, call.Encode()); err == nil {
 			t.Error("a leader that lacks a grant accepts the connection")
 		}
 		text := (<-failed).Error()
-		for _, part := range []string{`process "` + asker.Local.Config.Name + `" reports fence 9007199254740991`, "backup or a VM snapshot", "move the DataDirs of all processes away"} {
+		for _, part := range []string{`process "` + asker.Config.Name + `" reports fence 9007199254740991`, "backup or a VM snapshot", "move the DataDirs of all processes away"} {
 			if !strings.Contains(text, part) {
 				t.Errorf("%q is not in the error: %s", part, text)
 			}
@@ -138,7 +144,7 @@ func TestListingsFromAllMembersFinish(t *testing.T) {
 		resume := make(chan struct{})
 		for range leader.MaxListings {
 			r := stalledReader{first: make(chan struct{}), resume: resume}
-			c, _, err := f.Others(lead)[0].Peers.Reach(t.Context(), lead.Local.ServerID(), r)
+			c, _, err := f.Others(lead)[0].Peers.Reach(t.Context(), lead.Self.ServerID(), r)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -158,7 +164,7 @@ func TestListingsFromAllMembersFinish(t *testing.T) {
 				all.Go(func() {
 					got, err := n.Locks(ctx, "")
 					if err != nil || len(got) != locks || len(got[locks-1].Holders[0].Value) != wire.MaxValue {
-						t.Errorf("%s: %d locks, %v", n.Local.Config.Name, len(got), err)
+						t.Errorf("%s: %d locks, %v", n.Config.Name, len(got), err)
 					}
 				})
 			}

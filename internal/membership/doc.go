@@ -1,4 +1,35 @@
-// Package membership decides which processes vote. On the leader, Manager.Run applies one change
-// at a time, as package planner proposes it. Other members use Manager to leave, and to ask for
-// their role.
+// Package membership decides which servers vote. Processes come and go without an operator, and no
+// change may cost the majority.
+//
+// On the leader, Manager.Run asks package planner for one change four times a second, and applies
+// it (reconcile.go). The planner prefers processes with a long uptime and keeps a living majority.
+// A new process starts Raft only when the leader asks it to. Other members use Manager to leave,
+// and to ask for their role.
+//
+// Lost voters. The leader judges servers by their replies to Raft, so the loss of all UDP costs no
+// vote. A voter is lost after LostAfter of silence in both Raft and gossip. The leader first
+// promotes a standby that has just answered, and then removes the voter. It also removes a lost
+// voter if the number of voters is even or, with a DataDir, if another voter leaves. A proof of
+// death removes a voter at once. A standby that gossip hears, but that does not answer the leader,
+// is removed until it answers.
+//
+// Leaving (leave.go). A leader first transfers the leadership to a voter that stays. The leader
+// removes a process once any available replacement votes and the rest is a responsive majority, so
+// voters leave one at a time. If all voters leave, all stay in the configuration and none waits.
+//
+// Durable restarts. A voter with a DataDir gets its vote back when it returns. If one of three
+// leaves without a replacement, it stays in the configuration however long it is away: after a
+// removal, the death of another voter would stop two processes that have their logs. If a second
+// voter leaves, the leader removes both, so a cluster can shrink to one process.
+//
+// Readiness (role.go). A role is stable if gossip lists the process, no change is planned for it,
+// and its log is nearly current. The first check also waits until the cluster can lose one more
+// voter, so an update that kills a voter pauses for LostAfter.
+//
+// Exhausted hosts (transfer.go). A leader without free file descriptors transfers the leadership
+// if a majority of the voters has accepted connections for ten minutes. Without this condition,
+// the leadership would rotate in a fleet that is too large for any process.
+//
+// The leader also commits the settings on which all members agree: the log's format (format.go)
+// and the SessionTTL (ttl.go).
 package membership

@@ -8,7 +8,7 @@ import (
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership"
-	"github.com/godistlock/distlock/internal/state"
+	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 	"github.com/godistlock/distlock/tests/harness/fakelog"
@@ -20,12 +20,12 @@ func TestPromotedVoterGossipsItsRole(t *testing.T) {
 	nodetest.Virtual(t, func(t *testing.T) {
 		f := nodetest.StartFleet(t, 4, 3)
 		leader, _ := f.Leader(t)
-		nodetest.Await(t, leader, "three voters", func() bool { voters, _ := leader.Local.VoterSet(); return len(voters) == 3 })
-		voters, _ := leader.Local.VoterSet()
+		nodetest.Await(t, leader, "three voters", func() bool { voters, _ := leader.Self.VoterSet(); return len(voters) == 3 })
+		voters, _ := leader.Self.VoterSet()
 		leaves := f.Others(leader)
-		leaves = slices.DeleteFunc(leaves, func(n *nodetest.Node) bool { return !voters[n.Server()] })[:1]
-		newcomer := slices.DeleteFunc(f.Others(leader), func(n *nodetest.Node) bool { return voters[n.Server()] })[0]
-		if err := leaves[0].Leave(t.Context()); err != nil {
+		leaves = slices.DeleteFunc(leaves, func(n *nodetest.Node) bool { return !voters[n.Self.ServerID()] })[:1]
+		newcomer := slices.DeleteFunc(f.Others(leader), func(n *nodetest.Node) bool { return voters[n.Self.ServerID()] })[0]
+		if err := leaves[0].Membership.Leave(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if err := leaves[0].Close(); err != nil {
@@ -33,7 +33,7 @@ func TestPromotedVoterGossipsItsRole(t *testing.T) {
 		}
 		for _, n := range f.Others(leaves[0]) {
 			nodetest.Await(t, n, "the newcomer gossips that it votes", func() bool {
-				return slices.ContainsFunc(n.Local.Gossip.Members(), func(m gossip.Member) bool { return m.Server == newcomer.Server() && m.Voter })
+				return slices.ContainsFunc(n.Gossip.Members(), func(m gossip.Member) bool { return m.Server == newcomer.Self.ServerID() && m.Voter })
 			})
 		}
 	})
@@ -46,18 +46,18 @@ const nextFormat = wire.Format + 1
 // cannot read it stays a client, although a voter is missing. That client can take locks.
 func TestFormatRisesOnceAllMembersReadIt(t *testing.T) {
 	nodetest.Virtual(t, func(t *testing.T) {
-		f := nodetest.StartFleetWith(t, 3, func(i int, c *state.Config) {
+		f := nodetest.StartFleetWith(t, 3, func(i int, c *node.Config) {
 			if c.MayVote = i < 2; c.MayVote {
 				c.Hooks.Format = nextFormat
 			}
 		})
 		old, updated := f[2], f[:2]
 		leader, l := f.Leader(t)
-		nodetest.Await(t, leader, "two voters", func() bool { voters, _ := leader.Local.VoterSet(); return len(voters) == 2 })
+		nodetest.Await(t, leader, "two voters", func() bool { voters, _ := leader.Self.VoterSet(); return len(voters) == 2 })
 		if leader.Membership.RaiseFormat(l); l.Format() != wire.Format {
 			t.Fatalf("the leader writes format %d, although a member cannot read it", l.Format())
 		}
-		if err := old.Leave(t.Context()); err != nil {
+		if err := old.Membership.Leave(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if err := old.Close(); err != nil {
@@ -68,7 +68,7 @@ func TestFormatRisesOnceAllMembersReadIt(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, n := range updated {
-			nodetest.Await(t, n, "the log has the new format", func() bool { return n.Local.Replica.Load().FSM.View().Format() == nextFormat })
+			nodetest.Await(t, n, "the log has the new format", func() bool { return n.Self.Replica().FSM.View().Format() == nextFormat })
 		}
 
 		late := nodetest.Start(t, nodetest.Config(t, "late", updated.Addrs))
@@ -91,19 +91,19 @@ func TestFormatRisesOnceAllMembersReadIt(t *testing.T) {
 // reported "client", the process would stop the Raft that it was just asked to start.
 func TestRoleIsPendingWhileItChanges(t *testing.T) {
 	nodetest.Virtual(t, func(t *testing.T) {
-		f := nodetest.StartFleetWith(t, 2, func(i int, c *state.Config) { c.Expect, c.Voters, c.MayVote = 1, 1, i == 0 })
+		f := nodetest.StartFleetWith(t, 2, func(i int, c *node.Config) { c.Expect, c.Voters, c.MayVote = 1, 1, i == 0 })
 		leader, l := f.Leader(t)
 		client := f.Others(leader)[0]
 		role := func() membership.RaftRole {
 			t.Helper()
-			s, err := leader.Membership.RoleOf(t.Context(), l, membership.RoleCall{Server: client.Local.ServerID(), Instance: client.Local.Config.Instance})
+			s, err := leader.Membership.RoleOf(t.Context(), l, membership.RoleCall{Server: client.Self.ServerID(), Instance: client.Config.Instance})
 			if err != nil {
 				t.Fatal(err)
 			}
 			return s
 		}
 		nodetest.Await(t, leader, "the role of the client is stable", func() bool { return role() == membership.RaftRole{} })
-		leader.Membership.SetChanging(l, client.Local.ServerID())
+		leader.Membership.SetChanging(l, client.Self.ServerID())
 		if s := role(); s.Pending == "" {
 			t.Errorf("role during the change: %+v; want a pending one", s)
 		}
@@ -131,7 +131,7 @@ func TestSessionTTLIsCommittedOnce(t *testing.T) {
 	c.Alone, c.SessionTTL = true, 2*time.Second+time.Microsecond
 	n := nodetest.Start(t, c)
 	l := nodetest.AwaitTerm(t, n)
-	nodetest.Await(t, n, "the cluster is open", n.Open)
+	nodetest.Await(t, n, "the cluster is open", n.Self.Open)
 	if ttl, expiry := l.Replica.FSM.SessionTTL(); ttl != 2*time.Second || expiry != ttl {
 		t.Fatalf("SessionTTL %s, expiry after %s", ttl, expiry)
 	}

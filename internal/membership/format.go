@@ -14,12 +14,12 @@ import (
 // raiseFormat makes term write the greatest log format that all members read. Only Run calls it.
 // Run also adds the servers, so no server can be added between the check and the raise.
 func (mg *Manager) raiseFormat(term *leader.Term) {
-	own := mg.local.Config.Hooks.MaxFormat()
+	own := mg.cfg.MaxFormat
 	if term.Format() >= own {
 		return
 	}
-	if roles, known := mg.local.Roles(); known {
-		term.RaiseFormat(min(own, commonFormat(mg.local.RaftClusterID(), roles, mg.local.Members())))
+	if roles, known := mg.host.Roles(); known {
+		term.RaiseFormat(min(own, commonFormat(mg.host.RaftClusterID(), roles, mg.peers.Gossip.Members())))
 	}
 }
 

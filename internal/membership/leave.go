@@ -11,7 +11,6 @@ import (
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership/planner"
 	"github.com/godistlock/distlock/internal/peers"
-	"github.com/godistlock/distlock/internal/recovery"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/hashicorp/raft"
 )
@@ -23,6 +22,9 @@ const (
 	leaveCallTimeout = 500 * time.Millisecond
 	// standbyLeaveTimeout bounds all such calls of a standby, which the cluster rarely needs.
 	standbyLeaveTimeout = 2 * time.Second
+
+	// GoodbyeTimeout bounds the time that a leaving process spends on notifying other processes.
+	GoodbyeTimeout = time.Second
 )
 
 // Leave removes this process from the Raft configuration, and then from gossip.
@@ -33,28 +35,43 @@ const (
 //
 // Leave returns an error if ctx ends before a voter without a DataDir may go.
 func (mg *Manager) Leave(ctx context.Context) error {
-	if !mg.local.BeginLeave() {
+	if mg.leaving.Swap(true) {
 		return nil
 	}
+	mg.host.SetLeaderLost(time.Now()) // the session has ended, so only Raft knows the leader now
+	close(mg.leaveBegun)
+	mg.host.Announce()
 	err := mg.leaveRaft(ctx)
-	mg.local.MayGo.Store(true)
-	mg.prober.SayGoodbye()
-	if gerr := mg.local.Gossip.Leave(recovery.GoodbyeTimeout); gerr != nil {
-		mg.local.Logger.Debug("the other processes find out by themselves that this process left", "error", gerr)
+	mg.mayGo.Store(true)
+	mg.host.SayGoodbye()
+	if gerr := mg.peers.Gossip.Leave(GoodbyeTimeout); gerr != nil {
+		mg.cfg.Logger.Debug("the other processes find out by themselves that this process left", "error", gerr)
 	}
 	return err
 }
 
+// Leaving reports whether Leave was called.
+func (mg *Manager) Leaving() bool { return mg.leaving.Load() }
+
+// LeaveBegun returns a channel that Leave closes.
+func (mg *Manager) LeaveBegun() <-chan struct{} { return mg.leaveBegun }
+
+// LeavesAlone reports whether this process is leaving and belongs to no cluster any more.
+func (mg *Manager) LeavesAlone() bool { return mg.Leaving() && mg.host.ClusterID().IsZero() }
+
+// MayGo reports whether Leave has stopped waiting for the leader, so that Raft is about to stop.
+func (mg *Manager) MayGo() bool { return mg.mayGo.Load() }
+
 // isVoter reports whether this process is a voter.
 func (mg *Manager) isVoter() bool {
-	voters, known := mg.local.VoterSet()
-	return known && voters[mg.local.ServerID()]
+	voters, known := mg.host.VoterSet()
+	return known && voters[mg.host.ServerID()]
 }
 
 // leaveRaft waits until the leader lets this voter or standby go.
 func (mg *Manager) leaveRaft(ctx context.Context) error {
-	server := mg.local.ServerID()
-	if !mg.local.RunsRaft() || mg.othersStaying() == 0 {
+	server := mg.host.ServerID()
+	if !mg.host.RunsRaft() || mg.othersStaying() == 0 {
 		return nil // this process is a client, or no process can replace it
 	}
 	if !mg.isVoter() {
@@ -62,12 +79,12 @@ func (mg *Manager) leaveRaft(ctx context.Context) error {
 		return nil
 	}
 	err := mg.RequestLeave(ctx, server)
-	if err != nil && mg.local.Config.Dir != "" {
-		mg.local.Logger.Debug("the process leaves while it is a voter: no standby has replaced it in time", "error", err)
+	if err != nil && mg.cfg.Durable {
+		mg.cfg.Logger.Debug("the process leaves while it is a voter: no standby has replaced it in time", "error", err)
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("voter %q was not replaced: %w", mg.local.Config.Name, err)
+		return fmt.Errorf("voter %q was not replaced: %w", mg.cfg.Name, err)
 	}
 	return nil
 }
@@ -78,7 +95,7 @@ func (mg *Manager) leaveAsStandby(ctx context.Context, server wire.UUID) {
 	ctx, cancel := context.WithTimeout(ctx, standbyLeaveTimeout)
 	defer cancel()
 	if err := mg.RequestLeave(ctx, server); err != nil {
-		mg.local.Logger.Debug("this standby leaves without an answer of the leader", "error", err)
+		mg.cfg.Logger.Debug("this standby leaves without an answer of the leader", "error", err)
 	}
 }
 
@@ -86,7 +103,7 @@ func (mg *Manager) leaveAsStandby(ctx context.Context, server wire.UUID) {
 func (mg *Manager) othersStaying() int {
 	count := 0
 	for _, m := range mg.Members() {
-		if !m.Self && m.State == gossip.Alive && m.MayVote && m.Durable == (mg.local.Config.Dir != "") && !m.Leaving {
+		if !m.Self && m.State == gossip.Alive && m.MayVote && m.Durable == mg.cfg.Durable && !m.Leaving {
 			count++
 		}
 	}
@@ -103,12 +120,10 @@ func (mg *Manager) RequestLeave(ctx context.Context, server wire.UUID) error {
 			led = time.Now()
 		}
 		actx, cancel := context.WithTimeout(ctx, leaveCallTimeout) // othersStaying may change meanwhile
-		_, err := mg.client.AskLeader(actx, func(ctx context.Context, term *leader.Term) ([]byte, error) {
-			return nil, mg.AwaitRemoval(ctx, term, server)
-		}, wire.CallLeave, wire.EncodeUUID(server))
+		_, err := mg.host.AskLeader(actx, wire.CallLeave, wire.EncodeUUID(server))
 		cancel()
 		switch {
-		case err == nil || mg.othersStaying() == 0 || mg.local.LeavesAlone():
+		case err == nil || mg.othersStaying() == 0 || mg.LeavesAlone():
 			return nil
 		case time.Since(led) > leaderTimeout:
 			return fmt.Errorf("%w: there is no leader: %w", base.ErrNoQuorum, err)
@@ -124,7 +139,7 @@ func (mg *Manager) RequestLeave(ctx context.Context, server wire.UUID) error {
 func (mg *Manager) AwaitRemoval(ctx context.Context, term *leader.Term, server wire.UUID) error {
 	ts := mg.stateOf(term)
 	var meta gossip.Meta
-	if m, ok := gossip.LatestInstance(server, mg.local.Members()); ok && gossip.IsLive(m) {
+	if m, ok := gossip.LatestInstance(server, mg.peers.Gossip.Members()); ok && gossip.IsLive(m) {
 		meta = m.Meta
 	}
 	ts.mu.Lock()

@@ -1,27 +1,68 @@
 package membership
 
 import (
+	"context"
+	"log/slog"
 	"maps"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"github.com/godistlock/distlock/internal/client"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership/planner"
 	"github.com/godistlock/distlock/internal/peers"
-	"github.com/godistlock/distlock/internal/recovery"
-	"github.com/godistlock/distlock/internal/state"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/hashicorp/raft"
 )
 
+// Config holds the settings of a Manager.
+type Config struct {
+	Name       string
+	Instance   wire.UUID
+	Durable    bool // this process has a DataDir
+	Expect     int
+	SessionTTL time.Duration
+	MaxFormat  uint64 // the greatest log format that this process reads
+	Logger     *slog.Logger
+}
+
+// Host is the node that runs a Manager. Packages node and bootstrap document the methods.
+type Host interface {
+	ClusterID() wire.UUID
+	RaftClusterID() wire.UUID
+	ServerID() wire.UUID
+	RunsRaft() bool
+	Roles() (map[wire.UUID]planner.Suffrage, bool)
+	VoterSet() (map[wire.UUID]bool, bool)
+	DiskHangs() bool
+	DiskHangsText() string
+
+	Leaderless() bool
+	SetLeaderLost(time.Time)
+	MissingVoters() []gossip.Member
+	VoterPeers() map[wire.UUID]wire.Peer
+	SayGoodbye()
+	SaidGoodbye(server wire.UUID) bool
+
+	AskLeader(ctx context.Context, kind uint8, body []byte) ([]byte, error)
+	PauseTerms() (resume func())
+	Unreachable() bool
+	CloseRaftStreams()
+	Announce()
+	Notify()
+}
+
 // Manager changes the Raft configuration on the leader, and asks for changes on other members.
 type Manager struct {
-	local  *state.Local
-	peers  *peers.Peers
-	prober *recovery.Prober
-	client *client.Client
+	ctx   context.Context // ends when the node closes
+	cfg   Config
+	host  Host
+	peers *peers.Peers
+
+	leaving    atomic.Bool   // Leave was called
+	leaveBegun chan struct{} // closed by Leave
+	mayGo      atomic.Bool   // Leave no longer waits for the leader
 
 	mu           sync.Mutex // guards the fields below
 	terms        map[*leader.Term]*termState
@@ -29,15 +70,14 @@ type Manager struct {
 	stableAt     time.Time // when the leader last confirmed that this process's role is stable
 }
 
-// NewManager returns a Manager.
-func NewManager(local *state.Local, ps *peers.Peers, pr *recovery.Prober, cl *client.Client) *Manager {
-	return &Manager{local: local, peers: ps, prober: pr, client: cl, terms: make(map[*leader.Term]*termState)}
+// NewManager returns a Manager whose work ends with ctx.
+func NewManager(ctx context.Context, host Host, cfg Config, ps *peers.Peers) *Manager {
+	return &Manager{ctx: ctx, cfg: cfg, host: host, peers: ps, leaveBegun: make(chan struct{}), terms: make(map[*leader.Term]*termState)}
 }
 
 // termState holds what the Manager remembers during one leadership term.
 type termState struct {
 	// Only Run uses these fields.
-	asked     map[wire.UUID]time.Time // when each server was last asked for its name
 	restarted map[wire.UUID]time.Time // when each server was last asked to restart Raft
 	ttlSince  time.Time               // when this term began, or last committed a SessionTTL
 
@@ -74,7 +114,7 @@ func (mg *Manager) stateOf(term *leader.Term) *termState {
 	if mg.terms[term] == nil {
 		maps.DeleteFunc(mg.terms, func(old *leader.Term, _ *termState) bool { return old.HasEnded() })
 		mg.terms[term] = &termState{
-			asked: make(map[wire.UUID]time.Time), restarted: make(map[wire.UUID]time.Time), ttlSince: term.Began,
+			restarted: make(map[wire.UUID]time.Time), ttlSince: term.Began,
 			leaving: make(map[wire.UUID]gossip.Meta), backoff: make(map[wire.UUID]backoffState),
 		}
 	}

@@ -18,12 +18,12 @@ type Member struct {
 // cluster is known, it returns the processes without one. Roles from Raft take precedence over
 // roles from gossip. While there is no leader, the result includes the missing voters.
 func (mg *Manager) Members() []Member {
-	cluster := mg.local.ClusterID()
-	roles, known := mg.local.Roles()
+	cluster := mg.host.ClusterID()
+	roles, known := mg.host.Roles()
 	leader, _ := mg.peers.LeaderHint()
 	var out []Member
 	for _, m := range mg.peers.AllMembers() {
-		self := m.Instance == mg.local.Config.Instance
+		self := m.Instance == mg.cfg.Instance
 		if !self && m.Cluster != cluster {
 			continue
 		}
@@ -34,10 +34,10 @@ func (mg *Manager) Members() []Member {
 		out = append(out, Member{Member: m, Self: self})
 	}
 	out = latestInstances(out)
-	if !mg.local.Leaderless() {
+	if !mg.host.Leaderless() {
 		return out
 	}
-	for _, m := range mg.prober.MissingVoters() { // a later instance of that name is another server
+	for _, m := range mg.host.MissingVoters() { // a later instance of that name is another server
 		if !slices.ContainsFunc(out, func(o Member) bool { return o.Server == m.Server }) {
 			out = append(out, Member{Member: m})
 		}

@@ -21,8 +21,9 @@ const (
 	// pauseAfterChange is the pause after a change. The removal of a dead voter may have to follow a
 	// promotion.
 	pauseAfterChange = 10 * time.Millisecond
-	changeTimeout    = 5 * time.Second // bounds one membership change
-	standbys         = 2               // nonvoters that follow the log, ready for promotion
+	changeTimeout    = 5 * time.Second        // bounds one membership change
+	askTimeout       = 500 * time.Millisecond // bounds a call to one server, which blocks Run
+	standbys         = 2                      // nonvoters that follow the log, ready for promotion
 
 	// LostAfter is how long a voter must be silent, to the leader and in gossip, before it is
 	// replaced. It is longer than a restart, and still lets the change finish within half a minute.
@@ -43,7 +44,7 @@ const (
 // Run reconciles the Raft configuration until term ends. In each round it asks the planner for the
 // next change and applies it.
 func (mg *Manager) Run(term *leader.Term) {
-	ctx, end, ok := term.Context(mg.local.Ctx) // Term.End waits for this goroutine
+	ctx, end, ok := term.Context(mg.ctx) // Term.End waits for this goroutine
 	defer end()
 	defer mg.forgetTerm(term)
 	if !ok {
@@ -60,11 +61,11 @@ func (mg *Manager) Run(term *leader.Term) {
 		before := configurationIndex(term)
 		mg.stepDownIfUnreachable(term)
 		mg.raiseFormat(term)
-		err := errors.Join(mg.reconcileTTL(ctx, term), mg.reconcileNames(ctx, term), mg.reconcile(ctx, term), mg.restartRaftOn(ctx, term))
+		err := errors.Join(mg.reconcileTTL(ctx, term), mg.reconcile(ctx, term), mg.restartRaftOn(ctx, term))
 		// If the term has ended, the next leader retries the change, so the error needs no log line.
 		ended := ctx.Err() != nil || errors.Is(err, raft.ErrNotLeader) || errors.Is(err, leader.ErrNotLeader)
 		if err != nil && !ended {
-			mg.local.Logger.Debug("the Raft group is not changed yet; the leader tries again", "error", err)
+			mg.cfg.Logger.Debug("the Raft group is not changed yet; the leader tries again", "error", err)
 		}
 		if configurationIndex(term) != before {
 			t.Reset(pauseAfterChange)
@@ -115,7 +116,7 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 	var f raft.IndexFuture
 	switch change.Kind {
 	case planner.AddNonvoter:
-		if err := ts.answered(change.Server, mg.prepareServer(ctx, term, change.Server)); err != nil {
+		if err := ts.answered(change.Server, mg.askToRunRaft(ctx, change.Server)); err != nil {
 			return err
 		}
 		f = term.Replica.Raft.AddNonvoter(id, addr, change.Index, changeTimeout)
@@ -131,7 +132,7 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 		}
 		f = term.Replica.Raft.RemoveServer(id, change.Index, changeTimeout)
 	}
-	mg.local.Logger.Debug("the Raft group changes", "change", change.Kind, "server", change.Server, "why", change.Reason)
+	mg.cfg.Logger.Debug("the Raft group changes", "change", change.Kind, "server", change.Server, "why", change.Reason)
 	// Raft answers once the change is committed or the leadership is lost. A term that has ended must
 	// not wait for the commit.
 	answered := make(chan error, 1)
@@ -139,8 +140,8 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 	select {
 	case err := <-answered:
 		if err == nil {
-			mg.local.Announce()
-			mg.local.Notify()
+			mg.host.Announce()
+			mg.host.Notify()
 		}
 		return err
 	case <-term.Done():
@@ -154,7 +155,7 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 func (mg *Manager) othersAnswering(ctx context.Context, v planner.Situation, server wire.UUID) (others, answering int) {
 	var asked []gossip.Member
 	for _, s := range v.Config {
-		if s.Suffrage == planner.Voter && s.ID != server && s.ID != mg.local.ServerID() {
+		if s.Suffrage == planner.Voter && s.ID != server && s.ID != mg.host.ServerID() {
 			asked = append(asked, gossip.Member{Meta: gossip.Meta{Server: s.ID}})
 		}
 	}
@@ -191,10 +192,10 @@ func (mg *Manager) restartRaftOn(ctx context.Context, term *leader.Term) error {
 		return err
 	}
 	now := time.Now()
-	for _, m := range mg.local.Members() {
+	for _, m := range mg.peers.Gossip.Members() {
 		// Until a process knows that the cluster is open, bootstrap decides when it runs Raft.
-		here := m.State == gossip.Alive && m.Cluster == mg.local.ClusterID() && m.Open && !m.Leaving
-		if !here || m.Server == mg.local.ServerID() || !inConfiguration(conf, m.Server) || term.SilentFor(m.Server, now) < SilentReplicaAfter ||
+		here := m.State == gossip.Alive && m.Cluster == mg.host.ClusterID() && m.Open && !m.Leaving
+		if !here || m.Server == mg.host.ServerID() || !inConfiguration(conf, m.Server) || term.SilentFor(m.Server, now) < SilentReplicaAfter ||
 			now.Sub(ts.restarted[m.Server]) < restartRaftInterval {
 			continue
 		}
@@ -207,12 +208,23 @@ func (mg *Manager) restartRaftOn(ctx context.Context, term *leader.Term) error {
 	return nil
 }
 
+// askToRunRaft asks server to run Raft. The call uses no relay, because replication needs a direct
+// route.
+func (mg *Manager) askToRunRaft(ctx context.Context, server wire.UUID) error {
+	addr, ok := mg.peers.AddrOf(server)
+	if !ok {
+		return fmt.Errorf("%w of server %s", peers.ErrNoAddress, server)
+	}
+	call := wire.StartRaftCall{Cluster: mg.host.ClusterID(), Voters: mg.host.VoterPeers()}
+	_, _, err := mg.peers.CallAt(ctx, addr, server, wire.CallStartRaft, call.Encode())
+	return err
+}
+
 // askInTime is askToRunRaft with a short timeout, for a server that should run Raft already.
 func (mg *Manager) askInTime(ctx context.Context, server wire.UUID) error {
-	ctx, cancel := context.WithTimeout(ctx, nameTimeout)
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	_, err := mg.askToRunRaft(ctx, server)
-	return err
+	return mg.askToRunRaft(ctx, server)
 }
 
 // answered updates the backoff of a candidate with the result of a call. It returns err.

@@ -24,8 +24,8 @@ func (mg *Manager) retire(ctx context.Context, term *leader.Term, v planner.Situ
 		return nil
 	}
 	living, successor := 1, false
-	for _, m := range mg.local.Members() {
-		if m.Instance == mg.local.Config.Instance || m.Cluster != state.Cluster() || !gossip.IsLive(m) || m.Leaving {
+	for _, m := range mg.peers.Gossip.Members() {
+		if m.Instance == mg.cfg.Instance || m.Cluster != state.Cluster() || !gossip.IsLive(m) || m.Leaving {
 			continue
 		}
 		living++
@@ -34,10 +34,10 @@ func (mg *Manager) retire(ctx context.Context, term *leader.Term, v planner.Situ
 		}
 		successor = successor || m.MayVote && m.Durable && lost[m.Name]
 	}
-	if !successor || living < mg.local.Config.Expect {
+	if !successor || living < mg.cfg.Expect {
 		return nil
 	}
-	mg.local.Logger.Warn("this cluster ends: only processes with a DataDir can replace its lost voter; they bootstrap the next cluster, and all locks are lost")
+	mg.cfg.Logger.Warn("this cluster ends: only processes with a DataDir can replace its lost voter; they bootstrap the next cluster, and all locks are lost")
 	_, err := term.Propose(ctx, raftfsm.Retire{Term: term.Number})
 	return err
 }

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
-	"github.com/godistlock/distlock/internal/client"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership/planner"
@@ -66,7 +65,7 @@ func (mg *Manager) RoleOf(ctx context.Context, term *leader.Term, call RoleCall)
 		s.Pending = "the leader has not heard of this process by gossip yet"
 	case planned != s.Suffrage:
 		s.Pending = "it is about to become a " + roleText(planned)
-	case s.Suffrage != 0 && server != mg.local.ServerID() && (term.SilentFor(server, time.Now()) > leader.HeardWithin || !term.CaughtUp(server)):
+	case s.Suffrage != 0 && server != mg.host.ServerID() && (term.SilentFor(server, time.Now()) > leader.HeardWithin || !term.CaughtUp(server)):
 		s.Pending = "its log is behind the leader's"
 	case call.First:
 		s.Risk = mg.riskSince(ctx, term, p, began)
@@ -100,7 +99,7 @@ func (mg *Manager) plannedRoles(term *leader.Term) (plannedRoles, error) {
 	v := mg.plannerView(term, conf, index)
 	p := plannedRoles{
 		at: time.Now(), of: conf.Servers, now: make(map[wire.UUID]planner.Suffrage), planned: make(map[wire.UUID]planner.Suffrage),
-		servers: instancesOf(mg.local.ClusterID(), mg.local.Members()),
+		servers: instancesOf(mg.host.ClusterID(), mg.peers.Gossip.Members()),
 	}
 	for _, s := range v.Config {
 		p.now[s.ID] = s.Suffrage
@@ -141,7 +140,7 @@ func (mg *Manager) risk(term *leader.Term, p plannedRoles, since time.Time) stri
 		}
 		voters++
 		heard, _ := term.Replica.LastContact(server, term.Number)
-		if server == mg.local.ServerID() || heard.After(since) {
+		if server == mg.host.ServerID() || heard.After(since) {
 			living++
 		} else if term.SilentFor(server, since) < riskFor {
 			silent = true
@@ -175,16 +174,18 @@ func instancesOf(cluster wire.UUID, members []gossip.Member) map[wire.UUID]wire.
 // AskRole asks the leader for the role of this process. It prefers the session's connection,
 // because a new search and dial can take too long for a distant process.
 func (mg *Manager) AskRole(ctx context.Context, first bool) (RaftRole, error) {
-	call := RoleCall{Server: mg.local.ServerID(), Instance: mg.local.Config.Instance, First: first}
+	call := RoleCall{Server: mg.host.ServerID(), Instance: mg.cfg.Instance, First: first}
 	if conn := mg.peers.LeaderConn(); conn != nil {
 		body, err := conn.Call(ctx, wire.CallRole, call.Encode())
 		if err == nil {
 			return DecodeRaftRole(body)
 		}
 	}
-	return client.Ask(ctx, mg.client, func(ctx context.Context, term *leader.Term) (RaftRole, error) {
-		return mg.RoleOf(ctx, term, call)
-	}, wire.CallRole, call.Encode(), DecodeRaftRole)
+	body, err := mg.host.AskLeader(ctx, wire.CallRole, call.Encode())
+	if err != nil {
+		return RaftRole{}, err
+	}
+	return DecodeRaftRole(body)
 }
 
 // RoleStable returns nil if the role of this process is not about to change and its log is up to
@@ -199,8 +200,8 @@ func (mg *Manager) RoleStable(ctx context.Context) error {
 	if fresh {
 		return nil
 	}
-	if mg.local.DiskHangs.Load() {
-		return errors.New(mg.local.DiskHangsText())
+	if mg.host.DiskHangs() {
+		return errors.New(mg.host.DiskHangsText())
 	}
 	s, err := mg.AskRole(ctx, first)
 	switch {

@@ -31,30 +31,30 @@ func (mg *Manager) stepDownIfLeaving(term *leader.Term, v planner.Situation) {
 	if !ok || !mg.mayTransfer() {
 		return
 	}
-	mg.local.Logger.Debug("this process hands over the leadership", "member", mg.local.Config.Name, "server", successor)
+	mg.cfg.Logger.Debug("this process hands over the leadership", "member", mg.cfg.Name, "server", successor)
 	mg.transferLeadership(term, successor)
 }
 
 // stepDownIfUnreachable transfers the leadership if other processes cannot connect to this one and
 // a better voter exists.
 func (mg *Manager) stepDownIfUnreachable(term *leader.Term) {
-	if !mg.local.Unreachable.Load() {
+	if !mg.host.Unreachable() {
 		return
 	}
 	successor, ok := mg.reachableVoter(term)
 	if !ok || !mg.mayTransfer() {
 		return
 	}
-	mg.local.Logger.Warn("other processes cannot connect to this leader; it hands over the leadership", "member", mg.local.Config.Name)
+	mg.cfg.Logger.Warn("other processes cannot connect to this leader; it hands over the leadership", "member", mg.cfg.Name)
 	mg.transferLeadership(term, successor)
 	// This process needs their file descriptors to connect to the next leader.
-	mg.local.Mux.CloseStreams(wire.KindRaft)
+	mg.host.CloseRaftStreams()
 }
 
 // reachableVoter returns a voter to which others can connect. ok is false if such voters are no
 // majority: the next leader may not reach this process.
 func (mg *Manager) reachableVoter(term *leader.Term) (successor wire.UUID, ok bool) {
-	voters, _ := mg.local.VoterSet()
+	voters, _ := mg.host.VoterSet()
 	now, reachable := time.Now(), 0
 	for _, m := range mg.Members() {
 		if !m.Self && voters[m.Server] && gossip.IsLive(m.Member) && !m.Exhausted && !m.Leaving && term.SilentFor(m.Server, now) <= leader.HeardWithin && term.CaughtUp(m.Server) {
@@ -78,15 +78,14 @@ func (mg *Manager) mayTransfer() bool {
 
 // transferLeadership ends term and makes successor the leader. It runs on the goroutine of Run.
 func (mg *Manager) transferLeadership(term *leader.Term, successor wire.UUID) {
-	mg.local.Transferring.Store(true)
-	defer mg.local.Transferring.Store(false)
+	defer mg.host.PauseTerms()()
 	term.EndAsync() // End would wait for this goroutine
 	id := successor.String()
 	mg.handOver(func() (err error) {
 		// Retry, because all connections to the successor can be in use while this process cannot open
 		// another.
 		for range transferTries {
-			if !awaitWholeLog(mg.local.Ctx, term, successor) { // a last entry of term may come late
+			if !awaitWholeLog(mg.ctx, term, successor) { // a last entry of term may come late
 				return errors.New("the next leader lacks entries")
 			}
 			if err = term.Replica.Raft.LeadershipTransferToServer(raft.ServerID(id), raft.ServerAddress(id)).Error(); err == nil {
@@ -94,7 +93,7 @@ func (mg *Manager) transferLeadership(term *leader.Term, successor wire.UUID) {
 			}
 			select {
 			case <-time.After(transferPause):
-			case <-mg.local.Ctx.Done():
+			case <-mg.ctx.Done():
 			}
 		}
 		return err
@@ -128,9 +127,9 @@ func (mg *Manager) handOver(transfer func() error) {
 	select {
 	case err := <-done:
 		if err != nil {
-			mg.local.Logger.Debug("the leadership is not handed over; the others elect a leader", "error", err)
+			mg.cfg.Logger.Debug("the leadership is not handed over; the others elect a leader", "error", err)
 		}
 	case <-t.C:
-		mg.local.Logger.Debug("the leadership is not handed over in time; the others elect a leader", "limit", transferTimeout)
+		mg.cfg.Logger.Debug("the leadership is not handed over in time; the others elect a leader", "limit", transferTimeout)
 	}
 }

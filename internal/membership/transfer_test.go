@@ -6,13 +6,12 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
-	"github.com/godistlock/distlock/internal/state"
 )
 
 // A leadership transfer can hang forever (hashicorp/raft #696).
 func TestHandOverIsBounded(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		n := &Manager{local: state.New(state.Config{Logger: slog.New(slog.DiscardHandler)})}
+		n := &Manager{cfg: Config{Logger: slog.New(slog.DiscardHandler)}}
 		never := make(chan struct{})
 		defer close(never)
 		began := time.Now()

@@ -12,12 +12,12 @@ import (
 
 // commonTTL returns the Config.SessionTTL of all live members that may vote, or 0 if they differ.
 func (mg *Manager) commonTTL() time.Duration {
-	for _, m := range mg.local.Members() {
-		if gossip.IsLive(m) && m.MayVote && m.Cluster == mg.local.ClusterID() && m.SessionTTL != mg.local.Config.SessionTTL {
+	for _, m := range mg.peers.Gossip.Members() {
+		if gossip.IsLive(m) && m.MayVote && m.Cluster == mg.host.ClusterID() && m.SessionTTL != mg.cfg.SessionTTL {
 			return 0
 		}
 	}
-	return mg.local.Config.SessionTTL
+	return mg.cfg.SessionTTL
 }
 
 // reconcileTTL commits the result of commonTTL. Sessions expire after the longer of the current and

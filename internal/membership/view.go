@@ -14,9 +14,8 @@ import (
 func (mg *Manager) plannerView(term *leader.Term, conf raft.Configuration, index uint64) planner.Situation {
 	ts := mg.stateOf(term)
 	state := term.View()
-	v := planner.Situation{Index: index, Voters: state.Voters(), Standbys: standbys, Leader: mg.local.ServerID(), Durable: state.Durable(), Dead: make(map[wire.UUID]bool)}
+	v := planner.Situation{Index: index, Voters: state.Voters(), Standbys: standbys, Leader: mg.host.ServerID(), Durable: state.Durable(), Dead: make(map[wire.UUID]bool)}
 	roles := make(map[wire.UUID]planner.Suffrage)
-	unnamed := make(map[wire.UUID]bool) // nonvoters that can't be given a vote yet
 	for _, s := range conf.Servers {
 		id, err := wire.ParseUUID(string(s.ID))
 		if err != nil {
@@ -28,16 +27,15 @@ func (mg *Manager) plannerView(term *leader.Term, conf raft.Configuration, index
 		}
 		v.Config = append(v.Config, planner.Server{ID: id, Suffrage: suffrage})
 		roles[id] = suffrage
-		unnamed[id] = suffrage == planner.Nonvoter && mg.unnamed(term, id)
 	}
 	now := time.Now()
-	for id := range roles { // as in package recovery, a goodbye counts only from a silent server
-		v.Dead[id] = mg.local.Goodbyes.Has(id) && term.SilentFor(id, now) > leader.HeardWithin
+	for id := range roles { // as in bootstrap.Prober, a goodbye counts only from a silent server
+		v.Dead[id] = mg.host.SaidGoodbye(id) && term.SilentFor(id, now) > leader.HeardWithin
 	}
 	for _, dead := range state.Dead() {
 		v.Dead[dead] = true
 	}
-	members := mg.local.Members()
+	members := mg.peers.Gossip.Members()
 	v.Format = term.Format()
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
@@ -58,7 +56,7 @@ func (mg *Manager) plannerView(term *leader.Term, conf raft.Configuration, index
 			Lost:    !alive && roles[m.Server] != 0 && silent >= LostAfter,
 			// The server must have answered recently, because gossip lists a dead process as alive for
 			// seconds.
-			CaughtUp: !backoff && silent <= leader.HeardWithin && term.CaughtUp(m.Server) && !unnamed[m.Server],
+			CaughtUp: !backoff && silent <= leader.HeardWithin && term.CaughtUp(m.Server),
 			Format:   m.Format,
 			Since:    m.Started,
 		})

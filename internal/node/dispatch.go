@@ -8,8 +8,6 @@ import (
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership"
-	"github.com/godistlock/distlock/internal/recovery"
-	"github.com/godistlock/distlock/internal/state"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -19,43 +17,43 @@ func (n *Node) answer(ctx context.Context, from wire.Hello, kind uint8, body []b
 	case wire.CallFindLeader:
 		return wire.EncodeLeaderReply(n.leaderReply(ctx)), nil
 	case wire.CallLog:
-		return n.prober.LogState().Encode(), nil
+		return n.Prober.LogState().Encode(), nil
 	case wire.CallBootstrap:
-		return nil, n.driver.HandleMessage(ctx, from, body)
+		return nil, n.Driver.HandleMessage(ctx, from, body)
 	case wire.CallOtherLocks:
-		a, err := n.grace.ReportOtherLocks(ctx)
+		a, err := n.Grace.ReportOtherLocks(ctx)
 		if err != nil {
 			return nil, err
 		}
 		return a.Encode(time.Now()), nil
 	case wire.CallGoodbye:
-		servers, err := state.DecodeGoodbyes(body)
+		servers, err := bootstrap.DecodeGoodbyes(body)
 		if err != nil {
 			return nil, err
 		}
-		n.local.Goodbyes.Add(servers...)
-		return n.local.Goodbyes.Encode(), nil
+		n.Self.Goodbyes.Add(servers...)
+		return n.Self.Goodbyes.Encode(), nil
 	case wire.CallClusterEnded:
-		ev, err := recovery.DecodeClusterEnded(body)
+		ev, err := bootstrap.DecodeClusterEnded(body)
 		if err != nil {
 			return nil, err
 		}
-		err = n.driver.HandleClusterEnded(ctx, ev, from)
-		if ev.Expect > 0 && n.local.EndedClusters.Has(ev.Cluster) { // only Reform sets Expect
-			n.overview.NoteReform(from.Name)
+		err = n.Driver.HandleClusterEnded(ctx, ev, from)
+		if ev.Expect > 0 && n.Self.EndedClusters.Has(ev.Cluster) { // only Reform sets Expect
+			n.Console.noteReform(from.Name)
 		}
 		return nil, err
 	case wire.CallOverview, wire.CallKeys, wire.CallLogWrite:
-		return n.overview.Answer(ctx, kind, body)
+		return n.Console.answer(ctx, kind, body)
 	case wire.CallStartRaft:
 		call, err := wire.DecodeStartRaftCall(body)
 		if err != nil {
 			return nil, err
 		}
-		n.peers.LearnPeers(call.Voters)
-		return nil, n.driver.HandleStartRaft(ctx, call.Cluster)
+		n.Peers.LearnPeers(call.Voters)
+		return nil, n.Driver.HandleStartRaft(ctx, call.Cluster)
 	}
-	term := n.local.AwaitTerm(ctx)
+	term := n.AwaitTerm(ctx)
 	if term == nil {
 		return nil, leader.ErrNotLeader
 	}
@@ -77,20 +75,17 @@ func (n *Node) answer(ctx context.Context, from wire.Hello, kind uint8, body []b
 		if err != nil {
 			return nil, err
 		}
-		if err := n.local.CheckCaller(from, c.Server, c.Name); err != nil {
-			return nil, err
-		}
 		return bootstrap.ConfirmFounder(ctx, term, c)
 	case wire.CallMembers:
 		w := wire.NewWriter()
-		gossip.EncodeMembers(w, n.local.Gossip.Members())
+		gossip.EncodeMembers(w, n.Gossip.Members())
 		return w.Bytes(), nil
 	case wire.CallRole:
 		call, err := membership.DecodeRoleCall(body)
 		if err != nil {
 			return nil, err
 		}
-		s, err := n.membership.RoleOf(ctx, term, call)
+		s, err := n.Membership.RoleOf(ctx, term, call)
 		if err != nil {
 			return nil, err
 		}
@@ -100,7 +95,7 @@ func (n *Node) answer(ctx context.Context, from wire.Hello, kind uint8, body []b
 		if err != nil {
 			return nil, err
 		}
-		return nil, n.membership.AwaitRemoval(ctx, term, server)
+		return nil, n.Membership.AwaitRemoval(ctx, term, server)
 	}
 	return nil, wire.UnknownCall(kind)
 }
@@ -108,15 +103,27 @@ func (n *Node) answer(ctx context.Context, from wire.Hello, kind uint8, body []b
 // leaderReply returns the known leader and the progress of the local state machine.
 func (n *Node) leaderReply(ctx context.Context) wire.LeaderReply {
 	var a wire.LeaderReply
-	if rep := n.local.Replica.Load(); rep != nil {
+	if rep := n.Self.Replica(); rep != nil {
 		view := rep.FSM.View()
 		a.Applied = rep.Raft.AppliedIndex()
 		a.Cluster, a.Open, a.Dissolved, a.Durable = view.Cluster(), view.Open(), view.Dissolved(), view.Durable()
 	}
-	if term := n.local.Term.Load(); term != nil && term.IsReady() {
-		a.Leads, a.Leader, a.Addr, a.Term = true, n.local.ServerID(), n.local.Config.Addr, term.Number
+	if term := n.term.Load(); term != nil && term.IsReady() {
+		a.Leads, a.Leader, a.Addr, a.Term = true, n.Self.ServerID(), n.Config.Addr, term.Number
 		return a
 	}
-	a.Leader, a.Addr = n.peers.LeaderHint()
+	a.Leader, a.Addr = n.Peers.LeaderHint()
 	return a
+}
+
+// AskLeader makes one call to the leader, which may be this process.
+func (n *Node) AskLeader(ctx context.Context, kind uint8, body []byte) ([]byte, error) {
+	if n.IsLeader() {
+		return n.answer(ctx, wire.Hello{}, kind, body) // the calls of a leader do not read the Hello
+	}
+	server, err := n.Peers.FindLeader(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return n.Peers.Call(ctx, server, kind, body)
 }

@@ -6,13 +6,19 @@ import (
 
 // This file gives package node_test access to internals.
 
-const MaxReplyDelay = holdFor
+const MaxReplyDelay = maxReplyDelay
 
 func (n *Node) Admit(h wire.Hello) wire.Welcome { return n.admit(h) }
 
 func (n *Node) Hello(kind wire.Kind, target wire.UUID) wire.Hello { return n.hello(kind, target) }
 
-// NewPeerConn returns the handler for a peer's connection. The peer's server is bound to boundName.
-func NewPeerConn(h wire.Hello, boundName string) *peerConn {
-	return &peerConn{node: nodeWithBinding(h.Server, boundName), hello: h}
+const MaxWatches = maxWatches
+
+var ErrClusterLeft = errClusterLeft
+
+// WatchCount returns how many watches of this process are open.
+func (n *Node) WatchCount() int {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.watches
 }

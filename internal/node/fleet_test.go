@@ -2,61 +2,27 @@ package node_test
 
 import (
 	"errors"
-	"net"
 	"testing"
 	"time"
 
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/node"
-	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/replica"
 	"github.com/godistlock/distlock/internal/replica/store"
-	"github.com/godistlock/distlock/internal/state"
-	"github.com/godistlock/distlock/internal/transport/rpc"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 	"github.com/godistlock/distlock/tests/harness/nodetest"
 )
-
-// A connection may be admitted before its server is bound. Its later calls and messages are still
-// refused if the name is wrong.
-func TestCallsUnderAWrongNameAreRefused(t *testing.T) {
-	p := node.NewPeerConn(wire.Hello{Server: wire.UUID{2}, Name: "web-2"}, "web-1")
-	for _, kind := range []uint8{wire.CallLeader, wire.CallCreate, wire.CallCloseSession, wire.CallConfirm, wire.CallLeave, wire.CallRole, wire.CallStartRaft, wire.CallBootstrap, wire.CallWatch, wire.CallRelay, wire.CallFindLeader, wire.CallLog} {
-		var got *state.WrongNameError
-		if _, err := p.Call(t.Context(), nil, kind, nil); !errors.As(err, &got) {
-			t.Errorf("call %d: %v", kind, err)
-		}
-	}
-	near, far := net.Pipe()
-	c := rpc.New(near, peers.NoHandler{}, rpc.Options{})
-	defer c.Close()
-	defer far.Close()
-	lone, _ := nodetest.StartAlone(t, replica.Hooks{})
-	l := nodetest.AwaitTerm(t, lone)
-	if err := p.Bind(c, l); err != nil {
-		t.Fatal(err)
-	}
-	p.Message(c, wire.MsgRenew, []byte{1, 1})
-	select {
-	case <-c.Done():
-		if got := new(*state.WrongNameError); !errors.As(c.Err(), got) {
-			t.Errorf("the connection ended with %v", c.Err())
-		}
-	case <-time.After(time.Minute):
-		t.Error("the connection stays open")
-	}
-}
 
 // A process was told that a cluster has ended, but joins it later. It must accept its members'
 // calls.
 func TestJoiningClearsAReportThatTheClusterEnded(t *testing.T) {
 	t.Parallel()
 	n, _ := nodetest.StartAlone(t, replica.Hooks{})
-	nodetest.Await(t, n, "the cluster is open", n.Open)
-	n.Local.EndedClusters.Add(n.Local.ClusterID())
-	n.Local.SetCluster(n.Local.ClusterID(), true, time.Now())
-	if w := n.Admit(n.Hello(wire.KindCall, n.Local.ServerID())); w.Refusal != wire.Welcomed {
+	nodetest.Await(t, n, "the cluster is open", n.Self.Open)
+	n.Self.EndedClusters.Add(n.Self.ClusterID())
+	n.Self.SetCluster(n.Self.ClusterID(), true, time.Now())
+	if w := n.Admit(n.Hello(wire.KindCall, n.Self.ServerID())); w.Refusal != wire.Welcomed {
 		t.Errorf("a call of a member is refused: %d %s", w.Refusal, w.Text)
 	}
 }
@@ -71,7 +37,7 @@ func TestCloseWhileRaftStarts(t *testing.T) {
 		return s
 	}})
 	<-started
-	closing <- n.Local.Ctx.Done()
+	closing <- n.Done()
 	if err := n.Close(); err != nil {
 		t.Error(err)
 	}
@@ -88,7 +54,7 @@ func TestLeadershipFollowsRaftWithoutSignals(t *testing.T) {
 	t.Parallel()
 	n, _ := nodetest.StartAlone(t, replica.Hooks{})
 	first := nodetest.AwaitTerm(t, n)
-	g := n.Local.Replica.Load()
+	g := n.Self.Replica()
 	hints := make(chan struct{})
 	go func() { // consumes the signals whenever it is faster than the node
 		for {
@@ -124,7 +90,7 @@ func TestLeaderReplyWaitsForTheNextLeader(t *testing.T) {
 		ask := func(call []byte) (wire.LeaderReply, time.Duration) {
 			t.Helper()
 			began := time.Now()
-			body, err := asker.Peers.CallAddr(t.Context(), asked.Local.Config.Addr, asked.Server(), wire.CallLeader, call)
+			body, err := asker.Peers.CallAddr(t.Context(), asked.Config.Addr, asked.Self.ServerID(), wire.CallLeader, call)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -134,14 +100,14 @@ func TestLeaderReplyWaitsForTheNextLeader(t *testing.T) {
 			}
 			return reply, time.Since(began)
 		}
-		call := wire.LeaderCall{LastLeader: leader.Server(), Term: l.Number}
-		if reply, took := ask(wire.LeaderCall{}.Encode()); reply.Leader != leader.Server() {
+		call := wire.LeaderCall{LastLeader: leader.Self.ServerID(), Term: l.Number}
+		if reply, took := ask(wire.LeaderCall{}.Encode()); reply.Leader != leader.Self.ServerID() {
 			t.Errorf("the leader is known, but after %s the reply is %+v", took, reply)
 		}
 		leader.Close()
 		for news := false; !news; {
 			reply, took := ask(call.Encode())
-			news = reply.Leads || !reply.Leader.IsZero() && reply.Leader != leader.Server()
+			news = reply.Leads || !reply.Leader.IsZero() && reply.Leader != leader.Self.ServerID()
 			if !news && took < node.MaxReplyDelay {
 				t.Fatalf("a reply without a new leader after only %s: %+v", took, reply)
 			}

@@ -14,7 +14,7 @@ import (
 // dialing returns a function that opens a stream of the given kind to any server at an address.
 func (n *Node) dialing(kind wire.Kind) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, addr string) (net.Conn, error) {
-		conn, _, err := n.local.Mux.Dial(ctx, addr, kind, wire.UUID{})
+		conn, _, err := n.mux.Dial(ctx, addr, kind, wire.UUID{})
 		return conn, err
 	}
 }
@@ -23,7 +23,7 @@ func (n *Node) dialing(kind wire.Kind) func(context.Context, string) (net.Conn, 
 func (n *Node) accepting(kind wire.Kind) func(context.Context) (net.Conn, error) {
 	return func(ctx context.Context) (net.Conn, error) {
 		select {
-		case c, ok := <-n.local.Mux.Accept(kind):
+		case c, ok := <-n.mux.Accept(kind):
 			if !ok {
 				return nil, net.ErrClosed
 			}
@@ -36,20 +36,20 @@ func (n *Node) accepting(kind wire.Kind) func(context.Context) (net.Conn, error)
 
 // securing returns the function with which the mux secures a stream, or nil without credentials.
 func (n *Node) securing() mux.Secure {
-	if n.local.Config.Credentials == nil {
+	if n.Config.Credentials == nil {
 		return nil
 	}
 	return func(raw net.Conn, server bool, begin func(bool) error) (mux.Secured, time.Duration, error) {
-		id := n.local.Identity()
-		self := tls.Subject{Group: n.local.Config.Group, Name: n.local.Config.Name, Server: id.Server, Cluster: id.Cluster}
+		id := n.Self.IDs()
+		self := tls.Subject{Group: n.Config.Group, Name: n.Config.Name, Server: id.Server, Cluster: id.Cluster}
 		if !server {
-			c, err := n.local.Config.Credentials.Dial(raw, self)
+			c, err := n.Config.Credentials.Dial(raw, self)
 			if err != nil {
 				return nil, 0, err // a nil *Conn would be a non-nil mux.Secured
 			}
 			return c, 0, nil
 		}
-		c, took, err := n.local.Config.Credentials.Accept(raw, self, begin)
+		c, took, err := n.Config.Credentials.Accept(raw, self, begin)
 		if err != nil {
 			return nil, took, err
 		}
@@ -59,28 +59,28 @@ func (n *Node) securing() mux.Secure {
 
 // hello returns the Hello with which this process opens a stream.
 func (n *Node) hello(kind wire.Kind, target wire.UUID) wire.Hello {
-	heldFor := n.grace.HeldFor()
-	if n.local.Leaving.Load() && !n.grace.LeadsOthers() {
+	heldFor := n.Grace.HeldFor()
+	if n.Membership.Leaving() && !n.Grace.LeadsOthers() {
 		heldFor = 0 // the founders of a new cluster do not wait for a process that is leaving
 	}
-	id := n.local.Identity()
+	id := n.Self.IDs()
 	cluster := id.Cluster
 	if kind == wire.KindRaft {
 		cluster = id.RaftCluster
 	}
 	return wire.Hello{
-		Version: wire.ProtocolVersion, Kind: kind, Group: n.local.Config.Group, Cluster: cluster, Server: id.Server,
-		Instance: n.local.Config.Instance, Name: n.local.Config.Name, Target: target, HeldFor: heldFor,
+		Version: wire.ProtocolVersion, Kind: kind, Group: n.Config.Group, Cluster: cluster, Server: id.Server,
+		Instance: n.Config.Instance, Name: n.Config.Name, Target: target, HeldFor: heldFor,
 	}
 }
 
 // admit accepts or refuses an incoming stream. A Raft stream must come from this cluster and name
 // this server as its target.
 func (n *Node) admit(h wire.Hello) wire.Welcome {
-	nameErr, heldFor := n.local.CheckName(h.Server, h.Name), n.grace.HeldFor()
-	id := n.local.Identity()
+	heldFor := n.Grace.HeldFor()
+	id := n.Self.IDs()
 	a := wire.Welcome{
-		Version: wire.ProtocolVersion, Cluster: id.Cluster, Server: id.Server, Instance: n.local.Config.Instance, Name: n.local.Config.Name, HeldFor: heldFor,
+		Version: wire.ProtocolVersion, Cluster: id.Cluster, Server: id.Server, Instance: n.Config.Instance, Name: n.Config.Name, HeldFor: heldFor,
 	}
 	refuse := func(why wire.Refusal, text string) wire.Welcome {
 		a.Refusal, a.Text = why, text
@@ -89,10 +89,10 @@ func (n *Node) admit(h wire.Hello) wire.Welcome {
 	switch {
 	case h.Version != wire.ProtocolVersion:
 		return refuse(wire.RefusedVersion, "this process speaks another version of the protocol")
-	case h.Group != n.local.Config.Group:
+	case h.Group != n.Config.Group:
 		return refuse(wire.RefusedGroup, fmt.Sprintf("%q has the Group %q and %q has %q: set the same Group on all processes of a cluster",
-			n.local.Config.Name, n.local.Config.Group, h.Name, h.Group))
-	case h.Kind == wire.KindCall && h.Cluster != id.Cluster && n.local.HasEnded(h.Cluster):
+			n.Config.Name, n.Config.Group, h.Name, h.Group))
+	case h.Kind == wire.KindCall && h.Cluster != id.Cluster && n.Self.HasEnded(h.Cluster):
 		return refuse(wire.RefusedClusterEnded, "that cluster has lost most of its voters and was forgotten")
 	case !h.Target.IsZero() && h.Target != id.Server:
 		return refuse(wire.RefusedTarget, "another server has this address now")
@@ -100,8 +100,6 @@ func (n *Node) admit(h wire.Hello) wire.Welcome {
 		return refuse(wire.RefusedMuted, "this process runs no Raft")
 	case h.Kind == wire.KindRaft && (h.Target.IsZero() || h.Cluster.IsZero() || h.Cluster != id.RaftCluster):
 		return refuse(wire.RefusedCluster, "Raft's streams are taken from this cluster only")
-	case h.Kind != wire.KindGossip && nameErr != nil: // gossip only gives hints
-		return refuse(wire.RefusedIdentity, nameErr.Error())
 	case h.Kind == wire.KindCall && id.Open && !h.Cluster.IsZero() && h.Cluster != id.Cluster:
 		return refuse(wire.RefusedCluster, "this process is of another cluster")
 	}

@@ -1,12 +1,10 @@
 package node
 
 import (
-	"strings"
 	"testing"
 
-	"github.com/godistlock/distlock/internal/state"
+	"github.com/godistlock/distlock/internal/bootstrap"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/godistlock/distlock/tests/harness/fakelog"
 )
 
 // A node admits a Raft stream only if the stream names this server and the cluster that its Raft
@@ -15,9 +13,9 @@ import (
 func TestAdmit(t *testing.T) {
 	self, other := wire.UUID{1}, wire.UUID{2}
 	ours, theirs := wire.UUID{11}, wire.UUID{12}
-	bound := bareNode(state.Config{Group: "g"}, state.Identity{Server: self, Cluster: ours, RaftCluster: ours, Open: true})
-	noRaft := bareNode(state.Config{Group: "g"}, state.Identity{Server: self, Cluster: ours, Open: true})
-	newcomer := bareNode(state.Config{Group: "g"}, state.Identity{Server: self})
+	bound := bareNode(bootstrap.Config{Group: "g"}, bootstrap.IDs{Server: self, Cluster: ours, RaftCluster: ours, Open: true})
+	noRaft := bareNode(bootstrap.Config{Group: "g"}, bootstrap.IDs{Server: self, Cluster: ours, Open: true})
+	newcomer := bareNode(bootstrap.Config{Group: "g"}, bootstrap.IDs{Server: self})
 	for _, c := range []struct {
 		name string
 		n    *Node
@@ -60,59 +58,16 @@ func TestAdmit(t *testing.T) {
 // A Raft stream names the cluster that Raft runs for, its target and its sender.
 func TestHelloOfARaftStream(t *testing.T) {
 	self, target, ours := wire.UUID{1}, wire.UUID{2}, wire.UUID{11}
-	n := bareNode(state.Config{Group: "g", Name: "m", Instance: wire.UUID{3}}, state.Identity{Server: self, Cluster: wire.UUID{12}, RaftCluster: ours})
+	n := bareNode(bootstrap.Config{Group: "g", Name: "m", Instance: wire.UUID{3}}, bootstrap.IDs{Server: self, Cluster: wire.UUID{12}, RaftCluster: ours})
 	h := n.hello(wire.KindRaft, target)
-	if h.Cluster != ours || h.Target != target || h.Server != self || h.Group != "g" || h.Version != wire.ProtocolVersion || h.Instance != n.local.Config.Instance {
+	if h.Cluster != ours || h.Target != target || h.Server != self || h.Group != "g" || h.Version != wire.ProtocolVersion || h.Instance != n.Config.Instance {
 		t.Errorf("hello %+v", h)
 	}
 }
 
 // bareNode returns a node with the given identity. Nothing in it runs.
-func bareNode(cfg state.Config, id state.Identity) *Node {
-	n := compose(cfg)
-	n.local.Restore(id)
+func bareNode(cfg bootstrap.Config, id bootstrap.IDs) *Node {
+	n := compose(Config{Config: cfg})
+	n.Self.Restore(id)
 	return n
-}
-
-// nodeWithBinding returns a node without sockets whose state binds server to name.
-func nodeWithBinding(server wire.UUID, name string) *Node {
-	n := bareNode(state.Config{Group: "g", NamesProven: true}, state.Identity{Server: wire.UUID{1}, Cluster: wire.UUID{11}, RaftCluster: wire.UUID{11}, Open: true})
-	n.local.FSM.Store(fakelog.StateWithName(server, name))
-	return n
-}
-
-// A bound server is admitted only under its name. An unbound server is admitted under any name. If
-// names are not proven, all servers are admitted.
-func TestAdmitKnowsServersByName(t *testing.T) {
-	web1, unknown := wire.UUID{2}, wire.UUID{3}
-	n := nodeWithBinding(web1, "web-1")
-	unproven := nodeWithBinding(web1, "web-1")
-	unproven.local.Config.NamesProven = false
-	empty := nodeWithBinding(web1, "web-1")
-	empty.local.FSM.Store(nil)
-	for _, c := range []struct {
-		what   string
-		n      *Node
-		kind   wire.Kind
-		server wire.UUID
-		name   string
-		want   wire.Refusal
-	}{
-		{"raft under its name", n, wire.KindRaft, web1, "web-1", 0},
-		{"raft under another", n, wire.KindRaft, web1, "web-2", wire.RefusedIdentity},
-		{"raft of an unbound server", n, wire.KindRaft, unknown, "web-1", 0},
-		{"a call under its name", n, wire.KindCall, web1, "web-1", 0},
-		{"a call under another", n, wire.KindCall, web1, "web-2", wire.RefusedIdentity},
-		{"a call of an unbound server", n, wire.KindCall, unknown, "web-1", 0},
-		{"gossip", n, wire.KindGossip, web1, "web-2", 0},
-		{"names are not proven", unproven, wire.KindRaft, web1, "web-2", 0},
-		{"no Raft here yet", empty, wire.KindRaft, web1, "web-2", 0},
-	} {
-		got := c.n.admit(wire.Hello{
-			Version: wire.ProtocolVersion, Group: "g", Kind: c.kind, Cluster: wire.UUID{11}, Server: c.server, Name: c.name, Target: wire.UUID{1},
-		})
-		if got.Refusal != c.want || (got.Refusal != 0) != strings.Contains(got.Text, "web-1") {
-			t.Errorf("%s: refusal %d (%s), want %d", c.what, got.Refusal, got.Text, c.want)
-		}
-	}
 }

@@ -1,12 +1,14 @@
 package node
 
 import (
+	"context"
 	"time"
 
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership/planner"
 	"github.com/godistlock/distlock/internal/replica"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/raftfsm"
 	"github.com/hashicorp/raft"
 )
 
@@ -14,7 +16,7 @@ import (
 // notifications.
 const leadershipPoll = 100 * time.Millisecond
 
-// leadershipLoop keeps Local.Term in step with Raft. It starts one leader.Term for each Raft term
+// leadershipLoop keeps Term in step with Raft. It starts one leader.Term for each Raft term
 // in which this process is the leader.
 func (n *Node) leadershipLoop() {
 	tick := time.NewTicker(leadershipPoll)
@@ -25,42 +27,42 @@ func (n *Node) leadershipLoop() {
 	for {
 		var hint <-chan bool
 		var news <-chan raft.Observation
-		rep := n.local.Replica.Load()
+		rep := n.Self.Replica()
 		if rep != nil {
 			hint, news = rep.Raft.LeaderCh(), rep.LeaderChanges
 		}
-		changed := n.local.Changed()
+		changed := n.Changed()
 		select {
-		case <-n.local.Ctx.Done():
+		case <-n.ctx.Done():
 			return
 		case <-hint:
 		case <-news:
 		case due := <-tick.C:
-			n.peers.Lag.Measure(due)
+			n.Peers.Lag.Measure(due)
 		case <-changed:
 		}
 		if rep != nil {
 			if err := rep.AdaptTimeouts(); err != nil {
-				n.local.Logger.Debug("Raft's timeouts stay as they are", "error", err)
+				n.Config.Logger.Debug("Raft's timeouts stay as they are", "error", err)
 			}
 		}
-		n.followRaft(n.local.Replica.Load())
+		n.followRaft(n.Self.Replica())
 		n.checkShortage()
 		n.countLeaderChange()
-		leader, _ := n.peers.LeaderHint()
-		n.prober.LogLeader()
-		roles, _ := n.local.Roles() // Raft sends no notification of a promotion or demotion
-		if now, muted := roles[n.local.ServerID()], n.local.DiskHangs.Load(); leader != known || now != role || muted != hangs {
+		leader, _ := n.Peers.LeaderHint()
+		n.Prober.LogLeader()
+		roles, _ := n.Self.Roles() // Raft sends no notification of a promotion or demotion
+		if now, muted := roles[n.Self.ServerID()], n.Self.DiskHangs(); leader != known || now != role || muted != hangs {
 			known, role, hangs = leader, now, muted
-			n.local.Announce()
-			n.local.Notify()
+			n.Announce()
+			n.Notify()
 		}
 	}
 }
 
 // countLeaderChange counts a leader that differs from the previous one. The first is no change.
 func (n *Node) countLeaderChange() {
-	current := n.peers.ConnectedLeader()
+	current := n.Peers.ConnectedLeader()
 	if current.IsZero() {
 		return
 	}
@@ -72,45 +74,90 @@ func (n *Node) countLeaderChange() {
 
 // followRaft begins or ends a leadership term to match Raft's current state.
 func (n *Node) followRaft(rep *replica.Replica) {
-	term := n.local.Term.Load()
+	term := n.term.Load()
 	leads := rep != nil && rep.Raft.State() == raft.Leader
 	if term != nil && (term.HasEnded() || !leads || term.Replica != rep || term.Number != rep.Raft.CurrentTerm()) {
 		n.endTerm()
 		term = nil
 	}
-	if term == nil && leads && !n.local.Transferring.Load() && !n.local.DiskHangs.Load() && !n.local.Failed.Load() {
+	if term == nil && leads && n.termPauses.Load() == 0 && !n.Self.DiskHangs() && n.Failure() == nil {
 		n.beginTerm(rep)
 	}
 }
 
 func (n *Node) endTerm() {
-	term := n.local.Term.Load()
+	term := n.term.Load()
 	if term == nil {
 		return
 	}
 	term.End()
-	n.local.Term.Store(nil)
-	n.local.Announce()
-	n.local.Notify()
+	n.term.Store(nil)
+	n.Announce()
+	n.Notify()
 }
 
 func (n *Node) beginTerm(rep *replica.Replica) {
-	term := leader.Start(rep, &n.commits, n.local.Logger)
-	term.Resumes = n.local.Config.Dir != "" && n.local.WasStalled()
-	n.local.Term.Store(term)
+	term := leader.Start(rep, &n.commits, n.Config.Logger)
+	term.Resumes = n.Config.Dir != "" && n.Self.WasStalled()
+	n.term.Store(term)
 	lost := rep.Raft.LastContact() // with the previous leader
 	term.Go(func() {               // ends with the term
-		if err := term.Begin(term.Resumes || lost.IsZero() || term.Began.Sub(lost) >= n.local.LongestTTL()); err != nil {
+		if err := term.Begin(term.Resumes || lost.IsZero() || term.Began.Sub(lost) >= n.Self.LongestTTL()); err != nil {
 			return
 		}
 		if lost.IsZero() {
 			lost = term.Began
 		}
-		n.local.Logger.Info("became leader", "member", n.local.Config.Name, "took", time.Since(lost).Round(time.Millisecond))
-		n.local.Announce()
-		n.local.Notify()
-		term.Go(func() { n.grace.EndGracePeriod(term) }) // ends with the term
-		term.Go(func() { n.grace.WatchSeeds(term) })     // likewise
-		n.membership.Run(term)
+		n.Config.Logger.Info("became leader", "member", n.Config.Name, "took", time.Since(lost).Round(time.Millisecond))
+		n.Announce()
+		n.Notify()
+		term.Go(func() { n.Grace.EndGracePeriod(term) }) // ends with the term
+		term.Go(func() { n.Grace.WatchSeeds(term) })     // likewise
+		n.Membership.Run(term)
 	})
+}
+
+// Term returns this process's leadership term, or nil while it is not the leader.
+func (n *Node) Term() *leader.Term { return n.term.Load() }
+
+// PauseTerms keeps a new leadership term from beginning until resume is called.
+func (n *Node) PauseTerms() (resume func()) {
+	n.termPauses.Add(1)
+	return func() { n.termPauses.Add(-1) }
+}
+
+// IsLeader reports whether this process leads and is ready to serve.
+func (n *Node) IsLeader() bool {
+	term := n.term.Load()
+	return term != nil && term.IsReady()
+}
+
+// AwaitTerm waits until this process's leadership term is ready, and returns it. It returns nil if
+// this process is not the leader, or if the term or ctx ends first.
+func (n *Node) AwaitTerm(ctx context.Context) *leader.Term {
+	term := n.term.Load()
+	if term == nil {
+		return nil
+	}
+	select {
+	case <-term.Ready():
+		return term
+	case <-term.Done():
+	case <-ctx.Done():
+	case <-n.ctx.Done():
+	}
+	return nil
+}
+
+// RouteResult passes the result of an applied entry to the leadership term, if there is one.
+func (n *Node) RouteResult(r *raftfsm.Result) {
+	if term := n.term.Load(); term != nil {
+		term.Deliver(r)
+	}
+	if r.Opened || len(r.Notices) > 0 {
+		n.Console.noteResult(r)
+	}
+	if r.Opened {
+		n.Notify() // wakes bootstrap.Driver
+	}
 }

@@ -8,17 +8,17 @@ import (
 // Metrics returns the values that the node measures. It asks no other process.
 func (n *Node) Metrics() metrics.Process {
 	p := metrics.Process{
-		Group: n.local.Config.Group, Member: n.local.Config.Name, Role: "client",
+		Group: n.Config.Group, Member: n.Config.Name, Role: "client",
 		LeaderChanges: n.leaderChanges.Load(), RejectedPeers: len(n.RejectedPeers()),
 	}
-	if rep, self := n.local.Replica.Load(), n.local.Meta(); rep != nil && (self.Voter || self.Standby) {
+	if rep, self := n.Self.Replica(), n.Meta(); rep != nil && (self.Voter || self.Standby) {
 		p.Role = "standby"
 		if self.Voter {
 			p.Role = "voter"
 		}
-		p.Raft = &metrics.Raft{LogWrites: n.local.LogWrites.Histogram(), AppliedIndex: rep.Raft.AppliedIndex(), Term: self.Term}
+		p.Raft = &metrics.Raft{LogWrites: n.Self.LogWrites.Histogram(), AppliedIndex: rep.Raft.AppliedIndex(), Term: self.Term}
 	}
-	if term := n.local.Term.Load(); term != nil && term.IsReady() {
+	if term := n.term.Load(); term != nil && term.IsReady() {
 		p.Cluster = n.clusterMetrics(term)
 	}
 	return p

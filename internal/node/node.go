@@ -1,67 +1,127 @@
 package node
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"maps"
 	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/godistlock/distlock/internal/bootstrap"
-	"github.com/godistlock/distlock/internal/client"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/gossip/packetconn"
-	"github.com/godistlock/distlock/internal/grace"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership"
 	"github.com/godistlock/distlock/internal/metrics"
-	"github.com/godistlock/distlock/internal/overview"
 	"github.com/godistlock/distlock/internal/peers"
-	"github.com/godistlock/distlock/internal/recovery"
-	"github.com/godistlock/distlock/internal/state"
+	"github.com/godistlock/distlock/internal/replica"
+	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/internal/transport/mux"
 	"github.com/godistlock/distlock/internal/transport/rpc"
+	"github.com/godistlock/distlock/internal/transport/tls"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// Config holds the settings of a node, and the sockets that the root package has opened.
+type Config struct {
+	bootstrap.Config // a zero SessionTTL means wire.MaxHeldFor
+
+	Proof       wire.Proof
+	Listener    net.Listener
+	Packets     net.PacketConn // nil: gossip's packets go over streams
+	Dial        func(ctx context.Context, addr string) (net.Conn, error)
+	Full        func() error     // returns why this process can open no more streams; nil if it can
+	Credentials *tls.Credentials // nil: streams are not encrypted
+
+	Seeds    func(context.Context) ([]string, error)
+	Resolver discovery.Resolver // resolves remembered host names; nil: the system's resolver
+
+	// Failed reports a fatal error, such as a failed store. It is called at most once, on its own
+	// goroutine.
+	Failed func(error)
+}
+
+// Hooks lets tests inject faults.
+type Hooks = replica.Hooks
+
 // Node is one process's part in a cluster. It is safe for concurrent use.
 type Node struct {
-	local      *state.Local
-	peers      *peers.Peers
-	grace      *grace.Guard
-	prober     *recovery.Prober
-	client     *client.Client
-	membership *membership.Manager
-	driver     *bootstrap.Driver
-	overview   *overview.Service
+	// The settings and the parts do not change after Start.
+	Config     Config
+	Self       *bootstrap.Self
+	Driver     *bootstrap.Driver
+	Grace      *bootstrap.Grace
+	Prober     *bootstrap.Prober
+	Membership *membership.Manager
+	Peers      *peers.Peers
+	Gossip     *gossip.Gossip
+	Console    *Console
 
-	packets  net.PacketConn // carries gossip's packets
-	shortage shortage       // used only by leadershipLoop
+	mux       *mux.Mux
+	packets   net.PacketConn // carries gossip's packets
+	started   uint64         // start time of this process, as in gossip.Meta
+	announcer *announcer
 
-	delayed atomic.Int64 // calls that wait in awaitNextLeader
+	// See lifetime.go.
+	ctx          context.Context // ends with Close
+	cancel       context.CancelFunc
+	wg           sync.WaitGroup        // the goroutines of Go
+	failure      atomic.Pointer[error] // nil until Fail is called
+	failOnce     sync.Once
+	unusableOnce sync.Once     // writes why the DataDir must not be used again
+	lifeMu       sync.Mutex    // guards the next two fields
+	changed      chan struct{} // closed and replaced by Notify
+	stopping     bool
 
-	commits       metrics.Timer // of all leadership terms of this process
+	// Only leadershipLoop writes these.
+	term          atomic.Pointer[leader.Term] // nil while this process is not the leader
+	unreachable   atomic.Bool                 // other processes cannot connect to this one
+	exhausted     atomic.Bool                 // this process is unreachable, or was recently
+	shortage      shortage
 	leaderChanges atomic.Uint64
-	lastLeader    wire.UUID // used only by leadershipLoop
+	lastLeader    wire.UUID
 
-	mu     sync.Mutex // guards the fields below
-	conns  map[*peerConn]*rpc.Conn
-	closed bool
+	termPauses atomic.Int32  // see PauseTerms
+	commits    metrics.Timer // of all leadership terms of this process
+	delayed    atomic.Int64  // calls that wait in awaitNextLeader
+
+	session     atomic.Pointer[attachedSession] // nil if there is none
+	listings    leader.Semaphore
+	holderReads chan struct{} // has one element for each running call of Holders
+
+	mu      sync.Mutex // guards the fields below
+	conns   map[*peerConn]*rpc.Conn
+	watches int // calls of Watch that have not ended
+	closed  bool
+}
+
+// host implements the Host interfaces of the parts. They reach the layers above them only this way.
+type host struct {
+	*Node
+	*bootstrap.Self
+	*bootstrap.Prober
+}
+
+func (h *host) Members() []gossip.Member    { return h.Gossip.Members() }
+func (h *host) LeaveBegun() <-chan struct{} { return h.Membership.LeaveBegun() }
+func (h *host) CloseRaftStreams()           { h.mux.CloseStreams(wire.KindRaft) }
+
+func (h *host) Dial(ctx context.Context, addr string, kind wire.Kind, target wire.UUID) (net.Conn, wire.Welcome, error) {
+	return h.mux.Dial(ctx, addr, kind, target)
 }
 
 // Start opens the node: it listens, gossips and begins to look for its cluster.
-func Start(cfg state.Config) (*Node, error) {
+func Start(cfg Config) (*Node, error) {
 	n := compose(cfg)
 	var err error
-	if n.driver, err = bootstrap.NewDriver(n.local, n.peers, n.grace, n.prober, n.client, n.membership, n.closeWarnings); err != nil {
-		return nil, errors.Join(err, n.local.Stop())
+	if n.Driver, err = bootstrap.NewDriver(n.Self, n.Grace, n.Prober); err != nil {
+		return nil, errors.Join(err, n.stop())
 	}
-	n.overview = overview.New(overview.Sources{
-		Local: n.local, Peers: n.peers, Prober: n.prober, Client: n.client, Membership: n.membership, Driver: n.driver, Rejected: n.RejectedPeers,
-	})
-	n.local.OnNotice = n.overview.NoteResult
-	n.local.Mux = mux.New(mux.Config{Listener: cfg.Listener, Dial: peers.TrackConnects(cfg.Dial), Self: n.hello, Admit: n.admit, OnHello: n.grace.NoteHello, Secure: n.securing(), Logger: cfg.Logger})
+	n.mux = mux.New(mux.Config{Listener: cfg.Listener, Dial: peers.TrackConnects(cfg.Dial), Self: n.hello, Admit: n.admit, OnHello: n.Grace.NoteHello, Secure: n.securing(), Logger: cfg.Logger})
 	n.packets = cfg.Packets
 	if n.packets == nil {
 		n.packets = packetconn.New(packetconn.Config{
@@ -69,40 +129,54 @@ func Start(cfg state.Config) (*Node, error) {
 		})
 	}
 	gc := gossip.Config{
-		Self: n.local.Meta(), Stored: n.local.ServerID(), Group: cfg.Group, Packets: n.packets, Logger: cfg.Logger,
-		Seeds: n.peers.SeedLookup(), Remembered: n.peers.Remembered, Resolver: cfg.Resolver, Overloaded: n.peers.Lag.InBurst,
+		Self: n.Meta(), Stored: n.Self.ServerID(), Group: cfg.Group, Packets: n.packets, Logger: cfg.Logger,
+		Seeds: n.Peers.SeedLookup(), Remembered: n.Peers.Remembered, Resolver: cfg.Resolver, Overloaded: n.Peers.Lag.InBurst,
 		Dial: n.dialing(wire.KindGossip), Accept: n.accepting(wire.KindGossip),
 	}
 	if cfg.Credentials != nil {
 		gc.Keys = cfg.Credentials.GossipKeys()
 	}
-	if n.local.Gossip, err = gossip.Start(gc); err != nil {
-		return nil, errors.Join(err, n.local.Stop(), n.local.Mux.Close(), n.packets.Close())
+	if n.Gossip, err = gossip.Start(gc); err != nil {
+		return nil, errors.Join(err, n.stop(), n.mux.Close(), n.packets.Close())
 	}
-	n.peers.Gossip = n.local.Gossip
-	n.local.Go(n.acceptCalls) // all four end with Local.Ctx
-	n.local.Go(n.driver.Run)
-	n.local.Go(n.leadershipLoop)
-	n.local.Go(n.overview.Run)
+	n.Peers.Gossip = n.Gossip
+	n.Go(n.acceptCalls) // all four end with n.ctx
+	n.Go(n.Driver.Run)
+	n.Go(n.leadershipLoop)
+	n.Go(n.Console.run)
 	return n, nil
 }
 
 // compose creates the parts of a node. It starts nothing.
-func compose(cfg state.Config) *Node {
-	local := state.New(cfg)
-	n := &Node{local: local, conns: make(map[*peerConn]*rpc.Conn)}
-	n.peers = peers.New(local.Ctx, local, peers.Config{
-		Addr: cfg.Addr, SelfAddr: cfg.SelfAddr, SessionTTL: local.Config.SessionTTL, Seeds: cfg.Seeds, Logger: cfg.Logger,
+func compose(cfg Config) *Node {
+	cfg.SessionTTL = cmp.Or(cfg.SessionTTL, wire.MaxHeldFor).Truncate(time.Millisecond) // as it is committed
+	n := &Node{
+		Config: cfg, started: gossip.Millis(cfg.Hooks.Now()), changed: make(chan struct{}), conns: make(map[*peerConn]*rpc.Conn),
+		listings: make(leader.Semaphore, leader.MaxListings), holderReads: make(chan struct{}, maxHolderReads),
+	}
+	n.ctx, n.cancel = context.WithCancel(context.Background())
+	n.announcer = newAnnouncer(n.Meta, func(m gossip.Meta) { n.Gossip.Update(m) })
+	h := &host{Node: n}
+	n.Peers = peers.New(n.ctx, h, peers.Config{
+		Addr: cfg.Addr, SelfAddr: cfg.SelfAddr, SessionTTL: cfg.SessionTTL, Seeds: cfg.Seeds, Logger: cfg.Logger,
 	})
-	n.grace = grace.NewGuard(local, n.peers, n.connectedTo)
-	n.prober = recovery.NewProber(local, n.peers, n.grace)
-	n.client = client.New(local, n.peers, n.grace)
-	n.membership = membership.NewManager(local, n.peers, n.prober, n.client)
+	n.Membership = membership.NewManager(n.ctx, h, membership.Config{
+		Name: cfg.Name, Instance: cfg.Instance, Durable: cfg.Dir != "", Expect: cfg.Expect, SessionTTL: cfg.SessionTTL,
+		MaxFormat: cfg.Hooks.MaxFormat(), Logger: cfg.Logger,
+	}, n.Peers)
+	n.Self = bootstrap.NewSelf(n.ctx, n, cfg.Config, n.Peers, n.Membership)
+	n.Grace = bootstrap.NewGrace(n.Self)
+	n.Prober = bootstrap.NewProber(n.Self, n.Grace)
+	n.Console = newConsole(n)
+	h.Self, h.Prober = n.Self, n.Prober
 	return n
 }
 
-// connectedTo returns the instances that have a connection to term.
-func (n *Node) connectedTo(term *leader.Term) map[wire.UUID]bool {
+// Mux returns the node's port.
+func (n *Node) Mux() *mux.Mux { return n.mux }
+
+// ConnectedTo returns the instances that have a connection to term.
+func (n *Node) ConnectedTo(term *leader.Term) map[wire.UUID]bool {
 	n.mu.Lock()
 	conns := slices.Collect(maps.Keys(n.conns))
 	n.mu.Unlock()
@@ -117,10 +191,10 @@ func (n *Node) connectedTo(term *leader.Term) map[wire.UUID]bool {
 
 // acceptCalls serves the connections of other processes.
 func (n *Node) acceptCalls() {
-	calls := n.local.Mux.Accept(wire.KindCall)
+	calls := n.mux.Accept(wire.KindCall)
 	for {
 		select {
-		case <-n.local.Ctx.Done():
+		case <-n.ctx.Done():
 			return
 		case c, ok := <-calls:
 			if !ok {
@@ -162,13 +236,19 @@ func (n *Node) Close() error {
 		conns = append(conns, c)
 	}
 	n.mu.Unlock()
-	err := n.local.Stop() // leadershipLoop ends the term, and the driver starts no more replicas
+	err := n.stop() // leadershipLoop ends the term, and the driver starts no more replicas
 	for _, c := range conns {
 		c.Close()
 	}
-	if rep := n.local.Replica.Load(); rep != nil {
-		err = errors.Join(err, rep.Shutdown())
-		n.local.Replica.Store(nil)
+	return errors.Join(err, n.Self.CloseReplica(), n.Gossip.Close(), n.mux.Close(), n.packets.Close())
+}
+
+// GiveUp closes the node of a process that has failed or never had a session. If other processes
+// may count it as a member, it says goodbye first: they need that proof if they later lose their
+// majority. The Done channels of all locks must already be closed.
+func (n *Node) GiveUp() error {
+	if n.Self.RunsRaft() || n.Self.Open() {
+		n.Prober.SayGoodbye()
 	}
-	return errors.Join(err, n.local.Gossip.Close(), n.local.Mux.Close(), n.packets.Close())
+	return n.Close()
 }

@@ -4,23 +4,29 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/godistlock/distlock/internal/gossip"
+	"github.com/godistlock/distlock/internal/transport/mux"
 )
 
-const maxRejectedNamed = 4 // the number of rejected peers that an error names
+const (
+	maxRejectedPeers = 128
+	maxRejectedNamed = 4 // the number of rejected peers that an error names
+)
 
 // JoinProgress returns why Join still waits, for its error and the log. onlyLocal says that other
 // machines cannot reach the advertised address.
 func (n *Node) JoinProgress(onlyLocal bool) string {
-	reason := n.Waiting()
+	reason := n.Prober.Waiting()
 	if reason == "" {
-		reason = fmt.Sprintf("this process waits for a session from the leader %q", n.Leader())
+		reason = fmt.Sprintf("this process waits for a session from the leader %q", n.Peers.Leader())
 	}
 	rejected, addrs := n.describeRejected()
 	parts := append([]string{reason}, rejected...)
-	if len(addrs) > 0 && n.local.Open() { // the voters of a stored cluster only seem to be missing
+	if len(addrs) > 0 && n.Self.Open() { // the voters of a stored cluster only seem to be missing
 		parts = append(rejected, reason)
 	}
-	seen, missing := n.Seen()
+	seen, missing := n.seen()
 	missing = slices.DeleteFunc(missing, func(addr string) bool {
 		return slices.Contains(addrs, addr) || strings.Contains(reason, "("+addr+")") // named already
 	})
@@ -28,9 +34,9 @@ func (n *Node) JoinProgress(onlyLocal bool) string {
 		parts = append(parts, "missing: "+strings.Join(missing, ", "))
 	}
 	if onlyLocal {
-		parts = append(parts, "other machines cannot reach "+n.local.Config.Addr+": set Bind")
+		parts = append(parts, "other machines cannot reach "+n.Config.Addr+": set Bind")
 	}
-	if len(missing) > 0 || len(seen) < n.local.Config.Expect && len(rejected) == 0 {
+	if len(missing) > 0 || len(seen) < n.Config.Expect && len(rejected) == 0 {
 		parts = append(parts, "check Peers, that the missing processes run, and that TCP and UDP of the port pass between all processes")
 	}
 	return strings.Join(parts, "; ")
@@ -55,4 +61,26 @@ func (n *Node) describeRejected() (texts, addrs []string) {
 		}
 	}
 	return texts, addrs
+}
+
+// seen returns the names of the live processes, including this one, and the addresses that did not
+// answer.
+func (n *Node) seen() (live, missing []string) {
+	missing = n.Gossip.KnownUnanswered() // read first, as in bootstrap.Prober.Survey
+	for _, m := range n.Gossip.Members() {
+		if gossip.IsLive(m) {
+			live = append(live, m.Name)
+		}
+	}
+	return live, missing
+}
+
+// RejectedPeers lists the processes that this one has rejected, or that have rejected it, on a
+// stream or in gossip. It returns at most maxRejectedPeers entries.
+func (n *Node) RejectedPeers() []mux.RejectedPeer {
+	out := n.mux.RejectedPeers()
+	for _, x := range n.Gossip.RejectedPeers() {
+		out = append(out, mux.RejectedPeer{Addr: x.Addr, Reason: x.Word, Text: "its gossip " + x.Reason, Incoming: true, Last: x.Last})
+	}
+	return out[:min(len(out), maxRejectedPeers)]
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-const holdFor = time.Second // the longest delay in awaitNextLeader
+const maxReplyDelay = time.Second // the longest delay in awaitNextLeader
 
 const replySpacing = time.Millisecond // the average time between two delayed replies
 
@@ -38,10 +38,6 @@ var _ rpc.Handler = (*peerConn)(nil)
 // Call answers one call.
 func (p *peerConn) Call(ctx context.Context, c *rpc.Conn, kind uint8, body []byte) ([]byte, error) {
 	p.called.Store(true)
-	// The server may have been bound to another name since the connection was accepted.
-	if err := p.node.local.CheckName(p.hello.Server, p.hello.Name); err != nil {
-		return nil, err
-	}
 	r := wire.NewReader(body)
 	switch kind {
 	case wire.CallLeader:
@@ -63,9 +59,6 @@ func (p *peerConn) Call(ctx context.Context, c *rpc.Conn, kind uint8, body []byt
 		if term == nil {
 			return nil, leader.ErrNotLeader
 		}
-		if err := p.node.local.CheckCaller(p.hello, cs.Server, cs.Name); err != nil {
-			return nil, err
-		}
 		reply, err := term.Create(ctx, cs)
 		if err != nil {
 			return nil, err
@@ -76,7 +69,7 @@ func (p *peerConn) Call(ctx context.Context, c *rpc.Conn, kind uint8, body []byt
 	case wire.CallCloseSession, wire.CallWindow:
 		return p.Conn.Call(ctx, c, kind, body)
 	case wire.CallWatch:
-		return p.Watch(ctx, c, p.node.local.AwaitTerm(ctx), body, p.node.local.Go)
+		return p.Watch(ctx, c, p.node.AwaitTerm(ctx), body, p.node.Go)
 	case wire.CallLocks:
 		return nil, p.node.sendLocks(ctx, c, body)
 	case wire.CallRelay:
@@ -91,16 +84,16 @@ func (p *peerConn) Call(ctx context.Context, c *rpc.Conn, kind uint8, body []byt
 func (p *peerConn) bind(ctx context.Context, c *rpc.Conn, call wire.LeaderCall) (wire.LeaderReply, error) {
 	term := p.node.awaitNextLeader(ctx, call.LastLeader, call.Term)
 	if term == nil {
-		server, addr := p.node.peers.LeaderHint()
+		server, addr := p.node.Peers.LeaderHint()
 		return wire.LeaderReply{Leader: server, Addr: addr}, nil
 	}
-	if err := p.node.local.CheckSeenFence(ctx, term, call.Seen, p.hello.Name); err != nil {
+	if err := p.node.checkSeenFence(ctx, term, call.Seen, p.hello.Name); err != nil {
 		return wire.LeaderReply{}, err
 	}
 	if err := p.Bind(c, term); err != nil {
 		return wire.LeaderReply{}, err
 	}
-	return wire.LeaderReply{Leads: true, Leader: p.node.local.ServerID(), Term: term.Number, Cluster: term.Leadership().Cluster, Leadership: term.Leadership().ID, Durable: term.View().Durable()}, nil
+	return wire.LeaderReply{Leads: true, Leader: p.node.Self.ServerID(), Term: term.Number, Cluster: term.Leadership().Cluster, Leadership: term.Leadership().ID, Durable: term.View().Durable()}, nil
 }
 
 // Closed forgets the connection.
@@ -109,34 +102,25 @@ func (p *peerConn) Closed(c *rpc.Conn) {
 	p.node.forgetPeer(p)
 }
 
-// Message passes a message to the leader's side, unless the peer has the wrong name.
-func (p *peerConn) Message(c *rpc.Conn, kind uint8, body []byte) {
-	if err := p.node.local.CheckName(p.hello.Server, p.hello.Name); err != nil {
-		c.Fail(err)
-		return
-	}
-	p.Conn.Message(c, kind, body)
-}
-
 // awaitNextLeader delays the reply to a caller that has lost lastLeader, the leader of lastTerm. It
-// returns when this process leads or knows another leadership term, or after holdFor. The result is
+// returns when this process leads or knows another leadership term, or after maxReplyDelay. The result is
 // nil if this process is not the leader. A random extra delay keeps the callers from all connecting
 // to the next leader at once.
 func (n *Node) awaitNextLeader(ctx context.Context, lastLeader wire.UUID, lastTerm uint64) *leader.Term {
 	n.delayed.Add(1)
 	defer n.delayed.Add(-1)
-	ctx, cancel := context.WithTimeout(ctx, holdFor)
+	ctx, cancel := context.WithTimeout(ctx, maxReplyDelay)
 	defer cancel()
 	for waited := false; ; waited = true {
-		changed := n.local.Changed()
-		if term := n.local.AwaitTerm(ctx); term != nil {
+		changed := n.Changed()
+		if term := n.AwaitTerm(ctx); term != nil {
 			return term
 		}
-		if n.local.Replica.Load() == nil { // a client learns the next leader no sooner than the caller
+		if n.Self.Replica() == nil { // a client learns the next leader no sooner than the caller
 			return nil
 		}
-		lead, now := n.peers.KnownLeader()
-		known := !lead.IsZero() && lead != n.local.ServerID() && (lead != lastLeader || now > lastTerm)
+		lead, now := n.Peers.KnownLeader()
+		known := !lead.IsZero() && lead != n.Self.ServerID() && (lead != lastLeader || now > lastTerm)
 		if known && !waited {
 			return nil
 		}
@@ -150,7 +134,7 @@ func (n *Node) awaitNextLeader(ctx context.Context, lastLeader wire.UUID, lastTe
 			return nil
 		case <-ctx.Done():
 			return nil
-		case <-n.local.Ctx.Done():
+		case <-n.ctx.Done():
 			return nil
 		}
 	}
@@ -164,7 +148,7 @@ func (n *Node) sendLocks(ctx context.Context, c *rpc.Conn, body []byte) error {
 	if err := r.End(); err != nil {
 		return err
 	}
-	term := n.local.AwaitTerm(ctx)
+	term := n.AwaitTerm(ctx)
 	if term == nil {
 		return leader.ErrNotLeader
 	}
@@ -182,21 +166,21 @@ func (p *peerConn) relay(ctx context.Context, c *rpc.Conn, body []byte) ([]byte,
 		return nil, err
 	}
 	n := p.node
-	if server == n.local.ServerID() {
+	if server == n.Self.ServerID() {
 		return nil, nil // this process is the target
 	}
-	if cluster := n.local.ClusterID(); cluster.IsZero() || p.hello.Cluster != cluster || n.local.Leaving.Load() {
+	if cluster := n.Self.ClusterID(); cluster.IsZero() || p.hello.Cluster != cluster || n.Membership.Leaving() {
 		return nil, errNoRelay
 	}
 	if p.relayed.Swap(true) || p.InUse() {
 		return nil, errRelayTwice
 	}
-	return nil, n.peers.Relay(ctx, c, server, p.hello.Name)
+	return nil, n.Peers.Relay(ctx, c, server, p.hello.Name)
 }
 
-// closeWarnings closes the connections that members of cluster keep open to warn of their locks
-// (see package grace). Those members then dial again.
-func (n *Node) closeWarnings(cluster wire.UUID) {
+// CloseWarnings closes the connections that members of cluster keep open to warn of their locks
+// (see bootstrap.Grace). Those members then dial again.
+func (n *Node) CloseWarnings(cluster wire.UUID) {
 	n.mu.Lock()
 	conns := maps.Clone(n.conns)
 	n.mu.Unlock()

@@ -24,16 +24,16 @@ type shortage struct {
 	last    time.Time // the last check at which a shortage had lasted for shortageFor
 }
 
-// checkShortage updates Local.Unreachable and Local.Exhausted.
+// checkShortage updates unreachable and exhausted.
 func (n *Node) checkShortage() {
 	s, now := &n.shortage, time.Now()
 	if now.Sub(s.checked) < shortageCheck {
 		return
 	}
 	s.checked = now
-	err := n.local.Mux.AcceptError()
-	if err == nil && n.local.Config.Full != nil {
-		err = n.local.Config.Full()
+	err := n.mux.AcceptError()
+	if err == nil && n.Config.Full != nil {
+		err = n.Config.Full()
 	}
 	switch {
 	case err == nil:
@@ -43,9 +43,12 @@ func (n *Node) checkShortage() {
 	case now.Sub(s.since) >= shortageFor:
 		s.last = now
 	}
-	n.local.Unreachable.Store(s.last.Equal(now))
+	n.unreachable.Store(s.last.Equal(now))
 	exhausted := !s.last.IsZero() && now.Sub(s.last) < shortageKept
-	if n.local.Exhausted.Swap(exhausted) != exhausted {
-		n.local.Announce()
+	if n.exhausted.Swap(exhausted) != exhausted {
+		n.Announce()
 	}
 }
+
+// Unreachable reports whether other processes cannot connect to this one.
+func (n *Node) Unreachable() bool { return n.unreachable.Load() }

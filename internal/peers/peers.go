@@ -13,8 +13,7 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Host is this process's view of one Raft group. state.Local implements it and documents the
-// methods. A process runs only one group; see "Add a second Raft group" in docs/architecture.md.
+// Host is the node that uses Peers. Packages node and bootstrap document the methods.
 type Host interface {
 	ClusterID() wire.UUID
 	ServerID() wire.UUID

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/gossip"
+	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/peers"
-	"github.com/godistlock/distlock/internal/state"
 	"github.com/godistlock/distlock/internal/transport/rpc"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/tests/harness/fakelog"
@@ -54,7 +54,7 @@ func (w *firewall) block(index int, how func(context.Context) error, targets ...
 	defer w.mu.Unlock()
 	w.index, w.blocked = index, map[string]func(context.Context) error{}
 	for _, n := range targets {
-		w.blocked[n.Local.Config.Addr] = how
+		w.blocked[n.Config.Addr] = how
 	}
 }
 
@@ -69,19 +69,19 @@ func refusing(context.Context) error { return syscall.ECONNREFUSED }
 func startWithFirewall(t *testing.T) (w *firewall, f nodetest.Fleet, leader, n *nodetest.Node) {
 	t.Helper()
 	w = &firewall{}
-	f = nodetest.StartFleetWith(t, 4, func(i int, c *state.Config) { c.Dial, c.MayVote, c.Voters = w.dialer(i, c.Dial), i < 3, 3 })
+	f = nodetest.StartFleetWith(t, 4, func(i int, c *node.Config) { c.Dial, c.MayVote, c.Voters = w.dialer(i, c.Dial), i < 3, 3 })
 	leader, _ = f.Leader(t)
-	nodetest.Await(t, leader, "three voters", func() bool { voters, _ := leader.Local.VoterSet(); return len(voters) == 3 })
-	n = slices.DeleteFunc(slices.Clone(f), func(n *nodetest.Node) bool { return n.RunsRaft() })[0]
+	nodetest.Await(t, leader, "three voters", func() bool { voters, _ := leader.Self.VoterSet(); return len(voters) == 3 })
+	n = slices.DeleteFunc(slices.Clone(f), func(n *nodetest.Node) bool { return n.Self.RunsRaft() })[0]
 	for _, x := range f {
 		nodetest.Await(t, x, "all members and voters are known", func() bool {
 			voters := 0
-			for _, m := range x.Local.Gossip.Members() {
+			for _, m := range x.Gossip.Members() {
 				if m.Voter {
 					voters++
 				}
 			}
-			return voters == 3 && len(x.Members()) == 4
+			return voters == 3 && len(x.Membership.Members()) == 4
 		})
 	}
 	return w, f, leader, n
@@ -89,14 +89,14 @@ func startWithFirewall(t *testing.T) (w *firewall, f nodetest.Fleet, leader, n *
 
 func relayed(f nodetest.Fleet) (sum int) {
 	for _, n := range f {
-		sum += n.Relayed()
+		sum += n.Peers.Relayed()
 	}
 	return sum
 }
 
 // isLeaving reports whether n's gossip lists server as leaving.
 func isLeaving(n *nodetest.Node, server wire.UUID) bool {
-	return slices.ContainsFunc(n.Local.Gossip.Members(), func(m gossip.Member) bool { return m.Server == server && m.Leaving })
+	return slices.ContainsFunc(n.Gossip.Members(), func(m gossip.Member) bool { return m.Server == server && m.Leaving })
 }
 
 func remoteCode(err error) int {
@@ -125,10 +125,10 @@ func TestSessionsWorkThroughARelay(t *testing.T) {
 				t.Fatal(err)
 			}
 			via := viaOf(k)
-			if via.IsZero() || via == leader.Server() || relayed(f) != 1 {
+			if via.IsZero() || via == leader.Self.ServerID() || relayed(f) != 1 {
 				t.Errorf("%s: through %s; %d connections are relayed", name, via, relayed(f))
 			}
-			r, err := k.Create(t.Context(), wire.CreateSession{Nonce: wire.NewUUID(), Name: n.Local.Config.Name, Server: n.Local.ServerID(), Instance: n.Local.Config.Instance})
+			r, err := k.Create(t.Context(), wire.CreateSession{Nonce: wire.NewUUID(), Name: n.Config.Name, Server: n.Self.ServerID(), Instance: n.Config.Instance})
 			if err != nil || r.Code != wire.CodeOK {
 				t.Fatalf("%s: create: %+v, %v", name, r, err)
 			}
@@ -173,19 +173,19 @@ func TestLeavingRelayIsReplaced(t *testing.T) {
 		}
 		defer k.Close()
 		via := viaOf(k)
-		leaves := slices.IndexFunc(f, func(n *nodetest.Node) bool { return n.Server() == via })
+		leaves := slices.IndexFunc(f, func(n *nodetest.Node) bool { return n.Self.ServerID() == via })
 		resigned := make(chan error, 1)
-		go func() { resigned <- f[leaves].Leave(t.Context()) }()
+		go func() { resigned <- f[leaves].Membership.Leave(t.Context()) }()
 		select {
 		case <-k.Done():
 		case <-time.After(time.Minute):
 			t.Fatal("the link stays open")
 		}
-		if n.Peers.DialRelay(t.Context(), via, leader.Server()) == nil {
+		if n.Peers.DialRelay(t.Context(), via, leader.Self.ServerID()) == nil {
 			t.Error("a leaving member still relays")
 		}
 		nodetest.Await(t, n, "gossip lists the relay as leaving", func() bool { return isLeaving(n, via) })
-		if relays, _ := n.Peers.RelaysTo(leader.Server()); slices.Contains(relays, via) {
+		if relays, _ := n.Peers.RelaysTo(leader.Self.ServerID()); slices.Contains(relays, via) {
 			t.Error("a leaving member is still a relay candidate")
 		}
 		next, err := n.ConnectLeader(t.Context(), &fakelog.Sink{})
@@ -208,7 +208,7 @@ func TestRelayAnswers(t *testing.T) {
 		member := f.Others(leader).Others(n)[0]
 		ask := func(from, at *nodetest.Node, body []byte) (*rpc.Conn, error) {
 			t.Helper()
-			stream, err := from.Peers.DialServer(t.Context(), at.Server())
+			stream, err := from.Peers.DialServer(t.Context(), at.Self.ServerID())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -218,7 +218,7 @@ func TestRelayAnswers(t *testing.T) {
 			return c, err
 		}
 		// The called member is the target itself.
-		c, err := ask(n, leader, wire.EncodeUUID(leader.Server()))
+		c, err := ask(n, leader, wire.EncodeUUID(leader.Self.ServerID()))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -228,7 +228,7 @@ func TestRelayAnswers(t *testing.T) {
 			t.Errorf("%+v, %v", r, err)
 		}
 		// The connection is already in use.
-		if _, err := c.Call(t.Context(), wire.CallRelay, wire.EncodeUUID(member.Server())); remoteCode(err) != 0 {
+		if _, err := c.Call(t.Context(), wire.CallRelay, wire.EncodeUUID(member.Self.ServerID())); remoteCode(err) != 0 {
 			t.Errorf("a connection that is bound to a leadership term: %v", err)
 		}
 		if _, err := ask(n, member, []byte{1}); remoteCode(err) != 0 {
@@ -242,7 +242,7 @@ func TestRelayAnswers(t *testing.T) {
 		if _, err := ask(n, member, wire.EncodeUUID(absent)); remoteCode(err) != int(wire.CallErrServerGone) {
 			t.Errorf("a server that is gone: %v", err)
 		}
-		member.Peers.Remember(absent, leader.Local.Config.Addr)
+		member.Peers.Remember(absent, leader.Config.Addr)
 		if _, err := ask(n, member, wire.EncodeUUID(absent)); remoteCode(err) != int(wire.CallErrServerGone) {
 			t.Errorf("a server whose address was reused: %v", err)
 		}
@@ -255,29 +255,29 @@ func TestRelayAnswers(t *testing.T) {
 				t.Fatal("refused before the bound")
 			}
 		}
-		if _, err := ask(n, member, wire.EncodeUUID(leader.Server())); remoteCode(err) != int(wire.CallErrLimit) {
+		if _, err := ask(n, member, wire.EncodeUUID(leader.Self.ServerID())); remoteCode(err) != int(wire.CallErrLimit) {
 			t.Errorf("beyond the bound: %v", err)
 		}
 		for range peers.MaxRelayed {
 			member.Peers.ReleaseRelay()
 		}
 		// The caller belongs to no cluster.
-		ours := n.Local.Identity()
+		ours := n.Self.IDs()
 		none := ours
 		none.Cluster = wire.UUID{}
-		n.Local.Restore(none)
-		if _, err := ask(n, member, wire.EncodeUUID(leader.Server())); remoteCode(err) != 0 {
+		n.Self.Restore(none)
+		if _, err := ask(n, member, wire.EncodeUUID(leader.Self.ServerID())); remoteCode(err) != 0 {
 			t.Errorf("a caller without a cluster: %v", err)
 		}
-		n.Local.Restore(ours)
-		if _, err := ask(n, member, wire.EncodeUUID(leader.Server())); err != nil || member.Relayed() != 1 {
-			t.Errorf("%v; %d connections are relayed", err, member.Relayed())
+		n.Self.Restore(ours)
+		if _, err := ask(n, member, wire.EncodeUUID(leader.Self.ServerID())); err != nil || member.Peers.Relayed() != 1 {
+			t.Errorf("%v; %d connections are relayed", err, member.Peers.Relayed())
 		}
 		// Closing the relay ends its relayed connections.
 		if err := member.Close(); err != nil {
 			t.Error(err)
 		}
-		if member.Relayed() != 0 {
+		if member.Peers.Relayed() != 0 {
 			t.Error("a closed process still relays")
 		}
 	})
@@ -328,7 +328,7 @@ func TestFollowerRepeatsADialThatItsLeaderResets(t *testing.T) {
 		}, leader)
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 		defer cancel()
-		if _, _, err := n.Peers.Reach(ctx, leader.Server(), peers.NoHandler{}); !peers.ProvesGone(err) {
+		if _, _, err := n.Peers.Reach(ctx, leader.Self.ServerID(), peers.NoHandler{}); !peers.ProvesGone(err) {
 			t.Errorf("after %d dials: %v", dials.Load(), err)
 		}
 	})
@@ -345,7 +345,7 @@ func TestReachStopsWhenARelayConfirmsAClosedPort(t *testing.T) {
 		for _, o := range []*nodetest.Node{n, leader} {
 			o.Peers.Remember(absent, closedPort)
 		}
-		n.Peers.NoteRoute(absent, leader.Server())
+		n.Peers.NoteRoute(absent, leader.Self.ServerID())
 		began := time.Now()
 		c, _, err := n.Peers.Reach(t.Context(), absent, peers.NoHandler{})
 		if !peers.ProvesGone(err) || c != nil {
@@ -367,29 +367,29 @@ func TestRelayCandidatesAreOrdered(t *testing.T) {
 		_, f, leader, n := startWithFirewall(t)
 		voters := f.Others(leader).Others(n)
 		isVoter := func(u wire.UUID) bool {
-			return slices.ContainsFunc(voters, func(v *nodetest.Node) bool { return v.Server() == u })
+			return slices.ContainsFunc(voters, func(v *nodetest.Node) bool { return v.Self.ServerID() == u })
 		}
 		nodetest.Await(t, n, "both other voters are candidates", func() bool {
-			via, _ := n.Peers.RelaysTo(leader.Server())
+			via, _ := n.Peers.RelaysTo(leader.Self.ServerID())
 			return len(via) == 2 && isVoter(via[0]) && isVoter(via[1])
 		})
 		nodetest.Await(t, voters[0], "the client is last", func() bool {
-			via, _ := voters[0].Peers.RelaysTo(leader.Server())
-			return len(via) == 2 && via[1] == n.Server()
+			via, _ := voters[0].Peers.RelaysTo(leader.Self.ServerID())
+			return len(via) == 2 && via[1] == n.Self.ServerID()
 		})
-		if via, known := n.Peers.RelaysTo(n.Server()); len(via) > 0 || known {
+		if via, known := n.Peers.RelaysTo(n.Self.ServerID()); len(via) > 0 || known {
 			t.Errorf("relays to the process itself: %v", via)
 		}
-		voters[0].Peers.NoteRoute(leader.Server(), n.Server())
-		if via, known := voters[0].Peers.RelaysTo(leader.Server()); !known || via[0] != n.Server() {
+		voters[0].Peers.NoteRoute(leader.Self.ServerID(), n.Self.ServerID())
+		if via, known := voters[0].Peers.RelaysTo(leader.Self.ServerID()); !known || via[0] != n.Self.ServerID() {
 			t.Errorf("%v; known %v", via, known)
 		}
-		voters[0].Peers.NoteRoute(leader.Server(), wire.UUID{})
-		if via, known := voters[0].Peers.RelaysTo(leader.Server()); known || via[1] != n.Server() {
+		voters[0].Peers.NoteRoute(leader.Self.ServerID(), wire.UUID{})
+		if via, known := voters[0].Peers.RelaysTo(leader.Self.ServerID()); known || via[1] != n.Self.ServerID() {
 			t.Errorf("%v; known %v after it was reached directly", via, known)
 		}
 		for range 2 * peers.MaxRelayRoutes {
-			n.Peers.NoteRoute(wire.NewUUID(), leader.Server())
+			n.Peers.NoteRoute(wire.NewUUID(), leader.Self.ServerID())
 		}
 		if n.Peers.RelayRouteCount() > peers.MaxRelayRoutes {
 			t.Errorf("%d relay routes are remembered", n.Peers.RelayRouteCount())

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/peers"
-	"github.com/godistlock/distlock/internal/state"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/tests/harness/nodetest"
 )
@@ -21,10 +21,10 @@ func TestSearchAsksInTurn(t *testing.T) {
 		f := nodetest.StartFleet(t, 3, 3)
 		leader, _ := f.Leader(t)
 		n := f.Others(leader)[0]
-		other := f.Others(leader).Others(n)[0].Server()
+		other := f.Others(leader).Others(n)[0].Self.ServerID()
 		nodetest.Await(t, n, "the leader and the other voter", func() bool {
 			candidates := n.Peers.LeaderCandidates()
-			return candidates[0] == leader.Server() && slices.Contains(candidates, other)
+			return candidates[0] == leader.Self.ServerID() && slices.Contains(candidates, other)
 		})
 		unknown := wire.NewUUID()
 		for _, c := range []struct {
@@ -34,10 +34,10 @@ func TestSearchAsksInTurn(t *testing.T) {
 			first func(ctx context.Context) (names wire.UUID)
 			asked []wire.UUID
 		}{
-			{"the first leads", leader.Server(), nil, []wire.UUID{leader.Server()}},
-			{"the first knows no leader", other, func(context.Context) (none wire.UUID) { return none }, []wire.UUID{leader.Server(), other}},
-			{"the first names the leader", unknown, func(context.Context) wire.UUID { return unknown }, []wire.UUID{leader.Server(), unknown}},
-			{"the first is silent", other, func(ctx context.Context) (none wire.UUID) { <-ctx.Done(); return none }, []wire.UUID{leader.Server(), other}},
+			{"the first leads", leader.Self.ServerID(), nil, []wire.UUID{leader.Self.ServerID()}},
+			{"the first knows no leader", other, func(context.Context) (none wire.UUID) { return none }, []wire.UUID{leader.Self.ServerID(), other}},
+			{"the first names the leader", unknown, func(context.Context) wire.UUID { return unknown }, []wire.UUID{leader.Self.ServerID(), unknown}},
+			{"the first is silent", other, func(ctx context.Context) (none wire.UUID) { <-ctx.Done(); return none }, []wire.UUID{leader.Self.ServerID(), other}},
 		} {
 			var mu sync.Mutex // guards asked
 			var asked []wire.UUID
@@ -49,7 +49,7 @@ func TestSearchAsksInTurn(t *testing.T) {
 				switch server {
 				case c.leader:
 					return &server, server
-				case leader.Server():
+				case leader.Self.ServerID():
 					names = c.first(ctx)
 				}
 				return nil, names
@@ -80,7 +80,7 @@ func TestWaitRetryWaitsForANewLeaderState(t *testing.T) {
 		defer cancel()
 		go func() { result <- n.Peers.WaitRetry(ctx, n.Peers.LeaderState(), time.Hour) }()
 		for range 50 {
-			n.Local.Notify()
+			n.Notify()
 			select {
 			case err := <-result:
 				t.Fatalf("WaitRetry returns early: %v", err)
@@ -101,7 +101,7 @@ func TestWaitRetryWaitsForANewLeaderState(t *testing.T) {
 func TestFoundersAreDialedFirst(t *testing.T) {
 	t.Parallel()
 	configured := []string{"10.0.0.1:7950", "10.0.0.2:7950", "10.0.0.3:7950"}
-	n := nodetest.StartFleetWith(t, 1, func(_ int, c *state.Config) {
+	n := nodetest.StartFleetWith(t, 1, func(_ int, c *node.Config) {
 		c.Seeds = func(context.Context) ([]string, error) { return configured, nil }
 	})[0]
 	for i := range 10 * peers.MaxFounderAddresses {

@@ -23,10 +23,10 @@ func TestVirtualSecondVoterCampaignsIfTheFirstIsBehind(t *testing.T) {
 		lead, term := f.Leader(t)
 		time.Sleep(5 * time.Second) // the first start has ended
 		first, second := f.Others(lead)[0], f.Others(lead)[1]
-		if second.Local.ServerID().Less(first.Local.ServerID()) {
+		if second.Self.ServerID().Less(first.Self.ServerID()) {
 			first, second = second, first
 		}
-		ip := func(n *nodetest.Node) string { return strings.TrimSuffix(n.Local.Config.Addr, ":7950") }
+		ip := func(n *nodetest.Node) string { return strings.TrimSuffix(n.Config.Addr, ":7950") }
 		network.Cut(ip(lead), ip(first))
 		if err := term.Barrier(t.Context()); err != nil {
 			t.Fatal(err)
@@ -36,11 +36,11 @@ func TestVirtualSecondVoterCampaignsIfTheFirstIsBehind(t *testing.T) {
 		var campaigns sync.WaitGroup
 		for _, n := range f.Others(lead) {
 			campaigns.Go(func() {
-				n.Local.Replica.Load().CampaignAfter(t.Context(), lead.Local.ServerID(), slog.New(slog.DiscardHandler))
+				n.Self.Replica().CampaignAfter(t.Context(), lead.Self.ServerID(), slog.New(slog.DiscardHandler))
 			})
 		}
 		time.Sleep(replica.HeartbeatTimeout - time.Millisecond)
-		if state := second.Local.Replica.Load().Raft.State(); state != raft.Leader {
+		if state := second.Self.Replica().Raft.State(); state != raft.Leader {
 			t.Errorf("the voter with the longer log is a %s", state)
 		}
 		campaigns.Wait()

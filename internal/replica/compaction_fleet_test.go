@@ -109,7 +109,7 @@ func TestFollowerCatchesUpFromTheLog(t *testing.T) {
 		leader, l := f.Leader(t)
 		behind := f.Others(leader)[0]
 		entry := largeEntry(1 << 20)
-		behind.Local.Mux.Mute(wire.KindRaft, true)
+		behind.Mux().Mute(wire.KindRaft, true)
 		var last uint64
 		for range replica.MinLog / 2 / len(entry) {
 			future := l.Replica.Raft.Apply(entry, time.Second)
@@ -121,9 +121,9 @@ func TestFollowerCatchesUpFromTheLog(t *testing.T) {
 		if err := l.Replica.Compact(); err != nil {
 			t.Fatal(err)
 		}
-		behind.Local.Mux.Mute(wire.KindRaft, false)
-		nodetest.Await(t, behind, "the entries are applied", func() bool { return behind.Local.Replica.Load().Raft.AppliedIndex() >= last })
-		if snapshots, err := behind.Local.Replica.Load().Configurations().Snapshots().List(); err != nil || len(snapshots) != 0 {
+		behind.Mux().Mute(wire.KindRaft, false)
+		nodetest.Await(t, behind, "the entries are applied", func() bool { return behind.Self.Replica().Raft.AppliedIndex() >= last })
+		if snapshots, err := behind.Self.Replica().Configurations().Snapshots().List(); err != nil || len(snapshots) != 0 {
 			t.Errorf("the follower has the snapshots %+v, %v", snapshots, err)
 		}
 	})

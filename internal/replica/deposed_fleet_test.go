@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/replica"
 	"github.com/godistlock/distlock/internal/sim/simnet"
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
-	"github.com/godistlock/distlock/internal/state"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 	"github.com/godistlock/distlock/tests/harness/nodetest"
@@ -23,11 +23,11 @@ import (
 // cluster is open. It must be called in virtual time.
 func startVirtualFleet(t *testing.T, network *simnet.Net) nodetest.Fleet {
 	t.Helper()
-	return nodetest.StartFleetWith(t, 3, func(i int, c *state.Config) { moveToHost(t, network, i, c) })
+	return nodetest.StartFleetWith(t, 3, func(i int, c *node.Config) { moveToHost(t, network, i, c) })
 }
 
 // moveToHost makes c the configuration of a node on host i of network.
-func moveToHost(t *testing.T, network *simnet.Net, i int, c *state.Config) {
+func moveToHost(t *testing.T, network *simnet.Net, i int, c *node.Config) {
 	t.Helper()
 	c.Listener.Close()
 	c.Packets.Close()
@@ -68,7 +68,7 @@ func isHeartbeat(request []byte) bool {
 func awaitApplied(t *testing.T, f nodetest.Fleet, index uint64) {
 	t.Helper()
 	for _, n := range f {
-		nodetest.Await(t, n, "the entry is applied", func() bool { return n.Local.Replica.Load().Raft.AppliedIndex() >= index })
+		nodetest.Await(t, n, "the entry is applied", func() bool { return n.Self.Replica().Raft.AppliedIndex() >= index })
 	}
 }
 
@@ -78,7 +78,7 @@ func sameLogs(t *testing.T, f nodetest.Fleet) {
 	type place struct{ index, term uint64 }
 	seen := make(map[place]raft.Log)
 	for _, n := range f {
-		log := n.Local.Replica.Load().Store()
+		log := n.Self.Replica().Store()
 		last, err := log.LastIndex()
 		if err != nil {
 			t.Fatal(err)
@@ -90,7 +90,7 @@ func sameLogs(t *testing.T, f nodetest.Fleet) {
 			}
 			at := place{l.Index, l.Term}
 			if first, ok := seen[at]; ok && (first.Type != l.Type || !bytes.Equal(first.Data, l.Data)) {
-				t.Errorf("entry %d of term %d is %s %q in one log and %s %q in that of %s", l.Index, l.Term, first.Type, first.Data, l.Type, l.Data, n.Local.Config.Name)
+				t.Errorf("entry %d of term %d is %s %q in one log and %s %q in that of %s", l.Index, l.Term, first.Type, first.Data, l.Type, l.Data, n.Config.Name)
 			}
 			seen[at] = l
 		}
@@ -108,10 +108,10 @@ func TestVirtualLogsAgreeAfterAHeartbeatDeposesTheLeader(t *testing.T) {
 			t.Fatal(err)
 		}
 		// A candidate that lacks an entry gets no vote.
-		awaitApplied(t, f, old.Local.Replica.Load().Raft.LastIndex())
+		awaitApplied(t, f, old.Self.Replica().Raft.LastIndex())
 		next := f.Others(old)[0]
-		answered := onlyHeartbeatsTo(network, strings.TrimSuffix(old.Local.Config.Addr, ":7950"))
-		if err := next.Local.Replica.Load().CampaignNow(); err != nil {
+		answered := onlyHeartbeatsTo(network, strings.TrimSuffix(old.Config.Addr, ":7950"))
+		if err := next.Self.Replica().CampaignNow(); err != nil {
 			t.Fatal(err)
 		}
 		select {
@@ -120,7 +120,7 @@ func TestVirtualLogsAgreeAfterAHeartbeatDeposesTheLeader(t *testing.T) {
 			t.Fatal("the old leader answers no heartbeat")
 		}
 		late := raftfsm.Entry{Version: raftfsm.Version, Term: l.Number}
-		if err := old.Local.Replica.Load().Raft.Apply(late.Encode(), time.Second).Error(); err == nil {
+		if err := old.Self.Replica().Raft.Apply(late.Encode(), time.Second).Error(); err == nil {
 			t.Error("the deposed leader commits an entry")
 		}
 		network.Tap(nil)
@@ -128,7 +128,7 @@ func TestVirtualLogsAgreeAfterAHeartbeatDeposesTheLeader(t *testing.T) {
 		if err := nodetest.AwaitTerm(t, next).Barrier(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		awaitApplied(t, f, next.Local.Replica.Load().Raft.LastIndex())
+		awaitApplied(t, f, next.Self.Replica().Raft.LastIndex())
 		sameLogs(t, f)
 	})
 }
@@ -143,12 +143,12 @@ func TestDeposedLeaderSendsNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		awaitApplied(t, f, l.Replica.Raft.LastIndex())
-		next, third := f.Others(old)[0], f.Others(old)[1].Server().String()
+		next, third := f.Others(old)[0], f.Others(old)[1].Self.ServerID().String()
 		conf, _, err := l.Replica.Configuration()
 		if err != nil {
 			t.Fatal(err)
 		}
-		self := []byte(old.Server().String())
+		self := []byte(old.Self.ServerID().String())
 		header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: self, Addr: self}
 		id, addr, transport := raft.ServerID(third), raft.ServerAddress(third), l.Replica.Transport()
 		send := func() (entries, snapshot error) {
@@ -165,7 +165,7 @@ func TestDeposedLeaderSendsNothing(t *testing.T) {
 			t.Fatalf("the leader cannot send: %v", err)
 		}
 
-		if err := next.Local.Replica.Load().CampaignNow(); err != nil {
+		if err := next.Self.Replica().CampaignNow(); err != nil {
 			t.Fatal(err)
 		}
 		nodetest.Await(t, old, "the old leader enters the next term", func() bool { return l.Replica.Raft.CurrentTerm() > l.Number })

@@ -92,7 +92,7 @@ func startGroups(t *testing.T, network *simnet.Net, self gossip.Member, members 
 			OnResult: func(*raftfsm.Result) {},
 			Streams: replica.NewStreams(self.Server, replica.Network{
 				Incoming: h.incoming, Dial: h.peers.Dial, Resolve: h.peers.AddrOf, Changed: h.Changed,
-				CloseAll: func() { port.CloseStreams(wire.KindRaft) }, CheckName: func(wire.UUID, string) error { return nil },
+				CloseAll: func() { port.CloseStreams(wire.KindRaft) },
 			}),
 		}, replica.FirstConfiguration(true, voters))
 		if err != nil {

@@ -25,8 +25,6 @@ type Hooks struct {
 	SkipDuplicateCheck bool
 	// Format is the greatest log format that this process reads. The default is wire.Format.
 	Format uint64
-	// NoDashboard makes this process appear to its peers as a version without the dashboard.
-	NoDashboard bool
 }
 
 // Now returns the wall-clock time. It is used for display and for a cluster's first fence, never to

@@ -43,8 +43,8 @@ func TestVirtualFollowersApplyACommandAtOnce(t *testing.T) {
 		}
 		time.Sleep(10 * time.Millisecond)
 		for _, n := range f.Others(lead) {
-			if applied := n.Local.Replica.Load().Raft.AppliedIndex(); applied < index {
-				t.Errorf("%s has applied entry %d, but not entry %d", n.Local.Config.Name, applied, index)
+			if applied := n.Self.Replica().Raft.AppliedIndex(); applied < index {
+				t.Errorf("%s has applied entry %d, but not entry %d", n.Config.Name, applied, index)
 			}
 		}
 	})

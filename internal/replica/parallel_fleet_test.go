@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/replica/store"
-	"github.com/godistlock/distlock/internal/state"
 	"github.com/godistlock/distlock/tests/harness/nodetest"
 	"github.com/hashicorp/raft"
 )
@@ -40,13 +40,13 @@ func (s *slowStore) SetUint64(key []byte, val uint64) error {
 // Start must give Raft the log, the stable store and the transport of one store.Parallel.
 func TestLeaderReliesOnlyOnItsDurableEntries(t *testing.T) {
 	nodetest.Virtual(t, func(t *testing.T) {
-		f := nodetest.StartFleetWith(t, 3, func(_ int, c *state.Config) {
+		f := nodetest.StartFleetWith(t, 3, func(_ int, c *node.Config) {
 			c.Hooks.Store = func(s store.Store) store.Store { return &slowStore{Store: s} }
 		})
 		lead, _ := f.Leader(t)
 		time.Sleep(5 * time.Second) // the entries of the first start are written
-		leader, logs := lead.Local.Replica.Load().Raft, lead.Log().(*slowStore)
-		next := f.Others(lead)[0].Local.Replica.Load()
+		leader, logs := lead.Self.Replica().Raft, lead.Log().(*slowStore)
+		next := f.Others(lead)[0].Self.Replica()
 		logs.slow.Store(true)
 
 		began := time.Now()

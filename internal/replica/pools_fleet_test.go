@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/sim/simnet"
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
-	"github.com/godistlock/distlock/internal/state"
 	"github.com/godistlock/distlock/tests/harness/nodetest"
 	"github.com/hashicorp/raft"
 )
@@ -32,7 +32,7 @@ func TestStreamsToRemovedServersAreClosed(t *testing.T) {
 			standby := nodetest.Start(t, c)
 			nodetest.Await(t, n, "the standby is added", hasServers(4))
 			time.Sleep(time.Second)
-			mustDo(t, standby.Leave(t.Context()))
+			mustDo(t, standby.Membership.Leave(t.Context()))
 			standby.Close()
 			nodetest.Await(t, n, "the standby is removed", hasServers(3))
 		}
@@ -47,7 +47,7 @@ func TestStreamsToRemovedServersAreClosed(t *testing.T) {
 func TestSnapshotEndsWhenItsReceiverRestarts(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		network := simnet.New(1)
-		f := nodetest.StartFleetWith(t, 3, func(i int, c *state.Config) { moveToHost(t, network, i, c); c.Dir = t.TempDir() })
+		f := nodetest.StartFleetWith(t, 3, func(i int, c *node.Config) { moveToHost(t, network, i, c); c.Dir = t.TempDir() })
 		n, l := f.Leader(t)
 		time.Sleep(5 * time.Second) // the pool has streams
 		gone := f.Others(n)[0]
@@ -66,9 +66,9 @@ func TestSnapshotEndsWhenItsReceiverRestarts(t *testing.T) {
 			t.Fatalf("the test needs a snapshot that hangs: %v", <-ended)
 		}
 
-		c := nodetest.Config(t, gone.Local.Config.Name, f.Addrs)
+		c := nodetest.Config(t, gone.Config.Name, f.Addrs)
 		moveToHost(t, network, len(f), &c)
-		c.Expect, c.Voters, c.Dir = 3, 3, gone.Local.Config.Dir
+		c.Expect, c.Voters, c.Dir = 3, 3, gone.Config.Dir
 		var err error
 		c.Identity, _, err = store.LoadIdentity(c.Dir)
 		mustDo(t, err)

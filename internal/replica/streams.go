@@ -30,10 +30,9 @@ type Network struct {
 	Incoming <-chan *mux.Conn // the streams that other servers open
 	CloseAll func()           // closes all open streams of this replica
 
-	Dial      func(ctx context.Context, addr string, kind wire.Kind, target wire.UUID) (net.Conn, wire.Welcome, error)
-	CheckName func(server wire.UUID, name string) error // rejects a peer with the wrong name
-	Resolve   func(wire.UUID) (string, bool)            // returns the address of a server
-	Changed   func() <-chan struct{}                    // closed when an address may have changed
+	Dial    func(ctx context.Context, addr string, kind wire.Kind, target wire.UUID) (net.Conn, wire.Welcome, error)
+	Resolve func(wire.UUID) (string, bool) // returns the address of a server
+	Changed func() <-chan struct{}         // closed when an address may have changed
 }
 
 var _ raft.StreamLayer = (*Streams)(nil)
@@ -68,14 +67,9 @@ func (s *Streams) dial(address raft.ServerAddress, timeout time.Duration) (conn 
 			return nil, err
 		}
 		instance = w.Instance
-		return raftConn{store.CheckResponses(s.checked(conn, w.Server, w.Name))}, nil
+		return raftConn{store.CheckResponses(conn)}, nil
 	})
 	return conn, instance, err
-}
-
-// checked wraps conn so that it fails as soon as CheckName rejects the peer.
-func (s *Streams) checked(conn net.Conn, server wire.UUID, name string) net.Conn {
-	return checkedConn{conn, func() error { return s.CheckName(server, name) }}
 }
 
 // dialLatest dials target, and dials again if the address changes meanwhile. The old address may
@@ -125,7 +119,7 @@ func (s *Streams) Accept() (net.Conn, error) {
 		if !ok {
 			return nil, errStreamsClosed
 		}
-		return raftConn{store.CheckRequests(s.checked(c, c.Hello().Server, c.Hello().Name))}, nil
+		return raftConn{store.CheckRequests(c)}, nil
 	case <-s.done:
 		return nil, errStreamsClosed
 	}
@@ -159,29 +153,3 @@ func (a uuidAddr) String() string { return string(a) }
 
 // Addr returns the server's UUID.
 func (s *Streams) Addr() net.Addr { return uuidAddr(s.server.String()) }
-
-// checkedConn checks the peer again on every read and write, because an accepted peer can be
-// rejected later.
-type checkedConn struct {
-	net.Conn
-	check func() error
-}
-
-// Read drops the data of a rejected peer.
-func (c checkedConn) Read(p []byte) (int, error) {
-	got, err := c.Conn.Read(p)
-	if rejected := c.check(); rejected != nil {
-		c.Close()
-		return 0, rejected
-	}
-	return got, err
-}
-
-// Write sends nothing to a rejected peer.
-func (c checkedConn) Write(p []byte) (int, error) {
-	if err := c.check(); err != nil {
-		c.Close()
-		return 0, err
-	}
-	return c.Conn.Write(p)
-}

@@ -3,11 +3,9 @@ package replica
 import (
 	"context"
 	"errors"
-	"io"
 	"net"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -67,54 +65,4 @@ func TestDialLatest(t *testing.T) {
 			t.Error("dialing without an address succeeded")
 		}
 	})
-}
-
-// A peer can be rejected after its stream was accepted. Reads and writes must then fail.
-func TestStreamOfARejectedPeerIsClosed(t *testing.T) {
-	rejected := errors.New("wrong name")
-	var nameErr atomic.Pointer[error]
-	checkName := func(wire.UUID, string) error {
-		if e := nameErr.Load(); e != nil {
-			return *e
-		}
-		return nil
-	}
-	s := &Streams{Network: Network{CheckName: checkName}}
-	open := func() (conn, far net.Conn) {
-		near, far := net.Pipe()
-		t.Cleanup(func() { near.Close(); far.Close() })
-		limit := time.Now().Add(10 * time.Second)
-		if err := errors.Join(near.SetDeadline(limit), far.SetDeadline(limit)); err != nil {
-			t.Fatal(err)
-		}
-		return s.checked(near, wire.UUID{2}, "web-1"), far
-	}
-	buf := make([]byte, 8)
-	reads, readFar := open()
-	writes, writeFar := open()
-	for range 2 { // the peer is still accepted
-		go func() { _, _ = readFar.Write([]byte("hello")) }() // ends with the pipe
-		if got, err := reads.Read(buf); err != nil || string(buf[:got]) != "hello" {
-			t.Fatal(got, err)
-		}
-		go func() { _, _ = writes.Write([]byte("hello")) }() // ends with the pipe
-		if got, err := writeFar.Read(buf); err != nil || string(buf[:got]) != "hello" {
-			t.Fatal(got, err)
-		}
-	}
-	go func() { // ends with the pipe; Read waits already
-		nameErr.Store(&rejected)
-		_, _ = readFar.Write([]byte("hello"))
-	}()
-	if n, err := reads.Read(buf); n != 0 || !errors.Is(err, rejected) {
-		t.Errorf("read %d bytes from a rejected peer, error %v", n, err)
-	}
-	if n, err := writes.Write([]byte("hello")); n != 0 || !errors.Is(err, rejected) {
-		t.Errorf("wrote %d bytes to a rejected peer, error %v", n, err)
-	}
-	for what, far := range map[string]net.Conn{"that was read": readFar, "that was written to": writeFar} {
-		if n, err := far.Read(buf); n != 0 || !errors.Is(err, io.EOF) {
-			t.Errorf("the other side of the stream %s reads %d bytes, %v", what, n, err)
-		}
-	}
 }

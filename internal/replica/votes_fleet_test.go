@@ -7,20 +7,20 @@ import (
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/sim/simnet"
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
-	"github.com/godistlock/distlock/internal/state"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/tests/harness/nodetest"
 	"github.com/hashicorp/raft"
 )
 
-func ipOf(n *nodetest.Node) string { return strings.TrimSuffix(n.Local.Config.Addr, ":7950") }
+func ipOf(n *nodetest.Node) string { return strings.TrimSuffix(n.Config.Addr, ":7950") }
 
-func raftOf(n *nodetest.Node) *raft.Raft { return n.Local.Replica.Load().Raft }
+func raftOf(n *nodetest.Node) *raft.Raft { return n.Self.Replica().Raft }
 
 func idOf(n *nodetest.Node) (raft.ServerID, raft.ServerAddress) {
-	return raft.ServerID(n.Server().String()), raft.ServerAddress(n.Server().String())
+	return raft.ServerID(n.Self.ServerID().String()), raft.ServerAddress(n.Self.ServerID().String())
 }
 
 func headerOf(n *nodetest.Node) raft.RPCHeader {
@@ -49,12 +49,12 @@ func TestCandidateForgetsItsLeader(t *testing.T) {
 		defer network.HealAll()
 
 		// After this request a heartbeat does not end the campaign. next sends it for the leader.
-		mustDo(t, behind.Local.Replica.Load().CampaignNow())
+		mustDo(t, behind.Self.Replica().CampaignNow())
 		nodetest.Await(t, next, "a campaign", func() bool { return raftOf(next).CurrentTerm() > l.Number })
 		id, addr := idOf(behind)
 		heartbeat := &raft.AppendEntriesRequest{RPCHeader: headerOf(old), Term: l.Number + 1}
-		mustDo(t, next.Local.Replica.Load().Transport().AppendEntries(id, addr, heartbeat, &raft.AppendEntriesResponse{}))
-		if raftOf(behind).State() != raft.Candidate || behind.Local.Replica.Load().Leader() != old.Server() {
+		mustDo(t, next.Self.Replica().Transport().AppendEntries(id, addr, heartbeat, &raft.AppendEntriesResponse{}))
+		if raftOf(behind).State() != raft.Candidate || behind.Self.Replica().Leader() != old.Self.ServerID() {
 			t.Fatal("the test needs a candidate that knows a leader")
 		}
 		nodetest.AwaitTerm(t, next)
@@ -72,7 +72,7 @@ func TestOnlyAFollowerCampaignsOnRequest(t *testing.T) {
 		defer network.HealAll()
 		nodetest.Await(t, candidate, "a campaign", func() bool { return raftOf(candidate).State() == raft.Candidate })
 		for _, asked := range []*nodetest.Node{candidate, n} {
-			if state := raftOf(asked).State(); asked.Local.Replica.Load().CampaignNow() == nil {
+			if state := raftOf(asked).State(); asked.Self.Replica().CampaignNow() == nil {
 				t.Errorf("a %s accepts the request", state)
 			}
 		}
@@ -84,13 +84,13 @@ func TestOnlyAFollowerCampaignsOnRequest(t *testing.T) {
 func TestRemovedVoterCommitsItsRemoval(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		network := simnet.New(1)
-		f := nodetest.StartFleetWith(t, 4, func(i int, c *state.Config) { moveToHost(t, network, i, c); c.Voters = 3 })
+		f := nodetest.StartFleetWith(t, 4, func(i int, c *node.Config) { moveToHost(t, network, i, c); c.Voters = 3 })
 		old, l := f.Leader(t)
 		time.Sleep(15 * time.Second) // the fourth is a standby with the whole log
-		voters, _ := old.Local.VoterSet()
+		voters, _ := old.Self.VoterSet()
 		rest := f.Others(old)
 		leaving := rest[0]
-		if !voters[leaving.Server()] {
+		if !voters[leaving.Self.ServerID()] {
 			leaving = rest[1]
 		}
 		rest = rest.Others(leaving)
@@ -108,7 +108,7 @@ func TestRemovedVoterCommitsItsRemoval(t *testing.T) {
 			}
 		})
 		for roles, _ := l.Replica.Roles(); ctx.Err() == nil; roles, _ = l.Replica.Roles() {
-			if _, listed := roles[leaving.Server()]; !listed {
+			if _, listed := roles[leaving.Self.ServerID()]; !listed {
 				break
 			}
 			time.Sleep(time.Millisecond)
@@ -141,13 +141,13 @@ func TestRemovedVoterDeposesNoLeader(t *testing.T) {
 		network.CutOneWay(ipOf(n), ipOf(removed))
 		defer network.HealAll()
 		mustDo(t, removal.Error())
-		nodetest.Await(t, removed, "it misses the leader", func() bool { return removed.Local.Replica.Load().Leader().IsZero() })
+		nodetest.Await(t, removed, "it misses the leader", func() bool { return removed.Self.Replica().Leader().IsZero() })
 		if r := raftOf(removed); r.LastIndex() != removal.Index() || r.CommitIndex() >= removal.Index() {
 			t.Fatal("the test needs a removal that is stored, but not known to be committed")
 		}
 
 		request := &raft.RequestPreVoteRequest{RPCHeader: headerOf(third), Term: l.Number + 1}
-		mustDo(t, third.Local.Replica.Load().Transport().(raft.WithPreVote).RequestPreVote(id, addr, request, &raft.RequestPreVoteResponse{}))
+		mustDo(t, third.Self.Replica().Transport().(raft.WithPreVote).RequestPreVote(id, addr, request, &raft.RequestPreVoteResponse{}))
 		time.Sleep(5 * time.Second)
 		if term := raftOf(third).CurrentTerm(); term != l.Number {
 			t.Errorf("term %d follows the working leader of term %d", term, l.Number)
@@ -164,7 +164,7 @@ func TestVoteSurvivesDeadStreams(t *testing.T) {
 		id, addr := idOf(voter)
 		ask := func() {
 			request := &raft.RequestPreVoteRequest{RPCHeader: headerOf(candidate), Term: l.Number + 1}
-			err := candidate.Local.Replica.Load().Transport().(raft.WithPreVote).RequestPreVote(id, addr, request, &raft.RequestPreVoteResponse{})
+			err := candidate.Self.Replica().Transport().(raft.WithPreVote).RequestPreVote(id, addr, request, &raft.RequestPreVoteResponse{})
 			if err != nil {
 				t.Error(err)
 			}
@@ -174,7 +174,7 @@ func TestVoteSurvivesDeadStreams(t *testing.T) {
 			wg.Go(ask)
 		}
 		wg.Wait()
-		voter.Local.Mux.CloseStreams(wire.KindRaft) // as a restart does
+		voter.Mux().CloseStreams(wire.KindRaft) // as a restart does
 		ask()
 	})
 }

@@ -131,7 +131,7 @@ func TestSecretsRotate(t *testing.T) {
 			mu.Lock()
 			ms.all[i] = c
 			mu.Unlock()
-			eventually(t, ctx, "its role is stable", func() bool { return testhook.Inspect(c).Node.RoleStable(ctx) == nil })
+			eventually(t, ctx, "its role is stable", func() bool { return testhook.Inspect(c).Node.Membership.RoleStable(ctx) == nil })
 		}
 		if taken.Load() == before {
 			t.Error("no lock was taken during a roll-out")

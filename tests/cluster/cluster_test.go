@@ -230,7 +230,7 @@ func TestLateProcessBecomesClient(t *testing.T) {
 		}
 		return c.Status().Role == distlock.Client
 	})
-	if testhook.Inspect(c).Node.RunsRaft() {
+	if testhook.Inspect(c).Node.Self.RunsRaft() {
 		t.Error("a client runs Raft")
 	}
 	ms.configs[0].NoVote = false
@@ -238,7 +238,7 @@ func TestLateProcessBecomesClient(t *testing.T) {
 	if s == nil {
 		return
 	}
-	eventually(t, ctx, "the process becomes a standby", func() bool { return s.Status().Role == distlock.Standby && testhook.Inspect(s).Node.RunsRaft() })
+	eventually(t, ctx, "the process becomes a standby", func() bool { return s.Status().Role == distlock.Standby && testhook.Inspect(s).Node.Self.RunsRaft() })
 }
 
 // A late process becomes a voter if the cluster has too few voters.

@@ -18,14 +18,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/testhook"
 	"github.com/godistlock/distlock/raftfsm"
 	"github.com/godistlock/distlock/tests/harness/fixture"
+	"github.com/hashicorp/raft"
 )
 
 // giveUpAfter ends a Join that cannot succeed. Even on a busy machine, the process has found the

@@ -1,2 +1,2 @@
-// Package lint has the tests of the repository's own rules: imports, sizes, comments and documents.
+// Package lint has the tests of the repository's own rules: imports, comments and documents.
 package lint

@@ -25,7 +25,7 @@ var forbidden = []struct {
 	{"3", "RestoreCommittedLogs", nil},
 	{"5", "BootstrapCluster", []string{"internal/replica/replica.go"}},
 	{"5, 27", "RecoverCluster", nil},
-	{"9", "raft.NewInmemStore", nil}, // Raft must use the guarded stores of raftstore
+	{"9", "raft.NewInmemStore", nil}, // Raft must use the stores of package store
 	// The request for a vote has a field of this name.
 	{"11", "LeadershipTransfer", []string{"internal/replica/votes.go"}},
 	{"11", "LeadershipTransferToServer", []string{"internal/membership/transfer.go"}},

@@ -18,44 +18,30 @@ import (
 
 const module = "github.com/godistlock/distlock"
 
-// layers lists the packages from the bottom up. A package imports only from lower layers.
-var layers = [][]string{
-	{"internal/wire", "internal/dashboard/diagnose", "internal/base", "internal/base", "internal/base", "internal/metrics", "internal/transport/discovery"},
+// levels lists the packages from the bottom up. A package imports only from lower levels, so the
+// number of levels bounds the longest chain of imports.
+var levels = [][]string{
+	{"internal/wire", "internal/base", "internal/metrics", "internal/dashboard/diagnose", "internal/replica/store/wal"},
 	{
-		"internal/transport/mux", "internal/transport/tls", "internal/gossip/filter", "internal/base", "internal/observe",
-		"internal/fault", "internal/transport/discovery", "internal/guard", "internal/sqlfence", "internal/dashboard", "internal/metrics/catalog",
-		"internal/replica/store/wal",
+		"internal/transport/mux", "internal/transport/tls", "internal/transport/discovery", "internal/gossip/filter",
+		"internal/sqlfence", "internal/dashboard", "internal/metrics/catalog", "internal/replica/store",
+		"internal/bootstrap/protocol", "internal/membership/planner", "internal/session", "raftfsm",
 	},
-	{
-		"internal/transport/rpc", "internal/gossip", "internal/gossip/packetconn", "internal/replica/store",
-		"internal/bootstrap/protocol", "internal/membership/planner", "internal/shards", "raftfsm",
-	},
-	{"internal/replica", "internal/peers"},
-	{"internal/leader"},
-	{"internal/state"},
-	{"internal/grace"},
-	{"internal/recovery", "internal/client"},
+	{"internal/transport/rpc", "internal/gossip", "internal/replica", "internal/jobs"},
+	{"internal/leader", "internal/peers"},
 	{"internal/membership"},
 	{"internal/bootstrap"},
-	{"internal/overview"},
-	{"internal/node", "internal/session"},
-	{"internal/testhook", "internal/jobs", "internal/config"},
+	{"internal/node"},
 	{"."},
 	{"distlocktest", "cmd/distlock", "examples/demo", "examples/http", "examples/jobs"},
 }
 
-// groupless packages must not depend on the Raft group, so that a process can later run several.
-var (
-	groupless = regexp.MustCompile(`^internal/(peers|gossip|transport|session)(/|$)`)
-	ofGroup   = regexp.MustCompile(`^(raftfsm|internal/(raftstore|replica|leader|state|grace|recovery|client|membership|bootstrap))(/|$)`)
-)
-
 // testOnly packages may import any package. Of the library, only distlocktest may import them.
-var testOnly = regexp.MustCompile(`^internal/(test|bench|lint|dashboard/browser)(/|$)`)
+var testOnly = regexp.MustCompile(`^(internal/sim|tests)(/|$)`)
 
 // pure packages always give the same output for the same input. They use no clock, I/O, goroutine
 // or randomness. Of this module they import only wire.
-var pure = []string{"raftfsm", "internal/dashboard/diagnose", "internal/bootstrap/protocol", "internal/membership/planner", "internal/shards"}
+var pure = []string{"raftfsm", "internal/dashboard/diagnose", "internal/bootstrap/protocol", "internal/membership/planner"}
 
 var impure = []string{
 	"context", "crypto/rand", "log", "log/slog", "math/rand", "math/rand/v2", "net", "net/http", "os", "os/exec", "os/signal", "runtime", "syscall",
@@ -96,10 +82,10 @@ func TestWrongImportsAreFound(t *testing.T) {
 		fault string
 	}{
 		{"internal/wire", module + "/internal/transport/mux", "upward"},
-		{"internal/transport/mux", module + "/internal/fault", "upward"},
+		{"internal/transport/mux", module + "/internal/transport/tls", "upward"},
 		{"internal/node", module, "upward"},
-		{"internal/leader", module + "/internal/state", "upward"},
-		{"internal/peers", module + "/raftfsm", "Raft group"},
+		{"internal/leader", module + "/internal/membership", "upward"},
+		{"internal/membership", module + "/internal/bootstrap", "upward"},
 		{"internal/node", module + "/internal/sim/simnet", "only tests"},
 		{"raftfsm", module + "/internal/transport/mux", "pure"},
 		{"raftfsm", module + "/internal/base", "pure"},
@@ -109,8 +95,8 @@ func TestWrongImportsAreFound(t *testing.T) {
 		{"examples/http", module + "/internal/transport/discovery", "public"},
 		{"internal/node", "github.com/hashicorp/memberlist", "may import"},
 		{"internal/node", "pgregory.net/rapid", "may import"},
-		{"internal/attic", "fmt", "no layer"},
-		{"internal/node", module + "/internal/attic", "no layer"},
+		{"internal/attic", "fmt", "no level"},
+		{"internal/node", module + "/internal/attic", "no level"},
 	} {
 		faults := checkImports(map[string]map[string]string{c.pkg: {c.uses: "x.go:1"}})
 		if len(faults) != 1 || !strings.Contains(faults[0], c.fault) {
@@ -142,10 +128,10 @@ func checkImports(pkgs map[string]map[string]string) []string {
 }
 
 func checkUse(pkg, use string) string {
-	from, known := layerOf(pkg)
+	from, known := levelOf(pkg)
 	isTest := testOnly.MatchString(pkg)
 	if !known && !isTest {
-		return "the package has no layer: add it to imports_test.go and docs/architecture.md"
+		return "the package has no level: add it to imports_test.go"
 	}
 	isPure := slices.Contains(pure, pkg)
 	if isPure && (slices.Contains(impure, use) || use == "go statement") {
@@ -162,28 +148,26 @@ func checkUse(pkg, use string) string {
 	if target = strings.TrimPrefix(target, "/"); target == "" {
 		target = "."
 	}
-	to, known := layerOf(target)
+	to, known := levelOf(target)
 	switch {
-	case isTest, pkg == "distlocktest" && strings.HasPrefix(target, "internal/test/"):
+	case isTest, pkg == "distlocktest" && strings.HasPrefix(target, "internal/sim/"):
 		return ""
 	case testOnly.MatchString(target):
 		return "only tests may"
 	case !known:
-		return "the package used has no layer: add it to imports_test.go and docs/architecture.md"
+		return "the package used has no level: add it to imports_test.go"
 	case isPure && target != "internal/wire":
 		return "the package is pure and imports wire only"
 	case strings.HasPrefix(pkg, "examples/") && target != ".":
 		return "an example shows the public surface only"
-	case groupless.MatchString(pkg) && ofGroup.MatchString(target):
-		return "the package must not depend on the Raft group"
 	case to >= from:
 		return "the import points upward or sideways"
 	}
 	return ""
 }
 
-func layerOf(pkg string) (int, bool) {
-	for i, pkgs := range layers {
+func levelOf(pkg string) (int, bool) {
+	for i, pkgs := range levels {
 		if slices.Contains(pkgs, pkg) {
 			return i, true
 		}

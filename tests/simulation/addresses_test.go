@@ -21,7 +21,7 @@ func onDisk(m *member) { m.cfg.DataDir = m.w.t.TempDir() }
 
 // seesAll reports whether m belongs to cluster, knows a leader and sees all running members alive.
 func (m *member) seesAll(cluster wire.UUID) bool {
-	id, open := testhook.Inspect(m.cluster()).Node.Cluster()
+	id, open := openCluster(testhook.Inspect(m.cluster()).Node)
 	s := m.cluster().Status()
 	alive := map[string]string{}
 	for _, o := range s.Members {
@@ -51,7 +51,7 @@ func (w *world) awaitConvergence(limit time.Duration, cluster wire.UUID) time.Du
 }
 
 func (w *world) clusterID() wire.UUID {
-	id, _ := testhook.Inspect(w.running()[0].cluster()).Node.Cluster()
+	id, _ := openCluster(testhook.Inspect(w.running()[0].cluster()).Node)
 	return id
 }
 
@@ -164,7 +164,7 @@ func TestVirtualVoterMoves(t *testing.T) {
 			held[m] = m.lock("held by " + m.cfg.Name)
 		}
 		gone := moves.lock("held by the moved voter")
-		server := testhook.Inspect(moves.cluster()).Node.Server()
+		server := testhook.Inspect(moves.cluster()).Node.Self.ServerID()
 		moves.crash()
 		moves.moveTo("10.0.1.7")
 		sleepUpTo(w.rng, 2*time.Second)
@@ -173,7 +173,7 @@ func TestVirtualVoterMoves(t *testing.T) {
 			w.fatalf("join: %v", err)
 		}
 		t.Logf("joined after %s", time.Since(began))
-		if now := testhook.Inspect(moves.cluster()).Node.Server(); now != server {
+		if now := testhook.Inspect(moves.cluster()).Node.Self.ServerID(); now != server {
 			w.errorf("server %s has become %s", server, now)
 		}
 		t.Logf("all met %s later", w.awaitConvergence(20*time.Second, cluster))
@@ -248,7 +248,7 @@ func TestVirtualAllVotersMove(t *testing.T) {
 		}
 		servers := map[wire.UUID]bool{}
 		for _, m := range voters {
-			servers[testhook.Inspect(m.cluster()).Node.Server()] = true
+			servers[testhook.Inspect(m.cluster()).Node.Self.ServerID()] = true
 		}
 		for _, m := range voters {
 			m.crash()
@@ -285,7 +285,7 @@ func TestVirtualAllVotersMove(t *testing.T) {
 		}
 		t.Logf("all met %s after the start", w.awaitConvergence(20*time.Second, cluster)+time.Since(began))
 		for _, m := range voters {
-			if !servers[testhook.Inspect(m.cluster()).Node.Server()] {
+			if !servers[testhook.Inspect(m.cluster()).Node.Self.ServerID()] {
 				w.errorf("%s is another server than before", m.cfg.Name)
 			}
 		}
@@ -344,7 +344,7 @@ func TestVirtualMemoryMemberMoves(t *testing.T) {
 		cluster := w.clusterID()
 		moves := w.members[w.rng.IntN(4)]
 		gone := moves.lock("k")
-		server := testhook.Inspect(moves.cluster()).Node.Server()
+		server := testhook.Inspect(moves.cluster()).Node.Self.ServerID()
 		moves.crash()
 		crashed := time.Now()
 		moves.moveTo("10.0.1.7")
@@ -357,7 +357,7 @@ func TestVirtualMemoryMemberMoves(t *testing.T) {
 		if ttl := moves.cfg.SessionTTL; took < ttl*8/10 || took > ttl+8*time.Second {
 			w.errorf("joined %s after the crash, with a SessionTTL of %s", took, ttl)
 		}
-		if testhook.Inspect(moves.cluster()).Node.Server() == server {
+		if testhook.Inspect(moves.cluster()).Node.Self.ServerID() == server {
 			w.errorf("a process without a DataDir is the server that it was")
 		}
 		w.awaitConvergence(20*time.Second, cluster)

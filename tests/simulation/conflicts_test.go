@@ -24,7 +24,7 @@ func TestVirtualANewClusterYields(t *testing.T) {
 				rest = append(rest, m)
 			}
 		}
-		cluster, _ := testhook.Inspect(voters[0].cluster()).Node.Cluster()
+		cluster, _ := openCluster(testhook.Inspect(voters[0].cluster()).Node)
 		w.net.Partition([]string{voters[0].ip, voters[1].ip})
 		time.Sleep(3 * time.Second)
 		held := voters[0].lock("k")
@@ -44,7 +44,7 @@ func TestVirtualANewClusterYields(t *testing.T) {
 		}
 		w.within(time.Minute, "all belong to the first cluster", func() bool {
 			for _, m := range rest {
-				if now, open := testhook.Inspect(m.cluster()).Node.Cluster(); !open || now != cluster {
+				if now, open := openCluster(testhook.Inspect(m.cluster()).Node); !open || now != cluster {
 					return false
 				}
 			}
@@ -148,12 +148,12 @@ func TestVirtualKilledWhileYielding(t *testing.T) {
 		w.net.Partition([]string{old[0].ip, old[1].ip, old[2].ip})
 		w.start()
 		w.net.HealAll()
-		second, _ := testhook.Inspect(rest[0].cluster()).Node.Cluster()
+		second, _ := openCluster(testhook.Inspect(rest[0].cluster()).Node)
 		rest[2].crash() // a voter and the standby
 		rest[3].crash()
 		for _, m := range rest[:2] {
 			w.within(30*time.Second, "the others forget the second cluster", func() bool {
-				cluster, _ := testhook.Inspect(m.cluster()).Node.Cluster()
+				cluster, _ := openCluster(testhook.Inspect(m.cluster()).Node)
 				return cluster != second
 			})
 			m.crash()

@@ -30,8 +30,8 @@ func TestVirtualACopiedDataDirIsRefused(t *testing.T) {
 		for i, o := range w.running() {
 			c := o.cluster()
 			w.within(20*time.Second, "all members know the server's identity", func() bool {
-				for _, m := range testhook.Inspect(c).Node.Members() {
-					if m.Name == w.members[original].cfg.Name && m.Server == testhook.Inspect(w.members[original].cluster()).Node.Server() {
+				for _, m := range testhook.Inspect(c).Node.Membership.Members() {
+					if m.Name == w.members[original].cfg.Name && m.Server == testhook.Inspect(w.members[original].cluster()).Node.Self.ServerID() {
 						return true
 					}
 				}
@@ -39,7 +39,7 @@ func TestVirtualACopiedDataDirIsRefused(t *testing.T) {
 			})
 		}
 		leader = w.leader().i
-		term := testhook.Inspect(w.members[leader].cluster()).Node.Term()
+		term := testhook.Inspect(w.members[leader].cluster()).Node.Meta().Term
 
 		withCopy := func(m *member) { m.cfg.DataDir = copyDir }
 		w.add(1, withCopy, defaultSessionTTL)
@@ -80,7 +80,7 @@ func TestVirtualACopiedDataDirIsRefused(t *testing.T) {
 				t.Errorf("%s stopped: %v", c.Status().Name, c.Err())
 			}
 		}
-		if now := testhook.Inspect(w.members[w.leader().i].cluster()).Node.Term(); now != term {
+		if now := testhook.Inspect(w.members[w.leader().i].cluster()).Node.Meta().Term; now != term {
 			t.Errorf("term %d, %d before the copies came: they made an election", now, term)
 		}
 	})

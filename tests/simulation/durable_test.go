@@ -47,7 +47,9 @@ func TestVirtualAddDirectories(t *testing.T) {
 			if m.joining.err != nil {
 				w.fatalf("%s: join: %v", m.cfg.Name, m.joining.err)
 			}
-			w.within(time.Minute, m.cfg.Name+" is ready", func() bool { return testhook.Inspect(m.cluster()).Node.RoleStable(w.until(time.Second)) == nil })
+			w.within(time.Minute, m.cfg.Name+" is ready", func() bool {
+				return testhook.Inspect(m.cluster()).Node.Membership.RoleStable(w.until(time.Second)) == nil
+			})
 		}
 		w.within(time.Minute, "all are voters", func() bool { return w.voterCount() == 3 })
 		if l := w.members[0].lock("k"); l.Fence() <= fence {
@@ -56,7 +58,7 @@ func TestVirtualAddDirectories(t *testing.T) {
 			w.unlock(l)
 		}
 		for _, m := range w.members {
-			if fsm := testhook.Inspect(m.cluster()).Node; !fsm.Durable() {
+			if fsm := testhook.Inspect(m.cluster()).Node; !isDurable(fsm) {
 				w.errorf("the cluster of %s is not durable", m.cfg.Name)
 			}
 			m.crash()

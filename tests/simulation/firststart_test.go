@@ -35,7 +35,7 @@ func (w *world) watchOpened() *opened {
 		for last := false; ; {
 			for _, m := range w.running() {
 				if c := m.cluster(); c != nil {
-					if id, open := testhook.Inspect(c).Node.Cluster(); open {
+					if id, open := openCluster(testhook.Inspect(c).Node); open {
 						o.mu.Lock()
 						if _, known := o.clusters[id]; !known {
 							o.clusters[id] = fmt.Sprintf("%s at %s", m.cfg.Name, time.Since(w.began))
@@ -84,7 +84,7 @@ func (w *world) joined(limit time.Duration) {
 	})
 	clusters := map[wire.UUID]bool{}
 	for _, m := range w.members {
-		id, open := testhook.Inspect(m.cluster()).Node.Cluster()
+		id, open := openCluster(testhook.Inspect(m.cluster()).Node)
 		clusters[id] = true
 		if !open {
 			w.errorf("%s has joined a cluster that is not open", m.cfg.Name)
@@ -390,7 +390,7 @@ func TestVirtualFirstStartManyCrashes(t *testing.T) {
 					w.note("%s: %v", m.cfg.Name, err)
 					if errors.Is(err, distlock.ErrNoQuorum) && strings.Contains(err.Error(), "this process") {
 						reasons++
-					} else if c := m.cluster(); err != nil || c == nil || testhook.Inspect(c).Node.Waiting() == "" {
+					} else if c := m.cluster(); err != nil || c == nil || testhook.Inspect(c).Node.Prober.Waiting() == "" {
 						w.errorf("%s waits and does not say why: %v", m.cfg.Name, err)
 					}
 				}

@@ -308,7 +308,7 @@ func TestVirtualSlowPeers(t *testing.T) {
 	virtual(t, 1, func(w *world) {
 		w.add(3)
 		w.startVoters(3)
-		leader, term := w.leader(), testhook.Inspect(w.leader().cluster()).Node.Term()
+		leader, term := w.leader(), testhook.Inspect(w.leader().cluster()).Node.Meta().Term
 		stop, refused := w.startSlowPeers("10.9.9.9")
 		worst := time.Duration(0)
 		try := func(m *member, key string) {
@@ -347,7 +347,7 @@ func TestVirtualSlowPeers(t *testing.T) {
 		if refused.Load() == 0 {
 			w.errorf("no stream was refused: the crowd was too small")
 		}
-		if now := w.leader(); now != leader || testhook.Inspect(now.cluster()).Node.Term() != term {
+		if now := w.leader(); now != leader || testhook.Inspect(now.cluster()).Node.Meta().Term != term {
 			w.errorf("there was an election")
 		}
 	})

@@ -228,7 +228,7 @@ func TestVirtualReadyMeansThatAnotherMayDie(t *testing.T) {
 		replacement.begin()
 		<-replacement.joining.done
 		w.within(time.Minute, "the new process is ready", func() bool {
-			return testhook.Inspect(replacement.cluster()).Node.RoleStable(w.until(time.Second)) == nil
+			return testhook.Inspect(replacement.cluster()).Node.Membership.RoleStable(w.until(time.Second)) == nil
 		})
 		next.crash()
 		if _, err := replacement.cluster().Lock(w.until(15*time.Second), "k"); err != nil {

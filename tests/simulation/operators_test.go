@@ -717,7 +717,7 @@ func (f *fleet) check() {
 	clusters := map[wire.UUID][]*replica{}
 	for _, r := range f.replicas {
 		if c := r.cluster(); c != nil {
-			if id, open := testhook.Inspect(c).Node.Cluster(); open {
+			if id, open := openCluster(testhook.Inspect(c).Node); open {
 				clusters[id] = append(clusters[id], r)
 			}
 		}

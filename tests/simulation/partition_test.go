@@ -61,7 +61,7 @@ func (w *world) startBySYN(some []*member) {
 func (w *world) clusters() map[wire.UUID][]string {
 	found := make(map[wire.UUID][]string)
 	for _, m := range w.running() {
-		if id, open := testhook.Inspect(m.cluster()).Node.Cluster(); open {
+		if id, open := openCluster(testhook.Inspect(m.cluster()).Node); open {
 			found[id] = append(found[id], m.cfg.Name)
 		}
 	}
@@ -129,8 +129,8 @@ func TestVirtualUpdateDuringAPartition(t *testing.T) {
 			return
 		}
 		for _, m := range w.members {
-			if _, open := testhook.Inspect(m.cluster()).Node.Cluster(); !open {
-				w.errorf("%s is in no cluster 20 s after the partition: %s", m.cfg.Name, testhook.Inspect(m.cluster()).Node.Waiting())
+			if _, open := openCluster(testhook.Inspect(m.cluster()).Node); !open {
+				w.errorf("%s is in no cluster 20 s after the partition: %s", m.cfg.Name, testhook.Inspect(m.cluster()).Node.Prober.Waiting())
 			}
 		}
 		if err := held.Err(); err != nil {

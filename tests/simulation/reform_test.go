@@ -57,7 +57,7 @@ func TestVirtualReformOfADurableCluster(t *testing.T) {
 			later := w.members[3]
 			later.begin()
 			<-later.joining.done
-			w.within(time.Minute, "another process is a voter", func() bool { return testhook.Inspect(later.cluster()).Node.RunsRaft() })
+			w.within(time.Minute, "another process is a voter", func() bool { return testhook.Inspect(later.cluster()).Node.Self.RunsRaft() })
 			if err := survivor.leave(w.until(time.Minute)); err != nil {
 				w.fatalf("leave: %v", err)
 			}
@@ -71,8 +71,8 @@ func TestVirtualReformOfADurableCluster(t *testing.T) {
 			if m.joining.err != nil {
 				w.fatalf("%s: join: %v", m.cfg.Name, m.joining.err)
 			}
-			want, _ := testhook.Inspect(survivor.cluster()).Node.Cluster()
-			if got, _ := testhook.Inspect(m.cluster()).Node.Cluster(); got != want {
+			want, _ := openCluster(testhook.Inspect(survivor.cluster()).Node)
+			if got, _ := openCluster(testhook.Inspect(m.cluster()).Node); got != want {
 				w.errorf("%s belongs to another cluster", m.cfg.Name)
 			}
 		}
@@ -202,7 +202,7 @@ func TestVirtualReformByAFileOfAClient(t *testing.T) {
 		w.within(time.Minute, "two standbys", func() bool {
 			n := 0
 			for _, m := range w.members {
-				if testhook.Inspect(m.cluster()).Node.RunsRaft() {
+				if testhook.Inspect(m.cluster()).Node.Self.RunsRaft() {
 					n++
 				}
 			}
@@ -212,7 +212,7 @@ func TestVirtualReformByAFileOfAClient(t *testing.T) {
 		var lost []string
 		var left []*member
 		for _, m := range w.members {
-			if testhook.Inspect(m.cluster()).Node.RunsRaft() {
+			if testhook.Inspect(m.cluster()).Node.Self.RunsRaft() {
 				lost = append(lost, m.cfg.Name)
 			} else {
 				left = append(left, m)
@@ -288,7 +288,7 @@ func TestVirtualReformAfterADeathDuringBootstrap(t *testing.T) {
 		}
 		reform()
 		w.within(20*time.Second, "bootstrap begins", func() bool {
-			cluster, _ := testhook.Inspect(survivor.cluster()).Node.Cluster()
+			cluster, _ := openCluster(testhook.Inspect(survivor.cluster()).Node)
 			return !cluster.IsZero()
 		})
 		sleepUpTo(w.rng, 200*time.Millisecond)
@@ -433,12 +433,12 @@ func TestVirtualRestartAfterAWrongReform(t *testing.T) {
 			w.fatalf("Reform: %v", err)
 		}
 		held := client.lock("k")
-		cluster, _ := testhook.Inspect(client.cluster()).Node.Cluster()
+		cluster, _ := openCluster(testhook.Inspect(client.cluster()).Node)
 		w.net.HealAll()
 		sleepUpTo(w.rng, 5*time.Second)
 		w.restart(majority, w.seed%2 == 0)
 		for _, m := range append(majority, client) {
-			if now, _ := testhook.Inspect(m.cluster()).Node.Cluster(); now != cluster {
+			if now, _ := openCluster(testhook.Inspect(m.cluster()).Node); now != cluster {
 				w.errorf("%s has given up the cluster of the majority", m.cfg.Name)
 			}
 			if l, err := m.cluster().TryLock(w.until(5*time.Second), "k"); err == nil {
@@ -492,7 +492,7 @@ func TestVirtualDashboardReformsDespiteUnusedAddresses(t *testing.T) {
 		var err error
 		for range 2 { // a refusal may add names to the list
 			gone := survivor.awaitOverview(time.Minute, "gone: ").Gone
-			if err = survivor.ownNode().ConfirmGone(context.Background(), "anna", gone); err == nil {
+			if err = survivor.ownNode().Console.ConfirmGone(context.Background(), "anna", gone); err == nil {
 				break
 			}
 			time.Sleep(5 * time.Second)

@@ -29,7 +29,7 @@ func (t *terms) watch() func(*member) {
 func (w *world) relayed() int {
 	n := 0
 	for _, m := range w.running() {
-		n += testhook.Inspect(m.cluster()).Node.Relayed()
+		n += testhook.Inspect(m.cluster()).Node.Peers.Relayed()
 	}
 	return n
 }

@@ -75,7 +75,7 @@ func TestVirtualRoles(t *testing.T) {
 		w.start()
 		w.awaitRoles(30*time.Second, 3, 2, 2)
 		for i, m := range w.members {
-			if runs := testhook.Inspect(m.cluster()).Node.RunsRaft(); i < 2 && (runs || m.cluster().Status().Role != distlock.Client) {
+			if runs := testhook.Inspect(m.cluster()).Node.Self.RunsRaft(); i < 2 && (runs || m.cluster().Status().Role != distlock.Client) {
 				w.errorf("%s may not vote, and is %s; Raft runs: %v", m.cfg.Name, m.cluster().Status().Role, runs)
 			}
 			if code, text := m.ready(); code != http.StatusOK {
@@ -120,7 +120,7 @@ func TestVirtualALostVoterIsReplaced(t *testing.T) {
 			if took < 15*time.Second {
 				w.errorf("%s was replaced after %s: a process that restarts would be", lost.cfg.Name, took)
 			}
-			term := testhook.Inspect(w.leader(rest...).cluster()).Node.Term()
+			term := testhook.Inspect(w.leader(rest...).cluster()).Node.Meta().Term
 			if cut {
 				w.net.HealAll()
 			} else if err := lost.join(context.Background()); err != nil {
@@ -130,13 +130,13 @@ func TestVirtualALostVoterIsReplaced(t *testing.T) {
 			w.within(10*time.Second, "clients run no Raft", func() bool {
 				n := 0
 				for _, m := range w.running() {
-					if testhook.Inspect(m.cluster()).Node.RunsRaft() {
+					if testhook.Inspect(m.cluster()).Node.Self.RunsRaft() {
 						n++
 					}
 				}
 				return n == 5
 			})
-			if now := testhook.Inspect(w.leader().cluster()).Node.Term(); now != term {
+			if now := testhook.Inspect(w.leader().cluster()).Node.Meta().Term; now != term {
 				w.errorf("round %d: term %d after the return, %d before: it made an election", i, now, term)
 			}
 		}
@@ -329,7 +329,7 @@ func TestVirtualALeaderThatMayNotVoteStepsAside(t *testing.T) {
 			w.fatalf("join: %v", err)
 		}
 		w.within(30*time.Second, "another leads, and it is a client", func() bool {
-			return w.leader() != was && was.cluster().Status().Role == distlock.Client && !testhook.Inspect(was.cluster()).Node.RunsRaft()
+			return w.leader() != was && was.cluster().Status().Role == distlock.Client && !testhook.Inspect(was.cluster()).Node.Self.RunsRaft()
 		})
 		w.awaitRoles(30*time.Second, 1, 1, 1)
 		w.recovers(20 * time.Second)

@@ -176,7 +176,7 @@ func (m *member) raftServer() *raftserver.Replica {
 	if c == nil {
 		return nil
 	}
-	return testhook.Inspect(c).Node.Parts().Local.Replica.Load()
+	return testhook.Inspect(c).Node.Self.Replica()
 }
 
 // campaign makes m start an election, if it is a voter.

@@ -30,10 +30,12 @@ func TestVirtualAddDirectoriesByKill(t *testing.T) {
 					if m.joining.err != nil {
 						w.fatalf("%s: join: %v", m.cfg.Name, m.joining.err)
 					}
-					w.within(time.Minute, m.cfg.Name+" is ready", func() bool { return testhook.Inspect(m.cluster()).Node.RoleStable(w.until(time.Second)) == nil })
+					w.within(time.Minute, m.cfg.Name+" is ready", func() bool {
+						return testhook.Inspect(m.cluster()).Node.Membership.RoleStable(w.until(time.Second)) == nil
+					})
 					w.recovers(time.Minute)
 				}
-				if !testhook.Inspect(w.members[0].cluster()).Node.Durable() {
+				if !isDurable(testhook.Inspect(w.members[0].cluster()).Node) {
 					w.errorf("the cluster is not durable")
 				}
 			})
@@ -63,10 +65,12 @@ func TestVirtualAddDirectoriesToPodsByKill(t *testing.T) {
 					if m.joining.err != nil {
 						w.fatalf("%s: join: %v", m.cfg.Name, m.joining.err)
 					}
-					w.within(time.Minute, m.cfg.Name+" is ready", func() bool { return testhook.Inspect(m.cluster()).Node.RoleStable(w.until(time.Second)) == nil })
+					w.within(time.Minute, m.cfg.Name+" is ready", func() bool {
+						return testhook.Inspect(m.cluster()).Node.Membership.RoleStable(w.until(time.Second)) == nil
+					})
 					w.recovers(10 * time.Second)
 				}
-				if !testhook.Inspect(w.members[0].cluster()).Node.Durable() {
+				if !isDurable(testhook.Inspect(w.members[0].cluster()).Node) {
 					w.errorf("the cluster is not durable")
 				}
 			})
@@ -110,7 +114,9 @@ func TestVirtualKillWhileDirectoriesAreAdded(t *testing.T) {
 				onDisk(first)
 				first.begin()
 				<-first.joining.done
-				w.within(time.Minute, "it is ready", func() bool { return testhook.Inspect(first.cluster()).Node.RoleStable(w.until(time.Second)) == nil })
+				w.within(time.Minute, "it is ready", func() bool {
+					return testhook.Inspect(first.cluster()).Node.Membership.RoleStable(w.until(time.Second)) == nil
+				})
 				time.Sleep(time.Duration(w.rng.IntN(60)) * time.Second)
 				second.crash()
 				second.begin()
@@ -167,7 +173,7 @@ func TestVirtualFirstStartOfBothKinds(t *testing.T) {
 					w.errorf("%d have joined, want %d; the odd process says:\n%s", got, c.joined, said)
 				}
 				for _, m := range w.running() {
-					if got := testhook.Inspect(m.cluster()).Node.Durable(); got != (c.durable == 2) && m.i != odd {
+					if got := isDurable(testhook.Inspect(m.cluster()).Node); got != (c.durable == 2) && m.i != odd {
 						w.errorf("%s: durable %v", m.cfg.Name, got)
 					}
 				}

@@ -124,11 +124,11 @@ func TestVirtualALeaderWithoutFileDescriptorsHandsOver(t *testing.T) {
 		}
 		w.unlock(newcomer.lock("k"))
 		next := w.leader(rest...)
-		term := testhook.Inspect(next.cluster()).Node.Term()
+		term := testhook.Inspect(next.cluster()).Node.Meta().Term
 		w.within(40*time.Second, "another process has its vote", func() bool {
 			return next.sees(newcomer).Role == distlock.Voter && next.sees(exhausted).Role != distlock.Voter
 		})
-		if now := testhook.Inspect(next.cluster()).Node.Term(); now != term || next != w.leader(rest...) {
+		if now := testhook.Inspect(next.cluster()).Node.Meta().Term; now != term || next != w.leader(rest...) {
 			w.errorf("the leadership moved again: term %d, then %d", term, now)
 		}
 		if err := held.Err(); err != nil {
@@ -168,12 +168,12 @@ func TestVirtualALeaderStaysIfNoOtherCanLead(t *testing.T) {
 		w.startVoters(3)
 		leader := w.leader()
 		held := w.others(leader)[0].lock("held")
-		term := testhook.Inspect(leader.cluster()).Node.Term()
+		term := testhook.Inspect(leader.cluster()).Node.Meta().Term
 		for _, m := range w.members {
 			w.net.LimitSockets(m.ip, 1)
 		}
 		time.Sleep(time.Minute)
-		if now := testhook.Inspect(leader.cluster()).Node.Term(); now != term || leader != w.leader() {
+		if now := testhook.Inspect(leader.cluster()).Node.Meta().Term; now != term || leader != w.leader() {
 			w.errorf("the leadership moved: term %d, then %d", term, now)
 		}
 		if err := held.Err(); err != nil {
@@ -190,13 +190,13 @@ func TestVirtualAFleetTooLargeForItsLeaderKeepsIt(t *testing.T) {
 		w.start()
 		w.awaitRoles(30*time.Second, 3, 0, 8)
 		leader := w.leader()
-		term := testhook.Inspect(leader.cluster()).Node.Term()
+		term := testhook.Inspect(leader.cluster()).Node.Meta().Term
 		most := w.net.Open(leader.ip) - 2
 		for _, m := range w.members[:3] {
 			w.net.LimitSockets(m.ip, most)
 		}
 		time.Sleep(time.Minute)
-		if now := testhook.Inspect(w.leader(w.members[:3]...).cluster()).Node.Term(); now > term+1 {
+		if now := testhook.Inspect(w.leader(w.members[:3]...).cluster()).Node.Meta().Term; now > term+1 {
 			w.errorf("the leadership moved %d times in a minute", now-term)
 		}
 	})

@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"testing"
 	"time"
 
 	"github.com/godistlock/distlock/internal/wire"
@@ -64,44 +63,6 @@ func (c *coverage) String() string {
 		fmt.Fprintf(&b, "%8d %s\n", c.met[k], k)
 	}
 	return b.String()
-}
-
-// enough fails unless the runs covered each fault at each step, a new lowest name at each stage,
-// and each reason to leave or abort.
-func (c *coverage) enough(t *testing.T, seeds int) {
-	t.Helper()
-	want := func(n int, what string) {
-		if c.met[what] < n {
-			t.Errorf("%s: %d times in %d runs, %d are wanted", what, c.met[what], seeds, n)
-		}
-	}
-	for _, kind := range []string{"crash", "crash in memory", "pause", "partition", "one-way partition"} {
-		for _, step := range append(steps, "first heartbeat") {
-			want(seeds/2000, kind+" at "+step)
-		}
-		for _, stage := range stages {
-			want(seeds/400, kind+" while "+stage)
-		}
-	}
-	for _, stage := range stages {
-		want(seeds/2500, "a lower name starts while "+stage)
-	}
-	for _, why := range []string{
-		"another cluster has opened", "it lost its leader, and no visible peer belongs to it", "no visible peer reports it as open",
-		"it has no leader, and the local log is empty", "too many voters refuse it, so it can never have a majority",
-	} {
-		want(seeds/2500, "left: "+why)
-	}
-	for _, why := range []string{"no answer in time from …", "the lower name … invites", "… can't be reached", "… refused", "…, which was invited, is gone"} {
-		want(seeds/400, "given up: "+why)
-	}
-	want(seeds/200, "an acceptance is withdrawn")
-	want(seeds/1000, "two unopened clusters have committed entries")
-	for _, how := range []string{"with one open cluster", "with fewer than Expect", "without a majority of the initial voters", "with different Expect"} {
-		if c.ends[how] < seeds/2500 {
-			t.Errorf("%d of %d runs ended %s", c.ends[how], seeds, how)
-		}
-	}
 }
 
 // stepOf names what a process is about to do.

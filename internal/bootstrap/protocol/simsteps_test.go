@@ -112,25 +112,18 @@ func (r stepRun) run(trace bool) (s *sim, met []string) {
 // Each kind of fault is injected at each step in turn. All processes join one open cluster, and no
 // other cluster ever opens.
 func TestOneFaultAtEachStep(t *testing.T) {
-	plans := []plan{
-		{n: 3, expect: 3, voters: 3, durable: true}, {n: 3, expect: 3, voters: 3}, {n: 3, expect: 2, voters: 3, durable: true}, {n: 3, expect: 2, voters: 3},
-		{n: 4, expect: 3, voters: 3}, {n: 5, expect: 4, voters: 5, durable: true}, {n: 5, expect: 3, voters: 3, noVote: 1, durable: true},
-		{n: 3, expect: 3, voters: 3, durable: true, memory: 1}, {n: 5, expect: 3, voters: 3, durable: true, memory: 3},
-	}
-	if raceDetector {
-		plans = plans[1:4]
-	}
+	oneFaultAtEachStep(t, 1, []plan{{n: 3, expect: 3, voters: 3}})
+}
+
+// oneFaultAtEachStep runs each plan with its own seed, from first on.
+func oneFaultAtEachStep(t *testing.T, first uint64, plans []plan) {
 	met := make([]map[string]int, len(plans)) // runs, by kind and step
 	t.Run("plans", func(t *testing.T) {
 		for i, p := range plans {
 			t.Run(fmt.Sprintf("%d of %d, %d voters, durable %v", p.expect, p.n, p.voters, p.durable), func(t *testing.T) {
 				t.Parallel()
 				met[i] = make(map[string]int)
-				for round := range max(1, *flagSeeds/5000) {
-					if faultAtEachStep(t, p, uint64(i+1+round*len(plans)), met[i]); t.Failed() {
-						return
-					}
-				}
+				faultAtEachStep(t, p, first+uint64(i), met[i])
 			})
 		}
 	})

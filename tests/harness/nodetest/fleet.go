@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/godistlock/distlock/internal/leader"
-	"github.com/godistlock/distlock/internal/state"
+	"github.com/godistlock/distlock/internal/node"
 )
 
 // Fleet is a list of nodes of one cluster.
@@ -15,12 +15,12 @@ type Fleet []*Node
 // nodes know that the cluster is open.
 func StartFleet(t *testing.T, count, voters int) Fleet {
 	t.Helper()
-	return StartFleetWith(t, count, func(_ int, c *state.Config) { c.Voters = voters })
+	return StartFleetWith(t, count, func(_ int, c *node.Config) { c.Voters = voters })
 }
 
 // StartFleetWith is like StartFleet, but calls change on the configuration of each node. By default
 // all nodes vote.
-func StartFleetWith(t *testing.T, count int, change func(i int, c *state.Config)) Fleet {
+func StartFleetWith(t *testing.T, count int, change func(i int, c *node.Config)) Fleet {
 	t.Helper()
 	var addrs []string
 	var all Fleet
@@ -36,18 +36,15 @@ func StartFleetWith(t *testing.T, count int, change func(i int, c *state.Config)
 		start()
 	}
 	for _, n := range all {
-		Await(t, n, "the cluster is open", n.Open)
+		Await(t, n, "the cluster is open", n.Self.Open)
 	}
 	return all
 }
 
-// ProveNames is a change for StartFleetWith. The nodes treat names as proven, as with certificates.
-func ProveNames(_ int, c *state.Config) { c.NamesProven = true }
-
 // Addrs returns the addresses of the nodes.
 func (f Fleet) Addrs() (out []string) {
 	for _, n := range f {
-		out = append(out, n.Local.Config.Addr)
+		out = append(out, n.Config.Addr)
 	}
 	return out
 }
@@ -59,7 +56,7 @@ func (f Fleet) Leader(t *testing.T) (*Node, *leader.Term) {
 	var l *leader.Term
 	Await(t, f[0], "a node leads", func() bool {
 		for _, n := range f {
-			if x := n.Local.Term.Load(); x != nil && x.IsReady() {
+			if x := n.Term(); x != nil && x.IsReady() {
 				lead, l = n, x
 			}
 		}

@@ -2,33 +2,31 @@ package nodetest
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/bootstrap"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/replica"
 	"github.com/godistlock/distlock/internal/replica/store"
-	"github.com/godistlock/distlock/internal/state"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/tests/harness/fakelog"
 )
 
-// Node is a running node with access to its parts.
+// Node is a running node with access to its log.
 type Node struct {
 	*node.Node
-	node.Parts
 
 	log atomic.Pointer[store.Store] // nil until Raft starts
 }
 
 // Config returns the configuration of a node on a new port. The node finds its peers at addrs,
 // which may be nil. The test fails if the node fails.
-func Config(t *testing.T, name string, addrs func() []string) state.Config {
+func Config(t *testing.T, name string, addrs func() []string) node.Config {
 	t.Helper()
 	network, bind := newHost(t)
 	l, p, err := network.Listen(bind)
@@ -36,21 +34,24 @@ func Config(t *testing.T, name string, addrs func() []string) state.Config {
 		t.Fatal(err)
 	}
 	addr := l.Addr().String()
-	return state.Config{
-		Name: name, Group: "g", Instance: wire.NewUUID(), Addr: addr, Listener: l, Packets: p, Dial: network.Dial,
-		Expect: 1, Voters: 1, MayVote: true, Loopback: true, SelfAddr: addr,
+	return node.Config{
+		Config: bootstrap.Config{
+			Name: name, Group: "g", Instance: wire.NewUUID(), Addr: addr, SelfAddr: addr, Loopback: true,
+			Expect: 1, Voters: 1, MayVote: true, Logger: slog.New(slog.DiscardHandler),
+		},
+		Listener: l, Packets: p, Dial: network.Dial,
 		Seeds: func(context.Context) ([]string, error) {
 			if addrs == nil {
 				return nil, nil
 			}
 			return slices.DeleteFunc(slices.Clone(addrs()), func(a string) bool { return a == addr }), nil
 		},
-		Logger: slog.New(slog.DiscardHandler), Failed: func(err error) { t.Errorf("%s failed: %v", name, err) },
+		Failed: func(err error) { t.Errorf("%s failed: %v", name, err) },
 	}
 }
 
 // Start starts a node and closes it when the test ends.
-func Start(t *testing.T, c state.Config) *Node {
+func Start(t *testing.T, c node.Config) *Node {
 	t.Helper()
 	n, wrap := &Node{}, c.Hooks.Store
 	c.Hooks.Store = func(s store.Store) store.Store {
@@ -65,7 +66,7 @@ func Start(t *testing.T, c state.Config) *Node {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { started.Close() })
-	n.Node, n.Parts = started, started.Parts()
+	n.Node = started
 	return n
 }
 
@@ -81,19 +82,6 @@ func StartAlone(t *testing.T, hooks replica.Hooks) (*Node, chan error) {
 // Log returns the store of n's Raft log. The node must run Raft.
 func (n *Node) Log() store.Store { return *n.log.Load() }
 
-// Names returns the bound names in n's state by server, or nil if n has no state.
-func (n *Node) Names() map[wire.UUID]string {
-	fsm := n.Local.FSM.Load()
-	if fsm == nil {
-		return nil
-	}
-	out := make(map[wire.UUID]string)
-	for _, b := range fsm.Bindings().All() {
-		out[b.Server] = b.Name
-	}
-	return out
-}
-
 // OpenSession connects n to the leader and creates a session that reports to sink.
 func (n *Node) OpenSession(t *testing.T, sink *fakelog.Sink) (submit func(ops ...wire.Op)) {
 	t.Helper()
@@ -102,7 +90,7 @@ func (n *Node) OpenSession(t *testing.T, sink *fakelog.Sink) (submit func(ops ..
 		t.Fatal(err)
 	}
 	t.Cleanup(k.Close)
-	r, err := k.Create(t.Context(), wire.CreateSession{Nonce: wire.NewUUID(), Name: n.Local.Config.Name, Server: n.Local.ServerID(), Instance: n.Local.Config.Instance})
+	r, err := k.Create(t.Context(), wire.CreateSession{Nonce: wire.NewUUID(), Name: n.Config.Name, Server: n.Self.ServerID(), Instance: n.Config.Instance})
 	if err != nil || r.Code != wire.CodeOK {
 		t.Fatalf("create: %+v, %v", r, err)
 	}
@@ -149,7 +137,7 @@ func AwaitTerm(t *testing.T, n *Node) *leader.Term {
 	defer deadline.Stop()
 	for {
 		changed := n.Changed()
-		if l := n.Local.Term.Load(); l != nil && l.IsReady() && n.Open() {
+		if l := n.Term(); l != nil && l.IsReady() && n.Self.Open() {
 			return l
 		}
 		select {
@@ -158,14 +146,4 @@ func AwaitTerm(t *testing.T, n *Node) *leader.Term {
 			t.Fatal("the node does not become the leader")
 		}
 	}
-}
-
-// AwaitNames waits until n's state binds exactly the nodes of f to their names.
-func AwaitNames(t *testing.T, n *Node, f Fleet) {
-	t.Helper()
-	want := make(map[wire.UUID]string)
-	for _, m := range f {
-		want[m.Server()] = m.Local.Config.Name
-	}
-	Await(t, n, "the bound names at "+n.Local.Config.Name+" are "+fmt.Sprint(want), func() bool { return fmt.Sprint(n.Names()) == fmt.Sprint(want) })
 }

@@ -1,0 +1,72 @@
+package bootstrap
+
+import (
+	"slices"
+	"sync"
+
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// MaxRecent bounds the UUIDs in an IDSet and in one message.
+const MaxRecent = 256
+
+// IDSet holds the last MaxRecent UUIDs that were added. It is safe for concurrent use.
+type IDSet struct {
+	mu  sync.Mutex  // guards ids
+	ids []wire.UUID // oldest first
+}
+
+// Has reports whether id is in the set.
+func (set *IDSet) Has(id wire.UUID) bool {
+	set.mu.Lock()
+	defer set.mu.Unlock()
+	return slices.Contains(set.ids, id)
+}
+
+// Add adds ids, and drops the oldest UUIDs if the set is full.
+func (set *IDSet) Add(ids ...wire.UUID) {
+	set.mu.Lock()
+	defer set.mu.Unlock()
+	for _, id := range ids {
+		if !slices.Contains(set.ids, id) {
+			set.ids = append(set.ids, id)
+		}
+	}
+	set.ids = slices.Clone(set.ids[max(0, len(set.ids)-MaxRecent):])
+}
+
+// Drop removes id.
+func (set *IDSet) Drop(id wire.UUID) {
+	set.mu.Lock()
+	defer set.mu.Unlock()
+	set.ids = slices.DeleteFunc(slices.Clone(set.ids), func(o wire.UUID) bool { return o == id })
+}
+
+// Latest returns the newest UUIDs, at most n, oldest first.
+func (set *IDSet) Latest(n int) []wire.UUID {
+	set.mu.Lock()
+	defer set.mu.Unlock()
+	return slices.Clone(set.ids[max(0, len(set.ids)-n):])
+}
+
+// Encode returns the set in the form that DecodeGoodbyes reads.
+func (set *IDSet) Encode() []byte {
+	set.mu.Lock()
+	defer set.mu.Unlock()
+	w := wire.NewWriter()
+	w.Array(len(set.ids))
+	for _, id := range set.ids {
+		w.UUID(id)
+	}
+	return w.Bytes()
+}
+
+// DecodeGoodbyes decodes the server IDs in a wire.CallGoodbye or its reply.
+func DecodeGoodbyes(body []byte) ([]wire.UUID, error) {
+	r := wire.NewReader(body)
+	var out []wire.UUID
+	for range r.Array(MaxRecent) {
+		out = append(out, r.UUID())
+	}
+	return out, r.End()
+}

@@ -1,8 +1,0 @@
-//go:build !race
-
-package protocol
-
-const (
-	defaultSeeds = 5000
-	raceDetector = false
-)

@@ -1,8 +1,0 @@
-//go:build race
-
-package protocol
-
-const (
-	defaultSeeds = 500 // the race detector is ten times slower
-	raceDetector = true
-)

@@ -1,0 +1,119 @@
+package bootstrap_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock/internal/bootstrap"
+	"github.com/godistlock/distlock/internal/bootstrap/protocol"
+	"github.com/godistlock/distlock/internal/gossip"
+	"github.com/godistlock/distlock/internal/node"
+	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/harness/nodetest"
+)
+
+// One process claims that the cluster has ended while there is no leader. A voter rejects the
+// claim.
+func TestOneProcessCannotEndACluster(t *testing.T) {
+	nodetest.Virtual(t, func(t *testing.T) {
+		f := nodetest.StartFleet(t, 3, 3)
+		leader, _ := f.Leader(t)
+		rest := f.Others(leader)
+		liar, other := rest[0], rest[1]
+		cluster := other.Self.ClusterID()
+		if err := leader.Close(); err != nil {
+			t.Fatal(err)
+		}
+		other.Self.SetLeaderLost(time.Now())  // as its session does
+		other.Mux().Mute(wire.KindRaft, true) // prevents an election
+		nodetest.Await(t, other, "no leader", other.Self.Leaderless)
+		_, err := liar.Peers.CallAddr(t.Context(), other.Config.Addr, other.Self.ServerID(), wire.CallClusterEnded, bootstrap.EncodeClusterEnded(protocol.ClusterEnded{Cluster: cluster}))
+		if err == nil || !strings.Contains(err.Error(), "2 of 3 voters answer") {
+			t.Errorf("the answer to a false claim: %v", err)
+		}
+		other.Mux().Mute(wire.KindRaft, false)
+		nodetest.Await(t, other, "a new leader", func() bool { return !other.Self.Leaderless() })
+		if other.Self.ClusterID() != cluster {
+			t.Error("the voter belongs to another cluster")
+		}
+	})
+}
+
+// A client rejects such a claim too, although it knows the voters only from gossip.
+func TestOneProcessCannotEndAClustersClient(t *testing.T) {
+	t.Parallel()
+	f := nodetest.StartFleetWith(t, 4, func(i int, c *node.Config) { c.Expect, c.Voters, c.MayVote = 3, 3, i != 3 })
+	client, liar := f[3], f[0]
+	nodetest.Await(t, client, "the client has joined", client.Self.Open)
+	nodetest.Await(t, client, "gossip names the voters", func() bool {
+		voters := 0
+		for _, m := range client.Gossip.Members() {
+			if m.Voter {
+				voters++
+			}
+		}
+		return voters == 3
+	})
+	client.Self.SetLeaderLost(time.Now()) // as a session does when it reconnects
+	for _, n := range f[:3] {
+		n.Mux().Mute(wire.KindRaft, true) // prevents an election
+	}
+	nodetest.Await(t, client, "no leader", client.Self.Leaderless)
+	ended := protocol.ClusterEnded{Cluster: client.Self.ClusterID()}
+	_, err := liar.Peers.CallAddr(t.Context(), client.Config.Addr, client.Self.ServerID(), wire.CallClusterEnded, bootstrap.EncodeClusterEnded(ended))
+	if err == nil || !strings.Contains(err.Error(), "voters answer") {
+		t.Errorf("the answer to a false claim: %v", err)
+	}
+}
+
+// Two of three durable voters have stopped, and a client still holds a lock. The third voter gives
+// up the cluster only if a member calls Reform. A process of another cluster cannot end it.
+func TestOnlyAMemberEndsADurableClusterInUse(t *testing.T) {
+	t.Parallel()
+	f := nodetest.StartFleetWith(t, 3, func(_ int, c *node.Config) { c.Dir = t.TempDir() })
+	n := f[0]
+	for _, other := range f[1:] {
+		if err := other.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	n.Self.SetLeaderLost(time.Now()) // as its session does
+	nodetest.Await(t, n, "no leader", n.Self.Leaderless)
+	cluster := n.Self.ClusterID()
+	n.Grace.NoteHello(wire.Hello{Group: n.Config.Group, Cluster: cluster, Name: "client", HeldFor: time.Minute}, "")
+	err := n.Driver.HandleClusterEnded(t.Context(), protocol.ClusterEnded{Cluster: cluster}, wire.Hello{Cluster: wire.NewUUID()})
+	if err == nil || n.Self.ClusterID() != cluster {
+		t.Fatalf("a process of another cluster has ended this one: %v", err)
+	}
+	if err := n.Driver.HandleClusterEnded(t.Context(), protocol.ClusterEnded{Cluster: cluster}, wire.Hello{Cluster: cluster}); err != nil {
+		t.Fatal(err)
+	}
+	if n.Self.ClusterID() == cluster {
+		t.Error("the cluster is not forgotten")
+	}
+}
+
+// The leader gets a false goodbye for a running voter. The voter stays in the Raft configuration
+// and does not count as dead.
+func TestGoodbyeForALivingVoter(t *testing.T) {
+	nodetest.Virtual(t, func(t *testing.T) {
+		f := nodetest.StartFleet(t, 3, 3)
+		leader, l := f.Leader(t)
+		nodetest.Await(t, leader, "a follower has caught up", func() bool {
+			return l.CaughtUp(f[0].Self.ServerID()) || l.CaughtUp(f[1].Self.ServerID())
+		})
+		victim := f.Others(leader)[0]
+		leader.Self.Goodbyes.Add(victim.Self.ServerID())
+		m, ok := gossip.LatestInstance(victim.Self.ServerID(), leader.Gossip.Members())
+		if got := leader.Prober.Probe(&m); !ok || got != bootstrap.Present {
+			t.Errorf("probe result for a voter that answers: %d", got)
+		}
+		const round = 250 * time.Millisecond // the interval at which the leader reconciles the members
+		for began := time.Now(); time.Since(began) < 4*round; time.Sleep(round / 4) {
+			if voters, _ := leader.Self.VoterSet(); !voters[victim.Self.ServerID()] {
+				t.Fatal("the leader has removed a running voter")
+			}
+		}
+	})
+}

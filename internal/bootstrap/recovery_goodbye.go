@@ -1,0 +1,81 @@
+package bootstrap
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+
+	"github.com/godistlock/distlock/internal/gossip"
+	"github.com/godistlock/distlock/internal/membership"
+	"github.com/godistlock/distlock/internal/peers"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// A process that leaves sends a goodbye: its server will never vote or lead again, and its locks
+// have ended. A goodbye proves that the server is gone, so other processes need not wait for it.
+// See recovery.go.
+
+const (
+	maxNotified = 64  // processes that SayGoodbye or AskWhetherEnded calls
+	maxAsked    = 256 // calls in one round, summed over the whole fleet
+	minAsked    = 2   // minimum number of calls of one process in a round
+)
+
+// SayGoodbye stops this process's Raft traffic permanently. Then it sends its own goodbye, and the
+// goodbyes that it has received, to the members that run Raft and to the configured addresses. It
+// does nothing with a DataDir, because only an in-memory server never comes back.
+func (pr *Prober) SayGoodbye() {
+	if pr.cfg.Dir != "" {
+		return
+	}
+	pr.host.Mux().Mute(wire.KindRaft, true)
+	pr.self.Goodbyes.Add(pr.self.ServerID())
+	// The goodbye is sent even if the context of Leave has ended.
+	ctx, cancel := context.WithTimeout(pr.ctx, membership.GoodbyeTimeout)
+	defer cancel()
+	body := pr.self.Goodbyes.Encode()
+	var to []gossip.Member
+	for _, m := range pr.peers.Gossip.Members() {
+		if gossip.IsLive(m) && m.Instance != pr.cfg.Instance && (m.Voter || m.Standby || m.Leader) {
+			to = append(to, m)
+		}
+	}
+	pr.peers.RefreshSeeds(ctx, membership.GoodbyeTimeout/2)
+	for _, addr := range pr.peers.FounderAddresses() {
+		if !slices.ContainsFunc(to, func(m gossip.Member) bool { return m.Addr == addr }) {
+			to = append(to, gossip.Member{Meta: gossip.Meta{Addr: addr}})
+		}
+	}
+	peers.ForEach(to[:min(len(to), maxNotified)], func(m gossip.Member) {
+		if _, err := pr.peers.CallAddr(ctx, m.Addr, wire.UUID{}, wire.CallGoodbye, body); err != nil {
+			pr.cfg.Logger.Debug("the goodbye was not delivered", "addr", m.Addr, "error", err)
+		}
+	})
+}
+
+// AskForGoodbyes asks some live processes which servers have said goodbye. This process may have
+// missed a goodbye while it was partitioned or paused.
+func (pr *Prober) AskForGoodbyes() {
+	live := slices.DeleteFunc(slices.Clone(pr.peers.Gossip.Members()), func(m gossip.Member) bool { return !gossip.IsLive(m) || m.Instance == pr.cfg.Instance })
+	ctx, cancel := context.WithTimeout(pr.ctx, ProbeTimeout)
+	defer cancel()
+	peers.ForEach(pr.sample(live), func(m gossip.Member) {
+		body, err := pr.peers.CallAddr(ctx, m.Addr, wire.UUID{}, wire.CallGoodbye, pr.self.Goodbyes.Encode())
+		if err != nil {
+			return
+		}
+		if servers, err := DecodeGoodbyes(body); err == nil {
+			pr.self.Goodbyes.Add(servers...)
+		}
+	})
+}
+
+// sample shuffles members and returns a few of them. The sample is smaller in a large fleet,
+// because all processes ask at once when they lose their leader.
+func (pr *Prober) sample(members []gossip.Member) []gossip.Member {
+	rand.Shuffle(len(members), func(i, j int) { members[i], members[j] = members[j], members[i] })
+	return members[:min(len(members), max(minAsked, maxAsked/pr.peers.Gossip.Size()))]
+}
+
+// SaidGoodbye reports whether this process has received the goodbye of server.
+func (s *Self) SaidGoodbye(server wire.UUID) bool { return s.Goodbyes.Has(server) }

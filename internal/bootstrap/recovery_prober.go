@@ -1,0 +1,54 @@
+package bootstrap
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/godistlock/distlock/internal/gossip"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// Prober finds out which voters are missing, and whether they are gone for good.
+type Prober struct {
+	env
+	self  *Self
+	grace *Grace
+
+	voters     atomic.Pointer[map[wire.UUID]gossip.Member] // see RememberVoters; nil at first
+	candidates atomic.Pointer[[]gossip.Member]             // see silentCandidates
+	unproven   atomic.Pointer[[]gossip.Member]             // members that the last Reform required
+	leaderLog  leaderLog                                   // used only by LogLeader
+
+	mu      sync.Mutex // guards the fields below
+	waiting string     // describes what the bootstrap waits for
+	// missedEarly holds the instances that were missing at the start of an outage, and when.
+	missedEarly map[wire.UUID]time.Time
+}
+
+// NewProber returns a Prober.
+func NewProber(self *Self, gr *Grace) *Prober {
+	return &Prober{env: self.env, self: self, grace: gr, missedEarly: make(map[wire.UUID]time.Time)}
+}
+
+// LeaderFound discards the result of the last attempt at recovery.
+func (pr *Prober) LeaderFound() {
+	pr.candidates.Store(nil)
+	pr.unproven.Store(nil)
+}
+
+// AddUnproven adds silent addresses to the members that an operator must name in Reform. Outage
+// then lists them, with the address in place of the name.
+func (pr *Prober) AddUnproven(addrs []string) {
+	var all []gossip.Member
+	if known := pr.unproven.Load(); known != nil {
+		all = slices.Clone(*known)
+	}
+	for _, addr := range addrs {
+		if !slices.ContainsFunc(all, func(m gossip.Member) bool { return m.Addr == addr }) {
+			all = append(all, gossip.Member{Meta: gossip.Meta{Name: addr, Addr: addr}})
+		}
+	}
+	pr.unproven.Store(&all)
+}

@@ -1,0 +1,38 @@
+package node
+
+import "github.com/godistlock/distlock/internal/gossip"
+
+// Announce publishes this process's current role by gossip.
+func (n *Node) Announce() { n.announcer.announce() }
+
+// Meta returns the description of this process that gossip publishes.
+func (n *Node) Meta() gossip.Meta {
+	cfg := &n.Config
+	m := gossip.Meta{
+		Instance: cfg.Instance, Name: cfg.Name, Addr: cfg.Addr, Started: n.started, SessionTTL: cfg.SessionTTL,
+		Expect: uint8(min(cfg.Expect, 255)), Voters: uint8(cfg.Voters), Format: cfg.Hooks.MaxFormat(),
+		MayVote: cfg.MayVote, Durable: cfg.Dir != "", Dashboard: true,
+		Leader: n.IsLeader(), Leaving: n.Membership.Leaving(), Exhausted: n.exhausted.Load(),
+	}
+	n.Self.Describe(&m)
+	return m
+}
+
+// announcer publishes this process's gossip.Meta from any goroutine. It reads and publishes under
+// one lock. Otherwise an older value could be published last, and stay until the next change.
+type announcer struct {
+	read    func() gossip.Meta
+	publish func(gossip.Meta)
+	lock    chan struct{} // a lock; unlike a mutex, a channel lets virtual time advance
+}
+
+func newAnnouncer(read func() gossip.Meta, publish func(gossip.Meta)) *announcer {
+	return &announcer{read: read, publish: publish, lock: make(chan struct{}, 1)}
+}
+
+// announce publishes a value that is at least as new as the call.
+func (a *announcer) announce() {
+	a.lock <- struct{}{}
+	defer func() { <-a.lock }()
+	a.publish(a.read())
+}

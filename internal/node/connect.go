@@ -1,0 +1,101 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/godistlock/distlock/internal/leader"
+	"github.com/godistlock/distlock/internal/peers"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// sessionLink is a wire.Link that records which session this process has attached.
+type sessionLink struct {
+	wire.Link
+	sink    wire.Sink
+	node    *Node
+	cluster wire.UUID // the leader's cluster
+}
+
+// errClusterLeft means that a link leads to a cluster that this process has left.
+var errClusterLeft = errors.New("this process has left the cluster of that leader")
+
+// Attach ends the session if this process has left the link's cluster, whose leader may still run.
+// In the next cluster the same number can be the session of another process.
+func (k *sessionLink) Attach(id uint64) error {
+	n := k.node
+	n.setSession(id, k.sink)
+	// Check after setSession: the bootstrap driver adds to EndedClusters before it ends the session.
+	if n.Self.EndedClusters.Has(k.cluster) || k.cluster != n.Self.ClusterID() {
+		n.EndSession()
+		return errClusterLeft
+	}
+	return k.Link.Attach(id)
+}
+
+// ConnectLeader finds the leader and opens a link for a session. It blocks until it succeeds or ctx
+// ends.
+func (n *Node) ConnectLeader(ctx context.Context, sink wire.Sink) (wire.Link, error) {
+	n.Self.SetLeaderLost(time.Now())
+	defer n.Grace.BeginWarning(ctx)()
+	for round := 0; ; round++ {
+		was, cluster := n.Peers.LeaderState(), n.Self.ClusterID()
+		if k := n.tryLink(ctx, was, sink); k != nil {
+			n.Self.SetLeaderLost(time.Time{})
+			n.Peers.NoteConnected()
+			return &sessionLink{Link: k, sink: sink, node: n, cluster: cluster}, nil
+		}
+		if err := n.Peers.WaitRetry(ctx, was, peers.RetryPause(round)); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// tryLink connects to the leader. It returns nil if this process may not have a session yet, if its
+// own leadership term has just begun or ended, or if ctx ends.
+func (n *Node) tryLink(ctx context.Context, now peers.LeaderState, sink wire.Sink) wire.Link {
+	if !now.Ready {
+		return nil
+	}
+	if term := n.term.Load(); now.Leads && term != nil {
+		if n.checkSeenFence(ctx, term, n.Peers.Fences.Latest(), n.Config.Name) == nil {
+			if k, ok := leader.NewLocalLink(term, sink, n.Peers.Fences.Add); ok {
+				return k
+			}
+		}
+		return nil
+	}
+	return n.Peers.Connect(ctx, sink, n.mayJoin)
+}
+
+// mayJoin reports whether this process may use the leader's cluster. If not, it stops the node.
+func (n *Node) mayJoin(reply wire.LeaderReply) bool {
+	err := n.Self.CheckDurability(reply.Cluster, reply.Durable, n.Peers.EverConnected())
+	if err != nil {
+		n.Fail(err)
+	}
+	return err == nil
+}
+
+// attachedSession is a session of this process, and where to report its end.
+type attachedSession struct {
+	id   uint64
+	sink wire.Sink
+}
+
+// setSession records this process's session, and the sink that EndSession notifies.
+func (n *Node) setSession(id uint64, sink wire.Sink) {
+	n.session.Store(&attachedSession{id: id, sink: sink})
+}
+
+// HasSession reports whether this process has had a session in its current cluster.
+func (n *Node) HasSession() bool { return n.session.Load() != nil }
+
+// EndSession ends this process's session, as if the leader had reported it as unknown. The Done
+// channel of every lock is closed when EndSession returns.
+func (n *Node) EndSession() {
+	if s := n.session.Swap(nil); s != nil {
+		s.sink.Renewed(s.id, 0, 0)
+	}
+}

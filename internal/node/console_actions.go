@@ -1,0 +1,121 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/dashboard/diagnose"
+	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/raftfsm"
+)
+
+// Force revokes the grant of key with this fence, and logs that. It returns once the revocation is
+// committed, after at most 900 ms. The key stays held until the holder confirms or its session
+// ends. The error matches diagnose.ErrFree if key has no holder, diagnose.ErrConflict if key has
+// only other holders, and diagnose.ErrPending if the outcome is unknown.
+func (s *Console) Force(ctx context.Context, revoke func(context.Context, string, uint64) error, operator, key string, fence uint64) error {
+	if key == "" || len(key) > wire.MaxKey {
+		return diagnose.ErrFree
+	}
+	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
+	defer cancel()
+	grants, err := s.node.Holders(ctx, key)
+	if err != nil {
+		return err
+	}
+	holder := ""
+	if i := slices.IndexFunc(grants, func(g raftfsm.GrantInfo) bool { return g.Fence == fence }); i >= 0 {
+		holder = grants[i].Member
+	}
+	switch err := revoke(ctx, key, fence); {
+	case err == nil:
+		s.node.Config.Logger.Warn("lock forced", "operator", operator, "key", key, "member", holder, "fence", fence)
+		return nil
+	case errors.Is(err, base.ErrHeld):
+		return fmt.Errorf("%w: another grant holds %s now", diagnose.ErrConflict, diagnose.KeyText(key))
+	case errors.Is(err, base.ErrNotHeld):
+		return diagnose.ErrFree
+	case errors.Is(err, base.ErrLimit):
+		return err
+	default:
+		s.node.Config.Logger.Warn("lock forced: the outcome is unknown", "operator", operator, "key", key, "member", holder, "fence", fence)
+		return fmt.Errorf("%w: %w", diagnose.ErrPending, err)
+	}
+}
+
+// shownFor is how long ConfirmGone relies on the last overview. The page polls more often.
+const shownFor = 3 * time.Second
+
+// ConfirmGone reforms the cluster if gone has exactly the names of the finding "gone", and logs
+// that. Otherwise the error matches diagnose.ErrConflict. After 900 ms, or when ctx ends, the error
+// matches diagnose.ErrPending and the reform continues.
+func (s *Console) ConfirmGone(ctx context.Context, operator string, gone []string) error {
+	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
+	defer cancel()
+	// A recent list is enough: Reform probes all members again, and fails if the list is wrong.
+	gone = slices.Compact(slices.Sorted(slices.Values(gone)))
+	o := s.shown.Load()
+	if o == nil || time.Since(o.At) > shownFor || !slices.Equal(gone, o.Gone) {
+		fresh := s.Overview(ctx)
+		o = &fresh
+	}
+	switch {
+	case len(o.Gone) == 0:
+		return fmt.Errorf("%w: no voters are listed as gone; the list appears %s after the loss of the majority, but not on an isolated client or standby",
+			diagnose.ErrConflict, diagnose.Age(diagnose.GoneAfter))
+	case !slices.Equal(gone, o.Gone):
+		return fmt.Errorf("%w: confirm exactly these names: %s", diagnose.ErrConflict, strings.Join(o.Gone, ", "))
+	case s.reforming.Swap(true):
+		return fmt.Errorf("%w: an earlier reform continues", diagnose.ErrPending)
+	}
+	result := make(chan error, 1)
+	started := s.node.Go(func() { // ends with the timeouts of the calls
+		err := s.reformFor(operator, gone)
+		s.reforming.Store(false)
+		result <- err
+	})
+	if !started {
+		return base.ErrClosed
+	}
+	select {
+	case err := <-result:
+		return err
+	case <-ctx.Done():
+		return fmt.Errorf("%w: the reform continues", diagnose.ErrPending)
+	}
+}
+
+// reformFor calls Reform and logs the result, because the operator may no longer wait for it.
+func (s *Console) reformFor(operator string, gone []string) error {
+	if err := s.Reform(s.node.ctx, gone); err != nil {
+		s.node.Config.Logger.Warn("reform failed", "operator", operator, "missing", strings.Join(gone, ", "), "error", err)
+		return reformError{err}
+	}
+	s.node.Config.Logger.Warn("cluster reformed", "operator", operator, "missing", strings.Join(gone, ", "))
+	return nil
+}
+
+// reformError matches diagnose.ErrConflict without its text: a failed reform may have reached some
+// members.
+type reformError struct{ error }
+
+func (reformError) Is(target error) bool { return target == diagnose.ErrConflict }
+
+// Reform calls bootstrap.Driver.Reform and records the event.
+func (s *Console) Reform(ctx context.Context, gone []string) error {
+	err := s.node.Driver.Reform(ctx, gone)
+	if err == nil {
+		s.noteReform(s.node.Config.Name)
+	}
+	return err
+}
+
+// noteReform records that the process called by has reformed the cluster.
+func (s *Console) noteReform(by string) {
+	s.record.add(diagnose.Note{At: time.Now(), Level: diagnose.Warn, Text: "cluster reformed from " + by + "; all locks ended", Member: by})
+}

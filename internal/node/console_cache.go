@@ -1,0 +1,37 @@
+package node
+
+import (
+	"context"
+	"time"
+)
+
+// A cache keeps one value for a time, and lets one caller at a time compute the next value.
+type cache[T any] struct {
+	keep time.Duration
+
+	turn  chan struct{} // guards the fields below; a mutex would stop virtual time
+	value T
+	until time.Time
+}
+
+func newCache[T any](keep time.Duration) *cache[T] {
+	return &cache[T]{keep: keep, turn: make(chan struct{}, 1)}
+}
+
+// get returns the cached value, or else the result of compute. It does not keep an error.
+func (c *cache[T]) get(ctx context.Context, compute func() (T, error)) (none T, _ error) {
+	select {
+	case c.turn <- struct{}{}:
+		defer func() { <-c.turn }()
+	case <-ctx.Done():
+		return none, ctx.Err()
+	}
+	if !time.Now().Before(c.until) {
+		value, err := compute()
+		if err != nil {
+			return none, err
+		}
+		c.value, c.until = value, time.Now().Add(c.keep)
+	}
+	return c.value, nil
+}

@@ -1,0 +1,36 @@
+package node
+
+import (
+	"encoding/json"
+	"fmt"
+
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// maxValues bounds the JSON values in an answer, and so the memory that decoding takes.
+const maxValues = 50_000
+
+// decode decodes a peer's answer. Answers are JSON, so versions can differ in their fields.
+func decode[T any](body []byte) (v T, err error) {
+	if n := countValues(body); n > maxValues {
+		return v, fmt.Errorf("%w: an answer with %d values, at most %d", wire.ErrMalformed, n, maxValues)
+	}
+	err = json.Unmarshal(body, &v)
+	return v, err
+}
+
+// countValues returns an upper bound on the elements and fields in a JSON text.
+func countValues(text []byte) (n int) {
+	quoted := false
+	for i := 0; i < len(text); i++ {
+		switch c := text[i]; {
+		case c == '\\':
+			i++
+		case c == '"':
+			quoted = !quoted
+		case !quoted && (c == ',' || c == '[' || c == '{'):
+			n++
+		}
+	}
+	return n
+}

@@ -1,0 +1,248 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/godistlock/distlock/internal/bootstrap"
+	"github.com/godistlock/distlock/internal/dashboard/diagnose"
+	"github.com/godistlock/distlock/internal/gossip"
+	"github.com/godistlock/distlock/internal/gossip/filter"
+	"github.com/godistlock/distlock/internal/leader"
+	"github.com/godistlock/distlock/internal/membership"
+	"github.com/godistlock/distlock/internal/membership/planner"
+	"github.com/godistlock/distlock/internal/peers"
+	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/raftfsm"
+)
+
+const (
+	maxWaitingKeys = 50
+	maxLook        = 200_000 // waiters that one view visits
+	maxClients     = 100
+
+	disksFor    = 5 * time.Second // each question about a disk costs a connection
+	diskTimeout = 200 * time.Millisecond
+)
+
+// leaderFacts builds the facts of the leader, which has just passed a barrier. A follower is behind
+// if it lacks entries up to the index committed.
+func (s *Console) leaderFacts(ctx context.Context, term *leader.Term, committed uint64) diagnose.Facts {
+	state := term.View()
+	v := diagnose.Facts{Durable: state.Durable(), Grace: state.InGracePeriod(), WantedVoters: state.Voters(), Usage: term.Usage(state)}
+	v.At, v.Proven = time.Now(), true
+	v.Leader = diagnose.Leader{Name: s.node.Config.Name, Since: term.Began, Term: term.Number}
+	_, expiry := term.Replica.FSM.SessionTTL()
+	v.SessionTTL = expiry.Seconds()
+	if end := term.GraceEnd.Load(); end != nil {
+		v.GraceEnd = *end
+	}
+	addLocks(&v, state)
+	s.record.addTo(&v)
+	s.addOutsiders(&v)
+	members := s.node.Membership.Members()
+	followers := s.addServers(&v, term, committed, members)
+	addMembers(&v, members)
+	if disks, err := s.disks.get(ctx, func() ([]diagnose.Disk, error) { return s.askDisks(ctx, followers), ctx.Err() }); err == nil {
+		v.Disks = append(v.Disks, disks...)
+	}
+	return v
+}
+
+// addServers adds the voters and standbys, according to their answers to the leader. It returns the
+// followers that answer.
+func (s *Console) addServers(v *diagnose.Facts, term *leader.Term, committed uint64, members []membership.Member) (followers []gossip.Member) {
+	roles, _ := term.Replica.Roles()
+	v.Members = append(v.Members, diagnose.Member{Name: v.Leader.Name, Addr: s.node.Config.Addr, Role: diagnose.Voter, State: diagnose.Alive})
+	all, answering := 1, 1
+	for _, m := range s.node.Prober.LatestInstances(slices.Collect(maps.Keys(roles))) {
+		m.Voter, m.Standby = roles[m.Server] == planner.Voter, roles[m.Server] == planner.Nonvoter
+		if m.Voter {
+			all++
+		}
+		_, matched := term.Replica.LastContact(m.Server, term.Number)
+		row := diagnose.Member{Name: m.Name, Addr: m.Addr, Role: roleOf(m), State: diagnose.Alive}
+		if matched > 0 {
+			row.Behind = committed - min(committed, matched)
+		}
+		silent := term.SilentFor(m.Server, v.At)
+		restarted := slices.ContainsFunc(members, func(o membership.Member) bool { return bootstrap.Succeeds(o.Member, m) })
+		if silent <= leader.HeardWithin && !restarted {
+			if !term.Answers(m.Server, v.At) { // the term is too young to call the server failed
+				row.State = string(gossip.Suspect)
+				v.Members = append(v.Members, row)
+				continue
+			}
+			followers, v.Members = append(followers, m), append(v.Members, row)
+			if m.Voter {
+				answering++
+			} else {
+				v.Standbys = append(v.Standbys, m.Name)
+			}
+			continue
+		}
+		row.State, row.Since = diagnose.Failed, v.At.Add(-silent)
+		if !gossip.IsLive(m) && !m.Since.IsZero() && m.Since.Before(row.Since) { // before this term
+			row.Since = m.Since
+		}
+		if !restarted { // otherwise the new instance has the row of this name
+			v.Members = append(v.Members, row)
+		}
+		if m.Voter {
+			v.Missing = append(v.Missing, diagnose.Missing{
+				Name: m.Name, Addr: m.Addr, Since: row.Since, ReplacedAt: v.At.Add(membership.LostAfter - silent),
+				Restarted: restarted, DiskHangs: m.DiskHangs && gossip.IsLive(m), Left: m.State == gossip.Left,
+			})
+		}
+	}
+	v.Voters = votersOf(all, answering)
+	return followers
+}
+
+func votersOf(all, answering int) diagnose.Voters {
+	return diagnose.Voters{All: all, Answering: answering, Needed: all/2 + 1}
+}
+
+// askDisks returns the slowest recent log write of this process and of the followers.
+func (s *Console) askDisks(ctx context.Context, followers []gossip.Member) []diagnose.Disk {
+	ctx, cancel := context.WithTimeout(ctx, diskTimeout)
+	defer cancel()
+	var mu sync.Mutex // guards disks
+	disks := []diagnose.Disk{{Member: s.node.Config.Name, Slowest: s.node.Self.LogWrites.Slowest()}}
+	peers.ForEach(followers, func(m gossip.Member) {
+		reply, err := s.node.Peers.CallAddr(ctx, m.Addr, m.Server, wire.CallLogWrite, nil)
+		if err != nil { // other findings report a follower that is silent
+			return
+		}
+		if slowest, err := decode[time.Duration](reply); err == nil {
+			mu.Lock()
+			defer mu.Unlock()
+			disks = append(disks, diagnose.Disk{Member: m.Name, Slowest: slowest})
+		}
+	})
+	slices.SortFunc(disks, func(a, b diagnose.Disk) int { return cmp.Compare(a.Member, b.Member) })
+	return disks
+}
+
+// localFacts builds the facts of a process to which no leader answers.
+func (s *Console) localFacts(outage bootstrap.Outage) diagnose.Facts {
+	v := diagnose.Facts{
+		LeaderLost: s.leaderLost(), LocksEnd: s.node.Self.LeaseEnd(), Durable: outage.Durable,
+		Missing: outage.Missing, Advice: outage.Advice, Alone: outage.Alone,
+	}
+	v.At, v.Voters = time.Now(), votersOf(outage.Voters, outage.Answering)
+	if rep := s.node.Self.Replica(); rep != nil {
+		addLocks(&v, rep.FSM.View())
+		s.record.addTo(&v)
+		v.Stale, v.LastGrants = cmp.Or(v.LeaderLost, v.At), nil // stale data shows no stuck key
+	} else {
+		last := s.proven
+		v.Stale, v.Now, v.History, v.Waiting, v.Events = last.At, last.Now, last.History, last.Waiting, last.Events
+	}
+	for _, m := range outage.Missing { // gossip takes seconds to detect a death
+		if !m.Restarted && !m.Candidate {
+			v.Members = append(v.Members, diagnose.Member{Name: m.Name, Addr: m.Addr, Role: diagnose.Voter, State: diagnose.Failed, Since: m.Since})
+		}
+	}
+	addMembers(&v, s.node.Membership.Members())
+	return v
+}
+
+// addLocks adds the totals and the waiting keys.
+func addLocks(v *diagnose.Facts, state *raftfsm.View) {
+	n := state.Counters()
+	v.Now = diagnose.Totals{Keys: n.Keys, Holders: n.Holders, Waiters: n.Waiters, Sessions: n.Sessions}
+	var keys []raftfsm.Summary
+	keys, v.WaitingPartial = state.Contended(maxWaitingKeys, maxLook)
+	for _, k := range keys {
+		key := keyOf(k, false)
+		key.Queue = nil
+		v.Waiting, v.LastGrants = append(v.Waiting, key), append(v.LastGrants, time.UnixMicro(k.BlockedSince))
+	}
+	if len(keys) > 0 {
+		k := slices.MaxFunc(keys, func(a, b raftfsm.Summary) int { return a.AllWaiters - b.AllWaiters })
+		v.Usage = append(v.Usage, diagnose.Usage{
+			Used: k.AllWaiters, Limit: raftfsm.MaxWaiters, What: "places in the queue of " + diagnose.KeyText(k.Key), Name: "MaxWaiters",
+		})
+	}
+}
+
+// addMembers adds the members that have no row yet, and the problems that gossip reports.
+func addMembers(v *diagnose.Facts, members []membership.Member) {
+	members = onePerName(members)
+	var newest uint64
+	for _, m := range members {
+		if gossip.IsLive(m.Member) {
+			newest = max(newest, m.Format)
+		}
+	}
+	servers := v.Members
+	var troubled, alive []diagnose.Member // clients
+	for _, m := range members {
+		if gossip.IsLive(m.Member) {
+			addLiveMember(v, m.Member, newest)
+		}
+		row := diagnose.Member{Name: m.Name, Addr: m.Addr, Role: roleOf(m.Member), State: string(m.State), Since: m.Since}
+		switch {
+		case slices.ContainsFunc(servers, func(o diagnose.Member) bool { return o.Name == m.Name }), m.State == gossip.Left:
+		case row.Role != diagnose.Client:
+			v.Members = append(v.Members, row)
+		case m.State != gossip.Alive:
+			troubled = append(troubled, row)
+		default:
+			if v.Clients.Alive++; len(alive) < maxClients {
+				alive = append(alive, row)
+			}
+		}
+	}
+	// Voters sort before standbys.
+	slices.SortStableFunc(v.Members, func(a, b diagnose.Member) int { return cmp.Compare(b.Role, a.Role) })
+	v.Clients.All = v.Clients.Alive + len(troubled)
+	v.Usage = append(v.Usage, diagnose.Usage{Used: len(v.Members) + v.Clients.Alive, Limit: filter.MaxMembers, What: "places for members", Name: "MaxMembers"})
+	clients := slices.Concat(troubled, alive)
+	v.Members = append(v.Members, clients[:min(len(clients), maxClients)]...)
+}
+
+func addLiveMember(v *diagnose.Facts, m gossip.Member, newestFormat uint64) {
+	if m.Format < newestFormat {
+		v.Old = append(v.Old, m.Name)
+	}
+	if m.DiskHangs {
+		v.Disks = append(v.Disks, diagnose.Disk{Member: m.Name, Hangs: true})
+	}
+	if m.MayVote && !m.Voter && !m.Leaving && m.Durable == v.Durable {
+		v.Candidate = cmp.Or(v.Candidate, m.Name)
+	}
+}
+
+// onePerName drops the earlier instance of a voter that has restarted. Without a leader,
+// membership.Manager.Members lists that instance after the current one.
+func onePerName(members []membership.Member) []membership.Member {
+	return slices.CompactFunc(members, func(a, b membership.Member) bool { return a.Name == b.Name })
+}
+
+// addOutsiders adds the other clusters and the rejected peers that this process has seen.
+func (s *Console) addOutsiders(v *diagnose.Facts) {
+	for _, m := range s.node.Gossip.Conflicts() {
+		v.Conflicts = append(v.Conflicts, m.Name)
+	}
+	slices.Sort(v.Conflicts)
+	v.Conflicts = slices.Compact(v.Conflicts)
+	if rejected := s.node.RejectedPeers(); len(rejected) > 0 {
+		v.Rejected = cmp.Or(v.Rejected, rejected[0].Describe())
+	}
+}
+
+func roleOf(m gossip.Member) string {
+	switch {
+	case m.Voter:
+		return diagnose.Voter
+	case m.Standby:
+		return diagnose.Standby
+	}
+	return diagnose.Client
+}

@@ -1,0 +1,144 @@
+package node
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/godistlock/distlock/internal/dashboard/diagnose"
+	"github.com/godistlock/distlock/internal/leader"
+	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/raftfsm"
+)
+
+const (
+	// pageBytes ends a page of keys. With one more key and JSON's escapes, the page fits into a frame.
+	pageBytes = 384 << 10
+	rowBytes  = 100 // about the size of a key, holder or waiter without its texts
+	maxNext   = 3
+
+	// maxPages bounds the pages that a process fetches at once, and those that a leader builds at
+	// once. Without it, a flood of requests would leave no CPU time for Raft.
+	maxPages = 2
+)
+
+// slots is a semaphore.
+type slots chan struct{}
+
+// acquire blocks until a slot is free or ctx ends.
+func (s slots) acquire(ctx context.Context) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	select {
+	case s <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("too many requests for keys: %w", ctx.Err())
+	}
+}
+
+func (s slots) release() { <-s }
+
+var modes = map[wire.Mode]string{wire.Exclusive: "exclusive", wire.Shared: "shared", wire.Units: "limit"}
+
+// Keys returns one page of the keys in use. The read is linearizable. Keys fails if no leader
+// answers within 900 ms, or if ctx ends.
+func (s *Console) Keys(ctx context.Context, q diagnose.KeyQuery) (diagnose.KeyPage, error) {
+	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
+	defer cancel()
+	if err := s.fetching.acquire(ctx); err != nil {
+		return diagnose.KeyPage{}, err
+	}
+	defer s.fetching.release()
+	return ask[diagnose.KeyPage](ctx, s, wire.CallKeys, encodeQuery(q))
+}
+
+// maxQueryText is one byte more than the longest key. Further bytes change no comparison.
+const maxQueryText = wire.MaxKey + 1
+
+func encodeQuery(q diagnose.KeyQuery) []byte {
+	w := wire.NewWriter()
+	w.String(q.Prefix[:min(len(q.Prefix), maxQueryText)])
+	w.String(q.After[:min(len(q.After), maxQueryText)])
+	w.Int(int64(q.Limit))
+	w.Bool(q.Values)
+	return w.Bytes()
+}
+
+func decodeQuery(body []byte) (diagnose.KeyQuery, error) {
+	r := wire.NewReader(body)
+	q := diagnose.KeyQuery{Prefix: r.String(maxQueryText), After: r.String(maxQueryText), Limit: int(r.Int()), Values: r.Bool()}
+	if q.Limit < 1 || q.Limit > diagnose.MaxKeys {
+		q.Limit = diagnose.MaxKeys
+	}
+	return q, r.End()
+}
+
+func (s *Console) answerKeys(ctx context.Context, term *leader.Term, body []byte) ([]byte, error) {
+	q, err := decodeQuery(body)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.building.acquire(ctx); err != nil {
+		return nil, err
+	}
+	defer s.building.release()
+	if err := term.Barrier(ctx); err != nil {
+		return nil, err
+	}
+	return json.Marshal(pageOf(term.View(), q))
+}
+
+func pageOf(state *raftfsm.View, q diagnose.KeyQuery) diagnose.KeyPage {
+	page := diagnose.KeyPage{At: time.Now(), Keys: []diagnose.Key{}}
+	size, last := 0, ""
+	state.EachSummary(q.Prefix, q.After, diagnose.MaxListed, func(k raftfsm.Summary) bool {
+		if len(page.Keys) == q.Limit || size >= pageBytes {
+			page.Next, page.NextBase64 = diagnose.Readable(last)
+			return false
+		}
+		key := keyOf(k, q.Values)
+		key.MarkStuck(page.At.Sub(time.UnixMicro(k.BlockedSince)))
+		page.Keys, size, last = append(page.Keys, key), size+sizeOf(key), k.Key
+		return true
+	})
+	return page
+}
+
+func sizeOf(k diagnose.Key) int {
+	size := rowBytes + len(k.Key) + len(k.KeyBase64)
+	for _, h := range k.Holders {
+		size += rowBytes + len(h.Member) + len(h.Where) + len(h.Value) + len(h.ValueBase64)
+	}
+	for _, w := range k.Queue {
+		size += rowBytes + len(w.Member)
+	}
+	return size
+}
+
+func keyOf(k raftfsm.Summary, values bool) diagnose.Key {
+	key := diagnose.Key{
+		Mode: modes[k.Mode], Limit: int(k.Limit), Waiters: k.AllWaiters, GaveUp: k.GaveUp, MoreHolders: k.MoreHolders,
+		Next: []string{}, Holders: []diagnose.Holder{},
+	}
+	key.Key, key.KeyBase64 = diagnose.Readable(k.Key)
+	for _, g := range k.Holders {
+		h := diagnose.Holder{
+			Member: g.Member, Since: time.UnixMicro(g.Since), Fence: g.Fence, Where: g.Where, Weight: int(g.Weight),
+			Detached: g.Detached, Revoked: g.Revoked,
+		}
+		if values {
+			h.Value, h.ValueBase64 = diagnose.Readable(string(g.Value))
+		}
+		key.Holders = append(key.Holders, h)
+	}
+	for i, w := range k.Waiters {
+		key.Queue = append(key.Queue, diagnose.Waiter{Member: w.Member, Since: time.UnixMicro(w.Since)})
+		if i < maxNext {
+			key.Next = append(key.Next, w.Member)
+		}
+	}
+	return key
+}

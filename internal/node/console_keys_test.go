@@ -1,0 +1,31 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/godistlock/distlock/internal/dashboard/diagnose"
+)
+
+// The Console has no node and no term, so a request that got a slot would panic.
+func TestRequestsForKeysWaitForASlot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, began := newConsole(nil), time.Now()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		for range maxPages {
+			if err := errors.Join(s.fetching.acquire(ctx), s.building.acquire(ctx)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if _, err := s.Keys(ctx, diagnose.KeyQuery{}); !errors.Is(err, context.DeadlineExceeded) || time.Since(began) != actionTimeout {
+			t.Errorf("Keys: %v after %v", err, time.Since(began))
+		}
+		if _, err := s.answerKeys(ctx, nil, encodeQuery(diagnose.KeyQuery{})); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("answerKeys: %v", err)
+		}
+	})
+}

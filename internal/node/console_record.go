@@ -1,0 +1,145 @@
+package node
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/godistlock/distlock/internal/dashboard/diagnose"
+	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/raftfsm"
+)
+
+const (
+	step       = 5 * time.Second
+	maxSamples = 180
+	maxEvents  = 256
+	maxExpired = 16
+)
+
+// A ring keeps the latest items. It takes no memory until it is used.
+type ring[T any] struct {
+	items  []T
+	oldest int
+}
+
+func (r *ring[T]) add(item T, limit int) {
+	if len(r.items) < limit {
+		r.items = append(r.items, item)
+		return
+	}
+	r.items[r.oldest], r.oldest = item, (r.oldest+1)%limit
+}
+
+// list returns a copy of the items, the oldest first.
+func (r *ring[T]) list() []T { return slices.Concat(r.items[r.oldest:], r.items[:r.oldest]) }
+
+// A sample describes one step of the graphs.
+type sample struct{ grants, waiters, gaveUp uint32 }
+
+// record holds the graphs and the events of this process.
+type record struct {
+	mu          sync.Mutex // guards the fields below
+	samples     ring[sample]
+	events      ring[diagnose.Note]
+	expired     ring[diagnose.Note] // for the finding "lost", which other events must not displace
+	opened      time.Time           // when the cluster opened
+	voters      int
+	votersSince time.Time
+
+	cluster wire.UUID // with index, the last entry that was recorded
+	index   uint64
+}
+
+func (r *record) add(events ...diagnose.Note) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, e := range events {
+		r.events.add(e, maxEvents)
+	}
+}
+
+func (r *record) addSamples(s sample, steps int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for range min(steps, maxSamples) {
+		r.samples.add(s, maxSamples)
+	}
+}
+
+func (r *record) setVoters(n int, now time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if n != r.voters {
+		r.voters, r.votersSince = n, now
+	}
+}
+
+func (r *record) openedSince(t time.Time) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return !r.opened.Before(t)
+}
+
+// addTo copies the record to v.
+func (r *record) addTo(v *diagnose.Facts) {
+	r.mu.Lock()
+	samples := r.samples.list()
+	v.Events, v.Expired, v.VotersSince = r.events.list(), r.expired.list(), cmp.Or(r.votersSince, v.At)
+	r.mu.Unlock()
+	slices.SortStableFunc(v.Events, func(a, b diagnose.Note) int { return a.At.Compare(b.At) })
+	slices.Reverse(v.Events)
+	h := &v.History
+	for _, s := range samples {
+		h.Grants, h.Waiters, h.GaveUp = append(h.Grants, s.grants), append(h.Waiters, s.waiters), append(h.GaveUp, s.gaveUp)
+	}
+}
+
+// noteResult records the events of an applied entry. It does not block.
+func (s *Console) noteResult(res *raftfsm.Result) {
+	s.record.addResult(s.node.Self.RaftClusterID(), res)
+}
+
+func (r *record) addResult(cluster wire.UUID, res *raftfsm.Result) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if cluster == r.cluster && res.Index <= r.index { // a restarted replica applies its log again
+		return
+	}
+	r.cluster, r.index = cluster, res.Index
+	at := time.UnixMicro(res.Wall)
+	if res.Opened {
+		r.opened = at
+		r.events.add(diagnose.Note{At: at, Level: diagnose.Info, Text: "cluster opened"}, maxEvents)
+	}
+	for _, n := range res.Notices {
+		e := diagnose.Note{At: at, Level: diagnose.Warn, Text: noticeText(n), Member: n.Member}
+		switch n.Kind {
+		case raftfsm.SessionClosed:
+			if n.Locks == 0 { // gossip reports that the process has left
+				continue
+			}
+			e.Level = diagnose.Info
+		case raftfsm.SessionExpired, raftfsm.SessionDead:
+			r.expired.add(e, maxExpired)
+		}
+		r.events.add(e, maxEvents)
+	}
+}
+
+var sessionEnds = map[raftfsm.NoticeKind]string{
+	raftfsm.SessionClosed: "closed", raftfsm.SessionExpired: "expired", raftfsm.SessionDead: "expired at its restart",
+}
+
+func noticeText(n raftfsm.Notice) string {
+	if n.Kind == raftfsm.LockForced {
+		return fmt.Sprintf("lock %s forced; holder was %s (requested on %s)", diagnose.KeyText(n.Key), cmp.Or(n.Member, "detached"), n.By)
+	}
+	locks := diagnose.Count(n.Locks, "lock", "locks")
+	if n.Locks == raftfsm.MaxCounted {
+		locks = "at least " + locks
+	}
+	return fmt.Sprintf("session of %s %s; %s released", n.Member, sessionEnds[n.Kind], locks)
+}

@@ -1,0 +1,33 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/godistlock/distlock/internal/bootstrap"
+	"github.com/godistlock/distlock/internal/replica/store"
+)
+
+func TestStoreErrorsGetAdvice(t *testing.T) {
+	disk := &Node{Config: Config{Config: bootstrap.Config{Dir: "/data/m"}}}
+	for _, c := range []struct {
+		n    *Node
+		err  error
+		want string
+	}{
+		{disk, fmt.Errorf("%w: input/output error", store.ErrPoisoned), `check the disk under "/data/m"`},
+		{&Node{}, fmt.Errorf("%w: out of memory", store.ErrPoisoned), "start it again"},
+		{disk, fmt.Errorf("%w: %w: apply: panic", store.ErrPoisoned, store.ErrStateMachine), "report"},
+	} {
+		got := c.n.advise(c.err)
+		if !errors.Is(got, c.err) || !strings.Contains(got.Error(), c.want) {
+			t.Errorf("%q; want it to say %q", got, c.want)
+		}
+	}
+	said := fmt.Errorf("raft did not start: the log is corrupt: move the directory away")
+	if got := disk.advise(said); got != said {
+		t.Errorf("got %q; want an error with advice to stay unchanged", got)
+	}
+}

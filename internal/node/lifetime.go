@@ -1,0 +1,96 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/godistlock/distlock/internal/replica/store"
+	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/raftfsm"
+)
+
+// stopTimeout bounds the wait in stop, because a hanging disk can block a goroutine.
+const stopTimeout = 5 * time.Second
+
+// Go runs f on a goroutine that Close waits for. Once Close has begun, it only returns false.
+func (n *Node) Go(f func()) bool {
+	n.lifeMu.Lock()
+	defer n.lifeMu.Unlock()
+	if n.stopping {
+		return false
+	}
+	n.wg.Go(f)
+	return true
+}
+
+// stop ends the node's context and waits for the goroutines of Go. It gives up if a disk hangs.
+func (n *Node) stop() error {
+	n.lifeMu.Lock()
+	n.stopping = true
+	n.lifeMu.Unlock()
+	n.cancel()
+	gone := make(chan struct{})
+	go func() { // ends with the goroutines of Go
+		n.wg.Wait()
+		close(gone)
+	}()
+	t := time.NewTimer(stopTimeout)
+	defer t.Stop()
+	select {
+	case <-gone:
+		return nil
+	case <-t.C:
+		return fmt.Errorf("this member has not stopped within %s: the disk under %q hangs", stopTimeout, n.Config.Dir)
+	}
+}
+
+// Done returns a channel that is closed when the node begins to stop.
+func (n *Node) Done() <-chan struct{} { return n.ctx.Done() }
+
+// Notify wakes all goroutines that wait on Changed.
+func (n *Node) Notify() {
+	n.lifeMu.Lock()
+	defer n.lifeMu.Unlock()
+	close(n.changed)
+	n.changed = make(chan struct{})
+}
+
+// Changed returns a channel that is closed at the next change of leader, role or cluster state.
+func (n *Node) Changed() <-chan struct{} {
+	n.lifeMu.Lock()
+	defer n.lifeMu.Unlock()
+	return n.changed
+}
+
+// Fail stops this member's Raft traffic and then calls Config.Failed. Only the first call counts.
+func (n *Node) Fail(err error) {
+	n.failOnce.Do(func() {
+		err = n.advise(err)
+		n.failure.Store(&err)
+		n.mux.Mute(wire.KindRaft, true)
+		n.Config.Logger.Error("cluster member stopped", "error", err)
+		go n.Config.Failed(err) // the owner of the node waits for this goroutine
+	})
+}
+
+// Failure returns the error of the first call of Fail, or nil.
+func (n *Node) Failure() error {
+	if err := n.failure.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// advise adds advice for the user to errors that have none.
+func (n *Node) advise(err error) error {
+	switch {
+	case errors.Is(err, raftfsm.ErrVersion), !errors.Is(err, store.ErrPoisoned):
+		return err
+	case errors.Is(err, store.ErrStateMachine):
+		return fmt.Errorf("%w; start this process again, and please report this as a bug of distlock", err)
+	case n.Config.Dir == "":
+		return fmt.Errorf("%w; check this process's memory, then start it again: it joins as a newcomer", err)
+	}
+	return fmt.Errorf("%w; check the disk under %q (health, space, permissions), then start this process again", err, n.Config.Dir)
+}

@@ -1,0 +1,41 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/godistlock/distlock/internal/leader"
+	"github.com/godistlock/distlock/internal/replica/store"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// checkSeenFence stops this member and returns an error if the state of term lacks a grant with the
+// fence seen. name is the process that reports the fence; for a relayed connection it is the relay.
+func (n *Node) checkSeenFence(ctx context.Context, term *leader.Term, seen wire.SeenFence, name string) error {
+	if lost, err := term.HasLostFence(ctx, seen); !lost {
+		return err
+	}
+	err := fmt.Errorf("the log of this cluster lacks grants: process %q reports fence %d, which is not in the log; "+
+		"probably a voter's DataDir was restored from an older copy (a backup or a VM snapshot), or a disk lost data that it had confirmed; "+
+		"stop all processes, move the DataDirs of all processes away and start the processes again; never restore or copy a DataDir", name, seen.Fence)
+	term.RevokeSessions()
+	err = n.markUnusable(err)
+	n.Fail(err)
+	term.EndAsync()
+	return err
+}
+
+// markUnusable keeps the DataDir from being used again. Several processes can report lost fences at
+// the same time: the first writes the reason.
+func (n *Node) markUnusable(reason error) error {
+	n.unusableOnce.Do(func() {
+		if n.Config.Dir == "" {
+			return
+		}
+		if err := store.MarkUnusable(n.Config.Dir, reason.Error()); err != nil {
+			reason = errors.Join(reason, err)
+		}
+	})
+	return reason
+}
