@@ -1,6 +1,3 @@
-// Package clock is the only source of time for deadlines. The deadline of a lock must count the
-// time during which the machine was suspended. On Linux and macOS, Go's monotonic clock does not
-// count that time.
 package base
 
 import "time"
@@ -17,3 +14,46 @@ type monotonic struct{ start time.Time }
 func MonotonicClock() Clock { return monotonic{time.Now()} }
 
 func (m monotonic) Now() time.Duration { return time.Since(m.start) }
+
+// maxAge is how long an Estimate builds on one reading of its source.
+const maxAge = time.Millisecond
+
+// Estimate reads a Clock with few system calls. Use it to check whether a deadline has passed, and
+// never to set one. It is not safe for concurrent use.
+//
+// It adds the time on Go's clocks to a recent reading. A suspension moves the wall clock, and so
+// forces a new reading. If the wall clock is set back by just the length of the suspension, the
+// monotonic clock forces the reading within maxAge.
+type Estimate struct {
+	source Clock
+	cheap  func() (wall, mono time.Duration) // nil if source needs no system call
+
+	wall, mono time.Duration // read just before reading
+	reading    time.Duration
+}
+
+// NewEstimate returns an Estimate of source. It is exact unless source needs a system call.
+func NewEstimate(source Clock) *Estimate {
+	e := &Estimate{source: source}
+	if _, ok := source.(interface{ systemCall() }); ok {
+		start := time.Now().Add(-maxAge) // the first call reads source
+		e.cheap = func() (wall, mono time.Duration) {
+			now := time.Now()
+			return time.Duration(now.UnixNano()), now.Sub(start)
+		}
+	}
+	return e
+}
+
+// UpperBound returns a time that is not behind the source, and less than maxAge ahead of it.
+func (e *Estimate) UpperBound() time.Duration {
+	if e.cheap == nil {
+		return e.source.Now()
+	}
+	wall, mono := e.cheap()
+	if age := max(wall-e.wall, mono-e.mono); wall >= e.wall && age < maxAge {
+		return e.reading + age
+	}
+	e.wall, e.mono, e.reading = wall, mono, e.source.Now()
+	return e.reading
+}

@@ -1,9 +1,8 @@
-// Package lockerr defines the sentinel errors of the public API, so that internal packages can
-// return them. Package distlock exports and documents them under the same names.
 package base
 
 import "errors"
 
+// The sentinel errors of the public API. Package distlock documents them.
 var (
 	ErrHeld        = errors.New("held by another")
 	ErrUnlocked    = errors.New("unlocked")

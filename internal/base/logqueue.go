@@ -1,11 +1,3 @@
-// Package logging connects the library and its dependencies to the user's slog.Handler.
-//
-// LogQueue calls the handler on a separate goroutine. The handler is user code: it may block on a full
-// pipe or a broken network, or call back into the library. With LogQueue, it is safe to log while
-// holding locks, and the main loops of Raft and memberlist never wait for the handler.
-//
-// NewHCLog, NewRaftLog and MemberlistLog adapt a slog.Logger to the logger types of dependencies. NewRaftLog also
-// decides which of Raft's messages users see. Repeats limits the rate of recurring messages.
 package base
 
 import (
@@ -15,9 +7,9 @@ import (
 	"time"
 )
 
-// MaxQueuedLogs is how many records are queued while the handler is busy. Further records are dropped,
-// and a later record reports their number.
-const MaxQueuedLogs = 1024
+// maxQueuedLogs is how many records are queued while the handler is busy. Further records are
+// dropped, and a later record reports their number.
+const maxQueuedLogs = 1024
 
 // LogQueue queues records for a handler. It preserves their order and their timestamps.
 type LogQueue struct {
@@ -26,18 +18,18 @@ type LogQueue struct {
 	done    chan struct{} // closed when run has returned
 
 	mu      sync.Mutex // guards the fields below; the handler is never called under it
-	queue   []entry
+	queue   []queuedRecord
 	dropped int // dropped records that are not reported yet
 	closed  bool
 }
 
-// entry is a record with its handler, which may have been derived by WithAttrs or WithGroup.
-type entry struct {
+// queuedRecord is a record with its handler, which may have been derived by WithAttrs or WithGroup.
+type queuedRecord struct {
 	to     slog.Handler
 	record slog.Record
 }
 
-// NewLogQueue returns an LogQueue for h. The caller must call Close.
+// NewLogQueue returns a LogQueue for h. The caller must call Close.
 func NewLogQueue(h slog.Handler) *LogQueue {
 	l := &LogQueue{handler: h, wake: make(chan struct{}, 1), done: make(chan struct{})}
 	go l.run() // ends after Close, once the current call of the handler returns
@@ -46,7 +38,7 @@ func NewLogQueue(h slog.Handler) *LogQueue {
 
 // Logger returns a logger that queues its records. It does not wait for the handler's Handle
 // method, but calls Enabled directly.
-func (l *LogQueue) Logger() *slog.Logger { return slog.New(handler{l, l.handler}) }
+func (l *LogQueue) Logger() *slog.Logger { return slog.New(queueHandler{l, l.handler}) }
 
 // Close waits until all queued records are handled. After timeout it drops the rest and returns,
 // possibly while one call of the handler is still running. Records logged after Close are dropped.
@@ -72,10 +64,10 @@ func (l *LogQueue) enqueue(to slog.Handler, r slog.Record) {
 	defer l.mu.Unlock()
 	switch {
 	case l.closed:
-	case len(l.queue) >= MaxQueuedLogs:
+	case len(l.queue) >= maxQueuedLogs:
 		l.dropped++
 	default:
-		l.queue = append(l.queue, entry{to, r})
+		l.queue = append(l.queue, queuedRecord{to, r})
 		Wake(l.wake)
 	}
 }
@@ -99,12 +91,12 @@ func (l *LogQueue) run() {
 
 // next removes and returns the oldest record. If the queue is empty, it returns a record that
 // reports the dropped ones. ok is false if there are none of these either.
-func (l *LogQueue) next() (s entry, ok, closed bool) {
+func (l *LogQueue) next() (s queuedRecord, ok, closed bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.queue) > 0 {
 		s = l.queue[0]
-		l.queue[0] = entry{}
+		l.queue[0] = queuedRecord{}
 		if l.queue = l.queue[1:]; len(l.queue) == 0 {
 			l.queue = nil
 		}
@@ -114,28 +106,28 @@ func (l *LogQueue) next() (s entry, ok, closed bool) {
 		l.dropped = 0
 		r := slog.NewRecord(time.Now(), slog.LevelWarn, "lines of this log are missing: the log handler was too slow", 0)
 		r.AddAttrs(slog.Int("missing", n))
-		return entry{l.handler, r}, true, l.closed
+		return queuedRecord{l.handler, r}, true, l.closed
 	}
-	return entry{}, false, l.closed
+	return queuedRecord{}, false, l.closed
 }
 
-// handler queues records in log for the handler to.
-type handler struct {
+// queueHandler queues records in log for the handler to.
+type queueHandler struct {
 	log *LogQueue
 	to  slog.Handler
 }
 
-var _ slog.Handler = handler{}
+var _ slog.Handler = queueHandler{}
 
-func (h handler) Enabled(ctx context.Context, level slog.Level) bool { return h.to.Enabled(ctx, level) }
+func (h queueHandler) Enabled(ctx context.Context, level slog.Level) bool { return h.to.Enabled(ctx, level) }
 
-func (h handler) Handle(_ context.Context, r slog.Record) error {
+func (h queueHandler) Handle(_ context.Context, r slog.Record) error {
 	h.log.enqueue(h.to, r.Clone())
 	return nil
 }
 
-func (h handler) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return handler{h.log, h.to.WithAttrs(attrs)}
+func (h queueHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return queueHandler{h.log, h.to.WithAttrs(attrs)}
 }
 
-func (h handler) WithGroup(name string) slog.Handler { return handler{h.log, h.to.WithGroup(name)} }
+func (h queueHandler) WithGroup(name string) slog.Handler { return queueHandler{h.log, h.to.WithGroup(name)} }

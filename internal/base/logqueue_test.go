@@ -56,7 +56,7 @@ func TestLoggingDoesNotWaitForTheHandler(t *testing.T) {
 		l := NewLogQueue(plain(g))
 		log := l.Logger()
 		const more = 7
-		for i := range 1 + MaxQueuedLogs { // the first is in the handler, which blocks
+		for i := range 1 + maxQueuedLogs { // the first is in the handler, which blocks
 			log.Info("said", "i", i)
 			synctest.Wait()
 		}
@@ -68,23 +68,23 @@ func TestLoggingDoesNotWaitForTheHandler(t *testing.T) {
 		log.With("a", 1).WithGroup("g").Info("after", "b", 2)
 		l.Close(time.Second)
 		got := g.lines()
-		if len(got) != MaxQueuedLogs+3 {
+		if len(got) != maxQueuedLogs+3 {
 			t.Fatalf("%d lines", len(got))
 		}
-		for i := range 1 + MaxQueuedLogs {
+		for i := range 1 + maxQueuedLogs {
 			if want := fmt.Sprintf("level=INFO msg=said i=%d", i); got[i] != want {
 				t.Fatalf("line %d is %q, want %q", i, got[i], want)
 			}
 		}
-		if last := got[1+MaxQueuedLogs]; !strings.Contains(last, "level=WARN") || !strings.HasSuffix(last, fmt.Sprintf(" missing=%d", more)) {
+		if last := got[1+maxQueuedLogs]; !strings.Contains(last, "level=WARN") || !strings.HasSuffix(last, fmt.Sprintf(" missing=%d", more)) {
 			t.Errorf("of what was dropped it says %q", last)
 		}
-		if last := got[2+MaxQueuedLogs]; last != "level=INFO msg=after a=1 g.b=2" {
+		if last := got[2+maxQueuedLogs]; last != "level=INFO msg=after a=1 g.b=2" {
 			t.Errorf("with attributes and a group: %q", last)
 		}
 		log.Info("later")
 		synctest.Wait()
-		if n := len(g.lines()); n != MaxQueuedLogs+3 {
+		if n := len(g.lines()); n != maxQueuedLogs+3 {
 			t.Error("what came after Close was said")
 		}
 	})

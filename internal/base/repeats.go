@@ -1,6 +1,10 @@
 package base
 
-import "time"
+import (
+	"maps"
+	"sync"
+	"time"
+)
 
 const (
 	firstRepeat = 30 * time.Second
@@ -27,5 +31,37 @@ func (r *Repeats) Due(now time.Time) bool {
 		r.wait = min(2*r.wait, lastRepeat)
 	}
 	r.last = now
+	return true
+}
+
+const (
+	keyedRepeat   = time.Minute
+	maxRepeatKeys = 64
+)
+
+// KeyedRepeats is Repeats for many conditions, each with a key. The pause is always one minute. At
+// most 64 keys are logged in a minute, because a key may contain an address, and an outsider can
+// have many. So keep such keys apart from those of important messages. The zero value is ready for
+// use, and safe for concurrent use.
+type KeyedRepeats struct {
+	mu   sync.Mutex // guards last
+	last map[string]time.Time
+}
+
+// Due reports whether the message with key is to be logged now.
+func (r *KeyedRepeats) Due(now time.Time, key string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if at, ok := r.last[key]; ok && now.Sub(at) < keyedRepeat {
+		return false
+	}
+	maps.DeleteFunc(r.last, func(_ string, at time.Time) bool { return now.Sub(at) >= keyedRepeat })
+	if len(r.last) >= maxRepeatKeys {
+		return false
+	}
+	if r.last == nil {
+		r.last = map[string]time.Time{}
+	}
+	r.last[key] = now
 	return true
 }

@@ -1,4 +1,3 @@
-// Package wake tells a goroutine that it has work, without blocking the caller.
 package base
 
 // Wake sends a token on ch, unless the send would block. On a nil channel Wake does nothing.

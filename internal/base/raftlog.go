@@ -1,0 +1,91 @@
+package base
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"runtime"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+)
+
+// NewRaftLog returns the logger for Raft. Raft warns of ordinary events, such as elections, so its
+// messages become debug messages. An error becomes a warning, at most once a minute, with two
+// exceptions. Ordinary errors stay at debug level, because this library reports missing servers
+// itself. So do errors that contain the text of known, because they were logged before. If l is
+// nil, nothing is logged.
+func NewRaftLog(l *slog.Logger, known error) hclog.Logger {
+	if l == nil {
+		return hclog.NewNullLogger()
+	}
+	// The level turns off only hclog's own output. A sink receives all messages, unformatted.
+	intercept := hclog.NewInterceptLogger(&hclog.LoggerOptions{Level: hclog.Off, Output: io.Discard})
+	intercept.RegisterSink(&raftSink{to: l.Handler(), known: known})
+	return intercept
+}
+
+// raftSink passes Raft's messages to a handler.
+type raftSink struct {
+	to      slog.Handler
+	known   error
+	repeats KeyedRepeats // by message; Raft's messages are constants
+}
+
+// Accept implements hclog.SinkAdapter. It formats nothing at a disabled level.
+func (s *raftSink) Accept(_ string, level hclog.Level, msg string, args ...any) {
+	ctx := context.Background()
+	mayWarn := level == hclog.Error && s.to.Enabled(ctx, slog.LevelWarn)
+	debug := s.to.Enabled(ctx, slog.LevelDebug)
+	if !mayWarn && !debug {
+		return
+	}
+	var pc [1]uintptr
+	runtime.Callers(4, pc[:]) // skips Callers, Accept and two methods of the interceptor
+	r := slog.NewRecord(time.Now(), slog.LevelDebug, msg, pc[0])
+	attrs := raftAttrs(args)
+	if mayWarn && s.isNews(msg, attrs) && s.repeats.Due(r.Time, msg) {
+		r.Level, r.Message = slog.LevelWarn, "raft: "+msg
+	} else if !debug {
+		return
+	}
+	r.AddAttrs(attrs...)
+	_ = s.to.Handle(ctx, r) // a logging error cannot be reported
+}
+
+// isNews reports whether an error is neither known nor ordinary. An ordinary error is about a call
+// from or to another server, or about a log entry that a snapshot has replaced: the follower then
+// gets the snapshot.
+func (s *raftSink) isNews(msg string, attrs []slog.Attr) bool {
+	if msg == "failed to decode incoming command" || msg == "failed to flush response" {
+		return false // the connection broke
+	}
+	return !slices.ContainsFunc(attrs, func(a slog.Attr) bool {
+		return a.Key == "peer" || a.Key == "target" || a.Key == "error" && a.Value.String() == "log not found" ||
+			s.known != nil && strings.Contains(a.Value.String(), s.known.Error())
+	})
+}
+
+// raftAttrs pairs hclog's alternating keys and values. It formats errors and Stringers at once,
+// because the handler runs later, when Raft may have changed them.
+func raftAttrs(args []any) (attrs []slog.Attr) {
+	for pair := range slices.Chunk(args, 2) {
+		key, value := hclog.MissingKey, pair[len(pair)-1]
+		if len(pair) == 2 {
+			key = fmt.Sprint(pair[0])
+		}
+		switch v := value.(type) {
+		case hclog.Format: // hclog.Fmt puts the format first
+			value = fmt.Sprintf(fmt.Sprint(v[0]), v[1:]...)
+		case error:
+			value = v.Error()
+		case fmt.Stringer:
+			value = v.String()
+		}
+		attrs = append(attrs, slog.Any(key, value))
+	}
+	return attrs
+}
