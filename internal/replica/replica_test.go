@@ -13,7 +13,7 @@ import (
 
 // TestRaftConfig checks the Raft settings that this package relies on.
 func TestRaftConfig(t *testing.T) {
-	conf := raftConfig(Config{Server: wire.UUID{1}, Logger: base.NewHCLog(nil)})
+	conf := raftConfig(Config{Server: wire.UUID{1}, Logger: base.NewRaftLog(nil, nil)})
 	if err := raft.ValidateConfig(conf); err != nil {
 		t.Fatal(err)
 	}
@@ -42,7 +42,7 @@ func TestRaftConfig(t *testing.T) {
 	if d := 2 * (conf.HeartbeatTimeout*2 + conf.ElectionTimeout*2); d > 3*time.Second {
 		t.Errorf("two elections may take %s", d)
 	}
-	tr := transportConfig(Config{Logger: base.NewHCLog(nil)}, nil)
+	tr := transportConfig(Config{Logger: base.NewRaftLog(nil, nil)}, nil)
 	if tr.MaxRPCsInFlight != 1 {
 		t.Errorf("%d requests in flight: pipelined replication can leave a follower behind", tr.MaxRPCsInFlight)
 	}
