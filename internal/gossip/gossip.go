@@ -66,6 +66,11 @@ type Config struct {
 	// once.
 	Overloaded func() bool
 
+	// Rejected receives the sender of each packet or stream that was dropped through the sender's
+	// fault. reason is secret, group or noise, and text describes the problem. Rejected is called
+	// concurrently and must not block. It may be nil.
+	Rejected func(addr, reason, text string)
+
 	Logger *slog.Logger // nil: nothing is logged
 }
 
@@ -198,9 +203,6 @@ func (g *Gossip) Members() []Member { return g.members.list() }
 // Conflicts returns the processes of another open cluster of this group that were seen in the last
 // minutes. Two open clusters never merge.
 func (g *Gossip) Conflicts() []Member { return g.members.conflicting() }
-
-// RejectedPeers lists the machines whose gossip was dropped in the last minutes, by address.
-func (g *Gossip) RejectedPeers() []RejectedPeer { return g.tr.rejected.list() }
 
 // Changed returns a channel that receives a value when Members may have changed.
 func (g *Gossip) Changed() <-chan struct{} { return g.changed }

@@ -333,7 +333,7 @@ func (g *Gossip) lookUpSeeds() {
 	if err != nil && (ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded)) {
 		g.slowLookups = !g.slowLookups
 	}
-	if err != nil && g.ctx.Err() == nil && g.members.logLimit.due("seeds") {
+	if err != nil && g.ctx.Err() == nil && g.members.repeats.Due(time.Now(), "seeds") {
 		g.log.Warn("some names in Peers cannot be resolved", "error", err)
 	}
 	var old []string

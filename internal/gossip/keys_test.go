@@ -85,18 +85,16 @@ func TestVirtualPeersWithOtherSecretsAreRejected(t *testing.T) {
 				}
 				for i := range 2 {
 					w.after(0, fmt.Sprintf("p%d alive", i), i)
-					all := w.procs[i].RejectedPeers()
-					if len(all) != 1 || !strings.HasPrefix(all[0].Addr, w.ip(1-i)) || all[0].Reason != c.why[i].String() || all[0].Last.Sub(all[0].Since) < 15*time.Second {
-						t.Errorf("p%d has rejected %v; want one at %s that %s", i, all, w.ip(1-i), c.why[i])
+					all := w.procs[i].rejections()
+					packet := rejectedInput{w.ip(1-i) + ":7950", "secret", "its gossip " + c.why[i].String()}
+					stream := rejectedInput{w.ip(1 - i), packet.reason, packet.text}
+					if !slices.Contains(all, packet) || !slices.Contains(all, stream) ||
+						slices.ContainsFunc(all, func(x rejectedInput) bool { return x != packet && x != stream }) {
+						t.Errorf("p%d has rejected %v; want only %v and %v", i, all, packet, stream)
 					}
 					if said := logs[i].String(); strings.Count(said, c.why[i].String()) != 1 || strings.Count(said, "\n") > 2 {
 						t.Errorf("p%d says\n%s\nwant one line about that peer", i, said)
 					}
-				}
-				w.close(1)
-				time.Sleep(rejectedFor + time.Second)
-				if all := w.procs[0].RejectedPeers(); len(all) > 0 {
-					t.Errorf("rejected peers have not expired: %v", all)
 				}
 			})
 		})
@@ -144,42 +142,16 @@ func inBubble() string {
 func TestRejectedPeersDoNotFloodTheLog(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
-		s := rejectedPeers{log: slog.New(slog.NewTextHandler(&log, nil))}
-		const minutes = 10
-		for range minutes {
-			for i := range 5000 {
-				s.note(packetWord, &net.UDPAddr{IP: net.IPv4(10, 0, byte(i>>8), byte(i)), Port: i}, filter.Malformed)
+		tr := &transport{log: slog.New(slog.NewTextHandler(&log, nil))}
+		for minute := range 3 {
+			log.Reset()
+			for i := range 1000 {
+				tr.reject("packet", &net.UDPAddr{IP: net.IPv4(10, 0, byte(i>>8), byte(i)), Port: i}, &filter.Rejection{Reason: filter.Malformed})
 			}
-			time.Sleep(rejectedLogInterval)
-		}
-		if n := strings.Count(log.String(), "\n"); n > 100*minutes {
-			t.Errorf("%d lines in %d minutes", n, minutes)
-		}
-	})
-}
-
-func TestRejectedPeersAreBounded(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		var log bytes.Buffer
-		s := rejectedPeers{log: slog.New(slog.NewTextHandler(&log, nil))}
-		for range 3 {
-			for i := range 2 * maxRejected {
-				s.note(packetWord, &net.UDPAddr{IP: net.IPv4(10, 0, byte(i>>8), byte(i)), Port: i}, filter.Malformed)
+			if n := strings.Count(log.String(), "\n"); n != 64 {
+				t.Errorf("%d lines in minute %d, want 64", n, minute)
 			}
-		}
-		if n := strings.Count(log.String(), "\n"); len(s.list()) != maxRejected || n != maxRejected {
-			t.Errorf("%d noted and %d lines, want %d of both", len(s.list()), n, maxRejected)
-		}
-		time.Sleep(rejectedFor + time.Second)
-		s.note(streamWord, &net.TCPAddr{IP: net.IPv4(10, 1, 0, 1), Port: 40000}, filter.OtherGroup)
-		if all := s.list(); len(all) != 1 || all[0].Addr != "10.1.0.1" {
-			t.Errorf("later: %v", all)
-		}
-		time.Sleep(rejectedLogInterval)
-		log.Reset()
-		s.note(streamWord, &net.TCPAddr{IP: net.IPv4(10, 1, 0, 1), Port: 40001}, filter.OtherGroup)
-		if strings.Count(log.String(), "\n") != 1 {
-			t.Error("nothing is logged a minute later")
+			time.Sleep(time.Minute)
 		}
 	})
 }

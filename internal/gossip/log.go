@@ -2,11 +2,15 @@ package gossip
 
 import (
 	"bytes"
+	"errors"
+	"fmt"
 	"log/slog"
+	"net"
 	"sync"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/gossip/filter"
 )
 
 // logWriter receives memberlist's log lines ("[LEVEL] text") and logs them at debug level. A peer
@@ -51,22 +55,24 @@ func (w *logWriter) udpDue() bool {
 	return w.failures >= udpFailures && w.udp.Due(now)
 }
 
-// everyMinute limits each kind of log line to one per minute.
-type everyMinute struct {
-	mu   sync.Mutex
-	last map[string]time.Time // bounded by the number of kinds, which are constants
-}
-
-func (e *everyMinute) due(kind string) bool {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	now := time.Now()
-	if t, ok := e.last[kind]; ok && now.Sub(t) < time.Minute {
-		return false
+// reject reports and logs input that the filter has rejected. what is "packet" or "stream".
+func (t *transport) reject(what string, from net.Addr, err error) {
+	var rejection *filter.Rejection
+	if !errors.As(err, &rejection) {
+		return
 	}
-	if e.last == nil {
-		e.last = map[string]time.Time{}
+	addr, why := fmt.Sprint(from), rejection.Reason
+	host, _, err := net.SplitHostPort(addr)
+	if err != nil {
+		host = addr
 	}
-	e.last[kind] = now
-	return true
+	if what == "stream" { // the port of a dialer says nothing
+		addr = host
+	}
+	if t.rejected != nil {
+		t.rejected(addr, why.Word(), "its gossip "+why.String())
+	}
+	if t.repeats.Due(time.Now(), host+" "+why.Word()) {
+		t.log.Warn(fmt.Sprintf("peer rejected: a gossip %s from %s %s", what, addr, why), "addr", addr)
+	}
 }

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/gossip/filter"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/hashicorp/memberlist"
@@ -56,9 +57,9 @@ var (
 // table holds the known state of the other processes. memberlist calls it with memberlist's lock
 // held, so table never calls memberlist.
 type table struct {
-	log      *slog.Logger
-	logLimit everyMinute
-	stored   wire.UUID // Config.Stored
+	log     *slog.Logger
+	repeats base.KeyedRepeats
+	stored  wire.UUID // Config.Stored
 
 	mu            sync.Mutex // guards the fields below
 	self          Meta
@@ -186,7 +187,7 @@ func (t *table) foreign(n *memberlist.Node) bool {
 func (t *table) admit(n *memberlist.Node) error {
 	m, err := parseNode(n)
 	if err != nil {
-		if t.logLimit.due("malformed") {
+		if t.repeats.Due(time.Now(), "malformed") {
 			t.log.Warn("peer rejected: its gossip cannot be read", "addr", n.Address(), "error", err)
 		}
 		return err
@@ -196,7 +197,7 @@ func (t *table) admit(n *memberlist.Node) error {
 	case errors.Is(err, errForeign):
 		t.warn(self, m)
 	case errors.Is(err, errFull):
-		if t.logLimit.due("full") {
+		if t.repeats.Due(time.Now(), "full") {
 			t.log.Warn("peer rejected: the cluster has too many members", "member", m.Name, "addr", m.Addr)
 		}
 	}
@@ -428,7 +429,7 @@ func (t *table) warn(self, m Meta) {
 	t.mu.Lock()
 	lasts := t.otherCluster == m.Cluster && time.Since(t.conflictSince) >= conflictLogDelay
 	t.mu.Unlock()
-	if lasts && t.logLimit.due("conflict") {
+	if lasts && t.repeats.Due(time.Now(), "conflict") {
 		t.log.Error("two clusters of one group: a lock can have two holders; stop all processes of one cluster, move their DataDirs away, and start them again",
 			"member", m.Name, "addr", m.Addr)
 	}

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/gossip/filter"
 	"github.com/hashicorp/memberlist"
 )
@@ -28,7 +29,8 @@ var errClosed = errors.New("gossip is closed")
 // transport connects memberlist to the socket and the streams from Config. After Shutdown, every
 // method returns at once.
 type transport struct {
-	overloaded func() bool // Config.Overloaded; may be nil
+	overloaded func() bool                     // Config.Overloaded; may be nil
+	rejected   func(addr, reason, text string) // Config.Rejected; may be nil
 
 	packets   net.PacketConn
 	dial      func(ctx context.Context, addr string) (net.Conn, error)
@@ -38,15 +40,15 @@ type transport struct {
 	members   *table
 	log       *slog.Logger
 
-	ctx      context.Context // ends with shutdown
-	cancel   context.CancelFunc
-	in       chan *memberlist.Packet // unbuffered; never closed, or memberlist would read nil
-	out      chan outPacket
-	streams  chan net.Conn
-	pings    pings
-	rejected rejectedPeers
-	wg       sync.WaitGroup // counts read, write and acceptLoop
-	once     sync.Once
+	ctx     context.Context // ends with shutdown
+	cancel  context.CancelFunc
+	in      chan *memberlist.Packet // unbuffered; never closed, or memberlist would read nil
+	out     chan outPacket
+	streams chan net.Conn
+	pings   pings
+	repeats base.KeyedRepeats // for rejected input, by host and reason
+	wg      sync.WaitGroup    // counts read, write and acceptLoop
+	once    sync.Once
 
 	mu       sync.Mutex // guards conns, accepted and closed
 	conns    map[*stream]struct{}
@@ -65,7 +67,7 @@ func newTransport(cfg Config, f *filter.Filter, advertise netip.AddrPort, member
 	t := &transport{
 		overloaded: cfg.Overloaded,
 		packets:    cfg.Packets, dial: cfg.Dial, accept: cfg.Accept, advertise: advertise, members: members, log: log,
-		filter: f, rejected: rejectedPeers{log: log},
+		filter: f, rejected: cfg.Rejected,
 		in:      make(chan *memberlist.Packet),
 		out:     make(chan outPacket, packetsWaiting),
 		streams: make(chan net.Conn),
@@ -145,10 +147,7 @@ func (t *transport) read() {
 		}
 		b, err := t.filter.CheckPacket(buf[:n], plain)
 		if err != nil {
-			var rejection *filter.Rejection
-			if errors.As(err, &rejection) {
-				t.rejected.note(packetWord, from, rejection.Reason)
-			}
+			t.reject("packet", from, err)
 			continue
 		}
 		p := &memberlist.Packet{Buf: append([]byte(nil), b...), From: from, Timestamp: time.Now()}
@@ -306,10 +305,7 @@ func (s *stream) receive() error {
 	}
 	s.unread = nil
 	s.message.Drop()
-	var rejection *filter.Rejection
-	if errors.As(err, &rejection) {
-		s.t.rejected.note(streamWord, s.RemoteAddr(), rejection.Reason)
-	}
+	s.t.reject("stream", s.RemoteAddr(), err)
 	return err
 }
 

@@ -50,6 +50,24 @@ type proc struct {
 	*Gossip
 	tcp net.Listener
 	udp net.PacketConn
+
+	mu       sync.Mutex // guards rejected
+	rejected []rejectedInput
+}
+
+// rejectedInput holds the arguments of one call of Config.Rejected.
+type rejectedInput struct{ addr, reason, text string }
+
+func (p *proc) noteRejected(addr, reason, text string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.rejected = append(p.rejected, rejectedInput{addr, reason, text})
+}
+
+func (p *proc) rejections() []rejectedInput {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Clone(p.rejected)
 }
 
 func (w *world) ip(i int) string { return fmt.Sprintf("10.0.%d.%d", (i+1)/256, (i+1)%256) }
@@ -78,8 +96,9 @@ func (w *world) startWith(i, expect int, seeds []string) *proc {
 	}
 	self := meta(fmt.Sprint("p", i))
 	self.Addr, self.Expect = w.ip(i)+":7950", uint8(expect)
+	p := &proc{tcp: tcp, udp: udp}
 	cfg := Config{
-		Self: self, Group: "test", Packets: countedPackets{udp, w}, Dial: h.Dial, Logger: testLogger(),
+		Self: self, Group: "test", Packets: countedPackets{udp, w}, Dial: h.Dial, Rejected: p.noteRejected, Logger: testLogger(),
 		Accept: func(ctx context.Context) (net.Conn, error) {
 			stop := context.AfterFunc(ctx, func() { _ = tcp.Close() })
 			defer stop()
@@ -90,12 +109,11 @@ func (w *world) startWith(i, expect int, seeds []string) *proc {
 	if w.change != nil {
 		w.change(&cfg)
 	}
-	g, err := Start(cfg)
-	if err != nil {
+	if p.Gossip, err = Start(cfg); err != nil {
 		w.t.Fatal(err)
 	}
-	w.procs[i] = &proc{g, tcp, udp}
-	return w.procs[i]
+	w.procs[i] = p
+	return p
 }
 
 // crash stops a process without notifying its peers.
@@ -106,7 +124,7 @@ func (w *world) crash(i int) {
 
 func (w *world) close(i int) {
 	p := w.procs[i]
-	if s := p.RejectedPeers(); len(s) > 0 && !w.expectRejected {
+	if s := p.rejections(); len(s) > 0 && !w.expectRejected {
 		w.t.Errorf("p%d has rejected peers: %v", i, s)
 	}
 	_ = p.Close()

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"runtime"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -23,6 +24,8 @@ type target struct {
 	peer    *filter.Filter // the filter of the peer that the test simulates
 	packets chan []byte
 	streams chan net.Conn
+
+	rejected atomic.Int64 // calls of Config.Rejected
 }
 
 // targetSocket is the socket of a target. It discards outgoing packets.
@@ -57,6 +60,7 @@ func newTarget(tb testing.TB, keys ...[]byte) *target {
 	self := gossip.Meta{Instance: wire.NewUUID(), Server: wire.NewUUID(), Name: "target", Addr: "127.0.0.1:9"}
 	g, err := gossip.Start(gossip.Config{
 		Self: self, Group: "test", Keys: keys, Packets: targetSocket{closed: make(chan struct{}), in: f.packets},
+		Rejected: func(_, _, _ string) { f.rejected.Add(1) },
 		Dial: func(ctx context.Context, _ string) (net.Conn, error) {
 			<-ctx.Done()
 			return nil, ctx.Err()
@@ -122,7 +126,7 @@ func TestHostilePayloadsCostLittle(t *testing.T) {
 					t.Errorf("%s: %d bytes took %d of memory", name, len(p), took)
 				}
 			}
-			if len(f.RejectedPeers()) == 0 {
+			if f.rejected.Load() == 0 {
 				t.Error("no rejected peer is recorded")
 			}
 		})

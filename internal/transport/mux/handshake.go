@@ -389,7 +389,7 @@ func (m *Mux) logRefusal(c *Conn, h wire.Hello, a wire.Welcome, err error) {
 		case errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || errors.Is(err, syscall.ECONNRESET):
 			// A health check, or a process that stops.
 			m.log.Debug("connection closed before its handshake", "addr", c.RemoteAddr().String(), "member", h.Name, "error", err)
-		case m.logLimit.allow(c.host, reason):
+		case m.logDue(c.host, reason):
 			m.log.Warn("peer rejected", "addr", c.RemoteAddr().String(), "member", h.Name, "reason", reason, "error", err)
 		}
 		return
@@ -400,7 +400,7 @@ func (m *Mux) logRefusal(c *Conn, h wire.Hello, a wire.Welcome, err error) {
 		return
 	}
 	m.rejectedPeers.note(RejectedPeer{Addr: c.host, Name: h.Name, Reason: reason, Text: rejectionText(a), Incoming: true})
-	if m.logLimit.allow(c.host, reason) {
+	if m.logDue(c.host, reason) {
 		m.log.Warn("peer rejected", "addr", c.RemoteAddr().String(), "member", h.Name, "reason", reason, "error", a.Text)
 	}
 }

@@ -1,9 +1,6 @@
 package mux
 
-import (
-	"sync"
-	"time"
-)
+import "time"
 
 // Limits on the resources of incoming streams. The limits per host are high, because a thousand
 // processes may share one address.
@@ -116,40 +113,4 @@ func (l *load) add(host string, d count) {
 		l.hosts = map[string]count{}
 	}
 	l.hosts[host] = h
-}
-
-const (
-	logInterval = time.Minute
-	maxLogLines = 64 // limits pairs of host and reason; an attacker can have many addresses
-)
-
-// logLimiter allows one log line per minute for each pair of host and reason.
-type logLimiter struct {
-	mu   sync.Mutex // guards last
-	last map[[2]string]time.Time
-}
-
-func (q *logLimiter) allow(host, reason string) bool {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	now := time.Now()
-	key := [2]string{host, reason}
-	if at, ok := q.last[key]; ok && now.Sub(at) < logInterval {
-		return false
-	}
-	if len(q.last) >= maxLogLines {
-		for k, at := range q.last {
-			if now.Sub(at) >= logInterval {
-				delete(q.last, k)
-			}
-		}
-		if len(q.last) >= maxLogLines {
-			return false
-		}
-	}
-	if q.last == nil {
-		q.last = map[[2]string]time.Time{}
-	}
-	q.last[key] = now
-	return true
 }

@@ -19,6 +19,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -76,11 +77,11 @@ func (c Config) files() uint64 {
 
 // Mux accepts and dials the streams of one port. It is safe for concurrent use.
 type Mux struct {
-	cfg      Config
-	log      *slog.Logger
-	logLimit logLimiter
-	ctx      context.Context // ends at Close: dials in progress end with it
-	cancel   context.CancelFunc
+	cfg     Config
+	log     *slog.Logger
+	repeats base.KeyedRepeats // see logDue
+	ctx     context.Context   // ends at Close: dials in progress end with it
+	cancel  context.CancelFunc
 	// The accept loop and the handshakes of incoming streams; Close waits for them.
 	wg sync.WaitGroup
 
@@ -111,6 +112,8 @@ func New(cfg Config) *Mux {
 		muted:   map[wire.Kind]bool{},
 		accept:  map[wire.Kind]chan *Conn{},
 		load:    load{limit: limitsFor(cfg.files())},
+
+		rejectedPeers: rejectedPeers{streams: map[rejectedKey]RejectedPeer{}, gossip: map[rejectedKey]RejectedPeer{}},
 	}
 	if m.log == nil {
 		m.log = slog.New(slog.DiscardHandler)
@@ -309,13 +312,16 @@ func (m *Mux) acceptLoop() {
 			return
 		}
 		m.acceptError.Store(&err)
-		if m.logLimit.allow("", "accept") {
+		if m.logDue("", "accept") {
 			m.log.Warn("other processes cannot connect to this process; it retries", "addr", m.Addr().String(), "error", err)
 		}
 		m.pause(backoff)
 		backoff = min(2*backoff, acceptBackoffMax)
 	}
 }
+
+// logDue reports whether a line about host and reason is to be logged now.
+func (m *Mux) logDue(host, reason string) bool { return m.repeats.Due(time.Now(), host+" "+reason) }
 
 // pause waits for d, or until Close.
 func (m *Mux) pause(d time.Duration) {
@@ -349,7 +355,7 @@ func (m *Mux) incoming(raw net.Conn) {
 		m.noteOverload()
 		raw.Close() // no Hello was read, so no refusal is sent
 		m.rejected.Add(1)
-		if m.ctx.Err() == nil && m.logLimit.allow(c.host, "pending") {
+		if m.ctx.Err() == nil && m.logDue(c.host, "pending") {
 			m.log.Warn("stream closed: too many handshakes are pending", "addr", c.host)
 		}
 		return

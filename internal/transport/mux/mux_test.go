@@ -724,7 +724,7 @@ func TestRefusalsAreLoggedOnceAMinute(t *testing.T) {
 			}
 		}
 		counts(map[string]int{"peer rejected\"": 1, "peer rejected this process\"": 1})
-		time.Sleep(logInterval)
+		time.Sleep(time.Minute)
 		m.Dial(t.Context(), "peer:1", wire.KindCall, wire.UUID{})
 		synctest.Wait()
 		counts(map[string]int{"peer rejected\"": 2, "peer rejected this process\"": 2})
@@ -734,36 +734,6 @@ func TestRefusalsAreLoggedOnceAMinute(t *testing.T) {
 		time.Sleep(rejectedPeerTTL)
 		if s := m.RejectedPeers(); len(s) != 0 {
 			t.Errorf("expired rejected peers: %+v", s)
-		}
-	})
-}
-
-// An attacker with many addresses, such as those of an IPv6 network, does not fill the log.
-func TestManyAddressesDoNotFloodTheLog(t *testing.T) {
-	var q logLimiter
-	lines := 0
-	for i := range 5000 {
-		if q.allow(fmt.Sprint(i), "handshake") {
-			lines++
-		}
-	}
-	if lines > 100 {
-		t.Errorf("%d lines in a minute", lines)
-	}
-}
-
-func TestLogLimiterIsBounded(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		var q logLimiter
-		for i := range 2 * maxLogLines {
-			q.allow(strings.Repeat("x", i), "r")
-		}
-		if len(q.last) != maxLogLines {
-			t.Errorf("%d remembered", len(q.last))
-		}
-		time.Sleep(logInterval)
-		if !q.allow("new", "r") || len(q.last) != 1 {
-			t.Errorf("%d remembered after a minute", len(q.last))
 		}
 	})
 }

@@ -34,7 +34,7 @@ func (m *Mux) makeRoom(host string) {
 	}
 	m.noteOverload()
 	victim.abort()
-	if m.logLimit.allow(victim.host, "crowd") {
+	if m.logDue(victim.host, "crowd") {
 		m.log.Warn("a stream in its handshake was closed to make room: this address has too many", "addr", victim.host)
 	}
 }

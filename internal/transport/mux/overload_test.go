@@ -133,15 +133,3 @@ func TestNewServerIDEndsAHandshake(t *testing.T) {
 		t.Fatalf("Dial returned %v, want %v", err, errNewServerID)
 	}
 }
-
-func TestPeersRejectedAtOneInstantAreBounded(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		var s rejectedPeers
-		for i := range 2 * maxRejectedPeers {
-			s.note(RejectedPeer{Addr: fmt.Sprint(i)})
-		}
-		if n := len(s.list()); n != maxRejectedPeers {
-			t.Errorf("%d peers are remembered, want %d", n, maxRejectedPeers)
-		}
-	})
-}

@@ -2,6 +2,8 @@ package mux
 
 import (
 	"cmp"
+	"maps"
+	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -12,64 +14,89 @@ import (
 
 // Limits on the number and the age of recorded rejections.
 const (
-	maxRejectedPeers = 64
+	maxRejectedPeers = 64 // for streams, and as many for gossip
 	rejectedPeerTTL  = 5 * time.Minute
 )
 
 // RejectedPeer is a process that cannot connect with this one until an operator fixes the cause.
 type RejectedPeer struct {
-	Addr     string // host:port if this process dialed, otherwise only the host
+	Addr     string // host:port if this process dialed or got a packet, otherwise only the host
 	Name     string // the name that the peer claims; "" if unknown
-	Reason   string // group, cluster, secret, version or identity
+	Reason   string // group, cluster, secret, version, identity or noise
 	Text     string // describes the problem
-	Incoming bool   // the peer dialed this process
+	Incoming bool   // the peer dialed this process, or sent it a packet
 	Last     time.Time
 }
 
-// rejectedPeers records the latest rejection for each address and reason.
+// rejectedPeers records the latest rejection for each address and reason. A sender can forge the
+// source address of a packet. So gossip has its own share of the table, and never evicts an entry.
 type rejectedPeers struct {
-	mu   sync.Mutex // guards seen
-	seen map[[2]string]RejectedPeer
+	mu      sync.Mutex // guards the fields below
+	streams map[rejectedKey]RejectedPeer
+	gossip  map[rejectedKey]RejectedPeer
 }
 
+type rejectedKey struct{ addr, reason string }
+
+// note records a rejected handshake. At the limit it evicts the oldest one.
 func (s *rejectedPeers) note(x RejectedPeer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	x.Last = time.Now()
-	key := [2]string{x.Addr, x.Reason}
-	if _, ok := s.seen[key]; !ok && len(s.seen) >= maxRejectedPeers {
-		oldest, at := key, x.Last
-		for k, y := range s.seen {
-			if !y.Last.After(at) {
-				oldest, at = k, y.Last
-			}
-		}
-		delete(s.seen, oldest)
+	key := rejectedKey{x.Addr, x.Reason}
+	if !hasRoom(s.streams, key) {
+		delete(s.streams, slices.MinFunc(slices.Collect(maps.Keys(s.streams)), func(a, b rejectedKey) int {
+			return s.streams[a].Last.Compare(s.streams[b].Last)
+		}))
 	}
-	if s.seen == nil {
-		s.seen = map[[2]string]RejectedPeer{}
-	}
-	s.seen[key] = x
+	s.streams[key] = x
 }
 
-func (s *rejectedPeers) list() (out []RejectedPeer) {
+// NoteRejectedGossip records that gossip has dropped input from addr. reason is one word, and text
+// describes the problem. All ports of a host share one entry.
+func (m *Mux) NoteRejectedGossip(addr, reason, text string) {
+	key := rejectedKey{addr, text}
+	if host, _, err := net.SplitHostPort(addr); err == nil {
+		key.addr = host
+	}
+	s := &m.rejectedPeers
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for k, x := range s.seen {
-		if time.Since(x.Last) >= rejectedPeerTTL {
-			delete(s.seen, k)
-			continue
-		}
-		out = append(out, x)
+	if hasRoom(s.gossip, key) {
+		s.gossip[key] = RejectedPeer{Addr: addr, Reason: reason, Text: text, Incoming: true, Last: time.Now()}
 	}
-	slices.SortFunc(out, func(x, y RejectedPeer) int {
-		return cmp.Or(cmp.Compare(x.Addr, y.Addr), cmp.Compare(x.Reason, y.Reason))
-	})
-	return out
 }
 
-// RejectedPeers lists the rejections of the last minutes in both directions, sorted by address.
-func (m *Mux) RejectedPeers() []RejectedPeer { return m.rejectedPeers.list() }
+// hasRoom reports whether share can take an entry for key, if necessary in place of an expired one.
+func hasRoom(share map[rejectedKey]RejectedPeer, key rejectedKey) bool {
+	if _, ok := share[key]; ok {
+		return true
+	}
+	forgetExpired(share)
+	return len(share) < maxRejectedPeers
+}
+
+func forgetExpired(share map[rejectedKey]RejectedPeer) {
+	now := time.Now()
+	maps.DeleteFunc(share, func(_ rejectedKey, x RejectedPeer) bool { return now.Sub(x.Last) >= rejectedPeerTTL })
+}
+
+// RejectedPeers lists the rejections of the last minutes: first the handshakes in both directions,
+// and then gossip. Each part is sorted by address.
+func (m *Mux) RejectedPeers() (all []RejectedPeer) {
+	s := &m.rejectedPeers
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, share := range []map[rejectedKey]RejectedPeer{s.streams, s.gossip} {
+		forgetExpired(share)
+		for _, key := range slices.SortedFunc(maps.Keys(share), func(a, b rejectedKey) int {
+			return cmp.Or(cmp.Compare(share[a].Addr, share[b].Addr), cmp.Compare(a.reason, b.reason))
+		}) {
+			all = append(all, share[key])
+		}
+	}
+	return all
+}
 
 // isPermanent reports whether r means that the processes differ in configuration or cluster, so
 // that a retry cannot help.
@@ -88,7 +115,7 @@ func (m *Mux) refusedBy(addr string, a wire.Welcome, err error) {
 	}
 	reason := refusalName(a.Refusal)
 	m.rejectedPeers.note(RejectedPeer{Addr: addr, Name: a.Name, Reason: reason, Text: err.Error()})
-	if m.logLimit.allow(hostIn(addr), reason) { // shares its limit with the "peer rejected" line
+	if m.logDue(hostIn(addr), reason) { // shares its limit with the "peer rejected" line
 		m.log.Warn("peer rejected this process", "addr", addr, "member", a.Name, "reason", reason, "error", err)
 	}
 }
@@ -99,7 +126,7 @@ func (m *Mux) noteRejection(err *RejectedPeerError) {
 		return
 	}
 	m.rejectedPeers.note(RejectedPeer{Addr: err.Addr, Name: err.Name, Reason: err.Reason, Text: err.Err.Error()})
-	if m.logLimit.allow(hostIn(err.Addr), err.Reason) {
+	if m.logDue(hostIn(err.Addr), err.Reason) {
 		m.log.Warn("peer rejected", "addr", err.Addr, "member", err.Name, "reason", err.Reason, "error", err.Err)
 	}
 }
