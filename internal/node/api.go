@@ -16,8 +16,6 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-const maxRejectedPeers = 128
-
 // Types of the parts that appear in the API of Node.
 type (
 	// Config holds the settings and the open sockets of a Node.
@@ -124,14 +122,8 @@ func (n *Node) Changed() <-chan struct{} { return n.local.Changed() }
 func (n *Node) SetClusterTTL(ttl time.Duration) { n.local.SetClusterTTL(ttl) }
 
 // RejectedPeers lists the processes that this one has rejected, or that have rejected it, on a
-// stream or in gossip. It returns at most maxRejectedPeers entries.
-func (n *Node) RejectedPeers() []mux.RejectedPeer {
-	out := n.local.Mux.RejectedPeers()
-	for _, x := range n.local.Gossip.RejectedPeers() {
-		out = append(out, mux.RejectedPeer{Addr: x.Addr, Reason: x.Word, Text: "its gossip " + x.Reason, Incoming: true, Last: x.Last})
-	}
-	return out[:min(len(out), maxRejectedPeers)]
-}
+// stream or in gossip.
+func (n *Node) RejectedPeers() []mux.RejectedPeer { return n.local.Mux.RejectedPeers() }
 
 // Fail stops the member for a reason that was found outside this package.
 func (n *Node) Fail(err error) { n.local.Fail(err) }

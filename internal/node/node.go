@@ -71,7 +71,7 @@ func Start(cfg state.Config) (*Node, error) {
 	gc := gossip.Config{
 		Self: n.local.Meta(), Stored: n.local.ServerID(), Group: cfg.Group, Packets: n.packets, Logger: cfg.Logger,
 		Seeds: n.peers.SeedLookup(), Remembered: n.peers.Remembered, Resolver: cfg.Resolver, Overloaded: n.peers.Lag.InBurst,
-		Dial: n.dialing(wire.KindGossip), Accept: n.accepting(wire.KindGossip),
+		Dial: n.dialing(wire.KindGossip), Accept: n.accepting(wire.KindGossip), Rejected: n.local.Mux.NoteRejectedGossip,
 	}
 	if cfg.Credentials != nil {
 		gc.Keys = cfg.Credentials.GossipKeys()
