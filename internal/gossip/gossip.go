@@ -40,8 +40,10 @@ type Config struct {
 	// nothing is encrypted, and encrypted input is dropped.
 	Keys [][]byte
 
-	// Packets carries UDP. Gossip must be its only reader. The caller closes it after Close.
-	Packets net.PacketConn
+	// Packets is the UDP socket. If Start succeeds, Gossip owns and closes it. If Packets is nil,
+	// PacketStreams carries the packets.
+	Packets       net.PacketConn
+	PacketStreams PacketStreams
 	// Dial opens a gossip stream to an IP:port. It must return when ctx ends.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	// Accept returns the next incoming gossip stream. It returns an error when no more streams will
@@ -111,8 +113,12 @@ func Start(cfg Config) (*Gossip, error) {
 	if err := cfg.Self.check(); err != nil {
 		return nil, err
 	}
-	if cfg.Packets == nil || cfg.Dial == nil || cfg.Accept == nil {
-		return nil, errors.New("gossip: Packets, Dial and Accept must be set")
+	bound := cfg.PacketStreams.Local
+	if cfg.Packets != nil {
+		bound = cfg.Packets.LocalAddr()
+	}
+	if cfg.Packets == nil && (cfg.PacketStreams.Dial == nil || cfg.PacketStreams.Accept == nil) || cfg.Dial == nil || cfg.Accept == nil {
+		return nil, errors.New("gossip: Dial, Accept, and Packets or PacketStreams must be set")
 	}
 	if cfg.Group == "" || len(cfg.Group) > wire.MaxGroup {
 		return nil, fmt.Errorf("gossip: group of %d bytes, it must have 1 to %d", len(cfg.Group), wire.MaxGroup)
@@ -139,7 +145,7 @@ func Start(cfg Config) (*Gossip, error) {
 	}
 	g.members.init(cfg.Self, cfg.Logger)
 	g.members.stored = cfg.Stored
-	g.seeds.init(advertise, cfg.Packets.LocalAddr())
+	g.seeds.init(advertise, bound)
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	g.tr = newTransport(cfg, f, advertise, &g.members, cfg.Logger)
 	settings, err := g.settings()

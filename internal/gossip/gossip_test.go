@@ -5,24 +5,29 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/netip"
 	"os"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/sim/simnet"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// host is one process's sockets on the loopback interface: TCP and UDP on one port.
+// host is one process's sockets: TCP and UDP on one port.
 type host struct {
 	tcp     net.Listener
 	udp     net.PacketConn
 	addr    string
+	dial    func(context.Context, string) (net.Conn, error)
 	streams chan net.Conn
 	done    chan struct{}
 }
 
-func newHost(t *testing.T) *host {
+// loopbackHost opens real sockets.
+func loopbackHost(t *testing.T) *host {
 	t.Helper()
 	for range 20 { // the port that TCP got may be taken for UDP
 		tcp, err := net.Listen("tcp", "127.0.0.1:0")
@@ -34,14 +39,42 @@ func newHost(t *testing.T) *host {
 			_ = tcp.Close()
 			continue
 		}
-		return serveHost(tcp, udp)
+		return serveHost(tcp, udp, dialTCP)
 	}
 	t.Fatal("no port is free for both TCP and UDP")
 	return nil
 }
 
-func serveHost(tcp net.Listener, udp net.PacketConn) *host {
-	h := &host{tcp: tcp, udp: udp, addr: tcp.Addr().String(), streams: make(chan net.Conn), done: make(chan struct{})}
+// lan is a network in virtual time.
+type lan struct {
+	t     *testing.T
+	net   *simnet.Net
+	hosts int
+}
+
+func onLAN(t *testing.T, f func(t *testing.T, l *lan)) {
+	t.Helper()
+	virtualtime.Test(t, func(t *testing.T) { f(t, &lan{t: t, net: simnet.New(1)}) })
+}
+
+// newHost opens the sockets of a process on a new machine.
+func (l *lan) newHost() *host {
+	l.hosts++
+	return l.listen(at(l.hosts).String())
+}
+
+func (l *lan) listen(addr string) *host {
+	l.t.Helper()
+	machine := l.net.Host(netip.MustParseAddrPort(addr).Addr().String())
+	tcp, udp, err := machine.Listen(addr)
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	return serveHost(tcp, udp, machine.Dial)
+}
+
+func serveHost(tcp net.Listener, udp net.PacketConn, dial func(context.Context, string) (net.Conn, error)) *host {
+	h := &host{tcp: tcp, udp: udp, addr: tcp.Addr().String(), dial: dial, streams: make(chan net.Conn), done: make(chan struct{})}
 	go func() { // ends with the listener
 		for {
 			c, err := tcp.Accept()
@@ -83,7 +116,7 @@ func config(h *host, name string, seeds ...string) Config {
 	return Config{
 		Self:    Meta{Instance: wire.NewUUID(), Server: wire.NewUUID(), Name: name, Addr: h.addr, MayVote: true},
 		Group:   "test",
-		Packets: h.udp, Dial: dialTCP, Accept: h.accept,
+		Packets: h.udp, Dial: h.dial, Accept: h.accept,
 		Seeds:  func(context.Context) ([]string, error) { return seeds, nil },
 		Logger: testLogger(),
 	}
@@ -138,7 +171,7 @@ func untilSees(t *testing.T, g *Gossip, want string) {
 }
 
 func TestThreeProcessesFindEachOtherAtOnce(t *testing.T) {
-	hosts := []*host{newHost(t), newHost(t), newHost(t)}
+	hosts := []*host{loopbackHost(t), loopbackHost(t), loopbackHost(t)}
 	seeds := []string{hosts[0].addr, hosts[1].addr, hosts[2].addr}
 	began := time.Now()
 	var all []*Gossip
@@ -160,11 +193,11 @@ func TestThreeProcessesFindEachOtherAtOnce(t *testing.T) {
 // A process that replies during Survey appears either as a member or as an unanswered address.
 // Otherwise the caller would bootstrap a second cluster.
 func TestSurveyMissesNoProcess(t *testing.T) {
-	a := newHost(t)
+	a := loopbackHost(t)
 	t.Cleanup(a.close)
 	start(t, config(a, "a"))
 	for range 20 {
-		b := newHost(t)
+		b := loopbackHost(t)
 		t.Cleanup(b.close)
 		g := start(t, config(b, "b", a.addr))
 		began := time.Now()

@@ -16,9 +16,9 @@ import (
 )
 
 // pair starts two processes that have found each other.
-func pair(t *testing.T) (a, b *Gossip, ha, hb *host) {
+func pair(t *testing.T, l *lan) (a, b *Gossip, ha, hb *host) {
 	t.Helper()
-	ha, hb = newHost(t), newHost(t)
+	ha, hb = l.newHost(), l.newHost()
 	t.Cleanup(ha.close)
 	a = start(t, config(ha, "a", hb.addr))
 	b = start(t, config(hb, "b", ha.addr))
@@ -28,111 +28,119 @@ func pair(t *testing.T) (a, b *Gossip, ha, hb *host) {
 }
 
 func TestStoppedProcessFailsAndItsSuccessorHidesIt(t *testing.T) {
-	t.Parallel()
-	a, b, ha, hb := pair(t)
-	_ = b.Close()
-	suspected := false
-	until(t, a, "b has failed", func() bool {
-		suspected = suspected || strings.Contains(see(a), "b suspect")
-		return see(a) == "a alive, b failed"
+	onLAN(t, func(t *testing.T, l *lan) {
+		a, b, ha, hb := pair(t, l)
+		_ = b.Close()
+		suspected := false
+		until(t, a, "b has failed", func() bool {
+			suspected = suspected || strings.Contains(see(a), "b suspect")
+			return see(a) == "a alive, b failed"
+		})
+		if !suspected {
+			t.Error("the process was never suspected")
+		}
+		hb.close()
+		hb = l.newHost()
+		t.Cleanup(hb.close)
+		start(t, config(hb, "b", ha.addr))
+		untilSees(t, a, "a alive, b alive")
 	})
-	if !suspected {
-		t.Error("the process was never suspected")
-	}
-	hb.close()
-	hb = newHost(t)
-	t.Cleanup(hb.close)
-	start(t, config(hb, "b", ha.addr))
-	untilSees(t, a, "a alive, b alive")
 }
 
 // A process that restarts immediately on its old port is a new member. It is found at once, and its
 // earlier instance fails.
 func TestRestartOnTheSamePortIsANewInstance(t *testing.T) {
-	t.Parallel()
-	a, b, ha, hb := pair(t)
-	_ = b.Close()
-	cfg := config(hb, "b", ha.addr)
-	t.Cleanup(hb.close)
-	start(t, cfg)
-	finds := func() (alive, other int) {
-		for _, m := range a.Members() {
-			if m.Name == "b" && m.Instance == cfg.Self.Instance && m.State == Alive {
-				alive++
-			} else if m.Name == "b" {
-				other++
+	onLAN(t, func(t *testing.T, l *lan) {
+		a, b, ha, hb := pair(t, l)
+		_ = b.Close()
+		hb.close()
+		hb = l.listen(hb.addr)
+		cfg := config(hb, "b", ha.addr)
+		t.Cleanup(hb.close)
+		start(t, cfg)
+		finds := func() (alive, other int) {
+			for _, m := range a.Members() {
+				if m.Name == "b" && m.Instance == cfg.Self.Instance && m.State == Alive {
+					alive++
+				} else if m.Name == "b" {
+					other++
+				}
 			}
+			return alive, other
 		}
-		return alive, other
-	}
-	began := time.Now()
-	until(t, a, "the new b", func() bool { alive, _ := finds(); return alive == 1 })
-	t.Logf("the new b was found after %s", time.Since(began))
-	until(t, a, "the old b is gone", func() bool { _, other := finds(); return other == 0 })
+		began := time.Now()
+		until(t, a, "the new b", func() bool { alive, _ := finds(); return alive == 1 })
+		t.Logf("the new b was found after %s", time.Since(began))
+		until(t, a, "the old b is gone", func() bool { _, other := finds(); return other == 0 })
+	})
 }
 
 func TestLeavingProcessIsListedAsLeft(t *testing.T) {
-	t.Parallel()
-	a, b, _, hb := pair(t)
-	t.Cleanup(hb.close)
-	if err := b.Leave(5 * time.Second); err != nil {
-		t.Fatal(err)
-	}
-	untilSees(t, a, "a alive, b left")
-	b.Update(Meta{Term: 1}) // harmless after Leave
-	if err := b.Leave(time.Second); err != nil {
-		t.Errorf("leaving twice: %v", err)
-	}
-	_ = b.Close()
-	if err := b.Leave(time.Second); err != nil {
-		t.Errorf("leaving after Close: %v", err)
-	}
+	onLAN(t, func(t *testing.T, l *lan) {
+		a, b, _, hb := pair(t, l)
+		t.Cleanup(hb.close)
+		if err := b.Leave(5 * time.Second); err != nil {
+			t.Fatal(err)
+		}
+		untilSees(t, a, "a alive, b left")
+		b.Update(Meta{Term: 1}) // harmless after Leave
+		if err := b.Leave(time.Second); err != nil {
+			t.Errorf("leaving twice: %v", err)
+		}
+		_ = b.Close()
+		if err := b.Leave(time.Second); err != nil {
+			t.Errorf("leaving after Close: %v", err)
+		}
+	})
 }
 
 func TestUpdatesSpread(t *testing.T) {
-	a, b, _, hb := pair(t)
-	t.Cleanup(hb.close)
-	m := a.Members()[0].Meta
-	for i := range 1000 {
-		m.Term = uint64(i + 1)
-		m.Leader = true
+	onLAN(t, func(t *testing.T, l *lan) {
+		a, b, _, hb := pair(t, l)
+		t.Cleanup(hb.close)
+		m := a.Members()[0].Meta
+		for i := range 1000 {
+			m.Term = uint64(i + 1)
+			m.Leader = true
+			a.Update(m)
+		}
+		m.Name, m.Instance = "another", wire.NewUUID() // Update must ignore these fields
 		a.Update(m)
-	}
-	m.Name, m.Instance = "another", wire.NewUUID() // Update must ignore these fields
-	a.Update(m)
-	until(t, b, "the last update", func() bool {
-		got := b.Members()[0]
-		return got.Name == "a" && got.Term == 1000 && got.Leader
+		until(t, b, "the last update", func() bool {
+			got := b.Members()[0]
+			return got.Name == "a" && got.Term == 1000 && got.Leader
+		})
+		if a.Members()[0].Term != 1000 {
+			t.Error("process a does not list its own metadata")
+		}
 	})
-	if a.Members()[0].Term != 1000 {
-		t.Error("process a does not list its own metadata")
-	}
 }
 
 // Even if all of memberlist's packets for a change are lost, the change arrives long before the
 // next full exchange.
 func TestChangesAreRepeated(t *testing.T) {
-	t.Parallel()
-	ha, hb := newHost(t), newHost(t)
-	t.Cleanup(ha.close)
-	t.Cleanup(hb.close)
-	ca := config(ha, "a", hb.addr)
-	mute := &mutedPackets{PacketConn: ca.Packets}
-	ca.Packets = mute
-	a, b := start(t, ca), start(t, config(hb, "b", ha.addr))
-	untilSees(t, a, "a alive, b alive")
-	untilSees(t, b, "a alive, b alive")
-	m := a.Members()[0].Meta
-	m.Term = 7
-	mute.left.Store(1000)
-	a.Update(m)
-	until(t, a, "it has been sent as often as it is sent", func() bool { return mute.left.Load() <= 1000-8 })
-	mute.left.Store(0)
-	began := time.Now()
-	until(t, b, "the change", func() bool { return b.Members()[0].Term == 7 })
-	if took := time.Since(began); took > 8*time.Second {
-		t.Errorf("heard after %v", took)
-	}
+	onLAN(t, func(t *testing.T, l *lan) {
+		ha, hb := l.newHost(), l.newHost()
+		t.Cleanup(ha.close)
+		t.Cleanup(hb.close)
+		ca := config(ha, "a", hb.addr)
+		mute := &mutedPackets{PacketConn: ca.Packets}
+		ca.Packets = mute
+		a, b := start(t, ca), start(t, config(hb, "b", ha.addr))
+		untilSees(t, a, "a alive, b alive")
+		untilSees(t, b, "a alive, b alive")
+		m := a.Members()[0].Meta
+		m.Term = 7
+		mute.left.Store(1000)
+		a.Update(m)
+		until(t, a, "it has been sent as often as it is sent", func() bool { return mute.left.Load() <= 1000-8 })
+		mute.left.Store(0)
+		began := time.Now()
+		until(t, b, "the change", func() bool { return b.Members()[0].Term == 7 })
+		if took := time.Since(began); took > 8*time.Second {
+			t.Errorf("heard after %v", took)
+		}
+	})
 }
 
 // mutedPackets drops outgoing packets while left is positive.
@@ -149,121 +157,120 @@ func (p *mutedPackets) WriteTo(b []byte, to net.Addr) (int, error) {
 }
 
 func TestGroupsDoNotMix(t *testing.T) {
-	ha, hb := newHost(t), newHost(t)
-	t.Cleanup(ha.close)
-	t.Cleanup(hb.close)
-	tried := make(chan struct{}, 1)
-	ca, cb := config(ha, "a"), config(hb, "b", ha.addr)
-	cb.Group = "other"
-	cb.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
-		base.Wake(tried)
-		return dialTCP(ctx, addr)
-	}
-	a, b := start(t, ca), start(t, cb)
-	for range 3 { // the third attempt comes after the first has ended
-		<-tried
-	}
-	if see(a) != "a alive" || see(b) != "b alive" {
-		t.Errorf("a sees %s, b sees %s", see(a), see(b))
-	}
-	if got := b.KnownUnanswered(); len(got) != 1 || got[0] != ha.addr {
-		t.Errorf("another group's process counts as an answer: unanswered are %q", got)
-	}
+	onLAN(t, func(t *testing.T, l *lan) {
+		ha, hb := l.newHost(), l.newHost()
+		t.Cleanup(ha.close)
+		t.Cleanup(hb.close)
+		tried := make(chan struct{}, 1)
+		ca, cb := config(ha, "a"), config(hb, "b", ha.addr)
+		cb.Group = "other"
+		cb.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+			base.Wake(tried)
+			return hb.dial(ctx, addr)
+		}
+		a, b := start(t, ca), start(t, cb)
+		for range 3 { // the third attempt comes after the first has ended
+			<-tried
+		}
+		if see(a) != "a alive" || see(b) != "b alive" {
+			t.Errorf("a sees %s, b sees %s", see(a), see(b))
+		}
+		if got := b.KnownUnanswered(); len(got) != 1 || got[0] != ha.addr {
+			t.Errorf("another group's process counts as an answer: unanswered are %q", got)
+		}
+	})
 }
 
 // Hazard 24, between processes.
 func TestTwoOpenClustersNeverMerge(t *testing.T) {
-	ha, hb, hc := newHost(t), newHost(t), newHost(t)
-	for _, h := range []*host{ha, hb, hc} {
-		t.Cleanup(h.close)
-	}
-	ca, cb, cc := config(ha, "a"), config(hb, "b", ha.addr), config(hc, "c", ha.addr, hb.addr)
-	ca.Self.Cluster, ca.Self.Open = wire.NewUUID(), true
-	cb.Self.Cluster, cb.Self.Open = wire.NewUUID(), true
-	cc.Self.Cluster = wire.NewUUID() // not open: it must hear of both
-	a, b, c := start(t, ca), start(t, cb), start(t, cc)
-	untilSees(t, c, "a alive, b alive, c alive")
-	untilSees(t, a, "a alive, c alive")
-	untilSees(t, b, "b alive, c alive")
-	until(t, a, "a's conflict", func() bool { return names(a.Conflicts()) == "b alive" })
-	until(t, b, "b's conflict", func() bool { return names(b.Conflicts()) == "a alive" })
-	if len(c.Conflicts()) != 0 {
-		t.Errorf("c reports a conflict with %s", names(c.Conflicts()))
-	}
+	onLAN(t, func(t *testing.T, l *lan) {
+		ha, hb, hc := l.newHost(), l.newHost(), l.newHost()
+		for _, h := range []*host{ha, hb, hc} {
+			t.Cleanup(h.close)
+		}
+		ca, cb, cc := config(ha, "a"), config(hb, "b", ha.addr), config(hc, "c", ha.addr, hb.addr)
+		ca.Self.Cluster, ca.Self.Open = wire.NewUUID(), true
+		cb.Self.Cluster, cb.Self.Open = wire.NewUUID(), true
+		cc.Self.Cluster = wire.NewUUID() // not open: it must hear of both
+		a, b, c := start(t, ca), start(t, cb), start(t, cc)
+		untilSees(t, c, "a alive, b alive, c alive")
+		untilSees(t, a, "a alive, c alive")
+		untilSees(t, b, "b alive, c alive")
+		until(t, a, "a's conflict", func() bool { return names(a.Conflicts()) == "b alive" })
+		until(t, b, "b's conflict", func() bool { return names(b.Conflicts()) == "a alive" })
+		if len(c.Conflicts()) != 0 {
+			t.Errorf("c reports a conflict with %s", names(c.Conflicts()))
+		}
+	})
 }
 
 // A seed that accepts connections and never replies is reported, and does not delay other seeds.
 func TestSilentSeedDoesNotDelayOtherSeeds(t *testing.T) {
-	silent := newHost(t) // accepts streams but never serves them
-	t.Cleanup(silent.close)
-	ha, hb := newHost(t), newHost(t)
-	t.Cleanup(ha.close)
-	t.Cleanup(hb.close)
-	gone := newHost(t)
-	gone.close()
-	a := start(t, config(ha, "a"))
-	cb := config(hb, "b", silent.addr, gone.addr, hb.addr, ha.addr)
-	cb.Seeds = func(context.Context) ([]string, error) {
-		return []string{silent.addr, gone.addr, hb.addr, ha.addr}, errors.New("shop.internal doesn't resolve")
-	}
-	began := time.Now()
-	b := start(t, cb)
-	untilSees(t, b, "a alive, b alive")
-	if took := time.Since(began); took >= streamTimeout {
-		t.Errorf("the wait took %s, as long as the timeout for the silent peer", took)
-	}
-	untilSees(t, a, "a alive, b alive")
-	got := strings.Join(b.KnownUnanswered(), ", ")
-	for _, want := range []string{silent.addr, gone.addr, "shop.internal"} {
-		if !strings.Contains(got, want) {
-			t.Errorf("unanswered: %s, without %s", got, want)
+	onLAN(t, func(t *testing.T, l *lan) {
+		silent := l.newHost() // accepts streams but never serves them
+		t.Cleanup(silent.close)
+		ha, hb := l.newHost(), l.newHost()
+		t.Cleanup(ha.close)
+		t.Cleanup(hb.close)
+		gone := l.newHost()
+		gone.close()
+		a := start(t, config(ha, "a"))
+		cb := config(hb, "b", silent.addr, gone.addr, hb.addr, ha.addr)
+		cb.Seeds = func(context.Context) ([]string, error) {
+			return []string{silent.addr, gone.addr, hb.addr, ha.addr}, errors.New("shop.internal doesn't resolve")
 		}
-	}
-	for _, other := range []string{ha.addr, hb.addr} {
-		if strings.Contains(got, other) {
-			t.Errorf("unanswered: %s, which names %s", got, other)
+		began := time.Now()
+		b := start(t, cb)
+		untilSees(t, b, "a alive, b alive")
+		if took := time.Since(began); took >= streamTimeout {
+			t.Errorf("the wait took %s, as long as the timeout for the silent peer", took)
 		}
-	}
+		untilSees(t, a, "a alive, b alive")
+		got := strings.Join(b.KnownUnanswered(), ", ")
+		for _, want := range []string{silent.addr, gone.addr, "shop.internal"} {
+			if !strings.Contains(got, want) {
+				t.Errorf("unanswered: %s, without %s", got, want)
+			}
+		}
+		for _, other := range []string{ha.addr, hb.addr} {
+			if strings.Contains(got, other) {
+				t.Errorf("unanswered: %s, which names %s", got, other)
+			}
+		}
+	})
 }
 
 // Hazard 23: dead nodes are forgotten, so the seeds are joined again from time to time.
 func TestSeedsAreAskedAgain(t *testing.T) {
-	t.Parallel()
-	ha := newHost(t)
-	t.Cleanup(ha.close)
-	late := newHost(t)
-	addr := late.addr
-	late.close()
-	var asked atomic.Int32
-	ca := config(ha, "a")
-	ca.Seeds = func(context.Context) ([]string, error) {
-		asked.Add(1)
-		return []string{addr}, nil
-	}
-	a := start(t, ca)
-	until(t, a, "several rounds", func() bool { return asked.Load() > 3 })
-	if got := a.KnownUnanswered(); len(got) != 1 || got[0] != addr {
-		t.Errorf("unanswered: %q", got)
-	}
-	tcp, err := net.Listen("tcp", addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	udp, err := net.ListenPacket("udp", addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	hb := serveHost(tcp, udp)
-	t.Cleanup(hb.close)
-	start(t, config(hb, "b")) // b has no seeds, so a must find it
-	untilSees(t, a, "a alive, b alive")
-	if got := a.KnownUnanswered(); len(got) != 0 {
-		t.Errorf("unanswered: %q", got)
-	}
+	onLAN(t, func(t *testing.T, l *lan) {
+		ha := l.newHost()
+		t.Cleanup(ha.close)
+		late := l.newHost()
+		addr := late.addr
+		late.close()
+		var asked atomic.Int32
+		ca := config(ha, "a")
+		ca.Seeds = func(context.Context) ([]string, error) {
+			asked.Add(1)
+			return []string{addr}, nil
+		}
+		a := start(t, ca)
+		until(t, a, "several rounds", func() bool { return asked.Load() > 3 })
+		if got := a.KnownUnanswered(); len(got) != 1 || got[0] != addr {
+			t.Errorf("unanswered: %q", got)
+		}
+		hb := l.listen(addr)
+		t.Cleanup(hb.close)
+		start(t, config(hb, "b")) // b has no seeds, so a must find it
+		untilSees(t, a, "a alive, b alive")
+		if got := a.KnownUnanswered(); len(got) != 0 {
+			t.Errorf("unanswered: %q", got)
+		}
+	})
 }
 
 func TestStartSaysWhatIsWrong(t *testing.T) {
-	h := newHost(t)
+	h := loopbackHost(t)
 	t.Cleanup(h.close)
 	for want, spoil := range map[string]func(*Config){
 		"no peer can reach": func(c *Config) { c.Advertise = "0.0.0.0:80" },
@@ -298,7 +305,7 @@ func TestCloseLeavesNoGoroutine(t *testing.T) {
 		}
 		return strings.Join(all, "\n\n")
 	}
-	ha, hb := newHost(t), newHost(t)
+	ha, hb := loopbackHost(t), loopbackHost(t)
 	t.Cleanup(ha.close)
 	a := start(t, config(ha, "a", hb.addr))
 	b := start(t, config(hb, "b", ha.addr))
@@ -318,21 +325,23 @@ func TestCloseLeavesNoGoroutine(t *testing.T) {
 }
 
 func TestManyProcessesConverge(t *testing.T) {
-	const n = 12
-	hosts := make([]*host, n)
-	for i := range hosts {
-		hosts[i] = newHost(t)
-		t.Cleanup(hosts[i].close)
-	}
-	began := time.Now()
-	all := make([]*Gossip, n)
-	for i, h := range hosts {
-		cfg := config(h, fmt.Sprintf("p%02d", i), hosts[0].addr)
-		cfg.Self.Expect = n
-		all[i] = start(t, cfg)
-	}
-	for _, g := range all {
-		until(t, g, "everybody", func() bool { return strings.Count(see(g), "alive") == n })
-	}
-	t.Logf("%d processes with one seed saw each other after %s", n, time.Since(began))
+	onLAN(t, func(t *testing.T, l *lan) {
+		const n = 12
+		hosts := make([]*host, n)
+		for i := range hosts {
+			hosts[i] = l.newHost()
+			t.Cleanup(hosts[i].close)
+		}
+		began := time.Now()
+		all := make([]*Gossip, n)
+		for i, h := range hosts {
+			cfg := config(h, fmt.Sprintf("p%02d", i), hosts[0].addr)
+			cfg.Self.Expect = n
+			all[i] = start(t, cfg)
+		}
+		for _, g := range all {
+			until(t, g, "everybody", func() bool { return strings.Count(see(g), "alive") == n })
+		}
+		t.Logf("%d processes with one seed saw each other after %s", n, time.Since(began))
+	})
 }

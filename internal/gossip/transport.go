@@ -19,20 +19,19 @@ import (
 // Bounds of the transport. Traffic beyond them is dropped: gossip tolerates losses, and must never
 // block.
 const (
-	maxPacket      = 65507 // bytes that fit into one UDP packet
-	packetsWaiting = 512   // outgoing packets; incoming ones wait in the socket
-	maxStreams     = 128   // accepted and not yet closed
+	maxPacket  = 65507 // bytes that fit into one UDP packet
+	maxStreams = 128   // accepted and not yet closed
 )
 
 var errClosed = errors.New("gossip is closed")
 
-// transport connects memberlist to the socket and the streams from Config. After Shutdown, every
+// transport connects memberlist to the packets and the streams from Config. After Shutdown, every
 // method returns at once.
 type transport struct {
 	overloaded func() bool                     // Config.Overloaded; may be nil
 	rejected   func(addr, reason, text string) // Config.Rejected; may be nil
 
-	packets   net.PacketConn
+	packets   packetCarrier
 	dial      func(ctx context.Context, addr string) (net.Conn, error)
 	accept    func(ctx context.Context) (net.Conn, error)
 	advertise netip.AddrPort
@@ -43,11 +42,10 @@ type transport struct {
 	ctx     context.Context // ends with shutdown
 	cancel  context.CancelFunc
 	in      chan *memberlist.Packet // unbuffered; never closed, or memberlist would read nil
-	out     chan outPacket
 	streams chan net.Conn
 	pings   pings
 	repeats base.KeyedRepeats // for rejected input, by host and reason
-	wg      sync.WaitGroup    // counts read, write and acceptLoop
+	wg      sync.WaitGroup    // counts read and acceptLoop
 	once    sync.Once
 
 	mu       sync.Mutex // guards conns, accepted and closed
@@ -56,26 +54,24 @@ type transport struct {
 	closed   bool
 }
 
-type outPacket struct {
-	b  []byte
-	to *net.UDPAddr
-}
-
 var _ memberlist.NodeAwareTransport = (*transport)(nil)
 
 func newTransport(cfg Config, f *filter.Filter, advertise netip.AddrPort, members *table, log *slog.Logger) *transport {
 	t := &transport{
 		overloaded: cfg.Overloaded,
-		packets:    cfg.Packets, dial: cfg.Dial, accept: cfg.Accept, advertise: advertise, members: members, log: log,
+		dial:       cfg.Dial, accept: cfg.Accept, advertise: advertise, members: members, log: log,
 		filter: f, rejected: cfg.Rejected,
 		in:      make(chan *memberlist.Packet),
-		out:     make(chan outPacket, packetsWaiting),
 		streams: make(chan net.Conn),
 		conns:   map[*stream]struct{}{},
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
-	t.wg.Go(t.read)       // ends when shutdown has set the read deadline
-	t.wg.Go(t.write)      // ends with ctx
+	if cfg.Packets != nil {
+		t.packets = newUDPCarrier(cfg.Packets, log)
+	} else {
+		t.packets = newStreamCarrier(cfg.PacketStreams, log)
+	}
+	t.wg.Go(t.read)       // ends when Shutdown closes the carrier
 	t.wg.Go(t.acceptLoop) // ends with ctx
 	return t
 }
@@ -109,48 +105,23 @@ func (t *transport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, e
 	if t.overloaded != nil && t.overloaded() {
 		t.acknowledge(plain)
 	}
-	b = t.filter.Stamp(b, a.Name)
-	select {
-	case t.out <- outPacket{b, net.UDPAddrFromAddrPort(ap)}:
-	default:
-	}
+	t.packets.send(t.filter.Stamp(b, a.Name), ap)
 	return time.Now(), nil
 }
 
-func (t *transport) write() {
-	for {
-		select {
-		case p := <-t.out:
-			if _, err := t.packets.WriteTo(p.b, p.to); err != nil && t.ctx.Err() == nil {
-				t.log.Debug("gossip: packet not sent", "to", p.to.String(), "error", err)
-			}
-		case <-t.ctx.Done():
-			return
-		}
-	}
-}
-
 func (t *transport) read() {
-	buf, plain := make([]byte, 1<<16), make([]byte, 0, 1<<16)
+	plain := make([]byte, 0, 1<<16)
 	for {
-		n, from, err := t.packets.ReadFrom(buf)
-		if t.ctx.Err() != nil || errors.Is(err, net.ErrClosed) {
+		in, ok := t.packets.receive()
+		if !ok {
 			return
 		}
-		if err != nil { // temporary; for example, Windows reports an undeliverable packet here
-			select {
-			case <-time.After(20 * time.Millisecond):
-				continue
-			case <-t.ctx.Done():
-				return
-			}
-		}
-		b, err := t.filter.CheckPacket(buf[:n], plain)
+		b, err := t.filter.CheckPacket(in.b, plain)
 		if err != nil {
-			t.reject("packet", from, err)
+			t.reject("packet", in.from, err)
 			continue
 		}
-		p := &memberlist.Packet{Buf: append([]byte(nil), b...), From: from, Timestamp: time.Now()}
+		p := &memberlist.Packet{Buf: append([]byte(nil), b...), From: in.from, Timestamp: time.Now()}
 		select {
 		case t.in <- p:
 		case <-t.ctx.Done():
@@ -219,8 +190,7 @@ func (t *transport) track(nc net.Conn, accepted bool) *stream {
 	return s
 }
 
-// Shutdown ends all I/O and waits for it. The packet socket stays open, because the caller of Start
-// owns it.
+// Shutdown ends all I/O and waits for it.
 func (t *transport) Shutdown() error {
 	t.once.Do(func() {
 		t.cancel()
@@ -232,9 +202,7 @@ func (t *transport) Shutdown() error {
 		for s := range conns {
 			_ = s.Conn.Close()
 		}
-		if err := t.packets.SetDeadline(time.Unix(1, 0)); err != nil {
-			_ = t.packets.Close() // the only other way to end a read
-		}
+		t.packets.close()
 		t.wg.Wait() // first, because a packet can start another probe
 		t.answerPings()
 	})

@@ -33,7 +33,6 @@ func (d *blockedSocket) ReadFrom([]byte) (int, net.Addr, error) {
 	return 0, nil, net.ErrClosed
 }
 
-func (d *blockedSocket) SetDeadline(time.Time) error { return errors.ErrUnsupported }
 func (d *blockedSocket) LocalAddr() net.Addr {
 	return &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 9}
 }

@@ -128,7 +128,7 @@ func (w *world) close(i int) {
 		w.t.Errorf("p%d has rejected peers: %v", i, s)
 	}
 	_ = p.Close()
-	_, _ = p.tcp.Close(), p.udp.Close()
+	_ = p.tcp.Close()
 	delete(w.procs, i)
 }
 

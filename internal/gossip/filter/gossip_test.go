@@ -3,7 +3,6 @@ package filter_test
 import (
 	"bytes"
 	"context"
-	"errors"
 	"io"
 	"net"
 	"runtime"
@@ -35,8 +34,7 @@ type targetSocket struct {
 	in     chan []byte
 }
 
-func (p targetSocket) SetDeadline(time.Time) error { return errors.ErrUnsupported }
-func (p targetSocket) LocalAddr() net.Addr         { return &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 9} }
+func (p targetSocket) LocalAddr() net.Addr { return &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 9} }
 
 func (p targetSocket) Close() error {
 	close(p.closed)

@@ -1,4 +1,4 @@
-package packetconn
+package gossip
 
 import (
 	"context"
@@ -6,9 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
+	"net/netip"
 	"os"
-	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -18,48 +19,33 @@ import (
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
 )
 
-// world is a network in virtual time; process i has the address 10.0.0.i+1:7950.
-type world struct {
+// carriers is a network in virtual time; carrier i has the address 10.0.0.i+1:7950.
+type carriers struct {
 	t    *testing.T
 	net  *simnet.Net
 	open []func()
 }
 
-func virtual(t *testing.T, f func(t *testing.T, w *world)) {
+func withCarriers(t *testing.T, f func(t *testing.T, w *carriers)) {
 	t.Helper()
 	virtualtime.Test(t, func(t *testing.T) {
-		w := &world{t: t, net: simnet.New(1)}
+		w := &carriers{t: t, net: simnet.New(1)}
 		f(t, w)
 		for _, end := range w.open {
 			end()
 		}
 		synctest.Wait()
-		if left := inBubble(); strings.Contains(left, "packetconn.(*") {
+		if left := inBubble(); strings.Contains(left, "gossip.(*") {
 			t.Errorf("still running:\n%s", left)
 		}
 	})
 }
 
-// inBubble returns the stacks of the other goroutines in the caller's synctest bubble.
-func inBubble() string {
-	buf := make([]byte, 4<<20)
-	stacks := strings.Split(string(buf[:runtime.Stack(buf, true)]), "\n\n")
-	head, _, _ := strings.Cut(stacks[0], "\n")
-	_, bubble, _ := strings.Cut(head, "synctest bubble ")
-	var all []string
-	for _, s := range stacks[1:] {
-		if head, _, _ := strings.Cut(s, "\n"); strings.HasSuffix(head, "synctest bubble "+bubble) && !strings.Contains(s, "synctest.Run") {
-			all = append(all, s)
-		}
-	}
-	return strings.Join(all, "\n\n")
-}
-
 func ip(i int) string { return fmt.Sprintf("10.0.%d.%d", (i+1)/250, (i+1)%250) }
 
-func at(i int) *net.UDPAddr { return &net.UDPAddr{IP: net.ParseIP(ip(i)), Port: 7950} }
+func at(i int) netip.AddrPort { return netip.AddrPortFrom(netip.MustParseAddr(ip(i)), 7950) }
 
-// accept adapts l to Config.Accept.
+// accept adapts l to PacketStreams.Accept.
 func accept(l net.Listener) func(context.Context) (net.Conn, error) {
 	return func(ctx context.Context) (net.Conn, error) {
 		stop := context.AfterFunc(ctx, func() { _ = l.Close() })
@@ -68,62 +54,51 @@ func accept(l net.Listener) func(context.Context) (net.Conn, error) {
 	}
 }
 
-func (w *world) start(i int) *Conn {
+func (w *carriers) start(i int) *streamCarrier {
 	h := w.net.Host(ip(i))
 	l, udp, err := h.Listen(":7950")
 	if err != nil {
 		w.t.Fatal(err)
 	}
 	_ = udp.Close()
-	c := New(Config{Local: at(i), Dial: h.Dial, Accept: accept(l)})
-	w.open = append(w.open, func() { _ = c.Close() })
+	c := newStreamCarrier(PacketStreams{Dial: h.Dial, Accept: accept(l)}, slog.New(slog.DiscardHandler))
+	w.open = append(w.open, c.close)
 	return c
 }
 
-func mustSend(t *testing.T, c *Conn, to net.Addr, text string) {
-	t.Helper()
-	if n, err := c.WriteTo([]byte(text), to); err != nil || n != len(text) {
-		t.Fatalf("WriteTo: %d, %v", n, err)
-	}
-}
-
 // heard returns the next packet, or "" if none arrives within a second.
-func heard(t *testing.T, c *Conn) string {
+func heard(t *testing.T, c *streamCarrier) string {
 	t.Helper()
-	_ = c.SetReadDeadline(time.Now().Add(time.Second))
-	defer func() { _ = c.SetReadDeadline(time.Time{}) }()
-	b := make([]byte, MaxPacket)
-	n, from, err := c.ReadFrom(b)
-	switch {
-	case errors.Is(err, os.ErrDeadlineExceeded):
+	select {
+	case p := <-c.in:
+		if p.from == nil {
+			t.Fatal("a packet without a sender")
+		}
+		return string(p.b)
+	case <-time.After(time.Second):
 		return ""
-	case err != nil:
-		t.Fatal(err)
-	case from == nil || from.Network() != "udp":
-		t.Fatalf("a packet from %v", from)
 	}
-	return string(b[:n])
 }
 
-func (c *Conn) counts() (peers, running, dialing, sources int) {
+func (c *streamCarrier) counts() (peers, running, dialing, sources int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, p := range c.peers {
+	for _, p := range c.dests {
 		if p.running {
 			running++
 		}
 	}
-	return len(c.peers), running, c.dialing, len(c.sources)
+	return len(c.dests), running, c.dialing, len(c.sources)
 }
 
 func TestPacketsArrive(t *testing.T) {
-	virtual(t, func(t *testing.T, w *world) {
+	withCarriers(t, func(t *testing.T, w *carriers) {
 		a, b := w.start(0), w.start(1)
-		long := strings.Repeat("x", MaxPacket)
+		long := strings.Repeat("x", maxStreamPacket)
 		for _, text := range []string{"one", "two", long, "four"} {
-			mustSend(t, a, at(1), text)
+			a.send([]byte(text), at(1))
 		}
-		mustSend(t, b, at(0), "back")
+		b.send([]byte("back"), at(0))
 		for _, want := range []string{"one", "two", long, "four"} {
 			if got := heard(t, b); got != want {
 				t.Errorf("got %.20q of %d bytes, want %.20q", got, len(got), want)
@@ -135,65 +110,45 @@ func TestPacketsArrive(t *testing.T) {
 		if _, running, _, sources := a.counts(); running != 1 || sources != 1 {
 			t.Errorf("%d streams out and %d in, for four packets one way and one the other", running, sources)
 		}
-		if _, err := a.WriteTo(make([]byte, MaxPacket+1), at(1)); err == nil {
-			t.Error("a packet beyond the bound is taken")
-		}
-		for _, to := range []net.Addr{nil, &net.UDPAddr{IP: net.IPv4(10, 0, 0, 2)}, &net.UnixAddr{Name: "x"}} {
-			if _, err := a.WriteTo([]byte("x"), to); err == nil {
-				t.Errorf("a packet to %v is taken", to)
-			}
+		a.send(make([]byte, maxStreamPacket+1), at(1))
+		a.send(nil, at(1))
+		a.send([]byte("last"), at(1))
+		if got := heard(t, b); got != "last" {
+			t.Errorf("after a packet beyond the bound and an empty one: got %.20q", got)
 		}
 	})
 }
 
-func TestDeadlinesWorkAsOnASocket(t *testing.T) {
-	virtual(t, func(t *testing.T, w *world) {
+func TestCloseEndsReceiving(t *testing.T) {
+	withCarriers(t, func(t *testing.T, w *carriers) {
 		a, b := w.start(0), w.start(1)
-		failed := make(chan error, 1)
-		read := func() {
-			_, _, err := b.ReadFrom(make([]byte, 10))
-			failed <- err
+		a.send([]byte("x"), at(1))
+		if p, ok := b.receive(); !ok || string(p.b) != "x" {
+			t.Errorf("received %q, %v", p.b, ok)
 		}
-		go read() // ends with the deadline
+		received := make(chan bool)
+		go func() { // ends with close
+			_, ok := b.receive()
+			received <- ok
+		}()
 		synctest.Wait()
-		_ = b.SetDeadline(time.Unix(1, 0))
-		if err := <-failed; !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("a read under way: %v", err)
+		b.close()
+		if <-received {
+			t.Error("receive succeeds during close")
 		}
-		read()
-		if err := <-failed; !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("a read after it: %v", err)
-		}
-		_ = b.SetDeadline(time.Now().Add(time.Second))
-		_ = b.SetDeadline(time.Time{})
-		time.Sleep(2 * time.Second)
-		mustSend(t, a, at(1), "still there")
-		if got := heard(t, b); got != "still there" {
-			t.Errorf("after the deadline was lifted: %q", got)
-		}
-		go read() // ends with Close
-		synctest.Wait()
-		if err := b.Close(); err != nil {
-			t.Error(err)
-		}
-		if err := <-failed; !errors.Is(err, net.ErrClosed) {
-			t.Errorf("a read while it was closed: %v", err)
-		}
-		if _, err := b.WriteTo([]byte("x"), at(0)); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("a write after Close: %v", err)
-		}
-		if err := b.Close(); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("a second Close: %v", err)
+		b.send([]byte("x"), at(0))
+		if got := heard(t, a); got != "" {
+			t.Errorf("sent after close: %q", got)
 		}
 	})
 }
 
 // Streams live as long as they are used.
 func TestIdleStreamsAreClosed(t *testing.T) {
-	virtual(t, func(t *testing.T, w *world) {
+	withCarriers(t, func(t *testing.T, w *carriers) {
 		a, b := w.start(0), w.start(1)
 		for range 4 {
-			mustSend(t, a, at(1), "x")
+			a.send([]byte("x"), at(1))
 			if heard(t, b) != "x" {
 				t.Fatal("lost")
 			}
@@ -207,37 +162,37 @@ func TestIdleStreamsAreClosed(t *testing.T) {
 		if _, _, _, sources := b.counts(); peers+running+sources != 0 {
 			t.Errorf("when nothing was sent for %s, %d addresses are remembered, and %d streams in", idleOut, peers, sources)
 		}
-		mustSend(t, a, at(1), "again")
+		a.send([]byte("again"), at(1))
 		if got := heard(t, b); got != "again" {
 			t.Errorf("after that: %q", got)
 		}
 	})
 }
 
-// Hazard 25: WriteTo must not block, even for unreachable peers, and the queues are bounded.
+// Hazard 25: send must not block, even for unreachable peers, and the queues are bounded.
 func TestWritesNeverWait(t *testing.T) {
-	virtual(t, func(t *testing.T, w *world) {
+	withCarriers(t, func(t *testing.T, w *carriers) {
 		a := w.start(0)
-		for i := range 2 * maxPeers {
+		for i := range 2 * maxDestinations {
 			w.net.Host(ip(i + 1))
 			w.net.Cut(ip(0), ip(i+1)) // a dial to this host blocks
 		}
 		began := time.Now()
-		for i := range 2 * maxPeers {
-			for range 2 * packetsWait {
-				mustSend(t, a, at(i+1), "x")
+		for i := range 2 * maxDestinations {
+			for range 2 * destinationQueue {
+				a.send([]byte("x"), at(i+1))
 			}
 		}
 		synctest.Wait()
 		if took := time.Since(began); took != 0 {
 			t.Errorf("writing took %s", took)
 		}
-		if peers, _, dialing, _ := a.counts(); dialing != maxDials || peers > maxPeers {
-			t.Errorf("%d dials under way and %d addresses, want %d and at most %d", dialing, peers, maxDials, maxPeers)
+		if peers, _, dialing, _ := a.counts(); dialing != maxDials || peers > maxDestinations {
+			t.Errorf("%d dials under way and %d addresses, want %d and at most %d", dialing, peers, maxDials, maxDestinations)
 		}
 		for range 100 { // ten packets a second to each unreachable peer
 			for i := range 10 {
-				mustSend(t, a, at(i+1), "x")
+				a.send([]byte("x"), at(i+1))
 			}
 			time.Sleep(100 * time.Millisecond)
 		}
@@ -252,16 +207,16 @@ func TestWritesNeverWait(t *testing.T) {
 func TestPacketsResumeAfterAPartition(t *testing.T) {
 	for _, lasted := range []time.Duration{time.Second, 10 * time.Second, 2 * time.Minute} {
 		t.Run(lasted.String(), func(t *testing.T) {
-			virtual(t, func(t *testing.T, w *world) {
+			withCarriers(t, func(t *testing.T, w *carriers) {
 				a, b := w.start(0), w.start(1)
-				mustSend(t, a, at(1), "before")
+				a.send([]byte("before"), at(1))
 				if heard(t, b) != "before" {
 					t.Fatal("lost")
 				}
 				w.net.Cut(ip(0), ip(1))
 				send := func() {
-					mustSend(t, a, at(1), "x")
-					time.Sleep(probe)
+					a.send([]byte("x"), at(1))
+					time.Sleep(probeInterval)
 				}
 				for began := time.Now(); time.Since(began) < lasted; {
 					send()
@@ -279,7 +234,7 @@ func TestPacketsResumeAfterAPartition(t *testing.T) {
 					}
 				}
 				t.Logf("after a cut of %s, packets arrived again within %s (stream there when it was mended: %v)", lasted, time.Since(mended), old)
-				if took := time.Since(mended); took > lastRetry+2*time.Second {
+				if took := time.Since(mended); took > lastRedial+2*time.Second {
 					t.Errorf("packets arrived again only after %s", took)
 				}
 			})
@@ -287,20 +242,17 @@ func TestPacketsResumeAfterAPartition(t *testing.T) {
 	}
 }
 
-const probe = 500 * time.Millisecond // gossip's probe interval
-
 // stream reports whether a stream to addr is open.
-func (c *Conn) stream(addr *net.UDPAddr) bool {
+func (c *streamCarrier) stream(to netip.AddrPort) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	to, _ := addrPort(addr)
-	p := c.peers[to]
+	p := c.dests[to]
 	return p != nil && p.running && !p.dialing
 }
 
 // If the receiver reads but never sends an ack, the sender replaces the stream.
 func TestASilentStreamIsGivenUp(t *testing.T) {
-	virtual(t, func(t *testing.T, w *world) {
+	withCarriers(t, func(t *testing.T, w *carriers) {
 		a := w.start(0)
 		l, _, err := w.net.Host(ip(1)).Listen(":7950")
 		if err != nil {
@@ -325,8 +277,8 @@ func TestASilentStreamIsGivenUp(t *testing.T) {
 			}
 		}()
 		for range 20 {
-			mustSend(t, a, at(1), "x")
-			time.Sleep(probe)
+			a.send([]byte("x"), at(1))
+			time.Sleep(probeInterval)
 		}
 		if n := len(accepted); n < 3 || n > 6 {
 			t.Errorf("%d streams in 10 s, want a new one every %s", n, ackTimeout)
@@ -336,7 +288,7 @@ func TestASilentStreamIsGivenUp(t *testing.T) {
 
 // The resources that a peer can occupy are bounded, even if it sends invalid data.
 func TestSourcesAreBounded(t *testing.T) {
-	virtual(t, func(t *testing.T, w *world) {
+	withCarriers(t, func(t *testing.T, w *carriers) {
 		a := w.start(0)
 		dial := func(i int) net.Conn {
 			nc, err := w.net.Host(ip(i)).Dial(t.Context(), at(0).String())
@@ -356,7 +308,7 @@ func TestSourcesAreBounded(t *testing.T) {
 			}
 		}
 		frame := func(n int) []byte { return binary.BigEndian.AppendUint16(nil, uint16(n)) }
-		for name, p := range map[string][]byte{"an empty packet": frame(0), "one too long": frame(MaxPacket + 1)} {
+		for name, p := range map[string][]byte{"an empty packet": frame(0), "one too long": frame(maxStreamPacket + 1)} {
 			nc := dial(1)
 			if _, err := nc.Write(append(p, 1, 2, 3)); err != nil {
 				t.Fatal(err)
@@ -406,7 +358,7 @@ func TestSourcesAreBounded(t *testing.T) {
 
 // A member that floods is not read any faster than the others.
 func TestFloodDoesNotDelayOtherSenders(t *testing.T) {
-	virtual(t, func(t *testing.T, w *world) {
+	withCarriers(t, func(t *testing.T, w *carriers) {
 		a := w.start(0)
 		nc, err := w.net.Host(ip(1)).Dial(t.Context(), at(0).String())
 		if err != nil {
@@ -422,7 +374,7 @@ func TestFloodDoesNotDelayOtherSenders(t *testing.T) {
 		go io.Copy(io.Discard, nc) // ends with nc
 		synctest.Wait()
 		b := w.start(2)
-		mustSend(t, b, at(0), "ordinary")
+		b.send([]byte("ordinary"), at(0))
 		time.Sleep(100 * time.Millisecond)
 		for n := 0; heard(t, a) != "ordinary"; n++ {
 			if n > 2*packetsRead {
@@ -435,7 +387,7 @@ func TestFloodDoesNotDelayOtherSenders(t *testing.T) {
 
 // An address without a listener is not dialed for every packet.
 func TestFailedDialsAreNotRepeatedAtOnce(t *testing.T) {
-	virtual(t, func(t *testing.T, w *world) {
+	withCarriers(t, func(t *testing.T, w *carriers) {
 		h := w.net.Host(ip(0))
 		l, _, err := h.Listen(":7950")
 		if err != nil {
@@ -443,13 +395,13 @@ func TestFailedDialsAreNotRepeatedAtOnce(t *testing.T) {
 		}
 		w.net.Host(ip(1))
 		dials := 0
-		c := New(Config{Local: at(0), Accept: accept(l), Dial: func(ctx context.Context, addr string) (net.Conn, error) {
+		c := newStreamCarrier(PacketStreams{Accept: accept(l), Dial: func(ctx context.Context, addr string) (net.Conn, error) {
 			dials++ // one at a time
 			return h.Dial(ctx, addr)
-		}})
-		w.open = append(w.open, func() { _ = c.Close() })
+		}}, slog.New(slog.DiscardHandler))
+		w.open = append(w.open, c.close)
 		for range 200 {
-			mustSend(t, c, at(1), "x")
+			c.send([]byte("x"), at(1))
 			time.Sleep(50 * time.Millisecond)
 		}
 		if dials < 5 || dials > 10 {
@@ -458,8 +410,8 @@ func TestFailedDialsAreNotRepeatedAtOnce(t *testing.T) {
 		b := w.start(1)
 		began := time.Now()
 		for heard(t, b) == "" {
-			mustSend(t, c, at(1), "x")
-			if time.Since(began) > lastRetry+time.Second {
+			c.send([]byte("x"), at(1))
+			if time.Since(began) > lastRedial+time.Second {
 				t.Fatalf("nothing within %s of its start", time.Since(began))
 			}
 		}
@@ -468,7 +420,7 @@ func TestFailedDialsAreNotRepeatedAtOnce(t *testing.T) {
 
 // Close returns at once, even while a write blocks because the receiver does not read.
 func TestCloseEndsWritesUnderWay(t *testing.T) {
-	virtual(t, func(t *testing.T, w *world) {
+	withCarriers(t, func(t *testing.T, w *carriers) {
 		a := w.start(0)
 		l, _, err := w.net.Host(ip(1)).Listen(":7950")
 		if err != nil {
@@ -476,7 +428,7 @@ func TestCloseEndsWritesUnderWay(t *testing.T) {
 		}
 		w.open = append(w.open, func() { _ = l.Close() })
 		for range 100 {
-			mustSend(t, a, at(1), strings.Repeat("x", MaxPacket))
+			a.send([]byte(strings.Repeat("x", maxStreamPacket)), at(1))
 			time.Sleep(time.Millisecond)
 			if strings.Contains(inBubble(), "simnet.(*conn).Write") {
 				break
@@ -486,9 +438,7 @@ func TestCloseEndsWritesUnderWay(t *testing.T) {
 			t.Fatalf("no write is under way:\n%s", inBubble())
 		}
 		began := time.Now()
-		if err := a.Close(); err != nil {
-			t.Error(err)
-		}
+		a.close()
 		if took := time.Since(began); took > 0 {
 			t.Errorf("Close took %s", took)
 		}

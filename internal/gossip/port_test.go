@@ -1,4 +1,4 @@
-package packetconn_test
+package gossip_test
 
 import (
 	"context"
@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/gossip"
-	"github.com/godistlock/distlock/internal/gossip/packetconn"
 	"github.com/godistlock/distlock/internal/sim/simnet"
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/transport/mux"
@@ -27,8 +26,7 @@ import (
 // proc is one process: gossip over one TCP port, with packets over streams or (to compare) UDP.
 type proc struct {
 	*gossip.Gossip
-	mux     *mux.Mux
-	packets net.PacketConn
+	mux *mux.Mux
 }
 
 // network dials and secures streams. If secure is nil, streams are not encrypted.
@@ -61,15 +59,13 @@ func begin(t *testing.T, name string, l net.Listener, udp net.PacketConn, n netw
 			}
 		}
 	}
-	p := &proc{mux: m, packets: udp}
-	if udp == nil {
-		p.packets = packetconn.New(packetconn.Config{Local: l.Addr(), Dial: dialer(wire.KindPacket), Accept: acceptor(wire.KindPacket)})
-	}
+	p := &proc{mux: m}
 	var err error
 	p.Gossip, err = gossip.Start(gossip.Config{
 		Self:  gossip.Meta{Instance: id.Instance, Server: id.Server, Name: name, Addr: l.Addr().String(), MayVote: true, Expect: uint8(min(len(seeds), 3))},
-		Group: "test", Packets: p.packets, Dial: dialer(wire.KindGossip), Accept: acceptor(wire.KindGossip),
-		Seeds: func(context.Context) ([]string, error) { return seeds, nil },
+		Group: "test", Packets: udp, Dial: dialer(wire.KindGossip), Accept: acceptor(wire.KindGossip),
+		PacketStreams: gossip.PacketStreams{Local: l.Addr(), Dial: dialer(wire.KindPacket), Accept: acceptor(wire.KindPacket)},
+		Seeds:         func(context.Context) ([]string, error) { return seeds, nil },
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -77,10 +73,9 @@ func begin(t *testing.T, name string, l net.Listener, udp net.PacketConn, n netw
 	return p
 }
 
-// end closes gossip first, and then its transports, as a real process does.
+// end closes gossip first, and then its port, as a real process does.
 func (p *proc) end() {
 	_ = p.Close()
-	_ = p.packets.Close()
 	_ = p.mux.Close()
 }
 
@@ -131,7 +126,7 @@ func running() string {
 	return strings.Join(slices.DeleteFunc(stacks[1:], func(s string) bool {
 		head, _, _ := strings.Cut(s, "\n")
 		return !strings.HasSuffix(head, "synctest bubble "+bubble) || strings.Contains(s, "synctest.Run(") ||
-			!strings.Contains(s, "packetconn.(") && !strings.Contains(s, "memberlist") && !strings.Contains(s, "mux.(")
+			!strings.Contains(s, "gossip.(") && !strings.Contains(s, "memberlist") && !strings.Contains(s, "mux.(")
 	}), "\n\n")
 }
 
@@ -178,7 +173,7 @@ func TestGossipOverStreamsFailsAndFinds(t *testing.T) {
 				t.Logf("found after %s", w.after(2*time.Second, allThree, 0, 1, 2))
 				time.Sleep(time.Minute)
 				w.after(0, allThree, 0, 1, 2)
-				if n := strings.Count(running(), "packetconn.(*Conn).receive("); !w.udp && n != 6 {
+				if n := strings.Count(running(), "gossip.(*streamCarrier).read("); !w.udp && n != 6 {
 					t.Errorf("%d streams for packets among three, want one from each to each", n)
 				}
 				for _, lasts := range []time.Duration{0, 20 * time.Second} {
@@ -268,7 +263,7 @@ func TestGossipOverStreamsInAFleet(t *testing.T) {
 		most, goroutines := 0, 0
 		for range 5 {
 			time.Sleep(time.Second)
-			streams := strings.Count(running(), "packetconn.(*Conn).receive(")
+			streams := strings.Count(running(), "gossip.(*streamCarrier).read(")
 			most, goroutines = max(most, streams), max(goroutines, runtime.NumGoroutine())
 		}
 		t.Logf("at most %d streams in all, %d a process, %d goroutines", most, most/n, goroutines)

@@ -1,0 +1,380 @@
+package gossip
+
+import (
+	"bufio"
+	"context"
+	"encoding/binary"
+	"errors"
+	"log/slog"
+	"net"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// PacketStreams provides the streams that carry packets in place of UDP. The caller dials, accepts
+// and secures them.
+//
+// A stream carries packets in one direction, from the dialer. Each packet follows a two-byte
+// length. The receiver replies with one byte whenever it has read all pending data. The sender uses
+// these acks to detect a dead stream and dial again; the kernel would retry for about 15 minutes.
+// The first packet to an address opens a stream, and an idle stream is closed.
+type PacketStreams struct {
+	Local net.Addr // the address of the listener, which is never tried as a seed
+	// Dial and Accept are like those of Config.
+	Dial   func(ctx context.Context, addr string) (net.Conn, error)
+	Accept func(ctx context.Context) (net.Conn, error)
+}
+
+const (
+	maxStreamPacket = 8 << 10 // bytes; memberlist sends at most 1,400
+	packetsRead     = 64      // packets that wait for receive; then the reader of each stream blocks
+)
+
+// streamCarrier carries packets over PacketStreams.
+type streamCarrier struct {
+	cfg    PacketStreams
+	log    *slog.Logger
+	ctx    context.Context // ends with close
+	cancel context.CancelFunc
+	wg     sync.WaitGroup // counts acceptLoop and one goroutine for each stream
+	in     chan packet
+
+	mu      sync.Mutex // guards the fields below; never held while blocking
+	closed  bool
+	dests   map[netip.AddrPort]*destination
+	dialing int // the number of destinations that are being dialed
+	sources map[*source]struct{}
+}
+
+func newStreamCarrier(cfg PacketStreams, log *slog.Logger) *streamCarrier {
+	c := &streamCarrier{
+		cfg: cfg, log: log, in: make(chan packet, packetsRead),
+		dests: map[netip.AddrPort]*destination{}, sources: map[*source]struct{}{},
+	}
+	c.ctx, c.cancel = context.WithCancel(context.Background())
+	c.wg.Go(c.acceptLoop) // ends with ctx
+	return c
+}
+
+// receive gives each packet the remote address of its stream. The sender does not listen there.
+func (c *streamCarrier) receive() (packet, bool) {
+	select {
+	case p := <-c.in:
+		return p, c.ctx.Err() == nil
+	case <-c.ctx.Done():
+		return packet{}, false
+	}
+}
+
+func (c *streamCarrier) close() {
+	c.mu.Lock()
+	c.closed = true // no goroutine starts after this
+	c.mu.Unlock()
+	c.cancel()
+	c.wg.Wait()
+}
+
+// Bounds of outgoing traffic. Packets beyond them are dropped.
+const (
+	maxDestinations  = 256 // addresses that have a stream or a failed dial
+	maxDials         = 64  // concurrent dials
+	destinationQueue = 32  // queued packets for each address
+	gatherBytes      = 16 << 10
+	dialTimeout      = 2 * time.Second
+	writeTimeout     = time.Second
+	idleOut          = 30 * time.Second // a stream without packets is closed after this time
+	ackTimeout       = 2 * time.Second  // a stream without an ack is closed after this time
+	busyFor          = time.Second      // a stream is not evicted for this time after a packet
+
+	firstRedial = 250 * time.Millisecond // backoff after a failed dial; doubles up to lastRedial
+	lastRedial  = 2 * time.Second
+)
+
+var (
+	errNoAck   = errors.New("the peer has stopped acknowledging packets")
+	errEvicted = errors.New("evicted for another address")
+)
+
+// destination is an address that packets go to.
+type destination struct {
+	to    netip.AddrPort
+	queue chan []byte   // filled under streamCarrier.mu
+	gone  chan struct{} // closed by eviction, under streamCarrier.mu
+
+	// Guarded by streamCarrier.mu.
+	running bool // its goroutine runs
+	dialing bool
+	last    time.Time // the time of the last packet
+	retry   time.Time // the earliest time of the next dial
+	wait    time.Duration
+}
+
+// send queues b, and opens a stream to the address if there is none.
+func (c *streamCarrier) send(b []byte, to netip.AddrPort) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closed || len(b) == 0 || len(b) > maxStreamPacket {
+		return
+	}
+	now, to := time.Now(), unmap(to)
+	p := c.dests[to]
+	if p == nil {
+		if len(c.dests) >= maxDestinations && !c.evict(now) {
+			return
+		}
+		p = &destination{to: to, queue: make(chan []byte, destinationQueue), gone: make(chan struct{})}
+		c.dests[to] = p
+	}
+	p.last = now
+	if !p.running {
+		if c.dialing >= maxDials || now.Before(p.retry) {
+			return
+		}
+		p.running, p.dialing = true, true
+		c.dialing++
+		c.wg.Go(func() { c.serve(p) }) // ends with ctx, eviction or the stream
+	}
+	select {
+	case p.queue <- b:
+	default:
+	}
+}
+
+// evict removes the least recently used destination, and reports whether it found one. It prefers
+// those without a stream, and never removes a busy one. c.mu must be held.
+func (c *streamCarrier) evict(now time.Time) bool {
+	var victim *destination
+	for _, p := range c.dests {
+		if p.dialing || p.running && now.Sub(p.last) < busyFor {
+			continue
+		}
+		if victim == nil || victim.running && !p.running || victim.running == p.running && p.last.Before(victim.last) {
+			victim = p
+		}
+	}
+	if victim == nil {
+		return false
+	}
+	delete(c.dests, victim.to)
+	close(victim.gone)
+	return true
+}
+
+// serve opens a stream and sends packets until the stream ends.
+func (c *streamCarrier) serve(p *destination) {
+	ctx, cancel := context.WithTimeout(c.ctx, dialTimeout)
+	nc, err := c.cfg.Dial(ctx, p.to.String())
+	cancel()
+	began := time.Now()
+	c.mu.Lock()
+	p.dialing = false
+	c.dialing--
+	c.mu.Unlock()
+	if err == nil {
+		err = c.carry(p, nc)
+	}
+	if err != nil && c.ctx.Err() == nil {
+		c.log.Debug("packets over streams: a stream has ended", "to", p.to.String(), "error", err)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	p.running = false
+	for len(p.queue) > 0 { // these packets would be stale on the next stream
+		<-p.queue
+	}
+	switch {
+	case c.dests[p.to] != p: // evicted
+	case err == nil:
+		delete(c.dests, p.to)
+	case time.Since(began) < busyFor: // the dial failed, or the stream was closed at once
+		p.wait = min(max(2*p.wait, firstRedial), lastRedial)
+		p.retry = time.Now().Add(p.wait)
+	default:
+		p.wait = 0
+	}
+}
+
+// carry writes p's packets to nc. It returns nil when there have been none for idleOut.
+func (c *streamCarrier) carry(p *destination, nc net.Conn) error {
+	defer context.AfterFunc(c.ctx, func() { _ = nc.Close() })() // interrupts a blocked write
+	a := acks{done: make(chan struct{}), began: time.Now()}
+	go a.read(nc)               // ends when nc is closed
+	defer func() { <-a.done }() // runs after nc.Close
+	defer nc.Close()
+	idle := time.NewTimer(idleOut)
+	defer idle.Stop()
+	var buf []byte
+	for {
+		select {
+		case b := <-p.queue:
+			buf = appendFrame(buf[:0], b)
+			for len(p.queue) > 0 && len(buf) < gatherBytes {
+				buf = appendFrame(buf, <-p.queue) // does not block: this is the only receiver
+			}
+			if a.missing() > ackTimeout {
+				return errNoAck
+			}
+			if err := nc.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
+				return err
+			}
+			a.expect()
+			if _, err := nc.Write(buf); err != nil {
+				return err
+			}
+			idle.Reset(idleOut)
+		case <-a.done:
+			return a.err
+		case <-idle.C:
+			return nil
+		case <-p.gone:
+			return errEvicted
+		case <-c.ctx.Done():
+			return net.ErrClosed
+		}
+	}
+}
+
+func appendFrame(buf, b []byte) []byte {
+	return append(binary.BigEndian.AppendUint16(buf, uint16(len(b))), b...)
+}
+
+// acks tracks how long an ack has been outstanding.
+type acks struct {
+	began time.Time
+	since atomic.Int64 // nanoseconds from began to the first write without an ack; 0 if none
+	done  chan struct{}
+	err   error // set before done is closed
+}
+
+func (a *acks) expect() { a.since.CompareAndSwap(0, max(int64(time.Since(a.began)), 1)) }
+
+func (a *acks) missing() time.Duration {
+	since := a.since.Load()
+	if since == 0 {
+		return 0
+	}
+	return time.Since(a.began) - time.Duration(since)
+}
+
+func (a *acks) read(nc net.Conn) {
+	defer close(a.done)
+	var buf [64]byte
+	for {
+		if _, a.err = nc.Read(buf[:]); a.err != nil {
+			return
+		}
+		a.since.Store(0)
+	}
+}
+
+// Bounds of incoming streams.
+const (
+	maxSources   = 512         // a further stream evicts the longest idle one
+	idleIn       = 2 * idleOut // a live sender closes an idle stream earlier
+	frameTimeout = 5 * time.Second
+)
+
+// source is a stream that was accepted.
+type source struct {
+	nc    net.Conn
+	from  net.Addr
+	heard time.Time // guarded by streamCarrier.mu
+}
+
+func (c *streamCarrier) acceptLoop() {
+	for {
+		nc, err := c.cfg.Accept(c.ctx)
+		if err != nil {
+			return
+		}
+		c.admit(&source{nc: nc, from: nc.RemoteAddr()})
+	}
+}
+
+func (c *streamCarrier) admit(s *source) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closed {
+		_ = s.nc.Close()
+		return
+	}
+	if len(c.sources) >= maxSources {
+		var victim *source
+		for o := range c.sources {
+			if victim == nil || o.heard.Before(victim.heard) {
+				victim = o
+			}
+		}
+		delete(c.sources, victim)
+		c.wg.Go(func() { _ = victim.nc.Close() }) // closing an encrypted stream may block briefly
+	}
+	s.heard = time.Now()
+	c.sources[s] = struct{}{}
+	c.wg.Go(func() { c.read(s) }) // ends when the stream is closed or times out
+}
+
+// read reads packets until the stream ends or carries an invalid frame.
+func (c *streamCarrier) read(s *source) {
+	defer context.AfterFunc(c.ctx, func() { _ = s.nc.Close() })()
+	defer c.forget(s)
+	const head = 2
+	r := bufio.NewReaderSize(s.nc, head+maxStreamPacket)
+	for {
+		if err := s.nc.SetReadDeadline(time.Now().Add(idleIn)); err != nil {
+			return
+		}
+		if _, err := r.Peek(1); err != nil {
+			return
+		}
+		if err := s.nc.SetReadDeadline(time.Now().Add(frameTimeout)); err != nil {
+			return
+		}
+		frame, err := r.Peek(head)
+		if err != nil {
+			return
+		}
+		n := int(binary.BigEndian.Uint16(frame))
+		if n == 0 || n > maxStreamPacket {
+			c.log.Debug("packets over streams: closing a stream: invalid packet size", "from", s.from.String(), "bytes", n)
+			return
+		}
+		if frame, err = r.Peek(head + n); err != nil {
+			return
+		}
+		p := packet{append([]byte(nil), frame[head:]...), s.from}
+		_, _ = r.Discard(head + n)
+		c.touch(s)
+		if r.Buffered() == 0 && !s.ack() {
+			return
+		}
+		select {
+		case c.in <- p:
+		case <-c.ctx.Done():
+			return
+		}
+	}
+}
+
+// ack tells the sender that all data was read, and reports whether the write succeeded.
+func (s *source) ack() bool {
+	if err := s.nc.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
+		return false
+	}
+	_, err := s.nc.Write([]byte{1})
+	return err == nil
+}
+
+func (c *streamCarrier) touch(s *source) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	s.heard = time.Now()
+}
+
+func (c *streamCarrier) forget(s *source) {
+	c.mu.Lock()
+	delete(c.sources, s)
+	c.mu.Unlock()
+	_ = s.nc.Close()
+}
