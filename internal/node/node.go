@@ -3,7 +3,6 @@ package node
 import (
 	"errors"
 	"maps"
-	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -11,7 +10,6 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap"
 	"github.com/godistlock/distlock/internal/client"
 	"github.com/godistlock/distlock/internal/gossip"
-	"github.com/godistlock/distlock/internal/gossip/packetconn"
 	"github.com/godistlock/distlock/internal/grace"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership"
@@ -36,8 +34,7 @@ type Node struct {
 	driver     *bootstrap.Driver
 	overview   *overview.Service
 
-	packets  net.PacketConn // carries gossip's packets
-	shortage shortage       // used only by leadershipLoop
+	shortage shortage // used only by leadershipLoop
 
 	delayed atomic.Int64 // calls that wait in awaitNextLeader
 
@@ -62,22 +59,17 @@ func Start(cfg state.Config) (*Node, error) {
 	})
 	n.local.OnNotice = n.overview.NoteResult
 	n.local.Mux = mux.New(mux.Config{Listener: cfg.Listener, Dial: peers.TrackConnects(cfg.Dial), Self: n.hello, Admit: n.admit, OnHello: n.grace.NoteHello, Secure: n.securing(), Logger: cfg.Logger})
-	n.packets = cfg.Packets
-	if n.packets == nil {
-		n.packets = packetconn.New(packetconn.Config{
-			Local: cfg.Listener.Addr(), Dial: n.dialing(wire.KindPacket), Accept: n.accepting(wire.KindPacket), Logger: cfg.Logger,
-		})
-	}
 	gc := gossip.Config{
-		Self: n.local.Meta(), Stored: n.local.ServerID(), Group: cfg.Group, Packets: n.packets, Logger: cfg.Logger,
+		Self: n.local.Meta(), Stored: n.local.ServerID(), Group: cfg.Group, Packets: cfg.Packets, Logger: cfg.Logger,
 		Seeds: n.peers.SeedLookup(), Remembered: n.peers.Remembered, Resolver: cfg.Resolver, Overloaded: n.peers.Lag.InBurst,
 		Dial: n.dialing(wire.KindGossip), Accept: n.accepting(wire.KindGossip), Rejected: n.local.Mux.NoteRejectedGossip,
+		PacketStreams: gossip.PacketStreams{Local: cfg.Listener.Addr(), Dial: n.dialing(wire.KindPacket), Accept: n.accepting(wire.KindPacket)},
 	}
 	if cfg.Credentials != nil {
 		gc.Keys = cfg.Credentials.GossipKeys()
 	}
 	if n.local.Gossip, err = gossip.Start(gc); err != nil {
-		return nil, errors.Join(err, n.local.Stop(), n.local.Mux.Close(), n.packets.Close())
+		return nil, errors.Join(err, n.local.Stop(), n.local.Mux.Close())
 	}
 	n.peers.Gossip = n.local.Gossip
 	n.local.Go(n.acceptCalls) // all four end with Local.Ctx
@@ -170,5 +162,5 @@ func (n *Node) Close() error {
 		err = errors.Join(err, rep.Shutdown())
 		n.local.Replica.Store(nil)
 	}
-	return errors.Join(err, n.local.Gossip.Close(), n.local.Mux.Close(), n.packets.Close())
+	return errors.Join(err, n.local.Gossip.Close(), n.local.Mux.Close())
 }
