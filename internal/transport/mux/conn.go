@@ -34,27 +34,11 @@ type Conn struct {
 	cause          error // why the Mux closed it
 }
 
-// Remote is the identity that the other side claims in the handshake.
-type Remote struct {
-	Cluster  wire.UUID
-	Server   wire.UUID
-	Instance wire.UUID
-	Name     string
-}
-
 // Hello returns the dialer's handshake message.
 func (c *Conn) Hello() wire.Hello { return c.hello }
 
 // Welcome returns the acceptor's reply to the Hello.
 func (c *Conn) Welcome() wire.Welcome { return c.welcome }
-
-// Remote returns the identity of the other side of a dialed or accepted stream.
-func (c *Conn) Peer() Remote {
-	if c.incoming {
-		return Remote{c.hello.Cluster, c.hello.Server, c.hello.Instance, c.hello.Name}
-	}
-	return Remote{c.welcome.Cluster, c.welcome.Server, c.welcome.Instance, c.welcome.Name}
-}
 
 // Close closes the stream. It returns nil if the Mux has already closed it.
 func (c *Conn) Close() error {

@@ -63,16 +63,7 @@ type Config struct {
 	// set, and it is closed when the Mux closes. Nil leaves the stream as it is.
 	Secure Secure
 
-	Files func() uint64 // returns the limit on open files, or 0 for none; nil asks the system
-
 	Logger *slog.Logger // nil: nothing is logged
-}
-
-func (c Config) files() uint64 {
-	if c.Files != nil {
-		return c.Files()
-	}
-	return openFiles()
 }
 
 // Mux accepts and dials the streams of one port. It is safe for concurrent use.
@@ -103,7 +94,9 @@ type Mux struct {
 }
 
 // New starts accepting streams.
-func New(cfg Config) *Mux {
+func New(cfg Config) *Mux { return newMux(cfg, limitsFor(openFiles())) }
+
+func newMux(cfg Config, limit count) *Mux {
 	m := &Mux{
 		cfg:     cfg,
 		log:     cfg.Logger,
@@ -111,7 +104,7 @@ func New(cfg Config) *Mux {
 		pending: map[*Conn]struct{}{},
 		muted:   map[wire.Kind]bool{},
 		accept:  map[wire.Kind]chan *Conn{},
-		load:    load{limit: limitsFor(cfg.files())},
+		load:    load{limit: limit},
 
 		rejectedPeers: rejectedPeers{streams: map[rejectedKey]RejectedPeer{}, gossip: map[rejectedKey]RejectedPeer{}},
 	}

@@ -69,12 +69,18 @@ func (id identity) self(wire.Kind, wire.UUID) wire.Hello {
 // start runs a Mux over pipes; it dials itself.
 func start(t *testing.T, change func(*Config)) (*Mux, *pipes, identity) {
 	t.Helper()
+	return startWithFiles(t, 0, change)
+}
+
+// startWithFiles is start for a process that may open the given number of files.
+func startWithFiles(t *testing.T, files uint64, change func(*Config)) (*Mux, *pipes, identity) {
+	t.Helper()
 	p, id := newPipes(), newIdentity()
-	cfg := Config{Listener: p, Dial: p.dial, Self: id.self, Files: func() uint64 { return 0 }}
+	cfg := Config{Listener: p, Dial: p.dial, Self: id.self}
 	if change != nil {
 		change(&cfg)
 	}
-	m := New(cfg)
+	m := newMux(cfg, limitsFor(files))
 	t.Cleanup(func() { m.Close() })
 	return m, p, id
 }
@@ -103,9 +109,12 @@ func TestStreamsAreRoutedByKind(t *testing.T) {
 			if h := far.Hello(); h.Kind != kind || h.Group != "g" || h.Target != id.server || h.Version != wire.ProtocolVersion {
 				t.Errorf("kind %q: hello %+v", kind, h)
 			}
-			want := Remote{id.cluster, id.server, id.instance, id.self(0, wire.UUID{}).Name}
-			if near.Peer() != want || far.Peer() != want {
-				t.Errorf("kind %q: peers %+v, %+v, want %+v", kind, near.Peer(), far.Peer(), want)
+			name := id.self(0, wire.UUID{}).Name
+			if h := far.Hello(); h.Cluster != id.cluster || h.Server != id.server || h.Instance != id.instance || h.Name != name {
+				t.Errorf("kind %q: hello %+v, want it from %+v", kind, h, id)
+			}
+			if a := near.Welcome(); a.Cluster != id.cluster || a.Server != id.server || a.Instance != id.instance || a.Name != name {
+				t.Errorf("kind %q: welcome %+v, want it from %+v", kind, a, id)
 			}
 			time.Sleep(2 * HandshakeTimeout) // virtual: the handshake's deadline must be gone from both ends
 			go near.Write([]byte("over"))
@@ -665,7 +674,7 @@ func TestLimitsFollowTheFilesOfTheProcess(t *testing.T) {
 // are gone after FirstByteTimeout.
 func TestSilentConnectionsLeaveFilesToTheApplication(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		m, p, _ := start(t, func(c *Config) { c.Files = func() uint64 { return 1024 } })
+		m, p, _ := startWithFiles(t, 1024, nil)
 		for i := range 2000 {
 			p.dialFrom(t, fmt.Sprintf("10.9.%d.%d", i/200, i%200+1))
 		}

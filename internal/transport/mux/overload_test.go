@@ -15,11 +15,11 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// byFirstByte configures 64 handshake slots, and a Secure that reads one byte: 'k' is a
-// member with a knock, 'c' a member with only a certificate, 'f' fails after begin, and all other
-// bytes fail before begin.
+const filesFor64Slots = 64 / pendingShare
+
+// byFirstByte configures a Secure that reads one byte: 'k' is a member with a knock, 'c' a member
+// with only a certificate, 'f' fails after begin, and all other bytes fail before begin.
 func byFirstByte(c *Config) {
-	c.Files = func() uint64 { return 1024 }
 	c.Secure = func(raw net.Conn, _ bool, begin func(bool) error) (Secured, time.Duration, error) {
 		first := make([]byte, 1)
 		_, _ = raw.Read(first)
@@ -35,7 +35,7 @@ func byFirstByte(c *Config) {
 
 func TestUnprovenHandshakesAreEvictedFirst(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		_, p, _ := start(t, byFirstByte)
+		_, p, _ := startWithFiles(t, filesFor64Slots, byFirstByte)
 		var members []net.Conn
 		for _, first := range []byte("kkcc") {
 			c := p.dialFrom(t, "10.0.0.7")
@@ -73,7 +73,7 @@ func TestOnlyLostOrThrottledHandshakesAreAnOverload(t *testing.T) {
 		"throttled":     {"x", 100, 0, true},
 	} {
 		virtualtime.Test(t, func(t *testing.T) {
-			m, p, _ := start(t, byFirstByte)
+			m, p, _ := startWithFiles(t, filesFor64Slots, byFirstByte)
 			began := time.Now()
 			for i := range c.dials {
 				if conn := p.dialFrom(t, "10.0.0.7"); c.first != "" {
@@ -95,7 +95,7 @@ func TestOnlyLostOrThrottledHandshakesAreAnOverload(t *testing.T) {
 func TestUnfinishedHandshakeIsAnOverload(t *testing.T) {
 	for first, want := range map[string]bool{"": false, "k": true} {
 		virtualtime.Test(t, func(t *testing.T) {
-			m, p, _ := start(t, byFirstByte)
+			m, p, _ := startWithFiles(t, filesFor64Slots, byFirstByte)
 			began := time.Now()
 			if c := p.dialFrom(t, "10.0.0.7"); first != "" {
 				_, _ = c.Write([]byte(first))

@@ -13,8 +13,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/godistlock/distlock/internal/transport/mux"
 )
 
 const (
@@ -41,13 +39,9 @@ type Handler interface {
 	Closed(c *Conn)
 }
 
-// Options configures a Conn. The zero value uses the defaults.
+// Options configures a Conn.
 type Options struct {
-	PingAfter   time.Duration // default PingAfter
-	BrokenAfter time.Duration // default BrokenAfter; at least PingAfter
-	Logger      *slog.Logger  // for panics of the Handler; nil: nothing is logged
-
-	maxQueued, maxCalls, maxCallBytes int // tests override the constants here
+	Logger *slog.Logger // for panics of the Handler; nil: nothing is logged
 }
 
 // Conn is an RPC connection. It is safe for concurrent use.
@@ -92,20 +86,8 @@ func New(nc net.Conn, h Handler, opts Options) *Conn {
 }
 
 func newConn(nc net.Conn, h Handler, opts Options) *Conn {
-	if opts.PingAfter <= 0 {
-		opts.PingAfter = PingAfter
-	}
-	if opts.BrokenAfter <= 0 {
-		opts.BrokenAfter = BrokenAfter
-	}
-	opts.BrokenAfter = max(opts.BrokenAfter, opts.PingAfter)
 	if opts.Logger == nil {
 		opts.Logger = slog.New(slog.DiscardHandler)
-	}
-	for field, def := range map[*int]int{&opts.maxQueued: MaxQueued, &opts.maxCalls: MaxCalls, &opts.maxCallBytes: MaxCallBytes} {
-		if *field == 0 {
-			*field = def
-		}
 	}
 	if h == nil {
 		h = noHandler{}
@@ -169,14 +151,6 @@ func (c *Conn) Err() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.err
-}
-
-// Peer returns the peer's identity if the stream is a *mux.Conn, and otherwise the zero Peer.
-func (c *Conn) Peer() mux.Remote {
-	if p, ok := c.nc.(interface{ Peer() mux.Remote }); ok {
-		return p.Peer()
-	}
-	return mux.Remote{}
 }
 
 // Stream returns the underlying stream, for its Hello and addresses. Do not read or write it.

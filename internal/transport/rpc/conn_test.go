@@ -337,16 +337,16 @@ func TestHandlersMayFailTheConnection(t *testing.T) {
 }
 
 func TestTooManyCalls(t *testing.T) {
-	for name, opts := range map[string]Options{"in number": {maxCalls: 2}, "in bytes": {maxCallBytes: 15}} {
+	for name, c := range map[string]struct{ fit, size int }{"in number": {MaxCalls, 1}, "in bytes": {16, MaxCallBytes / 16}} {
 		t.Run(name, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
-				x, y := pair(t, nil, handler{call: waitForEnd}, opts)
+				x, y := pair(t, nil, handler{call: waitForEnd}, Options{})
 				ctx, cancel := context.WithCancel(t.Context())
 				var wg sync.WaitGroup
-				busy := 0
-				for range 3 {
+				busy, body := 0, make([]byte, c.size)
+				for range c.fit + 1 {
 					wg.Go(func() {
-						_, err := x.Call(ctx, 1, []byte("1234567"))
+						_, err := x.Call(ctx, 1, body)
 						var remote *RemoteError
 						if errors.As(err, &remote) && remote.Code == CodeBusy {
 							busy++ // by one goroutine at most before cancel
@@ -354,9 +354,9 @@ func TestTooManyCalls(t *testing.T) {
 							t.Errorf("got %v", err)
 						}
 					})
+					synctest.Wait() // or the calls would exceed MaxQueued together
 				}
-				synctest.Wait()
-				if len(y.running) != 2 {
+				if len(y.running) != c.fit {
 					t.Errorf("%d run", len(y.running))
 				}
 				cancel()
@@ -373,16 +373,17 @@ func TestTooManyCalls(t *testing.T) {
 func TestSlowPeerIsDisconnected(t *testing.T) {
 	a, b := net.Pipe() // b never reads
 	defer b.Close()
-	x := New(a, nil, Options{maxQueued: 1000})
+	x := New(a, nil, Options{})
 	defer x.Close()
 	var err error
-	for range 12 {
-		if err = x.Send(1, make([]byte, 100)); err != nil {
+	body, sent := make([]byte, MaxBody), 0
+	for ; sent <= MaxQueued; sent += len(body) {
+		if err = x.Send(1, body); err != nil {
 			break
 		}
 	}
-	if !errors.Is(err, ErrSlow) || !errors.Is(err, ErrBroken) {
-		t.Errorf("got %v", err)
+	if !errors.Is(err, ErrSlow) || !errors.Is(err, ErrBroken) || sent < MaxQueued-len(body) {
+		t.Fatalf("got %v after %d bytes", err, sent)
 	}
 	<-x.Done()
 }
@@ -432,10 +433,10 @@ func TestKeepaliveBreaksAStalledWrite(t *testing.T) {
 		a, b := net.Pipe() // b is never read
 		defer b.Close()
 		begin := time.Now()
-		x := New(a, nil, Options{PingAfter: time.Second, BrokenAfter: 1500 * time.Millisecond})
+		x := New(a, nil, Options{})
 		x.Send(1, nil)
 		<-x.Done()
-		if d := time.Since(begin); d != 1500*time.Millisecond {
+		if d := time.Since(begin); d != BrokenAfter {
 			t.Errorf("broken after %v: %v", d, x.Err())
 		}
 		x.Close()

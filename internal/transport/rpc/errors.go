@@ -10,7 +10,7 @@ var (
 	ErrBroken = errors.New("connection broken")
 	// ErrSlow accompanies ErrBroken if the peer read so slowly that MaxQueued bytes were queued.
 	ErrSlow = errors.New("the other side does not keep up")
-	// ErrSilent accompanies ErrBroken if nothing arrived for Options.BrokenAfter.
+	// ErrSilent accompanies ErrBroken if nothing arrived for BrokenAfter.
 	ErrSilent = errors.New("nothing heard from the other side")
 	// ErrTooLarge means that a body exceeds MaxBody. Nothing is sent, and the connection stays open.
 	ErrTooLarge = fmt.Errorf("message of more than %d bytes", MaxBody)

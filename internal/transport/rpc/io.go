@@ -19,9 +19,9 @@ func (c *Conn) enqueue(f frame) error {
 		c.mu.Unlock()
 		return err
 	}
-	if c.writing+len(c.queue)+len(f.body) > c.opts.maxQueued && c.writing+len(c.queue) > 0 {
+	if c.writing+len(c.queue)+len(f.body) > MaxQueued && c.writing+len(c.queue) > 0 {
 		c.mu.Unlock()
-		c.Fail(fmt.Errorf("%w: %d MiB are waiting", ErrSlow, c.opts.maxQueued>>20))
+		c.Fail(fmt.Errorf("%w: %d MiB are waiting", ErrSlow, MaxQueued>>20))
 		return c.Err()
 	}
 	wasEmpty := len(c.queue) == 0
@@ -91,15 +91,15 @@ func (c *Conn) write() {
 func (c *Conn) put(p []byte) error {
 	for len(p) > 0 {
 		now := time.Now()
-		if c.writeBy.Sub(now) < c.opts.BrokenAfter {
-			c.writeBy = now.Add(2 * c.opts.BrokenAfter)
+		if c.writeBy.Sub(now) < BrokenAfter {
+			c.writeBy = now.Add(2 * BrokenAfter)
 			if err := c.nc.SetWriteDeadline(c.writeBy); err != nil {
 				return err
 			}
 		}
 		n, err := c.nc.Write(p[:min(len(p), writeStep)])
 		if errors.Is(err, os.ErrDeadlineExceeded) {
-			return fmt.Errorf("%w: it has read nothing for %v", ErrSlow, c.opts.BrokenAfter)
+			return fmt.Errorf("%w: it has read nothing for %v", ErrSlow, BrokenAfter)
 		}
 		if err != nil {
 			return err
@@ -131,15 +131,14 @@ func (h *keepaliveReader) Read(p []byte) (int, error) {
 		}
 		now := time.Now()
 		idle := now.Sub(h.last)
-		ping, broken := h.c.opts.PingAfter, h.c.opts.BrokenAfter
-		next := h.last.Add(ping)
-		if idle >= broken {
+		next := h.last.Add(PingAfter)
+		if idle >= BrokenAfter {
 			return 0, fmt.Errorf("%w for %v", ErrSilent, idle.Round(time.Millisecond))
 		}
-		if idle >= ping {
+		if idle >= PingAfter {
 			h.c.mu.Lock()
 			_ = h.c.enqueue(frame{typ: framePing}) // a broken connection ends the next read
-			next = now.Add(min(ping, broken-idle))
+			next = now.Add(min(PingAfter, BrokenAfter-idle))
 		}
 		if err := h.c.nc.SetReadDeadline(next); err != nil {
 			return 0, err
@@ -150,7 +149,7 @@ func (h *keepaliveReader) Read(p []byte) (int, error) {
 // read is the reader's loop. It returns the error that ended it.
 func (c *Conn) read() error {
 	h := &keepaliveReader{c: c, last: time.Now()}
-	if err := c.nc.SetReadDeadline(h.last.Add(c.opts.PingAfter)); err != nil {
+	if err := c.nc.SetReadDeadline(h.last.Add(PingAfter)); err != nil {
 		return err
 	}
 	r := newFrameReader(h)
@@ -225,7 +224,7 @@ func (c *Conn) serve(f frame) error {
 		c.mu.Unlock()
 		return fmt.Errorf("%w: call %d is already running", wire.ErrMalformed, f.id)
 	}
-	if len(c.running) >= c.opts.maxCalls || c.callBytes+len(f.body) > c.opts.maxCallBytes && c.callBytes > 0 {
+	if len(c.running) >= MaxCalls || c.callBytes+len(f.body) > MaxCallBytes && c.callBytes > 0 {
 		// A broken connection ends the next read.
 		_ = c.enqueue(frame{typ: frameFailed, id: c.answerID(f.id), kind: CodeBusy, body: []byte("too many calls on one connection")})
 		return nil

@@ -40,8 +40,8 @@ func across(t *testing.T, n *simnet.Net, h Handler) (*Conn, *Conn) {
 	}
 	x, y := New(nc, nil, Options{}), New(<-called.Accept(wire.KindCall), h, Options{})
 	t.Cleanup(func() { x.Close(); y.Close() })
-	if x.Peer().Name != calledIP || y.Peer().Name != callerIP {
-		t.Errorf("peers %q, %q", x.Peer().Name, y.Peer().Name)
+	if to, from := x.Stream().(*mux.Conn).Welcome().Name, y.Stream().(*mux.Conn).Hello().Name; to != calledIP || from != callerIP {
+		t.Errorf("a stream from %q to %q", from, to)
 	}
 	return x, y
 }
