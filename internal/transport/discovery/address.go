@@ -1,10 +1,6 @@
-// Package address checks host:port strings: whether they are well formed, whether another process
-// can dial them, and whether they are local to this machine. It also chooses the address that peers
-// should use. It opens no connection.
 package discovery
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -12,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"unicode"
+
+	"github.com/godistlock/distlock/internal/wire"
 )
 
 // MaxHost is the longest host name of the DNS, in bytes.
@@ -57,78 +55,78 @@ func Dialable(hostport string) error {
 	return nil
 }
 
-// Machine gives access to the machine's network configuration. Tests replace its functions.
-type Machine struct {
-	Lookup func(ctx context.Context, host string) ([]netip.Addr, error) // resolves a host name
-	// Outgoing returns the source address of the default route.
-	Outgoing func() (netip.Addr, error)
-	// Interfaces returns the addresses of all interfaces that are up.
-	Interfaces func() ([]netip.Addr, error)
+// ListensOnLoopback reports whether only this machine can reach the listener on a.
+func ListensOnLoopback(a net.Addr) bool {
+	tcp, ok := a.(*net.TCPAddr)
+	return ok && tcp.IP.IsLoopback()
 }
 
-// Resolve returns the address to bind to for host. Like net.Listen, it takes the first address of a
-// name and prefers IPv4. An empty host means [::], all addresses.
-func (m Machine) Resolve(ctx context.Context, host string) (netip.Addr, error) {
-	if host == "" {
-		return netip.IPv6Unspecified(), nil
+// LocalAddr returns an address at which this machine can dial the listener on a.
+func LocalAddr(a net.Addr) string {
+	tcp, ok := a.(*net.TCPAddr)
+	if !ok || !tcp.IP.IsUnspecified() {
+		return a.String()
 	}
-	if strings.EqualFold(host, "localhost") { // RFC 6761; this works without a resolver
-		return netip.AddrFrom4([4]byte{127, 0, 0, 1}), nil
+	loop := net.IPv4(127, 0, 0, 1)
+	if tcp.IP.To4() == nil {
+		loop = net.IPv6loopback
 	}
-	if ip, err := netip.ParseAddr(host); err == nil {
-		return ip, nil
+	return net.JoinHostPort(loop.String(), strconv.Itoa(tcp.Port))
+}
+
+var errNoPeer = errors.New("it is neither host:port, as in 10.0.0.7:7950, shop.internal:7950 or [fd00::7]:7950, " +
+	"nor the name of a service in the DNS, as in _distlock._tcp.shop.internal")
+
+// CheckPeer returns an error unless peer is a host:port or the name of a DNS service. It
+// resolves nothing.
+func CheckPeer(peer string) error {
+	if len(peer) > wire.MaxAddr {
+		return fmt.Errorf("it has more than %d bytes", wire.MaxAddr)
 	}
-	all, err := m.Lookup(ctx, host)
-	if err != nil {
-		return netip.Addr{}, err
+	if isService(peer) {
+		return checkService(peer)
 	}
-	if len(all) == 0 {
-		return netip.Addr{}, fmt.Errorf("host name %q has no address", host)
+	if !strings.Contains(peer, ":") {
+		return errNoPeer
 	}
-	for _, ip := range all {
-		if ip.Unmap().Is4() {
-			return ip.Unmap(), nil
+	return Dialable(peer)
+}
+
+// isService reports whether peer is a service name, whose ports come from the DNS. A host name may
+// also begin with _, but a port follows it.
+func isService(peer string) bool {
+	if !strings.HasPrefix(peer, "_") {
+		return false
+	}
+	_, rest, _ := strings.Cut(peer, ".")
+	return strings.HasPrefix(rest, "_") || !strings.Contains(peer, ":")
+}
+
+// checkService checks that name has the form _service._proto.name (RFC 2782).
+func checkService(name string) error {
+	if strings.Contains(name, ":") {
+		return errors.New("a service's name has no port: the DNS provides the port of each process; remove the port")
+	}
+	name = strings.TrimSuffix(name, ".")
+	labels := strings.Split(name, ".")
+	if len(labels) < 3 || len(labels[0]) < 2 || len(labels[1]) < 2 || labels[1][0] != '_' {
+		return errNoPeer
+	}
+	if len(name) > MaxHost {
+		return fmt.Errorf("it is longer than %d bytes", MaxHost)
+	}
+	for _, label := range labels {
+		if label == "" || len(label) > maxLabel {
+			return fmt.Errorf("one of its labels has %d bytes, but a label must have 1 to %d", len(label), maxLabel)
+		}
+		for _, r := range label {
+			if !('a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || r == '-' || r == '_') {
+				return fmt.Errorf("%q cannot be part of a service's name", r)
+			}
 		}
 	}
-	return all[0], nil
+	return nil
 }
 
-// Loopback reports whether only processes on this machine can reach ip.
-func Loopback(ip netip.Addr) bool { return ip.Unmap().IsLoopback() }
-
-// Advertised returns the address at which peers can reach a listener on bound. That is bound
-// itself, unless it is unspecified. Then it is the source address of the default route, or else the
-// machine's only usable address. A machine without a usable address gets the loopback address.
-func (m Machine) Advertised(bound netip.Addr) (netip.Addr, error) {
-	if !bound.IsUnspecified() {
-		return bound, nil
-	}
-	v6 := bound.Is6()
-	if ip, err := m.Outgoing(); err == nil && usable(ip, v6) {
-		return ip.Unmap(), nil
-	}
-	all, err := m.Interfaces()
-	if err != nil {
-		return netip.Addr{}, fmt.Errorf("the machine's addresses cannot be listed (%w)", err)
-	}
-	var found []netip.Addr
-	for _, ip := range all {
-		if usable(ip, v6) {
-			found = append(found, ip.Unmap())
-		}
-	}
-	switch len(found) {
-	case 0:
-		return netip.AddrFrom4([4]byte{127, 0, 0, 1}), nil
-	case 1:
-		return found[0], nil
-	}
-	return netip.Addr{}, fmt.Errorf("the machine has several addresses (%v) and no route tells which one peers can reach", found)
-}
-
-// usable reports whether a peer can dial ip and reach a listener on 0.0.0.0 (on [::] if v6 is
-// true).
-func usable(ip netip.Addr, v6 bool) bool {
-	ip = ip.Unmap()
-	return ip.IsGlobalUnicast() && (ip.Is4() || v6)
-}
+// maxLabel is the longest DNS label (the text between two dots), in bytes.
+const maxLabel = 63

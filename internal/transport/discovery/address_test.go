@@ -63,13 +63,13 @@ func TestResolveMachineAddress(t *testing.T) {
 	for host, want := range map[string]string{
 		"": "::", "localhost": "127.0.0.1", "LocalHost": "127.0.0.1", "10.1.2.3": "10.1.2.3", "::1": "::1", "both": "10.0.0.1", "six": "fd00::1",
 	} {
-		if ip, err := m.Resolve(t.Context(), host); err != nil || ip.String() != want {
-			t.Errorf("Resolve(%q) = %v, %v; want %s", host, ip, err, want)
+		if ip, err := m.BindAddr(t.Context(), host); err != nil || ip.String() != want {
+			t.Errorf("BindAddr(%q) = %v, %v; want %s", host, ip, err, want)
 		}
 	}
 	for _, host := range []string{"none", "elsewhere"} {
-		if ip, err := m.Resolve(t.Context(), host); err == nil {
-			t.Errorf("Resolve(%q) = %v; want an error", host, ip)
+		if ip, err := m.BindAddr(t.Context(), host); err == nil {
+			t.Errorf("BindAddr(%q) = %v; want an error", host, ip)
 		}
 	}
 }

@@ -29,7 +29,7 @@ func TestReadFile(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			path := write(t, c.text)
-			got, err := ReadFile(path)
+			got, err := ReadPeersFile(path)
 			if !slices.Equal(got, c.want) {
 				t.Errorf("got %q, want %q", got, c.want)
 			}
@@ -50,11 +50,11 @@ func TestReadFile(t *testing.T) {
 
 func TestReadFileThatCannotBeRead(t *testing.T) {
 	missing := filepath.Join(t.TempDir(), "peers")
-	if got, err := ReadFile(missing); got != nil || !errors.Is(err, fs.ErrNotExist) || strings.Count(err.Error(), missing) != 1 {
+	if got, err := ReadPeersFile(missing); got != nil || !errors.Is(err, fs.ErrNotExist) || strings.Count(err.Error(), missing) != 1 {
 		t.Errorf("missing: %q, %v", got, err)
 	}
 	dir := t.TempDir()
-	if got, err := ReadFile(dir); got != nil || err == nil || !strings.Contains(err.Error(), dir) || !strings.Contains(err.Error(), "not a file") {
+	if got, err := ReadPeersFile(dir); got != nil || err == nil || !strings.Contains(err.Error(), dir) || !strings.Contains(err.Error(), "not a file") {
 		t.Errorf("a directory: %q, %v", got, err)
 	}
 }
@@ -64,7 +64,7 @@ func TestReadFileIsBounded(t *testing.T) {
 	for i := range MaxPeers + 2 {
 		fmt.Fprintf(&b, "shop-%d:1\n", i)
 	}
-	got, err := ReadFile(write(t, b.String()))
+	got, err := ReadPeersFile(write(t, b.String()))
 	if len(got) != MaxPeers || got[MaxPeers-1] != "shop-4095:1" || err == nil || !strings.Contains(err.Error(), "line 4097: more than 4096 peers") {
 		t.Errorf("%d peers, %v", len(got), err)
 	}
@@ -72,13 +72,13 @@ func TestReadFileIsBounded(t *testing.T) {
 	comment := "#" + strings.Repeat("x", 1022) + "\n"
 	text := "a:1\n" + strings.Repeat(comment, 1023) + "b:2\nlast-"
 	text += strings.Repeat("l", MaxFile-len(text)) + "\nc:3\n" // the bound lies within this line
-	got, err = ReadFile(write(t, text))
+	got, err = ReadPeersFile(write(t, text))
 	if !slices.Equal(got, []string{"a:1", "b:2"}) || err == nil || !strings.Contains(err.Error(), "more than 1048576 bytes") {
 		t.Errorf("%q, %v", got, err)
 	}
 	text = strings.TrimSuffix(text[:MaxFile], "l") + "\n"
 	text = strings.Replace(text, "last-", "#last", 1)
-	if got, err = ReadFile(write(t, text)); !slices.Equal(got, []string{"a:1", "b:2"}) || err != nil {
+	if got, err = ReadPeersFile(write(t, text)); !slices.Equal(got, []string{"a:1", "b:2"}) || err != nil {
 		t.Errorf("a file of %d bytes: %q, %v", len(text), got, err)
 	}
 }
@@ -87,9 +87,9 @@ func TestReadFileIsBounded(t *testing.T) {
 func FuzzParse(f *testing.F) {
 	f.Add([]byte("a:1\r\n# b\n_lock._tcp.shop\nx\n"))
 	f.Fuzz(func(t *testing.T, text []byte) {
-		peers, fault := parse(text)
+		peers, fault := parsePeersFile(text)
 		for _, p := range peers {
-			if err := Check(p); err != nil {
+			if err := CheckPeer(p); err != nil {
 				t.Errorf("%q: %v", p, err)
 			}
 		}

@@ -2,9 +2,87 @@ package discovery
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"net/netip"
+	"strings"
 )
+
+// Machine gives access to the machine's network configuration. Tests replace its functions.
+type Machine struct {
+	Lookup func(ctx context.Context, host string) ([]netip.Addr, error) // resolves a host name
+	// Outgoing returns the source address of the default route.
+	Outgoing func() (netip.Addr, error)
+	// Interfaces returns the addresses of all interfaces that are up.
+	Interfaces func() ([]netip.Addr, error)
+}
+
+// BindAddr returns the address to bind to for host. Like net.Listen, it takes the first address of
+// a name and prefers IPv4. An empty host means [::], all addresses.
+func (m Machine) BindAddr(ctx context.Context, host string) (netip.Addr, error) {
+	if host == "" {
+		return netip.IPv6Unspecified(), nil
+	}
+	if strings.EqualFold(host, "localhost") { // RFC 6761; this works without a resolver
+		return netip.AddrFrom4([4]byte{127, 0, 0, 1}), nil
+	}
+	if ip, err := netip.ParseAddr(host); err == nil {
+		return ip, nil
+	}
+	all, err := m.Lookup(ctx, host)
+	if err != nil {
+		return netip.Addr{}, err
+	}
+	if len(all) == 0 {
+		return netip.Addr{}, fmt.Errorf("host name %q has no address", host)
+	}
+	for _, ip := range all {
+		if ip.Unmap().Is4() {
+			return ip.Unmap(), nil
+		}
+	}
+	return all[0], nil
+}
+
+// Loopback reports whether only processes on this machine can reach ip.
+func Loopback(ip netip.Addr) bool { return ip.Unmap().IsLoopback() }
+
+// Advertised returns the address at which peers can reach a listener on bound. That is bound
+// itself, unless it is unspecified. Then it is the source address of the default route, or else the
+// machine's only usable address. A machine without a usable address gets the loopback address.
+func (m Machine) Advertised(bound netip.Addr) (netip.Addr, error) {
+	if !bound.IsUnspecified() {
+		return bound, nil
+	}
+	v6 := bound.Is6()
+	if ip, err := m.Outgoing(); err == nil && usable(ip, v6) {
+		return ip.Unmap(), nil
+	}
+	all, err := m.Interfaces()
+	if err != nil {
+		return netip.Addr{}, fmt.Errorf("the machine's addresses cannot be listed (%w)", err)
+	}
+	var found []netip.Addr
+	for _, ip := range all {
+		if usable(ip, v6) {
+			found = append(found, ip.Unmap())
+		}
+	}
+	switch len(found) {
+	case 0:
+		return netip.AddrFrom4([4]byte{127, 0, 0, 1}), nil
+	case 1:
+		return found[0], nil
+	}
+	return netip.Addr{}, fmt.Errorf("the machine has several addresses (%v) and no route tells which one peers can reach", found)
+}
+
+// usable reports whether a peer can dial ip and reach a listener on 0.0.0.0 (on [::] if v6 is
+// true).
+func usable(ip netip.Addr, v6 bool) bool {
+	ip = ip.Unmap()
+	return ip.IsGlobalUnicast() && (ip.Is4() || v6)
+}
 
 // ThisMachine returns the machine that the process runs on.
 func ThisMachine() Machine {

@@ -12,7 +12,7 @@ func TestCheck(t *testing.T) {
 		// 253 bytes and the dot.
 		"_a._b." + strings.Repeat("x", 63), "_x._tcp" + strings.Repeat(".xxxxxxxx", 27) + ".xx.",
 	} {
-		if err := Check(peer); err != nil {
+		if err := CheckPeer(peer); err != nil {
 			t.Errorf("%q: %v", peer, err)
 		}
 	}
@@ -26,7 +26,7 @@ func TestCheck(t *testing.T) {
 		"_x._tcp" + strings.Repeat(".xxxxxxxx", 27) + ".xxx": "253 bytes", "_x._tcp" + strings.Repeat(".x", 200): "255 bytes",
 		":7950": "no peer can dial it", "shop:0": "port 0", "fd00::7": "not host:port",
 	} {
-		if err := Check(peer); err == nil || !strings.Contains(err.Error(), want) {
+		if err := CheckPeer(peer); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v; want an error that says %q", peer, err, want)
 		}
 	}

@@ -19,7 +19,7 @@ const MaxLookup = 6 * time.Second
 // A call of discover may outlive its caller, until MaxLookup has passed or lifetime ends.
 func Seeds(lifetime context.Context, configured []string, discover func(context.Context) ([]string, error), names Resolver) func(context.Context) ([]string, error) {
 	peers := func(ctx context.Context) ([]string, error) { return Resolve(ctx, configured, names) }
-	if addrs, ok := Addresses(configured); ok {
+	if addrs, ok := literalAddrs(configured); ok {
 		peers = func(context.Context) ([]string, error) { return addrs, nil }
 	}
 	if discover == nil {

@@ -89,7 +89,6 @@ func TestResolve(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		peers []string
-		self  []string
 		want  []string
 		errs  []string // parts of the error
 	}{
@@ -100,12 +99,9 @@ func TestResolve(t *testing.T) {
 		{name: "a name of both families", peers: []string{"six:81"}, want: []string{"10.0.0.9:81", "[2001:db8::2]:81"}},
 		{name: "each once", peers: []string{"10.0.0.2:81", "shop:81", "10.0.0.2:81"}, want: []string{"10.0.0.2:81", "10.0.0.1:81", "10.0.0.3:81"}},
 		{name: "same host, other port", peers: []string{"10.0.0.2:81", "10.0.0.2:82"}, want: []string{"10.0.0.2:81", "10.0.0.2:82"}},
-		{name: "not self", peers: []string{"shop:81", "[::1]:81"}, self: []string{"10.0.0.2:81", "[0:0::1]:81"}, want: []string{"10.0.0.1:81", "10.0.0.3:81"}},
-		{name: "self mapped into IPv6", peers: []string{"10.0.0.2:81"}, self: []string{"[::ffff:10.0.0.2]:81"}},
 		{name: "one name fails beside the others", peers: []string{"nowhere:81", "shop:81"}, want: []string{"10.0.0.1:81", "10.0.0.2:81", "10.0.0.3:81"}, errs: []string{`"nowhere:81"`, "no such host"}},
 		{name: "a service: each process with its port, sorted", peers: []string{"_lock._tcp.shop"}, want: []string{"10.0.0.1:81", "10.0.0.2:82", "10.0.0.3:83", "[2001:db8::2]:82"}},
 		{name: "a service of several processes on a host", peers: []string{"_one._tcp.host"}, want: []string{"10.0.0.1:81", "10.0.0.1:82", "10.0.0.2:80", "[2001:db8::2]:80"}},
-		{name: "a service without self", peers: []string{"_lock._tcp.shop", "10.0.0.9:1"}, self: []string{"10.0.0.2:82"}, want: []string{"10.0.0.1:81", "10.0.0.3:83", "[2001:db8::2]:82", "10.0.0.9:1"}},
 		{name: "a target that has gone, beside the others", peers: []string{"_gone._tcp.shop"}, want: []string{"10.0.0.1:81"}, errs: []string{`"_gone._tcp.shop"`, `"gone.shop."`, "no such host"}},
 		{name: "a record that makes no sense, beside the others", peers: []string{"_half._tcp.shop"}, want: []string{"10.0.0.1:81"}, errs: []string{`"_half._tcp.shop"`, "makes no sense"}},
 		{name: "a service with a dot at the end, and a target without a port", peers: []string{"_zero._tcp.shop."}, want: []string{"10.0.0.2:9", "[2001:db8::2]:9"}, errs: []string{`"a.shop."`, "port 0"}},
@@ -116,7 +112,7 @@ func TestResolve(t *testing.T) {
 			errs: []string{"neither host:port", "has no port: ", "port 0", "every address", "no addresses", `"http"`, "' ' cannot"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got, err := Resolve(t.Context(), c.peers, lookup, c.self...)
+			got, err := Resolve(t.Context(), c.peers, lookup)
 			if !slices.Equal(got, c.want) {
 				t.Errorf("got %q, want %q", got, c.want)
 			}

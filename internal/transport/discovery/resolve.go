@@ -1,5 +1,3 @@
-// Package discovery resolves configured peers to addresses that can be dialed, and reads peers
-// files.
 package discovery
 
 import (
@@ -30,14 +28,13 @@ type Resolver interface {
 	LookupSRV(ctx context.Context, service, proto, name string) (cname string, targets []*net.SRV, err error)
 }
 
-// Resolve returns the IP:port addresses of peers, in order, without duplicates and without the
-// addresses in self. A peer is an IP:port, a name with a port, or a service name. A name may
+// Resolve returns the IP:port addresses of peers, in order and without duplicates. A name may
 // resolve to many processes with the same port. For a service, Resolve uses all SRV records, and
 // ignores priority and weight.
 //
 // Lookups run concurrently. A nil resolver means the system's resolver. If a peer is invalid or
 // does not resolve before ctx ends, Resolve returns the other addresses together with an error.
-func Resolve(ctx context.Context, peers []string, resolver Resolver, self ...string) ([]string, error) {
+func Resolve(ctx context.Context, peers []string, resolver Resolver) ([]string, error) {
 	if resolver == nil {
 		resolver = net.DefaultResolver
 	}
@@ -62,12 +59,7 @@ func Resolve(ctx context.Context, peers []string, resolver Resolver, self ...str
 	}
 	wg.Wait()
 
-	seen := make(map[netip.AddrPort]bool, len(self)+len(peers))
-	for _, s := range self {
-		if ap, err := netip.ParseAddrPort(s); err == nil {
-			seen[netip.AddrPortFrom(ap.Addr().Unmap(), ap.Port())] = true
-		}
-	}
+	seen := make(map[netip.AddrPort]bool, len(peers))
 	var addrs []string
 	for i := range peers {
 		if failed[i] != nil {
@@ -83,11 +75,11 @@ func Resolve(ctx context.Context, peers []string, resolver Resolver, self ...str
 	return addrs, f.err("peers")
 }
 
-// Addresses returns the result of Resolve without any lookup. ok is false unless all peers are
-// valid IP:port addresses.
-func Addresses(peers []string) (addrs []string, ok bool) {
+// literalAddrs returns the result of Resolve without any lookup. ok is false unless all peers
+// are valid IP:port addresses.
+func literalAddrs(peers []string) (addrs []string, ok bool) {
 	for _, peer := range peers {
-		if _, err := netip.ParseAddrPort(peer); err != nil || Check(peer) != nil {
+		if _, err := netip.ParseAddrPort(peer); err != nil || CheckPeer(peer) != nil {
 			return nil, false
 		}
 	}
@@ -127,7 +119,7 @@ type search struct {
 }
 
 func (s *search) peer(ctx context.Context, peer string) ([]netip.AddrPort, error) {
-	if err := Check(peer); err != nil {
+	if err := CheckPeer(peer); err != nil {
 		return nil, err
 	}
 	if isService(peer) {
@@ -138,7 +130,7 @@ func (s *search) peer(ctx context.Context, peer string) ([]netip.AddrPort, error
 		return nil, err
 	}
 	ips, err := s.addrs(ctx, host, MaxAddrs)
-	return join(ips, []uint16{uint16(port)}), err
+	return withPorts(ips, []uint16{uint16(port)}), err
 }
 
 // service returns the addresses from the SRV records of name. A target may fail to resolve, for
@@ -177,7 +169,7 @@ func (s *search) service(ctx context.Context, name string) ([]netip.AddrPort, er
 		wg.Go(func() { // ends with its lookup
 			var ips []netip.Addr
 			ips, failed[i] = s.addrs(ctx, host, maxPerHost)
-			found[i] = join(ips, ports[host])
+			found[i] = withPorts(ips, ports[host])
 		})
 	}
 	wg.Wait()
@@ -235,7 +227,7 @@ func (s *search) acquire(ctx context.Context) error {
 
 func (s *search) release() { <-s.slots }
 
-func join(ips []netip.Addr, ports []uint16) []netip.AddrPort {
+func withPorts(ips []netip.Addr, ports []uint16) []netip.AddrPort {
 	var all []netip.AddrPort
 	for _, ip := range ips {
 		for _, port := range ports {
