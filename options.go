@@ -208,7 +208,7 @@ func setDefault[T comparable](field *T, value T) {
 // names the file if it cannot be read, is larger than 1 MiB, has more than 4,096 peers or has
 // invalid lines. The valid lines are used even then.
 func PeersFile(path string) func(context.Context) ([]string, error) {
-	return func(context.Context) ([]string, error) { return discovery.ReadFile(path) }
+	return func(context.Context) ([]string, error) { return discovery.ReadPeersFile(path) }
 }
 
 // hidden replaces a secret in all output.

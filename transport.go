@@ -136,7 +136,7 @@ func (t *transport) nodeConfig(lifetime context.Context, s *settings, env enviro
 		SessionTTL: s.SessionTTL,
 		Expect:     s.Expect, Voters: s.Voters, MayVote: !s.NoVote, NamesProven: s.namesProven(),
 		Alone: len(s.Peers) == 0 && s.Discover == nil, Loopback: discovery.ListensOnLoopback(t.listener.Addr()),
-		SelfAddr: discovery.Local(t.listener.Addr()), Seeds: discovery.Seeds(lifetime, s.Peers, s.Discover, env.Names), Resolver: env.Names, Logger: s.Logger, Hooks: env.Hooks, Failed: failed,
+		SelfAddr: discovery.LocalAddr(t.listener.Addr()), Seeds: discovery.Seeds(lifetime, s.Peers, s.Discover, env.Names), Resolver: env.Names, Logger: s.Logger, Hooks: env.Hooks, Failed: failed,
 	}
 }
 

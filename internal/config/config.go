@@ -95,7 +95,7 @@ func (s *resolver) resolveAddresses(ctx context.Context, f *fault.List, m discov
 		checkDialable(f, "Config.Advertise", s.Advertise)
 	}
 	for i, peer := range s.Peers {
-		if err := discovery.Check(peer); err != nil {
+		if err := discovery.CheckPeer(peer); err != nil {
 			f.Invalid(fmt.Sprintf("Config.Peers[%d]", i), strconv.Quote(peer), "%w; use the address or DNS name that other processes dial", err)
 		}
 	}
@@ -110,7 +110,7 @@ func (s *resolver) resolveBind(ctx context.Context, f *fault.List, m discovery.M
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	ip, err := m.Resolve(ctx, host)
+	ip, err := m.BindAddr(ctx, host)
 	if err != nil {
 		f.Invalid("Config.Bind", given, "%w; use an IP address of this machine", err)
 		return
