@@ -1,9 +1,3 @@
-// Package gossip finds the processes of a group and reports which of them are alive. It wraps
-// hashicorp/memberlist, and runs it over the packet socket and the streams of the process's one
-// port. Package filter checks all input before memberlist reads it.
-//
-// The member list is only a hint. Gossip never authorizes a peer, ends a session or removes a
-// voter.
 package gossip
 
 import (
@@ -203,7 +197,8 @@ func (g *Gossip) settings() (c *memberlist.Config, err error) {
 }
 
 // Members returns the known processes, including this one, sorted by name and instance. Dead
-// processes stay listed for some minutes. All callers share the slice and must not modify it.
+// processes stay listed for some minutes. All callers share the slice, so none may modify it, or
+// filter it in place.
 func (g *Gossip) Members() []Member { return g.members.list() }
 
 // Conflicts returns the processes of another open cluster of this group that were seen in the last

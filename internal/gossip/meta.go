@@ -3,6 +3,7 @@ package gossip
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/godistlock/distlock/internal/wire"
@@ -19,7 +20,7 @@ const MaxMeta = memberlist.MetaMaxSize
 // to the port can publish any values.
 type Meta struct {
 	Instance wire.UUID // this run of the process
-	Server   wire.UUID // its Raft identity
+	Server   wire.UUID // its ID in Raft
 	Cluster  wire.UUID // zero if the process knows no cluster
 	Name     string
 	Addr     string // host:port that peers dial
@@ -63,7 +64,8 @@ const (
 
 const metaFields = 14
 
-// Millis converts t to the unit of Meta.Started: milliseconds since 2000, and at least 1.
+// Millis converts t to the unit of Meta.Started: milliseconds since 2000, and at least 1. Seconds
+// would not order two duplicates that start together.
 func Millis(t time.Time) uint64 {
 	return uint64(max(t.Sub(time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)).Milliseconds(), 1))
 }
@@ -186,3 +188,36 @@ func readUint8(r *wire.Reader) uint8 {
 	}
 	return uint8(v)
 }
+
+var stateCodes = []State{Alive, Suspect, Failed, Left} // indexed by the code in messages
+
+// EncodeMembers writes a list of members.
+func EncodeMembers(w *wire.Writer, members []Member) {
+	now := time.Now()
+	w.Array(len(members))
+	for _, m := range members {
+		w.Blob(m.encode())
+		w.Uint(uint64(slices.Index(stateCodes, m.State)))
+		w.Uint(uint64(max(now.Sub(m.Since), 0).Milliseconds()))
+	}
+}
+
+// DecodeMembers reads a list that EncodeMembers wrote. Errors are recorded in r.
+func DecodeMembers(r *wire.Reader) (members []Member) {
+	now := time.Now()
+	for range r.Array(maxMembers + maxDead + 1) {
+		m, err := decodeMeta(r.Blob(MaxMeta))
+		state, age := r.Uint(), r.Uint()
+		if r.Err() == nil && (err != nil || state >= uint64(len(stateCodes))) {
+			r.Fail("malformed member")
+		}
+		if r.Err() != nil {
+			return nil
+		}
+		since := now.Add(-time.Duration(min(age, uint64(maxAge.Milliseconds()))) * time.Millisecond)
+		members = append(members, Member{Meta: m, State: stateCodes[state], Since: since})
+	}
+	return members
+}
+
+const maxAge = 100 * 365 * 24 * time.Hour // bounds the age of Member.Since in a message

@@ -344,5 +344,5 @@ func tlsOf(t *testing.T) mux.Secure {
 // trustingConn is a stream that accepts any identity of its peer.
 type trustingConn struct{ *tls.Conn }
 
-func (trustingConn) VerifyIdentity(string, string, wire.UUID) error { return nil }
-func (trustingConn) Trust()                                         {}
+func (trustingConn) VerifySubject(string, string, wire.UUID) error { return nil }
+func (trustingConn) Trust()                                        {}

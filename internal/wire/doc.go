@@ -24,6 +24,8 @@
 //  2. Write the field last, and only if rpc.Conn.PeerRevision is at least that revision. A process
 //     of revision 0 rejects a longer message. A later one drops a field that it does not know, so
 //     if the field changes the meaning of a request, fail the request instead of sending it.
+//     The same check precedes a new kind of message. An unknown kind ends the connection, and the
+//     resent message would end the next one too.
 //  3. Read the field under More. Without the field, the receiver must behave as it did before.
 //     Write nil for an absent field if another field follows it.
 //  4. If the type is also stored, write the field there only under a new version number.

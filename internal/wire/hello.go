@@ -24,7 +24,7 @@ type Hello struct {
 	Kind     Kind
 	Group    string // Config.Group: the name of the deployment, not a Raft group
 	Cluster  UUID
-	Server   UUID // the sender's Raft identity
+	Server   UUID // the sender's ID in Raft
 	Instance UUID // this run of the sender's process
 	Name     string
 	Target   UUID // the server that the sender wants to reach

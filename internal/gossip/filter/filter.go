@@ -1,13 +1,3 @@
-// Package filter checks memberlist's packets and streams before memberlist reads them. It is the
-// only package that knows memberlist's wire format.
-//
-// memberlist trusts its input. It decompresses messages recursively, allocates as many nodes as a
-// header claims, and uses a decoder that allocates as many bytes as an extension claims. A panic on
-// one of its goroutines would end the program. So the filter accepts only the kind of message that
-// memberlist itself produces: flat maps of a few fields, each a number or a short text.
-//
-// The filter also checks the group's label and the encryption, detects replayed packets, and
-// removes nodes from outgoing exchanges. An exchange is memberlist's push/pull of member lists.
 package filter
 
 import (
@@ -32,8 +22,8 @@ type Filter struct {
 	label      string
 	otherLabel string // the group's label with the opposite encryption setting
 	ciphers    ciphers
-	replays    *replayGuard // used only with encryption
-	budget     budget       // shared by all incoming streams
+	replays    *replayDetector // used only with encryption
+	budget     budget          // shared by all incoming streams
 }
 
 // New returns a Filter for the instance self in group. The first key encrypts, and every key
@@ -48,7 +38,7 @@ func New(group string, self wire.UUID, keys [][]byte) (*Filter, error) {
 		label:      groupLabel(group, encrypted),
 		otherLabel: groupLabel(group, !encrypted),
 		ciphers:    c,
-		replays:    newReplayGuard(self, c),
+		replays:    newReplayDetector(self, c),
 	}, nil
 }
 

@@ -30,8 +30,8 @@ type stamp struct {
 	at       uint64    // microseconds since the sender's start; unique for each packet
 }
 
-// replayGuard stamps outgoing packets, and detects replays among incoming packets.
-type replayGuard struct {
+// replayDetector stamps outgoing packets, and detects replays among incoming packets.
+type replayDetector struct {
 	self    wire.UUID
 	ciphers ciphers
 	start   time.Time
@@ -47,12 +47,12 @@ type sender struct {
 	heard  time.Time          // arrival of the latest packet, or of a later reply on a stream
 }
 
-func newReplayGuard(self wire.UUID, keys ciphers) *replayGuard {
-	return &replayGuard{self: self, ciphers: keys, start: time.Now(), senders: make(map[wire.UUID]*sender)}
+func newReplayDetector(self wire.UUID, keys ciphers) *replayDetector {
+	return &replayDetector{self: self, ciphers: keys, start: time.Now(), senders: make(map[wire.UUID]*sender)}
 }
 
 // stamp appends a stamp for the instance to. p must already be labelled and encrypted.
-func (r *replayGuard) stamp(p []byte, to wire.UUID) []byte {
+func (r *replayDetector) stamp(p []byte, to wire.UUID) []byte {
 	at := uint64(time.Since(r.start).Microseconds())
 	for last := r.last.Load(); ; last = r.last.Load() {
 		at = max(at, last+1)
@@ -65,7 +65,7 @@ func (r *replayGuard) stamp(p []byte, to wire.UUID) []byte {
 }
 
 // unstamp splits p into the packet and its stamp. ok is false if p has no valid stamp.
-func (r *replayGuard) unstamp(p []byte) (rest []byte, s stamp, ok bool) {
+func (r *replayDetector) unstamp(p []byte) (rest []byte, s stamp, ok bool) {
 	if len(p) < StampSize {
 		return p, s, false
 	}
@@ -81,7 +81,7 @@ func (r *replayGuard) unstamp(p []byte) (rest []byte, s stamp, ok bool) {
 }
 
 // isNew reports whether a packet with this stamp is acceptable, and records the stamp.
-func (r *replayGuard) isNew(s stamp) bool {
+func (r *replayDetector) isNew(s stamp) bool {
 	if s.to != r.self {
 		return false
 	}
@@ -114,7 +114,7 @@ func (x *sender) isLate(at uint64, now time.Time) bool {
 }
 
 // remember adds a sender. At the limit it evicts the least recently heard one. r.mu must be held.
-func (r *replayGuard) remember(from wire.UUID) *sender {
+func (r *replayDetector) remember(from wire.UUID) *sender {
 	if len(r.senders) >= maxSenders {
 		var oldest wire.UUID
 		for id, x := range r.senders {
@@ -131,7 +131,7 @@ func (r *replayGuard) remember(from wire.UUID) *sender {
 
 // answered records that node has replied on a stream. If its machine was suspended, its clock
 // stopped, and all its packets would otherwise seem late.
-func (r *replayGuard) answered(node string) {
+func (r *replayDetector) answered(node string) {
 	id, err := wire.ParseUUID(node)
 	if err != nil {
 		return

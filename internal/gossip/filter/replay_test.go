@@ -11,8 +11,8 @@ import (
 func TestEachPacketCountsOnce(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		keys := mustCiphers(t, key('a'))
-		a, b := newReplayGuard(wire.NewUUID(), keys), newReplayGuard(wire.NewUUID(), keys)
-		takes := func(r *replayGuard, p []byte) bool {
+		a, b := newReplayDetector(wire.NewUUID(), keys), newReplayDetector(wire.NewUUID(), keys)
+		takes := func(r *replayDetector, p []byte) bool {
 			rest, s, ok := r.unstamp(p)
 			if !ok || string(rest) != "news" || s.from != a.self {
 				t.Fatalf("%q is from %s, and has a stamp: %v", rest, s.from, ok)
@@ -33,7 +33,7 @@ func TestEachPacketCountsOnce(t *testing.T) {
 		for _, p := range [][]byte{first, second, third} {
 			want("a copy", takes(b, p), false)
 		}
-		want("a copy for the next run of the receiver", takes(newReplayGuard(wire.NewUUID(), keys), first), false)
+		want("a copy for the next run of the receiver", takes(newReplayDetector(wire.NewUUID(), keys), first), false)
 
 		lost := send()
 		for range stampOrder {
@@ -56,8 +56,8 @@ func TestEachPacketCountsOnce(t *testing.T) {
 
 func TestOnlyStampedPacketsCount(t *testing.T) {
 	keys := mustCiphers(t, key('a'))
-	peer := newReplayGuard(wire.NewUUID(), keys)
-	f := Filter{label: "l", ciphers: keys, replays: newReplayGuard(wire.NewUUID(), keys)}
+	peer := newReplayDetector(wire.NewUUID(), keys)
+	f := Filter{label: "l", ciphers: keys, replays: newReplayDetector(wire.NewUUID(), keys)}
 	body := labelled(t, keys.seal(nil, []byte{msgPing, 0x80}, []byte("l")))
 	whole := peer.stamp(body[:len(body):len(body)], f.replays.self)
 	if p, err := f.CheckPacket(whole, nil); err != nil || string(p) != string(body) {
@@ -72,7 +72,7 @@ func TestOnlyStampedPacketsCount(t *testing.T) {
 }
 
 func TestSendersAreBounded(t *testing.T) {
-	r := newReplayGuard(wire.NewUUID(), nil)
+	r := newReplayDetector(wire.NewUUID(), nil)
 	for i := range maxSenders + 10 {
 		r.isNew(stamp{from: wire.NewUUID(), to: r.self, at: uint64(i + 1)})
 	}

@@ -216,8 +216,8 @@ func TestHandshakesThatStallKeepNoMemberOut(t *testing.T) {
 
 type trusted struct{ net.Conn }
 
-func (trusted) VerifyIdentity(string, string, wire.UUID) error { return nil }
-func (trusted) Trust()                                         {}
+func (trusted) VerifySubject(string, string, wire.UUID) error { return nil }
+func (trusted) Trust()                                        {}
 
 // An attacker begins many handshakes, and sends its costly certificates all at once.
 func TestDebtOfOutsidersKeepsNoMemberOut(t *testing.T) {

@@ -162,13 +162,13 @@ func (m *Mux) clientHandshake(c *Conn, addr string, target wire.UUID) error {
 	return c.Conn.SetDeadline(time.Time{})
 }
 
-// verifyPeer checks the peer's claimed identity against its certificate, and then lifts the read
+// verifyPeer checks the peer's claims against its certificate, and then lifts the read
 // limit for unauthenticated peers. Without Config.Secure it does nothing.
 func (c *Conn) verifyPeer(group, name string, server wire.UUID) error {
 	if c.secured == nil {
 		return nil
 	}
-	if err := c.secured.VerifyIdentity(group, name, server); err != nil {
+	if err := c.secured.VerifySubject(group, name, server); err != nil {
 		return err
 	}
 	c.secured.Trust()
@@ -243,7 +243,7 @@ func (m *Mux) serverHandshake(c *Conn, deadline time.Time) (wire.Hello, wire.Wel
 	return h, a, c.Conn.SetDeadline(time.Time{})
 }
 
-// refuseUnauthenticated sends a refusal in plaintext, without the identity of this process.
+// refuseUnauthenticated sends a refusal in plaintext, without the name and IDs of this process.
 func (m *Mux) refuseUnauthenticated(c *Conn, a wire.Welcome) (wire.Welcome, error) {
 	a.Version = wire.ProtocolVersion
 	_, err := c.raw.Write(encodeWelcome(a))

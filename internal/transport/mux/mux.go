@@ -1,9 +1,3 @@
-// Package mux shares one TCP port among Raft, calls and gossip. Each stream begins with its kind
-// and a Hello, which names the dialer, its cluster and the target server. The acceptor replies with
-// a Welcome or a refusal.
-//
-// The Mux tracks and limits all open streams, and can close them by kind or all at once. That is
-// necessary because the transport of hashicorp/raft leaves accepted streams open.
 package mux
 
 import (
@@ -29,8 +23,8 @@ var ErrMuted = errors.New("streams of this kind are muted here")
 // Secured is a stream whose peer has a trusted certificate.
 type Secured interface {
 	net.Conn
-	// VerifyIdentity returns an error unless the peer's certificate matches the given identity.
-	VerifyIdentity(group, name string, server wire.UUID) error
+	// VerifySubject returns an error unless the peer's certificate has these values.
+	VerifySubject(group, name string, server wire.UUID) error
 	// Trust lifts the read limit for unauthenticated peers.
 	Trust()
 }
@@ -45,7 +39,7 @@ type Config struct {
 	Listener net.Listener // owned and closed by the Mux
 	Dial     func(ctx context.Context, addr string) (net.Conn, error)
 
-	// Self returns the identity of this process. The Mux sends it when it dials, and uses it for the
+	// Self describes this process. The Mux sends the result when it dials, and uses it for the
 	// fields of a Welcome that Admit leaves zero. The Mux sets Version, Kind and Target. Self is
 	// called concurrently and must not block.
 	Self func(kind wire.Kind, target wire.UUID) wire.Hello

@@ -750,8 +750,8 @@ func TestRefusalsAreLoggedOnceAMinute(t *testing.T) {
 // upper replaces TLS in tests: it transforms the bytes of a stream.
 type upper struct{ net.Conn }
 
-func (upper) VerifyIdentity(string, string, wire.UUID) error { return nil }
-func (upper) Trust()                                         {}
+func (upper) VerifySubject(string, string, wire.UUID) error { return nil }
+func (upper) Trust()                                        {}
 
 func (u upper) Write(p []byte) (int, error) { return u.Conn.Write(flip(p)) }
 func (u upper) Read(p []byte) (int, error) {
@@ -851,7 +851,7 @@ type fakeSecured struct {
 	trusted *int
 }
 
-func (j fakeSecured) VerifyIdentity(group, name string, server wire.UUID) error {
+func (j fakeSecured) VerifySubject(group, name string, server wire.UUID) error {
 	return j.proves(group, name, server)
 }
 func (j fakeSecured) Trust() { *j.trusted++ }

@@ -8,7 +8,7 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// RefusedError means that the peer refused a stream. Welcome has the reason and its identity.
+// RefusedError means that the peer refused a stream. Welcome has the reason and its name.
 type RefusedError struct {
 	Addr    string
 	Welcome wire.Welcome

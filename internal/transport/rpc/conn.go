@@ -1,6 +1,3 @@
-// Package rpc carries concurrent calls and one-way messages in both directions over one stream.
-// Frames that are queued during a write are batched into the next write, so many small messages
-// need few system calls.
 package rpc
 
 import (

@@ -1,17 +1,18 @@
 // Package tls authenticates the processes of a cluster. Every stream uses mutual TLS 1.3, and every
 // gossip packet is encrypted. The keys come from a shared secret; streams can use the user's PKI
-// instead. This package verifies a peer's identity. Its callers decide whether to admit it.
+// instead. This package verifies a peer's Subject. Its callers decide whether to admit it.
 //
 // # Keys from a secret
 //
 // PBKDF2 makes each guess of a secret expensive. From its result, HKDF derives separate keys for a
-// certificate authority (Ed25519), gossip packets (AES-256-GCM), identities (HMAC-SHA-256) and
+// certificate authority (Ed25519), gossip packets (AES-256-GCM), subjects (HMAC-SHA-256) and
 // knocks (see below). No key reveals the other keys or the secret.
 //
 // At its start, a process generates a key pair and signs a certificate with the authority's key.
-// Every dialer can see the certificate, so it contains only an HMAC of the group, name and server
-// ID. A process trusts the authorities of all its secrets, and signs with the first. Certificates
-// do not expire, so a wrong clock does no harm. Rotating the secret invalidates them.
+// A TLS server shows its certificate before it has verified the dialer's. So the certificate
+// contains only an HMAC of the group, name and server ID. A process trusts the authorities of all
+// its secrets, and signs with the first. Certificates do not expire, so a wrong clock does no harm.
+// Rotating the secret invalidates them.
 //
 // A process that knows the secret can issue a certificate for any name. So names protect against
 // mistakes, such as a copied configuration, but not against impersonation.

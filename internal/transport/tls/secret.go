@@ -32,7 +32,7 @@ const (
 
 	labelAuthority = "distlock authority ed25519"
 	labelGossip    = "distlock gossip aes-256-gcm"
-	labelIdentity  = "distlock identity hmac-sha-256"
+	labelSubject   = "distlock identity hmac-sha-256"
 	labelKnock     = "distlock knock"
 )
 
@@ -46,10 +46,10 @@ var (
 
 // authority holds the keys that are derived from one secret.
 type authority struct {
-	cert     *x509.Certificate
-	key      ed25519.PrivateKey
-	gossip   []byte
-	identity []byte
+	cert    *x509.Certificate
+	key     ed25519.PrivateKey
+	gossip  []byte
+	subject []byte
 
 	knock []byte // the key of knocks
 }
@@ -67,7 +67,7 @@ func newAuthority(secret string) (*authority, error) {
 	if a.gossip, err = hkdf.Expand(sha256.New, root, labelGossip, gossipKey); err != nil {
 		return nil, err
 	}
-	if a.identity, err = hkdf.Expand(sha256.New, root, labelIdentity, sha256.Size); err != nil {
+	if a.subject, err = hkdf.Expand(sha256.New, root, labelSubject, sha256.Size); err != nil {
 		return nil, err
 	}
 	if a.knock, err = hkdf.Expand(sha256.New, root, labelKnock, sha256.Size); err != nil {
@@ -93,9 +93,9 @@ type secrets struct {
 	all []*authority       // the first authority signs
 	key ed25519.PrivateKey // this process's key, generated at its start
 
-	mu       sync.Mutex // guards the fields below
-	identity Subject    // the identity in leaf
-	leaf     *tls.Certificate
+	mu      sync.Mutex // guards the fields below
+	subject Subject    // of leaf
+	leaf    *tls.Certificate
 }
 
 // FromSecrets returns credentials that use the first secret and accept all of them.
@@ -122,11 +122,11 @@ func FromSecrets(texts []string) (*Credentials, error) {
 	return c, nil
 }
 
-// certificate returns the certificate of self. It issues a new one if the identity has changed.
+// certificate returns the certificate of self. It issues a new one if self has changed.
 func (s *secrets) certificate(self Subject) (*tls.Certificate, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.leaf != nil && s.identity == self {
+	if s.leaf != nil && s.subject == self {
 		return s.leaf, nil
 	}
 	a := s.all[0]
@@ -135,7 +135,7 @@ func (s *secrets) certificate(self Subject) (*tls.Certificate, error) {
 		return nil, err
 	}
 	template := &x509.Certificate{
-		SerialNumber: serial, Subject: pkix.Name{CommonName: "distlock"}, URIs: []*url.URL{a.identityURI(self)}, NotBefore: notBefore, NotAfter: notAfter,
+		SerialNumber: serial, Subject: pkix.Name{CommonName: "distlock"}, URIs: []*url.URL{a.subjectURI(self)}, NotBefore: notBefore, NotAfter: notAfter,
 		BasicConstraintsValid: true, KeyUsage: x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}
@@ -143,7 +143,7 @@ func (s *secrets) certificate(self Subject) (*tls.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.leaf, s.identity = &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: s.key}, self
+	s.leaf, s.subject = &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: s.key}, self
 	return s.leaf, nil
 }
 
@@ -175,7 +175,7 @@ func (s *secrets) verify(chain []*x509.Certificate, _ bool) error {
 func (s *secrets) proves(leaf *x509.Certificate, peer Subject) error {
 	if len(leaf.URIs) == 1 {
 		for _, a := range s.all {
-			if hmac.Equal([]byte(leaf.URIs[0].String()), []byte(a.identityURI(peer).String())) {
+			if hmac.Equal([]byte(leaf.URIs[0].String()), []byte(a.subjectURI(peer).String())) {
 				return nil
 			}
 		}
@@ -183,10 +183,10 @@ func (s *secrets) proves(leaf *x509.Certificate, peer Subject) error {
 	return fmt.Errorf("its certificate does not match its claimed identity: member %q of group %q with server ID %s", peer.Name, peer.Group, peer.Server)
 }
 
-// identityURI encodes id for a certificate. It uses an HMAC, because every dialer sees the
+// subjectURI encodes id for a certificate. It uses an HMAC, because every dialer sees the
 // certificate, and only members may learn names from it.
-func (a *authority) identityURI(id Subject) *url.URL {
-	h := hmac.New(sha256.New, a.identity)
+func (a *authority) subjectURI(id Subject) *url.URL {
+	h := hmac.New(sha256.New, a.subject)
 	for _, field := range []string{id.Group, id.Name, string(id.Server[:])} {
 		_ = binary.Write(h, binary.BigEndian, uint32(len(field))) // writing to a hash never fails
 		_, _ = h.Write([]byte(field))

@@ -82,8 +82,8 @@ type Conn struct {
 	provider provider
 }
 
-// VerifyIdentity returns an error unless the peer's certificate matches the given identity.
-func (c *Conn) VerifyIdentity(group, name string, server wire.UUID) error {
+// VerifySubject returns an error unless the peer's certificate has these values.
+func (c *Conn) VerifySubject(group, name string, server wire.UUID) error {
 	return c.provider.proves(c.leaf, Subject{Group: group, Name: name, Server: server})
 }
 

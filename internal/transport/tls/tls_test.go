@@ -131,17 +131,17 @@ func TestCertificatesProveIdentity(t *testing.T) {
 	if dialed != nil || accepted != nil {
 		t.Fatal(dialed, accepted)
 	}
-	if err := server.VerifyIdentity(d.Group, d.Name, d.Server); err != nil {
+	if err := server.VerifySubject(d.Group, d.Name, d.Server); err != nil {
 		t.Error(err)
 	}
-	if err := client.VerifyIdentity(a.Group, a.Name, a.Server); err != nil {
+	if err := client.VerifySubject(a.Group, a.Name, a.Server); err != nil {
 		t.Error(err)
 	}
 	for what, wrong := range map[string]Subject{
 		"group": {Group: "shop", Name: d.Name, Server: d.Server}, "name": {Group: d.Group, Name: "m2", Server: d.Server},
 		"server": {Group: d.Group, Name: d.Name, Server: wire.NewUUID()},
 	} {
-		if err := server.VerifyIdentity(wrong.Group, wrong.Name, wrong.Server); err == nil {
+		if err := server.VerifySubject(wrong.Group, wrong.Name, wrong.Server); err == nil {
 			t.Errorf("another %s is proven", what)
 		}
 	}
@@ -169,7 +169,7 @@ func TestDerivedKeysAreStable(t *testing.T) {
 	if got := hex.EncodeToString(a.gossip); got != wantGossip {
 		t.Errorf("gossip's key: %s", got)
 	}
-	mark := a.identityURI(Subject{Group: "g", Name: "n", Server: wire.UUID{1, 2, 3}}).String()
+	mark := a.subjectURI(Subject{Group: "g", Name: "n", Server: wire.UUID{1, 2, 3}}).String()
 	if mark != "distlock:"+wantMark {
 		t.Errorf("an identity's mark: %s", mark)
 	}
@@ -406,7 +406,7 @@ func TestOwnPKI(t *testing.T) {
 		name string
 		is   bool
 	}{{server, "m1", true}, {server, "ALIAS", true}, {server, "m2", false}, {client, "m2", true}, {client, "m1", false}, {client, "", false}} {
-		if err := c.conn.VerifyIdentity("any", c.name, wire.NewUUID()); (err == nil) != c.is {
+		if err := c.conn.VerifySubject("any", c.name, wire.NewUUID()); (err == nil) != c.is {
 			t.Errorf("%q: %v", c.name, err)
 		}
 	}
@@ -431,7 +431,7 @@ func TestOwnPKI(t *testing.T) {
 	}
 	wild := config(ca.Issue(t, soon, both, "*.shop"), ca.Pool)
 	_, server, dialed, accepted = connect(t, fromTLS(t, wild), fromTLS(t, m2), Subject{}, Subject{})
-	if dialed != nil || accepted != nil || server.VerifyIdentity("g", "a.shop", wire.UUID{}) == nil {
+	if dialed != nil || accepted != nil || server.VerifySubject("g", "a.shop", wire.UUID{}) == nil {
 		t.Errorf("a wildcard matches any name: %v, %v", dialed, accepted)
 	}
 }
@@ -455,7 +455,7 @@ func TestOwnPKIIsAskedEachTime(t *testing.T) {
 		if dialed != nil || accepted != nil {
 			t.Fatal(dialed, accepted)
 		}
-		if err := client.VerifyIdentity("", name, wire.UUID{}); err != nil {
+		if err := client.VerifySubject("", name, wire.UUID{}); err != nil {
 			t.Error(err)
 		}
 	}

@@ -9,8 +9,10 @@ import (
 )
 
 // Voters and standbys list every process. A client lists the voters, the standbys and a few
-// clients, so that its cost does not grow with the fleet. While there is no cluster, the processes
-// with the lowest names list every process, because one of them will bootstrap the cluster.
+// clients, so that its cost does not grow with the fleet. In a full mesh on busy machines, late
+// replies to probes become suspicions that every process repeats, and no cluster forms. While there
+// is no cluster, the processes with the lowest names list every process, because one of them will
+// bootstrap the cluster.
 const (
 	maxFounders = 8 // processes with the lowest names
 	maxOthers   = 8 // other clients that a client lists
@@ -47,7 +49,7 @@ func (t *table) switchCluster(next wire.UUID) {
 
 // wants reports whether this process lists m. t.mu must be held.
 func (t *table) wants(m Meta) bool {
-	return t.central(t.self) || t.central(m) || sameIdentity(t.greetingMeta(), m) || !t.large()
+	return t.central(t.self) || t.central(m) || sameNameOrServer(t.greetingMeta(), m) || !t.large()
 }
 
 // large reports whether the fleet is so large that clients list only a part of it. t.mu must be
@@ -86,7 +88,8 @@ func decodeGreeting(p []byte) (greeting, error) {
 	return greeting{m, int(min(size, maxMembers))}, err
 }
 
-// Size estimates the number of live processes, including those that a client does not list.
+// Size estimates the number of live processes, including those that a client does not list. Pace
+// periodic work by Size: by the length of Members, the clients of a large fleet would be too fast.
 func (g *Gossip) Size() int {
 	t := &g.members
 	t.mu.Lock()
@@ -121,9 +124,9 @@ func (t *table) greetingMeta() Meta {
 	return m
 }
 
-// sameIdentity reports whether a and b have the same name or server ID. If so, one of them is a
-// duplicate or an earlier instance.
-func sameIdentity(a, b Meta) bool {
+// sameNameOrServer reports whether a and b have the same name or server ID. If so, one of them is
+// a duplicate or an earlier instance.
+func sameNameOrServer(a, b Meta) bool {
 	return a.Name == b.Name || !a.Server.IsZero() && a.Server == b.Server
 }
 
@@ -180,7 +183,7 @@ func (t *table) nodesFor(reader Meta) map[string]bool {
 		if r.State != Alive || r.superseded {
 			continue
 		}
-		if !t.central(r.Meta) && !sameIdentity(reader, r.Meta) {
+		if !t.central(r.Meta) && !sameNameOrServer(reader, r.Meta) {
 			if others == maxOthers {
 				continue
 			}
@@ -248,4 +251,71 @@ func (t *table) partners() (partner, failed string) {
 		}
 	}
 	return partner, failed
+}
+
+// Packets may miss a process, and memberlist repairs that only after 15 seconds or more. In two
+// cases a process does not wait for the repair. It exchanges member lists over a stream.
+
+const (
+	meetWithin  = 10 * time.Second // spreads the exchanges of clients that start together
+	foundersMet = 2                // processes that meetFounders calls
+)
+
+// meetVoters makes a client of a large cluster exchange lists once with a voter or standby. If the
+// client has joined through other clients, it may lack a voter, and the voters may not list it.
+// meetVoters returns at Close.
+func (g *Gossip) meetVoters() {
+	var met wire.UUID // the cluster of the last exchange
+	for {
+		select {
+		case <-time.After(rand.N(meetWithin)):
+		case <-g.ctx.Done():
+			return
+		}
+		self := g.members.selfMeta()
+		if !self.Open || self.Cluster == met || !g.Partial() {
+			continue
+		}
+		if addrs := g.members.centralAddresses(); len(addrs) > 0 && g.SyncWith(addrs[rand.N(len(addrs))]) == nil {
+			met = self.Cluster
+		}
+	}
+}
+
+// meetFounders tells the likely founders of the next cluster that this process has left its
+// cluster. After several restarts, most packets are addressed to dead instances, and their
+// successors drop them. A large cluster has enough live receivers and does not need this.
+// meetFounders does not block.
+func (g *Gossip) meetFounders() {
+	for _, addr := range g.members.founderAddresses() {
+		g.wg.Go(func() { _ = g.SyncWith(addr) }) // ends with memberlist's stream timeout, or Shutdown
+	}
+}
+
+// centralAddresses returns the addresses of the living processes that list every process.
+func (t *table) centralAddresses() (addrs []string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, r := range t.sorted {
+		if r.State == Alive && !r.superseded && t.central(r.Meta) {
+			addrs = append(addrs, r.addr.String())
+		}
+	}
+	return addrs
+}
+
+// founderAddresses returns the addresses of the living processes with the lowest names that may
+// vote. In a large cluster it returns none.
+func (t *table) founderAddresses() (addrs []string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.size() > maxFounders+maxOthers {
+		return nil
+	}
+	for _, r := range t.sorted {
+		if r.State == Alive && !r.superseded && r.MayVote && len(addrs) < foundersMet {
+			addrs = append(addrs, r.addr.String())
+		}
+	}
+	return addrs
 }
