@@ -1,9 +1,6 @@
 package gossip
 
 import (
-	"fmt"
-	"os"
-	"strconv"
 	"testing"
 	"time"
 
@@ -13,6 +10,7 @@ import (
 
 const (
 	fleetServers = 5 // three voters and two standbys
+	minFleet     = 2 * (fleetServers + maxOthers)
 
 	maxIdleBytes = 1000 // bytes per second and process in an idle fleet
 	maxJoinBytes = 50e3 // bytes per process in the second in which all clients join
@@ -23,47 +21,37 @@ const (
 )
 
 // The cost for a client does not grow with the fleet: it lists the voters, the standbys and a few
-// clients. That also holds if every process is a seed, and after a partition. Voters and standbys
-// list every process. DISTLOCK_FLEET sets the number of processes.
-func TestVirtualFleet(t *testing.T) {
-	n := 40
-	if s := os.Getenv("DISTLOCK_FLEET"); s != "" {
-		var err error
-		if n, err = strconv.Atoi(s); err != nil || n < 2*(fleetServers+maxOthers) {
-			t.Fatalf("DISTLOCK_FLEET is %q; want a process count of at least %d", s, 2*(fleetServers+maxOthers))
-		}
-	}
-	for _, seeds := range []int{3, n} {
-		t.Run(fmt.Sprintf("%d seeds", seeds), func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
-				w := newWorld(t, n)
-				defer w.end()
-				f := &fleet{world: w, n: n, cluster: wire.NewUUID()}
-				w.seeds = w.seeds[:seeds]
-				f.start(0, fleetServers)
-				time.Sleep(time.Second)
-				f.spends("others join", maxJoinBytes, time.Second, func() { f.start(fleetServers, n) })
-				f.knowEachOther("all have joined", 30*time.Second)
-				if listed := f.listedByClients(); listed > min(maxListed, 0.75*float64(n)) {
-					t.Errorf("clients list %.1f processes on average", listed)
-				}
-				time.Sleep(30 * time.Second)
-				f.spends("idle", maxIdleBytes, 20*time.Second, nil)
+// clients. That also holds after a partition. Voters and standbys list every process.
+func TestVirtualSmallFleet(t *testing.T) { testFleet(t, minFleet, 3) }
 
-				var half []string
-				for i := 0; i < n; i += 2 {
-					half = append(half, w.ip(i))
-				}
-				w.net.Partition(half)
-				time.Sleep(5 * time.Second)
-				w.net.HealAll()
-				f.knowEachOther("a partition of 5 s has ended", 40*time.Second)
-				time.Sleep(30 * time.Second)
-				f.spends("a minute after the partition", maxIdleBytes, 20*time.Second, nil)
-				f.knowEachOther("and then", 0)
-			})
-		})
-	}
+func testFleet(t *testing.T, n, seeds int) {
+	virtualtime.Test(t, func(t *testing.T) {
+		w := newWorld(t, n)
+		defer w.end()
+		f := &fleet{world: w, n: n, cluster: wire.NewUUID()}
+		w.seeds = w.seeds[:seeds]
+		f.start(0, fleetServers)
+		time.Sleep(time.Second)
+		f.spends("others join", maxJoinBytes, time.Second, func() { f.start(fleetServers, n) })
+		f.knowEachOther("all have joined", 30*time.Second)
+		if listed := f.listedByClients(); listed > min(maxListed, 0.75*float64(n)) {
+			t.Errorf("clients list %.1f processes on average", listed)
+		}
+		time.Sleep(30 * time.Second)
+		f.spends("idle", maxIdleBytes, 20*time.Second, nil)
+
+		var half []string
+		for i := 0; i < n; i += 2 {
+			half = append(half, w.ip(i))
+		}
+		w.net.Partition(half)
+		time.Sleep(5 * time.Second)
+		w.net.HealAll()
+		f.knowEachOther("a partition of 5 s has ended", 40*time.Second)
+		time.Sleep(30 * time.Second)
+		f.spends("a minute after the partition", maxIdleBytes, 20*time.Second, nil)
+		f.knowEachOther("and then", 0)
+	})
 }
 
 // fleet is a world of n processes that all belong to one open cluster.

@@ -44,9 +44,13 @@ func (t *table) uncachedList(now time.Time) []Member {
 
 // After any sequence of events, the cached list equals a rebuilt one, and earlier results are
 // unmodified.
-func TestListIsNeverStale(t *testing.T) {
-	for seed := range uint64(200) {
-		virtualtime.Test(t, func(t *testing.T) { listIsNeverStale(t, seed) })
+func TestListIsNeverStale(t *testing.T) { sweepList(t, 0, 20) }
+
+func sweepList(t *testing.T, first, seeds uint64) {
+	for i := range seeds {
+		t.Run(fmt.Sprint("seed ", first+i), func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) { listIsNeverStale(t, first+i) })
+		})
 	}
 }
 

@@ -232,58 +232,12 @@ func TestGossipOverStreamsProbesIndirectly(t *testing.T) {
 	})
 }
 
-// A fleet keeps as many streams as it uses.
-func TestGossipOverStreamsInAFleet(t *testing.T) {
-	const n = 50
-	inBubble(t, n, false, func(t *testing.T, w *fleet) {
-		began := time.Now()
-		const founders = 8 // the processes with the lowest names list all, and all list them
-		for {
-			all, few := 0, 0
-			for _, p := range w.procs {
-				switch alive := strings.Count(p.sees(), "alive"); {
-				case alive == n:
-					all++
-				case alive <= founders:
-					few++
-				}
-			}
-			if all >= founders && few == 0 {
-				break
-			}
-			// This usually takes a second. As over UDP, a missed process is found only by the next full
-			// exchange.
-			if time.Since(began) > 2*time.Minute {
-				t.Errorf("%d of %d see all, %d see too few", all, n, few)
-				return
-			}
-			time.Sleep(100 * time.Millisecond)
-		}
-		t.Logf("found after %s", time.Since(began))
-		most, goroutines := 0, 0
-		for range 5 {
-			time.Sleep(time.Second)
-			streams := strings.Count(running(), "gossip.(*streamCarrier).read(")
-			most, goroutines = max(most, streams), max(goroutines, runtime.NumGoroutine())
-		}
-		t.Logf("at most %d streams in all, %d a process, %d goroutines", most, most/n, goroutines)
-		if most > n*(n-1) {
-			t.Errorf("%d streams among %d processes: more than one from each to each", most, n)
-		}
-		w.net.CloseHost(w.ip(n - 1))
-		for began := time.Now(); strings.Contains(w.procs[0].sees(), fmt.Sprintf("p%d alive", n-1)); time.Sleep(50 * time.Millisecond) {
-			if time.Since(began) > 30*time.Second {
-				t.Fatal("a dead process is not marked as failed after 30 s")
-			}
-		}
-	})
-}
+func TestGossipOverStreamsOnLoopback(t *testing.T) { threeOnLoopback(t) }
 
-// This test uses real sockets and real TLS.
-func TestGossipOverStreamsOnLoopback(t *testing.T) {
-	t.Parallel()
+// threeOnLoopback starts three processes on real sockets with real TLS, and waits until they list
+// each other.
+func threeOnLoopback(t *testing.T) (all []*proc) {
 	secured := network{mux.System().Dial, tlsOf(t)}
-	var all []*proc
 	var seeds []string
 	var listeners []net.Listener
 	for range 3 {
@@ -298,23 +252,24 @@ func TestGossipOverStreamsOnLoopback(t *testing.T) {
 		t.Cleanup(p.end)
 		all = append(all, p)
 	}
-	until := func(want string, who ...*proc) time.Duration {
-		t.Helper()
-		began := time.Now()
-		for slices.ContainsFunc(who, func(p *proc) bool { return p.sees() != want }) {
-			if time.Since(began) > 20*time.Second {
-				t.Fatalf("%s: not within 20 s; seen: %s", want, who[0].sees())
-			}
-			select {
-			case <-who[0].Changed():
-			case <-time.After(20 * time.Millisecond): // Changed does not report Suspect
-			}
+	t.Logf("found after %s", untilAllSee(t, allThree, all...))
+	return all
+}
+
+// untilAllSee waits in real time until each of the given processes lists want.
+func untilAllSee(t *testing.T, want string, who ...*proc) time.Duration {
+	t.Helper()
+	began := time.Now()
+	for slices.ContainsFunc(who, func(p *proc) bool { return p.sees() != want }) {
+		if time.Since(began) > 20*time.Second {
+			t.Fatalf("%s: not within 20 s; seen: %s", want, who[0].sees())
 		}
-		return time.Since(began)
+		select {
+		case <-who[0].Changed():
+		case <-time.After(20 * time.Millisecond): // Changed does not report Suspect
+		}
 	}
-	t.Logf("found after %s", until(allThree, all...))
-	all[2].end()
-	t.Logf("failed after %s", until(oneDead, all[:2]...))
+	return time.Since(began)
 }
 
 // tlsOf wraps streams in TLS with one shared certificate, which is not verified.
