@@ -39,7 +39,6 @@ type Meta struct {
 
 	Exhausted bool // it recently lacked file descriptors or memory to accept connections
 	DiskHangs bool // a write to its DataDir takes too long: it neither votes nor leads
-	Dashboard bool // its version has the dashboard, and reads an OpForce with a fence
 
 	SessionTTL time.Duration // at most wire.MaxHeldFor; sent in milliseconds, rounded up
 
@@ -59,6 +58,8 @@ const (
 	flagLeaving
 	flagExhausted
 	flagDiskHangs
+	// flagDashboard is always set. Without it, release 0dc3aab shows a process as outdated, and its
+	// dashboard refuses to force a lock.
 	flagDashboard
 )
 
@@ -122,14 +123,13 @@ func (m Meta) encodeWith(filler int) []byte {
 }
 
 func (m Meta) flags() uint64 {
-	var f uint64
+	f := uint64(flagDashboard)
 	for _, b := range []struct {
 		on  bool
 		bit uint64
 	}{
 		{m.MayVote, flagMayVote}, {m.Durable, flagDurable}, {m.Open, flagOpen}, {m.Voter, flagVoter},
 		{m.Leader, flagLeader}, {m.Standby, flagStandby}, {m.Leaving, flagLeaving}, {m.Exhausted, flagExhausted}, {m.DiskHangs, flagDiskHangs},
-		{m.Dashboard, flagDashboard},
 	} {
 		if b.on {
 			f |= b.bit
@@ -162,7 +162,6 @@ func decodeMeta(p []byte) (Meta, error) {
 	m.Leaving = f&flagLeaving != 0
 	m.Exhausted = f&flagExhausted != 0
 	m.DiskHangs = f&flagDiskHangs != 0
-	m.Dashboard = f&flagDashboard != 0
 	m.Format, m.Started = r.Uint(), r.Uint()
 	ttl := r.Uint()
 	if ttl > uint64(wire.MaxHeldFor.Milliseconds()) {

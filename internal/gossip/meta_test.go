@@ -106,3 +106,10 @@ func FuzzDecodeMeta(f *testing.F) {
 		}
 	})
 }
+
+// Release 0dc3aab reads bit 9 of the flags.
+func TestMetaAlwaysAnnouncesTheDashboard(t *testing.T) {
+	if got := (Meta{}).flags(); got != 1<<9 {
+		t.Errorf("the flags of an empty Meta are %b", got)
+	}
+}
