@@ -10,7 +10,6 @@ import (
 
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
-	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 )
@@ -27,12 +26,6 @@ type Revoker interface {
 func (s *Service) Force(ctx context.Context, sessions Revoker, operator, key string, fence uint64) error {
 	if key == "" || len(key) > wire.MaxKey {
 		return diagnose.ErrFree
-	}
-	// An older process would stop at a log entry with a fence in an OpForce.
-	for _, m := range s.Membership.Members() {
-		if !m.Dashboard && !m.Instance.IsZero() && (m.Voter || m.Standby || m.MayVote && gossip.IsLive(m.Member)) {
-			return fmt.Errorf("%w: %s runs an older version; update it, or call ForceUnlock", diagnose.ErrConflict, m.Name)
-		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()

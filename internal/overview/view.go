@@ -208,7 +208,7 @@ func addMembers(v *diagnose.Facts, members []membership.Member) {
 }
 
 func addLiveMember(v *diagnose.Facts, m gossip.Member, newestFormat uint64) {
-	if m.Format < newestFormat || !m.Dashboard {
+	if m.Format < newestFormat {
 		v.Old = append(v.Old, m.Name)
 	}
 	if m.DiskHangs {

@@ -121,7 +121,7 @@ func (st *Local) Meta() gossip.Meta {
 		Voter:   roles[st.ident.Server] == planner.Voter,
 		Standby: roles[st.ident.Server] == planner.Nonvoter,
 		Leaving: st.Leaving.Load(), Exhausted: st.Exhausted.Load(), DiskHangs: st.DiskHangs.Load(), Started: st.Started,
-		SessionTTL: st.Config.SessionTTL, Dashboard: !st.Config.Hooks.NoDashboard,
+		SessionTTL: st.Config.SessionTTL,
 	}
 }
 
