@@ -9,9 +9,10 @@
 //
 //  1. The Mux counts it, per host and in total, and allows HandshakeTimeout for all checks.
 //  2. Config.Secure authenticates the dialer, within a budget of processor time.
-//  3. The Mux reads one Hello of at most MaxHello bytes. It refuses another protocol version, a
-//     Raft stream for another server, and a Hello that contradicts the certificate.
-//  4. Config.Admit checks the group and the cluster.
+//  3. The Mux reads one Hello of at most MaxHello bytes. It refuses another protocol version, and a
+//     Raft stream for another server.
+//  4. Config.Admit checks the group and the cluster, and the Mux compares the Hello with the
+//     certificate.
 //
 // If an operator can fix the cause of a refusal, both sides log it once a minute and list it in
 // RejectedPeers. Gossip adds the senders of its rejected input to that list. If only one side uses
