@@ -119,7 +119,9 @@ type queueHandler struct {
 
 var _ slog.Handler = queueHandler{}
 
-func (h queueHandler) Enabled(ctx context.Context, level slog.Level) bool { return h.to.Enabled(ctx, level) }
+func (h queueHandler) Enabled(ctx context.Context, level slog.Level) bool {
+	return h.to.Enabled(ctx, level)
+}
 
 func (h queueHandler) Handle(_ context.Context, r slog.Record) error {
 	h.log.enqueue(h.to, r.Clone())
@@ -130,4 +132,6 @@ func (h queueHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
 	return queueHandler{h.log, h.to.WithAttrs(attrs)}
 }
 
-func (h queueHandler) WithGroup(name string) slog.Handler { return queueHandler{h.log, h.to.WithGroup(name)} }
+func (h queueHandler) WithGroup(name string) slog.Handler {
+	return queueHandler{h.log, h.to.WithGroup(name)}
+}
