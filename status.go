@@ -22,7 +22,7 @@ func (c *Cluster) Status() Status {
 	for _, m := range c.node.Gossip.Conflicts() {
 		s.Conflicts = append(s.Conflicts, Member{Name: m.Name, Addr: m.Addr, Role: roleOf(m), Leader: m.Leader, State: State(m.State)})
 	}
-	for _, x := range c.node.RejectedPeers() {
+	for _, x := range c.node.Mux().RejectedPeers() {
 		s.Rejected = append(s.Rejected, RejectedPeer(x))
 		s.Strangers = append(s.Strangers, Stranger(x))
 	}

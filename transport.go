@@ -132,7 +132,7 @@ func (t *transport) nodeConfig(lifetime context.Context, s *settings, env enviro
 	id.Group = s.Group
 	return node.Config{
 		Config: bootstrap.Config{
-			Name: s.Name, Group: s.Group, Instance: wire.NewUUID(), Addr: s.Advertise, SelfAddr: discovery.Local(t.listener.Addr()),
+			Name: s.Name, Group: s.Group, Instance: wire.NewUUID(), Addr: s.Advertise, SelfAddr: discovery.LocalAddr(t.listener.Addr()),
 			Dir: s.DataDir, Identity: id, Expect: s.Expect, Voters: s.Voters, MayVote: !s.NoVote, SessionTTL: s.SessionTTL,
 			Alone: len(s.Peers) == 0 && s.Discover == nil, Loopback: discovery.ListensOnLoopback(t.listener.Addr()),
 			Logger: s.Logger, Hooks: env.Hooks,

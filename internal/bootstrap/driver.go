@@ -53,12 +53,12 @@ type Driver struct {
 	memory  *replica.Memory  // the Raft storage of this server; unused with a DataDir
 	ledAt   time.Time        // when the replica last knew a leader, or started
 
-	startRequests     uint64         // how often the leader has asked this process to run Raft
-	checkingRole      bool           // a call of checkRole is in progress
-	roleReplies       chan roleReply // the result of that call
-	duplicateProbedAt time.Time      // when a process with the same identity was last probed
-	startFailureLog   logLimiter     // limits the warning that Raft does not start
-	reformFileLog     logLimiter     // limits the warning about an unreadable file "reform"
+	startRequests     uint64            // how often the leader has asked this process to run Raft
+	checkingRole      bool              // a call of checkRole is in progress
+	roleReplies       chan roleReply    // the result of that call
+	duplicateProbedAt time.Time         // when a process with the same identity was last probed
+	startFailureLog   base.KeyedRepeats // limits the warning that Raft does not start
+	reformFileLog     base.KeyedRepeats // limits the warning about an unreadable file "reform"
 	recovery          recoveryState
 	claims            claims
 
@@ -387,19 +387,4 @@ func (dr *Driver) pollRaftStatus() {
 		}
 		dr.answers <- led // never blocks: the capacity is 1, and only one request runs at a time
 	})
-}
-
-// logLimiter allows a log line if its text differs from the previous line, or if a minute has
-// passed.
-type logLimiter struct {
-	text string
-	at   time.Time
-}
-
-func (s *logLimiter) due(now time.Time, text string) bool {
-	if text == s.text && now.Sub(s.at) < time.Minute {
-		return false
-	}
-	s.text, s.at = text, now
-	return true
 }

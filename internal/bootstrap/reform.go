@@ -208,7 +208,7 @@ func (dr *Driver) reformByFile() {
 		return
 	}
 	vouched, ok, err := store.TakeReform(dr.cfg.Dir)
-	if err != nil && dr.reformFileLog.due(time.Now(), err.Error()) {
+	if err != nil && dr.reformFileLog.Due(time.Now(), err.Error()) {
 		dr.cfg.Logger.Warn("the file \"reform\" in DataDir is not read", "error", err)
 	}
 	if !ok {

@@ -171,7 +171,7 @@ func (dr *Driver) startFollower(cluster wire.UUID) error {
 	if err == nil || dr.host.Failure() != nil || dr.ctx.Err() != nil {
 		return err
 	}
-	if dr.startFailureLog.due(time.Now(), err.Error()) { // the leader keeps retrying
+	if dr.startFailureLog.Due(time.Now(), err.Error()) { // the leader keeps retrying
 		dr.cfg.Logger.Warn("this process cannot start Raft, so the cluster lacks a voter or a standby; the leader asks again", "error", err)
 	}
 	return err

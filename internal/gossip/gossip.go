@@ -1,9 +1,3 @@
-// Package gossip finds the processes of a group and reports which of them are alive. It wraps
-// hashicorp/memberlist, and runs it over the packet socket and the streams of the process's one
-// port. Package filter checks all input before memberlist reads it.
-//
-// The member list is only a hint. Gossip never authorizes a peer, ends a session or removes a
-// voter.
 package gossip
 
 import (
@@ -40,8 +34,10 @@ type Config struct {
 	// nothing is encrypted, and encrypted input is dropped.
 	Keys [][]byte
 
-	// Packets carries UDP. Gossip must be its only reader. The caller closes it after Close.
-	Packets net.PacketConn
+	// Packets is the UDP socket. If Start succeeds, Gossip owns and closes it. If Packets is nil,
+	// PacketStreams carries the packets.
+	Packets       net.PacketConn
+	PacketStreams PacketStreams
 	// Dial opens a gossip stream to an IP:port. It must return when ctx ends.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	// Accept returns the next incoming gossip stream. It returns an error when no more streams will
@@ -65,6 +61,11 @@ type Config struct {
 	// replies seem late to an overloaded process, so it suspects no peer and tries few addresses at
 	// once.
 	Overloaded func() bool
+
+	// Rejected receives the sender of each packet or stream that was dropped through the sender's
+	// fault. reason is secret, group or noise, and text describes the problem. Rejected is called
+	// concurrently and must not block. It may be nil.
+	Rejected func(addr, reason, text string)
 
 	Logger *slog.Logger // nil: nothing is logged
 }
@@ -106,8 +107,12 @@ func Start(cfg Config) (*Gossip, error) {
 	if err := cfg.Self.check(); err != nil {
 		return nil, err
 	}
-	if cfg.Packets == nil || cfg.Dial == nil || cfg.Accept == nil {
-		return nil, errors.New("gossip: Packets, Dial and Accept must be set")
+	bound := cfg.PacketStreams.Local
+	if cfg.Packets != nil {
+		bound = cfg.Packets.LocalAddr()
+	}
+	if cfg.Packets == nil && (cfg.PacketStreams.Dial == nil || cfg.PacketStreams.Accept == nil) || cfg.Dial == nil || cfg.Accept == nil {
+		return nil, errors.New("gossip: Dial, Accept, and Packets or PacketStreams must be set")
 	}
 	if cfg.Group == "" || len(cfg.Group) > wire.MaxGroup {
 		return nil, fmt.Errorf("gossip: group of %d bytes, it must have 1 to %d", len(cfg.Group), wire.MaxGroup)
@@ -134,7 +139,7 @@ func Start(cfg Config) (*Gossip, error) {
 	}
 	g.members.init(cfg.Self, cfg.Logger)
 	g.members.stored = cfg.Stored
-	g.seeds.init(advertise, cfg.Packets.LocalAddr())
+	g.seeds.init(advertise, bound)
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	g.tr = newTransport(cfg, f, advertise, &g.members, cfg.Logger)
 	settings, err := g.settings()
@@ -192,15 +197,13 @@ func (g *Gossip) settings() (c *memberlist.Config, err error) {
 }
 
 // Members returns the known processes, including this one, sorted by name and instance. Dead
-// processes stay listed for some minutes. All callers share the slice and must not modify it.
+// processes stay listed for some minutes. All callers share the slice, so none may modify it, or
+// filter it in place.
 func (g *Gossip) Members() []Member { return g.members.list() }
 
 // Conflicts returns the processes of another open cluster of this group that were seen in the last
 // minutes. Two open clusters never merge.
 func (g *Gossip) Conflicts() []Member { return g.members.conflicting() }
-
-// RejectedPeers lists the machines whose gossip was dropped in the last minutes, by address.
-func (g *Gossip) RejectedPeers() []RejectedPeer { return g.tr.rejected.list() }
 
 // Changed returns a channel that receives a value when Members may have changed.
 func (g *Gossip) Changed() <-chan struct{} { return g.changed }

@@ -1,6 +1,8 @@
 package gossip
 
 import (
+	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -10,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/gossip/filter"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/hashicorp/memberlist"
@@ -56,9 +59,9 @@ var (
 // table holds the known state of the other processes. memberlist calls it with memberlist's lock
 // held, so table never calls memberlist.
 type table struct {
-	log      *slog.Logger
-	logLimit everyMinute
-	stored   wire.UUID // Config.Stored
+	log     *slog.Logger
+	repeats base.KeyedRepeats
+	stored  wire.UUID // Config.Stored
 
 	mu            sync.Mutex // guards the fields below
 	self          Meta
@@ -186,7 +189,7 @@ func (t *table) foreign(n *memberlist.Node) bool {
 func (t *table) admit(n *memberlist.Node) error {
 	m, err := parseNode(n)
 	if err != nil {
-		if t.logLimit.due("malformed") {
+		if t.repeats.Due(time.Now(), "malformed") {
 			t.log.Warn("peer rejected: its gossip cannot be read", "addr", n.Address(), "error", err)
 		}
 		return err
@@ -196,7 +199,7 @@ func (t *table) admit(n *memberlist.Node) error {
 	case errors.Is(err, errForeign):
 		t.warn(self, m)
 	case errors.Is(err, errFull):
-		if t.logLimit.due("full") {
+		if t.repeats.Due(time.Now(), "full") {
 			t.log.Warn("peer rejected: the cluster has too many members", "member", m.Name, "addr", m.Addr)
 		}
 	}
@@ -428,7 +431,7 @@ func (t *table) warn(self, m Meta) {
 	t.mu.Lock()
 	lasts := t.otherCluster == m.Cluster && time.Since(t.conflictSince) >= conflictLogDelay
 	t.mu.Unlock()
-	if lasts && t.logLimit.due("conflict") {
+	if lasts && t.repeats.Due(time.Now(), "conflict") {
 		t.log.Error("two clusters of one group: a lock can have two holders; stop all processes of one cluster, move their DataDirs away, and start them again",
 			"member", m.Name, "addr", m.Addr)
 	}
@@ -457,3 +460,88 @@ func (t *table) conflicting() []Member {
 	slices.SortFunc(all, order)
 	return all
 }
+
+// list returns all members, sorted. It includes only the latest dead instance of a name, and none
+// if an instance with that name is alive. The result is cached, because list is called many times a
+// second and changes rarely.
+func (t *table) list() []Member {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if now := time.Now(); t.listed == nil || !now.Before(t.listedUntil) {
+		t.forget(now)
+		t.relist(now)
+	}
+	return t.listed
+}
+
+// relist rebuilds the cached list. Rows with the same name are adjacent. t.mu must be held.
+func (t *table) relist(now time.Time) {
+	self := Member{Meta: t.self, State: Alive, Since: t.since}
+	all := make([]Member, 0, 1+len(t.sorted))
+	t.listedUntil = now.Add(deadFor)
+	until := func(at time.Time) {
+		if at.After(now) && at.Before(t.listedUntil) {
+			t.listedUntil = at
+		}
+	}
+	selfIsIn := false
+	var to int
+	for from := 0; from < len(t.sorted); from = to {
+		name := t.sorted[from].Name
+		var last *row // the instance that died last
+		lives := name == self.Name
+		for to = from; to < len(t.sorted) && t.sorted[to].Name == name; to++ {
+			switch r := t.sorted[to]; {
+			case r.State != Alive:
+				until(r.Since.Add(deadFor + 1))
+				if !r.inConflict && (last == nil || r.Since.After(last.Since)) {
+					last = r
+				}
+			case !r.inConflict:
+				lives = true
+			}
+		}
+		for _, r := range t.sorted[from:to] {
+			if !selfIsIn && order(self, r.Member) < 0 {
+				all, selfIsIn = append(all, self), true
+			}
+			if r.inConflict || r.State != Alive && (lives || r != last) {
+				continue
+			}
+			all = append(all, r.Member)
+			if r.State == Alive && !r.missedAt.IsZero() {
+				suspect, over := r.missedAt.Add(suspectAfter), r.missedAt.Add(suspectFor)
+				until(suspect)
+				until(over)
+				if !now.Before(suspect) && now.Before(over) {
+					all[len(all)-1].State = Suspect
+				}
+			}
+		}
+	}
+	if !selfIsIn {
+		all = append(all, self)
+	}
+	t.listed = all
+}
+
+func order(a, b Member) int {
+	return cmp.Or(cmp.Compare(a.Name, b.Name), bytes.Compare(a.Instance[:], b.Instance[:]))
+}
+
+// add inserts a row and keeps t.sorted in order.
+func (t *table) add(node string, r *row) {
+	t.rows[node] = r
+	i, _ := slices.BinarySearchFunc(t.sorted, r.Member, byRow)
+	t.sorted = slices.Insert(t.sorted, i, r)
+}
+
+func (t *table) remove(node string) {
+	i, ok := slices.BinarySearchFunc(t.sorted, t.rows[node].Member, byRow)
+	if ok {
+		t.sorted = slices.Delete(t.sorted, i, i+1)
+	}
+	delete(t.rows, node)
+}
+
+func byRow(r *row, m Member) int { return order(r.Member, m) }

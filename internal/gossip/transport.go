@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/gossip/filter"
 	"github.com/hashicorp/memberlist"
 )
@@ -18,19 +19,19 @@ import (
 // Bounds of the transport. Traffic beyond them is dropped: gossip tolerates losses, and must never
 // block.
 const (
-	maxPacket      = 65507 // bytes that fit into one UDP packet
-	packetsWaiting = 512   // outgoing packets; incoming ones wait in the socket
-	maxStreams     = 128   // accepted and not yet closed
+	maxPacket  = 65507 // bytes that fit into one UDP packet
+	maxStreams = 128   // accepted and not yet closed
 )
 
 var errClosed = errors.New("gossip is closed")
 
-// transport connects memberlist to the socket and the streams from Config. After Shutdown, every
+// transport connects memberlist to the packets and the streams from Config. After Shutdown, every
 // method returns at once.
 type transport struct {
-	overloaded func() bool // Config.Overloaded; may be nil
+	overloaded func() bool                     // Config.Overloaded; may be nil
+	rejected   func(addr, reason, text string) // Config.Rejected; may be nil
 
-	packets   net.PacketConn
+	packets   packetCarrier
 	dial      func(ctx context.Context, addr string) (net.Conn, error)
 	accept    func(ctx context.Context) (net.Conn, error)
 	advertise netip.AddrPort
@@ -38,15 +39,14 @@ type transport struct {
 	members   *table
 	log       *slog.Logger
 
-	ctx      context.Context // ends with shutdown
-	cancel   context.CancelFunc
-	in       chan *memberlist.Packet // unbuffered; never closed, or memberlist would read nil
-	out      chan outPacket
-	streams  chan net.Conn
-	pings    pings
-	rejected rejectedPeers
-	wg       sync.WaitGroup // counts read, write and acceptLoop
-	once     sync.Once
+	ctx     context.Context // ends with shutdown
+	cancel  context.CancelFunc
+	in      chan *memberlist.Packet // unbuffered; never closed, or memberlist would read nil
+	streams chan net.Conn
+	pings   pings
+	repeats base.KeyedRepeats // for rejected input, by host and reason
+	wg      sync.WaitGroup    // counts read and acceptLoop
+	once    sync.Once
 
 	mu       sync.Mutex // guards conns, accepted and closed
 	conns    map[*stream]struct{}
@@ -54,26 +54,24 @@ type transport struct {
 	closed   bool
 }
 
-type outPacket struct {
-	b  []byte
-	to *net.UDPAddr
-}
-
 var _ memberlist.NodeAwareTransport = (*transport)(nil)
 
 func newTransport(cfg Config, f *filter.Filter, advertise netip.AddrPort, members *table, log *slog.Logger) *transport {
 	t := &transport{
 		overloaded: cfg.Overloaded,
-		packets:    cfg.Packets, dial: cfg.Dial, accept: cfg.Accept, advertise: advertise, members: members, log: log,
-		filter: f, rejected: rejectedPeers{log: log},
+		dial:       cfg.Dial, accept: cfg.Accept, advertise: advertise, members: members, log: log,
+		filter: f, rejected: cfg.Rejected,
 		in:      make(chan *memberlist.Packet),
-		out:     make(chan outPacket, packetsWaiting),
 		streams: make(chan net.Conn),
 		conns:   map[*stream]struct{}{},
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
-	t.wg.Go(t.read)       // ends when shutdown has set the read deadline
-	t.wg.Go(t.write)      // ends with ctx
+	if cfg.Packets != nil {
+		t.packets = newUDPCarrier(cfg.Packets, log)
+	} else {
+		t.packets = newStreamCarrier(cfg.PacketStreams, log)
+	}
+	t.wg.Go(t.read)       // ends when Shutdown closes the carrier
 	t.wg.Go(t.acceptLoop) // ends with ctx
 	return t
 }
@@ -107,51 +105,23 @@ func (t *transport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, e
 	if t.overloaded != nil && t.overloaded() {
 		t.acknowledge(plain)
 	}
-	b = t.filter.Stamp(b, a.Name)
-	select {
-	case t.out <- outPacket{b, net.UDPAddrFromAddrPort(ap)}:
-	default:
-	}
+	t.packets.send(t.filter.Stamp(b, a.Name), ap)
 	return time.Now(), nil
 }
 
-func (t *transport) write() {
-	for {
-		select {
-		case p := <-t.out:
-			if _, err := t.packets.WriteTo(p.b, p.to); err != nil && t.ctx.Err() == nil {
-				t.log.Debug("gossip: packet not sent", "to", p.to.String(), "error", err)
-			}
-		case <-t.ctx.Done():
-			return
-		}
-	}
-}
-
 func (t *transport) read() {
-	buf, plain := make([]byte, 1<<16), make([]byte, 0, 1<<16)
+	plain := make([]byte, 0, 1<<16)
 	for {
-		n, from, err := t.packets.ReadFrom(buf)
-		if t.ctx.Err() != nil || errors.Is(err, net.ErrClosed) {
+		in, ok := t.packets.receive()
+		if !ok {
 			return
 		}
-		if err != nil { // temporary; for example, Windows reports an undeliverable packet here
-			select {
-			case <-time.After(20 * time.Millisecond):
-				continue
-			case <-t.ctx.Done():
-				return
-			}
-		}
-		b, err := t.filter.CheckPacket(buf[:n], plain)
+		b, err := t.filter.CheckPacket(in.b, plain)
 		if err != nil {
-			var rejection *filter.Rejection
-			if errors.As(err, &rejection) {
-				t.rejected.note(packetWord, from, rejection.Reason)
-			}
+			t.reject("packet", in.from, err)
 			continue
 		}
-		p := &memberlist.Packet{Buf: append([]byte(nil), b...), From: from, Timestamp: time.Now()}
+		p := &memberlist.Packet{Buf: append([]byte(nil), b...), From: in.from, Timestamp: time.Now()}
 		select {
 		case t.in <- p:
 		case <-t.ctx.Done():
@@ -220,8 +190,7 @@ func (t *transport) track(nc net.Conn, accepted bool) *stream {
 	return s
 }
 
-// Shutdown ends all I/O and waits for it. The packet socket stays open, because the caller of Start
-// owns it.
+// Shutdown ends all I/O and waits for it.
 func (t *transport) Shutdown() error {
 	t.once.Do(func() {
 		t.cancel()
@@ -233,9 +202,7 @@ func (t *transport) Shutdown() error {
 		for s := range conns {
 			_ = s.Conn.Close()
 		}
-		if err := t.packets.SetDeadline(time.Unix(1, 0)); err != nil {
-			_ = t.packets.Close() // the only other way to end a read
-		}
+		t.packets.close()
 		t.wg.Wait() // first, because a packet can start another probe
 		t.answerPings()
 	})
@@ -306,10 +273,7 @@ func (s *stream) receive() error {
 	}
 	s.unread = nil
 	s.message.Drop()
-	var rejection *filter.Rejection
-	if errors.As(err, &rejection) {
-		s.t.rejected.note(streamWord, s.RemoteAddr(), rejection.Reason)
-	}
+	s.t.reject("stream", s.RemoteAddr(), err)
 	return err
 }
 
@@ -351,4 +315,68 @@ func (s *stream) Close() error {
 	s.unread = nil
 	s.message.Drop()
 	return s.Conn.Close()
+}
+
+// pings remembers recently sent probes, so that the transport can answer them itself at shutdown.
+// memberlist's Shutdown does not wait for an outstanding probe, whose goroutine would run for up to
+// two more seconds.
+type pings struct {
+	mu     sync.Mutex // guards the fields below
+	recent [256]sentPing
+	next   int
+	closed bool
+}
+
+type sentPing struct {
+	seq uint32
+	at  time.Time
+}
+
+// maxPingWait is the longest time that a probe waits. A slow memberlist stretches its interval.
+const maxPingWait = probeInterval * awarenessMax
+
+// note records the outgoing plaintext packet b if it is a probe. It reports whether b may be sent,
+// which is true until take is called.
+func (p *pings) note(b []byte) bool {
+	seq, ok := filter.PingSeq(b)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.closed {
+		return false
+	}
+	if ok {
+		p.recent[p.next%len(p.recent)] = sentPing{seq, time.Now()}
+		p.next++
+	}
+	return true
+}
+
+// take returns the sequence numbers of the probes that may be outstanding, and blocks all later
+// packets.
+func (p *pings) take() []uint32 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.closed = true
+	var seqs []uint32
+	for _, s := range p.recent {
+		if !s.at.IsZero() && time.Since(s.at) <= maxPingWait {
+			seqs = append(seqs, s.seq)
+		}
+	}
+	return seqs
+}
+
+// acknowledge answers an outgoing packet locally if it is a probe. Otherwise memberlist would
+// suspect the peer when this process is too busy to read the real reply in time.
+func (t *transport) acknowledge(packet []byte) {
+	seq, ok := filter.PingSeq(packet)
+	if !ok {
+		return
+	}
+	if ack, err := t.filter.AckPacket(seq); err == nil {
+		select {
+		case t.in <- ack:
+		default:
+		}
+	}
 }

@@ -232,7 +232,7 @@ func (s *Console) addOutsiders(v *diagnose.Facts) {
 	}
 	slices.Sort(v.Conflicts)
 	v.Conflicts = slices.Compact(v.Conflicts)
-	if rejected := s.node.RejectedPeers(); len(rejected) > 0 {
+	if rejected := s.node.mux.RejectedPeers(); len(rejected) > 0 {
 		v.Rejected = cmp.Or(v.Rejected, rejected[0].Describe())
 	}
 }

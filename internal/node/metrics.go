@@ -9,7 +9,7 @@ import (
 func (n *Node) Metrics() metrics.Process {
 	p := metrics.Process{
 		Group: n.Config.Group, Member: n.Config.Name, Role: "client",
-		LeaderChanges: n.leaderChanges.Load(), RejectedPeers: len(n.RejectedPeers()),
+		LeaderChanges: n.leaderChanges.Load(), RejectedPeers: len(n.mux.RejectedPeers()),
 	}
 	if rep, self := n.Self.Replica(), n.Meta(); rep != nil && (self.Voter || self.Standby) {
 		p.Role = "standby"

@@ -13,7 +13,6 @@ import (
 
 	"github.com/godistlock/distlock/internal/bootstrap"
 	"github.com/godistlock/distlock/internal/gossip"
-	"github.com/godistlock/distlock/internal/gossip/packetconn"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership"
 	"github.com/godistlock/distlock/internal/metrics"
@@ -62,8 +61,7 @@ type Node struct {
 	Console    *Console
 
 	mux       *mux.Mux
-	packets   net.PacketConn // carries gossip's packets
-	started   uint64         // start time of this process, as in gossip.Meta
+	started   uint64 // start time of this process, as in gossip.Meta
 	announcer *announcer
 
 	// See lifetime.go.
@@ -122,22 +120,17 @@ func Start(cfg Config) (*Node, error) {
 		return nil, errors.Join(err, n.stop())
 	}
 	n.mux = mux.New(mux.Config{Listener: cfg.Listener, Dial: peers.TrackConnects(cfg.Dial), Self: n.hello, Admit: n.admit, OnHello: n.Grace.NoteHello, Secure: n.securing(), Logger: cfg.Logger})
-	n.packets = cfg.Packets
-	if n.packets == nil {
-		n.packets = packetconn.New(packetconn.Config{
-			Local: cfg.Listener.Addr(), Dial: n.dialing(wire.KindPacket), Accept: n.accepting(wire.KindPacket), Logger: cfg.Logger,
-		})
-	}
 	gc := gossip.Config{
-		Self: n.Meta(), Stored: n.Self.ServerID(), Group: cfg.Group, Packets: n.packets, Logger: cfg.Logger,
+		Self: n.Meta(), Stored: n.Self.ServerID(), Group: cfg.Group, Packets: cfg.Packets, Logger: cfg.Logger,
 		Seeds: n.Peers.SeedLookup(), Remembered: n.Peers.Remembered, Resolver: cfg.Resolver, Overloaded: n.Peers.Lag.InBurst,
-		Dial: n.dialing(wire.KindGossip), Accept: n.accepting(wire.KindGossip),
+		Dial: n.dialing(wire.KindGossip), Accept: n.accepting(wire.KindGossip), Rejected: n.mux.NoteRejectedGossip,
+		PacketStreams: gossip.PacketStreams{Local: cfg.Listener.Addr(), Dial: n.dialing(wire.KindPacket), Accept: n.accepting(wire.KindPacket)},
 	}
 	if cfg.Credentials != nil {
 		gc.Keys = cfg.Credentials.GossipKeys()
 	}
 	if n.Gossip, err = gossip.Start(gc); err != nil {
-		return nil, errors.Join(err, n.stop(), n.mux.Close(), n.packets.Close())
+		return nil, errors.Join(err, n.stop(), n.mux.Close())
 	}
 	n.Peers.Gossip = n.Gossip
 	n.Go(n.acceptCalls) // all four end with n.ctx
@@ -240,7 +233,7 @@ func (n *Node) Close() error {
 	for _, c := range conns {
 		c.Close()
 	}
-	return errors.Join(err, n.Self.CloseReplica(), n.Gossip.Close(), n.mux.Close(), n.packets.Close())
+	return errors.Join(err, n.Self.CloseReplica(), n.Gossip.Close(), n.mux.Close())
 }
 
 // GiveUp closes the node of a process that has failed or never had a session. If other processes

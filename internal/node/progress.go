@@ -6,13 +6,9 @@ import (
 	"strings"
 
 	"github.com/godistlock/distlock/internal/gossip"
-	"github.com/godistlock/distlock/internal/transport/mux"
 )
 
-const (
-	maxRejectedPeers = 128
-	maxRejectedNamed = 4 // the number of rejected peers that an error names
-)
+const maxRejectedNamed = 4 // the number of rejected peers that an error names
 
 // JoinProgress returns why Join still waits, for its error and the log. onlyLocal says that other
 // machines cannot reach the advertised address.
@@ -44,7 +40,7 @@ func (n *Node) JoinProgress(onlyLocal bool) string {
 
 // describeRejected returns one reason for each rejected peer, and the dialed addresses.
 func (n *Node) describeRejected() (texts, addrs []string) {
-	all := n.RejectedPeers()
+	all := n.mux.RejectedPeers()
 	for _, x := range all {
 		if !x.Incoming {
 			addrs = append(addrs, x.Addr)
@@ -73,14 +69,4 @@ func (n *Node) seen() (live, missing []string) {
 		}
 	}
 	return live, missing
-}
-
-// RejectedPeers lists the processes that this one has rejected, or that have rejected it, on a
-// stream or in gossip. It returns at most maxRejectedPeers entries.
-func (n *Node) RejectedPeers() []mux.RejectedPeer {
-	out := n.mux.RejectedPeers()
-	for _, x := range n.Gossip.RejectedPeers() {
-		out = append(out, mux.RejectedPeer{Addr: x.Addr, Reason: x.Word, Text: "its gossip " + x.Reason, Incoming: true, Last: x.Last})
-	}
-	return out[:min(len(out), maxRejectedPeers)]
 }

@@ -162,13 +162,13 @@ func (m *Mux) clientHandshake(c *Conn, addr string, target wire.UUID) error {
 	return c.Conn.SetDeadline(time.Time{})
 }
 
-// verifyPeer checks the peer's claimed identity against its certificate, and then lifts the read
+// verifyPeer checks the peer's claims against its certificate, and then lifts the read
 // limit for unauthenticated peers. Without Config.Secure it does nothing.
 func (c *Conn) verifyPeer(group, name string, server wire.UUID) error {
 	if c.secured == nil {
 		return nil
 	}
-	if err := c.secured.VerifyIdentity(group, name, server); err != nil {
+	if err := c.secured.VerifySubject(group, name, server); err != nil {
 		return err
 	}
 	c.secured.Trust()
@@ -243,7 +243,7 @@ func (m *Mux) serverHandshake(c *Conn, deadline time.Time) (wire.Hello, wire.Wel
 	return h, a, c.Conn.SetDeadline(time.Time{})
 }
 
-// refuseUnauthenticated sends a refusal in plaintext, without the identity of this process.
+// refuseUnauthenticated sends a refusal in plaintext, without the name and IDs of this process.
 func (m *Mux) refuseUnauthenticated(c *Conn, a wire.Welcome) (wire.Welcome, error) {
 	a.Version = wire.ProtocolVersion
 	_, err := c.raw.Write(encodeWelcome(a))
@@ -389,7 +389,7 @@ func (m *Mux) logRefusal(c *Conn, h wire.Hello, a wire.Welcome, err error) {
 		case errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || errors.Is(err, syscall.ECONNRESET):
 			// A health check, or a process that stops.
 			m.log.Debug("connection closed before its handshake", "addr", c.RemoteAddr().String(), "member", h.Name, "error", err)
-		case m.logLimit.allow(c.host, reason):
+		case m.logDue(c.host, reason):
 			m.log.Warn("peer rejected", "addr", c.RemoteAddr().String(), "member", h.Name, "reason", reason, "error", err)
 		}
 		return
@@ -400,7 +400,7 @@ func (m *Mux) logRefusal(c *Conn, h wire.Hello, a wire.Welcome, err error) {
 		return
 	}
 	m.rejectedPeers.note(RejectedPeer{Addr: c.host, Name: h.Name, Reason: reason, Text: rejectionText(a), Incoming: true})
-	if m.logLimit.allow(c.host, reason) {
+	if m.logDue(c.host, reason) {
 		m.log.Warn("peer rejected", "addr", c.RemoteAddr().String(), "member", h.Name, "reason", reason, "error", a.Text)
 	}
 }

@@ -1,9 +1,3 @@
-// Package mux shares one TCP port among Raft, calls and gossip. Each stream begins with its kind
-// and a Hello, which names the dialer, its cluster and the target server. The acceptor replies with
-// a Welcome or a refusal.
-//
-// The Mux tracks and limits all open streams, and can close them by kind or all at once. That is
-// necessary because the transport of hashicorp/raft leaves accepted streams open.
 package mux
 
 import (
@@ -19,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -28,8 +23,8 @@ var ErrMuted = errors.New("streams of this kind are muted here")
 // Secured is a stream whose peer has a trusted certificate.
 type Secured interface {
 	net.Conn
-	// VerifyIdentity returns an error unless the peer's certificate matches the given identity.
-	VerifyIdentity(group, name string, server wire.UUID) error
+	// VerifySubject returns an error unless the peer's certificate has these values.
+	VerifySubject(group, name string, server wire.UUID) error
 	// Trust lifts the read limit for unauthenticated peers.
 	Trust()
 }
@@ -44,7 +39,7 @@ type Config struct {
 	Listener net.Listener // owned and closed by the Mux
 	Dial     func(ctx context.Context, addr string) (net.Conn, error)
 
-	// Self returns the identity of this process. The Mux sends it when it dials, and uses it for the
+	// Self describes this process. The Mux sends the result when it dials, and uses it for the
 	// fields of a Welcome that Admit leaves zero. The Mux sets Version, Kind and Target. Self is
 	// called concurrently and must not block.
 	Self func(kind wire.Kind, target wire.UUID) wire.Hello
@@ -62,25 +57,16 @@ type Config struct {
 	// set, and it is closed when the Mux closes. Nil leaves the stream as it is.
 	Secure Secure
 
-	Files func() uint64 // returns the limit on open files, or 0 for none; nil asks the system
-
 	Logger *slog.Logger // nil: nothing is logged
-}
-
-func (c Config) files() uint64 {
-	if c.Files != nil {
-		return c.Files()
-	}
-	return openFiles()
 }
 
 // Mux accepts and dials the streams of one port. It is safe for concurrent use.
 type Mux struct {
-	cfg      Config
-	log      *slog.Logger
-	logLimit logLimiter
-	ctx      context.Context // ends at Close: dials in progress end with it
-	cancel   context.CancelFunc
+	cfg     Config
+	log     *slog.Logger
+	repeats base.KeyedRepeats // see logDue
+	ctx     context.Context   // ends at Close: dials in progress end with it
+	cancel  context.CancelFunc
 	// The accept loop and the handshakes of incoming streams; Close waits for them.
 	wg sync.WaitGroup
 
@@ -102,7 +88,9 @@ type Mux struct {
 }
 
 // New starts accepting streams.
-func New(cfg Config) *Mux {
+func New(cfg Config) *Mux { return newMux(cfg, limitsFor(openFiles())) }
+
+func newMux(cfg Config, limit count) *Mux {
 	m := &Mux{
 		cfg:     cfg,
 		log:     cfg.Logger,
@@ -110,7 +98,9 @@ func New(cfg Config) *Mux {
 		pending: map[*Conn]struct{}{},
 		muted:   map[wire.Kind]bool{},
 		accept:  map[wire.Kind]chan *Conn{},
-		load:    load{limit: limitsFor(cfg.files())},
+		load:    load{limit: limit},
+
+		rejectedPeers: rejectedPeers{streams: map[rejectedKey]RejectedPeer{}, gossip: map[rejectedKey]RejectedPeer{}},
 	}
 	if m.log == nil {
 		m.log = slog.New(slog.DiscardHandler)
@@ -309,13 +299,16 @@ func (m *Mux) acceptLoop() {
 			return
 		}
 		m.acceptError.Store(&err)
-		if m.logLimit.allow("", "accept") {
+		if m.logDue("", "accept") {
 			m.log.Warn("other processes cannot connect to this process; it retries", "addr", m.Addr().String(), "error", err)
 		}
 		m.pause(backoff)
 		backoff = min(2*backoff, acceptBackoffMax)
 	}
 }
+
+// logDue reports whether a line about host and reason is to be logged now.
+func (m *Mux) logDue(host, reason string) bool { return m.repeats.Due(time.Now(), host+" "+reason) }
 
 // pause waits for d, or until Close.
 func (m *Mux) pause(d time.Duration) {
@@ -349,7 +342,7 @@ func (m *Mux) incoming(raw net.Conn) {
 		m.noteOverload()
 		raw.Close() // no Hello was read, so no refusal is sent
 		m.rejected.Add(1)
-		if m.ctx.Err() == nil && m.logLimit.allow(c.host, "pending") {
+		if m.ctx.Err() == nil && m.logDue(c.host, "pending") {
 			m.log.Warn("stream closed: too many handshakes are pending", "addr", c.host)
 		}
 		return

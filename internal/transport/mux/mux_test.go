@@ -69,12 +69,18 @@ func (id identity) self(wire.Kind, wire.UUID) wire.Hello {
 // start runs a Mux over pipes; it dials itself.
 func start(t *testing.T, change func(*Config)) (*Mux, *pipes, identity) {
 	t.Helper()
+	return startWithFiles(t, 0, change)
+}
+
+// startWithFiles is start for a process that may open the given number of files.
+func startWithFiles(t *testing.T, files uint64, change func(*Config)) (*Mux, *pipes, identity) {
+	t.Helper()
 	p, id := newPipes(), newIdentity()
-	cfg := Config{Listener: p, Dial: p.dial, Self: id.self, Files: func() uint64 { return 0 }}
+	cfg := Config{Listener: p, Dial: p.dial, Self: id.self}
 	if change != nil {
 		change(&cfg)
 	}
-	m := New(cfg)
+	m := newMux(cfg, limitsFor(files))
 	t.Cleanup(func() { m.Close() })
 	return m, p, id
 }
@@ -103,9 +109,12 @@ func TestStreamsAreRoutedByKind(t *testing.T) {
 			if h := far.Hello(); h.Kind != kind || h.Group != "g" || h.Target != id.server || h.Version != wire.ProtocolVersion {
 				t.Errorf("kind %q: hello %+v", kind, h)
 			}
-			want := Remote{id.cluster, id.server, id.instance, id.self(0, wire.UUID{}).Name}
-			if near.Peer() != want || far.Peer() != want {
-				t.Errorf("kind %q: peers %+v, %+v, want %+v", kind, near.Peer(), far.Peer(), want)
+			name := id.self(0, wire.UUID{}).Name
+			if h := far.Hello(); h.Cluster != id.cluster || h.Server != id.server || h.Instance != id.instance || h.Name != name {
+				t.Errorf("kind %q: hello %+v, want it from %+v", kind, h, id)
+			}
+			if a := near.Welcome(); a.Cluster != id.cluster || a.Server != id.server || a.Instance != id.instance || a.Name != name {
+				t.Errorf("kind %q: welcome %+v, want it from %+v", kind, a, id)
 			}
 			time.Sleep(2 * HandshakeTimeout) // virtual: the handshake's deadline must be gone from both ends
 			go near.Write([]byte("over"))
@@ -665,7 +674,7 @@ func TestLimitsFollowTheFilesOfTheProcess(t *testing.T) {
 // are gone after FirstByteTimeout.
 func TestSilentConnectionsLeaveFilesToTheApplication(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		m, p, _ := start(t, func(c *Config) { c.Files = func() uint64 { return 1024 } })
+		m, p, _ := startWithFiles(t, 1024, nil)
 		for i := range 2000 {
 			p.dialFrom(t, fmt.Sprintf("10.9.%d.%d", i/200, i%200+1))
 		}
@@ -724,7 +733,7 @@ func TestRefusalsAreLoggedOnceAMinute(t *testing.T) {
 			}
 		}
 		counts(map[string]int{"peer rejected\"": 1, "peer rejected this process\"": 1})
-		time.Sleep(logInterval)
+		time.Sleep(time.Minute)
 		m.Dial(t.Context(), "peer:1", wire.KindCall, wire.UUID{})
 		synctest.Wait()
 		counts(map[string]int{"peer rejected\"": 2, "peer rejected this process\"": 2})
@@ -738,41 +747,11 @@ func TestRefusalsAreLoggedOnceAMinute(t *testing.T) {
 	})
 }
 
-// An attacker with many addresses, such as those of an IPv6 network, does not fill the log.
-func TestManyAddressesDoNotFloodTheLog(t *testing.T) {
-	var q logLimiter
-	lines := 0
-	for i := range 5000 {
-		if q.allow(fmt.Sprint(i), "handshake") {
-			lines++
-		}
-	}
-	if lines > 100 {
-		t.Errorf("%d lines in a minute", lines)
-	}
-}
-
-func TestLogLimiterIsBounded(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		var q logLimiter
-		for i := range 2 * maxLogLines {
-			q.allow(strings.Repeat("x", i), "r")
-		}
-		if len(q.last) != maxLogLines {
-			t.Errorf("%d remembered", len(q.last))
-		}
-		time.Sleep(logInterval)
-		if !q.allow("new", "r") || len(q.last) != 1 {
-			t.Errorf("%d remembered after a minute", len(q.last))
-		}
-	})
-}
-
 // upper replaces TLS in tests: it transforms the bytes of a stream.
 type upper struct{ net.Conn }
 
-func (upper) VerifyIdentity(string, string, wire.UUID) error { return nil }
-func (upper) Trust()                                         {}
+func (upper) VerifySubject(string, string, wire.UUID) error { return nil }
+func (upper) Trust()                                        {}
 
 func (u upper) Write(p []byte) (int, error) { return u.Conn.Write(flip(p)) }
 func (u upper) Read(p []byte) (int, error) {
@@ -872,7 +851,7 @@ type fakeSecured struct {
 	trusted *int
 }
 
-func (j fakeSecured) VerifyIdentity(group, name string, server wire.UUID) error {
+func (j fakeSecured) VerifySubject(group, name string, server wire.UUID) error {
 	return j.proves(group, name, server)
 }
 func (j fakeSecured) Trust() { *j.trusted++ }

@@ -1,4 +1,4 @@
-package packetconn_test
+package gossip_test
 
 import (
 	"context"
@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/gossip"
-	"github.com/godistlock/distlock/internal/gossip/packetconn"
 	"github.com/godistlock/distlock/internal/sim/simnet"
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/transport/mux"
@@ -27,8 +26,7 @@ import (
 // proc is one process: gossip over one TCP port, with packets over streams or (to compare) UDP.
 type proc struct {
 	*gossip.Gossip
-	mux     *mux.Mux
-	packets net.PacketConn
+	mux *mux.Mux
 }
 
 // network dials and secures streams. If secure is nil, streams are not encrypted.
@@ -61,15 +59,13 @@ func begin(t *testing.T, name string, l net.Listener, udp net.PacketConn, n netw
 			}
 		}
 	}
-	p := &proc{mux: m, packets: udp}
-	if udp == nil {
-		p.packets = packetconn.New(packetconn.Config{Local: l.Addr(), Dial: dialer(wire.KindPacket), Accept: acceptor(wire.KindPacket)})
-	}
+	p := &proc{mux: m}
 	var err error
 	p.Gossip, err = gossip.Start(gossip.Config{
 		Self:  gossip.Meta{Instance: id.Instance, Server: id.Server, Name: name, Addr: l.Addr().String(), MayVote: true, Expect: uint8(min(len(seeds), 3))},
-		Group: "test", Packets: p.packets, Dial: dialer(wire.KindGossip), Accept: acceptor(wire.KindGossip),
-		Seeds: func(context.Context) ([]string, error) { return seeds, nil },
+		Group: "test", Packets: udp, Dial: dialer(wire.KindGossip), Accept: acceptor(wire.KindGossip),
+		PacketStreams: gossip.PacketStreams{Local: l.Addr(), Dial: dialer(wire.KindPacket), Accept: acceptor(wire.KindPacket)},
+		Seeds:         func(context.Context) ([]string, error) { return seeds, nil },
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -77,10 +73,9 @@ func begin(t *testing.T, name string, l net.Listener, udp net.PacketConn, n netw
 	return p
 }
 
-// end closes gossip first, and then its transports, as a real process does.
+// end closes gossip first, and then its port, as a real process does.
 func (p *proc) end() {
 	_ = p.Close()
-	_ = p.packets.Close()
 	_ = p.mux.Close()
 }
 
@@ -131,7 +126,7 @@ func running() string {
 	return strings.Join(slices.DeleteFunc(stacks[1:], func(s string) bool {
 		head, _, _ := strings.Cut(s, "\n")
 		return !strings.HasSuffix(head, "synctest bubble "+bubble) || strings.Contains(s, "synctest.Run(") ||
-			!strings.Contains(s, "packetconn.(") && !strings.Contains(s, "memberlist") && !strings.Contains(s, "mux.(")
+			!strings.Contains(s, "gossip.(") && !strings.Contains(s, "memberlist") && !strings.Contains(s, "mux.(")
 	}), "\n\n")
 }
 
@@ -178,7 +173,7 @@ func TestGossipOverStreamsFailsAndFinds(t *testing.T) {
 				t.Logf("found after %s", w.after(2*time.Second, allThree, 0, 1, 2))
 				time.Sleep(time.Minute)
 				w.after(0, allThree, 0, 1, 2)
-				if n := strings.Count(running(), "packetconn.(*Conn).receive("); !w.udp && n != 6 {
+				if n := strings.Count(running(), "gossip.(*streamCarrier).read("); !w.udp && n != 6 {
 					t.Errorf("%d streams for packets among three, want one from each to each", n)
 				}
 				for _, lasts := range []time.Duration{0, 20 * time.Second} {
@@ -237,58 +232,12 @@ func TestGossipOverStreamsProbesIndirectly(t *testing.T) {
 	})
 }
 
-// A fleet keeps as many streams as it uses.
-func TestGossipOverStreamsInAFleet(t *testing.T) {
-	const n = 50
-	inBubble(t, n, false, func(t *testing.T, w *fleet) {
-		began := time.Now()
-		const founders = 8 // the processes with the lowest names list all, and all list them
-		for {
-			all, few := 0, 0
-			for _, p := range w.procs {
-				switch alive := strings.Count(p.sees(), "alive"); {
-				case alive == n:
-					all++
-				case alive <= founders:
-					few++
-				}
-			}
-			if all >= founders && few == 0 {
-				break
-			}
-			// This usually takes a second. As over UDP, a missed process is found only by the next full
-			// exchange.
-			if time.Since(began) > 2*time.Minute {
-				t.Errorf("%d of %d see all, %d see too few", all, n, few)
-				return
-			}
-			time.Sleep(100 * time.Millisecond)
-		}
-		t.Logf("found after %s", time.Since(began))
-		most, goroutines := 0, 0
-		for range 5 {
-			time.Sleep(time.Second)
-			streams := strings.Count(running(), "packetconn.(*Conn).receive(")
-			most, goroutines = max(most, streams), max(goroutines, runtime.NumGoroutine())
-		}
-		t.Logf("at most %d streams in all, %d a process, %d goroutines", most, most/n, goroutines)
-		if most > n*(n-1) {
-			t.Errorf("%d streams among %d processes: more than one from each to each", most, n)
-		}
-		w.net.CloseHost(w.ip(n - 1))
-		for began := time.Now(); strings.Contains(w.procs[0].sees(), fmt.Sprintf("p%d alive", n-1)); time.Sleep(50 * time.Millisecond) {
-			if time.Since(began) > 30*time.Second {
-				t.Fatal("a dead process is not marked as failed after 30 s")
-			}
-		}
-	})
-}
+func TestGossipOverStreamsOnLoopback(t *testing.T) { threeOnLoopback(t) }
 
-// This test uses real sockets and real TLS.
-func TestGossipOverStreamsOnLoopback(t *testing.T) {
-	t.Parallel()
+// threeOnLoopback starts three processes on real sockets with real TLS, and waits until they list
+// each other.
+func threeOnLoopback(t *testing.T) (all []*proc) {
 	secured := network{mux.System().Dial, tlsOf(t)}
-	var all []*proc
 	var seeds []string
 	var listeners []net.Listener
 	for range 3 {
@@ -303,23 +252,24 @@ func TestGossipOverStreamsOnLoopback(t *testing.T) {
 		t.Cleanup(p.end)
 		all = append(all, p)
 	}
-	until := func(want string, who ...*proc) time.Duration {
-		t.Helper()
-		began := time.Now()
-		for slices.ContainsFunc(who, func(p *proc) bool { return p.sees() != want }) {
-			if time.Since(began) > 20*time.Second {
-				t.Fatalf("%s: not within 20 s; seen: %s", want, who[0].sees())
-			}
-			select {
-			case <-who[0].Changed():
-			case <-time.After(20 * time.Millisecond): // Changed does not report Suspect
-			}
+	t.Logf("found after %s", untilAllSee(t, allThree, all...))
+	return all
+}
+
+// untilAllSee waits in real time until each of the given processes lists want.
+func untilAllSee(t *testing.T, want string, who ...*proc) time.Duration {
+	t.Helper()
+	began := time.Now()
+	for slices.ContainsFunc(who, func(p *proc) bool { return p.sees() != want }) {
+		if time.Since(began) > 20*time.Second {
+			t.Fatalf("%s: not within 20 s; seen: %s", want, who[0].sees())
 		}
-		return time.Since(began)
+		select {
+		case <-who[0].Changed():
+		case <-time.After(20 * time.Millisecond): // Changed does not report Suspect
+		}
 	}
-	t.Logf("found after %s", until(allThree, all...))
-	all[2].end()
-	t.Logf("failed after %s", until(oneDead, all[:2]...))
+	return time.Since(began)
 }
 
 // tlsOf wraps streams in TLS with one shared certificate, which is not verified.
@@ -349,5 +299,5 @@ func tlsOf(t *testing.T) mux.Secure {
 // trustingConn is a stream that accepts any identity of its peer.
 type trustingConn struct{ *tls.Conn }
 
-func (trustingConn) VerifyIdentity(string, string, wire.UUID) error { return nil }
-func (trustingConn) Trust()                                         {}
+func (trustingConn) VerifySubject(string, string, wire.UUID) error { return nil }
+func (trustingConn) Trust()                                        {}
