@@ -33,3 +33,11 @@ func DecodePeers(r *Reader) map[UUID]Peer {
 	}
 	return peers
 }
+
+// Suffrage is a server's role in the Raft configuration.
+type Suffrage uint8
+
+const (
+	Voter    Suffrage = 1
+	Nonvoter Suffrage = 2 // follows the log, as a future voter or as a standby
+)

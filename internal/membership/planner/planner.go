@@ -22,11 +22,11 @@ import (
 )
 
 // Suffrage is a server's role in the Raft configuration.
-type Suffrage uint8
+type Suffrage = wire.Suffrage
 
 const (
-	Voter    Suffrage = 1
-	Nonvoter Suffrage = 2 // follows the log, as a future voter or as a standby
+	Voter    = wire.Voter
+	Nonvoter = wire.Nonvoter
 )
 
 // Server is one entry of the Raft configuration.
