@@ -129,10 +129,10 @@ func (p *plan) identity(d *oldDir) store.Identity {
 	server := wire.UUID(d.id.Server)
 	saved := wire.NewWriter()
 	protocol.Saved{Server: server, Cluster: p.cluster, Open: true}.Encode(saved)
-	peers := map[wire.UUID]store.Peer{}
+	peers := map[wire.UUID]wire.Peer{}
 	for _, other := range p.dirs {
 		if addr := d.id.Peers[string(other.server())]; addr != "" && other != d {
-			peers[wire.UUID(other.id.Server)] = store.Peer{Name: other.id.Name, Addr: addr}
+			peers[wire.UUID(other.id.Server)] = wire.Peer{Name: other.id.Name, Addr: addr}
 		}
 	}
 	return store.Identity{Server: server, Group: d.id.Group, Name: d.id.Name, Cluster: p.cluster, Peers: peers, Bootstrap: saved.Bytes()}

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/godistlock/distlock/internal/membership/planner"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/hashicorp/raft"
 )
@@ -53,12 +52,12 @@ func (r *Replica) CampaignAfter(ctx context.Context, gone wire.UUID, logger *slo
 func (r *Replica) rankWithout(gone wire.UUID) (int, bool) {
 	roles, _ := r.Roles()
 	self := r.cfg.Server
-	if roles[self] != planner.Voter {
+	if roles[self] != wire.Voter {
 		return 0, false
 	}
 	var rest []wire.UUID
 	for v, role := range roles {
-		if role == planner.Voter && v != gone {
+		if role == wire.Voter && v != gone {
 			rest = append(rest, v)
 		}
 	}

@@ -8,8 +8,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Bounds of the log that a member keeps. Raft counts entries, but an entry has between a few bytes
-// and a MiB.
+// Fault: Raft counts entries to decide when a snapshot is due, but an entry has between a few bytes
+// and a MiB. So no count bounds the log. Repair: the replica counts bytes, and takes the snapshots.
+
+// Bounds of the log that a member keeps.
 const (
 	// minLog is how many bytes of log trigger a snapshot, and how many are kept after it for slow
 	// followers. For a large state both are half of the state's size. Snapshots then cost at most
@@ -109,7 +111,7 @@ func (r *Replica) compact() error { return r.Snapshot(r.lastEntries(enoughLog(r.
 // Snapshot takes a snapshot. Raft then deletes the entries that it covers, except for the last
 // trailing entries of the log.
 func (r *Replica) Snapshot(trailing uint64) error {
-	return r.validator.BetweenInstallations(func() error {
+	return r.validator.betweenInstallations(func() error {
 		if err := r.reload(func(conf *raft.ReloadableConfig) { conf.TrailingLogs = trailing }); err != nil {
 			return err
 		}

@@ -1,4 +1,48 @@
-// Package replica runs hashicorp/raft in this process: its settings, streams, start and stop.
-// A Replica is one server of one Raft group. docs/hazards.md lists the behaviour of Raft that
-// this package works around.
+// Package replica runs hashicorp/raft in this process. A lock is safe only if Raft never loses a
+// committed entry, and a library must not crash its application. Raft v1.8.0 breaks both rules in
+// rare cases, and this package corrects it from the outside, without a fork.
+//
+// A [Replica] is one server of one Raft group. [Start] puts these layers around Raft:
+//
+//	network:   transport, currentTermOnly, validator, durableTransport, pools, Streams
+//	log:       configurations, store.CacheRecent, parallelLog, failStop, store.Store
+//	snapshots: configurations, failStop, the snapshots of package store
+//	state:     failStop, measuredFSM, raftfsm.FSM
+//
+// # Faults of Raft
+//
+// Each file begins with the fault and its repair. A hazard is a row of docs/hazards.md, which names
+// the tests. Check each file against Raft's source before an upgrade.
+//
+//	backoff.go        a follower that returns gets no entries for seconds
+//	badrequests.go    one invalid request panics the process
+//	compaction.go     the log is bounded in entries, not in bytes
+//	configindex.go    membership changes are not checked
+//	deadstreams.go    pooled streams are never checked or closed
+//	deposedleader.go  a deposed leader sends its successor's entries (raft #119)
+//	failstop*.go      a failing disk panics the process; a lost snapshot is skipped
+//	falselengths.go   the decoder allocates any length that a peer claims
+//	heartbeatrace.go  a heartbeat raises the term outside the main loop (raft #695)
+//	knownentries.go   a snapshot within the log deletes acknowledged entries (raft #697)
+//	refusedvotes.go   voters refuse the only candidate that can win
+//	removedvoter.go   a removed voter blocks the election (raft #635)
+//	serialwrite.go    a commit waits for two disk writes in a row
+//	slowanswers.go    fixed timeouts elect no leader on a busy machine
+//	snapshotrace.go   two snapshots overlap, and the older one wins (raft #248)
+//
+// One repair needs an atomic write, so it is in package store: a vote that is cut short (raft
+// #661).
+//
+// # Time
+//
+// The timeouts are 300 ms. If a majority answers two vote requests slowly, they become three times
+// the reply time for 5 s: at most 3 s for an election and 1 s for a silent leader. Heartbeats are
+// 50 to 100 ms apart and carry no commit index; an idle leader repeats that index every 250 to
+// 500 ms. A founder or a sole voter does not wait for a timeout ([Replica.CampaignNow]), and
+// neither does a follower whose leader's process is gone ([Replica.CampaignAfter]).
+//
+// # Several groups
+//
+// The package has no global state. Two replicas with their own directories and [Streams] can share
+// one port, as in TestTwoGroupsShareOnePort.
 package replica

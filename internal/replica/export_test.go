@@ -1,19 +1,19 @@
 package replica
 
-import (
-	"github.com/godistlock/distlock/internal/replica/store"
-	"github.com/hashicorp/raft"
-)
+import "github.com/hashicorp/raft"
 
 // This file gives package replica_test access to internals.
 
-const MinLog = minLog
+const (
+	MinLog    = minLog
+	MuteAfter = defaultMuteAfter
+)
 
 var ErrDeposed = errDeposed
 
-func (r *Replica) Store() *store.FailStop { return r.store }
+func (r *Replica) Store() *failStop { return r.store }
 
-func (r *Replica) Configurations() *store.Configurations { return r.confs }
+func (r *Replica) Configurations() *configurations { return r.confs }
 
 func (r *Replica) Transport() raft.Transport { return r.transport }
 

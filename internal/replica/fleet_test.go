@@ -40,7 +40,7 @@ func TestEntryOfAFutureVersion(t *testing.T) {
 	}
 	_ = future.Error()
 	err := <-failed
-	if !errors.Is(err, raftfsm.ErrVersion) || !errors.Is(err, store.ErrStateMachine) {
+	if !errors.Is(err, raftfsm.ErrVersion) || !errors.Is(err, replica.ErrStateMachine) {
 		t.Errorf("the member stops with the wrong error: %v", err)
 	}
 	for _, f := range later {

@@ -11,7 +11,7 @@ import (
 
 // Hooks lets tests inject faults and lets simulations skip steps. The zero value changes nothing.
 type Hooks struct {
-	// Store wraps the log store, below the guard that handles the store's failures.
+	// Store wraps the log store, below the failStop that handles the store's failures.
 	Store func(store.Store) store.Store
 	// Snapshots wraps the snapshot store in the same way.
 	Snapshots func(raft.SnapshotStore) raft.SnapshotStore

@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/godistlock/distlock/internal/membership/planner"
 	"github.com/godistlock/distlock/internal/metrics"
 	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/wire"
@@ -20,7 +19,7 @@ import (
 )
 
 // Raft's timeouts do not depend on SessionTTL: an election must fit several times into the shortest
-// TTL (2 s). They grow only while answers are slow; see timeouts.go.
+// TTL (2 s). They grow only while answers are slow; see slowanswers.go.
 const (
 	HeartbeatTimeout = 300 * time.Millisecond
 	ElectionTimeout  = HeartbeatTimeout
@@ -63,10 +62,10 @@ type Replica struct {
 	cfg           Config
 	FSM           *raftfsm.FSM
 	Raft          *raft.Raft
-	store         *store.FailStop
-	parallel      *store.Parallel // wraps store for Raft
-	confs         *store.Configurations
-	validator     *store.Validator // the receiving side of transport
+	store         *failStop
+	parallel      *parallelLog // wraps store for Raft
+	confs         *configurations
+	validator     *validator // the receiving side of transport
 	transport     *transport
 	LeaderChanges chan raft.Observation // only a hint: changes are dropped when the channel is full
 
@@ -91,16 +90,16 @@ func Start(cfg Config, bootstrap *raft.Configuration) (r *Replica, err error) {
 	}
 	r = &Replica{cfg: cfg, FSM: cfg.FSM, LeaderChanges: make(chan raft.Observation, 8), kept: keptLog{limit: maxLog}}
 	logs, snaps = cfg.Hooks.wrap(logs, snaps)
-	r.store = store.NewFailStop(logs, store.FailStopConfig{
+	r.store = newFailStop(logs, failStopConfig{
 		Name: storeName(cfg.Dir), OnPoison: cfg.OnFailure, OnMute: cfg.OnDiskHang, LogWrites: cfg.LogWrites,
 	})
 	r.FSM.OnResult(r.checkResult)
 	conf := raftConfig(cfg)
-	r.parallel = store.WriteInParallel(r.store, conf.LocalID, r.running.Load)
+	r.parallel = writeInParallel(r.store, conf.LocalID, r.running.Load)
 	log := store.CacheRecent(r.parallel, cachedLog)
-	held := store.LocalLog{Log: log, Applied: r.applied}
+	held := localLog{Log: log, Applied: r.applied}
 	network := r.parallel.Transport(newPools(cfg, r.isServer))
-	r.validator = store.Validate(network, held, r.openVotes, r.follows)
+	r.validator = newValidator(network, held, r.openVotes, r.follows)
 	r.transport = newTransport(currentTermOnly{r.validator, r.currentTerm}, r.replicatesTo)
 	if bootstrap != nil {
 		err = r.store.Do(func() error { return raft.BootstrapCluster(conf, log, r.store, snaps, r.transport, *bootstrap) })
@@ -109,11 +108,11 @@ func Start(cfg Config, bootstrap *raft.Configuration) (r *Replica, err error) {
 		}
 	}
 	err = r.store.Do(func() (err error) { // recovers a panic of NewRaft
-		guarded := r.store.Snapshots(snaps)
-		if err := store.CheckSnapshots(storeName(cfg.Dir), r.store, guarded); err != nil {
+		stoppable := r.store.Snapshots(snaps)
+		if err := store.CheckSnapshots(storeName(cfg.Dir), r.store, stoppable); err != nil {
 			return err
 		}
-		if r.confs, err = store.WatchConfigurations(log, guarded); err != nil {
+		if r.confs, err = watchConfigurations(log, stoppable); err != nil {
 			return err
 		}
 		fsm := r.store.FSM(&measuredFSM{FSM: r.FSM, applied: r.compactIfDue})
@@ -262,7 +261,7 @@ func (r *Replica) CampaignNow() error {
 func (r *Replica) checkResult(result *raftfsm.Result) {
 	if result.Err != nil {
 		// After Poison no entry is applied, and no snapshot of the incomplete state is taken.
-		r.store.Poison(fmt.Errorf("%w: entry %d of the log can't be applied: %w", store.ErrStateMachine, result.Index, result.Err))
+		r.store.Poison(fmt.Errorf("%w: entry %d of the log can't be applied: %w", ErrStateMachine, result.Index, result.Err))
 	}
 	if r.store.Err() != nil {
 		return
@@ -310,17 +309,17 @@ func (r *Replica) LastContact(server wire.UUID, term uint64) (heard time.Time, m
 }
 
 // Roles returns the role of each server in the latest configuration; false if there is none.
-func (r *Replica) Roles() (map[wire.UUID]planner.Suffrage, bool) {
+func (r *Replica) Roles() (map[wire.UUID]wire.Suffrage, bool) {
 	conf, _, err := r.Configuration()
 	if err != nil || len(conf.Servers) == 0 {
 		return nil, false
 	}
-	out := make(map[wire.UUID]planner.Suffrage)
+	out := make(map[wire.UUID]wire.Suffrage)
 	for _, s := range conf.Servers {
 		if u, err := wire.ParseUUID(string(s.ID)); err == nil {
-			out[u] = planner.Nonvoter
+			out[u] = wire.Nonvoter
 			if s.Suffrage == raft.Voter {
-				out[u] = planner.Voter
+				out[u] = wire.Voter
 			}
 		}
 	}

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
-	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 	"github.com/hashicorp/raft"
@@ -26,7 +25,7 @@ func TestRaftConfig(t *testing.T) {
 	if !conf.BatchApplyCh || conf.MaxAppendEntries < 64 || conf.MaxAppendEntries > 256 {
 		t.Errorf("batching: %v, %d entries", conf.BatchApplyCh, conf.MaxAppendEntries)
 	}
-	if conf.MaxAppendEntries > store.MaxEntries || raftfsm.MaxEntry > store.MaxData {
+	if conf.MaxAppendEntries > maxEntries || raftfsm.MaxEntry > maxData {
 		t.Error("followers would reject the leader's largest requests")
 	}
 	if conf.LogOutput != nil || conf.Logger == nil {

@@ -9,7 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/transport/mux"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/hashicorp/raft"
@@ -68,7 +67,7 @@ func (s *Streams) dial(address raft.ServerAddress, timeout time.Duration) (conn 
 			return nil, err
 		}
 		instance = w.Instance
-		return raftConn{store.CheckResponses(s.checked(conn, w.Server, w.Name))}, nil
+		return raftConn{checkResponses(s.checked(conn, w.Server, w.Name))}, nil
 	})
 	return conn, instance, err
 }
@@ -125,7 +124,7 @@ func (s *Streams) Accept() (net.Conn, error) {
 		if !ok {
 			return nil, errStreamsClosed
 		}
-		return raftConn{store.CheckRequests(s.checked(c, c.Hello().Server, c.Hello().Name))}, nil
+		return raftConn{checkRequests(s.checked(c, c.Hello().Server, c.Hello().Name))}, nil
 	case <-s.done:
 		return nil, errStreamsClosed
 	}

@@ -22,15 +22,6 @@ func BenchmarkStoreLogs(b *testing.B) {
 			defer s.Close()
 			benchStore(b, s, n, data)
 		})
-		b.Run(fmt.Sprintf("guarded/%dx10KiB", n), func(b *testing.B) {
-			s, err := openDisk(b.TempDir())
-			if err != nil {
-				b.Fatal(err)
-			}
-			g := NewFailStop(s, FailStopConfig{})
-			defer g.Close()
-			benchStore(b, g, n, data)
-		})
 		b.Run(fmt.Sprintf("write+fsync/%dx10KiB", n), func(b *testing.B) {
 			f, err := os.Create(filepath.Join(b.TempDir(), "bare"))
 			if err != nil {
@@ -79,20 +70,19 @@ func BenchmarkGetLog(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	g := NewFailStop(s, FailStopConfig{})
-	defer g.Close()
+	defer s.Close()
 	var logs []*raft.Log
 	for i := range uint64(1000) {
 		logs = append(logs, &raft.Log{Index: i + 1, Term: 1, Data: make([]byte, 10<<10)})
 	}
-	if err := g.StoreLogs(logs); err != nil {
+	if err := s.StoreLogs(logs); err != nil {
 		b.Fatal(err)
 	}
 	b.ReportAllocs()
 	i := uint64(0)
 	var l raft.Log
 	for b.Loop() {
-		if err := g.GetLog(i%1000+1, &l); err != nil {
+		if err := s.GetLog(i%1000+1, &l); err != nil {
 			b.Fatal(err)
 		}
 		i++

@@ -18,7 +18,7 @@ var keySnapshotIndex = []byte("SnapshotIndex")
 // them.
 //
 // CheckSnapshots also records the snapshot that Raft will start with: a crash may have prevented
-// the record, and earlier versions of this library wrote none.
+// the record.
 func CheckSnapshots(dir string, log Store, snaps raft.SnapshotStore) error {
 	first, err := log.FirstIndex()
 	if err != nil {
@@ -37,7 +37,7 @@ func CheckSnapshots(dir string, log Store, snaps raft.SnapshotStore) error {
 		return fmt.Errorf("DataDir %q: the snapshot up to entry %d is missing, damaged or not readable by this process's user: "+
 			"correct the permissions if they are the reason; otherwise %s", dir, recorded, moveAway)
 	case first <= covered+1:
-		return recordSnapshot(log, covered)
+		return RecordSnapshot(log, covered)
 	case covered == 0:
 		return fmt.Errorf("DataDir %q: the log begins at entry %d, but there is no snapshot of the entries before it: %s", dir, first, moveAway)
 	}
@@ -59,7 +59,7 @@ func readableSnapshot(snaps raft.SnapshotStore) (uint64, error) {
 	return 0, nil
 }
 
-// recordedSnapshot returns the index that recordSnapshot has stored, 0 if there is none.
+// recordedSnapshot returns the index that RecordSnapshot has stored, 0 if there is none.
 func recordedSnapshot(s raft.StableStore) (uint64, error) {
 	index, err := s.GetUint64(keySnapshotIndex)
 	if errors.Is(err, errNotFound) {
@@ -68,13 +68,13 @@ func recordedSnapshot(s raft.StableStore) (uint64, error) {
 	return index, err
 }
 
-// recordSnapshot stores durably that a snapshot up to index is complete, unless a later one is
+// RecordSnapshot stores durably that a snapshot up to index is complete, unless a later one is
 // recorded. Calls must not overlap.
-func recordSnapshot(s raft.StableStore, index uint64) error {
+func RecordSnapshot(s raft.StableStore, index uint64) error {
 	recorded, err := recordedSnapshot(s)
 	if err != nil || index <= recorded {
 		return err
 	}
-	// SetUint64 may end the goroutine; see FailStop.
+	// A replica's SetUint64 ends the goroutine after a failure, but Set returns the error.
 	return s.Set(keySnapshotIndex, binary.BigEndian.AppendUint64(nil, index))
 }

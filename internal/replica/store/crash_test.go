@@ -18,30 +18,29 @@ func crashChild(dir string) {
 		fmt.Println("error", err)
 		return
 	}
-	g := NewFailStop(b, FailStopConfig{})
-	g.SetUint64(keyCurrentTerm, 1)
+	b.SetUint64(keyCurrentTerm, 1)
 	for round := 0; ; round++ {
-		last, _ := g.LastIndex()
-		if err := g.StoreLogs(entries(last+1, last+uint64(1+rand.IntN(400)), 1)); err != nil {
+		last, _ := b.LastIndex()
+		if err := b.StoreLogs(entries(last+1, last+uint64(1+rand.IntN(400)), 1)); err != nil {
 			fmt.Println("error", err)
 			return
 		}
-		last, _ = g.LastIndex()
+		last, _ = b.LastIndex()
 		fmt.Println("last", last)
-		first, _ := g.FirstIndex()
+		first, _ := b.FirstIndex()
 		switch {
 		case round%7 == 6:
 			fmt.Println("cut", first+10)
-			g.DeleteRange(first+11, last)
+			b.DeleteRange(first+11, last)
 		case round%3 == 2:
-			g.DeleteRange(first, last-50)
+			b.DeleteRange(first, last-50)
 		}
 	}
 }
 
 // A process killed at any moment leaves a contiguous log with all acknowledged entries.
 func TestKilledProcessLeavesASoundLog(t *testing.T) {
-	if dir := os.Getenv("RAFTSTORE_CHILD"); dir != "" {
+	if dir := os.Getenv("STORE_CHILD"); dir != "" {
 		crashChild(dir)
 		return
 	}
@@ -51,7 +50,7 @@ func TestKilledProcessLeavesASoundLog(t *testing.T) {
 	dir := t.TempDir()
 	for range 8 {
 		child := exec.Command(os.Args[0], "-test.run=^TestKilledProcessLeavesASoundLog$")
-		child.Env = append(os.Environ(), "RAFTSTORE_CHILD="+dir)
+		child.Env = append(os.Environ(), "STORE_CHILD="+dir)
 		out, err := child.StdoutPipe()
 		mustDo(t, err)
 		mustDo(t, child.Start())

@@ -141,7 +141,7 @@ func TestIdentity(t *testing.T) {
 	}
 	id := Identity{
 		Server: wire.NewUUID(), Group: "shop", Name: "web-1", Cluster: wire.NewUUID(),
-		EndedClusters: []wire.UUID{wire.NewUUID(), wire.NewUUID()}, Peers: map[wire.UUID]Peer{wire.NewUUID(): {Name: "a", Addr: "10.0.0.1:7950"}, wire.NewUUID(): {Addr: "10.0.0.2:7950"}},
+		EndedClusters: []wire.UUID{wire.NewUUID(), wire.NewUUID()}, Peers: map[wire.UUID]wire.Peer{wire.NewUUID(): {Name: "a", Addr: "10.0.0.1:7950"}, wire.NewUUID(): {Addr: "10.0.0.2:7950"}},
 	}
 	mustDo(t, SaveIdentity(dir, id))
 	got, ok, err := LoadIdentity(dir)
@@ -161,14 +161,14 @@ func TestIdentity(t *testing.T) {
 		!strings.Contains(err.Error(), `"web-2"`) || !strings.Contains(err.Error(), "empty directory") {
 		t.Fatal(err)
 	}
-	// Only the latest ended clusters and at most MaxPeers peers are saved.
+	// Only the latest ended clusters and at most maxPeers peers are saved.
 	for i := range 3000 {
 		id.EndedClusters = append(id.EndedClusters, wire.NewUUID())
-		id.Peers[wire.NewUUID()] = Peer{Name: fmt.Sprint("peer ", i), Addr: strings.Repeat("x", 255)}
+		id.Peers[wire.NewUUID()] = wire.Peer{Name: fmt.Sprint("peer ", i), Addr: strings.Repeat("x", 255)}
 	}
 	mustDo(t, SaveIdentity(dir, id))
 	got, _, err = LoadIdentity(dir)
-	if err != nil || len(got.EndedClusters) != MaxEndedClusters || got.EndedClusters[MaxEndedClusters-1] != id.EndedClusters[len(id.EndedClusters)-1] || len(got.Peers) != MaxPeers {
+	if err != nil || len(got.EndedClusters) != MaxEndedClusters || got.EndedClusters[MaxEndedClusters-1] != id.EndedClusters[len(id.EndedClusters)-1] || len(got.Peers) != maxPeers {
 		t.Fatal(len(got.EndedClusters), len(got.Peers), err)
 	}
 	for _, bad := range []Identity{{Group: "g"}, {Server: id.Server, Group: strings.Repeat("g", 65)}, {Server: id.Server, Name: strings.Repeat("n", 129)}} {
@@ -211,7 +211,7 @@ func TestDamagedIdentity(t *testing.T) {
 }
 
 func FuzzIdentity(f *testing.F) {
-	f.Add(encodeIdentity(Identity{Server: wire.NewUUID(), Group: "g", Peers: map[wire.UUID]Peer{{1}: {Name: "a", Addr: "b"}}, EndedClusters: []wire.UUID{wire.NewUUID()}}))
+	f.Add(encodeIdentity(Identity{Server: wire.NewUUID(), Group: "g", Peers: map[wire.UUID]wire.Peer{{1}: {Name: "a", Addr: "b"}}, EndedClusters: []wire.UUID{wire.NewUUID()}}))
 	f.Fuzz(func(t *testing.T, p []byte) {
 		if len(p) > sumSize {
 			p = withChecksum(p[:len(p)-sumSize])

@@ -160,20 +160,11 @@ func TestUnreadablePages(t *testing.T) {
 			dir, _ := sample(t)
 			before := openFiles(t)
 			b := openTest(t, dir)
-			poisoned := make(chan error, 1)
-			g := NewFailStop(b, FailStopConfig{Name: b.path, OnPoison: func(err error) { poisoned <- err }})
 			mustDo(t, os.Truncate(b.path, size))
-			err := g.Do(func() error { return g.GetLog(400, new(raft.Log)) })
-			if !errors.Is(err, ErrPoisoned) {
+			if err := b.GetLog(400, new(raft.Log)); err == nil || !strings.Contains(err.Error(), logFile) {
 				t.Fatal(err)
 			}
-			if err := <-poisoned; !strings.Contains(err.Error(), logFile) {
-				t.Fatal(err)
-			}
-			if err := g.Set([]byte("k"), nil); !errors.Is(err, ErrPoisoned) {
-				t.Fatal(err)
-			}
-			g.Close()
+			b.Close()
 			if now := openFiles(t); now != before {
 				t.Fatalf("%d files open, %d before", now, before)
 			}

@@ -33,13 +33,13 @@ func FuzzRecord(f *testing.F) {
 			t.Fatalf("%+v came back as %+v, %v", r, again, err)
 		}
 		for _, l := range r.entries {
-			_ = checkEntry(l)
+			_ = CheckEntry(l)
 		}
 	})
 }
 
-// FuzzConfiguration passes arbitrary bytes to Raft's decoder, as Validate and verify do. Input that
-// makes the decoder panic is refused. Accepted input can be encoded and decoded again.
+// FuzzConfiguration passes arbitrary bytes to Raft's decoder, as CheckConfiguration does. Input
+// that makes the decoder panic is refused. Accepted input can be encoded and decoded again.
 func FuzzConfiguration(f *testing.F) {
 	f.Add(raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{
 		{Suffrage: raft.Voter, ID: "a", Address: "b"}, {Suffrage: raft.Nonvoter, ID: "c", Address: "d"},
@@ -54,12 +54,12 @@ func FuzzConfiguration(f *testing.F) {
 	// A timestamp of 3 GB, in a list in an unknown field.
 	f.Add([]byte("\x81\xa7S\xe5rvers\xdd\x7f\xff\xff\xc9\xc9\xc9\xc9\xc9\xc9\xff"))
 	f.Fuzz(func(t *testing.T, p []byte) {
-		alloctest.CheckBoundedWith(t, len(p), 1<<20, func() { _ = checkConfiguration(p) })
-		if checkConfiguration(p) != nil {
+		alloctest.CheckBoundedWith(t, len(p), 1<<20, func() { _ = CheckConfiguration(p) })
+		if CheckConfiguration(p) != nil {
 			return
 		}
 		c := raft.DecodeConfiguration(p)
-		if err := checkConfiguration(raft.EncodeConfiguration(c)); err != nil {
+		if err := CheckConfiguration(raft.EncodeConfiguration(c)); err != nil {
 			t.Fatalf("%+v can't be read again: %v", c, err)
 		}
 	})

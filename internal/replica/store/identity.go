@@ -20,7 +20,7 @@ import (
 // of the peers.
 const (
 	MaxEndedClusters = 64
-	MaxPeers         = 1024
+	maxPeers         = 1024
 	maxIdentity      = 1 << 20 // bytes in the file
 )
 
@@ -33,20 +33,17 @@ const (
 
 // Identity is the information that a process with a DataDir keeps about itself across restarts.
 type Identity struct {
-	Server        wire.UUID          // the Raft server that owns the log in this directory
-	Group         string             // Config.Group
-	Name          string             // the process's name at the time of saving
-	Cluster       wire.UUID          // zero if the process knows no cluster
-	EndedClusters []wire.UUID        // clusters that have ended, latest last
-	Peers         map[wire.UUID]Peer // the known servers
-	Bootstrap     []byte             // bootstrap promises, encoded by package protocol
+	Server        wire.UUID               // the Raft server that owns the log in this directory
+	Group         string                  // Config.Group
+	Name          string                  // the process's name at the time of saving
+	Cluster       wire.UUID               // zero if the process knows no cluster
+	EndedClusters []wire.UUID             // clusters that have ended, latest last
+	Peers         map[wire.UUID]wire.Peer // the known servers
+	Bootstrap     []byte                  // bootstrap promises, encoded by package protocol
 
 	logged bool      // a log was created for Server, so a missing log means damage
 	former wire.UUID // the previous server, whose log may still need wiping; zero for none
 }
-
-// Peer is the last known name and address of a server.
-type Peer = wire.Peer
 
 // CheckGroup returns an error if the directory belongs to another group.
 func (id Identity) CheckGroup(dir, group string) error {
@@ -210,7 +207,7 @@ func encodeIdentity(id Identity) []byte {
 	servers = slices.DeleteFunc(servers, func(u wire.UUID) bool {
 		return len(id.Peers[u].Name) > wire.MaxName || len(id.Peers[u].Addr) > wire.MaxAddr
 	})
-	servers = servers[:min(len(servers), MaxPeers)]
+	servers = servers[:min(len(servers), maxPeers)]
 	w.Array(3 * len(servers))
 	for _, u := range servers {
 		w.UUID(u)
@@ -252,11 +249,11 @@ func decodeIdentity(p []byte) (Identity, error) {
 	for range r.Array(MaxEndedClusters) {
 		id.EndedClusters = append(id.EndedClusters, r.UUID())
 	}
-	if n := r.Array(3 * MaxPeers); n > 0 {
-		id.Peers = make(map[wire.UUID]Peer, n/3)
+	if n := r.Array(3 * maxPeers); n > 0 {
+		id.Peers = make(map[wire.UUID]wire.Peer, n/3)
 		for range n / 3 {
 			server := r.UUID()
-			id.Peers[server] = Peer{Name: r.Text(wire.MaxName), Addr: r.Text(wire.MaxAddr)}
+			id.Peers[server] = wire.Peer{Name: r.Text(wire.MaxName), Addr: r.Text(wire.MaxAddr)}
 		}
 	}
 	id.Bootstrap = r.Blob(maxIdentity)

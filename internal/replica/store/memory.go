@@ -11,6 +11,12 @@ import (
 // passes in.
 func Memory() Store { return &memory{stable: map[string][]byte{}} }
 
+// IsMemory reports whether s is the result of Memory, so that no operation can hang.
+func IsMemory(s Store) bool {
+	_, ok := s.(*memory)
+	return ok
+}
+
 type memory struct {
 	mu     sync.RWMutex // guards the fields below
 	span   span
@@ -22,9 +28,6 @@ var _ Store = (*memory)(nil)
 
 func (m *memory) IsMonotonic() bool { return true }
 func (m *memory) Close() error      { return nil }
-
-// volatile tells Guard that no operation can hang.
-func (m *memory) volatile() {}
 
 func (m *memory) FirstIndex() (uint64, error) {
 	m.mu.RLock()

@@ -11,7 +11,7 @@ func isComplete(p []byte) bool {
 		if values > uint64(len(p)) { // each value takes at least one byte
 			return false
 		}
-		size, inside, ok := measure(p)
+		size, inside, ok := MeasureValue(p)
 		if !ok || size > uint64(len(p)) {
 			return false
 		}
@@ -21,9 +21,9 @@ func isComplete(p []byte) bool {
 	return true
 }
 
-// measure reads the header at the start of p. It returns the value's size in bytes without nested
-// values, and the number of nested values.
-func measure(p []byte) (size, inside uint64, ok bool) {
+// MeasureValue reads the header at the start of p. It returns the value's size in bytes without
+// nested values, and the number of nested values.
+func MeasureValue(p []byte) (size, inside uint64, ok bool) {
 	switch c := p[0]; {
 	case msgpcode.IsFixedNum(c), c == msgpcode.Nil, c == msgpcode.False, c == msgpcode.True:
 		return 1, 0, true

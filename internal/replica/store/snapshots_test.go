@@ -9,12 +9,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
-	"github.com/hashicorp/raft"
-
-	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/hashicorp/raft"
 )
 
 func newSink(t *testing.T, s raft.SnapshotStore, index, term uint64) raft.SnapshotSink {
@@ -58,11 +55,6 @@ func snapshotStores(t *testing.T, test func(t *testing.T, s raft.SnapshotStore))
 		s, err := FileSnapshots(t.TempDir(), nil)
 		mustDo(t, err)
 		test(t, s)
-	})
-	t.Run("guarded", func(t *testing.T) {
-		g := NewFailStop(Memory(), FailStopConfig{})
-		t.Cleanup(func() { g.Close() })
-		test(t, g.Snapshots(MemorySnapshots()))
 	})
 }
 
@@ -153,46 +145,6 @@ func TestMemorySnapshotsConcurrently(t *testing.T) {
 	if got := latest(t, s); got != "400 400" {
 		t.Fatal(got)
 	}
-}
-
-// hangingSnapshots hang in every write.
-type hangingSnapshots struct {
-	raft.SnapshotStore
-	thaw chan struct{}
-}
-
-type hangingSink struct {
-	raft.SnapshotSink
-	thaw chan struct{}
-}
-
-func (h hangingSnapshots) Create(v raft.SnapshotVersion, i, t uint64, c raft.Configuration, ci uint64, tr raft.Transport) (raft.SnapshotSink, error) {
-	s, err := h.SnapshotStore.Create(v, i, t, c, ci, tr)
-	return hangingSink{s, h.thaw}, err
-}
-
-func (h hangingSink) Write(p []byte) (int, error) { <-h.thaw; return h.SnapshotSink.Write(p) }
-
-func TestHangingSnapshotDoesNotHoldUpAShutdown(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		g := NewFailStop(Memory(), FailStopConfig{OnPoison: func(err error) { t.Error(err) }})
-		thaw := make(chan struct{})
-		s := g.Snapshots(hangingSnapshots{MemorySnapshots(), thaw})
-		done := make(chan error)
-		go func() {
-			sink := newSink(t, s, 1, 1)
-			_, err := sink.Write([]byte("x"))
-			sink.Cancel()
-			done <- err
-		}()
-		time.Sleep(time.Minute) // a large snapshot may take long
-		g.Release()
-		if err := <-done; err != ErrReleased {
-			t.Fatal(err)
-		}
-		close(thaw)
-		mustDo(t, g.Close())
-	})
 }
 
 func TestLogMustContinueTheSnapshot(t *testing.T) {

@@ -1,10 +1,3 @@
-// Package store stores Raft's log, stable values and snapshots, in a directory or in memory. It
-// also stores the identity of the server that they belong to. Guard wraps the store so that a bad
-// disk stops this member and never crashes the host process.
-//
-// The package has two limits. If another program changes an open file, the change may be detected
-// late: a read then fails and the member stops. The package does not detect that copies of one
-// directory are in use on two machines.
 package store
 
 import (
@@ -20,12 +13,12 @@ import (
 // LastIndex, even after a crash. So Store is a raft.MonotonicLogStore, and Raft empties it after
 // installing a snapshot.
 //
-// Reading a missing stable key returns an error whose text is exactly raftNotFoundText.
+// Reading a missing stable key returns an error whose text is exactly NotFoundText.
 //
 // Raft saves a vote in two steps: first the term, then the candidate. A process that dies between
 // them must not restart with the new term and the candidate of an earlier vote: Raft v1.8.0 would
-// vote for that candidate again without checking the candidate's log. So a Store deletes the
-// candidate in the same step in which it saves the term.
+// vote for that candidate again without checking the candidate's log (raft #661, hazard 33). So a
+// Store deletes the candidate in the same step in which it saves the term.
 type Store interface {
 	raft.LogStore
 	raft.StableStore
@@ -49,12 +42,12 @@ const (
 	maxEntryExtensions = 1 << 20
 )
 
-// raftNotFoundText must never change. hashicorp/raft recognizes a missing stable key by comparing
+// NotFoundText must never change. hashicorp/raft recognizes a missing stable key by comparing
 // err.Error() with this text, and treats any other error as a store failure (hazard 17).
-const raftNotFoundText = "not found"
+const NotFoundText = "not found"
 
 // errNotFound is the error for a missing stable key. It must reach Raft unwrapped.
-var errNotFound = errors.New(raftNotFoundText)
+var errNotFound = errors.New(NotFoundText)
 
 // Keys of stable values. All but keyServer come from hashicorp/raft.
 var (

@@ -27,7 +27,7 @@ func verifyLog(s Store, stored span) error {
 		case l.Term < term:
 			return corrupt("entry %d of term %d follows one of term %d", index, l.Term, term)
 		}
-		if err := checkEntry(&l); err != nil {
+		if err := CheckEntry(&l); err != nil {
 			return corrupt("entry %d: %v", index, err)
 		}
 		term = l.Term
@@ -55,20 +55,20 @@ func catchUpTerm(s Store, stored span) error {
 	return s.SetUint64(keyCurrentTerm, last.Term)
 }
 
-// checkEntry returns an error if Raft would panic on l, because l has an unknown type or is a
+// CheckEntry returns an error if Raft would panic on l, because l has an unknown type or is a
 // configuration that can't be decoded.
-func checkEntry(l *raft.Log) error {
+func CheckEntry(l *raft.Log) error {
 	switch l.Type {
 	case raft.LogCommand, raft.LogNoop, raft.LogBarrier:
 		return nil
 	case raft.LogConfiguration:
-		return checkConfiguration(l.Data)
+		return CheckConfiguration(l.Data)
 	}
 	return refuse("an entry of type %d", l.Type)
 }
 
-// checkConfiguration returns an error unless Raft can decode p with memory proportional to len(p).
-func checkConfiguration(p []byte) (err error) {
+// CheckConfiguration returns an error unless Raft can decode p with memory proportional to len(p).
+func CheckConfiguration(p []byte) (err error) {
 	if !isComplete(p) {
 		return refuse("an incomplete configuration")
 	}

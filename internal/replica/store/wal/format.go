@@ -82,7 +82,7 @@ func (h header) encode() []byte {
 func decodeHeader(sector []byte) (header, error) {
 	switch version := bigEndian.Uint32(sector[4:]); {
 	case string(sector[:4]) != magic:
-		return header{}, corrupt("it has no log header; a build before v0.1.0 or another program may have written it")
+		return header{}, corrupt("it has no log header; another program may have written it")
 	case !isSealed(sector):
 		return header{}, corrupt("the checksum of its header does not match")
 	case version != Version:

@@ -1,16 +1,3 @@
-// Package wal is a write-ahead log: a sequence of records in one file that survives a power loss.
-//
-// The file consists of slots, each with room for one segment of the log. A slot is filled with
-// zeros before its first use, and is reused after Trim. So an append changes no metadata of the
-// file, and needs one write and one fdatasync. The model is hashicorp/raft-wal.
-//
-// A record takes whole sectors of 512 bytes. Each sector has a checksum and names its record. After
-// a power loss each sector has its old or its new content, and both have a valid checksum. So Open
-// can tell a torn last record, which it drops, from a flipped bit, which it reports.
-//
-// The package has three limits. The disk must write a sector completely or not at all. The file
-// never shrinks. If a disk loses its last synced writes, the file looks like an older copy, and
-// Open does not detect that.
 package wal
 
 import (

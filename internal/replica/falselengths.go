@@ -1,17 +1,103 @@
-package store
+package replica
 
 import (
+	"io"
 	"math"
+	"net"
+	"slices"
+	"time"
 
+	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/vmihailenco/msgpack/v5/msgpcode"
 )
+
+// Fault (hazards 19 and 22): Raft's decoder allocates some lengths before the bytes arrive, so ten
+// bytes can cost 4 GiB. Raft also reads a snapshot without a deadline, and reads the body of a
+// refused snapshot as further requests.
+//
+// Repair: a walker checks each header of a stream before Raft's decoder gets it.
+
+// checkRequests wraps a stream that Raft accepted. Reading fails when the peer declares a length or
+// type that Raft never sends.
+func checkRequests(conn net.Conn) net.Conn { return &acceptedConn{walkedConn{Conn: conn}} }
+
+// checkResponses is like checkRequests, but for a stream that Raft dialed.
+func checkResponses(conn net.Conn) net.Conn {
+	return &walkedConn{Conn: conn, walker: walker{answers: true}}
+}
+
+// walkedConn passes on only the bytes that its walker has checked. Reads must not overlap; Raft's
+// reads never do.
+type walkedConn struct {
+	net.Conn
+	walker   walker
+	buffered []byte // bytes read past the end of a request, not yet checked
+	err      error  // if set, all further reads return this error
+}
+
+func (c *walkedConn) Read(p []byte) (int, error) {
+	if c.err != nil {
+		return 0, c.err
+	}
+	if len(c.buffered) > 0 {
+		n, err := c.walker.take(c.buffered[:min(len(c.buffered), len(p))])
+		copy(p, c.buffered[:n])
+		if c.buffered = c.buffered[n:]; len(c.buffered) == 0 {
+			c.buffered = nil
+		}
+		c.err = err
+		return n, err
+	}
+	n, err := c.Conn.Read(p)
+	ok, refused := c.walker.take(p[:n])
+	switch {
+	case refused != nil:
+		c.err = refused
+		return ok, refused
+	case ok < n:
+		c.buffered = slices.Clone(p[ok:n])
+		return ok, nil // Conn returns err again at its next Read
+	}
+	return n, err
+}
+
+type acceptedConn struct{ walkedConn }
+
+// snapshotPause is the timeout for each read of a snapshot's body. Raft reads a snapshot on its
+// main loop without a timeout, and this server neither votes nor campaigns in the meantime.
+const snapshotPause = 3 * time.Second
+
+func (c *acceptedConn) Read(p []byte) (int, error) {
+	if c.walker.pending == 0 {
+		return c.walkedConn.Read(p)
+	}
+	if err := c.SetReadDeadline(time.Now().Add(snapshotPause)); err != nil {
+		return 0, err
+	}
+	n, err := c.walkedConn.Read(p)
+	if err != nil {
+		return n, err // io.EOF must not be wrapped
+	}
+	return n, c.SetReadDeadline(time.Time{})
+}
+
+// Write sends Raft's response to the last request; Raft reads the next request afterwards. If Raft
+// refuses a snapshot because of its header, it responds without reading the body. It would then
+// decode the unchecked body as requests, so the stream ends after such a response. A Raft leader
+// closes the stream at that point anyway.
+func (c *acceptedConn) Write(p []byte) (int, error) {
+	if c.walker.pending > 0 {
+		c.err = io.EOF
+	}
+	return c.Conn.Write(p)
+}
 
 // Bounds of the messages on a Raft stream. Raft's decoder allocates the full declared length only
 // for a timestamp. For all other values it allocates as the data arrives, in steps of 256 KiB or
 // 4,096 list elements.
 const (
-	MaxEntries = 1024    // entries in a request, or values in any list; a leader sends half as many
-	MaxData    = 8 << 20 // bytes in an entry; equals raftfsm.MaxEntry
+	maxEntries = 1024    // entries in a request, or values in any list; a leader sends half as many
+	maxData    = 8 << 20 // bytes in an entry; equals raftfsm.MaxEntry
 	// maxRequest is the size of a request in bytes, without a snapshot's body. 512 entries of the size
 	// that a leader proposes take little more than half of it.
 	maxRequest = 1 << 30
@@ -155,7 +241,7 @@ func (w *walker) atName() bool { return w.depth > 0 && !w.list[w.depth] && w.lef
 // checkHeader checks a header and prepares the walker for the bytes that follow it.
 func (w *walker) checkHeader(head []byte) error {
 	c := head[0]
-	size, inside, ok := measure(head)
+	size, inside, ok := store.MeasureValue(head)
 	if !ok {
 		return refuse("a Raft message with the invalid type code %#x", c)
 	}
@@ -178,14 +264,14 @@ func (w *walker) checkHeader(head []byte) error {
 		return refuse("a Raft message with a field whose name begins with %#x", c)
 	case list && w.list[w.depth]:
 		return refuse("a Raft message with a list in a list")
-	case list && inside > MaxEntries, fields && inside > 2*maxFields:
+	case list && inside > maxEntries, fields && inside > 2*maxFields:
 		return refuse("a Raft message with a list or map of %d values", inside)
 	case inside > 0 && w.depth == maxNested:
 		return refuse("a Raft message nested deeper than %d levels", maxNested)
 	case msgpcode.IsExt(c) && claim > 1+maxTime, w.isTime && claim > maxTime && !msgpcode.IsExt(c):
 		return refuse("a Raft message with a timestamp of %d bytes, limit %d", claim, maxTime)
-	case claim > MaxData:
-		return refuse("a Raft message with a string of %d bytes, limit %d", claim, MaxData)
+	case claim > maxData:
+		return refuse("a Raft message with a string of %d bytes, limit %d", claim, maxData)
 	case w.isSize && !integer(c):
 		return refuse("a snapshot whose size begins with %#x", c)
 	}

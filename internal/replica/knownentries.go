@@ -1,4 +1,4 @@
-package store
+package replica
 
 import (
 	"errors"
@@ -7,26 +7,26 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// LocalLog gives access to this server's copy of the log. Validate uses it to correct three cases
-// in which Raft v1.8.0 differs from the algorithm, when a leader sends entries that the follower
-// already has:
+// Fault (raft #697, hazard 34): Raft differs from the algorithm in three cases when a leader sends
+// entries that the follower already has. Repair: the validator edits or answers such requests.
 //
 //   - Raft installs a snapshot that ends within the follower's log. It then deletes the whole log,
 //     acknowledged entries included, but remembers the old end of the log, and panics when it has
-//     to apply an entry in between (raft #697). Validate answers such a snapshot itself.
+//     to apply an entry in between. The validator answers such a snapshot itself.
 //   - Raft compares the entry before the new ones with the remembered last entry. If that was a
-//     deposed leader's, the follower refuses all entries and gets the same snapshot again and again
-//     (raft #697 too). Applied entries are committed, so every leader has them: Validate drops them
-//     from the request.
+//     deposed leader's, the follower refuses all entries and gets the same snapshot again and
+//     again. Applied entries are committed, so every leader has them: the validator drops them.
 //   - Raft takes the leader's commit index as valid for the follower's whole log. It is valid only
 //     up to the last entry that the request compares or brings.
-type LocalLog struct {
+
+// localLog gives access to this server's copy of the log.
+type localLog struct {
 	Log     raft.LogStore
 	Applied func() uint64 // the last entry that went to the state machine; 0 before Raft runs
 }
 
 // has reports whether the entry (index, term) of a leader is in this server's state or log.
-func (h LocalLog) has(index, term uint64) bool {
+func (h localLog) has(index, term uint64) bool {
 	if index <= h.Applied() {
 		return true
 	}
@@ -34,12 +34,12 @@ func (h LocalLog) has(index, term uint64) bool {
 	if h.Log.GetLog(index, &l) != nil || l.Term != term {
 		return false
 	}
-	_, err := h.Log.LastIndex() // waits until the entry is durable; see Parallel
+	_, err := h.Log.LastIndex() // waits until the entry is durable; see parallelLog
 	return err == nil
 }
 
 // adapt changes a request so that Raft handles it according to the algorithm.
-func (h LocalLog) adapt(a *raft.AppendEntriesRequest) {
+func (h localLog) adapt(a *raft.AppendEntriesRequest) {
 	sent := uint64(len(a.Entries))
 	a.LeaderCommitIndex = min(a.LeaderCommitIndex, a.PrevLogEntry+sent)
 	if applied := h.Applied(); a.PrevLogEntry <= applied {
@@ -50,7 +50,7 @@ func (h LocalLog) adapt(a *raft.AppendEntriesRequest) {
 
 // answerKnownSnapshot answers a snapshot without Raft if the snapshot contains nothing new, and
 // reports whether it did.
-func (h LocalLog) answerKnownSnapshot(rpc raft.RPC) bool {
+func (h localLog) answerKnownSnapshot(rpc raft.RPC) bool {
 	s := rpc.Command.(*raft.InstallSnapshotRequest)
 	if !h.has(s.LastLogIndex, s.LastLogTerm) {
 		return false
@@ -76,4 +76,15 @@ func dropContradicted(log raft.LogStore, newest *raft.SnapshotMeta) error {
 		return err
 	}
 	return log.DeleteRange(first, newest.Index)
+}
+
+// covered returns the last index that may be deleted when Raft asks to delete the whole log, from
+// lo to hi. Raft asks for that after it installs a snapshot, but continues as if the entries after
+// the snapshot still existed. So those entries stay until Raft replaces them with the leader's.
+func (c *configurations) covered(lo, hi uint64) (uint64, error) {
+	metas, err := c.snaps.List()
+	if err != nil || len(metas) == 0 || metas[0].Index < lo {
+		return hi, err
+	}
+	return min(hi, metas[0].Index), nil
 }

@@ -1,4 +1,4 @@
-package store
+package replica
 
 import (
 	"encoding/binary"
@@ -10,35 +10,35 @@ import (
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/replica/store"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
-
-	"github.com/godistlock/distlock/internal/sim/virtualtime"
 )
 
 // leadingStore returns the store of a leader with other voters. before runs before each append.
-func leadingStore(t *testing.T, before func() error) *Parallel {
-	store := &faulty{Store: Memory()}
-	store.fail(func(op string) error {
+func leadingStore(t *testing.T, before func() error) *parallelLog {
+	disk := &faulty{Store: store.Memory()}
+	disk.fail(func(op string) error {
 		if op == "StoreLogs" {
 			return before()
 		}
 		return nil
 	})
-	p := &Parallel{store: NewFailStop(store, FailStopConfig{}), leadsOthers: func() bool { return true }}
+	p := &parallelLog{store: newFailStop(disk, failStopConfig{}), leadsOthers: func() bool { return true }}
 	t.Cleanup(func() { p.Close() })
 	return p
 }
 
 // agreeingFollower confirms each request at once.
-type agreeingFollower struct{ Transport }
+type agreeingFollower struct{ raftTransport }
 
 func (agreeingFollower) AppendEntries(_ raft.ServerID, _ raft.ServerAddress, _ *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	resp.Success = true
 	return nil
 }
 
-func replicate(p *Parallel, logs ...*raft.Log) error {
+func replicate(p *parallelLog, logs ...*raft.Log) error {
 	return p.Transport(agreeingFollower{}).AppendEntries("", "", &raft.AppendEntriesRequest{Entries: logs}, &raft.AppendEntriesResponse{})
 }
 
@@ -46,20 +46,20 @@ func TestWhichCallsWaitForAPendingWrite(t *testing.T) {
 	const write = 10 * time.Millisecond
 	configuration := &raft.Log{Index: 6, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(raft.Configuration{})}
 	for name, c := range map[string]struct {
-		call func(*Parallel) error
+		call func(*parallelLog) error
 		want time.Duration
 	}{
-		"read":                      {func(p *Parallel) error { return p.GetLog(5, new(raft.Log)) }, 0},
-		"heartbeat":                 {func(p *Parallel) error { return replicate(p) }, 0},
-		"answer for an older entry": {func(p *Parallel) error { return replicate(p, entry(3, 1)) }, 0},
-		"answer for this entry":     {func(p *Parallel) error { return replicate(p, entries(3, 4, 1)...) }, write},
-		"next entry":                {func(p *Parallel) error { return p.StoreLog(entry(6, 1)) }, write},
-		"configuration":             {func(p *Parallel) error { return p.StoreLog(configuration) }, 2 * write},
-		"truncation":                {func(p *Parallel) error { return p.DeleteRange(5, 5) }, write},
-		"term":                      {func(p *Parallel) error { return p.SetUint64(keyCurrentTerm, 2) }, write},
-		"vote":                      {func(p *Parallel) error { return p.Set(keyVoteFor, nil) }, write},
-		"snapshot of this entry": {func(p *Parallel) error {
-			LocalLog{Log: p, Applied: func() uint64 { return 0 }}.has(5, 1)
+		"read":                      {func(p *parallelLog) error { return p.GetLog(5, new(raft.Log)) }, 0},
+		"heartbeat":                 {func(p *parallelLog) error { return replicate(p) }, 0},
+		"answer for an older entry": {func(p *parallelLog) error { return replicate(p, entry(3, 1)) }, 0},
+		"answer for this entry":     {func(p *parallelLog) error { return replicate(p, entries(3, 4, 1)...) }, write},
+		"next entry":                {func(p *parallelLog) error { return p.StoreLog(entry(6, 1)) }, write},
+		"configuration":             {func(p *parallelLog) error { return p.StoreLog(configuration) }, 2 * write},
+		"truncation":                {func(p *parallelLog) error { return p.DeleteRange(5, 5) }, write},
+		"term":                      {func(p *parallelLog) error { return p.SetUint64(keyCurrentTerm, 2) }, write},
+		"vote":                      {func(p *parallelLog) error { return p.Set(keyVoteFor, nil) }, write},
+		"snapshot of this entry": {func(p *parallelLog) error {
+			localLog{Log: p, Applied: func() uint64 { return 0 }}.has(5, 1)
 			return nil
 		}, write},
 	} {
@@ -75,16 +75,16 @@ func TestWhichCallsWaitForAPendingWrite(t *testing.T) {
 
 func TestFailedPendingWriteIsNeverConfirmed(t *testing.T) {
 	for name, c := range map[string]struct {
-		write func(*Parallel) error
+		write func(*parallelLog) error
 		want  error
 	}{
-		"error":    {func(*Parallel) error { return errDisk }, ErrPoisoned},
-		"refusal":  {func(*Parallel) error { return refuse("a gap") }, ErrPoisoned},
-		"hang":     {func(*Parallel) error { time.Sleep(DefaultPoisonAfter + time.Second); return nil }, ErrPoisoned},
-		"shutdown": {func(p *Parallel) error { p.store.Release(); time.Sleep(time.Second); return nil }, ErrReleased},
+		"error":    {func(*parallelLog) error { return errDisk }, ErrPoisoned},
+		"refusal":  {func(*parallelLog) error { return refuse("a gap") }, ErrPoisoned},
+		"hang":     {func(*parallelLog) error { time.Sleep(DefaultPoisonAfter + time.Second); return nil }, ErrPoisoned},
+		"shutdown": {func(p *parallelLog) error { p.store.Release(); time.Sleep(time.Second); return nil }, errReleased},
 	} {
 		virtualtime.Test(t, func(t *testing.T) {
-			var p *Parallel
+			var p *parallelLog
 			p = leadingStore(t, func() error { return c.write(p) })
 			mustDo(t, p.StoreLog(entry(1, 1)))
 			for range 2 { // during the write and after it
@@ -135,10 +135,10 @@ type poweredCluster struct {
 
 type poweredMember struct {
 	id      raft.ServerID
-	disk    Store // has only completed writes, and outlives a restart
+	disk    store.Store // has only completed writes, and outlives a restart
 	off     atomic.Bool
 	raft    atomic.Pointer[raft.Raft]
-	store   *Parallel
+	store   *parallelLog
 	network *raft.InmemTransport
 }
 
@@ -146,13 +146,13 @@ func newPoweredCluster(t *testing.T, seed uint64) *poweredCluster {
 	c := &poweredCluster{t: t, rand: rand.New(rand.NewPCG(seed, 0)), applied: map[uint64]uint64{}}
 	var conf raft.Configuration
 	for i := range 3 {
-		m := &poweredMember{id: raft.ServerID(fmt.Sprint(i)), disk: Memory()}
+		m := &poweredMember{id: raft.ServerID(fmt.Sprint(i)), disk: store.Memory()}
 		_, m.network = raft.NewInmemTransportWithTimeout(raft.ServerAddress(m.id), time.Second)
 		conf.Servers = append(conf.Servers, raft.Server{ID: m.id, Address: m.network.LocalAddr()})
 		c.members = append(c.members, m)
 	}
 	for _, m := range c.members {
-		mustDo(t, raft.BootstrapCluster(m.config(), m.disk, m.disk, MemorySnapshots(), m.network, conf))
+		mustDo(t, raft.BootstrapCluster(m.config(), m.disk, m.disk, store.MemorySnapshots(), m.network, conf))
 		c.start(m)
 	}
 	t.Cleanup(func() {
@@ -173,11 +173,11 @@ func (m *poweredMember) config() *raft.Config {
 func (c *poweredCluster) start(m *poweredMember) {
 	m.off.Store(false)
 	m.raft.Store(nil)
-	m.store = WriteInParallel(NewFailStop(&poweredDisk{m.disk, c, m}, FailStopConfig{}), m.id, m.raft.Load)
+	m.store = writeInParallel(newFailStop(&poweredDisk{m.disk, c, m}, failStopConfig{}), m.id, m.raft.Load)
 	conf := m.config()
 	conf.PreVoteDisabled = true
-	network := Validate(anonymousVotes{m.store.Transport(m.network)}, LocalLog{Log: m.store, Applied: func() uint64 { return 0 }}, nil, nil)
-	r, err := raft.NewRaft(conf, &checkingFSM{c: c, m: m}, m.store, m.store, MemorySnapshots(), network)
+	network := newValidator(anonymousVotes{m.store.Transport(m.network)}, localLog{Log: m.store, Applied: func() uint64 { return 0 }}, nil, nil)
+	r, err := raft.NewRaft(conf, &checkingFSM{c: c, m: m}, m.store, m.store, store.MemorySnapshots(), network)
 	mustDo(c.t, err)
 	m.raft.Store(r)
 }
@@ -188,13 +188,13 @@ func (c *poweredCluster) connect(m *poweredMember) {
 	}
 }
 
-// anonymousVotes makes Raft decide a vote by the candidate's log only, like replica.openVotes.
-type anonymousVotes struct{ Transport }
+// anonymousVotes makes Raft decide a vote by the candidate's log only, like openVotes.
+type anonymousVotes struct{ raftTransport }
 
 func (t anonymousVotes) RequestVote(id raft.ServerID, addr raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
 	own := *req // Raft shares req between its calls
 	own.ID = nil
-	return t.Transport.RequestVote(id, addr, &own, resp)
+	return t.raftTransport.RequestVote(id, addr, &own, resp)
 }
 
 func (c *poweredCluster) stop(m *poweredMember) {
@@ -269,7 +269,7 @@ func (c *poweredCluster) step(m *poweredMember) bool {
 
 // poweredDisk takes 1 to 128 ms for an append, and loses it if the power fails meanwhile.
 type poweredDisk struct {
-	Store
+	store.Store
 	c *poweredCluster
 	m *poweredMember
 }

@@ -1,4 +1,4 @@
-package store
+package replica
 
 import (
 	"bytes"
@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/hashicorp/raft"
 )
 
@@ -35,7 +36,7 @@ func TestInvalidRequestsAreRefused(t *testing.T) {
 		"a snapshot of garbage":        {&raft.InstallSnapshotRequest{SnapshotVersion: 1, Configuration: []byte{0xc1}}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			var refused *RefusedError
+			var refused *store.RefusedError
 			if err := checkRequest(c.command); c.ok && err != nil || !c.ok && !errors.As(err, &refused) {
 				t.Fatal(err)
 			}
@@ -43,12 +44,14 @@ func TestInvalidRequestsAreRefused(t *testing.T) {
 	}
 }
 
-// emptyLocalLog returns the LocalLog of a server with an empty log.
-func emptyLocalLog() LocalLog { return LocalLog{Log: Memory(), Applied: func() uint64 { return 0 }} }
+// emptyLocalLog returns the localLog of a server with an empty log.
+func emptyLocalLog() localLog {
+	return localLog{Log: store.Memory(), Applied: func() uint64 { return 0 }}
+}
 
-func TestValidatePassesOnlyValidRequests(t *testing.T) {
+func TestValidatorPassesOnlyValidRequests(t *testing.T) {
 	addr, inner := raft.NewInmemTransport("server")
-	v := Validate(inner, emptyLocalLog(), func(command any) error {
+	v := newValidator(inner, emptyLocalLog(), func(command any) error {
 		if a, ok := command.(*raft.AppendEntriesRequest); ok {
 			a.Term += 10
 		}

@@ -1,4 +1,4 @@
-package store
+package replica
 
 import (
 	"encoding/binary"
@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/replica/store"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
-
-	"github.com/godistlock/distlock/internal/sim/virtualtime"
 )
 
 // listFSM is a state machine that remembers every number applied to it.
@@ -80,15 +80,15 @@ func (s listSnapshot) Release() {}
 type peer struct {
 	id       raft.ServerID
 	store    *faulty
-	guard    *FailStop
+	log      *failStop
 	fsm      *listFSM
 	trans    *raft.InmemTransport
 	raft     *raft.Raft
 	poisoned chan struct{}
 }
 
-// noPipeline is a transport as FailStop requires it.
-type noPipeline struct{ Transport }
+// noPipeline is a transport as failStop requires it.
+type noPipeline struct{ raftTransport }
 
 func (noPipeline) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
 	return nil, raft.ErrPipelineReplicationNotSupported
@@ -106,12 +106,12 @@ func newTrio(t *testing.T, firstLeads bool) *trio {
 	for i := range 3 {
 		id := raft.ServerID(fmt.Sprint("n", i))
 		_, trans := raft.NewInmemTransportWithTimeout(raft.ServerAddress(id), time.Second)
-		p := &peer{id: id, store: &faulty{Store: Memory()}, fsm: &listFSM{}, trans: trans, poisoned: make(chan struct{})}
+		p := &peer{id: id, store: &faulty{Store: store.Memory()}, fsm: &listFSM{}, trans: trans, poisoned: make(chan struct{})}
 		conf.Servers = append(conf.Servers, raft.Server{ID: id, Address: raft.ServerAddress(id)})
 		c.peers = append(c.peers, p)
 	}
 	for _, p := range c.peers {
-		p.guard = NewFailStop(p.store, FailStopConfig{
+		p.log = newFailStop(p.store, failStopConfig{
 			Name: string(p.id),
 			OnPoison: func(error) { // stop all traffic of this member, then return
 				for _, q := range c.peers {
@@ -135,12 +135,12 @@ func newTrio(t *testing.T, firstLeads bool) *trio {
 			rc.HeartbeatTimeout, rc.ElectionTimeout = 900*time.Millisecond, 900*time.Millisecond
 		}
 		rc.SnapshotInterval, rc.SnapshotThreshold, rc.TrailingLogs = 200*time.Millisecond, 20, 5
-		err := p.guard.Do(func() error {
-			snaps := p.guard.Snapshots(MemorySnapshots())
-			if err := raft.BootstrapCluster(rc, p.guard, p.guard, snaps, p.trans, conf); err != nil {
+		err := p.log.Do(func() error {
+			snaps := p.log.Snapshots(store.MemorySnapshots())
+			if err := raft.BootstrapCluster(rc, p.log, p.log, snaps, p.trans, conf); err != nil {
 				return err
 			}
-			r, err := raft.NewRaft(rc, p.guard.FSM(p.fsm), p.guard, p.guard, snaps, noPipeline{p.trans})
+			r, err := raft.NewRaft(rc, p.log.FSM(p.fsm), p.log, p.log, snaps, noPipeline{p.trans})
 			p.raft = r
 			return err
 		})
@@ -210,7 +210,7 @@ func (c *trio) stop(p *peer) {
 	c.t.Helper()
 	start := time.Now()
 	f := p.raft.Shutdown()
-	p.guard.Release()
+	p.log.Release()
 	done := make(chan error, 1)
 	go func() { done <- f.Error() }()
 	select {
@@ -218,7 +218,7 @@ func (c *trio) stop(p *peer) {
 	case <-time.After(5 * time.Second):
 		c.t.Fatalf("%s: shutdown hangs", p.id)
 	}
-	p.guard.Close()
+	p.log.Close()
 	if took := time.Since(start); took > 5*time.Second {
 		c.t.Fatalf("%s: shutdown took %s", p.id, took)
 	}
@@ -335,7 +335,7 @@ func failAt(t *testing.T, op string, k int, leads bool, fail func() error) bool 
 	time.Sleep(15 * time.Second) // the failure may have occurred only now
 	c.agree()
 	for _, p := range rest {
-		if got := p.fsm.list(); p.guard.Err() == nil && got[len(got)-1] != n {
+		if got := p.fsm.list(); p.log.Err() == nil && got[len(got)-1] != n {
 			t.Fatalf("%s did not follow to %d: %v", p.id, n, got)
 		}
 	}
@@ -347,12 +347,12 @@ func TestRaftSurvivesFailuresInItsConstructors(t *testing.T) {
 	conf := raft.Configuration{Servers: []raft.Server{{ID: "n", Address: "n"}}}
 	for _, op := range []string{"StoreLogs", "SetUint64", "GetLog", "GetUint64"} {
 		t.Run(op, func(t *testing.T) {
-			f := &faulty{Store: Memory()}
+			f := &faulty{Store: store.Memory()}
 			_, trans := raft.NewInmemTransport("n")
 			rc := raft.DefaultConfig()
 			rc.LocalID, rc.Logger = "n", hclog.NewNullLogger()
 			if op == "GetLog" {
-				mustDo(t, raft.BootstrapCluster(rc, f, f, MemorySnapshots(), trans, conf))
+				mustDo(t, raft.BootstrapCluster(rc, f, f, store.MemorySnapshots(), trans, conf))
 			}
 			f.fail(func(o string) error {
 				if o == op {
@@ -360,15 +360,15 @@ func TestRaftSurvivesFailuresInItsConstructors(t *testing.T) {
 				}
 				return nil
 			})
-			g := NewFailStop(f, FailStopConfig{})
+			g := newFailStop(f, failStopConfig{})
 			defer g.Close()
 			err := g.Do(func() error {
 				if op != "GetLog" {
-					if err := raft.BootstrapCluster(rc, g, g, MemorySnapshots(), trans, conf); err != nil {
+					if err := raft.BootstrapCluster(rc, g, g, store.MemorySnapshots(), trans, conf); err != nil {
 						return err
 					}
 				}
-				_, err := raft.NewRaft(rc, g.FSM(&listFSM{}), g, g, MemorySnapshots(), trans)
+				_, err := raft.NewRaft(rc, g.FSM(&listFSM{}), g, g, store.MemorySnapshots(), trans)
 				return err
 			})
 			if err == nil || !errors.Is(g.Err(), errDisk) {
@@ -427,7 +427,7 @@ func TestFailedRestorePoisons(t *testing.T) {
 // Hazard 14: a result of another length would make Raft panic.
 func TestWrongNumberOfResults(t *testing.T) {
 	for _, results := range [][]any{nil, {1}, {1, 2, 3}} {
-		g := NewFailStop(Memory(), FailStopConfig{})
+		g := newFailStop(store.Memory(), failStopConfig{})
 		out := g.FSM(batchFSM{results}).ApplyBatch([]*raft.Log{{Index: 1}, {Index: 2, Type: raft.LogConfiguration}})
 		if err, ok := out[1].(error); len(out) != 2 || !ok || !errors.Is(err, ErrPoisoned) {
 			t.Fatal(out)

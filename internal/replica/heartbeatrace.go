@@ -1,18 +1,24 @@
-package store
+package replica
 
 import "github.com/hashicorp/raft"
 
-// SetHeartbeatHandler ignores Raft's handler and sets v.heartbeat in its place. The transport calls
-// the handler on its own goroutine, and Raft's handler may then raise the term and end the
-// leadership concurrently with Raft's main loop. The deposed leader would write its next entry
-// under the term of its successor (raft #695).
-func (v *Validator) SetHeartbeatHandler(func(raft.RPC)) { v.Transport.SetHeartbeatHandler(v.heartbeat) }
+// Fault (raft #695, hazard 31): the transport calls Raft's heartbeat handler on its own goroutine.
+// The handler may raise the term and end the leadership concurrently with Raft's main loop. The
+// deposed leader then writes its next entry under the term of its successor, and two logs differ at
+// the same index and term.
+//
+// Repair: heartbeats go through Raft's main loop.
+
+// SetHeartbeatHandler ignores Raft's handler and sets v.heartbeat in its place.
+func (v *validator) SetHeartbeatHandler(func(raft.RPC)) {
+	v.raftTransport.SetHeartbeatHandler(v.heartbeat)
+}
 
 // heartbeat hands every heartbeat to Raft's main loop. A heartbeat that changes nothing is answered
 // at once, so that a follower keeps its leader while a slow disk blocks the main loop. Raft would
 // give the same answer: it accepts each heartbeat of the current term. The main loop still needs
 // the request, to note when the leader was last heard. One such request in the queue is enough.
-func (v *Validator) heartbeat(rpc raft.RPC) {
+func (v *validator) heartbeat(rpc raft.RPC) {
 	req := rpc.Command.(*raft.AppendEntriesRequest) // the transport sends nothing else here
 	if !v.follows(raft.ServerID(req.ID), req.Term) {
 		select {

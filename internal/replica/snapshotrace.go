@@ -1,16 +1,17 @@
-package store
+package replica
 
-import (
-	"github.com/hashicorp/raft"
-)
+import "github.com/hashicorp/raft"
 
-// BetweenInstallations calls take, which takes a snapshot of this server, while the server installs
-// no snapshot of the leader. An installation that arrives meanwhile waits; other requests do not.
+// Fault (raft #248, hazard 38): a server may take a snapshot while it installs the leader's, and
+// Raft remembers the one that ends last. If that is the older one, a gap lies between it and the
+// log. As a leader, the server then sends the same snapshot for ever to a follower that needs the
+// first entry of the log.
 //
-// Raft v1.8.0 lets the two overlap, and remembers the snapshot that ends last (raft #248). If that
-// is the older one, a gap lies between it and the log. As a leader, the server then sends the same
-// snapshot for ever to a follower that needs the first entry of the log.
-func (v *Validator) BetweenInstallations(take func() error) error {
+// Repair: a server takes or installs one snapshot at a time.
+
+// betweenInstallations calls take, which takes a snapshot of this server, while the server installs
+// no snapshot of the leader. An installation that arrives meanwhile waits; other requests do not.
+func (v *validator) betweenInstallations(take func() error) error {
 	select {
 	case v.snapshotting <- struct{}{}:
 	case <-v.stop:
@@ -21,7 +22,7 @@ func (v *Validator) BetweenInstallations(take func() error) error {
 }
 
 // queueInstallation gives rpc to the pump as soon as the server takes no snapshot.
-func (v *Validator) queueInstallation(rpc raft.RPC) {
+func (v *validator) queueInstallation(rpc raft.RPC) {
 	select {
 	case v.snapshotting <- struct{}{}:
 	case <-v.stop:
@@ -35,7 +36,7 @@ func (v *Validator) queueInstallation(rpc raft.RPC) {
 
 // install has Raft install the leader's snapshot, unless the server has its entries. It runs on the
 // pump, and ends the turn that queueInstallation began.
-func (v *Validator) install(rpc raft.RPC) {
+func (v *validator) install(rpc raft.RPC) {
 	defer func() { <-v.snapshotting }()
 	// A heartbeat goes first, for two reasons. Raft takes it only after the previous request, which
 	// may bring the snapshot's entries. And unlike a snapshot, it makes a candidate a follower. The

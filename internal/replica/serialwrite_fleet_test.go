@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/replica"
 	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/state"
 	"github.com/godistlock/distlock/tests/harness/nodetest"
@@ -12,7 +13,7 @@ import (
 )
 
 // slowWrite is shorter than the time after which a disk counts as hanging.
-const slowWrite = store.DefaultMuteAfter / 2
+const slowWrite = replica.MuteAfter / 2
 
 // slowStore delays appends by slowWrite while slow is set.
 type slowStore struct {
@@ -37,7 +38,7 @@ func (s *slowStore) SetUint64(key []byte, val uint64) error {
 	return s.Store.SetUint64(key, val)
 }
 
-// Start must give Raft the log, the stable store and the transport of one store.Parallel.
+// Start must give Raft the log, the stable store and the transport of one parallelLog.
 func TestLeaderReliesOnlyOnItsDurableEntries(t *testing.T) {
 	nodetest.Virtual(t, func(t *testing.T) {
 		f := nodetest.StartFleetWith(t, 3, func(_ int, c *state.Config) {

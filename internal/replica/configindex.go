@@ -1,4 +1,4 @@
-package store
+package replica
 
 import (
 	"fmt"
@@ -8,12 +8,14 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Configurations tracks the index of each Raft configuration in the log and in the newest snapshot.
-// Raft needs that index to check that a membership change is based on the current configuration.
-// But GetConfiguration of v1.8.0 returns index 0, which disables the check.
+// Fault (hazard 16): Raft needs the index of the current configuration to check that a membership
+// change is based on it. But GetConfiguration always returns index 0, which disables the check.
 //
-// Put Configurations between Raft and its stores before Raft starts. It is safe for concurrent use.
-type Configurations struct {
+// Repair: the replica learns the index from Raft's writes to the log and the snapshots.
+
+// configurations tracks the index of each configuration in the log and in the newest snapshot. Put
+// it between Raft and its stores before Raft starts. It is safe for concurrent use.
+type configurations struct {
 	log   raft.LogStore
 	snaps raft.SnapshotStore
 
@@ -31,10 +33,10 @@ type indexedConfig struct {
 // at a time, so only the last can be uncommitted and truncated.
 const maxConfigured = 64
 
-// WatchConfigurations reads the stored configurations, and then tracks all writes through Log and
+// watchConfigurations reads the stored configurations, and then tracks all writes through Log and
 // Snapshots. It first deletes entries that the newest snapshot contradicts.
-func WatchConfigurations(log raft.LogStore, snaps raft.SnapshotStore) (*Configurations, error) {
-	c := &Configurations{log: log, snaps: snaps}
+func watchConfigurations(log raft.LogStore, snaps raft.SnapshotStore) (*configurations, error) {
+	c := &configurations{log: log, snaps: snaps}
 	metas, err := snaps.List()
 	if err != nil {
 		return nil, err
@@ -65,7 +67,7 @@ func WatchConfigurations(log raft.LogStore, snaps raft.SnapshotStore) (*Configur
 
 // Index returns the index of the latest configuration with the same servers as conf. It can return
 // 0 for a moment after Raft has stored another configuration.
-func (c *Configurations) Index(conf raft.Configuration) (index uint64) {
+func (c *configurations) Index(conf raft.Configuration) (index uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, known := range append(slices.Clone(c.entries), c.snapshot) {
@@ -77,11 +79,11 @@ func (c *Configurations) Index(conf raft.Configuration) (index uint64) {
 }
 
 // record tracks l if it is a configuration. l must be newer than all tracked entries.
-func (c *Configurations) record(l *raft.Log) {
+func (c *configurations) record(l *raft.Log) {
 	if l.Type != raft.LogConfiguration {
 		return
 	}
-	// This call panics on invalid data. The log was verified when it was opened, and FailStop checks
+	// This call panics on invalid data. The log was verified when it was opened, and failStop checks
 	// new entries.
 	conf := raft.DecodeConfiguration(l.Data)
 	c.mu.Lock()
@@ -92,11 +94,11 @@ func (c *Configurations) record(l *raft.Log) {
 }
 
 // Log returns the log store that Raft must use.
-func (c *Configurations) Log() raft.LogStore { return &watchedLog{c.log, c} }
+func (c *configurations) Log() raft.LogStore { return &watchedLog{c.log, c} }
 
 type watchedLog struct {
 	raft.LogStore
-	c *Configurations
+	c *configurations
 }
 
 var _ raft.MonotonicLogStore = (*watchedLog)(nil)
@@ -145,23 +147,12 @@ func (w *watchedLog) DeleteRange(lo, hi uint64) error {
 	return nil
 }
 
-// covered returns the last index that may be deleted when Raft asks to delete the whole log, from
-// lo to hi. Raft asks for that after it installs a snapshot, but continues as if the entries after
-// the snapshot still existed. So those entries stay until Raft replaces them with the leader's.
-func (c *Configurations) covered(lo, hi uint64) (uint64, error) {
-	metas, err := c.snaps.List()
-	if err != nil || len(metas) == 0 || metas[0].Index < lo {
-		return hi, err
-	}
-	return min(hi, metas[0].Index), nil
-}
-
 // Snapshots returns the snapshot store that Raft must use.
-func (c *Configurations) Snapshots() raft.SnapshotStore { return &watchedSnapshots{c.snaps, c} }
+func (c *configurations) Snapshots() raft.SnapshotStore { return &watchedSnapshots{c.snaps, c} }
 
 type watchedSnapshots struct {
 	raft.SnapshotStore
-	c *Configurations
+	c *configurations
 }
 
 func (w *watchedSnapshots) Create(version raft.SnapshotVersion, index, term uint64, conf raft.Configuration, confIndex uint64,
@@ -175,7 +166,7 @@ func (w *watchedSnapshots) Create(version raft.SnapshotVersion, index, term uint
 
 type watchedSink struct {
 	raft.SnapshotSink
-	c    *Configurations
+	c    *configurations
 	conf indexedConfig
 }
 

@@ -1,4 +1,4 @@
-package store
+package replica
 
 import (
 	"errors"
@@ -9,31 +9,39 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/metrics"
+	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/hashicorp/raft"
 )
 
-// Defaults for GuardConfig, and fixed limits of FailStop.
+// Fault (hazards 8, 9 and 12): when a store fails, Raft panics on its own goroutines, which ends
+// the application's process. When a disk hangs, a leader goes on sending heartbeats, so no election
+// starts.
+//
+// Repair: a failStop stops Raft's traffic, for a while if the disk is slow and for good if it
+// fails.
+
+// Defaults for failStopConfig, and fixed limits of failStop.
 const (
-	DefaultMuteAfter   = 500 * time.Millisecond
+	defaultMuteAfter   = 500 * time.Millisecond
 	DefaultPoisonAfter = 10 * time.Second
 	closeWait          = 2 * time.Second // how long Close waits for a disk that hangs
 )
 
-// ErrPoisoned matches the errors of a FailStop that is poisoned: a failure has stopped it
+// ErrPoisoned matches the errors of a replica that is poisoned: a failure has stopped it
 // permanently.
 var ErrPoisoned = errors.New("this member can't go on")
 
 // ErrStateMachine matches the error if the state machine failed, and not the storage.
 var ErrStateMachine = errors.New("state machine")
 
-// ErrReleased matches the errors of a FailStop after Release.
-var ErrReleased = errors.New("storage released")
+// errReleased matches the errors of a failStop after Release.
+var errReleased = errors.New("storage released")
 
-// FailStopConfig holds the timeouts and callbacks of a FailStop. The callbacks run one at a time, on
-// any goroutine, including Raft's. They must not wait for Raft or call the FailStop.
-type FailStopConfig struct {
+// failStopConfig holds the timeouts and callbacks of a failStop. The callbacks run one at a time,
+// on any goroutine, including Raft's. They must not wait for Raft or call the failStop.
+type failStopConfig struct {
 	Name        string         // names the store in errors; usually its directory
-	MuteAfter   time.Duration  // default DefaultMuteAfter
+	MuteAfter   time.Duration  // default defaultMuteAfter
 	PoisonAfter time.Duration  // default DefaultPoisonAfter
 	LogWrites   *metrics.Timer // measures StoreLogs; may be nil
 
@@ -47,7 +55,7 @@ type FailStopConfig struct {
 	OnPoison func(error)
 }
 
-// FailStop wraps a Store so that a storage failure stops this member and not the process. Raft
+// failStop wraps a Store so that a storage failure stops this member and not the process. Raft
 // v1.8.0 handles store errors in three ways:
 //
 //   - For StoreLogs, DeleteRange, Set, Get, GetUint64, FirstIndex and LastIndex, Raft fails the
@@ -69,11 +77,10 @@ type FailStopConfig struct {
 // (PoisonAfter, Release), Raft continues. The goroutine stays in the system call, which can't be
 // interrupted, until the disk responds. Close waits for it at most for closeWait.
 //
-// CacheRecent wraps the FailStop. FSM, Snapshots and Validate protect Raft's goroutines from other
-// panics.
-type FailStop struct {
-	store Store
-	cfg   FailStopConfig
+// FSM, Snapshots and the validator protect Raft's goroutines from other panics.
+type failStop struct {
+	store store.Store
+	cfg   failStopConfig
 	sync  bool // operations can't hang, so they run on the caller's goroutine
 
 	ending atomic.Bool   // set by the first call of end; later calls wait for dead
@@ -92,12 +99,12 @@ type FailStop struct {
 	idle    chan struct{} // closed when closing and running is 0
 }
 
-var _ Store = (*FailStop)(nil)
+var _ store.Store = (*failStop)(nil)
 
-// NewFailStop wraps s. From now on s belongs to the FailStop, which closes it.
-func NewFailStop(s Store, cfg FailStopConfig) *FailStop {
+// newFailStop wraps s. From now on s belongs to the failStop, which closes it.
+func newFailStop(s store.Store, cfg failStopConfig) *failStop {
 	if cfg.MuteAfter <= 0 {
-		cfg.MuteAfter = DefaultMuteAfter
+		cfg.MuteAfter = defaultMuteAfter
 	}
 	if cfg.PoisonAfter <= cfg.MuteAfter {
 		cfg.PoisonAfter = max(DefaultPoisonAfter, 2*cfg.MuteAfter)
@@ -108,16 +115,11 @@ func NewFailStop(s Store, cfg FailStopConfig) *FailStop {
 	if cfg.OnPoison == nil {
 		cfg.OnPoison = func(error) {}
 	}
-	_, volatile := s.(interface{ volatile() })
-	return &FailStop{store: s, cfg: cfg, sync: volatile, dead: make(chan struct{}), callbackLock: make(chan struct{}, 1), idle: make(chan struct{})}
+	return &failStop{store: s, cfg: cfg, sync: store.IsMemory(s), dead: make(chan struct{}), callbackLock: make(chan struct{}, 1), idle: make(chan struct{})}
 }
 
-// Poisoned returns a channel that is closed when g is poisoned or released. From then on all
-// operations fail.
-func (g *FailStop) Poisoned() <-chan struct{} { return g.dead }
-
 // Err returns the reason why g was poisoned or released, or nil while g works.
-func (g *FailStop) Err() error {
+func (g *failStop) Err() error {
 	select {
 	case <-g.dead:
 		return g.err
@@ -128,16 +130,16 @@ func (g *FailStop) Err() error {
 
 // Poison calls OnPoison and then makes all operations fail. Only the first call has an effect;
 // later calls wait for the first.
-func (g *FailStop) Poison(err error) {
+func (g *failStop) Poison(err error) {
 	g.end(fmt.Errorf("%w: %w", ErrPoisoned, err), true)
 }
 
 // Release unblocks all callers that wait for the store; they get an error. Use it during a
 // shutdown, after Raft's traffic has stopped: call raft.Shutdown, then Release, then wait for the
 // shutdown. A hanging disk then can't block the shutdown.
-func (g *FailStop) Release() { g.end(ErrReleased, false) }
+func (g *failStop) Release() { g.end(errReleased, false) }
 
-func (g *FailStop) end(err error, notify bool) {
+func (g *failStop) end(err error, notify bool) {
 	if !g.ending.CompareAndSwap(false, true) {
 		<-g.dead
 		return
@@ -155,7 +157,7 @@ func (g *FailStop) end(err error, notify bool) {
 // Do runs f, which may call Raft's constructors, on a new goroutine and waits for it. Do returns an
 // error if f panics or a store failure ends the goroutine. It must be safe to abort f at any store
 // call.
-func (g *FailStop) Do(f func() error) error {
+func (g *failStop) Do(f func() error) error {
 	done := make(chan error, 1)
 	go func() {
 		finished := false
@@ -176,7 +178,7 @@ func (g *FailStop) Do(f func() error) error {
 
 // Close calls Release, waits for the operations in flight and closes the store. If the disk hangs,
 // Close returns an error after closeWait, and the store is closed when the disk responds.
-func (g *FailStop) Close() error {
+func (g *failStop) Close() error {
 	g.Release()
 	g.ops.Lock()
 	if g.closing {
@@ -208,7 +210,7 @@ func (g *FailStop) Close() error {
 }
 
 // begin registers an operation and reports whether it may start.
-func (g *FailStop) begin() bool {
+func (g *failStop) begin() bool {
 	g.ops.Lock()
 	defer g.ops.Unlock()
 	if g.closing {
@@ -218,7 +220,7 @@ func (g *FailStop) begin() bool {
 	return true
 }
 
-func (g *FailStop) finish() {
+func (g *failStop) finish() {
 	g.ops.Lock()
 	defer g.ops.Unlock()
 	if g.running--; g.running == 0 && g.closing {
@@ -228,7 +230,7 @@ func (g *FailStop) finish() {
 
 // run runs op with the timeouts MuteAfter and PoisonAfter. If run returns an error, op may still be
 // running, so the caller must not use the memory that op uses.
-func (g *FailStop) run(what string, op func() error) error {
+func (g *failStop) run(what string, op func() error) error {
 	select {
 	case <-g.dead:
 		return g.err
@@ -278,7 +280,7 @@ func (g *FailStop) run(what string, op func() error) error {
 
 // mute adds d to the number of slow operations. It calls OnMute when the first one starts and when
 // the last one ends.
-func (g *FailStop) mute(d int) {
+func (g *failStop) mute(d int) {
 	g.callbackLock <- struct{}{}
 	defer func() { <-g.callbackLock }()
 	before := g.slow
@@ -289,41 +291,41 @@ func (g *FailStop) mute(d int) {
 }
 
 // poisonOnFailure poisons g unless err is nil or an error that a healthy store can return.
-func (g *FailStop) poisonOnFailure(what string, err error) error {
-	var refused *RefusedError
+func (g *failStop) poisonOnFailure(what string, err error) error {
+	var refused *store.RefusedError
 	switch {
-	case err == nil, errors.Is(err, raft.ErrLogNotFound), errors.Is(err, ErrPoisoned), errors.Is(err, ErrReleased):
+	case err == nil, errors.Is(err, raft.ErrLogNotFound), errors.Is(err, ErrPoisoned), errors.Is(err, errReleased):
 		return err
-	case err.Error() == raftNotFoundText, errors.As(err, &refused):
+	case err.Error() == store.NotFoundText, errors.As(err, &refused):
 		return err
 	}
 	g.Poison(fmt.Errorf("%s: %s: %w", g.cfg.Name, what, err))
 	return g.Err()
 }
 
-// exitIfStopped ends the calling goroutine if err comes from a poisoned or released guard.
+// exitIfStopped ends the calling goroutine if err comes from a poisoned or released failStop.
 func exitIfStopped(err error) error {
-	if errors.Is(err, ErrPoisoned) || errors.Is(err, ErrReleased) {
+	if errors.Is(err, ErrPoisoned) || errors.Is(err, errReleased) {
 		runtime.Goexit()
 	}
 	return err
 }
 
-func (g *FailStop) IsMonotonic() bool { return g.store.IsMonotonic() }
+func (g *failStop) IsMonotonic() bool { return g.store.IsMonotonic() }
 
-func (g *FailStop) FirstIndex() (uint64, error) { return get(g, "first index", g.store.FirstIndex) }
-func (g *FailStop) LastIndex() (uint64, error)  { return get(g, "last index", g.store.LastIndex) }
+func (g *failStop) FirstIndex() (uint64, error) { return get(g, "first index", g.store.FirstIndex) }
+func (g *failStop) LastIndex() (uint64, error)  { return get(g, "last index", g.store.LastIndex) }
 
-func (g *FailStop) Get(key []byte) ([]byte, error) {
+func (g *failStop) Get(key []byte) ([]byte, error) {
 	return get(g, "read", func() ([]byte, error) { return g.store.Get(key) })
 }
 
-func (g *FailStop) GetUint64(key []byte) (uint64, error) {
+func (g *failStop) GetUint64(key []byte) (uint64, error) {
 	return get(g, "read", func() (uint64, error) { return g.store.GetUint64(key) })
 }
 
 // get runs a reading operation.
-func get[T any](g *FailStop, what string, op func() (T, error)) (T, error) {
+func get[T any](g *failStop, what string, op func() (T, error)) (T, error) {
 	var v T // written by op's goroutine, read only if it returned
 	err := g.run(what, func() (err error) {
 		v, err = op()
@@ -337,7 +339,7 @@ func get[T any](g *FailStop, what string, op func() (T, error)) (T, error) {
 }
 
 // GetLog ends the calling goroutine instead of returning an error other than raft.ErrLogNotFound.
-func (g *FailStop) GetLog(index uint64, l *raft.Log) error {
+func (g *failStop) GetLog(index uint64, l *raft.Log) error {
 	got, err := get(g, "read the log", func() (l raft.Log, err error) {
 		err = g.store.GetLog(index, &l)
 		return l, err
@@ -349,12 +351,12 @@ func (g *FailStop) GetLog(index uint64, l *raft.Log) error {
 	return nil
 }
 
-func (g *FailStop) StoreLog(l *raft.Log) error { return g.StoreLogs([]*raft.Log{l}) }
+func (g *failStop) StoreLog(l *raft.Log) error { return g.StoreLogs([]*raft.Log{l}) }
 
 // StoreLogs refuses entries that Raft could not decode later.
-func (g *FailStop) StoreLogs(logs []*raft.Log) error {
+func (g *failStop) StoreLogs(logs []*raft.Log) error {
 	for _, l := range logs {
-		if err := checkEntry(l); err != nil {
+		if err := store.CheckEntry(l); err != nil {
 			return err
 		}
 	}
@@ -362,15 +364,35 @@ func (g *FailStop) StoreLogs(logs []*raft.Log) error {
 	return g.run("append to the log", func() error { return g.store.StoreLogs(logs) })
 }
 
-func (g *FailStop) DeleteRange(lo, hi uint64) error {
+func (g *failStop) DeleteRange(lo, hi uint64) error {
 	return g.run("shorten the log", func() error { return g.store.DeleteRange(lo, hi) })
 }
 
-func (g *FailStop) Set(key, val []byte) error {
+func (g *failStop) Set(key, val []byte) error {
 	return g.run("save", func() error { return g.store.Set(key, val) })
 }
 
 // SetUint64 ends the calling goroutine instead of returning an error.
-func (g *FailStop) SetUint64(key []byte, val uint64) error {
+func (g *failStop) SetUint64(key []byte, val uint64) error {
 	return exitIfStopped(g.run("save", func() error { return g.store.SetUint64(key, val) }))
+}
+
+// catchPanic runs f and turns a panic into an error.
+func catchPanic(f func() error) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = &panicError{p}
+		}
+	}()
+	return f()
+}
+
+// panicError is a panic that was caught.
+type panicError struct{ value any }
+
+func (e *panicError) Error() string { return fmt.Sprintf("panic: %v", e.value) }
+
+func (e *panicError) Unwrap() error {
+	err, _ := e.value.(error)
+	return err
 }

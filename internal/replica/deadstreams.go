@@ -10,8 +10,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// pools is Raft's network transport with a separate pool of streams for each server. Raft v1.8.0
-// has one pool, and never checks or closes the streams in it. So:
+// Fault (hazard 41): raft.NetworkTransport has one pool of streams, and never checks or closes the
+// streams in it. Repair: each server has its own pool.
 //
 //   - A vote can fail on a stream that has died while it was idle, which costs a round of the
 //     election. pools repeats the request on a new stream.
@@ -19,6 +19,8 @@ import (
 //     another server.
 //   - A snapshot for a machine that has vanished blocks for 8 s per MiB, even if the server has
 //     restarted elsewhere. The first stream to a new instance closes those to the earlier one.
+
+// pools is Raft's network transport with a separate pool of streams for each server.
 type pools struct {
 	*raft.NetworkTransport // accepts streams
 	cfg                    Config

@@ -1,10 +1,11 @@
-package store
+package replica
 
 import (
 	"io"
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 )
@@ -39,13 +40,13 @@ func agree(trans raft.Transport, stop <-chan struct{}) {
 
 // startLeader starts Raft on trans with the voters of conf, and waits until it leads. The first
 // server of conf is its own.
-func startLeader(t *testing.T, trans raft.Transport, log Store, conf raft.Configuration) *raft.Raft {
+func startLeader(t *testing.T, trans raft.Transport, log store.Store, conf raft.Configuration) *raft.Raft {
 	t.Helper()
 	rc := raft.DefaultConfig()
 	rc.LocalID, rc.Logger = conf.Servers[0].ID, hclog.NewNullLogger()
 	rc.HeartbeatTimeout, rc.ElectionTimeout, rc.LeaderLeaseTimeout = 100*time.Millisecond, 100*time.Millisecond, 100*time.Millisecond
-	mustDo(t, raft.BootstrapCluster(rc, log, log, MemorySnapshots(), trans, conf))
-	r, err := raft.NewRaft(rc, &listFSM{}, log, log, MemorySnapshots(), trans)
+	mustDo(t, raft.BootstrapCluster(rc, log, log, store.MemorySnapshots(), trans, conf))
+	r, err := raft.NewRaft(rc, &listFSM{}, log, log, store.MemorySnapshots(), trans)
 	mustDo(t, err)
 	t.Cleanup(func() { mustDo(t, r.Shutdown().Error()) })
 	select {
@@ -64,13 +65,13 @@ func TestDeposedLeaderWritesNothing(t *testing.T) {
 		_, known := r.LeaderWithID()
 		return known == leader && r.State() == raft.Follower && r.CurrentTerm() == term
 	}
-	old, next, third := Validate(loopback(t), emptyLocalLog(), nil, follows), loopback(t), loopback(t)
+	old, next, third := newValidator(loopback(t), emptyLocalLog(), nil, follows), loopback(t), loopback(t)
 	t.Cleanup(func() { mustDo(t, old.Close()) })
 	stop := make(chan struct{})
 	t.Cleanup(func() { close(stop) }) // after Raft has stopped, which waits for the answers
 	go agree(next, stop)
 	go agree(third, stop)
-	log := Memory()
+	log := store.Memory()
 	r = startLeader(t, old, log, raft.Configuration{Servers: []raft.Server{
 		{ID: "old", Address: old.LocalAddr()}, {ID: "next", Address: next.LocalAddr()}, {ID: "third", Address: third.LocalAddr()},
 	}})
@@ -98,7 +99,7 @@ func TestDeposedLeaderWritesNothing(t *testing.T) {
 // other heartbeats wait for the main loop, and Close ends that wait.
 func TestHeartbeatsWhileTheMainLoopIsBlocked(t *testing.T) {
 	_, inner := raft.NewInmemTransport("server")
-	v := Validate(inner, emptyLocalLog(), nil, func(leader raft.ServerID, term uint64) bool { return leader == "leader" && term == 3 })
+	v := newValidator(inner, emptyLocalLog(), nil, func(leader raft.ServerID, term uint64) bool { return leader == "leader" && term == 3 })
 	send := func(leader string, term uint64) <-chan raft.RPCResponse {
 		answer := make(chan raft.RPCResponse, 1)
 		v.heartbeat(raft.RPC{

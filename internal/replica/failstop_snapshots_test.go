@@ -1,4 +1,4 @@
-package store
+package replica
 
 import (
 	"bytes"
@@ -7,11 +7,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/godistlock/distlock/internal/replica/store"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
+	"github.com/godistlock/distlock/internal/wire"
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
-
-	"github.com/godistlock/distlock/internal/wire"
 )
 
 // installedSnapshot makes the directory of a follower to which the leader has sent a snapshot up to
@@ -19,11 +21,9 @@ import (
 // installedSnapshot returns the folder of the newest.
 func installedSnapshot(t *testing.T, dir string) string {
 	t.Helper()
-	mustDo(t, SaveIdentity(dir, Identity{Server: wire.NewUUID()}))
-	b, err := openDisk(dir)
-	mustDo(t, err)
-	g := NewFailStop(b, FailStopConfig{Name: dir})
-	files, err := FileSnapshots(dir, nil)
+	mustDo(t, store.SaveIdentity(dir, store.Identity{Server: wire.NewUUID()}))
+	g := newFailStop(openTest(t, dir), failStopConfig{Name: dir})
+	files, err := store.FileSnapshots(dir, nil)
 	mustDo(t, err)
 	snaps := g.Snapshots(files)
 	mustDo(t, g.SetUint64(keyCurrentTerm, 1))
@@ -36,19 +36,19 @@ func installedSnapshot(t *testing.T, dir string) string {
 	}
 	mustDo(t, g.DeleteRange(1, 15))
 	mustDo(t, g.Close())
-	return filepath.Join(dir, snapshotsDir, sink.ID())
+	return filepath.Join(dir, "snapshots", sink.ID())
 }
 
 // restart starts Raft on dir as a real member does, and returns the last index that Raft knows.
 func restart(t *testing.T, dir string) (last uint64, err error) {
 	t.Helper()
-	files, err := FileSnapshots(dir, nil)
+	files, err := store.FileSnapshots(dir, nil)
 	mustDo(t, err)
-	g := NewFailStop(openTest(t, dir), FailStopConfig{Name: dir})
+	g := newFailStop(openTest(t, dir), failStopConfig{Name: dir})
 	defer g.Close()
 	err = g.Do(func() error {
 		snaps := g.Snapshots(files)
-		if err := CheckSnapshots(dir, g, snaps); err != nil {
+		if err := store.CheckSnapshots(dir, g, snaps); err != nil {
 			return err
 		}
 		conf := raft.DefaultConfig()
@@ -70,7 +70,7 @@ func TestLostNewestSnapshotIsRefused(t *testing.T) {
 		"state damaged": func(snapshot string) error {
 			path := filepath.Join(snapshot, "state.bin")
 			p, err := os.ReadFile(path)
-			return errors.Join(err, os.WriteFile(path, bytes.ToUpper(p), fileMode))
+			return errors.Join(err, os.WriteFile(path, bytes.ToUpper(p), 0o600))
 		},
 		"metadata damaged": func(snapshot string) error { return os.Truncate(filepath.Join(snapshot, "meta.json"), 10) },
 		"snapshot removed": os.RemoveAll,
@@ -84,7 +84,7 @@ func TestLostNewestSnapshotIsRefused(t *testing.T) {
 				if err == nil {
 					t.Fatalf("Raft starts with entry %d as its last", last)
 				}
-				for _, want := range []string{dir, "the snapshot up to entry 20 is missing, damaged", moveAway} {
+				for _, want := range []string{dir, "the snapshot up to entry 20 is missing, damaged", "move the directory away"} {
 					if !strings.Contains(err.Error(), want) {
 						t.Errorf("%q does not contain %q", err, want)
 					}
@@ -102,43 +102,72 @@ func TestReadableNewestSnapshotStarts(t *testing.T) {
 	}
 }
 
-// A snapshot without a record was written by an earlier version, or just before a crash. Once Raft
-// has started with that snapshot, a later start must require it.
+// A snapshot without a record was written just before a crash. Once Raft has started with that
+// snapshot, a later start must require it.
 func TestSnapshotIsRecordedBeforeRaftStartsWithIt(t *testing.T) {
 	dir := t.TempDir()
-	mustDo(t, SaveIdentity(dir, Identity{Server: wire.NewUUID()}))
-	files, err := FileSnapshots(dir, nil)
+	mustDo(t, store.SaveIdentity(dir, store.Identity{Server: wire.NewUUID()}))
+	files, err := store.FileSnapshots(dir, nil)
 	mustDo(t, err)
 	mustDo(t, openTest(t, dir).Close())
-	sink := newSink(t, files, 10, 1) // bypasses the guard, so it is not recorded
+	sink := newSink(t, files, 10, 1) // bypasses the failStop, so it is not recorded
 	mustDo(t, sink.Close())
 	if last, err := restart(t, dir); err != nil || last != 10 {
 		t.Fatalf("Raft starts with entry %d as its last: %v", last, err)
 	}
-	mustDo(t, os.RemoveAll(filepath.Join(dir, snapshotsDir, sink.ID())))
+	mustDo(t, os.RemoveAll(filepath.Join(dir, "snapshots", sink.ID())))
 	if last, err := restart(t, dir); err == nil {
 		t.Fatalf("Raft starts with entry %d as its last", last)
 	}
 }
 
+func TestFailStopPassesSnapshotsThrough(t *testing.T) {
+	g := newFailStop(store.Memory(), failStopConfig{})
+	defer g.Close()
+	snaps := g.Snapshots(store.MemorySnapshots())
+	want := func(text string) {
+		t.Helper()
+		if got := latest(t, snaps); got != text {
+			t.Fatalf("%q, want %q", got, text)
+		}
+	}
+	sink := newSink(t, snaps, 10, 1)
+	write(t, sink, "on")
+	write(t, sink, "e")
+	want("none")
+	mustDo(t, sink.Close())
+	mustDo(t, sink.Close()) // the state machine and Raft both close it
+	want("10 one")
+	cancelled := newSink(t, snaps, 15, 1)
+	write(t, cancelled, "half")
+	mustDo(t, cancelled.Cancel())
+	want("10 one")
+	if _, _, err := snaps.Open("no such"); err == nil {
+		t.Fatal("a missing snapshot was opened")
+	}
+}
+
 // Raft may finish a snapshot of its own after it has installed a newer one.
 func TestRecordedSnapshotIsTheNewest(t *testing.T) {
-	g := NewFailStop(Memory(), FailStopConfig{})
+	g := newFailStop(store.Memory(), failStopConfig{})
 	defer g.Close()
-	snaps := g.Snapshots(MemorySnapshots())
+	snaps := g.Snapshots(store.MemorySnapshots())
 	own, installed := newSink(t, snaps, 10, 1), newSink(t, snaps, 20, 1)
 	mustDo(t, installed.Close())
 	mustDo(t, own.Close())
-	if index, err := recordedSnapshot(g); err != nil || index != 20 {
+	if got := latest(t, snaps); got != "20 " {
+		t.Fatalf("the latest snapshot is %q", got)
+	}
+	if index, err := g.GetUint64([]byte("SnapshotIndex")); err != nil || index != 20 {
 		t.Fatalf("recorded %d: %v", index, err)
 	}
 }
 
 // A snapshot whose record fails is not complete for Raft, which would delete log entries next.
 func TestFailedSnapshotRecordPoisons(t *testing.T) {
-	g, f, _ := guardFaulty()
+	g, f, _ := faultyFailStop()
 	defer g.Close()
-	sink := newSink(t, g.Snapshots(MemorySnapshots()), 10, 1)
+	sink := newSink(t, g.Snapshots(store.MemorySnapshots()), 10, 1)
 	f.fail(func(op string) error {
 		if op == "Set" {
 			return errDisk
@@ -148,4 +177,44 @@ func TestFailedSnapshotRecordPoisons(t *testing.T) {
 	if err := sink.Close(); !errors.Is(err, ErrPoisoned) || !errors.Is(err, errDisk) {
 		t.Fatal(err)
 	}
+}
+
+// hangingSnapshots hang in every write.
+type hangingSnapshots struct {
+	raft.SnapshotStore
+	thaw chan struct{}
+}
+
+type hangingSink struct {
+	raft.SnapshotSink
+	thaw chan struct{}
+}
+
+func (h hangingSnapshots) Create(v raft.SnapshotVersion, i, t uint64, c raft.Configuration, ci uint64, tr raft.Transport) (raft.SnapshotSink, error) {
+	s, err := h.SnapshotStore.Create(v, i, t, c, ci, tr)
+	return hangingSink{s, h.thaw}, err
+}
+
+func (h hangingSink) Write(p []byte) (int, error) { <-h.thaw; return h.SnapshotSink.Write(p) }
+
+func TestHangingSnapshotDoesNotHoldUpAShutdown(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		g := newFailStop(store.Memory(), failStopConfig{OnPoison: func(err error) { t.Error(err) }})
+		thaw := make(chan struct{})
+		s := g.Snapshots(hangingSnapshots{store.MemorySnapshots(), thaw})
+		done := make(chan error)
+		go func() {
+			sink := newSink(t, s, 1, 1)
+			_, err := sink.Write([]byte("x"))
+			sink.Cancel()
+			done <- err
+		}()
+		time.Sleep(time.Minute) // a large snapshot may take long
+		g.Release()
+		if err := <-done; err != errReleased {
+			t.Fatal(err)
+		}
+		close(thaw)
+		mustDo(t, g.Close())
+	})
 }

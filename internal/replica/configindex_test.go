@@ -1,9 +1,10 @@
-package store
+package replica
 
 import (
 	"fmt"
 	"testing"
 
+	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/hashicorp/raft"
 )
 
@@ -14,18 +15,18 @@ func serversOf(names ...string) (c raft.Configuration) {
 	return c
 }
 
-// stored is a log with its snapshots. Each call of open watches them with a new Configurations.
+// stored is a log with its snapshots. Each call of open watches them with a new configurations.
 type stored struct {
 	t     *testing.T
-	log   Store
+	log   store.Store
 	snaps raft.SnapshotStore
 }
 
-func newStored(t *testing.T) *stored { return &stored{t, Memory(), MemorySnapshots()} }
+func newStored(t *testing.T) *stored { return &stored{t, store.Memory(), store.MemorySnapshots()} }
 
-func (s *stored) open() *Configurations {
+func (s *stored) open() *configurations {
 	s.t.Helper()
-	c, err := WatchConfigurations(s.log, s.snaps)
+	c, err := watchConfigurations(s.log, s.snaps)
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -33,7 +34,7 @@ func (s *stored) open() *Configurations {
 }
 
 // write puts entries from first to last into the log, with configurations among them.
-func (s *stored) write(c *Configurations, first, last uint64, confs map[uint64]raft.Configuration) {
+func (s *stored) write(c *configurations, first, last uint64, confs map[uint64]raft.Configuration) {
 	s.t.Helper()
 	for i := first; i <= last; i++ {
 		l := &raft.Log{Index: i, Term: 1, Type: raft.LogCommand, Data: []byte("x")}
@@ -46,14 +47,14 @@ func (s *stored) write(c *Configurations, first, last uint64, confs map[uint64]r
 	}
 }
 
-func (s *stored) cut(c *Configurations, lo, hi uint64) {
+func (s *stored) cut(c *configurations, lo, hi uint64) {
 	s.t.Helper()
 	if err := c.Log().DeleteRange(lo, hi); err != nil {
 		s.t.Fatal(err)
 	}
 }
 
-func (s *stored) snapshot(c *Configurations, index, confIndex uint64, conf raft.Configuration, keep bool) {
+func (s *stored) snapshot(c *configurations, index, confIndex uint64, conf raft.Configuration, keep bool) {
 	s.t.Helper()
 	sink, err := c.Snapshots().Create(1, index, 1, conf, confIndex, nil)
 	if err != nil {
@@ -68,7 +69,7 @@ func (s *stored) snapshot(c *Configurations, index, confIndex uint64, conf raft.
 	}
 }
 
-func (s *stored) check(c *Configurations, when string, want map[string]uint64) {
+func (s *stored) check(c *configurations, when string, want map[string]uint64) {
 	s.t.Helper()
 	for names, index := range want {
 		conf := serversOf()

@@ -1,20 +1,22 @@
-package store
+package replica
 
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/hashicorp/raft"
-
+	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
+	"github.com/hashicorp/raft"
 )
 
-// callbackLog records the callbacks of a FailStop with their virtual times.
+// callbackLog records the callbacks of a failStop with their virtual times.
 type callbackLog struct {
 	start time.Time
 	mu    sync.Mutex // guards lines
@@ -36,9 +38,9 @@ func (d *callbackLog) want(t *testing.T, lines ...string) {
 	}
 }
 
-func guardFaulty() (*FailStop, *faulty, *callbackLog) {
-	f, d := &faulty{Store: Memory()}, &callbackLog{start: time.Now()}
-	g := NewFailStop(f, FailStopConfig{
+func faultyFailStop() (*failStop, *faulty, *callbackLog) {
+	f, d := &faulty{Store: store.Memory()}, &callbackLog{start: time.Now()}
+	g := newFailStop(f, failStopConfig{
 		Name:     "dir/raft.db",
 		OnMute:   func(on bool) { d.say("mute %v", on) },
 		OnPoison: func(err error) { d.say("poison") },
@@ -47,7 +49,7 @@ func guardFaulty() (*FailStop, *faulty, *callbackLog) {
 }
 
 // writes returns the operations whose errors Raft survives. They never end the goroutine.
-func writes(g *FailStop) map[string]func() error {
+func writes(g *failStop) map[string]func() error {
 	return map[string]func() error{
 		"StoreLogs":   func() error { return g.StoreLogs(entries(1, 1, 1)) },
 		"Set":         func() error { return g.Set([]byte("k"), []byte("v")) },
@@ -57,18 +59,18 @@ func writes(g *FailStop) map[string]func() error {
 	}
 }
 
-func TestGuardPassesThrough(t *testing.T) {
-	g, _, d := guardFaulty()
-	// Hazard 17, through the guard.
+func TestFailStopPassesThrough(t *testing.T) {
+	g, _, d := faultyFailStop()
+	// Hazard 17, through the failStop.
 	if _, err := g.Get([]byte("x")); err == nil || err.Error() != "not found" {
 		t.Fatal(err)
 	}
 	if _, err := g.GetUint64([]byte("x")); err == nil || err.Error() != "not found" {
 		t.Fatal(err)
 	}
-	cache := CacheRecent(g, 1<<10)
+	cache := store.CacheRecent(g, 1<<10)
 	if !cache.(raft.MonotonicLogStore).IsMonotonic() {
-		t.Fatal("the log is not monotonic through the guard and the cache")
+		t.Fatal("the log is not monotonic through the failStop and the cache")
 	}
 	mustDo(t, g.SetUint64([]byte("n"), 7))
 	if n, err := g.GetUint64([]byte("n")); n != 7 || err != nil {
@@ -83,18 +85,18 @@ func TestGuardPassesThrough(t *testing.T) {
 	mustDo(t, g.Close())
 	mustDo(t, g.Close())
 	d.want(t)
-	if err := g.StoreLogs(entries(3500, 3501, 1)); !errors.Is(err, ErrReleased) {
+	if err := g.StoreLogs(entries(3500, 3501, 1)); !errors.Is(err, errReleased) {
 		t.Fatal(err)
 	}
 }
 
 func TestFirstErrorPoisons(t *testing.T) {
 	for _, how := range []string{"error", "panic"} {
-		g0, _, _ := guardFaulty()
+		g0, _, _ := faultyFailStop()
 		for op := range writes(g0) {
 			t.Run(op+" "+how, func(t *testing.T) {
 				virtualtime.Test(t, func(t *testing.T) {
-					g, f, d := guardFaulty()
+					g, f, d := faultyFailStop()
 					mustDo(t, f.Store.StoreLogs(entries(1, 1, 1)))
 					calls := 0
 					f.fail(func(o string) error {
@@ -134,10 +136,10 @@ func TestFirstErrorPoisons(t *testing.T) {
 // OnPoison returns before any caller sees the failure, so traffic stops first.
 func TestOnPoisonReturnsBeforeCallersFail(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		f := &faulty{Store: Memory()}
+		f := &faulty{Store: store.Memory()}
 		f.fail(func(op string) error { return errDisk })
 		told := make(chan struct{})
-		g := NewFailStop(f, FailStopConfig{OnPoison: func(error) { time.Sleep(time.Second); close(told) }})
+		g := newFailStop(f, failStopConfig{OnPoison: func(error) { time.Sleep(time.Second); close(told) }})
 		var wg sync.WaitGroup
 		for range 5 {
 			wg.Go(func() {
@@ -158,7 +160,7 @@ func TestOnPoisonReturnsBeforeCallersFail(t *testing.T) {
 
 func TestSlowOperationMutes(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		g, f, d := guardFaulty()
+		g, f, d := faultyFailStop()
 		f.fail(func(op string) error { time.Sleep(3 * time.Second); return nil })
 		mustDo(t, g.StoreLogs(entries(1, 1, 1)))
 		d.want(t, "mute true at 500ms", "mute false at 3s")
@@ -171,7 +173,7 @@ func TestSlowOperationMutes(t *testing.T) {
 
 func TestTwoSlowOperationsMuteOnce(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		g, f, d := guardFaulty()
+		g, f, d := faultyFailStop()
 		f.fail(func(op string) error {
 			if op == "StoreLogs" {
 				time.Sleep(2 * time.Second)
@@ -191,7 +193,7 @@ func TestTwoSlowOperationsMuteOnce(t *testing.T) {
 
 func TestHangingDiskPoisons(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		g, f, d := guardFaulty()
+		g, f, d := faultyFailStop()
 		thaw := make(chan struct{})
 		f.fail(func(op string) error { <-thaw; return nil })
 		err := g.StoreLogs(entries(1, 1, 1))
@@ -211,7 +213,7 @@ func TestHangingDiskPoisons(t *testing.T) {
 // An operation that fails after it was slow goes from muted to poisoned with no traffic in between.
 func TestSlowFailureIsNeverUnmuted(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		g, f, d := guardFaulty()
+		g, f, d := faultyFailStop()
 		f.fail(func(op string) error { time.Sleep(time.Second); return errDisk })
 		g.StoreLogs(entries(1, 1, 1))
 		d.want(t, "mute true at 500ms", "poison at 1s")
@@ -221,7 +223,7 @@ func TestSlowFailureIsNeverUnmuted(t *testing.T) {
 
 func TestReleaseUnblocksCallers(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		g, f, d := guardFaulty()
+		g, f, d := faultyFailStop()
 		thaw := make(chan struct{})
 		f.fail(func(op string) error { <-thaw; return nil })
 		done := make(chan error)
@@ -234,7 +236,7 @@ func TestReleaseUnblocksCallers(t *testing.T) {
 		}()
 		time.Sleep(100 * time.Millisecond)
 		g.Release()
-		if err := <-done; !errors.Is(err, ErrReleased) {
+		if err := <-done; !errors.Is(err, errReleased) {
 			t.Fatal(err)
 		}
 		<-ended
@@ -246,12 +248,12 @@ func TestReleaseUnblocksCallers(t *testing.T) {
 
 // An error that would make Raft panic ends the calling goroutine and runs its deferred functions.
 func TestFatalOperationsEndTheirGoroutine(t *testing.T) {
-	for name, call := range map[string]func(g *FailStop) error{
-		"SetUint64": func(g *FailStop) error { return g.SetUint64(keyCurrentTerm, 1) },
-		"GetLog":    func(g *FailStop) error { return g.GetLog(1, new(raft.Log)) },
+	for name, call := range map[string]func(g *failStop) error{
+		"SetUint64": func(g *failStop) error { return g.SetUint64(keyCurrentTerm, 1) },
+		"GetLog":    func(g *failStop) error { return g.GetLog(1, new(raft.Log)) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			g, f, d := guardFaulty()
+			g, f, d := faultyFailStop()
 			d.start = time.Now()
 			mustDo(t, f.Store.StoreLogs(entries(1, 1, 1)))
 			f.fail(func(string) error { return errDisk })
@@ -269,7 +271,7 @@ func TestFatalOperationsEndTheirGoroutine(t *testing.T) {
 }
 
 func TestDo(t *testing.T) {
-	g := NewFailStop(Memory(), FailStopConfig{})
+	g := newFailStop(store.Memory(), failStopConfig{})
 	defer g.Close()
 	mustDo(t, g.Do(func() error { return nil }))
 	if err := g.Do(func() error { return errDisk }); err != errDisk {
@@ -285,15 +287,15 @@ func TestDo(t *testing.T) {
 
 // An entry that would later make Raft panic is refused, and only its sender is affected (hazard
 // 20).
-func TestGuardRefusesWhatRaftCannotDecode(t *testing.T) {
-	g, _, d := guardFaulty()
+func TestFailStopRefusesWhatRaftCannotDecode(t *testing.T) {
+	g, _, d := faultyFailStop()
 	defer g.Close()
 	for _, l := range []*raft.Log{
 		{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: []byte("garbage")},
 		{Index: 1, Term: 1, Type: raft.LogConfiguration},
 		{Index: 1, Term: 1, Type: 77},
 	} {
-		var r *RefusedError
+		var r *store.RefusedError
 		if err := g.StoreLogs([]*raft.Log{l}); !errors.As(err, &r) {
 			t.Fatalf("%+v: %v", l, err)
 		}
@@ -301,4 +303,50 @@ func TestGuardRefusesWhatRaftCannotDecode(t *testing.T) {
 	good := raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{{ID: "a", Address: "a"}}})
 	mustDo(t, g.StoreLogs([]*raft.Log{{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: good}}))
 	d.want(t)
+}
+
+// A log on disk that another program has truncated stops the member at the next read.
+func TestUnreadableLogPoisons(t *testing.T) {
+	dir := t.TempDir()
+	poisoned := make(chan error, 1)
+	g := newFailStop(openTest(t, dir), failStopConfig{OnPoison: func(err error) { poisoned <- err }})
+	defer g.Close()
+	mustDo(t, g.StoreLogs(entries(1, 10, 1)))
+	mustDo(t, os.Truncate(filepath.Join(dir, "raft.db"), 0))
+	if err := g.Do(func() error { return g.GetLog(5, new(raft.Log)) }); !errors.Is(err, ErrPoisoned) {
+		t.Fatal(err)
+	}
+	if err := <-poisoned; !strings.Contains(err.Error(), "raft.db") {
+		t.Fatal(err)
+	}
+	if err := g.Set([]byte("k"), nil); !errors.Is(err, ErrPoisoned) {
+		t.Fatal(err)
+	}
+}
+
+// Compare with BenchmarkStoreLogs and BenchmarkGetLog of package store.
+func BenchmarkFailStop(b *testing.B) {
+	disk, err := store.OpenDisk(b.TempDir())
+	if err != nil {
+		b.Fatal(err)
+	}
+	g := newFailStop(disk, failStopConfig{})
+	defer g.Close()
+	l := raft.Log{Index: 1, Term: 1, Data: make([]byte, 10<<10)}
+	if err := g.StoreLog(&l); err != nil {
+		b.Fatal(err)
+	}
+	for name, op := range map[string]func() error{
+		"StoreLog": func() error { return g.StoreLog(&l) },
+		"GetLog":   func() error { return g.GetLog(1, new(raft.Log)) },
+	} {
+		b.Run(name, func(b *testing.B) {
+			b.ReportAllocs()
+			for b.Loop() {
+				if err := op(); err != nil {
+					b.Fatal(err)
+				}
+			}
+		})
+	}
 }

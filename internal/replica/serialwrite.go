@@ -1,4 +1,4 @@
-package store
+package replica
 
 import (
 	"fmt"
@@ -6,12 +6,16 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/hashicorp/raft"
 )
 
-// Parallel lets a leader write its log while its followers write theirs (Ongaro's thesis, section
-// 10.2.1). Raft sends an entry only after StoreLogs has returned. So on a leader, StoreLogs starts
-// the write and returns at once.
+// Fault: Raft sends an entry only after StoreLogs has returned. So each commit waits for two writes
+// in a row, first the leader's and then a follower's.
+//
+// Repair: a leader writes its log while its followers write theirs (Ongaro's thesis, 10.2.1).
+
+// parallelLog is a log whose StoreLogs, on a leader, starts the write and returns at once.
 //
 // Raft then counts the leader's copy before it is durable. Four rules keep that safe:
 //
@@ -25,17 +29,17 @@ import (
 // If the pending write fails before a configuration entry, Raft v1.8.0 may count it as committed.
 // But Raft has stepped down by then, and the poisoned member applies and sends nothing.
 //
-// At most one write is pending. It runs through the FailStop, which detects a disk that hangs,
+// At most one write is pending. It runs through the failStop, which detects a disk that hangs,
 // poisons the member after an error, and releases all waiters at a shutdown.
-type Parallel struct {
-	store       *FailStop
+type parallelLog struct {
+	store       *failStop
 	leadsOthers func() bool
 
 	pending atomic.Pointer[pendingWrite] // nil after success; a failed write stays for ever
 	writers sync.WaitGroup
 }
 
-var _ Store = (*Parallel)(nil)
+var _ store.Store = (*parallelLog)(nil)
 
 type pendingWrite struct {
 	logs []*raft.Log
@@ -43,18 +47,19 @@ type pendingWrite struct {
 	err  error // written before done is closed
 }
 
-func (w *pendingWrite) span() span { return span{w.logs[0].Index, w.logs[len(w.logs)-1].Index} }
+func (w *pendingWrite) first() uint64 { return w.logs[0].Index }
+func (w *pendingWrite) last() uint64  { return w.logs[len(w.logs)-1].Index }
 
 func (w *pendingWrite) wait() error {
 	<-w.done
 	return w.err
 }
 
-// WriteInParallel wraps store. Raft must use the result as its log and as its stable store, and
+// writeInParallel wraps log. Raft must use the result as its log and as its stable store, and
 // must use its Transport. running returns the Raft of server self, or nil until it has started.
-func WriteInParallel(store *FailStop, self raft.ServerID, running func() *raft.Raft) *Parallel {
+func writeInParallel(log *failStop, self raft.ServerID, running func() *raft.Raft) *parallelLog {
 	isOtherVoter := func(s raft.Server) bool { return s.Suffrage == raft.Voter && s.ID != self }
-	return &Parallel{store: store, leadsOthers: func() bool {
+	return &parallelLog{store: log, leadsOthers: func() bool {
 		r := running()
 		return r != nil && r.State() == raft.Leader &&
 			slices.ContainsFunc(r.GetConfiguration().Configuration().Servers, isOtherVoter)
@@ -62,18 +67,18 @@ func WriteInParallel(store *FailStop, self raft.ServerID, running func() *raft.R
 }
 
 // flush blocks until the pending write has ended, and returns its error.
-func (p *Parallel) flush() error {
+func (p *parallelLog) flush() error {
 	if w := p.pending.Load(); w != nil {
 		return w.wait()
 	}
 	return nil
 }
 
-func (p *Parallel) StoreLog(l *raft.Log) error { return p.StoreLogs([]*raft.Log{l}) }
+func (p *parallelLog) StoreLog(l *raft.Log) error { return p.StoreLogs([]*raft.Log{l}) }
 
 // StoreLogs runs only on Raft's main loop. That loop also changes Raft's state and configuration,
 // so neither changes during the call.
-func (p *Parallel) StoreLogs(logs []*raft.Log) error {
+func (p *parallelLog) StoreLogs(logs []*raft.Log) error {
 	if err := p.flush(); err != nil {
 		return err
 	}
@@ -83,7 +88,7 @@ func (p *Parallel) StoreLogs(logs []*raft.Log) error {
 	}
 	w := &pendingWrite{logs: logs, done: make(chan struct{})}
 	p.pending.Store(w)
-	p.writers.Go(func() { // ends when the disk answers or the FailStop stops
+	p.writers.Go(func() { // ends when the disk answers or the failStop stops
 		defer close(w.done)
 		if w.err = p.store.StoreLogs(logs); w.err != nil {
 			// Even a refusal is fatal here, because Raft believes that the entries are stored.
@@ -96,9 +101,9 @@ func (p *Parallel) StoreLogs(logs []*raft.Log) error {
 }
 
 // GetLog also returns pending entries.
-func (p *Parallel) GetLog(index uint64, l *raft.Log) error {
-	if w := p.pending.Load(); w != nil && w.span().contains(index) {
-		*l = *w.logs[index-w.span().first]
+func (p *parallelLog) GetLog(index uint64, l *raft.Log) error {
+	if w := p.pending.Load(); w != nil && w.first() <= index && index <= w.last() {
+		*l = *w.logs[index-w.first()]
 		return nil
 	}
 	return p.store.GetLog(index, l)
@@ -106,42 +111,42 @@ func (p *Parallel) GetLog(index uint64, l *raft.Log) error {
 
 // flushed waits for the pending write and returns the store. If that write has failed, the store
 // is poisoned and reports the failure in the way that each of Raft's calls can handle.
-func (p *Parallel) flushed() *FailStop {
+func (p *parallelLog) flushed() *failStop {
 	_ = p.flush()
 	return p.store
 }
 
-func (p *Parallel) FirstIndex() (uint64, error)            { return p.flushed().FirstIndex() }
-func (p *Parallel) LastIndex() (uint64, error)             { return p.flushed().LastIndex() }
-func (p *Parallel) DeleteRange(lo, hi uint64) error        { return p.flushed().DeleteRange(lo, hi) }
-func (p *Parallel) Set(key, val []byte) error              { return p.flushed().Set(key, val) }
-func (p *Parallel) SetUint64(key []byte, val uint64) error { return p.flushed().SetUint64(key, val) }
+func (p *parallelLog) FirstIndex() (uint64, error)            { return p.flushed().FirstIndex() }
+func (p *parallelLog) LastIndex() (uint64, error)             { return p.flushed().LastIndex() }
+func (p *parallelLog) DeleteRange(lo, hi uint64) error        { return p.flushed().DeleteRange(lo, hi) }
+func (p *parallelLog) Set(key, val []byte) error              { return p.flushed().Set(key, val) }
+func (p *parallelLog) SetUint64(key []byte, val uint64) error { return p.flushed().SetUint64(key, val) }
 
-func (p *Parallel) Get(key []byte) ([]byte, error)       { return p.store.Get(key) }
-func (p *Parallel) GetUint64(key []byte) (uint64, error) { return p.store.GetUint64(key) }
-func (p *Parallel) IsMonotonic() bool                    { return p.store.IsMonotonic() }
+func (p *parallelLog) Get(key []byte) ([]byte, error)       { return p.store.Get(key) }
+func (p *parallelLog) GetUint64(key []byte) (uint64, error) { return p.store.GetUint64(key) }
+func (p *parallelLog) IsMonotonic() bool                    { return p.store.IsMonotonic() }
 
-// Close closes the FailStop. Raft must have stopped.
-func (p *Parallel) Close() error {
+// Close closes the failStop. Raft must have stopped.
+func (p *parallelLog) Close() error {
 	defer p.writers.Wait()
 	return p.store.Close()
 }
 
 // Transport wraps t, so that Raft learns that a follower has stored an entry only when the entry is
 // durable on this server too.
-func (p *Parallel) Transport(t Transport) Transport { return &durableTransport{t, p} }
+func (p *parallelLog) Transport(t raftTransport) raftTransport { return &durableTransport{t, p} }
 
 type durableTransport struct {
-	Transport
-	log *Parallel
+	raftTransport
+	log *parallelLog
 }
 
 func (t *durableTransport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	// Raft counts only the entries that a request carries.
-	if err := t.Transport.AppendEntries(id, addr, req, resp); err != nil || !resp.Success || len(req.Entries) == 0 {
+	if err := t.raftTransport.AppendEntries(id, addr, req, resp); err != nil || !resp.Success || len(req.Entries) == 0 {
 		return err
 	}
-	if w := t.log.pending.Load(); w != nil && w.span().first <= req.Entries[len(req.Entries)-1].Index {
+	if w := t.log.pending.Load(); w != nil && w.first() <= req.Entries[len(req.Entries)-1].Index {
 		return w.wait()
 	}
 	return nil

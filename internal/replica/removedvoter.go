@@ -6,13 +6,15 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// Fault (raft #635, hazard 40): a voter never campaigns once it has stored its removal. A candidate
+// that lacks the entry may need that voter's vote, and cannot get it with a shorter log. So no
+// server is elected, although a majority is alive.
+//
+// Repair: as in the algorithm, the server campaigns, commits the entry and steps down (Ongaro's
+// thesis, 4.2.2).
+
 // campaignIfRemoved starts an election in the background if this server may have lost its vote by
 // an entry that is not committed. It is called when a candidate asks for that vote.
-//
-// The candidate lacks the entry, so it may need the vote, and cannot get it with a shorter log.
-// Raft v1.8.0 never lets the server campaign itself (raft #635), so nobody is elected although a
-// majority is alive. In the algorithm the server campaigns, commits the entry and steps down
-// (Ongaro's thesis, 4.2.2).
 func (r *Replica) campaignIfRemoved(running *raft.Raft) {
 	if leader, _ := running.LeaderWithID(); leader != "" || running.State() != raft.Follower {
 		return

@@ -6,19 +6,20 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// openVotes makes Raft decide a vote by the candidate's log only. Raft v1.8.0 rejects a candidate
-// that is not a voter in the receiver's configuration, which may lack the entry that promoted the
-// candidate. Suppose that the leader dies after it has replicated a promotion only to the promoted
-// server. That server is rejected, and all others lack an entry. No server can win, although a
-// majority is alive.
+// Fault (hazard 39): Raft refuses votes that the algorithm grants, so that no server can win
+// although a majority is alive.
 //
-// The Raft algorithm grants votes without consulting the configuration (Ongaro's thesis, 4.1). A
-// removed server cannot disrupt the cluster, because voters deny pre-votes while they have a
-// leader.
+//   - Raft rejects a candidate that is not a voter in the receiver's configuration, which may lack
+//     the entry that promoted the candidate. Suppose that the leader dies after it has replicated a
+//     promotion only to the promoted server. That server is rejected, and all others lack an entry.
+//   - Raft rejects all candidates while it knows a leader. But a server that is a candidate itself
+//     can hear a leader without following it, and then never forgets it.
 //
-// Raft also rejects all candidates while it knows a leader. But a server that is a candidate itself
-// can hear a leader without following it, and then never forgets it. So a candidate's leader does
-// not count.
+// Repair: a vote does not consult the configuration (Ongaro's thesis, 4.1), and a candidate's
+// leader does not count. A removed server cannot disrupt the cluster, because voters deny pre-votes
+// while they have a leader.
+
+// openVotes edits a request, so that Raft decides a vote by the candidate's log only.
 //
 // Only a follower may be told to campaign. A leader would depose itself. A candidate would accept a
 // larger configuration from its leader during its campaign, and could win with too few votes.
@@ -29,7 +30,7 @@ func (r *Replica) openVotes(command any) error {
 	}
 	switch c := command.(type) {
 	case *raft.RequestVoteRequest:
-		c.ID = nil // old versions sent no ID, so Raft skips the lookup
+		c.ID = nil // without an ID, Raft skips the lookup
 		c.LeadershipTransfer = c.LeadershipTransfer || leaderOfCandidate(running) != ""
 	case *raft.RequestPreVoteRequest:
 		c.ID = acceptedID(running.GetConfiguration().Configuration(), c.ID)

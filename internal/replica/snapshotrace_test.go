@@ -1,4 +1,4 @@
-package store
+package replica
 
 import (
 	"sync"
@@ -6,9 +6,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/hashicorp/raft"
-
+	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
+	"github.com/hashicorp/raft"
 )
 
 // slowSnapshots takes a second to create a snapshot that ends at index.
@@ -30,7 +30,7 @@ func TestSnapshotDuringAnInstallation(t *testing.T) {
 	for name, slow := range map[string]uint64{"its own begins first": 5, "the leader's begins first": 20} {
 		t.Run(name, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
-				f := newFollower(t, Memory())
+				f := newFollower(t, store.Memory())
 				f.snaps = slowSnapshots{f.snaps, slow}
 				f.start()
 				defer f.stop()
@@ -40,7 +40,7 @@ func TestSnapshotDuringAnInstallation(t *testing.T) {
 				f.applied(5)
 				r := f.raft.Load()
 				steps := []func() error{
-					func() error { return f.trans.BetweenInstallations(func() error { return r.Snapshot().Error() }) },
+					func() error { return f.trans.betweenInstallations(func() error { return r.Snapshot().Error() }) },
 					func() error { return f.install(2, 20, 2) },
 				}
 				if slow == 20 {
@@ -69,7 +69,7 @@ func TestSnapshotDuringAnInstallation(t *testing.T) {
 }
 
 // slowAppends takes a moment for each append.
-type slowAppends struct{ Store }
+type slowAppends struct{ store.Store }
 
 func (s slowAppends) StoreLogs(logs []*raft.Log) error {
 	time.Sleep(100 * time.Millisecond)
@@ -79,7 +79,7 @@ func (s slowAppends) StoreLogs(logs []*raft.Log) error {
 // Hazard 34. The leader has given up on a request, which still brings the snapshot's entries.
 func TestSnapshotBehindASlowRequest(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		f := newFollower(t, slowAppends{Memory()})
+		f := newFollower(t, slowAppends{store.Memory()})
 		f.start()
 		defer f.stop()
 		larger := &raft.Log{Index: 6, Term: 2, Type: raft.LogConfiguration}
@@ -98,7 +98,7 @@ func TestSnapshotBehindASlowRequest(t *testing.T) {
 // majority already.
 func TestSnapshotEndsACandidacy(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		f := newFollower(t, Memory())
+		f := newFollower(t, store.Memory())
 		f.start()
 		defer f.stop()
 		r := f.raft.Load()

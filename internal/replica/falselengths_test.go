@@ -1,4 +1,4 @@
-package store
+package replica
 
 import (
 	"bytes"
@@ -15,10 +15,10 @@ import (
 	"testing/iotest"
 	"time"
 
+	"github.com/godistlock/distlock/internal/replica/store"
+	"github.com/godistlock/distlock/tests/harness/alloctest"
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
-
-	"github.com/godistlock/distlock/tests/harness/alloctest"
 )
 
 // scriptedConn is a connection that reads prepared input and records its output.
@@ -60,7 +60,7 @@ func (l *scriptedLayer) Dial(raft.ServerAddress, time.Duration) (net.Conn, error
 func (l *scriptedLayer) Close() error                                             { close(l.accept); return nil }
 func (l *scriptedLayer) Addr() net.Addr                                           { return &net.TCPAddr{} }
 
-func transport(t testing.TB, layer *scriptedLayer, newTime bool) *raft.NetworkTransport {
+func scriptedTransport(t testing.TB, layer *scriptedLayer, newTime bool) *raft.NetworkTransport {
 	layer.accept = make(chan net.Conn)
 	trans := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: layer, Logger: hclog.NewNullLogger(), MaxRPCsInFlight: 1, MsgpackUseNewTimeFormat: newTime,
@@ -73,7 +73,7 @@ func transport(t testing.TB, layer *scriptedLayer, newTime bool) *raft.NetworkTr
 func sent(t testing.TB, request any, body string, newTime bool) []byte {
 	t.Helper()
 	c := &scriptedConn{in: strings.NewReader("\xa0\x80")} // no error, and an empty answer
-	trans := transport(t, &scriptedLayer{dial: c}, newTime)
+	trans := scriptedTransport(t, &scriptedLayer{dial: c}, newTime)
 	var err error
 	switch r := request.(type) {
 	case *raft.AppendEntriesRequest:
@@ -101,7 +101,7 @@ type receiver struct {
 
 func newReceiver(t testing.TB) *receiver {
 	r := &receiver{}
-	r.trans = transport(t, &r.layer, false)
+	r.trans = scriptedTransport(t, &r.layer, false)
 	return r
 }
 
@@ -168,7 +168,7 @@ func TestRequestsPass(t *testing.T) {
 	for _, newTime := range []bool{false, true} {
 		all := conversation(t, newTime)
 		var got []any
-		newReceiver(t).receive(CheckRequests, iotest.HalfReader(bytes.NewReader(all)), func(rpc raft.RPC) {
+		newReceiver(t).receive(checkRequests, iotest.HalfReader(bytes.NewReader(all)), func(rpc raft.RPC) {
 			got = append(got, rpc.Command)
 			if rpc.Reader != nil {
 				body, err := io.ReadAll(rpc.Reader)
@@ -186,11 +186,11 @@ func TestRequestsPass(t *testing.T) {
 				t.Errorf("sent %s\ncame %s", want, had)
 			}
 		}
-		pass(t, CheckRequests, all)
+		pass(t, checkRequests, all)
 	}
-	pass(t, CheckRequests, sent(t, &raft.AppendEntriesRequest{RPCHeader: header(), Term: 7, Entries: logsOf(MaxEntries, 10)}, "", false)[:20_000])
-	big := sent(t, &raft.AppendEntriesRequest{RPCHeader: header(), Term: 7, Entries: logsOf(3, MaxData)}, "", false)
-	if got, err := io.ReadAll(CheckRequests(&scriptedConn{in: bytes.NewReader(big)})); err != nil || !bytes.Equal(got, big) {
+	pass(t, checkRequests, sent(t, &raft.AppendEntriesRequest{RPCHeader: header(), Term: 7, Entries: logsOf(maxEntries, 10)}, "", false)[:20_000])
+	big := sent(t, &raft.AppendEntriesRequest{RPCHeader: header(), Term: 7, Entries: logsOf(3, maxData)}, "", false)
+	if got, err := io.ReadAll(checkRequests(&scriptedConn{in: bytes.NewReader(big)})); err != nil || !bytes.Equal(got, big) {
 		t.Errorf("the longest entries: %d of %d bytes, %v", len(got), len(big), err)
 	}
 }
@@ -271,18 +271,18 @@ func TestClaimsOfRequestsAreRefused(t *testing.T) {
 	for name, p := range claims {
 		t.Run(name, func(t *testing.T) {
 			head := sent(t, requests[0], "", false)
-			got, err := io.ReadAll(CheckRequests(&scriptedConn{in: strings.NewReader(string(head) + p + "more")}))
-			if e := (*RefusedError)(nil); !errors.As(err, &e) || len(got) < len(head) || len(got) >= len(head)+len(p) {
+			got, err := io.ReadAll(checkRequests(&scriptedConn{in: strings.NewReader(string(head) + p + "more")}))
+			if e := (*store.RefusedError)(nil); !errors.As(err, &e) || len(got) < len(head) || len(got) >= len(head)+len(p) {
 				t.Errorf("%d of %d bytes handed on, %v", len(got), len(head)+len(p), err)
 			}
 			for i := range p {
 				cut := io.MultiReader(strings.NewReader(p[:i]), strings.NewReader(p[i:]))
-				if got, err := io.ReadAll(CheckRequests(&scriptedConn{in: cut})); err == nil || len(got) >= len(p) {
+				if got, err := io.ReadAll(checkRequests(&scriptedConn{in: cut})); err == nil || len(got) >= len(p) {
 					t.Errorf("cut at %d: %d of %d bytes handed on, %v", i, len(got), len(p), err)
 				}
 			}
 			alloctest.CheckBoundedWith(t, len(p), 1<<20, func() {
-				r.receive(CheckRequests, strings.NewReader(p), func(rpc raft.RPC) { t.Errorf("Raft got %+v", rpc.Command); rpc.Respond(nil, nil) })
+				r.receive(checkRequests, strings.NewReader(p), func(rpc raft.RPC) { t.Errorf("Raft got %+v", rpc.Command); rpc.Respond(nil, nil) })
 			})
 		})
 	}
@@ -294,9 +294,9 @@ func TestTotalOfARequestIsBounded(t *testing.T) {
 	if _, err := w.take([]byte("\x00\x81\xa7Entries\xdc\x04\x00")); err != nil {
 		t.Fatal(err)
 	}
-	for i := range MaxEntries {
+	for i := range maxEntries {
 		if _, err := w.take([]byte("\x81\xa4Data\xc6\x00\x80\x00\x00")); err != nil {
-			if i != maxRequest/MaxData-1 {
+			if i != maxRequest/maxData-1 {
 				t.Errorf("entry %d: %v", i, err)
 			}
 			return
@@ -310,14 +310,14 @@ func TestTotalOfARequestIsBounded(t *testing.T) {
 func TestRequestAfterASnapshot(t *testing.T) {
 	p := sent(t, requests[5], hostile, false)
 	taken := 0
-	newReceiver(t).receive(CheckRequests, strings.NewReader(string(p)+hostile), func(rpc raft.RPC) {
+	newReceiver(t).receive(checkRequests, strings.NewReader(string(p)+hostile), func(rpc raft.RPC) {
 		taken++
 		if body, err := io.ReadAll(rpc.Reader); err != nil || string(body) != hostile {
 			t.Errorf("the body is %q, %v", body, err)
 		}
 		rpc.Respond(nil, nil)
 	})
-	if got, err := io.ReadAll(CheckRequests(&scriptedConn{in: strings.NewReader(string(p) + hostile)})); err == nil || taken != 1 || len(got) >= len(p)+len(hostile) {
+	if got, err := io.ReadAll(checkRequests(&scriptedConn{in: strings.NewReader(string(p) + hostile)})); err == nil || taken != 1 || len(got) >= len(p)+len(hostile) {
 		t.Errorf("%d taken; %d bytes handed on, %v", taken, len(got), err)
 	}
 }
@@ -328,7 +328,7 @@ func TestRefusedSnapshotEndsTheStream(t *testing.T) {
 	p := sent(t, requests[5], hostile, false)
 	r, taken := newReceiver(t), 0
 	alloctest.CheckBoundedWith(t, len(p), 1<<20, func() {
-		out := r.receive(CheckRequests, bytes.NewReader(p), func(rpc raft.RPC) {
+		out := r.receive(checkRequests, bytes.NewReader(p), func(rpc raft.RPC) {
 			taken++
 			rpc.Respond(nil, errors.New("not this one"))
 		})
@@ -353,7 +353,7 @@ var answers = []any{
 func TestAnswersPass(t *testing.T) {
 	var p []byte
 	for i := 0; i < 2*len(answers); i++ {
-		p = append(p, newReceiver(t).receive(CheckRequests, bytes.NewReader(sent(t, requests[0], "", false)), func(rpc raft.RPC) {
+		p = append(p, newReceiver(t).receive(checkRequests, bytes.NewReader(sent(t, requests[0], "", false)), func(rpc raft.RPC) {
 			if i%2 == 0 {
 				rpc.Respond(answers[i/2], nil)
 			} else {
@@ -361,7 +361,7 @@ func TestAnswersPass(t *testing.T) {
 			}
 		})...)
 	}
-	pass(t, CheckResponses, p)
+	pass(t, checkResponses, p)
 }
 
 func TestClaimsOfAnswersAreRefused(t *testing.T) {
@@ -369,10 +369,10 @@ func TestClaimsOfAnswersAreRefused(t *testing.T) {
 		"\xdb\xff\xff\xff\xff", "\xc9\xff\xff\xff\xff\xff", "\x80", "\xa0\x81\xa1x\xc9\xff\xff\xff\xff\xff", "\xa0\x9f", "\xa0\x81\xa5Peers\xc6\x00\x02\x00\x00",
 		"\xa0\x80\xdb\xff\xff\xff\xff",
 	} {
-		if got, err := io.ReadAll(CheckResponses(&scriptedConn{in: strings.NewReader(p)})); err == nil || len(got) >= len(p) {
+		if got, err := io.ReadAll(checkResponses(&scriptedConn{in: strings.NewReader(p)})); err == nil || len(got) >= len(p) {
 			t.Errorf("%q: %d bytes handed on, %v", p, len(got), err)
 		}
-		trans := transport(t, &scriptedLayer{dial: CheckResponses(&scriptedConn{in: strings.NewReader(strings.TrimPrefix(p, "\xa0\x80"))})}, false)
+		trans := scriptedTransport(t, &scriptedLayer{dial: checkResponses(&scriptedConn{in: strings.NewReader(strings.TrimPrefix(p, "\xa0\x80"))})}, false)
 		alloctest.CheckBoundedWith(t, len(p), 1<<20, func() {
 			if err := trans.AppendEntries("", "", &raft.AppendEntriesRequest{}, &raft.AppendEntriesResponse{}); err == nil {
 				t.Errorf("%q is an answer", p)
@@ -400,15 +400,15 @@ func FuzzRaftStream(f *testing.F) {
 		cut %= uint(len(p) + 1)
 		// Raft allocates a kilobyte for a request of two bytes, and 150 bytes for an entry of one byte.
 		alloctest.CheckBoundedWith(t, len(p), 1<<20+4096*len(p), func() {
-			r.receive(CheckRequests, io.MultiReader(bytes.NewReader(p[:cut]), bytes.NewReader(p[cut:])), func(rpc raft.RPC) {
+			r.receive(checkRequests, io.MultiReader(bytes.NewReader(p[:cut]), bytes.NewReader(p[cut:])), func(rpc raft.RPC) {
 				if rpc.Reader != nil && read {
 					_, _ = io.Copy(io.Discard, rpc.Reader)
 				}
 				rpc.Respond(nil, nil)
 			})
 		})
-		whole, err := io.ReadAll(CheckRequests(&scriptedConn{in: bytes.NewReader(p)}))
-		pieces, err2 := io.ReadAll(CheckRequests(&scriptedConn{in: io.MultiReader(bytes.NewReader(p[:cut]), bytes.NewReader(p[cut:]))}))
+		whole, err := io.ReadAll(checkRequests(&scriptedConn{in: bytes.NewReader(p)}))
+		pieces, err2 := io.ReadAll(checkRequests(&scriptedConn{in: io.MultiReader(bytes.NewReader(p[:cut]), bytes.NewReader(p[cut:]))}))
 		if fmt.Sprint(err) != fmt.Sprint(err2) || !bytes.Equal(whole, pieces) || !bytes.HasPrefix(p, whole) || err == nil && len(whole) < len(p) {
 			t.Errorf("%x: %x, %v; cut at %d %x, %v", p, whole, err, cut, pieces, err2)
 		}
@@ -419,7 +419,7 @@ func FuzzRaftStream(f *testing.F) {
 // and without the checks.
 func BenchmarkRequests(b *testing.B) {
 	p := sent(b, &raft.AppendEntriesRequest{RPCHeader: header(), Term: 7, Entries: logsOf(512, 100)}, "", false)
-	for name, wrap := range map[string]func(net.Conn) net.Conn{"checked": CheckRequests, "bare": func(c net.Conn) net.Conn { return c }} {
+	for name, wrap := range map[string]func(net.Conn) net.Conn{"checked": checkRequests, "bare": func(c net.Conn) net.Conn { return c }} {
 		b.Run(name, func(b *testing.B) {
 			r := newReceiver(b)
 			b.SetBytes(int64(len(p)))
@@ -465,7 +465,7 @@ func (c *stalled) Read([]byte) (int, error) {
 
 // A leader that is paused while it sends a snapshot must not block the follower's Raft for ever.
 func TestStalledSnapshotTimesOut(t *testing.T) {
-	c := CheckRequests(&stalled{}).(*acceptedConn)
+	c := checkRequests(&stalled{}).(*acceptedConn)
 	c.walker.pending = 1
 	if _, err := c.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Error(err)

@@ -1,4 +1,4 @@
-package store
+package replica
 
 import (
 	"bytes"
@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 )
@@ -17,35 +18,35 @@ import (
 // its group, "b" and "c".
 type follower struct {
 	t     *testing.T
-	store Store
+	store store.Store
 	snaps raft.SnapshotStore
 	fsm   *listFSM
 	news  chan struct{}        // signals that an entry is being applied
 	peer  *raft.InmemTransport // the transport of "b" and "c"
-	trans *Validator
+	trans *validator
 	raft  atomic.Pointer[raft.Raft]
 	stop  func()
 }
 
 // newFollower makes a server of a group of three whose log has the configuration as entry 1.
-func newFollower(t *testing.T, store Store) *follower {
-	f := &follower{t: t, store: store, snaps: MemorySnapshots()}
+func newFollower(t *testing.T, log store.Store) *follower {
+	f := &follower{t: t, store: log, snaps: store.MemorySnapshots()}
 	_, trans := raft.NewInmemTransport("a")
 	conf := raft.DefaultConfig()
 	conf.LocalID, conf.Logger = "a", hclog.NewNullLogger()
-	mustDo(t, raft.BootstrapCluster(conf, store, store, f.snaps, trans, serversOf("a", "b", "c")))
+	mustDo(t, raft.BootstrapCluster(conf, log, log, f.snaps, trans, serversOf("a", "b", "c")))
 	return f
 }
 
 // start runs Raft with timeouts so long that it never campaigns during a test.
 func (f *follower) start() {
 	f.t.Helper()
-	guard := NewFailStop(unclosed{f.store}, FailStopConfig{OnPoison: func(err error) { f.t.Error(err) }})
-	cache := CacheRecent(guard, 1<<10)
-	confs, err := WatchConfigurations(cache, guard.Snapshots(f.snaps))
+	log := newFailStop(unclosed{f.store}, failStopConfig{OnPoison: func(err error) { f.t.Error(err) }})
+	cache := store.CacheRecent(log, 1<<10)
+	confs, err := watchConfigurations(cache, log.Snapshots(f.snaps))
 	mustDo(f.t, err)
 	_, inner := raft.NewInmemTransport("a")
-	trans := Validate(inner, LocalLog{cache, func() uint64 {
+	trans := newValidator(inner, localLog{cache, func() uint64 {
 		if r := f.raft.Load(); r != nil {
 			return r.AppliedIndex()
 		}
@@ -56,7 +57,7 @@ func (f *follower) start() {
 	conf.HeartbeatTimeout, conf.ElectionTimeout = time.Hour, time.Hour
 	f.news = make(chan struct{}, 1000)
 	f.fsm = &listFSM{apply: func(uint64) { f.news <- struct{}{} }}
-	r, err := raft.NewRaft(conf, guard.FSM(f.fsm), confs.Log(), guard, confs.Snapshots(), trans)
+	r, err := raft.NewRaft(conf, log.FSM(f.fsm), confs.Log(), log, confs.Snapshots(), trans)
 	mustDo(f.t, err)
 	f.raft.Store(r)
 	f.trans = trans
@@ -66,12 +67,12 @@ func (f *follower) start() {
 		f.raft.Store(nil)
 		mustDo(f.t, r.Shutdown().Error())
 		mustDo(f.t, trans.Close())
-		mustDo(f.t, guard.Close())
+		mustDo(f.t, log.Close())
 	}
 }
 
-// unclosed outlives its guard, as a log outlives a crash.
-type unclosed struct{ Store }
+// unclosed outlives its failStop, as a log outlives a crash.
+type unclosed struct{ store.Store }
 
 func (unclosed) Close() error { return nil }
 
@@ -92,7 +93,7 @@ func (f *follower) votesFor(candidate string, term, lastIndex, lastTerm uint64) 
 // Hazard 33. The voter dies after it has saved the term of a vote, but before it has saved the
 // candidate.
 func TestVoteThatWasCutShortIsNoVote(t *testing.T) {
-	stores(t, func(t *testing.T, s Store, reopen func() Store) {
+	stores(t, func(t *testing.T, s store.Store, reopen func() store.Store) {
 		f := newFollower(t, s)
 		f.start()
 		if !f.votesFor("c", 2, 1, 1) {
@@ -177,7 +178,7 @@ func TestSnapshotWithinTheLog(t *testing.T) {
 		"all entries":                    {10, 10},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newFollower(t, Memory())
+			f := newFollower(t, store.Memory())
 			f.start()
 			defer f.stop()
 			if !f.append(2, 1, 1, c.committed, numbered(2, 10, 2)) {
@@ -199,7 +200,7 @@ func TestSnapshotWithinTheLog(t *testing.T) {
 // Hazard 34. A snapshot that comes late may end before the log begins. The leader continues from
 // its end.
 func TestSnapshotBeforeTheLog(t *testing.T) {
-	f := newFollower(t, Memory())
+	f := newFollower(t, store.Memory())
 	f.start()
 	defer f.stop()
 	mustDo(t, f.install(2, 20, 2))
@@ -217,7 +218,7 @@ func TestSnapshotBeforeTheLog(t *testing.T) {
 // Hazard 34. A configuration takes effect as soon as it is in the log, so an earlier snapshot must
 // not undo it.
 func TestSnapshotKeepsALaterConfiguration(t *testing.T) {
-	f := newFollower(t, Memory())
+	f := newFollower(t, store.Memory())
 	f.start()
 	defer f.stop()
 	larger := &raft.Log{Index: 6, Term: 2, Type: raft.LogConfiguration}
@@ -244,7 +245,7 @@ func TestSnapshotOverALongerLog(t *testing.T) {
 		"dead in the midst of the change": {last: 10, restart: true, dies: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newFollower(t, Memory())
+			f := newFollower(t, store.Memory())
 			f.start()
 			if !f.append(2, 1, 1, 1, numbered(2, c.last, 2)) {
 				t.Fatal("the deposed leader's entries were refused")
@@ -273,7 +274,7 @@ func TestSnapshotOverALongerLog(t *testing.T) {
 
 // Hazard 34. Entries after those that the leader has compared may come from a deposed leader.
 func TestCommitIndexCoversWhatWasCompared(t *testing.T) {
-	f := newFollower(t, Memory())
+	f := newFollower(t, store.Memory())
 	f.start()
 	defer f.stop()
 	if !f.append(2, 1, 1, 1, numbered(2, 10, 2)) || !f.append(3, 1, 1, 10, numbered(2, 4, 2)) {

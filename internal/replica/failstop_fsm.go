@@ -1,0 +1,108 @@
+package replica
+
+import (
+	"fmt"
+	"io"
+
+	"github.com/hashicorp/raft"
+)
+
+// Fault (hazards 14 and 15): Raft panics if the state machine panics or returns the wrong number of
+// results. After a failed Restore, Raft logs the error and continues with the old state.
+//
+// Repair: each of these failures poisons the failStop.
+
+// FSM wraps fsm for Raft. After g is poisoned or released, fsm is no longer called. Further entries
+// get g's error as their response, which means an unknown outcome.
+func (g *failStop) FSM(fsm raft.FSM) raft.BatchingFSM { return &failStopFSM{g: g, fsm: fsm} }
+
+type failStopFSM struct {
+	g   *failStop
+	fsm raft.FSM
+}
+
+// try runs do unless the failStop has stopped, and poisons the failStop if do panics or fails.
+func (f *failStopFSM) try(what string, do func() error) error {
+	if err := f.g.Err(); err != nil {
+		return err
+	}
+	if err := catchPanic(do); err != nil {
+		f.g.Poison(fmt.Errorf("%w: %s: %w", ErrStateMachine, what, err))
+		return f.g.Err()
+	}
+	return nil
+}
+
+func (f *failStopFSM) Apply(l *raft.Log) any {
+	return f.ApplyBatch([]*raft.Log{l})[0]
+}
+
+func (f *failStopFSM) ApplyBatch(logs []*raft.Log) []any {
+	var out []any
+	err := f.try("apply", func() error {
+		out = f.apply(logs)
+		if len(out) != len(logs) {
+			return fmt.Errorf("%d results for %d entries", len(out), len(logs))
+		}
+		return nil
+	})
+	if err == nil {
+		return out
+	}
+	out = make([]any, len(logs))
+	for i := range out {
+		out[i] = err
+	}
+	return out
+}
+
+func (f *failStopFSM) apply(logs []*raft.Log) []any {
+	if b, ok := f.fsm.(raft.BatchingFSM); ok {
+		return b.ApplyBatch(logs)
+	}
+	out := make([]any, len(logs))
+	for i, l := range logs {
+		if l.Type == raft.LogCommand {
+			out[i] = f.fsm.Apply(l)
+		}
+	}
+	return out
+}
+
+func (f *failStopFSM) Snapshot() (raft.FSMSnapshot, error) {
+	var s raft.FSMSnapshot
+	err := f.try("snapshot", func() (err error) {
+		s, err = f.fsm.Snapshot()
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &failStopFSMSnapshot{f, s}, nil
+}
+
+func (f *failStopFSM) Restore(r io.ReadCloser) error {
+	return f.try("restore a snapshot", func() error { return f.fsm.Restore(r) })
+}
+
+type failStopFSMSnapshot struct {
+	f *failStopFSM
+	s raft.FSMSnapshot
+}
+
+// Persist poisons the failStop only on a panic. Errors come from the sink, and Raft retries later.
+func (s *failStopFSMSnapshot) Persist(sink raft.SnapshotSink) error {
+	var err error
+	if perr := s.f.try("write a snapshot", func() error {
+		err = s.s.Persist(sink)
+		return nil
+	}); perr != nil {
+		return perr
+	}
+	return err
+}
+
+func (s *failStopFSMSnapshot) Release() {
+	// Ignore a panic: the snapshot is written or cancelled, so nothing depends on it.
+	_ = catchPanic(func() error { s.s.Release(); return nil })
+}

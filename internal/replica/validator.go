@@ -1,0 +1,95 @@
+package replica
+
+import (
+	"sync"
+
+	"github.com/hashicorp/raft"
+)
+
+// newValidator wraps t and checks requests before Raft gets them. Use the result in place of t;
+// closing it closes t.
+//
+// edit, if not nil, may change or reject a request other than a snapshot before Raft gets it.
+// follows reports whether this server is a follower of leader in term. Neither may block.
+func newValidator(t raftTransport, local localLog, edit func(command any) error, follows func(leader raft.ServerID, term uint64) bool) *validator {
+	v := &validator{
+		raftTransport: t, local: local, edit: edit, follows: follows,
+		heartbeats: make(chan raft.RPC, 1), installations: make(chan raft.RPC), snapshotting: make(chan struct{}, 1),
+		out: make(chan raft.RPC), stop: make(chan struct{}),
+	}
+	v.wg.Go(v.pump) // ends with Close
+	return v
+}
+
+// validator is the receiving side of Raft's transport. One goroutine, the pump, passes all requests
+// to Raft's main loop. On the way it applies the repairs in badrequests.go, heartbeatrace.go,
+// knownentries.go, refusedvotes.go and snapshotrace.go.
+type validator struct {
+	raftTransport
+	local         localLog
+	edit          func(command any) error
+	follows       func(leader raft.ServerID, term uint64) bool
+	heartbeats    chan raft.RPC // queued for Raft's main loop
+	installations chan raft.RPC // snapshots of the leader whose turn has come
+	snapshotting  chan struct{} // a lock, held while the server takes or installs a snapshot
+	out           chan raft.RPC
+	stop          chan struct{}
+	once          sync.Once
+	wg            sync.WaitGroup
+}
+
+func (v *validator) Consumer() <-chan raft.RPC { return v.out }
+
+func (v *validator) Close() error {
+	err := v.raftTransport.Close()
+	v.once.Do(func() { close(v.stop) })
+	v.wg.Wait()
+	return err
+}
+
+func (v *validator) pump() {
+	in := v.raftTransport.Consumer()
+	for {
+		select {
+		case rpc := <-in:
+			v.handle(rpc)
+		case rpc := <-v.heartbeats:
+			v.handle(rpc)
+		case rpc := <-v.installations:
+			v.install(rpc)
+		case <-v.stop:
+			return
+		}
+	}
+}
+
+func (v *validator) handle(rpc raft.RPC) {
+	if err := checkRequest(rpc.Command); err != nil {
+		rpc.Respond(nil, err) // does not block: the response channel is buffered
+		return
+	}
+	switch c := rpc.Command.(type) {
+	case *raft.InstallSnapshotRequest:
+		v.wg.Go(func() { v.queueInstallation(rpc) }) // ends with its turn, or with Close
+		return
+	case *raft.AppendEntriesRequest:
+		v.local.adapt(c)
+	}
+	if v.edit != nil {
+		if err := v.edit(rpc.Command); err != nil {
+			rpc.Respond(nil, err)
+			return
+		}
+	}
+	v.forward(rpc)
+}
+
+// forward blocks until Raft's main loop takes rpc. It returns false if v is closed first.
+func (v *validator) forward(rpc raft.RPC) bool {
+	select {
+	case v.out <- rpc:
+		return true
+	case <-v.stop:
+		return false
+	}
+}
