@@ -187,7 +187,7 @@ func (dr *Driver) openReplica(bootstrap bool, voters []wire.UUID, kept *replica.
 	}
 	server := dr.local.ServerID()
 	cfg := replica.Config{
-		Server: server, Dir: dr.local.Config.Dir, Memory: kept, Logger: base.NewRaftLog(dr.local.Logger, store.ErrPoisoned), FSM: raftfsm.New(),
+		Server: server, Dir: dr.local.Config.Dir, Memory: kept, Logger: base.NewRaftLog(dr.local.Logger, replica.ErrPoisoned), FSM: raftfsm.New(),
 		Streams: replica.NewStreams(server, replica.Network{
 			Incoming: dr.local.Mux.Accept(wire.KindRaft),
 			CloseAll: func() { dr.local.Mux.CloseStreams(wire.KindRaft) },

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/godistlock/distlock/internal/replica/store"
+	"github.com/godistlock/distlock/internal/replica"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 )
@@ -32,9 +32,9 @@ func (st *Local) Failure() error {
 // advise adds advice for the user to errors that have none.
 func (st *Local) advise(err error) error {
 	switch {
-	case errors.Is(err, raftfsm.ErrVersion), !errors.Is(err, store.ErrPoisoned):
+	case errors.Is(err, raftfsm.ErrVersion), !errors.Is(err, replica.ErrPoisoned):
 		return err
-	case errors.Is(err, store.ErrStateMachine):
+	case errors.Is(err, replica.ErrStateMachine):
 		return fmt.Errorf("%w; start this process again, and please report this as a bug of distlock", err)
 	case st.Config.Dir == "":
 		return fmt.Errorf("%w; check this process's memory, then start it again: it joins as a newcomer", err)
@@ -48,7 +48,7 @@ func (st *Local) SetDiskHangs(on bool) {
 	st.DiskHangs.Store(on)
 	st.Mux.Mute(wire.KindRaft, on || st.Failed.Load())
 	if on {
-		st.Logger.Warn(fmt.Sprintf("disk does not respond: this process neither votes nor leads until it does, and stops after %v", store.DefaultPoisonAfter),
+		st.Logger.Warn(fmt.Sprintf("disk does not respond: this process neither votes nor leads until it does, and stops after %v", replica.DefaultPoisonAfter),
 			"reason", "a write to "+st.Config.Dir+" takes too long")
 		if term := st.Term.Load(); term != nil {
 			term.EndAsync()

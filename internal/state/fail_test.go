@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/godistlock/distlock/internal/replica/store"
+	"github.com/godistlock/distlock/internal/replica"
 )
 
 func TestStoreErrorsGetAdvice(t *testing.T) {
@@ -16,9 +16,9 @@ func TestStoreErrorsGetAdvice(t *testing.T) {
 		err  error
 		want string
 	}{
-		{disk, fmt.Errorf("%w: input/output error", store.ErrPoisoned), `check the disk under "/data/m"`},
-		{&Local{}, fmt.Errorf("%w: out of memory", store.ErrPoisoned), "start it again"},
-		{disk, fmt.Errorf("%w: %w: apply: panic", store.ErrPoisoned, store.ErrStateMachine), "report"},
+		{disk, fmt.Errorf("%w: input/output error", replica.ErrPoisoned), `check the disk under "/data/m"`},
+		{&Local{}, fmt.Errorf("%w: out of memory", replica.ErrPoisoned), "start it again"},
+		{disk, fmt.Errorf("%w: %w: apply: panic", replica.ErrPoisoned, replica.ErrStateMachine), "report"},
 	} {
 		got := c.n.advise(c.err)
 		if !errors.Is(got, c.err) || !strings.Contains(got.Error(), c.want) {

@@ -15,7 +15,7 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/node"
-	"github.com/godistlock/distlock/internal/replica/store"
+	"github.com/godistlock/distlock/internal/replica"
 	"github.com/godistlock/distlock/internal/testhook"
 	"github.com/godistlock/distlock/raftfsm"
 	"github.com/godistlock/distlock/tests/harness/fixture"
@@ -203,7 +203,7 @@ func TestPanicWhileApplying(t *testing.T) {
 					}
 				}}))
 				if err != nil {
-					fixture.WantError(t, "Join", err, store.ErrStateMachine, "a bug", "start this process again", "report")
+					fixture.WantError(t, "Join", err, replica.ErrStateMachine, "a bug", "start this process again", "report")
 					return
 				}
 				held := mustLockOrStopped(ctx, c, "held")
