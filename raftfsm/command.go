@@ -117,7 +117,7 @@ type (
 	EndDue struct{ Session, Seq, Moves uint64 }
 
 	// RejectDeadlock breaks the deadlock cycle that Links describes by rejecting the request of the
-	// first link. Reply: CodeOK, or CodeStale if a link is no longer valid.
+	// first edge. Reply: CodeOK, or CodeStale if an edge is no longer valid.
 	RejectDeadlock struct{ Links []Edge }
 
 	// SetTTL sets the cluster's SessionTTL. Sessions expire after the longer of the new and the
@@ -154,10 +154,10 @@ type Timer struct {
 	Keys  int    // number of keys that the expiry frees; set only in a Result and in a View
 }
 
-// MaxLinks is the length of the longest deadlock cycle that can be found.
+// MaxLinks is the number of edges in the longest deadlock cycle that can be found.
 const MaxLinks = 512
 
-// Link is Edge under its first name.
+// Link is another name for Edge.
 //
 // Deprecated: Use Edge.
 type Link = Edge

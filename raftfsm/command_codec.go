@@ -255,7 +255,7 @@ func decodeCommand(r *wire.Reader) Command {
 	case numEndDue:
 		want, c = 4, EndDue{Session: r.Uint(), Seq: r.Uint(), Moves: r.Uint()}
 	case numRejectDeadlock:
-		want, c = 2, RejectDeadlock{Links: decodeLinks(r)}
+		want, c = 2, RejectDeadlock{Links: decodeEdges(r)}
 	case numSetTTL:
 		want, c = 3, SetTTL{Term: r.Uint(), TTL: r.Int()}
 	case numRetire:
@@ -290,19 +290,19 @@ func decodeTimers(r *wire.Reader) []Timer {
 	return timers
 }
 
-func decodeLinks(r *wire.Reader) (links []Edge) {
+func decodeEdges(r *wire.Reader) (edges []Edge) {
 	for range r.Array(MaxLinks) {
 		if f := r.Array(6); f != 6 {
-			r.Fail("link with %d fields", f)
+			r.Fail("edge with %d fields", f)
 		}
 		l := Edge{Session: r.Uint(), Seq: r.Uint(), Key: r.String(wire.MaxKey)}
 		l.Holder, l.Fence = wire.Origin{Session: r.Uint(), Seq: r.Uint()}, r.Uint()
-		links = append(links, l)
+		edges = append(edges, l)
 		if r.Err() != nil {
 			return nil
 		}
 	}
-	return links
+	return edges
 }
 
 // number reads a number from 0 to limit.

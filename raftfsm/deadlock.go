@@ -12,7 +12,7 @@ import (
 // Deadlock detection. Nested requests can form a cycle: each request waits for a lock that is
 // released only after the next request is granted. The leader searches for cycles in a View,
 // outside the apply loop, and commits each as a RejectDeadlock. The state machine rejects the first
-// request of the cycle if all links are still valid.
+// request of the cycle if all edges are still valid.
 //
 // A request waits for each holder that must release before the request can be granted. If the
 // request cannot overtake an older request in its queue, it also waits for the holders that block
@@ -75,7 +75,7 @@ func (m *machine) rejectDeadlock(c RejectDeadlock) Reply {
 		return Reply{Code: wire.CodeStale}
 	}
 	for i := range c.Links {
-		if !m.isValidLink(&c.Links[i], &c.Links[(i+1)%len(c.Links)]) {
+		if !m.isValidEdge(&c.Links[i], &c.Links[(i+1)%len(c.Links)]) {
 			return Reply{Code: wire.CodeStale}
 		}
 	}
@@ -86,9 +86,9 @@ func (m *machine) rejectDeadlock(c RejectDeadlock) Reply {
 	return Reply{}
 }
 
-// isValidLink reports whether the request of l still waits for the holder of l, and the request of
+// isValidEdge reports whether the request of l still waits for the holder of l, and the request of
 // after still waits under that holder's lock.
-func (m *machine) isValidLink(l, after *Edge) bool {
+func (m *machine) isValidEdge(l, after *Edge) bool {
 	w, n := m.request(l.Session, l.Seq), m.request(after.Session, after.Seq)
 	if w == nil || n == nil || w.state != waiting || n.state != waiting {
 		return false
@@ -110,10 +110,10 @@ func (m *machine) isValidLink(l, after *Edge) bool {
 func (r *request) blocks() bool { return r.state == granted && !r.revoked && r.session != noSession }
 
 // describeCycle returns the error text for a deadlock, which names each key and holder.
-func (m *machine) describeCycle(links []Edge) string {
+func (m *machine) describeCycle(edges []Edge) string {
 	p := []byte("this request waits for ")
-	for i := range links {
-		l := &links[i]
+	for i := range edges {
+		l := &edges[i]
 		if i > 0 {
 			p = append(p, ", which waits for "...)
 		}
@@ -199,7 +199,7 @@ func (s *search) visit(w *request) bool {
 	return false
 }
 
-// followHolders searches from the holders of key that w waits for. The link of w is s.path[at].
+// followHolders searches from the holders of key that w waits for. The edge of w is s.path[at].
 func (s *search) followHolders(w *request, key string, at int) (found bool) {
 	l, _ := s.s.locks.Get(&lock{key: key})
 	if l.holders == 0 {

@@ -395,7 +395,7 @@ func TestOtherRequestsDoNotHideADeadlock(t *testing.T) {
 		return wire.RequestOptions{Keys: []string{key}, Under: under}
 	}
 	for name, crowd := range map[string]func(w *costWorld){
-		"a cycle of too many links": func(w *costWorld) {
+		"a cycle of too many edges": func(w *costWorld) {
 			const n = MaxLinks + 1
 			first := w.ask(1, one(key(0), 0))
 			for i := 1; i < n; i++ {

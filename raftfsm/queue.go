@@ -13,7 +13,8 @@ import (
 // unavailable key. When this key becomes available, the request takes all its keys at once, or it
 // moves to the queue of another unavailable key. After a move the request keeps its age, and the
 // freed key goes to the next waiter. Younger requests overtake a multi-key request if they are
-// compatible with the holders.
+// compatible with the holders. If it blocked them, it would create new deadlocks, and avoiding
+// those would need a search in each entry.
 //
 // A request that has moved or been overtaken movesToDue times is "due". It then has a privilege:
 // its keys are reserved, and no younger request gets them. The exception is a request made under a
