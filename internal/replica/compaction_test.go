@@ -11,6 +11,7 @@ import (
 // has changed by as much. An estimate of the size that is far too large does not delay it.
 func TestWhenASnapshotIsDue(t *testing.T) {
 	const large = 100 * minLog
+	data := make([]byte, minLog) // shared by all entries
 	for _, c := range []struct {
 		name   string
 		log    int // bytes since the last snapshot
@@ -29,7 +30,11 @@ func TestWhenASnapshotIsDue(t *testing.T) {
 		{"a large state that has shrunk a little", 1, raftfsm.Size{Bytes: large, Saved: large + minLog}, false, false},
 	} {
 		k := keptLog{failed: c.failed}
-		if due := k.add([]*raft.Log{{Data: make([]byte, c.log)}}, c.state); due != c.due {
+		var logs []*raft.Log
+		for left := c.log; left > 0; left -= len(data) {
+			logs = append(logs, &raft.Log{Data: data[:min(left, len(data))]})
+		}
+		if due := k.add(logs, c.state); due != c.due {
 			t.Errorf("%s: %v", c.name, due)
 		}
 	}

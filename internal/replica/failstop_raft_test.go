@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"sync"
 	"testing"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
+	"github.com/godistlock/distlock/tests/harness/testseed"
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 )
@@ -257,12 +257,13 @@ func TestRaftSurvivesEveryFailingOperation(t *testing.T) {
 		"panic": func() error { panic("page 7 is damaged") },
 		"hang":  func() error { time.Sleep(time.Hour); return errDisk },
 	}
-	ks := map[string][]int{"error": {1, 3, 9}, "panic": {2}, "hang": {1, 5}}
-	if os.Getenv("DISTLOCK_FAULTS") != "" { // tries every k, which takes some minutes
-		for how := range hows {
-			ks[how] = nil
-			for k := range 60 {
-				ks[how] = append(ks[how], k+1)
+	ks := map[string][]int{"error": {1}}
+	if testseed.Long(t) {
+		ks = map[string][]int{"error": {1, 3, 9}, "panic": {2}, "hang": {1, 5}}
+		for _, seed := range testseed.Sweep(t, 1) { // 180 seeds try each failure at each k up to 60
+			how, k := []string{"error", "panic", "hang"}[seed%3], int(1+seed/3%60)
+			if !slices.Contains(ks[how], k) {
+				ks[how] = append(ks[how], k)
 			}
 		}
 	}
@@ -285,7 +286,7 @@ func TestRaftSurvivesEveryFailingOperation(t *testing.T) {
 	}
 	t.Log("poisoned:", hit)
 	for _, op := range []string{"StoreLogs", "SetUint64", "Set", "GetLog", "DeleteRange"} {
-		if hit[op] < 3 {
+		if hit[op] < testseed.ByTier(t, 1, 3) {
 			t.Errorf("%s hardly ever failed: the test tests nothing", op)
 		}
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/tests/harness/alloctest"
+	"github.com/godistlock/distlock/tests/harness/testseed"
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 )
@@ -189,7 +190,7 @@ func TestRequestsPass(t *testing.T) {
 		pass(t, checkRequests, all)
 	}
 	pass(t, checkRequests, sent(t, &raft.AppendEntriesRequest{RPCHeader: header(), Term: 7, Entries: logsOf(maxEntries, 10)}, "", false)[:20_000])
-	big := sent(t, &raft.AppendEntriesRequest{RPCHeader: header(), Term: 7, Entries: logsOf(3, maxData)}, "", false)
+	big := sent(t, &raft.AppendEntriesRequest{RPCHeader: header(), Term: 7, Entries: logsOf(testseed.ByTier(t, 1, 3), maxData)}, "", false)
 	if got, err := io.ReadAll(checkRequests(&scriptedConn{in: bytes.NewReader(big)})); err != nil || !bytes.Equal(got, big) {
 		t.Errorf("the longest entries: %d of %d bytes, %v", len(got), len(big), err)
 	}
@@ -224,9 +225,9 @@ func pass(t *testing.T, wrap func(net.Conn) net.Conn, p []byte) {
 	through("whole", bytes.NewReader(p))
 	through("byte by byte", iotest.OneByteReader(bytes.NewReader(p)))
 	through("with its end", iotest.DataErrReader(bytes.NewReader(p)))
-	seed := rand.Uint64()
+	seed := testseed.First(t)
 	rnd := rand.New(rand.NewPCG(seed, 0))
-	step := 1 + len(p)/2000 // each run splits at different points
+	step := 1 + len(p)/testseed.ByTier(t, 200, 2000) // each seed splits at different points
 	for i := rnd.IntN(step); i < len(p); i += step {
 		through(fmt.Sprint("cut at ", i), io.MultiReader(bytes.NewReader(p[:i]), bytes.NewReader(p[i:])))
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"sync"
 	"testing"
 	"time"
@@ -186,15 +185,3 @@ var (
 	keyVoteTerm    = []byte("LastVoteTerm")
 	keyVoteFor     = []byte("LastVoteCand")
 )
-
-// forSeeds runs test with n seeds, or with 10,000 in "make faults". Each seed is a subtest.
-func forSeeds(t *testing.T, n uint64, test func(t *testing.T, seed uint64)) {
-	if os.Getenv("DISTLOCK_FAULTS") != "" {
-		n = 10_000
-	}
-	for seed := range n {
-		if !t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { test(t, seed) }) {
-			return
-		}
-	}
-}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
+	"github.com/godistlock/distlock/tests/harness/testseed"
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 )
@@ -102,22 +103,26 @@ func TestFailedPendingWriteIsNeverConfirmed(t *testing.T) {
 //
 // A member applies only entries that are on its disk, and each applied entry survives the restarts.
 func TestParallelWritesSurvivePowerLoss(t *testing.T) {
-	forSeeds(t, 70, func(t *testing.T, seed uint64) {
-		virtualtime.Test(t, func(t *testing.T) {
-			c := newPoweredCluster(t, seed)
-			c.loadUntil(func() bool { return c.appliedCount() > int(seed/280%12) })
-			c.failPowerIn(1+int(seed%40), 1+int(seed%7))
-			c.loadUntil(c.powerFailed.Load)
-			for _, m := range c.members {
-				if m.off.Load() {
-					c.stop(m)
-					c.start(m)
-				}
-			}
-			before := c.appliedCount()
-			c.loadUntil(func() bool { return c.appliedCount() > before+5 })
+	for _, seed := range testseed.Sweep(t, 70) {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) { losePower(t, seed) })
 		})
-	})
+	}
+}
+
+func losePower(t *testing.T, seed uint64) {
+	c := newPoweredCluster(t, seed)
+	c.loadUntil(func() bool { return c.appliedCount() > int(seed/280%12) })
+	c.failPowerIn(1+int(seed%40), 1+int(seed%7))
+	c.loadUntil(c.powerFailed.Load)
+	for _, m := range c.members {
+		if m.off.Load() {
+			c.stop(m)
+			c.start(m)
+		}
+	}
+	before := c.appliedCount()
+	c.loadUntil(func() bool { return c.appliedCount() > before+5 })
 }
 
 type poweredCluster struct {

@@ -8,6 +8,8 @@ import (
 	"os/exec"
 	"testing"
 	"time"
+
+	"github.com/godistlock/distlock/tests/harness/testseed"
 )
 
 // crashChild appends, compacts and truncates for ever. It prints "last N" after an acknowledged
@@ -44,11 +46,11 @@ func TestKilledProcessLeavesASoundLog(t *testing.T) {
 		crashChild(dir)
 		return
 	}
-	seed := uint64(time.Now().UnixNano())
+	seed := testseed.First(t)
 	t.Logf("seed %d", seed)
 	rnd := rand.New(rand.NewPCG(seed, 0))
 	dir := t.TempDir()
-	for range 8 {
+	for range testseed.ByTier(t, 2, 8) {
 		child := exec.Command(os.Args[0], "-test.run=^TestKilledProcessLeavesASoundLog$")
 		child.Env = append(os.Environ(), "STORE_CHILD="+dir)
 		out, err := child.StdoutPipe()

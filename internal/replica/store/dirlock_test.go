@@ -15,6 +15,7 @@ import (
 
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/tests/harness/alloctest"
+	"github.com/godistlock/distlock/tests/harness/testseed"
 )
 
 func TestDirLockKeepsOthersOut(t *testing.T) {
@@ -256,7 +257,7 @@ func TestAbandon(t *testing.T) {
 // file.
 func TestAbandonNeverAllowsTwoHolders(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "d")
-	for range 50 {
+	for range testseed.ByTier(t, 5, 50) {
 		l, err := LockDir(dir)
 		mustDo(t, err)
 		got := make(chan *DirLock)

@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/godistlock/distlock/internal/sim/simdisk"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/hashicorp/raft"
 )
 
 func entry(index, term uint64) *raft.Log {
@@ -192,10 +192,11 @@ func TestFileModes(t *testing.T) {
 func TestOpenTwiceIsLocked(t *testing.T) {
 	dir := t.TempDir()
 	openTest(t, dir)
-	_, err := OpenDisk(dir)
-	if !errors.Is(err, ErrLocked) || !strings.Contains(err.Error(), dir) {
-		t.Fatal(err)
-	}
+	virtualtime.Test(t, func(t *testing.T) { // OpenDisk waits for lockTimeout
+		if _, err := OpenDisk(dir); !errors.Is(err, ErrLocked) || !strings.Contains(err.Error(), dir) {
+			t.Fatal(err)
+		}
+	})
 }
 
 func TestLogAndIdentityBelongTogether(t *testing.T) {

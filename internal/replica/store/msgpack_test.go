@@ -5,12 +5,14 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/godistlock/distlock/tests/harness/testseed"
 	"github.com/hashicorp/raft"
 )
 
 // A value is complete if all declared data is present, even with trailing bytes. It is incomplete
 // if one byte or value is missing.
 func TestTruncatedValuesAreIncomplete(t *testing.T) {
+	depth := testseed.ByTier(t, 1<<10, 16<<20) // the long one is too deep for recursion
 	// bytesOf returns n bytes, which serve as a string's contents or as n values.
 	bytesOf := func(n int) []byte { return bytes.Repeat([]byte{0x01}, n) }
 	for name, p := range map[string][]byte{
@@ -42,7 +44,7 @@ func TestTruncatedValuesAreIncomplete(t *testing.T) {
 		"map32":    append([]byte{0xdf, 0, 1, 0, 2}, bytesOf(2*0x10002)...),
 		// [{"k": [b"b", nil]}, []].
 		"nested": {0x92, 0x81, 0xa1, 'k', 0xdc, 0, 2, 0xc4, 1, 'b', 0xc0, 0x90},
-		"deep":   append(bytes.Repeat([]byte{0x91}, 16<<20), 0xc0), // too deep for recursion
+		"deep":   append(bytes.Repeat([]byte{0x91}, depth), 0xc0),
 		"a configuration": raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{
 			{Suffrage: raft.Voter, ID: "a", Address: "b"}, {Suffrage: raft.Nonvoter, ID: "c", Address: "d"},
 		}}),

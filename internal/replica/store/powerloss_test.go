@@ -4,22 +4,18 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"strings"
 	"testing"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/godistlock/distlock/internal/sim/simdisk"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/harness/testseed"
+	"github.com/hashicorp/raft"
 )
 
-// forSeeds runs test with n seeds, or with 10,000 in "make faults". Each seed is a subtest.
-func forSeeds(t *testing.T, n uint64, test func(t *testing.T, seed uint64)) {
-	if os.Getenv("DISTLOCK_FAULTS") != "" {
-		n = 10_000
-	}
-	for seed := range n {
+// forSeeds runs test for each seed of a sweep, which has n seeds in the long tier.
+func forSeeds(t *testing.T, n int, test func(t *testing.T, seed uint64)) {
+	for _, seed := range testseed.Sweep(t, n) {
 		if !t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { test(t, seed) }) {
 			return
 		}

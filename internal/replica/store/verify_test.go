@@ -9,10 +9,10 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/godistlock/distlock/internal/sim/simdisk"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/harness/testseed"
 	"github.com/hashicorp/raft"
 )
 
@@ -71,12 +71,12 @@ func lastByte(file []byte) int { return len(bytes.TrimRight(file, "\x00")) - 1 }
 func TestFlippedBytes(t *testing.T) {
 	dir, file := sample(t)
 	path := filepath.Join(dir, logFile)
-	seed := uint64(time.Now().UnixNano())
+	seed := testseed.First(t)
 	t.Logf("seed %d", seed)
 	rnd := rand.New(rand.NewPCG(seed, 0))
 	used := lastByte(file)
 	refused := 0
-	const rounds = 400
+	rounds := testseed.ByTier(t, 40, 400)
 	for i := range rounds {
 		damaged := bytes.Clone(file)
 		at := rnd.IntN(used + 1)

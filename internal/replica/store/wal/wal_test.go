@@ -4,12 +4,12 @@ import (
 	"bytes"
 	"errors"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"testing"
 
 	"github.com/godistlock/distlock/internal/sim/simdisk"
 	"github.com/godistlock/distlock/tests/harness/alloctest"
+	"github.com/godistlock/distlock/tests/harness/testseed"
 )
 
 // store.TestStoreSurvivesPowerLoss tests random failures and power losses.
@@ -49,12 +49,16 @@ func twoSectors(b byte) []byte { return bytes.Repeat([]byte{b}, 2*payloadSize) }
 
 func sectorAt(content []byte, n int) []byte { return content[headerSpace+n*sectorSize:][:sectorSize] }
 
-// stride returns n, or 1 in "make faults".
-func stride(n int) int {
-	if os.Getenv("DISTLOCK_FAULTS") != "" {
-		return 1
+// offsets returns every stride-th number from lo to hi, once for each of n seeds. The seed selects
+// the first, so that stride seeds cover all numbers.
+func offsets(t *testing.T, lo, hi, stride, n int) (all []int) {
+	seeds := testseed.Sweep(t, n)
+	for _, seed := range seeds[:min(len(seeds), stride)] {
+		for i := lo + int(seed%uint64(stride)); i < hi; i += stride {
+			all = append(all, i)
+		}
 	}
-	return n
+	return all
 }
 
 func TestAppendNeedsOneWriteAndOneSyncAndReusesSegments(t *testing.T) {
@@ -81,7 +85,7 @@ func TestAppendNeedsOneWriteAndOneSyncAndReusesSegments(t *testing.T) {
 // The last record may be acknowledged, so a flipped bit in it must not look like a torn write.
 func TestFlippedBitIsReported(t *testing.T) {
 	file := newFile(written(t, twoSectors(1), twoSectors(2)))
-	for bit := 0; bit < 8*(headerSpace+5*sectorSize); bit += stride(7) {
+	for _, bit := range offsets(t, 0, 8*(headerSpace+5*sectorSize), 31, 5) {
 		if bit/8 >= sectorSize && bit/8 < headerSpace {
 			continue // unused
 		}
@@ -120,7 +124,8 @@ func TestTwoTornWritesDoNotMakeARecord(t *testing.T) {
 func TestFullDiskAtEveryOffset(t *testing.T) {
 	record := make([]byte, segmentSize/3)
 	content := written(t, record)
-	for capacity := len(content); int64(capacity) < slotOffset(2)+sectorSize; capacity += stride(1021) {
+	capacities := offsets(t, len(content), int(slotOffset(2))+sectorSize, 4093, 4)
+	for _, capacity := range append(capacities, len(content)) {
 		file := newFile(content)
 		file.Capacity = capacity
 		l, want, err := reopen(file)
