@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/harness/testseed"
 )
 
 // costWorld counts the comparisons that entries take in the trees of the state.
@@ -138,10 +139,11 @@ func TestCostDoesNotGrow(t *testing.T) {
 			}
 			return w.compared / 20
 		}
-		few, many := cost(50), cost(20_000)
-		t.Logf("%s: %d comparisons beside 50, %d beside 20,000", c.name, few, many)
+		crowd := testseed.ByTier(t, 2000, 20_000)
+		few, many := cost(50), cost(crowd)
+		t.Logf("%s: %d comparisons beside 50, %d beside %d", c.name, few, many, crowd)
 		if many > 5*few+100 {
-			t.Errorf("%s: %d comparisons beside 50, %d beside 20,000", c.name, few, many)
+			t.Errorf("%s: %d comparisons beside 50, %d beside %d", c.name, few, many, crowd)
 		}
 	}
 }
@@ -170,7 +172,7 @@ func handovers(n int) int {
 // once. This bounds the delay for other processes.
 func TestEntriesAreBounded(t *testing.T) {
 	oneGoroutine(t)
-	const n = 30_000
+	n := testseed.ByTier(t, 5000, 30_000)
 	most := 2 * handovers(n)
 	t.Logf("an entry may take %d comparisons", most)
 	for name, run := range map[string]func(w *costWorld){
@@ -336,7 +338,7 @@ func TestEntriesAreBounded(t *testing.T) {
 			}
 			w.most = 0
 			w.do(2, wire.Op{Kind: wire.OpForce, Key: "a"})
-			if revoked := w.m.session(1).revoked; revoked != n {
+			if revoked := w.m.session(1).revoked; int(revoked) != n {
 				t.Errorf("%d of %d readers are revoked", revoked, n)
 			}
 		},
@@ -355,6 +357,9 @@ func TestEntriesAreBounded(t *testing.T) {
 			}
 		},
 	} {
+		if !testseed.Long(t) && name != "a session with many locks ends" {
+			continue
+		}
 		w := newCostWorld()
 		run(w)
 		t.Logf("%s: at most %d comparisons in an entry", name, w.most)

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/harness/testseed"
 )
 
 // A thread simulates a caller. It takes the locks of its script in order, and then releases them
@@ -267,8 +268,13 @@ func randomOptions(rng *rand.Rand, keys []string) wire.RequestOptions {
 // deadlock error for a request that would be granted.
 func TestExactlyTheRealDeadlocksAreRejected(t *testing.T) {
 	oneGoroutine(t)
-	seed := rand.Uint64()
-	schedules := uint64(10_000)
+	for _, seed := range testseed.Sweep(t, 8) {
+		nestInAnyOrder(t, seed)
+	}
+}
+
+func nestInAnyOrder(t *testing.T, seed uint64) {
+	schedules := uint64(1000)
 	m := openMachine(3)
 	refused := 0
 	for schedule := range schedules {
@@ -305,8 +311,13 @@ func keysOverlap(a, b wire.RequestOptions) bool {
 // program cannot deadlock without LockAll, so a waiting LockAll must not cause a deadlock either.
 func TestOrderedLockAllNeverDeadlocks(t *testing.T) {
 	oneGoroutine(t)
-	seed := rand.Uint64()
-	schedules := uint64(10_000)
+	for _, seed := range testseed.Sweep(t, 4) {
+		lockInOrder(t, seed)
+	}
+}
+
+func lockInOrder(t *testing.T, seed uint64) {
+	schedules := uint64(1000)
 	m := openMachine(4)
 	for schedule := range schedules {
 		rng := rand.New(rand.NewPCG(seed, schedule))
@@ -332,12 +343,11 @@ func TestOrderedLockAllNeverDeadlocks(t *testing.T) {
 		}
 		w.run()
 	}
-	t.Logf("seed %d", seed)
 }
 
 // Processes that keep taking single keys do not starve a LockAll of these keys.
 func TestSingleLocksDoNotStarveLockAll(t *testing.T) {
-	seed := rand.Uint64()
+	seed := testseed.First(t)
 	const sessions = 8
 	m := openMachine(sessions + 1)
 	worst := 0

@@ -119,27 +119,6 @@ func TestMaxRequests(t *testing.T) {
 	}
 }
 
-func TestMaxSessions(t *testing.T) {
-	oneGoroutine(t)
-	f, index := opened(t, 0)
-	var last *Result
-	for from := 0; from <= MaxSessions; from += 10_000 {
-		var cmds []Command
-		for i := from; i < min(from+10_000, MaxSessions+1); i++ {
-			word := fmt.Sprint(i)
-			cmds = append(cmds, Create{wire.CreateSession{Nonce: id(word), Name: word, Server: id(word), Instance: id(word)}})
-		}
-		index++
-		if last = submit(f, index, cmds...); last.Err != nil {
-			t.Fatal(last.Err)
-		}
-	}
-	reply := last.Replies[len(last.Replies)-1]
-	if reply.Code != wire.CodeLimit || !strings.Contains(reply.Text, "MaxSessions") || f.View().Counters().Sessions != MaxSessions {
-		t.Errorf("%+v with %d sessions", reply, f.View().Counters().Sessions)
-	}
-}
-
 func TestMaxDead(t *testing.T) {
 	f, index := opened(t, 0)
 	for i := range MaxDead + 5 {

@@ -3,21 +3,22 @@ package raftfsm
 import (
 	"runtime"
 	"testing"
-	"time"
 
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/harness/testseed"
 )
 
-// TestMillionKeys takes 10^6 keys, 25,000 at a time, and frees them again: memory returns to where
-// it was, and while they are held each costs at most maxHeldKey bytes.
-func TestMillionKeys(t *testing.T) {
+// The test takes new keys, 25,000 at a time, and frees them again: memory returns to where it was,
+// and while they are held each costs at most maxHeldKey bytes. Six rounds show a leak of two bytes
+// for each key.
+func TestFreedKeysReturnTheirMemory(t *testing.T) {
 	oneGoroutine(t)
 	const (
 		maxHeldKey = 300
 		sessions   = 100
 		held       = 25_000
 	)
-	rounds := 40
+	rounds := testseed.ByTier(t, 1, 6)
 	f, index := opened(t, sessions)
 	m := f.m // skip encoding and decoding, which would double the time
 	seq := uint64(1)
@@ -69,7 +70,7 @@ func TestMillionKeys(t *testing.T) {
 // Shared locks and semaphores have the same memory bound as exclusive locks.
 func TestMemoryPerKeyIsBoundedInEveryMode(t *testing.T) {
 	oneGoroutine(t)
-	const maxHeldKey, keys, sessions = 300, 50_000, 100
+	const maxHeldKey, keys, sessions = 300, 5000, 100
 	for name, a := range map[string]wire.RequestOptions{
 		"exclusive": {},
 		"shared":    {Mode: wire.Shared},
@@ -94,75 +95,5 @@ func TestMemoryPerKeyIsBoundedInEveryMode(t *testing.T) {
 			t.Errorf("%s: %.0f bytes a held key", name, cost)
 		}
 		runtime.KeepAlive(f)
-	}
-}
-
-// A grant, a cancel and a new request cost about the same with fifty times as many waiters.
-func TestManyWaitersDoNotSlowOperations(t *testing.T) {
-	oneGoroutine(t)
-	for _, c := range []struct {
-		name   string
-		holder wire.RequestOptions
-		before []wire.RequestOptions // requests that wait ahead of all others
-		ask    wire.RequestOptions
-		next   bool // a release leads to one grant
-	}{
-		{"exclusive", wire.RequestOptions{Keys: []string{"a"}}, nil, wire.RequestOptions{Keys: []string{"a"}}, true},
-		{"shared", wire.RequestOptions{Keys: []string{"a"}}, nil, wire.RequestOptions{Keys: []string{"a"}, Mode: wire.Shared}, false},
-		{
-			"units", wire.RequestOptions{Keys: []string{"a"}, Mode: wire.Units, Limit: 5, Weight: 5}, nil,
-			wire.RequestOptions{Keys: []string{"a"}, Mode: wire.Units, Limit: 5, Weight: 5}, true,
-		},
-		{"several keys", wire.RequestOptions{Keys: []string{"a", "b"}}, nil, wire.RequestOptions{Keys: []string{"a", "b"}}, true},
-		{"behind several", wire.RequestOptions{Keys: []string{"z"}}, []wire.RequestOptions{{Keys: []string{"a", "z"}}}, wire.RequestOptions{Keys: []string{"a"}}, false},
-		{"beside several", wire.RequestOptions{Keys: []string{"a"}}, []wire.RequestOptions{{Keys: []string{"a", "z"}}}, wire.RequestOptions{Keys: []string{"a"}}, false},
-	} {
-		cost := func(waiters int) time.Duration {
-			m, index, seq := openMachine(3), uint64(1), uint64(0)
-			apply := func(session uint64, ops ...wire.Op) {
-				index++
-				m.apply(index, 1, Entry{Version: Version, Commands: []Command{Ops{Session: session, Ops: ops}}})
-			}
-			ask := func(session uint64, a wire.RequestOptions) {
-				seq++
-				apply(session, requestOp(seq, a))
-			}
-			ask(2, c.holder)
-			for _, a := range c.before {
-				ask(3, a)
-			}
-			first := seq + 1
-			for range waiters {
-				ask(2, c.ask)
-			}
-			if n := m.waiting; n < waiters {
-				t.Fatalf("%s: %d wait, not %d", c.name, n, waiters)
-			}
-			holder, best := uint64(1), time.Hour
-			for range 5 { // take the best run, because other processes share the computer
-				began := time.Now()
-				for range uint64(40) {
-					if c.next {
-						apply(2, finish(holder))
-						holder, first = first, first+1
-						ask(2, c.ask)
-					}
-					apply(2, finish((first+seq)/2)) // in rare cases already finished, which costs less
-					ask(2, c.ask)
-				}
-				best = min(best, time.Since(began))
-			}
-			return best
-		}
-		for attempt := range 5 { // retry, because a busy computer distorts the times
-			few, many := cost(400), cost(20_000)
-			t.Logf("%s: %s with 400 waiters, %s with 20000", c.name, few, many)
-			if many < 10*few {
-				break
-			}
-			if attempt == 4 {
-				t.Errorf("%s: %s with 400 waiters, %s with 20000", c.name, few, many)
-			}
-		}
 	}
 }

@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"bytes"
+	"flag"
 	"fmt"
 	"io"
 	"reflect"
@@ -10,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/harness/testseed"
 	"github.com/hashicorp/raft"
 	"pgregory.net/rapid"
 )
@@ -199,8 +201,17 @@ func drawCommand(m *model) func(t *rapid.T) Command {
 // sizes, that old Views do not change, and that the outcomes keep the guarantees.
 func TestMachineMatchesModel(t *testing.T) {
 	oneGoroutine(t)
-	rounds := 3 // each round has rapid's 100 cases
-	for range rounds {
+	rapidSeed := flag.Lookup("rapid.seed").Value
+	if rapidSeed.String() != "0" { // repeats a failure
+		rapid.Check(t, againstModel)
+		return
+	}
+	defer rapidSeed.Set("0")
+	for _, seed := range testseed.Sweep(t, 3) { // each has rapid's 100 cases
+		// The cases of one check use the seeds that follow its first, and 0 means a random seed.
+		if err := rapidSeed.Set(fmt.Sprint(seed<<16 | 1)); err != nil {
+			t.Fatal(err)
+		}
 		rapid.Check(t, againstModel)
 	}
 }

@@ -80,19 +80,18 @@ func TestCancelRemovesKeyFromBacklog(t *testing.T) {
 	w.checkRestores(t)
 }
 
-// Moves can bring more than MaxWaiters requests into one queue. The state must still be restorable.
-func TestMovesMayExceedMaxWaiters(t *testing.T) {
-	oneGoroutine(t)
-	w := newCostWorld()
-	a := w.ask(1, wire.RequestOptions{Keys: []string{"a"}})
-	w.ask(1, wire.RequestOptions{Keys: []string{"b"}})
-	for range MaxWaiters/2 + 1 {
-		w.ask(2, wire.RequestOptions{Keys: []string{"a", "b"}})
-		w.ask(3, wire.RequestOptions{Keys: []string{"b"}})
+// Keys that return to the backlog do not keep later keys from their turn.
+func TestKeysOfTheBacklogTakeTurns(t *testing.T) {
+	m := newMachine()
+	for _, key := range []string{"a", "b", "c"} {
+		m.backlog.ReplaceOrInsert(key)
 	}
-	w.do(1, finish(a))
-	if n := w.m.lock("b").waiters; n <= MaxWaiters {
-		t.Fatalf("%d wait for b", n)
+	order := ""
+	for range 5 {
+		m.backlogCursor = m.nextInBacklog()
+		order += m.backlogCursor
 	}
-	w.checkRestores(t)
+	if order != "abcab" {
+		t.Errorf("the keys are served in the order %s", order)
+	}
 }

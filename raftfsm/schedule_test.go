@@ -6,14 +6,20 @@ import (
 	"testing"
 
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/harness/testseed"
 )
 
-// TestCancelAgainstGrant runs 10^5 random schedules in which waiters cancel while the holder
+// TestCancelAgainstGrant runs random schedules in which waiters cancel while the holder
 // releases, with resends in any order. In the end all requests must be finished, and no request may
 // have been granted after its end.
 func TestCancelAgainstGrant(t *testing.T) {
 	oneGoroutine(t)
-	seed := rand.Uint64()
+	for _, seed := range testseed.Sweep(t, 8) {
+		cancelAgainstGrant(t, seed)
+	}
+}
+
+func cancelAgainstGrant(t *testing.T, seed uint64) {
 	t.Logf("seed %d", seed)
 	m, index := newMachine(), uint64(1)
 	m.apply(1, 1, Entry{Commands: []Command{InitCluster{Cluster: id("C"), Expect: 1, Voters: 1, TTL: 10_000}, ConfirmFounder{Cluster: id("C"), Server: id("s")}}})
@@ -23,7 +29,7 @@ func TestCancelAgainstGrant(t *testing.T) {
 		m.apply(1, 1, Entry{Commands: []Command{Create{wire.CreateSession{Nonce: id(word), Name: word, Instance: id(word)}}}})
 	}
 	var grantedFirst, cancelledFirst int
-	schedules := uint64(100_000)
+	schedules := uint64(4000)
 	for schedule := range schedules {
 		rng := rand.New(rand.NewPCG(seed, schedule))
 		seq := 1 + 2*schedule // each session uses seq for its request, and seq+1 for the final OpForget

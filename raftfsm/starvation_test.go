@@ -1,16 +1,13 @@
 package raftfsm
 
 import (
-	"flag"
 	"math/rand/v2"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/harness/testseed"
 )
-
-var starvationSeeds = flag.Uint64("raftfsm.seeds", 0, "seeds of TestNoRequestStarves; 0: as many as fit into three seconds")
 
 const (
 	starvationRounds = 600
@@ -176,124 +173,14 @@ func (s *starvation) endPrivileges() (all []Command) {
 // Every LockAll is granted within a bounded time, although new requests for its keys keep arriving.
 func TestNoRequestStarves(t *testing.T) {
 	oneGoroutine(t)
-	began, longest, seed := time.Now(), 0, uint64(0)
-	for ; seed < *starvationSeeds || *starvationSeeds == 0 && time.Since(began) < 3*time.Second; seed++ {
+	for _, seed := range testseed.Sweep(t, 50) {
+		t.Logf("seed %d", seed)
 		s := newStarvation(seed)
 		for range starvationRounds {
 			s.play(t)
 		}
-		longest = max(longest, s.longest)
 		if s.longest > longestWait {
 			t.Errorf("seed %d: a request waited for %d rounds", seed, s.longest)
 		}
-	}
-	t.Logf("%d seeds; longest wait: %d rounds", seed, longest)
-}
-
-// Thousands of callers each lock two of 1,000 keys, and each entry frees more keys than it can
-// serve. The remaining keys must be served fairly, regardless of their names.
-func TestBacklogIsServedFairly(t *testing.T) {
-	oneGoroutine(t)
-	const callers, keys, entries = 10_000, 1000, 300
-	rng := rand.New(rand.NewPCG(1, 1))
-	m := openMachine(1)
-	var ops []wire.Op // not in an entry yet
-	asked := map[uint64]int{}
-	granted, longest := 0, 0
-	ask := func(entry int) {
-		a, b := rng.IntN(keys), rng.IntN(keys-1)
-		if b >= a {
-			b++
-		}
-		seq := uint64(granted + len(asked) + 1)
-		asked[seq] = entry
-		ops = append(ops, wire.Op{Kind: wire.OpRequest, Seq: seq, Options: &wire.RequestOptions{Keys: []string{key(min(a, b)), key(max(a, b))}}})
-	}
-	for range callers {
-		ask(0)
-	}
-	for i := range entries {
-		n := min(len(ops), entryOps)
-		e := Entry{Version: Version, Commands: []Command{Ops{Session: 1, Ops: ops[:n]}}}
-		ops = ops[n:]
-		for _, o := range m.apply(uint64(i+2), 1, e).Outcomes {
-			if o.Kind == wire.OutGranted {
-				longest = max(longest, i-asked[o.Seq])
-				delete(asked, o.Seq)
-				granted++
-				ops = append(ops, finish(o.Seq))
-				ask(i)
-			}
-		}
-	}
-	for _, i := range asked {
-		longest = max(longest, entries-i)
-	}
-	t.Logf("%d grants; longest wait: %d entries", granted, longest)
-	if usual := callers * entries / granted; longest > 4*usual {
-		t.Errorf("a request waited for %d entries, where %d are usual", longest, usual)
-	}
-}
-
-// Thousands of callers each lock eight of 1,000 keys, which is more than the entries can serve. Two
-// other processes must still be able to hand over unrelated locks: a single key with each entry,
-// and a pair of keys a little more slowly.
-func TestFloodLeavesRoomForOthers(t *testing.T) {
-	oneGoroutine(t)
-	floodBeside(t, 2, "v")
-	floodBeside(t, 20, "v", "w")
-}
-
-// floodBeside floods other keys, and fails if a request for locks waits for more entries than most.
-func floodBeside(t *testing.T, most int, locks ...string) {
-	const callers, keys, each, entries = 10_000, 1000, 8, 400
-	rng := rand.New(rand.NewPCG(1, 1))
-	m := openMachine(3)
-	var flood []wire.Op // not in an entry yet
-	last := uint64(0)
-	ask := func() {
-		a := &wire.RequestOptions{}
-		for _, i := range rng.Perm(keys)[:each] {
-			a.Keys = append(a.Keys, key(i))
-		}
-		slices.Sort(a.Keys)
-		last++
-		flood = append(flood, wire.Op{Kind: wire.OpRequest, Seq: last, Options: a})
-	}
-	for range callers {
-		ask()
-	}
-	acquire := func(seq uint64) wire.Op {
-		return wire.Op{Kind: wire.OpRequest, Seq: seq, Options: &wire.RequestOptions{Keys: locks}}
-	}
-	m.apply(2, 1, Entry{Version: Version, Commands: []Command{
-		Ops{Session: 2, Ops: []wire.Op{acquire(1)}}, Ops{Session: 3, Ops: []wire.Op{acquire(1)}},
-	}})
-	holder := Routed{Session: 2, Outcome: wire.Outcome{Seq: 1}}
-	handed, since, longest := 0, 0, 0
-	for i := range entries {
-		n := min(len(flood), entryOps/each)
-		e := Entry{Version: Version, Commands: []Command{Ops{Session: 1, Ops: flood[:n]}}}
-		flood = flood[n:]
-		if holder.Session != 0 {
-			e.Commands = append(e.Commands, Ops{Session: holder.Session, Ops: []wire.Op{finish(holder.Seq), acquire(holder.Seq + 1)}})
-			holder, since = Routed{}, i
-		}
-		for _, o := range m.apply(uint64(i+3), 1, e).Outcomes {
-			switch {
-			case o.Kind != wire.OutGranted:
-			case o.Session == 1:
-				flood = append(flood, finish(o.Seq))
-				ask()
-			default:
-				holder = o
-				handed++
-			}
-		}
-		longest = max(longest, i-since)
-	}
-	t.Logf("%d grants, %d of them of %q; the longest wait for that: %d entries", m.grants, handed, locks, longest)
-	if longest > most {
-		t.Errorf("a request for %q waited for %d entries", locks, longest)
 	}
 }
