@@ -297,7 +297,7 @@ func (s *Self) setDiskHangs(on bool) {
 	s.diskHangs.Store(on)
 	s.host.Mux().Mute(wire.KindRaft, on || s.host.Failure() != nil)
 	if on {
-		s.cfg.Logger.Warn(fmt.Sprintf("disk does not respond: this process neither votes nor leads until it does, and stops after %v", store.DefaultPoisonAfter),
+		s.cfg.Logger.Warn(fmt.Sprintf("disk does not respond: this process neither votes nor leads until it does, and stops after %v", replica.DefaultPoisonAfter),
 			"reason", "a write to "+s.cfg.Dir+" takes too long")
 		if term := s.host.Term(); term != nil {
 			term.EndAsync()

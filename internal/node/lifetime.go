@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/godistlock/distlock/internal/replica/store"
+	"github.com/godistlock/distlock/internal/replica"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 )
@@ -85,9 +85,9 @@ func (n *Node) Failure() error {
 // advise adds advice for the user to errors that have none.
 func (n *Node) advise(err error) error {
 	switch {
-	case errors.Is(err, raftfsm.ErrVersion), !errors.Is(err, store.ErrPoisoned):
+	case errors.Is(err, raftfsm.ErrVersion), !errors.Is(err, replica.ErrPoisoned):
 		return err
-	case errors.Is(err, store.ErrStateMachine):
+	case errors.Is(err, replica.ErrStateMachine):
 		return fmt.Errorf("%w; start this process again, and please report this as a bug of distlock", err)
 	case n.Config.Dir == "":
 		return fmt.Errorf("%w; check this process's memory, then start it again: it joins as a newcomer", err)

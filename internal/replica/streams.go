@@ -9,7 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/transport/mux"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/hashicorp/raft"
@@ -67,7 +66,7 @@ func (s *Streams) dial(address raft.ServerAddress, timeout time.Duration) (conn 
 			return nil, err
 		}
 		instance = w.Instance
-		return raftConn{store.CheckResponses(conn)}, nil
+		return raftConn{checkResponses(conn)}, nil
 	})
 	return conn, instance, err
 }
@@ -119,7 +118,7 @@ func (s *Streams) Accept() (net.Conn, error) {
 		if !ok {
 			return nil, errStreamsClosed
 		}
-		return raftConn{store.CheckRequests(c)}, nil
+		return raftConn{checkRequests(c)}, nil
 	case <-s.done:
 		return nil, errStreamsClosed
 	}

@@ -8,6 +8,8 @@ import (
 	"os/exec"
 	"testing"
 	"time"
+
+	"github.com/godistlock/distlock/tests/harness/testseed"
 )
 
 // crashChild appends, compacts and truncates for ever. It prints "last N" after an acknowledged
@@ -18,40 +20,39 @@ func crashChild(dir string) {
 		fmt.Println("error", err)
 		return
 	}
-	g := NewFailStop(b, FailStopConfig{})
-	g.SetUint64(keyCurrentTerm, 1)
+	b.SetUint64(keyCurrentTerm, 1)
 	for round := 0; ; round++ {
-		last, _ := g.LastIndex()
-		if err := g.StoreLogs(entries(last+1, last+uint64(1+rand.IntN(400)), 1)); err != nil {
+		last, _ := b.LastIndex()
+		if err := b.StoreLogs(entries(last+1, last+uint64(1+rand.IntN(400)), 1)); err != nil {
 			fmt.Println("error", err)
 			return
 		}
-		last, _ = g.LastIndex()
+		last, _ = b.LastIndex()
 		fmt.Println("last", last)
-		first, _ := g.FirstIndex()
+		first, _ := b.FirstIndex()
 		switch {
 		case round%7 == 6:
 			fmt.Println("cut", first+10)
-			g.DeleteRange(first+11, last)
+			b.DeleteRange(first+11, last)
 		case round%3 == 2:
-			g.DeleteRange(first, last-50)
+			b.DeleteRange(first, last-50)
 		}
 	}
 }
 
 // A process killed at any moment leaves a contiguous log with all acknowledged entries.
 func TestKilledProcessLeavesASoundLog(t *testing.T) {
-	if dir := os.Getenv("RAFTSTORE_CHILD"); dir != "" {
+	if dir := os.Getenv("STORE_CHILD"); dir != "" {
 		crashChild(dir)
 		return
 	}
-	seed := uint64(time.Now().UnixNano())
+	seed := testseed.First(t)
 	t.Logf("seed %d", seed)
 	rnd := rand.New(rand.NewPCG(seed, 0))
 	dir := t.TempDir()
-	for range 8 {
+	for range testseed.ByTier(t, 2, 8) {
 		child := exec.Command(os.Args[0], "-test.run=^TestKilledProcessLeavesASoundLog$")
-		child.Env = append(os.Environ(), "RAFTSTORE_CHILD="+dir)
+		child.Env = append(os.Environ(), "STORE_CHILD="+dir)
 		out, err := child.StdoutPipe()
 		mustDo(t, err)
 		mustDo(t, child.Start())
