@@ -1,0 +1,73 @@
+// Package testseed gives random tests their seeds, so that a failure can be repeated and CI can
+// try new sequences with each commit.
+//
+//	DISTLOCK_SEED   the first seed, in decimal; the default is 1
+//	DISTLOCK_SEEDS  the number of seeds of each test
+//
+// The seeds of a sweep are consecutive. A test with n seeds can therefore select one of n cases by
+// the remainder of its seed, and all cases run from any first seed.
+package testseed
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+// Long reports whether t is a test of the long tier, or a subtest of one.
+func Long(t testing.TB) bool { return strings.HasPrefix(t.Name(), "TestLong") }
+
+// ByTier returns short or long, by the tier in which t runs.
+func ByTier[T any](t testing.TB, short, long T) T {
+	if Long(t) {
+		return long
+	}
+	return short
+}
+
+// First returns the first seed.
+func First(t testing.TB) uint64 {
+	t.Helper()
+	return number(t, "DISTLOCK_SEED", 1)
+}
+
+// Sweep returns n seeds in the long tier, and one in the short tier.
+func Sweep(t testing.TB, n int) []uint64 {
+	t.Helper()
+	first := First(t)
+	seeds := make([]uint64, number(t, "DISTLOCK_SEEDS", uint64(ByTier(t, 1, n))))
+	if len(seeds) == 0 {
+		t.Fatal("DISTLOCK_SEEDS must be at least 1")
+	}
+	for i := range seeds {
+		seeds[i] = first + uint64(i)
+	}
+	return seeds
+}
+
+func number(t testing.TB, variable string, unset uint64) uint64 {
+	t.Helper()
+	text := os.Getenv(variable)
+	if text == "" {
+		return unset
+	}
+	n, err := strconv.ParseUint(text, 10, 64)
+	if err != nil {
+		t.Fatalf("%s=%q is not a decimal number", variable, text)
+	}
+	return n
+}
+
+// Command returns the shell command that runs only t, with only this seed. dir is the path of t's
+// package from the root of the repository.
+func Command(t testing.TB, seed uint64, dir string) string {
+	levels := strings.Split(t.Name(), "/")
+	for i, name := range levels {
+		levels[i] = "^" + strings.ReplaceAll(regexp.QuoteMeta(name), "'", ".") + "$"
+	}
+	return fmt.Sprintf("DISTLOCK_SEED=%d DISTLOCK_SEEDS=1 go test %s-run '%s' %s",
+		seed, ByTier(t, "", "-tags long "), strings.Join(levels, "/"), dir)
+}
