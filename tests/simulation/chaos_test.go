@@ -6,6 +6,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/godistlock/distlock/tests/harness/testseed"
 )
 
 // activeFault is an injected fault that is repaired later.
@@ -211,20 +213,18 @@ const recoverWithin = 20 * time.Second
 
 func TestVirtualChaos(t *testing.T) {
 	t.Parallel()
-	for _, size := range []struct {
+	sizes := []struct {
 		members, voters int
 		crashes         bool
 		opts            []func(*member)
 	}{
+		{5, 3, true, []func(*member){restarts}}, // has standbys and every kind of fault
 		{3, 3, false, nil},
 		{3, 3, true, []func(*member){restarts}},
-		{5, 3, true, []func(*member){restarts}},
 		{5, 5, false, []func(*member){func(m *member) { m.cfg.Voters = 5 }}},
-	} {
+	}
+	for _, size := range testseed.ByTier(t, sizes[:1], sizes) {
 		t.Run(fmt.Sprintf("%d members, %d voters, crashes %v", size.members, size.voters, size.crashes), func(t *testing.T) {
-			if size.members == size.voters {
-				longUnderRace(t) // the case with standbys has the same faults
-			}
 			virtual(t, 2, func(w *world) {
 				w.add(size.members, size.opts...)
 				s := watchServers(w)
@@ -233,7 +233,7 @@ func TestVirtualChaos(t *testing.T) {
 				stopSnapshots := s.takeSnapshots()
 				defer stopSnapshots()
 				c := &chaos{w: w, crashes: size.crashes, servers: s}
-				c.run(time.Minute)
+				c.run(testseed.ByTier(t, 30*time.Second, time.Minute))
 				l.end()
 				took := w.recovers(recoverWithin)
 				s.report()

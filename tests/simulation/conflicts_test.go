@@ -136,7 +136,7 @@ func TestVirtualSlowPortsHideNoCluster(t *testing.T) {
 
 // A new durable cluster yields, and its processes are killed when only some have forgotten it.
 // After their restart all join the first cluster.
-func TestVirtualKilledWhileYielding(t *testing.T) {
+func testLongKilledWhileYielding(t *testing.T) {
 	virtual(t, 1, func(w *world) {
 		w.net.SetDelays(2*time.Millisecond, 2*time.Millisecond)
 		w.add(7, restarts, onDisk, func(m *member) { m.cfg.SessionTTL, m.cfg.Expect = fixture.DefaultSessionTTL, 3 })

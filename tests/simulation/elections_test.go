@@ -199,51 +199,45 @@ func TestVirtualLeaderJoinedToClientsOnly(t *testing.T) {
 // a two-way link to another voter is served, through a relay if necessary. Grants stay exclusive,
 // and all voters recover when the links heal.
 func TestVirtualAllCutsOfThree(t *testing.T) {
-	t.Parallel()
 	pairs := [][2]int{{0, 1}, {1, 0}, {0, 2}, {2, 0}, {1, 2}, {2, 1}}
-	shapes := 64
-	for _, seed := range seedsOf(t, shapes) {
-		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
-			t.Parallel()
-			inBubble(t, seed, func(w *world) {
-				shape := int(seed) % shapes
-				w.add(3)
-				w.startVoters(3)
-				leader := w.leader()
-				order := append([]*member{leader}, w.others(leader)...) // the leader is number 0
-				l := (&load{workers: 2, keys: 2, hold: 50 * time.Millisecond}).begin(w)
-				time.Sleep(500 * time.Millisecond)
-				var cuts []string
-				both := map[[2]int]int{}
-				for i, p := range pairs {
-					if shape&(1<<i) != 0 {
-						w.net.CutOneWay(order[p[0]].ip, order[p[1]].ip)
-						cuts = append(cuts, fmt.Sprintf("%d>%d", p[0], p[1]))
-					} else {
-						both[[2]int{min(p[0], p[1]), max(p[0], p[1])}]++
-					}
+	const shapes = 64
+	virtual(t, shapes, func(w *world) {
+		shape := w.seed % shapes
+		w.add(3)
+		w.startVoters(3)
+		leader := w.leader()
+		order := append([]*member{leader}, w.others(leader)...) // the leader is number 0
+		l := (&load{workers: 2, keys: 2, hold: 50 * time.Millisecond}).begin(w)
+		time.Sleep(500 * time.Millisecond)
+		var cuts []string
+		both := map[[2]int]int{}
+		for i, p := range pairs {
+			if shape&(1<<i) != 0 {
+				w.net.CutOneWay(order[p[0]].ip, order[p[1]].ip)
+				cuts = append(cuts, fmt.Sprintf("%d>%d", p[0], p[1]))
+			} else {
+				both[[2]int{min(p[0], p[1]), max(p[0], p[1])}]++
+			}
+		}
+		w.note("cut %v; 0 is %s, the leader", cuts, leader.cfg.Name)
+		time.Sleep(4 * time.Second)
+		before := w.history.count()
+		for range 3 {
+			for pair, n := range both {
+				if n == 2 { // serves uses separate keys, because the workers' keys may be blocked
+					w.serves(order[pair[0]], 2*time.Second)
+					w.serves(order[pair[1]], 2*time.Second)
 				}
-				w.note("cut %v; 0 is %s, the leader", cuts, leader.cfg.Name)
-				time.Sleep(4 * time.Second)
-				before := w.history.count()
-				for range 3 {
-					for pair, n := range both {
-						if n == 2 { // serves uses separate keys, because the workers' keys may be blocked
-							w.serves(order[pair[0]], 2*time.Second)
-							w.serves(order[pair[1]], 2*time.Second)
-						}
-					}
-					time.Sleep(2 * time.Second)
-				}
-				grants := w.history.count() - before
-				w.net.HealAll()
-				l.end()
-				w.recovers(8 * time.Second)
-				w.history.check()
-				w.t.Logf("cuts %v: %d grants meanwhile", cuts, grants)
-			})
-		})
-	}
+			}
+			time.Sleep(2 * time.Second)
+		}
+		grants := w.history.count() - before
+		w.net.HealAll()
+		l.end()
+		w.recovers(8 * time.Second)
+		w.history.check()
+		w.t.Logf("cuts %v: %d grants meanwhile", cuts, grants)
+	})
 }
 
 // On a busy machine answers take longer than Raft's timeouts. The voters still elect a leader, and

@@ -113,7 +113,7 @@ func TestVirtualOldDirectoriesListenForHolders(t *testing.T) {
 }
 
 // One voter is isolated during the same mistake, and so never restarts. It waits like the others.
-func TestVirtualASurvivingVoterWaitsForALivingCluster(t *testing.T) {
+func testLongASurvivingVoterWaitsForALivingCluster(t *testing.T) {
 	virtual(t, 2, func(w *world) {
 		w.add(5, onDisk, restarts)
 		w.startVoters(3)

@@ -315,47 +315,36 @@ func TestVirtualTooFewProcessesNameTheMissing(t *testing.T) {
 // One of three members that start together crashes with its n-th write, for every n until it has
 // joined, and comes back at once or later.
 func TestVirtualFirstStartCrashAtEveryStep(t *testing.T) {
-	t.Parallel()
-	const normally = 24 // seeds in a default run, which samples the steps
-	seeds := seedsOf(t, normally)
-	for _, seed := range seeds {
-		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
-			t.Parallel()
-			inBubble(t, seed, func(w *world) {
-				const steps = 40
-				step, who := w.rng.IntN(steps), int(seed)%3
-				if len(seeds) > normally { // cover every step
-					step = int(seed) / 3 % steps
-				}
-				after := []time.Duration{0, 100 * time.Millisecond, 4 * time.Second}[w.rng.IntN(3)]
-				w.add(3, restarts, func(m *member) { m.cfg.JoinTimeout = 10 * time.Minute })
-				victim := w.members[who]
-				crashed := w.atWrite(victim, step, func() { victim.unplug() })
-				seen := w.watchOpened()
-				defer seen.end()
-				for _, i := range w.rng.Perm(3) {
-					w.members[i].begin()
-				}
-				crashed()
-				victim.crash()
-				time.Sleep(after)
-				victim.begin()
-				w.oneOpened(seen)
-				took := time.Since(w.began)
-				w.recovers(2 * time.Minute)
-				w.t.Logf("%s crashed at write %d, back after %s; all joined after %s", victim.cfg.Name, step, after, took)
-			})
-		})
-	}
+	virtual(t, 24, func(w *world) {
+		// Any 120 consecutive seeds cover all pairs. The factor spreads fewer seeds over the steps.
+		step, who := int(w.seed*17%40), int(w.seed%3)
+		after := []time.Duration{0, 100 * time.Millisecond, 4 * time.Second}[w.rng.IntN(3)]
+		w.add(3, restarts, func(m *member) { m.cfg.JoinTimeout = 10 * time.Minute })
+		victim := w.members[who]
+		crashed := w.atWrite(victim, step, func() { victim.unplug() })
+		seen := w.watchOpened()
+		defer seen.end()
+		for _, i := range w.rng.Perm(3) {
+			w.members[i].begin()
+		}
+		crashed()
+		victim.crash()
+		time.Sleep(after)
+		victim.begin()
+		w.oneOpened(seen)
+		took := time.Since(w.began)
+		w.recovers(2 * time.Minute)
+		w.t.Logf("%s crashed at write %d, back after %s; all joined after %s", victim.cfg.Name, step, after, took)
+	})
 }
 
 // A first start in memory has more crashes than it can tolerate. No key has two holders, and each
 // process that still waits reports the reason.
-func TestVirtualFirstStartManyCrashes(t *testing.T) {
+func testLongFirstStartManyCrashes(t *testing.T) {
 	t.Parallel()
 	for _, n := range []int{3, 5} {
 		t.Run(fmt.Sprintf("%d members", n), func(t *testing.T) {
-			virtual(t, 2, func(w *world) {
+			virtual(t, 1, func(w *world) {
 				w.add(n, restarts, func(m *member) { m.cfg.JoinTimeout, m.cfg.Voters = 10*time.Minute, n })
 				w.badNetwork()
 				for _, m := range w.members {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/tests/harness/fixture"
+	"github.com/godistlock/distlock/tests/harness/testseed"
 )
 
 const (
@@ -21,21 +22,26 @@ const (
 	mayVote  = 6 // this many members start before the rest
 )
 
+// fleetSize returns the number in DISTLOCK_FLEET, or else n.
+func fleetSize(t *testing.T, n int) int {
+	t.Helper()
+	s := os.Getenv("DISTLOCK_FLEET")
+	if s == "" {
+		return n
+	}
+	n, err := strconv.Atoi(s)
+	if err != nil || n < minFleet {
+		t.Fatalf("DISTLOCK_FLEET is %q; want a member count of at least %d", s, minFleet)
+	}
+	return n
+}
+
 // The leader of a fleet is killed, isolated or paused, and no other member loses a lock. CPU work
 // takes no virtual time, so the figures show only protocol delays. DISTLOCK_FLEET sets the number
 // of members.
-func TestVirtualFleetOutlivesItsLeader(t *testing.T) {
+func testLongFleetOutlivesItsLeader(t *testing.T) {
 	t.Parallel()
-	n := 24
-	if fixture.Race {
-		n = minFleet
-	}
-	if s := os.Getenv("DISTLOCK_FLEET"); s != "" {
-		var err error
-		if n, err = strconv.Atoi(s); err != nil || n < minFleet {
-			t.Fatalf("DISTLOCK_FLEET is %q; want a member count of at least %d", s, minFleet)
-		}
-	}
+	n := fleetSize(t, 24)
 	for _, fault := range []struct {
 		name string
 		does func(*member)
@@ -45,7 +51,8 @@ func TestVirtualFleetOutlivesItsLeader(t *testing.T) {
 		{"paused", (*member).pause},
 	} {
 		t.Run(fault.name, func(t *testing.T) {
-			inBubbleFor(t, 1, stuckAfter+time.Duration(n)*3*time.Second, func(w *world) {
+			t.Parallel()
+			inBubbleFor(t, testseed.First(t), stuckAfter+time.Duration(n)*3*time.Second, func(w *world) {
 				w.startFleet(n)
 				leader := w.leader()
 				others := w.others(leader)
@@ -74,10 +81,9 @@ func TestVirtualFleetOutlivesItsLeader(t *testing.T) {
 // Clients in a fleet know few other clients. When all in-memory voters and standbys restart at
 // once, the clients still learn that their cluster has ended, and help to bootstrap the next one.
 // Status then lists all members everywhere.
-func TestVirtualFleetOutlivesAllVoters(t *testing.T) {
+func testLongFleetOutlivesAllVoters(t *testing.T) {
 	t.Parallel()
-	longUnderRace(t)
-	inBubble(t, 1, func(w *world) {
+	inBubble(t, testseed.First(t), func(w *world) {
 		const n = 20
 		w.startFleet(n)
 		w.listEachOther(n)
@@ -103,8 +109,8 @@ func TestVirtualFleetOutlivesAllVoters(t *testing.T) {
 // others and bootstrap one cluster, which soon grants locks.
 func TestVirtualFleetStartsAtOnce(t *testing.T) {
 	t.Parallel()
-	inBubble(t, 1, func(w *world) {
-		const n = 24
+	inBubble(t, testseed.First(t), func(w *world) {
+		n := testseed.ByTier(t, minFleet, 24)
 		w.add(n)
 		began := time.Now()
 		w.start()

@@ -274,7 +274,7 @@ func TestVirtualShorterSessionTTL(t *testing.T) {
 
 // Two rolling updates within a minute change the SessionTTL of the voters. A client that is
 // isolated still relies on the first value.
-func TestVirtualSessionTTLChangesTwice(t *testing.T) {
+func testLongSessionTTLChangesTwice(t *testing.T) {
 	virtual(t, 2, func(w *world) {
 		w.add(4, restarts, func(m *member) { m.cfg.SessionTTL = 60 * time.Second })
 		voters, client := w.members[:3], w.members[3]
@@ -303,7 +303,7 @@ func TestVirtualSessionTTLChangesTwice(t *testing.T) {
 // A client that is not in Peers holds a lock and is isolated. Gossip marks it as failed. Then two
 // of three voters are killed and restart in place. The new cluster waits until the client's session
 // has expired.
-func TestVirtualSilentClientHolds(t *testing.T) {
+func testLongSilentClientHolds(t *testing.T) {
 	virtual(t, 2, func(w *world) {
 		w.add(4, func(m *member) { m.cfg.SessionTTL = 60 * time.Second })
 		voters, client := w.members[:3], w.members[3]
@@ -383,7 +383,7 @@ func (w *world) peersAtRandom() {
 
 // Random in-memory processes are killed and restarted, with random Peers and SessionTTLs. No key
 // ever has two holders.
-func TestVirtualRestartsInMemory(t *testing.T) {
+func testLongRestartsInMemory(t *testing.T) {
 	virtual(t, 4, func(w *world) {
 		n := 3 + w.rng.IntN(5)
 		w.add(n, func(m *member) {

@@ -57,8 +57,7 @@ func TestVirtualGossipAboutAHolderIsNoAnswer(t *testing.T) {
 }
 
 // Many survivors take part in the bootstrap. The age of their old cluster must not count.
-func TestVirtualSurvivorsDoNotShortenTheGracePeriod(t *testing.T) {
-	longUnderRace(t)
+func testLongSurvivorsDoNotShortenTheGracePeriod(t *testing.T) {
 	virtual(t, 1, func(w *world) {
 		w.add(24, restarts, func(m *member) { m.cfg.SessionTTL = fixture.DefaultSessionTTL })
 		w.startVoters(3)
@@ -95,9 +94,8 @@ func TestVirtualWarningOutlivesItsReceiver(t *testing.T) {
 }
 
 // A fleet has shrunk, and the old addresses drop packets. Then new pods replace the voters.
-func TestVirtualSilentAddressesDisplaceNoWarning(t *testing.T) {
-	longUnderRace(t)
-	virtual(t, 3, func(w *world) {
+func testLongSilentAddressesDisplaceNoWarning(t *testing.T) {
+	virtual(t, 1, func(w *world) {
 		w.add(20, likeProduction, func(m *member) { m.cfg.NoVote = m.i >= 6 })
 		names := w.useSlowNames(time.Millisecond)
 		old, next, holder := w.members[:3], w.members[3:6], w.members[6]
@@ -127,8 +125,7 @@ func TestVirtualSilentAddressesDisplaceNoWarning(t *testing.T) {
 }
 
 // In a large fleet a client knows that the holder's predecessor has left, but not the holder.
-func TestVirtualGoodbyeOfAPredecessorIsNoAnswer(t *testing.T) {
-	longUnderRace(t)
+func testLongGoodbyeOfAPredecessorIsNoAnswer(t *testing.T) {
 	virtual(t, 1, func(w *world) {
 		w.add(24, restarts, func(m *member) { m.cfg.SessionTTL, m.cfg.Expect = fixture.DefaultSessionTTL, 3 })
 		holder := w.members[4]
@@ -202,7 +199,7 @@ func TestVirtualReformWaitsForAnUnnamedHolder(t *testing.T) {
 }
 
 // Behind a partition the standbys have replaced two voters. The third voter restarts.
-func TestVirtualReformAfterARestartRequiresTheStandbys(t *testing.T) {
+func testLongReformAfterARestartRequiresTheStandbys(t *testing.T) {
 	virtual(t, 1, func(w *world) {
 		w.add(5, restarts, onDisk)
 		w.startVoters(3)
@@ -234,7 +231,7 @@ func TestVirtualReformAfterARestartRequiresTheStandbys(t *testing.T) {
 }
 
 // An earlier cluster resumes during the grace period of a new one, grants a lock and stops again.
-func TestVirtualFencesRiseAboveGrantsDuringTheGracePeriod(t *testing.T) {
+func testLongFencesRiseAboveGrantsDuringTheGracePeriod(t *testing.T) {
 	virtual(t, 1, func(w *world) {
 		w.add(6, likeProduction, onDisk, func(m *member) { m.cfg.Expect = 3 })
 		old, next := w.members[:3], w.members[3:]

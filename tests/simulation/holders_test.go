@@ -12,6 +12,7 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/tests/harness/fixture"
+	"github.com/godistlock/distlock/tests/harness/testseed"
 )
 
 func holdersMatch(holders []distlock.Holder, locks []*distlock.Lock) bool {
@@ -151,10 +152,7 @@ func TestVirtualHoldersAnswersManyConcurrentCalls(t *testing.T) {
 	virtual(t, 1, func(w *world) {
 		w.startForJobs(3)
 		m, ctx := w.others(w.leader())[0], w.until(10*time.Second)
-		held, calls := []*distlock.Lock{m.lock("k")}, 10_000
-		if fixture.Race {
-			calls = 1000 // goroutines need much more memory there
-		}
+		held, calls := []*distlock.Lock{m.lock("k")}, testseed.ByTier(t, 1000, 10_000)
 		var failed atomic.Int64
 		var wg sync.WaitGroup
 		for range calls {

@@ -304,7 +304,7 @@ func (w *world) startSlowPeers(ip string) (stop func() map[string]time.Duration,
 // Slow peers send one byte per second or nothing, before or after the handshake. Members drop them
 // within seconds and enforce the limit per address. Meanwhile locks work, the leader stays, and a
 // new member joins.
-func TestVirtualSlowPeers(t *testing.T) {
+func testLongSlowPeers(t *testing.T) {
 	virtual(t, 1, func(w *world) {
 		w.add(3)
 		w.startVoters(3)
@@ -316,11 +316,7 @@ func TestVirtualSlowPeers(t *testing.T) {
 			w.unlock(m.lock(key))
 			worst = max(worst, time.Since(began))
 		}
-		seconds := 60
-		if fixture.Race {
-			seconds = 15
-		}
-		for i := range seconds {
+		for i := range 60 {
 			for _, m := range w.members {
 				try(m, fmt.Sprint("key ", i%3))
 			}

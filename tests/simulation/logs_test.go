@@ -20,7 +20,6 @@ import (
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/testhook"
-	"github.com/godistlock/distlock/tests/harness/fixture"
 )
 
 var update = flag.Bool("update", false, "rewrite testdata/logs")
@@ -94,7 +93,7 @@ func (d *goldenLog) compare(name string) {
 	}
 	want, err := os.ReadFile(path)
 	if err != nil || got != string(want) {
-		d.w.errorf("%s (%v): run go test ./tests/simulation -run %s -update and review the difference; logged:\n%s", path, err, topName(d.w.t), got)
+		d.w.errorf("%s (%v): run %s -update and review the difference; logged:\n%s", path, err, d.w.rerun(), got)
 	}
 }
 
@@ -104,14 +103,12 @@ func (w *world) leaderFirst() []*member {
 	return append([]*member{leader}, w.others(leader)...)
 }
 
-func TestVirtualLogs(t *testing.T) {
+func testLongLogs(t *testing.T) {
 	idle := 10 * time.Minute
 	if *update { // an idle hour is too slow for every run
 		idle = time.Hour
-	} else if fixture.Race {
-		idle = time.Minute
 	}
-	virtual(t, 1, func(w *world) {
+	virtualSeeds(t, []uint64{1}, func(w *world) {
 		d := &goldenLog{w: w}
 		restart := func() {
 			w.startVoters(3)
@@ -193,8 +190,8 @@ func TestVirtualLogsOfTen(t *testing.T) {
 }
 
 // Durable voters that have lost their directories are new servers.
-func TestVirtualLogsOfLostDirectories(t *testing.T) {
-	virtual(t, 1, func(w *world) {
+func testLongLogsOfLostDirectories(t *testing.T) {
+	virtualSeeds(t, []uint64{1}, func(w *world) {
 		d := &goldenLog{w: w}
 		w.add(3, restarts, onDisk, func(m *member) { m.cfg.Group, m.cfg.SessionTTL = "shop", 10*time.Second })
 		w.startVoters(3)

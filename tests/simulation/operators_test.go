@@ -21,6 +21,7 @@ import (
 	"github.com/godistlock/distlock/internal/testhook"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/tests/harness/fixture"
+	"github.com/godistlock/distlock/tests/harness/testseed"
 )
 
 // This file simulates operators. Each seed selects a fleet and a random sequence of actions by
@@ -29,9 +30,9 @@ import (
 // instead, and Reform must repair the cluster. Meanwhile all processes take locks, and the history
 // checks each grant.
 //
-// These environment variables choose what runs:
+// To study a failure, these environment variables narrow what runs:
 //
-//	DISTLOCK_OPERATORS=all          every step of the table; or names of steps: "kill one, reboot"
+//	DISTLOCK_OPERATORS="kill one"   only these steps of the table, separated by commas
 //	DISTLOCK_FLEETS=memory          only fleets in memory; or durable
 //	DISTLOCK_SEED, DISTLOCK_SEEDS   as in all tests in virtual time
 //	DISTLOCK_STEPS=0,3              only these steps of the sequence
@@ -841,8 +842,8 @@ func (f *fleet) close(steps []fleetStep) {
 	for _, s := range steps {
 		chosen = append(chosen, strconv.Itoa(s.number))
 	}
-	f.w.t.Logf("sequence:\n%s\nagain: DISTLOCK_OPERATORS=%q DISTLOCK_SEED=%d DISTLOCK_STEPS=%s go test -run '^TestVirtualOperators$' ./tests/simulation",
-		strings.Join(f.sequence, "\n"), os.Getenv("DISTLOCK_OPERATORS"), f.w.seed, strings.Join(chosen, ","))
+	f.w.t.Logf("sequence:\n%s\nagain: DISTLOCK_OPERATORS=%q DISTLOCK_FLEETS=%q DISTLOCK_STEPS=%s %s", strings.Join(f.sequence, "\n"),
+		os.Getenv("DISTLOCK_OPERATORS"), os.Getenv("DISTLOCK_FLEETS"), strings.Join(chosen, ","), f.w.rerun())
 }
 
 // fleetStep is one operation of a sequence. Its choices depend on its number and the seed only, so
@@ -893,15 +894,10 @@ func plan(seed uint64, chosen []operation) []fleetStep {
 // chosenOperations returns the operations that DISTLOCK_OPERATORS names.
 func chosenOperations(t *testing.T) []operation {
 	text := os.Getenv("DISTLOCK_OPERATORS")
+	if text == "" {
+		return operations
+	}
 	var chosen []operation
-	for _, o := range operations {
-		if text == "all" || text == "" {
-			chosen = append(chosen, o)
-		}
-	}
-	if len(chosen) > 0 {
-		return chosen
-	}
 	for _, name := range strings.Split(text, ",") {
 		i := slices.IndexFunc(operations, func(o operation) bool { return o.name == strings.TrimSpace(name) })
 		if i < 0 {
@@ -912,26 +908,15 @@ func chosenOperations(t *testing.T) []operation {
 	return chosen
 }
 
-// operatorSeeds returns 30 seeds, unless the environment names others. It leaves five long
-// sequences to make operators, because they take more time than those 30 together.
-func operatorSeeds(t *testing.T) []uint64 {
-	long := []uint64{11, 21, 25, 26, 28}
-	seeds := seedsOf(t, 30+len(long))
-	if seedsAreGiven() {
-		return seeds
-	}
-	return slices.DeleteFunc(seeds, func(seed uint64) bool { return slices.Contains(long, seed) })
-}
-
 func TestVirtualOperators(t *testing.T) {
 	chosen := chosenOperations(t)
 	if os.Getenv("DISTLOCK_SHORTEN") != "" {
-		for _, seed := range seedsOf(t, 1) {
+		for _, seed := range testseed.Sweep(t, 1) {
 			shorten(t, seed, plan(seed, chosen))
 		}
 		return
 	}
-	virtualSeeds(t, operatorSeeds(t), func(w *world) {
+	virtual(t, 20, func(w *world) {
 		steps := plan(w.seed, chosen)
 		f := newFleet(w)
 		defer f.load.end()
@@ -981,7 +966,7 @@ func shorten(t *testing.T, seed uint64, steps []fleetStep) {
 		}
 		for range 3 {
 			run := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestVirtualOperators$")
-			run.Env = append(os.Environ(), "DISTLOCK_SHORTEN=", "DISTLOCK_SEED="+strconv.FormatUint(seed, 10), "DISTLOCK_STEPS="+strings.Join(numbers, ","))
+			run.Env = append(os.Environ(), "DISTLOCK_SHORTEN=", "DISTLOCK_SEEDS=1", "DISTLOCK_SEED="+strconv.FormatUint(seed, 10), "DISTLOCK_STEPS="+strings.Join(numbers, ","))
 			out, err := run.CombinedOutput()
 			if err == nil {
 				continue

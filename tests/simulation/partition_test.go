@@ -95,8 +95,7 @@ func (w *world) restartBySYN(m *member) {
 // A partition splits seven machines, with all three voters on one side. A rolling update restarts
 // those voters in place. When the partition heals, the other side finds new servers at the
 // addresses of all voters that it knows. It must not bootstrap a second cluster.
-func TestVirtualUpdateDuringAPartition(t *testing.T) {
-	longUnderRace(t)
+func testLongUpdateDuringAPartition(t *testing.T) {
 	virtual(t, 1, func(w *world) {
 		w.add(7, restarts)
 		w.startBySYN(w.members)
@@ -141,8 +140,7 @@ func TestVirtualUpdateDuringAPartition(t *testing.T) {
 
 // One voter of four machines is isolated and replaced. Then the others restart in place. When the
 // partition heals, the isolated process joins them at once.
-func TestVirtualUpdateWithoutOneVoter(t *testing.T) {
-	longUnderRace(t)
+func testLongUpdateWithoutOneVoter(t *testing.T) {
 	virtual(t, 2, func(w *world) {
 		w.add(4, restarts)
 		w.startBySYN(w.members)

@@ -323,8 +323,8 @@ func TestVirtualKilledOften(t *testing.T) {
 
 // Gossip lists killed processes as alive for seconds. With a Secret, their successors drop the
 // packets that are addressed to them. The recovery must not depend on those packets.
-func TestVirtualMajorityKilledRepeatedly(t *testing.T) {
-	virtual(t, 2, func(w *world) {
+func testLongMajorityKilledRepeatedly(t *testing.T) {
+	virtual(t, 1, func(w *world) {
 		w.add(3, restarts, func(m *member) { m.cfg.Secret = fixture.Secret })
 		w.startVoters(3)
 		for round := range 8 {

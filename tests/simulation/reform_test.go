@@ -195,7 +195,7 @@ func TestVirtualReformAfterLostDirectories(t *testing.T) {
 // All voters and standbys of a durable cluster are lost permanently. The clients that are left have
 // been restarted, so the operator writes the file "reform" for one of them, with the names of the
 // lost.
-func TestVirtualReformByAFileOfAClient(t *testing.T) {
+func testLongReformByAFileOfAClient(t *testing.T) {
 	virtual(t, 2, func(w *world) {
 		w.add(9, onDisk, func(m *member) { m.cfg.Expect = 3 })
 		w.startVoters(3)
@@ -353,7 +353,7 @@ func TestVirtualALatecomerAsksUnknownSuccessors(t *testing.T) {
 // All voters and standbys of a durable cluster lose their directories, and all processes restart.
 // The client keeps its directory but does not know the voters. Its log gives the remedy. An empty
 // file "reform" repairs the cluster, because no process is missing.
-func TestVirtualReformWithoutAnyVoter(t *testing.T) {
+func testLongReformWithoutAnyVoter(t *testing.T) {
 	virtual(t, 3, func(w *world) {
 		w.add(6, onDisk)
 		w.startVoters(3)
@@ -398,7 +398,7 @@ func TestVirtualReformAfterRestarts(t *testing.T) {
 		for _, m := range w.members[:3] {
 			m.crash()
 		}
-		for range w.seed {
+		for range 1 + w.seed%6 {
 			restarted.crash()
 			restarted.begin()
 			time.Sleep(3 * time.Second)

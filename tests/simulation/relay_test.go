@@ -228,7 +228,6 @@ func (w *world) setRTT(some, others []*member, rtt time.Duration) {
 // after the round has ended.
 func TestVirtualFarFromTheLeader(t *testing.T) {
 	t.Parallel()
-	longUnderRace(t)
 	for _, shape := range []struct {
 		name string
 		rtts []time.Duration
@@ -278,9 +277,8 @@ func TestVirtualFarFromTheLeader(t *testing.T) {
 // Without UDP, members probe each other and periodically exchange their state over streams. No
 // member is marked as failed, and no voter is removed. Gossip then takes up to a minute, but locks
 // do not wait for it: members query each other for the leader.
-func TestVirtualNoUDP(t *testing.T) {
+func testLongNoUDP(t *testing.T) {
 	t.Parallel()
-	longUnderRace(t)
 	for _, c := range []struct {
 		name  string
 		start bool // UDP is blocked before the first member starts

@@ -14,7 +14,7 @@ import (
 	"github.com/godistlock/distlock/internal/testhook"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
-	"github.com/godistlock/distlock/tests/harness/fixture"
+	"github.com/godistlock/distlock/tests/harness/testseed"
 )
 
 // breaker disrupts a range of consecutive writes on the call streams from or to one host.
@@ -50,7 +50,7 @@ func TestVirtualRepliesLostAtEveryStep(t *testing.T) {
 		for _, count := range []int64{1, 3} {
 			t.Run(fmt.Sprintf("%s, %d times", name, count), func(t *testing.T) {
 				t.Parallel()
-				inBubble(t, 1, func(w *world) {
+				inBubble(t, testseed.First(t), func(w *world) {
 					w.add(3)
 					w.startVoters(3)
 					w.add(1, restarts)
@@ -58,10 +58,7 @@ func TestVirtualRepliesLostAtEveryStep(t *testing.T) {
 					last := leader.lock("before")
 					w.unlock(last)
 					fence := last.Fence()
-					steps, next := int64(0), int64(1)
-					if fixture.Race {
-						next = 10 // the run without the race detector covers every write
-					}
+					steps, next := int64(0), testseed.ByTier[int64](t, 10, 1) // the long tier tries every write
 					for at, disrupted := int64(0), true; disrupted; at += next {
 						b := &breaker{ip: client.ip, at: at, count: count, disrupt: disrupt}
 						w.net.Tap(b.tap)

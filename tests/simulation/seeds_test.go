@@ -107,7 +107,7 @@ func TestVirtualASingleSeedRestarts(t *testing.T) {
 
 // The names of stopped seeds do not resolve. The leader, or the next one, still dials their
 // addresses.
-func TestVirtualSeedsWhoseNamesVanish(t *testing.T) {
+func testLongSeedsWhoseNamesVanish(t *testing.T) {
 	virtual(t, 2, func(w *world) {
 		names := &fixture.Resolver{}
 		w.names = names

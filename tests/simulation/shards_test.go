@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -291,45 +290,6 @@ func TestVirtualShardsCheckArguments(t *testing.T) {
 	})
 }
 
-// This test measures the leader's load for docs/measurements.md.
-func TestVirtualShardsInFleet(t *testing.T) {
-	if os.Getenv("DISTLOCK_JOBS") == "" {
-		t.Skip("a measurement; run make jobs")
-	}
-	inBubble(t, 1, func(w *world) {
-		const n, processes, window = 1000, 100, 5 * time.Second
-		w.net.SetDelays(jobDelay, 0)
-		w.startFleet(processes + 1)
-		r, leader := w.recordJobs(), w.leader()
-		var sent, writes atomic.Int64
-		w.net.Tap(func(x simnet.Write) (int, simnet.Fate) {
-			if x.From == leader.ip {
-				sent.Add(int64(len(x.Data)))
-				writes.Add(1)
-			}
-			return 0, simnet.Deliver
-		})
-		measure := func(what string, f func()) {
-			began, dials := time.Now(), dialsOf(w.members)
-			sent.Store(0)
-			writes.Store(0)
-			f()
-			time.Sleep(window - time.Since(began))
-			w.t.Logf("%s: in %s the leader sends %d kB in %d writes; members dial %d times",
-				what, time.Since(began), sent.Load()/1000, writes.Load(), dialsOf(w.members)-dials)
-		}
-		measure("all start", func() { r.spread(n, stopsAfter(0), w.members[:processes]...) })
-		measure("idle", func() {})
-		measure("one joins", func() {
-			began := time.Now()
-			r.shards(context.Background(), w.members[processes], n, stopsAfter(0))
-			r.awaitEven(evenWithin, n, w.members...)
-			w.t.Logf("even after %s and %d moves", time.Since(began), len(r.all())-n)
-			r.wantStarts(n + n/(processes+1))
-		})
-	})
-}
-
 func TestVirtualShardsResumeBesideAJobThatHangs(t *testing.T) {
 	virtual(t, 1, func(w *world) {
 		w.add(3)
@@ -367,5 +327,44 @@ func TestVirtualCooldownDelaysAnotherNumberOfShards(t *testing.T) {
 			w.errorf("shard %d started during the cooldown", run.shard)
 		}
 		r.awaitEven(10*time.Second, 4, followers[1])
+	})
+}
+
+// A process joins a fleet with ten shards each, and only its own share moves. The test logs the
+// leader's load. DISTLOCK_FLEET sets the number of processes.
+func testLongShardsInFleet(t *testing.T) {
+	processes := fleetSize(t, 12)
+	virtual(t, 1, func(w *world) {
+		const window = 5 * time.Second
+		n := 10 * processes
+		w.net.SetDelays(jobDelay, 0)
+		w.startFleet(processes + 1)
+		r, leader := w.recordJobs(), w.leader()
+		var sent, writes atomic.Int64
+		w.net.Tap(func(x simnet.Write) (int, simnet.Fate) {
+			if x.From == leader.ip {
+				sent.Add(int64(len(x.Data)))
+				writes.Add(1)
+			}
+			return 0, simnet.Deliver
+		})
+		measure := func(what string, f func()) {
+			began, dials := time.Now(), dialsOf(w.members)
+			sent.Store(0)
+			writes.Store(0)
+			f()
+			time.Sleep(window - time.Since(began))
+			w.t.Logf("%s: in %s the leader sends %d kB in %d writes; members dial %d times",
+				what, time.Since(began), sent.Load()/1000, writes.Load(), dialsOf(w.members)-dials)
+		}
+		measure("all start", func() { r.spread(n, stopsAfter(0), w.members[:processes]...) })
+		measure("idle", func() {})
+		measure("one joins", func() {
+			began := time.Now()
+			r.shards(context.Background(), w.members[processes], n, stopsAfter(0))
+			r.awaitEven(evenWithin, n, w.members...)
+			w.t.Logf("even after %s and %d moves", time.Since(began), len(r.all())-n)
+			r.wantStarts(n + n/(processes+1))
+		})
 	})
 }

@@ -44,9 +44,8 @@ func TestVirtualAddDirectoriesByKill(t *testing.T) {
 // The same update runs on pods. Each new process has a new address, so nothing proves that the old
 // one is dead. An in-memory cluster then cannot recover from losing its quorum, so the processes
 // bootstrap the durable cluster earlier.
-func TestVirtualAddDirectoriesToPodsByKill(t *testing.T) {
+func testLongAddDirectoriesToPodsByKill(t *testing.T) {
 	t.Parallel()
-	longUnderRace(t)
 	for _, processes := range []int{3, 5} {
 		t.Run(fmt.Sprintf("%d processes", processes), func(t *testing.T) {
 			virtual(t, 1, func(w *world) {

@@ -38,7 +38,7 @@ func (w *world) withRole(r distlock.Role) (out []*member) {
 }
 
 // A lost voter is replaced in time by the next standby if the first one does not answer.
-func TestVirtualAnUnresponsiveStandbyIsPassedOver(t *testing.T) {
+func testLongAnUnresponsiveStandbyIsPassedOver(t *testing.T) {
 	t.Parallel()
 	for name, fault := range map[string]func(*member, *fixture.Disk) (end func()){
 		"answers no calls": func(m *member, _ *fixture.Disk) func() {
@@ -90,7 +90,7 @@ func TestVirtualAnUnresponsiveStandbyIsPassedOver(t *testing.T) {
 
 // Candidates that do not answer do not keep the next one from becoming a standby, however many they
 // are.
-func TestVirtualUnresponsiveCandidatesArePassedOver(t *testing.T) {
+func testLongUnresponsiveCandidatesArePassedOver(t *testing.T) {
 	virtual(t, 1, func(w *world) {
 		w.add(11)
 		w.start()
@@ -184,7 +184,7 @@ func TestVirtualALeaderStaysIfNoOtherCanLead(t *testing.T) {
 
 // A fleet can need more connections than the leader may open. The next leader would have the same
 // problem, so leadership must not keep moving.
-func TestVirtualAFleetTooLargeForItsLeaderKeepsIt(t *testing.T) {
+func testLongAFleetTooLargeForItsLeaderKeepsIt(t *testing.T) {
 	virtual(t, 1, func(w *world) {
 		w.add(11, func(m *member) { m.cfg.NoVote, m.cfg.Expect = m.i >= 3, 3 })
 		w.start()
@@ -205,7 +205,7 @@ func TestVirtualAFleetTooLargeForItsLeaderKeepsIt(t *testing.T) {
 // A standby of an in-memory cluster dies. A moment later two of three voters are killed and
 // restart. No new cluster is bootstrapped, because the standby may have become a voter. Status and
 // the log say so, and Reform repairs the cluster.
-func TestVirtualSilentStandbyIsNamed(t *testing.T) {
+func testLongSilentStandbyIsNamed(t *testing.T) {
 	virtual(t, 2, func(w *world) {
 		w.add(4, restarts)
 		w.start()

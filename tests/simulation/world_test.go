@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"runtime"
-	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -22,6 +21,7 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 	"github.com/godistlock/distlock/tests/harness/fixture"
+	"github.com/godistlock/distlock/tests/harness/testseed"
 )
 
 // world is one simulation: a network and its members. Member 0 is named m0 and runs on the host
@@ -64,50 +64,11 @@ type joining struct {
 
 type instance = simhost.Instance
 
-// seedsOf returns the seeds from 1 to n, or those that the environment selects.
-func seedsOf(t *testing.T, n int) []uint64 {
-	t.Helper()
-	number := func(name string) (uint64, bool) {
-		text := os.Getenv(name)
-		if text == "" {
-			return 0, false
-		}
-		v, err := strconv.ParseUint(text, 10, 64)
-		if err != nil {
-			t.Fatalf("%s=%q is not a number", name, text)
-		}
-		return v, true
-	}
-	if one, ok := number("DISTLOCK_SEED"); ok {
-		return []uint64{one}
-	}
-	if many, ok := number("DISTLOCK_SEEDS"); ok {
-		n = int(many)
-	} else if fixture.Race {
-		n = (n + 7) / 8 // the others run without the race detector
-	}
-	seeds := make([]uint64, n)
-	for i := range seeds {
-		seeds[i] = uint64(i + 1)
-	}
-	return seeds
-}
-
-// longUnderRace marks a simulation that takes ten seconds or more under the race detector. It runs
-// there only if the environment names seeds. It always runs without the detector.
-func longUnderRace(t *testing.T) {
-	t.Helper()
-	if fixture.Race && !seedsAreGiven() {
-		t.Skip("set DISTLOCK_SEEDS to run this long simulation with -race")
-	}
-}
-
-func seedsAreGiven() bool { return os.Getenv("DISTLOCK_SEED")+os.Getenv("DISTLOCK_SEEDS") != "" }
-
-// virtual calls virtualSeeds with the seeds from 1 to n, or with those that the environment names.
+// virtual runs f with one seed. Under TestLongSweeps, and in any other test of the long tier, it
+// runs f with n consecutive seeds.
 func virtual(t *testing.T, n int, f func(w *world)) {
 	t.Helper()
-	virtualSeeds(t, seedsOf(t, n), f)
+	virtualSeeds(t, testseed.Sweep(t, n), f)
 }
 
 // virtualSeeds runs f once per seed, each in its own bubble, in parallel with other tests.
@@ -138,7 +99,7 @@ func inBubbleFor(t *testing.T, seed uint64, most time.Duration, f func(w *world)
 	t.Helper()
 	stuck := time.AfterFunc(most, func() {
 		buf := make([]byte, 16<<20)
-		panic(fmt.Sprintf("%s: seed %d is stuck\n%s", t.Name(), seed, buf[:runtime.Stack(buf, true)]))
+		panic(fmt.Sprintf("seed %d is stuck; rerun: %s\n%s", seed, testseed.Command(t, seed, "./tests/simulation"), buf[:runtime.Stack(buf, true)]))
 	})
 	defer stuck.Stop()
 	virtualtime.Test(t, func(t *testing.T) {
@@ -472,19 +433,12 @@ func (w *world) end() {
 		}
 	}
 	if w.t.Failed() || os.Getenv("DISTLOCK_LOG") != "" {
-		w.t.Logf("seed %d; rerun: DISTLOCK_SEED=%d go test -run '^%s$' ./tests/simulation\n%s", w.seed, w.seed, topName(w.t), w.logs)
+		w.t.Logf("rerun: %s\n%s", w.rerun(), w.logs)
 	}
 }
 
-func topName(t *testing.T) string {
-	name := t.Name()
-	for i, r := range name {
-		if r == '/' {
-			return name[:i]
-		}
-	}
-	return name
-}
+// rerun returns the command that repeats this simulation.
+func (w *world) rerun() string { return testseed.Command(w.t, w.seed, "./tests/simulation") }
 
 // whenApplied calls f with each entry that a member applies. It must be set before the member
 // joins.

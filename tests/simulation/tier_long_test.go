@@ -1,0 +1,282 @@
+//go:build long
+
+package simulation_test
+
+import (
+	"os"
+	"path/filepath"
+	"reflect"
+	"regexp"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// These scenarios are too expensive for the short tier. Each is in the file of its topic.
+
+func TestLongAFleetTooLargeForItsLeaderKeepsIt(t *testing.T) {
+	testLongAFleetTooLargeForItsLeaderKeepsIt(t)
+}
+
+func TestLongASurvivingVoterWaitsForALivingCluster(t *testing.T) {
+	testLongASurvivingVoterWaitsForALivingCluster(t)
+}
+
+func TestLongAddDirectoriesToPodsByKill(t *testing.T) { testLongAddDirectoriesToPodsByKill(t) }
+
+func TestLongAnUnresponsiveStandbyIsPassedOver(t *testing.T) {
+	testLongAnUnresponsiveStandbyIsPassedOver(t)
+}
+
+func TestLongFencesRiseAboveGrantsDuringTheGracePeriod(t *testing.T) {
+	testLongFencesRiseAboveGrantsDuringTheGracePeriod(t)
+}
+
+func TestLongFirstStartManyCrashes(t *testing.T) { testLongFirstStartManyCrashes(t) }
+
+func TestLongFleetOutlivesAllVoters(t *testing.T) { testLongFleetOutlivesAllVoters(t) }
+
+func TestLongFleetOutlivesItsLeader(t *testing.T) { testLongFleetOutlivesItsLeader(t) }
+
+func TestLongGoodbyeOfAPredecessorIsNoAnswer(t *testing.T) {
+	testLongGoodbyeOfAPredecessorIsNoAnswer(t)
+}
+
+func TestLongKilledWhileYielding(t *testing.T) { testLongKilledWhileYielding(t) }
+
+func TestLongLogs(t *testing.T) { testLongLogs(t) }
+
+func TestLongLogsOfLostDirectories(t *testing.T) { testLongLogsOfLostDirectories(t) }
+
+func TestLongMajorityKilledRepeatedly(t *testing.T) { testLongMajorityKilledRepeatedly(t) }
+
+func TestLongNoUDP(t *testing.T) { testLongNoUDP(t) }
+
+func TestLongPartitionLongerThanGossipRemembers(t *testing.T) {
+	testLongPartitionLongerThanGossipRemembers(t)
+}
+
+func TestLongReformAfterARestartRequiresTheStandbys(t *testing.T) {
+	testLongReformAfterARestartRequiresTheStandbys(t)
+}
+
+func TestLongReformByAFileOfAClient(t *testing.T) { testLongReformByAFileOfAClient(t) }
+
+func TestLongReformWithoutAnyVoter(t *testing.T) { testLongReformWithoutAnyVoter(t) }
+
+func TestLongRestartsAreNoRollback(t *testing.T) { testLongRestartsAreNoRollback(t) }
+
+func TestLongRestartsInMemory(t *testing.T) { testLongRestartsInMemory(t) }
+
+func TestLongSeedsWhoseNamesVanish(t *testing.T) { testLongSeedsWhoseNamesVanish(t) }
+
+func TestLongSessionTTLChangesTwice(t *testing.T) { testLongSessionTTLChangesTwice(t) }
+
+func TestLongShardsInFleet(t *testing.T) { testLongShardsInFleet(t) }
+
+func TestLongSilentAddressesDisplaceNoWarning(t *testing.T) {
+	testLongSilentAddressesDisplaceNoWarning(t)
+}
+
+func TestLongSilentClientHolds(t *testing.T) { testLongSilentClientHolds(t) }
+
+func TestLongSilentStandbyIsNamed(t *testing.T) { testLongSilentStandbyIsNamed(t) }
+
+func TestLongSlowPeers(t *testing.T) { testLongSlowPeers(t) }
+
+func TestLongSlowScalingWithDirectories(t *testing.T) { testLongSlowScalingWithDirectories(t) }
+
+func TestLongSurvivorsDoNotShortenTheGracePeriod(t *testing.T) {
+	testLongSurvivorsDoNotShortenTheGracePeriod(t)
+}
+
+func TestLongUnresponsiveCandidatesArePassedOver(t *testing.T) {
+	testLongUnresponsiveCandidatesArePassedOver(t)
+}
+
+func TestLongUpdateDuringAPartition(t *testing.T) { testLongUpdateDuringAPartition(t) }
+
+func TestLongUpdateWithoutOneVoter(t *testing.T) { testLongUpdateWithoutOneVoter(t) }
+
+func TestLongVotersFindEachOtherByWhatIsStored(t *testing.T) {
+	testLongVotersFindEachOtherByWhatIsStored(t)
+}
+
+// TestLongSweeps repeats tests of the short tier with all their seeds, at their full size.
+func TestLongSweeps(t *testing.T) {
+	t.Parallel()
+	for _, test := range sweeps {
+		t.Run(nameOf(test), test)
+	}
+}
+
+func nameOf(test func(*testing.T)) string {
+	name := runtime.FuncForPC(reflect.ValueOf(test).Pointer()).Name()
+	return name[strings.LastIndex(name, ".")+1:]
+}
+
+// Without this check, a new test could declare seeds or a size that no tier runs.
+func TestLongSweepsAreComplete(t *testing.T) {
+	files, err := filepath.Glob("*_test.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	shortTest := regexp.MustCompile(`(?ms)^func (TestVirtual\w+)\(.*?^}`)
+	scales := regexp.MustCompile(`virtual\(t, (\w\w+|[^1]),|testseed\.ByTier`)
+	var want, listed []string
+	for _, file := range files {
+		source, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, test := range shortTest.FindAllSubmatch(source, -1) {
+			if scales.Match(test[0]) {
+				want = append(want, string(test[1]))
+			}
+		}
+	}
+	for _, test := range sweeps {
+		listed = append(listed, nameOf(test))
+		if !slices.Contains(want, nameOf(test)) {
+			t.Errorf("%s has one seed and one size; remove it from sweeps", nameOf(test))
+		}
+	}
+	for _, name := range want {
+		if !slices.Contains(listed, name) {
+			t.Errorf("%s has several seeds or sizes; add it to sweeps", name)
+		}
+	}
+}
+
+var sweeps = []func(*testing.T){
+	TestVirtualADeadStandbyIsNotPromoted,
+	TestVirtualALatecomerAsksUnknownSuccessors,
+	TestVirtualALeaderLeavesWhileItDials,
+	TestVirtualALeaderThatMayNotVoteStepsAside,
+	TestVirtualALostVoterIsReplaced,
+	TestVirtualANewClusterAsksForTheOldOne,
+	TestVirtualANewClusterYields,
+	TestVirtualAReplacedVoterIsRemovedAtOnce,
+	TestVirtualASingleSeedRestarts,
+	TestVirtualAStandbyThatTheLeaderCannotReach,
+	TestVirtualASuccessorIsNoConflict,
+	TestVirtualAVoterInMemoryWaitsUntilItCanGo,
+	TestVirtualAddDirectories,
+	TestVirtualAllCutsOfThree,
+	TestVirtualAllLeaveAtOnce,
+	TestVirtualAllVotersMove,
+	TestVirtualCancelAgainstGrant,
+	TestVirtualChaos,
+	TestVirtualDeathDuringALongRestart,
+	TestVirtualDeathDuringARestart,
+	TestVirtualDirectoryDoesNotKeepAMemoryCluster,
+	TestVirtualDistantHolder,
+	TestVirtualDoneClosesBeforeTheNextGrant,
+	TestVirtualDurableVotersWaitForTheirFirstLookup,
+	TestVirtualElectionAfterALongWait,
+	TestVirtualElectionWithSlowAnswers,
+	TestVirtualFarFromTheLeader,
+	TestVirtualFencesAfterAMistake,
+	TestVirtualFencesRiseAlsoWithTheSecondLeader,
+	TestVirtualFirstLockOfANewCluster,
+	TestVirtualFirstLockWithoutOne,
+	TestVirtualFirstStart,
+	TestVirtualFirstStartAmongManyAddresses,
+	TestVirtualFirstStartCrashAtEveryStep,
+	TestVirtualFirstStartLowerNameAtEveryStep,
+	TestVirtualFirstStartOfMany,
+	TestVirtualFirstStartPauseAtEveryStep,
+	TestVirtualFleetRecovers,
+	TestVirtualFleetStartsAtOnce,
+	TestVirtualFollowerThatIsBackCounts,
+	TestVirtualFounderDiesWhileTheThirdStarts,
+	TestVirtualGracePeriodOutlivesItsLeader,
+	TestVirtualGracefulRestartOfAll,
+	TestVirtualHolderBesideALeaderThatIsCutOff,
+	TestVirtualHoldersAnswersManyConcurrentCalls,
+	TestVirtualHoldersNeedsMajority,
+	TestVirtualHoldersOfEachKindOfLock,
+	TestVirtualHoldersWatchSurvivesLeaderCrash,
+	TestVirtualJoinWithADamagedLog,
+	TestVirtualKilledOften,
+	TestVirtualLastHolderOfAFleetWarns,
+	TestVirtualLeaderCutOff,
+	TestVirtualLeaderJoinedToClientsOnly,
+	TestVirtualLeaderJoinedToNonvotersOnly,
+	TestVirtualLeaderLostBetweenCommitAndAnswer,
+	TestVirtualLeaderReachedThroughAnother,
+	TestVirtualLeaveAfterADeath,
+	TestVirtualLeaveDuringAPartition,
+	TestVirtualLeaveWhileALockIsGranted,
+	TestVirtualLeaveWithoutAMajority,
+	TestVirtualLeavingDurableVotersStopVoting,
+	TestVirtualLeavingHolderAndNewPods,
+	TestVirtualLeavingVotersAreReplacedFirst,
+	TestVirtualLogKeepsTheTimeOfAFailure,
+	TestVirtualLogOfEmptyDirectoriesComesSoon,
+	TestVirtualLoggersThatBlockOrAskBack,
+	TestVirtualMajorityRestartedAgainAndAgain,
+	TestVirtualMajorityRestartedInPlace,
+	TestVirtualMemoryMemberMoves,
+	TestVirtualMemoryProcessInADurableCluster,
+	TestVirtualNameTakenDuringAPartition,
+	TestVirtualOldDirectoriesListenForHolders,
+	TestVirtualOldDirectoriesWaitForALivingCluster,
+	TestVirtualOneAfterTheOthers,
+	TestVirtualOneWrongVoterEndsNoCluster,
+	TestVirtualOnlyVoterRestoredFromABackup,
+	TestVirtualOperators,
+	TestVirtualOverviewOfALostMajority,
+	TestVirtualPartitionHealsDuringBootstrap,
+	TestVirtualPausedHolder,
+	TestVirtualPowerFailureOfAllVoters,
+	TestVirtualPowerFailureWhileDirectoriesAreAdded,
+	TestVirtualReadyMeansOneMoreMayStop,
+	TestVirtualReadyMeansThatAnotherMayDie,
+	TestVirtualReform,
+	TestVirtualReformAfterADeathDuringBootstrap,
+	TestVirtualReformAfterLostDirectories,
+	TestVirtualReformAfterRestarts,
+	TestVirtualReformByAFile,
+	TestVirtualReformEverywhereBootstrapsOneCluster,
+	TestVirtualReformIsInterrupted,
+	TestVirtualReformOfADurableCluster,
+	TestVirtualReformOnAClient,
+	TestVirtualReformOnALatecomer,
+	TestVirtualReformOnTheLastClient,
+	TestVirtualReformWithAReplacement,
+	TestVirtualReformWithoutEnoughProcesses,
+	TestVirtualReplayedGossip,
+	TestVirtualRepliesLostAtEveryStep,
+	TestVirtualRestartAfterAWrongReform,
+	TestVirtualRestartOfAllVoters,
+	TestVirtualRoles,
+	TestVirtualScaleDownWithDirectories,
+	TestVirtualSeedsRestartTogether,
+	TestVirtualShardsSurviveRandomFaults,
+	TestVirtualShorterSessionTTL,
+	TestVirtualSingletonMovesAfterItsJobReturns,
+	TestVirtualSingletonMovesAfterKill,
+	TestVirtualSingletonMovesAtOnceIfRestartProvesDeath,
+	TestVirtualSingletonReleasesGrantThatMeetsLeave,
+	TestVirtualSingletonSkipsLeavingWaiter,
+	TestVirtualSingletonSurvivesRandomFaults,
+	TestVirtualSlowLookupsHideNoHolder,
+	TestVirtualSlowStandbyDelaysNoElection,
+	TestVirtualSurvivingVoterHidesNoHolder,
+	TestVirtualSurvivorLeaves,
+	TestVirtualSurvivorWasCutOff,
+	TestVirtualTheOnlyVoterIsReplacedFirst,
+	TestVirtualTooFewProcessesNameTheMissing,
+	TestVirtualTwoFoundersDie,
+	TestVirtualUnlockOfDetachedWithoutLeader,
+	TestVirtualVoterMoves,
+	TestVirtualVoterRestoredFromABackup,
+	TestVirtualVoterThatLagsVotesForOneItDoesNotKnow,
+	TestVirtualVoterWithAnOldConfiguration,
+	TestVirtualVotersLeaveInTurn,
+	TestVirtualVotersThatCannotJoin,
+	TestVirtualWaiterForDetachedDies,
+	TestVirtualWaitingLockOutlivesItsSession,
+}
