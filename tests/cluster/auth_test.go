@@ -26,7 +26,6 @@ func withSecrets(secrets ...string) func(int, *distlock.Config) {
 
 // Both sides report why a peer was rejected, and the cluster is not affected.
 func TestForeignPeersAreRejected(t *testing.T) {
-	t.Parallel()
 	for _, c := range []struct {
 		name    string
 		inside  func(*distlock.Config)
@@ -40,15 +39,14 @@ func TestForeignPeersAreRejected(t *testing.T) {
 		{"another group", func(c *distlock.Config) { c.Secret = newSecret }, func(c *distlock.Config) { c.Group = "other" }, "group", "another group"},
 		{"another group, in the open", func(*distlock.Config) {}, func(c *distlock.Config) { c.Group = "other" }, "group", "another group"},
 	} {
-		t.Run(c.name, func(t *testing.T) {
-			t.Parallel()
+		runVirtual(t, c.name, func(t *testing.T) {
 			ms := newMembers(t, 3, durable(t), func(_ int, cfg *distlock.Config) { c.inside(cfg) })
 			ctx := testContext(t, 60*time.Second)
 			held := mustLock(t, ctx, ms.all[0], "held")
 			cfg := ms.configs[0]
 			cfg.Name, cfg.Bind, cfg.DataDir, cfg.JoinTimeout = "stranger", freePorts(t, 1)[0], "", giveUpAfter
 			c.outside(&cfg)
-			rejected, err := distlock.Join(cfg)
+			rejected, err := tryJoin(t, cfg)
 			if err == nil {
 				rejected.Close()
 				t.Fatal("the peer was admitted")
@@ -57,7 +55,9 @@ func TestForeignPeersAreRejected(t *testing.T) {
 				t.Errorf("its Join does not say %q: %v", c.said, err)
 			}
 			seen := func(s distlock.Status) bool {
-				return slices.ContainsFunc(s.Rejected, func(x distlock.RejectedPeer) bool { return x.Reason == c.reason && x.Addr == "127.0.0.1" && x.Incoming })
+				return slices.ContainsFunc(s.Rejected, func(x distlock.RejectedPeer) bool {
+					return x.Reason == c.reason && x.Addr == hostOf(cfg.Bind) && x.Incoming
+				})
 			}
 			if !slices.ContainsFunc(ms.all, func(m *distlock.Cluster) bool { return seen(m.Status()) }) {
 				t.Errorf("no member reports the rejected peer: %+v", ms.all[0].Status().Rejected)
@@ -75,8 +75,9 @@ func TestForeignPeersAreRejected(t *testing.T) {
 
 // Three rolling updates replace the secret while all members compete for one lock. The lock never
 // has two holders, fences increase, and no peer is rejected.
-func TestSecretsRotate(t *testing.T) {
-	t.Parallel()
+func TestSecretsRotate(t *testing.T) { virtual(t, testSecretsRotate) }
+
+func testSecretsRotate(t *testing.T) {
 	ms := newMembers(t, 3, durable(t), withSecrets(oldSecret))
 	ctx := testContext(t, 3*time.Minute)
 	var work sync.WaitGroup
@@ -111,7 +112,7 @@ func TestSecretsRotate(t *testing.T) {
 					t.Errorf("member %d: %v", i, err)
 					return
 				}
-				waitABit(ctx)
+				time.Sleep(50 * time.Millisecond)
 			}
 		})
 	}
@@ -124,7 +125,7 @@ func TestSecretsRotate(t *testing.T) {
 			cfg := ms.configs[i]
 			cfg.Secrets = secrets
 			ms.configs[i] = cfg
-			c, err := distlock.Join(cfg)
+			c, err := tryJoin(t, cfg)
 			if err != nil {
 				t.Fatalf("member %d with %d secrets: %v", i, len(secrets), err)
 			}
@@ -147,7 +148,7 @@ func TestSecretsRotate(t *testing.T) {
 	}
 	cfg := ms.configs[0]
 	cfg.Name, cfg.Bind, cfg.DataDir, cfg.JoinTimeout, cfg.Secrets = "late", freePorts(t, 1)[0], "", 2*time.Second, []string{oldSecret}
-	if c, err := distlock.Join(cfg); err == nil {
+	if c, err := tryJoin(t, cfg); err == nil {
 		c.Close()
 		t.Error("the old secret is still accepted")
 	}
@@ -182,7 +183,17 @@ func TestOwnPKICluster(t *testing.T) {
 	ms.configs[2].TLS = config("m2") // a newer certificate
 	ms.join(2)
 	wantHeld(t, ctx, ms.all[2], held)
+}
 
+func TestOwnPKIRejectsOutsiders(t *testing.T) { virtual(t, testOwnPKIRejectsOutsiders) }
+
+func testOwnPKIRejectsOutsiders(t *testing.T) {
+	ca := testpki.New(t)
+	soon := time.Now().Add(time.Hour)
+	config := func(name string) *tls.Config {
+		return &tls.Config{Certificates: []tls.Certificate{ca.Issue(t, soon, testpki.Both, name)}, RootCAs: ca.Pool}
+	}
+	ms := newMembers(t, 3, func(_ int, c *distlock.Config) { c.TLS = config(c.Name) })
 	outsider := ms.configs[0]
 	outsider.Bind, outsider.JoinTimeout = freePorts(t, 1)[0], giveUpAfter
 	for what, c := range map[string]struct {
@@ -196,7 +207,7 @@ func TestOwnPKICluster(t *testing.T) {
 		"which only it accepts":                       {"m3", foreignTLS(t, "m3"), distlock.ErrNoQuorum, "another authority"},
 	} {
 		outsider.Name, outsider.TLS = c.name, c.conf
-		m, err := distlock.Join(outsider)
+		m, err := tryJoin(t, outsider)
 		if err == nil {
 			m.Close()
 		}

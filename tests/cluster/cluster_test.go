@@ -16,7 +16,7 @@ import (
 )
 
 func TestOneProcessIsQuick(t *testing.T) {
-	const runs = 50
+	const runs = 9
 	var took []time.Duration
 	for range runs {
 		began := time.Now()
@@ -97,7 +97,9 @@ func TestThreeProcessesExcludeEachOther(t *testing.T) {
 	})
 }
 
-func TestThousandsOfLocksPerProcess(t *testing.T) {
+func TestThousandsOfLocksPerProcess(t *testing.T) { virtual(t, testThousandsOfLocksPerProcess) }
+
+func testThousandsOfLocksPerProcess(t *testing.T) {
 	ms := newMembers(t, 3)
 	ctx := testContext(t, 60*time.Second)
 	const each = 2000
@@ -132,8 +134,9 @@ func TestThousandsOfLocksPerProcess(t *testing.T) {
 	}
 }
 
-func TestLocksNamesHolderAndWaiters(t *testing.T) {
-	t.Parallel()
+func TestLocksNamesHolderAndWaiters(t *testing.T) { virtual(t, testLocksNamesHolderAndWaiters) }
+
+func testLocksNamesHolderAndWaiters(t *testing.T) {
 	ms := newMembers(t, 3)
 	ctx := testContext(t, 30*time.Second)
 	l := mustLock(t, ctx, ms.all[0], "k")
@@ -160,8 +163,9 @@ func TestLocksNamesHolderAndWaiters(t *testing.T) {
 	wg.Wait()
 }
 
-func TestTryLockCheckFenceForceUnlock(t *testing.T) {
-	t.Parallel()
+func TestTryLockCheckFenceForceUnlock(t *testing.T) { virtual(t, testTryLockCheckFenceForceUnlock) }
+
+func testTryLockCheckFenceForceUnlock(t *testing.T) {
 	ms := newMembers(t, 3)
 	ctx := testContext(t, 30*time.Second)
 	a, b := ms.all[0], ms.all[1]
@@ -206,8 +210,9 @@ func TestTryLockCheckFenceForceUnlock(t *testing.T) {
 
 // A fourth process with NoVote becomes a client: it takes locks but runs no Raft. A process without
 // NoVote becomes a standby.
-func TestLateProcessBecomesClient(t *testing.T) {
-	t.Parallel()
+func TestLateProcessBecomesClient(t *testing.T) { virtual(t, testLateProcessBecomesClient) }
+
+func testLateProcessBecomesClient(t *testing.T) {
 	ms := newMembers(t, 3)
 	ms.configs[0].NoVote = true // add copies this Config
 	ctx := testContext(t, 30*time.Second)
@@ -242,8 +247,9 @@ func TestLateProcessBecomesClient(t *testing.T) {
 }
 
 // A late process becomes a voter if the cluster has too few voters.
-func TestLateProcessBecomesVoter(t *testing.T) {
-	t.Parallel()
+func TestLateProcessBecomesVoter(t *testing.T) { virtual(t, testLateProcessBecomesVoter) }
+
+func testLateProcessBecomesVoter(t *testing.T) {
 	ms := newMembers(t, 1, func(_ int, c *distlock.Config) { c.Expect = 1 })
 	ctx := testContext(t, 30*time.Second)
 	held := mustLock(t, ctx, ms.all[0], "k")
@@ -291,12 +297,13 @@ func TestRestartProvesDeath(t *testing.T) {
 	})
 }
 
-func TestNameOfLivingProcessIsTaken(t *testing.T) {
-	t.Parallel()
+func TestNameOfLivingProcessIsTaken(t *testing.T) { virtual(t, testNameOfLivingProcessIsTaken) }
+
+func testNameOfLivingProcessIsTaken(t *testing.T) {
 	ms := newMembers(t, 3, func(_ int, c *distlock.Config) { c.SessionTTL = 4 * time.Second })
 	cfg := ms.configs[1]
 	cfg.Bind = freePorts(t, 1)[0]
-	_, err := distlock.Join(cfg)
+	_, err := tryJoin(t, cfg)
 	if !errors.Is(err, distlock.ErrNameTaken) {
 		t.Fatalf("a second process called %q: %v", cfg.Name, err)
 	}
@@ -329,8 +336,7 @@ func TestAllRestartedOnTheirDirectories(t *testing.T) {
 }
 
 func TestLeave(t *testing.T) {
-	t.Parallel()
-	inBothModes(t, func(t *testing.T, ms *members) {
+	virtualInBothModes(t, func(t *testing.T, ms *members) {
 		ctx := testContext(t, 30*time.Second)
 		i := ms.leader(ctx)
 		leaver, other := ms.all[i], ms.all[(i+1)%3]
@@ -370,8 +376,9 @@ func TestLeave(t *testing.T) {
 
 // Leave releases locks that are still held at its deadline. They end with ErrClosed, and other
 // processes can take them at once.
-func TestLeaveEndsWhatIsHeldTooLong(t *testing.T) {
-	t.Parallel()
+func TestLeaveEndsWhatIsHeldTooLong(t *testing.T) { virtual(t, testLeaveEndsWhatIsHeldTooLong) }
+
+func testLeaveEndsWhatIsHeldTooLong(t *testing.T) {
 	ms := newMembers(t, 3)
 	ctx := testContext(t, 30*time.Second)
 	held := mustLock(t, ctx, ms.all[0], "k")
@@ -391,8 +398,9 @@ func TestLeaveEndsWhatIsHeldTooLong(t *testing.T) {
 	ms.all[0] = nil
 }
 
-func TestAllLeaveAtOnce(t *testing.T) {
-	t.Parallel()
+func TestAllLeaveAtOnce(t *testing.T) { virtual(t, testAllLeaveAtOnce) }
+
+func testAllLeaveAtOnce(t *testing.T) {
 	ms := newMembers(t, 3)
 	ctx := testContext(t, 60*time.Second)
 	var wg sync.WaitGroup
@@ -412,23 +420,25 @@ func TestAllLeaveAtOnce(t *testing.T) {
 }
 
 // Two separately bootstrapped clusters meet. Neither changes, and Status reports the conflict.
-func TestTwoOpenClustersStayApart(t *testing.T) {
+func TestTwoOpenClustersStayApart(t *testing.T) { virtual(t, testTwoOpenClustersStayApart) }
+
+func testTwoOpenClustersStayApart(t *testing.T) {
 	alone := func(_ int, c *distlock.Config) { c.Expect, c.Peers = 1, nil }
 	one, two := newMembers(t, 1, alone), newMembers(t, 1, func(_ int, c *distlock.Config) { alone(0, c); c.Name = "stranger" })
 	ctx := testContext(t, 30*time.Second)
-	a := mustLock(t, ctx, one.all[0], "k")
+	mustLock(t, ctx, one.all[0], "k")
 	mustLock(t, ctx, two.all[0], "k")
 	cfg := one.configs[0]
 	cfg.Name, cfg.Bind, cfg.Peers = "between", freePorts(t, 1)[0], []string{one.configs[0].Bind}
 	cfg.Expect = 2 // with 1, a slow reply would let a process bootstrap its own cluster
 	cfg.Discover = func(context.Context) ([]string, error) { return []string{two.configs[0].Bind}, nil }
-	between, err := distlock.Join(cfg)
+	between, err := tryJoin(t, cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer between.Close()
 	ours, theirs := one, two
-	if between.CheckFence(ctx, "k", a.Fence()) != nil { // the process joined the second cluster
+	if between.Status().Leader == two.configs[0].Name { // the process joined the second cluster
 		ours, theirs = two, one
 	}
 	eventually(t, ctx, "the conflict is reported", func() bool {

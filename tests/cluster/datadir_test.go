@@ -11,8 +11,9 @@ import (
 
 // A process that lost its directory returns under its name as a new server. The restart proves that
 // the old server is dead, so the new one replaces it as a voter. Other processes keep their locks.
-func TestALostDataDirMakesANewcomer(t *testing.T) {
-	t.Parallel()
+func TestALostDataDirMakesANewcomer(t *testing.T) { virtual(t, testALostDataDirMakesANewcomer) }
+
+func testALostDataDirMakesANewcomer(t *testing.T) {
 	ms := newMembers(t, 3, durable(t))
 	ctx := testContext(t, 60*time.Second)
 	leader := ms.leader(ctx)

@@ -1,8 +1,17 @@
-// Package cluster tests whole clusters in real time. All members run inside the test process and
-// use loopback sockets. helpers_test.go starts them, and leaks_test.go checks that they leave no
-// goroutine, socket or open file behind.
+// Package cluster tests the public API on whole clusters whose members run inside the test process.
+// helpers_test.go starts them.
 //
-// A test that needs network faults or long waits belongs in tests/simulation. So does a
-// test in which a step must succeed within a short time: a busy machine can stall any goroutine for
-// half a second. A test that kills or pauses real processes belongs in tests/process.
+// A test runs in virtual time (virtual_test.go), unless it is about sockets, files, signals, leaks,
+// TLS or the use of several processors. Those tests use loopback sockets in real time, and
+// leaks_test.go checks that they leave no goroutine, socket or open file behind. They must allow
+// for a busy machine, which can stall any goroutine for half a second.
+//
+// A test that needs network faults belongs in tests/simulation. A test that kills or pauses real
+// processes belongs in tests/process.
+//
+// The long tier (build tag long) has the large sizes. These variables scale its tests:
+//
+//	DISTLOCK_HOSTILE_INPUT  the number of hostile payloads (make hostile-input)
+//	DISTLOCK_MEMBERS        the size of the fleet (make fleet)
+//	DISTLOCK_POWER_LOSS     the number of power losses; needs Linux and root (make power-loss)
 package cluster

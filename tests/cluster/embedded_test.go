@@ -96,16 +96,13 @@ func mustLockOrStopped(ctx context.Context, c *distlock.Cluster, key string) []*
 
 // A member whose disk fails stops. The others continue and can take its locks.
 func TestStoreThatFailsOnOneOfThree(t *testing.T) {
-	t.Parallel()
 	for _, who := range []string{"leader", "follower"} {
-		t.Run(who, func(t *testing.T) {
-			t.Parallel()
+		runVirtual(t, who, func(t *testing.T) {
 			disks := make([]*fixture.Disk, 3)
 			ms := newMembersIn(t, 3, func(i int) testhook.Environment {
 				disks[i] = &fixture.Disk{}
 				return disks[i].Under(testhook.Machine())
-				// Outlasts CPU stalls.
-			}, durable(t), func(_ int, c *distlock.Config) { c.SessionTTL = 6 * time.Second })
+			}, durable(t), func(_ int, c *distlock.Config) { c.SessionTTL = fixture.MinSessionTTL })
 			ctx := testContext(t, 60*time.Second)
 			i := ms.leader(ctx)
 			if who == "follower" {
@@ -218,8 +215,7 @@ func TestPanicWhileApplying(t *testing.T) {
 // A panic on the leader of three members also stops only that member, even while it holds its mutex
 // to publish an entry.
 func TestPanicOfOneOfThree(t *testing.T) {
-	t.Parallel()
-	leavesNothing(t, func(scope *leakScope) {
+	virtual(t, func(t *testing.T) {
 		var broken atomic.Int32 // the member that panics; -1 for none
 		broken.Store(-1)
 		ms := newMembersIn(t, 3, func(i int) testhook.Environment {
@@ -228,9 +224,6 @@ func TestPanicOfOneOfThree(t *testing.T) {
 					panic("a bug")
 				}
 			}})
-		}, func(_ int, c *distlock.Config) {
-			c.SessionTTL = 6 * time.Second // outlasts CPU stalls
-			scope.add(*c)
 		})
 		ctx := testContext(t, 60*time.Second)
 		i := ms.leader(ctx)

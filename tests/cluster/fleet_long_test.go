@@ -1,3 +1,5 @@
+//go:build long && linux
+
 package cluster_test
 
 import (
@@ -9,14 +11,12 @@ import (
 	"strconv"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/testhook"
 	"github.com/godistlock/distlock/internal/transport/mux"
-	"github.com/godistlock/distlock/tests/harness/fixture"
 )
 
 const (
@@ -27,11 +27,8 @@ const (
 // Many members on real sockets join at once, idle, and lose their leader. No live member is marked
 // as failed, and only the leader loses a lock. DISTLOCK_MEMBERS sets the number of members.
 // DISTLOCK_PEERS=all lists all of them in Peers (make fleet).
-func TestFleetOnOneMachine(t *testing.T) {
+func TestLongFleetOnOneMachine(t *testing.T) {
 	n, idle := 16, time.Second
-	if fixture.Race { // each member needs ten times the CPU time
-		n = minFleet
-	}
 	if s := os.Getenv("DISTLOCK_MEMBERS"); s != "" {
 		var err error
 		if n, err = strconv.Atoi(s); err != nil || n < minFleet {
@@ -133,12 +130,6 @@ func (f *realFleet) logCost(what string, do func()) time.Duration {
 	f.t.Logf("%d members, %s: %.2f s; each member %.1f ms of processor and %.1f kB, which is %.2f ms and %.2f kB a second", len(f.all), what, took.Seconds(),
 		1000*cpu.Seconds()/n, float64(sent)/1000/n, 1000*cpu.Seconds()/n/took.Seconds(), float64(sent)/1000/n/took.Seconds())
 	return took
-}
-
-func processorTime() time.Duration {
-	var r syscall.Rusage
-	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &r) // cannot fail for RUSAGE_SELF
-	return time.Duration(r.Utime.Nano() + r.Stime.Nano())
 }
 
 // meteredNetwork counts the bytes that go through it.

@@ -15,7 +15,14 @@ import (
 	"github.com/godistlock/distlock/tests/harness/testport"
 )
 
-func freePorts(t testing.TB, n int) []string { t.Helper(); return testport.Distlock.Pick(t, n) }
+// freePorts returns n addresses for members.
+func freePorts(t testing.TB, n int) []string {
+	t.Helper()
+	if network := virtualNetworkOf(t); network != nil {
+		return network.addHosts(n)
+	}
+	return testport.Distlock.Pick(t, n)
+}
 
 // members is a test cluster that runs inside this process.
 type members struct {
@@ -58,6 +65,12 @@ func inBothModes(t *testing.T, test func(t *testing.T, ms *members)) {
 	t.Run("durable", func(t *testing.T) { test(t, newMembers(t, 3, durable(t))) })
 }
 
+// virtualInBothModes is inBothModes in virtual time.
+func virtualInBothModes(t *testing.T, test func(t *testing.T, ms *members)) {
+	runVirtual(t, "memory", func(t *testing.T) { test(t, newMembers(t, 3)) })
+	runVirtual(t, "durable", func(t *testing.T) { test(t, newMembers(t, 3, durable(t))) })
+}
+
 func durable(t testing.TB) func(int, *distlock.Config) {
 	return func(_ int, c *distlock.Config) { c.DataDir = t.TempDir() }
 }
@@ -83,7 +96,7 @@ func (ms *members) joinAll() {
 // join joins member i; an error fails the test.
 func (ms *members) join(i int) *distlock.Cluster {
 	ms.t.Helper()
-	c, err := join(context.Background(), ms.configs[i], ms.envs[i])
+	c, err := joinIn(ms.t, ms.configs[i], ms.envs[i])
 	if err != nil {
 		ms.t.Errorf("member %d: %v", i, err)
 		return nil
@@ -206,6 +219,19 @@ func mustUnlock(t testing.TB, ctx context.Context, l *distlock.Lock) {
 func join(ctx context.Context, cfg distlock.Config, env testhook.Environment) (*distlock.Cluster, error) {
 	c, err := testhook.Join(ctx, cfg, env)
 	return c.(*distlock.Cluster), err
+}
+
+// joinIn is distlock.Join in env. In virtual time, the process runs on its simulated host.
+func joinIn(t testing.TB, cfg distlock.Config, env testhook.Environment) (*distlock.Cluster, error) {
+	if network := virtualNetworkOf(t); network != nil {
+		env = network.place(cfg, env)
+	}
+	return join(context.Background(), cfg, env)
+}
+
+// tryJoin is distlock.Join that also works in virtual time.
+func tryJoin(t testing.TB, cfg distlock.Config) (*distlock.Cluster, error) {
+	return joinIn(t, cfg, testhook.Machine())
 }
 
 // wantDone checks that l has ended with the given error.

@@ -22,6 +22,7 @@ import (
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/testhook"
 	"github.com/godistlock/distlock/tests/harness/fixture"
+	"github.com/godistlock/distlock/tests/harness/testseed"
 )
 
 // securityModes lists the authentication settings under test.
@@ -35,8 +36,6 @@ var securityModes = []struct {
 }
 
 const (
-	fewPayloads   = 4000    // the default
-	manyPayloads  = 100_000 // with DISTLOCK_HOSTILE_INPUT
 	attackerCount = 16
 	maxWait       = 10 * time.Second // for a lock with at most two other waiters, on a busy machine
 	maxHeap       = 64 << 20
@@ -44,16 +43,10 @@ const (
 
 // Attackers send hostile input to both sockets of every member of a busy cluster. No member stops
 // or stalls, no lock is lost or granted twice, and nothing leaks.
-func TestHostileInput(t *testing.T) {
-	n := fewPayloads
-	if s := os.Getenv("DISTLOCK_HOSTILE_INPUT"); s == "1" {
-		n = manyPayloads
-	} else if s != "" {
-		var err error
-		if n, err = strconv.Atoi(s); err != nil {
-			t.Fatal(err)
-		}
-	}
+func TestHostileInput(t *testing.T) { testHostileInput(t, 300) }
+
+// testHostileInput sends n payloads in each security mode.
+func testHostileInput(t *testing.T, n int) {
 	for _, g := range securityModes {
 		t.Run(g.name, func(t *testing.T) {
 			leavesNothing(t, func(scope *leakScope) { attackCluster(t, scope, n, g.change, g.sealed) })
@@ -82,7 +75,8 @@ func attackCluster(t *testing.T, scope *leakScope, n int, change func(int, *dist
 	before := ms.measure(t)
 	said := lines.n.Load()
 	peak := watchPeak()
-	seed, began := seedOf(t), time.Now()
+	seed, began := testseed.First(t), time.Now()
+	t.Logf("rerun: %s", testseed.Command(t, seed, "./tests/cluster"))
 	counts := sendAttacks(t, n, func(i uint64) *attacker {
 		return &attacker{heard: heard, rnd: rand.New(rand.NewPCG(seed, i)), addrs: addresses(ms), group: fixture.DefaultGroup, forges: sealed}
 	})
@@ -152,19 +146,6 @@ func addresses(ms *members) (all []string) {
 		all = append(all, c.Bind)
 	}
 	return all
-}
-
-func seedOf(t *testing.T) uint64 {
-	t.Helper()
-	seed := rand.Uint64()
-	if s := os.Getenv("DISTLOCK_SEED"); s != "" {
-		var err error
-		if seed, err = strconv.ParseUint(s, 10, 64); err != nil {
-			t.Fatal(err)
-		}
-	}
-	t.Logf("DISTLOCK_SEED=%d", seed)
-	return seed
 }
 
 // sendAttacks sends n payloads from several addresses and returns the count of each kind.

@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"syscall"
 	"testing"
 	"time"
 )
@@ -14,4 +15,10 @@ func BenchmarkIdle(b *testing.B) {
 		time.Sleep(time.Second)
 	}
 	b.ReportMetric((processorTime()-before).Seconds()*1000/b.Elapsed().Seconds()/members, "cpu-ms/s")
+}
+
+func processorTime() time.Duration {
+	var r syscall.Rusage
+	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &r) // cannot fail for RUSAGE_SELF
+	return time.Duration(r.Utime.Nano() + r.Stime.Nano())
 }

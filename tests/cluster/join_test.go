@@ -395,15 +395,16 @@ func flipData(t *testing.T, path string) {
 
 // Jumps of the wall clock affect only displayed times. Sessions survive and fences increase, even
 // after all members restart with clocks that are years behind.
-func TestWallClockThatSteps(t *testing.T) {
-	t.Parallel()
+func TestWallClockThatSteps(t *testing.T) { virtual(t, testWallClockThatSteps) }
+
+func testWallClockThatSteps(t *testing.T) {
 	var offset atomic.Int64 // error of the wall clock
 	stepped := func(int) testhook.Environment {
 		return hooked(node.Hooks{Wall: func() time.Time { return time.Now().Add(time.Duration(offset.Load())) }})
 	}
 	const (
 		year = 365 * 24 * time.Hour
-		ttl  = 2 * fixture.MinSessionTTL // outlasts CPU stalls
+		ttl  = fixture.MinSessionTTL
 	)
 	ms := newMembersIn(t, 3, stepped, durable(t), func(_ int, c *distlock.Config) { c.SessionTTL = ttl })
 	ctx := testContext(t, 60*time.Second)

@@ -14,7 +14,7 @@ import (
 	"github.com/godistlock/distlock/tests/harness/fixture"
 )
 
-// These tests check the documented behavior of each kind of lock in a real cluster. Concurrency,
+// These tests check the documented behavior of each kind of lock in a whole cluster. Concurrency,
 // faults and ordering are tested in raftfsm, internal/session and internal/node.
 
 // mustLockAs is mustLock with options. The test of Caller expects this file as the call site.
@@ -89,8 +89,9 @@ func stillWaits(t testing.TB, got <-chan any) {
 	}
 }
 
-func TestShared(t *testing.T) {
-	t.Parallel()
+func TestShared(t *testing.T) { virtual(t, testShared) }
+
+func testShared(t *testing.T) {
 	ctx, a, b := pair(t)
 	one, two := mustLockAs(t, ctx, a, "k", distlock.Shared()), mustLockAs(t, ctx, b, "k", distlock.Shared())
 	if one.Fence() >= two.Fence() {
@@ -117,8 +118,9 @@ func TestShared(t *testing.T) {
 	mustUnlock(t, ctx, granted(t, ctx, late))
 }
 
-func TestDowngrade(t *testing.T) {
-	t.Parallel()
+func TestDowngrade(t *testing.T) { virtual(t, testDowngrade) }
+
+func testDowngrade(t *testing.T) {
 	ctx, a, b := pair(t)
 	l := mustLock(t, ctx, a, "k")
 	reader := waiting(t, ctx, a, "k", func() (*distlock.Lock, error) { return b.Lock(ctx, "k", distlock.Shared()) })
@@ -145,8 +147,9 @@ func TestDowngrade(t *testing.T) {
 	fixture.WantError(t, "Downgrade of a semaphore", s.Downgrade(ctx), distlock.ErrInvalid)
 }
 
-func TestSemaphore(t *testing.T) {
-	t.Parallel()
+func TestSemaphore(t *testing.T) { virtual(t, testSemaphore) }
+
+func testSemaphore(t *testing.T) {
 	ctx, a, b := pair(t)
 	one, two := mustLockAs(t, ctx, a, "k", distlock.Limit(3)), mustLockAs(t, ctx, b, "k", distlock.Limit(3), distlock.Weight(2))
 	info, _ := lockInfoOf(t, ctx, a, "k")
@@ -167,8 +170,9 @@ func TestSemaphore(t *testing.T) {
 	mustUnlock(t, ctx, granted(t, ctx, light))
 }
 
-func TestKindsDoNotMix(t *testing.T) {
-	t.Parallel()
+func TestKindsDoNotMix(t *testing.T) { virtual(t, testKindsDoNotMix) }
+
+func testKindsDoNotMix(t *testing.T) {
 	ctx, a, b := pair(t)
 	s := mustLockAs(t, ctx, a, "k", distlock.Limit(2))
 	for name, opts := range map[string][]distlock.LockOption{"exclusive": nil, "shared": {distlock.Shared()}, "another limit": {distlock.Limit(3)}} {
@@ -187,8 +191,9 @@ func TestKindsDoNotMix(t *testing.T) {
 	mustUnlock(t, ctx, mustLockAs(t, ctx, a, "k", distlock.Limit(5)))
 }
 
-func TestLockAll(t *testing.T) {
-	t.Parallel()
+func TestLockAll(t *testing.T) { virtual(t, testLockAll) }
+
+func testLockAll(t *testing.T) {
 	ctx, a, b := pair(t)
 	l, err := a.LockAll(ctx, []string{"z", "x", "z", "y"})
 	if err != nil {
@@ -237,7 +242,10 @@ func manyKeys(n int) (keys []string) {
 
 // A waiting LockAll does not hold back other requests for its free keys.
 func TestLockAllHoldsNothingWhileItWaits(t *testing.T) {
-	t.Parallel()
+	virtual(t, testLockAllHoldsNothingWhileItWaits)
+}
+
+func testLockAllHoldsNothingWhileItWaits(t *testing.T) {
 	ctx, a, b := pair(t)
 	first := mustLock(t, ctx, a, "one")
 	both := waiting(t, ctx, a, "one", func() (*distlock.Lock, error) { return b.LockAll(ctx, []string{"one", "two"}) })
@@ -249,8 +257,9 @@ func TestLockAllHoldsNothingWhileItWaits(t *testing.T) {
 }
 
 // Another process can release a detached lock at once after the process that took it has crashed.
-func TestDetachedReleasedElsewhere(t *testing.T) {
-	t.Parallel()
+func TestDetachedReleasedElsewhere(t *testing.T) { virtual(t, testDetachedReleasedElsewhere) }
+
+func testDetachedReleasedElsewhere(t *testing.T) {
 	ms := newMembers(t, 4, func(_ int, c *distlock.Config) { c.SessionTTL = 2 * fixture.MinSessionTTL })
 	ctx := testContext(t, 60*time.Second)
 	taker := (ms.leader(ctx) + 1) % 4
@@ -281,8 +290,9 @@ func TestDetachedReleasedElsewhere(t *testing.T) {
 }
 
 // Leave closes the Done of a detached lock without waiting for it. The handle stays valid.
-func TestDetachedOutlivesLeave(t *testing.T) {
-	t.Parallel()
+func TestDetachedOutlivesLeave(t *testing.T) { virtual(t, testDetachedOutlivesLeave) }
+
+func testDetachedOutlivesLeave(t *testing.T) {
 	ms := newMembers(t, 4)
 	ctx := testContext(t, 60*time.Second)
 	leaver := (ms.leader(ctx) + 1) % 4
@@ -306,8 +316,9 @@ func TestDetachedOutlivesLeave(t *testing.T) {
 	mustUnlock(t, ctx, got)
 }
 
-func TestAdopt(t *testing.T) {
-	t.Parallel()
+func TestAdopt(t *testing.T) { virtual(t, testAdopt) }
+
+func testAdopt(t *testing.T) {
 	ctx, a, b := pair(t, oneVoter)
 	events, err := b.Watch(ctx, "k")
 	if err != nil {
@@ -345,8 +356,9 @@ func TestAdopt(t *testing.T) {
 	}
 }
 
-func TestHandlesCannotBeForged(t *testing.T) {
-	t.Parallel()
+func TestHandlesCannotBeForged(t *testing.T) { virtual(t, testHandlesCannotBeForged) }
+
+func testHandlesCannotBeForged(t *testing.T) {
 	ctx, a, b := pair(t)
 	l := mustLock(t, ctx, a, "k")
 	h := []byte(l.Handle())
@@ -369,8 +381,9 @@ func TestHandlesCannotBeForged(t *testing.T) {
 	mustUnlock(t, ctx, l)
 }
 
-func TestStats(t *testing.T) {
-	t.Parallel()
+func TestStats(t *testing.T) { virtual(t, testStats) }
+
+func testStats(t *testing.T) {
 	ctx, a, b := pair(t)
 	before, err := a.Stats(ctx)
 	if err != nil || before.Sessions != 3 {
@@ -414,8 +427,9 @@ func types(t testing.TB, ctx context.Context, events <-chan distlock.Event, n in
 	return got
 }
 
-func TestWatch(t *testing.T) {
-	t.Parallel()
+func TestWatch(t *testing.T) { virtual(t, testWatch) }
+
+func testWatch(t *testing.T) {
 	ctx, a, b := pair(t, oneVoter)
 	watch, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -467,8 +481,9 @@ func TestWatch(t *testing.T) {
 	fixture.WantError(t, "Watch", err, distlock.ErrClosed)
 }
 
-func TestDeadlock(t *testing.T) {
-	t.Parallel()
+func TestDeadlock(t *testing.T) { virtual(t, testDeadlock) }
+
+func testDeadlock(t *testing.T) {
 	ctx, a, b := pair(t)
 	la, lb := mustLock(t, ctx, a, "one"), mustLock(t, ctx, b, "two")
 	ca, cb := la.Context(ctx), lb.Context(ctx)
@@ -502,8 +517,9 @@ func TestDeadlock(t *testing.T) {
 
 // The error of a failed wait names the holder, the time of its grant and the queue length. It
 // includes the holder's call site if that was recorded.
-func TestErrorsOfAWaitNameTheHolder(t *testing.T) {
-	t.Parallel()
+func TestErrorsOfAWaitNameTheHolder(t *testing.T) { virtual(t, testErrorsOfAWaitNameTheHolder) }
+
+func testErrorsOfAWaitNameTheHolder(t *testing.T) {
 	ctx, a, b := pair(t)
 	l := mustLockAs(t, ctx, a, "k", distlock.Caller())
 	info, _ := lockInfoOf(t, ctx, b, "k")
@@ -527,8 +543,9 @@ func TestErrorsOfAWaitNameTheHolder(t *testing.T) {
 }
 
 // All members use all kinds of locks at once. No key stays in use afterwards.
-func TestKindsTogether(t *testing.T) {
-	t.Parallel()
+func TestKindsTogether(t *testing.T) { virtual(t, testKindsTogether) }
+
+func testKindsTogether(t *testing.T) {
 	ms := newMembers(t, 3)
 	ctx := testContext(t, 90*time.Second)
 	var all sync.WaitGroup

@@ -32,8 +32,9 @@ func TestLeaveOnContext(t *testing.T) {
 
 // Two of three durable voters leave at the same time. The leader removes them in turn, so the third
 // keeps the quorum.
-func TestDurableVotersLeaveInTurn(t *testing.T) {
-	t.Parallel()
+func TestDurableVotersLeaveInTurn(t *testing.T) { virtual(t, testDurableVotersLeaveInTurn) }
+
+func testDurableVotersLeaveInTurn(t *testing.T) {
 	ms := newMembers(t, 3, durable(t))
 	ctx := testContext(t, 60*time.Second)
 	leader := ms.leader(ctx)

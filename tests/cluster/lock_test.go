@@ -29,7 +29,7 @@ func pair(t *testing.T, opts ...func(int, *distlock.Config)) (ctx context.Contex
 // alone starts a cluster of one member.
 func alone(t *testing.T, env testhook.Environment) (context.Context, *distlock.Cluster) {
 	t.Helper()
-	c, err := join(t.Context(), distlock.Config{Bind: "127.0.0.1:0", Logger: testLogger(t)}, env)
+	c, err := joinIn(t, distlock.Config{Bind: freePorts(t, 1)[0], Logger: testLogger(t)}, env)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,9 +64,8 @@ func wantHeld(t *testing.T, ctx context.Context, c *distlock.Cluster, l *distloc
 }
 
 func TestUnlock(t *testing.T) {
-	t.Parallel()
-	ctx, a, b := pair(t, oneVoter)
-	t.Run("twice", func(t *testing.T) {
+	runVirtual(t, "twice", func(t *testing.T) {
+		ctx, a, b := pair(t, oneVoter)
 		l := mustLock(t, ctx, a, "twice")
 		for range 3 {
 			mustUnlock(t, ctx, l)
@@ -79,7 +78,8 @@ func TestUnlock(t *testing.T) {
 		mustUnlock(t, ctx, l) // succeeds and does not affect the next grant
 		wantHeld(t, ctx, a, next)
 	})
-	t.Run("of a lost lock", func(t *testing.T) {
+	runVirtual(t, "of a lost lock", func(t *testing.T) {
+		ctx, a, b := pair(t, oneVoter)
 		l := mustLock(t, ctx, a, "lost")
 		if err := b.ForceUnlock(ctx, "lost"); err != nil {
 			t.Fatal(err)
@@ -96,7 +96,8 @@ func TestUnlock(t *testing.T) {
 		}
 		wantHeld(t, ctx, a, next)
 	})
-	t.Run("with a context that has ended", func(t *testing.T) {
+	runVirtual(t, "with a context that has ended", func(t *testing.T) {
+		ctx, a, b := pair(t, oneVoter)
 		l := mustLock(t, ctx, a, "late")
 		err := l.Unlock(ended(ctx))
 		wantDone(t, l, distlock.ErrUnlocked)
@@ -111,7 +112,8 @@ func TestUnlock(t *testing.T) {
 			t.Errorf("after Unlock: %v", err)
 		}
 	})
-	t.Run("many at once", func(t *testing.T) {
+	runVirtual(t, "many at once", func(t *testing.T) {
+		ctx, a, _ := pair(t, oneVoter)
 		l := mustLock(t, ctx, a, "many")
 		var all sync.WaitGroup
 		for range 8 {
@@ -127,10 +129,8 @@ func TestUnlock(t *testing.T) {
 }
 
 func TestDo(t *testing.T) {
-	t.Parallel()
-	ctx, a, b := pair(t)
 	errOwn := errors.New("the caller's own")
-	free := func(t *testing.T, key string) {
+	free := func(t *testing.T, ctx context.Context, b *distlock.Cluster, key string) {
 		t.Helper()
 		l, err := b.TryLock(ctx, key)
 		if err != nil {
@@ -139,7 +139,8 @@ func TestDo(t *testing.T) {
 		}
 		mustUnlock(t, ctx, l)
 	}
-	t.Run("runs under the lock", func(t *testing.T) {
+	runVirtual(t, "runs under the lock", func(t *testing.T) {
+		ctx, a, b := pair(t)
 		type value struct{}
 		deadline := time.Now().Add(time.Hour)
 		parent, cancel := context.WithDeadline(context.WithValue(ctx, value{}, 42), deadline)
@@ -169,9 +170,10 @@ func TestDo(t *testing.T) {
 		if err != errOwn {
 			t.Errorf("Do: %v; want fn's error as it is", err)
 		}
-		free(t, "do")
+		free(t, ctx, b, "do")
 	})
-	t.Run("panic", func(t *testing.T) {
+	runVirtual(t, "panic", func(t *testing.T) {
+		ctx, a, b := pair(t)
 		func() {
 			defer func() {
 				if p := recover(); p != errOwn {
@@ -181,9 +183,10 @@ func TestDo(t *testing.T) {
 			_ = a.Do(ctx, "panic", func(context.Context, distlock.Fence) error { panic(errOwn) })
 			t.Error("Do returned")
 		}()
-		free(t, "panic")
+		free(t, ctx, b, "panic")
 	})
-	t.Run("Goexit", func(t *testing.T) {
+	runVirtual(t, "Goexit", func(t *testing.T) {
+		ctx, a, b := pair(t)
 		gone := make(chan struct{})
 		go func() {
 			defer close(gone)
@@ -193,9 +196,10 @@ func TestDo(t *testing.T) {
 			})
 		}()
 		<-gone
-		free(t, "goexit")
+		free(t, ctx, b, "goexit")
 	})
-	t.Run("loss in the middle", func(t *testing.T) {
+	runVirtual(t, "loss in the middle", func(t *testing.T) {
+		ctx, a, b := pair(t)
 		forced := make(chan error, 1)
 		err := a.Do(ctx, "lost", func(under context.Context, fence distlock.Fence) error {
 			go func() { forced <- b.ForceUnlock(ctx, "lost") }()
@@ -214,9 +218,10 @@ func TestDo(t *testing.T) {
 		if err := <-forced; err != nil {
 			t.Error(err)
 		}
-		free(t, "lost")
+		free(t, ctx, b, "lost")
 	})
-	t.Run("release after fn", func(t *testing.T) {
+	runVirtual(t, "release after fn", func(t *testing.T) {
+		ctx, a, b := pair(t)
 		parent, cancel := context.WithCancel(ctx)
 		err := a.Do(parent, "kept", func(under context.Context, fence distlock.Fence) error {
 			cancel()
@@ -229,9 +234,10 @@ func TestDo(t *testing.T) {
 		if err != context.Canceled { // the unlock still waits for its commit and adds no error
 			t.Errorf("Do whose context was cancelled: %v", err)
 		}
-		free(t, "kept")
+		free(t, ctx, b, "kept")
 	})
-	t.Run("not locked", func(t *testing.T) {
+	runVirtual(t, "not locked", func(t *testing.T) {
+		ctx, a, _ := pair(t)
 		err := a.Do(ended(ctx), "never", func(context.Context, distlock.Fence) error {
 			t.Error("fn ran without the lock")
 			return nil
@@ -240,8 +246,9 @@ func TestDo(t *testing.T) {
 	})
 }
 
-func TestContext(t *testing.T) {
-	t.Parallel()
+func TestContext(t *testing.T) { virtual(t, testLockContext) }
+
+func testLockContext(t *testing.T) {
 	ctx, a, b := pair(t)
 	type value struct{}
 	parent, cancelParent := context.WithCancelCause(context.WithValue(ctx, value{}, "v"))
@@ -287,8 +294,9 @@ func TestContext(t *testing.T) {
 	wantHeld(t, ctx, b, l) // the lock outlives the context
 }
 
-func TestOwners(t *testing.T) {
-	t.Parallel()
+func TestOwners(t *testing.T) { virtual(t, testOwners) }
+
+func testOwners(t *testing.T) {
 	ctx, a, b := pair(t)
 	l := mustLock(t, ctx, a, "k")
 	under := l.Context(ctx)
@@ -320,8 +328,9 @@ func TestOwners(t *testing.T) {
 }
 
 // A call whose context has ended sends nothing and fails at once.
-func TestContextThatHasEnded(t *testing.T) {
-	t.Parallel()
+func TestContextThatHasEnded(t *testing.T) { virtual(t, testContextThatHasEnded) }
+
+func testContextThatHasEnded(t *testing.T) {
 	ctx, a, b := pair(t, oneVoter)
 	held := mustLock(t, ctx, b, "held")
 	over := ended(ctx)
@@ -354,8 +363,9 @@ func TestContextThatHasEnded(t *testing.T) {
 }
 
 // Every error about a key names the key.
-func TestErrorsNameTheKey(t *testing.T) {
-	t.Parallel()
+func TestErrorsNameTheKey(t *testing.T) { virtual(t, testErrorsNameTheKey) }
+
+func testErrorsNameTheKey(t *testing.T) {
 	ctx, a, b := pair(t)
 	const key = "sku-42"
 	l := mustLock(t, ctx, a, key)
@@ -378,8 +388,9 @@ func TestErrorsNameTheKey(t *testing.T) {
 	}
 }
 
-func TestInvalidKeysAreRejected(t *testing.T) {
-	t.Parallel()
+func TestInvalidKeysAreRejected(t *testing.T) { virtual(t, testInvalidKeysAreRejected) }
+
+func testInvalidKeysAreRejected(t *testing.T) {
 	ctx, c := alone(t, testhook.Machine())
 	long := strings.Repeat("k", 1025)
 	for what, call := range map[string]func(key string) error{
@@ -398,8 +409,9 @@ func TestInvalidKeysAreRejected(t *testing.T) {
 }
 
 // Reform is refused while a leader is known, and changes nothing then.
-func TestReformIsRejectedWithALeader(t *testing.T) {
-	t.Parallel()
+func TestReformIsRejectedWithALeader(t *testing.T) { virtual(t, testReformIsRejectedWithALeader) }
+
+func testReformIsRejectedWithALeader(t *testing.T) {
 	ctx, c := alone(t, testhook.Machine())
 	l := mustLock(t, ctx, c, "k")
 	if err := c.Reform(ctx); err == nil || !strings.Contains(err.Error(), "has a leader") {
@@ -413,7 +425,6 @@ func TestReformIsRejectedWithALeader(t *testing.T) {
 // After Close, Leave or a failure, all methods except Status, Done, Err and Close return ErrClosed
 // at once.
 func TestStoppedClusterSaysSo(t *testing.T) {
-	t.Parallel()
 	for how, stop := range map[string]func(context.Context, *distlock.Cluster, *fixture.Disk) error{
 		"Close": func(_ context.Context, c *distlock.Cluster, _ *fixture.Disk) error { return c.Close() },
 		"Leave": func(ctx context.Context, c *distlock.Cluster, _ *fixture.Disk) error { return c.Leave(ctx) },
@@ -423,8 +434,7 @@ func TestStoppedClusterSaysSo(t *testing.T) {
 			return nil
 		},
 	} {
-		t.Run(how, func(t *testing.T) {
-			t.Parallel()
+		runVirtual(t, how, func(t *testing.T) {
 			d := &fixture.Disk{}
 			ctx, c := alone(t, d.Under(testhook.Machine()))
 			l := mustLock(t, ctx, c, "k")
@@ -491,8 +501,9 @@ func TestStoppedClusterSaysSo(t *testing.T) {
 }
 
 // A leaving Cluster rejects new locks and serves all other calls.
-func TestLeaving(t *testing.T) {
-	t.Parallel()
+func TestLeaving(t *testing.T) { virtual(t, testLeaving) }
+
+func testLeaving(t *testing.T) {
 	ctx, a, b := pair(t)
 	held := mustLock(t, ctx, a, "held")
 	under := held.Context(ctx)
@@ -535,10 +546,14 @@ func TestLeaving(t *testing.T) {
 
 // JoinContext's context bounds only the joining.
 func TestJoinContextBoundsTheJoiningOnly(t *testing.T) {
-	t.Parallel()
-	const ttl = 2 * fixture.MinSessionTTL // outlasts CPU stalls
+	virtual(t, testJoinContextBoundsTheJoiningOnly)
+}
+
+func testJoinContextBoundsTheJoiningOnly(t *testing.T) {
+	const ttl = fixture.MinSessionTTL
 	joining, cancel := context.WithCancel(t.Context())
-	c, err := distlock.JoinContext(joining, distlock.Config{Bind: "127.0.0.1:0", SessionTTL: ttl})
+	cfg := distlock.Config{Bind: freePorts(t, 1)[0], SessionTTL: ttl}
+	c, err := join(joining, cfg, virtualNetworkOf(t).place(cfg, testhook.Machine()))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -546,7 +561,7 @@ func TestJoinContextBoundsTheJoiningOnly(t *testing.T) {
 	ctx := testContext(t, 30*time.Second)
 	l := mustLock(t, ctx, c, "k")
 	cancel()
-	beyond := time.NewTimer(ttl) // a session without renewals expires by then
+	beyond := time.NewTimer(2 * ttl) // a session without renewals expires by then
 	defer beyond.Stop()
 	select {
 	case <-c.Done():
@@ -559,13 +574,12 @@ func TestJoinContextBoundsTheJoiningOnly(t *testing.T) {
 	mustUnlock(t, ctx, mustLock(t, ctx, c, "k"))
 }
 
-func TestHandler(t *testing.T) {
-	t.Parallel()
+func TestHandler(t *testing.T) { virtual(t, testHandler) }
+
+func testHandler(t *testing.T) {
 	ms := newMembers(t, 3)
 	ctx := testContext(t, 60*time.Second)
 	a := ms.all[0]
-	server := httptest.NewServer(a.Handler())
-	defer server.Close()
 	get := func(path string) (int, string, string) {
 		t.Helper()
 		r := httptest.NewRecorder()
@@ -591,13 +605,10 @@ func TestHandler(t *testing.T) {
 	if s.Name != "m0" || s.Addr != ms.configs[0].Bind || s.Leader == "" || !s.Ready || len(s.Members) != 3 || s.Role == "" {
 		t.Errorf("/status tells %+v", s)
 	}
-	post, err := http.Post(server.URL+"/status", "text/plain", nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	post.Body.Close()
-	if post.StatusCode != http.StatusMethodNotAllowed {
-		t.Errorf("POST is answered with %d", post.StatusCode)
+	post := httptest.NewRecorder()
+	a.Handler().ServeHTTP(post, httptest.NewRequest(http.MethodPost, "/status", nil))
+	if post.Code != http.StatusMethodNotAllowed {
+		t.Errorf("POST is answered with %d", post.Code)
 	}
 	held := mustLock(t, ctx, a, "k")
 	left := make(chan error, 1)
@@ -625,8 +636,9 @@ func TestHandler(t *testing.T) {
 }
 
 // A read on any member sees every acknowledged write, although followers apply entries late.
-func TestReadsSeeWhatWasAnswered(t *testing.T) {
-	t.Parallel()
+func TestReadsSeeWhatWasAnswered(t *testing.T) { virtual(t, testReadsSeeWhatWasAnswered) }
+
+func testReadsSeeWhatWasAnswered(t *testing.T) {
 	ms := newMembers(t, 3)
 	ctx := testContext(t, 60*time.Second)
 	for i := range 30 {

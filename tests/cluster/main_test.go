@@ -23,7 +23,7 @@ func minParallel() int {
 	if fixture.Race { // eight clusters would starve each other on two processors
 		return 4
 	}
-	return 8
+	return 24
 }
 
 func TestMain(m *testing.M) {

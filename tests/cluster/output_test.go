@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"runtime/pprof"
+	"sync"
 	"testing"
 	"time"
 
@@ -75,10 +76,12 @@ func quietChild() error {
 	if err := garbage(ctx, ms.configs[(leader+1)%3].Bind); err != nil {
 		return err
 	}
-	left, stop2 := context.WithTimeout(ctx, time.Second)
-	defer stop2()
-	_ = ms.all[(leader+1)%3].Leave(left) // fails: a lock is held, and the last voter has no quorum
+	// Leave fails: a lock is held, and the last voter has no quorum. Close ends its attempts.
+	var leave sync.WaitGroup
+	leave.Go(func() { _ = ms.all[(leader+1)%3].Leave(ended(ctx)) })
+	time.Sleep(500 * time.Millisecond)
 	ms.closeAll()
+	leave.Wait()
 	for len(ownSockets(&t)) > 0 && ctx.Err() == nil {
 		waitABit(ctx)
 	}

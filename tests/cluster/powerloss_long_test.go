@@ -1,3 +1,5 @@
+//go:build long && linux
+
 package cluster_test
 
 import (
@@ -9,7 +11,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -22,12 +23,10 @@ import (
 
 // Three durable members grant locks, each on its own ext4 image. At a random moment some or all of
 // the file systems lose their unsynced data. After the restart every acknowledged grant must exist,
-// and fences must still rise.
-func TestPowerLoss(t *testing.T) {
-	rounds, _ := strconv.Atoi(os.Getenv("DISTLOCK_POWER_LOSS"))
-	if rounds == 0 {
-		t.Skip("needs root and loop devices; run make power-loss")
-	}
+// and fences must still rise. DISTLOCK_POWER_LOSS sets the number of power losses.
+func TestLongPowerLoss(t *testing.T) {
+	rounds := scale(t, "DISTLOCK_POWER_LOSS", 3)
+	skipWithoutLoopDisks(t)
 	disks := []*loopDisk{newLoopDisk(t), newLoopDisk(t), newLoopDisk(t)}
 	ms := newMembers(t, len(disks), func(i int, c *distlock.Config) {
 		c.DataDir, c.Logger = filepath.Join(disks[i].dir, "locks"), slog.New(slog.DiscardHandler)
@@ -111,6 +110,22 @@ func checkGrants(t *testing.T, c *distlock.Cluster, granted map[string]distlock.
 		t.FailNow()
 	}
 	return greatest
+}
+
+// skipWithoutLoopDisks skips t unless this process can make and mount ext4 images.
+func skipWithoutLoopDisks(t *testing.T) {
+	t.Helper()
+	if os.Geteuid() != 0 {
+		t.Skip("needs root to mount file systems")
+	}
+	if _, err := exec.LookPath("mkfs.ext4"); err != nil {
+		t.Skipf("needs mkfs.ext4: %v", err)
+	}
+	control, err := os.OpenFile("/dev/loop-control", os.O_RDWR, 0)
+	if err != nil {
+		t.Skipf("needs loop devices: %v", err)
+	}
+	control.Close()
 }
 
 // loopDisk is an ext4 file system in an image file, mounted at dir.
