@@ -1,6 +1,7 @@
 package distlock
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"net/http"
@@ -37,7 +38,14 @@ func TestBackupAndRestoreAreUnsupported(t *testing.T) {
 
 func TestStrangersAreTheRejectedPeers(t *testing.T) {
 	c := joinAlone(t)
-	other, err := Join(Config{Bind: "127.0.0.1:0", Group: "other", Peers: []string{c.Status().Addr}, JoinTimeout: time.Second})
+	untilRejected, cancel := context.WithCancel(t.Context())
+	go func() { // ends with the test
+		defer cancel()
+		for len(c.Status().Rejected) == 0 && untilRejected.Err() == nil {
+			time.Sleep(time.Millisecond)
+		}
+	}()
+	other, err := JoinContext(untilRejected, Config{Bind: "127.0.0.1:0", Group: "other", Peers: []string{c.Status().Addr}})
 	if err == nil {
 		other.Close()
 		t.Fatal("a process of another group has joined")

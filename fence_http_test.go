@@ -20,6 +20,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/godistlock/distlock/tests/harness/testseed"
 )
 
 func TestParseFence(t *testing.T) {
@@ -181,7 +183,9 @@ func TestRequireFenceOverABrokenStore(t *testing.T) {
 // A newer holder reads during the pause, and writes before or after the old holder resumes.
 func TestRequireFenceRejectsAPausedHolder(t *testing.T) {
 	t.Parallel()
-	random := pauseRand(t)
+	seed := testseed.First(t)
+	t.Logf("rerun: %s", testseed.Command(t, seed, "."))
+	random := rand.New(rand.NewPCG(seed, 0))
 	counter := &httpCounter{begun: make(chan struct{}, 1)}
 	server := httptest.NewServer(RequireFence(NewGuard(), nil, counter))
 	t.Cleanup(server.Close)
@@ -359,17 +363,6 @@ func (c rawHTTP) finish(rest string, want int) {
 	if resp.StatusCode != want {
 		c.t.Fatalf("status %d, want %d", resp.StatusCode, want)
 	}
-}
-
-// pauseRand returns the source of the random pauses. DISTLOCK_SEED repeats a run.
-func pauseRand(t *testing.T) *rand.Rand {
-	t.Helper()
-	seed, err := strconv.ParseUint(os.Getenv("DISTLOCK_SEED"), 10, 64)
-	if err != nil {
-		seed = rand.Uint64()
-	}
-	t.Logf("DISTLOCK_SEED=%d", seed)
-	return rand.New(rand.NewPCG(seed, 0))
 }
 
 func TestRequireFenceLeavesNoUploads(t *testing.T) {
