@@ -320,7 +320,7 @@ func TestKeys(t *testing.T) {
 	fixture.WantError(t, "long", checkKey(strings.Repeat("k", 1025)), ErrLimit, "1025", "1024")
 }
 
-// The tests in internal/test use copies of these constants.
+// The tests in tests/ use copies of these constants.
 func TestFixtureHasTheSameConstants(t *testing.T) {
 	for name, same := range map[string]bool{
 		"DefaultGroup":      fixture.DefaultGroup == config.DefaultGroup,

@@ -16,7 +16,8 @@ import (
 	"github.com/godistlock/distlock/tests/harness/fixture"
 )
 
-// fakeDB is a database with scripted replies. tests/external/sqltest tests the guard on real databases.
+// fakeDB is a database with scripted replies. tests/external/sqltest tests the guard on real
+// databases.
 type fakeDB struct {
 	rows    int64 // affected by a statement
 	counted error // returned by RowsAffected

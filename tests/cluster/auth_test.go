@@ -112,7 +112,7 @@ func testSecretsRotate(t *testing.T) {
 					t.Errorf("member %d: %v", i, err)
 					return
 				}
-				time.Sleep(50 * time.Millisecond)
+				waitABit(ctx)
 			}
 		})
 	}

@@ -135,7 +135,7 @@ func TestVirtualOverviewOfAStuckKeyAndALeaderChange(t *testing.T) {
 	})
 }
 
-// In seed 1 a memory cluster loses two voters, and one of them restarts. In seed 2 a durable
+// In odd seeds a memory cluster loses two voters, and one of them restarts. In even seeds a durable
 // cluster is partitioned from two voters and a standby.
 func TestVirtualOverviewOfALostMajority(t *testing.T) {
 	virtual(t, 2, func(w *world) {
