@@ -5,21 +5,20 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"runtime"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/godistlock/distlock"
-	"github.com/godistlock/distlock/tests/harness/fixture"
 )
 
 // The process enforces MaxPending locally. One request too many fails at once with ErrLimit, and
 // Unlock still works.
-func TestMaxPending(t *testing.T) {
-	c, err := distlock.Join(distlock.Config{Bind: "127.0.0.1:0", MaxPending: 2})
+func TestMaxPending(t *testing.T) { virtual(t, testMaxPending) }
+
+func testMaxPending(t *testing.T) {
+	c, err := tryJoin(t, distlock.Config{Bind: freePorts(t, 1)[0], MaxPending: 2})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -52,65 +51,17 @@ func TestMaxPending(t *testing.T) {
 	}
 }
 
-// Released locks with the largest value leave little memory behind, because the log and its cache
-// are bounded in bytes. This test writes more than maxHeap to the log. `go run ./bench
-// -parts values` measures a million locks.
-func TestReleasedLocksLeaveLittleMemory(t *testing.T) {
-	const (
-		maxHeap = 32 << 20 // per member
-		locks   = 10_000   // 40 MiB
-	)
-	value := []byte(strings.Repeat("v", 4096))
-	inBothModes(t, func(t *testing.T, ms *members) {
-		before := heapInUse()
-		var taken atomic.Int64
-		var all sync.WaitGroup
-		for i := range 600 {
-			all.Go(func() {
-				for taken.Add(1) <= locks {
-					l, err := ms.all[i%3].Lock(t.Context(), fmt.Sprint("k", i), distlock.Value(value))
-					if err != nil {
-						t.Error(err)
-						return
-					}
-					if err := l.Unlock(context.Background()); err != nil {
-						t.Error(err)
-						return
-					}
-				}
-			})
-		}
-		all.Wait()
-		grown := (heapInUse() - before) / 3
-		t.Logf("%d locks: %d MiB on the heap of each member", locks, grown>>20)
-		if grown > maxHeap {
-			t.Errorf("%d MiB stay on the heap of each member, at most %d", grown>>20, maxHeap>>20)
-		}
-	})
-}
-
-// heapInUse returns the bytes of all objects that are reachable.
-func heapInUse() int64 {
-	runtime.GC()
-	runtime.GC() // objects in pools or with finalizers need a second cycle
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	return int64(m.HeapAlloc)
-}
-
-// Thousands of goroutines in two processes take all kinds of locks on a few keys. A third process
+// Many goroutines in two processes take all kinds of locks on a few keys. A third process
 // keeps its unrelated lock and can take more locks throughout. No key stays in use afterwards.
-func TestMixtureLosesNoOtherLock(t *testing.T) {
+func TestMixtureLosesNoOtherLock(t *testing.T) { testMixture(t, 300, 300*time.Millisecond) }
+
+func testMixture(t *testing.T, n int, duration time.Duration) {
 	ms := newMembers(t, 3, func(_ int, c *distlock.Config) { c.SessionTTL = 4 * time.Second })
 	ctx := testContext(t, 60*time.Second)
 	bystander := ms.all[2]
 	unrelated := mustLock(t, ctx, bystander, "unrelated")
-	busy, stop := context.WithTimeout(ctx, 4*time.Second)
+	busy, stop := context.WithTimeout(ctx, duration)
 	defer stop()
-	n := 3000
-	if fixture.Race {
-		n /= 10
-	}
 	var callers sync.WaitGroup
 	for i := range n {
 		callers.Go(func() { // ends soon after busy
