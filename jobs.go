@@ -5,7 +5,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/godistlock/distlock/internal/fault"
 	"github.com/godistlock/distlock/internal/jobs"
 	"github.com/godistlock/distlock/internal/session"
 	"github.com/godistlock/distlock/internal/wire"
@@ -84,11 +83,11 @@ const minEvery = time.Second
 // caused it. So job should process everything since its last success, not only the work of one
 // tick.
 func (c *Cluster) RunCron(ctx context.Context, key string, s Schedule, job func(ctx context.Context, tick time.Time) error, opts ...LockOption) error {
-	var f fault.List
+	var f faultList
 	if s == nil {
-		f.Invalid("Schedule", "nil", "use Every or a cron parser")
+		f.invalid("Schedule", "nil", "use Every or a cron parser")
 	} else if d, ok := s.(every); ok && time.Duration(d) < minEvery {
-		f.Invalid("Every", time.Duration(d), "it must be at least %v", minEvery)
+		f.invalid("Every", time.Duration(d), "it must be at least %v", minEvery)
 	}
 	request, err := c.jobRequest(f, key, jobs.MarkerSuffix, job != nil, opts)
 	if err != nil {
@@ -116,11 +115,11 @@ func (c *Cluster) RunCron(ctx context.Context, key string, s Schedule, job func(
 //
 // Each call counts as one Watch; beyond the limit it returns ErrLimit.
 func (c *Cluster) RunShards(ctx context.Context, key string, n int, job func(ctx context.Context, shard int) error, opts ...LockOption) error {
-	var f fault.List
+	var f faultList
 	if n < 1 {
-		f.Invalid("number of shards", n, "it must be at least 1")
+		f.invalid("number of shards", n, "it must be at least 1")
 	} else if n > jobs.MaxShards {
-		f.Limit("%d shards; at most %d", n, jobs.MaxShards)
+		f.limit("%d shards; at most %d", n, jobs.MaxShards)
 	}
 	request, err := c.jobRequest(f, key, jobs.ShardSuffix, job != nil, opts)
 	if err != nil {
@@ -131,25 +130,25 @@ func (c *Cluster) RunShards(ctx context.Context, key string, n int, job func(ctx
 
 // jobRequest checks the arguments of a Run method, and returns the options for the job's lock. f
 // has the faults that the caller found. key must leave room for suffix more bytes.
-func (c *Cluster) jobRequest(f fault.List, key string, suffix int, hasJob bool, opts []LockOption) (session.Request, error) {
+func (c *Cluster) jobRequest(f faultList, key string, suffix int, hasJob bool, opts []LockOption) (session.Request, error) {
 	if err := checkKey(key); err != nil {
 		f = append(f, err)
 	} else if most := wire.MaxKey - suffix; len(key) > most {
-		f.Limit("a key of %d bytes; at most %d for this kind of job", len(key), most)
+		f.limit("a key of %d bytes; at most %d for this kind of job", len(key), most)
 	}
 	if !hasJob {
-		f.Invalid("job", "nil", "pass the function to run")
+		f.invalid("job", "nil", "pass the function to run")
 	}
 	o, err := buildLockOptions(opts)
 	o.checkForJob(&f)
-	return o.request(), errors.Join(c.usable(), f.Err(), err)
+	return o.request(), errors.Join(c.usable(), f.err(), err)
 }
 
-func (o *lockOptions) checkForJob(f *fault.List) {
+func (o *lockOptions) checkForJob(f *faultList) {
 	names := []string{"Shared", "Limit", "Weight", "TTL", "Detached", "Wait"}
 	for i, set := range []bool{o.shared, o.limit != 0, o.weight != 0, o.ttl != 0, o.detached != 0, o.wait != 0} {
 		if set {
-			f.Invalid("LockOption", names[i], "a job accepts only Value, Caller and Cooldown")
+			f.invalid("LockOption", names[i], "a job accepts only Value, Caller and Cooldown")
 		}
 	}
 }

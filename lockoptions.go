@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/godistlock/distlock/internal/fault"
 	"github.com/godistlock/distlock/internal/session"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -28,7 +27,7 @@ type lockOptions struct {
 	wait     time.Duration
 	value    []byte
 	caller   bool
-	faults   fault.List
+	faults   faultList
 }
 
 // Upper bounds of a request.
@@ -105,7 +104,7 @@ func Wait(d time.Duration) LockOption {
 	return func(o *lockOptions) {
 		o.wait = d
 		if d <= 0 {
-			o.faults.Invalid("Wait", d, "it must be more than zero; use TryLock to avoid waiting")
+			o.faults.invalid("Wait", d, "it must be more than zero; use TryLock to avoid waiting")
 			return
 		}
 		checkTime(&o.faults, "Wait", d, 1)
@@ -120,7 +119,7 @@ func Value(b []byte) LockOption {
 	return func(o *lockOptions) {
 		o.value = b
 		if n > maxValue {
-			o.faults.Limit("Value of %d bytes; at most %d", n, maxValue)
+			o.faults.limit("Value of %d bytes; at most %d", n, maxValue)
 		}
 	}
 }
@@ -130,23 +129,23 @@ func Value(b []byte) LockOption {
 // "go c.RunSingleton(...)", has no line; wrap the call in a function.
 func Caller() LockOption { return func(o *lockOptions) { o.caller = true } }
 
-func checkUnits(f *fault.List, option string, n int) {
+func checkUnits(f *faultList, option string, n int) {
 	switch {
 	case n < 1:
-		f.Invalid(option, n, "it must be at least 1")
+		f.invalid(option, n, "it must be at least 1")
 	case n > maxLimit:
-		f.Limit("%s of %d; at most %d", option, n, maxLimit)
+		f.limit("%s of %d; at most %d", option, n, maxLimit)
 	}
 }
 
-func checkTime(f *fault.List, option string, d, least time.Duration) {
+func checkTime(f *faultList, option string, d, least time.Duration) {
 	switch {
 	case d < 0 && least == 0:
-		f.Invalid(option, d, "it must not be negative")
+		f.invalid(option, d, "it must not be negative")
 	case d < least:
-		f.Invalid(option, d, "it must be more than zero; leave the option out for none")
+		f.invalid(option, d, "it must be more than zero; leave the option out for none")
 	case d > maxLockTime:
-		f.Limit("%s of %v; at most 30 days", option, d)
+		f.limit("%s of %v; at most 30 days", option, d)
 	}
 }
 
@@ -155,27 +154,27 @@ func buildLockOptions(opts []LockOption) (lockOptions, error) {
 	var o lockOptions
 	for i, opt := range opts {
 		if opt == nil {
-			o.faults.Invalid("LockOption", "nil", "it is number %d of %d; leave it out", i+1, len(opts))
+			o.faults.invalid("LockOption", "nil", "it is number %d of %d; leave it out", i+1, len(opts))
 			continue
 		}
 		opt(&o)
 	}
 	o.checkConflicts()
-	return o, o.faults.Err()
+	return o, o.faults.err()
 }
 
 func (o *lockOptions) checkConflicts() {
 	if o.shared && o.limit != 0 {
-		o.faults.Invalid("Shared", "with Limit", "a semaphore has no shared holders; use one of them")
+		o.faults.invalid("Shared", "with Limit", "a semaphore has no shared holders; use one of them")
 	}
 	if o.weight > 0 && o.limit == 0 {
-		o.faults.Invalid("Weight", o.weight, "it counts units of a Limit, and there is none; add Limit")
+		o.faults.invalid("Weight", o.weight, "it counts units of a Limit, and there is none; add Limit")
 	}
 	if o.detached > 0 && o.ttl > 0 {
-		o.faults.Invalid("TTL", o.ttl, "a Detached lock already has a duration; use one of them")
+		o.faults.invalid("TTL", o.ttl, "a Detached lock already has a duration; use one of them")
 	}
 	if o.limit > 0 && o.weight > o.limit {
-		o.faults.Invalid("Weight", o.weight, "it could never be granted under Limit %d; use at most that", o.limit)
+		o.faults.invalid("Weight", o.weight, "it could never be granted under Limit %d; use at most that", o.limit)
 	}
 }
 

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
-	"github.com/godistlock/distlock/internal/config"
 	"github.com/godistlock/distlock/internal/transport/discovery"
 )
 
@@ -172,32 +171,6 @@ type Config struct {
 
 	// testJoin replaces JoinContext in a Config from package distlocktest.
 	testJoin func(context.Context, Config) (*Cluster, error)
-}
-
-// withDefaults returns c with defaults in its empty fields. Name and Advertise stay empty, because
-// their defaults depend on the bound port.
-func (c Config) withDefaults() Config {
-	setDefault(&c.Bind, config.DefaultBind)
-	setDefault(&c.Group, config.DefaultGroup)
-	setDefault(&c.Voters, config.DefaultVoters)
-	setDefault(&c.SessionTTL, config.DefaultSessionTTL)
-	setDefault(&c.JoinTimeout, config.DefaultJoinTimeout)
-	setDefault(&c.MaxPending, config.DefaultMaxPending)
-	if len(c.Peers) == 0 && c.Discover == nil {
-		setDefault(&c.Expect, 1)
-	}
-	setDefault(&c.Expect, config.DefaultExpect)
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
-	return c
-}
-
-func setDefault[T comparable](field *T, value T) {
-	var zero T
-	if *field == zero {
-		*field = value
-	}
 }
 
 // PeersFile returns a function for Config.Discover that reads peers from the file at path. Each
