@@ -19,7 +19,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/internal/config"
 	"github.com/godistlock/distlock/internal/session"
 	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/internal/wire"
@@ -203,7 +202,7 @@ func TestSecretsAreValidated(t *testing.T) {
 	}{
 		{Config{Secret: one[:31]}, []string{"Config.Secret", "31 characters"}},
 		{Config{Secret: one, Secrets: []string{two[:31]}}, []string{"Config.Secrets[0]", "31 characters"}},
-		{Config{Secrets: slices.Repeat([]string{one}, config.MaxSecrets+1)}, []string{"Config.Secrets", "at most 8"}},
+		{Config{Secrets: slices.Repeat([]string{one}, maxSecrets+1)}, []string{"Config.Secrets", "at most 8"}},
 		{Config{TLS: &tls.Config{}}, []string{"Config.TLS", "RootCAs", "ClientCAs"}},
 		{Config{TLS: &tls.Config{RootCAs: x509.NewCertPool()}}, []string{"Config.TLS", "GetCertificate"}},
 	} {
@@ -323,11 +322,11 @@ func TestKeys(t *testing.T) {
 // The tests in internal/test use copies of these constants.
 func TestFixtureHasTheSameConstants(t *testing.T) {
 	for name, same := range map[string]bool{
-		"DefaultGroup":      fixture.DefaultGroup == config.DefaultGroup,
-		"DefaultExpect":     fixture.DefaultExpect == config.DefaultExpect,
-		"DefaultSessionTTL": fixture.DefaultSessionTTL == config.DefaultSessionTTL,
-		"MinSessionTTL":     fixture.MinSessionTTL == config.MinSessionTTL,
-		"MaxSessionTTL":     fixture.MaxSessionTTL == config.MaxSessionTTL,
+		"DefaultGroup":      fixture.DefaultGroup == defaultGroup,
+		"DefaultExpect":     fixture.DefaultExpect == defaultExpect,
+		"DefaultSessionTTL": fixture.DefaultSessionTTL == defaultSessionTTL,
+		"MinSessionTTL":     fixture.MinSessionTTL == minSessionTTL,
+		"MaxSessionTTL":     fixture.MaxSessionTTL == maxSessionTTL,
 		"MaxLockTime":       fixture.MaxLockTime == maxLockTime,
 		"LeaveStepsTimeout": fixture.LeaveStepsTimeout == leaveRest,
 		"JoinLogInterval":   fixture.JoinLogInterval == stillJoining,
