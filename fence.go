@@ -9,8 +9,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/godistlock/distlock/internal/guard"
 )
 
 // Fence is a fencing token: each grant has a greater fence than all earlier grants of its cluster.
@@ -106,21 +104,9 @@ type Guard interface {
 // A restart forgets everything: an old fence of a key is then admitted until a newer one has come.
 // If several processes serve the same resource, each knows only the fences that it has seen itself.
 // Where either matters, use StoredGuard or SQLGuard.
-func NewGuard() Guard { return memoryGuard{guard.New(guardMemory)} }
+func NewGuard() Guard { return newMemoryGuard(guardMemory) }
 
 const guardMemory = 64 << 20 // bytes
-
-type memoryGuard struct{ *guard.Guard }
-
-func (g memoryGuard) Admit(ctx context.Context, key string, fence Fence) error {
-	if err := checkAdmit(ctx, key, fence); err != nil {
-		return err
-	}
-	if !g.Guard.Admit(key, uint64(fence)) {
-		return fmt.Errorf("key %q: %w: fence %d is older than an admitted or evicted fence", key, ErrStaleFence, fence)
-	}
-	return nil
-}
 
 // maxFence is the greatest fence that is exact as a JSON number.
 const maxFence = 1<<53 - 1

@@ -1,4 +1,4 @@
-package guard
+package distlock
 
 import (
 	"encoding/binary"
@@ -12,8 +12,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestAdmit(t *testing.T) {
-	g := New(1 << 20)
+func TestMemoryGuardAdmits(t *testing.T) {
+	g := newMemoryGuard(1 << 20)
 	for _, c := range []struct {
 		key   string
 		fence uint64
@@ -21,23 +21,23 @@ func TestAdmit(t *testing.T) {
 	}{
 		{"a", 5, true}, {"a", 5, true}, {"a", 4, false}, {"b", 1, true}, {"a", 7, true}, {"a", 6, false}, {"b", 1, true}, {"", 3, true}, {"", 2, false},
 	} {
-		if got := g.Admit(c.key, c.fence); got != c.want {
+		if got := g.admit(c.key, c.fence); got != c.want {
 			t.Errorf("%q with %d: %v", c.key, c.fence, got)
 		}
 	}
 }
 
 // Even after evictions, the guard rejects every stale fence and admits the newest fence.
-func TestNeverAnOlderFence(t *testing.T) {
+func TestMemoryGuardNeverAdmitsAnOlderFence(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		g := New(shards * overhead * rapid.IntRange(3, 100).Draw(t, "keys of a shard"))
+		g := newMemoryGuard(guardShards * entryOverhead * rapid.IntRange(3, 100).Draw(t, "keys of a shard"))
 		greatest := map[string]uint64{}
 		newest := uint64(0)
 		for range rapid.IntRange(1, 600).Draw(t, "steps") {
 			key := strings.Repeat(rapid.SampledFrom([]string{"", "a/", "b:c/"}).Draw(t, "space"), rapid.IntRange(1, 9).Draw(t, "depth")) +
 				fmt.Sprint(rapid.IntRange(0, 100).Draw(t, "key"))
 			fence := rapid.Uint64Range(1, 1000).Draw(t, "fence")
-			got := g.Admit(key, fence)
+			got := g.admit(key, fence)
 			if got && fence < greatest[key] {
 				t.Fatalf("%s: %d after %d", key, fence, greatest[key])
 			}
@@ -55,22 +55,22 @@ func TestNeverAnOlderFence(t *testing.T) {
 // clients are not affected.
 func TestAClientCannotShutOutOthers(t *testing.T) {
 	for name, form := range map[string]string{"flat": "u:mallory:%d", "deep": "u:mallory:%d/x"} {
-		g := New(shards * overhead * 100)
+		g := newMemoryGuard(guardShards * entryOverhead * 100)
 		for i := range 100 {
-			g.Admit(fmt.Sprintf("u:alice:%d", i), 7)
+			g.admit(fmt.Sprintf("u:alice:%d", i), 7)
 		}
 		for i := range 20_000 {
-			g.Admit(fmt.Sprintf(form, i), 1<<53-1)
+			g.admit(fmt.Sprintf(form, i), 1<<53-1)
 		}
 		for i := range 200 { // half of them are new
-			if !g.Admit(fmt.Sprintf("u:alice:%d", i), 7) {
+			if !g.admit(fmt.Sprintf("u:alice:%d", i), 7) {
 				t.Fatalf("%s: alice's key %d is rejected", name, i)
 			}
 		}
-		if g.Admit("u:alice:1", 6) {
+		if g.admit("u:alice:1", 6) {
 			t.Errorf("%s: an old fence of alice's is admitted", name)
 		}
-		if g.Admit(fmt.Sprintf(form, 1), 6) {
+		if g.admit(fmt.Sprintf(form, 1), 6) {
 			t.Errorf("%s: an old fence of mallory's is admitted", name)
 		}
 	}
@@ -84,20 +84,20 @@ func TestAGreatFenceStaysInItsSpace(t *testing.T) {
 		"deep keys":           {"u:%d:cart", "u:mallory:%d" + strings.Repeat("/", 100)},
 		"keys beside a space": {"u:%d", "u:mallory:%d/x"},
 	} {
-		g, fence := New(1<<20), uint64(0)
+		g, fence := newMemoryGuard(1<<20), uint64(0)
 		for range 2 {
 			for i := range 1000 {
-				g.Admit(fmt.Sprintf(c.mallory, i), 1<<53-1)
+				g.admit(fmt.Sprintf(c.mallory, i), 1<<53-1)
 			}
 			for range 3000 {
 				fence++
-				if key := fmt.Sprintf(c.others, fence); !g.Admit(key, fence) {
+				if key := fmt.Sprintf(c.others, fence); !g.admit(key, fence) {
 					t.Fatalf("%s: %s is rejected", name, key)
 				}
 			}
 		}
 		for i := range 1000 {
-			if key := fmt.Sprintf(c.mallory, i); g.Admit(key, fence) {
+			if key := fmt.Sprintf(c.mallory, i); g.admit(key, fence) {
 				t.Fatalf("%s: an old fence of %s is admitted", name, key)
 			}
 		}
@@ -110,10 +110,10 @@ func TestMemoryOfSpacesIsBounded(t *testing.T) {
 		var before, after runtime.MemStats
 		runtime.GC()
 		runtime.ReadMemStats(&before)
-		g := New(limit)
+		g := newMemoryGuard(limit)
 		for s := range spaces {
-			for i := range limit / overhead / (s + 1) {
-				g.Admit(fmt.Sprintf(form, s, i), 7)
+			for i := range limit / entryOverhead / (s + 1) {
+				g.admit(fmt.Sprintf(form, s, i), 7)
 			}
 		}
 		runtime.GC()
@@ -126,31 +126,31 @@ func TestMemoryOfSpacesIsBounded(t *testing.T) {
 }
 
 // A remembered key is compared only with its own fences.
-func TestKeysAreIndependent(t *testing.T) {
-	g := New(64 << 20)
-	g.Admit("new", 1000)
-	if !g.Admit("old", 1) {
+func TestMemoryGuardKeepsKeysApart(t *testing.T) {
+	g := newMemoryGuard(64 << 20)
+	g.admit("new", 1000)
+	if !g.admit("old", 1) {
 		t.Error("refused for the fence of another key")
 	}
 }
 
 // The cases are the worst ones. Short keys have the most overhead, keys of 769 bytes fit the
 // allocator's size classes worst, and a substring can keep a long text in memory.
-func TestMemoryIsBounded(t *testing.T) {
+func TestMemoryGuardIsBounded(t *testing.T) {
 	const limit = 16 << 20 // a quarter of NewGuard's limit, to save time
 	for name, c := range map[string]struct{ length, of int }{"short": {4, 4}, "awkward": {769, 769}, "cut out": {4, 256 << 10}} {
 		n := limit / (c.of + 100) * 3 / 2 // more keys than fit, but few enough for a fast test
 		var before, after runtime.MemStats
 		runtime.GC()
 		runtime.ReadMemStats(&before)
-		g := New(limit)
+		g := newMemoryGuard(limit)
 		key := func(i int) string {
 			text := make([]byte, c.of)
 			binary.BigEndian.PutUint32(text[c.of-4:], uint32(i))
 			return string(text)[c.of-c.length:]
 		}
 		for i := range n {
-			g.Admit(key(i), uint64(i)+1)
+			g.admit(key(i), uint64(i)+1)
 		}
 		runtime.GC()
 		runtime.ReadMemStats(&after)
@@ -158,7 +158,7 @@ func TestMemoryIsBounded(t *testing.T) {
 		if t.Logf("%s: %d keys, %.1f MiB", name, n, float64(took)/(1<<20)); took > limit {
 			t.Errorf("%s keys take %d KiB of the %d allowed", name, took>>10, limit>>10)
 		}
-		if last := key(n - 1); !g.Admit(last, uint64(n)) || g.Admit(last, uint64(n)-1) || c.of == c.length && g.Admit(key(0), 1) {
+		if last := key(n - 1); !g.admit(last, uint64(n)) || g.admit(last, uint64(n)-1) || c.of == c.length && g.admit(key(0), 1) {
 			t.Errorf("%s: it has forgotten the wrong ones", name)
 		}
 		runtime.KeepAlive(g)
@@ -166,8 +166,8 @@ func TestMemoryIsBounded(t *testing.T) {
 }
 
 // Under concurrent calls, the admitted fences of a key never decrease.
-func TestConcurrent(t *testing.T) {
-	g := New(1 << 20)
+func TestMemoryGuardUnderConcurrentCalls(t *testing.T) {
+	g := newMemoryGuard(1 << 20)
 	var all sync.WaitGroup
 	var mu [8]sync.Mutex
 	var last [8]uint64
@@ -177,7 +177,7 @@ func TestConcurrent(t *testing.T) {
 				k := rand.IntN(len(mu))
 				fence := rand.Uint64N(1 << 40)
 				mu[k].Lock()
-				if got := g.Admit(fmt.Sprint(k), fence); got != (fence >= last[k]) {
+				if got := g.admit(fmt.Sprint(k), fence); got != (fence >= last[k]) {
 					t.Errorf("key %d: %d after %d: %v", k, fence, last[k], got)
 				} else if got {
 					last[k] = fence
@@ -189,8 +189,8 @@ func TestConcurrent(t *testing.T) {
 	all.Wait()
 }
 
-func BenchmarkAdmit(b *testing.B) {
-	g := New(64 << 20)
+func BenchmarkMemoryGuard(b *testing.B) {
+	g := newMemoryGuard(64 << 20)
 	keys := make([]string, 1000)
 	for i := range keys {
 		keys[i] = fmt.Sprintf("key %d", i)
@@ -198,7 +198,7 @@ func BenchmarkAdmit(b *testing.B) {
 	b.ReportAllocs()
 	b.RunParallel(func(pb *testing.PB) {
 		for i := uint64(0); pb.Next(); i++ {
-			g.Admit(keys[i%1000], i)
+			g.admit(keys[i%1000], i)
 		}
 	})
 }
