@@ -1,7 +1,3 @@
-// Package jobs runs singletons, cron jobs and shards on top of locks.
-//
-// All three share one idea. Processes wait in the queue of a key. The holder runs the job until the
-// job is cancelled, and unlocks the key only after the job has returned.
 package jobs
 
 import (

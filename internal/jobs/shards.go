@@ -13,7 +13,6 @@ import (
 
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/session"
-	"github.com/godistlock/distlock/internal/shards"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 )
@@ -152,7 +151,6 @@ type balancer struct {
 	*sharding
 	workers map[int]*worker // by shard; used only by run
 	failed  chan error      // takes the first error of a worker
-
 }
 
 // worker queues for one shard and runs its job.
@@ -228,7 +226,7 @@ func (b *balancer) plan(ctx context.Context, members []string) ([]int, error) {
 			own[shard] = b.Name
 		}
 	}
-	plan := shards.Plan(b.Name, members, own)
+	plan := planShards(b.Name, members, own)
 	if !slices.ContainsFunc(plan, func(shard int) bool { return own[shard] == "" }) {
 		return plan, nil
 	}
@@ -236,7 +234,42 @@ func (b *balancer) plan(ctx context.Context, members []string) ([]int, error) {
 	if err != nil {
 		return nil, err
 	}
-	return shards.Plan(b.Name, members, holders), nil
+	return planShards(b.Name, members, holders), nil
+}
+
+// planShards returns the shards that self should run, in ascending order. It is pure, so processes
+// that see the same state get matching plans. members are the participating processes, the oldest
+// first, each named once. holders[i] is the process that runs shard i, or "".
+//
+// The oldest members get the larger quotas. So no quota shrinks when a member leaves, and none
+// grows when one joins.
+func planShards(self string, members, holders []string) []int {
+	room := make(map[string]int, len(members))
+	for i, member := range members {
+		room[member] = len(holders) / len(members)
+		if i < len(holders)%len(members) {
+			room[member]++
+		}
+	}
+	var own, free []int
+	for shard, holder := range holders {
+		if room[holder] == 0 {
+			free = append(free, shard)
+			continue
+		}
+		room[holder]--
+		if holder == self {
+			own = append(own, shard)
+		}
+	}
+	for _, member := range members {
+		if member == self {
+			own = append(own, free[:room[member]]...)
+		}
+		free = free[room[member]:]
+	}
+	slices.Sort(own)
+	return own
 }
 
 func (b *balancer) nextCheck() time.Duration {

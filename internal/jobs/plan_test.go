@@ -1,4 +1,4 @@
-package shards
+package jobs
 
 import (
 	"slices"
@@ -15,7 +15,7 @@ func assign(t rapid.TB, members, holders []string) []string {
 	after := make([]string, len(holders))
 	var sizes []int
 	for _, member := range members {
-		plan := Plan(member, members, holders)
+		plan := planShards(member, members, holders)
 		if !slices.IsSorted(plan) {
 			t.Fatalf("the plan of %s is not sorted: %v", member, plan)
 		}
@@ -61,7 +61,7 @@ func TestPlanFillsQuotasInOrder(t *testing.T) {
 
 func TestPlanOfNonMemberIsEmpty(t *testing.T) {
 	for _, members := range []string{"", "ab"} {
-		if plan := Plan("x", letters(members), letters("xa.x")); len(plan) > 0 {
+		if plan := planShards("x", letters(members), letters("xa.x")); len(plan) > 0 {
 			t.Errorf("with the members %q the plan is %v", members, plan)
 		}
 	}
