@@ -12,7 +12,6 @@ import (
 
 	"github.com/godistlock/distlock/internal/jobs"
 	"github.com/godistlock/distlock/internal/node"
-	"github.com/godistlock/distlock/internal/observe"
 	"github.com/godistlock/distlock/internal/session"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
@@ -47,7 +46,7 @@ type Cluster struct {
 	node      *node.Node
 	sessions  *session.Manager
 	jobs      *jobs.Runner
-	observers *observe.Registry
+	observers *session.Observers
 	watchMu   sync.Mutex     // guards watched, and orders watchers.Go before watchers.Wait
 	watched   bool           // stop waits for watchers, so no more may be added
 	watchers  sync.WaitGroup // the goroutines of Watch

@@ -10,7 +10,6 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/jobs"
 	"github.com/godistlock/distlock/internal/node"
-	"github.com/godistlock/distlock/internal/observe"
 	"github.com/godistlock/distlock/internal/session"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -42,7 +41,7 @@ func (s *settings) join(ctx context.Context, env environment) (*Cluster, error) 
 		return nil, fmt.Errorf("distlock: join: %w", err)
 	}
 	c := &Cluster{settings: s, transport: t, stopping: make(chan struct{}), done: make(chan struct{}), failed: make(chan error, 1)}
-	c.observers, c.cancels = &observe.Registry{Logger: s.Logger}, new(cancels)
+	c.observers, c.cancels = &session.Observers{Logger: s.Logger}, new(cancels)
 	c.leaving, c.leave = context.WithCancelCause(context.Background())
 	lifetime, cancelLookups := context.WithCancel(context.Background())
 	c.cancelLookups = cancelLookups

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/metrics"
-	"github.com/godistlock/distlock/internal/observe"
+	"github.com/godistlock/distlock/internal/session"
 )
 
 // Observe calls the functions of o for all locks that this process requests until stop is called.
@@ -53,10 +53,10 @@ type Hold struct {
 	Err   error // as returned by Lock.Err, so ErrUnlocked after Unlock
 }
 
-// observer adapts an Observer to observe.Observer.
+// observer adapts an Observer to session.Observer.
 type observer struct{ funcs Observer }
 
-func (o observer) Waited(ctx context.Context, c *observe.Call) {
+func (o observer) Waited(ctx context.Context, c *session.Call) {
 	if o.funcs.Waited != nil {
 		o.funcs.Waited(ctx, WaitInfo{
 			Keys: c.Keys, Mode: modes[c.Mode], Began: c.Began, Took: c.Waited, Fence: Fence(c.Fence), Err: c.Err, Behind: c.Behind(),
@@ -64,7 +64,7 @@ func (o observer) Waited(ctx context.Context, c *observe.Call) {
 	}
 }
 
-func (o observer) Held(ctx context.Context, c *observe.Call) {
+func (o observer) Held(ctx context.Context, c *session.Call) {
 	if o.funcs.Held != nil {
 		o.funcs.Held(ctx, Hold{
 			Keys: c.Keys, Mode: modes[c.Mode], Fence: Fence(c.Fence), Began: c.Began.Add(c.Waited), Took: c.Held, Err: c.Reason,

@@ -3,7 +3,6 @@ package distlock
 import (
 	"context"
 
-	"github.com/godistlock/distlock/internal/observe"
 	"github.com/godistlock/distlock/internal/session"
 	"github.com/godistlock/distlock/internal/testhook"
 )
@@ -18,7 +17,7 @@ func init() {
 		config.(*Config).testJoin = join.(func(context.Context, Config) (*Cluster, error))
 	}
 	testhook.NewLocker = func(sessions *session.Manager) any {
-		return &Cluster{sessions: sessions, observers: new(observe.Registry)}
+		return &Cluster{sessions: sessions, observers: new(session.Observers)}
 	}
 	testhook.Inspect = func(cluster any) testhook.Internals {
 		c := cluster.(*Cluster)

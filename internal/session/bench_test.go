@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
-	"github.com/godistlock/distlock/internal/observe"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -80,19 +79,19 @@ func openInstant(tb testing.TB, ttl time.Duration) (*Manager, *instant) {
 }
 
 // BenchmarkPairs measures this package alone. It acquires and releases free keys.
-func BenchmarkPairs(b *testing.B) { benchPairs(b, &observe.Registry{}) }
+func BenchmarkPairs(b *testing.B) { benchPairs(b, &Observers{}) }
 
 // BenchmarkObservedPairs is BenchmarkPairs with an observer that does nothing.
 func BenchmarkObservedPairs(b *testing.B) {
-	var observers observe.Registry
+	var observers Observers
 	observers.Add(idleObserver{})
 	benchPairs(b, &observers)
 }
 
 type idleObserver struct{}
 
-func (idleObserver) Waited(context.Context, *observe.Call) {}
-func (idleObserver) Held(context.Context, *observe.Call)   {}
+func (idleObserver) Waited(context.Context, *Call) {}
+func (idleObserver) Held(context.Context, *Call)   {}
 
 // BenchmarkProgramCounter measures what it would cost to record the caller of every lock.
 func BenchmarkProgramCounter(b *testing.B) {
@@ -109,7 +108,7 @@ func TestGrantStaysSmall(t *testing.T) {
 	}
 }
 
-func benchPairs(b *testing.B, observers *observe.Registry) {
+func benchPairs(b *testing.B, observers *Observers) {
 	for _, callers := range []int{1, 64, 256} {
 		b.Run(fmt.Sprintf("callers=%d", callers), func(b *testing.B) {
 			m, link := openInstant(b, 10*time.Second)

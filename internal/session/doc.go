@@ -1,6 +1,7 @@
-// Package session is the client side of the locks. A Manager keeps one session for all locks of
-// this process. It renews the session, enforces the local deadlines and resends unanswered
-// operations.
+// Package session is the holder's side of locks, and its observers. A holder must stop relying on
+// a lock before the leader grants the key again, although messages get lost and leaders change. A
+// Manager keeps one session for all locks of this process. It renews the session, enforces the
+// local deadlines and resends unanswered operations. It sees the leader only through a wire.Link.
 //
 // # Requests
 //
@@ -11,6 +12,10 @@
 // Manager handles an outcome. Outcomes that are late, duplicated or from an old link are therefore
 // harmless.
 //
+// The Manager reports nothing until it knows the outcome or the caller's context ends. In the
+// second case it cancels the request. Cancel and release are the same operation, which finishes a
+// request in any state.
+//
 // # Time
 //
 // Each renewal has a number and a send time. The process gives up its locks 4/5 of the TTL after it
@@ -18,6 +23,10 @@
 // it received a renewal. So Done closes first, as long as the rates of the two clocks differ by
 // less than a fifth. The Manager never renews a lost session. It creates a new session, and the
 // same log entry ends the old one.
+//
+// The leader answers a renewal only after a commit, so a deposed leader extends no deadline. The
+// clock counts the time in which the machine is suspended. Reading it is a system call, so add no
+// reading, and no allocation, to the path of a lock.
 //
 // The Manager ends a grant with a TTL by the local clock. A detached grant outlives its session, so
 // the leader measures its time limit, starting some time after it received the limit. The Manager
@@ -29,5 +38,6 @@
 //   - lock.go, request.go, send.go and outcome.go: the path of a request, in this order
 //   - update.go, handle.go, detached.go, expiry.go and contexts.go: features of a grant
 //   - connect.go, renew.go and deadline.go: leader changes, renewals and the loss of the session
+//   - observers.go and reasons.go: reports of lock calls, and counts of failures and losses
 //   - lifecycle.go and leave.go: start and shutdown
 package session

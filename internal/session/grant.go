@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
-	"github.com/godistlock/distlock/internal/observe"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -40,7 +39,7 @@ const (
 // after the leader has granted the request. Its methods are safe for concurrent use.
 type Grant struct {
 	m    *Manager
-	call *observe.Call // nil if the request has no observer
+	call *Call // nil if the request has no observer
 	// key and fence change only until the caller gets the Grant. The caller reads them without m.mu.
 	key   string // the first key; "" while only a handle identifies the grant
 	fence uint64
@@ -215,7 +214,7 @@ func (g *Grant) Err() error {
 // as soon as there is a session. Drain waits for that release.
 func (g *Grant) Release(ctx context.Context) error {
 	err := g.releaseAndWait(ctx)
-	g.call.AfterUnlock()
+	g.call.afterUnlock()
 	return err
 }
 

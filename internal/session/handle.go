@@ -3,7 +3,6 @@ package session
 import (
 	"context"
 
-	"github.com/godistlock/distlock/internal/observe"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -23,7 +22,7 @@ func (m *Manager) Release(ctx context.Context, h wire.Handle) error {
 // ErrSessionLost, the outcome is unknown; a grant that had moved ends with the session.
 //
 // call is as in Request.
-func (m *Manager) Adopt(ctx context.Context, h wire.Handle, call *observe.Call) (*Grant, error) {
+func (m *Manager) Adopt(ctx context.Context, h wire.Handle, call *Call) (*Grant, error) {
 	g := &Grant{m: m, kind: kindAdopt, call: call, measured: true, extras: &extras{handle: &h, options: &wire.RequestOptions{Handle: h}}}
 	if err := m.await(ctx, g); err != nil {
 		return nil, err

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
-	"github.com/godistlock/distlock/internal/observe"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -23,9 +22,9 @@ type Request struct {
 	Where                   string // the caller's source location, for messages
 	Under                   *Grant // the enclosing lock, from the same Manager; may be nil
 
-	Call       *observe.Call // receives the blocking holder, the grant and its end; may be nil
-	Unmeasured bool          // the lock only stores data, and does not count in the metrics
-	Standby    bool          // a cancelled wait does not count as giving up
+	Call       *Call // receives the blocking holder, the grant and its end; may be nil
+	Unmeasured bool  // the lock only stores data, and does not count in the metrics
+	Standby    bool  // a cancelled wait does not count as giving up
 }
 
 // Acquire waits until key is granted, ctx ends or the Manager closes. Requests are granted in the
@@ -40,7 +39,7 @@ func (m *Manager) Acquire(ctx context.Context, key string, try bool) (*Grant, er
 }
 
 // AcquireObserved is Acquire with a Call as in Request.
-func (m *Manager) AcquireObserved(ctx context.Context, key string, try bool, call *observe.Call) (*Grant, error) {
+func (m *Manager) AcquireObserved(ctx context.Context, key string, try bool, call *Call) (*Grant, error) {
 	g := &Grant{m: m, key: key, try: try, call: call, measured: true}
 	if err := m.await(ctx, g); err != nil {
 		return nil, err

@@ -10,7 +10,6 @@ import (
 
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/metrics"
-	"github.com/godistlock/distlock/internal/observe"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -33,7 +32,7 @@ type Config struct {
 	// count. 0 means MaxOutstanding.
 	MaxPending int
 	// Logger may be nil. The Manager logs while it holds its mutex, so the handler must not block or
-	// call the Manager; see package logging.
+	// call the Manager; see base.LogQueue.
 	Logger *slog.Logger
 	// Failed, if not nil, is called once if another live process takes Name while this process has no
 	// session. The Manager is then unusable and must be closed. If Open has not returned yet, Open
@@ -96,7 +95,7 @@ type Manager struct {
 	estimate  *base.Estimate // of cfg.Clock
 	now       time.Duration  // the latest reading or estimate of cfg.Clock
 	measured  metrics.Locks  // without Lost and SessionsLost
-	lostLocks observe.Losses
+	lostLocks lossCounts
 
 	refused error // why new requests are refused; nil while they are accepted
 	gone    bool  // the Manager is closed, and the end of its session is committed
@@ -180,7 +179,7 @@ func (m *Manager) Metrics() metrics.Locks {
 	defer m.mu.Unlock()
 	m.checkLocked(now)
 	values := m.measured
-	values.Lost, values.SessionsLost = m.lostLocks.Counts(), m.losses
+	values.Lost, values.SessionsLost = m.lostLocks.counts(), m.losses
 	return values
 }
 

@@ -132,11 +132,11 @@ func (m *Manager) measureHoldLocked(g *Grant) {
 		m.measured.Held--
 		m.measured.Holds.Add(took)
 		if !g.release {
-			m.lostLocks.Add(g.err)
+			m.lostLocks.add(g.err)
 		}
 	}
 	if g.call != nil {
-		g.call.Ended(took, g.err, g.release)
+		g.call.ended(took, g.err, g.release)
 	}
 }
 

@@ -1,4 +1,4 @@
-package observe
+package session
 
 import (
 	"context"
@@ -12,13 +12,13 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 )
 
-// onEvent receives "W" for Waited and "H" for Held.
-type onEvent func(event string)
+// onReport receives "W" for Waited and "H" for Held.
+type onReport func(report string)
 
-func (f onEvent) Waited(context.Context, *Call) { f("W") }
-func (f onEvent) Held(context.Context, *Call)   { f("H") }
+func (f onReport) Waited(context.Context, *Call) { f("W") }
+func (f onReport) Held(context.Context, *Call)   { f("H") }
 
-func grant(r *Registry) *Call {
+func grantedCall(r *Observers) *Call {
 	c := r.Begin(context.Background(), "k")
 	c.Fence = 1
 	r.End(c, new(error))
@@ -26,32 +26,32 @@ func grant(r *Registry) *Call {
 }
 
 func TestHeldFollowsWaitedIfTheLockIsLostAtOnce(t *testing.T) {
-	var r Registry
+	var r Observers
 	got := ""
-	r.Add(onEvent(func(e string) { got += e }))
+	r.Add(onReport(func(e string) { got += e }))
 	c := r.Begin(t.Context(), "k")
 	c.Fence = 1
-	c.Ended(0, base.ErrForced, false)
+	c.ended(0, base.ErrForced, false)
 	r.Flush()
 	r.End(c, new(error))
-	c.AfterUnlock()
+	c.afterUnlock()
 	if got != "WH" {
 		t.Errorf("got %q", got)
 	}
 }
 
 func TestObserversSeeOnlyCallsBetweenAddAndStop(t *testing.T) {
-	var r Registry
+	var r Observers
 	got := ""
-	add := func(name string) func() { return r.Add(onEvent(func(e string) { got += name + e + " " })) }
+	add := func(name string) func() { return r.Add(onReport(func(e string) { got += name + e + " " })) }
 	stopA, stopB := add("a"), add("b")
-	c := grant(&r)
+	c := grantedCall(&r)
 	stopC := add("c")
 	stopA()
 	stopA()
-	c.Ended(0, base.ErrUnlocked, true)
-	c.AfterUnlock()
-	c.AfterUnlock()
+	c.ended(0, base.ErrUnlocked, true)
+	c.afterUnlock()
+	c.afterUnlock()
 	if got != "aW bW bH " {
 		t.Errorf("got %q", got)
 	}
@@ -64,15 +64,15 @@ func TestObserversSeeOnlyCallsBetweenAddAndStop(t *testing.T) {
 
 func TestBlockedObserverCostsBoundedTimeAndMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var r Registry
+		var r Observers
 		unblock := make(chan struct{})
 		defer close(unblock)
-		r.Add(onEvent(func(e string) {
+		r.Add(onReport(func(e string) {
 			if e == "H" {
 				<-unblock
 			}
 		}))
-		grant(&r).Ended(0, base.ErrForced, false)
+		grantedCall(&r).ended(0, base.ErrForced, false)
 		began := time.Now()
 		if r.Flush(); time.Since(began) != time.Second {
 			t.Errorf("Flush took %v", time.Since(began))
@@ -80,7 +80,7 @@ func TestBlockedObserverCostsBoundedTimeAndMemory(t *testing.T) {
 		synctest.Wait()
 		r.lost = make([]*Call, maxLost-1, maxLost+1)
 		for range 2 {
-			if grant(&r).Ended(0, base.ErrForced, false); len(r.lost) != maxLost {
+			if grantedCall(&r).ended(0, base.ErrForced, false); len(r.lost) != maxLost {
 				t.Errorf("the queue has %d locks", len(r.lost))
 			}
 		}
@@ -107,10 +107,10 @@ func FuzzBehind(f *testing.F) {
 func TestPanicOfAnObserverIsLoggedAndSparesTheOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
-		r, got := Registry{Logger: slog.New(slog.NewTextHandler(&log, nil))}, ""
-		r.Add(onEvent(func(string) { panic("broken") }))
-		r.Add(onEvent(func(e string) { got += e }))
-		grant(&r).Ended(0, base.ErrForced, false)
+		r, got := Observers{Logger: slog.New(slog.NewTextHandler(&log, nil))}, ""
+		r.Add(onReport(func(string) { panic("broken") }))
+		r.Add(onReport(func(e string) { got += e }))
+		grantedCall(&r).ended(0, base.ErrForced, false)
 		if r.Flush(); got != "WH" || strings.Count(log.String(), "broken") != 2 {
 			t.Errorf("got %q and the log %s", got, &log)
 		}
@@ -119,16 +119,16 @@ func TestPanicOfAnObserverIsLoggedAndSparesTheOthers(t *testing.T) {
 
 func TestReportsContinueAfterGoexitInHeld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var r Registry
+		var r Observers
 		held := 0
-		r.Add(onEvent(func(e string) {
+		r.Add(onReport(func(e string) {
 			if e == "H" {
 				held++
 				runtime.Goexit()
 			}
 		}))
 		for range 3 {
-			grant(&r).Ended(0, base.ErrForced, false)
+			grantedCall(&r).ended(0, base.ErrForced, false)
 		}
 		if r.Flush(); held != 3 {
 			t.Errorf("Held ran %d times, want 3", held)

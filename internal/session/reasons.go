@@ -1,4 +1,4 @@
-package observe
+package session
 
 import (
 	"context"
@@ -34,17 +34,17 @@ var (
 	}
 )
 
-// Losses counts lost locks by reason. It is safe for concurrent use.
-type Losses [len(lossReasons)]atomic.Uint64
+// lossCounts counts lost locks by reason. It is safe for concurrent use.
+type lossCounts [len(lossReasons)]atomic.Uint64
 
-// Add counts a lock that has ended with err. It ignores ErrUnlocked: a lock that was released by
+// add counts a lock that has ended with err. It ignores ErrUnlocked: a lock that was released by
 // its handle is not lost.
-func (l *Losses) Add(err error) { count(l[:], lossReasons[:], err) }
+func (l *lossCounts) add(err error) { countReason(l[:], lossReasons[:], err) }
 
-// Counts returns the count of every reason.
-func (l *Losses) Counts() []metrics.Count { return counts(l[:], lossReasons[:]) }
+// counts returns the count of every reason.
+func (l *lossCounts) counts() []metrics.Count { return reasonCounts(l[:], lossReasons[:]) }
 
-func count(counters []atomic.Uint64, reasons []reason, err error) {
+func countReason(counters []atomic.Uint64, reasons []reason, err error) {
 	for i, r := range reasons {
 		if r.err == nil || errors.Is(err, r.err) {
 			counters[i].Add(1)
@@ -53,7 +53,7 @@ func count(counters []atomic.Uint64, reasons []reason, err error) {
 	}
 }
 
-func counts(counters []atomic.Uint64, reasons []reason) []metrics.Count {
+func reasonCounts(counters []atomic.Uint64, reasons []reason) []metrics.Count {
 	out := make([]metrics.Count, len(reasons))
 	for i, r := range reasons {
 		out[i] = metrics.Count{Reason: r.label, N: counters[i].Load()}

@@ -1,14 +1,4 @@
-// Package observe reports lock calls to the observers of a Cluster, and counts failed calls and
-// lost locks.
-//
-// While there is an observer, each lock call has a Call:
-//
-//  1. The root package creates the Call with Registry.Begin.
-//  2. The session fills in the blocking holder and the grant.
-//  3. The root package calls Registry.End, which runs the functions Waited.
-//  4. When Done closes, the session calls Call.Ended under its mutex. So the functions Held run
-//     later: in Call.AfterUnlock, or for a lost lock on the goroutine of the Registry.
-package observe
+package session
 
 import (
 	"context"
@@ -40,17 +30,25 @@ type Observer interface {
 	Held(context.Context, *Call)
 }
 
-type entry struct {
+type subscription struct {
 	Observer
 	stopped atomic.Bool
 }
 
-// Registry holds the observers of a Cluster. It is safe for concurrent use. The zero value is
-// empty.
-type Registry struct {
+// Observers reports lock calls to the observers of a process, and counts the failed calls. It is
+// safe for concurrent use. The zero value has no observer.
+//
+// While there is an observer, each lock call has a Call:
+//
+//  1. The root package creates the Call with Begin.
+//  2. The Manager fills in the blocking holder and the grant.
+//  3. The root package calls End, which runs the functions Waited.
+//  4. When Done closes, the Manager calls Call.ended under its mutex. So the functions Held run
+//     later: in Call.afterUnlock, or for a lost lock on the goroutine of Observers.
+type Observers struct {
 	Logger *slog.Logger // receives the panics of observers; may be nil; set before the first use
 
-	entries  atomic.Pointer[[]*entry] // nil if empty; replaced with mu held, and never modified
+	entries  atomic.Pointer[[]*subscription] // nil if empty; replaced with mu held, and never modified
 	failures [len(failureReasons)]atomic.Uint64
 
 	mu      sync.Mutex    // guards the fields below
@@ -59,103 +57,103 @@ type Registry struct {
 }
 
 // Add reports the lock calls that begin from now on to o, until stop is called.
-func (r *Registry) Add(o Observer) (stop func()) {
-	e := &entry{Observer: o}
-	r.update(e)
+func (o *Observers) Add(observer Observer) (stop func()) {
+	e := &subscription{Observer: observer}
+	o.update(e)
 	return func() {
 		e.stopped.Store(true)
-		r.update()
+		o.update()
 	}
 }
 
 // update appends entries and removes the stopped ones.
-func (r *Registry) update(entries ...*entry) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if old := r.entries.Load(); old != nil {
+func (o *Observers) update(entries ...*subscription) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if old := o.entries.Load(); old != nil {
 		entries = slices.Concat(*old, entries)
 	}
-	if entries = slices.DeleteFunc(entries, func(e *entry) bool { return e.stopped.Load() }); len(entries) > 0 {
-		r.entries.Store(&entries)
+	if entries = slices.DeleteFunc(entries, func(e *subscription) bool { return e.stopped.Load() }); len(entries) > 0 {
+		o.entries.Store(&entries)
 	} else {
-		r.entries.Store(nil)
+		o.entries.Store(nil)
 	}
 }
 
 // Begin returns the Call for a lock call that begins now, or nil if there is no observer.
-func (r *Registry) Begin(ctx context.Context, keys ...string) *Call {
-	entries := r.entries.Load()
+func (o *Observers) Begin(ctx context.Context, keys ...string) *Call {
+	entries := o.entries.Load()
 	if entries == nil {
 		return nil
 	}
-	c := &Call{Began: time.Now(), ctx: ctx, registry: r, entries: entries}
+	c := &Call{Began: time.Now(), ctx: ctx, observers: o, entries: entries}
 	c.Keys = append(c.oneKey[:0], keys...)
 	return c
 }
 
 // End reports the result of a lock call. c is the result of Begin. err is a pointer, so that the
 // caller can defer End.
-func (r *Registry) End(c *Call, err *error) {
+func (o *Observers) End(c *Call, err *error) {
 	if *err != nil {
-		count(r.failures[:], failureReasons[:], *err)
+		countReason(o.failures[:], failureReasons[:], *err)
 	}
 	if c == nil || *err == nil && c.Fence == 0 { // a call without a result has panicked
 		return
 	}
 	c.Waited, c.Err = time.Since(c.Began), *err
 	c.report(Observer.Waited)
-	if !c.state.CompareAndSwap(waiting, returned) { // the lock is already lost
+	if !c.state.CompareAndSwap(callWaiting, callReturned) { // the lock is already lost
 		c.report(Observer.Held)
 	}
 }
 
 // Failures returns the number of failed lock calls for every reason.
-func (r *Registry) Failures() []metrics.Count { return counts(r.failures[:], failureReasons[:]) }
+func (o *Observers) Failures() []metrics.Count { return reasonCounts(o.failures[:], failureReasons[:]) }
 
-func (r *Registry) queueLost(c *Call) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if len(r.lost) < maxLost {
-		r.lost = append(r.lost, c)
+func (o *Observers) queueLost(c *Call) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if len(o.lost) < maxLost {
+		o.lost = append(o.lost, c)
 	}
-	if r.flushed == nil {
-		r.flushed = make(chan struct{})
-		go r.reportLost() // ends when the queue is empty; Flush waits for it
+	if o.flushed == nil {
+		o.flushed = make(chan struct{})
+		go o.reportLost() // ends when the queue is empty; Flush waits for it
 	}
 }
 
-func (r *Registry) reportLost() {
-	c := r.nextLost()
+func (o *Observers) reportLost() {
+	c := o.nextLost()
 	defer func() {
 		if c != nil { // an observer has called runtime.Goexit
-			go r.reportLost() // replaces this goroutine; Flush waits for it
+			go o.reportLost() // replaces this goroutine; Flush waits for it
 		}
 	}()
-	for ; c != nil; c = r.nextLost() {
+	for ; c != nil; c = o.nextLost() {
 		c.report(Observer.Held)
 	}
 }
 
 // nextLost removes the first Call from the queue. After a nil result, reportLost must return.
-func (r *Registry) nextLost() *Call {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if len(r.lost) == 0 {
-		close(r.flushed)
-		r.lost, r.flushed = nil, nil
+func (o *Observers) nextLost() *Call {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if len(o.lost) == 0 {
+		close(o.flushed)
+		o.lost, o.flushed = nil, nil
 		return nil
 	}
-	c := r.lost[0]
-	r.lost[0] = nil
-	r.lost = r.lost[1:]
+	c := o.lost[0]
+	o.lost[0] = nil
+	o.lost = o.lost[1:]
 	return c
 }
 
 // Flush waits until all lost locks are reported, at most for flushTimeout.
-func (r *Registry) Flush() {
-	r.mu.Lock()
-	flushed := r.flushed
-	r.mu.Unlock()
+func (o *Observers) Flush() {
+	o.mu.Lock()
+	flushed := o.flushed
+	o.mu.Unlock()
 	if flushed == nil {
 		return
 	}
@@ -182,35 +180,35 @@ type Call struct {
 	Held   time.Duration
 	Reason error // why Done is closed
 
-	ctx      context.Context
-	registry *Registry
-	entries  *[]*entry // the observers when the call began
-	oneKey   [1]string // saves an allocation for Keys
+	ctx       context.Context
+	observers *Observers
+	entries   *[]*subscription // the observers when the call began
+	oneKey    [1]string        // saves an allocation for Keys
 }
 
 // The states of a Call ensure that Held runs once, and after Waited has returned.
 const (
-	waiting  = iota // Waited has not returned
-	returned        // the caller has the result
-	unlocked        // AfterUnlock must run Held
-	ended
+	callWaiting  = iota // Waited has not returned
+	callReturned        // the caller has the result
+	callUnlocked        // afterUnlock must run Held
+	callEnded
 )
 
-// Ended records that Done is closed. It does not block. If byUnlock is true, the caller must call
-// AfterUnlock when it holds no mutex.
-func (c *Call) Ended(held time.Duration, reason error, byUnlock bool) {
+// ended records that Done is closed. It does not block. If byUnlock is true, the caller must call
+// afterUnlock when it holds no mutex.
+func (c *Call) ended(held time.Duration, reason error, byUnlock bool) {
 	c.Held, c.Reason = held, reason
 	if byUnlock {
-		c.state.Store(unlocked)
-	} else if c.state.Swap(ended) == returned {
-		c.registry.queueLost(c)
+		c.state.Store(callUnlocked)
+	} else if c.state.Swap(callEnded) == callReturned {
+		c.observers.queueLost(c)
 	}
 }
 
-// AfterUnlock runs the functions Held, unless the lock was lost or is already reported. It does
+// afterUnlock runs the functions Held, unless the lock was lost or is already reported. It does
 // nothing if c is nil.
-func (c *Call) AfterUnlock() {
-	if c != nil && c.state.CompareAndSwap(unlocked, ended) {
+func (c *Call) afterUnlock() {
+	if c != nil && c.state.CompareAndSwap(callUnlocked, callEnded) {
 		c.report(Observer.Held)
 	}
 }
@@ -226,8 +224,8 @@ func (c *Call) report(to func(Observer, context.Context, *Call)) {
 // reportTo recovers from a panic, which would leak the lock or end the process.
 func (c *Call) reportTo(o Observer, to func(Observer, context.Context, *Call)) {
 	defer func() {
-		if p := recover(); p != nil && c.registry.Logger != nil {
-			c.registry.Logger.Error("an observer panicked", "error", fmt.Sprintf("%v\n%s", p, debug.Stack()))
+		if p := recover(); p != nil && c.observers.Logger != nil {
+			c.observers.Logger.Error("an observer panicked", "error", fmt.Sprintf("%v\n%s", p, debug.Stack()))
 		}
 	}()
 	to(o, c.ctx, c)
