@@ -31,8 +31,8 @@ func Join(cfg Config) (*Cluster, error) { return JoinContext(context.Background(
 // JoinContext is like Join, but also fails when ctx ends. After JoinContext has returned, ctx has
 // no effect on the Cluster.
 func JoinContext(ctx context.Context, cfg Config) (*Cluster, error) {
-	if cfg.testJoin != nil {
-		return cfg.testJoin(ctx, cfg)
+	if simulated := node.Reveal(&cfg).Join; simulated != nil {
+		return simulated(ctx, cfg)
 	}
 	return join(ctx, cfg, machine())
 }

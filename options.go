@@ -169,8 +169,7 @@ type Config struct {
 	// not only the client's address: see SECURITY.md.
 	Operator func(*http.Request) (name string, err error)
 
-	// testJoin replaces JoinContext in a Config from package distlocktest.
-	testJoin func(context.Context, Config) (*Cluster, error)
+	hiddenSimulator // set in a Config from package distlocktest
 }
 
 // PeersFile returns a function for Config.Discover that reads peers from the file at path. Each

@@ -10,7 +10,6 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/replica/store"
-	"github.com/godistlock/distlock/internal/testhook"
 	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/internal/transport/mux"
 	"github.com/godistlock/distlock/internal/transport/tls"
@@ -18,7 +17,7 @@ import (
 )
 
 // environment holds a Cluster's dependencies on the machine. Tests in virtual time replace them.
-type environment = testhook.Environment
+type environment = node.Environment
 
 func machine() environment {
 	return environment{Network: mux.System(), Clock: base.BootClock(), Proof: node.MachineProof(), Machine: discovery.ThisMachine()}

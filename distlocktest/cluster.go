@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/sim/simhost"
 	"github.com/godistlock/distlock/internal/sim/simnet"
-	"github.com/godistlock/distlock/internal/testhook"
 )
 
 const port = ":7950"
@@ -67,7 +67,7 @@ func (c *Cluster) add(cfg distlock.Config) *process {
 	i := len(c.processes)
 	p := &process{host: simhost.Host{Net: c.net, IP: simhost.IP(i), Clock: simhost.NewClock()}}
 	cfg.Bind, cfg.Peers, cfg.Insecure, cfg.Logger = p.host.IP+port, slices.Clone(c.peers), true, c.log.Logger(i)
-	testhook.SetJoin(&cfg, p.join)
+	node.Reveal(&cfg).Join = p.join
 	p.config, p.hooks.FirstStart = cfg, c.starting.Load
 	c.processes = append(c.processes, p)
 	c.net.Host(p.host.IP) // a partition affects only the hosts that the network knows

@@ -7,10 +7,10 @@ import (
 	"testing"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/session"
 	"github.com/godistlock/distlock/internal/sim/memleader"
 	"github.com/godistlock/distlock/internal/sim/simhost"
-	"github.com/godistlock/distlock/internal/testhook"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -65,7 +65,7 @@ func (l *Locker) newClient(i int) *client {
 		l.t.Fatalf("distlocktest: %v", err)
 	}
 	l.t.Cleanup(sessions.Close)
-	c.sessions, c.locker = sessions, testhook.NewLocker(sessions).(distlock.Locker)
+	c.sessions, c.locker = sessions, node.Reveal(new(distlock.Config)).NewLocker(sessions)
 	return c
 }
 

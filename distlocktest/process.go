@@ -11,7 +11,6 @@ import (
 	"github.com/godistlock/distlock/internal/membership/planner"
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/sim/simhost"
-	"github.com/godistlock/distlock/internal/testhook"
 )
 
 // callTimeout limits one call to the leader, which the test may have disconnected.
@@ -44,11 +43,10 @@ func (p *process) join(ctx context.Context, cfg distlock.Config) (*distlock.Clus
 	defer close(r.returned)
 	p.run.Store(r)
 	cfg.Logger = r.instance.Logger(cfg.Logger)
-	joined, err := testhook.Join(ctx, cfg, testhook.Environment{Network: r.instance, Clock: p.host.Clock, Proof: p.host.Proof(), Hooks: p.hooks})
+	c, err := node.Reveal(&cfg).JoinIn(ctx, cfg, node.Environment{Network: r.instance, Clock: p.host.Clock, Proof: p.host.Proof(), Hooks: p.hooks})
 	if err != nil {
 		return nil, err
 	}
-	c := joined.(*distlock.Cluster)
 	p.cluster.Store(c)
 	return c, nil
 }
@@ -77,7 +75,7 @@ func (p *process) kill() {
 // checkDeadlines makes p read its clock, so that the locks of an expired session end now.
 func (p *process) checkDeadlines() {
 	if c := p.running(); c != nil {
-		testhook.Inspect(c).Sessions.Ready()
+		node.Reveal(&p.config).Inspect(c).Sessions.Ready()
 	}
 }
 
@@ -114,7 +112,7 @@ func (p *process) settled() error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 	defer cancel()
-	role, err := testhook.Inspect(c).Node.Parts().Membership.AskRole(ctx, false)
+	role, err := node.Reveal(&p.config).Inspect(c).Node.Parts().Membership.AskRole(ctx, false)
 	switch {
 	case err != nil:
 		return fmt.Errorf("%s cannot reach the leader: %w", s.Name, err)

@@ -1,0 +1,27 @@
+package node
+
+import (
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/transport/discovery"
+	"github.com/godistlock/distlock/internal/transport/mux"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// Environment holds the parts of the machine that a process depends on. A simulation replaces them.
+type Environment struct {
+	Network mux.Network
+	Clock   base.Clock
+	Proof   wire.Proof // identifies the machine; if zero, a restart proves no death
+	Machine discovery.Machine
+	Names   discovery.Resolver // resolves peers; nil means the system's resolver
+	Hooks   Hooks              // injects faults
+}
+
+// Hidden holds a value inside a public struct, for other packages of this module. The struct embeds
+// Hidden under an unexported alias. Its public API stays the same, because Hidden exports nothing.
+type Hidden[T any] struct{ value T }
+
+func (h *Hidden[T]) hidden() *T { return &h.value }
+
+// Reveal returns the value of the Hidden that is embedded in outer.
+func Reveal[T any](outer interface{ hidden() *T }) *T { return outer.hidden() }

@@ -1,0 +1,46 @@
+package distlock
+
+import (
+	"context"
+
+	"github.com/godistlock/distlock/internal/node"
+	"github.com/godistlock/distlock/internal/session"
+)
+
+// simulator is all that distlocktest and the tests of this module can reach beyond the public API.
+// Each Config has one, because the code under test passes nothing else to Join. Other packages get
+// it with node.Reveal(&cfg).
+type simulator struct {
+	// Join, if not nil, replaces JoinContext for this Config.
+	Join func(context.Context, Config) (*Cluster, error)
+}
+
+type hiddenSimulator = node.Hidden[simulator]
+
+// Machine returns the environment that Join uses.
+func (simulator) Machine() environment { return machine() }
+
+// JoinIn is JoinContext in env.
+func (simulator) JoinIn(ctx context.Context, cfg Config, env environment) (*Cluster, error) {
+	return join(ctx, cfg, env)
+}
+
+// NewLocker returns a Locker that has only a session, and no node.
+func (simulator) NewLocker(sessions *session.Manager) Locker {
+	return &Cluster{sessions: sessions, observers: new(session.Observers)}
+}
+
+// Inspect returns the internals of c.
+func (simulator) Inspect(c *Cluster) internals {
+	return internals{c.settings.Group, c.node, c.sessions, c.leaving, c.unready, c.roleStable}
+}
+
+// internals holds unexported parts of a Cluster.
+type internals struct {
+	Group      string
+	Node       *node.Node
+	Sessions   *session.Manager
+	Leaving    context.Context
+	Unready    func() error
+	RoleStable func(context.Context) error
+}

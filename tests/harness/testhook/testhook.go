@@ -1,0 +1,39 @@
+// Package testhook lets the tests of whole clusters replace the environment of a distlock.Cluster,
+// and look inside it. The library does not import this package.
+package testhook
+
+import (
+	"context"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/node"
+	"github.com/godistlock/distlock/internal/session"
+)
+
+// Environment holds the parts of the machine that a test can replace.
+type Environment = node.Environment
+
+// Machine returns the environment that distlock.Join uses.
+func Machine() Environment { return node.Reveal(new(distlock.Config)).Machine() }
+
+// Join is distlock.JoinContext in env.
+func Join(ctx context.Context, cfg distlock.Config, env Environment) (*distlock.Cluster, error) {
+	return node.Reveal(&cfg).JoinIn(ctx, cfg, env)
+}
+
+// Internals holds unexported parts of a distlock.Cluster.
+type Internals struct {
+	Group    string
+	Node     *node.Node
+	Sessions *session.Manager
+	Leaving  context.Context // ends when the Cluster begins to leave or stop
+
+	// Unready and RoleStable are the two checks of /readyz. Both return nil in a ready process.
+	Unready    func() error
+	RoleStable func(context.Context) error
+}
+
+// Inspect returns the internals of c.
+func Inspect(c *distlock.Cluster) Internals {
+	return Internals(node.Reveal(new(distlock.Config)).Inspect(c))
+}
