@@ -166,7 +166,7 @@ func (m *Manager) establish(session uint64, sent, ttl time.Duration) bool {
 		return false
 	}
 	m.session, m.renewedAt, m.deadline, m.creating = session, sent, sent+m.lease(), false
-	m.identity = &identity{session, m.nonce}
+	m.owner = &owner{session, m.nonce}
 	m.renumberLocked(m.inOrderLocked()) // closes the gaps that withdrawn requests left
 	base.Wake(m.rearm)
 	m.notifyLocked()
@@ -191,5 +191,4 @@ func (m *Manager) unlinkLocked() {
 func (m *Manager) notifyLocked() {
 	close(m.linkChanged)
 	m.linkChanged = make(chan struct{})
-	base.Wake(m.changed)
 }

@@ -57,7 +57,7 @@ type Grant struct {
 	release bool
 	seq     uint64
 	takenAt time.Duration // when the caller took the grant, on cfg.Clock
-	origin  *identity     // the session that got the grant; nil if not granted, or adopted
+	origin  *owner        // the session that got the grant; nil if not granted, or adopted
 	extras  *extras       // nil for most requests
 
 	wake chan struct{} // wakes the caller that waits for a change of state; nil if no caller waits

@@ -48,6 +48,22 @@ type cluster struct {
 	fences   map[uint64]bool
 }
 
+// Held returns the number of grants whose Done is open.
+func (m *Manager) Held() int {
+	now := m.cfg.Clock.Now()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.checkLocked(now)
+	return m.held
+}
+
+// Losses returns the number of sessions lost so far. Unlike Metrics, it checks no deadline.
+func (m *Manager) Losses() uint64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.losses
+}
+
 func newCluster(tb testing.TB, seed uint64) *cluster {
 	c := &cluster{
 		Leader: memleader.New(tb, ttl), tb: tb, rng: rand.New(rand.NewPCG(seed, seed)), stop: make(chan struct{}),

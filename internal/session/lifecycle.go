@@ -28,7 +28,7 @@ func Open(ctx context.Context, cfg Config) (*Manager, error) {
 	}
 	m := &Manager{
 		cfg: cfg, started: time.Now(), estimate: base.NewEstimate(cfg.Clock),
-		queued: make(chan struct{}, 1), lost: make(chan struct{}, 1), rearm: make(chan struct{}, 1), changed: make(chan struct{}, 1),
+		queued: make(chan struct{}, 1), lost: make(chan struct{}, 1), rearm: make(chan struct{}, 1),
 		opened: make(chan struct{}), failed: make(chan struct{}),
 		wakes:       sync.Pool{New: func() any { return make(chan struct{}, 1) }},
 		nonce:       wire.NewUUID(),

@@ -53,7 +53,6 @@ type Manager struct {
 	queued   chan struct{} // cap 1; wakes send when queue has operations
 	lost     chan struct{} // cap 1; wakes renewLoop when the session is lost or the Manager closes
 	rearm    chan struct{} // cap 1; wakes watch when there is a new deadline
-	changed  chan struct{} // cap 1; see Changed
 	opened   chan struct{} // closed when the first session is attached
 	failed   chan struct{} // closed when there will be no session; fatal says why
 	wakes    sync.Pool     // holds chan struct{} values with cap 1; see wakeLocked
@@ -65,7 +64,7 @@ type Manager struct {
 	deadline  time.Duration // when the Manager gives up the session, on cfg.Clock
 	attempts  []attempt     // unanswered renewals of the session, oldest first
 	attempt   uint64        // number of the last renewal
-	identity  *identity     // identifies the current session, or else the last one
+	owner     *owner        // identifies the current session, or else the last one
 	previous  uint64        // the previous session, which the next CreateSession ends
 	nonce     wire.UUID     // the nonce of the current session, or else of the next one
 	sentNonce wire.UUID     // the last nonce that was sent
@@ -117,8 +116,8 @@ type nameConflict struct {
 	increases int // number of replies that reported more renewals than the previous reply
 }
 
-// identity identifies a current or past session. The handles of its grants are derived from it.
-type identity struct {
+// owner identifies a current or past session. The handles of its grants are derived from it.
+type owner struct {
 	session uint64
 	nonce   wire.UUID
 }
@@ -141,15 +140,6 @@ func (m *Manager) Session() uint64 {
 	return m.session
 }
 
-// Held returns the number of grants whose Done is open.
-func (m *Manager) Held() int {
-	now := m.cfg.Clock.Now()
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.checkLocked(now)
-	return m.held
-}
-
 // HeldKeys returns the keys of the grants whose Done is open, sorted and distinct.
 func (m *Manager) HeldKeys() (keys []string) {
 	now := m.cfg.Clock.Now()
@@ -165,13 +155,6 @@ func (m *Manager) HeldKeys() (keys []string) {
 	return slices.Compact(keys)
 }
 
-// Losses returns the number of sessions lost so far.
-func (m *Manager) Losses() uint64 {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.losses
-}
-
 // Metrics returns the values that the Manager measures.
 func (m *Manager) Metrics() metrics.Locks {
 	now := m.cfg.Clock.Now()
@@ -182,7 +165,3 @@ func (m *Manager) Metrics() metrics.Locks {
 	values.Lost, values.SessionsLost = m.lostLocks.counts(), m.losses
 	return values
 }
-
-// Changed returns a channel that receives a token when the result of Ready or Session may have
-// changed.
-func (m *Manager) Changed() <-chan struct{} { return m.changed }

@@ -73,7 +73,7 @@ func (m *Manager) outcomeLocked(o *wire.Outcome) {
 }
 
 func (m *Manager) grantedLocked(g *Grant, o *wire.Outcome) {
-	g.state, g.fence, g.origin = granted, o.Fence, m.identity
+	g.state, g.fence, g.origin = granted, o.Fence, m.owner
 	if life := g.lifetime(); life > 0 {
 		g.state, g.extras.detached = detaching, &detached{}
 		m.sendTimeLimitLocked(g, life)
