@@ -214,7 +214,7 @@ func TestRefusedRequestLeavesNothing(t *testing.T) {
 		m.restore()
 		time.Sleep(time.Second)
 		if g, ok := f.FSM.View().Grant("k", 0); ok {
-			t.Errorf("%q has k, and its process holds %d locks", g.Member, m.Held())
+			t.Errorf("%q has k, and its process holds %d locks", g.Member, len(m.HeldKeys()))
 		}
 	})
 }

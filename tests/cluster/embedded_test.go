@@ -16,9 +16,9 @@ import (
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/replica/store"
-	"github.com/godistlock/distlock/internal/testhook"
 	"github.com/godistlock/distlock/raftfsm"
 	"github.com/godistlock/distlock/tests/harness/fixture"
+	"github.com/godistlock/distlock/tests/harness/testhook"
 )
 
 // A failure inside a Cluster never crashes the host process. The Cluster stops, reports the cause

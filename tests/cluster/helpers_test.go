@@ -11,7 +11,7 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/node"
-	"github.com/godistlock/distlock/internal/testhook"
+	"github.com/godistlock/distlock/tests/harness/testhook"
 	"github.com/godistlock/distlock/tests/harness/testport"
 )
 
@@ -205,7 +205,7 @@ func mustUnlock(t testing.TB, ctx context.Context, l *distlock.Lock) {
 // join is distlock.JoinContext in env.
 func join(ctx context.Context, cfg distlock.Config, env testhook.Environment) (*distlock.Cluster, error) {
 	c, err := testhook.Join(ctx, cfg, env)
-	return c.(*distlock.Cluster), err
+	return c, err
 }
 
 // wantDone checks that l has ended with the given error.

@@ -20,8 +20,8 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
-	"github.com/godistlock/distlock/internal/testhook"
 	"github.com/godistlock/distlock/tests/harness/fixture"
+	"github.com/godistlock/distlock/tests/harness/testhook"
 )
 
 // securityModes lists the authentication settings under test.

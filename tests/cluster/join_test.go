@@ -23,9 +23,9 @@ import (
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/replica/store"
-	"github.com/godistlock/distlock/internal/testhook"
 	"github.com/godistlock/distlock/raftfsm"
 	"github.com/godistlock/distlock/tests/harness/fixture"
+	"github.com/godistlock/distlock/tests/harness/testhook"
 )
 
 // giveUpAfter ends a Join that cannot succeed. Even on a busy machine, the process has found the

@@ -39,7 +39,7 @@ var layers = [][]string{
 	{"internal/bootstrap"},
 	{"internal/overview"},
 	{"internal/node", "internal/session"},
-	{"internal/testhook", "internal/jobs", "internal/config"},
+	{"tests/harness/testhook", "internal/jobs", "internal/config"},
 	{"."},
 	{"distlocktest", "cmd/distlock", "examples/demo", "examples/http", "examples/jobs"},
 }

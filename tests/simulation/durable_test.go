@@ -15,9 +15,9 @@ import (
 
 	"github.com/godistlock/distlock/internal/membership"
 	"github.com/godistlock/distlock/internal/replica/store"
-	"github.com/godistlock/distlock/internal/testhook"
 	"github.com/godistlock/distlock/internal/transport/mux"
 	"github.com/godistlock/distlock/tests/harness/fixture"
+	"github.com/godistlock/distlock/tests/harness/testhook"
 )
 
 // skipSync disables fsync in a durable store, because virtual time stops during system calls.

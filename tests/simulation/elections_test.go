@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
-	"github.com/godistlock/distlock/internal/testhook"
 	"github.com/godistlock/distlock/tests/harness/fixture"
+	"github.com/godistlock/distlock/tests/harness/testhook"
 )
 
 // An isolated leader grants nothing, steps down and loses its own locks. Those keys are granted
@@ -114,7 +114,7 @@ func TestVirtualLeaderCutOff(t *testing.T) {
 					w.errorf("the member still considers itself the leader")
 				}
 				for i, l := range theirs {
-					if l.Err() != nil || testhook.Inspect(others[i].cluster()).Sessions.Losses() != 0 {
+					if l.Err() != nil || testhook.Inspect(others[i].cluster()).Sessions.Metrics().SessionsLost != 0 {
 						w.errorf("%s lost its session: %v", others[i].cfg.Name, l.Err())
 					}
 					w.unlock(l)
@@ -181,12 +181,12 @@ func TestVirtualLeaderJoinedToClientsOnly(t *testing.T) {
 		}
 		time.Sleep(5 * time.Second)
 		for i, l := range held {
-			if l.Err() != nil || testhook.Inspect(clients[i].cluster()).Sessions.Losses() != 0 {
+			if l.Err() != nil || testhook.Inspect(clients[i].cluster()).Sessions.Metrics().SessionsLost != 0 {
 				w.errorf("%s lost its session: %v", clients[i].cfg.Name, l.Err())
 			}
 			w.unlock(l)
 		}
-		if testhook.Inspect(leader.cluster()).Sessions.Losses() != 0 {
+		if testhook.Inspect(leader.cluster()).Sessions.Metrics().SessionsLost != 0 {
 			// The old leader may have no route to the new one. Only its session may end.
 			w.note("the old leader lost its session")
 		}

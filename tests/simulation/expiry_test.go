@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
-	"github.com/godistlock/distlock/internal/testhook"
+	"github.com/godistlock/distlock/tests/harness/testhook"
 )
 
 // Each round partitions a random holder at a random moment. Its clock runs up to 20% slower or
@@ -163,8 +163,8 @@ func TestVirtualWaitingLockOutlivesItsSession(t *testing.T) {
 		w.net.HealAll()
 		w.within(5*time.Second, "a session again", func() bool { return unlucky.cluster().Status().Ready })
 		time.Sleep(100 * time.Millisecond)
-		if testhook.Inspect(unlucky.cluster()).Sessions.Losses() != 1 {
-			w.fatalf("%d sessions were lost", testhook.Inspect(unlucky.cluster()).Sessions.Losses())
+		if testhook.Inspect(unlucky.cluster()).Sessions.Metrics().SessionsLost != 1 {
+			w.fatalf("%d sessions were lost", testhook.Inspect(unlucky.cluster()).Sessions.Metrics().SessionsLost)
 		}
 		w.unlock(l)
 		for _, want := range []*member{patient, unlucky} {

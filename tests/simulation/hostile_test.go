@@ -14,10 +14,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/internal/testhook"
 	"github.com/godistlock/distlock/internal/transport/mux"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/tests/harness/fixture"
+	"github.com/godistlock/distlock/tests/harness/testhook"
 )
 
 // outsider keeps n connections from ip to m open until ctx ends, and sends one byte on each.

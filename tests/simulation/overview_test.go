@@ -15,7 +15,7 @@ import (
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/replica/store"
-	"github.com/godistlock/distlock/internal/testhook"
+	"github.com/godistlock/distlock/tests/harness/testhook"
 	"github.com/hashicorp/raft"
 )
 

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
-	"github.com/godistlock/distlock/internal/testhook"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
+	"github.com/godistlock/distlock/tests/harness/testhook"
 )
 
 // terms records the highest term with a committed entry.
@@ -129,7 +129,7 @@ func TestVirtualLeaderReachedThroughAnother(t *testing.T) {
 				w.note("direct again after %s", w.within(5*time.Second, "all go directly again", func() bool { return w.relayed() == 0 }))
 				for i, m := range apart {
 					w.serves(m, time.Second)
-					if held[i].Err() != nil || testhook.Inspect(m.cluster()).Sessions.Losses() != 0 {
+					if held[i].Err() != nil || testhook.Inspect(m.cluster()).Sessions.Metrics().SessionsLost != 0 {
 						w.errorf("%s lost its session: %v", m.cfg.Name, held[i].Err())
 					}
 					w.unlock(held[i])
@@ -197,7 +197,7 @@ func TestVirtualLeaderJoinedToNonvotersOnly(t *testing.T) {
 		}
 		watched.Store(0)
 		for _, m := range w.running() {
-			if testhook.Inspect(m.cluster()).Sessions.Losses() != 0 {
+			if testhook.Inspect(m.cluster()).Sessions.Metrics().SessionsLost != 0 {
 				w.errorf("%s lost its session", m.cfg.Name)
 			}
 		}
@@ -263,8 +263,8 @@ func TestVirtualFarFromTheLeader(t *testing.T) {
 						<-loss.Done()
 					}
 					w.note("figure: joined after %s", joined)
-					if joined > 5*time.Second || testhook.Inspect(client.cluster()).Sessions.Losses() != 0 {
-						w.errorf("joined after %s, and lost %d sessions", joined, testhook.Inspect(client.cluster()).Sessions.Losses())
+					if joined > 5*time.Second || testhook.Inspect(client.cluster()).Sessions.Metrics().SessionsLost != 0 {
+						w.errorf("joined after %s, and lost %d sessions", joined, testhook.Inspect(client.cluster()).Sessions.Metrics().SessionsLost)
 					}
 					if w.leader() != leader {
 						w.errorf("there was an election")

@@ -11,10 +11,10 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/sim/simnet"
-	"github.com/godistlock/distlock/internal/testhook"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 	"github.com/godistlock/distlock/tests/harness/fixture"
+	"github.com/godistlock/distlock/tests/harness/testhook"
 )
 
 // breaker disrupts a range of consecutive writes on the call streams from or to one host.

@@ -14,8 +14,8 @@ import (
 	"github.com/godistlock/distlock"
 	raftserver "github.com/godistlock/distlock/internal/replica"
 	"github.com/godistlock/distlock/internal/replica/store"
-	"github.com/godistlock/distlock/internal/testhook"
 	"github.com/godistlock/distlock/raftfsm"
+	"github.com/godistlock/distlock/tests/harness/testhook"
 )
 
 // servers watches the Raft servers of a world that has one cluster. It compares their logs entry

@@ -17,11 +17,11 @@ import (
 	"github.com/godistlock/distlock/internal/sim/simhost"
 	"github.com/godistlock/distlock/internal/sim/simnet"
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
-	"github.com/godistlock/distlock/internal/testhook"
 	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 	"github.com/godistlock/distlock/tests/harness/fixture"
+	"github.com/godistlock/distlock/tests/harness/testhook"
 )
 
 // world is one simulation: a network and its members. Member 0 is named m0 and runs on the host
@@ -264,7 +264,7 @@ func (m *member) joinAs(ctx context.Context, l *instance) error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.c = c.(*distlock.Cluster)
+	m.c = c
 	return nil
 }
 
