@@ -115,16 +115,15 @@ func benchmark(b *testing.B, test func(testing.TB)) {
 	}
 }
 
-// The target is 1 ms. Like the other figures, it includes the cleanup.
+// Like the other figures, this one includes the cleanup.
 func BenchmarkNewLocker(b *testing.B) {
 	benchmark(b, func(t testing.TB) { distlocktest.NewLocker(t) })
 }
 
-// The target is 300 ms.
 func BenchmarkNew(b *testing.B) { benchmark(b, func(t testing.TB) { distlocktest.New(t, 3) }) }
 
-// A benchmark cannot start a bubble, so this test logs the real time of one run. Both targets are
-// 100 ms. Run it with -v -cpu 1 -count 10.
+// A benchmark cannot start a bubble, so this test logs the real time of one run. Run it with
+// -v -cpu 1 -count 10.
 func TestCostOfABubble(t *testing.T) {
 	for name, test := range map[string]func(*testing.T){
 		"New(t, 3)": func(t *testing.T) { distlocktest.New(t, 3) },

@@ -1,5 +1,3 @@
-// Package dashboard serves the page and the HTTP endpoints of a process. docs/http.md describes
-// them. The package starts no goroutine.
 package dashboard
 
 import (

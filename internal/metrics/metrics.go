@@ -1,7 +1,3 @@
-// Package metrics defines the metrics of a process, and writes them in Prometheus' text format.
-//
-// There is no registry. Each package keeps the values that it measures. A scrape copies them into a
-// Process, whose method List adds names, help texts and labels.
 package metrics
 
 import (

@@ -1,16 +1,3 @@
-// Package sqlfence has the SQL that distlock.SQLGuard and contrib/pgxfence share.
-//
-// A table has one row for each key:
-//
-//	key          the key of the lock
-//	fence        the greatest fence that was admitted
-//	admissions   how often a fence was admitted; 1 marks a new row
-//	admitted_at  when a fence was last admitted, in milliseconds since 1970 by the database's clock
-//
-// The row with the empty key holds the floor: no row that Prune has removed had a greater fence. A
-// key without a row rejects fences below the floor.
-//
-// Release efbe60c knows only key and fence. Its rows have admitted_at = 0 until Prune dates them.
 package sqlfence
 
 import (

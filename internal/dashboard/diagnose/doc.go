@@ -1,4 +1,6 @@
-// Package diagnose tells an engineer on call whether locks work, and what to do if they do not. It
-// turns a view of the cluster into findings, and defines the JSON answers of the dashboard. The
-// package is pure. Package overview collects the data, and node.Node offers it to the dashboard.
+// Package diagnose tells an engineer on call whether locks work, and what to do if they do not.
+//
+// The package is pure: Diagnose takes Facts, which package node collects, and returns an Overview
+// with findings and a headline. Overview and KeyPage are the JSON answers of package dashboard, so
+// their fields may be added, but not renamed or removed.
 package diagnose

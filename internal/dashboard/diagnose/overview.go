@@ -2,7 +2,7 @@ package diagnose
 
 import "time"
 
-// Level is the severity of a finding or an event.
+// Level is the severity of a Finding or a Note.
 type Level string
 
 const (
