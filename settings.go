@@ -96,7 +96,7 @@ func (s *settings) resolveName(f *faultList) {
 		return
 	}
 	var err error
-	if s.hostname, err = os.hostname(); err != nil {
+	if s.hostname, err = os.Hostname(); err != nil {
 		f.invalid("Config.Name", `""`, "the host has no name to use instead: %w; set Name", err)
 		return
 	}
