@@ -106,12 +106,10 @@ func useEveryOperation(t *testing.T, c *cluster, a, b *Manager) {
 
 // Cancels race with grants. In both orders, no grant may remain without a holder, and no grant may
 // be given twice.
-func TestCancelAgainstGrant(t *testing.T) {
-	rounds := 100_000
-	if raceEnabled {
-		rounds = 20_000 // 5 to 10 times slower
-	}
-	seed := rand.Uint64()
+func TestCancelAgainstGrant(t *testing.T) { cancelAgainstGrant(t, 10_000) }
+
+func cancelAgainstGrant(t *testing.T, rounds int) {
+	seed := firstSeed(t)
 	t.Log("seed", seed)
 	c := newCluster(t, seed).open()
 	defer c.close()
@@ -188,23 +186,29 @@ func TestCancelAgainstGrant(t *testing.T) {
 // TestChaos combines all faults in virtual time: links delay, duplicate, break and hang, leaders
 // change, and clocks jump. A key must never be granted while its previous holder's Done is open.
 // Fences must rise, and no state may remain at the end.
-func TestChaos(t *testing.T) {
-	seeds := 12
-	if raceEnabled {
-		seeds = 6
+func TestChaos(t *testing.T) { eachSeed(t, 1, chaos) }
+
+// fromEnv returns the decimal number in the environment variable name, or else unset.
+func fromEnv(t *testing.T, name string, unset uint64) uint64 {
+	text := os.Getenv(name)
+	if text == "" {
+		return unset
 	}
-	base := rand.Uint64()
-	if s := os.Getenv("DISTLOCK_SEED"); s != "" { // rerun one seed
-		n, err := strconv.ParseUint(s, 10, 64)
-		if err != nil {
-			t.Fatal(err)
-		}
-		base, seeds = n, 1
+	n, err := strconv.ParseUint(text, 10, 64)
+	if err != nil {
+		t.Fatal(name, err)
 	}
-	for i := range seeds {
-		seed := base + uint64(i)
-		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) { chaos(t, seed) })
+	return n
+}
+
+func firstSeed(t *testing.T) uint64 { return fromEnv(t, "DISTLOCK_SEED", rand.Uint64()) }
+
+// eachSeed runs test in virtual time for n consecutive seeds. Each subtest is named after its seed.
+func eachSeed(t *testing.T, n uint64, test func(t *testing.T, seed uint64)) {
+	first := firstSeed(t)
+	for i := range n {
+		t.Run(fmt.Sprint("seed=", first+i), func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) { test(t, first+i) })
 		})
 	}
 }

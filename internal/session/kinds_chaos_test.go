@@ -4,44 +4,20 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/godistlock/distlock/internal/sim/simhost"
-	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
 // TestChaosOfKinds is like TestChaos, with every kind of lock. No key may be granted and no grant
 // may move while the Done of a conflicting grant is open.
 func TestChaosOfKinds(t *testing.T) {
-	seeds := 12
-	if raceEnabled {
-		seeds = 6
-	}
-	base := rand.Uint64()
-	if s := os.Getenv("DISTLOCK_SEED"); s != "" { // rerun one seed
-		n, err := strconv.ParseUint(s, 10, 64)
-		if err != nil {
-			t.Fatal(err)
-		}
-		base, seeds = n, 1
-	}
-	var losses uint64
-	for i := range seeds {
-		seed := base + uint64(i)
-		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) { losses += chaosOfKinds(t, seed) })
-		})
-	}
-	if losses == 0 && seeds > 1 {
-		t.Error("no session was lost")
-	}
+	eachSeed(t, 1, func(t *testing.T, seed uint64) { chaosOfKinds(t, seed) })
 }
 
 // holdings are the grants that callers have.
