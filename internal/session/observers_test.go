@@ -88,6 +88,34 @@ func TestBlockedObserverCostsBoundedTimeAndMemory(t *testing.T) {
 	})
 }
 
+// The outcomes come from the real state machine, so the test fails if Behind and the state machine
+// disagree.
+func TestObserverLearnsWhichProcessBlocks(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, c *cluster) {
+		const name = `web "1"`
+		a, b := c.member(name, ttl), c.member("b", ttl)
+		defer a.Close()
+		defer b.Close()
+		mustLock(t, a, "k")
+		mustRequest(t, a, detach(ttl, of("detached")))
+		for _, x := range []struct {
+			Request
+			want string
+		}{
+			{of("k"), name}, {try(of("k")), name}, {of("j", "k"), name}, {try(of("j", "k")), name},
+			{of("detached"), ""}, {try(of("detached")), ""},
+		} {
+			x.Call = new(Call)
+			ctx, cancel := context.WithTimeout(bg, 10*time.Millisecond)
+			_, err := b.Lock(ctx, x.Request)
+			cancel()
+			if got := x.Call.Behind(); err == nil || got != x.want {
+				t.Errorf("%q, try %v: behind %q, want %q; error: %v", x.Keys, x.Try, got, x.want, err)
+			}
+		}
+	})
+}
+
 func FuzzBehind(f *testing.F) {
 	for text, want := range map[string]string{
 		`held by "a\"b" (fence 1), 0 ahead in the queue`: `a"b`,
