@@ -56,7 +56,7 @@ type Observers struct {
 	flushed chan struct{} // closed when reportLost returns; nil while it does not run
 }
 
-// Add reports the lock calls that begin from now on to o, until stop is called.
+// Add reports the lock calls that begin from now on to observer, until stop is called.
 func (o *Observers) Add(observer Observer) (stop func()) {
 	e := &subscription{Observer: observer}
 	o.update(e)
