@@ -5,6 +5,7 @@ import (
 	"errors"
 	"runtime"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
@@ -193,6 +194,7 @@ func TestWithdrawnAdoptStartsTheCooldown(t *testing.T) {
 		r.Cooldown = 5 * ttl
 		g := mustRequest(t, a, r)
 		session := b.Session()
+		synctest.Wait() // b has had no answer yet, so its Attach may still be on the way
 		c.mu.Lock()
 		c.linkOf(session).deaf = true
 		moved := 0
