@@ -134,10 +134,11 @@ func TestMemoryGuardKeepsKeysApart(t *testing.T) {
 	}
 }
 
+func TestMemoryGuardIsBounded(t *testing.T) { checkGuardMemory(t, 2<<20) }
+
 // The cases are the worst ones. Short keys have the most overhead, keys of 769 bytes fit the
 // allocator's size classes worst, and a substring can keep a long text in memory.
-func TestMemoryGuardIsBounded(t *testing.T) {
-	const limit = 16 << 20 // a quarter of NewGuard's limit, to save time
+func checkGuardMemory(t *testing.T, limit int) {
 	for name, c := range map[string]struct{ length, of int }{"short": {4, 4}, "awkward": {769, 769}, "cut out": {4, 256 << 10}} {
 		n := limit / (c.of + 100) * 3 / 2 // more keys than fit, but few enough for a fast test
 		var before, after runtime.MemStats
@@ -155,7 +156,7 @@ func TestMemoryGuardIsBounded(t *testing.T) {
 		runtime.GC()
 		runtime.ReadMemStats(&after)
 		took := int64(after.HeapAlloc) - int64(before.HeapAlloc)
-		if t.Logf("%s: %d keys, %.1f MiB", name, n, float64(took)/(1<<20)); took > limit {
+		if t.Logf("%s: %d keys, %.1f MiB", name, n, float64(took)/(1<<20)); took > int64(limit) {
 			t.Errorf("%s keys take %d KiB of the %d allowed", name, took>>10, limit>>10)
 		}
 		if last := key(n - 1); !g.admit(last, uint64(n)) || g.admit(last, uint64(n)-1) || c.of == c.length && g.admit(key(0), 1) {

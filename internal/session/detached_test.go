@@ -498,11 +498,14 @@ func TestDetachedOutlivesProcess(t *testing.T) {
 // The test loses each message of a detached lock once, with and without losing the session. Done
 // must close before the next grant, regardless of what the calls return. No state may remain after
 // all time limits.
-func TestEveryMessageOfDetachedIsLostOnce(t *testing.T) {
+func TestEveryMessageOfDetachedIsLostOnce(t *testing.T) { loseMessagesOfDetached(t, 2) }
+
+// loseMessagesOfDetached breaks a link at each message, and the next link at each of seconds.
+func loseMessagesOfDetached(t *testing.T, seconds ...int) {
 	for _, outage := range []time.Duration{0, 2 * ttl} {
 		broke := 0
 		for first := 1; first <= 30; first++ {
-			for _, second := range []int{0, 1, 2, 3, 5, 8} {
+			for _, second := range seconds {
 				if t.Failed() {
 					return
 				}

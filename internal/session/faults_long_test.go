@@ -23,6 +23,10 @@ func TestLongChaosOfKinds(t *testing.T) {
 	}
 }
 
+func TestLongEveryMessageOfDetachedIsLostOnce(t *testing.T) {
+	loseMessagesOfDetached(t, 0, 1, 3, 5, 8)
+}
+
 func TestLongCancelAgainstGrant(t *testing.T) {
 	rounds := 100_000
 	if raceEnabled {
