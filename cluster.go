@@ -13,7 +13,6 @@ import (
 	"github.com/godistlock/distlock/internal/jobs"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/node"
-	"github.com/godistlock/distlock/internal/observe"
 	"github.com/godistlock/distlock/internal/session"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
@@ -33,8 +32,8 @@ func Join(cfg Config) (*Cluster, error) { return JoinContext(context.Background(
 // JoinContext is like Join, but also fails when ctx ends. After JoinContext has returned, ctx has
 // no effect on the Cluster.
 func JoinContext(ctx context.Context, cfg Config) (*Cluster, error) {
-	if cfg.testJoin != nil {
-		return cfg.testJoin(ctx, cfg)
+	if simulated := node.Reveal(&cfg).Join; simulated != nil {
+		return simulated(ctx, cfg)
 	}
 	return join(ctx, cfg, machine())
 }
@@ -48,7 +47,7 @@ type Cluster struct {
 	node      *node.Node
 	sessions  *session.Manager
 	jobs      *jobs.Runner
-	observers *observe.Registry
+	observers *session.Observers
 	watchMu   sync.Mutex     // guards watched, and orders watchers.Go before watchers.Wait
 	watched   bool           // stop waits for watchers, so no more may be added
 	watchers  sync.WaitGroup // the goroutines of Watch

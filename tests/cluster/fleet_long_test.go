@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
-	"github.com/godistlock/distlock/internal/testhook"
 	"github.com/godistlock/distlock/internal/transport/mux"
+	"github.com/godistlock/distlock/tests/harness/testhook"
 )
 
 const (

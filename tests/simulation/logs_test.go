@@ -15,11 +15,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/replica/store"
-	"github.com/godistlock/distlock/internal/testhook"
+	"github.com/godistlock/distlock/tests/harness/testhook"
+	"github.com/hashicorp/raft"
 )
 
 var update = flag.Bool("update", false, "rewrite testdata/logs")

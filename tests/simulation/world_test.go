@@ -16,11 +16,11 @@ import (
 	"github.com/godistlock/distlock/internal/sim/simhost"
 	"github.com/godistlock/distlock/internal/sim/simnet"
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
-	"github.com/godistlock/distlock/internal/testhook"
 	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 	"github.com/godistlock/distlock/tests/harness/fixture"
+	"github.com/godistlock/distlock/tests/harness/testhook"
 	"github.com/godistlock/distlock/tests/harness/testseed"
 )
 
@@ -225,7 +225,7 @@ func (m *member) joinAs(ctx context.Context, l *instance) error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.c = c.(*distlock.Cluster)
+	m.c = c
 	return nil
 }
 
