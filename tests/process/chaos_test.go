@@ -1,4 +1,4 @@
-//go:build unix
+//go:build long && unix
 
 package process
 
@@ -31,7 +31,7 @@ func TestMain(m *testing.M) {
 // run runs the tests. On Linux, init replaces it with runIsolated.
 var run = (*testing.M).Run
 
-// chaos selects the long runs.
+// chaos scales the tests from short runs to long runs.
 var chaos = os.Getenv("DISTLOCK_CHAOS") != ""
 
 func rounds(short, long int) int {
@@ -39,6 +39,20 @@ func rounds(short, long int) int {
 		return long
 	}
 	return short
+}
+
+// scaledTime returns the duration in an environment variable, or standard if it is not set.
+func scaledTime(t *testing.T, variable string, standard time.Duration) time.Duration {
+	t.Helper()
+	text := os.Getenv(variable)
+	if text == "" {
+		return standard
+	}
+	d, err := time.ParseDuration(text)
+	if err != nil || d <= 0 {
+		t.Fatalf("%s=%q is not a positive duration", variable, text)
+	}
+	return d
 }
 
 // parallelIfShort runs a short test in parallel with others, because it mostly waits. A long run

@@ -4,16 +4,18 @@
 // shared or semaphore), fences rise, and detached locks and cooldowns block their keys for the full
 // duration.
 //
-// The package contains only tests. The short runs are part of go test. Environment variables enable
-// more:
+// The package contains only tests, all behind the build tag long:
 //
-// DISTLOCK_CHAOS=1 (make chaos) makes the runs long.
+//	go test -tags long ./tests/process
 //
-// DISTLOCK_NO_ELECTIONS (make no-elections) is the duration of the test that busy processors cause
-// no election.
+// On Linux the tests run in a network namespace of their own, and TestNetworkNamespaces gives each
+// member another one, with DNS and partitions. That needs root or user namespaces, ip, nsenter, and
+// nft or iptables. Without these, TestNetworkNamespaces skips and the other tests use loopback.
 //
-// DISTLOCK_FLOOD (make flood) is the duration of each kind of connection flood.
+// Variables scale the tests. The limits on measured times apply only to scaled runs, which need an
+// idle machine:
 //
-// DISTLOCK_NETNS=1 (make netns) gives each process its own network namespace, with DNS and
-// partitions.
+//	DISTLOCK_CHAOS=1          many rounds, one test at a time; limits failover and recovery times
+//	DISTLOCK_FLOOD=10s        the duration of each flood; from 5s, limits processor time and latency
+//	DISTLOCK_NO_ELECTIONS=1h  the duration of TestBusyProcessorsCauseNoElection
 package process

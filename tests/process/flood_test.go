@@ -1,4 +1,4 @@
-//go:build linux
+//go:build long && linux
 
 package process
 
@@ -27,26 +27,20 @@ import (
 	"github.com/godistlock/distlock/tests/harness/testpki"
 )
 
-// floodTimeEnv is how long each flood of TestFlood lasts: make flood sets it.
-const floodTimeEnv = "DISTLOCK_FLOOD"
-
 // Limits for the effect of a flood on the members.
 const (
+	// floodMeasurable is the shortest flood to which the limits apply. A shorter one has too few
+	// grants for a p99, and the members' first burst of handshakes decides its processor time.
+	floodMeasurable = 5 * time.Second
+
 	floodShare = 0.2 // of one core, for each member
 	floodP99   = 2   // p99 of Lock during a flood, divided by p99 without a flood
 )
 
-// Connections from outside cost three members little processor time, and delay neither their locks
-// nor new members.
+// Three members keep granting locks and keep their sessions during floods of connections from
+// outside. A long flood also shows that it costs them little processor time and delays no lock.
 func TestFlood(t *testing.T) {
-	text := os.Getenv(floodTimeEnv)
-	if text == "" {
-		t.Skip("set " + floodTimeEnv + " to a duration, or run make flood")
-	}
-	each, err := time.ParseDuration(text)
-	if err != nil {
-		t.Fatal(err)
-	}
+	each := scaledTime(t, "DISTLOCK_FLOOD", 500*time.Millisecond)
 	ca := testpki.New(t)
 	own, err := issue(t, ca, "newcomer").config()
 	if err != nil {
@@ -95,6 +89,10 @@ func flood(t *testing.T, each time.Duration, newcomer *clustertls.Credentials, s
 		{"overheard first message", attack{Hello: hello}},
 		{"hostile certificates", attack{Chain: hostileChain(t), Protos: protos}},
 	} {
+		if each < floodMeasurable {
+			t.Logf("%-24s %s", kind.name, f.measure(each, newcomer, &kind.attack)) // fails without grants
+			continue
+		}
 		// Measure the baseline each time, because other load on the machine varies.
 		base := f.measure(each, newcomer, &attack{Spin: true})
 		t.Logf("%-24s %s", "a process that computes", base)

@@ -1,4 +1,4 @@
-//go:build linux
+//go:build long && linux
 
 package process
 
@@ -112,8 +112,8 @@ func (s *nameServer) answer(query []byte) []byte {
 	return reply
 }
 
-// namesResolve tests the name server with the resolver that the members use.
-func namesResolve(t *testing.T) {
+// The name server of the pods answers the resolver that the members use.
+func TestNamesResolve(t *testing.T) {
 	var known atomic.Pointer[[]netip.Addr]
 	known.Store(&[]netip.Addr{})
 	s := serveNames(t, "127.0.0.1:0", serviceName, func() []netip.Addr { return *known.Load() })

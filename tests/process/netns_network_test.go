@@ -1,4 +1,4 @@
-//go:build linux
+//go:build long && linux
 
 package process
 
@@ -21,54 +21,70 @@ import (
 	"time"
 )
 
-// netnsEnv enables the tests in network namespaces.
-const netnsEnv = "DISTLOCK_NETNS"
-
-// outsideEnv names the original network namespace, in which the tests must not run.
+// outsideEnv names the original network namespace, which the tests must not change.
 const outsideEnv = "DISTLOCK_TEST_OUTSIDE"
+
+// noNamespaces is the reason why the tests cannot make network namespaces, or nil.
+var noNamespaces error
 
 func init() { run = runIsolated }
 
-// runIsolated runs the tests in a new network namespace, and in a new user namespace unless the
-// caller is root. The tests then do not touch the machine's network. They leave nothing behind,
-// because a namespace ends with its last process.
+// runIsolated runs the tests in a new network namespace if it can make one. The tests then do not
+// touch the machine's network. They leave nothing behind, because a namespace ends with its last
+// process.
 func runIsolated(m *testing.M) int {
-	if os.Getenv(netnsEnv) == "" {
-		return m.Run()
-	}
 	ours, err := os.Readlink("/proc/self/ns/net")
-	if err != nil {
-		return refuse(err)
-	}
-	if outside := os.Getenv(outsideEnv); outside != "" && outside != ours {
+	if outside := os.Getenv(outsideEnv); err == nil && outside != "" && outside != ours {
 		if err := program("ip", "link", "set", "lo", "up"); err != nil {
 			return refuse(err)
 		}
+		return m.Run()
+	}
+	runtime.LockOSThread() // Pdeathsig fires when the parent thread exits
+	if noNamespaces = errors.Join(err, tryNamespace()); noNamespaces != nil {
 		return m.Run()
 	}
 	exe, err := os.Executable()
 	if err != nil {
 		return refuse(err)
 	}
-	runtime.LockOSThread() // Pdeathsig fires when the parent thread exits
-	cmd := exec.Command(exe, os.Args[1:]...)
+	cmd := isolated(exe, os.Args[1:]...)
 	cmd.Env = append(os.Environ(), outsideEnv+"="+ours)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
+	if err := cmd.Run(); cmd.ProcessState == nil {
+		return refuse(err)
+	}
+	return cmd.ProcessState.ExitCode()
+}
+
+// tryNamespace tries each program and each kind of device that a network needs.
+func tryNamespace() error {
+	out, err := isolated("sh", "-ec", `exec >/dev/null
+		ip link add name distlock type bridge
+		ip link add name a type veth peer name b
+		nsenter --net=/proc/self/ns/net true
+		`+filter.begin+"\n"+filter.end).CombinedOutput()
+	if err != nil {
+		return fmt.Errorf("%w %s", err, bytes.TrimSpace(out))
+	}
+	return nil
+}
+
+// isolated returns a command that runs in a new network namespace, and in a new user namespace
+// unless the caller is root.
+func isolated(name string, args ...string) *exec.Cmd {
+	cmd := exec.Command(name, args...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
 	if os.Geteuid() != 0 {
 		cmd.SysProcAttr.Cloneflags |= syscall.CLONE_NEWUSER
 		cmd.SysProcAttr.UidMappings = []syscall.SysProcIDMap{{HostID: os.Geteuid(), Size: 1}}
 		cmd.SysProcAttr.GidMappings = []syscall.SysProcIDMap{{HostID: os.Getegid(), Size: 1}}
 	}
-	err = cmd.Run()
-	if cmd.ProcessState == nil {
-		return refuse(err)
-	}
-	return cmd.ProcessState.ExitCode()
+	return cmd
 }
 
 func refuse(err error) int {
-	fmt.Fprintf(os.Stderr, "%s is set, and there are no network namespaces for the tests: %v; try it as root\n", netnsEnv, err)
+	fmt.Fprintln(os.Stderr, "cannot start the tests in their network namespace:", err)
 	return 1
 }
 

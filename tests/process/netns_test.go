@@ -1,10 +1,9 @@
-//go:build linux
+//go:build long && linux
 
 package process
 
 import (
 	"fmt"
-	"os"
 	"slices"
 	"sync"
 	"syscall"
@@ -17,18 +16,16 @@ import (
 const podTTL = 4 * time.Second
 
 // TestNetworkNamespaces runs fleets of pods. Each instance has its own network namespace and
-// address, and finds its peers through the service name. Without DISTLOCK_NETNS, it tests only the
-// name server.
+// address, and finds its peers through the service name.
 func TestNetworkNamespaces(t *testing.T) {
-	if os.Getenv(netnsEnv) == "" {
-		namesResolve(t)
-		return
+	if noNamespaces != nil {
+		t.Skip("cannot make network namespaces: ", noNamespaces)
 	}
+	parallelIfShort(t)
 	for _, scenario := range []struct {
 		name string
 		run  func(*testing.T)
 	}{
-		{"names", namesResolve},
 		{"StatefulSet", statefulSet},
 		{"Deployment", deployment},
 		{"only TCP", onlyTCP},
@@ -65,11 +62,11 @@ func newPods(t *testing.T, n int, durable bool, ttl time.Duration) *pods {
 	return p
 }
 
-// threeInNamespaces returns a fleet whose members keep their addresses, or nil without
-// DISTLOCK_NETNS.
+// threeInNamespaces returns a fleet whose members keep their addresses, or nil if the test cannot
+// make namespaces.
 func threeInNamespaces(t *testing.T, durable bool) *fleet {
 	t.Helper()
-	if os.Getenv(netnsEnv) == "" {
+	if noNamespaces != nil {
 		return nil
 	}
 	p := newPods(t, 3, durable, sessionTTL)

@@ -1,4 +1,4 @@
-//go:build unix
+//go:build long && unix
 
 package process
 
@@ -15,23 +15,10 @@ import (
 	"time"
 )
 
-// noElectionsEnv sets the duration of TestBusyProcessorsCauseNoElection: an hour in make
-// no-elections, two minutes in CI.
-const noElectionsEnv = "DISTLOCK_NO_ELECTIONS"
-
 // Three durable members with default settings serve a light load. Meanwhile, one process per
-// processor computes at the same priority as the members. No election may happen. Without
-// DISTLOCK_NO_ELECTIONS, the test checks only how elections are detected.
+// processor computes at the same priority as the members. No election may happen.
 func TestBusyProcessorsCauseNoElection(t *testing.T) {
-	countsElections(t)
-	text := os.Getenv(noElectionsEnv)
-	if text == "" {
-		return
-	}
-	duration, err := time.ParseDuration(text)
-	if err != nil || duration <= 0 {
-		t.Fatalf("%s=%q is not a positive duration", noElectionsEnv, text)
-	}
+	duration := scaledTime(t, "DISTLOCK_NO_ELECTIONS", 20*time.Second)
 	f := startFleet(t, 3, true, 0)
 	f.voters(3)
 	f.load(load{Workers: 1, Keys: 5, Hold: 5 * time.Millisecond, Rest: 100 * time.Millisecond})
@@ -47,17 +34,11 @@ func TestBusyProcessorsCauseNoElection(t *testing.T) {
 	for range cores {
 		burners = append(burners, burn(t))
 	}
-	tick := time.NewTicker(5 * time.Second)
-	defer tick.Stop()
-	for end := time.After(duration); end != nil; {
-		select {
-		case <-end:
-			end = nil
-		case <-tick.C:
-			for _, line := range f.lines(election, before...) {
-				t.Errorf("after %v: %s", time.Duration(now()-began).Round(time.Second), line)
-				before = append(before, line)
-			}
+	for left := duration; left > 0; left = duration - time.Duration(now()-began) {
+		time.Sleep(min(left, 5*time.Second))
+		for _, line := range f.lines(election, before...) {
+			t.Errorf("after %v: %s", time.Duration(now()-began).Round(time.Second), line)
+			before = append(before, line)
 		}
 	}
 	took := time.Duration(now() - began)
@@ -135,8 +116,7 @@ func (f *fleet) waits(since instant) []time.Duration {
 	return waits
 }
 
-// countsElections tests the election pattern with sample log lines.
-func countsElections(t *testing.T) {
+func TestElectionsAreFoundInLogs(t *testing.T) {
 	for line, want := range map[string]bool{
 		`time=2026-01-01T00:00:00Z level=INFO msg="pre-vote successful, starting election" term=2 tally=2 refused=0`:           true,
 		`time=2026-01-01T00:00:00Z level=INFO msg="entering candidate state" node="Node at a [Candidate]" term=2`:              false,

@@ -1,4 +1,4 @@
-//go:build unix
+//go:build long && unix
 
 package process
 
@@ -71,7 +71,7 @@ func TestAllRestartGracefully(t *testing.T) {
 }
 
 // startThree starts three processes that restart in place, and handle SIGTERM as an application
-// does. With DISTLOCK_NETNS (make restarts) each has a network namespace.
+// does. Each has a network namespace if the test can make one.
 func startThree(t *testing.T, durable bool) (f *fleet) {
 	t.Helper()
 	if f = threeInNamespaces(t, durable); f == nil {
