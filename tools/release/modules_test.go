@@ -143,9 +143,7 @@ func publish(t *testing.T, proxy, dir string) {
 func published() []string {
 	dirs := []string{"."}
 	for _, file := range must(filepath.Glob(root + "/contrib/*/go.mod")) {
-		if name := filepath.Base(filepath.Dir(file)); name != "storetest" {
-			dirs = append(dirs, "contrib/"+name)
-		}
+		dirs = append(dirs, "contrib/"+filepath.Base(filepath.Dir(file)))
 	}
 	return dirs
 }

@@ -26,7 +26,7 @@ func TestReleasePrintsTagsOnlyIfAllChecksPass(t *testing.T) {
 			write(t, "## v0.2.0\n## v0.1.0\n", dir, "CHANGELOG.md")
 			write(t, "", dir, "contrib/a/go.mod")
 			write(t, "", dir, "cmd/b/go.mod")
-			write(t, "", dir, "tests/external/storetest/go.mod")
+			write(t, "", dir, "tests/external/go.mod")
 			shell("git init; git config user.name test; git config user.email test@example.com")
 			shell("git add .; git commit -m first; " + c.before)
 

@@ -1,6 +1,5 @@
 // Package deploytest strictly decodes the manifests in examples/kubernetes and examples/compose
-// into their real types and checks them for consistency. It is a separate module, so its
-// dependencies do not reach programs that import the library.
+// into their real types and checks them for consistency.
 package deploytest
 
 import (
@@ -19,7 +18,7 @@ import (
 )
 
 const (
-	root       = "../.." // the repository root
+	root       = "../../.." // the repository root
 	dockerfile = root + "/examples/http/Dockerfile"
 
 	leaving = 10 * time.Second // longest duration of Leave after the locks are released

@@ -1,5 +1,4 @@
-// Package jobrecipes tests the code in docs/recipes.md. It is a separate module, so that the
-// libraries in the recipes do not become dependencies of distlock.
+// Package jobrecipes tests the code in docs/recipes.md.
 package jobrecipes
 
 import (
@@ -16,7 +15,7 @@ func TestPageShowsTheCompiledCode(t *testing.T) {
 	if !found {
 		t.Fatal("recipes_test.go lacks the comment before the first recipe")
 	}
-	for _, match := range regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(read(t, "../../docs/recipes.md"), -1) {
+	for _, match := range regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(read(t, "../../../docs/recipes.md"), -1) {
 		recipe := match[1]
 		if n := strings.Count(recipe, "\n"); n > maxRecipeLines {
 			t.Errorf("this recipe has %d lines; want at most %d:\n%s", n, maxRecipeLines, recipe)

@@ -17,7 +17,7 @@ func TestPagesShowTheTestedCode(t *testing.T) {
 	}
 	goBlock := regexp.MustCompile("(?s)```go\n(.*?)```")
 	for _, file := range files {
-		page := "../../docs/fencing/" + filepath.Dir(file) + ".md"
+		page := "../../../docs/fencing/" + filepath.Dir(file) + ".md"
 		blocks := goBlock.FindAllStringSubmatch(unindented(t, page), -1)
 		if len(blocks) == 0 {
 			t.Errorf("%s shows no code", page)

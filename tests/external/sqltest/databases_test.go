@@ -34,22 +34,19 @@ type database struct {
 // databases lists the available databases. TestMain fills it, and always includes SQLite.
 var databases []database
 
+// missing has the reason for each server that is not available, by the server's name.
+var missing = map[string]string{}
+
 func TestMain(m *testing.M) {
-	missing := findDatabases()
-	for _, d := range databases {
-		fmt.Println("runs:", d.name)
-	}
-	for _, name := range missing {
-		fmt.Println("not run:", name)
-	}
+	findDatabases()
 	if len(missing) > 0 && os.Getenv("DISTLOCK_TEST_DATABASES") == "all" {
-		fmt.Println("FAIL: DISTLOCK_TEST_DATABASES asks for all of them; see .ci/databases")
+		fmt.Println("FAIL: DISTLOCK_TEST_DATABASES asks for all servers; see .ci/databases:", missing)
 		os.Exit(1)
 	}
 	os.Exit(m.Run())
 }
 
-func findDatabases() (missing []string) {
+func findDatabases() {
 	file := func(options string) func(testing.TB, string) string {
 		return func(t testing.TB, busyTimeout string) string {
 			return "file:" + filepath.Join(t.TempDir(), "test.db") + "?_pragma=journal_mode(wal)&_pragma=synchronous(off)&_pragma=busy_timeout(" + busyTimeout + ")" + options
@@ -61,7 +58,7 @@ func findDatabases() (missing []string) {
 		database{name: "sqlite, immediate", dialect: distlock.SQLite, driver: "sqlite", dsn: file("&_txlock=immediate"), levels: serial, whole: true, found: true})
 
 	if dsn := os.Getenv("DISTLOCK_TEST_POSTGRES"); dsn == "" {
-		missing = append(missing, "postgres: DISTLOCK_TEST_POSTGRES is not set")
+		missing["postgres"] = "DISTLOCK_TEST_POSTGRES is not set"
 	} else {
 		levels := []sql.IsolationLevel{sql.LevelReadCommitted, sql.LevelRepeatableRead, sql.LevelSerializable}
 		given := func(options string) func(testing.TB, string) string {
@@ -77,7 +74,7 @@ func findDatabases() (missing []string) {
 	}
 
 	if dsn := os.Getenv("DISTLOCK_TEST_MYSQL"); dsn == "" {
-		missing = append(missing, "mariadb: DISTLOCK_TEST_MYSQL is not set")
+		missing["mariadb"] = "DISTLOCK_TEST_MYSQL is not set"
 	} else {
 		levels := []sql.IsolationLevel{sql.LevelReadUncommitted, sql.LevelReadCommitted, sql.LevelRepeatableRead, sql.LevelSerializable}
 		given := func(options url.Values) func(testing.TB, string) string {
@@ -96,13 +93,15 @@ func findDatabases() (missing []string) {
 			database{name: "mariadb, found rows, interpolated", dialect: distlock.MySQL, driver: "mysql",
 				dsn: given(url.Values{"found": nil, "interpolate": nil}), levels: levels, found: true})
 	}
-	return missing
 }
 
 // each runs test for each database, one after the other.
 func each(t *testing.T, test func(t *testing.T, d database)) {
 	for _, d := range databases {
 		t.Run(d.name, func(t *testing.T) { test(t, d) })
+	}
+	for name, reason := range missing {
+		t.Run(name, func(t *testing.T) { t.Skip(reason) })
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 // the other node. The first node has not applied that yet when the paused holder commits.
 func TestGaleraRejectsALateWrite(t *testing.T) {
 	if os.Getenv("DISTLOCK_TEST_GALERA2") == "" {
-		t.Skip("run make galera")
+		t.Skip("the test needs two Galera nodes: run it under .ci/databases galera")
 	}
 	d := database{dialect: distlock.MySQL, driver: "mysql"}
 	one, two := d.openBy(t, os.Getenv("DISTLOCK_TEST_GALERA1")), d.openBy(t, os.Getenv("DISTLOCK_TEST_GALERA2")+"?wsrep_sync_wait=7")

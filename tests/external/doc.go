@@ -1,0 +1,12 @@
+// Package external groups the tests that need the libraries or the servers of other projects. They
+// are a module of their own, so that the library depends on none of these.
+//
+//   - sqltest and storetest check fences on real servers, which .ci/databases starts.
+//   - deploytest decodes the example manifests into their real types.
+//   - jobrecipes compiles and runs the code of docs/recipes.md.
+//   - recipes checks that docs/fencing shows the code of its subdirectories.
+//
+// The subdirectories of recipes need large SDKs, and two need generated code. Only "make recipes"
+// builds them. Therefore name the packages as ./*/ and not as ./..., and run "make recipes" before
+// "go mod tidy".
+package external
