@@ -77,7 +77,9 @@ func (tr *tree) api(t *testing.T) map[string]*types.Package {
 	if err != nil {
 		t.Fatal(err)
 	}
-	private := func(name string) bool { return strings.Contains(name+"/", "/internal/") }
+	private := func(name string) bool {
+		return strings.Contains(name+"/", "/internal/") || strings.HasPrefix(name, library+"/tests/")
+	}
 	patterns = append(patterns, slices.DeleteFunc(strings.Fields(list), private)...)
 	api := map[string]*types.Package{}
 	for _, pkg := range load(t, dirs[0], tr.workspace(t, dirs...), packages.NeedTypes, patterns...) {

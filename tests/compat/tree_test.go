@@ -107,7 +107,8 @@ func (tr *tree) dirsWith(pattern string) (dirs []string) {
 	return slices.Compact(dirs)
 }
 
-// adapters returns the directories of the published modules other than the library.
+// adapters returns the directories of the published modules other than the library. The releases
+// also have the module contrib/storetest, which contains only tests.
 func (tr *tree) adapters() []string {
 	return slices.DeleteFunc(tr.dirsWith("contrib/*/go.mod"), func(dir string) bool { return dir == "contrib/storetest" })
 }
