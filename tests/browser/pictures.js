@@ -7,7 +7,7 @@ try {
     const page = await browser.newPage({ colorScheme, viewport: { width: 1280, height: 800 }, deviceScaleFactor: 2 });
     await page.goto(`${origin}/readme-${name}/`);
     await page.waitForSelector('.loaded');
-    await page.screenshot({ path: `../../../docs/dashboard-${name}.png`, fullPage: true });
+    await page.screenshot({ path: `../../docs/dashboard-${name}.png`, fullPage: true });
   }
 } finally {
   await stop();
