@@ -2,7 +2,8 @@
 version: "2"
 
 run:
-  timeout: 10m
+  timeout: 20m
+  build-tags: [long]
   modules-download-mode: readonly
 
 formatters:
