@@ -64,13 +64,13 @@ flood:
 ## Inject failed writes, full disks, flipped bits and power losses into the store.
 ## Then cut the power of a cluster's ext4 images under load (Linux, root).
 faults:
-	DISTLOCK_FAULTS=1 $(LONG) ./internal/replica/store/...
+	DISTLOCK_SEEDS=$${DISTLOCK_SEEDS:-10000} $(LONG) -run '^TestLong' ./internal/replica/store/...
 	DISTLOCK_POWER_LOSS=$${DISTLOCK_POWER_LOSS:-500} $(LONG) -v -run '^TestLongPowerLoss$$' ./tests/cluster
 
 ## Run clusters of DISTLOCK_FLEET members in virtual time, then 200 and 400 real ones.
 fleet:
-	DISTLOCK_FLEET=$${DISTLOCK_FLEET:-500} $(LONG) -v -run 'TestVirtualFleet$$' ./internal/gossip
-	DISTLOCK_FLEET=$${DISTLOCK_FLEET:-300} $(LONG) -v -run '^TestVirtualFleetOutlivesItsLeader$$' ./tests/simulation
+	DISTLOCK_FLEET=$${DISTLOCK_FLEET:-500} $(LONG) -v -run '^TestLongVirtualFleet$$' ./internal/gossip
+	DISTLOCK_FLEET=$${DISTLOCK_FLEET:-300} $(LONG) -v -run '^TestLongFleetOutlivesItsLeader$$' ./tests/simulation
 	DISTLOCK_SEEDS=1 DISTLOCK_FLEET=100 $(LONG) -v -run '^TestLongShardsInFleet$$' ./tests/simulation
 	@set -e; for n in 200 400; do for peers in seeds all; do \
 		DISTLOCK_MEMBERS=$$n DISTLOCK_PEERS=$$peers $(LONG) -v -run '^TestLongFleetOnOneMachine$$' ./tests/cluster; \
