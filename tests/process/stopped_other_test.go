@@ -1,4 +1,4 @@
-//go:build long && unix && !linux
+//go:build unix && !linux
 
 package process
 
