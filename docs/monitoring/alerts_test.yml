@@ -1,4 +1,4 @@
-# Run with "promtool test rules alerts_test.yml", or with "make monitoring".
+# Run with "promtool test rules alerts_test.yml", or with "make external".
 rule_files: [alerts.yml]
 evaluation_interval: 15s
 tests:
