@@ -1,0 +1,32 @@
+package subprocess
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"net"
+)
+
+// FreeAddrs picks n loopback addresses whose port is free for TCP and UDP, from low up to but not
+// including high. Choose a range below the ephemeral ports: no outgoing connection then takes the
+// port of a child that restarts. Package testport lists the ranges in use.
+func FreeAddrs(n, low, high int) ([]string, error) {
+	var addrs []string
+	for _, offset := range rand.Perm(high - low) {
+		if addr := fmt.Sprintf("127.0.0.1:%d", low+offset); isFree(addr) {
+			if addrs = append(addrs, addr); len(addrs) == n {
+				return addrs, nil
+			}
+		}
+	}
+	return nil, fmt.Errorf("fewer than %d loopback ports from %d to %d are free", n, low, high)
+}
+
+func isFree(addr string) bool {
+	tcp, err := net.Listen("tcp", addr)
+	if err != nil {
+		return false
+	}
+	defer tcp.Close()
+	udp, err := net.ListenPacket("udp", addr)
+	return err == nil && udp.Close() == nil
+}
