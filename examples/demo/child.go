@@ -63,7 +63,7 @@ func newShop(in io.Reader, out io.Writer, join func(context.Context, start) (loc
 // gone.
 func (s *shop) serve() (quit bool) {
 	for {
-		m, err := s.line.receive()
+		m, err := s.line.Receive()
 		if err != nil {
 			return false
 		}
@@ -252,7 +252,7 @@ func (s *shop) ask(m message) (message, error) {
 	m.Call = s.calls
 	s.answers[m.Call] = answer
 	s.mu.Unlock()
-	if err := s.line.send(m); err != nil {
+	if err := s.line.Send(m); err != nil {
 		return message{}, err
 	}
 	select {
@@ -264,7 +264,7 @@ func (s *shop) ask(m message) (message, error) {
 }
 
 // say sends m to the parent. It ignores errors, because receive notices when the parent is gone.
-func (s *shop) say(m message) { _ = s.line.send(m) }
+func (s *shop) say(m message) { _ = s.line.Send(m) }
 
 func (s *shop) fail(what string, err error) {
 	s.say(message{Verb: verbFailed, Error: fmt.Sprintf("%s: %v", what, err)})

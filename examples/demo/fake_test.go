@@ -223,17 +223,17 @@ func (g gate) Write(b []byte) (int, error) {
 	return g.w.Write(b)
 }
 
-func (p *fakeProcess) pid() int    { return 1 }
+func (p *fakeProcess) Pid() int    { return 1 }
 func (p *fakeProcess) log() string { return "its last output" }
-func (p *fakeProcess) wait() error { <-p.ended; return nil }
+func (p *fakeProcess) Wait() error { <-p.ended; return nil }
 
-func (p *fakeProcess) kill() error {
+func (p *fakeProcess) Kill() error {
 	p.closePipes()
 	p.cluster.expire(p.name, true)
 	return nil
 }
 
-func (p *fakeProcess) pause() error {
+func (p *fakeProcess) Pause() error {
 	p.mu.Lock()
 	p.paused = true
 	p.mu.Unlock()
@@ -244,7 +244,7 @@ func (p *fakeProcess) pause() error {
 	return nil
 }
 
-func (p *fakeProcess) resume() error {
+func (p *fakeProcess) Resume() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.paused = false

@@ -1,11 +1,9 @@
 package main
 
 import (
-	"bufio"
-	"encoding/json"
-	"fmt"
 	"io"
-	"sync"
+
+	"github.com/godistlock/distlock/internal/sim/subprocess"
 )
 
 // verb is the type of a message.
@@ -65,43 +63,9 @@ type start struct {
 	Seed   uint64   `json:"seed"`
 }
 
-const maxLine = 64 << 10
-
-// line sends and receives messages over a pair of pipes.
-type line struct {
-	mu  sync.Mutex // one message at a time; guards out
-	out io.Writer
-	in  *bufio.Scanner // used only by the receiving goroutine
-}
+// line is the parent's or a shop's end of the pipes between them.
+type line = subprocess.Pipe[message, message]
 
 func newLine(in io.Reader, out io.Writer) *line {
-	s := bufio.NewScanner(in)
-	s.Buffer(make([]byte, 0, 4<<10), maxLine)
-	return &line{out: out, in: s}
-}
-
-func (l *line) send(m message) error {
-	b, err := json.Marshal(m)
-	if err != nil {
-		return fmt.Errorf("encode %q: %w", m.Verb, err)
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	_, err = l.out.Write(append(b, '\n'))
-	return err
-}
-
-// receive waits for the next message. It returns io.EOF when the other side is gone.
-func (l *line) receive() (message, error) {
-	if !l.in.Scan() {
-		if err := l.in.Err(); err != nil {
-			return message{}, err
-		}
-		return message{}, io.EOF
-	}
-	var m message
-	if err := json.Unmarshal(l.in.Bytes(), &m); err != nil {
-		return message{}, fmt.Errorf("not a message: %.80q: %w", l.in.Text(), err)
-	}
-	return m, nil
+	return subprocess.NewPipe[message, message](in, out)
 }

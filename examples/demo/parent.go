@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/godistlock/distlock/internal/sim/subprocess"
 )
 
 // options are the demo's flags.
@@ -83,7 +85,7 @@ func newShow(opts options, s *screen, folder string, launch func(folder, name st
 
 // open picks the addresses and starts a process for each shop.
 func (s *show) open() error {
-	addrs, err := freePorts(s.opts.n)
+	addrs, err := subprocess.FreeAddrs(s.opts.n, 11_000, 13_000)
 	if err != nil {
 		return err
 	}
@@ -140,23 +142,23 @@ func (s *show) tell(m *member, msg message) {
 	s.mu.Lock()
 	l := m.instance
 	s.mu.Unlock()
-	_ = l.line.send(msg)
+	_ = l.line.Send(msg)
 }
 
 // listen handles the messages of one instance of m until the process exits.
 func (s *show) listen(m *member, l *instance) {
 	var fault error
 	for fault == nil {
-		msg, err := l.line.receive()
+		msg, err := l.line.Receive()
 		if err != nil {
 			break
 		}
 		fault = s.handle(m, l, msg)
 	}
 	if fault != nil { // the process would otherwise block on its output
-		_ = l.proc.kill()
+		_ = l.proc.Kill()
 	}
-	exit := l.proc.wait()
+	exit := l.proc.Wait()
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -165,7 +167,7 @@ func (s *show) listen(m *member, l *instance) {
 		fault = fmt.Errorf("exited unexpectedly: %s", exitText(exit))
 	}
 	if fault != nil {
-		s.fail(l.proc, fmt.Errorf("%s (pid %d): %w", m.name, l.proc.pid(), fault))
+		s.fail(l.proc, fmt.Errorf("%s (pid %d): %w", m.name, l.proc.Pid(), fault))
 	}
 	close(l.dead)
 	s.notify()
@@ -201,7 +203,7 @@ func (s *show) handle(m *member, l *instance, msg message) error {
 	s.notify()
 	s.mu.Unlock()
 	if answer.Verb != "" {
-		_ = l.line.send(answer) // listen notices a dead process
+		_ = l.line.Send(answer) // listen notices a dead process
 	}
 	return nil
 }
@@ -209,7 +211,7 @@ func (s *show) handle(m *member, l *instance, msg message) error {
 // write applies a write to the stock. The caller holds mu.
 func (s *show) write(m *member, l *instance, msg message) (accepted bool) {
 	greatest := s.stock.greatest
-	if !s.stock.write(writer{m.name, l.proc.pid(), msg.Order}, msg.Units, msg.Change, msg.Fence) {
+	if !s.stock.write(writer{m.name, l.proc.Pid(), msg.Order}, msg.Units, msg.Change, msg.Fence) {
 		s.stale = append(s.stale, staleWrite{m.name, msg.Fence, greatest})
 		return false
 	}
@@ -324,7 +326,7 @@ func (s *show) close() error {
 	s.closing = true
 	for _, m := range s.members {
 		if m.alive {
-			_ = m.proc.kill() // fails only if the process has just exited
+			_ = m.proc.Kill() // fails only if the process has just exited
 		}
 	}
 	s.mu.Unlock()

@@ -4,24 +4,11 @@ package main
 
 import (
 	"os"
-	"os/exec"
 	"os/signal"
 	"syscall"
 
 	"golang.org/x/sys/unix"
 )
-
-const canPause = true
-
-func pause(p *os.Process) error  { return p.Signal(syscall.SIGSTOP) }
-func resume(p *os.Process) error { return p.Signal(syscall.SIGCONT) }
-
-// detach puts a shop into its own process group. Ctrl-C then reaches only the parent, which ends
-// its shops.
-func detach(cmd *exec.Cmd) {
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	wakeOrphan(cmd.SysProcAttr)
-}
 
 // ignoreSignals keeps a shop alive until its input ends, which shows that the parent is gone.
 // SIGPIPE or a terminal signal must not kill the shop before it has removed the demo's folder.

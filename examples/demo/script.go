@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/godistlock/distlock/internal/sim/subprocess"
 )
 
 // Timeouts of the steps.
@@ -103,7 +105,7 @@ func (s *show) form(ctx context.Context, began time.Time) error {
 	}
 	s.screen.say("   Cluster formed after %.1f s, %s, %s leads.", time.Since(began).Seconds(), where, s.leader().name)
 	for _, m := range s.members {
-		s.screen.say("   %s is process %d on %s", m.name, m.proc.pid(), m.addr)
+		s.screen.say("   %s is process %d on %s", m.name, m.proc.Pid(), m.addr)
 	}
 	return nil
 }
@@ -136,10 +138,10 @@ func (s *show) killLeader(ctx context.Context) (failover time.Duration, err erro
 	l := victim.instance
 	s.longest = 0
 	s.mu.Unlock()
-	s.heading(fmt.Sprintf("3. SIGKILL to the leader, %s (pid %d), in the middle of its orders", victim.name, l.proc.pid()))
+	s.heading(fmt.Sprintf("3. SIGKILL to the leader, %s (pid %d), in the middle of its orders", victim.name, l.proc.Pid()))
 
 	killed := time.Now()
-	if err := l.proc.kill(); err != nil {
+	if err := l.proc.Kill(); err != nil {
 		return 0, fmt.Errorf("kill %s: %w", victim.name, err)
 	}
 	<-l.dead // from now on, only a new leader can grant a lock
@@ -179,7 +181,7 @@ func (s *show) killLeader(ctx context.Context) (failover time.Duration, err erro
 	if err := s.until(ctx, joinTime, victim.name+" comes back", func() bool { return victim.joined }); err != nil {
 		return 0, err
 	}
-	s.screen.say("   %s leads now. %s was started again (pid %d) and back in %d ms.", leads, victim.name, victim.proc.pid(),
+	s.screen.say("   %s leads now. %s was started again (pid %d) and back in %d ms.", leads, victim.name, victim.proc.Pid(),
 		time.Since(back).Milliseconds())
 	s.sell(victim, true)
 	served := s.served(victim)
@@ -197,7 +199,7 @@ func (s *show) killLeader(ctx context.Context) (failover time.Duration, err erro
 // pauseHolder pauses a holder between its check and its write, until another process has taken the
 // lock and written. It expects the late write to be rejected.
 func (s *show) pauseHolder(ctx context.Context) error {
-	if !canPause {
+	if !subprocess.CanPause {
 		s.heading("4. Pause a holder past its lease: skipped, this system can't pause a process")
 		return nil
 	}
@@ -215,7 +217,7 @@ func (s *show) pauseHolder(ctx context.Context) error {
 	victim.paused = true
 	s.mu.Unlock()
 	paused := time.Now()
-	if err := proc.pause(); err != nil {
+	if err := proc.Pause(); err != nil {
 		return fmt.Errorf("pause %s: %w", victim.name, err)
 	}
 	s.screen.say("   It holds fence %d and is about to write a stock of %d.", held.Fence, held.Units-1)
@@ -232,7 +234,7 @@ func (s *show) pauseHolder(ctx context.Context) error {
 
 	// Sending verbGoOn only now guarantees that the write is late.
 	s.tell(victim, message{Verb: verbGoOn})
-	if err := proc.resume(); err != nil {
+	if err := proc.Resume(); err != nil {
 		return fmt.Errorf("wake %s: %w", victim.name, err)
 	}
 	s.mu.Lock()

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/sim/subprocess"
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
 )
 
@@ -42,7 +43,7 @@ func TestShowSucceedsWithCorrectCluster(t *testing.T) {
 	}
 	for _, want := range []string{"OVERSOLD by", "leads", "SIGKILL to the leader, shop-1", "Next grant after", "SIGSTOP to a holder, shop-", "Rejected",
 		"0 too many"} {
-		if canPause && !strings.Contains(out, want) {
+		if subprocess.CanPause && !strings.Contains(out, want) {
 			t.Errorf("no %q in the output:\n%s", want, out)
 		}
 	}
@@ -91,7 +92,7 @@ func TestShowFailsWhenShopDies(t *testing.T) {
 	out, code, _ := play(t, c, func(folder, name string) (process, error) {
 		p, err := c.launch(folder, name)
 		if name == "shop-3" {
-			time.AfterFunc(4*time.Second, func() { p.kill() })
+			time.AfterFunc(4*time.Second, func() { p.Kill() })
 		}
 		return p, err
 	})

@@ -5,14 +5,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"math/rand/v2"
-	"net"
 	"os"
-	"os/exec"
 	"slices"
 	"sync"
 	"sync/atomic"
+
+	"github.com/godistlock/distlock/internal/sim/subprocess"
 )
 
 // fleet starts and stops the child processes. Only one goroutine calls its methods.
@@ -28,13 +26,12 @@ type fleet struct {
 }
 
 type child struct {
-	process *os.Process
-	input   io.Writer
-	fate    atomic.Value // left or killed, once the parent has told the child to stop
+	*subprocess.Child
+	fate atomic.Value // left or killed, once the parent has told the child to stop
 }
 
 func newFleet(verbose bool) (*fleet, error) {
-	addrs, err := freeAddrs(len(names))
+	addrs, err := subprocess.FreeAddrs(len(names), 4_000, 5_000)
 	if err != nil {
 		return nil, err
 	}
@@ -65,31 +62,30 @@ func (f *fleet) read(pipe *os.File) {
 }
 
 func (f *fleet) start(name string) error {
-	exe, err := os.Executable()
-	if err != nil {
-		return err
+	cfg := subprocess.Config{
+		Args:   append([]string{workerMode, name, f.addrs[slices.Index(names, name)]}, f.addrs...),
+		Stdout: f.pipe,
 	}
-	cmd := exec.Command(exe, append([]string{workerMode, name, f.addrs[slices.Index(names, name)]}, f.addrs...)...)
-	cmd.Stdout = f.pipe
 	if f.verbose {
-		cmd.Stderr = os.Stderr
+		cfg.Stderr = os.Stderr
 	}
-	input, err := cmd.StdinPipe()
+	process, err := subprocess.Start(cfg)
 	if err != nil {
 		return err
 	}
-	if err := cmd.Start(); err != nil {
-		return err
-	}
-	c := &child{process: cmd.Process, input: input}
+	c := &child{Child: process}
 	f.children[name] = c
 	f.waiters.Go(func() { // ends with the child
-		err := cmd.Wait()
+		err := c.Wait()
 		fate, expected := c.fate.Load().(kind)
 		if !expected || fate == left && err != nil {
 			fate = failed
 		}
-		event{Kind: fate, Process: name, Error: cmd.ProcessState.String()}.send(f.pipe)
+		exit := "exit status 0"
+		if err != nil {
+			exit = err.Error()
+		}
+		event{Kind: fate, Process: name, Error: exit}.send(f.pipe)
 	})
 	return nil
 }
@@ -98,7 +94,7 @@ func (f *fleet) start(name string) error {
 func (f *fleet) leave(name string) error {
 	c := f.children[name]
 	c.fate.Store(left)
-	_, err := fmt.Fprintln(c.input, "leave")
+	_, err := fmt.Fprintln(c.In, "leave")
 	return err
 }
 
@@ -108,7 +104,7 @@ func (f *fleet) kill(name string) error {
 		return errors.New("there is no process to kill")
 	}
 	c.fate.Store(killed)
-	return c.process.Kill()
+	return c.Kill()
 }
 
 // close kills all children and waits for them. They keep no files.
@@ -120,28 +116,4 @@ func (f *fleet) close() {
 	f.waiters.Wait()
 	f.pipe.Close()
 	f.reader.Wait()
-}
-
-// freeAddrs picks n loopback addresses whose port is free for TCP and UDP. The ports are below the
-// ephemeral range, so they stay free during a restart. The demo and the tests use other ranges.
-func freeAddrs(n int) (addrs []string, err error) {
-	const low, high = 4_000, 5_000
-	for _, offset := range rand.Perm(high - low) {
-		if addr := fmt.Sprintf("127.0.0.1:%d", low+offset); isFree(addr) {
-			if addrs = append(addrs, addr); len(addrs) == n {
-				return addrs, nil
-			}
-		}
-	}
-	return nil, fmt.Errorf("fewer than %d loopback ports from %d to %d are free", n, low, high)
-}
-
-func isFree(addr string) bool {
-	tcp, err := net.Listen("tcp", addr)
-	if err != nil {
-		return false
-	}
-	defer tcp.Close()
-	udp, err := net.ListenPacket("udp", addr)
-	return err == nil && udp.Close() == nil
 }

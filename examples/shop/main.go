@@ -24,6 +24,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/sim/subprocess"
 )
 
 type options struct {
@@ -63,6 +64,10 @@ func parse(args []string, usage io.Writer) (o options, err error) {
 	database := flags.String("database", string(distlock.SQLite), "sqlite, which needs nothing, or postgres")
 	flags.StringVar(&o.dsn, "dsn", os.Getenv("SHOP_DSN"), "PostgreSQL DSN; each run uses its own schema (set SHOP_DSN instead to keep it out of the process list)")
 	flags.DurationVar(&o.duration, "duration", 5*time.Second, "how long to take orders in each mode, in addition to the pauses")
+	faultDefault := "off"
+	if subprocess.CanPause {
+		faultDefault = "on"
+	}
 	pauses := flags.String("fault", faultDefault, "how often to pause a holder in the modes that have one: on (once a follower, once the leader), off, or a number")
 	flags.BoolVar(&o.verbose, "v", false, "show the shops' logs on standard error")
 	if err := flags.Parse(args); err != nil {
@@ -105,7 +110,7 @@ func parsePauses(text string) (n int, err error) {
 			return 0, fmt.Errorf("-fault %s: it must be on, off or a number", text)
 		}
 	}
-	if n > 0 && !canPause {
+	if n > 0 && !subprocess.CanPause {
 		return 0, fmt.Errorf("-fault %s: it isn't available here, as this system has no signal that pauses a process", text)
 	}
 	return n, nil

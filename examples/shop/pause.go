@@ -87,7 +87,7 @@ func (p *process) leader(ctx context.Context) (string, error) {
 // pauseHolder stops a holder that waits between its read and its write, until another process has
 // taken the lock and written. It then resumes the holder and waits for the late write.
 func pauseHolder(ctx context.Context, p *process, leads bool, fence int64, db *sql.DB, out io.Writer) error {
-	if err := pause(p.cmd.Process); err != nil {
+	if err := p.Pause(); err != nil {
 		return fmt.Errorf("pause %s: %w", p.name, err)
 	}
 	stopped := time.Now()
@@ -101,7 +101,7 @@ func pauseHolder(ctx context.Context, p *process, leads bool, fence int64, db *s
 	passed := time.Since(stopped)
 
 	// Sending tellGoOn only now guarantees that the write is late.
-	if err := errors.Join(p.tell(tellGoOn), resume(p.cmd.Process)); err != nil {
+	if err := errors.Join(p.tell(tellGoOn), p.Resume()); err != nil {
 		return fmt.Errorf("wake %s: %w", p.name, err)
 	}
 	var applied, refused bool

@@ -1,4 +1,4 @@
-//go:build unix
+//go:build long && unix
 
 package main
 
@@ -124,9 +124,9 @@ func table(said string) map[mode]line {
 	return lines
 }
 
-// TestShop runs all modes. The modes with locks pause a holder once on a follower and once on the
-// leader.
-func TestShop(t *testing.T) {
+// TestLongShop runs all modes. The modes with locks pause a holder once on a follower and once on
+// the leader.
+func TestLongShop(t *testing.T) {
 	t.Parallel()
 	for _, d := range databases(t) {
 		t.Run(string(d.kind), func(t *testing.T) {
@@ -153,7 +153,7 @@ func TestShop(t *testing.T) {
 }
 
 // The program cleans up even if it is interrupted while a shop is paused.
-func TestShopInterrupted(t *testing.T) {
+func TestLongShopInterrupted(t *testing.T) {
 	t.Parallel()
 	for _, d := range databases(t) {
 		t.Run(string(d.kind), func(t *testing.T) {
@@ -174,7 +174,7 @@ func TestShopInterrupted(t *testing.T) {
 }
 
 // Even a paused shop exits when the program is killed.
-func TestShopKilled(t *testing.T) {
+func TestLongShopKilled(t *testing.T) {
 	t.Parallel()
 	r := startShop(t, database{kind: distlock.SQLite}, "-mode", "fences")
 	r.until(t, "is paused with fence")

@@ -1,4 +1,4 @@
-//go:build unix
+//go:build long && unix
 
 package main
 
@@ -154,7 +154,7 @@ func (r *running) exitCode(t *testing.T) int {
 	return r.cmd.ProcessState.ExitCode()
 }
 
-func TestDemo(t *testing.T) {
+func TestLongDemo(t *testing.T) {
 	r := startDemo(t, "-duration", "5s", "-seed", "5")
 	r.until(t, "Dashboard: http://127.0.0.1:")
 	page := strings.TrimPrefix(r.seen[len(r.seen)-1], "Dashboard: ")
@@ -178,7 +178,7 @@ func TestDemo(t *testing.T) {
 	r.leftNothing(t)
 }
 
-func TestDemoInterrupted(t *testing.T) {
+func TestLongDemoInterrupted(t *testing.T) {
 	r := startDemo(t, "-memory")
 	r.until(t, "newest fence")
 	if err := r.cmd.Process.Signal(os.Interrupt); err != nil {
@@ -192,7 +192,7 @@ func TestDemoInterrupted(t *testing.T) {
 }
 
 // Even a paused shop exits when its parent is killed.
-func TestDemoParentKilled(t *testing.T) {
+func TestLongDemoParentKilled(t *testing.T) {
 	r := startDemo(t, "-duration", "1s")
 	r.until(t, "It holds fence")
 	if err := r.cmd.Process.Kill(); err != nil {
