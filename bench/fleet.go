@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
-	"net"
 	"path/filepath"
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/godistlock/distlock/internal/sim/subprocess"
 )
 
 // fleet is a cluster of real processes on loopback.
@@ -139,27 +139,5 @@ func callerIndex(from string, leader int) int {
 	return (leader + 1) % members
 }
 
-// freePorts picks n loopback addresses whose port is free for TCP and UDP. The ports are below the
-// ephemeral range, so a member that restarts finds its port still free.
-func freePorts(n int) (addrs []string, err error) {
-	// The tests of other packages use higher ports: see tests/harness/testport.
-	const low, high, tries = 6_000, 10_000, 100
-	for range n * tries {
-		if len(addrs) == n {
-			return addrs, nil
-		}
-		addr := fmt.Sprintf("127.0.0.1:%d", low+rand.N(high-low))
-		l, err := net.Listen("tcp", addr)
-		if err != nil {
-			continue
-		}
-		defer l.Close() // keep the port bound, so that it is not picked twice
-		p, err := net.ListenPacket("udp", addr)
-		if err != nil {
-			continue
-		}
-		defer p.Close()
-		addrs = append(addrs, addr)
-	}
-	return nil, errors.New("no loopback ports are free for both TCP and UDP")
-}
+// freePorts picks n loopback addresses for members.
+func freePorts(n int) ([]string, error) { return subprocess.FreeAddrs(n, 6_000, 10_000) }

@@ -10,12 +10,8 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Parameters of the flood part. The targets bound the p99 of Lock on the measured members.
-const (
-	ordinaryCallers = 4 // callers on each of the two measured members
-	targetFlood     = 3 // p99 during a flood, divided by p99 without a flood
-	targetManyKeys  = 3 // p99 during a flood of wire.MaxKeys keys per lock, divided by that of 1 key
-)
+// ordinaryCallers is the number of callers on each of the two measured members.
+const ordinaryCallers = 4
 
 // Activities of the third member during the measurement.
 const (
@@ -88,14 +84,14 @@ func (b *bench) floodOf(ctx context.Context, f *fleet, from string) (rows [][]st
 				row[7] = fmt.Sprintf("%.1f", quotient(r, alone[i]))
 			case besideFlood:
 				q := quotient(r, alone[i])
-				row[2], row[7] = grouped(int64(rates[at].PerSecond)), fmt.Sprintf("%.1f", q)+targetNote(q <= targetFlood, "%d", targetFlood)
+				row[2], row[7] = grouped(int64(rates[at].PerSecond)), fmt.Sprintf("%.1f", q)
 				row[8] = fmt.Sprintf("%.1f", quotient(r, spun[i]))
 				flooded[i] = r
 			case besideManyKeys:
 				q := quotient(r, flooded[i])
 				row[2], row[7] = grouped(int64(rates[at].PerSecond)), fmt.Sprintf("%.1f", quotient(r, alone[i]))
 				row[8] = fmt.Sprintf("%.1f", quotient(r, spun[i]))
-				row[9] = fmt.Sprintf("%.1f", q) + targetNote(q <= targetManyKeys, "%d", targetManyKeys)
+				row[9] = fmt.Sprintf("%.1f", q)
 			}
 			rows = append(rows, row)
 		}

@@ -1,8 +1,8 @@
 // Bench measures a cluster of three real processes on loopback, and larger fleets. The same run
 // measures the machine's own disk and network latency. The output is Markdown for
-// docs/benchmarks.md and docs/measurements.md:
+// docs/performance.md:
 //
-//	go run ./bench
+//	go -C bench run .
 //
 // Each member is a child process that runs this program. The parent controls a member with lines of
 // JSON on standard input and output (message.go). Members talk to each other only through the

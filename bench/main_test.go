@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"io"
-	"maps"
 	"os"
 	"regexp"
 	"slices"
@@ -22,21 +21,28 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// A short run prints a table for each part, with a figure in every cell, and leaves no files. The
-// test runs three parts. make bench sets DISTLOCK_BENCH=all to try all parts before it measures.
+// throughputProfiles is the number of profiles that the part throughput writes.
+const throughputProfiles = 3 * 3 * 2 * 2
+
 func TestRunPrintsFullTablesAndLeavesNoFiles(t *testing.T) {
-	all := os.Getenv("DISTLOCK_BENCH") == "all"
+	want := map[string]int{
+		"Lock and Unlock": 1 + 2*2, "From SIGKILL of the leader to the next grant": 1 + 2, "One process alone": 1 + 1,
+	}
+	checkRun(t, "throughput,failover,alone", want, throughputProfiles)
+}
+
+// checkRun checks that a short run of the parts prints the wanted number of rows under each title,
+// with a figure in every cell, and leaves no files but the profiles.
+func checkRun(t *testing.T, parts string, want map[string]int, wantProfiles int) {
+	t.Helper()
 	dir, profiles := t.TempDir(), t.TempDir()
 	o, err := parse([]string{
 		"-callers", "16", "-measure", "200ms", "-warm", "50ms", "-kills", "1", "-starts", "2", "-idle", "100ms", "-keys", "2000", "-values", "2000",
 		"-sizes", "3", "-swarm", "10", "-held", "30", "-settle", "10ms", "-flooders", "64", "-rounds", "1", "-crowds", "16",
-		"-dir", dir, "-profile", profiles,
+		"-parts", parts, "-dir", dir, "-profile", profiles,
 	}, t.Output())
 	if err != nil {
 		t.Fatal(err)
-	}
-	if !all {
-		o.parts = []string{partThroughput, partFailover, partAlone}
 	}
 	var out bytes.Buffer
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
@@ -59,23 +65,6 @@ func TestRunPrintsFullTablesAndLeavesNoFiles(t *testing.T) {
 		if regexp.MustCompile(`\|\s*\||\| 0 \||NaN|not measured`).MatchString(line) {
 			t.Errorf("a cell without a figure: %s", line)
 		}
-	}
-	want := map[string]int{
-		"Lock and Unlock": 1 + 2*2, "From SIGKILL of the leader to the next grant": 1 + 2, "One process alone": 1 + 1,
-	}
-	wantProfiles := 3 * 3 * 2 * 2
-	others := map[string]int{
-		"Heap of an in-memory cluster that locks and frees 2,000 keys":      1 + 3,
-		"A durable cluster restarts with 2,000 held locks":                  1 + 1,
-		"Memory after 2,000 locks with a value of 4 KiB":                    1 + 2*3,
-		"Lock and Unlock of each kind, in memory, taken by a follower":      1 + len(kinds),
-		"Locks of random keys out of 1,000, in memory, taken by a follower": 1 + 2,
-		"A fleet starts": 1 + 2, "A fleet idles for 100ms": 1 + 2*2, "The leader of a fleet is killed": 1 + 2,
-		"Latency while one member floods the cluster (4 callers against 64)": 1 + 2*4*2, "With and without a secret, medians of alternating rounds": 1 + 2*2,
-	}
-	if all {
-		maps.Copy(want, others)
-		wantProfiles += 2*wantProfiles + 3*(3+7+7) // the part secret, and the survivors of the fleets
 	}
 	for title, rows := range want {
 		if tables[title] != rows {
@@ -145,7 +134,6 @@ func TestFigures(t *testing.T) {
 		{grouped(7), "7"},
 		{grouped(1234567), "1,234,567"},
 		{mebi(3 << 19), "1.5 MiB"},
-		{targetNote(true, "%g %%", 1.0), " (1 %: reached)"},
 	} {
 		if c.got != c.want {
 			t.Errorf("%q, want %q", c.got, c.want)

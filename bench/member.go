@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/sim/subprocess"
 )
 
 // memberMode as the first argument makes this program a member.
@@ -29,14 +30,14 @@ type member struct {
 // runMember executes commands until the parent is gone. Process exit does all cleanup.
 func runMember(in io.Reader, out io.Writer) {
 	ignoreInterrupt()
-	m, p := &member{}, newPipe(in, out)
+	m, p := &member{}, subprocess.NewPipe[answer, command](in, out)
 	for {
-		var c command
-		if err := p.receive(&c); err != nil {
+		c, err := p.Receive()
+		if err != nil {
 			return
 		}
 		go func() { // ends with the process at the latest
-			_ = p.send(m.execute(c)) // receive notices when the parent is gone
+			_ = p.Send(m.execute(c)) // Receive notices when the parent is gone
 		}()
 	}
 }

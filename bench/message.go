@@ -1,9 +1,6 @@
 package main
 
 import (
-	"encoding/json"
-	"io"
-	"sync"
 	"time"
 )
 
@@ -121,22 +118,3 @@ type usage struct {
 	// TCP traffic, because the program writes nothing else.
 	Streamed int64 `json:"streamed"`
 }
-
-// pipe sends and receives over a pair of pipes.
-type pipe struct {
-	mu  sync.Mutex // one line at a time; guards enc
-	enc *json.Encoder
-	dec *json.Decoder // used only by the receiving goroutine
-}
-
-func newPipe(in io.Reader, out io.Writer) *pipe {
-	return &pipe{enc: json.NewEncoder(out), dec: json.NewDecoder(in)}
-}
-
-func (p *pipe) send(v any) error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.enc.Encode(v)
-}
-
-func (p *pipe) receive(v any) error { return p.dec.Decode(v) }

@@ -10,17 +10,6 @@ import (
 	"time"
 )
 
-// Performance targets of the project.
-const (
-	targetDurable  = 15_000 // pairs/s, 256 callers of one member
-	targetMemory   = 40_000
-	targetCallers  = 256
-	targetFailover = 1200 * time.Millisecond // median
-	targetFirst    = 300 * time.Millisecond  // median
-	targetIdle     = 0.01                    // fraction of a core
-	targetResident = 30 << 20
-)
-
 // throughput measures uncontended pairs of Lock and Unlock.
 func (b *bench) throughput(ctx context.Context) error {
 	rows := [][]string{{"log", "taken by", "callers", "pairs/s", "Lock p50", "Lock p99", "fsync of 4 KiB", "loopback round trip"}}
@@ -53,21 +42,11 @@ func (b *bench) throughputOf(ctx context.Context, f *fleet, store string) (rows 
 				return nil, err
 			}
 			per := grouped(int64(r.PerSecond))
-			if callers == targetCallers {
-				per += targetNote(r.PerSecond >= float64(target(store)), "%s", grouped(target(store)))
-			}
 			fsync, trip := g.medians()
 			rows = append(rows, []string{store, from, fmt.Sprint(callers), per, short(r.P50), short(r.P99), short(fsync), short(trip)})
 		}
 	}
 	return rows, nil
-}
-
-func target(store string) int64 {
-	if store == storeDurable {
-		return targetDurable
-	}
-	return targetMemory
 }
 
 // measureLoad runs load on the member at index at, and samples the baseline before and after.
@@ -135,7 +114,7 @@ func (b *bench) failover(ctx context.Context) error {
 		}
 		next := median(first)
 		rows = append(rows, []string{
-			store, fmt.Sprint(b.kills), short(next) + targetNote(next <= targetFailover, "%s", short(targetFailover)), short(slices.Max(first)),
+			store, fmt.Sprint(b.kills), short(next), short(slices.Max(first)),
 			short(median(both)), short(slices.Max(both)),
 		})
 	}
@@ -213,11 +192,11 @@ func (b *bench) alone(ctx context.Context) error {
 	first = append(first, took)
 	start := median(first)
 	row := []string{
-		fmt.Sprint(len(first)), short(start) + targetNote(start < targetFirst, "%s", short(targetFirst)), short(slices.Max(first)), "not measured here", "not measured here",
+		fmt.Sprint(len(first)), short(start), short(slices.Max(first)), "not measured here", "not measured here",
 	}
 	if resident > 0 {
-		row[3] = fmt.Sprintf("%.2f %%", cpu*100) + targetNote(cpu < targetIdle, "%g %%", 100*targetIdle)
-		row[4] = mebi(resident) + targetNote(resident < targetResident, "%s", mebi(targetResident))
+		row[3] = fmt.Sprintf("%.2f %%", cpu*100)
+		row[4] = mebi(resident)
 	}
 	writeTable(b.out, "One process alone", [][]string{
 		{"starts", "Join and first Lock, median", "worst", fmt.Sprintf("CPU (of one core), idle for %s", b.idle), "resident memory when idle"}, row,

@@ -5,52 +5,33 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
-	"strings"
 	"sync"
 	"time"
+
+	"github.com/godistlock/distlock/internal/sim/subprocess"
 )
 
 // process is the parent's handle of a member process.
 type process struct {
-	name string
-	cmd  *exec.Cmd
-	pipe *pipe
-	log  string        // path of the log file
-	dead chan struct{} // closed when the process has exited
+	name  string
+	child *subprocess.Child
+	pipe  *subprocess.Pipe[command, answer]
+	dead  chan struct{} // closed when the process has exited
 
 	mu      sync.Mutex // guards the fields below
 	calls   uint64
 	waiting map[uint64]chan answer // nil after the process has exited
 }
 
-// launch starts a member process. The member exits when its standard input closes, so it never
-// outlives this process.
+// launch starts a member process that appends its log to the file log.
 func launch(name, log string) (*process, error) {
-	exe, err := os.Executable()
+	c, err := subprocess.Start(subprocess.Config{Args: []string{memberMode, name}, Log: log})
 	if err != nil {
-		return nil, err
-	}
-	file, err := os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
-		return nil, err
-	}
-	defer file.Close() // the child has its own descriptor
-	cmd := exec.Command(exe, memberMode, name)
-	cmd.Stderr = file
-	in, err := cmd.StdinPipe()
-	if err != nil {
-		return nil, err
-	}
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		return nil, err
-	}
-	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
 	p := &process{
-		name: name, cmd: cmd, pipe: newPipe(out, in), log: log, dead: make(chan struct{}), waiting: make(map[uint64]chan answer),
+		name: name, child: c, pipe: subprocess.NewPipe[command, answer](c.Out, c.In),
+		dead: make(chan struct{}), waiting: make(map[uint64]chan answer),
 	}
 	go p.listen() // ends with the process, which kill awaits
 	return p, nil
@@ -60,8 +41,8 @@ func launch(name, log string) (*process, error) {
 func (p *process) listen() {
 	defer close(p.dead)
 	for {
-		var a answer
-		if err := p.pipe.receive(&a); err != nil {
+		a, err := p.pipe.Receive()
+		if err != nil {
 			break
 		}
 		p.mu.Lock()
@@ -72,7 +53,7 @@ func (p *process) listen() {
 			to <- a
 		}
 	}
-	_ = p.cmd.Wait() // the process was killed, or its log has the reason
+	_ = p.child.Wait() // the process was killed, or its log has the reason
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, to := range p.waiting {
@@ -99,7 +80,7 @@ func (p *process) call(ctx context.Context, c command) (answer, error) {
 	c.ID = p.calls
 	p.waiting[c.ID] = to
 	p.mu.Unlock()
-	_ = p.pipe.send(c) // a dead process is noticed by listen
+	_ = p.pipe.Send(c) // a dead process is noticed by listen
 	select {
 	case a := <-to:
 		if a.Error != "" {
@@ -114,17 +95,12 @@ func (p *process) call(ctx context.Context, c command) (answer, error) {
 // fault returns an error that includes the end of the process's log.
 func (p *process) fault(c command, what string) error {
 	const tailBytes = 1500
-	log, err := os.ReadFile(p.log)
-	if err != nil {
-		return errors.Join(fmt.Errorf("%s of %s: %s", c.Do, p.name, what), err)
-	}
-	last := strings.TrimSpace(string(log[max(0, len(log)-tailBytes):]))
-	return fmt.Errorf("%s of %s: %s; its log ends with:\n%s", c.Do, p.name, what, last)
+	return fmt.Errorf("%s of %s: %s; its log ends with:\n%s", c.Do, p.name, what, p.child.LogTail(tailBytes))
 }
 
 // kill ends the process by SIGKILL and waits for its end.
 func (p *process) kill() error {
-	err := p.cmd.Process.Kill()
+	err := p.child.Kill()
 	<-p.dead
 	if errors.Is(err, os.ErrProcessDone) {
 		return nil

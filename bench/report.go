@@ -15,7 +15,7 @@ func writeMachine(out io.Writer, folder string, args []string) {
 	m := thisMachine(folder)
 	fmt.Fprintf(out, "Measured on %s: %s, %d cores; %s; %s; data on %s.\n\n",
 		time.Now().Format(time.DateOnly), m.cpu, runtime.NumCPU(), m.system, runtime.Version(), m.files)
-	fmt.Fprintf(out, "    %s\n\n", strings.TrimSpace("go run ./bench "+strings.Join(args, " ")))
+	fmt.Fprintf(out, "    %s\n\n", strings.TrimSpace("go -C bench run . "+strings.Join(args, " ")))
 	if m.files == "tmpfs" || m.files == "ramfs" {
 		fmt.Fprintf(out, "**The data is in memory, so the durable rows measure no disk. Choose a directory on a disk with -dir.**\n\n")
 	}
@@ -38,15 +38,6 @@ func writeTable(out io.Writer, title string, rows [][]string) {
 		}
 	}
 	fmt.Fprintln(out)
-}
-
-// targetNote returns a suffix that names a target and says whether the result reached it.
-func targetNote(good bool, format string, target any) string {
-	word := "missed"
-	if good {
-		word = "reached"
-	}
-	return fmt.Sprintf(" ("+format+": %s)", target, word)
 }
 
 // short formats d with three significant digits.

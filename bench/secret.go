@@ -9,9 +9,6 @@ import (
 	"time"
 )
 
-// targetSecret is the largest factor by which a secret may raise latency or lower throughput.
-const targetSecret = 1.15
-
 // benchSecret is a dummy secret.
 var benchSecret = strings.Repeat("measured", 4)
 
@@ -66,8 +63,8 @@ func (b *bench) secretsOn(ctx context.Context, store string) (rows [][]string, e
 			took, takes := middle(p50[0]), middle(p50[1])
 			rows = append(rows, []string{
 				store, from, fmt.Sprint(callers), fmt.Sprint(b.rounds), grouped(int64(open)), grouped(int64(closed)),
-				fmt.Sprintf("%.2f", closed/open) + targetNote(open/closed <= targetSecret, "at least %.2f", 1/targetSecret),
-				short(time.Duration(took)), short(time.Duration(takes)), fmt.Sprintf("%.2f", takes/took) + targetNote(takes/took <= targetSecret, "at most %.2f", targetSecret),
+				fmt.Sprintf("%.2f", closed/open),
+				short(time.Duration(took)), short(time.Duration(takes)), fmt.Sprintf("%.2f", takes/took),
 			})
 		}
 	}

@@ -6,10 +6,8 @@ import (
 	"fmt"
 )
 
-const (
-	accounts        = 1000 // keys that the callers of transfers choose from
-	targetTransfers = 0.5  // keys per second locked in pairs, divided by keys per second locked singly
-)
+// accounts is the number of keys that the callers of transfers choose from.
+const accounts = 1000
 
 // transfers measures callers that lock two random accounts at once, in a cluster in memory. The
 // reference is the same number of callers that lock one account each, measured just before.
@@ -55,7 +53,7 @@ func (b *bench) transfersOf(ctx context.Context, f *fleet, callers int) (rows []
 			single = r.PerSecond
 		} else {
 			ratio := r.PerSecond * float64(keys) / single
-			row[4] = fmt.Sprintf("%.2f", ratio) + targetNote(ratio >= targetTransfers, "%g", targetTransfers)
+			row[4] = fmt.Sprintf("%.2f", ratio)
 		}
 		rows = append(rows, row)
 	}

@@ -1,3 +1,5 @@
+//go:build linux
+
 // Command peers compares this library with etcd and with redsync on Redis. It needs Linux.
 //
 //	make bench-peers
@@ -5,6 +7,10 @@
 // The systems take turns in each round. A turn starts three new servers and one load process,
 // measures them, and kills them. No other system runs meanwhile, because idle servers also use
 // processor time. Except for Redis, the processes are copies of this program.
+//
+// The program uses only the library's public API, so that it also builds with an earlier commit
+// (see the script run). For that reason, and because Redis does not exit at the end of its input,
+// it does not use package subprocess.
 package main
 
 import (
@@ -63,7 +69,7 @@ func compare(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	systems, goals := plan()
+	systems, comparisons := plan()
 	for round := range *rounds {
 		for i := range systems {
 			s := systems[(round+i)%len(systems)] // each round starts with another system
@@ -73,26 +79,23 @@ func compare(ctx context.Context) error {
 			}
 		}
 	}
-	printReport(os.Stdout, setup, systems, goals)
+	printReport(os.Stdout, setup, systems, comparisons)
 	fmt.Fprintln(os.Stderr, "writing", *svgFile)
 	return os.WriteFile(*svgFile, picture(systems), 0o644)
 }
 
 // plan returns the systems to measure and the ratios to report.
-func plan() ([]*system, []goal) {
+func plan() ([]*system, []comparison) {
 	self := os.Args[0]
 	durable, memory := distlockSystems("distlock", self)
 	etcd, redis := etcdSystem(self), redisSystem(self)
 	systems := []*system{durable, memory, etcd, redis}
-	goals := []goal{
-		{durable, etcd, [...]float64{2, 5, 7, 13, 0}},
-		{durable, redis, [...]float64{0.5, 1, 1, 1, 0}},
-	}
+	comparisons := []comparison{{durable, etcd}, {durable, redis}}
 	if *refName != "" {
 		oldDurable, oldMemory := distlockSystems(*refName, *refBinary)
 		oldDurable.dashed, oldMemory.dashed = true, true
 		systems = append(systems, oldDurable, oldMemory)
-		goals = append(goals, goal{system: durable, baseline: oldDurable}, goal{system: memory, baseline: oldMemory})
+		comparisons = append(comparisons, comparison{durable, oldDurable}, comparison{memory, oldMemory})
 	}
-	return systems, goals
+	return systems, comparisons
 }

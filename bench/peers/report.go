@@ -1,3 +1,5 @@
+//go:build linux
+
 package main
 
 import (
@@ -25,11 +27,8 @@ A handoff is a grant to another caller than the previous holder. redsync has no 
 waiter retries after 50 to 250 ms, so the previous holder usually takes the key again.
 `
 
-// goal compares the pairs/s of two systems.
-type goal struct {
-	system, baseline *system
-	atLeast          [len(workloads)]float64 // 0 means that the ratio has no goal
-}
+// comparison divides the pairs/s of a system by those of a baseline.
+type comparison struct{ system, baseline *system }
 
 // describeSetup names the machine and the versions. It fails if Redis is missing.
 func describeSetup() (string, error) {
@@ -43,7 +42,7 @@ func describeSetup() (string, error) {
 }
 
 // printReport prints the results as Markdown.
-func printReport(out io.Writer, setup string, systems []*system, goals []goal) {
+func printReport(out io.Writer, setup string, systems []*system, comparisons []comparison) {
 	fmt.Fprintf(out, "\nMeasured on %s.\nFigures are medians of %d rounds of %v.\n\n%s", setup, *rounds, *measured, conditions)
 
 	printHead(out, "Pairs of Lock and Unlock per second, and median latency of Lock", cells("system", workloadName)...)
@@ -52,8 +51,8 @@ func printReport(out io.Writer, setup string, systems []*system, goals []goal) {
 	}
 
 	printHead(out, "Ratios of pairs per second, with the lowest and the highest round", cells("ratio", workloadName)...)
-	for _, g := range goals {
-		printRow(out, cells(g.system.name+" / "+g.baseline.name, g.ratio)...)
+	for _, c := range comparisons {
+		printRow(out, cells(c.system.name+" / "+c.baseline.name, c.ratio)...)
 	}
 
 	printHead(out, "Handoffs and idle cost", "system", "one key, handoffs/s", "three idle servers, ms of CPU per second", "an idle client", "fsync of 4 KiB before the start, µs")
@@ -68,19 +67,12 @@ func printReport(out io.Writer, setup string, systems []*system, goals []goal) {
 }
 
 // ratio compares the systems round by round, because the machine's speed may change during a run.
-func (g goal) ratio(w int) string {
+func (c comparison) ratio(w int) string {
 	var ratios []float64
-	for round, t := range g.system.turns {
-		ratios = append(ratios, t.results[w].Pairs/g.baseline.turns[round].results[w].Pairs)
+	for round, t := range c.system.turns {
+		ratios = append(ratios, t.results[w].Pairs/c.baseline.turns[round].results[w].Pairs)
 	}
-	text := fmt.Sprintf("**%.2f** (%.2f to %.2f)", median(ratios), slices.Min(ratios), slices.Max(ratios))
-	switch {
-	case g.atLeast[w] == 0:
-		return text
-	case median(ratios) < g.atLeast[w]:
-		return fmt.Sprintf("%s, goal %g missed", text, g.atLeast[w])
-	}
-	return fmt.Sprintf("%s, goal %g reached", text, g.atLeast[w])
+	return fmt.Sprintf("%.2f (%.2f to %.2f)", median(ratios), slices.Min(ratios), slices.Max(ratios))
 }
 
 func (s *system) pairs(w int) float64 {

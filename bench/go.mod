@@ -1,4 +1,4 @@
-module github.com/godistlock/distlock/bench/peers
+module github.com/godistlock/distlock/bench
 
 go 1.26.0
 
@@ -94,4 +94,4 @@ require (
 	sigs.k8s.io/yaml v1.6.0 // indirect
 )
 
-replace github.com/godistlock/distlock => ../../..
+replace github.com/godistlock/distlock => ../
