@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/sim/subprocess"
 	"github.com/godistlock/distlock/tests/harness/testport"
 )
 
@@ -71,11 +72,10 @@ type member struct {
 
 // instance is one run of a member's process.
 type instance struct {
-	id   string
-	cmd  *exec.Cmd
-	pipe *pipe
-	log  string
-	dead chan struct{} // closed when the process has exited and all its output is handled
+	id    string
+	child *subprocess.Child
+	pipe  *subprocess.Pipe[command, answer]
+	dead  chan struct{} // closed when the process has exited and all its output is handled
 
 	mu       sync.Mutex // guards all below
 	calls    uint64
@@ -187,39 +187,20 @@ func (m *member) spawn() {
 	t.Helper()
 	m.instances++
 	l := &instance{id: fmt.Sprintf("%s/%d", m.name, m.instances), dead: make(chan struct{}), waiting: make(map[uint64]chan answer)}
-	l.log = filepath.Join(m.fleet.dir, strings.ReplaceAll(l.id, "/", "-")+".log")
-	log, err := os.Create(l.log)
-	if err != nil {
+	cfg := subprocess.Config{
+		Env: []string{memberEnv + "=1"},
+		Log: filepath.Join(m.fleet.dir, strings.ReplaceAll(l.id, "/", "-")+".log"),
+	}
+	if env := m.fleet.environment; env != nil {
+		cfg.Start = func(cmd *exec.Cmd) error { return env.start(m, cmd) }
+	}
+	m.instance = l // the environment needs it
+	var err error
+	if l.child, err = subprocess.Start(cfg); err != nil {
+		m.instance = nil
 		t.Fatal(err)
 	}
-	defer log.Close() // the child has its own descriptor
-	exe, err := os.Executable()
-	if err != nil {
-		t.Fatal(err)
-	}
-	l.cmd = exec.Command(exe)
-	l.cmd.Env = append(os.Environ(), memberEnv+"=1")
-	l.cmd.Stderr = log
-	// The kernel resumes or ends a paused process in an orphaned process group.
-	l.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	in, err := l.cmd.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	out, err := l.cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	l.pipe = newPipe(out, in)
-	m.instance = l
-	if m.fleet.environment != nil {
-		err = m.fleet.environment.start(m, l.cmd)
-	} else {
-		err = l.cmd.Start()
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	l.pipe = subprocess.NewPipe[command, answer](l.child.Out, l.child.In)
 	go m.fleet.listen(l) // ended by the process's death, which end awaits
 }
 
@@ -227,8 +208,8 @@ func (m *member) spawn() {
 func (f *fleet) listen(l *instance) {
 	defer close(l.dead)
 	for {
-		var a answer
-		if err := l.pipe.receive(&a); err != nil {
+		a, err := l.pipe.Receive()
+		if err != nil {
 			break
 		}
 		switch {
@@ -256,7 +237,7 @@ func (f *fleet) listen(l *instance) {
 			f.t.Error(a.Fault)
 		}
 	}
-	exit := l.cmd.Wait()
+	exit := l.child.Wait()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.exit, l.died = exit, now(); !l.expected {
@@ -322,7 +303,7 @@ func (l *instance) call(c command) answer {
 	c.ID = l.calls
 	l.waiting[c.ID] = to
 	l.mu.Unlock()
-	_ = l.pipe.send(c) // a dead process is noticed by listen
+	_ = l.pipe.Send(c) // a dead process is noticed by listen
 	select {
 	case a := <-to:
 		return a
@@ -365,7 +346,7 @@ func (m *member) expectExit() {
 // nothing.
 func (m *member) killUnrecorded() {
 	m.expectExit()
-	if err := m.cmd.Process.Kill(); err != nil {
+	if err := m.child.Kill(); err != nil {
 		m.fleet.t.Fatalf("kill %s: %v", m.id, err)
 	}
 	<-m.dead
@@ -375,8 +356,7 @@ func (m *member) killUnrecorded() {
 func (m *member) stop() instant {
 	m.fleet.t.Helper()
 	at := m.fleet.stopped(m)
-	m.signal(syscall.SIGSTOP)
-	if err := awaitStopped(m.cmd.Process.Pid); err != nil {
+	if err := m.child.Pause(); err != nil {
 		m.fleet.t.Fatalf("%s does not stop: %v", m.id, err)
 	}
 	return at
@@ -386,7 +366,7 @@ func (m *member) cont() { m.signal(syscall.SIGCONT) }
 
 func (m *member) signal(s syscall.Signal) {
 	m.fleet.t.Helper()
-	if err := m.cmd.Process.Signal(s); err != nil {
+	if err := m.child.Signal(s); err != nil {
 		m.fleet.t.Fatalf("%v to %s: %v", s, m.id, err)
 	}
 }
@@ -556,7 +536,7 @@ func (f *fleet) end() {
 		m.instance.mu.Lock()
 		m.expected = true
 		m.instance.mu.Unlock()
-		_ = m.cmd.Process.Kill() // fails only if the process has already exited
+		_ = m.child.Kill() // fails only if the process has already exited
 		<-m.dead
 	}
 	f.handleCalls.Wait()

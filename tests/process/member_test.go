@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/sim/subprocess"
 )
 
 // memberEnv makes the test's binary a member.
@@ -30,7 +31,7 @@ var sentinels = map[string]error{
 
 // process is the state of a member process.
 type process struct {
-	pipe    *pipe
+	pipe    *subprocess.Pipe[answer, command]
 	config  config
 	cluster *distlock.Cluster // set by join, which the test awaits before other commands
 
@@ -50,19 +51,20 @@ func runMember(in io.Reader, out io.Writer) {
 	signal.Ignore(syscall.SIGPIPE, syscall.SIGINT, syscall.SIGHUP)
 	lifetime, end := context.WithCancel(context.Background())
 	p := &process{
-		pipe: newPipe(in, out), held: make(map[string]*distlock.Lock), lifetime: lifetime, end: end, rest: func() {}, load: new(sync.WaitGroup),
+		pipe: subprocess.NewPipe[answer, command](in, out),
+		held: make(map[string]*distlock.Lock), lifetime: lifetime, end: end, rest: func() {}, load: new(sync.WaitGroup),
 		last: make(chan struct{}), leave: make(chan struct{}),
 	}
 	for {
-		var c command
-		if err := p.pipe.receive(&c); err != nil {
+		c, err := p.pipe.Receive()
+		if err != nil {
 			return // process exit does all cleanup
 		}
 		p.tasks.Go(func() { p.say(p.execute(c)) })
 	}
 }
 
-func (p *process) say(a answer) { _ = p.pipe.send(a) } // receive notices when the test is gone
+func (p *process) say(a answer) { _ = p.pipe.Send(a) } // Receive notices when the test is gone
 
 func (p *process) fault(format string, args ...any) {
 	p.say(answer{Fault: p.config.Process + ": " + fmt.Sprintf(format, args...)})

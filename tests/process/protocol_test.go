@@ -3,10 +3,6 @@
 package process
 
 import (
-	"bufio"
-	"encoding/json"
-	"io"
-	"sync"
 	"time"
 
 	"github.com/godistlock/distlock"
@@ -145,40 +141,4 @@ type loss struct {
 	Since   instant `json:"since"` // before the lock was granted
 	At      instant `json:"at"`
 	Cause   string  `json:"cause"`
-}
-
-// pipe sends and receives lines of JSON.
-type pipe struct {
-	mu  sync.Mutex // guards out
-	out io.Writer
-	in  *bufio.Scanner // used only by the receiving goroutine
-}
-
-const maxLine = 16 << 20
-
-func newPipe(in io.Reader, out io.Writer) *pipe {
-	s := bufio.NewScanner(in)
-	s.Buffer(make([]byte, 0, 64<<10), maxLine)
-	return &pipe{out: out, in: s}
-}
-
-func (p *pipe) send(v any) error {
-	b, err := json.Marshal(v)
-	if err != nil {
-		return err
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	_, err = p.out.Write(append(b, '\n'))
-	return err
-}
-
-func (p *pipe) receive(v any) error {
-	if !p.in.Scan() {
-		if err := p.in.Err(); err != nil {
-			return err
-		}
-		return io.EOF
-	}
-	return json.Unmarshal(p.in.Bytes(), v)
 }
