@@ -59,7 +59,7 @@ type observer struct{ funcs Observer }
 func (o observer) Waited(ctx context.Context, c *session.Call) {
 	if o.funcs.Waited != nil {
 		o.funcs.Waited(ctx, WaitInfo{
-			Keys: c.Keys, Mode: modes[c.Mode], Began: c.Began, Took: c.Waited, Fence: Fence(c.Fence), Err: c.Err, Behind: c.Behind(),
+			Keys: c.Keys, Mode: modes[c.Mode], Began: c.Began, Took: c.Waited, Fence: Fence(c.Fence), Err: c.Err, Behind: c.Behind,
 		})
 	}
 }

@@ -246,6 +246,7 @@ func (m *model) ask(r *modelRequest, a wire.RequestOptions, try bool) {
 	}
 	if try {
 		m.fail(r, wire.CodeHeld, m.whyNot(r, blocked))
+		m.res.Outcomes[len(m.res.Outcomes)-1].Holder = m.holderName(blocked)
 		return
 	}
 	for _, g := range m.parents(r) {
@@ -777,6 +778,13 @@ func (m *model) holderText(key string) (string, *modelRequest) {
 	return text, first
 }
 
+func (m *model) holderName(key string) string {
+	if _, h := m.holderText(key); !m.gracePeriod && h != nil && h.armed == 0 {
+		return m.sessions[h.session].owner.Name
+	}
+	return ""
+}
+
 func (m *model) whyNot(r *modelRequest, key string) string {
 	if m.gracePeriod {
 		return GracePeriodText
@@ -806,7 +814,7 @@ func (m *model) queued(r *modelRequest) wire.Outcome {
 	if len(r.options.Keys) > 1 {
 		text = fmt.Sprintf("%q: %s", key, text)
 	}
-	o.Text = text
+	o.Text, o.Holder = text, m.holderName(key)
 	return o
 }
 

@@ -72,6 +72,16 @@ func (m *machine) whyNotFree(l *lock, r *request) string {
 	return string(m.text)
 }
 
+// holderName returns the process of the first holder of l, or "". l is nil for an idle key.
+func (m *machine) holderName(l *lock) string {
+	if m.granting() && l != nil {
+		if h := m.firstHolder(l); h != nil && !h.isDetached() {
+			return m.member(h.session)
+		}
+	}
+	return ""
+}
+
 // appendHolder appends a description of the holders of l to p. h is the first holder, or nil.
 func (m *machine) appendHolder(p []byte, l *lock, h *request) []byte {
 	switch {
@@ -106,6 +116,7 @@ func (m *machine) appendHolder(p []byte, l *lock, h *request) []byte {
 func (m *machine) queued(r *request) wire.Outcome {
 	o := wire.Outcome{Kind: wire.OutQueued, Seq: r.seq}
 	l := m.lock(r.key)
+	o.Holder = m.holderName(l)
 	p := m.text[:0]
 	if r.isMultiKey() {
 		p = strconv.AppendQuote(p, l.key)

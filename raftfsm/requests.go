@@ -152,6 +152,7 @@ func (m *machine) grantOrEnqueue(r *request, try bool) {
 	switch {
 	case try:
 		m.fail(r, wire.CodeHeld, m.whyNotFree(l, r))
+		m.res.Outcomes[len(m.res.Outcomes)-1].Holder = m.holderName(l) // snapshots store only the text
 		return
 	case l != nil && l.waiters >= MaxWaiters:
 		m.fail(r, wire.CodeLimit, tooManyWaiters)

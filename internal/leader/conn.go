@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -171,6 +172,18 @@ func (p *Conn) ackEvents() bool {
 
 // Outcomes sends outcomes to the session's owner.
 func (p *Conn) Outcomes(id uint64, outs []wire.Outcome) {
+	p.mu.Lock()
+	c := p.conn
+	p.mu.Unlock()
+	if c == nil {
+		return
+	}
+	if c.PeerRevision() < wire.HolderRevision {
+		outs = slices.Clone(outs)
+		for i := range outs {
+			outs[i].Holder = ""
+		}
+	}
 	for part := range wire.SplitOutcomes(outs) {
 		w := wire.NewWriter()
 		w.Uint(id)

@@ -166,13 +166,13 @@ func (o *Observers) Flush() {
 // Call describes one lock call and its grant.
 type Call struct {
 	// These fields are complete when Observer.Waited runs.
-	Keys    []string
-	Began   time.Time
-	Waited  time.Duration
-	Fence   uint64
-	Err     error
-	Blocker string // the leader's description of the blocking holder
-	Mode    wire.Mode
+	Keys   []string
+	Began  time.Time
+	Waited time.Duration
+	Fence  uint64
+	Err    error
+	Behind string // the process that blocked the request, or ""
+	Mode   wire.Mode
 
 	state atomic.Int32
 
@@ -231,11 +231,12 @@ func (c *Call) reportTo(o Observer, to func(Observer, context.Context, *Call)) {
 	to(o, c.ctx, c)
 }
 
-// Behind returns the name of the process in c.Blocker, or "". Outcomes have no field for the name,
-// so Behind reads the text from raftfsm/outcomes.go. For several keys, it begins with a quoted key.
-func (c *Call) Behind() string {
-	key, _ := strconv.QuotedPrefix(c.Blocker)
-	rest, ok := strings.CutPrefix(strings.TrimPrefix(c.Blocker[len(key):], ": "), "held by ")
+// holderInText returns the process that the text of an outcome names, or "". A leader of release
+// 0dc3aab sends no Outcome.Holder, and a stored failure has none. For several keys, the text begins
+// with a quoted key.
+func holderInText(text string) string {
+	key, _ := strconv.QuotedPrefix(text)
+	rest, ok := strings.CutPrefix(strings.TrimPrefix(text[len(key):], ": "), "held by ")
 	if !ok {
 		return ""
 	}

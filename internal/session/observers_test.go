@@ -88,8 +88,7 @@ func TestBlockedObserverCostsBoundedTimeAndMemory(t *testing.T) {
 	})
 }
 
-// The outcomes come from the real state machine, so the test fails if Behind and the state machine
-// disagree.
+// The outcomes come from the real state machine. The test passes with any wording of their texts.
 func TestObserverLearnsWhichProcessBlocks(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, c *cluster) {
 		const name = `web "1"`
@@ -109,14 +108,14 @@ func TestObserverLearnsWhichProcessBlocks(t *testing.T) {
 			ctx, cancel := context.WithTimeout(bg, 10*time.Millisecond)
 			_, err := b.Lock(ctx, x.Request)
 			cancel()
-			if got := x.Call.Behind(); err == nil || got != x.want {
+			if got := x.Call.Behind; err == nil || got != x.want {
 				t.Errorf("%q, try %v: behind %q, want %q; error: %v", x.Keys, x.Try, got, x.want, err)
 			}
 		}
 	})
 }
 
-func FuzzBehind(f *testing.F) {
+func FuzzHolderInText(f *testing.F) {
 	for text, want := range map[string]string{
 		`held by "a\"b" (fence 1), 0 ahead in the queue`: `a"b`,
 		`"held by \"x\"": held by "a" (fence 1)`:         "a",
@@ -124,12 +123,12 @@ func FuzzBehind(f *testing.F) {
 		`held by "truncat`:                               "",
 		``:                                               "",
 	} {
-		if got := (&Call{Blocker: text}).Behind(); got != want {
+		if got := holderInText(text); got != want {
 			f.Errorf("%s: got %q, want %q", text, got, want)
 		}
 		f.Add(text)
 	}
-	f.Fuzz(func(_ *testing.T, text string) { (&Call{Blocker: text}).Behind() })
+	f.Fuzz(func(_ *testing.T, text string) { holderInText(text) })
 }
 
 func TestPanicOfAnObserverIsLoggedAndSparesTheOthers(t *testing.T) {

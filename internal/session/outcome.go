@@ -31,7 +31,10 @@ func (m *Manager) outcomeLocked(o *wire.Outcome) {
 		return
 	}
 	if g.call != nil && g.state == waiting && (o.Kind == wire.OutQueued || o.Code == wire.CodeHeld) {
-		g.call.Blocker = o.Text
+		g.call.Behind = o.Holder
+		if o.Holder == "" {
+			g.call.Behind = holderInText(o.Text)
+		}
 	}
 	switch o.Kind {
 	case wire.OutGranted:

@@ -5,7 +5,11 @@ package wire
 //
 //	0  announces nothing, and rejects unknown fields
 //	1  skips unknown fields
-const Revision = 1
+//	2  reads Outcome.Holder
+const Revision = 2
+
+// HolderRevision is the first Revision that reads Outcome.Holder.
+const HolderRevision = 2
 
 // Fields counts the unread fields of a record. The decoder reads the required fields from the
 // Reader, then each optional field for which More returns true, and then calls End.

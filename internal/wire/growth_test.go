@@ -64,7 +64,7 @@ func TestMessagesCanGrow(t *testing.T) {
 	outs := []Outcome{
 		{Kind: OutGranted, Seq: 1, Fence: 2, Since: 3},
 		{Kind: OutAdopted, Seq: 4, Grant: &Grant{Keys: []string{"a"}, TTL: 5}},
-		{Kind: OutFailed, Seq: 6, Code: CodeHeld, Text: "held"},
+		{Kind: OutFailed, Seq: 6, Code: CodeHeld, Text: "held", Holder: "a"},
 	}
 	checkGrows(t, func(w *Writer) { EncodeOutcomes(w, outs) }, "lrrrlr", DecodeOutcomes)
 	checkGrows(t, Hello{Version: ProtocolVersion, Name: "a", HeldFor: time.Second}.Encode, "r", DecodeHello)

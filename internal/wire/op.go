@@ -218,11 +218,14 @@ type Outcome struct {
 	Since int64 // microseconds since 1970 on the leader's wall clock; for display only
 	Text  string
 	Grant *Grant // OutAdopted
+	// Holder is the process that blocks the request, for OutQueued and CodeHeld. It is "" if there is
+	// none, if the state machine repeats a stored failure, or below HolderRevision.
+	Holder string
 }
 
 // Encode appends o.
 func (o Outcome) Encode(w *Writer) {
-	if o.Kind == OutAdopted {
+	if o.Kind == OutAdopted || o.Holder != "" {
 		w.Array(7)
 	} else {
 		w.Array(6)
@@ -235,6 +238,8 @@ func (o Outcome) Encode(w *Writer) {
 	w.String(o.Text)
 	if o.Kind == OutAdopted {
 		o.Grant.Encode(w)
+	} else if o.Holder != "" {
+		w.String(o.Holder)
 	}
 }
 
@@ -248,6 +253,8 @@ func DecodeOutcome(r *Reader) Outcome {
 	if o.Kind == OutAdopted {
 		f.Require(1)
 		o.Grant = DecodeGrant(r)
+	} else if f.More() {
+		o.Holder = r.Text(MaxName)
 	}
 	f.End()
 	return o

@@ -52,7 +52,7 @@ func (o *Op) MaxSize() int {
 
 // MaxSize returns an upper bound on the encoded size of o, in bytes.
 func (o *Outcome) MaxSize() int {
-	size := outcomeOverhead + len(o.Text)
+	size := outcomeOverhead + len(o.Text) + len(o.Holder)
 	if o.Grant != nil {
 		size += keysSize(o.Grant.Keys)
 	}
