@@ -12,6 +12,7 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/bootstrap"
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/session"
 	"github.com/godistlock/distlock/internal/transport/mux"
@@ -41,8 +42,11 @@ func simulate(ctx context.Context, j *join) (*simulated, error) {
 	proof.Bound, proof.Started = j.Bind, base.BootClock().Now().Microseconds()
 	instance, logger := wire.NewUUID(), slog.New(slog.DiscardHandler)
 	n, err := node.Start(node.Config{
-		Name: j.Name, Group: "distlock", Instance: instance, Addr: j.Bind, SelfAddr: j.Bind, Proof: proof, Loopback: true,
-		Listener: listener, Packets: packets, Dial: mux.System().Dial, Expect: members, Voters: members, Logger: logger,
+		Config: bootstrap.Config{
+			Name: j.Name, Group: "distlock", Instance: instance, Addr: j.Bind, SelfAddr: j.Bind, Loopback: true,
+			Expect: members, Voters: members, Logger: logger,
+		},
+		Proof: proof, Listener: listener, Packets: packets, Dial: mux.System().Dial,
 		Seeds:  func(context.Context) ([]string, error) { return j.Peers, nil },
 		Failed: func(error) {}, // the session reports the failure
 	})
@@ -53,7 +57,7 @@ func simulate(ctx context.Context, j *join) (*simulated, error) {
 		Connect: n.ConnectLeader, Clock: base.BootClock(), TTL: simulatedTTL, Name: j.Name, Logger: logger,
 		Create: func(nonce wire.UUID, previous uint64) wire.CreateSession {
 			return wire.CreateSession{
-				Nonce: nonce, Name: j.Name, Server: n.Server(), Instance: instance, Proof: proof, Previous: previous,
+				Nonce: nonce, Name: j.Name, Server: n.Self.ServerID(), Instance: instance, Proof: proof, Previous: previous,
 			}
 		},
 	})

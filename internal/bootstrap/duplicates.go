@@ -178,6 +178,7 @@ func (dr *Driver) checkDuplicate() {
 }
 
 // startedAfter reports whether the given instance started after m. The instance IDs break a tie.
+// If two clocks disagree, the wrong duplicate may stop; nothing else tells them apart.
 func startedAfter(started uint64, instance wire.UUID, m gossip.Member) bool {
 	if started != m.Started {
 		return started > m.Started

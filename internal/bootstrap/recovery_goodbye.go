@@ -40,6 +40,7 @@ func (pr *Prober) SayGoodbye() {
 			to = append(to, m)
 		}
 	}
+	// A process that stops has little time, so a slow lookup gets only half of it.
 	pr.peers.RefreshSeeds(ctx, membership.GoodbyeTimeout/2)
 	for _, addr := range pr.peers.FounderAddresses() {
 		if !slices.ContainsFunc(to, func(m gossip.Member) bool { return m.Addr == addr }) {

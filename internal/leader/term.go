@@ -243,7 +243,8 @@ func (t *Term) Deliver(r *raftfsm.Result) {
 		delete(t.leases, id)
 	}
 	now := time.Now()
-	for _, id := range r.Created { // includes sessions whose creation was resent
+	// A resent creation also renews the lease: the process counts from the copy that was answered.
+	for _, id := range r.Created {
 		if _, ok := t.Replica.FSM.Session(id); ok {
 			if old := t.leases[id]; old != nil {
 				old.last, old.seen = now, r.Index

@@ -155,7 +155,8 @@ func (mg *Manager) AwaitRemoval(ctx context.Context, term *leader.Term, server w
 		if !inConfiguration(conf, server) {
 			return nil
 		}
-		if v := mg.plannerView(term, conf, index); index > 0 && index <= term.Replica.Raft.AppliedIndex() && planner.MayKeep(v, server) {
+		// A plan without a change is not enough: the planner also proposes nothing if no change is safe.
+		if v := mg.situation(term, conf, index); index > 0 && index <= term.Replica.Raft.AppliedIndex() && planner.MayKeep(v, server) {
 			if others, answering := mg.othersAnswering(ctx, v, server); planner.Majority(others+1, answering) {
 				return term.Barrier(ctx)
 			}

@@ -102,7 +102,7 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 	if index > term.Replica.Raft.AppliedIndex() {
 		return nil // the last change is not committed here yet
 	}
-	v := mg.plannerView(term, conf, index)
+	v := mg.situation(term, conf, index)
 	change, ok := planner.Next(v)
 	if !ok {
 		mg.stepDownIfLeaving(term, v)
@@ -183,8 +183,8 @@ func (ts *termState) moves(server wire.UUID) bool {
 }
 
 // restartRaftOn asks one live server in the configuration to restart Raft, if its replica is
-// silent. This should never be needed. But a standby that had stopped Raft would look healthy, and
-// could not replace a lost voter.
+// silent. A late reply can tell a process that it is outside the configuration just when the leader
+// adds it, and the process then stops Raft. It would look healthy, and could not replace a voter.
 func (mg *Manager) restartRaftOn(ctx context.Context, term *leader.Term) error {
 	ts := mg.stateOf(term)
 	conf, _, err := term.Replica.Configuration()

@@ -96,7 +96,7 @@ func (mg *Manager) plannedRoles(term *leader.Term) (plannedRoles, error) {
 	if p := ts.plannedRoles; time.Since(p.at) < reconcileInterval && slices.Equal(p.of, conf.Servers) {
 		return p, nil
 	}
-	v := mg.plannerView(term, conf, index)
+	v := mg.situation(term, conf, index)
 	p := plannedRoles{
 		at: time.Now(), of: conf.Servers, now: make(map[wire.UUID]planner.Suffrage), planned: make(map[wire.UUID]planner.Suffrage),
 		servers: instancesOf(mg.host.ClusterID(), mg.peers.Gossip.Members()),

@@ -67,8 +67,7 @@ func (ps *Peers) CallAt(ctx context.Context, addr string, target wire.UUID, kind
 	return reply, who, err
 }
 
-// Dial opens a stream and records the server's name. It fails if the server answers under a name
-// that it is not bound to.
+// Dial opens a stream and records the server's name.
 func (ps *Peers) Dial(ctx context.Context, addr string, kind wire.Kind, target wire.UUID) (net.Conn, wire.Welcome, error) {
 	conn, w, err := ps.local.Dial(ctx, addr, kind, target)
 	if err != nil {

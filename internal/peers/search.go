@@ -50,7 +50,7 @@ const (
 )
 
 // askInterval returns the extra pause between parallel attempts. It grows with the size of the
-// cluster and with the local load.
+// cluster and with the local load. A client's own member list is too short to be the measure.
 func (ps *Peers) askInterval() time.Duration {
 	size := ps.Gossip.Size()
 	if !ps.linkedOnce.Load() {

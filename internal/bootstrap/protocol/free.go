@@ -85,7 +85,7 @@ func (m *Machine) idle() {
 	switch {
 	case len(c.bound) > 0 || m.cfg.Expect == 1 && !m.cfg.Alone && m.unanswered:
 		// A process with Expect 1 must not bootstrap a second cluster if its peers have one or are about
-		// to open one.
+		// to open one. Gossip is out of date, and may show an open cluster as not yet open.
 		wait = max(wait, m.t.Takeover)
 	case m.cfg.Expect > 1 && m.unanswered:
 		wait = max(wait, m.t.Settle) // a process with a lower name may be about to invite others

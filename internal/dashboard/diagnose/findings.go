@@ -154,11 +154,7 @@ func (v *Facts) twoClusters() {
 
 // unproven keeps the headline from saying that locks are granted if no leader has confirmed it.
 func (v *Facts) unproven() {
-	switch {
-	case v.Proven:
-	case slices.Contains(v.Old, v.Leader.Name):
-		v.headline(Warn, "The leader "+v.Leader.Name+" runs an older version and sends no overview.")
-	default:
+	if !v.Proven {
 		v.headline(Warn, "No leader answers right now.")
 	}
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// plannerView builds the planner's input from the Raft configuration, the state and gossip.
-func (mg *Manager) plannerView(term *leader.Term, conf raft.Configuration, index uint64) planner.Situation {
+// situation builds the planner's input from the Raft configuration, the state and gossip.
+func (mg *Manager) situation(term *leader.Term, conf raft.Configuration, index uint64) planner.Situation {
 	ts := mg.stateOf(term)
 	state := term.View()
 	v := planner.Situation{Index: index, Voters: state.Voters(), Standbys: standbys, Leader: mg.host.ServerID(), Durable: state.Durable(), Dead: make(map[wire.UUID]bool)}
