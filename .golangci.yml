@@ -29,8 +29,8 @@ linters:
       rules:
         no-std-log:
           list-mode: lax
-          # memberlist and raft need a *log.Logger, which forwards to the configured Logger.
-          files: ["!**/internal/gossip/*.go", "!**/internal/base/*.go"]
+          # memberlist needs a *log.Logger, which forwards to the configured Logger.
+          files: ["!**/internal/gossip/*.go"]
           deny:
             - pkg: log$
               desc: log only through the configured Logger

@@ -135,7 +135,7 @@ func TestNoticesSayWhySessionsEnded(t *testing.T) {
 	}
 }
 
-// BenchmarkViewContended measures the leader's walk over 100,000 waiters. The target is 5 ms.
+// BenchmarkViewContended measures the leader's walk over 100,000 waiters.
 func BenchmarkViewContended(b *testing.B) {
 	for _, keys := range []int{1, 1000, 100_000} {
 		b.Run(fmt.Sprintf("keys=%d", keys), func(b *testing.B) {

@@ -9,8 +9,8 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// GraceReply is a founder's reply to wire.CallOtherLocks. It lists the reasons why a new cluster must
-// wait. Held and Unanswered are empty if there is no reason.
+// GraceReply is a founder's reply to wire.CallOtherLocks. It lists the reasons why a new cluster
+// must wait. Held and Unanswered are empty if there is no reason.
 type GraceReply struct {
 	Held       []OtherLocks  // locks of other clusters
 	Unanswered []string      // configured addresses that have not answered; at most maxUnanswered
@@ -49,7 +49,8 @@ func (a GraceReply) Encode(now time.Time) []byte {
 	return w.Bytes()
 }
 
-// DecodeGraceReply decodes a GraceReply that arrived at now. It limits durations to wire.MaxHeldFor.
+// DecodeGraceReply decodes a GraceReply that arrived at now. It limits durations to
+// wire.MaxHeldFor.
 func DecodeGraceReply(body []byte, now time.Time) (GraceReply, error) {
 	r := wire.NewReader(body)
 	period := func() time.Duration {

@@ -10,9 +10,9 @@ import (
 // Config.Peers may name only a few seeds, and the votes may have moved to other processes. If the
 // seeds then restart together, none of the addresses that they know reports a cluster. They would
 // bootstrap a second cluster at once. So the leader dials every configured address that is not
-// connected to it, as in grace_warn.go. If the process there belongs to no cluster, the leader gossips
-// with that process. No narrower rule works, because the leader cannot
-// know Peers and Expect of a process that starts.
+// connected to it, as in grace_warn.go. If the process there belongs to no cluster, the leader
+// gossips with that process. No narrower rule works, because the leader cannot know Peers and
+// Expect of a process that starts.
 const (
 	seedsAtOnce  = 8                // dials in one round; more would use up maxWarnings
 	seedsKept    = 30 * time.Second // interval between two lookups of the seeds

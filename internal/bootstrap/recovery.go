@@ -158,8 +158,8 @@ func (dr *Driver) giveUp(ev protocol.ClusterEnded) {
 		return
 	}
 	// The sender of ev may know only a few members. So each member announces itself when it has given
-	// up its locks (see grace_period.go). Only an operator can confirm that all unreachable members have
-	// stopped. This process listens again for unknown members.
+	// up its locks (see grace_period.go). Only an operator can confirm that all unreachable members
+	// have stopped. This process listens again for unknown members.
 	if ev.Expect > 0 {
 		dr.grace.ForgetLocks(ev.Cluster)
 	}

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// fleetSize is the size of the largest fleet in docs/measurements.md.
+// fleetSize is the size of a large fleet.
 const fleetSize = 1000
 
 // newFleetTable returns the table of one process in a fleet, and the metadata of its peers.

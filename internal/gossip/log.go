@@ -55,7 +55,7 @@ func (w *logWriter) udpDue() bool {
 	return w.failures >= udpFailures && w.udp.Due(now)
 }
 
-// reject reports and logs input that the filter has rejected. what is "packet" or "stream".
+// reject reports and logs input that the filter has rejected: a "packet" or a "stream".
 func (t *transport) reject(what string, from net.Addr, err error) {
 	var rejection *filter.Rejection
 	if !errors.As(err, &rejection) {

@@ -42,8 +42,8 @@ type Console struct {
 	shown     atomic.Pointer[diagnose.Overview] // the last value of served
 	reforming atomic.Bool
 
-	// Calls counts the calls that this process has answered, and Builds how often it has collected the facts
-	// as the leader. Tests read them.
+	// Calls counts the calls that this process has answered, and Builds how often it has collected the
+	// facts as the leader. Tests read them.
 	Calls, Builds atomic.Int64
 }
 
@@ -70,8 +70,8 @@ func (s *Console) Overview(ctx context.Context) diagnose.Overview {
 	return o
 }
 
-// facts returns the leader's facts, or else the local ones. Several callers wait for it, so it takes
-// no caller's context.
+// facts returns the leader's facts, or else the local ones. Several callers wait for it, so it
+// takes no caller's context.
 func (s *Console) facts() diagnose.Facts {
 	ctx, cancel := context.WithTimeout(s.node.ctx, overviewTimeout)
 	defer cancel()

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/godistlock/distlock/internal/bootstrap"
@@ -97,7 +98,7 @@ func (n *Node) answer(ctx context.Context, from wire.Hello, kind uint8, body []b
 		}
 		return nil, n.Membership.AwaitRemoval(ctx, term, server)
 	}
-	return nil, wire.UnknownCall(kind)
+	return nil, fmt.Errorf("call %d is not known", kind)
 }
 
 // leaderReply returns the known leader and the progress of the local state machine.

@@ -9,7 +9,7 @@
 //     and never the application.
 //   - The leadership term (leadership.go). One leader.Term runs for each Raft term in which this
 //     process leads.
-//   - What gossip says about this process (announce.go).
+//   - This process's announcements by gossip (announce.go).
 //   - Incoming streams and calls (handshake.go, serve.go, dispatch.go).
 //   - The session's link to the leader (connect.go), and the reads (reads.go, listing.go,
 //     watch.go). The leader may be this process or another one.

@@ -142,7 +142,8 @@ func Start(cfg Config) (*Node, error) {
 
 // compose creates the parts of a node. It starts nothing.
 func compose(cfg Config) *Node {
-	cfg.SessionTTL = cmp.Or(cfg.SessionTTL, wire.MaxHeldFor).Truncate(time.Millisecond) // as it is committed
+	// The TTL is sent and committed in milliseconds.
+	cfg.SessionTTL = cmp.Or(cfg.SessionTTL, wire.MaxHeldFor).Truncate(time.Millisecond)
 	n := &Node{
 		Config: cfg, started: gossip.Millis(cfg.Hooks.Now()), changed: make(chan struct{}), conns: make(map[*peerConn]*rpc.Conn),
 		listings: make(leader.Semaphore, leader.MaxListings), holderReads: make(chan struct{}, maxHolderReads),
@@ -206,7 +207,7 @@ func (n *Node) servePeer(c *mux.Conn) {
 		c.Close()
 		return
 	}
-	n.conns[p] = rpc.New(c, p, rpc.Options{})
+	n.conns[p] = rpc.New(c, p, rpc.Options{Logger: n.Config.Logger})
 }
 
 // forgetPeer removes a closed connection.

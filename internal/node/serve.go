@@ -103,9 +103,9 @@ func (p *peerConn) Closed(c *rpc.Conn) {
 }
 
 // awaitNextLeader delays the reply to a caller that has lost lastLeader, the leader of lastTerm. It
-// returns when this process leads or knows another leadership term, or after maxReplyDelay. The result is
-// nil if this process is not the leader. A random extra delay keeps the callers from all connecting
-// to the next leader at once.
+// returns when this process leads or knows another leadership term, or after maxReplyDelay. The
+// result is nil if this process is not the leader. A random extra delay keeps the callers from all
+// connecting to the next leader at once.
 func (n *Node) awaitNextLeader(ctx context.Context, lastLeader wire.UUID, lastTerm uint64) *leader.Term {
 	n.delayed.Add(1)
 	defer n.delayed.Add(-1)

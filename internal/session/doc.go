@@ -40,4 +40,20 @@
 //   - connect.go, renew.go and deadline.go: leader changes, renewals and the loss of the session
 //   - observers.go and reasons.go: reports of lock calls, and counts of failures and losses
 //   - lifecycle.go and leave.go: start and shutdown
+//
+// # Adding a lock option
+//
+// Cooldown is a complete example. An option that affects only the caller needs only step 1.
+//
+//  1. In the root package, add it to lockoptions.go and its signature to api_test.go. Jobs accept
+//     the option unless checkForJob rejects it.
+//  2. Add a field to Request. Update validate, buildOptionsLocked and isPlain.
+//  3. Add a field to wire.RequestOptions, and encode, decode and validate it. Check wire.Op.MaxSize
+//     and, for a field of variable size, wire/cost.go.
+//  4. Store it in raftfsm's extras and in its snapshots. Add the field to extrasOf, hasOnlyText and
+//     intern, or its value may be lost. Then implement the behavior, with a script in
+//     raftfsm/testdata.
+//
+// Steps 3 and 4 change the log's format, which needs a new wire.Format. Step 3 also adds a field to
+// a message (see package wire).
 package session

@@ -1,7 +1,5 @@
 package wire
 
-import "fmt"
-
 // Error codes in replies to calls. They are never renumbered.
 const (
 	CallErrLimit      uint8 = 2 // a limit was exceeded; the error text names it
@@ -45,7 +43,3 @@ const (
 	MsgEventsAck uint8 = 24 // acknowledges one MsgEvents
 	MsgLocks     uint8 = 31 // a page of a listing
 )
-
-// UnknownCall returns the answer to a call that the receiver does not know. Callers recognize an
-// older process by its text, so the text must not change.
-func UnknownCall(kind uint8) error { return fmt.Errorf("call %d is not known", kind) }

@@ -11,7 +11,7 @@
 //
 // The long tier (build tag long) has the large sizes. These variables scale its tests:
 //
-//	DISTLOCK_HOSTILE_INPUT  the number of hostile payloads (make hostile-input)
+//	DISTLOCK_HOSTILE_INPUT  the number of hostile payloads (make flood)
 //	DISTLOCK_MEMBERS        the size of the fleet (make fleet)
-//	DISTLOCK_POWER_LOSS     the number of power losses; needs Linux and root (make power-loss)
+//	DISTLOCK_POWER_LOSS     the number of power losses; needs Linux and root (make faults)
 package cluster

@@ -25,7 +25,7 @@ var forbidden = []struct {
 	{"3", "RestoreCommittedLogs", nil},
 	{"5", "BootstrapCluster", []string{"internal/replica/replica.go"}},
 	{"5, 27", "RecoverCluster", nil},
-	{"9", "raft.NewInmemStore", nil}, // Raft must use the stores of package store
+	{"9", "raft.NewInmemStore", nil}, // Raft must use the stores of package replica
 	// The request for a vote has a field of this name.
 	{"11", "LeadershipTransfer", []string{"internal/replica/refusedvotes.go"}},
 	{"11", "LeadershipTransferToServer", []string{"internal/membership/transfer.go"}},
@@ -56,7 +56,7 @@ var forbidden = []struct {
 	{"one port", "net.DialTimeout", nil},
 	{"the application's process", "signal.Notify", nil},
 	{"the application's process", "signal.NotifyContext", []string{"cluster.go"}},
-	{"the application's process", "os.Stdout", []string{"cmd/distlock/main.go", "cmd/distlock-convert/main.go", "tests/browser/scene/main.go"}},
+	{"the application's process", "os.Stdout", []string{"cmd/distlock/main.go", "cmd/distlock-convert/main.go"}},
 	{"the application's process", "os.Stderr", []string{"cmd/distlock/main.go", "cmd/distlock-convert/main.go"}},
 	{"the application's process", "slog.Default", nil},
 }
@@ -136,7 +136,7 @@ func librarySources(t *testing.T) map[string]*ast.File {
 		switch {
 		case err != nil:
 			return err
-		case d.IsDir() && (path == "examples" || path == "tools" || path == "tests" || path == "bench" || path == "internal/sim/simnet" || path == ".git"):
+		case d.IsDir() && (path == "examples" || path == "tools" || path == "tests" || path == "bench" || path == "internal/sim/simnet" || path == "internal/sim/subprocess" || path == ".git"):
 			return fs.SkipDir
 		case d.IsDir() || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go"):
 			return nil

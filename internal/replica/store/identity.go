@@ -53,10 +53,10 @@ func (id Identity) CheckGroup(dir, group string) error {
 	return fmt.Errorf("DataDir %q belongs to group %q, this process to %q: give it another directory, or set Group to %q", dir, id.Group, group, id.Group)
 }
 
-// CheckName returns an error if the directory belongs to a process with another name. Use it where
-// a server is bound to its name.
+// CheckName returns an error if the directory belongs to a process with another name. With a PKI,
+// members of release 0dc3aab would reject the server under a new name.
 func (id Identity) CheckName(dir, name string) error {
-	if id.Name == "" || id.Name == name { // early versions stored no name
+	if id.Name == "" || id.Name == name { // a newcomer has none
 		return nil
 	}
 	return fmt.Errorf("DataDir %q belongs to server %s, which is bound to the name %q, and this process is %q: set Name to %q, or give it an empty directory",
