@@ -169,7 +169,7 @@ type Config struct {
 	// not only the client's address: see SECURITY.md.
 	Operator func(*http.Request) (name string, err error)
 
-	hiddenSimulator // set in a Config from package distlocktest
+	hiddenSimulator //nolint:unused // see simulator
 }
 
 // PeersFile returns a function for Config.Discover that reads peers from the file at path. Each

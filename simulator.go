@@ -1,3 +1,4 @@
+//nolint:unused // only other packages use this file, through node.Reveal
 package distlock
 
 import (

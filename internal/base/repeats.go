@@ -55,8 +55,9 @@ func (r *KeyedRepeats) Due(now time.Time, key string) bool {
 	if at, ok := r.last[key]; ok && now.Sub(at) < keyedRepeat {
 		return false
 	}
-	maps.DeleteFunc(r.last, func(_ string, at time.Time) bool { return now.Sub(at) >= keyedRepeat })
-	if len(r.last) >= maxRepeatKeys {
+	// A key keeps its place past its next message, so new keys cannot displace a lasting condition.
+	maps.DeleteFunc(r.last, func(_ string, at time.Time) bool { return now.Sub(at) >= 2*keyedRepeat })
+	if _, known := r.last[key]; !known && len(r.last) >= maxRepeatKeys {
 		return false
 	}
 	if r.last == nil {

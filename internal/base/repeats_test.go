@@ -59,7 +59,7 @@ func TestManyKeysDoNotFloodTheLog(t *testing.T) {
 	if lines != maxRepeatKeys || len(r.last) != maxRepeatKeys {
 		t.Errorf("%d lines and %d keys, want %d of both", lines, len(r.last), maxRepeatKeys)
 	}
-	if !r.Due(now.Add(time.Minute), "new") || len(r.last) != 1 {
-		t.Errorf("a minute later: %d keys, want only the new one", len(r.last))
+	if !r.Due(now.Add(2*time.Minute), "new") || len(r.last) != 1 {
+		t.Errorf("two minutes later: %d keys, want only the new one", len(r.last))
 	}
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // A process that has lost its leader warns the founders of a new cluster: it dials every configured
-// address, and its Hello names its own cluster. See period.go. Most elections finish before the
+// address, and its Hello names its own cluster. See grace_period.go. Most elections finish before the
 // first dial.
 
 const (

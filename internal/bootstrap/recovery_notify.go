@@ -35,7 +35,7 @@ func (pr *Prober) AskWhetherEnded() bool {
 			ended.Store(true)
 			return
 		}
-		pr.grace.NoteWelcome(w) // for Guard.InUse, and for a leader that resumes (grace/resume.go)
+		pr.grace.NoteWelcome(w) // for Grace.InUse, and for a leader that resumes (grace_resume.go)
 	})
 	if !ended.Load() {
 		return false

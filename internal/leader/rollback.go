@@ -41,14 +41,14 @@ func (t *Term) RevokeSessions() {
 // A leader that was deposed and does not know it yet lacks the grants of its successor, and has
 // lost nothing. So the leader first commits an entry in its own term. No leader of a later term can
 // then have sent the fence, because none was elected before the report arrived.
-func (l *Term) HasLostFence(ctx context.Context, seen wire.SeenFence) (bool, error) {
-	if !l.LacksFence(seen) {
+func (t *Term) HasLostFence(ctx context.Context, seen wire.SeenFence) (bool, error) {
+	if !t.LacksFence(seen) {
 		return false, nil
 	}
-	if err := l.Barrier(ctx); err != nil {
+	if err := t.Barrier(ctx); err != nil {
 		return false, err
 	}
-	if l.View().Term() != l.Number { // Raft has lost and won the leadership since the term began
+	if t.View().Term() != t.Number { // Raft has lost and won the leadership since the term began
 		return false, ErrNotLeader
 	}
 	return true, nil

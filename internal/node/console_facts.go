@@ -22,7 +22,7 @@ import (
 
 const (
 	maxWaitingKeys = 50
-	maxLook        = 200_000 // waiters that one view visits
+	maxLook        = 200_000 // waiters that one overview visits
 	maxClients     = 100
 
 	disksFor    = 5 * time.Second // each question about a disk costs a connection

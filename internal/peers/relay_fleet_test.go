@@ -109,7 +109,7 @@ func remoteCode(err error) int {
 
 // viaOf returns the relay of a link from ConnectLeader, or zero if the link is direct.
 func viaOf(k wire.Link) wire.UUID {
-	inner := reflect.ValueOf(k).Elem().FieldByName("Link") // package client wraps the link
+	inner := reflect.ValueOf(k).Elem().FieldByName("Link") // package node wraps the link
 	return inner.Interface().(*peers.RemoteLink).Via()
 }
 

@@ -13,7 +13,7 @@
 // Environment variables:
 //
 //	DISTLOCK_SEED=7      starts from this seed
-//	DISTLOCK_SEEDS=1000  runs this many seeds of each test (make chaos)
+//	DISTLOCK_SEEDS=1000  runs this many seeds of each test (make sweep)
 //	DISTLOCK_FLEET=300   sets the size of the largest fleets (make fleet)
 //	DISTLOCK_LOG=1       prints the log of the members
 package simulation

@@ -137,7 +137,7 @@ type (
 	}
 
 	// InitCluster makes this process, the leader, propose the InitCluster command for Spec. It is
-	// repeated until RaftStatus.Founded is true.
+	// repeated until RaftStatus.Initialized is true.
 	InitCluster struct{ Spec wire.ClusterSpec }
 
 	// ConfirmFounder asks Cluster's leader to commit this server's confirmation. It is repeated until
