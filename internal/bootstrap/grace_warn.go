@@ -16,8 +16,8 @@ import (
 )
 
 // A process that has lost its leader warns the founders of a new cluster: it dials every configured
-// address, and its Hello names its own cluster. See grace_period.go. Most elections finish before the
-// first dial.
+// address, and its Hello names its own cluster. See grace_period.go. Most elections finish before
+// the first dial.
 
 const (
 	// A new process must be dialed within listenFor, so warnAfter + 1.5*warnEvery must be less than

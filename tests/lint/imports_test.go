@@ -57,9 +57,9 @@ var importers = map[string][]string{
 	"github.com/hashicorp/memberlist":            {"internal/gossip", "internal/gossip/filter"},
 	"github.com/hashicorp/go-hclog":              {"internal/base", "internal/replica/store", "internal/replica"},
 	"github.com/vmihailenco/msgpack/v5":          {"internal/wire", "internal/gossip/filter"},
-	"github.com/vmihailenco/msgpack/v5/msgpcode": {"internal/replica"},
+	"github.com/vmihailenco/msgpack/v5/msgpcode": {"internal/replica", "internal/replica/store"},
 	"github.com/google/btree":                    {"raftfsm"},
-	"golang.org/x/sys/unix":                      {"internal/base", "internal/replica/store"},
+	"golang.org/x/sys/unix":                      {"internal/base", "internal/replica/store", "examples/demo"},
 	"golang.org/x/sys/windows":                   {"internal/replica/store"},
 	"github.com/anishathalye/porcupine":          {},
 	"pgregory.net/rapid":                         {},
@@ -152,7 +152,8 @@ func checkUse(pkg, use string) string {
 	switch {
 	case isTest, pkg == "distlocktest" && strings.HasPrefix(target, "internal/sim/"):
 		return ""
-	case strings.HasPrefix(pkg, "examples/") && target == "internal/sim/subprocess": // runs its processes
+	// A demo starts its own processes.
+	case strings.HasPrefix(pkg, "examples/") && target == "internal/sim/subprocess":
 		return ""
 	case testOnly.MatchString(target):
 		return "only tests may"
