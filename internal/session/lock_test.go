@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -307,6 +308,52 @@ func TestForceIsRetriedOnlyIfUnsent(t *testing.T) {
 			t.Error(err)
 		}
 		<-h
+	})
+}
+
+// A force that waited for a link counts as sent once it has one. If the next session repeated it,
+// it would revoke a later grant.
+func TestForceThatWaitedForALinkIsNotRepeated(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, c *cluster) {
+		var deaf atomic.Bool // new links deliver no answers
+		cfg := c.config("a", ttl)
+		cfg.Connect = func(ctx context.Context, s wire.Sink) (wire.Link, error) {
+			link, err := c.connect(ctx, s)
+			if err == nil {
+				c.mu.Lock()
+				defer c.mu.Unlock()
+				link.(*fakeLink).deaf = deaf.Load()
+			}
+			return link, err
+		}
+		a, err := Open(bg, cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer a.Close()
+		b := c.member("b", 10*ttl)
+		defer b.Close()
+		first := mustLock(t, b, "k")
+
+		c.depose(false)
+		synctest.Wait()
+		forced := make(chan error, 1)
+		go func() { forced <- a.Force(bg, "k") }()
+		synctest.Wait()
+		deaf.Store(true)
+		c.elect()
+		time.Sleep(ttl / 2)
+		if rawErr(first) == nil || a.Losses() != 0 {
+			t.Fatal("the test needs a force that takes effect in the first session")
+		}
+		second := mustLock(t, b, "k")
+		time.Sleep(ttl)
+		deaf.Store(false)
+		mustLock(t, a, "other") // waits for the next session
+		wantErr(t, <-forced, base.ErrSessionLost)
+		if err := second.Release(bg); err != nil {
+			t.Error("the grant after the force:", err)
+		}
 	})
 }
 

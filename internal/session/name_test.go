@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
+	"github.com/godistlock/distlock/internal/wire"
 )
 
 func TestNameTaken(t *testing.T) {
@@ -68,4 +70,43 @@ func TestNameTakenMeanwhile(t *testing.T) {
 		}
 		b.Close()
 	})
+}
+
+// One renewal of the session that has the name may be a late message of a dead process, so Open
+// keeps waiting. Only a second renewal proves that the process is alive.
+func TestNameIsTakenOnlyAfterTwoRenewals(t *testing.T) {
+	for _, c := range []struct {
+		renewals []uint64
+		want     error
+	}{
+		{[]uint64{5, 6, 6}, nil},
+		{[]uint64{5, 6, 6, 7}, base.ErrNameTaken},
+	} {
+		virtualtime.Test(t, func(t *testing.T) {
+			link := &takenName{instant: instant{done: make(chan struct{})}, renewals: c.renewals}
+			m, err := Open(bg, instantConfig(link, &link.instant, ttl))
+			if err == nil {
+				m.Close()
+			}
+			if !errors.Is(err, c.want) {
+				t.Errorf("after the renewal counts %v: error %v, want %v", c.renewals, err, c.want)
+			}
+		})
+	}
+}
+
+// takenName is a link that answers CodeNameTaken once for each renewal count. Then the name is
+// free.
+type takenName struct {
+	instant
+	renewals []uint64
+}
+
+func (l *takenName) Create(ctx context.Context, c wire.CreateSession) (wire.SessionReply, error) {
+	if len(l.renewals) == 0 {
+		return l.instant.Create(ctx, c)
+	}
+	reply := wire.SessionReply{Code: wire.CodeNameTaken, Session: 9, Term: 1, Renewals: l.renewals[0]}
+	l.renewals = l.renewals[1:]
+	return reply, nil
 }
