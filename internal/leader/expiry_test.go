@@ -5,9 +5,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
+	"github.com/godistlock/distlock/tests/harness/fakelog"
 )
 
 // A resent creation renews a session when it is applied, even if the term checks the leases before
@@ -45,4 +47,45 @@ func TestResentCreationRenewsTheSession(t *testing.T) {
 			t.Error("the session did not expire")
 		}
 	})
+}
+
+// If the expiry loop wakes late, it prolongs the leases by the delay. The test runs in real time,
+// because no timer is late in virtual time.
+func TestLateWakeUpProlongsTheLeases(t *testing.T) {
+	const pause = 3 * expiryTick
+	_, term := newFakeCluster(t)
+	id := newSession(t, term, "m", &fakelog.Sink{})
+	renewed := func() time.Time {
+		term.mu.Lock()
+		defer term.mu.Unlock()
+		return term.leases[id].last
+	}
+	// stall blocks the loop for the pause, if it finds the loop just before its sleep.
+	stall := func() bool {
+		term.mu.Lock()
+		defer term.mu.Unlock()
+		base.Wake(term.wake)
+		time.Sleep(time.Millisecond)
+		if !anyStack("(*Term).nextCheck", "Mutex") {
+			return false
+		}
+		time.Sleep(pause)
+		return true
+	}
+	await := func(what string, cond func() bool) {
+		t.Helper()
+		for deadline := time.Now().Add(10 * time.Second); !cond(); time.Sleep(time.Millisecond) {
+			if time.Now().After(deadline) {
+				t.Fatalf("%s: not within 10 s", what)
+			}
+		}
+	}
+
+	before := renewed()
+	await("the loop is blocked", stall)
+	// The loop would have slept for up to one tick of the pause anyway.
+	await("the lease is prolonged", func() bool { return renewed().Sub(before) >= pause-expiryTick })
+	if ahead := time.Until(renewed()); ahead > 0 {
+		t.Errorf("the lease is prolonged by %s more than the time that has passed", ahead)
+	}
 }

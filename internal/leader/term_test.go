@@ -366,3 +366,19 @@ func TestAttachEndsThePreviousLink(t *testing.T) {
 		}
 	})
 }
+
+// A holder that had no link when its grant was revoked learns of the revocation on its next link.
+func TestAttachResendsAMissedRevocation(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		_, term := newFakeCluster(t)
+		holder, other := newTestClient(t, term, "holder"), newTestClient(t, term, "other")
+		wantOutcomes(t, "the request", holder.ask(acquires("k", 1, 1)...), 1, wire.OutGranted, wire.CodeOK)
+		term.detach(holder.id, &holder.sink)
+		other.ask(wire.Op{Kind: wire.OpForce, Seq: 1, Key: "k"})
+
+		var next fakelog.Sink
+		term.attach(holder.id, &next)
+		_, outs := next.Got()
+		wantOutcomes(t, "the next link", outs, 1, wire.OutRevoked, wire.CodeForced)
+	})
+}
