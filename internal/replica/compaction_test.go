@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/godistlock/distlock/raftfsm"
@@ -37,6 +38,25 @@ func TestWhenASnapshotIsDue(t *testing.T) {
 		if due := k.add(logs, c.state); due != c.due {
 			t.Errorf("%s: %v", c.name, due)
 		}
+	}
+}
+
+// Only the log since the last successful snapshot counts against the limit.
+func TestOnlyUnsavedLogStopsAMember(t *testing.T) {
+	logs := []*raft.Log{{Data: make([]byte, minLog)}}
+	k := keptLog{limit: 2 * logCost(logs[0])}
+	results := []error{nil, nil, nil, errDisk, errDisk, nil, errDisk, errDisk, errDisk}
+	var stops []int
+	for i, err := range results {
+		if !k.add(logs, raftfsm.Size{}) {
+			t.Fatalf("snapshot %d is not due", i)
+		}
+		if k.done(err) {
+			stops = append(stops, i)
+		}
+	}
+	if want := []int{len(results) - 1}; !slices.Equal(stops, want) {
+		t.Errorf("the member stops after the snapshots %v, want %v", stops, want)
 	}
 }
 

@@ -17,6 +17,8 @@ func (r *Replica) Configurations() *configurations { return r.confs }
 
 func (r *Replica) Transport() raft.Transport { return r.transport }
 
+func (r *Replica) WinsPreVote(voters []raft.Server) bool { return r.winsPreVote(r.Raft, voters) }
+
 func (r *Replica) Compact() error { return r.compact() }
 
 func (r *Replica) AwaitSnapshot() { r.background.Wait() }

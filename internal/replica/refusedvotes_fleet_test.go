@@ -155,6 +155,34 @@ func TestRemovedVoterDeposesNoLeader(t *testing.T) {
 	})
 }
 
+// Hazard 40. A removed voter has no vote of its own, so it needs more than half of the pre-votes.
+func TestHalfOfThePreVotesIsNotEnough(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		network := simnet.New(1)
+		f := startVirtualFleet(t, network)
+		n, l := f.Leader(t)
+		asker, leaderless := f.Others(n)[0], f.Others(n)[1]
+		network.Cut(ipOf(n), ipOf(leaderless))
+		defer network.HealAll()
+		mustDo(t, l.Barrier(t.Context())) // the asker's log is now the longer one
+		nodetest.Await(t, leaderless, "a campaign", func() bool { return raftOf(leaderless).State() == raft.Candidate })
+		wins := func(voters ...*nodetest.Node) bool {
+			var servers []raft.Server
+			for _, v := range voters {
+				id, addr := idOf(v)
+				servers = append(servers, raft.Server{ID: id, Address: addr})
+			}
+			return asker.Self.Replica().WinsPreVote(servers)
+		}
+		if !wins(leaderless) {
+			t.Error("one pre-vote of one does not win")
+		}
+		if wins(leaderless, n) {
+			t.Error("one pre-vote of two wins")
+		}
+	})
+}
+
 // Hazard 41. The streams between two followers are idle until an election.
 func TestVoteSurvivesDeadStreams(t *testing.T) {
 	nodetest.Virtual(t, func(t *testing.T) {
