@@ -133,30 +133,40 @@ func (dr *Driver) silentAddresses(ctx context.Context, addrs []string) (silent [
 
 // bootstrapWith makes the reachable processes forget cluster and bootstrap the next cluster,
 // regardless of their Config.Expect. These are the members that have answered and the processes
-// that belong to no cluster.
+// that belong to no cluster. Each of them must receive the new Expect, because this process may be
+// unable to found a cluster itself.
 func (dr *Driver) bootstrapWith(ctx context.Context, cluster wire.UUID, survey Survey) error {
-	var mu sync.Mutex // guards free, ev and failed
-	var free []gossip.Member
-	var failed error
+	var mu sync.Mutex // guards free, missed and ev
+	var free, missed []gossip.Member
 	ev := protocol.ClusterEnded{Cluster: cluster, Expect: 1 + len(survey.Present)}
 	peers.ForEach(dr.peers.Gossip.Members(), func(m gossip.Member) {
 		counted := slices.ContainsFunc(survey.Present, func(o gossip.Member) bool { return o.Instance == m.Instance })
 		if counted || !gossip.IsLive(m) || m.Instance == dr.cfg.Instance {
 			return
 		}
-		// Gossip may be out of date: a concurrent Reform may just have made m forget the cluster.
+		// Gossip may be out of date, so the answer decides: m may be joining the cluster, or
+		// a concurrent Reform may just have made m forget it.
 		// The end of the caller's ctx must not make Expect too small, so it does not count here.
 		ctx, cancel := context.WithTimeout(dr.ctx, ProbeTimeout)
 		defer cancel()
-		if w := dr.peers.Identify(ctx, m.Addr); w.Instance == m.Instance {
-			mu.Lock()
-			defer mu.Unlock()
-			if ev.Expect++; w.Cluster.IsZero() {
-				m.Server = w.Server
-				free = append(free, m)
-			}
+		w := dr.peers.Identify(ctx, m.Addr)
+		if w.Instance != m.Instance || w.Refusal == wire.RefusedCluster { // another open cluster
+			return
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		// A founder of the next cluster needs no message. It counts, so that the others do not
+		// bootstrap a second cluster without it.
+		ev.Expect++
+		m.Server = w.Server
+		switch {
+		case w.Cluster.IsZero():
+			free = append(free, m)
+		case w.Cluster == cluster:
+			missed = append(missed, m)
 		}
 	})
+	survey.Present = slices.Concat(survey.Present, missed)
 	notified := dr.prober.NotifyMembers(ev, survey)
 	// Some members may have forgotten the cluster by now, so retry once. A voter may answer too late,
 	// because its Raft waits for dials to stop. A new member that knows only the surviving voter
@@ -164,17 +174,34 @@ func (dr *Driver) bootstrapWith(ctx context.Context, cluster wire.UUID, survey S
 	if !notified && !dr.prober.NotifyMembers(ev, survey) {
 		return errors.New("a member did not forget the cluster; try again")
 	}
+	refused, err := dr.notifyFree(ctx, ev, free)
+	if err != nil {
+		return err
+	}
+	if err := dr.onLoop(ctx, func() error { return dr.conclude(ev) }); err != nil {
+		return err
+	}
+	// A process that has forgotten the cluster takes calls only from those that have done so too.
+	_, err = dr.notifyFree(ctx, ev, refused)
+	return err
+}
+
+// notifyFree sends ev to processes that belong to no cluster. It returns those that have refused
+// the call.
+func (dr *Driver) notifyFree(ctx context.Context, ev protocol.ClusterEnded, free []gossip.Member) (refused []gossip.Member, failed error) {
+	var mu sync.Mutex // guards both results
 	peers.ForEach(free, func(m gossip.Member) {
-		if _, err := dr.peers.CallAddr(ctx, m.Addr, m.Server, wire.CallClusterEnded, EncodeClusterEnded(ev)); err != nil && !peers.HasForgotten(err) {
-			mu.Lock()
-			defer mu.Unlock()
+		_, err := dr.peers.CallAddr(ctx, m.Addr, m.Server, wire.CallClusterEnded, EncodeClusterEnded(ev))
+		mu.Lock()
+		defer mu.Unlock()
+		switch {
+		case peers.HasForgotten(err):
+			refused = append(refused, m)
+		case err != nil:
 			failed = fmt.Errorf("%q was not notified; try again: %w", m.Name, err)
 		}
 	})
-	if failed != nil {
-		return failed
-	}
-	return dr.onLoop(ctx, func() error { return dr.conclude(ev) })
+	return refused, failed
 }
 
 // reportEnd logs that this process's cluster has ended. For a durable cluster, it also keeps a copy

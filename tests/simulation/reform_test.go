@@ -6,10 +6,13 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/sim/simnet"
+	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/tests/harness/fixture"
 	"github.com/godistlock/distlock/tests/harness/testhook"
 )
@@ -498,6 +501,82 @@ func TestVirtualDashboardReformsDespiteUnusedAddresses(t *testing.T) {
 			time.Sleep(5 * time.Second)
 		}
 		w.succeeds(err)
+		w.recovers(20 * time.Second)
+	})
+}
+
+// All voters are lost, and a new process tries to join their cluster. The gossip of the last client
+// has missed that and lists the process without a cluster. Reform on the client must lower the
+// Expect of that process, because the client cannot found a cluster.
+func TestVirtualReformTellsAJoinerDespiteStaleGossip(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		w.add(3)
+		w.add(1, func(m *member) { m.cfg.NoVote = true })
+		w.startVoters(3)
+		for _, m := range w.members[:3] {
+			m.crash()
+		}
+		w.add(1, func(m *member) { m.cfg.Expect = 3 })
+		client, joiner := w.members[3], w.members[4]
+		// Only the first exchange of gossip passes. The joiner learns of the cluster from it.
+		var first atomic.Uint64
+		w.net.SetLoss(joiner.ip, client.ip, 1)
+		w.net.Tap(func(write simnet.Write) (int, simnet.Fate) {
+			if write.Kind != wire.KindGossip || write.From != joiner.ip {
+				return 0, simnet.Deliver
+			}
+			if first.CompareAndSwap(0, write.Stream); first.Load() != write.Stream {
+				return 0, simnet.Reset
+			}
+			return 0, simnet.Deliver
+		})
+		joiner.begin()
+		w.within(2*time.Second, "the new process tries to join", func() bool {
+			return strings.Contains(w.logs.String(), "exists; this process waits")
+		})
+		if err := client.cluster().Reform(w.until(10 * time.Second)); err != nil {
+			w.fatalf("Reform: %v", err)
+		}
+		w.net.Tap(nil)
+		w.net.SetLoss(joiner.ip, client.ip, 0)
+		w.within(30*time.Second, "the new process has joined", func() bool { return joiner.cluster() != nil })
+		w.recovers(20 * time.Second)
+	})
+}
+
+// The last voter has forgotten its cluster and waits for too many processes. It refuses the calls
+// of a client that still belongs to that cluster. Reform on the client must lower its Expect too.
+func TestVirtualReformTellsAProcessThatHasForgotten(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		w.add(3, func(m *member) { m.cfg.Expect = 3 })
+		w.add(1, func(m *member) { m.cfg.NoVote = true })
+		w.startVoters(3)
+		survivor, client := w.members[0], w.members[3]
+		w.net.Tap(func(write simnet.Write) (int, simnet.Fate) {
+			if write.Kind == wire.KindCall && (write.From == client.ip || write.To == client.ip) {
+				return 0, simnet.Reset
+			}
+			return 0, simnet.Deliver
+		})
+		lost := w.members[1:3]
+		for _, m := range lost {
+			m.crash()
+		}
+		time.Sleep(3 * time.Second) // the survivor stops leading, so it cannot add new servers
+		for _, m := range lost {    // each restart proves that the old voter is dead
+			m.begin()
+			time.Sleep(3 * time.Second)
+			m.crash()
+		}
+		time.Sleep(20 * time.Second)
+		clusterOf := func(m *member) wire.UUID { return testhook.Inspect(m.cluster()).Node.Self.ClusterID() }
+		if !clusterOf(survivor).IsZero() || clusterOf(client).IsZero() {
+			w.fatalf("the voter has cluster %v and the client %v; want one only for the client", clusterOf(survivor), clusterOf(client))
+		}
+		w.net.Tap(nil)
+		if err := client.cluster().Reform(w.until(10 * time.Second)); err != nil {
+			w.fatalf("Reform: %v", err)
+		}
 		w.recovers(20 * time.Second)
 	})
 }
