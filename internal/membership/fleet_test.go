@@ -1,6 +1,8 @@
 package membership_test
 
 import (
+	"context"
+	"errors"
 	"slices"
 	"testing"
 	"time"
@@ -35,6 +37,68 @@ func TestPromotedVoterGossipsItsRole(t *testing.T) {
 			nodetest.Await(t, n, "the newcomer gossips that it votes", func() bool {
 				return slices.ContainsFunc(n.Gossip.Members(), func(m gossip.Member) bool { return m.Server == newcomer.Self.ServerID() && m.Voter })
 			})
+		}
+	})
+}
+
+// startSettled starts three voters and count-3 standbys, and waits until all have the whole log.
+func startSettled(t *testing.T, count int) (l *leader.Term, followers, standbys nodetest.Fleet) {
+	t.Helper()
+	f := nodetest.StartFleet(t, count, 3)
+	lead, l := f.Leader(t)
+	for _, n := range f.Others(lead) {
+		nodetest.Await(t, lead, "the server has caught up", func() bool {
+			voters, _ := lead.Self.VoterSet()
+			return len(voters) == 3 && l.CaughtUp(n.Self.ServerID())
+		})
+		if voters, _ := lead.Self.VoterSet(); voters[n.Self.ServerID()] {
+			followers = append(followers, n)
+		} else {
+			standbys = append(standbys, n)
+		}
+	}
+	time.Sleep(2 * time.Second) // for gossip to spread the roles
+	return l, followers, standbys
+}
+
+// Gossip lists a dead voter as alive for seconds. The removal of another voter in that time would
+// cost the majority.
+func TestVoterStaysIfAnotherHasJustDied(t *testing.T) {
+	nodetest.Virtual(t, func(t *testing.T) {
+		l, followers, _ := startSettled(t, 3)
+		if err := followers[0].Close(); err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		left := make(chan error, 1)
+		go func() { left <- followers[1].Membership.Leave(ctx) }()
+		time.Sleep(2 * time.Second)
+		if roles, _ := l.Replica.Roles(); len(roles) != 3 {
+			t.Errorf("a voter is removed: %v", roles)
+		}
+		if err := l.Barrier(t.Context()); err != nil {
+			t.Error("the leader cannot commit:", err)
+		}
+		cancel()
+		if err := <-left; !errors.Is(err, context.Canceled) {
+			t.Errorf("Leave returns %v, want it to wait", err)
+		}
+	})
+}
+
+// A standby that has just died still looks caught up. As a voter it would raise the quorum.
+func TestStandbyThatHasJustDiedIsNotPromoted(t *testing.T) {
+	nodetest.Virtual(t, func(t *testing.T) {
+		l, followers, standbys := startSettled(t, 4)
+		dead := standbys[0].Self.ServerID()
+		if err := standbys[0].Close(); err != nil {
+			t.Fatal(err)
+		}
+		if err := followers[0].Membership.Leave(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if roles, _ := l.Replica.Roles(); roles[dead] == wire.Voter {
+			t.Error("the dead standby is a voter")
 		}
 	})
 }
