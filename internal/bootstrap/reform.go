@@ -150,7 +150,7 @@ func (dr *Driver) bootstrapWith(ctx context.Context, cluster wire.UUID, survey S
 		ctx, cancel := context.WithTimeout(dr.ctx, ProbeTimeout)
 		defer cancel()
 		w := dr.peers.Identify(ctx, m.Addr)
-		if w.Instance != m.Instance || w.Refusal == wire.RefusedCluster { // another open cluster
+		if w.Instance != m.Instance {
 			return
 		}
 		mu.Lock()

@@ -283,7 +283,7 @@ func (s *Self) CampaignEarly(server wire.UUID) {
 	if rep == nil || rep.Leader() != server || s.campaigning.Swap(true) {
 		return
 	}
-	if !s.host.Go(func() { // ends after the wait, or with Stop
+	if !s.host.Go(func() { // ends after the wait, or with the node
 		defer s.campaigning.Store(false)
 		rep.CampaignAfter(s.ctx, server, s.cfg.Logger)
 	}) {
