@@ -63,6 +63,14 @@ func partitions(t *testing.T) {
 		name  string
 		block func(c roles) (blocks []block, alone, far []*member)
 	}{
+		// This comes first. A partition leaves suspicions behind, and their refutations need UDP.
+		{"no UDP", func(roles) ([]block, []*member, []*member) {
+			var all []block
+			for _, m := range p.members {
+				all = append(all, block{to: m, udp: true})
+			}
+			return all, nil, nil
+		}},
 		{"the leader is alone", func(c roles) ([]block, []*member, []*member) {
 			return apart([]*member{c.leader}, p.others(c.leader)), []*member{c.leader}, nil
 		}},
@@ -80,13 +88,6 @@ func partitions(t *testing.T) {
 		}},
 		{"a follower is alone", func(c roles) ([]block, []*member, []*member) {
 			return apart([]*member{c.follower}, p.others(c.follower)), []*member{c.follower}, nil
-		}},
-		{"no UDP", func(roles) ([]block, []*member, []*member) {
-			var all []block
-			for _, m := range p.members {
-				all = append(all, block{to: m, udp: true})
-			}
-			return all, nil, nil
 		}},
 	} {
 		p.duringPartition(shape.name, shape.block)
@@ -114,6 +115,13 @@ func halves(t *testing.T) {
 func (p *pods) duringPartition(name string, shape func(roles) (blocks []block, alone, far []*member)) {
 	p.t.Helper()
 	p.progress(20)
+	var seen []string
+	p.until("all members see three living voters", func() bool {
+		return !slices.ContainsFunc(p.members, func(m *member) bool {
+			living, all := countVoters(m.must(command{Do: "status"}).Status)
+			return living != 3 || all != 3
+		})
+	}, &seen)
 	c, alone, far := shape(p.roles())
 	serve := slices.DeleteFunc(slices.Clone(p.members), func(m *member) bool { return slices.Contains(alone, m) || slices.Contains(far, m) })
 	for _, m := range alone {
