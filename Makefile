@@ -18,7 +18,7 @@ test:
 
 ## Run the short tier with the race detector.
 race:
-	.ci/run race
+	.ci/run race race-simulation
 
 ## Run the long tier: more seeds, large sizes, real processes, network namespaces.
 long:
