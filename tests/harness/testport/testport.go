@@ -4,7 +4,10 @@ package testport
 import (
 	"fmt"
 	"math/rand/v2"
+	"os"
+	"runtime"
 	"sync"
+	"syscall"
 	"testing"
 
 	"github.com/godistlock/distlock/internal/transport/mux"
@@ -41,15 +44,36 @@ func (r Range) Pick(t testing.TB, n int) []string {
 		if _, had := taken.LoadOrStore(addr, true); had {
 			continue
 		}
-		tcp, udp, err := mux.System().Listen(addr)
-		if err != nil {
+		if !isFree(addr) {
 			taken.Delete(addr)
 			continue
 		}
-		tcp.Close()
-		udp.Close()
 		t.Cleanup(func() { taken.Delete(addr) })
 		out = append(out, addr)
 	}
 	return out
 }
+
+// isFree binds addr for a moment. A child that is forked in that moment would keep the port until
+// its exec, so forks wait. On macOS, package net takes the same lock itself, which could deadlock.
+func isFree(addr string) bool {
+	if runtime.GOOS == "linux" {
+		finishForkCheck()
+		syscall.ForkLock.RLock()
+		defer syscall.ForkLock.RUnlock()
+	}
+	tcp, udp, err := mux.System().Listen(addr)
+	if err != nil {
+		return false
+	}
+	tcp.Close()
+	udp.Close()
+	return true
+}
+
+// finishForkCheck makes package os test for pidfds now. That test forks once, without the lock.
+var finishForkCheck = sync.OnceFunc(func() {
+	if self, err := os.FindProcess(os.Getpid()); err == nil {
+		_ = self.Release()
+	}
+})
