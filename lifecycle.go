@@ -168,7 +168,6 @@ func (c *Cluster) leaveWithin(ctx context.Context, rest time.Duration) error {
 		}
 	}
 	c.sessions.Refuse()
-	released := c.node.Grace.WarnWhileLeaving()
 	err := c.drain(ctx)
 	// The next steps run even if ctx has ended. Otherwise the other processes would have to wait until
 	// this session expires.
@@ -177,7 +176,6 @@ func (c *Cluster) leaveWithin(ctx context.Context, rest time.Duration) error {
 	if cerr := c.sessions.CloseSession(after); cerr != nil {
 		err = errors.Join(err, cerr)
 	}
-	released()
 	if ctx.Err() == nil {
 		after, cancel = extend(ctx, rest)
 		defer cancel()

@@ -132,9 +132,9 @@ type (
 	// Reply: CodeOK, or CodeStale if Term has ended or the cluster is not open.
 	Retire struct{ Term uint64 }
 
-	// RaiseFences raises the fence counter to the entry's Wall. A leader proposes it after an outage,
-	// during which another cluster may have granted greater fences. Reply: CodeOK, or CodeStale if
-	// Term has ended or the cluster is not open.
+	// RaiseFences raises the fence counter to the entry's Wall. Leaders propose it regularly,
+	// because another cluster may have granted greater fences. Reply: CodeOK, or CodeStale if Term has
+	// ended or the cluster is not open.
 	RaiseFences struct{ Term uint64 }
 
 	// Noop does nothing. Its commit proves that the proposer is the leader.

@@ -84,6 +84,9 @@ func (v *View) InGracePeriod() bool { return v.s.gracePeriod }
 // Durable reports whether the voters keep their logs on disk.
 func (v *View) Durable() bool { return v.s.durable }
 
+// Bootstrapped returns when the cluster opened, in µs since 1970, by the latest clock of a founder.
+func (v *View) Bootstrapped() int64 { return v.s.clock }
+
 // Predecessors lists up to MaxPredecessors open clusters that the founders abandoned, latest last.
 func (v *View) Predecessors() []wire.UUID { return slices.Clone(v.s.predecessors) }
 

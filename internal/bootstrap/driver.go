@@ -20,11 +20,9 @@ import (
 const (
 	idleTick = time.Second // tick of the loop once the cluster is open
 
-	firstStartSpeedup = 10 // divides waits in tests; see replica.Hooks.FirstStart
-	// aloneDelay delays the bootstrap of a single process that other machines can reach.
-	aloneDelay      = 2 * replica.HeartbeatTimeout
-	maxStatusSteps  = 4   // consecutive calls of reportRaftStatus
-	maxQueuedEvents = 256 // capacity of the event queue
+	firstStartSpeedup = 10  // divides waits in tests; see replica.Hooks.FirstStart
+	maxStatusSteps    = 4   // consecutive calls of reportRaftStatus
+	maxQueuedEvents   = 256 // capacity of the event queue
 )
 
 // Driver passes events to the protocol.Machine of this process and carries out its actions. The
@@ -61,6 +59,9 @@ type Driver struct {
 	reformFileLog     base.KeyedRepeats // limits the warning about an unreadable file "reform"
 	recovery          recoveryState
 	claims            claims
+	rollCall          *rollCall // nil while this process has a cluster
+	roll              Roll      // the latest result of rollCall
+	calledAt          time.Time // when the roll was last called at a slow pace
 
 	nameProbedAt time.Time // when a process with the same name was last probed
 }
@@ -93,13 +94,6 @@ func NewDriver(self *Self, gr *Grace, pr *Prober) (*Driver, error) {
 
 // Run is the driver loop. It blocks until the node stops.
 func (dr *Driver) Run() {
-	if dr.cfg.Alone && !dr.cfg.Loopback {
-		select {
-		case <-time.After(aloneDelay):
-		case <-dr.ctx.Done():
-			return
-		}
-	}
 	if !dr.self.checked.Load() {
 		if !dr.claimIdentity() {
 			return
@@ -118,6 +112,10 @@ func (dr *Driver) Run() {
 	defer t.Stop()
 	for {
 		changed := dr.host.Changed()
+		var answered chan struct{}
+		if dr.rollCall != nil && dr.machine.HasTurn() {
+			answered = dr.rollCall.changed
+		}
 		for range maxStatusSteps { // initializing, confirming and opening trigger one another
 			if !dr.reportRaftStatus() {
 				break
@@ -147,6 +145,8 @@ func (dr *Driver) Run() {
 			dr.step(led)
 		case d := <-dr.roleReplies:
 			dr.stopIfRemoved(d)
+		case <-answered:
+			dr.step(dr.view())
 		case <-changed:
 		case <-t.C:
 			dr.recover()
@@ -158,10 +158,13 @@ func (dr *Driver) Run() {
 				dr.peers.NoteAddresses()
 				dr.self.noteLongestTTL()
 				dr.storeAddresses()
+				if dr.self.noteListing() {
+					dr.host.Announce()
+				}
 				t.Reset(dr.tickInterval())
 			} else {
 				dr.checkNameConflict()
-				dr.step(dr.view()) // gossip does not signal that an address has answered
+				dr.step(dr.view())
 				dr.pollRaftStatus()
 				t.Reset(dr.bootstrapTick())
 			}
@@ -181,9 +184,38 @@ func (dr *Driver) bootstrapTick() time.Duration {
 	return protocol.TickEvery
 }
 
-// view converts the current gossip state into an event for the machine.
+// callRoll returns the roll call of a process without a cluster, and otherwise a zero Roll. Only a
+// process whose turn it is to invite hurries. The others call the roll to tell an operator what is
+// wrong, and so slowly that all of them together make few dials.
+func (dr *Driver) callRoll() Roll {
+	if !dr.machine.Cluster().IsZero() {
+		if dr.rollCall != nil {
+			dr.rollCall = nil
+			dr.self.roll.Store(nil)
+		}
+		return Roll{}
+	}
+	if dr.rollCall == nil {
+		dr.rollCall, dr.roll, dr.calledAt = newRollCall(dr.self), Roll{}, time.Now()
+	}
+	const slowDials = 8
+	listing, _ := dr.peers.Listing()
+	p := hurried
+	if !dr.machine.HasTurn() && !dr.cfg.Alone {
+		if time.Since(dr.calledAt) < callEvery*time.Duration(1+max(dr.peers.Gossip.Size(), len(listing.Addrs))/slowDials) {
+			return dr.roll
+		}
+		p.dials, dr.calledAt = slowDials, time.Now()
+	}
+	roll := dr.rollCall.call(dr.ctx, p, nil)
+	dr.roll = roll
+	dr.self.roll.Store(&roll)
+	return roll
+}
+
+// view converts gossip and the roll call into an event for the machine.
 func (dr *Driver) view() protocol.Sightings {
-	members, complete := dr.peers.Gossip.Survey()
+	roll, members := dr.callRoll(), dr.peers.Gossip.Members()
 	if own := dr.machine.Cluster(); !own.IsZero() && !dr.machine.Joined() && !dr.machine.Open() {
 		members = dr.confirmedOnly(members, own)
 	}
@@ -192,7 +224,7 @@ func (dr *Driver) view() protocol.Sightings {
 	if !dr.machine.Open() {
 		members = dr.withoutEnded(members)
 	}
-	v := protocol.Sightings{Members: make([]protocol.Sighting, 0, len(members)), Unanswered: !complete}
+	v := protocol.Sightings{Members: make([]protocol.Sighting, 0, len(members)), Unanswered: !roll.AllPresent(), Blocked: !roll.Passed()}
 	for _, m := range members {
 		v.Members = append(v.Members, protocol.Sighting{
 			Process: protocol.Process{Server: m.Server, Instance: m.Instance, Name: m.Name, MayVote: m.MayVote},
@@ -206,7 +238,7 @@ func (dr *Driver) view() protocol.Sightings {
 // step passes one event to the machine and carries out the resulting actions in order. It reports
 // whether there were actions and all of them succeeded.
 func (dr *Driver) step(ev protocol.Input) (acted bool) {
-	was, wasOpen := dr.machine.Cluster(), dr.machine.Open()
+	was, wasOpen, hadTurn := dr.machine.Cluster(), dr.machine.Open(), dr.machine.HasTurn()
 	if _, isView := ev.(protocol.Sightings); isView && dr.membership.LeavesAlone() {
 		// This process would bootstrap or wait for a cluster, and then leave it without a leader.
 		return false
@@ -220,9 +252,12 @@ func (dr *Driver) step(ev protocol.Input) (acted bool) {
 		}
 		acted = true
 	}
+	if !hadTurn && dr.machine.HasTurn() && dr.rollCall != nil {
+		base.Wake(dr.rollCall.changed) // the loop then calls the roll
+	}
 	dr.prober.SetWaiting(dr.machine.Waiting())
 	if dr.machine.Cluster() != was || dr.machine.Open() != wasOpen {
-		dr.self.SetCluster(dr.machine.Cluster(), dr.machine.Open(), time.Now().Add(-dr.machine.Gathered()))
+		dr.self.SetCluster(dr.machine.Cluster(), dr.machine.Open())
 	}
 	if dr.machine.Open() && !wasOpen {
 		dr.compareVoters()

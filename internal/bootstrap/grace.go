@@ -1,110 +1,255 @@
 package bootstrap
 
 import (
-	"sync"
+	"context"
+	"fmt"
+	"strings"
 	"sync/atomic"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/raftfsm"
 )
 
-// Grace keeps a new cluster from granting locks that an earlier cluster still holds.
+const (
+	// loopbackGrace replaces the SessionTTL on loopback, where a refusal or an answer is certain.
+	loopbackGrace = 300 * time.Millisecond
+	// maxFenceLag is how far the fences may be behind the leader's clock. With the interval of the
+	// check, it stays below a minute.
+	maxFenceLag = 55 * time.Second
+	// recheck is the interval between two rounds of a leader that waits.
+	recheck = loopbackGrace / 3
+	// pausedAfter is the interval between two rounds that shows a pause of this process.
+	pausedAfter = 5 * callEvery
+	// logDelayAfter is how long an obstacle lasts before it is logged.
+	logDelayAfter = 2 * callEvery
+)
+
+// steady is the pace of a leader that grants locks.
+var steady = pace{dials: 32, lookUp: 5 * callEvery}
+
+// Grace keeps a cluster from granting locks that another cluster may have granted.
 type Grace struct {
 	env
-	self     *Self
-	others   otherClusters // the reported locks of other clusters
-	released atomic.Bool   // this process is leaving and has released its locks
+	self *Self
 
-	mu        sync.Mutex // guards listening
-	listening time.Time  // when this process last began to listen for other clusters
+	meeting  atomic.Bool // a call of meet is in progress
+	conflict base.KeyedRepeats
+	reported atomic.Pointer[report] // the leader's last answer to Follow; nil before the first
 }
 
-// NewGrace returns a Grace that listens from now on.
-func NewGrace(self *Self) *Grace {
-	return &Grace{env: self.env, self: self, listening: time.Now()}
+// NewGrace returns a Grace.
+func NewGrace(self *Self) *Grace { return &Grace{env: self.env, self: self} }
+
+// wait is the state of a leader that grants no locks yet.
+type wait struct {
+	passed  time.Time     // since when all roll calls have passed; zero if the last one has failed
+	ttl     time.Duration // the longest SessionTTL that was seen
+	blocked time.Time     // since when there is an obstacle, or zero
+	repeats base.Repeats
+	logged  bool
 }
 
-// ListenAgain restarts the period in which this process listens for other clusters.
-func (gr *Grace) ListenAgain() {
-	gr.mu.Lock()
-	defer gr.mu.Unlock()
-	gr.listening = time.Now()
-}
-
-// ForgetLocks drops the records of a cluster whose members are known to have stopped.
-func (gr *Grace) ForgetLocks(cluster wire.UUID) {
-	gr.peers.Gossip.ConfirmStopped(cluster)
-	gr.others.drop(func(l OtherLocks) bool { return l.Cluster == cluster })
-}
-
-// NoteWelcome records the locks that a dialed process reports.
-func (gr *Grace) NoteWelcome(w wire.Welcome) {
-	gr.noteLocks(w.HeldFor, OtherLocks{Cluster: w.Cluster, From: w.Name, Instance: w.Instance})
-}
-
-// NoteHello records the locks that the Hello of an incoming stream reports. A sender that has
-// forgotten its cluster, or is about to leave it, has given up its locks, so its record is dropped.
-// This process then listens again, because other members of that cluster may still hold locks.
-func (gr *Grace) NoteHello(h wire.Hello, from string) {
-	if h.Group != gr.cfg.Group {
+// Lead calls the roll for as long as term lasts. It ends the grace period of a new cluster and the
+// wait of a resumed one. It also meets other clusters, tells the planner which processes are
+// listed, and keeps the fences near the clock.
+func (gr *Grace) Lead(term *leader.Term) {
+	ctx, end, ok := term.Context(gr.ctx)
+	defer end()
+	if !ok || !gr.awaitOpen(ctx, term) {
 		return
 	}
-	holdsIn := h.Cluster
-	if h.HeldFor == 0 {
-		holdsIn = wire.UUID{}
+	defer gr.self.roll.Store(nil)
+	var w *wait
+	if term.Resumes || term.View().InGracePeriod() {
+		w = new(wait)
+	} else if !gr.pause(ctx, callEvery, nil) { // the members connect meanwhile, and need no dial
+		return
 	}
-	if h.Kind != wire.KindRaft && gr.others.dropOf(h.Instance, holdsIn) {
-		gr.ListenAgain()
-	}
-	gr.noteLocks(h.HeldFor, OtherLocks{Cluster: h.Cluster, From: h.Name, host: hostOf(from), Instance: h.Instance})
-}
-
-// noteLocks records that a lock of l.Cluster may be held for heldFor from now.
-func (gr *Grace) noteLocks(heldFor time.Duration, l OtherLocks) {
-	if heldFor > 0 && !l.Cluster.IsZero() {
-		now := time.Now()
-		l.Until = now.Add(heldFor)
-		gr.others.note(l, now)
-	}
-}
-
-// HeldFor returns for how long any process of this cluster may still rely on a lock. That is the
-// longest SessionTTL, minus the time since this process lost its leader. Until that moment the
-// leader may have renewed other sessions. A process that has had no session yet has only heard of
-// its cluster, and reports no locks.
-func (gr *Grace) HeldFor() time.Duration {
-	open, lost := gr.self.Open(), gr.self.LeaderLostAt()
-	if !open || !gr.host.HasSession() || gr.released.Load() {
-		if gr.LeadsOthers() {
-			return gr.self.ClusterTTL()
+	var met time.Time
+	for rc, last := newRollCall(gr.self), time.Now(); !term.View().Dissolved(); last = time.Now() {
+		p, pause, changed := steady, callEvery, chan struct{}(nil)
+		if w != nil {
+			p, changed = hurried, rc.changed
 		}
+		roll := rc.call(ctx, p, gr.host.ConnectedTo(term))
+		gr.self.roll.Store(&roll)
+		gr.noteListed(term, roll)
+		if time.Since(met) >= callEvery && gr.meetOneOf(ctx, term, roll.Others) {
+			met = time.Now()
+		}
+		var err error
+		if w == nil {
+			err = gr.followClock(ctx, term)
+		} else if pause = gr.check(term, w, roll); pause == 0 {
+			w, pause, err = nil, callEvery, gr.beginGrants(ctx, term, w)
+		}
+		if err != nil || !gr.pause(ctx, pause, changed) {
+			return // the term has ended
+		}
+		if w != nil && time.Since(last) > pausedAfter { // the answers are too old
+			rc, w.passed = newRollCall(gr.self), time.Time{}
+		}
+	}
+}
+
+// pause waits for d, or for changed and a moment in which more answers arrive. It returns false if
+// ctx has ended.
+func (gr *Grace) pause(ctx context.Context, d time.Duration, changed <-chan struct{}) bool {
+	select {
+	case <-time.After(d):
+	case <-changed:
+		return gr.pause(ctx, min(d, gr.gatherAnswers()), nil)
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}
+
+// gatherAnswers grows with the fleet, as the cost of a round does.
+func (gr *Grace) gatherAnswers() time.Duration {
+	return time.Duration(gr.peers.Gossip.Size()) * time.Millisecond / 4
+}
+
+// awaitOpen blocks until the cluster has opened or ctx ends. It reports whether the cluster is
+// open.
+func (gr *Grace) awaitOpen(ctx context.Context, term *leader.Term) bool {
+	for {
+		changed := gr.host.Changed()
+		if term.View().Open() {
+			return true
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return false
+		}
+	}
+}
+
+// check applies roll to the wait of term, and publishes why the wait lasts. It returns the time
+// until the next check, or 0 if the wait is over.
+func (gr *Grace) check(term *leader.Term, w *wait, roll Roll) time.Duration {
+	now, isNew := time.Now(), term.View().InGracePeriod()
+	heldUntil := gr.self.heldElsewhere()
+	passed, length, text := roll.Passed(), time.Duration(0), raftfsm.GracePeriodText
+	if isNew {
+		term.AllowSessions()
+		gr.self.noteLongestTTL()
+		w.ttl = max(w.ttl, gr.self.LongestTTL())
+		if length = w.ttl; gr.onLoopback() && roll.AllPresent() && heldUntil.IsZero() && len(term.View().Predecessors()) == 0 {
+			length = loopbackGrace
+		}
+	} else {
+		// A durable cluster needs only its majority, so silent addresses and lookups do not stop it.
+		roll.Vouched, text = true, "the cluster in DataDir does not resume yet"
+		passed = len(roll.Foreign()) == 0 && !roll.pending() && (roll.Fresh || now.Sub(term.Began) >= callEvery)
+	}
+	if !passed {
+		w.passed = time.Time{}
+		gr.publish(term, w, text, roll.Obstacle(), time.Time{})
+		return recheck
+	}
+	if w.passed.IsZero() {
+		w.passed = now
+	}
+	end := w.passed.Add(length)
+	if heldUntil.After(end) {
+		end = heldUntil
+	}
+	if !end.After(now) {
 		return 0
 	}
-	left := gr.self.ClusterTTL()
-	if !lost.IsZero() {
-		left -= time.Since(lost)
-	}
-	return max(left, 0)
+	gr.publish(term, w, text, "", end)
+	return min(end.Sub(now), recheck)
 }
 
-// LeadsOthers reports whether this process is the leader and another process has a session. A
-// leader that is leaving holds no lock, but it still reports the locks of those sessions. A leader
-// that waits to resume counts too, so that a new cluster yields to its cluster.
-func (gr *Grace) LeadsOthers() bool {
-	term := gr.host.Term()
-	if term == nil {
-		return false
-	}
-	view := term.View()
-	others := view.Counters().Sessions
-	if _, own := view.SessionNamed(gr.cfg.Name); own {
-		others--
-	}
-	return (others > 0 || term.BlockedReason.Load() != nil) && !view.Dissolved()
+// onLoopback reports whether only this machine can reach this process.
+func (gr *Grace) onLoopback() bool {
+	return gr.cfg.Loopback && gr.peers.Gossip.Advertised().Addr().IsLoopback()
 }
 
-// InUse reports whether a lock of this process's cluster may still be held: a member has had a
-// leader within the last SessionTTL. A durable cluster that is in use has not ended, even if a
-// process of another cluster says so. An operator may have called Reform by mistake, on a voter
-// that was partitioned from the other voters.
-func (gr *Grace) InUse() bool { return gr.HeldFor() > 0 || gr.others.has(gr.self.ClusterID()) }
+// publish sets the Delay of term, and logs an obstacle that lasts. end is zero if it is not known.
+func (gr *Grace) publish(term *leader.Term, w *wait, text, obstacle string, end time.Time) {
+	now := time.Now()
+	switch {
+	case obstacle != "":
+		text += ": " + obstacle
+	case end.IsZero():
+		text += ": its leader asks the listed addresses for another cluster"
+	default:
+		at := gr.cfg.Hooks.Now().Add(end.Sub(now)).Round(time.Second).UTC().Format("15:04:05 UTC")
+		text += "; the wait ends at " + at + ", when all locks of an earlier cluster have expired"
+	}
+	text = strings.ToValidUTF8(text[:min(len(text), wire.MaxReason)], "")
+	if was := term.Delay.Swap(&leader.Delay{Reason: text, End: end}); was == nil || !was.End.Equal(end) {
+		gr.host.Notify()
+	}
+	switch {
+	case obstacle == "":
+		w.blocked = time.Time{}
+	case w.blocked.IsZero():
+		w.blocked = now
+	case now.Sub(w.blocked) >= logDelayAfter && w.repeats.Due(now):
+		w.logged = true
+		gr.cfg.Logger.Warn("grace period: " + text)
+	}
+}
+
+// beginGrants ends the wait of term. An error means that the term has ended.
+func (gr *Grace) beginGrants(ctx context.Context, term *leader.Term, w *wait) error {
+	// Another cluster may have granted locks since the term began.
+	if err := term.RaiseFences(ctx, 0); err != nil {
+		return err
+	}
+	if term.View().InGracePeriod() {
+		if _, err := term.Propose(ctx, raftfsm.EndGracePeriod{Term: term.Number}); err != nil {
+			return err
+		}
+	}
+	term.Delay.Store(nil)
+	term.AllowSessions()
+	gr.host.Notify()
+	if w.logged {
+		gr.cfg.Logger.Info("the grace period has ended: this cluster grants locks")
+	}
+	return nil
+}
+
+// followClock raises the fences if they are too far behind the clock. So this cluster overtakes the
+// fences of another one that it has never met.
+func (gr *Grace) followClock(ctx context.Context, term *leader.Term) error {
+	if limit := gr.cfg.Hooks.Now().Add(-maxFenceLag).UnixMicro(); limit <= 0 || term.View().Counters().LastFence > uint64(limit) {
+		return nil
+	}
+	return term.RaiseFences(ctx, 0)
+}
+
+// noteListed tells the planner which processes the roll call has found at listed addresses.
+func (gr *Grace) noteListed(term *leader.Term, roll Roll) {
+	var servers []wire.UUID
+	if roll.Listed {
+		servers = append(servers, gr.self.ServerID())
+	}
+	for _, e := range roll.Entries {
+		servers = append(servers, e.Welcome.Server)
+	}
+	if roll.Fresh && !roll.pending() {
+		gr.membership.NoteListed(term, servers)
+	}
+}
+
+// Vouch answers wire.CallVouch: an operator confirms that the unaccounted addresses, which keep the
+// grace period from ending, have no running process.
+func (gr *Grace) Vouch(term *leader.Term) error {
+	roll := gr.self.Roll()
+	switch {
+	case !term.View().InGracePeriod() || roll.Passed():
+		return errNothingToRepair
+	case len(roll.Foreign()) > 0:
+		return fmt.Errorf("a process that answers has not stopped: %s", roll.Obstacle())
+	}
+	gr.self.vouch()
+	return nil
+}

@@ -34,6 +34,9 @@ func (dr *Driver) restoreIdentity() (protocol.Saved, error) {
 		}
 	}
 	dr.self.Restore(IDs{Server: saved.Server, Cluster: saved.Cluster, Open: saved.Open})
+	if saved.Expect > 0 { // only Reform sets it
+		dr.self.vouch()
+	}
 	dr.self.EndedClusters.Add(dr.stored.EndedClusters...)
 	dr.peers.LearnPeers(dr.stored.Peers)
 	return saved, nil

@@ -10,6 +10,7 @@ import (
 
 	"github.com/godistlock/distlock/internal/bootstrap/protocol"
 	"github.com/godistlock/distlock/internal/gossip"
+	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -93,6 +94,10 @@ func (dr *Driver) recover() {
 	r.asking = true
 	cluster, before := dr.machine.Cluster(), r.members
 	dr.host.Go(func() { // ends with the timeouts of the probes
+		if dr.joinOther(cluster) {
+			_ = dr.onLoop(dr.ctx, func() error { r.asking = false; return nil }) // fails only with the node
+			return
+		}
 		survey := dr.prober.Survey(cluster, before, false)
 		if !survey.Ended && !survey.Durable && len(survey.Unproven) > 0 {
 			dr.prober.AskForGoodbyes() // for the next attempt
@@ -111,6 +116,24 @@ func (dr *Driver) recover() {
 			dr.cfg.Logger.Debug("the cluster is not forgotten yet", "cluster", cluster, "error", err)
 		}
 	})
+}
+
+// joinOther gives up cluster for another one that has a leader, if this process keeps no log on
+// disk and has had no leader for a SessionTTL. It reports whether it has done so.
+func (dr *Driver) joinOther(cluster wire.UUID) bool {
+	m, ok := dr.self.anyForeignMember()
+	if !ok || dr.self.expectsLogs() || dr.self.LeaderlessFor() < dr.self.ClusterTTL() {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(dr.ctx, peers.CallTimeout)
+	defer cancel()
+	conn, other, err := dr.self.reachOtherLeader(ctx, m.Addr)
+	if err != nil {
+		return false
+	}
+	conn.Close()
+	dr.peers.Remember(other.Leader, other.Addr) // gossip finds the other cluster there
+	return dr.onLoop(dr.ctx, func() error { return dr.forget(protocol.ClusterEnded{Cluster: cluster, HasSuccessor: true}) }) == nil
 }
 
 // conclude forgets the cluster whose end this process has detected, and begins to tell latecomers.
@@ -150,21 +173,12 @@ func (dr *Driver) giveUp(ev protocol.ClusterEnded) {
 		}
 		dr.reportEnd(ev)
 	}
-	heard := dr.self.EndedClusters.Has(ev.Cluster)
 	dr.self.EndedClusters.Add(ev.Cluster) // stored with the next identity
 	dr.peers.Gossip.Rediscover()          // to find the next cluster
 	dr.step(ev)
-	if heard {
-		return
+	if ev.Expect > 0 && !dr.machine.Open() { // only Reform sets Expect
+		dr.self.vouch()
 	}
-	// The sender of ev may know only a few members. So each member announces itself when it has given
-	// up its locks (see grace_period.go). Only an operator can confirm that all unreachable members
-	// have stopped. This process listens again for unknown members.
-	if ev.Expect > 0 {
-		dr.grace.ForgetLocks(ev.Cluster)
-	}
-	dr.host.CloseWarnings(ev.Cluster)
-	dr.grace.ListenAgain()
 }
 
 // missingFrom returns the voters, standbys and leaders in now that are not in known. The caller
@@ -199,7 +213,7 @@ func (dr *Driver) HandleClusterEnded(ctx context.Context, ev protocol.ClusterEnd
 		if v.Majority() {
 			return fmt.Errorf("%d of %d voters answer", v.Left, v.Size)
 		}
-		if v.Durable && reporter.Cluster != ev.Cluster && dr.grace.InUse() {
+		if reporter.Cluster != ev.Cluster && dr.prober.mayRun(v) {
 			return errors.New("a lock of that cluster may still be held")
 		}
 	}
@@ -209,8 +223,9 @@ func (dr *Driver) HandleClusterEnded(ctx context.Context, ev protocol.ClusterEnd
 // followRetirement forgets this process's cluster if its log says that the cluster has ended.
 func (dr *Driver) followRetirement() {
 	if dr.replica != nil && dr.machine.Open() && dr.replica.FSM.View().Dissolved() {
-		gaveWay := dr.replica.FSM.View().InGracePeriod()
-		ev := protocol.ClusterEnded{Cluster: dr.machine.Cluster(), Durable: !gaveWay, HasSuccessor: gaveWay}
+		// A cluster ends for another one that it has met. One in memory also ends for processes with a
+		// DataDir (membership.Manager.retire). The log does not say which.
+		ev := protocol.ClusterEnded{Cluster: dr.machine.Cluster(), Durable: !dr.replica.FSM.View().InGracePeriod(), HasSuccessor: true}
 		dr.giveUp(ev)
 		dr.tellOthers(ev)
 	}

@@ -35,8 +35,7 @@ func (l *latecomers) note(instance wire.UUID) {
 }
 
 // tellLatecomers notifies other processes after this process has found that its cluster has ended.
-// Some processes try to join that cluster, because gossip still lists its dead members. Other
-// processes are founders that wait for its locks.
+// Some processes try to join that cluster, because gossip still lists its dead members.
 func (dr *Driver) tellLatecomers() {
 	r := &dr.recovery
 	if r.ended.Cluster.IsZero() || time.Since(r.endedAt) > tellEndedFor || r.told.busy.Load() {

@@ -30,18 +30,11 @@ func (pr *Prober) AskWhetherEnded() bool {
 	}
 	var ended atomic.Bool
 	peers.ForEach(asked[:min(len(asked), maxNotified)], func(m gossip.Member) {
-		w := pr.peers.Identify(ctx, m.Addr)
-		if w.Refusal == wire.RefusedClusterEnded {
+		if pr.peers.Identify(ctx, m.Addr).Refusal == wire.RefusedClusterEnded {
 			ended.Store(true)
-			return
 		}
-		pr.grace.NoteWelcome(w) // for Grace.InUse, and for a leader that resumes (grace_resume.go)
 	})
-	if !ended.Load() {
-		return false
-	}
-	_, err := pr.grace.Listen(pr.ctx)
-	return err == nil && !pr.grace.InUse()
+	return ended.Load() && !pr.self.inUse()
 }
 
 // NotifyMembers tells all live members of a cluster that the cluster has ended. It reports whether
@@ -50,8 +43,7 @@ func (pr *Prober) AskWhetherEnded() bool {
 // processes yet after a partition.
 //
 // First it asks the processes that have replaced voters. They may have become voters while this
-// process was partitioned. In that case they know a leader, and the cluster has not ended. They are
-// not notified yet: this process warns them of its locks until it has forgotten the cluster.
+// process was partitioned. In that case they know a leader, and the cluster has not ended.
 func (pr *Prober) NotifyMembers(ev protocol.ClusterEnded, survey Survey) bool {
 	var left atomic.Bool
 	peers.ForEach(survey.Replaced, func(m gossip.Member) {

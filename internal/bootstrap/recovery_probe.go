@@ -55,7 +55,7 @@ func (pr *Prober) Survey(cluster wire.UUID, before []gossip.Member, operator boo
 		return Survey{Majority: true}
 	}
 	voters, others := pr.AskVoters(cluster, before)
-	inUse := voters.Durable && pr.grace.InUse()
+	inUse := pr.mayRun(voters)
 	voters.ended = voters.ended && !inUse
 	survey.Voters, survey.Unknown, survey.Durable = leader.VotersText(voters.Size, voters.Left), voters.Size == 0, voters.Durable
 	survey.Majority = voters.Majority() || !operator && (survey.Unknown || voters.Left > 0 && pr.self.replica.Load() == nil)
@@ -70,7 +70,7 @@ func (pr *Prober) Survey(cluster wire.UUID, before []gossip.Member, operator boo
 	}
 	rest, ended := pr.fatesOf(others)
 	if !ended { // the next cluster may have only members that this process has never seen
-		_, ended = pr.fatesOf(pr.sample(pr.grace.ForeignMembers(cluster)))
+		_, ended = pr.fatesOf(pr.sample(pr.self.foreignMembers()))
 	}
 	survey.Ended = ended && !inUse
 	survey.Present = append(voters.fates[present], rest[present]...)
@@ -120,6 +120,14 @@ type VoterSurvey struct {
 
 // Majority reports whether a majority of the voters still runs in the cluster.
 func (v VoterSurvey) Majority() bool { return v.Left >= v.Size/2+1 }
+
+// majorityGone reports whether most voters have provably stopped or forgotten the cluster.
+func (v VoterSurvey) majorityGone() bool { return v.Left+len(v.fates[unproven]) < v.Size/2+1 }
+
+// mayRun reports whether a durable cluster may still grant locks, whatever another cluster claims.
+func (pr *Prober) mayRun(v VoterSurvey) bool {
+	return v.Durable && !v.majorityGone() && pr.self.inUse()
+}
 
 // AskVoters probes the voters of cluster. It also returns the other members, without probing them.
 // If a voter has a newer Raft configuration than this process, AskVoters starts again with that
@@ -306,7 +314,7 @@ func (pr *Prober) CheckEnded() error {
 // leader for longer than this process. Without such a proof, deadSince returns the time when this
 // process lost its leader.
 func (pr *Prober) deadSince(v VoterSurvey) (at time.Time, proven bool) {
-	if v.Left+len(v.fates[unproven]) >= v.Size/2+1 {
+	if !v.majorityGone() {
 		return pr.self.LeaderLostAt(), false
 	}
 	return pr.self.noteMajorityGone(), true

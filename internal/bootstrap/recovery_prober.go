@@ -13,8 +13,7 @@ import (
 // Prober finds out which voters are missing, and whether they are gone for good.
 type Prober struct {
 	env
-	self  *Self
-	grace *Grace
+	self *Self
 
 	voters     atomic.Pointer[map[wire.UUID]gossip.Member] // see RememberVoters; nil at first
 	candidates atomic.Pointer[[]gossip.Member]             // see silentCandidates
@@ -28,8 +27,8 @@ type Prober struct {
 }
 
 // NewProber returns a Prober.
-func NewProber(self *Self, gr *Grace) *Prober {
-	return &Prober{env: self.env, self: self, grace: gr, missedEarly: make(map[wire.UUID]time.Time)}
+func NewProber(self *Self) *Prober {
+	return &Prober{env: self.env, self: self, missedEarly: make(map[wire.UUID]time.Time)}
 }
 
 // LeaderFound discards the result of the last attempt at recovery.

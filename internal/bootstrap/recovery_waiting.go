@@ -13,6 +13,9 @@ func (pr *Prober) Waiting() string {
 	if !pr.self.Open() {
 		pr.mu.Lock()
 		defer pr.mu.Unlock()
+		if obstacle := pr.self.Roll().Obstacle(); obstacle != "" {
+			return pr.waiting + "; " + obstacle
+		}
 		return pr.waiting
 	}
 	leader, _ := pr.peers.LeaderHint()

@@ -22,23 +22,27 @@ import (
 func (dr *Driver) Reform(ctx context.Context, vouched []string) error {
 	var cluster wire.UUID
 	var before []gossip.Member
-	forgotten := false
+	forgotten, led := false, false
 	err := dr.onLoop(ctx, func() error {
 		cluster, before = dr.machine.Cluster(), dr.recovery.members
 		last := dr.self.EndedClusters.Latest(1)
 		switch {
 		case cluster.IsZero() && len(last) > 0: // the next bootstrap waits for too many processes
 			cluster, forgotten = last[0], true
+		case cluster.IsZero(): // no cluster has ended, but the messages of Reform must name one
+			cluster, forgotten = wire.NewUUID(), true
 		case !dr.machine.Joined() && len(last) == 0:
 			// If an earlier cluster has ended, continue: founders of the next cluster may have died.
 			return fmt.Errorf("this process belongs to no cluster that has opened: %s", dr.machine.Waiting())
-		case !dr.self.Leaderless():
-			return errors.New("the cluster has a leader, so nothing is to be repaired")
 		}
+		led = !dr.self.Leaderless()
 		return nil
 	})
 	if err != nil {
 		return err
+	}
+	if led && !forgotten {
+		return dr.vouchAtLeader(ctx)
 	}
 	if forgotten {
 		return dr.bootstrapAfter(ctx, cluster, vouched)
@@ -78,10 +82,41 @@ func (dr *Driver) Reform(ctx context.Context, vouched []string) error {
 	return dr.bootstrapWith(ctx, cluster, survey)
 }
 
+// vouchAtLeader lets the grace period of a new cluster end although addresses are unaccounted for.
+func (dr *Driver) vouchAtLeader(ctx context.Context) error {
+	if dr.grace.GracePeriod() == "" {
+		return errNothingToRepair
+	}
+	_, err := dr.host.AskLeader(ctx, wire.CallVouch, nil)
+	return err
+}
+
+var errNothingToRepair = errors.New("the cluster has a leader, so nothing is to be repaired")
+
+// successorOf returns the name of a process whose cluster is not ended and may hold locks, or "".
+func (dr *Driver) successorOf(ctx context.Context, ended wire.UUID) (name string) {
+	dr.peers.RefreshSeeds(ctx, callEvery)
+	asked := dr.self.foreignMembers()
+	for _, addr := range dr.peers.FounderAddresses() {
+		asked = append(asked, gossip.Member{Meta: gossip.Meta{Addr: addr}})
+	}
+	ctx, cancel := context.WithTimeout(ctx, callEvery)
+	defer cancel()
+	var mu sync.Mutex // guards name
+	peers.ForEach(asked, func(m gossip.Member) {
+		if w := dr.peers.Identify(ctx, m.Addr); w.HeldFor > 0 && w.Cluster != ended {
+			mu.Lock()
+			defer mu.Unlock()
+			name = w.Name
+		}
+	})
+	return name
+}
+
 // bootstrapAfter calls bootstrapWith for a cluster that has already ended. It fails if a successor
 // cluster exists, or may exist among silent processes that the operator has not named.
 func (dr *Driver) bootstrapAfter(ctx context.Context, cluster wire.UUID, vouched []string) error {
-	if name := dr.grace.AskForOtherClusters(ctx, cluster, DialTimeout); name != "" {
+	if name := dr.successorOf(ctx, cluster); name != "" {
 		return fmt.Errorf("%q belongs to a new cluster already, so nothing is to be repaired: this process joins that cluster", name)
 	}
 	if err := dr.checkUnnamed(ctx, vouched); err != nil {
@@ -229,7 +264,7 @@ func (dr *Driver) reportEnd(ev protocol.ClusterEnded) {
 }
 
 // reformByFile calls Reform if an operator has written the file "reform" into the DataDir. The file
-// names the members that have stopped. This is the only way to reform while Join has not returned.
+// names the members that have stopped.
 func (dr *Driver) reformByFile() {
 	if dr.cfg.Dir == "" {
 		return

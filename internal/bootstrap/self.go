@@ -39,7 +39,7 @@ type Config struct {
 	SessionTTL time.Duration // for this process's session
 
 	Alone    bool // no Peers and no Discover
-	Loopback bool // bound to loopback: a lone process need not listen for others first
+	Loopback bool // bound to loopback
 
 	Logger *slog.Logger // must neither block nor call back; see base.LogQueue
 	Hooks  replica.Hooks
@@ -58,7 +58,6 @@ type Host interface {
 
 	Mux() *mux.Mux
 	ConnectedTo(*leader.Term) map[wire.UUID]bool
-	CloseWarnings(cluster wire.UUID)
 
 	Term() *leader.Term
 	PauseTerms() (resume func())
@@ -94,19 +93,22 @@ type Self struct {
 
 	diskHangs   atomic.Bool // Raft's state may be stale
 	campaigning atomic.Bool // an early campaign is pending
+	listsSelf   atomic.Bool // see gossip.Meta.ListsSelf
 	ttl         receivedTTL
+	roll        atomic.Pointer[Roll] // see Roll
 
 	mu           sync.Mutex // guards the fields below
 	ident        IDs
-	graceSince   time.Time // when the founders of the cluster had gathered
-	otherKind    wire.UUID // the cluster that CheckDurability last warned of
-	leaderLost   time.Time // when the session lost the leader; zero while it is connected
-	majorityGone time.Time // when the loss of the majority was proven; zero if it was not
+	held         map[wire.UUID]time.Time // see NoteHeld
+	vouched      bool                    // see vouch
+	otherKind    wire.UUID               // the cluster that CheckDurability last warned of
+	leaderLost   time.Time               // when the session lost the leader; zero while it is connected
+	majorityGone time.Time               // when the loss of the majority was proven; zero if it was not
 }
 
 // NewSelf returns a process that knows no cluster. Its background work ends with ctx.
 func NewSelf(ctx context.Context, host Host, cfg Config, ps *peers.Peers, mg *membership.Manager) *Self {
-	return &Self{env: env{ctx: ctx, cfg: cfg, host: host, peers: ps, membership: mg}}
+	return &Self{env: env{ctx: ctx, cfg: cfg, host: host, peers: ps, membership: mg}, held: make(map[wire.UUID]time.Time)}
 }
 
 // IDs says which server of which cluster this process is.
@@ -135,19 +137,12 @@ func (s *Self) Restore(id IDs) {
 func (s *Self) setIDs(server, cluster wire.UUID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.ident.Open && s.ident.Cluster != cluster {
+		s.vouched = false
+	}
 	// Stopping Raft takes a while. Gossip must not announce an open cluster without an ID meanwhile.
 	s.ident.Open = s.ident.Open && s.ident.Cluster == cluster
 	s.ident.Server, s.ident.Cluster = server, cluster
-}
-
-// gatheredAt returns when the founders of the open cluster had gathered; zero if that is unknown.
-func (s *Self) gatheredAt() time.Time {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !s.ident.Open {
-		return time.Time{} // graceSince belongs to an earlier cluster
-	}
-	return s.graceSince
 }
 
 // ClusterID returns the ID of this process's cluster, or zero.
@@ -171,16 +166,12 @@ func (s *Self) Open() bool {
 	return s.ident.Open
 }
 
-// SetCluster records and announces the cluster of this process. since is when its founders had
-// gathered, or the current time.
-func (s *Self) SetCluster(cluster wire.UUID, open bool, since time.Time) {
+// SetCluster records and announces the cluster of this process.
+func (s *Self) SetCluster(cluster wire.UUID, open bool) {
 	if open {
 		s.EndedClusters.Drop(cluster) // else this process would refuse the calls of its own cluster
 	}
 	s.mu.Lock()
-	if open && (!s.ident.Open || s.ident.Cluster != cluster) {
-		s.graceSince = since
-	}
 	s.ident.Cluster, s.ident.Open = cluster, open
 	s.mu.Unlock()
 	s.host.Announce()
@@ -221,6 +212,10 @@ func (s *Self) Describe(m *gossip.Meta) {
 		m.Server = id.Server
 	}
 	m.Cluster, m.Open, m.DiskHangs = id.Cluster, id.Open, s.diskHangs.Load()
+	m.ListsSelf = s.listsSelf.Load()
+	if !s.host.HasSession() { // the leader of the next cluster must wait for the longer time
+		m.SessionTTL = max(m.SessionTTL, s.leaderTTL())
+	}
 	m.Voter, m.Standby = roles[id.Server] == planner.Voter, roles[id.Server] == planner.Nonvoter
 }
 

@@ -15,12 +15,13 @@ import (
 // value, as after a rolling update, the leader commits that value.
 //
 // So a new cluster knows how long a silent member of an earlier cluster may rely on its locks: for
-// the SessionTTL of the founders. Only processes that may vote are founders. See grace_period.go.
+// the SessionTTL of the founders. Only processes that may vote are founders.
 
 // receivedTTL holds the cluster's SessionTTL as received from the leader.
 type receivedTTL struct {
 	now, before atomic.Int64              // time.Duration values; 0: not received yet
 	longest     atomic.Int64              // see noteLongestTTL; 0: not known yet
+	beforeEnd   atomic.Pointer[time.Time] // when no process relies on before any more, or nil
 	receivedAt  atomic.Pointer[time.Time] // when the session was last created or renewed, or nil
 	logged      time.Duration             // the last value that compareTTL logged
 }
@@ -30,7 +31,9 @@ func (s *Self) SetClusterTTL(ttl time.Duration) {
 	now := time.Now()
 	s.ttl.receivedAt.Store(&now)
 	if was := s.ttl.now.Swap(int64(ttl)); was != int64(ttl) {
+		end := now.Add(time.Duration(was))
 		s.ttl.before.Store(was)
+		s.ttl.beforeEnd.Store(&end)
 	}
 }
 
@@ -48,13 +51,22 @@ func (s *Self) compareTTL() {
 
 // ClusterTTL returns how long any process of this cluster may rely on a renewed session.
 func (s *Self) ClusterTTL() time.Duration {
-	if ttl := max(s.ttl.now.Load(), s.ttl.before.Load()); ttl > 0 {
-		return time.Duration(ttl)
+	if ttl := s.leaderTTL(); ttl > 0 {
+		return ttl
 	}
 	return s.LongestTTL()
 }
 
-// LongestTTL returns the longest Config.SessionTTL among the members.
+// leaderTTL is ClusterTTL according to a leader, or 0.
+func (s *Self) leaderTTL() time.Duration {
+	ttl := s.ttl.now.Load()
+	if end := s.ttl.beforeEnd.Load(); end != nil && time.Now().Before(*end) {
+		ttl = max(ttl, s.ttl.before.Load())
+	}
+	return time.Duration(ttl)
+}
+
+// LongestTTL returns the longest SessionTTL that a member announces.
 func (s *Self) LongestTTL() time.Duration {
 	if ttl := s.ttl.longest.Load(); ttl > 0 {
 		return time.Duration(ttl)

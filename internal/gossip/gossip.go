@@ -202,7 +202,7 @@ func (g *Gossip) settings() (c *memberlist.Config, err error) {
 func (g *Gossip) Members() []Member { return g.members.list() }
 
 // Conflicts returns the processes of another open cluster of this group that were seen in the last
-// minutes. Two open clusters never merge.
+// minutes.
 func (g *Gossip) Conflicts() []Member { return g.members.conflicting() }
 
 // Changed returns a channel that receives a value when Members may have changed.
@@ -218,7 +218,6 @@ func (g *Gossip) Update(m Meta) {
 	was := g.members.selfMeta()
 	if g.members.setSelf(m) {
 		if was.Open && !m.Open {
-			g.forgetAnswers(was.Cluster)
 			base.Wake(g.leftCluster)
 		}
 		base.Wake(g.update)

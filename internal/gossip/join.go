@@ -14,7 +14,6 @@ import (
 
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/transport/discovery"
-	"github.com/godistlock/distlock/internal/wire"
 )
 
 // Timing of the search for peers. While this process is alone or lists fewer peers than it expects,
@@ -42,12 +41,9 @@ const (
 type seedTable struct {
 	own []netip.AddrPort
 
-	mu        sync.Mutex // guards the fields below
-	asked     bool
+	mu        sync.Mutex              // guards the fields below
 	exchanged bool                    // at least one exchange has succeeded
-	err       error                   // the error of the last lookup
-	known     map[netip.AddrPort]bool // true if an exchange with the address has succeeded
-	tried     map[netip.AddrPort]bool // known addresses at which an attempt has ended
+	tried     map[netip.AddrPort]bool // the known addresses; true once an attempt has ended there
 	learned   []string                // the last resolved result of Seeds
 	current   []netip.AddrPort        // learned, parsed and without own addresses
 	old       []netip.AddrPort        // the last resolved result of Remembered
@@ -61,16 +57,14 @@ func (b *seedTable) init(advertise netip.AddrPort, bound net.Addr) {
 			b.own = append(b.own, unmap(ap))
 		}
 	}
-	b.known = map[netip.AddrPort]bool{}
 	b.tried = map[netip.AddrPort]bool{}
 	b.inFlight = map[netip.AddrPort]bool{}
 }
 
 // learn stores the resolved results of Seeds and Remembered.
-func (b *seedTable) learn(seeds, old []string, err error) {
+func (b *seedTable) learn(seeds, old []string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.asked, b.err = true, err
 	if !slices.Equal(seeds, b.learned) {
 		b.current, b.learned = b.note(b.current[:0], seeds), slices.Clone(seeds)
 	}
@@ -89,8 +83,8 @@ func (b *seedTable) note(list []netip.AddrPort, addrs []string) []netip.AddrPort
 			continue
 		}
 		list = append(list, ap)
-		if _, ok := b.known[ap]; !ok && len(b.known) < maxSeeds {
-			b.known[ap] = false
+		if _, ok := b.tried[ap]; !ok && len(b.tried) < maxSeeds {
+			b.tried[ap] = false
 		}
 	}
 	return list
@@ -130,42 +124,8 @@ func (b *seedTable) end(ap netip.AddrPort, answered bool) {
 	defer b.mu.Unlock()
 	delete(b.inFlight, ap)
 	b.exchanged = b.exchanged || answered
-	if before, ok := b.known[ap]; ok {
-		b.known[ap], b.tried[ap] = before || answered, true
-	}
-}
-
-// reset keeps only the current seeds, and discards their replies.
-func (b *seedTable) reset() {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	clear(b.known)
-	clear(b.tried)
-	b.current = b.note(b.current[:0], b.learned)
-}
-
-// ConfirmStopped records an operator's confirmation that the unreachable voters of cluster have
-// stopped. Their addresses count as answered until this process leaves another cluster.
-func (g *Gossip) ConfirmStopped(cluster wire.UUID) {
-	g.members.mu.Lock()
-	defer g.members.mu.Unlock()
-	g.members.stopped = cluster
-}
-
-// justStarted is the age up to which a process keeps its answers when it leaves a cluster. A
-// restarted voter may belong to its dying cluster for a moment.
-const justStarted = 3 * time.Second
-
-// forgetAnswers runs when this process leaves cluster. A process at any address may have taken
-// locks since its answer.
-func (g *Gossip) forgetAnswers(cluster wire.UUID) {
-	if time.Since(g.members.since) > justStarted { // since never changes
-		g.seeds.reset()
-	}
-	g.members.mu.Lock()
-	defer g.members.mu.Unlock()
-	if g.members.stopped != cluster {
-		g.members.stopped = wire.UUID{}
+	if _, ok := b.tried[ap]; ok {
+		b.tried[ap] = true
 	}
 }
 
@@ -173,8 +133,8 @@ func (g *Gossip) forgetAnswers(cluster wire.UUID) {
 func (b *seedTable) beginUntried() (netip.AddrPort, bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for ap := range b.known { // in random order
-		if _, running := b.inFlight[ap]; !running && !b.tried[ap] {
+	for ap, tried := range b.tried { // in random order
+		if _, running := b.inFlight[ap]; !running && !tried {
 			b.inFlight[ap] = false
 			return ap, true
 		}
@@ -188,90 +148,6 @@ func (g *Gossip) Exchanged() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.exchanged
-}
-
-// Survey returns Members, and reports whether each known address has had a live process. The two
-// results are consistent: if a process replies during the call, it is in members or complete is
-// false. Otherwise the caller could overlook an existing cluster.
-func (g *Gossip) Survey() (members []Member, complete bool) {
-	// Compute complete first, so that a process that replies in between is among the members.
-	complete = g.cfg.Seeds == nil || g.seeds.complete(g.members.everAliveAt())
-	return g.Members(), complete
-}
-
-// Unverified lists the places where a process may hold locks of another cluster: each address that
-// Seeds has ever returned and that has not replied since this process started or left a cluster,
-// and the text of lookup errors. An empty result means that all known addresses have replied.
-func (g *Gossip) Unverified() []string {
-	silent, all := g.seeds.unanswered()
-	if g.cfg.Seeds == nil {
-		all = nil
-	}
-	g.members.removeCleared(silent)
-	for ap := range silent {
-		all = append(all, ap.String())
-	}
-	slices.Sort(all)
-	return all
-}
-
-// KnownUnanswered is like Unverified, but omits the addresses at which gossip lists a live process.
-// The result is for messages only, because gossip may be out of date.
-func (g *Gossip) KnownUnanswered() []string {
-	living := g.members.livingAt()
-	return slices.DeleteFunc(g.Unverified(), func(addr string) bool {
-		ap, err := netip.ParseAddrPort(addr)
-		return err == nil && living[ap]
-	})
-}
-
-// StillUnanswered takes addresses that have not replied to other processes. It returns those for
-// which this process cannot rule out a lock of another cluster either.
-func (g *Gossip) StillUnanswered(addrs []string) []string {
-	silent := map[netip.AddrPort]bool{}
-	for _, addr := range addrs {
-		if ap, err := netip.ParseAddrPort(addr); err == nil {
-			silent[ap] = true
-		}
-	}
-	g.members.removeCleared(silent)
-	return slices.DeleteFunc(slices.Clone(addrs), func(addr string) bool {
-		ap, err := netip.ParseAddrPort(addr)
-		return err == nil && !silent[ap]
-	})
-}
-
-// unanswered returns a consistent view of the addresses without a successful exchange, and of the
-// reasons why more addresses may exist.
-func (b *seedTable) unanswered() (silent map[netip.AddrPort]bool, unknown []string) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	silent = map[netip.AddrPort]bool{}
-	for ap, answered := range b.known {
-		if !answered {
-			silent[ap] = true
-		}
-	}
-	if b.err != nil {
-		unknown = append(unknown, b.err.Error())
-	}
-	if !b.asked {
-		unknown = append(unknown, "peers not looked up yet")
-	}
-	return silent, unknown
-}
-
-// complete reports whether the last lookup succeeded, and each known address has replied or is in
-// heard.
-func (b *seedTable) complete(heard map[netip.AddrPort]bool) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for ap, answered := range b.known {
-		if !answered && !heard[ap] {
-			return false
-		}
-	}
-	return b.asked && b.err == nil
 }
 
 // joiner searches for peers until Close. An attempt at one address never delays another attempt.
@@ -338,11 +214,10 @@ func (g *Gossip) lookUpSeeds() {
 	}
 	var old []string
 	if g.cfg.Remembered != nil {
-		var gone error // not logged: a remembered process often no longer exists
-		old, gone = discovery.Resolve(ctx, g.cfg.Remembered(), g.cfg.Resolver)
-		err = errors.Join(err, gone)
+		// The error is not logged: a remembered process often no longer exists.
+		old, _ = discovery.Resolve(ctx, g.cfg.Remembered(), g.cfg.Resolver)
 	}
-	g.seeds.learn(seeds, old, err)
+	g.seeds.learn(seeds, old)
 }
 
 // attempt exchanges member lists with ap. If that fails while peers are missing, it continues with
@@ -408,6 +283,9 @@ func (g *Gossip) pause(d, soon time.Duration) pauseResult {
 		}
 	}
 }
+
+// Advertised returns the IP address and port of this process, as other processes know them.
+func (g *Gossip) Advertised() netip.AddrPort { return g.seeds.own[0] }
 
 // advertised returns the address to which peers send packets.
 func advertised(cfg Config) (netip.AddrPort, error) {

@@ -75,7 +75,6 @@ type table struct {
 	ended         wire.UUID       // the cluster that this process left most recently
 	reportedSize  int             // the number of live processes, according to greetings
 	conflicts     map[wire.UUID]Member
-	stopped       wire.UUID // the cluster of ConfirmStopped
 	otherCluster  wire.UUID // the other open cluster of the last conflict
 	conflictSince time.Time // when the conflict with otherCluster began
 	listed        []Member  // the cached result of list, never modified; nil if stale
@@ -86,10 +85,9 @@ type row struct {
 	Member
 	addr       netip.AddrPort // the address for packets
 	missedAt   time.Time      // the first unanswered probe since the last reply; zero if none
-	everAlive  bool
-	rechecks   int  // exchanges that are still to be tried after its failure
-	superseded bool // a later instance of the same process is known
-	inConflict bool // its open cluster conflicts with ours, so it is not listed
+	rechecks   int            // exchanges that are still to be tried after its failure
+	superseded bool           // a later instance of the same process is known
+	inConflict bool           // its open cluster conflicts with ours, so it is not listed
 }
 
 func (t *table) init(self Meta, log *slog.Logger) {
@@ -264,7 +262,6 @@ func (t *table) put(n *memberlist.Node, s State) bool {
 	}
 	a, _ := netip.AddrFromSlice(n.Addr)
 	r.Meta, r.State, r.addr = m, s, netip.AddrPortFrom(a.Unmap(), n.Port)
-	r.everAlive = r.everAlive || s == Alive
 	if r.inConflict = t.conflictsWith(m); s == Alive && !r.inConflict {
 		t.resolveConflicts(m)
 	}
@@ -343,44 +340,6 @@ func (t *table) livingAt() map[netip.AddrPort]bool {
 	return at
 }
 
-// everAliveAt returns the addresses at which a process has ever been alive.
-func (t *table) everAliveAt() map[netip.AddrPort]bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	at := make(map[netip.AddrPort]bool, len(t.rows))
-	for _, r := range t.rows {
-		if r.everAlive {
-			at[r.addr] = true
-		}
-	}
-	return at
-}
-
-// removeCleared deletes from addrs each address whose process cannot hold a lock of another
-// cluster: it has joined our cluster, or an operator has confirmed that it has stopped. A row that
-// shows a goodbye or no cluster proves nothing, because gossip may be out of date.
-func (t *table) removeCleared(addrs map[netip.AddrPort]bool) {
-	if len(addrs) == 0 {
-		return
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	confirmed := map[netip.AddrPort]bool{}
-	for _, r := range t.rows {
-		if !r.everAlive || !addrs[r.addr] {
-			continue
-		}
-		if !r.Cluster.IsZero() && r.Cluster == t.self.Cluster {
-			delete(addrs, r.addr)
-		}
-		// All processes at the address must be voters, because a voter may return as a client.
-		if all, seen := confirmed[r.addr]; !r.superseded && (all || !seen) {
-			confirmed[r.addr] = !r.Cluster.IsZero() && r.Cluster == t.stopped && r.Voter
-		}
-	}
-	maps.DeleteFunc(addrs, func(addr netip.AddrPort, _ bool) bool { return confirmed[addr] })
-}
-
 // firstRepeat returns the index in repeatDelays of the first repetition of a change.
 func (t *table) firstRepeat() int {
 	t.mu.Lock()
@@ -432,7 +391,7 @@ func (t *table) warn(self, m Meta) {
 	lasts := t.otherCluster == m.Cluster && time.Since(t.conflictSince) >= conflictLogDelay
 	t.mu.Unlock()
 	if lasts && t.repeats.Due(time.Now(), "conflict") {
-		t.log.Error("two clusters of one group: a lock can have two holders; stop all processes of one cluster, move their DataDirs away, and start them again",
+		t.log.Error("two clusters of one group: a lock can have two holders; one cluster ends when the leaders reach each other; if the other cluster has no leader, stop its processes and move their DataDirs away",
 			"member", m.Name, "addr", m.Addr)
 	}
 }

@@ -29,7 +29,8 @@ type item struct {
 	cmd  raftfsm.Command
 	size wire.Cost // the operations and bytes in cmd
 
-	canWait bool // the item may wait up to maxRenewalDelay to share an entry
+	minWall int64 // the least Wall of its entry, for raftfsm.RaiseFences
+	canWait bool  // the item may wait up to maxRenewalDelay to share an entry
 
 	// done is called once, on a goroutine of the batcher, with the command's reply or the reason why
 	// its outcome is unknown. It must not block.
@@ -189,6 +190,7 @@ func (b *batcher) take() []item {
 func (b *batcher) encode(items []item) []byte {
 	e := raftfsm.Entry{Version: b.format.Load(), Term: b.term, Wall: b.wall().UnixMicro()}
 	for _, it := range items {
+		e.Wall = max(e.Wall, it.minWall)
 		if it.cmd != nil {
 			e.Commands = append(e.Commands, it.cmd)
 		}

@@ -38,7 +38,7 @@ func newFakeCluster(t *testing.T) (*fakelog.Log, *Term) {
 			t.Fatal(err)
 		}
 	}
-	if err := term.Begin(false); err != nil {
+	if err := term.Begin(); err != nil {
 		t.Fatal(err)
 	}
 	return f, term

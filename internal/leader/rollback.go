@@ -53,3 +53,11 @@ func (t *Term) HasLostFence(ctx context.Context, seen wire.SeenFence) (bool, err
 	}
 	return true, nil
 }
+
+// Overtake raises the fences above a fence that a process has received from another cluster.
+func (t *Term) Overtake(ctx context.Context, seen wire.SeenFence) error {
+	if view := t.View(); seen.From.Cluster == view.Cluster() || seen.Fence <= view.Counters().LastFence {
+		return nil
+	}
+	return t.RaiseFences(ctx, seen.Fence)
+}

@@ -105,14 +105,15 @@ func (t *Term) renew(id, attempt uint64, sink wire.Sink) {
 	}})
 }
 
-// Create creates a session, or reports which session has its name. It creates no sessions in the
-// first seconds of a grace period, so that TryLock does not fail during an ordinary first start.
+// Create creates a session, or reports which session has its name. A cluster that resumes creates
+// none before AllowSessions.
 func (t *Term) Create(ctx context.Context, c wire.CreateSession) (wire.SessionReply, error) {
 	if !t.awaitSessions(ctx) {
-		if why := t.BlockedReason.Load(); why != nil {
-			return wire.SessionReply{Code: wire.CodeNotOpen, Text: *why}, nil
+		why := "the leader checks whether another cluster still holds locks"
+		if d := t.Delay.Load(); d != nil {
+			why = d.Reason
 		}
-		return wire.SessionReply{Code: wire.CodeNotOpen, Text: "the leader checks whether another cluster still holds locks"}, nil
+		return wire.SessionReply{Code: wire.CodeNotOpen, Text: why}, nil
 	}
 	r, err := t.Propose(ctx, raftfsm.Create{CreateSession: c})
 	if err != nil {
@@ -132,7 +133,7 @@ func (t *Term) Create(ctx context.Context, c wire.CreateSession) (wire.SessionRe
 
 // awaitSessions reports whether sessions may be created. It waits up to sessionWait for that.
 func (t *Term) awaitSessions(ctx context.Context) bool {
-	if view := t.View(); !view.InGracePeriod() && (!t.Resumes || !view.Open()) {
+	if !t.Resumes || !t.View().Open() {
 		return true
 	}
 	timer := time.NewTimer(sessionWait)
@@ -154,17 +155,23 @@ func (t *Term) closeSession(ctx context.Context, id uint64) error {
 	return err
 }
 
+// Delay says why a cluster that has a leader grants no locks yet.
+type Delay struct {
+	Reason string
+	End    time.Time // zero while the end is not known
+}
+
 // GraceText returns why a new cluster grants no locks yet.
 func (t *Term) GraceText() string {
-	if why := t.GraceReason.Load(); why != nil {
-		return *why
+	if d := t.Delay.Load(); d != nil {
+		return d.Reason
 	}
 	return raftfsm.GracePeriodText
 }
 
 // explainGracePeriod puts GraceText, which says when the grace period ends, into the outcomes.
 func (t *Term) explainGracePeriod(outs []raftfsm.Routed) {
-	if t.GraceReason.Load() == nil {
+	if t.Delay.Load() == nil {
 		return
 	}
 	for i := range outs {
@@ -173,5 +180,5 @@ func (t *Term) explainGracePeriod(outs []raftfsm.Routed) {
 	}
 }
 
-// AllowSessions lets Create proceed during a grace period or when the cluster resumes.
+// AllowSessions lets Create proceed in a cluster that resumes.
 func (t *Term) AllowSessions() { t.allowOnce.Do(func() { close(t.sessionsAllowed) }) }

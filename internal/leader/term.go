@@ -3,6 +3,7 @@ package leader
 import (
 	"context"
 	"log/slog"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -36,12 +37,10 @@ type Term struct {
 	ready   chan struct{} // closed by Begin, when the state holds all earlier commits
 	done    chan struct{} // closed by EndAsync
 
-	sessionsAllowed chan struct{}          // closed by AllowSessions
-	Resumes         bool                   // the cluster is durable and may have been stalled
-	BlockedReason   atomic.Pointer[string] // why the cluster does not resume
+	Resumes         bool          // the cluster is durable and may have been stalled
+	sessionsAllowed chan struct{} // closed by AllowSessions
 	allowOnce       sync.Once
-	GraceReason     atomic.Pointer[string]    // why the new cluster grants no locks yet; see GraceText
-	GraceEnd        atomic.Pointer[time.Time] // when the grace period ends at the latest
+	Delay           atomic.Pointer[Delay] // nil if the term has not said why it grants no locks
 
 	Began    time.Time
 	once     sync.Once
@@ -98,19 +97,15 @@ func startWith(rep *replica.Replica, number uint64, propose func([]byte) proposa
 
 // Begin commits an entry of this term and makes the term ready. Every session gets a full TTL,
 // because the previous leader may have answered a renewal at its last moment.
-//
-// stalled means that the cluster had no leader for so long that its processes may have bootstrapped
-// another cluster. Begin then raises the fences.
-func (t *Term) Begin(stalled bool) error {
+// Begin also raises the fences.
+func (t *Term) Begin() error {
 	if err := t.Barrier(context.Background()); err != nil {
 		return err
 	}
 	view := t.View()
 	t.inherited = view.Counters().LastFence
-	if stalled {
-		if _, err := t.Propose(context.Background(), raftfsm.RaiseFences{Term: t.Number}); err != nil {
-			return err
-		}
+	if err := t.RaiseFences(context.Background(), 0); err != nil {
+		return err
 	}
 	now := time.Now() // later than every commit in view
 	t.RaiseFormat(view.Format())
@@ -192,17 +187,28 @@ func (t *Term) IsReady() bool {
 // Propose puts one command into the log and waits for its reply. An empty entry follows the commit,
 // so that the followers apply the command at once. Raft reports a commit only in its next request.
 func (t *Term) Propose(ctx context.Context, c raftfsm.Command) (raftfsm.Reply, error) {
+	return t.propose(ctx, item{cmd: c})
+}
+
+// RaiseFences makes all later fences greater than the wall clock in µs, and than above.
+func (t *Term) RaiseFences(ctx context.Context, above uint64) error {
+	_, err := t.propose(ctx, item{cmd: raftfsm.RaiseFences{Term: t.Number}, minWall: int64(min(above, math.MaxInt64))})
+	return err
+}
+
+func (t *Term) propose(ctx context.Context, it item) (raftfsm.Reply, error) {
 	type answer struct {
 		reply raftfsm.Reply
 		err   error
 	}
 	ch := make(chan answer, 1)
-	t.batch.add(item{cmd: c, done: func(r raftfsm.Reply, err error) {
+	it.done = func(r raftfsm.Reply, err error) {
 		if err == nil {
 			t.batch.add(item{done: func(raftfsm.Reply, error) {}})
 		}
 		ch <- answer{r, err}
-	}})
+	}
+	t.batch.add(it)
 	select {
 	case a := <-ch:
 		return a.reply, a.err

@@ -260,7 +260,7 @@ func TestNewLeaderGivesAFullTTL(t *testing.T) {
 		defer second.End()
 		f.Term = second
 		f.CommitAll(false)
-		go second.Begin(false)
+		go second.Begin()
 		time.Sleep(10 * ttl) // no session expires before the term's first commit
 		f.CommitAll(true)
 		<-second.ready

@@ -40,7 +40,7 @@ func succeed(t *testing.T, f *fakelog.Log, term *Term) *Term {
 	f.Term = next
 	t.Cleanup(next.End)
 	f.CommitAll(true)
-	if err := next.Begin(false); err != nil {
+	if err := next.Begin(); err != nil {
 		t.Fatal(err)
 	}
 	return next

@@ -90,6 +90,7 @@ type termState struct {
 	// Servers that asked to leave, with the instance if it is known.
 	leaving map[wire.UUID]gossip.Meta
 	backoff map[wire.UUID]backoffState // candidates that did not answer
+	listed  map[wire.UUID]time.Time    // see NoteListed; nil before its first call
 }
 
 // plannedRoles holds the current and the planned role of each server at one moment.

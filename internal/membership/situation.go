@@ -57,6 +57,7 @@ func (mg *Manager) situation(term *leader.Term, conf raft.Configuration, index u
 			// The server must have answered recently, because gossip lists a dead process as alive for
 			// seconds.
 			CaughtUp: !backoff && silent <= leader.HeardWithin && term.CaughtUp(m.Server),
+			Unlisted: ts.isUnlistedLocked(m.Server),
 			Format:   m.Format,
 			Since:    m.Started,
 		})
@@ -66,7 +67,7 @@ func (mg *Manager) situation(term *leader.Term, conf raft.Configuration, index u
 			_, leaving := ts.leaving[s.ID]
 			silent := term.SilentFor(s.ID, now)
 			v.Members = append(v.Members, planner.Candidate{
-				Server: s.ID, Leaving: leaving, Lost: silent >= LostAfter, Unlisted: silent > leader.HeardWithin,
+				Server: s.ID, Leaving: leaving, Lost: silent >= LostAfter, Unseen: silent > leader.HeardWithin,
 			})
 		}
 	}

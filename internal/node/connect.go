@@ -38,12 +38,12 @@ func (k *sessionLink) Attach(id uint64) error {
 // ends.
 func (n *Node) ConnectLeader(ctx context.Context, sink wire.Sink) (wire.Link, error) {
 	n.Self.SetLeaderLost(time.Now())
-	defer n.Grace.BeginWarning(ctx)()
 	for round := 0; ; round++ {
 		was, cluster := n.Peers.LeaderState(), n.Self.ClusterID()
 		if k := n.tryLink(ctx, was, sink); k != nil {
 			n.Self.SetLeaderLost(time.Time{})
 			n.Peers.NoteConnected()
+			n.Go(func() { n.Grace.Follow(cluster, k.Done()) }) // ends with the link
 			return &sessionLink{Link: k, sink: sink, node: n, cluster: cluster}, nil
 		}
 		if err := n.Peers.WaitRetry(ctx, was, peers.RetryPause(round)); err != nil {

@@ -38,8 +38,8 @@ func (s *Console) leaderFacts(ctx context.Context, term *leader.Term, committed 
 	v.Leader = diagnose.Leader{Name: s.node.Config.Name, Since: term.Began, Term: term.Number}
 	_, expiry := term.Replica.FSM.SessionTTL()
 	v.SessionTTL = expiry.Seconds()
-	if end := term.GraceEnd.Load(); end != nil {
-		v.GraceEnd = *end
+	if d := term.Delay.Load(); d != nil {
+		v.GraceEnd = d.End
 	}
 	addLocks(&v, state)
 	s.record.addTo(&v)

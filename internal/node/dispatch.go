@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/godistlock/distlock/internal/bootstrap"
 	"github.com/godistlock/distlock/internal/gossip"
@@ -21,12 +20,6 @@ func (n *Node) answer(ctx context.Context, from wire.Hello, kind uint8, body []b
 		return n.Prober.LogState().Encode(), nil
 	case wire.CallBootstrap:
 		return nil, n.Driver.HandleMessage(ctx, from, body)
-	case wire.CallOtherLocks:
-		a, err := n.Grace.ReportOtherLocks(ctx)
-		if err != nil {
-			return nil, err
-		}
-		return a.Encode(time.Now()), nil
 	case wire.CallGoodbye:
 		servers, err := bootstrap.DecodeGoodbyes(body)
 		if err != nil {
@@ -59,6 +52,12 @@ func (n *Node) answer(ctx context.Context, from wire.Hello, kind uint8, body []b
 		return nil, leader.ErrNotLeader
 	}
 	switch kind {
+	case wire.CallGrace:
+		return n.Grace.AnswerGrace(ctx, term, body)
+	case wire.CallVouch:
+		return nil, n.Grace.Vouch(term)
+	case wire.CallMeet:
+		return n.Grace.AnswerMeeting(ctx, term, body)
 	case wire.CallHolders:
 		return term.Holders(ctx, body)
 	case wire.CallQuery:

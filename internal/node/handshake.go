@@ -59,10 +59,7 @@ func (n *Node) securing() mux.Secure {
 
 // hello returns the Hello with which this process opens a stream.
 func (n *Node) hello(kind wire.Kind, target wire.UUID) wire.Hello {
-	heldFor := n.Grace.HeldFor()
-	if n.Membership.Leaving() && !n.Grace.LeadsOthers() {
-		heldFor = 0 // the founders of a new cluster do not wait for a process that is leaving
-	}
+	heldFor := n.Self.HeldFor()
 	id := n.Self.IDs()
 	cluster := id.Cluster
 	if kind == wire.KindRaft {
@@ -77,7 +74,7 @@ func (n *Node) hello(kind wire.Kind, target wire.UUID) wire.Hello {
 // admit accepts or refuses an incoming stream. A Raft stream must come from this cluster and name
 // this server as its target.
 func (n *Node) admit(h wire.Hello) wire.Welcome {
-	heldFor := n.Grace.HeldFor()
+	heldFor := n.Self.HeldFor()
 	id := n.Self.IDs()
 	a := wire.Welcome{
 		Version: wire.ProtocolVersion, Cluster: id.Cluster, Server: id.Server, Instance: n.Config.Instance, Name: n.Config.Name, HeldFor: heldFor,

@@ -102,7 +102,7 @@ func (n *Node) beginTerm(rep *replica.Replica) {
 	n.term.Store(term)
 	lost := rep.Raft.LastContact() // with the previous leader
 	term.Go(func() {               // ends with the term
-		if err := term.Begin(term.Resumes || lost.IsZero() || term.Began.Sub(lost) >= n.Self.LongestTTL()); err != nil {
+		if err := term.Begin(); err != nil {
 			return
 		}
 		if lost.IsZero() {
@@ -111,8 +111,7 @@ func (n *Node) beginTerm(rep *replica.Replica) {
 		n.Config.Logger.Info("became leader", "member", n.Config.Name, "took", time.Since(lost).Round(time.Millisecond))
 		n.Announce()
 		n.Notify()
-		term.Go(func() { n.Grace.EndGracePeriod(term) }) // ends with the term
-		term.Go(func() { n.Grace.WatchSeeds(term) })     // likewise
+		term.Go(func() { n.Grace.Lead(term) }) // ends with the term
 		n.Membership.Run(term)
 	})
 }

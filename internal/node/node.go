@@ -36,7 +36,7 @@ type Config struct {
 	Full        func() error     // returns why this process can open no more streams; nil if it can
 	Credentials *tls.Credentials // nil: streams are not encrypted
 
-	Seeds    func(context.Context) ([]string, error)
+	Seeds    func(context.Context) (discovery.Listing, error)
 	Resolver discovery.Resolver // resolves remembered host names; nil: the system's resolver
 
 	// Failed reports a fatal error, such as a failed store. It is called at most once, on its own
@@ -119,10 +119,10 @@ func Start(cfg Config) (*Node, error) {
 	if n.Driver, err = bootstrap.NewDriver(n.Self, n.Grace, n.Prober); err != nil {
 		return nil, errors.Join(err, n.stop())
 	}
-	n.mux = mux.New(mux.Config{Listener: cfg.Listener, Dial: peers.TrackConnects(cfg.Dial), Self: n.hello, Admit: n.admit, OnHello: n.Grace.NoteHello, Secure: n.securing(), Logger: cfg.Logger})
+	n.mux = mux.New(mux.Config{Listener: cfg.Listener, Dial: peers.TrackConnects(cfg.Dial), Self: n.hello, Admit: n.admit, OnHandshake: n.Self.NoteHeld, Secure: n.securing(), Logger: cfg.Logger})
 	gc := gossip.Config{
 		Self: n.Meta(), Stored: n.Self.ServerID(), Group: cfg.Group, Packets: cfg.Packets, Logger: cfg.Logger,
-		Seeds: n.Peers.SeedLookup(), Remembered: n.Peers.Remembered, Resolver: cfg.Resolver, Overloaded: n.Peers.Lag.InBurst,
+		Seeds: n.Peers.LookUpSeeds, Remembered: n.Peers.Remembered, Resolver: cfg.Resolver, Overloaded: n.Peers.Lag.InBurst,
 		Dial: n.dialing(wire.KindGossip), Accept: n.accepting(wire.KindGossip), Rejected: n.mux.NoteRejectedGossip,
 		PacketStreams: gossip.PacketStreams{Local: cfg.Listener.Addr(), Dial: n.dialing(wire.KindPacket), Accept: n.accepting(wire.KindPacket)},
 	}
@@ -160,7 +160,7 @@ func compose(cfg Config) *Node {
 	}, n.Peers)
 	n.Self = bootstrap.NewSelf(n.ctx, n, cfg.Config, n.Peers, n.Membership)
 	n.Grace = bootstrap.NewGrace(n.Self)
-	n.Prober = bootstrap.NewProber(n.Self, n.Grace)
+	n.Prober = bootstrap.NewProber(n.Self)
 	n.Console = newConsole(n)
 	h.Self, h.Prober = n.Self, n.Prober
 	return n

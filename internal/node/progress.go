@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-
-	"github.com/godistlock/distlock/internal/gossip"
 )
 
 const maxRejectedNamed = 4 // the number of rejected peers that an error names
@@ -22,9 +20,12 @@ func (n *Node) JoinProgress(onlyLocal bool) string {
 	if len(addrs) > 0 && n.Self.Open() { // the voters of a stored cluster only seem to be missing
 		parts = append(rejected, reason)
 	}
-	seen, missing := n.seen()
+	var missing []string
+	for _, a := range n.Self.Roll().Missing() {
+		missing = append(missing, a.Addr)
+	}
 	missing = slices.DeleteFunc(missing, func(addr string) bool {
-		return slices.Contains(addrs, addr) || strings.Contains(reason, "("+addr+")") // named already
+		return slices.Contains(addrs, addr) || strings.Contains(reason, addr) // named already
 	})
 	if len(missing) > 0 {
 		parts = append(parts, "missing: "+strings.Join(missing, ", "))
@@ -32,7 +33,7 @@ func (n *Node) JoinProgress(onlyLocal bool) string {
 	if onlyLocal {
 		parts = append(parts, "other machines cannot reach "+n.Config.Addr+": set Bind")
 	}
-	if len(missing) > 0 || len(seen) < n.Config.Expect && len(rejected) == 0 {
+	if len(missing) > 0 || n.Gossip.Size() < n.Config.Expect && len(rejected) == 0 {
 		parts = append(parts, "check Peers, that the missing processes run, and that TCP and UDP of the port pass between all processes")
 	}
 	return strings.Join(parts, "; ")
@@ -57,16 +58,4 @@ func (n *Node) describeRejected() (texts, addrs []string) {
 		}
 	}
 	return texts, addrs
-}
-
-// seen returns the names of the live processes, including this one, and the addresses that did not
-// answer.
-func (n *Node) seen() (live, missing []string) {
-	missing = n.Gossip.KnownUnanswered() // read first, as in bootstrap.Prober.Survey
-	for _, m := range n.Gossip.Members() {
-		if gossip.IsLive(m) {
-			live = append(live, m.Name)
-		}
-	}
-	return live, missing
 }

@@ -13,6 +13,9 @@ import (
 // checkSeenFence stops this member and returns an error if the state of term lacks a grant with the
 // fence seen. name is the process that reports the fence; for a relayed connection it is the relay.
 func (n *Node) checkSeenFence(ctx context.Context, term *leader.Term, seen wire.SeenFence, name string) error {
+	if err := term.Overtake(ctx, seen); err != nil {
+		return err
+	}
 	if lost, err := term.HasLostFence(ctx, seen); !lost {
 		return err
 	}

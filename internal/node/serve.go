@@ -3,9 +3,7 @@ package node
 import (
 	"context"
 	"errors"
-	"maps"
 	"math/rand/v2"
-	"net"
 	"sync/atomic"
 	"time"
 
@@ -29,7 +27,6 @@ type peerConn struct {
 	leader.Conn
 	node    *Node
 	hello   wire.Hello
-	called  atomic.Bool // a call has arrived
 	relayed atomic.Bool // the peer has asked for a relay
 }
 
@@ -37,7 +34,6 @@ var _ rpc.Handler = (*peerConn)(nil)
 
 // Call answers one call.
 func (p *peerConn) Call(ctx context.Context, c *rpc.Conn, kind uint8, body []byte) ([]byte, error) {
-	p.called.Store(true)
 	r := wire.NewReader(body)
 	switch kind {
 	case wire.CallLeader:
@@ -176,17 +172,4 @@ func (p *peerConn) relay(ctx context.Context, c *rpc.Conn, body []byte) ([]byte,
 		return nil, errRelayTwice
 	}
 	return nil, n.Peers.Relay(ctx, c, server, p.hello.Name)
-}
-
-// CloseWarnings closes the connections that members of cluster keep open to warn of their locks
-// (see bootstrap.Grace). Those members then dial again.
-func (n *Node) CloseWarnings(cluster wire.UUID) {
-	n.mu.Lock()
-	conns := maps.Clone(n.conns)
-	n.mu.Unlock()
-	for p, conn := range conns {
-		if p.hello.Cluster == cluster && p.hello.Target.IsZero() && !p.called.Load() {
-			conn.Fail(net.ErrClosed)
-		}
-	}
 }

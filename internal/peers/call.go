@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/godistlock/distlock/internal/gossip"
@@ -110,14 +111,20 @@ func HasForgotten(err error) bool {
 // Identify returns the Welcome of the process at addr, even if that process belongs to another
 // cluster. The result is zero if there is no answer.
 func (ps *Peers) Identify(ctx context.Context, addr string) wire.Welcome {
-	conn, w, err := ps.Dial(ctx, addr, wire.KindCall, wire.UUID{})
-	var refused *mux.RefusedError
-	switch {
-	case err == nil:
-		conn.Close()
-		return w
-	case errors.As(err, &refused) && HasForgotten(err): // same group, other cluster
-		return refused.Welcome
+	w, _, err := ps.Visit(ctx, addr)
+	if err != nil && !HasForgotten(err) {
+		return wire.Welcome{}
 	}
-	return wire.Welcome{}
+	return w
+}
+
+// Visit opens and closes a stream to addr. connected reports whether the machine there has accepted
+// the connection, also if the handshake has then failed.
+func (ps *Peers) Visit(ctx context.Context, addr string) (w wire.Welcome, connected bool, err error) {
+	var accepted atomic.Bool
+	conn, w, err := ps.Dial(context.WithValue(ctx, connectedKey{}, &accepted), addr, wire.KindCall, wire.UUID{})
+	if err == nil {
+		conn.Close()
+	}
+	return w, accepted.Load(), err
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/gossip"
+	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/internal/transport/rpc"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -33,7 +34,7 @@ type Config struct {
 	Addr       string // the address that other processes dial
 	SelfAddr   string // the address at which this process reaches itself
 	SessionTTL time.Duration
-	Seeds      func(context.Context) ([]string, error) // looks up the configured addresses; may be nil
+	Seeds      func(context.Context) (discovery.Listing, error) // looks up the configured addresses
 	Logger     *slog.Logger
 }
 
@@ -47,7 +48,7 @@ type Peers struct {
 	cfg        Config
 	logger     *slog.Logger
 	local      Host
-	seeds      *knownSeeds
+	listing    atomic.Pointer[datedListing] // nil before the first lookup
 	list       leaderList
 	linkedOnce atomic.Bool                // the session has been connected to a leader
 	linked     atomic.Pointer[RemoteLink] // the session's link, if the leader is another process
@@ -62,18 +63,8 @@ type Peers struct {
 
 // New returns a Peers whose background work ends with ctx.
 func New(ctx context.Context, host Host, cfg Config) *Peers {
-	seeds := &knownSeeds{self: cfg.Addr}
-	if cfg.Seeds != nil {
-		cfg.Seeds = seeds.recording(cfg.Seeds)
-	}
-	return &Peers{ctx: ctx, cfg: cfg, logger: cfg.Logger, local: host, seeds: seeds, relayRoutes: make(map[wire.UUID]relayRoute)}
+	return &Peers{ctx: ctx, cfg: cfg, logger: cfg.Logger, local: host, relayRoutes: make(map[wire.UUID]relayRoute)}
 }
-
-// SeedLookup returns Config.Seeds, wrapped so that Peers remembers each result. It may be nil.
-func (ps *Peers) SeedLookup() func(context.Context) ([]string, error) { return ps.cfg.Seeds }
-
-// SeedAddresses returns the configured addresses as of the last lookup.
-func (ps *Peers) SeedAddresses() []string { return ps.seeds.addresses() }
 
 // KnownServers returns the last known name and address of each remembered server.
 func (ps *Peers) KnownServers() map[wire.UUID]wire.Peer {

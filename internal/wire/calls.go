@@ -22,7 +22,8 @@ const (
 	CallRelay        uint8 = 25 // server; the receiver then relays the connection to that server
 	CallRole         uint8 = 26 // server, instance -> its Raft role and planned changes
 	CallWindow       uint8 = 28 // operations sent -> send window, once they are proposed
-	CallOtherLocks   uint8 = 29 // a new cluster's leader asks for locks of earlier clusters
+	// 29 is reserved. A new leader of release 0dc3aab sends it, and waits a full SessionTTL because
+	// it gets an error.
 	CallLocks        uint8 = 30 // a prefix -> all its locks, by MsgLocks
 	CallHolders      uint8 = 36 // key or prefix -> a page with its grants
 	CallClusterEnded uint8 = 32 // a cluster has lost its quorum forever; the receiver forgets it
@@ -32,6 +33,9 @@ const (
 	CallOverview     uint8 = 40 // the leader's view of the cluster, for the dashboard
 	CallKeys         uint8 = 41 // prefix, after, limit, values -> one page of keys
 	CallLogWrite     uint8 = 42 // the duration of the receiver's slowest recent log write
+	CallGrace        uint8 = 43 // whether to wait -> why the leader grants no locks yet
+	CallVouch        uint8 = 44 // Reform vouches for the addresses that block the grace period
+	CallMeet         uint8 = 45 // the standing of another cluster -> that of the receiver's cluster
 
 	MsgAttach    uint8 = 16 // session
 	MsgOps       uint8 = 17 // session, ops

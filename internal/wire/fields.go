@@ -6,7 +6,11 @@ package wire
 //	0  announces nothing, and rejects unknown fields
 //	1  skips unknown fields
 //	2  reads Outcome.Holder
-const Revision = 2
+//	3  answers CallGrace, CallVouch and CallMeet
+const Revision = 3
+
+// MeetRevision is the first Revision that answers CallGrace and CallMeet.
+const MeetRevision = 3
 
 // HolderRevision is the first Revision that reads Outcome.Holder.
 const HolderRevision = 2

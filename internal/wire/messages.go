@@ -215,8 +215,8 @@ func DecodeAtMost(r *Reader, limit uint64) uint64 {
 // with a smaller fence stops its member. Renewals do not carry the fence: as long as a connection
 // lasts, all fences that arrive on it come from the same leader.
 //
-// The leader of a stalled cluster raises the fences to its clock, and the state records the skipped
-// fences. A process that has received a skipped fence also proves that grants were lost.
+// Each leader raises the fences to its clock, and the state records the skipped fences. A process
+// that has received a skipped fence also proves that grants were lost.
 
 // Leadership identifies one leadership term of one process. The term's number is not enough: a
 // voter that was restored from an older copy can win an election with a number that it has won

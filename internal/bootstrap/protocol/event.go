@@ -39,7 +39,8 @@ type (
 	// Sightings is gossip's current list of members. It may include this process.
 	Sightings struct {
 		Members    []Sighting
-		Unanswered bool // some known address has not answered that it knows no cluster
+		Unanswered bool // some listed address has not answered that it knows no cluster
+		Blocked    bool // the roll call has not passed, so another cluster may run
 	}
 
 	// Received is a message from another process. From comes from the connection's Hello.

@@ -10,6 +10,9 @@ import (
 // This file handles a process that belongs to no cluster. The process joins a cluster that it sees,
 // holds an invitation, or invites others.
 
+// maxTurns is how many processes have their turn at once while the roll call fails.
+const maxTurns = 4
+
 // round is one attempt to gather acceptances. Its cluster is m.s.Accepted.
 type round struct {
 	invited  []Process
@@ -82,6 +85,7 @@ func (m *Machine) idle() {
 	// A process with a lower name may be paused or see too few peers. It must not block the others for
 	// ever.
 	wait := time.Duration(c.lower) * m.t.Takeover
+	m.turn = m.now-m.eligible >= wait && (c.lower < maxTurns || !m.blocked)
 	switch {
 	case len(c.bound) > 0 || m.cfg.Expect == 1 && !m.cfg.Alone && m.unanswered:
 		// A process with Expect 1 must not bootstrap a second cluster if its peers have one or are about
@@ -92,7 +96,7 @@ func (m *Machine) idle() {
 	case m.cfg.Expect > 1 && c.candidates < m.cfg.Voters:
 		wait = max(wait, m.t.Settle) // wait for more voters: three survive the loss of one
 	}
-	if m.now >= m.nextTry && m.now-m.eligible >= wait {
+	if !m.blocked && m.now >= m.nextTry && m.now-m.eligible >= wait {
 		m.invite()
 	}
 }

@@ -64,6 +64,7 @@ type Machine struct {
 	viewed     bool       // a View has arrived
 	peers      []Sighting // the other living processes, sorted by name
 	unanswered bool
+	blocked    bool
 	mayVote    bool                        // Config.Self.MayVote, restricted by chooseKind
 	diskUntil  time.Duration               // until when ClusterEnded.Durable applies
 	survivor   bool                        // this process has belonged to an open cluster
@@ -78,6 +79,7 @@ type Machine struct {
 	round    *round
 	rounds   uint64        // numbers the rounds of this instance
 	eligible time.Duration // since when this process could invite, or -1
+	turn     bool          // see HasTurn
 	nextTry  time.Duration // earliest start of the next round
 	failures int           // number of aborted rounds
 	failure  string        // why the last round was aborted, for Waiting
@@ -129,6 +131,10 @@ func (m *Machine) Cluster() wire.UUID { return m.s.Cluster }
 // Open reports whether the cluster's own log or leader has shown that the cluster is open.
 func (m *Machine) Open() bool { return m.s.Open }
 
+// HasTurn reports whether this process is among the first to invite, as soon as the roll call and
+// its timeouts allow that.
+func (m *Machine) HasTurn() bool { return m.turn }
+
 // Step handles one event and returns the actions to perform. now must come from a monotonic clock
 // that counts suspension.
 func (m *Machine) Step(now time.Duration, ev Input) []Action {
@@ -137,7 +143,7 @@ func (m *Machine) Step(now time.Duration, ev Input) []Action {
 	if gap := now - m.now; gap > m.t.Leaderless {
 		m.bound.at, m.bound.leaderAt, m.bound.openAt = m.bound.at+gap, m.bound.leaderAt+gap, m.bound.openAt+gap
 	}
-	m.now, m.out = max(m.now, now), nil
+	m.now, m.out, m.turn = max(m.now, now), nil, false
 	if !m.begun {
 		m.begun = true
 		// Raft must not restart for a cluster that has ended.
@@ -234,7 +240,7 @@ func (m *Machine) remind(key, format string, args ...any) {
 
 // onView stores the other living processes of v, sorted by name and with each instance once.
 func (m *Machine) onView(v Sightings) {
-	m.viewed, m.unanswered = true, v.Unanswered
+	m.viewed, m.unanswered, m.blocked = true, v.Unanswered, v.Blocked
 	m.peers = m.peers[:0:0]
 	for cluster, until := range m.ended { // order does not matter
 		if until <= m.now {

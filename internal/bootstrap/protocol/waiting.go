@@ -35,15 +35,6 @@ func (m *Machine) Waiting() string {
 	return text
 }
 
-// Gathered returns for how long this process has seen Expect processes and no open cluster, at most
-// Timeouts.Settle. It returns 0 if the process sees too few or may not vote.
-func (m *Machine) Gathered() time.Duration {
-	if m.eligible < 0 {
-		return 0
-	}
-	return min(m.now-m.eligible, m.t.Settle)
-}
-
 // waitingFree returns the text of a process that belongs to no cluster.
 func (m *Machine) waitingFree() string {
 	switch {
@@ -81,6 +72,8 @@ func (m *Machine) waitingIdle() string {
 		text = fmt.Sprintf("two processes have the name %q: give each process its own name", c.duplicateName())
 	case c.candidates == 0:
 		text = fmt.Sprintf("no process may vote, since all have NoVote: %s; start one without NoVote", quote(c.free))
+	case m.blocked && (m.turn || c.lowest == ""):
+		text = "this process asks the listed addresses for an earlier cluster before it founds one"
 	case c.lowest != "":
 		text = fmt.Sprintf("this process waits for an invitation from %q, which has the lowest name and founds the cluster; "+
 			"if it does not, the process with the next name does", c.lowest)

@@ -11,6 +11,9 @@
 // until a replacement has caught up, and is then removed as a surplus voter. It is also removed if
 // the group then tolerates one more failure, or so that another durable voter can leave (see
 // removeLost).
+//
+// Listed servers get votes first, so that a new cluster's roll call finds this one. A listed server
+// without a vote displaces an unlisted voter, one at a time.
 package planner
 
 import (
@@ -44,7 +47,8 @@ type Candidate struct {
 	MayVote  bool   // false if the user has configured the process never to vote
 	Leaving  bool   // the process itself has asked to leave; it may already be gone
 	Lost     bool   // neither the leader nor gossip has heard from the process for a long time
-	Unlisted bool   // gossip does not list the process, and it does not answer the leader now
+	Unseen   bool   // gossip does not list the process, and it does not answer the leader now
+	Unlisted bool   // Peers and Discover do not give its address, so a roll call would miss it
 	CaughtUp bool   // its log is close to the leader's
 	Format   uint64 // the highest log format that the process can read
 	Since    uint64 // join time in any ordered unit; the oldest member is preferred
@@ -143,6 +147,7 @@ type plan struct {
 	members   map[wire.UUID]Candidate
 	voters    []wire.UUID
 	nonvoters []wire.UUID
+	displaced wire.UUID   // the unlisted voter that gives its vote to a listed server, or zero
 	outside   []wire.UUID // eligible servers that are not in the configuration
 }
 
@@ -173,7 +178,28 @@ func newPlan(v Situation) *plan {
 	for _, list := range [][]wire.UUID{p.voters, p.nonvoters, p.outside} {
 		slices.SortFunc(list, p.order)
 	}
+	p.displaced = p.chooseDisplaced()
 	return p
+}
+
+// chooseDisplaced returns an unlisted voter if the listed servers leave it no vote. The leader goes
+// last.
+func (p *plan) chooseDisplaced() wire.UUID {
+	listed := func(s wire.UUID) bool { return p.eligible(s) && !p.members[s].Unlisted }
+	unlisted := filter(p.voters, func(s wire.UUID) bool { return p.eligible(s) && !listed(s) })
+	if len(unlisted) == 0 || p.present()+len(filter(slices.Concat(p.nonvoters, p.outside), listed)) <= p.Voters {
+		return wire.UUID{}
+	}
+	if others := filter(unlisted, func(s wire.UUID) bool { return s != p.Leader }); len(others) > 0 {
+		return others[len(others)-1]
+	}
+	return p.Leader
+}
+
+// mayFill reports whether nonvoter s may fill a vacancy. The vote of a displaced voter is only for
+// a listed server.
+func (p *plan) mayFill(s wire.UUID) bool {
+	return p.displaced.IsZero() || !p.members[s].Unlisted || p.present()+1 < p.Voters
 }
 
 // better reports whether c replaces old, another report about the same server.
@@ -184,10 +210,10 @@ func better(c, old Candidate) bool {
 	return c.Since > old.Since
 }
 
-// order compares servers by age, name and ID, so that equal views give equal plans.
+// order puts listed servers first. Age, name and ID follow, so that equal views give equal plans.
 func (p *plan) order(a, b wire.UUID) int {
 	x, y := p.members[a], p.members[b]
-	return cmp.Or(cmp.Compare(x.Since, y.Since), cmp.Compare(x.Name, y.Name), bytes.Compare(a[:], b[:]))
+	return cmp.Or(falseFirst(x.Unlisted, y.Unlisted), cmp.Compare(x.Since, y.Since), cmp.Compare(x.Name, y.Name), bytes.Compare(a[:], b[:]))
 }
 
 func (p *plan) living(s wire.UUID) bool {
@@ -200,11 +226,11 @@ func (p *plan) eligible(s wire.UUID) bool {
 	return c.Alive && c.MayVote && !c.Leaving && !p.Dead[s] && c.Format >= p.Format
 }
 
-// departing reports whether voter s should be replaced and then removed, because it is leaving or
-// may not vote.
+// departing reports whether voter s should be replaced and then removed, because it is leaving,
+// may not vote or is displaced.
 func (p *plan) departing(s wire.UUID) bool {
 	c, known := p.members[s]
-	return known && (c.Leaving || c.Alive && !c.MayVote)
+	return known && (c.Leaving || c.Alive && !c.MayVote || s == p.displaced)
 }
 
 // lost reports whether voter s should be replaced because it has been unreachable for a long time.
@@ -265,21 +291,27 @@ func (p *plan) dropNonvoter() (Change, bool) {
 		return Change{}, false // promote first
 	}
 	if spare := len(fit) - p.vacancies() - p.Standbys; spare > 0 {
-		slices.SortStableFunc(fit, func(a, b wire.UUID) int { return caughtUp(p.members[a]) - caughtUp(p.members[b]) })
+		slices.SortStableFunc(fit, func(a, b wire.UUID) int {
+			x, y := p.members[a], p.members[b]
+			return cmp.Or(falseFirst(x.Unlisted, y.Unlisted), falseFirst(!x.CaughtUp, !y.CaughtUp))
+		})
 		return Change{Kind: Remove, Server: fit[len(fit)-1], Reason: "this nonvoter is not needed"}, true
 	}
 	return Change{}, false
 }
 
-func caughtUp(c Candidate) int {
-	if c.CaughtUp {
+func falseFirst(a, b bool) int {
+	switch {
+	case a == b:
 		return 0
+	case b:
+		return -1
 	}
 	return 1
 }
 
 func (p *plan) canPromote(nonvoters []wire.UUID) bool {
-	return p.present() < p.Voters && slices.ContainsFunc(nonvoters, func(s wire.UUID) bool { return p.members[s].CaughtUp })
+	return p.present() < p.Voters && slices.ContainsFunc(nonvoters, func(s wire.UUID) bool { return p.members[s].CaughtUp && p.mayFill(s) })
 }
 
 // promote fills a vacancy with a nonvoter that has caught up. It adds a living voter to a living
@@ -290,7 +322,7 @@ func (p *plan) promote() (Change, bool) {
 		return Change{}, false
 	}
 	for _, s := range p.nonvoters {
-		if p.eligible(s) && p.members[s].CaughtUp {
+		if p.eligible(s) && p.members[s].CaughtUp && p.mayFill(s) {
 			return Change{Kind: Promote, Server: s, Reason: "a voter is needed and this server has caught up"}, true
 		}
 	}
@@ -319,11 +351,11 @@ func (p *plan) removeLost() (Change, bool) {
 }
 
 // blocksDeparture reports whether the missing durable voter s must be removed, so that another
-// voter can leave. An unlisted voter need not be lost: it may have left long ago, and a new leader
+// voter can leave. An unseen voter need not be lost: it may have left long ago, and a new leader
 // would need more time to find it lost than the departing voter can wait.
 func (p *plan) blocksDeparture(s wire.UUID) bool {
 	another := func(o wire.UUID) bool { return o != s && p.departing(o) }
-	return p.Durable && (p.lost(s) || p.members[s].Unlisted) && slices.ContainsFunc(p.voters, another)
+	return p.Durable && (p.lost(s) || p.members[s].Unseen) && slices.ContainsFunc(p.voters, another)
 }
 
 // removeDeparting removes a departing voter once its replacement votes, or if no server could
@@ -334,7 +366,7 @@ func (p *plan) removeDeparting() (Change, bool) {
 	}
 	for _, s := range p.voters {
 		if p.departing(s) && p.safeToRemove(s) && !p.keeps(s) {
-			return Change{Kind: Remove, Server: s, Reason: "it leaves, or may not vote"}, true
+			return Change{Kind: Remove, Server: s, Reason: "it leaves, may not vote, or is not listed"}, true
 		}
 	}
 	return Change{}, false
@@ -390,7 +422,7 @@ func (p *plan) removeSurplus() (Change, bool) {
 
 // addNonvoter adds a server if more voters or standbys are needed.
 func (p *plan) addNonvoter() (Change, bool) {
-	if len(p.outside) == 0 || len(p.nonvoters) >= p.vacancies()+p.Standbys {
+	if len(p.outside) == 0 || len(p.nonvoters) >= p.vacancies()+p.Standbys && (p.displaced.IsZero() || p.vacancies() == 0 || slices.ContainsFunc(p.nonvoters, p.mayFill)) {
 		return Change{}, false
 	}
 	return Change{Kind: AddNonvoter, Server: p.outside[0], Reason: "a voter or standby is needed and this server may vote"}, true

@@ -31,7 +31,7 @@ func view(voters, standbys int, text string) Situation {
 		has := func(f string) bool { return strings.Contains(flags, f) }
 		c := Candidate{
 			Server: id(name), Name: name, Since: uint64(i + 1),
-			Alive: !has("-") && !has("+") && !has("!") && !has("?"), Lost: has("!"), Unlisted: has("?"),
+			Alive: !has("-") && !has("+") && !has("!") && !has("?"), Lost: has("!"), Unseen: has("?"),
 			MayVote: !has("x"), Leaving: has("l"), CaughtUp: !has("c"), Format: 2,
 		}
 		if has("o") {

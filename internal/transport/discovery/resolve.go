@@ -35,6 +35,13 @@ type Resolver interface {
 // Lookups run concurrently. A nil resolver means the system's resolver. If a peer is invalid or
 // does not resolve before ctx ends, Resolve returns the other addresses together with an error.
 func Resolve(ctx context.Context, peers []string, resolver Resolver) ([]string, error) {
+	found, _, err := resolveEach(ctx, peers, resolver)
+	return flatten(found), err
+}
+
+// resolveEach returns the addresses and the error of each of the first MaxPeers peers, and all
+// errors as one.
+func resolveEach(ctx context.Context, peers []string, resolver Resolver) (found [][]netip.AddrPort, failed []error, _ error) {
 	if resolver == nil {
 		resolver = net.DefaultResolver
 	}
@@ -44,8 +51,7 @@ func Resolve(ctx context.Context, peers []string, resolver Resolver) ([]string, 
 		peers = peers[:MaxPeers]
 	}
 	s := &search{resolver: resolver, slots: make(chan struct{}, maxLookups)}
-	found := make([][]netip.AddrPort, len(peers))
-	failed := make([]error, len(peers))
+	found, failed = make([][]netip.AddrPort, len(peers)), make([]error, len(peers))
 	var wg sync.WaitGroup
 	for i, peer := range peers {
 		if ap, err := netip.ParseAddrPort(peer); err == nil && Dialable(peer) == nil {
@@ -59,32 +65,44 @@ func Resolve(ctx context.Context, peers []string, resolver Resolver) ([]string, 
 	}
 	wg.Wait()
 
-	seen := make(map[netip.AddrPort]bool, len(peers))
-	var addrs []string
-	for i := range peers {
-		if failed[i] != nil {
-			f.add(fmt.Errorf("peer %q: %w", peers[i], failed[i]))
-		}
-		for _, ap := range found[i] {
-			if !seen[ap] && len(addrs) < MaxAddrs {
-				seen[ap] = true
-				addrs = append(addrs, ap.String())
-			}
+	for i, err := range failed {
+		if err != nil {
+			f.add(fmt.Errorf("peer %q: %w", peers[i], err))
 		}
 	}
-	return addrs, f.err("peers")
+	return found, failed, f.err("peers")
 }
 
-// literalAddrs returns the result of Resolve without any lookup. ok is false unless all peers
-// are valid IP:port addresses.
-func literalAddrs(peers []string) (addrs []string, ok bool) {
-	for _, peer := range peers {
-		if _, err := netip.ParseAddrPort(peer); err != nil || CheckPeer(peer) != nil {
-			return nil, false
+// flatten returns the first MaxAddrs addresses of found, in order and without duplicates.
+func flatten(found [][]netip.AddrPort) (addrs []string) {
+	seen := make(map[netip.AddrPort]bool, len(found))
+	for _, ap := range slices.Concat(found...) {
+		if !seen[ap] && len(addrs) < MaxAddrs {
+			seen[ap] = true
+			addrs = append(addrs, ap.String())
 		}
 	}
-	addrs, err := Resolve(context.Background(), peers, nil)
-	return addrs, err == nil
+	return addrs
+}
+
+// Results of a lookup that has worked and found nothing.
+var (
+	errNoAddresses = errors.New("the name has no addresses")
+	errNoProcesses = errors.New("the service has no processes")
+)
+
+// isAbsent reports whether err says only that names do not exist. Each other error leaves open what
+// a name stands for.
+func isAbsent(err error) bool {
+	switch e := err.(type) { //nolint:errorlint // errors.As would accept one of several errors
+	case *net.DNSError:
+		return e.IsNotFound
+	case interface{ Unwrap() []error }:
+		return !slices.ContainsFunc(e.Unwrap(), func(err error) bool { return !isAbsent(err) })
+	case interface{ Unwrap() error }:
+		return isAbsent(e.Unwrap())
+	}
+	return errors.Is(err, errNoAddresses) || errors.Is(err, errNoProcesses)
 }
 
 // faults keeps the first maxFaults errors and counts the rest.
@@ -155,7 +173,7 @@ func (s *search) service(ctx context.Context, name string) ([]netip.AddrPort, er
 		}
 	}
 	if len(hosts) == 0 && len(f.named) == 0 {
-		f.add(errors.New("the service has no processes"))
+		f.add(errNoProcesses)
 	}
 	before := s.targets.Add(int64(len(hosts))) - int64(len(hosts))
 	if room := max(0, maxTargets-before); room < int64(len(hosts)) {
@@ -208,7 +226,7 @@ func (s *search) addrs(ctx context.Context, host string, limit int) ([]netip.Add
 		return nil, err
 	}
 	if len(ips) == 0 {
-		return nil, errors.New("the name has no addresses")
+		return nil, errNoAddresses
 	}
 	slices.SortFunc(ips, netip.Addr.Compare) // resolvers shuffle
 	return ips[:min(len(ips), limit)], nil

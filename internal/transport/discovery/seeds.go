@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 	"sync"
 	"time"
@@ -13,35 +14,103 @@ import (
 // most resolvers try their second name server.
 const MaxLookup = 6 * time.Second
 
-// Seeds returns a function that collects gossip addresses from configured and discover
-// concurrently. After a partial failure, the function returns both the addresses that it found and
-// an error.
+// Listing says where other processes may run. Its users must not modify it.
+type Listing struct {
+	Addrs []string // the addresses of Peers, and then those of Discover
+	// Fixed has the addresses for which an entry of Peers stands alone in its address family.
+	Fixed map[string]bool
+	// Unknown has the error of each lookup that has failed and has no earlier result.
+	Unknown []string
+}
+
+// Seeds returns a function that looks up configured and calls discover, concurrently. A name that
+// does not exist lists nothing. Any other lookup that fails without a result keeps its last result.
+// The function returns the Listing together with all errors, and is safe for concurrent use.
 // A call of discover may outlive its caller, until MaxLookup has passed or lifetime ends.
-func Seeds(lifetime context.Context, configured []string, discover func(context.Context) ([]string, error), names Resolver) func(context.Context) ([]string, error) {
-	peers := func(ctx context.Context) ([]string, error) { return Resolve(ctx, configured, names) }
-	if addrs, ok := literalAddrs(configured); ok {
-		peers = func(context.Context) ([]string, error) { return addrs, nil }
+func Seeds(lifetime context.Context, configured []string, discover func(context.Context) ([]string, error), names Resolver) func(context.Context) (Listing, error) {
+	static, dynamic := &source{names: names}, &source{names: names}
+	peers := func(ctx context.Context) (l Listing, err error) {
+		var found [][]netip.AddrPort
+		found, l.Unknown, err = static.resolve(ctx, configured)
+		l.Addrs, l.Fixed = flatten(found), fixedAmong(configured, found)
+		return l, err
+	}
+	if !slices.ContainsFunc(configured, isName) { // the result cannot change
+		l, err := peers(lifetime)
+		peers = func(context.Context) (Listing, error) { return l, err }
 	}
 	if discover == nil {
 		return peers
 	}
 	d := &discoverer{lifetime: lifetime, discover: discover}
-	return func(ctx context.Context) ([]string, error) {
-		var static []string
-		var err error
-		looked := make(chan struct{})
-		go func() { // ends with the lookups; awaited below
-			defer close(looked)
-			static, err = peers(ctx)
-		}()
-		found, derr := d.found(ctx)
-		more, rerr := Resolve(ctx, found, names)
+	return func(ctx context.Context) (l Listing, err error) {
+		var looked sync.WaitGroup
+		looked.Go(func() { l, err = peers(ctx) })
+		given, known, derr := d.latest(ctx)
+		found, unknown, rerr := dynamic.resolve(ctx, given)
+		if !known {
+			unknown = []string{"Config.Discover: " + derr.Error()}
+		}
 		if derr = errors.Join(derr, rerr); derr != nil {
 			derr = fmt.Errorf("Config.Discover: %w", derr)
 		}
-		<-looked
-		return slices.Concat(static, more), errors.Join(err, derr)
+		looked.Wait()
+		l.Addrs, l.Unknown = slices.Concat(l.Addrs, flatten(found)), slices.Concat(l.Unknown, unknown)
+		return l, errors.Join(err, derr)
 	}
+}
+
+func isName(peer string) bool {
+	_, err := netip.ParseAddrPort(peer)
+	return err != nil
+}
+
+// fixedAmong returns Listing.Fixed. found has the addresses of each of peers.
+func fixedAmong(peers []string, found [][]netip.AddrPort) map[string]bool {
+	fixed := make(map[string]bool)
+	for i, addrs := range found {
+		perFamily := make(map[bool]int, 2)
+		for _, ap := range addrs {
+			perFamily[ap.Addr().Is4()]++
+		}
+		for _, ap := range addrs {
+			if perFamily[ap.Addr().Is4()] == 1 && !isService(peers[i]) {
+				fixed[ap.String()] = true
+			}
+		}
+	}
+	return fixed
+}
+
+// source resolves one list of peers again and again, and remembers the last result of each name.
+type source struct {
+	names Resolver
+
+	mu   sync.Mutex // guards last
+	last map[string][]netip.AddrPort
+}
+
+// resolve returns the addresses of each peer, and Listing.Unknown. A malformed peer lists nothing.
+func (s *source) resolve(ctx context.Context, peers []string) (found [][]netip.AddrPort, unknown []string, _ error) {
+	found, failed, err := resolveEach(ctx, peers, s.names)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	last := make(map[string][]netip.AddrPort)
+	for i, peer := range peers[:len(found)] {
+		if !isName(peer) || CheckPeer(peer) != nil {
+			continue
+		}
+		if len(found[i]) == 0 && !isAbsent(failed[i]) {
+			var known bool
+			if found[i], known = s.last[peer]; !known {
+				unknown = append(unknown, fmt.Sprintf("peer %q: %v", peer, failed[i]))
+				continue
+			}
+		}
+		last[peer] = found[i]
+	}
+	s.last = last
+	return found, unknown, err
 }
 
 // discoverer runs at most one call of Config.Discover at a time, because the user's function may
@@ -50,8 +119,22 @@ type discoverer struct {
 	lifetime context.Context
 	discover func(context.Context) ([]string, error)
 
-	mu      sync.Mutex  // guards pending
+	mu      sync.Mutex  // guards the fields below
 	pending *discovered // nil if no call is pending
+	last    []string    // the latest result
+	known   bool        // a call has had a result
+}
+
+// latest calls Discover. If that fails without a result, it returns the last result and the error.
+// known is false if there is none.
+func (d *discoverer) latest(ctx context.Context) (peers []string, known bool, _ error) {
+	peers, err := d.found(ctx)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if err == nil || len(peers) > 0 || isAbsent(err) {
+		d.last, d.known = slices.Clone(peers), true
+	}
+	return d.last, d.known, err
 }
 
 // discovered is the result of one call. All waiting callers share it.

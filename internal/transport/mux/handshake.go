@@ -123,7 +123,7 @@ func readOpening(r io.Reader, head []byte, limit int) ([]byte, error) {
 var errNewServerID = fmt.Errorf("this process has just taken a new server ID: %w", net.ErrClosed)
 
 // clientHandshake runs the dialing side of the handshake. Close c to interrupt it.
-func (m *Mux) clientHandshake(c *Conn, addr string, target wire.UUID) error {
+func (m *Mux) clientHandshake(c *Conn, addr string, target wire.UUID, outsider bool) error {
 	server := m.cfg.Self(c.kind, target).Server
 	if err := m.secure(c, time.Now().Add(HandshakeTimeout), false); err != nil {
 		if isPlaintextPeer(err) {
@@ -136,6 +136,10 @@ func (m *Mux) clientHandshake(c *Conn, addr string, target wire.UUID) error {
 		return errNewServerID
 	}
 	h.Version, h.Kind, h.Target = wire.ProtocolVersion, c.kind, target
+	if outsider {
+		// With the true instance, release 0dc3aab would conclude that it has given up its locks.
+		h.Cluster, h.HeldFor, h.Instance = wire.UUID{}, 0, wire.NewUUID()
+	}
 	if _, err := c.Conn.Write(encodeHello(h)); err != nil {
 		return fmt.Errorf("hello: %w", err)
 	}
@@ -151,6 +155,9 @@ func (m *Mux) clientHandshake(c *Conn, addr string, target wire.UUID) error {
 		a.Refusal = wire.RefusedVersion
 	case a.Refusal == 0 && !target.IsZero() && a.Server != target:
 		a.Refusal = wire.RefusedTarget // the peer should have refused the stream
+	}
+	if m.cfg.OnHandshake != nil && a.Refusal != wire.RefusedVersion && a.Refusal != wire.RefusedGroup {
+		m.cfg.OnHandshake(a.Cluster, a.HeldFor)
 	}
 	if a.Refusal != 0 {
 		return &RefusedError{Addr: addr, Welcome: a, Direct: a.Arrived == c.raw.RemoteAddr().String()}
@@ -266,7 +273,6 @@ func (m *Mux) secure(c *Conn, deadline time.Time, server bool) error {
 	begun, price := false, time.Duration(0)
 	s, took, err := m.cfg.Secure(c.raw, server, func(member bool) error {
 		if price, begun = m.budget.begin(time.Now(), c.host, member); !begun {
-			m.noteOverload()
 			return errBusy
 		}
 		m.mu.Lock()
@@ -295,8 +301,8 @@ func (m *Mux) secure(c *Conn, deadline time.Time, server bool) error {
 // decide returns the reply to a Hello. An accepted stream counts as open from then on.
 func (m *Mux) decide(c *Conn, h wire.Hello) wire.Welcome {
 	self := m.cfg.Self(h.Kind, wire.UUID{})
-	if m.cfg.OnHello != nil && h.Version == wire.ProtocolVersion {
-		m.cfg.OnHello(h, c.raw.RemoteAddr().String())
+	if m.cfg.OnHandshake != nil && h.Version == wire.ProtocolVersion && h.Group == self.Group {
+		m.cfg.OnHandshake(h.Cluster, h.HeldFor)
 	}
 	a := m.admit(c, h, self)
 	a.Version = wire.ProtocolVersion

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"net"
 	"net/netip"
 	"runtime"
@@ -49,10 +48,9 @@ type Config struct {
 	// streams. Admit runs on the handshake's goroutine and must not block.
 	Admit func(h wire.Hello) wire.Welcome
 
-	// OnHello, if set, receives every Hello of this protocol version, even if the stream is refused.
-	// It runs on the handshake's goroutine and must not block.
-	OnHello func(h wire.Hello, from string)
-
+	// OnHandshake, if set, receives the cluster and the HeldFor of each Hello and Welcome of this
+	// group and protocol version, even if the stream is refused. It must not block.
+	OnHandshake func(cluster wire.UUID, heldFor time.Duration)
 	// Secure wraps a raw stream before a byte of the Hello is sent or read. The stream's deadline is
 	// set, and it is closed when the Mux closes. Nil leaves the stream as it is.
 	Secure Secure
@@ -82,9 +80,8 @@ type Mux struct {
 	rejectedPeers rejectedPeers
 	budget        budget // limits the processor time of incoming handshakes
 
-	rejected    atomic.Int64              // handshakes for which the accept loop has not paused yet
-	overloaded  atomic.Pointer[time.Time] // see OverloadedSince; nil: never
-	acceptError atomic.Pointer[error]     // the result of the latest Accept; nil after a success
+	rejected    atomic.Int64          // handshakes for which the accept loop has not paused yet
+	acceptError atomic.Pointer[error] // the result of the latest Accept; nil after a success
 }
 
 // New starts accepting streams.
@@ -108,28 +105,6 @@ func newMux(cfg Config, limit count) *Mux {
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	m.wg.Go(m.acceptLoop) // ends when Close closes the listener
 	return m
-}
-
-// AwaitHandshakes waits until the current incoming handshakes have ended, or ctx ends. A handshake
-// that has begun but not finished by then counts as an overload, because it may be queued behind
-// the handshakes of an attacker.
-func (m *Mux) AwaitHandshakes(ctx context.Context) {
-	m.mu.Lock()
-	begun := maps.Clone(m.pending)
-	m.mu.Unlock()
-	t := time.NewTicker(10 * time.Millisecond)
-	defer t.Stop()
-	for len(begun) > 0 {
-		select {
-		case <-t.C:
-		case <-ctx.Done():
-			m.noteUnfinished(begun)
-			return
-		}
-		m.mu.Lock()
-		maps.DeleteFunc(begun, func(c *Conn, _ struct{}) bool { _, pending := m.pending[c]; return !pending })
-		m.mu.Unlock()
-	}
 }
 
 // Addr returns the listener's address.
@@ -283,9 +258,6 @@ func (m *Mux) acceptLoop() {
 			}
 			if m.rejected.Load() >= rejectedPerPause {
 				m.rejected.Add(-rejectedPerPause)
-				if time.Since(resumed) < acceptPause { // connections may queue up in the kernel
-					m.noteOverload()
-				}
 				m.pause(acceptPause)
 				resumed = time.Now()
 			}
@@ -339,7 +311,6 @@ func (m *Mux) incoming(raw net.Conn) {
 	}
 	m.mu.Unlock()
 	if !ok {
-		m.noteOverload()
 		raw.Close() // no Hello was read, so no refusal is sent
 		m.rejected.Add(1)
 		if m.ctx.Err() == nil && m.logDue(c.host, "pending") {
@@ -384,7 +355,17 @@ func hostIn(addr string) string {
 // If the peer refuses the stream, the error is a *RefusedError. Dial fails at once with ErrMuted
 // while kind is muted, and with net.ErrClosed after Close.
 func (m *Mux) Dial(ctx context.Context, addr string, kind wire.Kind, target wire.UUID) (net.Conn, wire.Welcome, error) {
-	c, err := m.dial(ctx, addr, kind, target)
+	return m.open(ctx, addr, kind, target, false)
+}
+
+// DialAsOutsider opens a stream for calls to any server at addr, like a new process without a
+// cluster. So the members of another cluster accept the stream, in all releases.
+func (m *Mux) DialAsOutsider(ctx context.Context, addr string) (net.Conn, wire.Welcome, error) {
+	return m.open(ctx, addr, wire.KindCall, wire.UUID{}, true)
+}
+
+func (m *Mux) open(ctx context.Context, addr string, kind wire.Kind, target wire.UUID, outsider bool) (net.Conn, wire.Welcome, error) {
+	c, err := m.dial(ctx, addr, kind, target, outsider)
 	if err != nil {
 		var refused *RefusedError
 		var rejected *RejectedPeerError
@@ -401,7 +382,7 @@ func (m *Mux) Dial(ctx context.Context, addr string, kind wire.Kind, target wire
 	return c, c.welcome, nil
 }
 
-func (m *Mux) dial(ctx context.Context, addr string, kind wire.Kind, target wire.UUID) (*Conn, error) {
+func (m *Mux) dial(ctx context.Context, addr string, kind wire.Kind, target wire.UUID, outsider bool) (*Conn, error) {
 	m.mu.Lock()
 	err := m.usable(kind)
 	m.mu.Unlock()
@@ -422,7 +403,7 @@ func (m *Mux) dial(ctx context.Context, addr string, kind wire.Kind, target wire
 		return nil, err
 	}
 	stop := context.AfterFunc(ctx, c.abort)
-	err = m.clientHandshake(c, addr, target)
+	err = m.clientHandshake(c, addr, target, outsider)
 	if !stop() && err == nil {
 		err = ctx.Err() // too late: the stream is being closed
 	}

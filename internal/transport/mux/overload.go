@@ -2,37 +2,12 @@ package mux
 
 import "time"
 
-// OverloadedSince reports whether the Mux has rejected, evicted or throttled incoming handshakes
-// for load at t or later. The Hello of a member may then be lost. Without Config.Secure it reports
-// false: every dialer is a member there.
-func (m *Mux) OverloadedSince(t time.Time) bool {
-	at := m.overloaded.Load()
-	return m.cfg.Secure != nil && at != nil && !at.Before(t)
-}
-
-func (m *Mux) noteOverload() {
-	now := time.Now()
-	m.overloaded.Store(&now)
-}
-
-// noteUnfinished notes an overload if one of the handshakes is past its first message.
-func (m *Mux) noteUnfinished(handshakes map[*Conn]struct{}) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for c := range handshakes {
-		if !c.protectedUntil.IsZero() {
-			m.noteOverload()
-		}
-	}
-}
-
 // makeRoom evicts one pending handshake if there is no slot for another handshake of host.
 func (m *Mux) makeRoom(host string) {
 	victim := m.chooseVictim(host)
 	if victim == nil {
 		return
 	}
-	m.noteOverload()
 	victim.abort()
 	if m.logDue(victim.host, "crowd") {
 		m.log.Warn("a stream in its handshake was closed to make room: this address has too many", "addr", victim.host)

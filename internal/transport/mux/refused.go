@@ -1,9 +1,11 @@
 package mux
 
 import (
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"strings"
+	"syscall"
 
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -31,6 +33,9 @@ func (e *RefusedError) Error() string {
 	}
 	return b.String()
 }
+
+// Why describes the refusing peer in a few words.
+func (e *RefusedError) Why() string { return "it " + refusalText(e.Welcome.Refusal) }
 
 // RejectedPeerError means that authentication failed on a dialed stream, on either side.
 type RejectedPeerError struct {
@@ -110,4 +115,13 @@ func refusalName(r wire.Refusal) string {
 		return names[r]
 	}
 	return fmt.Sprintf("reason %d", r)
+}
+
+// NothingListens reports whether the error of a Dial shows that no program has the port.
+func NothingListens(err error) bool { return isErrno(err, syscall.ECONNREFUSED, 10061) }
+
+// IsAnotherProgram reports whether the error of a Dial shows that the port speaks another protocol.
+func IsAnotherProgram(err error) bool {
+	var record tls.RecordHeaderError
+	return errors.Is(err, errNotDistlock) || errors.Is(err, errTLS) || errors.As(err, &record)
 }

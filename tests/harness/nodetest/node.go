@@ -13,6 +13,7 @@ import (
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/replica"
 	"github.com/godistlock/distlock/internal/replica/store"
+	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/tests/harness/fakelog"
 )
@@ -40,11 +41,11 @@ func Config(t *testing.T, name string, addrs func() []string) node.Config {
 			Expect: 1, Voters: 1, MayVote: true, Logger: slog.New(slog.DiscardHandler),
 		},
 		Listener: l, Packets: p, Dial: network.Dial,
-		Seeds: func(context.Context) ([]string, error) {
+		Seeds: func(context.Context) (discovery.Listing, error) {
 			if addrs == nil {
-				return nil, nil
+				return discovery.Listing{}, nil
 			}
-			return slices.DeleteFunc(slices.Clone(addrs()), func(a string) bool { return a == addr }), nil
+			return discovery.Listing{Addrs: slices.DeleteFunc(slices.Clone(addrs()), func(a string) bool { return a == addr })}, nil
 		},
 		Failed: func(err error) { t.Errorf("%s failed: %v", name, err) },
 	}

@@ -1,0 +1,33 @@
+package membership
+
+import (
+	"maps"
+	"time"
+
+	"github.com/godistlock/distlock/internal/leader"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// listedFor is how long a process counts as listed after a lookup has given its address. Caches
+// give different answers for that long, and votes must not move back and forth.
+const listedFor = 30 * time.Second
+
+// NoteListed records the servers that the roll call of term has found at listed addresses.
+func (mg *Manager) NoteListed(term *leader.Term, servers []wire.UUID) {
+	ts, now := mg.stateOf(term), time.Now()
+	ts.mu.Lock()
+	defer ts.mu.Unlock()
+	if ts.listed == nil {
+		ts.listed = make(map[wire.UUID]time.Time)
+	}
+	maps.DeleteFunc(ts.listed, func(_ wire.UUID, at time.Time) bool { return now.Sub(at) > listedFor })
+	for _, server := range servers {
+		ts.listed[server] = now
+	}
+}
+
+// isUnlistedLocked reports whether a roll call has missed server. ts.mu must be held.
+func (ts *termState) isUnlistedLocked(server wire.UUID) bool {
+	_, listed := ts.listed[server]
+	return ts.listed != nil && !listed
+}
