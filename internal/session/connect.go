@@ -18,7 +18,7 @@ const (
 	maxBackoff = 320 * time.Millisecond
 )
 
-// These errors say what Open was waiting for when its context ended.
+// These errors say what a Manager without a session waits for; see Pending.
 var (
 	errNoLeader  = fmt.Errorf("%w: no leader is known", base.ErrNoQuorum)
 	errNoAnswer  = fmt.Errorf("%w: the leader does not answer", base.ErrNoQuorum)
@@ -130,7 +130,7 @@ func (m *Manager) useLink(link wire.Link, s *sink, failedAttempts int) {
 	}
 }
 
-// isOpen reports whether the first session has been attached, so that Open may return.
+// isOpen reports whether the first session has been attached.
 func (m *Manager) isOpen() bool {
 	select {
 	case <-m.opened:
@@ -225,8 +225,8 @@ func (m *Manager) create(link wire.Link, s *sink, failedAttempts int) (fresh, ok
 const aliveAfterIncreases = 2
 
 // handleNameTaken handles a CodeNameTaken reply and reports whether the other process is alive. If
-// so, Open fails, or the Manager fails if Open has returned. A process that loses its session can
-// lose its name too, during a partition or the bootstrap of a new cluster.
+// so, the Manager fails; see Config.Failed. A process that loses its session can lose its name too,
+// during a partition or the bootstrap of a new cluster.
 func (m *Manager) handleNameTaken(reply wire.SessionReply) bool {
 	r := &m.conflict
 	if r.last.Session == 0 {

@@ -12,6 +12,8 @@
 // Manager handles an outcome. Outcomes that are late, duplicated or from an old link are therefore
 // harmless.
 //
+// A Manager begins without a session. Requests then wait, as they do after the loss of a session.
+//
 // The Manager reports nothing until it knows the outcome or the caller's context ends. In the
 // second case it cancels the request. Cancel and release are the same operation, which finishes a
 // request in any state.

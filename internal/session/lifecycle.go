@@ -12,11 +12,21 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Open starts a Manager and returns once it has a session. ctx bounds only this call. If ctx ends
-// first, the error matches ctx.Err(). It also matches ErrNoQuorum, unless Open was waiting for
-// another session with this name to expire. If another live process has the name, the error matches
-// ErrNameTaken.
+// Open is Start and AwaitFirstSession. After an error the Manager has stopped.
 func Open(ctx context.Context, cfg Config) (*Manager, error) {
+	m, err := Start(cfg)
+	if err != nil {
+		return nil, err
+	}
+	if err := m.AwaitFirstSession(ctx); err != nil {
+		m.Stop(base.ErrClosed)
+		return nil, err
+	}
+	return m, nil
+}
+
+// Start returns a Manager that has no session yet, as after the loss of one. Requests wait for it.
+func Start(cfg Config) (*Manager, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -41,27 +51,56 @@ func Open(ctx context.Context, cfg Config) (*Manager, error) {
 	m.wg.Go(m.connectLoop) // all three goroutines return when Stop cancels m.ctx
 	m.wg.Go(m.send)
 	m.wg.Go(m.watch)
+	return m, nil
+}
 
+// AwaitFirstSession blocks until the Manager has had a session. If ctx ends first, the error
+// matches ctx.Err() and the error of Pending. If another live process has the name, the error
+// matches ErrNameTaken, and the Manager must be stopped.
+func (m *Manager) AwaitFirstSession(ctx context.Context) error {
 	select {
 	case <-m.opened:
-		return m, nil
 	case <-m.failed:
-		m.Stop(base.ErrClosed)
-		return nil, m.fatal
 	case <-ctx.Done():
 	}
 	m.mu.Lock()
-	err := m.openErrorLocked(ctx.Err())
-	m.mu.Unlock()
-	m.Stop(base.ErrClosed)
-	return nil, err
-}
-
-func (m *Manager) openErrorLocked(ended error) error {
-	if m.fatal != nil {
+	defer m.mu.Unlock()
+	switch {
+	case m.isOpen():
+		return nil
+	case m.fatal != nil:
 		return m.fatal
 	}
-	return fmt.Errorf("open a session for %q: %w: %w", m.cfg.Name, m.pending, ended)
+	return fmt.Errorf("open a session for %q: %w: %w", m.cfg.Name, m.pending, ctx.Err())
+}
+
+// Pending returns why the Manager has not had a session yet, or nil. The error matches ErrNoQuorum,
+// unless the leader refuses the session because of its name or a limit.
+func (m *Manager) Pending() error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.isOpen() {
+		return nil
+	}
+	return m.pending
+}
+
+// AwaitReady blocks until Ready is true. If ctx ends first, the error matches ctx.Err() and
+// ErrNoQuorum.
+func (m *Manager) AwaitReady(ctx context.Context) error {
+	for {
+		m.mu.Lock()
+		changed := m.linkChanged
+		m.mu.Unlock()
+		if m.Ready() {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return fmt.Errorf("%w: no leader answers: %w", base.ErrNoQuorum, ctx.Err())
+		}
+	}
 }
 
 // CloseSession closes Done of every grant with ErrClosed and fails all waiting calls. It then ends
@@ -138,7 +177,7 @@ func (m *Manager) closeForCallers(reason error, withdraw bool) {
 	}
 	m.closed, m.now = reason, max(m.now, m.cfg.Clock.Now())
 	var withdrawn []*Grant
-	if withdraw && m.session != 0 {
+	if withdraw && m.session != 0 && m.maySend() {
 		for _, g := range m.inOrderLocked() {
 			if w := g.withdrawal(); w != nil {
 				withdrawn = append(withdrawn, w)

@@ -35,9 +35,12 @@ type Config struct {
 	// call the Manager; see base.LogQueue.
 	Logger *slog.Logger
 	// Failed, if not nil, is called once if another live process takes Name while this process has no
-	// session. The Manager is then unusable and must be closed. If Open has not returned yet, Open
-	// returns the error instead.
+	// session. The Manager is then unusable and must be closed. Before the first session,
+	// AwaitFirstSession returns the error instead.
 	Failed func(error)
+	// SendAfter, if not nil, holds all requests back until it is closed, as if there were no leader.
+	// The session does not wait for it.
+	SendAfter <-chan struct{}
 }
 
 // Manager keeps this process's session and its requests. It is safe for concurrent use.
@@ -100,7 +103,7 @@ type Manager struct {
 	gone    bool  // the Manager is closed, and the end of its session is committed
 	closed  error // matches ErrClosed once the manager is closed
 	fatal   error // why there will be no session
-	pending error // why Open still waits, for example no quorum or a name conflict
+	pending error // why there is no session yet, for example no quorum or a name conflict
 }
 
 // attempt is one renewal that was sent.

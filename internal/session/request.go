@@ -295,7 +295,7 @@ func (m *Manager) waitEnded(g *Grant, ended error) error {
 // waitEndedLocked wraps ended, the context's error. It adds ErrNoQuorum if there is no leader, if
 // the leader does not answer, or if there was no leader for more than half of the wait.
 func (m *Manager) waitEndedLocked(g *Grant, ended error, now time.Duration) error {
-	none := m.link == nil || m.renewalOverdueLocked(now)
+	none := m.link == nil || !m.maySend() || m.renewalOverdueLocked(now)
 	if x := g.extras; x != nil && x.beganUnlinked && !none {
 		none = m.linkedAt-x.began > (now-x.began)/2
 	}

@@ -37,6 +37,13 @@ func (m *Manager) queueLocked(o wire.Op) {
 
 // send submits the queued operations to the link in batches. It returns when m.ctx ends.
 func (m *Manager) send() {
+	if m.cfg.SendAfter != nil {
+		select {
+		case <-m.cfg.SendAfter:
+		case <-m.ctx.Done():
+			return
+		}
+	}
 	for {
 		select {
 		case <-m.queued:
@@ -49,6 +56,16 @@ func (m *Manager) send() {
 			// if no caller is runnable.
 			runtime.Gosched()
 		}
+	}
+}
+
+// maySend reports whether Config.SendAfter lets requests go to the leader.
+func (m *Manager) maySend() bool {
+	select {
+	case <-m.cfg.SendAfter:
+		return true
+	default:
+		return m.cfg.SendAfter == nil
 	}
 }
 
