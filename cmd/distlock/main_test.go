@@ -83,3 +83,71 @@ func TestTopFailsUnlessLocksAreGranted(t *testing.T) {
 		server.Close()
 	}
 }
+
+func TestReform(t *testing.T) {
+	gone := diagnose.Overview{From: "shop-2", Verdict: diagnose.Verdict{Text: "No locks can be granted."}, Gone: []string{"10.0.0.3:7950", "a&b"}}
+	healthy := diagnose.Diagnose(diagnose.Facts{Overview: diagnose.Overview{From: "shop-2", Proven: true}})
+	const all = "10.0.0.3:7950 a&b"
+	for _, c := range []struct {
+		args, input string
+		healthy     bool
+		noOperator  bool
+		result      error  // of the reform
+		sent        string // the names that reach the server
+		want        string // in the error; "" for a success
+	}{
+		{args: "reform URL", input: "y\n", sent: all},
+		{args: "reform URL -yes", sent: all},
+		{args: "reform --yes URL", sent: all},
+		{args: "reform URL a&b 10.0.0.3:7950", sent: "a&b 10.0.0.3:7950"},
+		{args: "reform URL -yes a&b", result: diagnose.ErrConflict, sent: "a&b", want: "409 Conflict"},
+		{args: "reform URL", want: "give the names as arguments, or -yes"},
+		{args: "reform URL", input: "n\n", want: "not confirmed"},
+		{args: "reform URL -yes", result: diagnose.ErrPending, sent: all, want: `not known yet; "distlock top" and the log of shop-2`},
+		{args: "reform URL -yes", noOperator: true, want: "must set Config.Operator"},
+		{args: "reform URL -yes", healthy: true, want: "nothing to reform: shop-2"},
+		{args: "reform URL a&b", healthy: true, want: "nothing to reform"},
+		{args: "reform -yes", want: "usage"},
+		{args: "reform URL/%zz -yes", want: "check that URL is"},
+		{args: "reform HOST/missing -yes", want: "address of the dashboard: 404"},
+		{args: "reform HOST/login -yes", want: "no overview"},
+		{args: "reform HOST/api -yes", want: "no overview"},
+		{args: "reform HOST/proxy -yes", want: "outcome is unknown"},
+	} {
+		sent := make(chan string, 1)
+		h := &dashboard.Handler{
+			Overview: func(context.Context) diagnose.Overview {
+				if c.healthy {
+					return healthy
+				}
+				return gone
+			},
+			Reform: func(_ context.Context, _ string, names []string) error {
+				sent <- strings.Join(names, " ")
+				return c.result
+			},
+		}
+		if !c.noOperator {
+			h.Operator = func(*http.Request) (string, error) { return "anna", nil }
+		}
+		mux := http.NewServeMux()
+		mux.Handle("/locks/", h)
+		mux.Handle("/proxy/overview", h)
+		for path, page := range map[string]string{"/login/": "<html>", "/api/": "{}", "/proxy/reform": "<html>"} {
+			mux.HandleFunc(path, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, page) })
+		}
+		server := httptest.NewServer(mux)
+		var out strings.Builder
+		args := strings.NewReplacer("URL", server.URL+"/locks", "HOST", server.URL).Replace(c.args)
+		err := run(strings.Fields(args), strings.NewReader(c.input), &out)
+		server.Close()
+		close(sent)
+		if got := <-sent; got != c.sent || (err == nil) != (c.want == "") || !strings.Contains(fmt.Sprint(err), c.want) {
+			t.Errorf("%+v: sent %q, error %v", c, got, err)
+		}
+		shown := strings.Contains(out.String(), "  10.0.0.3:7950\n  a&b\nIf one of them still runs")
+		if c.sent != "" && !shown || strings.Contains(out.String(), "Reformed.") != (err == nil) {
+			t.Errorf("%+v: the output is\n%s", c, &out)
+		}
+	}
+}
