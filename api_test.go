@@ -19,6 +19,8 @@ import (
 var (
 	_ func(distlock.Config) (*distlock.Cluster, error)                                         = distlock.Join
 	_ func(context.Context, distlock.Config) (*distlock.Cluster, error)                        = distlock.JoinContext
+	_ func(distlock.Config) (*distlock.Cluster, error)                                         = distlock.Start
+	_ func(*distlock.Cluster, context.Context) error                                           = (*distlock.Cluster).WaitReady
 	_ func(context.Context, *distlock.Cluster, time.Duration, ...os.Signal) error              = distlock.LeaveOnSignal
 	_ func(*distlock.Cluster, context.Context) error                                           = (*distlock.Cluster).Leave
 	_ func(*distlock.Cluster) error                                                            = (*distlock.Cluster).Close

@@ -2,6 +2,7 @@ package distlock
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -38,6 +39,43 @@ func JoinContext(ctx context.Context, cfg Config) (*Cluster, error) {
 	return join(ctx, cfg, machine())
 }
 
+// Start opens the port and the DataDir and returns. The process joins in the background, for as
+// long as that takes: JoinTimeout does not apply. Until then lock calls, reads and jobs wait, and
+// Status, Metrics, Handler, Reform, Leave and Close work. If the context of a waiting call ends,
+// its error matches ErrNoQuorum and says what the process waits for.
+//
+// Start fails if cfg is invalid (ErrInvalid), or if it cannot open the port or the DataDir. A later
+// permanent failure, such as ErrNameTaken or a damaged log, closes Done, and Err returns it.
+//
+// Join is Start and WaitReady within JoinTimeout, except that Join returns no error if only the
+// grace period remains. Its note on loopback addresses applies to Start too.
+func Start(cfg Config) (*Cluster, error) {
+	if simulated := node.Reveal(&cfg).Start; simulated != nil {
+		return simulated(cfg)
+	}
+	return start(context.Background(), cfg, machine())
+}
+
+// WaitReady blocks until this process can take locks. If ctx ends first, the error matches the
+// context's error and says what is missing, and joining continues. The error also matches
+// ErrNoQuorum if a leader is missing.
+//
+// WaitReady may be called at any time, and blocks again while the process has lost its leader. It
+// returns ErrLeaving during Leave, and the result of Err if the Cluster stops.
+func (c *Cluster) WaitReady(ctx context.Context) error {
+	err := c.awaitReady(ctx, false)
+	switch cause := context.Cause(c.leaving); {
+	case errors.Is(cause, ErrClosed), c.usable() != nil:
+		<-c.done
+		return c.err
+	case cause != nil:
+		return cause
+	case err != nil:
+		return fmt.Errorf("distlock: wait for group %q as %q: %w", c.settings.Group, c.settings.Name, err)
+	}
+	return nil
+}
+
 // Cluster is this process's membership in a lock cluster. It implements Locker and is safe for
 // concurrent use. After Close or Leave, all methods except Status, Metrics, Done, Err and Close
 // return ErrClosed at once.
@@ -50,17 +88,20 @@ type Cluster struct {
 	observers *session.Observers
 	watchMu   sync.Mutex     // guards watched, and orders watchers.Go before watchers.Wait
 	watched   bool           // stop waits for watchers, so no more may be added
-	watchers  sync.WaitGroup // the goroutines of Watch
+	watchers  sync.WaitGroup // the goroutines of Watch, and followJoin
 
 	makeHandler sync.Once
 	handler     http.Handler // one for all mounts, because it bounds concurrent requests
 
 	*cancels // behind a pointer, because a Cluster is comparable
 
+	joined chan struct{} // closed when the process has had a session, and its stored log is open
+
 	stopOnce sync.Once
 	leaving  context.Context // ends when Leave (ErrLeaving) or stop (ErrClosed) begins
 	stopping chan struct{}   // closed when stop begins
 	reason   error           // written before stopping is closed
+	failure  error           // the cause in reason; nil after Close and Leave
 	done     chan struct{}
 	err      error // written before done is closed
 	failed   chan error
@@ -87,14 +128,14 @@ type cancels struct {
 //
 // A voter also waits until the other voters have a quorum without it, for at most 45 seconds. After
 // ctx has ended, all remaining steps take at most ten seconds. The Cluster has stopped when Leave
-// returns, even with an error.
+// returns, even with an error. A process that has not joined yet leaves within about three seconds.
 func (c *Cluster) Leave(ctx context.Context) error { return c.leaveWithin(ctx, leaveRest) }
 
 // Close stops the Cluster at once, without telling the other processes. They can lock the keys of
 // its locks when its session has expired. Before Close returns, Done of every lock is closed and
 // every context of Do and Lock.Context has ended, with ErrClosed as the reason.
 func (c *Cluster) Close() error {
-	c.stop(ErrClosed)
+	c.stop(nil)
 	c.owner.Wait()
 	return nil
 }
@@ -153,7 +194,7 @@ func LeaveOnSignal(ctx context.Context, c *Cluster, timeout time.Duration, sig .
 // leader commits a log entry before it reads. Locks blocks until the leader has answered or ctx
 // ends. The leader limits concurrent listings, so a call may wait for others.
 func (c *Cluster) Locks(ctx context.Context, prefix string) ([]LockInfo, error) {
-	all, err := read(c, "locks", func() ([]raftfsm.LockInfo, error) { return c.node.Locks(ctx, prefix) })
+	all, err := read(ctx, c, "locks", func() ([]raftfsm.LockInfo, error) { return c.node.Locks(ctx, prefix) })
 	if err != nil {
 		return nil, err
 	}
@@ -171,7 +212,7 @@ func (c *Cluster) Holders(ctx context.Context, key string) ([]Holder, error) {
 	if err := checkKey(key); err != nil {
 		return nil, err
 	}
-	grants, err := read(c, "holders", func() ([]raftfsm.GrantInfo, error) { return c.node.Holders(ctx, key) })
+	grants, err := read(ctx, c, "holders", func() ([]raftfsm.GrantInfo, error) { return c.node.Holders(ctx, key) })
 	return holdersOf(grants), err
 }
 
@@ -184,7 +225,7 @@ func (c *Cluster) WatchHolders(ctx context.Context, key string) (<-chan []Holder
 	if err := checkKey(key); err != nil {
 		return nil, err
 	}
-	events, err := read(c, "watch holders", func() (<-chan wire.Event, error) { return c.node.Watch(ctx, key) })
+	events, err := read(ctx, c, "watch holders", func() (<-chan wire.Event, error) { return c.node.Watch(ctx, key) })
 	if err != nil {
 		return nil, err
 	}
@@ -194,15 +235,19 @@ func (c *Cluster) WatchHolders(ctx context.Context, key string) (<-chan []Holder
 }
 
 func (c *Cluster) query(ctx context.Context, what string, q wire.Query) (leader.Answer, error) {
-	return read(c, what, func() (leader.Answer, error) { return c.node.Query(ctx, q) })
+	return read(ctx, c, what, func() (leader.Answer, error) { return c.node.Query(ctx, q) })
 }
 
-// read calls ask and wraps its error. If the Cluster stops, read returns that reason instead.
-func read[T any](c *Cluster, what string, ask func() (T, error)) (none T, _ error) {
+// read calls ask once the process has joined, and wraps its error. If the Cluster stops, read
+// returns that reason instead.
+func read[T any](ctx context.Context, c *Cluster, what string, ask func() (T, error)) (none T, _ error) {
 	if err := c.usable(); err != nil {
 		return none, err
 	}
-	v, err := ask()
+	v, err := none, c.awaitJoined(ctx)
+	if err == nil {
+		v, err = ask()
+	}
 	if err != nil {
 		if uerr := c.usable(); uerr != nil {
 			return none, uerr
@@ -262,7 +307,7 @@ func (c *Cluster) ForceUnlock(ctx context.Context, key string) error {
 	if err := checkKey(key); err != nil {
 		return err
 	}
-	return c.sessions.Force(ctx, key)
+	return c.explainJoin(c.sessions.Force(ctx, key))
 }
 
 // Release ends the lock that h names, also if another process took it. It returns once the holder
@@ -277,7 +322,7 @@ func (c *Cluster) Release(ctx context.Context, h Handle) error {
 	if err != nil {
 		return fmt.Errorf("release: %w", err)
 	}
-	return c.sessions.Release(ctx, w)
+	return c.explainJoin(c.sessions.Release(ctx, w))
 }
 
 // Adopt moves the lock that h names to this process, with the same fence and handle. Its TTL
@@ -299,7 +344,7 @@ func (c *Cluster) Adopt(ctx context.Context, h Handle) (_ *Lock, err error) {
 	}
 	grant, err := c.sessions.Adopt(ctx, w, call)
 	if err != nil {
-		return nil, err
+		return nil, c.explainJoin(err)
 	}
 	return &Lock{cluster: c, grant: grant}, nil
 }
@@ -318,7 +363,7 @@ func (c *Cluster) Watch(ctx context.Context, prefix string) (<-chan Event, error
 	if len(prefix) > wire.MaxKey {
 		return nil, fmt.Errorf("watch: %w: a prefix of %d bytes; at most %d", ErrLimit, len(prefix), wire.MaxKey)
 	}
-	in, err := read(c, "watch", func() (<-chan wire.Event, error) { return c.node.Watch(ctx, prefix) })
+	in, err := read(ctx, c, "watch", func() (<-chan wire.Event, error) { return c.node.Watch(ctx, prefix) })
 	if err != nil {
 		return nil, err
 	}
@@ -353,7 +398,8 @@ func (c *Cluster) Watch(ctx context.Context, prefix string) (<-chan Event, error
 // of the cluster. A missing member that comes back with its DataDir asks the others, and joins the
 // new cluster. Do not rely on that: empty the DataDirs of missing voters before you start them. If
 // they start while no process of the new cluster runs, they continue with the old one.
-// Config.DataDir says what to do while Join does not return.
+//
+// To call Reform in a process that cannot join, use Start instead of Join, or see Config.DataDir.
 func (c *Cluster) Reform(ctx context.Context, gone ...string) error {
 	if err := c.usable(); err != nil {
 		return err

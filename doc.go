@@ -17,6 +17,9 @@
 //
 // The zero Bind is 127.0.0.1:7950, which other machines cannot reach.
 //
+// Join blocks until the process can take locks. Start returns at once instead, so that the
+// application can serve Handler, which says what the process waits for.
+//
 // # Guarantees
 //
 // A majority of the voters has stored a grant before Lock returns. Lock.Done closes before the next

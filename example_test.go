@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -28,6 +29,26 @@ func must(lock *distlock.Lock, err error) *distlock.Lock {
 		panic(err)
 	}
 	return lock
+}
+
+func ExampleStart() {
+	cluster, err := distlock.Start(distlock.Config{Bind: "127.0.0.1:0"}) // a real cluster sets Peers
+	if err != nil {
+		panic(err)
+	}
+	defer cluster.Close()
+
+	// The dashboard and the probes work from now on, and say what the process waits for.
+	server := httptest.NewServer(cluster.Handler())
+	defer server.Close()
+
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	if err := cluster.WaitReady(ctx); err != nil {
+		panic(err)
+	}
+	fmt.Println(cluster.Status().Ready)
+	// Output: true
 }
 
 func ExampleCluster_Lock() {

@@ -9,38 +9,69 @@ import (
 
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/jobs"
+	"github.com/godistlock/distlock/internal/membership"
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/session"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// start implements Start. ctx limits only the lookup of Config.Bind.
+func start(ctx context.Context, cfg Config, env environment) (*Cluster, error) {
+	c, err := open(ctx, cfg, env, false)
+	if err != nil {
+		return nil, fmt.Errorf("distlock: start: %w", err)
+	}
+	return c, nil
+}
+
+// join implements JoinContext.
 func join(ctx context.Context, cfg Config, env environment) (*Cluster, error) {
-	s, err := cfg.resolve(ctx, env.Machine)
+	c, err := open(ctx, cfg, env, true)
 	if err != nil {
 		return nil, fmt.Errorf("distlock: join: %w", err)
 	}
+	ctx, cancel := context.WithTimeout(ctx, c.settings.JoinTimeout)
+	defer cancel()
+	if err := c.awaitReady(ctx, true); err != nil {
+		c.stop(err)
+		c.owner.Wait()
+		// c.failure is err, unless a failure of the node has ended the wait.
+		return nil, fmt.Errorf("distlock: join group %q as %q: %w", c.settings.Group, c.settings.Name, c.failure)
+	}
+	return c, nil
+}
+
+// open returns a Cluster that joins in the background. joining says that the caller is Join.
+func open(ctx context.Context, cfg Config, env environment, joining bool) (*Cluster, error) {
+	s, err := cfg.resolve(ctx, env.Machine)
+	if err != nil {
+		return nil, err
+	}
 	var c *Cluster
-	joined := make(chan struct{})
-	go func() { // ends with join; labels the Cluster's goroutines without changing the caller's
-		defer close(joined)
-		pprof.Do(ctx, pprof.Labels("distlock", s.Group), func(ctx context.Context) {
+	opened := make(chan struct{})
+	go func() { // ends with open; labels the Cluster's goroutines without changing the caller's
+		defer close(opened)
+		pprof.Do(ctx, pprof.Labels("distlock", s.Group), func(context.Context) {
 			s.startLog()
-			if c, err = s.join(ctx, env); err != nil {
+			if c, err = s.open(env, joining); err != nil {
 				s.endLog()
 			}
 		})
 	}()
-	<-joined
+	<-opened
 	return c, err
 }
 
-func (s *settings) join(ctx context.Context, env environment) (*Cluster, error) {
+func (s *settings) open(env environment, joining bool) (*Cluster, error) {
 	began := time.Now()
 	t, err := openTransport(s, env)
 	if err != nil {
-		return nil, fmt.Errorf("distlock: join: %w", err)
+		return nil, err
 	}
-	c := &Cluster{settings: s, transport: t, stopping: make(chan struct{}), done: make(chan struct{}), failed: make(chan error, 1)}
+	c := &Cluster{
+		settings: s, transport: t,
+		joined: make(chan struct{}), stopping: make(chan struct{}), done: make(chan struct{}), failed: make(chan error, 1),
+	}
 	c.observers, c.cancels = &session.Observers{Logger: s.Logger}, new(cancels)
 	c.leaving, c.leave = context.WithCancelCause(context.Background())
 	lifetime, cancelLookups := context.WithCancel(context.Background())
@@ -49,93 +80,176 @@ func (s *settings) join(ctx context.Context, env environment) (*Cluster, error) 
 	if c.node, err = node.Start(nc); err != nil {
 		cancelLookups()
 		t.close()
-		return nil, fmt.Errorf("distlock: join: %w", err)
+		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.JoinTimeout)
-	defer cancel()
-	if err := c.openSession(ctx, nc, env); err != nil {
-		if errors.Is(err, ErrNoQuorum) {
-			err = fmt.Errorf("%w; %s", err, c.node.JoinProgress(c.settings.onlyLocal()))
-		}
+	c.sessions, err = session.Start(session.Config{
+		Connect: c.node.ConnectLeader, Clock: env.Clock, TTL: s.SessionTTL, OnTTL: c.node.Self.SetClusterTTL, Name: s.Name, Logger: s.Logger,
+		MaxPending: s.MaxPending, Failed: c.node.Fail, SendAfter: c.joined,
+		Create: func(nonce wire.UUID, previous uint64) wire.CreateSession {
+			return wire.CreateSession{
+				Nonce: nonce, Name: s.Name, Server: c.node.Self.ServerID(), Instance: nc.Instance,
+				Proof: nc.Proof, Previous: previous,
+			}
+		},
+	})
+	if err != nil {
 		_ = c.node.GiveUp()
 		cancelLookups()
 		t.abandon()
-		return nil, fmt.Errorf("distlock: join group %q as %q: %w", s.Group, s.Name, err)
+		return nil, err
 	}
 	c.jobs = &jobs.Runner{
 		Name: s.Name, Logger: s.Logger, Now: env.Hooks.Now, Leaving: c.leaving,
 		Reader: c.node, Acquire: c.lockForJob, Force: c.sessions.Force,
 	}
-	status := c.Status()
-	s.Logger.Info("joined", "member", s.Name, "addr", s.Advertise, "leader", status.Leader, "members", len(status.Members),
-		"took", time.Since(began).Round(time.Millisecond))
+	c.watch(func() { // ends when the process has joined or begins to stop
+		// Join gets the same error and returns it, so it needs no line in the log.
+		if err := c.followJoin(began); err != nil && !joining {
+			c.node.Fail(err)
+		}
+	})
 	c.owner.Go(c.watchFailure) // ends with the Cluster
 	return c, nil
 }
 
-// openSession waits for the first session and the stored log, or for the end of ctx or of the node.
-func (c *Cluster) openSession(ctx context.Context, nc node.Config, env environment) (err error) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	opened := make(chan struct{})
-	go func() { // ends with openSession
-		defer close(opened)
-		c.sessions, err = session.Open(ctx, session.Config{
-			Connect: c.node.ConnectLeader, Clock: env.Clock, TTL: c.settings.SessionTTL, OnTTL: c.node.Self.SetClusterTTL, Name: c.settings.Name, Logger: c.settings.Logger,
-			MaxPending: c.settings.MaxPending, Failed: c.node.Fail,
-			Create: func(nonce wire.UUID, previous uint64) wire.CreateSession {
-				return wire.CreateSession{
-					Nonce: nonce, Name: c.settings.Name, Server: c.node.Self.ServerID(), Instance: nc.Instance,
-					Proof: nc.Proof, Previous: previous,
-				}
-			},
-		})
-		if err == nil {
-			if err = c.awaitLog(ctx); err != nil {
-				c.sessions.Stop(ErrClosed)
-			}
-		}
-	}()
-	progress := time.NewTimer(slowJoin)
-	defer progress.Stop()
+// followJoin logs what the process waits for, and closes c.joined when the wait is over. It returns
+// an error if the process can never get a session.
+func (c *Cluster) followJoin(began time.Time) error {
+	s := c.settings
 	var last string
 	var repeats base.Repeats
-	for {
-		select {
-		case <-opened:
+	for wait := slowJoin; ; wait = stillJoining {
+		ctx, cancel := context.WithTimeout(c.leaving, wait)
+		err := c.awaitSessionAndLog(ctx)
+		cancel()
+		switch {
+		case c.isLeaving():
+			return nil
+		case err == nil:
+			status := c.Status()
+			s.Logger.Info("joined", "member", s.Name, "addr", s.Advertise, "leader", status.Leader, "members", len(status.Members),
+				"took", time.Since(began).Round(time.Millisecond))
+			close(c.joined)
+			return nil
+		case !errors.Is(err, context.DeadlineExceeded):
 			return err
-		case failure := <-c.failed:
-			cancel(failure)
-			<-opened
-			if err == nil {
-				c.sessions.Stop(ErrClosed)
-			}
-			return failure
-		case <-progress.C:
-			progress.Reset(stillJoining)
-			if reason := c.node.JoinProgress(c.settings.onlyLocal()); repeats.Due(time.Now()) || reason != last {
-				c.settings.Logger.Info("still joining", "reason", reason)
-				last = reason
-			}
+		}
+		if reason := c.node.JoinProgress(s.onlyLocal()); repeats.Due(time.Now()) || reason != last {
+			s.Logger.Info("still joining", "reason", reason)
+			last = reason
 		}
 	}
 }
 
-// awaitLog waits until the node has opened its stored log, and fails if ctx ends first. A session
-// needs no log, but Join must report a damaged one.
-func (c *Cluster) awaitLog(ctx context.Context) error {
-	if c.settings.DataDir == "" {
-		return nil
+// awaitSessionAndLog waits for the first session, and until the node has opened its stored log. A
+// session needs no log, but a process with a damaged one must fail before it takes a lock.
+func (c *Cluster) awaitSessionAndLog(ctx context.Context) error {
+	if err := c.sessions.AwaitFirstSession(ctx); errors.Is(err, ErrNoQuorum) {
+		return fmt.Errorf("%w; %s", err, c.node.JoinProgress(c.settings.onlyLocal()))
+	} else if err != nil || c.settings.DataDir == "" || isClosed(c.node.Driver.Resumed()) {
+		return err
 	}
 	select {
 	case <-c.node.Driver.Resumed():
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("the log in DataDir %q is not open yet; allow more time for Join: %w", c.settings.DataDir, ctx.Err())
+		return fmt.Errorf("%s; allow more time for Join: %w", c.logNotOpen(), ctx.Err())
 	}
 }
 
-// Join first logs why it waits after slowJoin, which is longer than a normal start. After each
+func (c *Cluster) logNotOpen() string {
+	return fmt.Sprintf("the log in DataDir %q is not open yet", c.settings.DataDir)
+}
+
+// explainJoin adds what the process waits for to an error that matches ErrNoQuorum, until the
+// process has joined.
+func (c *Cluster) explainJoin(err error) error {
+	if !errors.Is(err, ErrNoQuorum) || isClosed(c.joined) {
+		return err
+	}
+	switch pending := c.sessions.Pending(); {
+	case pending == nil && c.settings.DataDir != "":
+		return fmt.Errorf("%w; %s", err, c.logNotOpen())
+	case pending != nil && !errors.Is(pending, ErrNoQuorum):
+		return fmt.Errorf("%w; %v", err, pending)
+	}
+	return fmt.Errorf("%w; %s", err, c.node.JoinProgress(c.settings.onlyLocal()))
+}
+
+// awaitJoined blocks until the process has joined. It fails if ctx ends or the Cluster stops.
+func (c *Cluster) awaitJoined(ctx context.Context) error {
+	if isClosed(c.joined) {
+		return nil
+	}
+	select {
+	case <-c.joined:
+		return nil
+	case <-c.stopping:
+		return ErrClosed
+	case <-ctx.Done():
+		return c.explainJoin(fmt.Errorf("%w: this process has not joined yet: %w", ErrNoQuorum, ctx.Err()))
+	}
+}
+
+// awaitReady is the wait of WaitReady, or of Join if joining is true. It also fails when the
+// Cluster begins to leave or stop; the caller then reports that instead of the error.
+func (c *Cluster) awaitReady(ctx context.Context, joining bool) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(c.leaving, cancel)()
+	if err := c.awaitSessionAndLog(ctx); err != nil {
+		if !joining && ctx.Err() == nil { // the error is permanent, so followJoin stops the Cluster
+			<-c.leaving.Done()
+		}
+		return err
+	}
+	select {
+	case <-c.joined: // followJoin needs no more than a moment
+	case <-c.leaving.Done():
+		return context.Cause(c.leaving)
+	}
+	for {
+		if err := c.awaitGrants(ctx, joining); err != nil || joining || c.sessions.Ready() {
+			return err
+		}
+		// The next leader may belong to a new cluster, which has a grace period of its own.
+		if err := c.sessions.AwaitReady(ctx); err != nil {
+			return c.explain(err)
+		}
+	}
+}
+
+// awaitGrants blocks until the grace period has ended. The process has had a session. If joining is
+// true, the caller is Join, and ctx ends with JoinTimeout at the latest.
+func (c *Cluster) awaitGrants(ctx context.Context, joining bool) error {
+	if joining {
+		return nil
+	}
+	for {
+		why := c.node.Grace.GracePeriod()
+		if why == "" {
+			return nil
+		}
+		select {
+		case <-time.After(gracePoll):
+		case <-ctx.Done():
+			return fmt.Errorf("%s: %w", why, ctx.Err())
+		}
+	}
+}
+
+const gracePoll = 20 * time.Millisecond
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// A process first logs why it waits after slowJoin, which is longer than a normal start. After each
 // stillJoining it logs the reason again if that has changed, and otherwise at growing intervals.
 const (
 	slowJoin     = time.Second
@@ -146,7 +260,7 @@ const (
 func (c *Cluster) watchFailure() {
 	select {
 	case err := <-c.failed:
-		c.stop(fmt.Errorf("%w: %w", ErrClosed, err))
+		c.stop(err)
 	case <-c.done:
 	}
 }
@@ -168,6 +282,10 @@ func (c *Cluster) leaveWithin(ctx context.Context, rest time.Duration) error {
 		}
 	}
 	c.sessions.Refuse()
+	if !isClosed(c.joined) {
+		c.leaveUnjoined(ctx, rest)
+		return nil
+	}
 	released := c.node.Grace.WarnWhileLeaving()
 	err := c.drain(ctx)
 	// The next steps run even if ctx has ended. Otherwise the other processes would have to wait until
@@ -183,11 +301,21 @@ func (c *Cluster) leaveWithin(ctx context.Context, rest time.Duration) error {
 		defer cancel()
 	}
 	err = errors.Join(err, c.node.Membership.Leave(after))
-	c.stop(ErrClosed)
+	c.stop(nil)
 	if err != nil {
 		return fmt.Errorf("distlock: leave: %w", err)
 	}
 	return nil
+}
+
+// leaveUnjoined is Leave for a process that has not joined. It has no locks, and probably no leader
+// that could agree. So it asks only briefly, and then says goodbye like a Join that gives up.
+func (c *Cluster) leaveUnjoined(ctx context.Context, rest time.Duration) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), min(rest, membership.GoodbyeTimeout))
+	defer cancel()
+	_ = c.sessions.CloseSession(ctx) // otherwise the session, if there is one, expires
+	_ = c.node.Membership.Leave(ctx) // otherwise the leader removes a voter that is gone
+	c.stop(nil)
 }
 
 // drain waits until the locks are unlocked. Before ctx's deadline it cancels the functions that
@@ -227,21 +355,31 @@ const maxLeaveWait = 45 * time.Second
 const leaveRest = 10 * time.Second
 
 // stop closes Done of every lock. Then it stops Raft, closes the port and unlocks the directory.
-// The next process that gets the port or the directory relies on this order.
-func (c *Cluster) stop(reason error) {
+// The next process that gets the port or the directory relies on this order. failure is nil for
+// Close and Leave.
+func (c *Cluster) stop(failure error) {
 	c.stopOnce.Do(func() {
+		reason := ErrClosed
+		if failure != nil {
+			reason = fmt.Errorf("%w: %w", ErrClosed, failure)
+		}
 		c.leave(reason)
-		c.reason = reason
+		c.reason, c.failure = reason, failure
 		close(c.stopping)
 		c.sessions.Stop(reason)
+		joined := isClosed(c.joined)
 		var err error
-		if reason != ErrClosed { //nolint:errorlint // another reason is a failure, which has been logged
+		if failure != nil { // it has been logged, or Join returns it
 			err = c.node.GiveUp()
-		} else if err = c.node.Close(); err == nil {
+		} else if err = c.node.Close(); err == nil && joined {
 			c.settings.Logger.Info("left", "member", c.settings.Name)
 		}
 		c.cancelLookups()
-		c.transport.release()
+		if joined {
+			c.transport.release()
+		} else {
+			c.transport.abandon()
+		}
 		c.watchMu.Lock()
 		c.watched = true
 		c.watchMu.Unlock()

@@ -184,6 +184,9 @@ func (c *Cluster) explain(err error) error {
 	if !errors.Is(err, ErrNoQuorum) || c.node == nil { // distlocktest.NewLocker has no node
 		return err
 	}
+	if !isClosed(c.joined) {
+		return c.explainJoin(err)
+	}
 	if why := c.node.Prober.Waiting(); why != "" {
 		return fmt.Errorf("%w; %s", err, why)
 	}

@@ -100,9 +100,9 @@ type Config struct {
 	// lost. A rolling update can add directories to a cluster in memory. It cannot remove them: stop
 	// all processes for that.
 	//
-	// If most voters are permanently lost, Join does not return a Cluster, so you cannot call Reform.
-	// Instead, write a file named "reform" into a DataDir, with the names of the lost members, one per
-	// line. The process of that directory then acts as if Reform was called.
+	// If most voters are permanently lost, Join does not return a Cluster. Use Start and call Reform,
+	// or write a file named "reform" into a DataDir, with the names of the lost members, one per line.
+	// The process of that directory then acts as if Reform was called.
 	//
 	// Join creates the directory if it does not exist, with access for this user only. An existing
 	// one must belong to this user or to root, and must not be writable for everybody. Its group may
@@ -145,7 +145,7 @@ type Config struct {
 	// Change it with a rolling update. Never shorten it by restarting all processes at once: a
 	// partitioned process could still hold a lock that is granted again.
 	SessionTTL time.Duration
-	// JoinTimeout limits how long Join blocks. Own. The default is 30s.
+	// JoinTimeout limits how long Join blocks. Own. The default is 30s. Start ignores it.
 	JoinTimeout time.Duration
 	// MaxPending limits the unfinished lock and unlock requests of this process. Own. It is from 1 to
 	// 262,144, which is the default. Held locks do not count. At the limit, a lock request returns

@@ -14,6 +14,8 @@ import (
 type simulator struct {
 	// Join, if not nil, replaces JoinContext for this Config.
 	Join func(context.Context, Config) (*Cluster, error)
+	// Start, if not nil, replaces Start for this Config.
+	Start func(Config) (*Cluster, error)
 }
 
 type hiddenSimulator = node.Hidden[simulator]
@@ -24,6 +26,11 @@ func (simulator) Machine() environment { return machine() }
 // JoinIn is JoinContext in env.
 func (simulator) JoinIn(ctx context.Context, cfg Config, env environment) (*Cluster, error) {
 	return join(ctx, cfg, env)
+}
+
+// StartIn is Start in env. ctx limits only the lookup of Config.Bind.
+func (simulator) StartIn(ctx context.Context, cfg Config, env environment) (*Cluster, error) {
+	return start(ctx, cfg, env)
 }
 
 // NewLocker returns a Locker that has only a session, and no node.

@@ -54,7 +54,7 @@ func (c *Cluster) unready() error {
 		return c.Err()
 	case c.isLeaving():
 		return ErrLeaving
-	case !c.sessions.Ready():
+	case !isClosed(c.joined), !c.sessions.Ready():
 		return c.explain(ErrNoQuorum)
 	}
 	return nil

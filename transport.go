@@ -105,7 +105,7 @@ func (t *transport) close() {
 	t.abandon()
 }
 
-// abandon unlocks the directory after a failed Join, and removes it if nothing was stored.
+// abandon unlocks the directory of a process that has not joined. It removes an unused one.
 func (t *transport) abandon() {
 	if t.dir != nil {
 		_ = t.dir.Abandon() // the lock ends with the process, and a leftover directory is harmless

@@ -67,7 +67,7 @@ func (c *Cluster) add(cfg distlock.Config) *process {
 	i := len(c.processes)
 	p := &process{host: simhost.Host{Net: c.net, IP: simhost.IP(i), Clock: simhost.NewClock()}}
 	cfg.Bind, cfg.Peers, cfg.Insecure, cfg.Logger = p.host.IP+port, slices.Clone(c.peers), true, c.log.Logger(i)
-	node.Reveal(&cfg).Join = p.join
+	node.Reveal(&cfg).Join, node.Reveal(&cfg).Start = p.join, p.start
 	p.config, p.hooks.FirstStart = cfg, c.starting.Load
 	c.processes = append(c.processes, p)
 	c.net.Host(p.host.IP) // a partition affects only the hosts that the network knows
@@ -226,11 +226,11 @@ func (c *Cluster) Heal() {
 	c.net.HealAll()
 }
 
-// Config returns a Config for code that calls distlock.Join itself. It has NoVote set, and the
-// cluster-wide settings of process 0. Do not change its addresses.
+// Config returns a Config for code that calls distlock.Join or distlock.Start itself. It has NoVote
+// set, and the cluster-wide settings of process 0. Do not change its addresses.
 //
 // Each call adds a process with the next index: after New(t, 3), Pause(3) pauses the first one.
-// Member returns nil for that index until Join has returned. The process stops with the test.
+// Member returns nil for that index until that call has returned. The process stops with the test.
 func (c *Cluster) Config(name string) distlock.Config {
 	first := c.process(0).config
 	return c.add(distlock.Config{

@@ -136,3 +136,28 @@ func TestConfigJoinsTheCluster(t *testing.T) {
 		synctest.Wait()
 	})
 }
+
+func TestConfigWorksWithStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := distlocktest.New(t, 1)
+		c.Cut(0)
+		cfg := c.Config("app")
+		app, err := distlock.Start(cfg)
+		wantErr(t, err, nil)
+		if _, err := distlock.Start(cfg); err == nil || app != c.Member(1) {
+			t.Fatalf("the second Start returns %v; %+v", err, app.Status())
+		}
+		wantErr(t, app.WaitReady(within(t, time.Minute)), distlock.ErrNoQuorum)
+		c.Heal()
+		wantErr(t, app.WaitReady(within(t, time.Minute)), nil)
+		checkPause(t, app, c.Member(0), func() { c.Pause(1) }, func() { c.Resume(1) })
+
+		c.Cut(0)
+		late, err := distlock.Start(c.Config("late"))
+		wantErr(t, err, nil)
+		c.Kill(2)
+		wantErr(t, late.Err(), distlock.ErrClosed)
+		_, err = distlock.Start(c.Config("last")) // the end of the test stops this process
+		wantErr(t, err, nil)
+	})
+}

@@ -21,19 +21,31 @@ type process struct {
 	host    simhost.Host
 	hooks   node.Hooks
 	config  distlock.Config
-	run     atomic.Pointer[run]              // the latest run; nil before the first Join
-	cluster atomic.Pointer[distlock.Cluster] // the result of the latest successful Join
+	run     atomic.Pointer[run]              // the latest run; nil before the first one
+	cluster atomic.Pointer[distlock.Cluster] // the result of the latest successful run
 }
 
-// run is one call of Join.
+// run is one call of Join or Start.
 type run struct {
 	instance *simhost.Instance
 	cancel   context.CancelFunc
-	returned chan struct{} // closed when Join has returned
+	returned chan struct{} // closed when the call has returned
 }
 
 // join is distlock.JoinContext on the host of p.
 func (p *process) join(ctx context.Context, cfg distlock.Config) (*distlock.Cluster, error) {
+	return p.launch(ctx, cfg, node.Reveal(&cfg).JoinIn)
+}
+
+// start is distlock.Start on the host of p.
+func (p *process) start(cfg distlock.Config) (*distlock.Cluster, error) {
+	return p.launch(context.Background(), cfg, node.Reveal(&cfg).StartIn)
+}
+
+// launch calls open in a new instance of p.
+func (p *process) launch(
+	ctx context.Context, cfg distlock.Config, open func(context.Context, distlock.Config, node.Environment) (*distlock.Cluster, error),
+) (*distlock.Cluster, error) {
 	if p.running() != nil {
 		return nil, errors.New("distlocktest: the process of this Config still runs; call Config once for each process")
 	}
@@ -43,7 +55,7 @@ func (p *process) join(ctx context.Context, cfg distlock.Config) (*distlock.Clus
 	defer close(r.returned)
 	p.run.Store(r)
 	cfg.Logger = r.instance.Logger(cfg.Logger)
-	c, err := node.Reveal(&cfg).JoinIn(ctx, cfg, node.Environment{Network: r.instance, Clock: p.host.Clock, Proof: p.host.Proof(), Hooks: p.hooks})
+	c, err := open(ctx, cfg, node.Environment{Network: r.instance, Clock: p.host.Clock, Proof: p.host.Proof(), Hooks: p.hooks})
 	if err != nil {
 		return nil, err
 	}
@@ -51,7 +63,7 @@ func (p *process) join(ctx context.Context, cfg distlock.Config) (*distlock.Clus
 	return c, nil
 }
 
-// running returns the Cluster of p, or nil if p has stopped or has not joined yet.
+// running returns the Cluster of p, or nil if p has stopped or is still in Join.
 func (p *process) running() *distlock.Cluster {
 	if c := p.cluster.Load(); c != nil && c.Err() == nil {
 		return c

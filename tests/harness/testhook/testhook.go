@@ -21,6 +21,11 @@ func Join(ctx context.Context, cfg distlock.Config, env Environment) (*distlock.
 	return node.Reveal(&cfg).JoinIn(ctx, cfg, env)
 }
 
+// Start is distlock.Start in env.
+func Start(cfg distlock.Config, env Environment) (*distlock.Cluster, error) {
+	return node.Reveal(&cfg).StartIn(context.Background(), cfg, env)
+}
+
 // Internals holds unexported parts of a distlock.Cluster.
 type Internals struct {
 	Group    string
