@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/signal"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -97,15 +98,15 @@ type Cluster struct {
 
 	joined chan struct{} // closed when the process has had a session, and its stored log is open
 
-	stopOnce sync.Once
-	leaving  context.Context // ends when Leave (ErrLeaving) or stop (ErrClosed) begins
-	stopping chan struct{}   // closed when stop begins
-	reason   error           // written before stopping is closed
-	failure  error           // the cause in reason; nil after Close and Leave
-	done     chan struct{}
-	err      error // written before done is closed
-	failed   chan error
-	owner    sync.WaitGroup // the goroutine that waits for failed
+	stopBegun atomic.Bool
+	leaving   context.Context // ends when Leave (ErrLeaving) or stop (ErrClosed) begins
+	stopping  chan struct{}   // closed when stop begins
+	reason    error           // written before stopping is closed
+	failure   error           // the cause in reason; nil after Close and Leave
+	done      chan struct{}
+	err       error // written before done is closed
+	failed    chan error
+	owner     sync.WaitGroup // the goroutine that waits for failed
 }
 
 // cancels holds the functions that end the contexts of a Cluster.

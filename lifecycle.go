@@ -358,7 +358,8 @@ const leaveRest = 10 * time.Second
 // The next process that gets the port or the directory relies on this order. failure is nil for
 // Close and Leave.
 func (c *Cluster) stop(failure error) {
-	c.stopOnce.Do(func() {
+	// No sync.Once: a second caller that waits for its mutex would stop the time in a synctest bubble.
+	if !c.stopBegun.Swap(true) {
 		reason := ErrClosed
 		if failure != nil {
 			reason = fmt.Errorf("%w: %w", ErrClosed, failure)
@@ -387,9 +388,9 @@ func (c *Cluster) stop(failure error) {
 		c.settings.endLog()
 		c.err = errors.Join(reason, err)
 		close(c.done)
-	})
+	}
 	<-c.done
-	c.observers.Flush() // outside of stopOnce, because an observer may call Close
+	c.observers.Flush() // after done is closed, because an observer may call Close
 }
 
 // watch runs f, which ends with the Cluster, on a goroutine that stop waits for. When stop waits
