@@ -35,15 +35,15 @@ func TestDiscoverAnswersNames(t *testing.T) {
 	}}
 	got, err := discovery.Seeds(t.Context(), s.Peers, s.Discover, names)(t.Context())
 	want := []string{"10.0.0.9:1", "10.0.0.1:7950", "10.0.0.2:7950", "10.0.0.3:7951", "10.0.0.4:1"}
-	if !slices.Equal(got, want) {
-		t.Errorf("got %q, want %q", got, want)
+	if !slices.Equal(got.Addrs, want) {
+		t.Errorf("got %q, want %q", got.Addrs, want)
 	}
 	fixture.WantError(t, "Discover", err, errTool, "Config.Discover", `"nonsense"`, `"gone.internal:1"`)
 
 	names.Set("gone.internal", "10.0.0.8") // each call resolves the names again
 	s.Discover = nil
-	if got, err := discovery.Seeds(t.Context(), s.Peers, s.Discover, names)(t.Context()); !slices.Equal(got, []string{"10.0.0.9:1", "10.0.0.8:1"}) || err != nil {
-		t.Errorf("got %q, %v", got, err)
+	if got, err := discovery.Seeds(t.Context(), s.Peers, s.Discover, names)(t.Context()); !slices.Equal(got.Addrs, []string{"10.0.0.9:1", "10.0.0.8:1"}) || err != nil {
+		t.Errorf("got %q, %v", got.Addrs, err)
 	}
 }
 
@@ -61,8 +61,8 @@ func TestDiscoverThatHangs(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 		defer cancel()
 		got, err := discovery.Seeds(t.Context(), s.Peers, s.Discover, contextResolver{names})(ctx)
-		if !slices.Equal(got, []string{"10.0.0.1:7950"}) {
-			t.Errorf("got %q", got)
+		if !slices.Equal(got.Addrs, []string{"10.0.0.1:7950"}) {
+			t.Errorf("got %q", got.Addrs)
 		}
 		fixture.WantError(t, "Discover", err, context.DeadlineExceeded, "Config.Discover", "not come back")
 	})
