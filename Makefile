@@ -1,6 +1,6 @@
 # Commands for contributors. The CI steps are defined in .ci/run.
 # "make help" prints the comments that start with "##".
-.PHONY: help test race long lint external compat ci fuzz sweep chaos flood faults fleet recipes bench bench-peers fencing-cost screenshots tidy release
+.PHONY: help test race long lint external compat ci fuzz sweep chaos baddays flood faults fleet recipes bench bench-peers fencing-cost screenshots tidy release
 .DEFAULT_GOAL := help
 
 LONG = go test -count=1 -timeout 12h -tags long
@@ -54,6 +54,12 @@ sweep:
 ## times of failover and recovery. Needs an idle machine.
 chaos:
 	DISTLOCK_CHAOS=1 DISTLOCK_NO_ELECTIONS=$${DISTLOCK_NO_ELECTIONS:-10m} $(LONG) -v ./tests/process
+
+## Play the bad days of a Kubernetes cluster against real processes (Linux, root,
+## iproute2, nftables). DAYS chooses scenarios or groups, as in DAYS='d g-scale-up'.
+## PARALLEL of them run at a time. LOGS names a directory that keeps the logs.
+baddays:
+	cd tests/baddays && $(LONG) -run '^TestBadDays$$' -days '$(DAYS)' -together $(or $(PARALLEL),5) -logs '$(abspath $(LOGS))'
 
 ## Send malformed payloads to a cluster under load. Then measure what floods of
 ## connections cost three real members (Linux). Needs an idle machine.
