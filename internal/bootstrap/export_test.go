@@ -41,13 +41,7 @@ func (dr *Driver) ReportRemoved(g *replica.Replica, startRequests uint64) {
 	dr.roleReplies <- roleReply{replica: g, startRequests: startRequests}
 }
 
-const ListenFor = listenFor
-
-var HostOf = hostOf
-
-func (gr *Grace) ForgetAllLocks() { gr.others.drop(func(OtherLocks) bool { return true }) }
-
-const Present = present
+const FatePresent = present
 
 func (pr *Prober) Probe(m *gossip.Member) fate {
 	result, _ := pr.fateOf(m)

@@ -5,12 +5,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/internal/bootstrap/protocol"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/replica"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/godistlock/distlock/tests/harness/fakelog"
 	"github.com/godistlock/distlock/tests/harness/nodetest"
 )
 
@@ -69,33 +67,4 @@ func TestAnswerToAnUnlistedInviter(t *testing.T) {
 		t.Fatalf("the inviting process gets no answer: %v", err)
 	}
 	conn.Close()
-}
-
-// A process warns the founders of a new cluster of its locks. Then it forgets its cluster, and the
-// founders wait no longer.
-func TestHolderThatForgetsItsCluster(t *testing.T) {
-	t.Parallel()
-	holder, _ := nodetest.StartAlone(t, replica.Hooks{})
-	founder, _ := nodetest.StartAlone(t, replica.Hooks{})
-	nodetest.Await(t, holder, "the cluster is open", holder.Self.Open)
-	held := func() bool {
-		reply, err := founder.Grace.ReportOtherLocks(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
-		return len(reply.Held) > 0
-	}
-	holder.Peers.LearnPeers(map[wire.UUID]wire.Peer{founder.Self.ServerID(): {Addr: founder.Config.Addr}})
-	holder.OpenSession(t, &fakelog.Sink{})
-	holder.Self.SetLeaderLost(time.Now())
-	defer holder.Grace.BeginWarning(t.Context())()
-	nodetest.Await(t, founder, "the founder is warned", held)
-	err := holder.Driver.OnLoop(t.Context(), func() error {
-		holder.Driver.GiveUp(protocol.ClusterEnded{Cluster: holder.Self.ClusterID()})
-		return nil
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	nodetest.Await(t, founder, "the founder does not wait", func() bool { return !held() })
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership"
 	"github.com/godistlock/distlock/internal/membership/planner"
 	"github.com/godistlock/distlock/internal/wire"
@@ -24,21 +25,26 @@ func FuzzCalls(f *testing.F) {
 	f.Add(membership.RoleCall{Server: wire.UUID{1}, Instance: wire.UUID{2}, First: true}.Encode())
 	f.Add(membership.RaftRole{Suffrage: planner.Nonvoter, Pending: "it is about to become a voter", Risk: "another voter is about to be added"}.Encode())
 	now := time.Now()
-	locks := []OtherLocks{{Cluster: wire.UUID{1}, Instance: wire.UUID{2}, From: "web-1", Until: now.Add(time.Second)}}
-	f.Add(GraceReply{Held: locks, Unanswered: []string{"10.0.0.2:7950"}, Waited: 1}.Encode(now))
+	decodeDelayNow := func(b []byte) (leader.Delay, error) { return decodeDelay(b, now) }
+	encodeDelayNow := func(d leader.Delay) []byte { return encodeDelay(d, now) }
+	f.Add(encodeDelayNow(leader.Delay{Reason: "grace period", End: now.Add(time.Second)}))
+	f.Add(encodeDelayNow(leader.Delay{}))
+	f.Add(someStanding.encode())
 	f.Add([]byte{0xdd, 0x00, 0x7f, 0xff, 0xff})                              // a huge array
 	f.Add(append([]byte{0xdc, 1, 0}, bytes.Repeat([]byte{0xdc, 1}, 300)...)) // arrays in arrays
 	f.Fuzz(func(t *testing.T, body []byte) {
-		const decoders = 4
+		const decoders = 5
 		// Measure all decoders together, because measuring takes longer than decoding.
 		alloctest.CheckBoundedWith(t, decoders*len(body), decoders*alloctest.Constant, func() {
 			_, _ = membership.DecodeRaftRole(body)
-			_, _ = DecodeGraceReply(body, now)
+			_, _ = decodeDelayNow(body)
+			_, _ = decodeStanding(body)
 			_, _ = membership.DecodeRoleCall(body)
 			_, _ = DecodeLogState(body)
 		})
 		alloctest.CheckRoundTrip(t, body, membership.DecodeRaftRole, membership.RaftRole.Encode)
-		alloctest.CheckRoundTrip(t, body, func(b []byte) (GraceReply, error) { return DecodeGraceReply(b, now) }, func(a GraceReply) []byte { return a.Encode(now) })
+		alloctest.CheckRoundTrip(t, body, decodeDelayNow, encodeDelayNow)
+		alloctest.CheckRoundTrip(t, body, decodeStanding, standing.encode)
 		alloctest.CheckRoundTrip(t, body, membership.DecodeRoleCall, membership.RoleCall.Encode)
 		alloctest.CheckRoundTrip(t, body, DecodeLogState, LogState.Encode)
 		_, _, _ = decodeConfirmReply(body)

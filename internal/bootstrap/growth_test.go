@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/bootstrap/protocol"
+	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership/planner"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/tests/harness/wiretest"
@@ -20,10 +21,19 @@ func TestConfirmReplyCanGrow(t *testing.T) {
 	})
 }
 
-func TestReplyCanGrow(t *testing.T) {
+var someStanding = standing{
+	Cluster: wire.UUID{1}, Granted: true, Predecessors: []wire.UUID{{2}, {3}}, Bootstrapped: 4, LastFence: 5,
+	Leader: wire.UUID{6}, Peer: wire.Peer{Name: "web-1", Addr: "10.0.0.1:7950"},
+}
+
+func TestStandingCanGrow(t *testing.T) {
+	wiretest.CheckGrows(t, someStanding.encode(), "l", decodeStanding)
+}
+
+func TestDelayCanGrow(t *testing.T) {
 	now := time.Unix(1, 0)
-	reply := GraceReply{Held: []OtherLocks{{From: "a", Until: now.Add(time.Second)}}, Unanswered: []string{"b"}, Waited: time.Second}
-	wiretest.CheckGrows(t, reply.Encode(now), "ll", func(p []byte) (GraceReply, error) { return DecodeGraceReply(p, now) })
+	body := encodeDelay(leader.Delay{Reason: "why", End: now.Add(time.Second)}, now)
+	wiretest.CheckGrows(t, body, "", func(p []byte) (leader.Delay, error) { return decodeDelay(p, now) })
 }
 
 func TestMessagesCanGrow(t *testing.T) {

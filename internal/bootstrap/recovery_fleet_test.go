@@ -81,7 +81,7 @@ func TestOnlyAMemberEndsADurableClusterInUse(t *testing.T) {
 	n.Self.SetLeaderLost(time.Now()) // as its session does
 	nodetest.Await(t, n, "no leader", n.Self.Leaderless)
 	cluster := n.Self.ClusterID()
-	n.Grace.NoteHello(wire.Hello{Group: n.Config.Group, Cluster: cluster, Name: "client", HeldFor: time.Minute}, "")
+	n.Self.NoteHeld(cluster, time.Minute) // as a handshake with the client does
 	err := n.Driver.HandleClusterEnded(t.Context(), protocol.ClusterEnded{Cluster: cluster}, wire.Hello{Cluster: wire.NewUUID()})
 	if err == nil || n.Self.ClusterID() != cluster {
 		t.Fatalf("a process of another cluster has ended this one: %v", err)
@@ -106,7 +106,7 @@ func TestGoodbyeForALivingVoter(t *testing.T) {
 		victim := f.Others(leader)[0]
 		leader.Self.Goodbyes.Add(victim.Self.ServerID())
 		m, ok := gossip.LatestInstance(victim.Self.ServerID(), leader.Gossip.Members())
-		if got := leader.Prober.Probe(&m); !ok || got != bootstrap.Present {
+		if got := leader.Prober.Probe(&m); !ok || got != bootstrap.FatePresent {
 			t.Errorf("probe result for a voter that answers: %d", got)
 		}
 		const round = 250 * time.Millisecond // the interval at which the leader reconciles the members

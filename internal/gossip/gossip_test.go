@@ -185,31 +185,4 @@ func TestThreeProcessesFindEachOtherAtOnce(t *testing.T) {
 		untilSees(t, g, "p0 alive, p1 alive, p2 alive")
 	}
 	t.Logf("everybody saw everybody after %s", time.Since(began)) // TestVirtualConvergence bounds it
-	for _, g := range all {
-		until(t, g, "all seeds answered", func() bool { return len(g.KnownUnanswered()) == 0 })
-	}
-}
-
-// A process that replies during Survey appears either as a member or as an unanswered address.
-// Otherwise the caller would bootstrap a second cluster.
-func TestSurveyMissesNoProcess(t *testing.T) {
-	a := loopbackHost(t)
-	t.Cleanup(a.close)
-	start(t, config(a, "a"))
-	for range 20 {
-		b := loopbackHost(t)
-		t.Cleanup(b.close)
-		g := start(t, config(b, "b", a.addr))
-		began := time.Now()
-		for seen := 1; seen == 1; {
-			members, complete := g.Survey()
-			if seen = len(members); seen == 1 && complete {
-				t.Fatal("no peer is listed, but no address counts as unanswered")
-			}
-			if time.Since(began) > 20*time.Second {
-				t.Fatal("a is not found")
-			}
-		}
-		_ = g.Close()
-	}
 }

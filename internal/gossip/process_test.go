@@ -175,8 +175,8 @@ func TestGroupsDoNotMix(t *testing.T) {
 		if see(a) != "a alive" || see(b) != "b alive" {
 			t.Errorf("a sees %s, b sees %s", see(a), see(b))
 		}
-		if got := b.KnownUnanswered(); len(got) != 1 || got[0] != ha.addr {
-			t.Errorf("another group's process counts as an answer: unanswered are %q", got)
+		if b.Exchanged() {
+			t.Error("the refusal of another group counts as an exchange")
 		}
 	})
 }
@@ -204,7 +204,7 @@ func TestTwoOpenClustersNeverMerge(t *testing.T) {
 	})
 }
 
-// A seed that accepts connections and never replies is reported, and does not delay other seeds.
+// A seed that accepts connections and never replies does not delay other seeds.
 func TestSilentSeedDoesNotDelayOtherSeeds(t *testing.T) {
 	onLAN(t, func(t *testing.T, l *lan) {
 		silent := l.newHost() // accepts streams but never serves them
@@ -226,17 +226,6 @@ func TestSilentSeedDoesNotDelayOtherSeeds(t *testing.T) {
 			t.Errorf("the wait took %s, as long as the timeout for the silent peer", took)
 		}
 		untilSees(t, a, "a alive, b alive")
-		got := strings.Join(b.KnownUnanswered(), ", ")
-		for _, want := range []string{silent.addr, gone.addr, "shop.internal"} {
-			if !strings.Contains(got, want) {
-				t.Errorf("unanswered: %s, without %s", got, want)
-			}
-		}
-		for _, other := range []string{ha.addr, hb.addr} {
-			if strings.Contains(got, other) {
-				t.Errorf("unanswered: %s, which names %s", got, other)
-			}
-		}
 	})
 }
 
@@ -256,16 +245,10 @@ func TestSeedsAreAskedAgain(t *testing.T) {
 		}
 		a := start(t, ca)
 		until(t, a, "several rounds", func() bool { return asked.Load() > 3 })
-		if got := a.KnownUnanswered(); len(got) != 1 || got[0] != addr {
-			t.Errorf("unanswered: %q", got)
-		}
 		hb := l.listen(addr)
 		t.Cleanup(hb.close)
 		start(t, config(hb, "b")) // b has no seeds, so a must find it
 		untilSees(t, a, "a alive, b alive")
-		if got := a.KnownUnanswered(); len(got) != 0 {
-			t.Errorf("unanswered: %q", got)
-		}
 	})
 }
 

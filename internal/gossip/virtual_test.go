@@ -190,12 +190,6 @@ func TestVirtualConvergence(t *testing.T) {
 					}
 					took := w.after(time.Second, states(n, nil), count(n)...)
 					t.Logf("everybody saw everybody %s after the last start", took)
-					time.Sleep(fastRetry + streamTimeout)
-					for i, p := range w.procs {
-						if got := p.KnownUnanswered(); len(got) != 0 {
-							t.Errorf("p%d has no answer from %q", i, got)
-						}
-					}
 				})
 			})
 		}
@@ -336,16 +330,13 @@ func TestVirtualNamesAreLookedUpAgain(t *testing.T) {
 		w := newWorld(t, 3)
 		defer w.end()
 		names := &oneName{ip: w.ip(2)} // no process runs there
-		p := w.startAt(0, 2, func(c *Config) {
+		w.startAt(0, 2, func(c *Config) {
 			c.Seeds = func(context.Context) ([]string, error) { return []string{"shop:7950"}, nil }
 			c.Resolver = names
 		})
 		w.startWith(1, 1, nil) // has no seeds
 		time.Sleep(10 * time.Second)
 		w.after(0, "p0 alive", 0)
-		if got := p.KnownUnanswered(); len(got) != 1 || got[0] != w.ip(2)+":7950" {
-			t.Errorf("unanswered: %q", got)
-		}
 		names.move(w.ip(1))
 		t.Logf("found after %s", w.after(2*fastRetry+streamTimeout, states(2, nil), 0, 1))
 	})
@@ -420,7 +411,7 @@ func TestVirtualRemembered(t *testing.T) {
 		old := []string{"no.longer.there:7950"}
 		old = append(old, w.dead(200)...)
 		w.startWith(1, 1, nil)
-		first := w.startAt(0, 1, func(c *Config) {
+		w.startAt(0, 1, func(c *Config) {
 			c.Seeds = func(context.Context) ([]string, error) { return w.seeds, nil }
 			c.Remembered = func() []string { return old }
 			c.Resolver = nowhere{}
@@ -429,9 +420,6 @@ func TestVirtualRemembered(t *testing.T) {
 		time.Sleep(2 * slowRetry) // a slow pause has begun
 		w.startWith(2, 1, nil)
 		t.Logf("another in the next slow round, after %s", w.after(2*slowRetry, states(3, nil), 0))
-		if got := first.KnownUnanswered(); !slices.ContainsFunc(got, func(s string) bool { return strings.Contains(s, "no.longer.there") }) {
-			t.Errorf("a remembered name that does not resolve may hide a process, but is not in %q", got)
-		}
 		w.crash(0)
 		w.after(20*time.Second, states(3, map[int]State{0: Failed}), 1, 2)
 		w.startAt(0, 3, func(c *Config) {

@@ -21,7 +21,7 @@ func TestJoiningClearsAReportThatTheClusterEnded(t *testing.T) {
 	n, _ := nodetest.StartAlone(t, replica.Hooks{})
 	nodetest.Await(t, n, "the cluster is open", n.Self.Open)
 	n.Self.EndedClusters.Add(n.Self.ClusterID())
-	n.Self.SetCluster(n.Self.ClusterID(), true, time.Now())
+	n.Self.SetCluster(n.Self.ClusterID(), true)
 	if w := n.Admit(n.Hello(wire.KindCall, n.Self.ServerID())); w.Refusal != wire.Welcomed {
 		t.Errorf("a call of a member is refused: %d %s", w.Refusal, w.Text)
 	}

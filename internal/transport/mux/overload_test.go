@@ -1,7 +1,6 @@
 package mux
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -18,16 +17,13 @@ import (
 const filesFor64Slots = 64 / pendingShare
 
 // byFirstByte configures a Secure that reads one byte: 'k' is a member with a knock, 'c' a member
-// with only a certificate, 'f' fails after begin, and all other bytes fail before begin.
+// with only a certificate, and all other bytes fail before begin.
 func byFirstByte(c *Config) {
 	c.Secure = func(raw net.Conn, _ bool, begin func(bool) error) (Secured, time.Duration, error) {
 		first := make([]byte, 1)
 		_, _ = raw.Read(first)
-		switch first[0] {
-		case 'k', 'c':
+		if first[0] == 'k' || first[0] == 'c' {
 			return trusted{raw}, firstPrice, begin(first[0] == 'k')
-		case 'f':
-			_ = begin(false)
 		}
 		return nil, time.Second, io.EOF
 	}
@@ -56,59 +52,6 @@ func TestUnprovenHandshakesAreEvictedFirst(t *testing.T) {
 			}
 		}
 	})
-}
-
-func TestOnlyLostOrThrottledHandshakesAreAnOverload(t *testing.T) {
-	for name, c := range map[string]struct {
-		first string
-		dials int
-		pause time.Duration
-		want  bool
-	}{
-		"members":       {"kc", 30, 0, false},
-		"health checks": {"x", 100, 10 * time.Millisecond, false},
-		"evicted":       {"", 33, 0, true},
-		"no place":      {"k", 33, 0, true},
-		"budget spent":  {"f", 30, 10 * time.Millisecond, true},
-		"throttled":     {"x", 100, 0, true},
-	} {
-		virtualtime.Test(t, func(t *testing.T) {
-			m, p, _ := startWithFiles(t, filesFor64Slots, byFirstByte)
-			began := time.Now()
-			for i := range c.dials {
-				if conn := p.dialFrom(t, "10.0.0.7"); c.first != "" {
-					_, _ = conn.Write([]byte{c.first[i%len(c.first)]})
-				}
-				synctest.Wait()
-				time.Sleep(c.pause)
-			}
-			if got := m.OverloadedSince(began); got != c.want {
-				t.Errorf("%s: overloaded is %t", name, got)
-			}
-			if m.OverloadedSince(time.Now().Add(1)) {
-				t.Errorf("%s: the overload does not end", name)
-			}
-		})
-	}
-}
-
-func TestUnfinishedHandshakeIsAnOverload(t *testing.T) {
-	for first, want := range map[string]bool{"": false, "k": true} {
-		virtualtime.Test(t, func(t *testing.T) {
-			m, p, _ := startWithFiles(t, filesFor64Slots, byFirstByte)
-			began := time.Now()
-			if c := p.dialFrom(t, "10.0.0.7"); first != "" {
-				_, _ = c.Write([]byte(first))
-			}
-			synctest.Wait()
-			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-			defer cancel()
-			m.AwaitHandshakes(ctx)
-			if got := m.OverloadedSince(began); got != want {
-				t.Errorf("first message %q: overloaded is %t", first, got)
-			}
-		})
-	}
 }
 
 // The certificate of a handshake names the server ID. A process that takes a new ID meanwhile
