@@ -43,7 +43,7 @@ type Survey struct {
 	Durable  bool            // the voters keep their logs, so only an operator can declare them gone
 	Ended    bool            // a process reports that the cluster has ended
 	Present  []gossip.Member // members that answer and still belong to the cluster
-	Unproven []gossip.Member // members that do not answer and may have a vote or a lock
+	Unproven []gossip.Member // members that do not answer and may have a vote
 	Replaced []gossip.Member // voters at whose address another server answers
 }
 
@@ -64,8 +64,7 @@ func (pr *Prober) Survey(cluster wire.UUID, before []gossip.Member, operator boo
 		survey.Ended = voters.ended && !voters.Majority() // one mistaken voter cannot end the cluster
 		return survey
 	}
-	dead, proven := pr.deadSince(voters)
-	if !operator && !proven { // only look for a process that knows more
+	if !operator && !voters.majorityGone() { // only look for a process that knows more
 		others = pr.sample(others)
 	}
 	rest, ended := pr.fatesOf(others)
@@ -75,16 +74,11 @@ func (pr *Prober) Survey(cluster wire.UUID, before []gossip.Member, operator boo
 	survey.Ended = ended && !inUse
 	survey.Present = append(voters.fates[present], rest[present]...)
 	survey.Unproven, survey.Replaced = voters.fates[unproven], voters.fates[replaced]
-	var candidates []gossip.Member
-	for _, m := range rest[unproven] {
-		votes := m.MayVote && (gossip.IsLive(m) || m.Standby)
-		if votes && !survey.Durable {
-			candidates = append(candidates, m)
-		}
-		// A process without a vote can only hold locks, which end with its session.
-		if votes || time.Since(dead) < pr.self.ClusterTTL() {
-			survey.Unproven = append(survey.Unproven, m)
-		}
+	// A process without a vote can only hold locks, and the next grace period outlasts those.
+	candidates := slices.DeleteFunc(rest[unproven], func(m gossip.Member) bool { return !m.MayVote || !gossip.IsLive(m) && !m.Standby })
+	survey.Unproven = append(survey.Unproven, candidates...)
+	if survey.Durable {
+		candidates = nil
 	}
 	slices.SortFunc(candidates, func(a, b gossip.Member) int { return cmp.Compare(a.Name, b.Name) })
 	pr.candidates.Store(&candidates)
@@ -154,8 +148,7 @@ func (pr *Prober) probeVoters(roles map[wire.UUID]planner.Suffrage, cluster wire
 		case m.Instance == pr.cfg.Instance || m.Server == pr.self.ServerID():
 		case roles[m.Server] == planner.Voter, !known && (m.Voter || m.Standby || m.Leader):
 			voters = append(voters, m)
-		case inConfiguration || gossip.IsLive(m) || m.State == gossip.Failed && time.Since(m.Since) < pr.self.ClusterTTL():
-			// A failed process may be partitioned and still hold locks.
+		case inConfiguration || gossip.IsLive(m):
 			others = append(others, m)
 		}
 	}
@@ -307,15 +300,4 @@ func (pr *Prober) CheckEnded() error {
 		return errors.New(unknown)
 	}
 	return nil
-}
-
-// deadSince returns the time after which no leader can have renewed a session of this cluster. That
-// is when the majority of the voters was proven to be gone, because other processes may have had a
-// leader for longer than this process. Without such a proof, deadSince returns the time when this
-// process lost its leader.
-func (pr *Prober) deadSince(v VoterSurvey) (at time.Time, proven bool) {
-	if !v.majorityGone() {
-		return pr.self.LeaderLostAt(), false
-	}
-	return pr.self.noteMajorityGone(), true
 }

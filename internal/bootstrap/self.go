@@ -97,13 +97,12 @@ type Self struct {
 	ttl         receivedTTL
 	roll        atomic.Pointer[Roll] // see Roll
 
-	mu           sync.Mutex // guards the fields below
-	ident        IDs
-	held         map[wire.UUID]time.Time // see NoteHeld
-	vouched      bool                    // see vouch
-	otherKind    wire.UUID               // the cluster that CheckDurability last warned of
-	leaderLost   time.Time               // when the session lost the leader; zero while it is connected
-	majorityGone time.Time               // when the loss of the majority was proven; zero if it was not
+	mu         sync.Mutex // guards the fields below
+	ident      IDs
+	held       map[wire.UUID]time.Time // see NoteHeld
+	vouched    bool                    // see vouch
+	otherKind  wire.UUID               // the cluster that CheckDurability last warned of
+	leaderLost time.Time               // when the session lost the leader; zero while it is connected
 }
 
 // NewSelf returns a process that knows no cluster. Its background work ends with ctx.
@@ -317,7 +316,7 @@ func (s *Self) SetLeaderLost(at time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if at.IsZero() || s.leaderLost.IsZero() {
-		s.leaderLost, s.majorityGone = at, time.Time{}
+		s.leaderLost = at
 	}
 }
 
@@ -341,15 +340,4 @@ func (s *Self) LeaderlessFor() time.Duration {
 		return 0
 	}
 	return max(1, time.Since(lost))
-}
-
-// noteMajorityGone records that the loss of the majority is proven. It returns the time of the
-// first proof since the session lost the leader.
-func (s *Self) noteMajorityGone() time.Time {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.majorityGone.IsZero() {
-		s.majorityGone = time.Now()
-	}
-	return s.majorityGone
 }
