@@ -1,6 +1,6 @@
 # Commands for contributors. The CI steps are defined in .ci/run.
 # "make help" prints the comments that start with "##".
-.PHONY: help test race long lint external compat ci fuzz sweep chaos flood faults fleet recipes bench bench-peers fencing-cost screenshots tidy release
+.PHONY: help test race long lint external compat model ci fuzz sweep chaos flood faults fleet recipes bench bench-peers fencing-cost screenshots tidy release
 .DEFAULT_GOAL := help
 
 LONG = go test -count=1 -timeout 12h -tags long
@@ -35,6 +35,10 @@ external:
 ## Check that the programs and the data of each release work with this code.
 compat:
 	.ci/run compat
+
+## Verify the rules that keep one cluster, with the model checker spin.
+model:
+	.ci/run model
 
 ## Run all steps.
 ci:
