@@ -22,7 +22,7 @@ byte holds;            /* the time for which the holder still relies on its lock
 byte grantor = NOBODY; /* the cluster that granted this lock */
 
 /* An assertion tests a variable, so that the verifier's message names the property. */
-hidden byte oneHolder;
+bit oneHolder = true;
 
 /* Cluster c grants the key, or renews the lease of its holder. */
 inline grant(c) {

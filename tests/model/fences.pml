@@ -29,7 +29,7 @@ byte greatest[2]; /* the fence of the cluster's last grant */
 byte quiet[2];    /* the ticks since that grant, until they exceed BEHIND + SKEW */
 byte reported[2]; /* the other cluster's fence, as a member has reported it to this one */
 
-hidden byte risesToNextCluster, overtakesUnmet, risesAboveReported;
+bit risesToNextCluster = true, overtakesUnmet = true, risesAboveReported = true;
 
 #define clock(c) ((now + ahead[c] * SKEW) * TICK)
 #define leads(c) (phase[c] != NONE && phase[c] != STOPPED)

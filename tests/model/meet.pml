@@ -34,7 +34,7 @@ bit failed;             /* a cluster has lost its majority */
 #define mayGrant(c) (state[c] == RUNS)
 #endif
 
-hidden byte oneRemains, notBothYield;
+bit oneRemains = true, notBothYield = true;
 
 proctype cluster(bit c) {
 end:

@@ -136,7 +136,8 @@ end:
   :: atomic {
        phase[MEMORY] >= GRACE && grace[MEMORY] == 0 ->
        if
-       :: grantor == DURABLE -> printf("reached: a cluster in memory grants after the durable one\n")
+       :: grantor == DURABLE ->
+          printf("reached: a cluster in memory grants after the durable one\n")
        :: else
        fi;
        grant(MEMORY);
