@@ -54,15 +54,16 @@ func (r Roll) Passed() bool { return r.Fresh && len(r.Foreign()) == 0 && !r.tooM
 
 func (r Roll) tooManyUnaccounted() bool {
 	unaccounted := r.Unaccounted()
-	if r.Vouched || len(unaccounted) <= min(1, r.Voters-1) {
+	// A lookup that has never worked may stand for any number of addresses.
+	if r.Vouched || len(unaccounted) == 0 || len(unaccounted) == 1 && r.Voters > 1 && unaccounted[0].Addr != "" {
 		return false
 	}
-	// A fixed list may name machines that are off, if Expect of its processes are there.
+	// A fixed list may name machines that are off or unknown, if Expect of its processes are there.
 	present := len(r.filter(func(e Entry) bool { return e.Fixed && e.Presence == Present }))
 	if r.Listed {
 		present++
 	}
-	return present < r.Expect || slices.ContainsFunc(unaccounted, func(e Entry) bool { return !e.Fixed || e.Presence != Off })
+	return present < r.Expect || slices.ContainsFunc(unaccounted, func(e Entry) bool { return e.Addr != "" && (!e.Fixed || e.Presence != Off) })
 }
 
 // Unaccounted returns the addresses at which a voter of another cluster may run unseen.
