@@ -10,6 +10,7 @@ import (
 
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/peers"
+	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/tests/harness/nodetest"
 )
@@ -99,19 +100,20 @@ func TestWaitRetryWaitsForANewLeaderState(t *testing.T) {
 
 // A process that has seen many others dials each configured address in every round.
 func TestFoundersAreDialedFirst(t *testing.T) {
-	t.Parallel()
-	configured := []string{"10.0.0.1:7950", "10.0.0.2:7950", "10.0.0.3:7950"}
-	n := nodetest.StartFleetWith(t, 1, func(_ int, c *node.Config) {
-		c.Seeds = func(context.Context) ([]string, error) { return configured, nil }
-	})[0]
-	for i := range 10 * peers.MaxFounderAddresses {
-		n.Peers.Remember(wire.NewUUID(), fmt.Sprintf("10.0.1.%d:7950", i))
-	}
-	n.Peers.RefreshSeeds(t.Context(), time.Minute)
-	dialed := n.Peers.FounderAddresses()
-	for _, addr := range configured {
-		if !slices.Contains(dialed, addr) {
-			t.Errorf("%s is not among the %d addresses", addr, len(dialed))
+	nodetest.Virtual(t, func(t *testing.T) {
+		configured := []string{"10.0.2.1:7950", "10.0.2.2:7950", "10.0.2.3:7950"}
+		n := nodetest.StartFleetWith(t, 1, func(_ int, c *node.Config) {
+			c.Seeds = func(context.Context) (discovery.Listing, error) { return discovery.Listing{Addrs: configured}, nil }
+		})[0]
+		for i := range 10 * peers.MaxFounderAddresses {
+			n.Peers.Remember(wire.NewUUID(), fmt.Sprintf("10.0.1.%d:7950", i))
 		}
-	}
+		n.Peers.RefreshSeeds(t.Context(), time.Minute)
+		dialed := n.Peers.FounderAddresses()
+		for _, addr := range configured {
+			if !slices.Contains(dialed, addr) {
+				t.Errorf("%s is not among the %d addresses", addr, len(dialed))
+			}
+		}
+	})
 }
