@@ -2,9 +2,14 @@
 // change may cost the majority.
 //
 // On the leader, Manager.Run asks package planner for one change four times a second, and applies
-// it (reconcile.go). The planner prefers processes with a long uptime and keeps a living majority.
-// A new process starts Raft only when the leader asks it to. Other members use Manager to leave,
-// and to ask for their role.
+// it (reconcile.go). The planner prefers listed processes, then those with a long uptime, and keeps
+// a living majority. A new process starts Raft only when the leader asks it to. Other members use
+// Manager to leave, and to ask for their role.
+//
+// Listed voters (listed.go). The roll call of a new cluster dials only the addresses of Peers and
+// Discover, so it finds this cluster only if its voters are there. The leader's own roll call tells
+// Manager which servers are listed. A listed server without a vote is promoted, and an unlisted
+// voter is then removed. An unlisted leader goes last, after it has transferred the leadership.
 //
 // Lost voters. The leader judges servers by their replies to Raft, so the loss of all UDP costs no
 // vote. A voter is lost after LostAfter of silence in both Raft and gossip. The leader first

@@ -2,7 +2,8 @@ package planner
 
 import "github.com/godistlock/distlock/internal/wire"
 
-// maxLookahead bounds how many changes FinalConfig simulates. Any view needs only a few.
+// maxLookahead bounds how many changes FinalConfig simulates. Each new voter needs at most four:
+// it is added, a nonvoter makes room, it is promoted, and a voter is removed.
 const maxLookahead = 64
 
 // FinalConfig returns the configuration after all due changes, assuming that all living nonvoters

@@ -51,7 +51,8 @@ func (w *world) arrive(t *rapid.T) wire.UUID {
 	w.ids = append(w.ids, u)
 	w.procs[u] = &Candidate{
 		Server: u, Name: fmt.Sprint("p", n), Alive: true, Since: uint64(n),
-		MayVote: rapid.IntRange(0, 4).Draw(t, "may vote") > 0,
+		MayVote:  rapid.IntRange(0, 4).Draw(t, "may vote") > 0,
+		Unlisted: rapid.Bool().Draw(t, "unlisted"),
 	}
 	return u
 }
@@ -76,7 +77,7 @@ func (w *world) majority() bool { return Majority(w.counts()) }
 func (w *world) randomEvent(t *rapid.T) {
 	u := rapid.SampledFrom(w.ids).Draw(t, "who")
 	p := w.procs[u]
-	switch rapid.SampledFrom([]string{"dies", "dies", "is lost", "is proven dead", "comes back", "leaves", "catches up", "falls behind", "arrives", "leads"}).Draw(t, "what") {
+	switch rapid.SampledFrom([]string{"dies", "dies", "is lost", "is proven dead", "comes back", "leaves", "catches up", "falls behind", "arrives", "leads", "changes its listing"}).Draw(t, "what") {
 	case "dies":
 		was := p.Alive
 		if p.Alive = u == w.leader; !w.majority() {
@@ -98,10 +99,12 @@ func (w *world) randomEvent(t *rapid.T) {
 		p.CaughtUp = true
 	case "falls behind":
 		p.CaughtUp = false
+	case "changes its listing":
+		p.Unlisted = !p.Unlisted
 	case "arrives":
 		w.arrive(t)
 	case "leads":
-		if i := w.indexOf(u); i >= 0 && w.config[i].Suffrage == Voter && p.Alive {
+		if w.votes(u) && p.Alive {
 			w.leader = u
 		}
 	}
@@ -110,6 +113,8 @@ func (w *world) randomEvent(t *rapid.T) {
 func (w *world) indexOf(u wire.UUID) int {
 	return slices.IndexFunc(w.config, func(s Server) bool { return s.ID == u })
 }
+
+func (w *world) votes(u wire.UUID) bool { return SuffrageOf(w.config, u) == Voter }
 
 func (w *world) view() Situation {
 	v := Situation{Index: 1, Config: slices.Clone(w.config), Voters: w.voters, Standbys: w.standbys, Leader: w.leader, Durable: w.durable, Dead: w.dead}
@@ -148,15 +153,24 @@ func (w *world) follow(t *rapid.T, c Change) {
 }
 
 // settle applies the planner's changes until none is left. Servers catch up at once, and a
-// departing leader transfers leadership.
+// departing leader transfers leadership. Neither a vote nor the leadership may return to a server.
 func (w *world) settle(t *rapid.T) {
+	voted, led := map[wire.UUID]bool{}, map[wire.UUID]bool{}
 	for range 200 {
+		led[w.leader] = true
 		for _, s := range w.config {
 			w.procs[s.ID].CaughtUp = true
+			voted[s.ID] = voted[s.ID] || s.Suffrage == Voter
 		}
 		if c, ok := Next(w.view()); ok {
+			if c.Kind == Promote && voted[c.Server] {
+				t.Fatalf("%s gets its vote back: %+v", label(c.Server), w.view())
+			}
 			w.follow(t, c)
 		} else if successor, ok := Successor(w.view()); ok {
+			if led[successor] {
+				t.Fatalf("%s leads again: %+v", label(successor), w.view())
+			}
 			w.leader = successor
 		} else {
 			return
@@ -180,6 +194,41 @@ func TestFollowingThePlannerIsSafeAndEnds(t *testing.T) {
 		}
 		w.settle(t)
 		w.checkSettled(t)
+		w.checkListed(t)
+	})
+}
+
+// checkListed fails if an unlisted server has a vote that a listed server could have.
+func (w *world) checkListed(t *rapid.T) {
+	var unlisted, waiting []string
+	for _, u := range w.ids {
+		switch p, goes := w.departing(u); {
+		case goes || !p.Alive:
+		case p.Unlisted && w.votes(u):
+			unlisted = append(unlisted, p.Name)
+		case !p.Unlisted && !w.votes(u):
+			waiting = append(waiting, p.Name)
+		}
+	}
+	if len(unlisted) > 0 && len(waiting) > 0 {
+		t.Errorf("the unlisted %q vote, and the listed %q do not\n%+v", unlisted, waiting, w.view())
+	}
+}
+
+// FinalConfig ends because no change is due, and not because it has reached maxLookahead.
+func TestFinalConfigNeedsNoChange(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		w := newWorld(t)
+		for range rapid.IntRange(0, 7).Draw(t, "more") { // enough to displace all voters
+			w.arrive(t)
+		}
+		w.config = FinalConfig(w.view())
+		for _, p := range w.procs {
+			p.CaughtUp = p.CaughtUp || p.Alive
+		}
+		if c, ok := Next(w.view()); ok {
+			t.Errorf("%s %s is still due in %+v", c.Kind, label(c.Server), w.view())
+		}
 	})
 }
 
@@ -193,7 +242,7 @@ func (w *world) checkSettled(t *rapid.T) {
 	all, living := w.counts()
 	var fit, kept, stuck, successors, lost, spare int
 	for _, u := range w.ids {
-		votes := w.indexOf(u) >= 0 && w.config[w.indexOf(u)].Suffrage == Voter
+		votes := w.votes(u)
 		switch p, goes := w.departing(u); {
 		case w.dead[u]:
 			if votes {
@@ -254,6 +303,7 @@ func TestHealthyGroupsReachTheWantedVoters(t *testing.T) {
 		if all, _ := w.counts(); all != min(w.voters, fit) {
 			t.Errorf("%d voters, want %d of %d\n%+v", all, min(w.voters, fit), fit, w.view())
 		}
+		w.checkListed(t)
 	})
 }
 

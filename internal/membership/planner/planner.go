@@ -13,7 +13,8 @@
 // removeLost).
 //
 // Listed servers get votes first, so that a new cluster's roll call finds this one. A listed server
-// without a vote displaces an unlisted voter, one at a time.
+// without a vote displaces an unlisted voter, one at a time. That is never urgent: vacancies are
+// filled first, and the displaced voter stays until its replacement votes.
 package planner
 
 import (
@@ -127,7 +128,7 @@ func Next(v Situation) (Change, bool) {
 // that the new leader inherits as few changes as possible.
 func Successor(v Situation) (wire.UUID, bool) {
 	p := newPlan(v)
-	if !p.departing(v.Leader) {
+	if !p.mustGo(v.Leader) && !p.replaced(v.Leader) {
 		return wire.UUID{}, false
 	}
 	if _, ok := Next(v); ok {
@@ -141,7 +142,7 @@ func Successor(v Situation) (wire.UUID, bool) {
 	return wire.UUID{}, false
 }
 
-// plan is a View with lookup tables. All lists of servers are in order of preference.
+// plan is a Situation with lookup tables. All lists of servers are in order of preference.
 type plan struct {
 	Situation
 	members   map[wire.UUID]Candidate
@@ -187,8 +188,13 @@ func newPlan(v Situation) *plan {
 func (p *plan) chooseDisplaced() wire.UUID {
 	listed := func(s wire.UUID) bool { return p.eligible(s) && !p.members[s].Unlisted }
 	unlisted := filter(p.voters, func(s wire.UUID) bool { return p.eligible(s) && !listed(s) })
-	if len(unlisted) == 0 || p.present()+len(filter(slices.Concat(p.nonvoters, p.outside), listed)) <= p.Voters {
+	switch surplus := p.present() - p.Voters; {
+	case len(unlisted) == 0, surplus < 0:
 		return wire.UUID{}
+	case surplus == 0 && !slices.ContainsFunc(slices.Concat(p.nonvoters, p.outside), listed):
+		return wire.UUID{}
+	case surplus > 0 && !Majority(len(p.voters)-1, len(filter(p.voters, p.living))-1):
+		return wire.UUID{} // removeSurplus must remove an unreachable voter instead
 	}
 	if others := filter(unlisted, func(s wire.UUID) bool { return s != p.Leader }); len(others) > 0 {
 		return others[len(others)-1]
@@ -199,7 +205,7 @@ func (p *plan) chooseDisplaced() wire.UUID {
 // mayFill reports whether nonvoter s may fill a vacancy. The vote of a displaced voter is only for
 // a listed server.
 func (p *plan) mayFill(s wire.UUID) bool {
-	return p.displaced.IsZero() || !p.members[s].Unlisted || p.present()+1 < p.Voters
+	return p.displaced.IsZero() || !p.members[s].Unlisted
 }
 
 // better reports whether c replaces old, another report about the same server.
@@ -226,12 +232,17 @@ func (p *plan) eligible(s wire.UUID) bool {
 	return c.Alive && c.MayVote && !c.Leaving && !p.Dead[s] && c.Format >= p.Format
 }
 
-// departing reports whether voter s should be replaced and then removed, because it is leaving,
-// may not vote or is displaced.
-func (p *plan) departing(s wire.UUID) bool {
-	c, known := p.members[s]
-	return known && (c.Leaving || c.Alive && !c.MayVote || s == p.displaced)
+// departing reports whether voter s should be replaced and then removed.
+func (p *plan) departing(s wire.UUID) bool { return p.mustGo(s) || s == p.displaced }
+
+// mustGo reports whether voter s is leaving or may not vote. It goes even without a replacement.
+func (p *plan) mustGo(s wire.UUID) bool {
+	c := p.members[s]
+	return c.Leaving || c.Alive && !c.MayVote
 }
+
+// replaced reports whether s is displaced, and enough other voters are present.
+func (p *plan) replaced(s wire.UUID) bool { return s == p.displaced && p.vacancies() == 0 }
 
 // lost reports whether voter s should be replaced because it has been unreachable for a long time.
 func (p *plan) lost(s wire.UUID) bool { return p.members[s].Lost && !p.living(s) }
@@ -354,19 +365,22 @@ func (p *plan) removeLost() (Change, bool) {
 // voter can leave. An unseen voter need not be lost: it may have left long ago, and a new leader
 // would need more time to find it lost than the departing voter can wait.
 func (p *plan) blocksDeparture(s wire.UUID) bool {
-	another := func(o wire.UUID) bool { return o != s && p.departing(o) }
+	another := func(o wire.UUID) bool { return o != s && p.mustGo(o) }
 	return p.Durable && (p.lost(s) || p.members[s].Unseen) && slices.ContainsFunc(p.voters, another)
 }
 
 // removeDeparting removes a departing voter once its replacement votes, or if no server could
 // replace it.
 func (p *plan) removeDeparting() (Change, bool) {
-	if p.staying() < p.Voters && len(p.outside)+len(p.nonvoters) > 0 {
-		return Change{}, false // wait for the replacement
-	}
+	remaining := len(p.voters) - len(filter(p.voters, p.mustGo))
+	awaitsReplacement := remaining < p.Voters && len(p.outside)+len(p.nonvoters) > 0
 	for _, s := range p.voters {
-		if p.departing(s) && p.safeToRemove(s) && !p.keeps(s) {
-			return Change{Kind: Remove, Server: s, Reason: "it leaves, may not vote, or is not listed"}, true
+		switch {
+		case !p.safeToRemove(s):
+		case p.mustGo(s) && !awaitsReplacement && !p.keeps(s):
+			return Change{Kind: Remove, Server: s, Reason: "it leaves or may not vote"}, true
+		case p.replaced(s):
+			return Change{Kind: Remove, Server: s, Reason: "it is not listed, and a listed server has its vote"}, true
 		}
 	}
 	return Change{}, false
@@ -422,7 +436,10 @@ func (p *plan) removeSurplus() (Change, bool) {
 
 // addNonvoter adds a server if more voters or standbys are needed.
 func (p *plan) addNonvoter() (Change, bool) {
-	if len(p.outside) == 0 || len(p.nonvoters) >= p.vacancies()+p.Standbys && (p.displaced.IsZero() || p.vacancies() == 0 || slices.ContainsFunc(p.nonvoters, p.mayFill)) {
+	// Unlisted nonvoters must not keep the replacement of a displaced voter out. dropNonvoter then
+	// removes one of them.
+	unfillable := p.vacancies() > 0 && !slices.ContainsFunc(p.nonvoters, p.mayFill)
+	if len(p.outside) == 0 || len(p.nonvoters) >= p.vacancies()+p.Standbys && !unfillable {
 		return Change{}, false
 	}
 	return Change{Kind: AddNonvoter, Server: p.outside[0], Reason: "a voter or standby is needed and this server may vote"}, true

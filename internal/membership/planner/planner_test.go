@@ -20,8 +20,8 @@ func label(u wire.UUID) string { return strings.TrimRight(string(u[:]), "\x00") 
 // view parses a group. Each word is a server's name, optionally with a colon and flags:
 //
 //	L leader  V voter  N nonvoter  (neither: outside)
-//	- unreachable  ! lost  ? unlisted  + proven dead  c behind with the log
-//	x may not vote  l leaving  o reads only an older log format
+//	- unreachable  ! lost  ? unseen  + proven dead  c behind with the log
+//	x may not vote  l leaving  o reads only an older log format  u unlisted
 //
 // Servers are listed from the oldest to the youngest.
 func view(voters, standbys int, text string) Situation {
@@ -32,7 +32,7 @@ func view(voters, standbys int, text string) Situation {
 		c := Candidate{
 			Server: id(name), Name: name, Since: uint64(i + 1),
 			Alive: !has("-") && !has("+") && !has("!") && !has("?"), Lost: has("!"), Unseen: has("?"),
-			MayVote: !has("x"), Leaving: has("l"), CaughtUp: !has("c"), Format: 2,
+			MayVote: !has("x"), Leaving: has("l"), CaughtUp: !has("c"), Unlisted: has("u"), Format: 2,
 		}
 		if has("o") {
 			c.Format = 1
@@ -152,6 +152,27 @@ func TestNext(t *testing.T) {
 		{"too many: then the youngest", 3, 0, "a:L b:V c:V d:V e:V", "remove e"},
 		{"too many: never the leader", 1, 0, "a:V b:L", "remove a"},
 		{"from five to three with two unreachable", 3, 0, "a:L b:V c:V d:V- e:V-", "remove e"},
+
+		{"a listed server before an older one", 3, 0, "a:L b:u c", "add nonvoter c"},
+		{"an unlisted server rather than none", 3, 0, "a:L b:u", "add nonvoter b"},
+		{"an unlisted standby fills a vacancy at once", 3, 1, "a:L b:Vu c:V! d:Nu e f", "promote d"},
+		{"unlisted voters stay without a listed server", 3, 0, "a:Lu b:Vu c:Vu d:u", ""},
+		{"or if that may not vote", 3, 0, "a:L b:V c:Vu d:x e:- f:l g:o", ""},
+		{"a listed server displaces an unlisted voter", 3, 0, "a:L b:V c:Vu d", "add nonvoter d"},
+		{"which waits until the listed server has the log", 3, 0, "a:L b:V c:Vu d:Nc", ""},
+		{"no unlisted standby gets that vote", 3, 1, "a:L b:V c:Vu d:Nu e:Nc", ""},
+		{"the listed server votes", 3, 1, "a:L b:V c:Vu d:Nu e:N", "promote e"},
+		{"and then the unlisted voter goes", 3, 0, "a:L b:Vu c:V d:V", "remove b"},
+		{"the youngest unlisted voter first", 3, 0, "a:L b:Vu c:Vu d:V", "remove c"},
+		{"an unlisted leader last", 3, 0, "a:Vu b:V c:V d:Lu", "remove a"},
+		{"no listed voter goes for an unlisted leader", 3, 0, "a:Lu b:V c:V d:V", ""},
+		{"a single unlisted voter", 1, 0, "a:Lu b", "add nonvoter b"},
+		{"unlisted nonvoters keep no listed server out", 3, 1, "a:L b:V c:Vu d:Nu e:Nu f", "add nonvoter f"},
+		{"one of them makes room", 3, 1, "a:L b:V c:Vu d:Nu e:Nu f:Nc", "remove e"},
+		{"an unreachable voter is not displaced", 3, 0, "a:L b:V c:Vu- d", ""},
+		{"a displacement delays no voter that leaves", 3, 0, "a:L b:Vl c:Vu d:V e:Nc", "remove b"},
+		{"lost voters are no replacement", 5, 0, "a:L b:V c:V d:V! e:V! f:Vu g:Vu h:Nc", "remove e"},
+		{"an unreachable voter goes if the majority needs the unlisted one", 3, 0, "a:L b:Vu c:V- d:V- e:Vl", "remove d"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			got, ok := Next(view(c.voters, c.standbys, c.group))
@@ -206,6 +227,10 @@ func TestSuccessor(t *testing.T) {
 		{"to one that stays", "a:Ll b:Vl c:V d:V", ""},
 		{"not before its replacement votes", "a:Ll b:V c:V d:N", ""},
 		{"nobody is there", "a:Ll", ""},
+		{"an unlisted leader that no server displaces", "a:Lu b:V c:V d:u", ""},
+		{"an unlisted leader whose replacement lacks the log", "a:Lu b:V c:V d:Nc", ""},
+		{"an unlisted leader whose replacement votes", "a:Lu b:V c:V d:V", "b"},
+		{"to a listed voter", "a:Ll b:Vu c:V", "c"},
 	} {
 		got, ok := Successor(view(3, 0, c.group))
 		if ok != (c.want != "") || ok && got != id(c.want) {
@@ -228,6 +253,8 @@ func TestFinalConfigAppliesAllDueChanges(t *testing.T) {
 		{"a lost voter is replaced", 3, 2, "a:L b:V c:V! d:N e", "a:V b:V d:V e:N"},
 		{"a server that leaves", 3, 2, "a:L b:V c:Vl d:N", "a:V b:V d:V"},
 		{"a nonvoter that is behind is promoted", 3, 0, "a:L b:Nc", "a:V b:V"},
+		{"unlisted voters become standbys", 3, 2, "a:L b:Vu c:Vu d e", "a:V b:N c:N d:V e:V"},
+		{"an unlisted leader votes until it hands over", 1, 0, "a:Lu b", "a:V b:V"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			v := view(c.voters, c.standbys, c.group)
@@ -274,6 +301,8 @@ func TestDurableVotersThatLeave(t *testing.T) {
 		{"after the replacement", 3, "a:L b:V c:Vl d:V", "remove c"},
 		{"one that may not vote any more", 3, "a:L b:V c:Vx", "remove c"},
 		{"the leader hands over first", 3, "a:Ll b:V c:V", "none"},
+		{"a displacement costs a missing voter no vote", 3, "a:L b:Vu c:V? d", "add nonvoter d"},
+		{"and ends without it", 3, "a:L b:Vu c:V? d:V", "remove b"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			v := view(c.voters, 0, c.group)
