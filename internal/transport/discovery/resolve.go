@@ -191,15 +191,25 @@ func (s *search) service(ctx context.Context, name string) ([]netip.AddrPort, er
 		})
 	}
 	wg.Wait()
+	incomplete := false
 	for i, host := range hosts {
 		if failed[i] != nil {
 			f.add(fmt.Errorf("its target %q: %w", host, failed[i]))
+			incomplete = incomplete || !isAbsent(failed[i])
 		}
 	}
 	all := slices.Concat(found...)
 	slices.SortFunc(all, netip.AddrPort.Compare) // resolvers shuffle
-	return all, f.err("of its targets")
+	if err = f.err("of its targets"); incomplete {
+		err = incompleteError{err}
+	}
+	return all, err
 }
+
+// incompleteError is the error of a service with a target whose addresses are not known.
+type incompleteError struct{ error }
+
+func (e incompleteError) Unwrap() error { return e.error }
 
 // records returns the SRV records of name. If some are malformed, it returns the others together
 // with an error.

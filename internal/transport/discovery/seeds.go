@@ -24,7 +24,8 @@ type Listing struct {
 }
 
 // Seeds returns a function that looks up configured and calls discover, concurrently. A name that
-// does not exist lists nothing. Any other lookup that fails without a result keeps its last result.
+// does not exist lists nothing. Any other lookup that fails without a result keeps its last result,
+// and so does a service if the lookup of one of its targets fails in this way.
 // The function returns the Listing together with all errors, and is safe for concurrent use.
 // A call of discover may outlive its caller, until MaxLookup has passed or lifetime ends.
 func Seeds(lifetime context.Context, configured []string, discover func(context.Context) ([]string, error), names Resolver) func(context.Context) (Listing, error) {
@@ -100,14 +101,13 @@ func (s *source) resolve(ctx context.Context, peers []string) (found [][]netip.A
 		if !isName(peer) || CheckPeer(peer) != nil {
 			continue
 		}
-		if len(found[i]) == 0 && !isAbsent(failed[i]) {
-			var known bool
-			if found[i], known = s.last[peer]; !known {
-				unknown = append(unknown, fmt.Sprintf("peer %q: %v", peer, failed[i]))
-				continue
-			}
+		if len(found[i]) > 0 && !errors.As(failed[i], new(incompleteError)) || isAbsent(failed[i]) {
+			last[peer] = found[i]
+		} else if earlier, known := s.last[peer]; known {
+			last[peer], found[i] = earlier, slices.Concat(earlier, found[i])
+		} else {
+			unknown = append(unknown, fmt.Sprintf("peer %q: %v", peer, failed[i]))
 		}
-		last[peer] = found[i]
 	}
 	s.last = last
 	return found, unknown, err
