@@ -44,14 +44,14 @@ type Config struct {
 	// arrive or ctx has ended.
 	Accept func(ctx context.Context) (net.Conn, error)
 
-	// Seeds returns addresses where other processes may run. It may return a partial list together
-	// with an error. Gossip resolves the names in the list. It calls Seeds periodically, with a ctx
-	// that ends after discovery.MaxLookup at the latest.
+	// Seeds returns the IP:port addresses where other processes may run. It may return a partial
+	// list together with an error. Gossip calls it periodically, with a ctx that ends after
+	// discovery.MaxLookup at the latest.
 	Seeds func(ctx context.Context) ([]string, error)
 	// Remembered returns addresses where other processes ran earlier. It may be nil. These addresses
 	// have their own limit of concurrent attempts, so stale ones never delay a seed.
 	Remembered func() []string
-	// Resolver resolves the names from Seeds and Remembered. Nil means the system's resolver.
+	// Resolver resolves the names from Remembered. Nil means the system's resolver.
 	Resolver discovery.Resolver
 
 	// Advertise is the IP:port that peers send packets to. If it is empty, Start resolves Self.Addr.
@@ -79,9 +79,8 @@ type Gossip struct {
 	ml   *memberlist.Memberlist
 	tr   *transport
 
-	members   table
-	seeds     seedTable
-	addresses []string // the last result of Seeds that had no names; only joiner uses it
+	members table
+	seeds   seedTable
 
 	slowLookups bool // used only by lookUpSeeds
 

@@ -44,7 +44,7 @@ type seedTable struct {
 	mu        sync.Mutex              // guards the fields below
 	exchanged bool                    // at least one exchange has succeeded
 	tried     map[netip.AddrPort]bool // the known addresses; true once an attempt has ended there
-	learned   []string                // the last resolved result of Seeds
+	learned   []string                // the last result of Seeds
 	current   []netip.AddrPort        // learned, parsed and without own addresses
 	old       []netip.AddrPort        // the last resolved result of Remembered
 	inFlight  map[netip.AddrPort]bool // running attempts; true for a remembered address
@@ -61,7 +61,7 @@ func (b *seedTable) init(advertise netip.AddrPort, bound net.Addr) {
 	b.inFlight = map[netip.AddrPort]bool{}
 }
 
-// learn stores the resolved results of Seeds and Remembered.
+// learn stores the result of Seeds, and the resolved result of Remembered.
 func (b *seedTable) learn(seeds, old []string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -198,14 +198,6 @@ func (g *Gossip) lookUpSeeds() {
 	ctx, cancel := context.WithTimeout(g.ctx, limit)
 	defer cancel()
 	seeds, err := g.cfg.Seeds(ctx)
-	if !slices.Equal(seeds, g.addresses) { // otherwise there are no names to resolve
-		given := seeds
-		var unresolved error
-		if seeds, unresolved = discovery.Resolve(ctx, given, g.cfg.Resolver); slices.Equal(seeds, given) {
-			g.addresses = slices.Clone(seeds)
-		}
-		err = errors.Join(err, unresolved)
-	}
 	if err != nil && (ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded)) {
 		g.slowLookups = !g.slowLookups
 	}

@@ -323,15 +323,15 @@ func (w *world) startAt(i, expect int, change func(*Config)) *proc {
 	return w.startWith(i, expect, nil)
 }
 
-// Every round calls Seeds and resolves the names again, because addresses may change during the
-// search.
+// Every round resolves the remembered names again, because their addresses may change.
 func TestVirtualNamesAreLookedUpAgain(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t, 3)
 		defer w.end()
 		names := &oneName{ip: w.ip(2)} // no process runs there
 		w.startAt(0, 2, func(c *Config) {
-			c.Seeds = func(context.Context) ([]string, error) { return []string{"shop:7950"}, nil }
+			c.Seeds = func(context.Context) ([]string, error) { return nil, nil }
+			c.Remembered = func() []string { return []string{"shop:7950"} }
 			c.Resolver = names
 		})
 		w.startWith(1, 1, nil) // has no seeds
