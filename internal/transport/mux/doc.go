@@ -18,6 +18,11 @@
 // RejectedPeers. Gossip adds the senders of its rejected input to that list. If only one side uses
 // TLS, the refusal is sent in plain text.
 //
+// Both messages say for how long locks of the sender's cluster may still be held, and
+// Config.OnHandshake receives that also from a refused stream. Members refuse the calls of another
+// cluster, so a leader reaches one with DialAsOutsider. NothingListens and IsAnotherProgram tell
+// from the error of a dial what is at an address.
+//
 // # Open streams
 //
 // The Mux tracks and limits all open streams, and can close them by kind or all at once. That is

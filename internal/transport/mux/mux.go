@@ -51,6 +51,7 @@ type Config struct {
 	// OnHandshake, if set, receives the cluster and the HeldFor of each Hello and Welcome of this
 	// group and protocol version, even if the stream is refused. It must not block.
 	OnHandshake func(cluster wire.UUID, heldFor time.Duration)
+
 	// Secure wraps a raw stream before a byte of the Hello is sent or read. The stream's deadline is
 	// set, and it is closed when the Mux closes. Nil leaves the stream as it is.
 	Secure Secure
