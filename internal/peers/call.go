@@ -122,7 +122,7 @@ func (ps *Peers) Identify(ctx context.Context, addr string) wire.Welcome {
 // the connection, also if the handshake has then failed.
 func (ps *Peers) Visit(ctx context.Context, addr string) (w wire.Welcome, connected bool, err error) {
 	var accepted atomic.Bool
-	conn, w, err := ps.Dial(context.WithValue(ctx, connectedKey{}, &accepted), addr, wire.KindCall, wire.UUID{})
+	conn, w, err := ps.Dial(withConnected(ctx, &accepted), addr, wire.KindCall, wire.UUID{})
 	if err == nil {
 		conn.Close()
 	}

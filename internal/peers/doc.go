@@ -16,6 +16,9 @@
 // else the last known one, which the DataDir stores. Remembered addresses go out of date, so they
 // never displace the configured ones.
 //
+// Listed addresses (seeds.go). Gossip and the roll call look Peers and Discover up through
+// LookUpSeeds, and Listing has the latest result. Visit finds out what runs at one address.
+//
 // Overload (lag.go). Each process measures how long it waits for a processor. Retries back off by a
 // multiple of this lag, because retries at a fixed rate make a short overload permanent.
 //

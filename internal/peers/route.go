@@ -148,8 +148,8 @@ func withConnected(ctx context.Context, accepted *atomic.Bool) context.Context {
 	return context.WithValue(ctx, connectedKey{}, accepted)
 }
 
-// TrackConnects wraps the dial function of the mux. Reach can then tell a busy server, whose
-// machine accepts the connection, from an unreachable one.
+// TrackConnects wraps the dial function of the mux. Reach and Visit can then tell a busy server,
+// whose machine accepts the connection, from an unreachable one.
 func TrackConnects(dial func(context.Context, string) (net.Conn, error)) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, addr string) (net.Conn, error) {
 		nc, err := dial(ctx, addr)
