@@ -23,6 +23,11 @@
 // Reads (query.go, listing.go) follow a barrier. A listing has its own connection, and the leader
 // sends pages only as fast as the reader takes them.
 //
+// Fences (term.go). Another cluster of the group may have granted greater fences, and guards would
+// then reject this cluster's writes. So each Term begins by raising the fences to its wall clock.
+// Term.Overtake raises them above a fence that a member has received from another cluster. Package
+// bootstrap repeats Term.RaiseFences while the term lasts, and decides when a grace period ends.
+//
 // Restored voters (rollback.go). A voter with an old copy of its DataDir can help to elect a leader
 // that lacks committed grants, and Raft cannot detect this. So each process sends the greatest
 // fence that it has seen when it connects. A leader that inherited a smaller one ends all sessions
