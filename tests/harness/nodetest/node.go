@@ -83,7 +83,8 @@ func StartAlone(t *testing.T, hooks replica.Hooks) (*Node, chan error) {
 // Log returns the store of n's Raft log. The node must run Raft.
 func (n *Node) Log() store.Store { return *n.log.Load() }
 
-// OpenSession connects n to the leader and creates a session that reports to sink.
+// OpenSession connects n to the leader and creates a session that reports to sink. It waits for the
+// end of the grace period first, because nothing renews the session.
 func (n *Node) OpenSession(t *testing.T, sink *fakelog.Sink) (submit func(ops ...wire.Op)) {
 	t.Helper()
 	k, err := n.ConnectLeader(t.Context(), sink)
@@ -91,6 +92,7 @@ func (n *Node) OpenSession(t *testing.T, sink *fakelog.Sink) (submit func(ops ..
 		t.Fatal(err)
 	}
 	t.Cleanup(k.Close)
+	Await(t, n, "the grace period has ended", func() bool { return n.Grace.GracePeriod() == "" })
 	r, err := k.Create(t.Context(), wire.CreateSession{Nonce: wire.NewUUID(), Name: n.Config.Name, Server: n.Self.ServerID(), Instance: n.Config.Instance})
 	if err != nil || r.Code != wire.CodeOK {
 		t.Fatalf("create: %+v, %v", r, err)

@@ -32,6 +32,17 @@ func Virtual(t *testing.T, f func(*testing.T)) {
 	})
 }
 
+// Net returns the network of t, which must run in Virtual.
+func Net(t *testing.T) *simnet.Net {
+	t.Helper()
+	v, _ := virtualNets.Load(t)
+	n, ok := v.(*virtualNet)
+	if !ok {
+		t.Fatal("the test does not run in nodetest.Virtual")
+	}
+	return n.Net
+}
+
 // newHost returns the network and the address on which a new node of t listens.
 func newHost(t *testing.T) (network mux.Network, bind string) {
 	v, _ := virtualNets.Load(t)
