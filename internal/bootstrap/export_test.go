@@ -41,6 +41,8 @@ func (dr *Driver) ReportRemoved(g *replica.Replica, startRequests uint64) {
 	dr.roleReplies <- roleReply{replica: g, startRequests: startRequests}
 }
 
+var Classify = classify
+
 const FatePresent = present
 
 func (pr *Prober) Probe(m *gossip.Member) fate {

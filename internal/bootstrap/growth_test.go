@@ -27,13 +27,13 @@ var someStanding = standing{
 }
 
 func TestStandingCanGrow(t *testing.T) {
-	wiretest.CheckGrows(t, someStanding.encode(), "l", decodeStanding)
+	wiretest.CheckGrows(t, someStanding.encode(), "rl", decodeStanding)
 }
 
 func TestDelayCanGrow(t *testing.T) {
 	now := time.Unix(1, 0)
 	body := encodeDelay(leader.Delay{Reason: "why", End: now.Add(time.Second)}, now)
-	wiretest.CheckGrows(t, body, "", func(p []byte) (leader.Delay, error) { return decodeDelay(p, now) })
+	wiretest.CheckGrows(t, body, "r", func(p []byte) (leader.Delay, error) { return decodeDelay(p, now) })
 }
 
 func TestMessagesCanGrow(t *testing.T) {

@@ -407,3 +407,62 @@ func TestNameConflictPreventsBootstrap(t *testing.T) {
 		}
 	}
 }
+
+// A process invites only while the roll call passes, however long it has waited.
+func TestBlockedProcessInvitesNobody(t *testing.T) {
+	for name, change := range map[string]func(*Config){
+		"one of three":  func(*Config) {},
+		"with Expect 1": func(c *Config) { c.Expect = 1 },
+	} {
+		m, members := machine("a", change), []Sighting{peer("b"), peer("c")}
+		for _, now := range []time.Duration{time.Second, time.Minute, time.Hour} {
+			if acts := m.Step(now, Sightings{Members: members, Blocked: true}); has[Send](acts) || has[StartRaft](acts) || !m.HasTurn() {
+				t.Fatalf("%s, after %s: turn %t, actions %+v", name, now, m.HasTurn(), acts)
+			}
+		}
+		if acts := m.Step(time.Hour, Sightings{Members: members}); len(sent(acts, wire.BootstrapInvite)) != 2 {
+			t.Errorf("%s, after the roll call has passed: %+v", name, acts)
+		}
+	}
+}
+
+// Only the inviter calls the roll, so the roll of another process does not delay a cluster.
+func TestBlockedProcessAcceptsAndJoins(t *testing.T) {
+	m, spec := machine("b"), newSpec(7, "a", "a", "b", "c")
+	m.Step(time.Second, Sightings{Members: []Sighting{peer("a"), peer("c")}, Blocked: true})
+	acts := m.Step(time.Second, Received{From: process("a"), Message: invitation(spec, "b", 1)})
+	if a := sent(acts, wire.BootstrapAnswer); len(a) != 1 || a[0].Message.Verdict != wire.VerdictAccepted {
+		t.Errorf("the answer to an invitation: %+v", acts)
+	}
+	m = machine("b")
+	m.Step(time.Second, Sightings{Members: []Sighting{peer("a").in(spec.Cluster, true, true)}, Blocked: true})
+	if m.Cluster() != spec.Cluster || m.HasTurn() {
+		t.Errorf("beside an open cluster: cluster %v, turn %t", m.Cluster(), m.HasTurn())
+	}
+}
+
+func TestHasTurn(t *testing.T) {
+	takeover := DefaultTimeouts().Takeover
+	for _, c := range []struct {
+		what, self, others string
+		waited             time.Duration
+		noVote, want       bool
+	}{
+		{what: "the lowest name", self: "a", others: "bc", want: true},
+		{what: "too few processes", self: "a", others: "b", waited: time.Hour},
+		{what: "a process that may not vote", self: "a", others: "bc", waited: time.Hour, noVote: true},
+		{what: "the second name, too early", self: "b", others: "ac", waited: takeover - 1},
+		{what: "the second name", self: "b", others: "ac", waited: takeover, want: true},
+		{what: "the last of maxTurns", self: "d", others: "abc", waited: time.Hour, want: true},
+		{what: "beyond maxTurns", self: "e", others: "abcd", waited: time.Hour},
+	} {
+		m, v := machine(c.self, func(cfg *Config) { cfg.Self.MayVote = !c.noVote }), Sightings{Blocked: true}
+		for _, name := range c.others {
+			v.Members = append(v.Members, peer(string(name)))
+		}
+		m.Step(time.Second, v)
+		if m.Step(time.Second+c.waited, Tick{}); m.HasTurn() != c.want {
+			t.Errorf("%s: HasTurn is %t", c.what, m.HasTurn())
+		}
+	}
+}
