@@ -9,6 +9,7 @@ import (
 	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/transport/rpc"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/raftfsm"
 )
 
 // report is a leader's answer to wire.CallGrace. Its Delay is zero once the cluster grants locks.
@@ -36,9 +37,10 @@ func (gr *Grace) Follow(cluster wire.UUID, ended <-chan struct{}) {
 	for hold := false; gr.self.ClusterID() == cluster && gr.GracePeriod() != ""; {
 		d, err := gr.askForDelay(conn, hold)
 		pause := callEvery / 10
-		if hold = err == nil; hold {
-			gr.reported.Store(&report{d, cluster})
-			gr.host.Notify()
+		if err == nil {
+			gr.record(report{d, cluster})
+		}
+		if hold = err == nil && (conn == nil || conn.PeerRevision() >= wire.MeetRevision); hold {
 			pause = gr.gatherAnswers()
 		}
 		select {
@@ -46,6 +48,21 @@ func (gr *Grace) Follow(cluster wire.UUID, ended <-chan struct{}) {
 		case <-ended:
 			return
 		case <-gr.ctx.Done():
+			return
+		}
+	}
+}
+
+// record stores r. It drops a late answer over an earlier link: one about another cluster, or about
+// a grace period that has ended.
+func (gr *Grace) record(r report) {
+	for {
+		was := gr.reported.Load()
+		if r.cluster != gr.self.ClusterID() || was != nil && was.cluster == r.cluster && was.Reason == "" {
+			return
+		}
+		if gr.reported.CompareAndSwap(was, &r) {
+			gr.host.Notify()
 			return
 		}
 	}
@@ -61,7 +78,10 @@ func (gr *Grace) askForDelay(conn *rpc.Conn, hold bool) (leader.Delay, error) {
 	switch {
 	case conn == nil:
 		return leader.Delay{}, errors.New("the leadership term has ended")
-	case conn.PeerRevision() < wire.MeetRevision: // this leader delays the sessions instead
+	case conn.PeerRevision() < wire.MeetRevision: // only a local replica can tell
+		if fsm := gr.self.fsm.Load(); fsm != nil && (!fsm.View().Open() || fsm.View().InGracePeriod()) {
+			return leader.Delay{Reason: raftfsm.GracePeriodText, End: time.Now().Add(gr.self.LongestTTL())}, nil
+		}
 		return leader.Delay{}, nil
 	}
 	w := wire.NewWriter()

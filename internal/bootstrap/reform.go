@@ -258,6 +258,8 @@ func (dr *Driver) reportEnd(ev protocol.ClusterEnded) {
 	// Log nothing if this process loses no locks.
 	case ev.Expect > 0:
 		dr.cfg.Logger.Warn("cluster reformed: all locks are lost, also detached ones and cooldowns")
+	case ev.HasSuccessor || ev.Durable:
+		dr.cfg.Logger.Warn("the cluster has ended, and this process joins another one: all locks are lost, also detached ones and cooldowns")
 	default:
 		dr.cfg.Logger.Warn("the cluster bootstraps again, since its voters are gone: all locks are lost, also detached ones and cooldowns")
 	}
