@@ -92,7 +92,7 @@ func (n *Node) OpenSession(t *testing.T, sink *fakelog.Sink) (submit func(ops ..
 		t.Fatal(err)
 	}
 	t.Cleanup(k.Close)
-	Await(t, n, "the grace period has ended", func() bool { return n.Grace.GracePeriod() == "" })
+	awaitWithin(t, n, wire.MaxHeldFor+time.Minute, "the grace period has ended", func() bool { return n.Grace.GracePeriod() == "" })
 	r, err := k.Create(t.Context(), wire.CreateSession{Nonce: wire.NewUUID(), Name: n.Config.Name, Server: n.Self.ServerID(), Instance: n.Config.Instance})
 	if err != nil || r.Code != wire.CodeOK {
 		t.Fatalf("create: %+v, %v", r, err)
@@ -115,7 +115,12 @@ func Request(seq uint64, a wire.RequestOptions) wire.Op {
 // Await waits until cond returns true. It fails the test after a minute.
 func Await(t *testing.T, n *Node, what string, cond func() bool) {
 	t.Helper()
-	deadline := time.NewTimer(time.Minute)
+	awaitWithin(t, n, time.Minute, what, cond)
+}
+
+func awaitWithin(t *testing.T, n *Node, limit time.Duration, what string, cond func() bool) {
+	t.Helper()
+	deadline := time.NewTimer(limit)
 	defer deadline.Stop()
 	poll := time.NewTicker(10 * time.Millisecond) // the node does not signal every change
 	defer poll.Stop()
@@ -128,7 +133,7 @@ func Await(t *testing.T, n *Node, what string, cond func() bool) {
 		case <-changed:
 		case <-poll.C:
 		case <-deadline.C:
-			t.Fatalf("%s: not within a minute", what)
+			t.Fatalf("%s: not within %s", what, limit)
 		}
 	}
 }
