@@ -31,9 +31,8 @@ func (dr *Driver) Reform(ctx context.Context, vouched []string) error {
 			cluster, forgotten = last[0], true
 		case cluster.IsZero(): // no cluster has ended, but the messages of Reform must name one
 			cluster, forgotten = wire.NewUUID(), true
-		case !dr.machine.Joined() && len(last) == 0:
-			// If an earlier cluster has ended, continue: founders of the next cluster may have died.
-			return fmt.Errorf("this process belongs to no cluster that has opened: %s", dr.machine.Waiting())
+		case !dr.machine.Joined() && !dr.self.Leaderless():
+			return fmt.Errorf("the cluster has a leader, but has not opened: %s", dr.machine.Waiting())
 		}
 		led = !dr.self.Leaderless()
 		return nil
