@@ -166,6 +166,8 @@ var sweeps = []func(*testing.T){
 	TestVirtualAllCutsOfThree,
 	TestVirtualAllLeaveAtOnce,
 	TestVirtualAllVotersMove,
+	TestVirtualBadDaysEndWithOneCluster,
+	TestVirtualBadDaysUnderTheConditions,
 	TestVirtualCancelAgainstGrant,
 	TestVirtualChaos,
 	TestVirtualDeathDuringALongRestart,
