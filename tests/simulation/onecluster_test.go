@@ -40,7 +40,7 @@ const (
 
 // Under the conditions of docs/guarantees.md, a key never has two holders and no fence falls.
 func TestVirtualBadDaysUnderTheConditions(t *testing.T) {
-	events := countEvents(t, rollCallBlocked, nextCluster, unlistedHolder, staleLookup)
+	events := countEvents(t, rollCallWaited, rollCallBlocked, nextCluster, unlistedHolder, staleLookup)
 	virtual(t, 12, func(w *world) { playBadDay(w, events, true) })
 }
 
@@ -55,7 +55,8 @@ func TestVirtualBadDaysEndWithOneCluster(t *testing.T) {
 type dayEvent string
 
 const (
-	rollCallBlocked dayEvent = "a roll call blocked"
+	rollCallWaited  dayEvent = "a process logged that it waited for a roll call"
+	rollCallBlocked dayEvent = "a process logged that a roll call had failed"
 	nextCluster     dayEvent = "more than one cluster granted"
 	unlistedHolder  dayEvent = "a process that discovery never lists held the key"
 	staleLookup     dayEvent = "a lookup missed a process that ran"
@@ -705,11 +706,11 @@ func (d *badDay) awaitOneCluster() {
 				d.record("%s: %s", r.name, problem)
 			}
 			d.w.fatalf("not served within %s: %s", servedWithin, names(waiting))
-		case len(leaders) > 0:
+		case len(leaders) > 0 && !d.durable: // a process in memory joins that leader by itself
 			led = time.Now()
 		case d.unproven && time.Since(led) > reformAfter:
 			led = time.Now()
-			if slices.ContainsFunc(waiting, func(r *replica) bool { return d.reform(r, "because no leader is left") }) {
+			if slices.ContainsFunc(waiting, func(r *replica) bool { return d.reform(r, "which has no leader") }) {
 				d.locked(func() { d.seen[reformNeeded] = true })
 			}
 		}
@@ -719,8 +720,11 @@ func (d *badDay) awaitOneCluster() {
 // readLog counts the events that only the log of a waiting process shows.
 func (d *badDay) readLog() {
 	for _, line := range d.w.logs.take() {
-		if line.record != nil && strings.Contains(line.String(), "unaccounted") {
-			d.seen[rollCallBlocked] = true
+		switch text := line.String(); {
+		case strings.Contains(text, "unaccounted"), strings.Contains(text, "another cluster of this group runs"):
+			d.seen[rollCallWaited], d.seen[rollCallBlocked] = true, true
+		case strings.Contains(text, "asks the listed addresses"):
+			d.seen[rollCallWaited] = true
 		}
 	}
 }
