@@ -35,7 +35,7 @@ const (
 	reformAfter       = 6 * time.Second  // without a leader, if processes have gone without a proof
 	badDayLookEvery   = 250 * time.Millisecond
 	badDaySessionTTL  = 2 * time.Second
-	seedsForAllEvents = 200 // a sweep of this size must contain every event that its test requires
+	seedsForAllEvents = 500 // a sweep of this size must contain every event that its test requires
 )
 
 // Under the conditions of docs/guarantees.md, a key never has two holders and no fence falls.
@@ -199,7 +199,7 @@ func newBadDay(ctx context.Context, w *world, conditions bool) *badDay {
 		}
 		d.lag = oneOf(d.rng, 0, 500*time.Millisecond, 2*time.Second)
 	} else if conditions {
-		d.expect = max(d.expect, size-1)
+		d.expect = max(d.expect, size-min(1, d.voters-1)) // the rest of the list is no majority
 	}
 	for range size {
 		r := d.create("", d.directory(""), false)
@@ -339,13 +339,13 @@ func (d *badDay) incident(first bool) {
 	}
 	scales := d.finding != byList && !d.oneIn(3)
 	afflicted := d.pick(d.rng, 1+d.rng.IntN(max(1, len(d.replicas)-d.expect+1)))
-	if scales && d.oneIn(2) {
+	if scales && (d.oneIn(2) || !d.conditions && d.oneIn(2)) {
 		afflicted = d.pick(d.rng, len(d.replicas)-d.rng.IntN(2))
 	}
 	others := slices.DeleteFunc(slices.Clone(d.replicas), func(r *replica) bool { return slices.Contains(afflicted, r) })
 	lasts := time.Second + randomDuration(d.rng, oneOf(d.rng, 4*time.Second, 8*time.Second))
 	if !d.conditions {
-		lasts += 3 * time.Second // time for a second cluster to grant
+		lasts += 3*time.Second + 2*d.lag // time for a second cluster to form and to grant
 	}
 	ends := time.Now().Add(lasts)
 	d.record("for %s, %s are %s", lasts, names(afflicted), kind)

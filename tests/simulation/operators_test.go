@@ -28,7 +28,8 @@ import (
 // people and orchestrators. After the last step, one cluster must serve every process within
 // servedWithin. If most voters are lost and nothing proves their death, Status must name them
 // instead, and Reform must repair the cluster. Meanwhile all processes take locks, and the history
-// checks each grant.
+// checks each grant. onecluster_test.go uses the same fleet for short runs, in which processes
+// start while others are in trouble.
 //
 // To study a failure, these environment variables narrow what runs:
 //
