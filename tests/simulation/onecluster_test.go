@@ -163,7 +163,7 @@ func playBadDay(w *world, events *dayEvents, conditions bool) {
 	first := d.oneIn(6)
 	if !first {
 		d.startAll()
-		d.awaitOneCluster()
+		d.awaitOneCluster(time.Now())
 		d.sleep(randomDuration(d.rng, time.Second))
 	}
 	d.incident(first)
@@ -644,27 +644,28 @@ func (d *badDay) checkEnd() {
 	d.sleep(2 * d.lag)
 	d.record("all processes can reach and find each other")
 	began := time.Now()
-	d.awaitOneCluster()
+	d.awaitOneCluster(began)
 
 	var before distlock.Fence
 	d.locked(func() { before, d.latest = d.greatest, 0 })
-	for risen := false; !risen; d.sleep(badDayLookEvery) {
+	for {
 		var latest distlock.Fence
 		d.locked(func() {
 			if latest = d.latest; latest != 0 && latest < before {
 				d.seen[fencesBehind] = true
 			}
 		})
-		if risen = latest > before; !risen && time.Since(began) > fencesRiseWithin {
-			// The worker's last grant may be some seconds old.
+		switch {
+		case latest > before:
+			return
+		case time.Since(began) >= fencesRiseWithin: // the workers' last grant may be some seconds old
 			if latest = d.replicas[0].fenceOf("probe"); latest <= before {
 				d.w.fatalf("fences stay behind: %d after %s, and %d was granted before", latest, fencesRiseWithin, before)
 			}
-			break
+			return
 		}
-	}
-	if clusters := d.w.clusters(); len(clusters) > 1 {
-		d.w.fatalf("several clusters again: %v", clusters)
+		d.sleep(badDayLookEvery)
+		d.awaitOneCluster(began) // the processes may not have noticed yet that their voters are gone
 	}
 }
 
@@ -675,11 +676,11 @@ func (r *replica) fenceOf(key string) distlock.Fence {
 	return l.Fence()
 }
 
-// awaitOneCluster waits until all replicas are ready and have one leader. If voters may have gone
-// without a proof, and the others have no leader, it calls Reform as an operator would.
-func (d *badDay) awaitOneCluster() {
-	began := time.Now()
-	for led := began; ; d.sleep(badDayLookEvery) {
+// awaitOneCluster waits until all replicas are ready and have one leader. Its limits count from
+// began. If voters may have gone without a proof, and the others have no leader, it calls Reform as
+// an operator would.
+func (d *badDay) awaitOneCluster(began time.Time) {
+	for led := time.Now(); ; d.sleep(badDayLookEvery) {
 		leaders := map[string]bool{}
 		var waiting []*replica
 		for _, r := range d.replicas {
