@@ -677,8 +677,8 @@ func (r *replica) fenceOf(key string) distlock.Fence {
 }
 
 // awaitOneCluster waits until all replicas are ready and have one leader. Its limits count from
-// began. If voters may have gone without a proof, and the others have no leader, it calls Reform as
-// an operator would.
+// began. If voters may have gone without a proof, and the others have no leader, it repairs the
+// cluster as an operator would.
 func (d *badDay) awaitOneCluster(began time.Time) {
 	for led := time.Now(); ; d.sleep(badDayLookEvery) {
 		leaders := map[string]bool{}
@@ -711,10 +711,31 @@ func (d *badDay) awaitOneCluster(began time.Time) {
 			led = time.Now()
 		case d.unproven && time.Since(led) > reformAfter:
 			led = time.Now()
-			if slices.ContainsFunc(waiting, func(r *replica) bool { return d.reform(r, "which has no leader") }) {
-				d.locked(func() { d.seen[reformNeeded] = true })
-			}
+			d.repair(waiting)
 		}
+	}
+}
+
+// repair does what the errors of the waiting replicas advise: Reform, or an empty DataDir for a
+// durable cluster that has lost its founders before it opened.
+func (d *badDay) repair(waiting []*replica) {
+	for _, r := range waiting {
+		problem, _ := r.problem.Load().(string)
+		if r.cluster() != nil || !strings.Contains(problem, "restart this process with an empty DataDir") {
+			continue
+		}
+		d.record("%s restarts with an empty DataDir", r.name)
+		dir := d.directory("")
+		d.background(r, func() {
+			r.end(false)
+			r.problem.Store("")
+			r.cfg.DataDir = dir
+			r.run()
+		})
+	}
+	d.settle()
+	if slices.ContainsFunc(waiting, func(r *replica) bool { return d.reform(r, "which has no leader") }) {
+		d.locked(func() { d.seen[reformNeeded] = true })
 	}
 }
 
