@@ -658,14 +658,14 @@ func (d *badDay) checkEnd() {
 		switch {
 		case latest > before:
 			return
-		case time.Since(began) >= fencesRiseWithin: // the workers' last grant may be some seconds old
+		case time.Since(began) >= fencesRiseWithin: // the last grant may be some seconds old
 			if latest = d.replicas[0].fenceOf("probe"); latest <= before {
 				d.w.fatalf("fences stay behind: %d after %s, and %d was granted before", latest, fencesRiseWithin, before)
 			}
 			return
 		}
 		d.sleep(badDayLookEvery)
-		d.awaitOneCluster(began) // the processes may not have noticed yet that their voters are gone
+		d.awaitOneCluster(began) // a loss of voters may show only now
 	}
 }
 
