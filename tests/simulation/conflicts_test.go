@@ -10,8 +10,8 @@ import (
 )
 
 // A partition separates two voters from the other three processes. Those three restart in memory
-// and bootstrap a second cluster, because Expect is three. The partition heals during its grace
-// period. The second cluster has granted nothing yet, so it yields to the first.
+// and bootstrap a second cluster, because Expect is too small for the fixed list. The partition
+// heals during its grace period. The second cluster has granted nothing yet, so it ends.
 func TestVirtualANewClusterYields(t *testing.T) {
 	virtual(t, 2, func(w *world) {
 		w.add(5, func(m *member) { m.cfg.SessionTTL = fixture.DefaultSessionTTL })
@@ -58,9 +58,9 @@ func TestVirtualANewClusterYields(t *testing.T) {
 	})
 }
 
-// All voters are on one side of the partition, so their cluster misses no voter and seldom dials.
-// The new cluster on the other side must search for the old one.
-func TestVirtualANewClusterAsksForTheOldOne(t *testing.T) {
+// All voters are on one side of the partition, so their cluster misses no voter. The new cluster on
+// the other side repeats its roll call, and finds the old one before the grace period ends.
+func TestVirtualRollCallFindsTheOldCluster(t *testing.T) {
 	virtual(t, 2, func(w *world) {
 		w.add(6, restarts, func(m *member) { m.cfg.SessionTTL, m.cfg.Expect = fixture.DefaultSessionTTL, 3 })
 		w.startVoters(3)
@@ -113,24 +113,21 @@ func TestVirtualPartitionHealsDuringBootstrap(t *testing.T) {
 }
 
 // A cluster is scaled up while its ports take seconds to reply, as under a flood. The new processes
-// bootstrap their own cluster, but it grants nothing.
+// bootstrap no cluster of their own. They join when the ports reply in time.
 func TestVirtualSlowPortsHideNoCluster(t *testing.T) {
 	virtual(t, 1, func(w *world) {
-		w.add(3, func(m *member) { m.cfg.SessionTTL = fixture.DefaultSessionTTL })
+		w.add(3)
 		w.startVoters(3)
-		held := w.members[0].lock("k")
-		w.add(3, func(m *member) { m.cfg.SessionTTL = fixture.DefaultSessionTTL })
-		w.setRTT(w.members[:3], w.members[3:], 1500*time.Millisecond)
-		w.start()
-		if _, err := w.members[3].cluster().Lock(w.until(35*time.Second), "k"); err == nil {
-			w.fatalf("the key has two holders")
-		}
-		w.setRTT(w.members[:3], w.members[3:], time.Millisecond)
+		first, held := w.clusterID(), w.members[0].lock("k")
+		w.add(3)
+		old, next := w.members[:3], w.members[3:]
+		w.setRTT(old, next, 1500*time.Millisecond)
+		startAll(next)
+		w.waitsFor(next[0], old, "connects but does not answer")
+		w.setRTT(old, next, time.Millisecond)
+		w.awaitCluster(15*time.Second, first)
 		w.unlock(held)
 		w.recovers(20 * time.Second)
-		if clusters := w.clusters(); len(clusters) != 1 {
-			w.errorf("clusters: %v", clusters)
-		}
 	})
 }
 

@@ -45,8 +45,8 @@ func TestVirtualFencesAfterAMistake(t *testing.T) {
 }
 
 // The same mistake is corrected one process after the other. The durable cluster gets its majority
-// back while the in-memory cluster still grants locks, so it waits until that has stopped.
-func TestVirtualOldDirectoriesWaitForALivingCluster(t *testing.T) {
+// back while the in-memory cluster still grants locks. It has granted nothing itself, so it ends.
+func TestVirtualOldDirectoriesYieldToALivingCluster(t *testing.T) {
 	virtual(t, 2, func(w *world) {
 		w.add(3, onDisk, restarts)
 		w.startVoters(3)
@@ -60,7 +60,7 @@ func TestVirtualOldDirectoriesWaitForALivingCluster(t *testing.T) {
 			m.cfg.DataDir = dirs[m]
 			m.begin()
 		}
-		held := w.members[0].lock("k")
+		living, held := w.clusterID(), w.members[0].lock("k")
 		for _, m := range []*member{w.members[2], w.members[1]} {
 			correct(m)
 			time.Sleep(8 * time.Second)
@@ -68,8 +68,8 @@ func TestVirtualOldDirectoriesWaitForALivingCluster(t *testing.T) {
 				w.fatalf("%s has joined a second cluster", m.cfg.Name)
 			}
 		}
-		if !strings.Contains(w.logs.String(), "another cluster of this group is running") {
-			w.errorf("the log does not say why Join waits")
+		if joined := w.clusters()[living]; len(joined) != 3 || !strings.Contains(w.logs.String(), clustersMet) {
+			w.errorf("the living cluster has %q; want all three, and the reason in the log", joined)
 		}
 		last := w.members[0].lock("last")
 		w.unlock(last)

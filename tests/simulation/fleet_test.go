@@ -5,9 +5,7 @@ import (
 	"os"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -231,14 +229,15 @@ func TestVirtualFirstStartAmongManyAddresses(t *testing.T) {
 }
 
 // All voters of a fleet are killed and start again in place, while every client holds a lock. Each
-// client lists only a few of the others. The new cluster grants the first key as soon as the
-// clients have given up their locks.
+// client lists only a few of the others. The new cluster grants the first key after its grace
+// period, when the clients have given up their locks.
 func TestVirtualFleetRecovers(t *testing.T) {
 	virtual(t, 2, func(w *world) {
-		const voters, clients = 3, 20
-		// Recovery usually takes 1.5 s. It takes 3.5 s if a new voter is slow to leave a cluster that it
-		// bootstrapped before it learned of the old one.
-		const limit = 5 * time.Second
+		const voters = 3
+		clients := testseed.ByTier(t, minFleet, 20)
+		// The bootstrap usually takes 1.5 s. It takes 3.5 s if a new voter is slow to leave a cluster
+		// that it bootstrapped before it learned of the old one.
+		const limit = 5*time.Second + fixture.DefaultSessionTTL
 		w.add(voters+clients, restarts, func(m *member) {
 			m.cfg.SessionTTL, m.cfg.Expect, m.cfg.NoVote = fixture.DefaultSessionTTL, 2, m.i >= voters
 		})
@@ -264,33 +263,5 @@ func TestVirtualFleetRecovers(t *testing.T) {
 		if took := time.Since(killed); took > limit {
 			w.errorf("the first grant came %s after the voters had started again", took)
 		}
-	})
-}
-
-// All of a fleet but one holder are killed, and the voters return at new addresses. No other member
-// is left to warn them, so the holder must dial often enough by itself.
-func TestVirtualLastHolderOfAFleetWarns(t *testing.T) {
-	virtual(t, 2, func(w *world) {
-		const size = 24
-		w.add(size, func(m *member) { m.cfg.SessionTTL, m.cfg.Expect, m.cfg.NoVote = fixture.DefaultSessionTTL, 3, m.i >= 3 })
-		seeds, moved := w.peers[:3], []string{"10.1.0.1:7950", "10.1.0.2:7950", "10.1.0.3:7950"}
-		var peers atomic.Pointer[[]string]
-		peers.Store(&seeds)
-		for _, m := range w.members {
-			m.cfg.Peers, m.cfg.Discover = nil, func(context.Context) ([]string, error) { return *peers.Load(), nil }
-		}
-		w.startVoters(3)
-		time.Sleep(3 * time.Second)
-		held := w.members[size-1].lock("k")
-		for _, m := range w.members[:size-1] {
-			m.crash()
-		}
-		peers.Store(&moved)
-		time.Sleep(500*time.Millisecond + randomDuration(w.rng, 2*time.Second))
-		for i, m := range w.members[:3] {
-			m.moveTo(strings.TrimSuffix(moved[i], ":7950"))
-			m.begin()
-		}
-		w.noSecondHolder(held, w.members[:3]...)
 	})
 }

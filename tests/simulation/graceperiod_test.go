@@ -13,36 +13,25 @@ import (
 // All voters are killed and restarted in memory while a client holds a lock. The new cluster grants
 // the key once the client has given it up, and not before.
 func TestVirtualRestartOfAllVoters(t *testing.T) {
-	t.Parallel()
-	for _, gap := range []time.Duration{200 * time.Millisecond, 800 * time.Millisecond, 1200 * time.Millisecond} {
-		t.Run(gap.String(), func(t *testing.T) {
-			virtual(t, 2, func(w *world) {
-				w.add(4, restarts)
-				voters, client := w.members[:3], w.members[3]
-				for _, m := range w.members {
-					m.cfg.Peers = w.peers[:3]
-				}
-				client.cfg.NoVote = true
-				w.startVoters(3)
-				held := client.lock("k")
-				for _, m := range voters {
-					m.crash()
-				}
-				time.Sleep(gap)
-				for _, m := range voters {
-					m.begin()
-				}
-				for _, m := range voters {
-					<-m.joining.done
-				}
-				w.heldUntilGranted(held, voters[0])
-			})
-		})
-	}
+	virtual(t, 4, func(w *world) {
+		w.add(4, restarts, fourthIsClient)
+		voters, client := w.members[:3], w.members[3]
+		for _, m := range w.members {
+			m.cfg.Peers = w.peers[:3]
+		}
+		w.startVoters(3)
+		held := client.lock("k")
+		for _, m := range voters {
+			m.crash()
+		}
+		sleepUpTo(w.rng, time.Second)
+		w.joinAll(voters...)
+		w.heldUntilGranted(held, voters[0])
+	})
 }
 
 // Two of three voters restart together with a new process. The third voter survives and reaches
-// only the client. The client must still warn the founders.
+// only the client, which holds a lock. The founders list neither of them.
 func TestVirtualSurvivingVoterHidesNoHolder(t *testing.T) {
 	virtual(t, 4, func(w *world) {
 		w.add(4, restarts, defaultSessionTTL)
@@ -70,8 +59,8 @@ func TestVirtualSurvivingVoterHidesNoHolder(t *testing.T) {
 }
 
 // noSecondHolder checks that founders, which are joining, do not get the key of held too early.
-// Either they bootstrap a cluster that waits for the holder. Or gossip tells them of the old
-// cluster first, and they all still wait for its leader after the holder has given up.
+// Either they bootstrap a cluster, whose grace period outlasts the lock. Or gossip tells them of
+// the old cluster first, and they all still wait for its leader after the holder has given up.
 func (w *world) noSecondHolder(held *distlock.Lock, founders ...*member) {
 	w.t.Helper()
 	for ctx := w.until(2 * fixture.DefaultSessionTTL); ctx.Err() == nil; time.Sleep(5 * time.Millisecond) {
@@ -103,32 +92,6 @@ func (w *world) heldUntilGranted(held *distlock.Lock, m *member) {
 	default:
 		w.errorf("fence %d is granted while another process holds fence %d", granted.Fence(), held.Fence())
 	}
-}
-
-// The holder is far away, and its Hello takes several round trips with TLS.
-func TestVirtualDistantHolder(t *testing.T) {
-	virtual(t, 3, func(w *world) {
-		w.add(4, restarts, defaultSessionTTL, func(m *member) { m.cfg.Secret = "a-secret-of-this-test-and-of-no-other-one" })
-		voters, client := w.members[:3], w.members[3]
-		for _, m := range w.members {
-			m.cfg.Peers = w.peers[:3]
-		}
-		client.cfg.NoVote = true
-		for _, m := range voters {
-			w.net.SetDelay(client.ip, m.ip, 50*time.Millisecond, 0)
-			w.net.SetDelay(m.ip, client.ip, 50*time.Millisecond, 0)
-		}
-		w.startVoters(3)
-		held := client.lock("k")
-		for _, m := range voters {
-			m.crash()
-		}
-		time.Sleep(time.Second)
-		for _, m := range voters {
-			m.begin()
-		}
-		w.noSecondHolder(held, voters...)
-	})
 }
 
 // The voters restart with no directory or a new one, while an unreachable client holds a lock. They
@@ -163,8 +126,8 @@ func TestVirtualNewDirectories(t *testing.T) {
 	}
 }
 
-// In an ordinary first start every address answers, and the first lock comes within half a second
-// of the last process. TryLock does not meet the grace period.
+// In an ordinary first start every address answers. The grace period begins within half a second of
+// the last process. Join waits for its end, so TryLock does not meet it.
 func TestVirtualFirstLockOfANewCluster(t *testing.T) {
 	virtual(t, 5, func(w *world) {
 		w.add(3 + w.rng.IntN(3))
@@ -181,45 +144,44 @@ func TestVirtualFirstLockOfANewCluster(t *testing.T) {
 			}
 			w.unlock(l)
 		}
-		if took := time.Since(last); took > 500*time.Millisecond {
+		ttl := w.members[0].cfg.SessionTTL
+		if took := time.Since(w.began); took < ttl {
+			w.errorf("all have a lock %s after the first start", took)
+		}
+		if took := time.Since(last); took > 500*time.Millisecond+ttl {
 			w.errorf("all have a lock %s after the last start", took)
 		}
 	})
 }
 
-// An address in Peers that never answers delays the first lock by one SessionTTL, and a change of
-// leader does not make that longer. Until then no process says that it is ready.
-func TestVirtualGracePeriodOutlivesItsLeader(t *testing.T) {
+// Each new leader waits a whole SessionTTL, because it does not know what the roll calls of the last
+// one have seen. Until then no process says that it is ready.
+func TestVirtualGracePeriodRestartsWithEachLeader(t *testing.T) {
 	virtual(t, 2, func(w *world) {
-		const ttl = 50 * time.Second
-		w.add(5, restarts, func(m *member) { m.cfg.SessionTTL = ttl })
-		for _, m := range w.members[:4] {
-			m.begin()
-		}
-		for _, m := range w.members[:4] {
-			<-m.joining.done
-		}
-		opened := time.Now()
+		const ttl = 6 * time.Second
+		w.add(4, restarts, func(m *member) { m.cfg.SessionTTL = ttl })
+		startAll(w.members)
+		var elected time.Time
 		for range 2 {
-			time.Sleep(15 * time.Second)
-			for _, m := range w.running() {
-				if s := m.cluster().Status(); s.Ready && s.Role == distlock.Voter {
+			time.Sleep(ttl - 2*time.Second)
+			for _, m := range w.members {
+				if m.cluster().Status().Ready {
 					w.errorf("%s says that it is ready", m.cfg.Name)
 				}
 			}
 			leader := w.leader()
 			leader.crash()
-			leader.begin()
-			<-leader.joining.done
+			w.leader()
+			elected = time.Now()
+			leader.callStart()
 		}
-		w.running()[0].lock("k")
-		if took := time.Since(opened); took < ttl-5*time.Second || took > ttl+2*time.Second {
-			w.errorf("the first lock came %s after the cluster had opened", took)
-		}
+		w.members[0].lock("k")
+		w.wantBetween("the first lock after the election", time.Since(elected), ttl-10*time.Millisecond, ttl+time.Second)
 	})
 }
 
 // One of the configured processes does not start, so its address is silent or refuses connections.
+// The others wait a second for it, and then begin the grace period.
 func TestVirtualFirstLockWithoutOne(t *testing.T) {
 	virtual(t, 4, func(w *world) {
 		w.add(4, func(m *member) { m.cfg.SessionTTL = fixture.DefaultSessionTTL })
@@ -235,7 +197,7 @@ func TestVirtualFirstLockWithoutOne(t *testing.T) {
 			<-m.joining.done
 			m.lock(m.cfg.Name)
 		}
-		if took := time.Since(last); took > fixture.DefaultSessionTTL+500*time.Millisecond {
+		if took := time.Since(last); took > fixture.DefaultSessionTTL+1500*time.Millisecond {
 			w.errorf("all have a lock %s after the last start", took)
 		}
 	})
@@ -245,7 +207,7 @@ func TestVirtualFirstLockWithoutOne(t *testing.T) {
 // time. The new cluster does not know of the longer SessionTTL of a client that is isolated.
 func TestVirtualShorterSessionTTL(t *testing.T) {
 	virtual(t, 2, func(w *world) {
-		w.add(4, func(m *member) { m.cfg.SessionTTL = 30 * time.Second })
+		w.add(4, func(m *member) { m.cfg.SessionTTL = 30 * time.Second }, skipFirstGrace)
 		voters, client := w.members[:3], w.members[3]
 		client.cfg.NoVote = true
 		w.startVoters(3)
@@ -276,7 +238,7 @@ func TestVirtualShorterSessionTTL(t *testing.T) {
 // isolated still relies on the first value.
 func testLongSessionTTLChangesTwice(t *testing.T) {
 	virtual(t, 2, func(w *world) {
-		w.add(4, restarts, func(m *member) { m.cfg.SessionTTL = 60 * time.Second })
+		w.add(4, restarts, func(m *member) { m.cfg.SessionTTL = 60 * time.Second }, skipFirstGrace)
 		voters, client := w.members[:3], w.members[3]
 		client.cfg.NoVote = true
 		w.startVoters(3)
@@ -305,7 +267,7 @@ func testLongSessionTTLChangesTwice(t *testing.T) {
 // has expired.
 func testLongSilentClientHolds(t *testing.T) {
 	virtual(t, 2, func(w *world) {
-		w.add(4, func(m *member) { m.cfg.SessionTTL = 60 * time.Second })
+		w.add(4, func(m *member) { m.cfg.SessionTTL = 60 * time.Second }, skipFirstGrace)
 		voters, client := w.members[:3], w.members[3]
 		for _, m := range w.members {
 			m.cfg.Peers = w.peers[:3]

@@ -20,91 +20,6 @@ import (
 	"github.com/godistlock/distlock/tests/harness/testhook"
 )
 
-// outsider keeps n connections from ip to m open until ctx ends, and sends one byte on each.
-func (w *world) outsider(ctx context.Context, ip string, m *member, n int) {
-	host := w.net.Host(ip)
-	for range n {
-		go func() { // ends with ctx
-			for ctx.Err() == nil {
-				if c, err := host.Dial(ctx, m.cfg.Bind); err == nil {
-					_, _ = c.Write([]byte{22})
-					stop := context.AfterFunc(ctx, func() { _ = c.Close() })
-					_, _ = c.Read(make([]byte, 1))
-					stop()
-					_ = c.Close()
-				}
-				select {
-				case <-ctx.Done():
-				case <-time.After(100 * time.Millisecond):
-				}
-			}
-		}()
-	}
-}
-
-// All in-memory voters restart while a client holds a lock. An outsider without the secret uses up
-// the handshake slots of the client's address. The new cluster must not grant the key before the
-// client has given it up.
-func TestVirtualSilentConnectionsHideNoHolder(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		w.add(4, restarts, func(m *member) {
-			m.cfg.Secret, m.cfg.Insecure = "a-secret-of-this-test-and-of-no-other-one", false
-		})
-		voters, client := w.members[:3], w.members[3]
-		for _, m := range w.members {
-			m.cfg.Peers, m.cfg.SessionTTL = w.peers[:3], 10*time.Second
-		}
-		client.cfg.NoVote = true
-		w.startVoters(3)
-		held := client.lock("k")
-		ctx, cancel := context.WithTimeout(context.Background(), 1500*time.Millisecond)
-		for _, m := range voters {
-			w.outsider(ctx, client.ip, m, 520)
-		}
-		time.Sleep(100 * time.Millisecond)
-		for _, m := range voters {
-			m.crash()
-		}
-		time.Sleep(200 * time.Millisecond)
-		for _, m := range voters {
-			m.begin()
-		}
-		for _, m := range voters {
-			<-m.joining.done
-		}
-		w.heldUntilGranted(held, voters[0])
-		cancel()
-		time.Sleep(time.Second) // until the outsider has ended
-	})
-}
-
-// A founder with an overloaded port may miss the warning of a holder. The new cluster waits until
-// the flood ends, but for one SessionTTL at most.
-func TestVirtualFloodExtendsTheGracePeriod(t *testing.T) {
-	t.Parallel()
-	const ttl = 2 * time.Second
-	for _, flood := range []time.Duration{500 * time.Millisecond, time.Hour} {
-		t.Run(flood.String(), func(t *testing.T) {
-			virtual(t, 1, func(w *world) {
-				w.add(3, restarts, func(m *member) {
-					m.cfg.Secret, m.cfg.Insecure = "a-secret-of-this-test-and-of-no-other-one", false
-					m.cfg.SessionTTL = ttl
-				})
-				ctx, cancel := context.WithTimeout(context.Background(), flood)
-				began := time.Now()
-				w.outsider(ctx, "10.9.9.9", w.members[1], 520)
-				w.startVoters(3)
-				w.members[0].lock("k")
-				if took, want := time.Since(began), min(flood, ttl); took < want || took > want+time.Second {
-					w.t.Errorf("the first lock is granted after %s, want about %s", took, want)
-				}
-				cancel()
-				time.Sleep(time.Second) // until the outsider has ended
-			})
-		})
-	}
-}
-
 // eavesdropper is a host without the secret. It records each packet of gossip and sends the
 // recorded packets again, to all members.
 type eavesdropper struct {
@@ -187,8 +102,9 @@ func TestVirtualReplayedGossip(t *testing.T) {
 				w.errorf("%s took %s, want at most %s", what, took, limit)
 			}
 		}
-		step("the first start", time.Second, func() { w.startVoters(3) })
 		client := w.members[3]
+		bootstrap := time.Second + client.cfg.SessionTTL
+		step("the first start", bootstrap, func() { w.startVoters(3) })
 		held := client.lock("held")
 		for _, m := range w.members[:3] {
 			step("the restart of "+m.cfg.Name, 2*time.Second, func() {
@@ -207,7 +123,7 @@ func TestVirtualReplayedGossip(t *testing.T) {
 			w.unlock(held)
 		}
 		for range 2 {
-			step("the restart of all", time.Second, func() {
+			step("the restart of all", bootstrap, func() {
 				for _, m := range w.members {
 					m.crash()
 				}

@@ -226,7 +226,7 @@ func TestVirtualLeaveWhileALockIsGranted(t *testing.T) {
 // leader.
 func TestVirtualSurvivorLeaves(t *testing.T) {
 	virtual(t, 6, func(w *world) {
-		const limit = 5 * time.Second // usually one or two seconds
+		const limit = 5*time.Second + fixture.DefaultSessionTTL // usually three seconds less
 		w.add(3, restarts, func(m *member) {
 			m.cfg.SessionTTL, m.cfg.JoinTimeout, m.cfg.Expect = fixture.DefaultSessionTTL, time.Hour, 2
 		})

@@ -5,10 +5,8 @@ import (
 	"fmt"
 	"net/netip"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/tests/harness/fixture"
 )
@@ -59,62 +57,9 @@ func (w *world) joinAll(members ...*member) {
 	}
 }
 
-// refusesHeldKey starts members and checks that they do not get the key of held.
-func (w *world) refusesHeldKey(held *distlock.Lock, members []*member, after time.Duration) {
-	for _, m := range members {
-		m.begin()
-	}
-	time.Sleep(after)
-	if err := held.Err(); err != nil {
-		w.fatalf("the lock was lost too early for this test: %v", err)
-	}
-	if c := members[0].cluster(); c != nil {
-		if _, err := c.TryLock(w.until(time.Second), held.Key()); err == nil {
-			w.errorf("the key has two holders")
-		}
-	}
-}
-
-// New pods replace all voters. The holder finds their addresses only by its slow lookups.
-func TestVirtualSlowLookupsHideNoHolder(t *testing.T) {
-	virtual(t, 2, func(w *world) {
-		w.add(7, restarts, func(m *member) { m.cfg.Secret = fixture.Secret }) // no stray gossip
-		old, next, client := w.members[:3], w.members[3:6], w.members[6]
-		client.cfg.NoVote = true
-		names := w.useSlowNames(0)
-		lookup, listedAfter := 2200*time.Millisecond, time.Duration(0)
-		if w.seed%2 == 0 {
-			lookup, listedAfter = time.Second, 2*time.Second
-		}
-		for _, m := range w.members {
-			m.cfg.Peers, m.cfg.Discover = nil, func(ctx context.Context) ([]string, error) {
-				addrs, _ := discovery.Resolve(ctx, []string{"shop.test:7950"}, names) // may be empty
-				select {
-				case <-time.After(lookup):
-					return addrs, nil
-				case <-ctx.Done():
-					return nil, ctx.Err()
-				}
-			}
-		}
-		names.publish(old...)
-		w.joinAll(old...)
-		w.joinAll(client)
-		time.Sleep(5 * time.Second)
-		held := client.lock("k")
-		for _, m := range old {
-			m.crash()
-		}
-		names.publish()
-		sleepUpTo(w.rng, time.Second)
-		time.AfterFunc(listedAfter, func() { names.publish(next...) })
-		synctest.Wait()
-		w.refusesHeldKey(held, next, 5*time.Second)
-	})
-}
-
-// Old directories return beside a living cluster, which they find only by a slow lookup.
-func TestVirtualDurableVotersWaitForTheirFirstLookup(t *testing.T) {
+// Old directories return beside a living cluster, which they find only by a slow lookup. Their
+// cluster has granted nothing, so it ends, and the lock of the living one stays held.
+func TestVirtualOldDirectoriesReturnWithSlowLookups(t *testing.T) {
 	virtual(t, 3, func(w *world) {
 		w.add(3, restarts, onDisk)
 		w.add(3, restarts)
@@ -141,7 +86,11 @@ func TestVirtualDurableVotersWaitForTheirFirstLookup(t *testing.T) {
 				}
 			}
 		}
-		w.refusesHeldKey(held, old, 12*time.Second)
+		startAll(old)
+		if _, err := old[0].cluster().Lock(w.until(12*time.Second), "k"); err == nil {
+			w.errorf("the key has two holders")
+		}
+		w.succeeds(held.Err())
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/tests/harness/fixture"
+	"github.com/godistlock/distlock/tests/harness/testseed"
 )
 
 // Two of three in-memory voters are killed and restart in place. They are new servers, so the
@@ -34,7 +35,7 @@ func TestVirtualMajorityRestartedInPlace(t *testing.T) {
 		if err != nil {
 			w.fatalf("no lock after the voters have restarted: %v", err)
 		}
-		if took := time.Since(proven); took > 3*time.Second {
+		if took := time.Since(proven); took > 3*time.Second+survivor.cfg.SessionTTL {
 			w.errorf("the first lock came %s after the last proof of death", took)
 		}
 		select {
@@ -61,7 +62,7 @@ func TestVirtualMajorityRestartedAgainAndAgain(t *testing.T) {
 	virtual(t, 2, func(w *world) {
 		w.add(3, restarts, func(m *member) { m.cfg.SessionTTL = fixture.DefaultSessionTTL })
 		w.startVoters(3)
-		for round := range 5 {
+		for round := range testseed.ByTier(t, 2, 5) {
 			survivor := w.members[round%3]
 			lost := w.others(survivor)
 			for _, m := range lost {
@@ -72,7 +73,7 @@ func TestVirtualMajorityRestartedAgainAndAgain(t *testing.T) {
 			}
 			began := time.Now()
 			w.unlock(survivor.lock("k"))
-			if took := time.Since(began); took > 3*time.Second {
+			if took := time.Since(began); took > 3*time.Second+survivor.cfg.SessionTTL {
 				w.errorf("round %d: the first lock came %s after the last proof of death", round, took)
 			}
 			for _, m := range lost {
@@ -295,7 +296,7 @@ func TestVirtualOneAfterTheOthers(t *testing.T) {
 // instances as alive for a while. The last instances still find each other soon.
 func TestVirtualKilledOften(t *testing.T) {
 	virtual(t, 4, func(w *world) {
-		const limit = 5 * time.Second
+		const limit = 5*time.Second + fixture.DefaultSessionTTL
 		w.add(3, restarts, func(m *member) {
 			m.cfg.SessionTTL, m.cfg.JoinTimeout, m.cfg.Expect = fixture.DefaultSessionTTL, time.Hour, 2
 		})
@@ -335,7 +336,7 @@ func testLongMajorityKilledRepeatedly(t *testing.T) {
 			began := time.Now()
 			w.start()
 			w.recovers(10 * time.Second)
-			if took := time.Since(began); took > 3*time.Second {
+			if took := time.Since(began); took > 3*time.Second+survivor.cfg.SessionTTL {
 				w.fatalf("round %d: the recovery took %s", round, took)
 			}
 		}

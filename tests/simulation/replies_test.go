@@ -38,7 +38,7 @@ func (b *breaker) tap(x simnet.Write) (int, simnet.Fate) {
 
 // A process joins, locks, renews its session, unlocks and leaves. At each step in turn, one or
 // three writes are lost or their stream breaks. There must be exactly one grant, and nothing may
-// stay behind. No other process locks, so a duplicate grant would show in the next fence.
+// stay behind. No other process locks, so a duplicate grant would show in Stats.
 func TestVirtualRepliesLostAtEveryStep(t *testing.T) {
 	t.Parallel()
 	for name, disrupt := range map[string]func(simnet.Write) (int, simnet.Fate){
@@ -55,9 +55,7 @@ func TestVirtualRepliesLostAtEveryStep(t *testing.T) {
 					w.startVoters(3)
 					w.add(1, restarts)
 					client, leader := w.members[3], w.leader()
-					last := leader.lock("before")
-					w.unlock(last)
-					fence := last.Fence()
+					var grants uint64
 					steps, next := int64(0), testseed.ByTier[int64](t, 10, 1) // the long tier tries every write
 					for at, disrupted := int64(0), true; disrupted; at += next {
 						b := &breaker{ip: client.ip, at: at, count: count, disrupt: disrupt}
@@ -67,18 +65,16 @@ func TestVirtualRepliesLostAtEveryStep(t *testing.T) {
 							w.fatalf("write %d: join: %v", at, err)
 						}
 						l := client.lock("k")
-						if l.Fence() != fence+1 {
-							w.fatalf("write %d: fence %d after %d: a grant reached no caller", at, l.Fence(), fence)
-						}
-						fence = l.Fence()
 						time.Sleep(700 * time.Millisecond) // two renewals
-						if err := leader.cluster().CheckFence(w.until(time.Minute), "k", fence); err != nil && l.Err() == nil {
+						if err := leader.cluster().CheckFence(w.until(time.Minute), "k", l.Fence()); err != nil && l.Err() == nil {
 							w.errorf("write %d: the grant that is held: %v", at, err)
 						}
 						if err := l.Unlock(w.until(10 * time.Second)); err != nil && !errors.Is(err, distlock.ErrSessionLost) {
 							w.fatalf("write %d: unlock: %v", at, err)
 						}
 						w.nothingHeld(leader, fmt.Sprintf("write %d", at))
+						grants++
+						leader.wantGrants(grants)
 						if err := client.cluster().Leave(w.until(10 * time.Second)); err != nil {
 							w.fatalf("write %d: leave: %v", at, err)
 						}
@@ -106,6 +102,14 @@ func (w *world) nothingHeld(from *member, when string) {
 	infos, err := from.cluster().Locks(w.until(20*time.Second), "")
 	if err != nil || len(infos) > 0 {
 		w.fatalf("%s: left behind: %+v %v", when, infos, err)
+	}
+}
+
+// wantGrants checks how many grants the cluster has committed since its bootstrap.
+func (m *member) wantGrants(want uint64) {
+	m.w.t.Helper()
+	if s, err := m.cluster().Stats(m.w.until(20 * time.Second)); err != nil || s.Grants != want {
+		m.w.fatalf("the cluster counts %d grants, want %d; error: %v", s.Grants, want, err)
 	}
 }
 
@@ -168,7 +172,7 @@ func TestVirtualLeaderLostBetweenCommitAndAnswer(t *testing.T) {
 					}
 					// Longer than several elections.
 					long := func(m *member) { m.cfg.SessionTTL = 10 * time.Second }
-					w.add(5, restarts, long, whenApplied(strike), func(m *member) { m.cfg.Voters = 5 })
+					w.add(5, restarts, long, whenApplied(strike), skipFirstGrace, func(m *member) { m.cfg.Voters = 5 })
 					w.startVoters(5)
 					w.add(1, restarts, long)
 					client := w.members[5]
@@ -190,7 +194,7 @@ func TestVirtualLeaderLostBetweenCommitAndAnswer(t *testing.T) {
 						arm(times)
 					}
 					l := client.lock("k")
-					if l.Fence() != first.Fence()+1 {
+					if l.Fence() <= first.Fence() {
 						w.errorf("fence %d after %d", l.Fence(), first.Fence())
 					}
 					if s.name == ended.name {
@@ -212,9 +216,10 @@ func TestVirtualLeaderLostBetweenCommitAndAnswer(t *testing.T) {
 					}
 					w.nothingHeld(client, "after the unlock")
 					next := client.lock("k")
-					if next.Fence() != l.Fence()+1 {
+					if next.Fence() <= l.Fence() {
 						w.errorf("fence %d after %d", next.Fence(), l.Fence())
 					}
+					client.wantGrants(3) // first, l and next
 					for _, m := range hit {
 						if how == "closed" {
 							m.crash()

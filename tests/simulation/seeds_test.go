@@ -10,13 +10,15 @@ import (
 )
 
 // The first processes of a cluster (the seeds) often have only each other in Peers. When they
-// restart together, only the running cluster can keep them from bootstrapping a second one.
+// restart together and do not vote, their roll call misses the running cluster. Its leader dials
+// them, and so finds their new cluster during the grace period.
 
-// startBeyondSeeds starts three seeds and five more processes, and moves the votes to these.
-// peersOf returns Peers for a process that is no seed.
+// startBeyondSeeds starts three seeds and five more processes, and restarts the seeds in turn. The
+// seeds get their votes back only if they alone are listed. peersOf returns Peers for a process
+// that is no seed.
 func (w *world) startBeyondSeeds(peersOf func(m *member) []string) (seeds []*member) {
 	w.net.SetDelays(500*time.Microsecond, 500*time.Microsecond)
-	w.add(8, restarts, func(m *member) { m.cfg.Expect, m.cfg.SessionTTL = 3, fixture.DefaultSessionTTL })
+	w.add(8, restarts, skipFirstGrace, func(m *member) { m.cfg.Expect, m.cfg.SessionTTL = 3, fixture.DefaultSessionTTL })
 	seeds = w.members[:3]
 	for _, m := range w.members[3:] {
 		m.cfg.Peers = peersOf(m)
@@ -46,14 +48,19 @@ func (w *world) leaveInTurn(members ...*member) {
 	}
 }
 
-// keepsOneHolder starts all stopped members, and checks that the first does not get the key of
-// held.
-func (w *world) keepsOneHolder(held *distlock.Lock) {
+// keepsOneHolder starts all stopped members, and checks that the first does not get the key of held
+// while that lasts. With kept, the cluster of held must continue.
+func (w *world) keepsOneHolder(held *distlock.Lock, kept bool) {
 	w.start()
-	if _, err := w.members[0].cluster().Lock(w.until(3*time.Second), held.Key()); err == nil {
+	l, err := w.members[0].cluster().Lock(w.until(3*time.Second), held.Key())
+	switch {
+	case err == nil && held.Err() == nil:
 		w.fatalf("the key has two holders")
+	case err == nil && !kept:
+		w.unlock(l)
+	default:
+		w.unlock(held)
 	}
-	w.unlock(held)
 	w.recovers(30 * time.Second)
 	if clusters := w.clusters(); len(clusters) != 1 {
 		w.errorf("clusters: %v", clusters)
@@ -67,9 +74,10 @@ func TestVirtualSeedsRestartTogether(t *testing.T) {
 			others := slices.Delete(slices.Clone(w.peers), m.i, m.i+1)
 			return [][]string{w.peers[:3], w.peers, others}[w.seed%3]
 		})
-		held := w.withRole(distlock.Standby)[0].lock("k")
+		held, kept := w.withRole(distlock.Standby)[0].lock("k"), true
 		switch w.seed / 3 % 3 {
 		case 0:
+			kept = w.seed%3 != 0 // otherwise the seeds are the voters
 			for _, m := range seeds {
 				m.crash()
 			}
@@ -86,7 +94,7 @@ func TestVirtualSeedsRestartTogether(t *testing.T) {
 			w.leaveInTurn(w.leader())
 			w.within(time.Minute, "the seeds have joined", func() bool { return len(w.running()) == 7 })
 		}
-		w.keepsOneHolder(held)
+		w.keepsOneHolder(held, kept)
 	})
 }
 
@@ -101,32 +109,6 @@ func TestVirtualASingleSeedRestarts(t *testing.T) {
 		held := w.members[3].lock("k")
 		w.leaveInTurn(seed)
 		sleepUpTo(w.rng, 5*time.Second)
-		w.keepsOneHolder(held)
-	})
-}
-
-// The names of stopped seeds do not resolve. The leader, or the next one, still dials their
-// addresses.
-func testLongSeedsWhoseNamesVanish(t *testing.T) {
-	virtual(t, 2, func(w *world) {
-		names := &fixture.Resolver{}
-		w.names = names
-		seeds := w.startBeyondSeeds(func(*member) (peers []string) {
-			for _, m := range w.members {
-				names.Set(m.cfg.Name, m.ip)
-				peers = append(peers, m.cfg.Name+":7950")
-			}
-			return peers
-		})
-		held := w.withRole(distlock.Standby)[0].lock("k")
-		for _, m := range seeds {
-			w.leaveInTurn(m)
-			names.Set(m.cfg.Name)
-		}
-		if w.seed%2 == 0 {
-			w.leaveInTurn(w.leader())
-		}
-		time.Sleep(2*time.Second + randomDuration(w.rng, 3*time.Second))
-		w.keepsOneHolder(held)
+		w.keepsOneHolder(held, true)
 	})
 }

@@ -23,6 +23,10 @@ func TestLongASurvivingVoterWaitsForALivingCluster(t *testing.T) {
 	testLongASurvivingVoterWaitsForALivingCluster(t)
 }
 
+func TestLongAReformedClusterBeatsItsPredecessor(t *testing.T) {
+	testLongAReformedClusterBeatsItsPredecessor(t)
+}
+
 func TestLongAddDirectoriesToPodsByKill(t *testing.T) { testLongAddDirectoriesToPodsByKill(t) }
 
 func TestLongAnUnresponsiveStandbyIsPassedOver(t *testing.T) {
@@ -38,10 +42,6 @@ func TestLongFirstStartManyCrashes(t *testing.T) { testLongFirstStartManyCrashes
 func TestLongFleetOutlivesAllVoters(t *testing.T) { testLongFleetOutlivesAllVoters(t) }
 
 func TestLongFleetOutlivesItsLeader(t *testing.T) { testLongFleetOutlivesItsLeader(t) }
-
-func TestLongGoodbyeOfAPredecessorIsNoAnswer(t *testing.T) {
-	testLongGoodbyeOfAPredecessorIsNoAnswer(t)
-}
 
 func TestLongKilledWhileYielding(t *testing.T) { testLongKilledWhileYielding(t) }
 
@@ -69,15 +69,9 @@ func TestLongRestartsAreNoRollback(t *testing.T) { testLongRestartsAreNoRollback
 
 func TestLongRestartsInMemory(t *testing.T) { testLongRestartsInMemory(t) }
 
-func TestLongSeedsWhoseNamesVanish(t *testing.T) { testLongSeedsWhoseNamesVanish(t) }
-
 func TestLongSessionTTLChangesTwice(t *testing.T) { testLongSessionTTLChangesTwice(t) }
 
 func TestLongShardsInFleet(t *testing.T) { testLongShardsInFleet(t) }
-
-func TestLongSilentAddressesDisplaceNoWarning(t *testing.T) {
-	testLongSilentAddressesDisplaceNoWarning(t)
-}
 
 func TestLongSilentClientHolds(t *testing.T) { testLongSilentClientHolds(t) }
 
@@ -87,10 +81,6 @@ func TestLongSlowPeers(t *testing.T) { testLongSlowPeers(t) }
 
 func TestLongSlowScalingWithDirectories(t *testing.T) { testLongSlowScalingWithDirectories(t) }
 
-func TestLongSurvivorsDoNotShortenTheGracePeriod(t *testing.T) {
-	testLongSurvivorsDoNotShortenTheGracePeriod(t)
-}
-
 func TestLongUnresponsiveCandidatesArePassedOver(t *testing.T) {
 	testLongUnresponsiveCandidatesArePassedOver(t)
 }
@@ -98,6 +88,8 @@ func TestLongUnresponsiveCandidatesArePassedOver(t *testing.T) {
 func TestLongUpdateDuringAPartition(t *testing.T) { testLongUpdateDuringAPartition(t) }
 
 func TestLongUpdateWithoutOneVoter(t *testing.T) { testLongUpdateWithoutOneVoter(t) }
+
+func TestLongVotesFollowTheList(t *testing.T) { testLongVotesFollowTheList(t) }
 
 func TestLongVotersFindEachOtherByWhatIsStored(t *testing.T) {
 	testLongVotersFindEachOtherByWhatIsStored(t)
@@ -154,8 +146,8 @@ var sweeps = []func(*testing.T){
 	TestVirtualALatecomerAsksUnknownSuccessors,
 	TestVirtualALeaderLeavesWhileItDials,
 	TestVirtualALeaderThatMayNotVoteStepsAside,
+	TestVirtualAListedProcessGetsItsVoteBack,
 	TestVirtualALostVoterIsReplaced,
-	TestVirtualANewClusterAsksForTheOldOne,
 	TestVirtualANewClusterYields,
 	TestVirtualAReplacedVoterIsRemovedAtOnce,
 	TestVirtualASingleSeedRestarts,
@@ -166,14 +158,13 @@ var sweeps = []func(*testing.T){
 	TestVirtualAllCutsOfThree,
 	TestVirtualAllLeaveAtOnce,
 	TestVirtualAllVotersMove,
+	TestVirtualAnUnlistedLeaderHandsOver,
 	TestVirtualCancelAgainstGrant,
 	TestVirtualChaos,
 	TestVirtualDeathDuringALongRestart,
 	TestVirtualDeathDuringARestart,
 	TestVirtualDirectoryDoesNotKeepAMemoryCluster,
-	TestVirtualDistantHolder,
 	TestVirtualDoneClosesBeforeTheNextGrant,
-	TestVirtualDurableVotersWaitForTheirFirstLookup,
 	TestVirtualElectionAfterALongWait,
 	TestVirtualElectionWithSlowAnswers,
 	TestVirtualFarFromTheLeader,
@@ -191,7 +182,7 @@ var sweeps = []func(*testing.T){
 	TestVirtualFleetStartsAtOnce,
 	TestVirtualFollowerThatIsBackCounts,
 	TestVirtualFounderDiesWhileTheThirdStarts,
-	TestVirtualGracePeriodOutlivesItsLeader,
+	TestVirtualGracePeriodRestartsWithEachLeader,
 	TestVirtualGracefulRestartOfAll,
 	TestVirtualHolderBesideALeaderThatIsCutOff,
 	TestVirtualHoldersAnswersManyConcurrentCalls,
@@ -200,12 +191,12 @@ var sweeps = []func(*testing.T){
 	TestVirtualHoldersWatchSurvivesLeaderCrash,
 	TestVirtualJoinWithADamagedLog,
 	TestVirtualKilledOften,
-	TestVirtualLastHolderOfAFleetWarns,
 	TestVirtualLeaderCutOff,
 	TestVirtualLeaderJoinedToClientsOnly,
 	TestVirtualLeaderJoinedToNonvotersOnly,
 	TestVirtualLeaderLostBetweenCommitAndAnswer,
 	TestVirtualLeaderReachedThroughAnother,
+	TestVirtualLeaderlessProcessJoinsAnotherCluster,
 	TestVirtualLeaveAfterADeath,
 	TestVirtualLeaveDuringAPartition,
 	TestVirtualLeaveDuringTheJoin,
@@ -214,6 +205,7 @@ var sweeps = []func(*testing.T){
 	TestVirtualLeavingDurableVotersStopVoting,
 	TestVirtualLeavingHolderAndNewPods,
 	TestVirtualLeavingVotersAreReplacedFirst,
+	TestVirtualListsWithoutTheirOwnerMoveNoVote,
 	TestVirtualLogKeepsTheTimeOfAFailure,
 	TestVirtualLogOfEmptyDirectoriesComesSoon,
 	TestVirtualLoggersThatBlockOrAskBack,
@@ -222,8 +214,10 @@ var sweeps = []func(*testing.T){
 	TestVirtualMemoryMemberMoves,
 	TestVirtualMemoryProcessInADurableCluster,
 	TestVirtualNameTakenDuringAPartition,
+	TestVirtualNewProcessesWaitBesideSilentVoters,
 	TestVirtualOldDirectoriesListenForHolders,
-	TestVirtualOldDirectoriesWaitForALivingCluster,
+	TestVirtualOldDirectoriesReturnWithSlowLookups,
+	TestVirtualOldDirectoriesYieldToALivingCluster,
 	TestVirtualOneAfterTheOthers,
 	TestVirtualOneWrongVoterEndsNoCluster,
 	TestVirtualOnlyVoterRestoredFromABackup,
@@ -234,6 +228,7 @@ var sweeps = []func(*testing.T){
 	TestVirtualPermanentFailureAfterStart,
 	TestVirtualPowerFailureOfAllVoters,
 	TestVirtualPowerFailureWhileDirectoriesAreAdded,
+	TestVirtualRaisedFencesHideNoRestoredDirectory,
 	TestVirtualReadyMeansOneMoreMayStop,
 	TestVirtualReadyMeansThatAnotherMayDie,
 	TestVirtualReform,
@@ -254,7 +249,9 @@ var sweeps = []func(*testing.T){
 	TestVirtualRepliesLostAtEveryStep,
 	TestVirtualRestartAfterAWrongReform,
 	TestVirtualRestartOfAllVoters,
+	TestVirtualResumedClusterWaitsForTheLosersLocks,
 	TestVirtualRoles,
+	TestVirtualRollCallFindsTheOldCluster,
 	TestVirtualScaleDownWithDirectories,
 	TestVirtualSeedsRestartTogether,
 	TestVirtualShardsSurviveRandomFaults,
@@ -265,7 +262,6 @@ var sweeps = []func(*testing.T){
 	TestVirtualSingletonReleasesGrantThatMeetsLeave,
 	TestVirtualSingletonSkipsLeavingWaiter,
 	TestVirtualSingletonSurvivesRandomFaults,
-	TestVirtualSlowLookupsHideNoHolder,
 	TestVirtualSlowStandbyDelaysNoElection,
 	TestVirtualStartSaysWhatItWaitsFor,
 	TestVirtualStartWaitsForItsName,
@@ -274,6 +270,7 @@ var sweeps = []func(*testing.T){
 	TestVirtualSurvivorWasCutOff,
 	TestVirtualTheOnlyVoterIsReplacedFirst,
 	TestVirtualTooFewProcessesNameTheMissing,
+	TestVirtualTwoClustersMeet,
 	TestVirtualTwoFoundersDie,
 	TestVirtualUnlockOfDetachedWithoutLeader,
 	TestVirtualVoterMoves,
@@ -282,6 +279,7 @@ var sweeps = []func(*testing.T){
 	TestVirtualVoterWithAnOldConfiguration,
 	TestVirtualVotersLeaveInTurn,
 	TestVirtualVotersThatCannotJoin,
+	TestVirtualVouchingEndsWithItsCluster,
 	TestVirtualWaitReadyMeansLocks,
 	TestVirtualWaiterForDetachedDies,
 	TestVirtualWaitingLockOutlivesItsSession,

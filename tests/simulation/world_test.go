@@ -151,6 +151,12 @@ func (w *world) newMember() *member {
 // not rebooted.
 func restarts(m *member) { m.proof = m.host().Proof() }
 
+// skipFirstGrace saves the processor time of the first grace period, in tests that are about
+// something else. It is only for members that start when the simulation begins.
+func skipFirstGrace(m *member) {
+	m.hooks.FirstStart = func() bool { return time.Since(m.w.began) < time.Second }
+}
+
 func (m *member) host() simhost.Host { return simhost.Host{Net: m.w.net, IP: m.ip, Clock: m.clock} }
 
 // start joins all stopped members concurrently and waits for them.
