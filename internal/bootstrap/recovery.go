@@ -56,6 +56,8 @@ type recoveryState struct {
 	ended   protocol.ClusterEnded // the event that latecomers receive
 	endedAt time.Time
 	told    *latecomers // the processes that have received it
+
+	nextCorrection time.Time // see correctEnded
 }
 
 // tickInterval returns the timer interval of the driver loop in an open cluster.
@@ -73,6 +75,7 @@ func (dr *Driver) recover() {
 	dr.prober.RememberVoters()
 	dr.followRetirement()
 	dr.tellLatecomers()
+	dr.correctEnded()
 	dr.reformByFile()
 	// A founder recovers too: other founders may have died before the cluster opened.
 	isFounder := dr.replica != nil && dr.cfg.Dir == "" && !dr.machine.Cluster().IsZero()
@@ -125,15 +128,24 @@ func (dr *Driver) joinOther(cluster wire.UUID) bool {
 	if !ok || dr.self.expectsLogs() || dr.self.LeaderlessFor() < dr.self.ClusterTTL() {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(dr.ctx, peers.CallTimeout)
-	defer cancel()
-	conn, other, err := dr.self.reachOtherLeader(ctx, m.Addr)
-	if err != nil {
+	other, ok := dr.otherLeader(m.Addr)
+	if !ok {
 		return false
 	}
-	conn.Close()
 	dr.peers.Remember(other.Leader, other.Addr) // gossip finds the other cluster there
 	return dr.onLoop(dr.ctx, func() error { return dr.forget(protocol.ClusterEnded{Cluster: cluster, HasSuccessor: true}) }) == nil
+}
+
+// otherLeader asks the process at addr for the leader of its cluster, and reports whether that
+// leader answers and leads another open cluster.
+func (dr *Driver) otherLeader(addr string) (standing, bool) {
+	ctx, cancel := context.WithTimeout(dr.ctx, peers.CallTimeout)
+	defer cancel()
+	conn, other, err := dr.self.reachOtherLeader(ctx, addr)
+	if err == nil {
+		conn.Close()
+	}
+	return other, err == nil
 }
 
 // conclude forgets the cluster whose end this process has detected, and begins to tell latecomers.
