@@ -165,10 +165,6 @@ func TestVirtualNewProcessesWaitBesideSilentVoters(t *testing.T) {
 // Three processes start for the first time. Two more addresses have no process.
 func TestVirtualRollCallCountsUnaccountedAddresses(t *testing.T) {
 	t.Parallel()
-	failingLookup := func(w *world) {
-		discover(w.members).fail()
-		w.listByName(w.members...)
-	}
 	for _, c := range []struct {
 		name   string
 		silent int            // so many of the two machines are off; the others refuse connections
@@ -177,8 +173,7 @@ func TestVirtualRollCallCountsUnaccountedAddresses(t *testing.T) {
 	}{
 		{"two refuse", 0, func(w *world) { discover(w.members) }, true},
 		{"one is silent", 1, func(w *world) { discover(w.members) }, true},
-		{"two are silent", 2, func(w *world) { discover(w.members) }, false},
-		{"two of one name are silent", 2, func(w *world) { w.listByName(w.members...) }, false},
+		{"two are silent", 2, func(w *world) { w.listByName(w.members...) }, false},
 		{"one is silent with Voters 1", 1, func(w *world) {
 			discover(w.members)
 			for _, m := range w.members {
@@ -191,8 +186,6 @@ func TestVirtualRollCallCountsUnaccountedAddresses(t *testing.T) {
 				m.cfg.Peers = slices.Delete(slices.Clone(w.peers), 2, 3)
 			}
 		}, false},
-		{"a lookup fails", 0, failingLookup, true},
-		{"a lookup fails and one is silent", 1, failingLookup, false},
 		{"a name does not exist and one is silent", 1, func(w *world) {
 			w.listByName(w.members...)
 			for _, m := range w.members {
@@ -228,18 +221,29 @@ func (w *world) listByName(listed ...*member) *slowNames {
 	return names
 }
 
-// Without its last result, the failed lookup would be the one unaccounted address that may remain.
-func TestVirtualAFailedLookupKeepsItsLastResult(t *testing.T) {
+// A lookup that has never had a result may hide any number of voters. Later failures keep the last
+// result.
+func TestVirtualFailedLookups(t *testing.T) {
 	virtual(t, 1, func(w *world) {
 		w.add(5)
-		listed, running, silent := discover(w.members), w.members[:3], w.members[3:]
+		running, silent, listed := w.members[:3], w.members[3:], discover(w.members)
+		w.listByName(running...)
 		w.isolate(silent...)
-		startAll(running)
-		time.Sleep(time.Second)
 		listed.fail()
+		startAll(running)
+		w.waitsFor(running[0], nil, "")
+		if reason := running[0].cluster().Status().Reason; !strings.Contains(reason, "the directory is down") {
+			w.errorf("the reason does not name the lookup's error: %s", reason)
+		}
+		failAfter := func(members []*member) {
+			listed.list(members...)
+			time.Sleep(1100 * time.Millisecond)
+			listed.fail()
+		}
+		failAfter(w.members)
 		w.waitsFor(running[0], silent, "no answer")
-		listed.list(running...)
-		w.grantsAfterGrace(running[0], 2*time.Second)
+		failAfter(running)
+		w.recovers(running[0].cfg.SessionTTL + 2*time.Second)
 	})
 }
 
@@ -374,7 +378,8 @@ func TestVirtualAListedProcessGetsItsVoteBack(t *testing.T) {
 	})
 }
 
-func TestVirtualAnUnlistedLeaderHandsOver(t *testing.T) {
+// A founder counts as listed until gossip shows that the lists name their owners, and 30 s longer.
+func testLongAnUnlistedLeaderHandsOver(t *testing.T) {
 	virtual(t, 2, func(w *world) {
 		w.add(4)
 		unlisted, listed := w.members[0], w.members[1:]
@@ -385,7 +390,7 @@ func TestVirtualAnUnlistedLeaderHandsOver(t *testing.T) {
 		}
 		held := unlisted.lock("k")
 		w.start()
-		w.awaitVoters(10*time.Second, listed...)
+		w.awaitVoters(40*time.Second, listed...)
 		w.leader(listed...)
 		w.unlock(held)
 	})
