@@ -1,5 +1,6 @@
 // Package simulation tests whole clusters in virtual time. All members run in one testing/synctest
 // bubble, on a simulated network with injected faults. Start reading at world_test.go.
+// The rules that keep a group to one cluster have their scenarios in fiverules_test.go.
 //
 // All random choices come from a seed, and a failing test prints the command that reruns its seed.
 // The Go scheduler still orders the goroutines within one instant. A rerun therefore has the same

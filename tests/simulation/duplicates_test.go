@@ -16,7 +16,7 @@ import (
 // its name and address. The first process is not affected.
 func TestVirtualACopiedDataDirIsRefused(t *testing.T) {
 	virtual(t, 1, func(w *world) {
-		w.startForJobs(3, onDisk, restarts, defaultSessionTTL)
+		w.startForJobs(3, onDisk, restarts, defaultSessionTTL, skipFirstGrace)
 		t, ctx := w.t, w.until(60*time.Second)
 		leader := w.leader().i
 		original := (leader + 1) % 3

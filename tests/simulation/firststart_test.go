@@ -174,7 +174,7 @@ func TestVirtualFirstStart(t *testing.T) {
 				}
 				w.oneOpened(seen)
 				took := time.Since(w.began)
-				w.recovers(2 * time.Minute) // the grace period may last a minute
+				w.recovers(2 * time.Minute)
 				w.t.Logf("all joined after %s", took)
 			})
 		})

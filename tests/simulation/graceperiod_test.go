@@ -34,7 +34,7 @@ func TestVirtualRestartOfAllVoters(t *testing.T) {
 // only the client, which holds a lock. The founders list neither of them.
 func TestVirtualSurvivingVoterHidesNoHolder(t *testing.T) {
 	virtual(t, 4, func(w *world) {
-		w.add(4, restarts, defaultSessionTTL)
+		w.add(4, restarts, defaultSessionTTL, skipFirstGrace)
 		voters, client := w.members[:3], w.members[3]
 		seeds := []string{w.peers[0], w.peers[1]}
 		for _, m := range w.members {
@@ -154,8 +154,8 @@ func TestVirtualFirstLockOfANewCluster(t *testing.T) {
 	})
 }
 
-// Each new leader waits a whole SessionTTL, because it does not know what the roll calls of the last
-// one have seen. Until then no process says that it is ready.
+// Each new leader waits a whole SessionTTL, because it does not know what the roll calls of the
+// last one have seen. Until then no process says that it is ready.
 func TestVirtualGracePeriodRestartsWithEachLeader(t *testing.T) {
 	virtual(t, 2, func(w *world) {
 		const ttl = 6 * time.Second
@@ -292,7 +292,7 @@ func testLongSilentClientHolds(t *testing.T) {
 // session may still be valid.
 func TestVirtualSurvivorWasCutOff(t *testing.T) {
 	virtual(t, 2, func(w *world) {
-		w.add(4, func(m *member) { m.cfg.SessionTTL = fixture.DefaultSessionTTL })
+		w.add(4, func(m *member) { m.cfg.SessionTTL = fixture.DefaultSessionTTL }, skipFirstGrace)
 		voters, client := w.members[:3], w.members[3]
 		for _, m := range w.members {
 			m.cfg.Peers = w.peers[:3]

@@ -11,7 +11,7 @@ import (
 	"github.com/godistlock/distlock/tests/harness/fixture"
 )
 
-// In these tests a new cluster replaces one whose last holder is hard to notice.
+// In these tests a new cluster replaces one whose holders or grants it cannot see.
 
 func likeProduction(m *member) {
 	restarts(m)
@@ -42,7 +42,7 @@ func killAndBegin(members []*member) {
 // The operator stops the two voters behind a partition, and names only them.
 func TestVirtualReformWaitsForAnUnnamedHolder(t *testing.T) {
 	virtual(t, 1, func(w *world) {
-		w.add(4, likeProduction, fourthIsClient)
+		w.add(4, likeProduction, fourthIsClient, skipFirstGrace)
 		w.startVoters(3)
 		time.Sleep(5 * time.Second)
 		survivor := w.members[0]
@@ -88,8 +88,8 @@ func testLongReformAfterARestartRequiresTheStandbys(t *testing.T) {
 	})
 }
 
-// grantDuringGrace starts the new cluster next. During its grace period, the cluster old resumes and
-// grants a lock. It returns that lock, released.
+// grantDuringGrace starts the new cluster next. During its grace period, the cluster old resumes
+// and grants a lock. It returns that lock, released.
 func (w *world) grantDuringGrace(old, next []*member) *distlock.Lock {
 	w.t.Helper()
 	startAll(next)
@@ -134,7 +134,7 @@ func withDefaultTTL(m *member) {
 // Reform confirms that voters have stopped. That says nothing about a client that was a voter.
 func TestVirtualReformWaitsForAFormerVoter(t *testing.T) {
 	virtual(t, 1, func(w *world) {
-		w.add(4, withDefaultTTL)
+		w.add(4, withDefaultTTL, skipFirstGrace)
 		w.startVoters(3)
 		time.Sleep(5 * time.Second)
 		holder := w.withRole(distlock.Voter)[0]

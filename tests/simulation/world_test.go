@@ -8,6 +8,7 @@ import (
 	"os"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -37,6 +38,8 @@ type world struct {
 	names   discovery.Resolver // nil in tests that resolve no names
 	members []*member
 	history *history
+
+	hasJoined atomic.Bool // a Join has succeeded
 }
 
 // member is a host and the process on it, if one runs.
@@ -152,9 +155,9 @@ func (w *world) newMember() *member {
 func restarts(m *member) { m.proof = m.host().Proof() }
 
 // skipFirstGrace saves the processor time of the first grace period, in tests that are about
-// something else. It is only for members that start when the simulation begins.
+// something else. It covers only the first second, and ends with the first Join that succeeds.
 func skipFirstGrace(m *member) {
-	m.hooks.FirstStart = func() bool { return time.Since(m.w.began) < time.Second }
+	m.hooks.FirstStart = func() bool { return !m.w.hasJoined.Load() && time.Since(m.w.began) < time.Second }
 }
 
 func (m *member) host() simhost.Host { return simhost.Host{Net: m.w.net, IP: m.ip, Clock: m.clock} }
@@ -229,6 +232,7 @@ func (m *member) joinAs(ctx context.Context, l *instance) error {
 	if err != nil {
 		return err
 	}
+	m.w.hasJoined.Store(true)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.c = c
