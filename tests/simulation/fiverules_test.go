@@ -378,8 +378,7 @@ func TestVirtualAListedProcessGetsItsVoteBack(t *testing.T) {
 	})
 }
 
-// A founder counts as listed until gossip shows that the lists name their owners, and 30 s longer.
-func testLongAnUnlistedLeaderHandsOver(t *testing.T) {
+func TestVirtualAnUnlistedLeaderHandsOver(t *testing.T) {
 	virtual(t, 2, func(w *world) {
 		w.add(4)
 		unlisted, listed := w.members[0], w.members[1:]
@@ -390,7 +389,7 @@ func testLongAnUnlistedLeaderHandsOver(t *testing.T) {
 		}
 		held := unlisted.lock("k")
 		w.start()
-		w.awaitVoters(40*time.Second, listed...)
+		w.awaitVoters(10*time.Second, listed...)
 		w.leader(listed...)
 		w.unlock(held)
 	})

@@ -29,8 +29,6 @@ func TestLongAReformedClusterBeatsItsPredecessor(t *testing.T) {
 
 func TestLongAddDirectoriesToPodsByKill(t *testing.T) { testLongAddDirectoriesToPodsByKill(t) }
 
-func TestLongAnUnlistedLeaderHandsOver(t *testing.T) { testLongAnUnlistedLeaderHandsOver(t) }
-
 func TestLongAnUnresponsiveStandbyIsPassedOver(t *testing.T) {
 	testLongAnUnresponsiveStandbyIsPassedOver(t)
 }
@@ -160,6 +158,7 @@ var sweeps = []func(*testing.T){
 	TestVirtualAllCutsOfThree,
 	TestVirtualAllLeaveAtOnce,
 	TestVirtualAllVotersMove,
+	TestVirtualAnUnlistedLeaderHandsOver,
 	TestVirtualCancelAgainstGrant,
 	TestVirtualChaos,
 	TestVirtualDeathDuringALongRestart,
