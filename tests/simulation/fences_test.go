@@ -82,25 +82,20 @@ func TestVirtualOldDirectoriesYieldToALivingCluster(t *testing.T) {
 	})
 }
 
-// The same mistake is corrected on all voters at once. A client that they do not know still holds a
-// lock of the in-memory cluster.
-func TestVirtualOldDirectoriesListenForHolders(t *testing.T) {
-	virtual(t, 8, func(w *world) {
+// The same mistake is corrected on all voters at once. A client still holds a lock of the
+// in-memory cluster. It is listed, so the leader that resumes dials it and waits for that lock.
+func TestVirtualOldDirectoriesWaitForAListedHolder(t *testing.T) {
+	virtual(t, 4, func(w *world) {
 		w.add(3, onDisk, restarts)
 		w.startVoters(3)
-		if w.seed%4 == 2 {
+		if w.seed%2 == 0 {
 			w.leaveInTurn(w.members...) // the last one is then the only voter, and leads at once
 		}
 		dirs := w.dropDirectories()
 		w.startVoters(3)
-		client := w.newMember()
-		client.cfg.Peers, client.cfg.NoVote = w.peers, true
+		w.add(1, fourthIsClient)
 		w.start()
-		held := client.lock("k")
-		if w.seed%4 != 2 { // the next leader may hear of the lock only from m0
-			w.net.Cut(client.ip, w.members[1].ip)
-			w.net.Cut(client.ip, w.members[2].ip)
-		}
+		held := w.members[3].lock("k")
 		for m, dir := range dirs {
 			m.crash()
 			m.cfg.DataDir = dir

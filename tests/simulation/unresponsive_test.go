@@ -1,6 +1,7 @@
 package simulation_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -115,7 +116,8 @@ func TestVirtualALeaderWithoutFileDescriptorsHandsOver(t *testing.T) {
 		w.awaitRoles(30*time.Second, 3, 1, 0)
 		exhausted, newcomer := w.leader(), w.withRole(distlock.Standby)[0]
 		rest := w.others(exhausted)
-		held := rest[0].lock("held")
+		holder := rest[slices.IndexFunc(rest, func(m *member) bool { return m != newcomer })]
+		held := holder.lock("held")
 		newcomer.crash()
 		w.net.LimitSockets(exhausted.ip, 1)
 		w.note("%s can open no more sockets", exhausted.cfg.Name)
