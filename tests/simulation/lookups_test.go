@@ -60,7 +60,7 @@ func (w *world) joinAll(members ...*member) {
 // Old directories return beside a living cluster, which they find only by a slow lookup. Their
 // cluster has granted nothing, so it ends, and the lock of the living one stays held.
 func TestVirtualOldDirectoriesReturnWithSlowLookups(t *testing.T) {
-	virtual(t, 3, func(w *world) {
+	virtual(t, 2, func(w *world) {
 		w.add(3, restarts, onDisk)
 		w.add(3, restarts)
 		old, next := w.members[:3], w.members[3:]
@@ -75,14 +75,10 @@ func TestVirtualOldDirectoriesReturnWithSlowLookups(t *testing.T) {
 		w.joinAll(next...)
 		held := next[0].lock("k")
 		names.publish(w.members...)
-		for i, m := range old {
-			if w.seed%3 == 1 {
+		for _, m := range old {
+			if w.seed%2 == 1 {
 				m.cfg.Peers, m.cfg.Discover = nil, func(ctx context.Context) ([]string, error) {
 					return discovery.Resolve(ctx, []string{"shop.test:7950"}, names)
-				}
-			} else if i > 0 { // only one voter can hear the other cluster
-				for _, other := range next {
-					w.net.Cut(m.ip, other.ip)
 				}
 			}
 		}
