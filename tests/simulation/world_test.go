@@ -8,6 +8,7 @@ import (
 	"os"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -37,6 +38,8 @@ type world struct {
 	names   discovery.Resolver // nil in tests that resolve no names
 	members []*member
 	history *history
+
+	hasJoined atomic.Bool // a Join has succeeded
 }
 
 // member is a host and the process on it, if one runs.
@@ -151,6 +154,12 @@ func (w *world) newMember() *member {
 // not rebooted.
 func restarts(m *member) { m.proof = m.host().Proof() }
 
+// skipFirstGrace saves the processor time of the first grace period, in tests that are about
+// something else. It covers only the first second, and ends with the first Join that succeeds.
+func skipFirstGrace(m *member) {
+	m.hooks.FirstStart = func() bool { return !m.w.hasJoined.Load() && time.Since(m.w.began) < time.Second }
+}
+
 func (m *member) host() simhost.Host { return simhost.Host{Net: m.w.net, IP: m.ip, Clock: m.clock} }
 
 // start joins all stopped members concurrently and waits for them.
@@ -223,6 +232,7 @@ func (m *member) joinAs(ctx context.Context, l *instance) error {
 	if err != nil {
 		return err
 	}
+	m.w.hasJoined.Store(true)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.c = c
