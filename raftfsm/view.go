@@ -17,6 +17,7 @@ type SessionInfo struct {
 	Name     string
 	Server   wire.UUID
 	Instance wire.UUID
+	Boot     string // identifies the running kernel of its process; "" if unknown
 	Renewed  uint64 // index of the last entry that created it or resent its Create; see Expire
 	Requests int    // requests in use
 	Revoked  int    // grants that it must confirm
@@ -162,7 +163,7 @@ func (v *View) Sessions() []SessionInfo {
 
 func (ses *session) info() SessionInfo {
 	return SessionInfo{
-		ID: ses.id, Name: ses.owner.Name, Server: ses.owner.Server, Instance: ses.owner.Instance,
+		ID: ses.id, Name: ses.owner.Name, Server: ses.owner.Server, Instance: ses.owner.Instance, Boot: ses.owner.Proof.Boot,
 		Renewed: ses.renewed, Requests: int(ses.requests), Revoked: int(ses.revoked),
 	}
 }
