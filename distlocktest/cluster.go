@@ -68,7 +68,7 @@ func (c *Cluster) add(cfg distlock.Config) *process {
 	p := &process{host: simhost.Host{Net: c.net, IP: simhost.IP(i), Clock: simhost.NewClock()}}
 	cfg.Bind, cfg.Peers, cfg.Insecure, cfg.Logger = p.host.IP+port, slices.Clone(c.peers), true, c.log.Logger(i)
 	node.Reveal(&cfg).Join, node.Reveal(&cfg).Start = p.join, p.start
-	p.config, p.hooks.FirstStart = cfg, c.starting.Load
+	p.config, p.hooks.FirstStart, p.hooks.NoSetupWarnings = cfg, c.starting.Load, true
 	c.processes = append(c.processes, p)
 	c.net.Host(p.host.IP) // a partition affects only the hosts that the network knows
 	for _, ip := range c.cut {

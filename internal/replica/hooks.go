@@ -23,6 +23,8 @@ type Hooks struct {
 	FirstStart func() bool
 	// SkipDuplicateCheck skips the search for another process with the same stored identity.
 	SkipDuplicateCheck bool
+	// NoSetupWarnings turns off the warnings about a deployment, which mean nothing in a test.
+	NoSetupWarnings bool
 	// Format is the greatest log format that this process reads. The default is wire.Format.
 	Format uint64
 }
