@@ -134,7 +134,7 @@ func (c *Cluster) followJoin(began time.Time) error {
 		case !errors.Is(err, context.DeadlineExceeded):
 			return err
 		}
-		if reason := c.node.JoinProgress(s.onlyLocal()); repeats.Due(time.Now()) || reason != last {
+		if reason := c.node.JoinProgress(); repeats.Due(time.Now()) || reason != last {
 			s.Logger.Info("still joining", "reason", reason)
 			last = reason
 		}
@@ -145,7 +145,7 @@ func (c *Cluster) followJoin(began time.Time) error {
 // session needs no log, but a process with a damaged one must fail before it takes a lock.
 func (c *Cluster) awaitSessionAndLog(ctx context.Context) error {
 	if err := c.sessions.AwaitFirstSession(ctx); errors.Is(err, ErrNoQuorum) {
-		return fmt.Errorf("%w; %s", err, c.node.JoinProgress(c.settings.onlyLocal()))
+		return fmt.Errorf("%w; %s", err, c.node.JoinProgress())
 	} else if err != nil || c.settings.DataDir == "" || isClosed(c.node.Driver.Resumed()) {
 		return err
 	}
@@ -173,7 +173,7 @@ func (c *Cluster) explainJoin(err error) error {
 	case pending != nil && !errors.Is(pending, ErrNoQuorum):
 		return fmt.Errorf("%w; %v", err, pending)
 	}
-	return fmt.Errorf("%w; %s", err, c.node.JoinProgress(c.settings.onlyLocal()))
+	return fmt.Errorf("%w; %s", err, c.node.JoinProgress())
 }
 
 // awaitJoined blocks until the process has joined. It fails if ctx ends or the Cluster stops.
@@ -233,7 +233,7 @@ func (c *Cluster) awaitGrants(ctx context.Context, joining bool) error {
 		case joining && !d.End.IsZero() && (expired || d.End.After(deadline)) && c.sessions.Ready():
 			return nil
 		case ctx.Err() != nil && !c.sessions.Ready():
-			return fmt.Errorf("%w: %w; %s", ErrNoQuorum, ctx.Err(), c.node.JoinProgress(c.settings.onlyLocal()))
+			return fmt.Errorf("%w: %w; %s", ErrNoQuorum, ctx.Err(), c.node.JoinProgress())
 		case ctx.Err() != nil:
 			return fmt.Errorf("%w: %w; %s", ErrNoQuorum, ctx.Err(), d.Reason)
 		}

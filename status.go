@@ -81,7 +81,7 @@ type Status struct {
 	Reason  string // why Ready is false, and what to do; "" if Ready is true
 	Members []Member
 	// Conflicts are the processes of another running cluster of this Group that were seen in the last
-	// minutes. Two clusters that bootstrapped separately never merge.
+	// minutes. One of the two clusters ends by itself once both have a leader and reach each other.
 	Conflicts []Member
 
 	// Rejected are the peers whose connections were rejected in the last minutes; at most 128.

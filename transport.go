@@ -134,7 +134,7 @@ func (t *transport) nodeConfig(lifetime context.Context, s *settings, env enviro
 			Name: s.Name, Group: s.Group, Instance: wire.NewUUID(), Addr: s.Advertise, SelfAddr: discovery.LocalAddr(t.listener.Addr()),
 			Dir: s.DataDir, Identity: id, Expect: s.Expect, Voters: s.Voters, MayVote: !s.NoVote, SessionTTL: s.SessionTTL,
 			Alone: len(s.Peers) == 0 && s.Discover == nil, Loopback: discovery.ListensOnLoopback(t.listener.Addr()),
-			Logger: s.Logger, Hooks: env.Hooks,
+			OnlyLocal: s.onlyLocal(), Logger: s.Logger, Hooks: env.Hooks,
 		},
 		Proof: provenAt(proof, s.Advertise), Failed: failed,
 		Listener: t.listener, Packets: t.packets, Dial: env.Network.Dial, Full: env.Network.Full, Credentials: s.Credentials,

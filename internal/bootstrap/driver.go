@@ -196,16 +196,22 @@ func (dr *Driver) callRoll() Roll {
 		return Roll{}
 	}
 	if dr.rollCall == nil {
-		dr.rollCall, dr.roll, dr.calledAt = newRollCall(dr.self), Roll{}, time.Now()
+		dr.rollCall, dr.roll, dr.calledAt = newRollCall(dr.self), Roll{}, time.Now().Add(-callEvery*3/4)
+		base.Wake(dr.rollCall.changed)
 	}
 	const slowDials = 8
 	listing, _ := dr.peers.Listing()
 	p := hurried
 	if !dr.machine.HasTurn() && !dr.cfg.Alone {
-		if time.Since(dr.calledAt) < callEvery*time.Duration(1+max(dr.peers.Gossip.Size(), len(listing.Addrs))/slowDials) {
+		switch {
+		case time.Since(dr.calledAt) >= callEvery*time.Duration(1+max(dr.peers.Gossip.Size(), len(listing.Addrs))/slowDials):
+			p.dials, dr.calledAt = slowDials, time.Now()
+		case len(dr.rollCall.changed) > 0: // only this loop receives
+			<-dr.rollCall.changed
+			p = pace{lookUp: time.Hour} // only collect the results
+		default:
 			return dr.roll
 		}
-		p.dials, dr.calledAt = slowDials, time.Now()
 	}
 	roll := dr.rollCall.call(dr.ctx, p, nil)
 	dr.roll = roll

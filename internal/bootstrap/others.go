@@ -102,14 +102,17 @@ func (s *Self) Roll() Roll {
 }
 
 // isOwn reports whether addr is an address of this process.
-func (s *Self) isOwn(addr string) bool {
-	return addr == s.cfg.Addr || addr == s.cfg.SelfAddr || addr == s.peers.Gossip.Advertised().String()
+func (s *Self) isOwn(addr string) bool { return addr == s.cfg.SelfAddr || s.announces(addr) }
+
+// announces reports whether addr is where this process tells the others to reach it.
+func (s *Self) announces(addr string) bool {
+	return addr == s.cfg.Addr || addr == s.peers.Gossip.Advertised().String()
 }
 
 // noteListing records whether this process finds itself in its own list, and reports a change.
 func (s *Self) noteListing() (changed bool) {
 	listing, _ := s.peers.Listing()
-	listed := s.RunsRaft() && (slices.Contains(listing.Addrs, s.cfg.Addr) || slices.Contains(listing.Addrs, s.peers.Gossip.Advertised().String()))
+	listed := s.RunsRaft() && slices.ContainsFunc(listing.Addrs, s.announces)
 	return s.listsSelf.Swap(listed) != listed
 }
 

@@ -6,21 +6,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/membership/planner"
 	"github.com/godistlock/distlock/internal/wire"
-)
-
-// absence is the reason why a voter takes no part in elections.
-type absence uint8
-
-const (
-	voterAnswers    absence = iota
-	voterSilent             // the voter does not answer
-	voterRestarted          // the voter's process has restarted without its log
-	voterHangs              // the voter's disk does not respond
-	voterUnknown            // this process started later and does not know the voters
-	candidateSilent         // a process does not answer, and may have become a voter
 )
 
 // RememberVoters saves the gossip records of the voters, including failed voters. Gossip forgets
@@ -130,19 +119,6 @@ func (pr *Prober) MissingVoters() []gossip.Member {
 	return slices.DeleteFunc(others, gossip.IsLive)
 }
 
-// absence returns why m takes no part in elections, as far as gossip knows.
-func (pr *Prober) absence(m gossip.Member) absence {
-	switch {
-	case slices.ContainsFunc(pr.peers.Gossip.Members(), func(o gossip.Member) bool { return Succeeds(o, m) }):
-		return voterRestarted
-	case gossip.IsLive(m) && m.DiskHangs:
-		return voterHangs
-	case gossip.IsLive(m):
-		return voterAnswers
-	}
-	return voterSilent
-}
-
 // Succeeds reports whether o is the process of m, restarted as another server. Gossip lists m as
 // alive for some seconds after m has died.
 func Succeeds(o, m gossip.Member) bool {
@@ -153,10 +129,6 @@ func Succeeds(o, m gossip.Member) bool {
 // their data.
 func (pr *Prober) votersEmptied() bool {
 	others, all := pr.otherVoters()
-	reasons := make(map[absence]int)
-	for _, m := range others {
-		reasons[pr.absence(m)]++
-	}
-	emptied := reasons[voterRestarted]
-	return !planner.Majority(all, all-emptied) && emptied+reasons[voterAnswers] == len(others)
+	o := pr.outageOf(others, all, gossip.IsLive)
+	return !planner.Majority(all, o.Answering) && !slices.ContainsFunc(o.Missing, func(m diagnose.Missing) bool { return !m.Restarted })
 }

@@ -5,8 +5,8 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
@@ -28,14 +28,15 @@ type Outage struct {
 	Durable           bool
 	Alone             bool // no other process answers
 	Missing           []diagnose.Missing
-	Advice            string // the operator's next step
+	Unaccounted       []string // see Roll.Gone; set in place of Missing if the cluster is not open
+	Advice            string   // the operator's next step
 }
 
 // Outage probes the voters, for at most ProbeTimeout. Its result also has the other silent
 // processes that an operator must name in Reform, as far as they are known.
 func (pr *Prober) Outage(ctx context.Context) Outage {
 	if !pr.self.Open() {
-		return Outage{Advice: pr.Waiting()}
+		return Outage{Advice: pr.Waiting(), Unaccounted: pr.self.Roll().Gone(pr.seesTooFew())}
 	}
 	var others []gossip.Member
 	if unproven := pr.unproven.Load(); unproven != nil {
@@ -46,24 +47,16 @@ func (pr *Prober) Outage(ctx context.Context) Outage {
 			others = append(others, m)
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, ProbeTimeout)
-	defer cancel()
-	var mu sync.Mutex // guards silent
-	var silent []gossip.Member
-	var probes sync.WaitGroup
-	probes.Go(func() { // ends with ctx
-		peers.ForEach(others, func(m gossip.Member) {
-			if !pr.self.Goodbyes.Has(m.Server) && !pr.answers(ctx, m) {
-				mu.Lock()
-				defer mu.Unlock()
-				silent = append(silent, m)
-			}
-		})
-	})
+	var answering map[target]bool
 	var reached bool
-	probes.Go(func() { reached = pr.reachesAny(ctx) }) // ends with ctx
-	o := pr.probeOutage(ctx, cmp.Or(pr.self.LeaderLostAt(), time.Now()))
+	var probes sync.WaitGroup
+	probes.Go(func() { answering = pr.probe(ctx, others) })                // ends with ctx
+	probes.Go(func() { reached = len(pr.probe(ctx, pr.witnesses())) > 0 }) // ends with ctx
+	o := pr.probeOutage(ctx)
 	probes.Wait()
+	silent := slices.DeleteFunc(others, func(m gossip.Member) bool {
+		return answering[target{m.Addr, m.Server}] || pr.self.Goodbyes.Has(m.Server)
+	})
 	voters, _ := pr.self.VoterSet()
 	o.Alone = !reached && (o.Answering == 0 || o.Answering == 1 && voters[pr.self.ServerID()])
 	slices.SortFunc(silent, func(a, b gossip.Member) int { return cmp.Compare(a.Name, b.Name) })
@@ -71,69 +64,63 @@ func (pr *Prober) Outage(ctx context.Context) Outage {
 		if i := slices.IndexFunc(o.Missing, func(o diagnose.Missing) bool { return o.Name == m.Name }); i >= 0 {
 			o.Missing[i].Dead = false
 		} else {
-			o.Missing = append(o.Missing, pr.missing(m, candidateSilent))
+			o.Missing = append(o.Missing, pr.missing(m, true))
 		}
 	}
 	return o
 }
 
-// reachesAny reports whether one of a few other members answers. Gossip cannot tell: an isolated
-// process needs minutes to mark all members of a large cluster as failed.
-func (pr *Prober) reachesAny(ctx context.Context) bool {
-	var witnesses []gossip.Member
+// witnesses returns a few other members, whose silence shows that this process is isolated. Gossip
+// cannot tell: an isolated process needs minutes to mark all members of a large cluster as failed.
+func (pr *Prober) witnesses() (some []gossip.Member) {
 	for _, m := range pr.peers.Gossip.Members() {
-		if len(witnesses) < maxWitnesses && gossip.IsLive(m) && m.Instance != pr.cfg.Instance {
-			witnesses = append(witnesses, m)
+		if len(some) < maxWitnesses && gossip.IsLive(m) && m.Instance != pr.cfg.Instance {
+			some = append(some, m)
 		}
 	}
-	var reached atomic.Bool
-	peers.ForEach(witnesses, func(m gossip.Member) {
-		if pr.answers(ctx, m) {
-			reached.Store(true)
-		}
-	})
-	return reached.Load()
+	return some
 }
 
 // probeOutage probes the voters. It does not rely on gossip, which takes seconds to notice that a
-// process is dead. lost is when this process lost its leader.
-func (pr *Prober) probeOutage(ctx context.Context, lost time.Time) Outage {
+// process is dead.
+func (pr *Prober) probeOutage(ctx context.Context) Outage {
 	others, all := pr.otherVoters()
-	var mu sync.Mutex // guards o and reasons
-	o, reasons := Outage{Voters: all, Durable: pr.self.expectsLogs()}, make(map[absence]int)
-	add := func(m gossip.Member, why absence) {
-		missing := pr.missing(m, why)
-		missing.Since = pr.missingSince(m, lost)
-		mu.Lock()
-		defer mu.Unlock()
-		o.Missing = append(o.Missing, missing)
-		o.Durable = o.Durable || m.Voter && m.Durable
-		reasons[why]++
-	}
+	answering := pr.probe(ctx, others)
 	if voters, _ := pr.self.VoterSet(); pr.self.diskHangs.Load() && voters[pr.self.ServerID()] {
-		add(gossip.Member{Meta: pr.host.Meta(), State: gossip.Alive}, voterHangs)
+		others = append(others, gossip.Member{Meta: pr.host.Meta(), State: gossip.Alive})
 	}
-	peers.ForEach(others, func(m gossip.Member) {
-		why := pr.absence(m)
-		if why == voterAnswers || why == voterSilent {
-			if pr.answers(ctx, m) {
-				return
-			}
-			why = voterSilent
+	return pr.outageOf(others, all, func(m gossip.Member) bool { return answering[target{m.Addr, m.Server}] })
+}
+
+// outageOf describes a cluster with all voters. Those that may be missing are in voters.
+func (pr *Prober) outageOf(voters []gossip.Member, all int, answers func(gossip.Member) bool) Outage {
+	o := Outage{Voters: all, Durable: pr.self.expectsLogs()}
+	add := func(m gossip.Member, missing diagnose.Missing) {
+		missing.Since = pr.missingSince(m, cmp.Or(pr.self.LeaderLostAt(), time.Now()))
+		o.Missing, o.Durable = append(o.Missing, missing), o.Durable || m.Voter && m.Durable
+	}
+	for _, m := range voters {
+		if missing := pr.missing(m, false); missing.Restarted || missing.DiskHangs || !answers(m) {
+			add(m, missing)
 		}
-		add(m, why)
-	})
-	if all == 0 {
-		reasons[voterUnknown]++
 	}
 	if o.Answering = all - len(o.Missing); len(o.Missing) > 0 {
 		for _, m := range pr.silentCandidates() {
-			add(m, candidateSilent)
+			add(m, pr.missing(m, true))
 		}
 	}
 	slices.SortFunc(o.Missing, func(a, b diagnose.Missing) int { return cmp.Compare(a.Name, b.Name) })
-	o.Advice = nextStep(reasons, pr.self.expectsLogs(), time.Since(lost) >= diagnose.GoneAfter)
+	o.Advice = pr.nextStep(o)
 	return o
+}
+
+// nameMissing lists the processes of o.Missing that need an action.
+func (o Outage) nameMissing(describe func(diagnose.Missing) string) string {
+	var texts []string
+	for _, m := range withoutReturned(o.Missing) {
+		texts = append(texts, describe(m))
+	}
+	return strings.Join(texts, ", ")
 }
 
 // missingSince returns since when m is missing. That is lost, the start of the outage, unless
@@ -153,26 +140,41 @@ func (pr *Prober) missingSince(m gossip.Member, lost time.Time) time.Time {
 	return lost
 }
 
-// answers reports whether the server of m answers at its address.
-func (pr *Prober) answers(ctx context.Context, m gossip.Member) bool {
-	ctx, cancel := context.WithTimeout(ctx, ProbeTimeout)
-	defer cancel()
-	conn, _, err := pr.peers.Dial(ctx, m.Addr, wire.KindCall, m.Server)
-	if err != nil {
-		return false
-	}
-	conn.Close()
-	return true
+// target is what a probe dials. The server is zero for an address of AddUnproven.
+type target struct {
+	addr   string
+	server wire.UUID
 }
 
-// missing describes the missing voter m.
-func (pr *Prober) missing(m gossip.Member, why absence) diagnose.Missing {
-	replaces := func(o gossip.Member) bool { return Succeeds(o, m) && o.Addr == m.Addr }
-	ended := pr.self.Goodbyes.Has(m.Server) || why == voterRestarted && slices.ContainsFunc(pr.peers.Gossip.Members(), replaces)
-	return diagnose.Missing{
-		Name: m.Name, Addr: m.Addr, Restarted: why == voterRestarted, DiskHangs: why == voterHangs, Candidate: why == candidateSilent,
-		Dead: ended && !m.Durable && !pr.self.expectsLogs(), // a DataDir can return
+// probe returns those of members that answer. It takes at most ProbeTimeout.
+func (pr *Prober) probe(ctx context.Context, members []gossip.Member) map[target]bool {
+	ctx, cancel := context.WithTimeout(ctx, ProbeTimeout)
+	defer cancel()
+	var mu sync.Mutex // guards answering
+	answering := make(map[target]bool)
+	peers.ForEach(members, func(m gossip.Member) {
+		if conn, _, err := pr.peers.Dial(ctx, m.Addr, wire.KindCall, m.Server); err == nil {
+			conn.Close()
+			mu.Lock()
+			defer mu.Unlock()
+			answering[target{m.Addr, m.Server}] = true
+		}
+	})
+	return answering
+}
+
+// missing describes m, a voter or a silent candidate, as far as gossip and earlier probes know it.
+func (pr *Prober) missing(m gossip.Member, candidate bool) diagnose.Missing {
+	d := diagnose.Missing{Name: m.Name, Addr: m.Addr, Candidate: candidate, Dead: pr.self.Goodbyes.Has(m.Server)}
+	inMemory := !m.Durable && !pr.self.expectsLogs() // a DataDir can return
+	d.Mapped = inMemory && !d.Dead && pr.mapped.Has(m.Server)
+	for _, o := range pr.peers.Gossip.Members() {
+		if !candidate && Succeeds(o, m) {
+			d.Restarted, d.Dead = true, d.Dead || o.Addr == m.Addr && !d.Mapped
+		}
 	}
+	d.Dead, d.DiskHangs = d.Dead && inMemory, !candidate && !d.Restarted && gossip.IsLive(m) && m.DiskHangs
+	return d
 }
 
 // withoutReturned drops the voters of a memory cluster that have restarted in place. They need no

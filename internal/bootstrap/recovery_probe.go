@@ -275,6 +275,8 @@ func (pr *Prober) fateOf(m *gossip.Member) (f fate, ended bool) {
 	case w.Name == m.Name && refused.Direct && peers.HasForgotten(err):
 		pr.self.Goodbyes.Add(m.Server) // keep the proof, in case the new process stops too
 		return replaced, ended
+	case w.Name == m.Name && peers.HasForgotten(err):
+		pr.mapped.Add(m.Server)
 	}
 	return silent, ended
 }

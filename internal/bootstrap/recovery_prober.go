@@ -19,9 +19,11 @@ type Prober struct {
 	candidates atomic.Pointer[[]gossip.Member]             // see silentCandidates
 	unproven   atomic.Pointer[[]gossip.Member]             // members that the last Reform required
 	leaderLog  leaderLog                                   // used only by LogLeader
+	mapped     IDSet                                       // servers that seem to have restarted behind a NAT or proxy
 
 	mu      sync.Mutex // guards the fields below
 	waiting string     // describes what the bootstrap waits for
+	refusal string     // see SetRefusal
 	// missedEarly holds the instances that were missing at the start of an outage, and when.
 	missedEarly map[wire.UUID]time.Time
 }

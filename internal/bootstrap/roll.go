@@ -1,6 +1,7 @@
 package bootstrap
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -44,6 +45,8 @@ type Roll struct {
 	Fresh   bool    // the addresses were looked up for this roll call
 	Listed  bool    // this process is listed itself
 	Vouched bool    // Reform has vouched for the unaccounted addresses
+	Alias   string  // a listed address of this process other than the one it announces, or ""
+	Failure error   // of the last lookup, such as a name that does not exist
 
 	Expect, Voters int
 }
@@ -76,9 +79,47 @@ func (r Roll) Foreign() []Entry {
 	return slices.DeleteFunc(slices.Clone(r.Others), func(e Entry) bool { return e.Presence != Foreign })
 }
 
-// Missing returns the addresses that were dialed in vain, and the lookups that have failed.
+// Missing returns the addresses at which no process has answered, and the lookups that have failed.
 func (r Roll) Missing() []Entry {
-	return r.filter(func(e Entry) bool { return e.Presence >= Closed && e.Presence != Pending })
+	return r.filter(func(e Entry) bool { return e.Presence >= Closed })
+}
+
+// Misdirected returns the addresses at which another program answers.
+func (r Roll) Misdirected() (addrs []string) {
+	for _, e := range r.filter(func(e Entry) bool { return e.Seen == anotherProgram }) {
+		addrs = append(addrs, e.Addr)
+	}
+	return addrs
+}
+
+// Fixed returns the number of fixed addresses. This process counts if all others are fixed.
+func (r Roll) Fixed() int {
+	n := len(r.filter(func(e Entry) bool { return e.Fixed }))
+	if r.Listed && n == len(r.Entries) {
+		n++
+	}
+	return n
+}
+
+// unnamed stands for the missing processes whose addresses are not known.
+const unnamed = "every missing process"
+
+// Gone returns what an operator must confirm as gone, so that Reform ends the wait. tooFew says
+// that fewer than Expect processes see each other. The result is nil if Reform does not help.
+func (r Roll) Gone(tooFew bool) (gone []string) {
+	entries := r.Unaccounted()
+	switch {
+	case len(r.Foreign()) > 0, !tooFew && r.Obstacle() == "":
+		return nil
+	case tooFew:
+		if entries = r.Missing(); len(entries) == 0 {
+			return []string{unnamed}
+		}
+	}
+	for _, e := range entries {
+		gone = append(gone, cmp.Or(e.Addr, unnamed))
+	}
+	return gone
 }
 
 // AllPresent reports whether a process has answered at every listed address.
@@ -109,8 +150,8 @@ func (r Roll) Obstacle() string {
 	if len(failed) == 0 || !r.tooManyUnaccounted() {
 		return ""
 	}
-	return "another cluster may run at addresses that are unaccounted for; make them answer or remove them from Peers or Discover, " +
-		"or call Reform if their processes have stopped for good: " + nameEntries(failed)
+	return "another cluster may run at addresses that are unaccounted for; make them answer, remove them from Peers or Discover, " +
+		"or confirm with Reform that their processes have stopped: " + nameEntries(failed)
 }
 
 const maxNamed = 8 // entries in one text

@@ -42,6 +42,7 @@ type rollCall struct {
 	dialing  int
 	lookedUp time.Time // when the last lookup began
 	looking  bool
+	failure  error // of the last lookup
 }
 
 // visit is the latest dial of one address.
@@ -83,7 +84,9 @@ func (rc *rollCall) call(ctx context.Context, p pace, connected map[wire.UUID]bo
 		}
 		visits[addr] = v
 		if rc.self.isOwn(addr) || v.Welcome.Instance == rc.cfg.Instance {
-			roll.Listed = true
+			if roll.Listed = true; !rc.self.announces(addr) {
+				roll.Alias = addr
+			}
 			continue
 		}
 		m, seen := members[addr]
@@ -106,7 +109,7 @@ func (rc *rollCall) call(ctx context.Context, p pace, connected map[wire.UUID]bo
 			roll.Others = append(roll.Others, e)
 		}
 	}
-	rc.visits, roll.Listed = visits, roll.Listed || !listsNameTheirOwner(roll, members)
+	rc.visits, roll.Failure, roll.Listed = visits, rc.failure, roll.Listed || !listsNameTheirOwner(roll, members)
 	rc.start(ctx, p, due)
 	return roll
 }
@@ -151,8 +154,8 @@ func (rc *rollCall) start(ctx context.Context, p pace, due []*visit) {
 	if !rc.cfg.Alone && !rc.looking && time.Since(rc.lookedUp) >= p.lookUp {
 		rc.lookedUp, rc.looking = time.Now(), true
 		rc.background(func() func() { // ends with discovery.MaxLookup
-			_, _ = rc.peers.LookUpSeeds(rc.ctx) // gossip logs the errors
-			return func() { rc.looking = false }
+			_, err := rc.peers.LookUpSeeds(rc.ctx)
+			return func() { rc.looking, rc.failure = false, err }
 		})
 	}
 	slices.SortStableFunc(due, func(a, b *visit) int { return a.at.Compare(b.at) })
@@ -197,6 +200,8 @@ func (rc *rollCall) dial(ctx context.Context, addr string) Entry {
 	return Entry{Addr: addr, Welcome: w}
 }
 
+const anotherProgram = "another program answers on this port"
+
 // classify explains a failed dial. connected says that the machine has accepted the connection.
 func classify(err error, connected bool) (Presence, string) {
 	var refused *mux.RefusedError
@@ -210,7 +215,7 @@ func classify(err error, connected bool) (Presence, string) {
 	case errors.As(err, &rejected):
 		return Unclear, "it has another Secret or certificate"
 	case mux.IsAnotherProgram(err):
-		return Unclear, "another program answers on this port"
+		return Unclear, anotherProgram
 	case connected && timedOut:
 		return Unclear, "connects but does not answer: paused, overloaded or another program"
 	case connected:

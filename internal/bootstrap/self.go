@@ -38,8 +38,9 @@ type Config struct {
 
 	SessionTTL time.Duration // for this process's session
 
-	Alone    bool // no Peers and no Discover
-	Loopback bool // bound to loopback
+	Alone     bool // no Peers and no Discover
+	Loopback  bool // bound to loopback
+	OnlyLocal bool // Peers names other machines, but they cannot reach Addr
 
 	Logger *slog.Logger // must neither block nor call back; see base.LogQueue
 	Hooks  replica.Hooks

@@ -132,7 +132,7 @@ function facts() {
   const { leader, voters, now } = view, spare = voters.answering - voters.needed;
   const fact = (name, value, note, more) => field(name, el('b', {}, value), ' ', small(note), more);
   const margin = spare > 0 ? state('ok', `tolerates ${count(spare, 'failure')}`)
-    : spare < 0 ? state('bad', `${-spare} more must answer`) : state(voters.all > 1 ? 'warn' : 'info', 'tolerates no failure');
+    : spare < 0 ? state('bad', 'no majority') : state(voters.all > 1 ? 'warn' : 'info', 'tolerates no failure');
   return [
     fact('Leader', leader?.name ?? 'none', leader?.since && `since ${clock(leader.since, 5)}`),
     voters.all ? fact('Voters', `${voters.answering} of ${voters.all}`, `quorum ${voters.needed}`, el('p', {}, margin)) : fact('Voters', 'unknown'),

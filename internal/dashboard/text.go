@@ -33,7 +33,11 @@ func writeOverview(w io.Writer, o diagnose.Overview) {
 	}
 	line("")
 	line("Group %s at %s, answered by %s.", o.Group, o.At.Format("15:04:05 MST"), o.From)
-	line("Leader %s. Voters %d of %d, quorum %d.", cmp.Or(o.Leader.Name, "unknown"), o.Voters.Answering, o.Voters.All, o.Voters.Needed)
+	margin := ""
+	if o.Voters.Answering == o.Voters.Needed {
+		margin = ", tolerates no failure"
+	}
+	line("Leader %s. Voters %d of %d, quorum %d%s.", cmp.Or(o.Leader.Name, "unknown"), o.Voters.Answering, o.Voters.All, o.Voters.Needed, margin)
 	if !o.Proven {
 		if o.Stale.IsZero() {
 			return

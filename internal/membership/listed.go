@@ -26,6 +26,14 @@ func (mg *Manager) NoteListed(term *leader.Term, servers []wire.UUID) {
 	}
 }
 
+// IsUnlisted reports whether the roll call of term has missed server.
+func (mg *Manager) IsUnlisted(term *leader.Term, server wire.UUID) bool {
+	ts := mg.stateOf(term)
+	ts.mu.Lock()
+	defer ts.mu.Unlock()
+	return ts.isUnlistedLocked(server)
+}
+
 // isUnlistedLocked reports whether a roll call has missed server. ts.mu must be held.
 func (ts *termState) isUnlistedLocked(server wire.UUID) bool {
 	_, listed := ts.listed[server]

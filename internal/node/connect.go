@@ -21,6 +21,17 @@ type sessionLink struct {
 // errClusterLeft means that a link leads to a cluster that this process has left.
 var errClusterLeft = errors.New("this process has left the cluster of that leader")
 
+// Create keeps the reason if the leader creates no sessions yet, so that this process can name it.
+func (k *sessionLink) Create(ctx context.Context, c wire.CreateSession) (wire.SessionReply, error) {
+	reply, err := k.Link.Create(ctx, c)
+	refusal := ""
+	if reply.Code == wire.CodeNotOpen {
+		refusal = reply.Text
+	}
+	k.node.Prober.SetRefusal(refusal)
+	return reply, err
+}
+
 // Attach ends the session if this process has left the link's cluster, whose leader may still run.
 // In the next cluster the same number can be the session of another process.
 func (k *sessionLink) Attach(id uint64) error {

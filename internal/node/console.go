@@ -41,6 +41,7 @@ type Console struct {
 	proven    diagnose.Overview                 // the leader's last answer; guarded by served
 	shown     atomic.Pointer[diagnose.Overview] // the last value of served
 	reforming atomic.Bool
+	setup     atomic.Pointer[diagnose.Setup] // the last result of watchSetup
 
 	// Calls counts the calls that this process has answered, and Builds how often it has collected the
 	// facts as the leader. Tests read them.
@@ -75,7 +76,7 @@ func (s *Console) Overview(ctx context.Context) diagnose.Overview {
 func (s *Console) facts() diagnose.Facts {
 	ctx, cancel := context.WithTimeout(s.node.ctx, overviewTimeout)
 	defer cancel()
-	if lost := s.leaderLost(); ctx.Err() != nil || !lost.IsZero() && time.Since(lost) >= diagnose.NoLeaderAfter {
+	if lost := s.leaderLost(); ctx.Err() != nil || !s.node.Self.Open() || !lost.IsZero() && time.Since(lost) >= diagnose.NoLeaderAfter {
 		return s.localFacts(s.node.Prober.Outage(ctx))
 	}
 	// Probe the voters while the leader is late: afterwards no time is left.
@@ -127,7 +128,7 @@ func notNull[T any](list []T) []T {
 
 // leaderLost returns since when this process has no leader; zero if it has one.
 func (s *Console) leaderLost() time.Time {
-	if !s.node.Peers.ConnectedLeader().IsZero() {
+	if s.node.Self.Open() && !s.node.Peers.ConnectedLeader().IsZero() {
 		return time.Time{}
 	}
 	return s.node.Self.LeaderLostAt()

@@ -66,7 +66,7 @@ func (s *Console) ConfirmGone(ctx context.Context, operator string, gone []strin
 	}
 	switch {
 	case len(o.Gone) == 0:
-		return fmt.Errorf("%w: no voters are listed as gone; the list appears %s after the loss of the majority, but not on an isolated client or standby",
+		return fmt.Errorf("%w: nothing is listed as gone; the list appears after a wait of %s for missing processes, but not on an isolated client or standby",
 			diagnose.ErrConflict, diagnose.Age(diagnose.GoneAfter))
 	case !slices.Equal(gone, o.Gone):
 		return fmt.Errorf("%w: confirm exactly these names: %s", diagnose.ErrConflict, strings.Join(o.Gone, ", "))

@@ -39,8 +39,16 @@ func (s *Console) leaderFacts(ctx context.Context, term *leader.Term, committed 
 	_, expiry := term.Replica.FSM.SessionTTL()
 	v.SessionTTL = expiry.Seconds()
 	if d := term.Delay.Load(); d != nil {
-		v.GraceEnd = d.End
+		roll := s.node.Self.Roll()
+		v.Grace, v.GraceEnd, v.Resumes = true, d.End, !v.Grace
+		if !v.Resumes {
+			v.Unaccounted = roll.Gone(false)
+		}
+		if !v.Resumes || len(roll.Foreign()) > 0 { // silent addresses do not stop a cluster that resumes
+			v.Obstacle = roll.Obstacle()
+		}
 	}
+	v.Setup = s.setup.Load()
 	addLocks(&v, state)
 	s.record.addTo(&v)
 	s.addOutsiders(&v)
@@ -132,7 +140,7 @@ func (s *Console) askDisks(ctx context.Context, followers []gossip.Member) []dia
 func (s *Console) localFacts(outage bootstrap.Outage) diagnose.Facts {
 	v := diagnose.Facts{
 		LeaderLost: s.leaderLost(), LocksEnd: s.node.Self.LeaseEnd(), Durable: outage.Durable,
-		Missing: outage.Missing, Advice: outage.Advice, Alone: outage.Alone,
+		Missing: outage.Missing, Advice: outage.Advice, Alone: outage.Alone, Unaccounted: outage.Unaccounted,
 	}
 	v.At, v.Voters = time.Now(), votersOf(outage.Voters, outage.Answering)
 	if rep := s.node.Self.Replica(); rep != nil {

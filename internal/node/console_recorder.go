@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/membership"
@@ -37,6 +38,10 @@ type recorder struct {
 
 	gossiped []gossip.Member // identifies the list that members is based on
 	members  []membership.Member
+
+	setupAt  time.Time                // when watchSetup last looked
+	unlisted map[wire.UUID]time.Time  // since when each voter is unlisted
+	warned   map[string]*base.Repeats // by the ID of a risk
 }
 
 // run records graphs and events while this process runs Raft. It sends nothing. It returns when the
@@ -51,6 +56,7 @@ func (s *Console) run() {
 			o.sample(rep.FSM, now)
 			o.recordLeader(rep, now)
 			o.recordMembers(now)
+			o.watchSetup(now)
 			voters, _ := s.node.Self.VoterSet()
 			s.record.setVoters(len(voters), now)
 			tick = time.After(now.Truncate(recordEvery).Add(recordEvery).Sub(now))

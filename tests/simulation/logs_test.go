@@ -302,7 +302,7 @@ func TestVirtualLogsOfAnotherGroup(t *testing.T) {
 		d.during("m0 starts, then m1. Their Groups are shop and shopp.", func() []*member {
 			right.begin()
 			time.Sleep(5 * time.Second)
-			wrong.cfg.Group, wrong.cfg.JoinTimeout = "shopp", 15*time.Second
+			wrong.cfg.Group, wrong.cfg.JoinTimeout = "shopp", 12*time.Second
 			wrong.begin()
 			<-wrong.joining.done
 			w.logs.add(wrong.i, fmt.Sprintf("Join returns: %v", wrong.joining.err))
@@ -368,17 +368,26 @@ func (s hangingStore) StoreLogs(logs []*raft.Log) error {
 func TestVirtualLogsOfAGracePeriod(t *testing.T) {
 	virtual(t, 1, func(w *world) {
 		d := &goldenLog{w: w}
-		w.add(4, restarts, func(m *member) { m.cfg.Group, m.cfg.SessionTTL, m.cfg.Expect = "shop", 10*time.Second, 3 })
-		d.during("Three processes start. m3 is in Peers too, but does not run.", func() []*member {
-			for _, m := range w.members[:3] {
-				m.begin()
-			}
-			for _, m := range w.members[:3] {
-				<-m.joining.done
-			}
+		w.add(3, restarts, func(m *member) { m.cfg.Group, m.cfg.SessionTTL, m.cfg.JoinTimeout = "shop", 10*time.Second, 5*time.Second })
+		dns := new(registry)
+		dns.serve(w)
+		d.during("Three processes start. Join returns before the grace period ends.", func() []*member {
+			w.startVoters(3)
 			d.shows(w.leader())
-			time.Sleep(20 * time.Second)
-			return append(w.leaderFirst(), w.members[3])
+			return w.leaderFirst()
+		})
+		d.during("Discover lists two more addresses, which do not answer.", func() []*member {
+			w.net.Isolate("10.0.0.8")
+			w.net.Isolate("10.0.0.9")
+			dns.set(append(slices.Clone(w.peers), "10.0.0.8:7950", "10.0.0.9:7950")...)
+			time.Sleep(15 * time.Second)
+			d.shows(w.leader())
+			return w.leaderFirst()
+		})
+		d.during("An operator calls Reform.", func() []*member {
+			w.succeeds(w.leader().cluster().Reform(w.until(time.Second)))
+			w.waitReady(w.leader().cluster())
+			return w.leaderFirst()
 		})
 		d.compare("graceperiod.txt")
 	})

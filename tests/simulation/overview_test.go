@@ -231,11 +231,13 @@ func TestVirtualOverviewOfAnIncompleteCluster(t *testing.T) {
 			m.cfg.Expect, m.cfg.SessionTTL = 2, 10*time.Second
 			m.hooks.Store = func(s store.Store) store.Store { return delayedStore{s, &slow[m.i]} }
 		})
-		w.joinAll(w.members[:2]...)
+		callStartOn(w.members[:2]...)
 		lead := w.leader()
-		lead.awaitOverview(0, `grace-period: .* from \d`)
+		lead.awaitOverview(2*time.Second, `grace-period: .* from \d`)
 		follower := w.others(lead)[0]
+		w.waitReady(follower.cluster())
 		slow[follower.i].Store(true)
+		follower.lock("k")
 		lead.awaitOverview(15*time.Second, "disk: The disk of "+follower.cfg.Name+" is slow: 120 ms")
 		time.Sleep(45 * time.Second)
 		lead.awaitOverview(20*time.Second, "voters: The cluster has . of 3 voters")

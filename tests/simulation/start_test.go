@@ -124,7 +124,7 @@ func TestVirtualStartSaysWhatItWaitsFor(t *testing.T) {
 		for name, call := range waitingCalls(c, someHandle) {
 			w.wantFailure(name, call(w.until(100*time.Millisecond)), missing, distlock.ErrNoQuorum, context.DeadlineExceeded)
 		}
-		progress := m.ownNode().JoinProgress(false)
+		progress := m.ownNode().JoinProgress()
 		if s := c.Status(); s.Ready || !strings.Contains(s.Reason, progress) || c.Err() != nil {
 			w.errorf("error %v, status %+v; want the reason %q", c.Err(), s, progress)
 		}

@@ -12,7 +12,7 @@ type Facts struct {
 	Alone      bool      `json:"-"` // no other process answers the serving process
 	LeaderLost time.Time `json:"-"` // zero if the serving process knows a leader
 	LocksEnd   time.Time `json:"-"` // when held locks end without a leader
-	Advice     string    `json:"-"` // the next step without a leader, if no voter is silent
+	Advice     string    `json:"-"` // the next step without a leader
 
 	Durable   bool
 	Missing   []Missing
@@ -21,8 +21,14 @@ type Facts struct {
 	Rejected  string   // the text of the first rejected peer
 	Old       []string // processes with an older version
 
-	Grace    bool
+	Grace    bool      // a new or resumed cluster grants no locks yet
 	GraceEnd time.Time // zero if it is not known
+	Resumes  bool      // the cluster is not new
+	Obstacle string    // why Grace does not end, and what to do; "" if it ends by itself
+	// Unaccounted has the addresses that keep a new cluster from forming or granting, if Reform helps.
+	Unaccounted []string
+
+	Setup *Setup // nil without a leader, on loopback and in distlocktest
 
 	LastGrants []time.Time // raftfsm.Summary.BlockedSince, for each key in Waiting
 	Expired    []Note      // the latest expired sessions, the oldest first
@@ -43,6 +49,7 @@ type Missing struct {
 	DiskHangs  bool
 	Left       bool // the process has called Leave
 	Dead       bool // the death of the server is proven
+	Mapped     bool // a NAT or proxy keeps its restart from proving its death
 	Candidate  bool // the process is not known as a voter, but may have become one
 }
 

@@ -36,7 +36,7 @@ func Diagnose(v Facts) Overview {
 	}
 	for _, check := range []func(){ // the worst first
 		v.noMajority, v.twoClusters, v.unproven, v.gracePeriod, v.stuck, v.oneLeft, v.lost, v.disk,
-		v.rejectedPeers, v.full, v.fewVoters, v.old,
+		v.rejectedPeers, v.full, v.setup, v.fewVoters, v.old,
 	} {
 		check()
 	}
@@ -62,13 +62,13 @@ func (v *Facts) noMajority() {
 	if v.LeaderLost.IsZero() || v.At.Sub(v.LeaderLost) < NoLeaderAfter {
 		return
 	}
-	f := Finding{ID: "no-majority", Level: Bad, Since: v.LeaderLost, Text: "No locks can be granted.", Help: v.startAdvice()}
+	f := Finding{ID: "no-majority", Level: Bad, Since: v.LeaderLost, Text: "No locks can be granted.", Help: sentence(v.Advice)}
 	v.headline(Bad, f.Text)
 	var missing, restarted, gone []string
 	for _, m := range v.Missing {
 		if m.Restarted {
 			restarted = append(restarted, m.Name)
-		} else if len(missing) < maxNamed && v.needs(m) {
+		} else if len(missing) < maxNamed && (!m.Candidate || !v.Durable) { // only recovery in memory needs others
 			missing = append(missing, m.String())
 		}
 		if !m.DiskHangs && !m.Dead {
@@ -91,62 +91,36 @@ func (v *Facts) noMajority() {
 	if alone {
 		f.Text = v.From + " reaches no other process. First check the dashboards of the others. " + f.Text
 	}
-	v.addOutage(f, gone, alone)
+	switch {
+	case alone && v.Voters.Answering == 0:
+		f.Help, gone = f.Help+" "+reformRisk, nil
+	case v.Voters.Answering >= v.Voters.Needed:
+		gone = nil
+	}
+	v.add(f)
+	v.offerReform(f.Since, append(gone, v.Unaccounted...))
 }
 
-// addOutage adds the finding f about a lost majority, and the finding "gone" if Reform can help.
-func (v *Facts) addOutage(f Finding, gone []string, alone bool) {
-	help := "Restart them with the same names, addresses and data directories. If they are gone for good, confirm that with Reform."
-	const risk = " If they still run, a lock can have two holders after Reform."
-	if !alone { // otherwise f has this advice
-		help += " They may only be disconnected from " + v.From + ". First check their dashboards."
-	} else if v.Voters.Answering == 0 {
-		f.Help, gone = f.Help+risk, nil
-	}
-	if len(gone) == 0 || v.At.Sub(f.Since) < GoneAfter || v.Voters.Answering >= v.Voters.Needed {
-		v.add(f)
+const reformRisk = "If they still run, a lock can have two holders after Reform."
+
+// offerReform adds the finding "gone", if the processes in gone have been missing for long enough.
+func (v *Facts) offerReform(since time.Time, gone []string) {
+	if len(gone) == 0 || v.At.Sub(since) < GoneAfter {
 		return
 	}
-	slices.Sort(gone)
-	f.Help, v.Gone = "", slices.Compact(gone)
-	v.add(f)
+	v.Gone = slices.Compact(slices.Sorted(slices.Values(gone)))
 	v.add(Finding{
-		ID: "gone", Level: Bad, Since: f.Since,
-		Text: fmt.Sprintf("Missing since %s, but possibly still running: %s.", v.clock(f.Since), strings.Join(v.Gone, ", ")),
-		Help: help + risk,
+		ID: "gone", Level: Bad, Since: since,
+		Text: fmt.Sprintf("Missing since %s, but possibly still running: %s.", v.clock(since), strings.Join(v.Gone, ", ")),
+		Help: "They may only be disconnected from " + v.From + ", so check their dashboards first. " + reformRisk,
 	})
-}
-
-// needs reports whether the return of m helps. Only the recovery of a memory cluster waits for
-// processes other than voters.
-func (v *Facts) needs(m Missing) bool { return !m.Candidate || !v.Durable }
-
-// startAdvice returns the next step for a cluster without a leader.
-func (v *Facts) startAdvice() string {
-	var silent []string
-	running := false // a missing voter needs no start
-	for _, m := range v.Missing {
-		if m.Restarted || m.DiskHangs {
-			running = true
-		} else if v.needs(m) {
-			silent = append(silent, m.Name)
-		}
-	}
-	lacking := max(v.Voters.Needed-v.Voters.Answering, 1)
-	switch {
-	case len(silent) == 0:
-		return sentence(v.Advice)
-	case len(silent) <= lacking || running || !v.Durable: // a restart without DataDir restores no vote
-		return "Start " + Names(silent) + "."
-	}
-	return "Start " + plural(lacking, "one", Number(lacking)) + " of them."
 }
 
 func (v *Facts) twoClusters() {
 	if n := len(v.Conflicts); n > 0 {
 		v.headline(Bad, "Two clusters may grant the same locks.")
 		v.add(Finding{
-			ID: "two-clusters", Level: Bad, Help: "Stop one of the two clusters.",
+			ID: "two-clusters", Level: Bad, Help: "One cluster ends by itself once both have a leader and reach each other. If that does not happen, stop one.",
 			Text: Names(v.Conflicts) + plural(n, " forms", " form") + " another cluster of the same group.",
 		})
 	}
@@ -163,12 +137,21 @@ func (v *Facts) gracePeriod() {
 	if !v.Grace {
 		return
 	}
-	text := "New cluster: no locks are granted yet."
-	v.headline(Warn, text)
-	if !v.GraceEnd.IsZero() {
-		text = "New cluster: locks are granted from " + v.clock(v.GraceEnd) + " at the latest."
+	kind := "New cluster: "
+	if v.Resumes {
+		kind = "The cluster resumes: "
 	}
-	v.add(Finding{ID: "grace-period", Level: Warn, Since: v.Leader.Since, Text: text + " Processes of an earlier cluster may still hold some."})
+	verdict := kind + "no locks are granted yet."
+	f := Finding{ID: "grace-period", Level: Warn, Since: v.Leader.Since, Text: verdict + " The leader asks the listed addresses for another cluster."}
+	switch {
+	case v.Obstacle != "":
+		f.Level, f.Text, f.Help = Bad, verdict, sentence(v.Obstacle)
+	case !v.GraceEnd.IsZero():
+		f.Text = kind + "locks are granted from " + v.clock(v.GraceEnd) + ", when all locks of an earlier cluster have expired."
+	}
+	v.headline(f.Level, verdict)
+	v.add(f)
+	v.offerReform(f.Since, v.Unaccounted)
 }
 
 func (v *Facts) stuck() {
@@ -229,7 +212,7 @@ func (v *Facts) oneLeft() {
 		case m.DiskHangs:
 			help = append(help, "Repair the disk of "+m.Name+".")
 		case i >= len(v.Standbys):
-			help = append(help, failed+"Start "+m.Name+" again."+check)
+			help = append(help, failed+"Start "+m.Name+" again, or another process that may vote."+check)
 		case left > 0:
 			help = append(help, failed+v.Standbys[i]+" replaces it in "+Age(max(left, time.Second))+".")
 		default:
@@ -289,15 +272,31 @@ func (v *Facts) full() {
 	}
 }
 
+func (v *Facts) setup() {
+	for _, f := range v.Setup.Risks() {
+		v.warn(riskHeadlines[f.ID], f)
+	}
+}
+
 func (v *Facts) fewVoters() {
-	if v.Voters.All >= v.WantedVoters || v.At.Sub(v.VotersSince) < fewVotersAfter {
-		return
+	n := v.Voters.All
+	lasts := v.At.Sub(v.VotersSince) >= fewVotersAfter
+	f := Finding{ID: "voters", Level: Info, Since: v.VotersSince, Text: fmt.Sprintf("The cluster has %d of %d voters.", n, v.WantedVoters)}
+	switch {
+	case n >= v.WantedVoters:
+		f.Help = "Start all processes anew with Voters 3, and run at least three."
+	case v.Candidate != "":
+		f.Help = v.Candidate + " can become a voter."
+	default:
+		f.Help = "No other process may vote. Start one without NoVote."
 	}
-	help := "No other process may vote. Start one without NoVote."
-	if v.Candidate != "" {
-		help = v.Candidate + " can become a voter."
+	switch {
+	case v.Setup != nil && n < 3 && (lasts || v.Candidate == "" || n >= v.WantedVoters):
+		f.Text += " If one fails, no locks can be granted."
+		v.warn("the cluster survives no failure", f)
+	case n < v.WantedVoters && lasts:
+		v.add(f)
 	}
-	v.add(Finding{ID: "voters", Level: Info, Since: v.VotersSince, Text: fmt.Sprintf("The cluster has %d of %d voters.", v.Voters.All, v.WantedVoters), Help: help})
 }
 
 func (v *Facts) old() {

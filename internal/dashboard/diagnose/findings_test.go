@@ -15,6 +15,7 @@ func TestFindings(t *testing.T) {
 	outage := func(v *Facts, seconds time.Duration) {
 		v.Proven, v.Voters.Answering, v.Missing = false, 1, []Missing{two, three}
 		v.LeaderLost, v.LocksEnd = ago(seconds), ago(seconds-8)
+		v.Advice = "start them"
 	}
 	waiting := func(v *Facts, gaveUp int, lastGrant time.Duration) {
 		v.Waiting = []Key{{Key: "sku-42", Waiters: 37, GaveUp: gaveUp, Holders: []Holder{{Member: "shop-7", Since: ago(250), Where: "orders/sell.go:88"}}}}
@@ -31,7 +32,11 @@ func TestFindings(t *testing.T) {
 			"Voters missing since 14:01:41: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks ended at 14:01:49."
 		risk    = " If they still run, a lock can have two holders after Reform."
 		oneLeft = but + "no more voters may fail.\none-left warn 2 of 3 voters answer. If one more fails, no locks can be granted. | "
-		reform  = " | Restart them with the same names, addresses and data directories. If they are gone for good, confirm that with Reform."
+		gone    = " | They may only be disconnected from shop-1, so check their dashboards first." + risk
+		advice  = " | Start them."
+		split   = but + "the cluster could split.\n"
+		list    = " | List every process that may vote in Peers or Discover of all processes, or set NoVote on the others."
+		fragile = but + "the cluster survives no failure.\nvoters warn The cluster has "
 	)
 	for name, c := range map[string]struct {
 		change func(*Facts)
@@ -43,28 +48,50 @@ func TestFindings(t *testing.T) {
 		"stopped by a failure": {func(v *Facts) { v.Stopped, v.Failure = true, "the disk hangs" },
 			"bad shop-1 has stopped: the disk hangs. Ask another process."},
 		"no majority": {func(v *Facts) { outage(v, 2) },
-			none + "14:02:09: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks end at 14:02:17. | Start one of them."},
+			none + "14:02:09: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks end at 14:02:17." + advice},
 		"gone": {func(v *Facts) { outage(v, 30); v.Missing[0].Dead = true },
-			none + "14:01:41: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks ended at 14:01:49.\n" +
-				"gone bad Missing since 14:01:41, but possibly still running: shop-3." + reform +
-				" They may only be disconnected from shop-1. First check their dashboards." + risk},
-		"no majority in memory": {func(v *Facts) { outage(v, 2); v.Durable = false },
-			none + "14:02:09: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks end at 14:02:17. | Start shop-2 and shop-3."},
+			none + "14:01:41: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks ended at 14:01:49." + advice +
+				"\ngone bad Missing since 14:01:41, but possibly still running: shop-3." + gone},
 		"an isolated voter": {func(v *Facts) { outage(v, 30); v.Alone = true },
-			alone + "\ngone bad Missing since 14:01:41, but possibly still running: shop-2, shop-3." + reform + risk},
-		"an isolated client": {func(v *Facts) { outage(v, 30); v.Alone, v.Voters.Answering = true, 0 },
-			alone + " | Start shop-2 and shop-3." + risk},
+			alone + advice + "\ngone bad Missing since 14:01:41, but possibly still running: shop-2, shop-3." + gone},
+		"an isolated client": {func(v *Facts) { outage(v, 30); v.Alone, v.Voters.Answering = true, 0 }, alone + advice + risk},
 		"a voter has restarted": {func(v *Facts) { outage(v, 29); v.Missing[0].Restarted = true },
-			none + "14:01:42: shop-3 (10.0.0.3:7950). shop-2 runs again, but without the old data. Held locks ended at 14:01:50. | Start shop-3."},
+			none + "14:01:42: shop-3 (10.0.0.3:7950). shop-2 runs again, but without the old data. Held locks ended at 14:01:50." + advice},
+		"no cluster yet": {func(v *Facts) {
+			v.Proven, v.LeaderLost, v.Advice, v.Unaccounted = false, ago(30), "start them", []string{"b:1", "a:1"}
+		},
+			"bad No locks can be granted.\nno-majority bad No locks can be granted." + advice +
+				"\ngone bad Missing since 14:01:41, but possibly still running: a:1, b:1." + gone},
 		"the worst finding is the headline": {func(v *Facts) { v.Conflicts, v.Rejected = []string{"shop-8", "shop-9"}, "Fix it." },
-			"bad Two clusters may grant the same locks.\n" +
-				"two-clusters bad shop-8 and shop-9 form another cluster of the same group. | Stop one of the two clusters.\nrejected-peers warn Fix it."},
+			"bad Two clusters may grant the same locks.\ntwo-clusters bad shop-8 and shop-9 form another cluster of the same group. | " +
+				"One cluster ends by itself once both have a leader and reach each other. If that does not happen, stop one.\nrejected-peers warn Fix it."},
 		"grace period": {func(v *Facts) { v.Grace, v.GraceEnd = true, ago(-9) }, "warn New cluster: no locks are granted yet.\n" +
-			"grace-period warn New cluster: locks are granted from 14:02:20 at the latest. Processes of an earlier cluster may still hold some."},
+			"grace-period warn New cluster: locks are granted from 14:02:20, when all locks of an earlier cluster have expired."},
+		"a blocked grace period": {func(v *Facts) {
+			v.Grace, v.Obstacle, v.Unaccounted, v.Leader.Since = true, "start them", []string{"a:1"}, ago(30)
+		},
+			"bad New cluster: no locks are granted yet.\ngrace-period bad New cluster: no locks are granted yet." + advice +
+				"\ngone bad Missing since 14:01:41, but possibly still running: a:1." + gone},
+		"a cluster resumes": {func(v *Facts) { v.Grace, v.Resumes = true, true }, "warn The cluster resumes: no locks are granted yet.\n" +
+			"grace-period warn The cluster resumes: no locks are granted yet. The leader asks the listed addresses for another cluster."},
+		"a sound setup": {func(v *Facts) { v.Setup = &Setup{Voters: 5, Expect: 4, Fixed: 5, Together: []string{"a", "b"}} }, ok},
+		"two of five voters are unlisted": {func(v *Facts) { v.Setup = &Setup{Voters: 5, Unlisted: []string{"a", "b"}} },
+			split + "unlisted warn Voters are not listed: a and b. The cluster could split in a partition." + list},
+		"most voters are unlisted": {func(v *Facts) { v.Setup = &Setup{Voters: 3, Unlisted: []string{"a", "b"}} },
+			split + "unlisted warn Most voters are not listed: a and b. The cluster could split as soon as new processes miss it." + list},
+		"two voters": {func(v *Facts) {
+			v.Voters, v.VotersSince, v.Setup = Voters{2, 2, 2}, now, &Setup{Voters: 2, Together: []string{"a", "b"}}
+		},
+			fragile + "2 of 3 voters. If one fails, no locks can be granted. | No other process may vote. Start one without NoVote."},
+		"Voters is 1": {func(v *Facts) {
+			v.Voters, v.WantedVoters, v.VotersSince, v.Candidate, v.Setup = Voters{1, 1, 1}, 1, now, "b", &Setup{}
+		},
+			fragile + "1 of 1 voters. If one fails, no locks can be granted. | Start all processes anew with Voters 3, and run at least three."},
+		"the third voter is on its way": {func(v *Facts) { v.Voters, v.VotersSince, v.Candidate, v.Setup = Voters{2, 2, 2}, now, "c", &Setup{} }, ok},
 		"one left": {func(v *Facts) { v.Voters.Answering, v.Missing = 2, []Missing{three} },
-			oneLeft + "shop-3 (10.0.0.3:7950) failed at 14:02:01. Start shop-3 again. Or check its network."},
+			oneLeft + "shop-3 (10.0.0.3:7950) failed at 14:02:01. Start shop-3 again, or another process that may vote. Or check its network."},
 		"a voter has left": {func(v *Facts) { v.Voters.Answering, v.Missing = 2, []Missing{three}; v.Missing[0].Left = true },
-			oneLeft + "shop-3 (10.0.0.3:7950) left at 14:02:01. Start shop-3 again."},
+			oneLeft + "shop-3 (10.0.0.3:7950) left at 14:02:01. Start shop-3 again, or another process that may vote."},
 		"one left and a standby": {func(v *Facts) { v.Voters.Answering, v.Missing, v.Standbys = 2, []Missing{three}, []string{"shop-4"} },
 			oneLeft + "shop-3 (10.0.0.3:7950) failed at 14:02:01. shop-4 replaces it in 10 s."},
 		"four of five": {func(v *Facts) { v.Voters = Voters{5, 4, 3} }, ok},

@@ -18,6 +18,8 @@ const (
 func (m Missing) String() string {
 	addr := cmp.Or(m.Addr, "address unknown")
 	switch {
+	case m.Mapped:
+		addr += ", restarted behind a mapped port"
 	case m.Restarted:
 		addr += ", restarted without its old data"
 	case m.DiskHangs:

@@ -1,0 +1,51 @@
+package diagnose
+
+import "fmt"
+
+// Setup is what the leader sees of the deployment. Its faults do no harm until a process or the
+// network fails.
+type Setup struct {
+	Voters      int
+	Unlisted    []string // voters that Peers and Discover have not listed for a while
+	Expect      int
+	Fixed       int      // the number of fixed addresses in Peers
+	NoPeers     bool     // the only process has neither Peers nor Discover
+	Together    []string // the largest group of voters on one machine
+	Misdirected []string // listed addresses at which another program answers
+}
+
+// riskHeadlines continues the headline, for each ID of Risks.
+var riskHeadlines = map[string]string{
+	"unlisted": "the cluster could split", "expect": "the cluster could split", "no-peers": "this process has no peers",
+	"other-program": "a listed address is wrong", "one-machine": "most voters share a machine",
+}
+
+// Risks returns the findings about s, for the dashboard and the log. s may be nil.
+func (s *Setup) Risks() (all []Finding) {
+	if s == nil {
+		return nil
+	}
+	add := func(id, text, help string) { all = append(all, Finding{ID: id, Level: Warn, Text: text, Help: help}) }
+	const list = "List every process that may vote in Peers or Discover of all processes, or set NoVote on the others."
+	switch n := len(s.Unlisted); {
+	case n > s.Voters/2:
+		add("unlisted", "Most voters are not listed: "+Names(s.Unlisted)+". The cluster could split as soon as new processes miss it.", list)
+	case n > 0:
+		add("unlisted", plural(n, "A voter is", "Voters are")+" not listed: "+Names(s.Unlisted)+". The cluster could split in a partition.", list)
+	}
+	if s.Expect < s.Fixed-1 {
+		add("expect", fmt.Sprintf("Expect is %d, but Peers has %d fixed addresses. The cluster could split in a partition.", s.Expect, s.Fixed),
+			fmt.Sprintf("Set Expect to at least %d, or remove addresses from Peers.", s.Fixed-1))
+	}
+	if s.NoPeers {
+		add("no-peers", "Other machines can reach this process, but it has no peers. Each such process is a cluster of its own.",
+			"Set Peers or Discover. For a single process, bind to 127.0.0.1.")
+	}
+	if len(s.Misdirected) > 0 {
+		add("other-program", "Another program answers at "+Names(s.Misdirected)+".", "Correct the port in Peers or Discover, or remove the address.")
+	}
+	if s.Voters > 2 && len(s.Together) > s.Voters/2 {
+		add("one-machine", "The voters "+Names(s.Together)+" share a machine. If it fails, no locks can be granted.", "Spread the processes over more machines.")
+	}
+	return all
+}
