@@ -36,7 +36,8 @@ type Outage struct {
 // processes that an operator must name in Reform, as far as they are known.
 func (pr *Prober) Outage(ctx context.Context) Outage {
 	if !pr.self.Open() {
-		return Outage{Advice: pr.Waiting(), Unaccounted: pr.self.Roll().Gone(pr.seesTooFew())}
+		roll := pr.self.Roll()
+		return Outage{Advice: pr.Waiting(), Unaccounted: roll.Gone(pr.seesTooFew(roll))}
 	}
 	var others []gossip.Member
 	if unproven := pr.unproven.Load(); unproven != nil {

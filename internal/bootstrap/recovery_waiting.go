@@ -67,20 +67,22 @@ func (pr *Prober) waitedFor(d time.Duration) bool {
 	return time.Since(cmp.Or(pr.self.LeaderLostAt(), time.Now())) >= d
 }
 
-// seesTooFew reports whether this process has no cluster, and too few others to found one.
-func (pr *Prober) seesTooFew() bool {
-	return pr.self.ClusterID().IsZero() && pr.peers.Gossip.Size() < pr.cfg.Expect
+// seesTooFew reports whether this process has no cluster, and too few others to found one. That
+// does not hold if gossip misses processes that answer: Reform would leave them out.
+func (pr *Prober) seesTooFew(roll Roll) bool {
+	size := pr.peers.Gossip.Size()
+	return pr.self.ClusterID().IsZero() && size < pr.cfg.Expect && roll.answering() < size
 }
 
 // wrongAddress says why other processes may not find or reach this one, or returns "".
 func (pr *Prober) wrongAddress(roll Roll) string {
-	answering := len(roll.filter(func(e Entry) bool { return !e.Welcome.Server.IsZero() }))
+	answering := roll.answering()
 	listing, _ := pr.peers.Listing()
 	announces := "this process announces " + pr.cfg.Addr
 	switch {
 	case pr.cfg.OnlyLocal:
 		return "other machines cannot reach " + pr.cfg.Addr + ": set Bind"
-	case pr.cfg.Alone && pr.seesTooFew():
+	case pr.cfg.Alone && pr.seesTooFew(roll):
 		return "this process has no Peers: set Peers or Discover"
 	case answering == 0 || len(roll.Others) > 0 || !pr.waitedFor(stuckAfter) || slices.ContainsFunc(listing.Addrs, pr.self.announces):
 	case roll.Alias != "":
@@ -94,7 +96,7 @@ func (pr *Prober) wrongAddress(roll Roll) string {
 // whoIsMissing names the listed addresses that a process without a cluster waits for, with advice.
 func (pr *Prober) whoIsMissing(roll Roll) string {
 	var named, failure, advice string
-	missing, obstacle, tooFew := roll.Missing(), roll.Obstacle(), pr.seesTooFew()
+	missing, obstacle, tooFew := roll.Missing(), roll.Obstacle(), pr.seesTooFew(roll)
 	if obstacle != "" { // it names the others
 		missing = slices.DeleteFunc(missing, func(e Entry) bool { return e.Presence != Closed })
 	}

@@ -127,6 +127,15 @@ func (r Roll) AllPresent() bool {
 	return r.Fresh && !slices.ContainsFunc(r.Entries, func(e Entry) bool { return e.Presence != Present })
 }
 
+// answering counts the other processes of this group at listed addresses.
+func (r Roll) answering() int {
+	servers := map[wire.UUID]bool{{}: true}
+	for _, e := range r.Entries {
+		servers[e.Welcome.Server] = true
+	}
+	return len(servers) - 1
+}
+
 func (r Roll) pending() bool {
 	return slices.ContainsFunc(r.Entries, func(e Entry) bool { return e.Presence == Pending })
 }

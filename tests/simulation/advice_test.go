@@ -216,9 +216,12 @@ func TestVirtualAdviceForAnUnreachableAnnouncement(t *testing.T) {
 					w.net.Isolate(outside)
 				}
 				callStartOn(w.members...)
-				time.Sleep(15 * time.Second)
+				time.Sleep(diagnose.GoneAfter + 5*time.Second)
 				for _, m := range w.members[3-wrong:] {
 					m.explains("this process announces "+m.cfg.Advertise, "set Advertise to "+m.cfg.Bind)
+					if gone := m.overview().Gone; gone != nil {
+						w.errorf("%s offers Reform for %q, although all processes answer", m.cfg.Name, gone)
+					}
 				}
 			})
 		})
