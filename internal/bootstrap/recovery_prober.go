@@ -19,7 +19,7 @@ type Prober struct {
 	candidates atomic.Pointer[[]gossip.Member]             // see silentCandidates
 	unproven   atomic.Pointer[[]gossip.Member]             // members that the last Reform required
 	leaderLog  leaderLog                                   // used only by LogLeader
-	mapped     IDSet                                       // servers that seem to have restarted behind a NAT or proxy
+	mapped     IDSet                                       // see diagnose.Missing.Mapped
 
 	mu      sync.Mutex // guards the fields below
 	waiting string     // describes what the bootstrap waits for

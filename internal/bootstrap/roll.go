@@ -14,7 +14,7 @@ type Presence uint8
 
 // The presences. Those from Pending on leave the address unaccounted for.
 const (
-	Present Presence = iota // a process without a cluster, of this or an ended one, or of another group
+	Present Presence = iota // a process of no, this or an ended cluster, or another group
 	Foreign                 // a process of another cluster of this group
 	Closed                  // the machine refuses the connection, so no process has the port
 	Pending                 // the first dial has not ended
@@ -27,7 +27,7 @@ type Entry struct {
 	Addr     string // "" for a lookup that has failed
 	Fixed    bool   // an entry of Peers stands for this address alone
 	Presence Presence
-	Seen     string       // what was seen, for an operator; "" if a process is present
+	Seen     string       // the result in words, for an operator; "" if a process is present
 	Welcome  wire.Welcome // zero unless a process of this group has answered
 }
 

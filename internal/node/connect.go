@@ -26,7 +26,7 @@ func (k *sessionLink) Create(ctx context.Context, c wire.CreateSession) (wire.Se
 	reply, err := k.Link.Create(ctx, c)
 	refusal := ""
 	if reply.Code == wire.CodeNotOpen {
-		refusal = reply.Text
+		refusal, reply.Text = reply.Text, "the leader creates no sessions yet" // an error has both
 	}
 	k.node.Prober.SetRefusal(refusal)
 	return reply, err

@@ -34,7 +34,7 @@ func (o *recorder) watchSetup(now time.Time) {
 			warned[f.ID] = new(base.Repeats)
 		}
 		if warned[f.ID].Due(now) {
-			cfg.Logger.Warn("risky setup", "finding", f.ID, "reason", f.Text+" "+f.Help)
+			cfg.Logger.Warn("risky setup", "cause", f.ID, "reason", f.Text+" "+f.Help)
 		}
 	}
 	o.warned = warned

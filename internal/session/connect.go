@@ -197,7 +197,7 @@ func (m *Manager) create(link wire.Link, s *sink, failedAttempts int) (fresh, ok
 			continue
 		case wire.CodeNotOpen:
 			m.endCreate()
-			m.setPending(base.ErrNoQuorum) // the node has the reason
+			m.setPending(fmt.Errorf("%w: %s", base.ErrNoQuorum, reply.Text))
 		case wire.CodeNameTaken:
 			m.endCreate()
 			if m.handleNameTaken(reply) {

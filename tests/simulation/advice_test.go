@@ -275,7 +275,7 @@ func TestVirtualWarningsAboutASingleProcess(t *testing.T) {
 		m := w.newMember()
 		m.callStart()
 		m.awaitOverview(5*time.Second, "no-peers: Other machines can reach this process", "verdict: .*has no peers", "voters: .*If one fails")
-		w.wantLogged("finding=no-peers")
+		w.wantLogged("cause=no-peers")
 	})
 }
 
@@ -310,7 +310,7 @@ func TestVirtualWarningsAboutUnlistedVoters(t *testing.T) {
 		m.awaitOverview(70*time.Second, "unlisted: A voter is not listed: m2. The cluster could split")
 		dns.set(w.peers[0])
 		m.awaitOverview(70*time.Second, "unlisted: Most voters are not listed: m1 and m2")
-		w.wantLogged("finding=unlisted")
+		w.wantLogged("cause=unlisted")
 		dns.set(w.peers...)
 		m.awaitOverview(10*time.Second, `^verdict: Locks are granted\.\nevent`)
 	})

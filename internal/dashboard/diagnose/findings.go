@@ -65,10 +65,10 @@ func (v *Facts) noMajority() {
 	f := Finding{ID: "no-majority", Level: Bad, Since: v.LeaderLost, Text: "No locks can be granted.", Help: sentence(v.Advice)}
 	v.headline(Bad, f.Text)
 	var missing, restarted, gone []string
-	for _, m := range v.Missing {
+	for _, m := range v.Missing { // only the recovery of a memory cluster waits for candidates
 		if m.Restarted {
 			restarted = append(restarted, m.Name)
-		} else if len(missing) < maxNamed && (!m.Candidate || !v.Durable) { // only recovery in memory needs others
+		} else if len(missing) < maxNamed && (!m.Candidate || !v.Durable) {
 			missing = append(missing, m.String())
 		}
 		if !m.DiskHangs && !m.Dead {
