@@ -97,9 +97,12 @@ func (pr *Prober) wrongAddress(roll Roll) string {
 func (pr *Prober) whoIsMissing(roll Roll) string {
 	var named, failure, advice string
 	missing, obstacle, tooFew := roll.Missing(), roll.Obstacle(), pr.seesTooFew(roll)
-	if obstacle != "" { // it names the others
-		missing = slices.DeleteFunc(missing, func(e Entry) bool { return e.Presence != Closed })
-	}
+	members := gossip.LatestByAddr(pr.peers.Gossip.Members()) // roll may be older
+	missing = slices.DeleteFunc(missing, func(e Entry) bool {
+		m, seen := members[e.Addr]
+		inObstacle := obstacle != "" && e.Presence != Closed
+		return inObstacle || e.Presence == Pending && (!tooFew || seen && gossip.IsLive(m))
+	})
 	if len(missing) > 0 {
 		named = "missing: " + nameEntries(missing)
 	}

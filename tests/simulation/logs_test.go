@@ -179,7 +179,7 @@ func testLongLogs(t *testing.T) {
 func TestVirtualLogsOfTen(t *testing.T) {
 	virtual(t, 1, func(w *world) {
 		d := &goldenLog{w: w}
-		w.add(10, restarts, func(m *member) { m.cfg.Group = "shop" })
+		w.add(10, restarts, func(m *member) { m.cfg.Group, m.cfg.Expect = "shop", 10 })
 		d.during("Ten processes start.", func() []*member {
 			w.startVoters(3)
 			return w.leaderFirst()
@@ -368,7 +368,9 @@ func (s hangingStore) StoreLogs(logs []*raft.Log) error {
 func TestVirtualLogsOfAGracePeriod(t *testing.T) {
 	virtual(t, 1, func(w *world) {
 		d := &goldenLog{w: w}
-		w.add(3, restarts, func(m *member) { m.cfg.Group, m.cfg.SessionTTL, m.cfg.JoinTimeout = "shop", 10*time.Second, 5*time.Second })
+		w.add(3, restarts, func(m *member) {
+			m.cfg.Group, m.cfg.SessionTTL, m.cfg.JoinTimeout = "shop", 10*time.Second, 5*time.Second
+		})
 		dns := new(registry)
 		dns.serve(w)
 		d.during("Three processes start. Join returns before the grace period ends.", func() []*member {
