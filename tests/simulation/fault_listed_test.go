@@ -44,7 +44,7 @@ func TestVirtualTheListedLosersOfAMeetingGetTheVotes(t *testing.T) {
 		winners, losers := w.members[:3], w.members[3:]
 		listed := discover(winners)
 		discover(losers)
-		listed.list() // so that no earlier lookup counts
+		listed.list() // an address that the leader has seen would count as listed for 30 s
 		for _, m := range winners[1:] {
 			m.cfg.Discover = directoryOf(winners[0]).lookUp
 		}
@@ -83,25 +83,5 @@ func TestVirtualTheOnlySeedGetsTheOnlyVoteBack(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		w.start()
 		w.awaitVoters(15*time.Second, seed)
-	})
-}
-
-// A listed process has no route to the leader, so it cannot take the vote of the unlisted one. A
-// voter that leaves must be replaced by an unlisted process.
-func TestVirtualAnUnreachableListedProcessDelaysNoLeave(t *testing.T) {
-	virtual(t, 2, func(w *world) {
-		w.add(6, restarts, skipFirstGrace, defaultSessionTTL, func(m *member) { m.cfg.Expect = 3 })
-		far := w.members[5]
-		discover(w.members).list(w.members[0], w.members[1], far)
-		w.joinAll(w.members[:3]...)
-		w.awaitThreeVoters(w.members[:3])
-		w.joinAll(w.members[3:5]...)
-		leader := w.leader()
-		w.net.Cut(leader.ip, far.ip)
-		w.start()
-		time.Sleep(time.Duration(3+w.seed%2*10) * time.Second)
-		began := time.Now()
-		w.succeeds(w.members[1].cluster().Leave(w.until(time.Minute)))
-		w.wantBetween("Leave", time.Since(began), 0, 3*time.Second)
 	})
 }

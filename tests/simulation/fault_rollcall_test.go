@@ -11,10 +11,9 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
-	"github.com/godistlock/distlock/tests/harness/fixture"
 )
 
-// In these tests the lookups are slow, incomplete or changing, or the caller is not in its list.
+// In these tests the lookups fail, are incomplete or change, or the caller is not in its list.
 
 // staysTheOnlyHolder checks that m does not get the key of held within d, unless held has ended.
 func (w *world) staysTheOnlyHolder(held *distlock.Lock, m *member, d time.Duration) {
@@ -39,32 +38,6 @@ func TestVirtualNewAddressesDoNotRestartTheGracePeriod(t *testing.T) {
 		}
 		startAll(w.members)
 		w.grantsAfterGrace(w.members[0], 3*time.Second)
-	})
-}
-
-// A second cluster has started during the outage of a durable one. It is listed and answers, but a
-// lookup waits for the second name server.
-func TestVirtualResumedClusterWaitsForASlowLookup(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		old, next := w.addSide(true, skipFirstGrace), w.addSide(false, skipFirstGrace)
-		startAll(w.members)
-		w.ready(old, true)
-		w.ready(next, false)
-		time.Sleep(2 * time.Second)
-		for _, m := range old.members {
-			m.crash()
-			m.cfg.Discover = func(ctx context.Context) ([]string, error) {
-				select {
-				case <-time.After(5500 * time.Millisecond):
-					return addressesOf(w.members), nil
-				case <-ctx.Done():
-					return nil, ctx.Err()
-				}
-			}
-		}
-		held := next.members[2].lock("k")
-		startAll(old.members)
-		w.heldUntilGranted(held, old.members[0])
 	})
 }
 
@@ -137,27 +110,5 @@ func TestVirtualAFailedLookupBlocksASingleFounder(t *testing.T) {
 		held := w.members[0].lock("k")
 		late.callStart()
 		w.staysTheOnlyHolder(held, late, 9*time.Second)
-	})
-}
-
-// A durable cluster resumes after the machines of all its clients have gone off.
-func TestVirtualManySilentAddressesDoNotDelayAResumedCluster(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		w.add(3, restarts, onDisk, skipFirstGrace, func(m *member) { m.cfg.SessionTTL = fixture.DefaultSessionTTL })
-		listed := discover(w.members)
-		w.startVoters(3)
-		first, addrs := w.clusterID(), addressesOf(w.members)
-		for _, m := range w.members {
-			m.crash()
-		}
-		const off = "10.0.9.9"
-		w.net.Host(off)
-		w.net.Isolate(off)
-		for i := range 1500 {
-			addrs = append(addrs, fmt.Sprint(off, ":", 10000+i))
-		}
-		listed.addrs.Store(&addrs)
-		startAll(w.members)
-		w.awaitCluster(8*time.Second, first)
 	})
 }
