@@ -158,8 +158,8 @@ func (dr *Driver) Run() {
 				dr.peers.NoteAddresses()
 				dr.self.noteLongestTTL()
 				dr.storeAddresses()
-				if dr.self.noteListing() {
-					dr.host.Announce()
+				if _, at := dr.peers.Listing(); time.Since(at) < 2*idleTick {
+					dr.host.Announce() // gossip.Meta.OmitsSelf may have changed
 				}
 				t.Reset(dr.tickInterval())
 			} else {

@@ -95,21 +95,14 @@ func (gr *Grace) Lead(term *leader.Term) {
 	}
 }
 
-// pause waits for d, or for changed and a moment in which more answers arrive. It returns false if
-// ctx has ended.
+// pause waits for d or for changed. It returns false if ctx has ended.
 func (gr *Grace) pause(ctx context.Context, d time.Duration, changed <-chan struct{}) bool {
 	select {
 	case <-time.After(d):
 	case <-changed:
-		return gr.pause(ctx, min(d, gr.gatherAnswers()), nil)
 	case <-ctx.Done():
 	}
 	return ctx.Err() == nil
-}
-
-// gatherAnswers grows with the fleet, as the cost of a round does.
-func (gr *Grace) gatherAnswers() time.Duration {
-	return time.Duration(gr.peers.Gossip.Size()) * time.Millisecond / 4
 }
 
 // awaitOpen blocks until the cluster has opened or ctx ends. It reports whether the cluster is
@@ -147,7 +140,9 @@ func (gr *Grace) check(term *leader.Term, w *wait, roll Roll) time.Duration {
 		passed = len(roll.Foreign()) == 0 && !roll.pending() && (roll.Fresh || now.Sub(term.Began) >= callEvery)
 	}
 	if !passed {
-		w.passed = time.Time{}
+		if !roll.withoutPending().Passed() { // a new address only delays the end until it answers
+			w.passed = time.Time{}
+		}
 		gr.publish(term, w, text, roll.Obstacle(), time.Time{})
 		return recheck
 	}

@@ -41,7 +41,7 @@ func (gr *Grace) Follow(cluster wire.UUID, ended <-chan struct{}) {
 			gr.record(report{d, cluster})
 		}
 		if hold = err == nil && (conn == nil || conn.PeerRevision() >= wire.MeetRevision); hold {
-			pause = gr.gatherAnswers()
+			pause = 0
 		}
 		select {
 		case <-time.After(pause):

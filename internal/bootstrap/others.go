@@ -3,7 +3,6 @@ package bootstrap
 import (
 	"maps"
 	"math/rand/v2"
-	"slices"
 	"time"
 
 	"github.com/godistlock/distlock/internal/gossip"
@@ -107,13 +106,6 @@ func (s *Self) isOwn(addr string) bool { return addr == s.cfg.SelfAddr || s.anno
 // announces reports whether addr is where this process tells the others to reach it.
 func (s *Self) announces(addr string) bool {
 	return addr == s.cfg.Addr || addr == s.peers.Gossip.Advertised().String()
-}
-
-// noteListing records whether this process finds itself in its own list, and reports a change.
-func (s *Self) noteListing() (changed bool) {
-	listing, _ := s.peers.Listing()
-	listed := s.RunsRaft() && slices.ContainsFunc(listing.Addrs, s.announces)
-	return s.listsSelf.Swap(listed) != listed
 }
 
 // vouch records that an operator has vouched for all unaccounted addresses. That holds for the open

@@ -44,6 +44,7 @@ type Roll struct {
 	Others  []Entry // processes of other clusters that have answered, listed or not
 	Fresh   bool    // the addresses were looked up for this roll call
 	Listed  bool    // this process is listed itself
+	AtFixed bool    // it is listed with a fixed address
 	Vouched bool    // Reform has vouched for the unaccounted addresses
 	Alias   string  // a listed address of this process other than the one it announces, or ""
 	Failure error   // of the last lookup, such as a name that does not exist
@@ -63,7 +64,7 @@ func (r Roll) tooManyUnaccounted() bool {
 	}
 	// A fixed list may name machines that are off or unknown, if Expect of its processes are there.
 	present := len(r.filter(func(e Entry) bool { return e.Fixed && e.Presence == Present }))
-	if r.Listed {
+	if r.AtFixed || r.Expect == 1 && unaccounted[0].Addr != "" { // failed lookups come first
 		present++
 	}
 	return present < r.Expect || slices.ContainsFunc(unaccounted, func(e Entry) bool { return e.Addr != "" && (!e.Fixed || e.Presence != Off) })
@@ -95,7 +96,7 @@ func (r Roll) Misdirected() (addrs []string) {
 // Fixed returns the number of fixed addresses. This process counts if all others are fixed.
 func (r Roll) Fixed() int {
 	n := len(r.filter(func(e Entry) bool { return e.Fixed }))
-	if r.Listed && n == len(r.Entries) {
+	if r.AtFixed && n == len(r.Entries) {
 		n++
 	}
 	return n
@@ -134,6 +135,11 @@ func (r Roll) answering() int {
 		servers[e.Welcome.Server] = true
 	}
 	return len(servers) - 1
+}
+
+func (r Roll) withoutPending() Roll {
+	r.Entries = r.filter(func(e Entry) bool { return e.Presence != Pending })
+	return r
 }
 
 func (r Roll) pending() bool {

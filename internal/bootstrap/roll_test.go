@@ -15,7 +15,7 @@ func rollOf(text string) Roll {
 	presences := map[string]Presence{
 		"present": Present, "foreign": Foreign, "closed": Closed, "pending": Pending, "off": Off, "unclear": Unclear, "unknown": Unclear,
 	}
-	r := Roll{Fresh: true, Listed: true, Expect: 3, Voters: 3}
+	r := Roll{Fresh: true, Listed: true, AtFixed: true, Expect: 3, Voters: 3}
 	for i, word := range strings.Fields(text) {
 		word, fixed := strings.CutSuffix(word, "*")
 		e := Entry{Fixed: fixed, Presence: presences[word], Seen: word}
@@ -34,7 +34,7 @@ func TestRollPassed(t *testing.T) {
 	stale := func(r *Roll) { r.Fresh = false }
 	vouched := func(r *Roll) { r.Vouched = true }
 	oneVoter := func(r *Roll) { r.Voters = 1 }
-	unlisted := func(r *Roll) { r.Listed = false }
+	unlisted := func(r *Roll) { r.Listed, r.AtFixed = false, false }
 	other := func(p Presence) func(*Roll) {
 		return func(r *Roll) { r.Others = []Entry{{Addr: "elsewhere", Presence: p, Seen: "web-1"}} }
 	}

@@ -42,6 +42,7 @@ type rollCall struct {
 	dialing  int
 	lookedUp time.Time // when the last lookup began
 	looking  bool
+	waking   bool  // a timer will call wake
 	failure  error // of the last lookup
 }
 
@@ -73,8 +74,14 @@ func (rc *rollCall) call(ctx context.Context, p pace, connected map[wire.UUID]bo
 		}
 	}
 
+	byInstance := make(map[wire.UUID]gossip.Member, len(members))
+	for _, m := range members {
+		byInstance[m.Instance] = m
+	}
+
 	rc.mu.Lock()
 	defer rc.mu.Unlock()
+	othersOnly := false // a listed process has a list without its own address
 	visits := make(map[string]*visit, len(addrs))
 	var due []*visit
 	for i, addr := range addrs {
@@ -84,18 +91,23 @@ func (rc *rollCall) call(ctx context.Context, p pace, connected map[wire.UUID]bo
 		}
 		visits[addr] = v
 		if rc.self.isOwn(addr) || v.Welcome.Instance == rc.cfg.Instance {
+			roll.AtFixed = roll.AtFixed || listing.Fixed[addr]
 			if roll.Listed = true; !rc.self.announces(addr) {
 				roll.Alias = addr
 			}
 			continue
 		}
 		m, seen := members[addr]
+		if !seen { // it may announce a host name
+			m, seen = byInstance[v.Welcome.Instance]
+		}
+		othersOnly = othersOnly || i < listed && m.OmitsSelf
 		e, ours := rc.judge(v.Entry, own, m), seen && m.Cluster == own
 		switch {
-		case connected[v.Welcome.Instance]:
-			e.Presence, e.Seen = Present, ""
 		case ours && (own.IsZero() || connected[m.Instance]):
 			e = Entry{Addr: addr, Welcome: wire.Welcome{Server: m.Server}}
+		case connected[v.Welcome.Instance]:
+			e.Presence, e.Seen = Present, ""
 		case !v.dialing && time.Since(v.at) >= callEvery:
 			due = append(due, v)
 		}
@@ -109,7 +121,11 @@ func (rc *rollCall) call(ctx context.Context, p pace, connected map[wire.UUID]bo
 			roll.Others = append(roll.Others, e)
 		}
 	}
-	rc.visits, roll.Failure, roll.Listed = visits, rc.failure, roll.Listed || !listsNameTheirOwner(roll, members)
+	// If each list names only the other processes, this one is in theirs.
+	if !roll.Listed && othersOnly {
+		roll.Listed, roll.AtFixed = true, len(listing.Fixed) > 0
+	}
+	rc.visits, roll.Failure = visits, rc.failure
 	rc.start(ctx, p, due)
 	return roll
 }
@@ -122,19 +138,6 @@ func inFamily(addrs []string, own netip.AddrPort) []string {
 		return addrs
 	}
 	return slices.DeleteFunc(addrs, other)
-}
-
-// listsNameTheirOwner reports whether the listed servers find themselves in their own lists. If
-// not, each list may name only the other processes, and says nothing about its owner.
-func listsNameTheirOwner(roll Roll, members map[string]gossip.Member) (named bool) {
-	for _, e := range roll.Entries {
-		if m := members[e.Addr]; m.Voter || m.Standby {
-			if named = m.ListsSelf; !named {
-				break
-			}
-		}
-	}
-	return named
 }
 
 // judge decides whether the process that has answered with e is Foreign. m is what gossip knows of
@@ -177,8 +180,18 @@ func (rc *rollCall) background(work func() (record func())) {
 		rc.mu.Lock()
 		defer rc.mu.Unlock()
 		record()
-		base.Wake(rc.changed)
+		if !rc.waking { // a round costs as much as the list is long, so it collects many answers
+			rc.waking = true
+			time.AfterFunc(time.Duration(len(rc.visits))*time.Millisecond/16, rc.wake)
+		}
 	})
+}
+
+func (rc *rollCall) wake() {
+	rc.mu.Lock()
+	defer rc.mu.Unlock()
+	rc.waking = false
+	base.Wake(rc.changed)
 }
 
 // dial returns what is at addr. It introduces a process outside this cluster to gossip, which then
@@ -224,6 +237,8 @@ func classify(err error, connected bool) (Presence, string) {
 		return Closed, "refuses the connection"
 	case timedOut:
 		return Off, "no answer"
+	case mux.OutOfFiles(err):
+		return Unclear, "this process has no file descriptor to dial it"
 	}
 	return Off, "no route"
 }

@@ -94,7 +94,6 @@ type Self struct {
 
 	diskHangs   atomic.Bool // Raft's state may be stale
 	campaigning atomic.Bool // an early campaign is pending
-	listsSelf   atomic.Bool // see gossip.Meta.ListsSelf
 	ttl         receivedTTL
 	roll        atomic.Pointer[Roll] // see Roll
 
@@ -212,7 +211,10 @@ func (s *Self) Describe(m *gossip.Meta) {
 		m.Server = id.Server
 	}
 	m.Cluster, m.Open, m.DiskHangs = id.Cluster, id.Open, s.diskHangs.Load()
-	m.ListsSelf = s.listsSelf.Load()
+	if listing, _ := s.peers.Listing(); len(listing.Addrs) > 0 {
+		own := []string{s.cfg.Addr, s.peers.Gossip.Advertised().String()}
+		m.OmitsSelf = !slices.ContainsFunc(listing.Addrs, func(addr string) bool { return slices.Contains(own, addr) })
+	}
 	if !s.host.HasSession() { // the leader of the next cluster must wait for the longer time
 		m.SessionTTL = max(m.SessionTTL, s.leaderTTL())
 	}

@@ -37,7 +37,7 @@ type Meta struct {
 	Standby bool
 	Leaving bool // it is leaving or has left
 
-	ListsSelf bool // it runs Raft, and its own Peers or Discover give its address
+	OmitsSelf bool // its own Peers and Discover give only other addresses
 	Exhausted bool // it recently lacked file descriptors or memory to accept connections
 	DiskHangs bool // a write to its DataDir takes too long: it neither votes nor leads
 
@@ -62,7 +62,7 @@ const (
 	// flagDashboard is always set. Without it, release 0dc3aab shows a process as outdated, and its
 	// dashboard refuses to force a lock.
 	flagDashboard
-	flagListsSelf
+	flagOmitsSelf
 )
 
 const metaFields = 14
@@ -132,7 +132,7 @@ func (m Meta) flags() uint64 {
 	}{
 		{m.MayVote, flagMayVote}, {m.Durable, flagDurable}, {m.Open, flagOpen}, {m.Voter, flagVoter},
 		{m.Leader, flagLeader}, {m.Standby, flagStandby}, {m.Leaving, flagLeaving}, {m.Exhausted, flagExhausted}, {m.DiskHangs, flagDiskHangs},
-		{m.ListsSelf, flagListsSelf},
+		{m.OmitsSelf, flagOmitsSelf},
 	} {
 		if b.on {
 			f |= b.bit
@@ -164,7 +164,7 @@ func decodeMeta(p []byte) (Meta, error) {
 	m.Standby = f&flagStandby != 0
 	m.Leaving = f&flagLeaving != 0
 	m.Exhausted = f&flagExhausted != 0
-	m.ListsSelf = f&flagListsSelf != 0
+	m.OmitsSelf = f&flagOmitsSelf != 0
 	m.DiskHangs = f&flagDiskHangs != 0
 	m.Format, m.Started = r.Uint(), r.Uint()
 	ttl := r.Uint()

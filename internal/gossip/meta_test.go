@@ -33,7 +33,7 @@ func anyMeta() *rapid.Generator[Meta] {
 			SessionTTL: time.Duration(rapid.Int64Range(0, wire.MaxHeldFor.Milliseconds()).Draw(t, "ttl")) * time.Millisecond,
 		}
 		m.Instance[0] = 1 // not zero
-		for _, b := range []*bool{&m.MayVote, &m.Durable, &m.Open, &m.Voter, &m.Leader, &m.Standby, &m.Leaving, &m.Exhausted, &m.DiskHangs, &m.ListsSelf} {
+		for _, b := range []*bool{&m.MayVote, &m.Durable, &m.Open, &m.Voter, &m.Leader, &m.Standby, &m.Leaving, &m.Exhausted, &m.DiskHangs, &m.OmitsSelf} {
 			*b = rapid.Bool().Draw(t, "flag")
 		}
 		return m
@@ -55,9 +55,9 @@ func TestMetaFitsWhateverIsInIt(t *testing.T) {
 }
 
 // Release 0dc3aab uses the ten lowest bits, and its processes must read them unchanged.
-func TestListsSelfHasItsOwnFlag(t *testing.T) {
-	if got := (Meta{ListsSelf: true}).flags() ^ (Meta{}).flags(); got != 1<<10 {
-		t.Errorf("ListsSelf changes the bits %b", got)
+func TestOmitsSelfHasItsOwnFlag(t *testing.T) {
+	if got := (Meta{OmitsSelf: true}).flags() ^ (Meta{}).flags(); got != 1<<10 {
+		t.Errorf("OmitsSelf changes the bits %b", got)
 	}
 }
 

@@ -111,6 +111,7 @@ const nextFormat = wire.Format + 1
 func TestFormatRisesOnceAllMembersReadIt(t *testing.T) {
 	nodetest.Virtual(t, func(t *testing.T) {
 		f := nodetest.StartFleetWith(t, 3, func(i int, c *node.Config) {
+			c.SessionTTL = 2 * time.Second // the test polls through the grace period
 			if c.MayVote = i < 2; c.MayVote {
 				c.Hooks.Format = nextFormat
 			}
@@ -135,7 +136,9 @@ func TestFormatRisesOnceAllMembersReadIt(t *testing.T) {
 			nodetest.Await(t, n, "the log has the new format", func() bool { return n.Self.Replica().FSM.View().Format() == nextFormat })
 		}
 
-		late := nodetest.Start(t, nodetest.Config(t, "late", updated.Addrs))
+		cfg := nodetest.Config(t, "late", updated.Addrs)
+		cfg.SessionTTL = leader.Config.SessionTTL
+		late := nodetest.Start(t, cfg)
 		var s membership.RaftRole
 		nodetest.Await(t, late, "the role of the late process is stable", func() bool {
 			var err error

@@ -21,7 +21,6 @@ func (mg *Manager) NoteListed(term *leader.Term, servers []wire.UUID) {
 		ts.listed = make(map[wire.UUID]time.Time)
 	}
 	maps.DeleteFunc(ts.listed, func(_ wire.UUID, at time.Time) bool { return now.Sub(at) > listedFor })
-	delete(ts.listed, mg.host.ServerID()) // at first, the leader only assumes that it is listed
 	for _, server := range servers {
 		ts.listed[server] = now
 	}

@@ -93,10 +93,15 @@ func (system) Full() error {
 	switch {
 	case err == nil:
 		return f.Close()
-	case isErrno(err, syscall.EMFILE, 4), isErrno(err, syscall.ENFILE, 4): // ERROR_TOO_MANY_OPEN_FILES
+	case OutOfFiles(err):
 		return err
 	}
 	return nil
+}
+
+// OutOfFiles reports whether err says that this process or its machine has no file descriptor left.
+func OutOfFiles(err error) bool {
+	return isErrno(err, syscall.EMFILE, 4) || isErrno(err, syscall.ENFILE, 4) // ERROR_TOO_MANY_OPEN_FILES
 }
 
 // explainListen adds advice for the user to err.
