@@ -137,6 +137,10 @@ func (gr *Grace) check(term *leader.Term, w *wait, roll Roll) time.Duration {
 	} else {
 		// A durable cluster needs only its majority, so silent addresses and lookups do not stop it.
 		roll.Vouched, text = true, "the cluster in DataDir does not resume yet"
+		if len(roll.Foreign()) > 0 {
+			w.ttl = gr.self.LongestTTL()
+		}
+		length = w.ttl
 		passed = len(roll.Foreign()) == 0 && !roll.pending() && (roll.Fresh || now.Sub(term.Began) >= callEvery)
 	}
 	if !passed {

@@ -13,6 +13,7 @@ import (
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/replica/store"
+	"github.com/godistlock/distlock/internal/transport/mux"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -41,7 +42,7 @@ func (dr *Driver) Reform(ctx context.Context, vouched []string) error {
 		return err
 	}
 	if led && !forgotten {
-		return dr.vouchAtLeader(ctx)
+		return dr.vouchAtLeader(ctx, vouched)
 	}
 	if forgotten {
 		return dr.bootstrapAfter(ctx, cluster, vouched)
@@ -82,9 +83,12 @@ func (dr *Driver) Reform(ctx context.Context, vouched []string) error {
 }
 
 // vouchAtLeader lets the grace period of a new cluster end although addresses are unaccounted for.
-func (dr *Driver) vouchAtLeader(ctx context.Context) error {
+func (dr *Driver) vouchAtLeader(ctx context.Context, vouched []string) error {
 	if dr.grace.GracePeriod() == "" {
 		return errNothingToRepair
+	}
+	if err := dr.checkUnnamed(ctx, vouched); err != nil {
+		return err
 	}
 	_, err := dr.host.AskLeader(ctx, wire.CallVouch, nil)
 	return err
@@ -124,45 +128,48 @@ func (dr *Driver) bootstrapAfter(ctx context.Context, cluster wire.UUID, vouched
 	return dr.bootstrapWith(ctx, cluster, Survey{})
 }
 
-// checkUnnamed returns an error if the silent addresses, apart from the vouched members, are enough
-// to have bootstrapped another cluster. It compares only numbers, because the name of a process
-// that has never answered is unknown.
+// checkUnnamed returns an error if the silent addresses, apart from the vouched members, can be the
+// majority of another cluster. A name whose address is not known may stand for any one address.
 func (dr *Driver) checkUnnamed(ctx context.Context, vouched []string) error {
-	noVote := map[string]bool{}
-	for _, m := range dr.peers.Gossip.Members() {
-		noVote[m.Addr] = !m.MayVote
-	}
-	addrs := slices.DeleteFunc(dr.peers.ConfiguredAddresses(), func(addr string) bool { return noVote[addr] })
-	enough := len(vouched) + dr.cfg.Expect
-	if len(vouched) == 0 || len(addrs) < enough {
+	if len(vouched) == 0 {
 		return nil
 	}
-	if silent := dr.silentAddresses(ctx, addrs); len(silent) >= enough {
-		dr.prober.AddUnproven(silent)
-		return fmt.Errorf("another cluster may run at the addresses that do not answer: %s; "+
-			"stop these processes and name each of them, by its name or its address", strings.Join(silent, ", "))
-	}
-	return nil
-}
-
-// silentAddresses returns those of addrs that do not answer, sorted.
-func (dr *Driver) silentAddresses(ctx context.Context, addrs []string) (silent []string) {
+	addrs, unplaced := inFamily(dr.peers.ConfiguredAddresses(), dr.peers.Gossip.Advertised()), slices.Clone(vouched)
 	var asked []gossip.Member
+	members := dr.peers.Gossip.Members()
 	for _, addr := range addrs {
-		asked = append(asked, gossip.Member{Meta: gossip.Meta{Addr: addr}})
+		m := gossip.Member{Meta: gossip.Meta{Name: addr, Addr: addr, MayVote: true}}
+		if i := slices.IndexFunc(members, func(m gossip.Member) bool { return m.Addr == addr }); i >= 0 {
+			m = members[i]
+		}
+		unplaced = slices.DeleteFunc(unplaced, func(name string) bool { return name == m.Name || name == addr })
+		if m.MayVote && !slices.Contains(vouched, m.Name) && !slices.Contains(vouched, addr) {
+			asked = append(asked, m)
+		}
 	}
-	var mu sync.Mutex // guards silent
+	var mu sync.Mutex // guards silent and closed
+	var silent []string
+	closed := 0
 	peers.ForEach(asked, func(m gossip.Member) {
 		ctx, cancel := context.WithTimeout(ctx, ProbeTimeout)
 		defer cancel()
-		if dr.peers.Identify(ctx, m.Addr).Instance.IsZero() {
-			mu.Lock()
-			defer mu.Unlock()
+		_, _, err := dr.peers.Visit(ctx, m.Addr)
+		mu.Lock()
+		defer mu.Unlock()
+		switch {
+		case mux.NothingListens(err):
+			closed++
+		case err != nil && !peers.HasForgotten(err):
 			silent = append(silent, m.Addr)
 		}
 	})
+	if len(silent)-max(0, len(unplaced)-closed) < min(2, dr.cfg.Voters) {
+		return nil
+	}
 	slices.Sort(silent)
-	return silent
+	dr.prober.AddUnproven(silent)
+	return fmt.Errorf("another cluster may run at the addresses that do not answer: %s; "+
+		"stop these processes and name each of them, by its name or its address", strings.Join(silent, ", "))
 }
 
 // bootstrapWith makes the reachable processes forget cluster and bootstrap the next cluster,

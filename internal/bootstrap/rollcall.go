@@ -35,6 +35,7 @@ type rollCall struct {
 	env
 	self    *Self
 	began   time.Time
+	syncing chan struct{} // has an element for each exchange with gossip, at most maxForeign
 	changed chan struct{} // cap 1: a dial or a lookup has ended
 
 	mu       sync.Mutex // guards the fields below
@@ -54,7 +55,7 @@ type visit struct {
 }
 
 func newRollCall(self *Self) *rollCall {
-	return &rollCall{env: self.env, self: self, began: time.Now(), changed: make(chan struct{}, 1), visits: make(map[string]*visit)}
+	return &rollCall{env: self.env, self: self, began: time.Now(), syncing: make(chan struct{}, maxForeign), changed: make(chan struct{}, 1), visits: make(map[string]*visit)}
 }
 
 // call starts the lookup and the dials that are due, and returns what is known now. It does not
@@ -208,7 +209,11 @@ func (rc *rollCall) dial(ctx context.Context, addr string) Entry {
 		return m.Instance == w.Instance && m.Cluster == w.Cluster && gossip.IsLive(m)
 	}
 	if w.Cluster != rc.self.ClusterID() && !slices.ContainsFunc(rc.peers.Gossip.Members(), known) {
-		rc.host.Go(func() { _ = rc.peers.Gossip.SyncWith(addr) }) // the next dial tries again
+		select {
+		case rc.syncing <- struct{}{}:
+			rc.host.Go(func() { _ = rc.peers.Gossip.SyncWith(addr); <-rc.syncing }) // ends with its timeout
+		default: // the next dial tries again
+		}
 	}
 	return Entry{Addr: addr, Welcome: w}
 }

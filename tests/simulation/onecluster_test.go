@@ -47,7 +47,7 @@ func TestVirtualBadDaysUnderTheConditions(t *testing.T) {
 // Outside those conditions two clusters may grant. One is left soon after they can meet, and its
 // fences overtake those of the other, also if they never meet.
 func TestVirtualBadDaysEndWithOneCluster(t *testing.T) {
-	events := countEvents(t, twoHolders, clustersMet, fenceFell, fencesBehind)
+	events := countEvents(t, twoHolders, severalLeft, fenceFell, fencesBehind)
 	virtual(t, 8, func(w *world) { playBadDay(w, events, false) })
 }
 
@@ -63,7 +63,7 @@ const (
 	conditionBroken dayEvent = "the cluster left the conditions, and was judged as outside them from then on"
 	twoHolders      dayEvent = "the key had two holders"
 	fenceFell       dayEvent = "a fence fell"
-	clustersMet     dayEvent = "several clusters were left when the faults ended"
+	severalLeft     dayEvent = "several clusters were left when the faults ended"
 	fencesBehind    dayEvent = "the last cluster had to overtake the fences of another"
 	reformNeeded    dayEvent = "the fleet needed Reform"
 )
@@ -638,7 +638,7 @@ func (d *badDay) checkConditions() {
 func (d *badDay) checkEnd() {
 	d.checkConditions()
 	if len(d.w.clusters()) > 1 {
-		d.locked(func() { d.seen[clustersMet] = true })
+		d.locked(func() { d.seen[severalLeft] = true })
 	}
 	d.settle()
 	d.sleep(2 * d.lag)

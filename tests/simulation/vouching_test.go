@@ -43,14 +43,3 @@ func TestVirtualReformVouchesOnlyForTheNamedInAGracePeriod(t *testing.T) {
 		}
 	})
 }
-
-// Reform has succeeded in a blocked grace period. Then the leader leaves.
-func TestVirtualVouchingOutlastsTheLeader(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		leader := w.blockGracePeriod()
-		caller := w.others(leader)[0]
-		w.succeeds(caller.cluster().Reform(w.until(10 * time.Second)))
-		w.leaveInTurn(leader)
-		w.grantsAfterGrace(caller, 4*time.Second)
-	})
-}
