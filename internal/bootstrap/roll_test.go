@@ -108,7 +108,7 @@ func TestRollAllPresentAndMissing(t *testing.T) {
 		missing    string
 	}{
 		"present present":         {true, ""},
-		"present pending":         {false, ""},
+		"present pending":         {false, "host1 (pending)"},
 		"present foreign":         {false, ""},
 		"present closed":          {false, "host1 (closed)"},
 		"off unclear unknown off": {false, "host0 (off), host1 (unclear), unknown, host3 (off)"},
