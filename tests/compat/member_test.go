@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/url"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -17,25 +18,41 @@ import (
 	"github.com/godistlock/distlock/tests/harness/testpki"
 )
 
-// setup chooses the storage and the credentials of a cluster.
-type setup struct{ durable, pki bool }
+// setup chooses the storage, the credentials and the SessionTTL of a cluster.
+type setup struct {
+	durable, pki bool
+	ttl          time.Duration // 0 for the default
+}
+
+// secret is the Config.Secret of all clusters without a PKI.
+var secret = rand.Text() + rand.Text()
 
 // member is a place in a cluster. Its process runs programs/member, and can be replaced.
 type member struct {
 	*process
-	name, web string
-	data      string // the DataDir; "" in memory
-	args      []string
+	name, bind, web string
+	data            string   // the DataDir; "" in memory
+	args            []string // the last value of a flag counts
 }
 
 // startCluster starts n members with the build of tr, and waits until all are ready.
 func startCluster(t *testing.T, tr *tree, n int, s setup) []*member {
 	t.Helper()
-	peers, secret, authority := ports.Pick(t, n), rand.Text()+rand.Text(), testpki.New(t)
+	all := newMembers(t, "member-", n, s)
+	start(t, tr, all...)
+	return all
+}
+
+// newMembers returns n members that list each other, without processes. The first has the lowest
+// name, so it bootstraps their cluster and is its first leader.
+func newMembers(t *testing.T, prefix string, n int, s setup) []*member {
+	t.Helper()
+	peers, authority := ports.Pick(t, n), testpki.New(t)
 	var all []*member
 	for i, bind := range peers {
-		m := &member{name: fmt.Sprint("member-", i), web: ports.Pick(t, 1)[0]}
+		m := &member{name: fmt.Sprint(prefix, i), bind: bind, web: ports.Pick(t, 1)[0]}
 		m.args = []string{"-name", m.name, "-bind", bind, "-web", m.web, "-peers", strings.Join(peers, ",")}
+		m.args = append(m.args, "-expect", strconv.Itoa(min(n, 3)), "-ttl", s.ttl.String())
 		if s.pki {
 			m.args = append(m.args, credentials(t, authority, m.name)...)
 		} else {
@@ -46,7 +63,6 @@ func startCluster(t *testing.T, tr *tree, n int, s setup) []*member {
 		}
 		all = append(all, m)
 	}
-	start(t, tr, all...)
 	return all
 }
 
@@ -65,12 +81,41 @@ func credentials(t *testing.T, authority *testpki.Authority, name string) []stri
 // start gives each member a new process with the build of tr, and waits until all are ready.
 func start(t *testing.T, tr *tree, members ...*member) {
 	t.Helper()
+	launch(t, tr, members...)
+	awaitReady(members...)
+}
+
+// launch is start without the wait.
+func launch(t *testing.T, tr *tree, members ...*member) {
+	t.Helper()
 	for _, m := range members {
 		m.process = startProcess(t, tr.member(t), append([]string{"-data", m.data}, m.args...)...)
 	}
+}
+
+func awaitReady(members ...*member) {
 	for _, m := range members {
+		m.t.Helper()
 		m.await("/readyz", func() bool { return request(http.MethodGet, m.web, "/readyz").status == http.StatusOK })
 	}
+}
+
+// awaitJoin waits until Join has returned: only then the process serves HTTP.
+func (m *member) awaitJoin() {
+	m.t.Helper()
+	m.await("Join", func() bool { return m.try("status", "").status == http.StatusOK })
+}
+
+// leader returns the name of the leader that m knows, or "".
+func (m *member) leader() string {
+	m.t.Helper()
+	var status struct{ Leader string }
+	m.call("status", "", &status)
+	return status.Leader
+}
+
+func without(members []*member, m *member) []*member {
+	return slices.DeleteFunc(slices.Clone(members), func(o *member) bool { return o == m })
 }
 
 func (m *member) url() string { return "http://" + m.web + "/" }

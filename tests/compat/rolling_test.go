@@ -6,25 +6,19 @@ import (
 	"net/http"
 	"net/url"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
 )
 
 func TestRollingUpdateAndBack(t *testing.T) {
-	eachRelease(t, func(t *testing.T, release *tree) {
-		if release.convert {
-			t.Skip("the processes of the release cannot talk to today's")
-		}
+	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
 		for name, s := range map[string]setup{
 			"memory,secret": {}, "memory,PKI": {pki: true}, "durable,secret": {durable: true}, "durable,PKI": {durable: true, pki: true},
 		} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
-				working.member(t) // a slow build must not run while the load does
-				u := &update{t: t, members: startCluster(t, release, 3, s), history: filepath.Join(t.TempDir(), "history")}
-				write(t, u.history, "")
+				u := &update{t: t, members: startCluster(t, release, 3, s), history: newHistory(t)}
 				u.load(u.members...)
 				u.roll(working)
 				u.roll(release)
@@ -62,7 +56,7 @@ func (u *update) roll(to *tree) {
 // replace lets m leave, and starts another build in its place. Meanwhile one of the others holds a
 // key, and one waits for it.
 func (u *update) replace(m *member, to *tree, prefix string) {
-	others := slices.DeleteFunc(slices.Clone(u.members), func(o *member) bool { return o == m })
+	others := without(u.members, m)
 	holder, waiter, key := others[0], others[1], prefix+"held"
 	left, held, waited := newStock(m, prefix+"left/"), holder.lock("key="+key), make(chan answer, 1)
 	go func() { waited <- waiter.try("lock", "key="+key) }() // ends with the process at the latest
@@ -114,6 +108,13 @@ func (u *update) progress(members ...*member) {
 	for _, m := range members {
 		m.await("progress", func() bool { return strings.Count(read(u.history)[before:], "begin "+m.name+" ") >= 20 })
 	}
+}
+
+// newHistory returns an empty file to which processes append their grants.
+func newHistory(t *testing.T) string {
+	file := filepath.Join(t.TempDir(), "history")
+	write(t, file, "")
+	return file
 }
 
 // checkHistory returns the first faults in a history. A holder appends "begin MEMBER KEY FENCE"

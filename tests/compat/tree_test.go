@@ -97,6 +97,19 @@ func eachRelease(t *testing.T, check func(t *testing.T, release *tree)) {
 	}
 }
 
+// eachReleaseThatMixes is eachRelease for a check whose cluster has processes of the release and of
+// the working tree.
+func eachReleaseThatMixes(t *testing.T, check func(t *testing.T, release *tree)) {
+	eachRelease(t, func(t *testing.T, release *tree) {
+		if release.convert {
+			t.Skip("the processes of the release cannot talk to today's")
+		}
+		release.member(t) // a slow build must not run while the processes do
+		working.member(t)
+		check(t, release)
+	})
+}
+
 func (tr *tree) has(file string) bool { return exists(filepath.Join(tr.dir, file)) }
 
 // dirsWith returns the directories of the files that match pattern, relative to the tree.

@@ -68,6 +68,13 @@ func (m *member) do(ctx context.Context, action string, q url.Values) (any, erro
 		return m.cluster.Locks(ctx, q.Get("prefix"))
 	case "status":
 		return m.cluster.Status(), nil
+	case "waitready":
+		if cluster, ok := any(m.cluster).(interface{ WaitReady(context.Context) error }); ok {
+			return nil, cluster.WaitReady(ctx)
+		}
+		return nil, errors.New("this release has no WaitReady")
+	case "hold":
+		return nil, m.hold(ctx, q.Get("key"), q.Get("history"))
 	case "fill":
 		return nil, m.fill(ctx)
 	case "load":

@@ -30,6 +30,24 @@ func (m *member) fill(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
+// hold locks key, and keeps the lock until it is lost. It appends both events to the file history.
+func (m *member) hold(ctx context.Context, key, history string) error {
+	file, err := os.OpenFile(history, os.O_WRONLY|os.O_APPEND, 0) // open until the process ends
+	if err != nil {
+		return err
+	}
+	lock, err := m.cluster.Lock(ctx, key)
+	if err != nil {
+		return err
+	}
+	fmt.Fprintln(file, "begin", m.name, key, uint64(lock.Fence()))
+	go func() { // ends with the lock
+		<-lock.Done()
+		fmt.Fprintln(file, "end", m.name, key, uint64(lock.Fence()))
+	}()
+	return nil
+}
+
 // singletons is implemented by the Cluster of the releases that have jobs.
 type singletons interface {
 	RunSingleton(context.Context, string, func(context.Context) error, ...distlock.LockOption) error

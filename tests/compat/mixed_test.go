@@ -1,0 +1,154 @@
+package compat
+
+import (
+	"io"
+	"net"
+	"net/url"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+// shortTTL is the minimum of SessionTTL, for clusters that must wait out a grace period.
+const shortTTL = 2 * time.Second
+
+// A memory cluster loses its majority in the middle of an update. The voters return with one build,
+// while a process of the other build holds a lock.
+func TestRecoveryDuringUpdate(t *testing.T) {
+	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
+		var cases sync.WaitGroup // they mostly wait, so together they count as one parallel test
+		defer cases.Wait()
+		for _, builds := range [][2]*tree{{release, working}, {working, release}} {
+			// The lowest name bootstraps the next cluster, so each build does that in some case.
+			for role, index := range map[string]int{"first voter": 0, "last voter": 2, "client": 3} {
+				cases.Go(func() {
+					t.Run(role+" of "+builds[0].name+" holds", func(t *testing.T) { recoverAround(t, index, builds[0], builds[1]) })
+				})
+			}
+		}
+	})
+}
+
+// recoverAround kills and restarts all voters except the member with the index, which holds a lock.
+// The index 3 is a client beside three voters.
+func recoverAround(t *testing.T, index int, ofHolder, ofOthers *tree) {
+	members, history := newMembers(t, "member-", max(3, index+1), setup{ttl: shortTTL}), newHistory(t)
+	holder, hold := members[index], "key=k&history="+url.QueryEscape(history)
+	others := without(members, holder)
+	if index == 3 {
+		holder.args = append(holder.args, "-novote")
+	}
+	launch(t, ofHolder, holder)
+	start(t, ofOthers, others...)
+	awaitReady(holder)
+	leaderFirst(members[:3])
+	holder.call("hold", hold, nil)
+
+	for _, m := range others {
+		m.kill()
+	}
+	restarted := time.Now()
+	launch(t, ofOthers, others...)
+	others[0].awaitJoin()
+	others[0].call("hold", hold, nil)
+	// A new cluster may count the time of a lock from the moment at which its holder lost the leader.
+	if took := time.Since(restarted); took < shortTTL*4/5 {
+		t.Errorf("the next cluster grants a lock %s after the restart", took)
+	}
+	awaitReady(members...)
+	holder.wantHeld("k")
+
+	if grants := strings.Count(read(history), "begin "); grants != 2 {
+		t.Errorf("the history has %d grants", grants)
+	}
+	for _, fault := range checkHistory(read(history)) {
+		t.Error(fault)
+	}
+}
+
+// The leader of a release asks each founder for the locks of other clusters. Today's build does not
+// know them, so that leader must wait until they have expired.
+func TestFirstStartUnderLeaderOfRelease(t *testing.T) {
+	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
+		const ttl = 5 * time.Second // the leader of 0dc3aab creates sessions after 3 s, and grants later
+		members, began := newMembers(t, "member-", 3, setup{ttl: ttl}), time.Now()
+		founder := members[1]
+		launch(t, release, members[0], members[2])
+		launch(t, working, founder)
+		founder.awaitJoin()
+		founder.call("waitready", "", nil)
+		founder.call("trylock", "key=k", nil)
+		if took := time.Since(began); took < ttl {
+			t.Errorf("the cluster grants a lock %s after its start", took)
+		}
+
+		late := newMembers(t, "late-", 1, setup{ttl: ttl})[0]
+		late.args = append(late.args, "-peers", members[0].bind, "-expect", "3")
+		launch(t, working, late)
+		late.awaitJoin()
+		late.call("waitready", "", nil)
+		late.call("trylock", "key=other", nil)
+		late.wantHeld("k")
+		if leader := late.leader(); leader != members[0].name {
+			t.Errorf("%q leads, which is not the process of the release that has bootstrapped", leader)
+		}
+	})
+}
+
+// The leader of 0dc3aab cannot end its cluster. So today's cluster ends, although it is older and
+// has granted a lock too.
+func TestClusterOfReleaseWinsMeeting(t *testing.T) {
+	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
+		today, theirs := newMembers(t, "today-", 3, setup{ttl: shortTTL}), newMembers(t, "release-", 3, setup{})
+		// Only today's cluster lists the other, by an address that refuses connections at first.
+		door, history := ports.Pick(t, 1)[0], newHistory(t)
+		for _, m := range today {
+			m.args = append(m.args, "-peers", strings.Join([]string{today[0].bind, today[1].bind, today[2].bind, door}, ","))
+		}
+		start(t, working, today...)
+		today[1].call("hold", "key=lost&history="+url.QueryEscape(history), nil)
+		start(t, release, theirs...)
+		kept := theirs[1].lock("key=kept")
+
+		forward(t, door, theirs[2].bind)
+		for _, m := range today {
+			m.await("the leader of the release", func() bool { return strings.HasPrefix(m.leader(), "release-") })
+			m.call("waitready", "", nil)
+			m.wantHeld("kept")
+		}
+		theirs[1].call("unlock", kept.query(), nil) // fails if the lock was lost
+		theirs[0].call("hold", "key=lost&history="+url.QueryEscape(history), nil)
+		for _, fault := range checkHistory(read(history)) {
+			t.Error(fault)
+		}
+		if log := read(today[0].log) + read(today[1].log) + read(today[2].log); !strings.Contains(log, "two clusters of one group have met") {
+			t.Error("no process of the cluster that has ended logs the meeting")
+		}
+	})
+}
+
+// forward passes the connections at the address from on to the address to, until the test ends.
+func forward(t *testing.T, from, to string) {
+	listener := must(net.Listen("tcp", from))
+	t.Cleanup(func() { listener.Close() })
+	pass := func(to, from net.Conn) { // ends with the process on either side
+		io.Copy(to, from) // any result ends the connection
+		to.Close()
+	}
+	go func() { // ends with listener
+		for {
+			in, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			out, err := net.Dial("tcp", to)
+			if err != nil {
+				in.Close()
+				continue
+			}
+			go pass(in, out)
+			go pass(out, in)
+		}
+	}()
+}
