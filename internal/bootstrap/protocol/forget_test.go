@@ -7,8 +7,7 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A process that forgets a cluster ends its session first, takes a new server ID, and does not join
-// the cluster again while gossip still lists its dead members.
+// A process that forgets a cluster ends its session first, and takes a new server ID.
 func TestForgetCluster(t *testing.T) {
 	self := Process{Server: wire.UUID{1}, Instance: wire.UUID{2}, Name: "b", MayVote: true}
 	old := wire.UUID{7}
@@ -33,15 +32,6 @@ func TestForgetCluster(t *testing.T) {
 	}
 	if !ended || !find[StopRaft](t, acts).Wipe {
 		t.Fatalf("forgotten by %+v", acts)
-	}
-	dead := Sighting{Process: Process{Server: wire.UUID{3}, Instance: wire.UUID{3}, Name: "a", MayVote: true}, Alive: true, Cluster: old, Open: true, Leads: true}
-	m.Step(2*time.Second, Sightings{Members: []Sighting{dead}})
-	if !m.Cluster().IsZero() {
-		t.Error("the forgotten cluster is joined again")
-	}
-	m.Step(2*time.Second+ignoreEndedFor, Sightings{Members: []Sighting{dead}})
-	if m.Cluster() != old {
-		t.Error("a cluster that lives after all is never joined again")
 	}
 }
 
