@@ -199,7 +199,11 @@ const secretName = "DISTLOCK_SECRET"
 // check returns the faults of c. together is the number of shops that may start at once.
 func (c command) check(together int) (faults []string) {
 	fault := func(format string, args ...any) { faults = append(faults, fmt.Sprintf(format, args...)) }
-	if expect := c.number("expect"); 2*expect <= together || expect > together {
+	least := 3 // with a name that lists all shops
+	if strings.Contains(c["peers"], ",") {
+		least = max(2, together-1) // with a fixed list
+	}
+	if expect := c.number("expect"); expect < least || expect > together {
 		fault("-expect=%d of %d that start together: two clusters could form, or none", expect, together)
 	}
 	if _, insecure := c["insecure"]; insecure {
