@@ -3,13 +3,15 @@
 package process
 
 import (
+	"slices"
 	"sync"
 	"syscall"
 	"testing"
 	"time"
 )
 
-// recoveryGoal bounds the time from the restart of the missing processes to the first lock.
+// recoveryGoal bounds the time from the restart of the missing processes to the first lock. A
+// cluster in memory is then a new one, so its grace period comes on top.
 const recoveryGoal = 3 * time.Second
 
 // TestMajorityKilled kills two of three in-memory voters at once, and restarts them with the same
@@ -32,7 +34,7 @@ func TestMajorityKilled(t *testing.T) {
 	}
 	f.stopLoad()
 	f.verify()
-	reportRecovery(t, "two of three killed", served)
+	f.reportRecovery("two of three killed", served)
 }
 
 // TestAllRestartGracefully sends SIGTERM to all processes at once, and starts them again as they
@@ -65,7 +67,7 @@ func TestAllRestartGracefully(t *testing.T) {
 				served = append(served, time.Duration(f.nextGrant(f.members, round)-began))
 			}
 			f.verify()
-			reportRecovery(t, "graceful restart of all", served)
+			f.reportRecovery("graceful restart of all", served)
 		})
 	}
 }
@@ -92,14 +94,14 @@ func killAll(members []*member) {
 	kills.Wait()
 }
 
-func reportRecovery(t *testing.T, what string, served []time.Duration) {
-	t.Helper()
-	var most time.Duration
-	for _, took := range served {
-		most = max(most, took)
+func (f *fleet) reportRecovery(what string, served []time.Duration) {
+	f.t.Helper()
+	most, goal := slices.Max(served), recoveryGoal
+	if !f.durable {
+		goal += f.ttl
 	}
-	t.Logf("%s %d times: the first lock came at most %v after the restart", what, len(served), most)
-	if chaos && most > recoveryGoal {
-		t.Errorf("the first lock should come within %v", recoveryGoal)
+	f.t.Logf("%s %d times: the first lock came at most %v after the restart", what, len(served), most)
+	if chaos && most > goal {
+		f.t.Errorf("the first lock should come within %v", goal)
 	}
 }
