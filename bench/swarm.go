@@ -15,6 +15,7 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap"
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/session"
+	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/internal/transport/mux"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -47,7 +48,7 @@ func simulate(ctx context.Context, j *join) (*simulated, error) {
 			Expect: members, Voters: members, Logger: logger,
 		},
 		Proof: proof, Listener: listener, Packets: packets, Dial: mux.System().Dial,
-		Seeds:  func(context.Context) ([]string, error) { return j.Peers, nil },
+		Seeds:  func(context.Context) (discovery.Listing, error) { return discovery.Listing{Addrs: j.Peers}, nil },
 		Failed: func(error) {}, // the session reports the failure
 	})
 	if err != nil {
