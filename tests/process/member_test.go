@@ -12,11 +12,13 @@ import (
 	"os"
 	"os/signal"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/sim/subprocess"
+	"github.com/godistlock/distlock/tests/harness/testhook"
 )
 
 // memberEnv makes the test's binary a member.
@@ -163,11 +165,16 @@ func (p *process) join(ctx context.Context, cfg config) error {
 	if cfg.Brief {
 		level = slog.LevelInfo
 	}
-	c, err := distlock.JoinContext(ctx, distlock.Config{
+	var first atomic.Bool // a later cluster of this process needs its grace period
+	first.Store(cfg.First)
+	defer first.Store(false)
+	env := testhook.Machine()
+	env.Hooks.FirstStart = first.Load
+	c, err := testhook.Join(ctx, distlock.Config{
 		Name: cfg.Name, Bind: cfg.Bind, Peers: cfg.Peers, Expect: cfg.Expect, DataDir: cfg.Dir, SessionTTL: cfg.TTL, JoinTimeout: waitTimeout,
 		NoVote: cfg.NoVote, Secret: cfg.Secret, TLS: own,
 		Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: level})),
-	})
+	}, env)
 	if err != nil {
 		return err
 	}

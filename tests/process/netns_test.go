@@ -55,7 +55,7 @@ func newPods(t *testing.T, n int, durable bool, ttl time.Duration) *pods {
 	t.Helper()
 	net := newNetwork(t)
 	p := &pods{emptyFleet(t, n, durable, ttl), net}
-	p.environment = net
+	p.environment, p.skipGrace = net, true // outside loopback it lasts a SessionTTL
 	for range n {
 		p.add()
 	}
@@ -101,10 +101,18 @@ func statefulSet(t *testing.T) {
 	u.finish()
 }
 
-// deployment updates the pods with maxSurge 1 and maxUnavailable 0. A new pod has a new name, a new
-// address and no state.
+// deployment starts the pods, which wait out the grace period. It then updates them with maxSurge 1
+// and maxUnavailable 0. A new pod has a new name, a new address and no state.
 func deployment(t *testing.T) {
-	p := startPods(t, 3, false)
+	p := newPods(t, 3, false, podTTL)
+	p.skipGrace = false
+	began := now()
+	p.start(p.members...)
+	if took := time.Duration(now() - began); took < podTTL {
+		t.Errorf("Join has returned after %v, before the end of the grace period", took)
+	}
+	p.voters(3)
+	p.load(updateLoad)
 	u := &update{fleet: p.fleet}
 	u.surge()
 	u.finish()
