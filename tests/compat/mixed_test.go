@@ -72,7 +72,7 @@ func recoverAround(t *testing.T, index int, ofHolder, ofOthers *tree) {
 // know them, so that leader must wait until they have expired.
 func TestFirstStartUnderLeaderOfRelease(t *testing.T) {
 	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
-		const ttl = 5 * time.Second // the leader of 0dc3aab creates sessions after 3 s, and grants later
+		const ttl = 5 * time.Second // 0dc3aab creates sessions after 3 s, and grants later
 		members, began := newMembers(t, "member-", 3, setup{ttl: ttl}), time.Now()
 		founder := members[1]
 		launch(t, release, members[0], members[2])

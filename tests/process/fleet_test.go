@@ -32,7 +32,7 @@ type fleet struct {
 	ttl         time.Duration
 	expect      int
 	environment environment // nil: the processes run on loopback
-	skipGrace   bool        // the next call of spawn starts the first cluster, without a grace period
+	skipGrace   bool        // the next spawn starts a first cluster without a grace period
 	members     []*member
 	names       int // number of names assigned
 	rings       int // number of wait rings started
