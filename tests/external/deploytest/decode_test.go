@@ -62,7 +62,6 @@ func decode(text string) (*manifests, error) {
 // workload holds the fields that a StatefulSet and a Deployment have in common.
 type workload struct {
 	replicas int
-	together int // number of pods that may start at once
 	selector *metav1.LabelSelector
 	template corev1.PodTemplateSpec
 	claims   []corev1.PersistentVolumeClaim
@@ -73,7 +72,6 @@ func (m *manifests) workload() (w workload, faults []string) {
 	case m.stateful != nil && m.deployed == nil:
 		s := m.stateful.Spec
 		w = workload{selector: s.Selector, template: s.Template, claims: s.VolumeClaimTemplates, replicas: replicas(s.Replicas)}
-		w.together = w.replicas
 		if s.PodManagementPolicy != appsv1.ParallelPodManagement {
 			faults = append(faults, "the pods start one after the other's readiness, and the first waits for the others")
 		}
@@ -83,14 +81,12 @@ func (m *manifests) workload() (w workload, faults []string) {
 	case m.deployed != nil && m.stateful == nil:
 		d := m.deployed.Spec
 		w = workload{selector: d.Selector, template: d.Template, replicas: replicas(d.Replicas)}
-		w.together = w.replicas
 		r := d.Strategy.RollingUpdate
 		if d.Strategy.Type != appsv1.RollingUpdateDeploymentStrategyType || r == nil || r.MaxSurge == nil || r.MaxUnavailable == nil ||
 			r.MaxSurge.IntValue() != 1 || r.MaxUnavailable.IntValue() != 0 {
 			faults = append(faults, "pods are not updated one by one, the new one first")
 			break
 		}
-		w.together += r.MaxSurge.IntValue()
 		if d.MinReadySeconds == 0 {
 			faults = append(faults, "no pause between the pods of an update")
 		}

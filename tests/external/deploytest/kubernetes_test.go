@@ -73,7 +73,7 @@ var breakagesOfBoth = []breakage{
 	{"              sleep: #", "              exec: #", `unknown field`},
 	{"seconds: 5", "seconds: 0", "preStop"},
 	{"-expect=3", "-expect=1", "two clusters"},
-	{"  replicas: 3", "  replicas: 6", "two clusters"},
+	{"  replicas: 3", "  replicas: 2", "or none"},
 	{"name: DISTLOCK_SECRET #", "name: DISTLOCK_SECRETS #", "DISTLOCK_SECRET"},
 	{"                secretKeyRef:\n                  name: shop-locks\n                  key: secret", "                configMapKeyRef:\n                  name: shop-locks\n                  key: secret", "DISTLOCK_SECRET"},
 	{"            - -expect=3 #", "            - -insecure\n            - -expect=3 #", "-insecure"},
@@ -160,7 +160,7 @@ func (m *manifests) check(img *image) []string {
 	j := &checker{manifests: m, workload: w, pod: w.template.Spec, container: w.template.Spec.Containers[0], faults: faults}
 	var more []string
 	j.command, more = img.parse(j.args())
-	j.faults = append(j.faults, append(more, j.command.check(w.together)...)...)
+	j.faults = append(j.faults, append(more, j.command.check(w.replicas)...)...)
 	j.secret()
 	j.names()
 	j.locksService()

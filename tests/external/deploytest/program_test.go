@@ -196,15 +196,15 @@ func (c command) port(flag string) int {
 // secretName is the environment variable that holds the secret.
 const secretName = "DISTLOCK_SECRET"
 
-// check returns the faults of c. together is the number of shops that may start at once.
-func (c command) check(together int) (faults []string) {
+// check returns the faults of c. shops is the number of processes.
+func (c command) check(shops int) (faults []string) {
 	fault := func(format string, args ...any) { faults = append(faults, fmt.Sprintf(format, args...)) }
 	least := 3 // with a name that lists all shops
 	if strings.Contains(c["peers"], ",") {
-		least = max(2, together-1) // with a fixed list
+		least = max(2, shops-1) // with a fixed list
 	}
-	if expect := c.number("expect"); expect < least || expect > together {
-		fault("-expect=%d of %d that start together: two clusters could form, or none", expect, together)
+	if expect := c.number("expect"); expect < least || expect > shops {
+		fault("-expect=%d of %d shops: two clusters could form, or none", expect, shops)
 	}
 	if _, insecure := c["insecure"]; insecure {
 		fault("-insecure admits any peer that reaches -bind=%s", c["bind"])
