@@ -387,18 +387,20 @@ func (c *Cluster) Watch(ctx context.Context, prefix string) (<-chan Event, error
 	return out, nil
 }
 
-// Reform repairs a cluster that has permanently lost the majority of its voters, but cannot prove
-// it. The caller guarantees that the members named in gone have stopped. An empty list means all
-// members that do not answer. If one of them still runs, two processes can hold the same lock.
-// That can also happen if this process is partitioned from other running processes.
+// Reform lets the running processes start a new cluster without the missing ones. The caller
+// guarantees that the members named in gone have stopped, and that they stay stopped or reachable
+// until the first grant. An empty list means all members that do not answer. If one of them still
+// runs, for example behind a partition, two processes can hold the same lock.
 //
-// The remaining members discard the cluster and its locks, and bootstrap a new one, even if they
-// are fewer than Config.Expect. Reform returns an error while a leader is known.
+// After a lost majority, the remaining members discard the cluster and its locks. They bootstrap a
+// new one, even if they are fewer than Config.Expect. Reform does the same before the first
+// cluster, and it frees a new cluster that waits for silent addresses. The new cluster waits for no
+// address that does not answer. It still waits for its grace period, and while a process of another
+// cluster answers. Reform returns an error if the cluster has a leader and waits for no address.
 //
 // Processes with a DataDir keep a copy of the old log in it, in the folder "given-up-" and the ID
-// of the cluster. A missing member that comes back with its DataDir asks the others, and joins the
-// new cluster. Do not rely on that: empty the DataDirs of missing voters before you start them. If
-// they start while no process of the new cluster runs, they continue with the old one.
+// of the cluster. Empty the DataDirs of missing voters before you start them again. Otherwise they
+// resume the old cluster if they reach no process of the new one.
 //
 // To call Reform in a process that cannot join, use Start instead of Join, or see Config.DataDir.
 func (c *Cluster) Reform(ctx context.Context, gone ...string) error {

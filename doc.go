@@ -17,19 +17,19 @@
 //
 // The zero Bind is 127.0.0.1:7950, which other machines cannot reach.
 //
-// Join blocks until the process can take locks. Start returns at once instead, so that the
-// application can serve Handler, which says what the process waits for.
+// Join blocks until the process can take locks. A new cluster first checks that no other one runs
+// at the addresses in Peers, and then waits one SessionTTL, except on loopback. Start returns at
+// once instead, so that the application can serve Handler, which says what the process waits for.
 //
 // # Guarantees
 //
 // A majority of the voters has stored a grant before Lock returns. Lock.Done closes before the next
-// holder is granted the key, if the holder's process runs and the clocks of two machines run at
-// rates that differ by less than a fifth.
+// holder is granted the key. The table in docs/guarantees.md has all conditions of this promise.
 //
-// A paused process is the exception. While the operating system or the garbage collector stops it,
-// its lock can expire, and another process can get the key. When the paused process wakes, it may
-// still write. Only the resource can reject that write: pass Lock.Fence to it, and let it reject a
-// fence that is smaller than one it has seen.
+// The first condition is that the holder's process runs. While the operating system or the garbage
+// collector stops it, its lock can expire, and another process can get the key. When the paused
+// process wakes, it may still write. Only the resource can reject that write: pass Lock.Fence to
+// it, and let it reject a fence that is smaller than one it has seen.
 //
 // # Leader election, cron jobs and shards
 //

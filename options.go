@@ -68,7 +68,9 @@ type Config struct {
 	// wildcard such as 0.0.0.0, the default is the source address of the machine's outgoing packets.
 	Advertise string
 	// Peers lists processes through which this process finds the others. Own. The list may contain
-	// this process and processes that do not run.
+	// this process and processes that do not run. Processes that Peers or Discover list get the votes
+	// first, and a new cluster asks them for an earlier one. So list all processes where you can, and
+	// otherwise the same ones everywhere, at least Voters of them.
 	//
 	// An entry is host:port, where host may be a DNS name with many addresses. Or it is the name of
 	// SRV records, without a port. For example, _distlock._tcp.shop.default.svc.cluster.local means
@@ -82,9 +84,12 @@ type Config struct {
 	// Group names the cluster. Processes of different groups reject each other. All. It has 1 to 64
 	// bytes of printable UTF-8. The default is "distlock".
 	Group string
-	// Expect is how many processes must find each other to bootstrap the first cluster. All. It should
-	// be more than half of the processes that start together, and is at most 1,000. The default is 3
-	// with Peers or Discover, and otherwise 1. Expect has no effect once a cluster is known.
+	// Expect is how many processes must find each other to start a cluster. All. It is at most 1,000.
+	// The default is 3 with Peers or Discover, and otherwise 1.
+	//
+	// Keep the default of 3 if a DNS name or Discover lists all processes. With a fixed list of n
+	// processes in Peers, use at least n - 1, or n if Voters is 1. Never use more than the number of
+	// processes that start.
 	Expect int
 	// Voters is the number of Raft voters: 1, 3, 5 or 7. All. The default is 3. The cluster keeps the
 	// value from its bootstrap, and a process with another value logs that. Additional processes take
@@ -139,7 +144,7 @@ type Config struct {
 	Insecure bool
 	// SessionTTL is the time after which a dead or disconnected process loses its locks. All. It is
 	// from 2s to 60s; the default is 10s. A process that cannot reach the cluster gives up its locks
-	// after 0.8 SessionTTL.
+	// after 0.8 SessionTTL. A new cluster grants nothing for one SessionTTL, its grace period.
 	//
 	// The cluster keeps the value from its bootstrap, and a process with another value logs a warning.
 	// Change it with a rolling update. Never shorten it by restarting all processes at once: a

@@ -18,7 +18,7 @@ groups:
           severity: critical
         annotations:
           summary: '{{ $labels.group }} has several leaders. Two processes may hold the same lock.'
-          description: Stop one of the clusters. If they are separate deployments, give each its own Config.Group.
+          description: One cluster ends when the leaders reach each other. Check the network, Peers and the secret, or stop one cluster. Give separate deployments their own Config.Group.
 
       - alert: DistlockNoSpareVoter
         expr: distlock_cluster_voters_answering <= floor(distlock_cluster_voters / 2) + 1 and distlock_cluster_voters > 1

@@ -40,7 +40,7 @@ tests:
           - exp_labels: {severity: critical, group: shop}
             exp_annotations:
               summary: shop has several leaders. Two processes may hold the same lock.
-              description: Stop one of the clusters. If they are separate deployments, give each its own Config.Group.
+              description: One cluster ends when the leaders reach each other. Check the network, Peers and the secret, or stop one cluster. Give separate deployments their own Config.Group.
       - {eval_time: 3m, alertname: DistlockTwoClusters, exp_alerts: []}
 
   - name: 2 of 3 voters cause an alert. 3 of 3, 4 of 5 and 1 of 1 do not.

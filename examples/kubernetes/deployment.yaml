@@ -102,7 +102,7 @@ spec:
             - -name=$(POD_NAME) # each pod is a new member with a new name
             - -bind=:7950
             - -peers=shop-locks.$(POD_NAMESPACE).svc:7950
-            - -expect=3 # a majority of the pods that start together, including maxSurge
+            - -expect=3 # the default, because -peers lists all pods: docs/guarantees.md#expect
             # Other pods may wait for a node. A running process finds them when they start; a
             # process in restart backoff may miss them.
             - -join=10m

@@ -102,7 +102,7 @@ spec:
             - -name=$(POD_NAME) # stays the same when the pod moves
             - -bind=:7950
             - -peers=shop-locks.$(POD_NAMESPACE).svc:7950
-            - -expect=3 # more than half of the replicas, at the first start
+            - -expect=3 # the default, because -peers lists all pods: docs/guarantees.md#expect
             - -data=/data/locks # not /data: a new volume has a lost+found
             # Other pods may wait for a node. A running process finds them when they start; a
             # process in restart backoff may miss them.

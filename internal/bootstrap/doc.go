@@ -4,19 +4,40 @@
 //
 // Self holds the result: the IDs of this process and its replica. Only Driver changes them. Package
 // protocol decides each step of a bootstrap, and Driver carries it out. Prober finds out whether
-// missing voters are gone for good, and Grace keeps a new cluster from granting too early.
+// missing voters are gone for good, and Grace does the leader's part of the five rules.
+//
+// # The five rules
+//
+// No rule depends on a message that arrives in time: silence only delays a new cluster.
+// docs/guarantees.md has the conditions, and tests/model checks the rules under them.
+//
+//  1. Roll call (roll.go decides, rollcall.go dials). A cluster that grants has two voters at
+//     listed addresses, or one if Voters is 1. So a roll call passes if no process of another
+//     cluster answers, and fewer addresses than that are unaccounted for. A fixed list may name
+//     more machines that are off, if Expect of its processes answer. The inviter calls the roll
+//     before it bootstraps, and the leader repeats it each second.
+//  2. Grace period (grace.go; grace_follow.go tells the members). A new cluster grants nothing
+//     until the leader's roll calls have passed for one SessionTTL. Only a roll call that began
+//     after the opening counts, because two clusters may open at once. The leader also waits out
+//     the locks of other clusters that a handshake has reported (others.go).
+//  3. Voters are listed (membership/listed.go and membership/planner). The leader's roll call tells
+//     the planner which processes are listed, and these get the votes first.
+//  4. When two clusters meet, one ends (meeting.go). Both leaders compare the same two standings,
+//     and the loser commits its end. A process in memory that has had no leader for a SessionTTL
+//     joins a cluster that has one (joinOther in recovery.go). A durable cluster that resumes waits
+//     while a process of another cluster answers (grace.go).
+//  5. Fences follow the clock (grace.go, leader.Term.RaiseFences). The leader raises them when its
+//     term begins, before the first grant after a wait, and when they lag by maxFenceLag. It also
+//     raises them above each fence of another cluster that it hears of.
+//
+// On loopback, the grace period is loopbackGrace if all listed addresses answer and no earlier
+// cluster is known. A process on loopback without Peers has none.
 //
 // # A new cluster
 //
-//  1. The process with the lowest name that may vote waits for Expect processes without a cluster.
-//  2. It creates the cluster's ID and invites the others. Each accepts one invitation at a time.
-//  3. When all have accepted, it alone bootstraps Raft. Then the others start Raft.
-//  4. The cluster opens when Expect processes, the founders, have committed their confirmation.
-//  5. The cluster grants nothing until its leader ends the grace period (grace_period.go). Only a
-//     process on loopback without Peers skips it.
-//
-// A process then rejects the streams of other clusters, with a DataDir also after a restart. Two
-// open clusters never merge; the log and Status report the conflict.
+// The process with the lowest name that may vote invites Expect processes without a cluster, and
+// alone bootstraps Raft. The cluster opens when these founders have committed their confirmation. A
+// member then rejects the streams of other clusters, with a DataDir also after a restart.
 //
 // Either all founders that may vote have a DataDir or none has (durability.go). If both kinds meet
 // after a lost majority, the larger set bootstraps, or the durable set in a tie. The others become
@@ -29,11 +50,12 @@
 // without NAT. A killed pod returns at another address, which proves nothing.
 //
 // Reform skips the proof: the operator asserts that the silent members have stopped (reform.go).
-// Only Reform, or a file named "reform" in a DataDir, ends a durable cluster. Its missing voters
-// may return with a majority of the old log, so the new cluster commits the IDs of its
-// predecessors. A process that starts with a log asks all known addresses whether its cluster has
-// ended. If so, it keeps a copy of the log and joins the new cluster.
+// Addresses that do not answer then block no roll call until the first grant. A durable cluster
+// ends only by rule 4 or by Reform, which a file named "reform" in a DataDir also calls. Its
+// missing voters may return with a majority of the old log, so the new cluster commits the IDs of
+// its predecessors. A process that starts with a log asks all known addresses whether its cluster
+// has ended. If so, it keeps a copy of the log and joins the new cluster.
 //
 // An operator may call Reform by mistake in a minority partition. So a durable member ignores the
-// claim of another cluster while any member has had a leader within SessionTTL (Grace.InUse).
+// claim of another cluster while any member has had a leader within SessionTTL (Self.inUse).
 package bootstrap

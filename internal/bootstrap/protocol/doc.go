@@ -13,7 +13,8 @@
 //
 //  1. The inviter is a process that sees Expect free processes, including itself, and has the
 //     lowest name of those that may vote. It creates a cluster UUID, accepts the UUID itself and
-//     invites the others. A process accepts one UUID at a time.
+//     invites the others. It waits while the caller's roll call fails (Sightings.Blocked). A
+//     process accepts one UUID at a time.
 //  2. When all have accepted, only the inviter bootstraps Raft, with the first Voters of them, and
 //     announces it. The processes that still hold the invitation become bound, and the voters
 //     start Raft.
@@ -28,7 +29,7 @@
 //     answer in time. In both cases it releases its acceptors. An acceptor withdraws after a
 //     timeout, and refuses invitations with that UUID from then on. After the bootstrap, an
 //     inviter no longer yields.
-//   - Before it invites, a process waits until every configured address has answered, at most for
+//   - Before it invites, a process waits until every listed address has answered, at most for
 //     Timeouts.Settle. It may not yet have heard of a process with a lower name.
 //   - Either all initial voters have a DataDir or none has. If there are free processes of both
 //     kinds, only the kind with more processes votes. The durable kind votes in a tie, or if
@@ -50,8 +51,9 @@
 //
 // # Guarantees
 //
-// The guarantees require that Expect is more than half of the processes that take part. A process
-// without a DataDir that crashes and restarts counts as another process.
+// Without a roll call, the machine gives these guarantees if any two sets of Expect processes
+// overlap. A process without a DataDir that crashes and restarts counts as another process. In
+// larger fleets, the five rules of package bootstrap keep a second cluster from granting locks.
 //
 //   - At most one cluster ever opens. Two open clusters would share a process that confirmed both.
 //     But a process confirms a second cluster only if the first is dead, or if another cluster had
@@ -60,20 +62,14 @@
 //   - Once faults stop and all processes run and reach each other, they all join one open cluster.
 //     This holds with a DataDir, or as long as no process without one crashes.
 //
-// The caller sends ClusterEnded when an open memory cluster has permanently lost its majority. The
-// members then start the protocol again.
+// The caller sends ClusterEnded when an open cluster has permanently lost its majority, or has
+// yielded to another one. The members then start the protocol again.
 //
-// A process without a DataDir forgets its promises when it crashes. Weaker guarantees remain:
-//
-//   - No cluster opens while another open cluster still has its majority, provided that
-//     Expect > N - (Voters/2+1) for N processes. Examples are 2 of 3 with 3 voters, 3 of 5 with 5
-//     voters, and 4 of 5 with 3 voters. This is a result of simulation, not a proof. With a lower
-//     Expect, a second cluster can open on the other side of a partition. That is why the caller
-//     adds a grace period to every new cluster.
-//   - The first start of three processes survives one crash of any process. After more crashes, a
-//     confirmed or open cluster may permanently lack a majority of its voters. No other cluster may
-//     form then, because the missing voters could be only unreachable. The bound processes log that
-//     they wait, and that restarting them ends the wait.
+// A process without a DataDir forgets its promises when it crashes. The first start of three such
+// processes survives one crash. After more crashes, a confirmed or open cluster may permanently
+// lack a majority of its voters. No other cluster may form then, because the missing voters could
+// be only unreachable. The bound processes log that they wait, and that restarting them ends the
+// wait.
 //
 // # Design notes
 //
