@@ -38,7 +38,7 @@ func (l *latecomers) note(instance wire.UUID) {
 // Some processes try to join that cluster, because gossip still lists its dead members.
 func (dr *Driver) tellLatecomers() {
 	r := &dr.recovery
-	if r.ended.Cluster.IsZero() || time.Since(r.endedAt) > tellEndedFor || r.told.busy.Load() {
+	if !dr.self.EndedClusters.Has(r.ended.Cluster) || time.Since(r.endedAt) > tellEndedFor || r.told.busy.Load() {
 		return
 	}
 	ev, told := r.ended, r.told
@@ -64,13 +64,31 @@ func (dr *Driver) tellLatecomers() {
 }
 
 // withoutEnded returns members except those of clusters that this process has given up, also before
-// a restart. A cluster that has a leader was given up by mistake, so its members stay.
+// a restart. Gossip lists dead processes as alive for seconds.
 func (dr *Driver) withoutEnded(members []gossip.Member) []gossip.Member {
-	ended := slices.DeleteFunc(dr.self.EndedClusters.Latest(MaxRecent), func(cluster wire.UUID) bool {
-		return slices.ContainsFunc(members, func(m gossip.Member) bool { return m.Cluster == cluster && m.Leader && gossip.IsLive(m) })
-	})
+	ended := dr.self.EndedClusters.Latest(MaxRecent)
 	if len(ended) == 0 {
 		return members
 	}
 	return slices.DeleteFunc(slices.Clone(members), func(m gossip.Member) bool { return slices.Contains(ended, m.Cluster) })
+}
+
+// correctEnded lets this process join a cluster again that it has given up by mistake. The proof
+// is that its leader answers a call.
+func (dr *Driver) correctEnded() {
+	r := &dr.recovery
+	if dr.machine.Open() || time.Now().Before(r.nextCorrection) {
+		return
+	}
+	r.nextCorrection = time.Now().Add(callEvery + time.Duration(dr.peers.Gossip.Size())*recoverEach)
+	for _, m := range dr.peers.Gossip.Members() {
+		if !m.Leader || !gossip.IsLive(m) || !dr.self.EndedClusters.Has(m.Cluster) {
+			continue
+		}
+		dr.host.Go(func() { // ends with the timeout of the call
+			if other, ok := dr.otherLeader(m.Addr); ok {
+				dr.self.EndedClusters.Drop(other.Cluster)
+			}
+		})
+	}
 }

@@ -69,7 +69,6 @@ type Machine struct {
 	diskUntil  time.Duration               // until when ClusterEnded.Durable applies
 	survivor   bool                        // this process has belonged to an open cluster
 	backoff    map[wire.UUID]time.Duration // instance -> end of its backoff
-	ended      map[wire.UUID]time.Duration // ended cluster -> until when its members are ignored
 	logged     map[string]time.Duration    // constant key -> time of the last warning
 
 	differs   string // describes the last Config mismatch with a peer
@@ -99,7 +98,7 @@ type Machine struct {
 // New returns a Machine that starts at its first Step. Pass the zero Saved for a new process.
 func New(cfg Config, saved Saved) *Machine {
 	m := &Machine{cfg: cfg, configured: cfg.Expect, t: cfg.Timeouts, s: saved.clone(), eligible: -1, mayVote: cfg.Self.MayVote,
-		backoff: make(map[wire.UUID]time.Duration), ended: make(map[wire.UUID]time.Duration), logged: make(map[string]time.Duration)}
+		backoff: make(map[wire.UUID]time.Duration), logged: make(map[string]time.Duration)}
 	if m.t == (Timeouts{}) {
 		m.t = DefaultTimeouts()
 	}
@@ -242,13 +241,8 @@ func (m *Machine) remind(key, format string, args ...any) {
 func (m *Machine) onView(v Sightings) {
 	m.viewed, m.unanswered, m.blocked = true, v.Unanswered, v.Blocked
 	m.peers = m.peers[:0:0]
-	for cluster, until := range m.ended { // order does not matter
-		if until <= m.now {
-			delete(m.ended, cluster)
-		}
-	}
 	for _, p := range v.Members {
-		if _, ended := m.ended[p.Cluster]; !ended && p.Alive && p.Instance != m.cfg.Self.Instance {
+		if p.Alive && p.Instance != m.cfg.Self.Instance {
 			m.peers = append(m.peers, p)
 		}
 	}
