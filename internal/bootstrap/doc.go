@@ -13,9 +13,10 @@
 //
 //  1. Roll call (roll.go decides, rollcall.go dials). A cluster that grants has two voters at
 //     listed addresses, or one if Voters is 1. So a roll call passes if no process of another
-//     cluster answers, and fewer addresses than that are unaccounted for. A fixed list may name
-//     more machines that are off, if Expect of its processes answer. The inviter calls the roll
-//     before it bootstraps, and the leader repeats it each second.
+//     cluster answers, and fewer addresses than that are unaccounted for. A lookup that has never
+//     worked fails it. If Expect processes of a fixed list answer, its other machines may be off,
+//     and lookups may fail. The inviter calls the roll before it bootstraps, and the leader repeats
+//     it each second.
 //  2. Grace period (grace.go; grace_follow.go tells the members). A new cluster grants nothing
 //     until the leader's roll calls have passed for one SessionTTL. Only a roll call that began
 //     after the opening counts, because two clusters may open at once. The leader also waits out
