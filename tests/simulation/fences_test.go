@@ -45,8 +45,8 @@ func TestVirtualFencesAfterAMistake(t *testing.T) {
 }
 
 // The same mistake is corrected one process after the other. The durable cluster gets its majority
-// back while the in-memory cluster still grants locks, so it waits until that has stopped.
-func TestVirtualOldDirectoriesWaitForALivingCluster(t *testing.T) {
+// back while the in-memory cluster still grants locks. It has granted nothing itself, so it ends.
+func TestVirtualOldDirectoriesYieldToALivingCluster(t *testing.T) {
 	virtual(t, 2, func(w *world) {
 		w.add(3, onDisk, restarts)
 		w.startVoters(3)
@@ -60,7 +60,7 @@ func TestVirtualOldDirectoriesWaitForALivingCluster(t *testing.T) {
 			m.cfg.DataDir = dirs[m]
 			m.begin()
 		}
-		held := w.members[0].lock("k")
+		living, held := w.clusterID(), w.members[0].lock("k")
 		for _, m := range []*member{w.members[2], w.members[1]} {
 			correct(m)
 			time.Sleep(8 * time.Second)
@@ -68,8 +68,8 @@ func TestVirtualOldDirectoriesWaitForALivingCluster(t *testing.T) {
 				w.fatalf("%s has joined a second cluster", m.cfg.Name)
 			}
 		}
-		if !strings.Contains(w.logs.String(), "another cluster of this group is running") {
-			w.errorf("the log does not say why Join waits")
+		if joined := w.clusters()[living]; len(joined) != 3 || !strings.Contains(w.logs.String(), clustersMet) {
+			w.errorf("the living cluster has %q; want all three, and the reason in the log", joined)
 		}
 		last := w.members[0].lock("last")
 		w.unlock(last)
@@ -82,25 +82,20 @@ func TestVirtualOldDirectoriesWaitForALivingCluster(t *testing.T) {
 	})
 }
 
-// The same mistake is corrected on all voters at once. A client that they do not know still holds a
-// lock of the in-memory cluster.
-func TestVirtualOldDirectoriesListenForHolders(t *testing.T) {
-	virtual(t, 8, func(w *world) {
+// The same mistake is corrected on all voters at once. A client still holds a lock of the
+// in-memory cluster. It is listed, so the leader that resumes dials it and waits for that lock.
+func TestVirtualOldDirectoriesWaitForAListedHolder(t *testing.T) {
+	virtual(t, 4, func(w *world) {
 		w.add(3, onDisk, restarts)
 		w.startVoters(3)
-		if w.seed%4 == 2 {
+		if w.seed%2 == 0 {
 			w.leaveInTurn(w.members...) // the last one is then the only voter, and leads at once
 		}
 		dirs := w.dropDirectories()
 		w.startVoters(3)
-		client := w.newMember()
-		client.cfg.Peers, client.cfg.NoVote = w.peers, true
+		w.add(1, fourthIsClient)
 		w.start()
-		held := client.lock("k")
-		if w.seed%4 != 2 { // the next leader may hear of the lock only from m0
-			w.net.Cut(client.ip, w.members[1].ip)
-			w.net.Cut(client.ip, w.members[2].ip)
-		}
+		held := w.members[3].lock("k")
 		for m, dir := range dirs {
 			m.crash()
 			m.cfg.DataDir = dir
