@@ -22,6 +22,8 @@ import (
 
 // Join finds the other processes by gossip, and joins their cluster or bootstraps a new one. It
 // blocks until this process can take locks: a leader is known, and the process has a session.
+// A new cluster first waits for one SessionTTL. If that grace period ends after cfg.JoinTimeout,
+// Join returns early without an error, and lock calls wait.
 //
 // After cfg.JoinTimeout, Join returns an error that matches ErrNoQuorum and
 // context.DeadlineExceeded. The error lists the processes that were seen and that were missing.

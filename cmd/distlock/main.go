@@ -144,9 +144,9 @@ func reform(in io.Reader, out io.Writer, base string, names []string, yes bool) 
 		fmt.Fprintln(out, " ", strings.TrimSpace(f.Text+" "+f.Help))
 	}
 	if len(o.Gone) == 0 {
-		return fmt.Errorf("nothing to reform: %s lists no process as gone; it does so only after a while without a majority", o.From)
+		return fmt.Errorf("nothing to reform: %s lists no process as gone; it does so only after it has waited for half a minute", o.From)
 	}
-	fmt.Fprintf(out, "Reform ends all locks, and starts a new cluster without:\n  %s\n", strings.Join(o.Gone, "\n  "))
+	fmt.Fprintf(out, "Reform ends any held locks, and starts a new cluster without:\n  %s\n", strings.Join(o.Gone, "\n  "))
 	fmt.Fprintln(out, "If one of them still runs, two processes may hold the same lock.")
 	if !o.CanReform {
 		return errors.New("you are no operator: the application must set Config.Operator, and it must accept " +

@@ -221,9 +221,8 @@ func (m *Machine) giveUp() {
 }
 
 // abandoned reports whether Expect processes are visible and no other process belongs to this
-// cluster. If the cluster had opened, it would have Expect members. Expect is more than half of all
-// processes, so one member would be visible. The rule applies only without a DataDir, where dead
-// servers never return.
+// cluster. The rule applies only without a DataDir, where dead servers never return. Leaving is
+// then like a restart: if the cluster runs behind a partition, the roll call stops the next one.
 func (m *Machine) abandoned() bool {
 	if m.cfg.Durable || m.now-m.bound.leaderAt < 2*m.t.GiveUp || len(m.peers)+1 < m.cfg.Expect {
 		return false

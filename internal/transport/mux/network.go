@@ -99,7 +99,7 @@ func (system) Full() error {
 	return nil
 }
 
-// OutOfFiles reports whether err says that this process or its machine has no file descriptor left.
+// OutOfFiles reports whether err says that no file descriptor is left.
 func OutOfFiles(err error) bool {
 	return isErrno(err, syscall.EMFILE, 4) || isErrno(err, syscall.ENFILE, 4) // ERROR_TOO_MANY_OPEN_FILES
 }
