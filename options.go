@@ -88,8 +88,8 @@ type Config struct {
 	// The default is 3 with Peers or Discover, and otherwise 1.
 	//
 	// Keep the default of 3 if a DNS name or Discover lists all processes. With a fixed list of n
-	// processes in Peers, use at least n - 1, or n if Voters is 1. Never use more than the number of
-	// processes that start.
+	// processes in Peers, use at least n - 1, or n if n is 2 or Voters is 1. Never use more than the
+	// number of processes that start.
 	Expect int
 	// Voters is the number of Raft voters: 1, 3, 5 or 7. All. The default is 3. The cluster keeps the
 	// value from its bootstrap, and a process with another value logs that. Additional processes take

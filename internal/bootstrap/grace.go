@@ -169,7 +169,7 @@ func (gr *Grace) onLoopback() bool {
 	return gr.cfg.Loopback && gr.peers.Gossip.Advertised().Addr().IsLoopback()
 }
 
-// publish sets the Delay of term, and logs an obstacle that lasts. end is zero if it is not known.
+// publish sets the Delay of term, and logs a wait that lasts. end is zero if it is not known.
 func (gr *Grace) publish(term *leader.Term, w *wait, text, obstacle string, end time.Time) {
 	now := time.Now()
 	switch {
@@ -187,7 +187,10 @@ func (gr *Grace) publish(term *leader.Term, w *wait, text, obstacle string, end 
 	}
 	switch {
 	case obstacle == "":
-		w.blocked = time.Time{}
+		if w.blocked = (time.Time{}); !w.logged && end.Sub(now) > callEvery {
+			w.logged = true
+			gr.cfg.Logger.Info("grace period: " + text)
+		}
 	case w.blocked.IsZero():
 		w.blocked = now
 	case now.Sub(w.blocked) >= logDelayAfter && w.repeats.Due(now):

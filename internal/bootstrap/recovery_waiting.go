@@ -109,10 +109,14 @@ func (pr *Prober) whoIsMissing(roll Roll) string {
 	if tooFew && roll.Failure != nil && !slices.ContainsFunc(roll.Entries, func(e Entry) bool { return e.Addr == "" }) {
 		failure, _, _ = strings.Cut(roll.Failure.Error(), "\n")
 	}
-	if obstacle == "" && !pr.cfg.Alone && (named != "" || tooFew && roll.AllPresent() && len(roll.Entries)+1 < pr.cfg.Expect) {
+	switch {
+	case obstacle != "" || pr.cfg.Alone || roll.anotherSecret():
+	case named != "":
 		advice = "check Peers, that the missing processes run, and that TCP and UDP of the port pass between all processes"
+	case tooFew && roll.AllPresent() && len(roll.Entries)+1 < pr.cfg.Expect:
+		advice = "Peers and Discover list no more processes: check them, start more, or lower Expect"
 	}
-	if obstacle == "" && tooFew && pr.waitedFor(diagnose.GoneAfter) {
+	if obstacle == "" && tooFew && !roll.anotherSecret() && pr.waitedFor(diagnose.GoneAfter) {
 		advice = joinTexts(advice, "to start without the missing processes, confirm with Reform that they have stopped")
 	}
 	return joinTexts(named, failure, obstacle, advice)

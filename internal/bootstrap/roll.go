@@ -110,7 +110,7 @@ const unnamed = "every missing process"
 func (r Roll) Gone(tooFew bool) (gone []string) {
 	entries := r.Unaccounted()
 	switch {
-	case len(r.Foreign()) > 0, !tooFew && r.Obstacle() == "":
+	case len(r.Foreign()) > 0, r.anotherSecret(), !tooFew && r.Obstacle() == "":
 		return nil
 	case tooFew:
 		if entries = r.Missing(); len(entries) == 0 {
@@ -121,6 +121,11 @@ func (r Roll) Gone(tooFew bool) (gone []string) {
 		gone = append(gone, cmp.Or(e.Addr, unnamed))
 	}
 	return gone
+}
+
+// anotherSecret reports whether a process answers with another secret. It has not stopped.
+func (r Roll) anotherSecret() bool {
+	return slices.ContainsFunc(r.Entries, func(e Entry) bool { return e.Seen == anotherSecret })
 }
 
 // AllPresent reports whether a process has answered at every listed address.
@@ -165,8 +170,11 @@ func (r Roll) Obstacle() string {
 	if len(failed) == 0 || !r.tooManyUnaccounted() {
 		return ""
 	}
-	return "another cluster may run at addresses that are unaccounted for; make them answer, remove them from Peers or Discover, " +
-		"or confirm with Reform that their processes have stopped: " + nameEntries(failed)
+	advice := "make them answer, remove them from Peers or Discover, or confirm with Reform that their processes have stopped"
+	if r.anotherSecret() {
+		advice = "give all processes the same Secret, or remove the addresses from Peers or Discover"
+	}
+	return "another cluster may run at addresses that are unaccounted for; " + advice + ": " + nameEntries(failed)
 }
 
 const maxNamed = 8 // entries in one text

@@ -218,7 +218,10 @@ func (rc *rollCall) dial(ctx context.Context, addr string) Entry {
 	return Entry{Addr: addr, Welcome: w}
 }
 
-const anotherProgram = "another program answers on this port"
+const (
+	anotherProgram = "another program answers on this port"
+	anotherSecret  = "it has another Secret or certificate"
+)
 
 // classify explains a failed dial. connected says that the machine has accepted the connection.
 func classify(err error, connected bool) (Presence, string) {
@@ -231,7 +234,7 @@ func classify(err error, connected bool) (Presence, string) {
 	case isRefusal:
 		return Unclear, refused.Why()
 	case errors.As(err, &rejected):
-		return Unclear, "it has another Secret or certificate"
+		return Unclear, anotherSecret
 	case mux.IsAnotherProgram(err):
 		return Unclear, anotherProgram
 	case connected && timedOut:

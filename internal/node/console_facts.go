@@ -240,8 +240,10 @@ func (s *Console) addOutsiders(v *diagnose.Facts) {
 	}
 	slices.Sort(v.Conflicts)
 	v.Conflicts = slices.Compact(v.Conflicts)
-	if rejected := s.node.mux.RejectedPeers(); len(rejected) > 0 {
-		v.Rejected = cmp.Or(v.Rejected, rejected[0].Describe())
+	for _, x := range s.node.mux.RejectedPeers() {
+		if x.Reason != "cluster" { // Conflicts has those, and only until the clusters have merged
+			v.Rejected = cmp.Or(v.Rejected, x.Describe())
+		}
 	}
 }
 

@@ -171,10 +171,12 @@ func TestVirtualAdviceForTooFewProcesses(t *testing.T) {
 				callStartOn(w.members[:2]...)
 				time.Sleep(2 * time.Second)
 				m, gone := w.members[1], "every missing process"
-				m.explains("sees 2 of the 3 processes", "check Peers")
+				m.explains("sees 2 of the 3 processes")
 				if listed == 3 {
 					gone = "10.0.0.3:7950"
-					m.explains("missing: 10.0.0.3:7950 (refuses the connection)")
+					m.explains("missing: 10.0.0.3:7950 (refuses the connection)", "check Peers")
+				} else {
+					m.explains("list no more processes", "lower Expect")
 				}
 				m.confirmsGone(gone)
 				w.waitReady(w.members[0].cluster())
@@ -202,6 +204,10 @@ func TestVirtualAdviceForAnotherSecret(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		w.members[0].explains("10.0.0.3:7950 (it has another Secret")
 		w.members[2].explains("10.0.0.1:7950 (it has another Secret", "10.0.0.2:7950 (it has another Secret")
+		time.Sleep(diagnose.GoneAfter)
+		if o := w.members[2].awaitOverview(2*time.Second, "another Secret"); len(o.Gone) > 0 {
+			w.errorf("the dashboard offers Reform for %q, which answer", o.Gone)
+		}
 	})
 }
 
@@ -287,6 +293,14 @@ func TestVirtualWarningsAboutExpectAndOneMachine(t *testing.T) {
 		w.members[4].awaitOverview(5*time.Second, "verdict: .*could split", "expect: Expect is 3, but Peers has 5 .* at least 4",
 			"one-machine: The voters m0 and m2 share")
 		w.wantLogged("Set Expect to at least 4")
+	})
+}
+
+func TestVirtualWarningAboutTwoProcessesThatExpectOne(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		w.add(2, func(m *member) { m.cfg.Expect = 1 })
+		w.startVoters(2)
+		w.members[1].awaitOverview(5*time.Second, "expect: Expect is 1, but Peers has 2 .* at least 2")
 	})
 }
 

@@ -288,7 +288,7 @@ func (v *Facts) fewVoters() {
 	case v.Candidate != "":
 		f.Help = v.Candidate + " can become a voter."
 	default:
-		f.Help = "No other process may vote. Start one without NoVote."
+		f.Help = "Start another process that can vote."
 	}
 	switch {
 	case v.Setup != nil && n < 3 && (lasts || v.Candidate == "" || n >= v.WantedVoters):

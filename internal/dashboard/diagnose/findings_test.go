@@ -82,7 +82,7 @@ func TestFindings(t *testing.T) {
 		"two voters": {func(v *Facts) {
 			v.Voters, v.VotersSince, v.Setup = Voters{2, 2, 2}, now, &Setup{Voters: 2, Together: []string{"a", "b"}}
 		},
-			fragile + "2 of 3 voters. If one fails, no locks can be granted. | No other process may vote. Start one without NoVote."},
+			fragile + "2 of 3 voters. If one fails, no locks can be granted. | Start another process that can vote."},
 		"Voters is 1": {func(v *Facts) {
 			v.Voters, v.WantedVoters, v.VotersSince, v.Candidate, v.Setup = Voters{1, 1, 1}, 1, now, "b", &Setup{}
 		},
@@ -111,7 +111,7 @@ func TestFindings(t *testing.T) {
 		},
 			but + "the cluster is near a limit.\nfull warn 80,000 of 100,000 sessions are in use (MaxSessions)."},
 		"few voters": {func(v *Facts) { v.Voters, v.VotersSince = Voters{2, 2, 2}, ago(60) },
-			ok + "\nvoters info The cluster has 2 of 3 voters. | No other process may vote. Start one without NoVote."},
+			ok + "\nvoters info The cluster has 2 of 3 voters. | Start another process that can vote."},
 		"few voters and a candidate": {func(v *Facts) { v.Voters, v.Candidate = Voters{2, 2, 2}, "shop-5" },
 			ok + "\nvoters info The cluster has 2 of 3 voters. | shop-5 can become a voter."},
 		"few voters for a moment": {func(v *Facts) { v.Voters, v.VotersSince = Voters{2, 2, 2}, ago(59) }, ok},

@@ -33,9 +33,9 @@ func (s *Setup) Risks() (all []Finding) {
 	case n > 0:
 		add("unlisted", plural(n, "A voter is", "Voters are")+" not listed: "+Names(s.Unlisted)+". The cluster could split in a partition.", list)
 	}
-	if s.Expect < s.Fixed-1 {
+	if least := max(s.Fixed-1, min(s.Fixed, 2)); s.Expect < least {
 		add("expect", fmt.Sprintf("Expect is %d, but Peers has %d fixed addresses. The cluster could split in a partition.", s.Expect, s.Fixed),
-			fmt.Sprintf("Set Expect to at least %d, or remove addresses from Peers.", s.Fixed-1))
+			fmt.Sprintf("Set Expect to at least %d, or remove addresses from Peers.", least))
 	}
 	if s.NoPeers {
 		add("no-peers", "Other machines can reach this process, but it has no peers. Each such process is a cluster of its own.",
