@@ -126,7 +126,8 @@ func (gr *Grace) awaitOpen(ctx context.Context, term *leader.Term) bool {
 func (gr *Grace) check(term *leader.Term, w *wait, roll Roll) time.Duration {
 	now, isNew := time.Now(), term.View().InGracePeriod()
 	heldUntil := gr.self.heldElsewhere()
-	passed, length, text := roll.Passed(), time.Duration(0), raftfsm.GracePeriodText
+	passed, text := roll.Passed(), raftfsm.GracePeriodText
+	var length time.Duration
 	if isNew {
 		term.AllowSessions()
 		gr.self.noteLongestTTL()
