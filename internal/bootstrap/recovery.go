@@ -78,7 +78,7 @@ func (dr *Driver) recover() {
 	dr.correctEnded()
 	dr.reformByFile()
 	// A founder recovers too: other founders may have died before the cluster opened.
-	isFounder := dr.replica != nil && dr.cfg.Dir == "" && !dr.machine.Cluster().IsZero()
+	isFounder := dr.cfg.Dir == "" && !dr.machine.Cluster().IsZero()
 	if !dr.machine.Joined() && !isFounder || r.asking {
 		return
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/sim/simnet"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/raftfsm"
 	"github.com/godistlock/distlock/tests/harness/fixture"
 	"github.com/godistlock/distlock/tests/harness/testhook"
 )
@@ -456,5 +457,26 @@ func TestVirtualTwoFoundersDie(t *testing.T) {
 				w.fatalf("%s has not joined 2 minutes after the last start", m.cfg.Name)
 			}
 		}
+	})
+}
+
+// The only voter restarts before the cluster opens. The other founders run no Raft, and must still
+// find out that their cluster is gone.
+func TestVirtualTheOnlyVoterDiesDuringBootstrap(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		w.add(3, restarts, func(m *member) { m.cfg.Voters, m.cfg.NoVote = 1, m.i > 0 })
+		voter, late := w.members[0], w.members[2]
+		var once sync.Once
+		voter.hooks.Applied = func(*raftfsm.Result) { once.Do(late.unplug) } // so that the cluster does not open
+		for _, m := range slices.Backward(w.members) {
+			m.begin()
+		}
+		time.Sleep(3 * time.Second)
+		w.wantLogged("is not open yet: it needs 3 processes")
+		late.crash()
+		voter.crash()
+		voter.begin()
+		late.begin()
+		w.within(15*time.Second, "all processes have joined", func() bool { return len(w.running()) == 3 })
 	})
 }

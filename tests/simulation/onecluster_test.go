@@ -154,6 +154,9 @@ func playBadDay(w *world, events *dayEvents, conditions bool) {
 		}
 		cancel()
 		d.workers.Wait()
+		if conditions && !w.t.Failed() && (d.seen[twoHolders] || d.seen[fenceFell]) { // for a review
+			w.t.Logf("seed %d broke the promise after it had left the conditions:\n%s", w.seed, w.logs.String())
+		}
 		d.readLog()
 		events.add(d.seen)
 		if w.t.Failed() {
