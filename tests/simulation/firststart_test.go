@@ -467,7 +467,8 @@ func TestVirtualTheOnlyVoterDiesDuringBootstrap(t *testing.T) {
 		w.add(3, restarts, func(m *member) { m.cfg.Voters, m.cfg.NoVote = 1, m.i > 0 })
 		voter, late := w.members[0], w.members[2]
 		var once sync.Once
-		voter.hooks.Applied = func(*raftfsm.Result) { once.Do(late.unplug) } // so that the cluster does not open
+		// The cluster cannot open without the third founder.
+		voter.hooks.Applied = func(*raftfsm.Result) { once.Do(late.unplug) }
 		for _, m := range slices.Backward(w.members) {
 			m.begin()
 		}

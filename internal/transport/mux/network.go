@@ -101,7 +101,8 @@ func (system) Full() error {
 
 // OutOfFiles reports whether err says that no file descriptor is left.
 func OutOfFiles(err error) bool {
-	return isErrno(err, syscall.EMFILE, 4) || isErrno(err, syscall.ENFILE, 4) // ERROR_TOO_MANY_OPEN_FILES
+	const windows = 4 // ERROR_TOO_MANY_OPEN_FILES
+	return isErrno(err, syscall.EMFILE, windows) || isErrno(err, syscall.ENFILE, windows)
 }
 
 // explainListen adds advice for the user to err.
