@@ -239,7 +239,7 @@ func (gr *Grace) noteListed(term *leader.Term, roll Roll) {
 		servers = append(servers, e.Welcome.Server)
 	}
 	if roll.Fresh && !roll.pending() {
-		gr.membership.NoteListed(term, servers)
+		gr.membership.NoteListed(term, servers, roll.Assumed)
 	}
 }
 

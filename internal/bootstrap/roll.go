@@ -44,6 +44,7 @@ type Roll struct {
 	Others  []Entry // processes of other clusters that have answered, listed or not
 	Fresh   bool    // the addresses were looked up for this roll call
 	Listed  bool    // this process is listed itself
+	Assumed bool    // it is not, but the lists seem to omit their owners
 	AtFixed bool    // it is listed with a fixed address
 	Vouched bool    // Reform has vouched for the unaccounted addresses
 	Alias   string  // a listed address of this process other than the one it announces, or ""

@@ -124,7 +124,7 @@ func (rc *rollCall) call(ctx context.Context, p pace, connected map[wire.UUID]bo
 	}
 	// If each list names only the other processes, this one is in theirs.
 	if !roll.Listed && othersOnly {
-		roll.Listed, roll.AtFixed = true, len(listing.Fixed) > 0
+		roll.Assumed, roll.AtFixed = true, len(listing.Fixed) > 0
 	}
 	rc.visits, roll.Failure = visits, rc.failure
 	rc.start(ctx, p, due)

@@ -13,10 +13,14 @@ import (
 const listedFor = 30 * time.Second
 
 // NoteListed records the servers that the roll call of term has found at listed addresses.
-func (mg *Manager) NoteListed(term *leader.Term, servers []wire.UUID) {
-	ts, now := mg.stateOf(term), time.Now()
+// With assumed, this process counts as listed too, but only until the next call.
+func (mg *Manager) NoteListed(term *leader.Term, servers []wire.UUID, assumed bool) {
+	ts, now, self := mg.stateOf(term), time.Now(), mg.host.ServerID()
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
+	if ts.assumed = (wire.UUID{}); assumed {
+		ts.assumed = self
+	}
 	if ts.listed == nil {
 		ts.listed = make(map[wire.UUID]time.Time)
 	}
@@ -37,5 +41,5 @@ func (mg *Manager) IsUnlisted(term *leader.Term, server wire.UUID) bool {
 // isUnlistedLocked reports whether a roll call has missed server. ts.mu must be held.
 func (ts *termState) isUnlistedLocked(server wire.UUID) bool {
 	_, listed := ts.listed[server]
-	return ts.listed != nil && !listed
+	return ts.listed != nil && !listed && server != ts.assumed
 }

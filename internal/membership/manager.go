@@ -91,6 +91,7 @@ type termState struct {
 	leaving map[wire.UUID]gossip.Meta
 	backoff map[wire.UUID]backoffState // candidates that did not answer
 	listed  map[wire.UUID]time.Time    // see NoteListed; nil before its first call
+	assumed wire.UUID                  // the leader, while it only assumes that it is listed
 }
 
 // plannedRoles holds the current and the planned role of each server at one moment.
