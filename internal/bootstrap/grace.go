@@ -188,7 +188,7 @@ func (gr *Grace) publish(term *leader.Term, w *wait, text, obstacle string, end 
 	}
 	switch {
 	case obstacle == "":
-		if w.blocked = (time.Time{}); !w.logged && end.Sub(now) > callEvery {
+		if w.blocked = (time.Time{}); !w.logged && end.Sub(now) > callEvery && now.Sub(w.passed) >= callEvery/2 {
 			w.logged = true
 			gr.cfg.Logger.Info("grace period: " + text)
 		}
