@@ -18,7 +18,7 @@ const (
 	loopbackGrace = 300 * time.Millisecond
 	// maxFenceLag is how far the fences may be behind the leader's clock. With the interval of the
 	// check, it stays below a minute.
-	maxFenceLag = 55 * time.Second
+	maxFenceLag = time.Minute - 5*callEvery
 	// recheck is the interval between two rounds of a leader that waits.
 	recheck = loopbackGrace / 3
 	// pausedAfter is the interval between two rounds that shows a pause of this process.

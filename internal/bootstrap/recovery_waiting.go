@@ -14,7 +14,7 @@ import (
 // and the dashboard all take their advice from here.
 
 // stuckAfter is how long processes that answer each other take at most to bootstrap a cluster.
-const stuckAfter = 5 * time.Second
+const stuckAfter = 5 * callEvery
 
 // Waiting describes why this process cannot take locks yet. It returns "" if there is no such
 // reason. It does not block.

@@ -8,9 +8,9 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// listedFor is how long a process counts as listed after a lookup has given its address. Caches
+// ListedFor is how long a process counts as listed after a lookup has given its address. Caches
 // give different answers for that long, and votes must not move back and forth.
-const listedFor = 30 * time.Second
+const ListedFor = 30 * time.Second
 
 // NoteListed records the servers that the roll call of term has found at listed addresses.
 // With assumed, this process counts as listed too, but only until the next call.
@@ -24,7 +24,7 @@ func (mg *Manager) NoteListed(term *leader.Term, servers []wire.UUID, assumed bo
 	if ts.listed == nil {
 		ts.listed = make(map[wire.UUID]time.Time)
 	}
-	maps.DeleteFunc(ts.listed, func(_ wire.UUID, at time.Time) bool { return now.Sub(at) > listedFor })
+	maps.DeleteFunc(ts.listed, func(_ wire.UUID, at time.Time) bool { return now.Sub(at) > ListedFor })
 	for _, server := range servers {
 		ts.listed[server] = now
 	}

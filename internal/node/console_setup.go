@@ -8,11 +8,12 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/leader"
+	"github.com/godistlock/distlock/internal/membership"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
 // unlistedAfter is how long a voter is unlisted before that is reported. Discovery lags by seconds.
-const unlistedAfter = 30 * time.Second
+const unlistedAfter = membership.ListedFor
 
 // watchSetup keeps Console.setup up to date while this process leads, and logs its risks.
 func (o *recorder) watchSetup(now time.Time) {
