@@ -85,7 +85,7 @@ type Config struct {
 	// bytes of printable UTF-8. The default is "distlock".
 	Group string
 	// Expect is how many processes must find each other to start a cluster. All. It is at most 1,000.
-	// The default is 3 with Peers or Discover, and otherwise 1.
+	// The default is 3 with Peers or Discover and without a Witness, and otherwise 1.
 	//
 	// Keep the default of 3 if a DNS name or Discover lists all processes. With a fixed list of n
 	// processes in Peers, use at least n - 1, or n if n is 2 or Voters is 1. Never use more than the
@@ -97,6 +97,23 @@ type Config struct {
 	Voters int
 	// NoVote keeps this process from ever becoming a voter. Own.
 	NoVote bool
+	// Zone names the part of the infrastructure that fails together with this process, such as an
+	// availability zone. Own. It is empty, or has up to 64 bytes of printable UTF-8. The leader spreads
+	// the voters over zones, and then over machines.
+	Zone string
+	// Witness is one small record outside the cluster, which decides which cluster may grant locks.
+	// All. With it, a cluster without DataDir never needs an operator: after any loss of processes, a
+	// new cluster grants locks after WitnessTimeout and SessionTTL. The processes find each other
+	// through the record, so Peers and Expect are not needed. Lock calls never use the witness.
+	//
+	// A rolling update that keeps Peers adds a witness to a running cluster. To remove it, stop all
+	// processes and delete the record. Never delete or restore the record while processes run.
+	Witness Witness
+	// WitnessTimeout is how long the record must stay unchanged before a new cluster takes it over.
+	// All. It is from 2s to 1h; the default is 2 SessionTTL. An outage of the witness for a third of
+	// this time goes unnoticed. During a longer one the cluster pauses, and its holders lose their
+	// locks. The longest value counts until all processes have left.
+	WitnessTimeout time.Duration
 	// DataDir is the directory of the Raft log and its snapshots. Own. Only one process may use a
 	// directory at a time.
 	//
@@ -150,7 +167,8 @@ type Config struct {
 	// Change it with a rolling update. Never shorten it by restarting all processes at once: a
 	// partitioned process could still hold a lock that is granted again.
 	SessionTTL time.Duration
-	// JoinTimeout limits how long Join blocks. Own. The default is 30s. Start ignores it.
+	// JoinTimeout limits how long Join blocks. Own. The default is 30s, and with a Witness also
+	// WitnessTimeout and SessionTTL, the time of a takeover. Start ignores it.
 	JoinTimeout time.Duration
 	// MaxPending limits the unfinished lock and unlock requests of this process. Own. It is from 1 to
 	// 262,144, which is the default. Held locks do not count. At the limit, a lock request returns
@@ -208,6 +226,9 @@ func (c Config) attrs() []slog.Attr {
 	add(c.Expect != 0, "Expect", c.Expect)
 	add(c.Voters != 0, "Voters", c.Voters)
 	add(c.NoVote, "NoVote", c.NoVote)
+	add(c.Zone != "", "Zone", c.Zone)
+	add(c.Witness != nil, "Witness", "set") // it may have credentials
+	add(c.WitnessTimeout != 0, "WitnessTimeout", c.WitnessTimeout)
 	add(c.DataDir != "", "DataDir", c.DataDir)
 	add(c.Secret != "", "Secret", hidden)
 	add(len(c.Secrets) > 0, "Secrets", fmt.Sprintf("%d %s", len(c.Secrets), hidden))

@@ -41,6 +41,9 @@ type Meta struct {
 	Exhausted bool // it recently lacked file descriptors or memory to accept connections
 	DiskHangs bool // a write to its DataDir takes too long: it neither votes nor leads
 
+	Witness     bool // it has a Config.Witness
+	WitnessDown bool // its calls of the witness fail
+
 	SessionTTL time.Duration // at most wire.MaxHeldFor; sent in milliseconds, rounded up
 
 	Started uint64 // its join time by its own wall clock (see Millis); used only for ordering
@@ -63,6 +66,8 @@ const (
 	// dashboard refuses to force a lock.
 	flagDashboard
 	flagOmitsSelf
+	flagWitness
+	flagWitnessDown
 )
 
 const metaFields = 14
@@ -132,7 +137,7 @@ func (m Meta) flags() uint64 {
 	}{
 		{m.MayVote, flagMayVote}, {m.Durable, flagDurable}, {m.Open, flagOpen}, {m.Voter, flagVoter},
 		{m.Leader, flagLeader}, {m.Standby, flagStandby}, {m.Leaving, flagLeaving}, {m.Exhausted, flagExhausted}, {m.DiskHangs, flagDiskHangs},
-		{m.OmitsSelf, flagOmitsSelf},
+		{m.OmitsSelf, flagOmitsSelf}, {m.Witness, flagWitness}, {m.WitnessDown, flagWitnessDown},
 	} {
 		if b.on {
 			f |= b.bit
@@ -165,6 +170,8 @@ func decodeMeta(p []byte) (Meta, error) {
 	m.Leaving = f&flagLeaving != 0
 	m.Exhausted = f&flagExhausted != 0
 	m.OmitsSelf = f&flagOmitsSelf != 0
+	m.Witness = f&flagWitness != 0
+	m.WitnessDown = f&flagWitnessDown != 0
 	m.DiskHangs = f&flagDiskHangs != 0
 	m.Format, m.Started = r.Uint(), r.Uint()
 	ttl := r.Uint()

@@ -25,7 +25,7 @@ var levels = [][]string{
 	{
 		"internal/transport/mux", "internal/transport/tls", "internal/transport/discovery", "internal/gossip/filter",
 		"internal/sqlfence", "internal/dashboard", "internal/metrics/catalog", "internal/replica/store",
-		"internal/bootstrap/protocol", "internal/membership/planner", "internal/session", "raftfsm",
+		"internal/bootstrap/protocol", "internal/bootstrap/witness", "internal/membership/planner", "internal/session", "raftfsm",
 	},
 	{"internal/transport/rpc", "internal/gossip", "internal/replica", "internal/jobs"},
 	{"internal/leader", "internal/peers"},

@@ -1,0 +1,120 @@
+package distlocktest
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strconv"
+	"sync"
+)
+
+var (
+	errWitnessDown = errors.New("distlocktest: the witness is down")
+	errReplyLost   = errors.New("distlocktest: the reply of the witness was lost")
+)
+
+// Witness is a distlock.Witness in memory. A test can make it fail, hang or lose replies. It works
+// in real time and in a synctest bubble, and is safe for concurrent use.
+type Witness struct {
+	mu       sync.Mutex // guards the fields below
+	records  map[string]witnessRecord
+	versions int
+	calls    int
+	fault    witnessFault
+	changed  chan struct{} // closed when fault changes; nil if no call hangs
+}
+
+type witnessRecord struct {
+	data    []byte
+	version string
+}
+
+type witnessFault uint8
+
+const (
+	working witnessFault = iota
+	failing
+	hanging
+	losingReplies
+)
+
+// NewWitness returns a Witness without records. Set it as Config.Witness of all processes.
+func NewWitness() *Witness { return &Witness{records: make(map[string]witnessRecord)} }
+
+// Fail makes all calls return an error at once, until Heal.
+func (w *Witness) Fail() { w.set(failing) }
+
+// Hang makes all calls block until their context ends, or until Heal.
+func (w *Witness) Hang() { w.set(hanging) }
+
+// LoseReplies makes Swap take effect and then return an error, until Heal. Load works.
+func (w *Witness) LoseReplies() { w.set(losingReplies) }
+
+// Heal ends the effect of Fail, Hang and LoseReplies.
+func (w *Witness) Heal() { w.set(working) }
+
+func (w *Witness) set(f witnessFault) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.changed != nil {
+		close(w.changed)
+	}
+	w.fault, w.changed = f, nil
+}
+
+// Calls returns how many calls of Load and Swap have begun.
+func (w *Witness) Calls() int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.calls
+}
+
+// Load implements distlock.Witness.
+func (w *Witness) Load(ctx context.Context, group string) (record []byte, version string, err error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if err := w.beginLocked(ctx); err != nil {
+		return nil, "", err
+	}
+	r := w.records[group]
+	return slices.Clone(r.data), r.version, nil
+}
+
+// Swap implements distlock.Witness.
+func (w *Witness) Swap(ctx context.Context, group, version string, record []byte) (next string, swapped bool, err error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if err := w.beginLocked(ctx); err != nil {
+		return "", false, err
+	}
+	if swapped = w.records[group].version == version; swapped {
+		w.versions++
+		next = strconv.Itoa(w.versions)
+		w.records[group] = witnessRecord{slices.Clone(record), next}
+	}
+	if w.fault == losingReplies {
+		return "", false, errReplyLost
+	}
+	return next, swapped, nil
+}
+
+// beginLocked applies the fault to one call. It releases w.mu while the call hangs.
+func (w *Witness) beginLocked(ctx context.Context) error {
+	w.calls++
+	for w.fault == hanging && ctx.Err() == nil {
+		if w.changed == nil {
+			w.changed = make(chan struct{})
+		}
+		changed := w.changed
+		w.mu.Unlock()
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+		w.mu.Lock()
+	}
+	if w.fault == failing {
+		return errWitnessDown
+	}
+	return ctx.Err()
+}

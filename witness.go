@@ -1,0 +1,18 @@
+package distlock
+
+import "context"
+
+// Witness stores one record of a few KiB for each group, outside the cluster. With it, a cluster in
+// memory recovers by itself from any loss of processes. Lock calls never use it. [SQLWitness] keeps
+// the record in a database, and the module contrib/kubewitness in a Kubernetes Lease.
+//
+// Both calls must be linearizable, so they must not read a cache or a replica. They must be safe
+// for concurrent use, and should return when ctx ends. distlocktest.CheckWitness tests these rules.
+// The record is UTF-8 text of at most 16 KiB.
+type Witness interface {
+	// Load returns the record and its version. The version is "" if there is no record.
+	Load(ctx context.Context, group string) (record []byte, version string, err error)
+	// Swap stores record if the stored version is still version, which is "" for the first record. A
+	// version never repeats, also after a record was deleted. After an error the outcome is unknown.
+	Swap(ctx context.Context, group, version string, record []byte) (next string, swapped bool, err error)
+}
