@@ -98,8 +98,8 @@ type Config struct {
 	// NoVote keeps this process from ever becoming a voter. Own.
 	NoVote bool
 	// Zone names the part of the infrastructure that fails together with this process, such as an
-	// availability zone. Own. It is empty, or has up to 64 bytes of printable UTF-8. The leader spreads
-	// the voters over zones, and then over machines.
+	// availability zone. Own. It is empty, or has up to 64 bytes of printable UTF-8. The leader
+	// spreads the voters over zones, and then over machines.
 	Zone string
 	// Witness is one small record outside the cluster, which decides which cluster may grant locks.
 	// All. With it, a cluster without DataDir never needs an operator: after any loss of processes, a

@@ -13,6 +13,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/bootstrap/witness"
 	"github.com/godistlock/distlock/internal/session"
 	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/internal/transport/tls"
@@ -70,9 +71,13 @@ func (c Config) withDefaults() Config {
 	setDefault(&c.Group, defaultGroup)
 	setDefault(&c.Voters, defaultVoters)
 	setDefault(&c.SessionTTL, defaultSessionTTL)
+	if c.Witness != nil {
+		setDefault(&c.WitnessTimeout, 2*min(max(c.SessionTTL, minSessionTTL), maxSessionTTL))
+		setDefault(&c.JoinTimeout, defaultJoinTimeout+max(0, c.WitnessTimeout+c.SessionTTL))
+	}
 	setDefault(&c.JoinTimeout, defaultJoinTimeout)
 	setDefault(&c.MaxPending, defaultMaxPending)
-	if len(c.Peers) == 0 && c.Discover == nil {
+	if len(c.Peers) == 0 && c.Discover == nil || c.Witness != nil {
 		setDefault(&c.Expect, 1)
 	}
 	setDefault(&c.Expect, defaultExpect)
@@ -163,6 +168,12 @@ func (s *settings) checkNumbers(f *faultList) {
 	}
 	if s.SessionTTL < minSessionTTL || s.SessionTTL > maxSessionTTL {
 		f.invalid("Config.SessionTTL", s.SessionTTL, "it must be from %v to %v; leave it out for %v", minSessionTTL, maxSessionTTL, defaultSessionTTL)
+	}
+	switch w := s.WitnessTimeout; {
+	case w != 0 && s.Witness == nil:
+		f.invalid("Config.WitnessTimeout", w, "it has no effect without a Witness; set Witness, or leave it out")
+	case w != 0 && (w < witness.MinTimeout || w > witness.MaxTimeout):
+		f.invalid("Config.WitnessTimeout", w, "it must be from %v to %v; leave it out for 2 SessionTTL", witness.MinTimeout, witness.MaxTimeout)
 	}
 	if s.JoinTimeout < 0 {
 		f.invalid("Config.JoinTimeout", s.JoinTimeout, "a timeout cannot be negative; leave it out for %v", defaultJoinTimeout)

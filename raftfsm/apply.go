@@ -68,6 +68,8 @@ func (m *machine) command(c Command) Reply {
 		return m.retire(c)
 	case RaiseFences:
 		return m.raiseFences(c)
+	case SetWitness:
+		return m.setWitness(c)
 	}
 	// Not reached: the decoder rejects unknown commands.
 	return Reply{Code: wire.CodeInvalid, Text: fmt.Sprintf("unknown command %T", c)}

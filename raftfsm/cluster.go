@@ -36,6 +36,18 @@ func (m *machine) setTTL(c SetTTL) Reply {
 	return Reply{}
 }
 
+// setWitness sets whether a leader needs a lease.
+func (m *machine) setWitness(c SetWitness) Reply {
+	switch {
+	case m.format < WitnessVersion: // a snapshot would lose the value
+		return Reply{Code: wire.CodeInvalid, Text: fmt.Sprintf("a witness needs version %d of the log", WitnessVersion)}
+	case c.Term != m.term:
+		return Reply{Code: wire.CodeStale}
+	}
+	m.witnessed = c.On
+	return Reply{}
+}
+
 // confirmFounder counts a founder. The last founder opens the cluster, with fences above the clock
 // of every founder.
 func (m *machine) confirmFounder(c ConfirmFounder) Reply {

@@ -8,9 +8,12 @@ import (
 )
 
 // Version is the greatest version of the log's format that this package reads and writes. A leader
-// writes an entry of a new version once all members read it. From then on snapshots have that
-// version too.
+// writes an entry of a new version only when it needs that version, and all voters and standbys
+// read it. From then on snapshots have that version too.
 const Version = wire.Format
+
+// WitnessVersion is the first version that has SetWitness. Its snapshots have one more field.
+const WitnessVersion = 2
 
 // Bounds of one log entry.
 const (
@@ -136,6 +139,14 @@ type (
 	// because another cluster may have granted greater fences. Reply: CodeOK, or CodeStale if Term has
 	// ended or the cluster is not open.
 	RaiseFences struct{ Term uint64 }
+
+	// SetWitness sets whether a leader needs the lease of a witness. It may precede InitCluster, and
+	// needs WitnessVersion. Reply: CodeOK, CodeInvalid for an earlier version, or CodeStale if Term
+	// has ended.
+	SetWitness struct {
+		Term uint64
+		On   bool
+	}
 
 	// Noop does nothing. Its commit proves that the proposer is the leader.
 	Noop struct{}

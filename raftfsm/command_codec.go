@@ -25,6 +25,7 @@ const (
 	numSetTTL         = 17
 	numRetire         = 18
 	numRaiseFences    = 19
+	numSetWitness     = 20
 )
 
 // Encode returns e in the log format.
@@ -157,6 +158,13 @@ func (c RaiseFences) encode(w *wire.Writer) {
 	w.Uint(c.Term)
 }
 
+func (c SetWitness) encode(w *wire.Writer) {
+	w.Array(3)
+	w.Uint(numSetWitness)
+	w.Uint(c.Term)
+	w.Bool(c.On)
+}
+
 func (c Noop) encode(w *wire.Writer) {
 	w.Array(1)
 	w.Uint(numNoop)
@@ -262,6 +270,8 @@ func decodeCommand(r *wire.Reader) Command {
 		want, c = 2, Retire{Term: r.Uint()}
 	case numRaiseFences:
 		want, c = 2, RaiseFences{Term: r.Uint()}
+	case numSetWitness:
+		want, c = 3, SetWitness{Term: r.Uint(), On: r.Bool()}
 	default:
 		r.Fail("unknown command %d", num)
 	}

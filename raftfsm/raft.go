@@ -105,6 +105,23 @@ func (f *FSM) SessionTTL() (ttl, expiry time.Duration) {
 	return ms(f.m.ttl), ms(max(f.m.ttl, f.m.previousTTL))
 }
 
+// LeaseNeed is what the lease of a witness has to cover.
+type LeaseNeed struct {
+	Cluster       wire.UUID
+	LastFence     uint64
+	SessionTTL    time.Duration
+	InGracePeriod bool
+}
+
+// NeedsLease reports whether the leader of the current state needs a lease, and for what. It is
+// cheaper than taking a View for each entry.
+func (f *FSM) NeedsLease() (LeaseNeed, bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	m := f.m
+	return LeaseNeed{m.cluster, m.fence, time.Duration(m.ttl) * time.Millisecond, m.gracePeriod}, m.witnessed && !m.cluster.IsZero()
+}
+
 // Bindings returns the bindings after the last batch or restore. It takes no lock, because every
 // stream calls it often. If the pointer is unchanged, so are the bindings.
 func (f *FSM) Bindings() *Bindings { return f.bindings.Load() }

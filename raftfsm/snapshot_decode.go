@@ -82,7 +82,7 @@ func (l *loader) header(r *wire.Reader, maxVersion uint64) (header, error) {
 		return header{}, r.Err()
 	case version > maxVersion:
 		return header{}, versionError("snapshot", version, maxVersion)
-	case version == 0 || n != headerFields:
+	case version == 0 || n != headerFields(version):
 		r.Fail("header of version %d with %d fields", version, n)
 	}
 	l.format = version
@@ -111,6 +111,7 @@ func (l *loader) header(r *wire.Reader, maxVersion uint64) (header, error) {
 	h.due, h.backlog, h.revoking = number(r, math.MaxInt32), number(r, math.MaxInt32), number(r, math.MaxInt32)
 	l.backlogCursor = r.String(wire.MaxKey)
 	l.bindings = decodeBindings(r)
+	l.witnessed = version >= WitnessVersion && r.Bool()
 	switch {
 	case l.clock < 0 || l.clock > maxClock || l.fence >= fenceEnd:
 		r.Fail("clock %d, fence %d", l.clock, l.fence)

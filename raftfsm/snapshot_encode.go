@@ -4,11 +4,16 @@ import "github.com/godistlock/distlock/internal/wire"
 
 // This file encodes the items of a snapshot. snapshot_decode.go reads them.
 
-// headerFields is the number of fields of a snapshot's header.
-const headerFields = 32
+// headerFields returns the number of fields of a snapshot's header.
+func headerFields(version uint64) int {
+	if version < WitnessVersion {
+		return 32
+	}
+	return 33
+}
 
 func (s *state) encodeHeader(w *wire.Writer) {
-	w.Array(headerFields)
+	w.Array(headerFields(s.format))
 	w.Uint(s.format)
 	w.Uint(s.index)
 	w.Uint(s.term)
@@ -45,6 +50,9 @@ func (s *state) encodeHeader(w *wire.Writer) {
 	w.Int(int64(s.revoking.Len()))
 	w.String(s.backlogCursor)
 	encodeBindings(w, s.bindings)
+	if s.format >= WitnessVersion {
+		w.Bool(s.witnessed)
+	}
 }
 
 func (ses *session) encode(w *wire.Writer) {

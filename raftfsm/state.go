@@ -45,6 +45,7 @@ type state struct {
 	gracePeriod bool // no grants until EndGracePeriod: holders of an earlier cluster may be alive
 	dissolved   bool // the cluster has ended, by Dissolve before it opened or by Retire
 	durable     bool // voters keep their logs on disk
+	witnessed   bool // see SetWitness
 
 	// predecessors lists the clusters that the founders have abandoned, latest last. The slice is
 	// replaced, never changed in place.

@@ -85,6 +85,9 @@ func (v *View) InGracePeriod() bool { return v.s.gracePeriod }
 // Durable reports whether the voters keep their logs on disk.
 func (v *View) Durable() bool { return v.s.durable }
 
+// Witnessed reports whether a leader needs the lease of a witness.
+func (v *View) Witnessed() bool { return v.s.witnessed }
+
 // Bootstrapped returns when the cluster opened, in µs since 1970, by the latest clock of a founder.
 func (v *View) Bootstrapped() int64 { return v.s.clock }
 

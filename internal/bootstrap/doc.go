@@ -34,6 +34,27 @@
 // On loopback, the grace period is loopbackGrace if all listed addresses answer and no earlier
 // cluster is known. A process on loopback without Peers has none.
 //
+// # The witness
+//
+// Processes with changing addresses cannot tell a dead majority from one that is cut off. A witness
+// is a record with compare-and-swap outside the cluster, and it decides in place of rules 1, 3 and
+// 4. Keeper has the rules; W is the timeout in the record.
+//
+//   - Beat (keeper_lead.go). Every W/8, after a commit, the leader swaps the next beat in, with a
+//     ceiling above its fences.
+//   - Lease (witness.Lease, leader.Lease). A leader answers only for 0.8 W after a time before the
+//     last beat, and only within the ceiling and the SessionTTL of the record. The other voters get
+//     the same lease from their reads, so an election does not wait for the witness.
+//   - Takeover (keeper_watch.go). A process without a leader that has seen one beat for W swaps a
+//     new cluster in, and bootstraps it alone. The grace period follows, and then the fences rise
+//     above the ceiling. A record that says "durable" needs Reform first.
+//   - Yield (Keeper.read). A process that reads another cluster gives up its own.
+//   - Clean end. The last processes that leave commit the end and record it. The next cluster then
+//     needs no wait.
+//   - Adding (Keeper.adopt). With Peers and no record, the five rules apply. When all members that
+//     may vote have a witness, the leader commits raftfsm.SetWitness, and only then names its
+//     cluster in the record. A new cluster does that before its first grant.
+//
 // # A new cluster
 //
 // The process with the lowest name that may vote invites Expect processes without a cluster, and

@@ -79,14 +79,16 @@ func NewDriver(self *Self, gr *Grace, pr *Prober) (*Driver, error) {
 	if err != nil {
 		return nil, err
 	}
-	self.checked.Store(cfg.Dir == "" || !saved.Open || cfg.Alone || cfg.Hooks.SkipDuplicateCheck)
+	self.Keeper.driver = dr
+	alone := cfg.Alone && cfg.Witness == nil
+	self.checked.Store(cfg.Dir == "" || !saved.Open || alone || cfg.Hooks.SkipDuplicateCheck)
 	timeouts := protocol.DefaultTimeouts()
 	if cfg.Hooks.IsFirstStart() {
 		timeouts.Settle /= firstStartSpeedup
 	}
 	dr.machine = protocol.New(protocol.Config{
 		Self:   protocol.Process{Server: saved.Server, Instance: cfg.Instance, Name: cfg.Name, MayVote: cfg.MayVote},
-		Expect: cfg.Expect, Voters: cfg.Voters, Alone: cfg.Alone, Durable: cfg.Dir != "", NewID: wire.NewUUID, Timeouts: timeouts,
+		Expect: cfg.Expect, Voters: cfg.Voters, Alone: alone, Durable: cfg.Dir != "", NewID: wire.NewUUID, Timeouts: timeouts,
 	}, saved)
 	pr.SetWaiting(dr.machine.Waiting())
 	return dr, nil
@@ -230,7 +232,10 @@ func (dr *Driver) view() protocol.Sightings {
 	if !dr.machine.Open() {
 		members = dr.withoutEnded(members)
 	}
-	v := protocol.Sightings{Members: make([]protocol.Sighting, 0, len(members)), Unanswered: !roll.AllPresent(), Blocked: !roll.Passed()}
+	if founded, _ := dr.self.Keeper.founded(dr.machine.Cluster()); founded {
+		members = nil // gossip still lists the clusters that this one replaces
+	}
+	v := protocol.Sightings{Members: make([]protocol.Sighting, 0, len(members)), Unanswered: !roll.AllPresent(), Blocked: !roll.Passed() || dr.self.Keeper.decides()}
 	for _, m := range members {
 		v.Members = append(v.Members, protocol.Sighting{
 			Process: protocol.Process{Server: m.Server, Instance: m.Instance, Name: m.Name, MayVote: m.MayVote},
@@ -298,8 +303,14 @@ func (dr *Driver) do(a protocol.Action) error {
 		return dr.stopRaft(a)
 	case protocol.InitCluster:
 		// A single process on a loopback address needs no grace period.
-		grace := (!dr.cfg.Alone || !dr.cfg.Loopback) && !dr.cfg.Hooks.IsFirstStart()
+		// With a witness, the end of the grace period prepares the record.
+		grace := (!dr.cfg.Alone || !dr.cfg.Loopback) && !dr.cfg.Hooks.IsFirstStart() || dr.cfg.Witness != nil
 		dr.propose(func(ctx context.Context, term *leader.Term) error {
+			if founded, _ := dr.self.Keeper.founded(a.Spec.Cluster); founded {
+				if err := setWitness(ctx, term, true); err != nil {
+					return err
+				}
+			}
 			_, err := term.Propose(ctx, raftfsm.InitCluster{Cluster: a.Spec.Cluster, Expect: a.Spec.Expect, Voters: a.Spec.Size, GracePeriod: grace, Durable: a.Spec.Durable, TTL: dr.cfg.SessionTTL.Milliseconds()})
 			return err
 		})

@@ -54,7 +54,7 @@ type wait struct {
 
 // Lead calls the roll for as long as term lasts. It ends the grace period of a new cluster and the
 // wait of a resumed one. It also meets other clusters, tells the planner which processes are
-// listed, and keeps the fences near the clock.
+// listed, and keeps the fences near the clock. A witness replaces the roll call.
 func (gr *Grace) Lead(term *leader.Term) {
 	ctx, end, ok := term.Context(gr.ctx)
 	defer end()
@@ -63,9 +63,9 @@ func (gr *Grace) Lead(term *leader.Term) {
 	}
 	defer gr.self.roll.Store(nil)
 	var w *wait
-	if term.Resumes || term.View().InGracePeriod() {
+	if view := term.View(); term.Resumes && !view.Witnessed() || view.InGracePeriod() {
 		w = new(wait)
-	} else if !gr.pause(ctx, callEvery, nil) { // the members connect meanwhile, and need no dial
+	} else if term.AllowSessions(); !sleep(ctx, callEvery, nil) { // members connect, and need no dial
 		return
 	}
 	var met time.Time
@@ -74,9 +74,7 @@ func (gr *Grace) Lead(term *leader.Term) {
 		if w != nil {
 			p, changed = hurried, rc.changed
 		}
-		roll := rc.call(ctx, p, gr.host.ConnectedTo(term))
-		gr.self.roll.Store(&roll)
-		gr.noteListed(term, roll)
+		roll := gr.callRoll(ctx, term, rc, p)
 		if time.Since(met) >= callEvery && gr.meetOneOf(ctx, term, roll.Others) {
 			met = time.Now()
 		}
@@ -84,9 +82,14 @@ func (gr *Grace) Lead(term *leader.Term) {
 		if w == nil {
 			err = gr.followClock(ctx, term)
 		} else if pause = gr.check(term, w, roll); pause == 0 {
-			w, pause, err = nil, callEvery, gr.beginGrants(ctx, term, w)
+			if refusal := gr.self.Keeper.admit(ctx, term); refusal != nil {
+				gr.publish(term, w, raftfsm.GracePeriodText, refusal.Error(), time.Time{})
+				pause, changed = callEvery/2, nil
+			} else {
+				w, pause, err = nil, callEvery, gr.beginGrants(ctx, term, w)
+			}
 		}
-		if err != nil || !gr.pause(ctx, pause, changed) {
+		if err != nil || !sleep(ctx, pause, changed) {
 			return // the term has ended
 		}
 		if w != nil && time.Since(last) > pausedAfter { // the answers are too old
@@ -95,8 +98,21 @@ func (gr *Grace) Lead(term *leader.Term) {
 	}
 }
 
-// pause waits for d or for changed. It returns false if ctx has ended.
-func (gr *Grace) pause(ctx context.Context, d time.Duration, changed <-chan struct{}) bool {
+// callRoll returns the latest roll call of term. With a witness that has passed, without a dial.
+func (gr *Grace) callRoll(ctx context.Context, term *leader.Term, rc *rollCall, p pace) Roll {
+	if term.View().Witnessed() {
+		gr.self.roll.Store(nil)
+		gr.membership.ForgetListed(term)
+		return Roll{Fresh: true}
+	}
+	roll := rc.call(ctx, p, gr.host.ConnectedTo(term))
+	gr.self.roll.Store(&roll)
+	gr.noteListed(term, roll)
+	return roll
+}
+
+// sleep waits for d or for changed. It returns false if ctx has ended.
+func sleep(ctx context.Context, d time.Duration, changed <-chan struct{}) bool {
 	select {
 	case <-time.After(d):
 	case <-changed:
@@ -132,8 +148,17 @@ func (gr *Grace) check(term *leader.Term, w *wait, roll Roll) time.Duration {
 		term.AllowSessions()
 		gr.self.noteLongestTTL()
 		w.ttl = max(w.ttl, gr.self.LongestTTL())
-		if length = w.ttl; gr.onLoopback() && roll.AllPresent() && heldUntil.IsZero() && len(term.View().Predecessors()) == 0 {
+		_, clean := gr.self.Keeper.founded(term.View().Cluster())
+		switch record := gr.self.Keeper.sight(); {
+		case clean || gr.cfg.Witness != nil && gr.cfg.Hooks.IsFirstStart():
+			heldUntil = time.Time{}
+		case term.View().Witnessed() && !record.Vacant():
+			// The handshakes of a replaced cluster may report locks for ever.
+			length, heldUntil = record.SessionTTL, time.Time{}
+		case record.Vacant() && gr.onLoopback() && roll.AllPresent() && heldUntil.IsZero() && len(term.View().Predecessors()) == 0:
 			length = loopbackGrace
+		default:
+			length = max(w.ttl, record.SessionTTL)
 		}
 	} else {
 		// A durable cluster needs only its majority, so silent addresses and lookups do not stop it.
@@ -179,8 +204,7 @@ func (gr *Grace) publish(term *leader.Term, w *wait, text, obstacle string, end 
 	case end.IsZero():
 		text += ": its leader asks the listed addresses for another cluster"
 	default:
-		at := gr.cfg.Hooks.Now().Add(end.Sub(now)).Round(time.Second).UTC().Format("15:04:05 UTC")
-		text += "; the wait ends at " + at + ", when all locks of an earlier cluster have expired"
+		text += "; the wait ends at " + gr.cfg.clockText(end) + ", when all locks of an earlier cluster have expired"
 	}
 	text = strings.ToValidUTF8(text[:min(len(text), wire.MaxReason)], "")
 	if was := term.Delay.Swap(&leader.Delay{Reason: text, End: end}); was == nil || !was.End.Equal(end) {
@@ -253,6 +277,6 @@ func (gr *Grace) Vouch(term *leader.Term) error {
 	case len(roll.Foreign()) > 0:
 		return fmt.Errorf("a process that answers has not stopped: %s", roll.Obstacle())
 	}
-	gr.self.vouch()
+	gr.self.setVouched(true)
 	return nil
 }

@@ -35,7 +35,7 @@ func (dr *Driver) restoreIdentity() (protocol.Saved, error) {
 	}
 	dr.self.Restore(IDs{Server: saved.Server, Cluster: saved.Cluster, Open: saved.Open})
 	if saved.Expect > 0 { // only Reform sets it
-		dr.self.vouch()
+		dr.self.setVouched(true)
 	}
 	dr.self.EndedClusters.Add(dr.stored.EndedClusters...)
 	dr.peers.LearnPeers(dr.stored.Peers)

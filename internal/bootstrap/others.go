@@ -108,12 +108,13 @@ func (s *Self) announces(addr string) bool {
 	return addr == s.cfg.Addr || addr == s.peers.Gossip.Advertised().String()
 }
 
-// vouch records that an operator has vouched for all unaccounted addresses. That holds for the open
-// cluster of this process, or else for the next one.
-func (s *Self) vouch() {
+// setVouched records whether an operator has vouched for all unaccounted addresses, and for the
+// cluster in the record of the witness. That holds for the open cluster of this process, or else
+// for the next one.
+func (s *Self) setVouched(vouched bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.vouched = true
+	s.vouched = vouched
 }
 
 func (s *Self) isVouched() bool {

@@ -189,7 +189,7 @@ func (dr *Driver) giveUp(ev protocol.ClusterEnded) {
 	dr.peers.Gossip.Rediscover()          // to find the next cluster
 	dr.step(ev)
 	if ev.Expect > 0 && !dr.machine.Open() { // only Reform sets Expect
-		dr.self.vouch()
+		dr.self.setVouched(true)
 	}
 }
 

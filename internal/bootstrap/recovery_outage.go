@@ -19,8 +19,8 @@ import (
 // longer if few processes are left to confirm a suspicion.
 const gossipDelay = 10 * time.Second
 
-// maxWitnesses is how many members a process probes to learn whether it is isolated.
-const maxWitnesses = 8
+// maxSampled is how many members a process probes to learn whether it is isolated.
+const maxSampled = 8
 
 // Outage describes the voters of a cluster without a leader.
 type Outage struct {
@@ -36,8 +36,13 @@ type Outage struct {
 // processes that an operator must name in Reform, as far as they are known.
 func (pr *Prober) Outage(ctx context.Context) Outage {
 	if !pr.self.Open() {
-		roll := pr.self.Roll()
-		return Outage{Advice: pr.Waiting(), Unaccounted: roll.Gone(pr.seesTooFew(roll))}
+		o := Outage{Advice: pr.Waiting()}
+		if keeper, roll := pr.self.Keeper, pr.self.Roll(); !keeper.decides() {
+			o.Unaccounted = roll.Gone(pr.seesTooFew(roll))
+		} else if keeper.needsReform() {
+			o.Unaccounted = []string{unnamed}
+		}
+		return o
 	}
 	var others []gossip.Member
 	if unproven := pr.unproven.Load(); unproven != nil {
@@ -51,8 +56,8 @@ func (pr *Prober) Outage(ctx context.Context) Outage {
 	var answering map[target]bool
 	var reached bool
 	var probes sync.WaitGroup
-	probes.Go(func() { answering = pr.probe(ctx, others) })                // ends with ctx
-	probes.Go(func() { reached = len(pr.probe(ctx, pr.witnesses())) > 0 }) // ends with ctx
+	probes.Go(func() { answering = pr.probe(ctx, others) })                 // ends with ctx
+	probes.Go(func() { reached = len(pr.probe(ctx, pr.someOthers())) > 0 }) // ends with ctx
 	o := pr.probeOutage(ctx)
 	probes.Wait()
 	silent := slices.DeleteFunc(others, func(m gossip.Member) bool {
@@ -71,11 +76,11 @@ func (pr *Prober) Outage(ctx context.Context) Outage {
 	return o
 }
 
-// witnesses returns a few other members, whose silence shows that this process is isolated. Gossip
+// someOthers returns a few other members, whose silence shows that this process is isolated. Gossip
 // cannot tell: an isolated process needs minutes to mark all members of a large cluster as failed.
-func (pr *Prober) witnesses() (some []gossip.Member) {
+func (pr *Prober) someOthers() (some []gossip.Member) {
 	for _, m := range pr.peers.Gossip.Members() {
-		if len(some) < maxWitnesses && gossip.IsLive(m) && m.Instance != pr.cfg.Instance {
+		if len(some) < maxSampled && gossip.IsLive(m) && m.Instance != pr.cfg.Instance {
 			some = append(some, m)
 		}
 	}

@@ -22,7 +22,13 @@ func (pr *Prober) Waiting() string {
 	pr.mu.Lock()
 	waiting, refusal := pr.waiting, pr.refusal
 	pr.mu.Unlock()
-	if !pr.self.Open() {
+	witness := pr.self.Keeper.waiting()
+	switch {
+	case witness != "" && pr.cfg.OnlyLocal:
+		return joinTexts(witness, pr.wrongAddress(Roll{}))
+	case witness != "":
+		return witness
+	case !pr.self.Open():
 		roll := pr.self.Roll()
 		return joinTexts(waiting, pr.wrongAddress(roll), pr.whoIsMissing(roll))
 	}
@@ -71,7 +77,7 @@ func (pr *Prober) waitedFor(d time.Duration) bool {
 // does not hold if gossip misses processes that answer: Reform would leave them out.
 func (pr *Prober) seesTooFew(roll Roll) bool {
 	size := pr.peers.Gossip.Size()
-	return pr.self.ClusterID().IsZero() && size < pr.cfg.Expect && roll.answering() < size
+	return pr.self.ClusterID().IsZero() && !pr.self.Keeper.decides() && size < pr.cfg.Expect && roll.answering() < size
 }
 
 // wrongAddress says why other processes may not find or reach this one, or returns "".
@@ -132,7 +138,9 @@ func (pr *Prober) nextStep(o Outage) string {
 	all := func(is func(diagnose.Missing) bool) bool {
 		return !slices.ContainsFunc(missing, func(m diagnose.Missing) bool { return !is(m) })
 	}
-	switch {
+	switch keeper := pr.self.Keeper; {
+	case keeper.decides() && !keeper.sight().Durable && !o.Durable:
+		return cmp.Or(keeper.waiting(), "if the voters do not elect a leader, the witness lets a new cluster take over; no action is needed")
 	case o.Voters == 0:
 		return "this process does not know who the voters are: start or reconnect them; if they are gone for good, " + reform
 	case len(missing) == 0:

@@ -195,7 +195,6 @@ func (dr *Driver) openReplica(bootstrap bool, voters []wire.UUID, kept *replica.
 		OnResult: dr.host.RouteResult, OnFailure: dr.host.Fail, Hooks: dr.cfg.Hooks,
 		OnDiskHang: dr.self.setDiskHangs, LogWrites: &dr.self.LogWrites,
 	}
-	cfg.FSM.SetMaxFormat(dr.cfg.Hooks.MaxFormat())
 	dr.self.fsm.Store(cfg.FSM)
 	rep, err := replica.Start(cfg, replica.FirstConfiguration(bootstrap, voters))
 	if err != nil {

@@ -64,6 +64,9 @@ func (rc *rollCall) call(ctx context.Context, p pace, connected map[wire.UUID]bo
 	listing, listedAt := rc.peers.Listing()
 	own, members := rc.self.ClusterID(), gossip.LatestByAddr(rc.peers.Gossip.Members())
 	roll := Roll{Fresh: rc.cfg.Alone || !listedAt.Before(rc.began), Vouched: rc.self.isVouched(), Expect: rc.cfg.Expect, Voters: rc.cfg.Voters}
+	if rc.cfg.Witness != nil { // Expect is 1 by default, which is too few for a fixed list
+		roll.Expect = max(roll.Expect, len(listing.Fixed)-1)
+	}
 	for _, text := range listing.Unknown {
 		roll.Entries = append(roll.Entries, Entry{Presence: Unclear, Seen: text})
 	}

@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/bootstrap/witness"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership"
@@ -38,12 +40,21 @@ type Config struct {
 
 	SessionTTL time.Duration // for this process's session
 
+	Witness        witness.Store // nil if there is none
+	WitnessTimeout time.Duration
+	Clock          base.Clock // measures the lease of the witness
+
 	Alone     bool // no Peers and no Discover
 	Loopback  bool // bound to loopback
 	OnlyLocal bool // Peers names other machines, but they cannot reach Addr
 
 	Logger *slog.Logger // must neither block nor call back; see base.LogQueue
 	Hooks  replica.Hooks
+}
+
+// clockText returns the time of day at t, for an operator.
+func (c *Config) clockText(t time.Time) string {
+	return c.Hooks.Now().Add(time.Until(t)).Round(time.Second).UTC().Format("15:04:05 UTC")
 }
 
 // Host is the node that runs the bootstrap. Package node documents the methods.
@@ -82,6 +93,8 @@ type env struct {
 // It is safe for concurrent use.
 type Self struct {
 	env
+	Keeper *Keeper
+	began  time.Time
 
 	LogWrites     metrics.Timer // of all replicas that this process has run
 	Goodbyes      IDSet         // servers that will never vote again
@@ -100,14 +113,16 @@ type Self struct {
 	mu         sync.Mutex // guards the fields below
 	ident      IDs
 	held       map[wire.UUID]time.Time // see NoteHeld
-	vouched    bool                    // see vouch
+	vouched    bool                    // see setVouched
 	otherKind  wire.UUID               // the cluster that CheckDurability last warned of
 	leaderLost time.Time               // when the session lost the leader; zero while it is connected
 }
 
 // NewSelf returns a process that knows no cluster. Its background work ends with ctx.
 func NewSelf(ctx context.Context, host Host, cfg Config, ps *peers.Peers, mg *membership.Manager) *Self {
-	return &Self{env: env{ctx: ctx, cfg: cfg, host: host, peers: ps, membership: mg}, held: make(map[wire.UUID]time.Time)}
+	s := &Self{env: env{ctx: ctx, cfg: cfg, host: host, peers: ps, membership: mg}, began: time.Now(), held: make(map[wire.UUID]time.Time)}
+	s.Keeper = newKeeper(s)
+	return s
 }
 
 // IDs says which server of which cluster this process is.
@@ -211,6 +226,7 @@ func (s *Self) Describe(m *gossip.Meta) {
 		m.Server = id.Server
 	}
 	m.Cluster, m.Open, m.DiskHangs = id.Cluster, id.Open, s.diskHangs.Load()
+	m.Witness, m.WitnessDown = s.cfg.Witness != nil, s.Keeper.failure() != nil
 	if listing, _ := s.peers.Listing(); len(listing.Addrs) > 0 {
 		own := []string{s.cfg.Addr, s.peers.Gossip.Advertised().String()}
 		m.OmitsSelf = !slices.ContainsFunc(listing.Addrs, func(addr string) bool { return slices.Contains(own, addr) })
@@ -333,13 +349,15 @@ func (s *Self) LeaderLostAt() time.Time {
 // Leaderless reports whether this process knows no leader.
 func (s *Self) Leaderless() bool { return s.LeaderlessFor() > 0 }
 
-// LeaderlessFor returns for how long this process has known no leader; 0 if it knows one.
+// LeaderlessFor returns for how long this process has known no leader; 0 if it knows one. With
+// a witness, Raft's leader counts only while this process knows of a lease.
 func (s *Self) LeaderlessFor() time.Duration {
 	s.mu.Lock()
 	lost := s.leaderLost
 	s.mu.Unlock()
 	rep := s.replica.Load()
-	if lost.IsZero() || s.host.Term() != nil || rep != nil && !rep.Leader().IsZero() {
+	led := s.host.Term() != nil || rep != nil && !rep.Leader().IsZero()
+	if lost.IsZero() || led && (!s.Witnessed() || s.Keeper.Lease.Left(s.ClusterID()) > 0) {
 		return 0
 	}
 	return max(1, time.Since(lost))

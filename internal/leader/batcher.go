@@ -58,6 +58,7 @@ type batcher struct {
 	propose func([]byte) proposal
 	wall    func() time.Time
 	lost    func()        // ends the term; called when a proposal fails
+	lapsed  func() bool   // reports that a commit must not be answered; see Lease
 	format  atomic.Uint64 // the version of the entries; it only rises
 
 	mu       sync.Mutex     // guards the fields below
@@ -78,7 +79,7 @@ type proposal = interface {
 }
 
 func newBatcher(term uint64, propose func([]byte) proposal, wall func() time.Time, lost func()) *batcher {
-	b := &batcher{term: term, propose: propose, wall: wall, lost: lost, wake: make(chan struct{}, 1)}
+	b := &batcher{term: term, propose: propose, wall: wall, lost: lost, lapsed: func() bool { return false }, wake: make(chan struct{}, 1)}
 	b.activity.began = time.Now()
 	b.format.Store(1)
 	return b
@@ -201,6 +202,9 @@ func (b *batcher) encode(items []item) []byte {
 // finish waits for the proposal and passes its replies to the items, in order.
 func (b *batcher) finish(items []item, p proposal) {
 	r, err := p.Wait()
+	if err == nil && b.lapsed() {
+		err = ErrNotLeader
+	}
 	if err != nil {
 		b.lost()
 		for _, it := range items {

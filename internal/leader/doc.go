@@ -28,6 +28,8 @@
 // Term.Overtake raises them above a fence that a member has received from another cluster. Package
 // bootstrap repeats Term.RaiseFences while the term lasts, and decides when a grace period ends.
 //
+// Witness (lease.go). In a cluster with a witness, a Term answers only while it has a Lease.
+//
 // Restored voters (rollback.go). A voter with an old copy of its DataDir can help to elect a leader
 // that lacks committed grants, and Raft cannot detect this. So each process sends the greatest
 // fence that it has seen when it connects. A leader that inherited a smaller one ends all sessions

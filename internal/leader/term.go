@@ -37,6 +37,9 @@ type Term struct {
 	ready   chan struct{} // closed by Begin, when the state holds all earlier commits
 	done    chan struct{} // closed by EndAsync
 
+	Lease        Lease         // set before Begin; nil if this process has no witness
+	leaseChanged chan struct{} // wakes awaitLease; cap 1
+
 	Resumes         bool          // the cluster is durable and may have been stalled
 	sessionsAllowed chan struct{} // closed by AllowSessions
 	allowOnce       sync.Once
@@ -84,9 +87,10 @@ func startWith(rep *replica.Replica, number uint64, propose func([]byte) proposa
 		ready: make(chan struct{}), done: make(chan struct{}), sessionsAllowed: make(chan struct{}),
 		leases: make(map[uint64]*lease), sinks: make(map[uint64]wire.Sink), onEnd: make(map[any]func()),
 		watches: make(map[EventSink]string), wake: make(chan struct{}, 1),
-		listings: make(Semaphore, MaxListings), contended: make(chan struct{}, 1),
+		listings: make(Semaphore, MaxListings), contended: make(chan struct{}, 1), leaseChanged: make(chan struct{}, 1),
 	}
 	term.batch = newBatcher(number, propose, rep.Wall, term.EndAsync)
+	term.batch.lapsed = term.hasLapsed
 	term.Began = time.Now()
 	term.timers.began = term.Began
 	term.wg.Go(func() { term.batch.run(term.done) }) // all three goroutines end with the term
@@ -97,18 +101,21 @@ func startWith(rep *replica.Replica, number uint64, propose func([]byte) proposa
 
 // Begin commits an entry of this term and makes the term ready. Every session gets a full TTL,
 // because the previous leader may have answered a renewal at its last moment.
-// Begin also raises the fences.
+// Begin also waits for the Lease, and raises the fences.
 func (t *Term) Begin() error {
 	if err := t.Barrier(context.Background()); err != nil {
 		return err
 	}
 	view := t.View()
 	t.inherited = view.Counters().LastFence
+	t.RaiseFormat(view.Format())
+	if err := t.awaitLease(); err != nil {
+		return err
+	}
 	if err := t.RaiseFences(context.Background(), 0); err != nil {
 		return err
 	}
 	now := time.Now() // later than every commit in view
-	t.RaiseFormat(view.Format())
 	t.mu.Lock()
 	for _, s := range view.Sessions() {
 		if t.leases[s.ID] == nil {
@@ -190,8 +197,12 @@ func (t *Term) Propose(ctx context.Context, c raftfsm.Command) (raftfsm.Reply, e
 	return t.propose(ctx, item{cmd: c})
 }
 
-// RaiseFences makes all later fences greater than the wall clock in µs, and than above.
+// RaiseFences makes all later fences greater than the wall clock in µs, and than above. The
+// clock alone never raises them so far that the Lease ends.
 func (t *Term) RaiseFences(ctx context.Context, above uint64) error {
+	if above == 0 && !t.covers(uint64(max(0, t.batch.wall().Add(time.Second).UnixMicro()))) {
+		return nil
+	}
 	_, err := t.propose(ctx, item{cmd: raftfsm.RaiseFences{Term: t.Number}, minWall: int64(min(above, math.MaxInt64))})
 	return err
 }
@@ -239,7 +250,7 @@ func (t *Term) Barrier(ctx context.Context) error {
 // pushes events to watches and outcomes to sessions. See "Why an operation has two answers" at
 // wire.Link.
 func (t *Term) Deliver(r *raftfsm.Result) {
-	if r.Term > t.Number { // the next leader must report the grants of this entry
+	if r.Term > t.Number || t.hasLapsed() { // the next leader must report the grants of this entry
 		t.EndAsync()
 		return
 	}

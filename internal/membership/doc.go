@@ -35,6 +35,6 @@
 // if a majority of the voters has accepted connections for ten minutes. Without this condition,
 // the leadership would rotate in a fleet that is too large for any process.
 //
-// The leader also commits the settings on which all members agree: the log's format (format.go)
-// and the SessionTTL (ttl.go).
+// The leader also commits the SessionTTL on which all members agree (ttl.go). In a cluster with a
+// witness, only processes that have one may vote (witness.go).
 package membership

@@ -9,8 +9,6 @@ import (
 
 const ReconcileInterval = reconcileInterval
 
-func (mg *Manager) RaiseFormat(l *leader.Term) { mg.raiseFormat(l) }
-
 func (mg *Manager) SetChanging(l *leader.Term, server wire.UUID) { mg.stateOf(l).setChanging(server) }
 
 func (mg *Manager) TransferLeadership(l *leader.Term, successor wire.UUID) {

@@ -13,7 +13,6 @@ import (
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
-	"github.com/godistlock/distlock/tests/harness/fakelog"
 	"github.com/godistlock/distlock/tests/harness/nodetest"
 )
 
@@ -100,57 +99,6 @@ func TestStandbyThatHasJustDiedIsNotPromoted(t *testing.T) {
 		if roles, _ := l.Replica.Roles(); roles[dead] == wire.Voter {
 			t.Error("the dead standby is a voter")
 		}
-	})
-}
-
-// nextFormat is a version of the log's format that does not exist yet.
-const nextFormat = wire.Format + 1
-
-// The leader writes a new format once all members can read it. A process that joins later and
-// cannot read it stays a client, although a voter is missing. That client can take locks.
-func TestFormatRisesOnceAllMembersReadIt(t *testing.T) {
-	nodetest.Virtual(t, func(t *testing.T) {
-		f := nodetest.StartFleetWith(t, 3, func(i int, c *node.Config) {
-			c.SessionTTL = 2 * time.Second // the test polls through the grace period
-			if c.MayVote = i < 2; c.MayVote {
-				c.Hooks.Format = nextFormat
-			}
-		})
-		old, updated := f[2], f[:2]
-		leader, l := f.Leader(t)
-		nodetest.Await(t, leader, "two voters", func() bool { voters, _ := leader.Self.VoterSet(); return len(voters) == 2 })
-		if leader.Membership.RaiseFormat(l); l.Format() != wire.Format {
-			t.Fatalf("the leader writes format %d, although a member cannot read it", l.Format())
-		}
-		if err := old.Membership.Leave(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		if err := old.Close(); err != nil {
-			t.Fatal(err)
-		}
-		nodetest.Await(t, leader, "the leader writes the new format", func() bool { return l.Format() == nextFormat })
-		if err := l.Barrier(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		for _, n := range updated {
-			nodetest.Await(t, n, "the log has the new format", func() bool { return n.Self.Replica().FSM.View().Format() == nextFormat })
-		}
-
-		cfg := nodetest.Config(t, "late", updated.Addrs)
-		cfg.SessionTTL = leader.Config.SessionTTL
-		late := nodetest.Start(t, cfg)
-		var s membership.RaftRole
-		nodetest.Await(t, late, "the role of the late process is stable", func() bool {
-			var err error
-			s, err = late.Membership.AskRole(t.Context(), false)
-			return err == nil && s.Pending == ""
-		})
-		if s.Suffrage != 0 {
-			t.Errorf("a process that does not read the log's format has suffrage %v", s.Suffrage)
-		}
-		var sink fakelog.Sink
-		late.OpenSession(t, &sink)(wire.Op{Kind: wire.OpAcquire, Seq: 1, Key: "k"})
-		nodetest.Await(t, late, "the late process gets a lock", func() bool { _, outs := sink.Got(); return len(outs) == 1 && outs[0].Kind == wire.OutGranted })
 	})
 }
 

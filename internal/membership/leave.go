@@ -42,6 +42,9 @@ func (mg *Manager) Leave(ctx context.Context) error {
 	close(mg.leaveBegun)
 	mg.host.Announce()
 	err := mg.leaveRaft(ctx)
+	if mg.othersStaying() == 0 {
+		mg.host.EndCleanly(ctx)
+	}
 	mg.mayGo.Store(true)
 	mg.host.SayGoodbye()
 	if gerr := mg.peers.Gossip.Leave(GoodbyeTimeout); gerr != nil {
@@ -101,9 +104,9 @@ func (mg *Manager) leaveAsStandby(ctx context.Context, server wire.UUID) {
 
 // othersStaying counts the processes that could replace this one and are not leaving.
 func (mg *Manager) othersStaying() int {
-	count := 0
+	count, witnessed := 0, mg.host.Witnessed()
 	for _, m := range mg.Members() {
-		if !m.Self && m.State == gossip.Alive && m.MayVote && m.Durable == mg.cfg.Durable && !m.Leaving {
+		if !m.Self && m.State == gossip.Alive && m.MayVote && m.Durable == mg.cfg.Durable && (m.Witness || !witnessed) && !m.Leaving {
 			count++
 		}
 	}

@@ -43,3 +43,11 @@ func (ts *termState) isUnlistedLocked(server wire.UUID) bool {
 	_, listed := ts.listed[server]
 	return ts.listed != nil && !listed && server != ts.assumed
 }
+
+// ForgetListed makes all processes count as listed, because a witness has replaced the roll call.
+func (mg *Manager) ForgetListed(term *leader.Term) {
+	ts := mg.stateOf(term)
+	ts.mu.Lock()
+	defer ts.mu.Unlock()
+	ts.listed = nil
+}

@@ -23,7 +23,6 @@ type Config struct {
 	Durable    bool // this process has a DataDir
 	Expect     int
 	SessionTTL time.Duration
-	MaxFormat  uint64 // the greatest log format that this process reads
 	Logger     *slog.Logger
 }
 
@@ -44,6 +43,8 @@ type Host interface {
 	VoterPeers() map[wire.UUID]wire.Peer
 	SayGoodbye()
 	SaidGoodbye(server wire.UUID) bool
+	Witnessed() bool
+	EndCleanly(context.Context)
 
 	AskLeader(ctx context.Context, kind uint8, body []byte) ([]byte, error)
 	PauseTerms() (resume func())

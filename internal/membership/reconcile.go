@@ -60,7 +60,6 @@ func (mg *Manager) Run(term *leader.Term) {
 		}
 		before := configurationIndex(term)
 		mg.stepDownIfUnreachable(term)
-		mg.raiseFormat(term)
 		err := errors.Join(mg.reconcileTTL(ctx, term), mg.reconcile(ctx, term), mg.restartRaftOn(ctx, term))
 		// If the term has ended, the next leader retries the change, so the error needs no log line.
 		ended := ctx.Err() != nil || errors.Is(err, raft.ErrNotLeader) || errors.Is(err, leader.ErrNotLeader)

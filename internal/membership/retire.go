@@ -13,10 +13,10 @@ import (
 // other process can replace that voter. This happens in a rolling update that adds DataDirs and
 // kills the processes. The next kill could cost the majority, and a new pod at another address does
 // not prove that the old pod is dead. So the cluster ends while it still has a majority, and the
-// processes with a DataDir bootstrap the next one.
+// processes with a DataDir bootstrap the next one. A cluster with a witness needs no such proof.
 func (mg *Manager) retire(ctx context.Context, term *leader.Term, v planner.Situation) error {
 	state := term.View()
-	if state.Durable() || !state.Open() || state.InGracePeriod() || state.Dissolved() {
+	if state.Durable() || !state.Open() || state.InGracePeriod() || state.Dissolved() || state.Witnessed() {
 		return nil
 	}
 	lost := mg.lostVoters(v)

@@ -51,7 +51,7 @@ func (mg *Manager) situation(term *leader.Term, conf raft.Configuration, index u
 		v.Members = append(v.Members, planner.Candidate{
 			Server: m.Server, Name: m.Name,
 			Alive:   alive,
-			MayVote: m.MayVote && m.Durable == state.Durable() && !unreached && (roles[m.Server] != 0 || !backoff),
+			MayVote: m.MayVote && m.Durable == state.Durable() && (m.Witness || !state.Witnessed()) && !unreached && (roles[m.Server] != 0 || !backoff),
 			Leaving: m.Leaving || ts.isLeavingLocked(m),
 			Lost:    !alive && roles[m.Server] != 0 && silent >= LostAfter,
 			// The server must have answered recently, because gossip lists a dead process as alive for

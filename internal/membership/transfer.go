@@ -55,14 +55,21 @@ func (mg *Manager) stepDownIfUnreachable(term *leader.Term) {
 // majority: the next leader may not reach this process.
 func (mg *Manager) reachableVoter(term *leader.Term) (successor wire.UUID, ok bool) {
 	voters, _ := mg.host.VoterSet()
-	now, reachable := time.Now(), 0
+	successor, reachable := mg.bestVoters(term, func(m gossip.Member) bool { return !m.Exhausted })
+	return successor, planner.Majority(len(voters), reachable)
+}
+
+// bestVoters counts the other voters that could lead now and fit, and returns one of them.
+func (mg *Manager) bestVoters(term *leader.Term, fits func(gossip.Member) bool) (one wire.UUID, count int) {
+	voters, _ := mg.host.VoterSet()
+	now := time.Now()
 	for _, m := range mg.Members() {
-		if !m.Self && voters[m.Server] && gossip.IsLive(m.Member) && !m.Exhausted && !m.Leaving && term.SilentFor(m.Server, now) <= leader.HeardWithin && term.CaughtUp(m.Server) {
-			successor = m.Server
-			reachable++
+		if !m.Self && voters[m.Server] && gossip.IsLive(m.Member) && fits(m.Member) && !m.Leaving && term.SilentFor(m.Server, now) <= leader.HeardWithin && term.CaughtUp(m.Server) {
+			one = m.Server
+			count++
 		}
 	}
-	return successor, planner.Majority(len(voters), reachable)
+	return one, count
 }
 
 // mayTransfer reports whether the next transfer attempt is due. If so, it records the attempt.

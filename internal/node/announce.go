@@ -1,6 +1,9 @@
 package node
 
-import "github.com/godistlock/distlock/internal/gossip"
+import (
+	"github.com/godistlock/distlock/internal/gossip"
+	"github.com/godistlock/distlock/internal/wire"
+)
 
 // Announce publishes this process's current role by gossip.
 func (n *Node) Announce() { n.announcer.announce() }
@@ -10,7 +13,7 @@ func (n *Node) Meta() gossip.Meta {
 	cfg := &n.Config
 	m := gossip.Meta{
 		Instance: cfg.Instance, Name: cfg.Name, Addr: cfg.Addr, Started: n.started, SessionTTL: cfg.SessionTTL,
-		Expect: uint8(min(cfg.Expect, 255)), Voters: uint8(cfg.Voters), Format: cfg.Hooks.MaxFormat(),
+		Expect: uint8(min(cfg.Expect, 255)), Voters: uint8(cfg.Voters), Format: wire.Format,
 		MayVote: cfg.MayVote, Durable: cfg.Dir != "",
 		Leader: n.IsLeader(), Leaving: n.Membership.Leaving(), Exhausted: n.exhausted.Load(),
 	}

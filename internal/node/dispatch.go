@@ -58,6 +58,8 @@ func (n *Node) answer(ctx context.Context, from wire.Hello, kind uint8, body []b
 		return nil, n.Grace.Vouch(term)
 	case wire.CallMeet:
 		return n.Grace.AnswerMeeting(ctx, term, body)
+	case wire.CallEnd:
+		return nil, n.Self.Keeper.AnswerEnd(ctx, term)
 	case wire.CallHolders:
 		return term.Holders(ctx, body)
 	case wire.CallQuery:

@@ -99,9 +99,13 @@ func (n *Node) endTerm() {
 func (n *Node) beginTerm(rep *replica.Replica) {
 	term := leader.Start(rep, &n.commits, n.Config.Logger)
 	term.Resumes = n.Config.Dir != "" && n.Self.WasStalled()
+	if n.Config.Witness != nil {
+		term.Lease = &n.Self.Keeper.Lease
+	}
 	n.term.Store(term)
-	lost := rep.Raft.LastContact() // with the previous leader
-	term.Go(func() {               // ends with the term
+	term.Go(func() { n.Self.Keeper.Lead(term) }) // ends with the term
+	lost := rep.Raft.LastContact()               // with the previous leader
+	term.Go(func() {                             // ends with the term
 		if err := term.Begin(); err != nil {
 			return
 		}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/bootstrap"
+	"github.com/godistlock/distlock/internal/bootstrap/witness"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership"
@@ -104,9 +105,10 @@ type host struct {
 	*bootstrap.Prober
 }
 
-func (h *host) Members() []gossip.Member    { return h.Gossip.Members() }
-func (h *host) LeaveBegun() <-chan struct{} { return h.Membership.LeaveBegun() }
-func (h *host) CloseRaftStreams()           { h.mux.CloseStreams(wire.KindRaft) }
+func (h *host) Members() []gossip.Member       { return h.Gossip.Members() }
+func (h *host) LeaveBegun() <-chan struct{}    { return h.Membership.LeaveBegun() }
+func (h *host) EndCleanly(ctx context.Context) { h.Keeper.EndCleanly(ctx) }
+func (h *host) CloseRaftStreams()              { h.mux.CloseStreams(wire.KindRaft) }
 
 func (h *host) Dial(ctx context.Context, addr string, kind wire.Kind, target wire.UUID) (net.Conn, wire.Welcome, error) {
 	return h.mux.Dial(ctx, addr, kind, target)
@@ -133,8 +135,9 @@ func Start(cfg Config) (*Node, error) {
 		return nil, errors.Join(err, n.stop(), n.mux.Close())
 	}
 	n.Peers.Gossip = n.Gossip
-	n.Go(n.acceptCalls) // all four end with n.ctx
+	n.Go(n.acceptCalls) // all five end with n.ctx
 	n.Go(n.Driver.Run)
+	n.Go(n.Self.Keeper.Watch)
 	n.Go(n.leadershipLoop)
 	n.Go(n.Console.run)
 	return n, nil
@@ -156,7 +159,7 @@ func compose(cfg Config) *Node {
 	})
 	n.Membership = membership.NewManager(n.ctx, h, membership.Config{
 		Name: cfg.Name, Instance: cfg.Instance, Durable: cfg.Dir != "", Expect: cfg.Expect, SessionTTL: cfg.SessionTTL,
-		MaxFormat: cfg.Hooks.MaxFormat(), Logger: cfg.Logger,
+		Logger: cfg.Logger,
 	}, n.Peers)
 	n.Self = bootstrap.NewSelf(n.ctx, n, cfg.Config, n.Peers, n.Membership)
 	n.Grace = bootstrap.NewGrace(n.Self)
@@ -165,6 +168,9 @@ func compose(cfg Config) *Node {
 	h.Self, h.Prober = n.Self, n.Prober
 	return n
 }
+
+// WitnessStatus returns what this process knows of its witness. It does not block.
+func (n *Node) WitnessStatus() witness.Status { return n.Self.Keeper.Status() }
 
 // Mux returns the node's port.
 func (n *Node) Mux() *mux.Mux { return n.mux }

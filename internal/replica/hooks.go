@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/replica/store"
-	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 	"github.com/hashicorp/raft"
 )
@@ -25,8 +24,6 @@ type Hooks struct {
 	SkipDuplicateCheck bool
 	// NoSetupWarnings turns off the warnings about a deployment, which mean nothing in a test.
 	NoSetupWarnings bool
-	// Format is the greatest log format that this process reads. The default is wire.Format.
-	Format uint64
 }
 
 // Now returns the wall-clock time. It is used for display and for a cluster's first fence, never to
@@ -40,14 +37,6 @@ func (h Hooks) Now() time.Time {
 
 // IsFirstStart reports whether FirstStart is set and returns true.
 func (h Hooks) IsFirstStart() bool { return h.FirstStart != nil && h.FirstStart() }
-
-// MaxFormat returns the greatest version of the log's format that this process reads and writes.
-func (h Hooks) MaxFormat() uint64 {
-	if h.Format == 0 {
-		return wire.Format
-	}
-	return h.Format
-}
 
 func (h Hooks) wrap(log store.Store, snaps raft.SnapshotStore) (store.Store, raft.SnapshotStore) {
 	if h.Store != nil {

@@ -36,6 +36,7 @@ const (
 	CallGrace        uint8 = 43 // whether to wait -> why the leader grants no locks yet
 	CallVouch        uint8 = 44 // Reform vouches for the addresses that block the grace period
 	CallMeet         uint8 = 45 // the standing of another cluster -> that of the receiver's cluster
+	CallEnd          uint8 = 46 // the last processes leave: end the cluster, and tell the witness
 
 	MsgAttach    uint8 = 16 // session
 	MsgOps       uint8 = 17 // session, ops

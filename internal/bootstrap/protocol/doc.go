@@ -49,6 +49,9 @@
 //     giveUp). In memory, it may also leave a cluster without other members (see abandoned). A
 //     process that has confirmed leaves only a cluster that is proven dead.
 //
+// With a witness, the caller blocks all invitations. The process that has won the record skips the
+// first two steps, and is the only founder (ClusterEnded.Founds).
+//
 // # Guarantees
 //
 // Without a roll call, the machine gives these guarantees if any two sets of Expect processes

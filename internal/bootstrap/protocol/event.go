@@ -40,7 +40,7 @@ type (
 	Sightings struct {
 		Members    []Sighting
 		Unanswered bool // some listed address has not answered that it knows no cluster
-		Blocked    bool // the roll call has not passed, so another cluster may run
+		Blocked    bool // another cluster may run: the roll call has not passed, or a witness decides
 	}
 
 	// Received is a message from another process. From comes from the connection's Hello.
@@ -77,11 +77,14 @@ type (
 	// Expect, if not 0, replaces a greater Config.Expect until the next cluster has opened. Succeeded
 	// means that a successor cluster exists; this process looks for it before it bootstraps one.
 	// Durable means that processes with a DataDir bootstrap the next cluster, even if they are fewer.
+	// Founds, if not zero, is the next cluster, which this process has swapped into the witness and
+	// bootstraps alone. Cluster is then zero if the process belongs to none.
 	ClusterEnded struct {
 		Cluster      wire.UUID
 		Expect       int
 		HasSuccessor bool
 		Durable      bool
+		Founds       wire.UUID
 	}
 
 	// Stopped answers a StopRaft without Wipe, after the local Raft has stopped. Empty means that
