@@ -120,7 +120,7 @@ type Bootstrap struct {
 	Round   uint64      // Invite
 	Verdict Verdict     // Answer, Bound
 	Known   UUID        // Answer
-	Text    string      // Answer; human-readable
+	Text    string      // Answer; human-readable; with VerdictBusy, the other inviter's name or ""
 }
 
 // Encode appends m.

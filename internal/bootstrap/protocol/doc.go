@@ -29,6 +29,8 @@
 //     answer in time. In both cases it releases its acceptors. An acceptor withdraws after a
 //     timeout, and refuses invitations with that UUID from then on. After the bootstrap, an
 //     inviter no longer yields.
+//   - A process that holds an invitation tells other inviters whose it is. So an inviter also
+//     yields to a lower name that it does not see, and two inviters never wait for each other.
 //   - Before it invites, a process waits until every listed address has answered, at most for
 //     Timeouts.Settle. It may not yet have heard of a process with a lower name.
 //   - Either all initial voters have a DataDir or none has. If there are free processes of both

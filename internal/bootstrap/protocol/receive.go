@@ -52,7 +52,7 @@ func (m *Machine) onInvite(from Process, msg wire.Bootstrap) {
 		m.differs, m.differsAt = answer.Text, m.now
 		m.remind("differs", "Config differs: %s", answer.Text)
 	case !m.mayAccept(from, msg.Round):
-		answer.Verdict = wire.VerdictBusy
+		answer.Verdict, answer.Text = wire.VerdictBusy, m.s.Spec.Name
 	case !m.s.Accepted.IsZero() && m.inviter.Instance == from.Instance && msg.Round < m.inviterRound:
 		answer.Verdict = wire.VerdictRefused // older than the accepted invitation
 	default:
@@ -130,6 +130,14 @@ func (m *Machine) onAnswer(from Process, msg wire.Bootstrap) {
 		case wire.VerdictAccepted:
 			if m.now < m.round.deadline { // after a pause the others may have withdrawn
 				m.round.accepted[p.Instance] = true
+			}
+		case wire.VerdictBusy:
+			// Two inviters may not see each other, and each may hold a process that the other needs. The
+			// higher name releases its processes, and leaves the rest of its round's time to the rival.
+			if rival := msg.Text; rival != "" && rival < m.cfg.Self.Name {
+				deadline := m.round.deadline
+				m.abort(fmt.Sprintf("the lower name %q invites", rival), &p)
+				m.nextTry = max(m.nextTry, deadline)
 			}
 		case wire.VerdictRefused, wire.VerdictKnown:
 			if msg.Text != "" {
