@@ -134,7 +134,7 @@ func golden(t *testing.T, name string, got []byte) {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(got, want) {
-		t.Errorf("the format of version %d has changed: %s has\n%x, this is\n%x", Version, file, want, got)
+		t.Errorf("the format has changed: %s has\n%x, this is\n%x", file, want, got)
 	}
 }
 
@@ -169,12 +169,44 @@ func everyCommand() Entry {
 
 // The encoding of entries and snapshots must not change by accident.
 func TestFormatStays(t *testing.T) {
-	entry := everyCommand().Encode()
-	golden(t, "entry.hex", entry)
-	if e, err := DecodeEntry(entry); err != nil || !bytes.Equal(e.Encode(), entry) {
-		t.Errorf("%+v, %v", e, err)
+	for version, suffix := range map[uint64]string{1: ".hex", WitnessVersion: "2.hex"} {
+		e, f := everyCommand(), fullState(t)
+		e.Version, f.m.format, f.view = version, version, nil
+		if version == WitnessVersion {
+			e.Commands, f.m.witnessed = append(e.Commands, SetWitness{Term: 7, On: true}), true
+		}
+		entry, snapshot := e.Encode(), snapshotOf(t, f.View())
+		golden(t, "entry"+suffix, entry)
+		if e, err := DecodeEntry(entry); err != nil || !bytes.Equal(e.Encode(), entry) {
+			t.Errorf("%+v, %v", e, err)
+		}
+		golden(t, "snapshot"+suffix, snapshot)
+		if g, err := restoreOf(snapshot); err != nil || g.View().Format() != version || g.View().Witnessed() != f.m.witnessed {
+			t.Errorf("version %d is restored as %d, witness %v: %v", version, g.View().Format(), g.View().Witnessed(), err)
+		}
 	}
-	golden(t, "snapshot.hex", snapshotOf(t, fullState(t).View()))
+}
+
+// A snapshot of version 1 has no field for the witness, so such a log refuses the command.
+func TestSetWitnessNeedsItsVersionAndTerm(t *testing.T) {
+	f := New()
+	for i, c := range []struct {
+		version uint64
+		command SetWitness
+		code    wire.Code
+		want    bool
+	}{
+		{1, SetWitness{Term: 1, On: true}, wire.CodeInvalid, false},
+		{WitnessVersion, SetWitness{Term: 2, On: true}, wire.CodeStale, false},
+		{WitnessVersion, SetWitness{Term: 1, On: true}, wire.CodeOK, true},
+		{WitnessVersion, SetWitness{Term: 1}, wire.CodeOK, false},
+	} {
+		l := logOf(uint64(i + 1))
+		l.Data = Entry{Version: c.version, Term: 1, Commands: []Command{c.command}}.Encode()
+		if res := f.Apply(l).(*Result); res.Err != nil || res.Replies[0].Code != c.code || f.View().Witnessed() != c.want {
+			t.Errorf("%+v: %+v, witness %v", c, res, f.View().Witnessed())
+		}
+	}
 }
 
 func restoreOf(p []byte) (*FSM, error) {
@@ -526,7 +558,7 @@ func TestLaterSnapshotVersionIsRejected(t *testing.T) {
 		t.Fatalf("byte %d of %x is not the version", at, p)
 	}
 	p[at] = Version + 1
-	if _, err := restoreOf(withValidChecksum(p)); !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "snapshot of version 2") {
+	if _, err := restoreOf(withValidChecksum(p)); !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "snapshot of version 3") {
 		t.Error(err)
 	}
 }

@@ -156,6 +156,33 @@ func (k *Keeper) swap(ctx context.Context, r witness.Record) error {
 	return nil
 }
 
+// update swaps the record that next derives from the stored one. It reads the record first unless
+// it is known, and once more if it has changed.
+func (k *Keeper) update(ctx context.Context, next func(sight) (witness.Record, error)) (err error) {
+	refused := make(map[string]bool)
+	for {
+		if !k.current {
+			if err := k.read(ctx); err != nil {
+				return err
+			}
+		}
+		was := k.sight()
+		if refused[was.version] {
+			return k.fail(ctx, &k.swapErr, errors.New("its Swap refuses the version that its Load returns"))
+		}
+		if refused[was.version] = true; len(refused) > 2 {
+			return errRecordChanged
+		}
+		var r witness.Record
+		if r, err = next(was); err != nil {
+			return err
+		}
+		if err = k.swap(ctx, r); !errors.Is(err, errRecordChanged) {
+			return err
+		}
+	}
+}
+
 // successor returns the next record for cluster. It keeps the ceiling, and lowers the times only if
 // no lock can be held.
 func (k *Keeper) successor(cluster wire.UUID) witness.Record {

@@ -82,7 +82,7 @@ func (k *Keeper) beat(ctx context.Context, term *leader.Term) error {
 			}
 		}
 		view := term.View()
-		if !was.Cluster.IsZero() && was.Cluster != view.Cluster() || view.Dissolved() {
+		if !was.Cluster.IsZero() && was.Cluster != view.Cluster() || was.Ended || view.Dissolved() {
 			return witness.Record{}, errOtherCluster
 		}
 		r := k.successor(view.Cluster())
@@ -96,26 +96,6 @@ func (k *Keeper) beat(ctx context.Context, term *leader.Term) error {
 		}
 		return r, nil
 	})
-}
-
-// update swaps the record that next derives from the stored one. It reads the record first unless
-// it is known, and once more if it has changed.
-func (k *Keeper) update(ctx context.Context, next func(sight) (witness.Record, error)) (err error) {
-	for range 2 {
-		if !k.current {
-			if err := k.read(ctx); err != nil {
-				return err
-			}
-		}
-		var r witness.Record
-		if r, err = next(k.sight()); err != nil {
-			return err
-		}
-		if err = k.swap(ctx, r); !errors.Is(err, errRecordChanged) {
-			return err
-		}
-	}
-	return k.fail(ctx, &k.swapErr, errors.New("its Swap refuses the version that its Load has just returned"))
 }
 
 // otherServers returns the other voters, and then the standbys.
@@ -263,8 +243,8 @@ func (k *Keeper) AnswerEnd(ctx context.Context, term *leader.Term) error {
 		return err
 	}
 	view := term.View()
-	if c := view.Counters(); !view.Dissolved() || c.Sessions > 0 && c.Holders > 0 { // a process has just joined
-		return nil
+	if c := view.Counters(); !view.Dissolved() || c.Sessions > 0 && c.Holders > 0 {
+		return nil // a process has just joined and taken a lock
 	}
 	err := k.inTurn(ctx, func() error {
 		return k.update(ctx, func(was sight) (witness.Record, error) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/bootstrap/protocol"
+	"github.com/godistlock/distlock/internal/bootstrap/witness"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -108,14 +109,8 @@ func (k *Keeper) watchOnce(syncing chan struct{}) error {
 	if err := k.read(k.ctx); err != nil {
 		return err
 	}
-	if at, ok := k.takeoverAt(); ok && !at.After(time.Now()) && !k.hasWon() {
-		err := k.takeOver()
-		if errors.Is(err, errRecordChanged) {
-			err = k.read(k.ctx)
-		}
-		if err != nil {
-			return err
-		}
+	if err := k.update(k.ctx, k.takeOver); err != nil && !errors.Is(err, errNotDue) {
+		return err
 	}
 	s, lost, own := k.sight(), k.lostAt(), k.self.ClusterID()
 	switch {
@@ -158,10 +153,14 @@ func (k *Keeper) takeoverAt() (at time.Time, ok bool) {
 	return s.since.Add(s.Timeout), true
 }
 
-// takeOver swaps a new cluster in.
-func (k *Keeper) takeOver() error {
+var errNotDue = errors.New("no takeover is due")
+
+// takeOver returns the record of a new cluster, if one is to replace s now.
+func (k *Keeper) takeOver(s sight) (witness.Record, error) {
+	if at, ok := k.takeoverAt(); !ok || at.After(time.Now()) || k.hasWon() {
+		return witness.Record{}, errNotDue
+	}
 	k.mu.Lock()
-	s := k.seen
 	// An earlier swap over the same version may still arrive.
 	if f := k.founding; f.cluster.IsZero() || f.done || f.over != s.version {
 		k.founding = founding{cluster: wire.NewUUID(), over: s.version, clean: s.Ended || s.absent()}
@@ -172,7 +171,7 @@ func (k *Keeper) takeOver() error {
 	if !f.clean {
 		r.Takeovers++
 	}
-	return k.swap(k.ctx, r)
+	return r, nil
 }
 
 // hasWon reports whether the record names a cluster that this process has yet to bootstrap.
@@ -259,6 +258,8 @@ func (k *Keeper) waiting() string {
 		return "this process reads the witness"
 	case s.Vacant() && !k.cfg.MayVote:
 		return "the witness names no cluster, and this process has NoVote: start one without NoVote"
+	case s.Vacant() && own.IsZero():
+		return "the witness names no cluster; this process or another one founds the next"
 	case s.Vacant() || s.Cluster == own && (s.Durable || !stalls):
 		return ""
 	case k.needsReform():

@@ -1,0 +1,477 @@
+package simulation_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/distlocktest"
+	"github.com/godistlock/distlock/internal/bootstrap/witness"
+)
+
+// The times of these tests, and the promised time until a takeover grants locks.
+const (
+	witnessedTTL      = 2 * time.Second
+	witnessedTimeout  = 2 * witnessedTTL
+	witnessedTakeover = witnessedTimeout + witnessedTTL + 5*time.Second
+)
+
+// witnessed is a Deployment with a witness: no Peers, no Expect, and a new name for each process.
+type witnessed struct {
+	*world
+	store *distlocktest.Witness
+}
+
+func withWitness(t *testing.T, f func(witnessed)) {
+	t.Helper()
+	virtual(t, 1, func(w *world) { f(witnessed{w, distlocktest.NewWitness()}) })
+}
+
+// witnessLine is the connection of one process to the witness.
+type witnessLine struct {
+	distlock.Witness
+	cut, readOnly atomic.Bool
+}
+
+var errWitnessLine = errors.New("the line is cut")
+
+func (l *witnessLine) Load(ctx context.Context, group string) ([]byte, string, error) {
+	if l.cut.Load() {
+		return nil, "", errWitnessLine
+	}
+	return l.Witness.Load(ctx, group)
+}
+
+func (l *witnessLine) Swap(ctx context.Context, group, version string, record []byte) (string, bool, error) {
+	if l.cut.Load() || l.readOnly.Load() {
+		return "", false, errWitnessLine
+	}
+	return l.Witness.Swap(ctx, group, version, record)
+}
+
+func (m *member) witnessLine() *witnessLine { return m.cfg.Witness.(*witnessLine) }
+
+// pods adds n processes without starting them.
+func (w witnessed) pods(n int, opts ...func(*member)) (added []*member) {
+	for range n {
+		m := w.newMember()
+		m.cfg.Witness = &witnessLine{Witness: w.store}
+		for _, o := range opts {
+			o(m)
+		}
+		added = append(added, m)
+	}
+	return added
+}
+
+// run starts members, and fails the test unless each one has taken a lock within limit. It returns
+// the least and the greatest fence.
+func (w witnessed) run(limit time.Duration, members ...*member) (least, greatest distlock.Fence) {
+	w.t.Helper()
+	ctx := w.until(limit)
+	for _, m := range members {
+		if m.cluster() == nil {
+			m.callStart()
+		}
+	}
+	for _, m := range members {
+		l, err := m.cluster().Lock(ctx, "probe")
+		for errors.Is(err, distlock.ErrSessionLost) && ctx.Err() == nil {
+			l, err = m.cluster().Lock(ctx, "probe")
+		}
+		if err != nil {
+			w.fatalf("%s has no lock within %s: %v", m.cfg.Name, limit, err)
+		}
+		if greatest = l.Fence(); least == 0 {
+			least = greatest
+		}
+		w.unlock(l)
+	}
+	return least, greatest
+}
+
+// three starts three voters, and returns them with the leader first.
+func (w witnessed) three(opts ...func(*member)) []*member {
+	w.t.Helper()
+	w.run(time.Second, w.pods(3, opts...)...)
+	w.within(20*time.Second, "three voters", func() bool { return w.voterCount() == 3 })
+	time.Sleep(witnessedTimeout / 2) // the new voters get their lease
+	return w.leaderFirst()
+}
+
+func (w witnessed) record() witness.Record {
+	w.t.Helper()
+	r, _, err := (&witness.Client{Store: w.store, Group: "distlock"}).Load(context.Background(), time.Second)
+	w.succeeds(err)
+	return r
+}
+
+func (w witnessed) wantTakeovers(want uint64) {
+	w.t.Helper()
+	if got := w.record().Takeovers; got != want {
+		w.errorf("%d takeovers, want %d", got, want)
+	}
+}
+
+func (w witnessed) wantHeld(l *distlock.Lock) {
+	w.t.Helper()
+	if err := l.Err(); err != nil {
+		w.errorf("the lock on %q has ended: %v", l.Key(), err)
+	}
+}
+
+func (w witnessed) wantDetached(m *member, key string, want bool) {
+	w.t.Helper()
+	holders, err := m.cluster().Holders(w.until(time.Second), key)
+	if w.succeeds(err); len(holders) > 0 != want {
+		w.errorf("%q has the holders %v; held should be %v", key, holders, want)
+	}
+}
+
+func dayBehind(m *member) {
+	m.hooks.Wall = func() time.Time { return time.Now().Add(-24 * time.Hour) }
+}
+
+// Any number of voters dies, and new processes with late clocks replace them.
+func TestVirtualAWitnessHealsAnyLoss(t *testing.T) {
+	for _, c := range []struct{ size, killed, replaced int }{{1, 1, 1}, {2, 1, 0}, {3, 2, 2}, {3, 3, 1}, {7, 5, 0}} {
+		t.Run(fmt.Sprintf("%d of %d", c.killed, c.size), func(t *testing.T) {
+			withWitness(t, func(w witnessed) {
+				w.run(time.Second, w.pods(c.size)...)
+				time.Sleep(5 * time.Second)
+				all := w.leaderFirst()
+				if c.size > 5 {
+					all = append(append(w.withRole(distlock.Voter), w.withRole(distlock.Standby)...), w.withRole(distlock.Client)...)
+				}
+				old := all[0].lock("held").Fence()
+				for _, m := range all[:c.killed] {
+					m.crash()
+				}
+				if least, _ := w.run(witnessedTakeover, append(w.pods(c.replaced, dayBehind), all[c.killed:]...)...); least <= old {
+					w.errorf("fence %d follows %d", least, old)
+				}
+				w.wantTakeovers(1)
+			})
+		})
+	}
+}
+
+func TestVirtualAWitnessRecordsACleanEnd(t *testing.T) {
+	for _, inTurn := range []bool{false, true} {
+		t.Run(fmt.Sprint("in turn ", inTurn), func(t *testing.T) {
+			withWitness(t, func(w witnessed) {
+				all := w.three()
+				_, old := w.run(time.Second, all...)
+				var wg sync.WaitGroup
+				for _, m := range all {
+					if wg.Go(func() { w.succeeds(m.leave(w.until(20 * time.Second))) }); inTurn {
+						wg.Wait()
+					}
+				}
+				wg.Wait()
+				if r := w.record(); !r.Ended || r.Ceiling < uint64(old) || r.Ceiling > uint64(time.Now().UnixMicro()) {
+					w.errorf("the record is %+v after fence %d", r, old)
+				}
+				if least, _ := w.run(time.Second, w.pods(2, dayBehind)...); least <= old {
+					w.errorf("fence %d follows %d", least, old)
+				}
+				w.wantTakeovers(0)
+			})
+		})
+	}
+}
+
+// The holders of the earlier cluster may still run, so the next start must wait too.
+func TestVirtualAWitnessRecordsNoEndDuringAGracePeriod(t *testing.T) {
+	withWitness(t, func(w witnessed) {
+		pods := w.pods(2)
+		w.run(time.Second, pods[0])
+		pods[0].crash()
+		pods[1].callStart()
+		w.within(witnessedTakeover, "a takeover", func() bool { return pods[1].cluster().Status().Leader != "" })
+		time.Sleep(witnessedTTL / 4)
+		w.succeeds(pods[1].leave(w.until(time.Second)))
+		if r := w.record(); r.Ended {
+			w.errorf("the record is %+v", r)
+		}
+	})
+}
+
+// A majority that is cut off from the witness ends its locks before a newcomer grants them.
+func TestVirtualAWitnessEndsAClusterThatIsCutOff(t *testing.T) {
+	withWitness(t, func(w witnessed) {
+		old := w.three()
+		held := old[1].lock("probe")
+		newcomer := w.pods(1, dayBehind)[0]
+		w.net.Isolate(newcomer.ip)
+		for _, m := range old {
+			m.witnessLine().cut.Store(true)
+		}
+		if least, _ := w.run(witnessedTakeover, newcomer); held.Err() == nil || least <= held.Fence() {
+			w.fatalf("fence %d is granted after %d, whose error is %v", least, held.Fence(), held.Err())
+		}
+		w.net.HealAll()
+		for _, m := range old {
+			m.witnessLine().cut.Store(false)
+		}
+		w.run(5*time.Second, w.running()...)
+		w.wantTakeovers(1)
+	})
+}
+
+// An outage of a third of the timeout goes unnoticed in each phase of the beat, also with an
+// election and with calls that hang.
+func TestVirtualAWitnessMayFailBriefly(t *testing.T) {
+	const timeout = 12 * time.Second // long enough for an election within the outage
+	for phase := range 3 {
+		t.Run(fmt.Sprint("phase ", phase), func(t *testing.T) {
+			withWitness(t, func(w witnessed) {
+				all := w.three(func(m *member) { m.cfg.WitnessTimeout, m.cfg.SessionTTL = timeout, timeout/2 })
+				time.Sleep(timeout/2 + time.Duration(phase)*timeout/21)
+				held := all[1].lock("held")
+				w.store.Hang()
+				healed := time.Now().Add(timeout / 3)
+				all[0].crash()
+				w.run(timeout/3, all[1:]...)
+				time.Sleep(time.Until(healed))
+				w.store.Heal()
+				for range 24 {
+					w.run(50*time.Millisecond, all[1:]...)
+					time.Sleep(timeout / 24)
+				}
+				w.wantHeld(held)
+			})
+		})
+	}
+}
+
+func TestVirtualAClusterResumesWithItsWitness(t *testing.T) {
+	withWitness(t, func(w witnessed) {
+		all := w.three()
+		all[1].lockWith("detached", distlock.Detached(time.Hour))
+		held := all[2].lock("held")
+		w.store.Fail()
+		time.Sleep(3 * witnessedTimeout)
+		_, err := all[1].cluster().Lock(w.until(time.Second), "key")
+		w.wantFailure("Lock", err, "the witness does not work: its Load has failed", distlock.ErrNoQuorum)
+		if held.Err() == nil {
+			w.errorf("a lock is held without a lease")
+		}
+		w.store.Heal()
+		w.run(2*time.Second, all...)
+		w.wantDetached(all[0], "detached", true)
+		w.wantTakeovers(0)
+	})
+}
+
+func TestVirtualAWitnessMayLoseReplies(t *testing.T) {
+	withWitness(t, func(w witnessed) {
+		w.store.LoseReplies()
+		pods := w.pods(3)
+		w.run(5*time.Second, pods...)
+		held := pods[0].lock("held")
+		time.Sleep(3 * witnessedTimeout)
+		w.wantHeld(held)
+		w.wantTakeovers(0)
+	})
+}
+
+func TestVirtualALeaderWithoutItsWitnessHandsOver(t *testing.T) {
+	withWitness(t, func(w witnessed) {
+		all := w.three()
+		held := all[0].lock("held")
+		all[0].witnessLine().cut.Store(true)
+		time.Sleep(3 * witnessedTimeout)
+		if w.wantHeld(held); w.leader() == all[0] {
+			w.errorf("the leader has stayed")
+		}
+		for _, m := range all {
+			m.witnessLine().readOnly.Store(true)
+		}
+		time.Sleep(10 * witnessedTimeout)
+		if n := strings.Count(w.logs.String(), "it hands over the leadership"); n > 3 {
+			w.errorf("%d handovers among three voters", n)
+		}
+	})
+}
+
+func TestVirtualOnlyVotersCallTheWitness(t *testing.T) {
+	withWitness(t, func(w witnessed) {
+		calls := func() int {
+			time.Sleep(5 * time.Second)
+			before := w.store.Calls()
+			time.Sleep(2 * witnessedTimeout)
+			return w.store.Calls() - before
+		}
+		w.three()
+		few := calls()
+		w.run(2*time.Second, w.pods(7)...)
+		if many := calls(); few == 0 || many > few+3 {
+			w.errorf("10 processes make %d calls, and 3 make %d", many, few)
+		}
+	})
+}
+
+func TestVirtualADurableClusterNeedsReformForATakeover(t *testing.T) {
+	withWitness(t, func(w witnessed) {
+		all := w.three(onDisk)
+		old := all[0].lockWith("detached", distlock.Detached(time.Hour)).Fence()
+		for _, m := range all {
+			m.crash()
+		}
+		fresh := w.pods(1, onDisk, dayBehind)[0]
+		err := fresh.callStart().WaitReady(w.until(4 * witnessedTimeout))
+		w.wantFailure("WaitReady", err, "keeps its locks on disk and has no leader", distlock.ErrNoQuorum)
+		w.run(10*time.Second, append(all, fresh)...)
+		w.wantDetached(fresh, "detached", true)
+
+		// Reform is a mistake while the cluster runs.
+		held := all[0].lock("held")
+		mistaken := w.pods(1, onDisk, dayBehind)[0]
+		w.net.Isolate(mistaken.ip)
+		w.succeeds(mistaken.callStart().Reform(w.until(5 * time.Second)))
+		time.Sleep(3 * witnessedTimeout)
+		w.wantHeld(held)
+		for _, m := range append(all, fresh) {
+			m.crash()
+		}
+		time.Sleep(3 * witnessedTimeout)
+		w.wantTakeovers(0)
+
+		w.succeeds(mistaken.cluster().Reform(w.until(5 * time.Second)))
+		if least, _ := w.run(witnessedTakeover, mistaken); least <= old {
+			w.errorf("fence %d follows %d", least, old)
+		}
+		w.net.HealAll()
+		w.run(20*time.Second, all...)
+		w.wantDetached(all[0], "detached", false)
+		w.wantTakeovers(1)
+	})
+}
+
+// A rolling update adds a witness. Restarts without it remove it from a durable cluster.
+func TestVirtualAWitnessIsAddedAndRemoved(t *testing.T) {
+	withWitness(t, func(w witnessed) {
+		w.add(3, onDisk, skipFirstGrace)
+		w.startVoters(3)
+		w.members[0].lockWith("detached", distlock.Detached(time.Hour))
+		for _, m := range w.members {
+			if r := w.record(); r.Beat != 0 {
+				w.fatalf("the record is %+v before %s has a witness", r, m.cfg.Name)
+			}
+			w.succeeds(m.leave(w.until(time.Minute)))
+			m.cfg.Witness = &witnessLine{Witness: w.store}
+			m.witnessLine().readOnly.Store(true)
+			w.run(10*time.Second, m)
+			time.Sleep(3 * time.Second)
+		}
+		held := w.members[0].lock("held")
+		time.Sleep(2 * witnessedTimeout) // a witness that refuses writes does no harm
+		for _, m := range w.members {
+			m.witnessLine().readOnly.Store(false)
+		}
+		w.within(5*time.Second, "the record names the cluster", func() bool { return w.record().Cluster == w.clusterID() && w.record().Durable })
+		time.Sleep(witnessedTimeout)
+		w.wantHeld(held)
+
+		for _, m := range w.members {
+			m.crash()
+			m.cfg.Witness = nil
+		}
+		w.run(20*time.Second, w.members...)
+		w.wantDetached(w.members[0], "detached", true)
+	})
+}
+
+func TestVirtualAProcessWithoutAWitnessDoesNotVote(t *testing.T) {
+	withWitness(t, func(w witnessed) {
+		pods := w.pods(2)
+		w.run(time.Second, pods[0])
+		pods[1].cfg.Witness, pods[1].cfg.Peers = nil, []string{pods[0].cfg.Bind}
+		w.run(5*time.Second, pods[1])
+		time.Sleep(5 * time.Second)
+		if role := pods[1].cluster().Status().Role; role != distlock.Client {
+			w.errorf("its role is %v", role)
+		}
+	})
+}
+
+// Two first clusters pass their roll calls, because their Peers are wrong. Only one ever grants.
+func TestVirtualAWitnessAdmitsOneOfTwoFirstClusters(t *testing.T) {
+	withWitness(t, func(w witnessed) {
+		pods := w.pods(2, func(m *member) { m.cfg.Peers = []string{m.cfg.Bind} })
+		w.net.Isolate(pods[0].ip)
+		var granted atomic.Int32
+		var wg sync.WaitGroup
+		for _, m := range pods {
+			c := m.callStart()
+			wg.Go(func() {
+				if _, err := c.Lock(w.until(20*time.Second), "key"); err == nil {
+					granted.Add(1)
+				}
+			})
+		}
+		if wg.Wait(); granted.Load() != 1 {
+			w.errorf("%d processes hold the lock", granted.Load())
+		}
+		w.net.HealAll()
+		w.run(10*time.Second, pods...)
+	})
+}
+
+// The first cluster of processes with Peers reaches the record only after its grace period.
+func TestVirtualAWitnessHealsALossBeforeTheFirstRecord(t *testing.T) {
+	withWitness(t, func(w witnessed) {
+		pods := w.pods(3, func(m *member) { m.cfg.SessionTTL, m.cfg.WitnessTimeout = 6*time.Second, witnessedTimeout })
+		for _, m := range pods {
+			m.cfg.Peers = []string{pods[0].cfg.Bind, pods[1].cfg.Bind, pods[2].cfg.Bind}
+			m.callStart()
+		}
+		w.within(6*time.Second, "three voters", func() bool { return w.voterCount() == 3 })
+		time.Sleep(time.Second)
+		pods[0].crash()
+		pods[1].crash()
+		w.run(30*time.Second, pods[2])
+	})
+}
+
+// brokenWitness answers each call with its function.
+type brokenWitness func() ([]byte, string, error)
+
+func (b brokenWitness) Load(context.Context, string) ([]byte, string, error) { return b() }
+
+func (b brokenWitness) Swap(context.Context, string, string, []byte) (string, bool, error) {
+	_, _, err := b()
+	return "", false, err
+}
+
+func TestVirtualABrokenWitnessIsNamed(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		release := make(chan struct{})
+		defer close(release)
+		record := func(text string) brokenWitness {
+			return func() ([]byte, string, error) { return []byte(text), "1", nil }
+		}
+		for text, b := range map[string]brokenWitness{
+			"its Load has not returned within 1s": func() ([]byte, string, error) { <-release; return nil, "", nil },
+			"its Load has panicked: oops":         func() ([]byte, string, error) { panic("oops") },
+			"it is not the JSON of a record":      record("\xff<html>"),
+			"it has 1048576 bytes":                record(strings.Repeat(" ", 1<<20)),
+			"has format 2":                        record(`{"format":2,"beat":"many"}`),
+			"its Swap refuses the version":        func() ([]byte, string, error) { return nil, "", nil },
+		} {
+			m := w.newMember()
+			m.cfg.Witness = b
+			w.wantFailure("WaitReady", m.callStart().WaitReady(w.until(10*time.Second)), text, distlock.ErrNoQuorum)
+			began := time.Now()
+			m.crash()
+			w.wantBetween("Close", time.Since(began), 0, time.Second)
+		}
+	})
+}
