@@ -21,6 +21,9 @@
 // at the addresses in Peers, and then waits one SessionTTL, except on loopback. Start returns at
 // once instead, so that the application can serve Handler, which says what the process waits for.
 //
+// Where processes get new names and addresses at each start, as in a Kubernetes Deployment, set
+// Config.Witness in place of Peers. The cluster then recovers by itself from any loss of processes.
+//
 // # Guarantees
 //
 // A majority of the voters has stored a grant before Lock returns. Lock.Done closes before the next

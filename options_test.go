@@ -149,6 +149,9 @@ func TestInvalidConfigIsRejected(t *testing.T) {
 		{Config{SessionTTL: 2*time.Second - 1}, []string{"Config.SessionTTL", "2s to 1m0s"}},
 		{Config{SessionTTL: time.Minute + 1}, []string{"Config.SessionTTL", "2s to 1m0s"}},
 		{Config{SessionTTL: -time.Second}, []string{"Config.SessionTTL", "-1s"}},
+		{Config{WitnessTimeout: time.Minute}, []string{"Config.WitnessTimeout", "without a Witness"}},
+		{Config{Witness: anyWitness{}, WitnessTimeout: time.Second}, []string{"Config.WitnessTimeout", "from 2s to 1h"}},
+		{Config{Witness: anyWitness{}, WitnessTimeout: 2 * time.Hour}, []string{"Config.WitnessTimeout", "from 2s to 1h"}},
 		{Config{JoinTimeout: -1}, []string{"Config.JoinTimeout", "-1ns", "negative"}},
 		{Config{MaxPending: -1}, []string{"Config.MaxPending", "-1", "1 to 262144"}},
 		{Config{MaxPending: 262_145}, []string{"Config.MaxPending", "262145", "1 to 262144"}},
@@ -394,6 +397,8 @@ func TestEachFieldOfConfigIsShown(t *testing.T) {
 			f.Set(reflect.MakeSlice(f.Type(), 1, 1))
 		case reflect.Pointer:
 			f.Set(reflect.New(f.Type().Elem()))
+		case reflect.Interface:
+			f.Set(reflect.ValueOf(anyWitness{}))
 		case reflect.Func:
 			f.Set(reflect.MakeFunc(f.Type(), func([]reflect.Value) []reflect.Value { return nil }))
 		default:
@@ -413,5 +418,18 @@ func TestEachFieldOfConfigIsShown(t *testing.T) {
 	}
 	if len(shown) != len(fields) || len(Config{}.attrs()) != 0 {
 		t.Errorf("%d of %d fields are shown, and %d of none", len(shown), len(fields), len(Config{}.attrs()))
+	}
+}
+
+// anyWitness is a Witness that is never called.
+type anyWitness struct{ Witness }
+
+func TestDefaultsWithAWitness(t *testing.T) {
+	s, err := Config{Witness: anyWitness{}, Peers: []string{"127.0.0.1:7951"}}.resolve(t.Context(), office)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if s.Expect != 1 || s.WitnessTimeout != 20*time.Second || s.JoinTimeout != time.Minute {
+		t.Errorf("the settings are %v", s.Config)
 	}
 }

@@ -159,7 +159,7 @@ func (c *Cluster) Kill(i int) {
 // first. Start blocks until the process can take locks and has its role.
 //
 // Like distlock.Join, Start needs a majority, and fails the test after Config.JoinTimeout. So after
-// you have killed most voters, start them concurrently.
+// you have killed most voters, start them concurrently, unless they have a Config.Witness.
 func (c *Cluster) Start(i int) *distlock.Cluster {
 	c.t.Helper()
 	c.note("Start(%d)", i)
@@ -203,7 +203,8 @@ func (c *Cluster) Suspend(i int, d time.Duration) {
 	p.checkDeadlines()
 }
 
-// Cut disconnects these processes from all others. Earlier cuts remain.
+// Cut disconnects these processes from all others. Earlier cuts remain. They still reach their
+// Config.Witness.
 func (c *Cluster) Cut(group ...int) {
 	c.t.Helper()
 	c.note("Cut(%v)", group)
@@ -236,5 +237,6 @@ func (c *Cluster) Config(name string) distlock.Config {
 	return c.add(distlock.Config{
 		Name: name, NoVote: true, Group: first.Group, Expect: first.Expect, Voters: first.Voters,
 		Secret: first.Secret, Secrets: slices.Clone(first.Secrets), TLS: first.TLS, SessionTTL: first.SessionTTL,
+		Witness: first.Witness, WitnessTimeout: first.WitnessTimeout,
 	}).config
 }

@@ -55,6 +55,9 @@ func (p *process) launch(
 	defer close(r.returned)
 	p.run.Store(r)
 	cfg.Logger = r.instance.Logger(cfg.Logger)
+	if cfg.Witness != nil {
+		cfg.Witness = hostWitness{cfg.Witness, p.host.Clock, r.instance}
+	}
 	c, err := open(ctx, cfg, node.Environment{Network: r.instance, Clock: p.host.Clock, Proof: p.host.Proof(), Hooks: p.hooks})
 	if err != nil {
 		return nil, err
@@ -134,4 +137,28 @@ func (p *process) settled() error {
 		return fmt.Errorf("%s does not know its role yet", s.Name)
 	}
 	return nil
+}
+
+// hostWitness is the witness as one instance reaches it: not while it is paused, or after its
+// death.
+type hostWitness struct {
+	distlock.Witness
+	clock    *simhost.Clock
+	instance *simhost.Instance
+}
+
+var errPaused = errors.New("distlocktest: this process is paused or killed")
+
+func (w hostWitness) Load(ctx context.Context, group string) ([]byte, string, error) {
+	if w.clock.Stopped() || w.instance.Stopped() {
+		return nil, "", errPaused
+	}
+	return w.Witness.Load(ctx, group)
+}
+
+func (w hostWitness) Swap(ctx context.Context, group, version string, record []byte) (string, bool, error) {
+	if w.clock.Stopped() || w.instance.Stopped() {
+		return "", false, errPaused
+	}
+	return w.Witness.Swap(ctx, group, version, record)
 }

@@ -3,7 +3,7 @@ package bootstrap
 import (
 	"context"
 	"errors"
-	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -222,7 +222,8 @@ func (k *Keeper) fail(ctx context.Context, field *error, err error) error {
 	if k.current = false; ctx.Err() != nil { // this process has interrupted the call
 		return ctx.Err()
 	}
-	err = fmt.Errorf("the witness does not work: %w", err)
+	text := err.Error() // it comes from the user's code, and goes into messages and pages
+	err = errors.New("the witness does not work: " + wire.Printable(strings.ToValidUTF8(text[:min(len(text), wire.MaxReason/2)], "?")))
 	worked := k.failure() == nil
 	k.mu.Lock()
 	due := k.repeats.Due(time.Now())

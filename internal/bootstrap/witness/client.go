@@ -92,7 +92,7 @@ func (c *Client) call(ctx context.Context, name string, limit time.Duration, do 
 			answered <- a
 		}()
 		if a = do(ctx); a.err != nil {
-			a.err = fmt.Errorf("its %s has failed: %w", name, a.err)
+			a.err = fmt.Errorf("its %s has failed: %w", name, a.err) // calls Error, which may panic too
 		}
 	}()
 	select {
