@@ -223,7 +223,7 @@ func (k *Keeper) fail(ctx context.Context, field *error, err error) error {
 		return ctx.Err()
 	}
 	text := err.Error() // it comes from the user's code, and goes into messages and pages
-	err = errors.New("the witness does not work: " + wire.Printable(strings.ToValidUTF8(text[:min(len(text), wire.MaxReason/2)], "?")))
+	err = errors.New("the witness does not work: " + wire.Printable(strings.ToValidUTF8(text[:min(len(text), 2*wire.MaxReason)], "?")))
 	worked := k.failure() == nil
 	k.mu.Lock()
 	due := k.repeats.Due(time.Now())
