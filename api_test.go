@@ -139,6 +139,7 @@ var (
 	}
 	_ = distlock.Event{Type: distlock.EventType(""), Index: uint64(0), Key: "", Member: "", Fence: distlock.Fence(0), Time: time.Time{}}
 	_ = distlock.SQLGuard{Dialect: distlock.Dialect(""), Table: ""}
+	_ = distlock.SQLWitness{DB: (*sql.DB)(nil), Dialect: distlock.Dialect(""), Table: ""}
 	_ = distlock.FenceTransport{Base: http.RoundTripper(nil)}
 )
 

@@ -27,6 +27,11 @@ func (t Table) mayLackColumn(err error) bool {
 	return t.hasCode(err, map[string]string{Postgres: "42703", MySQL: "1054", SQLite: "1"}[t.dialect])
 }
 
+// mayLackTable reports whether a missing table causes errors like err.
+func (t Table) mayLackTable(err error) bool {
+	return t.hasCode(err, map[string]string{Postgres: "42P01", MySQL: "1146", SQLite: "1"}[t.dialect])
+}
+
 // isRefusal reports whether the account lacks a right, or the server lacks a feature.
 func (t Table) isRefusal(err error) bool {
 	switch t.dialect {

@@ -13,4 +13,7 @@
 // key without a row rejects fences below the floor.
 //
 // Release efbe60c knows only key and fence. Its rows have admitted_at = 0 until Prune dates them.
+//
+// [Witness] has the statements of distlock.SQLWitness, for another table. It shares the names, the
+// error codes and the retries.
 package sqlfence

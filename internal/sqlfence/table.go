@@ -1,6 +1,7 @@
 package sqlfence
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"strconv"
@@ -28,15 +29,18 @@ var tableName = regexp.MustCompile(`^([A-Za-z_]\w{0,62}\.)?[A-Za-z_]\w{0,62}$`)
 
 // NewTable checks a dialect and a name. The empty name means the default.
 func NewTable(dialect, name string) (Table, error) {
+	return newTable("SQLGuard", dialect, cmp.Or(name, "distlock_fences"))
+}
+
+// newTable checks the fields Dialect and Table of the public type owner.
+func newTable(owner, dialect, name string) (Table, error) {
 	switch {
 	case dialect != Postgres && dialect != MySQL && dialect != SQLite:
-		return Table{}, fmt.Errorf("%w SQLGuard.Dialect %q: it must be %q, %q or %q",
-			base.ErrInvalid, dialect, Postgres, MySQL, SQLite)
-	case name == "":
-		name = "distlock_fences"
+		return Table{}, fmt.Errorf("%w %s.Dialect %q: it must be %q, %q or %q",
+			base.ErrInvalid, owner, dialect, Postgres, MySQL, SQLite)
 	case !tableName.MatchString(name):
-		return Table{}, fmt.Errorf("%w SQLGuard.Table %.200q: it must be a plain name, or schema.name, "+
-			"of up to 63 ASCII letters, digits and underscores, no digit first", base.ErrInvalid, name)
+		return Table{}, fmt.Errorf("%w %s.Table %.200q: it must be a plain name, or schema.name, "+
+			"of up to 63 ASCII letters, digits and underscores, no digit first", base.ErrInvalid, owner, name)
 	}
 	t := Table{dialect: dialect}
 	parts := strings.Split(name, ".")

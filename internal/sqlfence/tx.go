@@ -87,8 +87,11 @@ func cleanUp(ctx context.Context, conn *sql.Conn, statements []string) {
 	defer cancel()
 	for _, statement := range statements {
 		if _, err := conn.ExecContext(ctx, statement); err != nil {
-			_ = conn.Raw(func(any) error { return driver.ErrBadConn })
+			discard(conn)
 			return
 		}
 	}
 }
+
+// discard closes conn's connection, so that it does not return to its pool.
+func discard(conn *sql.Conn) { _ = conn.Raw(func(any) error { return driver.ErrBadConn }) }

@@ -1,0 +1,74 @@
+package distlock
+
+import (
+	"context"
+	"database/sql"
+
+	"github.com/godistlock/distlock/internal/sqlfence"
+)
+
+// SQLWitness is a [Witness] that keeps one row for each group in a table of your database:
+//
+//	pool, err := sql.Open("pgx", dsn) // only for the witness
+//	…
+//	pool.SetMaxOpenConns(2)
+//	config.Witness = distlock.SQLWitness{DB: pool, Dialect: distlock.Postgres}
+//
+// The first use creates the table if it is missing. If the account may not do that, put TableSQL
+// into a migration, and grant SELECT, INSERT and UPDATE.
+//
+// All processes must reach the same writable database, and a failover of that database must not
+// lose commits. Otherwise two clusters can grant the same lock. SQLWitness refuses a standby of
+// PostgreSQL, a MySQL or MariaDB server with read_only, connections without autocommit, Galera
+// without wsrep_sync_wait=7, and SQLite in memory. It cannot detect a replica that allows writes.
+// SQLite works only if all processes open the same file on one machine.
+//
+// Behind PgBouncer in transaction mode, set default_query_exec_mode=exec for pgx, unless PgBouncer
+// keeps track of prepared statements. A SQLWitness has no state and is safe for concurrent use.
+type SQLWitness struct {
+	// DB must be a pool that only the witness uses. Two connections are enough. If the application
+	// takes all connections of a shared pool, the witness fails, and the cluster stops granting locks
+	// until a connection is free. The log then names the exhausted pool. Close DB after the Cluster.
+	DB *sql.DB
+
+	Dialect Dialect
+
+	// Table names the table, with the rules of SQLGuard.Table. The default is "distlock_witness". In
+	// PostgreSQL, name the schema if the processes may have different search paths.
+	Table string
+}
+
+var _ Witness = SQLWitness{}
+
+func (w SQLWitness) table() (sqlfence.Witness, error) {
+	return sqlfence.NewWitness(string(w.Dialect), w.Table)
+}
+
+// TableSQL returns the statement that creates the table, without a semicolon, for your migrations.
+// It does not need DB.
+func (w SQLWitness) TableSQL() (string, error) {
+	table, err := w.table()
+	if err != nil {
+		return "", err
+	}
+	return table.CreateSQL(), nil
+}
+
+// Load implements [Witness]. It blocks until the database answers or ctx ends. The error matches
+// ErrInvalid if a field of w is not valid, or if group has more than 64 bytes.
+func (w SQLWitness) Load(ctx context.Context, group string) (record []byte, version string, err error) {
+	table, err := w.table()
+	if err != nil {
+		return nil, "", err
+	}
+	return table.Load(ctx, w.DB, group)
+}
+
+// Swap implements [Witness]. It blocks and fails like Load.
+func (w SQLWitness) Swap(ctx context.Context, group, version string, record []byte) (next string, swapped bool, err error) {
+	table, err := w.table()
+	if err != nil {
+		return "", false, err
+	}
+	return table.Swap(ctx, w.DB, group, version, record)
+}
