@@ -13,6 +13,18 @@ var (
 	_ func(testing.TB, int, ...func(int, *distlock.Config)) *distlocktest.Cluster = distlocktest.New
 	_ func(testing.TB) *distlocktest.Locker                                       = distlocktest.NewLocker
 
+	_ func(*testing.T, distlock.Witness) = distlocktest.CheckWitness
+	_ func() *distlocktest.Witness       = distlocktest.NewWitness
+
+	_ interface {
+		distlock.Witness
+		Fail()
+		Hang()
+		LoseReplies()
+		Heal()
+		Calls() int
+	} = (*distlocktest.Witness)(nil)
+
 	_ interface {
 		Member(int) *distlock.Cluster
 		Leader() int

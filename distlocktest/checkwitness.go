@@ -89,9 +89,11 @@ func (c witnessCheck) race(group string) {
 		var mu sync.Mutex          // guards won
 		won := map[string]string{} // the new version, by record
 		var wg sync.WaitGroup
+		start := make(chan struct{})
 		for i := range racers {
 			wg.Go(func() { // ends with the call
 				record := fmt.Sprintf(`{"round":%d,"racer":%d}`, round, i)
+				<-start
 				next, swapped, err := c.w.Swap(c.t.Context(), group, version, []byte(record))
 				mu.Lock()
 				defer mu.Unlock()
@@ -102,6 +104,7 @@ func (c witnessCheck) race(group string) {
 				}
 			})
 		}
+		close(start)
 		wg.Wait()
 		if len(won) != 1 {
 			c.t.Fatalf("%d of %d concurrent swaps of the version %q have succeeded; want 1", len(won), racers, version)

@@ -8,6 +8,9 @@
 // in milliseconds. Under the race detector they set GOMAXPROCS to 1 while a bubble uses them,
 // because more processors can crash the Go runtime there (golang/go issue 78156).
 //
+// [NewWitness] returns a distlock.Witness in memory that a test can break. [CheckWitness] tests
+// your own implementation of that interface.
+//
 // Warnings and errors of the library go to the test's output. A failed test also gets the latest
 // 4,000 records of all levels.
 package distlocktest
