@@ -21,7 +21,8 @@ import (
 // lose commits. Otherwise two clusters can grant the same lock. SQLWitness refuses a standby of
 // PostgreSQL, a MySQL or MariaDB server with read_only, connections without autocommit, Galera
 // without wsrep_sync_wait=7, and SQLite in memory. It cannot detect a replica that allows writes.
-// SQLite works only if all processes open the same file on one machine.
+// With SQLite, all processes must open the same file on one machine, and a process that is paused
+// in a write blocks the witness until it resumes or dies.
 //
 // Behind PgBouncer in transaction mode, set default_query_exec_mode=exec for pgx, unless PgBouncer
 // keeps track of prepared statements. A SQLWitness has no state and is safe for concurrent use.

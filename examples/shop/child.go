@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"context"
+	"database/sql"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -38,8 +39,6 @@ const (
 type start struct {
 	Name   string
 	Mode   mode
-	Bind   string // address for the lock cluster
-	Peers  []string
 	Ledger ledger
 	Logged bool // log to standard error
 }
@@ -86,7 +85,14 @@ func (s start) serve(ctx context.Context, f *fault) (err error) {
 	leave := func(context.Context) error { return nil }
 	var stopped <-chan struct{}
 	if s.Mode != none {
-		cluster, err := distlock.JoinContext(ctx, s.config())
+		// The witness has a pool of its own, so that orders cannot take all its connections.
+		pool, err := s.Ledger.open()
+		if err != nil {
+			return err
+		}
+		defer pool.Close()
+		pool.SetMaxOpenConns(2)
+		cluster, err := distlock.JoinContext(ctx, s.config(pool))
 		if err != nil {
 			return err
 		}
@@ -96,7 +102,6 @@ func (s start) serve(ctx context.Context, f *fault) (err error) {
 			mux.Handle(path, cluster.Handler())
 		}
 	}
-	// Listen only after Join, so that this listener cannot take a port meant for the cluster.
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return err
@@ -116,8 +121,12 @@ func (s start) serve(ctx context.Context, f *fault) (err error) {
 	return errors.Join(err, server.Shutdown(bounded), leave(bounded))
 }
 
-func (s start) config() distlock.Config {
-	c := distlock.Config{Name: s.Name, Bind: s.Bind, Peers: s.Peers, Expect: len(s.Peers) + 1, SessionTTL: sessionTTL, JoinTimeout: stepTimeout}
+// config needs no Peers and no fixed port: the shops find each other through the witness.
+func (s start) config(pool *sql.DB) distlock.Config {
+	c := distlock.Config{
+		Name: s.Name, Bind: "127.0.0.1:0", SessionTTL: sessionTTL, JoinTimeout: stepTimeout,
+		Witness: distlock.SQLWitness{DB: pool, Dialect: s.Ledger.Database},
+	}
 	if s.Logged {
 		c.Logger = slog.New(slog.NewTextHandler(os.Stderr, nil)).With("shop", s.Name)
 	}

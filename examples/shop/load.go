@@ -30,7 +30,7 @@ func play(ctx context.Context, o options, b ledger, m mode, out io.Writer) (r re
 	if err := b.create(ctx, db); err != nil {
 		return r, err
 	}
-	shops, err := open(ctx, o, b, m)
+	shops, err := open(ctx, o, b, m, "shop-1", "shop-2", "shop-3")
 	if err == nil {
 		err = sell(ctx, o, shops, func(ctx context.Context) error {
 			if m == none {

@@ -10,12 +10,17 @@ import (
 	"net/http"
 	"strconv"
 	"time"
+
+	"github.com/godistlock/distlock"
 )
 
 // pauseHolders pauses a holder n times, alternating between a follower and the leader.
 func pauseHolders(ctx context.Context, n int, shops []*process, db *sql.DB, out io.Writer) error {
 	for i := range n {
 		leads := i%2 == 1
+		if err := awaitVoters(ctx, shops); err != nil {
+			return err
+		}
 		p, fence, err := holder(ctx, leads, shops)
 		if err == nil {
 			err = pauseHolder(ctx, p, leads, fence, db, out)
@@ -25,6 +30,19 @@ func pauseHolders(ctx context.Context, n int, shops []*process, db *sql.DB, out 
 		}
 	}
 	return nil
+}
+
+// awaitVoters waits until all shops vote. The first shop starts the cluster alone, and a pause of
+// the only voter would end that cluster.
+func awaitVoters(ctx context.Context, shops []*process) error {
+	return until(ctx, "all shops vote", func() (bool, error) {
+		for _, p := range shops {
+			if s, err := p.status(ctx); err != nil || s.Role != distlock.Voter || !s.Ready {
+				return false, err
+			}
+		}
+		return true, nil
+	})
 }
 
 // holder waits until an order reaches the pause point: on the leader if leads is set, otherwise on
@@ -44,8 +62,8 @@ func holder(ctx context.Context, leads bool, shops []*process) (p *process, fenc
 		if fence, err = strconv.ParseInt(text, 10, 64); err != nil {
 			return false, err
 		}
-		leader, err := p.leader(ctx)
-		if err != nil || leader != "" && leads == (leader == p.name) {
+		s, err := p.status(ctx)
+		if err != nil || s.Leader != "" && leads == (s.Leader == p.name) {
 			return true, err
 		}
 		return false, p.tell(tellGoOn) // the leader changed meanwhile
@@ -57,37 +75,48 @@ func holder(ctx context.Context, leads bool, shops []*process) (p *process, fenc
 // none.
 func shopWithRole(ctx context.Context, leads bool, shops []*process) (*process, error) {
 	for _, p := range shops {
-		leader, err := p.leader(ctx)
+		s, err := p.status(ctx)
 		if err != nil {
 			return nil, err
 		}
-		if leader != "" && leads == (leader == p.name) {
+		if s.Leader != "" && leads == (s.Leader == p.name) {
 			return p, nil
 		}
 	}
 	return nil, nil
 }
 
-// leader returns the name of the leader that p knows, or "".
-func (p *process) leader(ctx context.Context) (string, error) {
+// status returns p's view of the cluster.
+func (p *process) status(ctx context.Context) (s distlock.Status, err error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+p.addr+"/status", nil)
 	if err != nil {
-		return "", err
+		return s, err
 	}
 	answer, err := http.DefaultClient.Do(request)
 	if err != nil {
-		return "", err
+		return s, err
 	}
 	defer answer.Body.Close()
-	var status struct{ Leader string }
-	err = json.NewDecoder(answer.Body).Decode(&status)
-	return status.Leader, err
+	err = json.NewDecoder(answer.Body).Decode(&s)
+	return s, err
+}
+
+// pauseOutsideWrite pauses p while this process has a transaction. In SQLite that is the write
+// lock. A leader that was paused in its write of the witness would block all other writers.
+func (p *process) pauseOutsideWrite(ctx context.Context, db *sql.DB) error {
+	return retryWhileBusy(ctx, func() error {
+		tx, err := db.BeginTx(ctx, nil)
+		if err != nil {
+			return err
+		}
+		return errors.Join(p.Pause(), tx.Rollback())
+	})
 }
 
 // pauseHolder stops a holder that waits between its read and its write, until another process has
 // taken the lock and written. It then resumes the holder and waits for the late write.
 func pauseHolder(ctx context.Context, p *process, leads bool, fence int64, db *sql.DB, out io.Writer) error {
-	if err := p.Pause(); err != nil {
+	if err := p.pauseOutsideWrite(ctx, db); err != nil {
 		return fmt.Errorf("pause %s: %w", p.name, err)
 	}
 	stopped := time.Now()

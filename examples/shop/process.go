@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"slices"
 	"strings"
 	"time"
 
@@ -23,18 +22,11 @@ type process struct {
 	lines chan string // its output; closed when it has exited
 }
 
-// open starts three shops and waits until all of them serve. It returns the started shops even on
-// error.
-func open(ctx context.Context, o options, b ledger, m mode) (shops []*process, err error) {
-	addrs, err := subprocess.FreeAddrs(3, 2_000, 3_000)
-	if err != nil {
-		return nil, err
-	}
-	for i, addr := range addrs {
-		p, err := launch(start{
-			Name: fmt.Sprintf("shop-%d", i+1), Mode: m, Bind: addr, Ledger: b, Logged: o.verbose,
-			Peers: slices.Concat(addrs[:i], addrs[i+1:]),
-		})
+// open starts a shop for each name and waits until all of them serve. It returns the started shops
+// even on error.
+func open(ctx context.Context, o options, b ledger, m mode, names ...string) (shops []*process, err error) {
+	for _, name := range names {
+		p, err := launch(start{Name: name, Mode: m, Ledger: b, Logged: o.verbose})
 		if p != nil {
 			shops = append(shops, p)
 		}

@@ -4,8 +4,10 @@ package main
 
 import (
 	"bufio"
+	"context"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"os/exec"
 	"strings"
@@ -183,4 +185,48 @@ func TestLongShopKilled(t *testing.T) {
 	}
 	r.until(t, "")
 	r.end(t)
+}
+
+// Two of three shops are killed. Shops with new names and ports replace them, without an operator.
+func TestLongShopsReplaceALostMajority(t *testing.T) {
+	t.Setenv(playShop, "1") // for the shops
+	for _, d := range databases(t) {
+		t.Run(string(d.kind), func(t *testing.T) {
+			must := func(err error) {
+				t.Helper()
+				if err != nil {
+					t.Fatal(err)
+				}
+			}
+			ctx, o := t.Context(), options{database: d.kind, dsn: d.dsn}
+			b := newLedger(o, t.TempDir(), fences)
+			db, err := b.open()
+			must(err)
+			defer db.Close()
+			defer b.drop(context.WithoutCancel(ctx), db)
+			must(b.create(ctx, db))
+			shops, err := open(ctx, o, b, fences, "shop-1", "shop-2", "shop-3")
+			defer func() { must(closeAll(shops)) }()
+			orderFromAll := func() {
+				t.Helper()
+				must(err)
+				must(awaitVoters(ctx, shops))
+				for _, p := range shops {
+					must(order(ctx, http.DefaultClient, p))
+				}
+			}
+			orderFromAll()
+
+			for _, p := range shops[:2] {
+				must(p.Kill())
+			}
+			closeAll(shops[:2]) // reports the kills
+			replacements, err := open(ctx, o, b, fences, "shop-4", "shop-5")
+			shops = append(replacements, shops[2])
+			orderFromAll()
+			if got, err := b.count(ctx, db, fences); err != nil || got != (result{orders: 6}) {
+				t.Errorf("%+v, %v; want 6 orders with rising fences", got, err)
+			}
+		})
+	}
 }
