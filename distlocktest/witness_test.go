@@ -7,8 +7,28 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
 )
+
+// A short outage of the witness does not stop lock calls.
+func ExampleNewWitness() {
+	ctx, witness := context.Background(), distlocktest.NewWitness()
+	cluster, err := distlock.Join(distlock.Config{Bind: "127.0.0.1:0", Witness: witness})
+	if err != nil {
+		panic(err)
+	}
+	defer cluster.Close()
+
+	witness.Fail()
+	defer witness.Heal()
+	lock, err := cluster.Lock(ctx, "sku-42")
+	if err != nil {
+		panic(err)
+	}
+	fmt.Println(lock.Key(), lock.Unlock(ctx))
+	// Output: sku-42 <nil>
+}
 
 // After an error of Swap, only a Load shows whether the record was stored.
 func ExampleWitness_LoseReplies() {
