@@ -3,6 +3,7 @@ package bootstrap
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"sync"
 	"time"
@@ -221,6 +222,9 @@ func (k *Keeper) succeed(began time.Duration, r witness.Record, version string) 
 func (k *Keeper) fail(ctx context.Context, field *error, err error) error {
 	if k.current = false; ctx.Err() != nil { // this process has interrupted the call
 		return ctx.Err()
+	}
+	if errors.Is(err, base.ErrInvalid) && !k.sight().read { // no retry helps
+		k.host.Fail(fmt.Errorf("Config.Witness: %w", err))
 	}
 	text := err.Error() // it comes from the user's code, and goes into messages and pages
 	err = errors.New("the witness does not work: " + wire.Printable(strings.ToValidUTF8(text[:min(len(text), 2*wire.MaxReason)], "?")))

@@ -475,3 +475,12 @@ func TestVirtualABrokenWitnessIsNamed(t *testing.T) {
 		}
 	})
 }
+
+func TestVirtualAnInvalidWitnessFailsJoinAtOnce(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		m := w.newMember()
+		m.cfg.Witness = distlock.SQLWitness{Dialect: distlock.Postgres}
+		w.wantFailure("Join", m.join(context.Background()), "SQLWitness.DB", distlock.ErrInvalid)
+		w.wantBetween("Join", time.Since(w.began), 0, time.Second)
+	})
+}
