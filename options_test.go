@@ -127,6 +127,8 @@ func TestInvalidConfigIsRejected(t *testing.T) {
 		{Config{Name: "a\xff"}, []string{"Config.Name", "printable"}},
 		{Config{Group: strings.Repeat("g", 65)}, []string{"Config.Group", "at most 64"}},
 		{Config{Group: "\x00"}, []string{"Config.Group", "printable"}},
+		{Config{Zone: strings.Repeat("z", 65)}, []string{"Config.Zone", "65 bytes", "at most 64"}},
+		{Config{Zone: "eu-west-1a\n"}, []string{"Config.Zone", "printable"}},
 		{Config{Bind: "127.0.0.1"}, []string{"Config.Bind", `"127.0.0.1"`, "host:port"}},
 		{Config{Bind: "127.0.0.1:http"}, []string{"Config.Bind", "port", "0 to 65535"}},
 		{Config{Bind: "127.0.0.1:65536"}, []string{"Config.Bind", "0 to 65535"}},

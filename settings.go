@@ -34,6 +34,7 @@ const (
 	maxExpect     = 1000
 	minSecret     = 32 // characters
 	maxSecrets    = 8  // entries in Config.Secrets
+	maxZone       = 64 // bytes
 
 	lookupTimeout = 5 * time.Second // for resolving the host in Bind
 )
@@ -91,6 +92,9 @@ func setDefault[T comparable](field *T, value T) {
 
 func (s *settings) resolveName(f *faultList) {
 	f.label("Config.Group", s.Group, wire.MaxGroup)
+	if s.Zone != "" {
+		f.label("Config.Zone", s.Zone, maxZone)
+	}
 	if s.Name != "" {
 		f.label("Config.Name", s.Name, wire.MaxName)
 		return

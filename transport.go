@@ -136,7 +136,7 @@ func (t *transport) nodeConfig(lifetime context.Context, s *settings, env enviro
 			Alone: len(s.Peers) == 0 && s.Discover == nil, Loopback: discovery.ListensOnLoopback(t.listener.Addr()),
 			OnlyLocal: s.onlyLocal(), Logger: s.Logger, Hooks: env.Hooks,
 		},
-		Proof: provenAt(proof, s.Advertise), Failed: failed,
+		Zone: s.Zone, Proof: provenAt(proof, s.Advertise), Failed: failed,
 		Listener: t.listener, Packets: t.packets, Dial: env.Network.Dial, Full: env.Network.Full, Credentials: s.Credentials,
 		Seeds: discovery.Seeds(lifetime, s.Peers, s.Discover, env.Names), Resolver: env.Names,
 	}

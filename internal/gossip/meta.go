@@ -1,6 +1,8 @@
 package gossip
 
 import (
+	"crypto/sha256"
+	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -44,10 +46,35 @@ type Meta struct {
 	Witness     bool // it has a Config.Witness
 	WitnessDown bool // its calls of the witness fail
 
+	Zone    Place // of its Config.Zone
+	Machine Place // of its kernel's boot ID
+
 	SessionTTL time.Duration // at most wire.MaxHeldFor; sent in milliseconds, rounded up
 
 	Started uint64 // its join time by its own wall clock (see Millis); used only for ordering
 }
+
+// Place is a short hash of the name of a zone or machine. Zero is an unknown place. Two names have
+// the same Place once in 16 million, and then count as one.
+type Place uint32
+
+// PlaceOf returns the Place of name, or zero for "". The result must be the same in all releases.
+func PlaceOf(name string) Place {
+	if name == "" {
+		return 0
+	}
+	sum := sha256.Sum256([]byte(name))
+	return max(Place(binary.BigEndian.Uint32(sum[:]))&maxPlace, 1)
+}
+
+// The places travel in bits 16 to 63 of the flags. Release 0dc3aab ignores unknown flags, but
+// refuses another field.
+const (
+	placeBits    = 24
+	maxPlace     = 1<<placeBits - 1
+	zoneShift    = 16
+	machineShift = zoneShift + placeBits
+)
 
 // MaxFormat bounds Meta.Format.
 const MaxFormat = 255
@@ -130,7 +157,7 @@ func (m Meta) encodeWith(filler int) []byte {
 }
 
 func (m Meta) flags() uint64 {
-	f := uint64(flagDashboard)
+	f := flagDashboard | uint64(m.Zone&maxPlace)<<zoneShift | uint64(m.Machine&maxPlace)<<machineShift
 	for _, b := range []struct {
 		on  bool
 		bit uint64
@@ -173,6 +200,7 @@ func decodeMeta(p []byte) (Meta, error) {
 	m.Witness = f&flagWitness != 0
 	m.WitnessDown = f&flagWitnessDown != 0
 	m.DiskHangs = f&flagDiskHangs != 0
+	m.Zone, m.Machine = Place(f>>zoneShift&maxPlace), Place(f>>machineShift&maxPlace)
 	m.Format, m.Started = r.Uint(), r.Uint()
 	ttl := r.Uint()
 	if ttl > uint64(wire.MaxHeldFor.Milliseconds()) {

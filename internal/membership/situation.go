@@ -39,6 +39,7 @@ func (mg *Manager) situation(term *leader.Term, conf raft.Configuration, index u
 	v.Format = term.Format()
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
+	v.ListPending = ts.listed == nil
 	for _, m := range members {
 		if m.Cluster != state.Cluster() {
 			continue
@@ -60,6 +61,8 @@ func (mg *Manager) situation(term *leader.Term, conf raft.Configuration, index u
 			Unlisted: ts.isUnlistedLocked(m.Server),
 			Format:   m.Format,
 			Since:    m.Started,
+			Zone:     uint32(m.Zone),
+			Machine:  uint32(m.Machine),
 		})
 	}
 	for _, s := range v.Config { // add the servers that gossip does not list

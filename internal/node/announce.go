@@ -12,6 +12,7 @@ func (n *Node) Meta() gossip.Meta {
 		Instance: cfg.Instance, Name: cfg.Name, Addr: cfg.Addr, Started: n.started, SessionTTL: cfg.SessionTTL,
 		Expect: uint8(min(cfg.Expect, 255)), Voters: uint8(cfg.Voters), Format: cfg.Hooks.MaxFormat(),
 		MayVote: cfg.MayVote, Durable: cfg.Dir != "",
+		Zone: gossip.PlaceOf(cfg.Zone), Machine: gossip.PlaceOf(cfg.Proof.Boot),
 		Leader: n.IsLeader(), Leaving: n.Membership.Leaving(), Exhausted: n.exhausted.Load(),
 	}
 	n.Self.Describe(&m)

@@ -29,6 +29,7 @@ import (
 type Config struct {
 	bootstrap.Config // a zero SessionTTL means wire.MaxHeldFor
 
+	Zone        string // "" if it is not known
 	Proof       wire.Proof
 	Listener    net.Listener
 	Packets     net.PacketConn // nil: gossip's packets go over streams

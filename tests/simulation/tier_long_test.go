@@ -290,4 +290,5 @@ var sweeps = []func(*testing.T){
 	TestVirtualWaitReadyMeansLocks,
 	TestVirtualWaiterForDetachedDies,
 	TestVirtualWaitingLockOutlivesItsSession,
+	TestVirtualZoneDies,
 }

@@ -2,8 +2,9 @@ package planner
 
 import "github.com/godistlock/distlock/internal/wire"
 
-// maxLookahead bounds how many changes FinalConfig simulates. Each new voter needs at most four:
-// it is added, a nonvoter makes room, it is promoted, and a voter is removed.
+// maxLookahead bounds how many changes FinalConfig simulates. Each new voter needs about six:
+// it is added, a nonvoter makes room, it is promoted, a voter is removed, and the standbys are
+// spread again.
 const maxLookahead = 64
 
 // FinalConfig returns the configuration after all due changes, assuming that all living nonvoters

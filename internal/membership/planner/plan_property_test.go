@@ -13,6 +13,8 @@ import (
 type world struct {
 	voters, standbys int
 	durable          bool
+	zones, machines  int  // machines is for each zone; 0 means that no process knows its own
+	mixed            bool // places may be unknown, and zones may share a machine
 	config           []Server
 	leader           wire.UUID
 	procs            map[wire.UUID]*Candidate
@@ -25,6 +27,9 @@ func newWorld(t *rapid.T) *world {
 		voters:   rapid.SampledFrom([]int{1, 3, 5, 7}).Draw(t, "voters"),
 		standbys: rapid.IntRange(0, 2).Draw(t, "standbys"),
 		durable:  rapid.Bool().Draw(t, "durable"),
+		zones:    rapid.IntRange(0, 4).Draw(t, "zones"),
+		machines: rapid.IntRange(0, 4).Draw(t, "machines"),
+		mixed:    rapid.IntRange(0, 3).Draw(t, "mixed") == 3,
 		procs:    map[wire.UUID]*Candidate{}, dead: map[wire.UUID]bool{},
 	}
 	for range rapid.IntRange(1, 9).Draw(t, "configured") {
@@ -54,6 +59,7 @@ func (w *world) arrive(t *rapid.T) wire.UUID {
 		MayVote:  rapid.IntRange(0, 4).Draw(t, "may vote") > 0,
 		Unlisted: rapid.Bool().Draw(t, "unlisted"),
 	}
+	w.place(t, w.procs[u])
 	return u
 }
 
@@ -154,6 +160,7 @@ func (w *world) follow(t *rapid.T, c Change) {
 
 // settle applies the planner's changes until none is left. Servers catch up at once, and a
 // departing leader transfers leadership. Neither a vote nor the leadership may return to a server.
+// In a mixed world they may, but the changes must still end.
 func (w *world) settle(t *rapid.T) {
 	voted, led := map[wire.UUID]bool{}, map[wire.UUID]bool{}
 	for range 200 {
@@ -163,12 +170,12 @@ func (w *world) settle(t *rapid.T) {
 			voted[s.ID] = voted[s.ID] || s.Suffrage == Voter
 		}
 		if c, ok := Next(w.view()); ok {
-			if c.Kind == Promote && voted[c.Server] {
+			if c.Kind == Promote && voted[c.Server] && !w.mixed {
 				t.Fatalf("%s gets its vote back: %+v", label(c.Server), w.view())
 			}
 			w.follow(t, c)
 		} else if successor, ok := Successor(w.view()); ok {
-			if led[successor] {
+			if led[successor] && !w.mixed {
 				t.Fatalf("%s leads again: %+v", label(successor), w.view())
 			}
 			w.leader = successor
@@ -304,6 +311,7 @@ func TestHealthyGroupsReachTheWantedVoters(t *testing.T) {
 			t.Errorf("%d voters, want %d of %d\n%+v", all, min(w.voters, fit), fit, w.view())
 		}
 		w.checkListed(t)
+		w.checkSpread(t)
 	})
 }
 

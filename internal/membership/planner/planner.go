@@ -12,9 +12,10 @@
 // the group then tolerates one more failure, or so that another durable voter can leave (see
 // removeLost).
 //
-// Listed servers get votes first, so that a new cluster's roll call finds this one. A listed server
-// without a vote displaces an unlisted voter, one at a time. That is never urgent: vacancies are
-// filled first, and the displaced voter stays until its replacement votes.
+// Listed servers get votes first, so that a new cluster's roll call finds this one. Then the voters
+// are spread over zones, and then over machines (see spread.go). A better server displaces a voter,
+// one at a time. That is never urgent: vacancies are filled first, with the best server that has
+// the log, and the displaced voter stays until its replacement votes.
 package planner
 
 import (
@@ -53,6 +54,8 @@ type Candidate struct {
 	CaughtUp bool   // its log is close to the leader's
 	Format   uint64 // the highest log format that the process can read
 	Since    uint64 // join time in any ordered unit; the oldest member is preferred
+	Zone     uint32 // equal for the processes of one zone; 0 is unknown
+	Machine  uint32 // equal for the processes of one machine; 0 is unknown
 }
 
 // Situation is the complete input of a decision.
@@ -66,6 +69,10 @@ type Situation struct {
 	Durable  bool   // voters have their logs on disk, so a voter that leaves may return with its log
 	Members  []Candidate
 	Dead     map[wire.UUID]bool // servers that are proven dead; they never return, even if durable
+
+	// ListPending means that the leader does not know yet which servers are listed. Nothing moves for
+	// a better spread meanwhile, because the vote might have to move back.
+	ListPending bool
 }
 
 // Kind is the type of a Change.
@@ -148,8 +155,10 @@ type plan struct {
 	members   map[wire.UUID]Candidate
 	voters    []wire.UUID
 	nonvoters []wire.UUID
-	displaced wire.UUID   // the unlisted voter that gives its vote to a listed server, or zero
 	outside   []wire.UUID // eligible servers that are not in the configuration
+
+	displaced wire.UUID          // the voter that gives its vote to a better server, or zero
+	heirs     map[wire.UUID]bool // the servers that may get that vote, until one has it
 }
 
 func newPlan(v Situation) *plan {
@@ -179,33 +188,8 @@ func newPlan(v Situation) *plan {
 	for _, list := range [][]wire.UUID{p.voters, p.nonvoters, p.outside} {
 		slices.SortFunc(list, p.order)
 	}
-	p.displaced = p.chooseDisplaced()
+	p.chooseDisplaced()
 	return p
-}
-
-// chooseDisplaced returns an unlisted voter if the listed servers leave it no vote. The leader goes
-// last.
-func (p *plan) chooseDisplaced() wire.UUID {
-	listed := func(s wire.UUID) bool { return p.eligible(s) && !p.members[s].Unlisted }
-	unlisted := filter(p.voters, func(s wire.UUID) bool { return p.eligible(s) && !listed(s) })
-	switch surplus := p.present() - p.Voters; {
-	case len(unlisted) == 0, surplus < 0:
-		return wire.UUID{}
-	case surplus == 0 && !slices.ContainsFunc(slices.Concat(p.nonvoters, p.outside), listed):
-		return wire.UUID{}
-	case surplus > 0 && !Majority(len(p.voters)-1, len(filter(p.voters, p.living))-1):
-		return wire.UUID{} // removeSurplus must remove an unreachable voter instead
-	}
-	if others := filter(unlisted, func(s wire.UUID) bool { return s != p.Leader }); len(others) > 0 {
-		return others[len(others)-1]
-	}
-	return p.Leader
-}
-
-// mayFill reports whether nonvoter s may fill a vacancy. The vote of a displaced voter is only for
-// a listed server.
-func (p *plan) mayFill(s wire.UUID) bool {
-	return p.displaced.IsZero() || !p.members[s].Unlisted
 }
 
 // better reports whether c replaces old, another report about the same server.
@@ -291,20 +275,19 @@ func (p *plan) removeDead() (Change, bool) {
 // dropNonvoter removes a nonvoter that is not eligible or not needed. A nonvoter does not affect
 // the quorum, so gossip is enough evidence.
 func (p *plan) dropNonvoter() (Change, bool) {
-	var fit []wire.UUID
 	for _, s := range p.nonvoters {
 		if !p.eligible(s) {
 			return Change{Kind: Remove, Server: s, Reason: "this nonvoter is gone, leaving, may not vote or can't read the log"}, true
 		}
-		fit = append(fit, s)
 	}
-	if p.canPromote(fit) {
+	if len(p.promotable()) > 0 {
 		return Change{}, false // promote first
 	}
-	if spare := len(fit) - p.vacancies() - p.Standbys; spare > 0 {
+	if len(p.nonvoters) > p.vacancies()+p.Standbys {
+		g, fit := p.standbyGroup(), slices.Clone(p.nonvoters)
 		slices.SortStableFunc(fit, func(a, b wire.UUID) int {
 			x, y := p.members[a], p.members[b]
-			return cmp.Or(falseFirst(x.Unlisted, y.Unlisted), falseFirst(!x.CaughtUp, !y.CaughtUp))
+			return cmp.Or(falseFirst(!p.mayFill(a), !p.mayFill(b)), g.compare(x, y), falseFirst(!x.CaughtUp, !y.CaughtUp))
 		})
 		return Change{Kind: Remove, Server: fit[len(fit)-1], Reason: "this nonvoter is not needed"}, true
 	}
@@ -321,23 +304,23 @@ func falseFirst(a, b bool) int {
 	return 1
 }
 
-func (p *plan) canPromote(nonvoters []wire.UUID) bool {
-	return p.present() < p.Voters && slices.ContainsFunc(nonvoters, func(s wire.UUID) bool { return p.members[s].CaughtUp && p.mayFill(s) })
+// promotable returns the nonvoters that could fill a vacancy now.
+func (p *plan) promotable() []wire.UUID {
+	if p.vacancies() == 0 {
+		return nil
+	}
+	return filter(p.nonvoters, func(s wire.UUID) bool { return p.eligible(s) && p.members[s].CaughtUp && p.mayFill(s) })
 }
 
 // promote fills a vacancy with a nonvoter that has caught up. It adds a living voter to a living
 // majority, so it is always safe. There may briefly be one voter more than Voters, until the
 // replaced voter is removed.
 func (p *plan) promote() (Change, bool) {
-	if !p.canPromote(p.nonvoters) {
+	ready := p.promotable()
+	if len(ready) == 0 {
 		return Change{}, false
 	}
-	for _, s := range p.nonvoters {
-		if p.eligible(s) && p.members[s].CaughtUp && p.mayFill(s) {
-			return Change{Kind: Promote, Server: s, Reason: "a voter is needed and this server has caught up"}, true
-		}
-	}
-	return Change{}, false
+	return Change{Kind: Promote, Server: p.cheapest(p.voterGroup(), ready), Reason: "a voter is needed and this server has caught up"}, true
 }
 
 // removeLost removes a lost voter if the number of voters is even. The group then tolerates one
@@ -380,7 +363,7 @@ func (p *plan) removeDeparting() (Change, bool) {
 		case p.mustGo(s) && !awaitsReplacement && !p.keeps(s):
 			return Change{Kind: Remove, Server: s, Reason: "it leaves or may not vote"}, true
 		case p.replaced(s):
-			return Change{Kind: Remove, Server: s, Reason: "it is not listed, and a listed server has its vote"}, true
+			return Change{Kind: Remove, Server: s, Reason: "its vote has gone to a server that is listed or spreads the voters better"}, true
 		}
 	}
 	return Change{}, false
@@ -406,26 +389,19 @@ func MayKeep(v Situation, server wire.UUID) bool {
 }
 
 // removeSurplus removes one voter if there are more than wanted. It prefers lost voters, then
-// unreachable voters, then voters that are behind, then the youngest. Gossip may decide here,
-// because some voter must be removed anyway.
+// unreachable voters, then the costliest, then voters that are behind, then the youngest. Gossip
+// may decide here, because some voter must be removed anyway.
 func (p *plan) removeSurplus() (Change, bool) {
 	if p.staying() <= p.Voters {
 		return Change{}, false
 	}
 	worst := filter(p.voters, func(s wire.UUID) bool { return !p.departing(s) })
 	slices.Reverse(worst)
-	rank := func(s wire.UUID) int {
-		switch {
-		case p.lost(s):
-			return 0
-		case !p.living(s):
-			return 1
-		case !p.members[s].CaughtUp:
-			return 2
-		}
-		return 3
-	}
-	slices.SortStableFunc(worst, func(a, b wire.UUID) int { return rank(a) - rank(b) })
+	g := p.voterGroup().without(p.displaced)
+	slices.SortStableFunc(worst, func(a, b wire.UUID) int {
+		x, y := p.members[a], p.members[b]
+		return cmp.Or(falseFirst(!p.lost(a), !p.lost(b)), falseFirst(p.living(a), p.living(b)), g.compare(y, x), falseFirst(x.CaughtUp, y.CaughtUp))
+	})
 	for _, s := range worst {
 		if p.safeToRemove(s) {
 			return Change{Kind: Remove, Server: s, Reason: "there are more voters than wanted"}, true
@@ -434,15 +410,22 @@ func (p *plan) removeSurplus() (Change, bool) {
 	return Change{}, false
 }
 
-// addNonvoter adds a server if more voters or standbys are needed.
+// addNonvoter adds a server if more voters or standbys are needed, or if it is better than a
+// nonvoter. In that case dropNonvoter then removes the worst.
 func (p *plan) addNonvoter() (Change, bool) {
-	// Unlisted nonvoters must not keep the replacement of a displaced voter out. dropNonvoter then
-	// removes one of them.
-	unfillable := p.vacancies() > 0 && !slices.ContainsFunc(p.nonvoters, p.mayFill)
-	if len(p.outside) == 0 || len(p.nonvoters) >= p.vacancies()+p.Standbys && !unfillable {
+	var wanted []wire.UUID
+	switch {
+	case len(p.heirs) > 0 && !slices.ContainsFunc(p.nonvoters, p.mayFill):
+		wanted = filter(p.outside, p.mayFill)
+	case len(p.nonvoters) < p.vacancies()+p.Standbys:
+		wanted = p.outside
+	default:
+		wanted = p.betterStandbys()
+	}
+	if len(wanted) == 0 {
 		return Change{}, false
 	}
-	return Change{Kind: AddNonvoter, Server: p.outside[0], Reason: "a voter or standby is needed and this server may vote"}, true
+	return Change{Kind: AddNonvoter, Server: p.cheapest(p.standbyGroup(), wanted), Reason: "a voter or standby is needed and this server may vote"}, true
 }
 
 func filter(all []wire.UUID, keep func(wire.UUID) bool) []wire.UUID {

@@ -22,6 +22,7 @@ func label(u wire.UUID) string { return strings.TrimRight(string(u[:]), "\x00") 
 //	L leader  V voter  N nonvoter  (neither: outside)
 //	- unreachable  ! lost  ? unseen  + proven dead  c behind with the log
 //	x may not vote  l leaving  o reads only an older log format  u unlisted
+//	1 to 4 its zone  W, X, Y or Z its machine  (neither: unknown)
 //
 // Servers are listed from the oldest to the youngest.
 func view(voters, standbys int, text string) Situation {
@@ -33,6 +34,12 @@ func view(voters, standbys int, text string) Situation {
 			Server: id(name), Name: name, Since: uint64(i + 1),
 			Alive: !has("-") && !has("+") && !has("!") && !has("?"), Lost: has("!"), Unseen: has("?"),
 			MayVote: !has("x"), Leaving: has("l"), CaughtUp: !has("c"), Unlisted: has("u"), Format: 2,
+		}
+		if at := strings.IndexAny(flags, "1234"); at >= 0 {
+			c.Zone = uint32(flags[at])
+		}
+		if at := strings.IndexAny(flags, "WXYZ"); at >= 0 {
+			c.Machine = uint32(flags[at])
 		}
 		if has("o") {
 			c.Format = 1

@@ -1,0 +1,167 @@
+package planner
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// This file decides which servers are the better voters and standbys.
+//
+// One measure, the cost, ranks all servers. A vote or a standby's place moves only if the move
+// lowers the cost of the whole group. So the moves end, and none is undone while the processes stay
+// the same.
+
+// cost says how badly a server fits into a group. An earlier element outweighs all later ones.
+type cost [3]int
+
+const (
+	listingCost = iota // 1 if the server is unlisted
+	zoneCost           // how many others are in its zone
+	machineCost        // how many others are on its machine
+)
+
+func (c cost) compare(d cost) int { return slices.Compare(c[:], d[:]) }
+
+// group is a set of servers that should not fail together. A server that is in it several times
+// weighs more.
+type group []Candidate
+
+func (p *plan) groupOf(servers []wire.UUID) group {
+	g := make(group, len(servers))
+	for i, s := range servers {
+		g[i] = p.members[s]
+	}
+	return g
+}
+
+// voterGroup returns the voters that need no replacement.
+func (p *plan) voterGroup() group {
+	return p.groupOf(filter(p.voters, func(s wire.UUID) bool { return !p.mustGo(s) && !p.lost(s) }))
+}
+
+// standbyGroup returns the group that a nonvoter should fit into. Another nonvoter weighs more than
+// all voters, so that a standby outlives any zone.
+func (p *plan) standbyGroup() group {
+	voters := p.voterGroup()
+	return append(slices.Repeat(p.groupOf(p.nonvoters), len(voters)+1), voters...)
+}
+
+func (g group) without(s wire.UUID) group {
+	return slices.DeleteFunc(slices.Clone(g), func(c Candidate) bool { return c.Server == s })
+}
+
+// cost returns the cost of c, which need not be in g. An unknown place is shared with no server.
+func (g group) cost(c Candidate) (k cost) {
+	if c.Unlisted {
+		k[listingCost] = 1
+	}
+	for i := range g {
+		if o := &g[i]; o.Server != c.Server {
+			if c.Zone != 0 && c.Zone == o.Zone {
+				k[zoneCost]++
+			}
+			if c.Machine != 0 && c.Machine == o.Machine {
+				k[machineCost]++
+			}
+		}
+	}
+	return k
+}
+
+// compare orders a and b by their cost.
+func (g group) compare(a, b Candidate) int { return g.cost(a).compare(g.cost(b)) }
+
+// gain returns how much the cost falls if in takes the place of out. g must not contain out. The
+// exchange of a known place for an unknown one is a loss, because it may gain nothing.
+func (g group) gain(out, in Candidate) cost {
+	gain := g.cost(out)
+	for i, k := range g.cost(in) {
+		gain[i] -= k
+	}
+	if out.Zone != 0 && in.Zone == 0 {
+		gain[zoneCost] = -1
+	}
+	if out.Machine != 0 && in.Machine == 0 {
+		gain[machineCost] = -1
+	}
+	return gain
+}
+
+// cheapest returns the first of the servers that fit best into g. servers must not be empty.
+func (p *plan) cheapest(g group, servers []wire.UUID) wire.UUID {
+	return slices.MinFunc(servers, func(a, b wire.UUID) int { return g.compare(p.members[a], p.members[b]) })
+}
+
+// replacements returns the candidates that gain most if they replace one of holders in g. It
+// returns none if no allowed exchange gains anything.
+func (p *plan) replacements(g group, holders, candidates []wire.UUID, allowed func(gain cost) bool) map[wire.UUID]bool {
+	var most cost
+	best := make(map[wire.UUID]bool)
+	for _, out := range p.groupOf(holders) {
+		rest := g.without(out.Server)
+		if rest.cost(out) == (cost{}) {
+			continue // the usual case, which saves a pass over a large fleet
+		}
+		for _, s := range candidates {
+			gain := rest.gain(out, p.members[s])
+			if gain == (cost{}) || gain.compare(most) < 0 || !allowed(gain) {
+				continue
+			}
+			if gain != most {
+				most = gain
+				clear(best)
+			}
+			best[s] = true
+		}
+	}
+	return best
+}
+
+// calm reports whether a move for a better spread may begin. Such a move is never urgent, and must
+// not cost an unreachable voter its vote.
+func (p *plan) calm() bool {
+	return !p.ListPending && len(filter(p.voters, p.eligible)) == len(p.voters)
+}
+
+// chooseDisplaced sets displaced to the costliest voter if another server should have its vote, or
+// has it already. Of equal voters the youngest goes first, and the leader last.
+func (p *plan) chooseDisplaced() {
+	g, holders := p.voterGroup(), filter(p.voters, p.eligible)
+	if len(holders) == 0 || len(g) < p.Voters {
+		return
+	}
+	slices.Reverse(holders)
+	worst := slices.MaxFunc(holders, func(a, b wire.UUID) int {
+		return cmp.Or(g.compare(p.members[a], p.members[b]), falseFirst(a != p.Leader, b != p.Leader))
+	})
+	switch {
+	case len(g) == p.Voters:
+		calm := p.calm()
+		candidates := slices.Concat(filter(p.nonvoters, p.eligible), p.outside)
+		p.heirs = p.replacements(g, holders, candidates, func(gain cost) bool { return calm || gain[listingCost] > 0 })
+		if len(p.heirs) == 0 {
+			return
+		}
+	case !Majority(len(p.voters)-1, len(filter(p.voters, p.living))-1):
+		return // removeSurplus must remove an unreachable voter instead
+	case p.members[worst].Unlisted:
+	case worst != p.Leader, len(holders) < len(g):
+		return // removeSurplus chooses; it prefers an unreachable voter, and can't remove the leader
+	}
+	p.displaced = worst
+}
+
+// mayFill reports whether server s may fill a vacancy. The vote of a displaced voter is only for an
+// heir.
+func (p *plan) mayFill(s wire.UUID) bool { return len(p.heirs) == 0 || p.heirs[s] }
+
+// betterStandbys returns the servers outside that would spread the standbys most.
+func (p *plan) betterStandbys() []wire.UUID {
+	if !p.calm() || p.vacancies() > 0 {
+		return nil
+	}
+	best := p.replacements(p.standbyGroup(), p.nonvoters, p.outside, func(gain cost) bool { return gain[listingCost] == 0 })
+	return filter(p.outside, func(s wire.UUID) bool { return best[s] })
+}
