@@ -13,8 +13,8 @@
 //
 // Zones and machines (planner/spread.go). Of equally listed servers, those vote that share a zone,
 // and then a machine, with the fewest voters. The standbys are spread likewise. Such a move begins
-// only while all voters live and stay, after the leader's first roll call. No vote moves to a
-// process whose place is unknown.
+// only while all voters live and stay and, without a witness, after the leader's first roll call.
+// No vote moves to a process whose place is unknown.
 //
 // Lost voters. The leader judges servers by their replies to Raft, so the loss of all UDP costs no
 // vote. A voter is lost after LostAfter of silence in both Raft and gossip. The leader first

@@ -39,7 +39,7 @@ func (mg *Manager) situation(term *leader.Term, conf raft.Configuration, index u
 	v.Format = term.Format()
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
-	v.ListPending = ts.listed == nil
+	v.ListPending = ts.listed == nil && !state.Witnessed() // a witness needs no roll call
 	for _, m := range members {
 		if m.Cluster != state.Cluster() {
 			continue

@@ -8,16 +8,23 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/distlocktest"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/tests/harness/testseed"
 )
 
 // Six processes in three zones start in a random order. Each zone dies in turn and returns. The
 // other zones lose no lock, and the voters end up spread each time. With an even seed, the zones
-// are machines, and no process has a Zone.
+// are machines, and no process has a Zone. Every third seed has a witness in place of Peers.
 func TestVirtualZoneDies(t *testing.T) {
 	virtual(t, 6, func(w *world) {
 		w.add(6, skipFirstGrace, defaultSessionTTL)
+		if w.seed%3 == 0 {
+			witness := distlocktest.NewWitness()
+			for _, m := range w.members {
+				m.cfg.Witness, m.cfg.Peers, m.cfg.Expect, m.hooks.FirstStart = witness, nil, 0, nil
+			}
+		}
 		// The lowest names are the first voters, so two of those usually share a zone.
 		zones := [][]*member{w.members[:2], w.members[2:4], w.members[4:]}
 		for z, zone := range zones {

@@ -49,8 +49,9 @@ func TestRivalInvitersDoNotWaitForEachOther(t *testing.T) {
 	}
 }
 
+// A process of release 0dc3aab names no rival.
 func TestInviterYieldsOnlyToTheLowerRivalOfABusyProcess(t *testing.T) {
-	for rival, yields := range map[string]bool{"a": true, "b": false, "e": false, "": false} { // 0dc3aab names no rival
+	for rival, yields := range map[string]bool{"a": true, "b": false, "e": false, "": false} {
 		m, mine := inviting(t)
 		busy := answer(mine, wire.VerdictBusy)
 		busy.Text = rival
