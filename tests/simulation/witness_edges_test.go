@@ -1,0 +1,178 @@
+package simulation_test
+
+import (
+	"context"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock"
+)
+
+// A client has read the record once, when it started. That old read is no reason to skip the
+// jitter, or to announce a takeover, when the client loses its leader.
+func TestVirtualAClientForgetsItsOldReadOfTheWitness(t *testing.T) {
+	withWitness(t, func(w witnessed) {
+		voters := w.three()
+		clients := w.pods(7)
+		w.run(time.Second, clients...)
+		time.Sleep(witnessedTimeout + time.Second)
+		clients = w.withRole(distlock.Client)
+		for _, m := range clients {
+			m.witnessLine().cut.Store(true) // so that each read is logged
+		}
+		voters[0].crash()
+		voters[1].crash()
+		time.Sleep(100 * time.Millisecond)
+		if _, text := clients[0].ready(); strings.Contains(text, "seems to have stopped") {
+			w.errorf("/readyz says %q", text)
+		}
+		time.Sleep(850 * time.Millisecond)
+		if n := strings.Count(w.logs.String(), "a call of the witness has failed"); n > 0 {
+			w.errorf("%d of %d clients read in the first second", n, len(clients))
+		}
+	})
+}
+
+// Only two reads can show that the beat has stopped. The time since one read does not.
+func TestVirtualARunningClusterIsNotCalledStopped(t *testing.T) {
+	withWitness(t, func(w witnessed) {
+		pods := w.pods(2, func(m *member) { m.cfg.WitnessTimeout = 2 * time.Second })
+		w.run(time.Second, pods[0])
+		w.net.Isolate(pods[1].ip)
+		pods[1].callStart()
+		for range 20 {
+			time.Sleep(100 * time.Millisecond)
+			if _, text := pods[1].ready(); !strings.Contains(text, "this process joins it") {
+				w.fatalf("/readyz says %q", text)
+			}
+		}
+	})
+}
+
+// A standby can become the leader while the witness is down, so it needs a lease too.
+func TestVirtualAStandbyLeadsWhileTheWitnessFails(t *testing.T) {
+	withWitness(t, func(w witnessed) {
+		const timeout = 12 * time.Second
+		pods := w.pods(2, func(m *member) { m.cfg.Voters, m.cfg.WitnessTimeout = 1, timeout })
+		w.run(time.Second, pods...)
+		time.Sleep(timeout)
+		pods = w.leaderFirst()
+		held := pods[1].lock("held")
+		w.store.Fail()
+		healed := time.Now().Add(timeout / 3)
+		w.succeeds(pods[0].leave(w.until(2 * time.Second)))
+		w.run(time.Second, pods[1])
+		time.Sleep(time.Until(healed))
+		w.wantHeld(held)
+	})
+}
+
+// A leader without a lease removes no voter, so Leave waits no longer than without a leader.
+func TestVirtualLeaveDoesNotWaitForTheWitness(t *testing.T) {
+	withWitness(t, func(w witnessed) {
+		all := w.three()
+		w.store.Fail()
+		time.Sleep(2 * witnessedTimeout)
+		began := time.Now()
+		w.wantFailure("Leave", all[1].leave(context.Background()), "there is no leader", distlock.ErrNoQuorum)
+		w.wantBetween("Leave", time.Since(began), 0, 13*time.Second)
+	})
+}
+
+// The last voter leaves before a client. Only a held lock prevents the clean end.
+func TestVirtualAnIdleClientAllowsACleanEnd(t *testing.T) {
+	for name, holds := range map[string]bool{"idle": false, "holder": true} {
+		t.Run(name, func(t *testing.T) {
+			withWitness(t, func(w witnessed) {
+				voter, client := w.pods(1)[0], w.pods(1, func(m *member) { m.cfg.NoVote = true })[0]
+				w.run(time.Second, voter)
+				w.run(time.Second, client)
+				if holds {
+					client.lock("held")
+				}
+				w.succeeds(voter.leave(w.until(5 * time.Second)))
+				if r := w.record(); r.Ended == holds {
+					w.fatalf("the record is %+v", r)
+				}
+				if !holds {
+					w.run(time.Second, w.pods(1)...)
+					w.run(2*time.Second, client)
+				}
+			})
+		})
+	}
+}
+
+// The record has only the old addresses. The advice must name Peers, because Reform loses all locks.
+func TestVirtualDurableVotersThatAllMoveAskForPeers(t *testing.T) {
+	withWitness(t, func(w witnessed) {
+		all := w.three(onDisk)
+		all[0].lockWith("detached", distlock.Detached(time.Hour))
+		peers := []string{"10.0.1.1:7950", "10.0.1.2:7950", "10.0.1.3:7950"}
+		for _, m := range all {
+			m.crash()
+		}
+		for i, m := range all {
+			m.moveTo(strings.TrimSuffix(peers[i], ":7950"))
+			m.callStart()
+		}
+		w.wantFailure("WaitReady", all[0].cluster().WaitReady(w.until(5*time.Second)), "set Peers", distlock.ErrNoQuorum)
+		for _, m := range all {
+			m.crash()
+			m.cfg.Peers = peers
+		}
+		w.run(10*time.Second, all...)
+		w.wantDetached(all[0], "detached", true)
+	})
+}
+
+// The first terms of two clusters have the same number. The process that founds both must still
+// raise its fences above those of the cluster in between.
+func TestVirtualAProcessFoundsTwice(t *testing.T) {
+	withWitness(t, func(w witnessed) {
+		twice, between := w.pods(1, dayBehind)[0], w.pods(1)[0]
+		w.run(time.Second, twice)
+		w.net.Isolate(between.ip)
+		twice.witnessLine().cut.Store(true)
+		_, old := w.run(witnessedTakeover, between)
+		between.crash()
+		twice.witnessLine().cut.Store(false)
+		if least, _ := w.run(witnessedTakeover, twice); least <= old {
+			w.errorf("fence %d follows %d", least, old)
+		}
+	})
+}
+
+// A job stops and starts again after a pause and after a takeover, and never runs twice at once.
+func TestVirtualAJobOutlivesAPauseAndATakeover(t *testing.T) {
+	withWitness(t, func(w witnessed) {
+		all := w.three()
+		var running atomic.Int32
+		for _, m := range all {
+			c, ctx := m.cluster(), w.until(time.Hour)
+			go func() { // ends with the Cluster
+				_ = c.RunSingleton(ctx, "job", func(ctx context.Context) error {
+					if running.Add(1) > 1 {
+						w.errorf("the job runs twice")
+					}
+					<-ctx.Done()
+					running.Add(-1)
+					return nil
+				})
+			}()
+		}
+		runs := func(n int32) func() bool { return func() bool { return running.Load() == n } }
+		w.within(time.Second, "the job runs", runs(1))
+		w.store.Fail()
+		w.within(witnessedTimeout+witnessedTTL, "the job stops", runs(0))
+		w.store.Heal()
+		w.within(3*time.Second, "the job runs after the pause", runs(1))
+		all[0].crash()
+		all[1].crash()
+		w.within(witnessedTTL, "the job stops", runs(0))
+		w.within(witnessedTakeover, "the job runs after the takeover", runs(1))
+		w.wantTakeovers(1)
+	})
+}
