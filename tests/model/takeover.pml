@@ -1,0 +1,244 @@
+/* Any number of clusters follow each other through the record of a witness: by a takeover, after a
+   clean end, or after Reform. No two have a holder at the same time, fences rise, and a durable
+   cluster that has granted is replaced only after Reform.
+
+   Each of two places has a process that reads the record, or the cluster that it has founded. A
+   cluster pauses whenever it takes no step. A beat is one step here, because that gives the longest
+   lease of all the cases in lease.pml. */
+#include "witness.h"
+
+/* The switches TIMES, FENCES and DURABLE each add one dimension. Together they are too many. */
+#ifdef TIMES
+#define own(i) i + 1 /* the WitnessTimeout and the SessionTTL of a place */
+#else
+#define own(i) 1
+#endif
+#ifdef FENCES
+#define CEILING 4
+#else
+#define CEILING 0
+#endif
+#ifdef DURABLE
+#define onDisk(i) (i == 0)
+#else
+#define onDisk(i) false
+#endif
+
+#define FREE     0 /* the process has no cluster */
+#define GRACE    1
+#define OPENING  2 /* the leader has written the beat that ends the grace period */
+#define GRANTING 3
+#define RETIRED  4 /* the cluster has committed its end */
+
+byte phase[2], grace[2];
+byte quiet;     /* the time since the last swap; a process may have read the record ever since */
+bit flying[2];  /* a swap is under way, with the record's version */
+bit tried[2];   /* the process has sent a swap with its present ID */
+bit atOnce[2];  /* that swap replaces a vacant record */
+bit reform[2];  /* an operator has called Reform, perhaps by mistake */
+byte lease[2], leaseTTL[2], leaseCeiling[2], fence[2];
+bit orphan;     /* a swap is under way whose ID no process knows any more */
+
+/* These variables serve only the properties and the goals. */
+bit promised;   /* the recorded cluster is durable, and has granted */
+bit vouched;    /* Reform was called since the last change of the record */
+bit durableStays = true;
+byte takeovers; /* since the last grant, up to 2 */
+
+#define me     _pid
+#define vacant (record.cluster == BLANK || record.ended)
+
+#if defined(NO_WAIT)
+#define waitedEnough true
+#elif defined(REFORM_AT_ONCE)
+#define waitedEnough (vacant || quiet >= record.wait || reform[me])
+#else
+#define waitedEnough (vacant || quiet >= record.wait)
+#endif
+
+#ifdef ANY_RECORD
+#define mayReplace true
+#else
+#define mayReplace (!record.durable || reform[me])
+#endif
+
+#define idle (holds == 0 || grantor != me) /* the cluster has no session */
+#if defined(ENDS_IN_GRACE)
+#define mayEnd (phase[me] != FREE && idle && !onDisk(me))
+#elif defined(ENDS_WITH_SESSIONS)
+#define mayEnd (phase[me] == GRANTING && !onDisk(me))
+#elif defined(DURABLE_ENDS)
+#define mayEnd (phase[me] == GRANTING && idle)
+#else
+#define mayEnd (phase[me] == GRANTING && idle && !onDisk(me))
+#endif
+
+/* Every swap changes the version, so that all other swaps under way fail. */
+inline written() {
+  quiet = 0; flying[0] = false; flying[1] = false; orphan = false;
+#ifndef REFORM_LASTS
+  reform[0] = false; reform[1] = false;
+#endif
+  vouched = false
+}
+
+/* The witness stores the first record of cluster c, whose founder has the times t. */
+inline replace(c, t) {
+  durableStays = (!promised || vouched);
+  assert(durableStays);
+  promised = false;
+  takeovers = (vacant || takeovers == 2 -> takeovers : takeovers + 1);
+#ifdef TAKEOVER_LOWERS_TTL
+  record.ttl = t;
+#else
+  record.ttl = (vacant -> t : max(record.ttl, t));
+#endif
+  record.wait = (vacant -> t : max(record.wait, t));
+#ifdef TAKEOVER_DROPS_CEILING
+  record.ceiling = 0;
+#endif
+  record.cluster = c; record.ended = false; record.durable = false;
+  written()
+}
+
+inline dropID() {
+  record.cluster = (record.cluster == me -> EARLIER : record.cluster);
+  grantor = (grantor == me -> EARLIER : grantor);
+  orphan = orphan || flying[me];
+  flying[me] = false; tried[me] = false; atOnce[me] = false
+}
+
+inline forget() {
+  phase[me] = FREE; grace[me] = 0; reform[me] = false;
+  lease[me] = 0; leaseTTL[me] = 0; leaseCeiling[me] = 0; fence[me] = 0
+}
+
+inline beat() {
+  written();
+  lease[me] = leaseOf(record.wait); leaseTTL[me] = record.ttl; leaseCeiling[me] = record.ceiling
+}
+
+inline raiseCeiling() {
+  record.ceiling = max(record.ceiling, (fence[me] < CEILING -> fence[me] + 1 : CEILING))
+}
+
+active [2] proctype place() {
+end:
+  do
+  :: d_step { /* The process sends a swap. The witness may apply it at any later time, or never. */
+       phase[me] == FREE && !flying[me] && waitedEnough && mayReplace ->
+#ifdef ONE_ID
+       atOnce[me] = atOnce[me] || vacant;
+#else
+       dropID();
+       atOnce[me] = vacant;
+#endif
+       tried[me] = true; flying[me] = true
+     }
+  :: d_step { flying[me] -> replace(me, own(me)) }
+  :: d_step { /* The reply, or a later read, shows the process its own ID. */
+       phase[me] == FREE && tried[me] && record.cluster == me ->
+       forget();
+       phase[me] = GRACE;
+#ifndef NO_GRACE
+       grace[me] = (atOnce[me] -> 0 : record.ttl);
+#endif
+#ifndef KEEPS_ID
+       tried[me] = false; atOnce[me] = false
+#endif
+     }
+  :: d_step { phase[me] == GRACE && record.cluster == me -> beat() }
+  :: d_step { /* An election starts the grace period again. */
+       phase[me] == OPENING -> phase[me] = GRACE; grace[me] = record.ttl
+     }
+  :: d_step {
+       phase[me] == GRACE && grace[me] == 0 && record.cluster == me ->
+#ifndef NO_RAISE
+       fence[me] = max(fence[me], record.ceiling);
+#endif
+       raiseCeiling();
+#ifndef DURABLE_LATER
+       record.durable = onDisk(me);
+#endif
+       beat();
+       phase[me] = OPENING
+     }
+  :: d_step { phase[me] == OPENING -> phase[me] = GRANTING }
+  :: d_step {
+#ifdef BEATS_ANY_RECORD
+       phase[me] == GRANTING && !vacant ->
+#else
+       phase[me] == GRANTING && record.cluster == me && !record.ended ->
+#endif
+       raiseCeiling(); record.durable = onDisk(me); beat()
+     }
+  :: atomic {
+#ifdef NO_LEASE
+       phase[me] == GRANTING ->
+#else
+       phase[me] == GRANTING && lease[me] > 0 ->
+#endif
+       goal(takeovers == 2 && grantor != NOBODY, "reached: a grant after two takeovers in a row\n");
+       goal(takeovers == 0 && grantor == EARLIER, "reached: a grant after a clean end\n");
+       grantFor(me, leaseTTL[me]);
+       if
+       :: record.cluster == me -> takeovers = 0; promised = onDisk(me)
+       :: else
+       fi;
+#ifdef FENCES
+       if
+       :: fence[me] < leaseCeiling[me] ->
+          goal(fence[me] == CEILING - 1, "reached: the last fence\n");
+          deliver(fence[me])
+       :: skip
+       fi
+#endif
+     }
+  :: d_step { mayEnd -> phase[me] = RETIRED; grace[me] = 0 } /* The leader commits the end. */
+  :: d_step { /* It records that end. */
+#if defined(ENDS_ANY_RECORD)
+       phase[me] == RETIRED ->
+#elif defined(ENDS_BEFORE_COMMIT)
+       phase[me] == GRANTING && holds == 0 && record.cluster == me ->
+#else
+       phase[me] == RETIRED && record.cluster == me ->
+#endif
+       record.ended = true; record.durable = false;
+#ifdef END_DROPS_CEILING
+       record.ceiling = 0;
+#else
+       record.ceiling = fence[me];
+#endif
+       written()
+     }
+  :: d_step { dropID(); forget() } /* The processes die, or yield. The holder may hear nothing. */
+#ifdef KEEPS_ID
+  :: d_step { phase[me] != FREE -> forget(); grantor = (grantor == me -> EARLIER : grantor) }
+#endif
+#ifdef DURABLE
+  :: atomic {
+       phase[me] == FREE && !reform[me] ->
+       goal(promised && holds > 0 && phase[0] == GRANTING, "reached: a mistaken reform\n");
+       reform[me] = true; vouched = true
+     }
+#endif
+  od
+}
+
+active proctype world() {
+end:
+  do
+  :: d_step { orphan -> replace(EARLIER, own(0)) }
+  :: d_step {
+       up(quiet, record.wait);
+       down(holds); down(grace[0]); down(grace[1]); down(lease[0]); down(lease[1]);
+       leaseTTL[0] = (lease[0] > 0 -> leaseTTL[0] : 0);
+       leaseTTL[1] = (lease[1] > 0 -> leaseTTL[1] : 0);
+       leaseCeiling[0] = (lease[0] > 0 -> leaseCeiling[0] : 0);
+       leaseCeiling[1] = (lease[1] > 0 -> leaseCeiling[1] : 0)
+     }
+#ifdef DELETED
+  :: d_step { clear(record); written() }
+#endif
+  od
+}
