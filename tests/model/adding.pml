@@ -1,9 +1,9 @@
-/* A cluster that began without a record adopts the witness: its leader swaps in a blank record,
-   commits the flag, and then beats.
+/* A cluster that began without a record adds the witness: its leader swaps in a blank record, takes
+   a provisional lease, commits the flag, and then beats.
 
    Place 0 may start with a cluster that grants without a witness. Until the record names that
    cluster, only the roll call protects it, and rollcall.pml checks that. All other roll calls may
-   be wrong here. WitnessTimeout and SessionTTL are one tick. */
+   be wrong here. WitnessTimeout and SessionTTL are one tick each. */
 #include "witness.h"
 
 #ifdef FENCES
@@ -19,140 +19,138 @@
 
 byte phase[2], grace[2], fence[2];
 byte quiet;      /* the time since the last swap; a process may have read the record ever since */
-bit blanked[2];  /* a leader has swapped in a blank record */
-bit flag[2];     /* the cluster has committed that it uses the witness */
+bit sawBlank[2]; /* a leader without the flag has written or read a blank record */
+bit flag[2];     /* the cluster has committed that its leader needs a lease */
 byte lease[2], leaseCeiling[2];
 bit unnamed;     /* the first cluster runs, and the record has never named it */
-bit onDisk;      /* the first cluster runs, and is durable */
+bit onDisk;      /* the first cluster is durable */
 
 bit durableStays = true;
 
-#define me      _pid
-#define foreign (record.cluster != me && record.cluster != BLANK)
+#define blank     (record.cluster == BLANK && record.wait > 0)
+#define foreign   (record.cluster != me && record.cluster != BLANK)
 #define isDurable (me == 0 && onDisk)
+#define headroom  (fence[me] < CEILING -> fence[me] + 1 : CEILING)
 
-/* The roll call finds the first cluster. But a durable one may have stopped, and return later. */
+/* New processes find the first cluster through Peers. But a durable one may have stopped. */
 #if defined(WRONG_PEERS) || defined(DURABLE)
-#define rollCallPasses true
+#define findsNone true
 #else
-#define rollCallPasses (!unnamed)
+#define findsNone (!unnamed)
 #endif
 
-inline extend() { lease[me] = leaseOf(1); leaseCeiling[me] = record.ceiling }
+/* The condition that no other cluster wins the record between the flag of a durable cluster and its
+   first beat. That needs a pause of the durable cluster just then. */
+#ifdef LOSES_BLANK
+#define mayWin true
+#else
+#define mayWin (me == 0 || !(onDisk && unnamed && sawBlank[0]))
+#endif
+
+#if defined(BLANKS_EARLY)
+#define stale (foreign && quiet >= 1 && !record.durable)
+#elif defined(BLANKS_DURABLE)
+#define stale (foreign && quiet >= 2)
+#else
+#define stale (foreign && quiet >= 2 && !record.durable)
+#endif
 
 inline raiseFences() { fence[me] = max(fence[me], record.ceiling) }
 
-/* write swaps a record that names c. During the grace period it leaves the ceiling alone. */
 inline write(c) {
-  record.cluster = c;
-  if
-  :: phase[me] > GRACE ->
-     record.ceiling = max(record.ceiling, (fence[me] < CEILING -> fence[me] + 1 : CEILING))
-  :: else
-  fi;
-  quiet = 0
+  record.cluster = c; record.wait = 1; record.ended = false; record.durable = false; quiet = 0
 }
 
+/* During the grace period, a beat leaves the ceiling alone. */
 inline beat() {
-  write(me); extend();
+  write(me);
+  record.ceiling = (phase[me] == GRACE -> record.ceiling : max(record.ceiling, headroom));
   record.durable = isDurable;
+  lease[me] = leaseOf(1); leaseCeiling[me] = record.ceiling;
   unnamed = (unnamed && me != 0)
 }
 
 inline start(time) { phase[me] = GRACE; grace[me] = time }
 
-active [2] proctype place() {
-  atomic {
-    if
-    :: me == 0 && record.wait == 0 ->
-       phase[0] = GRANTING; unnamed = true;
-#ifdef DURABLE
-       onDisk = true;
-#endif
-#ifdef OLD_RECORD
-       record.cluster = EARLIER; record.ended = true;
-#endif
-    :: me == 0 || record.wait > 0
-    fi;
-    record.wait = 1
-  };
+proctype place(byte me) {
 end:
   do
   :: d_step { /* The processes have read, some time ago, a blank record or none. */
-       phase[me] == FREE && rollCallPasses -> start(1)
+       phase[me] == FREE && findsNone -> start(1)
      }
-  :: d_step { /* A takeover. Its founder commits the flag before any other process joins. */
-       phase[me] == FREE && foreign && quiet >= 1 && !record.durable ->
-       start(1); write(me);
-#ifndef FOUNDS_WITHOUT_FLAG
-       flag[me] = true
-#endif
-     }
-  :: d_step {
-#ifdef FOUNDS_ON_BLANK
-       phase[me] == FREE && record.cluster == BLANK && blanked[1 - me] ->
+  :: d_step { /* A takeover. Without Peers, it also replaces a blank record. */
+       phase[me] == FREE && (foreign || blank && findsNone && mayWin) && !record.durable &&
+       quiet >= 1 ->
+#ifdef BLANK_IS_CLEAN
+       if
+       :: blank -> start(0)
+       :: else -> start(1)
+       fi;
 #else
-       phase[me] == FREE && record.ended ->
+       start(1);
 #endif
-       start(0); write(me); record.ended = false; flag[me] = true
+       write(me)
      }
-  :: d_step { /* The blank record gives the provisional lease. */
-       phase[me] != FREE && (!record.durable || isDurable) &&
-#ifndef BLANKS_WITH_FLAG
-       !flag[me] &&
-#endif
-#ifdef BLANKS_EARLY
-       (record.cluster == BLANK || foreign && quiet >= 1) ->
+  :: d_step { phase[me] == FREE && record.ended -> start(0); write(me) }
+  :: d_step { /* The leader writes or reads a blank record, which gives the provisional lease. */
+#ifdef BLANKS_WITH_FLAG
+       phase[me] != FREE && (record.cluster == BLANK || stale) ->
 #else
-       (record.cluster == BLANK || foreign && quiet >= 2) ->
+       phase[me] != FREE && (record.cluster == BLANK || stale) && !flag[me] ->
 #endif
-       raiseFences(); write(BLANK); extend();
-#ifndef BLANK_NOT_DURABLE
-       record.durable = isDurable;
-#endif
-       blanked[me] = true
+       if
+       :: !blank -> write(BLANK)
+       :: else
+       fi;
+       raiseFences();
+       lease[me] = leaseOf(1); leaseCeiling[me] = headroom; sawBlank[me] = true
      }
 #ifdef BLANKS_OWN
   :: d_step { phase[me] == GRACE && record.cluster == me -> write(BLANK) }
 #endif
 #ifdef LEASE_FROM_NOW
-  :: d_step { blanked[me] -> lease[me] = leaseOf(1); blanked[me] = false }
+  :: d_step { sawBlank[me] -> lease[me] = leaseOf(1); sawBlank[me] = false }
 #endif
-  :: d_step { blanked[me] && !flag[me] -> flag[me] = true }
+  :: d_step { /* A new cluster needs no blank record for the flag: it has no holder yet. */
+       sawBlank[me] || phase[me] == GRACE -> flag[me] = true
+     }
   :: d_step { /* The cluster wins a blank record, which any cluster may have written. */
 #ifdef BEATS_WITHOUT_FLAG
-       blanked[me] &&
+       sawBlank[me] && blank && mayWin ->
 #else
-       flag[me] &&
+       flag[me] && blank && mayWin ->
 #endif
-       record.cluster == BLANK && (!record.durable || isDurable) ->
 #ifndef NO_RAISE
        raiseFences();
 #endif
        beat()
      }
-  :: d_step { phase[me] != FREE && record.cluster == me -> beat() }
+  :: d_step { flag[me] && record.cluster == me -> beat() }
   :: d_step {
-#ifdef OPENS_ON_BLANK
-       phase[me] == GRACE && grace[me] == 0 && flag[me] && lease[me] > 0 ->
-       phase[me] = OPENING; raiseFences()
+       phase[me] == GRACE && grace[me] == 0 &&
+#if defined(OPENS_ON_BLANK)
+       flag[me] && lease[me] > 0 -> phase[me] = OPENING
+#elif defined(OPENS_WITHOUT_FLAG)
+       record.cluster == me -> phase[me] = OPENING
 #else
-       phase[me] == GRACE && grace[me] == 0 && record.cluster == me ->
-       phase[me] = OPENING; raiseFences(); beat()
+       flag[me] && record.cluster == me -> phase[me] = OPENING; raiseFences(); beat()
 #endif
      }
   :: d_step { phase[me] == OPENING -> phase[me] = GRANTING }
   :: atomic {
        /* resume.pml checks the grants of a durable cluster that returns without a lease. */
        phase[me] == GRANTING && (!flag[me] || lease[me] > 0) && !(isDurable && unnamed) ->
-#ifdef DURABLE
+#if defined(DURABLE)
        goal(isDurable && phase[1] == GRANTING,
             "reached: the durable cluster wins the record from a cluster that has opened\n");
+#elif defined(FENCES)
+       goal(fence[me] == CEILING - 1 && leaseCeiling[me] == CEILING && phase[1 - me] == GRANTING,
+            "reached: the last fence, in a second cluster\n");
 #else
        goal(unnamed && flag[me], "reached: a grant under the provisional lease\n");
-       goal(phase[1 - me] == GRANTING && blanked[1 - me] && !blanked[me],
-            "reached: a grant after a takeover from a cluster that has added the witness\n");
-       goal(phase[1 - me] == GRACE && flag[1 - me] && blanked[1 - me] && blanked[me],
+       goal(phase[1 - me] == GRANTING && sawBlank[1 - me] && record.cluster == me && !sawBlank[me],
+            "reached: a grant that follows a cluster which has added the witness\n");
+       goal(phase[1 - me] == GRACE && flag[1 - me] && sawBlank[1 - me] && sawBlank[me],
             "reached: one of two clusters wins the blank record\n");
 #endif
        grantFor(me, 1);
@@ -161,7 +159,7 @@ end:
        :: skip
        fi
      }
-  :: d_step { /* A process that reads the ID of another cluster forgets its own. */
+  :: d_step { /* A durable cluster reads the ID of another one, and forgets its grants. */
 #ifdef DURABLE_YIELDS
        isDurable && foreign ->
 #else
@@ -173,18 +171,35 @@ end:
   :: d_step { /* The processes die, or yield. The holder may hear nothing. */
        phase[me] != FREE && !isDurable ->
        if
-       :: me == 0 && unnamed -> unnamed = false; greatest = 0 /* the clocks order these fences */
+       :: me == 0 && unnamed -> unnamed = false; greatest = 0 /* see fences.pml for these fences */
        :: else
        fi;
        record.cluster = (record.cluster == me -> EARLIER : record.cluster);
        grantor = (grantor == me -> EARLIER : grantor);
-       phase[me] = FREE; grace[me] = 0; fence[me] = 0;
-       blanked[me] = false; flag[me] = false; lease[me] = 0; leaseCeiling[me] = 0
+       phase[me] = FREE; grace[me] = 0; fence[me] = 0; sawBlank[me] = false; flag[me] = false;
+       lease[me] = 0; leaseCeiling[me] = 0
      }
+  od
+}
+
+init {
+  atomic {
+    if
+    :: phase[0] = GRANTING; unnamed = true;
+#ifdef DURABLE
+       onDisk = true
+#endif
+    :: skip
+    fi;
+#ifdef OLD_RECORD
+    write(EARLIER); record.ended = true;
+#endif
+    run place(0); run place(1)
+  };
+end:
+  do
   :: d_step {
-       me == 0 ->
-       down(holds); down(grace[0]); down(grace[1]); down(lease[0]); down(lease[1]);
-       up(quiet, 2)
+       down(holds); down(grace[0]); down(grace[1]); down(lease[0]); down(lease[1]); up(quiet, 2)
      }
   od
 }
