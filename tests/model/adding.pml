@@ -27,8 +27,8 @@ bit onDisk;      /* the first cluster is durable */
 
 bit durableStays = true;
 
-#define blank     (record.cluster == BLANK && record.wait > 0)
-#define foreign   (record.cluster != me && record.cluster != BLANK)
+#define blank     (cluster[record] == BLANK && wait[record] > 0)
+#define foreign   (cluster[record] != me && cluster[record] != BLANK)
 #define isDurable (me == 0 && onDisk)
 #define headroom  (fence[me] < CEILING -> fence[me] + 1 : CEILING)
 
@@ -48,25 +48,25 @@ bit durableStays = true;
 #endif
 
 #if defined(BLANKS_EARLY)
-#define stale (foreign && quiet >= 1 && !record.durable)
+#define stale (foreign && quiet >= 1 && !durable[record])
 #elif defined(BLANKS_DURABLE)
 #define stale (foreign && quiet >= 2)
 #else
-#define stale (foreign && quiet >= 2 && !record.durable)
+#define stale (foreign && quiet >= 2 && !durable[record])
 #endif
 
-inline raiseFences() { fence[me] = max(fence[me], record.ceiling) }
+inline raiseFences() { fence[me] = max(fence[me], ceiling[record]) }
 
 inline write(c) {
-  record.cluster = c; record.wait = 1; record.ended = false; record.durable = false; quiet = 0
+  cluster[record] = c; wait[record] = 1; ended[record] = false; durable[record] = false; quiet = 0
 }
 
 /* During the grace period, a beat leaves the ceiling alone. */
 inline beat() {
   write(me);
-  record.ceiling = (phase[me] == GRACE -> record.ceiling : max(record.ceiling, headroom));
-  record.durable = isDurable;
-  lease[me] = leaseOf(1); leaseCeiling[me] = record.ceiling;
+  ceiling[record] = (phase[me] == GRACE -> ceiling[record] : max(ceiling[record], headroom));
+  durable[record] = isDurable;
+  lease[me] = leaseOf(1); leaseCeiling[me] = ceiling[record];
   unnamed = (unnamed && me != 0)
 }
 
@@ -79,7 +79,7 @@ end:
        phase[me] == FREE && findsNone -> start(1)
      }
   :: d_step { /* A takeover. Without Peers, it also replaces a blank record. */
-       phase[me] == FREE && (foreign || blank && findsNone && mayWin) && !record.durable &&
+       phase[me] == FREE && (foreign || blank && findsNone && mayWin) && !durable[record] &&
        quiet >= 1 ->
 #ifdef BLANK_IS_CLEAN
        if
@@ -91,12 +91,12 @@ end:
 #endif
        write(me)
      }
-  :: d_step { phase[me] == FREE && record.ended -> start(0); write(me) }
+  :: d_step { phase[me] == FREE && ended[record] -> start(0); write(me) }
   :: d_step { /* The leader writes or reads a blank record, which gives the provisional lease. */
 #ifdef BLANKS_WITH_FLAG
-       phase[me] != FREE && (record.cluster == BLANK || stale) ->
+       phase[me] != FREE && (cluster[record] == BLANK || stale) ->
 #else
-       phase[me] != FREE && (record.cluster == BLANK || stale) && !flag[me] ->
+       phase[me] != FREE && (cluster[record] == BLANK || stale) && !flag[me] ->
 #endif
        if
        :: !blank -> write(BLANK)
@@ -106,7 +106,7 @@ end:
        lease[me] = leaseOf(1); leaseCeiling[me] = headroom; sawBlank[me] = true
      }
 #ifdef BLANKS_OWN
-  :: d_step { phase[me] == GRACE && record.cluster == me -> write(BLANK) }
+  :: d_step { phase[me] == GRACE && cluster[record] == me -> write(BLANK) }
 #endif
 #ifdef LEASE_FROM_NOW
   :: d_step { sawBlank[me] -> lease[me] = leaseOf(1); sawBlank[me] = false }
@@ -125,15 +125,15 @@ end:
 #endif
        beat()
      }
-  :: d_step { flag[me] && record.cluster == me -> beat() }
+  :: d_step { flag[me] && cluster[record] == me -> beat() }
   :: d_step {
        phase[me] == GRACE && grace[me] == 0 &&
 #if defined(OPENS_ON_BLANK)
        flag[me] && lease[me] > 0 -> phase[me] = OPENING
 #elif defined(OPENS_WITHOUT_FLAG)
-       record.cluster == me -> phase[me] = OPENING
+       cluster[record] == me -> phase[me] = OPENING
 #else
-       flag[me] && record.cluster == me -> phase[me] = OPENING; raiseFences(); beat()
+       flag[me] && cluster[record] == me -> phase[me] = OPENING; raiseFences(); beat()
 #endif
      }
   :: d_step { phase[me] == OPENING -> phase[me] = GRANTING }
@@ -148,7 +148,7 @@ end:
             "reached: the last fence, in a second cluster\n");
 #else
        goal(unnamed && flag[me], "reached: a grant under the provisional lease\n");
-       goal(phase[1 - me] == GRANTING && sawBlank[1 - me] && record.cluster == me && !sawBlank[me],
+       goal(phase[1 - me] == GRANTING && sawBlank[1 - me] && cluster[record] == me && !sawBlank[me],
             "reached: a grant that follows a cluster which has added the witness\n");
        goal(phase[1 - me] == GRACE && flag[1 - me] && sawBlank[1 - me] && sawBlank[me],
             "reached: one of two clusters wins the blank record\n");
@@ -174,7 +174,7 @@ end:
        :: me == 0 && unnamed -> unnamed = false; greatest = 0 /* see fences.pml for these fences */
        :: else
        fi;
-       record.cluster = (record.cluster == me -> EARLIER : record.cluster);
+       cluster[record] = (cluster[record] == me -> EARLIER : cluster[record]);
        grantor = (grantor == me -> EARLIER : grantor);
        phase[me] = FREE; grace[me] = 0; fence[me] = 0; sawBlank[me] = false; flag[me] = false;
        lease[me] = 0; leaseCeiling[me] = 0
@@ -192,7 +192,7 @@ init {
     :: skip
     fi;
 #ifdef OLD_RECORD
-    write(EARLIER); record.ended = true;
+    write(EARLIER); ended[record] = true;
 #endif
     run place(0); run place(1)
   };

@@ -20,7 +20,6 @@
 #define SWAPPED  4
 
 byte call, age;    /* the voter's call, and the time since its start */
-Record reply;      /* what the call writes, or has read */
 bit changed;       /* the reply has another beat than the one before */
 bit current;       /* the record has not changed since the last reply that arrived */
 bit replyCurrent;  /* nor since the reply that is on its way */
@@ -44,25 +43,25 @@ inline written() {
 inline beat(r) {
   if
   :: skip
-  :: r.wait = LONG
-  :: r.ttl = LONG
-  :: r.ceiling < CEILING -> r.ceiling++
+  :: wait[r] = LONG
+  :: ttl[r] = LONG
+  :: ceiling[r] < CEILING -> ceiling[r]++
 #ifdef TIMEOUT_FALLS
-  :: r.wait = SHORT
+  :: wait[r] = SHORT
 #endif
 #ifdef TTL_FALLS
-  :: r.ttl = SHORT
+  :: ttl[r] = SHORT
 #endif
 #ifdef CEILING_FALLS
-  :: r.ceiling > 0 -> r.ceiling--
+  :: ceiling[r] > 0 -> ceiling[r]--
 #endif
   fi
 }
 
 inline extend(since) {
-  lease = max(lease, leaseOf(reply.wait) - since);
-  leaseTTL = (lease > 0 -> reply.ttl : 0);
-  leaseCeiling = (lease > 0 -> reply.ceiling : 0);
+  lease = max(lease, leaseOf(wait[reply]) - since);
+  leaseTTL = (lease > 0 -> ttl[reply] : 0);
+  leaseCeiling = (lease > 0 -> ceiling[reply] : 0);
   byRead = (lease > 0 && call == LOADED)
 }
 
@@ -71,7 +70,7 @@ inline accept() { any = true; current = replyCurrent; previous = age }
 inline hangUp() { call = IDLE; age = 0; changed = false; replyCurrent = false; clear(reply) }
 
 active proctype voter() {
-  d_step { record.cluster = OLD; record.wait = SHORT; record.ttl = SHORT };
+  d_step { cluster[record] = OLD; wait[record] = SHORT; ttl[record] = SHORT };
 end:
   do
   :: d_step { call == IDLE -> call = LOADING }
@@ -83,20 +82,20 @@ end:
        call == LOADED ->
        if
 #if defined(READ_RENEWS)
-       :: reply.cluster == OLD && any -> extend(previous)
+       :: cluster[reply] == OLD && any -> extend(previous)
 #elif defined(FROM_THIS_READ)
-       :: reply.cluster == OLD && any && changed -> extend(age)
+       :: cluster[reply] == OLD && any && changed -> extend(age)
 #elif defined(ANY_CLUSTER_RENEWS)
        :: any && changed -> extend(previous)
 #else
-       :: reply.cluster == OLD && any && changed -> extend(previous)
+       :: cluster[reply] == OLD && any && changed -> extend(previous)
 #endif
        :: else
        fi;
        accept(); hangUp()
      }
   :: atomic { /* With a version that is out of date, a swap could only fail. */
-       call == IDLE && current && record.cluster == OLD ->
+       call == IDLE && current && cluster[record] == OLD ->
        copy(reply, record); beat(reply); call = SWAPPING
      }
   :: d_step {
@@ -143,28 +142,28 @@ end:
        :: skip
        fi
      }
-  :: atomic { record.cluster == OLD -> beat(record); written() } /* another voter, or a late swap */
+  :: atomic { cluster[record] == OLD -> beat(record); written() } /* another voter, a late swap */
   :: d_step { /* The candidate reads. */
-       record.cluster == OLD && !unchanged -> unchanged = true
+       cluster[record] == OLD && !unchanged -> unchanged = true
      }
   :: d_step { /* The candidate takes over. Its own configuration has the short times. */
 #ifdef OWN_TIMEOUT
-       record.cluster == OLD && unchanged && waited >= SHORT ->
+       cluster[record] == OLD && unchanged && waited >= SHORT ->
 #else
-       record.cluster == OLD && unchanged && waited >= record.wait ->
+       cluster[record] == OLD && unchanged && waited >= wait[record] ->
 #endif
-       record.cluster = NEW; written(); waited = 0
+       cluster[record] = NEW; written(); waited = 0
      }
   :: atomic { /* The new cluster grants. */
 #ifdef OWN_TTL
-       record.cluster == NEW && waited >= SHORT ->
+       cluster[record] == NEW && waited >= SHORT ->
 #else
-       record.cluster == NEW && waited >= record.ttl ->
+       cluster[record] == NEW && waited >= ttl[record] ->
 #endif
-       goal(greatest == CEILING && record.wait == LONG && record.ttl == LONG,
+       goal(greatest == CEILING && wait[record] == LONG && ttl[record] == LONG,
             "reached: a grant after a takeover from a cluster whose times have risen\n");
        grantFor(NEW, SHORT);
-       fencesRise = (record.ceiling + 1 > greatest);
+       fencesRise = (ceiling[record] + 1 > greatest);
        assert(fencesRise)
      }
   :: d_step {
@@ -178,7 +177,7 @@ end:
 #ifdef WAIT_FROM_REQUEST
        up(waited, LONG)
 #else
-       waited = ((unchanged || record.cluster == NEW) && waited < LONG -> waited + 1 : waited)
+       waited = ((unchanged || cluster[record] == NEW) && waited < LONG -> waited + 1 : waited)
 #endif
      }
   od

@@ -7,7 +7,7 @@
    lease of all the cases in lease.pml. */
 #include "witness.h"
 
-/* The switches TIMES, FENCES and DURABLE each add one dimension. Together they are too many. */
+/* The switches TIMES, FENCES and DURABLE take no rule out. Each adds to what can happen. */
 #ifdef TIMES
 #define own(i) i + 1 /* the WitnessTimeout and the SessionTTL of a place */
 #else
@@ -46,20 +46,20 @@ bit durableStays = true;
 byte takeovers; /* since the last grant, up to 2 */
 
 #define me     _pid
-#define vacant (record.cluster == BLANK || record.ended)
+#define vacant (cluster[record] == BLANK || ended[record])
 
 #if defined(NO_WAIT)
 #define waitedEnough true
 #elif defined(REFORM_AT_ONCE)
-#define waitedEnough (vacant || quiet >= record.wait || reform[me])
+#define waitedEnough (vacant || quiet >= wait[record] || reform[me])
 #else
-#define waitedEnough (vacant || quiet >= record.wait)
+#define waitedEnough (vacant || quiet >= wait[record])
 #endif
 
 #ifdef ANY_RECORD
 #define mayReplace true
 #else
-#define mayReplace (!record.durable || reform[me])
+#define mayReplace (!durable[record] || reform[me])
 #endif
 
 #define idle (holds == 0 || grantor != me) /* the cluster has no session */
@@ -89,20 +89,20 @@ inline replace(c, t) {
   promised = false;
   takeovers = (vacant || takeovers == 2 -> takeovers : takeovers + 1);
 #ifdef TAKEOVER_LOWERS_TTL
-  record.ttl = t;
+  ttl[record] = t;
 #else
-  record.ttl = (vacant -> t : max(record.ttl, t));
+  ttl[record] = (vacant -> t : max(ttl[record], t));
 #endif
-  record.wait = (vacant -> t : max(record.wait, t));
+  wait[record] = (vacant -> t : max(wait[record], t));
 #ifdef TAKEOVER_DROPS_CEILING
-  record.ceiling = 0;
+  ceiling[record] = 0;
 #endif
-  record.cluster = c; record.ended = false; record.durable = false;
+  cluster[record] = c; ended[record] = false; durable[record] = false;
   written()
 }
 
 inline dropID() {
-  record.cluster = (record.cluster == me -> EARLIER : record.cluster);
+  cluster[record] = (cluster[record] == me -> EARLIER : cluster[record]);
   grantor = (grantor == me -> EARLIER : grantor);
   orphan = orphan || flying[me];
   flying[me] = false; tried[me] = false; atOnce[me] = false
@@ -115,11 +115,11 @@ inline forget() {
 
 inline beat() {
   written();
-  lease[me] = leaseOf(record.wait); leaseTTL[me] = record.ttl; leaseCeiling[me] = record.ceiling
+  lease[me] = leaseOf(wait[record]); leaseTTL[me] = ttl[record]; leaseCeiling[me] = ceiling[record]
 }
 
 inline raiseCeiling() {
-  record.ceiling = max(record.ceiling, (fence[me] < CEILING -> fence[me] + 1 : CEILING))
+  ceiling[record] = max(ceiling[record], (fence[me] < CEILING -> fence[me] + 1 : CEILING))
 }
 
 active [2] proctype place() {
@@ -137,28 +137,28 @@ end:
      }
   :: d_step { flying[me] -> replace(me, own(me)) }
   :: d_step { /* The reply, or a later read, shows the process its own ID. */
-       phase[me] == FREE && tried[me] && record.cluster == me ->
+       phase[me] == FREE && tried[me] && cluster[record] == me ->
        forget();
        phase[me] = GRACE;
 #ifndef NO_GRACE
-       grace[me] = (atOnce[me] -> 0 : record.ttl);
+       grace[me] = (atOnce[me] -> 0 : ttl[record]);
 #endif
 #ifndef KEEPS_ID
        tried[me] = false; atOnce[me] = false
 #endif
      }
-  :: d_step { phase[me] == GRACE && record.cluster == me -> beat() }
+  :: d_step { phase[me] == GRACE && cluster[record] == me -> beat() }
   :: d_step { /* An election starts the grace period again. */
-       phase[me] == OPENING -> phase[me] = GRACE; grace[me] = record.ttl
+       phase[me] == OPENING -> phase[me] = GRACE; grace[me] = ttl[record]
      }
   :: d_step {
-       phase[me] == GRACE && grace[me] == 0 && record.cluster == me ->
+       phase[me] == GRACE && grace[me] == 0 && cluster[record] == me ->
 #ifndef NO_RAISE
-       fence[me] = max(fence[me], record.ceiling);
+       fence[me] = max(fence[me], ceiling[record]);
 #endif
        raiseCeiling();
 #ifndef DURABLE_LATER
-       record.durable = onDisk(me);
+       durable[record] = onDisk(me);
 #endif
        beat();
        phase[me] = OPENING
@@ -168,9 +168,9 @@ end:
 #ifdef BEATS_ANY_RECORD
        phase[me] == GRANTING && !vacant ->
 #else
-       phase[me] == GRANTING && record.cluster == me && !record.ended ->
+       phase[me] == GRANTING && cluster[record] == me && !ended[record] ->
 #endif
-       raiseCeiling(); record.durable = onDisk(me); beat()
+       raiseCeiling(); durable[record] = onDisk(me); beat()
      }
   :: atomic {
 #ifdef NO_LEASE
@@ -182,7 +182,7 @@ end:
        goal(takeovers == 0 && grantor == EARLIER, "reached: a grant after a clean end\n");
        grantFor(me, leaseTTL[me]);
        if
-       :: record.cluster == me -> takeovers = 0; promised = onDisk(me)
+       :: cluster[record] == me -> takeovers = 0; promised = onDisk(me)
        :: else
        fi;
 #ifdef FENCES
@@ -199,15 +199,15 @@ end:
 #if defined(ENDS_ANY_RECORD)
        phase[me] == RETIRED ->
 #elif defined(ENDS_BEFORE_COMMIT)
-       phase[me] == GRANTING && holds == 0 && record.cluster == me ->
+       phase[me] == GRANTING && holds == 0 && cluster[record] == me ->
 #else
-       phase[me] == RETIRED && record.cluster == me ->
+       phase[me] == RETIRED && cluster[record] == me ->
 #endif
-       record.ended = true; record.durable = false;
+       ended[record] = true; durable[record] = false;
 #ifdef END_DROPS_CEILING
-       record.ceiling = 0;
+       ceiling[record] = 0;
 #else
-       record.ceiling = fence[me];
+       ceiling[record] = fence[me];
 #endif
        written()
      }
@@ -230,7 +230,7 @@ end:
   do
   :: d_step { orphan -> replace(EARLIER, own(0)) }
   :: d_step {
-       up(quiet, record.wait);
+       up(quiet, wait[record]);
        down(holds); down(grace[0]); down(grace[1]); down(lease[0]); down(lease[1]);
        leaseTTL[0] = (lease[0] > 0 -> leaseTTL[0] : 0);
        leaseTTL[1] = (lease[1] > 0 -> leaseTTL[1] : 0);

@@ -15,23 +15,22 @@
 
 #define BLANK NOBODY /* the record names no cluster */
 
-typedef Record {
-  byte cluster = BLANK;
-  byte wait, ttl; /* WitnessTimeout and SessionTTL; 0 if there is no record */
-  byte ceiling;
-  bit durable, ended
-}
-
-Record record;
+/* The fields of a record. They are arrays, because spin's counterexamples omit structures. */
+#define record 0 /* the stored one */
+#define reply  1 /* what a call in lease.pml writes, or has read */
+byte cluster[2] = BLANK;
+byte wait[2], ttl[2]; /* WitnessTimeout and SessionTTL; 0 if there is no record */
+byte ceiling[2];
+bit durable[2], ended[2];
 
 inline copy(to, from) {
-  to.cluster = from.cluster; to.wait = from.wait; to.ttl = from.ttl;
-  to.ceiling = from.ceiling; to.durable = from.durable; to.ended = from.ended
+  cluster[to] = cluster[from]; wait[to] = wait[from]; ttl[to] = ttl[from];
+  ceiling[to] = ceiling[from]; durable[to] = durable[from]; ended[to] = ended[from]
 }
 
 /* A model clears what it does not read any more, so that equal states look equal. */
 inline clear(r) {
-  r.cluster = BLANK; r.wait = 0; r.ttl = 0; r.ceiling = 0; r.durable = false; r.ended = false
+  cluster[r] = BLANK; wait[r] = 0; ttl[r] = 0; ceiling[r] = 0; durable[r] = false; ended[r] = false
 }
 
 #define goal(condition, text) if :: condition -> printf(text) :: else fi
