@@ -86,6 +86,7 @@ var (
 	_ func(time.Duration) distlock.LockOption = distlock.TTL
 	_ func(time.Duration) distlock.LockOption = distlock.Detached
 	_ func(time.Duration) distlock.LockOption = distlock.Cooldown
+	_ func() distlock.LockOption              = distlock.AsyncUnlock
 	_ func([]byte) distlock.LockOption        = distlock.Value
 	_ func() distlock.LockOption              = distlock.Caller
 )

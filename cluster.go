@@ -249,6 +249,9 @@ func read[T any](ctx context.Context, c *Cluster, what string, ask func() (T, er
 	}
 	v, err := none, c.awaitJoined(ctx)
 	if err == nil {
+		err = c.sessions.AwaitReleases(ctx)
+	}
+	if err == nil {
 		v, err = ask()
 	}
 	if err != nil {

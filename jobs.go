@@ -145,8 +145,8 @@ func (c *Cluster) jobRequest(f faultList, key string, suffix int, hasJob bool, o
 }
 
 func (o *lockOptions) checkForJob(f *faultList) {
-	names := []string{"Shared", "Limit", "Weight", "TTL", "Detached", "Wait"}
-	for i, set := range []bool{o.shared, o.limit != 0, o.weight != 0, o.ttl != 0, o.detached != 0, o.wait != 0} {
+	names := []string{"Shared", "Limit", "Weight", "TTL", "Detached", "Wait", "AsyncUnlock"}
+	for i, set := range []bool{o.shared, o.limit != 0, o.weight != 0, o.ttl != 0, o.detached != 0, o.wait != 0, o.async} {
 		if set {
 			f.invalid("LockOption", names[i], "a job accepts only Value, Caller and Cooldown")
 		}

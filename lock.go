@@ -77,7 +77,7 @@ func (l *Lock) Context(parent context.Context) context.Context {
 // Unlock closes Done, sends the release, and blocks until the release is committed. ctx limits only
 // the wait: if ctx ends, Unlock returns its error and the release continues. A later Unlock waits
 // for the same release. After a successful Unlock, further calls return nil, so you can defer
-// Unlock and also call it early.
+// Unlock and also call it early. With the option AsyncUnlock, it does not block.
 //
 // If the lock was lost, the error matches ErrNotHeld and the reason that Err returns. A Detached
 // lock may stay locked in the cluster after ErrExpired or ErrSessionLost. Unlock then releases it

@@ -27,6 +27,7 @@ type lockOptions struct {
 	wait     time.Duration
 	value    []byte
 	caller   bool
+	async    bool
 	faults   faultList
 }
 
@@ -129,6 +130,15 @@ func Value(b []byte) LockOption {
 // "go c.RunSingleton(...)", has no line; wrap the call in a function.
 func Caller() LockOption { return func(o *lockOptions) { o.caller = true } }
 
+// AsyncUnlock makes Unlock, and the end of Do, return as soon as Done is closed and the release is
+// queued. The caller then waits for one commit, that of Lock, instead of two.
+//
+// Later calls of this process see the release. Other processes may see the key held for one more
+// commit, so do not tell them that it is free. Leave waits for such releases. Unlock still fails
+// for a lock that was lost, but not if the session is lost or Close is called before the commit.
+// The key is then free when the session ends, and its Cooldown runs.
+func AsyncUnlock() LockOption { return func(o *lockOptions) { o.async = true } }
+
 func checkUnits(f *faultList, option string, n int) {
 	switch {
 	case n < 1:
@@ -180,7 +190,7 @@ func (o *lockOptions) checkConflicts() {
 
 // request converts o to a request without keys.
 func (o *lockOptions) request() session.Request {
-	r := session.Request{TTL: o.ttl, Cooldown: o.cooldown, Detached: o.detached, Value: o.value}
+	r := session.Request{TTL: o.ttl, Cooldown: o.cooldown, Detached: o.detached, Value: o.value, Async: o.async}
 	switch {
 	case o.shared:
 		r.Mode = wire.Shared

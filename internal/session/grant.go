@@ -47,6 +47,7 @@ type Grant struct {
 	kind     requestKind
 	try      bool
 	measured bool // the request counts in the metrics
+	async    bool // see Request.Async
 
 	state   state // guarded by m.mu, like all fields below
 	sent    bool  // an operation may have reached the leader under the current session
@@ -227,6 +228,9 @@ func (g *Grant) releaseAndWait(ctx context.Context) error {
 		m.unlocking++
 		m.closeDoneLocked(g, base.ErrUnlocked)
 		m.enqueueLocked(g)
+		if g.async {
+			m.releasing[g] = struct{}{}
+		}
 	}
 	switch {
 	case !g.release: // the grant was lost
@@ -238,6 +242,9 @@ func (g *Grant) releaseAndWait(ctx context.Context) error {
 		}
 		m.mu.Unlock()
 		return err
+	case g.async:
+		m.mu.Unlock()
+		return nil
 	case g.state == finished:
 		err := g.resultLocked()
 		m.mu.Unlock()
@@ -250,11 +257,7 @@ func (g *Grant) releaseAndWait(ctx context.Context) error {
 		m.wakes.Put(wake)
 		return err
 	}
-	x := g.extrasLocked()
-	if x.ended == nil {
-		x.ended = make(chan struct{})
-	}
-	ended := x.ended
+	ended := g.endedLocked()
 	m.mu.Unlock()
 	select {
 	case <-ended:
@@ -264,6 +267,34 @@ func (g *Grant) releaseAndWait(ctx context.Context) error {
 	case <-ctx.Done():
 		return m.waitEnded(g, ctx.Err())
 	}
+}
+
+// endedLocked returns a channel that is closed when the release of g, which is unfinished, ends.
+func (g *Grant) endedLocked() <-chan struct{} {
+	x := g.extrasLocked()
+	if x.ended == nil {
+		x.ended = make(chan struct{})
+	}
+	return x.ended
+}
+
+// AwaitReleases blocks until the releases of Async grants that have begun so far have ended. A read
+// needs that, because it can overtake them. A request does not: it queues behind them.
+func (m *Manager) AwaitReleases(ctx context.Context) error {
+	var pending []<-chan struct{}
+	m.mu.Lock()
+	for g := range m.releasing {
+		pending = append(pending, g.endedLocked())
+	}
+	m.mu.Unlock()
+	for _, ended := range pending {
+		select {
+		case <-ended:
+		case <-ctx.Done():
+			return fmt.Errorf("%w: an earlier unlock is not committed yet: %w", base.ErrNoQuorum, ctx.Err())
+		}
+	}
+	return nil
 }
 
 func (g *Grant) awaitRelease(ctx context.Context, wake chan struct{}) error {

@@ -44,7 +44,7 @@ func Start(cfg Config) (*Manager, error) {
 		nonce:       wire.NewUUID(),
 		linkChanged: make(chan struct{}),
 		next:        1, reqs: map[uint64]*Grant{},
-		pending: errNoLeader,
+		pending: errNoLeader, releasing: make(map[*Grant]struct{}),
 	}
 	m.sessionTTL.Store(int64(cfg.TTL))
 	m.ctx, m.cancel = context.WithCancel(context.Background())

@@ -81,14 +81,15 @@ type Manager struct {
 	// next is the next sequence number. Without a session, the numbers only record the order; see
 	// establish.
 	next      uint64
-	reqs      map[uint64]*Grant // all unfinished requests, by sequence number
-	peak      int               // the greatest size that reqs has had; see shrinkLocked
-	held      int               // grants whose Done is open
-	detached  int               // held grants that are detached
-	timers    byDeadline        // held grants that have a deadline
-	unlocking int               // unanswered requests that end locks
-	idle      chan struct{}     // closed when Drain may return; nil if no Drain waits
-	queue     []wire.Op         // operations to send on link, in order
+	reqs      map[uint64]*Grant   // all unfinished requests, by sequence number
+	peak      int                 // the greatest size that reqs has had; see shrinkLocked
+	held      int                 // grants whose Done is open
+	detached  int                 // held grants that are detached
+	timers    byDeadline          // held grants that have a deadline
+	unlocking int                 // unanswered requests that end locks
+	releasing map[*Grant]struct{} // those of them that are releases of Async grants
+	idle      chan struct{}       // closed when Drain may return; nil if no Drain waits
+	queue     []wire.Op           // operations to send on link, in order
 
 	forgets []uint64 // answered requests that hold nothing; the next batch has their OpForgets
 	// Sent OpForgets, kept until a later renewal shows that they are committed.

@@ -199,6 +199,9 @@ func (m *Manager) addLocked(g *Grant) {
 func (m *Manager) removeLocked(g *Grant) {
 	g.state = finished
 	delete(m.reqs, g.seq)
+	if g.async {
+		delete(m.releasing, g)
+	}
 	m.shrinkLocked()
 	if g.unlocks() {
 		m.unlocking--

@@ -23,10 +23,11 @@ func BenchmarkLockUnlock(b *testing.B) {
 		for _, callers := range []int{1, 64, 256} {
 			b.Run(fmt.Sprintf("%s/callers=%d", from.name, callers), func(b *testing.B) { benchPairs(b, from.at, callers) })
 		}
+		b.Run(from.name+"/callers=1/AsyncUnlock", func(b *testing.B) { benchPairs(b, from.at, 1, distlock.AsyncUnlock()) })
 	}
 }
 
-func benchPairs(b *testing.B, c *distlock.Cluster, callers int) {
+func benchPairs(b *testing.B, c *distlock.Cluster, callers int, opts ...distlock.LockOption) {
 	ctx := context.Background()
 	var left atomic.Int64
 	left.Store(int64(b.N))
@@ -36,7 +37,7 @@ func benchPairs(b *testing.B, c *distlock.Cluster, callers int) {
 	for i := range callers {
 		go func() { // ends with the last pair; awaited below
 			for left.Add(-1) >= 0 {
-				lock, err := c.Lock(ctx, "order-"+strconv.Itoa(i))
+				lock, err := c.Lock(ctx, "order-"+strconv.Itoa(i), opts...)
 				if err == nil {
 					err = lock.Unlock(ctx)
 				}
