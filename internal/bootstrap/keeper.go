@@ -37,10 +37,10 @@ type Keeper struct {
 	// Lease belongs to the cluster that the last record named.
 	Lease witness.Lease
 
-	turn     chan struct{} // held during calls; unlike a mutex, a channel lets virtual time advance
-	current  bool          // the last call has returned the stored version; guarded by turn
-	calledAt time.Duration // when the last call that has succeeded began; guarded by turn
-	admitted uint64        // the Raft term that ends the grace period; guarded by turn
+	turn     chan struct{}   // held during calls; unlike a mutex, a channel lets virtual time advance
+	current  bool            // the last call has returned the stored version; guarded by turn
+	calledAt time.Duration   // when the last call that has succeeded began; guarded by turn
+	admitted wire.Leadership // the term that ends the grace period; guarded by turn
 
 	mu       sync.Mutex // guards the fields below
 	seen     sight

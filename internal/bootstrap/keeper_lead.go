@@ -90,7 +90,7 @@ func (k *Keeper) beat(ctx context.Context, term *leader.Term) error {
 		_, ttl := term.Replica.FSM.SessionTTL()
 		r.SessionTTL, r.Processes, r.Servers = max(r.SessionTTL, ttl), view.Counters().Sessions, append(r.Servers, k.otherServers()...)
 		// Until the first grant, the ceiling is that of the earlier clusters.
-		if r.Durable = was.Durable; !view.InGracePeriod() || k.admitted == term.Number {
+		if r.Durable = was.Durable; !view.InGracePeriod() || k.admitted == term.Leadership() {
 			// No cluster grants a fence each µs, so the ceiling outlasts the lease.
 			latest := max(view.Counters().LastFence, uint64(max(0, k.cfg.Hooks.Now().UnixMicro())))
 			r.Ceiling, r.Durable = max(r.Ceiling, latest+2*uint64(r.Timeout.Microseconds())), view.Durable()
@@ -177,11 +177,11 @@ func (k *Keeper) admit(ctx context.Context, term *leader.Term) error {
 				return err
 			}
 		}
-		if k.admitted != term.Number {
+		if k.admitted != term.Leadership() {
 			if err := term.RaiseFences(ctx, k.sight().Ceiling); err != nil {
 				return err
 			}
-			k.admitted = term.Number
+			k.admitted = term.Leadership()
 		}
 		// If only replies are lost, the read of the next attempt shows this beat.
 		err := k.beat(ctx, term)

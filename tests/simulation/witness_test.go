@@ -484,3 +484,26 @@ func TestVirtualAnInvalidWitnessFailsJoinAtOnce(t *testing.T) {
 		w.wantBetween("Join", time.Since(w.began), 0, time.Second)
 	})
 }
+
+// The first founder takes over later. It has missed the last fences, and its clock is late.
+func TestVirtualAFounderTakesOverAboveTheCeiling(t *testing.T) {
+	withWitness(t, func(w witnessed) {
+		var behind atomic.Int64
+		founder := w.pods(1, func(m *member) {
+			m.hooks.Wall = func() time.Time { return time.Now().Add(-time.Duration(behind.Load())) }
+		})[0]
+		w.run(time.Second, founder)
+		others := w.pods(2)
+		w.run(time.Second, others...)
+		w.within(20*time.Second, "three voters", func() bool { return w.voterCount() == 3 })
+		w.net.Isolate(founder.ip)
+		behind.Store(int64(24 * time.Hour))
+		_, old := w.run(10*time.Second, others...)
+		for _, m := range others {
+			m.crash()
+		}
+		if least, _ := w.run(witnessedTakeover, founder); least <= old {
+			w.errorf("fence %d follows %d", least, old)
+		}
+	})
+}
