@@ -79,7 +79,7 @@ linters:
     presets:
       - std-error-handling # errors of Close, Flush and Print that the caller cannot handle
     rules:
-      - path: ^examples/ # standalone programs
+      - path: ^(examples|contrib/kubewitness/example)/ # standalone programs
         linters: [depguard, forbidigo]
       - path: ^(bench|cmd/distlock)/main\.go$ # a program may exit its own process
         linters: [forbidigo]
