@@ -39,6 +39,7 @@ func run(order func(distlock.Locker) http.Handler) {
 	// The secret is not a flag, because the process list shows flags to every user.
 	cfg := distlock.Config{Logger: slog.Default(), Secret: os.Getenv("DISTLOCK_SECRET")}
 	flag.StringVar(&cfg.Name, "name", "", "this shop's name in the cluster (default: host name and port)")
+	flag.StringVar(&cfg.Zone, "zone", "", "this shop's zone; the voters spread over the zones")
 	flag.StringVar(&cfg.Bind, "bind", "127.0.0.1:7951", "the locks' address, TCP and UDP")
 	flag.StringVar(&cfg.DataDir, "data", "", "directory for the lock log (default: in memory)")
 	flag.IntVar(&cfg.Expect, "expect", 0, "shops that must find each other before the first cluster forms; 0: 3, or 1 without peers")

@@ -1,26 +1,43 @@
-# Three shops that keep their locks in memory. The locks survive as long as a majority of the shops
-# is running. README.md explains the unusual settings. Create the Secret first. Apply either this
-# file or statefulset.yaml.
+# Any number of shops that keep their locks in memory. A Lease is their witness, so they recover by
+# themselves from any loss of pods. README.md explains the unusual settings. Create the Secret first.
+#
+# If your pods already run without a witness, follow "Adding the witness" in README.md. With this
+# file as it is, the new pods would start a second cluster beside the old ones.
 apiVersion: v1
-kind: Service
+kind: ServiceAccount
 metadata:
-  name: shop-locks # only for peer discovery
+  name: shop
   labels:
     app.kubernetes.io/name: shop
-spec:
-  clusterIP: None # headless: the name resolves to the addresses of all pods
-  publishNotReadyAddresses: true # pods become ready only after they have found each other
-  selector:
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: shop-witness
+  labels:
     app.kubernetes.io/name: shop
-  ports:
-    - name: locks
-      port: 7950
-      targetPort: locks
-      protocol: TCP
-    - name: locks-udp
-      port: 7950
-      targetPort: locks-udp
-      protocol: UDP
+rules:
+  - apiGroups: [coordination.k8s.io]
+    resources: [leases]
+    verbs: [create] # resourceNames cannot restrict this request
+  - apiGroups: [coordination.k8s.io]
+    resources: [leases]
+    resourceNames: [shop] # -group
+    verbs: [get, patch]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: shop-witness
+  labels:
+    app.kubernetes.io/name: shop
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: shop-witness
+subjects:
+  - kind: ServiceAccount # of the same namespace
+    name: shop
 ---
 apiVersion: v1
 kind: Service
@@ -43,7 +60,7 @@ metadata:
   labels:
     app.kubernetes.io/name: shop
 spec:
-  maxUnavailable: 1 # node drains also evict one pod at a time
+  maxUnavailable: 1 # drains evict one pod at a time; minAvailable would block the only replica
   selector:
     matchLabels:
       app.kubernetes.io/name: shop
@@ -55,7 +72,7 @@ metadata:
   labels:
     app.kubernetes.io/name: shop
 spec:
-  replicas: 3
+  replicas: 3 # any number; remove the line if an autoscaler sets it
   strategy:
     type: RollingUpdate
     rollingUpdate:
@@ -71,7 +88,8 @@ spec:
         app.kubernetes.io/name: shop
     spec:
       terminationGracePeriodSeconds: 45 # preStop 5 + -grace 20 + Leave 10 + margin
-      automountServiceAccountToken: false
+      serviceAccountName: shop
+      automountServiceAccountToken: true
       enableServiceLinks: false
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
@@ -96,16 +114,13 @@ spec:
           type: RuntimeDefault
       containers:
         - name: shop
-          # docker build -t registry.example/shop:1 -f examples/http/Dockerfile .
+          # docker build -t registry.example/shop:1 -f contrib/kubewitness/example/Dockerfile .
           image: registry.example/shop:1
           args:
             - -name=$(POD_NAME) # each pod is a new member with a new name
+            - -group=shop # also the name of the Lease
+            - -zone=$(POD_ZONE)
             - -bind=:7950
-            - -peers=shop-locks.$(POD_NAMESPACE).svc:7950
-            - -expect=3 # the default, because -peers lists all pods: docs/guarantees.md#expect
-            # Other pods may wait for a node. A running process finds them when they start; a
-            # process in restart backoff may miss them.
-            - -join=10m
             - -http=:8080
             - -status=:8090 # for the probes; no Service or NetworkPolicy exposes it
             - -grace=20s
@@ -119,10 +134,10 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
-            - name: POD_NAMESPACE
+            - name: POD_ZONE # Kubernetes 1.35 copies the node's label to the pod; else it is empty
               valueFrom:
                 fieldRef:
-                  fieldPath: metadata.namespace
+                  fieldPath: metadata.labels['topology.kubernetes.io/zone']
           ports:
             - name: locks
               containerPort: 7950
@@ -134,21 +149,22 @@ spec:
               containerPort: 8080
             - name: status
               containerPort: 8090
-          startupProbe: # -join plus a margin
-            httpGet:
-              path: /livez
-              port: status
-            periodSeconds: 2
-            failureThreshold: 330
-          # Ready means that the process can take locks and has no pending role change. A rolling
-          # update waits for this.
-          readinessProbe:
+          # A new pod waits here until it can take locks and has no pending role change. That holds
+          # back a rolling update.
+          startupProbe:
             httpGet:
               path: /readyz
               port: status
             periodSeconds: 2
             timeoutSeconds: 2
-            failureThreshold: 3 # an election must not make the pod unready
+            failureThreshold: 43200 # a day, because a restart does not shorten the wait
+          readinessProbe: # not /readyz: a lost majority must not empty the Service
+            httpGet:
+              path: /livez
+              port: status
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 3
           livenessProbe: # fails only on a permanent stop; a restart does not restore a quorum
             httpGet:
               path: /livez

@@ -4,6 +4,10 @@
 #
 # The status port 8090 has no rule, so no other pod can reach it. Probes come from the pod's own
 # node, which is always allowed.
+#
+# Egress stays open. If another policy restricts it, allow port 7950 (TCP and UDP) to the shops, and
+# the API server for the witness: "kubectl get endpointslice kubernetes -n default" shows its
+# addresses and port.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -1,5 +1,5 @@
-# Three shops that keep their locks on disk. The locks survive pod restarts, even of all pods at
-# once. README.md explains the unusual settings. Create the Secret first.
+# Three shops that keep their locks on disk, for locks that must survive the loss of all pods.
+# Otherwise use deployment.yaml. README.md explains the unusual settings. Create the Secret first.
 apiVersion: v1
 kind: Service
 metadata:
@@ -96,10 +96,11 @@ spec:
           type: RuntimeDefault
       containers:
         - name: shop
-          # docker build -t registry.example/shop:1 -f examples/http/Dockerfile .
-          image: registry.example/shop:1
+          # docker build -t registry.example/shop-on-disk:1 -f examples/http/Dockerfile .
+          image: registry.example/shop-on-disk:1
           args:
             - -name=$(POD_NAME) # stays the same when the pod moves
+            - -zone=$(POD_ZONE)
             - -bind=:7950
             - -peers=shop-locks.$(POD_NAMESPACE).svc:7950
             - -expect=3 # the default, because -peers lists all pods: docs/guarantees.md#expect
@@ -124,6 +125,10 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
+            - name: POD_ZONE # Kubernetes 1.35 copies the node's label to the pod; else it is empty
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['topology.kubernetes.io/zone']
           ports:
             - name: locks
               containerPort: 7950
@@ -135,21 +140,22 @@ spec:
               containerPort: 8080
             - name: status
               containerPort: 8090
-          startupProbe: # -join plus a margin
-            httpGet:
-              path: /livez
-              port: status
-            periodSeconds: 2
-            failureThreshold: 330
-          # Ready means that the process can take locks and has no pending role change. A rolling
-          # update waits for this.
-          readinessProbe:
+          # A new pod waits here until it can take locks and has no pending role change. That holds
+          # back a rolling update.
+          startupProbe:
             httpGet:
               path: /readyz
               port: status
             periodSeconds: 2
             timeoutSeconds: 2
-            failureThreshold: 3 # an election must not make the pod unready
+            failureThreshold: 43200 # a day, because a restart does not shorten the wait
+          readinessProbe: # not /readyz: a lost majority must not empty the Service
+            httpGet:
+              path: /livez
+              port: status
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 3
           livenessProbe: # fails only on a permanent stop; a restart does not restore a quorum
             httpGet:
               path: /livez

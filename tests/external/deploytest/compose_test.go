@@ -20,7 +20,7 @@ import (
 const composeFile = root + "/examples/compose/compose.yaml"
 
 func TestCompose(t *testing.T) {
-	img, text := theImage(t), read(t, "examples/compose/compose.yaml")
+	img, text := theImage(t, plainDockerfile), read(t, "examples/compose/compose.yaml")
 	check := func(text string) []string {
 		p, err := load(t.Context(), text)
 		if err != nil {
@@ -98,7 +98,7 @@ func checkProject(p *types.Project, img *image) (faults []string) {
 	}
 	for name, s := range p.Services {
 		c, more := img.parse(s.Command)
-		faults = append(faults, append(more, c.check(len(p.Services))...)...)
+		faults = append(faults, slices.Concat(more, c.check(), c.checkPeers(len(p.Services)))...)
 		faults = append(faults, checkService(s, c, img)...)
 		own("hostname "+s.Hostname, name)
 		if s.Build != nil && s.Image != "" { // builds run in parallel, and fail if they write one tag
@@ -147,8 +147,8 @@ func checkService(s types.ServiceConfig, c command, img *image) (faults []string
 	}
 	if s.Build == nil {
 		fault("nothing to build")
-	} else if path, err := filepath.EvalSymlinks(filepath.Join(s.Build.Context, s.Build.Dockerfile)); err != nil || !sameFile(path, dockerfile) {
-		fault("it does not build %s: %v", dockerfile, err)
+	} else if path, err := filepath.EvalSymlinks(filepath.Join(s.Build.Context, s.Build.Dockerfile)); err != nil || !sameFile(path, filepath.Join(root, plainDockerfile)) {
+		fault("it does not build %s: %v", filepath.Join(root, plainDockerfile), err)
 	}
 	return append(faults, checkHealth(s, c, img)...)
 }

@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	policyv1 "k8s.io/api/policy/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/serializer/json"
@@ -21,13 +22,16 @@ type manifests struct {
 	services []*corev1.Service
 	budgets  []*policyv1.PodDisruptionBudget
 	policies []*networkingv1.NetworkPolicy
+	account  *corev1.ServiceAccount
+	role     *rbacv1.Role
+	binding  *rbacv1.RoleBinding
 }
 
 // decoder works like an API server with strict validation. It rejects unknown fields, duplicate
 // fields and unknown kinds.
 var decoder = func() runtime.Decoder {
 	scheme := runtime.NewScheme()
-	for _, add := range []func(*runtime.Scheme) error{appsv1.AddToScheme, corev1.AddToScheme, networkingv1.AddToScheme, policyv1.AddToScheme} {
+	for _, add := range []func(*runtime.Scheme) error{appsv1.AddToScheme, corev1.AddToScheme, networkingv1.AddToScheme, policyv1.AddToScheme, rbacv1.AddToScheme} {
 		utilruntime.Must(add(scheme))
 	}
 	return json.NewSerializerWithOptions(json.DefaultMetaFactory, scheme, scheme, json.SerializerOptions{Yaml: true, Strict: true})
@@ -52,6 +56,12 @@ func decode(text string) (*manifests, error) {
 			m.budgets = append(m.budgets, o)
 		case *networkingv1.NetworkPolicy:
 			m.policies = append(m.policies, o)
+		case *corev1.ServiceAccount:
+			m.account = o
+		case *rbacv1.Role:
+			m.role = o
+		case *rbacv1.RoleBinding:
+			m.binding = o
 		default:
 			return nil, fmt.Errorf("document %d is a %T, which the checker does not support", i+1, o)
 		}

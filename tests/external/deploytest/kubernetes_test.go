@@ -2,6 +2,7 @@ package deploytest
 
 import (
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -9,6 +10,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/intstr"
@@ -17,15 +19,16 @@ import (
 const namespace = "somewhere"
 
 func TestKubernetes(t *testing.T) {
-	img, policy := theImage(t), read(t, "examples/kubernetes/networkpolicy.yaml")
+	policy := read(t, "examples/kubernetes/networkpolicy.yaml")
 	for _, c := range []struct {
-		file      string
-		breakages []breakage
+		file, dockerfile string
+		breakages        []breakage
 	}{
-		{"statefulset.yaml", slices.Concat(breakagesOfBoth, breakagesOfStatefulSet)},
-		{"deployment.yaml", slices.Concat(breakagesOfBoth, breakagesOfDeployment)},
+		{"statefulset.yaml", plainDockerfile, slices.Concat(breakagesOfBoth, breakagesOfStatefulSet)},
+		{"deployment.yaml", witnessDockerfile, slices.Concat(breakagesOfBoth, breakagesOfDeployment)},
 	} {
 		t.Run(c.file, func(t *testing.T) {
+			img := theImage(t, c.dockerfile)
 			check := func(text string) []string {
 				m, err := decode(text)
 				if err != nil {
@@ -34,6 +37,9 @@ func TestKubernetes(t *testing.T) {
 				return m.check(img)
 			}
 			text := read(t, "examples/kubernetes/"+c.file) + "\n---\n" + policy
+			if !strings.Contains(text, " -f "+c.dockerfile+" .") {
+				t.Errorf("the image is not that of %s", c.dockerfile)
+			}
 			for _, fault := range check(text) {
 				t.Error(fault)
 			}
@@ -43,18 +49,8 @@ func TestKubernetes(t *testing.T) {
 }
 
 var breakagesOfBoth = []breakage{
-	{"clusterIP: None", "clusterIp: None", `unknown field "spec.clusterIp"`},
-	{"clusterIP: None", "clusterIP: None\n  clusterIP: None", "already set"},
 	{"kind: PodDisruptionBudget", "kind: PodDisruption", "no kind"},
-	{"  clusterIP: None", "  type: ClusterIP", "not headless"},
-	{"  publishNotReadyAddresses: true", "  publishNotReadyAddresses: false", "before they are ready"},
-	{
-		"    app.kubernetes.io/name: shop\n  ports:\n    - name: locks",
-		"    app.kubernetes.io/name: shops\n  ports:\n    - name: locks", "does not select",
-	},
-	{"      targetPort: locks\n", "      targetPort: lock\n", "no container port"},
-	{"      targetPort: locks-udp\n      protocol: UDP", "      targetPort: locks-udp", "no container port"},
-	{"      port: 7950\n      targetPort: locks\n", "      port: 7951\n      targetPort: locks\n", "not 7950"},
+	{"    app.kubernetes.io/name: shop\n  ports:\n", "    app.kubernetes.io/name: shops\n  ports:\n", "does not select"},
 	{"      targetPort: http", "      targetPort: 8081", "no container port"},
 	{"      targetPort: http", "      targetPort: status", "leads to -status"},
 	{"      targetPort: http", "      targetPort: 8090", "leads to -status"},
@@ -72,36 +68,30 @@ var breakagesOfBoth = []breakage{
 	{"seconds: 5", "seconds: 15", "killed"},
 	{"              sleep: #", "              exec: #", `unknown field`},
 	{"seconds: 5", "seconds: 0", "preStop"},
-	{"-expect=3", "-expect=1", "two clusters"},
-	{"  replicas: 3", "  replicas: 2", "or none"},
 	{"name: DISTLOCK_SECRET #", "name: DISTLOCK_SECRETS #", "DISTLOCK_SECRET"},
 	{"                secretKeyRef:\n                  name: shop-locks\n                  key: secret", "                configMapKeyRef:\n                  name: shop-locks\n                  key: secret", "DISTLOCK_SECRET"},
-	{"            - -expect=3 #", "            - -insecure\n            - -expect=3 #", "-insecure"},
-	{"-join=10m", "-join=10", "does not know"},
-	{"-join=10m", "-join=30s", "may never meet"},
-	{"-join=10m", "-join=11m", "startup"},
 	{"-bind=:7950", "-bind=127.0.0.1:7950", "every address"},
 	{"-bind=:7950", "-bind=:7951", "no container port"},
 	{"-http=:8080", "-http=:8081", "no container port"},
 	{"-status=:8090", "-status=:8091", "readiness"},
 	{"-status=:8090", "-status=127.0.0.1:8090", "probes do not reach"},
-	{"svc:7950", "svc", "port of -bind"},
-	{"shop-locks.$(POD_NAMESPACE)", "shop.$(POD_NAMESPACE)", "not headless"},
-	{"shop-locks.$(POD_NAMESPACE)", "shop-locks.$(NAMESPACE)", "not set"},
-	{"shop-locks.$(POD_NAMESPACE)", "shop-lock.$(POD_NAMESPACE)", "no Service"},
 	{"fieldPath: metadata.name\n", "fieldPath: metadata.names\n", "not set"},
-	{"fieldPath: metadata.namespace", "fieldPath: metadata.name", "no Service"},
 	{"-name=$(POD_NAME)", "-name=shop", "all have the name"},
 	{"containerPort: 7950\n              protocol: UDP", "containerPort: 7950\n              protocol: SCTP", "no container port"},
-	{"              path: /readyz", "              path: /ready", "readiness"},
-	{"              path: /readyz\n              port: status", "              path: /readyz\n              port: web", "readiness"},
-	{"              path: /readyz\n              port: status", "              path: /readyz\n              port: http", "readiness"},
+	{"              path: /readyz", "              path: /ready", "startup"},
+	{"              path: /readyz\n              port: status", "              path: /readyz\n              port: web", "startup"},
+	{"              path: /readyz\n              port: status", "              path: /readyz\n              port: http", "startup"},
 	{"          livenessProbe:", "          livenessprobe:", "unknown field"},
 	{
 		"path: /livez\n              port: status\n            periodSeconds: 10",
 		"path: /readyz\n              port: status\n            periodSeconds: 10", "liveness",
 	},
-	{"failureThreshold: 330", "failureThreshold: 30", "startup"},
+	{"failureThreshold: 43200", "failureThreshold: 30", "startup"},
+	{"path: /livez", "path: /readyz", "readiness"},
+	{"path: /readyz", "path: /livez", "startup"},
+	{"path: /livez\n              port: status", "path: /livez\n              port: http", "readiness"},
+	{"-zone=$(POD_ZONE)", "-zone=$(POD_NAME)", "zone"},
+	{"topology.kubernetes.io/zone']", "topology.kubernetes.io/zones']", "not set"},
 	{"              memory: 256Mi #", "              cpu: 100m\n              memory: 256Mi #", "CPU"},
 	{"memory: 64Mi", "memory: 64 Mi", "quantities"},
 	{"readOnlyRootFilesystem: true", "readOnlyRootFilesystem: false", "file system"},
@@ -132,6 +122,25 @@ var breakagesOfBoth = []breakage{
 }
 
 var breakagesOfStatefulSet = []breakage{
+	{"clusterIP: None", "clusterIp: None", `unknown field "spec.clusterIp"`},
+	{"clusterIP: None", "clusterIP: None\n  clusterIP: None", "already set"},
+	{"  clusterIP: None", "  type: ClusterIP", "not headless"},
+	{"  publishNotReadyAddresses: true", "  publishNotReadyAddresses: false", "before they are ready"},
+	{"      targetPort: locks\n", "      targetPort: lock\n", "no container port"},
+	{"      targetPort: locks-udp\n      protocol: UDP", "      targetPort: locks-udp", "no container port"},
+	{"      port: 7950\n      targetPort: locks\n", "      port: 7951\n      targetPort: locks\n", "not 7950"},
+	{"-expect=3", "-expect=1", "two clusters"},
+	{"  replicas: 3", "  replicas: 2", "or none"},
+	{"            - -expect=3 #", "            - -insecure\n            - -expect=3 #", "-insecure"},
+	{"-join=10m", "-join=10", "does not know"},
+	{"-join=10m", "-join=30s", "may never meet"},
+	{"-join=10m", "-join=25h", "startup"},
+	{"svc:7950", "svc", "port of -bind"},
+	{"shop-locks.$(POD_NAMESPACE)", "shop.$(POD_NAMESPACE)", "not headless"},
+	{"shop-locks.$(POD_NAMESPACE)", "shop-locks.$(NAMESPACE)", "not set"},
+	{"shop-locks.$(POD_NAMESPACE)", "shop-lock.$(POD_NAMESPACE)", "no Service"},
+	{"fieldPath: metadata.namespace", "fieldPath: metadata.name", "no Service"},
+	{"-expect=3", "-expect=2", "two clusters"},
 	{"serviceName: shop-locks", "serviceName: shop", "serviceName"},
 	{"podManagementPolicy: Parallel", "podManagementPolicy: OrderedReady", "one after the other"},
 	{"type: RollingUpdate", "type: OnDelete", "one by one"},
@@ -147,8 +156,15 @@ var breakagesOfDeployment = []breakage{
 	{"maxSurge: 1", "maxSurge: 2", "one by one"},
 	{"maxUnavailable: 0", "maxUnavailable: 1", "one by one"},
 	{"minReadySeconds: 10", "minReadySeconds: 0", "no pause"},
-	{"-expect=3", "-expect=2", "two clusters"},
-	{"-expect=3", "-expect=3\n            - -data=/data/locks", "no volume"},
+	{"-grace=20s", "-grace=20s\n            - -data=/data/locks", "no volume"},
+	{"-grace=20s", "-grace=20s\n            - -expect=3", "any number of replicas"},
+	{"-group=shop", "-group=stop", "Role"},
+	{"verbs: [get, patch]", "verbs: [get, patch, delete]", "Role"},
+	{"verbs: [create]", "verbs: [get]", "Role"},
+	{"kind: Role\n  name: shop-witness", "kind: Role\n  name: shop", "RoleBinding"},
+	{"serviceAccountName: shop", "serviceAccountName: default", "RoleBinding"},
+	{"automountServiceAccountToken: true", "automountServiceAccountToken: false", "token"},
+	{"policyTypes: [Ingress]", "policyTypes: [Ingress, Egress]", "API server"},
 }
 
 // check returns the faults of m for pods that run img.
@@ -160,10 +176,16 @@ func (m *manifests) check(img *image) []string {
 	j := &checker{manifests: m, workload: w, pod: w.template.Spec, container: w.template.Spec.Containers[0], faults: faults}
 	var more []string
 	j.command, more = img.parse(j.args())
-	j.faults = append(j.faults, append(more, j.command.check(w.replicas)...)...)
+	j.faults = append(j.faults, append(more, j.command.check()...)...)
 	j.secret()
 	j.names()
-	j.locksService()
+	if m.deployed != nil {
+		j.witness()
+	} else {
+		j.faults = append(j.faults, j.command.checkPeers(w.replicas)...)
+		j.locksService()
+	}
+	j.containerPorts()
 	j.servicePorts()
 	j.budget()
 	j.policy()
@@ -199,6 +221,8 @@ func (j *checker) args() []string {
 			env[e.Name] = "a-pod"
 		case e.ValueFrom.FieldRef != nil && e.ValueFrom.FieldRef.FieldPath == "metadata.namespace":
 			env[e.Name] = namespace
+		case e.ValueFrom.FieldRef != nil && e.ValueFrom.FieldRef.FieldPath == "metadata.labels['"+corev1.LabelTopologyZone+"']":
+			env[e.Name] = "a-zone"
 		}
 	}
 	args := slices.Clone(j.container.Args)
@@ -226,6 +250,9 @@ func (j *checker) names() {
 	if !strings.Contains(j.command["name"], "a-pod") {
 		j.fault("all have the name %q", j.command["name"])
 	}
+	if j.command["zone"] != "a-zone" {
+		j.fault("-zone=%s is not the pod's zone", j.command["zone"])
+	}
 	j.selects("the workload", j.selector)
 	for _, s := range j.services {
 		j.selects("Service "+s.Name, &metav1.LabelSelector{MatchLabels: s.Spec.Selector})
@@ -252,6 +279,9 @@ func (j *checker) isPods(selector *metav1.LabelSelector) bool {
 
 // locksService checks that -peers names a headless Service that also resolves to unready pods.
 func (j *checker) locksService() {
+	if len(j.services) != 2 {
+		j.fault("%d Services; want one for the locks and one for the customers", len(j.services))
+	}
 	host, _, _ := strings.Cut(j.command["peers"], ":")
 	name, in, _ := strings.Cut(host, ".")
 	at := slices.IndexFunc(j.services, func(s *corev1.Service) bool { return s.Name == name })
@@ -272,15 +302,46 @@ func (j *checker) locksService() {
 		}) {
 			j.fault("a port of Service %s for %s is not %d", name, protocol, j.command.port("bind"))
 		}
+	}
+	if j.stateful != nil && j.stateful.Spec.ServiceName != name {
+		j.fault("serviceName is %s and the peers are at %s", j.stateful.Spec.ServiceName, name)
+	}
+}
+
+// witness checks that the pods may use their Lease and no other, and that nothing depends on the
+// number of pods. The tests of contrib/kubewitness run this manifest against an API server.
+func (j *checker) witness() {
+	if j.command["peers"] != "" || j.command["expect"] != "" || len(j.services) != 1 {
+		j.fault("-peers, -expect or a second Service: the witness needs none, and works with any number of replicas")
+	}
+	if j.account == nil || j.role == nil || j.binding == nil {
+		j.fault("want a ServiceAccount, a Role and a RoleBinding")
+		return
+	}
+	groups, leases := []string{"coordination.k8s.io"}, []string{"leases"}
+	if !reflect.DeepEqual(j.role.Rules, []rbacv1.PolicyRule{
+		{APIGroups: groups, Resources: leases, Verbs: []string{"create"}},
+		{APIGroups: groups, Resources: leases, Verbs: []string{"get", "patch"}, ResourceNames: []string{j.command["group"]}},
+	}) {
+		j.fault("the Role does not allow exactly the calls for -group=%s", j.command["group"])
+	}
+	if j.binding.RoleRef.Kind != "Role" || j.binding.RoleRef.Name != j.role.Name || j.pod.ServiceAccountName != j.account.Name ||
+		!slices.Equal(j.binding.Subjects, []rbacv1.Subject{{Kind: rbacv1.ServiceAccountKind, Name: j.account.Name}}) {
+		j.fault("the RoleBinding does not give the Role to the pods")
+	}
+	if mount := j.pod.AutomountServiceAccountToken; mount == nil || !*mount {
+		j.fault("the pods may have no token")
+	}
+}
+
+func (j *checker) containerPorts() {
+	for _, protocol := range []corev1.Protocol{corev1.ProtocolTCP, corev1.ProtocolUDP} {
 		if !j.listens(intstr.FromInt(j.command.port("bind")), protocol) {
 			j.fault("-bind=%s: no container port for %s", j.command["bind"], protocol)
 		}
 	}
 	if !j.listens(intstr.FromInt(j.command.port("http")), corev1.ProtocolTCP) {
 		j.fault("-http=%s: no container port", j.command["http"])
-	}
-	if j.stateful != nil && j.stateful.Spec.ServiceName != name {
-		j.fault("serviceName is %s and the peers are at %s", j.stateful.Spec.ServiceName, name)
 	}
 }
 
@@ -303,9 +364,6 @@ func protocolOf(p corev1.Protocol) corev1.Protocol {
 }
 
 func (j *checker) servicePorts() {
-	if len(j.services) != 2 {
-		j.fault("%d Services; want one for the locks and one for the customers", len(j.services))
-	}
 	for _, s := range j.services {
 		for _, p := range s.Spec.Ports {
 			if !j.listens(p.TargetPort, protocolOf(p.Protocol)) {
@@ -328,7 +386,7 @@ func (j *checker) budget() {
 // is open. The probes need no rule, because a node can always reach its pods.
 func (j *checker) policy() {
 	if len(j.policies) != 1 || !slices.Equal(j.policies[0].Spec.PolicyTypes, []networkingv1.PolicyType{networkingv1.PolicyTypeIngress}) {
-		j.fault("want exactly one ingress NetworkPolicy")
+		j.fault("want exactly one NetworkPolicy, which leaves egress to the API server open")
 		return
 	}
 	var open []string
@@ -374,8 +432,8 @@ func (j *checker) probes() {
 		what, path string
 		probe      *corev1.Probe
 	}{
-		{"startup", "/livez", j.container.StartupProbe},
-		{"readiness", "/readyz", j.container.ReadinessProbe},
+		{"startup", "/readyz", j.container.StartupProbe},
+		{"readiness", "/livez", j.container.ReadinessProbe}, // it must not depend on the cluster
 		{"liveness", "/livez", j.container.LivenessProbe},
 	} {
 		if p.probe == nil || p.probe.HTTPGet == nil || p.probe.HTTPGet.Path != p.path || !j.listens(p.probe.HTTPGet.Port, corev1.ProtocolTCP) ||
@@ -412,8 +470,9 @@ func (j *checker) times() {
 	}
 	if p := j.container.StartupProbe; p != nil {
 		timeout := time.Duration(max(p.PeriodSeconds, 1)) * time.Duration(p.FailureThreshold) * time.Second
-		if timeout < j.command.seconds("join")+margin {
-			j.fault("the startup probe waits for %s and the program for %s", timeout, j.command.seconds("join"))
+		// A restart begins the wait for a takeover again, and may cost a majority.
+		if needed := max(j.command.seconds("join"), time.Hour); timeout < needed+margin {
+			j.fault("the startup probe waits for %s; want more than %s", timeout, needed)
 		}
 	}
 }

@@ -18,8 +18,10 @@ import (
 )
 
 const (
-	root       = "../../.." // the repository root
-	dockerfile = root + "/examples/http/Dockerfile"
+	root = "../../.." // the repository root
+
+	plainDockerfile   = "examples/http/Dockerfile"
+	witnessDockerfile = "contrib/kubewitness/example/Dockerfile"
 
 	leaving = 10 * time.Second // longest duration of Leave after the locks are released
 	margin  = 5 * time.Second  // minimum margin on every sum of durations
@@ -33,15 +35,18 @@ type image struct {
 	results map[string]error // cached results of accepts, by arguments
 }
 
-var build = sync.OnceValues(func() (*image, error) {
-	text, err := os.ReadFile(dockerfile)
+// images builds the image of each Dockerfile once.
+var images = map[string]func() (*image, error){
+	plainDockerfile:   sync.OnceValues(func() (*image, error) { return build(plainDockerfile, "plain") }),
+	witnessDockerfile: sync.OnceValues(func() (*image, error) { return build(witnessDockerfile, "witness") }),
+}
+
+func build(dockerfile, program string) (*image, error) {
+	text, err := os.ReadFile(filepath.Join(root, dockerfile))
 	if err != nil {
 		return nil, err
 	}
-	if built, err = os.MkdirTemp("", "deploytest"); err != nil {
-		return nil, err
-	}
-	img := &image{program: filepath.Join(built, "program"), results: map[string]error{}}
+	img := &image{program: filepath.Join(built, program), results: map[string]error{}}
 	var copied []string
 	for _, line := range strings.Split(string(text), "\n") {
 		words := strings.Fields(line)
@@ -61,7 +66,11 @@ var build = sync.OnceValues(func() (*image, error) {
 			if out, err := cmd.CombinedOutput(); err != nil {
 				return nil, fmt.Errorf("%s: %w\n%s", line, err, out)
 			}
-			if err := checkCopied(copied, words[len(words)-1]); err != nil {
+			module := root
+			if at := slices.Index(words, "-C"); at >= 0 {
+				module = filepath.Join(root, words[at+1])
+			}
+			if err := checkCopied(copied, module, words[len(words)-1]); err != nil {
 				return nil, fmt.Errorf("%s: %w", line, err)
 			}
 		case strings.HasPrefix(line, "USER "):
@@ -71,20 +80,24 @@ var build = sync.OnceValues(func() (*image, error) {
 		}
 	}
 	return img, nil
-})
+}
 
-var built string // the directory of the program
+var built string // the directory of the programs
 
 func TestMain(m *testing.M) {
+	var err error
+	if built, err = os.MkdirTemp("", "deploytest"); err != nil {
+		panic(err)
+	}
 	code := m.Run()
 	os.RemoveAll(built)
 	os.Exit(code)
 }
 
 // checkCopied returns an error if program needs a repository directory that is not in copied.
-func checkCopied(copied []string, program string) error {
-	cmd := exec.Command("go", "list", "-deps", "-f", "{{with .Module}}{{if .Main}}{{$.Dir}}{{end}}{{end}}", program)
-	cmd.Dir = root
+func checkCopied(copied []string, module, program string) error {
+	cmd := exec.Command("go", "list", "-deps", "-f", "{{with .Module}}{{if or .Main .Replace}}{{$.Dir}}{{end}}{{end}}", program)
+	cmd.Dir = module
 	out, err := cmd.Output()
 	if err != nil {
 		return err
@@ -110,9 +123,9 @@ func checkCopied(copied []string, program string) error {
 	return nil
 }
 
-func theImage(t *testing.T) *image {
+func theImage(t *testing.T, dockerfile string) *image {
 	t.Helper()
-	img, err := build()
+	img, err := images[dockerfile]()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -120,11 +133,17 @@ func theImage(t *testing.T) *image {
 }
 
 func TestImage(t *testing.T) {
-	img := theImage(t)
+	t.Run("plain", func(t *testing.T) { checkImage(t, theImage(t, plainDockerfile), "-bind=:7950", "-insecure") })
+	t.Run("witness", func(t *testing.T) {
+		checkImage(t, theImage(t, witnessDockerfile), "-peers=shop-locks:7950", "-expect=3")
+	})
+}
+
+func checkImage(t *testing.T, img *image, known ...string) {
 	if img.name == "" || img.user != "65532:65532" {
 		t.Errorf("the image has the program %q and runs it as %q", img.name, img.user)
 	}
-	if err := img.accepts([]string{"-bind=:7950", "-insecure"}); err != nil {
+	if err := img.accepts(known); err != nil {
 		t.Error(err)
 	}
 	for _, args := range [][]string{{"-bnid=:7950"}, {"-join=10"}, {"-insecure=perhaps"}} {
@@ -196,16 +215,9 @@ func (c command) port(flag string) int {
 // secretName is the environment variable that holds the secret.
 const secretName = "DISTLOCK_SECRET"
 
-// check returns the faults of c. shops is the number of processes.
-func (c command) check(shops int) (faults []string) {
+// check returns the faults of c that matter with and without a witness.
+func (c command) check() (faults []string) {
 	fault := func(format string, args ...any) { faults = append(faults, fmt.Sprintf(format, args...)) }
-	least := 3 // with a name that lists all shops
-	if strings.Contains(c["peers"], ",") {
-		least = max(2, shops-1) // with a fixed list
-	}
-	if expect := c.number("expect"); expect < least || expect > shops {
-		fault("-expect=%d of %d shops: two clusters could form, or none", expect, shops)
-	}
 	if _, insecure := c["insecure"]; insecure {
 		fault("-insecure admits any peer that reaches -bind=%s", c["bind"])
 	}
@@ -213,6 +225,22 @@ func (c command) check(shops int) (faults []string) {
 		if host, _, err := net.SplitHostPort(c[flag]); err != nil || host != "" {
 			fault("-%s=%s is not every address of the container", flag, c[flag])
 		}
+	}
+	if c.seconds("grace") == 0 {
+		fault("-grace=%s: no request may finish", c["grace"])
+	}
+	return faults
+}
+
+// checkPeers returns the faults of c without a witness. shops is the number of processes.
+func (c command) checkPeers(shops int) (faults []string) {
+	fault := func(format string, args ...any) { faults = append(faults, fmt.Sprintf(format, args...)) }
+	least := 3 // with a name that lists all shops
+	if strings.Contains(c["peers"], ",") {
+		least = max(2, shops-1) // with a fixed list
+	}
+	if expect := c.number("expect"); expect < least || expect > shops {
+		fault("-expect=%d of %d shops: two clusters could form, or none", expect, shops)
 	}
 	if c["peers"] == "" {
 		fault("without -peers each shop is a cluster of its own")
@@ -224,9 +252,6 @@ func (c command) check(shops int) (faults []string) {
 	}
 	if c.seconds("join") < 5*time.Minute {
 		fault("-join=%s: shops in restart backoff may never meet", c["join"])
-	}
-	if c.seconds("grace") == 0 {
-		fault("-grace=%s: no request may finish", c["grace"])
 	}
 	return faults
 }
