@@ -29,6 +29,8 @@
 //     answer in time. In both cases it releases its acceptors. An acceptor withdraws after a
 //     timeout, and refuses invitations with that UUID from then on. After the bootstrap, an
 //     inviter no longer yields.
+//   - A process that holds an invitation tells other inviters whose it is. So an inviter also
+//     yields to a lower name that it does not see, and two inviters never wait for each other.
 //   - Before it invites, a process waits until every listed address has answered, at most for
 //     Timeouts.Settle. It may not yet have heard of a process with a lower name.
 //   - Either all initial voters have a DataDir or none has. If there are free processes of both
@@ -48,6 +50,9 @@
 //   - A process that has not confirmed may leave a leaderless cluster if its log has no entry (see
 //     giveUp). In memory, it may also leave a cluster without other members (see abandoned). A
 //     process that has confirmed leaves only a cluster that is proven dead.
+//
+// With a witness, the caller blocks all invitations. The process that has won the record skips the
+// first two steps, and is the only founder (ClusterEnded.Founds).
 //
 // # Guarantees
 //
