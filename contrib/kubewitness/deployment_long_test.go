@@ -3,6 +3,7 @@
 package kubewitness
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -52,8 +53,8 @@ type kubelet struct {
 }
 
 type pod struct {
-	ip  string
-	cmd *exec.Cmd
+	ip, log string
+	cmd     *exec.Cmd
 }
 
 const mountAccount = `mount -t tmpfs tmpfs /var/run && mkdir -p /var/run/secrets/kubernetes.io &&
@@ -113,15 +114,21 @@ func (k *kubelet) run(program string, flags ...string) *pod {
 	for _, arg := range k.Args {
 		args = append(args, strings.NewReplacer(oldNew...).Replace(arg))
 	}
-	var log strings.Builder
+	p.log = filepath.Join(k.t.TempDir(), "log")
+	log, err := os.Create(p.log)
+	if err != nil {
+		k.t.Fatal(err)
+	}
+	defer log.Close()
 	p.cmd = k.command(args...)
-	p.cmd.Env, p.cmd.Stderr, p.cmd.SysProcAttr = env, &log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	p.cmd.Env, p.cmd.Stderr, p.cmd.SysProcAttr = env, log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := p.cmd.Start(); err != nil {
 		k.t.Fatal(err)
 	}
 	k.t.Cleanup(func() {
 		if p.kill(); k.t.Failed() {
-			k.t.Logf("the log of %s:\n%s", name, &log)
+			text, _ := os.ReadFile(p.log)
+			k.t.Logf("the log of %s:\n%s", name, text)
 		}
 	})
 	return p
@@ -194,6 +201,16 @@ func (k *kubelet) sell(limit time.Duration, pods ...*pod) {
 	}
 }
 
+// wantTakeovers checks the counter in the Lease.
+func (k *kubelet) wantTakeovers(want int) {
+	k.t.Helper()
+	var record struct{ Takeovers int }
+	text, _, err := k.mount.witness(k.t).Load(k.t.Context(), group)
+	if err := errors.Join(err, json.Unmarshal(text, &record)); err != nil || record.Takeovers != want {
+		k.t.Fatalf("the record is %s, %v; want %d takeovers", text, err, want)
+	}
+}
+
 func TestLongDeploymentHealsItself(t *testing.T) {
 	t.Parallel()
 	k := newKubelet(t)
@@ -226,23 +243,44 @@ func TestLongDeploymentHealsItself(t *testing.T) {
 	}
 	k.sell(takeover-time.Since(killed), pods[0])
 	k.sell(patience, pods...)
+	k.wantTakeovers(1)
 
 	t.Log("scale to one replica, and update it")
 	k.stop(pods[1:]...)
-	k.sell(takeover, pods[0])
+	k.sell(patience, pods[0])
 	next := k.start()
 	k.sell(patience, next)
 	k.stop(pods[0])
-	k.sell(ttl, next) // without a takeover
+	k.sell(patience, next)
+	k.wantTakeovers(1)
 
 	t.Log("the only pod dies")
 	next.kill()
 	next = k.start()
 	k.sell(takeover, next)
+	k.wantTakeovers(2)
 
 	t.Log("scale to zero and back")
 	k.stop(next)
-	k.sell(2*ttl, k.start()) // a takeover needs more
+	k.sell(patience, k.start())
+	k.wantTakeovers(2)
+}
+
+func TestLongPodNamesTheMissingRole(t *testing.T) {
+	t.Parallel()
+	k := newKubelet(t, "- -group=shop", "- -group=other")
+	p := k.start()
+	eventually(t, patience, func() error {
+		if err := k.probe(p, k.StartupProbe); err == nil {
+			t.Fatal("the pod is ready without its Lease")
+		} else if text := err.Error(); !strings.Contains(text, "is forbidden") || !strings.Contains(text, "RoleBinding") {
+			return err
+		}
+		if text, _ := os.ReadFile(p.log); !strings.Contains(string(text), "is forbidden") {
+			return errors.New("the log does not name the cause")
+		}
+		return nil
+	})
 }
 
 // The test follows "Adding the witness" in the README of the manifests.
