@@ -160,12 +160,13 @@ func (n namespace) mount() mount {
 }
 
 // mountBehind is mount with a proxy, which serves each request with handle.
+// The proxy offers HTTP/2, as the API server does.
 func (n namespace) mountBehind(handle func(w http.ResponseWriter, r *http.Request, server http.Handler)) mount {
 	n.t.Helper()
 	forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "https", Host: n.addr})
 	forward.Transport = n.transport
 	proxy := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { handle(w, r, forward) }))
-	proxy.EnableHTTP2, proxy.TLS = true, &tls.Config{NextProtos: []string{"h2", "http/1.1"}} // as the API server
+	proxy.EnableHTTP2, proxy.TLS = true, &tls.Config{NextProtos: []string{"h2", "http/1.1"}}
 	proxy.StartTLS()
 	n.t.Cleanup(proxy.Close)
 	m := n.mount()
