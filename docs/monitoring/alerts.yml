@@ -9,7 +9,7 @@ groups:
           severity: critical
         annotations:
           summary: 'No locks can be granted in {{ $labels.group }}, because it has no leader.'
-          description: Open the lock dashboard of any process. Start the voters that it reports as missing.
+          description: Open the lock dashboard of any process. It says whether voters are missing or the witness fails, and what to do.
 
       - alert: DistlockTwoClusters
         expr: sum by (group) (distlock_leader) > 1
@@ -54,3 +54,41 @@ groups:
         annotations:
           summary: 'The disk of {{ $labels.member }} in {{ $labels.group }} is slow.'
           description: More than 1% of its log writes take over 100 ms. Move DataDir to a faster or less busy disk.
+
+      # A client without a leader also calls the witness. The role keeps it from causing alerts.
+      - alert: DistlockWitnessFails
+        expr: distlock_witness_failing == 1 and on (group, member) distlock_info{role="voter"}
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The witness of {{ $labels.group }} fails on {{ $labels.member }}.'
+          description: Only a voter that reaches the witness can lead. The log of the process has the error.
+
+      - alert: DistlockWitnessLeaseEnds
+        expr: >-
+          max by (group) (distlock_witness_lease_left_seconds / distlock_witness_timeout_seconds) < 0.3
+          and on (group) (distlock_witness_failing == 1 and on (group, member) distlock_info{role="voter"})
+        labels:
+          severity: critical
+        annotations:
+          summary: 'The witness of {{ $labels.group }} fails, and the lease ends. No locks are granted without it.'
+          description: Open the lock dashboard, which shows the error. The cluster resumes when the witness returns.
+
+      - alert: DistlockWitnessUnused
+        expr: max by (group) (distlock_witness_in_use and on (group, member) distlock_info{role="voter"}) == 0
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.group }} does not use its witness, so it does not recover from the loss of its majority.'
+          description: Open the lock dashboard. It names the processes that lack Config.Witness, or the error.
+
+      # increase() would miss a takeover, because new processes export new series.
+      - alert: DistlockTakeover
+        expr: max by (group) (distlock_witness_takeovers_total) > min by (group) (min_over_time(distlock_witness_takeovers_total[10m]))
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.group }} lost its majority and all locks, and a new cluster took over.'
+          description: Find out why most voters failed together. Set Config.Zone, and run processes on more machines.

@@ -20,7 +20,7 @@ tests:
           - exp_labels: {severity: critical, group: shop}
             exp_annotations:
               summary: No locks can be granted in shop, because it has no leader.
-              description: Open the lock dashboard of any process. Start the voters that it reports as missing.
+              description: Open the lock dashboard of any process. It says whether voters are missing or the witness fails, and what to do.
       - {eval_time: 2m, alertname: DistlockNoLeader, exp_alerts: []}
 
   - name: Two leaders of one group cause an alert after two minutes.
@@ -138,3 +138,133 @@ tests:
             exp_annotations:
               summary: The disk of shop-1 in shop is slow.
               description: More than 1% of its log writes take over 100 ms. Move DataDir to a faster or less busy disk.
+
+  - name: A voter whose witness fails for a minute causes an alert. A client and a short failure do not.
+    interval: 15s
+    input_series:
+      - series: distlock_info{group="shop", member="shop-1", role="voter"}
+        values: 1+0x140
+      - series: distlock_witness_failing{group="shop", member="shop-1"}
+        values: 1+0x8 0+0x8
+      - series: distlock_info{group="shop", member="shop-2", role="voter"}
+        values: 1+0x140
+      - series: distlock_witness_failing{group="shop", member="shop-2"}
+        values: 1 1 0+0x16
+      - series: distlock_info{group="shop", member="shop-9", role="client"}
+        values: 1+0x140
+      - series: distlock_witness_failing{group="shop", member="shop-9"}
+        values: 1+0x16
+    alert_rule_test:
+      - {eval_time: 45s, alertname: DistlockWitnessFails, exp_alerts: []}
+      - eval_time: 1m
+        alertname: DistlockWitnessFails
+        exp_alerts:
+          - exp_labels: {severity: warning, group: shop, member: shop-1}
+            exp_annotations:
+              summary: The witness of shop fails on shop-1.
+              description: Only a voter that reaches the witness can lead. The log of the process has the error.
+      - {eval_time: 3m, alertname: DistlockWitnessFails, exp_alerts: []}
+
+  - name: The end of the last lease causes an alert. That of one voter, of a client or of a lost majority does not.
+    interval: 15s
+    input_series:
+      - series: distlock_info{group="shop", member="shop-1", role="voter"}
+        values: 1+0x140
+      - series: distlock_witness_failing{group="shop", member="shop-1"}
+        values: 0 1 1 1 1 1 1 0
+      - series: distlock_witness_lease_left_seconds{group="shop", member="shop-1"}
+        values: 80 65 50 35 20 5 0 80
+      - series: distlock_witness_timeout_seconds{group="shop", member="shop-1"}
+        values: 100+0x8
+      - series: distlock_info{group="shop", member="shop-2", role="voter"}
+        values: 1+0x140
+      - series: distlock_witness_failing{group="shop", member="shop-2"}
+        values: 1+0x8
+      - series: distlock_witness_lease_left_seconds{group="shop", member="shop-2"}
+        values: 0+0x8
+      - series: distlock_witness_timeout_seconds{group="shop", member="shop-2"}
+        values: 100+0x8
+      - series: distlock_info{group="mail", member="mail-1", role="voter"}
+        values: 1+0x140
+      - series: distlock_witness_failing{group="mail", member="mail-1"}
+        values: 0+0x8
+      - series: distlock_witness_lease_left_seconds{group="mail", member="mail-1"}
+        values: 0+0x8
+      - series: distlock_witness_timeout_seconds{group="mail", member="mail-1"}
+        values: 100+0x8
+      - series: distlock_info{group="mail", member="mail-9", role="client"}
+        values: 1+0x140
+      - series: distlock_witness_failing{group="mail", member="mail-9"}
+        values: 1+0x8
+      - series: distlock_witness_lease_left_seconds{group="mail", member="mail-9"}
+        values: 0+0x8
+      - series: distlock_witness_timeout_seconds{group="mail", member="mail-9"}
+        values: 100+0x8
+    alert_rule_test:
+      - {eval_time: 45s, alertname: DistlockWitnessLeaseEnds, exp_alerts: []}
+      - eval_time: 1m
+        alertname: DistlockWitnessLeaseEnds
+        exp_alerts:
+          - exp_labels: {severity: critical, group: shop}
+            exp_annotations:
+              summary: The witness of shop fails, and the lease ends. No locks are granted without it.
+              description: Open the lock dashboard, which shows the error. The cluster resumes when the witness returns.
+      - eval_time: 1m30s
+        alertname: DistlockWitnessLeaseEnds
+        exp_alerts:
+          - exp_labels: {severity: critical, group: shop}
+            exp_annotations:
+              summary: The witness of shop fails, and the lease ends. No locks are granted without it.
+              description: Open the lock dashboard, which shows the error. The cluster resumes when the witness returns.
+      - {eval_time: 1m45s, alertname: DistlockWitnessLeaseEnds, exp_alerts: []}
+
+  - name: A witness that is unused for half an hour causes an alert. A process that still joins does not.
+    interval: 15s
+    input_series:
+      - series: distlock_info{group="shop", member="shop-1", role="voter"}
+        values: 1+0x140
+      - series: distlock_witness_in_use{group="shop", member="shop-1"}
+        values: 0+0x124 1+0x8
+      - series: distlock_info{group="mail", member="mail-9", role="client"}
+        values: 1+0x140
+      - series: distlock_witness_in_use{group="mail", member="mail-9"}
+        values: 0+0x140
+    alert_rule_test:
+      - {eval_time: 29m, alertname: DistlockWitnessUnused, exp_alerts: []}
+      - eval_time: 30m
+        alertname: DistlockWitnessUnused
+        exp_alerts:
+          - exp_labels: {severity: warning, group: shop}
+            exp_annotations:
+              summary: shop does not use its witness, so it does not recover from the loss of its majority.
+              description: Open the lock dashboard. It names the processes that lack Config.Witness, or the error.
+      - {eval_time: 32m, alertname: DistlockWitnessUnused, exp_alerts: []}
+
+  - name: A takeover by new processes causes an alert for ten minutes. A rolling update does not.
+    interval: 15s
+    input_series:
+      - series: distlock_witness_takeovers_total{group="shop", member="shop-1"}
+        values: 2 2 2 stale
+      - series: distlock_witness_takeovers_total{group="shop", member="shop-4"}
+        values: _ _ _ _ _ _ 3+0x60
+      - series: distlock_witness_takeovers_total{group="mail", member="mail-1"}
+        values: 5 5 5 stale
+      - series: distlock_witness_takeovers_total{group="mail", member="mail-4"}
+        values: _ _ 5+0x60
+    alert_rule_test:
+      - {eval_time: 1m15s, alertname: DistlockTakeover, exp_alerts: []}
+      - eval_time: 1m30s
+        alertname: DistlockTakeover
+        exp_alerts:
+          - exp_labels: {severity: warning, group: shop}
+            exp_annotations:
+              summary: shop lost its majority and all locks, and a new cluster took over.
+              description: Find out why most voters failed together. Set Config.Zone, and run processes on more machines.
+      - eval_time: 10m
+        alertname: DistlockTakeover
+        exp_alerts:
+          - exp_labels: {severity: warning, group: shop}
+            exp_annotations:
+              summary: shop lost its majority and all locks, and a new cluster took over.
+              description: Find out why most voters failed together. Set Config.Zone, and run processes on more machines.
+      - {eval_time: 11m, alertname: DistlockTakeover, exp_alerts: []}

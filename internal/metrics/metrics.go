@@ -26,6 +26,7 @@ type Process struct {
 	Failures            []Count
 	Locks               Locks
 	Raft                *Raft    // nil on a client
+	Witness             *Witness // nil unless the process calls a witness regularly
 	Cluster             *Cluster // nil unless the process is the leader
 }
 
@@ -47,6 +48,14 @@ type Locks struct {
 type Raft struct {
 	LogWrites          Histogram
 	AppliedIndex, Term uint64
+}
+
+// Witness holds values of witness.Status.
+type Witness struct {
+	InUse, Failing     bool
+	LastSuccess        time.Time
+	Timeout, LeaseLeft time.Duration
+	Takeovers          uint64
 }
 
 // Cluster holds the values that only the leader exports.
@@ -77,6 +86,16 @@ func (p *Process) List() []Metric {
 		l.raftHistogram("raft_log_write_seconds", "Time for one log write with fsync.", &r.LogWrites)
 		l.add("gauge", "raft_applied_index", "Last applied log index.", float64(r.AppliedIndex))
 		l.add("gauge", "raft_term", "Current term.", float64(r.Term))
+	}
+	if w := p.Witness; w != nil {
+		l.flag("witness_in_use", "1 if the record of the witness names this cluster.", w.InUse)
+		l.flag("witness_failing", "1 if this process's calls of the witness fail.", w.Failing)
+		l.add("gauge", "witness_last_success_timestamp_seconds", "Unix time of the last successful call, or 0.", float64(max(w.LastSuccess.UnixMilli(), 0))/1000)
+		l.add("gauge", "witness_timeout_seconds", "The WitnessTimeout that counts.", w.Timeout.Seconds())
+		if w.InUse { // a process that has not read the record would report 0 takeovers
+			l.add("gauge", "witness_lease_left_seconds", "How long this process could lead without another call.", w.LeaseLeft.Seconds())
+			l.counter("witness_takeovers_total", "Takeovers in the record of the group.", w.Takeovers)
+		}
 	}
 	if c := p.Cluster; c != nil {
 		const current, total = "Current number in the cluster.", "Number since the cluster began."

@@ -14,7 +14,7 @@ import (
 
 func leaderMetrics() []Metric {
 	one := []Count{{Reason: "any"}}
-	return (&Process{Failures: one, Locks: Locks{Lost: one}, Raft: &Raft{}, Cluster: &Cluster{}}).List()
+	return (&Process{Failures: one, Locks: Locks{Lost: one}, Raft: &Raft{}, Witness: &Witness{InUse: true}, Cluster: &Cluster{}}).List()
 }
 
 func TestDocumentListsAllMetrics(t *testing.T) {
@@ -34,6 +34,26 @@ func TestDocumentListsAllMetrics(t *testing.T) {
 	}
 	if got := regexp.MustCompile("(?m)^\\| `distlock_.*\\|").FindAllString(string(page), -1); !slices.Equal(got, want) {
 		t.Errorf("the table in docs/monitoring/README.md must be:\n%s", strings.Join(want, "\n"))
+	}
+}
+
+func TestWitnessMetrics(t *testing.T) {
+	for want, w := range map[string]*Witness{
+		"": nil,
+		"in_use=0 failing=1 last_success_timestamp_seconds=0 timeout_seconds=20": {Failing: true, Timeout: 20 * time.Second},
+		"in_use=1 failing=0 last_success_timestamp_seconds=1.25 timeout_seconds=2 lease_left_seconds=1.5 takeovers_total=3": {
+			InUse: true, LastSuccess: time.UnixMilli(1250), Timeout: 2 * time.Second, LeaseLeft: 1500 * time.Millisecond, Takeovers: 3,
+		},
+	} {
+		var all []string
+		for _, m := range (&Process{Witness: w}).List() {
+			if name, ok := strings.CutPrefix(m.Name, "distlock_witness_"); ok {
+				all = append(all, name+"="+formatNumber(m.Value))
+			}
+		}
+		if got := strings.Join(all, " "); got != want {
+			t.Errorf("got  %s\nwant %s", got, want)
+		}
 	}
 }
 

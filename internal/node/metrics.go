@@ -18,6 +18,11 @@ func (n *Node) Metrics() metrics.Process {
 		}
 		p.Raft = &metrics.Raft{LogWrites: n.Self.LogWrites.Histogram(), AppliedIndex: rep.Raft.AppliedIndex(), Term: self.Term}
 	}
+	if w := n.WitnessStatus(); w.Watching {
+		p.Witness = &metrics.Witness{
+			InUse: w.InUse, Failing: w.Error != "", LastSuccess: w.LastSuccess, Timeout: w.Timeout, LeaseLeft: w.LeaseLeft, Takeovers: w.Takeovers,
+		}
+	}
 	if term := n.term.Load(); term != nil && term.IsReady() {
 		p.Cluster = n.clusterMetrics(term)
 	}

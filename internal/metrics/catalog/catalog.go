@@ -12,7 +12,7 @@ func All() []Entry {
 	oneReason := []metrics.Count{{}}
 	leader := metrics.Process{
 		Failures: oneReason, Locks: metrics.Locks{Lost: oneReason},
-		Raft: new(metrics.Raft), Cluster: new(metrics.Cluster),
+		Raft: new(metrics.Raft), Witness: &metrics.Witness{InUse: true}, Cluster: new(metrics.Cluster),
 	}
 	var all []Entry
 	for _, m := range leader.List() {
