@@ -79,8 +79,9 @@ function clock(time, length = 8) {
   return seconds(time) < 86400 ? text.slice(17, 17 + length) : text.slice(5, 11);
 }
 
-function age(time) {
-  const s = seconds(time) - seconds(view.stale ?? view.at);
+const age = time => duration(seconds(time) - seconds(view.stale ?? view.at));
+
+function duration(s) {
   const [size, unit] = s < 60 ? [1, 's'] : s < 3600 ? [60, 'min'] : s < 172800 ? [3600, 'h'] : [86400, 'days'];
   return s < 1 ? '< 1 s' : `${Math.floor(s / size)} ${unit}`;
 }
@@ -129,13 +130,16 @@ function findings() {
 }
 
 function facts() {
-  const { leader, voters, now } = view, spare = voters.answering - voters.needed;
+  const { leader, voters, witness: w, now } = view, spare = voters.answering - voters.needed;
   const fact = (name, value, note, more) => field(name, el('b', {}, value), ' ', small(note), more);
   const margin = spare > 0 ? state('ok', `tolerates ${count(spare, 'failure')}`)
     : spare < 0 ? state('bad', 'no majority') : state(voters.all > 1 ? 'warn' : 'info', 'tolerates no failure');
   return [
     fact('Leader', leader?.name ?? 'none', leader?.since && `since ${clock(leader.since, 5)}`),
     voters.all ? fact('Voters', `${voters.answering} of ${voters.all}`, `quorum ${voters.needed}`, el('p', {}, margin)) : fact('Voters', 'unknown'),
+    w && fact('Witness', w.in_use ? `lease ${w.lease_left_s ? duration(w.lease_left_s) : 'ended'}` : 'not in use', count(w.takeovers, 'takeover'),
+      el('p', {}, state(w.error ? 'warn' : w.in_use ? 'ok' : 'info',
+        `${w.error ? 'fails, ' : ''}${w.last_success ? `last success ${duration(seconds(w.last_success))} ago` : 'no success yet'}`))),
     view.proven || view.stale
       ? fact('Held', count(now.holders, 'lock'), view.proven ? count(now.sessions, 'session') : `at ${clock(view.stale)}`) : fact('Held', 'unknown'),
   ];
@@ -256,7 +260,7 @@ function askReform() {
   const { gone } = view, many = gone.length > 1;
   ask(`Reform ${view.group}`, 'reform', {},
     el('p', {}, `You confirm that ${join(gone)} ${many ? 'are' : 'is'} gone for good. `,
-      `If ${many ? 'one of them' : 'it'} still runs, two processes may hold the same lock.`),
+      view.witness?.in_use ? 'All locks end.' : `If ${many ? 'one of them' : 'it'} still runs, two processes may hold the same lock.`),
     el('p', {}, el('b', {}, `${view.from} cannot tell a dead process from a broken network. `),
       'Check each machine first. If the page of any process says that locks are granted, repair the network instead.'),
     gone.map(value => el('label', {}, el('input', { type: 'checkbox', name: 'gone', value, required: '' }), `${value} is gone for good`)));

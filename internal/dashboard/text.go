@@ -38,6 +38,9 @@ func writeOverview(w io.Writer, o diagnose.Overview) {
 		margin = ", tolerates no failure"
 	}
 	line("Leader %s. Voters %d of %d, quorum %d%s.", cmp.Or(o.Leader.Name, "unknown"), o.Voters.Answering, o.Voters.All, o.Voters.Needed, margin)
+	if o.Witness.Timeout > 0 {
+		line("%s", witnessText(o))
+	}
 	if !o.Proven {
 		if o.Stale.IsZero() {
 			return
@@ -52,6 +55,18 @@ func writeOverview(w io.Writer, o diagnose.Overview) {
 	if o.WaitingPartial {
 		line("Too many waiters: some keys may be missing.")
 	}
+}
+
+func witnessText(o diagnose.Overview) string {
+	w, last := o.Witness, "no success yet"
+	if !w.LastSuccess.IsZero() {
+		last = "last success " + diagnose.Age(o.At.Sub(w.LastSuccess)) + " ago"
+	}
+	if !w.InUse {
+		return "Witness not in use, " + last + "."
+	}
+	left := time.Duration(w.LeaseLeft * float64(time.Second))
+	return fmt.Sprintf("Witness in use, %s, lease %s, takeovers %d.", last, diagnose.Age(left), w.Takeovers)
 }
 
 func writeKeyPage(w io.Writer, p diagnose.KeyPage) {

@@ -3,6 +3,7 @@ package node
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -24,6 +25,8 @@ const (
 	maxWaitingKeys = 50
 	maxLook        = 200_000 // waiters that one overview visits
 	maxClients     = 100
+
+	maxWitnessError = 1000 // characters; the text is the user's
 
 	disksFor    = 5 * time.Second // each question about a disk costs a connection
 	diskTimeout = 200 * time.Millisecond
@@ -48,7 +51,7 @@ func (s *Console) leaderFacts(ctx context.Context, term *leader.Term, committed 
 			v.Obstacle = roll.Obstacle()
 		}
 	}
-	v.Setup = s.setup.Load()
+	v.Setup, v.Witness = s.setup.Load(), s.witness()
 	addLocks(&v, state)
 	s.record.addTo(&v)
 	s.addOutsiders(&v)
@@ -142,7 +145,7 @@ func (s *Console) localFacts(outage bootstrap.Outage) diagnose.Facts {
 		LeaderLost: s.leaderLost(), LocksEnd: s.node.Self.LeaseEnd(), Durable: outage.Durable,
 		Missing: outage.Missing, Advice: outage.Advice, Alone: outage.Alone, Unaccounted: outage.Unaccounted,
 	}
-	v.At, v.Voters = time.Now(), votersOf(outage.Voters, outage.Answering)
+	v.At, v.Voters, v.Witness = time.Now(), votersOf(outage.Voters, outage.Answering), s.witness()
 	if rep := s.node.Self.Replica(); rep != nil {
 		addLocks(&v, rep.FSM.View())
 		s.record.addTo(&v)
@@ -158,6 +161,19 @@ func (s *Console) localFacts(outage bootstrap.Outage) diagnose.Facts {
 	}
 	addMembers(&v, s.node.Membership.Members())
 	return v
+}
+
+// witness returns what this process knows of the witness.
+func (s *Console) witness() diagnose.Witness {
+	w := s.node.WitnessStatus()
+	if !w.Watching { // the error may be from the start of the process
+		w.Error = ""
+	}
+	return diagnose.Witness{
+		InUse: w.InUse, Timeout: w.Timeout.Seconds(), LastSuccess: w.LastSuccess,
+		LeaseLeft: w.LeaseLeft.Truncate(time.Millisecond).Seconds(), Takeovers: w.Takeovers,
+		Error: fmt.Sprintf("%.*s", maxWitnessError, w.Error),
+	}
 }
 
 // addLocks adds the totals and the waiting keys.
@@ -183,16 +199,17 @@ func addLocks(v *diagnose.Facts, state *raftfsm.View) {
 func addMembers(v *diagnose.Facts, members []membership.Member) {
 	members = onePerName(members)
 	var newest uint64
+	var anyWitness bool
 	for _, m := range members {
 		if gossip.IsLive(m.Member) {
-			newest = max(newest, m.Format)
+			newest, anyWitness = max(newest, m.Format), anyWitness || m.Witness
 		}
 	}
 	servers := v.Members
 	var troubled, alive []diagnose.Member // clients
 	for _, m := range members {
 		if gossip.IsLive(m.Member) {
-			addLiveMember(v, m.Member, newest)
+			addLiveMember(v, m.Member, newest, anyWitness)
 		}
 		row := diagnose.Member{Name: m.Name, Addr: m.Addr, Role: roleOf(m.Member), State: string(m.State), Since: m.Since}
 		switch {
@@ -215,14 +232,20 @@ func addMembers(v *diagnose.Facts, members []membership.Member) {
 	v.Members = append(v.Members, clients[:min(len(clients), maxClients)]...)
 }
 
-func addLiveMember(v *diagnose.Facts, m gossip.Member, newestFormat uint64) {
+func addLiveMember(v *diagnose.Facts, m gossip.Member, newestFormat uint64, anyWitness bool) {
 	if m.Format < newestFormat {
 		v.Old = append(v.Old, m.Name)
 	}
 	if m.DiskHangs {
 		v.Disks = append(v.Disks, diagnose.Disk{Member: m.Name, Hangs: true})
 	}
-	if m.MayVote && !m.Voter && !m.Leaving && m.Durable == v.Durable {
+	if anyWitness && m.MayVote && !m.Witness && !m.Leaving {
+		v.NoWitness = append(v.NoWitness, m.Name)
+	}
+	if m.Voter && m.WitnessDown {
+		v.WitnessDown = append(v.WitnessDown, m.Name)
+	}
+	if m.MayVote && !m.Voter && !m.Leaving && m.Durable == v.Durable && (m.Witness || !v.Witness.InUse) {
 		v.Candidate = cmp.Or(v.Candidate, m.Name)
 	}
 }

@@ -44,9 +44,11 @@ func (o *recorder) watchSetup(now time.Time) {
 func (o *recorder) setupOf(term *leader.Term, now time.Time) diagnose.Setup {
 	n, roll := o.node, o.node.Self.Roll()
 	voters, _ := n.Self.VoterSet()
+	state, w := term.View(), n.WitnessStatus()
 	s := diagnose.Setup{
 		Voters: len(voters), Expect: n.Config.Expect, Fixed: roll.Fixed(), Misdirected: roll.Misdirected(),
-		NoPeers: n.Config.Alone && n.Gossip.Size() <= 1,
+		NoPeers: n.Config.Alone && n.Gossip.Size() <= 1, Durable: state.Durable(),
+		Witness: w.InUse || w.Timeout > 0 && state.InGracePeriod(), // a new cluster wins the record before it grants
 	}
 	unlisted, machines := make(map[wire.UUID]time.Time), make(map[string][]string)
 	for server := range voters {
@@ -61,7 +63,7 @@ func (o *recorder) setupOf(term *leader.Term, now time.Time) diagnose.Setup {
 				s.Unlisted = append(s.Unlisted, name)
 			}
 		}
-		if ses, _ := term.View().SessionNamed(name); ses.Boot != "" {
+		if ses, _ := state.SessionNamed(name); ses.Boot != "" {
 			if machines[ses.Boot] = append(machines[ses.Boot], name); len(machines[ses.Boot]) > len(s.Together) {
 				s.Together = machines[ses.Boot]
 			}

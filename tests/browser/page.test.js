@@ -95,6 +95,15 @@ scene('readme-stuck', 'times and ages come from the answer, not from the browser
   await checkFirstScreen(page);
 });
 
+scene('witness', 'the page shows the lease, and the error as text', async page => {
+  assert.match(await page.innerText('#facts'), /Witness\s+lease 11 s 1 takeover\s+▲ fails, last success 4 s ago/);
+  await see(page, '#findings', 'the cluster pauses in 11 s, at 14:02:22');
+  await see(page, '#findings', '<img src=x onerror=alert(1)>\\n\\u{202e}');
+  assert.equal(await page.locator('img').count(), 0);
+  await checkFirstScreen(page);
+  await inspect(page, 'witness');
+});
+
 // fakeTimers lets a test run the page's timer by hand, and counts the page's requests.
 const fakeTimers = page => page.addInitScript(() => {
   const send = window.fetch;

@@ -21,6 +21,9 @@ type Facts struct {
 	Rejected  string   // the text of the first rejected peer
 	Old       []string // processes with an older version
 
+	NoWitness   []string // processes that may vote and lack the witness that others have
+	WitnessDown []string // voters whose calls of the witness fail
+
 	Grace    bool      // a new or resumed cluster grants no locks yet
 	GraceEnd time.Time // zero if it is not known
 	Resumes  bool      // the cluster is not new

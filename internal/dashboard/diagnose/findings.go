@@ -35,8 +35,8 @@ func Diagnose(v Facts) Overview {
 		return v.Overview
 	}
 	for _, check := range []func(){ // the worst first
-		v.noMajority, v.twoClusters, v.unproven, v.gracePeriod, v.stuck, v.oneLeft, v.lost, v.disk,
-		v.rejectedPeers, v.full, v.setup, v.fewVoters, v.old,
+		v.noMajority, v.twoClusters, v.unproven, v.gracePeriod, v.witnessFails, v.stuck, v.oneLeft, v.lost,
+		v.disk, v.rejectedPeers, v.full, v.witnessLacks, v.setup, v.fewVoters, v.old,
 	} {
 		check()
 	}
@@ -92,16 +92,16 @@ func (v *Facts) noMajority() {
 		f.Text = v.From + " reaches no other process. First check the dashboards of the others. " + f.Text
 	}
 	switch {
+	case v.takesOver():
+		gone = nil
 	case alone && v.Voters.Answering == 0:
-		f.Help, gone = f.Help+" "+reformRisk, nil
+		f.Help, gone = f.Help+" "+v.reformRisk(), nil
 	case v.Voters.Answering >= v.Voters.Needed:
 		gone = nil
 	}
 	v.add(f)
 	v.offerReform(f.Since, append(gone, v.Unaccounted...))
 }
-
-const reformRisk = "If they still run, a lock can have two holders after Reform."
 
 // offerReform adds the finding "gone", if the processes in gone have been missing for long enough.
 func (v *Facts) offerReform(since time.Time, gone []string) {
@@ -112,15 +112,19 @@ func (v *Facts) offerReform(since time.Time, gone []string) {
 	v.add(Finding{
 		ID: "gone", Level: Bad, Since: since,
 		Text: fmt.Sprintf("Missing since %s, but possibly still running: %s.", v.clock(since), strings.Join(v.Gone, ", ")),
-		Help: "They may only be disconnected from " + v.From + ", so check their dashboards first. " + reformRisk,
+		Help: "They may only be disconnected from " + v.From + ", so check their dashboards first. " + v.reformRisk(),
 	})
 }
 
 func (v *Facts) twoClusters() {
 	if n := len(v.Conflicts); n > 0 {
 		v.headline(Bad, "Two clusters may grant the same locks.")
+		help := "One cluster ends by itself once both have a leader and reach each other. If that does not happen, stop one."
+		if v.Witness.InUse {
+			help = "The other cluster grants nothing and ends by itself if it has the same witness. If it stays, check its Config.Witness."
+		}
 		v.add(Finding{
-			ID: "two-clusters", Level: Bad, Help: "One cluster ends by itself once both have a leader and reach each other. If that does not happen, stop one.",
+			ID: "two-clusters", Level: Bad, Help: help,
 			Text: Names(v.Conflicts) + plural(n, " forms", " form") + " another cluster of the same group.",
 		})
 	}
@@ -192,7 +196,7 @@ func (v *Facts) oneLeft() {
 	if !v.Proven || n.Answering > n.Needed || n.Answering == n.All {
 		return
 	}
-	f := Finding{ID: "one-left", Text: fmt.Sprintf("%d of %d voters answer. If one more fails, no locks can be granted.", n.Answering, n.All)}
+	f := Finding{ID: "one-left", Text: fmt.Sprintf("%d of %d voters answer. If one more fails, %s", n.Answering, n.All, outage(v.takesOver()))}
 	var help []string
 	if len(v.Missing) == 0 {
 		help = append(help, "The leader is new and has not heard from all voters yet.")
@@ -292,8 +296,12 @@ func (v *Facts) fewVoters() {
 	}
 	switch {
 	case v.Setup != nil && n < 3 && (lasts || v.Candidate == "" || n >= v.WantedVoters):
-		f.Text += " If one fails, no locks can be granted."
-		v.warn("the cluster survives no failure", f)
+		f.Text += " If one fails, " + outage(v.takesOver())
+		if v.takesOver() {
+			v.warn("they survive no failure", f)
+		} else {
+			v.warn("the cluster survives no failure", f)
+		}
 	case n < v.WantedVoters && lasts:
 		v.add(f)
 	}

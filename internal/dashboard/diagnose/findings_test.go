@@ -24,6 +24,15 @@ func TestFindings(t *testing.T) {
 	expired := func(v *Facts, seconds time.Duration) {
 		v.Expired = []Note{{At: ago(seconds), Text: "session of shop-3 expired; 4 locks released"}}
 	}
+	witness := func(v *Facts, left float64, err string) {
+		v.Durable, v.Witness = false, Witness{InUse: true, Timeout: 20, LastSuccess: ago(3), LeaseLeft: left, Error: err}
+	}
+	const (
+		takeover = "all locks are lost, and a new cluster takes over by itself."
+		lacks    = " | Set Config.Witness in all processes."
+		spread   = " | Run processes that may vote on more machines, and give those of one machine the same Zone. The leader then moves the votes."
+		together = "warn Locks are granted, but most voters share a machine.\none-machine warn The voters a and b share a machine. If it fails, "
+	)
 	const (
 		ok    = "ok Locks are granted."
 		but   = "warn Locks are granted, but "
@@ -94,6 +103,39 @@ func TestFindings(t *testing.T) {
 			oneLeft + "shop-3 (10.0.0.3:7950) left at 14:02:01. Start shop-3 again, or another process that may vote."},
 		"one left and a standby": {func(v *Facts) { v.Voters.Answering, v.Missing, v.Standbys = 2, []Missing{three}, []string{"shop-4"} },
 			oneLeft + "shop-3 (10.0.0.3:7950) failed at 14:02:01. shop-4 replaces it in 10 s."},
+		"a witness works": {func(v *Facts) { witness(v, 15, "") }, ok},
+		"the witness fails": {func(v *Facts) { witness(v, 12.5, "It is %s down."); v.WitnessDown = []string{"shop-2"} },
+			but + "the witness fails.\nwitness warn The witness fails. If it does not return, the cluster pauses in 12 s, at 14:02:23. | It is %s down."},
+		"the witness fails before it is in use": {func(v *Facts) { witness(v, 0, "Down."); v.Witness.InUse = false },
+			but + "the witness fails.\nwitness warn The witness fails, so the cluster does not use it yet. | Down."},
+		"the witness fails on a follower": {func(v *Facts) { witness(v, 15, ""); v.WitnessDown = []string{"shop-2"} },
+			but + "a voter does not reach the witness.\nwitness warn The witness fails on shop-2. | " +
+				"Only a voter that reaches the witness can lead. The log of the process has the error."},
+		"the lease has ended": {func(v *Facts) {
+			witness(v, 0, "Down.")
+			v.Proven, v.LeaderLost, v.Advice = false, ago(40), "start them"
+		},
+			"bad No locks can be granted.\nno-majority bad No locks can be granted." + advice + "\nwitness bad The witness fails on shop-1. A leader needs it. | Down."},
+		"a witness is being added": {func(v *Facts) { v.NoWitness = []string{"a", "b"} }, but + "the witness is not in use yet.\n" +
+			"no-witness warn a and b have no Witness. The cluster uses the witness once all processes that may vote have it." + lacks},
+		"a process lacks the witness": {func(v *Facts) { witness(v, 15, ""); v.NoWitness = []string{"a"} },
+			but + "not all processes have the witness.\nno-witness warn a has no Witness, and so cannot vote." + lacks},
+		"a takeover needs no Reform": {func(v *Facts) { outage(v, 30); witness(v, 0, ""); v.Alone = true }, alone + advice},
+		"a durable cluster with a witness needs Reform": {func(v *Facts) { outage(v, 30); witness(v, 0, ""); v.Alone, v.Durable = true, true },
+			alone + advice + "\ngone bad Missing since 14:01:41, but possibly still running: shop-2, shop-3." + strings.TrimSuffix(gone, risk) +
+				" Reform ends all locks. The witness lets it take effect only if they have no leader."},
+		"a witness prevents a split": {func(v *Facts) {
+			v.Setup = &Setup{Witness: true, Voters: 3, Unlisted: []string{"a"}, Expect: 1, Fixed: 3, NoPeers: true}
+		}, ok},
+		"one voter and a witness": {func(v *Facts) { witness(v, 15, ""); v.Voters, v.Setup = Voters{1, 1, 1}, &Setup{Witness: true} },
+			but + "they survive no failure.\nvoters warn The cluster has 1 of 3 voters. If one fails, " + takeover + " | Start another process that can vote."},
+		"one left and a witness": {func(v *Facts) { witness(v, 15, ""); v.Voters.Answering = 2 },
+			strings.Replace(oneLeft, "no locks can be granted.", takeover, 1) + "The leader is new and has not heard from all voters yet."},
+		"one machine and a witness": {func(v *Facts) { v.Setup = &Setup{Witness: true, Voters: 3, Together: []string{"a", "b"}} }, together + takeover + spread},
+		"one machine and disks": {func(v *Facts) {
+			v.Setup = &Setup{Witness: true, Durable: true, Voters: 3, Together: []string{"a", "b"}}
+		},
+			together + "no locks can be granted." + spread},
 		"four of five": {func(v *Facts) { v.Voters = Voters{5, 4, 3} }, ok},
 		"stuck": {func(v *Facts) { waiting(v, 3, 11) }, but + "one key is stuck.\n" +
 			"stuck warn sku-42: held by shop-7 for 4 min. 3 requests gave up, 37 wait. | Check orders/sell.go:88 on shop-7, or force the lock."},

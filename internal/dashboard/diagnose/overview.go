@@ -28,6 +28,7 @@ type Overview struct {
 	Gone       []string  `json:"gone,omitempty"`  // the names that the finding "gone" lists
 	Leader     Leader    `json:"leader,omitzero"` // absent without a leader
 	Voters     Voters    `json:"voters"`
+	Witness    Witness   `json:"witness,omitzero"` // absent without a witness
 	Now        Totals    `json:"now"`
 	History    History   `json:"history"`
 	Waiting    []Key     `json:"waiting"` // without Queue and values

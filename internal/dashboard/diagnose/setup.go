@@ -12,6 +12,8 @@ type Setup struct {
 	NoPeers     bool     // the only process has neither Peers nor Discover
 	Together    []string // the largest group of voters on one machine
 	Misdirected []string // listed addresses at which another program answers
+	Witness     bool     // the witness keeps the cluster from splitting
+	Durable     bool
 }
 
 // riskHeadlines continues the headline, for each ID of Risks.
@@ -28,16 +30,17 @@ func (s *Setup) Risks() (all []Finding) {
 	add := func(id, text, help string) { all = append(all, Finding{ID: id, Level: Warn, Text: text, Help: help}) }
 	const list = "List every process that may vote in Peers or Discover of all processes, or set NoVote on the others."
 	switch n := len(s.Unlisted); {
+	case s.Witness:
 	case n > s.Voters/2:
 		add("unlisted", "Most voters are not listed: "+Names(s.Unlisted)+". The cluster could split as soon as new processes miss it.", list)
 	case n > 0:
 		add("unlisted", plural(n, "A voter is", "Voters are")+" not listed: "+Names(s.Unlisted)+". The cluster could split in a partition.", list)
 	}
-	if least := max(s.Fixed-1, min(s.Fixed, 2)); s.Expect < least {
+	if least := max(s.Fixed-1, min(s.Fixed, 2)); s.Expect < least && !s.Witness {
 		add("expect", fmt.Sprintf("Expect is %d, but Peers has %d fixed addresses. The cluster could split in a partition.", s.Expect, s.Fixed),
 			fmt.Sprintf("Set Expect to at least %d, or remove addresses from Peers.", least))
 	}
-	if s.NoPeers {
+	if s.NoPeers && !s.Witness {
 		add("no-peers", "Other machines can reach this process, but it has no peers. Each such process is a cluster of its own.",
 			"Set Peers or Discover. For a single process, bind to 127.0.0.1.")
 	}
@@ -45,7 +48,8 @@ func (s *Setup) Risks() (all []Finding) {
 		add("other-program", "Another program answers at "+Names(s.Misdirected)+".", "Correct the port in Peers or Discover, or remove the address.")
 	}
 	if s.Voters > 2 && len(s.Together) > s.Voters/2 {
-		add("one-machine", "The voters "+Names(s.Together)+" share a machine. If it fails, no locks can be granted.", "Spread the processes over more machines.")
+		add("one-machine", "The voters "+Names(s.Together)+" share a machine. If it fails, "+outage(s.Witness && !s.Durable),
+			"Run processes that may vote on more machines, and give those of one machine the same Zone. The leader then moves the votes.")
 	}
 	return all
 }

@@ -17,7 +17,7 @@ import (
 // mountInvented serves the scenes that no cluster can reach within a minute: 3,000 processes, or 15
 // minutes of history. Their views are invented. The findings and the handler are the real ones.
 func mountInvented(mux *http.ServeMux) {
-	for path, v := range map[string]diagnose.Facts{"/readme-healthy/": healthyView(), "/readme-stuck/": stuckView(), "/large/": largeView()} {
+	for path, v := range map[string]diagnose.Facts{"/readme-healthy/": healthyView(), "/readme-stuck/": stuckView(), "/large/": largeView(), "/witness/": witnessView()} {
 		mux.Handle(path, &dashboard.Handler{
 			Overview: func(context.Context) diagnose.Overview { return diagnose.Diagnose(v) },
 			Keys: func(_ context.Context, q diagnose.KeyQuery) (diagnose.KeyPage, error) {
@@ -90,6 +90,15 @@ func stuckView() diagnose.Facts {
 	}
 	for _, i := range []int{140, 148, 154, 159, 163, 166, 169, 171, 173, 175, 177, 178} {
 		v.History.GaveUp[i] = 1
+	}
+	return v
+}
+
+func witnessView() diagnose.Facts {
+	v := healthyView()
+	v.Witness = diagnose.Witness{
+		InUse: true, Timeout: 20, LastSuccess: ago(4), LeaseLeft: 11.9, Takeovers: 1,
+		Error: "Its Swap has failed: <img src=x onerror=alert(1)>\n\u202e" + strings.Repeat("W", 200),
 	}
 	return v
 }
