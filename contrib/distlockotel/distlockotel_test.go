@@ -32,7 +32,8 @@ import (
 // After the leader change, one process has gained the cluster's metrics and another has lost them.
 func TestPrometheusExporterAgreesWithTheHandler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := distlocktest.New(t, 3)
+		witness := distlocktest.NewWitness()
+		c := distlocktest.New(t, 3, func(_ int, c *distlock.Config) { c.Witness = witness })
 		var exported [3]http.Handler
 		for i := range exported {
 			var meters distlockotel.Option
@@ -47,6 +48,9 @@ func TestPrometheusExporterAgreesWithTheHandler(t *testing.T) {
 			synctest.Wait()
 			for i := range exported {
 				got, want := scrape(exported[i]), scrape(c.Member(i).Handler())
+				if name := fmt.Sprintf(`distlock_witness_timeout_seconds[group="distlock" member="m%d"]`, i); got[name] == 0 {
+					t.Errorf("%s is missing", name)
+				}
 				for series, value := range want {
 					if v, ok := got[series]; !ok || math.Abs(v-value) > 1e-9 {
 						t.Errorf("%s = %v (exported: %v), want %v", series, v, ok, value)

@@ -28,7 +28,7 @@ func registerCallback(meter metric.Meter, cluster *distlock.Cluster) (metric.Reg
 	var all []metric.Observable
 	for _, m := range catalog.All() {
 		for _, name := range seriesNames(m) {
-			instrument, err := newInstrument(meter, instrumentName(name), m)
+			instrument, err := newInstrument(meter, name, m)
 			if err != nil {
 				return nil, err
 			}
@@ -54,13 +54,18 @@ func seriesNames(m catalog.Entry) []string {
 	return []string{m.Name}
 }
 
-// newInstrument sets no unit, because the Prometheus exporter would append it to the name. For the
-// same reason the series of a histogram are gauges: a counter's name gets "_total".
-func newInstrument(meter metric.Meter, name string, m catalog.Entry) (metric.Float64Observable, error) {
-	if m.Type == "counter" {
-		return meter.Float64ObservableCounter(name, metric.WithDescription(m.Help))
+// newInstrument sets a unit only if series ends with it, because the Prometheus exporter appends it
+// to the name. For the same reason the series of a histogram are gauges: a counter's name gets
+// "_total".
+func newInstrument(meter metric.Meter, series string, m catalog.Entry) (metric.Float64Observable, error) {
+	name, help := instrumentName(series), metric.WithDescription(m.Help)
+	switch {
+	case m.Type == "counter":
+		return meter.Float64ObservableCounter(name, help)
+	case strings.HasSuffix(series, "_seconds"):
+		return meter.Float64ObservableGauge(name, help, metric.WithUnit("s"))
 	}
-	return meter.Float64ObservableGauge(name, metric.WithDescription(m.Help))
+	return meter.Float64ObservableGauge(name, help)
 }
 
 func (in instruments) observe(o metric.Observer, m distlock.Metric) {

@@ -9,13 +9,20 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
+	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/contrib/distlockprom"
 	"github.com/godistlock/distlock/distlocktest"
 )
 
+// newCluster returns three voters with a witness, which together have all metrics.
+func newCluster(t *testing.T) *distlocktest.Cluster {
+	witness := distlocktest.NewWitness()
+	return distlocktest.New(t, 3, func(_ int, c *distlock.Config) { c.Witness = witness })
+}
+
 func TestCollectorAgreesWithTheHandler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := distlocktest.New(t, 3)
+		c := newCluster(t)
 		for i := range 3 {
 			collector := distlockprom.NewCollector(c.Member(i))
 			lock, err := c.Member(i).Lock(t.Context(), "key")
@@ -40,12 +47,12 @@ func TestCollectorAgreesWithTheHandler(t *testing.T) {
 
 func TestMembersShareARegistry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := distlocktest.New(t, 3)
+		c := newCluster(t)
 		registry := prometheus.NewPedanticRegistry()
 		for i := range 3 {
 			registry.MustRegister(distlockprom.NewCollector(c.Member(i)))
 		}
-		for name, want := range map[string]int{"distlock_ready": 3, "distlock_cluster_voters": 1} {
+		for name, want := range map[string]int{"distlock_ready": 3, "distlock_cluster_voters": 1, "distlock_witness_failing": 3} {
 			if got, err := testutil.GatherAndCount(registry, name); got != want || err != nil {
 				t.Errorf("%s has %d series (%v), want %d", name, got, err, want)
 			}
