@@ -126,9 +126,11 @@ func notNull[T any](list []T) []T {
 	return list
 }
 
-// leaderLost returns since when this process has no leader; zero if it has one.
+// leaderLost returns since when this process has no leader; zero if it has one. With a witness,
+// Raft's leader counts only while it can have a lease.
 func (s *Console) leaderLost() time.Time {
-	if s.node.Self.Open() && !s.node.Peers.ConnectedLeader().IsZero() {
+	w := s.node.WitnessStatus()
+	if s.node.Self.Open() && (!w.InUse || w.LeaseLeft > 0) && !s.node.Peers.ConnectedLeader().IsZero() {
 		return time.Time{}
 	}
 	return s.node.Self.LeaderLostAt()

@@ -166,9 +166,6 @@ func (s *Console) localFacts(outage bootstrap.Outage) diagnose.Facts {
 // witness returns what this process knows of the witness.
 func (s *Console) witness() diagnose.Witness {
 	w := s.node.WitnessStatus()
-	if !w.Watching { // the error may be from the start of the process
-		w.Error = ""
-	}
 	return diagnose.Witness{
 		InUse: w.InUse, Timeout: w.Timeout.Seconds(), LastSuccess: w.LastSuccess,
 		LeaseLeft: w.LeaseLeft.Truncate(time.Millisecond).Seconds(), Takeovers: w.Takeovers,

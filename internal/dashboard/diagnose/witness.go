@@ -2,6 +2,7 @@ package diagnose
 
 import (
 	"fmt"
+	"strings"
 	"time"
 )
 
@@ -37,7 +38,7 @@ func (v *Facts) reformRisk() string {
 
 func (v *Facts) witnessFails() {
 	w := v.Witness
-	f := Finding{ID: "witness", Since: w.LastSuccess, Help: w.Error}
+	f := Finding{ID: "witness", Since: w.LastSuccess, Help: sentence(w.Error)}
 	switch {
 	case w.Error == "" && len(v.WitnessDown) == 0:
 	case w.Error == "":
@@ -46,6 +47,9 @@ func (v *Facts) witnessFails() {
 		v.warn("a voter does not reach the witness", f)
 	case !v.Proven && w.LeaseLeft <= 0:
 		f.Level, f.Text = Bad, "The witness fails on "+v.From+". A leader needs it."
+		if strings.Contains(v.Advice, w.Error) && len(v.Findings) > 0 { // noMajority has shown it
+			f.Help = ""
+		}
 		v.add(f)
 	case !w.InUse:
 		f.Text = "The witness fails, so the cluster does not use it yet."
