@@ -32,7 +32,7 @@ const (
 // shop is the state of a child process. It takes orders and asks the parent for the stock.
 type shop struct {
 	line *line
-	join func(context.Context, start) (locks, error)
+	join joinFunc
 
 	me    start // set by verbStart, before any goroutine that reads it
 	locks locks // set by enter; selling with locks begins after verbJoined
@@ -51,7 +51,7 @@ type shop struct {
 	stop  context.CancelFunc // ends the selling; used only by the receiving goroutine
 }
 
-func newShop(in io.Reader, out io.Writer, join func(context.Context, start) (locks, error)) *shop {
+func newShop(in io.Reader, out io.Writer, join joinFunc) *shop {
 	ctx, end := context.WithCancel(context.Background())
 	return &shop{
 		line: newLine(in, out), join: join, answers: make(map[uint64]chan message),
@@ -92,7 +92,7 @@ func (s *shop) handle(m message) {
 		s.sell(m.Locked)
 	case verbStop:
 		s.stop()
-	case verbStock, verbWritten:
+	case verbStock, verbWritten, verbRecord:
 		s.mu.Lock()
 		answer := s.answers[m.Call]
 		delete(s.answers, m.Call)
@@ -111,7 +111,11 @@ func (s *shop) handle(m message) {
 
 // enter joins the cluster and then reports the leader periodically.
 func (s *shop) enter() {
-	l, err := s.join(s.ctx, s.me)
+	var w distlock.Witness
+	if s.me.Witness {
+		w = witness{s}
+	}
+	l, err := s.join(s.ctx, s.me, w)
 	if err != nil {
 		s.fail("join", err)
 		return
@@ -218,13 +222,13 @@ func (s *shop) unlock(lock grant) error {
 
 // check asks the parent for the stock.
 func (s *shop) check() (units int, err error) {
-	m, err := s.ask(message{Verb: verbRead, Key: product})
+	m, err := s.ask(s.ctx, message{Verb: verbRead, Key: product})
 	return m.Units, err
 }
 
 // write sets the stock. The parent rejects a stale write, and then nothing is sold.
 func (s *shop) write(order uint64, units, change int, fence uint64) error {
-	_, err := s.ask(message{Verb: verbWrite, Key: product, Order: order, Units: units, Change: change, Fence: fence})
+	_, err := s.ask(s.ctx, message{Verb: verbWrite, Key: product, Order: order, Units: units, Change: change, Fence: fence})
 	return err
 }
 
@@ -245,7 +249,7 @@ func (s *shop) probe() {
 }
 
 // ask sends a request to the parent and waits for the reply.
-func (s *shop) ask(m message) (message, error) {
+func (s *shop) ask(ctx context.Context, m message) (message, error) {
 	answer := make(chan message, 1)
 	s.mu.Lock()
 	s.calls++
@@ -258,6 +262,8 @@ func (s *shop) ask(m message) (message, error) {
 	select {
 	case m := <-answer:
 		return m, nil
+	case <-ctx.Done():
+		return message{}, ctx.Err()
 	case <-s.ctx.Done():
 		return message{}, s.ctx.Err()
 	}

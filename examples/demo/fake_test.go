@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -26,6 +27,10 @@ type fakeCluster struct {
 	lostQuorum  bool // nothing is granted after a member died
 	neverExpire bool // a paused member keeps its locks
 	mayNotJoin  bool
+	noTakeover  bool // the witness is not asked after the loss of the majority
+	forgetFence bool // a takeover begins with old fences
+
+	witnessed int // members that have joined with a witness
 }
 
 func newFakeCluster() *fakeCluster {
@@ -52,7 +57,12 @@ type fakeGrant struct {
 	err    error // guarded by member.cluster.mu
 }
 
-func (c *fakeCluster) join(_ context.Context, s start) (locks, error) {
+func (c *fakeCluster) join(ctx context.Context, s start, w distlock.Witness) (locks, error) {
+	if w != nil {
+		if err := c.takeOver(ctx, w); err != nil {
+			return nil, err
+		}
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.mayNotJoin {
@@ -61,6 +71,25 @@ func (c *fakeCluster) join(_ context.Context, s start) (locks, error) {
 	m := &fakeMember{cluster: c, name: s.Name}
 	c.alive[s.Name] = m
 	return m, nil
+}
+
+// takeOver records a takeover, if the caller is the first replacement of three shops with a witness.
+func (c *fakeCluster) takeOver(ctx context.Context, w distlock.Witness) error {
+	c.mu.Lock()
+	c.witnessed++
+	first := c.witnessed == 4 && !c.noTakeover
+	if first && c.forgetFence {
+		c.fence = 1
+	}
+	c.mu.Unlock()
+	if !first {
+		return nil
+	}
+	_, version, err := w.Load(ctx, "shop")
+	if err == nil {
+		_, _, err = w.Swap(ctx, "shop", version, []byte(`{"takeovers":1}`))
+	}
+	return err
 }
 
 // expire ends the session of the named member. If dead is set, it also removes the member.
@@ -137,12 +166,10 @@ func (m *fakeMember) leader() string {
 	c := m.cluster
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, name := range []string{"shop-1", "shop-2", "shop-3"} {
-		if c.alive[name] != nil {
-			return name
-		}
+	if len(c.alive) == 0 {
+		return ""
 	}
-	return ""
+	return slices.Min(slices.Collect(maps.Keys(c.alive)))
 }
 
 func (m *fakeMember) dashboard() string { return "" }

@@ -13,6 +13,9 @@ import (
 // most this long.
 const sessionTTL = 2 * time.Second
 
+// witnessTimeout is how long the record must stay unchanged before a new cluster takes over.
+const witnessTimeout = 3 * time.Second
+
 // locks is the part of the library that a shop uses. It is an interface so that the demo's tests
 // can run without a cluster.
 type locks interface {
@@ -35,9 +38,11 @@ type cluster struct {
 	stopHTTP func()
 }
 
-// join makes this process a member of the shops' cluster.
-func join(ctx context.Context, s start) (locks, error) {
-	c, err := distlock.JoinContext(ctx, distlock.Config{
+type joinFunc func(context.Context, start, distlock.Witness) (locks, error)
+
+// join makes this process a member of the shops' cluster. w may be nil.
+func join(ctx context.Context, s start, w distlock.Witness) (locks, error) {
+	cfg := distlock.Config{
 		Group:      "shop",
 		Name:       s.Name,
 		Bind:       s.Bind,
@@ -46,7 +51,11 @@ func join(ctx context.Context, s start) (locks, error) {
 		DataDir:    s.Dir,
 		SessionTTL: sessionTTL,
 		Logger:     slog.New(slog.NewTextHandler(os.Stderr, nil)), // a file in the demo's folder
-	})
+	}
+	if w != nil {
+		cfg.Witness, cfg.WitnessTimeout = w, witnessTimeout
+	}
+	c, err := distlock.JoinContext(ctx, cfg)
 	if err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 // Demo shows GoDistLock with three processes of an online shop that sell one product. The shop
-// oversells without locks and sells correctly with locks. The demo then kills the leader, pauses a
-// holder, and prints the result in its last line:
+// oversells without locks and sells correctly with locks. The demo then kills the leader and
+// pauses a holder. At last it runs shops with a witness (witness.go), kills two of three, and
+// starts others under new names. Its last line has the result:
 //
 //	go run ./examples/demo
 //
@@ -42,8 +43,8 @@ func parse(args []string, usage io.Writer) (options, error) {
 	flags := flag.NewFlagSet("demo", flag.ContinueOnError)
 	flags.SetOutput(usage)
 	flags.IntVar(&o.n, "n", 3, "shops, 3 to 9; each is a process")
-	flags.BoolVar(&o.memory, "memory", false, "keep the cluster's log in memory, not on disk")
-	flags.DurationVar(&o.duration, "duration", 30*time.Second, "approximate run time; the kill and the pause may extend it")
+	flags.BoolVar(&o.memory, "memory", false, "keep the cluster's log in memory, not on disk; shops with a witness always do")
+	flags.DurationVar(&o.duration, "duration", 30*time.Second, "approximate run time; the kills and the pause may extend it")
 	flags.Uint64Var(&o.seed, "seed", 0, "random seed for the customers; 0 picks one")
 	flags.BoolVar(&o.keep, "keep", false, "leave the folder with logs and data")
 	if err := flags.Parse(args); err != nil {

@@ -16,6 +16,7 @@ const (
 	verbStop     verb = "stop"     // finish the current orders, then send verbStopped
 	verbStock    verb = "stock"    // the answer to verbRead
 	verbWritten  verb = "written"  // the answer to verbWrite
+	verbRecord   verb = "record"   // the answer to verbLoad and verbSwap
 	verbProbe    verb = "probe"    // take a free lock and send verbProbed
 	verbHesitate verb = "hesitate" // stop the next order before its write, until verbGoOn
 	verbGoOn     verb = "go on"
@@ -28,6 +29,8 @@ const (
 	verbStatus     verb = "status"
 	verbRead       verb = "read"
 	verbWrite      verb = "write"
+	verbLoad       verb = "load" // read the record of the witness
+	verbSwap       verb = "swap"
 	verbProbed     verb = "probed"
 	verbHesitating verb = "hesitating"
 	verbStopped    verb = "stopped"
@@ -50,6 +53,9 @@ type message struct {
 	HTTP   string `json:"http,omitempty"` // the address of the shop's dashboard
 	Error  string `json:"error,omitempty"`
 	Start  *start `json:"start,omitempty"`
+
+	Record  []byte `json:"record,omitempty"`
+	Version string `json:"version,omitempty"` // of Record; empty in the answer to a swap that has lost
 }
 
 // start is the configuration of a shop.
@@ -61,6 +67,8 @@ type start struct {
 	Dir    string   `json:"dir"`    // DataDir; "" keeps the log in memory
 	Folder string   `json:"folder"` // the shops remove it if the parent dies; "" keeps it
 	Seed   uint64   `json:"seed"`
+
+	Witness bool `json:"witness"` // use the parent's record
 }
 
 // line is the parent's or a shop's end of the pipes between them.

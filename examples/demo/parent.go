@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -26,6 +27,7 @@ type options struct {
 type member struct {
 	name, addr string // never change
 	number     uint64 // never changes
+	witness    bool   // it has a witness, and neither peers nor a disk; never changes
 
 	*instance
 	alive   bool
@@ -60,7 +62,9 @@ type show struct {
 
 	mu      sync.Mutex // guards all below, and the members
 	members []*member
+	named   uint64 // the number of the newest member
 	stock   stock
+	record  record
 	changed chan struct{} // closed and replaced when a guarded field changes
 	failure error         // the first unexpected error
 	logTail string        // the end of the failed process's log
@@ -85,16 +89,31 @@ func newShow(opts options, s *screen, folder string, launch func(folder, name st
 
 // open picks the addresses and starts a process for each shop.
 func (s *show) open() error {
-	addrs, err := subprocess.FreeAddrs(s.opts.n, 11_000, 13_000)
+	fresh, err := s.newMembers(s.opts.n, false)
 	if err != nil {
 		return err
 	}
+	return s.replace(nil, fresh)
+}
+
+// newMembers returns n members with new names and with addresses that are free now.
+func (s *show) newMembers(n int, witness bool) (fresh []*member, err error) {
+	addrs, err := subprocess.FreeAddrs(n, 11_000, 13_000)
 	s.mu.Lock()
-	for i, addr := range addrs {
-		s.members = append(s.members, &member{name: fmt.Sprintf("shop-%d", i+1), addr: addr, number: uint64(i + 1)})
+	defer s.mu.Unlock()
+	for _, addr := range addrs {
+		s.named++
+		fresh = append(fresh, &member{name: fmt.Sprintf("shop-%d", s.named), addr: addr, number: s.named, witness: witness})
 	}
+	return fresh, err
+}
+
+// replace starts fresh in place of all members but those in stay. The others must have exited.
+func (s *show) replace(stay, fresh []*member) error {
+	s.mu.Lock()
+	s.members, s.closing = slices.Concat(stay, fresh), false
 	s.mu.Unlock()
-	for _, m := range s.members {
+	for _, m := range fresh {
 		if err := s.start(m); err != nil {
 			return err
 		}
@@ -116,9 +135,12 @@ func (s *show) start(m *member) error {
 	s.mu.Unlock()
 	s.listeners.Go(func() { s.listen(m, l) })
 
-	order := &start{Name: m.name, Bind: m.addr, Peers: s.peers(m), Expect: s.opts.n, Seed: s.opts.seed + m.number}
-	if !s.opts.memory {
-		order.Dir = filepath.Join(s.folder, m.name)
+	order := &start{Name: m.name, Bind: m.addr, Seed: s.opts.seed + m.number, Witness: m.witness}
+	if !m.witness {
+		order.Peers, order.Expect = s.peers(m), s.opts.n
+		if !s.opts.memory {
+			order.Dir = filepath.Join(s.folder, m.name)
+		}
 	}
 	if !s.opts.keep {
 		order.Folder = s.folder
@@ -173,8 +195,8 @@ func (s *show) listen(m *member, l *instance) {
 	s.notify()
 }
 
-// handle processes one message and answers reads and writes of the stock. An error means that the
-// process is broken.
+// handle processes one message and answers calls of the stock and the witness. An error means that
+// the process is broken.
 func (s *show) handle(m *member, l *instance, msg message) error {
 	s.mu.Lock()
 	answer := message{Call: msg.Call}
@@ -187,6 +209,10 @@ func (s *show) handle(m *member, l *instance, msg message) error {
 		answer.Verb, answer.Units = verbStock, s.stock.units
 	case verbWrite:
 		answer.Verb, answer.Stale = verbWritten, !s.write(m, l, msg)
+	case verbLoad:
+		answer.Verb, answer.Record, answer.Version = verbRecord, s.record.data, s.record.version()
+	case verbSwap:
+		answer.Verb, answer.Version = verbRecord, s.record.swap(msg.Version, msg.Record)
 	case verbProbed:
 		m.probed = msg.Fence
 	case verbHesitating:

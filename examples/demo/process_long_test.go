@@ -73,7 +73,7 @@ var shopLine = regexp.MustCompile(`(?:is process|started again \(pid) (\d+)(?:\)
 
 // leftNothing waits until no process, port or folder of the demo remains. After the demo was
 // killed, the shops need some time to exit.
-func (r *running) leftNothing(t *testing.T) {
+func (r *running) leftNothing(t *testing.T, shops int) {
 	t.Helper()
 	var pids []int
 	var addrs []string
@@ -87,7 +87,7 @@ func (r *running) leftNothing(t *testing.T) {
 			addrs = append(addrs, m[2])
 		}
 	}
-	if len(addrs) != 3 {
+	if len(addrs) != shops {
 		t.Fatalf("%d shops found in the output:\n%s", len(addrs), r.output())
 	}
 	tick := time.NewTicker(10 * time.Millisecond)
@@ -158,7 +158,7 @@ func TestLongDemo(t *testing.T) {
 	r := startDemo(t, "-duration", "5s", "-seed", "5")
 	r.until(t, "Dashboard: http://127.0.0.1:")
 	page := strings.TrimPrefix(r.seen[len(r.seen)-1], "Dashboard: ")
-	for _, step := range []string{"Without locks", "SIGKILL to the leader", "It holds fence"} {
+	for _, step := range []string{"Without locks", "SIGKILL to the leader", "It holds fence", "Others start under new names", "Sales went on by themselves"} {
 		r.until(t, step)
 		answer, err := http.Get(page + "status")
 		if err != nil || answer.StatusCode != http.StatusOK {
@@ -175,7 +175,7 @@ func TestLongDemo(t *testing.T) {
 	if strings.Contains(r.output(), "\x1b") {
 		t.Errorf("escape codes in a pipe: %q", r.output())
 	}
-	r.leftNothing(t)
+	r.leftNothing(t, 8)
 }
 
 func TestLongDemoInterrupted(t *testing.T) {
@@ -188,7 +188,7 @@ func TestLongDemoInterrupted(t *testing.T) {
 	if code, last := r.exitCode(t), r.seen[len(r.seen)-1]; code != 1 || !strings.HasPrefix(last, "BROKEN ") || !strings.Contains(r.output(), "interrupted") {
 		t.Errorf("code %d, output:\n%s", code, r.output())
 	}
-	r.leftNothing(t)
+	r.leftNothing(t, 3)
 }
 
 // Even a paused shop exits when its parent is killed.
@@ -200,5 +200,5 @@ func TestLongDemoParentKilled(t *testing.T) {
 	}
 	r.until(t, "")
 	r.exitCode(t)
-	r.leftNothing(t)
+	r.leftNothing(t, 3)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/godistlock/distlock/internal/sim/subprocess"
@@ -14,7 +15,7 @@ const (
 	unlockedTime = 5 * time.Second // selling without locks
 	joinTime     = 20 * time.Second
 	grantTime    = 15 * time.Second // until the next grant, also after a kill or pause
-	overtime     = 25 * time.Second // for the whole demo, in addition to -duration
+	overtime     = 45 * time.Second // for the whole demo, in addition to -duration
 )
 
 // run plays the whole script and measures the failover. Any unexpected result is an error.
@@ -42,16 +43,25 @@ func (s *show) run(ctx context.Context) (failover time.Duration, err error) {
 	}
 	ticking := s.tick(ctx)
 	defer ticking()
-	if err := s.withLocks(ctx, at(0.3)); err != nil {
+	if err := s.withLocks(ctx, at(0.2)); err != nil {
 		return 0, err
 	}
 	if failover, err = s.killLeader(ctx); err != nil {
 		return failover, err
 	}
-	if err := s.pass(ctx, at(0.6)); err != nil {
+	if err := s.pass(ctx, at(0.4)); err != nil {
 		return failover, err
 	}
 	if err := s.pauseHolder(ctx); err != nil {
+		return failover, err
+	}
+	if err := s.pass(ctx, at(0.6)); err != nil {
+		return failover, err
+	}
+	if err := s.deploy(ctx); err != nil {
+		return failover, err
+	}
+	if err := s.killMajority(ctx); err != nil {
 		return failover, err
 	}
 	if err := s.pass(ctx, at(1)); err != nil {
@@ -104,10 +114,14 @@ func (s *show) form(ctx context.Context, began time.Time) error {
 		where = "logs in memory"
 	}
 	s.screen.say("   Cluster formed after %.1f s, %s, %s leads.", time.Since(began).Seconds(), where, s.leader().name)
-	for _, m := range s.members {
+	s.introduce(s.members)
+	return nil
+}
+
+func (s *show) introduce(members []*member) {
+	for _, m := range members {
 		s.screen.say("   %s is process %d on %s", m.name, m.proc.Pid(), m.addr)
 	}
-	return nil
 }
 
 // withLocks sells until end, and at least until every shop has sold something.
@@ -255,6 +269,94 @@ func (s *show) pauseHolder(ctx context.Context) error {
 	s.screen.say("   %s: the stock has seen fence %d.", s.screen.good("Rejected"), late.greatest)
 	served := s.served(victim)
 	return s.until(ctx, grantTime, victim.name+" sells again", func() bool { return victim.orders > served })
+}
+
+// deploy replaces all shops with ones that run as in a Kubernetes Deployment. A witness never takes
+// over a cluster with disks, so the shops of the earlier steps cannot show the next step.
+func (s *show) deploy(ctx context.Context) error {
+	s.heading("5. New shops as in a Deployment: no disks, no list of peers, but a witness")
+	s.screen.say("   The witness is one small record beside the stock. Lock calls never use it.")
+	fresh, err := s.newMembers(s.opts.n, true)
+	if err != nil {
+		return err
+	}
+	if err := s.stopAll(ctx); err != nil {
+		return err
+	}
+	if err := s.quit(ctx); err != nil {
+		return err
+	}
+	if err := s.replace(nil, fresh); err != nil {
+		return err
+	}
+	s.introduce(fresh)
+	if err := s.joinAndSell(ctx, fresh); err != nil {
+		return err
+	}
+	return s.pass(ctx, time.Now().Add(time.Second))
+}
+
+// killMajority kills all shops but one follower, and starts others under new names and addresses.
+// It expects a takeover, and sales by every shop.
+func (s *show) killMajority(ctx context.Context) error {
+	fresh, err := s.newMembers(s.opts.n-1, true) // before the kill, so that all ports are new
+	if err != nil {
+		return err
+	}
+	if err := s.until(ctx, grantTime, "a leader is known", func() bool { return s.leader() != nil }); err != nil {
+		return err
+	}
+	s.mu.Lock()
+	survivor, takeovers := s.follower(), s.record.takeovers()
+	victims := slices.DeleteFunc(slices.Clone(s.members), func(m *member) bool { return m == survivor })
+	for _, m := range victims {
+		m.killed = true
+	}
+	s.longest = 0
+	s.mu.Unlock()
+	s.heading(fmt.Sprintf("6. SIGKILL to %d of %d shops, all but %s. Others start under new names", len(victims), s.opts.n, survivor.name))
+	for _, m := range victims {
+		if err := m.proc.Kill(); err != nil {
+			return fmt.Errorf("kill %s: %w", m.name, err)
+		}
+	}
+	for _, m := range victims {
+		<-m.dead
+	}
+	if err := s.replace([]*member{survivor}, fresh); err != nil {
+		return err
+	}
+	s.introduce(fresh)
+	if err := s.joinAndSell(ctx, fresh); err != nil {
+		return err
+	}
+	served := s.served(survivor)
+	if err := s.until(ctx, grantTime, survivor.name+" sells again", func() bool { return survivor.orders > served }); err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.record.takeovers() <= takeovers {
+		return errors.New("the shops sell again, but the witness has recorded no takeover")
+	}
+	s.screen.say("   The record stayed unchanged for %v, and a new cluster took it over.", witnessTimeout)
+	s.screen.say("   %s after %.1f s, with fence %d.", s.screen.good("Sales went on by themselves"), s.longest.Seconds(), s.stock.greatest)
+	return nil
+}
+
+// joinAndSell waits until the new members have joined, and then until each has sold something.
+func (s *show) joinAndSell(ctx context.Context, fresh []*member) error {
+	if err := s.until(ctx, joinTime, "the new shops join", func() bool {
+		return s.all(func(m *member) bool { return m.joined })
+	}); err != nil {
+		return err
+	}
+	for _, m := range fresh {
+		s.sell(m, true)
+	}
+	return s.until(ctx, grantTime, "the new shops sell", func() bool {
+		return s.all(func(m *member) bool { return m.orders > 0 })
+	})
 }
 
 // closeShops stops the sales and the shops, and checks the totals.

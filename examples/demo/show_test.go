@@ -42,7 +42,7 @@ func TestShowSucceedsWithCorrectCluster(t *testing.T) {
 		t.Fatalf("code %d, output:\n%s", code, out)
 	}
 	for _, want := range []string{"OVERSOLD by", "leads", "SIGKILL to the leader, shop-1", "Next grant after", "SIGSTOP to a holder, shop-", "Rejected",
-		"0 too many"} {
+		"SIGKILL to 2 of 3 shops, all but shop-5", "shop-8 is process", "Sales went on by themselves", "0 too many"} {
 		if subprocess.CanPause && !strings.Contains(out, want) {
 			t.Errorf("no %q in the output:\n%s", want, out)
 		}
@@ -73,6 +73,8 @@ func TestShowDetectsFaultyCluster(t *testing.T) {
 		{"a fence given twice", func(c *fakeCluster) { c.sameFence = true }, "was given to"},
 		{"no grant after the leader's death", func(c *fakeCluster) { c.lostQuorum = true }, "a lock is granted after the leader's death: not observed"},
 		{"a paused holder keeps its lock", func(c *fakeCluster) { c.neverExpire = true }, "another shop gets the paused shop's lock: not observed"},
+		{"grants without a takeover", func(c *fakeCluster) { c.noTakeover = true }, "the witness has recorded no takeover"},
+		{"fences fall in a takeover", func(c *fakeCluster) { c.forgetFence = true }, "the new shops sell: not observed"},
 		{"nobody can join", func(c *fakeCluster) { c.mayNotJoin = true }, "join: no quorum: nobody was seen"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -83,6 +85,18 @@ func TestShowDetectsFaultyCluster(t *testing.T) {
 				t.Errorf("code %d, want %q in the output:\n%s", code, test.want, out)
 			}
 		})
+	}
+}
+
+func TestOnlyTheCurrentVersionSwaps(t *testing.T) {
+	var r record
+	if r.version() != "" || r.swap("1", nil) != "" {
+		t.Errorf("a record that does not exist: %+v", r)
+	}
+	first := r.swap("", []byte("a"))
+	second := r.swap(first, []byte("b"))
+	if first == "" || second == "" || first == second || r.swap(first, nil) != "" || r.swap("", nil) != "" || string(r.data) != "b" {
+		t.Errorf("versions %q and %q, record %+v", first, second, r)
 	}
 }
 
