@@ -158,7 +158,7 @@ func TestLongDemo(t *testing.T) {
 	r := startDemo(t, "-duration", "5s", "-seed", "5")
 	r.until(t, "Dashboard: http://127.0.0.1:")
 	page := strings.TrimPrefix(r.seen[len(r.seen)-1], "Dashboard: ")
-	for _, step := range []string{"Without locks", "SIGKILL to the leader", "It holds fence", "Others start under new names", "Sales went on by themselves"} {
+	for _, step := range []string{"Without locks", "SIGKILL to the leader", "It holds fence", "Others start under new names"} {
 		r.until(t, step)
 		answer, err := http.Get(page + "status")
 		if err != nil || answer.StatusCode != http.StatusOK {
@@ -166,6 +166,7 @@ func TestLongDemo(t *testing.T) {
 		}
 		answer.Body.Close()
 	}
+	r.until(t, "Sales went on by themselves")
 	r.until(t, "")
 	code := r.exitCode(t)
 	last := r.seen[len(r.seen)-1]

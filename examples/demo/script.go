@@ -64,7 +64,7 @@ func (s *show) run(ctx context.Context) (failover time.Duration, err error) {
 	if err := s.killMajority(ctx); err != nil {
 		return failover, err
 	}
-	if err := s.pass(ctx, at(1)); err != nil {
+	if err := s.pass(ctx, latest(at(1), time.Now().Add(time.Second))); err != nil {
 		return failover, err
 	}
 	return failover, s.closeShops(ctx, ticking)
