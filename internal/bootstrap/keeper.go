@@ -3,6 +3,7 @@ package bootstrap
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"sync"
 	"time"
@@ -222,8 +223,11 @@ func (k *Keeper) fail(ctx context.Context, field *error, err error) error {
 	if k.current = false; ctx.Err() != nil { // this process has interrupted the call
 		return ctx.Err()
 	}
+	if errors.Is(err, base.ErrInvalid) && !k.sight().read { // no retry helps
+		k.host.Fail(fmt.Errorf("Config.Witness: %w", err))
+	}
 	text := err.Error() // it comes from the user's code, and goes into messages and pages
-	err = errors.New("the witness does not work: " + wire.Printable(strings.ToValidUTF8(text[:min(len(text), wire.MaxReason/2)], "?")))
+	err = errors.New("the witness does not work: " + wire.Printable(strings.ToValidUTF8(text[:min(len(text), 2*wire.MaxReason)], "?")))
 	worked := k.failure() == nil
 	k.mu.Lock()
 	due := k.repeats.Due(time.Now())
