@@ -73,7 +73,7 @@ func (c *fakeCluster) join(ctx context.Context, s start, w distlock.Witness) (lo
 	return m, nil
 }
 
-// takeOver records a takeover, if the caller is the first replacement of three shops with a witness.
+// takeOver records a takeover, if the caller is the fourth shop with a witness.
 func (c *fakeCluster) takeOver(ctx context.Context, w distlock.Witness) error {
 	c.mu.Lock()
 	c.witnessed++

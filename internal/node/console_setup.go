@@ -48,7 +48,8 @@ func (o *recorder) setupOf(term *leader.Term, now time.Time) diagnose.Setup {
 	s := diagnose.Setup{
 		Voters: len(voters), Expect: n.Config.Expect, Fixed: roll.Fixed(), Misdirected: roll.Misdirected(),
 		NoPeers: n.Config.Alone && n.Gossip.Size() <= 1, Durable: state.Durable(),
-		Witness: w.InUse || w.Timeout > 0 && state.InGracePeriod(), // a new cluster wins the record before it grants
+		// A new cluster wins the record before it grants.
+		Witness: w.InUse || w.Timeout > 0 && state.InGracePeriod(),
 	}
 	unlisted, machines := make(map[wire.UUID]time.Time), make(map[string][]string)
 	for server := range voters {

@@ -298,7 +298,7 @@ func (v *Facts) fewVoters() {
 	case v.Setup != nil && n < 3 && (lasts || v.Candidate == "" || n >= v.WantedVoters):
 		f.Text += " If one fails, " + outage(v.takesOver())
 		if v.takesOver() {
-			v.warn("they survive no failure", f)
+			v.warn("a single failure would end them", f)
 		} else {
 			v.warn("the cluster survives no failure", f)
 		}

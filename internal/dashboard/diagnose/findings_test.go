@@ -130,7 +130,7 @@ func TestFindings(t *testing.T) {
 			v.Setup = &Setup{Witness: true, Voters: 3, Unlisted: []string{"a"}, Expect: 1, Fixed: 3, NoPeers: true}
 		}, ok},
 		"one voter and a witness": {func(v *Facts) { witness(v, 15, ""); v.Voters, v.Setup = Voters{1, 1, 1}, &Setup{Witness: true} },
-			but + "they survive no failure.\nvoters warn The cluster has 1 of 3 voters. If one fails, " + takeover + " | Start another process that can vote."},
+			but + "a single failure would end them.\nvoters warn The cluster has 1 of 3 voters. If one fails, " + takeover + " | Start another process that can vote."},
 		"one left and a witness": {func(v *Facts) { witness(v, 15, ""); v.Voters.Answering = 2 },
 			strings.Replace(oneLeft, "no locks can be granted.", takeover, 1) + "The leader is new and has not heard from all voters yet."},
 		"one machine and a witness": {func(v *Facts) { v.Setup = &Setup{Witness: true, Voters: 3, Together: []string{"a", "b"}} }, together + takeover + spread},
