@@ -57,7 +57,7 @@ type sight struct {
 	// process still respects its times and its ceiling.
 	witness.Record
 	version string
-	since   time.Time // since when it is unchanged; zero before the first call and after a failed one
+	since   time.Time // since when it is unchanged; zero if calls have failed or paused since
 	read    bool      // a call has succeeded
 }
 
@@ -260,7 +260,7 @@ func (k *Keeper) Status() witness.Status {
 	s, own := k.sight(), k.self.ClusterID()
 	st := witness.Status{
 		Timeout: k.timeout(), InUse: !own.IsZero() && s.Cluster == own, Takeovers: s.Takeovers,
-		Watching: k.votes() || !k.lostAt().IsZero(),
+		Watching: k.watches(),
 	}
 	if err := k.failure(); err != nil && st.Watching {
 		st.Error = err.Error()

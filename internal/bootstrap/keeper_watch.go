@@ -42,6 +42,9 @@ func (k *Keeper) Watch() {
 		ended, jitter := time.Now(), rand.Float64()
 		for {
 			changed := k.host.Changed()
+			if !k.watches() {
+				k.lookAway()
+			}
 			// Changed does not report the loss of the leader.
 			wait := min(time.Until(k.nextRead(began, ended, jitter, err)), callEvery)
 			if wait <= 0 {
@@ -93,6 +96,17 @@ func latest(a, b time.Time) time.Time {
 func (k *Keeper) votes() bool {
 	voters, _ := k.self.VoterSet()
 	return voters[k.self.ServerID()]
+}
+
+// watches reports whether this process calls the witness regularly.
+func (k *Keeper) watches() bool { return k.votes() || !k.lostAt().IsZero() }
+
+// lookAway forgets for how long the record has been unchanged. Otherwise a takeover would seem due
+// to all clients at once when they lose their leader.
+func (k *Keeper) lookAway() {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.seen.since = time.Time{}
 }
 
 // lostAt returns since when this process has had no link to a leader, or zero. Raft's leader does
