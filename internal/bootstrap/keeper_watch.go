@@ -248,7 +248,17 @@ func (k *Keeper) decides() bool {
 // needsReform reports whether the record names a durable cluster that seems to have stopped.
 func (k *Keeper) needsReform() bool {
 	s := k.sight()
-	return s.Durable && !s.since.IsZero() && time.Since(s.since) >= s.Timeout/2 && (k.self.Open() || !k.self.isVouched())
+	return s.Durable && k.unchangedFor() >= s.Timeout/2 && (k.self.Open() || !k.self.isVouched())
+}
+
+// unchangedFor returns the time between the first and the last call that have shown the same beat.
+func (k *Keeper) unchangedFor() time.Duration {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.seen.since.IsZero() {
+		return 0
+	}
+	return k.success.Sub(k.seen.since)
 }
 
 // waiting says what the witness has to do with the wait of a process without a leader, or returns
@@ -264,7 +274,7 @@ func (k *Keeper) waiting() string {
 	}
 	named := "the witness names a cluster with " + cmp.Or(strings.Join(servers, ", "), "no process")
 	at, takesOver := k.takeoverAt()
-	stalls := !s.since.IsZero() && time.Since(s.since) >= s.Timeout/4
+	stalls := k.unchangedFor() >= s.Timeout/4
 	switch err := k.failure(); {
 	case err != nil:
 		return err.Error()
