@@ -119,7 +119,8 @@ func (mg *Manager) RequestLeave(ctx context.Context, server wire.UUID) error {
 	led := time.Now() // when a leader was last known
 	for round := 0; ; round++ {
 		was := mg.peers.LeaderState()
-		if lead, _ := mg.peers.KnownLeader(); !lead.IsZero() {
+		// Raft keeps a leader that has no lease from the witness, but that leader removes no server.
+		if lead, _ := mg.peers.KnownLeader(); !lead.IsZero() && !(mg.host.Witnessed() && mg.host.Leaderless()) {
 			led = time.Now()
 		}
 		actx, cancel := context.WithTimeout(ctx, leaveCallTimeout) // othersStaying may change meanwhile
