@@ -155,6 +155,9 @@ func (pr *Prober) nextStep(o Outage) string {
 		return "the missing voters run again, but with empty data directories; restart them with the old ones; if those are lost for good, " + reform
 	case slices.ContainsFunc(missing, func(m diagnose.Missing) bool { return m.Mapped }):
 		return "ports are mapped, so a restart does not prove that the old process has stopped; if the missing voters have stopped, " + reform
+	case keeper.decides() && pr.cfg.Alone: // the record has only the old addresses
+		return "start or reconnect the missing voters, with their data directories; if they all have new addresses, set Peers or Discover; " +
+			"if they are gone for good, " + reform
 	case !pr.waitedFor(diagnose.GoneAfter):
 		return "start or reconnect the missing voters"
 	case o.Durable:
