@@ -214,6 +214,12 @@ func mayEnd(view *raftfsm.View) bool {
 	return view.Witnessed() && view.Open() && !view.Durable() && !view.InGracePeriod()
 }
 
+// mayHold reports whether a process may hold a lock. Without a session, all locks are detached.
+func mayHold(view *raftfsm.View) bool {
+	c := view.Counters()
+	return c.Sessions > 0 && c.Holders > 0
+}
+
 // EndCleanly asks the leader to end the cluster, because no process stays that may vote. It blocks
 // for at most peers.CallTimeout. Without a clean end, the next start is a takeover.
 func (k *Keeper) EndCleanly(ctx context.Context) {
@@ -231,21 +237,21 @@ func (k *Keeper) EndCleanly(ctx context.Context) {
 	}
 }
 
-// AnswerEnd answers wire.CallEnd. It ends the cluster if this process leaves too and no session is
-// left, and then records the end.
+// AnswerEnd answers wire.CallEnd. It ends the cluster if this process leaves too and no process
+// holds a lock, and then records the end.
 func (k *Keeper) AnswerEnd(ctx context.Context, term *leader.Term) error {
 	if err := term.Barrier(ctx); err != nil {
 		return err
 	}
-	if view := term.View(); k.client == nil || !k.membership.Leaving() || !mayEnd(view) || view.Counters().Sessions > 0 {
+	if view := term.View(); k.client == nil || !k.membership.Leaving() || !mayEnd(view) || mayHold(view) {
 		return nil
 	}
 	if _, err := term.Propose(ctx, raftfsm.Retire{Term: term.Number}); err != nil {
 		return err
 	}
 	view := term.View()
-	if c := view.Counters(); !view.Dissolved() || c.Sessions > 0 && c.Holders > 0 {
-		return nil // a process has just joined and taken a lock
+	if !view.Dissolved() || mayHold(view) {
+		return nil // a process has just taken a lock
 	}
 	err := k.inTurn(ctx, func() error {
 		return k.update(ctx, func(was sight) (witness.Record, error) {
