@@ -43,8 +43,8 @@
 //   - Beat (keeper_lead.go). Every W/8, after a commit, the leader swaps the next beat in, with a
 //     ceiling above its fences.
 //   - Lease (witness.Lease, leader.Lease). A leader answers only for 0.8 W after a time before the
-//     last beat, and only within the ceiling and the SessionTTL of the record. The other voters get
-//     the same lease from their reads, so an election does not wait for the witness.
+//     last beat, and only within the ceiling and the SessionTTL of the record. Voters and standbys
+//     get the same lease from their reads, so an election does not wait for the witness.
 //   - Takeover (keeper_watch.go). A process without a leader that has seen one beat for W swaps a
 //     new cluster in, and bootstraps it alone. The grace period follows, and then the fences rise
 //     above the ceiling. A record that says "durable" needs Reform first.

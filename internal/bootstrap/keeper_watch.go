@@ -30,7 +30,8 @@ type founding struct {
 	done    bool   // the cluster is bootstrapped
 }
 
-// Watch reads the record while this process votes or has no leader. It blocks until the node stops.
+// Watch reads the record while this process runs Raft or has no leader. It blocks until the node
+// stops.
 func (k *Keeper) Watch() {
 	if k.client == nil {
 		return
@@ -71,7 +72,7 @@ func (k *Keeper) nextRead(began, ended time.Time, jitter float64, err error) tim
 	if k.host.Term() != nil {
 		return next
 	}
-	if k.votes() {
+	if k.mayLead() {
 		if sooner(began.Add(w / watchPart)); err != nil {
 			sooner(ended.Add(w / retryPart))
 		}
@@ -93,13 +94,15 @@ func latest(a, b time.Time) time.Time {
 	return a
 }
 
-func (k *Keeper) votes() bool {
-	voters, _ := k.self.VoterSet()
-	return voters[k.self.ServerID()]
+// mayLead reports whether this process is a voter or a standby. A standby needs a lease too,
+// because it can be promoted and elected while the witness is down.
+func (k *Keeper) mayLead() bool {
+	roles, _ := k.self.Roles()
+	return roles[k.self.ServerID()] != 0
 }
 
 // watches reports whether this process calls the witness regularly.
-func (k *Keeper) watches() bool { return k.votes() || !k.lostAt().IsZero() }
+func (k *Keeper) watches() bool { return k.mayLead() || !k.lostAt().IsZero() }
 
 // lookAway forgets for how long the record has been unchanged. Otherwise a takeover would seem due
 // to all clients at once when they lose their leader.

@@ -105,7 +105,7 @@ func TestVirtualAnIdleClientAllowsACleanEnd(t *testing.T) {
 	}
 }
 
-// The record has only the old addresses. The advice must name Peers, because Reform loses all locks.
+// The record has only the old addresses. The advice must name Peers: Reform loses all locks.
 func TestVirtualDurableVotersThatAllMoveAskForPeers(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		all := w.three(onDisk)

@@ -301,7 +301,7 @@ func TestVirtualALeaderWithoutItsWitnessHandsOver(t *testing.T) {
 	})
 }
 
-func TestVirtualOnlyVotersCallTheWitness(t *testing.T) {
+func TestVirtualClientsDoNotCallTheWitness(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		calls := func() int {
 			time.Sleep(5 * time.Second)
@@ -309,11 +309,11 @@ func TestVirtualOnlyVotersCallTheWitness(t *testing.T) {
 			time.Sleep(2 * witnessedTimeout)
 			return w.store.Calls() - before
 		}
-		w.three()
+		w.run(time.Second, w.pods(5)...)
 		few := calls()
 		w.run(2*time.Second, w.pods(7)...)
 		if many := calls(); few == 0 || many > few+3 {
-			w.errorf("10 processes make %d calls, and 3 make %d", many, few)
+			w.errorf("12 processes make %d calls, and 5 make %d", many, few)
 		}
 	})
 }

@@ -8,7 +8,8 @@ type Status struct {
 	// InUse says that the record names the cluster of this process. That is not so during a rolling
 	// update that adds the witness, or while the process has no cluster.
 	InUse bool
-	// Watching says that this process calls the witness regularly: it votes, or has no leader.
+	// Watching says that this process calls the witness regularly: it is a voter or a standby, or
+	// has no leader.
 	Watching    bool
 	LastSuccess time.Time     // the end of the last call that has succeeded, or zero
 	LeaseLeft   time.Duration // for how long this process could lead without another call
