@@ -2,7 +2,6 @@ package kubewitness
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -11,11 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	coordinationv1 "k8s.io/api/coordination/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/runtime/serializer"
-	"k8s.io/apimachinery/pkg/types"
+	typed "k8s.io/client-go/kubernetes/typed/coordination/v1"
 	"k8s.io/client-go/rest"
 
 	"github.com/godistlock/distlock"
@@ -80,42 +75,12 @@ func (b bearer) RoundTrip(r *http.Request) (*http.Response, error) {
 	return b.next.RoundTrip(r)
 }
 
-// restLeases implements Leases with a client that knows only this type.
-type restLeases struct {
-	client    *rest.RESTClient
-	codec     runtime.ParameterCodec
-	namespace string
-}
-
-func newLeases(cfg rest.Config, namespace string) (Leases, error) {
-	scheme := runtime.NewScheme()
-	if err := coordinationv1.AddToScheme(scheme); err != nil {
-		return nil, err
-	}
-	cfg.APIPath, cfg.GroupVersion = "/apis", &coordinationv1.SchemeGroupVersion
-	cfg.NegotiatedSerializer = serializer.NewCodecFactory(scheme).WithoutConversion()
+func newLeases(cfg rest.Config, namespace string) (typed.LeaseInterface, error) {
 	cfg.UserAgent = "distlock-kubewitness"
 	cfg.QPS = -1 // no rate limiter, because the cluster paces its calls
-	client, err := rest.RESTClientFor(&cfg)
+	client, err := typed.NewForConfig(&cfg)
 	if err != nil {
 		return nil, err
 	}
-	return restLeases{client, runtime.NewParameterCodec(scheme), namespace}, nil
-}
-
-func (l restLeases) Get(ctx context.Context, name string, opts metav1.GetOptions) (*coordinationv1.Lease, error) {
-	return l.do(ctx, l.client.Get().Name(name), &opts)
-}
-
-func (l restLeases) Create(ctx context.Context, lease *coordinationv1.Lease, opts metav1.CreateOptions) (*coordinationv1.Lease, error) {
-	return l.do(ctx, l.client.Post().Body(lease), &opts)
-}
-
-func (l restLeases) Patch(ctx context.Context, name string, pt types.PatchType, data []byte, opts metav1.PatchOptions, subresources ...string) (*coordinationv1.Lease, error) {
-	return l.do(ctx, l.client.Patch(pt).Name(name).SubResource(subresources...).Body(data), &opts)
-}
-
-func (l restLeases) do(ctx context.Context, r *rest.Request, opts runtime.Object) (*coordinationv1.Lease, error) {
-	lease := new(coordinationv1.Lease)
-	return lease, r.Namespace(l.namespace).Resource("leases").VersionedParams(opts, l.codec).Do(ctx).Into(lease)
+	return client.Leases(namespace), nil
 }

@@ -44,6 +44,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/validation"
+	typed "k8s.io/client-go/kubernetes/typed/coordination/v1"
 	"k8s.io/klog/v2"
 
 	"github.com/godistlock/distlock"
@@ -59,22 +60,14 @@ const (
 	maxGroup     = 64 // the bytes of the longest Config.Group
 )
 
-// Leases is the part of client-go's LeaseInterface that the witness uses. The package does not name
-// that type, because it imports all API groups of Kubernetes.
-type Leases interface {
-	Get(ctx context.Context, name string, opts metav1.GetOptions) (*coordinationv1.Lease, error)
-	Create(ctx context.Context, lease *coordinationv1.Lease, opts metav1.CreateOptions) (*coordinationv1.Lease, error)
-	Patch(ctx context.Context, name string, pt types.PatchType, data []byte, opts metav1.PatchOptions, subresources ...string) (*coordinationv1.Lease, error)
-}
-
 // New returns a witness that keeps its records in leases, such as
 // clientset.CoordinationV1().Leases(namespace). In a pod, prefer [InCluster].
 //
 // Give the witness a client of its own. A client has one rate limiter, by default for 5 calls a
 // second. If the application uses them up, the witness waits too, and the cluster pauses.
-func New(leases Leases) distlock.Witness { return witness{leases} }
+func New(leases typed.LeaseInterface) distlock.Witness { return witness{leases} }
 
-type witness struct{ leases Leases }
+type witness struct{ leases typed.LeaseInterface }
 
 func (w witness) Load(ctx context.Context, group string) ([]byte, string, error) {
 	ctx, c := begin(ctx, "get", group)
