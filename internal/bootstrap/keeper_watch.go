@@ -157,7 +157,14 @@ var errNotDue = errors.New("no takeover is due")
 
 // takeOver returns the record of a new cluster, if one is to replace s now.
 func (k *Keeper) takeOver(s sight) (witness.Record, error) {
-	if at, ok := k.takeoverAt(); !ok || at.After(time.Now()) || k.hasWon() {
+	switch at, ok := k.takeoverAt(); {
+	case !ok || k.hasWon():
+		return witness.Record{}, errNotDue
+	case k.failure() != nil && !s.Vacant():
+		// The last swap has failed, so those of the leader may have failed too. One more beat shows
+		// when they work again, and gives the leader a whole W from then on.
+		return s.Record, nil
+	case at.After(time.Now()):
 		return witness.Record{}, errNotDue
 	}
 	k.mu.Lock()

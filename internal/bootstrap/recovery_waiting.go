@@ -141,7 +141,7 @@ func (pr *Prober) nextStep(o Outage) string {
 	switch keeper := pr.self.Keeper; {
 	case keeper.decides() && keeper.failure() != nil:
 		return keeper.failure().Error()
-	case keeper.decides() && len(missing) == 0 && keeper.sight().Durable:
+	case keeper.decides() && len(missing) == 0 && o.Voters > 0 && keeper.sight().Durable:
 		return "the voters answer this process, but none leads: check the network between them, and their access to the witness"
 	case keeper.decides() && !keeper.sight().Durable && !o.Durable:
 		return cmp.Or(keeper.waiting(), "if the voters do not elect a leader, the witness lets a new cluster take over; no action is needed")

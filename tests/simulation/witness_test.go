@@ -507,3 +507,26 @@ func TestVirtualAFounderTakesOverAboveTheCeiling(t *testing.T) {
 		}
 	})
 }
+
+// While the witness refuses writes, each process waits to take over. When it takes them again, the
+// leader comes first, even if it is the last one to notice.
+func TestVirtualAClusterResumesAfterItsWitnessWasReadOnly(t *testing.T) {
+	withWitness(t, func(w witnessed) {
+		pods := w.pods(3, func(m *member) { m.cfg.Voters = 1 })
+		w.run(time.Second, pods...)
+		all := w.leaderFirst()
+		all[0].lockWith("detached", distlock.Detached(time.Hour))
+		for _, m := range all {
+			m.witnessLine().readOnly.Store(true)
+		}
+		time.Sleep(3 * witnessedTimeout)
+		for _, m := range all[1:] {
+			m.witnessLine().readOnly.Store(false)
+		}
+		time.Sleep(witnessedTimeout - time.Second/10)
+		all[0].witnessLine().readOnly.Store(false)
+		w.run(2*time.Second, all...)
+		w.wantDetached(all[1], "detached", true)
+		w.wantTakeovers(0)
+	})
+}
