@@ -280,6 +280,7 @@ func (r *Replica) Shutdown() (err error) {
 		go func() { // ends with Raft's own goroutines
 			stopped := r.Raft.Shutdown()
 			r.transport.release()
+			r.cfg.Streams.endDials()
 			r.store.Release() // Raft's traffic has stopped, so unblock the calls that wait for the disk
 			e := stopped.Error()
 			r.background.Wait()

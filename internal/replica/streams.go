@@ -22,6 +22,10 @@ type Streams struct {
 	server wire.UUID
 	done   chan struct{} // closed by Close
 	once   sync.Once
+
+	// Raft's shutdown waits for its dials, and may begin further ones to a silent machine.
+	dials    context.Context
+	endDials context.CancelFunc
 }
 
 // Network connects a replica to the other servers.
@@ -40,7 +44,9 @@ var errStreamsClosed = errors.New("raft streams are closed")
 
 // NewStreams returns the Raft streams of server.
 func NewStreams(server wire.UUID, network Network) *Streams {
-	return &Streams{Network: network, server: server, done: make(chan struct{})}
+	s := &Streams{Network: network, server: server, done: make(chan struct{})}
+	s.dials, s.endDials = context.WithCancel(context.Background())
+	return s
 }
 
 // self returns the Raft address of the local server.
@@ -58,7 +64,7 @@ func (s *Streams) dial(address raft.ServerAddress, timeout time.Duration) (conn 
 	if err != nil {
 		return nil, instance, fmt.Errorf("raft address: %w", err)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	ctx, cancel := context.WithTimeout(s.dials, timeout)
 	defer cancel()
 	conn, err = s.dialLatest(ctx, target, func(ctx context.Context, addr string) (net.Conn, error) {
 		conn, w, err := s.Network.Dial(ctx, addr, wire.KindRaft, target)
