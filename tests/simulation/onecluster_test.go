@@ -123,6 +123,7 @@ type badDay struct {
 	unproven   bool // a process has gone, and nothing proves its death
 	workers    sync.WaitGroup
 	ctx        context.Context // ends the workers
+	equip      func(*listing)  // completes each new replica; nil on a day without a witness
 
 	mu       sync.Mutex // guards the fields below, and those of each listing
 	listings []*listing
@@ -148,12 +149,7 @@ func playBadDay(w *world, events *dayEvents, conditions bool) {
 	ctx, cancel := context.WithCancel(context.Background())
 	d := newBadDay(ctx, w, conditions)
 	defer func() {
-		d.actions.Wait()
-		for _, r := range d.created {
-			r.end(false)
-		}
-		cancel()
-		d.workers.Wait()
+		d.endAll(cancel)
 		if conditions && !w.t.Failed() && (d.seen[twoHolders] || d.seen[fenceFell]) { // for a review
 			w.t.Logf("seed %d broke the promise after it had left the conditions:\n%s", w.seed, w.logs.String())
 		}
@@ -178,16 +174,32 @@ func playBadDay(w *world, events *dayEvents, conditions bool) {
 	d.checkEnd()
 }
 
+// endAll ends all processes, and then the workers by cancel.
+func (d *badDay) endAll(cancel context.CancelFunc) {
+	d.actions.Wait()
+	for _, r := range d.created {
+		r.end(false)
+	}
+	cancel()
+	d.workers.Wait()
+}
+
 func (d *badDay) oneIn(n int) bool { return d.rng.IntN(n) == 0 }
 
 func oneOf[T any](rng *rand.Rand, choices ...T) T { return choices[rng.IntN(len(choices))] }
 
-func newBadDay(ctx context.Context, w *world, conditions bool) *badDay {
+// emptyDay returns a day without replicas.
+func emptyDay(ctx context.Context, w *world, conditions bool) *badDay {
 	d := &badDay{
 		fleet: &fleet{w: w, names: &fixture.Resolver{}, load: &load{}}, rng: w.rng, ctx: ctx, conditions: conditions, strict: conditions,
 		held: map[*replica]*distlock.Lock{}, granting: map[wire.UUID]bool{}, seen: map[dayEvent]bool{},
 	}
 	w.names = laggingName{d.names, d}
+	return d
+}
+
+func newBadDay(ctx context.Context, w *world, conditions bool) *badDay {
+	d := emptyDay(ctx, w, conditions)
 	size := oneOf(d.rng, 2, 3, 3, 3, 3, 3, 4, 5)
 	d.finding = oneOf(d.rng, byList, bySeeds, byName, byDiscover, byDiscover)
 	d.voters = oneOf(d.rng, 1, 3, 3, 3, 3, 3, 3, 3, 3, 5)
@@ -232,6 +244,9 @@ func (d *badDay) create(name, dir string, unlisted bool) *replica {
 	l := &listing{replica: r, never: unlisted, from: time.Now(), mayVote: dir != ""}
 	r.hooks.Applied = func(*raftfsm.Result) { d.locked(func() { l.mayVote = true }) }
 	d.locked(func() { d.listings = append(d.listings, l) })
+	if d.equip != nil {
+		d.equip(l)
+	}
 	rng := d.w.rngFor(r.i, 0)
 	d.workers.Go(func() { d.work(l, rng) }) // ends with ctx
 	return r
@@ -523,15 +538,20 @@ func (d *badDay) restartSome(some []*replica) {
 			next.cfg.NoVote = r.cfg.NoVote
 			d.setDiscovery(next)
 			d.record("%s is replaced by %s at %s%s", r.name, next.name, next.ip, ifTrue(graceful, ", gracefully"))
-			d.replicas[slices.Index(d.replicas, r)] = next
-			next.busy <- struct{}{} // later actions on next wait for its start
-			d.retire(r, graceful, func() {
-				time.Sleep(down)
-				next.run()
-				<-next.busy
-			})
+			d.succeed(r, next, graceful, down)
 		}
 	}
+}
+
+// succeed stops r permanently, and starts next in its place after down.
+func (d *badDay) succeed(r, next *replica, graceful bool, down time.Duration) {
+	d.replicas[slices.Index(d.replicas, r)] = next
+	next.busy <- struct{}{} // later actions on next wait for its start
+	d.retire(r, graceful, func() {
+		time.Sleep(down)
+		next.run()
+		<-next.busy
+	})
 }
 
 // reform asks r to reform the cluster, and reports whether it could ask.
@@ -604,6 +624,11 @@ func (d *badDay) judge(l *listing, c *distlock.Cluster, asked callStart, lock *d
 		d.seen[unlistedHolder] = true
 	}
 	if !d.strict || d.w.t.Failed() { // the first fault says all
+		return nil
+	}
+	// The goroutines of a paused process run on, so an only voter grants to itself under a lease that
+	// its stopped clock never ends. A real process would do nothing.
+	if l.paused && d.equip != nil {
 		return nil
 	}
 	return d.w.history.granted(l.i, asked, lock)

@@ -165,6 +165,7 @@ var sweeps = []func(*testing.T){
 	TestVirtualAnUnlistedLeaderHandsOver,
 	TestVirtualBadDaysEndWithOneCluster,
 	TestVirtualBadDaysUnderTheConditions,
+	TestVirtualBadDaysWithAWitness,
 	TestVirtualCancelAgainstGrant,
 	TestVirtualChaos,
 	TestVirtualDeathDuringALongRestart,

@@ -1,0 +1,401 @@
+package simulation_test
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/distlocktest"
+	"github.com/godistlock/distlock/internal/bootstrap/witness"
+	"github.com/godistlock/distlock/tests/harness/testhook"
+)
+
+// This file plays the bad days of onecluster_test.go with a witness, which has troubles of its own.
+// The operator keeps to no condition about discovery, Expect or Reform. Still the key never has two
+// holders, no fence falls, and a fleet in memory recovers by itself.
+
+// takeoverSlack is what a recovery may take beyond WitnessTimeout and SessionTTL.
+const takeoverSlack = 5 * time.Second
+
+const (
+	tookOver      dayEvent = "a process took the record over"
+	endedCleanly  dayEvent = "a cluster recorded its clean end"
+	witnessAdded  dayEvent = "a rolling update added the witness"
+	lateSwap      dayEvent = "a swap took effect after its caller had given up"
+	behindFounder dayEvent = "a process whose clock was a day or more behind took the record over"
+	detachedKept  dayEvent = "a durable cluster kept its detached lock"
+)
+
+func TestVirtualBadDaysWithAWitness(t *testing.T) {
+	events := countEvents(t, tookOver, endedCleanly, witnessAdded, lateSwap, behindFounder, detachedKept, nextCluster, reformNeeded)
+	virtual(t, 100, func(w *world) {
+		ctx, cancel := context.WithCancel(context.Background())
+		d := newWitnessDay(ctx, w)
+		defer func() {
+			d.endAll(cancel)
+			events.add(d.seen)
+			if w.t.Failed() {
+				w.t.Logf("sequence:\n%s", strings.Join(d.sequence, "\n"))
+			}
+		}()
+		d.play()
+	})
+}
+
+// witnessDay is one run. Only the test's goroutine uses its fields, except as noted.
+type witnessDay struct {
+	*badDay
+	witness *faultyWitness
+	adding  bool          // the fleet has no witness yet, or only a part of it has
+	peers   []string      // Peers of the next process
+	timeout time.Duration // WitnessTimeout of the next process
+	ttl     time.Duration // SessionTTL of the next process
+	slowest float64       // the rates of all clocks are from this to 1.2 times this
+
+	longestTimeout, longestTTL time.Duration // of the whole day
+
+	detached distlock.Fence // of the lock that a durable cluster must keep, or 0
+	reformed bool           // Reform was called
+	dirLost  bool           // a DataDir has gone for good
+	stored   witness.Record // guarded by mu
+}
+
+var (
+	rightPeers = []string{"shop.test:7950"}
+	wrongPeers = []string{"10.9.9.9:7950"}
+)
+
+func newWitnessDay(ctx context.Context, w *world) *witnessDay {
+	d := &witnessDay{badDay: emptyDay(ctx, w, false)}
+	d.strict, d.equip = true, d.equipReplica
+	d.witness = &faultyWitness{ctx: ctx, store: distlocktest.NewWitness(), swapped: d.noteSwap, rng: w.rngFor(0, 1)}
+	d.slowest = oneOf(d.rng, 1/1.2, 1/1.2, 0.92, 1)
+	size := oneOf(d.rng, 1, 1, 2, 2, 2, 3, 3, 3, 3, 3, 3, 4, 4, 5, 7)
+	d.voters, d.durable, d.adding = oneOf(d.rng, 1, 3, 3, 3, 3, 3, 3, 5), d.oneIn(5), d.oneIn(8)
+	d.platform, d.peers = oneOf(d.rng, deployment, deployment, deployment, statefuls, machines), oneOf(d.rng, nil, nil, nil, rightPeers, wrongPeers)
+	if d.durable && d.platform != machines { // all addresses can change at once
+		d.platform, d.peers = statefuls, rightPeers
+	}
+	if d.adding {
+		size = min(size, 4)
+		d.peers, d.expect = rightPeers, size
+	}
+	d.chooseTimes()
+	for i := range size {
+		r := d.create("", d.directory(""), false)
+		r.cfg.NoVote = i > 0 && !d.adding && d.oneIn(8)
+		d.replicas = append(d.replicas, r)
+	}
+	d.record("%d processes on %s; Voters %d, Peers %v, %s%s%s", size, d.platform, d.voters, d.peers, d.times(),
+		ifTrue(d.durable, ", durable"), ifTrue(d.adding, ", without a witness"))
+	return d
+}
+
+// chooseTimes selects the timeouts of the processes that start from now on.
+func (d *witnessDay) chooseTimes() {
+	d.timeout, d.ttl = oneOf[time.Duration](d.rng, 2, 2, 2, 3, 4)*time.Second, oneOf[time.Duration](d.rng, 2, 2, 2, 2, 5)*time.Second
+	d.longestTimeout, d.longestTTL = max(d.longestTimeout, d.timeout), max(d.longestTTL, d.ttl)
+}
+
+func (d *witnessDay) times() string {
+	return "WitnessTimeout " + d.timeout.String() + ", SessionTTL " + d.ttl.String()
+}
+
+// equipReplica gives a new replica its clocks and its configuration.
+func (d *witnessDay) equipReplica(l *listing) {
+	// The wait for a takeover runs on Go's timers, so their rate of 1 is in the range too.
+	rate, behind := d.slowest*oneOf(d.rng, 1, 1.1, 1.2), oneOf[time.Duration](d.rng, 0, 0, 24, 48)*time.Hour
+	l.clock.SetRate(rate)
+	l.hooks.Wall = func() time.Time { return time.Now().Add(-behind) }
+	d.w.note("m%d is %s; its clock has the rate %.2f and is %s behind", l.i, l.name, rate, behind)
+	d.settings(l.replica)(&l.cfg)
+}
+
+// settings returns a function that gives r the present configuration of the fleet.
+func (d *witnessDay) settings(r *replica) func(*distlock.Config) {
+	peers, timeout, ttl, expect, secret, has := d.peers, d.timeout, d.ttl, d.expect, d.secret, !d.adding
+	return func(cfg *distlock.Config) {
+		cfg.Peers, cfg.SessionTTL, cfg.Expect, cfg.JoinTimeout = peers, ttl, expect, 0
+		if cfg.Secret, cfg.Insecure = secret, secret == ""; has {
+			cfg.Witness, cfg.WitnessTimeout = faultyAccess{d.witness, r}, timeout
+		}
+	}
+}
+
+// noteSwap logs and counts the swaps that are more than a beat.
+func (d *witnessDay) noteSwap(r *replica, record witness.Record, late bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	was := d.stored
+	d.stored = record
+	if record.Cluster != was.Cluster || record.Ended != was.Ended || record.Durable != was.Durable || late {
+		d.w.note("m%d swaps%s: %+v", r.i, ifTrue(late, " late"), record)
+	}
+	takeover := record.Takeovers > was.Takeovers
+	for event, happened := range map[dayEvent]bool{
+		tookOver: takeover, behindFounder: takeover && time.Since(r.hooks.Now()) > 0, endedCleanly: record.Ended, lateSwap: late,
+	} {
+		if happened {
+			d.seen[event] = true
+		}
+	}
+}
+
+func (d *witnessDay) play() {
+	first := !d.adding && d.oneIn(6)
+	if !first {
+		d.startAll()
+		d.checkRecovery(d.adding)
+		d.takeDetached()
+		d.sleep(randomDuration(d.rng, 2*time.Second))
+	}
+	if d.adding {
+		d.addWitness()
+	}
+	d.incident(first)
+	for i := 0; i < 2 && d.oneIn(3); i++ {
+		d.sleep(randomDuration(d.rng, 4*time.Second))
+		d.incident(false)
+	}
+	d.checkRecovery(false)
+	d.checkDetached()
+}
+
+// addWitness is a rolling update that keeps Peers. Until the cluster has adopted the witness, the
+// conditions of docs/guarantees.md apply, so no process starts while another is in trouble.
+func (d *witnessDay) addWitness() {
+	d.adding, d.expect = false, oneOf(d.rng, 0, d.expect)
+	d.record("a rolling update adds the witness, with Expect %d", d.expect)
+	d.troubleWitness(d.pick(d.rng, 1))
+	for _, r := range slices.Clone(d.replicas) {
+		next := d.renew(r, true, 100*time.Millisecond)
+		d.settle()
+		for began := time.Now(); !next.isReady(); d.sleep(badDayLookEvery) {
+			// The witness can hold the update back.
+			if time.Since(began) > takeoverSlack {
+				d.witness.heal()
+			}
+			if time.Since(began) > servedWithin {
+				d.failUnserved("the update stops", next)
+			}
+		}
+	}
+	d.expect = 0
+	if d.oneIn(2) {
+		d.sleep(randomDuration(d.rng, time.Second))
+		kind, some := oneOf(d.rng, arePaused, areCutOff, areUnheard), d.pick(d.rng, 1+d.rng.IntN(2))
+		d.record("%s are %s", names(some), kind)
+		d.afflict(some, kind)
+		d.disturb(some, kind, 0)
+		d.troubleWitness(some)
+		d.sleep(randomDuration(d.rng, 3*d.timeout))
+		d.relieve(some, kind)
+	}
+	d.witness.heal()
+	d.record("the update is over, and all is well")
+	for began := time.Now(); slices.ContainsFunc(d.replicas, ignoresWitness); d.sleep(badDayLookEvery) {
+		if time.Since(began) > servedWithin {
+			d.failUnserved("the cluster does not adopt the witness", d.replicas...)
+		}
+	}
+	d.locked(func() { d.seen[witnessAdded] = true })
+}
+
+// ignoresWitness reports whether r has not joined, or votes and does not know of the witness.
+func ignoresWitness(r *replica) bool {
+	c := r.cluster()
+	return c == nil || c.Status().Role == distlock.Voter && !testhook.Inspect(c).Node.Self.Witnessed()
+}
+
+// troubleWitness selects a trouble of the witness, or none. It affects all processes, some, or all
+// but some.
+func (d *witnessDay) troubleWitness(some []*replica) {
+	trouble := oneOf(d.rng, witnessWorks, witnessWorks, witnessIsSlow, witnessIsDown, witnessIsDown, witnessHangs, witnessIsMute, witnessIsLate, witnessIsMoody)
+	delay, whom := oneOf(d.rng, d.timeout/16, d.timeout/6, d.timeout/3), oneOf(d.rng, "all", "only", "only", "all but")
+	d.witness.set(trouble, delay, func(r *replica) bool { return whom == "all" || slices.Contains(some, r) == (whom == "only") })
+	if trouble != witnessWorks {
+		d.record("the witness %s (%s) for %s %s", trouble, delay, whom, ifTrue(whom != "all", names(some)))
+	}
+}
+
+// incident troubles some processes and the witness for a while. Meanwhile the operator acts on the
+// other processes.
+func (d *witnessDay) incident(first bool) {
+	kind := oneOf(d.rng, arePaused, arePaused, areSlow, areCutOff, areCutOff, areCutOff, areCutOff, areUnheard, areDown, areOff)
+	if first {
+		kind = oneOf(d.rng, areSlow, areCutOff, areUnheard)
+	}
+	afflicted := d.pick(d.rng, oneOf(d.rng, 0, 1+d.rng.IntN(len(d.replicas)), 1+d.rng.IntN(len(d.replicas))))
+	others := slices.DeleteFunc(slices.Clone(d.replicas), func(r *replica) bool { return slices.Contains(afflicted, r) })
+	// Most troubles end near a takeover or near the first grant after it.
+	lasts := oneOf(d.rng, 0, d.timeout, d.timeout+d.ttl, d.timeout+d.ttl) + randomDuration(d.rng, 3*time.Second)
+	ends, delay := time.Now().Add(lasts), 100*time.Millisecond+randomDuration(d.rng, time.Second)
+	d.record("for %s, [%s] are %s", lasts, names(afflicted), kind)
+	d.afflict(afflicted, kind)
+	d.disturb(afflicted, kind, delay)
+	d.troubleWitness(afflicted)
+	if first {
+		d.startAll()
+	}
+	d.sleep(randomDuration(d.rng, oneOf(d.rng, 100*time.Millisecond, time.Second)))
+
+	peers := d.peers
+	d.changeSettings()
+	started := d.act(others)
+	d.disturb(afflicted, kind, delay)
+	if d.oneIn(4) {
+		d.sleep(time.Until(ends) / 2)
+		d.troubleWitness(oneOf(d.rng, afflicted, d.pick(d.rng, 1)))
+	}
+	if r := d.pick(d.rng, 1)[0]; d.oneIn(5) && !r.clock.Stopped() {
+		d.sleep(time.Until(ends) / 2)
+		d.reformed = true // also a call that fails may have an effect
+		d.reform(r, "by mistake")
+	}
+	d.sleep(time.Until(ends))
+
+	d.record("the trouble ends")
+	d.relieve(afflicted, kind)
+	d.witness.heal()
+	// In memory, wrong Peers stay.
+	if d.secret != "" || d.durable && !slices.Equal(peers, d.peers) {
+		d.secret, d.peers = "", peers
+		for _, r := range started {
+			d.restartWithSettings(r, d.oneIn(4), 0)
+		}
+	}
+}
+
+// changeSettings may change the configuration of the processes that start from now on.
+func (d *witnessDay) changeSettings() {
+	switch d.rng.IntN(12) {
+	case 0, 1, 2:
+		d.chooseTimes()
+		d.record("new processes get %s", d.times())
+	case 3, 4:
+		d.peers = oneOf(d.rng, nil, wrongPeers)
+		d.record("new processes get the Peers %v", d.peers)
+	case 5:
+		d.secret = strings.Repeat("secret", 8)
+		d.record("new processes get a Secret that the others lack")
+	}
+}
+
+// act starts, stops or replaces processes, and returns those that start. It stops only some.
+func (d *witnessDay) act(some []*replica) (started []*replica) {
+	switch action := d.rng.IntN(8); {
+	case action < 2 && len(d.replicas) < 7:
+		for range 1 + d.rng.IntN(2) {
+			r := d.create("", d.directory(""), false)
+			d.start(r, randomDuration(d.rng, 300*time.Millisecond))
+			started = append(started, r)
+		}
+		d.record("%s are added", names(started))
+		d.replicas = append(d.replicas, started...)
+	case action == 2:
+		gone := without(some, d.replicas[0]) // that one may vote
+		d.dirLost = d.dirLost || len(gone) > 0
+		d.scaleDown(gone, d.oneIn(2))
+	case action < 7:
+		graceful, all := d.oneIn(3), d.oneIn(2)
+		// After a long pause, the last process has left before the first one starts.
+		down := oneOf(d.rng, 0, 0, 2*time.Second)
+		for _, r := range some {
+			if all || graceful || !d.oneIn(3) {
+				started = append(started, d.renew(r, graceful, down+randomDuration(d.rng, 500*time.Millisecond)))
+			}
+		}
+	}
+	return started
+}
+
+// renew stops r, and returns the replica that starts in its place with the present configuration.
+func (d *witnessDay) renew(r *replica, graceful bool, down time.Duration) *replica {
+	loses := d.durable && !graceful && d.oneIn(5)
+	if !loses && (d.platform == machines || d.oneIn(5)) {
+		d.restartWithSettings(r, graceful, down)
+		return r
+	}
+	name, dir := ifTrue(d.platform == statefuls, r.name), r.cfg.DataDir
+	if loses {
+		name, dir, d.dirLost = "", d.directory(""), true
+	}
+	next := d.create(name, dir, false)
+	next.cfg.NoVote = r.cfg.NoVote
+	d.record("%s is replaced by %s at %s%s%s", r.name, next.name, next.ip, ifTrue(graceful, ", gracefully"), ifTrue(loses, ", with an empty DataDir"))
+	d.succeed(r, next, graceful, down)
+	return next
+}
+
+func (d *witnessDay) restartWithSettings(r *replica, graceful bool, down time.Duration) {
+	d.record("%s restarts in place%s", r.name, ifTrue(graceful, ", gracefully"))
+	d.restart(r, graceful, 0, down, d.settings(r))
+}
+
+// checkRecovery checks that one cluster soon serves all processes, with rising fences. Only a
+// durable cluster that has lost a voter's log may need an operator. beforeWitness allows the time
+// of a start without a witness.
+func (d *witnessDay) checkRecovery(beforeWitness bool) {
+	d.settle()
+	d.record("the last fault is over")
+	limit := d.longestTimeout + d.longestTTL + takeoverSlack
+	if d.durable || beforeWitness {
+		limit += oneClusterWithin
+	}
+	_, unserved := d.served(limit)
+	for i := 0; i < 2 && len(unserved) > 0 && d.durable && (d.dirLost || d.reformed); i++ {
+		d.reformed = true
+		d.repair(unserved)
+		_, unserved = d.served(limit)
+	}
+	if len(unserved) > 0 {
+		if more, still := d.served(servedWithin); len(still) == 0 {
+			d.failUnserved("served late, "+more.String()+" after the limit of "+limit.String(), unserved...)
+		}
+		d.failUnserved("not served within "+(limit+servedWithin).String(), unserved...)
+	}
+	if clusters := d.w.clusters(); len(clusters) != 1 {
+		d.w.fatalf("several clusters: %v", clusters)
+	}
+	r, asked := d.replicas[0], d.w.history.ask()
+	lock := r.lock("probe")
+	d.w.history.releasing(d.w.history.granted(r.i, asked, lock))
+	d.w.unlock(lock)
+}
+
+// failUnserved ends the test, and records what some say about their wait.
+func (d *witnessDay) failUnserved(what string, some ...*replica) {
+	for _, r := range some {
+		problem, _ := r.problem.Load().(string)
+		if c := r.cluster(); c != nil {
+			problem = c.Status().Reason + "; it sees " + describeMembers(c.Status())
+		}
+		d.record("%s: %s", r.name, problem)
+	}
+	d.w.fatalf("%s: %s", what, names(some))
+}
+
+func (d *witnessDay) takeDetached() {
+	if !d.durable {
+		return
+	}
+	lock, err := d.replicas[0].cluster().Lock(d.w.until(servedWithin), "detached", distlock.Detached(24*time.Hour))
+	if err != nil {
+		d.w.fatalf("the detached lock: %v", err)
+	}
+	d.detached = lock.Fence()
+}
+
+// checkDetached checks that a durable cluster has kept its lock, unless Reform was called.
+func (d *witnessDay) checkDetached() {
+	if d.detached == 0 || d.reformed {
+		return
+	}
+	if err := d.replicas[0].cluster().CheckFence(d.w.until(servedWithin), "detached", d.detached); err != nil {
+		d.w.fatalf("the detached lock is lost without Reform: %v", err)
+	}
+	d.locked(func() { d.seen[detachedKept] = true })
+}
