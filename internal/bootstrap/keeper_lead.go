@@ -83,6 +83,7 @@ func (k *Keeper) beat(ctx context.Context, term *leader.Term) error {
 		}
 		view := term.View()
 		if !was.Cluster.IsZero() && was.Cluster != view.Cluster() || was.Ended || view.Dissolved() {
+			k.current = false // only a read makes this process yield
 			return witness.Record{}, errOtherCluster
 		}
 		r := k.successor(view.Cluster())
