@@ -49,7 +49,8 @@ func TestVirtualBadDaysWithAWitness(t *testing.T) {
 type witnessDay struct {
 	*badDay
 	witness *faultyWitness
-	adding  bool          // the fleet has no witness yet, or only a part of it has
+	adding  bool          // new processes have no witness yet
+	adopted bool          // the witness decides, from the start or since the end of addWitness
 	peers   []string      // Peers of the next process
 	timeout time.Duration // WitnessTimeout of the next process
 	ttl     time.Duration // SessionTTL of the next process
@@ -79,7 +80,7 @@ func newWitnessDay(ctx context.Context, w *world) *witnessDay {
 	if d.durable && d.platform != machines { // all addresses can change at once
 		d.platform, d.peers = statefuls, rightPeers
 	}
-	if d.adding {
+	if d.adopted = !d.adding; d.adding {
 		size = min(size, 4)
 		d.peers, d.expect = rightPeers, size
 	}
@@ -108,6 +109,9 @@ func (d *witnessDay) times() string {
 func (d *witnessDay) equipReplica(l *listing) {
 	// The wait for a takeover runs on Go's timers, so their rate of 1 is in the range too.
 	rate, behind := d.slowest*oneOf(d.rng, 1, 1.1, 1.2), oneOf[time.Duration](d.rng, 0, 0, 24, 48)*time.Hour
+	if !d.adopted && len(d.replicas) == 1 { // only the clock carries the fences over its restart
+		behind = 0
+	}
 	l.clock.SetRate(rate)
 	l.hooks.Wall = func() time.Time { return time.Now().Add(-behind) }
 	d.w.note("m%d is %s; its clock has the rate %.2f and is %s behind", l.i, l.name, rate, behind)
@@ -148,7 +152,7 @@ func (d *witnessDay) play() {
 	first := !d.adding && d.oneIn(6)
 	if !first {
 		d.startAll()
-		d.checkRecovery(d.adding)
+		d.checkRecovery()
 		d.takeDetached()
 		d.sleep(randomDuration(d.rng, 2*time.Second))
 	}
@@ -160,7 +164,7 @@ func (d *witnessDay) play() {
 		d.sleep(randomDuration(d.rng, 4*time.Second))
 		d.incident(false)
 	}
-	d.checkRecovery(false)
+	d.checkRecovery()
 	d.checkDetached()
 }
 
@@ -201,6 +205,7 @@ func (d *witnessDay) addWitness() {
 			d.failUnserved("the cluster does not adopt the witness", d.replicas...)
 		}
 	}
+	d.adopted = true
 	d.locked(func() { d.seen[witnessAdded] = true })
 }
 
@@ -336,13 +341,12 @@ func (d *witnessDay) restartWithSettings(r *replica, graceful bool, down time.Du
 }
 
 // checkRecovery checks that one cluster soon serves all processes, with rising fences. Only a
-// durable cluster that has lost a voter's log may need an operator. beforeWitness allows the time
-// of a start without a witness.
-func (d *witnessDay) checkRecovery(beforeWitness bool) {
+// durable cluster that has lost a voter's log may need an operator.
+func (d *witnessDay) checkRecovery() {
 	d.settle()
 	d.record("the last fault is over")
 	limit := d.longestTimeout + d.longestTTL + takeoverSlack
-	if d.durable || beforeWitness {
+	if d.durable || !d.adopted {
 		limit += oneClusterWithin
 	}
 	_, unserved := d.served(limit)
