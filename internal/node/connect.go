@@ -80,8 +80,14 @@ func (n *Node) tryLink(ctx context.Context, now peers.LeaderState, sink wire.Sin
 	return n.Peers.Connect(ctx, sink, n.mayJoin)
 }
 
-// mayJoin reports whether this process may use the leader's cluster. If not, it stops the node.
+// mayJoin reports whether this process may use the leader's cluster. It stops the node if its own
+// cluster stores data in another way.
 func (n *Node) mayJoin(reply wire.LeaderReply) bool {
+	// A server may found the next cluster between the handshake and its reply. There the number of
+	// this process's session belongs to another process.
+	if reply.Cluster != n.Self.ClusterID() {
+		return false
+	}
 	err := n.Self.CheckDurability(reply.Cluster, reply.Durable, n.Peers.EverConnected())
 	if err != nil {
 		n.Fail(err)
