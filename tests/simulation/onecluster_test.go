@@ -623,6 +623,11 @@ func (d *badDay) judge(l *listing, c *distlock.Cluster, asked callStart, lock *d
 	if l.never {
 		d.seen[unlistedHolder] = true
 	}
+	return d.checkLocked(l, asked, lock)
+}
+
+// checkLocked passes a grant to the history. It returns nil if the history does not apply.
+func (d *badDay) checkLocked(l *listing, asked callStart, lock *distlock.Lock) *hold {
 	if !d.strict || d.w.t.Failed() { // the first fault says all
 		return nil
 	}

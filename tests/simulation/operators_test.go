@@ -279,7 +279,8 @@ type replica struct {
 	name    string
 	busy    chan struct{} // cap 1: full while the process is being started or stopped
 	present atomic.Pointer[instance]
-	stop    context.CancelFunc // ends the supervisor; nil while nothing should run
+	wanted  atomic.Pointer[context.Context] // ends with stop; nil before the first start
+	stop    context.CancelFunc              // ends the supervisor; nil while nothing should run
 	ended   chan struct{}
 	problem atomic.Value // string: why the last Join failed, or the last lock
 
@@ -590,6 +591,7 @@ func (r *replica) run() {
 	}
 	var ctx context.Context
 	ctx, r.stop = context.WithCancel(context.Background())
+	r.wanted.Store(&ctx)
 	r.ended = make(chan struct{})
 	r.began = time.Now()
 	go func() { // ends with stop
@@ -683,6 +685,7 @@ func (r *replica) lockOnce(ctx context.Context) bool {
 			return true
 		}
 		r.problem.Store(fmt.Sprintf("lock: %v", err))
+		time.Sleep(time.Millisecond) // a process that is stopping fails at once
 	}
 	return false
 }

@@ -116,6 +116,33 @@ func (d *witnessDay) equipReplica(l *listing) {
 	l.hooks.Wall = func() time.Time { return time.Now().Add(-behind) }
 	d.w.note("m%d is %s; its clock has the rate %.2f and is %s behind", l.i, l.name, rate, behind)
 	d.settings(l.replica)(&l.cfg)
+	d.workers.Go(func() { d.holdOn(l) }) // ends with ctx
+}
+
+// holdOn takes a second key, and keeps it until it is lost or the process is to stop. So a holder
+// relies on each cluster until the last moment.
+func (d *witnessDay) holdOn(l *listing) {
+	for sleepWithin(d.ctx, 100*time.Millisecond) {
+		c := l.cluster()
+		if c == nil {
+			continue
+		}
+		ctx, asked := *l.wanted.Load(), d.w.history.ask()
+		lock, err := c.Lock(ctx, "kept")
+		if err != nil {
+			continue
+		}
+		var h *hold
+		d.locked(func() { h = d.checkLocked(l, asked, lock) })
+		select {
+		case <-lock.Done():
+		case <-ctx.Done():
+			if h != nil {
+				d.w.history.releasing(h)
+			}
+			_ = lock.Unlock(d.ctx) // an error means that the lock was lost meanwhile
+		}
+	}
 }
 
 // settings returns a function that gives r the present configuration of the fleet.
@@ -218,8 +245,12 @@ func ignoresWitness(r *replica) bool {
 // troubleWitness selects a trouble of the witness, or none. It affects all processes, some, or all
 // but some.
 func (d *witnessDay) troubleWitness(some []*replica) {
-	trouble := oneOf(d.rng, witnessWorks, witnessWorks, witnessIsSlow, witnessIsDown, witnessIsDown, witnessHangs, witnessIsMute, witnessIsLate, witnessIsMoody)
-	delay, whom := oneOf(d.rng, d.timeout/16, d.timeout/6, d.timeout/3), oneOf(d.rng, "all", "only", "only", "all but")
+	trouble := oneOf(d.rng, witnessWorks, witnessWorks, witnessIsSlow, witnessIsDown, witnessHangs, witnessIsMute, witnessIsLate, witnessIsMoody)
+	d.setWitness(trouble, oneOf(d.rng, "all", "only", "all but"), some)
+}
+
+func (d *witnessDay) setWitness(trouble witnessTrouble, whom string, some []*replica) {
+	delay := oneOf(d.rng, d.timeout/16, d.timeout/6, d.timeout/3)
 	d.witness.set(trouble, delay, func(r *replica) bool { return whom == "all" || slices.Contains(some, r) == (whom == "only") })
 	if trouble != witnessWorks {
 		d.record("the witness %s (%s) for %s %s", trouble, delay, whom, ifTrue(whom != "all", names(some)))
@@ -229,19 +260,29 @@ func (d *witnessDay) troubleWitness(some []*replica) {
 // incident troubles some processes and the witness for a while. Meanwhile the operator acts on the
 // other processes.
 func (d *witnessDay) incident(first bool) {
-	kind := oneOf(d.rng, arePaused, arePaused, areSlow, areCutOff, areCutOff, areCutOff, areCutOff, areUnheard, areDown, areOff)
+	kind := oneOf(d.rng, arePaused, arePaused, areSlow, areCutOff, areCutOff, areUnheard, areDown, areOff)
 	if first {
 		kind = oneOf(d.rng, areSlow, areCutOff, areUnheard)
 	}
 	afflicted := d.pick(d.rng, oneOf(d.rng, 0, 1+d.rng.IntN(len(d.replicas)), 1+d.rng.IntN(len(d.replicas))))
-	others := slices.DeleteFunc(slices.Clone(d.replicas), func(r *replica) bool { return slices.Contains(afflicted, r) })
 	// Most troubles end near a takeover or near the first grant after it.
 	lasts := oneOf(d.rng, 0, d.timeout, d.timeout+d.ttl, d.timeout+d.ttl) + randomDuration(d.rng, 3*time.Second)
+	// On an island a cluster can keep its majority and its holders while another one replaces it.
+	island := d.oneIn(3)
+	if island {
+		kind, afflicted = areCutOff, d.pick(d.rng, len(d.replicas)-d.rng.IntN(1+len(d.replicas)/2))
+		lasts = d.timeout + d.ttl + randomDuration(d.rng, 5*time.Second)
+	}
+	others := slices.DeleteFunc(slices.Clone(d.replicas), func(r *replica) bool { return slices.Contains(afflicted, r) })
 	ends, delay := time.Now().Add(lasts), 100*time.Millisecond+randomDuration(d.rng, time.Second)
 	d.record("for %s, [%s] are %s", lasts, names(afflicted), kind)
 	d.afflict(afflicted, kind)
 	d.disturb(afflicted, kind, delay)
-	d.troubleWitness(afflicted)
+	if island {
+		d.setWitness(oneOf(d.rng, witnessIsDown, witnessHangs, witnessHangs, witnessIsLate, witnessIsMoody), "only", afflicted)
+	} else {
+		d.troubleWitness(afflicted)
+	}
 	if first {
 		d.startAll()
 	}
@@ -256,9 +297,11 @@ func (d *witnessDay) incident(first bool) {
 		d.troubleWitness(oneOf(d.rng, afflicted, d.pick(d.rng, 1)))
 	}
 	if r := d.pick(d.rng, 1)[0]; d.oneIn(5) && !r.clock.Stopped() {
-		d.sleep(time.Until(ends) / 2)
-		d.reformed = true // also a call that fails may have an effect
-		d.reform(r, "by mistake")
+		// A DataDir that was never used refuses the file of Reform.
+		if d.sleep(time.Until(ends) / 2); r.present.Load() != nil {
+			d.reformed = true // also a call that fails may have an effect
+			d.reform(r, "by mistake")
+		}
 	}
 	d.sleep(time.Until(ends))
 
@@ -292,7 +335,7 @@ func (d *witnessDay) changeSettings() {
 // act starts, stops or replaces processes, and returns those that start. It stops only some.
 func (d *witnessDay) act(some []*replica) (started []*replica) {
 	switch action := d.rng.IntN(8); {
-	case action < 2 && len(d.replicas) < 7:
+	case (action < 2 || len(some) == 0 && action < 6) && len(d.replicas) < 7:
 		for range 1 + d.rng.IntN(2) {
 			r := d.create("", d.directory(""), false)
 			d.start(r, randomDuration(d.rng, 300*time.Millisecond))
