@@ -291,4 +291,5 @@ var sweeps = []func(*testing.T){
 	TestVirtualWaitReadyMeansLocks,
 	TestVirtualWaiterForDetachedDies,
 	TestVirtualWaitingLockOutlivesItsSession,
+	TestVirtualZoneDies,
 }
