@@ -555,12 +555,12 @@ func (d *badDay) succeed(r, next *replica, graceful bool, down time.Duration) {
 }
 
 // reform asks r to reform the cluster, and reports whether it could ask.
-func (d *badDay) reform(r *replica, why string) bool {
+func (d *badDay) reform(r *replica, why string, gone ...string) bool {
 	var err error
 	if c := r.cluster(); c != nil {
-		err = c.Reform(d.w.until(5 * time.Second))
+		err = c.Reform(d.w.until(5*time.Second), gone...)
 	} else if d.durable && !r.cfg.NoVote {
-		err = os.WriteFile(filepath.Join(r.cfg.DataDir, "reform"), nil, 0o600)
+		err = os.WriteFile(filepath.Join(r.cfg.DataDir, "reform"), []byte(strings.Join(gone, "\n")), 0o600)
 	} else {
 		return false
 	}

@@ -31,7 +31,7 @@ const (
 
 func TestVirtualBadDaysWithAWitness(t *testing.T) {
 	events := countEvents(t, tookOver, endedCleanly, witnessAdded, lateSwap, behindFounder, detachedKept, nextCluster, reformNeeded)
-	virtual(t, 100, func(w *world) {
+	virtual(t, 150, func(w *world) {
 		ctx, cancel := context.WithCancel(context.Background())
 		d := newWitnessDay(ctx, w)
 		defer func() {
@@ -193,6 +193,11 @@ func (d *witnessDay) play() {
 	}
 	d.checkRecovery()
 	d.checkDetached()
+	for _, line := range d.w.logs.take() {
+		if text := line.String(); strings.Contains(text, "stopped by itself") {
+			d.w.errorf("%s", text)
+		}
+	}
 }
 
 // addWitness is a rolling update that keeps Peers. Until the cluster has adopted the witness, the
@@ -395,7 +400,7 @@ func (d *witnessDay) checkRecovery() {
 	_, unserved := d.served(limit)
 	for i := 0; i < 2 && len(unserved) > 0 && d.durable && (d.dirLost || d.reformed); i++ {
 		d.reformed = true
-		d.repair(unserved)
+		d.reformAsAdvised(unserved, i > 0)
 		_, unserved = d.served(limit)
 	}
 	if len(unserved) > 0 {
@@ -411,6 +416,20 @@ func (d *witnessDay) checkRecovery() {
 	lock := r.lock("probe")
 	d.w.history.releasing(d.w.history.granted(r.i, asked, lock))
 	d.w.unlock(lock)
+}
+
+// reformAsAdvised calls Reform on one of the waiting replicas. A process that does not know the
+// voters refuses that, unless the call names those that have stopped.
+func (d *witnessDay) reformAsAdvised(waiting []*replica, naming bool) {
+	var gone []string
+	for _, r := range d.created {
+		if naming && !slices.ContainsFunc(d.replicas, func(o *replica) bool { return o.name == r.name }) {
+			gone = append(gone, r.name)
+		}
+	}
+	if slices.ContainsFunc(waiting, func(r *replica) bool { return d.reform(r, "which has no leader", gone...) }) {
+		d.locked(func() { d.seen[reformNeeded] = true })
+	}
 }
 
 // failUnserved ends the test, and records what some say about their wait.
