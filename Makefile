@@ -62,8 +62,12 @@ chaos:
 ## Play the bad days of a Kubernetes cluster against real processes (Linux, root,
 ## iproute2, nftables). DAYS chooses scenarios or groups, as in DAYS='d g-scale-up'.
 ## PARALLEL of them run at a time. LOGS names a directory that keeps the logs.
+## WITNESS=postgres gives the pods a witness.
 baddays:
-	cd tests/baddays && $(LONG) -run '^TestBadDays$$' -days '$(DAYS)' -together $(or $(PARALLEL),5) -logs '$(abspath $(LOGS))'
+	go $(if $(WITNESS),-C tests/external test -overlay ../baddays/testdata/overlay.json,test) \
+		-c -tags long -o '$(CURDIR)/bin/baddays' github.com/godistlock/distlock/tests/baddays
+	$(if $(WITNESS),.ci/databases postgres --) bin/baddays -test.run '^TestBadDays$$' -witness '$(WITNESS)' \
+		-days '$(DAYS)' -together $(or $(PARALLEL),5) -logs '$(abspath $(LOGS))'
 
 ## Send malformed payloads to a cluster under load. Then measure what floods of
 ## connections cost three real members (Linux). Needs an idle machine.

@@ -12,6 +12,11 @@ const (
 	oneClusterWithin = 15 * time.Second
 	fencesRiseWithin = time.Minute
 
+	// The defaults of the library, and the time in which a cluster with a witness grants again.
+	sessionTTL     = 10 * time.Second
+	witnessTimeout = 2 * sessionTTL
+	takeoverWithin = witnessTimeout + sessionTTL + 5*time.Second
+
 	// recently is the last part of a day. It shows whether the trouble has ended.
 	recently = 12 * time.Second
 
@@ -52,8 +57,8 @@ type span struct{ from, to time.Duration }
 func (s span) and(o span) span       { return span{max(s.from, o.from), min(s.to, o.to)} }
 func (s span) length() time.Duration { return max(0, s.to-s.from) }
 
-// pause is a time in which a pod was stopped or starved on purpose. Only the fence protects then.
-type pause struct {
+// period is a time in the life of a pod.
+type period struct {
 	pod string
 	span
 }
@@ -61,7 +66,10 @@ type pause struct {
 // history is all that the checker knows about a day.
 type history struct {
 	reports []report // in the order of time for each pod
-	pauses  []pause
+	runs    []period // of each process
+	pauses  []period // a pod was stopped or starved on purpose; only the fence protects then
+	cuts    []period // a pod was cut off from the witness
+	unready int      // pods that were not ready at the end, although all could reach each other
 
 	began  time.Duration // the first fault
 	mended time.Duration // all running pods can reach each other from here on
@@ -94,8 +102,10 @@ type findings struct {
 	fell        trouble // grants that a guard would reject, or whose fence is not unique
 	twoClusters trouble // pairs of clusters that had members at once
 	clusters    int     // also those that followed each other
+	unready     int     // see history
 
 	gap     time.Duration // the longest time without a grant
+	waited  time.Duration // the same, while one process ran freely and could reach the witness
 	lag     time.Duration // the worst delay of a timer in a pod that was not slowed on purpose
 	watched time.Duration // from history.mended to history.end
 
@@ -104,7 +114,13 @@ type findings struct {
 }
 
 func (h *history) examine() findings {
-	f := findings{watched: h.end - h.mended}
+	f := findings{watched: h.end - h.mended, unready: h.unready}
+	addGap := func(gap span) {
+		f.gap = max(f.gap, gap.length())
+		for _, run := range h.runs {
+			f.waited = max(f.waited, h.longestReach(run.pod, run.and(gap)))
+		}
+	}
 	previous, used, byKey := h.began, map[uint64]bool{}, map[string][]*grant{}
 	for _, g := range h.grants() {
 		fell := used[g.fence]
@@ -121,13 +137,14 @@ func (h *history) examine() findings {
 		used[g.fence], byKey[g.key] = true, append(byKey[g.key], g)
 
 		if g.from > previous && g.from <= h.end {
-			f.gap, previous = max(f.gap, g.from-previous), g.from
+			addGap(span{previous, g.from})
+			previous = g.from
 		}
 		if g.from > h.end-recently {
 			f.grantsAtLast, f.grantsAtEnd = true, f.grantsAtEnd || g.from <= h.end
 		}
 	}
-	f.gap = max(f.gap, h.end-previous)
+	addGap(span{previous, h.end})
 
 	lives := h.clusters()
 	f.clusters = len(lives)
@@ -139,7 +156,7 @@ func (h *history) examine() findings {
 		}
 	}
 	for _, r := range h.reports {
-		if r.Lag > f.lag && !slices.ContainsFunc(h.pauses, func(p pause) bool {
+		if r.Lag > f.lag && !slices.ContainsFunc(h.pauses, func(p period) bool {
 			return p.pod == r.Pod && p.and(span{r.At - r.Lag, r.At}).length() > 0
 		}) {
 			f.lag = r.Lag
@@ -184,7 +201,7 @@ func (h *history) clusters() (lives []span) {
 // awake reports whether s has a moment at which none of the pods was paused.
 func (h *history) awake(s span, pods ...string) bool {
 	for {
-		i := slices.IndexFunc(h.pauses, func(p pause) bool {
+		i := slices.IndexFunc(h.pauses, func(p period) bool {
 			return slices.Contains(pods, p.pod) && p.from <= s.from && s.from < p.to
 		})
 		if i < 0 {
@@ -192,6 +209,16 @@ func (h *history) awake(s span, pods ...string) bool {
 		}
 		s.from = h.pauses[i].to
 	}
+}
+
+// longestReach returns the longest part of s in which the pod was neither paused nor cut off.
+func (h *history) longestReach(pod string, s span) time.Duration {
+	for _, p := range slices.Concat(h.pauses, h.cuts) {
+		if p.pod == pod && p.and(s).length() > 0 {
+			return max(h.longestReach(pod, span{s.from, p.from}), h.longestReach(pod, span{p.to, s.to}))
+		}
+	}
+	return s.length()
 }
 
 // listing says whether discovery lists the old pods for as long as they run.
@@ -209,6 +236,7 @@ const (
 	withGrants    ending = iota
 	withOperator         // grants after a remedy: no process can know that the majority has stopped
 	withoutGrants        // too few pods are left, and no operator comes
+	withTakeover         // withGrants, in time and for all pods: a cluster in memory has a witness
 )
 
 // stillSplit reports whether two clusters were seen in the last probes of the day.
@@ -233,7 +261,9 @@ func (f findings) broken(old listing, end ending) (faults []string) {
 		fail(f.fell.count > 0 && f.fell.last > min(fencesRiseWithin, f.watched-recently), "fences stay low")
 	}
 	fail(f.stillSplit(), "two clusters stay")
-	fail(end == withGrants && !f.grantsAtEnd, "no grants at the end")
+	fail((end == withGrants || end == withTakeover) && !f.grantsAtEnd, "no grants at the end")
+	fail(end == withTakeover && f.waited > takeoverWithin, "no grants within %v", takeoverWithin)
+	fail(end == withTakeover && f.unready > 0, "a pod stays outside")
 	fail(end == withOperator && !f.grantsAtLast, "no grants after the remedy")
 	return faults
 }

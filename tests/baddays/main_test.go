@@ -21,6 +21,7 @@ import (
 var (
 	days     = flag.String("days", "", "the names of scenarios or of their groups, with spaces between them; default: all")
 	together = flag.Int("together", 5, "how many scenarios run at a time")
+	witness  = flag.String("witness", "", "postgres gives the pods a witness")
 	logs     = flag.String("logs", "", "keep the logs in this directory")
 )
 
@@ -43,8 +44,13 @@ func TestBadDays(t *testing.T) {
 	if err := tryMachine(); err != nil {
 		t.Fatalf("the bad days need root, iproute2 (ip) and nftables (nft):\n%v", err)
 	}
-	printRow("scenario", "two holders", "fence fell", "no grants", "one cluster", "verdict", "lag")
-	printRow("---", "---", "---", "---", "---", "---", "---")
+	if *witness != "" {
+		if err := tryWitness(t.Context(), *witness); err != nil {
+			t.Fatalf("use make baddays WITNESS=postgres: %v", err)
+		}
+	}
+	printRow("scenario", "two holders", "fence fell", "no grants", "waited", "one cluster", "verdict", "lag")
+	printRow("---", "---", "---", "---", "---", "---", "---", "---")
 	var runs sync.WaitGroup
 	slots := make(chan struct{}, max(1, *together))
 	for _, sc := range chosen {
@@ -98,7 +104,7 @@ func tryMachine() error {
 }
 
 func (sc scenario) run(t *testing.T) {
-	row := []any{sc.name, "", "", "", "", "NOT PLAYED", ""}
+	row := []any{sc.name, "", "", "", "", "", "NOT PLAYED", ""}
 	defer func() { printRow(row...) }()
 	dir := t.TempDir()
 	if *logs != "" {
@@ -108,13 +114,16 @@ func (sc scenario) run(t *testing.T) {
 	func() {
 		defer w.save()
 		defer w.close()
+		if *witness != "" {
+			w.witness = w.serveWitness()
+		}
 		sc.play(w)
 	}()
 	if t.Failed() {
 		return
 	}
 	f, verdict := w.examine(), "ok"
-	if faults := f.broken(sc.old, sc.end); len(faults) > 0 {
+	if faults := f.broken(sc.promises(w)); len(faults) > 0 {
 		verdict = "FAIL"
 		t.Error(strings.Join(faults, ", "))
 	} else if !f.grantsAtEnd && f.grantsAtLast {
@@ -134,14 +143,27 @@ func (sc scenario) run(t *testing.T) {
 	} else if f.twoClusters.count > 0 {
 		one = offset(f.twoClusters.last)
 	}
-	row = []any{sc.name, holders, fell, seconds(f.gap), one, verdict, seconds(f.lag)}
+	row = []any{sc.name, holders, fell, seconds(f.gap), seconds(f.waited), one, verdict, seconds(f.lag)}
+}
+
+// promises returns what the day must keep in w. A witness needs no list of the old pods.
+func (sc scenario) promises(w *world) (listing, ending) {
+	switch {
+	case w.witness == "":
+		return sc.old, sc.end
+	case w.healsItself():
+		return listed, withTakeover
+	case w.wiped: // only the record is left, and a durable cluster is never taken over by itself
+		return listed, withOperator
+	}
+	return listed, sc.end
 }
 
 func seconds(d time.Duration) string { return fmt.Sprintf("%.1f s", d.Seconds()) }
 func offset(d time.Duration) string  { return fmt.Sprintf("%+.1f s", d.Seconds()) }
 
 func printRow(cells ...any) {
-	fmt.Printf("| %-18s | %-13s | %-13s | %-9s | %-11s | %-12s | %-5s |\n", cells...)
+	fmt.Printf("| %-18s | %-13s | %-13s | %-9s | %-6s | %-11s | %-12s | %-5s |\n", cells...)
 }
 
 // logDir makes a new directory, so that a repeated run keeps the logs of the earlier ones.

@@ -5,6 +5,7 @@ package baddays
 import (
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"runtime"
@@ -52,12 +53,15 @@ func newNamespace() (ns namespace, err error) {
 }
 
 // start starts cmd in the namespace.
-func (ns namespace) start(cmd *exec.Cmd) error {
+func (ns namespace) start(cmd *exec.Cmd) error { return ns.do(cmd.Start) }
+
+// do calls f in the namespace.
+func (ns namespace) do(f func() error) error {
 	return visit(func() error {
 		if err := unix.Setns(int(ns.Fd()), unix.CLONE_NEWNET); err != nil {
 			return fmt.Errorf("enter a network namespace: %w", err)
 		}
-		return cmd.Start()
+		return f()
 	})
 }
 
@@ -79,14 +83,18 @@ func (ns namespace) run(script, program string, args ...string) error {
 func (ns namespace) ip(script string) error  { return ns.run(script, "ip", "-batch", "-") }
 func (ns namespace) nft(script string) error { return ns.run(script, "nft", "-f", "-") }
 
-// Packets between the set "zone" and the rest vanish, and so do all packets of the set "dead".
+// Packets between the set "zone" and the other pods vanish, and so do all packets of the set "dead".
+// Only the set "remote" cannot reach the witness.
 const filter = `table bridge faults {
 	set zone { type ipv4_addr; }
 	set dead { type ipv4_addr; }
+	set remote { type ipv4_addr; }
 	chain forward {
 		type filter hook forward priority 0;
 		ip saddr @dead drop
 		ip daddr @dead drop
+		ip saddr ` + witnessHost + ` ip daddr != @remote accept
+		ip daddr ` + witnessHost + ` ip saddr != @remote accept
 		ip saddr @zone ip daddr != @zone drop
 		ip saddr != @zone ip daddr @zone drop
 	}
@@ -96,7 +104,9 @@ const filter = `table bridge faults {
 // it to the machine's network.
 type network struct {
 	bridge namespace
-	pods   []namespace // by the number of the pod; only the scenario's goroutine uses the slice
+	// Only the scenario's goroutine uses the fields below.
+	plugged []namespace
+	pods    int
 }
 
 func host(number int) string    { return fmt.Sprintf("10.214.0.%d", 10+number) }
@@ -116,14 +126,35 @@ func newNetwork() (*network, error) {
 
 // plug makes the namespace of the next pod.
 func (n *network) plug() (number int, ns namespace, err error) {
-	if ns, err = newNamespace(); err != nil {
-		return 0, ns, err
+	number, n.pods = n.pods, n.pods+1
+	ns, err = n.attach(fmt.Sprint("v", number), host(number))
+	return number, ns, err
+}
+
+// listen makes a namespace with the address host, and listens in it.
+func (n *network) listen(host, port string) (listener net.Listener, err error) {
+	ns, err := n.attach("server", host)
+	if err != nil {
+		return nil, err
 	}
-	number, n.pods = len(n.pods), append(n.pods, ns)
-	return number, ns, errors.Join(
-		n.bridge.ip(fmt.Sprintf("link add v%d type veth peer name eth0 netns /proc/%d/fd/%d\nlink set v%[1]d master br0 up",
-			number, os.Getpid(), ns.Fd())),
-		ns.ip(fmt.Sprintf("addr add %s/24 dev eth0\nlink set lo up\nlink set eth0 up", host(number))))
+	err = ns.do(func() (err error) {
+		listener, err = net.Listen("tcp4", net.JoinHostPort(host, port))
+		return err
+	})
+	return listener, err
+}
+
+// attach makes a namespace with the address host. Its port on the bridge has the name link.
+func (n *network) attach(link, host string) (namespace, error) {
+	ns, err := newNamespace()
+	if err != nil {
+		return ns, err
+	}
+	n.plugged = append(n.plugged, ns)
+	return ns, errors.Join(
+		n.bridge.ip(fmt.Sprintf("link add %s type veth peer name eth0 netns /proc/%d/fd/%d\nlink set %[1]s master br0 up",
+			link, os.Getpid(), ns.Fd())),
+		ns.ip(fmt.Sprintf("addr add %s/24 dev eth0\nlink set lo up\nlink set eth0 up", host)))
 }
 
 // unplug removes the address of a deleted pod.
@@ -138,10 +169,12 @@ func (n *network) put(set string, pods []*pod) error {
 	return n.bridge.nft(fmt.Sprintf("add element bridge faults %s { %s }", set, strings.Join(hosts, ", ")))
 }
 
-func (n *network) heal() error { return n.bridge.nft("flush set bridge faults zone") }
+func (n *network) heal() error {
+	return n.bridge.nft("flush set bridge faults zone\nflush set bridge faults remote")
+}
 
 func (n *network) close() {
-	for _, ns := range n.pods {
+	for _, ns := range n.plugged {
 		ns.Close()
 	}
 	n.bridge.Close()

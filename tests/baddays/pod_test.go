@@ -39,8 +39,38 @@ const (
 type podConfig struct {
 	Name, Address, Secret, DataDir string
 	Answer                         string // the file that stands for the answer of the DNS
+	Witness, Group                 string // the DSN is "" without a witness
 	Expect                         int
 	Busy                           int // goroutines that want the processor in an overload
+}
+
+// start returns the pod's Cluster. With a witness it does not wait for the join, and only a
+// StatefulSet has Discover and Expect.
+func (cfg podConfig) start(ctx context.Context) (*distlock.Cluster, error) {
+	config := distlock.Config{
+		Name: cfg.Name, Group: cfg.Group, Bind: cfg.Address, Advertise: cfg.Address, Secret: cfg.Secret, DataDir: cfg.DataDir,
+		Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
+	}
+	if cfg.Witness == "" || cfg.DataDir != "" {
+		config.Expect, config.Discover = cfg.Expect, cfg.discover
+	}
+	if cfg.Witness == "" {
+		config.JoinTimeout = 10 * time.Minute
+		return distlock.JoinContext(ctx, config)
+	}
+	var err error
+	if config.Witness, err = openWitness(cfg.Witness); err != nil {
+		return nil, err
+	}
+	return distlock.Start(config)
+}
+
+func (cfg podConfig) discover(context.Context) ([]string, error) {
+	answer, err := os.ReadFile(cfg.Answer)
+	if err == nil && len(answer) == 0 {
+		err = &net.DNSError{Err: "no such host", Name: "shop-locks", IsNotFound: true}
+	}
+	return strings.Fields(string(answer)), err
 }
 
 // now reads CLOCK_MONOTONIC.
@@ -56,7 +86,7 @@ func now() time.Duration {
 // short locks. Its goroutines end with the process.
 type shop struct {
 	parent  *subprocess.Pipe[report, struct{}]
-	cluster atomic.Pointer[distlock.Cluster] // nil until Join returns
+	cluster atomic.Pointer[distlock.Cluster] // nil until podConfig.start returns
 }
 
 func runPod(encoded string) error {
@@ -76,17 +106,7 @@ func runPod(encoded string) error {
 	go sh.obey(signals, cfg.Busy)
 	go sh.probe(ctx)
 
-	c, err := distlock.JoinContext(ctx, distlock.Config{
-		Name: cfg.Name, Bind: cfg.Address, Advertise: cfg.Address, Secret: cfg.Secret, DataDir: cfg.DataDir,
-		Expect: cfg.Expect, JoinTimeout: 10 * time.Minute, Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
-		Discover: func(context.Context) ([]string, error) {
-			answer, err := os.ReadFile(cfg.Answer)
-			if err == nil && len(answer) == 0 {
-				err = &net.DNSError{Err: "no such host", Name: "shop-locks", IsNotFound: true}
-			}
-			return strings.Fields(string(answer)), err
-		},
-	})
+	c, err := cfg.start(ctx)
 	if err != nil {
 		return err
 	}
@@ -156,7 +176,7 @@ func (sh *shop) orders(ctx context.Context, c *distlock.Cluster) {
 	}
 }
 
-// probe plays the readiness probe, and reports the pod's cluster until running ends.
+// probe plays the startup probe, and reports the pod's cluster until running ends.
 func (sh *shop) probe(running context.Context) {
 	for {
 		due := now() + time.Second

@@ -159,7 +159,7 @@ var scenarios = []scenario{
 
 	{"h-two-volumes", "StatefulSet of 3: two pods return with empty volumes", listed, withOperator, func(w *world) { loseVolumes(w, 2); w.reform() }},
 	{"h-one-volume", "the same with one pod", listed, withGrants, func(w *world) { loseVolumes(w, 1) }},
-	{"h-three-volumes", "the same with all pods", listed, withGrants, func(w *world) { loseVolumes(w, 3) }},
+	{"h-three-volumes", "the same with all pods", listed, withGrants, func(w *world) { loseVolumes(w, 3); w.reform() }},
 
 	{"i-5", "StatefulSet of 5: a zone with 2 voters is cut off for 60 s", listed, withGrants, func(w *world) { cutStateful(w, func([]*pod) {}) }},
 	{"i-5-oom", "the same, and the other 3 containers restart", listed, withGrants, func(w *world) { cutStateful(w, w.crash) }},
@@ -309,6 +309,7 @@ func loseVolumes(w *world, n int) {
 	for _, p := range lost {
 		w.must(os.RemoveAll(w.volume(p)))
 	}
+	w.wiped = len(w.alive()) == 0
 	w.recreate(lost)
 	w.watch(40 * s)
 }

@@ -28,8 +28,6 @@ const (
 	preStop          = 5 * time.Second
 	terminationGrace = 45 * time.Second
 	minReady         = 10 * time.Second
-	failedProbes     = 6 * time.Second  // three probes, two seconds apart
-	sessionTTL       = 10 * time.Second // the default, and so the wait of each new cluster
 )
 
 // pod is a name, an address and perhaps a volume. Its process may restart.
@@ -42,11 +40,10 @@ type pod struct {
 	process    *subprocess.Child // nil while none runs
 	listed     bool              // the DNS has its address
 	deleted    bool              // its process does not restart
-	cutOff     bool              // its DNS answer does not change
+	cutOff     time.Duration     // since when it reaches neither the DNS nor the witness; or 0
 	answer     string
 	status     report        // its last probe
-	readySince time.Duration // 0 if it is not ready
-	lastReady  time.Duration
+	readySince time.Duration // when its process has passed the startup probe; or 0
 }
 
 func (p *pod) String() string { return fmt.Sprintf("%s@%d", p.name, 10+p.number) }
@@ -58,6 +55,8 @@ type world struct {
 	t           *testing.T
 	logs, state string // directories
 	secret      string
+	witness     string // the pods' DSN, or ""
+	group       string // all scenarios share the table of the witness
 	net         *network
 	ctx         context.Context // ends with the day
 	cancel      context.CancelFunc
@@ -67,6 +66,9 @@ type world struct {
 	expect, busy int
 	durable      bool
 
+	blocked bool // some pods cannot reach each other
+	wiped   bool // all volumes were lost
+
 	mu   sync.Mutex    // guards the fields below
 	dns  time.Duration // how long each DNS cache keeps an answer, once the fault has begun
 	pods []*pod
@@ -75,6 +77,7 @@ type world struct {
 
 func newWorld(t *testing.T, logs string) *world {
 	w := &world{t: t, logs: logs, state: t.TempDir(), secret: rand.Text() + rand.Text(), expect: 3, dns: 5 * time.Second}
+	w.group = "shop-" + strings.ToLower(rand.Text())
 	var err error
 	w.net, err = newNetwork()
 	w.must(err)
@@ -169,7 +172,7 @@ func (w *world) serveDNS() {
 				}
 			}
 			for _, p := range w.pods {
-				if answer := caches[p.number%2].answer; answer != p.answer && !p.cutOff {
+				if answer := caches[p.number%2].answer; answer != p.answer && p.cutOff == 0 {
 					p.answer = answer
 					file := w.answerFile(p)
 					if err := errors.Join(os.WriteFile(file+".new", []byte(answer), 0o600), os.Rename(file+".new", file)); err != nil {
@@ -225,7 +228,7 @@ func (w *world) create(names []string) (made []*pod) {
 	for _, p := range made {
 		cfg := podConfig{
 			Name: p.name, Address: address(p.number), Secret: w.secret, Answer: w.answerFile(p),
-			Expect: w.expect, Busy: w.busy,
+			Witness: w.witness, Group: w.group, Expect: w.expect, Busy: w.busy,
 		}
 		if w.durable {
 			cfg.DataDir = w.volume(p)
@@ -302,6 +305,7 @@ func (w *world) runProcess(p *pod, cfg string) error {
 	if child == nil {
 		return errors.New("not started")
 	}
+	began := now()
 	for pipe := subprocess.NewPipe[struct{}, report](child.Out, child.In); ; {
 		r, err := pipe.Receive()
 		if errors.Is(err, io.EOF) {
@@ -314,6 +318,7 @@ func (w *world) runProcess(p *pod, cfg string) error {
 		w.record(p, r)
 	}
 	err := child.Wait()
+	w.locked(func() { w.runs = append(w.runs, period{p.String(), span{began, now()}}) })
 	// A restart would hide a panic, after which Go exits with status 2.
 	var exit interface{ ExitCode() int }
 	if errors.As(err, &exit) && exit.ExitCode() == 2 {
@@ -330,13 +335,8 @@ func (w *world) record(p *pod, r report) {
 	if r.Kind != probed {
 		return
 	}
-	p.status = r
-	if r.Ready {
-		if p.lastReady = r.At; p.readySince == 0 {
-			p.readySince = r.At
-		}
-	} else if r.At-p.lastReady > failedProbes {
-		p.readySince = 0
+	if p.status = r; r.Ready && p.readySince == 0 {
+		p.readySince = r.At
 	}
 }
 
@@ -467,17 +467,25 @@ func (w *world) destroy(pods []*pod) {
 func (w *world) block(pods []*pod) {
 	w.say("cut off from all other pods: %v", pods)
 	w.must(w.net.put("zone", pods))
+	w.blocked = true
 }
 
-// partition is block for a zone, which also loses the control plane: its DNS answers stay the same.
+// partition is block for a zone, which also loses the witness and the control plane: its DNS
+// answers stay the same.
 func (w *world) partition(pods []*pod) {
 	w.block(pods)
-	w.each(pods, func(p *pod) { p.cutOff = true })
+	w.must(w.net.put("remote", pods))
+	w.each(pods, func(p *pod) { p.cutOff = now() })
 }
 
 func (w *world) heal() {
 	w.must(w.net.heal())
-	w.each(w.pods, func(p *pod) { p.cutOff = false })
+	w.blocked = false
+	w.each(w.pods, func(p *pod) {
+		if p.cutOff != 0 {
+			w.cuts, p.cutOff = append(w.cuts, period{p.String(), span{p.cutOff, now()}}), 0
+		}
+	})
 	w.mend("the network is whole again")
 }
 
@@ -501,17 +509,26 @@ func (w *world) slow(pods []*pod, begin, end syscall.Signal, notice time.Duratio
 	w.signal(pods, begin)
 	return func() {
 		w.signal(pods, end)
-		w.each(pods, func(p *pod) { w.pauses = append(w.pauses, pause{p.String(), span{from, now() + notice}}) })
+		w.each(pods, func(p *pod) { w.pauses = append(w.pauses, period{p.String(), span{from, now() + notice}}) })
 		w.mend("the pods run freely again")
 	}
 }
 
 // The end of the day
 
-// watch lets the day go on for d, and ends the part without an operator.
+// healsItself reports whether the cluster must recover from every day without an operator.
+func (w *world) healsItself() bool { return w.witness != "" && !w.durable }
+
+// watch lets the day go on for d, and ends the part without an operator. A takeover may need longer
+// than d.
 func (w *world) watch(d time.Duration) {
-	w.sleep(d)
-	w.locked(func() { w.end = now() })
+	unready := func() int { return w.count(w.alive(), func(p *pod) bool { return !p.status.Ready && !w.blocked }) }
+	if w.sleep(d); w.healsItself() && unready() > 0 {
+		w.until(takeoverWithin, func() bool { return unready() == 0 })
+		w.sleep(5 * time.Second) // a wrong fence or a second holder would show now
+	}
+	n := unready()
+	w.locked(func() { w.end, w.unready = now(), n })
 }
 
 // operator tries a remedy if no locks are granted, and then waits for a grant for at most limit.
@@ -536,5 +553,9 @@ func (w *world) operator(remedy string, limit time.Duration, act func()) {
 
 // reform calls Reform in the oldest pod.
 func (w *world) reform() {
-	w.operator("Reform", 30*time.Second, func() { w.signal(w.alive()[:1], reformSignal) })
+	limit := 30 * time.Second
+	if w.witness != "" {
+		limit += witnessTimeout
+	}
+	w.operator("Reform", limit, func() { w.signal(w.alive()[:1], reformSignal) })
 }
