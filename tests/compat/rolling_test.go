@@ -11,6 +11,8 @@ import (
 	"testing"
 )
 
+// The way back also shows that a cluster without a witness keeps the release's format of the log
+// and of snapshots: each process of the release must become a voter again.
 func TestRollingUpdateAndBack(t *testing.T) {
 	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
 		for name, s := range map[string]setup{

@@ -51,8 +51,14 @@ func run() error {
 	web := flag.String("web", "", "the address of the Handler and of the actions")
 	root := flag.String("root", "", "a PEM file with the root of the PKI")
 	certificate := flag.String("certificate", "", "a PEM file with this member's certificate and key")
+	witnessURL := flag.String("witness", "", "the URL of the witness; not every release has Config.Witness")
 	flag.Parse()
-	cfg.Peers = strings.Split(*peers, ",")
+	if *peers != "" {
+		cfg.Peers = strings.Split(*peers, ",")
+	}
+	if *witnessURL != "" {
+		reflect.ValueOf(&cfg).Elem().FieldByName("Witness").Set(reflect.ValueOf(witness(*witnessURL)))
+	}
 	if *root != "" {
 		own, err := tls.LoadX509KeyPair(*certificate, *certificate)
 		roots, rootErr := os.ReadFile(*root)
