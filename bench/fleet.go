@@ -14,27 +14,33 @@ import (
 
 // fleet is a cluster of real processes on loopback.
 type fleet struct {
+	variant
 	folder  string
 	durable bool
 	addrs   []string
 	seeds   []string // each member's Config.Peers
 	expect  int
-	secret  string     // empty for no secret
 	procs   []*process // nil for a member that is not running
+}
+
+// variant has the settings in which a cluster differs from the plain one.
+type variant struct {
+	secret  string
+	witness string // the address of a witnessServer
 }
 
 // startFleet starts a cluster in its own folder and waits until the cluster is healthy.
 func (b *bench) startFleet(ctx context.Context, store, part string) (*fleet, error) {
-	return b.startSecretFleet(ctx, store, part, "")
+	return b.startVariant(ctx, store, part, variant{})
 }
 
-// startSecretFleet is startFleet with a secret.
-func (b *bench) startSecretFleet(ctx context.Context, store, part, secret string) (*fleet, error) {
+// startVariant is startFleet with other settings.
+func (b *bench) startVariant(ctx context.Context, store, part string, v variant) (*fleet, error) {
 	addrs, err := freePorts(members)
 	if err != nil {
 		return nil, err
 	}
-	f := &fleet{folder: filepath.Join(b.folder, part+"-"+store), durable: store == storeDurable, addrs: addrs, seeds: addrs, expect: members, secret: secret, procs: make([]*process, members)}
+	f := &fleet{folder: filepath.Join(b.folder, part+"-"+store), durable: store == storeDurable, addrs: addrs, seeds: addrs, expect: members, variant: v, procs: make([]*process, members)}
 	if err := mkdir(f.folder); err != nil {
 		return nil, err
 	}
@@ -73,7 +79,7 @@ func (f *fleet) launch(i int) (err error) {
 }
 
 func (f *fleet) join(ctx context.Context, i int) error {
-	j := &join{Name: nameOf(i), Bind: f.addrs[i], Peers: f.seeds, Expect: f.expect, Secret: f.secret}
+	j := &join{Name: nameOf(i), Bind: f.addrs[i], Peers: f.seeds, Expect: f.expect, Secret: f.secret, Witness: f.witness}
 	if f.durable {
 		j.Dir = filepath.Join(f.folder, j.Name)
 	}

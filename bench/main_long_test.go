@@ -13,7 +13,8 @@ func TestLongOtherPartsPrintFullTables(t *testing.T) {
 		"Locks of random keys out of 1,000, in memory, taken by a follower": 1 + 2,
 		"A fleet starts": 1 + 2, "A fleet idles for 100ms": 1 + 2*2, "The leader of a fleet is killed": 1 + 2,
 		"Latency while one member floods the cluster (4 callers against 64)": 1 + 2*4*2, "With and without a secret, medians of alternating rounds": 1 + 2*2,
+		"With and without a witness, medians of alternating rounds": 1 + 2*2, "From SIGKILL of the leader to the next grant, with and without a witness": 1 + 2,
 	}
-	profiles := 2*throughputProfiles + 3*(3+7+7) // the part secret, and the survivors of the fleets
-	checkRun(t, "memory,kinds,transfers,fleet,flood,secret,values,restart", want, profiles)
+	profiles := 4*throughputProfiles + 3*(3+7+7) // the parts secret and witness, and the survivors of the fleets
+	checkRun(t, "memory,kinds,transfers,fleet,flood,secret,witness,values,restart", want, profiles)
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net/rpc"
 	"os"
 	"runtime"
 	"runtime/debug"
@@ -95,11 +96,19 @@ func (m *member) join(ctx context.Context, j *join) (err error) {
 }
 
 func joinAs(ctx context.Context, j *join) (*distlock.Cluster, error) {
-	return distlock.JoinContext(ctx, distlock.Config{
+	cfg := distlock.Config{
 		Name: j.Name, Bind: j.Bind, Peers: j.Peers, Expect: j.Expect, DataDir: j.Dir, Secret: j.Secret,
 		JoinTimeout: time.Hour, // ctx ends earlier
 		Logger:      slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
-	})
+	}
+	if j.Witness != "" {
+		client, err := rpc.Dial("tcp", j.Witness)
+		if err != nil {
+			return nil, err
+		}
+		cfg.Witness = witnessClient{client}
+	}
+	return distlock.JoinContext(ctx, cfg)
 }
 
 // first returns the time that Join and the first Lock take together.

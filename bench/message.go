@@ -40,12 +40,13 @@ type command struct {
 
 // join is the configuration of a member.
 type join struct {
-	Name   string   `json:"name,omitempty"`
-	Bind   string   `json:"bind"`
-	Peers  []string `json:"peers,omitempty"`
-	Expect int      `json:"expect,omitempty"`
-	Dir    string   `json:"dir,omitempty"`
-	Secret string   `json:"secret,omitempty"`
+	Name    string   `json:"name,omitempty"`
+	Bind    string   `json:"bind"`
+	Peers   []string `json:"peers,omitempty"`
+	Expect  int      `json:"expect,omitempty"`
+	Dir     string   `json:"dir,omitempty"`
+	Secret  string   `json:"secret,omitempty"`
+	Witness string   `json:"witness,omitempty"`
 }
 
 // swarm lists the members that one process simulates. AtOnce of them join concurrently.

@@ -17,33 +17,36 @@ var benchSecret = strings.Repeat("measured", 4)
 func (b *bench) secrets(ctx context.Context) error {
 	rows := [][]string{{"log", "taken by", "callers", "rounds", "pairs/s, no secret", "with a secret", "ratio", "Lock p50, no secret", "with a secret", "ratio"}}
 	for _, store := range b.stores {
-		more, err := b.secretsOn(ctx, store)
+		err := b.withPair(ctx, store, partSecret, variant{secret: benchSecret}, func(fleets [2]*fleet) error {
+			more, err := b.compareLoads(ctx, partSecret, store, fleets)
+			rows = append(rows, more...)
+			return err
+		})
 		if err != nil {
 			return err
 		}
-		rows = append(rows, more...)
 	}
 	writeTable(b.out, "With and without a secret, medians of alternating rounds", rows)
 	return nil
 }
 
-func (b *bench) secretsOn(ctx context.Context, store string) (rows [][]string, err error) {
-	var fleets [2]*fleet // without and with a secret
-	defer func() {
-		for _, f := range fleets {
-			if f != nil {
-				err = errors.Join(err, f.end())
-			}
+// withPair runs a plain cluster and a cluster with v during measure, which gets them in that order.
+func (b *bench) withPair(ctx context.Context, store, part string, v variant, measure func([2]*fleet) error) (err error) {
+	var fleets [2]*fleet
+	for i, v := range []variant{{}, v} {
+		if fleets[i], err = b.startVariant(ctx, store, fmt.Sprint(part, i), v); err != nil {
+			return err
 		}
-	}()
-	for i, secret := range []string{"", benchSecret} {
-		if fleets[i], err = b.startSecretFleet(ctx, store, fmt.Sprintf("%s%d", partSecret, i), secret); err != nil {
-			return nil, err
-		}
+		defer func() { err = errors.Join(err, fleets[i].end()) }()
 	}
+	return measure(fleets)
+}
+
+// compareLoads returns a row for each load, with the figures of both clusters and their ratios.
+func (b *bench) compareLoads(ctx context.Context, part, store string, fleets [2]*fleet) (rows [][]string, err error) {
 	for _, callers := range b.callers {
 		for _, from := range b.from {
-			b.note("secret: %s, %d callers, taken by the %s", store, callers, from)
+			b.note("%s: %s, %d callers, taken by the %s", part, store, callers, from)
 			var perSecond, p50 [2][]float64
 			for round := range b.rounds {
 				for turn := range fleets {
@@ -52,18 +55,18 @@ func (b *bench) secretsOn(ctx context.Context, store string) (rows [][]string, e
 					if err != nil {
 						return nil, err
 					}
-					r, _, err := b.measureLoad(ctx, fleets[i], leader, callerIndex(from, leader), fmt.Sprintf("%s-%s-%d-%d", store, from, callers, i), callers)
+					r, _, err := b.measureLoad(ctx, fleets[i], leader, callerIndex(from, leader), fmt.Sprintf("%s-%s-%s-%d-%d", part, store, from, callers, i), callers)
 					if err != nil {
 						return nil, err
 					}
 					perSecond[i], p50[i] = append(perSecond[i], r.PerSecond), append(p50[i], float64(r.P50))
 				}
 			}
-			open, closed := middle(perSecond[0]), middle(perSecond[1])
+			plain, other := middle(perSecond[0]), middle(perSecond[1])
 			took, takes := middle(p50[0]), middle(p50[1])
 			rows = append(rows, []string{
-				store, from, fmt.Sprint(callers), fmt.Sprint(b.rounds), grouped(int64(open)), grouped(int64(closed)),
-				fmt.Sprintf("%.2f", closed/open),
+				store, from, fmt.Sprint(callers), fmt.Sprint(b.rounds), grouped(int64(plain)), grouped(int64(other)),
+				fmt.Sprintf("%.2f", other/plain),
 				short(time.Duration(took)), short(time.Duration(takes)), fmt.Sprintf("%.2f", takes/took),
 			})
 		}
