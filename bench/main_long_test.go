@@ -15,6 +15,7 @@ func TestLongOtherPartsPrintFullTables(t *testing.T) {
 		"Latency while one member floods the cluster (4 callers against 64)": 1 + 2*4*2, "With and without a secret, medians of alternating rounds": 1 + 2*2,
 		"With and without a witness, medians of alternating rounds": 1 + 2*2, "From SIGKILL of the leader to the next grant, with and without a witness": 1 + 2,
 	}
-	profiles := 4*throughputProfiles + 3*(3+7+7) // the parts secret and witness, and the survivors of the fleets
+	// The parts secret and witness, and the survivors of the fleets.
+	profiles := 4*throughputProfiles + 3*(3+7+7)
 	checkRun(t, "memory,kinds,transfers,fleet,flood,secret,witness,values,restart", want, profiles)
 }

@@ -69,7 +69,7 @@ func (b *bench) compareKills(ctx context.Context, store string, fleets [2]*fleet
 			if err != nil {
 				return took, err
 			}
-			if _, err := fleets[i].awaitHealthy(ctx); err != nil { // the start must not slow the other cluster
+			if _, err := fleets[i].awaitHealthy(ctx); err != nil { // before the next kill
 				return took, err
 			}
 			took[i] = append(took[i], survivors[0])
@@ -136,7 +136,7 @@ func (w *witnessServer) Swap(in WitnessCall, out *WitnessCall) (err error) {
 	return err
 }
 
-// witnessClient implements distlock.Witness in a member. Its calls end with the parent at the latest.
+// witnessClient implements distlock.Witness in a member. The server bounds each call.
 type witnessClient struct{ *rpc.Client }
 
 func (c witnessClient) Load(_ context.Context, group string) (record []byte, version string, err error) {

@@ -83,8 +83,8 @@ func (ns namespace) run(script, program string, args ...string) error {
 func (ns namespace) ip(script string) error  { return ns.run(script, "ip", "-batch", "-") }
 func (ns namespace) nft(script string) error { return ns.run(script, "nft", "-f", "-") }
 
-// Packets between the set "zone" and the other pods vanish, and so do all packets of the set "dead".
-// Only the set "remote" cannot reach the witness.
+// Packets between the set "zone" and the other pods vanish, and so do all packets of the set
+// "dead". Only the set "remote" cannot reach the witness.
 const filter = `table bridge faults {
 	set zone { type ipv4_addr; }
 	set dead { type ipv4_addr; }

@@ -79,7 +79,8 @@ func (w *world) serveWitness() (dsn string) {
 			w.running.Go(func() { w.relay(in, server) })
 		}
 	})
-	return os.Getenv(postgresEnv) + " host=" + witnessHost + " port=" + witnessPort // the last value counts
+	// The last value of a setting counts.
+	return os.Getenv(postgresEnv) + " host=" + witnessHost + " port=" + witnessPort
 }
 
 // relay connects in to the server until either side or the day ends.

@@ -3,6 +3,7 @@ package compat
 import (
 	"database/sql"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -62,21 +63,31 @@ func addWitness(t *testing.T, release *tree, s setup) (*update, *witness) {
 	u := &update{t: t, members: startCluster(t, release, 3, s), history: newHistory(t)}
 	u.load(u.members...)
 	order := leaderFirst(u.members)
-	before, last := newStock(order[0], "before/"), order[2]
-	for _, m := range []*member{order[1], order[0]} {
+	before := newStock(order[0], "before/")
+	upgrade := func(m *member) {
 		m.args = append(m.args, "-witness", w.url)
 		u.replace(m, working, m.name+"/")
 	}
-	// Under today's leader, the release must still be able to return as a voter.
-	u.replace(last, release, "again/")
+	upgrade(order[1])
+	// Only today's leader can add the witness too early. So leaders restart with the release until
+	// today's process leads. Each one must return as a voter.
+	restarts, today := 0, order[1]
+	today.await("the leadership", func() bool {
+		if order = leaderFirst(u.members); order[0] != today {
+			restarts++
+			u.replace(order[0], release, fmt.Sprint("again-", restarts, "/"))
+		}
+		return order[0] == today
+	})
+	upgrade(order[1])
+	last := order[2]
 	reads := w.reads.Load()
 	last.await("rounds of the leader", func() bool { return w.reads.Load() >= reads+6 })
 	if r := w.record(); r.Cluster != "" {
 		t.Fatalf("the record names the cluster while a process of the release votes: %+v", r)
 	}
 
-	last.args = append(last.args, "-witness", w.url)
-	u.replace(last, working, "last/")
+	upgrade(last)
 	last.await("the cluster in the record", func() bool { return w.record().Cluster != "" })
 	first := w.record()
 	last.await("two beats", func() bool { return w.record().Beat >= first.Beat+2 })
