@@ -1,0 +1,205 @@
+/* A cluster that began without a record adds the witness: its leader swaps in a blank record, takes
+   a provisional lease, commits the flag, and then beats.
+
+   Place 0 may start with a cluster that grants without a witness. Until the record names that
+   cluster, only the roll call protects it, and rollcall.pml checks that. All other roll calls may
+   be wrong here. WitnessTimeout and SessionTTL are one tick each. */
+#include "witness.h"
+
+#ifdef FENCES
+#define CEILING 3
+#else
+#define CEILING 0
+#endif
+
+#define FREE     0
+#define GRACE    1
+#define OPENING  2 /* the leader has written the beat that ends the grace period */
+#define GRANTING 3
+
+byte phase[2], grace[2], fence[2];
+byte quiet;      /* the time since the last swap; a process may have read the record ever since */
+bit sawBlank[2]; /* a leader without the flag has written or read a blank record */
+bit flag[2];     /* the cluster has committed that its leader needs a lease */
+byte lease[2], leaseCeiling[2];
+bit unnamed;     /* the first cluster runs, and the record has never named it */
+bit onDisk;      /* the first cluster is durable */
+
+bit durableStays = true;
+
+#define blank     (cluster[record] == BLANK && wait[record] > 0)
+#define foreign   (cluster[record] != me && cluster[record] != BLANK)
+#define isDurable (me == 0 && onDisk)
+#define headroom  (fence[me] < CEILING -> fence[me] + 1 : CEILING)
+
+/* New processes find the first cluster through Peers. But a durable one may have stopped. */
+#if defined(WRONG_PEERS) || defined(DURABLE)
+#define findsNone true
+#else
+#define findsNone (!unnamed)
+#endif
+
+/* The condition that no other cluster wins the record between the flag of a durable cluster and its
+   first beat. That needs a pause of the durable cluster just then. */
+#ifdef LOSES_BLANK
+#define mayWin true
+#else
+#define mayWin (me == 0 || !(onDisk && unnamed && sawBlank[0]))
+#endif
+
+#if defined(BLANKS_EARLY)
+#define stale (foreign && quiet >= 1 && !durable[record])
+#elif defined(BLANKS_DURABLE)
+#define stale (foreign && quiet >= 2)
+#else
+#define stale (foreign && quiet >= 2 && !durable[record])
+#endif
+
+inline raiseFences() { fence[me] = max(fence[me], ceiling[record]) }
+
+inline write(c) {
+  cluster[record] = c; wait[record] = 1; ended[record] = false; durable[record] = false; quiet = 0
+}
+
+/* During the grace period, a beat leaves the ceiling alone. */
+inline beat() {
+  write(me);
+  ceiling[record] = (phase[me] == GRACE -> ceiling[record] : max(ceiling[record], headroom));
+  durable[record] = isDurable;
+  lease[me] = leaseOf(1); leaseCeiling[me] = ceiling[record];
+  unnamed = (unnamed && me != 0)
+}
+
+inline start(time) { phase[me] = GRACE; grace[me] = time }
+
+proctype place(byte me) {
+end:
+  do
+  :: d_step { /* The processes have read, some time ago, a blank record or none. */
+       phase[me] == FREE && findsNone -> start(1)
+     }
+  :: d_step { /* A takeover. Without Peers, it also replaces a blank record. */
+       phase[me] == FREE && (foreign || blank && findsNone && mayWin) && !durable[record] &&
+       quiet >= 1 ->
+#ifdef BLANK_IS_CLEAN
+       if
+       :: blank -> start(0)
+       :: else -> start(1)
+       fi;
+#else
+       start(1);
+#endif
+       write(me)
+     }
+  :: d_step { phase[me] == FREE && ended[record] -> start(0); write(me) }
+  :: d_step { /* The leader writes or reads a blank record, which gives the provisional lease. */
+#ifdef BLANKS_WITH_FLAG
+       phase[me] != FREE && (cluster[record] == BLANK || stale) ->
+#else
+       phase[me] != FREE && (cluster[record] == BLANK || stale) && !flag[me] ->
+#endif
+       if
+       :: !blank -> write(BLANK)
+       :: else
+       fi;
+       raiseFences();
+       lease[me] = leaseOf(1); leaseCeiling[me] = headroom; sawBlank[me] = true
+     }
+#ifdef BLANKS_OWN
+  :: d_step { phase[me] == GRACE && cluster[record] == me -> write(BLANK) }
+#endif
+#ifdef LEASE_FROM_NOW
+  :: d_step { sawBlank[me] -> lease[me] = leaseOf(1); sawBlank[me] = false }
+#endif
+  :: d_step { /* A new cluster needs no blank record for the flag: it has no holder yet. */
+       sawBlank[me] || phase[me] == GRACE -> flag[me] = true
+     }
+  :: d_step { /* The cluster wins a blank record, which any cluster may have written. */
+#ifdef BEATS_WITHOUT_FLAG
+       sawBlank[me] && blank && mayWin ->
+#else
+       flag[me] && blank && mayWin ->
+#endif
+#ifndef NO_RAISE
+       raiseFences();
+#endif
+       beat()
+     }
+  :: d_step { flag[me] && cluster[record] == me -> beat() }
+  :: d_step {
+       phase[me] == GRACE && grace[me] == 0 &&
+#if defined(OPENS_ON_BLANK)
+       flag[me] && lease[me] > 0 -> phase[me] = OPENING
+#elif defined(OPENS_WITHOUT_FLAG)
+       cluster[record] == me -> phase[me] = OPENING
+#else
+       flag[me] && cluster[record] == me -> phase[me] = OPENING; raiseFences(); beat()
+#endif
+     }
+  :: d_step { phase[me] == OPENING -> phase[me] = GRANTING }
+  :: atomic {
+       /* resume.pml checks the grants of a durable cluster that returns without a lease. */
+       phase[me] == GRANTING && (!flag[me] || lease[me] > 0) && !(isDurable && unnamed) ->
+#if defined(DURABLE)
+       goal(isDurable && phase[1] == GRANTING,
+            "reached: the durable cluster wins the record from a cluster that has opened\n");
+#elif defined(FENCES)
+       goal(fence[me] == CEILING - 1 && leaseCeiling[me] == CEILING && phase[1 - me] == GRANTING,
+            "reached: the last fence, in a second cluster\n");
+#else
+       goal(unnamed && flag[me], "reached: a grant under the provisional lease\n");
+       goal(phase[1 - me] == GRANTING && sawBlank[1 - me] && cluster[record] == me && !sawBlank[me],
+            "reached: a grant that follows a cluster which has added the witness\n");
+       goal(phase[1 - me] == GRACE && flag[1 - me] && sawBlank[1 - me] && sawBlank[me],
+            "reached: one of two clusters wins the blank record\n");
+#endif
+       grantFor(me, 1);
+       if
+       :: fence[me] < (flag[me] -> leaseCeiling[me] : CEILING) -> deliver(fence[me])
+       :: skip
+       fi
+     }
+  :: d_step { /* A durable cluster reads the ID of another one, and forgets its grants. */
+#ifdef DURABLE_YIELDS
+       isDurable && foreign ->
+#else
+       isDurable && foreign && flag[me] ->
+#endif
+       durableStays = false;
+       assert(durableStays)
+     }
+  :: d_step { /* The processes die, or yield. The holder may hear nothing. */
+       phase[me] != FREE && !isDurable ->
+       if
+       :: me == 0 && unnamed -> unnamed = false; greatest = 0 /* see fences.pml for these fences */
+       :: else
+       fi;
+       cluster[record] = (cluster[record] == me -> EARLIER : cluster[record]);
+       grantor = (grantor == me -> EARLIER : grantor);
+       phase[me] = FREE; grace[me] = 0; fence[me] = 0; sawBlank[me] = false; flag[me] = false;
+       lease[me] = 0; leaseCeiling[me] = 0
+     }
+  od
+}
+
+init {
+  atomic {
+    if
+    :: phase[0] = GRANTING; unnamed = true;
+#ifdef DURABLE
+       onDisk = true
+#endif
+    :: skip
+    fi;
+#ifdef OLD_RECORD
+    write(EARLIER); ended[record] = true;
+#endif
+    run place(0); run place(1)
+  };
+end:
+  do
+  :: d_step {
+       down(holds); down(grace[0]); down(grace[1]); down(lease[0]); down(lease[1]); up(quiet, 2)
+     }
+  od
+}
