@@ -1,6 +1,7 @@
 package compat
 
 import (
+	"fmt"
 	"go/types"
 	"os"
 	"path"
@@ -27,7 +28,7 @@ func TestAPI(t *testing.T) {
 			}
 			for _, change := range apidiff.Changes(pkg, today[name]).Changes {
 				switch {
-				case change.Compatible:
+				case change.Compatible, name == library+"/raftfsm" && raisesVersion(change.Message):
 				case !release.newest && addsOnlyVariadic(change.Message):
 					// The newest release fixes the exact type, and no function can have both types.
 					t.Logf("calls still compile, function values do not: %s: %s", pkg.Name(), change.Message)
@@ -48,6 +49,14 @@ var (
 func addsOnlyVariadic(message string) bool {
 	m := changedFunc.FindStringSubmatch(message)
 	return m != nil && m[1] == variadic.ReplaceAllString(m[2], ")")
+}
+
+// raisesVersion reports whether a message of apidiff says that the constant Version has grown. It
+// is the greatest format that raftfsm reads, so each new format raises it.
+func raisesVersion(message string) bool {
+	var from, to int
+	_, err := fmt.Sscanf(message, "Version: value changed from %d to %d", &from, &to)
+	return err == nil && to > from
 }
 
 // Adapters import internal packages of the library, and users can update the library alone.
