@@ -398,9 +398,9 @@ func (d *witnessDay) checkRecovery() {
 		limit += oneClusterWithin
 	}
 	_, unserved := d.served(limit)
-	for i := 0; i < 2 && len(unserved) > 0 && d.durable && (d.dirLost || d.reformed); i++ {
+	for i := 0; i < 3 && len(unserved) > 0 && d.durable && (d.dirLost || d.reformed); i++ {
 		d.reformed = true
-		d.reformAsAdvised(unserved, i > 0)
+		d.reformAsAdvised(unserved, i > 1)
 		_, unserved = d.served(limit)
 	}
 	if len(unserved) > 0 {
@@ -418,8 +418,8 @@ func (d *witnessDay) checkRecovery() {
 	d.w.unlock(lock)
 }
 
-// reformAsAdvised calls Reform on one of the waiting replicas. A process that does not know the
-// voters refuses that, unless the call names those that have stopped.
+// reformAsAdvised calls Reform on a waiting replica, preferably one whose error advises it. A
+// process that does not know the voters refuses, unless the call names those that have stopped.
 func (d *witnessDay) reformAsAdvised(waiting []*replica, naming bool) {
 	var gone []string
 	for _, r := range d.created {
@@ -427,7 +427,11 @@ func (d *witnessDay) reformAsAdvised(waiting []*replica, naming bool) {
 			gone = append(gone, r.name)
 		}
 	}
-	if slices.ContainsFunc(waiting, func(r *replica) bool { return d.reform(r, "which has no leader", gone...) }) {
+	advised := slices.DeleteFunc(slices.Clone(waiting), func(r *replica) bool {
+		problem, _ := r.problem.Load().(string)
+		return !strings.Contains(problem, "Reform")
+	})
+	if slices.ContainsFunc(append(advised, waiting...), func(r *replica) bool { return d.reform(r, "which has no leader", gone...) }) {
 		d.locked(func() { d.seen[reformNeeded] = true })
 	}
 }
