@@ -48,6 +48,7 @@ type Keeper struct {
 	loadErr  error     // of the last call, if that was a Load
 	swapErr  error     // of the last Swap, until the record changes
 	repeats  base.Repeats
+	warned   bool // the log has a failure, and not yet its end
 	founding founding
 }
 
@@ -211,10 +212,14 @@ func (k *Keeper) succeed(began time.Duration, r witness.Record, version string) 
 		next.since = k.success
 	}
 	k.seen = next
+	warned := k.warned && k.swapErr == nil
+	k.warned = k.warned && !warned
 	k.mu.Unlock()
 	if failed && k.failure() == nil {
 		k.host.Announce()
-		k.cfg.Logger.Debug("the witness works again")
+	}
+	if warned {
+		k.cfg.Logger.Info("the witness works again")
 	}
 }
 
@@ -231,7 +236,7 @@ func (k *Keeper) fail(ctx context.Context, field *error, err error) error {
 	worked := k.failure() == nil
 	k.mu.Lock()
 	due := k.repeats.Due(time.Now())
-	*field, k.seen.since = err, time.Time{}
+	*field, k.seen.since, k.warned = err, time.Time{}, k.warned || due
 	k.mu.Unlock()
 	if worked {
 		k.host.Announce()

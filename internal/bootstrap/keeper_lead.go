@@ -29,7 +29,7 @@ func (k *Keeper) Lead(term *leader.Term) {
 		k.leadWithoutWitness(ctx, term)
 		return
 	}
-	for {
+	for warned := false; ; {
 		began := time.Now()
 		err := k.inTurn(ctx, func() error { return k.keep(ctx, term) })
 		term.CheckLease()
@@ -39,6 +39,10 @@ func (k *Keeper) Lead(term *leader.Term) {
 		case !view.Witnessed() || view.Cluster().IsZero():
 			pause = min(w/beatPart, callEvery)
 		case err != nil:
+			if failure := k.failure(); failure != nil && !warned && !term.HasEnded() && k.Lease.Left(view.Cluster()) == 0 {
+				warned = true
+				k.cfg.Logger.Warn("the cluster pauses until its leader reaches the witness: no locks are granted, and held ones will be lost", "error", failure)
+			}
 			// An outage that goes unnoticed leaves a longer lease.
 			if pause = min(w/retryPart, callEvery); k.failure() != nil && k.Lease.Left(view.Cluster()) < w*3/10 && ctx.Err() == nil {
 				k.membership.HandOverToWitness(term)

@@ -215,7 +215,7 @@ func (k *Keeper) found() error {
 		k.cfg.Logger.Warn("takeover: the cluster in the record of the witness has stopped, and this process bootstraps the next one")
 	}
 	if own := k.driver.machine.Cluster(); !own.IsZero() {
-		k.driver.giveUp(protocol.ClusterEnded{Cluster: own, HasSuccessor: true, Founds: f.cluster})
+		k.driver.giveUp(protocol.ClusterEnded{Cluster: own, Founds: f.cluster})
 	} else {
 		k.driver.step(protocol.ClusterEnded{Founds: f.cluster})
 	}
@@ -283,6 +283,9 @@ func (k *Keeper) waiting() string {
 		servers = append(servers, fmt.Sprintf("%q at %q", server.Name, server.Addr))
 	}
 	named := "the witness names a cluster with " + cmp.Or(strings.Join(servers, ", "), "no process")
+	if s.Cluster == own {
+		named = "the witness names this cluster"
+	}
 	at, takesOver := k.takeoverAt()
 	stalls := k.unchangedFor() >= s.Timeout/4
 	switch err := k.failure(); {
@@ -299,7 +302,7 @@ func (k *Keeper) waiting() string {
 	case k.needsReform():
 		return named + ", which keeps its locks on disk and has no leader: start its voters; if they are gone for good, confirm that with Reform"
 	case stalls && takesOver:
-		return named + ", which seems to have stopped; a new cluster takes over at " + k.cfg.clockText(at) + ", and then has its grace period"
+		return named + ", which seems to have stopped; no action is needed: a new cluster takes over, and grants locks by about " + k.cfg.clockText(at.Add(s.SessionTTL))
 	case stalls:
 		return named + ", which seems to have stopped; a process that may vote takes over"
 	}

@@ -20,6 +20,8 @@ const (
 	witnessedTTL      = 2 * time.Second
 	witnessedTimeout  = 2 * witnessedTTL
 	witnessedTakeover = witnessedTimeout + witnessedTTL + 5*time.Second
+	// After a long pause, a process asks for the leader only every 2.4 s.
+	witnessedResume = 4 * time.Second
 )
 
 // witnessed is a Deployment with a witness: no Peers, no Expect, and a new name for each process.
@@ -264,9 +266,11 @@ func TestVirtualAClusterResumesWithItsWitness(t *testing.T) {
 			w.errorf("a lock is held without a lease")
 		}
 		w.store.Heal()
-		w.run(2*time.Second, all...)
+		w.run(witnessedResume, all...)
 		w.wantDetached(all[0], "detached", true)
 		w.wantTakeovers(0)
+		w.wantLogged("the cluster pauses until its leader reaches the witness")
+		w.wantLogged("the witness works again")
 	})
 }
 
@@ -525,7 +529,7 @@ func TestVirtualAClusterResumesAfterItsWitnessWasReadOnly(t *testing.T) {
 		}
 		time.Sleep(witnessedTimeout - time.Second/10)
 		all[0].witnessLine().readOnly.Store(false)
-		w.run(2*time.Second, all...)
+		w.run(witnessedResume, all...)
 		w.wantDetached(all[1], "detached", true)
 		w.wantTakeovers(0)
 	})

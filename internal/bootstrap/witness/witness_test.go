@@ -95,7 +95,7 @@ func TestALeaseCoversOnlyItsRecord(t *testing.T) {
 		if !l.Covers(r.Cluster, r.Ceiling, r.SessionTTL) || l.Left(r.Cluster) != 1 {
 			t.Errorf("the lease has %v left, want 1ns", l.Left(r.Cluster))
 		}
-		if time.Sleep(1); l.Covers(r.Cluster, 0, 0) {
+		if time.Sleep(time.Nanosecond); l.Covers(r.Cluster, 0, 0) {
 			t.Error("the lease lasts longer than 0.8 of the timeout")
 		}
 	})
