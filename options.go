@@ -110,9 +110,9 @@ type Config struct {
 	// processes and delete the record. Never delete or restore the record while processes run.
 	Witness Witness
 	// WitnessTimeout is how long the record must stay unchanged before a new cluster takes it over.
-	// All. It is from 2s to 1h; the default is 2 SessionTTL. An outage of the witness for a third of
-	// this time goes unnoticed. During a longer one the cluster pauses, and its holders lose their
-	// locks. The longest value counts until all processes have left.
+	// All. It needs a Witness. It is from 2s to 1h; the default is 2 SessionTTL. An outage of the
+	// witness for a third of this time goes unnoticed. During a longer one the cluster pauses, and
+	// its holders lose their locks. The longest value counts until all processes have left.
 	WitnessTimeout time.Duration
 	// DataDir is the directory of the Raft log and its snapshots. Own. Only one process may use a
 	// directory at a time.

@@ -230,6 +230,7 @@ func (k *Keeper) fail(ctx context.Context, field *error, err error) error {
 	}
 	if errors.Is(err, base.ErrInvalid) && !k.sight().read { // no retry helps
 		k.host.Fail(fmt.Errorf("Config.Witness: %w", err))
+		return err
 	}
 	text := err.Error() // it comes from the user's code, and goes into messages and pages
 	err = errors.New("the witness does not work: " + wire.Printable(strings.ToValidUTF8(text[:min(len(text), 2*wire.MaxReason)], "?")))
@@ -242,7 +243,7 @@ func (k *Keeper) fail(ctx context.Context, field *error, err error) error {
 		k.host.Announce()
 	}
 	if due {
-		k.cfg.Logger.Warn("a call of the witness has failed; if the leader does not reach the witness, the cluster pauses", "error", err)
+		k.cfg.Logger.Warn("a call of the witness has failed; this process tries again", "error", err)
 	}
 	return err
 }

@@ -306,5 +306,6 @@ func (k *Keeper) waiting() string {
 	case stalls:
 		return named + ", which seems to have stopped; a process that may vote takes over"
 	}
-	return named + "; this process joins it, or takes over if it has stopped; if this lasts, check Bind, Advertise, Secret, and that TCP and UDP of the port pass"
+	return named + "; this process joins it, or takes over if it has stopped; " +
+		"if this lasts, check that no other service has this Group, then Bind, Advertise, Secret, and that TCP and UDP of the port pass"
 }
