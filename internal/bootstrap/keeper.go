@@ -24,6 +24,9 @@ const (
 	slowPart  = 4  // limit of a call without a lease
 )
 
+// maxCall keeps one call that hangs from blocking a process for minutes if W is long.
+const maxCall = 10 * callEvery
+
 var errRecordChanged = errors.New("another process has changed the record of the witness")
 
 // Keeper carries out the rules of the witness; see the package comment. It is safe for concurrent
@@ -101,9 +104,9 @@ func (k *Keeper) timeout() time.Duration {
 // limit returns how long the next call may take.
 func (k *Keeper) limit() time.Duration {
 	if k.Lease.Left(k.self.RaftClusterID()) > 0 {
-		return k.timeout() / beatPart
+		return min(k.timeout()/beatPart, maxCall)
 	}
-	return k.timeout() / slowPart
+	return min(k.timeout()/slowPart, maxCall)
 }
 
 // read loads the record. If that shows that another cluster has replaced the one of this process,

@@ -534,3 +534,26 @@ func TestVirtualAClusterResumesAfterItsWitnessWasReadOnly(t *testing.T) {
 		w.wantTakeovers(0)
 	})
 }
+
+// One call that hangs does not cost a part of a long timeout.
+func TestVirtualAHangingCallOfTheWitnessIsRepeated(t *testing.T) {
+	withWitness(t, func(w witnessed) {
+		var calls atomic.Int32
+		m := w.pods(1, func(m *member) { m.cfg.WitnessTimeout = time.Hour })[0]
+		m.cfg.Witness = slowStart{m.cfg.Witness, &calls}
+		w.run(15*time.Second, m)
+	})
+}
+
+// slowStart is a witness whose first Load hangs.
+type slowStart struct {
+	distlock.Witness
+	calls *atomic.Int32
+}
+
+func (s slowStart) Load(ctx context.Context, group string) ([]byte, string, error) {
+	if s.calls.Add(1) == 1 {
+		<-ctx.Done()
+	}
+	return s.Witness.Load(ctx, group)
+}
