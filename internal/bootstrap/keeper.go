@@ -24,6 +24,9 @@ const (
 	slowPart  = 4  // limit of a call without a lease
 )
 
+// maxCall keeps one call that hangs from blocking a process for minutes if W is long.
+const maxCall = 10 * callEvery
+
 var errRecordChanged = errors.New("another process has changed the record of the witness")
 
 // Keeper carries out the rules of the witness; see the package comment. It is safe for concurrent
@@ -48,6 +51,7 @@ type Keeper struct {
 	loadErr  error     // of the last call, if that was a Load
 	swapErr  error     // of the last Swap, until the record changes
 	repeats  base.Repeats
+	warned   bool // the log has a failure, and not yet its end
 	founding founding
 }
 
@@ -100,9 +104,9 @@ func (k *Keeper) timeout() time.Duration {
 // limit returns how long the next call may take.
 func (k *Keeper) limit() time.Duration {
 	if k.Lease.Left(k.self.RaftClusterID()) > 0 {
-		return k.timeout() / beatPart
+		return min(k.timeout()/beatPart, maxCall)
 	}
-	return k.timeout() / slowPart
+	return min(k.timeout()/slowPart, maxCall)
 }
 
 // read loads the record. If that shows that another cluster has replaced the one of this process,
@@ -211,10 +215,14 @@ func (k *Keeper) succeed(began time.Duration, r witness.Record, version string) 
 		next.since = k.success
 	}
 	k.seen = next
+	warned := k.warned && k.swapErr == nil
+	k.warned = k.warned && !warned
 	k.mu.Unlock()
 	if failed && k.failure() == nil {
 		k.host.Announce()
-		k.cfg.Logger.Debug("the witness works again")
+	}
+	if warned {
+		k.cfg.Logger.Info("the witness works again")
 	}
 }
 
@@ -225,19 +233,20 @@ func (k *Keeper) fail(ctx context.Context, field *error, err error) error {
 	}
 	if errors.Is(err, base.ErrInvalid) && !k.sight().read { // no retry helps
 		k.host.Fail(fmt.Errorf("Config.Witness: %w", err))
+		return err
 	}
 	text := err.Error() // it comes from the user's code, and goes into messages and pages
 	err = errors.New("the witness does not work: " + wire.Printable(strings.ToValidUTF8(text[:min(len(text), 2*wire.MaxReason)], "?")))
 	worked := k.failure() == nil
 	k.mu.Lock()
 	due := k.repeats.Due(time.Now())
-	*field, k.seen.since = err, time.Time{}
+	*field, k.seen.since, k.warned = err, time.Time{}, k.warned || due
 	k.mu.Unlock()
 	if worked {
 		k.host.Announce()
 	}
 	if due {
-		k.cfg.Logger.Warn("a call of the witness has failed; if the leader does not reach the witness, the cluster pauses", "error", err)
+		k.cfg.Logger.Warn("a call of the witness has failed; this process tries again", "error", err)
 	}
 	return err
 }
