@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/node"
+	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/tests/harness/fakelog"
 	"github.com/godistlock/distlock/tests/harness/nodetest"
 )
@@ -33,5 +34,15 @@ func TestSessionOfAForgottenClusterEnds(t *testing.T) {
 	n.Self.EndedClusters.Add(n.Self.ClusterID())
 	if err := link.Attach(4); !errors.Is(err, node.ErrClusterLeft) || sink.ended != 4 {
 		t.Errorf("Attach returns %v, and session %d has ended", err, sink.ended)
+	}
+}
+
+// A server may found the next cluster between a handshake and its reply.
+func TestNoLinkToTheLeaderOfAnotherCluster(t *testing.T) {
+	t.Parallel()
+	n := nodetest.StartFleetWith(t, 1, func(_ int, c *node.Config) { c.Alone = true })[0]
+	nodetest.Await(t, n, "the cluster is open", n.Self.Open)
+	if own, other := n.MayJoin(wire.LeaderReply{Cluster: n.Self.ClusterID()}), n.MayJoin(wire.LeaderReply{Cluster: wire.NewUUID()}); !own || other {
+		t.Errorf("may join its own cluster: %v; another one: %v", own, other)
 	}
 }

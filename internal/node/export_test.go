@@ -22,3 +22,5 @@ func (n *Node) WatchCount() int {
 	defer n.mu.Unlock()
 	return n.watches
 }
+
+func (n *Node) MayJoin(reply wire.LeaderReply) bool { return n.mayJoin(reply) }

@@ -360,3 +360,19 @@ func wantDone(t *testing.T, l *distlock.Lock, why error) {
 		t.Errorf("Err of %q is %v; want %v", l.Key(), l.Err(), why)
 	}
 }
+
+// Raft's shutdown does not wait for its dials to silent machines.
+func TestVirtualALeaderStopsWhileItDialsSilentVoters(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		w.add(3, skipFirstGrace)
+		w.startVoters(3)
+		all := w.leaderFirst()
+		all[1].crash()
+		time.Sleep(time.Second) // the leader drops its connections
+		w.net.Isolate(all[1].ip)
+		time.Sleep(time.Second)
+		began := time.Now()
+		w.succeeds(all[0].ownNode().Self.Replica().Shutdown())
+		w.wantBetween("the shutdown", time.Since(began), 0, time.Second/10)
+	})
+}
