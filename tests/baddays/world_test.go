@@ -240,14 +240,14 @@ func (w *world) create(names []string) (made []*pod) {
 	return made
 }
 
-// add starts n more pods: numbered ones in a StatefulSet, else with random names.
+// add starts n more pods: numbered ones in a StatefulSet, else with random, unique names.
 func (w *world) add(n int) []*pod {
 	var names []string
 	for i := range n {
 		if w.durable {
 			names = append(names, fmt.Sprint("shop-", len(w.alive())+i))
 		} else {
-			names = append(names, fmt.Sprintf("shop-%05x", mathrand.N(1<<20)))
+			names = append(names, fmt.Sprintf("shop-%05x-%d", mathrand.N(1<<20), w.net.pods+i))
 		}
 	}
 	return w.create(names)
