@@ -93,7 +93,7 @@ func (p *Process) List() []Metric {
 		l.add("gauge", "witness_last_success_timestamp_seconds", "Unix time of the last successful call, or 0.", float64(max(w.LastSuccess.UnixMilli(), 0))/1000)
 		l.add("gauge", "witness_timeout_seconds", "The WitnessTimeout that counts.", w.Timeout.Seconds())
 		if w.InUse { // a process that has not read the record would report 0 takeovers
-			l.add("gauge", "witness_lease_left_seconds", "How long this process could lead without another call.", w.LeaseLeft.Seconds())
+			l.add("gauge", "witness_lease_left_seconds", "How long this process could lead without another call. A new voter reports 0 until it has seen a beat.", w.LeaseLeft.Seconds())
 			l.counter("witness_takeovers_total", "Takeovers in the record of the group.", w.Takeovers)
 		}
 	}
