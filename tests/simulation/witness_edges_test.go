@@ -22,8 +22,8 @@ func TestVirtualAClientForgetsItsOldReadOfTheWitness(t *testing.T) {
 		for _, m := range clients {
 			m.witnessLine().cut.Store(true) // so that each read is logged
 		}
-		voters[0].crash()
-		voters[1].crash()
+		voters[0].unplug() // crash waits for Close, and the time counts from here
+		voters[1].unplug()
 		time.Sleep(100 * time.Millisecond)
 		if _, text := clients[0].ready(); strings.Contains(text, "seems to have stopped") {
 			w.errorf("/readyz says %q", text)
