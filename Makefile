@@ -1,6 +1,6 @@
 # Commands for contributors. The CI steps are defined in .ci/run.
 # "make help" prints the comments that start with "##".
-.PHONY: help test race long lint external compat model ci fuzz sweep chaos baddays flood faults fleet recipes bench bench-peers fencing-cost screenshots tidy release
+.PHONY: help test race long lint external compat model ci fuzz sweep chaos baddays flood faults fleet recipes bench bench-overload bench-peers fencing-cost screenshots tidy release
 .DEFAULT_GOAL := help
 
 LONG = go test -count=1 -timeout 12h -tags long
@@ -109,6 +109,10 @@ bench:
 ## earlier commit. BENCH passes flags: see BENCH=-help.
 bench-peers:
 	bench/peers/run $(BENCH)
+
+## Measure clusters whose processes are busy, throttled or stopped.
+bench-overload:
+	go -C bench run . -parts overload $(BENCH)
 
 ## Measure the cost of a guard on PostgreSQL, MariaDB, SQLite, Redis and gRPC.
 fencing-cost:

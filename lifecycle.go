@@ -84,7 +84,7 @@ func (s *settings) open(env environment, joining bool) (*Cluster, error) {
 	}
 	c.sessions, err = session.Start(session.Config{
 		Connect: c.node.ConnectLeader, Clock: env.Clock, TTL: s.SessionTTL, OnTTL: c.node.Self.SetClusterTTL, Name: s.Name, Logger: s.Logger,
-		MaxPending: s.MaxPending, Failed: c.node.Fail, SendAfter: c.joined,
+		MaxPending: s.MaxPending, Lag: &c.node.Peers.Lag, Failed: c.node.Fail, SendAfter: c.joined,
 		Create: func(nonce wire.UUID, previous uint64) wire.CreateSession {
 			return wire.CreateSession{
 				Nonce: nonce, Name: s.Name, Server: c.node.Self.ServerID(), Instance: nc.Instance,

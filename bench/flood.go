@@ -122,7 +122,7 @@ func (b *bench) besideThird(ctx context.Context, f *fleet, at int, third string)
 	long := &load{Callers: b.flooders, Warm: margin, Measure: b.warm + b.measure + margin, Prefix: "flood-"}
 	switch third {
 	case besideSpin:
-		ask(at, doSpin, long)
+		ask(at, doSpin, &load{Warm: long.Warm, Measure: long.Measure})
 	case besideFlood:
 		ask(at, doLoad, long)
 	case besideManyKeys:

@@ -69,6 +69,8 @@ func (m *member) execute(c command) answer {
 		a.Load, err = m.load(ctx, c.Load)
 	case doSpin:
 		spin(c.Load)
+	case doPersist:
+		a.Index, a.Took = m.persist(ctx, c.Key, c.Load.Measure)
 	case doLowerPriority:
 		err = lowerPriority()
 	case doHold:
@@ -99,7 +101,7 @@ func joinAs(ctx context.Context, j *join) (*distlock.Cluster, error) {
 	cfg := distlock.Config{
 		Name: j.Name, Bind: j.Bind, Peers: j.Peers, Expect: j.Expect, DataDir: j.Dir, Secret: j.Secret,
 		JoinTimeout: time.Hour, // ctx ends earlier
-		Logger:      slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
+		Logger:      slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelInfo})),
 	}
 	if j.Witness != "" {
 		client, err := rpc.Dial("tcp", j.Witness)

@@ -14,6 +14,7 @@ const (
 	doPair          = "pair"    // lock and unlock Key; Took is the slowest member's Lock
 	doLoad          = "load"    // run Load
 	doSpin          = "spin"    // compute for the duration of Load
+	doPersist       = "persist" // lock Key for the duration of Load; Index counts, Took is the slowest
 	doLowerPriority = "behind"  // lower the priority of the process
 	doHold          = "hold"    // lock Load.Pairs keys and keep them
 	doFree          = "free"    // release the locks of doHold

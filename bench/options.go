@@ -18,6 +18,9 @@ const (
 
 // options holds the command-line flags.
 type options struct {
+	strains   []string
+	strainFor time.Duration
+
 	parts    []string
 	stores   []string
 	from     []string
@@ -50,6 +53,7 @@ const (
 	partKinds      = "kinds"
 	partFleet      = "fleet"
 	partFlood      = "flood"
+	partOverload   = "overload"
 	partSecret     = "secret"
 	partWitness    = "witness"
 	partRestart    = "restart"
@@ -85,19 +89,24 @@ func parse(args []string, usage io.Writer) (options, error) {
 	crowds := flags.String("crowds", "100,400,2000,10000", "concurrent callers of transfers")
 	flags.IntVar(&o.held, "held", 10_000, "locks that an idle fleet holds")
 	flags.DurationVar(&o.settle, "settle", 6*time.Second, "time for a fleet to settle before it is measured, and between the kills of the part witness")
+	strained := flags.String("strains", strings.Join(strainNames(), ","), "rows of the part overload")
+	flags.DurationVar(&o.strainFor, "strain", 30*time.Second, "duration of each row of the part overload")
 	flags.StringVar(&o.dir, "dir", "", "folder in which a temporary one is made for all data; the default is the system's")
 	flags.StringVar(&o.profile, "profile", "", "folder for profiles of all members, one set for each row of throughput and phase of fleet")
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
 	var errs [6]error
-	o.parts, errs[0] = choice("parts", *parts, partThroughput, partFailover, partAlone, partMemory, partKinds, partTransfers, partFleet, partFlood, partSecret, partWitness, partValues, partRestart)
+	o.parts, errs[0] = choice("parts", *parts, partThroughput, partFailover, partAlone, partMemory, partKinds, partTransfers, partFleet, partOverload, partFlood, partSecret, partWitness, partValues, partRestart)
 	o.stores, errs[1] = choice("stores", *stores, storeDurable, storeMemory)
 	o.from, errs[2] = choice("from", *from, fromLeader, fromFollower)
 	o.callers, errs[3] = numbers("callers", *callers)
 	o.sizes, errs[4] = numbers("sizes", *sizes)
 	o.crowds, errs[5] = numbers("crowds", *crowds)
 	err := errors.Join(errs[:]...)
+	var unknown error
+	o.strains, unknown = choice("strains", *strained, strainNames()...)
+	err = errors.Join(err, unknown)
 	switch {
 	case err != nil:
 	case flags.NArg() > 0:

@@ -70,7 +70,7 @@ func (c *caller) transfer(ctx context.Context) (*distlock.Lock, error) {
 func spin(l *load) {
 	until := time.Now().Add(l.Warm + l.Measure)
 	var wg sync.WaitGroup
-	for range runtime.GOMAXPROCS(0) {
+	for range max(1, l.Callers) * runtime.GOMAXPROCS(0) {
 		wg.Go(func() { // ends at until
 			for time.Now().Before(until) {
 			}

@@ -12,6 +12,11 @@
 // macOS, Go's monotonic clock does not count that time. So all such deadlines come from a Clock.
 // BootClock counts suspension, and an Estimate reads it with few system calls.
 //
+// # Overload
+//
+// The application may use all processors. Lag measures that, and stretches each timeout after which
+// this process would give up a leader, a follower or a connection.
+//
 // # Wake-ups
 //
 // Wake tells a goroutine that it has work, and never blocks the caller.

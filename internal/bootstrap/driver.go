@@ -163,7 +163,7 @@ func (dr *Driver) Run() {
 				if _, at := dr.peers.Listing(); time.Since(at) < 2*idleTick {
 					dr.host.Announce() // gossip.Meta.OmitsSelf may have changed
 				}
-				t.Reset(dr.tickInterval())
+				t.Reset(time.Until(base.NextTick(dr.tickInterval())))
 			} else {
 				dr.checkNameConflict()
 				dr.step(dr.view())

@@ -20,7 +20,7 @@ import (
 const (
 	// awaitRaftTimeout is how long the first election waits for the other voters to start Raft. It is
 	// longer than their start, and shorter than an election that fails without them.
-	awaitRaftTimeout = replica.ElectionTimeout / 2
+	awaitRaftTimeout = replica.SuspectAfter / 3
 
 	// removalTimeout bounds the wait for the removal of this process's earlier server ID from the Raft
 	// configuration.
@@ -190,10 +190,10 @@ func (dr *Driver) openReplica(bootstrap bool, voters []wire.UUID, kept *replica.
 		Streams: replica.NewStreams(server, replica.Network{
 			Incoming: dr.host.Mux().Accept(wire.KindRaft),
 			CloseAll: func() { dr.host.Mux().CloseStreams(wire.KindRaft) },
-			Dial:     dr.peers.Dial, Resolve: dr.peers.AddrOf, Changed: dr.host.Changed,
+			Dial:     dr.peers.Dial, Resolve: dr.peers.AddrOf, Changed: dr.host.Changed, Lag: &dr.peers.Lag,
 		}),
 		OnResult: dr.host.RouteResult, OnFailure: dr.host.Fail, Hooks: dr.cfg.Hooks,
-		OnDiskHang: dr.self.setDiskHangs, LogWrites: &dr.self.LogWrites,
+		OnDiskHang: dr.self.setDiskHangs, LogWrites: &dr.self.LogWrites, Lag: &dr.peers.Lag,
 	}
 	dr.self.fsm.Store(cfg.FSM)
 	rep, err := replica.Start(cfg, replica.FirstConfiguration(bootstrap, voters))

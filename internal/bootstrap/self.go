@@ -105,10 +105,9 @@ type Self struct {
 	fsm     atomic.Pointer[raftfsm.FSM] // set before the replica opens its first stream
 	checked atomic.Bool                 // no other process was found that uses the stored server ID
 
-	diskHangs   atomic.Bool // Raft's state may be stale
-	campaigning atomic.Bool // an early campaign is pending
-	ttl         receivedTTL
-	roll        atomic.Pointer[Roll] // see Roll
+	diskHangs atomic.Bool // Raft's state may be stale
+	ttl       receivedTTL
+	roll      atomic.Pointer[Roll] // see Roll
 
 	mu         sync.Mutex // guards the fields below
 	ident      IDs
@@ -285,22 +284,11 @@ func (s *Self) VoterSet() (map[wire.UUID]bool, bool) {
 	return out, known
 }
 
-// CampaignEarly lets this follower start an election early because the process of its leader,
-// server, is gone. Otherwise followers wait for the heartbeat timeout, and the first candidate is
-// often refused because the other timeouts have not expired.
-//
-// This is as safe as any election, since the candidate needs a majority. It could depose a live
-// leader, so the leader must also have been silent.
+// CampaignEarly reports that the process of server is gone. If it was the leader, the voters need
+// not wait for its silence.
 func (s *Self) CampaignEarly(server wire.UUID) {
-	rep := s.replica.Load()
-	if rep == nil || rep.Leader() != server || s.campaigning.Swap(true) {
-		return
-	}
-	if !s.host.Go(func() { // ends after the wait, or with the node
-		defer s.campaigning.Store(false)
-		rep.CampaignAfter(s.ctx, server, s.cfg.Logger)
-	}) {
-		s.campaigning.Store(false)
+	if rep := s.replica.Load(); rep != nil {
+		rep.SuspectGone(server)
 	}
 }
 

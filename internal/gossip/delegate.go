@@ -24,9 +24,6 @@ func (g *Gossip) NodeMeta(int) []byte { return g.members.selfMeta().encodeFilled
 // NotifyMsg implements memberlist.Delegate. This package sends no user messages.
 func (g *Gossip) NotifyMsg([]byte) {}
 
-// GetBroadcasts implements memberlist.Delegate. This package has no broadcasts.
-func (g *Gossip) GetBroadcasts(_, _ int) [][]byte { return nil }
-
 // LocalState implements memberlist.Delegate. It returns the greeting of this process.
 func (g *Gossip) LocalState(bool) []byte {
 	t := &g.members
@@ -52,6 +49,7 @@ func (g *Gossip) NotifyPingComplete(n *memberlist.Node, _ time.Duration, _ []byt
 
 // NotifyAlive implements memberlist.AliveDelegate. An error keeps n out of the list.
 func (g *Gossip) NotifyAlive(n *memberlist.Node) error {
+	g.rest.news() // memberlist forwards the message, or sends its own
 	if n.Name == g.node {
 		return nil
 	}
@@ -99,6 +97,7 @@ func (g *Gossip) put(n *memberlist.Node, s State) {
 }
 
 func (g *Gossip) notifyChanged() {
+	g.rest.news()
 	base.Wake(g.changed)
 	base.Wake(g.recheck)
 	base.Wake(g.share)

@@ -57,11 +57,6 @@ type Config struct {
 	// Advertise is the IP:port that peers send packets to. If it is empty, Start resolves Self.Addr.
 	Advertise string
 
-	// Overloaded reports whether this process currently lacks processor time. It may be nil. All
-	// replies seem late to an overloaded process, so it suspects no peer and tries few addresses at
-	// once.
-	Overloaded func() bool
-
 	// Rejected receives the sender of each packet or stream that was dropped through the sender's
 	// fault. reason is secret, group or noise, and text describes the problem. Rejected is called
 	// concurrently and must not block. It may be nil.
@@ -81,6 +76,7 @@ type Gossip struct {
 
 	members table
 	seeds   seedTable
+	rest    rest
 
 	slowLookups bool // used only by lookUpSeeds
 
@@ -119,9 +115,6 @@ func Start(cfg Config) (*Gossip, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	if cfg.Overloaded == nil {
-		cfg.Overloaded = func() bool { return false }
-	}
 	f, err := filter.New(cfg.Group, cfg.Self.Instance, cfg.Keys)
 	if err != nil {
 		return nil, err
@@ -134,7 +127,7 @@ func Start(cfg Config) (*Gossip, error) {
 		cfg: cfg, log: cfg.Logger, node: cfg.Self.Instance.String(),
 		changed: make(chan struct{}, 1), update: make(chan struct{}, 1), recheck: make(chan struct{}, 1), rediscover: make(chan struct{}, 1),
 		share: make(chan struct{}, 1), leftCluster: make(chan struct{}, 1),
-		mlMu: make(chanMutex, 1),
+		mlMu: make(chanMutex, 1), rest: rest{wake: make(chan struct{}, 1)},
 	}
 	g.members.init(cfg.Self, cfg.Logger)
 	g.members.stored = cfg.Stored
@@ -157,14 +150,15 @@ func Start(cfg Config) (*Gossip, error) {
 	return g, nil
 }
 
-// Timing of failure detection. A stopped process becomes Failed after about three seconds in a
-// small cluster, and after six among a thousand processes.
+// Timing of failure detection. A stopped process becomes Failed after about six seconds in a
+// small cluster, and after twelve among a thousand processes.
 const (
-	probeInterval = 500 * time.Millisecond
-	probeTimeout  = 250 * time.Millisecond
-	streamTimeout = 2 * time.Second
-	lookupTimeout = 2 * time.Second
-	maxLeave      = 5 * time.Second
+	probeInterval  = time.Second
+	probeTimeout   = probeInterval / 4
+	gossipInterval = probeInterval / 10
+	streamTimeout  = 2 * time.Second
+	lookupTimeout  = 2 * time.Second
+	maxLeave       = 5 * time.Second
 
 	awarenessMax = 4 // the largest factor by which a slow memberlist stretches probeInterval
 )
@@ -177,18 +171,22 @@ func (g *Gossip) settings() (c *memberlist.Config, err error) {
 	c.TCPTimeout = streamTimeout
 	c.ProbeInterval, c.ProbeTimeout = probeInterval, probeTimeout
 	c.AwarenessMaxMultiplier = awarenessMax
-	c.GossipInterval = 100 * time.Millisecond
+	c.GossipInterval = gossipInterval
 	c.PushPullInterval = 15 * time.Second
 	c.DeadNodeReclaimTime = time.Second // 0 would reject a known node at a new address
 	c.EnableCompression = false         // states are small; the filter rejects compression
 	c.Keyring, err = filter.Keyring(g.cfg.Keys)
 	c.GossipVerifyIncoming, c.GossipVerifyOutgoing = true, true
+	overhead := 2 + 2 + len(c.Label) // the headers of a compound message and of the label
 	if c.Keyring != nil {
 		c.UDPBufferSize -= filter.StampSize
+		overhead += 1 + 12 + 16 // the version, nonce and tag of the encryption
 	}
+	g.rest.emptyPacket = c.UDPBufferSize - overhead
 	c.Delegate, c.Events, c.Alive, c.Merge, c.Ping = g, g, g, g, g
 	c.DisableTcpPingsForNode = func(node string) bool { // called exactly when a direct probe fails
 		g.members.missed(node)
+		g.rest.news()
 		return false
 	}
 	c.Logger = log.New(&logWriter{to: g.log}, "", 0)

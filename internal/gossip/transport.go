@@ -28,8 +28,7 @@ var errClosed = errors.New("gossip is closed")
 // transport connects memberlist to the packets and the streams from Config. After Shutdown, every
 // method returns at once.
 type transport struct {
-	overloaded func() bool                     // Config.Overloaded; may be nil
-	rejected   func(addr, reason, text string) // Config.Rejected; may be nil
+	rejected func(addr, reason, text string) // Config.Rejected; may be nil
 
 	packets   packetCarrier
 	dial      func(ctx context.Context, addr string) (net.Conn, error)
@@ -58,8 +57,7 @@ var _ memberlist.NodeAwareTransport = (*transport)(nil)
 
 func newTransport(cfg Config, f *filter.Filter, advertise netip.AddrPort, members *table, log *slog.Logger) *transport {
 	t := &transport{
-		overloaded: cfg.Overloaded,
-		dial:       cfg.Dial, accept: cfg.Accept, advertise: advertise, members: members, log: log,
+		dial: cfg.Dial, accept: cfg.Accept, advertise: advertise, members: members, log: log,
 		filter: f, rejected: cfg.Rejected,
 		in:      make(chan *memberlist.Packet),
 		streams: make(chan net.Conn),
@@ -98,12 +96,8 @@ func (t *transport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, e
 	if err != nil || ap.Port() == 0 {
 		return time.Time{}, fmt.Errorf("gossip: %q is not a valid IP:port", a.Addr)
 	}
-	plain := t.filter.Plaintext(b)
-	if !t.pings.note(plain) {
+	if !t.pings.note(t.filter.Plaintext(b)) {
 		return time.Time{}, errClosed
-	}
-	if t.overloaded != nil && t.overloaded() {
-		t.acknowledge(plain)
 	}
 	t.packets.send(t.filter.Stamp(b, a.Name), ap)
 	return time.Now(), nil
@@ -364,19 +358,4 @@ func (p *pings) take() []uint32 {
 		}
 	}
 	return seqs
-}
-
-// acknowledge answers an outgoing packet locally if it is a probe. Otherwise memberlist would
-// suspect the peer when this process is too busy to read the real reply in time.
-func (t *transport) acknowledge(packet []byte) {
-	seq, ok := filter.PingSeq(packet)
-	if !ok {
-		return
-	}
-	if ack, err := t.filter.AckPacket(seq); err == nil {
-		select {
-		case t.in <- ack:
-		default:
-		}
-	}
 }

@@ -248,25 +248,6 @@ func TestVirtualAPausedProcessComesBack(t *testing.T) {
 	})
 }
 
-// An overloaded process cannot distinguish late replies from missing ones, so it suspects no peer.
-func TestVirtualOverloadedProcessSuspectsNoPeer(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		w := newWorld(t, 2)
-		defer w.end()
-		var overloaded atomic.Bool
-		w.startAt(0, 2, func(c *Config) { c.Overloaded = overloaded.Load })
-		w.start(1, 2)
-		w.after(time.Second, states(2, nil), 0, 1)
-		overloaded.Store(true)
-		w.net.Freeze(w.ip(1))
-		time.Sleep(10 * time.Second)
-		w.after(time.Millisecond, states(2, nil), 0)
-		overloaded.Store(false)
-		w.after(10*time.Second, states(2, map[int]State{1: Failed}), 0)
-		w.net.Thaw(w.ip(1))
-	})
-}
-
 // No process fails when the network loses or delays packets, because probes also use streams.
 func TestVirtualNoProcessFailsOnABadNetwork(t *testing.T) {
 	for name, spoil := range map[string]func(*simnet.Net){

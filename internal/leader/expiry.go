@@ -4,7 +4,9 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/membership/planner"
+	"github.com/godistlock/distlock/internal/replica"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 	"github.com/hashicorp/raft"
@@ -13,7 +15,7 @@ import (
 const (
 	// expiryTick is the longest sleep of the expiry loop while sessions exist. It bounds how late a
 	// session expires, and lets the loop notice a pause of this process.
-	expiryTick = 100 * time.Millisecond
+	expiryTick = replica.HeartbeatInterval
 	// timerTick is the shortest interval between two checks of the timers. Timers that become due
 	// within it are proposed together.
 	timerTick = 25 * time.Millisecond
@@ -47,7 +49,7 @@ func (t *Term) expireLoop() {
 			}
 			if !now.Before(sessions) {
 				t.expire()
-				sessions = now.Add(expiryTick)
+				sessions = base.NextTick(expiryTick)
 			}
 			t.proposeTimers()
 		}

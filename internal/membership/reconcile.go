@@ -7,17 +7,19 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership/planner"
 	"github.com/godistlock/distlock/internal/peers"
+	"github.com/godistlock/distlock/internal/replica"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/hashicorp/raft"
 )
 
 const (
 	// reconcileInterval is the interval between two rounds of Run.
-	reconcileInterval = 250 * time.Millisecond
+	reconcileInterval = replica.HeartbeatInterval
 	// pauseAfterChange is the pause after a change. The removal of a dead voter may have to follow a
 	// promotion.
 	pauseAfterChange = 10 * time.Millisecond
@@ -69,7 +71,7 @@ func (mg *Manager) Run(term *leader.Term) {
 		if configurationIndex(term) != before {
 			t.Reset(pauseAfterChange)
 		} else {
-			t.Reset(reconcileInterval)
+			t.Reset(time.Until(base.NextTick(reconcileInterval)))
 		}
 	}
 }

@@ -116,7 +116,7 @@ func (mg *Manager) plannedRoles(term *leader.Term) (plannedRoles, error) {
 func (mg *Manager) riskSince(ctx context.Context, term *leader.Term, p plannedRoles, since time.Time) string {
 	ctx, cancel := context.WithDeadline(ctx, since.Add(leader.HeardWithin/2))
 	defer cancel()
-	tick := time.NewTicker(replica.HeartbeatTimeout / 30)
+	tick := time.NewTicker(replica.HeartbeatInterval / 20)
 	defer tick.Stop()
 	for {
 		risk := mg.risk(term, p, since)

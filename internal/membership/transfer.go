@@ -88,7 +88,7 @@ func (mg *Manager) transferLeadership(term *leader.Term, successor wire.UUID) {
 	defer mg.host.PauseTerms()()
 	term.EndAsync() // End would wait for this goroutine
 	id := successor.String()
-	mg.handOver(func() (err error) {
+	mg.handOver(term, func() (err error) {
 		// Retry, because all connections to the successor can be in use while this process cannot open
 		// another.
 		for range transferTries {
@@ -126,7 +126,7 @@ func awaitWholeLog(ctx context.Context, term *leader.Term, server wire.UUID) boo
 }
 
 // handOver runs transfer and waits for at most transferTimeout.
-func (mg *Manager) handOver(transfer func() error) {
+func (mg *Manager) handOver(term *leader.Term, transfer func() error) {
 	done := make(chan error, 1)
 	go func() { done <- transfer() }() // ends with the transfer's own time-out, or with Raft
 	t := time.NewTimer(transferTimeout)
@@ -138,5 +138,6 @@ func (mg *Manager) handOver(transfer func() error) {
 		}
 	case <-t.C:
 		mg.cfg.Logger.Debug("the leadership is not handed over in time; the others elect a leader", "limit", transferTimeout)
+		term.Replica.Resign(term.Number) // Raft rejects all entries until its own, long timeout
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership/planner"
 	"github.com/godistlock/distlock/internal/replica"
@@ -12,40 +13,47 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// leadershipPoll is how often leadershipLoop polls Raft. Raft's channels can merge or drop
-// notifications.
-const leadershipPoll = 100 * time.Millisecond
+// After news, leadershipLoop polls Raft soon, because the news may precede the change. The pause
+// doubles up to idlePoll, at which the loop also measures the lag of this process.
+const (
+	idlePoll  = time.Second
+	firstPoll = idlePoll / 64
+)
 
 // leadershipLoop keeps Term in step with Raft. It starts one leader.Term for each Raft term
 // in which this process is the leader.
 func (n *Node) leadershipLoop() {
-	tick := time.NewTicker(leadershipPoll)
-	defer tick.Stop()
+	timer := time.NewTimer(0)
+	defer timer.Stop()
 	defer n.endTerm()
 	var known wire.UUID
+	var measured time.Time
 	role, hangs := planner.Suffrage(0), false
-	for {
-		var hint <-chan bool
-		var news <-chan raft.Observation
-		rep := n.Self.Replica()
-		if rep != nil {
-			hint, news = rep.Raft.LeaderCh(), rep.LeaderChanges
+	for pause, changed := firstPoll, n.Changed(); ; {
+		var news, ended <-chan struct{}
+		if rep := n.Self.Replica(); rep != nil {
+			news = rep.Changes
 		}
-		changed := n.Changed()
+		if term := n.term.Load(); term != nil {
+			ended = term.Done()
+		}
+		due, idle := base.NextTick(pause), pause == idlePoll
+		timer.Reset(time.Until(due))
 		select {
 		case <-n.ctx.Done():
 			return
-		case <-hint:
-		case <-news:
-		case due := <-tick.C:
-			n.Peers.Lag.Measure(due)
-		case <-changed:
-		}
-		if rep != nil {
-			if err := rep.AdaptTimeouts(); err != nil {
-				n.Config.Logger.Debug("Raft's timeouts stay as they are", "error", err)
+		case <-timer.C:
+			if pause = min(2*pause, idlePoll); idle || time.Since(measured) >= idlePoll {
+				n.Peers.Lag.Measure(due)
+				measured = time.Now()
 			}
+		case <-news:
+			pause = firstPoll
+		case <-ended:
+		case <-changed:
+			pause = min(pause, idlePoll/8)
 		}
+		changed = n.Changed()
 		n.followRaft(n.Self.Replica())
 		n.checkShortage()
 		n.countLeaderChange()
@@ -126,7 +134,10 @@ func (n *Node) Term() *leader.Term { return n.term.Load() }
 // PauseTerms keeps a new leadership term from beginning until resume is called.
 func (n *Node) PauseTerms() (resume func()) {
 	n.termPauses.Add(1)
-	return func() { n.termPauses.Add(-1) }
+	return func() {
+		n.termPauses.Add(-1)
+		n.Notify()
+	}
 }
 
 // IsLeader reports whether this process leads and is ready to serve.

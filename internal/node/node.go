@@ -125,7 +125,7 @@ func Start(cfg Config) (*Node, error) {
 	n.mux = mux.New(mux.Config{Listener: cfg.Listener, Dial: peers.TrackConnects(cfg.Dial), Self: n.hello, Admit: n.admit, OnHandshake: n.Self.NoteHeld, Secure: n.securing(), Logger: cfg.Logger})
 	gc := gossip.Config{
 		Self: n.Meta(), Stored: n.Self.ServerID(), Group: cfg.Group, Packets: cfg.Packets, Logger: cfg.Logger,
-		Seeds: n.Peers.LookUpSeeds, Remembered: n.Peers.Remembered, Resolver: cfg.Resolver, Overloaded: n.Peers.Lag.InBurst,
+		Seeds: n.Peers.LookUpSeeds, Remembered: n.Peers.Remembered, Resolver: cfg.Resolver,
 		Dial: n.dialing(wire.KindGossip), Accept: n.accepting(wire.KindGossip), Rejected: n.mux.NoteRejectedGossip,
 		PacketStreams: gossip.PacketStreams{Local: cfg.Listener.Addr(), Dial: n.dialing(wire.KindPacket), Accept: n.accepting(wire.KindPacket)},
 	}
@@ -158,6 +158,7 @@ func compose(cfg Config) *Node {
 	n.Peers = peers.New(n.ctx, h, peers.Config{
 		Addr: cfg.Addr, SelfAddr: cfg.SelfAddr, SessionTTL: cfg.SessionTTL, Seeds: cfg.Seeds, Logger: cfg.Logger,
 	})
+	n.Peers.Lag.Yield = cfg.Hooks.Yield
 	n.Membership = membership.NewManager(n.ctx, h, membership.Config{
 		Name: cfg.Name, Instance: cfg.Instance, Durable: cfg.Dir != "", Expect: cfg.Expect, SessionTTL: cfg.SessionTTL,
 		Logger: cfg.Logger,

@@ -9,8 +9,10 @@ import (
 // process could connect to it.
 
 const (
-	shortageCheck = 500 * time.Millisecond // the interval between checks
-	shortageFor   = 2 * time.Second        // a leader steps down after a shortage this long
+	shortageCheck = idlePoll / 2 // the least interval between checks
+	// A process announces a shortage that two checks have seen. A leader steps down after shortageFor,
+	// when it knows of the other voters' shortages.
+	shortageFor = 3 * idlePoll
 	// shortageKept is how long after a shortage this process is no successor for a leader with a
 	// shortage. A cluster can need more connections than any process may have, and the leadership
 	// would then move forever.
@@ -21,7 +23,7 @@ const (
 type shortage struct {
 	checked time.Time
 	since   time.Time // zero if there is no shortage
-	last    time.Time // the last check at which a shortage had lasted for shortageFor
+	last    time.Time // the last check at which a shortage had lasted since an earlier one
 }
 
 // checkShortage updates unreachable and exhausted.
@@ -40,10 +42,10 @@ func (n *Node) checkShortage() {
 		s.since = time.Time{}
 	case s.since.IsZero():
 		s.since = now
-	case now.Sub(s.since) >= shortageFor:
+	default:
 		s.last = now
 	}
-	n.unreachable.Store(s.last.Equal(now))
+	n.unreachable.Store(err != nil && now.Sub(s.since) >= shortageFor)
 	exhausted := !s.last.IsZero() && now.Sub(s.last) < shortageKept
 	if n.exhausted.Swap(exhausted) != exhausted {
 		n.Announce()

@@ -19,9 +19,6 @@
 // Listed addresses (seeds.go). Gossip and the roll call look Peers and Discover up through
 // LookUpSeeds, and Listing has the latest result. Visit finds out what runs at one address.
 //
-// Overload (lag.go). Each process measures how long it waits for a processor. Retries back off by a
-// multiple of this lag, because retries at a fixed rate make a short overload permanent.
-//
 // The package knows Raft only through Host. The session's connection to a leader in another process
 // is a RemoteLink (link.go).
 package peers

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/internal/transport/rpc"
@@ -41,7 +42,7 @@ type Config struct {
 // Peers connects this process to the members of one Raft group. It is safe for concurrent use.
 type Peers struct {
 	Gossip *gossip.Gossip // set by the caller of New, before any search or dial
-	Lag    lag
+	Lag    base.Lag       // of this process; all its parts share it
 	Fences fenceRecord
 
 	ctx        context.Context // ends when the node closes
@@ -64,6 +65,14 @@ type Peers struct {
 // New returns a Peers whose background work ends with ctx.
 func New(ctx context.Context, host Host, cfg Config) *Peers {
 	return &Peers{ctx: ctx, cfg: cfg, logger: cfg.Logger, local: host, relayRoutes: make(map[wire.UUID]relayRoute)}
+}
+
+// Backoff returns how much longer a retry waits: retries at a fixed rate make a short overload
+// permanent. It is nearly zero while processors are free, and always leaves the session time for
+// several retries.
+func (ps *Peers) Backoff() time.Duration {
+	const hops = 8 // of a connection, its handshake and one call
+	return min(ps.Lag.Stretch(hops), ps.cfg.SessionTTL/4)
 }
 
 // KnownServers returns the last known name and address of each remembered server.

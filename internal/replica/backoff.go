@@ -11,7 +11,7 @@ import (
 // three voters dies then, nothing commits and sessions expire.
 //
 // Repair: after a failure, transport blocks replication to that server until the server answers a
-// heartbeat. Raft sends heartbeats continuously, and failures do not accumulate.
+// heartbeat. The leader sends heartbeats continuously, and failures do not accumulate.
 
 // recheckInterval is how often wait polls wanted. Raft does not signal the end of a term or the
 // removal of a server.

@@ -1,71 +1,224 @@
 package replica
 
 import (
-	"context"
-	"log/slog"
+	"math/rand/v2"
 	"slices"
+	"sync"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/hashicorp/raft"
 )
 
+// A follower suspects its leader after a silence, or at once if the leader's process is gone. It
+// then asks the voters for pre-votes (Ongaro's thesis, 9.6), which only a voter that suspects the
+// leader too grants. So one process with a bad link or a wrong proof deposes nobody.
+//
+// The pre-vote also measures the network and the other voters. The winner waits twice that time,
+// and campaigns only if the leader is still silent. So slow answers everywhere are no reason for an
+// election, but a leader that alone is slow is replaced.
+
 const (
-	// missedContact is how long a follower must be without contact to an unreachable leader before it
-	// campaigns. At least one heartbeat is missing then.
-	missedContact = heartbeatGap + 25*time.Millisecond
+	// firstPoll is the pause after the first pre-vote: another voter may notice a death a moment later.
+	// The pause doubles up to HeartbeatInterval.
+	firstPoll = HeartbeatInterval / 16
 	// electionStagger separates the campaigns of the followers, so that they do not split the votes.
-	// They campaign in the order of their UUIDs.
-	electionStagger = 150 * time.Millisecond
+	// They campaign in the order of their IDs.
+	electionStagger = HeartbeatInterval / 2
 )
 
-// CampaignAfter waits for this voter's turn. Then it starts an election if the server with the ID
-// gone is still silent, and this voter has neither followed nor voted for another server since.
-// CampaignAfter returns early when ctx ends.
-func (r *Replica) CampaignAfter(ctx context.Context, gone wire.UUID, logger *slog.Logger) {
-	rank, ok := r.rankWithout(gone)
-	if !ok {
-		return
-	}
-	heard := r.Raft.LastContact() // Raft also counts a granted vote as contact
-	t := time.NewTimer(time.Duration(rank)*electionStagger + max(0, missedContact-time.Since(heard)))
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-		return
-	}
-	stillFollows := r.Leader() == gone && time.Since(r.Raft.LastContact()) >= missedContact
-	// Raft forgets the leader when it refuses the vote of a candidate with a shorter log.
-	refusedVote := r.Leader().IsZero() && r.Raft.LastContact().Equal(heard)
-	if r.Raft.State() != raft.Follower || !stillFollows && !refusedVote {
-		return
-	}
-	logger.Debug("the leader's process is gone: this server campaigns early", "leader", gone)
-	if err := r.CampaignNow(); err != nil {
-		logger.Debug("early campaign failed: the election starts after the timeout", "error", err)
-	}
+// suspicion is what this server knows about the silence of its leader.
+type suspicion struct {
+	mu sync.Mutex // guards the fields below
+	// A suspicion holds as long as the last contact is the one that it was based on.
+	silent, gone contactID
+	campaignEnds time.Time // when the last campaign of this server has had its time
 }
 
-// rankWithout returns this server's position among the voters other than gone. It returns false if
-// this server is not a voter.
-func (r *Replica) rankWithout(gone wire.UUID) (int, bool) {
-	roles, _ := r.Roles()
-	self := r.cfg.Server
-	if roles[self] != wire.Voter {
-		return 0, false
+// contactID identifies the last contact with a leader or with a candidate that got the vote.
+type contactID struct {
+	term uint64
+	at   time.Time
+}
+
+func (r *Replica) lastContact() contactID {
+	running := r.running.Load()
+	c := contactID{running.CurrentTerm(), running.LastContact()}
+	if beat := r.validator.lastBeat.Load(); beat != nil && beat.After(c.at) {
+		c.at = *beat // Raft's main loop may wait for the disk
 	}
-	var rest []wire.UUID
-	for v, role := range roles {
-		if role == wire.Voter && v != gone {
-			rest = append(rest, v)
+	return c
+}
+
+// SuspectGone reports that the process of leader is gone from its address. If that is the leader of
+// this server, it suspects the leader until it hears from it again.
+func (r *Replica) SuspectGone(leader wire.UUID) {
+	if r.Leader() != leader {
+		return
+	}
+	r.suspicion.mu.Lock()
+	r.suspicion.gone = r.lastContact()
+	r.suspicion.mu.Unlock()
+	base.Wake(r.wake)
+}
+
+// suspects reports whether this server has given its leader up because of silence, and whether the
+// leader's process is gone.
+func (r *Replica) suspects() (silent, gone bool) {
+	if running := r.running.Load(); running == nil || running.State() == raft.Leader {
+		return false, false
+	}
+	last := r.lastContact()
+	r.suspicion.mu.Lock()
+	defer r.suspicion.mu.Unlock()
+	return r.suspicion.silent == last, r.suspicion.gone == last
+}
+
+// following is what watch remembers while this server does not lead.
+type following struct {
+	began    time.Time // when it started or ceased to lead
+	silent   bool      // as last announced
+	polled   contactID // the contact before the last pre-vote
+	pause    time.Duration
+	nextPoll time.Time
+}
+
+// follow starts a pre-vote if one is due. It returns when to call it again.
+func (r *Replica) follow(f *following) time.Time {
+	if f.began.IsZero() {
+		f.began = time.Now()
+	}
+	last := r.lastContact()
+	patienceEnds := func() time.Time {
+		return time.Now().Add(SuspectAfter + r.cfg.Lag.Stretch(callHops) - min(time.Since(last.at), time.Since(f.began)))
+	}
+	silent, gone := r.suspects()
+	if !silent && time.Until(patienceEnds()) <= 0 {
+		r.cfg.Lag.Measure(time.Now())
+		silent = time.Until(patienceEnds()) <= 0 && r.lastContact() == last
+	}
+	r.suspicion.mu.Lock()
+	if silent {
+		r.suspicion.silent = last
+	}
+	campaignEnds := r.suspicion.campaignEnds
+	r.suspicion.mu.Unlock()
+	if silent != f.silent {
+		f.silent = silent
+		base.Wake(r.Changes)
+	}
+	if !silent && !gone {
+		// A stretch may shrink before it ends.
+		return time.Now().Add(min(time.Until(patienceEnds()), SuspectAfter))
+	}
+	if f.polled != last {
+		f.polled, f.pause, f.nextPoll = last, firstPoll, time.Time{}
+	}
+	voters := r.voters()
+	if !hasServer(voters, r.id()) || time.Until(campaignEnds) > 0 {
+		return time.Now().Add(electionStagger)
+	}
+	if time.Until(f.nextPoll) <= 0 {
+		r.watching.Go(func() { r.campaign(voters, last) }) // ends with the timeouts of its calls
+		f.nextPoll = time.Now().Add(f.pause + rand.N(f.pause/2) + r.cfg.Lag.Stretch(1))
+		f.pause = min(2*f.pause, HeartbeatInterval)
+	}
+	return f.nextPoll
+}
+
+// voters returns the voters of the latest configuration.
+func (r *Replica) voters() []raft.Server {
+	servers := slices.Clone(r.running.Load().GetConfiguration().Configuration().Servers)
+	return slices.DeleteFunc(servers, func(s raft.Server) bool { return s.Suffrage != raft.Voter })
+}
+
+// campaign starts an election if this server wins a pre-vote, and has no contact after last until
+// its turn has come. Several calls may overlap, so a silent voter delays no later pre-vote.
+func (r *Replica) campaign(voters []raft.Server, last contactID) {
+	began := time.Now()
+	if !r.winsPreVote(voters) {
+		return
+	}
+	roundTrip, rank := time.Since(began), time.Duration(0)
+	_, leader := r.Raft.LeaderWithID()
+	for _, v := range voters {
+		if v.ID < r.id() && v.ID != leader {
+			rank++
 		}
 	}
-	slices.SortFunc(rest, func(a, b wire.UUID) int {
-		if a.Less(b) {
-			return -1
+	turn := time.NewTimer(2*roundTrip + rank*(electionStagger+2*roundTrip))
+	defer turn.Stop()
+	select {
+	case <-turn.C:
+	case <-r.transport.closed:
+		return
+	}
+	r.suspicion.mu.Lock()
+	mayBegin := r.lastContact() == last && time.Until(r.suspicion.campaignEnds) <= 0
+	if mayBegin {
+		r.suspicion.campaignEnds = time.Now().Add(SuspectAfter + 2*roundTrip + r.cfg.Lag.Stretch(callHops))
+	}
+	r.suspicion.mu.Unlock()
+	if !mayBegin {
+		return
+	}
+	if r.Raft.State() == raft.Candidate { // the last campaign has failed
+		r.enterTerm(last.term + 1)
+	}
+	_ = r.CampaignNow() // after a failure, the next pre-vote repeats this
+}
+
+// winsPreVote reports whether a majority of voters has no leader and would vote for this server.
+func (r *Replica) winsPreVote(voters []raft.Server) bool {
+	index, term, ok := r.lastEntry()
+	if !ok {
+		return false
+	}
+	req := &raft.RequestPreVoteRequest{RPCHeader: r.header(), Term: r.Raft.CurrentTerm() + 1, LastLogIndex: index, LastLogTerm: term}
+	answers := make(chan bool, len(voters))
+	for _, v := range voters {
+		if v.ID == r.id() {
+			answers <- true
+			continue
 		}
-		return 1
-	})
-	return slices.Index(rest, self), true
+		r.watching.Go(func() { // ends with the timeout of the call
+			var resp raft.RequestPreVoteResponse
+			err := r.transport.RequestPreVote(v.ID, v.Address, req, &resp)
+			answers <- err == nil && resp.Granted
+			if err == nil && resp.Term > req.Term {
+				r.enterTerm(resp.Term)
+			}
+		})
+	}
+	granted := 0
+	for range voters {
+		if <-answers {
+			granted++
+		}
+		if granted > len(voters)/2 {
+			return true
+		}
+	}
+	return false
+}
+
+// lastEntry returns the index and the term of the last entry, which a snapshot may have replaced.
+func (r *Replica) lastEntry() (index, term uint64, ok bool) {
+	index = r.Raft.LastIndex()
+	var last raft.Log
+	if r.parallel.GetLog(index, &last) == nil {
+		return index, last.Term, true
+	}
+	snapshots, err := r.confs.Snapshots().List()
+	if err != nil || len(snapshots) == 0 {
+		return 0, 0, false
+	}
+	return snapshots[0].Index, snapshots[0].Term, true
+}
+
+// CampaignNow starts an election without a pre-vote, for example at the first start or on the only
+// voter. The server gives Raft's leadership transfer message to itself.
+func (r *Replica) CampaignNow() error {
+	return r.validator.deliver(&raft.TimeoutNowRequest{RPCHeader: r.header()})
 }

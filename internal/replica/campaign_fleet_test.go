@@ -1,9 +1,7 @@
 package replica_test
 
 import (
-	"log/slog"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -33,16 +31,12 @@ func TestVirtualSecondVoterCampaignsIfTheFirstIsBehind(t *testing.T) {
 		}
 		network.Isolate(ip(lead))
 
-		var campaigns sync.WaitGroup
 		for _, n := range f.Others(lead) {
-			campaigns.Go(func() {
-				n.Self.Replica().CampaignAfter(t.Context(), lead.Self.ServerID(), slog.New(slog.DiscardHandler))
-			})
+			n.Self.Replica().SuspectGone(lead.Self.ServerID())
 		}
-		time.Sleep(replica.HeartbeatTimeout - time.Millisecond)
+		time.Sleep(replica.SuspectAfter / 2)
 		if state := second.Self.Replica().Raft.State(); state != raft.Leader {
 			t.Errorf("the voter with the longer log is a %s", state)
 		}
-		campaigns.Wait()
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/hashicorp/raft"
 )
 
@@ -16,8 +17,9 @@ import (
 // configurations tracks the index of each configuration in the log and in the newest snapshot. Put
 // it between Raft and its stores before Raft starts. It is safe for concurrent use.
 type configurations struct {
-	log   raft.LogStore
-	snaps raft.SnapshotStore
+	log     raft.LogStore
+	snaps   raft.SnapshotStore
+	changed chan struct{} // Replica.Changes; may be nil
 
 	mu       sync.Mutex      // guards the fields below
 	entries  []indexedConfig // configurations in the log, oldest first
@@ -86,6 +88,7 @@ func (c *configurations) record(l *raft.Log) {
 	// This call panics on invalid data. The log was verified when it was opened, and failStop checks
 	// new entries.
 	conf := raft.DecodeConfiguration(l.Data)
+	base.Wake(c.changed)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.entries = append(c.entries, indexedConfig{l.Index, conf}); len(c.entries) > maxConfigured {

@@ -99,7 +99,7 @@ func (p *pools) TimeoutNow(id raft.ServerID, addr raft.ServerAddress, req *raft.
 // electionCall makes a call, and repeats it on a new stream if it fails within the same round.
 func (p *pools) electionCall(id raft.ServerID, call func(*raft.NetworkTransport) error) error {
 	t, began := p.pool(id), time.Now()
-	if err := call(t); err == nil || time.Since(began) >= ElectionTimeout {
+	if err := call(t); err == nil || time.Since(began) >= SuspectAfter {
 		return err
 	}
 	t.CloseStreams() // only the idle ones

@@ -27,19 +27,20 @@
 //	refusedvotes.go   voters refuse the only candidate that can win
 //	removedvoter.go   a removed voter blocks the election (raft #635)
 //	serialwrite.go    a commit waits for two disk writes in a row
-//	slowanswers.go    fixed timeouts elect no leader on a busy machine
 //	snapshotrace.go   two snapshots overlap, and the older one wins (raft #248)
+//	timeouts.go       fixed timeouts elect no leader on a busy machine
 //
 // One repair needs an atomic write, so it is in package store: a vote that is cut short (raft
 // #661).
 //
 // # Time
 //
-// The timeouts are 300 ms. If a majority answers two vote requests slowly, they become three times
-// the reply time for 5 s: at most 3 s for an election and 1 s for a silent leader. Heartbeats are
-// 50 to 100 ms apart and carry no commit index; an idle leader repeats that index every 250 to
-// 500 ms. A founder or a sole voter does not wait for a timeout ([Replica.CampaignNow]), and
-// neither does a follower whose leader's process is gone ([Replica.CampaignAfter]).
+// The replica keeps the time, and Raft's own timeouts are only a fallback (timeouts.go).
+// Heartbeats are 200 ms apart and carry no commit index; an idle leader repeats that index every
+// 250 to 500 ms. A follower gives up its leader after 500 ms of silence (campaign.go), and a leader
+// resigns after 1 s. Both times grow with the lag of the process. A founder or a sole voter does
+// not wait ([Replica.CampaignNow]), and neither does a follower whose leader's process is gone
+// ([Replica.SuspectGone]).
 //
 // # Several groups
 //

@@ -17,7 +17,7 @@ func (r *Replica) Configurations() *configurations { return r.confs }
 
 func (r *Replica) Transport() raft.Transport { return r.transport }
 
-func (r *Replica) WinsPreVote(voters []raft.Server) bool { return r.winsPreVote(r.Raft, voters) }
+func (r *Replica) WinsPreVote(voters []raft.Server) bool { return r.winsPreVote(voters) }
 
 func (r *Replica) Compact() error { return r.compact() }
 

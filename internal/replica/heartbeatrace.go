@@ -1,6 +1,10 @@
 package replica
 
-import "github.com/hashicorp/raft"
+import (
+	"time"
+
+	"github.com/hashicorp/raft"
+)
 
 // Fault (raft #695, hazard 31): the transport calls Raft's heartbeat handler on its own goroutine.
 // The handler may raise the term and end the leadership concurrently with Raft's main loop. The
@@ -27,6 +31,8 @@ func (v *validator) heartbeat(rpc raft.RPC) {
 		}
 		return
 	}
+	now := time.Now()
+	v.lastBeat.Store(&now)
 	rpc.Respond(&raft.AppendEntriesResponse{Term: req.Term, Success: true}, nil)
 	rpc.RespChan = make(chan raft.RPCResponse, 1) // Raft's own response is discarded
 	select {

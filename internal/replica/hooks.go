@@ -17,6 +17,7 @@ type Hooks struct {
 	// Applied runs for each entry on the applying goroutine, before the result is delivered.
 	Applied func(*raftfsm.Result)
 	Wall    func() time.Time // the wall clock; default time.Now
+	Yield   func()           // see base.Lag
 	// FirstStart reports whether the test starts all processes now, on a network that never had a
 	// cluster. Bootstrap then waits less, and the cluster has no grace period.
 	FirstStart func() bool

@@ -14,7 +14,7 @@ import (
 // Each request wakes two processes, and these wake-ups are most of the cost of an idle cluster.
 func TestVirtualIdleLeaderSendsLittle(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		const seconds, followers, most = 20, 2, 17
+		const seconds, followers, most = 20, 2, 9
 		network := simnet.New(1)
 		startVirtualFleet(t, network).Leader(t)
 		time.Sleep(5 * time.Second) // the first start has ended
@@ -26,8 +26,8 @@ func TestVirtualIdleLeaderSendsLittle(t *testing.T) {
 			return len(x.Data), simnet.Deliver
 		})
 		time.Sleep(seconds * time.Second)
-		if n := requests.Load() / seconds / followers; n < 10 || n > most {
-			t.Errorf("a follower gets %d requests per second, want 10 to %d", n, most)
+		if n := requests.Load() / seconds / followers; n < 5 || n > most {
+			t.Errorf("a follower gets %d requests per second, want 5 to %d", n, most)
 		}
 	})
 }

@@ -12,10 +12,10 @@ import (
 //   - Raft rejects a candidate that is not a voter in the receiver's configuration, which may lack
 //     the entry that promoted the candidate. Suppose that the leader dies after it has replicated a
 //     promotion only to the promoted server. That server is rejected, and all others lack an entry.
-//   - Raft rejects all candidates while it knows a leader. But a server that is a candidate itself
-//     can hear a leader without following it, and then never forgets it.
+//   - Raft rejects all candidates while it knows a leader. It forgets that leader only after
+//     its long timeout. A candidate can hear a leader without following it, and never forgets it.
 //
-// Repair: a vote does not consult the configuration (Ongaro's thesis, 4.1), and a candidate's
+// Repair: a vote does not consult the configuration (Ongaro's thesis, 4.1), and a suspected
 // leader does not count. A removed server cannot disrupt the cluster, because voters deny pre-votes
 // while they have a leader.
 
@@ -31,10 +31,10 @@ func (r *Replica) openVotes(command any) error {
 	switch c := command.(type) {
 	case *raft.RequestVoteRequest:
 		c.ID = nil // without an ID, Raft skips the lookup
-		c.LeadershipTransfer = c.LeadershipTransfer || leaderOfCandidate(running) != ""
+		c.LeadershipTransfer = c.LeadershipTransfer || r.lostLeader(running) != ""
 	case *raft.RequestPreVoteRequest:
 		c.ID = acceptedID(running.GetConfiguration().Configuration(), c.ID)
-		if leader := leaderOfCandidate(running); leader != "" {
+		if leader := r.lostLeader(running); leader != "" {
 			c.Addr = []byte(leader) // Raft only compares it with the leader's
 		}
 		r.campaignIfRemoved(running)
@@ -46,10 +46,10 @@ func (r *Replica) openVotes(command any) error {
 	return nil
 }
 
-// leaderOfCandidate returns the leader that a candidate remembers, and otherwise "".
-func leaderOfCandidate(running *raft.Raft) raft.ServerAddress {
+// lostLeader returns the leader that Raft remembers if this server suspects it, and otherwise "".
+func (r *Replica) lostLeader(running *raft.Raft) raft.ServerAddress {
 	leader, _ := running.LeaderWithID()
-	if running.State() != raft.Candidate {
+	if silent, gone := r.suspects(); !silent && !gone {
 		return ""
 	}
 	return leader

@@ -54,6 +54,7 @@ func TestCandidateForgetsItsLeader(t *testing.T) {
 		id, addr := idOf(behind)
 		heartbeat := &raft.AppendEntriesRequest{RPCHeader: headerOf(old), Term: l.Number + 1}
 		mustDo(t, next.Self.Replica().Transport().AppendEntries(id, addr, heartbeat, &raft.AppendEntriesResponse{}))
+		time.Sleep(time.Millisecond)
 		if raftOf(behind).State() != raft.Candidate || behind.Self.Replica().Leader() != old.Self.ServerID() {
 			t.Fatal("the test needs a candidate that knows a leader")
 		}

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/metrics"
 	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/wire"
@@ -18,16 +19,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Raft's timeouts do not depend on SessionTTL: an election must fit several times into the shortest
-// TTL (2 s). They grow only while answers are slow; see slowanswers.go.
 const (
-	HeartbeatTimeout = 300 * time.Millisecond
-	ElectionTimeout  = HeartbeatTimeout
-	leaderLease      = HeartbeatTimeout
-	raftCallTimeout  = 2 * time.Second
-
-	// heartbeatGap is the longest pause between two heartbeats. The shortest is half as long.
-	heartbeatGap = 100 * time.Millisecond
+	// raftCallTimeout bounds a call to another server, before the stretch of base.Lag.
+	raftCallTimeout = 2 * time.Second
 
 	// commitTimeout is how often an idle leader repeats its commit index. Raft adds a random part of
 	// up to the same length. So a follower applies the last entry up to 500 ms late.
@@ -54,26 +48,34 @@ type Config struct {
 	OnFailure  func(error)
 	OnDiskHang func(bool)     // the disk hangs (true) or has come back
 	LogWrites  *metrics.Timer // may be nil
+	Lag        *base.Lag      // may be nil
 	Hooks      Hooks
 }
 
 // Replica is this process's part in the Raft group: the log, the state machine and the Raft object.
 type Replica struct {
-	cfg           Config
-	FSM           *raftfsm.FSM
-	Raft          *raft.Raft
-	store         *failStop
-	parallel      *parallelLog // wraps store for Raft
-	confs         *configurations
-	validator     *validator // the receiving side of transport
-	transport     *transport
-	LeaderChanges chan raft.Observation // only a hint: changes are dropped when the channel is full
+	cfg       Config
+	FSM       *raftfsm.FSM
+	Raft      *raft.Raft
+	store     *failStop
+	parallel  *parallelLog // wraps store for Raft
+	confs     *configurations
+	validator *validator // the receiving side of transport
+	transport *transport
+	// Changes receives a value when the leader or the configuration may be about to change.
+	Changes chan struct{}
 
 	running atomic.Pointer[raft.Raft] // Raft, for callbacks; nil until NewRaft returns
 
 	kept        keptLog
 	campaigning atomic.Bool    // campaignIfRemoved is at work
-	background  sync.WaitGroup // the snapshot and the campaign in progress
+	resigning   atomic.Bool    // Resign is at work
+	background  sync.WaitGroup // the snapshot in progress
+	watching    sync.WaitGroup // watch, and its heartbeats and campaigns
+
+	suspicion    suspicion
+	wake         chan struct{}         // wakes watch; cap 1
+	stateChanges chan raft.Observation // wakes watch too
 
 	reloading sync.Mutex // guards changes of Raft's configuration
 
@@ -88,7 +90,10 @@ func Start(cfg Config, bootstrap *raft.Configuration) (r *Replica, err error) {
 	if err != nil {
 		return nil, err
 	}
-	r = &Replica{cfg: cfg, FSM: cfg.FSM, LeaderChanges: make(chan raft.Observation, 8), kept: keptLog{limit: maxLog}}
+	r = &Replica{
+		cfg: cfg, FSM: cfg.FSM, kept: keptLog{limit: maxLog},
+		Changes: make(chan struct{}, 1), wake: make(chan struct{}, 1), stateChanges: make(chan raft.Observation, 1),
+	}
 	logs, snaps = cfg.Hooks.wrap(logs, snaps)
 	r.store = newFailStop(logs, failStopConfig{
 		Name: storeName(cfg.Dir), OnPoison: cfg.OnFailure, OnMute: cfg.OnDiskHang, LogWrites: cfg.LogWrites,
@@ -115,6 +120,7 @@ func Start(cfg Config, bootstrap *raft.Configuration) (r *Replica, err error) {
 		if r.confs, err = watchConfigurations(log, stoppable); err != nil {
 			return err
 		}
+		r.confs.changed = r.Changes
 		fsm := r.store.FSM(&measuredFSM{FSM: r.FSM, applied: r.compactIfDue})
 		r.Raft, err = raft.NewRaft(conf, fsm, r.confs.Log(), r.parallel, r.confs.Snapshots(), r.transport)
 		r.running.Store(r.Raft)
@@ -123,10 +129,15 @@ func Start(cfg Config, bootstrap *raft.Configuration) (r *Replica, err error) {
 	if err != nil {
 		return nil, errors.Join(err, r.transport.Close(), r.parallel.Close())
 	}
-	r.Raft.RegisterObserver(raft.NewObserver(r.LeaderChanges, false, func(o *raft.Observation) bool {
+	r.Raft.RegisterObserver(raft.NewObserver(r.stateChanges, false, func(o *raft.Observation) bool {
+		_, state := o.Data.(raft.RaftState)
 		_, leader := o.Data.(raft.LeaderObservation)
-		return leader
+		if state || leader {
+			base.Wake(r.Changes)
+		}
+		return state || leader
 	}))
+	r.watching.Go(r.watch) // ends with the transport
 	return r, nil
 }
 
@@ -160,9 +171,7 @@ func openStores(cfg Config) (store.Store, raft.SnapshotStore, error) {
 func raftConfig(cfg Config) *raft.Config {
 	conf := raft.DefaultConfig()
 	conf.LocalID = raft.ServerID(cfg.Server.String())
-	conf.HeartbeatTimeout = HeartbeatTimeout
-	conf.ElectionTimeout = ElectionTimeout
-	conf.LeaderLeaseTimeout = leaderLease
+	conf.HeartbeatTimeout, conf.ElectionTimeout, conf.LeaderLeaseTimeout = raftTimeout, raftTimeout, raftTimeout
 	conf.CommitTimeout = commitTimeout
 	conf.MaxAppendEntries = maxAppendEntries
 	conf.BatchApplyCh = true
@@ -241,20 +250,24 @@ func (r *Replica) follows(leader raft.ServerID, term uint64) bool {
 	return known == leader && running.State() == raft.Follower && running.CurrentTerm() == term
 }
 
-// Leader returns the leader that the local Raft knows, or zero.
+// Leader returns the leader that the local Raft knows, or zero if it knows none or a silent one.
 func (r *Replica) Leader() wire.UUID {
 	_, id := r.Raft.LeaderWithID()
 	u, err := wire.ParseUUID(string(id))
-	if err != nil {
+	if silent, _ := r.suspects(); silent || err != nil {
 		return wire.UUID{}
 	}
 	return u
 }
 
-// CampaignNow starts an election without waiting for the heartbeat timeout, for example at the
-// first start or on the only voter. The server sends Raft's leadership transfer message to itself.
-func (r *Replica) CampaignNow() error {
-	return r.transport.TimeoutNow(r.id(), r.cfg.Streams.self(), &raft.TimeoutNowRequest{RPCHeader: r.header()}, &raft.TimeoutNowResponse{})
+// reload changes Raft's configuration.
+func (r *Replica) reload(change func(*raft.ReloadableConfig)) error {
+	r.reloading.Lock()
+	defer r.reloading.Unlock()
+	running := r.running.Load()
+	conf := running.ReloadableConfig()
+	change(&conf)
+	return running.ReloadConfig(conf)
 }
 
 // checkResult runs on Raft's applying goroutine for each entry.
@@ -284,6 +297,7 @@ func (r *Replica) Shutdown() (err error) {
 			r.store.Release() // Raft's traffic has stopped, so unblock the calls that wait for the disk
 			e := stopped.Error()
 			r.background.Wait()
+			r.watching.Wait()
 			done <- errors.Join(e, r.transport.Close(), r.parallel.Close())
 		}()
 		t := time.NewTimer(shutdownTimeout)

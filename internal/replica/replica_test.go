@@ -38,7 +38,7 @@ func TestRaftConfig(t *testing.T) {
 		t.Errorf("LocalID is %q", conf.LocalID)
 	}
 	// An election, even one that fails once, fits into half of the shortest session.
-	if d := 2 * (conf.HeartbeatTimeout*2 + conf.ElectionTimeout*2); d > 3*time.Second {
+	if d := 2 * (SuspectAfter + electionStagger); d > 3*time.Second/2 {
 		t.Errorf("two elections may take %s", d)
 	}
 	tr := transportConfig(Config{Logger: base.NewRaftLog(nil, nil)}, nil)

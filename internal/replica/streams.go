@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/transport/mux"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/hashicorp/raft"
@@ -36,6 +37,7 @@ type Network struct {
 	Dial    func(ctx context.Context, addr string, kind wire.Kind, target wire.UUID) (net.Conn, wire.Welcome, error)
 	Resolve func(wire.UUID) (string, bool) // returns the address of a server
 	Changed func() <-chan struct{}         // closed when an address may have changed
+	Lag     *base.Lag                      // stretches the timeouts; may be nil
 }
 
 var _ raft.StreamLayer = (*Streams)(nil)
@@ -49,9 +51,6 @@ func NewStreams(server wire.UUID, network Network) *Streams {
 	return s
 }
 
-// self returns the Raft address of the local server.
-func (s *Streams) self() raft.ServerAddress { return raft.ServerAddress(s.server.String()) }
-
 // Dial opens a stream to a server. address is the server's UUID.
 func (s *Streams) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	conn, _, err := s.dial(address, timeout)
@@ -64,7 +63,7 @@ func (s *Streams) dial(address raft.ServerAddress, timeout time.Duration) (conn 
 	if err != nil {
 		return nil, instance, fmt.Errorf("raft address: %w", err)
 	}
-	ctx, cancel := context.WithTimeout(s.dials, timeout)
+	ctx, cancel := context.WithTimeout(s.dials, timeout+s.Lag.Stretch(2*callHops))
 	defer cancel()
 	conn, err = s.dialLatest(ctx, target, func(ctx context.Context, addr string) (net.Conn, error) {
 		conn, w, err := s.Network.Dial(ctx, addr, wire.KindRaft, target)
@@ -72,7 +71,7 @@ func (s *Streams) dial(address raft.ServerAddress, timeout time.Duration) (conn 
 			return nil, err
 		}
 		instance = w.Instance
-		return raftConn{checkResponses(conn)}, nil
+		return raftConn{checkResponses(conn), s.Lag}, nil
 	})
 	return conn, instance, err
 }
@@ -124,7 +123,7 @@ func (s *Streams) Accept() (net.Conn, error) {
 		if !ok {
 			return nil, errStreamsClosed
 		}
-		return raftConn{checkRequests(c)}, nil
+		return raftConn{checkRequests(c), s.Lag}, nil
 	case <-s.done:
 		return nil, errStreamsClosed
 	}
@@ -139,8 +138,16 @@ func (s *Streams) Close() error {
 	return nil
 }
 
-// raftConn returns io.EOF after a local close, so that Raft does not log an error.
-type raftConn struct{ net.Conn }
+// raftConn returns io.EOF after a local close, so that Raft does not log an error. It also
+// stretches Raft's deadlines, because a new stream costs a busy process more hops than the call.
+type raftConn struct {
+	net.Conn
+	lag *base.Lag
+}
+
+func (c raftConn) SetDeadline(t time.Time) error {
+	return c.Conn.SetDeadline(t.Add(c.lag.Stretch(2 * callHops)))
+}
 
 func (c raftConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)

@@ -22,7 +22,7 @@ type raftTransport interface {
 }
 
 // transport is the layer that Raft calls. It bounds requests in bytes and records the answers of
-// each server. backoff.go and slowanswers.go act on that record.
+// each server. backoff.go and timeouts.go act on that record.
 type transport struct {
 	raftTransport
 	wanted func(to raft.ServerID, term uint64) bool // Replica.replicatesTo
@@ -34,19 +34,17 @@ type transport struct {
 	once   sync.Once
 
 	contacts sync.Map // raft.ServerID -> *contact
-
-	heartbeats sync.WaitGroup // background heartbeats to slow servers
 }
 
 // contact records the answers of one server.
 type contact struct {
-	beating atomic.Bool // a heartbeat that Raft does not wait for is under way
+	beating   atomic.Bool  // a heartbeat is under way
+	roundTrip atomic.Int64 // how long the last heartbeat or vote took
 
 	mu      sync.Mutex // guards the fields below
 	term    uint64     // the leadership term of the last answer
 	heard   time.Time  // the time of that answer, on Go's monotonic clock
 	matched uint64     // the index up to which the server's log matched then
-	latency latency
 }
 
 func newTransport(t raftTransport, wanted func(raft.ServerID, uint64) bool) *transport {
@@ -54,9 +52,10 @@ func newTransport(t raftTransport, wanted func(raft.ServerID, uint64) bool) *tra
 }
 
 func (t *transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	// Raft recognizes a heartbeat by the same condition.
+	// Raft recognizes a heartbeat by the same condition. Its own heartbeats are too rare to be of use,
+	// and its lease must not end a term: Replica.lead does both jobs.
 	if len(req.Entries) == 0 && req.PrevLogEntry == 0 && req.LeaderCommitIndex == 0 {
-		return t.heartbeat(id, addr, req, resp)
+		return nil
 	}
 	req.Entries = firstBytes(req.Entries, maxAppendBytes)
 	t.wait(id, req.Term)
@@ -70,11 +69,25 @@ func (t *transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req
 	return err
 }
 
-func (t *transport) sendHeartbeat(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	err := t.raftTransport.AppendEntries(id, addr, req, resp)
+func (t *transport) heartbeat(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	err := t.measure(id, func() error { return t.raftTransport.AppendEntries(id, addr, req, resp) })
 	if err == nil {
 		t.up(id)
 		t.answered(id, req.Term, 0)
+	}
+	return err
+}
+
+func (t *transport) RequestVote(id raft.ServerID, addr raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	return t.measure(id, func() error { return t.raftTransport.RequestVote(id, addr, req, resp) })
+}
+
+// measure makes a call to a server, and records how long the answer took.
+func (t *transport) measure(id raft.ServerID, call func() error) error {
+	sent := time.Now()
+	err := call()
+	if err == nil {
+		t.contact(id).roundTrip.Store(int64(time.Since(sent)))
 	}
 	return err
 }
@@ -143,6 +156,5 @@ func (t *transport) contactWith(id raft.ServerID, term uint64) (heard time.Time,
 
 func (t *transport) Close() error {
 	t.release()
-	defer t.heartbeats.Wait()
 	return t.raftTransport.Close()
 }

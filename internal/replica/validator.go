@@ -2,6 +2,8 @@ package replica
 
 import (
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -15,7 +17,7 @@ func newValidator(t raftTransport, local localLog, edit func(command any) error,
 	v := &validator{
 		raftTransport: t, local: local, edit: edit, follows: follows,
 		heartbeats: make(chan raft.RPC, 1), installations: make(chan raft.RPC), snapshotting: make(chan struct{}, 1),
-		out: make(chan raft.RPC), stop: make(chan struct{}),
+		own: make(chan raft.RPC), out: make(chan raft.RPC), stop: make(chan struct{}),
 	}
 	v.wg.Go(v.pump) // ends with Close
 	return v
@@ -29,9 +31,11 @@ type validator struct {
 	local         localLog
 	edit          func(command any) error
 	follows       func(leader raft.ServerID, term uint64) bool
-	heartbeats    chan raft.RPC // queued for Raft's main loop
-	installations chan raft.RPC // snapshots of the leader whose turn has come
-	snapshotting  chan struct{} // a lock, held while the server takes or installs a snapshot
+	heartbeats    chan raft.RPC             // queued for Raft's main loop
+	installations chan raft.RPC             // snapshots of the leader whose turn has come
+	snapshotting  chan struct{}             // a lock, held while the server takes or installs a snapshot
+	own           chan raft.RPC             // requests of this server to itself
+	lastBeat      atomic.Pointer[time.Time] // of the leader that this server follows
 	out           chan raft.RPC
 	stop          chan struct{}
 	once          sync.Once
@@ -54,6 +58,8 @@ func (v *validator) pump() {
 		case rpc := <-in:
 			v.handle(rpc)
 		case rpc := <-v.heartbeats:
+			v.handle(rpc)
+		case rpc := <-v.own:
 			v.handle(rpc)
 		case rpc := <-v.installations:
 			v.install(rpc)
@@ -91,5 +97,20 @@ func (v *validator) forward(rpc raft.RPC) bool {
 		return true
 	case <-v.stop:
 		return false
+	}
+}
+
+// deliver gives Raft a request of this server, and waits for the answer.
+func (v *validator) deliver(command any) error {
+	answer := make(chan raft.RPCResponse, 1)
+	select {
+	case v.own <- raft.RPC{Command: command, RespChan: answer}:
+	case <-v.stop:
+	}
+	select {
+	case a := <-answer:
+		return a.Error
+	case <-v.stop:
+		return raft.ErrTransportShutdown
 	}
 }

@@ -19,14 +19,15 @@ func (m *Manager) watch() {
 	for {
 		select {
 		case <-m.rearm:
-		case <-timer.C:
+		case due := <-timer.C:
+			m.cfg.Lag.Note(due)
 		case <-m.ctx.Done():
 			return
 		}
 		m.mu.Lock()
 		now := m.cfg.Clock.Now()
 		m.checkLocked(now)
-		left := m.ttl() / 20
+		left := time.Until(base.NextTick(m.ttl() / 20))
 		if m.session != 0 {
 			left = min(left, m.deadline-now)
 		}

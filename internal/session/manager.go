@@ -21,6 +21,7 @@ type Config struct {
 	// Connect finds the leader; it blocks until there is one or ctx ends. The Link reports to sink.
 	Connect func(ctx context.Context, sink wire.Sink) (wire.Link, error)
 	Clock   base.Clock
+	Lag     *base.Lag     // stretches the timeout of a link; may be nil
 	TTL     time.Duration // used as the SessionTTL until the leader reports the committed value
 	Name    string        // the name of this process, for messages
 	// OnTTL, if not nil, is called whenever the leader reports the cluster's SessionTTL. The Manager

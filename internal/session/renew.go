@@ -33,8 +33,12 @@ func (m *Manager) renewLoop(link wire.Link, s *sink, session uint64, fresh bool,
 			if !m.renew(link, session) {
 				return false
 			}
-		case <-timeout.C:
+		case due := <-timeout.C:
 			left := m.untilLinkTimeout(s, failedAttempts)
+			if left <= 0 {
+				m.cfg.Lag.Measure(due)
+				left = m.untilLinkTimeout(s, failedAttempts)
+			}
 			if left <= 0 {
 				m.cfg.Logger.Debug("the leader does not answer; reconnecting", "session", session)
 				return false

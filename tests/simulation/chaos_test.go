@@ -108,7 +108,11 @@ func (c *chaos) begin() {
 			}
 		}
 		c.add(5*time.Second, func() { c.heal(m) }, "deaf or mute", " %s (deaf: %v)", m.cfg.Name, in)
-	case p < 58:
+	case p < 53:
+		lag := randomDuration(w.rng, time.Second)
+		m.overload(lag)
+		c.add(6*time.Second, func() { m.overload(0) }, "overload", " of %s by %s", m.cfg.Name, lag)
+	case p < 60:
 		w.net.Freeze(m.ip)
 		c.add(5*time.Second, func() { w.net.Thaw(m.ip) }, "freeze", " %s", m.cfg.Name)
 	case p < 68:

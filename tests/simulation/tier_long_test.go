@@ -142,6 +142,7 @@ func TestLongSweepsAreComplete(t *testing.T) {
 }
 
 var sweeps = []func(*testing.T){
+	TestVirtualABusyLeaderIsReplaced,
 	TestVirtualADeadStandbyIsNotPromoted,
 	TestVirtualALatecomerAsksUnknownSuccessors,
 	TestVirtualALeaderLeavesWhileItDials,
@@ -166,6 +167,7 @@ var sweeps = []func(*testing.T){
 	TestVirtualBadDaysEndWithOneCluster,
 	TestVirtualBadDaysUnderTheConditions,
 	TestVirtualBadDaysWithAWitness,
+	TestVirtualBusyProcessesKeepLeaderAndLocks,
 	TestVirtualCancelAgainstGrant,
 	TestVirtualChaos,
 	TestVirtualDeathDuringALongRestart,
@@ -191,6 +193,7 @@ var sweeps = []func(*testing.T){
 	TestVirtualFounderDiesWhileTheThirdStarts,
 	TestVirtualGracePeriodRestartsWithEachLeader,
 	TestVirtualGracefulRestartOfAll,
+	TestVirtualGrantsResumeSoonAfterAHeavyOverload,
 	TestVirtualHolderBesideALeaderThatIsCutOff,
 	TestVirtualHoldersAnswersManyConcurrentCalls,
 	TestVirtualHoldersNeedsMajority,
@@ -277,6 +280,7 @@ var sweeps = []func(*testing.T){
 	TestVirtualSurvivorWasCutOff,
 	TestVirtualTheListedLosersOfAMeetingGetTheVotes,
 	TestVirtualTheOnlyVoterIsReplacedFirst,
+	TestVirtualThrottledProcessesKeepTheirLocks,
 	TestVirtualTooFewProcessesNameTheMissing,
 	TestVirtualTwoClustersMeet,
 	TestVirtualTwoFoundersDie,

@@ -51,7 +51,8 @@ type member struct {
 	proof    wire.Proof     // zero: a restart proves nothing
 	clock    *simhost.Clock // the host's clock, which survives restarts
 	hooks    node.Hooks
-	instance *instance // the current or last run of the process
+	lag      atomic.Int64 // see overload
+	instance *instance    // the current or last run of the process
 
 	mu      sync.Mutex        // guards c
 	c       *distlock.Cluster // nil while no process has joined
@@ -145,6 +146,7 @@ func (w *world) newMember() *member {
 		Logger: w.logs.Logger(i),
 	}
 	m.hooks.Store = skipSync
+	m.hooks.Yield = func() { time.Sleep(time.Duration(m.lag.Load())) }
 	w.members = append(w.members, m)
 	w.net.Host(m.ip)
 	return m

@@ -1,0 +1,74 @@
+package base
+
+import (
+	"runtime"
+	"sync"
+	"time"
+)
+
+const (
+	// MaxStretch bounds the time that a Lag adds to a timeout.
+	MaxStretch = 5 * time.Second
+	// lagPeriod is half of the time for which a sample counts, while further samples arrive.
+	lagPeriod = time.Second
+)
+
+// Lag measures how long a goroutine of this process waits for a processor. It is the library's one
+// reaction to overload: a process that is late itself gives the others more time. The idea is the
+// "local health" of Lifeguard (Dadgar et al., 2018).
+//
+// A goroutine that the network wakes goes to the end of Go's run queue. So each message that a
+// process waits for costs one lag, and a timeout grows by one lag for each such hop.
+//
+// The zero Lag is ready for use, and safe for concurrent use. A nil Lag reports no lag.
+type Lag struct {
+	// Yield, if not nil, replaces runtime.Gosched. A simulation has no run queue, and sleeps here.
+	Yield func()
+
+	mu          sync.Mutex // guards the fields below
+	began       time.Time  // of the current period
+	now, before time.Duration
+}
+
+// Note records how late a timer has woken its goroutine. That shows a process that was stopped, for
+// example by a CPU limit.
+func (l *Lag) Note(due time.Time) {
+	if l == nil {
+		return
+	}
+	now := time.Now()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if now.Sub(l.began) >= lagPeriod {
+		l.began, l.now, l.before = now, 0, l.now
+	}
+	l.now = max(l.now, now.Sub(due))
+}
+
+// Measure is Note after one round of the run queue. That also shows busy goroutines, which a timer
+// overtakes. Call it before you act on a timeout: the answer may wait in that queue.
+func (l *Lag) Measure(due time.Time) {
+	if l != nil && l.Yield != nil {
+		l.Yield()
+	} else {
+		runtime.Gosched()
+	}
+	l.Note(due)
+}
+
+// Stretch returns how much longer to wait for something that takes so many hops.
+func (l *Lag) Stretch(hops int) time.Duration {
+	if l == nil {
+		return 0
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return min(time.Duration(hops)*max(l.now, l.before), MaxStretch)
+}
+
+// NextTick returns the next multiple of d on the wall clock. Polls that wait for it share their
+// wake-ups, which are most of the cost of an idle process.
+func NextTick(d time.Duration) time.Time {
+	now := time.Now()
+	return now.Add(now.Truncate(d).Add(d).Sub(now)) // keeps the monotonic reading
+}

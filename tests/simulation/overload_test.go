@@ -1,0 +1,144 @@
+package simulation_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/tests/harness/fixture"
+)
+
+// overload makes each goroutine of m that the network wakes, or that yields, wait for about lag. A
+// real process does that if its application computes in many goroutines. 0 ends the overload.
+func (m *member) overload(lag time.Duration) {
+	m.lag.Store(int64(lag))
+	for _, o := range m.w.members {
+		if o != m {
+			m.w.net.SetDelay(o.ip, m.ip, 200*time.Microsecond+lag/2, lag)
+		}
+	}
+}
+
+// startHolders starts three voters with the default SessionTTL. Each holds a lock.
+func (w *world) startHolders() map[*member]*distlock.Lock {
+	w.add(3, func(m *member) { m.cfg.SessionTTL = fixture.DefaultSessionTTL }, skipFirstGrace)
+	w.startVoters(3)
+	held := map[*member]*distlock.Lock{}
+	for _, m := range w.members {
+		held[m] = m.lock(m.cfg.Name)
+	}
+	return held
+}
+
+func (w *world) stillHeld(held map[*member]*distlock.Lock) {
+	w.t.Helper()
+	for m, l := range held {
+		if err := l.Err(); err != nil {
+			w.errorf("%s has lost its lock: %v", m.cfg.Name, err)
+		}
+	}
+}
+
+func (w *world) elections() int { return strings.Count(w.logs.String(), "became leader") }
+
+func TestVirtualBusyProcessesKeepLeaderAndLocks(t *testing.T) {
+	virtual(t, 3, func(w *world) {
+		held, before := w.startHolders(), w.elections()
+		for _, m := range w.members {
+			m.overload(500 * time.Millisecond)
+		}
+		for range 3 {
+			for _, m := range w.members {
+				l, err := m.cluster().Lock(w.until(8*time.Second), "k")
+				if err != nil {
+					w.fatalf("%s: %v", m.cfg.Name, err)
+				}
+				w.unlock(l)
+			}
+		}
+		if more := w.elections() - before; more > 0 {
+			w.errorf("%d elections", more)
+		}
+		w.stillHeld(held)
+	})
+}
+
+func TestVirtualGrantsResumeSoonAfterAHeavyOverload(t *testing.T) {
+	virtual(t, 3, func(w *world) {
+		w.startHolders()
+		const lag = 2 * time.Second
+		for _, m := range w.members {
+			m.overload(lag)
+		}
+		time.Sleep(30 * time.Second)
+		for _, m := range w.members {
+			m.overload(0)
+		}
+		time.Sleep(3 * lag / 2) // the simulated network still delays what was sent before
+		w.recovers(3 * time.Second)
+	})
+}
+
+func TestVirtualABusyLeaderIsReplaced(t *testing.T) {
+	for _, lag := range []time.Duration{500 * time.Millisecond, 2 * time.Second} {
+		t.Run(lag.String(), func(t *testing.T) {
+			virtual(t, 3, func(w *world) {
+				held, busy, before := w.startHolders(), w.leader(), w.elections()
+				busy.overload(lag)
+				w.within(3*time.Second, "another voter leads", func() bool { return w.elections() > before })
+				time.Sleep(20 * time.Second)
+				if more := w.elections() - before; more > 1 {
+					w.errorf("%d elections", more)
+				}
+				delete(held, busy)
+				w.stillHeld(held)
+			})
+		})
+	}
+}
+
+// A CPU limit lets each process run for a tenth of its period.
+func TestVirtualThrottledProcessesKeepTheirLocks(t *testing.T) {
+	for _, stop := range []time.Duration{450 * time.Millisecond, 900 * time.Millisecond} {
+		t.Run(stop.String(), func(t *testing.T) {
+			virtual(t, 3, func(w *world) {
+				held, done := w.startHolders(), make(chan struct{})
+				for _, m := range w.members {
+					phase := randomDuration(w.rng, stop)
+					go func() { // ends after 30 periods
+						defer func() { done <- struct{}{} }()
+						time.Sleep(phase)
+						m.lag.Store(int64(stop / 2)) // how late a timer is on average
+						for range 30 {
+							w.net.Freeze(m.ip)
+							time.Sleep(stop)
+							w.net.Thaw(m.ip)
+							time.Sleep(stop / 9)
+						}
+					}()
+				}
+				for range w.members {
+					<-done
+				}
+				w.stillHeld(held)
+			})
+		})
+	}
+}
+
+// One voter hears nothing for longer than Raft's own timeout. The other still hears the leader.
+func TestVirtualOneSuspicionDeposesNoLeader(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		w.startHolders()
+		leader, before := w.leader(), w.elections()
+		deaf := w.others(leader)[0]
+		w.net.Cut(leader.ip, deaf.ip)
+		time.Sleep(20 * time.Second)
+		w.net.HealAll()
+		w.recovers(3 * time.Second)
+		if more := w.elections() - before; more > 0 {
+			w.errorf("%d elections", more)
+		}
+	})
+}
