@@ -23,6 +23,7 @@ type strain struct {
 
 var strains = []strain{
 	{name: "all-50", goroutines: 50},
+	{name: "all-100", goroutines: 100},
 	{name: "all-200", goroutines: 200},
 	{name: "leader-50", goroutines: 50, leaderOnly: true},
 	{name: "leader-200", goroutines: 200, leaderOnly: true},

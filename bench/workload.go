@@ -72,9 +72,17 @@ func spin(l *load) {
 	var wg sync.WaitGroup
 	for range max(1, l.Callers) * runtime.GOMAXPROCS(0) {
 		wg.Go(func() { // ends at until
-			for time.Now().Before(until) {
+			for slice := time.Now(); time.Now().Before(until); {
+				if time.Since(slice) >= timeSlice {
+					runtime.Gosched()
+					slice = time.Now()
+				}
 			}
 		})
 	}
 	wg.Wait()
 }
+
+// timeSlice is how long a goroutine of spin computes in one turn. Go's own preemption takes between
+// 10 and 20 ms, so the scheduling delay would differ between machines.
+const timeSlice = 10 * time.Millisecond

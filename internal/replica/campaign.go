@@ -42,13 +42,15 @@ type contactID struct {
 	at   time.Time
 }
 
+// lastContact counts only heartbeats, once the term has had one. They do not wait for the disk of
+// either server, and their gaps show a busy leader.
 func (r *Replica) lastContact() contactID {
 	running := r.running.Load()
-	c := contactID{running.CurrentTerm(), running.LastContact()}
-	if beat := r.validator.lastBeat.Load(); beat != nil && beat.After(c.at) {
-		c.at = *beat // Raft's main loop may wait for the disk
+	term := running.CurrentTerm()
+	if beat := r.validator.lastBeat.Load(); beat != nil && beat.term >= term {
+		return *beat
 	}
-	return c
+	return contactID{term, running.LastContact()}
 }
 
 // SuspectGone reports that the process of leader is gone from its address. If that is the leader of
@@ -91,7 +93,7 @@ func (r *Replica) follow(f *following) time.Time {
 	}
 	last := r.lastContact()
 	patienceEnds := func() time.Time {
-		return time.Now().Add(SuspectAfter + r.cfg.Lag.Stretch(callHops) - min(time.Since(last.at), time.Since(f.began)))
+		return time.Now().Add(SuspectAfter + r.cfg.Lag.Stretch(2*callHops) - min(time.Since(last.at), time.Since(f.began)))
 	}
 	silent, gone := r.suspects()
 	if !silent && time.Until(patienceEnds()) <= 0 {

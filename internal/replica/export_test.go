@@ -28,3 +28,8 @@ func (r *Replica) SetMaxLog(size int64) {
 	defer r.kept.mu.Unlock()
 	r.kept.limit = size
 }
+
+// Heartbeat sends a heartbeat over the network.
+func (r *Replica) Heartbeat(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	return r.transport.heartbeat(id, addr, req, resp)
+}

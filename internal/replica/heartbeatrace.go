@@ -24,6 +24,9 @@ func (v *validator) SetHeartbeatHandler(func(raft.RPC)) {
 // the request, to note when the leader was last heard. One such request in the queue is enough.
 func (v *validator) heartbeat(rpc raft.RPC) {
 	req := rpc.Command.(*raft.AppendEntriesRequest) // the transport sends nothing else here
+	if last := v.lastBeat.Load(); last == nil || req.Term >= last.term {
+		v.lastBeat.Store(&contactID{req.Term, time.Now()})
+	}
 	if !v.follows(raft.ServerID(req.ID), req.Term) {
 		select {
 		case v.heartbeats <- rpc:
@@ -31,8 +34,6 @@ func (v *validator) heartbeat(rpc raft.RPC) {
 		}
 		return
 	}
-	now := time.Now()
-	v.lastBeat.Store(&now)
 	rpc.Respond(&raft.AppendEntriesResponse{Term: req.Term, Success: true}, nil)
 	rpc.RespChan = make(chan raft.RPCResponse, 1) // Raft's own response is discarded
 	select {

@@ -53,10 +53,9 @@ func TestCandidateForgetsItsLeader(t *testing.T) {
 		nodetest.Await(t, next, "a campaign", func() bool { return raftOf(next).CurrentTerm() > l.Number })
 		id, addr := idOf(behind)
 		heartbeat := &raft.AppendEntriesRequest{RPCHeader: headerOf(old), Term: l.Number + 1}
-		mustDo(t, next.Self.Replica().Transport().AppendEntries(id, addr, heartbeat, &raft.AppendEntriesResponse{}))
-		time.Sleep(time.Millisecond)
+		mustDo(t, next.Self.Replica().Heartbeat(id, addr, heartbeat, &raft.AppendEntriesResponse{}))
 		if raftOf(behind).State() != raft.Candidate || behind.Self.Replica().Leader() != old.Self.ServerID() {
-			t.Fatal("the test needs a candidate that knows a leader")
+			t.Fatalf("the test needs a candidate that knows a leader; it is a %s", raftOf(behind).State())
 		}
 		nodetest.AwaitTerm(t, next)
 	})

@@ -99,9 +99,10 @@ func (r *Replica) once(running *atomic.Bool, f func()) {
 	}
 }
 
-// beat sends one heartbeat of term. A server gets the next one only after its answer, so the
-// followers see how long a busy leader takes to read.
+// beat sends one heartbeat of term. It waits for the last answer and for a round of the run queue.
+// So the gaps of a busy leader are too long for followers that have time, and they replace it.
 func (r *Replica) beat(to raft.Server, term uint64) {
+	r.cfg.Lag.Measure(time.Now())
 	req := &raft.AppendEntriesRequest{RPCHeader: r.header(), Term: term}
 	var resp raft.AppendEntriesResponse
 	if r.transport.heartbeat(to.ID, to.Address, req, &resp) == nil && resp.Term > term {

@@ -3,7 +3,6 @@ package replica
 import (
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -35,7 +34,7 @@ type validator struct {
 	installations chan raft.RPC             // snapshots of the leader whose turn has come
 	snapshotting  chan struct{}             // a lock, held while the server takes or installs a snapshot
 	own           chan raft.RPC             // requests of this server to itself
-	lastBeat      atomic.Pointer[time.Time] // of the leader that this server follows
+	lastBeat      atomic.Pointer[contactID] // the last heartbeat of the latest leader
 	out           chan raft.RPC
 	stop          chan struct{}
 	once          sync.Once

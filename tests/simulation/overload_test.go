@@ -13,9 +13,13 @@ import (
 // real process does that if its application computes in many goroutines. 0 ends the overload.
 func (m *member) overload(lag time.Duration) {
 	m.lag.Store(int64(lag))
+	m.delayInput(lag/2, lag)
+}
+
+func (m *member) delayInput(least, jitter time.Duration) {
 	for _, o := range m.w.members {
 		if o != m {
-			m.w.net.SetDelay(o.ip, m.ip, 200*time.Microsecond+lag/2, lag)
+			m.w.net.SetDelay(o.ip, m.ip, 200*time.Microsecond+least, jitter)
 		}
 	}
 }
@@ -110,10 +114,8 @@ func TestVirtualThrottledProcessesKeepTheirLocks(t *testing.T) {
 						defer func() { done <- struct{}{} }()
 						time.Sleep(phase)
 						m.lag.Store(int64(stop / 2)) // how late a timer is on average
-						for range 30 {
-							w.net.Freeze(m.ip)
-							time.Sleep(stop)
-							w.net.Thaw(m.ip)
+						for step := range 30 * 10 { // what arrives waits for the next turn
+							m.delayInput(stop-time.Duration(step%10)*stop/9, 0)
 							time.Sleep(stop / 9)
 						}
 					}()
