@@ -26,11 +26,13 @@ const (
 	// maxRetry caps the pauses. A search adds a jitter of half of the pause.
 	maxRetry = 400 * time.Millisecond
 	// sameRetry is the pause before a member that has answered is asked again. It doubles with each
-	// call, up to a factor of 16.
+	// call, maxDoublings times.
 	sameRetry = 100 * time.Millisecond
 	// leaderRetry is the pause before the presumed leader is asked again while a call to it is
-	// pending. It doubles like sameRetry.
+	// pending. It doubles once less than sameRetry.
 	leaderRetry = 300 * time.Millisecond
+	// maxDoublings keeps both pauses within 1.2 s, so that a search ends soon after an overload.
+	maxDoublings = 3
 	// answerTimeout bounds one call. It covers a delayed reply, and some round trips to a distant or
 	// busy member.
 	answerTimeout = 3 * time.Second
@@ -56,7 +58,7 @@ func (ps *Peers) askInterval() time.Duration {
 	if !ps.linkedOnce.Load() {
 		size = max(size, assumedClusterSize)
 	}
-	return time.Duration(size)*pausePerMember + ps.Backoff()
+	return time.Duration(size)*pausePerMember + min(ps.Backoff(), maxRetry)
 }
 
 // Connect searches for a remote leader and opens the session's link to it. accept may reject the
@@ -182,7 +184,7 @@ type leaderProbe struct {
 func (q *leaderProbe) begin(leader bool) {
 	pause := answerTimeout
 	if leader {
-		pause = leaderRetry << min(q.times, 4)
+		pause = leaderRetry << min(q.times, maxDoublings-1)
 	}
 	q.times++
 	q.pending++
@@ -191,7 +193,7 @@ func (q *leaderProbe) begin(leader bool) {
 
 func (q *leaderProbe) end() {
 	if q.pending--; q.pending == 0 {
-		pause := sameRetry << min(q.times-1, 4)
+		pause := sameRetry << min(q.times-1, maxDoublings)
 		q.again = time.Now().Add(pause/2 + rand.N(pause))
 	}
 }

@@ -117,3 +117,31 @@ func TestFoundersAreDialedFirst(t *testing.T) {
 		}
 	})
 }
+
+// However long the members have been too busy to answer, a search soon asks the leader again.
+func TestSearchEndsSoonAfterAnOverload(t *testing.T) {
+	nodetest.Virtual(t, func(t *testing.T) {
+		f := nodetest.StartFleet(t, 3, 3)
+		leader, _ := f.Leader(t)
+		n, id := f.Others(leader)[0], leader.Self.ServerID()
+		var all sync.WaitGroup
+		for i := range 100 {
+			all.Go(func() {
+				ends := time.Now().Add(10*time.Second + time.Duration(i)*20*time.Millisecond)
+				_, ok := peers.Search(t.Context(), n.Peers, func(ctx context.Context, server wire.UUID) (found *wire.UUID, names wire.UUID) {
+					switch {
+					case time.Now().After(ends) && server == id:
+						return &server, server
+					case i%2 == 0: // the call is lost; the others fail at once
+						<-ctx.Done()
+					}
+					return nil, names
+				}, func(*wire.UUID) {})
+				if late := time.Since(ends); !ok || late > 2*time.Second {
+					t.Errorf("search %d: found %t, %s after the overload", i, ok, late)
+				}
+			})
+		}
+		all.Wait()
+	})
+}
