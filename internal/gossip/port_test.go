@@ -287,12 +287,12 @@ func tlsOf(t *testing.T) mux.Secure {
 	cfg := &tls.Config{
 		Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: private}}, InsecureSkipVerify: true, MinVersion: tls.VersionTLS13,
 	}
-	return func(nc net.Conn, server bool, _ func(bool) error) (mux.Secured, time.Duration, error) {
+	return func(nc net.Conn, server bool, _ func(bool) (func(), error)) (mux.Secured, error) {
 		c := tls.Client(nc, cfg)
 		if server {
 			c = tls.Server(nc, cfg)
 		}
-		return trustingConn{c}, 0, c.Handshake()
+		return trustingConn{c}, c.Handshake()
 	}
 }
 

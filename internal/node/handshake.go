@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"time"
 
 	"github.com/godistlock/distlock/internal/transport/mux"
 	"github.com/godistlock/distlock/internal/transport/tls"
@@ -39,21 +38,19 @@ func (n *Node) securing() mux.Secure {
 	if n.Config.Credentials == nil {
 		return nil
 	}
-	return func(raw net.Conn, server bool, begin func(bool) error) (mux.Secured, time.Duration, error) {
+	return func(raw net.Conn, server bool, step func(bool) (func(), error)) (_ mux.Secured, err error) {
 		id := n.Self.IDs()
 		self := tls.Subject{Group: n.Config.Group, Name: n.Config.Name, Server: id.Server, Cluster: id.Cluster}
-		if !server {
-			c, err := n.Config.Credentials.Dial(raw, self)
-			if err != nil {
-				return nil, 0, err // a nil *Conn would be a non-nil mux.Secured
-			}
-			return c, 0, nil
+		var c *tls.Conn
+		if server {
+			c, err = n.Config.Credentials.Accept(raw, self, step)
+		} else {
+			c, err = n.Config.Credentials.Dial(raw, self)
 		}
-		c, took, err := n.Config.Credentials.Accept(raw, self, begin)
 		if err != nil {
-			return nil, took, err
+			return nil, err // a nil *Conn would be a non-nil mux.Secured
 		}
-		return c, took, nil
+		return c, nil
 	}
 }
 

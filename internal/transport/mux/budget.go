@@ -5,118 +5,103 @@ import (
 	"time"
 )
 
-// Limits on the processor time of failed incoming handshakes.
+// Limits on the processor time of incoming handshakes that do not succeed.
 const (
-	handshakeShare = 0.1 // share of one core; early rejections cost about the same again
+	refillFactor = 10                     // a bucket earns a tenth of one core
+	bucketSize   = 350 * time.Millisecond // exceeds every limit below
 
-	// Processor time that may be spent in one burst after an idle period.
-	failingBurst = 50 * time.Millisecond  // by hosts whose handshakes keep failing
-	unknownBurst = 300 * time.Millisecond // by hosts without a failure
-	knockedBurst = 150 * time.Millisecond // by failing hosts with valid knocks
+	failingBurst = 50 * time.Millisecond  // for hosts whose handshakes keep failing
+	unknownBurst = 300 * time.Millisecond // for hosts without a failure
+	knockedBurst = 150 * time.Millisecond // for valid knocks of hosts with manyFailures
+	maxStep      = 50 * time.Millisecond  // a step that took longer has waited for a processor
+	wakeCost     = 20 * time.Microsecond  // the system call and the wake-up before a step
 
-	manyFailures = 8 // a host with this many failures counts as failing
-
-	maxFailureHosts = 4096 // limits the hosts in budget.failures
-	failureWindow   = time.Minute
+	manyFailures  = 8
+	maxHosts      = 4096 // in each map of a budget
+	failureWindow = time.Minute
 )
 
-// The price is the processor time that is charged for one failed handshake.
-const (
-	firstPrice = 500 * time.Microsecond // applies until a handshake has succeeded
-	minPrice   = 100 * time.Microsecond
-	maxPrice   = 10 * time.Millisecond // a slower handshake was probably paused
-	// Bounds the charge for a slow handshake, and the rise of the price.
-	maxPriceFactor = 10
-)
+// bucket is a token bucket of processor time. It keeps no debt beyond bucketSize.
+type bucket struct{ full time.Time } // when all that was spent is earned again
 
-// budget limits the processor time of failed handshakes. A successful handshake costs nothing,
-// because members may come by the thousand. While the budget is spent, new handshakes are rejected.
-//
-// The cost of a handshake is known only at its end, so an attacker can overdraw the budget. That
-// debt only raises the price. Otherwise a short flood would block other hosts for a long time.
-type budget struct {
-	mu      sync.Mutex // guards the fields below
-	spent   time.Duration
-	capped  time.Duration // like spent, but at most unknownBurst
-	knocked time.Duration // the part of spent that came with a valid knock
-	at      time.Time     // when spent was last reduced
-	// price is the duration of the fastest successful handshake, or 0 before the first. Slower
-	// handshakes mostly measure the load of the machine.
-	price    time.Duration
-	failures map[string]int // failed handshakes by host
-	since    time.Time      // when failures was last emptied
+// spend takes d from the bucket, and returns what is spent then. A negative d is a refund.
+func (b *bucket) spend(now time.Time, d time.Duration) time.Duration {
+	spent := min(max(0, b.full.Sub(now))/refillFactor+d, bucketSize)
+	b.full = now.Add(spent * refillFactor)
+	return spent
 }
 
-// begin reports whether the budget allows a handshake, and returns the price that it charges in
-// advance. member is true if the dialer has sent a valid knock (see package tls).
-func (b *budget) begin(now time.Time, host string, member bool) (price time.Duration, ok bool) {
+// budget limits the processor time of unproven handshakes. A valid knock (see package tls) from a
+// host that has ever completed a handshake is proof enough, and the budget never refuses it. From
+// another host, the knock may be a replay. Replays have their own bucket, so that a flood of
+// outsiders keeps no new member out.
+type budget struct {
+	mu                 sync.Mutex // guards the fields below
+	outsiders, replays bucket
+	proven             map[string]bool // hosts that have completed a handshake
+	failures           map[string]int  // by host
+	since              time.Time       // when failures was last emptied
+}
+
+// attempt is the account of one handshake.
+type attempt struct {
+	host         string
+	knocked      bool
+	limit, spent time.Duration // limit is set at the first step without a knock
+}
+
+// allows reports whether a may compute its next step. Each step asks, because an attacker can begin
+// many handshakes and then send all its costly certificates at once.
+func (b *budget) allows(now time.Time, a *attempt) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	earned := time.Duration(handshakeShare * float64(now.Sub(b.at)))
-	b.charge(-earned)
-	b.knocked = max(0, b.knocked-earned)
-	b.at = now
 	if now.Sub(b.since) >= failureWindow {
 		b.failures, b.since = map[string]int{}, now
 	}
-	if member { // or an attacker that replays a member's knock for another process
-		return 0, b.failures[host] < manyFailures || b.knocked < knockedBurst
+	if a.knocked {
+		return b.proven[a.host] || b.failures[a.host] < manyFailures || b.replays.spend(now, 0) < knockedBurst
 	}
-	limit := failingBurst + (unknownBurst-failingBurst)/time.Duration(1+b.failures[host])
-	if price = b.price; price == 0 {
-		price = firstPrice
+	if a.limit == 0 { // the attempt counts as failed until it succeeds
+		a.limit = failingBurst + (unknownBurst-failingBurst)/time.Duration(b.countFailure(a.host))
 	}
-	// Debt shows that failed handshakes cost more than their price. So the price rises with it.
-	price += min(price*((b.spent-b.capped)/unknownBurst), failingBurst)
-	if b.capped+price > limit {
-		return 0, false
-	}
-	b.charge(price)
-	b.count(host, 1) // until it succeeds
-	return price, true
+	return b.outsiders.spend(now, 0) < a.limit
 }
 
-// succeeded refunds the price of a handshake of host. took is its processor time.
-func (b *budget) succeeded(host string, price, took time.Duration) {
+// computed records a step of a. After a knock only a failure pays, because members come by the
+// thousand.
+func (b *budget) computed(now time.Time, a *attempt, took time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if price > 0 {
-		b.charge(-price)
-		b.count(host, -1)
-	}
-	if took = min(max(took, minPrice), maxPrice); b.price == 0 || took < b.price {
-		b.price = took
+	took = min(took+wakeCost, maxStep)
+	if a.spent += took; !a.knocked {
+		b.outsiders.spend(now, took)
 	}
 }
 
-// failed charges for a failed handshake of host. Members pay the price now; other dialers have paid
-// it in begin. If took exceeds the price, failed also charges the difference.
-func (b *budget) failed(host string, price, took time.Duration) {
+// end settles the account of a. A handshake that this process has dialed can prove a host too.
+func (b *budget) end(now time.Time, a *attempt, succeeded bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	paid := price
-	if paid == 0 {
-		paid = max(b.price, minPrice)
-		b.charge(paid)
-		b.count(host, 1)
-	}
-	extra := min(max(took-paid, 0), maxPriceFactor*maxPrice)
-	b.charge(extra)
-	if price == 0 {
-		b.knocked = min(b.knocked+paid+extra, 2*knockedBurst) // a member may share the failing host
+	switch {
+	case succeeded:
+		if b.proven == nil || len(b.proven) >= maxHosts && !b.proven[a.host] {
+			b.proven = map[string]bool{}
+		}
+		delete(b.failures, a.host)
+		if b.proven[a.host] = true; !a.knocked {
+			b.outsiders.spend(now, -a.spent)
+		}
+	case a.knocked && !b.proven[a.host]:
+		b.replays.spend(now, a.spent)
+		b.countFailure(a.host)
 	}
 }
 
-// charge adds d, which may be negative, to the spent time; b.mu is held.
-func (b *budget) charge(d time.Duration) {
-	b.spent = min(max(0, b.spent+d), (1+maxPriceFactor)*unknownBurst)
-	b.capped = min(max(0, b.capped+d), unknownBurst)
-}
-
-// count changes the number of host's failures; b.mu is held.
-func (b *budget) count(host string, change int) {
-	n, ok := b.failures[host]
-	if ok || len(b.failures) < maxFailureHosts {
-		b.failures[host] = max(0, n+change)
+// countFailure counts a failure of host, and returns how many it has; b.mu is held.
+func (b *budget) countFailure(host string) int {
+	n := b.failures[host] + 1
+	if n > 1 || len(b.failures) < maxHosts {
+		b.failures[host] = n
 	}
+	return n
 }

@@ -13,17 +13,39 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+const usualCost = 500 * time.Microsecond // of one handshake
+
+// try runs a handshake of one step, and reports whether the budget has allowed it.
+func (b *budget) try(now time.Time, host string, knocked bool, cost time.Duration, succeeds bool) bool {
+	a := attempt{host: host, knocked: knocked}
+	ok := b.step(now, &a, cost)
+	b.end(now, &a, ok && succeeds)
+	return ok
+}
+
+// step computes for cost, if the budget allows it.
+func (b *budget) step(now time.Time, a *attempt, cost time.Duration) bool {
+	if !b.allows(now, a) {
+		return false
+	}
+	b.computed(now, a, cost-wakeCost)
+	return true
+}
+
 // Failing handshakes get a tenth of one core after a short time.
 func TestFailedHandshakesHaveABudget(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		var begun atomic.Int64
 		_, p, _ := start(t, func(c *Config) {
-			c.Secure = func(_ net.Conn, _ bool, begin func(bool) error) (Secured, time.Duration, error) {
-				if err := begin(false); err != nil {
-					return nil, 0, err
+			c.Secure = func(_ net.Conn, _ bool, begin func(bool) (func(), error)) (Secured, error) {
+				done, err := begin(false)
+				if err != nil {
+					return nil, err
 				}
 				begun.Add(1)
-				return nil, 0, errors.New("no certificate")
+				time.Sleep(usualCost)
+				done()
+				return nil, errors.New("no certificate")
 			}
 		})
 		const flood = 30 * time.Second
@@ -34,7 +56,7 @@ func TestFailedHandshakesHaveABudget(t *testing.T) {
 			}
 			defer c.Close()
 		}
-		most := int64((unknownBurst + flood/10) / firstPrice)
+		most := int64((unknownBurst + flood/10) / usualCost)
 		if n := begun.Load(); n > most || n < most*8/10 {
 			t.Errorf("%d handshakes have begun, want at most %d and not much less", n, most)
 		}
@@ -46,8 +68,8 @@ func TestFailedHandshakesHaveABudget(t *testing.T) {
 func TestRejectedHandshakesAreRateLimited(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		_, p, _ := start(t, func(c *Config) {
-			c.Secure = func(net.Conn, bool, func(bool) error) (Secured, time.Duration, error) {
-				return nil, 0, errors.New("no knock")
+			c.Secure = func(net.Conn, bool, func(bool) (func(), error)) (Secured, error) {
+				return nil, errors.New("no knock")
 			}
 		})
 		const number = 2000
@@ -60,7 +82,7 @@ func TestRejectedHandshakesAreRateLimited(t *testing.T) {
 			defer c.Close()
 			synctest.Wait()
 		}
-		if took := time.Since(began); took < (number/rejectedPerPause-2)*acceptPause {
+		if took := time.Since(began); took < number*time.Second/1500 {
 			t.Errorf("%d are rejected within %s", number, took)
 		}
 	})
@@ -68,32 +90,39 @@ func TestRejectedHandshakesAreRateLimited(t *testing.T) {
 
 // During a flood, the process still serves other hosts, and members at any address.
 func TestAFloodDoesNotUseUpTheTimeOfOthers(t *testing.T) {
-	const price = time.Millisecond
-	now := time.Now()
-	b := budget{price: price}
-	served := 0
+	const cost = time.Millisecond
+	var b budget
+	now, served := time.Now(), 0
 	for i := range 100_000 { // by 200 hosts in ten seconds
 		now = now.Add(100 * time.Microsecond)
 		host := fmt.Sprint(i % 200)
-		if price, ok := b.begin(now, host, false); ok {
+		if b.try(now, host, false, cost, false) {
 			served++
-			b.failed(host, price, price)
 		}
 		if i < 10_000 || i%100 != 0 {
 			continue
 		}
-		price, ok := b.begin(now, "newcomer", false)
-		if !ok {
+		if !b.try(now, fmt.Sprint("newcomer", i), false, cost, true) {
 			t.Fatalf("a newcomer is rejected after %d handshakes", i)
 		}
-		b.succeeded("newcomer", price, price)
-		if _, ok := b.begin(now, host, true); !ok {
+		if !b.try(now, host, true, cost, true) {
 			t.Fatalf("a member at the address of an attacker is rejected after %d handshakes", i)
 		}
-		b.succeeded(host, 0, price)
 	}
-	if most := int((10*time.Second/10 + unknownBurst) / price); served > most+1 {
+	if most := int((10*time.Second/10 + unknownBurst) / cost); served > most+1 {
 		t.Errorf("%d handshakes were served, want at most %d", served, most)
+	}
+}
+
+// At the start of a flood, none of its handshakes has failed yet. They keep no newcomer out.
+func TestPendingHandshakesKeepNoNewcomerOut(t *testing.T) {
+	var b budget
+	now := time.Now()
+	for i := range 2000 {
+		b.step(now, &attempt{host: fmt.Sprint(i % 200)}, time.Millisecond)
+	}
+	if !b.try(now, "newcomer", false, usualCost, true) {
+		t.Error("the newcomer is rejected")
 	}
 }
 
@@ -101,27 +130,67 @@ func TestAFloodDoesNotUseUpTheTimeOfOthers(t *testing.T) {
 // admits several new processes of one host.
 func TestTheBudgetIsWideEnoughForAFleet(t *testing.T) {
 	for _, c := range []struct {
-		price  time.Duration
-		member bool
-		number int
-	}{{20 * time.Millisecond, true, MaxPending}, {firstPrice, false, 100}} {
-		b, now := budget{price: c.price}, time.Now()
+		cost    time.Duration
+		knocked bool
+		number  int
+	}{{20 * time.Millisecond, true, MaxPending}, {usualCost, false, 100}} {
+		var b budget
+		now := time.Now()
 		for i := range c.number {
-			if _, ok := b.begin(now, "h", c.member); !ok {
-				t.Fatalf("process %d is rejected: member %t", i, c.member)
+			if !b.step(now, &attempt{host: "h", knocked: c.knocked}, c.cost) {
+				t.Fatalf("process %d is rejected: knocked %t", i, c.knocked)
 			}
 		}
 	}
 }
 
-// A busy machine slows handshakes down, so the fastest one shows their real cost.
-func TestThePriceIsThatOfTheFastestHandshake(t *testing.T) {
-	b := budget{}
-	for _, took := range []time.Duration{9 * time.Millisecond, 7 * time.Millisecond, 30 * time.Millisecond} {
-		b.succeeded("h", 0, took)
-	}
-	if price, _ := b.begin(time.Now(), "h", false); price != 7*time.Millisecond {
-		t.Errorf("price %s", price)
+// A member has given up thousands of dials while this process was too slow to serve them. It is
+// neither refused nor delayed.
+func TestAMemberDoesNotPayForItsTimeouts(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		_, p, _ := start(t, func(c *Config) {
+			c.Secure = func(raw net.Conn, _ bool, step func(bool) (func(), error)) (Secured, error) {
+				done, err := step(true)
+				if err != nil {
+					t.Errorf("a member is refused: %v", err)
+					return nil, err
+				}
+				defer done()
+				_, err = raw.Read(make([]byte, 1))
+				return trusted{raw}, err
+			}
+		})
+		_, _ = p.dialFrom(t, "10.0.0.7").Write([]byte("m"))
+		for range 4 {
+			began := time.Now()
+			var dials []net.Conn
+			for range MaxPending / 4 {
+				dials = append(dials, p.dialFrom(t, "10.0.0.7"))
+			}
+			if took := time.Since(began); took > 0 {
+				t.Fatalf("the dials of a member have waited for %s", took)
+			}
+			time.Sleep(time.Second) // each step takes this long
+			for _, c := range dials {
+				c.Close()
+			}
+			synctest.Wait()
+		}
+	})
+}
+
+// All handshakes of a host fail during an overload. It is served a second after the end.
+func TestAnOverloadLeavesNoDebt(t *testing.T) {
+	for _, knocked := range []bool{false, true} {
+		var b budget
+		now := time.Now()
+		for range 10_000 {
+			now = now.Add(time.Millisecond)
+			b.try(now, "h", knocked, 2*time.Second, false)
+		}
+		if !b.try(now.Add(time.Second), "h", knocked, usualCost, true) {
+			t.Errorf("knocked %t: the host is refused", knocked)
+		}
 	}
 }
 
@@ -145,39 +214,37 @@ func TestConnectionsWithoutASlotAreRateLimited(t *testing.T) {
 
 // An attacker replays many recorded knocks to a process that has not seen them.
 func TestRepeatedMessagesKeepNoMemberOut(t *testing.T) {
-	b, now := budget{price: firstPrice}, time.Now()
+	var b budget
+	now := time.Now()
 	for i := range 10_000 {
 		now = now.Add(100 * time.Microsecond)
-		if price, ok := b.begin(now, "attacker", true); ok {
-			b.failed("attacker", price, firstPrice)
-		}
+		b.try(now, "attacker", true, usualCost, false)
 		if i%100 != 99 {
 			continue
 		}
-		if _, ok := b.begin(now, "member", true); !ok {
+		if !b.try(now, fmt.Sprint("member", i), true, usualCost, true) {
 			t.Fatalf("a member is rejected after %d repeated messages of one attacker", i+1)
 		}
-		b.succeeded("member", 0, firstPrice)
-		price, ok := b.begin(now, "newcomer", false)
-		if !ok {
+		if !b.try(now, fmt.Sprint("newcomer", i), false, usualCost, true) {
 			t.Fatalf("a new process is rejected after %d repeated messages of one attacker", i+1)
 		}
-		b.succeeded("newcomer", price, firstPrice)
 	}
 }
 
 // An attacker gets fewer handshakes if they are expensive, for example with a large certificate.
 func TestExpensiveHandshakesAreChargedMore(t *testing.T) {
-	b, began, spent := budget{price: firstPrice}, time.Now(), time.Duration(0)
-	const flood, dear = 10 * time.Second, 5 * firstPrice
-	for now := began; now.Sub(began) < flood; now = now.Add(time.Millisecond) {
-		if price, ok := b.begin(now, "h", false); ok {
-			b.failed("h", price, dear)
-			spent += dear
+	const flood, dear = 10 * time.Second, 5 * usualCost
+	for _, knocked := range []bool{false, true} {
+		var b budget
+		began, spent := time.Now(), time.Duration(0)
+		for now := began; now.Sub(began) < flood; now = now.Add(time.Millisecond) {
+			if b.try(now, "h", knocked, dear, false) {
+				spent += dear
+			}
 		}
-	}
-	if most := flood/10 + unknownBurst; spent > most {
-		t.Errorf("failed handshakes took %s in %s, want at most %s", spent, flood, most)
+		if most := flood/10 + unknownBurst; spent > most {
+			t.Errorf("knocked %t: failed handshakes took %s in %s, want at most %s", knocked, spent, flood, most)
+		}
 	}
 }
 
@@ -186,19 +253,19 @@ func TestExpensiveHandshakesAreChargedMore(t *testing.T) {
 func TestHandshakesThatStallKeepNoMemberOut(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		_, p, _ := start(t, func(c *Config) {
-			c.Secure = func(raw net.Conn, _ bool, begin func(bool) error) (Secured, time.Duration, error) {
+			c.Secure = func(raw net.Conn, _ bool, begin func(bool) (func(), error)) (Secured, error) {
 				first := make([]byte, 1)
 				if _, err := raw.Read(first); err != nil {
-					return nil, 0, err
+					return nil, err
 				}
-				if err := begin(first[0] == 'm'); err != nil {
-					return nil, 0, err
+				if _, err := begin(first[0] == 'm'); err != nil {
+					return nil, err
 				}
 				if first[0] == 'm' {
-					return trusted{raw}, firstPrice, nil
+					return trusted{raw}, nil
 				}
 				_, err := raw.Read(first)
-				return nil, 0, err
+				return nil, err
 			}
 		})
 		for began := time.Now(); time.Since(began) < 2*HandshakeTimeout; time.Sleep(2 * time.Millisecond) {
@@ -219,55 +286,45 @@ type trusted struct{ net.Conn }
 func (trusted) VerifySubject(string, string, wire.UUID) error { return nil }
 func (trusted) Trust()                                        {}
 
-// An attacker begins many handshakes, and sends its costly certificates all at once.
-func TestDebtOfOutsidersKeepsNoMemberOut(t *testing.T) {
-	b, now, begun := budget{price: firstPrice}, time.Now(), 0
-	for range 2500 {
-		now = now.Add(time.Millisecond)
-		if _, ok := b.begin(now, "outsider", false); ok {
-			begun++
-		}
-	}
-	for range begun {
-		b.failed("outsider", firstPrice, 7*firstPrice)
-	}
-	if _, ok := b.begin(now, "outsider", false); ok {
-		t.Error("the outsider is served")
-	}
-	if _, ok := b.begin(now, "member", true); !ok {
-		t.Error("a member is rejected")
-	}
-}
-
-// An attacker lets many expensive handshakes fail together. The debt affects only its own host.
+// An attacker begins many handshakes, and then sends its costly certificates all at once. Few of
+// them are checked, and other hosts are served.
 func TestDebtKeepsOnlyFailingHostsOut(t *testing.T) {
-	for _, knocks := range []bool{false, true} {
-		b, now := budget{price: firstPrice}, time.Now()
-		var prices []time.Duration
+	const dear = 10 * usualCost
+	for _, knocked := range []bool{false, true} {
+		var b budget
+		now := time.Now()
+		var begun []*attempt
 		for range 2500 {
 			now = now.Add(time.Millisecond)
-			if price, ok := b.begin(now, "outsider", knocks); ok {
-				prices = append(prices, price)
+			if a := (&attempt{host: "outsider", knocked: knocked}); b.step(now, a, usualCost) {
+				begun = append(begun, a)
 			}
 		}
-		for _, price := range prices {
-			b.failed("outsider", price, 10*firstPrice)
+		var spent time.Duration
+		for _, a := range begun {
+			if b.step(now, a, dear) {
+				spent += dear
+			}
+			b.end(now, a, false)
 		}
-		b.failed("member", 0, firstPrice) // members cancel a dial now and then
-		if _, ok := b.begin(now, "member", true); !ok {
-			t.Errorf("knocks %t: a member is rejected", knocks)
+		if spent > unknownBurst {
+			t.Errorf("knocked %t: the certificates took %s", knocked, spent)
 		}
-		if _, ok := b.begin(now.Add(100*time.Millisecond), "newcomer", false); !ok {
-			t.Errorf("knocks %t: a new process is rejected after the flood", knocks)
+		if b.try(now, "outsider", knocked, usualCost, false) {
+			t.Errorf("knocked %t: the outsider is served before it has paid", knocked)
 		}
-		if _, ok := b.begin(now.Add(time.Second), "outsider", knocks); ok {
-			t.Errorf("knocks %t: the outsider is served before it has paid", knocks)
+		b.try(now, "member", true, usualCost, false) // members cancel a dial now and then
+		if !b.try(now, "member", true, usualCost, true) {
+			t.Errorf("knocked %t: a member is rejected", knocked)
 		}
-		if _, ok := b.begin(now.Add(2*time.Second), "outsider", true); !ok { // as SECURITY.md says
-			t.Errorf("knocks %t: a member at the outsider's address is rejected after 2 s", knocks)
+		if !b.try(now.Add(100*time.Millisecond), "newcomer", false, usualCost, true) {
+			t.Errorf("knocked %t: a new process is rejected after the flood", knocked)
 		}
-		if _, ok := b.begin(now.Add(3*time.Second), "outsider", knocks); !ok {
-			t.Errorf("knocks %t: a process at the outsider's address is rejected after the flood", knocks)
+		if !b.allows(now.Add(2*time.Second+time.Millisecond), &attempt{host: "outsider", knocked: true}) {
+			t.Errorf("knocked %t: a member at the outsider's address is rejected after 2 s", knocked)
+		}
+		if !b.try(now.Add(3*time.Second), "outsider", knocked, usualCost, true) {
+			t.Errorf("knocked %t: a process at the outsider's address is rejected after the flood", knocked)
 		}
 	}
 }
@@ -275,35 +332,52 @@ func TestDebtKeepsOnlyFailingHostsOut(t *testing.T) {
 // An attacker changes its address before it counts as failing, and sends costly certificates in
 // waves.
 func TestManyHostsShareOneBudget(t *testing.T) {
-	const flood, cost = 2 * time.Minute, 10 * firstPrice
-	b, began := budget{price: firstPrice}, time.Now()
+	const flood, dear = 2 * time.Minute, 10 * usualCost
+	var b budget
+	began := time.Now()
 	var spent time.Duration
 	for now, host := began, 0; now.Sub(began) < flood; now = now.Add(time.Second) {
-		prices := map[string]time.Duration{}
-		for ; ; host++ {
-			price, ok := b.begin(now, fmt.Sprint(host), false)
-			if !ok {
+		var begun []*attempt
+		for ; len(begun) < 100; host++ {
+			a := &attempt{host: fmt.Sprint(host)}
+			if !b.step(now, a, usualCost) {
 				break
 			}
-			prices[fmt.Sprint(host)] = price
+			begun = append(begun, a)
+			spent += usualCost
 		}
-		for host, price := range prices {
-			b.failed(host, price, cost)
-			spent += cost
+		for _, a := range begun {
+			if b.step(now, a, dear) {
+				spent += dear
+			}
+			b.end(now, a, false)
 		}
 	}
-	if spent > flood/5 {
-		t.Errorf("failed handshakes took %s in %s", spent, flood)
+	if most := flood/10 + bucketSize; spent > most || spent < most/2 {
+		t.Errorf("failed handshakes took %s in %s, want at most %s and not much less", spent, flood, most)
 	}
 }
 
-// The process is paused during its first handshake. That price must not exceed the whole budget.
-func TestASlowFirstHandshakeKeepsNoHostOut(t *testing.T) {
+// The process is paused during the handshake of one host. That must not use up the whole budget.
+func TestASlowHandshakeKeepsNoHostOut(t *testing.T) {
 	var b budget
-	b.succeeded("first", 0, time.Second)
+	now := time.Now()
+	b.try(now, "first", false, time.Minute, false)
 	for i := range 3 {
-		if _, ok := b.begin(time.Now(), "second", false); !ok {
+		if !b.step(now, &attempt{host: "second"}, usualCost) {
 			t.Fatalf("handshake %d is rejected", i)
 		}
+	}
+}
+
+func TestHostsOfABudgetAreBounded(t *testing.T) {
+	var b budget
+	now := time.Now()
+	for i := range 3 * maxHosts {
+		b.try(now, fmt.Sprint("member", i), true, wakeCost, true)
+		b.try(now, fmt.Sprint("outsider", i), false, wakeCost, false)
+	}
+	if len(b.proven) > maxHosts || len(b.failures) > maxHosts {
+		t.Errorf("%d and %d hosts are remembered", len(b.proven), len(b.failures))
 	}
 }

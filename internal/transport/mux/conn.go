@@ -29,7 +29,7 @@ type Conn struct {
 	pending bool // the incoming handshake is in progress
 	member  bool // a knock or a certificate shows that the dialer is a member
 	// Before protectedUntil, other handshakes of the same host cannot evict this one. It is zero until
-	// the first message arrives.
+	// the first message arrives. They never evict a member.
 	protectedUntil time.Time
 	cause          error // why the Mux closed it
 }

@@ -193,8 +193,9 @@ func (m *Mux) serve(c *Conn) {
 	deadline := time.Now().Add(HandshakeTimeout)
 	h, a, err := m.serverHandshake(c, deadline)
 	if err != nil || a.Refusal != 0 {
-		if c.secured == nil {
-			m.rejected.Add(1)
+		// Members pay nothing: after a pause, all the dials that they have given up arrive at once.
+		if !c.member {
+			m.charge(rejectionCharge)
 		}
 		c.Close()
 		m.logRefusal(c, h, a, err)
@@ -270,30 +271,27 @@ func (m *Mux) secure(c *Conn, deadline time.Time, server bool) error {
 	if m.cfg.Secure == nil {
 		return nil
 	}
-	begun, price := false, time.Duration(0)
-	s, took, err := m.cfg.Secure(c.raw, server, func(member bool) error {
-		if price, begun = m.budget.begin(time.Now(), c.host, member); !begun {
-			return errBusy
+	a := attempt{host: c.host}
+	s, err := m.cfg.Secure(c.raw, server, func(knocked bool) (func(), error) {
+		began := time.Now()
+		if a.knocked = knocked; !m.budget.allows(began, &a) {
+			return nil, errBusy
 		}
 		m.mu.Lock()
-		if c.member, c.protectedUntil = member, deadline; !member {
-			c.protectedUntil = time.Now().Add(stallAfter)
+		if c.member = knocked; c.protectedUntil.IsZero() {
+			c.protectedUntil = began.Add(stallAfter)
 		}
 		m.mu.Unlock()
-		return c.raw.SetDeadline(deadline)
+		_ = c.raw.SetDeadline(deadline) // fails only on a closed stream, like the next read
+		return func() { m.budget.computed(time.Now(), &a, time.Since(began)) }, nil
 	})
+	m.budget.end(time.Now(), &a, err == nil)
 	if err != nil {
-		if begun {
-			m.budget.failed(c.host, price, took)
-		}
 		return err
 	}
-	if begun {
-		m.budget.succeeded(c.host, price, took)
-		m.mu.Lock()
-		c.member, c.protectedUntil = true, deadline
-		m.mu.Unlock()
-	}
+	m.mu.Lock()
+	c.member = true
+	m.mu.Unlock()
 	c.Conn, c.secured = s, s
 	return nil
 }

@@ -29,9 +29,9 @@ type Secured interface {
 }
 
 // Secure wraps a raw stream and authenticates the peer. On the accepting side (server), it calls
-// begin before its first expensive operation, and fails if begin returns an error. member is true
-// if the dialer has already shown that it is a member. took is the processor time after begin.
-type Secure func(raw net.Conn, server bool, begin func(member bool) error) (s Secured, took time.Duration, err error)
+// step before each expensive step and done after it, and fails if step returns an error. knocked is
+// true if the dialer's first message shows that it is a member.
+type Secure func(raw net.Conn, server bool, step func(knocked bool) (done func(), err error)) (Secured, error)
 
 // Config configures a Mux. Listener, Dial and Self are required.
 type Config struct {
@@ -77,11 +77,11 @@ type Mux struct {
 	accept  map[wire.Kind]chan *Conn
 	load    load               // counts the incoming streams
 	pending map[*Conn]struct{} // the incoming streams that are in their handshake
+	refused bucket             // paces the accept loop
 
 	rejectedPeers rejectedPeers
 	budget        budget // limits the processor time of incoming handshakes
 
-	rejected    atomic.Int64          // handshakes for which the accept loop has not paused yet
 	acceptError atomic.Pointer[error] // the result of the latest Accept; nil after a success
 }
 
@@ -233,11 +233,12 @@ const (
 	acceptBackoffMin = 5 * time.Millisecond
 	acceptBackoffMax = time.Second
 
-	// A handshake that is rejected by its first message costs 100 to 140 µs. So 1,500 in a second need
-	// about a fifth of one core. Further connections wait in the kernel. Few are served in a row,
-	// because a Lock may wait behind them.
-	rejectedPerPause = 3
-	acceptPause      = 2 * time.Millisecond
+	// A handshake that is rejected by its first message costs 100 to 140 µs. This charge admits 1,250
+	// in a second, which need less than a fifth of one core. Further connections wait in the kernel.
+	// Few are served in a row, because a Lock may wait behind them.
+	rejectionCharge = 80 * time.Microsecond
+	rejectionBurst  = 16 * rejectionCharge
+	acceptPause     = 2 * time.Millisecond
 	// After a pause, the next connections are likely from the same flood.
 	floodWindow = 100 * time.Millisecond
 )
@@ -257,8 +258,7 @@ func (m *Mux) acceptLoop() {
 				// Let the handshake run first. Otherwise hundreds are accepted before one is rejected.
 				runtime.Gosched()
 			}
-			if m.rejected.Load() >= rejectedPerPause {
-				m.rejected.Add(-rejectedPerPause)
+			if m.charge(0) {
 				m.pause(acceptPause)
 				resumed = time.Now()
 			}
@@ -278,6 +278,13 @@ func (m *Mux) acceptLoop() {
 		m.pause(backoff)
 		backoff = min(2*backoff, acceptBackoffMax)
 	}
+}
+
+// charge takes d from m.refused, and reports whether the accept loop must pause.
+func (m *Mux) charge(d time.Duration) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.refused.spend(time.Now(), d) > rejectionBurst
 }
 
 // logDue reports whether a line about host and reason is to be logged now.
@@ -313,7 +320,7 @@ func (m *Mux) incoming(raw net.Conn) {
 	m.mu.Unlock()
 	if !ok {
 		raw.Close() // no Hello was read, so no refusal is sent
-		m.rejected.Add(1)
+		m.charge(rejectionCharge)
 		if m.ctx.Err() == nil && m.logDue(c.host, "pending") {
 			m.log.Warn("stream closed: too many handshakes are pending", "addr", c.host)
 		}

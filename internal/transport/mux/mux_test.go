@@ -774,13 +774,13 @@ func TestSecureWrapsBeforeTheHello(t *testing.T) {
 		sides := map[bool]int{}
 		fail := false
 		m, p, _ := start(t, func(c *Config) {
-			c.Secure = func(nc net.Conn, server bool, _ func(bool) error) (Secured, time.Duration, error) {
+			c.Secure = func(nc net.Conn, server bool, _ func(bool) (func(), error)) (Secured, error) {
 				mu.Lock()
 				defer mu.Unlock()
 				if sides[server]++; fail && !server { // otherwise either side could fail first
-					return nil, 0, errors.New("bad certificate")
+					return nil, errors.New("bad certificate")
 				}
-				return upper{nc}, 0, nil
+				return upper{nc}, nil
 			}
 		})
 		mustDial(t, m, wire.KindCall, wire.UUID{})
@@ -813,14 +813,14 @@ func TestIdentitiesMustBeProven(t *testing.T) {
 			proven := map[bool]string{} // the identity that each side has verified
 			trusted := 0
 			m, _, id := start(t, func(c *Config) {
-				c.Secure = func(nc net.Conn, server bool, _ func(bool) error) (Secured, time.Duration, error) {
+				c.Secure = func(nc net.Conn, server bool, _ func(bool) (func(), error)) (Secured, error) {
 					return fakeSecured{nc, func(group, name string, peer wire.UUID) error {
 						proven[server] = group + " " + name + " " + peer.String()
 						if server == (liar == "the dialer") {
 							return errors.New("it is another")
 						}
 						return nil
-					}, &trusted}, 0, nil
+					}, &trusted}, nil
 				}
 			})
 			_, _, err := m.Dial(t.Context(), "peer:1", wire.KindCall, wire.UUID{})

@@ -28,7 +28,7 @@ func (m *Mux) chooseVictim(host string) *Conn {
 	}
 	now := time.Now()
 	for c := range m.pending { // in random order, so that an attacker cannot predict the victim
-		if c.host == host && !now.Before(c.protectedUntil) {
+		if c.host == host && !c.member && !now.Before(c.protectedUntil) {
 			return c
 		}
 	}

@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/wire"
@@ -19,13 +18,14 @@ const filesFor64Slots = 64 / pendingShare
 // byFirstByte configures a Secure that reads one byte: 'k' is a member with a knock, 'c' a member
 // with only a certificate, and all other bytes fail before begin.
 func byFirstByte(c *Config) {
-	c.Secure = func(raw net.Conn, _ bool, begin func(bool) error) (Secured, time.Duration, error) {
+	c.Secure = func(raw net.Conn, _ bool, begin func(bool) (func(), error)) (Secured, error) {
 		first := make([]byte, 1)
 		_, _ = raw.Read(first)
 		if first[0] == 'k' || first[0] == 'c' {
-			return trusted{raw}, firstPrice, begin(first[0] == 'k')
+			_, err := begin(first[0] == 'k')
+			return trusted{raw}, err
 		}
-		return nil, time.Second, io.EOF
+		return nil, io.EOF
 	}
 }
 
@@ -67,9 +67,9 @@ func TestNewServerIDEndsAHandshake(t *testing.T) {
 			h.Server = *server.Load()
 			return h
 		}
-		c.Secure = func(raw net.Conn, _ bool, _ func(bool) error) (Secured, time.Duration, error) {
+		c.Secure = func(raw net.Conn, _ bool, _ func(bool) (func(), error)) (Secured, error) {
 			renew()
-			return trusted{raw}, 0, nil
+			return trusted{raw}, nil
 		}
 	})
 	if _, _, err := m.Dial(t.Context(), "10.0.0.1:1", wire.KindCall, wire.UUID{}); !errors.Is(err, errNewServerID) {

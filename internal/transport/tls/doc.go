@@ -26,6 +26,6 @@
 //
 // With a secret, the acceptor rejects a handshake without a knock before any asymmetric
 // cryptography. With a PKI, the key is the cluster's ID. New members do not know that yet, so the
-// knock is optional. Package mux limits the processor time of failed handshakes, and prefers
-// members and hosts without failures.
+// knock is optional. Package mux limits the processor time of failed handshakes. It never refuses a
+// valid knock from a host that has completed a handshake, and prefers hosts without failures.
 package tls

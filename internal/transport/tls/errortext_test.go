@@ -42,7 +42,7 @@ func TestTextsOfACertificateAreShort(t *testing.T) {
 		_ = c.Handshake()
 		_, _ = c.Read(make([]byte, 1))
 	}()
-	_, _, err = creds.Accept(ours, Subject{}, free)
+	_, err = creds.Accept(ours, Subject{}, free)
 	if err == nil || len(err.Error()) > 1000 {
 		t.Errorf("an error of %d bytes: %.300s", len(err.Error()), err)
 	}

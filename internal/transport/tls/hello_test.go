@@ -23,7 +23,7 @@ func TestRejectedHellosAreNotParsed(t *testing.T) {
 	creds, self := fromSecrets(t, one), member("a")
 	hello := clientHello(&tls.Config{NextProtos: append(slices.Repeat([]string{"a"}, 1200), protocol)})
 	allocations := testing.AllocsPerRun(10, func() {
-		if _, _, err := creds.Accept(&recorder{in: hello}, self, free); !strings.Contains(err.Error(), "another Secret") {
+		if _, err := creds.Accept(&recorder{in: hello}, self, free); !strings.Contains(err.Error(), "another Secret") {
 			t.Error(err)
 		}
 	})
@@ -40,7 +40,7 @@ func TestDialerCannotChooseACostlyCurve(t *testing.T) {
 		conn := &recorder{in: clientHello(&tls.Config{
 			NextProtos: []string{protocol, newKnock(keys[0])}, CurvePreferences: []tls.CurveID{curve},
 		})}
-		_, _, err := creds.Accept(conn, member("a"), free)
+		_, err := creds.Accept(conn, member("a"), free)
 		if bytes.HasPrefix(conn.sent, []byte{alert}) != rejected {
 			t.Errorf("%v: %v", curve, err)
 		}
@@ -57,9 +57,9 @@ func FuzzFirstMessage(f *testing.F) {
 	f.Add([]byte("\x16\x03\x01\x00\x0c\x0adistlock/1Z"))
 	f.Add([]byte("DLK1C"))
 	f.Fuzz(func(t *testing.T, message []byte) {
-		_, _, err := creds.Accept(&recorder{in: message}, Subject{}, func(bool) error {
+		_, err := creds.Accept(&recorder{in: message}, Subject{}, func(bool) (func(), error) {
 			t.Error("the handshake has begun")
-			return nil
+			return func() {}, nil
 		})
 		if err == nil {
 			t.Error("the dialer is accepted")
@@ -84,7 +84,7 @@ func TestHandshakesWithASecretAreShort(t *testing.T) {
 			Certificates: []tls.Certificate{chain(*own, 30)},
 		}).Handshake()
 	}()
-	if _, _, err := creds.Accept(ours, member("a"), free); !errors.Is(err, errHandshakeTooLong) {
+	if _, err := creds.Accept(ours, member("a"), free); !errors.Is(err, errHandshakeTooLong) {
 		t.Errorf("the handshake ends with %v", err)
 	}
 }

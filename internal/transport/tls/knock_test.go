@@ -19,9 +19,9 @@ func TestReplayedKnockIsRejected(t *testing.T) {
 	_, _ = fromSecrets(t, one).Dial(&hello, member("m"))
 	for i := range 3 {
 		begun := 0
-		_, _, err := creds.Accept(&recorder{in: hello.sent}, member("a"), func(bool) error { begun++; return nil })
+		_, err := creds.Accept(&recorder{in: hello.sent}, member("a"), func(bool) (func(), error) { begun++; return func() {}, nil })
 		var rejected *RejectedPeerError
-		if i == 0 && begun != 1 {
+		if i == 0 && begun == 0 {
 			t.Fatalf("the member itself is rejected: %v", err)
 		}
 		if i > 0 && (begun != 0 || !errors.As(err, &rejected)) {
@@ -54,11 +54,11 @@ func TestMembersOfAClusterAreKnown(t *testing.T) {
 		{"before there is a cluster", dial(wire.UUID{}), wire.UUID{}, false},
 	} {
 		begun := false
-		_, _, _ = creds.Accept(&recorder{in: c.hello}, Subject{Cluster: c.ours}, func(got bool) error {
+		_, _ = creds.Accept(&recorder{in: c.hello}, Subject{Cluster: c.ours}, func(got bool) (func(), error) {
 			if begun = true; got != c.want {
 				t.Errorf("%s: known %t", c.name, got)
 			}
-			return nil
+			return func() {}, nil
 		})
 		if !begun {
 			t.Errorf("%s: rejected", c.name)
@@ -75,7 +75,7 @@ func TestOrdinaryClientsAreRejectedAtOnce(t *testing.T) {
 		go func() { // ends with the pipe
 			_ = tls.Client(theirs, &tls.Config{InsecureSkipVerify: true, NextProtos: protos}).Handshake()
 		}()
-		_, _, err := creds.Accept(ours, Subject{}, func(bool) error { t.Error("begun"); return nil })
+		_, err := creds.Accept(ours, Subject{}, func(bool) (func(), error) { t.Error("begun"); return func() {}, nil })
 		if err == nil || !strings.Contains(err.Error(), "not a distlock process") {
 			t.Errorf("%q: %v", protos, err)
 		}
@@ -101,8 +101,8 @@ func TestAMessageHasOneKnock(t *testing.T) {
 	creds := fromSecrets(t, one)
 	keys, _ := creds.provider.knockKeys(member("a"))
 	protos := []string{protocol, newKnock([]byte("another")), protocol, newKnock(keys[0])}
-	_, _, _ = creds.Accept(&recorder{in: clientHello(&tls.Config{NextProtos: protos})}, member("a"), func(bool) error {
+	_, _ = creds.Accept(&recorder{in: clientHello(&tls.Config{NextProtos: protos})}, member("a"), func(bool) (func(), error) {
 		t.Error("the second knock of a message counts")
-		return nil
+		return func() {}, nil
 	})
 }

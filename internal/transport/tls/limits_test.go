@@ -38,21 +38,44 @@ func TestClientHelloIsBoundedInBytesAndReads(t *testing.T) {
 		"single bytes":       {segmented{&recorder{in: ordinary.sent}, 1}, true},
 		"small TCP segments": {segmented{&recorder{in: ordinary.sent}, 524}, false},
 	} {
-		if _, _, err := creds.Accept(c.conn, member("a"), free); errors.Is(err, errHandshakeTooLong) != c.rejected {
+		if _, err := creds.Accept(c.conn, member("a"), free); errors.Is(err, errHandshakeTooLong) != c.rejected {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 }
 
+// The handshake ends at whichever step is refused, and every other step is reported as done.
 func TestABusyPeerIsNotReportedAsAnotherSecret(t *testing.T) {
-	creds := fromSecrets(t, one)
-	ours, theirs := net.Pipe()
-	defer ours.Close()
-	go func() { // ends with the pipe
-		_, _, _ = creds.Accept(theirs, member("a"), func(bool) error { return errors.New("busy") })
-	}()
-	if _, err := creds.Dial(ours, member("m")); !errors.Is(err, io.EOF) {
-		t.Errorf("the dial fails with %v, want EOF", err)
+	creds, busy := fromSecrets(t, one), errors.New("busy")
+	for allowed := 0; ; allowed++ {
+		ours, theirs := net.Pipe()
+		dialed := make(chan error, 1)
+		go func() { // ends with the pipe
+			c, err := creds.Dial(ours, member("m"))
+			if err == nil {
+				_, err = c.Read(make([]byte, 1))
+			}
+			dialed <- err
+		}()
+		steps, done := 0, 0
+		_, err := creds.Accept(theirs, member("a"), func(bool) (func(), error) {
+			if steps++; steps > allowed {
+				return nil, busy
+			}
+			return func() { done++ }, nil
+		})
+		if err == nil {
+			if theirs.Close(); allowed < 3 || done != steps {
+				t.Errorf("a whole handshake has %d steps, of which %d are done", steps, done)
+			}
+			return
+		}
+		if !errors.Is(err, busy) || steps != allowed+1 || done != allowed {
+			t.Fatalf("%d steps are allowed: %d are asked for, %d are done: %v", allowed, steps, done, err)
+		}
+		if err := <-dialed; !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrClosedPipe) {
+			t.Errorf("after %d steps the dial fails with %v, want a closed stream", allowed, err)
+		}
 	}
 }
 
@@ -65,17 +88,18 @@ func TestMembersDoNotWaitForHandshakesOfOutsiders(t *testing.T) {
 	_, _ = creds.Dial(&outsider, Subject{})
 	_, _ = creds.Dial(&known, self)
 	answer, ended := &recorder{in: known.sent}, make(chan struct{})
-	_, _, _ = creds.Accept(&recorder{in: outsider.sent}, self, func(bool) error { // holds the mutex
+	_, _ = creds.Accept(&recorder{in: outsider.sent}, self, func(bool) (func(), error) {
+		// The outsider holds its mutex here.
 		go func() { // ends after the first message
 			defer close(ended)
-			_, _, _ = creds.Accept(answer, self, free)
+			_, _ = creds.Accept(answer, self, free)
 		}()
 		select {
 		case <-ended:
 		case <-time.After(10 * time.Second):
 			t.Error("the member waits for the outsider")
 		}
-		return nil
+		return nil, errors.New("one step is enough")
 	})
 	if <-ended; len(answer.sent) == 0 {
 		t.Error("the member gets no answer")

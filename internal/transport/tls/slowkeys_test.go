@@ -61,7 +61,7 @@ func TestSlowKeysDelayNoOtherHandshake(t *testing.T) {
 				t.Cleanup(func() { ours.Close() })
 				go func() { _, _ = dialer.Dial(ours, Subject{}) }() // ends with the pipe
 				go func() {                                         // likewise
-					_, _, err := acceptor.Accept(theirs, Subject{}, free)
+					_, err := acceptor.Accept(theirs, Subject{}, free)
 					theirs.Close()
 					ended <- err
 				}()

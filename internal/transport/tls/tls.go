@@ -1,6 +1,7 @@
 package tls
 
 import (
+	"cmp"
 	"crypto/rsa"
 	"crypto/tls"
 	"crypto/x509"
@@ -10,7 +11,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -114,33 +114,31 @@ func (c *Credentials) Dial(raw net.Conn, self Subject) (*Conn, error) {
 	return c.handshake(tls.Client(m, conf), m)
 }
 
-// Accept is the accepting side of a handshake. It calls begin before its first expensive operation,
-// and gives up if begin returns an error. member reports whether the first message has a valid
-// knock. With a secret, Accept rejects other dialers before begin. took is how long the handshake
-// has computed after begin.
-func (c *Credentials) Accept(raw net.Conn, self Subject, begin func(member bool) error) (conn *Conn, took time.Duration, err error) {
+// Accept is the accepting side of a handshake. It computes in steps, between which it waits for the
+// peer or the user's code. It calls step before each of them and done after it, and gives up if
+// step returns an error. knocked reports whether the first message has a valid knock. With a
+// secret, Accept rejects other dialers before the first step.
+func (c *Credentials) Accept(raw net.Conn, self Subject, step func(knocked bool) (done func(), err error)) (*Conn, error) {
 	m := &metered{Conn: raw, left: maxClientHello}
-	member, err := c.screen(m, self)
+	knocked, err := c.screen(m, self)
 	if err != nil {
-		return nil, 0, err
+		return nil, err
 	}
 	conf, err := c.config(c.provider.accepting(m.wait), self, true)
 	if err != nil {
-		return nil, 0, err
+		return nil, err
 	}
-	if m.cpu = &c.unprovenCPU; member {
+	if m.cpu = &c.unprovenCPU; knocked {
 		m.cpu = &c.memberCPU
 	}
-	m.cpu.Lock()
-	defer m.cpu.Unlock()
-	if err := begin(member); err != nil {
-		raw.Close() // without an alert, which the dialer would take for a rejection of its certificate
-		return nil, 0, err
+	m.step = func() (func(), error) { return step(knocked) }
+	var conn *Conn
+	if m.resume(); m.stopped == nil {
+		conn, err = c.handshake(tls.Server(m, conf), m)
 	}
-	began := time.Now()
-	conn, err = c.handshake(tls.Server(m, conf), m)
+	m.wait() // ends the last step
 	m.cpu = nil
-	return conn, time.Since(began) - m.waited, err
+	return conn, cmp.Or(m.stopped, err)
 }
 
 func (c *Credentials) handshake(tc *tls.Conn, m *metered) (*Conn, error) {
@@ -280,16 +278,17 @@ func refused(err error) error {
 // metered limits the bytes that are read from an unauthenticated peer.
 type metered struct {
 	net.Conn
-	unread []byte        // the bytes that screen has read; Read returns them first
-	left   int           // bytes; written before the stream is handed to another goroutine
-	waited time.Duration // time spent waiting for the peer, the user's code and cpu
-	cpu    *sync.Mutex   // held except while waiting; nil when dialing and after the handshake
+	unread []byte // the bytes that screen has read; Read returns them first
+	left   int    // bytes; written before the stream is handed to another goroutine
+
+	// The fields below are set only during an incoming handshake.
+	cpu     *sync.Mutex // held except while waiting
+	step    func() (done func(), err error)
+	done    func() // ends the current step
+	stopped error  // from step
 }
 
 const unmetered = -1
-
-// wakeCost is the part of each wait that counts as processor time: the system call and the wake-up.
-const wakeCost = 20 * time.Microsecond
 
 var errHandshakeTooLong = errors.New("the handshake of the peer is too long, or arrives in too many pieces")
 
@@ -307,8 +306,11 @@ func (m *metered) Read(p []byte) (int, error) {
 	if m.left == 0 {
 		return 0, errHandshakeTooLong
 	}
-	defer m.wait()()
+	end := m.wait()
 	n, err := m.Conn.Read(p[:min(len(p), m.left)])
+	if end(); m.stopped != nil {
+		return 0, m.stopped
+	}
 	m.left = max(0, m.left-max(n, minRead))
 	return n, err
 }
@@ -323,10 +325,19 @@ func (m *metered) wait() (end func()) {
 	if m.cpu == nil {
 		return func() {}
 	}
-	began := time.Now()
+	if m.stopped == nil {
+		m.done()
+	}
 	m.cpu.Unlock()
-	return func() {
-		m.cpu.Lock()
-		m.waited += max(0, time.Since(began)-wakeCost)
+	return m.resume
+}
+
+// resume begins the next step. If that is refused, it closes the stream without an alert, which the
+// dialer would take for a rejection of its certificate.
+func (m *metered) resume() {
+	if m.cpu.Lock(); m.stopped == nil {
+		if m.done, m.stopped = m.step(); m.stopped != nil {
+			m.Close()
+		}
 	}
 }

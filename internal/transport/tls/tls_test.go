@@ -35,7 +35,7 @@ func fromSecrets(t testing.TB, texts ...string) *Credentials {
 }
 
 // free is a budget without a limit.
-func free(bool) error { return nil }
+func free(bool) (func(), error) { return func() {}, nil }
 
 func member(name string) Subject { return Subject{Group: "g", Name: name, Server: wire.NewUUID()} }
 
@@ -57,7 +57,7 @@ func connect(t testing.TB, dialer, acceptor *Credentials, d, a Subject) (client,
 		}
 		t.Cleanup(func() { raw.Close() })
 		_ = raw.SetDeadline(time.Now().Add(20 * time.Second))
-		if server, _, accepted = acceptor.Accept(raw, a, free); accepted == nil {
+		if server, accepted = acceptor.Accept(raw, a, free); accepted == nil {
 			accepted = exchange(server)
 		}
 		if accepted != nil {
@@ -236,7 +236,7 @@ func TestNonMembersFailTheHandshake(t *testing.T) {
 			theirs.Close()
 		}()
 		_ = ours.SetDeadline(time.Now().Add(20 * time.Second))
-		if _, _, err := creds.Accept(ours, Subject{}, free); err == nil {
+		if _, err := creds.Accept(ours, Subject{}, free); err == nil {
 			t.Errorf("%s: accepted", name)
 		}
 		ours.Close()
@@ -511,7 +511,7 @@ func FuzzHandshake(f *testing.F) {
 	f.Fuzz(func(t *testing.T, p []byte, server bool) {
 		var err error
 		if server {
-			_, _, err = creds.Accept(&recorder{in: p}, id, free)
+			_, err = creds.Accept(&recorder{in: p}, id, free)
 		} else {
 			_, err = creds.Dial(&recorder{in: p}, id)
 		}
@@ -551,7 +551,7 @@ func BenchmarkHandshake(b *testing.B) {
 		ours, theirs := net.Pipe()
 		done := make(chan error, 1)
 		go func() {
-			_, _, err := y.Accept(theirs, a, free)
+			_, err := y.Accept(theirs, a, free)
 			done <- err
 		}()
 		if _, err := x.Dial(ours, d); err != nil {
