@@ -1,6 +1,6 @@
 # Commands for contributors. The CI steps are defined in .ci/run.
 # "make help" prints the comments that start with "##".
-.PHONY: help test race long lint external compat model ci fuzz sweep chaos baddays flood faults fleet recipes bench bench-peers fencing-cost screenshots tidy release
+.PHONY: help test race long lint external compat model ci fuzz sweep chaos baddays flood faults fleet bench-fleet recipes bench bench-peers fencing-cost screenshots tidy release
 .DEFAULT_GOAL := help
 
 LONG = go test -count=1 -timeout 12h -tags long
@@ -89,6 +89,11 @@ fleet:
 	@set -e; for n in 200 400; do for peers in seeds all; do \
 		DISTLOCK_MEMBERS=$$n DISTLOCK_PEERS=$$peers $(LONG) -v -run '^TestLongFleetOnOneMachine$$' ./tests/cluster; \
 	done; done
+
+## Kill the leader of DISTLOCK_MEMBERS (400) members with a Secret, and time the
+## failover. Needs an idle Linux machine, and 10 GB for 400 processes.
+bench-fleet:
+	$(LONG) -run '^$$' -bench '^BenchmarkFleetFailover$$' -benchtime 1x ./tests/cluster
 
 ## Test the recipes in docs/fencing for sqlc, GORM, ent, MongoDB, DynamoDB, Spanner
 ## and Kafka. CI does not build them.

@@ -21,8 +21,8 @@ func (ps *Peers) LeaderState() (s LeaderState) {
 	return s
 }
 
-// KnownLeader returns the leader and its term, or zeros. It consults the local Raft, then gossip,
-// then the session's link.
+// KnownLeader returns the leader and its term, or zeros. It consults the local Raft, and then takes
+// the later term of gossip and the session's link. Gossip may name a dead leader for many seconds.
 func (ps *Peers) KnownLeader() (wire.UUID, uint64) {
 	if u, term := ps.local.RaftLeader(); !u.IsZero() {
 		return u, term
@@ -35,7 +35,7 @@ func (ps *Peers) KnownLeader() (wire.UUID, uint64) {
 			leader, term = m.Server, m.Term
 		}
 	}
-	if k := ps.linked.Load(); leader.IsZero() && k != nil && !k.hasEnded() { // gossip may lag behind
+	if k := ps.linked.Load(); k != nil && !k.hasEnded() && (leader.IsZero() || k.term > term) {
 		return k.server, k.term
 	}
 	return leader, term

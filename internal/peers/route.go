@@ -70,6 +70,11 @@ type route struct {
 // to relay. The first route that works wins. A relay always dials directly, so a route has at most
 // one relay.
 func (ps *Peers) Reach(ctx context.Context, server wire.UUID, h rpc.Handler) (*rpc.Conn, wire.UUID, error) {
+	return ps.reach(ctx, server, h, goneRelayAfter)
+}
+
+// reach is Reach, but asks a relay for a server that is gone only after goneAfter.
+func (ps *Peers) reach(ctx context.Context, server wire.UUID, h rpc.Handler, goneAfter time.Duration) (*rpc.Conn, wire.UUID, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	routes := make(chan route, 1+maxRelayTries)
 	pending := 0
@@ -116,7 +121,7 @@ func (ps *Peers) Reach(ctx context.Context, server wire.UUID, h rpc.Handler) (*r
 				if provesGone(x.err) {
 					ps.local.CampaignEarly(server)
 					if !known {
-						next.Reset(goneRelayAfter - time.Since(began))
+						next.Reset(goneAfter - time.Since(began))
 						continue
 					}
 				}

@@ -1,6 +1,7 @@
 package peers
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"maps"
@@ -17,7 +18,8 @@ import (
 // leader.
 //
 // A voter that does not know the next leader delays its reply until it does (see package node). All
-// processes search when a leader dies, and with that delay they need not poll the voters.
+// processes search when a leader dies, and with that delay they need not poll the voters. They
+// ask the voters in the order in which those campaign, so one handshake is usually enough.
 const (
 	// nextRetry is the first pause before the next member is asked. It doubles up to maxRetry.
 	nextRetry = 100 * time.Millisecond
@@ -46,6 +48,9 @@ const (
 	// thousand calls per second. More would take the processor time that the leader needs to answer.
 	pausePerMember = time.Millisecond
 
+	// patiencePerMember covers the handshake and the first calls of one member at a new leader.
+	patiencePerMember = 4 * time.Millisecond
+
 	// assumedClusterSize is the least cluster size that a process assumes until it first finds the
 	// leader. Many processes may start at the same time.
 	assumedClusterSize = 300
@@ -59,6 +64,12 @@ func (ps *Peers) askInterval() time.Duration {
 		size = max(size, assumedClusterSize)
 	}
 	return time.Duration(size)*pausePerMember + min(ps.Backoff(), maxRetry)
+}
+
+// patience returns how long a new leader may need to serve the whole cluster. A search waits that
+// long for it, because each further handshake would take processor time from the answer.
+func (ps *Peers) patience() time.Duration {
+	return min(time.Duration(ps.Gossip.Size())*patiencePerMember, answerTimeout/2, ps.cfg.SessionTTL/6)
 }
 
 // Connect searches for a remote leader and opens the session's link to it. accept may reject the
@@ -98,7 +109,7 @@ func search[T any](ctx context.Context, ps *Peers, ask func(context.Context, wir
 	asked := map[wire.UUID]*leaderProbe{}
 	start := func(server wire.UUID) {
 		ps.local.Go(func() { // ends with ctx
-			one, end := context.WithTimeout(ctx, answerTimeout)
+			one, end := context.WithTimeout(ctx, answerTimeout+ps.Backoff())
 			defer end()
 			found, leader := ask(one, server)
 			select {
@@ -111,28 +122,44 @@ func search[T any](ctx context.Context, ps *Peers, ask func(context.Context, wir
 		})
 	}
 	began, was, pause := time.Now(), ps.LeaderState(), nextRetry+ps.askInterval()
+	ps.mu.Lock()
+	lost := ps.last // if it is silent, it is probably paused or gone
+	ps.mu.Unlock()
 	var named wire.UUID // the leader that a member has named
 	// askNext asks the likeliest member that is due. It returns the time until its next call.
-	askNext := func() (wait time.Duration) {
-		wait = sameRetry
+	askNext := func() time.Duration {
+		var patientUntil time.Time
+		for server, q := range asked {
+			if until := q.began.Add(ps.patience()); q.pending > 0 && server != lost && until.After(patientUntil) {
+				patientUntil = until
+			}
+		}
+		wait := sameRetry
+		var best wire.UUID
 		for _, server := range append([]wire.UUID{named}, ps.leaderCandidates()...) {
 			if server.IsZero() || server == ps.local.ServerID() {
 				continue
 			}
+			if asked[server] == nil {
+				asked[server] = &leaderProbe{}
+			}
 			q := asked[server]
-			if q == nil {
-				q = &leaderProbe{}
-				asked[server] = q
+			due := time.Until(q.again)
+			if isNews := (server == named || server == was.leader) && server != lost && q.pending == 0; !isNews {
+				due = max(due, time.Until(patientUntil))
 			}
-			if due := time.Until(q.again); due > 0 {
+			switch {
+			case due > 0:
 				wait = min(wait, due)
-				continue
+			case best.IsZero(), q.pending == 0 && asked[best].pending > 0: // silent members come last
+				best = server
 			}
-			q.begin(server == named || server == was.leader)
-			start(server)
+		}
+		if !best.IsZero() {
+			asked[best].begin(best == named || best == was.leader)
+			start(best)
 			wait = pause/2 + rand.N(pause)
 			pause = min(2*pause, maxRetry+ps.askInterval())
-			break
 		}
 		return wait
 	}
@@ -154,7 +181,7 @@ func search[T any](ctx context.Context, ps *Peers, ask func(context.Context, wir
 		select {
 		case <-next.C:
 			next.Reset(askNext())
-			if time.Since(began) >= rediscoverAfter {
+			if time.Since(began) >= rediscoverAfter+ps.patience() {
 				ps.Gossip.Rediscover()
 			}
 		case a := <-answers:
@@ -178,6 +205,7 @@ func search[T any](ctx context.Context, ps *Peers, ask func(context.Context, wir
 // leaderProbe tracks the calls of one search to one member.
 type leaderProbe struct {
 	times, pending int       // all calls, and unanswered calls
+	began          time.Time // of the last call
 	again          time.Time // when the member may be asked again
 }
 
@@ -188,7 +216,7 @@ func (q *leaderProbe) begin(leader bool) {
 	}
 	q.times++
 	q.pending++
-	q.again = time.Now().Add(pause)
+	q.began, q.again = time.Now(), time.Now().Add(pause)
 }
 
 func (q *leaderProbe) end() {
@@ -211,7 +239,7 @@ func (q *leaderProbe) elected() {
 // that server names, if any.
 func (ps *Peers) linkTo(ctx context.Context, server wire.UUID, sink wire.Sink, accept func(wire.LeaderReply) bool) (*RemoteLink, wire.UUID) {
 	k := NewRemoteLink(sink, &ps.Fences)
-	conn, via, err := ps.Reach(ctx, server, k)
+	conn, via, err := ps.reach(ctx, server, k, goneRelayAfter+ps.patience())
 	if err != nil {
 		return nil, wire.UUID{}
 	}
@@ -325,7 +353,8 @@ func (ps *Peers) watchLink(k *RemoteLink) {
 }
 
 // leaderCandidates lists servers to ask, the likeliest first: the leader as far as this process
-// knows, the last one that it was connected to, and the other voters.
+// knows, the last one that it was connected to, and the other voters in the order in which they
+// campaign (see package replica).
 func (ps *Peers) leaderCandidates() []wire.UUID {
 	leader, _ := ps.KnownLeader()
 	cluster := ps.local.ClusterID()
@@ -337,9 +366,10 @@ func (ps *Peers) leaderCandidates() []wire.UUID {
 	}
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
+	slices.SortFunc(voters, func(a, b wire.UUID) int { return bytes.Compare(a[:], b[:]) })
 	if len(voters) == 0 { // gossip lists no voter yet after a restart, so use the stored servers
 		voters = slices.Collect(maps.Keys(ps.addrs.entries))
+		rand.Shuffle(len(voters), func(i, j int) { voters[i], voters[j] = voters[j], voters[i] })
 	}
-	rand.Shuffle(len(voters), func(i, j int) { voters[i], voters[j] = voters[j], voters[i] })
 	return append([]wire.UUID{leader, ps.last}, voters...)
 }

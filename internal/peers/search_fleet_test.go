@@ -145,3 +145,22 @@ func TestSearchEndsSoonAfterAnOverload(t *testing.T) {
 		all.Wait()
 	})
 }
+
+// The followers campaign in the order of their IDs, so the first of them is likely the next leader.
+func TestSearchAsksVotersInTheOrderOfTheirCampaigns(t *testing.T) {
+	nodetest.Virtual(t, func(t *testing.T) {
+		f := nodetest.StartFleet(t, 3, 3)
+		f.Leader(t)
+		ids := map[wire.UUID]bool{}
+		for _, n := range f {
+			ids[n.Self.ServerID()] = true
+		}
+		voters := func() []wire.UUID { return f[0].Peers.LeaderCandidates()[2:] }
+		nodetest.Await(t, f[0], "gossip lists the voters", func() bool { return len(voters()) == len(ids) })
+		for range 20 {
+			if got, want := voters(), wire.SortedUUIDs(ids); !slices.Equal(got, want) {
+				t.Fatalf("the order is %v, want %v", got, want)
+			}
+		}
+	})
+}

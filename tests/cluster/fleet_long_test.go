@@ -8,7 +8,6 @@ import (
 	"net"
 	"os"
 	"runtime/debug"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -28,12 +27,8 @@ const (
 // as failed, and only the leader loses a lock. DISTLOCK_MEMBERS sets the number of members.
 // DISTLOCK_PEERS=all lists all of them in Peers (make fleet).
 func TestLongFleetOnOneMachine(t *testing.T) {
-	n, idle := 16, time.Second
-	if s := os.Getenv("DISTLOCK_MEMBERS"); s != "" {
-		var err error
-		if n, err = strconv.Atoi(s); err != nil || n < minFleet {
-			t.Fatalf("DISTLOCK_MEMBERS is %q; want a member count of at least %d", s, minFleet)
-		}
+	n, idle := fleetSize(t, 16), time.Second
+	if os.Getenv("DISTLOCK_MEMBERS") != "" {
 		idle = 10 * time.Second
 	}
 	defer debug.SetGCPercent(debug.SetGCPercent(400)) // in a real fleet each heap is small

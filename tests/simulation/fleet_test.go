@@ -76,6 +76,36 @@ func testLongFleetOutlivesItsLeader(t *testing.T) {
 	}
 }
 
+// After the leader's death, each client connects only to the next leader, and its Status names that
+// leader at once. With a Secret, the handshakes are most of the work of a failover.
+func testLongFleetNeedsOneHandshakeEach(t *testing.T) {
+	t.Parallel()
+	n := fleetSize(t, 40)
+	inBubbleFor(t, testseed.First(t), stuckAfter+time.Duration(n)*3*time.Second, func(w *world) {
+		w.startFleet(n)
+		clients := w.withRole(distlock.Client)
+		connections := func() (n int64) {
+			for _, m := range clients {
+				n += m.instance.Connections()
+			}
+			return n
+		}
+		leader, before := w.leader(), connections()
+		leader.crash()
+		_, took := lockEach(clients, "after it by ")
+		for _, m := range clients {
+			if s := m.cluster().Status(); !s.Ready || s.Leader == "" || s.Leader == leader.cfg.Name {
+				w.errorf("%s has a lock, but its Status says: ready %t, leader %q", m.cfg.Name, s.Ready, s.Leader)
+			}
+		}
+		each := float64(connections()-before) / float64(len(clients))
+		t.Logf("%d members: all have a lock after %s, and %.2f handshakes each", n, took[len(took)-1], each)
+		if each > 1.25 { // gossip exchanges a few lists meanwhile
+			w.errorf("each client has made %.2f handshakes, want one", each)
+		}
+	})
+}
+
 // Clients in a fleet know few other clients. When all in-memory voters and standbys restart at
 // once, the clients still learn that their cluster has ended, and help to bootstrap the next one.
 // Status then lists all members everywhere.

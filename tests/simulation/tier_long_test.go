@@ -39,6 +39,8 @@ func TestLongFencesRiseAboveGrantsDuringTheGracePeriod(t *testing.T) {
 
 func TestLongFirstStartManyCrashes(t *testing.T) { testLongFirstStartManyCrashes(t) }
 
+func TestLongFleetNeedsOneHandshakeEach(t *testing.T) { testLongFleetNeedsOneHandshakeEach(t) }
+
 func TestLongFleetOutlivesAllVoters(t *testing.T) { testLongFleetOutlivesAllVoters(t) }
 
 func TestLongFleetOutlivesItsLeader(t *testing.T) { testLongFleetOutlivesItsLeader(t) }

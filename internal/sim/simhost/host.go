@@ -51,8 +51,8 @@ func (h Host) Kill(in *Instance) {
 // Instance is the network of one run of a process.
 type Instance struct {
 	mux.Network
-	stopped atomic.Bool
-	dials   atomic.Int64
+	stopped            atomic.Bool
+	dials, connections atomic.Int64
 }
 
 // Stop makes all later dials fail, so goroutines that are still stopping reach no peer.
@@ -64,13 +64,20 @@ func (in *Instance) Stopped() bool { return in.stopped.Load() }
 // Dials returns the number of attempts to dial.
 func (in *Instance) Dials() int64 { return in.dials.Load() }
 
+// Connections returns the number of dials that have connected. Each of them begins a handshake.
+func (in *Instance) Connections() int64 { return in.connections.Load() }
+
 // Dial implements mux.Network.
 func (in *Instance) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	if in.Stopped() {
 		return nil, net.ErrClosed
 	}
 	in.dials.Add(1)
-	return in.Network.Dial(ctx, addr)
+	c, err := in.Network.Dial(ctx, addr)
+	if err == nil {
+		in.connections.Add(1)
+	}
+	return c, err
 }
 
 // Logger returns a logger that writes to l until Stop. It returns nil if l is nil.
