@@ -51,7 +51,7 @@ func TestVirtualKeysAreRolledOver(t *testing.T) {
 				time.Sleep(time.Minute)
 				w.after(0, states(3, nil), count(3)...)
 				w.crash(2)
-				if took := w.after(10*time.Second, states(3, map[int]State{2: Failed}), 0, 1); took > 6*time.Second {
+				if took := w.after(20*probeInterval, states(3, map[int]State{2: Failed}), 0, 1); took > 12*probeInterval {
 					t.Errorf("found dead after %s", took)
 				}
 			})

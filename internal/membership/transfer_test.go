@@ -15,11 +15,11 @@ func TestHandOverIsBounded(t *testing.T) {
 		never := make(chan struct{})
 		defer close(never)
 		began := time.Now()
-		n.handOver(func() error {
+		inTime := n.handOver(func() error {
 			<-never
 			return nil
 		})
-		if took := time.Since(began); took != transferTimeout {
+		if took := time.Since(began); inTime || took != transferTimeout {
 			t.Errorf("waited %s; the limit is %s", took, transferTimeout)
 		}
 	})

@@ -132,13 +132,14 @@ func TestVirtualThrottledProcessesKeepTheirLocks(t *testing.T) {
 // One voter hears nothing for longer than Raft's own timeout. The other still hears the leader.
 func TestVirtualOneSuspicionDeposesNoLeader(t *testing.T) {
 	virtual(t, 1, func(w *world) {
-		w.startHolders()
+		held := w.startHolders()
 		leader, before := w.leader(), w.elections()
 		deaf := w.others(leader)[0]
 		w.net.Cut(leader.ip, deaf.ip)
 		time.Sleep(20 * time.Second)
 		w.net.HealAll()
-		w.recovers(3 * time.Second)
+		time.Sleep(3 * time.Second)
+		w.stillHeld(held) // through a relay
 		if more := w.elections() - before; more > 0 {
 			w.errorf("%d elections", more)
 		}
