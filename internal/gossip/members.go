@@ -45,8 +45,8 @@ const (
 
 	conflictLogDelay = 5 * time.Second // how long a conflict must last before it is logged
 
-	suspectAfter = probeInterval / 2 // time for the indirect probes and the probe over a stream
-	suspectFor   = 10 * time.Second  // a peer that is not Failed by then has answered another process
+	suspectAfter = probeInterval / 2  // time for the indirect probes and the probe over a stream
+	suspectFor   = 20 * probeInterval // a peer that is not Failed by then has answered another process
 )
 
 var (

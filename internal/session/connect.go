@@ -148,18 +148,17 @@ func (m *Manager) setPending(what error) {
 
 // linkTimeout returns how long the Manager waits for an answer before it closes a link. The leader
 // may be paused, and a new leader may exist. The timeout grows with failedAttempts, because several
-// failed links suggest that all links are slow, and with the lag of this process.
+// failed links suggest that all links are slow. Callers add the stretch of Config.Lag.
 func (m *Manager) linkTimeout(s *sink, failedAttempts int) time.Duration {
-	stretch := m.cfg.Lag.Stretch(2 * renewalHops)
 	if s.hasAnswered {
-		return m.timeBase()/3 + stretch
+		return m.timeBase() / 3
 	}
-	return m.timeBase()/8*time.Duration(2+min(failedAttempts, 4)) + stretch
+	return m.timeBase() / 8 * time.Duration(2+min(failedAttempts, 4))
 }
 
 // renewalHops counts the messages of a renewal: to the leader, to a follower, and both answers. It
-// may first wait as long for the entry before it.
-const renewalHops = 4
+// counts them twice, because the renewal may wait for the entries before it.
+const renewalHops = 2 * 4
 
 // maxTimeBase caps the TTL from which renewal intervals and link timeouts are derived. After a
 // power failure of all voters, the connection to the leader stays open. The process must notice the
@@ -177,7 +176,7 @@ func (m *Manager) create(link wire.Link, s *sink, failedAttempts int) (fresh, ok
 		nonce, previous := m.nonce, m.previous
 		fresh = m.sentNonce != nonce
 		m.sentNonce = nonce
-		timeout := m.linkTimeout(s, failedAttempts)
+		timeout := m.linkTimeout(s, failedAttempts) + m.cfg.Lag.Stretch(renewalHops)
 		m.mu.Unlock()
 		sent := m.cfg.Clock.Now()
 		ctx, cancel := context.WithTimeout(m.ctx, timeout)

@@ -110,9 +110,14 @@ func (s *sink) answered() {
 	s.lastHeard, s.hasAnswered = s.m.cfg.Clock.Now(), true
 }
 
-// untilLinkTimeout returns how much longer the Manager waits for an answer on the link of s.
+// untilLinkTimeout returns how much longer the Manager waits for an answer on the link of s. It
+// hands out the stretch in parts, because the lag may end.
 func (m *Manager) untilLinkTimeout(s *sink, failedAttempts int) time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return s.lastHeard + m.linkTimeout(s, failedAttempts) - m.cfg.Clock.Now()
+	left := s.lastHeard + m.linkTimeout(s, failedAttempts) - m.cfg.Clock.Now()
+	if left > 0 {
+		return left
+	}
+	return min(left+m.cfg.Lag.Stretch(renewalHops), maxBackoff)
 }
