@@ -56,6 +56,10 @@ var (
 	_ func(*distlock.Cluster, context.Context, string) (<-chan []distlock.Holder, error) = (*distlock.Cluster).WatchHolders
 	_ func(time.Duration) distlock.Schedule                                              = distlock.Every
 
+	_ func() (distlock.Config, error) = distlock.ConfigFromEnv
+
+	_ func(*distlock.Cluster, context.Context, time.Duration, ...func(context.Context) error) error = (*distlock.Cluster).LeaveWhenDone
+
 	_ func(*distlock.Cluster, distlock.Observer) func() = (*distlock.Cluster).Observe
 	_ func(*distlock.Cluster) []distlock.Metric         = (*distlock.Cluster).Metrics
 

@@ -187,10 +187,38 @@ func LeaveOnSignal(ctx context.Context, c *Cluster, timeout time.Duration, sig .
 		return c.Err()
 	}
 	stop()
-	rest := min(leaveRest, timeout/3)
-	locks, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout-rest)
-	defer cancel()
-	return c.leaveWithin(locks, rest)
+	return c.shutDown(ctx, timeout, nil)
+}
+
+// LeaveWhenDone blocks until ctx ends or the Cluster stops. It then calls each function of before,
+// such as http.Server.Shutdown, and then Leave, all within timeout. Requests that still run can
+// take locks until these functions have returned, and jobs continue until then.
+//
+// The functions are called in order, also after an error. Their context ends after half of timeout,
+// or 15 seconds before its end if that is later. Leave has the rest, and begins even if a function
+// ignores its context.
+//
+// LeaveWhenDone returns nil after an orderly stop. Otherwise it returns the result of Err if the
+// Cluster had stopped already, and the errors of the functions and of Leave. If timeout is not
+// positive or a function is nil, it returns ErrInvalid at once, and the Cluster continues.
+func (c *Cluster) LeaveWhenDone(ctx context.Context, timeout time.Duration, before ...func(context.Context) error) error {
+	var f faultList
+	if timeout <= 0 {
+		f.invalid("timeout", timeout, "it must be positive; allow as long as a request or a job needs to stop")
+	}
+	for i, fn := range before {
+		if fn == nil {
+			f.invalid("function", i+1, "it is nil")
+		}
+	}
+	if err := f.err(); err != nil {
+		return fmt.Errorf("distlock: leave when done: %w", err)
+	}
+	select {
+	case <-ctx.Done():
+	case <-c.done:
+	}
+	return c.shutDown(ctx, timeout, before)
 }
 
 // Locks lists the keys in use that begin with prefix, in key order. The result is linearizable: the

@@ -269,6 +269,47 @@ func (c *Cluster) watchFailure() {
 	}
 }
 
+// shutDown calls the functions of before and then Leave, all within timeout. Only the values of ctx
+// count.
+func (c *Cluster) shutDown(ctx context.Context, timeout time.Duration, before []func(context.Context) error) error {
+	rest := min(leaveRest, timeout/3)
+	locks, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout-rest)
+	defer cancel()
+	notice := min((timeout-rest)/4, maxLeaveNotice) // Leave keeps this time for the jobs to return
+	calls, cancelCalls := context.WithTimeout(locks, timeout-rest-notice)
+	defer cancelCalls()
+	patience, cancelPatience := context.WithTimeout(locks, timeout-rest-notice*3/4)
+	defer cancelPatience()
+	err := callInOrder(calls, patience.Done(), before)
+	if c.usable() != nil {
+		<-c.done
+		return errors.Join(c.err, err)
+	}
+	return errors.Join(err, c.leaveWithin(locks, rest))
+}
+
+// callInOrder calls each function with ctx and returns their errors. It stops waiting when giveUp
+// is closed, and the calls then continue in the background.
+func callInOrder(ctx context.Context, giveUp <-chan struct{}, functions []func(context.Context) error) (all error) {
+	results := make(chan error, len(functions))
+	go func() { // ends when the user's functions return, which the Cluster cannot force
+		for _, fn := range functions {
+			results <- fn(ctx)
+		}
+	}()
+	for i := range functions {
+		select {
+		case err := <-results:
+			if err != nil {
+				all = errors.Join(all, fmt.Errorf("distlock: function %d before Leave: %w", i+1, err))
+			}
+		case <-giveUp:
+			return errors.Join(all, fmt.Errorf("distlock: function %d before Leave has not returned: %w", i+1, context.DeadlineExceeded))
+		}
+	}
+	return all
+}
+
 // leaveWithin implements Leave. After ctx has ended, it takes at most rest. Before that, a voter
 // may wait up to maxLeaveWait for permission to leave.
 func (c *Cluster) leaveWithin(ctx context.Context, rest time.Duration) error {

@@ -1,0 +1,179 @@
+package distlock
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"maps"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/godistlock/distlock/internal/transport/discovery"
+)
+
+// ConfigFromEnv returns a Config with the values of these environment variables, and with
+// slog.Default as its Logger. A variable that is unset or empty leaves its field at the default.
+//
+//	DISTLOCK_NAME             Name            shop-1
+//	DISTLOCK_BIND             Bind            :7950
+//	DISTLOCK_ADVERTISE        Advertise       10.0.0.0/8:7950
+//	DISTLOCK_PEERS            Peers           shop-1:7950,shop-2:7950,shop-3:7950
+//	DISTLOCK_GROUP            Group           shop
+//	DISTLOCK_EXPECT           Expect          3
+//	DISTLOCK_VOTERS           Voters          5
+//	DISTLOCK_NO_VOTE          NoVote          true
+//	DISTLOCK_ZONE             Zone            eu-west-1a
+//	DISTLOCK_DATA_DIR         DataDir         /var/lib/shop/locks
+//	DISTLOCK_SECRET           Secret
+//	DISTLOCK_SECRET_FILE      Secret          /run/secrets/distlock
+//	DISTLOCK_SECRETS          Secrets
+//	DISTLOCK_INSECURE         Insecure        true
+//	DISTLOCK_SESSION_TTL      SessionTTL      10s
+//	DISTLOCK_JOIN_TIMEOUT     JoinTimeout     2m
+//	DISTLOCK_WITNESS_TIMEOUT  WitnessTimeout  20s
+//
+// White space, line ends and a pair of quotes around a value are removed, also in the secret's
+// file. Commas or white space separate the entries of a list. A switch is true, yes, on or 1, or
+// the opposite. Another variable that begins with DISTLOCK_ causes a warning in the log.
+//
+// The error names all invalid variables, contains no secret, and matches ErrInvalid. Set further
+// fields, such as Witness and Operator, before you pass the Config to Start or Join.
+func ConfigFromEnv() (Config, error) {
+	c := Config{Logger: slog.Default()}
+	var f faultList
+	variables := c.variables()
+	known := slices.Sorted(maps.Keys(variables))
+	for _, name := range known {
+		value := discovery.Trim(os.Getenv(name))
+		if value == "" {
+			continue
+		}
+		if err := parseVariable(variables[name], value); err != nil {
+			f.invalid(name, strconv.Quote(value), "%w", err)
+		}
+	}
+	c.readSecretFile(&f)
+	if given := os.Getenv("DISTLOCK_SECRET"); c.Secret != "" && given != c.Secret && discovery.Trim(given) == c.Secret {
+		c.Logger.Warn("white space or quotes around DISTLOCK_SECRET are ignored",
+			"reason", "a process that passes the variable to Config.Secret unchanged has another secret")
+	}
+	for _, entry := range os.Environ() {
+		name, _, _ := strings.Cut(entry, "=")
+		if strings.HasPrefix(strings.ToUpper(name), "DISTLOCK_") && variables[name] == nil && !isOtherVariable(name) {
+			c.Logger.Warn("an unknown environment variable is ignored", "variable", name, "known", strings.Join(known, " "))
+		}
+	}
+	if err := f.err(); err != nil {
+		return Config{}, fmt.Errorf("distlock: environment: %w", err)
+	}
+	return c, nil
+}
+
+// variables returns a pointer to the field of each environment variable.
+func (c *Config) variables() map[string]any {
+	return map[string]any{
+		"DISTLOCK_NAME": &c.Name, "DISTLOCK_BIND": &c.Bind, "DISTLOCK_ADVERTISE": &c.Advertise, "DISTLOCK_PEERS": &c.Peers,
+		"DISTLOCK_GROUP": &c.Group, "DISTLOCK_EXPECT": &c.Expect, "DISTLOCK_VOTERS": &c.Voters, "DISTLOCK_NO_VOTE": &c.NoVote,
+		"DISTLOCK_ZONE": &c.Zone, "DISTLOCK_DATA_DIR": &c.DataDir, "DISTLOCK_INSECURE": &c.Insecure,
+		"DISTLOCK_SECRET": &c.Secret, "DISTLOCK_SECRETS": &c.Secrets, secretFileVariable: new(string), // see readSecretFile
+		"DISTLOCK_SESSION_TTL": &c.SessionTTL, "DISTLOCK_JOIN_TIMEOUT": &c.JoinTimeout, "DISTLOCK_WITNESS_TIMEOUT": &c.WitnessTimeout,
+	}
+}
+
+// isOtherVariable reports whether name is no setting, and no mistake either. The command distlock
+// reads or sets some variables, and Kubernetes sets some for a Service named distlock.
+func isOtherVariable(name string) bool {
+	switch rest := strings.TrimPrefix(name, "DISTLOCK_"); rest {
+	case "AUTHORIZATION", "URL", "FENCE", "KEY":
+		return true
+	default:
+		return strings.Contains(name, "_SERVICE_HOST") || strings.Contains(name, "_SERVICE_PORT") ||
+			strings.Contains(name, "_PORT_") || strings.HasSuffix(name, "_PORT") && strings.Contains(os.Getenv(name), "://")
+	}
+}
+
+// parseVariable stores value in the field that field points to.
+func parseVariable(field any, value string) (err error) {
+	switch field := field.(type) {
+	case *string:
+		*field = value
+	case *[]string:
+		*field = discovery.SplitList(value)
+	case *int:
+		if *field, err = strconv.Atoi(value); err != nil {
+			*field = 0
+			return errors.New("it is not a whole number, such as 3")
+		}
+	case *time.Duration:
+		if *field, err = time.ParseDuration(value); err != nil {
+			return errors.New("it is not a number with a unit, such as 10s or 2m")
+		}
+	case *bool:
+		switch strings.ToLower(value) {
+		case "true", "t", "yes", "y", "on", "1":
+			*field = true
+		case "false", "f", "no", "n", "off", "0":
+		default:
+			return errors.New("it is neither true nor false")
+		}
+	}
+	return nil
+}
+
+const (
+	secretFileVariable = "DISTLOCK_SECRET_FILE"
+	maxSecretFile      = 4096 // bytes
+)
+
+// readSecretFile sets Secret from the file that the environment names, if it names one.
+func (c *Config) readSecretFile(f *faultList) {
+	path := discovery.Trim(os.Getenv(secretFileVariable))
+	if path == "" {
+		return
+	}
+	if c.Secret != "" {
+		f.invalid(secretFileVariable, "beside DISTLOCK_SECRET", "set only one of them; for a rotation, add DISTLOCK_SECRETS")
+		return
+	}
+	file, err := os.Open(path)
+	if err != nil {
+		shown := strconv.Quote(path)
+		if len(path) >= minSecret && (strings.HasSuffix(path, "=") || !strings.ContainsAny(path, `/\.`)) {
+			shown = fmt.Sprintf("of %d bytes", len(path)) // it may be the secret, in the wrong variable
+		}
+		f.invalid(secretFileVariable, shown, "%w; name a file that contains the secret", errors.Unwrap(err))
+		return
+	}
+	defer func() { _ = file.Close() }()
+	if c.Secret, err = readSecret(file); err != nil {
+		f.invalid(secretFileVariable, strconv.Quote(path), "%w", err)
+	}
+}
+
+// readSecret returns the one line of text in r.
+func readSecret(r io.Reader) (string, error) {
+	content, err := io.ReadAll(io.LimitReader(r, maxSecretFile+1))
+	if err != nil {
+		return "", err
+	}
+	text, err := discovery.Text(content)
+	const remedy = "; write it with: openssl rand -base64 32"
+	switch text = discovery.Trim(text); {
+	case err != nil:
+		return "", err
+	case len(content) > maxSecretFile:
+		return "", fmt.Errorf("the file has more than %d bytes"+remedy, maxSecretFile)
+	case text == "":
+		return "", errors.New("the file is empty" + remedy)
+	case !utf8.ValidString(text) || strings.ContainsRune(text, 0):
+		return "", errors.New("the file is not text in UTF-8" + remedy)
+	case strings.Contains(text, "\n"):
+		return "", fmt.Errorf("the file has %d lines, and must have only the secret, on one line", strings.Count(text, "\n")+1)
+	}
+	return text, nil
+}
