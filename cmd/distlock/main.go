@@ -1,204 +1,194 @@
-// Distlock shows and forces the locks of a cluster, and reforms it, through the HTTP endpoints of
-// any process.
+// Distlock runs a command under a lock of a cluster. It also shows and operates a cluster, through
+// the HTTP endpoints of any process. "distlock --help" lists the commands.
 package main
 
 import (
-	"bufio"
-	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
-	"net/url"
 	"os"
-	"regexp"
+	"runtime"
+	"runtime/debug"
 	"slices"
-	"strconv"
-	"strings"
-	"time"
 )
 
-var errUsage = errors.New(`usage:
-  distlock top URL                  show findings and waiting keys; exit 1 unless locks are granted
-  distlock ls URL [PREFIX [AFTER]]  list up to 1,000 keys in use
-  distlock unlock URL KEY FENCE     force a lock, after a confirmation
-  distlock reform URL [NAME...]     confirm that the missing processes are gone for good; asks
-                                    unless you give all their names, or -yes
+const usage = `usage:
+  distlock run KEY -- COMMAND [ARG...]  run COMMAND under a lock; see "distlock run --help"
+  distlock top URL                      show findings and waiting keys; 0 if locks are granted
+  distlock ls URL [PREFIX [AFTER]]      list up to 1,000 keys in use
+  distlock members URL                  list the processes
+  distlock jobs URL                     list the jobs
+  distlock trigger URL KEY              run a cron job once now
+  distlock pause URL KEY                cancel a job, and keep it from starting
+  distlock resume URL KEY               let a paused job start again
+  distlock unlock URL KEY FENCE         force a lock, after a confirmation
+  distlock reform URL [NAME...]         confirm that the missing processes are gone for good;
+                                        asks unless you give all their names
+  distlock version                      show the version of this program
+
+Options, before URL:
+  --json        print JSON; implies --exit-codes
+  --yes, -y     do not ask for a confirmation
+  --exit-codes  give top, ls and unlock the codes below; without it they fail with 1
+  --            end the options, for a KEY that begins with a dash
+
 URL is the address of the dashboard, for example http://shop-2:8080/debug/locks/.
 KEY and PREFIX may be in double quotes with escapes, as ls prints them.
-DISTLOCK_AUTHORIZATION sets the Authorization header. URL may also contain user:password@`)
+DISTLOCK_AUTHORIZATION sets the Authorization header. URL may also contain user:password@
+
+Exit codes:
+  64  wrong arguments            76  the outcome of the action is unknown
+  68  no dashboard at URL        77  not authorized
+  75  no majority                 1  any other failure
+`
+
+// Exit codes. Those from 64 are the nearest of sysexits.h, which flock(1) uses too.
+const (
+	exitFailure    = 1
+	exitUsage      = 64
+	exitWrongURL   = 68
+	exitCannotRun  = 69
+	exitLost       = 74
+	exitNoMajority = 75
+	exitUnknown    = 76
+	exitForbidden  = 77
+	exitSettings   = 78
+	exitSignal     = 128 // plus the number of the signal
+)
+
+// exitError is an error with an exit code.
+type exitError struct {
+	code int
+	err  error // nil if there is nothing to say
+}
+
+func (e *exitError) Error() string {
+	if e.err == nil {
+		return ""
+	}
+	return e.err.Error()
+}
+
+func (e *exitError) Unwrap() error { return e.err }
+
+func fail(code int, format string, args ...any) error {
+	return &exitError{code, fmt.Errorf(format, args...)}
+}
+
+func exitCode(err error) int {
+	var e *exitError
+	switch {
+	case err == nil:
+		return 0
+	case errors.As(err, &e):
+		return e.code
+	}
+	return exitFailure
+}
+
+// stderr receives everything that is not the result of a command.
+var stderr io.Writer = os.Stderr
+
+func say(format string, args ...any) { fmt.Fprintf(stderr, "distlock: "+format+"\n", args...) }
 
 func main() {
-	if err := run(os.Args[1:], os.Stdin, os.Stdout); err != nil {
-		fmt.Fprintln(os.Stderr, "distlock:", err)
-		os.Exit(1)
+	err := run(os.Args[1:], os.Stdin, os.Stdout)
+	if err != nil && err.Error() != "" {
+		say("%v", err)
 	}
+	os.Exit(exitCode(err))
+}
+
+// A command is one of those that use the dashboard.
+type command struct {
+	do          func(*call) error
+	least, most int // arguments after URL; most is -1 if there is no bound
+	// plain marks a command that scripts know without options. It fails with the code 1 unless an
+	// option asks for more, and its arguments may look like options.
+	plain bool
+}
+
+var commands = map[string]command{
+	"top":     {(*call).top, 0, 0, true},
+	"ls":      {(*call).ls, 0, 2, true},
+	"unlock":  {(*call).unlock, 2, 2, true},
+	"members": {(*call).members, 0, 0, false},
+	"reform":  {(*call).reform, 0, -1, false},
+}
+
+// A call is one use of a command.
+type call struct {
+	options
+	*client
+	name string
+	args []string // after URL
+	in   io.Reader
+	out  io.Writer
 }
 
 func run(args []string, in io.Reader, out io.Writer) error {
-	yes := false
-	if len(args) > 0 && args[0] == "reform" { // for the other commands, -yes may be a key
-		rest := slices.DeleteFunc(slices.Clone(args), func(arg string) bool { return arg == "-yes" || arg == "--yes" })
-		yes, args = len(rest) < len(args), rest
+	if len(args) > 0 && args[0] == "run" {
+		return runLocked(args[1:], in, out)
 	}
-	if len(args) < 2 {
-		return errUsage
+	if len(args) > 0 && args[0] == supervisorCommand {
+		return supervise(args[1:])
 	}
-	command, base, args := args[0], strings.TrimSuffix(args[1], "/")+"/", args[2:]
-	if !strings.Contains(base, "://") {
-		base = "http://" + base
+	o, words, err := parseOptions(args)
+	c := &call{options: o, in: in, out: out}
+	if len(words) > 0 {
+		c.name, words = words[0], words[1:]
 	}
+	if err == nil {
+		err = c.dispatch(words)
+	}
+	if err != nil && !o.json && !o.exitCodes && (commands[c.name].plain || len(args) == 0) {
+		return &exitError{exitFailure, err}
+	}
+	return err
+}
+
+func (c *call) dispatch(words []string) (err error) {
+	cmd, known := commands[c.name]
 	switch {
-	case command == "top" && len(args) == 0:
-		return expect(out, base, `^\S+ Locks are granted`, "the answer does not say that locks are granted")
-	case command == "ls" && len(args) <= 2:
-		args = append(args, "", "") // AFTER is escaped already: the previous page prints it so
-		after, err := url.QueryUnescape(args[1])
-		if err != nil {
-			return err
+	case c.help || c.name == "help":
+		text := usage
+		if c.name == "run" || c.name == "help" && slices.Contains(words, "run") {
+			text = runUsage
 		}
-		_, err = call(out, http.MethodGet, base+"keys?"+url.Values{"prefix": {unquote(args[0])}, "after": {after}}.Encode(), nil)
+		_, err = io.WriteString(c.out, text)
 		return err
-	case command == "unlock" && len(args) == 2:
-		if fence, err := strconv.ParseUint(args[1], 10, 64); err == nil && fence > 0 && unquote(args[0]) != "" {
-			return unlock(in, out, base, unquote(args[0]), fmt.Sprint(fence))
-		}
-	case command == "reform":
-		return reform(in, out, base, args, yes)
+	case c.version || c.name == "version" && len(words) == 0:
+		return c.printVersion()
+	case c.name == "":
+		return usageError("name a command")
+	case c.name == "run":
+		return usageError("run must be the first argument")
+	case !known && c.name != "version":
+		return usageError("unknown command %q", c.name)
+	case len(words) <= cmd.least || !known || cmd.most >= 0 && len(words) > 1+cmd.most:
+		return usageError("wrong number of arguments for %s", c.name)
 	}
-	return errUsage
+	if c.client, err = newClient(words[0]); err != nil {
+		return err
+	}
+	c.args = words[1:]
+	return cmd.do(c)
 }
 
-func unquote(key string) string {
-	if exact, err := strconv.Unquote(key); err == nil && key[0] == '"' {
-		return exact
-	}
-	return key
+func usageError(format string, args ...any) error {
+	return fail(exitUsage, "%s\n%s", fmt.Sprintf(format, args...), usage[:len(usage)-1])
 }
 
-// expect copies a page to out, and fails with problem unless the page matches pattern.
-func expect(out io.Writer, address, pattern, problem string) error {
-	var page strings.Builder
-	_, err := call(io.MultiWriter(out, &page), http.MethodGet, address, nil)
-	if err == nil && !regexp.MustCompile(pattern).MatchString(page.String()) {
-		return errors.New(problem)
+func (c *call) printVersion() error {
+	version := "(unknown)"
+	if build, ok := debug.ReadBuildInfo(); ok && build.Main.Version != "" {
+		version = build.Main.Version
 	}
+	system := runtime.GOOS + "/" + runtime.GOARCH
+	if c.json {
+		return json.NewEncoder(c.out).Encode(map[string]string{"version": version, "go": runtime.Version(), "system": system})
+	}
+	_, err := fmt.Fprintln(c.out, "distlock", version, runtime.Version(), system)
 	return err
-}
-
-func unlock(in io.Reader, out io.Writer, base, key, fence string) error {
-	// A row has the key, perhaps in quotes, and then the fence or a count of unlisted holders.
-	quoted := strconv.Quote(key)
-	row := `(?m)^"?` + regexp.QuoteMeta(quoted[1:len(quoted)-1]) + `"?  .* (` + fence + `|more\)) `
-	if err := expect(out, base+"keys?limit=1&prefix="+url.QueryEscape(key), row, "no grant has this key and fence"); err != nil {
-		return err
-	}
-	fmt.Fprintln(out, "A paused holder may still write later; only a fence check rejects such a write.")
-	fmt.Fprintf(out, "Force %q with fence %s? [y/N] ", key, fence)
-	if !confirmed(in) {
-		return errors.New("not confirmed; nothing was changed")
-	}
-	status, err := call(out, http.MethodPost, base+"unlock", url.Values{"key": {key}, "fence": {fence}})
-	if status == http.StatusNoContent {
-		_, err = fmt.Fprintln(out, "Forced. The key is free when the holder confirms or its session expires.")
-	}
-	return err
-}
-
-func confirmed(in io.Reader) bool {
-	reply, _ := bufio.NewReader(in).ReadString('\n') // no input means no
-	reply = strings.ToLower(strings.TrimSpace(reply))
-	return reply == "y" || reply == "yes"
-}
-
-// overview has the fields of the endpoint "overview" that reform needs.
-type overview struct {
-	From      string
-	Verdict   struct{ Text string }
-	Findings  []struct{ Text, Help string }
-	Gone      []string
-	CanReform bool `json:"can_reform"`
-}
-
-func readOverview(base string) (o overview, err error) {
-	var page bytes.Buffer
-	if _, err := call(&page, http.MethodGet, base+"overview", nil); err != nil {
-		return o, fmt.Errorf("cannot read the overview; check that URL is the address of the dashboard: %w", err)
-	}
-	if json.Unmarshal(page.Bytes(), &o) != nil || o.Verdict.Text == "" {
-		return o, errors.New("the answer is no overview; check that URL is the address of the dashboard")
-	}
-	return o, nil
-}
-
-// reform confirms that the processes which the overview lists as gone have stopped. The server
-// checks that names, if there are any, are exactly those.
-func reform(in io.Reader, out io.Writer, base string, names []string, yes bool) error {
-	o, err := readOverview(base)
-	if err != nil {
-		return err
-	}
-	fmt.Fprintln(out, o.Verdict.Text)
-	for _, f := range o.Findings {
-		fmt.Fprintln(out, " ", strings.TrimSpace(f.Text+" "+f.Help))
-	}
-	if len(o.Gone) == 0 {
-		return fmt.Errorf("nothing to reform: %s lists no process as gone; it does so only after it has waited for half a minute", o.From)
-	}
-	fmt.Fprintf(out, "Reform ends any held locks, and starts a new cluster without:\n  %s\n", strings.Join(o.Gone, "\n  "))
-	fmt.Fprintln(out, "If one of them still runs, two processes may hold the same lock.")
-	if !o.CanReform {
-		return errors.New("you are no operator: the application must set Config.Operator, and it must accept " +
-			"the credentials in DISTLOCK_AUTHORIZATION or URL; nothing was changed")
-	}
-	if len(names) == 0 {
-		if names = o.Gone; !yes {
-			fmt.Fprint(out, "Have all of them stopped for good? [y/N] ")
-			if !confirmed(in) {
-				return errors.New("not confirmed; nothing was changed. In a script, give the names as arguments, or -yes")
-			}
-		}
-	}
-	switch status, err := call(io.Discard, http.MethodPost, base+"reform", url.Values{"gone": names}); {
-	case status == http.StatusNoContent:
-		_, err = fmt.Fprintln(out, "Reformed. The new cluster grants locks after its grace period.")
-		return err
-	case status == http.StatusAccepted:
-		return fmt.Errorf("%w; \"distlock top\" and the log of %s show the outcome", err, o.From)
-	case err == nil:
-		return errors.New("the answer does not come from the dashboard, so the outcome is unknown")
-	default:
-		return err
-	}
-}
-
-// call sends a request, copies the answer to out, and returns its status, or 0 if there is none. It
-// follows no redirect, because a login page would look like a success.
-func call(out io.Writer, method, address string, form url.Values) (status int, _ error) {
-	r, err := http.NewRequest(method, address, strings.NewReader(form.Encode()))
-	if err != nil {
-		return 0, err
-	}
-	r.Header.Set("Accept", "text/plain")
-	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-	if credentials := os.Getenv("DISTLOCK_AUTHORIZATION"); credentials != "" {
-		r.Header.Set("Authorization", credentials)
-	}
-	client := http.Client{Timeout: 10 * time.Second}
-	client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-	answer, err := client.Do(r)
-	if err != nil {
-		return 0, err
-	}
-	defer answer.Body.Close()
-	switch answer.StatusCode {
-	case http.StatusOK:
-		_, err = io.Copy(out, answer.Body)
-	case http.StatusNoContent:
-	default:
-		reason, _ := io.ReadAll(io.LimitReader(answer.Body, 4096)) // the status alone is enough
-		err = fmt.Errorf("%s: %s", answer.Status, strings.TrimSpace(string(reason)))
-	}
-	return answer.StatusCode, err
 }

@@ -1,0 +1,114 @@
+package main
+
+import (
+	"bufio"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/godistlock/distlock/internal/dashboard"
+	"github.com/godistlock/distlock/internal/dashboard/diagnose"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// dialog returns where explanations and questions go. With --json, the output has only the result.
+func (c *call) dialog() io.Writer {
+	if c.json {
+		return stderr
+	}
+	return c.out
+}
+
+// confirmed asks question, unless --yes has answered it.
+func (c *call) confirmed(question string) bool {
+	if c.yes {
+		return true
+	}
+	fmt.Fprint(c.dialog(), question, " [y/N] ")
+	reply, _ := bufio.NewReader(c.in).ReadString('\n') // no input means no
+	reply = strings.ToLower(strings.TrimSpace(reply))
+	return reply == "y" || reply == "yes"
+}
+
+// act posts form to the endpoint that is named like the command, and reports a success with text.
+func (c *call) act(form url.Values, text string) error {
+	if err := c.post(c.name, form); err != nil {
+		return err
+	}
+	if c.json {
+		return json.NewEncoder(c.out).Encode(map[string]any{"action": c.name, "done": true})
+	}
+	_, err := fmt.Fprintln(c.out, text)
+	return err
+}
+
+func (c *call) unlock() error {
+	key := unquote(c.args[0])
+	fence, err := strconv.ParseUint(c.args[1], 10, 64)
+	if err != nil || fence == 0 || key == "" {
+		return usageError("unlock needs a key and a fence, as ls prints them")
+	}
+	var page diagnose.KeyPage
+	if _, err := c.read("keys", url.Values{"prefix": {key}, "limit": {"1"}}, &page); err != nil {
+		return err
+	}
+	dashboard.WriteText(c.dialog(), page)
+	if !slices.ContainsFunc(page.Keys, func(k diagnose.Key) bool { return mayHold(k, key, fence) }) {
+		return errors.New("no grant has this key and fence")
+	}
+	fmt.Fprintln(c.dialog(), "A paused holder may still write later; only a fence check rejects such a write.")
+	if !c.confirmed(fmt.Sprintf("Force %q with fence %d?", key, fence)) {
+		return errors.New("not confirmed; nothing was changed. In a script, give --yes")
+	}
+	return c.act(url.Values{"key": {key}, "fence": {fmt.Sprint(fence)}},
+		"Forced. The key is free when the holder confirms or its session expires.")
+}
+
+// mayHold reports whether k is key, and has a holder with fence or holders that are not listed.
+func mayHold(k diagnose.Key, key string, fence uint64) bool {
+	return cmp.Or(string(k.KeyBase64), k.Key) == key &&
+		(k.MoreHolders > 0 || slices.ContainsFunc(k.Holders, func(h diagnose.Holder) bool { return h.Fence == fence }))
+}
+
+// reform confirms that the processes which the overview lists as gone have stopped. The server
+// checks that the given names, if there are any, are exactly those.
+func (c *call) reform() error {
+	o, _, err := c.readOverview()
+	if err != nil {
+		return err
+	}
+	line := func(text string) { fmt.Fprintln(c.dialog(), wire.Printable(text)) }
+	line(o.Verdict.Text)
+	for _, f := range o.Findings {
+		line("  " + strings.TrimSpace(f.Text+" "+f.Help))
+	}
+	if len(o.Gone) == 0 {
+		return fmt.Errorf("nothing to reform: %s lists no process as gone; it does so only after it has waited for half a minute", cell(o.From))
+	}
+	line("Reform ends any held locks, and starts a new cluster without:")
+	for _, name := range o.Gone {
+		line("  " + name)
+	}
+	line("If one of them still runs, two processes may hold the same lock.")
+	if !o.CanReform {
+		return fail(exitForbidden, "you are no operator: the application must set Config.Operator, and it must accept "+
+			"the credentials in DISTLOCK_AUTHORIZATION or URL; nothing was changed")
+	}
+	names := c.args
+	if len(names) == 0 {
+		if names = o.Gone; !c.confirmed("Have all of them stopped for good?") {
+			return errors.New("not confirmed; nothing was changed. In a script, give the names as arguments, or -yes")
+		}
+	}
+	err = c.act(url.Values{"gone": names}, "Reformed. The new cluster grants locks after its grace period.")
+	if exitCode(err) == exitUnknown {
+		return fmt.Errorf("%w; \"distlock top\" and the log of %s show the outcome", err, cell(o.From))
+	}
+	return err
+}

@@ -1,0 +1,136 @@
+//go:build unix
+
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"os/signal"
+	"strconv"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// The signals that run forwards. While run waits for the lock, endingSignals end the wait.
+var (
+	endingSignals = []os.Signal{unix.SIGHUP, unix.SIGINT, unix.SIGQUIT, unix.SIGTERM}
+	otherSignals  = []os.Signal{unix.SIGUSR1, unix.SIGUSR2, unix.SIGWINCH}
+)
+
+func findProgram(name string) (string, error) {
+	path, err := exec.LookPath(name)
+	if errors.Is(err, exec.ErrDot) { // the user has put a relative directory into PATH
+		return path, nil
+	}
+	return path, err
+}
+
+// execute runs the command under a supervisor, and returns when all its processes have ended.
+func (t *task) execute() (outcome, error) {
+	adoptOrphans()
+	process, link, err := t.startSupervisor()
+	if err != nil {
+		return outcome{}, fail(exitCannotRun, "cannot start the supervisor of the command: %w", err)
+	}
+	defer link.Close()
+	// A stopped process would lose the lock. The command does not inherit this any more.
+	signal.Ignore(unix.SIGTSTP, unix.SIGTTIN, unix.SIGTTOU, unix.SIGPIPE)
+	result, group := t.serve(process, link)
+	ended := process.Wait()
+	if result == nil {
+		(&family{group: group}).kill()
+		openTerminal(unix.Getpgrp()).giveBack()
+		return outcome{}, fail(exitLost, "the supervisor of the command has ended (%v), so the command was killed", ended)
+	}
+	return *result, nil
+}
+
+// startSupervisor gives the supervisor a process group of its own, so that it survives a SIGKILL to
+// the group of this process.
+func (t *task) startSupervisor() (*exec.Cmd, *os.File, error) {
+	self, err := executable()
+	if err != nil {
+		return nil, nil, err
+	}
+	// The socket keeps its number. ExtraFiles would replace a descriptor 3 that the command expects.
+	ends, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM, 0)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer func() { _ = unix.Close(ends[1]) }()
+	unix.CloseOnExec(ends[0])
+	link := os.NewFile(uintptr(ends[0]), "supervisor")
+	args := []string{os.Args[0], supervisorCommand, strconv.Itoa(ends[1]), t.path}
+	process := &exec.Cmd{
+		Path: self, Args: append(args, t.args...), Env: t.env, Stdin: t.in, Stdout: t.out, Stderr: stderr,
+		SysProcAttr: &syscall.SysProcAttr{Setpgid: true},
+	}
+	if err := process.Start(); err != nil {
+		link.Close()
+		return nil, nil, err
+	}
+	return process, link, nil
+}
+
+// serve answers the supervisor until it ends. It returns the outcome, if the supervisor has reported
+// one, and the process group of the command.
+func (t *task) serve(process *exec.Cmd, link *os.File) (result *outcome, group int) {
+	encoder := json.NewEncoder(link)
+	send := func(message any) { _ = encoder.Encode(message) } // if the supervisor is gone, reports closes
+	send(terms{KillAfter: t.killAfter, Poll: t.member.margin() / 2, Owner: unix.Getpgrp(), Interactive: interactive()})
+	reports, lost := receive[report](json.NewDecoder(link)), t.lock.Done()
+	var overdue <-chan time.Time
+	for {
+		select {
+		case r, ok := <-reports:
+			if !ok {
+				return result, group
+			}
+			if result, group = r.Outcome, r.Group; result == nil {
+				// The order matters: a lease that is read first cannot be that of a later session.
+				if left, _ := t.member.sessions.Lease(); t.lock.Err() == nil {
+					send(order{Until: r.Now + left})
+				}
+			}
+		case s := <-t.signals:
+			if s, ok := s.(syscall.Signal); ok {
+				send(order{Signal: s})
+			}
+		case <-lost:
+			send(order{Stop: true})
+			lost, overdue = nil, time.After(t.killAfter+t.member.margin()/2)
+		case <-overdue: // the supervisor is paused
+			_ = process.Process.Kill() // it may have ended just now
+		}
+	}
+}
+
+// receive returns the messages of d. Its goroutine ends, and closes the channel, when the other
+// process is gone.
+func receive[T any](d *json.Decoder) <-chan T {
+	messages := make(chan T)
+	go func() {
+		defer close(messages)
+		for {
+			var message T
+			if d.Decode(&message) != nil {
+				return
+			}
+			messages <- message
+		}
+	}()
+	return messages
+}
+
+// startError explains why path did not start.
+func startError(path string, err error) string {
+	if errors.Is(err, unix.ENOEXEC) {
+		return fmt.Sprintf("cannot start %q: %v; a script needs a first line such as #!/bin/sh", path, err)
+	}
+	return fmt.Sprintf("cannot start %q: %v", path, err)
+}

@@ -1,0 +1,15 @@
+//go:build unix && !linux
+
+package main
+
+import (
+	"os"
+	"syscall"
+)
+
+// On these systems, a family is only the process group. See family_linux.go for the functions.
+
+func executable() (string, error)        { return os.Executable() }
+func adoptOrphans()                      {}
+func dieWithParent(*syscall.SysProcAttr) {}
+func descendantsOutside(int) []int       { return nil }

@@ -1,0 +1,87 @@
+//go:build unix
+
+package main
+
+import (
+	"errors"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// A family is the command and all processes that it has started: its process group, and where the
+// system can tell them, the descendants that have left the group.
+type family struct {
+	group     int              // also the process ID of the command; 0 if it is unknown
+	status    *unix.WaitStatus // of the command, once it has ended
+	childless bool             // this process has no children
+}
+
+// reap collects the children that have ended. It returns the signal that has stopped the command
+// since the last call, or 0.
+func (f *family) reap() (stopped syscall.Signal) {
+	for {
+		var status unix.WaitStatus
+		pid, err := unix.Wait4(-1, &status, unix.WNOHANG|unix.WUNTRACED, nil)
+		switch {
+		case errors.Is(err, unix.EINTR):
+		case pid <= 0:
+			f.childless = errors.Is(err, unix.ECHILD)
+			return stopped
+		case pid != f.group:
+		case status.Exited() || status.Signaled():
+			f.status = &status
+		default:
+			stopped = status.StopSignal()
+		}
+	}
+}
+
+// gone reports whether all processes had ended at the last reap.
+func (f *family) gone() bool { return f.childless && !groupExists(f.group) }
+
+func groupExists(group int) bool {
+	return group > 0 && !errors.Is(unix.Kill(-group, 0), unix.ESRCH)
+}
+
+func (f *family) signalGroup(sig syscall.Signal) {
+	if f.group > 1 { // 0 and 1 would mean this process's group, and all processes
+		_ = unix.Kill(-f.group, sig) // the processes may have ended
+	}
+}
+
+func (f *family) signalAll(sig syscall.Signal) {
+	f.signalGroup(sig)
+	for _, pid := range descendantsOutside(f.group) {
+		_ = unix.Kill(pid, sig) // the process may have ended
+	}
+}
+
+// familyPoll is how often stop and kill look for the end of the processes.
+const familyPoll = 5 * time.Millisecond
+
+// stop sends SIGTERM, and kills the processes that remain after grace.
+func (f *family) stop(grace time.Duration) {
+	deadline := time.Now().Add(grace)
+	f.signalAll(unix.SIGTERM)
+	f.signalAll(unix.SIGCONT)
+	for f.reap(); !f.gone() && time.Now().Before(deadline); f.reap() {
+		<-time.After(familyPoll)
+	}
+	f.kill()
+}
+
+// kill returns when all processes have ended. It repeats the signal, because they may start others.
+func (f *family) kill() {
+	for pause := familyPoll; ; pause = min(2*pause, time.Second) {
+		if f.reap(); f.gone() {
+			return
+		}
+		f.signalAll(unix.SIGKILL)
+		if pause < time.Second && 2*pause >= time.Second {
+			say("waiting for processes of the command that SIGKILL has not ended; they may belong to another user")
+		}
+		<-time.After(pause)
+	}
+}

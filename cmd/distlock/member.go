@@ -1,0 +1,121 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/node"
+	"github.com/godistlock/distlock/internal/session"
+)
+
+const (
+	defaultJoinTimeout = 30 * time.Second
+	leastJoinTimeout   = 5 * time.Second // with a short -w
+	leaveTimeout       = 5 * time.Second // after that, the session expires by itself
+
+	firstDynamicPort, dynamicPorts = 49152, 16384
+	portAttempts                   = 20
+)
+
+// A member is the client through which run holds its lock.
+type member struct {
+	cluster     *distlock.Cluster
+	sessions    *session.Manager // knows the end of the lease, which a Lock does not tell
+	joinTimeout time.Duration
+}
+
+func startMember(o runOptions) (*member, error) {
+	cfg, err := distlock.ConfigFromEnv()
+	if err != nil {
+		return nil, &exitError{exitSettings, err}
+	}
+	if len(cfg.Peers) == 0 { // a default could lead to another cluster, whose lock protects nothing
+		return nil, fail(exitSettings, "DISTLOCK_PEERS is not set; name processes of the cluster, as in shop-1:7950,shop-2:7950")
+	}
+	m := &member{joinTimeout: defaultJoinTimeout}
+	if o.wait > 0 && !o.try {
+		m.joinTimeout = max(o.wait, leastJoinTimeout)
+	}
+	m.joinTimeout = cmp.Or(cfg.JoinTimeout, m.joinTimeout)
+	level := slog.LevelWarn
+	if o.verbose {
+		level = slog.LevelInfo
+	}
+	cfg.Logger = slog.New(slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: level}))
+	for range portAttempts {
+		port := o.port
+		if port == 0 && cfg.Advertise != "" { // Advertise needs the port before it is open
+			port = firstDynamicPort + rand.N(dynamicPorts)
+		}
+		if m.cluster, err = distlock.Start(asClient(cfg, port)); err == nil {
+			m.sessions = node.Reveal(&cfg).Inspect(m.cluster).Sessions
+			return m, nil
+		}
+		if port == o.port || errors.Is(err, distlock.ErrInvalid) {
+			break
+		}
+	}
+	return nil, &exitError{exitSettings, err}
+}
+
+// asClient changes cfg, which may be that of a service on this machine, into that of a short-lived
+// client. The client must take nothing from the service, not even while the service restarts.
+func asClient(cfg distlock.Config, port int) distlock.Config {
+	cfg.NoVote, cfg.DataDir, cfg.WitnessTimeout = true, "", 0
+	if cfg.Name == "" {
+		cfg.Name, _ = os.Hostname() // the rest of the name is unique without it
+	}
+	// Containers may share the host name and the process ID.
+	cfg.Name = fmt.Sprintf("%.24s-run-%d-%04x", cfg.Name, os.Getpid(), rand.N(1<<16))
+	cfg.Bind = withPort(cmp.Or(cfg.Bind, defaultBind(cfg.Peers)), port)
+	cfg.Advertise = withPort(cfg.Advertise, port)
+	return cfg
+}
+
+// defaultBind returns a loopback address if all peers have one, and otherwise all addresses.
+func defaultBind(peers []string) string {
+	bind := "127.0.0.1:0"
+	for _, peer := range peers {
+		host, _, _ := net.SplitHostPort(peer) // the name of SRV records has no port
+		ip, _ := netip.ParseAddr(host)
+		switch {
+		case ip == netip.IPv6Loopback():
+			bind = "[::1]:0"
+		case host != "localhost" && !ip.IsLoopback():
+			return ":0"
+		}
+	}
+	return bind
+}
+
+// withPort replaces the port of address. Start reports an address that has none.
+func withPort(address string, port int) string {
+	if _, old, err := net.SplitHostPort(address); err == nil {
+		return strings.TrimSuffix(address, old) + strconv.Itoa(port)
+	}
+	return address
+}
+
+// margin is a tenth of the cluster's SessionTTL. A lease ends two such margins before its session.
+func (m *member) margin() time.Duration {
+	_, ttl := m.sessions.Lease()
+	return ttl / 10
+}
+
+func (m *member) leave() {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	// LeaveOnSignal, unlike Leave, bounds all steps. An error does not change the command's result.
+	_ = distlock.LeaveOnSignal(ctx, m.cluster, leaveTimeout)
+}

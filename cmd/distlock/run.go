@@ -1,0 +1,206 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+	"os/signal"
+	"slices"
+	"strconv"
+	"syscall"
+	"time"
+
+	"github.com/godistlock/distlock"
+)
+
+const runUsage = `usage:
+  distlock run [OPTION...] KEY -- COMMAND [ARG...]
+
+Joins a cluster as a client, locks KEY, runs COMMAND without a shell, and unlocks KEY.
+COMMAND finds the key in DISTLOCK_KEY and the fence in DISTLOCK_FENCE, and receives the signals.
+
+Options:
+  -n, --nonblock                 fail if KEY is held
+  -w, --timeout SECONDS          wait at most that long, such as 2.5 or 10m; 0 means -n
+  -s, --shared                   take a shared lock
+  -x, --exclusive                take an exclusive lock (default)
+  -E, --conflict-exit-code CODE  the exit code if -n or -w gives up (default 1)
+  --kill-after SECONDS           the time from SIGTERM to SIGKILL (default a tenth of SessionTTL)
+  --port PORT                    listen on this port, for TCP and UDP (default a free one)
+  --verbose                      report joining, waiting and giving up
+
+If the lock is lost, or distlock is killed or paused, COMMAND and its children get SIGTERM and
+then SIGKILL. So do processes that COMMAND leaves behind. Ctrl-Z does not suspend COMMAND.
+
+The settings are those of ConfigFromEnv. DISTLOCK_PEERS is required; most clusters also need
+DISTLOCK_GROUP, and DISTLOCK_SECRET or DISTLOCK_SECRET_FILE. The environment of a service works:
+run takes its own name and port, never votes, and uses no data directory. Joining may take
+DISTLOCK_JOIN_TIMEOUT: by default 30 s, or the time of -w but at least 5 s.
+
+The exit code is that of COMMAND, or 128 plus the signal that ended it, or:
+   1  KEY is held (see -E)       74  the lock was lost
+  64  wrong arguments            75  no majority was reached
+  69  COMMAND cannot start       78  wrong settings
+`
+
+// supervisorCommand is the first argument with which run starts its second process.
+const supervisorCommand = "supervise-run"
+
+// A task is a command and the lock under which it runs.
+type task struct {
+	path      string
+	args, env []string
+	in        io.Reader
+	out       io.Writer
+	signals   <-chan os.Signal
+
+	lock      *distlock.Lock
+	member    *member
+	killAfter time.Duration
+}
+
+// An outcome says how a task has ended. No process of the task runs any more.
+type outcome struct {
+	Code      int
+	Problem   string // why the command could not start, or why it was stopped
+	Leftovers bool   // processes have outlived the command, and were stopped
+	Typed     bool   // the command owned the terminal, and Ctrl-C has ended it
+}
+
+// runLocked implements the command run.
+func runLocked(args []string, in io.Reader, out io.Writer) error {
+	o, err := parseRun(args)
+	if err != nil {
+		return err
+	}
+	if o.help {
+		_, err := io.WriteString(out, runUsage)
+		return err
+	}
+	t := &task{args: o.command, in: in, out: out}
+	if t.path, err = findProgram(o.command[0]); err != nil {
+		return &exitError{exitCannotRun, err}
+	}
+	signals := make(chan os.Signal, 16)
+	catch(signals, slices.Concat(endingSignals, otherSignals))
+	t.signals = signals
+	result, err := t.lockAndExecute(o)
+	signal.Stop(signals)
+	if err != nil {
+		return err
+	}
+	passOnInterrupt(result)
+	if result.Problem != "" {
+		return &exitError{result.Code, errors.New(result.Problem)}
+	}
+	if result.Code != 0 {
+		return &exitError{code: result.Code}
+	}
+	return nil
+}
+
+// catch leaves ignored signals alone, so that the command inherits the effect of nohup.
+func catch(c chan<- os.Signal, signals []os.Signal) {
+	for _, s := range signals {
+		if !signal.Ignored(s) {
+			signal.Notify(c, s)
+		}
+	}
+}
+
+func (t *task) lockAndExecute(o runOptions) (_ outcome, err error) {
+	if t.member, err = startMember(o); err != nil {
+		return outcome{}, err
+	}
+	defer t.member.leave()
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	caught := make(chan os.Signal, 1)
+	go func() { // ends with ctx
+		defer close(caught)
+		for ctx.Err() == nil {
+			select {
+			case s := <-t.signals:
+				if slices.Contains(endingSignals, s) {
+					caught <- s
+					cancel()
+				}
+			case <-ctx.Done():
+			}
+		}
+	}()
+	err = t.acquire(ctx, o)
+	cancel()
+	if t.lock != nil {
+		defer t.lock.Unlock(ctx) // ctx has ended, so leave waits for the release
+	}
+	if s, ok := (<-caught).(syscall.Signal); ok {
+		return outcome{Code: exitSignal + int(s)}, nil
+	}
+	if err != nil {
+		return outcome{}, err
+	}
+	t.env = append(os.Environ(), "DISTLOCK_KEY="+o.key, "DISTLOCK_FENCE="+strconv.FormatUint(uint64(t.lock.Fence()), 10))
+	result, err := t.execute()
+	if lost := t.lock.Err(); lost != nil {
+		return outcome{}, fail(exitLost, "the lock %q was lost, so the command was stopped: %w", o.key, lost)
+	}
+	if result.Leftovers {
+		say("the command has left processes behind; they were stopped, because the lock ends")
+	}
+	return result, err
+}
+
+// acquire waits for the cluster and then for the key. It tries the key once even if joining has
+// used up the time of -w, because flock never fails for a free lock.
+func (t *task) acquire(ctx context.Context, o runOptions) (err error) {
+	began, cluster := time.Now(), t.member.cluster
+	joining, cancel := context.WithTimeout(ctx, t.member.joinTimeout)
+	defer cancel()
+	if err := cluster.WaitReady(joining); err != nil {
+		return lockFailure(err)
+	}
+	if t.killAfter = o.killAfter; t.killAfter < 0 {
+		t.killAfter = t.member.margin()
+	}
+	// A forced lock passes on at once, so the cooldown must cover the time to stop the command.
+	opts := []distlock.LockOption{distlock.Cooldown(t.killAfter + t.member.margin())}
+	if o.shared {
+		opts = append(opts, distlock.Shared())
+	}
+	t.lock, err = cluster.TryLock(joining, o.key, opts...)
+	held := errors.Is(err, distlock.ErrHeld)
+	if left := o.wait - time.Since(began); held && !o.try && (o.wait == 0 || left > 0) {
+		if o.verbose {
+			say("waiting: %v", err)
+		}
+		if o.wait > 0 {
+			opts = append(opts, distlock.Wait(left))
+		}
+		t.lock, err = cluster.Lock(ctx, o.key, opts...)
+		held = errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, distlock.ErrNoQuorum)
+	}
+	switch {
+	case held && o.verbose:
+		return &exitError{o.heldCode, err}
+	case held: // as silent as flock, because cron mails all output
+		return &exitError{code: o.heldCode}
+	case err != nil:
+		return lockFailure(err)
+	case o.verbose:
+		say("locked %q with fence %d after %v", o.key, t.lock.Fence(), time.Since(began).Round(time.Millisecond))
+	}
+	return nil
+}
+
+// lockFailure gives err an exit code. That is never 1, which a script reads as "the key is held".
+func lockFailure(err error) error {
+	switch {
+	case errors.Is(err, distlock.ErrClosed):
+		return &exitError{exitSettings, err}
+	case errors.Is(err, distlock.ErrInvalid), errors.Is(err, distlock.ErrLimit):
+		return &exitError{exitUsage, err}
+	}
+	return &exitError{exitNoMajority, err}
+}

@@ -1,0 +1,137 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strconv"
+	"text/tabwriter"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/dashboard"
+	"github.com/godistlock/distlock/internal/dashboard/diagnose"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// show prints page as text, or with --json the answer as it came, so that newer fields are kept.
+func (c *call) show(page any, raw []byte) error {
+	if !c.json {
+		var text bytes.Buffer
+		dashboard.WriteText(&text, page)
+		raw = text.Bytes()
+	}
+	_, err := c.out.Write(raw)
+	return err
+}
+
+func (c *call) top() error {
+	o, raw, err := c.readOverview()
+	if err != nil {
+		return err
+	}
+	return cmp.Or(c.show(o.Overview, raw), granting(o))
+}
+
+// granting returns nil if the cluster grants locks.
+func granting(o overview) error {
+	blocks := func(f diagnose.Finding) bool { return f.ID == "grace-period" || f.ID == "two-clusters" }
+	err := errors.New("the answer does not say that locks are granted: " + wire.Printable(o.Verdict.Text))
+	switch {
+	case stopped(o): // the cluster may be well
+		return &exitError{exitWrongURL, err}
+	case !o.Proven:
+		return &exitError{exitNoMajority, err}
+	case slices.ContainsFunc(o.Findings, blocks):
+		return err
+	}
+	return nil
+}
+
+// stopped reports whether the process that answers is no member any more.
+func stopped(o overview) bool {
+	return !o.Proven && o.Verdict.Level == diagnose.Bad && len(o.Findings) == 0
+}
+
+func (c *call) ls() error {
+	args := slices.Concat(c.args, []string{"", ""})
+	after, err := url.QueryUnescape(args[1]) // the previous page prints it escaped
+	if err != nil {
+		return usageError("AFTER: %v", err)
+	}
+	var page diagnose.KeyPage
+	raw, err := c.read("keys", url.Values{"prefix": {unquote(args[0])}, "after": {after}}, &page)
+	if err != nil {
+		return err
+	}
+	return c.show(page, raw)
+}
+
+func unquote(key string) string {
+	if exact, err := strconv.Unquote(key); err == nil && key[0] == '"' {
+		return exact
+	}
+	return key
+}
+
+// members prints the processes also without a leader, and then fails.
+func (c *call) members() error {
+	o, _, err := c.readOverview()
+	if err != nil {
+		return err
+	}
+	all, err := c.allMembers(o)
+	if err != nil {
+		return err
+	}
+	if c.json {
+		err = json.NewEncoder(c.out).Encode(struct {
+			From    string            `json:"from"`
+			Proven  bool              `json:"proven"`
+			Leader  diagnose.Leader   `json:"leader,omitzero"`
+			Members []diagnose.Member `json:"members"`
+		}{o.From, o.Proven, o.Leader, all})
+	} else {
+		table := tabwriter.NewWriter(c.out, 0, 0, 2, ' ', 0)
+		fmt.Fprintln(table, "NAME\tADDRESS\tROLE\tSTATE\tBEHIND")
+		for _, m := range all {
+			if m.Name == o.Leader.Name {
+				m.Role = "leader"
+			}
+			fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%d\n", cell(m.Name), cell(m.Addr), cell(m.Role), cell(m.State), m.Behind)
+		}
+		err = table.Flush()
+	}
+	if err == nil && !o.Proven {
+		return granting(o)
+	}
+	return err
+}
+
+// allMembers adds the clients for which the overview has no room.
+func (c *call) allMembers(o overview) ([]diagnose.Member, error) {
+	all, listed, clients := append([]diagnose.Member{}, o.Members...), map[string]bool{}, 0
+	for _, m := range all {
+		if listed[m.Name] = true; m.Role == diagnose.Client {
+			clients++
+		}
+	}
+	if clients >= o.Clients.All {
+		return all, nil
+	}
+	var status distlock.Status
+	if _, err := c.get("status", nil, "Members", &status); err != nil {
+		return nil, err
+	}
+	for _, m := range status.Members {
+		if !listed[m.Name] && m.State != distlock.Left {
+			all = append(all, diagnose.Member{Name: m.Name, Addr: m.Addr, Role: string(m.Role), State: string(m.State)})
+		}
+	}
+	return all, nil
+}
+
+func cell(text string) string { return cmp.Or(wire.Printable(text), "-") }

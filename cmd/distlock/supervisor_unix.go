@@ -1,0 +1,203 @@
+//go:build unix
+
+package main
+
+import (
+	"encoding/json"
+	"os"
+	"os/signal"
+	"runtime"
+	"slices"
+	"strconv"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/godistlock/distlock/internal/base"
+)
+
+// A process that is killed or paused cannot stop its command. So run is two processes: the holder
+// has the lock, and its child, the supervisor, is the parent of the command. Each stops the command
+// if the other one fails.
+//
+// The supervisor reports the time of its own clock, and the holder answers with that time plus the
+// rest of its lease. A delay on either side can only shorten the result. The supervisor stops the
+// command when that time has passed, when the holder says so, or when their socket closes.
+
+// terms is the first message of the holder.
+type terms struct {
+	KillAfter, Poll time.Duration
+	Owner           int  // the process group of the holder
+	Interactive     bool // the command gets the terminal from the start
+}
+
+// An order is each further message of the holder. One field is set.
+type order struct {
+	Until  time.Duration // the end of the lease, on the clock of the supervisor
+	Signal syscall.Signal
+	Stop   bool
+}
+
+// A report is a message of the supervisor. The last one has the Outcome.
+type report struct {
+	Now     time.Duration
+	Group   int // of the command; 0 before its start
+	Outcome *outcome
+}
+
+type supervisor struct {
+	terms
+	family
+	clock    base.Clock
+	terminal terminal
+	reports  *json.Encoder
+	orders   <-chan order
+	changes  chan os.Signal // SIGCHLD
+
+	until         time.Duration // the end of the lease
+	forwarded     bool          // the holder has forwarded SIGINT
+	wantsTerminal bool          // the command is stopped until it gets the terminal
+}
+
+// supervise is the main function of the supervisor. args are the descriptor of the socket, the path
+// of the command and its arguments.
+func supervise(args []string) error {
+	misuse := usageError("only run uses %s", supervisorCommand)
+	if len(args) < 3 {
+		return misuse
+	}
+	fd, err := strconv.Atoi(args[0])
+	if err != nil || fd < 3 {
+		return misuse
+	}
+	unix.CloseOnExec(fd)
+	link := os.NewFile(uintptr(fd), "holder")
+	s := &supervisor{clock: base.BootClock(), reports: json.NewEncoder(link), changes: make(chan os.Signal, 1)}
+	decoder := json.NewDecoder(link)
+	if decoder.Decode(&s.terms) != nil || s.Poll <= 0 {
+		return misuse
+	}
+	s.orders, s.terminal = receive[order](decoder), openTerminal(s.Owner)
+	// A service manager signals all processes. Ignored signals would be inherited, so these are caught.
+	catch(make(chan os.Signal, 1), slices.Concat(endingSignals, otherSignals, []os.Signal{unix.SIGTSTP}))
+	signal.Notify(s.changes, unix.SIGCHLD)
+	adoptOrphans()
+	runtime.LockOSThread() // see dieWithParent
+	result := s.run(args[1], args[2:])
+	s.terminal.giveBack()
+	s.report(&result)
+	return nil
+}
+
+func (s *supervisor) report(result *outcome) {
+	_ = s.reports.Encode(report{s.clock.Now(), s.group, result}) // if the holder is gone, orders closes
+}
+
+func (s *supervisor) run(path string, args []string) outcome {
+	lost := outcome{Code: exitLost, Problem: "distlock was paused until its lock could have expired, so the command was stopped"}
+	s.report(nil)
+	for s.until == 0 {
+		o, ok := <-s.orders
+		switch {
+		case !ok || o.Stop:
+			return lost
+		case slices.Contains(endingSignals, os.Signal(o.Signal)):
+			return outcome{Code: exitSignal + int(o.Signal)}
+		}
+		s.until = o.Until
+	}
+	if s.clock.Now() >= s.until {
+		return lost
+	}
+	if err := s.start(path, args); err != nil {
+		return outcome{Code: exitCannotRun, Problem: startError(path, err)}
+	}
+	if !s.watch(func() bool { return s.status != nil }, nil) {
+		s.stop(s.KillAfter)
+		return lost
+	}
+	result := outcome{Code: s.status.ExitStatus()}
+	if s.status.Signaled() {
+		result.Code = exitSignal + int(s.status.Signal())
+		result.Typed = s.status.Signal() == unix.SIGINT && !s.forwarded && s.terminal.foreground() == s.group
+	}
+	// A process such as the tee in "exec > >(tee log)" ends by itself in a moment.
+	if s.watch(s.gone, time.After(s.KillAfter)); !s.gone() {
+		result.Leftovers = true
+		s.stop(s.KillAfter)
+	}
+	return result
+}
+
+func (s *supervisor) start(path string, args []string) (err error) {
+	attr := &syscall.SysProcAttr{Setpgid: true}
+	if s.Interactive && s.terminal.foreground() == s.Owner {
+		attr.Foreground, attr.Ctty = true, s.terminal.fd
+	}
+	dieWithParent(attr)
+	s.group, err = syscall.ForkExec(path, args, &syscall.ProcAttr{Env: os.Environ(), Files: []uintptr{0, 1, 2}, Sys: attr})
+	return err
+}
+
+// watch serves the command until done returns true or timeout fires. It returns false if the lock
+// is not safe any more.
+func (s *supervisor) watch(done func() bool, timeout <-chan time.Time) bool {
+	poll := time.NewTicker(s.Poll)
+	defer poll.Stop()
+	expiry := time.NewTimer(0)
+	defer expiry.Stop()
+	s.report(nil)
+	for {
+		// Go's timers stop while the machine is suspended, so each round reads the clock.
+		left := s.until - s.clock.Now()
+		if left <= 0 {
+			return false
+		}
+		if s.resume(s.reap()); done() {
+			return true
+		}
+		expiry.Reset(left)
+		select {
+		case o, ok := <-s.orders:
+			if !ok || o.Stop {
+				return false
+			}
+			s.until = max(s.until, o.Until)
+			s.forward(o.Signal)
+		case <-poll.C:
+			s.report(nil)
+		case <-timeout:
+			return true
+		case <-s.changes:
+		case <-expiry.C:
+		}
+	}
+}
+
+func (s *supervisor) forward(sig syscall.Signal) {
+	if sig == 0 {
+		return
+	}
+	s.forwarded = s.forwarded || sig == unix.SIGINT
+	s.signalGroup(sig)
+	if slices.Contains(endingSignals, os.Signal(sig)) {
+		s.signalGroup(unix.SIGCONT) // a stopped process handles no signal
+	}
+}
+
+// resume continues a command that job control has stopped with cause. A suspended command would
+// block the key for the whole cluster, and the shell would not even return to its prompt.
+func (s *supervisor) resume(cause syscall.Signal) {
+	switch cause {
+	case unix.SIGTSTP:
+		s.signalGroup(unix.SIGCONT)
+	case unix.SIGTTIN, unix.SIGTTOU:
+		s.wantsTerminal = true
+	}
+	if s.wantsTerminal && s.terminal.foreground() == s.Owner {
+		s.wantsTerminal = false
+		s.terminal.give(s.group)
+		s.signalGroup(unix.SIGCONT)
+	}
+}
