@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"maps"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -41,10 +42,15 @@ import (
 // file. Commas or white space separate the entries of a list. A switch is true, yes, on or 1, or
 // the opposite. Another variable that begins with DISTLOCK_ causes a warning in the log.
 //
+// Config.Secret itself is never trimmed. So if other processes of the cluster put a variable with a
+// final line end into that field, do the same in this one.
+//
 // The error names all invalid variables, contains no secret, and matches ErrInvalid. Set further
 // fields, such as Witness and Operator, before you pass the Config to Start or Join.
-func ConfigFromEnv() (Config, error) {
-	c := Config{Logger: slog.Default()}
+func ConfigFromEnv() (Config, error) { return configFromEnv(slog.Default()) }
+
+func configFromEnv(logger *slog.Logger) (Config, error) {
+	c := Config{Logger: logger}
 	var f faultList
 	variables := c.variables()
 	known := slices.Sorted(maps.Keys(variables))
@@ -58,6 +64,12 @@ func ConfigFromEnv() (Config, error) {
 		}
 	}
 	c.readSecretFile(&f)
+	if given := os.Getenv("DISTLOCK_DATA_DIR"); c.DataDir != "" && given != c.DataDir {
+		if _, err := os.Stat(given); err == nil {
+			c.DataDir = given // it may have a log; Start warns
+		}
+	}
+	c.checkVariables(&f)
 	if given := os.Getenv("DISTLOCK_SECRET"); c.Secret != "" && given != c.Secret && discovery.Trim(given) == c.Secret {
 		c.Logger.Warn("white space or quotes around DISTLOCK_SECRET are ignored",
 			"reason", "a process that passes the variable to Config.Secret unchanged has another secret")
@@ -72,6 +84,19 @@ func ConfigFromEnv() (Config, error) {
 		return Config{}, fmt.Errorf("distlock: environment: %w", err)
 	}
 	return c, nil
+}
+
+// checkVariables finds the faults that no further field of c can repair.
+func (c Config) checkVariables(f *faultList) {
+	variable := func(field string) string {
+		if field == "Secret" && discovery.Trim(os.Getenv("DISTLOCK_SECRET")) == "" {
+			return "the secret in " + secretFileVariable
+		}
+		return "DISTLOCK_" + strings.ToUpper(regexp.MustCompile(`([a-z])([A-Z])`).ReplaceAllString(field, "${1}_$2"))
+	}
+	c.Witness = SQLWitness{} // the caller may add one for WitnessTimeout
+	(&settings{Config: c.withDefaults()}).check(f, variable)
+	c.checkPeers(f, variable)
 }
 
 // variables returns a pointer to the field of each environment variable.

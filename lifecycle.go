@@ -134,7 +134,7 @@ func (c *Cluster) followJoin(began time.Time) error {
 		case !errors.Is(err, context.DeadlineExceeded):
 			return err
 		}
-		if reason := c.node.JoinProgress(); repeats.Due(time.Now()) || reason != last {
+		if reason := c.joinProgress(); repeats.Due(time.Now()) || reason != last {
 			s.Logger.Info("still joining", "reason", reason)
 			last = reason
 		}
@@ -145,7 +145,7 @@ func (c *Cluster) followJoin(began time.Time) error {
 // session needs no log, but a process with a damaged one must fail before it takes a lock.
 func (c *Cluster) awaitSessionAndLog(ctx context.Context) error {
 	if err := c.sessions.AwaitFirstSession(ctx); errors.Is(err, ErrNoQuorum) {
-		return fmt.Errorf("%w; %s", err, c.node.JoinProgress())
+		return fmt.Errorf("%w; %s", err, c.joinProgress())
 	} else if err != nil || c.settings.DataDir == "" || isClosed(c.node.Driver.Resumed()) {
 		return err
 	}
@@ -155,6 +155,19 @@ func (c *Cluster) awaitSessionAndLog(ctx context.Context) error {
 	case <-ctx.Done():
 		return fmt.Errorf("%s; allow more time for Join: %w", c.logNotOpen(), ctx.Err())
 	}
+}
+
+// joinProgress says what the process waits for. The node does not know how a secret was written.
+func (c *Cluster) joinProgress() string {
+	progress := c.node.JoinProgress()
+	if c.settings.oddSecret != "" {
+		for _, peer := range c.node.Mux().RejectedPeers() {
+			if peer.Reason == "secret" {
+				return progress + "; " + c.settings.oddSecret
+			}
+		}
+	}
+	return progress
 }
 
 func (c *Cluster) logNotOpen() string {
@@ -173,7 +186,7 @@ func (c *Cluster) explainJoin(err error) error {
 	case pending != nil && !errors.Is(pending, ErrNoQuorum):
 		return fmt.Errorf("%w; %v", err, pending)
 	}
-	return fmt.Errorf("%w; %s", err, c.node.JoinProgress())
+	return fmt.Errorf("%w; %s", err, c.joinProgress())
 }
 
 // awaitJoined blocks until the process has joined. It fails if ctx ends or the Cluster stops.
@@ -233,7 +246,7 @@ func (c *Cluster) awaitGrants(ctx context.Context, joining bool) error {
 		case joining && !d.End.IsZero() && (expired || d.End.After(deadline)) && c.sessions.Ready():
 			return nil
 		case ctx.Err() != nil && !c.sessions.Ready():
-			return fmt.Errorf("%w: %w; %s", ErrNoQuorum, ctx.Err(), c.node.JoinProgress())
+			return fmt.Errorf("%w: %w; %s", ErrNoQuorum, ctx.Err(), c.joinProgress())
 		case ctx.Err() != nil:
 			return fmt.Errorf("%w: %w; %s", ErrNoQuorum, ctx.Err(), d.Reason)
 		}

@@ -63,9 +63,14 @@ type Config struct {
 	// machines. Such a Bind needs Secret, TLS or Insecure. A loopback address does not, but without
 	// Secret or TLS every local user of the machine is a member. Port 0 picks a free port, and Status
 	// returns it.
+	//
+	// A network in place of the host, as in 10.0.0.0/8:7950 or [fd00::/8]:7950, means the machine's
+	// address in that network. So all machines can have the same value. It is an error if the machine
+	// has no such address, or several.
 	Bind string
 	// Advertise is the host:port that the other processes dial. Own. The default is Bind. If Bind is a
 	// wildcard such as 0.0.0.0, the default is the source address of the machine's outgoing packets.
+	// If the processes meet in another network, name that network, as in Bind.
 	Advertise string
 	// Peers lists processes through which this process finds the others. Own. The list may contain
 	// this process and processes that do not run. Processes that Peers or Discover list get the votes
@@ -76,6 +81,9 @@ type Config struct {
 	// SRV records, without a port. For example, _distlock._tcp.shop.default.svc.cluster.local means
 	// the port "distlock" of a headless Kubernetes service. Names are resolved again periodically, and
 	// when processes are missing.
+	//
+	// An entry may also be a list with commas or spaces, and empty entries are ignored. If all are
+	// empty, as from an unset variable, the process needs Discover, Witness or Expect.
 	Peers []string
 	// Discover returns more peers, written as in Peers. Own. It is called during Join and then
 	// periodically, and should return when its context ends. If it returns both peers and an error,
@@ -128,7 +136,8 @@ type Config struct {
 	//
 	// Join creates the directory if it does not exist, with access for this user only. An existing
 	// one must belong to this user or to root, and must not be writable for everybody. Its group may
-	// have access, as in a Kubernetes volume.
+	// have access, as in a Kubernetes volume. Join creates no directory whose name looks mistyped:
+	// with white space or a quote at an end, with a leading ~, or with a variable such as $HOME.
 	//
 	// Never copy a DataDir, and never restore one from a backup or a VM snapshot: the cluster could
 	// then forget grants, and a key could have two holders. A leader that notices this stops its
@@ -140,6 +149,8 @@ type Config struct {
 	// Generate it with "openssl rand -base64 32". Do not invent one: an attacker who reaches the port
 	// can test guesses offline. A process that knows the secret is fully trusted; see SECURITY.md. Set
 	// it also on a loopback address if the machine has other users, or each of them can join.
+	//
+	// Every byte counts. White space or a quote at an end, as from a file, causes a warning.
 	Secret string
 	// Secrets holds up to 8 secrets for rotation, with or without Secret. All. A process accepts all
 	// of them. It uses Secret if that is set, and otherwise the first entry. Three rolling updates
@@ -196,7 +207,8 @@ type Config struct {
 }
 
 // PeersFile returns a function for Config.Discover that reads peers from the file at path. Each
-// line has one peer, written as in Config.Peers. A # starts a comment, and blank lines are ignored.
+// line is written like an entry of Config.Peers. A # starts a comment, and blank lines are ignored.
+// The file is in UTF-8, and may have the line ends of any system.
 //
 // The file is read again at each call, so it can change while the process runs. Replace it by
 // renaming a new file, so that no half-written file is read. The function returns an error that

@@ -1,15 +1,20 @@
 package distlock
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/netip"
 	"os"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
+	"unicode"
 	"unicode/utf8"
 
 	"github.com/godistlock/distlock/internal/base"
@@ -48,16 +53,21 @@ type settings struct {
 	hostname    string           // for the default Name
 	ip          netip.Addr       // for the default Advertise
 	log         *base.LogQueue   // set by startLog; nil if nothing is logged
+	oddities    []string         // of values that work but are probably mistakes; startLog logs them
+	oddSecret   string           // the first of them that is about a secret
 }
 
 // resolve applies the defaults and validates the result. Its error lists all problems, and matches
 // ErrInvalid. Looking up the host in Bind takes at most lookupTimeout.
 func (c Config) resolve(ctx context.Context, m discovery.Machine) (*settings, error) {
-	s := &settings{Config: c.withDefaults()}
 	var f faultList
+	s := &settings{Config: c.tidy(&f).withDefaults()}
+	field := func(name string) string { return "Config." + name }
+	s.check(&f, field)
+	c.checkPeers(&f, field) // with the user's indexes
 	s.resolveName(&f)
-	s.resolveAddresses(ctx, &f, m)
-	s.checkNumbers(&f)
+	s.resolveBind(ctx, &f, m)
+	s.resolveAdvertise(&f, m)
 	s.resolveSecrets(&f)
 	if err := f.err(); err != nil {
 		return nil, err
@@ -95,13 +105,77 @@ func setDefault[T comparable](field *T, value T) {
 	}
 }
 
-func (s *settings) resolveName(f *faultList) {
-	f.label("Config.Group", s.Group, wire.MaxGroup)
+// tidy returns c without the spaces, quotes and empty entries in its addresses.
+func (c Config) tidy(f *faultList) Config {
+	given := c.Peers
+	c.Bind, c.Advertise, c.Peers = discovery.Trim(c.Bind), discovery.Trim(c.Advertise), discovery.SplitLists(given)
+	if len(given) > 0 && len(c.Peers) == 0 && c.Discover == nil && c.Witness == nil && c.Expect == 0 {
+		f.invalid("Config.Peers[0]", strconv.Quote(given[0]), "all entries are empty, as from an unset variable, so each process "+
+			"would be a cluster of its own; list the processes, or set Expect to 1 to run alone")
+	}
+	return c
+}
+
+// check finds the faults of single values, except for Peers. It does not use the network. field
+// returns the name under which the user knows a field of Config.
+func (s *settings) check(f *faultList, field func(string) string) {
+	f.label(field("Group"), s.Group, wire.MaxGroup)
 	if s.Zone != "" {
-		f.label("Config.Zone", s.Zone, maxZone)
+		f.label(field("Zone"), s.Zone, maxZone)
 	}
 	if s.Name != "" {
-		f.label("Config.Name", s.Name, wire.MaxName)
+		f.label(field("Name"), s.Name, wire.MaxName)
+	}
+	if odd := strayEdge(s.Group); odd != "" {
+		s.oddities = append(s.oddities, fmt.Sprintf("%s %q %s; processes without that are another group", field("Group"), s.Group, odd))
+	}
+	if _, _, _, err := splitOwn(s.Bind); err != nil {
+		f.invalid(field("Bind"), strconv.Quote(s.Bind), "%w", err)
+	}
+	if err := checkAdvertise(s.Advertise); err != nil {
+		f.invalid(field("Advertise"), strconv.Quote(s.Advertise), "%w; name the address and port that other processes dial", err)
+	}
+	s.checkNumbers(f, field)
+	s.checkDataDir(f, field("DataDir"))
+	s.checkSecrets(f, field)
+}
+
+func (c Config) checkPeers(f *faultList, field func(string) string) {
+	for i, list := range c.Peers {
+		for _, peer := range discovery.SplitList(list) {
+			if err := discovery.CheckPeer(peer); err != nil {
+				f.invalid(fmt.Sprintf("%s[%d]", field("Peers"), i), strconv.Quote(peer), "%w; use the address or DNS name that other processes dial", err)
+			}
+		}
+	}
+}
+
+// splitOwn parses Bind or Advertise. If network is valid, it stands in place of host.
+func splitOwn(addr string) (host string, network netip.Prefix, port int, err error) {
+	if discovery.IsNetwork(addr) {
+		network, port, err = discovery.SplitNetwork(addr)
+	} else {
+		host, port, err = discovery.SplitAddr(addr)
+	}
+	return host, network, port, err
+}
+
+func checkAdvertise(addr string) error {
+	switch _, network, port, err := splitOwn(addr); {
+	case addr == "":
+		return nil
+	case err != nil:
+		return err
+	case len(addr) > wire.MaxAddr:
+		return fmt.Errorf("it has more than %d bytes", wire.MaxAddr)
+	case network.IsValid(): // only the port is known yet
+		return discovery.Dialable(net.JoinHostPort("host", strconv.Itoa(port)))
+	}
+	return discovery.Dialable(addr)
+}
+
+func (s *settings) resolveName(f *faultList) {
+	if s.Name != "" {
 		return
 	}
 	var err error
@@ -112,33 +186,25 @@ func (s *settings) resolveName(f *faultList) {
 	f.label("Config.Name from the host's name:", s.hostname, wire.MaxName-len("[]:65535"))
 }
 
-func (s *settings) resolveAddresses(ctx context.Context, f *faultList, m discovery.Machine) {
-	s.resolveBind(ctx, f, m)
-	if s.Advertise != "" {
-		checkDialable(f, "Config.Advertise", s.Advertise)
-	}
-	for i, peer := range s.Peers {
-		if err := discovery.CheckPeer(peer); err != nil {
-			f.invalid(fmt.Sprintf("Config.Peers[%d]", i), strconv.Quote(peer), "%w; use the address or DNS name that other processes dial", err)
-		}
-	}
-}
-
 func (s *settings) resolveBind(ctx context.Context, f *faultList, m discovery.Machine) {
 	given := strconv.Quote(s.Bind)
-	host, port, err := discovery.SplitAddr(s.Bind)
+	host, network, port, err := splitOwn(s.Bind)
 	if err != nil {
-		f.invalid("Config.Bind", given, "%w", err)
-		return
+		return // check has reported it
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	ip, err := m.BindAddr(ctx, host)
+	var ip netip.Addr
+	if network.IsValid() {
+		ip, err = m.AddrIn(network)
+	} else {
+		ip, err = m.BindAddr(ctx, host)
+	}
 	if err != nil {
-		f.invalid("Config.Bind", given, "%w; use an IP address of this machine", err)
+		f.invalid("Config.Bind", given, "%w; use an IP address of this machine, or a network with one of them", err)
 		return
 	}
-	if host != "" { // an empty host stays: it works with IPv4, IPv6 or both
+	if host != "" || network.IsValid() { // an empty host stays: it works with IPv4, IPv6 or both
 		s.Bind = netip.AddrPortFrom(ip, uint16(port)).String()
 	}
 	if !discovery.Loopback(ip) && !s.Insecure && s.Secret == "" && len(s.Secrets) == 0 && s.TLS == nil {
@@ -153,62 +219,136 @@ func (s *settings) resolveBind(ctx context.Context, f *faultList, m discovery.Ma
 	}
 }
 
-func checkDialable(f *faultList, field, hostport string) {
-	err := discovery.Dialable(hostport)
-	if err == nil && len(hostport) > wire.MaxAddr {
-		err = fmt.Errorf("it has more than %d bytes", wire.MaxAddr)
+// resolveAdvertise replaces a network in Advertise with the machine's address in it.
+func (s *settings) resolveAdvertise(f *faultList, m discovery.Machine) {
+	_, network, port, err := splitOwn(s.Advertise)
+	if err != nil || !network.IsValid() {
+		return
 	}
+	ip, err := m.AddrIn(network)
 	if err != nil {
-		f.invalid(field, strconv.Quote(hostport), "%w; name the address and port that other processes dial", err)
+		f.invalid("Config.Advertise", strconv.Quote(s.Advertise), "%w; use the address that other processes dial, or a network with only that one", err)
+		return
+	}
+	s.Advertise = netip.AddrPortFrom(ip, uint16(port)).String()
+}
+
+// checkDataDir rejects a path that would make a new directory beside the intended one, where the
+// log would be lost with the container. A directory that exists stays in use.
+func (s *settings) checkDataDir(f *faultList, field string) {
+	for dir := filepath.Clean(s.DataDir); dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		name := filepath.Base(dir)
+		odd := strayEdge(name)
+		switch {
+		case odd != "":
+		case dir == name && name[0] == '~':
+			odd = "begins with '~', which only a shell expands"
+		case unexpanded.MatchString(name):
+			odd = fmt.Sprintf("has a variable with %q that was not expanded", unexpanded.FindString(name)[0])
+		case dir == name && strings.HasPrefix(s.DataDir, name+"//") && len(name) > len("C:") && strings.HasSuffix(name, ":"):
+			odd = "is the scheme of a URL"
+		default:
+			continue
+		}
+		if _, err := os.Stat(dir); err != nil {
+			f.invalid(field, strconv.Quote(s.DataDir), "%q %s; correct the path, or create that directory if you mean it", name, odd)
+			return
+		}
+		s.oddities = append(s.oddities, fmt.Sprintf("%s %q: %q %s; check that this directory is on the intended volume", field, s.DataDir, name, odd))
 	}
 }
 
-func (s *settings) checkNumbers(f *faultList) {
+// unexpanded matches a variable of a shell, of Kubernetes or of Windows.
+var unexpanded = regexp.MustCompile(`\$[({A-Za-z_]|%[A-Za-z_]\w+%`)
+
+// strayEdge describes a character at an end of value that a file or a variable has probably added.
+// It returns "" if there is none. The text shows nothing else of value, which may be a secret.
+func strayEdge(value string) string {
+	first, _ := utf8.DecodeRuneInString(value)
+	last, _ := utf8.DecodeLastRuneInString(value)
+	describe := func(r rune) string {
+		switch {
+		case r == '\n' || r == '\r':
+			return fmt.Sprintf("a line break (%q)", r)
+		case unicode.IsSpace(r):
+			return fmt.Sprintf("white space (%q)", r)
+		case r == '"' || r == '\'':
+			return fmt.Sprintf("a quote (%q)", r)
+		case r == '\ufeff':
+			return "a byte order mark"
+		}
+		return ""
+	}
+	if text := describe(last); text != "" {
+		return "ends with " + text
+	}
+	if text := describe(first); text != "" {
+		return "begins with " + text
+	}
+	return ""
+}
+
+func (s *settings) checkNumbers(f *faultList, field func(string) string) {
 	if s.Expect < 1 || s.Expect > maxExpect {
-		f.invalid("Config.Expect", s.Expect, "it must be from 1 to %d; leave it out for 1, or with Peers or Discover for %d", maxExpect, defaultExpect)
+		f.invalid(field("Expect"), s.Expect, "it must be from 1 to %d; leave it out for 1, or with Peers or Discover for %d", maxExpect, defaultExpect)
 	}
 	if s.Voters < 1 || s.Voters > 7 || s.Voters%2 == 0 {
-		f.invalid("Config.Voters", s.Voters, "it must be 1, 3, 5 or 7, because an even number tolerates no more failures; leave it out for %d", defaultVoters)
+		f.invalid(field("Voters"), s.Voters, "it must be 1, 3, 5 or 7, because an even number tolerates no more failures; leave it out for %d", defaultVoters)
 	}
 	if s.SessionTTL < minSessionTTL || s.SessionTTL > maxSessionTTL {
-		f.invalid("Config.SessionTTL", s.SessionTTL, "it must be from %v to %v; leave it out for %v", minSessionTTL, maxSessionTTL, defaultSessionTTL)
+		f.invalid(field("SessionTTL"), s.SessionTTL, "it must be from %v to %v; leave it out for %v", minSessionTTL, maxSessionTTL, defaultSessionTTL)
 	}
 	switch w := s.WitnessTimeout; {
 	case w != 0 && s.Witness == nil:
-		f.invalid("Config.WitnessTimeout", w, "it has no effect without a Witness; set Witness, or leave it out")
+		f.invalid(field("WitnessTimeout"), w, "it has no effect without a Witness; set Witness, or leave it out")
 	case w != 0 && (w < witness.MinTimeout || w > witness.MaxTimeout):
-		f.invalid("Config.WitnessTimeout", w, "it must be from %v to %v; leave it out for 2 SessionTTL", witness.MinTimeout, witness.MaxTimeout)
+		f.invalid(field("WitnessTimeout"), w, "it must be from %v to %v; leave it out for 2 SessionTTL", witness.MinTimeout, witness.MaxTimeout)
 	}
 	if s.JoinTimeout < 0 {
-		f.invalid("Config.JoinTimeout", s.JoinTimeout, "a timeout cannot be negative; leave it out for %v", defaultJoinTimeout)
+		f.invalid(field("JoinTimeout"), s.JoinTimeout, "a timeout cannot be negative; leave it out for %v", defaultJoinTimeout)
 	}
 	if s.MaxPending < 1 || s.MaxPending > defaultMaxPending {
-		f.invalid("Config.MaxPending", s.MaxPending, "it must be from 1 to %d; leave it out for %d", defaultMaxPending, defaultMaxPending)
+		f.invalid(field("MaxPending"), s.MaxPending, "it must be from 1 to %d; leave it out for %d", defaultMaxPending, defaultMaxPending)
 	}
 }
 
-// resolveSecrets builds the credentials from Secret, Secrets and TLS. Its errors contain no secret.
-func (s *settings) resolveSecrets(f *faultList) {
+// checkSecrets checks Secret and Secrets. Its errors contain no secret. A secret keeps its exact
+// bytes, because the other processes may have the same odd one.
+func (s *settings) checkSecrets(f *faultList, field func(string) string) {
 	check := func(field, secret string) {
 		if n := utf8.RuneCountInString(secret); n < minSecret {
 			f.invalid(field, fmt.Sprintf("of %d characters", n), "it must be random and have at least %d; make one with: openssl rand -base64 32", minSecret)
 		}
+		if odd := strayEdge(secret); odd != "" {
+			odd = field + " " + odd + ", which is part of the secret; processes without that reject this one"
+			s.oddities, s.oddSecret = append(s.oddities, odd), cmp.Or(s.oddSecret, odd)
+		}
 	}
-	var secrets []string
 	if s.Secret != "" {
-		check("Config.Secret", s.Secret)
-		secrets = append(secrets, s.Secret)
+		check(field("Secret"), s.Secret)
 	}
 	for i, secret := range s.Secrets {
-		check(fmt.Sprintf("Config.Secrets[%d]", i), secret)
-		secrets = append(secrets, secret)
+		check(fmt.Sprintf("%s[%d]", field("Secrets"), i), secret)
+		if parts := discovery.SplitList(secret); len(parts) > 1 && len(parts[0]) >= minSecret {
+			odd := fmt.Sprintf("%s[%d] looks like a list, but is one secret; give each secret an entry", field("Secrets"), i)
+			s.oddities, s.oddSecret = append(s.oddities, odd), cmp.Or(s.oddSecret, odd)
+		}
 	}
 	if len(s.Secrets) > maxSecrets {
-		f.invalid("Config.Secrets", fmt.Sprintf("with %d", len(s.Secrets)), "there may be at most %d; leave out those that no process uses any more", maxSecrets)
+		f.invalid(field("Secrets"), fmt.Sprintf("with %d", len(s.Secrets)), "there may be at most %d; leave out those that no process uses any more", maxSecrets)
 	}
+}
+
+// resolveSecrets builds the credentials from Secret, Secrets and TLS, unless there is a fault.
+func (s *settings) resolveSecrets(f *faultList) {
 	if len(*f) > 0 {
 		return
 	}
+	var secrets []string
+	if s.Secret != "" {
+		secrets = append(secrets, s.Secret)
+	}
+	secrets = append(secrets, s.Secrets...)
 	var err error
 	switch {
 	case s.TLS != nil:
@@ -241,11 +381,15 @@ func (s *settings) onlyLocal() bool {
 }
 
 // startLog moves the log handler to its own goroutine, so that the handler may block and call the
-// Cluster. It adds the group to each record. The caller must call endLog later.
+// Cluster. It adds the group to each record, and logs the oddities. The caller must call endLog
+// later.
 func (s *settings) startLog() {
 	if h := s.Logger.Handler(); h != slog.DiscardHandler {
 		s.log = base.NewLogQueue(h.WithAttrs([]slog.Attr{slog.String("distlock", s.Group)}))
 		s.Logger = s.log.Logger()
+	}
+	for _, odd := range s.oddities {
+		s.Logger.Warn("a setting is probably mistyped", "reason", odd)
 	}
 }
 

@@ -18,23 +18,69 @@ const MaxHost = 253
 // SplitAddr parses hostport. The host may be empty (all addresses), and the port may be 0 (any free
 // port).
 func SplitAddr(hostport string) (host string, port int, err error) {
+	if err := checkPrefix(hostport); err != nil {
+		return "", 0, err
+	}
 	host, text, err := net.SplitHostPort(hostport)
 	if err != nil {
 		return "", 0, errors.New("it is not host:port, as in 10.0.0.7:7950, shop-1.internal:7950 or [fd00::7]:7950")
 	}
-	n, err := strconv.ParseUint(text, 10, 16)
-	if err != nil {
-		return "", 0, fmt.Errorf("port %q is not a number from 0 to 65535", text)
+	if port, err = parsePort(text); err != nil {
+		return "", 0, err
 	}
 	if len(host) > MaxHost {
 		return "", 0, fmt.Errorf("its host is longer than %d bytes", MaxHost)
 	}
+	_, noIP := netip.ParseAddr(host)
 	for _, r := range host {
-		if r == unicode.ReplacementChar || unicode.IsSpace(r) || !unicode.IsPrint(r) || strings.ContainsRune(`/\@?#"'`, r) {
+		inName := unicode.In(r, unicode.Letter, unicode.Digit, unicode.Mark) || strings.ContainsRune("-_.", r)
+		if !inName && (noIP != nil || unicode.IsSpace(r) || !unicode.IsPrint(r)) {
 			return "", 0, fmt.Errorf("%q cannot be part of a host", r)
 		}
 	}
-	return host, int(n), nil
+	return host, port, nil
+}
+
+func parsePort(text string) (int, error) {
+	n, err := strconv.ParseUint(text, 10, 16)
+	if err != nil {
+		return 0, fmt.Errorf("port %q is not a number from 0 to 65535", text)
+	}
+	return int(n), nil
+}
+
+// checkPrefix names what other programs accept before an address, and a variable in its place.
+func checkPrefix(addr string) error {
+	scheme, _, isURL := strings.Cut(addr, "://")
+	switch {
+	case strings.Contains(addr, "$"):
+		return errors.New("'$' cannot be part of an address, so a variable was not expanded")
+	case isURL:
+		return fmt.Errorf("it is a URL; remove the scheme %.16q", scheme+"://")
+	case strings.HasPrefix(addr, "dnssrv+"), strings.HasPrefix(addr, "dnssrvnoa+"):
+		return errors.New("'+' cannot be part of a name; remove the prefix, as in _distlock._tcp.shop.internal")
+	case strings.HasPrefix(addr, "dns+"):
+		return errors.New("'+' cannot be part of a host; remove the prefix, because every name is resolved")
+	}
+	return nil
+}
+
+// IsNetwork reports whether addr has a network in place of its host. Such an address is for
+// SplitNetwork, and each other one for SplitAddr.
+func IsNetwork(addr string) bool {
+	ip, _, found := strings.Cut(strings.TrimPrefix(addr, "["), "/")
+	_, err := netip.ParseAddr(strings.TrimSuffix(ip, "]"))
+	return found && err == nil
+}
+
+// SplitNetwork parses an address such as 10.0.0.0/8:7950 or [fd00::/8]:7950. The port may be 0.
+func SplitNetwork(addr string) (network netip.Prefix, port int, err error) {
+	colon := max(0, strings.LastIndexByte(addr, ':'))
+	if network, err = netip.ParsePrefix(strings.NewReplacer("[", "", "]", "").Replace(addr[:colon])); err != nil {
+		return network, 0, errors.New("it is not network:port, as in 10.0.0.0/8:7950 or [fd00::/8]:7950")
+	}
+	port, err = parsePort(addr[colon+1:])
+	return network, port, err
 }
 
 // Dialable returns an error if no other process could dial hostport. It resolves nothing.
@@ -82,6 +128,12 @@ var errNoPeer = errors.New("it is neither host:port, as in 10.0.0.7:7950, shop.i
 func CheckPeer(peer string) error {
 	if len(peer) > wire.MaxAddr {
 		return fmt.Errorf("it has more than %d bytes", wire.MaxAddr)
+	}
+	if err := checkPrefix(peer); err != nil {
+		return err
+	}
+	if IsNetwork(peer) {
+		return errors.New("it is a network, which only Bind and Advertise accept")
 	}
 	if isService(peer) {
 		return checkService(peer)

@@ -5,7 +5,14 @@
 // # The own address
 //
 // SplitAddr and Dialable check the form of a host:port. A Machine resolves the host to bind to, and
-// chooses the address to advertise for a listener on all addresses.
+// chooses the address to advertise for a listener on all addresses. It also finds the machine's
+// address in a network, which may stand in place of a host (SplitNetwork).
+//
+// # Text
+//
+// Settings come from variables and files that people write. Text, Trim and SplitList remove what
+// has only one meaning there: line ends, spaces, quotes and empty entries. Anything else that is
+// not an address is an error that names the character.
 //
 // # Other processes
 //

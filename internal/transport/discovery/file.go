@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 )
 
 // Bounds of a peers file, in addition to MaxPeers.
@@ -14,9 +15,9 @@ const (
 	maxShown = 64      // bytes of a line that an error quotes
 )
 
-// ReadPeersFile returns the peers in the file at path, one per line. A # starts a comment. Blank
-// lines and surrounding spaces are ignored, and Windows line endings are accepted. The file is
-// opened once, so if it is replaced by a rename, the result is either the old or the new version.
+// ReadPeersFile returns the peers in the file at path. A line has one peer, or a list as for
+// SplitList. A # starts a comment, and all kinds of line ends are accepted. The file is opened
+// once, so if it is replaced by a rename, the result is either the old or the new version.
 // If lines are invalid or exceed the bounds, the valid peers come together with an error.
 func ReadPeersFile(path string) ([]string, error) {
 	text, err := readBounded(path)
@@ -49,7 +50,7 @@ func readBounded(path string) ([]byte, error) {
 		return nil, withoutPath(err)
 	}
 	if len(text) > MaxFile {
-		whole := bytes.LastIndexByte(text[:MaxFile], '\n') + 1
+		whole := bytes.LastIndexAny(text[:MaxFile], "\r\n") + 1
 		return text[:whole:whole], fmt.Errorf("it has more than %d bytes, and the rest is not read", MaxFile)
 	}
 	return text, nil
@@ -64,27 +65,37 @@ func withoutPath(err error) error {
 	return err
 }
 
-// parsePeersFile returns the valid peers in text, and an error for the other lines.
-func parsePeersFile(text []byte) (peers []string, fault error) {
-	text = bytes.TrimPrefix(text, []byte("\ufeff")) // some editors write a byte order mark
+// parsePeersFile returns the peers of the valid lines in file, and an error for the other lines.
+func parsePeersFile(file []byte) (peers []string, fault error) {
+	text, err := Text(file)
+	if err != nil {
+		return nil, err
+	}
 	var f faults
 	n := 0
-	for line := range bytes.Lines(text) {
+	for line := range strings.Lines(text) {
 		n++
-		line, _, _ = bytes.Cut(line, []byte("#"))
-		line = bytes.TrimSpace(line)
-		if len(line) == 0 {
-			continue
-		}
-		if len(peers) == MaxPeers {
+		line, _, _ = strings.Cut(line, "#")
+		entries := SplitList(line)
+		if len(peers)+len(entries) > MaxPeers {
 			return peers, errors.Join(f.err("such lines"), fmt.Errorf("line %d: more than %d peers, and the rest is not read", n, MaxPeers))
 		}
-		peer := string(line)
-		if err := CheckPeer(peer); err != nil {
+		if err := checkPeers(entries); err != nil {
+			line = strings.TrimSpace(line)
 			f.add(fmt.Errorf("line %d, %q: %w", n, line[:min(len(line), maxShown)], err))
 			continue
 		}
-		peers = append(peers, peer)
+		peers = append(peers, entries...)
 	}
 	return peers, f.err("such lines")
+}
+
+// checkPeers returns the error of the first invalid peer.
+func checkPeers(peers []string) error {
+	for _, peer := range peers {
+		if err := CheckPeer(peer); err != nil {
+			return err
+		}
+	}
+	return nil
 }

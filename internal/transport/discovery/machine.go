@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"strings"
 )
 
@@ -42,6 +43,34 @@ func (m Machine) BindAddr(ctx context.Context, host string) (netip.Addr, error) 
 		}
 	}
 	return all[0], nil
+}
+
+// AddrIn returns the machine's address in network. If it has several, that is an error, unless
+// network is written with one of them, as in 10.0.0.7/24.
+func (m Machine) AddrIn(network netip.Prefix) (netip.Addr, error) {
+	all, err := m.Interfaces()
+	if err != nil {
+		return netip.Addr{}, fmt.Errorf("the machine's addresses cannot be listed (%w)", err)
+	}
+	var own, found []netip.Addr
+	for _, ip := range all {
+		// Two interfaces may have one address. A link-local one of IPv6 is useless without its zone.
+		if ip = ip.Unmap(); slices.Contains(own, ip) || ip.Is6() && ip.IsLinkLocalUnicast() {
+			continue
+		}
+		if own = append(own, ip); network.Contains(ip) {
+			found = append(found, ip)
+		}
+	}
+	switch {
+	case len(found) == 0:
+		return netip.Addr{}, fmt.Errorf("the machine has no address in that network, only %v", own)
+	case len(found) == 1:
+		return found[0], nil
+	case slices.Contains(found, network.Addr()):
+		return network.Addr(), nil
+	}
+	return netip.Addr{}, fmt.Errorf("the machine has several addresses in that network: %v", found)
 }
 
 // Loopback reports whether only processes on this machine can reach ip.

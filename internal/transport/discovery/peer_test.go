@@ -24,6 +24,8 @@ func TestCheck(t *testing.T) {
 		"_x._tcp..shop": "0 bytes", "_x._tcp.shop..": "0 bytes", "_x._tcp." + strings.Repeat("x", 64): "64 bytes",
 		"_x._tcp.sh op": "' ' cannot", "_x._tcp.bücher": "'ü' cannot", "_x._tcp.a/b": "'/' cannot",
 		"_x._tcp" + strings.Repeat(".xxxxxxxx", 27) + ".xxx": "253 bytes", "_x._tcp" + strings.Repeat(".x", 200): "255 bytes",
+		"tcp://a:1": `remove the scheme "tcp://"`, "dns+a:1": "remove the prefix", "dnssrv+_a._tcp.b": "as in _distlock._tcp",
+		"a.$(NAMESPACE):1": "not expanded", "${PEERS}": "not expanded", "10.0.0.0/8:1": "is a network", "a;b:1": "';' cannot", "<a>:1": "'<' cannot",
 		":7950": "no peer can dial it", "shop:0": "port 0", "fd00::7": "not host:port",
 	} {
 		if err := CheckPeer(peer); err == nil || !strings.Contains(err.Error(), want) {

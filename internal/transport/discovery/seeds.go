@@ -129,10 +129,11 @@ type discoverer struct {
 // known is false if there is none.
 func (d *discoverer) latest(ctx context.Context) (peers []string, known bool, _ error) {
 	peers, err := d.found(ctx)
+	peers = SplitLists(peers)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if err == nil || len(peers) > 0 || isAbsent(err) {
-		d.last, d.known = slices.Clone(peers), true
+		d.last, d.known = peers, true
 	}
 	return d.last, d.known, err
 }

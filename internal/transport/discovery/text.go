@@ -43,3 +43,11 @@ func SplitList(list string) (entries []string) {
 	}
 	return entries
 }
+
+// SplitLists returns the entries of all lists.
+func SplitLists(lists []string) (entries []string) {
+	for _, list := range lists {
+		entries = append(entries, SplitList(list)...)
+	}
+	return entries
+}

@@ -1,0 +1,143 @@
+package distlock
+
+import (
+	"net/netip"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/godistlock/distlock/tests/harness/fixture"
+)
+
+func TestPeersAsPeopleTypeThem(t *testing.T) {
+	for _, peers := range [][]string{
+		{"a:1", " b:2"}, {"a:1", "b:2", ""}, {"a:1", "b:2\r\n"}, {"a:1,b:2"}, {"a:1 b:2"}, {"a:1\nb:2\n"}, {`"a:1, b:2"`}, {`"a:1","b:2"`},
+	} {
+		given := slices.Clone(peers)
+		s, err := Config{Peers: peers, Bind: " 127.0.0.1:1\n", Advertise: "c:3\n"}.resolve(t.Context(), office)
+		if err != nil {
+			t.Errorf("%q: %v", peers, err)
+		} else if !slices.Equal(s.Peers, []string{"a:1", "b:2"}) || s.Expect != 3 || s.Bind != "127.0.0.1:1" || s.Advertise != "c:3" || !slices.Equal(peers, given) {
+			t.Errorf("%q, now %q, gives %v", given, peers, s.Config)
+		}
+	}
+	_, err := Config{Peers: []string{"", "a:1,tcp://b:2"}}.resolve(t.Context(), office)
+	fixture.WantError(t, "a scheme", err, ErrInvalid, `Config.Peers[1] "tcp://b:2"`, "remove the scheme")
+}
+
+// An unset variable must not turn each process into a cluster of its own.
+func TestOnlyEmptyPeers(t *testing.T) {
+	unset := strings.Split("", ",")
+	_, err := Config{Peers: unset}.resolve(t.Context(), office)
+	fixture.WantError(t, "alone", err, ErrInvalid, "Config.Peers", "empty", "Expect")
+	for _, c := range []Config{{Peers: unset, Expect: 1}, {Peers: unset, Witness: anyWitness{}}, {Peers: unset, Discover: PeersFile("peers")}} {
+		if s, err := c.resolve(t.Context(), office); err != nil || len(s.Peers) > 0 {
+			t.Errorf("%v: %v", c, err)
+		}
+	}
+}
+
+func TestNetworkInPlaceOfAHost(t *testing.T) {
+	m := office
+	m.Interfaces = func() (all []netip.Addr, _ error) {
+		for _, ip := range strings.Fields("127.0.0.1 ::ffff:10.0.0.7 10.77.0.2 10.77.0.2 fd00::7 fe80::1") {
+			all = append(all, netip.MustParseAddr(ip))
+		}
+		return all, nil
+	}
+	for _, c := range []struct{ bind, advertise, listens, announces string }{
+		{"10.77.0.0/24:7950", "", "10.77.0.2:7950", "10.77.0.2:7950"},
+		{":7950", "10.77.0.0/16:80", ":7950", "10.77.0.2:80"},
+		{"10.0.0.0/24:7950", "", "10.0.0.7:7950", "10.0.0.7:7950"},
+		{"10.77.0.2/8:7950", "", "10.77.0.2:7950", "10.77.0.2:7950"},
+		{"[fd00::/8]:7950", "", "[fd00::7]:7950", "[fd00::7]:7950"},
+		{":7950", "fd00::/8:7950", ":7950", "[fd00::7]:7950"},
+	} {
+		s, err := Config{Bind: c.bind, Advertise: c.advertise, Insecure: true}.resolve(t.Context(), m)
+		if err != nil {
+			t.Errorf("%v: %v", c, err)
+			continue
+		}
+		if s.setPort(7950); s.Bind != c.listens || s.Advertise != c.announces {
+			t.Errorf("%v: listens on %s and announces %s", c, s.Bind, s.Advertise)
+		}
+	}
+	for _, c := range []struct {
+		cfg     Config
+		phrases []string
+	}{
+		{Config{Bind: "10.77.0.0/24:1"}, []string{"Config.Bind", "Insecure"}},
+		{Config{Bind: "192.168.0.0/16:1"}, []string{"Config.Bind", "no address in that network", "10.77.0.2"}},
+		{Config{Advertise: "10.0.0.0/8:1"}, []string{"Config.Advertise", "several", "[10.0.0.7 10.77.0.2]"}},
+		{Config{Advertise: "[fe80::/10]:1"}, []string{"Config.Advertise", "no address"}},
+		{Config{Advertise: "10.77.0.0/24:0"}, []string{"Config.Advertise", "port 0"}},
+		{Config{Bind: "10.77.0.0/24"}, []string{"Config.Bind", "network:port"}},
+		{Config{Bind: "10.77.0.0/33:1"}, []string{"Config.Bind", "network:port"}},
+		{Config{Bind: "10.77.0.0/24:x"}, []string{"Config.Bind", `port "x"`}},
+	} {
+		_, err := c.cfg.resolve(t.Context(), m)
+		fixture.WantError(t, c.cfg.String(), err, ErrInvalid, c.phrases...)
+	}
+}
+
+// warnings returns the settings of c, and what a process logs about them.
+func warnings(t *testing.T, c Config) (*settings, string) {
+	t.Helper()
+	var log fixture.Log
+	c.Logger = log.Logger()
+	s, err := c.resolve(t.Context(), office)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.startLog()
+	s.endLog()
+	return s, log.String()
+}
+
+func TestMistypedDataDir(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("Windows allows none of these names")
+	}
+	t.Chdir(t.TempDir())
+	for dir, cause := range map[string]string{
+		"data\n": `'\n'`, "volume/data\r": `'\r'`, " /data/locks": "' '", `"/data/locks"`: `'"'`, "volume /locks": "' '", "~/locks": "'~'",
+		"$HOME/locks": "'$'", "volume/$(POD_NAME)": "'$'", "%APPDATA%/locks": "'%'", "file:///data": "URL",
+	} {
+		_, err := Config{DataDir: dir}.resolve(t.Context(), office)
+		fixture.WantError(t, dir, err, ErrInvalid, "Config.DataDir", cause)
+		if err := os.MkdirAll(dir, 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if s, log := warnings(t, Config{DataDir: dir}); s.DataDir != dir || !strings.Contains(log, "Config.DataDir") {
+			t.Errorf("%q exists, and becomes %q with the log %q", dir, s.DataDir, log)
+		}
+	}
+	for _, dir := range []string{"", ".", "/", "../locks", "my locks/a~b", "100%/5$", filepath.Join(t.TempDir(), "a", "b") + "/"} {
+		if _, log := warnings(t, Config{DataDir: dir}); log != "" {
+			t.Errorf("%q: %s", dir, log)
+		}
+	}
+}
+
+func TestOddSecretKeepsItsBytes(t *testing.T) {
+	plain, log := warnings(t, Config{Secret: fixture.Secret})
+	if log != "" {
+		t.Errorf("a good secret: %s", log)
+	}
+	for secret, cause := range map[string]string{
+		fixture.Secret + "\n": "ends with a line break", " " + fixture.Secret: "begins with white space", `"` + fixture.Secret + `"`: "a quote",
+		fixture.Secret + "," + fixture.Secret: "looks like a list",
+	} {
+		s, log := warnings(t, Config{Secrets: []string{secret}})
+		if slices.Equal(s.Credentials.GossipKeys()[0], plain.Credentials.GossipKeys()[0]) || !strings.Contains(log, "Config.Secrets[0]") || !strings.Contains(log, cause) {
+			t.Errorf("%s: the key is that of the trimmed secret, or the log is wrong: %s", cause, log)
+		}
+		fixture.WantNoSecret(t, cause, log, fixture.Secret)
+	}
+	if _, log := warnings(t, Config{Group: "shop "}); !strings.Contains(log, "another group") {
+		t.Errorf("a space after the Group: %q", log)
+	}
+}
