@@ -1,6 +1,7 @@
 package distlock
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -126,6 +127,81 @@ func (c *Cluster) RunShards(ctx context.Context, key string, n int, job func(ctx
 		return err
 	}
 	return c.jobs.Shards(ctx, key, n, request, job)
+}
+
+// JobKind says which method runs a job: "singleton", "cron" or "shards".
+type JobKind string
+
+// JobInfo describes a job. For RunShards, it sums up all shards.
+type JobInfo struct {
+	Key     string
+	Kind    JobKind
+	Running []string  // the processes that run it now, sorted
+	Paused  bool      // see PauseJob
+	Next    time.Time // the next tick of a cron job; zero if it is paused or has none
+	Last    JobRun    // zero if it has never ended; of shards, a failing one comes first
+	LastOK  time.Time // when the last run without an error ended; zero if there is none
+}
+
+// JobRun describes a call of a job that has ended. Its times are in UTC.
+type JobRun struct {
+	Process string
+	// Tick is zero unless the job is a cron job. If Process died, Ended is when that was noticed.
+	Tick, Started, Ended time.Time
+	Err                  string // the first 256 bytes of the error; "" if the run did not fail
+}
+
+// Jobs lists the jobs of the whole cluster, in the order of their keys. A job stays in the list for
+// 30 days after its last process has stopped. Jobs blocks until the leader has answered or ctx
+// ends.
+//
+// The cluster keeps what it knows about jobs in locks whose keys begin with "distlock.job/".
+func (c *Cluster) Jobs(ctx context.Context) ([]JobInfo, error) {
+	if err := c.usable(); err != nil {
+		return nil, err
+	}
+	all, err := read(ctx, c, "jobs", func() ([]jobs.Info, error) { return c.jobs.List(ctx) })
+	var infos []JobInfo
+	for _, j := range all {
+		infos = append(infos, JobInfo{
+			Key: j.Key, Kind: JobKind(j.Kind), Running: j.Running, Paused: j.Paused, Next: j.Next, Last: JobRun(j.Last), LastOK: j.LastOK,
+		})
+	}
+	return infos, err
+}
+
+// TriggerJob runs a cron job once now, in one process and never beside another run. It returns when
+// the request is committed, and does not wait for the run. Requests that wait together cause one
+// run. Its tick is the time at which it starts, and the schedule's ticks stay as they are.
+//
+// The error matches ErrInvalid if Jobs does not list key, or if the job is paused or of another
+// kind. If ctx ends first, the outcome is unknown.
+func (c *Cluster) TriggerJob(ctx context.Context, key string) error {
+	return c.controlJob(ctx, key, (*jobs.Runner).Trigger)
+}
+
+// PauseJob cancels the job and keeps it from starting in any process, also after restarts, until
+// ResumeJob. Paused ticks are not made up. PauseJob does not wait until the job has returned; Jobs
+// shows that. The pause lasts as long as the cluster keeps its state, and ends if no process has
+// called the job's Run method for 30 days.
+//
+// The error matches ErrInvalid if Jobs does not list key. If ctx ends first, the outcome is
+// unknown; call PauseJob again.
+func (c *Cluster) PauseJob(ctx context.Context, key string) error {
+	return c.controlJob(ctx, key, (*jobs.Runner).Pause)
+}
+
+// ResumeJob ends the pause of PauseJob. A cron job continues with its next tick. ResumeJob returns
+// nil for a job that is not paused, and otherwise the errors of PauseJob.
+func (c *Cluster) ResumeJob(ctx context.Context, key string) error {
+	return c.controlJob(ctx, key, (*jobs.Runner).Resume)
+}
+
+func (c *Cluster) controlJob(ctx context.Context, key string, do func(*jobs.Runner, context.Context, string) error) error {
+	if err := cmp.Or(c.usable(), checkKey(key)); err != nil {
+		return err
+	}
+	return c.explainJoin(do(c.jobs, ctx, key))
 }
 
 // jobRequest checks the arguments of a Run method, and returns the options for the job's lock. f

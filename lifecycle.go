@@ -102,6 +102,7 @@ func (s *settings) open(env environment, joining bool) (*Cluster, error) {
 		Name: s.Name, Logger: s.Logger, Now: env.Hooks.Now, Leaving: c.leaving,
 		Reader: c.node, Acquire: c.lockForJob, Force: c.sessions.Force,
 	}
+	c.node.AttachJobs(c.jobs)
 	c.watch(func() { // ends when the process has joined or begins to stop
 		// Join gets the same error and returns it, so it needs no line in the log.
 		if err := c.followJoin(began); err != nil && !joining {

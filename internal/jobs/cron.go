@@ -170,6 +170,7 @@ func (c *cron) awaitTick(ctx context.Context, last time.Time, unfinished bool) (
 		err = errNoNextTick
 	}
 	for ; err == nil; err = ctx.Err() {
+		stepped := c.clockChange()
 		now, horizon := c.readClock()
 		if last.After(horizon) {
 			break
@@ -188,7 +189,11 @@ func (c *cron) awaitTick(ctx context.Context, last time.Time, unfinished bool) (
 			}
 			now, _ = c.readClock()
 		}
-		sleep(ctx, min(tick.Sub(now), clockCheck))
+		select {
+		case <-time.After(min(tick.Sub(now), clockCheck)):
+		case <-stepped:
+		case <-ctx.Done():
+		}
 	}
 	return time.Time{}, err
 }

@@ -50,6 +50,30 @@ type Runner struct {
 	Force   func(ctx context.Context, key string) error
 
 	sharded sync.Map // the keys of the running calls of Shards
+
+	mu      sync.Mutex    // guards the fields below
+	stepped chan struct{} // closed by ClockChanged; nil while no job waits
+}
+
+// ClockChanged makes the cron jobs that wait for a tick read the wall clock now. Otherwise they
+// notice a jump of the clock within clockCheck.
+func (r *Runner) ClockChanged() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.stepped != nil {
+		close(r.stepped)
+		r.stepped = nil
+	}
+}
+
+// clockChange returns a channel that the next ClockChanged closes.
+func (r *Runner) clockChange() <-chan struct{} {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.stepped == nil {
+		r.stepped = make(chan struct{})
+	}
+	return r.stepped
 }
 
 // runFunc runs a job once. The key stays locked during pause. An error ends runLocked.

@@ -13,6 +13,9 @@ const (
 	firstPause  = time.Second
 	maxPause    = time.Minute
 	pauseMemory = 10 * time.Minute
+
+	// steadyAfter is how long a singleton or shard must run until earlier failures count no more.
+	steadyAfter = time.Minute
 )
 
 // Singleton implements distlock.Cluster.RunSingleton. request holds the options of the lock.

@@ -14,6 +14,7 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap"
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
 	"github.com/godistlock/distlock/internal/gossip"
+	"github.com/godistlock/distlock/internal/jobs"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership"
 	"github.com/godistlock/distlock/internal/metrics"
@@ -90,6 +91,7 @@ type Node struct {
 	delayed    atomic.Int64  // calls that wait in awaitNextLeader
 
 	session     atomic.Pointer[attachedSession] // nil if there is none
+	jobs        atomic.Pointer[jobs.Runner]
 	listings    leader.Semaphore
 	holderReads chan struct{} // has one element for each running call of Holders
 

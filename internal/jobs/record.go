@@ -1,0 +1,332 @@
+package jobs
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"maps"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/godistlock/distlock/raftfsm"
+)
+
+// The record of a job is a set of locks whose keys begin with Prefix and the job's ID. Their values
+// are JSON (see entry). A lock's value cannot change, so a writer takes a detached lock with a new
+// token and then removes the older ones. The entry with the greatest fence counts.
+//
+//	state/UNIT/TOKEN       the runs of one shard, or with unit 0 of the job; its holder writes it
+//	control/paused/TOKEN   exists while the job is paused
+//	control/resumed/TOKEN  ticks before it are not made up
+//	control/trigger/TOKEN  asks for one run of a cron job
+//	control/bell           shared by the processes that must hear of changes; see listener
+//	turn                   its holder waits for the next tick of a cron job
+//	candidate/TOKEN        a process that waits to run a singleton
+
+// Prefix begins the key of every lock in the record of a job.
+const Prefix = "distlock.job/"
+
+const (
+	statePart     = "state/"
+	controlPart   = "control/"
+	pausedPart    = controlPart + "paused/"
+	resumedPart   = controlPart + "resumed/"
+	triggerPart   = controlPart + "trigger/"
+	bellPart      = controlPart + "bell"
+	turnPart      = "turn"
+	candidatePart = "candidate/"
+
+	maxID    = 256 // bytes; a longer key is hashed
+	maxError = 256 // bytes of an error's text; JSON needs up to six times as many
+
+	// lateAfter is how long after its time a tick that has not started counts as missed.
+	lateAfter = time.Minute
+)
+
+// Kind is the kind of a job.
+type Kind string
+
+// The kinds of jobs.
+const (
+	Singleton Kind = "singleton"
+	Cron      Kind = "cron"
+	Shards    Kind = "shards"
+)
+
+// Run is one call of a job. It has the fields of distlock.JobRun.
+type Run struct {
+	Process string    `json:"process"`
+	Tick    time.Time `json:"tick,omitzero"`
+	Started time.Time `json:"started"`
+	Ended   time.Time `json:"ended,omitzero"`
+	Err     string    `json:"error,omitempty"`
+}
+
+// The values of Run.Err for runs that returned no error of their own.
+const (
+	diedText     = "the process died or lost its session during the run"
+	lostText     = "the job lost its lock during the run"
+	panickedText = "the job panicked"
+	returnedText = "the job returned before it was cancelled"
+)
+
+// header is the part of an entry that every lock of a record has.
+type header struct {
+	Kind   Kind   `json:"kind"`
+	Key    []byte `json:"key,omitempty"` // only if the ID is a hash
+	Shards int    `json:"shards,omitempty"`
+}
+
+// state describes the runs of a singleton, a cron job or one shard.
+type state struct {
+	Current  Run       `json:"current,omitzero"`   // zero between runs
+	Stopping bool      `json:"stopping,omitempty"` // Current is cancelled, so it causes no death
+	Last     Run       `json:"last,omitzero"`
+	LastOK   time.Time `json:"last_ok,omitzero"`
+	Failures int       `json:"failures,omitempty"` // consecutive runs that failed
+	Deaths   int       `json:"deaths,omitempty"`   // consecutive short runs whose process died
+
+	// Only for cron jobs.
+	From      time.Time `json:"from,omitzero"` // no tick up to this time is due any more
+	Next      time.Time `json:"next,omitzero"` // the writer's first tick after From
+	Never     bool      `json:"never,omitempty"`
+	Missed    time.Time `json:"missed,omitzero"`
+	Triggered uint64    `json:"triggered,omitempty"` // fence of the last trigger that has run
+}
+
+// entry is one lock of a record.
+type entry struct {
+	header
+	state
+	Rank int64 `json:"rank,omitempty"` // of a candidate
+
+	grant raftfsm.GrantInfo
+	part  string // the key after the ID
+}
+
+func (e entry) written() time.Time { return time.UnixMicro(e.grant.Since).UTC() }
+
+// orphaned reports whether the session of the writer has ended.
+func (e entry) orphaned() bool { return e.grant.Session == 0 }
+
+// record holds entries of one job, in the order of their fences.
+type record []entry
+
+// idOf returns the ID of the job with this key. An ID has no slash.
+func idOf(key string) (id string, hashed bool) {
+	if id = url.PathEscape(key); len(id) <= maxID {
+		return id, false
+	}
+	sum := sha256.Sum256([]byte(key))
+	return "#" + hex.EncodeToString(sum[:]), true
+}
+
+// parseRecords returns the records among grants, by the keys of their jobs. It skips other locks.
+func parseRecords(grants []raftfsm.GrantInfo) map[string]record {
+	records := map[string]record{}
+	for _, g := range grants {
+		rest, ours := strings.CutPrefix(g.Key, Prefix)
+		id, part, _ := strings.Cut(rest, "/")
+		key, err := url.PathUnescape(id)
+		e := entry{grant: g, part: part}
+		if !ours || err != nil || json.Unmarshal(g.Value, &e) != nil || e.Kind == "" {
+			continue
+		}
+		if e.Key != nil {
+			key = string(e.Key)
+		}
+		records[key] = append(records[key], e)
+	}
+	for _, r := range records {
+		slices.SortFunc(r, func(a, b entry) int { return cmp.Compare(a.grant.Fence, b.grant.Fence) })
+	}
+	return records
+}
+
+// all returns the entries of one part.
+func (r record) all(part string) (found record) {
+	for _, e := range r {
+		if strings.HasPrefix(e.part, part) {
+			found = append(found, e)
+		}
+	}
+	return found
+}
+
+// latest returns the entry of part that counts, or the zero entry.
+func (r record) latest(part string) entry {
+	for _, e := range slices.Backward(r) {
+		if strings.HasPrefix(e.part, part) {
+			return e
+		}
+	}
+	return entry{}
+}
+
+func (r record) paused() bool { return r.latest(pausedPart).Kind != "" }
+
+// end moves Current to Last. failure is "" if the run has not failed.
+func (s *state) end(now time.Time, failure string) {
+	if len(failure) > maxError {
+		failure = strings.ToValidUTF8(failure[:maxError], "") + "…"
+	}
+	s.Last, s.Current, s.Stopping = s.Current, Run{}, false
+	s.Last.Ended, s.Last.Err = now, failure
+	if s.Failures++; failure == "" {
+		s.Failures = 0
+	}
+}
+
+// settled returns the state of e, given that its writer runs the job no longer. died reports that
+// the writer's session ended during a run that nobody had cancelled.
+func (e entry) settled(now time.Time) (s state, died bool) {
+	s = e.state
+	if s.Current.Process == "" {
+		return s, false
+	}
+	if died = e.orphaned() && !s.Stopping; !died {
+		s.end(now, lostText)
+		return s, false
+	}
+	if s.Deaths++; now.Sub(s.Current.Started) >= steadyAfter {
+		s.Deaths = 1
+	}
+	s.end(now, diedText)
+	return s, true
+}
+
+// Info describes a job. For shards, it sums up all of them.
+type Info struct {
+	Key       string
+	Kind      Kind
+	Shards    int       // 0 for other kinds
+	Running   []string  // the processes that run the job now, sorted, each once
+	Runs      int       // the runs in progress: at most 1, or Shards
+	Since     time.Time // start of the oldest run in progress
+	Attended  bool      // some process runs the job or waits to run it
+	Paused    bool
+	Triggered bool      // a run was requested and has not started
+	Next      time.Time // zero unless a cron job is not paused and has a next tick
+	Last      Run       // the run that ended last; the latest failure while Failures is not 0
+	LastOK    time.Time // end of the last run that succeeded
+
+	// Failures counts the consecutive runs that failed. It is 0 again after a success, and after a
+	// singleton or shard has run for a minute.
+	Failures int
+	// Missed is a tick that was skipped before the last run, or that is a minute overdue now.
+	Missed time.Time
+	// NeverDue says that the schedule of a cron job has had no tick and has no next one.
+	NeverDue bool
+}
+
+// List returns the jobs whose records are among grants, in the order of their keys. It is pure.
+func List(grants []raftfsm.GrantInfo, now time.Time) []Info {
+	records := parseRecords(grants)
+	all := make([]Info, 0, len(records))
+	for _, key := range slices.Sorted(maps.Keys(records)) {
+		all = append(all, records[key].info(key, now))
+	}
+	return all
+}
+
+// ListView is List for the state of a replica.
+func ListView(v *raftfsm.View, now time.Time) []Info {
+	var grants []raftfsm.GrantInfo
+	v.EachHolder(Prefix, true, func(g raftfsm.GrantInfo) bool {
+		grants = append(grants, g)
+		return true
+	})
+	return List(grants, now)
+}
+
+func (r record) info(key string, now time.Time) Info {
+	newest := r[len(r)-1]
+	info := Info{Key: key, Kind: newest.Kind, Shards: newest.Shards, Paused: r.paused()}
+	seen := map[string]bool{}
+	for _, e := range slices.Backward(r) {
+		unit, _, _ := strings.Cut(strings.TrimPrefix(e.part, statePart), "/")
+		switch {
+		case e.Kind != info.Kind || e.Shards != info.Shards: // an earlier version of the program
+		case e.part == bellPart || e.part == turnPart || strings.HasPrefix(e.part, candidatePart):
+			info.Attended = info.Attended || !e.orphaned()
+		case strings.HasPrefix(e.part, statePart) && !seen[unit]:
+			seen[unit] = true
+			info.add(e, now)
+		}
+	}
+	slices.Sort(info.Running)
+	info.Running = slices.Compact(info.Running)
+	if info.Kind != Cron {
+		return info
+	}
+	s := r.latest(statePart)
+	info.Triggered, info.NeverDue = r.latest(triggerPart).grant.Fence > s.Triggered, s.Never
+	if !info.Paused {
+		info.Next, info.Missed = s.Next, s.Missed
+		if resumed := r.latest(resumedPart).written(); !s.Next.IsZero() && now.Sub(latest(s.Next, resumed)) > lateAfter {
+			info.Missed = s.Next
+		}
+	}
+	return info
+}
+
+// add includes the state of one unit.
+func (info *Info) add(e entry, now time.Time) {
+	s := e.state
+	switch run := s.Current; {
+	case run.Process == "":
+	case e.orphaned():
+		s, _ = e.settled(now)
+	default:
+		info.Running, info.Runs, info.Attended = append(info.Running, run.Process), info.Runs+1, true
+		if info.Since.IsZero() || run.Started.Before(info.Since) {
+			info.Since = run.Started
+		}
+		if e.Kind != Cron && now.Sub(run.Started) >= steadyAfter {
+			s.Failures = 0
+		}
+	}
+	if fails, failed := s.Failures > 0, info.Failures > 0; fails && !failed || fails == failed && s.Last.Ended.After(info.Last.Ended) {
+		info.Last = s.Last
+	}
+	info.Failures, info.LastOK = max(info.Failures, s.Failures), latest(info.LastOK, s.LastOK)
+}
+
+func latest(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}
+
+// Waiting counts the requests in v with which jobs wait for their turn. ofSingletons has those
+// among them that wait for a singleton's own key, by that key. All others wait under Prefix.
+func Waiting(v *raftfsm.View) (all int, ofSingletons map[string]int) {
+	if v.Counters().Waiters == 0 {
+		return 0, nil
+	}
+	var candidates []raftfsm.GrantInfo
+	v.EachSummary(Prefix, "", 1, func(s raftfsm.Summary) bool {
+		all += s.AllWaiters
+		if strings.Contains(s.Key, "/"+candidatePart) {
+			candidates = append(candidates, s.Holders...)
+		}
+		return true
+	})
+	ofSingletons = map[string]int{}
+	for key, r := range parseRecords(candidates) {
+		v.EachSummary(key, "", len(r), func(s raftfsm.Summary) bool {
+			for _, w := range s.Waiters {
+				if s.Key == key && slices.ContainsFunc(r, func(e entry) bool { return e.grant.Session == w.Session }) {
+					ofSingletons[key]++
+					all++
+				}
+			}
+			return false
+		})
+	}
+	return all, ofSingletons
+}
