@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"time"
 
 	"github.com/godistlock/distlock/internal/dashboard"
 	"github.com/godistlock/distlock/internal/metrics"
@@ -49,5 +50,24 @@ func (c *Cluster) newHandler() http.Handler {
 			return c.node.Console.Force(ctx, c.sessions.Revoke, operator, key, fence)
 		},
 		Reform: c.node.Console.ConfirmGone,
+	}
+}
+
+// Pauses between the questions of settleRole.
+const minSettlePause, maxSettlePause = 100 * time.Millisecond, 5 * time.Second
+
+// settleRole runs the check of readyz until its first success, or until the process leaves. Only a
+// process that has never passed the check is unready while a voter is missing. Without settleRole,
+// that would include an old process that nobody has asked yet.
+func (c *Cluster) settleRole() {
+	if c.awaitReady(c.leaving, false) != nil {
+		return
+	}
+	for pause := minSettlePause; c.unready() != nil || c.roleStable(c.leaving) != nil; pause = min(2*pause, maxSettlePause) {
+		select {
+		case <-time.After(pause):
+		case <-c.leaving.Done():
+			return
+		}
 	}
 }

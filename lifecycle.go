@@ -108,6 +108,7 @@ func (s *settings) open(env environment, joining bool) (*Cluster, error) {
 			c.node.Fail(err)
 		}
 	})
+	c.watch(c.settleRole)
 	c.owner.Go(c.watchFailure) // ends with the Cluster
 	return c, nil
 }

@@ -4,7 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"strconv"
+	"strings"
 )
 
 // maxForm bounds the body of a POST, in bytes.
@@ -12,28 +14,73 @@ const maxForm = 64 << 10
 
 var errNoOperator = errors.New("nobody is authorized: set Config.Operator to allow this action")
 
-// authorize returns the name of the operator that sent r.
-func (h *Handler) authorize(r *http.Request) (string, error) {
-	if h.Operator == nil {
-		return "", errNoOperator
+// pageHeader is a header that the page's script sends with each POST.
+const pageHeader = "Distlock-Page"
+
+// checkOrigin returns an error if a page of another site may have made the browser send r.
+//
+// Without TLS a browser sends no Sec-Fetch-Site, so Origin must match Host, which a proxy may have
+// replaced. Two other headers then count. A page of another site can set neither, unless CORS
+// middleware allows it; answer has the headers that middleware has set.
+func checkOrigin(answer http.Header, r *http.Request) error {
+	err := new(http.CrossOriginProtection).Check(r)
+	if err == nil || r.Header.Get("Sec-Fetch-Site") != "" {
+		return err
 	}
-	if err := new(http.CrossOriginProtection).Check(r); err != nil {
-		return "", err
+	forwarded, _, _ := strings.Cut(r.Header.Get("X-Forwarded-Host"), ",")
+	origin, parseErr := url.Parse(r.Header.Get("Origin"))
+	matches := parseErr == nil && origin.Host != "" && origin.Host == strings.TrimSpace(forwarded)
+	if (matches || r.Header.Get(pageHeader) != "") && answer.Get("Access-Control-Allow-Origin") == "" {
+		return nil
 	}
-	return h.Operator(r)
+	return errors.New("cross-origin request: Origin does not match Host; behind a proxy, pass Host on or use HTTPS")
 }
 
+// isOperator reports whether an operator has sent the GET request r. A browser hides the answer
+// from other sites, so the origin needs no check.
 func (h *Handler) isOperator(r *http.Request) bool {
-	_, err := h.authorize(r)
+	if h.Operator == nil {
+		return false
+	}
+	_, err := h.Operator(r)
 	return err == nil
+}
+
+// admit returns an error if the POST request r must not reach Operator. It bounds the body, which
+// Operator may read.
+func (h *Handler) admit(w http.ResponseWriter, r *http.Request) error {
+	if h.Operator == nil {
+		return forbiddenError{errNoOperator}
+	}
+	if err := checkOrigin(w.Header(), r); err != nil {
+		return forbiddenError{err}
+	}
+	if r.Body != nil {
+		r.Body = http.MaxBytesReader(w, r.Body, maxForm)
+	}
+	return nil
+}
+
+// login makes a browser ask for a name and password until Operator accepts them. The browser then
+// sends them with the page's other requests.
+func (h *Handler) login(w http.ResponseWriter, r *http.Request) error {
+	if err := h.admit(w, r); err != nil {
+		return err
+	}
+	if _, err := h.Operator(r); err != nil {
+		w.Header().Set("WWW-Authenticate", `Basic realm="distlock", charset="UTF-8"`)
+		return loginError{err}
+	}
+	w.WriteHeader(http.StatusNoContent)
+	return nil
 }
 
 // act authorizes r, parses its form and runs the action.
 func (h *Handler) act(w http.ResponseWriter, r *http.Request, action func(operator string) error) error {
-	if r.Body != nil {
-		r.Body = http.MaxBytesReader(w, r.Body, maxForm) // Operator may read the form too
+	if err := h.admit(w, r); err != nil {
+		return err
 	}
-	operator, err := h.authorize(r)
+	operator, err := h.Operator(r)
 	if err != nil {
 		return forbiddenError{err}
 	}

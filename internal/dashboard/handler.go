@@ -48,21 +48,41 @@ var endpoints = map[string]struct {
 	"status":   {http.MethodGet, (*Handler).status},
 	"livez":    {http.MethodGet, (*Handler).livez},
 	"readyz":   {http.MethodGet, (*Handler).readyz},
+	"login":    {http.MethodPost, (*Handler).login},
 	"unlock":   {http.MethodPost, (*Handler).unlock},
 	"reform":   {http.MethodPost, (*Handler).reform},
 }
 
-// ServeHTTP reads only the path after the last slash, so it works under any prefix.
+// endpointName returns the name of the endpoint that r asks for. It reads only the path after the
+// last slash, so the handler works under any prefix.
+//
+// An address without a final slash may be the only one that the router passes on, so the page there
+// names endpoints in a parameter. A path that names an endpoint ignores the parameter: a service
+// may publish /readyz alone.
+func endpointName(r *http.Request) string {
+	last := r.URL.Path[strings.LastIndexByte(r.URL.Path, '/')+1:]
+	if _, ok := endpoints[last]; ok && last != "" {
+		return last
+	}
+	// Without these signs, last may be a misspelled "readyz", which must not answer 200.
+	query := r.URL.Query()
+	if last == "" || query.Has("endpoint") || strings.HasSuffix(r.Pattern, "/"+last) || accepts(r, "Accept", "text/html") {
+		return query.Get("endpoint")
+	}
+	return last
+}
+
+// ServeHTTP serves the endpoint that r names.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.Header().Set("Referrer-Policy", "no-referrer")
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	e, ok := endpoints[r.URL.Path[strings.LastIndexByte(r.URL.Path, '/')+1:]]
+	e, ok := endpoints[endpointName(r)]
 	switch {
 	case !ok:
 		names := slices.Sorted(maps.Keys(endpoints))[1:] // the page has no name
-		http.Error(w, "unknown endpoint; mount the handler with a trailing slash. Endpoints: "+strings.Join(names, ", "), http.StatusNotFound)
+		http.Error(w, "unknown endpoint; for the page, add a trailing slash or ?endpoint=. Endpoints: "+strings.Join(names, ", "), http.StatusNotFound)
 	case r.Method == e.method, r.Method == http.MethodHead && e.method == http.MethodGet:
 		if err := e.serve(h, w, r); err != nil {
 			http.Error(w, wire.Printable(err.Error()), statusOf(err))
@@ -78,10 +98,15 @@ var errBadRequest = errors.New("bad request")
 // forbiddenError is the reason why a request is not authorized.
 type forbiddenError struct{ error }
 
+// loginError is a forbiddenError that credentials may cure.
+type loginError struct{ error }
+
 func statusOf(err error) int {
 	switch {
 	case errors.As(err, new(forbiddenError)):
 		return http.StatusForbidden
+	case errors.As(err, new(loginError)):
+		return http.StatusUnauthorized
 	case errors.Is(err, errBadRequest):
 		return http.StatusBadRequest
 	case errors.Is(err, diagnose.ErrFree):
@@ -101,6 +126,7 @@ func (h *Handler) index(w http.ResponseWriter, r *http.Request) error {
 		return nil
 	}
 	o := h.Overview(r.Context())
+	o.NoOperator = h.Operator == nil
 	return h.pages.render(w, func(body io.Writer) error {
 		writeOverview(body, o)
 		return nil
@@ -109,11 +135,15 @@ func (h *Handler) index(w http.ResponseWriter, r *http.Request) error {
 
 func (h *Handler) overview(w http.ResponseWriter, r *http.Request) error {
 	o := h.Overview(r.Context())
-	// Operator may be slow, so an ordinary poll does not call it.
+	o.NoOperator = h.Operator == nil
+	// Operator may be slow, so a poll calls it only if the page has an action to offer.
+	asked := len(o.Gone) > 0 || r.URL.Query().Has("operator") || slices.ContainsFunc(o.Findings, diagnose.Finding.Forceable)
+	allowed := asked && h.isOperator(r)
 	return h.pages.render(w, asJSON(w, "", struct {
 		diagnose.Overview
-		CanReform bool `json:"can_reform,omitempty"`
-	}{o, len(o.Gone) > 0 && h.isOperator(r)}))
+		CanReform  bool `json:"can_reform,omitempty"`
+		CanOperate bool `json:"can_operate,omitempty"`
+	}{o, allowed && len(o.Gone) > 0, allowed}))
 }
 
 func (h *Handler) keys(w http.ResponseWriter, r *http.Request) error {

@@ -127,7 +127,105 @@ func TestOnlyOperatorsActAndSeeValues(t *testing.T) {
 	}
 }
 
-// chi, gin, echo and fiber pass the whole path to a mounted handler, as ServeMux does.
+// Without TLS a browser sends only Origin. The proxy has replaced Host with example.com.
+func TestActionsBehindAProxy(t *testing.T) {
+	for _, c := range []struct {
+		headers string
+		cors    bool // middleware lets other sites set any header
+		status  int
+	}{
+		{"Origin: http://ops.test|Distlock-Page: 1", false, 204},
+		{"Origin: http://ops.test:81|X-Forwarded-Host: ops.test:81, inner", false, 204},
+		{"Origin: https://ops.test|Sec-Fetch-Site: same-origin", true, 204},
+		{"Origin: http://example.com", true, 204},
+		{"Origin: http://ops.test", false, 403},
+		{"Origin: null", false, 403},
+		{"Origin: http://other.test|X-Forwarded-Host: ops.test", false, 403},
+		{"Origin: http://ops.test:81|X-Forwarded-Host: ops.test", false, 403},
+		{"Origin: http://other.test|X-Forwarded-Host: other.test", true, 403},
+		{"Origin: http://other.test|Distlock-Page: 1", true, 403},
+		{"Origin: https://other.test|Sec-Fetch-Site: same-site|Distlock-Page: 1|X-Forwarded-Host: other.test", false, 403},
+	} {
+		h, _ := recording()
+		for _, request := range []string{"POST /unlock key=k&fence=7", "POST /login"} {
+			w := Send(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if c.cors {
+					w.Header().Set("Access-Control-Allow-Origin", "*")
+				}
+				h.ServeHTTP(w, r)
+			}), request, append(strings.Split(c.headers, "|"), "User: anna")...)
+			advised := strings.Contains(w.Body.String(), "proxy") || strings.Contains(c.headers, "Sec-Fetch-Site")
+			if w.Code != c.status || w.Code == 403 && !advised {
+				t.Errorf("%s with %+v: %d %s", request, c, w.Code, w.Body)
+			}
+		}
+	}
+}
+
+func TestLoginAsksForCredentials(t *testing.T) {
+	h, _ := recording()
+	want := func(header string, status int, text string) {
+		t.Helper()
+		w := Send(h, "POST /login", header)
+		asks := strings.HasPrefix(w.Header().Get("WWW-Authenticate"), "Basic ")
+		if w.Code != status || asks != (status == 401) || !strings.Contains(w.Body.String(), text) {
+			t.Errorf("%s: %d %v %q", header, w.Code, w.Header(), w.Body)
+		}
+	}
+	want("User: eve", 401, "please log in")
+	want("User: anna", 204, "")
+	h.Operator = nil
+	want("User: anna", 403, "Config.Operator")
+}
+
+func TestOperatorIsAskedOnlyForAnAction(t *testing.T) {
+	h, _ := recording()
+	for _, c := range []struct {
+		query string
+		fence uint64
+		asked bool
+	}{{"", 0, false}, {"?operator=1", 0, true}, {"", 7, true}} {
+		asked := false
+		h.Operator = func(*http.Request) (string, error) { asked = true; return "anna", nil }
+		h.Overview = func(context.Context) diagnose.Overview {
+			return diagnose.Overview{Findings: []diagnose.Finding{{ID: "stuck", Fence: c.fence}}}
+		}
+		if body := Send(h, "GET /overview"+c.query).Body.String(); asked != c.asked || strings.Contains(body, `"can_operate":true`) != c.asked {
+			t.Errorf("%+v: asked is %t, and the answer %s", c, asked, body)
+		}
+	}
+}
+
+func TestAddressWithoutAFinalSlash(t *testing.T) {
+	h, _ := recording()
+	h.Live = func() error { return nil }
+	mux := http.NewServeMux()
+	for _, pattern := range []string{"/locks", "/livez", "/tree/"} {
+		mux.Handle(pattern, h)
+	}
+	mux.Handle("/stripped", http.StripPrefix("/stripped", h))
+	for _, c := range []struct {
+		request, accept string
+		status          int
+		want            string
+	}{
+		{"GET /locks", "text/html", 200, "<!doctype html>"},
+		{"GET /locks", "*/*", 200, "answered by shop-2"},
+		{"GET /locks?endpoint=overview", "*/*", 200, `"from":"shop-2"`},
+		{"GET /stripped?endpoint=overview", "*/*", 200, `"from":"shop-2"`},
+		{"POST /locks?endpoint=unlock key=k&fence=7", "*/*", 204, ""},
+		{"GET /locks?endpoint=unlock&key=k&fence=7", "*/*", 405, "POST"},
+		{"GET /locks?endpoint=ready", "*/*", 404, "unknown endpoint"},
+		{"GET /tree/ready", "*/*", 404, "unknown endpoint"},
+		{"GET /livez?endpoint=keys", "*/*", 200, "ok\n"}, // a published probe opens nothing else
+	} {
+		if w := Send(mux, c.request, "Accept: "+c.accept, "User: anna"); w.Code != c.status || !strings.Contains(w.Body.String(), c.want) {
+			t.Errorf("%+v: %d %.80q", c, w.Code, w.Body)
+		}
+	}
+}
+
+// tests/external/routertest has the same for chi, gin and echo.
 func TestEveryWayOfMounting(t *testing.T) {
 	h, _ := recording()
 	backend := httptest.NewServer(h)
@@ -141,7 +239,7 @@ func TestEveryWayOfMounting(t *testing.T) {
 	} {
 		mux := http.NewServeMux()
 		mux.Handle("/debug/locks/", mounted)
-		for path, want := range map[string]string{"": "<!doctype html>", "overview": `"from":"shop-2"`, "locks": "mount the handler with a trailing slash"} {
+		for path, want := range map[string]string{"": "<!doctype html>", "overview": `"from":"shop-2"`, "locks": "<!doctype html>"} {
 			if w := Send(mux, "GET /debug/locks/"+path, "Accept: text/html"); !strings.Contains(w.Body.String(), want) {
 				t.Errorf("%s, %q: %d %.80q; want %q", name, path, w.Code, w.Body, want)
 			}
@@ -210,6 +308,45 @@ func TestTextsNameTheNextStep(t *testing.T) {
 		if strings.Count(b.String(), want) != 1 {
 			t.Errorf("want %q once in:\n%s", want, &b)
 		}
+	}
+}
+
+func TestTextOffersOnlyActionsThatWork(t *testing.T) {
+	h, _ := recording()
+	key := diagnose.Key{Holders: []diagnose.Holder{{Fence: 7}}}
+	key.Key, key.KeyBase64 = diagnose.Readable("$(a) \xff")
+	h.Overview = func(context.Context) diagnose.Overview {
+		return diagnose.Overview{Gone: []string{"a"}, Waiting: []diagnose.Key{key}, Findings: []diagnose.Finding{
+			{ID: "gone"}, {ID: "stuck", Key: key.Key, Fence: 7}, {ID: "stuck", Key: "revoked"},
+		}}
+	}
+	if got := Send(h, "GET /").Body.String(); strings.Count(got, "curl") != 2 || !strings.Contains(got, "curl -d key=%24%28a%29+%FF -d fence=7 …/unlock") {
+		t.Errorf("with an Operator:\n%s", got)
+	}
+	h.Operator = nil
+	if got := Send(h, "GET /").Body.String(); strings.Contains(got, "curl") || strings.Count(got, "Config.Operator is not set") != 2 {
+		t.Errorf("without an Operator:\n%s", got)
+	}
+}
+
+func TestLongKeyWidensOnlyItsRow(t *testing.T) {
+	long := strings.Repeat("x", 1024)
+	var b strings.Builder
+	writeKeys(&b, time.Time{}, []diagnose.Key{{Key: "größe"}, {Key: long}, {Key: "a"}})
+	const rest = "  -        -    -      -      0        0        -\n"
+	if want := "KEY    HELD BY  FOR  FENCE  WHERE  WAITING  GAVE UP  NEXT\ngröße" + rest + long + rest + "a    " + rest; b.String() != want {
+		t.Errorf("got:\n%s\nwant:\n%s", &b, want)
+	}
+}
+
+func TestLocksOfStaleDataDoNotAge(t *testing.T) {
+	since := time.Unix(1000, 0)
+	var b strings.Builder
+	writeOverview(&b, diagnose.Overview{
+		At: since.Add(time.Hour), Stale: since.Add(6 * time.Second), Waiting: []diagnose.Key{{Key: "seat", Holders: []diagnose.Holder{{Member: "a", Since: since}}}},
+	})
+	if !regexp.MustCompile(`(?m)^seat +a +6s `).MatchString(b.String()) {
+		t.Error(&b)
 	}
 }
 

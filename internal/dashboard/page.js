@@ -7,6 +7,7 @@ let failure; // set while requests fail
 let browsing = false; // list all keys in use, not only those with waiters
 let found; // the last answer to a search
 const opened = new Map(); // the details of open rows, by key ID
+let openJob; // the ID of the open row of a job
 const expanded = new Set(); // the lists that show all their items
 
 const $ = id => document.getElementById(id);
@@ -62,6 +63,10 @@ const small = (...text) => el('small', {}, text);
 const shorten = text => text.replace(/^(.{24}).{2,}(.{24})$/su, '$1…$2');
 const breakable = text => text.split(/(?<=\/)/).map((part, i) => [i && el('wbr', {}), part]);
 const code = text => text && el('code', {}, breakable(text));
+// A name that does not fit loses its beginning, because pods differ at the end.
+const member = text => el('span', { class: 'name', title: text }, el('bdi', {}, text));
+// A line does not end at a hyphen inside a name.
+const prose = text => printable(text).split(' ').map((word, i) => [i && ' ', word.includes('-') ? el('span', { class: 'word' }, word) : word]);
 const symbol = level => el('i', { class: level, 'aria-hidden': true }, SYMBOLS[level]);
 const state = (level, text) => el('span', { class: `tone ${level}` }, symbol(level), ' ', text);
 const mark = level => el('i', { class: level, role: 'img', 'aria-label': level }, SYMBOLS[level]);
@@ -76,7 +81,7 @@ const seconds = time => Math.max(0, new Date(view.at) - new Date(time)) / 1000;
 
 function clock(time, length = 8) {
   const text = new Date(new Date(time) - new Date(`1970-01-01T00:00${zone() || 'Z'}`)).toUTCString();
-  return seconds(time) < 86400 ? text.slice(17, 17 + length) : text.slice(5, 11);
+  return Math.abs(new Date(view.at) - new Date(time)) < 864e5 ? text.slice(17, 17 + length) : text.slice(5, 11);
 }
 
 const age = time => duration(seconds(time) - seconds(view.stale ?? view.at));
@@ -112,6 +117,8 @@ function render() {
   patch($('findings'), findings());
   patch($('keys-title'), searching() ? 'Keys in use' : 'Waiting');
   patch($('key-list'), keys());
+  $('jobs').hidden = !view.jobs?.length;
+  patch($('job-list'), view.jobs && jobs());
   patch($('facts'), facts());
   patch($('graphs'), graphs());
   patch($('event-list'), events());
@@ -125,9 +132,19 @@ function findings() {
   const first = [...new Set([...kinds, ...all])].slice(0, 3);
   const [shown, more] = fold('finding', all, f => first.includes(f));
   return [el('ul', {}, shown.map(f => el('li', { key: f.id }, mark(f.level), el('div', {},
-    el('p', {}, printable(f.text.replace(`${view.verdict.text} `, ''))), f.help && small(printable(f.help)),
-    f.id === 'gone' && view.can_reform && button('action bad', 'Reform…', askReform))))), more];
+    el('p', {}, prose(f.text.replace(`${view.verdict.text} `, ''))), f.help && small(prose(f.help)), remedy(f))))), more];
 }
+
+// remedy offers the action that a finding recommends.
+function remedy({ id, key, fence }) {
+  const k = view.waiting.find(k => k.key === key && k.holders[0]?.fence === fence);
+  return id === 'gone' ? offer(view.can_reform, button('action bad', 'Reform…', askReform))
+    : k && fence && offer(view.can_operate, button('action bad', 'Force the lock…', () => askForce(k, k.holders[0])));
+}
+
+// offer returns the buttons of an operator, or else the way to get them.
+const offer = (allowed, ...buttons) => el('div', { class: 'offer' }, allowed ? buttons
+  : view.no_operator ? small('This page is read-only, because Config.Operator is not set.') : button('action info', 'Log in…', askLogin));
 
 function facts() {
   const { leader, voters, witness: w, now } = view, spare = voters.answering - voters.needed;
@@ -135,7 +152,7 @@ function facts() {
   const margin = spare > 0 ? state('ok', `tolerates ${count(spare, 'failure')}`)
     : spare < 0 ? state('bad', 'no majority') : state(voters.all > 1 ? 'warn' : 'info', 'tolerates no failure');
   return [
-    fact('Leader', leader?.name ?? 'none', leader?.since && `since ${clock(leader.since, 5)}`),
+    fact('Leader', leader ? member(leader.name) : 'none', leader?.since && `since ${clock(leader.since, 5)}`),
     voters.all ? fact('Voters', `${voters.answering} of ${voters.all}`, `quorum ${voters.needed}`, el('p', {}, margin)) : fact('Voters', 'unknown'),
     w && fact('Witness', w.in_use ? `lease ${w.lease_left_s ? duration(w.lease_left_s) : 'ended'}` : 'not in use', count(w.takeovers, 'takeover'),
       el('p', {}, state(w.error ? 'warn' : w.in_use ? 'ok' : 'info',
@@ -167,7 +184,7 @@ function graph(title, level, values, current = values.at(-1)) {
       values.length > 1 && el('polygon', { points: `0,100 ${points} ${POINTS},100` }), el('polyline', { points })));
 }
 
-const KEY_COLUMNS = ['Key', 'Held by', 'For', 'Where', 'Waiting', 'Gave up', 'Next'];
+const KEY_COLUMNS = ['Key', 'Held by', 'For', 'Waiting', 'Gave up', 'Next'];
 const searching = () => browsing || $('search').value !== '';
 
 function keys() {
@@ -189,28 +206,35 @@ function keyRow(k) {
   const id = keyID(k), detail = opened.get(id), [first] = k.holders;
   const others = k.holders.length - 1 + (k.more_holders ?? 0);
   const cells = [
-    first ? [holderName(first), others && small(` +${number(others)}`)] : small('nobody'),
-    first && age(first.since), code(first?.where) || small('–'), number(k.waiters),
+    first ? [member(holderName(first)), others && small(` +${number(others)}`), el('p', {}, small(code(first.where)))] : small('nobody'),
+    first && age(first.since), number(k.waiters),
     k.stuck ? state('warn', number(k.gave_up)) : small(number(k.gave_up)),
-    k.next.length && small(k.next[0], k.waiters > 1 && ', …'),
+    k.next.length && small(member(k.next[0])),
   ];
-  const onclick = event => {
-    if (!event.target.closest('button') && String(getSelection())) return;
+  return row(k, KEY_COLUMNS, cells, k.stuck, detail && keyDetail(detail), () => {
     if (!opened.delete(id)) opened.set(id, { key: k });
     if (opened.size > MAX_OPEN) opened.delete([...opened.keys()][0]);
+  });
+}
+
+// row returns the row of a key or job, and its detail if it is open. A click calls toggle.
+function row(k, columns, cells, warn, detail, toggle) {
+  const onclick = event => {
+    if (!event.target.closest('button') && String(getSelection())) return;
+    toggle();
     render();
     poll();
   };
-  return el('tbody', { key: id },
-    el('tr', { class: `row ${k.stuck ? 'warn' : ''}`, onclick },
+  return el('tbody', { key: keyID(k) },
+    el('tr', { class: `row ${warn ? 'warn' : ''}`, onclick },
       el('th', { scope: 'row' }, el('button', { 'aria-expanded': !!detail, title: keyName(k) }, breakable(shorten(keyName(k))))),
-      KEY_COLUMNS.slice(1).map((name, i) => el('td', { class: align(name), 'data-label': name }, cells[i]))),
-    detail && el('tr', { class: 'detail' }, el('td', { colspan: KEY_COLUMNS.length }, keyDetail(detail))));
+      columns.slice(1).map((name, i) => el('td', { class: align(name), 'data-label': name }, cells[i]))),
+    detail && el('tr', { class: 'detail' }, el('td', { colspan: columns.length }, detail)));
 }
 
 function keyDetail({ key: k, canForce, error }) {
   const holder = h => el('li', { class: 'holder', key: h.fence }, el('div', {},
-    el('p', {}, el('b', {}, holderName(h)), ' ', small(`since ${clock(h.since)}`, h.weight && `, ${count(h.weight, 'unit')}`), ' ',
+    el('p', {}, el('b', {}, member(holderName(h))), ' ', small(`since ${clock(h.since)}`, h.weight && `, ${count(h.weight, 'unit')}`), ' ',
       h.revoked && state('warn', 'revoked, not confirmed yet')),
     el('dl', {}, field('Fence', code(`${h.fence}`)),
       field('Where', code(h.where) || small('Pass distlock.Caller() to Lock to see the line of code.')),
@@ -221,28 +245,65 @@ function keyDetail({ key: k, canForce, error }) {
     k.holders.length && [el('h3', {}, 'Holders', k.more_holders && ` (${number(k.more_holders)} not shown)`),
       el('ul', {}, k.holders.map(holder))],
     k.queue && [el('h3', {}, 'Waiters in queue order', k.waiters > k.queue.length && ` (the first ${k.queue.length})`),
-      el('ol', {}, k.queue.map(w => el('li', {}, w.member, small(' · ', age(w.since)))))],
+      el('ol', {}, k.queue.map(w => el('li', {}, prose(w.member), small(' · ', age(w.since)))))],
+  ];
+}
+
+const JOB_COLUMNS = ['Job', 'Runs on', 'Last run', 'Last success', 'Next tick'];
+
+function jobs() {
+  const [shown, more] = fold('job', view.jobs, (j, i) => i < 8 || keyID(j) === openJob);
+  return [table('Jobs of the cluster', JOB_COLUMNS, shown.map(jobRow)),
+    foot(more, view.more_jobs && small(`${count(view.more_jobs, 'more job')} at the endpoint jobs.`))];
+}
+
+function jobRow(j) {
+  const id = keyID(j), { last, running } = j, ago = time => `${duration(seconds(time))} ago`;
+  const left = (new Date(j.next) - new Date(view.at)) / 1000;
+  const cells = [
+    running.length ? [member(running[0]), running.length > 1 && small(` +${number(running.length - 1)}`)]
+      : j.paused ? state('info', 'paused') : small(j.kind === 'cron' ? 'idle' : 'not running'),
+    last ? [last.error ? state('bad', 'failed') : state('ok', 'ok'), ' ', small(ago(last.ended))] : small('–'),
+    j.last_ok ? ago(j.last_ok) : small(last ? 'never' : '–'),
+    j.problem === 'job-missed' ? state('warn', 'missed') : j.problem === 'job-never-due' ? state('warn', 'never')
+      : j.next ? left > 0 ? `in ${duration(left)}` : 'due' : small('–'),
+  ];
+  return row(j, JOB_COLUMNS, cells, j.problem, id === openJob && jobDetail(j), () => { openJob = id === openJob ? null : id; });
+}
+
+function jobDetail(j) {
+  const { last } = j, cron = j.kind === 'cron';
+  const action = (verb, endpoint, text) => button('action info', `${verb}…`,
+    () => ask(`${verb} ${shorten(keyName(j))}`, endpoint, keyParam('key', j), el('p', {}, text)));
+  return [
+    el('p', {}, code(keyName(j)), small(' · ', j.kind, j.paused && ' · paused')),
+    el('dl', {}, j.running.length && field('Runs on', prose(j.running.join(', '))),
+      last && field('Last run', prose(`${clock(last.started)} on ${last.process}, for ${duration((new Date(last.ended) - new Date(last.started)) / 1000)}`)),
+      last?.error && field('Error', code(printable(last.error))), j.next && field('Next tick', clock(j.next))),
+    view.asked && offer(view.can_operate, j.paused ? action('Resume', 'resume', 'The job may start again. Paused ticks are not made up.') : [
+      cron && action('Run', 'trigger', 'The job runs once, in one process and never beside another run.'),
+      action('Pause', 'pause', 'The job is cancelled. It starts in no process, also after restarts, until it is resumed.')]),
   ];
 }
 
 function events() {
   const [shown, more] = fold('event', view.events, (e, i) => i < 10);
-  const item = e => el('li', { key: e.at }, el('time', { title: e.at }, clock(e.at, 5)), mark(e.level), el('p', {}, printable(e.text)));
+  const item = e => el('li', { key: e.at }, el('time', { title: e.at }, clock(e.at, 5)), mark(e.level), el('p', {}, prose(e.text)));
   return [shown.length ? el('ol', {}, shown.map(item)) : empty('No events yet.'), foot(more)];
 }
 
 function members() {
   const [shown, more] = fold('client', view.members, (m, i) => m.role !== 'client' || i < (m.state === 'alive' ? 5 : 10));
   const { all, alive } = view.clients;
-  const row = m => {
+  const line = m => {
     const leads = m.name === view.leader?.name, up = m.state === 'alive';
     return el('tr', { key: m.name },
-      el('th', { scope: 'row' }, el('b', {}, m.name), ' ', el('span', { class: `role ${leads ? 'info' : ''}` }, leads ? 'leader' : m.role)),
+      el('th', { scope: 'row' }, el('b', {}, member(m.name)), ' ', el('span', { class: `role ${leads ? 'info' : ''}` }, leads ? 'leader' : m.role)),
       el('td', {}, state({ alive: 'ok', failed: 'bad', left: 'info' }[m.state] ?? 'warn', m.state), !up && m.since && small(` since ${clock(m.since)}`)),
-      el('td', {}, small(code(m.addr))),
+      el('td', {}, small(code(m.addr), m.zone && [' · ', prose(m.zone)])),
       el('td', { class: 'number' }, view.proven && !leads && m.role !== 'client' && small(`${number(m.behind)} behind`)));
   };
-  return [table('Processes of the cluster', ['Name', 'State', 'Address', 'Log'], el('tbody', {}, shown.map(row))),
+  return [table('Processes of the cluster', ['Name', 'State', view.members.some(m => m.zone) ? 'Address · zone' : 'Address', 'Log'], el('tbody', {}, shown.map(line))),
     foot(all && small(alive < all && `${number(alive)} of `, `${count(all, 'client')} alive`), more)];
 }
 
@@ -252,8 +313,8 @@ function askForce(k, h) {
   const next = k.holders.length > 1 ? 'Only this grant ends' : k.next.length ? `${k.next[0]} is next` : 'The key becomes free';
   const when = h.detached ? '' : `, at the latest when the session of ${who} expires (${view.session_ttl_s} s)`;
   ask(`Force ${shorten(keyName(k))}`, 'unlock', { ...keyParam('key', k), fence: h.fence },
-    el('p', {}, `${h.member || 'The holder'} must stop using the lock. ${next}${when}. `),
-    el('p', {}, `If ${who} is paused, it may still write later; only a fence check rejects such a write.`));
+    el('p', {}, prose(`${h.member || 'The holder'} must stop using the lock. ${next}${when}.`)),
+    el('p', {}, prose(`If ${who} is paused, it may still write later; only a fence check rejects such a write.`)));
 }
 
 function askReform() {
@@ -266,8 +327,12 @@ function askReform() {
     gone.map(value => el('label', {}, el('input', { type: 'checkbox', name: 'gone', value, required: '' }), `${value} is gone for good`)));
 }
 
+const askLogin = () => ask('Log in', 'login', {},
+  el('p', {}, 'Config.Operator has not accepted you. The browser asks for a name and password next. If the service has its own login, use that.'));
+
 function ask(action, endpoint, params, ...content) {
-  const result = el('p', { role: 'alert' }), submit = el('button', { class: 'action bad' }, action);
+  const result = el('p', { role: 'alert' }), login = endpoint === 'login';
+  const submit = el('button', { class: `action ${/unlock|reform|pause/.test(endpoint) ? 'bad' : 'info'}` }, action);
   const cancel = button('action', 'Cancel', () => $('dialog').close());
   const onsubmit = async event => {
     event.preventDefault();
@@ -275,9 +340,9 @@ function ask(action, endpoint, params, ...content) {
     cancel.focus();
     patch(cancel, 'Close');
     submit.remove();
-    patch(result, 'Waiting for the cluster…');
+    patch(result, 'Waiting…');
     try {
-      const answer = await request(endpoint, { method: 'POST', body });
+      const answer = await request(endpoint, {}, { method: 'POST', body, ...login && { signal: null } }); // a person types
       if (answer.status !== 204) patch(result, state('info', await answer.text()));
       else if (result.isConnected) $('dialog').close();
     } catch (error) {
@@ -289,15 +354,18 @@ function ask(action, endpoint, params, ...content) {
   $('dialog').showModal();
 }
 
-async function request(path, options) {
+async function request(endpoint, params, options) {
   // fetch rejects a URL with user:password@, which the page's address may have.
-  const answer = await fetch(new URL(path, location.origin + location.pathname),
-    { headers: { Accept: 'application/json' }, signal: AbortSignal.timeout(TIMEOUT_MS), ...options });
+  const base = location.origin + location.pathname, below = base.endsWith('/');
+  const url = new URL(below ? base + endpoint : base);
+  url.search = new URLSearchParams(below ? params : { endpoint, ...params });
+  const answer = await fetch(url,
+    { headers: { Accept: 'application/json', ...options && { 'Distlock-Page': 1 } }, signal: AbortSignal.timeout(TIMEOUT_MS), ...options });
   if (answer.ok) return answer;
   throw new Error(`${(await answer.text()).trim().slice(0, 300)} (${answer.status})`, { cause: answer });
 }
 
-const getKeys = params => request(`keys?${new URLSearchParams(params)}`)
+const getKeys = params => request('keys', params)
   .then(answer => answer.json()).catch(error => ({ error: error.message }));
 
 // loadKeys updates the search and the open rows. After an error they keep their data and the focus.
@@ -321,7 +389,8 @@ async function poll() {
   if (busy || document.hidden) return;
   busy = true;
   try {
-    view = await (await request('overview')).json();
+    const asked = !!openJob;
+    view = { ...await (await request('overview', asked ? { operator: 1 } : {})).json(), asked };
     failure = null;
     retry = POLL_MS;
     await loadKeys();
@@ -352,10 +421,11 @@ document.onkeydown = event => {
   if (!view || $('dialog').open || event.ctrlKey || event.metaKey) return;
   if (event.key === '/' && event.target !== $('search')) $('search').focus();
   else if (event.key !== 'Escape') return;
-  else if (!opened.size) browse(false);
+  else if (!opened.size && !openJob) browse(false);
   else {
     event.target.closest('tbody')?.querySelector('button').focus();
     opened.clear();
+    openJob = null;
     render();
   }
   event.preventDefault();

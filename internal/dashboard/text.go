@@ -7,8 +7,8 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
-	"text/tabwriter"
 	"time"
+	"unicode/utf8"
 
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/wire"
@@ -27,8 +27,8 @@ func writeOverview(w io.Writer, o diagnose.Overview) {
 		if f.Help != "" {
 			line("      %s", f.Help)
 		}
-		if f.ID == "gone" { // escaping also makes the names safe for a shell
-			line("      curl -d %s …/reform", strings.ReplaceAll(url.Values{"gone": o.Gone}.Encode(), "&", " -d "))
+		if action := actionText(o, f); action != "" {
+			line("      %s", action)
 		}
 	}
 	line("")
@@ -50,11 +50,33 @@ func writeOverview(w io.Writer, o diagnose.Overview) {
 	line("Held %d, waiting %d.", o.Now.Holders, o.Now.Waiters)
 	if len(o.Waiting) > 0 {
 		line("")
-		writeKeys(w, o.At, o.Waiting)
+		writeKeys(w, cmp.Or(o.Stale, o.At), o.Waiting) // the locks of stale data may have ended
 	}
 	if o.WaitingPartial {
 		line("Too many waiters: some keys may be missing.")
 	}
+}
+
+// actionText returns the command for the action that f recommends, or why there is none. It returns
+// "" if f recommends no action. Escaping makes the parameters safe for a shell too.
+func actionText(o diagnose.Overview, f diagnose.Finding) string {
+	switch {
+	case f.ID != "gone" && !f.Forceable():
+		return ""
+	case o.NoOperator && f.Forceable():
+		return "Config.Operator is not set, so only the program can force it: with Cluster.ForceUnlock."
+	case o.NoOperator:
+		return "Config.Operator is not set, so only the program can reform the cluster: with Cluster.Reform."
+	case !f.Forceable():
+		return "curl -d " + strings.ReplaceAll(url.Values{"gone": o.Gone}.Encode(), "&", " -d ") + " …/reform"
+	}
+	key := f.Key
+	for _, k := range o.Waiting {
+		if k.Key == f.Key && len(k.Holders) > 0 && k.Holders[0].Fence == f.Fence {
+			key = cmp.Or(string(k.KeyBase64), key)
+		}
+	}
+	return fmt.Sprintf("curl -d key=%s -d fence=%d …/unlock", url.QueryEscape(key), f.Fence)
 }
 
 func witnessText(o diagnose.Overview) string {
@@ -78,12 +100,12 @@ func writeKeyPage(w io.Writer, p diagnose.KeyPage) {
 
 // writeKeys writes a table with one row for each holder.
 func writeKeys(w io.Writer, now time.Time, keys []diagnose.Key) {
-	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "KEY\tHELD BY\tFOR\tFENCE\tWHERE\tWAITING\tGAVE UP\tNEXT")
+	rows := [][]string{{"KEY", "HELD BY", "FOR", "FENCE", "WHERE", "WAITING", "GAVE UP", "NEXT"}}
 	for _, k := range keys {
 		row := func(holder, age, fence, where string) {
-			fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%d\t%d\t%s\n",
-				quoteKey(k), cell(holder), cell(age), cell(fence), cell(where), k.Waiters, k.GaveUp, cell(strings.Join(k.Next, ",")))
+			rows = append(rows, []string{
+				quoteKey(k.Key, k.KeyBase64), holder, age, fence, where, strconv.Itoa(k.Waiters), strconv.Itoa(k.GaveUp), strings.Join(k.Next, ","),
+			})
 		}
 		for _, h := range k.Holders {
 			age := max(now.Sub(h.Since), 0).Truncate(time.Second)
@@ -95,14 +117,38 @@ func writeKeys(w io.Writer, now time.Time, keys []diagnose.Key) {
 			row("", "", "", "")
 		}
 	}
-	_ = table.Flush() // fails only if the connection breaks
+	writeTable(w, rows)
+}
+
+// maxColumn is the width of the widest column, in characters. A pod's name has at most 63.
+const maxColumn = 63
+
+// writeTable writes rows of equal length in columns. A cell beyond maxColumn moves only the rest of
+// its own row.
+func writeTable(w io.Writer, rows [][]string) {
+	last := len(rows[0]) - 1
+	widths := make([]int, last)
+	for _, row := range rows {
+		for i, text := range row[:last] {
+			if n := utf8.RuneCountInString(cell(text)); n <= maxColumn {
+				widths[i] = max(widths[i], n)
+			}
+		}
+	}
+	for _, row := range rows {
+		var line strings.Builder
+		for i, text := range row[:last] {
+			fmt.Fprintf(&line, "%-*s  ", widths[i], cell(text))
+		}
+		fmt.Fprintln(w, line.String()+cell(row[last]))
+	}
 }
 
 func cell(s string) string { return cmp.Or(wire.Printable(s), "-") }
 
 // quoteKey returns the key, as a Go string literal if it has spaces or needs escapes.
-func quoteKey(k diagnose.Key) string {
-	key := cmp.Or(string(k.KeyBase64), k.Key)
+func quoteKey(readable string, exact []byte) string {
+	key := cmp.Or(string(exact), readable)
 	if quoted := strconv.Quote(key); len(quoted) != len(key)+2 || strings.Contains(key, " ") {
 		return quoted
 	}

@@ -34,7 +34,7 @@ type Console struct {
 
 	served *cache[diagnose.Overview] // for HTTP clients
 	built  *cache[[]byte]            // for other processes, while this process leads
-	disks  *cache[[]diagnose.Disk]
+	asked  *cache[[]serverFacts]
 
 	fetching, building slots // for pages of keys; a request to the leader itself takes both
 
@@ -52,7 +52,7 @@ type Console struct {
 func newConsole(n *Node) *Console {
 	return &Console{
 		node: n, fetching: make(slots, maxPages), building: make(slots, maxPages),
-		served: newCache[diagnose.Overview](cacheFor), built: newCache[[]byte](cacheFor), disks: newCache[[]diagnose.Disk](disksFor),
+		served: newCache[diagnose.Overview](cacheFor), built: newCache[[]byte](cacheFor), asked: newCache[[]serverFacts](disksFor),
 	}
 }
 
@@ -139,7 +139,9 @@ func (s *Console) leaderLost() time.Time {
 // answer serves wire.CallOverview, wire.CallKeys and wire.CallLogWrite.
 func (s *Console) answer(ctx context.Context, kind uint8, body []byte) ([]byte, error) {
 	s.Calls.Add(1)
-	if kind == wire.CallLogWrite {
+	if kind == wire.CallLogWrite && len(body) > 0 {
+		return json.Marshal(s.ownFacts())
+	} else if kind == wire.CallLogWrite { // from release 0dc3aab
 		return json.Marshal(s.node.Self.LogWrites.Slowest())
 	}
 	term := s.node.AwaitTerm(ctx)

@@ -58,8 +58,8 @@ func (s *Console) leaderFacts(ctx context.Context, term *leader.Term, committed 
 	members := s.node.Membership.Members()
 	followers := s.addServers(&v, term, committed, members)
 	addMembers(&v, members)
-	if disks, err := s.disks.get(ctx, func() ([]diagnose.Disk, error) { return s.askDisks(ctx, followers), ctx.Err() }); err == nil {
-		v.Disks = append(v.Disks, disks...)
+	if servers, err := s.asked.get(ctx, func() ([]serverFacts, error) { return s.askServers(ctx, followers), ctx.Err() }); err == nil {
+		addServerFacts(&v, servers, members)
 	}
 	return v
 }
@@ -118,25 +118,60 @@ func votersOf(all, answering int) diagnose.Voters {
 	return diagnose.Voters{All: all, Answering: answering, Needed: all/2 + 1}
 }
 
-// askDisks returns the slowest recent log write of this process and of the followers.
-func (s *Console) askDisks(ctx context.Context, followers []gossip.Member) []diagnose.Disk {
+// serverFacts is what only a voter or standby itself knows. Gossip has only a hash of its zone.
+type serverFacts struct {
+	Member  string `json:"-"`
+	Zone    string
+	Slowest time.Duration // its slowest recent log write
+}
+
+func (s *Console) ownFacts() serverFacts {
+	return serverFacts{Member: s.node.Config.Name, Zone: s.node.Config.Zone, Slowest: s.node.Self.LogWrites.Slowest()}
+}
+
+// askServers returns the facts of this process and of the followers.
+func (s *Console) askServers(ctx context.Context, followers []gossip.Member) []serverFacts {
 	ctx, cancel := context.WithTimeout(ctx, diskTimeout)
 	defer cancel()
-	var mu sync.Mutex // guards disks
-	disks := []diagnose.Disk{{Member: s.node.Config.Name, Slowest: s.node.Self.LogWrites.Slowest()}}
+	var mu sync.Mutex // guards all
+	all := []serverFacts{s.ownFacts()}
 	peers.ForEach(followers, func(m gossip.Member) {
-		reply, err := s.node.Peers.CallAddr(ctx, m.Addr, m.Server, wire.CallLogWrite, nil)
+		// Any body asks for serverFacts. Release 0dc3aab ignores it, and answers with a duration.
+		reply, err := s.node.Peers.CallAddr(ctx, m.Addr, m.Server, wire.CallLogWrite, []byte{1})
 		if err != nil { // other findings report a follower that is silent
 			return
 		}
-		if slowest, err := decode[time.Duration](reply); err == nil {
+		f, err := decode[serverFacts](reply)
+		if err != nil {
+			f.Slowest, err = decode[time.Duration](reply)
+		}
+		if f.Member = m.Name; err == nil {
 			mu.Lock()
 			defer mu.Unlock()
-			disks = append(disks, diagnose.Disk{Member: m.Name, Slowest: slowest})
+			all = append(all, f)
 		}
 	})
-	slices.SortFunc(disks, func(a, b diagnose.Disk) int { return cmp.Compare(a.Member, b.Member) })
-	return disks
+	slices.SortFunc(all, func(a, b serverFacts) int { return cmp.Compare(a.Member, b.Member) })
+	return all
+}
+
+// addServerFacts adds the disks of servers, and names the zone of each member that shares one with
+// a server.
+func addServerFacts(v *diagnose.Facts, servers []serverFacts, members []membership.Member) {
+	names := make(map[gossip.Place]string)
+	for _, f := range servers {
+		v.Disks = append(v.Disks, diagnose.Disk{Member: f.Member, Slowest: f.Slowest})
+		names[gossip.PlaceOf(f.Zone)] = f.Zone
+	}
+	zones := make(map[string]string)
+	for _, m := range members {
+		if zone := names[m.Zone]; zone != "" && zones[m.Name] == "" { // the current instance is first
+			zones[m.Name] = zone
+		}
+	}
+	for i := range v.Members {
+		v.Members[i].Zone = zones[v.Members[i].Name]
+	}
 }
 
 // localFacts builds the facts of a process to which no leader answers.

@@ -3,6 +3,7 @@
 //
 //   - sqltest and storetest check fences on real servers, which .ci/databases starts.
 //   - deploytest decodes the example manifests into their real types.
+//   - routertest mounts the dashboard in chi, gin and echo.
 //   - jobrecipes compiles and runs the code of docs/recipes.md.
 //   - recipes checks that docs/fencing shows the code of its subdirectories.
 //

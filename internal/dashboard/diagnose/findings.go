@@ -174,10 +174,10 @@ func (v *Facts) stuck() {
 
 func (v *Facts) stuckKey(k Key) Finding {
 	h := k.Holders[0]
-	holder, help := h.Member, "Check "+h.Member+", or force the lock."
+	holder, help, fence := h.Member, "Check "+h.Member+", or force the lock.", h.Fence
 	switch {
 	case h.Revoked:
-		help = "The lock is revoked. It ends when the holder confirms that, or its session expires."
+		help, fence = "The lock is revoked. It ends when the holder confirms that, or its session expires.", 0
 	case h.Member == "":
 		help = "Wait until the lock expires, or force it."
 	case h.Where != "":
@@ -187,7 +187,7 @@ func (v *Facts) stuckKey(k Key) Finding {
 	if others := len(k.Holders) - 1 + k.MoreHolders; others > 0 {
 		holder += " and " + Number(others) + " more"
 	}
-	return Finding{ID: "stuck", Since: h.Since, Help: help, Text: fmt.Sprintf("%s: held by %s for %s. %s requests gave up, %s.",
+	return Finding{ID: "stuck", Key: k.Key, Fence: fence, Since: h.Since, Help: help, Text: fmt.Sprintf("%s: held by %s for %s. %s requests gave up, %s.",
 		KeyText(k.Key), holder, Age(v.At.Sub(h.Since)), Number(k.GaveUp), Count(k.Waiters, "waits", "wait"))}
 }
 

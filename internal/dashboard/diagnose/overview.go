@@ -37,6 +37,8 @@ type Overview struct {
 	Members        []Member `json:"members"` // the leader, voters, standbys, then some clients
 	Clients        Clients  `json:"clients"`
 	Events         []Note   `json:"events"` // the latest first
+	// NoOperator reports that the serving process has no Config.Operator, and so refuses actions.
+	NoOperator bool `json:"no_operator,omitempty"`
 }
 
 // Verdict is the headline. Its level is OK, Warn or Bad.
@@ -53,7 +55,12 @@ type Finding struct {
 	Since time.Time `json:"since,omitzero"`
 	Text  string    `json:"text"`
 	Help  string    `json:"help,omitempty"`
+	Key   string    `json:"key,omitempty"`   // as Key.Key or Job.Key
+	Fence uint64    `json:"fence,omitempty"` // the grant that Help recommends to force
 }
+
+// Forceable reports whether f recommends to force a lock.
+func (f Finding) Forceable() bool { return f.Fence != 0 }
 
 // Leader describes a leadership term.
 type Leader struct {
@@ -99,6 +106,7 @@ const (
 type Member struct {
 	Name   string    `json:"name"`
 	Addr   string    `json:"addr"`
+	Zone   string    `json:"zone,omitempty"` // known if a voter or standby answers in that zone
 	Role   string    `json:"role"`
 	State  string    `json:"state"`
 	Since  time.Time `json:"since,omitzero"` // when State began, if that is known
