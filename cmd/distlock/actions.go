@@ -48,6 +48,22 @@ func (c *call) act(form url.Values, text string) error {
 	return err
 }
 
+// controlJob returns the command trigger, pause or resume. They ask no question, because no
+// mistake with them can give a key two holders.
+func controlJob(done string) func(*call) error {
+	return func(c *call) error {
+		key := unquote(c.args[0])
+		if key == "" {
+			return usageError("%s needs the key of a job, as jobs prints it", c.name)
+		}
+		// The action's status 404 alone would not tell a wrong key from a wrong URL or an old version.
+		if _, err := c.read("jobs", nil, new(diagnose.JobPage)); err != nil {
+			return err
+		}
+		return c.act(url.Values{"key": {key}}, done)
+	}
+}
+
 func (c *call) unlock() error {
 	key := unquote(c.args[0])
 	fence, err := strconv.ParseUint(c.args[1], 10, 64)

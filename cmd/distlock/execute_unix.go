@@ -45,7 +45,7 @@ func (t *task) execute() (outcome, error) {
 	if result == nil {
 		(&family{group: group}).kill()
 		openTerminal(unix.Getpgrp()).giveBack()
-		return outcome{}, fail(exitLost, "the supervisor of the command has ended (%v), so the command was killed", ended)
+		return outcome{Lost: true}, fmt.Errorf("its supervisor has ended: %v", ended)
 	}
 	return *result, nil
 }

@@ -68,6 +68,7 @@ func (t *task) execute() (outcome, error) {
 	case <-ended:
 		result.Leftovers = !awaitEmpty(job, time.After(t.killAfter), t.lock.Done())
 	case <-t.lock.Done():
+		result.Lost = true
 	}
 	if err := windows.TerminateJobObject(job, exitLost); err != nil { // closing the job ends them too
 		return outcome{}, fail(exitLost, "cannot end the processes of the command: %w", err)

@@ -114,6 +114,10 @@ var commands = map[string]command{
 	"ls":      {(*call).ls, 0, 2, true},
 	"unlock":  {(*call).unlock, 2, 2, true},
 	"members": {(*call).members, 0, 0, false},
+	"jobs":    {(*call).jobs, 0, 0, false},
+	"trigger": {controlJob("Triggered. The job runs once, as soon as no other run is active."), 1, 1, false},
+	"pause":   {controlJob("Paused. The job is cancelled, and starts in no process until it is resumed."), 1, 1, false},
+	"resume":  {controlJob("Resumed."), 1, 1, false},
 	"reform":  {(*call).reform, 0, -1, false},
 }
 

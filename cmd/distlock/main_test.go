@@ -21,7 +21,8 @@ func TestCommands(t *testing.T) {
 		Overview: func(context.Context) diagnose.Overview { return diagnose.Overview{From: "shop-2"} },
 		Keys: func(_ context.Context, q diagnose.KeyQuery) (diagnose.KeyPage, error) {
 			if q.Limit == 1 {
-				k := diagnose.Key{Key: strings.Replace(q.Prefix, "free", "freedom", 1), Holders: []diagnose.Holder{{Fence: 6}, {Fence: 7}}}
+				k := diagnose.Key{Holders: []diagnose.Holder{{Fence: 6}, {Fence: 7}}}
+				k.Key, k.KeyBase64 = diagnose.Readable(strings.Replace(q.Prefix, "free", "freedom", 1))
 				if k.Key == "crowd" {
 					k.MoreHolders = 1
 				}
@@ -55,6 +56,12 @@ func TestCommands(t *testing.T) {
 		{`unlock URL "\x00\xff\n" 7`, "", `Force "\x00\xff\n" with`},
 		{"unlock URL a&b 7", "", "not confirmed"},
 		{"unlock URL a&b 7", "n\n", "not confirmed"},
+		{"ls URL -x", "", "-x|"},
+		{"ls URL --json", "", "--json|"},
+		{"ls --json URL -- -x", "", `"key":"-x|"`},
+		{"unlock URL --yes 7", "", `Force "--yes" with`},
+		{"unlock --yes URL a&b 6", "", "409 Conflict"},
+		{"unlock URL a&b 6 -y", "", "409 Conflict"},
 		{"unlock URL a&b 6", "y\n", "409 Conflict"},
 		{"unlock URL a&b 7", "y\r\n", "Forced."},
 	} {

@@ -116,6 +116,5 @@ func (m *member) margin() time.Duration {
 func (m *member) leave() {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	// LeaveOnSignal, unlike Leave, bounds all steps. An error does not change the command's result.
-	_ = distlock.LeaveOnSignal(ctx, m.cluster, leaveTimeout)
+	_ = m.cluster.LeaveWhenDone(ctx, leaveTimeout) // an error does not change the command's result
 }

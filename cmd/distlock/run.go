@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -63,7 +64,8 @@ type task struct {
 // An outcome says how a task has ended. No process of the task runs any more.
 type outcome struct {
 	Code      int
-	Problem   string // why the command could not start, or why it was stopped
+	Problem   string // why the command could not start
+	Lost      bool   // the command was stopped, because the lock was not safe any more
 	Leftovers bool   // processes have outlived the command, and were stopped
 	Typed     bool   // the command owned the terminal, and Ctrl-C has ended it
 }
@@ -143,10 +145,11 @@ func (t *task) lockAndExecute(o runOptions) (_ outcome, err error) {
 	}
 	t.env = append(os.Environ(), "DISTLOCK_KEY="+o.key, "DISTLOCK_FENCE="+strconv.FormatUint(uint64(t.lock.Fence()), 10))
 	result, err := t.execute()
-	if lost := t.lock.Err(); lost != nil {
-		return outcome{}, fail(exitLost, "the lock %q was lost, so the command was stopped: %w", o.key, lost)
-	}
-	if result.Leftovers {
+	switch {
+	case result.Lost:
+		return outcome{}, fail(exitLost, "the command was stopped, because the lock %q was lost: %w", o.key,
+			cmp.Or(t.lock.Err(), err, errors.New("its lease was not renewed in time")))
+	case result.Leftovers:
 		say("the command has left processes behind; they were stopped, because the lock ends")
 	}
 	return result, err

@@ -70,6 +70,15 @@ func (c *call) ls() error {
 	return c.show(page, raw)
 }
 
+func (c *call) jobs() error {
+	var page diagnose.JobPage
+	raw, err := c.read("jobs", nil, &page)
+	if err != nil {
+		return err
+	}
+	return c.show(page, raw)
+}
+
 func unquote(key string) string {
 	if exact, err := strconv.Unquote(key); err == nil && key[0] == '"' {
 		return exact

@@ -80,7 +80,7 @@ func supervise(args []string) error {
 	}
 	s.orders, s.terminal = receive[order](decoder), openTerminal(s.Owner)
 	// A service manager signals all processes. Ignored signals would be inherited, so these are caught.
-	catch(make(chan os.Signal, 1), slices.Concat(endingSignals, otherSignals, []os.Signal{unix.SIGTSTP}))
+	catch(make(chan os.Signal, 1), slices.Concat(endingSignals, otherSignals, []os.Signal{unix.SIGTSTP, unix.SIGPIPE}))
 	signal.Notify(s.changes, unix.SIGCHLD)
 	adoptOrphans()
 	runtime.LockOSThread() // see dieWithParent
@@ -95,7 +95,7 @@ func (s *supervisor) report(result *outcome) {
 }
 
 func (s *supervisor) run(path string, args []string) outcome {
-	lost := outcome{Code: exitLost, Problem: "distlock was paused until its lock could have expired, so the command was stopped"}
+	lost := outcome{Lost: true}
 	s.report(nil)
 	for s.until == 0 {
 		o, ok := <-s.orders
@@ -137,6 +137,7 @@ func (s *supervisor) start(path string, args []string) (err error) {
 	}
 	dieWithParent(attr)
 	s.group, err = syscall.ForkExec(path, args, &syscall.ProcAttr{Env: os.Environ(), Files: []uintptr{0, 1, 2}, Sys: attr})
+	signal.Ignore(unix.SIGTTOU) // a message from the background must not stop the supervisor
 	return err
 }
 
@@ -189,10 +190,11 @@ func (s *supervisor) forward(sig syscall.Signal) {
 // resume continues a command that job control has stopped with cause. A suspended command would
 // block the key for the whole cluster, and the shell would not even return to its prompt.
 func (s *supervisor) resume(cause syscall.Signal) {
-	switch cause {
-	case unix.SIGTSTP:
+	switch {
+	// Some editors answer Ctrl-Z with a SIGSTOP to themselves.
+	case cause == unix.SIGTSTP, cause == unix.SIGSTOP && s.terminal.foreground() == s.group:
 		s.signalGroup(unix.SIGCONT)
-	case unix.SIGTTIN, unix.SIGTTOU:
+	case cause == unix.SIGTTIN, cause == unix.SIGTTOU:
 		s.wantsTerminal = true
 	}
 	if s.wantsTerminal && s.terminal.foreground() == s.Owner {

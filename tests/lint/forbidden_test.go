@@ -54,7 +54,7 @@ var forbidden = []struct {
 	// This call only queries the routing table and sends nothing.
 	{"one port", "net.Dial", []string{"internal/transport/discovery/machine.go"}},
 	{"one port", "net.DialTimeout", nil},
-	{"the application's process", "signal.Notify", nil},
+	{"the application's process", "signal.Notify", []string{"cmd/distlock/run.go", "cmd/distlock/supervisor_unix.go"}},
 	{"the application's process", "signal.NotifyContext", []string{"cluster.go"}},
 	{"the application's process", "os.Stdout", []string{"cmd/distlock/main.go", "cmd/distlock-convert/main.go"}},
 	{"the application's process", "os.Stderr", []string{"cmd/distlock/main.go", "cmd/distlock-convert/main.go"}},

@@ -1,0 +1,157 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/dashboard"
+	"github.com/godistlock/distlock/internal/dashboard/diagnose"
+)
+
+// try runs the command with args, in which HOST stands for host.
+func try(args, host string) (out string, err error) {
+	defer func(w io.Writer) { stderr = w }(stderr)
+	stderr = io.Discard
+	var b strings.Builder
+	err = run(strings.Fields(strings.ReplaceAll(args, "HOST", host)), strings.NewReader(""), &b)
+	return b.String(), err
+}
+
+// fakeDashboard has one key, k, with the fence 7. Forcing it returns forced.
+func fakeDashboard(facts diagnose.Facts, forced error) *dashboard.Handler {
+	facts.From, facts.At = "shop-2", time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
+	key := diagnose.Key{Key: "k", Holders: []diagnose.Holder{{Member: "shop-1", Fence: 7, Since: facts.At}}}
+	facts.Waiting = []diagnose.Key{key}
+	return &dashboard.Handler{
+		Overview: func(context.Context) diagnose.Overview { return diagnose.Diagnose(facts) },
+		Keys: func(context.Context, diagnose.KeyQuery) (diagnose.KeyPage, error) {
+			if !facts.Proven {
+				return diagnose.KeyPage{}, errors.New("no leader")
+			}
+			return diagnose.KeyPage{At: facts.At, Keys: facts.Waiting, Next: "k"}, nil
+		},
+		Operator: func(r *http.Request) (string, error) {
+			if name, _, ok := r.BasicAuth(); ok {
+				return name, nil
+			}
+			return "", errors.New("log in")
+		},
+		Force: func(context.Context, string, string, uint64) error { return forced },
+	}
+}
+
+var proven = diagnose.Facts{Overview: diagnose.Overview{Proven: true}}
+
+func TestExitCodes(t *testing.T) {
+	mux, good := http.NewServeMux(), fakeDashboard(proven, nil)
+	mux.Handle("/good/", good)
+	mux.Handle("/exact", good)
+	mux.Handle("/old/overview", good)
+	mux.Handle("/lost-reply/keys", good)
+	mux.HandleFunc("/lost-reply/unlock", func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
+	mux.Handle("/slow/", fakeDashboard(proven, diagnose.ErrPending))
+	mux.Handle("/minority/", fakeDashboard(diagnose.Facts{}, nil))
+	mux.Handle("/stopped/", fakeDashboard(diagnose.Facts{Stopped: true}, nil))
+	mux.Handle("/grace/", fakeDashboard(diagnose.Facts{Overview: proven.Overview, Grace: true}, nil))
+	mux.Handle("/redirect/", http.RedirectHandler("/good/overview", http.StatusFound))
+	for path, status := range map[string]int{"/shop/": 200, "/login/": 401, "/proxy/": 503} {
+		mux.HandleFunc(path, func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "<html>\x1b[2J", status) })
+	}
+	server := httptest.NewServer(mux)
+	defer server.Close()
+	for args, want := range map[string]int{
+		"top HOST/good": 0, "top HOST/exact": 0, "top HOST/minority": exitNoMajority, "top HOST/grace": exitFailure,
+		"top HOST/missing": exitWrongURL, "top HOST/shop": exitWrongURL, "top HOST/redirect": exitWrongURL,
+		"top HOST/proxy": exitWrongURL, "top HOST/stopped": exitWrongURL, "top HOST/login": exitForbidden,
+		"top anna:hush%zz@HOST": exitWrongURL, "top ftp://anna:hush@HOST": exitWrongURL,
+		"top": exitUsage, "top HOST/good more": exitUsage, "top --jsn HOST/good": exitUsage,
+		"ls HOST/good": 0, "ls HOST/minority": exitNoMajority, "ls HOST/proxy": exitWrongURL, "ls HOST/shop": exitWrongURL,
+		"ls HOST/stopped": exitWrongURL, "ls HOST/good k %zz": exitUsage,
+		"unlock -y anna:hush@HOST/good k 7": 0, "unlock -y anna:hush@HOST/exact k 7": 0,
+		"unlock -y HOST/good k 7": exitForbidden, "unlock -y anna:hush@HOST/good k 8": exitFailure,
+		"unlock -y anna:hush@HOST/slow k 7": exitUnknown, "unlock -y HOST/lost-reply k 7": exitUnknown,
+		"members HOST/good": 0, "members HOST/minority": exitNoMajority, "members HOST/missing": exitWrongURL,
+		"jobs HOST/old": exitFailure, "jobs HOST/missing": exitWrongURL, "pause HOST/old k": exitFailure,
+		"pause HOST/missing k": exitWrongURL, "pause HOST/good": exitUsage, `pause HOST/good ""`: exitUsage,
+		"version": 0, "version 2": exitUsage, "stop HOST/good": exitUsage, "stop": exitUsage,
+	} {
+		name, rest, _ := strings.Cut(args, " ")
+		for _, option := range []string{"", "--exit-codes", "--json"} {
+			want := want
+			if option == "" && (name == "top" || name == "ls" || name == "unlock") {
+				want = min(want, 1)
+			}
+			out, err := try(name+" "+option+" "+rest, server.Listener.Addr().String())
+			if exitCode(err) != want || strings.Contains(fmt.Sprint(err), "hush") || strings.Contains(fmt.Sprint(err), "\x1b") {
+				t.Errorf("%s %s: exit code %d, want %d: %v", args, option, exitCode(err), want, err)
+			}
+			if option == "--json" && (err == nil || out != "") && !json.Valid([]byte(out)) {
+				t.Errorf("%s --json prints %s", args, out)
+			}
+		}
+	}
+}
+
+func TestTextIsThatOfTheEndpoints(t *testing.T) {
+	h := fakeDashboard(proven, nil)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Accept") != "application/json" {
+			t.Errorf("the command asks %s for %s", r.URL, r.Header.Get("Accept"))
+		}
+		h.ServeHTTP(w, r)
+	}))
+	defer server.Close()
+	for args, path := range map[string]string{"top HOST": "/", "ls HOST": "/keys"} {
+		r, want := httptest.NewRequest(http.MethodGet, path, nil), httptest.NewRecorder()
+		r.Header.Set("Accept", "text/plain")
+		h.ServeHTTP(want, r)
+		if got, err := try(args, server.URL); err != nil || got != want.Body.String() {
+			t.Errorf("%s: %v\n%s\nwant\n%s", args, err, got, want.Body)
+		}
+	}
+}
+
+func TestMembersBeyondTheOverview(t *testing.T) {
+	facts := proven
+	facts.Leader.Name, facts.Clients.All = "a", 2
+	facts.Members = []diagnose.Member{{Name: "a", Role: diagnose.Voter}, {Name: "b", Role: diagnose.Client}}
+	h := fakeDashboard(facts, nil)
+	h.Status = func() any {
+		return distlock.Status{Members: []distlock.Member{{Name: "b"}, {Name: "c\x1b", Role: distlock.Client}, {Name: "d", State: distlock.Left}}}
+	}
+	server := httptest.NewServer(h)
+	defer server.Close()
+	out, err := try("members HOST", server.URL)
+	const want = "NAME ADDRESS ROLE STATE BEHIND a - leader - 0 b - client - 0 c? - client - 0"
+	if err != nil || strings.Join(strings.Fields(out), " ") != want {
+		t.Errorf("%v\n%s", err, out)
+	}
+}
+
+func TestHelp(t *testing.T) {
+	for args, want := range map[string]string{
+		"--help": usage, "-h": usage, "help": usage, "ls --help": usage, "top HOST -h": usage, "pause HOST k --help": usage,
+		"run --help": runUsage, "run k -h": runUsage, "help run": runUsage,
+	} {
+		if out, err := try(args, "%"); err != nil || out != want {
+			t.Errorf("%s: %v\n%s", args, err, out)
+		}
+	}
+	for name := range commands {
+		if !strings.Contains(usage, "\n  distlock "+name+" URL") {
+			t.Errorf("the help lacks %s", name)
+		}
+	}
+	if err := run(nil, nil, io.Discard); exitCode(err) != 1 || !strings.Contains(err.Error(), "usage:") {
+		t.Errorf("without arguments: exit code %d: %v", exitCode(err), err)
+	}
+}

@@ -1,0 +1,61 @@
+package main
+
+import (
+	"fmt"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock"
+)
+
+func TestParseRun(t *testing.T) {
+	for args, change := range map[string]func(*runOptions){
+		"k -- c":                         func(*runOptions) {},
+		"k c":                            func(*runOptions) {},
+		"-s -x k c":                      func(*runOptions) {},
+		"k c -n -- -s":                   func(o *runOptions) { o.command = []string{"c", "-n", "--", "-s"} },
+		"k -- -n":                        func(o *runOptions) { o.command = []string{"-n"} },
+		"-- -n -- c":                     func(o *runOptions) { o.key = "-n" },
+		"k -n -- c":                      func(o *runOptions) { o.try = true },
+		"-w 0 k c":                       func(o *runOptions) { o.try = true },
+		"-snE0 k c":                      func(o *runOptions) { o.shared, o.try, o.heldCode = true, true, 0 },
+		"-w .007 k c":                    func(o *runOptions) { o.wait = 7 * time.Millisecond },
+		"--timeout=2m k c":               func(o *runOptions) { o.wait = 2 * time.Minute },
+		"--kill-after 0 --port 7951 k c": func(o *runOptions) { o.killAfter, o.port = 0, 7951 },
+	} {
+		want := runOptions{key: "k", command: []string{"c"}, killAfter: -1, heldCode: 1}
+		change(&want)
+		if got, err := parseRun(strings.Fields(args)); err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: %+v, %v; want %+v", args, got, err, want)
+		}
+	}
+	for args, want := range map[string]string{
+		"": "KEY is missing", "-- echo hello": "KEY is missing", "k": "COMMAND is missing", "k --": "COMMAND is missing",
+		"-w": "needs a value", "-w k c": `-w "k"`, "-w -1 k c": `-w "-1"`, "-w NaN k c": "NaN", "-w 99999999999 k c": "28 days",
+		"-E 256 k c": "0 to 255", "--port x k c": "0 to 65535", "-z k c": `unknown option "-z"`, "--shared=no k c": "takes no value",
+		"-n- k c": "takes no value", "k -c true": "no shell",
+	} {
+		if _, err := parseRun(strings.Fields(args)); exitCode(err) != exitUsage || !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: %v; want %q", args, err, want)
+		}
+	}
+}
+
+func TestClientTakesNothingFromTheService(t *testing.T) {
+	for _, c := range []struct{ peers, bind, advertise, want string }{
+		{"127.0.0.1:7950 localhost:7951", "", "", "127.0.0.1:99 "},
+		{"[::1]:7950", "", "", "[::1]:99 "},
+		{"127.0.0.1:7950 shop-2:7950", "", "", ":99 "},
+		{"_distlock._tcp.shop", "", "", ":99 "},
+		{"shop:7950", ":7950", "shop-1:7950", ":99 shop-1:99"},
+		{"shop:7950", "10.0.0.0/8:7950", "[fd00::/8]:7950", "10.0.0.0/8:99 [fd00::/8]:99"},
+	} {
+		service := distlock.Config{Name: strings.Repeat("𝄞", 32), DataDir: "/data", Peers: strings.Fields(c.peers), Bind: c.bind, Advertise: c.advertise}
+		got := asClient(service, 99)
+		if got.Bind+" "+got.Advertise != c.want || !got.NoVote || got.DataDir != "" || got.Name == service.Name || len(got.Name) > 128 {
+			t.Errorf("%+v: %v", c, got)
+		}
+	}
+}
