@@ -10,22 +10,25 @@ import (
 	"github.com/godistlock/distlock/internal/metrics"
 )
 
-// Handler returns the dashboard and its HTTP endpoints. Mount it at any path that ends in a slash:
+// Handler returns the dashboard and its HTTP endpoints. Mount it at any path, in any router:
 //
 //	mux.Handle("/debug/locks/", cluster.Handler())
 //
 // That path shows the whole cluster: as a page in a browser, and as text in curl. Below it are:
 //
-//   - overview and keys, the data of the page.
+//   - overview, keys and jobs, the data of the page.
 //   - metrics, in the Prometheus text format.
 //   - status, which is Status as JSON.
 //   - livez, which is 200 until the Cluster has stopped.
 //   - readyz, which is 200 if this process can take locks and its role is not about to change.
 //     Otherwise the answer names the reason. In a rolling update, wait for it before you restart
 //     the next process.
-//   - unlock and reform, which need Config.Operator.
+//   - unlock, reform, trigger, pause and resume, which need Config.Operator.
 //
-// No request blocks for more than a second. docs/http.md has an example of each. The handler shows
+// If the router passes on only the path itself, name the endpoint in a parameter, as the page does:
+// /debug/locks?endpoint=metrics.
+//
+// No request blocks for more than a second. docs/http.md describes them all. The handler shows
 // keys, addresses and lines of code to every client, so restrict it with your own middleware.
 func (c *Cluster) Handler() http.Handler {
 	c.makeHandler.Do(func() { c.handler = c.newHandler() })
@@ -36,6 +39,7 @@ func (c *Cluster) newHandler() http.Handler {
 	return &dashboard.Handler{
 		Overview: c.node.Console.Overview,
 		Keys:     c.node.Console.Keys,
+		Jobs:     c.node.Console.Jobs,
 		Metrics:  func(w io.Writer) error { return metrics.WriteText(w, c.listMetrics()) },
 		Status:   func() any { return c.Status() },
 		Live:     c.Err,
@@ -49,7 +53,8 @@ func (c *Cluster) newHandler() http.Handler {
 		Force: func(ctx context.Context, operator, key string, fence uint64) error {
 			return c.node.Console.Force(ctx, c.sessions.Revoke, operator, key, fence)
 		},
-		Reform: c.node.Console.ConfirmGone,
+		Reform:     c.node.Console.ConfirmGone,
+		ControlJob: c.node.Console.ControlJob,
 	}
 }
 

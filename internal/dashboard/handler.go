@@ -23,6 +23,7 @@ import (
 type Handler struct {
 	Overview func(context.Context) diagnose.Overview
 	Keys     func(context.Context, diagnose.KeyQuery) (diagnose.KeyPage, error)
+	Jobs     func(context.Context) (diagnose.JobPage, error)
 	Metrics  func(io.Writer) error // writes the Prometheus text format
 	Status   func() any
 	Live     func() error                // returns nil while the member runs
@@ -31,6 +32,8 @@ type Handler struct {
 	Operator func(*http.Request) (name string, err error)
 	Force    func(ctx context.Context, operator, key string, fence uint64) error
 	Reform   func(ctx context.Context, operator string, gone []string) error
+	// ControlJob carries out the action "trigger", "pause" or "resume".
+	ControlJob func(ctx context.Context, operator, action, key string) error
 
 	pages, scrapes renderer // separate, so that a flood of other requests fails no scrape
 }
@@ -44,6 +47,7 @@ var endpoints = map[string]struct {
 	"":         {http.MethodGet, (*Handler).index},
 	"overview": {http.MethodGet, (*Handler).overview},
 	"keys":     {http.MethodGet, (*Handler).keys},
+	"jobs":     {http.MethodGet, (*Handler).jobs},
 	"metrics":  {http.MethodGet, (*Handler).metrics},
 	"status":   {http.MethodGet, (*Handler).status},
 	"livez":    {http.MethodGet, (*Handler).livez},
@@ -51,6 +55,9 @@ var endpoints = map[string]struct {
 	"login":    {http.MethodPost, (*Handler).login},
 	"unlock":   {http.MethodPost, (*Handler).unlock},
 	"reform":   {http.MethodPost, (*Handler).reform},
+	"trigger":  {http.MethodPost, controlJob("trigger")},
+	"pause":    {http.MethodPost, controlJob("pause")},
+	"resume":   {http.MethodPost, controlJob("resume")},
 }
 
 // endpointName returns the name of the endpoint that r asks for. It reads only the path after the
@@ -109,7 +116,7 @@ func statusOf(err error) int {
 		return http.StatusUnauthorized
 	case errors.Is(err, errBadRequest):
 		return http.StatusBadRequest
-	case errors.Is(err, diagnose.ErrFree):
+	case errors.Is(err, diagnose.ErrFree), errors.Is(err, diagnose.ErrNoJob):
 		return http.StatusNotFound
 	case errors.Is(err, diagnose.ErrConflict):
 		return http.StatusConflict
@@ -156,7 +163,7 @@ func (h *Handler) keys(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if r.Header.Get("Accept") != "" && !accepts(r, "Accept", "application/json") {
+	if !wantsJSON(r) {
 		writeKeyPage(w, keys)
 		return nil
 	}
@@ -166,6 +173,10 @@ func (h *Handler) keys(w http.ResponseWriter, r *http.Request) error {
 		CanForce bool `json:"can_force,omitempty"`
 	}{keys, q.Values})(w)
 	return nil
+}
+
+func wantsJSON(r *http.Request) bool {
+	return r.Header.Get("Accept") == "" || accepts(r, "Accept", "application/json")
 }
 
 func parseKeyQuery(params url.Values) (q diagnose.KeyQuery, err error) {

@@ -41,6 +41,11 @@ func recording() (h *Handler, call *string) {
 			*call = fmt.Sprint(operator, " ", key, " ", fence)
 			return map[string]error{"free": diagnose.ErrFree, "moved": diagnose.ErrConflict, "slow": diagnose.ErrPending, "down": io.EOF}[key]
 		},
+		Jobs: func(context.Context) (diagnose.JobPage, error) { return diagnose.JobPage{}, nil },
+		ControlJob: func(_ context.Context, operator, action, key string) error {
+			*call = operator + " " + action + " " + key
+			return map[string]error{"none": diagnose.ErrNoJob}[key]
+		},
 		Reform: func(_ context.Context, operator string, gone []string) error {
 			*call = fmt.Sprint(operator, gone)
 			return nil
@@ -86,6 +91,12 @@ func TestRequestsAreValidated(t *testing.T) {
 		{"POST /unlock key=k", 400, ""},
 		{"POST /unlock key=k&fence=0", 400, ""},
 		{"POST /unlock fence=7", 400, ""},
+		{"GET /jobs", 200, ""},
+		{"POST /trigger key=k", 204, "anna trigger k"},
+		{"POST /pause key_base64=/w==", 204, "anna pause \xff"},
+		{"POST /resume key=none", 404, "anna resume none"},
+		{"POST /pause", 400, ""},
+		{"GET /trigger?key=k", 405, ""},
 		{"POST /reform gone=a&gone=b", 204, "anna[a b]"},
 		{"POST /reform gone=" + strings.Repeat("a", maxForm), 400, ""},
 	} {
@@ -113,13 +124,13 @@ func TestOnlyOperatorsActAndSeeValues(t *testing.T) {
 		if reason == "Config.Operator" {
 			h.Operator = nil
 		}
-		for _, request := range []string{"POST /unlock key=k&fence=7", "POST /reform gone=a"} {
+		for _, request := range []string{"POST /unlock key=k&fence=7", "POST /reform gone=a", "POST /trigger key=k", "POST /pause key=k", "POST /resume key=k"} {
 			if w := Send(h, request, headers...); w.Code != 403 || !strings.Contains(w.Body.String(), reason) || *call != "" {
 				t.Errorf("%s with %q: %d %q, call %q", request, headers, w.Code, w.Body, *call)
 			}
 		}
 		if len(headers) == 1 { // a browser hides the answer to a GET from another site
-			got := fmt.Sprint(Send(h, "GET /keys", headers...).Body, Send(h, "GET /overview", headers...).Body)
+			got := fmt.Sprint(Send(h, "GET /keys", headers...).Body, Send(h, "GET /overview", headers...).Body, Send(h, "GET /jobs", headers...).Body)
 			if strings.Contains(got, "can_") || !strings.HasSuffix(*call, "false}") {
 				t.Errorf("with %q: %s, call %q", headers, got, *call)
 			}
@@ -304,7 +315,7 @@ func TestTextsNameTheNextStep(t *testing.T) {
 		Findings: []diagnose.Finding{{Text: "No locks. Voters missing."}, {ID: "gone"}},
 	})
 	b.WriteString(Send(new(Handler), "GET /locks").Body.String())
-	for _, want := range []string{"No locks.", "curl -d gone=s1 -d gone=%24%28s3%29 …/reform", "Endpoints: keys, livez,"} {
+	for _, want := range []string{"No locks.", "curl -d gone=s1 -d gone=%24%28s3%29 …/reform", "Endpoints: jobs, keys, livez,"} {
 		if strings.Count(b.String(), want) != 1 {
 			t.Errorf("want %q once in:\n%s", want, &b)
 		}
@@ -356,6 +367,7 @@ func TestTextHasNoTerminalCommands(t *testing.T) {
 	key.Key, key.KeyBase64 = diagnose.Readable(hostile)
 	var b strings.Builder
 	writeOverview(&b, diagnose.Overview{Proven: true, From: hostile, Findings: []diagnose.Finding{{Text: hostile, Help: hostile}}, Waiting: []diagnose.Key{key}})
+	writeJobs(&b, time.Time{}, []diagnose.Job{{Key: hostile, Running: []string{hostile}, Last: diagnose.JobRun{Error: hostile}}})
 	writeKeyPage(&b, diagnose.KeyPage{Next: key.Key, NextBase64: key.KeyBase64})
 	got := b.String()
 	if strings.ContainsFunc(strings.ReplaceAll(got, "\n", ""), unicode.IsControl) || strings.Contains(got, "\nforged") ||

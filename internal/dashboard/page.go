@@ -27,9 +27,12 @@ type document struct {
 	etag, policy   string
 }
 
+// tightCSS removes the spaces around punctuation. No string in page.css has such a space.
+var tightCSS = strings.NewReplacer(" { ", "{", "; }", "}", ": ", ":", "; ", ";", ", ", ",")
+
 // page builds the document at the first request for it.
 var page = sync.OnceValue(func() document {
-	style, script := compact(pageCSS), compact(pageJS)
+	style, script := tightCSS.Replace(compact(pageCSS)), compact(pageJS)
 	html := strings.NewReplacer("</style>", style+"</style>", "</script>", script+"</script>").Replace(compact(pageHTML))
 	var gzipped bytes.Buffer
 	z := gzip.NewWriter(&gzipped)

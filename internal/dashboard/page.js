@@ -259,14 +259,14 @@ function jobs() {
 
 function jobRow(j) {
   const id = keyID(j), { last, running } = j, ago = time => `${duration(seconds(time))} ago`;
-  const left = (new Date(j.next) - new Date(view.at)) / 1000;
+  const left = (new Date(j.next) - new Date(view.at)) / 1000, others = running.length - 1 + (j.more_running ?? 0);
   const cells = [
-    running.length ? [member(running[0]), running.length > 1 && small(` +${number(running.length - 1)}`)]
-      : j.paused ? state('info', 'paused') : small(j.kind === 'cron' ? 'idle' : 'not running'),
+    [running.length && [member(running[0]), others && small(` +${number(others)}`), ' '],
+      j.paused ? state('info', 'paused') : j.unattended ? state('warn', 'no process') : !running.length && small('idle')],
     last ? [last.error ? state('bad', 'failed') : state('ok', 'ok'), ' ', small(ago(last.ended))] : small('–'),
     j.last_ok ? ago(j.last_ok) : small(last ? 'never' : '–'),
-    j.problem === 'job-missed' ? state('warn', 'missed') : j.problem === 'job-never-due' ? state('warn', 'never')
-      : j.next ? left > 0 ? `in ${duration(left)}` : 'due' : small('–'),
+    j.triggered && !j.paused ? 'triggered' : j.never_due ? state('warn', 'never') : !j.next ? small('–')
+      : left > 0 ? `in ${duration(left)}` : j.missed ? state('warn', 'overdue') : 'due',
   ];
   return row(j, JOB_COLUMNS, cells, j.problem, id === openJob && jobDetail(j), () => { openJob = id === openJob ? null : id; });
 }
@@ -276,8 +276,8 @@ function jobDetail(j) {
   const action = (verb, endpoint, text) => button('action info', `${verb}…`,
     () => ask(`${verb} ${shorten(keyName(j))}`, endpoint, keyParam('key', j), el('p', {}, text)));
   return [
-    el('p', {}, code(keyName(j)), small(' · ', j.kind, j.paused && ' · paused')),
-    el('dl', {}, j.running.length && field('Runs on', prose(j.running.join(', '))),
+    el('p', {}, code(keyName(j)), small(' · ', j.shards ? `${j.runs ?? 0} of ${count(j.shards, 'shard')} run` : j.kind)),
+    el('dl', {}, j.running.length && field('Runs on', prose(`${j.running.join(', ')}${j.more_running ? ', …' : ''} since ${clock(j.since)}`)),
       last && field('Last run', prose(`${clock(last.started)} on ${last.process}, for ${duration((new Date(last.ended) - new Date(last.started)) / 1000)}`)),
       last?.error && field('Error', code(printable(last.error))), j.next && field('Next tick', clock(j.next))),
     view.asked && offer(view.can_operate, j.paused ? action('Resume', 'resume', 'The job may start again. Paused ticks are not made up.') : [

@@ -16,7 +16,7 @@ import (
 
 var symbols = map[diagnose.Level]string{diagnose.OK: "●", diagnose.Warn: "▲", diagnose.Bad: "■"}
 
-// writeOverview writes the headline, the findings and the waiting keys for a terminal.
+// writeOverview writes the headline, the findings, the waiting keys and the jobs for a terminal.
 func writeOverview(w io.Writer, o diagnose.Overview) {
 	line := func(format string, args ...any) { fmt.Fprintln(w, wire.Printable(fmt.Sprintf(format, args...))) }
 	line("%s %s", symbols[o.Verdict.Level], o.Verdict.Text)
@@ -54,6 +54,13 @@ func writeOverview(w io.Writer, o diagnose.Overview) {
 	}
 	if o.WaitingPartial {
 		line("Too many waiters: some keys may be missing.")
+	}
+	if len(o.Jobs) > 0 {
+		line("")
+		writeJobs(w, o.At, o.Jobs)
+	}
+	if o.MoreJobs > 0 {
+		line("%s at …/jobs.", diagnose.Count(o.MoreJobs, "more job", "more jobs"))
 	}
 }
 

@@ -37,6 +37,7 @@ type Console struct {
 	asked  *cache[[]serverFacts]
 
 	fetching, building slots // for pages of keys; a request to the leader itself takes both
+	acting             slots // for actions on jobs
 
 	proven    diagnose.Overview                 // the leader's last answer; guarded by served
 	shown     atomic.Pointer[diagnose.Overview] // the last value of served
@@ -51,7 +52,7 @@ type Console struct {
 // newConsole returns a Console. The caller starts run.
 func newConsole(n *Node) *Console {
 	return &Console{
-		node: n, fetching: make(slots, maxPages), building: make(slots, maxPages),
+		node: n, fetching: make(slots, maxPages), building: make(slots, maxPages), acting: make(slots, maxJobActions),
 		served: newCache[diagnose.Overview](cacheFor), built: newCache[[]byte](cacheFor), asked: newCache[[]serverFacts](disksFor),
 	}
 }
@@ -113,7 +114,7 @@ func (s *Console) diagnose(v diagnose.Facts) diagnose.Overview {
 	}
 	v.SessionTTL = cmp.Or(v.SessionTTL, s.node.Self.ClusterTTL().Seconds())
 	s.addOutsiders(&v)
-	v.Waiting, v.Members, v.Events = notNull(v.Waiting), notNull(v.Members), notNull(v.Events)
+	v.Waiting, v.Jobs, v.Members, v.Events = notNull(v.Waiting), notNull(v.Jobs), notNull(v.Members), notNull(v.Events)
 	h := &v.History
 	h.Step, h.Grants, h.Waiters, h.GaveUp = int(step/time.Second), notNull(h.Grants), notNull(h.Waiters), notNull(h.GaveUp)
 	return diagnose.Diagnose(v)

@@ -13,6 +13,7 @@ import (
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/gossip/filter"
+	"github.com/godistlock/distlock/internal/jobs"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership"
 	"github.com/godistlock/distlock/internal/membership/planner"
@@ -53,6 +54,7 @@ func (s *Console) leaderFacts(ctx context.Context, term *leader.Term, committed 
 	}
 	v.Setup, v.Witness = s.setup.Load(), s.witness()
 	addLocks(&v, state)
+	addJobs(&v, state, s.node.Config.Hooks.Now())
 	s.record.addTo(&v)
 	s.addOutsiders(&v)
 	members := s.node.Membership.Members()
@@ -182,12 +184,15 @@ func (s *Console) localFacts(outage bootstrap.Outage) diagnose.Facts {
 	}
 	v.At, v.Voters, v.Witness = time.Now(), votersOf(outage.Voters, outage.Answering), s.witness()
 	if rep := s.node.Self.Replica(); rep != nil {
-		addLocks(&v, rep.FSM.View())
+		state := rep.FSM.View()
+		addLocks(&v, state)
 		s.record.addTo(&v)
 		v.Stale, v.LastGrants = cmp.Or(v.LeaderLost, v.At), nil // stale data shows no stuck key
+		addJobs(&v, state, v.Stale)
 	} else {
 		last := s.proven
 		v.Stale, v.Now, v.History, v.Waiting, v.Events = last.At, last.Now, last.History, last.Waiting, last.Events
+		v.Jobs, v.MoreJobs = last.Jobs, last.MoreJobs
 	}
 	for _, m := range outage.Missing { // gossip takes seconds to detect a death
 		if !m.Restarted && !m.Candidate {
@@ -208,13 +213,19 @@ func (s *Console) witness() diagnose.Witness {
 	}
 }
 
-// addLocks adds the totals and the waiting keys.
+// addLocks adds the totals and the waiting keys. It leaves out the records of jobs, and the jobs
+// that wait for their turn.
 func addLocks(v *diagnose.Facts, state *raftfsm.View) {
 	n := state.Counters()
-	v.Now = diagnose.Totals{Keys: n.Keys, Holders: n.Holders, Waiters: n.Waiters, Sessions: n.Sessions}
+	waiting, ofSingletons := jobs.Waiting(state)
+	records, holders, contended := recordLocks(state)
+	v.Now = diagnose.Totals{Keys: n.Keys - records, Holders: n.Holders - holders, Waiters: n.Waiters - waiting, Sessions: n.Sessions}
 	var keys []raftfsm.Summary
-	keys, v.WaitingPartial = state.Contended(maxWaitingKeys, maxLook)
+	keys, v.WaitingPartial = state.Contended(maxWaitingKeys+contended+len(ofSingletons), maxLook)
 	for _, k := range keys {
+		if k = withoutJobs(k, ofSingletons[k.Key]); isRecord(k.Key) || k.AllWaiters+k.GaveUp == 0 || len(v.Waiting) == maxWaitingKeys {
+			continue
+		}
 		key := keyOf(k, false)
 		key.Queue = nil
 		v.Waiting, v.LastGrants = append(v.Waiting, key), append(v.LastGrants, time.UnixMicro(k.BlockedSince))

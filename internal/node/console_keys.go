@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
+	"github.com/godistlock/distlock/internal/jobs"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
@@ -35,7 +36,7 @@ func (s slots) acquire(ctx context.Context) error {
 	case s <- struct{}{}:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("too many requests for keys: %w", ctx.Err())
+		return fmt.Errorf("too many requests: %w", ctx.Err())
 	}
 }
 
@@ -94,12 +95,16 @@ func (s *Console) answerKeys(ctx context.Context, term *leader.Term, body []byte
 func pageOf(state *raftfsm.View, q diagnose.KeyQuery) diagnose.KeyPage {
 	page := diagnose.KeyPage{At: time.Now(), Keys: []diagnose.Key{}}
 	size, last := 0, ""
+	_, ofSingletons := jobs.Waiting(state)
 	state.EachSummary(q.Prefix, q.After, diagnose.MaxListed, func(k raftfsm.Summary) bool {
+		if isRecord(k.Key) && !isRecord(q.Prefix) {
+			return true
+		}
 		if len(page.Keys) == q.Limit || size >= pageBytes {
 			page.Next, page.NextBase64 = diagnose.Readable(last)
 			return false
 		}
-		key := keyOf(k, q.Values)
+		key := keyOf(withoutJobs(k, ofSingletons[k.Key]), q.Values)
 		key.MarkStuck(page.At.Sub(time.UnixMicro(k.BlockedSince)))
 		page.Keys, size, last = append(page.Keys, key), size+sizeOf(key), k.Key
 		return true

@@ -115,6 +115,9 @@ func (r *record) addResult(cluster wire.UUID, res *raftfsm.Result) {
 		r.events.add(diagnose.Note{At: at, Level: diagnose.Info, Text: "cluster opened"}, maxEvents)
 	}
 	for _, n := range res.Notices {
+		if n.Kind == raftfsm.LockForced && isRecord(n.Key) { // jobs replace their entries that way
+			continue
+		}
 		e := diagnose.Note{At: at, Level: diagnose.Warn, Text: noticeText(n), Member: n.Member}
 		switch n.Kind {
 		case raftfsm.SessionClosed:

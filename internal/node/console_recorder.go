@@ -10,6 +10,7 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/gossip"
+	"github.com/godistlock/distlock/internal/jobs"
 	"github.com/godistlock/distlock/internal/membership"
 	"github.com/godistlock/distlock/internal/replica"
 	"github.com/godistlock/distlock/internal/wire"
@@ -82,7 +83,8 @@ func (o *recorder) sample(fsm *raftfsm.FSM, now time.Time) {
 	}
 	state := fsm.View()
 	n := state.Counters()
-	s := sample{waiters: uint32(n.Waiters)}
+	turns, _ := jobs.Waiting(state)
+	s := sample{waiters: uint32(n.Waiters - turns)}
 	// A new replica applies old entries in its first step, unless it has seen the cluster open.
 	if fsm == o.fsm || o.record.openedSince(end.Add(-step)) {
 		if fsm != o.fsm {

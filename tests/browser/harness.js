@@ -4,8 +4,8 @@ import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { chromium } from 'playwright-core';
 
-export async function start() {
-  const scene = spawn('go', ['run', './scene'], { stdio: ['pipe', 'pipe', 'inherit'] });
+export async function start(...args) {
+  const scene = spawn('go', ['run', './scene', ...args], { stdio: ['pipe', 'pipe', 'inherit'] });
   const exited = once(scene, 'close'), output = [];
   const address = new Promise((resolve, reject) => {
     createInterface(scene.stdout).on('line', line => line.startsWith('http://') ? resolve(line) : output.push(line));
@@ -14,7 +14,8 @@ export async function start() {
   const origin = await address;
   const browser = await chromium.launch({
     executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium',
-    args: ['--disable-quic', '--disable-background-networking', '--disable-component-update', '--disable-sync', '--disable-lcd-text'],
+    args: ['--disable-quic', '--disable-background-networking', '--disable-component-update', '--disable-sync', '--disable-lcd-text',
+      '--no-proxy-server', '--host-resolver-rules=MAP *.test 127.0.0.1'],
   }).catch(error => {
     scene.stdin.end();
     throw error;

@@ -7,21 +7,25 @@ import { start } from './harness.js';
 const { origin, browser, stop } = await start();
 
 const DESKTOP = { width: 1280, height: 800 }, PHONE = { width: 390, height: 844 };
-const context = await browser.newContext({ viewport: DESKTOP, timezoneId: 'Asia/Tokyo' });
+const context = await browser.newContext({ viewport: DESKTOP, timezoneId: 'Asia/Tokyo',
+  httpCredentials: { username: 'anna', password: 'secret' } }); // sent only after a 401
 after(stop);
+
+// Loopback counts as secure. Under another name, Chromium sends no Sec-Fetch-Site without TLS.
+const plainOrigin = origin.replace('127.0.0.1', 'ops.test');
 
 // scene runs a test on a new page. Script errors, violations of the policy, and requests outside
 // the handler's path fail the test.
 function scene(path, name, run, prepare) {
   test(`${path}: ${name}`, async t => {
-    const page = await context.newPage(), faults = [];
+    const page = await context.newPage(), faults = [], address = path === 'pods' ? `${plainOrigin}/pods` : `${origin}/${path}/`;
     t.after(() => page.close());
     page.setDefaultTimeout(60_000);
     page.on('pageerror', error => faults.push(error.stack));
     page.on('console', message => /Content.Security.Policy/i.test(message.text()) && faults.push(message.text()));
-    page.on('request', request => request.url().startsWith(`${origin}/${path}/`) || faults.push(request.url()));
+    page.on('request', request => request.url().startsWith(address) || faults.push(request.url()));
     await prepare?.(page);
-    await page.goto(`${origin}/${path}/`);
+    await page.goto(address);
     try {
       await page.waitForSelector('.loaded');
       await run(page);
@@ -85,12 +89,14 @@ scene('large', '3,000 processes and 100,000 keys fit', async page => {
   await checkFirstScreen(page);
   await inspect(page, 'large');
   await button(page, 'Show 45 more keys').click();
-  assert.equal(await page.locator('.row').count(), 50);
+  assert.equal(await page.locator('#keys .row').count(), 50);
+  await see(page, '#jobs .foot', '950 more jobs');
 });
 
-scene('readme-stuck', 'times and ages come from the answer, not from the browser', async page => {
+scene('invented', 'times and ages come from the answer, not from the browser', async page => {
   assert.match(await page.innerText('header'), /14:02:11 UTC\+01:00/);
   assert.match(await page.innerText('.row'), /4 min/);
+  await see(page, '#findings', /force the lock.*Config\.Operator is not set/);
   assert.equal(await page.locator('polyline').first().evaluate(line => line.points.length), 180);
   await checkFirstScreen(page);
 });
@@ -152,7 +158,7 @@ scene('large', 'different keys look different, and the answer says which are stu
     await route.fulfill({ json });
   });
   await page.evaluate('timer.run()');
-  assert.deepEqual([await page.locator('.row button').allInnerTexts(), await page.locator('.row.warn').count()],
+  assert.deepEqual([await page.locator('#keys .row button').allInnerTexts(), await page.locator('#keys .row.warn').count()],
     [['\\u{20}', 'a\\u{20} b\\u{20}', 'a\\u{a0}b\\u{3164}', 'a\\n', 'a\\\\n'], 1]);
 }, fakeTimers);
 
@@ -242,6 +248,62 @@ scene('hostile', 'keys are text', async page => {
   assert.equal(await page.locator('img').count(), 0);
   await page.locator('.detail', { hasText: keys[2] }).getByRole('button').click();
   await confirm(page, 'unlock', 204, () => button(page, `Force ${keys[2]}`).click());
+});
+
+scene('pods', 'names stay on one line, and jobs show their state', async page => {
+  await see(page, '#findings', /Job invoices failed.*the bank refused <img/);
+  await see(page, '#findings', 'Job february-30 is never due');
+  await see(page, '#jobs .row', /mailer.*checkout-api-7d9f8b6c54-\w{5}/);
+  await see(page, '#members', 'eu-west-1c');
+  await button(page, 'Log in…').waitFor();
+  assert.deepEqual(await page.locator('#keys .row button').allInnerTexts(), ['sku-42']);
+  await button(page, 'invoices').click();
+  await see(page, '#jobs .detail', /Error.*the bank refused.*Log in…/);
+  assert.equal(await page.locator('img').count(), 0);
+  await inspect(page, 'pods');
+  for (const size of [PHONE, DESKTOP]) {
+    await page.setViewportSize(size);
+    assert.deepEqual(await page.evaluate(findBrokenNames), [], `${size.width} px`);
+  }
+});
+
+// findBrokenNames runs in the page. It returns the texts in which a pod's name spans lines.
+function findBrokenNames() {
+  const texts = document.createTreeWalker(document.querySelector('main'), NodeFilter.SHOW_TEXT), broken = [];
+  for (let node; node = texts.nextNode();) {
+    for (const { index, 0: name } of node.data.matchAll(/checkout-api-\w+-\w+/g)) {
+      const range = new Range();
+      range.setStart(node, index);
+      range.setEnd(node, index + name.length);
+      if (new Set([...range.getClientRects()].map(r => r.top)).size > 1) broken.push(node.data);
+    }
+  }
+  return broken;
+}
+
+scene('pods', 'an operator logs in behind a proxy, and controls jobs and locks', async page => {
+  const act = async (label, submit) => {
+    await button(page, label).first().click();
+    const [request] = await Promise.all([page.waitForRequest(r => r.method() === 'POST'), page.locator('dialog').getByText(submit, { exact: true }).click()]);
+    assert.equal(await request.headerValue('Sec-Fetch-Site'), null);
+    assert.ok([202, 204].includes((await request.response()).status()));
+    await page.keyboard.press('Escape'); // after 202 the dialog stays
+    await page.reload();
+  };
+  await act('Log in…', 'Log in');
+  await button(page, 'report').click();
+  await button(page, 'Run…').waitFor();
+  await inspect(page, 'pods-operator');
+  await act('Run…', 'Run report');
+  await see(page, '#jobs .row', /report.*ok/);
+  await button(page, 'mailer').click();
+  await act('Pause…', 'Pause mailer');
+  await see(page, '#jobs .row', /mailer\W*paused/);
+  await button(page, 'mailer').click();
+  await act('Resume…', 'Resume mailer');
+  await see(page, '#jobs .row', /mailer.*checkout-api/);
+  await act('Force the lock…', 'Force sku-42');
+  await see(page, '#events', /sku-42 forced/);
 });
 
 scene('no-majority', 'reform needs the right names', async page => {

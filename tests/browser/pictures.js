@@ -1,7 +1,7 @@
 // Writes the pictures of the README. "make screenshots" runs it.
 import { start } from './harness.js';
 
-const { origin, browser, stop } = await start();
+const { origin, browser, stop } = await start('readme');
 try {
   for (const [name, colorScheme] of [['healthy', 'light'], ['stuck', 'dark']]) {
     const page = await browser.newPage({ colorScheme, viewport: { width: 1280, height: 800 }, deviceScaleFactor: 2 });

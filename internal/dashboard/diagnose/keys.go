@@ -19,6 +19,8 @@ var (
 	ErrConflict = errors.New("nothing was changed")
 	// ErrFree means that no grant holds the key.
 	ErrFree = errors.New("the key is not held")
+	// ErrNoJob means that no job has the key.
+	ErrNoJob = errors.New("no job has this key")
 	// ErrPending means that an action has begun and its outcome is not known yet.
 	ErrPending = errors.New("the outcome is not known yet")
 )

@@ -19,8 +19,8 @@ type Overview struct {
 	Group string    `json:"group"`
 	// Proven reports whether the data is from a leader that has just committed an entry.
 	Proven bool `json:"proven"`
-	// Stale is set if Proven is false. It is the time at which Now, History and Waiting were last
-	// known to be true. It is zero if the process has no such data.
+	// Stale is set if Proven is false. It is the time at which Now, History, Waiting and Jobs were
+	// last known to be true. It is zero if the process has no such data.
 	Stale      time.Time `json:"stale,omitzero"`
 	SessionTTL float64   `json:"session_ttl_s"`
 	Verdict    Verdict   `json:"verdict"`
@@ -34,6 +34,8 @@ type Overview struct {
 	Waiting    []Key     `json:"waiting"` // without Queue and values
 	// WaitingPartial reports whether the leader stopped before it had looked at all waiters.
 	WaitingPartial bool     `json:"waiting_partial,omitempty"`
+	Jobs           []Job    `json:"jobs"` // at most 50, those with a problem first
+	MoreJobs       int      `json:"more_jobs,omitempty"`
 	Members        []Member `json:"members"` // the leader, voters, standbys, then some clients
 	Clients        Clients  `json:"clients"`
 	Events         []Note   `json:"events"` // the latest first

@@ -17,7 +17,7 @@ import (
 // mountInvented serves the scenes that no cluster can reach within a minute: 3,000 processes, or 15
 // minutes of history. Their views are invented. The findings and the handler are the real ones.
 func mountInvented(mux *http.ServeMux) {
-	for path, v := range map[string]diagnose.Facts{"/readme-healthy/": healthyView(), "/readme-stuck/": stuckView(), "/large/": largeView(), "/witness/": witnessView()} {
+	for path, v := range map[string]diagnose.Facts{"/invented/": stuckView(), "/large/": largeView(), "/witness/": witnessView()} {
 		mux.Handle(path, &dashboard.Handler{
 			Overview: func(context.Context) diagnose.Overview { return diagnose.Diagnose(v) },
 			Keys: func(_ context.Context, q diagnose.KeyQuery) (diagnose.KeyPage, error) {
@@ -117,6 +117,13 @@ func largeView() diagnose.Facts {
 	for i := range 100 {
 		v.Members = append(v.Members, member(i+6, diagnose.Client))
 	}
+	for i := range 50 {
+		v.Jobs = append(v.Jobs, diagnose.Job{
+			Key: fmt.Sprint("tenants/eu-west/", 73100+i), Kind: "shards", Shards: 1024, Runs: 1024, Since: ago(4000), Running: []string{name(i)}, MoreRunning: 1023,
+		})
+	}
+	v.MoreJobs = 950
+	v.Jobs[0] = diagnose.Job{Key: "export", Kind: "cron", Unattended: true, Next: ago(200_000), Missed: ago(200_000), Problem: diagnose.JobMissed}
 	v.Members[5].Name, v.Members[5].State = "shop-7d9f8b6c54-x2k4q", "suspect"
 	failed := &v.Members[2]
 	failed.State, failed.Since, failed.Behind = diagnose.Failed, ago(10), 120

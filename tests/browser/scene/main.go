@@ -1,13 +1,18 @@
 // Scene serves the dashboard for the browser tests, at /healthy/, /stuck/ and so on. It prints its
-// address when all scenes run, and exits when its standard input closes.
+// address when all scenes run, and exits when its standard input closes. With the argument
+// "readme" it serves the scenes of the README instead.
 package main
 
 import (
 	"context"
+	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"regexp"
 	"strings"
@@ -33,12 +38,17 @@ type scenes struct {
 func serve(t *testing.T) {
 	s := &scenes{t: t, mux: http.NewServeMux()}
 	t.Cleanup(s.callers.Wait)
-	s.noMajority() // first, because its finding "gone" needs 30 s
-	s.stuck()
-	s.healthy()
-	s.hostile()
-	s.actions()
-	mountInvented(s.mux)
+	if flag.Arg(0) == "readme" {
+		mountReadme(t, s.mux)
+	} else {
+		s.noMajority() // first, because its finding "gone" needs 30 s
+		s.stuck()
+		s.healthy()
+		s.hostile()
+		s.actions()
+		s.pods()
+		mountInvented(s.mux)
+	}
 	server := httptest.NewServer(s.mux)
 	defer server.Close()
 	fmt.Fprintln(os.Stdout, server.URL)
@@ -127,3 +137,45 @@ func (s *scenes) actions() {
 	s.mux.HandleFunc("POST /kill", func(http.ResponseWriter, *http.Request) { c.Kill(0) })
 	s.mux.HandleFunc("POST /start", func(http.ResponseWriter, *http.Request) { c.Start(0) })
 }
+
+// pods has jobs, zones, long names and a login. Its handler is mounted at one path without a final
+// slash, behind a proxy that replaces Host.
+func (s *scenes) pods() {
+	ctx := s.t.Context()
+	c := distlocktest.New(s.t, 3, func(i int, cfg *distlock.Config) {
+		cfg.Group, cfg.SessionTTL = "checkout", 10*time.Second
+		cfg.Name, cfg.Zone = "checkout-api-7d9f8b6c54-"+[]string{"x2k4q", "m8wzt", "b5rjd"}[i], "eu-west-1"+string(rune('a'+i))
+		cfg.Operator = func(r *http.Request) (string, error) {
+			if name, password, _ := r.BasicAuth(); name == "anna" && password == "secret" {
+				return name, nil
+			}
+			return "", errors.New("only admins may act")
+		}
+	})
+	s.hold(c, "sku-42", 2)
+	s.repeat(c.Member(2), "sku-42")
+	failing := func(context.Context, time.Time) error {
+		return errors.New("the bank refused <img src=x onerror=alert(1)>")
+	}
+	working := func(context.Context, time.Time) error { return nil }
+	for i := range 3 {
+		m := c.Member(i)
+		s.callers.Go(func() { _ = m.RunSingleton(ctx, "mailer", untilCancelled) })
+		s.callers.Go(func() { _ = m.RunCron(ctx, "invoices", distlock.Every(5*time.Second), failing) })
+		s.callers.Go(func() { _ = m.RunCron(ctx, "report", distlock.Every(1000*time.Hour), working) })
+		s.callers.Go(func() { _ = m.RunCron(ctx, "february-30", never{}, working) })
+		s.callers.Go(func() {
+			_ = m.RunShards(ctx, "orders", 8, func(ctx context.Context, _ int) error { return untilCancelled(ctx) })
+		})
+	}
+	mux := http.NewServeMux()
+	mux.Handle("/pods", c.Member(0).Handler())
+	backend := httptest.NewServer(mux)
+	s.t.Cleanup(backend.Close)
+	target := &url.URL{Scheme: "http", Host: backend.Listener.Addr().String()}
+	s.mux.Handle("/pods", &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) }})
+}
+
+type never struct{}
+
+func (never) Next(time.Time) time.Time { return time.Time{} }

@@ -1,0 +1,128 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/dashboard/diagnose"
+	"github.com/godistlock/distlock/internal/jobs"
+	"github.com/godistlock/distlock/raftfsm"
+)
+
+// maxJobActions bounds the actions on jobs that continue after their requests.
+const maxJobActions = 16
+
+var jobActions = map[string]func(*jobs.Runner, context.Context, string) error{
+	"trigger": (*jobs.Runner).Trigger, "pause": (*jobs.Runner).Pause, "resume": (*jobs.Runner).Resume,
+}
+
+// Jobs lists all jobs. The read is linearizable. Jobs fails if no leader answers within 900 ms, or
+// if ctx ends.
+func (s *Console) Jobs(ctx context.Context) (diagnose.JobPage, error) {
+	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
+	defer cancel()
+	if err := s.fetching.acquire(ctx); err != nil {
+		return diagnose.JobPage{}, err
+	}
+	defer s.fetching.release()
+	all, err := s.node.Jobs().List(ctx)
+	return diagnose.JobPage{At: s.node.Config.Hooks.Now(), Jobs: jobsOf(all)}, err
+}
+
+// ControlJob carries out the action "trigger", "pause" or "resume", and logs that. The error
+// matches diagnose.ErrNoJob for an unknown key, and diagnose.ErrConflict if the job does not allow
+// the action. After 900 ms, or when ctx ends, it matches diagnose.ErrPending and the action
+// continues: it has several steps, and must not stop between them.
+func (s *Console) ControlJob(ctx context.Context, operator, action, key string) error {
+	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
+	defer cancel()
+	// Without a leader nothing begins, so that no action takes effect long after its request.
+	if _, err := s.node.Holders(ctx, key); err != nil {
+		return err
+	}
+	if err := s.acting.acquire(ctx); err != nil {
+		return err
+	}
+	result := make(chan error, 1)
+	started := s.node.Go(func() { // ends with the timeout of controlJobFor
+		defer s.acting.release()
+		result <- s.controlJobFor(operator, action, key)
+	})
+	if !started {
+		s.acting.release()
+		return base.ErrClosed
+	}
+	select {
+	case err := <-result:
+		return err
+	case <-ctx.Done():
+		return fmt.Errorf("%w: the action continues", diagnose.ErrPending)
+	}
+}
+
+// controlJobFor acts and logs the result, because the operator may no longer wait for it.
+func (s *Console) controlJobFor(operator, action, key string) error {
+	// The last step waits for the job's processes, and so for the session of one that has died.
+	ctx, cancel := context.WithTimeout(s.node.ctx, 3*s.node.Self.ClusterTTL())
+	defer cancel()
+	log := s.node.Config.Logger.With("operator", operator, "action", action, "key", key)
+	switch err := jobActions[action](s.node.Jobs(), ctx, key); {
+	case err == nil:
+		log.Warn("job changed")
+		return nil
+	case errors.Is(err, jobs.ErrUnknown):
+		return diagnose.ErrNoJob
+	case errors.Is(err, base.ErrInvalid):
+		return fmt.Errorf("%w: %w", diagnose.ErrConflict, err)
+	default:
+		log.Warn("job changed: the outcome is unknown", "error", err)
+		return fmt.Errorf("%w: %w", diagnose.ErrPending, err)
+	}
+}
+
+func jobsOf(all []jobs.Info) []diagnose.Job {
+	list := make([]diagnose.Job, len(all))
+	for i, j := range all {
+		list[i] = diagnose.Job{
+			Kind: string(j.Kind), Shards: j.Shards, Running: notNull(j.Running), Runs: j.Runs, Since: j.Since, Unattended: !j.Attended,
+			Paused: j.Paused, Triggered: j.Triggered, Next: j.Next, LastOK: j.LastOK, Failures: j.Failures, Missed: j.Missed, NeverDue: j.NeverDue,
+			Last: diagnose.JobRun{Process: j.Last.Process, Tick: j.Last.Tick, Started: j.Last.Started, Ended: j.Last.Ended, Error: j.Last.Err},
+		}
+		list[i].Key, list[i].KeyBase64 = diagnose.Readable(j.Key)
+		list[i].MarkProblem()
+	}
+	return list
+}
+
+// addJobs adds the jobs as they were at the time now.
+func addJobs(v *diagnose.Facts, state *raftfsm.View, now time.Time) {
+	v.SetJobs(jobsOf(jobs.ListView(state, now)))
+}
+
+// isRecord reports whether key is part of the record of a job. The dashboard shows the job instead.
+func isRecord(key string) bool { return strings.HasPrefix(key, jobs.Prefix) }
+
+// recordLocks counts the keys and holders of all records, and the keys that View.Contended may list.
+func recordLocks(state *raftfsm.View) (keys, holders, contended int) {
+	state.EachSummary(jobs.Prefix, "", 1, func(k raftfsm.Summary) bool {
+		keys, holders = keys+1, holders+len(k.Holders)+k.MoreHolders
+		if k.AllWaiters+k.GaveUp > 0 {
+			contended++
+		}
+		return true
+	})
+	return keys, holders, contended
+}
+
+// withoutJobs removes n processes that wait to run a singleton from the waiters of k. They stay in
+// a queue that has other requests too, because these wait behind them.
+func withoutJobs(k raftfsm.Summary, n int) raftfsm.Summary {
+	if k.AllWaiters -= n; k.AllWaiters == 0 {
+		k.Waiters = nil
+	}
+	return k
+}

@@ -1,0 +1,98 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"math"
+	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
+	"strconv"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/distlocktest"
+	"github.com/godistlock/distlock/internal/dashboard"
+)
+
+// mountReadme serves the scenes of the README. A cluster runs in virtual time until its graphs are
+// full, and the scenes repeat its answers.
+func mountReadme(t *testing.T, mux *http.ServeMux) {
+	record := func(scene string, c *distlock.Cluster) {
+		answer := httptest.NewRecorder()
+		c.Handler().ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "/overview", nil))
+		mux.Handle("/readme-"+scene+"/", new(dashboard.Handler))
+		mux.HandleFunc("/readme-"+scene+"/overview", func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(answer.Body.Bytes()) })
+	}
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(13*time.Hour + 46*time.Minute)
+		s := &scenes{t: t}
+		t.Cleanup(s.callers.Wait)
+		c := distlocktest.New(t, 5, func(i int, cfg *distlock.Config) {
+			cfg.Group, cfg.Name, cfg.Zone = "shop", name(i+1), "eu-west-1"+string(rune('a'+i%3))
+			cfg.Operator = func(*http.Request) (string, error) { return "anna", nil }
+		})
+		bankFails := time.Now().Add(18 * time.Minute)
+		for i := range 5 {
+			s.shop(c.Member(i), bankFails)
+		}
+		time.Sleep(9 * time.Minute)
+		if err := c.Member(4).Leave(t.Context()); err != nil { // a deployment
+			t.Fatal(err)
+		}
+		time.Sleep(3 * time.Second)
+		s.shop(c.Start(4), bankFails)
+		time.Sleep(7 * time.Minute)
+		s.hold(c, "stock/import", 2)
+		time.Sleep(9 * time.Second)
+		record("healthy", c.Member(1))
+
+		s.hold(c, "sku-42", 7)
+		s.callers.Go(func() {
+			for t.Context().Err() == nil {
+				_, _ = c.Member(3).Lock(t.Context(), "sku-42", distlock.Wait(20*time.Second))
+			}
+		})
+		time.Sleep(250 * time.Second)
+		record("stuck", c.Member(1))
+	})
+}
+
+// shop starts the jobs and the sales of one process.
+func (s *scenes) shop(c *distlock.Cluster, bankFails time.Time) {
+	ctx := s.t.Context()
+	s.callers.Go(func() { _ = c.RunSingleton(ctx, "mailer", untilCancelled) })
+	s.callers.Go(func() {
+		_ = c.RunShards(ctx, "orders", 16, func(ctx context.Context, _ int) error { return untilCancelled(ctx) })
+	})
+	s.callers.Go(func() {
+		_ = c.RunCron(ctx, "invoices", distlock.Every(5*time.Minute), func(_ context.Context, tick time.Time) error {
+			if time.Sleep(8 * time.Second); tick.After(bankFails) {
+				return errors.New("the bank refused the connection")
+			}
+			return nil
+		})
+	})
+	s.callers.Go(func() {
+		_ = c.RunCron(ctx, "report", distlock.Every(time.Hour), func(context.Context, time.Time) error { return nil })
+	})
+	for range 3 {
+		s.callers.Go(func() {
+			for ctx.Err() == nil && c.Err() == nil {
+				_ = c.Do(ctx, "sku-"+strconv.Itoa(rand.N(20)), func(context.Context, distlock.Fence) error {
+					time.Sleep(rand.N(800 * time.Millisecond))
+					return nil
+				}, distlock.Caller())
+				demand := 1.6 + math.Sin(float64(time.Now().Unix())/100)
+				time.Sleep(rand.N(time.Duration(demand * float64(time.Second))))
+			}
+		})
+	}
+}
+
+func untilCancelled(ctx context.Context) error {
+	<-ctx.Done()
+	return nil
+}
