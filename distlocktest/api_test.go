@@ -33,6 +33,7 @@ var (
 		Pause(int)
 		Resume(int)
 		Suspend(int, time.Duration)
+		Skip(time.Duration)
 		Cut(...int)
 		Heal()
 		Config(string) distlock.Config

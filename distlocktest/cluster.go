@@ -24,8 +24,9 @@ const port = ":7950"
 type Cluster struct {
 	harness
 	net      *simnet.Net
-	peers    []string    // the addresses of the processes that New has started
-	starting atomic.Bool // New is running; a later bootstrap needs its grace period
+	peers    []string     // the addresses of the processes that New has started
+	starting atomic.Bool  // New is running; a later bootstrap needs its grace period
+	skipped  atomic.Int64 // the sum of the calls of Skip, as a time.Duration
 
 	mu        sync.Mutex // guards the fields below
 	processes []*process
@@ -69,6 +70,7 @@ func (c *Cluster) add(cfg distlock.Config) *process {
 	cfg.Bind, cfg.Peers, cfg.Insecure, cfg.Logger = p.host.IP+port, slices.Clone(c.peers), true, c.log.Logger(i)
 	node.Reveal(&cfg).Join, node.Reveal(&cfg).Start = p.join, p.start
 	p.config, p.hooks.FirstStart, p.hooks.NoSetupWarnings = cfg, c.starting.Load, true
+	p.hooks.Wall, p.hooks.FenceFloor, p.hooks.Applied = c.wall, fenceFloor, noteFences
 	c.processes = append(c.processes, p)
 	c.net.Host(p.host.IP) // a partition affects only the hosts that the network knows
 	for _, ip := range c.cut {
@@ -99,8 +101,15 @@ func (c *Cluster) start(processes ...*process) {
 		c.await(func() error { return p.lists(len(processes)) })
 	}
 	for _, p := range processes {
-		c.await(p.settled)
+		c.await(func() error { return p.settled(!c.starting.Load() && c.intact()) })
 	}
+}
+
+// intact reports whether all processes that may vote run and are connected.
+func (c *Cluster) intact() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.cut) == 0 && !slices.ContainsFunc(c.processes, (*process).down)
 }
 
 func (c *Cluster) stop() {
@@ -156,7 +165,9 @@ func (c *Cluster) Kill(i int) {
 }
 
 // Start starts process i again, with the same name. If the process still runs, Start kills it
-// first. Start blocks until the process can take locks and has its role.
+// first. Start blocks until the process is ready, like /readyz: it can take locks and has its role,
+// and another process may fail next. While the test keeps another process that may vote killed,
+// paused or cut off, Start does not wait for the last of these.
 //
 // Like distlock.Join, Start needs a majority, and fails the test after Config.JoinTimeout. So after
 // you have killed most voters, start them concurrently, unless they have a Config.Witness.
@@ -202,6 +213,37 @@ func (c *Cluster) Suspend(i int, d time.Duration) {
 	p.host.Clock.Jump(d)
 	p.checkDeadlines()
 }
+
+// Skip moves the wall clock of all processes forward by d, so that a nightly job is tested in
+// milliseconds. Only schedules and the displayed times follow that clock. Sessions, TTL, Detached,
+// Cooldown and package time do not, and no lock is lost. If several ticks of a job lie within d,
+// only the last one runs, as after an outage. To run each, skip one interval at a time.
+//
+// Skip waits a moment before the jump, so that a RunCron that has just been started sees the old
+// time, and after it, so that a short run has ended. In a synctest bubble that is reliable.
+// In real time, wait for the job's effect yourself. There the fences also follow the clock, so
+// another run of the tests begins with smaller ones.
+func (c *Cluster) Skip(d time.Duration) {
+	c.t.Helper()
+	if d < 0 {
+		c.t.Fatalf("distlocktest: Skip %s: a clock cannot go backwards", d)
+	}
+	<-time.After(skipPause)
+	c.note("Skip(%s)", d)
+	c.skipped.Add(int64(d))
+	for _, p := range c.all() {
+		if member := p.running(); member != nil {
+			node.Reveal(&p.config).Inspect(member).Node.Jobs().ClockChanged()
+		}
+	}
+	<-time.After(skipPause)
+}
+
+// skipPause is enough for the commits with which a job begins or ends a run.
+const skipPause = 250 * time.Millisecond
+
+// wall returns the wall clock of all processes.
+func (c *Cluster) wall() time.Time { return time.Now().Add(time.Duration(c.skipped.Load())) }
 
 // Cut disconnects these processes from all others. Earlier cuts remain. They still reach their
 // Config.Witness.

@@ -8,6 +8,13 @@
 // in milliseconds. Under the race detector they set GOMAXPROCS to 1 while a bubble uses them,
 // because more processors can crash the Go runtime there (golang/go issue 78156).
 //
+// A virtual hour of a whole cluster takes seconds, so test a nightly job with [Cluster.Skip].
+//
+// Fences rise from one test to the next, also in bubbles. So tests that run one after the other can
+// share a database with a guard. The next run of the tests begins at the system's clock. That is
+// above all earlier fences, unless a takeover through a witness has moved them ahead, by up to two
+// WitnessTimeout each time.
+//
 // [NewWitness] returns a distlock.Witness in memory that a test can break. [CheckWitness] tests
 // your own implementation of that interface.
 //

@@ -45,7 +45,10 @@ func NewLocker(t testing.TB) *Locker {
 	l := &Locker{harness: newHarness(t)}
 	l.leader = memleader.New(t, l.ttl)
 	t.Cleanup(l.leader.Close)
-	l.locked(l.leader.Open)
+	l.locked(func() {
+		l.leader.Applied = noteFences
+		l.leader.OpenAbove(fenceFloor())
+	})
 	l.own, l.other = l.newClient(0), l.newClient(1)
 	l.locker = l.own.locker
 	return l

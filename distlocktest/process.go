@@ -58,7 +58,9 @@ func (p *process) launch(
 	if cfg.Witness != nil {
 		cfg.Witness = hostWitness{cfg.Witness, p.host.Clock, r.instance}
 	}
-	c, err := open(ctx, cfg, node.Environment{Network: r.instance, Clock: p.host.Clock, Proof: p.host.Proof(), Hooks: p.hooks})
+	c, err := open(ctx, cfg, node.Environment{
+		Network: r.instance, Clock: p.host.Clock, Proof: p.host.Proof(), Machine: p.host.Machine(), Hooks: p.hooks,
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -85,6 +87,12 @@ func (p *process) kill() {
 		_ = c.Close() // always nil
 	}
 	p.host.Resume()
+}
+
+// down reports whether the test has killed or paused p, and p could be a voter.
+func (p *process) down() bool {
+	r := p.run.Load()
+	return !p.config.NoVote && r != nil && (r.instance.Stopped() || p.host.Clock.Stopped())
 }
 
 // checkDeadlines makes p read its clock, so that the locks of an expired session end now.
@@ -118,8 +126,9 @@ func (p *process) lists(n int) error {
 	return nil
 }
 
-// settled returns nil if p can take locks, and the leader plans no change of its role.
-func (p *process) settled() error {
+// settled returns nil if p can take locks, and the leader plans no change of its role. If
+// spare is true, the cluster must also be able to lose a process, as for the first 200 of /readyz.
+func (p *process) settled(spare bool) error {
 	c := p.cluster.Load()
 	s := c.Status()
 	if !s.Ready {
@@ -127,12 +136,14 @@ func (p *process) settled() error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 	defer cancel()
-	role, err := node.Reveal(&p.config).Inspect(c).Node.Membership.AskRole(ctx, false)
+	role, err := node.Reveal(&p.config).Inspect(c).Node.Membership.AskRole(ctx, spare)
 	switch {
 	case err != nil:
 		return fmt.Errorf("%s cannot reach the leader: %w", s.Name, err)
 	case role.Pending != "":
 		return fmt.Errorf("the role of %s is not settled: %s", s.Name, role.Pending)
+	case role.Risk != "":
+		return fmt.Errorf("no process may stop yet: %s", role.Risk)
 	case (role.Suffrage == planner.Voter) != (s.Role == distlock.Voter):
 		return fmt.Errorf("%s does not know its role yet", s.Name)
 	}

@@ -17,6 +17,8 @@ type Hooks struct {
 	// Applied runs for each entry on the applying goroutine, before the result is delivered.
 	Applied func(*raftfsm.Result)
 	Wall    func() time.Time // the wall clock; default time.Now
+	// FenceFloor returns a number that the fences of a new cluster exceed, whatever Wall says.
+	FenceFloor func() uint64
 	// FirstStart reports whether the test starts all processes now, on a network that never had a
 	// cluster. Bootstrap then waits less, and the cluster has no grace period.
 	FirstStart func() bool
@@ -33,6 +35,14 @@ func (h Hooks) Now() time.Time {
 		return time.Now()
 	}
 	return h.Wall()
+}
+
+// FirstFence returns the number above which the fences of a new cluster begin.
+func (h Hooks) FirstFence() int64 {
+	if h.FenceFloor == nil {
+		return h.Now().UnixMicro()
+	}
+	return max(h.Now().UnixMicro(), int64(h.FenceFloor()))
 }
 
 // IsFirstStart reports whether FirstStart is set and returns true.

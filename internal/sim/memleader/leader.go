@@ -67,9 +67,13 @@ func (l *Leader) Close() {
 }
 
 // Open opens the cluster, so that it accepts sessions.
-func (l *Leader) Open() {
+func (l *Leader) Open() { l.OpenAbove(0) }
+
+// OpenAbove is like Open. The fences exceed the wall clock and floor.
+func (l *Leader) OpenAbove(floor uint64) {
 	l.Apply(raftfsm.ConfirmFounder{
-		Cluster: l.FSM.View().Cluster(), Server: wire.NewUUID(), Instance: wire.NewUUID(), Name: "founder", Clock: time.Now().UnixMicro(),
+		Cluster: l.FSM.View().Cluster(), Server: wire.NewUUID(), Instance: wire.NewUUID(), Name: "founder",
+		Clock: max(time.Now().UnixMicro(), int64(floor)),
 	})
 }
 

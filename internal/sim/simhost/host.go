@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/netip"
 	"sync/atomic"
 
 	"github.com/godistlock/distlock/internal/sim/simnet"
+	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/internal/transport/mux"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -26,6 +28,18 @@ type Host struct {
 
 // Proof identifies the machine, so that a restart proves the death of the previous instance.
 func (h Host) Proof() wire.Proof { return wire.Proof{Boot: "boot of " + h.IP, NetNS: "net:[1]"} }
+
+// Machine returns the host's network configuration: it has one address, and knows no names.
+func (h Host) Machine() discovery.Machine {
+	ip := netip.MustParseAddr(h.IP)
+	return discovery.Machine{
+		Lookup: func(_ context.Context, host string) ([]netip.Addr, error) {
+			return nil, &net.DNSError{Err: "no such host", Name: host, IsNotFound: true}
+		},
+		Outgoing:   func() (netip.Addr, error) { return ip, nil },
+		Interfaces: func() ([]netip.Addr, error) { return []netip.Addr{ip}, nil },
+	}
+}
 
 // Pause freezes the host's clock and sockets. Goroutines and Go timers keep running.
 func (h Host) Pause() {
