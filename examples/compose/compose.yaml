@@ -34,7 +34,7 @@ x-shop: &shop
     retries: 3
     start_period: 11m # -join plus a margin
     start_interval: 1s # Docker 25 or later
-  stop_grace_period: 40s # -grace 20 + Leave 10 + margin; by default, compose kills after 10s
+  stop_grace_period: 40s # -grace 20 + Leave 15 + margin; by default, compose kills after 10s
   restart: unless-stopped
   read_only: true
   cap_drop: [ALL]

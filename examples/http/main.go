@@ -10,21 +10,23 @@
 // Then order from any process: curl -X POST 127.0.0.1:8081/order. You can stop any one process with
 // Ctrl-C.
 //
+// The variables of distlock.ConfigFromEnv give the defaults of the flags. examples/service is a
+// shorter program without flags.
+//
 // To run the shop in containers, see examples/kubernetes and examples/compose.
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
 	"fmt"
 	"log"
-	"log/slog"
 	"net"
 	"net/http"
 	"os"
 	"os/signal"
-	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -36,19 +38,24 @@ func main() { run(order) }
 
 // run is the whole program except for the order handler, which the tests replace.
 func run(order func(distlock.Locker) http.Handler) {
-	// The secret is not a flag, because the process list shows flags to every user.
-	cfg := distlock.Config{Logger: slog.Default(), Secret: os.Getenv("DISTLOCK_SECRET")}
-	flag.StringVar(&cfg.Name, "name", "", "this shop's name in the cluster (default: host name and port)")
-	flag.StringVar(&cfg.Zone, "zone", "", "this shop's zone; the voters spread over the zones")
-	flag.StringVar(&cfg.Bind, "bind", "127.0.0.1:7951", "the locks' address, TCP and UDP")
-	flag.StringVar(&cfg.DataDir, "data", "", "directory for the lock log (default: in memory)")
-	flag.IntVar(&cfg.Expect, "expect", 0, "shops that must find each other before the first cluster forms; 0: 3, or 1 without peers")
-	flag.BoolVar(&cfg.Insecure, "insecure", false, "allow a -bind that other machines can reach without DISTLOCK_SECRET, so without authentication")
-	flag.DurationVar(&cfg.JoinTimeout, "join", 30*time.Second, "how long to wait for the other shops")
+	cfg, err := distlock.ConfigFromEnv()
+	if err != nil {
+		log.Fatal(err)
+	}
+	// The secret is not a flag, because the process list shows flags to every user. It keeps a final
+	// line end, because shops of an earlier release do that.
+	cfg.Secret = cmp.Or(os.Getenv("DISTLOCK_SECRET"), cfg.Secret)
+	flag.StringVar(&cfg.Name, "name", cfg.Name, "this shop's name in the cluster (default: host name and port)")
+	flag.StringVar(&cfg.Zone, "zone", cfg.Zone, "this shop's zone; the voters spread over the zones")
+	flag.StringVar(&cfg.Bind, "bind", cmp.Or(cfg.Bind, "127.0.0.1:7951"), "the locks' address, TCP and UDP")
+	flag.StringVar(&cfg.DataDir, "data", cfg.DataDir, "directory for the lock log (default: in memory)")
+	flag.IntVar(&cfg.Expect, "expect", cfg.Expect, "shops that must find each other before the first cluster forms; 0: 3, or 1 without peers")
+	flag.BoolVar(&cfg.Insecure, "insecure", cfg.Insecure, "allow a -bind that other machines can reach without DISTLOCK_SECRET, so without authentication")
+	flag.DurationVar(&cfg.JoinTimeout, "join", cmp.Or(cfg.JoinTimeout, 30*time.Second), "how long to wait for the other shops")
 	peers := flag.String("peers", "", "comma-separated -bind addresses of the other shops, or DNS names for them (default: run alone)")
 	web := flag.String("http", "127.0.0.1:8081", "the shop's address, which also answers /livez and /readyz")
 	status := flag.String("status", "127.0.0.1:0", "the address of /livez, /readyz and /status, which customers must not reach; port 0: a free one")
-	grace := flag.Duration("grace", 20*time.Second, "how long requests may run after SIGTERM; leaving takes up to 10s more")
+	grace := flag.Duration("grace", 20*time.Second, "how long requests may run after SIGTERM; leaving takes up to 15s more")
 	check := flag.String("check", "", "only get this URL, and fail unless the answer is 200: a health check where there is no curl")
 	flag.Parse()
 	if flag.NArg() > 0 {
@@ -62,17 +69,18 @@ func run(order func(distlock.Locker) http.Handler) {
 		return
 	}
 	if *peers != "" {
-		cfg.Peers = strings.Split(*peers, ",")
+		cfg.Peers = []string{*peers}
 	}
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	context.AfterFunc(ctx, stop) // a second signal ends the process at once
 	listener, err := net.Listen("tcp", *status)
 	if err != nil {
 		log.Fatal(err)
 	}
 	var joined atomic.Value // the cluster's handler, after Join
-	health, failed := &http.Server{Handler: whileJoining(&joined)}, make(chan error, 2)
-	go func() { failed <- health.Serve(listener) }() // ended by Close
+	health, served := &http.Server{Handler: whileJoining(&joined)}, make(chan error, 2)
+	go func() { served <- health.Serve(listener); stop() }() // ended by Close
 
 	locker, err := distlock.JoinContext(ctx, cfg)
 	if err != nil {
@@ -84,21 +92,20 @@ func run(order func(distlock.Locker) http.Handler) {
 	mux.Handle("GET /livez", withoutReason(locker.Handler()))
 	mux.Handle("GET /readyz", withoutReason(locker.Handler()))
 	shop := &http.Server{Addr: *web, Handler: mux}
-	go func() { failed <- shop.ListenAndServe() }() // ended by Shutdown
+	go func() { served <- shop.ListenAndServe(); stop() }() // ended by Shutdown
 	log.Printf("shop %s on http://%s, locks on %s, status on http://%s/status", locker.Status().Name, *web, locker.Status().Addr, listener.Addr())
-	select {
-	case <-ctx.Done():
-	case <-locker.Done():
-		err = locker.Err()
-	case err = <-failed:
-	}
-	stop() // the next signal ends the process at once
-	bounded, cancel := context.WithTimeout(context.Background(), *grace)
-	defer cancel()
 	// The order matters. First /readyz stops answering, so load balancers avoid this process. Then the
 	// shop stops accepting requests; running requests finish and can still use locks. Finally the
 	// process leaves the cluster.
-	if err := errors.Join(err, health.Close(), shop.Shutdown(bounded), locker.Leave(bounded)); err != nil {
+	err = locker.LeaveWhenDone(ctx, *grace+15*time.Second, func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, *grace)
+		defer cancel()
+		return errors.Join(health.Close(), shop.Shutdown(ctx), shop.Close())
+	})
+	if first := <-served; !errors.Is(first, http.ErrServerClosed) {
+		err = errors.Join(first, err)
+	}
+	if err != nil {
 		log.Fatal(err)
 	}
 }

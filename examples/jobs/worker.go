@@ -43,21 +43,17 @@ func (w worker) serve(stop context.Context, bind string, peers []string) error {
 	}
 	defer cluster.Close()
 
-	// Every process makes the same three calls. Leave ends them.
+	// Every process makes the same three calls. Leave ends them, and a call that fails ends stop.
+	stop, fail := context.WithCancel(stop)
+	defer fail()
 	ctx, results := context.Background(), make(chan error, 3)
-	go func() { results <- cluster.RunSingleton(ctx, singletonKey, w.sendMail) }()
-	go func() { results <- cluster.RunCron(ctx, cronKey, distlock.Every(cronPeriod), w.writeReport) }()
-	go func() { results <- cluster.RunShards(ctx, shardsKey, shardCount, w.consume) }()
+	ended := func(err error) { results <- err; fail() }
+	go func() { ended(cluster.RunSingleton(ctx, singletonKey, w.sendMail)) }()
+	go func() { ended(cluster.RunCron(ctx, cronKey, distlock.Every(cronPeriod), w.writeReport)) }()
+	go func() { ended(cluster.RunShards(ctx, shardsKey, shardCount, w.consume)) }()
 
 	w.reportReady(stop, cluster)
-	select {
-	case err := <-results:
-		return err
-	case <-stop.Done():
-	}
-	grace, cancel := context.WithTimeout(ctx, leaveTime)
-	defer cancel()
-	err = cluster.Leave(grace)
+	err = cluster.LeaveWhenDone(stop, leaveTime)
 	return errors.Join(err, <-results, <-results, <-results)
 }
 

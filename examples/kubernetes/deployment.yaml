@@ -87,7 +87,7 @@ spec:
       labels:
         app.kubernetes.io/name: shop
     spec:
-      terminationGracePeriodSeconds: 45 # preStop 5 + -grace 20 + Leave 10 + margin
+      terminationGracePeriodSeconds: 45 # preStop 5 + -grace 20 + Leave 15 + margin
       serviceAccountName: shop
       automountServiceAccountToken: true
       enableServiceLinks: false

@@ -70,7 +70,7 @@ spec:
       labels:
         app.kubernetes.io/name: shop
     spec:
-      terminationGracePeriodSeconds: 45 # preStop 5 + -grace 20 + Leave 10 + margin
+      terminationGracePeriodSeconds: 45 # preStop 5 + -grace 20 + Leave 15 + margin
       automountServiceAccountToken: false
       enableServiceLinks: false
       topologySpreadConstraints:

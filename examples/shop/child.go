@@ -82,8 +82,7 @@ func (s start) serve(ctx context.Context, f *fault) (err error) {
 	shop := &shop{name: s.Name, mode: s.Mode, db: db, guard: s.Ledger.guard(), fault: f}
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /orders/{sku}", shop.order)
-	leave := func(context.Context) error { return nil }
-	var stopped <-chan struct{}
+	var cluster *distlock.Cluster
 	if s.Mode != none {
 		// The witness has a pool of its own, so that orders cannot take all its connections.
 		pool, err := s.Ledger.open()
@@ -92,11 +91,10 @@ func (s start) serve(ctx context.Context, f *fault) (err error) {
 		}
 		defer pool.Close()
 		pool.SetMaxOpenConns(2)
-		cluster, err := distlock.JoinContext(ctx, s.config(pool))
-		if err != nil {
+		if cluster, err = distlock.JoinContext(ctx, s.config(pool)); err != nil {
 			return err
 		}
-		shop.locks, leave, stopped = cluster, cluster.Leave, cluster.Done()
+		shop.locks = cluster
 		// Customers reach this listener, so it must not serve the dashboard with its keys.
 		for _, path := range []string{"/livez", "/readyz", "/status"} {
 			mux.Handle(path, cluster.Handler())
@@ -107,18 +105,22 @@ func (s start) serve(ctx context.Context, f *fault) (err error) {
 		return err
 	}
 	server := &http.Server{Handler: mux}
-	failed := make(chan error, 1)
-	go func() { failed <- server.Serve(listener) }() // ended by Shutdown
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	go func() { fail(server.Serve(listener)) }() // ended by Shutdown
 	f.say(sayServing+"%s", listener.Addr())
-	select {
-	case <-ctx.Done():
-	case <-stopped:
-		err = errors.New("the cluster has stopped here")
-	case err = <-failed:
+	if cluster != nil {
+		err = cluster.LeaveWhenDone(ctx, shutdownTimeout, server.Shutdown)
+	} else {
+		<-ctx.Done()
+		bounded, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
+		defer cancel()
+		err = server.Shutdown(bounded)
 	}
-	bounded, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
-	defer cancel()
-	return errors.Join(err, server.Shutdown(bounded), leave(bounded))
+	if cause := context.Cause(ctx); !errors.Is(cause, context.Canceled) && !errors.Is(cause, http.ErrServerClosed) {
+		err = errors.Join(cause, err)
+	}
+	return err
 }
 
 // config needs no Peers and no fixed port: the shops find each other through the witness.

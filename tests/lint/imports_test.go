@@ -33,7 +33,7 @@ var levels = [][]string{
 	{"internal/bootstrap"},
 	{"internal/node"},
 	{"."},
-	{"distlocktest", "cmd/distlock", "examples/demo", "examples/http", "examples/jobs"},
+	{"distlocktest", "cmd/distlock", "examples/demo", "examples/http", "examples/jobs", "examples/service"},
 }
 
 // testOnly packages may import any package. Of the library, only distlocktest may import them.

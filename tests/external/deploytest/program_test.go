@@ -23,7 +23,7 @@ const (
 	plainDockerfile   = "examples/http/Dockerfile"
 	witnessDockerfile = "contrib/kubewitness/example/Dockerfile"
 
-	leaving = 10 * time.Second // longest duration of Leave after the locks are released
+	leaving = 15 * time.Second // the time that the examples allow for Leave
 	margin  = 5 * time.Second  // minimum margin on every sum of durations
 )
 

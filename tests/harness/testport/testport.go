@@ -23,9 +23,10 @@ type Range struct{ Low, High int }
 // and examples/demo (11000 to 13000) pick their own ports. The tests of cmd/distlock-convert and
 // tests/compat run one after the other, and share 3000 to 4000.
 var (
-	HTTPExample = Range{10000, 11000}
-	Distlock    = Range{13000, 28000}
-	Proctest    = Range{28000, 32000}
+	HTTPExample    = Range{10000, 10800}
+	ServiceExample = Range{10800, 11000}
+	Distlock       = Range{13000, 28000}
+	Proctest       = Range{28000, 32000}
 )
 
 var taken sync.Map // addresses reserved by running tests

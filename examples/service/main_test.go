@@ -1,0 +1,144 @@
+//go:build unix
+
+package main
+
+import (
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock/tests/harness/fixture"
+	"github.com/godistlock/distlock/tests/harness/testport"
+)
+
+// playService is the environment variable that makes the test binary run the example.
+const playService = "SHOP_TEST_PLAY"
+
+func TestMain(m *testing.M) {
+	if os.Getenv(playService) != "" {
+		main()
+		return
+	}
+	os.Exit(m.Run())
+}
+
+func TestMainHasAtMost25Lines(t *testing.T) {
+	source, err := os.ReadFile("main.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, body, found := strings.Cut(string(source), "\nfunc main() {\n")
+	body, _, _ = strings.Cut(body, "\n}\n")
+	if lines := strings.Count(body, "\n") + 3; !found || lines > 25 {
+		t.Errorf("main has %d lines", lines)
+	}
+}
+
+// service is one process of the example.
+type service struct {
+	cmd         *exec.Cmd
+	shop, admin string
+	log         fixture.Log
+}
+
+// start starts a service. The system kills it when the test ends, or after a minute.
+func start(t *testing.T, bind string, env ...string) *service {
+	t.Helper()
+	exe, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	addrs := testport.ServiceExample.Pick(t, 2)
+	s := &service{cmd: exec.CommandContext(t.Context(), exe), shop: addrs[0], admin: addrs[1]}
+	s.cmd.Env = append([]string{playService + "=1", "DISTLOCK_BIND=" + bind, "SHOP_HTTP=" + s.shop, "SHOP_ADMIN=" + s.admin}, env...)
+	s.cmd.Stderr = &s.log
+	if err := s.cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	late := time.AfterFunc(time.Minute, func() { _ = s.cmd.Process.Kill() })
+	t.Cleanup(func() { late.Stop(); _ = s.cmd.Wait() })
+	return s
+}
+
+func (s *service) await(t *testing.T, what string, done func() bool) {
+	t.Helper()
+	tick := time.NewTicker(5 * time.Millisecond)
+	defer tick.Stop()
+	for late := time.After(30 * time.Second); !done(); {
+		select {
+		case <-tick.C:
+		case <-late:
+			t.Fatalf("not in time: %s\n%s", what, &s.log)
+		}
+	}
+}
+
+// awaitAnswer repeats a request until the answer has the status code, and contains text.
+func (s *service) awaitAnswer(t *testing.T, method, url string, code int, text string) {
+	t.Helper()
+	s.await(t, method+" "+url+": "+text, func() bool {
+		req, _ := http.NewRequestWithContext(t.Context(), method, "http://"+url, nil)
+		resp, err := http.DefaultClient.Do(req)
+		if err != nil {
+			return false
+		}
+		defer resp.Body.Close()
+		body, _ := io.ReadAll(resp.Body)
+		return resp.StatusCode == code && strings.Contains(string(body), text)
+	})
+}
+
+func (s *service) sendsMail() bool { return strings.Contains(s.log.String(), "sends the mail") }
+
+func (s *service) terminate(t *testing.T) {
+	t.Helper()
+	if err := s.cmd.Process.Signal(syscall.SIGTERM); err != nil {
+		t.Fatal(err)
+	}
+	if err := s.cmd.Wait(); err != nil {
+		t.Errorf("SIGTERM: %v\n%s", err, &s.log)
+	}
+}
+
+func TestServesAndStops(t *testing.T) {
+	t.Parallel()
+	s := start(t, "127.0.0.1:0")
+	s.awaitAnswer(t, "GET", s.admin+"/readyz", 200, "")
+	s.awaitAnswer(t, "POST", s.shop+"/order", 200, "sold under fence")
+	s.awaitAnswer(t, "GET", s.shop+"/status", 404, "")
+	s.awaitAnswer(t, "GET", s.admin+"/keys", 200, "mailer")
+	s.await(t, "the singleton runs", s.sendsMail)
+	s.terminate(t)
+	if log := s.log.String(); !strings.Contains(log, "stops sending mail") || !strings.Contains(log, "INFO left") {
+		t.Errorf("the job has not returned, or the process has not left:\n%s", log)
+	}
+}
+
+func TestIsAliveWhileItJoins(t *testing.T) {
+	t.Parallel()
+	missing := testport.ServiceExample.Pick(t, 1)[0]
+	s := start(t, "127.0.0.1:0", "DISTLOCK_PEERS="+missing)
+	s.awaitAnswer(t, "GET", s.admin+"/livez", 200, "")
+	s.awaitAnswer(t, "GET", s.admin+"/readyz", 503, missing)
+}
+
+func TestFailsWithTheCause(t *testing.T) {
+	t.Parallel()
+	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer taken.Close()
+	for env, cause := range map[string]string{"SHOP_HTTP=" + taken.Addr().String(): "address already in use", "DISTLOCK_VOTERS=2": "DISTLOCK_VOTERS"} {
+		s := start(t, "127.0.0.1:0", env)
+		if err := s.cmd.Wait(); s.cmd.ProcessState.ExitCode() != 1 || !strings.Contains(s.log.String(), cause) {
+			t.Errorf("%s: %v\n%s", env, err, &s.log)
+		}
+	}
+}
