@@ -1,28 +1,42 @@
 // Package distlock provides distributed locks without a lock server. The processes of an
-// application form the lock cluster themselves: Join finds the other processes by gossip, and some
-// of them run Raft.
+// application form the lock cluster themselves: they find each other by gossip, and some of them
+// run Raft.
 //
-//	cluster, err := distlock.Join(distlock.Config{
-//		Bind:   ":7950",
-//		Peers:  []string{"shop-1:7950", "shop-2:7950", "shop-3:7950"},
-//		Secret: os.Getenv("DISTLOCK_SECRET"),
-//		Logger: slog.Default(),
-//	})
-//	…
-//	lock, err := cluster.Lock(ctx, "sku-42")
+// # The first lock
+//
+// The zero [Config] makes a cluster of one process, which is enough for development:
+//
+//	cluster, err := distlock.Join(distlock.Config{})
 //	if err != nil {
 //		return err
 //	}
-//	defer lock.Unlock(ctx)
+//	defer cluster.Close()
+//	return cluster.Do(ctx, "sku-42", func(ctx context.Context, fence distlock.Fence) error {
+//		return sell(ctx, fence) // ctx ends if the lock is lost
+//	})
 //
-// The zero Bind is 127.0.0.1:7950, which other machines cannot reach.
+// [Cluster.Do] waits for the key, runs the function and unlocks. [Cluster.Lock], [Cluster.TryLock]
+// and [Cluster.LockAll] return a [Lock] instead. Options limit the wait ([Wait]) or the lock
+// ([TTL]), or let several holders in ([Shared], [Limit]). Let your code depend on [Locker], and
+// test it with package distlocktest.
 //
-// Join blocks until the process can take locks. A new cluster first checks that no other one runs
-// at the addresses in Peers, and then waits one SessionTTL, except on loopback. Start returns at
-// once instead, so that the application can serve Handler, which says what the process waits for.
+// # Several machines
 //
-// Where processes get new names and addresses at each start, as in a Kubernetes Deployment, set
-// Config.Witness in place of Peers. The cluster then recovers by itself from any loss of processes.
+// Each process needs a port that the others reach, a way to find them, and a shared secret:
+//
+//	cluster, err := distlock.Join(distlock.Config{
+//		Bind:   ":7950", // the default is 127.0.0.1:7950, which other machines cannot reach
+//		Peers:  []string{"shop-1:7950", "shop-2:7950", "shop-3:7950"},
+//		Secret: os.Getenv("DISTLOCK_SECRET"), // from: openssl rand -base64 32
+//		Logger: slog.Default(),
+//	})
+//
+// [Join] blocks until the process can take locks. A new cluster first checks that no other one runs
+// at the addresses in Peers, and then waits one SessionTTL, except on loopback. Three processes
+// continue if one fails. The locks are in memory unless Config.DataDir is set.
+//
+// Where processes get new names and addresses at each start, as in a Kubernetes Deployment, set a
+// [Witness] in place of Peers. The cluster then recovers by itself from any loss of processes.
 //
 // # Guarantees
 //
@@ -32,7 +46,8 @@
 // The first condition is that the holder's process runs. While the operating system or the garbage
 // collector stops it, its lock can expire, and another process can get the key. When the paused
 // process wakes, it may still write. Only the resource can reject that write: pass Lock.Fence to
-// it, and let it reject a fence that is smaller than one it has seen.
+// it, and let it reject a fence that is smaller than one it has seen. [SQLGuard] does that in a
+// database, and [RequireFence] in an HTTP service. [Cluster.CheckFence] asks the cluster.
 //
 // # Leader election, cron jobs and shards
 //
@@ -41,4 +56,25 @@
 //	cluster.RunSingleton(ctx, "mailer", mailer.Run)                   // singleton: leader election
 //	cluster.RunCron(ctx, "report", distlock.Every(time.Hour), report) // cron: once per tick
 //	cluster.RunShards(ctx, "orders", 64, consume)                     // shards, spread evenly
+//
+// [Cluster.Jobs] and the dashboard show where each job runs, and how its last run ended.
+//
+// # Production
+//
+// A service reads its settings with [ConfigFromEnv]. It calls [Start], which returns at once, so
+// that it can serve [Cluster.Handler] while it joins: the probes, the metrics, and a dashboard that
+// says what the process waits for. [Cluster.LeaveWhenDone] lets running requests finish, and then
+// hands the jobs and the vote to other processes. Without the checks of errors:
+//
+//	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+//	defer stop()
+//	cfg, err := distlock.ConfigFromEnv()
+//	cluster, err := distlock.Start(cfg)
+//	go http.ListenAndServe(":8090", cluster.Handler()) // not for customers
+//	go server.ListenAndServe()
+//	go cluster.RunSingleton(ctx, "mailer", mailer.Run)
+//	err = cluster.LeaveWhenDone(ctx, 25*time.Second, server.Shutdown)
+//
+// The program examples/service is complete, and meant to be copied. In a rolling update, wait for
+// /readyz of each new process before you stop the next one.
 package distlock

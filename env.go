@@ -71,7 +71,7 @@ func configFromEnv(logger *slog.Logger) (Config, error) {
 	}
 	c.checkVariables(&f)
 	if given := os.Getenv("DISTLOCK_SECRET"); c.Secret != "" && given != c.Secret && discovery.Trim(given) == c.Secret {
-		c.Logger.Warn("white space or quotes around DISTLOCK_SECRET are ignored",
+		c.Logger.Warn("ConfigFromEnv removes white space or quotes around DISTLOCK_SECRET",
 			"reason", "a process that passes the variable to Config.Secret unchanged has another secret")
 	}
 	for _, entry := range os.Environ() {

@@ -5,14 +5,18 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"net/http"
 	"net/http/httptest"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/distlocktest"
 )
 
 // join starts a cluster of one process for the examples. A real cluster sets Peers.
@@ -48,6 +52,116 @@ func ExampleStart() {
 		panic(err)
 	}
 	fmt.Println(cluster.Status().Ready)
+	// Output: true
+}
+
+func ExampleConfigFromEnv() {
+	os.Setenv("DISTLOCK_PEERS", "shop-1:7950, shop-2:7950, shop-3:7950") // the deployment does this
+	defer os.Unsetenv("DISTLOCK_PEERS")
+
+	cfg, err := distlock.ConfigFromEnv()
+	if err != nil {
+		panic(err)
+	}
+	fmt.Printf("%q\n", cfg.Peers)
+	// Output: ["shop-1:7950" "shop-2:7950" "shop-3:7950"]
+}
+
+func ExampleCluster_Leave() {
+	ctx, cluster := context.Background(), join()
+	running := make(chan struct{})
+	go cluster.RunSingleton(ctx, "mailer", func(ctx context.Context) error {
+		close(running)
+		<-ctx.Done()
+		fmt.Println("the job stops:", errors.Is(context.Cause(ctx), distlock.ErrLeaving))
+		return nil
+	})
+	<-running
+
+	ctx, cancel := context.WithTimeout(ctx, 20*time.Second) // for jobs and held locks
+	defer cancel()
+	fmt.Println(cluster.Leave(ctx))
+	// Output:
+	// the job stops: true
+	// <nil>
+}
+
+func ExampleCluster_LeaveWhenDone() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	cluster := join()
+	server := &http.Server{Addr: "127.0.0.1:0"}
+	go server.ListenAndServe()
+
+	stop() // stands for the signal
+	fmt.Println(cluster.LeaveWhenDone(ctx, 25*time.Second, server.Shutdown))
+	// Output: <nil>
+}
+
+func ExampleCluster_Handler() {
+	cluster := join()
+	defer cluster.Close()
+	mux := http.NewServeMux()
+	mux.Handle("/debug/locks/", cluster.Handler())
+	server := httptest.NewServer(mux) // only operators and probes may reach this server
+	defer server.Close()
+
+	for _, path := range []string{"/debug/locks/", "/debug/locks/livez", "/debug/locks/metrics"} {
+		resp, err := http.Get(server.URL + path)
+		if err != nil {
+			panic(err)
+		}
+		resp.Body.Close()
+		fmt.Println(path, resp.Status)
+	}
+	// Output:
+	// /debug/locks/ 200 OK
+	// /debug/locks/livez 200 OK
+	// /debug/locks/metrics 200 OK
+}
+
+// Wait limits the wait for the key, but not the work under the lock.
+func ExampleWait() {
+	ctx, cluster := context.Background(), join()
+	defer cluster.Close()
+	defer must(cluster.Lock(ctx, "sku-42")).Unlock(ctx)
+	err := cluster.Do(ctx, "sku-42", func(context.Context, distlock.Fence) error {
+		fmt.Println("this does not run")
+		return nil
+	}, distlock.Wait(20*time.Millisecond))
+	fmt.Println(errors.Is(err, context.DeadlineExceeded))
+	// Output: true
+}
+
+// A service that receives a fence asks the cluster whether its sender still holds the key. The lock
+// can end just after the answer, so prefer a guard that checks and writes in one step.
+func ExampleCluster_CheckFence() {
+	ctx, cluster := context.Background(), join()
+	defer cluster.Close()
+	lock := must(cluster.Lock(ctx, "sku-42"))
+	fmt.Println(cluster.CheckFence(ctx, "sku-42", lock.Fence()))
+	lock.Unlock(ctx)
+	fmt.Println(errors.Is(cluster.CheckFence(ctx, "sku-42", lock.Fence()), distlock.ErrStaleFence))
+	// Output:
+	// <nil>
+	// true
+}
+
+// Processes with a witness need no Peers: they find each other through its record.
+func ExampleWitness() {
+	witness := distlocktest.NewWitness() // in production: SQLWitness, or contrib/kubewitness
+	var shops []*distlock.Cluster
+	for range 2 {
+		shop, err := distlock.Join(distlock.Config{Bind: "127.0.0.1:0", Witness: witness})
+		if err != nil {
+			panic(err)
+		}
+		defer shop.Close()
+		shops = append(shops, shop)
+	}
+	ctx := context.Background()
+	defer must(shops[0].Lock(ctx, "sku-42")).Unlock(ctx)
+	_, err := shops[1].TryLock(ctx, "sku-42")
+	fmt.Println(errors.Is(err, distlock.ErrHeld))
 	// Output: true
 }
 
