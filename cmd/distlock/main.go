@@ -11,6 +11,7 @@ import (
 	"runtime"
 	"runtime/debug"
 	"slices"
+	"strings"
 )
 
 const usage = `usage:
@@ -95,7 +96,7 @@ func say(format string, args ...any) { fmt.Fprintf(stderr, "distlock: "+format+"
 func main() {
 	err := run(os.Args[1:], os.Stdin, os.Stdout)
 	if err != nil && err.Error() != "" {
-		say("%v", err)
+		say("%s", strings.TrimPrefix(err.Error(), "distlock: "))
 	}
 	os.Exit(exitCode(err))
 }

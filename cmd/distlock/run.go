@@ -162,7 +162,7 @@ func (t *task) acquire(ctx context.Context, o runOptions) (err error) {
 	joining, cancel := context.WithTimeout(ctx, t.member.joinTimeout)
 	defer cancel()
 	if err := cluster.WaitReady(joining); err != nil {
-		return lockFailure(err)
+		return joinFailure(err, cluster.Status())
 	}
 	if t.killAfter = o.killAfter; t.killAfter < 0 {
 		t.killAfter = t.member.margin()
@@ -195,6 +195,18 @@ func (t *task) acquire(ctx context.Context, o runOptions) (err error) {
 		say("locked %q with fence %d after %v", o.key, t.lock.Fence(), time.Since(began).Round(time.Millisecond))
 	}
 	return nil
+}
+
+// joinFailure tells wrong settings from an outage. A client that has met no member repeats none of
+// the library's advice, which is about starting a new cluster.
+func joinFailure(err error, s distlock.Status) error {
+	switch {
+	case !errors.Is(err, distlock.ErrNoQuorum) || len(s.Members) > 1:
+		return lockFailure(err)
+	case len(s.Rejected) > 0:
+		return fail(exitSettings, "cannot join through %s: %s", s.Rejected[0].Addr, s.Rejected[0].Text)
+	}
+	return fail(exitNoMajority, "cannot join: no process in DISTLOCK_PEERS answers; --verbose shows each address")
 }
 
 // lockFailure gives err an exit code. That is never 1, which a script reads as "the key is held".

@@ -196,7 +196,12 @@ func TestLongRunReportsItsOwnFailures(t *testing.T) {
 	m.run("k", "true").ends(exitSettings, "DISTLOCK_PEERS")
 	// Alone, the client must not become a cluster, whatever Expect says.
 	m.env = append(service, "DISTLOCK_GROUP=other", "DISTLOCK_EXPECT=1", "DISTLOCK_JOIN_TIMEOUT=7s")
-	m.run("-n", "k", "true").ends(exitNoMajority, "group")
+	m.run("-n", "k", "true").ends(exitSettings, "set the same Group")
+	silent, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	defer silent.Close()
+	m.env = append(service, "DISTLOCK_PEERS="+silent.Addr().String(), "DISTLOCK_JOIN_TIMEOUT=1s")
+	m.run("-n", "k", "true").ends(exitNoMajority, "DISTLOCK_PEERS")
 }
 
 func TestLongRunWaitsLikeFlock(t *testing.T) {
