@@ -74,8 +74,7 @@ func TestLongCommandsOperateACluster(t *testing.T) {
 		})
 	})
 	jobs.Go(func() {
-		later := time.Now().UTC().Add(12 * time.Hour)
-		cluster.RunCron(t.Context(), "report", distlock.Daily(later.Hour(), 0, time.UTC), func(context.Context, time.Time) error {
+		cluster.RunCron(t.Context(), "report", distlock.Every(365*24*time.Hour), func(context.Context, time.Time) error {
 			events <- "reported"
 			return errors.New("out of paper")
 		})

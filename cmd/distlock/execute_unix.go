@@ -77,11 +77,12 @@ func (t *task) startSupervisor() (*exec.Cmd, *os.File, error) {
 	return process, link, nil
 }
 
-// serve answers the supervisor until it ends. It returns the outcome, if the supervisor has reported
+// serve answers the supervisor until it ends. It returns the outcome, if the supervisor has sent
 // one, and the process group of the command.
 func (t *task) serve(process *exec.Cmd, link *os.File) (result *outcome, group int) {
 	encoder := json.NewEncoder(link)
-	send := func(message any) { _ = encoder.Encode(message) } // if the supervisor is gone, reports closes
+	// If the supervisor is gone, reports closes.
+	send := func(message any) { _ = encoder.Encode(message) }
 	send(terms{KillAfter: t.killAfter, Poll: t.member.margin() / 2, Owner: unix.Getpgrp(), Interactive: interactive()})
 	reports, lost := receive[report](json.NewDecoder(link)), t.lock.Done()
 	var overdue <-chan time.Time

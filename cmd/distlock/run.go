@@ -165,6 +165,7 @@ func (t *task) acquire(ctx context.Context, o runOptions) (err error) {
 		return joinFailure(err, cluster.Status())
 	}
 	if t.killAfter = o.killAfter; t.killAfter < 0 {
+		// A cooldown ends with its cluster, so the default also fits before the end of the session.
 		t.killAfter = t.member.margin()
 	}
 	// A forced lock passes on at once, so the cooldown must cover the time to stop the command.

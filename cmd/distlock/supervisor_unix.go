@@ -79,7 +79,7 @@ func supervise(args []string) error {
 		return misuse
 	}
 	s.orders, s.terminal = receive[order](decoder), openTerminal(s.Owner)
-	// A service manager signals all processes. Ignored signals would be inherited, so these are caught.
+	// A service manager signals all processes. Catch them: the command would inherit Ignore.
 	catch(make(chan os.Signal, 1), slices.Concat(endingSignals, otherSignals, []os.Signal{unix.SIGTSTP, unix.SIGPIPE}))
 	signal.Notify(s.changes, unix.SIGCHLD)
 	adoptOrphans()
@@ -91,7 +91,8 @@ func supervise(args []string) error {
 }
 
 func (s *supervisor) report(result *outcome) {
-	_ = s.reports.Encode(report{s.clock.Now(), s.group, result}) // if the holder is gone, orders closes
+	// If the holder is gone, orders closes.
+	_ = s.reports.Encode(report{s.clock.Now(), s.group, result})
 }
 
 func (s *supervisor) run(path string, args []string) outcome {

@@ -41,8 +41,9 @@ func interactive() bool {
 }
 
 func (t terminal) give(group int) {
-	signal.Ignore(unix.SIGTTOU)                              // which would stop a process in the background here
-	_ = unix.IoctlSetPointerInt(t.fd, unix.TIOCSPGRP, group) // fails if the terminal or the group is gone
+	signal.Ignore(unix.SIGTTOU) // the next call would stop a process in the background
+	// The call fails only if the terminal or the group is gone.
+	_ = unix.IoctlSetPointerInt(t.fd, unix.TIOCSPGRP, group)
 }
 
 // giveBack returns the terminal to its owner, if the group that has it has ended.
