@@ -111,13 +111,13 @@ func (c *Config) variables() map[string]any {
 }
 
 // isOtherVariable reports whether name is no setting, and no mistake either. The command distlock
-// reads or sets some variables, and Kubernetes sets some for a Service named distlock.
+// and tests have variables of their own, and Kubernetes sets some for a Service named distlock.
 func isOtherVariable(name string) bool {
 	switch rest := strings.TrimPrefix(name, "DISTLOCK_"); rest {
 	case "AUTHORIZATION", "URL", "FENCE", "KEY":
 		return true
 	default:
-		return strings.Contains(name, "_SERVICE_HOST") || strings.Contains(name, "_SERVICE_PORT") ||
+		return strings.HasPrefix(rest, "TEST_") || strings.Contains(name, "_SERVICE_HOST") || strings.Contains(name, "_SERVICE_PORT") ||
 			strings.Contains(name, "_PORT_") || strings.HasSuffix(name, "_PORT") && strings.Contains(os.Getenv(name), "://")
 	}
 }

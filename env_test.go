@@ -82,7 +82,7 @@ func TestConfigFromEnvReportsAllFaults(t *testing.T) {
 func TestUnknownVariable(t *testing.T) {
 	_, log, err := fromEnv(t, map[string]string{
 		"SECERT": fixture.Secret, "PORT": "7950",
-		"AUTHORIZATION": "x", "FENCE": "1", "SERVICE_HOST": "x", "SERVICE_PORT_LOCKS": "1", "LOCKS_PORT": "tcp://10.0.0.1:1", "PORT_7950_TCP": "x",
+		"AUTHORIZATION": "x", "FENCE": "1", "TEST_DB": "x", "SERVICE_HOST": "x", "SERVICE_PORT_LOCKS": "1", "LOCKS_PORT": "tcp://10.0.0.1:1", "PORT_7950_TCP": "x",
 	})
 	for _, name := range []string{"SECERT", "PORT"} {
 		if !strings.Contains(log, "variable=DISTLOCK_"+name+" ") {

@@ -100,7 +100,10 @@ func run(order func(distlock.Locker) http.Handler) {
 	err = locker.LeaveWhenDone(ctx, *grace+15*time.Second, func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, *grace)
 		defer cancel()
-		return errors.Join(health.Close(), shop.Shutdown(ctx), shop.Close())
+		if err := errors.Join(health.Close(), shop.Shutdown(ctx)); err != nil {
+			return errors.Join(err, locker.Leave(ctx)) // requests that outlast -grace lose their locks
+		}
+		return nil
 	})
 	if first := <-served; !errors.Is(first, http.ErrServerClosed) {
 		err = errors.Join(first, err)

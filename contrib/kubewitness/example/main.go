@@ -65,7 +65,10 @@ func main() {
 	err = cluster.LeaveWhenDone(ctx, *grace+15*time.Second, func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, *grace)
 		defer cancel()
-		return errors.Join(health.Close(), shop.Shutdown(ctx), shop.Close())
+		if err := errors.Join(health.Close(), shop.Shutdown(ctx)); err != nil {
+			return errors.Join(err, cluster.Leave(ctx)) // requests that outlast -grace lose their locks
+		}
+		return nil
 	})
 	if first := <-served; !errors.Is(first, http.ErrServerClosed) {
 		err = errors.Join(first, err)
