@@ -128,7 +128,9 @@ func parseVariable(field any, value string) (err error) {
 	case *string:
 		*field = value
 	case *[]string:
-		*field = discovery.SplitList(value)
+		if *field = discovery.SplitList(value); len(*field) == 0 {
+			return errors.New("all its entries are empty, as from unset variables; fill them in, or leave it out")
+		}
 	case *int:
 		if *field, err = strconv.Atoi(value); err != nil {
 			*field = 0

@@ -77,6 +77,8 @@ func TestConfigFromEnvReportsAllFaults(t *testing.T) {
 	if text := err.Error(); strings.Count(text, "\n") != 9 || strings.Contains(text, "t0o") {
 		t.Errorf("want 10 lines without the secret:\n%v", err)
 	}
+	_, _, err = fromEnv(t, map[string]string{"PEERS": ", ,"})
+	fixture.WantError(t, "only commas", err, ErrInvalid, "DISTLOCK_PEERS", "empty")
 }
 
 func TestUnknownVariable(t *testing.T) {
