@@ -77,7 +77,7 @@ func configFromEnv(logger *slog.Logger) (Config, error) {
 	for _, entry := range os.Environ() {
 		name, _, _ := strings.Cut(entry, "=")
 		if strings.HasPrefix(strings.ToUpper(name), "DISTLOCK_") && variables[name] == nil && !isOtherVariable(name) {
-			c.Logger.Warn("an unknown environment variable is ignored", "variable", name, "known", strings.Join(known, " "))
+			c.Logger.Warn("an unknown environment variable is ignored", "reason", name+" is none of "+strings.Join(known, ", "))
 		}
 	}
 	if err := f.err(); err != nil {
@@ -105,7 +105,8 @@ func (c *Config) variables() map[string]any {
 		"DISTLOCK_NAME": &c.Name, "DISTLOCK_BIND": &c.Bind, "DISTLOCK_ADVERTISE": &c.Advertise, "DISTLOCK_PEERS": &c.Peers,
 		"DISTLOCK_GROUP": &c.Group, "DISTLOCK_EXPECT": &c.Expect, "DISTLOCK_VOTERS": &c.Voters, "DISTLOCK_NO_VOTE": &c.NoVote,
 		"DISTLOCK_ZONE": &c.Zone, "DISTLOCK_DATA_DIR": &c.DataDir, "DISTLOCK_INSECURE": &c.Insecure,
-		"DISTLOCK_SECRET": &c.Secret, "DISTLOCK_SECRETS": &c.Secrets, secretFileVariable: new(string), // see readSecretFile
+		"DISTLOCK_SECRET": &c.Secret, "DISTLOCK_SECRETS": &c.Secrets,
+		secretFileVariable:     new(string), // see readSecretFile
 		"DISTLOCK_SESSION_TTL": &c.SessionTTL, "DISTLOCK_JOIN_TIMEOUT": &c.JoinTimeout, "DISTLOCK_WITNESS_TIMEOUT": &c.WitnessTimeout,
 	}
 }

@@ -87,11 +87,11 @@ func TestUnknownVariable(t *testing.T) {
 		"AUTHORIZATION": "x", "FENCE": "1", "TEST_DB": "x", "SERVICE_HOST": "x", "SERVICE_PORT_LOCKS": "1", "LOCKS_PORT": "tcp://10.0.0.1:1", "PORT_7950_TCP": "x",
 	})
 	for _, name := range []string{"SECERT", "PORT"} {
-		if !strings.Contains(log, "variable=DISTLOCK_"+name+" ") {
+		if !strings.Contains(log, "DISTLOCK_"+name+" is none of") {
 			t.Errorf("no warning of %s", name)
 		}
 	}
-	if err != nil || strings.Count(log, "variable=") != 2 {
+	if err != nil || strings.Count(log, "reason=") != 2 {
 		t.Errorf("%v; want two warnings:\n%s", err, log)
 	}
 	fixture.WantNoSecret(t, "the log", log, fixture.Secret)

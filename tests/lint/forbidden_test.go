@@ -58,7 +58,7 @@ var forbidden = []struct {
 	{"the application's process", "signal.NotifyContext", []string{"cluster.go"}},
 	{"the application's process", "os.Stdout", []string{"cmd/distlock/main.go", "cmd/distlock-convert/main.go"}},
 	{"the application's process", "os.Stderr", []string{"cmd/distlock/main.go", "cmd/distlock-convert/main.go"}},
-	{"the application's process", "slog.Default", nil},
+	{"the application's process", "slog.Default", []string{"env.go"}}, // the user asks for it
 }
 
 func TestForbidden(t *testing.T) {
