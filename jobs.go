@@ -13,13 +13,16 @@ import (
 
 // RunSingleton runs job in one process of the cluster at a time, and in another one when that
 // process leaves or fails. This is also called leader election. Every process that may run job
-// calls RunSingleton with the same key; they queue in the order of their calls.
+// calls RunSingleton with the same key. A job that runs stays where it is. When it moves, it goes
+// to the process that started last, so a rolling update moves it at most twice.
 //
 // RunSingleton blocks until ctx ends or Leave is called, and job has returned. It then returns nil.
 // It returns an error only if a retry cannot help: ErrInvalid, ErrLimit, ErrDeadlock or ErrClosed.
 //
 // job runs on the caller's goroutine and should run until its context ends. context.Cause then
-// returns the reason: ErrLeaving, the cause of ctx, or the error of Lock.Err if the lock was lost.
+// returns the reason: ErrLeaving, the cause of ctx, the error of Lock.Err if the lock was lost, or
+// an error that names PauseJob's pause.
+//
 // The next process starts job as soon as this one has returned. During Leave, job has until the
 // deadline of Leave's context. To finish its work, job can use context.WithoutCancel(ctx), also to
 // take locks.
@@ -28,13 +31,15 @@ import (
 // fence in job's context (see FenceFrom) to the storage that job writes to.
 //
 // If job returns before its context ends, with or without an error, it is started again after a
-// pause, in the process that has waited longest. The pause is one second. It doubles, up to one
-// minute, each time this happens in the same process within ten minutes. Errors are logged. When
-// job returns, its context ends, so that goroutines started by job stop too. To do work once, use
-// Do.
+// pause. The processes take turns at that. The pause is one second. It doubles, up to one minute,
+// each time this happens in the same process within ten minutes. Errors are logged, and Jobs shows
+// the last one. When job returns, its context ends, so that goroutines started by job stop too. To
+// do work once, use Do.
 //
 // A panic in job reaches the caller. The key stays locked for ten seconds or, if the process
-// crashes, until its session ends, so that a faulty job does not crash all processes at once.
+// crashes, until its session ends. If a session ends while job runs, the next process waits for one
+// second. After further runs that end so within a minute, it waits for 4, 16 and then 60 seconds.
+// So a faulty job does not crash all processes at once.
 //
 // The options Value, Caller and Cooldown are allowed; others are ErrInvalid.
 func (c *Cluster) RunSingleton(ctx context.Context, key string, job func(ctx context.Context) error, opts ...LockOption) error {
@@ -45,8 +50,8 @@ func (c *Cluster) RunSingleton(ctx context.Context, key string, job func(ctx con
 	return c.jobs.Singleton(ctx, key, request, job)
 }
 
-// Schedule tells RunCron when a job is due. Every returns a Schedule, and so do the parsers of
-// github.com/robfig/cron/v3 and github.com/hashicorp/cronexpr.
+// Schedule tells RunCron when a job is due. Every and Daily return a Schedule, and so do the
+// parsers of github.com/robfig/cron/v3 and github.com/hashicorp/cronexpr.
 type Schedule interface {
 	// Next returns the first time after t at which the job is due, or the zero time if there is
 	// none. t is in UTC, so a schedule without a time zone means UTC in every process. One call of
@@ -64,9 +69,41 @@ func (e every) Next(t time.Time) time.Time { return t.Truncate(time.Duration(e))
 
 const minEvery = time.Second
 
+// Daily returns a Schedule that is due once each day at that time in loc, also on the two days when
+// clocks change. A time that the clocks skip is due at the moment of the change, and one that they
+// show twice is due the first time. RunCron returns ErrInvalid if hour is not 0 to 23, minute is
+// not 0 to 59, or loc is nil.
+func Daily(hour, minute int, loc *time.Location) Schedule { return daily{hour, minute, loc} }
+
+type daily struct {
+	hour, minute int
+	loc          *time.Location
+}
+
+func (d daily) Next(t time.Time) time.Time {
+	if len(d.faults()) > 0 {
+		return time.Time{}
+	}
+	return jobs.NextDaily(t, d.hour, d.minute, d.loc)
+}
+
+func (d daily) faults() (f faultList) {
+	if d.hour < 0 || d.hour > 23 {
+		f.invalid("hour of Daily", d.hour, "it must be 0 to 23")
+	}
+	if d.minute < 0 || d.minute > 59 {
+		f.invalid("minute of Daily", d.minute, "it must be 0 to 59")
+	}
+	if d.loc == nil {
+		f.invalid("location of Daily", "nil", "use time.UTC or the result of time.LoadLocation")
+	}
+	return f
+}
+
 // RunCron runs job in one process of the cluster each time s is due. All processes call RunCron
 // with the same key and schedule, and take turns. RunCron blocks, returns, handles panics and
-// accepts options like RunSingleton. It also returns nil when s has no next time.
+// accepts options like RunSingleton. It also returns nil when s has no next time. key is locked
+// only during a run, so Do with the same key never overlaps one.
 //
 // tick is the time, in UTC, at which the run was due. A finished tick does not run again in another
 // process, however short job is, if the clocks differ by less than ten minutes and the cluster
@@ -75,20 +112,26 @@ const minEvery = time.Second
 // Ticks are missed if a run takes too long, a process crashes, a clock is behind by more than the
 // interval, or the cluster has no majority. RunCron then runs job once, for the latest missed tick.
 // A job that must not run late compares tick with the clock. Missed ticks are not run if they were
-// due before the first call got the key, while an in-memory cluster was down, or more than 30 days
-// after the previous tick.
+// due before the first call, during a pause, while an in-memory cluster was down, or if no process
+// has called RunCron for 30 days. After a change of s, no tick from before the call runs. If s is an
+// interval that counts from its argument, the first tick is a multiple of it, as with Every.
 //
 // job is cancelled as in RunSingleton. If it then returns an error and still has its lock, the next
 // process runs the same tick again at once. In all other cases the tick is finished: errors are
-// logged and not retried, and a run that ended in a crash is not repeated, because job may have
+// logged, shown by Jobs and not retried, and a run that ended in a crash is not repeated, because job may have
 // caused it. So job should process everything since its last success, not only the work of one
 // tick.
 func (c *Cluster) RunCron(ctx context.Context, key string, s Schedule, job func(ctx context.Context, tick time.Time) error, opts ...LockOption) error {
 	var f faultList
-	if s == nil {
-		f.invalid("Schedule", "nil", "use Every or a cron parser")
-	} else if d, ok := s.(every); ok && time.Duration(d) < minEvery {
-		f.invalid("Every", time.Duration(d), "it must be at least %v", minEvery)
+	switch s := s.(type) {
+	case nil:
+		f.invalid("Schedule", "nil", "use Every, Daily or a cron parser")
+	case every:
+		if time.Duration(s) < minEvery {
+			f.invalid("Every", time.Duration(s), "it must be at least %v", minEvery)
+		}
+	case daily:
+		f = s.faults()
 	}
 	request, err := c.jobRequest(f, key, jobs.MarkerSuffix, job != nil, opts)
 	if err != nil {
@@ -98,12 +141,13 @@ func (c *Cluster) RunCron(ctx context.Context, key string, s Schedule, job func(
 }
 
 // RunShards runs job for each shard from 0 to n-1 and spreads the shards over the processes that
-// call RunShards with the same key, so that their numbers of shards differ by at most one. It
-// blocks, returns and accepts options like RunSingleton.
+// call RunShards with the same key, so that their numbers of shards differ by at most one. The
+// same holds for the sum over all keys that the same processes run. RunShards blocks, returns and
+// accepts options like RunSingleton.
 //
 // When a process leaves, each of its shards moves as soon as that shard's job has returned. When a
 // process crashes, its shards move after its session has expired. A new process gets its share
-// after about a second. All other shards stay where they are.
+// after about a second. All other shards stay where they are, unless that sum needs a move.
 //
 // job is cancelled as in RunSingleton, with the cause ErrMoved if its shard moves to another
 // process. If it returns earlier, it is started again after the pause of RunSingleton. Each job has

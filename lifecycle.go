@@ -99,7 +99,7 @@ func (s *settings) open(env environment, joining bool) (*Cluster, error) {
 		return nil, err
 	}
 	c.jobs = &jobs.Runner{
-		Name: s.Name, Logger: s.Logger, Now: env.Hooks.Now, Leaving: c.leaving,
+		Name: s.Name, Started: env.Hooks.Now(), Logger: s.Logger, Now: env.Hooks.Now, Leaving: c.leaving,
 		Reader: c.node, Acquire: c.lockForJob, Force: c.sessions.Force,
 	}
 	c.node.AttachJobs(c.jobs)

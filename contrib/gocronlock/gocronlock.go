@@ -1,22 +1,27 @@
 // Package gocronlock runs each job of github.com/go-co-op/gocron/v2 in only one of several
 // processes.
 //
-// With an Elector, one process runs all jobs. With NewLocker, the processes compete for each run.
+// With an Elector, one process runs all jobs. With NewLocker, the processes compete for each job.
 // A program that does not need gocron can call distlock.Cluster.RunCron instead.
 package gocronlock
 
 import (
 	"context"
 	"errors"
+	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/go-co-op/gocron/v2"
 
 	"github.com/godistlock/distlock"
 )
 
 var errNotLeader = errors.New("gocronlock: this process is not the leader")
+
+const (
+	electionPoll = 50 * time.Millisecond
+	maxRunDelay  = time.Second      // for the goroutine that calls Run
+	maxElection  = 10 * time.Minute // a new cluster answers reads during its grace period
+)
 
 // Elector lets the schedulers of one process run their jobs. If that process leaves or crashes,
 // another one takes over. Pass it to gocron.WithDistributedElector. Call the scheduler's Shutdown
@@ -25,6 +30,9 @@ type Elector struct {
 	cluster *distlock.Cluster
 	key     string
 	term    atomic.Pointer[context.Context] // ends with the latest leadership; nil before the first
+	running atomic.Bool                     // Run has been called
+	elected atomic.Bool                     // another process has been the leader
+	waited  sync.Map                        // has each jobID that has waited for the first leader
 }
 
 // NewElector returns an Elector. Processes that call Run with the same key elect a leader.
@@ -34,6 +42,7 @@ func NewElector(c *distlock.Cluster, key string) *Elector {
 
 // Run takes part in the election. It blocks and returns like Cluster.RunSingleton.
 func (e *Elector) Run(ctx context.Context) error {
+	e.running.Store(true)
 	return e.cluster.RunSingleton(ctx, e.key, func(ctx context.Context) error {
 		e.term.Store(&ctx)
 		<-ctx.Done()
@@ -41,8 +50,15 @@ func (e *Elector) Run(ctx context.Context) error {
 	})
 }
 
-// IsLeader returns nil if this process is the leader, and an error if not. It does not block.
-func (e *Elector) IsLeader(context.Context) error {
+// IsLeader returns nil if this process is the leader, and an error if not. Until this process has
+// seen the first leader, the first call for each job waits for it. Otherwise a run that is due at
+// the start would be left out in every process. Later calls do not block.
+func (e *Elector) IsLeader(ctx context.Context) error {
+	if e.term.Load() == nil && !e.elected.Load() {
+		if _, waited := e.waited.LoadOrStore(jobOf(ctx), true); !waited {
+			e.awaitElection(ctx)
+		}
+	}
 	term := e.term.Load()
 	// After a pause of the process, the lock reports its loss before the context does.
 	if term == nil || (*term).Err() != nil || distlock.LockFrom(*term).Err() != nil {
@@ -51,31 +67,30 @@ func (e *Elector) IsLeader(context.Context) error {
 	return nil
 }
 
-// NewLocker returns a Locker that lets a job start if no process is running it and none has started
-// it within the last minGap. Use about four fifths of the job's interval. Jobs with other intervals
-// need their own Locker, set with gocron.WithDistributedJobLocker.
-//
-// The keys are the job's name (see gocron.WithName) and that name followed by "@gocron". minGap is
-// more than zero and at most 30 days; otherwise no job starts. gocron reports the reason for a
-// skipped run only to the listener gocron.AfterLockError.
-// An attempt that is refused because the job still runs also counts as a start.
-func NewLocker(c *distlock.Cluster, minGap time.Duration) gocron.Locker {
-	return locker{cluster: c, minGap: minGap}
+// awaitElection waits until this process or another one is the leader.
+func (e *Elector) awaitElection(ctx context.Context) {
+	for waited := time.Duration(0); waited < maxElection && e.term.Load() == nil; waited += electionPoll {
+		if e.running.Load() {
+			holders, err := e.cluster.Holders(ctx, e.key)
+			if err != nil {
+				return
+			}
+			if len(holders) > 0 && holders[0].Member != e.cluster.Status().Name {
+				e.elected.Store(true)
+				return
+			}
+		} else if waited >= maxRunDelay {
+			return
+		}
+		select {
+		case <-time.After(electionPoll):
+		case <-ctx.Done():
+			return
+		}
+	}
 }
 
-type locker struct {
-	cluster *distlock.Cluster
-	minGap  time.Duration
-}
+// jobID tells the jobs of one process apart. gocron passes each job's own context.
+type jobID <-chan struct{}
 
-func (l locker) Lock(ctx context.Context, name string) (gocron.Lock, error) {
-	// This lock is left to expire. A short job ends before the other processes reach the same tick.
-	if _, err := l.cluster.TryLock(ctx, name+"@gocron", distlock.Detached(l.minGap)); err != nil {
-		return nil, err
-	}
-	running, err := l.cluster.TryLock(ctx, name)
-	if err != nil {
-		return nil, err
-	}
-	return running, nil
-}
+func jobOf(ctx context.Context) jobID { return ctx.Done() }

@@ -1,7 +1,9 @@
 package gocronlock_test
 
 import (
+	"context"
 	"errors"
+	"maps"
 	"slices"
 	"sync"
 	"testing"
@@ -31,6 +33,7 @@ func check(t *testing.T, err error) {
 // fleet is three processes in virtual time. Each has a real gocron scheduler with the same job.
 type fleet struct {
 	t        *testing.T
+	cluster  *distlocktest.Cluster
 	clusters [3]*distlock.Cluster
 	began    time.Time // the time of tick 0, which does not run
 
@@ -41,9 +44,9 @@ type fleet struct {
 type run struct{ tick, process int }
 
 func newFleet(t *testing.T) *fleet {
-	f, c := &fleet{t: t}, distlocktest.New(t, 3)
+	f := &fleet{t: t, cluster: distlocktest.New(t, 3)}
 	for i := range f.clusters {
-		f.clusters[i] = c.Member(i)
+		f.clusters[i] = f.cluster.Member(i)
 	}
 	return f
 }
@@ -117,7 +120,9 @@ func TestElectorRunsJobsOnlyInTheLeader(t *testing.T) {
 		results := make(chan error, len(f.clusters))
 		f.schedule(0, func(c *distlock.Cluster) gocron.SchedulerOption {
 			e := gocronlock.NewElector(c, "scheduler")
-			if e.IsLeader(t.Context()) == nil {
+			brief, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+			defer cancel()
+			if e.IsLeader(brief) == nil {
 				t.Error("the Elector is the leader before Run")
 			}
 			go func() { results <- e.Run(t.Context()) }()
@@ -130,5 +135,100 @@ func TestElectorRunsJobsOnlyInTheLeader(t *testing.T) {
 		f.wantRuns(4, want[:4])
 		check(t, f.clusters[2].ForceUnlock(t.Context(), "scheduler"))
 		f.wantRuns(5, want)
+	})
+}
+
+// counter counts the runs of each job.
+type counter struct {
+	mu   sync.Mutex // guards runs
+	runs map[string]int
+}
+
+func (c *counter) run(job string) {
+	c.mu.Lock()
+	c.runs[job]++
+	c.mu.Unlock()
+	time.Sleep(time.Second / 2)
+}
+
+func (c *counter) want(t *testing.T, want map[string]int) {
+	t.Helper()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !maps.Equal(c.runs, want) {
+		t.Fatalf("the runs are %v, want %v", c.runs, want)
+	}
+}
+
+// scheduleAll starts a scheduler in each process, with jobs that share a function and have no name.
+// It returns one second after a full ten seconds.
+func (f *fleet) scheduleAll(gap time.Duration, specs map[string]string) *counter {
+	c := &counter{runs: map[string]int{}}
+	time.Sleep(time.Until(distlock.Every(10 * time.Second).Next(time.Now()).Add(time.Second)))
+	for _, cluster := range f.clusters {
+		s, err := gocron.NewScheduler(gocron.WithDistributedLocker(gocronlock.NewLocker(cluster, gap)))
+		check(f.t, err)
+		f.t.Cleanup(func() { check(f.t, s.Shutdown()) })
+		for job, seconds := range specs {
+			_, err = s.NewJob(gocron.CronJob(seconds+" * * * * *", true), gocron.NewTask(c.run, job))
+			check(f.t, err)
+		}
+		s.Start()
+	}
+	return c
+}
+
+func TestLockerRunsEachJobOfOneFunctionOncePerTick(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c := newFleet(t).scheduleAll(8*time.Second, map[string]string{"a": "2/10", "with a": "2/10", "later": "5/10"})
+		time.Sleep(30 * time.Second)
+		c.want(t, map[string]int{"a": 3, "with a": 3, "later": 3})
+	})
+}
+
+func TestLockerRunsAJobWithAShorterIntervalAlsoAfterLeave(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		c := f.scheduleAll(48*time.Minute, map[string]string{"outbox": "*/2"})
+		time.Sleep(20 * time.Second)
+		c.want(t, map[string]int{"outbox": 10})
+		check(t, f.clusters[0].Leave(t.Context()))
+		check(t, f.clusters[1].Leave(t.Context()))
+		time.Sleep(2 * time.Second) // one tick may be missed
+		c.mu.Lock()
+		clear(c.runs)
+		c.mu.Unlock()
+		time.Sleep(10 * time.Second)
+		c.want(t, map[string]int{"outbox": 5})
+	})
+}
+
+func TestLockerRunsEachTickOnceAroundAnOutage(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		c := f.scheduleAll(8*time.Second, map[string]string{"report": "*/10"})
+		f.cluster.Cut((f.cluster.Leader() + 1) % 3)
+		time.Sleep(17*time.Second + time.Second/2) // the gap of the first tick is over
+		f.cluster.Heal()
+		time.Sleep(13 * time.Second)
+		c.want(t, map[string]int{"report": 3})
+	})
+}
+
+func TestElectorRunsAJobThatIsDueBeforeTheFirstElection(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c := &counter{runs: map[string]int{}}
+		for _, cluster := range newFleet(t).clusters {
+			e := gocronlock.NewElector(cluster, "scheduler")
+			s, err := gocron.NewScheduler(gocron.WithDistributedElector(e))
+			check(t, err)
+			t.Cleanup(func() { check(t, s.Shutdown()) })
+			_, err = s.NewJob(gocron.DurationJob(time.Hour), gocron.NewTask(c.run, "warm"), gocron.WithStartAt(gocron.WithStartImmediately()))
+			check(t, err)
+			s.Start()
+			go e.Run(t.Context())
+		}
+		time.Sleep(2 * time.Second)
+		c.want(t, map[string]int{"warm": 1})
 	})
 }

@@ -92,3 +92,40 @@ groups:
         annotations:
           summary: '{{ $labels.group }} lost its majority and all locks, and a new cluster took over.'
           description: Find out why most voters failed together. Set Config.Zone, and run processes on more machines.
+
+      # max drops the label member, so that a change of leader does not restart the time of an alert.
+      - alert: DistlockJobFails
+        expr: max by (group, key) (distlock_cluster_job_failures) > 0 unless on (group, key) distlock_cluster_job_paused == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The job {{ $labels.key }} in {{ $labels.group }} fails.'
+          description: Open the lock dashboard. It shows the error and the process of the last run.
+
+      - alert: DistlockJobMissesTicks
+        expr: max by (group, key) (distlock_cluster_job_tick_missed) == 1 unless on (group, key) distlock_cluster_job_paused == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The job {{ $labels.key }} in {{ $labels.group }} misses ticks.'
+          description: A run takes too long, the cluster had no leader, or no process calls RunCron. If the job was removed, pause it.
+
+      - alert: DistlockJobNeverDue
+        expr: max by (group, key) (distlock_cluster_job_never_due) == 1 unless on (group, key) distlock_cluster_job_paused == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The job {{ $labels.key }} in {{ $labels.group }} is never due.'
+          description: Its schedule has no next time, as on 30 February. Correct the schedule.
+
+      - alert: DistlockJobStopped
+        expr: max by (group, key) (distlock_cluster_job_running{kind!="cron"}) == 0 unless on (group, key) distlock_cluster_job_paused == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The job {{ $labels.key }} in {{ $labels.group }} does not run.'
+          description: Start a process that runs it. If the job was removed, pause it.

@@ -268,3 +268,105 @@ tests:
               summary: shop lost its majority and all locks, and a new cluster took over.
               description: Find out why most voters failed together. Set Config.Zone, and run processes on more machines.
       - {eval_time: 11m, alertname: DistlockTakeover, exp_alerts: []}
+
+  - name: A job that fails causes an alert, also if the leader changes. A paused one does not.
+    interval: 1m
+    input_series:
+      - series: distlock_cluster_job_failures{group="shop", member="shop-1", key="report", kind="cron"}
+        values: 2+0x2 stale
+      - series: distlock_cluster_job_failures{group="shop", member="shop-2", key="report", kind="cron"}
+        values: _x3 2+0x5
+      - series: distlock_cluster_job_paused{group="shop", member="shop-2", key="report", kind="cron"}
+        values: _x3 0+0x5
+      - series: distlock_cluster_job_failures{group="shop", member="shop-2", key="healthy", kind="cron"}
+        values: 0+0x8
+      - series: distlock_cluster_job_failures{group="shop", member="shop-2", key="retired", kind="cron"}
+        values: 2+0x8
+      - series: distlock_cluster_job_paused{group="shop", member="shop-2", key="retired", kind="cron"}
+        values: 1+0x8
+    alert_rule_test:
+      - {eval_time: 4m, alertname: DistlockJobFails, exp_alerts: []}
+      - eval_time: 5m
+        alertname: DistlockJobFails
+        exp_alerts:
+          - exp_labels: {severity: warning, group: shop, key: report}
+            exp_annotations:
+              summary: The job report in shop fails.
+              description: Open the lock dashboard. It shows the error and the process of the last run.
+
+  - name: A job that misses ticks causes an alert, also if the leader changes. A paused one does not.
+    interval: 1m
+    input_series:
+      - series: distlock_cluster_job_tick_missed{group="shop", member="shop-1", key="report", kind="cron"}
+        values: 1+0x2 stale
+      - series: distlock_cluster_job_tick_missed{group="shop", member="shop-2", key="report", kind="cron"}
+        values: _x3 1+0x5
+      - series: distlock_cluster_job_paused{group="shop", member="shop-2", key="report", kind="cron"}
+        values: _x3 0+0x5
+      - series: distlock_cluster_job_tick_missed{group="shop", member="shop-2", key="healthy", kind="cron"}
+        values: 0+0x8
+      - series: distlock_cluster_job_tick_missed{group="shop", member="shop-2", key="retired", kind="cron"}
+        values: 1+0x8
+      - series: distlock_cluster_job_paused{group="shop", member="shop-2", key="retired", kind="cron"}
+        values: 1+0x8
+    alert_rule_test:
+      - {eval_time: 4m, alertname: DistlockJobMissesTicks, exp_alerts: []}
+      - eval_time: 5m
+        alertname: DistlockJobMissesTicks
+        exp_alerts:
+          - exp_labels: {severity: warning, group: shop, key: report}
+            exp_annotations:
+              summary: The job report in shop misses ticks.
+              description: A run takes too long, the cluster had no leader, or no process calls RunCron. If the job was removed, pause it.
+
+  - name: A job that is never due causes an alert, also if the leader changes. A paused one does not.
+    interval: 1m
+    input_series:
+      - series: distlock_cluster_job_never_due{group="shop", member="shop-1", key="report", kind="cron"}
+        values: 1+0x2 stale
+      - series: distlock_cluster_job_never_due{group="shop", member="shop-2", key="report", kind="cron"}
+        values: _x3 1+0x5
+      - series: distlock_cluster_job_paused{group="shop", member="shop-2", key="report", kind="cron"}
+        values: _x3 0+0x5
+      - series: distlock_cluster_job_never_due{group="shop", member="shop-2", key="healthy", kind="cron"}
+        values: 0+0x8
+      - series: distlock_cluster_job_never_due{group="shop", member="shop-2", key="retired", kind="cron"}
+        values: 1+0x8
+      - series: distlock_cluster_job_paused{group="shop", member="shop-2", key="retired", kind="cron"}
+        values: 1+0x8
+    alert_rule_test:
+      - {eval_time: 4m, alertname: DistlockJobNeverDue, exp_alerts: []}
+      - eval_time: 5m
+        alertname: DistlockJobNeverDue
+        exp_alerts:
+          - exp_labels: {severity: warning, group: shop, key: report}
+            exp_annotations:
+              summary: The job report in shop is never due.
+              description: Its schedule has no next time, as on 30 February. Correct the schedule.
+
+  - name: A job that does not run causes an alert, also if the leader changes. A paused one does not.
+    interval: 1m
+    input_series:
+      - series: distlock_cluster_job_running{group="shop", member="shop-1", key="report", kind="singleton"}
+        values: 0+0x2 stale
+      - series: distlock_cluster_job_running{group="shop", member="shop-2", key="report", kind="singleton"}
+        values: _x3 0+0x5
+      - series: distlock_cluster_job_paused{group="shop", member="shop-2", key="report", kind="singleton"}
+        values: _x3 0+0x5
+      - series: distlock_cluster_job_running{group="shop", member="shop-2", key="healthy", kind="singleton"}
+        values: 1+0x8
+      - series: distlock_cluster_job_running{group="shop", member="shop-2", key="retired", kind="singleton"}
+        values: 0+0x8
+      - series: distlock_cluster_job_paused{group="shop", member="shop-2", key="retired", kind="singleton"}
+        values: 1+0x8
+      - series: distlock_cluster_job_running{group="shop", member="shop-2", key="idle", kind="cron"}
+        values: 0+0x8
+    alert_rule_test:
+      - {eval_time: 4m, alertname: DistlockJobStopped, exp_alerts: []}
+      - eval_time: 5m
+        alertname: DistlockJobStopped
+        exp_alerts:
+          - exp_labels: {severity: warning, group: shop, key: report}
+            exp_annotations:
+              summary: The job report in shop does not run.
+              description: Start a process that runs it. If the job was removed, pause it.

@@ -6,10 +6,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/session"
+	"github.com/godistlock/distlock/internal/wire"
 )
 
 // entryLifetime is how long an entry lasts. Processes that attend the job write it again after
@@ -28,11 +30,13 @@ type store struct {
 	key    string
 	prefix string // of all keys of the record
 	header header
+
+	cleanups *sync.WaitGroup // the goroutines of discard
 }
 
 func (r *Runner) store(key string, kind Kind, shards int) store {
 	id, hashed := idOf(key)
-	s := store{Runner: r, key: key, prefix: Prefix + id + "/", header: header{Kind: kind, Shards: shards}}
+	s := store{Runner: r, key: key, prefix: Prefix + id + "/", header: header{Kind: kind, Shards: shards, Owner: token()}, cleanups: new(sync.WaitGroup)}
 	if hashed {
 		s.header.Key = []byte(key)
 	}
@@ -45,15 +49,40 @@ func (s store) read(ctx context.Context, part string) (record, error) {
 	return parseRecords(grants)[s.key], err
 }
 
+// describe returns request with e as its value.
+func (s store) describe(e entry, request session.Request) (_ session.Request, err error) {
+	e.header, request.Unmeasured = s.header, true
+	if request.Value, err = json.Marshal(e); err != nil {
+		err = fmt.Errorf("%w time in the record of job %q: %w", base.ErrInvalid, s.key, err)
+	}
+	return request, err
+}
+
 // take locks a key of the record, with e as its value.
 func (s store) take(ctx context.Context, part string, e entry, request session.Request) (Lock, error) {
-	e.header = s.header
-	value, err := json.Marshal(e)
+	request, err := s.describe(e, request)
 	if err != nil {
-		return nil, fmt.Errorf("%w time in the record of job %q: %w", base.ErrInvalid, s.key, err)
+		return nil, err
 	}
-	request.Value, request.Unmeasured = value, true
 	return s.lock(ctx, s.prefix+part, request)
+}
+
+// presence is the lock by which other processes see that the session of a call lives. It tells a
+// death from a job's lock that was forced.
+type presence struct{ lock Lock }
+
+// keep takes the lock, unless it is held.
+func (p *presence) keep(ctx context.Context, s store) (err error) {
+	if p.lock == nil || p.lock.Err() != nil {
+		p.lock, err = s.take(ctx, alivePart+s.header.Owner, entry{}, session.Request{Mode: wire.Shared})
+	}
+	return err
+}
+
+func (p *presence) end(ctx context.Context) {
+	if p.lock != nil {
+		unlock(ctx, p.lock)
+	}
 }
 
 // put adds e to a part, and returns e with its key.
@@ -75,6 +104,26 @@ func (s store) remove(ctx context.Context, entries ...entry) error {
 	return nil
 }
 
+// discard is remove in the background, also if ctx has ended.
+func (s store) discard(ctx context.Context, entries ...entry) {
+	for _, e := range entries {
+		s.cleanups.Go(func() {
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
+			defer cancel()
+			_ = s.remove(ctx, e)
+		})
+	}
+}
+
+// replace adds an empty entry to part, and discards older.
+func (s store) replace(ctx context.Context, part string, older record) error {
+	_, err := s.put(ctx, part, entry{})
+	if err == nil {
+		s.discard(ctx, older...)
+	}
+	return err
+}
+
 // ring makes the job's listeners read the record again. It returns when each of them has heard the
 // bell or has lost its session.
 func (s store) ring(ctx context.Context) error { return s.remove(ctx, entry{part: bellPart}) }
@@ -85,12 +134,13 @@ func (r *Runner) List(ctx context.Context) ([]Info, error) {
 	if err != nil {
 		return nil, err
 	}
-	return List(grants, r.Now()), nil
+	return List(grants, r.wall()), nil
 }
 
 // control calls change with the record of a job that exists, and then rings its bell.
 func (r *Runner) control(ctx context.Context, verb, key string, change func(store, record) error) error {
 	s := r.store(key, "", 0)
+	defer s.cleanups.Wait()
 	rec, err := s.read(ctx, "")
 	switch {
 	case err != nil:
@@ -117,37 +167,23 @@ func (r *Runner) Trigger(ctx context.Context, key string) error {
 		case rec.paused():
 			return fmt.Errorf("%w request: the job is paused; resume it first", base.ErrInvalid)
 		}
-		if _, err := s.put(ctx, triggerPart, entry{}); err != nil {
-			return err
-		}
-		return s.remove(ctx, rec.all(triggerPart)...)
+		return s.replace(ctx, triggerPart, rec.all(triggerPart))
 	})
 }
 
 // Pause implements distlock.Cluster.PauseJob.
 func (r *Runner) Pause(ctx context.Context, key string) error {
 	return r.control(ctx, "pause", key, func(s store, rec record) error {
-		if _, err := s.put(ctx, pausedPart, entry{}); err != nil {
-			return err
-		}
-		return s.remove(ctx, append(rec.all(pausedPart), rec.all(triggerPart)...)...)
+		return s.replace(ctx, pausedPart, append(rec.all(pausedPart), rec.all(triggerPart)...))
 	})
 }
 
 // Resume implements distlock.Cluster.ResumeJob.
 func (r *Runner) Resume(ctx context.Context, key string) error {
-	return r.control(ctx, "resume", key, func(s store, rec record) (err error) {
+	return r.control(ctx, "resume", key, func(s store, rec record) error {
 		if !rec.paused() {
 			return nil
 		}
-		if _, err = s.put(ctx, resumedPart, entry{}); err == nil {
-			err = s.remove(ctx, rec.all(resumedPart)...)
-		}
-		for err == nil && rec.paused() { // a listener may have renewed the pause meanwhile
-			if err = s.remove(ctx, rec.all(pausedPart)...); err == nil {
-				rec, err = s.read(ctx, pausedPart)
-			}
-		}
-		return err
+		return s.replace(ctx, resumedPart, append(rec.all(pausedPart), rec.all(resumedPart)...))
 	})
 }

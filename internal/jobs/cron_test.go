@@ -15,6 +15,8 @@ func multiplesOf(d time.Duration) func(time.Time) time.Time {
 	return func(t time.Time) time.Time { return t.Truncate(d).Add(d) }
 }
 
+func unitAt(now func() time.Time) *unit { return &unit{store: store{Runner: &Runner{Now: now}}} }
+
 func TestCronRunsTheLatestMissedTickOrWaitsForTheNext(t *testing.T) {
 	const hour, week = time.Hour, 7 * 24 * time.Hour
 	hourly := multiplesOf(hour)
@@ -54,7 +56,7 @@ func TestCronRunsTheLatestMissedTickOrWaitsForTheNext(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
 				began, calls := time.Now(), 0
 				c := cron{
-					Runner: &Runner{Now: func() time.Time { return midnight.Add(tc.now + time.Since(began)) }},
+					unit: unitAt(func() time.Time { return midnight.Add(tc.now + time.Since(began)) }),
 					next: func(after time.Time) time.Time {
 						if calls++; calls > 60 || after.Location() != time.UTC {
 							t.Fatalf("call %d of Next has %v; want at most 60 calls, in UTC", calls, after)
@@ -80,12 +82,12 @@ func TestCronRunsTheLatestMissedTickOrWaitsForTheNext(t *testing.T) {
 func TestCronStopsWaitingWhenAWrongClockIsCorrected(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		began, nextYear := time.Now(), midnight.AddDate(1, 0, 0)
-		c := cron{next: multiplesOf(time.Hour), Runner: &Runner{Now: func() time.Time {
+		c := cron{next: multiplesOf(time.Hour), unit: unitAt(func() time.Time {
 			if time.Since(began) < time.Second {
 				return nextYear
 			}
 			return midnight.Add(time.Since(began))
-		}}}
+		})}
 		tick, err := c.awaitTick(t.Context(), nextYear, false)
 		if took := time.Since(began); !tick.IsZero() || err != nil || took > 10*time.Second {
 			t.Errorf("got %v, %v after %v; want the zero time within 10 s", tick, err, took)

@@ -6,11 +6,15 @@
 // ordinary locks, so the state machine knows nothing about jobs.
 //
 //   - A singleton (singleton.go) keeps its key during the pause after an early return. So the whole
-//     cluster starts a failing job once per pause.
-//   - The holder of a cron job's key (cron.go) handles one tick and queues again. A detached lock
-//     tells the next holder where to continue.
+//     cluster starts a failing job once per pause. The newest process gets the key next.
+//   - The processes of a cron job (cron.go) take turns, and lock its key only for a run. A detached
+//     lock tells the next one where to continue.
 //   - Each process computes its own share of the shards (shards.go), and runs a singleton for each.
-//     Plans that disagree cause a wait, never an overlap.
+//     Plans that disagree cause a wait, never an overlap. spread.go evens out several keys.
+//
+// Each job has a record, which is made of locks too (record.go). The holder writes the start and the
+// end of each run (unit.go). So the next holder sees whether the last one died during a run, and
+// waits. Operators write pauses and triggers (control.go), and ring a bell (listener.go).
 //
 // FollowHolders (holders.go) finds the processes that share the shards. It also implements
 // distlock.Cluster.WatchHolders.

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 )
 
@@ -19,10 +20,11 @@ import (
 // token and then removes the older ones. The entry with the greatest fence counts.
 //
 //	state/UNIT/TOKEN       the runs of one shard, or with unit 0 of the job; its holder writes it
-//	control/paused/TOKEN   exists while the job is paused
-//	control/resumed/TOKEN  ticks before it are not made up
+//	control/paused/TOKEN   pauses the job
+//	control/resumed/TOKEN  ends earlier pauses; ticks before it are not made up
 //	control/trigger/TOKEN  asks for one run of a cron job
 //	control/bell           shared by the processes that must hear of changes; see listener
+//	alive/OWNER            ends with the session of a process that runs a singleton or shards
 //	turn                   its holder waits for the next tick of a cron job
 //	candidate/TOKEN        a process that waits to run a singleton
 
@@ -36,6 +38,7 @@ const (
 	resumedPart   = controlPart + "resumed/"
 	triggerPart   = controlPart + "trigger/"
 	bellPart      = controlPart + "bell"
+	alivePart     = "alive/"
 	turnPart      = "turn"
 	candidatePart = "candidate/"
 
@@ -70,7 +73,6 @@ const (
 	diedText     = "the process died or lost its session during the run"
 	lostText     = "the job lost its lock during the run"
 	panickedText = "the job panicked"
-	returnedText = "the job returned before it was cancelled"
 )
 
 // header is the part of an entry that every lock of a record has.
@@ -78,20 +80,24 @@ type header struct {
 	Kind   Kind   `json:"kind"`
 	Key    []byte `json:"key,omitempty"` // only if the ID is a hash
 	Shards int    `json:"shards,omitempty"`
+	Owner  string `json:"owner"` // a token of the call that has written the entry
 }
 
 // state describes the runs of a singleton, a cron job or one shard.
 type state struct {
-	Current  Run       `json:"current,omitzero"`   // zero between runs
-	Stopping bool      `json:"stopping,omitempty"` // Current is cancelled, so it causes no death
-	Last     Run       `json:"last,omitzero"`
-	LastOK   time.Time `json:"last_ok,omitzero"`
-	Failures int       `json:"failures,omitempty"` // consecutive runs that failed
-	Deaths   int       `json:"deaths,omitempty"`   // consecutive short runs whose process died
+	Current   Run       `json:"current,omitzero"`   // zero between runs
+	Stopping  bool      `json:"stopping,omitempty"` // Current is cancelled, so it causes no death
+	Panicked  time.Time `json:"panicked,omitzero"`  // when Current panicked
+	Last      Run       `json:"last,omitzero"`
+	LastOK    time.Time `json:"last_ok,omitzero"`
+	Failures  int       `json:"failures,omitempty"`  // consecutive runs that failed
+	Deaths    int       `json:"deaths,omitempty"`    // consecutive short runs whose process died
+	NotBefore time.Time `json:"not_before,omitzero"` // the end of the pause after a death
 
 	// Only for cron jobs.
-	From      time.Time `json:"from,omitzero"` // no tick up to this time is due any more
-	Next      time.Time `json:"next,omitzero"` // the writer's first tick after From
+	From      time.Time `json:"from,omitzero"`    // no tick up to this time is due any more
+	Planned   time.Time `json:"planned,omitzero"` // the first tick after From; it tells schedules apart
+	Next      time.Time `json:"next,omitzero"`    // the first tick that has not started
 	Never     bool      `json:"never,omitempty"`
 	Missed    time.Time `json:"missed,omitzero"`
 	Triggered uint64    `json:"triggered,omitempty"` // fence of the last trigger that has run
@@ -101,16 +107,14 @@ type state struct {
 type entry struct {
 	header
 	state
-	Rank int64 `json:"rank,omitempty"` // of a candidate
+	Rank   int64  `json:"rank,omitempty"`   // of a candidate
+	Origin uint64 `json:"origin,omitempty"` // of a pause that was written again: its first fence
 
 	grant raftfsm.GrantInfo
 	part  string // the key after the ID
 }
 
 func (e entry) written() time.Time { return time.UnixMicro(e.grant.Since).UTC() }
-
-// orphaned reports whether the session of the writer has ended.
-func (e entry) orphaned() bool { return e.grant.Session == 0 }
 
 // record holds entries of one job, in the order of their fences.
 type record []entry
@@ -166,14 +170,46 @@ func (r record) latest(part string) entry {
 	return entry{}
 }
 
-func (r record) paused() bool { return r.latest(pausedPart).Kind != "" }
+// living returns the owners that hold a lock which ends with their session.
+func (r record) living() map[string]bool {
+	owners := map[string]bool{}
+	for _, e := range r {
+		if !e.grant.Detached {
+			owners[e.Owner] = true
+		}
+	}
+	return owners
+}
+
+func (e entry) origin() uint64 { return cmp.Or(e.Origin, e.grant.Fence) }
+
+// resumed returns the fence of the last resume, or 0.
+func (r record) resumed() uint64 { return r.latest(resumedPart).grant.Fence }
+
+// pause returns the latest entry of a pause that no resume has followed.
+func (r record) pause() (_ entry, paused bool) {
+	for _, e := range slices.Backward(r.all(pausedPart)) {
+		if e.origin() > r.resumed() {
+			return e, true
+		}
+	}
+	return entry{}, false
+}
+
+func (r record) paused() bool {
+	_, paused := r.pause()
+	return paused
+}
 
 // end moves Current to Last. failure is "" if the run has not failed.
-func (s *state) end(now time.Time, failure string) {
+func (s *state) end(kind Kind, now time.Time, failure string) {
 	if len(failure) > maxError {
 		failure = strings.ToValidUTF8(failure[:maxError], "") + "…"
 	}
-	s.Last, s.Current, s.Stopping = s.Current, Run{}, false
+	if kind != Cron && now.Sub(s.Current.Started) >= steadyAfter {
+		s.Failures = 0
+	}
+	s.Last, s.Current, s.Stopping, s.Panicked = s.Current, Run{}, false, time.Time{}
 	s.Last.Ended, s.Last.Err = now, failure
 	if s.Failures++; failure == "" {
 		s.Failures = 0
@@ -182,20 +218,26 @@ func (s *state) end(now time.Time, failure string) {
 
 // settled returns the state of e, given that its writer runs the job no longer. died reports that
 // the writer's session ended during a run that nobody had cancelled.
-func (e entry) settled(now time.Time) (s state, died bool) {
+func (e entry) settled(now time.Time, alive bool) (s state, died bool) {
 	s = e.state
 	if s.Current.Process == "" {
 		return s, false
 	}
-	if died = e.orphaned() && !s.Stopping; !died {
-		s.end(now, lostText)
-		return s, false
+	text := lostText
+	if died = !alive && !s.Stopping; died {
+		if s.Deaths++; now.Sub(s.Current.Started) >= steadyAfter {
+			s.Deaths = 1
+		}
+		text, s.NotBefore = diedText, now.Add(deathPause(s.Deaths))
 	}
-	if s.Deaths++; now.Sub(s.Current.Started) >= steadyAfter {
-		s.Deaths = 1
+	if !s.Panicked.IsZero() {
+		text = panickedText
+		if now.Sub(s.Panicked) >= max(panicPause, deathPause(s.Deaths)) { // the key has stayed locked
+			s.NotBefore = time.Time{}
+		}
 	}
-	s.end(now, diedText)
-	return s, true
+	s.end(e.Kind, now, text)
+	return s, died
 }
 
 // Info describes a job. For shards, it sums up all of them.
@@ -239,22 +281,21 @@ func ListView(v *raftfsm.View, now time.Time) []Info {
 		grants = append(grants, g)
 		return true
 	})
-	return List(grants, now)
+	return List(grants, now.UTC())
 }
 
 func (r record) info(key string, now time.Time) Info {
 	newest := r[len(r)-1]
 	info := Info{Key: key, Kind: newest.Kind, Shards: newest.Shards, Paused: r.paused()}
-	seen := map[string]bool{}
+	seen, living := map[string]bool{}, r.living()
+	info.Attended = len(living) > 0
 	for _, e := range slices.Backward(r) {
 		unit, _, _ := strings.Cut(strings.TrimPrefix(e.part, statePart), "/")
 		switch {
 		case e.Kind != info.Kind || e.Shards != info.Shards: // an earlier version of the program
-		case e.part == bellPart || e.part == turnPart || strings.HasPrefix(e.part, candidatePart):
-			info.Attended = info.Attended || !e.orphaned()
 		case strings.HasPrefix(e.part, statePart) && !seen[unit]:
 			seen[unit] = true
-			info.add(e, now)
+			info.add(e, now, living[e.Owner])
 		}
 	}
 	slices.Sort(info.Running)
@@ -274,14 +315,14 @@ func (r record) info(key string, now time.Time) Info {
 }
 
 // add includes the state of one unit.
-func (info *Info) add(e entry, now time.Time) {
+func (info *Info) add(e entry, now time.Time, alive bool) {
 	s := e.state
 	switch run := s.Current; {
 	case run.Process == "":
-	case e.orphaned():
-		s, _ = e.settled(now)
+	case !alive || !e.Panicked.IsZero():
+		s, _ = e.settled(now, alive)
 	default:
-		info.Running, info.Runs, info.Attended = append(info.Running, run.Process), info.Runs+1, true
+		info.Running, info.Runs = append(info.Running, run.Process), info.Runs+1
 		if info.Since.IsZero() || run.Started.Before(info.Since) {
 			info.Since = run.Started
 		}
@@ -302,25 +343,40 @@ func latest(a, b time.Time) time.Time {
 	return a
 }
 
+// Counters returns the counters of v. Jobs that wait for their turn do not count as waiters.
+func Counters(v *raftfsm.View) raftfsm.Counters {
+	c := v.Counters()
+	waiting, _ := Waiting(v)
+	c.Waiters -= waiting
+	return c
+}
+
 // Waiting counts the requests in v with which jobs wait for their turn. ofSingletons has those
 // among them that wait for a singleton's own key, by that key. All others wait under Prefix.
 func Waiting(v *raftfsm.View) (all int, ofSingletons map[string]int) {
 	if v.Counters().Waiters == 0 {
 		return 0, nil
 	}
-	var candidates []raftfsm.GrantInfo
+	sessions := map[string]map[uint64]bool{} // of the candidates, by the ID of the job
+	var samples []raftfsm.GrantInfo          // one candidate of each job
 	v.EachSummary(Prefix, "", 1, func(s raftfsm.Summary) bool {
 		all += s.AllWaiters
-		if strings.Contains(s.Key, "/"+candidatePart) {
-			candidates = append(candidates, s.Holders...)
+		id, part, _ := strings.Cut(s.Key[len(Prefix):], "/")
+		if strings.HasPrefix(part, candidatePart) && s.Mode == wire.Exclusive && len(s.Holders) > 0 {
+			if sessions[id] == nil {
+				sessions[id], samples = map[uint64]bool{}, append(samples, s.Holders[0])
+			}
+			sessions[id][s.Holders[0].Session] = true
 		}
 		return true
 	})
 	ofSingletons = map[string]int{}
-	for key, r := range parseRecords(candidates) {
-		v.EachSummary(key, "", len(r), func(s raftfsm.Summary) bool {
+	for key := range parseRecords(samples) {
+		id, _ := idOf(key)
+		v.EachSummary(key, "", len(sessions[id])+1, func(s raftfsm.Summary) bool {
 			for _, w := range s.Waiters {
-				if s.Key == key && slices.ContainsFunc(r, func(e entry) bool { return e.grant.Session == w.Session }) {
+				if s.Key == key && sessions[id][w.Session] {
+					delete(sessions[id], w.Session) // a second request is the application's
 					ofSingletons[key]++
 					all++
 				}

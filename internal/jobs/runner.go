@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/metrics"
 	"github.com/godistlock/distlock/internal/session"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
@@ -19,6 +21,8 @@ const (
 
 	limitRetry = time.Second // before a request that exceeded a limit is repeated
 
+	cleanupTimeout = time.Second // for a removal that a later holder can make up
+
 	// A cancelled job that has not returned is logged after slowStop, then every slowStopRepeat.
 	slowStop       = 10 * time.Second
 	slowStopRepeat = time.Minute
@@ -29,6 +33,7 @@ type Lock interface {
 	Context(parent context.Context) context.Context
 	Unlock(ctx context.Context) error
 	Extend(ctx context.Context, ttl time.Duration) error
+	Done() <-chan struct{}
 	Err() error
 }
 
@@ -41,7 +46,8 @@ type Reader interface {
 
 // Runner runs the jobs of one process. It is safe for concurrent use.
 type Runner struct {
-	Name    string // of this process
+	Name    string    // of this process
+	Started time.Time // of this process, on the wall clock
 	Logger  *slog.Logger
 	Now     func() time.Time // reads the wall clock
 	Leaving context.Context  // ends when Leave or Close begins
@@ -49,11 +55,47 @@ type Runner struct {
 	Acquire func(context.Context, session.Request) (Lock, error)
 	Force   func(ctx context.Context, key string) error
 
-	sharded sync.Map // the keys of the running calls of Shards
+	sharded  sync.Map // the keys of the running calls of Shards
+	spreader spreader
 
 	mu      sync.Mutex    // guards the fields below
 	stepped chan struct{} // closed by ClockChanged; nil while no job waits
+	counts  metrics.Jobs
 }
+
+// Counts returns the totals of this process.
+func (r *Runner) Counts() metrics.Jobs {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.counts
+}
+
+// count counts a run that has ended.
+func (r *Runner) count(kind Kind, failed bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	runs := &r.counts.Singleton
+	switch kind {
+	case Cron:
+		runs = &r.counts.Cron
+	case Shards:
+		runs = &r.counts.Shards
+	}
+	if failed {
+		runs.Failed++
+	} else {
+		runs.OK++
+	}
+}
+
+func (r *Runner) countMissed() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.counts.Missed++
+}
+
+// wall returns the wall clock as the record stores it.
+func (r *Runner) wall() time.Time { return r.Now().Round(0).UTC() }
 
 // ClockChanged makes the cron jobs that wait for a tick read the wall clock now. Otherwise they
 // notice a jump of the clock within clockCheck.
@@ -96,8 +138,11 @@ func (r *Runner) untilLeaving(ctx context.Context, f func(context.Context) error
 }
 
 // cancelled reports whether ctx has ended or is about to: Leaving reaches it on another goroutine.
-func (r *Runner) cancelled(ctx context.Context) bool {
-	return ctx.Err() != nil || r.Leaving.Err() != nil
+func (r *Runner) cancelled(ctx context.Context) bool { return r.cause(ctx) != nil }
+
+// cause returns why ctx is cancelled, or nil.
+func (r *Runner) cause(ctx context.Context) error {
+	return cmp.Or(context.Cause(ctx), context.Cause(r.Leaving))
 }
 
 // lock takes key with the options in request. The request is valid, so ErrLimit means that too many
@@ -188,9 +233,9 @@ func (r *Runner) logSlowStop(key string, cause error, returned <-chan struct{}) 
 	}
 }
 
-// logFailure logs the error of a job, unless that error only reports the end of ctx.
-func (r *Runner) logFailure(ctx context.Context, key string, err error) {
-	if err != nil && !errors.Is(err, ctx.Err()) && !errors.Is(err, context.Cause(ctx)) {
+// logFailure logs the error of a job, unless that error only reports its cancellation.
+func (r *Runner) logFailure(key string, o outcome) {
+	if err := o.failure(); err != nil {
 		r.Logger.Warn("job failed", "key", key, "error", err)
 	}
 }

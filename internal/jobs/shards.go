@@ -46,13 +46,13 @@ const (
 
 // sharding is one call of Shards.
 type sharding struct {
-	*Runner
-	key     string
-	n       int
-	request session.Request
-	job     func(context.Context, int) error
-	watched bool           // a watch was opened before
-	wg      sync.WaitGroup // the workers and watches of all memberships
+	store
+	n        int
+	request  session.Request
+	job      func(context.Context, int) error
+	presence presence
+	watched  bool           // a watch was opened before
+	wg       sync.WaitGroup // the workers and watches of all memberships
 }
 
 // Shards implements distlock.Cluster.RunShards. request holds the options of the shards' locks.
@@ -61,8 +61,10 @@ func (r *Runner) Shards(ctx context.Context, key string, n int, request session.
 		return fmt.Errorf("%w key %q: this process already runs its shards; call RunShards once", base.ErrInvalid, key)
 	}
 	defer r.sharded.Delete(key)
-	s := &sharding{Runner: r, key: key, n: n, request: request, job: job}
+	s := &sharding{store: r.store(key, Shards, n), n: n, request: request, job: job}
+	defer s.cleanups.Wait()
 	return r.untilLeaving(ctx, func(ctx context.Context) error {
+		defer s.presence.end(ctx)
 		defer s.wg.Wait()
 		for !r.cancelled(ctx) {
 			count, err := s.lockCount(ctx)
@@ -131,26 +133,68 @@ func (s *sharding) participate(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	member, err := s.lock(ctx, s.key, session.Request{Mode: wire.Shared})
-	if err != nil {
+	if err := s.presence.keep(ctx, s.store); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithCancelCause(member.Context(ctx))
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
 	context.AfterFunc(ctx, endWatch)
-	b := &balancer{sharding: s, workers: make(map[int]*worker), failed: make(chan error, 1)}
+	b := &balancer{sharding: s, listener: &listener{store: s.store}, lost: cancel, workers: make(map[int]*worker), failed: make(chan error, 1)}
+	if err := b.join(ctx); err != nil {
+		return err
+	}
 	if err = b.run(ctx, events); ctx.Err() != nil {
 		err = nil
 	}
 	cancel(err)
-	unlock(ctx, member) // first, so that other processes queue for the shards while the jobs stop
+	b.listener.close(ctx)
+	unlock(ctx, b.member) // first, so that other processes queue for the shards while the jobs stop
 	return err
 }
 
-// balancer starts and cancels the workers of one membership.
+// balancer starts and cancels the workers of one membership. Its fields, except failed, belong to
+// the goroutine of participate.
 type balancer struct {
 	*sharding
-	workers map[int]*worker // by shard; used only by run
-	failed  chan error      // takes the first error of a worker
+	listener *listener
+	member   Lock
+	lost     context.CancelCauseFunc // ends the membership
+	unfollow func() bool             // keeps the end of member from calling lost
+	paused   bool
+	resumed  uint64          // the fence of the last resume
+	workers  map[int]*worker // by shard
+	failed   chan error      // takes the first error of a worker
+}
+
+// join makes this process the last member, also if it is a member already.
+func (b *balancer) join(ctx context.Context) error {
+	member, err := b.lock(ctx, b.key, session.Request{Mode: wire.Shared})
+	if err != nil {
+		return err
+	}
+	if b.member != nil {
+		b.unfollow()
+		unlock(ctx, b.member)
+	}
+	held := member.Context(ctx)
+	b.member, b.unfollow = member, context.AfterFunc(held, func() { b.lost(context.Cause(held)) })
+	return nil
+}
+
+// hear cancels all workers if the job has been paused, however briefly.
+func (b *balancer) hear(ctx context.Context) error {
+	rec, err := b.listener.look(ctx, controlPart)
+	if err != nil {
+		return err
+	}
+	if b.paused = rec.paused(); b.paused || rec.resumed() > b.resumed {
+		for _, w := range b.workers {
+			w.cancel(errPaused)
+		}
+		clear(b.workers)
+	}
+	b.resumed = rec.resumed()
+	return nil
 }
 
 // worker queues for one shard and runs its job.
@@ -171,22 +215,32 @@ func (b *balancer) run(ctx context.Context, events <-chan wire.Event) error {
 	updates := make(chan []string)
 	// Ends with ctx.
 	b.wg.Go(func() { FollowHolders(ctx, b.Reader, b.key, events, updates, memberNames) })
-	sleep(ctx, settleTime)
-	members, open := <-updates
-	for open {
-		plan, err := b.plan(ctx, members)
-		if err != nil {
-			return err
+	settling, stepBack := time.After(settleTime), make(chan struct{}, 1)
+	defer b.spreader.update(b.Name, b.key, team{})
+	var members []string
+	err := b.hear(ctx)
+	for open := true; open && err == nil; {
+		if settling == nil && !b.paused {
+			plan, err := b.plan(ctx, members)
+			if err != nil {
+				return err
+			}
+			b.apply(ctx, plan)
 		}
-		b.apply(ctx, plan)
 		select {
 		case members, open = <-updates:
+			b.spreader.update(b.Name, b.key, team{shards: b.n, members: members, stepBack: stepBack})
+		case <-settling:
+			settling = nil
+		case <-stepBack:
+			err = b.join(ctx)
+		case <-b.listener.bell.Done():
+			err = b.hear(ctx)
 		case <-time.After(b.nextCheck()):
-		case err := <-b.failed:
-			return err
+		case err = <-b.failed:
 		}
 	}
-	return nil
+	return err
 }
 
 // memberNames returns the processes among holders, each once.
@@ -307,7 +361,7 @@ func (b *balancer) apply(ctx context.Context, plan []int) {
 func (b *balancer) start(ctx context.Context, shard int) *worker {
 	ctx, cancel := context.WithCancelCause(ctx)
 	w, key := &worker{cancel: cancel}, b.shardKey(shard)
-	run := b.restarting(key, func(ctx context.Context) error { return b.job(ctx, shard) })
+	run := b.unit(key, shard, nil).restarting(func(ctx context.Context) error { return b.job(ctx, shard) })
 	b.wg.Go(func() { // ends when ctx has ended and the job has returned
 		defer w.exited.Store(true) // also if the job calls runtime.Goexit
 		err := b.runLocked(ctx, key, b.request, func(ctx context.Context, l Lock) (time.Duration, error) {

@@ -32,7 +32,7 @@ func TestShardsAreListedOnlyBelowQuota(t *testing.T) {
 		reader, running, l := new(countingReader), new(worker), Lock(new(stubLock))
 		running.lock.Store(&l)
 		b := &balancer{
-			sharding: &sharding{Runner: &Runner{Name: "a", Reader: reader}, n: 4},
+			sharding: &sharding{store: store{Runner: &Runner{Name: "a", Reader: reader}}, n: 4},
 			workers:  map[int]*worker{1: running, 3: running},
 		}
 		plan, err := b.plan(t.Context(), c.members)
@@ -58,7 +58,7 @@ func (r *fullReader) Watch(context.Context, string) (<-chan wire.Event, error) {
 func TestRunningShardsWaitForAFreeWatch(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		reader := &fullReader{}
-		s := &sharding{Runner: &Runner{Reader: reader, Logger: slog.New(slog.DiscardHandler)}}
+		s := &sharding{store: store{Runner: &Runner{Reader: reader, Logger: slog.New(slog.DiscardHandler)}}}
 		for _, reader.refusals = range []int{0, 3} {
 			if _, err := s.watch(t.Context()); err != nil {
 				t.Errorf("watch: %v", err)

@@ -1,11 +1,20 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"slices"
 	"time"
 
 	"github.com/godistlock/distlock/internal/session"
+	"github.com/godistlock/distlock/internal/wire"
 )
+
+// A singleton goes to the newest process, which a rolling update replaces last. The queue of a key
+// cannot do that, so the waiting processes form a chain, as in ZooKeeper's recipe for elections.
+// Each holds a candidate's lock and waits for that of the next better candidate. Only the best one
+// waits for the job's key. So a change wakes one or two processes, however many wait.
 
 // A job that returns early restarts after firstPause. The pause doubles, up to maxPause, if the
 // last early return in this process was less than pauseMemory ago.
@@ -14,32 +23,177 @@ const (
 	maxPause    = time.Minute
 	pauseMemory = 10 * time.Minute
 
-	// steadyAfter is how long a singleton or shard must run until earlier failures count no more.
+	// steadyAfter is how long a job must run until earlier deaths, and earlier failures of a
+	// singleton or shard, count no more.
 	steadyAfter = time.Minute
 )
 
+var errReturned = errors.New("the job returned before it was cancelled")
+
+// deathPause returns the pause after so many consecutive deaths of a job's processes. It grows
+// faster than that after an early return, because each death may cost the cluster a voter.
+func deathPause(deaths int) time.Duration {
+	if deaths < 1 {
+		return 0
+	}
+	return min(firstPause<<(2*min(deaths-1, 8)), maxPause)
+}
+
+// singleton is one call of Singleton.
+type singleton struct {
+	listener
+	presence presence
+	request  session.Request
+	rank     int64 // a greater one goes first; equal ones go in the order of their arrival
+}
+
 // Singleton implements distlock.Cluster.RunSingleton. request holds the options of the lock.
 func (r *Runner) Singleton(ctx context.Context, key string, request session.Request, job func(context.Context) error) error {
+	s := &singleton{listener: listener{store: r.store(key, Singleton, 0)}, request: request, rank: r.Started.UnixMilli()}
+	run := s.unit(key, 0, &s.listener).restarting(job)
+	defer s.cleanups.Wait()
 	return r.untilLeaving(ctx, func(ctx context.Context) error {
-		return r.runLocked(ctx, key, request, r.restarting(key, job))
+		defer s.presence.end(ctx)
+		defer s.close(ctx)
+		for !r.cancelled(ctx) {
+			l, err := s.awaitTurn(ctx)
+			if l != nil {
+				err = r.runOnce(ctx, l, run)
+				s.rank = 0 // a job that has failed here tries the other processes first
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return nil
 	})
 }
 
+// awaitTurn waits as a candidate until it has the job's key. It returns neither a lock nor an error
+// if the candidate's lock is lost.
+func (s *singleton) awaitTurn(ctx context.Context) (l Lock, err error) {
+	self := candidatePart + token()
+	candidate, err := s.take(ctx, self, entry{Rank: s.rank}, session.Request{Async: true})
+	if err != nil {
+		return nil, err
+	}
+	defer unlock(ctx, candidate)
+	ctx, cancel := context.WithCancel(ctx) // the key must not be nested in the candidate's lock
+	defer cancel()
+	context.AfterFunc(candidate.Context(context.Background()), cancel)
+	for arriving := true; l == nil && err == nil; arriving = false {
+		l, err = s.advance(ctx, self, arriving)
+	}
+	if candidate.Err() != nil {
+		err = nil
+	}
+	return l, err
+}
+
+// advance waits for the next better candidate or, if there is none, for the job's key.
+func (s *singleton) advance(ctx context.Context, self string, arriving bool) (Lock, error) {
+	rec, err := s.read(ctx, candidatePart)
+	if err != nil {
+		return nil, err
+	}
+	if better := rec.before(self); better != "" {
+		s.close(ctx)
+		l, err := s.lock(ctx, s.prefix+better, session.Request{Mode: wire.Shared, Async: true, Unmeasured: true})
+		if err == nil {
+			unlock(ctx, l)
+		}
+		return nil, err
+	}
+	if arriving && len(rec) > 1 {
+		s.discard(ctx, entry{part: bellPart}) // the best candidate so far leaves the key's queue
+	}
+	if err := s.presence.keep(ctx, s.store); err != nil {
+		return nil, err
+	}
+	best := func() (bool, error) {
+		rec, err := s.look(ctx, "")
+		return rec.before(self) == "", err
+	}
+	if still, err := best(); err != nil || !still {
+		return nil, err
+	}
+	return s.lockWhile(ctx, s.request, nil, best)
+}
+
+// before returns the candidate that goes just before self, or "".
+func (r record) before(self string) string {
+	order := r.all(candidatePart)
+	slices.SortStableFunc(order, func(a, b entry) int { return cmp.Compare(b.Rank, a.Rank) })
+	if i := slices.IndexFunc(order, func(e entry) bool { return e.part == self }); i > 0 {
+		return order[i-1].part
+	}
+	return ""
+}
+
 // restarting returns the runFunc of a job that should run until it is cancelled.
-func (r *Runner) restarting(key string, job func(context.Context) error) runFunc {
+func (u *unit) restarting(job func(context.Context) error) runFunc {
 	var pause time.Duration
 	var failed time.Time
-	return func(ctx context.Context, _ Lock) (time.Duration, error) {
-		err := r.call(ctx, key, job)
-		if r.cancelled(ctx) {
-			r.logFailure(ctx, key, err)
-			return 0, nil
+	return func(ctx context.Context, l Lock) (time.Duration, error) {
+		o, err := u.runUnpaused(ctx, l, job)
+		if err != nil || o.cause != nil || !o.called {
+			return 0, err
 		}
 		if pause = min(2*pause, maxPause); time.Since(failed) >= pauseMemory {
 			pause = firstPause
 		}
 		failed = time.Now()
-		r.Logger.Warn("job returned early, restarting", "key", key, "error", err, "pause", pause)
+		u.Logger.Warn("job returned early, restarting", "key", u.lockKey, "error", o.err, "pause", pause)
 		return pause, nil
 	}
+}
+
+// runUnpaused runs job until it ends for another reason than a pause. The key stays locked during a
+// pause, so the job resumes in the same process.
+func (u *unit) runUnpaused(ctx context.Context, l Lock, job func(context.Context) error) (o outcome, err error) {
+	for first := true; ; first = false {
+		rec, err := u.survey(ctx)
+		if err != nil {
+			return o, err
+		}
+		if first {
+			u.load(rec)
+		}
+		if u.resumed = rec.resumed(); rec.paused() {
+			if err := u.save(ctx); err != nil {
+				return o, err
+			}
+			<-u.listener.bell.Context(ctx).Done()
+			continue
+		}
+		if err := u.awaitRecovery(ctx); err != nil {
+			return o, err
+		}
+		switch o, err = u.run(ctx, l, time.Time{}, job); {
+		case !o.called:
+		case o.cause == nil:
+			u.finish(cmp.Or(o.err, errReturned))
+		case l.Err() == nil: // otherwise the next holder ends the run
+			u.finish(o.failure())
+			fallthrough
+		default:
+			u.logFailure(u.lockKey, o)
+		}
+		if u.saveUnder(ctx, l); !errors.Is(o.cause, errPaused) {
+			return o, err
+		}
+	}
+}
+
+// survey reads the entries that concern u.
+func (u *unit) survey(ctx context.Context) (record, error) {
+	if u.listener != nil {
+		return u.listener.look(ctx, "")
+	}
+	rec, err := u.read(ctx, u.part)
+	if e := rec.latest(u.part); err == nil && e.Current.Process != "" {
+		alive, err := u.read(ctx, alivePart+e.Owner)
+		return append(rec, alive...), err
+	}
+	return rec, err
 }

@@ -22,6 +22,8 @@ type stubLock struct {
 
 func (l *stubLock) Context(parent context.Context) context.Context { return parent }
 
+func (l *stubLock) Done() <-chan struct{} { return nil }
+
 func (l *stubLock) Unlock(ctx context.Context) error {
 	if ctx.Err() == nil {
 		l.unlocks++
@@ -34,6 +36,7 @@ func stubRunner() (*Runner, *strings.Builder) {
 	log := new(strings.Builder)
 	return &Runner{
 		Logger: slog.New(slog.NewTextHandler(log, nil)), Leaving: context.Background(),
+		Now: time.Now, Reader: new(countingReader), Force: func(context.Context, string) error { return nil },
 		Acquire: func(context.Context, session.Request) (Lock, error) { return new(stubLock), nil },
 	}, log
 }
@@ -110,7 +113,10 @@ func TestSingletonReleasesGrantAfterLeaveBegan(t *testing.T) {
 	defer leave(nil)
 	l := new(stubLock)
 	r.Leaving = leaving
-	r.Acquire = func(context.Context, session.Request) (Lock, error) {
+	r.Acquire = func(_ context.Context, request session.Request) (Lock, error) {
+		if request.Keys[0] != "k" {
+			return new(stubLock), nil
+		}
 		leave(base.ErrLeaving)
 		return l, nil
 	}

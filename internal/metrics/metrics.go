@@ -25,6 +25,7 @@ type Process struct {
 	RejectedPeers       int
 	Failures            []Count
 	Locks               Locks
+	Jobs                Jobs
 	Raft                *Raft    // nil on a client
 	Witness             *Witness // nil unless the process calls a witness regularly
 	Cluster             *Cluster // nil unless the process is the leader
@@ -64,6 +65,7 @@ type Cluster struct {
 	Grants, Releases, Expirations    uint64
 	Voters, VotersAnswering          int
 	Commits                          Histogram
+	Jobs                             []Job
 }
 
 // List returns the metrics of p. Metrics with the same name are adjacent.
@@ -82,6 +84,7 @@ func (p *Process) List() []Metric {
 	l.byReason("locks_lost_total", "Locks that ended without Unlock.", p.Locks.Lost)
 	l.counter("sessions_lost_total", "Sessions lost by this process.", p.Locks.SessionsLost)
 	l.gauge("rejected_peers", "Rejected peers in Status.", p.RejectedPeers)
+	l.jobTotals(p.Jobs)
 	if r := p.Raft; r != nil {
 		l.raftHistogram("raft_log_write_seconds", "Time for one log write with fsync.", &r.LogWrites)
 		l.add("gauge", "raft_applied_index", "Last applied log index.", float64(r.AppliedIndex))
@@ -90,7 +93,7 @@ func (p *Process) List() []Metric {
 	if w := p.Witness; w != nil {
 		l.flag("witness_in_use", "1 if the record of the witness names this cluster.", w.InUse)
 		l.flag("witness_failing", "1 if this process's calls of the witness fail.", w.Failing)
-		l.add("gauge", "witness_last_success_timestamp_seconds", "Unix time of the last successful call, or 0.", float64(max(w.LastSuccess.UnixMilli(), 0))/1000)
+		l.add("gauge", "witness_last_success_timestamp_seconds", "Unix time of the last successful call, or 0.", unixSeconds(w.LastSuccess))
 		l.add("gauge", "witness_timeout_seconds", "The WitnessTimeout that counts.", w.Timeout.Seconds())
 		if w.InUse { // a process that has not read the record would report 0 takeovers
 			l.add("gauge", "witness_lease_left_seconds", "How long this process could lead without another call. A new voter reports 0 until it has seen a beat.", w.LeaseLeft.Seconds())
@@ -109,6 +112,7 @@ func (p *Process) List() []Metric {
 		l.gauge("cluster_voters", "Voters.", c.Voters)
 		l.gauge("cluster_voters_answering", "Voters that answer the leader.", c.VotersAnswering)
 		l.raftHistogram("cluster_commit_seconds", "Time from a proposal to its result.", &c.Commits)
+		l.jobs(c.Jobs)
 	}
 	return l.all
 }
@@ -132,9 +136,7 @@ func (l *list) gauge(name, help string, n int)      { l.add("gauge", name, help,
 func (l *list) counter(name, help string, n uint64) { l.add("counter", name, help, float64(n)) }
 
 func (l *list) flag(name, help string, set bool) {
-	if m := l.add("gauge", name, help, 0); set {
-		m.Value = 1
-	}
+	l.add("gauge", name, help, oneIf(set))
 }
 
 func (l *list) byReason(name, help string, counts []Count) {

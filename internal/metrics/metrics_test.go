@@ -14,7 +14,7 @@ import (
 
 func leaderMetrics() []Metric {
 	one := []Count{{Reason: "any"}}
-	return (&Process{Failures: one, Locks: Locks{Lost: one}, Raft: &Raft{}, Witness: &Witness{InUse: true}, Cluster: &Cluster{}}).List()
+	return (&Process{Failures: one, Locks: Locks{Lost: one}, Raft: &Raft{}, Witness: &Witness{InUse: true}, Cluster: &Cluster{Jobs: []Job{{Kind: "cron"}}}}).List()
 }
 
 func TestDocumentListsAllMetrics(t *testing.T) {
@@ -32,6 +32,7 @@ func TestDocumentListsAllMetrics(t *testing.T) {
 		}
 		want = append(want, fmt.Sprintf("| `%s` | %s | %s |%s |", m.Name, m.Type, m.Help, strings.Join(labels, ",")))
 	}
+	want = slices.Compact(want)
 	if got := regexp.MustCompile("(?m)^\\| `distlock_.*\\|").FindAllString(string(page), -1); !slices.Equal(got, want) {
 		t.Errorf("the table in docs/monitoring/README.md must be:\n%s", strings.Join(want, "\n"))
 	}

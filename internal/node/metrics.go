@@ -1,6 +1,7 @@
 package node
 
 import (
+	"github.com/godistlock/distlock/internal/jobs"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/metrics"
 )
@@ -23,6 +24,9 @@ func (n *Node) Metrics() metrics.Process {
 			InUse: w.InUse, Failing: w.Error != "", LastSuccess: w.LastSuccess, Timeout: w.Timeout, LeaseLeft: w.LeaseLeft, Takeovers: w.Takeovers,
 		}
 	}
+	if r := n.Jobs(); r != nil {
+		p.Jobs = r.Counts()
+	}
 	if term := n.term.Load(); term != nil && term.IsReady() {
 		p.Cluster = n.clusterMetrics(term)
 	}
@@ -30,11 +34,23 @@ func (n *Node) Metrics() metrics.Process {
 }
 
 func (n *Node) clusterMetrics(term *leader.Term) *metrics.Cluster {
-	c := term.View().Counters()
+	view := term.View()
+	c := jobs.Counters(view)
 	voters, answering, _ := term.Answering()
 	return &metrics.Cluster{
 		Keys: c.Keys, Holders: c.Holders, Waiters: c.Waiters, Sessions: c.Sessions,
 		Grants: c.Grants, Releases: c.Releases, Expirations: c.Expirations,
 		Voters: voters, VotersAnswering: answering, Commits: n.commits.Histogram(),
+		Jobs: jobMetrics(jobs.ListView(view, n.Config.Hooks.Now())),
 	}
+}
+
+func jobMetrics(infos []jobs.Info) (all []metrics.Job) {
+	for _, j := range infos {
+		all = append(all, metrics.Job{
+			Key: j.Key, Kind: string(j.Kind), Running: j.Runs, Failures: j.Failures,
+			Paused: j.Paused, Missed: !j.Missed.IsZero(), NeverDue: j.NeverDue, LastOK: j.LastOK, Next: j.Next,
+		})
+	}
+	return all
 }

@@ -48,6 +48,7 @@ type Grant struct {
 	try      bool
 	measured bool // the request counts in the metrics
 	async    bool // see Request.Async
+	standby  bool // see Request.Standby
 
 	state   state // guarded by m.mu, like all fields below
 	sent    bool  // an operation may have reached the leader under the current session

@@ -25,7 +25,7 @@ type Request struct {
 	Call       *Call // receives the blocking holder, the grant and its end; may be nil
 	Unmeasured bool  // the lock only stores data, and does not count in the metrics
 	Async      bool  // Release does not wait for the leader; see AwaitReleases
-	Standby    bool  // a cancelled wait does not count as giving up
+	Standby    bool  // the wait does not count in the metrics, nor its end as giving up
 }
 
 // Acquire waits until key is granted, ctx ends or the Manager closes. Requests are granted in the
@@ -53,7 +53,7 @@ func (m *Manager) Lock(ctx context.Context, r Request) (*Grant, error) {
 	if err := r.validate(); err != nil {
 		return nil, fmt.Errorf("lock: %w", err)
 	}
-	g := &Grant{m: m, key: r.Keys[0], try: r.Try, call: r.Call, measured: !r.Unmeasured, async: r.Async}
+	g := &Grant{m: m, key: r.Keys[0], try: r.Try, call: r.Call, measured: !r.Unmeasured, async: r.Async, standby: r.Standby}
 	if r.Call != nil {
 		r.Call.Mode = r.Mode
 	}

@@ -104,7 +104,7 @@ func (m *Manager) take(g *Grant, waited time.Duration) (bool, error) {
 }
 
 func (m *Manager) countWaitingLocked(g *Grant, delta int) {
-	if g.measured {
+	if g.measured && !g.standby {
 		m.measured.Waiting += delta
 	}
 }
@@ -113,8 +113,10 @@ func (m *Manager) countWaitingLocked(g *Grant, delta int) {
 func (m *Manager) measureGrantLocked(g *Grant, waited time.Duration) {
 	g.takenAt = m.now
 	if g.measured {
-		m.measured.Waiting--
 		m.measured.Held++
+	}
+	if g.measured && !g.standby {
+		m.measured.Waiting--
 		m.measured.Waits.Add(waited)
 	}
 	if c := g.call; c != nil {

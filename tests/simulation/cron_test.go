@@ -281,11 +281,6 @@ func TestVirtualCronRepeatsOnlyACancelledRunThatFails(t *testing.T) {
 			time.Sleep(8 * time.Second)
 			c.setClocks(cronHour(2))
 		}, []int{1, 2}},
-		// The previous marker of a monthly job has expired when the next tick is due.
-		"error after Leave without the previous marker": {endlessCronJob, func(c *cronWorld) {
-			c.force(c.markers()[0].Key)
-			leave(c)
-		}, []int{1, 1}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			virtual(t, 1, func(w *world) {
@@ -307,7 +302,7 @@ func TestVirtualCronLosesNoTickThatIsDueWhileItStops(t *testing.T) {
 		c := newCronWorld(w, 3)
 		w.net.SetDelays(time.Millisecond, 0)
 		followers := w.others(w.leader())
-		for round := 1; round <= 14; round++ {
+		for round := 1; round <= 22; round++ {
 			c.setClocks(cronHour(round).Add(-cronSoon))
 			var wg sync.WaitGroup
 			for i, d := range []time.Duration{cronSoon + time.Duration(round-2)*time.Millisecond, 2 * cronSoon} {
@@ -528,8 +523,8 @@ func TestVirtualCronChecksItsArguments(t *testing.T) {
 			return cluster.RunCron(w.until(time.Second+cronSoon), key, s, func(context.Context, time.Time) error { runs++; return nil }, opts...)
 		}
 		longest := strings.Repeat("k", wire.MaxKey-31)
-		time.Sleep(time.Nanosecond) // the first marker has all nine decimal places
-		if err := call(longest, distlock.Every(time.Second)); err != nil || runs != 1 {
+		nineDigits := scheduleFunc(func(t time.Time) time.Time { return distlock.Every(time.Second).Next(t).Add(time.Nanosecond) })
+		if err := call(longest, nineDigits); err != nil || runs != 1 {
 			w.errorf("the longest key has %d runs and the error %v, want one run", runs, err)
 		}
 		fixture.WantError(w.t, "a longer key", call(longest+"k", c.schedule), distlock.ErrLimit)
@@ -537,6 +532,9 @@ func TestVirtualCronChecksItsArguments(t *testing.T) {
 			"a nil schedule":   call(cronKey, nil),
 			"a short interval": call(cronKey, distlock.Every(time.Second-1)),
 			"a stuck schedule": call(cronKey, scheduleFunc(func(t time.Time) time.Time { return t })),
+			"the hour 24":      call(cronKey, distlock.Daily(24, 0, time.UTC)),
+			"the minute -1":    call(cronKey, distlock.Daily(0, -1, time.UTC)),
+			"no location":      call(cronKey, distlock.Daily(0, 0, nil)),
 			"the option TTL":   call(cronKey, c.schedule, distlock.TTL(time.Hour)),
 			"a nil job":        cluster.RunCron(w.until(time.Second), cronKey, c.schedule, nil),
 		} {

@@ -88,7 +88,7 @@ func (r *jobRecorder) wantHandOvers(first int, cause error) {
 	for i, run := range r.all() {
 		if i >= first {
 			old := r.ended(previous[run.shard], cause)
-			r.w.wantBetween("the handover of "+run.lock.Key(), run.began.Sub(old.ended), 0, 10*jobDelay)
+			r.w.wantBetween("the handover of "+run.lock.Key(), run.began.Sub(old.ended), 0, 2*handOverDelays*jobDelay)
 		}
 		previous[run.shard] = i
 	}
@@ -180,7 +180,7 @@ func TestVirtualShardsUseIdleProcessAfterKill(t *testing.T) {
 		r, ms := w.recordJobs(), w.leaderFirstOrLast()
 		r.spread(2, stopsAfter(0), ms...)
 		ms[0].crash()
-		r.awaitEven(ms[0].cfg.SessionTTL+time.Second, 2, ms[1:]...)
+		r.awaitEven(ms[0].cfg.SessionTTL+time.Second+firstDeathPause, 2, ms[1:]...)
 		r.wantStarts(3)
 	})
 }
@@ -285,7 +285,7 @@ func TestVirtualShardsCheckArguments(t *testing.T) {
 			}
 			r.wantResult(r.shards(ctx, m, 1, w.forbiddenJob), distlock.ErrInvalid)
 			r.wantResult(result, nil)
-			w.nothingHeld(m, "after RunShards")
+			m.wantOnlyRecords()
 		}
 	})
 }

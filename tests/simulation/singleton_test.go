@@ -21,6 +21,14 @@ const (
 
 	// handOverWithin bounds the time from the return of a job to its start in the next process.
 	handOverWithin = 100 * time.Millisecond
+
+	// handOverDelays is that time in network delays, if nothing else commits. It has six steps: two
+	// record the end, one passes the key, one reads the record, and two record the start. A step
+	// takes two delays to the leader and back, and two for the commit.
+	handOverDelays = 6 * 4
+
+	// firstDeathPause is how long a job waits after the first death of its process.
+	firstDeathPause = time.Second
 )
 
 // singleton calls RunSingleton in the background.
@@ -37,9 +45,13 @@ func (r *jobRecorder) queueSingletons(job func(context.Context) error, members .
 	for _, m := range members {
 		results = append(results, r.singleton(context.Background(), m, job))
 		r.w.within(time.Second, m.cfg.Name+" queues", func() bool {
-			locks, err := m.cluster().Locks(r.w.until(time.Second), singletonKey)
+			locks, err := m.cluster().Locks(r.w.until(time.Second), "")
 			r.w.succeeds(err)
-			return len(locks) == 1 && len(locks[0].Holders)+len(locks[0].Waiters) == len(results)
+			waiting := 0
+			for _, l := range locks {
+				waiting += len(l.Waiters)
+			}
+			return len(r.all()) > 0 && waiting == len(results)-1
 		})
 	}
 	return results
@@ -86,9 +98,8 @@ func TestVirtualSingletonMovesAfterItsJobReturns(t *testing.T) {
 		r.wantResult(results[0], nil)
 		old := r.ended(0, distlock.ErrLeaving)
 		w.wantBetween("stopping the job", old.ended.Sub(began), stopping, stopping)
-		// The release and the grant take one delay each, and a commit takes two. The release may wait
-		// for one earlier commit.
-		w.wantBetween("the handover", r.started(1, ms[1]).began.Sub(old.ended), 0, 6*jobDelay)
+		// The release of the key may wait for one earlier commit.
+		w.wantBetween("the handover", r.started(1, ms[1]).began.Sub(old.ended), 0, (handOverDelays+2)*jobDelay)
 	})
 }
 
@@ -102,11 +113,11 @@ func TestVirtualSingletonMovesAfterKill(t *testing.T) {
 		ms[0].crash()
 		r.wantResult(results[0], distlock.ErrClosed)
 		r.ended(0, distlock.ErrClosed)
-		w.wantBetween("the failover", r.started(1, ms[1]).began.Sub(killed), 0, ms[0].cfg.SessionTTL+time.Second)
+		w.wantBetween("the failover", r.started(1, ms[1]).began.Sub(killed), firstDeathPause, ms[0].cfg.SessionTTL+time.Second+firstDeathPause)
 	})
 }
 
-func TestVirtualSingletonMovesAtOnceIfRestartProvesDeath(t *testing.T) {
+func TestVirtualSingletonWaitsOnlyForThePauseIfRestartProvesDeath(t *testing.T) {
 	virtual(t, 2, func(w *world) {
 		w.startForJobs(3, restarts, func(m *member) { m.cfg.SessionTTL = time.Minute }, skipFirstGrace)
 		r, ms := w.recordJobs(), w.leaderFirstOrLast()
@@ -115,7 +126,7 @@ func TestVirtualSingletonMovesAtOnceIfRestartProvesDeath(t *testing.T) {
 		ms[0].crash()
 		w.start()
 		restart := min(time.Since(killed), 2*time.Second)
-		w.wantBetween("the failover", r.started(1, ms[1]).began.Sub(killed), 0, restart+handOverWithin)
+		w.wantBetween("the failover", r.started(1, ms[1]).began.Sub(killed), firstDeathPause, restart+firstDeathPause+handOverWithin)
 	})
 }
 

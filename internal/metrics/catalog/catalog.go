@@ -12,11 +12,13 @@ func All() []Entry {
 	oneReason := []metrics.Count{{}}
 	leader := metrics.Process{
 		Failures: oneReason, Locks: metrics.Locks{Lost: oneReason},
-		Raft: new(metrics.Raft), Witness: &metrics.Witness{InUse: true}, Cluster: new(metrics.Cluster),
+		Raft: new(metrics.Raft), Witness: &metrics.Witness{InUse: true}, Cluster: &metrics.Cluster{Jobs: []metrics.Job{{Kind: "cron"}}},
 	}
 	var all []Entry
 	for _, m := range leader.List() {
-		all = append(all, Entry{m.Name, m.Help, m.Type})
+		if len(all) == 0 || all[len(all)-1].Name != m.Name {
+			all = append(all, Entry{m.Name, m.Help, m.Type})
+		}
 	}
 	return all
 }

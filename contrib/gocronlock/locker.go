@@ -1,0 +1,163 @@
+package gocronlock
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/go-co-op/gocron/v2"
+
+	"github.com/godistlock/distlock"
+)
+
+// gocron passes a job's name, but neither its tick nor its interval, and jobs without a name share
+// that of their function. Only one thing is certain: a scheduler asks once for each run. So the
+// process that has started a name keeps it for minGap, and runs everything that it asks for.
+
+// NewLocker returns a Locker that lets a job start if it is not running, and no other process has
+// started a job of that name within the last minGap. Use about four fifths of the job's interval.
+// Jobs with longer intervals need their own Locker, set with gocron.WithDistributedJobLocker.
+//
+// The process that has started a job also runs its next ticks within minGap, and the other jobs of
+// that name. So a job with a shorter interval runs at each tick, and so do jobs without a name that
+// share a function. If that process stops, such a job can miss one tick before another takes over.
+//
+// The keys are the job's name (see gocron.WithName), and that name followed by "@gocron" or
+// "@gocron/edit". minGap is more than zero and at most 30 days; otherwise no job starts. Without a
+// leader, a run waits for half of minGap and is then skipped. gocron reports the reason for a
+// skipped run only to the listener gocron.AfterLockError. An attempt that is refused because the
+// job still runs also counts as a start.
+func NewLocker(c *distlock.Cluster, minGap time.Duration) gocron.Locker {
+	return &locker{cluster: c, minGap: minGap, names: map[string]*name{}}
+}
+
+type locker struct {
+	cluster *distlock.Cluster
+	minGap  time.Duration
+
+	mu    sync.Mutex // guards names, and the field jobs of each
+	names map[string]*name
+}
+
+// name is what one process knows about the jobs of one name.
+type name struct {
+	key  string
+	jobs map[jobID]*job
+
+	gate    chan struct{}  // its element guards the fields below, and those of each job
+	started distlock.Fence // of the last gap that this process has begun
+	lock    *distlock.Lock // of key; the running jobs share it
+	running int
+}
+
+// job is one job of a scheduler.
+type job struct {
+	*name
+	busy      bool
+	refusedBy distlock.Fence // the gap that has refused the last run
+	refusedAt time.Time
+}
+
+// job returns the job that has ctx. The locker forgets it when ctx ends.
+func (l *locker) job(ctx context.Context, key string) *job {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	n, id := l.names[key], jobOf(ctx)
+	if n == nil {
+		n = &name{key: key, jobs: map[jobID]*job{}, gate: make(chan struct{}, 1)}
+		l.names[key] = n
+	}
+	if n.jobs[id] == nil {
+		n.jobs[id] = &job{name: n}
+		context.AfterFunc(ctx, func() {
+			l.mu.Lock()
+			defer l.mu.Unlock()
+			if delete(n.jobs, id); len(n.jobs) == 0 {
+				delete(l.names, key)
+			}
+		})
+	}
+	return n.jobs[id]
+}
+
+func (l *locker) Lock(ctx context.Context, key string) (gocron.Lock, error) {
+	if l.minGap <= 0 {
+		return nil, fmt.Errorf("gocronlock: %w minGap %v: it must be more than zero", distlock.ErrInvalid, l.minGap)
+	}
+	j, asked := l.job(ctx, key), time.Now()
+	// After a longer wait, the gap of a process that has run this tick may be over.
+	ctx, cancel := context.WithTimeout(ctx, l.minGap/2)
+	defer cancel()
+	select {
+	case j.gate <- struct{}{}:
+		defer func() { <-j.gate }()
+	case <-ctx.Done():
+		return nil, fmt.Errorf("gocronlock: job %q: %w", key, ctx.Err())
+	}
+	if err := l.beginGap(ctx, j, asked); err != nil {
+		return nil, err
+	}
+	if j.busy {
+		return nil, fmt.Errorf("gocronlock: job %q still runs: %w", key, distlock.ErrHeld)
+	}
+	if j.lock == nil || j.lock.Err() != nil {
+		lock, err := l.cluster.TryLock(ctx, key)
+		if err != nil {
+			return nil, err
+		}
+		j.lock = lock
+	}
+	j.busy = true
+	j.running++
+	return &jobRun{job: j}, nil
+}
+
+// beginGap records a start in a lock that is left to expire: a short job ends before the other
+// processes reach the same tick. It replaces the gap of this process, and a gap that has refused
+// the previous run of j too, because its process has then started nothing for a whole interval.
+func (l *locker) beginGap(ctx context.Context, j *job, asked time.Time) error {
+	key := j.key + "@gocron"
+	return l.cluster.Do(ctx, key+"/edit", func(ctx context.Context, _ distlock.Fence) error {
+		holders, err := l.cluster.Holders(ctx, key)
+		if err != nil {
+			return err
+		}
+		if len(holders) > 0 {
+			gap := holders[0].Fence
+			if gap != j.started && (gap != j.refusedBy || !asked.After(j.refusedAt)) {
+				j.refusedBy, j.refusedAt = gap, time.Now()
+				return fmt.Errorf("gocronlock: another process has started job %q within %v: %w", j.key, l.minGap, distlock.ErrHeld)
+			}
+			if err := l.cluster.ForceUnlock(ctx, key); err != nil && !errors.Is(err, distlock.ErrNotHeld) {
+				return err
+			}
+		}
+		gap, err := l.cluster.TryLock(ctx, key, distlock.Detached(l.minGap))
+		if err == nil {
+			j.started = gap.Fence()
+		}
+		return err
+	}, distlock.AsyncUnlock())
+}
+
+// jobRun is one run of a job.
+type jobRun struct {
+	*job
+	ended bool // guarded by gate
+}
+
+// Unlock releases the name after the last of its running jobs.
+func (r *jobRun) Unlock(ctx context.Context) error {
+	r.gate <- struct{}{}
+	defer func() { <-r.gate }()
+	if r.ended {
+		return nil
+	}
+	r.ended, r.busy = true, false
+	if r.running--; r.running > 0 {
+		return nil
+	}
+	return r.lock.Unlock(ctx)
+}

@@ -1,0 +1,187 @@
+package jobs
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"sync"
+	"time"
+)
+
+// stopNotice is how long a cancelled job runs on until its state says so. Most jobs return sooner,
+// and save that write.
+const stopNotice = 100 * time.Millisecond
+
+// unit runs a singleton, a cron job or one shard, and records each run. Only the process that has
+// the unit's turn writes its state.
+type unit struct {
+	store
+	state
+	lockKey  string    // the lock under which the job runs
+	part     string    // of the entries with the state
+	listener *listener // cancels a run when the job is paused; nil for a shard
+
+	entries record    // the next save replaces them
+	saved   state     // as in the latest of entries
+	savedAt time.Time // on the wall clock
+	resumed uint64    // the fence of the last resume that a new run has seen
+}
+
+func (s store) unit(lockKey string, number int, l *listener) *unit {
+	return &unit{store: s, lockKey: lockKey, part: statePart + strconv.Itoa(number) + "/", listener: l}
+}
+
+// load takes over the state from the previous holder, and ends a run that it has left open.
+func (u *unit) load(rec record) {
+	e := rec.latest(u.part)
+	u.entries, u.saved, u.savedAt = rec.all(u.part), e.state, e.written()
+	if e.Kind != u.header.Kind || e.Shards != u.header.Shards {
+		e = entry{}
+	}
+	var died bool
+	if u.state, died = e.settled(u.wall(), rec.living()[e.Owner]); e.Current.Process != "" {
+		u.count(u.header.Kind, true)
+	}
+	if died && !u.NotBefore.IsZero() {
+		u.Logger.Warn("job delayed: its process died during the last run", "key", u.lockKey,
+			"process", u.Last.Process, "deaths", u.Deaths, "pause", deathPause(u.Deaths))
+	}
+}
+
+// save writes the state, unless the record has it already and will keep it for long enough.
+func (u *unit) save(ctx context.Context) error {
+	now := u.wall()
+	if u.state == u.saved && now.Sub(u.savedAt) < entryRefresh {
+		return nil
+	}
+	u.savedAt = time.Time{} // after an error, the record may have either state
+	e, err := u.put(ctx, u.part, entry{state: u.state})
+	if err != nil {
+		return err
+	}
+	u.discard(ctx, u.entries...)
+	u.entries, u.saved, u.savedAt = record{e}, u.state, now
+	return nil
+}
+
+// saveUnder saves the state as long as l is held, also if ctx has ended. If that fails, the next
+// holder ends the run.
+func (u *unit) saveUnder(ctx context.Context, l Lock) {
+	_ = u.save(l.Context(context.WithoutCancel(ctx)))
+}
+
+// awaitRecovery waits for the rest of the pause after a death. The pause is part of the state, so
+// it also holds if the job moves meanwhile.
+func (u *unit) awaitRecovery(ctx context.Context) error {
+	if left := min(u.NotBefore.Sub(u.wall()), deathPause(u.Deaths)); left > 0 {
+		if err := u.save(ctx); err != nil {
+			return err
+		}
+		sleep(ctx, left)
+	}
+	u.NotBefore = time.Time{}
+	return ctx.Err()
+}
+
+// outcome describes a call of a job that has returned.
+type outcome struct {
+	err    error
+	cause  error // why the job was cancelled; nil if it was not
+	ended  error // the error of its context
+	called bool
+}
+
+// failure returns the job's error, unless that only reports the cancellation.
+func (o outcome) failure() error {
+	if o.cause != nil && (errors.Is(o.err, o.cause) || errors.Is(o.err, context.Canceled) || errors.Is(o.err, o.ended)) {
+		return nil
+	}
+	return o.err
+}
+
+// run records the start of a run, and calls job unless it is cancelled by then. The caller ends the
+// run and saves the state.
+func (u *unit) run(ctx context.Context, l Lock, tick time.Time, job func(context.Context) error) (o outcome, err error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	u.Current = Run{Process: u.Name, Tick: tick, Started: u.wall()}
+	if err = u.save(ctx); err == nil && u.listener != nil && u.listener.bell.Err() != nil {
+		u.hear(ctx, cancel)
+	}
+	if err != nil || l.Err() != nil || u.cancelled(ctx) {
+		u.Current = Run{}
+		return outcome{cause: u.cause(ctx)}, err
+	}
+
+	var attendant sync.WaitGroup
+	running, end := context.WithCancel(l.Context(context.WithoutCancel(ctx)))
+	attendant.Go(func() { u.attend(ctx, running, cancel) })
+	defer func() {
+		end()
+		attendant.Wait()
+		if !o.called { // job panicked or called runtime.Goexit
+			u.Panicked = u.wall()
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
+			defer cancel()
+			_ = u.save(l.Context(ctx))
+		}
+	}()
+	err = u.call(ctx, u.lockKey, job)
+	return outcome{err: err, cause: u.cause(ctx), ended: ctx.Err(), called: true}, nil
+}
+
+// attend keeps the record up to date until running ends. ctx is the context of the job.
+func (u *unit) attend(ctx, running context.Context, cancel context.CancelCauseFunc) {
+	refresh := time.NewTicker(entryRefresh)
+	defer refresh.Stop()
+	looking, stopLooking := context.WithCancel(ctx)
+	defer stopLooking()
+	defer context.AfterFunc(running, stopLooking)()
+	for looking.Err() == nil {
+		var rung <-chan struct{}
+		if u.listener != nil && u.listener.bell != nil {
+			rung = u.listener.bell.Done()
+		}
+		select {
+		case <-rung:
+			u.hear(looking, cancel)
+		case <-refresh.C:
+			u.savedAt = time.Time{}
+			_ = u.save(looking) // the next attempt is early enough
+		case <-looking.Done():
+		}
+	}
+	// If Leave ends the session before the job returns, the job has not killed the process.
+	if sleep(running, stopNotice); running.Err() == nil {
+		u.Stopping = true
+		_ = u.save(running)
+	}
+}
+
+// hear cancels the run if the job has been paused, however briefly.
+func (u *unit) hear(ctx context.Context, cancel context.CancelCauseFunc) {
+	// look fails only if the run is about to be cancelled.
+	if rec, err := u.listener.look(ctx, controlPart); err == nil && (rec.paused() || rec.resumed() > u.resumed) {
+		cancel(errPaused)
+	}
+}
+
+// finish ends the current run. failure is nil if it has succeeded.
+func (u *unit) finish(failure error) {
+	now, text := u.wall(), ""
+	if failure == nil {
+		u.LastOK = now
+	} else if text = failure.Error(); text == "" {
+		text = "an error without a text"
+	}
+	u.Deaths = 0
+	u.end(u.header.Kind, now, text)
+	u.count(u.header.Kind, failure != nil)
+}
+
+// interrupt ends the current run, which was cancelled and has neither failed nor succeeded.
+func (u *unit) interrupt(cause error) {
+	failures := u.Failures
+	u.end(u.header.Kind, u.wall(), "cancelled: "+cause.Error())
+	u.Failures = failures
+}

@@ -1,0 +1,86 @@
+package metrics
+
+import (
+	"strconv"
+	"time"
+	"unicode/utf8"
+)
+
+// MaxJobs is how many jobs have series of their own. Jobs that need attention come first.
+const MaxJobs = 1000
+
+// Jobs holds the totals of the jobs of one process.
+type Jobs struct {
+	Singleton, Cron, Shards Runs
+	Missed                  uint64
+}
+
+// Runs counts the runs that have ended.
+type Runs struct{ OK, Failed uint64 }
+
+// Job holds values of jobs.Info.
+type Job struct {
+	Key, Kind                string
+	Running, Failures        int
+	Paused, Missed, NeverDue bool
+	LastOK, Next             time.Time
+}
+
+func (l *list) jobTotals(j Jobs) {
+	kinds, results := []string{"singleton", "cron", "shards"}, []string{"ok", "failed"}
+	for i, runs := range []Runs{j.Singleton, j.Cron, j.Shards} {
+		for k, n := range []uint64{runs.OK, runs.Failed} {
+			m := l.add("counter", "job_runs_total", "Runs of jobs whose end this process has recorded.", float64(n))
+			m.Labels["kind"], m.Labels["result"] = kinds[i], results[k]
+		}
+	}
+	l.counter("job_ticks_missed_total", "Times that this process skipped one or more ticks of a cron job.", j.Missed)
+}
+
+func (l *list) jobs(all []Job) {
+	var shown []Job
+	for _, troubled := range []bool{true, false} {
+		for _, j := range all {
+			if len(shown) < MaxJobs && troubled == (!j.Paused && (j.Failures > 0 || j.Missed || j.NeverDue)) {
+				shown = append(shown, j)
+			}
+		}
+	}
+	for _, g := range []struct {
+		name, help string
+		cronOnly   bool
+		value      func(Job) float64
+	}{
+		{"running", "Runs of the job in progress.", false, func(j Job) float64 { return float64(j.Running) }},
+		{"paused", "1 if the job is paused.", false, func(j Job) float64 { return oneIf(j.Paused) }},
+		{"failures", "Consecutive runs of the job that failed.", false, func(j Job) float64 { return float64(j.Failures) }},
+		{"last_success_timestamp_seconds", "Unix time at which the last successful run ended, or 0.", false, func(j Job) float64 { return unixSeconds(j.LastOK) }},
+		{"next_tick_timestamp_seconds", "Unix time of the next tick, or 0.", true, func(j Job) float64 { return unixSeconds(j.Next) }},
+		{"tick_missed", "1 if a tick is a minute overdue, or was skipped before the last run.", true, func(j Job) float64 { return oneIf(j.Missed) }},
+		{"never_due", "1 if the schedule is never due.", true, func(j Job) float64 { return oneIf(j.NeverDue) }},
+	} {
+		for _, j := range shown {
+			if !g.cronOnly || j.Kind == "cron" {
+				m := l.add("gauge", "cluster_job_"+g.name, g.help, g.value(j))
+				m.Labels["key"], m.Labels["kind"] = keyLabel(j.Key), j.Kind
+			}
+		}
+	}
+}
+
+// keyLabel returns a distinct label for each key. A label must be UTF-8, and a key need not be.
+func keyLabel(key string) string {
+	if !utf8.ValidString(key) || key != "" && key[0] == '"' {
+		return strconv.Quote(key)
+	}
+	return key
+}
+
+func oneIf(set bool) float64 {
+	if set {
+		return 1
+	}
+	return 0
+}
+
+func unixSeconds(t time.Time) float64 { return float64(max(t.UnixMilli(), 0)) / 1000 }

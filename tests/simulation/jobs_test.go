@@ -1,0 +1,357 @@
+package simulation_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/jobs"
+	"github.com/godistlock/distlock/tests/harness/fixture"
+)
+
+// job returns what m knows about the only job of the cluster.
+func (m *member) job() distlock.JobInfo {
+	m.w.t.Helper()
+	all, err := m.cluster().Jobs(m.w.until(10 * time.Second))
+	if err != nil || len(all) != 1 {
+		m.w.fatalf("Jobs returned %+v, %v; want one job", all, err)
+	}
+	return all[0]
+}
+
+// wantOnlyRecords checks that all locks are detached entries of the records of jobs.
+func (m *member) wantOnlyRecords() {
+	m.w.t.Helper()
+	locks, err := m.cluster().Locks(m.w.until(10*time.Second), "")
+	m.w.succeeds(err)
+	for _, l := range locks {
+		if !strings.HasPrefix(l.Key, jobs.Prefix) || !strings.Contains(l.Key, "/state/") || len(l.Waiters) > 0 {
+			m.w.fatalf("left behind: %+v", l)
+		}
+	}
+}
+
+// wantSum checks the sum of a metric over all members and labels.
+func (w *world) wantSum(name string, want float64) {
+	w.t.Helper()
+	sum, found := 0.0, false
+	for _, m := range w.running() {
+		for _, metric := range m.cluster().Metrics() {
+			if metric.Name == "distlock_"+name {
+				sum, found = sum+metric.Value, true
+			}
+		}
+	}
+	if !found || sum != want {
+		w.errorf("%s is %v (found: %v), want %v", name, sum, found, want)
+	}
+}
+
+func TestVirtualJobsShowTheRunsOfACronJob(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		c, m := newCronWorld(w, 3), w.members[2]
+		c.job = func(_ context.Context, r cronRun) error {
+			if time.Sleep(2 * cronSoon); r.tick.Equal(cronHour(1)) {
+				return errors.New("the bank refused")
+			}
+			return nil
+		}
+		c.queue(w.members[:2]...)
+		if j := m.job(); j.Key != cronKey || j.Kind != "cron" || !j.Next.Equal(cronHour(1)) || j.Last != (distlock.JobRun{}) || len(c.markers()) > 0 {
+			w.errorf("before the first run the job is %+v, with the markers %+v", j, c.markers())
+		}
+		c.wantHours(2*time.Second, 1)
+		if j := m.job(); !slices.Equal(j.Running, []string{"m0"}) || !j.Next.Equal(cronHour(2)) {
+			w.errorf("during the run the job is %+v", j)
+		}
+		time.Sleep(2 * cronSoon)
+		j := m.job()
+		if l := j.Last; j.Running != nil || l.Process != "m0" || l.Err != "the bank refused" || !l.Tick.Equal(cronHour(1)) || l.Ended.Sub(l.Started) < 2*cronSoon || !j.LastOK.IsZero() {
+			w.errorf("after the failure the job is %+v", j)
+		}
+		w.wantSum("cluster_job_failures", 1)
+		w.wantSum("cluster_job_tick_missed", 0)
+
+		c.setClocks(cronHour(3).Add(time.Minute))
+		w.wantSum("cluster_job_tick_missed", 1)
+		c.wantHours(cronClockCheck, 1, 3)
+		time.Sleep(2 * cronSoon)
+		if j := m.job(); j.Last.Err != "" || !j.LastOK.Equal(j.Last.Ended) {
+			w.errorf("after the success the job is %+v", j)
+		}
+		w.wantSum("cluster_job_failures", 0)
+		w.wantSum("cluster_job_tick_missed", 1)
+		w.wantSum("job_ticks_missed_total", 1)
+		w.wantSum("job_runs_total", 2)
+	})
+}
+
+func TestVirtualCronReportsAScheduleThatIsNeverDue(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		c := newCronWorld(w, 1)
+		c.schedule = scheduleFunc(func(time.Time) time.Time { return time.Time{} })
+		w.succeeds(c.runCron(w.until(time.Second), w.members[0]))
+		w.wantSum("cluster_job_never_due", 1)
+		c.wantLog("never due")
+	})
+}
+
+func TestVirtualWaitingJobsAreNoWaitingRequests(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		c, r, m := newCronWorld(w, 3), w.recordJobs(), w.members[1]
+		r.queueSingletons(stopsAfter(0), w.members...)
+		c.queue(w.members...)
+		for want := range 2 {
+			w.wantSum("locks_waiting", float64(want))
+			w.wantSum("cluster_waiters", float64(want))
+			if s, err := m.cluster().Stats(w.until(time.Second)); err != nil || s.Waiters != want {
+				w.errorf("Stats returned %+v, %v; want %d waiters", s, err, want)
+			}
+			go m.cluster().Lock(w.t.Context(), singletonKey)
+			time.Sleep(cronSoon)
+		}
+	})
+}
+
+func TestVirtualTriggerRunsACronJobOnceAndNeverBesideAnotherRun(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		c, cluster, ctx := newCronWorld(w, 3), w.members[2].cluster(), w.until(time.Minute)
+		c.setClocks(cronHour(0).Add(time.Minute))
+		fixture.WantError(w.t, "an unknown job", cluster.TriggerJob(ctx, cronKey), distlock.ErrInvalid, "no job")
+		c.job = func(context.Context, cronRun) error { time.Sleep(time.Second); return nil }
+		c.queue(w.members[:2]...)
+		wantRuns := func(after time.Duration, want int) {
+			w.t.Helper()
+			if time.Sleep(after); len(c.recorded()) != want {
+				w.fatalf("the runs are %v, want %d", c.recorded(), want)
+			}
+		}
+		byHand := w.members[2].lock(cronKey)
+		w.succeeds(cluster.TriggerJob(ctx, cronKey))
+		wantRuns(cronSoon, 0)
+		w.unlock(byHand)
+		wantRuns(cronSoon, 1)
+		w.succeeds(cluster.TriggerJob(ctx, cronKey))
+		w.succeeds(cluster.TriggerJob(ctx, cronKey))
+		wantRuns(cronSoon, 1)
+		wantRuns(3*time.Second, 2)
+		if j := w.members[2].job(); !j.Next.Equal(cronHour(1)) || len(c.markers()) > 0 {
+			w.errorf("the triggered runs have changed the ticks: %+v, %+v", j, c.markers())
+		}
+	})
+}
+
+func TestVirtualPausedCronJobSurvivesRestartsAndMakesUpNoTick(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		c, m, ctx := newCronWorld(w, 1, onDisk), w.members[0], w.until(time.Minute)
+		c.job = endlessCronJob
+		c.queue(m)
+		c.wantHours(2*time.Second, 1)
+		w.succeeds(m.cluster().PauseJob(ctx, cronKey))
+		time.Sleep(cronSoon)
+		if j := m.job(); !j.Paused || j.Running != nil || !j.Next.IsZero() || !strings.Contains(j.Last.Err, "paused") {
+			w.errorf("the paused job is %+v", j)
+		}
+		fixture.WantError(w.t, "TriggerJob", m.cluster().TriggerJob(ctx, cronKey), distlock.ErrInvalid, "paused")
+		for hour := 2; hour <= 3; hour++ {
+			c.terminate(m)
+			c.setClocks(cronHour(hour).Add(5 * time.Minute))
+			w.start()
+			if hour == 3 { // no process has seen this tick pass
+				w.succeeds(m.cluster().ResumeJob(ctx, cronKey))
+			}
+			c.queue(m)
+			w.unlock(m.lock("ready"))
+			c.wantHours(0, 1)
+		}
+		w.wantSum("cluster_job_tick_missed", 0)
+		c.setClocks(cronHour(4))
+		c.wantHours(cronClockCheck, 1, 4)
+	})
+}
+
+func TestVirtualPauseCancelsSingletonsAndShardsEverywhere(t *testing.T) {
+	for key, n := range map[string]int{singletonKey: 1, shardsKey: 4} {
+		t.Run(key, func(t *testing.T) {
+			virtual(t, 1, func(w *world) {
+				w.startForJobs(3)
+				r, m, ctx := w.recordJobs(), w.members[2], w.until(time.Minute)
+				if n == 1 {
+					r.queueSingletons(stopsAfter(0), w.members[:2]...)
+				} else {
+					r.spread(n, stopsAfter(0), w.members[:2]...)
+				}
+				wantRuns := func(all, active int) {
+					w.t.Helper()
+					time.Sleep(evenWithin)
+					if j := m.job(); len(r.all()) != all || len(r.active()) != active || j.Paused != (active == 0) || j.Last.Err != "" || (j.Running == nil) != j.Paused {
+						w.fatalf("%d of %d runs are active, want %d of %d; the job is %+v", len(r.active()), len(r.all()), active, all, j)
+					}
+				}
+				fixture.WantError(w.t, "TriggerJob", m.cluster().TriggerJob(ctx, key), distlock.ErrInvalid, "only a cron job")
+				w.succeeds(m.cluster().ResumeJob(ctx, key))
+				wantRuns(n, n)
+				w.succeeds(m.cluster().PauseJob(ctx, key))
+				w.succeeds(m.cluster().ResumeJob(ctx, key))
+				wantRuns(2*n, n)
+				w.succeeds(m.cluster().PauseJob(ctx, key))
+				wantRuns(2*n, 0)
+				w.succeeds(w.members[0].leave(ctx))
+				wantRuns(2*n, 0)
+				w.succeeds(m.cluster().ResumeJob(ctx, key))
+				wantRuns(3*n, n)
+			})
+		})
+	}
+}
+
+// A supervisor restarts each process at once, which proves the death of its session.
+func TestVirtualJobThatKillsItsProcessWaitsLongerEachTime(t *testing.T) {
+	for kind, run := range map[string]func(*distlock.Cluster, func(context.Context) error) error{
+		"singleton": func(c *distlock.Cluster, job func(context.Context) error) error {
+			return c.RunSingleton(context.Background(), "bad", job)
+		},
+		"cron": func(c *distlock.Cluster, job func(context.Context) error) error {
+			return c.RunCron(context.Background(), "bad", distlock.Every(time.Second), func(ctx context.Context, _ time.Time) error { return job(ctx) })
+		},
+		"shards": func(c *distlock.Cluster, job func(context.Context) error) error {
+			return c.RunShards(context.Background(), "bad", 1, func(ctx context.Context, _ int) error { return job(ctx) })
+		},
+	} {
+		t.Run(kind, func(t *testing.T) {
+			virtual(t, 1, func(w *world) {
+				w.startForJobs(3, restarts)
+				kept, err := w.members[0].cluster().Lock(w.until(time.Minute), "kept", distlock.Detached(time.Hour))
+				w.succeeds(err)
+				started := make(chan *member, 1)
+				call := func(m *member) {
+					go run(m.cluster(), func(ctx context.Context) error { started <- m; <-ctx.Done(); return nil })
+				}
+				for _, m := range w.members {
+					call(m)
+				}
+				m := <-started
+				for _, pause := range []time.Duration{time.Second, 4 * time.Second} {
+					died := time.Now()
+					m.crash()
+					w.start()
+					call(m)
+					select {
+					case m = <-started:
+						w.wantBetween("the pause", time.Since(died), pause, pause+4*time.Second)
+					case <-time.After(time.Minute):
+						w.fatalf("the job does not start again")
+					}
+				}
+				if j := m.job(); !strings.Contains(j.Last.Err, "died") {
+					w.errorf("the job is %+v", j)
+				}
+				if err := m.cluster().CheckFence(w.until(time.Second), "kept", kept.Fence()); err != nil {
+					w.errorf("the cluster has lost its state: %v", err)
+				}
+			})
+		})
+	}
+}
+
+func TestVirtualChangedScheduleRunsNoTickFromBeforeTheChange(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		c, m := newCronWorld(w, 1), w.members[0]
+		c.schedule = distlock.Daily(1, 0, time.UTC)
+		w.succeeds(c.runCron(w.until(2*time.Second), m))
+		c.setClocks(cronHour(3))
+		c.schedule = distlock.Daily(2, 0, time.UTC)
+		c.queue(m)
+		c.wantHours(0, 1)
+		c.setClocks(cronHour(26))
+		c.wantHours(cronClockCheck, 1, 26)
+	})
+}
+
+func TestVirtualIntervalSurvivesRestartsThatLoseTheRecord(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		c, m := newCronWorld(w, 1, restarts), w.members[0]
+		c.schedule = scheduleFunc(func(t time.Time) time.Time { return t.Add(time.Hour).Truncate(time.Second) })
+		for hour := 1; hour <= 2; hour++ {
+			c.setClocks(cronHour(hour).Add(-time.Second))
+			c.queue(m)
+			c.wantHours(2*time.Second, cronHoursUpTo(hour)...)
+			c.terminate(m)
+			w.start()
+			w.unlock(m.lock("ready"))
+		}
+	})
+}
+
+// Release 0dc3aab holds the key while it waits for a tick, and writes only the marker.
+func TestVirtualCronRepeatsNoTickOfAProcessWithoutRecords(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		c, m := newCronWorld(w, 1), w.members[0]
+		key := m.lock(cronKey)
+		c.queue(m)
+		time.Sleep(2 * time.Second)
+		_, err := m.cluster().Lock(w.until(time.Second), cronKey+"@"+cronHour(1).Format(time.RFC3339Nano), distlock.Detached(time.Hour))
+		w.succeeds(err)
+		w.unlock(key)
+		c.wantHours(0)
+		c.setClocks(cronHour(2))
+		c.wantHours(cronClockCheck, 2)
+	})
+}
+
+func TestVirtualSingletonGoesToTheNewestProcess(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		w.startForJobs(4)
+		r, ms := w.recordJobs(), w.members
+		r.queueSingletons(stopsAfter(0), ms...)
+		update := func(m *member) {
+			w.succeeds(m.leave(w.until(10 * time.Second)))
+			w.startVoters(3)
+			r.singleton(context.Background(), m, stopsAfter(0))
+			time.Sleep(handOverWithin)
+		}
+		for _, i := range []int{1, 2, 0, 3} {
+			update(ms[i])
+		}
+		r.started(1, ms[2])
+		r.wantStarts(2)
+		for run, i := range []int{3, 0, 1} { // each time the newest of the others
+			w.succeeds(r.all()[run+1].m.leave(w.until(10 * time.Second)))
+			r.started(run+2, ms[i])
+		}
+	})
+}
+
+func TestVirtualShardsOfSmallKeysSpreadEvenly(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		w.startForJobs(5)
+		var running [5]atomic.Int32
+		var starts atomic.Int32
+		for i, m := range w.members {
+			for topic := range 10 {
+				go m.cluster().RunShards(context.Background(), fmt.Sprint("topic", topic), 2, func(ctx context.Context, _ int) error {
+					starts.Add(1)
+					running[i].Add(1)
+					defer running[i].Add(-1)
+					return stopsAfter(0)(ctx)
+				})
+			}
+			time.Sleep(100 * time.Millisecond)
+		}
+		time.Sleep(2 * evenWithin)
+		before := starts.Load()
+		time.Sleep(evenWithin)
+		for i := range running {
+			if n := running[i].Load(); n != 4 || starts.Load() != before {
+				w.errorf("m%d runs %d shards after %d and then %d starts, want 4 and no more moves", i, n, before, starts.Load())
+			}
+		}
+		w.t.Logf("%d starts", before)
+	})
+}
