@@ -49,7 +49,7 @@ func main() {
 	go func() { fail(shop.ListenAndServe()) }()
 	go func() { fail(admin.ListenAndServe()) }()
 	go func() { fail(cluster.RunSingleton(ctx, "mailer", sendMail)) }()
-	go func() { fail(cluster.RunCron(ctx, "report", distlock.Every(24*time.Hour), writeReport)) }()
+	go func() { fail(cluster.RunCron(ctx, "report", distlock.Daily(3, 0, time.UTC), writeReport)) }()
 	// Running orders finish first. Then the process waits for its jobs, and leaves.
 	if err := cluster.LeaveWhenDone(ctx, 25*time.Second, shop.Shutdown); err != nil || signalled.Err() == nil {
 		log.Fatal(errors.Join(context.Cause(ctx), err))
