@@ -77,7 +77,7 @@ func configFromEnv(logger *slog.Logger) (Config, error) {
 	for _, entry := range os.Environ() {
 		name, _, _ := strings.Cut(entry, "=")
 		if strings.HasPrefix(strings.ToUpper(name), "DISTLOCK_") && variables[name] == nil && !isOtherVariable(name) {
-			c.Logger.Warn("an unknown environment variable is ignored", "variable", name, "known", strings.Join(known, " "))
+			c.Logger.Warn("an unknown environment variable is ignored", "reason", name+" is none of "+strings.Join(known, ", "))
 		}
 	}
 	if err := f.err(); err != nil {
@@ -105,19 +105,20 @@ func (c *Config) variables() map[string]any {
 		"DISTLOCK_NAME": &c.Name, "DISTLOCK_BIND": &c.Bind, "DISTLOCK_ADVERTISE": &c.Advertise, "DISTLOCK_PEERS": &c.Peers,
 		"DISTLOCK_GROUP": &c.Group, "DISTLOCK_EXPECT": &c.Expect, "DISTLOCK_VOTERS": &c.Voters, "DISTLOCK_NO_VOTE": &c.NoVote,
 		"DISTLOCK_ZONE": &c.Zone, "DISTLOCK_DATA_DIR": &c.DataDir, "DISTLOCK_INSECURE": &c.Insecure,
-		"DISTLOCK_SECRET": &c.Secret, "DISTLOCK_SECRETS": &c.Secrets, secretFileVariable: new(string), // see readSecretFile
+		"DISTLOCK_SECRET": &c.Secret, "DISTLOCK_SECRETS": &c.Secrets,
+		secretFileVariable:     new(string), // see readSecretFile
 		"DISTLOCK_SESSION_TTL": &c.SessionTTL, "DISTLOCK_JOIN_TIMEOUT": &c.JoinTimeout, "DISTLOCK_WITNESS_TIMEOUT": &c.WitnessTimeout,
 	}
 }
 
 // isOtherVariable reports whether name is no setting, and no mistake either. The command distlock
-// reads or sets some variables, and Kubernetes sets some for a Service named distlock.
+// and tests have variables of their own, and Kubernetes sets some for a Service named distlock.
 func isOtherVariable(name string) bool {
 	switch rest := strings.TrimPrefix(name, "DISTLOCK_"); rest {
 	case "AUTHORIZATION", "URL", "FENCE", "KEY":
 		return true
 	default:
-		return strings.Contains(name, "_SERVICE_HOST") || strings.Contains(name, "_SERVICE_PORT") ||
+		return strings.HasPrefix(rest, "TEST_") || strings.Contains(name, "_SERVICE_HOST") || strings.Contains(name, "_SERVICE_PORT") ||
 			strings.Contains(name, "_PORT_") || strings.HasSuffix(name, "_PORT") && strings.Contains(os.Getenv(name), "://")
 	}
 }
@@ -128,7 +129,9 @@ func parseVariable(field any, value string) (err error) {
 	case *string:
 		*field = value
 	case *[]string:
-		*field = discovery.SplitList(value)
+		if *field = discovery.SplitList(value); len(*field) == 0 {
+			return errors.New("all its entries are empty, as from unset variables; fill them in, or leave it out")
+		}
 	case *int:
 		if *field, err = strconv.Atoi(value); err != nil {
 			*field = 0
