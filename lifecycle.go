@@ -99,15 +99,17 @@ func (s *settings) open(env environment, joining bool) (*Cluster, error) {
 		return nil, err
 	}
 	c.jobs = &jobs.Runner{
-		Name: s.Name, Logger: s.Logger, Now: env.Hooks.Now, Leaving: c.leaving,
+		Name: s.Name, Started: env.Hooks.Now(), Logger: s.Logger, Now: env.Hooks.Now, Leaving: c.leaving,
 		Reader: c.node, Acquire: c.lockForJob, Force: c.sessions.Force,
 	}
+	c.node.AttachJobs(c.jobs)
 	c.watch(func() { // ends when the process has joined or begins to stop
 		// Join gets the same error and returns it, so it needs no line in the log.
 		if err := c.followJoin(began); err != nil && !joining {
 			c.node.Fail(err)
 		}
 	})
+	c.watch(c.settleRole)
 	c.owner.Go(c.watchFailure) // ends with the Cluster
 	return c, nil
 }
@@ -134,7 +136,7 @@ func (c *Cluster) followJoin(began time.Time) error {
 		case !errors.Is(err, context.DeadlineExceeded):
 			return err
 		}
-		if reason := c.node.JoinProgress(); repeats.Due(time.Now()) || reason != last {
+		if reason := c.joinProgress(); repeats.Due(time.Now()) || reason != last {
 			s.Logger.Info("still joining", "reason", reason)
 			last = reason
 		}
@@ -145,7 +147,7 @@ func (c *Cluster) followJoin(began time.Time) error {
 // session needs no log, but a process with a damaged one must fail before it takes a lock.
 func (c *Cluster) awaitSessionAndLog(ctx context.Context) error {
 	if err := c.sessions.AwaitFirstSession(ctx); errors.Is(err, ErrNoQuorum) {
-		return fmt.Errorf("%w; %s", err, c.node.JoinProgress())
+		return fmt.Errorf("%w; %s", err, c.joinProgress())
 	} else if err != nil || c.settings.DataDir == "" || isClosed(c.node.Driver.Resumed()) {
 		return err
 	}
@@ -155,6 +157,19 @@ func (c *Cluster) awaitSessionAndLog(ctx context.Context) error {
 	case <-ctx.Done():
 		return fmt.Errorf("%s; allow more time for Join: %w", c.logNotOpen(), ctx.Err())
 	}
+}
+
+// joinProgress says what the process waits for. The node does not know how a secret was written.
+func (c *Cluster) joinProgress() string {
+	progress := c.node.JoinProgress()
+	if c.settings.oddSecret != "" {
+		for _, peer := range c.node.Mux().RejectedPeers() {
+			if peer.Reason == "secret" {
+				return progress + "; " + c.settings.oddSecret
+			}
+		}
+	}
+	return progress
 }
 
 func (c *Cluster) logNotOpen() string {
@@ -173,7 +188,7 @@ func (c *Cluster) explainJoin(err error) error {
 	case pending != nil && !errors.Is(pending, ErrNoQuorum):
 		return fmt.Errorf("%w; %v", err, pending)
 	}
-	return fmt.Errorf("%w; %s", err, c.node.JoinProgress())
+	return fmt.Errorf("%w; %s", err, c.joinProgress())
 }
 
 // awaitJoined blocks until the process has joined. It fails if ctx ends or the Cluster stops.
@@ -233,7 +248,7 @@ func (c *Cluster) awaitGrants(ctx context.Context, joining bool) error {
 		case joining && !d.End.IsZero() && (expired || d.End.After(deadline)) && c.sessions.Ready():
 			return nil
 		case ctx.Err() != nil && !c.sessions.Ready():
-			return fmt.Errorf("%w: %w; %s", ErrNoQuorum, ctx.Err(), c.node.JoinProgress())
+			return fmt.Errorf("%w: %w; %s", ErrNoQuorum, ctx.Err(), c.joinProgress())
 		case ctx.Err() != nil:
 			return fmt.Errorf("%w: %w; %s", ErrNoQuorum, ctx.Err(), d.Reason)
 		}
@@ -267,6 +282,47 @@ func (c *Cluster) watchFailure() {
 		c.stop(err)
 	case <-c.done:
 	}
+}
+
+// shutDown calls the functions of before and then Leave, all within timeout. Only the values of ctx
+// count.
+func (c *Cluster) shutDown(ctx context.Context, timeout time.Duration, before []func(context.Context) error) error {
+	rest := min(leaveRest, timeout/3)
+	locks, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout-rest)
+	defer cancel()
+	notice := min((timeout-rest)/4, maxLeaveNotice) // Leave keeps this time for the jobs to return
+	calls, cancelCalls := context.WithTimeout(locks, timeout-rest-notice)
+	defer cancelCalls()
+	patience, cancelPatience := context.WithTimeout(locks, timeout-rest-notice*3/4)
+	defer cancelPatience()
+	err := callInOrder(calls, patience.Done(), before)
+	if c.usable() != nil {
+		<-c.done
+		return errors.Join(c.err, err)
+	}
+	return errors.Join(err, c.leaveWithin(locks, rest))
+}
+
+// callInOrder calls each function with ctx and returns their errors. It stops waiting when giveUp
+// is closed, and the calls then continue in the background.
+func callInOrder(ctx context.Context, giveUp <-chan struct{}, functions []func(context.Context) error) (all error) {
+	results := make(chan error, len(functions))
+	go func() { // ends when the user's functions return, which the Cluster cannot force
+		for _, fn := range functions {
+			results <- fn(ctx)
+		}
+	}()
+	for i := range functions {
+		select {
+		case err := <-results:
+			if err != nil {
+				all = errors.Join(all, fmt.Errorf("distlock: function %d before Leave: %w", i+1, err))
+			}
+		case <-giveUp:
+			return errors.Join(all, fmt.Errorf("distlock: function %d before Leave has not returned: %w", i+1, context.DeadlineExceeded))
+		}
+	}
+	return all
 }
 
 // leaveWithin implements Leave. After ctx has ended, it takes at most rest. Before that, a voter

@@ -23,6 +23,7 @@ import (
 type Handler struct {
 	Overview func(context.Context) diagnose.Overview
 	Keys     func(context.Context, diagnose.KeyQuery) (diagnose.KeyPage, error)
+	Jobs     func(context.Context) (diagnose.JobPage, error)
 	Metrics  func(io.Writer) error // writes the Prometheus text format
 	Status   func() any
 	Live     func() error                // returns nil while the member runs
@@ -31,6 +32,8 @@ type Handler struct {
 	Operator func(*http.Request) (name string, err error)
 	Force    func(ctx context.Context, operator, key string, fence uint64) error
 	Reform   func(ctx context.Context, operator string, gone []string) error
+	// ControlJob carries out the action "trigger", "pause" or "resume".
+	ControlJob func(ctx context.Context, operator, action, key string) error
 
 	pages, scrapes renderer // separate, so that a flood of other requests fails no scrape
 }
@@ -44,25 +47,49 @@ var endpoints = map[string]struct {
 	"":         {http.MethodGet, (*Handler).index},
 	"overview": {http.MethodGet, (*Handler).overview},
 	"keys":     {http.MethodGet, (*Handler).keys},
+	"jobs":     {http.MethodGet, (*Handler).jobs},
 	"metrics":  {http.MethodGet, (*Handler).metrics},
 	"status":   {http.MethodGet, (*Handler).status},
 	"livez":    {http.MethodGet, (*Handler).livez},
 	"readyz":   {http.MethodGet, (*Handler).readyz},
+	"login":    {http.MethodPost, (*Handler).login},
 	"unlock":   {http.MethodPost, (*Handler).unlock},
 	"reform":   {http.MethodPost, (*Handler).reform},
+	"trigger":  {http.MethodPost, controlJob("trigger")},
+	"pause":    {http.MethodPost, controlJob("pause")},
+	"resume":   {http.MethodPost, controlJob("resume")},
 }
 
-// ServeHTTP reads only the path after the last slash, so it works under any prefix.
+// endpointName returns the name of the endpoint that r asks for. It reads only the path after the
+// last slash, so the handler works under any prefix.
+//
+// An address without a final slash may be the only one that the router passes on, so the page there
+// names endpoints in a parameter. A path that names an endpoint ignores the parameter: a service
+// may publish /readyz alone.
+func endpointName(r *http.Request) string {
+	last := r.URL.Path[strings.LastIndexByte(r.URL.Path, '/')+1:]
+	if _, ok := endpoints[last]; ok && last != "" {
+		return last
+	}
+	// Without these signs, last may be a misspelled "readyz", which must not answer 200.
+	query := r.URL.Query()
+	if last == "" || query.Has("endpoint") || strings.HasSuffix(r.Pattern, "/"+last) || accepts(r, "Accept", "text/html") {
+		return query.Get("endpoint")
+	}
+	return last
+}
+
+// ServeHTTP serves the endpoint that r names.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.Header().Set("Referrer-Policy", "no-referrer")
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	e, ok := endpoints[r.URL.Path[strings.LastIndexByte(r.URL.Path, '/')+1:]]
+	e, ok := endpoints[endpointName(r)]
 	switch {
 	case !ok:
 		names := slices.Sorted(maps.Keys(endpoints))[1:] // the page has no name
-		http.Error(w, "unknown endpoint; mount the handler with a trailing slash. Endpoints: "+strings.Join(names, ", "), http.StatusNotFound)
+		http.Error(w, "unknown endpoint; for the page, add a trailing slash or ?endpoint=. Endpoints: "+strings.Join(names, ", "), http.StatusNotFound)
 	case r.Method == e.method, r.Method == http.MethodHead && e.method == http.MethodGet:
 		if err := e.serve(h, w, r); err != nil {
 			http.Error(w, wire.Printable(err.Error()), statusOf(err))
@@ -78,13 +105,18 @@ var errBadRequest = errors.New("bad request")
 // forbiddenError is the reason why a request is not authorized.
 type forbiddenError struct{ error }
 
+// loginError is a forbiddenError that credentials may cure.
+type loginError struct{ error }
+
 func statusOf(err error) int {
 	switch {
 	case errors.As(err, new(forbiddenError)):
 		return http.StatusForbidden
+	case errors.As(err, new(loginError)):
+		return http.StatusUnauthorized
 	case errors.Is(err, errBadRequest):
 		return http.StatusBadRequest
-	case errors.Is(err, diagnose.ErrFree):
+	case errors.Is(err, diagnose.ErrFree), errors.Is(err, diagnose.ErrNoJob):
 		return http.StatusNotFound
 	case errors.Is(err, diagnose.ErrConflict):
 		return http.StatusConflict
@@ -101,6 +133,7 @@ func (h *Handler) index(w http.ResponseWriter, r *http.Request) error {
 		return nil
 	}
 	o := h.Overview(r.Context())
+	o.NoOperator = h.Operator == nil
 	return h.pages.render(w, func(body io.Writer) error {
 		writeOverview(body, o)
 		return nil
@@ -109,11 +142,15 @@ func (h *Handler) index(w http.ResponseWriter, r *http.Request) error {
 
 func (h *Handler) overview(w http.ResponseWriter, r *http.Request) error {
 	o := h.Overview(r.Context())
-	// Operator may be slow, so an ordinary poll does not call it.
+	o.NoOperator = h.Operator == nil
+	// Operator may be slow, so a poll calls it only if the page has an action to offer.
+	asked := len(o.Gone) > 0 || r.URL.Query().Has("operator") || slices.ContainsFunc(o.Findings, diagnose.Finding.Forceable)
+	allowed := asked && h.isOperator(r)
 	return h.pages.render(w, asJSON(w, "", struct {
 		diagnose.Overview
-		CanReform bool `json:"can_reform,omitempty"`
-	}{o, len(o.Gone) > 0 && h.isOperator(r)}))
+		CanReform  bool `json:"can_reform,omitempty"`
+		CanOperate bool `json:"can_operate,omitempty"`
+	}{o, allowed && len(o.Gone) > 0, allowed}))
 }
 
 func (h *Handler) keys(w http.ResponseWriter, r *http.Request) error {
@@ -126,7 +163,7 @@ func (h *Handler) keys(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if r.Header.Get("Accept") != "" && !accepts(r, "Accept", "application/json") {
+	if !wantsJSON(r) {
 		writeKeyPage(w, keys)
 		return nil
 	}
@@ -136,6 +173,10 @@ func (h *Handler) keys(w http.ResponseWriter, r *http.Request) error {
 		CanForce bool `json:"can_force,omitempty"`
 	}{keys, q.Values})(w)
 	return nil
+}
+
+func wantsJSON(r *http.Request) bool {
+	return r.Header.Get("Accept") == "" || accepts(r, "Accept", "application/json")
 }
 
 func parseKeyQuery(params url.Values) (q diagnose.KeyQuery, err error) {

@@ -19,8 +19,8 @@ type Overview struct {
 	Group string    `json:"group"`
 	// Proven reports whether the data is from a leader that has just committed an entry.
 	Proven bool `json:"proven"`
-	// Stale is set if Proven is false. It is the time at which Now, History and Waiting were last
-	// known to be true. It is zero if the process has no such data.
+	// Stale is set if Proven is false. It is the time at which Now, History, Waiting and Jobs were
+	// last known to be true. It is zero if the process has no such data.
 	Stale      time.Time `json:"stale,omitzero"`
 	SessionTTL float64   `json:"session_ttl_s"`
 	Verdict    Verdict   `json:"verdict"`
@@ -34,9 +34,13 @@ type Overview struct {
 	Waiting    []Key     `json:"waiting"` // without Queue and values
 	// WaitingPartial reports whether the leader stopped before it had looked at all waiters.
 	WaitingPartial bool     `json:"waiting_partial,omitempty"`
+	Jobs           []Job    `json:"jobs"` // at most 50, those with a problem first
+	MoreJobs       int      `json:"more_jobs,omitempty"`
 	Members        []Member `json:"members"` // the leader, voters, standbys, then some clients
 	Clients        Clients  `json:"clients"`
 	Events         []Note   `json:"events"` // the latest first
+	// NoOperator reports that the serving process has no Config.Operator, and so refuses actions.
+	NoOperator bool `json:"no_operator,omitempty"`
 }
 
 // Verdict is the headline. Its level is OK, Warn or Bad.
@@ -53,7 +57,12 @@ type Finding struct {
 	Since time.Time `json:"since,omitzero"`
 	Text  string    `json:"text"`
 	Help  string    `json:"help,omitempty"`
+	Key   string    `json:"key,omitempty"`   // as Key.Key or Job.Key
+	Fence uint64    `json:"fence,omitempty"` // the grant that Help recommends to force
 }
+
+// Forceable reports whether f recommends to force a lock.
+func (f Finding) Forceable() bool { return f.Fence != 0 }
 
 // Leader describes a leadership term.
 type Leader struct {
@@ -99,6 +108,7 @@ const (
 type Member struct {
 	Name   string    `json:"name"`
 	Addr   string    `json:"addr"`
+	Zone   string    `json:"zone,omitempty"` // known if a voter or standby answers in that zone
 	Role   string    `json:"role"`
 	State  string    `json:"state"`
 	Since  time.Time `json:"since,omitzero"` // when State began, if that is known
