@@ -23,7 +23,7 @@ import (
 //	control/paused/TOKEN   pauses the job
 //	control/resumed/TOKEN  ends earlier pauses; ticks before it are not made up
 //	control/trigger/TOKEN  asks for one run of a cron job
-//	control/bell           shared by the processes that must hear of changes; see listener
+//	bell                   shared by the processes that must hear of changes; see listener
 //	alive/OWNER            ends with the session of a process that runs a singleton or shards
 //	turn                   its holder waits for the next tick of a cron job
 //	candidate/TOKEN        a process that waits to run a singleton
@@ -37,7 +37,7 @@ const (
 	pausedPart    = controlPart + "paused/"
 	resumedPart   = controlPart + "resumed/"
 	triggerPart   = controlPart + "trigger/"
-	bellPart      = controlPart + "bell"
+	bellPart      = "bell"
 	alivePart     = "alive/"
 	turnPart      = "turn"
 	candidatePart = "candidate/"

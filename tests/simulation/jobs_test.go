@@ -98,6 +98,7 @@ func TestVirtualCronReportsAScheduleThatIsNeverDue(t *testing.T) {
 		c.schedule = scheduleFunc(func(time.Time) time.Time { return time.Time{} })
 		w.succeeds(c.runCron(w.until(time.Second), w.members[0]))
 		w.wantSum("cluster_job_never_due", 1)
+		time.Sleep(cronSoon) // the log is written in the background
 		c.wantLog("never due")
 	})
 }
