@@ -268,7 +268,7 @@ var sweeps = []func(*testing.T){
 	TestVirtualShorterSessionTTL,
 	TestVirtualSingletonMovesAfterItsJobReturns,
 	TestVirtualSingletonMovesAfterKill,
-	TestVirtualSingletonMovesAtOnceIfRestartProvesDeath,
+	TestVirtualSingletonWaitsOnlyForThePauseIfRestartProvesDeath,
 	TestVirtualSingletonReleasesGrantThatMeetsLeave,
 	TestVirtualSingletonSkipsLeavingWaiter,
 	TestVirtualSingletonSurvivesRandomFaults,

@@ -77,6 +77,8 @@ func (m *member) do(ctx context.Context, action string, q url.Values) (any, erro
 		return nil, m.hold(ctx, q.Get("key"), q.Get("history"))
 	case "fill":
 		return nil, m.fill(ctx)
+	case "cron":
+		return nil, m.cron(q.Get("history"))
 	case "load":
 		return nil, m.load(ctx, q.Get("history"))
 	}
