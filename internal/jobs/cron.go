@@ -162,6 +162,9 @@ func (c *cron) plan(ctx context.Context) (err error) {
 			c.last, c.From = c.began, c.began
 		}
 	}
+	if now.Sub(c.last) > entryRefresh { // the marker of a run that never ended will expire
+		c.From = c.last
+	}
 	pausedUntil := c.control.latest(resumedPart).written()
 	if c.control.paused() || pausedUntil.After(now) && !pausedUntil.After(horizon) {
 		pausedUntil = now

@@ -306,6 +306,30 @@ func TestVirtualCronRepeatsNoTickOfAProcessWithoutRecords(t *testing.T) {
 	})
 }
 
+func TestVirtualCronRepeatsNoCrashedRunWhenItsMarkerExpires(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		c, m := newCronWorld(w, 1, onDisk), w.members[0]
+		c.schedule = scheduleFunc(func(t time.Time) time.Time {
+			if t.Before(cronHour(1)) {
+				return cronHour(1)
+			}
+			return cronHour(31 * 24)
+		})
+		c.job = endlessCronJob
+		c.queue(m)
+		c.wantHours(2*time.Second, 1)
+		m.crash()
+		c.setClocks(cronHour(29 * 24))
+		w.start()
+		c.queue(m)
+		w.within(20*time.Second, "the job waits for its next tick", func() bool { return m.job().Running == nil })
+		time.Sleep(cronClockCheck)
+		c.force(c.markers()[0].Key)
+		time.Sleep(cronClockCheck)
+		c.wantHours(0, 1)
+	})
+}
+
 func TestVirtualSingletonGoesToTheNewestProcess(t *testing.T) {
 	virtual(t, 1, func(w *world) {
 		w.startForJobs(4)
