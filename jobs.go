@@ -113,14 +113,14 @@ func (d daily) faults() (f faultList) {
 // interval, or the cluster has no majority. RunCron then runs job once, for the latest missed tick.
 // A job that must not run late compares tick with the clock. Missed ticks are not run if they were
 // due before the first call, during a pause, while an in-memory cluster was down, or if no process
-// has called RunCron for 30 days. After a change of s, no tick from before the call runs. If s is an
-// interval that counts from its argument, the first tick is a multiple of it, as with Every.
+// has called RunCron for 30 days. After a change of s, no tick from before the call runs. If s is
+// an interval that counts from its argument, the first tick is a multiple of it, as with Every.
 //
 // job is cancelled as in RunSingleton. If it then returns an error and still has its lock, the next
 // process runs the same tick again at once. In all other cases the tick is finished: errors are
-// logged, shown by Jobs and not retried, and a run that ended in a crash is not repeated, because job may have
-// caused it. So job should process everything since its last success, not only the work of one
-// tick.
+// logged, shown by Jobs and not retried, and a run that ended in a crash is not repeated, because
+// job may have caused it. So job should process everything since its last success, not only the
+// work of one tick.
 func (c *Cluster) RunCron(ctx context.Context, key string, s Schedule, job func(ctx context.Context, tick time.Time) error, opts ...LockOption) error {
 	var f faultList
 	switch s := s.(type) {

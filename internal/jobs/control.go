@@ -94,7 +94,7 @@ func (s store) put(ctx context.Context, part string, e entry) (entry, error) {
 
 func token() string { return rand.Text()[:16] }
 
-// remove ends the locks of entries. One that has ended already is no error.
+// remove ends the locks of entries. A lock that has ended already is no error.
 func (s store) remove(ctx context.Context, entries ...entry) error {
 	for _, e := range entries {
 		if err := s.Force(ctx, s.prefix+e.part); err != nil && !errors.Is(err, base.ErrNotHeld) {

@@ -12,8 +12,8 @@
 //   - Each process computes its own share of the shards (shards.go), and runs a singleton for each.
 //     Plans that disagree cause a wait, never an overlap. spread.go evens out several keys.
 //
-// Each job has a record, which is made of locks too (record.go). The holder writes the start and the
-// end of each run (unit.go). So the next holder sees whether the last one died during a run, and
+// Each job has a record, which is made of locks too (record.go). The holder writes the start and
+// the end of each run (unit.go). So the next holder sees whether the last one died in a run, and
 // waits. Operators write pauses and triggers (control.go), and ring a bell (listener.go).
 //
 // FollowHolders (holders.go) finds the processes that share the shards. It also implements

@@ -96,7 +96,7 @@ type state struct {
 
 	// Only for cron jobs.
 	From      time.Time `json:"from,omitzero"`    // no tick up to this time is due any more
-	Planned   time.Time `json:"planned,omitzero"` // the first tick after From; it tells schedules apart
+	Planned   time.Time `json:"planned,omitzero"` // the tick after From; it shows a new schedule
 	Next      time.Time `json:"next,omitzero"`    // the first tick that has not started
 	Never     bool      `json:"never,omitempty"`
 	Missed    time.Time `json:"missed,omitzero"`

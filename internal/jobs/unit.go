@@ -44,7 +44,7 @@ func (u *unit) load(rec record) {
 	}
 	if died && !u.NotBefore.IsZero() {
 		u.Logger.Warn("job delayed: its process died during the last run", "key", u.lockKey,
-			"process", u.Last.Process, "deaths", u.Deaths, "pause", deathPause(u.Deaths))
+			"member", u.Last.Process, "pause", deathPause(u.Deaths))
 	}
 }
 

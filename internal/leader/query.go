@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/godistlock/distlock/internal/jobs"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 )
@@ -34,7 +33,7 @@ func (t *Term) Query(ctx context.Context, q wire.Query) (Answer, error) {
 	case wire.QueryGrant:
 		return grantAnswer(v, q), nil
 	case wire.QueryStats:
-		return Answer{Stats: jobs.Counters(v)}, nil
+		return Answer{Stats: v.Counters()}, nil
 	}
 	return Answer{}, fmt.Errorf("query %d is not known", q.Kind)
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/godistlock/distlock/internal/bootstrap"
 	"github.com/godistlock/distlock/internal/gossip"
+	"github.com/godistlock/distlock/internal/jobs"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership"
 	"github.com/godistlock/distlock/internal/wire"
@@ -70,6 +71,9 @@ func (n *Node) answer(ctx context.Context, from wire.Hello, kind uint8, body []b
 		a, err := term.Query(ctx, q)
 		if err != nil {
 			return nil, err
+		}
+		if q.Kind == wire.QueryStats {
+			a.Stats = jobs.Counters(term.View())
 		}
 		return a.Encode(), nil
 	case wire.CallConfirm:

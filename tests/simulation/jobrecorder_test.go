@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"sync"
 	"time"
@@ -229,6 +230,15 @@ func (r *jobRecorder) injectFaults(n int, run func(*member) <-chan error) {
 			c.run(4 * time.Second)
 		}
 	}
+	// A fault may have ended a session during a run. The job then pauses, for longer each time.
+	time.Sleep(2 * w.members[0].cfg.SessionTTL)
+	var longest time.Duration
+	for _, found := range regexp.MustCompile(`process died.* pause=(\w+)`).FindAllStringSubmatch(w.logs.String(), -1) {
+		pause, err := time.ParseDuration(found[1])
+		w.succeeds(err)
+		longest = max(longest, pause)
+	}
+	time.Sleep(longest)
 	for m, result := range results {
 		if len(result) > 0 {
 			w.fatalf("the call of %s returned %v", m.cfg.Name, <-result)

@@ -22,10 +22,10 @@ const (
 	// handOverWithin bounds the time from the return of a job to its start in the next process.
 	handOverWithin = 100 * time.Millisecond
 
-	// handOverDelays is that time in network delays, if nothing else commits. It has six steps: two
-	// record the end, one passes the key, one reads the record, and two record the start. A step
-	// takes two delays to the leader and back, and two for the commit.
-	handOverDelays = 6 * 4
+	// handOverDelays bounds that time in network delays. It has six steps: two record the end, one
+	// passes the key, one reads the record, and two record the start. A step takes two delays to the
+	// leader and back, and two for its commit. It may wait for one earlier commit.
+	handOverDelays = 6 * 6
 
 	// firstDeathPause is how long a job waits after the first death of its process.
 	firstDeathPause = time.Second
@@ -98,8 +98,7 @@ func TestVirtualSingletonMovesAfterItsJobReturns(t *testing.T) {
 		r.wantResult(results[0], nil)
 		old := r.ended(0, distlock.ErrLeaving)
 		w.wantBetween("stopping the job", old.ended.Sub(began), stopping, stopping)
-		// The release of the key may wait for one earlier commit.
-		w.wantBetween("the handover", r.started(1, ms[1]).began.Sub(old.ended), 0, (handOverDelays+2)*jobDelay)
+		w.wantBetween("the handover", r.started(1, ms[1]).began.Sub(old.ended), 0, handOverDelays*jobDelay)
 	})
 }
 

@@ -102,8 +102,8 @@ type tenths struct{}
 
 func (tenths) Next(t time.Time) time.Time { return t.Truncate(time.Second / 10).Add(time.Second / 10) }
 
-// cron runs a cron job until SIGTERM, and appends each tick to the file history. It uses reflection,
-// because the first release lacks the type of RunCron's schedule.
+// cron runs a cron job until SIGTERM, and appends each tick to the file history. It uses
+// reflection, because the first release lacks the type of RunCron's schedule.
 func (m *member) cron(history string) error {
 	runCron := reflect.ValueOf(m.cluster).MethodByName("RunCron")
 	if !runCron.IsValid() {
