@@ -88,7 +88,8 @@ func (r *jobRecorder) wantHandOvers(first int, cause error) {
 	for i, run := range r.all() {
 		if i >= first {
 			old := r.ended(previous[run.shard], cause)
-			r.w.wantBetween("the handover of "+run.lock.Key(), run.began.Sub(old.ended), 0, (handOverDelays+6)*jobDelay) // one more step queues
+			// One more step puts the next process into the queue.
+			r.w.wantBetween("the handover of "+run.lock.Key(), run.began.Sub(old.ended), 0, (handOverDelays+6)*jobDelay)
 		}
 		previous[run.shard] = i
 	}
