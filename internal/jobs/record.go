@@ -23,7 +23,7 @@ import (
 //	control/paused/TOKEN   pauses the job
 //	control/resumed/TOKEN  ends earlier pauses; ticks before it are not made up
 //	control/trigger/TOKEN  asks for one run of a cron job
-//	control/bell           shared by the processes that must hear of changes; see listener
+//	bell                   shared by the processes that must hear of changes; see listener
 //	alive/OWNER            ends with the session of a process that runs a singleton or shards
 //	turn                   its holder waits for the next tick of a cron job
 //	candidate/TOKEN        a process that waits to run a singleton
@@ -37,7 +37,7 @@ const (
 	pausedPart    = controlPart + "paused/"
 	resumedPart   = controlPart + "resumed/"
 	triggerPart   = controlPart + "trigger/"
-	bellPart      = controlPart + "bell"
+	bellPart      = "bell"
 	alivePart     = "alive/"
 	turnPart      = "turn"
 	candidatePart = "candidate/"
@@ -96,7 +96,7 @@ type state struct {
 
 	// Only for cron jobs.
 	From      time.Time `json:"from,omitzero"`    // no tick up to this time is due any more
-	Planned   time.Time `json:"planned,omitzero"` // the first tick after From; it tells schedules apart
+	Planned   time.Time `json:"planned,omitzero"` // the tick after From; it shows a new schedule
 	Next      time.Time `json:"next,omitzero"`    // the first tick that has not started
 	Never     bool      `json:"never,omitempty"`
 	Missed    time.Time `json:"missed,omitzero"`

@@ -98,6 +98,7 @@ func TestVirtualCronReportsAScheduleThatIsNeverDue(t *testing.T) {
 		c.schedule = scheduleFunc(func(time.Time) time.Time { return time.Time{} })
 		w.succeeds(c.runCron(w.until(time.Second), w.members[0]))
 		w.wantSum("cluster_job_never_due", 1)
+		time.Sleep(cronSoon) // the log is written in the background
 		c.wantLog("never due")
 	})
 }
@@ -302,6 +303,30 @@ func TestVirtualCronRepeatsNoTickOfAProcessWithoutRecords(t *testing.T) {
 		c.wantHours(0)
 		c.setClocks(cronHour(2))
 		c.wantHours(cronClockCheck, 2)
+	})
+}
+
+func TestVirtualCronRepeatsNoCrashedRunWhenItsMarkerExpires(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		c, m := newCronWorld(w, 1, onDisk), w.members[0]
+		c.schedule = scheduleFunc(func(t time.Time) time.Time {
+			if t.Before(cronHour(1)) {
+				return cronHour(1)
+			}
+			return cronHour(31 * 24)
+		})
+		c.job = endlessCronJob
+		c.queue(m)
+		c.wantHours(2*time.Second, 1)
+		m.crash()
+		c.setClocks(cronHour(29 * 24))
+		w.start()
+		c.queue(m)
+		w.within(20*time.Second, "the job waits for its next tick", func() bool { return m.job().Running == nil })
+		time.Sleep(cronClockCheck)
+		c.force(c.markers()[0].Key)
+		time.Sleep(cronClockCheck)
+		c.wantHours(0, 1)
 	})
 }
 
