@@ -1,8 +1,12 @@
 package dashboard_test
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"maps"
+	"net/http"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -42,5 +46,78 @@ func TestMembersShowTheirZones(t *testing.T) {
 		if want := map[string]string{"m0": "a", "m1": "b", "m2": "", "m3": "b", "m4": ""}; !maps.Equal(got, want) {
 			t.Errorf("got %v, want %v", got, want)
 		}
+	})
+}
+
+func untilCancelled(ctx context.Context) error {
+	<-ctx.Done()
+	return nil
+}
+
+// shopWithJobs returns three voters and a client, which all run the same three jobs. Everyone is an
+// operator.
+func shopWithJobs(t *testing.T, cron func(context.Context, time.Time) error) *distlocktest.Cluster {
+	c := distlocktest.New(t, 4, func(i int, cfg *distlock.Config) {
+		cfg.NoVote, cfg.Operator = i == 3, func(*http.Request) (string, error) { return "anna", nil }
+	})
+	for i := range 4 {
+		go c.Member(i).RunSingleton(t.Context(), "mailer", untilCancelled)
+		go c.Member(i).RunCron(t.Context(), "invoices", distlock.Every(5*time.Second), cron)
+		go c.Member(i).RunShards(t.Context(), "orders", 4, func(ctx context.Context, _ int) error { return untilCancelled(ctx) })
+	}
+	return c
+}
+
+func TestJobsAreShownAndDoNotWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := shopWithJobs(t, func(context.Context, time.Time) error { return errors.New("the bank refused") })
+		client := c.Member(3)
+		time.Sleep(3 * time.Second)
+		wantAnswer(t, client, "", `Locks are granted\.`, `(?m)^invoices +cron +- +- +- +in \d s +-$`,
+			`(?m)^mailer +singleton +m\d `, `(?m)^orders +shards +m0,m1 \+2 `)
+		time.Sleep(8 * time.Second)
+		wantAnswer(t, client, "", `one job fails`, `Job invoices failed 2 times in a row, last on m\d, \d s ago: the bank refused`,
+			`waiting 0\.`, `!KEY`, `(?m)^invoices +cron +- +failed \d s ago +- +in \d s +the bank refused$`)
+		wantAnswer(t, client, "overview", `"waiters":\[0(,0)*\]`, `!distlock\.job`)
+		wantAnswer(t, client, "keys", `(?m)^mailer .* 0 +0 +-$`, `!distlock\.job`)
+		wantAnswer(t, client, "keys?prefix=distlock.job/", `distlock\.job/mailer/`)
+
+		go client.Lock(t.Context(), "mailer")
+		time.Sleep(2 * time.Second)
+		if o := overviewOf(t, client); o.Now.Waiters != 1 || len(o.Waiting) != 1 || o.Waiting[0].Waiters != 1 {
+			t.Errorf("one request waits, but the overview has %+v and %+v", o.Now, o.Waiting)
+		}
+
+		c.Kill(1)
+		c.Kill(2)
+		time.Sleep(3 * time.Second)
+		for _, survivor := range []*distlock.Cluster{c.Member(0), client} {
+			wantAnswer(t, survivor, "", `(?s)Last known state.*\ninvoices +cron`, `!Job invoices`)
+			for _, request := range []string{"GET /jobs", "POST /pause key=mailer"} {
+				if w := dashboard.Send(survivor.Handler(), request); w.Code != 503 {
+					t.Errorf("%s without a leader: %d %s", request, w.Code, w.Body)
+				}
+			}
+		}
+	})
+}
+
+// The pause needs an answer from each process of the job, so it outlasts its request.
+func TestActionOnAJobContinuesAfterItsRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := shopWithJobs(t, func(context.Context, time.Time) error { return nil })
+		time.Sleep(3 * time.Second)
+		post := func(path, key, want string) {
+			t.Helper()
+			if got := curl(t, c.Member(0).Handler(), "-i -d key="+key+" host/"+path); !strings.HasPrefix(got, "HTTP/1.1 "+want) {
+				t.Errorf("%s %s: %s, want %s", path, key, got, want)
+			}
+		}
+		post("pause", "nobody", "404")
+		post("trigger", "mailer", "409")
+		c.Pause(3)
+		post("pause", "orders", "202")
+		time.Sleep(15 * time.Second)
+		wantAnswer(t, c.Member(1), "jobs", `(?m)^orders +shards +\(paused\) `)
 	})
 }

@@ -58,7 +58,7 @@ func TestDocumentedAnswersAreReal(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	for _, want := range []string{`WARN msg="lock forced.*operator=anna key=sku-42 member=shop-3`, `WARN msg="cluster reformed.*operator=anna missing=.*shop-1.*shop-3`} {
+	for _, want := range []string{`WARN msg="lock forced.*operator=anna key=sku-42 member=shop-3`, `WARN msg="job changed.*operator=anna action=pause key=report`, `WARN msg="cluster reformed.*operator=anna missing=.*shop-1.*shop-3`} {
 		if !regexp.MustCompile(want).MatchString(log.String()) {
 			t.Errorf("the log lacks %s:\n%s", want, &log)
 		}
@@ -84,6 +84,7 @@ func stuckCluster(t *testing.T, log *slog.Logger) (*distlocktest.Cluster, distlo
 		t.Fatal(err)
 	}
 	c.Member(2).Lock(t.Context(), "sku-43")
+	go c.Member(1).RunCron(t.Context(), "report", distlock.Every(time.Hour), func(context.Context, time.Time) error { return nil })
 	go c.Member(0).Lock(t.Context(), "sku-42") // ends when the lock is forced
 	for range 3 {
 		ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)

@@ -28,15 +28,15 @@ type document struct {
 }
 
 // tightCSS removes the spaces around punctuation. No string in page.css has such a space.
-var tightCSS = strings.NewReplacer(" { ", "{", "; }", "}", ": ", ":", "; ", ";", ", ", ",")
+var tightCSS = strings.NewReplacer(" { ", "{", "; }", "}", ": ", ":", "; ", ";", ", ", ",", "\n", "")
 
 // page builds the document at the first request for it.
 var page = sync.OnceValue(func() document {
 	style, script := tightCSS.Replace(compact(pageCSS)), compact(pageJS)
 	html := strings.NewReplacer("</style>", style+"</style>", "</script>", script+"</script>").Replace(compact(pageHTML))
 	var gzipped bytes.Buffer
-	z := gzip.NewWriter(&gzipped)
-	_, _ = z.Write([]byte(html)) // a bytes.Buffer never fails
+	z, _ := gzip.NewWriterLevel(&gzipped, gzip.BestCompression) // the level is valid
+	_, _ = z.Write([]byte(html))                                // a bytes.Buffer never fails
 	_ = z.Close()
 	return document{
 		plain: []byte(html), gzipped: gzipped.Bytes(),
@@ -46,12 +46,13 @@ var page = sync.OnceValue(func() document {
 	}
 })
 
-// compact removes indentation and comment lines. It also removes the carriage returns of a Windows
+// compact removes indentation and comments. It also removes the carriage returns of a Windows
 // checkout, which a browser drops before it checks the hash.
 func compact(source string) string {
 	var b strings.Builder
 	for line := range strings.Lines(source) {
-		if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "//") {
+		line, _, _ = strings.Cut(" "+line, " // ")
+		if line = strings.TrimSpace(line); line != "" {
 			b.WriteString(line + "\n")
 		}
 	}
