@@ -54,14 +54,16 @@ func untilCancelled(ctx context.Context) error {
 	return nil
 }
 
-// shopWithJobs returns three voters and a client, which all run the same three jobs. Everyone is an
-// operator.
+// shopWithJobs returns three voters and a client. All run a cron job and shards, and the voters a
+// singleton. Everyone is an operator.
 func shopWithJobs(t *testing.T, cron func(context.Context, time.Time) error) *distlocktest.Cluster {
 	c := distlocktest.New(t, 4, func(i int, cfg *distlock.Config) {
 		cfg.NoVote, cfg.Operator = i == 3, func(*http.Request) (string, error) { return "anna", nil }
 	})
 	for i := range 4 {
-		go c.Member(i).RunSingleton(t.Context(), "mailer", untilCancelled)
+		if i < 3 {
+			go c.Member(i).RunSingleton(t.Context(), "mailer", untilCancelled)
+		}
 		go c.Member(i).RunCron(t.Context(), "invoices", distlock.Every(5*time.Second), cron)
 		go c.Member(i).RunShards(t.Context(), "orders", 4, func(ctx context.Context, _ int) error { return untilCancelled(ctx) })
 	}

@@ -79,9 +79,12 @@ const empty = text => el('p', { class: 'empty' }, text);
 const zone = () => view.at.match(/[+-]\d\d:\d\d$/)?.[0] ?? '';
 const seconds = time => Math.max(0, new Date(view.at) - new Date(time)) / 1000;
 
+const local = time => new Date(new Date(time) - new Date(`1970-01-01T00:00${zone() || 'Z'}`)).toUTCString();
+const moment = time => local(time).slice(5, 25);
+
 function clock(time, length = 8) {
-  const text = new Date(new Date(time) - new Date(`1970-01-01T00:00${zone() || 'Z'}`)).toUTCString();
-  return Math.abs(new Date(view.at) - new Date(time)) < 864e5 ? text.slice(17, 17 + length) : text.slice(5, 11);
+  const text = local(time);
+  return seconds(time) < 86400 ? text.slice(17, 17 + length) : text.slice(5, 11);
 }
 
 const age = time => duration(seconds(time) - seconds(view.stale ?? view.at));
@@ -111,7 +114,7 @@ function render() {
   document.body.className = present([view && 'loaded', failure && 'offline', !view?.proven && 'stale']).join(' ');
   $('verdict').className = `card ${failure ? '' : level}`;
   patch($('headline'), symbol(level), el('span', {}, text));
-  patch($('answered'), failure?.message ?? [el('time', {}, clock(view.at)), ` UTC${zone()}, answered by ${view.from}`]);
+  patch($('answered'), failure?.message ?? [el('time', {}, clock(view.at)), ' ', prose(`UTC${zone()}, answered by ${view.from}`)]);
   if (!view) return;
   patch($('group'), view.group);
   patch($('findings'), findings());
@@ -254,7 +257,7 @@ const JOB_COLUMNS = ['Job', 'Runs on', 'Last run', 'Last success', 'Next tick'];
 function jobs() {
   const [shown, more] = fold('job', view.jobs, (j, i) => i < 8 || keyID(j) === openJob);
   return [table('Jobs of the cluster', JOB_COLUMNS, shown.map(jobRow)),
-    foot(more, view.more_jobs && small(`${count(view.more_jobs, 'more job')} at the endpoint jobs.`))];
+    foot(more, view.more_jobs && small(`${count(view.more_jobs, 'more job')}: see the endpoint /jobs.`))];
 }
 
 function jobRow(j) {
@@ -278,8 +281,8 @@ function jobDetail(j) {
   return [
     el('p', {}, code(keyName(j)), small(' · ', j.shards ? `${j.runs ?? 0} of ${count(j.shards, 'shard')} run` : j.kind)),
     el('dl', {}, j.running.length && field('Runs on', prose(`${j.running.join(', ')}${j.more_running ? ', …' : ''} since ${clock(j.since)}`)),
-      last && field('Last run', prose(`${clock(last.started)} on ${last.process}, for ${duration((new Date(last.ended) - new Date(last.started)) / 1000)}`)),
-      last?.error && field('Error', code(printable(last.error))), j.next && field('Next tick', clock(j.next))),
+      last && field('Last run', prose(`${moment(last.started)} on ${last.process}, for ${duration((new Date(last.ended) - new Date(last.started)) / 1000)}`)),
+      last?.error && field('Error', code(printable(last.error))), j.next && field('Next tick', moment(j.next))),
     view.asked && offer(view.can_operate, j.paused ? action('Resume', 'resume', 'The job may start again. Paused ticks are not made up.') : [
       cron && action('Run', 'trigger', 'The job runs once, in one process and never beside another run.'),
       action('Pause', 'pause', 'The job is cancelled. It starts in no process, also after restarts, until it is resumed.')]),

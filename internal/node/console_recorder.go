@@ -82,9 +82,8 @@ func (o *recorder) sample(fsm *raftfsm.FSM, now time.Time) {
 		return
 	}
 	state := fsm.View()
-	n := state.Counters()
-	turns, _ := jobs.Waiting(state)
-	s := sample{waiters: uint32(n.Waiters - turns)}
+	n := jobs.Counters(state)
+	s := sample{waiters: uint32(n.Waiters)}
 	// A new replica applies old entries in its first step, unless it has seen the cluster open.
 	if fsm == o.fsm || o.record.openedSince(end.Add(-step)) {
 		if fsm != o.fsm {

@@ -269,7 +269,7 @@ scene('pods', 'names stay on one line, and jobs show their state', async page =>
 
 // findBrokenNames runs in the page. It returns the texts in which a pod's name spans lines.
 function findBrokenNames() {
-  const texts = document.createTreeWalker(document.querySelector('main'), NodeFilter.SHOW_TEXT), broken = [];
+  const texts = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT), broken = [];
   for (let node; node = texts.nextNode();) {
     for (const { index, 0: name } of node.data.matchAll(/checkout-api-\w+-\w+/g)) {
       const range = new Range();

@@ -123,7 +123,7 @@ func largeView() diagnose.Facts {
 		})
 	}
 	v.MoreJobs = 950
-	v.Jobs[0] = diagnose.Job{Key: "export", Kind: "cron", Unattended: true, Next: ago(200_000), Missed: ago(200_000), Problem: diagnose.JobMissed}
+	v.Jobs[0] = diagnose.Job{Key: "export", Kind: "cron", Running: []string{}, Unattended: true, Next: ago(200_000), Missed: ago(200_000), Problem: diagnose.JobMissed}
 	v.Members[5].Name, v.Members[5].State = "shop-7d9f8b6c54-x2k4q", "suspect"
 	failed := &v.Members[2]
 	failed.State, failed.Since, failed.Behind = diagnose.Failed, ago(10), 120
