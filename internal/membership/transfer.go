@@ -88,7 +88,7 @@ func (mg *Manager) transferLeadership(term *leader.Term, successor wire.UUID) {
 	defer mg.host.PauseTerms()()
 	term.EndAsync() // End would wait for this goroutine
 	id := successor.String()
-	mg.handOver(term, func() (err error) {
+	inTime := mg.handOver(func() (err error) {
 		// Retry, because all connections to the successor can be in use while this process cannot open
 		// another.
 		for range transferTries {
@@ -105,6 +105,9 @@ func (mg *Manager) transferLeadership(term *leader.Term, successor wire.UUID) {
 		}
 		return err
 	})
+	if !inTime { // Raft would reject all entries until its own, long timeout
+		term.Replica.Resign(term.Number)
+	}
 }
 
 // awaitWholeLog waits until server has all entries of the ended term, and reports whether it has.
@@ -126,7 +129,7 @@ func awaitWholeLog(ctx context.Context, term *leader.Term, server wire.UUID) boo
 }
 
 // handOver runs transfer and waits for at most transferTimeout.
-func (mg *Manager) handOver(term *leader.Term, transfer func() error) {
+func (mg *Manager) handOver(transfer func() error) (inTime bool) {
 	done := make(chan error, 1)
 	go func() { done <- transfer() }() // ends with the transfer's own time-out, or with Raft
 	t := time.NewTimer(transferTimeout)
@@ -136,8 +139,9 @@ func (mg *Manager) handOver(term *leader.Term, transfer func() error) {
 		if err != nil {
 			mg.cfg.Logger.Debug("the leadership is not handed over; the others elect a leader", "error", err)
 		}
+		return true
 	case <-t.C:
 		mg.cfg.Logger.Debug("the leadership is not handed over in time; the others elect a leader", "limit", transferTimeout)
-		term.Replica.Resign(term.Number) // Raft rejects all entries until its own, long timeout
+		return false
 	}
 }
