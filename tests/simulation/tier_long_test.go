@@ -270,7 +270,7 @@ var sweeps = []func(*testing.T){
 	TestVirtualShorterSessionTTL,
 	TestVirtualSingletonMovesAfterItsJobReturns,
 	TestVirtualSingletonMovesAfterKill,
-	TestVirtualSingletonMovesAtOnceIfRestartProvesDeath,
+	TestVirtualSingletonWaitsOnlyForThePauseIfRestartProvesDeath,
 	TestVirtualSingletonReleasesGrantThatMeetsLeave,
 	TestVirtualSingletonSkipsLeavingWaiter,
 	TestVirtualSingletonSurvivesRandomFaults,
