@@ -58,7 +58,7 @@ func TestDocumentedAnswersAreReal(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	for _, want := range []string{`WARN msg="lock forced.*operator=anna key=sku-42 member=shop-3`, `WARN msg="job changed.*operator=anna action=pause key=report`, `WARN msg="cluster reformed.*operator=anna missing=.*shop-1.*shop-3`} {
+	for _, want := range []string{`WARN msg="lock forced.*operator=anna key=sku-42 member=shop-3`, `WARN msg="job changed.*operator=anna key=report cause=pause`, `WARN msg="cluster reformed.*operator=anna missing=.*shop-1.*shop-3`} {
 		if !regexp.MustCompile(want).MatchString(log.String()) {
 			t.Errorf("the log lacks %s:\n%s", want, &log)
 		}

@@ -69,17 +69,17 @@ func (s *Console) controlJobFor(operator, action, key string) error {
 	// The last step waits for the job's processes, and so for the session of one that has died.
 	ctx, cancel := context.WithTimeout(s.node.ctx, 3*s.node.Self.ClusterTTL())
 	defer cancel()
-	log := s.node.Config.Logger.With("operator", operator, "action", action, "key", key)
+	log := s.node.Config.Logger
 	switch err := jobActions[action](s.node.Jobs(), ctx, key); {
 	case err == nil:
-		log.Warn("job changed")
+		log.Warn("job changed", "operator", operator, "key", key, "cause", action)
 		return nil
 	case errors.Is(err, jobs.ErrUnknown):
 		return diagnose.ErrNoJob
 	case errors.Is(err, base.ErrInvalid):
 		return fmt.Errorf("%w: %w", diagnose.ErrConflict, err)
 	default:
-		log.Warn("job changed: the outcome is unknown", "error", err)
+		log.Warn("job changed: the outcome is unknown", "operator", operator, "key", key, "cause", action, "error", err)
 		return fmt.Errorf("%w: %w", diagnose.ErrPending, err)
 	}
 }
@@ -106,7 +106,7 @@ func addJobs(v *diagnose.Facts, state *raftfsm.View, now time.Time) {
 // isRecord reports whether key is part of the record of a job. The dashboard shows the job instead.
 func isRecord(key string) bool { return strings.HasPrefix(key, jobs.Prefix) }
 
-// recordLocks counts the keys and holders of all records, and the keys that View.Contended may list.
+// recordLocks counts the keys and holders of all records, and their contended keys.
 func recordLocks(state *raftfsm.View) (keys, holders, contended int) {
 	state.EachSummary(jobs.Prefix, "", 1, func(k raftfsm.Summary) bool {
 		keys, holders = keys+1, holders+len(k.Holders)+k.MoreHolders

@@ -27,7 +27,7 @@ func mountReadme(t *testing.T, mux *http.ServeMux) {
 		mux.HandleFunc("/readme-"+scene+"/overview", func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(answer.Body.Bytes()) })
 	}
 	synctest.Test(t, func(t *testing.T) {
-		time.Sleep(13*time.Hour + 46*time.Minute)
+		pass(13*time.Hour + 46*time.Minute)
 		s := &scenes{t: t}
 		t.Cleanup(s.callers.Wait)
 		c := distlocktest.New(t, 5, func(i int, cfg *distlock.Config) {
@@ -38,15 +38,15 @@ func mountReadme(t *testing.T, mux *http.ServeMux) {
 		for i := range 5 {
 			s.shop(c.Member(i), bankFails)
 		}
-		time.Sleep(9 * time.Minute)
+		pass(9 * time.Minute)
 		if err := c.Member(4).Leave(t.Context()); err != nil { // a deployment
 			t.Fatal(err)
 		}
-		time.Sleep(3 * time.Second)
+		pass(3 * time.Second)
 		s.shop(c.Start(4), bankFails)
-		time.Sleep(7 * time.Minute)
+		pass(7 * time.Minute)
 		s.hold(c, "stock/import", 2)
-		time.Sleep(9 * time.Second)
+		pass(9 * time.Second)
 		record("healthy", c.Member(1))
 
 		s.hold(c, "sku-42", 7)
@@ -55,7 +55,7 @@ func mountReadme(t *testing.T, mux *http.ServeMux) {
 				_, _ = c.Member(3).Lock(t.Context(), "sku-42", distlock.Wait(20*time.Second))
 			}
 		})
-		time.Sleep(250 * time.Second)
+		pass(250 * time.Second)
 		record("stuck", c.Member(1))
 	})
 }
@@ -69,7 +69,7 @@ func (s *scenes) shop(c *distlock.Cluster, bankFails time.Time) {
 	})
 	s.callers.Go(func() {
 		_ = c.RunCron(ctx, "invoices", distlock.Every(5*time.Minute), func(_ context.Context, tick time.Time) error {
-			if time.Sleep(8 * time.Second); tick.After(bankFails) {
+			if pass(8 * time.Second); tick.After(bankFails) {
 				return errors.New("the bank refused the connection")
 			}
 			return nil
@@ -82,11 +82,11 @@ func (s *scenes) shop(c *distlock.Cluster, bankFails time.Time) {
 		s.callers.Go(func() {
 			for ctx.Err() == nil && c.Err() == nil {
 				_ = c.Do(ctx, "sku-"+strconv.Itoa(rand.N(20)), func(context.Context, distlock.Fence) error {
-					time.Sleep(rand.N(800 * time.Millisecond))
+					pass(rand.N(800 * time.Millisecond))
 					return nil
 				}, distlock.Caller())
 				demand := 1.6 + math.Sin(float64(time.Now().Unix())/100)
-				time.Sleep(rand.N(time.Duration(demand * float64(time.Second))))
+				pass(rand.N(time.Duration(demand * float64(time.Second))))
 			}
 		})
 	}
@@ -96,3 +96,6 @@ func untilCancelled(ctx context.Context) error {
 	<-ctx.Done()
 	return nil
 }
+
+// pass lets virtual time pass.
+func pass(d time.Duration) { <-time.After(d) }
