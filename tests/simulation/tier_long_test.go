@@ -144,6 +144,7 @@ func TestLongSweepsAreComplete(t *testing.T) {
 }
 
 var sweeps = []func(*testing.T){
+	TestVirtualABusyLeaderIsReplaced,
 	TestVirtualADeadStandbyIsNotPromoted,
 	TestVirtualALatecomerAsksUnknownSuccessors,
 	TestVirtualALeaderLeavesWhileItDials,
@@ -168,6 +169,7 @@ var sweeps = []func(*testing.T){
 	TestVirtualBadDaysEndWithOneCluster,
 	TestVirtualBadDaysUnderTheConditions,
 	TestVirtualBadDaysWithAWitness,
+	TestVirtualBusyProcessesKeepLeaderAndLocks,
 	TestVirtualCancelAgainstGrant,
 	TestVirtualChaos,
 	TestVirtualDeathDuringALongRestart,
@@ -193,6 +195,7 @@ var sweeps = []func(*testing.T){
 	TestVirtualFounderDiesWhileTheThirdStarts,
 	TestVirtualGracePeriodRestartsWithEachLeader,
 	TestVirtualGracefulRestartOfAll,
+	TestVirtualGrantsResumeSoonAfterAHeavyOverload,
 	TestVirtualHolderBesideALeaderThatIsCutOff,
 	TestVirtualHoldersAnswersManyConcurrentCalls,
 	TestVirtualHoldersNeedsMajority,
@@ -279,6 +282,7 @@ var sweeps = []func(*testing.T){
 	TestVirtualSurvivorWasCutOff,
 	TestVirtualTheListedLosersOfAMeetingGetTheVotes,
 	TestVirtualTheOnlyVoterIsReplacedFirst,
+	TestVirtualThrottledProcessesKeepTheirLocks,
 	TestVirtualTooFewProcessesNameTheMissing,
 	TestVirtualTwoClustersMeet,
 	TestVirtualTwoFoundersDie,
