@@ -166,7 +166,7 @@ func killLeader(t testing.TB, n, perProcess int) (all []afterKill) {
 		}
 	}()
 	var leader string
-	joined := 0
+	joined, began := 0, time.Now()
 	for i := 0; i < n; {
 		size := 1
 		if i >= servers {
@@ -183,6 +183,7 @@ func killLeader(t testing.TB, n, perProcess int) (all []afterKill) {
 			time.Sleep(time.Second)
 		}
 	}
+	t.Logf("%d members hold a lock after %.1f s", n, time.Since(began).Seconds())
 	time.Sleep(fleetSettling)
 	must(t, procs[0].in.Encode(kill{}))
 	must(t, procs[0].out.Decode(&leader))
@@ -259,6 +260,7 @@ func (m *fleetMember) join(name, addr string, peers []string) (err error) {
 	defer cancel()
 	env := testhook.Machine()
 	m.Network, env.Network = env.Network, m
+	env.Hooks.FirstStart = func() bool { return true } // no grace period
 	cfg := distlock.Config{Name: name, Bind: addr, Peers: peers, Secret: fixture.Secret, JoinTimeout: 2 * time.Minute}
 	if m.c, err = testhook.Join(ctx, cfg, env); err == nil {
 		m.held, err = m.c.Lock(ctx, "held by "+name)
