@@ -1,6 +1,6 @@
 # Commands for contributors. The CI steps are defined in .ci/run.
 # "make help" prints the comments that start with "##".
-.PHONY: help test race long lint external compat model ci fuzz sweep chaos baddays flood faults fleet bench-fleet recipes bench bench-overload bench-peers fencing-cost screenshots tidy release
+.PHONY: help test race long lint external compat model ci fuzz sweep chaos baddays flood faults fleet recipes bench bench-fleet bench-overload bench-peers fencing-cost screenshots tidy release
 .DEFAULT_GOAL := help
 
 LONG = go test -count=1 -timeout 12h -tags long

@@ -59,8 +59,7 @@ func TestLeadershipFollowsRaftWithoutSignals(t *testing.T) {
 	go func() { // consumes the signals whenever it is faster than the node
 		for {
 			select {
-			case <-g.Raft.LeaderCh():
-			case <-g.LeaderChanges:
+			case <-g.Changes:
 			case <-hints:
 				return
 			}

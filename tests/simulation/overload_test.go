@@ -13,9 +13,13 @@ import (
 // real process does that if its application computes in many goroutines. 0 ends the overload.
 func (m *member) overload(lag time.Duration) {
 	m.lag.Store(int64(lag))
+	m.delayInput(lag/2, lag)
+}
+
+func (m *member) delayInput(least, jitter time.Duration) {
 	for _, o := range m.w.members {
 		if o != m {
-			m.w.net.SetDelay(o.ip, m.ip, 200*time.Microsecond+lag/2, lag)
+			m.w.net.SetDelay(o.ip, m.ip, 200*time.Microsecond+least, jitter)
 		}
 	}
 }
@@ -110,10 +114,8 @@ func TestVirtualThrottledProcessesKeepTheirLocks(t *testing.T) {
 						defer func() { done <- struct{}{} }()
 						time.Sleep(phase)
 						m.lag.Store(int64(stop / 2)) // how late a timer is on average
-						for range 30 {
-							w.net.Freeze(m.ip)
-							time.Sleep(stop)
-							w.net.Thaw(m.ip)
+						for step := range 30 * 10 { // what arrives waits for the next turn
+							m.delayInput(stop-time.Duration(step%10)*stop/9, 0)
 							time.Sleep(stop / 9)
 						}
 					}()
@@ -130,13 +132,14 @@ func TestVirtualThrottledProcessesKeepTheirLocks(t *testing.T) {
 // One voter hears nothing for longer than Raft's own timeout. The other still hears the leader.
 func TestVirtualOneSuspicionDeposesNoLeader(t *testing.T) {
 	virtual(t, 1, func(w *world) {
-		w.startHolders()
+		held := w.startHolders()
 		leader, before := w.leader(), w.elections()
 		deaf := w.others(leader)[0]
 		w.net.Cut(leader.ip, deaf.ip)
 		time.Sleep(20 * time.Second)
 		w.net.HealAll()
-		w.recovers(3 * time.Second)
+		time.Sleep(3 * time.Second)
+		w.stillHeld(held) // through a relay
 		if more := w.elections() - before; more > 0 {
 			w.errorf("%d elections", more)
 		}
