@@ -26,6 +26,7 @@ import (
 
 const (
 	servers       = 5 // the voters and standbys, which start first
+	joinAtOnce    = 20
 	lockTimeout   = 10 * time.Second
 	statusEvery   = 500 * time.Millisecond
 	observeFor    = fixture.DefaultSessionTTL + 2*time.Second
@@ -174,7 +175,7 @@ func killLeader(t testing.TB, n, perProcess int) (all []afterKill) {
 		}
 		procs = append(procs, startPart(t, fleetPart{ports[i : i+size], ports[:founders], i}))
 		// The founders must start together, and the standbys before any client.
-		if i += size; i == founders || i == servers || i%20 == 0 || i == n {
+		if i += size; i == founders || i == servers || i%joinAtOnce == 0 || i == n {
 			for ; joined < len(procs); joined++ {
 				must(t, procs[joined].out.Decode(&leader))
 			}
@@ -224,7 +225,12 @@ func fleetChild() error {
 		}
 		all.Wait()
 	}
-	each(func(i int) { errs[i] = members[i].join(memberName(part.First+i), part.Addrs[i], part.Peers) })
+	joining := make(chan struct{}, joinAtOnce)
+	each(func(i int) {
+		joining <- struct{}{}
+		errs[i] = members[i].join(memberName(part.First+i), part.Addrs[i], part.Peers)
+		<-joining
+	})
 	var k kill
 	for err := errors.Join(errs...); ; err = in.Decode(&k) { // ends when the parent does
 		if err != nil {
