@@ -26,6 +26,7 @@ import (
 
 const (
 	servers       = 5 // the voters and standbys, which start first
+	joinAtOnce    = 20
 	lockTimeout   = 10 * time.Second
 	statusEvery   = 500 * time.Millisecond
 	observeFor    = fixture.DefaultSessionTTL + 2*time.Second
@@ -166,7 +167,7 @@ func killLeader(t testing.TB, n, perProcess int) (all []afterKill) {
 		}
 	}()
 	var leader string
-	joined := 0
+	joined, began := 0, time.Now()
 	for i := 0; i < n; {
 		size := 1
 		if i >= servers {
@@ -174,7 +175,7 @@ func killLeader(t testing.TB, n, perProcess int) (all []afterKill) {
 		}
 		procs = append(procs, startPart(t, fleetPart{ports[i : i+size], ports[:founders], i}))
 		// The founders must start together, and the standbys before any client.
-		if i += size; i == founders || i == servers || i%20 == 0 || i == n {
+		if i += size; i == founders || i == servers || i%joinAtOnce == 0 || i == n {
 			for ; joined < len(procs); joined++ {
 				must(t, procs[joined].out.Decode(&leader))
 			}
@@ -183,6 +184,7 @@ func killLeader(t testing.TB, n, perProcess int) (all []afterKill) {
 			time.Sleep(time.Second)
 		}
 	}
+	t.Logf("%d members hold a lock after %.1f s", n, time.Since(began).Seconds())
 	time.Sleep(fleetSettling)
 	must(t, procs[0].in.Encode(kill{}))
 	must(t, procs[0].out.Decode(&leader))
@@ -223,7 +225,12 @@ func fleetChild() error {
 		}
 		all.Wait()
 	}
-	each(func(i int) { errs[i] = members[i].join(memberName(part.First+i), part.Addrs[i], part.Peers) })
+	joining := make(chan struct{}, joinAtOnce)
+	each(func(i int) {
+		joining <- struct{}{}
+		errs[i] = members[i].join(memberName(part.First+i), part.Addrs[i], part.Peers)
+		<-joining
+	})
 	var k kill
 	for err := errors.Join(errs...); ; err = in.Decode(&k) { // ends when the parent does
 		if err != nil {
@@ -259,6 +266,7 @@ func (m *fleetMember) join(name, addr string, peers []string) (err error) {
 	defer cancel()
 	env := testhook.Machine()
 	m.Network, env.Network = env.Network, m
+	env.Hooks.FirstStart = func() bool { return true } // no grace period
 	cfg := distlock.Config{Name: name, Bind: addr, Peers: peers, Secret: fixture.Secret, JoinTimeout: 2 * time.Minute}
 	if m.c, err = testhook.Join(ctx, cfg, env); err == nil {
 		m.held, err = m.c.Lock(ctx, "held by "+name)
