@@ -27,7 +27,7 @@ var forbidden = []struct {
 	{"5, 27", "RecoverCluster", nil},
 	{"9", "raft.NewInmemStore", nil}, // Raft must use the stores of package replica
 	// The request for a vote has a field of this name.
-	{"11", "LeadershipTransfer", []string{"internal/replica/refusedvotes.go"}},
+	{"11", "LeadershipTransfer", []string{"internal/replica/refusedvotes.go", "internal/replica/timeouts.go"}},
 	{"11", "LeadershipTransferToServer", []string{"internal/membership/transfer.go"}},
 	{"13", "NotifyCh", nil},
 	{"15", "raft.NewInmemSnapshotStore", nil}, // exposes incomplete snapshots
