@@ -54,7 +54,7 @@ func (n *Node) ConnectLeader(ctx context.Context, sink wire.Sink) (wire.Link, er
 		if k := n.tryLink(ctx, was, sink); k != nil {
 			n.Self.SetLeaderLost(time.Time{})
 			n.Peers.NoteConnected()
-			n.Notify()                                         // the link may be the first news of this leader
+			n.Notify()
 			n.Go(func() { n.Grace.Follow(cluster, k.Done()) }) // ends with the link
 			return &sessionLink{Link: k, sink: sink, node: n, cluster: cluster}, nil
 		}

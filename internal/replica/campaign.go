@@ -20,8 +20,8 @@ import (
 // election, but a leader that alone is slow is replaced.
 
 const (
-	// firstPoll is the pause after the first pre-vote: another voter may notice a death a moment later.
-	// The pause doubles up to HeartbeatInterval.
+	// firstPoll is the pause after the first pre-vote: another voter may notice a death a moment
+	// later. The pause doubles up to HeartbeatInterval.
 	firstPoll = HeartbeatInterval / 16
 	// electionStagger separates the campaigns of the followers, so that they do not split the votes.
 	// They campaign in the order of their IDs.

@@ -139,5 +139,6 @@ func (r *Replica) Resign(term uint64) {
 // enterTerm makes this server a follower in term, unless it has reached that term. It asks Raft for
 // a vote with an empty log, which Raft refuses after it has changed its term.
 func (r *Replica) enterTerm(term uint64) {
-	_ = r.validator.deliver(&raft.RequestVoteRequest{RPCHeader: r.header(), Term: term, LeadershipTransfer: true}) // fails if Raft stops
+	req := &raft.RequestVoteRequest{RPCHeader: r.header(), Term: term, LeadershipTransfer: true}
+	_ = r.validator.deliver(req) // fails only if Raft stops
 }

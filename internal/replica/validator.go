@@ -31,10 +31,10 @@ type validator struct {
 	edit          func(command any) error
 	follows       func(leader raft.ServerID, term uint64) bool
 	heartbeats    chan raft.RPC             // queued for Raft's main loop
-	installations chan raft.RPC             // snapshots of the leader whose turn has come
-	snapshotting  chan struct{}             // a lock, held while the server takes or installs a snapshot
+	installations chan raft.RPC             // snapshots whose turn has come
+	snapshotting  chan struct{}             // held while a snapshot is taken or installed
 	own           chan raft.RPC             // requests of this server to itself
-	lastBeat      atomic.Pointer[contactID] // the last heartbeat of the latest leader
+	lastBeat      atomic.Pointer[contactID] // the latest heartbeat
 	out           chan raft.RPC
 	stop          chan struct{}
 	once          sync.Once

@@ -114,7 +114,7 @@ func TestVirtualThrottledProcessesKeepTheirLocks(t *testing.T) {
 						defer func() { done <- struct{}{} }()
 						time.Sleep(phase)
 						m.lag.Store(int64(stop / 2)) // how late a timer is on average
-						for step := range 30 * 10 { // what arrives waits for the next turn
+						for step := range 30 * 10 { // input waits for the next turn
 							m.delayInput(stop-time.Duration(step%10)*stop/9, 0)
 							time.Sleep(stop / 9)
 						}
