@@ -59,6 +59,9 @@ func (m *machine) begin(ses *session, o *wire.Op) bool {
 			return false
 		}
 		if !m.inGap(ses, o.Seq) {
+			if o.Kind == wire.OpAcquire || o.Kind == wire.OpRequest {
+				m.res.Ignored = append(m.res.Ignored, wire.Origin{Session: ses.id, Seq: o.Seq})
+			}
 			return false
 		}
 	}

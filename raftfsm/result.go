@@ -23,6 +23,8 @@ type Result struct {
 	// Opened is true if this entry confirmed the last founder. Sessions are possible from now on, and
 	// so are grants unless View.InGracePeriod is true.
 	Opened bool
+	// Ignored lists the resent lock requests that had already finished. They have no outcome.
+	Ignored []wire.Origin
 }
 
 // NoticeKind is the kind of a Notice.

@@ -292,6 +292,18 @@ func (s *state) eachWaiter(key string, f func(*request) bool) {
 	}
 }
 
+// EachInLine calls f for a grant with its number of keys, unless the grant has ended. If f returns
+// true, EachInLine continues with the waiters of each key, by age, until f returns false for one.
+func (v *View) EachInLine(grant wire.Origin, f func(r wire.Origin, keys int) bool) {
+	g := v.s.at(place{session: grant.Session, seq: grant.Seq})
+	if g == nil || g.state != granted || !f(grant, len(g.keys())) {
+		return
+	}
+	for _, key := range g.keys() {
+		v.s.eachWaiter(key, func(r *request) bool { return f(wire.Origin{Session: r.session, Seq: r.seq}, len(r.keys())) })
+	}
+}
+
 // Bindings returns the bindings of servers to names.
 func (v *View) Bindings() *Bindings { return v.s.bindings }
 

@@ -85,7 +85,7 @@ func TestWaitersInAllAreBounded(t *testing.T) {
 		// OpForget ends a rejected request on both sides.
 		wantOutcomes(t, "nothing", b.ask(wire.Op{Kind: wire.OpForget, Seq: 1}, wire.Op{Kind: wire.OpForget, Seq: 4}), 0, 0, 0)
 		wantOutcomes(t, "the end of another", a.ask(wire.Op{Kind: wire.OpFinish, Seq: 6}), 1, wire.OutEnded, 0)
-		wantOutcomes(t, "a late copy of the rejected request", b.ask(acquires("k", 1, 1)...), 0, 0, 0)
+		wantOutcomes(t, "a late copy of the rejected request", b.ask(acquires("k", 1, 1)...), 1, wire.OutRevoked, wire.CodeForced)
 	})
 }
 

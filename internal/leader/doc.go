@@ -16,6 +16,9 @@
 // SessionTTL after it received the last renewal. It commits the remaining time of detached grants
 // and cooldowns after each eighth of their duration.
 //
+// Dead waiters (absent.go). The leader takes back a grant that it could not send, because the
+// session has had no link for a moment. The key then goes to the next waiter.
+//
 // Deadlocks (contention.go). As in PostgreSQL, the search is delayed, and runs outside the state
 // machine on an immutable view. The leader commits the cycle, and the state machine rejects its
 // youngest request if all edges still exist.

@@ -32,11 +32,11 @@ var (
 	_ wire.Sink = (*localLink)(nil)
 )
 
-// NewLocalLink connects this process's session to term. It returns false if the term has ended. The
-// link passes outcomes to record before it passes them to sink.
+// NewLocalLink connects this process's session to term. It returns false unless the term is ready.
+// The link passes outcomes to record before it passes them to sink.
 func NewLocalLink(term *Term, sink wire.Sink, record func([]wire.Outcome, *wire.Leadership)) (wire.Link, bool) {
 	k := &localLink{term: term, sink: sink, record: record, from: term.Leadership(), done: make(chan struct{}), wake: make(chan struct{}, 1)}
-	if !term.onEndCall(k, k.finish) {
+	if !term.IsReady() || !term.onEndCall(k, k.finish) {
 		return nil, false
 	}
 	k.opsQueue = term.batch.newQueue(k.done)

@@ -26,19 +26,21 @@ func (t *Term) pushLocked(outs []raftfsm.Routed) {
 			n++
 		}
 		if t.sinks[id] != nil {
-			own := slices.Grow(bySession[id], n)
-			if len(own) == 0 {
+			own, known := bySession[id]
+			if own = slices.Grow(own, n); !known {
 				order = append(order, id)
 			}
 			for i := range n {
-				own = append(own, outs[i].Outcome)
+				own = t.appendOutcomeLocked(own, &outs[i])
 			}
 			bySession[id] = own
 		}
 		outs = outs[n:]
 	}
 	for _, id := range order {
-		t.sinks[id].Outcomes(id, bySession[id])
+		if own := bySession[id]; len(own) > 0 {
+			t.sinks[id].Outcomes(id, own)
+		}
 	}
 }
 
@@ -54,6 +56,9 @@ func (t *Term) attach(id uint64, sink wire.Sink) {
 		old.superseded()
 	}
 	t.sinks[id] = sink
+	if l := t.leases[id]; l != nil {
+		l.unsent = nil
+	}
 	if outs := t.View().Revoked(id); len(outs) > 0 {
 		sink.Outcomes(id, outs)
 	}
@@ -63,8 +68,12 @@ func (t *Term) attach(id uint64, sink wire.Sink) {
 func (t *Term) detach(id uint64, sink wire.Sink) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.sinks[id] == sink {
-		delete(t.sinks, id)
+	if t.sinks[id] != sink {
+		return
+	}
+	delete(t.sinks, id)
+	if l := t.leases[id]; l != nil {
+		l.absentSince = time.Now()
 	}
 }
 

@@ -55,6 +55,8 @@ type Term struct {
 	id        wire.UUID // random; see wire.Leadership
 	inherited uint64    // at least the last fence of earlier terms; set before ready is closed
 
+	keepsUnsent atomic.Bool // see KeepUnsentGrants
+
 	mu      sync.Mutex // guards the fields below
 	leases  map[uint64]*lease
 	sinks   map[uint64]wire.Sink // by session; sinks never block
@@ -62,6 +64,9 @@ type Term struct {
 	watches map[EventSink]string // the prefix of each watch
 	timers  timers               // timers of detached grants and cooldowns
 	wake    chan struct{}        // signals a new lease or timer; cap 1
+
+	lastFence uint64               // the greatest fence that the term has inherited or delivered
+	withdrawn map[wire.Origin]bool // the requests whose end the term has proposed; see absent.go
 }
 
 // lease records a session's renewals. It is not replicated: a new leader starts with a full TTL.
@@ -69,15 +74,20 @@ type lease struct {
 	last     time.Time // when the last renewal came in, on Go's monotonic clock
 	seen     uint64    // index of the last entry known here that created the session or renewed it
 	renewals uint64
+
+	absentSince time.Time // when the session lost its link, or when the lease began
+	unsent      []uint64  // the requests that were granted since then; nil while it has a link
 }
 
 // Start starts the term that the local Raft has just won. The caller then calls Begin. commits
 // measures each entry from its proposal to its result.
 func Start(rep *replica.Replica, commits *metrics.Timer, logger *slog.Logger) *Term {
+	number := rep.Raft.CurrentTerm()
+	proposer := rep.NewProposer(number)
 	propose := func(entry []byte) proposal {
-		return raftProposal{began: time.Now(), future: rep.Raft.Apply(entry, enqueueTimeout), commits: commits}
+		return raftProposal{began: time.Now(), future: proposer.Apply(entry, enqueueTimeout), commits: commits}
 	}
-	return startWith(rep, rep.Raft.CurrentTerm(), propose, logger)
+	return startWith(rep, number, propose, logger)
 }
 
 // startWith starts a term that writes its entries through propose. Tests pass a fake log.
@@ -86,7 +96,7 @@ func startWith(rep *replica.Replica, number uint64, propose func([]byte) proposa
 		Replica: rep, Number: number, id: wire.NewUUID(), logger: logger, bounds: defaultBounds,
 		ready: make(chan struct{}), done: make(chan struct{}), sessionsAllowed: make(chan struct{}),
 		leases: make(map[uint64]*lease), sinks: make(map[uint64]wire.Sink), onEnd: make(map[any]func()),
-		watches: make(map[EventSink]string), wake: make(chan struct{}, 1),
+		watches: make(map[EventSink]string), wake: make(chan struct{}, 1), withdrawn: make(map[wire.Origin]bool),
 		listings: make(Semaphore, MaxListings), contended: make(chan struct{}, 1), leaseChanged: make(chan struct{}, 1),
 	}
 	term.batch = newBatcher(number, propose, rep.Wall, term.EndAsync)
@@ -117,9 +127,10 @@ func (t *Term) Begin() error {
 	}
 	now := time.Now() // later than every commit in view
 	t.mu.Lock()
+	t.lastFence = max(t.lastFence, t.inherited)
 	for _, s := range view.Sessions() {
 		if t.leases[s.ID] == nil {
-			t.leases[s.ID] = &lease{last: now, seen: s.Renewed}
+			t.leases[s.ID] = &lease{last: now, seen: s.Renewed, absentSince: now}
 		}
 	}
 	t.mu.Unlock()
@@ -266,7 +277,7 @@ func (t *Term) Deliver(r *raftfsm.Result) {
 			if old := t.leases[id]; old != nil {
 				old.last, old.seen = now, r.Index
 			} else {
-				t.leases[id] = &lease{last: now, seen: r.Index}
+				t.leases[id] = &lease{last: now, seen: r.Index, absentSince: now}
 			}
 		}
 	}
@@ -281,7 +292,9 @@ func (t *Term) Deliver(r *raftfsm.Result) {
 	}
 	t.pushEventsLocked(r)
 	t.explainGracePeriod(r.Outcomes)
+	t.noteUnsentLocked(r.Outcomes)
 	t.pushLocked(r.Outcomes)
+	t.answerIgnoredLocked(r.Ignored)
 	for _, id := range r.Ended {
 		if s := t.sinks[id]; s != nil {
 			s.Renewed(id, 0, 0)
@@ -350,5 +363,5 @@ func (p raftProposal) Wait() (*raftfsm.Result, error) {
 	case error: // the store was poisoned meanwhile: whether it is applied is unknown
 		return nil, r
 	}
-	return nil, ErrNotLeader
+	return nil, ErrNotLeader // the entry was late; see replica.Proposer
 }

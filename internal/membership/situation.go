@@ -1,12 +1,14 @@
 package membership
 
 import (
+	"slices"
 	"time"
 
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership/planner"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/raftfsm"
 	"github.com/hashicorp/raft"
 )
 
@@ -37,6 +39,9 @@ func (mg *Manager) situation(term *leader.Term, conf raft.Configuration, index u
 	}
 	members := mg.peers.Gossip.Members()
 	v.Format = term.Format()
+	term.KeepUnsentGrants(slices.ContainsFunc(members, func(m gossip.Member) bool {
+		return roles[m.Server] != 0 && m.Format < raftfsm.WitnessVersion // a server of release 0dc3aab
+	}))
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	v.ListPending = ts.listed == nil && !state.Witnessed() // a witness needs no roll call

@@ -94,7 +94,7 @@ func (c *configurations) record(l *raft.Log) {
 }
 
 // Log returns the log store that Raft must use.
-func (c *configurations) Log() raft.LogStore { return &watchedLog{c.log, c} }
+func (c *configurations) Log() *watchedLog { return &watchedLog{c.log, c} }
 
 type watchedLog struct {
 	raft.LogStore

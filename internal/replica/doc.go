@@ -5,7 +5,7 @@
 // A [Replica] is one server of one Raft group. [Start] puts these layers around Raft:
 //
 //	network:   transport, currentTermOnly, validator, durableTransport, pools, Streams
-//	log:       configurations, store.CacheRecent, parallelLog, failStop, store.Store
+//	log:       timelyLog, configurations, store.CacheRecent, parallelLog, failStop, store.Store
 //	snapshots: configurations, failStop, the snapshots of package store
 //	state:     failStop, measuredFSM, raftfsm.FSM
 //
@@ -24,6 +24,7 @@
 //	falselengths.go   the decoder allocates any length that a peer claims
 //	heartbeatrace.go  a heartbeat raises the term outside the main loop (raft #695)
 //	knownentries.go   a snapshot within the log deletes acknowledged entries (raft #697)
+//	lateentries.go    an entry is appended in a later term than it was proposed in
 //	refusedvotes.go   voters refuse the only candidate that can win
 //	removedvoter.go   a removed voter blocks the election (raft #635)
 //	serialwrite.go    a commit waits for two disk writes in a row

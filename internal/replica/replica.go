@@ -71,6 +71,8 @@ type Replica struct {
 
 	running atomic.Pointer[raft.Raft] // Raft, for callbacks; nil until NewRaft returns
 
+	proposer atomic.Pointer[Proposer] // the latest; nil before the first
+
 	kept        keptLog
 	campaigning atomic.Bool    // campaignIfRemoved is at work
 	background  sync.WaitGroup // the snapshot and the campaign in progress
@@ -116,7 +118,7 @@ func Start(cfg Config, bootstrap *raft.Configuration) (r *Replica, err error) {
 			return err
 		}
 		fsm := r.store.FSM(&measuredFSM{FSM: r.FSM, applied: r.compactIfDue})
-		r.Raft, err = raft.NewRaft(conf, fsm, r.confs.Log(), r.parallel, r.confs.Snapshots(), r.transport)
+		r.Raft, err = raft.NewRaft(conf, fsm, timelyLog{r.confs.Log(), &r.proposer}, r.parallel, r.confs.Snapshots(), r.transport)
 		r.running.Store(r.Raft)
 		return err
 	})

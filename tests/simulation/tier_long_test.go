@@ -168,6 +168,7 @@ var sweeps = []func(*testing.T){
 	TestVirtualBadDaysWithAWitness,
 	TestVirtualCancelAgainstGrant,
 	TestVirtualChaos,
+	TestVirtualDeadWaiterDoesNotStopTheKey,
 	TestVirtualDeathDuringALongRestart,
 	TestVirtualDeathDuringARestart,
 	TestVirtualDirectoryDoesNotKeepAMemoryCluster,
@@ -290,6 +291,7 @@ var sweeps = []func(*testing.T){
 	TestVirtualVouchingEndsWithItsCluster,
 	TestVirtualWaitReadyMeansLocks,
 	TestVirtualWaiterForDetachedDies,
+	TestVirtualWaiterReturns,
 	TestVirtualWaitingLockOutlivesItsSession,
 	TestVirtualZoneDies,
 }
