@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"encoding/binary"
 	"math"
 
 	"github.com/godistlock/distlock/internal/wire"
@@ -30,6 +31,10 @@ type machine struct {
 	probeSession session
 	probeRequest request
 	probeLock    lock
+
+	// recent caches items of trees.locks by a hash of their keys, because a waiter for several keys
+	// needs each lock many times. Only putLock and deleteLock change that tree.
+	recent [1 << recentBits]*lock
 
 	excused wire.Origin // volatile: the last waiter that got an OpForget; see contended.go
 }
@@ -73,10 +78,39 @@ func (m *machine) takeRequest(session, seq uint64) *request {
 }
 
 func (m *machine) lock(key string) *lock {
+	slot := m.recentSlot(key)
+	if l := *slot; l != nil && l.key == key {
+		return l
+	}
 	m.probeLock.key = key
 	l, _ := m.locks.Get(&m.probeLock)
 	m.probeLock.key = ""
+	if l != nil {
+		*slot = l
+	}
 	return l
+}
+
+// putLock adds l, or replaces the lock of its key.
+func (m *machine) putLock(l *lock) {
+	m.locks.ReplaceOrInsert(l)
+	*m.recentSlot(l.key) = l
+}
+
+const recentBits = 12
+
+// recentSlot returns the place of key in m.recent, by Fibonacci hashing. A collision only costs a
+// search of the tree.
+func (m *machine) recentSlot(key string) **lock {
+	const golden = 0x9e3779b97f4a7c15
+	var h uint64
+	for ; len(key) >= 8; key = key[8:] {
+		h = (h ^ h>>32 ^ binary.LittleEndian.Uint64([]byte(key[:8]))) * golden
+	}
+	for i := range len(key) {
+		h = h*31 + uint64(key[i])
+	}
+	return &m.recent[h*golden>>(64-recentBits)]
 }
 
 // mutableSession returns ses if it is mutable. Otherwise it replaces ses with a clone and returns
@@ -110,7 +144,7 @@ func (m *machine) mutableLock(l *lock) *lock {
 	}
 	c := *l
 	c.gen = m.gen
-	m.locks.ReplaceOrInsert(&c)
+	m.putLock(&c)
 	return &c
 }
 
@@ -120,7 +154,7 @@ func (m *machine) lockFor(key string, limit uint32) *lock {
 		return m.mutableLock(l)
 	}
 	l := &lock{gen: m.gen, key: key, limit: limit}
-	m.locks.ReplaceOrInsert(l)
+	m.putLock(l)
 	return l
 }
 
@@ -190,4 +224,5 @@ func (m *machine) deleteLock(l *lock) {
 		m.resetGaveUp(m.mutableLock(l))
 	}
 	m.locks.Delete(l)
+	*m.recentSlot(l.key) = nil
 }

@@ -351,7 +351,7 @@ func (m *machine) isFree(l *lock, r *request) bool {
 	if p, ok := next(m.queue, l.key, 0); ok && p.at < r.age() {
 		return false
 	}
-	if !r.isMultiKey() {
+	if l.waiters < maxOvertaken || !r.isMultiKey() {
 		return true
 	}
 	older := 0

@@ -172,6 +172,7 @@ func (f *FSM) applyOne(l *raft.Log) (res *Result) {
 			f.broken = fmt.Errorf("%w: entry %d of term %d: %v\n%s", ErrBroken, l.Index, l.Term, p, debug.Stack())
 			// A View of inconsistent trees could be wrong, or panic too.
 			f.m.trees, f.m.holders = newState().trees, 0
+			clear(f.m.recent[:])
 			res = &Result{Index: l.Index, Term: l.Term, Err: f.broken}
 		}
 	}()

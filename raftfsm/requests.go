@@ -108,7 +108,7 @@ func (m *machine) acquire(ses *session, o *wire.Op) {
 	// Fast path: the key is idle.
 	if m.lock(o.Key) == nil && m.granting() && ses.requests < MaxRequests && m.fence+1 < fenceEnd {
 		l := &lock{gen: m.gen, key: o.Key}
-		m.locks.ReplaceOrInsert(l)
+		m.putLock(l)
 		r := m.record(ses, o, o.Key, waiting)
 		m.nextFence(r)
 		m.addHolder(l, r)

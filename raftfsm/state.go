@@ -127,7 +127,8 @@ func newTree[T any](compared func(), less btree.LessFunc[T]) *btree.BTreeG[T] {
 }
 
 func byPlace(a, b place) bool {
-	return cmp.Or(strings.Compare(a.key, b.key), cmp.Compare(a.at, b.at)) < 0
+	order := strings.Compare(a.key, b.key)
+	return order < 0 || order == 0 && a.at < b.at
 }
 
 // clone returns a copy-on-write copy of t in constant time.
