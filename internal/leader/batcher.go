@@ -126,36 +126,38 @@ func (b *batcher) flushDelayed() {
 // run proposes entries until done is closed. Then it fails the queued items and waits for the
 // entries in flight.
 func (b *batcher) run(done <-chan struct{}) {
-	slots := make(chan struct{}, entriesInFlight)
-	var inFlight sync.WaitGroup
-	defer inFlight.Wait()
-	defer b.close()
-	for {
-		select {
-		case <-done:
-			return
-		case <-b.wake:
-		}
-		for {
-			select {
-			case slots <- struct{}{}:
-			case <-done:
-				return
+	turn := make(chan struct{}, 1) // a lock that keeps the entries in the order of their items
+	var workers sync.WaitGroup
+	for range entriesInFlight {
+		workers.Go(func() { // ends with done, once Raft has answered
+			for {
+				select {
+				case <-done:
+					return
+				case <-b.wake:
+				}
+				for b.commitNext(turn) {
+				}
 			}
-			items := b.take()
-			if len(items) == 0 {
-				<-slots
-				break
-			}
-			p := b.propose(b.encode(items))
-			inFlight.Add(1)
-			go func() { // ends when Raft has answered
-				defer inFlight.Done()
-				b.finish(items, p)
-				<-slots
-			}()
-		}
+		})
 	}
+	<-done
+	b.close()
+	workers.Wait()
+}
+
+// commitNext proposes the next entry and waits for its result. It returns false if none is due.
+func (b *batcher) commitNext(turn chan struct{}) bool {
+	turn <- struct{}{}
+	items := b.take()
+	if len(items) == 0 {
+		<-turn
+		return false
+	}
+	p := b.propose(b.encode(items))
+	<-turn
+	b.finish(items, p)
+	return true
 }
 
 // take removes the items of the next entry: as many as fit.
@@ -184,7 +186,9 @@ func (b *batcher) take() []item {
 	for len(items) == 0 && len(b.turns) > 0 { // all queues had negative credit
 		items = b.takeTurns(items, room)
 	}
-	b.due = len(b.waiting)+len(b.turns) > 0
+	if b.due = len(b.waiting)+len(b.turns) > 0; b.due {
+		base.Wake(b.wake) // another worker may be idle
+	}
 	return items
 }
 

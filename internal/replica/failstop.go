@@ -81,7 +81,8 @@ type failStopConfig struct {
 type failStop struct {
 	store store.Store
 	cfg   failStopConfig
-	sync  bool // operations can't hang, so they run on the caller's goroutine
+	sync  bool        // operations can't hang, so they run on the caller's goroutine
+	work  chan func() // idle goroutines receive operations here
 
 	ending atomic.Bool   // set by the first call of end; later calls wait for dead
 	dead   chan struct{} // closed when err is set and OnPoison has returned
@@ -115,7 +116,7 @@ func newFailStop(s store.Store, cfg failStopConfig) *failStop {
 	if cfg.OnPoison == nil {
 		cfg.OnPoison = func(error) {}
 	}
-	return &failStop{store: s, cfg: cfg, sync: store.IsMemory(s), dead: make(chan struct{}), callbackLock: make(chan struct{}, 1), idle: make(chan struct{})}
+	return &failStop{store: s, cfg: cfg, sync: store.IsMemory(s), work: make(chan func()), dead: make(chan struct{}), callbackLock: make(chan struct{}, 1), idle: make(chan struct{})}
 }
 
 // Err returns the reason why g was poisoned or released, or nil while g works.
@@ -244,11 +245,11 @@ func (g *failStop) run(what string, op func() error) error {
 		return g.poisonOnFailure(what, catchPanic(op))
 	}
 	done := make(chan error, 1)
-	go func() { // ends when the disk answers; Close waits for it
+	g.spawn(func() { // ends when the disk answers; Close waits for it
 		err := catchPanic(op)
 		g.finish()
 		done <- err
-	}()
+	})
 	// Wait in two halves. When a paused process resumes, the timer can fire before the disk responds.
 	// The disk then still has the second half.
 	half := g.cfg.MuteAfter / 2
@@ -276,6 +277,25 @@ func (g *failStop) run(what string, op func() error) error {
 	case <-timer.C:
 		return g.poisonOnFailure(what, fmt.Errorf("the disk did not answer for %g seconds", g.cfg.PoisonAfter.Seconds()))
 	}
+}
+
+// spawn runs f on another goroutine. It reuses an idle one, whose stack has already grown.
+func (g *failStop) spawn(f func()) {
+	select {
+	case g.work <- f:
+		return
+	default:
+	}
+	go func() { // ends when g has stopped and f has returned
+		for {
+			f()
+			select {
+			case f = <-g.work:
+			case <-g.dead:
+				return
+			}
+		}
+	}()
 }
 
 // mute adds d to the number of slow operations. It calls OnMute when the first one starts and when
