@@ -1,6 +1,6 @@
 # Commands for contributors. The CI steps are defined in .ci/run.
 # "make help" prints the comments that start with "##".
-.PHONY: help test race long lint external compat model ci fuzz sweep chaos baddays flood faults fleet recipes bench bench-peers fencing-cost screenshots tidy release
+.PHONY: help test race long lint external compat model ci fuzz sweep chaos baddays flood faults fleet recipes bench bench-peers bench-waiter bench-lockall bench-one fencing-cost screenshots tidy release
 .DEFAULT_GOAL := help
 
 LONG = go test -count=1 -timeout 12h -tags long
@@ -109,6 +109,19 @@ bench:
 ## earlier commit. BENCH passes flags: see BENCH=-help.
 bench-peers:
 	bench/peers/run $(BENCH)
+
+## Measure how long a key stands still after SIGKILL of a process that waits for it.
+bench-waiter:
+	go -C bench run . -parts deadwaiter $(BENCH)
+
+## Compare LockAll of 2 of 700 keys with 3,000 callers and with 100.
+bench-lockall:
+	go -C bench run . -parts transfers -crowds 100,3000 $(BENCH)
+
+## Compare one durable caller with a bare program that has the same messages and
+## syncs, and with a caller that uses AsyncUnlock.
+bench-one:
+	go -C bench run . -parts onecaller -rounds 15 -warm 100ms -measure 400ms $(BENCH)
 
 ## Measure the cost of a guard on PostgreSQL, MariaDB, SQLite, Redis and gRPC.
 fencing-cost:

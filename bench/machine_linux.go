@@ -109,3 +109,6 @@ func (t *traffic) read() error {
 
 // ignoreInterrupt ignores Ctrl-C, because the parent ends its members.
 func ignoreInterrupt() { signal.Ignore(syscall.SIGINT, syscall.SIGPIPE) }
+
+// syncData syncs f as the library syncs its log.
+func syncData(f *os.File) error { return syscall.Fdatasync(int(f.Fd())) }

@@ -20,3 +20,6 @@ func (t *traffic) read() error { return nil }
 
 // ignoreInterrupt ignores Ctrl-C, because the parent ends its members.
 func ignoreInterrupt() { signal.Ignore(os.Interrupt) }
+
+// syncData syncs f as the library syncs its log.
+func syncData(f *os.File) error { return f.Sync() }

@@ -67,6 +67,12 @@ func (m *member) execute(c command) answer {
 		a.Took, err = m.pairs(ctx, c.Key)
 	case doLoad:
 		a.Load, err = m.load(ctx, c.Load)
+	case doQueue:
+		err = m.queue(ctx, c.Key)
+	case doServeBare:
+		err = serveBare(c.Bare)
+	case doCallBare:
+		a.Load, err = callBare(ctx, c.Bare.Bind, c.Load)
 	case doSpin:
 		spin(c.Load)
 	case doLowerPriority:

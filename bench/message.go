@@ -22,6 +22,9 @@ const (
 	doUsage         = "usage"   // return Usage
 	doProfile       = "profile" // start profiling to File
 	doWrite         = "write"   // stop profiling and write the profiles
+	doQueue         = "queue"   // let callers wait for Key
+	doServeBare     = "serve"   // start Bare
+	doCallBare      = "bare"    // run Load with one caller of the leader at Bare.Bind
 )
 
 // command is one line of JSON to a member.
@@ -31,6 +34,7 @@ type command struct {
 	Join    *join         `json:"join,omitempty"`
 	Swarm   *swarm        `json:"swarm,omitempty"`
 	Await   *await        `json:"await,omitempty"`
+	Bare    *bare         `json:"bare,omitempty"`
 	Key     string        `json:"key,omitempty"`
 	Load    *load         `json:"load,omitempty"`
 	File    string        `json:"file,omitempty"`
@@ -75,6 +79,7 @@ type load struct {
 	Kind    int           `json:"kind,omitempty"`   // index into kinds
 	Value   int           `json:"value,omitempty"`  // value size in bytes; only with Pairs
 	Prefix  string        `json:"prefix,omitempty"` // key prefix
+	Async   bool          `json:"async,omitempty"`  // use AsyncUnlock
 
 	Accounts int `json:"accounts,omitempty"` // if not 0, callers lock random keys out of this many
 	Keys     int `json:"keys,omitempty"`     // keys per lock; 1 or 2 with Accounts; 0: as in Kind

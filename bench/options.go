@@ -55,6 +55,8 @@ const (
 	partRestart    = "restart"
 	partValues     = "values"
 	partTransfers  = "transfers"
+	partOneCaller  = "onecaller"
+	partDeadWaiter = "deadwaiter"
 
 	storeDurable = "durable"
 	storeMemory  = "memory"
@@ -67,14 +69,14 @@ func parse(args []string, usage io.Writer) (options, error) {
 	o := options{args: args}
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
 	flags.SetOutput(usage)
-	parts := flags.String("parts", "throughput,failover,alone,memory,kinds,transfers,fleet,flood,secret,witness,values,restart", "what to measure")
+	parts := flags.String("parts", "throughput,failover,alone,memory,kinds,transfers,fleet,flood,secret,witness,values,restart,onecaller,deadwaiter", "what to measure")
 	stores := flags.String("stores", "durable,memory", "where clusters keep their log in throughput, failover, secret, witness and values")
-	from := flags.String("from", "leader,follower", "which member takes the locks of throughput, or floods")
+	from := flags.String("from", "leader,follower", "which member takes the locks of throughput, floods, or is the dead waiter")
 	callers := flags.String("callers", "1,64,256", "concurrent callers of throughput and kinds")
 	flags.DurationVar(&o.measure, "measure", 4*time.Second, "measured time of each row of throughput, kinds and flood")
 	flags.DurationVar(&o.warm, "warm", time.Second, "warm-up time before each measurement")
-	flags.IntVar(&o.rounds, "rounds", 5, "rounds per row and cluster in the parts secret and witness")
-	flags.IntVar(&o.kills, "kills", 20, "leader kills per store in the parts failover and witness")
+	flags.IntVar(&o.rounds, "rounds", 5, "rounds per row and cluster in the parts secret, witness and onecaller")
+	flags.IntVar(&o.kills, "kills", 20, "kills per row in the parts failover, witness and deadwaiter")
 	flags.IntVar(&o.starts, "starts", 50, "process starts in the part alone")
 	flags.DurationVar(&o.idle, "idle", 10*time.Second, "idle time in the parts alone and fleet")
 	flags.IntVar(&o.keys, "keys", 1_000_000, "keys that the part memory holds at once and then frees")
@@ -82,16 +84,16 @@ func parse(args []string, usage io.Writer) (options, error) {
 	sizes := flags.String("sizes", "3,4,7,50", "numbers of processes in the part fleet")
 	flags.IntVar(&o.swarm, "swarm", 1000, "members of one more fleet, mostly simulated in one process; 0 skips it")
 	flags.IntVar(&o.flooders, "flooders", 4096, "concurrent callers of the member that floods")
-	crowds := flags.String("crowds", "100,400,2000,10000", "concurrent callers of transfers")
+	crowds := flags.String("crowds", "100,400,3000,10000", "concurrent callers of transfers")
 	flags.IntVar(&o.held, "held", 10_000, "locks that an idle fleet holds")
 	flags.DurationVar(&o.settle, "settle", 6*time.Second, "time for a fleet to settle before it is measured, and between the kills of the part witness")
 	flags.StringVar(&o.dir, "dir", "", "folder in which a temporary one is made for all data; the default is the system's")
-	flags.StringVar(&o.profile, "profile", "", "folder for profiles of all members, one set for each row of throughput and phase of fleet")
+	flags.StringVar(&o.profile, "profile", "", "folder for profiles of all members, one set for each row of throughput and transfers, and each phase of fleet")
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
 	var errs [6]error
-	o.parts, errs[0] = choice("parts", *parts, partThroughput, partFailover, partAlone, partMemory, partKinds, partTransfers, partFleet, partFlood, partSecret, partWitness, partValues, partRestart)
+	o.parts, errs[0] = choice("parts", *parts, partThroughput, partFailover, partAlone, partMemory, partKinds, partTransfers, partFleet, partFlood, partSecret, partWitness, partValues, partRestart, partOneCaller, partDeadWaiter)
 	o.stores, errs[1] = choice("stores", *stores, storeDurable, storeMemory)
 	o.from, errs[2] = choice("from", *from, fromLeader, fromFollower)
 	o.callers, errs[3] = numbers("callers", *callers)

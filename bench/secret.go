@@ -75,6 +75,5 @@ func (b *bench) compareLoads(ctx context.Context, part, store string, fleets [2]
 }
 
 func middle(of []float64) float64 {
-	slices.Sort(of)
-	return of[len(of)/2]
+	return slices.Sorted(slices.Values(of))[len(of)/2]
 }

@@ -30,6 +30,7 @@ var (
 	measured  = flag.Duration("measure", time.Second, "duration of each measurement")
 	dataDir   = flag.String("dir", "/var/tmp", "directory for the servers' data; it should be on a disk")
 	svgFile   = flag.String("svg", "bin/bench-peers.svg", "file for the picture")
+	onlyEtcd  = flag.Bool("only-etcd", false, "measure only the durable library and etcd")
 	refName   = flag.String("ref", "", "name of an earlier commit of the library")
 	refBinary = flag.String("ref-binary", "", "this program, built with the library of that commit")
 )
@@ -89,6 +90,9 @@ func plan() ([]*system, []comparison) {
 	self := os.Args[0]
 	durable, memory := distlockSystems("distlock", self)
 	etcd, redis := etcdSystem(self), redisSystem(self)
+	if *onlyEtcd {
+		return []*system{durable, etcd}, []comparison{{durable, etcd}}
+	}
 	systems := []*system{durable, memory, etcd, redis}
 	comparisons := []comparison{{durable, etcd}, {durable, redis}}
 	if *refName != "" {
