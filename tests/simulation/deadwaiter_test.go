@@ -3,11 +3,13 @@ package simulation_test
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/sim/simnet"
+	"github.com/godistlock/distlock/raftfsm"
 )
 
 // awaitWaiters waits until n requests are in the queue of key, as m sees it.
@@ -16,6 +18,16 @@ func (m *member) awaitWaiters(key string, n int) {
 	m.w.within(5*time.Second, "the requests wait", func() bool {
 		infos, err := m.cluster().Locks(m.w.until(time.Second), key)
 		return err == nil && len(infos) == 1 && len(infos[0].Waiters) == n
+	})
+}
+
+// resetWrites resets each stream that m writes to, until the next Tap.
+func (m *member) resetWrites() {
+	m.w.net.Tap(func(write simnet.Write) (int, simnet.Fate) {
+		if write.From == m.ip {
+			return 0, simnet.Reset
+		}
+		return 0, simnet.Deliver
 	})
 }
 
@@ -83,12 +95,7 @@ func TestVirtualWaiterReturns(t *testing.T) {
 					}()
 					all[1].awaitWaiters("k", i+1)
 				}
-				w.net.Tap(func(write simnet.Write) (int, simnet.Fate) {
-					if write.From == away.ip {
-						return 0, simnet.Reset
-					}
-					return 0, simnet.Deliver
-				})
+				away.resetWrites()
 				if _, err := away.cluster().TryLock(w.until(10*time.Millisecond), "breaks the link"); err == nil {
 					w.fatalf("the link still works")
 				}
@@ -105,4 +112,33 @@ func TestVirtualWaiterReturns(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The processes around a hot key lose their connections in turn, and the leader changes. Grants are
+// taken back, and the history has no two holders.
+func TestVirtualWaitersComeAndGo(t *testing.T) {
+	virtual(t, 20, func(w *world) {
+		var returned atomic.Bool // a process has resent a request that the leader had ended
+		w.add(4, skipFirstGrace, whenApplied(func(_ *member, r *raftfsm.Result) {
+			if len(r.Ignored) > 0 {
+				returned.Store(true)
+			}
+		}))
+		w.startVoters(3)
+		w.net.SetDelays(time.Millisecond, 10*time.Millisecond)
+		l := (&load{workers: 2, keys: 1, hold: 50 * time.Millisecond, calm: true}).begin(w)
+		for round := 0; round < 8 || !returned.Load(); round++ {
+			if round == 100 {
+				w.errorf("no grant was taken back")
+				break
+			}
+			w.members[w.rng.IntN(len(w.members))].resetWrites()
+			sleepUpTo(w.rng, time.Second)
+			w.net.Tap(nil)
+			sleepUpTo(w.rng, 500*time.Millisecond)
+		}
+		l.end()
+		w.recovers(recoverWithin)
+		w.history.check()
+	})
 }

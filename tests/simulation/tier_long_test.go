@@ -292,6 +292,7 @@ var sweeps = []func(*testing.T){
 	TestVirtualWaitReadyMeansLocks,
 	TestVirtualWaiterForDetachedDies,
 	TestVirtualWaiterReturns,
+	TestVirtualWaitersComeAndGo,
 	TestVirtualWaitingLockOutlivesItsSession,
 	TestVirtualZoneDies,
 }
