@@ -31,6 +31,7 @@ var (
 	dataDir   = flag.String("dir", "/var/tmp", "directory for the servers' data; it should be on a disk")
 	svgFile   = flag.String("svg", "bin/bench-peers.svg", "file for the picture")
 	onlyEtcd  = flag.Bool("only-etcd", false, "measure only the durable library and etcd")
+	noSecret  = flag.Bool("no-secret", false, "run the library without encryption, like the other systems")
 	refName   = flag.String("ref", "", "name of an earlier commit of the library")
 	refBinary = flag.String("ref-binary", "", "this program, built with the library of that commit")
 )

@@ -17,8 +17,8 @@ import (
 	"go.etcd.io/etcd/api/v3/version"
 )
 
-const conditions = `Each system has three servers and one load process, all on this machine. distlock uses a Secret
-(TLS); etcd and Redis do not encrypt. The etcd client (concurrency.Mutex) talks to the leader. The
+const conditions = `Each system has three servers and one load process, all on this machine. distlock uses %s;
+etcd and Redis do not encrypt. The etcd client (concurrency.Mutex) talks to the leader. The
 Redis client (redsync) has a connection for each caller, and the servers use "appendfsync always".
 `
 
@@ -43,7 +43,12 @@ func describeSetup() (string, error) {
 
 // printReport prints the results as Markdown.
 func printReport(out io.Writer, setup string, systems []*system, comparisons []comparison) {
-	fmt.Fprintf(out, "\nMeasured on %s.\nFigures are medians of %d rounds of %v.\n\n%s", setup, *rounds, *measured, conditions)
+	fmt.Fprintf(out, "\nMeasured on %s.\nFigures are medians of %d rounds of %v.\n\n", setup, *rounds, *measured)
+	encryption := "a Secret (TLS)"
+	if *noSecret {
+		encryption = "no Secret"
+	}
+	fmt.Fprintf(out, conditions, encryption)
 
 	printHead(out, "Pairs of Lock and Unlock per second, and median latency of Lock", cells("system", workloadName)...)
 	for _, s := range systems {

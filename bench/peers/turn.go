@@ -56,7 +56,10 @@ func (s *system) takeTurn(ctx context.Context) error {
 		return err
 	}
 	defer log.Close()
-	c := &cluster{dir: dir, log: log, secret: rand.Text() + rand.Text()}
+	c := &cluster{dir: dir, log: log}
+	if !*noSecret {
+		c.secret = rand.Text() + rand.Text()
+	}
 	defer c.kill()
 	t, err := c.measure(ctx, s)
 	if err != nil {
