@@ -172,6 +172,7 @@ var sweeps = []func(*testing.T){
 	TestVirtualBusyProcessesKeepLeaderAndLocks,
 	TestVirtualCancelAgainstGrant,
 	TestVirtualChaos,
+	TestVirtualDeadWaiterDoesNotStopTheKey,
 	TestVirtualDeathDuringALongRestart,
 	TestVirtualDeathDuringARestart,
 	TestVirtualDirectoryDoesNotKeepAMemoryCluster,
@@ -296,6 +297,8 @@ var sweeps = []func(*testing.T){
 	TestVirtualVouchingEndsWithItsCluster,
 	TestVirtualWaitReadyMeansLocks,
 	TestVirtualWaiterForDetachedDies,
+	TestVirtualWaiterReturns,
+	TestVirtualWaitersComeAndGo,
 	TestVirtualWaitingLockOutlivesItsSession,
 	TestVirtualZoneDies,
 }
