@@ -26,6 +26,9 @@ const (
 	// electionStagger separates the campaigns of the followers, so that they do not split the votes.
 	// They campaign in the order of their IDs.
 	electionStagger = HeartbeatInterval / 2
+	// voteWrites is the number of writes that Raft needs for a vote, with one to spare. The candidate
+	// makes them first, and then each voter.
+	voteWrites = 4
 )
 
 // suspicion is what this server knows about the silence of its leader.
@@ -149,17 +152,19 @@ func (r *Replica) campaign(voters []raft.Server, last contactID) {
 			rank++
 		}
 	}
-	turn := time.NewTimer(2*roundTrip + rank*(electionStagger+2*roundTrip))
+	vote := voteWrites * time.Duration(r.store.lastWrite.Load())
+	turn := time.NewTimer(2*roundTrip + rank*(max(electionStagger, 2*vote)+2*roundTrip))
 	defer turn.Stop()
 	select {
 	case <-turn.C:
 	case <-r.transport.closed:
 		return
 	}
+	r.enterTerm(0) // only waits for Raft, which may still be saving a vote for another server
 	r.suspicion.mu.Lock()
 	mayBegin := r.lastContact() == last && time.Until(r.suspicion.campaignEnds) <= 0
 	if mayBegin {
-		r.suspicion.campaignEnds = time.Now().Add(SuspectAfter + 2*roundTrip + r.cfg.Lag.Stretch(callHops))
+		r.suspicion.campaignEnds = time.Now().Add(SuspectAfter + 2*(roundTrip+vote) + r.cfg.Lag.Stretch(callHops))
 	}
 	r.suspicion.mu.Unlock()
 	if !mayBegin {

@@ -84,6 +84,8 @@ type failStop struct {
 	sync  bool        // operations can't hang, so they run on the caller's goroutine
 	work  chan func() // idle goroutines receive operations here
 
+	lastWrite atomic.Int64 // how long the last write took, at most MuteAfter
+
 	ending atomic.Bool   // set by the first call of end; later calls wait for dead
 	dead   chan struct{} // closed when err is set and OnPoison has returned
 	err    error         // written before dead is closed
@@ -279,6 +281,14 @@ func (g *failStop) run(what string, op func() error) error {
 	}
 }
 
+// write is run for a write, whose time it records.
+func (g *failStop) write(what string, op func() error) error {
+	began := time.Now()
+	err := g.run(what, op)
+	g.lastWrite.Store(int64(min(time.Since(began), g.cfg.MuteAfter)))
+	return err
+}
+
 // spawn runs f on another goroutine. It reuses an idle one, whose stack has already grown.
 func (g *failStop) spawn(f func()) {
 	select {
@@ -381,7 +391,7 @@ func (g *failStop) StoreLogs(logs []*raft.Log) error {
 		}
 	}
 	defer g.cfg.LogWrites.Since(time.Now())
-	return g.run("append to the log", func() error { return g.store.StoreLogs(logs) })
+	return g.write("append to the log", func() error { return g.store.StoreLogs(logs) })
 }
 
 func (g *failStop) DeleteRange(lo, hi uint64) error {
@@ -389,12 +399,12 @@ func (g *failStop) DeleteRange(lo, hi uint64) error {
 }
 
 func (g *failStop) Set(key, val []byte) error {
-	return g.run("save", func() error { return g.store.Set(key, val) })
+	return g.write("save", func() error { return g.store.Set(key, val) })
 }
 
 // SetUint64 ends the calling goroutine instead of returning an error.
 func (g *failStop) SetUint64(key []byte, val uint64) error {
-	return exitIfStopped(g.run("save", func() error { return g.store.SetUint64(key, val) }))
+	return exitIfStopped(g.write("save", func() error { return g.store.SetUint64(key, val) }))
 }
 
 // catchPanic runs f and turns a panic into an error.

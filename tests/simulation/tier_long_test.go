@@ -275,6 +275,7 @@ var sweeps = []func(*testing.T){
 	TestVirtualSingletonReleasesGrantThatMeetsLeave,
 	TestVirtualSingletonSkipsLeavingWaiter,
 	TestVirtualSingletonSurvivesRandomFaults,
+	TestVirtualSlowDisksNeedOneElection,
 	TestVirtualSlowStandbyDelaysNoElection,
 	TestVirtualStartSaysWhatItWaitsFor,
 	TestVirtualStartWaitsForItsName,
