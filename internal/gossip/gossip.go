@@ -57,6 +57,9 @@ type Config struct {
 	// Advertise is the IP:port that peers send packets to. If it is empty, Start resolves Self.Addr.
 	Advertise string
 
+	// Lag makes a process that lacks processor time probe and search less. It may be nil.
+	Lag *base.Lag
+
 	// Rejected receives the sender of each packet or stream that was dropped through the sender's
 	// fault. reason is secret, group or noise, and text describes the problem. Rejected is called
 	// concurrently and must not block. It may be nil.
@@ -171,6 +174,7 @@ func (g *Gossip) settings() (c *memberlist.Config, err error) {
 	c.TCPTimeout = streamTimeout
 	c.ProbeInterval, c.ProbeTimeout = probeInterval, probeTimeout
 	c.AwarenessMaxMultiplier = awarenessMax
+	c.SuspicionMaxTimeoutMult = 3 // without confirmations, a small cluster waits 12 s
 	c.GossipInterval = gossipInterval
 	c.PushPullInterval = 15 * time.Second
 	c.DeadNodeReclaimTime = time.Second // 0 would reject a known node at a new address
@@ -323,3 +327,9 @@ type chanMutex chan struct{} // cap 1
 
 func (t chanMutex) lock()   { t <- struct{}{} }
 func (t chanMutex) unlock() { <-t }
+
+// isLate reports whether this process is too late to read the answer to a probe in time.
+func (cfg *Config) isLate() bool {
+	const hops = 8 // of a probe over a stream
+	return cfg.Lag.Stretch(hops) > probeTimeout
+}

@@ -160,7 +160,7 @@ func (g *Gossip) joiner() {
 	for {
 		g.lookUpSeeds()
 		enough, n := g.members.enough(), minAttempts
-		if !enough {
+		if !enough && !g.cfg.isLate() {
 			n = min(n+int(time.Since(since)/rampInterval), maxAttempts)
 		}
 		living := g.members.livingAt()
@@ -227,7 +227,7 @@ func (g *Gossip) attempt(ap netip.AddrPort) {
 		case <-g.ctx.Done():
 			return
 		}
-		if g.members.enough() {
+		if g.members.enough() || g.cfg.isLate() {
 			return
 		}
 	}

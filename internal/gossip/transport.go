@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"math/rand/v2"
 	"net"
 	"net/netip"
 	"sync"
@@ -28,6 +29,7 @@ var errClosed = errors.New("gossip is closed")
 // transport connects memberlist to the packets and the streams from Config. After Shutdown, every
 // method returns at once.
 type transport struct {
+	isLate   func() bool
 	rejected func(addr, reason, text string) // Config.Rejected; may be nil
 
 	packets   packetCarrier
@@ -57,7 +59,7 @@ var _ memberlist.NodeAwareTransport = (*transport)(nil)
 
 func newTransport(cfg Config, f *filter.Filter, advertise netip.AddrPort, members *table, log *slog.Logger) *transport {
 	t := &transport{
-		dial: cfg.Dial, accept: cfg.Accept, advertise: advertise, members: members, log: log,
+		isLate: cfg.isLate, dial: cfg.Dial, accept: cfg.Accept, advertise: advertise, members: members, log: log,
 		filter: f, rejected: cfg.Rejected,
 		in:      make(chan *memberlist.Packet),
 		streams: make(chan net.Conn),
@@ -96,8 +98,12 @@ func (t *transport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, e
 	if err != nil || ap.Port() == 0 {
 		return time.Time{}, fmt.Errorf("gossip: %q is not a valid IP:port", a.Addr)
 	}
-	if !t.pings.note(t.filter.Plaintext(b)) {
+	plain := t.filter.Plaintext(b)
+	if !t.pings.note(plain) {
 		return time.Time{}, errClosed
+	}
+	if t.excuses() {
+		t.acknowledge(plain)
 	}
 	t.packets.send(t.filter.Stamp(b, a.Name), ap)
 	return time.Now(), nil
@@ -358,4 +364,27 @@ func (p *pings) take() []uint32 {
 		}
 	}
 	return seqs
+}
+
+// A late process lets only one in so many probes count.
+const lateProbes = 8
+
+// excuses reports whether the transport answers the next probe itself. It does so for most probes
+// of a late process, because memberlist's timeouts cannot be stretched. Each missed probe costs a
+// handshake and a suspicion, which would make all processes on a busy machine later still. The
+// other probes find a dead process in the end.
+func (t *transport) excuses() bool { return t.isLate() && rand.N(lateProbes) != 0 }
+
+// acknowledge answers an outgoing packet locally if it is a probe.
+func (t *transport) acknowledge(packet []byte) {
+	seq, ok := filter.PingSeq(packet)
+	if !ok {
+		return
+	}
+	if ack, err := t.filter.AckPacket(seq); err == nil {
+		select {
+		case t.in <- ack:
+		default:
+		}
+	}
 }

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/sim/simnet"
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/vmihailenco/msgpack/v5"
@@ -477,4 +478,30 @@ func TestVirtualIndirectProbesEndWithClose(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A late process cannot tell late answers from missing ones. It suspects far fewer peers, but it
+// still finds a dead one.
+func TestVirtualLateProcessSuspectsSeldom(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		const probes = 200
+		w := newWorld(t, 2)
+		defer w.end()
+		lag := new(base.Lag)
+		late := w.startAt(0, 2, func(c *Config) { c.Lag = lag })
+		w.start(1, 2)
+		w.after(time.Second, states(2, nil), 0, 1)
+		lag.Note(time.Now().Add(-time.Second))
+		excused := 0
+		for range probes {
+			if late.tr.excuses() {
+				excused++
+			}
+		}
+		if excused < probes*2/3 || excused == probes {
+			t.Errorf("%d of %d probes are excused", excused, probes)
+		}
+		w.crash(1)
+		w.after(5*time.Minute, states(2, map[int]State{1: Failed}), 0)
+	})
 }

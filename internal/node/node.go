@@ -127,7 +127,7 @@ func Start(cfg Config) (*Node, error) {
 	n.mux = mux.New(mux.Config{Listener: cfg.Listener, Dial: peers.TrackConnects(cfg.Dial), Self: n.hello, Admit: n.admit, OnHandshake: n.Self.NoteHeld, Secure: n.securing(), Logger: cfg.Logger})
 	gc := gossip.Config{
 		Self: n.Meta(), Stored: n.Self.ServerID(), Group: cfg.Group, Packets: cfg.Packets, Logger: cfg.Logger,
-		Seeds: n.Peers.LookUpSeeds, Remembered: n.Peers.Remembered, Resolver: cfg.Resolver,
+		Seeds: n.Peers.LookUpSeeds, Remembered: n.Peers.Remembered, Resolver: cfg.Resolver, Lag: &n.Peers.Lag,
 		Dial: n.dialing(wire.KindGossip), Accept: n.accepting(wire.KindGossip), Rejected: n.mux.NoteRejectedGossip,
 		PacketStreams: gossip.PacketStreams{Local: cfg.Listener.Addr(), Dial: n.dialing(wire.KindPacket), Accept: n.accepting(wire.KindPacket)},
 	}
