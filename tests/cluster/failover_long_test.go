@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"net"
 	"os"
 	"os/exec"
@@ -35,19 +36,19 @@ const (
 
 func init() { children["fleet"] = fleetChild }
 
-// BenchmarkFleetFailover kills the leader of DISTLOCK_MEMBERS members (default 400) that have a
-// Secret. Each member holds a lock, and asks for another one at the time of the kill. The voters
+// BenchmarkFleetFailover kills the leader of DISTLOCK_MEMBERS members that have a Secret.
+// Each member holds a lock, and asks for another one at the time of the kill. The voters
 // and standbys are processes of their own. The clients share one process, or have one each.
+// The default is 400 members, or 250 processes: two cores cannot run many more.
 func BenchmarkFleetFailover(b *testing.B) {
-	n := fleetSize(b, 400)
 	for _, c := range []struct {
-		name       string
-		perProcess int
-	}{{"shared", n}, {"processes", 1}} {
+		name                string
+		members, perProcess int
+	}{{"shared", 400, math.MaxInt32}, {"processes", 250, 1}} {
 		b.Run(c.name, func(b *testing.B) {
 			var all []afterKill
 			for b.Loop() {
-				all = append(all, killLeader(b, n, c.perProcess)...)
+				all = append(all, killLeader(b, fleetSize(b, c.members), c.perProcess)...)
 			}
 			reportFailover(b, all)
 		})
