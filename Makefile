@@ -90,7 +90,7 @@ fleet:
 		DISTLOCK_MEMBERS=$$n DISTLOCK_PEERS=$$peers $(LONG) -v -run '^TestLongFleetOnOneMachine$$' ./tests/cluster; \
 	done; done
 
-## Kill the leader of DISTLOCK_MEMBERS (400) members with a Secret, and time the
+## Kill the leader of DISTLOCK_MEMBERS members with a Secret, and time the
 ## failover. Needs an idle Linux machine, and more than two cores for 400 processes.
 bench-fleet:
 	$(LONG) -run '^$$' -bench '^BenchmarkFleetFailover$$' -benchtime 1x ./tests/cluster
