@@ -91,7 +91,7 @@ fleet:
 	done; done
 
 ## Kill the leader of DISTLOCK_MEMBERS members with a Secret, and time the
-## failover. Needs an idle Linux machine, and more than two cores for 400 processes.
+## failover. Needs an idle Linux machine.
 bench-fleet:
 	$(LONG) -run '^$$' -bench '^BenchmarkFleetFailover$$' -benchtime 1x ./tests/cluster
 
