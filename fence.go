@@ -210,6 +210,10 @@ var errFenceText = fmt.Errorf("%w fence: it must be a bare decimal number from 1
 // fence has become stale, Read returns an error that matches ErrStaleFence, and next must write
 // nothing. So read the body to its end before you write: a JSON decoder stops earlier. The last
 // check and the write of next are still two steps; see Guard.
+//
+// For JSON, use io.ReadAll and json.Unmarshal. FormValue hides errors, so first check the error of
+// ParseForm, and for uploads that of ParseMultipartForm too. For forms over 10 MiB, put
+// http.MaxBytesHandler inside RequireFence.
 func RequireFence(g Guard, key func(*http.Request) string, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		fence, ok, err := FenceOf(r)

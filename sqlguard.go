@@ -89,6 +89,11 @@ func (g SQLGuard) CreateTable(ctx context.Context, tx SQLTx) error {
 // The error matches ErrInvalid if tx can begin transactions and has no Commit method, like *sql.DB,
 // *sql.Conn and GORM's pool. Admit cannot detect a pool in a wrapper that hides its BeginTx method.
 // A rollback to an earlier savepoint undoes Admit.
+//
+// Limit idle transactions yourself: with idle_in_transaction_session_timeout in PostgreSQL,
+// idle_transaction_timeout in MariaDB, and wait_timeout in MySQL. In the last two, a transaction that
+// has read before Admit keeps that old snapshot; read again with SELECT … FOR UPDATE. In MariaDB even
+// one key can deadlock, if its first transaction rolls back while two others wait.
 func (g SQLGuard) Admit(ctx context.Context, tx SQLTx, key string, fence Fence) error {
 	return g.AdmitAll(ctx, tx, []string{key}, fence)
 }
@@ -125,9 +130,32 @@ func (g SQLGuard) AdmitAll(ctx context.Context, tx SQLTx, keys []string, fence F
 // calls. It blocks until it is done or ctx ends. After an error, call it again. MariaDB must be
 // 10.6 or later.
 //
-// If release efbe60c has created the table or one of its rows, Prune first adds a trigger that
-// checks the floor for that release. It waits for the open transactions of the table then.
-// docs/fencing/sql.md has the details.
+// In MySQL and MariaDB, Prune waits for running transactions that have used a new key, and others
+// with new keys wait behind it. MySQL must be 8.0 or later.
+//
+// # Tables of release efbe60c
+//
+// Processes of efbe60c keep working on the table, and the releases reject each other's stale fences.
+// Those processes store no time, so the age of their rows counts from the first Prune that sees
+// them. Prune may remove a row that only they still use.
+//
+// They do not read the floor either. So if that release has created the table, or a row that no
+// later release has used, Prune first adds a trigger that checks the floor for them. It waits for
+// open transactions as CreateTable does. In PostgreSQL it also adds the function
+// distlock_check_floor. The old processes get a database error that says "stale fence". If the
+// database refuses the trigger, Prune removes nothing, and its error has the statements for a
+// migration. Never run efbe60c on a table that is pruned without the trigger, as v0.1.0 does.
+//
+// If no process of efbe60c can reach the table, you may drop the trigger; its name begins with
+// distlock_floor. To keep Prune from adding it, run this after CreateTable (0 undoes it):
+//
+//	UPDATE distlock_fences SET admitted_at = 1 WHERE "key" = '';   -- PostgreSQL
+//	UPDATE distlock_fences SET admitted_at = 1 WHERE `key` = x'';  -- MySQL, MariaDB
+//
+// In MySQL and MariaDB, the trigger runs as the account that has created it. If you remove that
+// account, no new key is admitted, so run the statement first if your accounts are temporary. MySQL
+// can create the trigger from 8.0.29, which is untested. In MySQL, MariaDB and SQLite, drop the
+// trigger before you rename the table.
 func (g SQLGuard) Prune(ctx context.Context, db *sql.DB, olderThan time.Duration) (int64, error) {
 	table, err := g.table()
 	switch {
@@ -189,6 +217,10 @@ func StaleIfNone(res sql.Result, err error) error {
 // The database ends a transaction that is idle for 10 s, so that a paused holder does not block
 // newer ones. So fn must not wait that long for another service. This needs PostgreSQL, MariaDB
 // 10.3 or MySQL 8.0. SQLite has no such limit: a paused writer blocks all others.
+//
+// PostgreSQL limits a pause within a large result only from version 12, over TCP, on Linux. A pause
+// while the client sends (COPY FROM, a batch, a large argument) has no limit there; from version 17,
+// set transaction_timeout.
 func (g SQLGuard) Tx(ctx context.Context, db *sql.DB, lock *Lock, fn func(tx *sql.Tx) error) error {
 	table, err := g.table()
 	switch {

@@ -2,8 +2,39 @@
 //
 //	distlock-convert -out NEW_DIR OLD_DIR...
 //
-// It writes one new DataDir for each old one, and changes no old one. The steps are in
-// docs/upgrading.md.
+// It writes one new DataDir for each old one, and changes no old one; read-only copies are enough.
+// NEW_DIR must be absent or empty, and no mount point. It also gets the report, as converted.txt.
+// The steps are in docs/upgrading.md. In a checkout, run "go -C cmd/distlock-convert run ." with
+// absolute paths.
+//
+// # What is carried
+//
+//   - A detached lock stays held, with its keys, mode, weight, value, fence, cooldown and handle.
+//   - A key in its cooldown stays blocked.
+//   - The remaining time of either continues from the last value in the log. The time without a
+//     cluster does not count.
+//   - A lock that a process held when it stopped ends as if its session had expired.
+//   - A waiting request is dropped.
+//   - Every new fence is greater than every old one.
+//
+// # Refusals and interruptions
+//
+// The converter writes nothing, and exits with status 1, if its error says:
+//
+//   - "a running process uses the directory": stop the process. The converter cannot see a process
+//     on another machine, or one whose directory you copied.
+//   - "the directories of 1 of 3 voters": add those that it lists. Only a majority is sure to have
+//     every lock. Without one, start all processes with empty directories; all locks are lost then.
+//   - "belong to different clusters": leave out the directory of the other cluster.
+//   - "the same directory, or copies of one": name each directory once.
+//   - "is damaged", or that a file is missing: copy the directory again, or leave it out. Start its
+//     process with an empty directory after the others have a leader.
+//
+// After an interruption, run the same command again. The converter writes to NEW_DIR.unfinished-…
+// and renames that at the end, so NEW_DIR is complete if it exists. Each conversion makes a cluster
+// with a new ID, so directories from different conversions do not work together.
+//
+// # How it works
 //
 // The converter holds a Raft election on paper. If a log is at least as new as those of a majority
 // of its voters, it has every committed entry. The converter replays that log and lets all sessions

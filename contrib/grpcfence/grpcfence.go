@@ -12,6 +12,17 @@
 //
 // See distlock.Guard for the limits of a guard. If a write depends on a read, send the fence with
 // the read too. Authenticate clients first: a client can lock out others with a large fence.
+//
+// Make each call with the context of Do or Lock.Context. A client detects a stale fence with
+// errors.Is(grpcfence.Error(err), distlock.ErrStaleFence).
+//
+// A stream can outlive its lock. The server checks each received message and the end of the stream,
+// but does not undo earlier messages, and does not check those that it sends. With StoredGuard, each
+// check costs a call to the store. Hold no mutex or transaction during Recv, or a paused client
+// blocks newer holders. If you call Admit yourself, do not return its Unavailable after a first
+// write: a client may replay the stream.
+//
+// A handler can be paused too, between the check and its write. So pass FenceOf on to the database.
 package grpcfence
 
 import (

@@ -11,29 +11,68 @@
 // so must every read on which a write depends. In a Redis Cluster, the keys of one script need a
 // common hash tag, as they do without fences.
 //
+// While a slot migrates, calls take longer, and fail with TRYAGAIN unless all their keys are on one
+// node. A key with a "}" but no hash tag costs two more round trips. A paused holder never blocks a
+// newer one.
+//
+// The package stores fences under "fence:{*", and rejects your keys with that prefix. Never delete
+// the keys that end in ":slot" or ":slot:used".
+//
 // # Expiry
 //
-// With [Retention], a fence expires when its key is not used for that long. Later calls for the
-// same slot remove it. Each slot keeps its greatest removed fence as a floor, and a key without a
-// fence rejects fences below that floor. Keys share floors, so use Retention only if all fences in
-// a database come from one distlock cluster and from clients that you trust.
+// By default fences stay forever. With [Retention], a fence expires when its key is not used for
+// that long. Fences are grouped by the 16,384 slots of Redis Cluster, also on a single server. Each
+// admitted call removes up to 8 expired fences from its slot. Each slot keeps its greatest removed
+// fence as a floor, and a key without a fence rejects fences below that floor. Keys share floors, so
+// use Retention only if all fences in a database come from one distlock cluster and from clients
+// that you trust.
 //
 // # Limits
 //
 // Redis can lose fences in a failover, in a crash, and under an allkeys-* eviction policy. It then
-// admits an old fence until a newer one arrives. The volatile-* policies are safe: fences have no
-// TTL.
+// admits an old fence until a newer one arrives. A single server with "appendonly yes" and
+// "appendfsync always" avoids the first two. The volatile-* policies are safe: fences have no TTL.
 //
 // # Resends
 //
-// go-redis resends a command that got no reply. Redis keeps a receipt of each call for 10 minutes,
-// so the second copy changes nothing and returns the first result. If you call Run again after an
-// error, that is a new call.
+// go-redis resends a command that got no reply, and its cluster client does so even with MaxRetries
+// -1. So Run and Set leave a receipt in Redis. The second copy changes nothing and returns the first
+// result or failure, also if a newer holder has written since.
+//
+//   - A receipt lasts at least 10 minutes. A copy that arrives later can run again.
+//   - A new call of Run after an error is not a copy. Read first to learn whether the script ran.
+//   - A slot holds one receipt for each process, or as many as the process ran calls for that slot
+//     at once. Each call removes up to 8 expired receipts from its slot.
+//   - Machines that are cloned from one memory snapshot start with the same receipts. Calls of a
+//     clone can fail with an unknown outcome; its next calls use new receipts.
+//
+// # ACLs
+//
+// Allow reading and writing your keys, "fence:{*", and key+":fence" for each guarded key that has a
+// "}". The package uses EVAL, EVALSHA, TIME, GET, SET, TYPE, PTTL, HGET, HMGET, HSET, HDEL, ZADD,
+// ZRANGEBYSCORE and ZREM. Without HDEL, ZRANGEBYSCORE and ZREM, expired receipts stay.
+//
+// Calls also work without access to legacy keys. Each then takes one more round trip, and one for
+// each guarded key, and ACL LOG names the refused key. A legacy key that the user may only read is
+// still checked, except while its slot migrates. If the user may see that it exists but may not
+// read it, the call fails and names the key.
 //
 // # Legacy keys
 //
 // Release efbe60c stores each fence in a string: "fence:{"+key+"}", or key+":fence" if the key has
-// a "}". Every call checks and raises that string if it exists, but never creates or deletes it.
+// a "}". Every call checks and raises that string if it exists, but never creates or deletes it. So
+// both releases reject each other's stale fences, except in these cases:
 //
-// See docs/fencing/redis.md in the repository for details.
+//   - A newer release uses a key first that has no legacy key. Stop the processes of efbe60c first,
+//     or create the legacy key: SET name 100000000000000 NX.
+//   - Processes of v0.1.0 run, which ignore legacy keys. Update from efbe60c directly.
+//   - An ACL hides the legacy key, or forbids writing it.
+//   - A slot migrates while efbe60c creates a legacy key in it. Do not reshard during the update.
+//
+// You may delete legacy keys when no process of efbe60c runs and none of its requests can arrive.
+//
+// A key of your own with such a name is ignored if it is not a plain number from 1 to 2^53-1, if it
+// has a fence of its own, or if the call names it among its keys. A number is never overwritten if
+// it has a TTL, or if it is below 10^14 and the fence is not. Any other number looks like a fence,
+// so rename that key.
 package redisfence

@@ -28,8 +28,13 @@
 // An object loses its fence if other code overwrites or deletes it, or a lifecycle rule does. So
 // instead of deleting it, call Put with empty content. Readers use Get, or skip the first line.
 //
-// If data is large or must be served unchanged, write it under a new, unique name without a
-// condition. Then use Update on a small object that points to it.
+// Get shows no fence, so Get followed by Put can lose an update. If you need the content outside
+// Update, first write it back unchanged with Update; that creates an empty object if none exists.
+// Do the same before a slow function, which otherwise starts again whenever an old holder writes.
+//
+// Each write downloads and uploads the whole object. If data is large or must be served unchanged,
+// write it under a new, unique name without a condition. Then use Update on a small object that
+// points to it.
 //
 // # A Bucket for aws-sdk-go-v2
 //
@@ -69,8 +74,8 @@
 //	}
 //
 // Some S3-compatible stores silently ignore conditions, so call Verify once at startup.
-// Others return an ETag in quotes, but accept it only without them. Verify reports that too. For
-// such a store, let Put send strings.Trim(etag, `"`).
+// Some versions of Ceph RGW and DigitalOcean Spaces return an ETag in quotes, but accept it only
+// without them. Verify reports that too. For such a store, let Put send strings.Trim(etag, `"`).
 //
 // In Google Cloud Storage, use the object's generation as the ETag, with the condition
 // x-goog-if-generation-match (0 means that the object must not exist). In Azure Blob Storage, use

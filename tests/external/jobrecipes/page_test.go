@@ -1,4 +1,4 @@
-// Package jobrecipes tests the code in docs/recipes.md.
+// Package jobrecipes tests the code in docs/jobs.md and docs/locks.md.
 package jobrecipes
 
 import (
@@ -11,11 +11,12 @@ import (
 const maxRecipeLines = 15
 
 func TestPageShowsTheCompiledCode(t *testing.T) {
-	_, code, found := strings.Cut(read(t, "recipes_test.go"), "equals the code in docs/recipes.md.\n")
+	_, code, found := strings.Cut(read(t, "recipes_test.go"), "equals the functions in docs/jobs.md and docs/locks.md.\n")
 	if !found {
 		t.Fatal("recipes_test.go lacks the comment before the first recipe")
 	}
-	for _, match := range regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(read(t, "../../../docs/recipes.md"), -1) {
+	pages := read(t, "../../../docs/jobs.md") + read(t, "../../../docs/locks.md")
+	for _, match := range regexp.MustCompile("(?s)```go\n((?:func|const) .*?)```").FindAllStringSubmatch(pages, -1) {
 		recipe := match[1]
 		if n := strings.Count(recipe, "\n"); n > maxRecipeLines {
 			t.Errorf("this recipe has %d lines; want at most %d:\n%s", n, maxRecipeLines, recipe)
@@ -25,7 +26,7 @@ func TestPageShowsTheCompiledCode(t *testing.T) {
 		}
 	}
 	if code != "" {
-		t.Errorf("the page lacks this code:%s", code)
+		t.Errorf("the pages lack this code:%s", code)
 	}
 }
 

@@ -27,7 +27,7 @@ var _ certmagic.Storage = (*storage)(nil)
 // These recipes are only compiled. The tests of the library cover their calls.
 var _ = []any{runReport, runOrders, shardOf, migrate, newScheduler, runScheduler}
 
-// The rest of this file equals the code in docs/recipes.md.
+// The rest of this file equals the functions in docs/jobs.md and docs/locks.md.
 
 func runMailer(ctx context.Context, cluster *distlock.Cluster, myURL string, job func(context.Context) error) error {
 	return cluster.RunSingleton(ctx, "mailer", job, distlock.Value([]byte(myURL))) // Value is optional
@@ -65,6 +65,44 @@ func runOrders(ctx context.Context, cluster *distlock.Cluster, consume func(ctx 
 // shardOf gives the same result in every process. hash/maphash would not.
 func shardOf(customer string) int { return int(crc32.ChecksumIEEE([]byte(customer)) % shards) }
 
+func newScheduler(cluster *distlock.Cluster, report func()) (gocron.Scheduler, error) {
+	locker := gocronlock.NewLocker(cluster, 48*time.Minute)
+	scheduler, err := gocron.NewScheduler(gocron.WithDistributedLocker(locker))
+	if err != nil {
+		return nil, err
+	}
+	_, err = scheduler.NewJob(gocron.CronJob("0 * * * *", false), gocron.NewTask(report), gocron.WithName("report"))
+	return scheduler, err
+}
+
+func runScheduler(ctx context.Context, cluster *distlock.Cluster, redis asynq.RedisConnOpt) error {
+	return cluster.RunSingleton(ctx, "asynq-scheduler", func(ctx context.Context) error {
+		scheduler := asynq.NewScheduler(redis, nil) // a stopped scheduler cannot restart
+		if _, err := scheduler.Register("0 * * * *", asynq.NewTask("report", nil)); err != nil {
+			return err
+		}
+		if err := scheduler.Start(); err != nil { // Run would wait for a signal, not for ctx
+			return err
+		}
+		<-ctx.Done()
+		scheduler.Shutdown()
+		return nil
+	})
+}
+
+func lockDeployment(ctx context.Context, config distlock.Config) (distlock.Handle, error) {
+	config.NoVote = true // the majority must not depend on a short-lived process
+	cluster, err := distlock.JoinContext(ctx, config)
+	if err != nil {
+		return "", err
+	}
+	lock, err := cluster.Lock(ctx, "deploy", distlock.Detached(time.Hour))
+	if err != nil {
+		return "", errors.Join(err, cluster.Leave(ctx))
+	}
+	return lock.Handle(), cluster.Leave(ctx) // the key stays locked
+}
+
 func migrate(ctx context.Context, cluster *distlock.Cluster, up func(context.Context) error) error {
 	return cluster.Do(ctx, "migrations", func(ctx context.Context, _ distlock.Fence) error {
 		return up(ctx) // ctx ends if the lock is lost
@@ -90,44 +128,6 @@ func awaitDeployment(ctx context.Context, cluster *distlock.Cluster) error {
 		return err
 	}
 	return lock.Unlock(ctx)
-}
-
-func lockDeployment(ctx context.Context, config distlock.Config) (distlock.Handle, error) {
-	config.NoVote = true // the majority must not depend on a short-lived process
-	cluster, err := distlock.JoinContext(ctx, config)
-	if err != nil {
-		return "", err
-	}
-	lock, err := cluster.Lock(ctx, "deploy", distlock.Detached(time.Hour))
-	if err != nil {
-		return "", errors.Join(err, cluster.Leave(ctx))
-	}
-	return lock.Handle(), cluster.Leave(ctx) // the key stays locked
-}
-
-func newScheduler(cluster *distlock.Cluster, report func()) (gocron.Scheduler, error) {
-	locker := gocronlock.NewLocker(cluster, 48*time.Minute)
-	scheduler, err := gocron.NewScheduler(gocron.WithDistributedLocker(locker))
-	if err != nil {
-		return nil, err
-	}
-	_, err = scheduler.NewJob(gocron.CronJob("0 * * * *", false), gocron.NewTask(report), gocron.WithName("report"))
-	return scheduler, err
-}
-
-func runScheduler(ctx context.Context, cluster *distlock.Cluster, redis asynq.RedisConnOpt) error {
-	return cluster.RunSingleton(ctx, "asynq-scheduler", func(ctx context.Context) error {
-		scheduler := asynq.NewScheduler(redis, nil) // a stopped scheduler cannot restart
-		if _, err := scheduler.Register("0 * * * *", asynq.NewTask("report", nil)); err != nil {
-			return err
-		}
-		if err := scheduler.Start(); err != nil { // Run would wait for a signal, not for ctx
-			return err
-		}
-		<-ctx.Done()
-		scheduler.Shutdown()
-		return nil
-	})
 }
 
 func (s *storage) Lock(ctx context.Context, name string) error {

@@ -1,0 +1,201 @@
+package manual
+
+import (
+	"encoding/json"
+	"fmt"
+	"go/ast"
+	"go/format"
+	"go/parser"
+	"go/token"
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+const module = "github.com/godistlock/distlock"
+
+// knownPackages lists the packages that a block may use without an import.
+var knownPackages = []string{
+	"context", "database/sql", "errors", "fmt", "log", "log/slog", "net/http", "os", "testing", "testing/synctest", "time",
+	module, module + "/distlocktest", module + "/contrib/distlockotel", module + "/contrib/distlockprom",
+	module + "/contrib/gocronlock", module + "/contrib/kubewitness", module + "/contrib/pgxfence",
+	module + "/contrib/redisfence", module + "/contrib/s3fence", "github.com/prometheus/client_golang/prometheus",
+}
+
+// ambient declares the parts of the reader's program that statements may use.
+const ambient = `
+var (
+	ctx                context.Context
+	cfg                distlock.Config
+	cluster            *distlock.Cluster
+	lock               *distlock.Lock
+	err                error
+	db                 *sql.DB
+	tx                 *sql.Tx
+	dsn                string
+	mux                *http.ServeMux
+	getStock, putStock http.Handler
+	admins             interface{ Verify(name, password string) bool }
+	work               func(context.Context) error
+	report             func(context.Context, time.Time) error
+	sell               func(*sql.Tx, string) error
+	change             func([]byte) []byte
+)
+`
+
+// ambientOf has more declarations, for statements that use a package.
+var ambientOf = map[string]string{
+	"redisfence": "var redisClient redisfence.Client[redisfence.Reply]\n",
+	"s3fence":    "var bucket s3fence.Bucket\n",
+}
+
+// complete returns a Go file with the code of b. The compiler's errors name the page and its line.
+func (b block) complete() string {
+	code := fmt.Sprintf("//line %s:%d\n%s", b.page, b.line, b.code)
+	parse := func(text string) (*ast.File, error) {
+		return parser.ParseFile(token.NewFileSet(), "", text, parser.SkipObjectResolution)
+	}
+	if _, err := parse(code); err == nil {
+		return code
+	}
+	if _, err := parse("package p\n" + code); err != nil {
+		code = "func _() error {\n" + code
+		if file, err := parse("package p\n" + code + "}"); err == nil {
+			code += useResults(file.Decls[0].(*ast.FuncDecl).Body)
+		}
+		code += "return nil\n}\n" + ambient
+		for name, more := range ambientOf {
+			if strings.Contains(code, name+".") {
+				code += more
+			}
+		}
+	}
+	imports := ""
+	uncommented := regexp.MustCompile(`// .*`).ReplaceAllString(code, "")
+	for _, known := range knownPackages {
+		if regexp.MustCompile(`[^\w.]` + path.Base(known) + `\.[A-Z]`).MatchString(uncommented) {
+			imports += fmt.Sprintf("import %q\n", known)
+		}
+	}
+	return "package p\n" + imports + code
+}
+
+// useResults returns statements that use the variables of body, which the reader's code would do.
+func useResults(body *ast.BlockStmt) (uses string) {
+	for _, statement := range body.List {
+		if a, ok := statement.(*ast.AssignStmt); ok && a.Tok == token.DEFINE {
+			for _, left := range a.Lhs {
+				if name := nameOf(left); name != "_" {
+					uses += "_ = " + name + "\n"
+				}
+			}
+		}
+	}
+	return uses
+}
+
+// goBlocks returns the Go blocks of all pages by the directory of the module that can compile them.
+// It omits those that tests/external compiles.
+func goBlocks(t *testing.T) map[string][]block {
+	var recipes string
+	for _, file := range files(t, `^tests/external/(jobrecipes/recipes|recipes/\w+/recipe)_test\.go$`) {
+		recipes += strings.ReplaceAll(read(t, file), "\t", "")
+	}
+	modules := map[string][]block{}
+	for _, b := range blocksOf(t, "go", files(t, `\.md$`)...) {
+		if strings.Contains(recipes, strings.ReplaceAll(b.code, "\t", "")) {
+			continue
+		}
+		dir := "."
+		if adapter := regexp.MustCompile(`"` + module + `/(contrib/\w+)"`).FindStringSubmatch(b.complete()); adapter != nil {
+			dir = adapter[1]
+		}
+		modules[dir] = append(modules[dir], b)
+	}
+	return modules
+}
+
+// compile compiles each block as a package of the module in dir. It uses an overlay, and writes
+// nothing into the source tree.
+func compile(t *testing.T, dir string, blocks ...block) error {
+	t.Helper()
+	dir, err := filepath.Abs(filepath.Join(root, dir))
+	must(t, err)
+	temp := t.TempDir()
+	overlay := filepath.Join(temp, "overlay.json")
+	args, replaced := []string{"list", "-export", "-overlay", overlay}, map[string]string{} // does not link
+	for i, b := range blocks {
+		name := fmt.Sprint("block", i)
+		file := filepath.Join(temp, name+".go")
+		must(t, os.WriteFile(file, []byte(b.complete()), 0o600))
+		args, replaced[filepath.Join(dir, name, "block.go")] = append(args, "./"+name), file
+	}
+	encoded, err := json.Marshal(map[string]any{"Replace": replaced})
+	must(t, err)
+	must(t, os.WriteFile(overlay, encoded, 0o600))
+	command := exec.CommandContext(t.Context(), "go", args...)
+	command.Dir = dir
+	if out, err := command.CombinedOutput(); err != nil {
+		return fmt.Errorf("%w\n%s", err, out)
+	}
+	return nil
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestReadmeCompiles(t *testing.T) {
+	t.Parallel()
+	blocks := blocksOf(t, "go", "README.md")
+	if len(blocks) == 0 {
+		t.Fatal("the README has no Go")
+	}
+	for _, part := range []string{"package main\n", "distlock.Join(", ".Lock(", ".Unlock(", ".Fence()"} {
+		if !strings.Contains(blocks[0].code, part) {
+			t.Errorf("the first program has no %q", part)
+		}
+	}
+	must(t, compile(t, ".", blocks...))
+}
+
+func TestGoBlocksAreFormatted(t *testing.T) {
+	for _, b := range blocksOf(t, "go", files(t, `\.md$`)...) {
+		if formatted, err := format.Source([]byte(b.code)); err != nil || string(formatted) != b.code {
+			t.Errorf("%s:%d is not as gofmt writes it (%v):\n%s", b.page, b.line, err, formatted)
+		}
+	}
+}
+
+// The README asks a newcomer to run exactly two commands.
+func TestReadmeCommands(t *testing.T) {
+	commands := ""
+	for _, b := range blocksOf(t, "sh", "README.md") {
+		commands += b.code
+	}
+	if want := "go run ./examples/demo\n" + testCommand; commands != want {
+		t.Errorf("the commands are\n%swant\n%s", commands, want)
+	}
+	if !strings.Contains(read(t, ".ci/run"), "\t"+testCommand) {
+		t.Errorf("CI does not run %s", testCommand)
+	}
+}
+
+const testCommand = "go test ./...\n"
+
+func TestCompleteMainIsTheExample(t *testing.T) {
+	example := read(t, "examples/service/main.go")
+	for _, b := range blocksOf(t, "go", "docs/getting-started.md") {
+		if strings.Contains(b.code, "RunCron(") && strings.Contains(example, b.code) {
+			return
+		}
+	}
+	t.Error("docs/getting-started.md does not show the main of examples/service")
+}

@@ -1,0 +1,7 @@
+// Package manual has the tests that keep the README and the pages true: their links resolve, their
+// Go code compiles, their first commands run, and the runbook has each warning of the library.
+//
+// A block of Go is a program, declarations or statements. It needs no imports of the packages in
+// knownPackages, and statements may use the names in ambient (code_test.go). Code for other
+// libraries must be a part of a file in tests/external/jobrecipes or tests/external/recipes.
+package manual
