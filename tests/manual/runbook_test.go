@@ -271,13 +271,13 @@ func qualifier(e ast.Expr) string {
 
 func TestMessagesAreFound(t *testing.T) {
 	for code, want := range map[string]string{
-		`log.Warn("a b: c", "key", 1)`:                "a b",
-		`x.log.Error(constant + text)`:                "fixed",
-		`log.WarnContext(ctx, fmt.Sprintf("%d x", 1))`: "… x",
-		`text := "a"; text = "b; c"; log.Warn(text)`:  "a|b",
-		`log.Log(ctx, level, x.made())`:               "made",
-		`r.Level, r.Message = slog.LevelWarn, "r: "+m`: "r",
-		`log.Warn(text)`:                              "…",
+		`log.Warn("a b: c", "key", 1)`:                                        "a b",
+		`x.log.Error(constant + text)`:                                        "fixed",
+		`log.WarnContext(ctx, fmt.Sprintf("%d x", 1))`:                        "… x",
+		`text := "a"; text = "b; c"; log.Warn(text)`:                          "a|b",
+		`log.Log(ctx, level, x.made())`:                                       "made",
+		`r.Level, r.Message = slog.LevelWarn, "r: "+m`:                        "r",
+		`log.Warn(text)`:                                                      "…",
 		`log.Info("a"); log.Debug("b"); err.Error(); http.Error(w, "c", 400)`: "",
 	} {
 		s := source{set: token.NewFileSet()}
