@@ -17,7 +17,7 @@ func (r *Replica) Configurations() *configurations { return r.confs }
 
 func (r *Replica) Transport() raft.Transport { return r.transport }
 
-func (r *Replica) WinsPreVote(voters []raft.Server) bool { return r.winsPreVote(r.Raft, voters) }
+func (r *Replica) WinsPreVote(voters []raft.Server) bool { return r.winsPreVote(voters) }
 
 func (r *Replica) Compact() error { return r.compact() }
 
@@ -27,4 +27,9 @@ func (r *Replica) SetMaxLog(size int64) {
 	r.kept.mu.Lock()
 	defer r.kept.mu.Unlock()
 	r.kept.limit = size
+}
+
+// Heartbeat sends a heartbeat over the network.
+func (r *Replica) Heartbeat(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	return r.transport.heartbeat(id, addr, req, resp)
 }

@@ -1,6 +1,10 @@
 package replica
 
-import "github.com/hashicorp/raft"
+import (
+	"time"
+
+	"github.com/hashicorp/raft"
+)
 
 // Fault (raft #695, hazard 31): the transport calls Raft's heartbeat handler on its own goroutine.
 // The handler may raise the term and end the leadership concurrently with Raft's main loop. The
@@ -20,6 +24,9 @@ func (v *validator) SetHeartbeatHandler(func(raft.RPC)) {
 // the request, to note when the leader was last heard. One such request in the queue is enough.
 func (v *validator) heartbeat(rpc raft.RPC) {
 	req := rpc.Command.(*raft.AppendEntriesRequest) // the transport sends nothing else here
+	if last := v.lastBeat.Load(); last == nil || req.Term >= last.term {
+		v.lastBeat.Store(&contactID{req.Term, time.Now()})
+	}
 	if !v.follows(raft.ServerID(req.ID), req.Term) {
 		select {
 		case v.heartbeats <- rpc:
