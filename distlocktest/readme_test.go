@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
@@ -37,6 +38,18 @@ func TestWorkStopsWhenTheLockIsLost(t *testing.T) {
 	if !errors.Is(err, distlock.ErrSessionLost) || len(locker.Held()) > 0 {
 		t.Fatalf("got %v, still holding %q", err, locker.Held())
 	}
+}
+
+func TestReportRunsEachNight(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, ticks := distlocktest.New(t, 1), make(chan time.Time, 10)
+		report := func(_ context.Context, tick time.Time) error { ticks <- tick; return nil }
+		go c.Member(0).RunCron(t.Context(), "report", distlock.Daily(3, 0, time.UTC), report)
+		c.Skip(24 * time.Hour)
+		if len(ticks) != 1 {
+			t.Fatalf("%d runs in a day", len(ticks))
+		}
+	})
 }
 
 func TestDocumentsShowTheseTests(t *testing.T) {

@@ -49,11 +49,11 @@ func followMailer(ctx context.Context, cluster *distlock.Cluster, setURL func(st
 }
 
 func runReport(ctx context.Context, cluster *distlock.Cluster, report func(context.Context, time.Time) error) error {
-	schedule, err := cron.ParseStandard("CRON_TZ=Europe/Berlin 30 3 * * *")
+	berlin, err := time.LoadLocation("Europe/Berlin") // import time/tzdata if your image has no zones
 	if err != nil {
 		return err
 	}
-	return cluster.RunCron(ctx, "report", schedule, report)
+	return cluster.RunCron(ctx, "report", distlock.Daily(2, 30, berlin), report)
 }
 
 const shards = 64
