@@ -79,7 +79,7 @@ func TestCertmagicLocksByName(t *testing.T) {
 	wantErr(t, s.Unlock(ctx, "example.com"), distlock.ErrNotHeld)
 }
 
-func TestDaylightSavingTableIsRight(t *testing.T) {
+func TestParserSkipsOrRepeatsWhenClocksChange(t *testing.T) {
 	nights := []time.Time{time.Date(2026, 3, 28, 20, 0, 0, 0, time.UTC), time.Date(2026, 10, 24, 20, 0, 0, 0, time.UTC)}
 	for spec, want := range map[string][2]int{"30 2 * * *": {0, 2}, "30 3 * * *": {1, 1}} {
 		schedule, err := cron.ParseStandard("CRON_TZ=Europe/Berlin " + spec)
