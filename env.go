@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"maps"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -41,10 +42,15 @@ import (
 // file. Commas or white space separate the entries of a list. A switch is true, yes, on or 1, or
 // the opposite. Another variable that begins with DISTLOCK_ causes a warning in the log.
 //
+// Config.Secret itself is never trimmed. So if other processes of the cluster put a variable with a
+// final line end into that field, do the same in this one.
+//
 // The error names all invalid variables, contains no secret, and matches ErrInvalid. Set further
 // fields, such as Witness and Operator, before you pass the Config to Start or Join.
-func ConfigFromEnv() (Config, error) {
-	c := Config{Logger: slog.Default()}
+func ConfigFromEnv() (Config, error) { return configFromEnv(slog.Default()) }
+
+func configFromEnv(logger *slog.Logger) (Config, error) {
+	c := Config{Logger: logger}
 	var f faultList
 	variables := c.variables()
 	known := slices.Sorted(maps.Keys(variables))
@@ -58,14 +64,20 @@ func ConfigFromEnv() (Config, error) {
 		}
 	}
 	c.readSecretFile(&f)
+	if given := os.Getenv("DISTLOCK_DATA_DIR"); c.DataDir != "" && given != c.DataDir {
+		if _, err := os.Stat(given); err == nil {
+			c.DataDir = given // it may have a log; Start warns
+		}
+	}
+	c.checkVariables(&f)
 	if given := os.Getenv("DISTLOCK_SECRET"); c.Secret != "" && given != c.Secret && discovery.Trim(given) == c.Secret {
-		c.Logger.Warn("white space or quotes around DISTLOCK_SECRET are ignored",
+		c.Logger.Warn("ConfigFromEnv removes white space or quotes around DISTLOCK_SECRET",
 			"reason", "a process that passes the variable to Config.Secret unchanged has another secret")
 	}
 	for _, entry := range os.Environ() {
 		name, _, _ := strings.Cut(entry, "=")
 		if strings.HasPrefix(strings.ToUpper(name), "DISTLOCK_") && variables[name] == nil && !isOtherVariable(name) {
-			c.Logger.Warn("an unknown environment variable is ignored", "variable", name, "known", strings.Join(known, " "))
+			c.Logger.Warn("an unknown environment variable is ignored", "reason", name+" is none of "+strings.Join(known, ", "))
 		}
 	}
 	if err := f.err(); err != nil {
@@ -74,25 +86,39 @@ func ConfigFromEnv() (Config, error) {
 	return c, nil
 }
 
+// checkVariables finds the faults that no further field of c can repair.
+func (c Config) checkVariables(f *faultList) {
+	variable := func(field string) string {
+		if field == "Secret" && discovery.Trim(os.Getenv("DISTLOCK_SECRET")) == "" {
+			return "the secret in " + secretFileVariable
+		}
+		return "DISTLOCK_" + strings.ToUpper(regexp.MustCompile(`([a-z])([A-Z])`).ReplaceAllString(field, "${1}_$2"))
+	}
+	c.Witness = SQLWitness{} // the caller may add one for WitnessTimeout
+	(&settings{Config: c.withDefaults()}).check(f, variable)
+	c.checkPeers(f, variable)
+}
+
 // variables returns a pointer to the field of each environment variable.
 func (c *Config) variables() map[string]any {
 	return map[string]any{
 		"DISTLOCK_NAME": &c.Name, "DISTLOCK_BIND": &c.Bind, "DISTLOCK_ADVERTISE": &c.Advertise, "DISTLOCK_PEERS": &c.Peers,
 		"DISTLOCK_GROUP": &c.Group, "DISTLOCK_EXPECT": &c.Expect, "DISTLOCK_VOTERS": &c.Voters, "DISTLOCK_NO_VOTE": &c.NoVote,
 		"DISTLOCK_ZONE": &c.Zone, "DISTLOCK_DATA_DIR": &c.DataDir, "DISTLOCK_INSECURE": &c.Insecure,
-		"DISTLOCK_SECRET": &c.Secret, "DISTLOCK_SECRETS": &c.Secrets, secretFileVariable: new(string), // see readSecretFile
+		"DISTLOCK_SECRET": &c.Secret, "DISTLOCK_SECRETS": &c.Secrets,
+		secretFileVariable:     new(string), // see readSecretFile
 		"DISTLOCK_SESSION_TTL": &c.SessionTTL, "DISTLOCK_JOIN_TIMEOUT": &c.JoinTimeout, "DISTLOCK_WITNESS_TIMEOUT": &c.WitnessTimeout,
 	}
 }
 
 // isOtherVariable reports whether name is no setting, and no mistake either. The command distlock
-// reads or sets some variables, and Kubernetes sets some for a Service named distlock.
+// and tests have variables of their own, and Kubernetes sets some for a Service named distlock.
 func isOtherVariable(name string) bool {
 	switch rest := strings.TrimPrefix(name, "DISTLOCK_"); rest {
 	case "AUTHORIZATION", "URL", "FENCE", "KEY":
 		return true
 	default:
-		return strings.Contains(name, "_SERVICE_HOST") || strings.Contains(name, "_SERVICE_PORT") ||
+		return strings.HasPrefix(rest, "TEST_") || strings.Contains(name, "_SERVICE_HOST") || strings.Contains(name, "_SERVICE_PORT") ||
 			strings.Contains(name, "_PORT_") || strings.HasSuffix(name, "_PORT") && strings.Contains(os.Getenv(name), "://")
 	}
 }
@@ -103,7 +129,9 @@ func parseVariable(field any, value string) (err error) {
 	case *string:
 		*field = value
 	case *[]string:
-		*field = discovery.SplitList(value)
+		if *field = discovery.SplitList(value); len(*field) == 0 {
+			return errors.New("all its entries are empty, as from unset variables; fill them in, or leave it out")
+		}
 	case *int:
 		if *field, err = strconv.Atoi(value); err != nil {
 			*field = 0

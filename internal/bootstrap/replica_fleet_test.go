@@ -44,7 +44,7 @@ func TestRaftThatIsStoppedAndStartedKeepsItsLog(t *testing.T) {
 	// Wait until the replica leads and has committed an entry.
 	for limit := time.After(30 * time.Second); driver.Replica().Raft.Barrier(0).Error() != nil; {
 		select {
-		case <-driver.Replica().LeaderChanges:
+		case <-driver.Replica().Changes:
 		case <-time.After(time.Millisecond): // the node may have consumed the signal
 		case <-limit:
 			t.Fatal("the replica does not become the leader")

@@ -34,9 +34,10 @@ type Console struct {
 
 	served *cache[diagnose.Overview] // for HTTP clients
 	built  *cache[[]byte]            // for other processes, while this process leads
-	disks  *cache[[]diagnose.Disk]
+	asked  *cache[[]serverFacts]
 
 	fetching, building slots // for pages of keys; a request to the leader itself takes both
+	acting             slots // for actions on jobs
 
 	proven    diagnose.Overview                 // the leader's last answer; guarded by served
 	shown     atomic.Pointer[diagnose.Overview] // the last value of served
@@ -51,8 +52,8 @@ type Console struct {
 // newConsole returns a Console. The caller starts run.
 func newConsole(n *Node) *Console {
 	return &Console{
-		node: n, fetching: make(slots, maxPages), building: make(slots, maxPages),
-		served: newCache[diagnose.Overview](cacheFor), built: newCache[[]byte](cacheFor), disks: newCache[[]diagnose.Disk](disksFor),
+		node: n, fetching: make(slots, maxPages), building: make(slots, maxPages), acting: make(slots, maxJobActions),
+		served: newCache[diagnose.Overview](cacheFor), built: newCache[[]byte](cacheFor), asked: newCache[[]serverFacts](disksFor),
 	}
 }
 
@@ -113,7 +114,7 @@ func (s *Console) diagnose(v diagnose.Facts) diagnose.Overview {
 	}
 	v.SessionTTL = cmp.Or(v.SessionTTL, s.node.Self.ClusterTTL().Seconds())
 	s.addOutsiders(&v)
-	v.Waiting, v.Members, v.Events = notNull(v.Waiting), notNull(v.Members), notNull(v.Events)
+	v.Waiting, v.Jobs, v.Members, v.Events = notNull(v.Waiting), notNull(v.Jobs), notNull(v.Members), notNull(v.Events)
 	h := &v.History
 	h.Step, h.Grants, h.Waiters, h.GaveUp = int(step/time.Second), notNull(h.Grants), notNull(h.Waiters), notNull(h.GaveUp)
 	return diagnose.Diagnose(v)
@@ -139,7 +140,9 @@ func (s *Console) leaderLost() time.Time {
 // answer serves wire.CallOverview, wire.CallKeys and wire.CallLogWrite.
 func (s *Console) answer(ctx context.Context, kind uint8, body []byte) ([]byte, error) {
 	s.Calls.Add(1)
-	if kind == wire.CallLogWrite {
+	if kind == wire.CallLogWrite && len(body) > 0 {
+		return json.Marshal(s.ownFacts())
+	} else if kind == wire.CallLogWrite { // from release 0dc3aab
 		return json.Marshal(s.node.Self.LogWrites.Slowest())
 	}
 	term := s.node.AwaitTerm(ctx)

@@ -13,6 +13,7 @@ import (
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/gossip/filter"
+	"github.com/godistlock/distlock/internal/jobs"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership"
 	"github.com/godistlock/distlock/internal/membership/planner"
@@ -53,13 +54,14 @@ func (s *Console) leaderFacts(ctx context.Context, term *leader.Term, committed 
 	}
 	v.Setup, v.Witness = s.setup.Load(), s.witness()
 	addLocks(&v, state)
+	addJobs(&v, state, s.node.Config.Hooks.Now())
 	s.record.addTo(&v)
 	s.addOutsiders(&v)
 	members := s.node.Membership.Members()
 	followers := s.addServers(&v, term, committed, members)
 	addMembers(&v, members)
-	if disks, err := s.disks.get(ctx, func() ([]diagnose.Disk, error) { return s.askDisks(ctx, followers), ctx.Err() }); err == nil {
-		v.Disks = append(v.Disks, disks...)
+	if servers, err := s.asked.get(ctx, func() ([]serverFacts, error) { return s.askServers(ctx, followers), ctx.Err() }); err == nil {
+		addServerFacts(&v, servers, members)
 	}
 	return v
 }
@@ -118,25 +120,60 @@ func votersOf(all, answering int) diagnose.Voters {
 	return diagnose.Voters{All: all, Answering: answering, Needed: all/2 + 1}
 }
 
-// askDisks returns the slowest recent log write of this process and of the followers.
-func (s *Console) askDisks(ctx context.Context, followers []gossip.Member) []diagnose.Disk {
+// serverFacts is what only a voter or standby itself knows. Gossip has only a hash of its zone.
+type serverFacts struct {
+	Member  string `json:"-"`
+	Zone    string
+	Slowest time.Duration // its slowest recent log write
+}
+
+func (s *Console) ownFacts() serverFacts {
+	return serverFacts{Member: s.node.Config.Name, Zone: s.node.Config.Zone, Slowest: s.node.Self.LogWrites.Slowest()}
+}
+
+// askServers returns the facts of this process and of the followers.
+func (s *Console) askServers(ctx context.Context, followers []gossip.Member) []serverFacts {
 	ctx, cancel := context.WithTimeout(ctx, diskTimeout)
 	defer cancel()
-	var mu sync.Mutex // guards disks
-	disks := []diagnose.Disk{{Member: s.node.Config.Name, Slowest: s.node.Self.LogWrites.Slowest()}}
+	var mu sync.Mutex // guards all
+	all := []serverFacts{s.ownFacts()}
 	peers.ForEach(followers, func(m gossip.Member) {
-		reply, err := s.node.Peers.CallAddr(ctx, m.Addr, m.Server, wire.CallLogWrite, nil)
+		// Any body asks for serverFacts. Release 0dc3aab ignores it, and answers with a duration.
+		reply, err := s.node.Peers.CallAddr(ctx, m.Addr, m.Server, wire.CallLogWrite, []byte{1})
 		if err != nil { // other findings report a follower that is silent
 			return
 		}
-		if slowest, err := decode[time.Duration](reply); err == nil {
+		f, err := decode[serverFacts](reply)
+		if err != nil {
+			f.Slowest, err = decode[time.Duration](reply)
+		}
+		if f.Member = m.Name; err == nil {
 			mu.Lock()
 			defer mu.Unlock()
-			disks = append(disks, diagnose.Disk{Member: m.Name, Slowest: slowest})
+			all = append(all, f)
 		}
 	})
-	slices.SortFunc(disks, func(a, b diagnose.Disk) int { return cmp.Compare(a.Member, b.Member) })
-	return disks
+	slices.SortFunc(all, func(a, b serverFacts) int { return cmp.Compare(a.Member, b.Member) })
+	return all
+}
+
+// addServerFacts adds the disks of servers, and names the zone of each member that shares one with
+// a server.
+func addServerFacts(v *diagnose.Facts, servers []serverFacts, members []membership.Member) {
+	names := make(map[gossip.Place]string)
+	for _, f := range servers {
+		v.Disks = append(v.Disks, diagnose.Disk{Member: f.Member, Slowest: f.Slowest})
+		names[gossip.PlaceOf(f.Zone)] = f.Zone
+	}
+	zones := make(map[string]string)
+	for _, m := range members {
+		if zone := names[m.Zone]; zone != "" && zones[m.Name] == "" { // the current instance is first
+			zones[m.Name] = zone
+		}
+	}
+	for i := range v.Members {
+		v.Members[i].Zone = zones[v.Members[i].Name]
+	}
 }
 
 // localFacts builds the facts of a process to which no leader answers.
@@ -147,12 +184,15 @@ func (s *Console) localFacts(outage bootstrap.Outage) diagnose.Facts {
 	}
 	v.At, v.Voters, v.Witness = time.Now(), votersOf(outage.Voters, outage.Answering), s.witness()
 	if rep := s.node.Self.Replica(); rep != nil {
-		addLocks(&v, rep.FSM.View())
+		state := rep.FSM.View()
+		addLocks(&v, state)
 		s.record.addTo(&v)
 		v.Stale, v.LastGrants = cmp.Or(v.LeaderLost, v.At), nil // stale data shows no stuck key
+		addJobs(&v, state, v.Stale)
 	} else {
 		last := s.proven
 		v.Stale, v.Now, v.History, v.Waiting, v.Events = last.At, last.Now, last.History, last.Waiting, last.Events
+		v.Jobs, v.MoreJobs = last.Jobs, last.MoreJobs
 	}
 	for _, m := range outage.Missing { // gossip takes seconds to detect a death
 		if !m.Restarted && !m.Candidate {
@@ -173,13 +213,19 @@ func (s *Console) witness() diagnose.Witness {
 	}
 }
 
-// addLocks adds the totals and the waiting keys.
+// addLocks adds the totals and the waiting keys. It leaves out the records of jobs, and the jobs
+// that wait for their turn.
 func addLocks(v *diagnose.Facts, state *raftfsm.View) {
 	n := state.Counters()
-	v.Now = diagnose.Totals{Keys: n.Keys, Holders: n.Holders, Waiters: n.Waiters, Sessions: n.Sessions}
+	waiting, ofSingletons := jobs.Waiting(state)
+	records, holders, contended := recordLocks(state)
+	v.Now = diagnose.Totals{Keys: n.Keys - records, Holders: n.Holders - holders, Waiters: n.Waiters - waiting, Sessions: n.Sessions}
 	var keys []raftfsm.Summary
-	keys, v.WaitingPartial = state.Contended(maxWaitingKeys, maxLook)
+	keys, v.WaitingPartial = state.Contended(maxWaitingKeys+contended+len(ofSingletons), maxLook)
 	for _, k := range keys {
+		if k = withoutJobs(k, ofSingletons[k.Key]); isRecord(k.Key) || k.AllWaiters+k.GaveUp == 0 || len(v.Waiting) == maxWaitingKeys {
+			continue
+		}
 		key := keyOf(k, false)
 		key.Queue = nil
 		v.Waiting, v.LastGrants = append(v.Waiting, key), append(v.LastGrants, time.UnixMicro(k.BlockedSince))

@@ -33,7 +33,7 @@ var levels = [][]string{
 	{"internal/bootstrap"},
 	{"internal/node"},
 	{"."},
-	{"distlocktest", "cmd/distlock", "examples/demo", "examples/http", "examples/jobs"},
+	{"distlocktest", "cmd/distlock", "examples/demo", "examples/http", "examples/jobs", "examples/service"},
 }
 
 // testOnly packages may import any package. Of the library, only distlocktest may import them.
@@ -59,8 +59,8 @@ var importers = map[string][]string{
 	"github.com/vmihailenco/msgpack/v5":          {"internal/wire", "internal/gossip/filter"},
 	"github.com/vmihailenco/msgpack/v5/msgpcode": {"internal/replica", "internal/replica/store"},
 	"github.com/google/btree":                    {"raftfsm"},
-	"golang.org/x/sys/unix":                      {"internal/base", "internal/replica/store", "examples/demo"},
-	"golang.org/x/sys/windows":                   {"internal/replica/store"},
+	"golang.org/x/sys/unix":                      {"internal/base", "internal/replica/store", "cmd/distlock", "examples/demo"},
+	"golang.org/x/sys/windows":                   {"internal/replica/store", "cmd/distlock"},
 	"github.com/anishathalye/porcupine":          {},
 	"pgregory.net/rapid":                         {},
 }

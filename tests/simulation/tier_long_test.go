@@ -39,6 +39,8 @@ func TestLongFencesRiseAboveGrantsDuringTheGracePeriod(t *testing.T) {
 
 func TestLongFirstStartManyCrashes(t *testing.T) { testLongFirstStartManyCrashes(t) }
 
+func TestLongFleetNeedsOneHandshakeEach(t *testing.T) { testLongFleetNeedsOneHandshakeEach(t) }
+
 func TestLongFleetOutlivesAllVoters(t *testing.T) { testLongFleetOutlivesAllVoters(t) }
 
 func TestLongFleetOutlivesItsLeader(t *testing.T) { testLongFleetOutlivesItsLeader(t) }
@@ -268,7 +270,7 @@ var sweeps = []func(*testing.T){
 	TestVirtualShorterSessionTTL,
 	TestVirtualSingletonMovesAfterItsJobReturns,
 	TestVirtualSingletonMovesAfterKill,
-	TestVirtualSingletonMovesAtOnceIfRestartProvesDeath,
+	TestVirtualSingletonWaitsOnlyForThePauseIfRestartProvesDeath,
 	TestVirtualSingletonReleasesGrantThatMeetsLeave,
 	TestVirtualSingletonSkipsLeavingWaiter,
 	TestVirtualSingletonSurvivesRandomFaults,

@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/netip"
 	"sync/atomic"
 
 	"github.com/godistlock/distlock/internal/sim/simnet"
+	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/internal/transport/mux"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -26,6 +28,18 @@ type Host struct {
 
 // Proof identifies the machine, so that a restart proves the death of the previous instance.
 func (h Host) Proof() wire.Proof { return wire.Proof{Boot: "boot of " + h.IP, NetNS: "net:[1]"} }
+
+// Machine returns the host's network configuration: it has one address, and knows no names.
+func (h Host) Machine() discovery.Machine {
+	ip := netip.MustParseAddr(h.IP)
+	return discovery.Machine{
+		Lookup: func(_ context.Context, host string) ([]netip.Addr, error) {
+			return nil, &net.DNSError{Err: "no such host", Name: host, IsNotFound: true}
+		},
+		Outgoing:   func() (netip.Addr, error) { return ip, nil },
+		Interfaces: func() ([]netip.Addr, error) { return []netip.Addr{ip}, nil },
+	}
+}
 
 // Pause freezes the host's clock and sockets. Goroutines and Go timers keep running.
 func (h Host) Pause() {
@@ -51,8 +65,8 @@ func (h Host) Kill(in *Instance) {
 // Instance is the network of one run of a process.
 type Instance struct {
 	mux.Network
-	stopped atomic.Bool
-	dials   atomic.Int64
+	stopped            atomic.Bool
+	dials, connections atomic.Int64
 }
 
 // Stop makes all later dials fail, so goroutines that are still stopping reach no peer.
@@ -64,13 +78,20 @@ func (in *Instance) Stopped() bool { return in.stopped.Load() }
 // Dials returns the number of attempts to dial.
 func (in *Instance) Dials() int64 { return in.dials.Load() }
 
+// Connections returns the number of dials that have connected. Each of them begins a handshake.
+func (in *Instance) Connections() int64 { return in.connections.Load() }
+
 // Dial implements mux.Network.
 func (in *Instance) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	if in.Stopped() {
 		return nil, net.ErrClosed
 	}
 	in.dials.Add(1)
-	return in.Network.Dial(ctx, addr)
+	c, err := in.Network.Dial(ctx, addr)
+	if err == nil {
+		in.connections.Add(1)
+	}
+	return c, err
 }
 
 // Logger returns a logger that writes to l until Stop. It returns nil if l is nil.
