@@ -95,7 +95,7 @@ fleet:
 bench-fleet:
 	$(LONG) -run '^$$' -bench '^BenchmarkFleetFailover$$' -benchtime 1x ./tests/cluster
 
-## Test the recipes in docs/fencing for sqlc, GORM, ent, MongoDB, DynamoDB, Spanner
+## Test the recipes in docs/fencing-stores.md for sqlc, GORM, ent, MongoDB, DynamoDB, Spanner
 ## and Kafka. CI does not build them.
 recipes:
 	go -C tests/external/recipes/ent run generate.go
@@ -126,7 +126,7 @@ fencing-cost:
 	.ci/databases redis -- go -C tests/external test -run '^$$' -bench . -benchtime 10000x ./storetest
 	go -C contrib/grpcfence test -run '^$$' -bench . -benchmem .
 
-### Releases (docs/releasing.md)
+### Releases (docs/contributing/releasing.md)
 
 ## Renew the pictures of the dashboard in docs. Needs Node.js 20, and Debian's
 ## chromium, fonts-inter and pngquant.

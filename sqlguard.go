@@ -91,9 +91,9 @@ func (g SQLGuard) CreateTable(ctx context.Context, tx SQLTx) error {
 // A rollback to an earlier savepoint undoes Admit.
 //
 // Limit idle transactions yourself: with idle_in_transaction_session_timeout in PostgreSQL,
-// idle_transaction_timeout in MariaDB, and wait_timeout in MySQL. In the last two, a transaction that
-// has read before Admit keeps that old snapshot; read again with SELECT … FOR UPDATE. In MariaDB even
-// one key can deadlock, if its first transaction rolls back while two others wait.
+// idle_transaction_timeout in MariaDB, and wait_timeout in MySQL. In the last two, a transaction
+// that has read before Admit keeps that old snapshot; read again with SELECT … FOR UPDATE. In
+// MariaDB even one key can deadlock, if its first transaction rolls back while two others wait.
 func (g SQLGuard) Admit(ctx context.Context, tx SQLTx, key string, fence Fence) error {
 	return g.AdmitAll(ctx, tx, []string{key}, fence)
 }
@@ -135,9 +135,9 @@ func (g SQLGuard) AdmitAll(ctx context.Context, tx SQLTx, keys []string, fence F
 //
 // # Tables of release efbe60c
 //
-// Processes of efbe60c keep working on the table, and the releases reject each other's stale fences.
-// Those processes store no time, so the age of their rows counts from the first Prune that sees
-// them. Prune may remove a row that only they still use.
+// Processes of efbe60c keep working on the table, and the releases reject each other's stale
+// fences. Those processes store no time, so the age of their rows counts from the first Prune that
+// sees them. Prune may remove a row that only they still use.
 //
 // They do not read the floor either. So if that release has created the table, or a row that no
 // later release has used, Prune first adds a trigger that checks the floor for them. It waits for
@@ -219,8 +219,8 @@ func StaleIfNone(res sql.Result, err error) error {
 // 10.3 or MySQL 8.0. SQLite has no such limit: a paused writer blocks all others.
 //
 // PostgreSQL limits a pause within a large result only from version 12, over TCP, on Linux. A pause
-// while the client sends (COPY FROM, a batch, a large argument) has no limit there; from version 17,
-// set transaction_timeout.
+// while the client sends (COPY FROM, a batch, a large argument) has no limit there; from version
+// 17, set transaction_timeout.
 func (g SQLGuard) Tx(ctx context.Context, db *sql.DB, lock *Lock, fn func(tx *sql.Tx) error) error {
 	table, err := g.table()
 	switch {

@@ -18,8 +18,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// TestBatchWithOtherEntries covers hazard 14 of docs/hazards.md: a batch also holds configuration
-// entries, and ApplyBatch must return one result per entry.
+// TestBatchWithOtherEntries covers hazard 14 of docs/contributing/hazards.md: a batch also holds
+// configuration entries, and ApplyBatch must return one result per entry.
 func TestBatchWithOtherEntries(t *testing.T) {
 	f, index := opened(t, 1)
 	var seen []uint64

@@ -314,8 +314,8 @@ func derivedState(f *FSM) string {
 	return out.String()
 }
 
-// TestDamagedSnapshots covers hazard 15 of docs/hazards.md: restoring a damaged snapshot returns an
-// error and leaves the state unchanged.
+// TestDamagedSnapshots covers hazard 15 of docs/contributing/hazards.md: restoring a damaged
+// snapshot returns an error and leaves the state unchanged.
 func TestDamagedSnapshots(t *testing.T) {
 	good := snapshotOf(t, fullState(t).View())
 	f, _ := opened(t, 1)

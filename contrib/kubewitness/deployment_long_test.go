@@ -283,7 +283,7 @@ func TestLongPodNamesTheMissingRole(t *testing.T) {
 	})
 }
 
-// The test follows "Adding the witness" in the README of the manifests.
+// The test follows "Adding the witness" in docs/upgrading.md.
 func TestLongAddingTheWitness(t *testing.T) {
 	t.Parallel()
 	k := newKubelet(t, "- -group=shop", "", "resourceNames: [shop]", "resourceNames: [shop, distlock]")

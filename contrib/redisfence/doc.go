@@ -23,8 +23,8 @@
 // By default fences stay forever. With [Retention], a fence expires when its key is not used for
 // that long. Fences are grouped by the 16,384 slots of Redis Cluster, also on a single server. Each
 // admitted call removes up to 8 expired fences from its slot. Each slot keeps its greatest removed
-// fence as a floor, and a key without a fence rejects fences below that floor. Keys share floors, so
-// use Retention only if all fences in a database come from one distlock cluster and from clients
+// fence as a floor, and a key without a fence rejects fences below that floor. Keys share floors,
+// so use Retention only if all fences in a database come from one distlock cluster and from clients
 // that you trust.
 //
 // # Limits
@@ -36,8 +36,8 @@
 // # Resends
 //
 // go-redis resends a command that got no reply, and its cluster client does so even with MaxRetries
-// -1. So Run and Set leave a receipt in Redis. The second copy changes nothing and returns the first
-// result or failure, also if a newer holder has written since.
+// -1. So Run and Set leave a receipt in Redis. The second copy changes nothing and returns the
+// first result or failure, also if a newer holder has written since.
 //
 //   - A receipt lasts at least 10 minutes. A copy that arrives later can run again.
 //   - A new call of Run after an error is not a copy. Read first to learn whether the script ran.

@@ -1,8 +1,8 @@
 # Any number of shops that keep their locks in memory. A Lease is their witness, so they recover by
 # themselves from any loss of pods. README.md explains the unusual settings. Create the Secret first.
 #
-# If your pods already run without a witness, follow "Adding the witness" in README.md. With this
-# file as it is, the new pods would start a second cluster beside the old ones.
+# If your pods already run without a witness, follow "Adding the witness" in docs/upgrading.md.
+# With this file as it is, the new pods would start a second cluster beside the old ones.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -181,7 +181,7 @@ spec:
               cpu: 100m
               memory: 64Mi
             limits:
-              memory: 256Mi # no CPU limit: a throttled leader looks dead to its peers
+              memory: 256Mi # no CPU limit: a throttled leader slows all grants
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -104,7 +104,7 @@ spec:
             - -bind=:7950
             - -peers=shop-locks.$(POD_NAMESPACE).svc:7950
             - -expect=3 # the default, because -peers lists all pods: docs/guarantees.md#expect
-            - -data=/data/locks # not /data: a new volume has a lost+found
+            - -data=/data/locks
             # Other pods may wait for a node. A running process finds them when they start; a
             # process in restart backoff may miss them.
             - -join=10m
@@ -172,7 +172,7 @@ spec:
               cpu: 100m
               memory: 64Mi
             limits:
-              memory: 256Mi # no CPU limit: a throttled leader looks dead to its peers
+              memory: 256Mi # no CPU limit: a throttled leader slows all grants
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -232,7 +232,7 @@ func (t *Term) propose(ctx context.Context, it item) (raftfsm.Reply, error) {
 
 // Barrier waits for the commit of an entry that is proposed after the call. This proves that the
 // process was the leader during the call, and that its state holds all earlier commits.
-// raft.VerifyLeader proves neither (docs/hazards.md, 1 and 2).
+// raft.VerifyLeader proves neither (docs/contributing/hazards.md, 1 and 2).
 func (t *Term) Barrier(ctx context.Context) error {
 	ch := make(chan error, 1)
 	t.batch.add(item{done: func(_ raftfsm.Reply, err error) { ch <- err }})

@@ -62,7 +62,7 @@ func (b *addressBook) peers() map[wire.UUID]wire.Peer {
 
 // find returns the address of server. It prefers a live instance in members, then the remembered
 // address, then the address of an instance that has failed or left. After a restart at another
-// address, gossip lists the server twice for minutes (docs/hazards.md, 29).
+// address, gossip lists the server twice for minutes (docs/contributing/hazards.md, 29).
 func (b *addressBook) find(server wire.UUID, members []gossip.Member) (string, bool) {
 	m, seen := gossip.LatestInstance(server, members)
 	if seen && gossip.IsLive(m) {

@@ -11,8 +11,9 @@
 //
 // # Faults of Raft
 //
-// Each file begins with the fault and its repair. A hazard is a row of docs/hazards.md, which names
-// the tests. Check each file against Raft's source before an upgrade.
+// Each file begins with the fault and its repair. A hazard is a row of
+// docs/contributing/hazards.md, which names the tests. Check each file against Raft's source before
+// an upgrade.
 //
 //	backoff.go        a follower that returns gets no entries for seconds
 //	badrequests.go    one invalid request panics the process

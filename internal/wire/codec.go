@@ -56,7 +56,7 @@ func (w *Writer) must(err error) {
 // Reader reads msgpack values from a byte slice. After the first error every read returns a zero
 // value, so a decoder can read all its fields and check Err once. Reader checks each length against
 // the remaining bytes before it allocates. (msgpack's own Unmarshal allocates any claimed length;
-// see docs/hazards.md.)
+// see docs/contributing/hazards.md.)
 type Reader struct {
 	all []byte // the whole input of src
 	src bytes.Reader

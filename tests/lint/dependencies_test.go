@@ -8,14 +8,14 @@ import (
 	"testing"
 )
 
-// docs/dependencies.md explains exactly the modules that go.mod requires directly.
+// docs/contributing/dependencies.md explains exactly the modules that go.mod requires directly.
 func TestDependenciesAreExplained(t *testing.T) {
 	required := direct(readText(t, "go.mod"))
 	if len(required) < 5 {
 		t.Fatalf("go.mod requires only %q: this test looks in the wrong place", required)
 	}
-	if explained := explained(readText(t, "docs/dependencies.md")); !slices.Equal(required, explained) {
-		t.Errorf("go.mod requires\n%s\nand docs/dependencies.md explains\n%s", strings.Join(required, "\n"), strings.Join(explained, "\n"))
+	if explained := explained(readText(t, "docs/contributing/dependencies.md")); !slices.Equal(required, explained) {
+		t.Errorf("go.mod requires\n%s\nand docs/contributing/dependencies.md explains\n%s", strings.Join(required, "\n"), strings.Join(explained, "\n"))
 	}
 	mod := "module m\n\nrequire example.com/a v1.0.0\nrequire (\n\texample.com/b v1.0.0\n\texample.com/c v1.0.0 // indirect\n)\n"
 	if got := direct(mod); !slices.Equal(got, []string{"example.com/a", "example.com/b"}) {
@@ -62,10 +62,10 @@ func TestUnwantedModules(t *testing.T) {
 	}
 	for _, name := range []string{"hashicorp/raft-wal", "hashicorp/raft-boltdb", "coreos/etcd"} {
 		if strings.Contains(string(mod), name) {
-			t.Errorf("go.mod has %s: see docs/hazards.md, 21", name)
+			t.Errorf("go.mod has %s: see docs/contributing/hazards.md, 21", name)
 		}
 	}
 	if strings.Contains(string(sum), "coreos/etcd ") {
-		t.Error("go.sum has coreos/etcd: see docs/hazards.md, 21")
+		t.Error("go.sum has coreos/etcd: see docs/contributing/hazards.md, 21")
 	}
 }

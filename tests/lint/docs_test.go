@@ -10,9 +10,9 @@ import (
 	"testing"
 )
 
-// Each row of docs/hazards.md names a test, and every named test exists.
+// Each row of docs/contributing/hazards.md names a test, and every named test exists.
 func TestHazardsNameTheirTests(t *testing.T) {
-	page, err := fs.ReadFile(repository, "docs/hazards.md")
+	page, err := fs.ReadFile(repository, "docs/contributing/hazards.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -23,7 +23,7 @@ func TestHazardsNameTheirTests(t *testing.T) {
 		if row := regexp.MustCompile(`^\| (\d+) \|`).FindStringSubmatch(line); row != nil {
 			number, _ := strconv.Atoi(row[1])
 			if number <= last || !named.MatchString(line) {
-				t.Errorf("row %d of docs/hazards.md names no test, or follows row %d", number, last)
+				t.Errorf("row %d of docs/contributing/hazards.md names no test, or follows row %d", number, last)
 			}
 			last = number
 		}
@@ -33,12 +33,12 @@ func TestHazardsNameTheirTests(t *testing.T) {
 				tests[dir] = testFiles(t, dir)
 			}
 			if !strings.Contains(tests[dir], "\nfunc "+name+"(") {
-				t.Errorf("docs/hazards.md names %s in %s, and there is none", name, dir)
+				t.Errorf("docs/contributing/hazards.md names %s in %s, and there is none", name, dir)
 			}
 		}
 	}
 	if last < 30 {
-		t.Errorf("the last row of docs/hazards.md is %d: rows are missing", last)
+		t.Errorf("the last row of docs/contributing/hazards.md is %d: rows are missing", last)
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 var repository = os.DirFS("../..")
 
 // forbidden lists APIs that the library must not use, or may use only in certain files. The numbers
-// refer to the reasons in docs/hazards.md.
+// refer to the reasons in docs/contributing/hazards.md.
 var forbidden = []struct {
 	hazards string
 	name    string   // a selector's name, or "package.Name"
@@ -83,7 +83,7 @@ func TestForbidden(t *testing.T) {
 	for _, rule := range forbidden {
 		for _, path := range found[rule.name] {
 			if !slices.Contains(rule.only, path) {
-				t.Errorf("%s uses %s: see docs/hazards.md, %s", path, rule.name, rule.hazards)
+				t.Errorf("%s uses %s: see docs/contributing/hazards.md, %s", path, rule.name, rule.hazards)
 			}
 		}
 		for _, path := range rule.only { // detect outdated rules

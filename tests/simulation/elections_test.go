@@ -130,8 +130,8 @@ func TestVirtualLeaderCutOff(t *testing.T) {
 	}
 }
 
-// See docs/hazards.md, 1 and 2. A leader that reaches all clients but no other voter serves no
-// grant, renewal or query. All client sessions move to the next leader.
+// See docs/contributing/hazards.md, 1 and 2. A leader that reaches all clients but no other voter
+// serves no grant, renewal or query. All client sessions move to the next leader.
 func TestVirtualLeaderJoinedToClientsOnly(t *testing.T) {
 	virtual(t, 8, func(w *world) {
 		w.add(3)

@@ -146,8 +146,8 @@ func TestVirtualLeaderReachedThroughAnother(t *testing.T) {
 	}
 }
 
-// See docs/hazards.md, 1 and 2. A leader that reaches all standbys and clients but no other voter
-// commits nothing and steps down. Its own session continues through a relay.
+// See docs/contributing/hazards.md, 1 and 2. A leader that reaches all standbys and clients but no
+// other voter commits nothing and steps down. Its own session continues through a relay.
 func TestVirtualLeaderJoinedToNonvotersOnly(t *testing.T) {
 	virtual(t, 3, func(w *world) {
 		var leader *member

@@ -1,2 +1,3 @@
-// Package release has the tests that keep the modules ready to publish. See docs/releasing.md.
+// Package release has the tests that keep the modules ready to publish. See
+// docs/contributing/releasing.md.
 package release

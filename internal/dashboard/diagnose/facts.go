@@ -63,7 +63,7 @@ type Disk struct {
 	Hangs   bool
 }
 
-// Usage says how much of a limit is in use. Name is the constant in docs/bounds.md.
+// Usage says how much of a limit is in use. Name is the constant in docs/contributing/bounds.md.
 type Usage struct {
 	Used, Limit int
 	What, Name  string

@@ -182,7 +182,7 @@ func TestRaftInVirtualTime(t *testing.T) {
 }
 
 // A process that restarts on its old port without its log has a new identity. It rejects streams
-// for its predecessor (hazard 4 in docs/hazards.md), so it cannot vote in its place.
+// for its predecessor (hazard 4 in docs/contributing/hazards.md), so it cannot vote in its place.
 func TestRestartedVoterIsRefused(t *testing.T) {
 	virtual(t, func(t *testing.T, n *Net) {
 		var all []*member

@@ -327,7 +327,8 @@ func (m *Mux) admit(c *Conn, h, self wire.Hello) wire.Welcome {
 	case h.Kind != wire.KindRaft && h.Kind != wire.KindCall && h.Kind != wire.KindGossip && h.Kind != wire.KindPacket:
 		return refuse(wire.RefusedMuted, "there are no streams of kind %q", h.Kind)
 	case h.Kind == wire.KindRaft && (h.Target.IsZero() || h.Target != self.Server):
-		// Never accept Raft messages for another server, even if Admit would (docs/hazards.md, row 4).
+		// Never accept Raft messages for another server, even if Admit would
+		// (docs/contributing/hazards.md, row 4).
 		return refuse(wire.RefusedTarget, "server %s was wanted, this is %s", h.Target, self.Server)
 	}
 	var a wire.Welcome

@@ -27,7 +27,7 @@ type Network interface {
 const portTries = 32
 
 // keepAlive detects a dead peer on streams without a deadline, such as those of Raft's handlers:
-// docs/hazards.md, row 19.
+// docs/contributing/hazards.md, row 19.
 var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: 5 * time.Second, Count: 3}
 
 // System returns the machine's network. Its streams use TCP keepalive and, as always in Go,

@@ -1,4 +1,5 @@
-// Package proof tests the recipes of docs/fencing with holders that pause at a random moment.
+// Package proof tests the recipes of docs/fencing-stores.md with holders that pause at a random
+// moment.
 package proof
 
 import (
