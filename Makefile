@@ -95,8 +95,8 @@ fleet:
 bench-fleet:
 	$(LONG) -run '^$$' -bench '^BenchmarkFleetFailover$$' -benchtime 1x ./tests/cluster
 
-## Test the recipes in docs/fencing-stores.md for sqlc, GORM, ent, MongoDB, DynamoDB, Spanner
-## and Kafka. CI does not build them.
+## Test the recipes in docs/fencing-stores.md for sqlc, GORM, ent, MongoDB, DynamoDB,
+## Spanner and Kafka. CI does not build them.
 recipes:
 	go -C tests/external/recipes/ent run generate.go
 	CGO_ENABLED=0 go -C tests/external/recipes/pgx run github.com/sqlc-dev/sqlc/cmd/sqlc@v1.31.1 generate

@@ -100,11 +100,11 @@ func useResults(body *ast.BlockStmt) (uses string) {
 	return uses
 }
 
-// goBlocks returns the Go blocks of all pages by the directory of the module that can compile them.
-// It omits those that tests/external compiles.
+// goBlocks returns the Go blocks of all pages, by the directory of the module that can compile
+// them. It omits those that are a part of a recipe or of the example service.
 func goBlocks(t *testing.T) map[string][]block {
 	var recipes string
-	for _, file := range files(t, `^tests/external/(jobrecipes/recipes|recipes/\w+/recipe)_test\.go$`) {
+	for _, file := range files(t, `^tests/external/(jobrecipes/recipes|recipes/\w+/recipe)_test\.go$|^examples/service/main\.go$`) {
 		recipes += strings.ReplaceAll(read(t, file), "\t", "")
 	}
 	modules := map[string][]block{}

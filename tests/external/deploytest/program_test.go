@@ -259,8 +259,8 @@ func (c command) checkPeers(shops int) (faults []string) {
 // stopping returns the longest time that a shop needs to exit after SIGTERM.
 func (c command) stopping() time.Duration { return c.seconds("grace") + leaving }
 
-// below reports whether dir is a subdirectory of mount. The root of a new volume is unsuitable
-// because it may contain lost+found.
+// below reports whether dir is a subdirectory of mount. The root of a new volume may be writable
+// for everybody, which the library refuses.
 func below(dir, mount string) bool {
 	return strings.HasPrefix(dir, strings.TrimSuffix(mount, "/")+"/")
 }
