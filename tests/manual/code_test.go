@@ -12,6 +12,7 @@ import (
 	"path"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -191,6 +192,22 @@ func TestReadmeCommands(t *testing.T) {
 }
 
 const testCommand = "go test ./...\n"
+
+// Measured figures have one source. The README only quotes some of them.
+func TestReadmeQuotesThePerformancePage(t *testing.T) {
+	_, speed, _ := strings.Cut(read(t, "README.md"), "\n## Speed\n")
+	speed, _, _ = strings.Cut(speed, "\n## ")
+	numbers := regexp.MustCompile(`\d+([.,]\d+)*`)
+	quoted, measured := numbers.FindAllString(speed, -1), numbers.FindAllString(read(t, "docs/performance.md"), -1)
+	if len(quoted) == 0 {
+		t.Error("the README has no figures")
+	}
+	for _, figure := range quoted {
+		if !slices.Contains(measured, figure) {
+			t.Errorf("the README says %s, and docs/performance.md does not", figure)
+		}
+	}
+}
 
 func TestCompleteMainIsTheExample(t *testing.T) {
 	example := read(t, "examples/service/main.go")
