@@ -122,15 +122,15 @@ func goBlocks(t *testing.T) map[string][]block {
 	return modules
 }
 
-// compile compiles each block as a package of the module in dir. It uses an overlay, and writes
-// nothing into the source tree.
+// compile compiles each block as a package of the module in dir, without linking. It uses an
+// overlay, and writes nothing into the source tree.
 func compile(t *testing.T, dir string, blocks ...block) error {
 	t.Helper()
 	dir, err := filepath.Abs(filepath.Join(root, dir))
 	must(t, err)
 	temp := t.TempDir()
 	overlay := filepath.Join(temp, "overlay.json")
-	args, replaced := []string{"list", "-export", "-overlay", overlay}, map[string]string{} // does not link
+	args, replaced := []string{"list", "-export", "-overlay", overlay}, map[string]string{}
 	for i, b := range blocks {
 		name := fmt.Sprint("block", i)
 		file := filepath.Join(temp, name+".go")
