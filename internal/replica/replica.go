@@ -67,6 +67,8 @@ type Replica struct {
 
 	running atomic.Pointer[raft.Raft] // Raft, for callbacks; nil until NewRaft returns
 
+	proposer atomic.Pointer[Proposer] // the latest; nil before the first
+
 	kept        keptLog
 	campaigning atomic.Bool    // campaignIfRemoved is at work
 	resigning   atomic.Bool    // Resign is at work
@@ -122,7 +124,7 @@ func Start(cfg Config, bootstrap *raft.Configuration) (r *Replica, err error) {
 		}
 		r.confs.changed = r.Changes
 		fsm := r.store.FSM(&measuredFSM{FSM: r.FSM, applied: r.compactIfDue})
-		r.Raft, err = raft.NewRaft(conf, fsm, r.confs.Log(), r.parallel, r.confs.Snapshots(), r.transport)
+		r.Raft, err = raft.NewRaft(conf, fsm, timelyLog{r.confs.Log(), &r.proposer}, r.parallel, r.confs.Snapshots(), r.transport)
 		r.running.Store(r.Raft)
 		return err
 	})
