@@ -22,8 +22,13 @@ import (
 // A process that returns resends the request, and the state machine ignores it. The leader answers
 // with a revocation, and the process joins the end of the queue with a new request.
 
-// reconnectGrace is how long a session must be absent before the leader takes a grant back.
-const reconnectGrace = 250 * time.Millisecond
+const (
+	// reconnectGrace is how long a session must be absent before the leader takes a grant back.
+	reconnectGrace = 250 * time.Millisecond
+	// failoverGrace replaces it when a term begins: a process may still wait for a silent leader, and
+	// must then find this one. The session of the previous leader does not get it.
+	failoverGrace = 4 * time.Second
+)
 
 // maxWithdrawals is the number of requests that one command ends. Each may have wire.MaxKeys keys.
 const maxWithdrawals = 64
@@ -47,16 +52,16 @@ func (t *Term) noteUnsentLocked(outs []raftfsm.Routed) {
 		if l, id := t.leases[o.Session], o.Session; l != nil {
 			if l.unsent = append(l.unsent, o.Seq); len(l.unsent) == 1 {
 				// The proposal does nothing once the term has ended.
-				time.AfterFunc(reconnectGrace-time.Since(l.absentSince), func() { t.takeBack(id) })
+				time.AfterFunc(time.Until(l.graceEnds), func() { t.takeBack(id) })
 			}
 		}
 	}
 }
 
-// isGoneLocked reports whether session id has been absent for reconnectGrace.
+// isGoneLocked reports whether session id is absent, and its grace has ended.
 func (t *Term) isGoneLocked(id uint64) bool {
 	l := t.leases[id]
-	return l != nil && t.sinks[id] == nil && time.Since(l.absentSince) >= reconnectGrace
+	return l != nil && t.sinks[id] == nil && time.Until(l.graceEnds) <= 0
 }
 
 // takeBack proposes the end of the unsent grants of session id, unless the session has returned.

@@ -73,7 +73,7 @@ func (t *Term) detach(id uint64, sink wire.Sink) {
 	}
 	delete(t.sinks, id)
 	if l := t.leases[id]; l != nil {
-		l.absentSince = time.Now()
+		l.graceEnds = time.Now().Add(reconnectGrace)
 	}
 }
 

@@ -45,6 +45,8 @@ type Term struct {
 	allowOnce       sync.Once
 	Delay           atomic.Pointer[Delay] // nil if the term has not said why it grants no locks
 
+	Predecessor wire.UUID // the server that led before, or zero; set before Begin
+
 	Began    time.Time
 	once     sync.Once
 	wg       sync.WaitGroup // the goroutines that End waits for
@@ -75,8 +77,8 @@ type lease struct {
 	seen     uint64    // index of the last entry known here that created the session or renewed it
 	renewals uint64
 
-	absentSince time.Time // when the session lost its link, or when the lease began
-	unsent      []uint64  // the requests that were granted since then; nil while it has a link
+	graceEnds time.Time // until when the session may be without a link; see absent.go
+	unsent    []uint64  // the requests that were granted since it lost its link
 }
 
 // Start starts the term that the local Raft has just won. The caller then calls Begin. commits
@@ -130,7 +132,11 @@ func (t *Term) Begin() error {
 	t.lastFence = max(t.lastFence, t.inherited)
 	for _, s := range view.Sessions() {
 		if t.leases[s.ID] == nil {
-			t.leases[s.ID] = &lease{last: now, seen: s.Renewed, absentSince: now}
+			grace := failoverGrace
+			if !s.Server.IsZero() && s.Server == t.Predecessor {
+				grace = reconnectGrace
+			}
+			t.leases[s.ID] = &lease{last: now, seen: s.Renewed, graceEnds: now.Add(grace)}
 		}
 	}
 	t.mu.Unlock()
@@ -277,7 +283,7 @@ func (t *Term) Deliver(r *raftfsm.Result) {
 			if old := t.leases[id]; old != nil {
 				old.last, old.seen = now, r.Index
 			} else {
-				t.leases[id] = &lease{last: now, seen: r.Index, absentSince: now}
+				t.leases[id] = &lease{last: now, seen: r.Index, graceEnds: now.Add(reconnectGrace)}
 			}
 		}
 	}

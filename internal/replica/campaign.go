@@ -43,6 +43,7 @@ type suspicion struct {
 type contactID struct {
 	term uint64
 	at   time.Time
+	from raft.ServerID // set for a heartbeat
 }
 
 // lastContact counts only heartbeats, once the term has had one. They do not wait for the disk of
@@ -53,7 +54,15 @@ func (r *Replica) lastContact() contactID {
 	if beat := r.validator.lastBeat.Load(); beat != nil && beat.term >= term {
 		return *beat
 	}
-	return contactID{term, running.LastContact()}
+	return contactID{term: term, at: running.LastContact()}
+}
+
+// LastFollowed returns the latest leader that has sent this server a heartbeat, or zero.
+func (r *Replica) LastFollowed() (leader wire.UUID) {
+	if beat := r.validator.lastBeat.Load(); beat != nil {
+		leader, _ = wire.ParseUUID(string(beat.from)) // zero after an error
+	}
+	return leader
 }
 
 // SuspectGone reports that the process of leader is gone from its address. If that is the leader of

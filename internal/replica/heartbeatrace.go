@@ -25,7 +25,7 @@ func (v *validator) SetHeartbeatHandler(func(raft.RPC)) {
 func (v *validator) heartbeat(rpc raft.RPC) {
 	req := rpc.Command.(*raft.AppendEntriesRequest) // the transport sends nothing else here
 	if last := v.lastBeat.Load(); last == nil || req.Term >= last.term {
-		v.lastBeat.Store(&contactID{req.Term, time.Now()})
+		v.lastBeat.Store(&contactID{req.Term, time.Now(), raft.ServerID(req.ID)})
 	}
 	if !v.follows(raft.ServerID(req.ID), req.Term) {
 		select {

@@ -142,3 +142,36 @@ func TestVirtualWaitersComeAndGo(t *testing.T) {
 		w.history.check()
 	})
 }
+
+// Clients learn of a frozen leader's successor later than the voters. That costs them no place.
+func TestVirtualWaitersKeepTheirPlacesThroughAFailover(t *testing.T) {
+	virtual(t, 10, func(w *world) {
+		w.add(3, skipFirstGrace, defaultSessionTTL)
+		w.startVoters(3)
+		all := w.leaderFirst()
+		w.add(2, defaultSessionTTL, func(m *member) { m.cfg.NoVote = true })
+		w.start()
+		held, line := all[1].lock("k"), []*member{w.members[3], w.members[4], all[2]}
+		order := make(chan int, len(line))
+		for i, m := range line {
+			ctx := w.until(20 * time.Second)
+			go func() { // ends with ctx
+				if err := m.cluster().Do(ctx, "k", func(context.Context, distlock.Fence) error { order <- i; return nil }); err != nil {
+					w.errorf("%s: %v", m.cfg.Name, err)
+					order <- i
+				}
+			}()
+			all[1].awaitWaiters("k", i+1)
+		}
+		w.setRTT(line[:2], all, 80*time.Millisecond)
+		sleepUpTo(w.rng, 2*time.Second)
+		w.net.Freeze(all[0].ip)
+		w.unlock(held)
+		for want := range line {
+			if got := <-order; got != want {
+				w.errorf("waiter %d got the key in place %d", got, want)
+			}
+		}
+		time.Sleep(time.Second) // the last Do returns
+	})
+}

@@ -300,6 +300,7 @@ var sweeps = []func(*testing.T){
 	TestVirtualWaiterForDetachedDies,
 	TestVirtualWaiterReturns,
 	TestVirtualWaitersComeAndGo,
+	TestVirtualWaitersKeepTheirPlacesThroughAFailover,
 	TestVirtualWaitingLockOutlivesItsSession,
 	TestVirtualZoneDies,
 }
