@@ -17,7 +17,7 @@ import (
 //
 // The pre-vote also measures the network and the other voters. The winner waits twice that time,
 // and campaigns only if the leader is still silent. So slow answers everywhere are no reason for an
-// election, but a leader that alone is slow is replaced.
+// election, but a leader that alone is slow is replaced. Nobody waits for a leader that is gone.
 
 const (
 	// firstPoll is the pause after the first pre-vote: another voter may notice a death a moment
@@ -162,7 +162,11 @@ func (r *Replica) campaign(voters []raft.Server, last contactID) {
 		}
 	}
 	vote := voteWrites * time.Duration(r.store.lastWrite.Load())
-	turn := time.NewTimer(2*roundTrip + rank*(max(electionStagger, 2*vote)+2*roundTrip))
+	wait := rank * (max(electionStagger, 2*vote) + 2*roundTrip)
+	if _, gone := r.suspects(); !gone {
+		wait += 2 * roundTrip
+	}
+	turn := time.NewTimer(wait)
 	defer turn.Stop()
 	select {
 	case <-turn.C:
