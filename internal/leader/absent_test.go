@@ -152,7 +152,7 @@ func TestNextTermGivesSessionsTimeToConnect(t *testing.T) {
 		l.term = succeed(l.T, l.log, l.term)
 		l.term.attach(l.next, &l.others)
 		l.unlock(l.holder)
-		l.wantHolderAfter(reconnectGrace-time.Millisecond, "absent")
+		l.wantHolderAfter(failoverGrace-time.Millisecond, "absent")
 		l.wantHolderAfter(time.Millisecond, "next")
 	})
 }
