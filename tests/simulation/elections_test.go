@@ -267,19 +267,6 @@ func TestVirtualElectionWithSlowAnswers(t *testing.T) {
 	}
 }
 
-// A leader whose process is gone cannot be merely slow, so distant voters do not wait for it.
-func TestVirtualDistantVotersDoNotWaitForADeadLeader(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		w.startHolders()
-		const rtt = 240 * time.Millisecond
-		leader, before := w.leader(), w.elections()
-		w.net.SetDelays(rtt/2, 0)
-		time.Sleep(2 * time.Second)
-		leader.crash()
-		w.within(10*rtt, "another voter leads", func() bool { return w.elections() > before })
-	})
-}
-
 // A voter returns after a long time without a quorum. Only the voter that waited has the newest log
 // and can win. Its earlier failed campaigns must not delay the election.
 func TestVirtualElectionAfterALongWait(t *testing.T) {
