@@ -3,6 +3,7 @@ package jobs
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strconv"
 	"sync"
 	"time"
@@ -171,7 +172,7 @@ func (u *unit) finish(failure error) {
 	now, text := u.wall(), ""
 	if failure == nil {
 		u.LastOK = now
-	} else if text = failure.Error(); text == "" {
+	} else if text = fmt.Sprint(failure); text == "" { // Error may panic for a nil pointer
 		text = "an error without a text"
 	}
 	u.Deaths = 0

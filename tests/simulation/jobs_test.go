@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -89,6 +90,17 @@ func TestVirtualJobsShowTheRunsOfACronJob(t *testing.T) {
 		w.wantSum("cluster_job_tick_missed", 1)
 		w.wantSum("job_ticks_missed_total", 1)
 		w.wantSum("job_runs_total", 2)
+	})
+}
+
+func TestVirtualJobMayReturnANilPointerAsItsError(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		c, m := newCronWorld(w, 1), w.members[0]
+		c.job = func(context.Context, cronRun) error { return (*fs.PathError)(nil) }
+		w.succeeds(c.runCron(w.until(2*time.Second), m))
+		if j := m.job(); j.Last.Err != "<nil>" {
+			w.errorf("the job is %+v", j)
+		}
 	})
 }
 
