@@ -151,8 +151,8 @@ func (c *cron) plan(ctx context.Context) (err error) {
 	case fresh:
 		c.last = firstBase(c.next, now)
 		c.From = c.last
-	case c.From.IsZero():
-		c.From = c.last
+	case c.From.IsZero(): // the last of several markers may belong to a run that is interrupted later
+		c.From = c.marked[max(len(c.marked)-2, 0)]
 	case !c.next(c.From).Equal(c.Planned):
 		// The record is that of another schedule. Nobody waited for this one before this call.
 		if fresh = true; c.began.After(c.last) && !c.began.After(horizon) {

@@ -318,6 +318,28 @@ func TestVirtualCronRepeatsNoTickOfAProcessWithoutRecords(t *testing.T) {
 	})
 }
 
+// Release 0dc3aab removes the previous marker after a run, and the new one after an interruption.
+func TestVirtualCronFinishesATickThatAProcessWithoutRecordsGivesBack(t *testing.T) {
+	for removed, want := range [][]int{nil, {1}} {
+		t.Run(fmt.Sprint("without marker ", removed), func(t *testing.T) {
+			virtual(t, 1, func(w *world) {
+				c, m := newCronWorld(w, 1), w.members[0]
+				c.setClocks(cronHour(1).Add(time.Minute))
+				key := m.lock(cronKey)
+				for hour := range 2 {
+					_, err := m.cluster().Lock(w.until(time.Second), cronKey+"@"+cronHour(hour).Format(time.RFC3339Nano), distlock.Detached(time.Hour))
+					w.succeeds(err)
+				}
+				c.queue(m)
+				c.force(c.markers()[removed].Key)
+				w.unlock(key)
+				time.Sleep(cronClockCheck)
+				c.wantHours(0, want...)
+			})
+		})
+	}
+}
+
 func TestVirtualCronRepeatsNoCrashedRunWhenItsMarkerExpires(t *testing.T) {
 	virtual(t, 1, func(w *world) {
 		c, m := newCronWorld(w, 1, onDisk), w.members[0]
