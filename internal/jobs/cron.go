@@ -165,14 +165,17 @@ func (c *cron) plan(ctx context.Context) (err error) {
 	if now.Sub(c.last) > entryRefresh { // the marker of a run that never ended will expire
 		c.From = c.last
 	}
-	pausedUntil := c.control.latest(resumedPart).written()
-	if c.control.paused() || pausedUntil.After(now) && !pausedUntil.After(horizon) {
+	var pausedUntil time.Time
+	if resume := c.control.latest(resumedPart); resume.grant.Fence > c.Resumed {
+		pausedUntil, c.Resumed = resume.written(), resume.grant.Fence
+	}
+	if c.control.paused() || pausedUntil.After(now) { // the leader's clock may be ahead
 		pausedUntil = now
 	}
 	if c.Next, err = nextAfter(c.next, c.last); err != nil {
 		return err
 	}
-	if !c.Next.IsZero() && !c.Next.After(pausedUntil) && !pausedUntil.After(now) {
+	if !c.Next.IsZero() && !c.Next.After(pausedUntil) {
 		if c.last, err = latestDue(c.next, c.Next, pausedUntil); err != nil {
 			return err
 		}

@@ -101,6 +101,7 @@ type state struct {
 	Never     bool      `json:"never,omitempty"`
 	Missed    time.Time `json:"missed,omitzero"`
 	Triggered uint64    `json:"triggered,omitempty"` // fence of the last trigger that has run
+	Resumed   uint64    `json:"resumed,omitempty"`   // fence of the last resume that From includes
 }
 
 // entry is one lock of a record.

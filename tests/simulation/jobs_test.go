@@ -189,6 +189,28 @@ func TestVirtualPausedCronJobSurvivesRestartsAndMakesUpNoTick(t *testing.T) {
 	})
 }
 
+func TestVirtualResumedCronJobRunsItsNextTickAlthoughTheLeadersClockIsAhead(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		var behind atomic.Pointer[member]
+		c := newCronWorld(w, 3, func(m *member) {
+			correct := m.hooks.Wall
+			m.hooks.Wall = func() time.Time {
+				if behind.Load() == m {
+					return correct().Add(-2 * time.Minute)
+				}
+				return correct()
+			}
+		})
+		m, ctx := w.others(w.leader())[0], w.until(time.Minute)
+		behind.Store(m)
+		c.queue(m)
+		w.succeeds(m.cluster().PauseJob(ctx, cronKey))
+		c.setClocks(cronHour(1).Add(2*time.Minute - time.Second))
+		w.succeeds(m.cluster().ResumeJob(ctx, cronKey))
+		c.wantHours(2*time.Second, 1)
+	})
+}
+
 func TestVirtualPauseCancelsSingletonsAndShardsEverywhere(t *testing.T) {
 	for key, n := range map[string]int{singletonKey: 1, shardsKey: 4} {
 		t.Run(key, func(t *testing.T) {
