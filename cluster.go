@@ -229,9 +229,11 @@ func (c *Cluster) Locks(ctx context.Context, prefix string) ([]LockInfo, error) 
 	if err != nil {
 		return nil, err
 	}
-	out := make([]LockInfo, len(all))
-	for i, k := range all {
-		out[i] = lockInfo(k)
+	out := make([]LockInfo, 0, len(all))
+	for _, k := range all {
+		if !jobs.Hidden(k.Key, prefix) {
+			out = append(out, lockInfo(k))
+		}
 	}
 	return out, nil
 }
@@ -405,7 +407,7 @@ func (c *Cluster) Watch(ctx context.Context, prefix string) (<-chan Event, error
 	c.watch(func() { // ends when in is closed: with ctx or with the Cluster
 		defer close(out)
 		for e := range in {
-			if e.Type == wire.EventDetached {
+			if e.Type == wire.EventDetached || jobs.Hidden(e.Key, prefix) {
 				continue
 			}
 			select {

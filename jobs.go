@@ -199,7 +199,8 @@ type JobRun struct {
 // 30 days after its last process has stopped. Jobs blocks until the leader has answered or ctx
 // ends.
 //
-// The cluster keeps what it knows about jobs in locks whose keys begin with "distlock.job/".
+// The cluster keeps what it knows about jobs in locks whose keys begin with "distlock.job/". Locks
+// and Watch show them only for a prefix that begins so. Stats counts them only in its totals.
 func (c *Cluster) Jobs(ctx context.Context) ([]JobInfo, error) {
 	if err := c.usable(); err != nil {
 		return nil, err

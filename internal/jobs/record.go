@@ -31,6 +31,12 @@ import (
 // Prefix begins the key of every lock in the record of a job.
 const Prefix = "distlock.job/"
 
+// Hidden reports whether a listing or a watch of prefix leaves out key. Only a prefix that begins
+// with Prefix shows the records.
+func Hidden(key, prefix string) bool {
+	return strings.HasPrefix(key, Prefix) && !strings.HasPrefix(prefix, Prefix)
+}
+
 const (
 	statePart     = "state/"
 	controlPart   = "control/"
@@ -344,12 +350,26 @@ func latest(a, b time.Time) time.Time {
 	return a
 }
 
-// Counters returns the counters of v. Jobs that wait for their turn do not count as waiters.
+// Counters returns the counters of v, without the keys and holders of records, and without the jobs
+// that wait for their turn.
 func Counters(v *raftfsm.View) raftfsm.Counters {
 	c := v.Counters()
 	waiting, _ := Waiting(v)
-	c.Waiters -= waiting
+	keys, holders, _ := RecordLocks(v)
+	c.Keys, c.Holders, c.Waiters = c.Keys-keys, c.Holders-holders, c.Waiters-waiting
 	return c
+}
+
+// RecordLocks counts the keys and holders of all records, and their contended keys.
+func RecordLocks(v *raftfsm.View) (keys, holders, contended int) {
+	v.EachSummary(Prefix, "", 1, func(k raftfsm.Summary) bool {
+		keys, holders = keys+1, holders+len(k.Holders)+k.MoreHolders
+		if k.AllWaiters+k.GaveUp > 0 {
+			contended++
+		}
+		return true
+	})
+	return keys, holders, contended
 }
 
 // Waiting counts the requests in v with which jobs wait for their turn. ofSingletons has those

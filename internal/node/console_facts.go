@@ -218,7 +218,7 @@ func (s *Console) witness() diagnose.Witness {
 func addLocks(v *diagnose.Facts, state *raftfsm.View) {
 	n := state.Counters()
 	waiting, ofSingletons := jobs.Waiting(state)
-	records, holders, contended := recordLocks(state)
+	records, holders, contended := jobs.RecordLocks(state)
 	v.Now = diagnose.Totals{Keys: n.Keys - records, Holders: n.Holders - holders, Waiters: n.Waiters - waiting, Sessions: n.Sessions}
 	var keys []raftfsm.Summary
 	keys, v.WaitingPartial = state.Contended(maxWaitingKeys+contended+len(ofSingletons), maxLook)

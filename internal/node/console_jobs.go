@@ -106,18 +106,6 @@ func addJobs(v *diagnose.Facts, state *raftfsm.View, now time.Time) {
 // isRecord reports whether key is part of the record of a job. The dashboard shows the job instead.
 func isRecord(key string) bool { return strings.HasPrefix(key, jobs.Prefix) }
 
-// recordLocks counts the keys and holders of all records, and their contended keys.
-func recordLocks(state *raftfsm.View) (keys, holders, contended int) {
-	state.EachSummary(jobs.Prefix, "", 1, func(k raftfsm.Summary) bool {
-		keys, holders = keys+1, holders+len(k.Holders)+k.MoreHolders
-		if k.AllWaiters+k.GaveUp > 0 {
-			contended++
-		}
-		return true
-	})
-	return keys, holders, contended
-}
-
 // withoutJobs removes n processes that wait to run a singleton from the waiters of k. They stay in
 // a queue that has other requests too, because these wait behind them.
 func withoutJobs(k raftfsm.Summary, n int) raftfsm.Summary {

@@ -97,7 +97,7 @@ func pageOf(state *raftfsm.View, q diagnose.KeyQuery) diagnose.KeyPage {
 	size, last := 0, ""
 	_, ofSingletons := jobs.Waiting(state)
 	state.EachSummary(q.Prefix, q.After, diagnose.MaxListed, func(k raftfsm.Summary) bool {
-		if isRecord(k.Key) && !isRecord(q.Prefix) {
+		if jobs.Hidden(k.Key, q.Prefix) {
 			return true
 		}
 		if len(page.Keys) == q.Limit || size >= pageBytes {

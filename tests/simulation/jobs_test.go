@@ -26,12 +26,20 @@ func (m *member) job() distlock.JobInfo {
 	return all[0]
 }
 
+func (m *member) locksAndRecords() (all []distlock.LockInfo) {
+	m.w.t.Helper()
+	for _, prefix := range []string{"", jobs.Prefix} {
+		locks, err := m.cluster().Locks(m.w.until(10*time.Second), prefix)
+		m.w.succeeds(err)
+		all = append(all, locks...)
+	}
+	return all
+}
+
 // wantOnlyRecords checks that all locks are detached entries of the records of jobs.
 func (m *member) wantOnlyRecords() {
 	m.w.t.Helper()
-	locks, err := m.cluster().Locks(m.w.until(10*time.Second), "")
-	m.w.succeeds(err)
-	for _, l := range locks {
+	for _, l := range m.locksAndRecords() {
 		if !strings.HasPrefix(l.Key, jobs.Prefix) || !strings.Contains(l.Key, "/state/") || len(l.Waiters) > 0 {
 			m.w.fatalf("left behind: %+v", l)
 		}
@@ -128,6 +136,30 @@ func TestVirtualWaitingJobsAreNoWaitingRequests(t *testing.T) {
 			}
 			go m.cluster().Lock(w.t.Context(), singletonKey)
 			time.Sleep(cronSoon)
+		}
+	})
+}
+
+func TestVirtualRecordsOfJobsShowOnlyUnderTheirPrefix(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		c, ctx := w.startForJobs(1), w.until(time.Minute)
+		events, err := c.Watch(w.until(time.Second), "")
+		w.succeeds(err)
+		w.succeeds(c.RunSingleton(w.until(cronSoon), singletonKey, stopsAfter(0)))
+		var seen []string
+		for e := range events {
+			seen = append(seen, fmt.Sprint(e.Type, " ", e.Key))
+		}
+		if want := []string{"granted " + singletonKey, "released " + singletonKey}; !slices.Equal(seen, want) {
+			w.errorf("the events are %q, want %q", seen, want)
+		}
+		for prefix, want := range map[string]int{"": 0, "d": 0, jobs.Prefix: 1} {
+			if locks, err := c.Locks(ctx, prefix); err != nil || len(locks) != want {
+				w.errorf("Locks(%q) returned %+v, %v; want %d keys", prefix, locks, err, want)
+			}
+		}
+		if s, err := c.Stats(ctx); err != nil || s.Keys != 0 || s.Holders != 0 {
+			w.errorf("Stats returned %+v, %v; want no key and no holder", s, err)
 		}
 	})
 }

@@ -45,10 +45,8 @@ func (r *jobRecorder) queueSingletons(job func(context.Context) error, members .
 	for _, m := range members {
 		results = append(results, r.singleton(context.Background(), m, job))
 		r.w.within(time.Second, m.cfg.Name+" queues", func() bool {
-			locks, err := m.cluster().Locks(r.w.until(time.Second), "")
-			r.w.succeeds(err)
 			waiting := 0
-			for _, l := range locks {
+			for _, l := range m.locksAndRecords() {
 				waiting += len(l.Waiters)
 			}
 			return len(r.all()) > 0 && waiting == len(results)-1
