@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"testing"
@@ -160,13 +161,21 @@ func (c *counter) want(t *testing.T, want map[string]int) {
 	}
 }
 
+// jittery asks a few milliseconds late, so that another process is first at each tick.
+type jittery struct{ gocron.Locker }
+
+func (j jittery) Lock(ctx context.Context, key string) (gocron.Lock, error) {
+	time.Sleep(rand.N(10 * time.Millisecond))
+	return j.Locker.Lock(ctx, key)
+}
+
 // scheduleAll starts a scheduler in each process, with jobs that share a function and have no name.
 // It returns one second after a full ten seconds.
 func (f *fleet) scheduleAll(gap time.Duration, specs map[string]string) *counter {
 	c := &counter{runs: map[string]int{}}
 	time.Sleep(time.Until(distlock.Every(10 * time.Second).Next(time.Now()).Add(time.Second)))
 	for _, cluster := range f.clusters {
-		s, err := gocron.NewScheduler(gocron.WithDistributedLocker(gocronlock.NewLocker(cluster, gap)))
+		s, err := gocron.NewScheduler(gocron.WithDistributedLocker(jittery{gocronlock.NewLocker(cluster, gap)}))
 		check(f.t, err)
 		f.t.Cleanup(func() { check(f.t, s.Shutdown()) })
 		for job, seconds := range specs {
@@ -183,6 +192,23 @@ func TestLockerRunsEachJobOfOneFunctionOncePerTick(t *testing.T) {
 		c := newFleet(t).scheduleAll(8*time.Second, map[string]string{"a": "2/10", "with a": "2/10", "later": "5/10"})
 		time.Sleep(30 * time.Second)
 		c.want(t, map[string]int{"a": 3, "with a": 3, "later": 3})
+	})
+}
+
+func TestLockerRunsJobsOfOneFunctionWithShorterIntervals(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		c := f.scheduleAll(48*time.Minute, map[string]string{"a": "*/2", "b": "*/2", "slow": "*/10"})
+		time.Sleep(100 * time.Second)
+		c.want(t, map[string]int{"a": 50, "b": 50, "slow": 10})
+		check(t, f.clusters[0].Leave(t.Context()))
+		check(t, f.clusters[1].Leave(t.Context()))
+		time.Sleep(4 * time.Second) // two ticks may be missed
+		c.mu.Lock()
+		clear(c.runs)
+		c.mu.Unlock()
+		time.Sleep(10 * time.Second)
+		c.want(t, map[string]int{"a": 5, "b": 5, "slow": 1})
 	})
 }
 

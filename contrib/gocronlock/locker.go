@@ -22,7 +22,8 @@ import (
 //
 // The process that has started a job also runs its next ticks within minGap, and the other jobs of
 // that name. So a job with a shorter interval runs at each tick, and so do jobs without a name that
-// share a function. If that process stops, such a job can miss one tick before another takes over.
+// share a function. If that process stops, such a job can miss one tick before another takes over,
+// or two if it shares its name.
 //
 // The keys are the job's name (see gocron.WithName), and that name followed by "@gocron" or
 // "@gocron/edit". minGap is more than zero and at most 30 days; otherwise no job starts. Without a
@@ -58,6 +59,7 @@ type job struct {
 	busy      bool
 	refusedBy distlock.Fence // the gap that has refused the last run
 	refusedAt time.Time
+	refusals  int // the ticks that refusedBy has refused
 }
 
 // job returns the job that has ctx. The locker forgets it when ctx ends.
@@ -80,6 +82,18 @@ func (l *locker) job(ctx context.Context, key string) *job {
 		})
 	}
 	return n.jobs[id]
+}
+
+// patience returns how many ticks of j one gap refuses before j replaces it. After one, the gap's
+// process may merely be a moment late. To replace it then is harmless, unless another job of that
+// name was just refused: the gap's process would be refused too, and nobody would run that job.
+func (l *locker) patience(j *job) int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(j.jobs) > 1 {
+		return 2
+	}
+	return 1
 }
 
 func (l *locker) Lock(ctx context.Context, key string) (gocron.Lock, error) {
@@ -116,7 +130,7 @@ func (l *locker) Lock(ctx context.Context, key string) (gocron.Lock, error) {
 
 // beginGap records a start in a lock that is left to expire: a short job ends before the other
 // processes reach the same tick. It replaces the gap of this process, and a gap that has refused
-// the previous run of j too, because its process has then started nothing for a whole interval.
+// earlier runs of j too, because its process has then started nothing for a whole interval.
 func (l *locker) beginGap(ctx context.Context, j *job, asked time.Time) error {
 	key := j.key + "@gocron"
 	return l.cluster.Do(ctx, key+"/edit", func(ctx context.Context, _ distlock.Fence) error {
@@ -126,8 +140,13 @@ func (l *locker) beginGap(ctx context.Context, j *job, asked time.Time) error {
 		}
 		if len(holders) > 0 {
 			gap := holders[0].Fence
-			if gap != j.started && (gap != j.refusedBy || !asked.After(j.refusedAt)) {
-				j.refusedBy, j.refusedAt = gap, time.Now()
+			if gap != j.refusedBy {
+				j.refusedBy, j.refusals = gap, 0
+			}
+			if newTick := asked.After(j.refusedAt); gap != j.started && (!newTick || j.refusals < l.patience(j)) {
+				if j.refusedAt = time.Now(); newTick || j.refusals == 0 {
+					j.refusals++
+				}
 				return fmt.Errorf("gocronlock: another process has started job %q within %v: %w", j.key, l.minGap, distlock.ErrHeld)
 			}
 			if err := l.cluster.ForceUnlock(ctx, key); err != nil && !errors.Is(err, distlock.ErrNotHeld) {
