@@ -90,13 +90,13 @@ fleet:
 		DISTLOCK_MEMBERS=$$n DISTLOCK_PEERS=$$peers $(LONG) -v -run '^TestLongFleetOnOneMachine$$' ./tests/cluster; \
 	done; done
 
-## Kill the leader of DISTLOCK_MEMBERS (400) members with a Secret, and time the
-## failover. Needs an idle Linux machine, and more than two cores for 400 processes.
+## Kill the leader of DISTLOCK_MEMBERS members with a Secret, and time the
+## failover. Needs an idle Linux machine.
 bench-fleet:
 	$(LONG) -run '^$$' -bench '^BenchmarkFleetFailover$$' -benchtime 1x ./tests/cluster
 
-## Test the recipes in docs/fencing for sqlc, GORM, ent, MongoDB, DynamoDB, Spanner
-## and Kafka. CI does not build them.
+## Test the recipes in docs/fencing-stores.md for sqlc, GORM, ent, MongoDB, DynamoDB,
+## Spanner and Kafka. CI does not build them.
 recipes:
 	go -C tests/external/recipes/ent run generate.go
 	CGO_ENABLED=0 go -C tests/external/recipes/pgx run github.com/sqlc-dev/sqlc/cmd/sqlc@v1.31.1 generate
@@ -139,7 +139,7 @@ fencing-cost:
 	.ci/databases redis -- go -C tests/external test -run '^$$' -bench . -benchtime 10000x ./storetest
 	go -C contrib/grpcfence test -run '^$$' -bench . -benchmem .
 
-### Releases (docs/releasing.md)
+### Releases (docs/contributing/releasing.md)
 
 ## Renew the pictures of the dashboard in docs. Needs Node.js 20, and Debian's
 ## chromium, fonts-inter and pngquant.
