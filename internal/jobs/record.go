@@ -53,6 +53,8 @@ const (
 
 	// lateAfter is how long after its time a tick that has not started counts as missed.
 	lateAfter = time.Minute
+	// blockedAfter is longer than any pause between two runs of a singleton or shard.
+	blockedAfter = 2 * maxPause
 )
 
 // Kind is the kind of a job.
@@ -269,6 +271,8 @@ type Info struct {
 	Missed time.Time
 	// NeverDue says that the schedule of a cron job has had no tick and has no next one.
 	NeverDue bool
+	// Blocked says that processes have waited for two minutes to run a singleton or shards, in vain.
+	Blocked bool
 }
 
 // List returns the jobs whose records are among grants, in the order of their keys. It is pure.
@@ -308,6 +312,9 @@ func (r record) info(key string, now time.Time) Info {
 	slices.Sort(info.Running)
 	info.Running = slices.Compact(info.Running)
 	if info.Kind != Cron {
+		old := func(e entry) bool { return now.Sub(e.written()) > blockedAfter }
+		info.Blocked = info.Runs == 0 && !info.Paused && old(r.latest(statePart)) && old(r.latest(resumedPart)) &&
+			slices.ContainsFunc(r, func(e entry) bool { return !e.grant.Detached && old(e) })
 		return info
 	}
 	s := r.latest(statePart)

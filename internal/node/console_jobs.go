@@ -90,7 +90,8 @@ func jobsOf(all []jobs.Info) []diagnose.Job {
 		list[i] = diagnose.Job{
 			Kind: string(j.Kind), Shards: j.Shards, Running: notNull(j.Running), Runs: j.Runs, Since: j.Since, Unattended: !j.Attended,
 			Paused: j.Paused, Triggered: j.Triggered, Next: j.Next, LastOK: j.LastOK, Failures: j.Failures, Missed: j.Missed, NeverDue: j.NeverDue,
-			Last: diagnose.JobRun{Process: j.Last.Process, Tick: j.Last.Tick, Started: j.Last.Started, Ended: j.Last.Ended, Error: j.Last.Err},
+			Blocked: j.Blocked,
+			Last:    diagnose.JobRun{Process: j.Last.Process, Tick: j.Last.Tick, Started: j.Last.Started, Ended: j.Last.Ended, Error: j.Last.Err},
 		}
 		list[i].Key, list[i].KeyBase64 = diagnose.Readable(j.Key)
 		list[i].MarkProblem()

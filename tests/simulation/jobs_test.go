@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -137,6 +138,29 @@ func TestVirtualWaitingJobsAreNoWaitingRequests(t *testing.T) {
 			go m.cluster().Lock(w.t.Context(), singletonKey)
 			time.Sleep(cronSoon)
 		}
+	})
+}
+
+func TestVirtualSingletonBehindAnotherLockIsAFinding(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		c, m := newCronWorld(w, 1), w.members[0]
+		wantFinding := func(after time.Duration, want bool) {
+			w.t.Helper()
+			c.offset.Add(int64(after))
+			time.Sleep(2 * time.Second)
+			page := httptest.NewRecorder()
+			m.cluster().Handler().ServeHTTP(page, httptest.NewRequest("GET", "/", nil))
+			if strings.Contains(page.Body.String(), "does not start") != want {
+				w.errorf("want the finding: %v; the page is:\n%s", want, page.Body)
+			}
+		}
+		forgotten := m.lock(singletonKey)
+		go m.cluster().RunSingleton(context.Background(), singletonKey, stopsAfter(0))
+		wantFinding(0, false)
+		wantFinding(2*time.Minute, true)
+		w.unlock(forgotten)
+		wantFinding(0, false)
+		wantFinding(time.Hour, false)
 	})
 }
 

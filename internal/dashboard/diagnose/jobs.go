@@ -39,6 +39,7 @@ type Job struct {
 	Runs        int       `json:"runs,omitempty"`         // in progress: at most 1, or Shards
 	Since       time.Time `json:"since,omitzero"`         // the start of the oldest of them
 	Unattended  bool      `json:"unattended,omitempty"`   // no process runs it or waits to run it
+	Blocked     bool      `json:"blocked,omitempty"`      // it has waited two minutes for its key
 	Paused      bool      `json:"paused,omitempty"`
 	Triggered   bool      `json:"triggered,omitempty"` // a requested run has not started yet
 	Next        time.Time `json:"next,omitzero"`       // the next tick of a cron job
@@ -73,7 +74,7 @@ var jobChecks = []jobCheck{
 	{JobMissed, "one job missed a tick", "jobs missed a tick", func(j Job) bool { return !j.Missed.IsZero() }, (*Facts).missedTick},
 	{JobNeverDue, "one job is never due", "jobs are never due", func(j Job) bool { return j.NeverDue }, (*Facts).neverDue},
 	// This is also the end of every job that is removed on purpose, so it changes no headline.
-	{JobStopped, "", "", func(j Job) bool { return j.Unattended && j.Kind != "cron" }, (*Facts).stoppedJob},
+	{JobStopped, "", "", func(j Job) bool { return j.Blocked || j.Unattended && j.Kind != "cron" }, (*Facts).stoppedJob},
 }
 
 // worst returns the index of the first check that applies to j, or len(jobChecks).
@@ -161,6 +162,10 @@ func (v *Facts) neverDue(Job) Finding {
 	return Finding{Text: "is never due: its schedule has no tick.", Help: "Correct the schedule, or pause the job if it is retired."}
 }
 
-func (v *Facts) stoppedJob(Job) Finding {
+func (v *Facts) stoppedJob(j Job) Finding {
+	if j.Blocked {
+		return Finding{Level: Info, Text: "does not start, although processes wait for it.",
+			Help: "Check which lock holds the job's key. A process of an earlier release may run the job without a record."}
+	}
 	return Finding{Level: Info, Text: "has no process.", Help: retire}
 }

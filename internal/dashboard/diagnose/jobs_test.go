@@ -32,6 +32,8 @@ func TestFindingsAboutJobs(t *testing.T) {
 		{Job{NeverDue: true}, JobNeverDue,
 			"Locks are granted, but one job is never due. Job k is never due: its schedule has no tick. Correct the schedule, or pause the job if it is retired."},
 		{Job{Kind: "shards", Unattended: true}, JobStopped, "Locks are granted. Job k has no process. " + retire},
+		{Job{Kind: "singleton", Blocked: true}, JobStopped, "Locks are granted. Job k does not start, although processes wait for it. " +
+			"Check which lock holds the job's key. A process of an earlier release may run the job without a record."},
 	} {
 		c.job.Key = "k"
 		c.job.MarkProblem()
