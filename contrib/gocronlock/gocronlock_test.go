@@ -152,6 +152,12 @@ func (c *counter) run(job string) {
 	time.Sleep(time.Second / 2)
 }
 
+func (c *counter) reset() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	clear(c.runs)
+}
+
 func (c *counter) want(t *testing.T, want map[string]int) {
 	t.Helper()
 	c.mu.Lock()
@@ -204,9 +210,7 @@ func TestLockerRunsJobsOfOneFunctionWithShorterIntervals(t *testing.T) {
 		check(t, f.clusters[0].Leave(t.Context()))
 		check(t, f.clusters[1].Leave(t.Context()))
 		time.Sleep(4 * time.Second) // two ticks may be missed
-		c.mu.Lock()
-		clear(c.runs)
-		c.mu.Unlock()
+		c.reset()
 		time.Sleep(10 * time.Second)
 		c.want(t, map[string]int{"a": 5, "b": 5, "slow": 1})
 	})
@@ -221,9 +225,7 @@ func TestLockerRunsAJobWithAShorterIntervalAlsoAfterLeave(t *testing.T) {
 		check(t, f.clusters[0].Leave(t.Context()))
 		check(t, f.clusters[1].Leave(t.Context()))
 		time.Sleep(2 * time.Second) // one tick may be missed
-		c.mu.Lock()
-		clear(c.runs)
-		c.mu.Unlock()
+		c.reset()
 		time.Sleep(10 * time.Second)
 		c.want(t, map[string]int{"outbox": 5})
 	})
