@@ -17,7 +17,7 @@ import (
 //
 // The pre-vote also measures the network and the other voters. The winner waits twice that time,
 // and campaigns only if the leader is still silent. So slow answers everywhere are no reason for an
-// election, but a leader that alone is slow is replaced.
+// election, but a leader that alone is slow is replaced. Nobody waits for a leader that is gone.
 
 const (
 	// firstPoll is the pause after the first pre-vote: another voter may notice a death a moment
@@ -26,6 +26,9 @@ const (
 	// electionStagger separates the campaigns of the followers, so that they do not split the votes.
 	// They campaign in the order of their IDs.
 	electionStagger = HeartbeatInterval / 2
+	// voteWrites is the number of writes that Raft needs for a vote, with one to spare. The candidate
+	// makes them first, and then each voter.
+	voteWrites = 4
 )
 
 // suspicion is what this server knows about the silence of its leader.
@@ -40,6 +43,7 @@ type suspicion struct {
 type contactID struct {
 	term uint64
 	at   time.Time
+	from raft.ServerID // set for a heartbeat
 }
 
 // lastContact counts only heartbeats, once the term has had one. They do not wait for the disk of
@@ -50,7 +54,15 @@ func (r *Replica) lastContact() contactID {
 	if beat := r.validator.lastBeat.Load(); beat != nil && beat.term >= term {
 		return *beat
 	}
-	return contactID{term, running.LastContact()}
+	return contactID{term: term, at: running.LastContact()}
+}
+
+// LastFollowed returns the latest leader that has sent this server a heartbeat, or zero.
+func (r *Replica) LastFollowed() (leader wire.UUID) {
+	if beat := r.validator.lastBeat.Load(); beat != nil {
+		leader, _ = wire.ParseUUID(string(beat.from)) // zero after an error
+	}
+	return leader
 }
 
 // SuspectGone reports that the process of leader is gone from its address. If that is the leader of
@@ -149,17 +161,23 @@ func (r *Replica) campaign(voters []raft.Server, last contactID) {
 			rank++
 		}
 	}
-	turn := time.NewTimer(2*roundTrip + rank*(electionStagger+2*roundTrip))
+	vote := voteWrites * time.Duration(r.store.lastWrite.Load())
+	wait := rank * (max(electionStagger, 2*vote) + 2*roundTrip)
+	if _, gone := r.suspects(); !gone {
+		wait += 2 * roundTrip
+	}
+	turn := time.NewTimer(wait)
 	defer turn.Stop()
 	select {
 	case <-turn.C:
 	case <-r.transport.closed:
 		return
 	}
+	r.enterTerm(0) // only waits for Raft, which may still be saving a vote for another server
 	r.suspicion.mu.Lock()
 	mayBegin := r.lastContact() == last && time.Until(r.suspicion.campaignEnds) <= 0
 	if mayBegin {
-		r.suspicion.campaignEnds = time.Now().Add(SuspectAfter + 2*roundTrip + r.cfg.Lag.Stretch(callHops))
+		r.suspicion.campaignEnds = time.Now().Add(SuspectAfter + 2*(roundTrip+vote) + r.cfg.Lag.Stretch(callHops))
 	}
 	r.suspicion.mu.Unlock()
 	if !mayBegin {
