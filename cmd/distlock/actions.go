@@ -78,12 +78,13 @@ func (c *call) unlock() error {
 	if !slices.ContainsFunc(page.Keys, func(k diagnose.Key) bool { return mayHold(k, key, fence) }) {
 		return errors.New("no grant has this key and fence")
 	}
-	fmt.Fprintln(c.dialog(), "A paused holder may still write later; only a fence check rejects such a write.")
+	fmt.Fprintln(c.dialog(), "Forcing cancels the holder's context, but does not wait for its code.\n"+
+		"A holder that is paused or ignores its context may still write; only a fence check rejects such a write.")
 	if !c.confirmed(fmt.Sprintf("Force %q with fence %d?", key, fence)) {
 		return errors.New("not confirmed; nothing was changed. In a script, give --yes")
 	}
 	return c.act(url.Values{"key": {key}, "fence": {fmt.Sprint(fence)}},
-		"Forced. The key is free when the holder confirms or its session expires.")
+		"Forced. The key is free once the holder's process is told, or its session expires. Its code may still run.")
 }
 
 // mayHold reports whether k is key, and has a holder with fence or holders that are not listed.
@@ -119,7 +120,7 @@ func (c *call) reform() error {
 	names := c.args
 	if len(names) == 0 {
 		if names = o.Gone; !c.confirmed("Have all of them stopped for good?") {
-			return errors.New("not confirmed; nothing was changed. In a script, give the names as arguments, or -yes")
+			return errors.New("not confirmed; nothing was changed. In a script, give the names as arguments, or --yes")
 		}
 	}
 	err = c.act(url.Values{"gone": names}, "Reformed. The new cluster grants locks after its grace period.")

@@ -108,7 +108,7 @@ func TestReform(t *testing.T) {
 		{args: "reform --yes URL", sent: all},
 		{args: "reform URL a&b 10.0.0.3:7950", sent: "a&b 10.0.0.3:7950"},
 		{args: "reform URL -yes a&b", result: diagnose.ErrConflict, sent: "a&b", want: "409 Conflict"},
-		{args: "reform URL", want: "give the names as arguments, or -yes"},
+		{args: "reform URL", want: "give the names as arguments, or --yes"},
 		{args: "reform URL", input: "n\n", want: "not confirmed"},
 		{args: "reform URL -yes", result: diagnose.ErrPending, sent: all, want: `not known yet; "distlock top" and the log of shop-2`},
 		{args: "reform URL -yes", noOperator: true, want: "must set Config.Operator"},

@@ -39,7 +39,7 @@ func (c *call) top() error {
 // granting returns nil if the cluster grants locks.
 func granting(o overview) error {
 	blocks := func(f diagnose.Finding) bool { return f.ID == "grace-period" || f.ID == "two-clusters" }
-	err := errors.New("the answer does not say that locks are granted: " + wire.Printable(o.Verdict.Text))
+	err := errors.New("the dashboard reports: " + wire.Printable(o.Verdict.Text))
 	switch {
 	case stopped(o): // the cluster may be well
 		return &exitError{exitWrongURL, err}

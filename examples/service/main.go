@@ -1,5 +1,5 @@
 // This example is the whole main function of a service in production: an HTTP server, probes, the
-// dashboard, two jobs and a graceful stop. Copy it, and replace the three functions below main.
+// dashboard, two jobs and a graceful stop. Copy it, and replace the functions below main.
 //
 //	go run ./examples/service
 //	curl -X POST 127.0.0.1:8080/order
@@ -12,6 +12,7 @@
 //	DISTLOCK_SECRET_FILE=/run/secrets/distlock
 //	SHOP_HTTP=:8080
 //	SHOP_ADMIN=:8090
+//	SHOP_ADMIN_PASSWORD=…
 //
 // SHOP_ADMIN serves /livez, /readyz, /metrics and the dashboard. Customers must not reach it.
 // distlock.ConfigFromEnv lists the other variables.
@@ -20,6 +21,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"crypto/subtle"
 	"errors"
 	"fmt"
 	"log"
@@ -37,6 +39,7 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
+	cfg.Operator = operator // who may force a lock, steer a job or call Reform
 	signalled, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(signalled, stop)  // a second signal ends the process at once
 	cluster, err := distlock.Start(cfg) // joins in the background; /readyz says when it is done
@@ -56,19 +59,30 @@ func main() {
 	}
 }
 
+// operator accepts any name with the password in SHOP_ADMIN_PASSWORD, and nobody if that is empty.
+func operator(r *http.Request) (string, error) {
+	name, password, _ := r.BasicAuth()
+	if want := os.Getenv("SHOP_ADMIN_PASSWORD"); want == "" || subtle.ConstantTimeCompare([]byte(password), []byte(want)) != 1 {
+		return "", errors.New("give your name, and the password in SHOP_ADMIN_PASSWORD of the service")
+	}
+	return name, nil
+}
+
 // routes returns what customers reach. The lock keeps all other orders from selling at that time.
 func routes(locks distlock.Locker) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /order", func(w http.ResponseWriter, r *http.Request) {
+		var sold distlock.Fence
 		err := locks.Do(r.Context(), "sku-42", func(_ context.Context, fence distlock.Fence) error {
-			// Check the stock and deduct here, in distlock.SQLGuard.Tx.
-			_, err := fmt.Fprintf(w, "sold under fence %d\n", fence)
-			return err
+			sold = fence // check the stock and deduct here, in distlock.SQLGuard.Tx
+			return nil
 		}, distlock.Wait(5*time.Second))
 		if err != nil {
 			log.Print(err) // it names other processes, which customers must not see
 			http.Error(w, "try again later", http.StatusServiceUnavailable)
+			return
 		}
+		fmt.Fprintf(w, "sold under fence %d\n", sold) // only now: Do also fails if the lock was lost
 	})
 	return mux
 }
@@ -81,7 +95,7 @@ func sendMail(ctx context.Context) error {
 	return nil
 }
 
-// writeReport runs once each night, in one process.
+// writeReport runs once each night, in one process. The tick of a triggered run is its start.
 func writeReport(_ context.Context, tick time.Time) error {
 	log.Print("this process writes the report of ", tick.Format(time.DateOnly))
 	return nil

@@ -108,15 +108,26 @@ func (s *service) terminate(t *testing.T) {
 
 func TestServesAndStops(t *testing.T) {
 	t.Parallel()
-	s := start(t, "127.0.0.1:0")
+	s := start(t, "127.0.0.1:0", "SHOP_ADMIN_PASSWORD=pw")
 	s.awaitAnswer(t, "GET", s.admin+"/readyz", 200, "")
 	s.awaitAnswer(t, "POST", s.shop+"/order", 200, "sold under fence")
 	s.awaitAnswer(t, "GET", s.shop+"/status", 404, "")
 	s.awaitAnswer(t, "GET", s.admin+"/keys", 200, "mailer")
 	s.await(t, "the singleton runs", s.sendsMail)
+	s.awaitAnswer(t, "POST", "anna:wrong@"+s.admin+"/login", 401, "")
+	s.awaitAnswer(t, "GET", "anna:pw@"+s.admin+"/overview", 200, `"can_force":true`)
 	s.terminate(t)
 	if log := s.log.String(); !strings.Contains(log, "stops sending mail") || !strings.Contains(log, "INFO left") {
 		t.Errorf("the job has not returned, or the process has not left:\n%s", log)
+	}
+}
+
+func TestNobodyOperatesWithoutAPassword(t *testing.T) {
+	t.Setenv("SHOP_ADMIN_PASSWORD", "")
+	r := &http.Request{Header: http.Header{}}
+	r.SetBasicAuth("anna", "")
+	if name, err := operator(r); err == nil {
+		t.Errorf("%q is accepted", name)
 	}
 }
 

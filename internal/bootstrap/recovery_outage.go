@@ -12,6 +12,7 @@ import (
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/peers"
+	"github.com/godistlock/distlock/internal/transport/mux"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -27,6 +28,7 @@ type Outage struct {
 	Voters, Answering int
 	Durable           bool
 	Alone             bool // no other process answers
+	Rejected          bool // processes that are needed run, but reject this one; Advice begins with that
 	Missing           []diagnose.Missing
 	Unaccounted       []string // see Roll.Gone; set in place of Missing if the cluster is not open
 	Advice            string   // the operator's next step
@@ -36,9 +38,10 @@ type Outage struct {
 // processes that an operator must name in Reform, as far as they are known.
 func (pr *Prober) Outage(ctx context.Context) Outage {
 	if !pr.self.Open() {
-		o := Outage{Advice: pr.Waiting()}
-		if keeper, roll := pr.self.Keeper, pr.self.Roll(); !keeper.decides() {
-			o.Unaccounted = roll.Gone(pr.seesTooFew(roll))
+		keeper, roll := pr.self.Keeper, pr.self.Roll()
+		o := Outage{Advice: pr.Waiting(), Rejected: len(pr.rejectionsOutside(roll)) > 0}
+		if !keeper.decides() {
+			o.Unaccounted = roll.Gone(pr.seesTooFew(roll) && !o.Rejected)
 		} else if keeper.needsReform() {
 			o.Unaccounted = []string{unnamed}
 		}
@@ -117,7 +120,23 @@ func (pr *Prober) outageOf(voters []gossip.Member, all int, answers func(gossip.
 	}
 	slices.SortFunc(o.Missing, func(a, b diagnose.Missing) int { return cmp.Compare(a.Name, b.Name) })
 	o.Advice = pr.nextStep(o)
+	if o.Durable || !pr.self.Keeper.decides() { // otherwise the witness ends the outage
+		o.explain(pr.recentRejections())
+	}
 	return o
+}
+
+// explain marks the voters that only seem to be missing, and replaces the advice if there are any.
+func (o *Outage) explain(r rejections) {
+	if o.Voters > 0 {
+		r = slices.DeleteFunc(r, func(x mux.RejectedPeer) bool {
+			return !slices.ContainsFunc(o.Missing, func(m diagnose.Missing) bool { return m.Addr == x.Addr && !m.Restarted })
+		})
+	}
+	for i, m := range o.Missing {
+		o.Missing[i].Rejects = r.has(m.Addr)
+	}
+	o.Rejected, o.Advice = len(r) > 0, cmp.Or(r.advice(), o.Advice)
 }
 
 // nameMissing lists the processes of o.Missing that need an action.

@@ -7,13 +7,15 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/gossip"
+	"github.com/godistlock/distlock/internal/transport/mux"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
 // Prober finds out which voters are missing, and whether they are gone for good.
 type Prober struct {
 	env
-	self *Self
+	self     *Self
+	rejected func() []mux.RejectedPeer
 
 	voters     atomic.Pointer[map[wire.UUID]gossip.Member] // see RememberVoters; nil at first
 	candidates atomic.Pointer[[]gossip.Member]             // see silentCandidates
@@ -28,9 +30,9 @@ type Prober struct {
 	missedEarly map[wire.UUID]time.Time
 }
 
-// NewProber returns a Prober.
-func NewProber(self *Self) *Prober {
-	return &Prober{env: self.env, self: self, missedEarly: make(map[wire.UUID]time.Time)}
+// NewProber returns a Prober. rejected returns a new list at each call.
+func NewProber(self *Self, rejected func() []mux.RejectedPeer) *Prober {
+	return &Prober{env: self.env, self: self, rejected: rejected, missedEarly: make(map[wire.UUID]time.Time)}
 }
 
 // LeaderFound discards the result of the last attempt at recovery.

@@ -23,14 +23,15 @@ func (pr *Prober) Waiting() string {
 	waiting, refusal := pr.waiting, pr.refusal
 	pr.mu.Unlock()
 	witness := pr.self.Keeper.waiting()
+	roll := pr.self.Roll()
+	rejection := pr.rejectionsOutside(roll).advice()
 	switch {
 	case witness != "" && pr.cfg.OnlyLocal:
 		return joinTexts(witness, pr.wrongAddress(Roll{}))
 	case witness != "":
-		return witness
+		return joinTexts(rejection, witness)
 	case !pr.self.Open():
-		roll := pr.self.Roll()
-		return joinTexts(waiting, pr.wrongAddress(roll), pr.whoIsMissing(roll))
+		return joinTexts(rejection, waiting, pr.wrongAddress(roll), pr.whoIsMissing(roll, rejection != ""))
 	}
 	if leader, _ := pr.peers.LeaderHint(); !leader.IsZero() {
 		return refusal
@@ -42,6 +43,8 @@ func (pr *Prober) Waiting() string {
 	others, all := pr.otherVoters()
 	o := pr.outageOf(others, all, gossip.IsLive)
 	switch {
+	case o.Rejected:
+		return joinTexts(o.Advice, text+" that this process can reach")
 	case all == 0:
 		return joinTexts(text, o.Advice)
 	case len(o.Missing) == 0:
@@ -100,7 +103,8 @@ func (pr *Prober) wrongAddress(roll Roll) string {
 }
 
 // whoIsMissing names the listed addresses that a process without a cluster waits for, with advice.
-func (pr *Prober) whoIsMissing(roll Roll) string {
+func (pr *Prober) whoIsMissing(roll Roll, rejected bool) string {
+	rejected = rejected || roll.anotherSecret()
 	var named, failure, advice string
 	missing, obstacle, tooFew := roll.Missing(), roll.Obstacle(), pr.seesTooFew(roll)
 	members := gossip.LatestByAddr(pr.peers.Gossip.Members()) // roll may be older
@@ -116,13 +120,13 @@ func (pr *Prober) whoIsMissing(roll Roll) string {
 		failure, _, _ = strings.Cut(roll.Failure.Error(), "\n")
 	}
 	switch {
-	case obstacle != "" || pr.cfg.Alone || roll.anotherSecret():
+	case obstacle != "" || pr.cfg.Alone || rejected:
 	case named != "":
 		advice = "check Peers, that the missing processes run, and that TCP and UDP of the port pass between all processes"
 	case tooFew && roll.AllPresent() && len(roll.Entries)+1 < pr.cfg.Expect:
 		advice = "Peers and Discover list no more processes: check them, start more, or lower Expect"
 	}
-	if obstacle == "" && tooFew && !roll.anotherSecret() && pr.waitedFor(diagnose.GoneAfter) {
+	if obstacle == "" && tooFew && !rejected && pr.waitedFor(diagnose.GoneAfter) {
 		advice = joinTexts(advice, "to start without the missing processes, confirm with Reform that they have stopped")
 	}
 	return joinTexts(named, failure, obstacle, advice)

@@ -26,6 +26,7 @@ const (
 type Entry struct {
 	Addr     string // "" for a lookup that has failed
 	Fixed    bool   // an entry of Peers stands for this address alone
+	OneSided bool   // only one of the two processes has a Secret or TLS
 	Presence Presence
 	Seen     string       // the result in words, for an operator; "" if a process is present
 	Welcome  wire.Welcome // zero unless a process of this group has answered
@@ -124,9 +125,9 @@ func (r Roll) Gone(tooFew bool) (gone []string) {
 	return gone
 }
 
-// anotherSecret reports whether a process answers with another secret. It has not stopped.
+// anotherSecret reports whether a process answers with another secret, or none. It has not stopped.
 func (r Roll) anotherSecret() bool {
-	return slices.ContainsFunc(r.Entries, func(e Entry) bool { return e.Seen == anotherSecret })
+	return slices.ContainsFunc(r.Entries, func(e Entry) bool { return e.Seen == anotherSecret || e.OneSided })
 }
 
 // AllPresent reports whether a process has answered at every listed address.

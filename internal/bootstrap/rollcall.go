@@ -206,7 +206,8 @@ func (rc *rollCall) dial(ctx context.Context, addr string) Entry {
 	w, connected, err := rc.peers.Visit(ctx, addr)
 	if err != nil && !peers.HasForgotten(err) {
 		presence, seen := classify(err, connected)
-		return Entry{Addr: addr, Presence: presence, Seen: seen}
+		oneSided := w.Refusal == wire.RefusedPlain || w.Refusal == wire.RefusedTLS
+		return Entry{Addr: addr, OneSided: oneSided, Presence: presence, Seen: seen}
 	}
 	known := func(m gossip.Member) bool {
 		return m.Instance == w.Instance && m.Cluster == w.Cluster && gossip.IsLive(m)

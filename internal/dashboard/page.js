@@ -317,7 +317,7 @@ function askForce(k, h) {
   const when = h.detached ? '' : `, at the latest when the session of ${who} expires (${view.session_ttl_s} s)`;
   ask(`Force ${shorten(keyName(k))}`, 'unlock', { ...keyParam('key', k), fence: h.fence },
     el('p', {}, prose(`${h.member || 'The holder'} must stop using the lock. ${next}${when}.`)),
-    el('p', {}, prose(`If ${who} is paused, it may still write later; only a fence check rejects such a write.`)));
+    el('p', {}, prose(`If ${who} is paused or ignores its context, it may still write later; only a fence check rejects such a write.`)));
 }
 
 function askReform() {

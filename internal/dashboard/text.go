@@ -73,7 +73,8 @@ func actionText(o diagnose.Overview, f diagnose.Finding) string {
 	case o.NoOperator && f.Forceable():
 		return "Config.Operator is not set, so only the program can force it: with Cluster.ForceUnlock."
 	case o.NoOperator:
-		return "Config.Operator is not set, so only the program can reform the cluster: with Cluster.Reform."
+		return "Config.Operator is not set, so only the program can reform the cluster: with Cluster.Reform. " +
+			"With a DataDir, a file named reform in it does the same. Without one, stop all processes and start them again."
 	case !f.Forceable():
 		return "curl -d " + strings.ReplaceAll(url.Values{"gone": o.Gone}.Encode(), "&", " -d ") + " …/reform"
 	}

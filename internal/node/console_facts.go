@@ -180,7 +180,7 @@ func addServerFacts(v *diagnose.Facts, servers []serverFacts, members []membersh
 func (s *Console) localFacts(outage bootstrap.Outage) diagnose.Facts {
 	v := diagnose.Facts{
 		LeaderLost: s.leaderLost(), LocksEnd: s.node.Self.LeaseEnd(), Durable: outage.Durable,
-		Missing: outage.Missing, Advice: outage.Advice, Alone: outage.Alone, Unaccounted: outage.Unaccounted,
+		Missing: outage.Missing, Advice: outage.Advice, Alone: outage.Alone, ShutOut: outage.Rejected, Unaccounted: outage.Unaccounted,
 	}
 	v.At, v.Voters, v.Witness = time.Now(), votersOf(outage.Voters, outage.Answering), s.witness()
 	if rep := s.node.Self.Replica(); rep != nil {
@@ -195,7 +195,7 @@ func (s *Console) localFacts(outage bootstrap.Outage) diagnose.Facts {
 		v.Jobs, v.MoreJobs = last.Jobs, last.MoreJobs
 	}
 	for _, m := range outage.Missing { // gossip takes seconds to detect a death
-		if !m.Restarted && !m.Candidate {
+		if !m.Restarted && !m.Candidate && !m.Rejects {
 			v.Members = append(v.Members, diagnose.Member{Name: m.Name, Addr: m.Addr, Role: diagnose.Voter, State: diagnose.Failed, Since: m.Since})
 		}
 	}
@@ -306,9 +306,13 @@ func (s *Console) addOutsiders(v *diagnose.Facts) {
 	}
 	slices.Sort(v.Conflicts)
 	v.Conflicts = slices.Compact(v.Conflicts)
-	for _, x := range s.node.mux.RejectedPeers() {
-		if x.Reason != "cluster" { // Conflicts has those, and only until the clusters have merged
-			v.Rejected = cmp.Or(v.Rejected, x.Describe())
+	rejected := s.node.mux.RejectedPeers()
+	for _, incoming := range []bool{false, true} { // only a dial knows the peer's listed address
+		for _, x := range rejected {
+			// Conflicts has the peers of another cluster, and only until the clusters have merged.
+			if v.Rejected == "" && x.Incoming == incoming && x.Reason != "cluster" {
+				v.Rejected, v.RejectedAt = x.Describe(), x.Last
+			}
 		}
 	}
 }

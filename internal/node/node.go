@@ -167,7 +167,7 @@ func compose(cfg Config) *Node {
 	}, n.Peers)
 	n.Self = bootstrap.NewSelf(n.ctx, n, cfg.Config, n.Peers, n.Membership)
 	n.Grace = bootstrap.NewGrace(n.Self)
-	n.Prober = bootstrap.NewProber(n.Self)
+	n.Prober = bootstrap.NewProber(n.Self, func() []mux.RejectedPeer { return n.mux.RejectedPeers() })
 	n.Console = newConsole(n)
 	h.Self, h.Prober = n.Self, n.Prober
 	return n

@@ -10,16 +10,18 @@ type Facts struct {
 	Stopped    bool      `json:"-"` // the serving process has stopped
 	Failure    string    `json:"-"` // the error that has stopped it, if any
 	Alone      bool      `json:"-"` // no other process answers the serving process
+	ShutOut    bool      `json:"-"` // running processes reject the serving process; Advice says why
 	LeaderLost time.Time `json:"-"` // zero if the serving process knows a leader
 	LocksEnd   time.Time `json:"-"` // when held locks end without a leader
 	Advice     string    `json:"-"` // the next step without a leader
 
-	Durable   bool
-	Missing   []Missing
-	Standbys  []string // standbys that answer
-	Conflicts []string // processes of another cluster
-	Rejected  string   // the text of the first rejected peer
-	Old       []string // processes with an older version
+	Durable    bool
+	Missing    []Missing
+	Standbys   []string  // standbys that answer
+	Conflicts  []string  // processes of another cluster
+	Rejected   string    // the text of the first rejected peer
+	RejectedAt time.Time `json:",omitzero"` // when it was last rejected
+	Old        []string  // processes with an older version
 
 	NoWitness   []string // processes that may vote and lack the witness that others have
 	WitnessDown []string // voters whose calls of the witness fail
@@ -50,6 +52,7 @@ type Missing struct {
 	ReplacedAt time.Time // when a standby may take its place
 	Restarted  bool      // its process runs again, without the old data
 	DiskHangs  bool
+	Rejects    bool // its process runs, but has another secret or group
 	Left       bool // the process has called Leave
 	Dead       bool // the death of the server is proven
 	Mapped     bool // a NAT or proxy keeps its restart from proving its death

@@ -14,6 +14,8 @@ const (
 	NoLeaderAfter = 2 * time.Second
 	// GoneAfter is how long a cluster is without a leader before they name Reform.
 	GoneAfter = 30 * time.Second
+	// RejectsFor is how long a rejected dial shows that its peer runs. It is dialed again sooner.
+	RejectsFor = 15 * time.Second
 
 	stuckAfter     = 10 * time.Second
 	stuckRequests  = 3
@@ -63,12 +65,15 @@ func (v *Facts) noMajority() {
 		return
 	}
 	f := Finding{ID: "no-majority", Level: Bad, Since: v.LeaderLost, Text: "No locks can be granted.", Help: sentence(v.Advice)}
+	if v.ShutOut {
+		f.Text = v.From + " cannot take locks: running processes reject it."
+	}
 	v.headline(Bad, f.Text)
 	var missing, restarted, gone []string
 	for _, m := range v.Missing { // only the recovery of a memory cluster waits for candidates
 		if m.Restarted {
 			restarted = append(restarted, m.Name)
-		} else if len(missing) < maxNamed && (!m.Candidate || !v.Durable) {
+		} else if len(missing) < maxNamed && !m.Rejects && (!m.Candidate || !v.Durable) {
 			missing = append(missing, m.String())
 		}
 		if !m.DiskHangs && !m.Dead {
@@ -85,6 +90,9 @@ func (v *Facts) noMajority() {
 		f.Text += " Held locks end at " + v.clock(v.LocksEnd) + "."
 	} else if !v.LocksEnd.IsZero() {
 		f.Text += " Held locks ended at " + v.clock(v.LocksEnd) + "."
+	}
+	if v.ShutOut {
+		gone = nil
 	}
 	// An isolated process cannot tell whether the others have died or still grant locks.
 	alone := v.Alone && len(gone) > 0 && len(restarted) == 0
@@ -215,6 +223,8 @@ func (v *Facts) oneLeft() {
 			help = append(help, m.Name+" runs again, but without the old data. The leader replaces the old voter.")
 		case m.DiskHangs:
 			help = append(help, "Repair the disk of "+m.Name+".")
+		case strings.HasPrefix(v.Rejected, m.Addr+" ") && v.At.Sub(v.RejectedAt) <= RejectsFor:
+			help = append(help, "The process at the address of "+m.Name+" runs, but is rejected. Correct its settings.")
 		case i >= len(v.Standbys):
 			help = append(help, failed+"Start "+m.Name+" again, or another process that may vote."+check)
 		case left > 0:
@@ -263,7 +273,11 @@ func (v *Facts) disk() {
 
 func (v *Facts) rejectedPeers() {
 	if v.Rejected != "" {
-		v.warn("a peer was rejected", Finding{ID: "rejected-peers", Text: v.Rejected})
+		f := Finding{ID: "rejected-peers", Text: v.Rejected}
+		if !v.RejectedAt.IsZero() { // a leader of release 0dc3aab does not send it
+			f.Help = "Last seen at " + v.clock(v.RejectedAt) + ". This finding ends five minutes later."
+		}
+		v.warn("a peer was rejected", f)
 	}
 }
 

@@ -139,6 +139,8 @@ func (v *Facts) failingJob(j Job) Finding {
 	}
 	if j.Unattended {
 		help += " " + retire
+	} else if j.Kind == "cron" && j.Runs == 0 && !j.Triggered {
+		help += " To run it before its next tick, trigger it."
 	}
 	return Finding{Help: help, Text: fmt.Sprintf("failed%s on %s, %s ago: %s", times, j.Last.Process, Age(v.At.Sub(j.Last.Ended)), j.Last.Error)}
 }

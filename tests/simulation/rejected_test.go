@@ -1,0 +1,79 @@
+package simulation_test
+
+import (
+	"fmt"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock"
+)
+
+// wantRejection checks that m, which running voters reject, names cause before anything that is
+// missing, and that it neither advises nor offers Reform.
+func (m *member) wantRejection(cause string) {
+	w := m.w
+	get := func(path string) string {
+		answer := httptest.NewRecorder()
+		m.cluster().Handler().ServeHTTP(answer, httptest.NewRequest("GET", path, nil))
+		return answer.Body.String()
+	}
+	_, err := m.cluster().Lock(w.until(time.Second), "k")
+	_, explanation, _ := strings.Cut(fmt.Sprint(err), "; ") // it follows the wrapped errors
+	var logged string
+	for line := range strings.Lines(w.logs.String()) {
+		if strings.Contains(line, "still joining") {
+			logged = line
+		}
+	}
+	for where, text := range map[string]string{"dashboard": get("/"), "readyz": get("/readyz"), "Lock": explanation, "log": logged} {
+		before, _, found := strings.Cut(strings.ToLower(text), cause)
+		if !found || !strings.Contains(text, "but reject this process") || strings.Contains(strings.ToLower(text), "reform") ||
+			strings.Contains(before, "missing") || strings.Contains(before, "no leader") || strings.Contains(before, "expect") {
+			w.errorf("%s: %s", where, text)
+		}
+	}
+	if gone := m.overview().Gone; len(gone) > 0 {
+		w.errorf("Reform is offered for %q", gone)
+	}
+}
+
+func TestVirtualRejectedVoterOffersNoReform(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		w.add(3, onDisk, func(m *member) { m.cfg.Secret = strings.Repeat("old!", 11) })
+		w.startVoters(3)
+		odd := w.members[2]
+		odd.crash()
+		odd.cfg.Secret = strings.Repeat("new!", 11)
+		callStartOn(odd)
+		time.Sleep(35 * time.Second)
+		odd.wantRejection("another secret")
+		w.members[0].awaitOverview(5*time.Second, `rejected-peers: 10.0.0.3:\d+ .*Last seen`, "one-left: .* m2 runs, but is rejected")
+
+		for _, m := range w.members[:2] { // now they are really gone
+			m.crash()
+		}
+		odd.awaitOverview(30*time.Second, "gone: .*m0, m1")
+	})
+}
+
+func TestVirtualRejectedNewcomerOffersNoReform(t *testing.T) {
+	for cause, mistake := range map[string]func(*distlock.Config){
+		"another secret": func(c *distlock.Config) { c.Secret = strings.Repeat("new!", 11) },
+		"another group":  func(c *distlock.Config) { c.Group = "other" },
+	} {
+		t.Run(cause, func(t *testing.T) {
+			virtual(t, 1, func(w *world) {
+				w.add(3, restarts)
+				w.startVoters(3)
+				odd := w.members[2]
+				odd.crash()
+				mistake(&odd.cfg)
+				callStartOn(odd)
+				time.Sleep(35 * time.Second)
+				odd.wantRejection(cause)
+			})
+		})
+	}
+}
