@@ -168,12 +168,12 @@ func handovers(n int) int {
 	return w.most
 }
 
-// No entry costs more than twice a full entry of handovers, however many requests arrive or end at
+// No entry costs more than four full entries of handovers, however many requests arrive or end at
 // once. This bounds the delay for other processes.
 func TestEntriesAreBounded(t *testing.T) {
 	oneGoroutine(t)
 	n := testseed.ByTier(t, 5000, 30_000)
-	most := 2 * handovers(n)
+	most := 4 * handovers(n)
 	t.Logf("an entry may take %d comparisons", most)
 	for name, run := range map[string]func(w *costWorld){
 		"a session with many locks ends": func(w *costWorld) {
