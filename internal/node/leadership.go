@@ -25,7 +25,12 @@ const (
 func (n *Node) leadershipLoop() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	defer n.endTerm()
+	defer func() {
+		if term := n.term.Load(); term != nil { // its entries may wait for voters that have stopped too
+			term.Replica.Resign(term.Number)
+		}
+		n.endTerm()
+	}()
 	var known wire.UUID
 	var measured time.Time
 	role, hangs := planner.Suffrage(0), false

@@ -114,7 +114,7 @@ func TestVirtualThrottledProcessesKeepTheirLocks(t *testing.T) {
 						defer func() { done <- struct{}{} }()
 						time.Sleep(phase)
 						m.lag.Store(int64(stop / 2)) // how late a timer is on average
-						for step := range 30 * 10 { // input waits for the next turn
+						for step := range 30 * 10 {  // input waits for the next turn
 							m.delayInput(stop-time.Duration(step%10)*stop/9, 0)
 							time.Sleep(stop / 9)
 						}
@@ -143,5 +143,22 @@ func TestVirtualOneSuspicionDeposesNoLeader(t *testing.T) {
 		if more := w.elections() - before; more > 0 {
 			w.errorf("%d elections", more)
 		}
+	})
+}
+
+// All processes stop at once. The leader has an entry that nobody will confirm.
+func TestVirtualALeaderWithoutFollowersClosesAtOnce(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		w.startHolders()
+		leader := w.leader()
+		for _, m := range w.others(leader) {
+			m.crash()
+		}
+		if _, err := leader.cluster().Lock(w.until(10*time.Millisecond), "k"); err == nil {
+			w.fatalf("a lock without a majority")
+		}
+		began := time.Now()
+		w.succeeds(leader.cluster().Close())
+		w.wantBetween("Close", time.Since(began), 0, 200*time.Millisecond)
 	})
 }
