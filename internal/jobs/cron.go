@@ -151,8 +151,8 @@ func (c *cron) plan(ctx context.Context) (err error) {
 	case fresh:
 		c.last = firstBase(c.next, now)
 		c.From = c.last
-	case c.From.IsZero():
-		c.From = c.last
+	case c.From.IsZero(): // the last of several markers may belong to a run that is interrupted later
+		c.From = c.marked[max(len(c.marked)-2, 0)]
 	case !c.next(c.From).Equal(c.Planned):
 		// The record is that of another schedule. Nobody waited for this one before this call.
 		if fresh = true; c.began.After(c.last) && !c.began.After(horizon) {
@@ -165,14 +165,17 @@ func (c *cron) plan(ctx context.Context) (err error) {
 	if now.Sub(c.last) > entryRefresh { // the marker of a run that never ended will expire
 		c.From = c.last
 	}
-	pausedUntil := c.control.latest(resumedPart).written()
-	if c.control.paused() || pausedUntil.After(now) && !pausedUntil.After(horizon) {
+	var pausedUntil time.Time
+	if resume := c.control.latest(resumedPart); resume.grant.Fence > c.Resumed {
+		pausedUntil, c.Resumed = resume.written(), resume.grant.Fence
+	}
+	if c.control.paused() || pausedUntil.After(now) { // the leader's clock may be ahead
 		pausedUntil = now
 	}
 	if c.Next, err = nextAfter(c.next, c.last); err != nil {
 		return err
 	}
-	if !c.Next.IsZero() && !c.Next.After(pausedUntil) && !pausedUntil.After(now) {
+	if !c.Next.IsZero() && !c.Next.After(pausedUntil) {
 		if c.last, err = latestDue(c.next, c.Next, pausedUntil); err != nil {
 			return err
 		}

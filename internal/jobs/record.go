@@ -31,6 +31,12 @@ import (
 // Prefix begins the key of every lock in the record of a job.
 const Prefix = "distlock.job/"
 
+// Hidden reports whether a listing or a watch of prefix leaves out key. Only a prefix that begins
+// with Prefix shows the records.
+func Hidden(key, prefix string) bool {
+	return strings.HasPrefix(key, Prefix) && !strings.HasPrefix(prefix, Prefix)
+}
+
 const (
 	statePart     = "state/"
 	controlPart   = "control/"
@@ -47,6 +53,8 @@ const (
 
 	// lateAfter is how long after its time a tick that has not started counts as missed.
 	lateAfter = time.Minute
+	// blockedAfter is longer than any pause between two runs of a singleton or shard.
+	blockedAfter = 2 * maxPause
 )
 
 // Kind is the kind of a job.
@@ -101,6 +109,7 @@ type state struct {
 	Never     bool      `json:"never,omitempty"`
 	Missed    time.Time `json:"missed,omitzero"`
 	Triggered uint64    `json:"triggered,omitempty"` // fence of the last trigger that has run
+	Resumed   uint64    `json:"resumed,omitempty"`   // fence of the last resume that From includes
 }
 
 // entry is one lock of a record.
@@ -262,6 +271,8 @@ type Info struct {
 	Missed time.Time
 	// NeverDue says that the schedule of a cron job has had no tick and has no next one.
 	NeverDue bool
+	// Blocked says that processes have waited for two minutes to run a singleton or shards, in vain.
+	Blocked bool
 }
 
 // List returns the jobs whose records are among grants, in the order of their keys. It is pure.
@@ -301,6 +312,9 @@ func (r record) info(key string, now time.Time) Info {
 	slices.Sort(info.Running)
 	info.Running = slices.Compact(info.Running)
 	if info.Kind != Cron {
+		old := func(e entry) bool { return now.Sub(e.written()) > blockedAfter }
+		info.Blocked = info.Runs == 0 && !info.Paused && old(r.latest(statePart)) && old(r.latest(resumedPart)) &&
+			slices.ContainsFunc(r, func(e entry) bool { return !e.grant.Detached && old(e) })
 		return info
 	}
 	s := r.latest(statePart)
@@ -343,12 +357,26 @@ func latest(a, b time.Time) time.Time {
 	return a
 }
 
-// Counters returns the counters of v. Jobs that wait for their turn do not count as waiters.
+// Counters returns the counters of v, without the keys and holders of records, and without the jobs
+// that wait for their turn.
 func Counters(v *raftfsm.View) raftfsm.Counters {
 	c := v.Counters()
 	waiting, _ := Waiting(v)
-	c.Waiters -= waiting
+	keys, holders, _ := RecordLocks(v)
+	c.Keys, c.Holders, c.Waiters = c.Keys-keys, c.Holders-holders, c.Waiters-waiting
 	return c
+}
+
+// RecordLocks counts the keys and holders of all records, and their contended keys.
+func RecordLocks(v *raftfsm.View) (keys, holders, contended int) {
+	v.EachSummary(Prefix, "", 1, func(k raftfsm.Summary) bool {
+		keys, holders = keys+1, holders+len(k.Holders)+k.MoreHolders
+		if k.AllWaiters+k.GaveUp > 0 {
+			contended++
+		}
+		return true
+	})
+	return keys, holders, contended
 }
 
 // Waiting counts the requests in v with which jobs wait for their turn. ofSingletons has those

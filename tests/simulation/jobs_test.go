@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -25,12 +27,20 @@ func (m *member) job() distlock.JobInfo {
 	return all[0]
 }
 
+func (m *member) locksAndRecords() (all []distlock.LockInfo) {
+	m.w.t.Helper()
+	for _, prefix := range []string{"", jobs.Prefix} {
+		locks, err := m.cluster().Locks(m.w.until(10*time.Second), prefix)
+		m.w.succeeds(err)
+		all = append(all, locks...)
+	}
+	return all
+}
+
 // wantOnlyRecords checks that all locks are detached entries of the records of jobs.
 func (m *member) wantOnlyRecords() {
 	m.w.t.Helper()
-	locks, err := m.cluster().Locks(m.w.until(10*time.Second), "")
-	m.w.succeeds(err)
-	for _, l := range locks {
+	for _, l := range m.locksAndRecords() {
 		if !strings.HasPrefix(l.Key, jobs.Prefix) || !strings.Contains(l.Key, "/state/") || len(l.Waiters) > 0 {
 			m.w.fatalf("left behind: %+v", l)
 		}
@@ -92,6 +102,17 @@ func TestVirtualJobsShowTheRunsOfACronJob(t *testing.T) {
 	})
 }
 
+func TestVirtualJobMayReturnANilPointerAsItsError(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		c, m := newCronWorld(w, 1), w.members[0]
+		c.job = func(context.Context, cronRun) error { return (*fs.PathError)(nil) }
+		w.succeeds(c.runCron(w.until(2*time.Second), m))
+		if j := m.job(); j.Last.Err != "<nil>" {
+			w.errorf("the job is %+v", j)
+		}
+	})
+}
+
 func TestVirtualCronReportsAScheduleThatIsNeverDue(t *testing.T) {
 	virtual(t, 1, func(w *world) {
 		c := newCronWorld(w, 1)
@@ -116,6 +137,53 @@ func TestVirtualWaitingJobsAreNoWaitingRequests(t *testing.T) {
 			}
 			go m.cluster().Lock(w.t.Context(), singletonKey)
 			time.Sleep(cronSoon)
+		}
+	})
+}
+
+func TestVirtualSingletonBehindAnotherLockIsAFinding(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		c, m := newCronWorld(w, 1), w.members[0]
+		wantFinding := func(after time.Duration, want bool) {
+			w.t.Helper()
+			c.offset.Add(int64(after))
+			time.Sleep(2 * time.Second)
+			page := httptest.NewRecorder()
+			m.cluster().Handler().ServeHTTP(page, httptest.NewRequest("GET", "/", nil))
+			if strings.Contains(page.Body.String(), "does not start") != want {
+				w.errorf("want the finding: %v; the page is:\n%s", want, page.Body)
+			}
+		}
+		forgotten := m.lock(singletonKey)
+		go m.cluster().RunSingleton(context.Background(), singletonKey, stopsAfter(0))
+		wantFinding(0, false)
+		wantFinding(2*time.Minute, true)
+		w.unlock(forgotten)
+		wantFinding(0, false)
+		wantFinding(time.Hour, false)
+	})
+}
+
+func TestVirtualRecordsOfJobsShowOnlyUnderTheirPrefix(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		c, ctx := w.startForJobs(1), w.until(time.Minute)
+		events, err := c.Watch(w.until(time.Second), "")
+		w.succeeds(err)
+		w.succeeds(c.RunSingleton(w.until(cronSoon), singletonKey, stopsAfter(0)))
+		var seen []string
+		for e := range events {
+			seen = append(seen, fmt.Sprint(e.Type, " ", e.Key))
+		}
+		if want := []string{"granted " + singletonKey, "released " + singletonKey}; !slices.Equal(seen, want) {
+			w.errorf("the events are %q, want %q", seen, want)
+		}
+		for prefix, want := range map[string]int{"": 0, "d": 0, jobs.Prefix: 1} {
+			if locks, err := c.Locks(ctx, prefix); err != nil || len(locks) != want {
+				w.errorf("Locks(%q) returned %+v, %v; want %d keys", prefix, locks, err, want)
+			}
+		}
+		if s, err := c.Stats(ctx); err != nil || s.Keys != 0 || s.Holders != 0 {
+			w.errorf("Stats returned %+v, %v; want no key and no holder", s, err)
 		}
 	})
 }
@@ -174,6 +242,28 @@ func TestVirtualPausedCronJobSurvivesRestartsAndMakesUpNoTick(t *testing.T) {
 		w.wantSum("cluster_job_tick_missed", 0)
 		c.setClocks(cronHour(4))
 		c.wantHours(cronClockCheck, 1, 4)
+	})
+}
+
+func TestVirtualResumedCronJobRunsItsNextTickAlthoughTheLeadersClockIsAhead(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		var behind atomic.Pointer[member]
+		c := newCronWorld(w, 3, func(m *member) {
+			correct := m.hooks.Wall
+			m.hooks.Wall = func() time.Time {
+				if behind.Load() == m {
+					return correct().Add(-2 * time.Minute)
+				}
+				return correct()
+			}
+		})
+		m, ctx := w.others(w.leader())[0], w.until(time.Minute)
+		behind.Store(m)
+		c.queue(m)
+		w.succeeds(m.cluster().PauseJob(ctx, cronKey))
+		c.setClocks(cronHour(1).Add(2*time.Minute - time.Second))
+		w.succeeds(m.cluster().ResumeJob(ctx, cronKey))
+		c.wantHours(2*time.Second, 1)
 	})
 }
 
@@ -304,6 +394,28 @@ func TestVirtualCronRepeatsNoTickOfAProcessWithoutRecords(t *testing.T) {
 		c.setClocks(cronHour(2))
 		c.wantHours(cronClockCheck, 2)
 	})
+}
+
+// Release 0dc3aab removes the previous marker after a run, and the new one after an interruption.
+func TestVirtualCronFinishesATickThatAProcessWithoutRecordsGivesBack(t *testing.T) {
+	for removed, want := range [][]int{nil, {1}} {
+		t.Run(fmt.Sprint("without marker ", removed), func(t *testing.T) {
+			virtual(t, 1, func(w *world) {
+				c, m := newCronWorld(w, 1), w.members[0]
+				c.setClocks(cronHour(1).Add(time.Minute))
+				key := m.lock(cronKey)
+				for hour := range 2 {
+					_, err := m.cluster().Lock(w.until(time.Second), cronKey+"@"+cronHour(hour).Format(time.RFC3339Nano), distlock.Detached(time.Hour))
+					w.succeeds(err)
+				}
+				c.queue(m)
+				c.force(c.markers()[removed].Key)
+				w.unlock(key)
+				time.Sleep(cronClockCheck)
+				c.wantHours(0, want...)
+			})
+		})
+	}
 }
 
 func TestVirtualCronRepeatsNoCrashedRunWhenItsMarkerExpires(t *testing.T) {
