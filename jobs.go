@@ -196,8 +196,9 @@ type JobRun struct {
 }
 
 // Jobs lists the jobs of the whole cluster, in the order of their keys. A job stays in the list for
-// 30 days after its last process has stopped. Jobs blocks until the leader has answered or ctx
-// ends.
+// 30 days after its last process has stopped. A singleton or shards whose ctx has ended in all
+// processes, without a failure, stay for three minutes. Jobs blocks until the leader has answered
+// or ctx ends.
 //
 // The cluster keeps what it knows about jobs in locks whose keys begin with "distlock.job/". Locks
 // and Watch show them only for a prefix that begins so. Stats counts them only in its totals.

@@ -19,6 +19,9 @@ import (
 const (
 	entryLifetime = 30 * 24 * time.Hour
 	entryRefresh  = 24 * time.Hour
+	// retiredLifetime applies if the caller has cancelled a job, and no other process runs it.
+	// A program may have a singleton for each of its rooms or tasks.
+	retiredLifetime = 3 * time.Minute
 )
 
 // ErrUnknown says that no job has the key. It matches base.ErrInvalid.
@@ -88,7 +91,11 @@ func (p *presence) end(ctx context.Context) {
 // put adds e to a part, and returns e with its key.
 func (s store) put(ctx context.Context, part string, e entry) (entry, error) {
 	e.part = part + token()
-	_, err := s.take(ctx, e.part, e, session.Request{Detached: entryLifetime})
+	lifetime := entryLifetime
+	if e.retired {
+		lifetime = retiredLifetime
+	}
+	_, err := s.take(ctx, e.part, e, session.Request{Detached: lifetime})
 	return e, err
 }
 

@@ -102,6 +102,8 @@ type state struct {
 	Deaths    int       `json:"deaths,omitempty"`    // consecutive short runs whose process died
 	NotBefore time.Time `json:"not_before,omitzero"` // the end of the pause after a death
 
+	retired bool // the caller has cancelled Last; not stored
+
 	// Only for cron jobs.
 	From      time.Time `json:"from,omitzero"`    // no tick up to this time is due any more
 	Planned   time.Time `json:"planned,omitzero"` // the tick after From; it shows a new schedule

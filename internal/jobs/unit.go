@@ -105,7 +105,7 @@ func (o outcome) failure() error {
 func (u *unit) run(ctx context.Context, l Lock, tick time.Time, job func(context.Context) error) (o outcome, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	u.Current = Run{Process: u.Name, Tick: tick, Started: u.wall()}
+	u.Current, u.retired = Run{Process: u.Name, Tick: tick, Started: u.wall()}, false
 	if err = u.save(ctx); err == nil && u.listener != nil && u.listener.bell.Err() != nil {
 		u.hear(ctx, cancel)
 	}

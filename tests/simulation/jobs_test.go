@@ -492,3 +492,18 @@ func TestVirtualShardsOfSmallKeysSpreadEvenly(t *testing.T) {
 		w.t.Logf("%d starts", before)
 	})
 }
+
+// A program may run a singleton for each of its rooms or tasks.
+func TestVirtualCancelledSingletonsLeaveNoRecords(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		c := w.startForJobs(1)
+		for key, result := range map[string]error{"room/1": nil, "room/2": context.Canceled, "failed": errors.New("no mail")} {
+			ctx, cancel := context.WithCancel(context.Background())
+			w.succeeds(c.RunSingleton(ctx, key, func(context.Context) error { cancel(); return result }))
+		}
+		time.Sleep(4 * time.Minute)
+		if all, err := c.Jobs(w.until(time.Second)); err != nil || len(all) != 1 || all[0].Key != "failed" {
+			w.errorf("Jobs returns %+v, %v; want only the failed one", all, err)
+		}
+	})
+}
