@@ -164,7 +164,7 @@ func (f *fleet) electionsSince(began time.Time) (after []time.Duration, err erro
 func (m *member) persist(ctx context.Context, key string, lasts time.Duration) (grants uint64, longest time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, lasts)
 	defer cancel()
-	for ; ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
+	for wait(ctx, 100*time.Millisecond) == nil {
 		began := time.Now()
 		lock, err := m.cluster.Lock(ctx, key)
 		longest = max(longest, time.Since(began))

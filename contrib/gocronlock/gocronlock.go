@@ -32,12 +32,12 @@ type Elector struct {
 	term    atomic.Pointer[context.Context] // ends with the latest leadership; nil before the first
 	running atomic.Bool                     // Run has been called
 	elected atomic.Bool                     // another process has been the leader
-	waited  sync.Map                        // has each jobID that has waited for the first leader
+	waited  *sync.Map                       // has each jobID that has waited for the first leader
 }
 
 // NewElector returns an Elector. Processes that call Run with the same key elect a leader.
 func NewElector(c *distlock.Cluster, key string) *Elector {
-	return &Elector{cluster: c, key: key}
+	return &Elector{cluster: c, key: key, waited: new(sync.Map)}
 }
 
 // Run takes part in the election. It blocks and returns like Cluster.RunSingleton.
