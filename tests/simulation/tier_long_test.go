@@ -275,6 +275,7 @@ var sweeps = []func(*testing.T){
 	TestVirtualSingletonReleasesGrantThatMeetsLeave,
 	TestVirtualSingletonSkipsLeavingWaiter,
 	TestVirtualSingletonSurvivesRandomFaults,
+	TestVirtualSlowDisksNeedOneElection,
 	TestVirtualSlowStandbyDelaysNoElection,
 	TestVirtualStartSaysWhatItWaitsFor,
 	TestVirtualStartWaitsForItsName,
@@ -299,6 +300,7 @@ var sweeps = []func(*testing.T){
 	TestVirtualWaiterForDetachedDies,
 	TestVirtualWaiterReturns,
 	TestVirtualWaitersComeAndGo,
+	TestVirtualWaitersKeepTheirPlacesThroughAFailover,
 	TestVirtualWaitingLockOutlivesItsSession,
 	TestVirtualZoneDies,
 }
