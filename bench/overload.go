@@ -76,23 +76,29 @@ func (b *bench) endure(ctx context.Context, f *fleet, s strain) ([]string, error
 	if s.leaderOnly {
 		lasts = min(lasts, 8*time.Second)
 	}
-	var strained sync.WaitGroup
-	began, errs := time.Now(), make([]error, members)
+	var loaded, strained sync.WaitGroup
+	var loads []answer
+	errs := make([]error, members+2)
+	defer loaded.Wait()
+	loaded.Go(func() {
+		loads, errs[members] = f.askAll(ctx, func(p *process) command { return command{Do: doPersist, Key: p.name, Load: &load{Measure: lasts}} })
+	})
+	if err := wait(ctx, persistPause/2); err != nil { // a busy process would read that command late
+		return nil, err
+	}
+	began := time.Now()
 	for i, p := range f.procs {
 		if !s.leaderOnly || i == leader {
 			strained.Go(func() { errs[i] = s.apply(ctx, p, lasts) })
 		}
 	}
-	loads, err := f.askAll(ctx, func(p *process) command { return command{Do: doPersist, Key: p.name, Load: &load{Measure: lasts}} })
 	strained.Wait()
-	if err := errors.Join(append(errs, err)...); err != nil {
-		return nil, err
-	}
 	ended := time.Now()
-	if _, err := f.askAll(ctx, func(p *process) command { return command{Do: doPair, Key: p.name} }); err != nil {
-		return nil, err
-	}
+	_, errs[members+1] = f.askAll(ctx, func(p *process) command { return command{Do: doPair, Key: "after-" + p.name} })
 	again := time.Since(ended)
+	if loaded.Wait(); errors.Join(errs...) != nil {
+		return nil, errors.Join(errs...)
+	}
 	holders, err := f.askAll(ctx, func(*process) command { return command{Do: doLost} })
 	if err != nil {
 		return nil, err
@@ -159,12 +165,14 @@ func (f *fleet) electionsSince(began time.Time) (after []time.Duration, err erro
 	return after, nil
 }
 
+const persistPause = 100 * time.Millisecond
+
 // persist locks and unlocks key ten times a second for so long, whatever fails. It returns the
 // number of grants and the longest wait for one.
 func (m *member) persist(ctx context.Context, key string, lasts time.Duration) (grants uint64, longest time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, lasts)
 	defer cancel()
-	for wait(ctx, 100*time.Millisecond) == nil {
+	for wait(ctx, persistPause) == nil {
 		began := time.Now()
 		lock, err := m.cluster.Lock(ctx, key)
 		longest = max(longest, time.Since(began))
