@@ -39,12 +39,12 @@ func init() { children["fleet"] = fleetChild }
 // BenchmarkFleetFailover kills the leader of DISTLOCK_MEMBERS members that have a Secret.
 // Each member holds a lock, and asks for another one at the time of the kill. The voters
 // and standbys are processes of their own. The clients share one process, or have one each.
-// The default is 400 members, or 250 processes: two cores cannot run many more.
+// The default is 400 members, or 100 processes: 250 idle ones use most of two cores.
 func BenchmarkFleetFailover(b *testing.B) {
 	for _, c := range []struct {
 		name                string
 		members, perProcess int
-	}{{"shared", 400, math.MaxInt32}, {"processes", 250, 1}} {
+	}{{"shared", 400, math.MaxInt32}, {"processes", 100, 1}} {
 		b.Run(c.name, func(b *testing.B) {
 			var all []afterKill
 			for b.Loop() {
