@@ -3,6 +3,7 @@ package jobs
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strconv"
 	"sync"
 	"time"
@@ -104,7 +105,7 @@ func (o outcome) failure() error {
 func (u *unit) run(ctx context.Context, l Lock, tick time.Time, job func(context.Context) error) (o outcome, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	u.Current = Run{Process: u.Name, Tick: tick, Started: u.wall()}
+	u.Current, u.retired = Run{Process: u.Name, Tick: tick, Started: u.wall()}, false
 	if err = u.save(ctx); err == nil && u.listener != nil && u.listener.bell.Err() != nil {
 		u.hear(ctx, cancel)
 	}
@@ -171,7 +172,7 @@ func (u *unit) finish(failure error) {
 	now, text := u.wall(), ""
 	if failure == nil {
 		u.LastOK = now
-	} else if text = failure.Error(); text == "" {
+	} else if text = fmt.Sprint(failure); text == "" { // Error may panic for a nil pointer
 		text = "an error without a text"
 	}
 	u.Deaths = 0

@@ -90,7 +90,8 @@ func jobsOf(all []jobs.Info) []diagnose.Job {
 		list[i] = diagnose.Job{
 			Kind: string(j.Kind), Shards: j.Shards, Running: notNull(j.Running), Runs: j.Runs, Since: j.Since, Unattended: !j.Attended,
 			Paused: j.Paused, Triggered: j.Triggered, Next: j.Next, LastOK: j.LastOK, Failures: j.Failures, Missed: j.Missed, NeverDue: j.NeverDue,
-			Last: diagnose.JobRun{Process: j.Last.Process, Tick: j.Last.Tick, Started: j.Last.Started, Ended: j.Last.Ended, Error: j.Last.Err},
+			Blocked: j.Blocked,
+			Last:    diagnose.JobRun{Process: j.Last.Process, Tick: j.Last.Tick, Started: j.Last.Started, Ended: j.Last.Ended, Error: j.Last.Err},
 		}
 		list[i].Key, list[i].KeyBase64 = diagnose.Readable(j.Key)
 		list[i].MarkProblem()
@@ -105,18 +106,6 @@ func addJobs(v *diagnose.Facts, state *raftfsm.View, now time.Time) {
 
 // isRecord reports whether key is part of the record of a job. The dashboard shows the job instead.
 func isRecord(key string) bool { return strings.HasPrefix(key, jobs.Prefix) }
-
-// recordLocks counts the keys and holders of all records, and their contended keys.
-func recordLocks(state *raftfsm.View) (keys, holders, contended int) {
-	state.EachSummary(jobs.Prefix, "", 1, func(k raftfsm.Summary) bool {
-		keys, holders = keys+1, holders+len(k.Holders)+k.MoreHolders
-		if k.AllWaiters+k.GaveUp > 0 {
-			contended++
-		}
-		return true
-	})
-	return keys, holders, contended
-}
 
 // withoutJobs removes n processes that wait to run a singleton from the waiters of k. They stay in
 // a queue that has other requests too, because these wait behind them.
