@@ -115,7 +115,7 @@ func TestServesAndStops(t *testing.T) {
 	s.awaitAnswer(t, "GET", s.admin+"/keys", 200, "mailer")
 	s.await(t, "the singleton runs", s.sendsMail)
 	s.awaitAnswer(t, "POST", "anna:wrong@"+s.admin+"/login", 401, "")
-	s.awaitAnswer(t, "GET", "anna:pw@"+s.admin+"/overview", 200, `"can_force":true`)
+	s.awaitAnswer(t, "GET", "anna:pw@"+s.admin+"/keys", 200, `"can_force":true`)
 	s.terminate(t)
 	if log := s.log.String(); !strings.Contains(log, "stops sending mail") || !strings.Contains(log, "INFO left") {
 		t.Errorf("the job has not returned, or the process has not left:\n%s", log)

@@ -28,7 +28,7 @@ type Outage struct {
 	Voters, Answering int
 	Durable           bool
 	Alone             bool // no other process answers
-	Rejected          bool // processes that are needed run, but reject this one; Advice begins with that
+	Rejected          bool // needed processes reject this one; Advice begins with that
 	Missing           []diagnose.Missing
 	Unaccounted       []string // see Roll.Gone; set in place of Missing if the cluster is not open
 	Advice            string   // the operator's next step

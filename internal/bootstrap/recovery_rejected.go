@@ -29,7 +29,7 @@ func (pr *Prober) rejectionsOutside(roll Roll) rejections {
 	if !pr.self.ClusterID().IsZero() {
 		return nil
 	}
-	return slices.DeleteFunc(pr.recentRejections(), func(x mux.RejectedPeer) bool { // it was corrected since
+	return slices.DeleteFunc(pr.recentRejections(), func(x mux.RejectedPeer) bool { // corrected since
 		return slices.ContainsFunc(roll.Entries, func(e Entry) bool { return e.Addr == x.Addr && !e.Welcome.Server.IsZero() })
 	})
 }
