@@ -12,6 +12,7 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/protocol"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/peers"
+	"github.com/godistlock/distlock/internal/replica"
 	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/transport/mux"
 	"github.com/godistlock/distlock/internal/wire"
@@ -21,6 +22,20 @@ import (
 // operator guarantees that the members named in vouched have stopped. An empty list stands for all
 // members that do not answer.
 func (dr *Driver) Reform(ctx context.Context, vouched []string) error {
+	return dr.despiteOldHeartbeat(ctx, errNothingToRepair, func() error { return dr.reform(ctx, vouched) })
+}
+
+// despiteOldHeartbeat repeats step once if it fails with led, although the session has no leader. A
+// network that has just healed may deliver an old heartbeat. Only a real leader sends another.
+func (dr *Driver) despiteOldHeartbeat(ctx context.Context, led error, step func() error) error {
+	err := step()
+	if errors.Is(err, led) && !dr.self.LeaderLostAt().IsZero() && sleep(ctx, 2*replica.SuspectAfter, nil) {
+		return step()
+	}
+	return err
+}
+
+func (dr *Driver) reform(ctx context.Context, vouched []string) error {
 	var cluster wire.UUID
 	var before []gossip.Member
 	forgotten, led := false, false
@@ -219,7 +234,8 @@ func (dr *Driver) bootstrapWith(ctx context.Context, cluster wire.UUID, survey S
 	if err != nil {
 		return err
 	}
-	if err := dr.onLoop(ctx, func() error { return dr.conclude(ev) }); err != nil {
+	conclude := func() error { return dr.onLoop(ctx, func() error { return dr.conclude(ev) }) }
+	if err := dr.despiteOldHeartbeat(ctx, errHasLeader, conclude); err != nil {
 		return err
 	}
 	// A process that has forgotten the cluster takes calls only from those that have done so too.
