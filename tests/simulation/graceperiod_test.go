@@ -63,7 +63,7 @@ func TestVirtualSurvivingVoterHidesNoHolder(t *testing.T) {
 // the old cluster first, and they all still wait for its leader after the holder has given up.
 func (w *world) noSecondHolder(held *distlock.Lock, founders ...*member) {
 	w.t.Helper()
-	for ctx := w.until(2 * fixture.DefaultSessionTTL); ctx.Err() == nil; time.Sleep(5 * time.Millisecond) {
+	for ctx := w.until(3 * fixture.DefaultSessionTTL); ctx.Err() == nil; time.Sleep(5 * time.Millisecond) {
 		for _, m := range founders {
 			if m.cluster() != nil {
 				w.heldUntilGranted(held, m)

@@ -69,7 +69,9 @@ func TestVirtualRepliesLostAtEveryStep(t *testing.T) {
 						if err := leader.cluster().CheckFence(w.until(time.Minute), "k", l.Fence()); err != nil && l.Err() == nil {
 							w.errorf("write %d: the grant that is held: %v", at, err)
 						}
-						if err := l.Unlock(w.until(10 * time.Second)); err != nil && !errors.Is(err, distlock.ErrSessionLost) {
+						if err := l.Unlock(w.until(10 * time.Second)); errors.Is(err, distlock.ErrSessionLost) {
+							time.Sleep(client.cfg.SessionTTL) // the leader ends a session later than its process
+						} else if err != nil {
 							w.fatalf("write %d: unlock: %v", at, err)
 						}
 						w.nothingHeld(leader, fmt.Sprintf("write %d", at))
