@@ -568,7 +568,7 @@ func TestVirtualReformTellsAProcessThatHasForgotten(t *testing.T) {
 			time.Sleep(3 * time.Second)
 			m.crash()
 		}
-		time.Sleep(20 * time.Second)
+		time.Sleep(40 * time.Second) // gossip must find the restarted processes dead too
 		clusterOf := func(m *member) wire.UUID { return testhook.Inspect(m.cluster()).Node.Self.ClusterID() }
 		if !clusterOf(survivor).IsZero() || clusterOf(client).IsZero() {
 			w.fatalf("the voter has cluster %v and the client %v; want one only for the client", clusterOf(survivor), clusterOf(client))
