@@ -46,8 +46,8 @@ func (mg *Manager) Members() []Member {
 	return out
 }
 
-// latestInstances keeps one instance per name: this process, or else a live instance, or else the
-// latest. Gossip takes seconds to detect that the previous instance has ended.
+// latestInstances keeps one instance per name: this process, or else the latest. Gossip takes
+// seconds to detect that the previous instance has ended.
 func latestInstances(all []Member) []Member {
 	var out []Member
 	for _, m := range all { // sorted by name
@@ -63,11 +63,8 @@ func latestInstances(all []Member) []Member {
 }
 
 func supersedes(m, old Member) bool {
-	switch {
-	case m.Self != old.Self:
+	if m.Self != old.Self {
 		return m.Self
-	case gossip.IsLive(m.Member) != gossip.IsLive(old.Member):
-		return gossip.IsLive(m.Member)
 	}
-	return m.Since.After(old.Since)
+	return gossip.IsLaterInstance(m.Member, old.Member)
 }
