@@ -7,15 +7,21 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// renewLoop renews session over link at the interval of renewAfter, and also at once unless fresh
-// is true. It returns true when the session is lost, because the link may still serve the next
-// session. It returns false when the link fails or m.ctx ends.
+// renewLoop renews session over link, at once unless fresh is true. Each renewal follows the
+// previous request after renewAfter, whenever the answer comes. It returns true when the session is
+// lost, because the link may still serve the next session. It returns false when the link fails or
+// m.ctx ends.
 func (m *Manager) renewLoop(link wire.Link, s *sink, session uint64, fresh bool, failedAttempts int) bool {
-	renew := time.NewTimer(m.renewAfter())
-	defer renew.Stop()
-	if !fresh && !m.renew(link, session) {
+	first := m.renewAfter()
+	if fresh {
+		m.mu.Lock()
+		first -= m.cfg.Clock.Now() - m.renewedAt
+		m.mu.Unlock()
+	} else if !m.renew(link, session) {
 		return false
 	}
+	renew := time.NewTimer(first)
+	defer renew.Stop()
 	timeout := time.NewTimer(m.untilLinkTimeout(s, failedAttempts))
 	defer timeout.Stop()
 	for {

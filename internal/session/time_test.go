@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -166,6 +167,48 @@ func TestLateSessionReplyIsRetried(t *testing.T) {
 			t.Error("left of the lease:", left)
 		}
 	})
+}
+
+// Renewals overlap, so a slow leader's answers arrive as often as a quick one's. That must also
+// hold for the first renewal, or each new session would end with a link timeout.
+func TestASlowLeaderKeepsItsLink(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		link := &slowLeader{instant: instant{done: make(chan struct{})}, takes: ttl / 5}
+		cfg := instantConfig(link, &link.instant, ttl)
+		cfg.Clock = simhost.NewClock()
+		m, err := Open(bg, cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer m.Close()
+		time.Sleep(3 * ttl)
+		if attached := link.attached.Load(); attached != 1 || m.Losses() != 0 {
+			t.Errorf("%d links and %d lost sessions; want 1 and 0", attached, m.Losses())
+		}
+	})
+}
+
+// slowLeader is a link on which Create and Renew take a fixed time.
+type slowLeader struct {
+	instant
+	takes    time.Duration
+	attached atomic.Int32
+}
+
+func (l *slowLeader) Attach(uint64) error {
+	l.attached.Add(1)
+	return nil
+}
+
+func (l *slowLeader) Create(context.Context, wire.CreateSession) (wire.SessionReply, error) {
+	time.Sleep(l.takes)
+	return wire.SessionReply{Session: 1, TTL: ttl}, nil
+}
+
+func (l *slowLeader) Renew(session, number uint64) error {
+	sink := l.sink
+	time.AfterFunc(l.takes, func() { sink.Renewed(session, number, ttl) })
+	return nil
 }
 
 // slowCreation is a link that simulates a pause of the process before it answers Create.
