@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -437,8 +438,16 @@ func TestVirtualAWitnessHealsALossBeforeTheFirstRecord(t *testing.T) {
 			m.cfg.Peers = []string{pods[0].cfg.Bind, pods[1].cfg.Bind, pods[2].cfg.Bind}
 			m.callStart()
 		}
-		w.within(6*time.Second, "three voters", func() bool { return w.voterCount() == 3 })
+		// Processes that start at the same moment may each found a cluster, and these then meet.
+		w.within(6*time.Second, "three voters in one cluster", func() bool {
+			leader := pods[0].cluster().Status().Leader
+			return w.voterCount() == 3 && leader != "" &&
+				!slices.ContainsFunc(pods, func(m *member) bool { return m.cluster().Status().Leader != leader })
+		})
 		time.Sleep(time.Second)
+		if !w.record().Cluster.IsZero() {
+			w.fatalf("the record names a cluster already")
+		}
 		pods[0].crash()
 		pods[1].crash()
 		w.run(30*time.Second, pods[2])
