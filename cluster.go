@@ -33,8 +33,9 @@ import (
 // take and force all locks. Set Config.Secret if the machine has other users.
 func Join(cfg Config) (*Cluster, error) { return JoinContext(context.Background(), cfg) }
 
-// JoinContext is like Join, but also fails when ctx ends. After JoinContext has returned, ctx has
-// no effect on the Cluster.
+// JoinContext is like Join, but also fails when ctx ends. A process that is a member by then, and
+// only waits for the grace period, first leaves the cluster within about three seconds. After
+// JoinContext has returned, ctx has no effect on the Cluster.
 func JoinContext(ctx context.Context, cfg Config) (*Cluster, error) {
 	if simulated := node.Reveal(&cfg).Join; simulated != nil {
 		return simulated(ctx, cfg)

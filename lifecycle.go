@@ -33,6 +33,9 @@ func join(ctx context.Context, cfg Config, env environment) (*Cluster, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.settings.JoinTimeout)
 	defer cancel()
 	if err := c.awaitReady(ctx, true); err != nil {
+		if c.sessions.Ready() { // the process is a member, and may be a voter that the others need
+			c.leaveBriefly(ctx, leaveRest)
+		}
 		c.stop(err)
 		c.owner.Wait()
 		// c.failure is err, unless a failure of the node has ended the wait.
@@ -343,7 +346,8 @@ func (c *Cluster) leaveWithin(ctx context.Context, rest time.Duration) error {
 	}
 	c.sessions.Refuse()
 	if !isClosed(c.joined) {
-		c.leaveUnjoined(ctx, rest)
+		c.leaveBriefly(ctx, rest)
+		c.stop(nil)
 		return nil
 	}
 	err := c.drain(ctx)
@@ -366,14 +370,13 @@ func (c *Cluster) leaveWithin(ctx context.Context, rest time.Duration) error {
 	return nil
 }
 
-// leaveUnjoined is Leave for a process that has not joined. It has no locks, and probably no leader
-// that could agree. So it asks only briefly, and then says goodbye like a Join that gives up.
-func (c *Cluster) leaveUnjoined(ctx context.Context, rest time.Duration) {
+// leaveBriefly is Leave for a process that has never been ready. It has no locks, and may have no
+// leader that could agree. So it asks only briefly, and then says goodbye.
+func (c *Cluster) leaveBriefly(ctx context.Context, rest time.Duration) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), min(rest, membership.GoodbyeTimeout))
 	defer cancel()
 	_ = c.sessions.CloseSession(ctx) // otherwise the session, if there is one, expires
 	_ = c.node.Membership.Leave(ctx) // otherwise the leader removes a voter that is gone
-	c.stop(nil)
 }
 
 // drain waits until the locks are unlocked. Before ctx's deadline it cancels the functions that

@@ -239,6 +239,35 @@ func testLongSlowScalingWithDirectories(t *testing.T) {
 	}
 }
 
+// Two of three durable processes get SIGTERM while their Join waits for the grace period. They vote
+// already, so they must leave and not just stop.
+func TestVirtualCancelledJoinsLeave(t *testing.T) {
+	virtual(t, 4, func(w *world) {
+		w.add(3, onDisk, func(m *member) { m.cfg.SessionTTL = fixture.DefaultSessionTTL })
+		for _, m := range w.members {
+			m.begin()
+		}
+		time.Sleep(2 * time.Second)
+		stays := w.members[w.rng.IntN(3)]
+		for _, m := range w.members {
+			if m != stays {
+				m.joining.cancel()
+				sleepUpTo(w.rng, time.Duration(w.seed%2)*2*time.Second+time.Millisecond)
+			}
+		}
+		for _, m := range w.members {
+			want := context.Canceled
+			if m == stays {
+				want = nil
+			}
+			if <-m.joining.done; !errors.Is(m.joining.err, want) {
+				w.fatalf("%s: Join: %v", m.cfg.Name, m.joining.err)
+			}
+		}
+		w.unlock(stays.lock("k"))
+	})
+}
+
 // A durable cluster is scaled down from three processes to one. The remaining ones restart in
 // between, so that no leader remembers which process has left.
 func TestVirtualScaleDownWithDirectories(t *testing.T) {

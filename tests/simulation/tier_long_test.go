@@ -171,6 +171,7 @@ var sweeps = []func(*testing.T){
 	TestVirtualBadDaysWithAWitness,
 	TestVirtualBusyProcessesKeepLeaderAndLocks,
 	TestVirtualCancelAgainstGrant,
+	TestVirtualCancelledJoinsLeave,
 	TestVirtualChaos,
 	TestVirtualDeadWaiterDoesNotStopTheKey,
 	TestVirtualDeathDuringALongRestart,
