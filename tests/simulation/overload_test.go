@@ -102,6 +102,37 @@ func TestVirtualABusyLeaderIsReplaced(t *testing.T) {
 	}
 }
 
+func TestVirtualBusyProcessesKeepTheirLocksThroughAFailover(t *testing.T) {
+	virtual(t, 3, func(w *world) {
+		held, leader := w.startHolders(), w.leader()
+		for _, m := range w.members {
+			m.overload(100 * time.Millisecond)
+		}
+		time.Sleep(3 * time.Second)
+		sleepUpTo(w.rng, 2*time.Second)
+		leader.crash()
+		delete(held, leader)
+		time.Sleep(fixture.DefaultSessionTTL)
+		w.stillHeld(held)
+	})
+}
+
+// The winner of a pre-vote gives a silent leader more time, but not one whose process is gone.
+func TestVirtualNobodyWaitsForALeaderThatIsGone(t *testing.T) {
+	const rtt = 100 * time.Millisecond
+	virtual(t, 3, func(w *world) {
+		w.startHolders()
+		leader := w.leader()
+		rest := w.others(leader)
+		w.setRTT(rest[:1], rest[1:], rtt)
+		time.Sleep(time.Second)
+		before := w.elections()
+		leader.crash()
+		// The election and the first commit take 7 round trips. That wait would add 4.
+		w.within(9*rtt, "another voter leads", func() bool { return w.elections() > before })
+	})
+}
+
 // A CPU limit lets each process run for a tenth of its period.
 func TestVirtualThrottledProcessesKeepTheirLocks(t *testing.T) {
 	for _, stop := range []time.Duration{450 * time.Millisecond, 900 * time.Millisecond} {
