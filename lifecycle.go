@@ -33,7 +33,7 @@ func join(ctx context.Context, cfg Config, env environment) (*Cluster, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.settings.JoinTimeout)
 	defer cancel()
 	if err := c.awaitReady(ctx, true); err != nil {
-		if c.sessions.Ready() { // the process is a member, and may be a voter that the others need
+		if isClosed(c.joined) && c.sessions.Ready() { // it may be a voter that the others need
 			c.leaveBriefly(ctx, leaveRest)
 		}
 		c.stop(err)
