@@ -798,11 +798,11 @@ func (f *fleet) reformed(unserved []*replica) bool {
 }
 
 // reportsLostVoters reports whether r says that at least half of the voters are missing, and that
-// one of them is a replica that was removed permanently.
+// a replica that was removed permanently is one of them, or may have become a voter.
 func (f *fleet) reportsLostVoters(r *replica) bool {
 	c := r.cluster()
+	problem, _ := r.problem.Load().(string)
 	if c == nil {
-		problem, _ := r.problem.Load().(string)
 		return f.durable && slices.ContainsFunc(f.created, func(o *replica) bool {
 			return o.isLost() && (strings.Contains(problem, o.cfg.Bind) || strings.Contains(problem, o.name))
 		})
@@ -818,6 +818,11 @@ func (f *fleet) reportsLostVoters(r *replica) bool {
 			if slices.ContainsFunc(f.created, func(r *replica) bool { return r.cfg.Bind == m.Addr && r.isLost() }) {
 				lost++
 			}
+		}
+	}
+	for _, o := range f.created {
+		if o.isLost() && strings.Contains(problem, o.cfg.Bind+", a process that may vote by now") {
+			lost++
 		}
 	}
 	f.record("%s names %d missing voters, of which %d are lost", r.name, missing, lost)

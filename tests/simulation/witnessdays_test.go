@@ -9,6 +9,7 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
+	"github.com/godistlock/distlock/internal/bootstrap/protocol"
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
 	"github.com/godistlock/distlock/tests/harness/testhook"
 )
@@ -396,6 +397,10 @@ func (d *witnessDay) checkRecovery() {
 	limit := d.longestTimeout + d.longestTTL + takeoverSlack
 	if d.durable || !d.adopted {
 		limit += oneClusterWithin
+	}
+	// A first start with Peers waits like any new cluster, also for a founder that has died.
+	if len(d.peers) > 0 && (witnessed{d.w, d.witness.store}).record().Cluster.IsZero() {
+		limit += 2 * protocol.DefaultTimeouts().GiveUp
 	}
 	_, unserved := d.served(limit)
 	for i := 0; i < 3 && len(unserved) > 0 && d.durable && (d.dirLost || d.reformed); i++ {
