@@ -2,6 +2,7 @@ package distlocktest_test
 
 import (
 	"context"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -99,5 +100,28 @@ func TestIdleFollowersAreNotBehindAndADeadLeaderIsNotAlive(t *testing.T) {
 				t.Errorf("%v voters answer, want 2", metric.Value)
 			}
 		}
+	})
+}
+
+func TestTheDashboardFollowsSkip(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const day = 24 * time.Hour
+		c := distlocktest.New(t, 3)
+		m := c.Member(c.Leader())
+		go m.RunCron(t.Context(), "backup", distlock.Every(day), func(context.Context, time.Time) error { return io.EOF })
+		c.Skip(day)
+		lock(t, m, "k")
+		time.Sleep(5 * time.Second)
+		wantPage(t, m, "/", "5 s ago: EOF", "missed")
+		wantPage(t, m, "/keys", `"at":"2000-01-02`, "2000-01-01")
+
+		// What the process measures itself is shown on the same clock, and is not a day old.
+		c.Kill((c.Leader() + 1) % 3)
+		time.Sleep(4 * time.Second)
+		wantPage(t, m, "/overview", `"id":"one-left","level":"warn","since":"2000-01-02`, `"state":"failed","since":"2000-01-01`)
+		c.Kill((c.Leader() + 2) % 3)
+		time.Sleep(12 * time.Second)
+		wantPage(t, m, "/overview", `"id":"no-majority","level":"bad","since":"2000-01-02`, `"gone"`)
+		wantPage(t, m, "/overview", `"events":[{"at":"2000-01-02`, `"stale":"2000-01-01`)
 	})
 }

@@ -67,7 +67,7 @@ func (s *Console) Overview(ctx context.Context) diagnose.Overview {
 		return o, nil
 	})
 	if err != nil || s.node.ctx.Err() != nil {
-		return s.diagnose(diagnose.Facts{Overview: diagnose.Overview{At: time.Now()}})
+		return s.diagnose(diagnose.Facts{Overview: diagnose.Overview{At: s.node.Config.Hooks.Now()}})
 	}
 	return o
 }
@@ -118,6 +118,30 @@ func (s *Console) diagnose(v diagnose.Facts) diagnose.Overview {
 	h := &v.History
 	h.Step, h.Grants, h.Waiters, h.GaveUp = int(step/time.Second), notNull(h.Grants), notNull(h.Waiters), notNull(h.GaveUp)
 	return diagnose.Diagnose(v)
+}
+
+// onWall converts t, a time of package time, to the clock of Hooks.Wall, and keeps its age. Locks
+// and jobs have their times from that clock, so the dashboard shows all times on it.
+func (s *Console) onWall(t time.Time) time.Time {
+	if wall := s.node.Config.Hooks.Wall; wall != nil && !t.IsZero() {
+		return wall().Add(time.Until(t))
+	}
+	return t
+}
+
+// moveToWall applies onWall to the times in v that this process has measured. Events have their
+// times from the wall clock already.
+func (s *Console) moveToWall(v *diagnose.Facts) {
+	times := []*time.Time{&v.At, &v.Leader.Since, &v.LeaderLost, &v.LocksEnd, &v.GraceEnd, &v.VotersSince, &v.Witness.LastSuccess}
+	for i := range v.Members {
+		times = append(times, &v.Members[i].Since)
+	}
+	for i := range v.Missing {
+		times = append(times, &v.Missing[i].Since, &v.Missing[i].ReplacedAt)
+	}
+	for _, t := range times {
+		*t = s.onWall(*t)
+	}
 }
 
 func notNull[T any](list []T) []T {

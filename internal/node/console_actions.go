@@ -60,7 +60,7 @@ func (s *Console) ConfirmGone(ctx context.Context, operator string, gone []strin
 	// A recent list is enough: Reform probes all members again, and fails if the list is wrong.
 	gone = slices.Compact(slices.Sorted(slices.Values(gone)))
 	o := s.shown.Load()
-	if o == nil || time.Since(o.At) > shownFor || !slices.Equal(gone, o.Gone) {
+	if o == nil || s.node.Config.Hooks.Now().Sub(o.At) > shownFor || !slices.Equal(gone, o.Gone) {
 		fresh := s.Overview(ctx)
 		o = &fresh
 	}
@@ -117,5 +117,5 @@ func (s *Console) Reform(ctx context.Context, gone []string) error {
 
 // noteReform records that the process called by has reformed the cluster.
 func (s *Console) noteReform(by string) {
-	s.record.add(diagnose.Note{At: time.Now(), Level: diagnose.Warn, Text: "cluster reformed from " + by + "; all locks ended", Member: by})
+	s.record.add(diagnose.Note{At: s.node.Config.Hooks.Now(), Level: diagnose.Warn, Text: "cluster reformed from " + by + "; all locks ended", Member: by})
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/gossip"
@@ -51,7 +52,7 @@ func TestPagesAreBoundedAndListEveryKeyOnce(t *testing.T) {
 		state, keys, pages := stateWith(t, c.keys, c.perKey, c.options), 0, 0
 		q, _ := decodeQuery(encodeQuery(diagnose.KeyQuery{Limit: 1 << 20, Values: true}))
 		for ; pages == 0 || q.After != ""; pages++ {
-			body, _ := json.Marshal(pageOf(state, q))
+			body, _ := json.Marshal(pageOf(state, q, time.Now()))
 			page, err := decode[diagnose.KeyPage](body)
 			if err != nil {
 				t.Fatal(err)

@@ -63,6 +63,7 @@ func (s *Console) leaderFacts(ctx context.Context, term *leader.Term, committed 
 	if servers, err := s.asked.get(ctx, func() ([]serverFacts, error) { return s.askServers(ctx, followers), ctx.Err() }); err == nil {
 		addServerFacts(&v, servers, members)
 	}
+	s.moveToWall(&v)
 	return v
 }
 
@@ -187,7 +188,7 @@ func (s *Console) localFacts(outage bootstrap.Outage) diagnose.Facts {
 		state := rep.FSM.View()
 		addLocks(&v, state)
 		s.record.addTo(&v)
-		v.Stale, v.LastGrants = cmp.Or(v.LeaderLost, v.At), nil // stale data shows no stuck key
+		v.Stale, v.LastGrants = s.onWall(cmp.Or(v.LeaderLost, v.At)), nil // stale data shows no stuck key
 		addJobs(&v, state, v.Stale)
 	} else {
 		last := s.proven
@@ -200,6 +201,7 @@ func (s *Console) localFacts(outage bootstrap.Outage) diagnose.Facts {
 		}
 	}
 	addMembers(&v, s.node.Membership.Members())
+	s.moveToWall(&v)
 	return v
 }
 
@@ -311,7 +313,7 @@ func (s *Console) addOutsiders(v *diagnose.Facts) {
 		for _, x := range rejected {
 			// Conflicts has the peers of another cluster, and only until the clusters have merged.
 			if v.Rejected == "" && x.Incoming == incoming && x.Reason != "cluster" {
-				v.Rejected, v.RejectedAt = x.Describe(), x.Last
+				v.Rejected, v.RejectedAt = x.Describe(), s.onWall(x.Last)
 			}
 		}
 	}

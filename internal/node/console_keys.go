@@ -89,11 +89,11 @@ func (s *Console) answerKeys(ctx context.Context, term *leader.Term, body []byte
 	if err := term.Barrier(ctx); err != nil {
 		return nil, err
 	}
-	return json.Marshal(pageOf(term.View(), q))
+	return json.Marshal(pageOf(term.View(), q, s.node.Config.Hooks.Now()))
 }
 
-func pageOf(state *raftfsm.View, q diagnose.KeyQuery) diagnose.KeyPage {
-	page := diagnose.KeyPage{At: time.Now(), Keys: []diagnose.Key{}}
+func pageOf(state *raftfsm.View, q diagnose.KeyQuery, now time.Time) diagnose.KeyPage {
+	page := diagnose.KeyPage{At: now, Keys: []diagnose.Key{}}
 	size, last := 0, ""
 	_, ofSingletons := jobs.Waiting(state)
 	state.EachSummary(q.Prefix, q.After, diagnose.MaxListed, func(k raftfsm.Summary) bool {

@@ -85,7 +85,7 @@ func (o *recorder) sample(fsm *raftfsm.FSM, now time.Time) {
 	n := jobs.Counters(state)
 	s := sample{waiters: uint32(n.Waiters)}
 	// A new replica applies old entries in its first step, unless it has seen the cluster open.
-	if fsm == o.fsm || o.record.openedSince(end.Add(-step)) {
+	if fsm == o.fsm || o.record.openedSince(o.onWall(end.Add(-step))) {
 		if fsm != o.fsm {
 			o.grants, o.gaveUp = 0, 0
 		}
@@ -125,7 +125,7 @@ func (o *recorder) recordLeader(rep *replica.Replica, now time.Time) {
 	default:
 		text += " (" + diagnose.Age(without) + " without leader)"
 	}
-	o.record.add(diagnose.Note{At: now, Level: diagnose.Info, Text: text, Member: name})
+	o.record.add(diagnose.Note{At: o.onWall(now), Level: diagnose.Info, Text: text, Member: name})
 	o.leader, o.term, o.lost = leader, term, time.Time{}
 }
 
@@ -156,17 +156,17 @@ func (o *recorder) recordMembers(now time.Time) {
 		switch change := changeOf(old, m.Member); {
 		case change == "":
 		case gossip.IsLive(m.Member) && roleOf(m.Member) != diagnose.Client:
-			o.record.add(memberNote(now, "", []string{m.Name}, change))
+			o.noteMembers(now, "", []string{m.Name}, change)
 		case gossip.IsLive(m.Member) || roleOf(old) == diagnose.Client:
 			clients[change] = append(clients[change], m.Name)
 		case m.Server == o.deposed && now.Sub(o.deposedAt) < detectionTime:
-			o.record.add(memberNote(o.deposedAt, "leader ", []string{m.Name}, change))
+			o.noteMembers(o.deposedAt, "leader ", []string{m.Name}, change)
 		default:
-			o.record.add(memberNote(now, roleOf(old)+" ", []string{m.Name}, change))
+			o.noteMembers(now, roleOf(old)+" ", []string{m.Name}, change)
 		}
 	}
 	for _, change := range slices.Sorted(maps.Keys(clients)) {
-		o.record.add(memberNote(now, "", clients[change], change))
+		o.noteMembers(now, "", clients[change], change)
 	}
 }
 
@@ -189,13 +189,13 @@ func changeOf(old, m gossip.Member) string {
 	return ""
 }
 
-func memberNote(at time.Time, role string, names []string, change string) diagnose.Note {
-	e := diagnose.Note{At: at, Level: diagnose.Info, Text: role + diagnose.Names(names) + " " + change}
+func (o *recorder) noteMembers(at time.Time, role string, names []string, change string) {
+	e := diagnose.Note{At: o.onWall(at), Level: diagnose.Info, Text: role + diagnose.Names(names) + " " + change}
 	if change == diagnose.Failed {
 		e.Level = diagnose.Warn
 	}
 	if len(names) == 1 {
 		e.Member = names[0]
 	}
-	return e
+	o.record.add(e)
 }
