@@ -3,6 +3,7 @@ package distlocktest_test
 import (
 	"context"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
+	"github.com/godistlock/distlock/tests/harness/fixture"
 )
 
 func wantPage(t *testing.T, c *distlock.Cluster, path, with, without string) {
@@ -123,5 +125,25 @@ func TestTheDashboardFollowsSkip(t *testing.T) {
 		time.Sleep(12 * time.Second)
 		wantPage(t, m, "/overview", `"id":"no-majority","level":"bad","since":"2000-01-02`, `"gone"`)
 		wantPage(t, m, "/overview", `"events":[{"at":"2000-01-02`, `"stale":"2000-01-01`)
+	})
+}
+
+func TestAnExpiredSessionCountsNoRecordsOfJobs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log fixture.Log
+		c := distlocktest.New(t, 2, func(i int, cfg *distlock.Config) {
+			cfg.NoVote, cfg.Expect, cfg.Logger = i == 1, 1, slog.New(slog.NewTextHandler(&log, nil))
+		})
+		for i := range 2 {
+			go c.Member(i).RunSingleton(t.Context(), "mailer", func(ctx context.Context) error { <-ctx.Done(); return nil })
+			time.Sleep(time.Second)
+		}
+		lock(t, c.Member(1), "k")
+		c.Kill(1)
+		time.Sleep(ttl + time.Second)
+		wantPage(t, c.Member(0), "/overview", "expired; 1 lock released", "locks released")
+		if !strings.Contains(log.String(), " locks=1 ") {
+			t.Errorf("the log is:\n%s", &log)
+		}
 	})
 }

@@ -44,7 +44,7 @@ const MaxCounted = 10_000
 type Notice struct {
 	Kind    NoticeKind
 	Member  string // the process of the session, or of the oldest forced grant
-	Locks   int    // grants that end with the session
+	Locks   int    // as View.HeldBy, just before the session ends
 	Key, By string // LockForced: the key, and the process that forced it
 }
 
