@@ -12,9 +12,16 @@ import (
 )
 
 // A singleton goes to the newest process, which a rolling update replaces last. The queue of a key
-// cannot do that, so the waiting processes form a chain, as in ZooKeeper's recipe for elections.
-// Each holds a candidate's lock and waits for that of the next better candidate. Only the best one
-// waits for the job's key. So a change wakes one or two processes, however many wait.
+// cannot do that, so the waiting processes wait for one another, as in ZooKeeper's recipe for
+// elections. Each holds a candidate's lock and waits for that of a better candidate. Only the best
+// one waits for the job's key. So a change wakes a few processes, however many wait.
+//
+// Candidates that arrive together must not all read one another. So they play a tournament. A
+// candidate first reads those whose random tokens begin like its own. Only if it is the best of
+// them does it read the next larger group, and at last all.
+
+// rounds is how many characters of the token the smallest group shares. Each has 32 values.
+const rounds = 2
 
 // A job that returns early restarts after firstPause. The pause doubles, up to maxPause, if the
 // last early return in this process was less than pauseMemory ago.
@@ -90,19 +97,22 @@ func (s *singleton) awaitTurn(ctx context.Context) (l Lock, err error) {
 	return l, err
 }
 
-// advance waits for the next better candidate or, if there is none, for the job's key.
+// advance waits for a better candidate or, if there is none, for the job's key.
 func (s *singleton) advance(ctx context.Context, self string, arriving bool) (Lock, error) {
-	rec, err := s.read(ctx, candidatePart)
-	if err != nil {
-		return nil, err
-	}
-	if better := rec.before(self); better != "" {
-		s.close(ctx)
-		l, err := s.lock(ctx, s.prefix+better, session.Request{Mode: wire.Shared, Async: true, Unmeasured: true})
-		if err == nil {
-			unlock(ctx, l)
+	var rec record
+	for shared := rounds; shared >= 0; shared-- {
+		var err error
+		if rec, err = s.read(ctx, self[:len(candidatePart)+shared]); err != nil {
+			return nil, err
 		}
-		return nil, err
+		if better := rec.before(self); better != "" {
+			s.close(ctx)
+			l, err := s.lock(ctx, s.prefix+better, session.Request{Mode: wire.Shared, Async: true, Unmeasured: true})
+			if err == nil {
+				unlock(ctx, l)
+			}
+			return nil, err
+		}
 	}
 	if arriving && len(rec) > 1 {
 		s.discard(ctx, entry{part: bellPart}) // the best candidate so far leaves the key's queue
