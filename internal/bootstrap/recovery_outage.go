@@ -40,9 +40,11 @@ func (pr *Prober) Outage(ctx context.Context) Outage {
 	if !pr.self.Open() {
 		keeper, roll := pr.self.Keeper, pr.self.Roll()
 		o := Outage{Advice: pr.Waiting(), Rejected: len(pr.rejectionsOutside(roll)) > 0}
-		if !keeper.decides() {
-			o.Unaccounted = roll.Gone(pr.seesTooFew(roll) && !o.Rejected)
-		} else if keeper.needsReform() {
+		switch {
+		case o.Rejected:
+		case !keeper.decides():
+			o.Unaccounted = roll.Gone(pr.seesTooFew(roll))
+		case keeper.needsReform():
 			o.Unaccounted = []string{unnamed}
 		}
 		return o
@@ -121,16 +123,20 @@ func (pr *Prober) outageOf(voters []gossip.Member, all int, answers func(gossip.
 	slices.SortFunc(o.Missing, func(a, b diagnose.Missing) int { return cmp.Compare(a.Name, b.Name) })
 	o.Advice = pr.nextStep(o)
 	if o.Durable || !pr.self.Keeper.decides() { // otherwise the witness ends the outage
-		o.explain(pr.recentRejections())
+		listing, _ := pr.peers.Listing()
+		o.explain(pr.recentRejections(), listing.Addrs)
 	}
 	return o
 }
 
-// explain marks the voters that only seem to be missing, and replaces the advice if there are any.
-func (o *Outage) explain(r rejections) {
+// explain marks the voters that only seem to be missing, and replaces the advice if there may be
+// any. A rejection does not name its process, so any listed address may be a voter that has moved.
+func (o *Outage) explain(r rejections, listed []string) {
 	if o.Voters > 0 {
 		r = slices.DeleteFunc(r, func(x mux.RejectedPeer) bool {
-			return !slices.ContainsFunc(o.Missing, func(m diagnose.Missing) bool { return m.Addr == x.Addr && !m.Restarted })
+			return !slices.ContainsFunc(o.Missing, func(m diagnose.Missing) bool {
+				return !m.Restarted && m.Addr == x.Addr || slices.Contains(listed, x.Addr)
+			})
 		})
 	}
 	for i, m := range o.Missing {

@@ -26,6 +26,8 @@ func (pr *Prober) Waiting() string {
 	roll := pr.self.Roll()
 	rejection := pr.rejectionsOutside(roll).advice()
 	switch {
+	case rejection != "" && pr.self.Keeper.needsReform(): // the text of the witness names Reform
+		return rejection
 	case witness != "" && pr.cfg.OnlyLocal:
 		return joinTexts(witness, pr.wrongAddress(Roll{}))
 	case witness != "":
@@ -104,9 +106,12 @@ func (pr *Prober) wrongAddress(roll Roll) string {
 
 // whoIsMissing names the listed addresses that a process without a cluster waits for, with advice.
 func (pr *Prober) whoIsMissing(roll Roll, rejected bool) string {
-	rejected = rejected || roll.anotherSecret()
 	var named, failure, advice string
 	missing, obstacle, tooFew := roll.Missing(), roll.Obstacle(), pr.seesTooFew(roll)
+	if rejected && !roll.anotherSecret() && len(roll.Foreign()) == 0 {
+		obstacle = "" // it would name Reform
+	}
+	rejected = rejected || roll.anotherSecret()
 	members := gossip.LatestByAddr(pr.peers.Gossip.Members()) // roll may be older
 	missing = slices.DeleteFunc(missing, func(e Entry) bool {
 		m, seen := members[e.Addr]
