@@ -151,7 +151,7 @@ func (r *Runner) control(ctx context.Context, verb, key string, change func(stor
 	rec, err := s.read(ctx, "")
 	switch {
 	case err != nil:
-	case len(rec) == 0:
+	case !rec.exists():
 		err = ErrUnknown
 	default:
 		s.header = rec[len(rec)-1].header

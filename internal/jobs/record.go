@@ -102,7 +102,7 @@ type state struct {
 	Deaths    int       `json:"deaths,omitempty"`    // consecutive short runs whose process died
 	NotBefore time.Time `json:"not_before,omitzero"` // the end of the pause after a death
 
-	retired bool // the caller has cancelled Last; not stored
+	retired bool // the caller has cancelled the job; not stored
 
 	// Only for cron jobs.
 	From      time.Time `json:"from,omitzero"`    // no tick up to this time is due any more
@@ -159,6 +159,11 @@ func parseRecords(grants []raftfsm.GrantInfo) map[string]record {
 		slices.SortFunc(r, func(a, b entry) int { return cmp.Compare(a.grant.Fence, b.grant.Fence) })
 	}
 	return records
+}
+
+// exists reports whether r describes a job. A resume can outlast the job that it has resumed.
+func (r record) exists() bool {
+	return slices.ContainsFunc(r, func(e entry) bool { return !strings.HasPrefix(e.part, resumedPart) })
 }
 
 // all returns the entries of one part.
@@ -282,7 +287,9 @@ func List(grants []raftfsm.GrantInfo, now time.Time) []Info {
 	records := parseRecords(grants)
 	all := make([]Info, 0, len(records))
 	for _, key := range slices.Sorted(maps.Keys(records)) {
-		all = append(all, records[key].info(key, now))
+		if r := records[key]; r.exists() {
+			all = append(all, r.info(key, now))
+		}
 	}
 	return all
 }

@@ -185,12 +185,13 @@ func (u *unit) runUnpaused(ctx context.Context, l Lock, job func(context.Context
 			u.finish(cmp.Or(o.err, errReturned))
 		case l.Err() == nil: // otherwise the next holder ends the run
 			u.finish(o.failure())
-			u.retired = u.Failures == 0 && !errors.Is(o.cause, errPaused) && u.Leaving.Err() == nil
 			fallthrough
 		default:
 			u.logFailure(u.lockKey, o)
 		}
-		if u.saveUnder(ctx, l); !errors.Is(o.cause, errPaused) {
+		paused := errors.Is(o.cause, errPaused)
+		u.retired = u.Failures == 0 && !paused && u.Leaving.Err() == nil
+		if u.saveUnder(ctx, l); !paused {
 			return o, err
 		}
 	}
