@@ -73,20 +73,27 @@ func (s *Console) ConfirmGone(ctx context.Context, operator string, gone []strin
 	case s.reforming.Swap(true):
 		return fmt.Errorf("%w: an earlier reform continues", diagnose.ErrPending)
 	}
+	return s.outlast(ctx, "reform", func() error { return s.reformFor(operator, gone) }, func() { s.reforming.Store(false) })
+}
+
+// outlast calls act, which continues if ctx ends first. It calls release once act has returned, or
+// if the node has stopped.
+func (s *Console) outlast(ctx context.Context, what string, act func() error, release func()) error {
 	result := make(chan error, 1)
-	started := s.node.Go(func() { // ends with the timeouts of the calls
-		err := s.reformFor(operator, gone)
-		s.reforming.Store(false)
+	started := s.node.Go(func() { // ends with the timeouts of act
+		err := act()
+		release()
 		result <- err
 	})
 	if !started {
+		release()
 		return base.ErrClosed
 	}
 	select {
 	case err := <-result:
 		return err
 	case <-ctx.Done():
-		return fmt.Errorf("%w: the reform continues", diagnose.ErrPending)
+		return fmt.Errorf("%w: the %s continues", diagnose.ErrPending, what)
 	}
 }
 

@@ -47,21 +47,7 @@ func (s *Console) ControlJob(ctx context.Context, operator, action, key string) 
 	if err := s.acting.acquire(ctx); err != nil {
 		return err
 	}
-	result := make(chan error, 1)
-	started := s.node.Go(func() { // ends with the timeout of controlJobFor
-		defer s.acting.release()
-		result <- s.controlJobFor(operator, action, key)
-	})
-	if !started {
-		s.acting.release()
-		return base.ErrClosed
-	}
-	select {
-	case err := <-result:
-		return err
-	case <-ctx.Done():
-		return fmt.Errorf("%w: the action continues", diagnose.ErrPending)
-	}
+	return s.outlast(ctx, "action", func() error { return s.controlJobFor(operator, action, key) }, s.acting.release)
 }
 
 // controlJobFor acts and logs the result, because the operator may no longer wait for it.
