@@ -19,10 +19,12 @@ import (
 )
 
 const (
+	// A dashboard answers within a second. The rest is for a proxy and a long list.
 	requestTimeout = 10 * time.Second
-	maxAnswer      = 256 << 20 // bytes; a wrong URL may lead to an endless answer
-	maxReason      = 1000      // bytes of an error that are shown
-	checkURL       = "check that URL is the address of the dashboard"
+
+	maxAnswer = 256 << 20 // bytes; a wrong URL may lead to an endless answer
+	maxReason = 1000      // bytes of an error that are shown
+	checkURL  = "check that URL is the address of the dashboard"
 )
 
 // A client calls the JSON endpoints of a dashboard.

@@ -141,7 +141,7 @@ func awaitEmpty(job windows.Handle, timeout <-chan time.Time, lost <-chan struct
 			return err == nil
 		}
 		select {
-		case <-time.After(5 * time.Millisecond):
+		case <-time.After(familyPoll):
 		case <-timeout:
 			return false
 		case <-lost:

@@ -58,8 +58,8 @@ func (f *family) signalAll(sig syscall.Signal) {
 	}
 }
 
-// familyPoll is how often stop and kill look for the end of the processes.
-const familyPoll = 5 * time.Millisecond
+// signalTime is how long a signal takes at most to end a process, also on a busy machine.
+const signalTime = time.Second
 
 // stop sends SIGTERM, and kills the processes that remain after grace.
 func (f *family) stop(grace time.Duration) {
@@ -74,12 +74,12 @@ func (f *family) stop(grace time.Duration) {
 
 // kill returns when all processes have ended. It repeats the signal, because they may start others.
 func (f *family) kill() {
-	for pause := familyPoll; ; pause = min(2*pause, time.Second) {
+	for pause := familyPoll; ; pause = min(2*pause, signalTime) {
 		if f.reap(); f.gone() {
 			return
 		}
 		f.signalAll(unix.SIGKILL)
-		if pause < time.Second && 2*pause >= time.Second {
+		if pause < signalTime && 2*pause >= signalTime {
 			say("waiting for processes of the command that SIGKILL has not ended; they may belong to another user")
 		}
 		<-time.After(pause)

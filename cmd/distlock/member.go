@@ -16,13 +16,19 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/node"
+	"github.com/godistlock/distlock/internal/peers"
+	"github.com/godistlock/distlock/internal/replica"
 	"github.com/godistlock/distlock/internal/session"
 )
 
 const (
-	defaultJoinTimeout = 30 * time.Second
-	leastJoinTimeout   = 5 * time.Second // with a short -w
-	leaveTimeout       = 5 * time.Second // after that, the session expires by itself
+	// exchangeTime is enough for a call to a leader that has died, the election, and the next call.
+	exchangeTime = 2*peers.CallTimeout + 2*replica.SuspectAfter
+
+	leastJoinTimeout = exchangeTime // with a short -w
+	leaveTimeout     = exchangeTime // after that, the session expires by itself
+
+	defaultJoinTimeout = 30 * time.Second // that of Config.JoinTimeout, which the same variable sets
 
 	firstDynamicPort, dynamicPorts = 49152, 16384
 	portAttempts                   = 20
@@ -84,9 +90,9 @@ func asClient(cfg distlock.Config, port int) distlock.Config {
 }
 
 // defaultBind returns a loopback address if all peers have one, and otherwise all addresses.
-func defaultBind(peers []string) string {
+func defaultBind(addresses []string) string {
 	bind := "127.0.0.1:0"
-	for _, peer := range peers {
+	for _, peer := range addresses {
 		host, _, _ := net.SplitHostPort(peer) // the name of SRV records has no port
 		ip, _ := netip.ParseAddr(host)
 		switch {

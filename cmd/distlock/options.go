@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/godistlock/distlock/internal/wire"
 )
 
 // options are those of all commands except run.
@@ -157,8 +159,11 @@ func (o *runOptions) option(name string) (set func(string) error, takesValue boo
 	return nil, false
 }
 
-// maxTime keeps the cooldown, which is a little longer than --kill-after, within its bound.
-const maxTime = 28 * 24 * time.Hour
+const (
+	day = 24 * time.Hour
+	// maxTime keeps the cooldown, which is a little longer than --kill-after, within its bound.
+	maxTime = wire.MaxTime*time.Millisecond - 2*day
+)
 
 // parseTime accepts seconds, as flock(1) does, or a duration with a unit.
 func parseTime(text string) (time.Duration, error) {
@@ -167,7 +172,7 @@ func parseTime(text string) (time.Duration, error) {
 		d, err = time.ParseDuration(text + "s")
 	}
 	if err != nil || d < 0 || d > maxTime {
-		return 0, errors.New("it must be a time from 0 to 28 days, such as 2.5 (seconds) or 10m")
+		return 0, fmt.Errorf("it must be a time from 0 to %d days, such as 2.5 (seconds) or 10m", maxTime/day)
 	}
 	return d, nil
 }

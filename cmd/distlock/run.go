@@ -15,6 +15,10 @@ import (
 	"github.com/godistlock/distlock"
 )
 
+// familyPoll is how often run looks for the end of the command's processes. The next holder waits
+// meanwhile, so it is about the time of a handover.
+const familyPoll = 5 * time.Millisecond
+
 const runUsage = `usage:
   distlock run [OPTION...] KEY -- COMMAND [ARG...]
 

@@ -64,6 +64,6 @@ func passOnInterrupt(result outcome) {
 		target = 0 // the process group, which would have had the terminal
 	}
 	if !signal.Ignored(unix.SIGINT) && unix.Kill(target, unix.SIGINT) == nil {
-		<-time.After(time.Second) // another thread may handle the signal
+		<-time.After(signalTime) // another thread may handle the signal
 	}
 }

@@ -18,9 +18,15 @@ import (
 var errNotLeader = errors.New("gocronlock: this process is not the leader")
 
 const (
-	electionPoll = 50 * time.Millisecond
-	maxRunDelay  = time.Second      // for the goroutine that calls Run
-	maxElection  = 10 * time.Minute // a new cluster answers reads during its grace period
+	// maxRunDelay is how long the goroutine that calls Run may need to start on a busy machine.
+	maxRunDelay = time.Second
+	// electionPoll delays the first run of a job by little, and each poll costs a commit.
+	electionPoll = maxRunDelay / 20
+
+	maxSessionTTL = time.Minute // the bound of Config.SessionTTL
+	// maxElection outlasts the grace period of a new cluster, which answers reads but grants no key.
+	// That takes one SessionTTL, and begins again with each new leader.
+	maxElection = 10 * maxSessionTTL
 )
 
 // Elector lets the schedulers of one process run their jobs. If that process leaves or crashes,
