@@ -23,7 +23,7 @@ import (
 const MarkerSuffix = len("@2006-01-02T15:04:05.999999999Z")
 
 const (
-	markerLifetime = 30 * 24 * time.Hour
+	markerLifetime = entryLifetime
 	maxClockSkew   = 10 * time.Minute // markers that are further ahead do not count
 	maxClockStep   = 2 * time.Hour    // a clock that is set back by less repeats no tick
 	clockCheck     = 10 * time.Second // timers ignore corrections of the clock, and suspension

@@ -19,7 +19,7 @@ const (
 	// panicPause is how long a key stays locked after its job has panicked.
 	panicPause = 10 * time.Second
 
-	limitRetry = time.Second // before a request that exceeded a limit is repeated
+	retryPause = time.Second // before a request that was refused for now is repeated
 
 	cleanupTimeout = time.Second // for a removal that a later holder can make up
 
@@ -158,7 +158,7 @@ func (r *Runner) lock(ctx context.Context, key string, request session.Request) 
 		if repeats.Due(time.Now()) {
 			r.Logger.Warn("job delayed: its lock request is retried", "key", key, "error", err)
 		}
-		sleep(ctx, limitRetry)
+		sleep(ctx, retryPause)
 	}
 }
 

@@ -39,9 +39,7 @@ const (
 	// has said so for as long. Processes that start together then share the shards at once.
 	settleTime = time.Second
 
-	replanInterval   = time.Second // while the members do not change
-	countRetry       = time.Second // while other processes use another number of shards
-	countLogInterval = time.Minute
+	replanInterval = time.Second // while the members do not change
 )
 
 // sharding is one call of Shards.
@@ -71,8 +69,7 @@ func (r *Runner) Shards(ctx context.Context, key string, n int, request session.
 			if err != nil {
 				return err
 			}
-			err = r.runOnce(ctx, count, s.run)
-			if err != nil {
+			if err := r.runOnce(ctx, count, s.run); err != nil {
 				return err
 			}
 		}
@@ -84,13 +81,13 @@ func (r *Runner) Shards(ctx context.Context, key string, n int, request session.
 func (s *sharding) lockCount(ctx context.Context) (Lock, error) {
 	// The cooldown also delays another number of shards, which has other keys.
 	request := session.Request{Mode: wire.Units, Limit: uint32(s.n * countUnits), Weight: 1, Cooldown: s.request.Cooldown}
-	for logged := (time.Time{}); ; sleep(ctx, countRetry) {
+	var repeats base.Repeats
+	for ; ; sleep(ctx, retryPause) {
 		l, err := s.lock(ctx, s.key+countSuffix, request)
 		if !errors.Is(err, base.ErrInvalid) {
 			return l, err
 		}
-		if time.Since(logged) >= countLogInterval {
-			logged = time.Now()
+		if repeats.Due(time.Now()) {
 			s.Logger.Warn("shards wait: other processes use another number of shards", "key", s.key,
 				"reason", fmt.Sprintf("this process uses %d, and starts when the others have stopped", s.n))
 		}
@@ -113,7 +110,7 @@ func (s *sharding) run(ctx context.Context, count Lock) (_ time.Duration, err er
 // later one waits, because another caller may have taken its place during an outage.
 func (s *sharding) watch(ctx context.Context) (<-chan wire.Event, error) {
 	var repeats base.Repeats
-	for ; ; sleep(ctx, limitRetry) {
+	for ; ; sleep(ctx, retryPause) {
 		events, err := s.Reader.Watch(ctx, s.key)
 		if !s.watched || !errors.Is(err, base.ErrLimit) {
 			s.watched = true
