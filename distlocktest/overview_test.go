@@ -117,7 +117,7 @@ func TestTheDashboardFollowsSkip(t *testing.T) {
 		wantPage(t, m, "/", "5 s ago: EOF", "missed")
 		wantPage(t, m, "/keys", `"at":"2000-01-02`, "2000-01-01")
 
-		// What the process measures itself is shown on the same clock, and is not a day old.
+		// The process's own measurements are shown on the same clock, and are not a day old.
 		c.Kill((c.Leader() + 1) % 3)
 		time.Sleep(4 * time.Second)
 		wantPage(t, m, "/overview", `"id":"one-left","level":"warn","since":"2000-01-02`, `"state":"failed","since":"2000-01-01`)

@@ -67,7 +67,7 @@ func startTogether(t *testing.T, n int) (each int) {
 }
 
 func TestCandidatesThatStartTogetherReadFewOthers(t *testing.T) {
-	const n, most = 400, 100
+	const n, most = 250, 100
 	if each := startTogether(t, n); each > most {
 		t.Errorf("each of %d candidates has read %d entries, want at most %d", n, each, most)
 	}

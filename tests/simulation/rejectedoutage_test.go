@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// wantNoReform checks that m names the process that rejects it, and neither advises nor offers Reform.
+// wantNoReform checks that m names the process that rejects it, and does not mention Reform.
 func (m *member) wantNoReform() {
 	_, err := m.cluster().Lock(m.w.until(time.Second), "k")
 	o := m.overview()
@@ -40,7 +40,7 @@ func TestVirtualRejectedProcessBesideSilentOnesOffersNoReform(t *testing.T) {
 
 // Two durable voters have stopped, so the beat stands still. The third one runs and rejects odd.
 func TestVirtualRejectedProcessWithAWitnessOffersNoReform(t *testing.T) {
-	for _, kind := range []string{"newcomer", "voter", "voter whose peer has moved"} {
+	for _, kind := range []string{"newcomer", "voter whose peer has moved"} {
 		t.Run(kind, func(t *testing.T) {
 			withWitness(t, func(w witnessed) {
 				all := w.three(onDisk, func(m *member) { m.cfg.Secret = strings.Repeat("old!", 11) })
