@@ -2,6 +2,8 @@ package distlocktest_test
 
 import (
 	"context"
+	"io"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -11,6 +13,7 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
+	"github.com/godistlock/distlock/tests/harness/fixture"
 )
 
 func wantPage(t *testing.T, c *distlock.Cluster, path, with, without string) {
@@ -98,6 +101,49 @@ func TestIdleFollowersAreNotBehindAndADeadLeaderIsNotAlive(t *testing.T) {
 			if metric.Name == "distlock_cluster_voters_answering" && metric.Value != 2 {
 				t.Errorf("%v voters answer, want 2", metric.Value)
 			}
+		}
+	})
+}
+
+func TestTheDashboardFollowsSkip(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const day = 24 * time.Hour
+		c := distlocktest.New(t, 3)
+		m := c.Member(c.Leader())
+		go m.RunCron(t.Context(), "backup", distlock.Every(day), func(context.Context, time.Time) error { return io.EOF })
+		c.Skip(day)
+		lock(t, m, "k")
+		time.Sleep(5 * time.Second)
+		wantPage(t, m, "/", "5 s ago: EOF", "missed")
+		wantPage(t, m, "/keys", `"at":"2000-01-02`, "2000-01-01")
+
+		// The process's own measurements are shown on the same clock, and are not a day old.
+		c.Kill((c.Leader() + 1) % 3)
+		time.Sleep(4 * time.Second)
+		wantPage(t, m, "/overview", `"id":"one-left","level":"warn","since":"2000-01-02`, `"state":"failed","since":"2000-01-01`)
+		c.Kill((c.Leader() + 2) % 3)
+		time.Sleep(12 * time.Second)
+		wantPage(t, m, "/overview", `"id":"no-majority","level":"bad","since":"2000-01-02`, `"gone"`)
+		wantPage(t, m, "/overview", `"events":[{"at":"2000-01-02`, `"stale":"2000-01-01`)
+	})
+}
+
+func TestAnExpiredSessionCountsNoRecordsOfJobs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log fixture.Log
+		c := distlocktest.New(t, 2, func(i int, cfg *distlock.Config) {
+			cfg.NoVote, cfg.Expect, cfg.Logger = i == 1, 1, slog.New(slog.NewTextHandler(&log, nil))
+		})
+		for i := range 2 {
+			go c.Member(i).RunSingleton(t.Context(), "mailer", func(ctx context.Context) error { <-ctx.Done(); return nil })
+			time.Sleep(time.Second)
+		}
+		lock(t, c.Member(1), "k")
+		c.Kill(1)
+		time.Sleep(ttl + time.Second)
+		wantPage(t, c.Member(0), "/overview", "expired; 1 lock released", "locks released")
+		if !strings.Contains(log.String(), " locks=1 ") {
+			t.Errorf("the log is:\n%s", &log)
 		}
 	})
 }

@@ -60,7 +60,7 @@ func (s *Console) ConfirmGone(ctx context.Context, operator string, gone []strin
 	// A recent list is enough: Reform probes all members again, and fails if the list is wrong.
 	gone = slices.Compact(slices.Sorted(slices.Values(gone)))
 	o := s.shown.Load()
-	if o == nil || time.Since(o.At) > shownFor || !slices.Equal(gone, o.Gone) {
+	if o == nil || s.node.Config.Hooks.Now().Sub(o.At) > shownFor || !slices.Equal(gone, o.Gone) {
 		fresh := s.Overview(ctx)
 		o = &fresh
 	}
@@ -73,20 +73,27 @@ func (s *Console) ConfirmGone(ctx context.Context, operator string, gone []strin
 	case s.reforming.Swap(true):
 		return fmt.Errorf("%w: an earlier reform continues", diagnose.ErrPending)
 	}
+	return s.outlast(ctx, "reform", func() error { return s.reformFor(operator, gone) }, func() { s.reforming.Store(false) })
+}
+
+// outlast calls act, which continues if ctx ends first. It calls release once act has returned, or
+// if the node has stopped.
+func (s *Console) outlast(ctx context.Context, what string, act func() error, release func()) error {
 	result := make(chan error, 1)
-	started := s.node.Go(func() { // ends with the timeouts of the calls
-		err := s.reformFor(operator, gone)
-		s.reforming.Store(false)
+	started := s.node.Go(func() { // ends with the timeouts of act
+		err := act()
+		release()
 		result <- err
 	})
 	if !started {
+		release()
 		return base.ErrClosed
 	}
 	select {
 	case err := <-result:
 		return err
 	case <-ctx.Done():
-		return fmt.Errorf("%w: the reform continues", diagnose.ErrPending)
+		return fmt.Errorf("%w: the %s continues", diagnose.ErrPending, what)
 	}
 }
 
@@ -117,5 +124,5 @@ func (s *Console) Reform(ctx context.Context, gone []string) error {
 
 // noteReform records that the process called by has reformed the cluster.
 func (s *Console) noteReform(by string) {
-	s.record.add(diagnose.Note{At: time.Now(), Level: diagnose.Warn, Text: "cluster reformed from " + by + "; all locks ended", Member: by})
+	s.record.add(diagnose.Note{At: s.node.Config.Hooks.Now(), Level: diagnose.Warn, Text: "cluster reformed from " + by + "; all locks ended", Member: by})
 }
