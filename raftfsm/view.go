@@ -131,17 +131,13 @@ func (v *View) Session(id uint64) (SessionInfo, bool) {
 	return ses.info(), true
 }
 
-// HiddenPrefix begins the keys that package distlock locks for its own records. They are ordinary
-// keys, except that the numbers of locks for an operator leave them out.
-const HiddenPrefix = "distlock.job/"
-
-// HeldBy counts the grants of a session that end with it, except those under HiddenPrefix.
+// HeldBy counts the grants of a session that end with it, except the records of jobs.
 func (v *View) HeldBy(session uint64) int { return v.s.heldBy(session, MaxRequests) }
 
 // heldBy is like View.HeldBy, but stops counting at limit.
 func (s *state) heldBy(session uint64, limit int) (n int) {
 	s.requests.AscendGreaterOrEqual(&request{session: session}, func(r *request) bool {
-		if r.session == session && r.state == granted && !r.isDetached() && !strings.HasPrefix(r.key, HiddenPrefix) {
+		if r.session == session && r.state == granted && !r.isDetached() && !strings.HasPrefix(r.key, wire.RecordPrefix) {
 			n++
 		}
 		return r.session == session && n < limit

@@ -29,7 +29,7 @@ import (
 //	candidate/TOKEN        a process that waits to run a singleton
 
 // Prefix begins the key of every lock in the record of a job.
-const Prefix = raftfsm.HiddenPrefix
+const Prefix = wire.RecordPrefix
 
 // Hidden reports whether a listing or a watch of prefix leaves out key. Only a prefix that begins
 // with Prefix shows the records.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"strings"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
@@ -104,8 +105,10 @@ func (m *Manager) loseLocked(why string) {
 	locks := 0
 	for _, g := range m.reqs { // close every Done before anything else
 		if g.state == held {
-			locks++
 			m.closeDoneLocked(g, base.ErrSessionLost)
+			if !strings.HasPrefix(g.key, wire.RecordPrefix) {
+				locks++
+			}
 		}
 	}
 	lost, again := m.session, make([]*Grant, 0, len(m.reqs))

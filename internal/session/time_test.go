@@ -1,8 +1,10 @@
 package session
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"log/slog"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -139,6 +141,26 @@ func TestLeaderDoesNotKnowTheSession(t *testing.T) {
 			}
 			link.wait(t, wire.OpAcquire, 1)
 		})
+	}
+}
+
+// The records of jobs guard no data, so their loss is no reason for a warning.
+func TestALostSessionCountsNoRecordsOfJobs(t *testing.T) {
+	for key, want := range map[string]string{"k": "level=WARN", wire.RecordPrefix + "k": "level=DEBUG"} {
+		var log bytes.Buffer
+		link := &instant{done: make(chan struct{})}
+		cfg := instantConfig(link, link, ttl)
+		cfg.Logger = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))
+		m, err := Open(bg, cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		g := mustLock(t, m, key)
+		link.sink.Renewed(1, 0, 0)
+		m.Close()
+		if !isClosed(g.Done()) || !strings.Contains(log.String(), want+` msg="session lost`) {
+			t.Errorf("%s: want %s in:\n%s", key, want, &log)
+		}
 	}
 }
 

@@ -1,5 +1,9 @@
 package wire
 
+// RecordPrefix begins the keys in which jobs keep their records. They are ordinary keys, except
+// that the numbers of locks for an operator leave them out.
+const RecordPrefix = "distlock.job/"
+
 // These constants bound the sizes that a peer controls.
 const (
 	MaxKey   = 1024    // bytes in a key
