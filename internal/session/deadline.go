@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"strings"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
@@ -106,7 +105,7 @@ func (m *Manager) loseLocked(why string) {
 	for _, g := range m.reqs { // close every Done before anything else
 		if g.state == held {
 			m.closeDoneLocked(g, base.ErrSessionLost)
-			if !strings.HasPrefix(g.key, wire.RecordPrefix) {
+			if !g.isRecord() {
 				locks++
 			}
 		}

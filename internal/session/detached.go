@@ -59,12 +59,16 @@ func (m *Manager) timeLimitAckedLocked(g *Grant) {
 
 // newReturnLocked creates a request that releases the grant of g by its handle. No caller waits for
 // this request. The Manager resends it, also under later sessions, until the leader answers or the
-// Manager closes.
+// Manager closes. Drain waits for that, unless g is the record of a job, which blocks nobody.
 func (m *Manager) newReturnLocked(g *Grant) *Grant {
 	h := g.handleLocked()
 	g.extras.detached.returned = true
-	m.unlocking++
-	return &Grant{m: m, kind: kindReturn, release: true, extras: &extras{handle: &h, options: &wire.RequestOptions{Handle: h}}}
+	x := &extras{handle: &h, options: &wire.RequestOptions{Handle: h}, unawaited: g.isRecord()}
+	r := &Grant{m: m, kind: kindReturn, release: true, extras: x}
+	if r.unlocks() {
+		m.unlocking++
+	}
+	return r
 }
 
 // retryLocked sends the request g again with a new sequence number. The grant of the old number has

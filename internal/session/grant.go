@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
@@ -81,6 +82,7 @@ type extras struct {
 
 	beganUnlinked bool          // the request began while there was no link
 	excused       bool          // see isExcused
+	unawaited     bool          // see newReturnLocked
 	began         time.Duration // when the request began; set only with beganUnlinked
 	blocker       string        // the leader's description of the blocking holder, from OutQueued
 	blockerSince  int64         // when that holder got its grant, in µs since 1970; 0 if none
@@ -333,8 +335,13 @@ func (g *Grant) notifyLocked() {
 // isHeld reports whether Done is open.
 func (g *Grant) isHeld() bool { return g.state == held }
 
-// unlocks reports whether g ends a lock of this process or of another process.
-func (g *Grant) unlocks() bool { return g.release || g.kind == kindForce || g.kind == kindRelease }
+// isRecord reports whether g is part of the record of a job.
+func (g *Grant) isRecord() bool { return strings.HasPrefix(g.key, wire.RecordPrefix) }
+
+// unlocks reports whether g ends a lock of any process, so that Drain waits for it.
+func (g *Grant) unlocks() bool {
+	return (g.release || g.kind == kindForce || g.kind == kindRelease) && (g.extras == nil || !g.extras.unawaited)
+}
 
 // isDetached reports whether the leader may have detached g from the session.
 func (g *Grant) isDetached() bool { return g.extras != nil && g.extras.detached != nil }

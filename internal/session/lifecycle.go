@@ -195,7 +195,9 @@ func (m *Manager) closeForCallers(reason error, withdraw bool) {
 	m.clearLocked()
 	for _, w := range withdrawn {
 		m.reqs[w.seq] = w
-		m.unlocking++
+		if w.unlocks() {
+			m.unlocking++
+		}
 		m.enqueueLocked(w)
 	}
 	base.Wake(m.lost)

@@ -359,3 +359,28 @@ func TestVirtualSingletonReportsDeadlock(t *testing.T) {
 		r.wantResult(inner, distlock.ErrDeadlock)
 	})
 }
+
+// A supervisor gives a process about 30 s to stop. Without a majority, the records of its jobs must
+// not use up that time.
+func TestVirtualJobsDelayNoLeaveWithoutAMajority(t *testing.T) {
+	virtual(t, 6, func(w *world) {
+		w.startForJobs(3)
+		r, ctx := w.recordJobs(), context.Background()
+		r.queueSingletons(stopsAfter(0), w.members...)
+		for _, m := range w.members {
+			r.shards(ctx, m, 6, stopsAfter(0))
+			r.call(func() error {
+				return m.cluster().RunCron(ctx, "report", distlock.Every(time.Hour), func(context.Context, time.Time) error { return nil })
+			})
+		}
+		time.Sleep(3 * time.Second)
+		survivor := w.members[w.seed%3]
+		for _, m := range w.others(survivor) {
+			m.crash()
+		}
+		sleepUpTo(w.rng, 2*survivor.cfg.SessionTTL)
+		began := time.Now()
+		w.t.Log(survivor.leave(w.until(time.Minute))) // the voter cannot be replaced
+		w.wantBetween("Leave", time.Since(began), 0, survivor.cfg.SessionTTL+fixture.LeaveStepsTimeout+3*time.Second)
+	})
+}

@@ -216,6 +216,7 @@ var sweeps = []func(*testing.T){
 	TestVirtualLeaveDuringAPartition,
 	TestVirtualLeaveDuringTheJoin,
 	TestVirtualLeaveWhileALockIsGranted,
+	TestVirtualJobsDelayNoLeaveWithoutAMajority,
 	TestVirtualLeaveWithoutAMajority,
 	TestVirtualLeavingDurableVotersStopVoting,
 	TestVirtualLeavingHolderAndNewPods,
