@@ -13,7 +13,8 @@ import (
 
 // A follower suspects its leader after a silence, or at once if the leader's process is gone. It
 // then asks the voters for pre-votes (Ongaro's thesis, 9.6), which only a voter that suspects the
-// leader too grants. So one process with a bad link or a wrong proof deposes nobody.
+// leader too grants. So one process with a bad link or a wrong proof deposes nobody. A follower
+// with lag waits longer, unless such a request shows that it is not alone with the silence.
 //
 // The pre-vote also measures the network and the other voters. The winner waits twice that time,
 // and campaigns only if the leader is still silent. So slow answers everywhere are no reason for an
@@ -36,6 +37,7 @@ type suspicion struct {
 	mu sync.Mutex // guards the fields below
 	// A suspicion holds as long as the last contact is the one that it was based on.
 	silent, gone contactID
+	seconded     contactID // another voter has asked for a pre-vote since this contact
 	campaignEnds time.Time // when the last campaign of this server has had its time
 }
 
@@ -77,6 +79,25 @@ func (r *Replica) SuspectGone(leader wire.UUID) {
 	base.Wake(r.wake)
 }
 
+// second notes that another voter suspects the leader.
+func (r *Replica) second() {
+	last := r.lastContact()
+	r.suspicion.mu.Lock()
+	r.suspicion.seconded = last
+	r.suspicion.mu.Unlock()
+	base.Wake(r.wake)
+}
+
+// patience returns the silence after the contact last at which this server gives its leader up.
+func (r *Replica) patience(last contactID) time.Duration {
+	r.suspicion.mu.Lock()
+	defer r.suspicion.mu.Unlock()
+	if r.suspicion.seconded == last {
+		return SuspectAfter
+	}
+	return SuspectAfter + r.cfg.Lag.Stretch(2*callHops)
+}
+
 // suspects reports whether this server has given its leader up because of silence, and whether the
 // leader's process is gone.
 func (r *Replica) suspects() (silent, gone bool) {
@@ -105,7 +126,7 @@ func (r *Replica) follow(f *following) time.Time {
 	}
 	last := r.lastContact()
 	patienceEnds := func() time.Time {
-		return time.Now().Add(SuspectAfter + r.cfg.Lag.Stretch(2*callHops) - min(time.Since(last.at), time.Since(f.began)))
+		return time.Now().Add(r.patience(last) - min(time.Since(last.at), time.Since(f.began)))
 	}
 	silent, gone := r.suspects()
 	if !silent && time.Until(patienceEnds()) <= 0 {

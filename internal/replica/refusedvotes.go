@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"bytes"
 	"fmt"
 
 	"github.com/hashicorp/raft"
@@ -33,7 +34,10 @@ func (r *Replica) openVotes(command any) error {
 		c.ID = nil // without an ID, Raft skips the lookup
 		c.LeadershipTransfer = c.LeadershipTransfer || r.lostLeader(running) != ""
 	case *raft.RequestPreVoteRequest:
-		c.ID = acceptedID(running.GetConfiguration().Configuration(), c.ID)
+		candidate := c.ID
+		if c.ID = acceptedID(running.GetConfiguration().Configuration(), candidate); bytes.Equal(c.ID, candidate) {
+			r.second()
+		}
 		if leader := r.lostLeader(running); leader != "" {
 			c.Addr = []byte(leader) // Raft only compares it with the leader's
 		}

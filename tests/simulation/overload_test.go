@@ -7,6 +7,7 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/tests/harness/fixture"
+	"github.com/godistlock/distlock/tests/harness/testhook"
 )
 
 // overload makes each goroutine of m that the network wakes, or that yields, wait for about lag. A
@@ -114,6 +115,22 @@ func TestVirtualBusyProcessesKeepTheirLocksThroughAFailover(t *testing.T) {
 		delete(held, leader)
 		time.Sleep(fixture.DefaultSessionTTL)
 		w.stillHeld(held)
+	})
+}
+
+// A follower that was paused a moment ago has a large lag. The other follower needs its vote when
+// the leader stops, and must not wait for that lag.
+func TestVirtualARecentPauseDelaysNoElection(t *testing.T) {
+	virtual(t, 4, func(w *world) {
+		w.startHolders()
+		leader, before := w.leader(), w.elections()
+		paused := w.others(leader)[w.seed%2]
+		lag := &testhook.Inspect(paused.cluster()).Node.Peers.Lag
+		sleepUpTo(w.rng, time.Second)
+		lag.Note(time.Now().Add(-2 * time.Second))
+		leader.pause()
+		w.within(time.Second, "another voter leads", func() bool { return w.elections() > before })
+		leader.thaw()
 	})
 }
 

@@ -166,6 +166,7 @@ var sweeps = []func(*testing.T){
 	TestVirtualAllLeaveAtOnce,
 	TestVirtualAllVotersMove,
 	TestVirtualAnUnlistedLeaderHandsOver,
+	TestVirtualARecentPauseDelaysNoElection,
 	TestVirtualBadDaysEndWithOneCluster,
 	TestVirtualBadDaysUnderTheConditions,
 	TestVirtualBadDaysWithAWitness,
