@@ -88,14 +88,14 @@ func (r *Replica) second() {
 	base.Wake(r.wake)
 }
 
-// patience returns the silence after the contact last at which this server gives its leader up.
-func (r *Replica) patience(last contactID) time.Duration {
+// stretch is Lag.Stretch while no other voter has suspected the leader since the contact last.
+func (r *Replica) stretch(last contactID, hops int) time.Duration {
 	r.suspicion.mu.Lock()
 	defer r.suspicion.mu.Unlock()
 	if r.suspicion.seconded == last {
-		return SuspectAfter
+		return 0
 	}
-	return SuspectAfter + r.cfg.Lag.Stretch(2*callHops)
+	return r.cfg.Lag.Stretch(hops)
 }
 
 // suspects reports whether this server has given its leader up because of silence, and whether the
@@ -116,7 +116,7 @@ type following struct {
 	silent   bool      // as last announced
 	polled   contactID // the contact before the last pre-vote
 	pause    time.Duration
-	nextPoll time.Time
+	nextPoll time.Time // without the stretch
 }
 
 // follow starts a pre-vote if one is due. It returns when to call it again.
@@ -126,7 +126,7 @@ func (r *Replica) follow(f *following) time.Time {
 	}
 	last := r.lastContact()
 	patienceEnds := func() time.Time {
-		return time.Now().Add(r.patience(last) - min(time.Since(last.at), time.Since(f.began)))
+		return time.Now().Add(SuspectAfter + r.stretch(last, 2*callHops) - min(time.Since(last.at), time.Since(f.began)))
 	}
 	silent, gone := r.suspects()
 	if !silent && time.Until(patienceEnds()) <= 0 {
@@ -154,12 +154,13 @@ func (r *Replica) follow(f *following) time.Time {
 	if !hasServer(voters, r.id()) || time.Until(campaignEnds) > 0 {
 		return time.Now().Add(electionStagger)
 	}
-	if time.Until(f.nextPoll) <= 0 {
+	stretch := r.stretch(last, 1)
+	if time.Since(f.nextPoll) >= stretch {
 		r.watching.Go(func() { r.campaign(voters, last) }) // ends with the timeouts of its calls
-		f.nextPoll = time.Now().Add(f.pause + rand.N(f.pause/2) + r.cfg.Lag.Stretch(1))
+		f.nextPoll = time.Now().Add(f.pause + rand.N(f.pause/2))
 		f.pause = min(2*f.pause, HeartbeatInterval)
 	}
-	return f.nextPoll
+	return f.nextPoll.Add(stretch)
 }
 
 // voters returns the voters of the latest configuration.

@@ -134,6 +134,21 @@ func TestVirtualARecentPauseDelaysNoElection(t *testing.T) {
 	})
 }
 
+// Only the follower with the lag has the last entry. Its first pre-vote comes too early.
+func TestVirtualARecentPauseDelaysNoSecondPreVote(t *testing.T) {
+	virtual(t, 4, func(w *world) {
+		w.startHolders()
+		leader, before := w.leader(), w.elections()
+		paused, behind := w.others(leader)[w.seed%2], w.others(leader)[1-w.seed%2]
+		time.Sleep(time.Second)
+		w.net.Cut(leader.ip, behind.ip)
+		paused.lock("k")
+		testhook.Inspect(paused.cluster()).Node.Peers.Lag.Note(time.Now().Add(-2 * time.Second))
+		leader.crash()
+		w.within(time.Second, "another voter leads", func() bool { return w.elections() > before })
+	})
+}
+
 // The winner of a pre-vote gives a silent leader more time, but not one whose process is gone.
 func TestVirtualNobodyWaitsForALeaderThatIsGone(t *testing.T) {
 	const rtt = 100 * time.Millisecond

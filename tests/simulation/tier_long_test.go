@@ -167,6 +167,7 @@ var sweeps = []func(*testing.T){
 	TestVirtualAllVotersMove,
 	TestVirtualAnUnlistedLeaderHandsOver,
 	TestVirtualARecentPauseDelaysNoElection,
+	TestVirtualARecentPauseDelaysNoSecondPreVote,
 	TestVirtualBadDaysEndWithOneCluster,
 	TestVirtualBadDaysUnderTheConditions,
 	TestVirtualBadDaysWithAWitness,
