@@ -220,7 +220,8 @@ func checkNotForeign(dir string) error {
 			}
 		case lockFileName, logFile, snapshotsDir, "lost+found":
 		default:
-			if unknown == "" {
+			// An operator may write the request between two starts of a process that has never joined.
+			if unknown == "" && (name != reformFile || !e.Type().IsRegular()) {
 				unknown = name
 			}
 		}

@@ -80,6 +80,8 @@ func TestForeignDirectories(t *testing.T) {
 		"ours":                    {[]string{identityFile, logFile, snapshotsDir + "/"}, true},
 		"ours and a foreign file": {[]string{identityFile, "notes.txt"}, true},
 		"ours, half made":         {[]string{lockFileName, logFile + newSuffix, identityFile + newSuffix}, true},
+		"an operator's request":   {[]string{reformFile}, true},
+		"a folder of that name":   {[]string{reformFile + "/"}, false},
 		"somebody's documents":    {[]string{"thesis.tex"}, false},
 		"consul's raft":           {[]string{"raft.db", "snapshots/", "peers.info"}, false},
 	} {
