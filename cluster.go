@@ -27,15 +27,15 @@ import (
 //
 // After cfg.JoinTimeout, Join returns an error that matches ErrNoQuorum and
 // context.DeadlineExceeded. The error lists the processes that were seen and that were missing.
-// Other errors match ErrInvalid if cfg is invalid, and ErrNameTaken if the name is in use.
+// Other errors match ErrInvalid if cfg is invalid, and ErrNameTaken if the name is in use. If the
+// process is a member when Join fails, it first leaves the cluster, within about three seconds.
 //
 // On a loopback address without Secret or TLS, every local user of the machine is a member, and can
 // take and force all locks. Set Config.Secret if the machine has other users.
 func Join(cfg Config) (*Cluster, error) { return JoinContext(context.Background(), cfg) }
 
-// JoinContext is like Join, but also fails when ctx ends. A process that is a member by then, and
-// only waits for the grace period, first leaves the cluster within about three seconds. After
-// JoinContext has returned, ctx has no effect on the Cluster.
+// JoinContext is like Join, but also fails when ctx ends. After JoinContext has returned, ctx has
+// no effect on the Cluster.
 func JoinContext(ctx context.Context, cfg Config) (*Cluster, error) {
 	if simulated := node.Reveal(&cfg).Join; simulated != nil {
 		return simulated(ctx, cfg)
