@@ -28,6 +28,7 @@ type Lag struct {
 	mu          sync.Mutex // guards the fields below
 	began       time.Time  // of the current period
 	now, before time.Duration
+	lateFrom    time.Time // when the last delay began that was at least half of the lag
 }
 
 // Note records how late a timer has woken its goroutine. That shows a process that was stopped, for
@@ -43,6 +44,19 @@ func (l *Lag) Note(due time.Time) {
 		l.began, l.now, l.before = now, 0, l.now
 	}
 	l.now = max(l.now, now.Sub(due))
+	if 2*now.Sub(due) >= max(l.now, l.before) {
+		l.lateFrom = due
+	}
+}
+
+// LateSince reports whether a delay like the present lag has begun after t.
+func (l *Lag) LateSince(t time.Time) bool {
+	if l == nil {
+		return false
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.lateFrom.After(t)
 }
 
 // Measure is Note after one round of the run queue. That also shows busy goroutines, which a timer

@@ -14,7 +14,7 @@ import (
 // A follower suspects its leader after a silence, or at once if the leader's process is gone. It
 // then asks the voters for pre-votes (Ongaro's thesis, 9.6), which only a voter that suspects the
 // leader too grants. So one process with a bad link or a wrong proof deposes nobody. A follower
-// with lag waits longer, unless such a request shows that it is not alone with the silence.
+// with lag waits longer, unless its lag is over and such a request confirms the silence.
 //
 // The pre-vote also measures the network and the other voters. The winner waits twice that time,
 // and campaigns only if the leader is still silent. So slow answers everywhere are no reason for an
@@ -88,11 +88,12 @@ func (r *Replica) second() {
 	base.Wake(r.wake)
 }
 
-// stretch is Lag.Stretch while no other voter has suspected the leader since the contact last.
+// stretch is Lag.Stretch, or 0 if another voter has suspected the leader since the contact last
+// and this process has not been late since.
 func (r *Replica) stretch(last contactID, hops int) time.Duration {
 	r.suspicion.mu.Lock()
 	defer r.suspicion.mu.Unlock()
-	if r.suspicion.seconded == last {
+	if r.suspicion.seconded == last && !r.cfg.Lag.LateSince(last.at) {
 		return 0
 	}
 	return r.cfg.Lag.Stretch(hops)
