@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/tests/harness/fixture"
+	"github.com/godistlock/distlock/internal/harness/fixture"
 )
 
 // fromEnv calls ConfigFromEnv with only these variables, whose names lack DISTLOCK_. It returns the

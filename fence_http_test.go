@@ -21,7 +21,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/godistlock/distlock/tests/harness/testseed"
+	"github.com/godistlock/distlock/internal/harness/testseed"
 )
 
 func TestParseFence(t *testing.T) {

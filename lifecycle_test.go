@@ -10,7 +10,7 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
-	"github.com/godistlock/distlock/tests/harness/fixture"
+	"github.com/godistlock/distlock/internal/harness/fixture"
 )
 
 func TestLeaveWhenDoneCallsItsFunctionsFirst(t *testing.T) {

@@ -19,10 +19,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/harness/fixture"
 	"github.com/godistlock/distlock/internal/session"
 	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/godistlock/distlock/tests/harness/fixture"
 )
 
 // office is a fake machine with one network address and two DNS names.

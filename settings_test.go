@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/godistlock/distlock/tests/harness/fixture"
+	"github.com/godistlock/distlock/internal/harness/fixture"
 )
 
 func TestPeersAsPeopleTypeThem(t *testing.T) {

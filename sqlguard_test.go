@@ -12,8 +12,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/godistlock/distlock/internal/harness/fixture"
 	"github.com/godistlock/distlock/internal/sqlfence"
-	"github.com/godistlock/distlock/tests/harness/fixture"
 )
 
 // fakeDB is a database with scripted replies. tests/external/sqltest tests the guard on real

@@ -14,7 +14,7 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
-	"github.com/godistlock/distlock/tests/harness/fixture"
+	"github.com/godistlock/distlock/internal/harness/fixture"
 )
 
 // recorder is a test with its own output, result and cleanup.

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/godistlock/distlock/internal/harness/testseed"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/godistlock/distlock/tests/harness/testseed"
 )
 
 // costWorld counts the comparisons that entries take in the trees of the state.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/godistlock/distlock/internal/harness/testseed"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/godistlock/distlock/tests/harness/testseed"
 )
 
 // A thread simulates a caller. It takes the locks of its script in order, and then releases them

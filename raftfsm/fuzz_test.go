@@ -5,8 +5,8 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/godistlock/distlock/internal/harness/alloctest"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/godistlock/distlock/tests/harness/alloctest"
 	"github.com/hashicorp/raft"
 )
 

@@ -4,8 +4,8 @@ import (
 	"runtime"
 	"testing"
 
+	"github.com/godistlock/distlock/internal/harness/testseed"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/godistlock/distlock/tests/harness/testseed"
 )
 
 // The test takes new keys, 25,000 at a time, and frees them again: memory returns to where it was,

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/godistlock/distlock/internal/harness/testseed"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/godistlock/distlock/tests/harness/testseed"
 	"github.com/hashicorp/raft"
 	"pgregory.net/rapid"
 )

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/godistlock/distlock/internal/harness/testseed"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/godistlock/distlock/tests/harness/testseed"
 )
 
 const (

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/godistlock/distlock/internal/harness/wiretest"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/godistlock/distlock/tests/harness/wiretest"
 	"github.com/hashicorp/raft"
 )
 

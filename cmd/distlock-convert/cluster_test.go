@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/harness/testport"
 	"github.com/godistlock/distlock/raftfsm"
-	"github.com/godistlock/distlock/tests/harness/testport"
 )
 
 var ports = testport.Range{Low: 3000, High: 3600}

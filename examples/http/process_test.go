@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/tests/harness/testport"
+	"github.com/godistlock/distlock/internal/harness/testport"
 )
 
 // playShop is the environment variable that makes the test binary run the example, so tests can

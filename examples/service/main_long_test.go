@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/godistlock/distlock/tests/harness/testport"
+	"github.com/godistlock/distlock/internal/harness/testport"
 )
 
 func TestLongJobMovesOnSIGTERM(t *testing.T) {

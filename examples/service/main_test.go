@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/tests/harness/fixture"
-	"github.com/godistlock/distlock/tests/harness/testport"
+	"github.com/godistlock/distlock/internal/harness/fixture"
+	"github.com/godistlock/distlock/internal/harness/testport"
 )
 
 // playService is the environment variable that makes the test binary run the example.

@@ -5,11 +5,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/harness/alloctest"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership"
 	"github.com/godistlock/distlock/internal/membership/planner"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/godistlock/distlock/tests/harness/alloctest"
 )
 
 // FuzzCalls checks the decoders of call bodies. No decoder panics or allocates without bound, and

@@ -11,12 +11,12 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/bootstrap"
+	"github.com/godistlock/distlock/internal/harness/nodetest"
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/transport/mux"
 	"github.com/godistlock/distlock/internal/transport/tls"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/godistlock/distlock/tests/harness/nodetest"
 )
 
 // startWaiting starts a node that waits for a second process. Its Secret repeats letter, and ""

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/harness/wiretest"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/godistlock/distlock/tests/harness/wiretest"
 )
 
 func TestMessagesCanGrow(t *testing.T) {

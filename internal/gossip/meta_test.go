@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/harness/alloctest"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/godistlock/distlock/tests/harness/alloctest"
 	"pgregory.net/rapid"
 )
 

@@ -10,6 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/godistlock/distlock/internal/harness/fakelog"
+	"github.com/godistlock/distlock/internal/harness/nodetest"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/peers"
@@ -18,8 +20,6 @@ import (
 	"github.com/godistlock/distlock/internal/transport/rpc"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
-	"github.com/godistlock/distlock/tests/harness/fakelog"
-	"github.com/godistlock/distlock/tests/harness/nodetest"
 )
 
 // After a snapshot of one lock with a large value, the size estimate for each request is far too

@@ -6,12 +6,12 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/godistlock/distlock/internal/harness/alloctest"
+	"github.com/godistlock/distlock/internal/harness/fakelog"
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/transport/rpc"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
-	"github.com/godistlock/distlock/tests/harness/alloctest"
-	"github.com/godistlock/distlock/tests/harness/fakelog"
 )
 
 // FuzzMessages sends arbitrary messages to a leader. The leader executes the message or ends the

@@ -5,13 +5,13 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/godistlock/distlock/internal/harness/fakelog"
+	"github.com/godistlock/distlock/internal/harness/wiretest"
 	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/transport/rpc"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
-	"github.com/godistlock/distlock/tests/harness/fakelog"
-	"github.com/godistlock/distlock/tests/harness/wiretest"
 )
 
 func TestRepliesCanGrow(t *testing.T) {

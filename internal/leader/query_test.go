@@ -4,9 +4,9 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/godistlock/distlock/internal/harness/fakelog"
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/godistlock/distlock/tests/harness/fakelog"
 )
 
 // queryOverWire returns the answer to q. It encodes and decodes both.

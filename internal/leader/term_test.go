@@ -9,10 +9,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/godistlock/distlock/internal/harness/fakelog"
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
-	"github.com/godistlock/distlock/tests/harness/fakelog"
 )
 
 // nextFormat is a version of the log's format that does not exist yet.

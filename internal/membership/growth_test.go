@@ -3,9 +3,9 @@ package membership
 import (
 	"testing"
 
+	"github.com/godistlock/distlock/internal/harness/wiretest"
 	"github.com/godistlock/distlock/internal/membership/planner"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/godistlock/distlock/tests/harness/wiretest"
 )
 
 func TestMessagesCanGrow(t *testing.T) {

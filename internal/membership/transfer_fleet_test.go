@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/tests/harness/nodetest"
+	"github.com/godistlock/distlock/internal/harness/nodetest"
 )
 
 // Hazard 11. The successor is dead, and an entry of the ended term comes after the first attempt.

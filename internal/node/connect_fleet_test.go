@@ -5,10 +5,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/harness/fakelog"
+	"github.com/godistlock/distlock/internal/harness/nodetest"
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/godistlock/distlock/tests/harness/fakelog"
-	"github.com/godistlock/distlock/tests/harness/nodetest"
 )
 
 // goneSink records the ID of the session that has ended.

@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/harness/fakelog"
+	"github.com/godistlock/distlock/internal/harness/nodetest"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/replica"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/godistlock/distlock/tests/harness/fakelog"
-	"github.com/godistlock/distlock/tests/harness/nodetest"
 )
 
 // describe formats events like "granted k".

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/harness/wiretest"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/godistlock/distlock/tests/harness/wiretest"
 )
 
 // pushed is a wire.Sink that keeps the last message.

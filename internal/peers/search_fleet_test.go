@@ -8,11 +8,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/harness/nodetest"
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/godistlock/distlock/tests/harness/nodetest"
 )
 
 // A search asks the most likely leader first. It asks other members only if that one is silent or

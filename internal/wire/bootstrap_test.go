@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/godistlock/distlock/tests/harness/alloctest"
+	"github.com/godistlock/distlock/internal/harness/alloctest"
 )
 
 func specOf(n int) ClusterSpec {

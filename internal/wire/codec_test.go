@@ -11,7 +11,7 @@ import (
 	"github.com/vmihailenco/msgpack/v5"
 	"pgregory.net/rapid"
 
-	"github.com/godistlock/distlock/tests/harness/alloctest"
+	"github.com/godistlock/distlock/internal/harness/alloctest"
 )
 
 func TestValuesRoundTrip(t *testing.T) {

@@ -24,8 +24,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/harness/testhook"
 	"github.com/godistlock/distlock/internal/sim/subprocess"
-	"github.com/godistlock/distlock/tests/harness/testhook"
 )
 
 const (

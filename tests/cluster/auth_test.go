@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
-	"github.com/godistlock/distlock/tests/harness/fixture"
-	"github.com/godistlock/distlock/tests/harness/testhook"
-	"github.com/godistlock/distlock/tests/harness/testpki"
+	"github.com/godistlock/distlock/internal/harness/fixture"
+	"github.com/godistlock/distlock/internal/harness/testhook"
+	"github.com/godistlock/distlock/internal/harness/testpki"
 )
 
 var oldSecret, newSecret = strings.Repeat("old!", 11), strings.Repeat("new!", 11)

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/harness/testhook"
 	"github.com/godistlock/distlock/internal/transport/mux"
-	"github.com/godistlock/distlock/tests/harness/testhook"
 )
 
 // wiretap is a network that records all packets and streams.

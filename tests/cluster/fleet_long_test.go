@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/harness/testhook"
 	"github.com/godistlock/distlock/internal/transport/mux"
-	"github.com/godistlock/distlock/tests/harness/testhook"
 )
 
 const (

@@ -5,9 +5,9 @@ import (
 	"encoding/binary"
 	"math/rand/v2"
 
+	"github.com/godistlock/distlock/internal/harness/fixture"
 	"github.com/godistlock/distlock/internal/transport/mux"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/godistlock/distlock/tests/harness/fixture"
 )
 
 // internal/transport/mux opens a stream with magic, kind, length and hello. A frame of

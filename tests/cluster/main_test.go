@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/godistlock/distlock/tests/harness/fixture"
+	"github.com/godistlock/distlock/internal/harness/fixture"
 )
 
 // children maps each value of childEnv to the function that a child process runs.

@@ -8,12 +8,12 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/harness/testhook"
 	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/sim/simhost"
 	"github.com/godistlock/distlock/internal/sim/simnet"
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/transport/discovery"
-	"github.com/godistlock/distlock/tests/harness/testhook"
 )
 
 // virtual runs test in virtual time. The helpers then put each member on a simulated host of its

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/tests/harness/testpki"
+	"github.com/godistlock/distlock/internal/harness/testpki"
 )
 
 // setup chooses the storage, the credentials and the SessionTTL of a cluster.

@@ -37,7 +37,7 @@ var levels = [][]string{
 }
 
 // testOnly packages may import any package. Of the library, only distlocktest may import them.
-var testOnly = regexp.MustCompile(`^(internal/sim|tests)(/|$)`)
+var testOnly = regexp.MustCompile(`^(internal/sim|internal/harness|tests)(/|$)`)
 
 // pure packages always give the same output for the same input. They use no clock, I/O, goroutine
 // or randomness. Of this module they import only wire.

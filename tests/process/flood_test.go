@@ -22,9 +22,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/harness/testpki"
 	clustertls "github.com/godistlock/distlock/internal/transport/tls"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/godistlock/distlock/tests/harness/testpki"
 )
 
 // Limits for the effect of a flood on the members.

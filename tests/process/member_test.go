@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/harness/testhook"
 	"github.com/godistlock/distlock/internal/sim/subprocess"
-	"github.com/godistlock/distlock/tests/harness/testhook"
 )
 
 // memberEnv makes the test's binary a member.

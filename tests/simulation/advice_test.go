@@ -16,8 +16,8 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
+	"github.com/godistlock/distlock/internal/harness/testhook"
 	"github.com/godistlock/distlock/internal/transport/mux"
-	"github.com/godistlock/distlock/tests/harness/testhook"
 )
 
 // explains checks that m gives all texts as the reason for its wait: in the error of WaitReady, in

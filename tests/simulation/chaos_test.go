@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/tests/harness/testseed"
+	"github.com/godistlock/distlock/internal/harness/testseed"
 )
 
 // activeFault is an injected fault that is repaired later.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
-	"github.com/godistlock/distlock/tests/harness/testhook"
+	"github.com/godistlock/distlock/internal/harness/testhook"
 )
 
 // A copied DataDir duplicates a server's identity. The second process is rejected, regardless of

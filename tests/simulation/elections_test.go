@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
-	"github.com/godistlock/distlock/tests/harness/fixture"
-	"github.com/godistlock/distlock/tests/harness/testhook"
+	"github.com/godistlock/distlock/internal/harness/fixture"
+	"github.com/godistlock/distlock/internal/harness/testhook"
 )
 
 // An isolated leader grants nothing, steps down and loses its own locks. Those keys are granted

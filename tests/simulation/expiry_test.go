@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
-	"github.com/godistlock/distlock/tests/harness/testhook"
+	"github.com/godistlock/distlock/internal/harness/testhook"
 )
 
 // Each round partitions a random holder at a random moment. Its clock runs up to 20% slower or

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
-	"github.com/godistlock/distlock/tests/harness/fixture"
+	"github.com/godistlock/distlock/internal/harness/fixture"
 )
 
 // All voters are killed and restarted in memory while a client holds a lock. The new cluster grants

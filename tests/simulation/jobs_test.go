@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/harness/fixture"
 	"github.com/godistlock/distlock/internal/jobs"
-	"github.com/godistlock/distlock/tests/harness/fixture"
 )
 
 // job returns what m knows about the only job of the cluster.

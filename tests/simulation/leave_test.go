@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
-	"github.com/godistlock/distlock/tests/harness/fixture"
-	"github.com/godistlock/distlock/tests/harness/testhook"
+	"github.com/godistlock/distlock/internal/harness/fixture"
+	"github.com/godistlock/distlock/internal/harness/testhook"
 )
 
 // Leave cancels functions under Do before it takes their locks away: 2.5 s before a deadline of 10

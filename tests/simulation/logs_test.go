@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/harness/testhook"
 	"github.com/godistlock/distlock/internal/replica/store"
-	"github.com/godistlock/distlock/tests/harness/testhook"
 	"github.com/hashicorp/raft"
 )
 

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/harness/fixture"
 	"github.com/godistlock/distlock/internal/transport/discovery"
-	"github.com/godistlock/distlock/tests/harness/fixture"
 )
 
 // slowNames is a name server that answers late.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
-	"github.com/godistlock/distlock/tests/harness/testhook"
+	"github.com/godistlock/distlock/internal/harness/testhook"
 )
 
 // These tests check that the quorum survives a voter that leaves at a bad time, an undetected dead

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/harness/testhook"
 	"github.com/godistlock/distlock/internal/transport/mux"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/godistlock/distlock/tests/harness/testhook"
 )
 
 // synNetwork dials like TCP during a partition: a lost SYN is resent after 1, 3 and 7 s. In plain

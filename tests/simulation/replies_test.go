@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/harness/testhook"
+	"github.com/godistlock/distlock/internal/harness/testseed"
 	"github.com/godistlock/distlock/internal/sim/simnet"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
-	"github.com/godistlock/distlock/tests/harness/testhook"
-	"github.com/godistlock/distlock/tests/harness/testseed"
 )
 
 // breaker disrupts a range of consecutive writes on the call streams from or to one host.

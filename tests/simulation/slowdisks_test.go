@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/harness/testhook"
 	"github.com/godistlock/distlock/internal/replica/store"
-	"github.com/godistlock/distlock/tests/harness/testhook"
 	"github.com/hashicorp/raft"
 )
 

@@ -20,8 +20,8 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/harness/testhook"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/godistlock/distlock/tests/harness/testhook"
 )
 
 // Every test here also checks that no goroutine and no socket is left: see world.end.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/godistlock/distlock/tests/harness/testhook"
+	"github.com/godistlock/distlock/internal/harness/testhook"
 )
 
 // A rolling update gives each process of an in-memory cluster a DataDir. It kills the processes,

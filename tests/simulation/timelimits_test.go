@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
-	"github.com/godistlock/distlock/tests/harness/fixture"
+	"github.com/godistlock/distlock/internal/harness/fixture"
 )
 
 // In these tests a step must finish before a short time limit ends. Only virtual time ensures that.

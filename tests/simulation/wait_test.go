@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
-	"github.com/godistlock/distlock/tests/harness/fixture"
+	"github.com/godistlock/distlock/internal/harness/fixture"
 )
 
 // The option Wait limits the wait for a lock, and not the work under the lock.

@@ -11,7 +11,7 @@ import (
 	"github.com/godistlock/distlock/distlocktest"
 	"github.com/godistlock/distlock/internal/bootstrap/protocol"
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
-	"github.com/godistlock/distlock/tests/harness/testhook"
+	"github.com/godistlock/distlock/internal/harness/testhook"
 )
 
 // This file plays the bad days of onecluster_test.go with a witness, which has troubles of its own.

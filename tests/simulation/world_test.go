@@ -13,6 +13,9 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/harness/fixture"
+	"github.com/godistlock/distlock/internal/harness/testhook"
+	"github.com/godistlock/distlock/internal/harness/testseed"
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/sim/simhost"
 	"github.com/godistlock/distlock/internal/sim/simnet"
@@ -20,9 +23,6 @@ import (
 	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
-	"github.com/godistlock/distlock/tests/harness/fixture"
-	"github.com/godistlock/distlock/tests/harness/testhook"
-	"github.com/godistlock/distlock/tests/harness/testseed"
 )
 
 // world is one simulation: a network and its members. Member 0 is named m0 and runs on the host

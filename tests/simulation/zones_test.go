@@ -9,8 +9,8 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
+	"github.com/godistlock/distlock/internal/harness/testseed"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/godistlock/distlock/tests/harness/testseed"
 )
 
 // Six processes in three zones start in a random order. Each zone dies in turn and returns. The

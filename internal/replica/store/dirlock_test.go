@@ -13,9 +13,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/godistlock/distlock/internal/harness/alloctest"
+	"github.com/godistlock/distlock/internal/harness/testseed"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/godistlock/distlock/tests/harness/alloctest"
-	"github.com/godistlock/distlock/tests/harness/testseed"
 )
 
 func TestDirLockKeepsOthersOut(t *testing.T) {

@@ -10,9 +10,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/godistlock/distlock/internal/harness/testseed"
 	"github.com/godistlock/distlock/internal/sim/simdisk"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/godistlock/distlock/tests/harness/testseed"
 	"github.com/hashicorp/raft"
 )
 

@@ -12,9 +12,9 @@ import (
 	"testing/iotest"
 	"testing/synctest"
 
+	"github.com/godistlock/distlock/internal/harness/alloctest"
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/godistlock/distlock/tests/harness/alloctest"
 )
 
 func frames() []frame {

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/harness/testpki"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/godistlock/distlock/tests/harness/testpki"
 )
 
 // A replay of a member's first message is rejected before any expensive work.

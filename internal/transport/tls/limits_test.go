@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/harness/testpki"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/godistlock/distlock/tests/harness/testpki"
 )
 
 // segmented returns at most size bytes for each read.

@@ -19,8 +19,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/harness/testpki"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/godistlock/distlock/tests/harness/testpki"
 )
 
 var one, two, three = strings.Repeat("1", 44), strings.Repeat("2", 44), strings.Repeat("3", 44)

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/godistlock/distlock/tests/external/recipes/proof"
+	"github.com/godistlock/distlock/tests/external/recipes/internal/proof"
 )
 
 func TestPagesShowTheTestedCode(t *testing.T) {

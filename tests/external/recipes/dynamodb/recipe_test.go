@@ -11,7 +11,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/dynamodb"
 	"github.com/aws/aws-sdk-go-v2/service/dynamodb/types"
 	"github.com/godistlock/distlock"
-	"github.com/godistlock/distlock/tests/external/recipes/proof"
+	"github.com/godistlock/distlock/tests/external/recipes/internal/proof"
 )
 
 type item = map[string]types.AttributeValue

@@ -10,7 +10,7 @@ import (
 	entsql "entgo.io/ent/dialect/sql"
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/tests/external/recipes/ent/ent"
-	"github.com/godistlock/distlock/tests/external/recipes/proof"
+	"github.com/godistlock/distlock/tests/external/recipes/internal/proof"
 	_ "github.com/jackc/pgx/v5/stdlib"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/godistlock/distlock"
-	"github.com/godistlock/distlock/tests/external/recipes/proof"
+	"github.com/godistlock/distlock/tests/external/recipes/internal/proof"
 	"gorm.io/driver/postgres"
 	"gorm.io/gorm"
 )

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/godistlock/distlock"
-	"github.com/godistlock/distlock/tests/external/recipes/proof"
+	"github.com/godistlock/distlock/tests/external/recipes/internal/proof"
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
 )

@@ -7,8 +7,8 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/contrib/pgxfence"
+	"github.com/godistlock/distlock/tests/external/recipes/internal/proof"
 	"github.com/godistlock/distlock/tests/external/recipes/pgx/store"
-	"github.com/godistlock/distlock/tests/external/recipes/proof"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 )

@@ -11,7 +11,7 @@ import (
 	instance "cloud.google.com/go/spanner/admin/instance/apiv1"
 	"cloud.google.com/go/spanner/admin/instance/apiv1/instancepb"
 	"github.com/godistlock/distlock"
-	"github.com/godistlock/distlock/tests/external/recipes/proof"
+	"github.com/godistlock/distlock/tests/external/recipes/internal/proof"
 )
 
 const fencesDDL = "CREATE TABLE Fences (Name STRING(MAX), Fence INT64 NOT NULL) PRIMARY KEY (Name)"
