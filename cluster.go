@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/jobs"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/node"
@@ -92,7 +93,7 @@ type Cluster struct {
 	observers *session.Observers
 	watchMu   sync.Mutex     // guards watched, and orders watchers.Go before watchers.Wait
 	watched   bool           // stop waits for watchers, so no more may be added
-	watchers  sync.WaitGroup // the goroutines of Watch, and followJoin
+	watchers  base.WaitGroup // the goroutines of Watch, and followJoin
 
 	makeHandler sync.Once
 	handler     http.Handler // one for all mounts, because it bounds concurrent requests
@@ -109,7 +110,7 @@ type Cluster struct {
 	done      chan struct{}
 	err       error // written before done is closed
 	failed    chan error
-	owner     sync.WaitGroup // the goroutine that waits for failed
+	owner     base.WaitGroup // the goroutine that waits for failed
 }
 
 // cancels holds the functions that end the contexts of a Cluster.
@@ -148,6 +149,10 @@ func (c *Cluster) Close() error {
 func (c *Cluster) Done() <-chan struct{} { return c.done }
 
 // Err returns why the Cluster has stopped, or nil while it runs. The error matches ErrClosed.
+//
+// A panic on one of the Cluster's goroutines stops the Cluster, and not the program. The error then
+// has the panic and its stack. That includes a panic of Config.Discover or of the log handler, but
+// not one of a job or of a function of LeaveWhenDone.
 func (c *Cluster) Err() error {
 	select {
 	case <-c.done:

@@ -1,6 +1,7 @@
 package distlock
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -51,21 +52,23 @@ func open(ctx context.Context, cfg Config, env environment, joining bool) (*Clus
 		return nil, err
 	}
 	var c *Cluster
-	opened := make(chan struct{})
-	go func() { // ends with open; labels the Cluster's goroutines without changing the caller's
-		defer close(opened)
+	var opening base.WaitGroup
+	s.spawner = base.NewSpawner()
+	s.spawner.GoIn(&opening, func() { // labels the Cluster's goroutines without changing the caller's
+		defer s.spawner.Catch(&err)
 		pprof.Do(ctx, pprof.Labels("distlock", s.Group), func(context.Context) {
 			s.startLog()
-			if c, err = s.open(env, joining); err != nil {
-				s.endLog()
-			}
+			c, err = s.open(env, joining)
 		})
-	}()
-	<-opened
+	})
+	opening.Wait()
+	if err != nil {
+		s.endLog()
+	}
 	return c, err
 }
 
-func (s *settings) open(env environment, joining bool) (*Cluster, error) {
+func (s *settings) open(env environment, joining bool) (_ *Cluster, err error) {
 	began := time.Now()
 	t, err := openTransport(s, env)
 	if err != nil {
@@ -75,19 +78,29 @@ func (s *settings) open(env environment, joining bool) (*Cluster, error) {
 		settings: s, transport: t,
 		joined: make(chan struct{}), stopping: make(chan struct{}), done: make(chan struct{}), failed: make(chan error, 1),
 	}
-	c.observers, c.cancels = &session.Observers{Logger: s.Logger}, new(cancels)
+	c.observers, c.cancels = &session.Observers{Spawner: s.spawner, Logger: s.Logger}, new(cancels)
 	c.leaving, c.leave = context.WithCancelCause(context.Background())
 	lifetime, cancelLookups := context.WithCancel(context.Background())
 	c.cancelLookups = cancelLookups
-	nc := t.nodeConfig(lifetime, s, env, func(err error) { c.failed <- err })
-	if c.node, err = node.Start(nc); err != nil {
+	defer func() {
+		if err == nil {
+			return
+		}
+		if c.node != nil {
+			_ = c.node.GiveUp()
+		}
 		cancelLookups()
 		t.close()
+	}()
+	defer s.spawner.Catch(&err)
+	nc := t.nodeConfig(lifetime, s, env, func(err error) { c.failed <- err })
+	c.jobs = &jobs.Runner{Name: s.Name, Started: env.Hooks.Now(), Spawner: s.spawner, Logger: s.Logger, Now: env.Hooks.Now, Leaving: c.leaving}
+	if c.node, err = node.Start(nc); err != nil {
 		return nil, err
 	}
 	c.sessions, err = session.Start(session.Config{
 		Connect: c.node.ConnectLeader, Clock: env.Clock, TTL: s.SessionTTL, OnTTL: c.node.Self.SetClusterTTL, Name: s.Name, Logger: s.Logger,
-		MaxPending: s.MaxPending, Lag: &c.node.Peers.Lag, Failed: c.node.Fail, SendAfter: c.joined,
+		MaxPending: s.MaxPending, Lag: &c.node.Peers.Lag, Failed: c.node.Fail, SendAfter: c.joined, Spawner: s.spawner,
 		Create: func(nonce wire.UUID, previous uint64) wire.CreateSession {
 			return wire.CreateSession{
 				Nonce: nonce, Name: s.Name, Server: c.node.Self.ServerID(), Instance: nc.Instance,
@@ -96,15 +109,9 @@ func (s *settings) open(env environment, joining bool) (*Cluster, error) {
 		},
 	})
 	if err != nil {
-		_ = c.node.GiveUp()
-		cancelLookups()
-		t.abandon()
 		return nil, err
 	}
-	c.jobs = &jobs.Runner{
-		Name: s.Name, Started: env.Hooks.Now(), Logger: s.Logger, Now: env.Hooks.Now, Leaving: c.leaving,
-		Reader: c.node, Acquire: c.lockForJob, Force: c.sessions.Force,
-	}
+	c.jobs.Reader, c.jobs.Acquire, c.jobs.Force = c.node, c.lockForJob, c.sessions.Force
 	c.node.AttachJobs(c.jobs)
 	c.watch(func() { // ends when the process has joined or begins to stop
 		// Join gets the same error and returns it, so it needs no line in the log.
@@ -113,7 +120,7 @@ func (s *settings) open(env environment, joining bool) (*Cluster, error) {
 		}
 	})
 	c.watch(c.settleRole)
-	c.owner.Go(c.watchFailure) // ends with the Cluster
+	c.settings.spawner.GoIn(&c.owner, c.watchFailure) // ends with the Cluster
 	return c, nil
 }
 
@@ -214,7 +221,7 @@ func (c *Cluster) awaitJoined(ctx context.Context) error {
 func (c *Cluster) awaitReady(ctx context.Context, joining bool) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(c.leaving, cancel)()
+	defer c.settings.spawner.AfterDone(c.leaving, cancel)()
 	if err := c.awaitSessionAndLog(ctx); err != nil {
 		if !joining && ctx.Err() == nil { // the error is permanent, so followJoin stops the Cluster
 			<-c.leaving.Done()
@@ -278,9 +285,13 @@ const (
 	stillJoining = 10 * time.Second
 )
 
-// watchFailure stops the Cluster when its node fails.
+// watchFailure stops the Cluster when its node fails, or when one of its goroutines panics.
 func (c *Cluster) watchFailure() {
+	spawner := c.settings.spawner
 	select {
+	case <-spawner.Panicked():
+		spawner.Run(func() { c.node.Fail(spawner.Err()) })
+		c.stop(cmp.Or(c.node.Failure(), spawner.Err()))
 	case err := <-c.failed:
 		c.stop(err)
 	case <-c.done:
@@ -298,7 +309,7 @@ func (c *Cluster) shutDown(ctx context.Context, timeout time.Duration, before []
 	defer cancelCalls()
 	patience, cancelPatience := context.WithTimeout(locks, timeout-rest-notice*3/4)
 	defer cancelPatience()
-	err := callInOrder(calls, patience.Done(), before)
+	err := c.callInOrder(calls, patience.Done(), before)
 	if c.usable() != nil {
 		<-c.done
 		return errors.Join(c.err, err)
@@ -308,13 +319,14 @@ func (c *Cluster) shutDown(ctx context.Context, timeout time.Duration, before []
 
 // callInOrder calls each function with ctx and returns their errors. It stops waiting when giveUp
 // is closed, and the calls then continue in the background.
-func callInOrder(ctx context.Context, giveUp <-chan struct{}, functions []func(context.Context) error) (all error) {
+func (c *Cluster) callInOrder(ctx context.Context, giveUp <-chan struct{}, functions []func(context.Context) error) (all error) {
 	results := make(chan error, len(functions))
-	go func() { // ends when the user's functions return, which the Cluster cannot force
+	// The goroutine ends when the user's functions return, which the Cluster cannot force.
+	c.settings.spawner.GoForApplication(new(base.WaitGroup), func(own func(func())) {
 		for _, fn := range functions {
-			results <- fn(ctx)
+			own(func() { results <- fn(ctx) })
 		}
-	}()
+	})
 	for i := range functions {
 		select {
 		case err := <-results:
@@ -359,7 +371,7 @@ func (c *Cluster) leaveWithin(ctx context.Context, rest time.Duration) error {
 		err = errors.Join(err, cerr)
 	}
 	if ctx.Err() == nil {
-		after, cancel = extend(ctx, rest)
+		after, cancel = c.extend(ctx, rest)
 		defer cancel()
 	}
 	err = errors.Join(err, c.node.Membership.Leave(after))
@@ -402,9 +414,9 @@ func (c *Cluster) drain(ctx context.Context) error {
 const maxLeaveNotice = 5 * time.Second
 
 // extend returns a context that ends later than ctx by rest, but at most after maxLeaveWait.
-func extend(ctx context.Context, rest time.Duration) (context.Context, context.CancelFunc) {
+func (c *Cluster) extend(ctx context.Context, rest time.Duration) (context.Context, context.CancelFunc) {
 	later, cancel := context.WithTimeout(context.WithoutCancel(ctx), maxLeaveWait)
-	stop := context.AfterFunc(ctx, func() { time.AfterFunc(rest, cancel) })
+	stop := c.settings.spawner.AfterDone(ctx, func() { c.settings.spawner.AfterFunc(rest, cancel) })
 	return later, func() { stop(); cancel() }
 }
 
@@ -428,30 +440,63 @@ func (c *Cluster) stop(failure error) {
 		c.leave(reason)
 		c.reason, c.failure = reason, failure
 		close(c.stopping)
-		c.sessions.Stop(reason)
-		joined := isClosed(c.joined)
-		var err error
-		if failure != nil { // it has been logged, or Join returns it
-			err = c.node.GiveUp()
-		} else if err = c.node.Close(); err == nil && joined {
-			c.settings.Logger.Info("left", "member", c.settings.Name)
-		}
-		c.cancelLookups()
-		if joined {
-			c.transport.release()
-		} else {
-			c.transport.abandon()
-		}
-		c.watchMu.Lock()
-		c.watched = true
-		c.watchMu.Unlock()
-		c.watchers.Wait()
+		err := c.awaitStopOfParts()
 		c.settings.endLog()
 		c.err = errors.Join(reason, err)
+		if panicked := c.settings.spawner.Err(); panicked != nil && !errors.Is(c.err, panicked) {
+			c.err = errors.Join(c.err, panicked)
+		}
 		close(c.done)
 	}
 	<-c.done
 	c.observers.Flush() // after done is closed, because an observer may call Close
+}
+
+// awaitStopOfParts calls stopParts. After a panic it waits only for stopAfterPanic, because a part
+// may wait for the goroutine that has panicked.
+func (c *Cluster) awaitStopOfParts() error {
+	spawner, stopped := c.settings.spawner, make(chan error, 1)
+	spawner.Go(func() { stopped <- c.stopParts() })
+	select {
+	case err := <-stopped:
+		return err
+	case <-spawner.Panicked():
+	}
+	select {
+	case err := <-stopped:
+		return err
+	case <-time.After(stopAfterPanic):
+		return fmt.Errorf("some parts have not stopped within %s of the panic, so the port may stay open", stopAfterPanic)
+	}
+}
+
+// stopAfterPanic outlasts the waits with which the parts themselves bound their stop.
+const stopAfterPanic = 2 * leaveRest
+
+// stopParts stops the parts in the order that stop describes. Each step runs also if an earlier one
+// has panicked.
+func (c *Cluster) stopParts() (err error) {
+	step := c.settings.spawner.Run
+	step(func() { c.sessions.Stop(c.reason) })
+	joined := isClosed(c.joined)
+	step(func() {
+		if c.failure != nil { // it has been logged, or Join returns it
+			err = c.node.GiveUp()
+		} else if err = c.node.Close(); err == nil && joined {
+			c.settings.Logger.Info("left", "member", c.settings.Name)
+		}
+	})
+	c.cancelLookups()
+	if joined {
+		step(c.transport.release)
+	} else {
+		step(c.transport.abandon)
+	}
+	c.watchMu.Lock()
+	c.watched = true
+	c.watchMu.Unlock()
+	c.watchers.Wait()
+	return err
 }
 
 // watch runs f, which ends with the Cluster, on a goroutine that stop waits for. When stop waits
@@ -463,5 +508,5 @@ func (c *Cluster) watch(f func()) {
 		f()
 		return
 	}
-	c.watchers.Go(f)
+	c.settings.spawner.GoIn(&c.watchers, f)
 }

@@ -52,6 +52,7 @@ type settings struct {
 	Credentials *tls.Credentials // nil without a secret and TLS
 	hostname    string           // for the default Name
 	ip          netip.Addr       // for the default Advertise
+	spawner     *base.Spawner    // set by open
 	log         *base.LogQueue   // set by startLog; nil if nothing is logged
 	oddities    []string         // of values that work but are probably mistakes; startLog logs them
 	oddSecret   string           // the first of them that is about a secret
@@ -385,7 +386,7 @@ func (s *settings) onlyLocal() bool {
 // later.
 func (s *settings) startLog() {
 	if h := s.Logger.Handler(); h != slog.DiscardHandler {
-		s.log = base.NewLogQueue(h.WithAttrs([]slog.Attr{slog.String("distlock", s.Group)}))
+		s.log = base.NewLogQueue(s.spawner, h.WithAttrs([]slog.Attr{slog.String("distlock", s.Group)}))
 		s.Logger = s.log.Logger()
 	}
 	for _, odd := range s.oddities {

@@ -135,11 +135,11 @@ func (t *transport) nodeConfig(lifetime context.Context, s *settings, env enviro
 			Dir: s.DataDir, Identity: id, Expect: s.Expect, Voters: s.Voters, MayVote: !s.NoVote, SessionTTL: s.SessionTTL,
 			Alone: len(s.Peers) == 0 && s.Discover == nil, Loopback: discovery.ListensOnLoopback(t.listener.Addr()),
 			OnlyLocal: s.onlyLocal(), Witness: s.Witness, WitnessTimeout: s.WitnessTimeout, Clock: env.Clock,
-			Logger: s.Logger, Hooks: env.Hooks,
+			Spawner: s.spawner, Logger: s.Logger, Hooks: env.Hooks,
 		},
 		Zone: s.Zone, Proof: provenAt(proof, s.Advertise), Failed: failed,
 		Listener: t.listener, Packets: t.packets, Dial: env.Network.Dial, Full: env.Network.Full, Credentials: s.Credentials,
-		Seeds: discovery.Seeds(lifetime, s.Peers, s.Discover, env.Names), Resolver: env.Names,
+		Seeds: discovery.Seeds(lifetime, s.spawner, s.Peers, s.Discover, env.Names), Resolver: env.Names,
 	}
 }
 

@@ -33,7 +33,7 @@ func TestDiscoverAnswersNames(t *testing.T) {
 			return []string{"shop.internal:7950", "_lock._tcp.shop", "10.0.0.4:1", "nonsense"}, errTool
 		},
 	}}
-	got, err := discovery.Seeds(t.Context(), s.Peers, s.Discover, names)(t.Context())
+	got, err := discovery.Seeds(t.Context(), nil, s.Peers, s.Discover, names)(t.Context())
 	want := []string{"10.0.0.9:1", "10.0.0.1:7950", "10.0.0.2:7950", "10.0.0.3:7951", "10.0.0.4:1"}
 	if !slices.Equal(got.Addrs, want) {
 		t.Errorf("got %q, want %q", got.Addrs, want)
@@ -42,7 +42,7 @@ func TestDiscoverAnswersNames(t *testing.T) {
 
 	names.Set("gone.internal", "10.0.0.8") // each call resolves the names again
 	s.Discover = nil
-	if got, err := discovery.Seeds(t.Context(), s.Peers, s.Discover, names)(t.Context()); !slices.Equal(got.Addrs, []string{"10.0.0.9:1", "10.0.0.8:1"}) || err != nil {
+	if got, err := discovery.Seeds(t.Context(), nil, s.Peers, s.Discover, names)(t.Context()); !slices.Equal(got.Addrs, []string{"10.0.0.9:1", "10.0.0.8:1"}) || err != nil {
 		t.Errorf("got %q, %v", got.Addrs, err)
 	}
 }
@@ -60,7 +60,7 @@ func TestDiscoverThatHangs(t *testing.T) {
 		}}
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 		defer cancel()
-		got, err := discovery.Seeds(t.Context(), s.Peers, s.Discover, contextResolver{names})(ctx)
+		got, err := discovery.Seeds(t.Context(), nil, s.Peers, s.Discover, contextResolver{names})(ctx)
 		if !slices.Equal(got.Addrs, []string{"10.0.0.1:7950"}) {
 			t.Errorf("got %q", got.Addrs)
 		}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/sim/simhost"
 	"github.com/godistlock/distlock/internal/sim/simnet"
@@ -30,7 +31,8 @@ type Cluster struct {
 
 	mu        sync.Mutex // guards the fields below
 	processes []*process
-	cut       []string // the hosts in all calls of Cut since the last Heal
+	reasons   []func() error // why each run of a process has stopped
+	cut       []string       // the hosts in all calls of Cut since the last Heal
 }
 
 // New starts n processes in memory and returns when all can take locks and the voters are complete.
@@ -66,7 +68,7 @@ func (c *Cluster) add(cfg distlock.Config) *process {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	i := len(c.processes)
-	p := &process{host: simhost.Host{Net: c.net, IP: simhost.IP(i), Clock: simhost.NewClock()}}
+	p := &process{checkForPanic: c.checkForPanic, host: simhost.Host{Net: c.net, IP: simhost.IP(i), Clock: simhost.NewClock()}}
 	cfg.Bind, cfg.Peers, cfg.Insecure, cfg.Logger = p.host.IP+port, slices.Clone(c.peers), true, c.log.Logger(i)
 	node.Reveal(&cfg).Join, node.Reveal(&cfg).Start = p.join, p.start
 	p.config, p.hooks.FirstStart, p.hooks.NoSetupWarnings = cfg, c.starting.Load, true
@@ -118,6 +120,21 @@ func (c *Cluster) stop() {
 	for _, p := range c.all() {
 		p.kill()
 	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, reason := range c.reasons {
+		if err := reason(); errors.Is(err, base.ErrPanic) {
+			c.t.Errorf("distlocktest: a process has stopped: %v", err)
+		}
+	}
+}
+
+// checkForPanic makes the test fail at its end if reason then returns a panic. A panic only stops
+// the distlock.Cluster, which the code under test may not even notice.
+func (c *Cluster) checkForPanic(reason func() error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.reasons = append(c.reasons, reason)
 }
 
 func (c *Cluster) all() []*process {

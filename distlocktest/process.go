@@ -18,6 +18,8 @@ const callTimeout = 250 * time.Millisecond
 
 // process is one process of a Cluster, through all its restarts.
 type process struct {
+	checkForPanic func(reason func() error) // see Cluster.checkForPanic
+
 	host    simhost.Host
 	hooks   node.Hooks
 	config  distlock.Config
@@ -62,8 +64,10 @@ func (p *process) launch(
 		Network: r.instance, Clock: p.host.Clock, Proof: p.host.Proof(), Machine: p.host.Machine(), Hooks: p.hooks,
 	})
 	if err != nil {
+		p.checkForPanic(func() error { return err })
 		return nil, err
 	}
+	p.checkForPanic(c.Err)
 	p.cluster.Store(c)
 	return c, nil
 }

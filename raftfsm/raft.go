@@ -199,17 +199,22 @@ func (f *FSM) Restore(rc io.ReadCloser) error {
 	if err = errors.Join(err, rc.Close()); err != nil {
 		err = fmt.Errorf("restore locks: %w", err)
 	} else {
-		f.mu.Lock()
-		f.m, f.view, f.broken = &machine{state: s}, nil, nil
-		f.bindings.Store(s.bindings)
-		f.noteSize()
-		f.noteSnapshot(&f.m.state, in.n, f.logged.Load())
-		f.mu.Unlock()
+		f.replace(s, in.n)
 	}
 	if f.restored != nil {
 		f.restored(err)
 	}
 	return err
+}
+
+// replace makes s the state. Its snapshot has size bytes.
+func (f *FSM) replace(s state, size int64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.m, f.view, f.broken = &machine{state: s}, nil, nil
+	f.bindings.Store(s.bindings)
+	f.noteSize()
+	f.noteSnapshot(&f.m.state, size, f.logged.Load())
 }
 
 // snapshot implements raft.FSMSnapshot for a View.

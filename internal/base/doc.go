@@ -17,6 +17,11 @@
 // The application may use all processors. Lag measures that, and stretches each timeout after which
 // this process would give up a leader, a follower or a connection.
 //
+// # Goroutines
+//
+// A panic must stop the Cluster, and not the application. So a Spawner starts every goroutine and
+// every timer callback, and catches their panics. tests/lint forbids the other ways.
+//
 // # Wake-ups
 //
 // Wake tells a goroutine that it has work, and never blocks the caller.

@@ -13,6 +13,7 @@ const maxQueuedLogs = 1024
 
 // LogQueue queues records for a handler. It preserves their order and their timestamps.
 type LogQueue struct {
+	spawner *Spawner
 	handler slog.Handler
 	wake    chan struct{} // cap 1: a record was queued, or Close was called
 	done    chan struct{} // closed when run has returned
@@ -30,9 +31,9 @@ type queuedRecord struct {
 }
 
 // NewLogQueue returns a LogQueue for h. The caller must call Close.
-func NewLogQueue(h slog.Handler) *LogQueue {
-	l := &LogQueue{handler: h, wake: make(chan struct{}, 1), done: make(chan struct{})}
-	go l.run() // ends after Close, once the current call of the handler returns
+func NewLogQueue(spawner *Spawner, h slog.Handler) *LogQueue {
+	l := &LogQueue{spawner: spawner, handler: h, wake: make(chan struct{}, 1), done: make(chan struct{})}
+	spawner.Go(l.run) // ends after Close, once the current call of the handler returns
 	return l
 }
 
@@ -84,9 +85,16 @@ func (l *LogQueue) run() {
 			if !ok {
 				break
 			}
-			_ = s.to.Handle(context.Background(), s.record) // a logging error cannot be reported
+			l.handle(s)
 		}
 	}
+}
+
+// handle passes one record on. The queue outlives a panic of the handler, so that the log can still
+// say why the Cluster stops.
+func (l *LogQueue) handle(s queuedRecord) {
+	defer l.spawner.Catch(nil)
+	_ = s.to.Handle(context.Background(), s.record) // a logging error cannot be reported
 }
 
 // next removes and returns the oldest record. If the queue is empty, it returns a record that
@@ -120,6 +128,7 @@ type queueHandler struct {
 var _ slog.Handler = queueHandler{}
 
 func (h queueHandler) Enabled(ctx context.Context, level slog.Level) bool {
+	defer h.log.spawner.Catch(nil) // Raft and memberlist log on their own goroutines
 	return h.to.Enabled(ctx, level)
 }
 

@@ -53,7 +53,7 @@ func plain(w io.Writer) slog.Handler {
 func TestLoggingDoesNotWaitForTheHandler(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGate()
-		l := NewLogQueue(plain(g))
+		l := NewLogQueue(nil, plain(g))
 		log := l.Logger()
 		const more = 7
 		for i := range 1 + maxQueuedLogs { // the first is in the handler, which blocks
@@ -95,7 +95,7 @@ func TestLoggingDoesNotWaitForTheHandler(t *testing.T) {
 func TestClose(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGate()
-		l := NewLogQueue(plain(g))
+		l := NewLogQueue(nil, plain(g))
 		for i := range 3 {
 			l.Logger().Info("said", "i", i)
 		}
@@ -108,7 +108,7 @@ func TestClose(t *testing.T) {
 		l.Close(time.Minute)
 
 		g = newGate()
-		l = NewLogQueue(plain(g))
+		l = NewLogQueue(nil, plain(g))
 		for i := range 3 {
 			l.Logger().Info("said", "i", i)
 		}
@@ -145,7 +145,7 @@ func TestHandlerMayLogAndClose(t *testing.T) {
 		g := newGate()
 		close(g.open)
 		var l *LogQueue
-		l = NewLogQueue(reentrantHandler{plain(g), &l})
+		l = NewLogQueue(nil, reentrantHandler{plain(g), &l})
 		l.Logger().Info("ask")
 		synctest.Wait()
 		time.Sleep(2 * time.Second)
@@ -158,7 +158,7 @@ func TestHandlerMayLogAndClose(t *testing.T) {
 
 func TestAsyncConformsToSlog(t *testing.T) {
 	var b bytes.Buffer
-	l := NewLogQueue(slog.NewTextHandler(&b, nil))
+	l := NewLogQueue(nil, slog.NewTextHandler(&b, nil))
 	err := slogtest.TestHandler(l.Logger().Handler(), func() []map[string]any {
 		l.Close(time.Minute)
 		var all []map[string]any

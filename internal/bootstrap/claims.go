@@ -51,7 +51,7 @@ func (dr *Driver) confirmedOnly(members []gossip.Member, own wire.UUID) (out []g
 	}
 	if len(claimants) > 0 && time.Since(c.asked) >= confirmEvery {
 		c.asked = time.Now()
-		m := claimants[rand.N(len(claimants))]
+		m := claimants[rand.IntN(len(claimants))]
 		dr.host.Go(func() { dr.confirmClaim(m) }) // ends with the timeout of the call
 	}
 	return out

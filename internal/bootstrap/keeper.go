@@ -71,7 +71,7 @@ func (s sight) absent() bool { return s.Timeout == 0 }
 func newKeeper(self *Self) *Keeper {
 	k := &Keeper{env: self.env, self: self, turn: make(chan struct{}, 1), Lease: witness.Lease{Clock: self.cfg.Clock}}
 	if self.cfg.Witness != nil {
-		k.client = &witness.Client{Store: self.cfg.Witness, Group: self.cfg.Group}
+		k.client = &witness.Client{Store: self.cfg.Witness, Group: self.cfg.Group, Spawner: self.cfg.Spawner}
 	}
 	return k
 }
@@ -206,7 +206,19 @@ func (k *Keeper) successor(cluster wire.UUID) witness.Record {
 func (k *Keeper) succeed(began time.Duration, r witness.Record, version string) {
 	k.current, k.calledAt = true, began
 	failed := k.failure() != nil
+	warned := k.see(r, version)
+	if failed && k.failure() == nil {
+		k.host.Announce()
+	}
+	if warned {
+		k.cfg.Logger.Info("the witness works again")
+	}
+}
+
+// see stores the record that a call has shown. It reports whether that ends a logged failure.
+func (k *Keeper) see(r witness.Record, version string) bool {
 	k.mu.Lock()
+	defer k.mu.Unlock()
 	next := sight{Record: r, version: version, since: k.seen.since, read: true}
 	if k.success, k.loadErr = time.Now(), nil; !r.SameBeat(k.seen.Record) {
 		k.swapErr = nil
@@ -217,13 +229,16 @@ func (k *Keeper) succeed(began time.Duration, r witness.Record, version string) 
 	k.seen = next
 	warned := k.warned && k.swapErr == nil
 	k.warned = k.warned && !warned
-	k.mu.Unlock()
-	if failed && k.failure() == nil {
-		k.host.Announce()
-	}
-	if warned {
-		k.cfg.Logger.Info("the witness works again")
-	}
+	return warned
+}
+
+// storeFailure stores err in field, and reports whether a warning is due.
+func (k *Keeper) storeFailure(field *error, err error) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	due := k.repeats.Due(time.Now())
+	*field, k.seen.since, k.warned = err, time.Time{}, k.warned || due
+	return due
 }
 
 // fail records the error of a call in field, and returns it.
@@ -238,10 +253,7 @@ func (k *Keeper) fail(ctx context.Context, field *error, err error) error {
 	text := err.Error() // it comes from the user's code, and goes into messages and pages
 	err = errors.New("the witness does not work: " + wire.Printable(strings.ToValidUTF8(text[:min(len(text), 2*wire.MaxReason)], "?")))
 	worked := k.failure() == nil
-	k.mu.Lock()
-	due := k.repeats.Due(time.Now())
-	*field, k.seen.since, k.warned = err, time.Time{}, k.warned || due
-	k.mu.Unlock()
+	due := k.storeFailure(field, err)
 	if worked {
 		k.host.Announce()
 	}

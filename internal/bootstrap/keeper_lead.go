@@ -229,7 +229,7 @@ func mayHold(view *raftfsm.View) bool {
 func (k *Keeper) EndCleanly(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, peers.CallTimeout)
 	defer cancel()
-	for round := 0; ctx.Err() == nil; round++ {
+	for round := 0; ; round++ {
 		was, fsm := k.peers.LeaderState(), k.self.fsm.Load()
 		if fsm == nil || !mayEnd(fsm.View()) || fsm.View().Dissolved() && k.host.Term() == nil {
 			return
@@ -237,7 +237,9 @@ func (k *Keeper) EndCleanly(ctx context.Context) {
 		if _, err := k.host.AskLeader(ctx, wire.CallEnd, nil); err == nil {
 			return
 		}
-		_ = k.peers.WaitRetry(ctx, was, peers.RetryPause(round)) // fails only with ctx
+		if k.peers.WaitRetry(ctx, was, peers.RetryPause(round)) != nil { // ctx has ended, or the node
+			return
+		}
 	}
 }
 

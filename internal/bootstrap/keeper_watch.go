@@ -184,18 +184,23 @@ func (k *Keeper) takeOver(s sight) (witness.Record, error) {
 	case at.After(time.Now()):
 		return witness.Record{}, errNotDue
 	}
-	k.mu.Lock()
-	// An earlier swap over the same version may still arrive.
-	if f := k.founding; f.cluster.IsZero() || f.done || f.over != s.version {
-		k.founding = founding{cluster: wire.NewUUID(), over: s.version, clean: s.Ended || s.absent()}
-	}
-	f := k.founding
-	k.mu.Unlock()
+	f := k.foundingOver(s)
 	r := k.successor(f.cluster)
 	if !f.clean {
 		r.Takeovers++
 	}
 	return r, nil
+}
+
+// foundingOver returns the cluster that is to replace s. It stays the same for one version of the
+// record, because an earlier swap over that version may still arrive.
+func (k *Keeper) foundingOver(s sight) founding {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if f := k.founding; f.cluster.IsZero() || f.done || f.over != s.version {
+		k.founding = founding{cluster: wire.NewUUID(), over: s.version, clean: s.Ended || s.absent()}
+	}
+	return k.founding
 }
 
 // hasWon reports whether the record names a cluster that this process has yet to bootstrap.
@@ -236,7 +241,7 @@ func (k *Keeper) introduce(s sight, syncing chan struct{}) {
 	if len(s.Servers) == 0 || slices.ContainsFunc(k.peers.Gossip.Members(), leads) {
 		return
 	}
-	for _, addr := range slices.Compact([]string{s.Servers[0].Addr, s.Servers[rand.N(len(s.Servers))].Addr}) {
+	for _, addr := range slices.Compact([]string{s.Servers[0].Addr, s.Servers[rand.IntN(len(s.Servers))].Addr}) {
 		if k.self.isOwn(addr) {
 			continue
 		}

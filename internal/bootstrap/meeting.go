@@ -69,7 +69,7 @@ func (gr *Grace) meetOneOf(ctx context.Context, term *leader.Term, others []Entr
 	if len(others) == 0 || gr.meeting.Swap(true) {
 		return false
 	}
-	addr := others[rand.N(len(others))].Addr
+	addr := others[rand.IntN(len(others))].Addr
 	return gr.host.Go(func() { // ends with the timeouts of the calls
 		defer gr.meeting.Store(false)
 		if err := gr.meet(ctx, term, addr); err != nil {
@@ -148,7 +148,7 @@ func (s *Self) reachOtherLeader(ctx context.Context, addr string) (*rpc.Conn, st
 		if err != nil {
 			return nil, standing{}, err
 		}
-		conn := rpc.New(stream, peers.NoHandler{}, rpc.Options{})
+		conn := rpc.New(stream, peers.NoHandler{}, s.cfg.Spawner)
 		var reply wire.LeaderReply
 		body, err := conn.Call(ctx, wire.CallFindLeader, nil)
 		if err == nil {

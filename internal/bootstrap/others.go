@@ -88,7 +88,7 @@ func (s *Self) anyForeignMember() (m gossip.Member, ok bool) {
 	if len(all) == 0 {
 		return m, false
 	}
-	return all[rand.N(len(all))], true
+	return all[rand.IntN(len(all))], true
 }
 
 // Roll returns the latest roll call of this process. It is zero unless the process has no cluster

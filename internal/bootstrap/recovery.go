@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/bootstrap/protocol"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/peers"
@@ -109,7 +109,7 @@ func (dr *Driver) recover() {
 		ended := survey.Ended || !survey.Majority && !survey.Durable && len(survey.Unproven) == 0 && dr.prober.NotifyMembers(ev, survey)
 		err := dr.onLoop(dr.ctx, func() error {
 			pause := recoverEvery + each + recoverBackoff*time.Since(began)
-			r.asking, r.next = false, time.Now().Add(pause/2+rand.N(pause/2))
+			r.asking, r.next = false, time.Now().Add(pause/2+base.Jitter(pause/2))
 			if !ended {
 				return nil
 			}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/membership"
-	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -47,7 +46,7 @@ func (pr *Prober) SayGoodbye() {
 			to = append(to, gossip.Member{Meta: gossip.Meta{Addr: addr}})
 		}
 	}
-	peers.ForEach(to[:min(len(to), maxNotified)], func(m gossip.Member) {
+	pr.peers.ForEach(to[:min(len(to), maxNotified)], func(m gossip.Member) {
 		if _, err := pr.peers.CallAddr(ctx, m.Addr, wire.UUID{}, wire.CallGoodbye, body); err != nil {
 			pr.cfg.Logger.Debug("the goodbye was not delivered", "addr", m.Addr, "error", err)
 		}
@@ -60,7 +59,7 @@ func (pr *Prober) AskForGoodbyes() {
 	live := slices.DeleteFunc(slices.Clone(pr.peers.Gossip.Members()), func(m gossip.Member) bool { return !gossip.IsLive(m) || m.Instance == pr.cfg.Instance })
 	ctx, cancel := context.WithTimeout(pr.ctx, ProbeTimeout)
 	defer cancel()
-	peers.ForEach(pr.sample(live), func(m gossip.Member) {
+	pr.peers.ForEach(pr.sample(live), func(m gossip.Member) {
 		body, err := pr.peers.CallAddr(ctx, m.Addr, wire.UUID{}, wire.CallGoodbye, pr.self.Goodbyes.Encode())
 		if err != nil {
 			return

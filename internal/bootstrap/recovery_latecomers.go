@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/gossip"
-	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -54,7 +53,7 @@ func (dr *Driver) tellLatecomers() {
 	told.busy.Store(true)
 	dr.host.Go(func() { // ends with the timeouts of the calls
 		defer told.busy.Store(false)
-		peers.ForEach(due, func(m gossip.Member) {
+		dr.peers.ForEach(due, func(m gossip.Member) {
 			// Another process may have this address now. It has to know too.
 			if _, err := dr.peers.CallAddr(dr.ctx, m.Addr, wire.UUID{}, wire.CallClusterEnded, EncodeClusterEnded(ev)); err == nil {
 				told.note(m.Instance)

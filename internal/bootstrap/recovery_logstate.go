@@ -7,7 +7,6 @@ import (
 
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/membership/planner"
-	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -48,7 +47,7 @@ func (pr *Prober) LogState() (s LogState) {
 func (pr *Prober) newestLog(own LogState, members []gossip.Member) LogState {
 	var mu sync.Mutex // guards newest
 	newest := own
-	peers.ForEach(members, func(m gossip.Member) {
+	pr.peers.ForEach(members, func(m gossip.Member) {
 		body, err := pr.peers.CallAddr(pr.ctx, m.Addr, m.Server, wire.CallLog, nil)
 		if err != nil {
 			return // the next attempt asks again

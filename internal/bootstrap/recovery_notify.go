@@ -29,7 +29,7 @@ func (pr *Prober) AskWhetherEnded() bool {
 		asked = append(asked, gossip.Member{Meta: gossip.Meta{Addr: addr}})
 	}
 	var ended atomic.Bool
-	peers.ForEach(asked[:min(len(asked), maxNotified)], func(m gossip.Member) {
+	pr.peers.ForEach(asked[:min(len(asked), maxNotified)], func(m gossip.Member) {
 		if pr.peers.Identify(ctx, m.Addr).Refusal == wire.RefusedClusterEnded {
 			ended.Store(true)
 		}
@@ -46,7 +46,7 @@ func (pr *Prober) AskWhetherEnded() bool {
 // process was partitioned. In that case they know a leader, and the cluster has not ended.
 func (pr *Prober) NotifyMembers(ev protocol.ClusterEnded, survey Survey) bool {
 	var left atomic.Bool
-	peers.ForEach(survey.Replaced, func(m gossip.Member) {
+	pr.peers.ForEach(survey.Replaced, func(m gossip.Member) {
 		reply, ok := pr.askForLeader(m.Addr, ev.Cluster)
 		if ok && !reply.Leads { // the reply may be stale, so ask the leader that it names
 			reply, ok = pr.askForLeader(reply.Addr, ev.Cluster)
@@ -66,7 +66,7 @@ func (pr *Prober) NotifyMembers(ev protocol.ClusterEnded, survey Survey) bool {
 			live = append(live, m)
 		}
 	}
-	peers.ForEach(live, func(m gossip.Member) {
+	pr.peers.ForEach(live, func(m gossip.Member) {
 		_, err := pr.peers.CallAddr(pr.ctx, m.Addr, m.Server, wire.CallClusterEnded, EncodeClusterEnded(ev))
 		if err != nil && !peers.HasForgotten(err) && m.MayVote {
 			pr.cfg.Logger.Debug("a member does not forget the cluster", "member", m.Name, "error", err)

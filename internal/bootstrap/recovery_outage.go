@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/gossip"
-	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/transport/mux"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -60,9 +60,11 @@ func (pr *Prober) Outage(ctx context.Context) Outage {
 	}
 	var answering map[target]bool
 	var reached bool
-	var probes sync.WaitGroup
-	probes.Go(func() { answering = pr.probe(ctx, others) })                 // ends with ctx
-	probes.Go(func() { reached = len(pr.probe(ctx, pr.someOthers())) > 0 }) // ends with ctx
+	var probes base.WaitGroup
+	// The goroutine ends with ctx.
+	pr.cfg.Spawner.GoIn(&probes, func() { answering = pr.probe(ctx, others) })
+	// The goroutine ends with ctx.
+	pr.cfg.Spawner.GoIn(&probes, func() { reached = len(pr.probe(ctx, pr.someOthers())) > 0 })
 	o := pr.probeOutage(ctx)
 	probes.Wait()
 	silent := slices.DeleteFunc(others, func(m gossip.Member) bool {
@@ -183,7 +185,7 @@ func (pr *Prober) probe(ctx context.Context, members []gossip.Member) map[target
 	defer cancel()
 	var mu sync.Mutex // guards answering
 	answering := make(map[target]bool)
-	peers.ForEach(members, func(m gossip.Member) {
+	pr.peers.ForEach(members, func(m gossip.Member) {
 		if conn, _, err := pr.peers.Dial(ctx, m.Addr, wire.KindCall, m.Server); err == nil {
 			conn.Close()
 			mu.Lock()

@@ -225,7 +225,7 @@ func membersOf(cluster wire.UUID, before, now []gossip.Member) []gossip.Member {
 func (pr *Prober) fatesOf(members []gossip.Member) (fates map[fate][]gossip.Member, ended bool) {
 	fates = make(map[fate][]gossip.Member)
 	var mu sync.Mutex // guards both results
-	peers.ForEach(members, func(m gossip.Member) {
+	pr.peers.ForEach(members, func(m gossip.Member) {
 		f, o := pr.fateOf(&m)
 		mu.Lock()
 		defer mu.Unlock()

@@ -121,7 +121,7 @@ func (dr *Driver) successorOf(ctx context.Context, ended wire.UUID) (name string
 	ctx, cancel := context.WithTimeout(ctx, callEvery)
 	defer cancel()
 	var mu sync.Mutex // guards name
-	peers.ForEach(asked, func(m gossip.Member) {
+	dr.peers.ForEach(asked, func(m gossip.Member) {
 		if w := dr.peers.Identify(ctx, m.Addr); w.HeldFor > 0 && w.Cluster != ended {
 			mu.Lock()
 			defer mu.Unlock()
@@ -165,7 +165,7 @@ func (dr *Driver) checkUnnamed(ctx context.Context, vouched []string) error {
 	var mu sync.Mutex // guards silent and closed
 	var silent []string
 	closed := 0
-	peers.ForEach(asked, func(m gossip.Member) {
+	dr.peers.ForEach(asked, func(m gossip.Member) {
 		ctx, cancel := context.WithTimeout(ctx, ProbeTimeout)
 		defer cancel()
 		_, _, err := dr.peers.Visit(ctx, m.Addr)
@@ -195,7 +195,7 @@ func (dr *Driver) bootstrapWith(ctx context.Context, cluster wire.UUID, survey S
 	var mu sync.Mutex // guards free, missed and ev
 	var free, missed []gossip.Member
 	ev := protocol.ClusterEnded{Cluster: cluster, Expect: 1 + len(survey.Present)}
-	peers.ForEach(dr.peers.Gossip.Members(), func(m gossip.Member) {
+	dr.peers.ForEach(dr.peers.Gossip.Members(), func(m gossip.Member) {
 		counted := slices.ContainsFunc(survey.Present, func(o gossip.Member) bool { return o.Instance == m.Instance })
 		if counted || !gossip.IsLive(m) || m.Instance == dr.cfg.Instance {
 			return
@@ -247,7 +247,7 @@ func (dr *Driver) bootstrapWith(ctx context.Context, cluster wire.UUID, survey S
 // the call.
 func (dr *Driver) notifyFree(ctx context.Context, ev protocol.ClusterEnded, free []gossip.Member) (refused []gossip.Member, failed error) {
 	var mu sync.Mutex // guards both results
-	peers.ForEach(free, func(m gossip.Member) {
+	dr.peers.ForEach(free, func(m gossip.Member) {
 		_, err := dr.peers.CallAddr(ctx, m.Addr, m.Server, wire.CallClusterEnded, EncodeClusterEnded(ev))
 		mu.Lock()
 		defer mu.Unlock()

@@ -191,9 +191,10 @@ func (dr *Driver) openReplica(bootstrap bool, voters []wire.UUID, kept *replica.
 			Incoming: dr.host.Mux().Accept(wire.KindRaft),
 			CloseAll: func() { dr.host.Mux().CloseStreams(wire.KindRaft) },
 			Dial:     dr.peers.Dial, Resolve: dr.peers.AddrOf, Changed: dr.host.Changed, Lag: &dr.peers.Lag,
+			Spawner: dr.cfg.Spawner,
 		}),
 		OnResult: dr.host.RouteResult, OnFailure: dr.host.Fail, Hooks: dr.cfg.Hooks,
-		OnDiskHang: dr.self.setDiskHangs, LogWrites: &dr.self.LogWrites, Lag: &dr.peers.Lag,
+		OnDiskHang: dr.self.setDiskHangs, LogWrites: &dr.self.LogWrites, Lag: &dr.peers.Lag, Spawner: dr.cfg.Spawner,
 	}
 	dr.self.fsm.Store(cfg.FSM)
 	rep, err := replica.Start(cfg, replica.FirstConfiguration(bootstrap, voters))

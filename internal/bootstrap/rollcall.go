@@ -186,7 +186,7 @@ func (rc *rollCall) background(work func() (record func())) {
 		record()
 		if !rc.waking { // a round costs as much as the list is long, so it collects many answers
 			rc.waking = true
-			time.AfterFunc(time.Duration(len(rc.visits))*time.Millisecond/16, rc.wake)
+			rc.cfg.Spawner.AfterFunc(time.Duration(len(rc.visits))*time.Millisecond/16, rc.wake)
 		}
 	})
 }

@@ -48,8 +48,9 @@ type Config struct {
 	Loopback  bool // bound to loopback
 	OnlyLocal bool // Peers names other machines, but they cannot reach Addr
 
-	Logger *slog.Logger // must neither block nor call back; see base.LogQueue
-	Hooks  replica.Hooks
+	Spawner *base.Spawner
+	Logger  *slog.Logger // must neither block nor call back; see base.LogQueue
+	Hooks   replica.Hooks
 }
 
 // clockText returns the time of day at t, for an operator.

@@ -9,7 +9,8 @@ import (
 )
 
 // memberlist calls the methods in this file, most of them with its node lock held. They take only
-// the table's lock and never call memberlist.
+// the table's lock and never call memberlist. They run on memberlist's goroutines, so they catch
+// their own panics.
 var (
 	_ memberlist.Delegate      = (*Gossip)(nil)
 	_ memberlist.EventDelegate = (*Gossip)(nil)
@@ -19,13 +20,17 @@ var (
 )
 
 // NodeMeta implements memberlist.Delegate. It returns the metadata of this process.
-func (g *Gossip) NodeMeta(int) []byte { return g.members.selfMeta().encodeFilled() }
+func (g *Gossip) NodeMeta(int) []byte {
+	defer g.cfg.Spawner.Catch(nil)
+	return g.members.selfMeta().encodeFilled()
+}
 
 // NotifyMsg implements memberlist.Delegate. This package sends no user messages.
 func (g *Gossip) NotifyMsg([]byte) {}
 
 // LocalState implements memberlist.Delegate. It returns the greeting of this process.
 func (g *Gossip) LocalState(bool) []byte {
+	defer g.cfg.Spawner.Catch(nil)
 	t := &g.members
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -34,6 +39,7 @@ func (g *Gossip) LocalState(bool) []byte {
 
 // MergeRemoteState implements memberlist.Delegate. It receives the greeting of a peer.
 func (g *Gossip) MergeRemoteState(p []byte, _ bool) {
+	defer g.cfg.Spawner.Catch(nil)
 	if other, err := decodeGreeting(p); err == nil {
 		g.members.greeted(other)
 	}
@@ -44,11 +50,13 @@ func (g *Gossip) AckPayload() []byte { return nil }
 
 // NotifyPingComplete implements memberlist.PingDelegate. n has answered a direct probe.
 func (g *Gossip) NotifyPingComplete(n *memberlist.Node, _ time.Duration, _ []byte) {
+	defer g.cfg.Spawner.Catch(nil)
 	g.members.heard(n.Name)
 }
 
 // NotifyAlive implements memberlist.AliveDelegate. An error keeps n out of the list.
-func (g *Gossip) NotifyAlive(n *memberlist.Node) error {
+func (g *Gossip) NotifyAlive(n *memberlist.Node) (err error) {
+	defer g.cfg.Spawner.Catch(&err)
 	g.rest.news() // memberlist forwards the message, or sends its own
 	if n.Name == g.node {
 		return nil
@@ -63,7 +71,8 @@ func (g *Gossip) NotifyAlive(n *memberlist.Node) error {
 // NotifyMerge implements memberlist.MergeDelegate. It rejects a peer's whole list if all live
 // processes in it belong to another open cluster, so that the join counts as failed. Otherwise
 // NotifyAlive checks each process.
-func (g *Gossip) NotifyMerge(peers []*memberlist.Node) error {
+func (g *Gossip) NotifyMerge(peers []*memberlist.Node) (err error) {
+	defer g.cfg.Spawner.Catch(&err)
 	foreign := 0
 	for _, n := range peers {
 		if n.State != memberlist.StateAlive {
@@ -91,6 +100,7 @@ func (g *Gossip) NotifyUpdate(n *memberlist.Node) { g.put(n, Alive) }
 func (g *Gossip) NotifyLeave(n *memberlist.Node) { g.put(n, Failed) }
 
 func (g *Gossip) put(n *memberlist.Node, s State) {
+	defer g.cfg.Spawner.Catch(nil)
 	if n.Name != g.node && g.members.put(n, s) {
 		g.notifyChanged()
 	}

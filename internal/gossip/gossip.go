@@ -7,7 +7,6 @@ import (
 	"log"
 	"log/slog"
 	"net"
-	"sync"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
@@ -65,7 +64,8 @@ type Config struct {
 	// concurrently and must not block. It may be nil.
 	Rejected func(addr, reason, text string)
 
-	Logger *slog.Logger // nil: nothing is logged
+	Spawner *base.Spawner
+	Logger  *slog.Logger // nil: nothing is logged
 }
 
 // Gossip runs the gossip protocol for one process. Its methods are safe for concurrent use. Only
@@ -92,7 +92,7 @@ type Gossip struct {
 
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
-	wg     sync.WaitGroup // counts all background goroutines
+	wg     base.WaitGroup // counts all background goroutines
 
 	mlMu   chanMutex // serializes memberlist's UpdateNode, Leave and Shutdown; guards left, closed
 	left   bool
@@ -146,10 +146,10 @@ func Start(cfg Config) (*Gossip, error) {
 		_ = g.tr.Shutdown()
 		return nil, fmt.Errorf("gossip: %w", err)
 	}
-	g.wg.Go(g.updater)    // ends with ctx
-	g.wg.Go(g.joiner)     // ends with ctx
-	g.wg.Go(g.sharer)     // ends with ctx
-	g.wg.Go(g.meetVoters) // ends with ctx
+	g.cfg.Spawner.GoIn(&g.wg, g.updater)    // ends with ctx
+	g.cfg.Spawner.GoIn(&g.wg, g.joiner)     // ends with ctx
+	g.cfg.Spawner.GoIn(&g.wg, g.sharer)     // ends with ctx
+	g.cfg.Spawner.GoIn(&g.wg, g.meetVoters) // ends with ctx
 	return g, nil
 }
 
@@ -189,11 +189,12 @@ func (g *Gossip) settings() (c *memberlist.Config, err error) {
 	g.rest.emptyPacket = c.UDPBufferSize - overhead
 	c.Delegate, c.Events, c.Alive, c.Merge, c.Ping = g, g, g, g, g
 	c.DisableTcpPingsForNode = func(node string) bool { // called exactly when a direct probe fails
+		defer g.cfg.Spawner.Catch(nil)
 		g.members.missed(node)
 		g.rest.news()
 		return false
 	}
-	c.Logger = log.New(&logWriter{to: g.log}, "", 0)
+	c.Logger = log.New(&logWriter{spawner: g.cfg.Spawner, to: g.log}, "", 0)
 	return c, err
 }
 

@@ -165,7 +165,7 @@ func (g *Gossip) joiner() {
 		}
 		living := g.members.livingAt()
 		for _, ap := range g.seeds.begin(n, living) {
-			g.wg.Go(func() { g.attempt(ap) }) // ends with streamTimeout or Shutdown
+			g.cfg.Spawner.GoIn(&g.wg, func() { g.attempt(ap) }) // ends with streamTimeout or Shutdown
 		}
 		if !enough {
 			if g.pause(jitter(wait), 0) == pauseClosed {
@@ -186,7 +186,7 @@ func (g *Gossip) joiner() {
 	}
 }
 
-func jitter(d time.Duration) time.Duration { return d/2 + rand.N(d) }
+func jitter(d time.Duration) time.Duration { return d/2 + base.Jitter(d) }
 
 // lookUpSeeds looks the seeds up. Each timeout switches between a short and a long limit. So a slow
 // lookup succeeds, and a hanging one delays the other addresses less often.
@@ -207,7 +207,7 @@ func (g *Gossip) lookUpSeeds() {
 	var old []string
 	if g.cfg.Remembered != nil {
 		// The error is not logged: a remembered process often no longer exists.
-		old, _ = discovery.Resolve(ctx, g.cfg.Remembered(), g.cfg.Resolver)
+		old, _ = discovery.Resolve(ctx, g.cfg.Spawner, g.cfg.Remembered(), g.cfg.Resolver)
 	}
 	g.seeds.learn(seeds, old)
 }

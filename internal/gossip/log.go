@@ -17,7 +17,8 @@ import (
 // that does not reply is an error for memberlist, but an ordinary event in a cluster. Only blocked
 // UDP is a warning, because it persists and an operator can fix it.
 type logWriter struct {
-	to *slog.Logger
+	spawner *base.Spawner
+	to      *slog.Logger
 
 	mu       sync.Mutex // guards the fields below
 	failures int        // probes that failed only over UDP, at most a minute apart
@@ -28,7 +29,8 @@ type logWriter struct {
 // udpBlocked is in memberlist's line for each probe that fails by UDP and succeeds by TCP.
 var udpBlocked = []byte("UDP probes failed")
 
-func (w *logWriter) Write(p []byte) (int, error) {
+func (w *logWriter) Write(p []byte) (_ int, err error) {
+	defer w.spawner.Catch(&err)
 	text := bytes.TrimSpace(p)
 	if bytes.Contains(text, udpBlocked) && w.udpDue() {
 		w.to.Warn("UDP is blocked between some processes: they hear of changes later, and locks work; let UDP through on the same port as TCP",

@@ -110,27 +110,32 @@ func (t *table) selfMeta() Meta {
 
 // setSelf stores m, except for the immutable fields, and reports whether anything changed.
 func (t *table) setSelf(m Meta) bool {
+	changed, other := t.replaceSelf(m)
+	if other != nil {
+		t.warn(*other)
+	}
+	return changed
+}
+
+// replaceSelf is setSelf without the warning. other is a live process of another cluster, or nil.
+func (t *table) replaceSelf(m Meta) (changed bool, other *Meta) {
 	t.mu.Lock()
+	defer t.mu.Unlock()
 	m.Instance, m.Name, m.Addr = t.self.Instance, t.self.Name, t.self.Addr
 	if m == t.self {
-		t.mu.Unlock()
-		return false
+		return false, nil
 	}
 	t.switchCluster(m.Cluster)
 	t.self, t.listed = m, nil
-	var other *Meta
 	for _, r := range t.rows { // after our cluster opens, listed processes may conflict with it
 		r.inConflict = t.conflictsWith(r.Meta)
 		if r.inConflict && r.State == Alive {
 			t.conflict(r.Meta)
-			other = &r.Meta
+			copied := r.Meta
+			other = &copied
 		}
 	}
-	t.mu.Unlock()
-	if other != nil {
-		t.warn(m, *other)
-	}
-	return true
+	return true, other
 }
 
 // conflictsWith reports whether m and this process belong to different open clusters. While one
@@ -171,14 +176,20 @@ func (t *table) foreign(n *memberlist.Node) bool {
 	if err != nil {
 		return false
 	}
+	other := t.noteIfForeign(n.Name, m)
+	if other {
+		t.warn(m)
+	}
+	return other
+}
+
+// noteIfForeign records the conflict with m if m belongs to another open cluster, and reports that.
+func (t *table) noteIfForeign(node string, m Meta) bool {
 	t.mu.Lock()
-	self, other := t.self, t.conflictsWith(m) && !t.forged(n.Name)
+	defer t.mu.Unlock()
+	other := t.conflictsWith(m) && !t.forged(node)
 	if other {
 		t.conflict(m)
-	}
-	t.mu.Unlock()
-	if other {
-		t.warn(self, m)
 	}
 	return other
 }
@@ -192,10 +203,10 @@ func (t *table) admit(n *memberlist.Node) error {
 		}
 		return err
 	}
-	self, err := t.checkAlive(n.Name, m)
+	err = t.checkAlive(n.Name, m)
 	switch {
 	case errors.Is(err, errForeign):
-		t.warn(self, m)
+		t.warn(m)
 	case errors.Is(err, errFull):
 		if t.repeats.Due(time.Now(), "full") {
 			t.log.Warn("peer rejected: the cluster has too many members", "member", m.Name, "addr", m.Addr)
@@ -204,32 +215,32 @@ func (t *table) admit(n *memberlist.Node) error {
 	return err
 }
 
-func (t *table) checkAlive(node string, m Meta) (self Meta, err error) {
+func (t *table) checkAlive(node string, m Meta) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	r := t.rows[node]
 	if t.conflictsWith(m) && t.forged(node) {
-		return t.self, errForged
+		return errForged
 	}
 	if t.conflictsWith(m) {
 		if r != nil {
 			r.inConflict, t.listed = true, nil
 		}
 		t.conflict(m)
-		return t.self, errForeign
+		return errForeign
 	}
 	if r == nil || r.State != Alive {
 		if t.living >= maxMembers {
-			return t.self, errFull
+			return errFull
 		}
 		if !t.wants(m) && !t.replacesListed(m) {
-			return t.self, errUnlisted
+			return errUnlisted
 		}
 	}
 	if r != nil && r.State == Alive {
 		t.setMissedAt(r, time.Time{})
 	}
-	return t.self, nil
+	return nil
 }
 
 // put records the state that memberlist reports for n, and reports whether the list has changed.
@@ -386,7 +397,7 @@ func (t *table) resolveConflicts(m Meta) {
 // warn logs a conflict if it persists. A short conflict is normal: when a new cluster replaces one
 // that has lost its majority, the last member of the old one joins within a second. t.mu must not
 // be held, because the logger is user code.
-func (t *table) warn(self, m Meta) {
+func (t *table) warn(m Meta) {
 	t.mu.Lock()
 	lasts := t.otherCluster == m.Cluster && time.Since(t.conflictSince) >= conflictLogDelay
 	t.mu.Unlock()

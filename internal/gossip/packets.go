@@ -6,8 +6,9 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
-	"sync"
 	"time"
+
+	"github.com/godistlock/distlock/internal/base"
 )
 
 // packetCarrier sends and receives packets, over UDP or over streams. Any packet may be lost.
@@ -36,7 +37,7 @@ type udpCarrier struct {
 	log    *slog.Logger
 	ctx    context.Context // ends with close
 	cancel context.CancelFunc
-	wg     sync.WaitGroup // counts write
+	wg     base.WaitGroup // counts write
 	out    chan outPacket
 	buf    []byte // used only by receive
 }
@@ -46,10 +47,10 @@ type outPacket struct {
 	to netip.AddrPort
 }
 
-func newUDPCarrier(socket net.PacketConn, log *slog.Logger) *udpCarrier {
+func newUDPCarrier(spawner *base.Spawner, socket net.PacketConn, log *slog.Logger) *udpCarrier {
 	c := &udpCarrier{socket: socket, log: log, out: make(chan outPacket, packetsWaiting), buf: make([]byte, 1<<16)}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
-	c.wg.Go(c.write) // ends with close
+	spawner.GoIn(&c.wg, c.write) // ends with close
 	return c
 }
 

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/godistlock/distlock/internal/base"
 )
 
 // PacketStreams provides the streams that carry packets in place of UDP. The caller dials, accepts
@@ -34,12 +36,13 @@ const (
 
 // streamCarrier carries packets over PacketStreams.
 type streamCarrier struct {
-	cfg    PacketStreams
-	log    *slog.Logger
-	ctx    context.Context // ends with close
-	cancel context.CancelFunc
-	wg     sync.WaitGroup // counts acceptLoop and one goroutine for each stream
-	in     chan packet
+	spawner *base.Spawner
+	cfg     PacketStreams
+	log     *slog.Logger
+	ctx     context.Context // ends with close
+	cancel  context.CancelFunc
+	wg      base.WaitGroup // counts acceptLoop and one goroutine for each stream
+	in      chan packet
 
 	mu      sync.Mutex // guards the fields below; never held while blocking
 	closed  bool
@@ -48,13 +51,13 @@ type streamCarrier struct {
 	sources map[*source]struct{}
 }
 
-func newStreamCarrier(cfg PacketStreams, log *slog.Logger) *streamCarrier {
+func newStreamCarrier(spawner *base.Spawner, cfg PacketStreams, log *slog.Logger) *streamCarrier {
 	c := &streamCarrier{
-		cfg: cfg, log: log, in: make(chan packet, packetsRead),
+		spawner: spawner, cfg: cfg, log: log, in: make(chan packet, packetsRead),
 		dests: map[netip.AddrPort]*destination{}, sources: map[*source]struct{}{},
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
-	c.wg.Go(c.acceptLoop) // ends with ctx
+	c.spawner.GoIn(&c.wg, c.acceptLoop) // ends with ctx
 	return c
 }
 
@@ -134,7 +137,7 @@ func (c *streamCarrier) send(b []byte, to netip.AddrPort) {
 		}
 		p.running, p.dialing = true, true
 		c.dialing++
-		c.wg.Go(func() { c.serve(p) }) // ends with ctx, eviction or the stream
+		c.spawner.GoIn(&c.wg, func() { c.serve(p) }) // ends with ctx, eviction or the stream
 	}
 	select {
 	case p.queue <- b:
@@ -198,10 +201,10 @@ func (c *streamCarrier) serve(p *destination) {
 
 // carry writes p's packets to nc. It returns nil when there have been none for idleOut.
 func (c *streamCarrier) carry(p *destination, nc net.Conn) error {
-	defer context.AfterFunc(c.ctx, func() { _ = nc.Close() })() // interrupts a blocked write
+	defer c.spawner.AfterDone(c.ctx, func() { _ = nc.Close() })() // interrupts a blocked write
 	a := acks{done: make(chan struct{}), began: time.Now()}
-	go a.read(nc)               // ends when nc is closed
-	defer func() { <-a.done }() // runs after nc.Close
+	c.spawner.Go(func() { a.read(nc) }) // ends when nc is closed
+	defer func() { <-a.done }()         // runs after nc.Close
 	defer nc.Close()
 	idle := time.NewTimer(idleOut)
 	defer idle.Stop()
@@ -308,16 +311,17 @@ func (c *streamCarrier) admit(s *source) {
 			}
 		}
 		delete(c.sources, victim)
-		c.wg.Go(func() { _ = victim.nc.Close() }) // closing an encrypted stream may block briefly
+		// Closing an encrypted stream may block briefly.
+		c.spawner.GoIn(&c.wg, func() { _ = victim.nc.Close() })
 	}
 	s.heard = time.Now()
 	c.sources[s] = struct{}{}
-	c.wg.Go(func() { c.read(s) }) // ends when the stream is closed or times out
+	c.spawner.GoIn(&c.wg, func() { c.read(s) }) // ends when the stream is closed or times out
 }
 
 // read reads packets until the stream ends or carries an invalid frame.
 func (c *streamCarrier) read(s *source) {
-	defer context.AfterFunc(c.ctx, func() { _ = s.nc.Close() })()
+	defer c.spawner.AfterDone(c.ctx, func() { _ = s.nc.Close() })()
 	defer c.forget(s)
 	const head = 2
 	r := bufio.NewReaderSize(s.nc, head+maxStreamPacket)

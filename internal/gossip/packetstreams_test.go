@@ -61,7 +61,7 @@ func (w *carriers) start(i int) *streamCarrier {
 		w.t.Fatal(err)
 	}
 	_ = udp.Close()
-	c := newStreamCarrier(PacketStreams{Dial: h.Dial, Accept: accept(l)}, slog.New(slog.DiscardHandler))
+	c := newStreamCarrier(nil, PacketStreams{Dial: h.Dial, Accept: accept(l)}, slog.New(slog.DiscardHandler))
 	w.open = append(w.open, c.close)
 	return c
 }
@@ -395,7 +395,7 @@ func TestFailedDialsAreNotRepeatedAtOnce(t *testing.T) {
 		}
 		w.net.Host(ip(1))
 		dials := 0
-		c := newStreamCarrier(PacketStreams{Accept: accept(l), Dial: func(ctx context.Context, addr string) (net.Conn, error) {
+		c := newStreamCarrier(nil, PacketStreams{Accept: accept(l), Dial: func(ctx context.Context, addr string) (net.Conn, error) {
 			dials++ // one at a time
 			return h.Dial(ctx, addr)
 		}}, slog.New(slog.DiscardHandler))

@@ -217,7 +217,8 @@ func (g *Gossip) sharer() {
 		partner, failed := g.members.partners()
 		for _, p := range []string{partner, failed} {
 			if p != "" {
-				g.wg.Go(func() { _, _ = g.ml.Join([]string{p}) }) // ends with streamTimeout or Shutdown
+				// The goroutine ends with streamTimeout or Shutdown.
+				g.cfg.Spawner.GoIn(&g.wg, func() { _, _ = g.ml.Join([]string{p}) })
 			}
 		}
 		if failed != "" {
@@ -268,7 +269,7 @@ func (g *Gossip) meetVoters() {
 	var met wire.UUID // the cluster of the last exchange
 	for {
 		select {
-		case <-time.After(rand.N(meetWithin)):
+		case <-time.After(base.Jitter(meetWithin)):
 		case <-g.ctx.Done():
 			return
 		}
@@ -276,7 +277,7 @@ func (g *Gossip) meetVoters() {
 		if !self.Open || self.Cluster == met || !g.Partial() {
 			continue
 		}
-		if addrs := g.members.centralAddresses(); len(addrs) > 0 && g.SyncWith(addrs[rand.N(len(addrs))]) == nil {
+		if addrs := g.members.centralAddresses(); len(addrs) > 0 && g.SyncWith(addrs[rand.IntN(len(addrs))]) == nil {
 			met = self.Cluster
 		}
 	}
@@ -288,7 +289,8 @@ func (g *Gossip) meetVoters() {
 // meetFounders does not block.
 func (g *Gossip) meetFounders() {
 	for _, addr := range g.members.founderAddresses() {
-		g.wg.Go(func() { _ = g.SyncWith(addr) }) // ends with memberlist's stream timeout, or Shutdown
+		// The goroutine ends with memberlist's stream timeout, or Shutdown.
+		g.cfg.Spawner.GoIn(&g.wg, func() { _ = g.SyncWith(addr) })
 	}
 }
 

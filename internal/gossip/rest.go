@@ -32,6 +32,7 @@ func (r *rest) news() {
 
 // GetBroadcasts implements memberlist.Delegate. This package has no broadcasts.
 func (g *Gossip) GetBroadcasts(_, room int) [][]byte {
+	defer g.cfg.Spawner.Catch(nil)
 	if last := g.rest.last.Load(); room != g.rest.emptyPacket || last != nil && time.Since(*last) < probeInterval {
 		return nil
 	}

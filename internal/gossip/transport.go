@@ -27,8 +27,9 @@ const (
 var errClosed = errors.New("gossip is closed")
 
 // transport connects memberlist to the packets and the streams from Config. After Shutdown, every
-// method returns at once.
+// method returns at once. The methods that memberlist calls catch their own panics.
 type transport struct {
+	spawner  *base.Spawner
 	isLate   func() bool
 	rejected func(addr, reason, text string) // Config.Rejected; may be nil
 
@@ -46,7 +47,7 @@ type transport struct {
 	streams chan net.Conn
 	pings   pings
 	repeats base.KeyedRepeats // for rejected input, by host and reason
-	wg      sync.WaitGroup    // counts read and acceptLoop
+	wg      base.WaitGroup    // counts read and acceptLoop
 	once    sync.Once
 
 	mu       sync.Mutex // guards conns, accepted and closed
@@ -60,19 +61,19 @@ var _ memberlist.NodeAwareTransport = (*transport)(nil)
 func newTransport(cfg Config, f *filter.Filter, advertise netip.AddrPort, members *table, log *slog.Logger) *transport {
 	t := &transport{
 		isLate: cfg.isLate, dial: cfg.Dial, accept: cfg.Accept, advertise: advertise, members: members, log: log,
-		filter: f, rejected: cfg.Rejected,
+		spawner: cfg.Spawner, filter: f, rejected: cfg.Rejected,
 		in:      make(chan *memberlist.Packet),
 		streams: make(chan net.Conn),
 		conns:   map[*stream]struct{}{},
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	if cfg.Packets != nil {
-		t.packets = newUDPCarrier(cfg.Packets, log)
+		t.packets = newUDPCarrier(cfg.Spawner, cfg.Packets, log)
 	} else {
-		t.packets = newStreamCarrier(cfg.PacketStreams, log)
+		t.packets = newStreamCarrier(cfg.Spawner, cfg.PacketStreams, log)
 	}
-	t.wg.Go(t.read)       // ends when Shutdown closes the carrier
-	t.wg.Go(t.acceptLoop) // ends with ctx
+	t.spawner.GoIn(&t.wg, t.read)       // ends when Shutdown closes the carrier
+	t.spawner.GoIn(&t.wg, t.acceptLoop) // ends with ctx
 	return t
 }
 
@@ -90,7 +91,8 @@ func (t *transport) WriteTo(b []byte, addr string) (time.Time, error) {
 
 // WriteToAddress queues a packet and never blocks. If the queue is full, the packet is dropped. It
 // is safe to keep b: memberlist copies each packet to add the label, and does not reuse the copy.
-func (t *transport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
+func (t *transport) WriteToAddress(b []byte, a memberlist.Address) (_ time.Time, err error) {
+	defer t.spawner.Catch(&err)
 	if len(b) > maxPacket {
 		return time.Time{}, fmt.Errorf("gossip: packet of %d bytes", len(b))
 	}
@@ -134,7 +136,8 @@ func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, e
 	return t.DialAddressTimeout(memberlist.Address{Addr: addr}, timeout)
 }
 
-func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
+func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (_ net.Conn, err error) {
+	defer t.spawner.Catch(&err)
 	ctx, cancel := context.WithTimeout(t.ctx, timeout)
 	defer cancel()
 	nc, err := t.dial(ctx, a.Addr)
@@ -247,7 +250,8 @@ type stream struct {
 }
 
 // Read returns bytes of the incoming message, but only after the whole message is validated.
-func (s *stream) Read(p []byte) (int, error) {
+func (s *stream) Read(p []byte) (_ int, err error) {
+	defer s.t.spawner.Catch(&err)
 	if !s.done {
 		if err := s.receive(); err != nil {
 			return 0, err
@@ -277,7 +281,8 @@ func (s *stream) receive() error {
 	return err
 }
 
-func (s *stream) Write(p []byte) (int, error) {
+func (s *stream) Write(p []byte) (_ int, err error) {
+	defer s.t.spawner.Catch(&err)
 	if n, err := s.Conn.Write(s.t.filter.Trim(p, s.nodesForPeer)); err != nil {
 		_ = s.Close()
 		return min(n, len(p)), err
@@ -303,7 +308,8 @@ func (s *stream) peer() Meta {
 	return g.Meta
 }
 
-func (s *stream) Close() error {
+func (s *stream) Close() (err error) {
+	defer s.t.spawner.Catch(&err)
 	s.t.mu.Lock()
 	if _, ok := s.t.conns[s]; ok {
 		delete(s.t.conns, s)
@@ -373,7 +379,7 @@ const lateProbes = 8
 // of a late process, because memberlist's timeouts cannot be stretched. Each missed probe costs a
 // handshake and a suspicion, which would make all processes on a busy machine later still. The
 // other probes find a dead process in the end.
-func (t *transport) excuses() bool { return t.isLate() && rand.N(lateProbes) != 0 }
+func (t *transport) excuses() bool { return t.isLate() && rand.IntN(lateProbes) != 0 }
 
 // acknowledge answers an outgoing packet locally if it is a probe.
 func (t *transport) acknowledge(packet []byte) {

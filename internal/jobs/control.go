@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
@@ -34,12 +33,12 @@ type store struct {
 	prefix string // of all keys of the record
 	header header
 
-	cleanups *sync.WaitGroup // the goroutines of discard
+	cleanups *base.WaitGroup // the goroutines of discard
 }
 
 func (r *Runner) store(key string, kind Kind, shards int) store {
 	id, hashed := idOf(key)
-	s := store{Runner: r, key: key, prefix: Prefix + id + "/", header: header{Kind: kind, Shards: shards, Owner: token()}, cleanups: new(sync.WaitGroup)}
+	s := store{Runner: r, key: key, prefix: Prefix + id + "/", header: header{Kind: kind, Shards: shards, Owner: token()}, cleanups: new(base.WaitGroup)}
 	if hashed {
 		s.header.Key = []byte(key)
 	}
@@ -114,7 +113,7 @@ func (s store) remove(ctx context.Context, entries ...entry) error {
 // discard is remove in the background, also if ctx has ended.
 func (s store) discard(ctx context.Context, entries ...entry) {
 	for _, e := range entries {
-		s.cleanups.Go(func() {
+		s.Spawner.GoIn(s.cleanups, func() {
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 			defer cancel()
 			_ = s.remove(ctx, e)

@@ -229,7 +229,7 @@ func (c *cron) runDue(ctx context.Context, l Lock) (err error) {
 	}
 	c.Triggered = max(c.Triggered, c.control.latest(triggerPart).grant.Fence)
 	if !c.Next.IsZero() {
-		overdue := time.AfterFunc(max(c.Next.Sub(tick), slowStop), func() {
+		overdue := c.Spawner.AfterFunc(max(c.Next.Sub(tick), slowStop), func() {
 			c.Logger.Warn("cron job still running: later ticks wait for it", "key", c.key, "tick", tick)
 		})
 		defer overdue.Stop()

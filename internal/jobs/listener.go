@@ -61,10 +61,11 @@ func (l *listener) lockWhile(ctx context.Context, request session.Request, check
 	waiting, giveUp := context.WithCancel(ctx)
 	defer giveUp()
 	answered := make(chan struct{})
-	go func() { // ends with waiting
+	l.Spawner.Go(func() { // ends with waiting
 		defer close(answered)
+		defer l.Spawner.Catch(&lockErr)
 		granted, lockErr = l.lock(waiting, l.key, request)
-	}()
+	})
 	for {
 		select {
 		case <-answered:

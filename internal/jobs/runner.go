@@ -49,6 +49,7 @@ type Runner struct {
 	Name    string    // of this process
 	Started time.Time // of this process, on the wall clock
 	Logger  *slog.Logger
+	Spawner *base.Spawner
 	Now     func() time.Time // reads the wall clock
 	Leaving context.Context  // ends when Leave or Close begins
 	Reader  Reader
@@ -126,7 +127,7 @@ type runFunc func(ctx context.Context, l Lock) (pause time.Duration, err error)
 func (r *Runner) untilLeaving(ctx context.Context, f func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer context.AfterFunc(r.Leaving, func() { cancel(context.Cause(r.Leaving)) })()
+	defer r.Spawner.AfterDone(r.Leaving, func() { cancel(context.Cause(r.Leaving)) })()
 	err := f(ctx)
 	if cause := context.Cause(r.Leaving); errors.Is(cause, base.ErrClosed) {
 		return cause
@@ -206,7 +207,7 @@ func (r *Runner) runOnce(ctx context.Context, l Lock, run runFunc) error {
 // call runs job. It ends the job's context afterwards, so that the job's goroutines stop too.
 func (r *Runner) call(ctx context.Context, key string, job func(context.Context) error) error {
 	returned, logged := make(chan struct{}), make(chan struct{})
-	stop := context.AfterFunc(ctx, func() { // ends with job
+	stop := r.Spawner.AfterDone(ctx, func() { // ends with job
 		defer close(logged)
 		r.logSlowStop(key, context.Cause(ctx), returned)
 	})

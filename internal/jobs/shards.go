@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -50,7 +49,7 @@ type sharding struct {
 	job      func(context.Context, int) error
 	presence presence
 	watched  bool           // a watch was opened before
-	wg       sync.WaitGroup // the workers and watches of all memberships
+	wg       base.WaitGroup // the workers and watches of all memberships
 }
 
 // Shards implements distlock.Cluster.RunShards. request holds the options of the shards' locks.
@@ -135,7 +134,7 @@ func (s *sharding) participate(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	context.AfterFunc(ctx, endWatch)
+	s.Spawner.AfterDone(ctx, endWatch)
 	b := &balancer{sharding: s, listener: &listener{store: s.store}, lost: cancel, workers: make(map[int]*worker), failed: make(chan error, 1)}
 	if err := b.join(ctx); err != nil {
 		return err
@@ -174,7 +173,7 @@ func (b *balancer) join(ctx context.Context) error {
 		unlock(ctx, b.member)
 	}
 	held := member.Context(ctx)
-	b.member, b.unfollow = member, context.AfterFunc(held, func() { b.lost(context.Cause(held)) })
+	b.member, b.unfollow = member, b.Spawner.AfterDone(held, func() { b.lost(context.Cause(held)) })
 	return nil
 }
 
@@ -211,9 +210,9 @@ func (w *worker) holds() bool {
 func (b *balancer) run(ctx context.Context, events <-chan wire.Event) error {
 	updates := make(chan []string)
 	// Ends with ctx.
-	b.wg.Go(func() { FollowHolders(ctx, b.Reader, b.key, events, updates, memberNames) })
+	b.Spawner.GoIn(&b.wg, func() { FollowHolders(ctx, b.Reader, b.key, events, updates, memberNames) })
 	settling, stepBack := time.After(settleTime), make(chan struct{}, 1)
-	defer b.spreader.update(b.Name, b.key, team{})
+	defer b.spreader.update(b.Spawner, b.Name, b.key, team{})
 	var members []string
 	err := b.hear(ctx)
 	for open := true; open && err == nil; {
@@ -226,7 +225,7 @@ func (b *balancer) run(ctx context.Context, events <-chan wire.Event) error {
 		}
 		select {
 		case members, open = <-updates:
-			b.spreader.update(b.Name, b.key, team{shards: b.n, members: members, stepBack: stepBack})
+			b.spreader.update(b.Spawner, b.Name, b.key, team{shards: b.n, members: members, stepBack: stepBack})
 		case <-settling:
 			settling = nil
 		case <-stepBack:
@@ -358,9 +357,14 @@ func (b *balancer) apply(ctx context.Context, plan []int) {
 func (b *balancer) start(ctx context.Context, shard int) *worker {
 	ctx, cancel := context.WithCancelCause(ctx)
 	w, key := &worker{cancel: cancel}, b.shardKey(shard)
-	run := b.unit(key, shard, nil).restarting(func(ctx context.Context) error { return b.job(ctx, shard) })
-	b.wg.Go(func() { // ends when ctx has ended and the job has returned
+	u := b.unit(key, shard, nil)
+	// The goroutine ends when ctx has ended and the job has returned.
+	b.Spawner.GoForApplication(&b.wg, func(own func(func())) {
 		defer w.exited.Store(true) // also if the job calls runtime.Goexit
+		run := u.restarting(func(ctx context.Context) (err error) {
+			own(func() { err = b.job(ctx, shard) })
+			return err
+		})
 		err := b.runLocked(ctx, key, b.request, func(ctx context.Context, l Lock) (time.Duration, error) {
 			w.lock.Store(&l)
 			return run(ctx, l)

@@ -87,7 +87,7 @@ func (s *singleton) awaitTurn(ctx context.Context) (l Lock, err error) {
 	defer unlock(ctx, candidate)
 	ctx, cancel := context.WithCancel(ctx) // the key must not be nested in the candidate's lock
 	defer cancel()
-	context.AfterFunc(candidate.Context(context.Background()), cancel)
+	s.Spawner.AfterDone(candidate.Context(context.Background()), cancel)
 	for arriving := true; l == nil && err == nil; arriving = false {
 		l, err = s.advance(ctx, self, arriving)
 	}

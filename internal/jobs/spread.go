@@ -34,12 +34,12 @@ type spreader struct {
 }
 
 // update sets the team of key. A team without members removes it.
-func (s *spreader) update(self, key string, t team) {
+func (s *spreader) update(spawner *base.Spawner, self, key string, t team) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.timer == nil {
 		s.teams = map[string]team{}
-		s.timer = time.AfterFunc(spreadDelay, func() {
+		s.timer = spawner.AfterFunc(spreadDelay, func() {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			for _, key := range planSteps(self, s.teams) {

@@ -5,8 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"sync"
 	"time"
+
+	"github.com/godistlock/distlock/internal/base"
 )
 
 // stopNotice is how long a cancelled job runs on until its state says so. Most jobs return sooner,
@@ -114,9 +115,9 @@ func (u *unit) run(ctx context.Context, l Lock, tick time.Time, job func(context
 		return outcome{cause: u.cause(ctx)}, err
 	}
 
-	var attendant sync.WaitGroup
+	var attendant base.WaitGroup
 	running, end := context.WithCancel(l.Context(context.WithoutCancel(ctx)))
-	attendant.Go(func() { u.attend(ctx, running, cancel) })
+	u.Spawner.GoIn(&attendant, func() { u.attend(ctx, running, cancel) })
 	defer func() {
 		end()
 		attendant.Wait()
@@ -137,7 +138,7 @@ func (u *unit) attend(ctx, running context.Context, cancel context.CancelCauseFu
 	defer refresh.Stop()
 	looking, stopLooking := context.WithCancel(ctx)
 	defer stopLooking()
-	defer context.AfterFunc(running, stopLooking)()
+	defer u.Spawner.AfterDone(running, stopLooking)()
 	for looking.Err() == nil {
 		var rung <-chan struct{}
 		if u.listener != nil && u.listener.bell != nil {

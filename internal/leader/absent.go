@@ -52,7 +52,7 @@ func (t *Term) noteUnsentLocked(outs []raftfsm.Routed) {
 		if l, id := t.leases[o.Session], o.Session; l != nil {
 			if l.unsent = append(l.unsent, o.Seq); len(l.unsent) == 1 {
 				// The proposal does nothing once the term has ended.
-				time.AfterFunc(time.Until(l.graceEnds), func() { t.takeBack(id) })
+				t.spawner.AfterFunc(time.Until(l.graceEnds), func() { t.takeBack(id) })
 			}
 		}
 	}

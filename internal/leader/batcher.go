@@ -54,6 +54,7 @@ func (it item) cost() int {
 // An entry first takes all barriers, so renewals never wait behind operations. Then it takes the
 // commands of the leader and of calls, and then the operations of the client queues in turn.
 type batcher struct {
+	spawner *base.Spawner
 	term    uint64
 	propose func([]byte) proposal
 	wall    func() time.Time
@@ -87,11 +88,17 @@ func newBatcher(term uint64, propose func([]byte) proposal, wall func() time.Tim
 
 // add queues an item for the next entry.
 func (b *batcher) add(it item) {
-	b.mu.Lock()
-	if b.closed {
-		b.mu.Unlock()
+	if !b.tryToAdd(it) {
 		it.done(raftfsm.Reply{}, ErrNotLeader)
-		return
+	}
+}
+
+// tryToAdd reports false if the batcher is closed.
+func (b *batcher) tryToAdd(it item) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.closed {
+		return false
 	}
 	if it.cmd == nil {
 		b.barriers = append(b.barriers, it)
@@ -103,13 +110,12 @@ func (b *batcher) add(it item) {
 		b.due = true
 	case !b.due && !b.timed:
 		b.timed = true
-		time.AfterFunc(maxRenewalDelay, b.flushDelayed) // does nothing once the batcher is closed
+		b.spawner.AfterFunc(maxRenewalDelay, b.flushDelayed) // does nothing once the batcher is closed
 	}
-	due := b.due
-	b.mu.Unlock()
-	if due {
+	if b.due {
 		base.Wake(b.wake)
 	}
+	return true
 }
 
 // flushDelayed makes the waiting items due after maxRenewalDelay.
@@ -127,9 +133,9 @@ func (b *batcher) flushDelayed() {
 // entries in flight.
 func (b *batcher) run(done <-chan struct{}) {
 	turn := make(chan struct{}, 1) // a lock that keeps the entries in the order of their items
-	var workers sync.WaitGroup
+	var workers base.WaitGroup
 	for range entriesInFlight {
-		workers.Go(func() { // ends with done, once Raft has answered
+		b.spawner.GoIn(&workers, func() { // ends with done, once Raft has answered
 			for {
 				select {
 				case <-done:
@@ -148,16 +154,23 @@ func (b *batcher) run(done <-chan struct{}) {
 
 // commitNext proposes the next entry and waits for its result. It returns false if none is due.
 func (b *batcher) commitNext(turn chan struct{}) bool {
-	turn <- struct{}{}
-	items := b.take()
+	items, p := b.proposeNext(turn)
 	if len(items) == 0 {
-		<-turn
 		return false
 	}
-	p := b.propose(b.encode(items))
-	<-turn
 	b.finish(items, p)
 	return true
+}
+
+// proposeNext proposes the items that are due, if there are any.
+func (b *batcher) proposeNext(turn chan struct{}) ([]item, proposal) {
+	turn <- struct{}{}
+	defer func() { <-turn }()
+	items := b.take()
+	if len(items) == 0 {
+		return nil, nil
+	}
+	return items, b.propose(b.encode(items))
 }
 
 // take removes the items of the next entry: as many as fit.
@@ -228,7 +241,15 @@ func (b *batcher) finish(items []item, p proposal) {
 }
 
 func (b *batcher) close() {
+	for _, it := range b.takeRest() {
+		it.done(raftfsm.Reply{}, ErrNotLeader)
+	}
+}
+
+// takeRest closes the batcher, and returns the items that it will never propose.
+func (b *batcher) takeRest() []item {
 	b.mu.Lock()
+	defer b.mu.Unlock()
 	b.closed = true
 	rest := append(b.barriers, b.waiting...)
 	for _, q := range b.turns {
@@ -236,8 +257,5 @@ func (b *batcher) close() {
 		q.end()
 	}
 	b.barriers, b.waiting, b.turns, b.queued = nil, nil, nil, wire.Cost{}
-	b.mu.Unlock()
-	for _, it := range rest {
-		it.done(raftfsm.Reply{}, ErrNotLeader)
-	}
+	return rest
 }

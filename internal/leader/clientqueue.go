@@ -53,33 +53,43 @@ func (b *batcher) submit(q *clientQueue, p item) {
 	if p.size.Ops == 0 {
 		return
 	}
-	c := p.size
-	b.mu.Lock()
-	for !b.closed && !b.hasRoom(q, c) {
-		moved := q.movedLocked()
-		b.mu.Unlock()
+	for {
+		moved, closed := b.tryToSubmit(q, p)
+		if closed {
+			p.done(raftfsm.Reply{}, ErrNotLeader)
+		}
+		if moved == nil {
+			return
+		}
 		select {
 		case <-moved:
 		case <-q.gone:
 			return
 		}
-		b.mu.Lock()
 	}
+}
+
+// tryToSubmit queues p unless the batcher is closed. If q has no room, it returns a channel that is
+// closed when that may have changed.
+func (b *batcher) tryToSubmit(q *clientQueue, p item) (moved <-chan struct{}, closed bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	if b.closed {
-		b.mu.Unlock()
-		p.done(raftfsm.Reply{}, ErrNotLeader)
-		return
+		return nil, true
+	}
+	if !b.hasRoom(q, p.size) {
+		return q.movedLocked(), false
 	}
 	q.parts = append(q.parts, p)
-	q.queued, b.queued = q.queued.Plus(c), b.queued.Plus(c)
+	q.queued, b.queued = q.queued.Plus(p.size), b.queued.Plus(p.size)
 	if !q.scheduled {
 		q.scheduled = true
 		b.turns = append(b.turns, q)
 	}
 	b.activity.note(q)
 	b.due = true
-	b.mu.Unlock()
 	base.Wake(b.wake)
+	return nil, false
 }
 
 // skip counts operations that need no entry.
@@ -194,14 +204,10 @@ func (q *clientQueue) end() {
 // is q's share of the room in all queues.
 func (b *batcher) awaitWindow(ctx context.Context, q *clientQueue, ops uint64, ended <-chan struct{}) (window int, err error) {
 	for {
-		b.mu.Lock()
-		if q.taken >= ops {
-			window = min(max(wire.MaxAllQueues/max(1, b.activity.queues()), wire.MinQueue), wire.MaxQueue)
-			b.mu.Unlock()
+		window, moved := b.windowAfter(q, ops)
+		if moved == nil {
 			return window, nil
 		}
-		moved := q.movedLocked()
-		b.mu.Unlock()
 		select {
 		case <-moved:
 		case <-ended:
@@ -210,6 +216,17 @@ func (b *batcher) awaitWindow(ctx context.Context, q *clientQueue, ops uint64, e
 			return 0, ctx.Err()
 		}
 	}
+}
+
+// windowAfter returns the send window if ops operations have passed through q. Otherwise it returns
+// a channel that is closed when more have passed.
+func (b *batcher) windowAfter(q *clientQueue, ops uint64) (window int, moved <-chan struct{}) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if q.taken < ops {
+		return 0, q.movedLocked()
+	}
+	return min(max(wire.MaxAllQueues/max(1, b.activity.queues()), wire.MinQueue), wire.MaxQueue), nil
 }
 
 // activity counts the client queues that received operations recently.

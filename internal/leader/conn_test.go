@@ -31,13 +31,13 @@ func TestLeaderLimitsOperationsInFlight(t *testing.T) {
 		f.CommitAll(false)
 		here, there := net.Pipe()
 		served := &Conn{term: term}
-		serving := rpc.New(there, served, rpc.Options{})
+		serving := rpc.New(there, served, nil)
 		defer serving.Close()
 		served.mu.Lock()
 		served.conn, served.opsQueue = serving, term.batch.newQueue(serving.Done())
 		served.mu.Unlock()
 		k := peers.NewRemoteLink(&sink, nil)
-		k.Use(rpc.New(here, k, rpc.Options{}))
+		k.Use(rpc.New(here, k, nil))
 		defer k.Close()
 		const total = 20 * wire.MaxQueue
 		go func() {
@@ -78,12 +78,12 @@ func TestAHostileFloodIsReadNoFurther(t *testing.T) {
 		f.CommitAll(false)
 		here, there := net.Pipe()
 		served := &Conn{term: term}
-		serving := rpc.New(there, served, rpc.Options{})
+		serving := rpc.New(there, served, nil)
 		defer serving.Close()
 		served.mu.Lock()
 		served.conn, served.opsQueue = serving, term.batch.newQueue(serving.Done())
 		served.mu.Unlock()
-		hostile := rpc.New(here, peers.NoHandler{}, rpc.Options{})
+		hostile := rpc.New(here, peers.NoHandler{}, nil)
 		defer hostile.Close()
 		for from := uint64(1); from < 20*wire.MaxQueue; from += wire.MaxOps {
 			w := wire.NewWriter()
@@ -182,9 +182,9 @@ func (s *countingSink) Renewed(uint64, uint64, time.Duration) { close(s.renewed)
 func connPair(t *testing.T) (*Conn, *peers.RemoteLink, *countingSink) {
 	p, sink := &Conn{}, &countingSink{renewed: make(chan struct{})}
 	near, far := net.Pipe()
-	p.conn = rpc.New(near, p, rpc.Options{})
+	p.conn = rpc.New(near, p, nil)
 	k := peers.NewRemoteLink(sink, nil)
-	k.Use(rpc.New(far, k, rpc.Options{}))
+	k.Use(rpc.New(far, k, nil))
 	t.Cleanup(func() {
 		k.Close()
 		p.conn.Close()

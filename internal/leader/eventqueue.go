@@ -38,6 +38,7 @@ func NewEventQueue() *EventQueue { return &EventQueue{Wake: make(chan struct{}, 
 // Push appends events without blocking.
 func (q *EventQueue) Push(all []wire.Event) {
 	q.mu.Lock()
+	defer q.mu.Unlock()
 	for _, e := range all {
 		q.last = e.Index
 		switch n := len(q.buf); {
@@ -47,7 +48,6 @@ func (q *EventQueue) Push(all []wire.Event) {
 			q.buf = append(q.buf, missed(e))
 		}
 	}
-	q.mu.Unlock()
 	base.Wake(q.Wake)
 }
 

@@ -14,7 +14,7 @@ import (
 func newFakeTerm(t *testing.T) (*fakelog.Log, *Term) {
 	f := fakelog.New()
 	rep := &replica.Replica{FSM: f.FSM}
-	term := startWith(rep, fakelog.Term, f.Propose, slog.New(slog.DiscardHandler))
+	term := startWith(rep, nil, fakelog.Term, f.Propose, slog.New(slog.DiscardHandler))
 	f.Term = term
 	t.Cleanup(func() {
 		f.Term.EndAsync()

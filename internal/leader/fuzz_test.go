@@ -44,12 +44,12 @@ func FuzzMessages(f *testing.F) {
 			term.submit(theirs, []wire.Op{{Kind: wire.OpAcquire, Seq: 1, Key: "theirs"}}, &sink, term.batch.newQueue(nil))
 			p := &Conn{}
 			near, far := net.Pipe()
-			conn := rpc.New(near, p, rpc.Options{})
+			conn := rpc.New(near, p, nil)
 			p.conn, p.term, p.opsQueue = conn, term, term.batch.newQueue(conn.Done())
 			if id := newSession(t, term, "fuzz", &other); id != session {
 				t.Fatalf("the session is %d", id)
 			}
-			caller := rpc.New(far, nil, rpc.Options{})
+			caller := rpc.New(far, nil, nil)
 			alloctest.CheckBoundedWith(t, len(body), 4<<20, func() { _ = caller.Send(kind, body); synctest.Wait() })
 			others := []uint64{theirs}
 			// A member may act for the session of another member, as a relay does.

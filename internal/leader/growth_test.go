@@ -30,12 +30,12 @@ func TestLeaderServesLongerMessages(t *testing.T) {
 		id := newSession(t, term, "m", &fakelog.Sink{})
 		here, there := net.Pipe()
 		served := &Conn{}
-		serving := rpc.New(there, served, rpc.Options{})
+		serving := rpc.New(there, served, nil)
 		defer serving.Close()
 		if err := served.Bind(serving, term); err != nil {
 			t.Fatal(err)
 		}
-		conn := rpc.New(here, peers.NewRemoteLink(&sink, nil), rpc.Options{})
+		conn := rpc.New(here, peers.NewRemoteLink(&sink, nil), nil)
 		defer conn.Close()
 		longer := func(arrays string, values []uint64, ops ...wire.Op) []byte {
 			w := wire.NewWriter()

@@ -75,7 +75,7 @@ func TestATermWaitsForItsLease(t *testing.T) {
 		f, first, lease, _ := witnessedTerm(t, new(fakelog.Sink))
 		first.End()
 		ceiling := lease.Swap(0)
-		term := startWith(first.Replica, fakelog.Term, f.Propose, slog.New(slog.DiscardHandler))
+		term := startWith(first.Replica, nil, fakelog.Term, f.Propose, slog.New(slog.DiscardHandler))
 		f.Term, term.Lease = term, lease
 		term.Go(func() { _ = term.Begin() }) // IsReady shows the result
 		if time.Sleep(time.Minute); term.IsReady() {

@@ -19,7 +19,7 @@ type localLink struct {
 	from     wire.Leadership                        // identifies term
 	done     chan struct{}                          // closed by Close or when the term ends
 	once     sync.Once
-	wg       sync.WaitGroup
+	wg       base.WaitGroup
 
 	mu    sync.Mutex // guards queue and ids
 	queue []func()
@@ -40,8 +40,7 @@ func NewLocalLink(term *Term, sink wire.Sink, record func([]wire.Outcome, *wire.
 		return nil, false
 	}
 	k.opsQueue = term.batch.newQueue(k.done)
-	k.wg.Add(1)
-	go k.deliver() // ends with done
+	term.spawner.GoIn(&k.wg, k.deliver) // ends with done
 	return k, true
 }
 
@@ -51,7 +50,6 @@ func (k *localLink) finish() { k.once.Do(func() { close(k.done) }) }
 func (k *localLink) superseded() { k.finish() }
 
 func (k *localLink) deliver() {
-	defer k.wg.Done()
 	for {
 		select {
 		case <-k.done:

@@ -31,6 +31,7 @@ const (
 type Term struct {
 	Replica *replica.Replica
 	Number  uint64 // the Raft term
+	spawner *base.Spawner
 	logger  *slog.Logger
 	batch   *batcher
 	bounds  bounds
@@ -49,7 +50,7 @@ type Term struct {
 
 	Began    time.Time
 	once     sync.Once
-	wg       sync.WaitGroup // the goroutines that End waits for
+	wg       base.WaitGroup // the goroutines that End waits for
 	listings Semaphore      // bounds concurrent calls of List
 
 	contended chan struct{} // wakes contentionLoop; cap 1
@@ -83,31 +84,32 @@ type lease struct {
 
 // Start starts the term that the local Raft has just won. The caller then calls Begin. commits
 // measures each entry from its proposal to its result.
-func Start(rep *replica.Replica, commits *metrics.Timer, logger *slog.Logger) *Term {
+func Start(rep *replica.Replica, spawner *base.Spawner, commits *metrics.Timer, logger *slog.Logger) *Term {
 	number := rep.Raft.CurrentTerm()
 	proposer := rep.NewProposer(number)
 	propose := func(entry []byte) proposal {
 		return raftProposal{began: time.Now(), future: proposer.Apply(entry, enqueueTimeout), commits: commits}
 	}
-	return startWith(rep, number, propose, logger)
+	return startWith(rep, spawner, number, propose, logger)
 }
 
 // startWith starts a term that writes its entries through propose. Tests pass a fake log.
-func startWith(rep *replica.Replica, number uint64, propose func([]byte) proposal, logger *slog.Logger) *Term {
+func startWith(rep *replica.Replica, spawner *base.Spawner, number uint64, propose func([]byte) proposal, logger *slog.Logger) *Term {
 	term := &Term{
-		Replica: rep, Number: number, id: wire.NewUUID(), logger: logger, bounds: defaultBounds,
+		Replica: rep, Number: number, id: wire.NewUUID(), spawner: spawner, logger: logger, bounds: defaultBounds,
 		ready: make(chan struct{}), done: make(chan struct{}), sessionsAllowed: make(chan struct{}),
 		leases: make(map[uint64]*lease), sinks: make(map[uint64]wire.Sink), onEnd: make(map[any]func()),
 		watches: make(map[EventSink]string), wake: make(chan struct{}, 1), withdrawn: make(map[wire.Origin]bool),
 		listings: make(Semaphore, MaxListings), contended: make(chan struct{}, 1), leaseChanged: make(chan struct{}, 1),
 	}
 	term.batch = newBatcher(number, propose, rep.Wall, term.EndAsync)
-	term.batch.lapsed = term.hasLapsed
+	term.batch.lapsed, term.batch.spawner = term.hasLapsed, spawner
 	term.Began = time.Now()
 	term.timers.began = term.Began
-	term.wg.Go(func() { term.batch.run(term.done) }) // all three goroutines end with the term
-	term.wg.Go(term.expireLoop)
-	term.wg.Go(term.contentionLoop)
+	// All three goroutines end with the term.
+	spawner.GoIn(&term.wg, func() { term.batch.run(term.done) })
+	spawner.GoIn(&term.wg, term.expireLoop)
+	spawner.GoIn(&term.wg, term.contentionLoop)
 	return term
 }
 
@@ -128,9 +130,18 @@ func (t *Term) Begin() error {
 		return err
 	}
 	now := time.Now() // later than every commit in view
+	t.inherit(view.Sessions(), now)
+	t.resumeTimers(view.Timers(), now)
+	close(t.ready)
+	return nil
+}
+
+// inherit takes over the last fence and the sessions of earlier terms.
+func (t *Term) inherit(sessions []raftfsm.SessionInfo, now time.Time) {
 	t.mu.Lock()
+	defer t.mu.Unlock()
 	t.lastFence = max(t.lastFence, t.inherited)
-	for _, s := range view.Sessions() {
+	for _, s := range sessions {
 		if t.leases[s.ID] == nil {
 			grace := failoverGrace
 			if !s.Server.IsZero() && s.Server == t.Predecessor {
@@ -139,10 +150,6 @@ func (t *Term) Begin() error {
 			t.leases[s.ID] = &lease{last: now, seen: s.Renewed, graceEnds: now.Add(grace)}
 		}
 	}
-	t.mu.Unlock()
-	t.resumeTimers(view.Timers(), now)
-	close(t.ready)
-	return nil
 }
 
 // End ends the term and its links. It waits up to endTimeout for the proposals in flight, which
@@ -151,10 +158,10 @@ func (t *Term) Begin() error {
 func (t *Term) End() {
 	t.EndAsync()
 	gone := make(chan struct{})
-	go func() { // ends with the term's goroutines
+	t.spawner.Go(func() { // ends with the term's goroutines
 		t.wg.Wait()
 		close(gone)
-	}()
+	})
 	timer := time.NewTimer(endTimeout)
 	defer timer.Stop()
 	select {
@@ -272,7 +279,7 @@ func (t *Term) Deliver(r *raftfsm.Result) {
 		return
 	}
 	t.mu.Lock()
-	defer t.mu.Unlock() // the store's guard recovers a panic below, and EndAsync then needs mu
+	defer t.mu.Unlock()
 	for _, id := range r.Ended {
 		delete(t.leases, id)
 	}
@@ -337,7 +344,7 @@ func (t *Term) Context(parent context.Context) (ctx context.Context, end func(),
 }
 
 // Go runs f on a goroutine that End waits for. f must return when the term ends.
-func (t *Term) Go(f func()) { t.wg.Go(f) }
+func (t *Term) Go(f func()) { t.spawner.GoIn(&t.wg, f) }
 
 // RaiseFormat makes the term write entries of version format, unless it already writes a later
 // version.

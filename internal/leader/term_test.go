@@ -256,7 +256,7 @@ func TestNewLeaderGivesAFullTTL(t *testing.T) {
 		time.Sleep(ttl * 9 / 10)
 		first.EndAsync()
 		synctest.Wait()
-		second := startWith(first.Replica, fakelog.Term, f.Propose, first.logger)
+		second := startWith(first.Replica, nil, fakelog.Term, f.Propose, first.logger)
 		defer second.End()
 		f.Term = second
 		f.CommitAll(false)

@@ -2,6 +2,7 @@ package leader
 
 import (
 	"container/heap"
+	"slices"
 	"time"
 
 	"github.com/godistlock/distlock/internal/wire"
@@ -161,23 +162,28 @@ func (s *timers) due(now time.Time) (out []raftfsm.Timer, size int) {
 // resumeTimers continues the previous leader's timers from their committed remaining time. It
 // releases mu between chunks, so that entries can be applied.
 func (t *Term) resumeTimers(timers []raftfsm.Timer, now time.Time) {
-	for len(timers) > 0 {
-		n := min(len(timers), raftfsm.MaxTimers)
+	resume := func(chunk []raftfsm.Timer) {
 		t.mu.Lock()
-		for _, timer := range timers[:n] {
+		defer t.mu.Unlock()
+		for _, timer := range chunk {
 			t.timers.resume(timer, now)
 		}
-		t.mu.Unlock()
-		timers = timers[n:]
 	}
+	for chunk := range slices.Chunk(timers, raftfsm.MaxTimers) {
+		resume(chunk)
+	}
+}
+
+func (t *Term) dueTimers() (timers []raftfsm.Timer, size int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.timers.due(time.Now())
 }
 
 // proposeTimers proposes the updates of all due timers.
 func (t *Term) proposeTimers() {
 	for {
-		t.mu.Lock()
-		timers, size := t.timers.due(time.Now())
-		t.mu.Unlock()
+		timers, size := t.dueTimers()
 		if len(timers) == 0 {
 			return
 		}

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership/planner"
@@ -23,6 +24,7 @@ type Config struct {
 	Durable    bool // this process has a DataDir
 	Expect     int
 	SessionTTL time.Duration
+	Spawner    *base.Spawner
 	Logger     *slog.Logger
 }
 

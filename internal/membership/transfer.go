@@ -131,7 +131,8 @@ func awaitWholeLog(ctx context.Context, term *leader.Term, server wire.UUID) boo
 // handOver runs transfer and waits for at most transferTimeout.
 func (mg *Manager) handOver(transfer func() error) (inTime bool) {
 	done := make(chan error, 1)
-	go func() { done <- transfer() }() // ends with the transfer's own time-out, or with Raft
+	// The goroutine ends with the transfer's own time-out, or with Raft.
+	mg.cfg.Spawner.Go(func() { done <- transfer() })
 	t := time.NewTimer(transferTimeout)
 	defer t.Stop()
 	select {

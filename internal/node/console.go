@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -82,9 +81,9 @@ func (s *Console) facts() diagnose.Facts {
 	}
 	// Probe the voters while the leader is late: afterwards no time is left.
 	var outage bootstrap.Outage
-	var probe sync.WaitGroup
+	var probe base.WaitGroup
 	failed := make(chan struct{})
-	probe.Go(func() { // ends with ctx
+	s.node.Config.Spawner.GoIn(&probe, func() { // ends with ctx
 		select {
 		case <-ctx.Done():
 			return

@@ -81,9 +81,11 @@ func (s *Console) ConfirmGone(ctx context.Context, operator string, gone []strin
 func (s *Console) outlast(ctx context.Context, what string, act func() error, release func()) error {
 	result := make(chan error, 1)
 	started := s.node.Go(func() { // ends with the timeouts of act
-		err := act()
-		release()
-		result <- err
+		var err error
+		defer func() { result <- err }()
+		defer release()
+		defer s.node.Config.Spawner.Catch(&err)
+		err = act()
 	})
 	if !started {
 		release()

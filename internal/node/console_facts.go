@@ -17,7 +17,6 @@ import (
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership"
 	"github.com/godistlock/distlock/internal/membership/planner"
-	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 )
@@ -138,7 +137,7 @@ func (s *Console) askServers(ctx context.Context, followers []gossip.Member) []s
 	defer cancel()
 	var mu sync.Mutex // guards all
 	all := []serverFacts{s.ownFacts()}
-	peers.ForEach(followers, func(m gossip.Member) {
+	s.node.Peers.ForEach(followers, func(m gossip.Member) {
 		// Any body asks for serverFacts. Release 0dc3aab ignores it, and answers with a duration.
 		reply, err := s.node.Peers.CallAddr(ctx, m.Addr, m.Server, wire.CallLogWrite, []byte{1})
 		if err != nil { // other findings report a follower that is silent

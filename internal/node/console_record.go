@@ -86,9 +86,9 @@ func (r *record) openedSince(t time.Time) bool {
 // addTo copies the record to v.
 func (r *record) addTo(v *diagnose.Facts) {
 	r.mu.Lock()
+	defer r.mu.Unlock()
 	samples := r.samples.list()
 	v.Events, v.Expired, v.VotersSince = r.events.list(), r.expired.list(), cmp.Or(r.votersSince, v.At)
-	r.mu.Unlock()
 	slices.SortStableFunc(v.Events, func(a, b diagnose.Note) int { return a.At.Compare(b.At) })
 	slices.Reverse(v.Events)
 	h := &v.History

@@ -110,7 +110,7 @@ func (n *Node) endTerm() {
 }
 
 func (n *Node) beginTerm(rep *replica.Replica) {
-	term := leader.Start(rep, &n.commits, n.Config.Logger)
+	term := leader.Start(rep, n.Config.Spawner, &n.commits, n.Config.Logger)
 	term.Resumes = n.Config.Dir != "" && n.Self.WasStalled()
 	term.Predecessor = rep.LastFollowed()
 	if n.Config.Witness != nil {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/replica"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
@@ -20,7 +21,7 @@ func (n *Node) Go(f func()) bool {
 	if n.stopping {
 		return false
 	}
-	n.wg.Go(f)
+	n.Config.Spawner.GoIn(&n.wg, f)
 	return true
 }
 
@@ -31,10 +32,10 @@ func (n *Node) stop() error {
 	n.lifeMu.Unlock()
 	n.cancel()
 	gone := make(chan struct{})
-	go func() { // ends with the goroutines of Go
+	n.Config.Spawner.Go(func() { // ends with the goroutines of Go
 		n.wg.Wait()
 		close(gone)
-	}()
+	})
 	t := time.NewTimer(stopTimeout)
 	defer t.Stop()
 	select {
@@ -70,7 +71,7 @@ func (n *Node) Fail(err error) {
 		n.failure.Store(&err)
 		n.mux.Mute(wire.KindRaft, true)
 		n.Config.Logger.Error("cluster member stopped", "error", err)
-		go n.Config.Failed(err) // the owner of the node waits for this goroutine
+		n.Config.Failed(err)
 	})
 }
 
@@ -85,6 +86,8 @@ func (n *Node) Failure() error {
 // advise adds advice for the user to errors that have none.
 func (n *Node) advise(err error) error {
 	switch {
+	case errors.Is(err, base.ErrPanic) && !errors.Is(err, replica.ErrPoisoned):
+		return fmt.Errorf("%w\nstart this process again; unless your own code has panicked, please report this as a bug of distlock", err)
 	case errors.Is(err, raftfsm.ErrVersion), !errors.Is(err, replica.ErrPoisoned):
 		return err
 	case errors.Is(err, replica.ErrStateMachine):

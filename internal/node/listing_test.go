@@ -15,7 +15,7 @@ import (
 func TestListingIsBounded(t *testing.T) {
 	near, far := net.Pipe()
 	defer far.Close()
-	c := rpc.New(near, nil, rpc.Options{})
+	c := rpc.New(near, nil, nil)
 	defer c.Close()
 	page := leader.EncodePage([]raftfsm.LockInfo{{Key: "k"}})
 	h := &listing{size: maxListing - len(page)}

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/bootstrap"
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
 	"github.com/godistlock/distlock/internal/gossip"
@@ -42,8 +43,8 @@ type Config struct {
 	Seeds    func(context.Context) (discovery.Listing, error)
 	Resolver discovery.Resolver // resolves remembered host names; nil: the system's resolver
 
-	// Failed reports a fatal error, such as a failed store. It is called at most once, on its own
-	// goroutine.
+	// Failed reports a fatal error, such as a failed store. It is called at most once, and must
+	// not block.
 	Failed func(error)
 }
 
@@ -70,7 +71,7 @@ type Node struct {
 	// See lifetime.go.
 	ctx          context.Context // ends with Close
 	cancel       context.CancelFunc
-	wg           sync.WaitGroup        // the goroutines of Go
+	wg           base.WaitGroup        // the goroutines of Go
 	failure      atomic.Pointer[error] // nil until Fail is called
 	failOnce     sync.Once
 	unusableOnce sync.Once     // writes why the DataDir must not be used again
@@ -124,9 +125,9 @@ func Start(cfg Config) (*Node, error) {
 	if n.Driver, err = bootstrap.NewDriver(n.Self, n.Grace, n.Prober); err != nil {
 		return nil, errors.Join(err, n.stop())
 	}
-	n.mux = mux.New(mux.Config{Listener: cfg.Listener, Dial: peers.TrackConnects(cfg.Dial), Self: n.hello, Admit: n.admit, OnHandshake: n.Self.NoteHeld, Secure: n.securing(), Logger: cfg.Logger})
+	n.mux = mux.New(mux.Config{Listener: cfg.Listener, Dial: peers.TrackConnects(cfg.Dial), Self: n.hello, Admit: n.admit, OnHandshake: n.Self.NoteHeld, Secure: n.securing(), Spawner: cfg.Spawner, Logger: cfg.Logger})
 	gc := gossip.Config{
-		Self: n.Meta(), Stored: n.Self.ServerID(), Group: cfg.Group, Packets: cfg.Packets, Logger: cfg.Logger,
+		Self: n.Meta(), Stored: n.Self.ServerID(), Group: cfg.Group, Packets: cfg.Packets, Spawner: cfg.Spawner, Logger: cfg.Logger,
 		Seeds: n.Peers.LookUpSeeds, Remembered: n.Peers.Remembered, Resolver: cfg.Resolver, Lag: &n.Peers.Lag,
 		Dial: n.dialing(wire.KindGossip), Accept: n.accepting(wire.KindGossip), Rejected: n.mux.NoteRejectedGossip,
 		PacketStreams: gossip.PacketStreams{Local: cfg.Listener.Addr(), Dial: n.dialing(wire.KindPacket), Accept: n.accepting(wire.KindPacket)},
@@ -158,12 +159,12 @@ func compose(cfg Config) *Node {
 	n.announcer = newAnnouncer(n.Meta, func(m gossip.Meta) { n.Gossip.Update(m) })
 	h := &host{Node: n}
 	n.Peers = peers.New(n.ctx, h, peers.Config{
-		Addr: cfg.Addr, SelfAddr: cfg.SelfAddr, SessionTTL: cfg.SessionTTL, Seeds: cfg.Seeds, Logger: cfg.Logger,
+		Addr: cfg.Addr, SelfAddr: cfg.SelfAddr, SessionTTL: cfg.SessionTTL, Seeds: cfg.Seeds, Spawner: cfg.Spawner, Logger: cfg.Logger,
 	})
 	n.Peers.Lag.Yield = cfg.Hooks.Yield
 	n.Membership = membership.NewManager(n.ctx, h, membership.Config{
 		Name: cfg.Name, Instance: cfg.Instance, Durable: cfg.Dir != "", Expect: cfg.Expect, SessionTTL: cfg.SessionTTL,
-		Logger: cfg.Logger,
+		Spawner: cfg.Spawner, Logger: cfg.Logger,
 	}, n.Peers)
 	n.Self = bootstrap.NewSelf(n.ctx, n, cfg.Config, n.Peers, n.Membership)
 	n.Grace = bootstrap.NewGrace(n.Self)
@@ -217,7 +218,7 @@ func (n *Node) servePeer(c *mux.Conn) {
 		c.Close()
 		return
 	}
-	n.conns[p] = rpc.New(c, p, rpc.Options{Logger: n.Config.Logger})
+	n.conns[p] = rpc.New(c, p, n.Config.Spawner)
 }
 
 // forgetPeer removes a closed connection.
@@ -244,7 +245,11 @@ func (n *Node) Close() error {
 	for _, c := range conns {
 		c.Close()
 	}
-	return errors.Join(err, n.Self.CloseReplica(), n.Gossip.Close(), n.mux.Close())
+	for _, closePart := range []func() error{n.Self.CloseReplica, n.Gossip.Close, n.mux.Close} {
+		// The port closes even after a panic.
+		n.Config.Spawner.Run(func() { err = errors.Join(err, closePart()) })
+	}
+	return err
 }
 
 // GiveUp closes the node of a process that has failed or never had a session. If other processes
@@ -252,7 +257,7 @@ func (n *Node) Close() error {
 // majority. The Done channels of all locks must already be closed.
 func (n *Node) GiveUp() error {
 	if n.Self.RunsRaft() || n.Self.Open() {
-		n.Prober.SayGoodbye()
+		n.Config.Spawner.Run(n.Prober.SayGoodbye)
 	}
 	return n.Close()
 }

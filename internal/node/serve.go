@@ -3,10 +3,10 @@ package node
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"sync/atomic"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/transport/rpc"
 	"github.com/godistlock/distlock/internal/wire"
@@ -122,7 +122,7 @@ func (n *Node) awaitNextLeader(ctx context.Context, lastLeader wire.UUID, lastTe
 		}
 		var told <-chan time.Time // nil until the next leader is known
 		if known {
-			changed, told = nil, time.After(rand.N(time.Duration(n.delayed.Load())*replySpacing))
+			changed, told = nil, time.After(base.Jitter(time.Duration(n.delayed.Load())*replySpacing))
 		}
 		select {
 		case <-changed:

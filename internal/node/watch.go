@@ -81,10 +81,10 @@ func (w *watch) run(ctx context.Context, s *subscription, out chan<- wire.Event)
 	defer close(out)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(w.node.ctx, cancel)()
-	var keeper sync.WaitGroup
+	defer w.node.Config.Spawner.AfterDone(w.node.ctx, cancel)()
+	var keeper base.WaitGroup
 	defer keeper.Wait()
-	keeper.Go(func() { w.keepSubscribed(ctx, s) }) // ends with ctx
+	w.node.Config.Spawner.GoIn(&keeper, func() { w.keepSubscribed(ctx, s) }) // ends with ctx
 	for {
 		batch := w.queue.Take(wire.MaxEventBatch)
 		if batch == nil {

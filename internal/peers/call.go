@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"net"
-	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/transport/mux"
 	"github.com/godistlock/distlock/internal/transport/rpc"
@@ -62,7 +62,7 @@ func (ps *Peers) CallAt(ctx context.Context, addr string, target wire.UUID, kind
 	if err != nil {
 		return nil, who, err
 	}
-	c := rpc.New(conn, NoHandler{}, rpc.Options{})
+	c := rpc.New(conn, NoHandler{}, ps.cfg.Spawner)
 	defer c.Close()
 	reply, err := c.Call(ctx, kind, body)
 	return reply, who, err
@@ -81,12 +81,12 @@ func (ps *Peers) Dial(ctx context.Context, addr string, kind wire.Kind, target w
 }
 
 // ForEach calls f for all members, at most maxParallelCalls at a time, and waits.
-func ForEach(members []gossip.Member, f func(gossip.Member)) {
-	var wg sync.WaitGroup
+func (ps *Peers) ForEach(members []gossip.Member, f func(gossip.Member)) {
+	var wg base.WaitGroup
 	free := make(chan struct{}, maxParallelCalls)
 	for _, m := range members {
 		free <- struct{}{}
-		wg.Go(func() {
+		ps.cfg.Spawner.GoIn(&wg, func() {
 			defer func() { <-free }()
 			f(m)
 		})

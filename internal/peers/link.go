@@ -34,7 +34,9 @@ func NewRemoteLink(sink wire.Sink, fences *fenceRecord) *RemoteLink {
 }
 
 // Use sets the connection of the link.
-func (k *RemoteLink) Use(conn *rpc.Conn) { k.conn, k.window = conn, newSendWindow(windowCaller(conn)) }
+func (k *RemoteLink) Use(conn *rpc.Conn) {
+	k.conn, k.window = conn, newSendWindow(conn.Spawner(), windowCaller(conn))
+}
 
 func (k *RemoteLink) finish() { k.once.Do(func() { close(k.done) }) }
 

@@ -36,6 +36,7 @@ type Config struct {
 	SelfAddr   string // the address at which this process reaches itself
 	SessionTTL time.Duration
 	Seeds      func(context.Context) (discovery.Listing, error) // looks up the configured addresses
+	Spawner    *base.Spawner
 	Logger     *slog.Logger
 }
 

@@ -36,7 +36,7 @@ func (ps *Peers) Relay(ctx context.Context, c *rpc.Conn, server wire.UUID, calle
 		}
 		return w.err
 	}
-	far := c.Splice(w.stream, rpc.Options{})
+	far := c.Splice(w.stream)
 	if !ps.local.Go(func() { ps.watchRelay(c, far) }) { // ends with the relay
 		far.Close()
 		ps.releaseRelay()

@@ -212,7 +212,7 @@ func TestRelayAnswers(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			c := rpc.New(stream, nil, rpc.Options{})
+			c := rpc.New(stream, nil, nil)
 			t.Cleanup(func() { c.Close() })
 			_, err = c.Call(t.Context(), wire.CallRelay, body)
 			return c, err

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/transport/mux"
 	"github.com/godistlock/distlock/internal/transport/rpc"
@@ -79,7 +80,12 @@ func (ps *Peers) reach(ctx context.Context, server wire.UUID, h rpc.Handler, gon
 	routes := make(chan route, 1+maxRelayTries)
 	pending := 0
 	try := func(open func() route) {
-		if ps.local.Go(func() { routes <- open() }) { // ends with ctx
+		started := ps.local.Go(func() { // ends with ctx
+			opened := route{err: base.ErrPanic} // if open panics
+			defer func() { routes <- opened }()
+			opened = open()
+		})
+		if started {
 			pending++
 		}
 	}
@@ -111,7 +117,7 @@ func (ps *Peers) reach(ctx context.Context, server wire.UUID, h rpc.Handler, gon
 			switch {
 			case x.err == nil:
 				ps.noteRoute(server, x.via)
-				return x.use(h), x.via, nil
+				return x.use(h, ps.cfg.Spawner), x.via, nil
 			case x.via.IsZero():
 				failed = x.err
 				accepted.Store(false)
@@ -166,9 +172,9 @@ func TrackConnects(dial func(context.Context, string) (net.Conn, error)) func(co
 }
 
 // use returns the connection of a working route, with h as its handler.
-func (w route) use(h rpc.Handler) *rpc.Conn {
+func (w route) use(h rpc.Handler, spawner *base.Spawner) *rpc.Conn {
 	if w.conn == nil {
-		return rpc.New(w.stream, h, rpc.Options{})
+		return rpc.New(w.stream, h, spawner)
 	}
 	w.late.setHandler(w.conn, h)
 	return w.conn
@@ -213,7 +219,7 @@ func (ps *Peers) dialRelay(ctx context.Context, via, server wire.UUID) route {
 		return route{via: via, err: first.err}
 	}
 	w := route{via: via, late: &lateHandler{}}
-	w.conn = rpc.New(first.stream, w.late, rpc.Options{})
+	w.conn = rpc.New(first.stream, w.late, ps.cfg.Spawner)
 	if _, err := w.conn.Call(ctx, wire.CallRelay, wire.EncodeUUID(server)); err != nil {
 		w.conn.Close()
 		return route{via: via, err: err}
@@ -347,7 +353,7 @@ func (ps *Peers) directPause(server wire.UUID) time.Duration {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	pause := min(max(directRetry, ps.relayRoutes[server].pause), maxDirectRetry)
-	return pause - rand.N(pause/4)
+	return pause - base.Jitter(pause/4)
 }
 
 // provesGone reports whether the dialed machine itself answered that the server is not there: the

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -158,7 +159,7 @@ func search[T any](ctx context.Context, ps *Peers, ask func(context.Context, wir
 		if !best.IsZero() {
 			asked[best].begin(best == named || best == was.leader)
 			start(best)
-			wait = pause/2 + rand.N(pause)
+			wait = pause/2 + base.Jitter(pause)
 			pause = min(2*pause, maxRetry+ps.askInterval())
 		}
 		return wait
@@ -222,7 +223,7 @@ func (q *leaderProbe) begin(leader bool) {
 func (q *leaderProbe) end() {
 	if q.pending--; q.pending == 0 {
 		pause := sameRetry << min(q.times-1, maxDoublings)
-		q.again = time.Now().Add(pause/2 + rand.N(pause))
+		q.again = time.Now().Add(pause/2 + base.Jitter(pause))
 	}
 }
 
@@ -311,7 +312,7 @@ func RetryPause(round int) time.Duration { return min(firstRetry<<min(round/8, 1
 // other changes, which are frequent in a large cluster. It returns an error if ctx has ended or the
 // node has stopped.
 func (ps *Peers) WaitRetry(ctx context.Context, was LeaderState, pause time.Duration) error {
-	t := time.NewTimer(pause + rand.N(pause))
+	t := time.NewTimer(pause + base.Jitter(pause))
 	defer t.Stop()
 	for waiting := true; waiting; {
 		changed := ps.local.Changed()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/transport/rpc"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -18,11 +19,12 @@ const firstWindow = wire.MaxQueue / 4
 // The sender regularly asks for an acknowledgement. The leader replies once all operations sent so
 // far are in entries. Its reply sets the new window size.
 type sendWindow struct {
-	ask func(ctx context.Context, ops uint64) (window int, err error)
+	spawner *base.Spawner
+	ask     func(ctx context.Context, ops uint64) (window int, err error)
 
 	ctx    context.Context // ends with Stop
 	cancel context.CancelFunc
-	wg     sync.WaitGroup // waits for run
+	wg     base.WaitGroup // waits for run
 
 	mu      sync.Mutex // guards the fields below
 	size    int
@@ -42,8 +44,8 @@ type sum struct {
 
 // newSendWindow returns a window of size firstWindow. ask must block until the first ops operations
 // are in log entries, and return the new size.
-func newSendWindow(ask func(ctx context.Context, ops uint64) (window int, err error)) *sendWindow {
-	p := &sendWindow{ask: ask, size: firstWindow}
+func newSendWindow(spawner *base.Spawner, ask func(ctx context.Context, ops uint64) (window int, err error)) *sendWindow {
+	p := &sendWindow{spawner: spawner, ask: ask, size: firstWindow}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	return p
 }
@@ -81,30 +83,36 @@ func (p *sendWindow) pendingLocked() int { return p.sent.cost.Minus(p.taken.cost
 func (p *sendWindow) askLocked() {
 	if !p.asking && !p.off {
 		p.asking = true
-		p.wg.Go(p.run) // ends when there is nothing to ask, and with the connection
+		p.spawner.GoIn(&p.wg, p.run) // ends when there is nothing to ask, and with the connection
 	}
 }
 
 // run asks for acknowledgements while a quarter of the window is in use or a send waits.
 func (p *sendWindow) run() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for p.asking {
+	for again := true; again; {
+		p.mu.Lock()
 		about := p.sent
 		p.mu.Unlock()
 		window, err := p.ask(p.ctx, about.ops)
-		p.mu.Lock()
-		if err != nil { // the leadership term or the connection has ended: no send has to wait
-			p.off = true
-		} else {
-			p.taken, p.size = about, min(max(window, wire.MinQueue), wire.MaxQueue)
-		}
-		if p.moved != nil {
-			close(p.moved)
-			p.moved = nil
-		}
-		p.asking = !p.off && (p.pendingLocked() >= p.size/4 || p.waiting && p.pendingLocked() > 0)
+		again = p.answered(about, window, err)
 	}
+}
+
+// answered records the result of ask, and reports whether run must ask again.
+func (p *sendWindow) answered(about sum, window int, err error) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if err != nil { // the leadership term or the connection has ended: no send has to wait
+		p.off = true
+	} else {
+		p.taken, p.size = about, min(max(window, wire.MinQueue), wire.MaxQueue)
+	}
+	if p.moved != nil {
+		close(p.moved)
+		p.moved = nil
+	}
+	p.asking = !p.off && (p.pendingLocked() >= p.size/4 || p.waiting && p.pendingLocked() > 0)
+	return p.asking
 }
 
 // stop ends all waits. The connection must be closed.

@@ -23,7 +23,7 @@ func smallOps(n int) []wire.Op {
 // error.
 func scriptedWindow(t *testing.T) (p *sendWindow, asked chan uint64, answer chan int) {
 	asked, answer = make(chan uint64, 1), make(chan int)
-	p = newSendWindow(func(ctx context.Context, ops uint64) (int, error) {
+	p = newSendWindow(nil, func(ctx context.Context, ops uint64) (int, error) {
 		asked <- ops
 		select {
 		case w := <-answer:

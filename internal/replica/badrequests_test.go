@@ -51,7 +51,7 @@ func emptyLocalLog() localLog {
 
 func TestValidatorPassesOnlyValidRequests(t *testing.T) {
 	addr, inner := raft.NewInmemTransport("server")
-	v := newValidator(inner, emptyLocalLog(), func(command any) error {
+	v := newValidator(nil, inner, emptyLocalLog(), func(command any) error {
 		if a, ok := command.(*raft.AppendEntriesRequest); ok {
 			a.Term += 10
 		}

@@ -1,7 +1,7 @@
 package replica
 
 import (
-	"math/rand/v2"
+	"cmp"
 	"slices"
 	"sync"
 	"time"
@@ -49,14 +49,15 @@ type contactID struct {
 }
 
 // lastContact counts only heartbeats, once the term has had one. They do not wait for the disk of
-// either server, and their gaps show a busy leader.
+// either server, and their gaps show a busy leader. Before the first contact it returns the start
+// of the replica, because the zero contactID stands for none in suspicion and following.
 func (r *Replica) lastContact() contactID {
 	running := r.running.Load()
 	term := running.CurrentTerm()
 	if beat := r.validator.lastBeat.Load(); beat != nil && beat.term >= term {
 		return *beat
 	}
-	return contactID{term: term, at: running.LastContact()}
+	return contactID{term: term, at: cmp.Or(running.LastContact(), r.started)}
 }
 
 // LastFollowed returns the latest leader that has sent this server a heartbeat, or zero.
@@ -74,8 +75,8 @@ func (r *Replica) SuspectGone(leader wire.UUID) {
 		return
 	}
 	r.suspicion.mu.Lock()
+	defer r.suspicion.mu.Unlock()
 	r.suspicion.gone = r.lastContact()
-	r.suspicion.mu.Unlock()
 	base.Wake(r.wake)
 }
 
@@ -157,8 +158,9 @@ func (r *Replica) follow(f *following) time.Time {
 	}
 	stretch := r.stretch(last, 1)
 	if time.Since(f.nextPoll) >= stretch {
-		r.watching.Go(func() { r.campaign(voters, last) }) // ends with the timeouts of its calls
-		f.nextPoll = time.Now().Add(f.pause + rand.N(f.pause/2))
+		// The goroutine ends with the timeouts of its calls.
+		r.cfg.Spawner.GoIn(&r.watching, func() { r.campaign(voters, last) })
+		f.nextPoll = time.Now().Add(f.pause + base.Jitter(f.pause/2))
 		f.pause = min(2*f.pause, HeartbeatInterval)
 	}
 	return f.nextPoll.Add(stretch)
@@ -197,19 +199,25 @@ func (r *Replica) campaign(voters []raft.Server, last contactID) {
 		return
 	}
 	r.enterTerm(0) // only waits for Raft, which may still be saving a vote for another server
-	r.suspicion.mu.Lock()
-	mayBegin := r.lastContact() == last && time.Until(r.suspicion.campaignEnds) <= 0
-	if mayBegin {
-		r.suspicion.campaignEnds = time.Now().Add(SuspectAfter + 2*(roundTrip+vote) + r.cfg.Lag.Stretch(callHops))
-	}
-	r.suspicion.mu.Unlock()
-	if !mayBegin {
+	if !r.beginCampaign(last, SuspectAfter+2*(roundTrip+vote)+r.cfg.Lag.Stretch(callHops)) {
 		return
 	}
 	if r.Raft.State() == raft.Candidate { // the last campaign has failed
 		r.enterTerm(last.term + 1)
 	}
 	_ = r.CampaignNow() // after a failure, the next pre-vote repeats this
+}
+
+// beginCampaign reserves the given time for a campaign. It returns
+// false if there was a contact after last, or if an earlier campaign still has time.
+func (r *Replica) beginCampaign(last contactID, length time.Duration) bool {
+	r.suspicion.mu.Lock()
+	defer r.suspicion.mu.Unlock()
+	if r.lastContact() != last || time.Until(r.suspicion.campaignEnds) > 0 {
+		return false
+	}
+	r.suspicion.campaignEnds = time.Now().Add(length)
+	return true
 }
 
 // winsPreVote reports whether a majority of voters has no leader and would vote for this server.
@@ -225,9 +233,9 @@ func (r *Replica) winsPreVote(voters []raft.Server) bool {
 			answers <- true
 			continue
 		}
-		r.watching.Go(func() { // ends with the timeout of the call
+		r.cfg.Spawner.GoIn(&r.watching, func() { // ends with the timeout of the call
 			var resp raft.RequestPreVoteResponse
-			err := r.transport.RequestPreVote(v.ID, v.Address, req, &resp)
+			err := caughtTransport{r.transport, r.cfg.Spawner}.RequestPreVote(v.ID, v.Address, req, &resp)
 			answers <- err == nil && resp.Granted
 			if err == nil && resp.Term > req.Term {
 				r.enterTerm(resp.Term)

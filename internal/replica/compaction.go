@@ -97,7 +97,7 @@ func (r *Replica) compactIfDue(logs []*raft.Log) {
 	if !r.kept.add(logs, r.FSM.Size()) {
 		return
 	}
-	r.background.Go(func() { // ends with the snapshot, or with Raft
+	r.cfg.Spawner.GoIn(&r.background, func() { // ends with the snapshot, or with Raft
 		if err := r.compact(); r.kept.done(err) {
 			r.store.Poison(fmt.Errorf("%s: the log has grown by %d MiB since the last snapshot, and the next one fails: %w",
 				storeName(r.cfg.Dir), r.kept.limit>>20, err))

@@ -39,8 +39,17 @@ func newPools(cfg Config, isServer func(raft.ServerID) bool) *pools {
 
 // pool returns the transport that calls id.
 func (p *pools) pool(id raft.ServerID) *raft.NetworkTransport {
+	t, known := p.findOrAdd(id)
+	if !known {
+		p.closePools(func(other raft.ServerID) bool { return other != id && !p.isServer(other) })
+	}
+	return t
+}
+
+func (p *pools) findOrAdd(id raft.ServerID) (t *raft.NetworkTransport, known bool) {
 	p.mu.Lock()
-	t, known := p.to[id]
+	defer p.mu.Unlock()
+	t, known = p.to[id]
 	switch {
 	case known:
 	case p.IsShutdown():
@@ -49,26 +58,27 @@ func (p *pools) pool(id raft.ServerID) *raft.NetworkTransport {
 		t = raft.NewNetworkTransportWithConfig(transportConfig(p.cfg, newDialer(p.cfg.Streams)))
 		p.to[id] = t
 	}
-	p.mu.Unlock()
-	if !known {
-		p.closePools(func(other raft.ServerID) bool { return other != id && !p.isServer(other) })
-	}
-	return t
+	return t, known
 }
 
 func (p *pools) closePools(unwanted func(raft.ServerID) bool) {
-	var closing []*raft.NetworkTransport
-	p.mu.Lock()
-	for id, t := range p.to {
-		if unwanted(id) {
-			closing = append(closing, t)
-			delete(p.to, id)
-		}
-	}
-	p.mu.Unlock()
-	for _, t := range closing {
+	for _, t := range takeOut(&p.mu, p.to, func(id raft.ServerID, _ *raft.NetworkTransport) bool { return unwanted(id) }) {
 		_ = t.Close() // never fails
 	}
+}
+
+// takeOut moves the unwanted entries of all, which mu guards, to a new map.
+func takeOut[K comparable, V any](mu *sync.Mutex, all map[K]V, unwanted func(K, V) bool) map[K]V {
+	mu.Lock()
+	defer mu.Unlock()
+	taken := map[K]V{}
+	for key, value := range all {
+		if unwanted(key, value) {
+			taken[key] = value
+			delete(all, key)
+		}
+	}
+	return taken
 }
 
 func (p *pools) Close() error {
@@ -132,16 +142,7 @@ func (d *dialer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Co
 }
 
 func (d *dialer) closeStreams(unwanted func(instance wire.UUID) bool) {
-	var closing []net.Conn
-	d.mu.Lock()
-	for conn, instance := range d.open {
-		if unwanted(instance) {
-			closing = append(closing, conn)
-			delete(d.open, conn)
-		}
-	}
-	d.mu.Unlock()
-	for _, conn := range closing {
+	for conn := range takeOut(&d.mu, d.open, func(_ net.Conn, instance wire.UUID) bool { return unwanted(instance) }) {
 		conn.Close()
 	}
 }

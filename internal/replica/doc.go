@@ -26,6 +26,7 @@
 //	heartbeatrace.go  a heartbeat raises the term outside the main loop (raft #695)
 //	knownentries.go   a snapshot within the log deletes acknowledged entries (raft #697)
 //	lateentries.go    an entry is appended in a later term than it was proposed in
+//	panics.go         a panic on one of Raft's goroutines ends the process
 //	refusedvotes.go   voters refuse the only candidate that can win
 //	removedvoter.go   a removed voter blocks the election (raft #635)
 //	serialwrite.go    a commit waits for two disk writes in a row

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/metrics"
 	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/hashicorp/raft"
@@ -44,6 +45,7 @@ type failStopConfig struct {
 	MuteAfter   time.Duration  // default defaultMuteAfter
 	PoisonAfter time.Duration  // default DefaultPoisonAfter
 	LogWrites   *metrics.Timer // measures StoreLogs; may be nil
+	Spawner     *base.Spawner
 
 	// OnMute is called with true when an operation takes longer than MuteAfter, and must then stop all
 	// Raft traffic. Otherwise heartbeats would continue while Raft's main loop is blocked, and no
@@ -150,7 +152,7 @@ func (g *failStop) end(err error, notify bool) {
 	g.callbackLock <- struct{}{}
 	g.ended = true
 	if notify {
-		g.cfg.OnPoison(err)
+		g.cfg.Spawner.Run(func() { g.cfg.OnPoison(err) })
 	}
 	<-g.callbackLock
 	g.err = err
@@ -162,7 +164,7 @@ func (g *failStop) end(err error, notify bool) {
 // call.
 func (g *failStop) Do(f func() error) error {
 	done := make(chan error, 1)
-	go func() {
+	g.cfg.Spawner.Go(func() {
 		finished := false
 		var err error
 		defer func() {
@@ -175,7 +177,7 @@ func (g *failStop) Do(f func() error) error {
 		}()
 		err = f()
 		finished = true
-	}()
+	})
 	return <-done
 }
 
@@ -198,10 +200,10 @@ func (g *failStop) Close() error {
 		return g.store.Close()
 	}
 	done := make(chan error, 1)
-	go func() { // ends when the disk answers
+	g.cfg.Spawner.Go(func() { // ends when the disk answers
 		<-g.idle
 		done <- catchPanic(g.store.Close)
-	}()
+	})
 	timer := time.NewTimer(closeWait)
 	defer timer.Stop()
 	select {
@@ -296,7 +298,7 @@ func (g *failStop) spawn(f func()) {
 		return
 	default:
 	}
-	go func() { // ends when g has stopped and f has returned
+	g.cfg.Spawner.Go(func() { // ends when g has stopped and f has returned
 		for {
 			f()
 			select {
@@ -305,7 +307,7 @@ func (g *failStop) spawn(f func()) {
 				return
 			}
 		}
-	}()
+	})
 }
 
 // mute adds d to the number of slow operations. It calls OnMute when the first one starts and when
@@ -411,13 +413,13 @@ func (g *failStop) SetUint64(key []byte, val uint64) error {
 func catchPanic(f func() error) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = &panicError{p}
+			err = base.PanicError(p)
 		}
 	}()
 	return f()
 }
 
-// panicError is a panic that was caught.
+// panicError is a panic of Raft's constructors, which report bad data in that way.
 type panicError struct{ value any }
 
 func (e *panicError) Error() string { return fmt.Sprintf("panic: %v", e.value) }

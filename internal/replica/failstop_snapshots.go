@@ -41,14 +41,14 @@ func interruptible[T any](g *failStop, op func() (T, error)) (T, error) {
 		return none, g.Err()
 	}
 	done := make(chan error, 1)
-	go func() { // ends when the disk answers; Close waits for it
+	g.cfg.Spawner.Go(func() { // ends when the disk answers; Close waits for it
 		err := catchPanic(func() (err error) {
 			v, err = op()
 			return err
 		})
 		g.finish()
 		done <- err
-	}()
+	})
 	select {
 	case err := <-done:
 		return v, err

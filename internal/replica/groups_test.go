@@ -120,7 +120,7 @@ func startGroups(t *testing.T, network *simnet.Net, self gossip.Member, members 
 			if h := hosts[number[0]]; conn.Hello().Kind == wire.KindRaft {
 				h.incoming <- conn
 			} else {
-				rpc.New(conn, leaderHandler{replica: h.replica}, rpc.Options{})
+				rpc.New(conn, leaderHandler{replica: h.replica}, nil)
 			}
 		}
 	})

@@ -23,6 +23,7 @@ func (v *validator) SetHeartbeatHandler(func(raft.RPC)) {
 // give the same answer: it accepts each heartbeat of the current term. The main loop still needs
 // the request, to note when the leader was last heard. One such request in the queue is enough.
 func (v *validator) heartbeat(rpc raft.RPC) {
+	defer v.spawner.Catch(nil)                      // this runs on a goroutine of Raft's transport
 	req := rpc.Command.(*raft.AppendEntriesRequest) // the transport sends nothing else here
 	if last := v.lastBeat.Load(); last == nil || req.Term >= last.term {
 		v.lastBeat.Store(&contactID{req.Term, time.Now(), raft.ServerID(req.ID)})

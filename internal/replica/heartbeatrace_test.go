@@ -65,7 +65,7 @@ func TestDeposedLeaderWritesNothing(t *testing.T) {
 		_, known := r.LeaderWithID()
 		return known == leader && r.State() == raft.Follower && r.CurrentTerm() == term
 	}
-	old, next, third := newValidator(loopback(t), emptyLocalLog(), nil, follows), loopback(t), loopback(t)
+	old, next, third := newValidator(nil, loopback(t), emptyLocalLog(), nil, follows), loopback(t), loopback(t)
 	t.Cleanup(func() { mustDo(t, old.Close()) })
 	stop := make(chan struct{})
 	t.Cleanup(func() { close(stop) }) // after Raft has stopped, which waits for the answers
@@ -99,7 +99,7 @@ func TestDeposedLeaderWritesNothing(t *testing.T) {
 // other heartbeats wait for the main loop, and Close ends that wait.
 func TestHeartbeatsWhileTheMainLoopIsBlocked(t *testing.T) {
 	_, inner := raft.NewInmemTransport("server")
-	v := newValidator(inner, emptyLocalLog(), nil, func(leader raft.ServerID, term uint64) bool { return leader == "leader" && term == 3 })
+	v := newValidator(nil, inner, emptyLocalLog(), nil, func(leader raft.ServerID, term uint64) bool { return leader == "leader" && term == 3 })
 	send := func(leader string, term uint64) <-chan raft.RPCResponse {
 		answer := make(chan raft.RPCResponse, 1)
 		v.heartbeat(raft.RPC{

@@ -46,7 +46,7 @@ func (f *follower) start() {
 	confs, err := watchConfigurations(cache, log.Snapshots(f.snaps))
 	mustDo(f.t, err)
 	_, inner := raft.NewInmemTransport("a")
-	trans := newValidator(inner, localLog{cache, func() uint64 {
+	trans := newValidator(nil, inner, localLog{cache, func() uint64 {
 		if r := f.raft.Load(); r != nil {
 			return r.AppliedIndex()
 		}

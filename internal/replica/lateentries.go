@@ -34,7 +34,8 @@ func (p *Proposer) Apply(entry []byte, timeout time.Duration) raft.ApplyFuture {
 	return p.raft.ApplyLog(raft.Log{Data: entry, Extensions: p.mark[:]}, timeout)
 }
 
-// timelyLog is the outermost layer of Raft's log. It removes the marks, and empties late entries.
+// timelyLog gets Raft's entries before they are stored. It removes the marks, and empties late
+// entries.
 type timelyLog struct {
 	*watchedLog
 	current *atomic.Pointer[Proposer]

@@ -49,12 +49,14 @@ type Config struct {
 	OnDiskHang func(bool)     // the disk hangs (true) or has come back
 	LogWrites  *metrics.Timer // may be nil
 	Lag        *base.Lag      // may be nil
+	Spawner    *base.Spawner
 	Hooks      Hooks
 }
 
 // Replica is this process's part in the Raft group: the log, the state machine and the Raft object.
 type Replica struct {
 	cfg       Config
+	started   time.Time
 	FSM       *raftfsm.FSM
 	Raft      *raft.Raft
 	store     *failStop
@@ -72,8 +74,8 @@ type Replica struct {
 	kept        keptLog
 	campaigning atomic.Bool    // campaignIfRemoved is at work
 	resigning   atomic.Bool    // Resign is at work
-	background  sync.WaitGroup // the snapshot in progress
-	watching    sync.WaitGroup // watch, and its heartbeats and campaigns
+	background  base.WaitGroup // the snapshot in progress
+	watching    base.WaitGroup // watch, and its heartbeats and campaigns
 
 	suspicion    suspicion
 	wake         chan struct{}         // wakes watch; cap 1
@@ -93,12 +95,12 @@ func Start(cfg Config, bootstrap *raft.Configuration) (r *Replica, err error) {
 		return nil, err
 	}
 	r = &Replica{
-		cfg: cfg, FSM: cfg.FSM, kept: keptLog{limit: maxLog},
+		cfg: cfg, started: time.Now(), FSM: cfg.FSM, kept: keptLog{limit: maxLog},
 		Changes: make(chan struct{}, 1), wake: make(chan struct{}, 1), stateChanges: make(chan raft.Observation, 1),
 	}
 	logs, snaps = cfg.Hooks.wrap(logs, snaps)
 	r.store = newFailStop(logs, failStopConfig{
-		Name: storeName(cfg.Dir), OnPoison: cfg.OnFailure, OnMute: cfg.OnDiskHang, LogWrites: cfg.LogWrites,
+		Name: storeName(cfg.Dir), OnPoison: cfg.OnFailure, OnMute: cfg.OnDiskHang, LogWrites: cfg.LogWrites, Spawner: cfg.Spawner,
 	})
 	r.FSM.OnResult(r.checkResult)
 	conf := raftConfig(cfg)
@@ -106,7 +108,7 @@ func Start(cfg Config, bootstrap *raft.Configuration) (r *Replica, err error) {
 	log := store.CacheRecent(r.parallel, cachedLog)
 	held := localLog{Log: log, Applied: r.applied}
 	network := r.parallel.Transport(newPools(cfg, r.isServer))
-	r.validator = newValidator(network, held, r.openVotes, r.follows)
+	r.validator = newValidator(cfg.Spawner, network, held, r.openVotes, r.follows)
 	r.transport = newTransport(currentTermOnly{r.validator, r.currentTerm}, r.replicatesTo)
 	if bootstrap != nil {
 		err = r.store.Do(func() error { return raft.BootstrapCluster(conf, log, r.store, snaps, r.transport, *bootstrap) })
@@ -124,7 +126,8 @@ func Start(cfg Config, bootstrap *raft.Configuration) (r *Replica, err error) {
 		}
 		r.confs.changed = r.Changes
 		fsm := r.store.FSM(&measuredFSM{FSM: r.FSM, applied: r.compactIfDue})
-		r.Raft, err = raft.NewRaft(conf, fsm, timelyLog{r.confs.Log(), &r.proposer}, r.parallel, r.confs.Snapshots(), r.transport)
+		timely := timelyLog{r.confs.Log(), &r.proposer}
+		r.Raft, err = raft.NewRaft(conf, fsm, caughtLog{timely, cfg.Spawner}, r.parallel, r.confs.Snapshots(), caughtTransport{r.transport, cfg.Spawner})
 		r.running.Store(r.Raft)
 		return err
 	})
@@ -139,7 +142,7 @@ func Start(cfg Config, bootstrap *raft.Configuration) (r *Replica, err error) {
 		}
 		return state || leader
 	}))
-	r.watching.Go(r.watch) // ends with the transport
+	r.cfg.Spawner.GoIn(&r.watching, r.watch) // ends with the transport
 	return r, nil
 }
 
@@ -292,7 +295,10 @@ func (r *Replica) checkResult(result *raftfsm.Result) {
 func (r *Replica) Shutdown() (err error) {
 	r.stop.Do(func() {
 		done := make(chan error, 1)
-		go func() { // ends with Raft's own goroutines
+		r.cfg.Spawner.Go(func() { // ends with Raft's own goroutines
+			var failure error
+			defer func() { done <- failure }()
+			defer r.cfg.Spawner.Catch(&failure)
 			stopped := r.Raft.Shutdown()
 			r.transport.release()
 			r.cfg.Streams.endDials()
@@ -300,8 +306,8 @@ func (r *Replica) Shutdown() (err error) {
 			e := stopped.Error()
 			r.background.Wait()
 			r.watching.Wait()
-			done <- errors.Join(e, r.transport.Close(), r.parallel.Close())
-		}()
+			failure = errors.Join(e, r.transport.Close(), r.parallel.Close())
+		})
 		t := time.NewTimer(shutdownTimeout)
 		defer t.Stop()
 		select {

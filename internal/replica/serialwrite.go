@@ -3,9 +3,9 @@ package replica
 import (
 	"fmt"
 	"slices"
-	"sync"
 	"sync/atomic"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/hashicorp/raft"
 )
@@ -36,7 +36,7 @@ type parallelLog struct {
 	leadsOthers func() bool
 
 	pending atomic.Pointer[pendingWrite] // nil after success; a failed write stays for ever
-	writers sync.WaitGroup
+	writers base.WaitGroup
 }
 
 var _ store.Store = (*parallelLog)(nil)
@@ -88,8 +88,9 @@ func (p *parallelLog) StoreLogs(logs []*raft.Log) error {
 	}
 	w := &pendingWrite{logs: logs, done: make(chan struct{})}
 	p.pending.Store(w)
-	p.writers.Go(func() { // ends when the disk answers or the failStop stops
+	p.store.cfg.Spawner.GoIn(&p.writers, func() { // ends when the disk answers or the failStop stops
 		defer close(w.done)
+		defer p.store.cfg.Spawner.Catch(&w.err)
 		if w.err = p.store.StoreLogs(logs); w.err != nil {
 			// Even a refusal is fatal here, because Raft believes that the entries are stored.
 			p.store.Poison(fmt.Errorf("%s: append to the log: %w", p.store.cfg.Name, w.err))

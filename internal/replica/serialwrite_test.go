@@ -181,7 +181,7 @@ func (c *poweredCluster) start(m *poweredMember) {
 	m.store = writeInParallel(newFailStop(&poweredDisk{m.disk, c, m}, failStopConfig{}), m.id, m.raft.Load)
 	conf := m.config()
 	conf.PreVoteDisabled = true
-	network := newValidator(anonymousVotes{m.store.Transport(m.network)}, localLog{Log: m.store, Applied: func() uint64 { return 0 }}, nil, nil)
+	network := newValidator(nil, anonymousVotes{m.store.Transport(m.network)}, localLog{Log: m.store, Applied: func() uint64 { return 0 }}, nil, nil)
 	r, err := raft.NewRaft(conf, &checkingFSM{c: c, m: m}, m.store, m.store, store.MemorySnapshots(), network)
 	mustDo(c.t, err)
 	m.raft.Store(r)

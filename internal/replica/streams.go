@@ -38,6 +38,7 @@ type Network struct {
 	Resolve func(wire.UUID) (string, bool) // returns the address of a server
 	Changed func() <-chan struct{}         // closed when an address may have changed
 	Lag     *base.Lag                      // stretches the timeouts; may be nil
+	Spawner *base.Spawner
 }
 
 var _ raft.StreamLayer = (*Streams)(nil)
@@ -71,7 +72,7 @@ func (s *Streams) dial(address raft.ServerAddress, timeout time.Duration) (conn 
 			return nil, err
 		}
 		instance = w.Instance
-		return raftConn{checkResponses(conn), s.Lag}, nil
+		return raftConn{checkResponses(conn), s.Lag, s.Spawner}, nil
 	})
 	return conn, instance, err
 }
@@ -87,10 +88,11 @@ func (s *Streams) dialLatest(ctx context.Context, target wire.UUID, dial func(co
 		}
 		attempt, stop := context.WithCancel(ctx)
 		moved := make(chan bool, 1)
-		go func() { // ends with attempt
+		s.Spawner.Go(func() { // ends with attempt
+			defer stop()
+			defer close(moved)
 			moved <- s.awaitMove(attempt, changed, target, addr)
-			stop()
-		}()
+		})
 		conn, err := dial(attempt, addr)
 		stop()
 		if elsewhere := <-moved; err == nil || !elsewhere {
@@ -123,7 +125,7 @@ func (s *Streams) Accept() (net.Conn, error) {
 		if !ok {
 			return nil, errStreamsClosed
 		}
-		return raftConn{checkRequests(c), s.Lag}, nil
+		return raftConn{checkRequests(c), s.Lag, s.Spawner}, nil
 	case <-s.done:
 		return nil, errStreamsClosed
 	}
@@ -142,15 +144,22 @@ func (s *Streams) Close() error {
 // stretches Raft's deadlines, because a new stream costs a busy process more hops than the call.
 type raftConn struct {
 	net.Conn
-	lag *base.Lag
+	lag     *base.Lag
+	spawner *base.Spawner
 }
 
 func (c raftConn) SetDeadline(t time.Time) error {
 	return c.Conn.SetDeadline(t.Add(c.lag.Stretch(2 * callHops)))
 }
 
-func (c raftConn) Read(p []byte) (int, error) {
-	n, err := c.Conn.Read(p)
+func (c raftConn) Write(p []byte) (_ int, err error) {
+	defer c.spawner.Catch(&err) // Raft serves an accepted stream on a goroutine of its own
+	return c.Conn.Write(p)
+}
+
+func (c raftConn) Read(p []byte) (n int, err error) {
+	defer c.spawner.Catch(&err) // as in Write
+	n, err = c.Conn.Read(p)
 	if errors.Is(err, net.ErrClosed) || errors.Is(err, mux.ErrMuted) {
 		err = io.EOF
 	}

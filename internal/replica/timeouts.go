@@ -92,7 +92,8 @@ func (r *Replica) lead(l *leading, term uint64) time.Time {
 // once runs f in the background, unless an earlier call with the same flag still runs.
 func (r *Replica) once(running *atomic.Bool, f func()) {
 	if !running.Swap(true) {
-		r.watching.Go(func() { // each f ends with the timeout of a call, or with the transport
+		// Each f ends with the timeout of a call, or with the transport.
+		r.cfg.Spawner.GoIn(&r.watching, func() {
 			defer running.Store(false)
 			f()
 		})

@@ -21,7 +21,7 @@ type raftTransport interface {
 	raft.WithClose
 }
 
-// transport is the layer that Raft calls. It bounds requests in bytes and records the answers of
+// transport sends the requests of Raft. It bounds requests in bytes and records the answers of
 // each server. backoff.go and timeouts.go act on that record.
 type transport struct {
 	raftTransport

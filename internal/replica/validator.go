@@ -4,6 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/hashicorp/raft"
 )
 
@@ -12,13 +13,13 @@ import (
 //
 // edit, if not nil, may change or reject a request other than a snapshot before Raft gets it.
 // follows reports whether this server is a follower of leader in term. Neither may block.
-func newValidator(t raftTransport, local localLog, edit func(command any) error, follows func(leader raft.ServerID, term uint64) bool) *validator {
+func newValidator(spawner *base.Spawner, t raftTransport, local localLog, edit func(command any) error, follows func(leader raft.ServerID, term uint64) bool) *validator {
 	v := &validator{
-		raftTransport: t, local: local, edit: edit, follows: follows,
+		spawner: spawner, raftTransport: t, local: local, edit: edit, follows: follows,
 		heartbeats: make(chan raft.RPC, 1), installations: make(chan raft.RPC), snapshotting: make(chan struct{}, 1),
 		own: make(chan raft.RPC), out: make(chan raft.RPC), stop: make(chan struct{}),
 	}
-	v.wg.Go(v.pump) // ends with Close
+	v.spawner.GoIn(&v.wg, v.pump) // ends with Close
 	return v
 }
 
@@ -27,6 +28,7 @@ func newValidator(t raftTransport, local localLog, edit func(command any) error,
 // knownentries.go, refusedvotes.go and snapshotrace.go.
 type validator struct {
 	raftTransport
+	spawner       *base.Spawner
 	local         localLog
 	edit          func(command any) error
 	follows       func(leader raft.ServerID, term uint64) bool
@@ -38,7 +40,7 @@ type validator struct {
 	out           chan raft.RPC
 	stop          chan struct{}
 	once          sync.Once
-	wg            sync.WaitGroup
+	wg            base.WaitGroup
 }
 
 func (v *validator) Consumer() <-chan raft.RPC { return v.out }
@@ -75,7 +77,7 @@ func (v *validator) handle(rpc raft.RPC) {
 	}
 	switch c := rpc.Command.(type) {
 	case *raft.InstallSnapshotRequest:
-		v.wg.Go(func() { v.queueInstallation(rpc) }) // ends with its turn, or with Close
+		v.spawner.GoIn(&v.wg, func() { v.queueInstallation(rpc) }) // ends with its turn, or with Close
 		return
 	case *raft.AppendEntriesRequest:
 		v.local.adapt(c)

@@ -47,13 +47,7 @@ func (m *Manager) connectLoop() {
 				m.cfg.Logger.Debug("cannot connect to the leader", "error", err)
 			}
 		} else {
-			s.lastHeard = m.cfg.Clock.Now()
 			m.useLink(link, s, failedAttempts)
-			m.mu.Lock()
-			m.unlinkLocked()
-			m.pending = errNoLeader
-			m.mu.Unlock()
-			link.Close()
 		}
 		m.mu.Lock()
 		answered := s.hasAnswered
@@ -97,8 +91,12 @@ func (m *Manager) sleep(d time.Duration, link wire.Link) bool {
 	return false
 }
 
-// useLink keeps a session alive over link, until the link fails or is no longer needed.
+// useLink keeps a session alive over link, until the link fails or is no longer needed. Then it
+// closes link.
 func (m *Manager) useLink(link wire.Link, s *sink, failedAttempts int) {
+	defer link.Close()
+	defer m.unlink()
+	s.lastHeard = m.cfg.Clock.Now()
 	for m.ctx.Err() == nil && m.needsLink() {
 		fresh := false
 		if m.Session() == 0 {
@@ -116,14 +114,7 @@ func (m *Manager) useLink(link wire.Link, s *sink, failedAttempts int) {
 			m.cfg.Logger.Debug("the link to the leader failed", "error", err)
 			return
 		}
-		m.mu.Lock()
-		if m.session == session { // otherwise the session was lost meanwhile, and renewLoop notices that
-			m.linkLocked(link)
-			if !m.isOpen() {
-				close(m.opened)
-			}
-		}
-		m.mu.Unlock()
+		m.attach(link, session)
 		if !m.renewLoop(link, s, session, fresh, failedAttempts) {
 			return
 		}
@@ -167,6 +158,34 @@ const maxTimeBase = 10 * time.Second
 
 func (m *Manager) timeBase() time.Duration { return min(m.ttl(), maxTimeBase) }
 
+// attach makes link the link of session.
+func (m *Manager) attach(link wire.Link, session uint64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.session != session { // the session was lost meanwhile, and renewLoop notices that
+		return
+	}
+	m.linkLocked(link)
+	if !m.isOpen() {
+		close(m.opened)
+	}
+}
+
+// unlink records that there is no link any more.
+func (m *Manager) unlink() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.unlinkLocked()
+	m.pending = errNoLeader
+}
+
+// createTimeout returns how long create waits for an answer.
+func (m *Manager) createTimeout(s *sink, failedAttempts int) time.Duration {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.linkTimeout(s, failedAttempts) + m.cfg.Lag.Stretch(renewalHops)
+}
+
 // create requests a session over link until it gets one. ok is false if the link has failed or the
 // Manager needs no session. fresh reports whether the leader answered the first copy of the
 // request. Otherwise the session may be older than the answer, and the caller renews it at once.
@@ -176,10 +195,9 @@ func (m *Manager) create(link wire.Link, s *sink, failedAttempts int) (fresh, ok
 		nonce, previous := m.nonce, m.previous
 		fresh = m.sentNonce != nonce
 		m.sentNonce = nonce
-		timeout := m.linkTimeout(s, failedAttempts) + m.cfg.Lag.Stretch(renewalHops)
 		m.mu.Unlock()
 		sent := m.cfg.Clock.Now()
-		ctx, cancel := context.WithTimeout(m.ctx, timeout)
+		ctx, cancel := context.WithTimeout(m.ctx, m.createTimeout(s, failedAttempts))
 		reply, err := link.Create(ctx, m.cfg.Create(nonce, previous))
 		cancel()
 		if err != nil {

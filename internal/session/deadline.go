@@ -24,23 +24,29 @@ func (m *Manager) watch() {
 		case <-m.ctx.Done():
 			return
 		}
-		m.mu.Lock()
-		now := m.cfg.Clock.Now()
-		m.checkLocked(now)
-		left := time.Until(base.NextTick(m.ttl() / 20))
-		if m.session != 0 {
-			left = min(left, m.deadline-now)
-		}
-		if len(m.timers) > 0 {
-			left = min(left, m.timers[0].extras.deadline-now)
-		}
-		if m.session != 0 || len(m.timers) > 0 {
+		if left, due := m.checkDeadlines(); due {
 			timer.Reset(left)
 		} else {
 			timer.Stop() // the next session rearms the timer
 		}
-		m.mu.Unlock()
 	}
+}
+
+// checkDeadlines calls checkLocked. If there is a session or a grant with a deadline, it returns
+// the time until the next check.
+func (m *Manager) checkDeadlines() (left time.Duration, due bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	now := m.cfg.Clock.Now()
+	m.checkLocked(now)
+	left = time.Until(base.NextTick(m.ttl() / 20))
+	if m.session != 0 {
+		left = min(left, m.deadline-now)
+	}
+	if len(m.timers) > 0 {
+		left = min(left, m.timers[0].extras.deadline-now)
+	}
+	return left, m.session != 0 || len(m.timers) > 0
 }
 
 // checkLocked ends expired grants, and gives up the session if its deadline has passed. Call it

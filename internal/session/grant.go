@@ -184,15 +184,18 @@ func (g *Grant) Done() <-chan struct{} {
 // Context returns a context with the values of parent. It ends with parent, or just before Done
 // closes; its cause is then Err.
 func (g *Grant) Context(parent context.Context) context.Context {
-	m := g.m
-	m.mu.Lock()
-	m.checkNowLocked()
+	return g.derived().derive(parent) // without the mutex: the methods of parent may call the Manager
+}
+
+// derived returns g.contexts, which it creates on demand.
+func (g *Grant) derived() *contexts {
+	g.m.mu.Lock()
+	defer g.m.mu.Unlock()
+	g.m.checkNowLocked()
 	if g.contexts == nil {
 		g.contexts = &contexts{cause: g.err}
 	}
-	c := g.contexts
-	m.mu.Unlock()
-	return c.derive(parent) // calls methods of parent, which may call the Manager
+	return g.contexts
 }
 
 // Err returns why Done is closed: ErrUnlocked, ErrExpired, ErrForced, ErrMoved, ErrSessionLost, or
@@ -224,7 +227,32 @@ func (g *Grant) Release(ctx context.Context) error {
 
 func (g *Grant) releaseAndWait(ctx context.Context) error {
 	m := g.m
+	wake, ended, err := g.beginRelease()
+	switch {
+	case wake != nil:
+		err := g.awaitRelease(ctx, wake)
+		m.wakes.Put(wake)
+		return err
+	case ended == nil:
+		return err
+	}
+	select {
+	case <-ended:
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		return g.resultLocked()
+	case <-ctx.Done():
+		return m.waitEnded(g, ctx.Err())
+	}
+}
+
+// beginRelease closes Done and queues the release, unless that has happened. It returns the channel
+// on which the caller must wait: the pooled wake for the first caller, and ended for the others. If
+// both are nil, result is final.
+func (g *Grant) beginRelease() (wake chan struct{}, ended <-chan struct{}, result error) {
+	m := g.m
 	m.mu.Lock()
+	defer m.mu.Unlock()
 	m.checkNowLocked()
 	if g.isHeld() {
 		g.release = true
@@ -243,33 +271,16 @@ func (g *Grant) releaseAndWait(ctx context.Context) error {
 			m.addLocked(r)
 			m.enqueueLocked(r)
 		}
-		m.mu.Unlock()
-		return err
+		return nil, nil, err
 	case g.async:
-		m.mu.Unlock()
-		return nil
+		return nil, nil, nil
 	case g.state == finished:
-		err := g.resultLocked()
-		m.mu.Unlock()
-		return err
-	case g.wake == nil: // the usual case: a single caller waits, on a pooled channel
-		wake := m.wakes.Get().(chan struct{})
-		g.wake = wake
-		m.mu.Unlock()
-		err := g.awaitRelease(ctx, wake)
-		m.wakes.Put(wake)
-		return err
+		return nil, nil, g.resultLocked()
+	case g.wake == nil:
+		g.wake = m.wakes.Get().(chan struct{})
+		return g.wake, nil, nil
 	}
-	ended := g.endedLocked()
-	m.mu.Unlock()
-	select {
-	case <-ended:
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		return g.resultLocked()
-	case <-ctx.Done():
-		return m.waitEnded(g, ctx.Err())
-	}
+	return nil, g.endedLocked(), nil
 }
 
 // endedLocked returns a channel that is closed when the release of g, which is unfinished, ends.
@@ -284,13 +295,7 @@ func (g *Grant) endedLocked() <-chan struct{} {
 // AwaitReleases blocks until the releases of Async grants that have begun so far have ended. A read
 // needs that, because it can overtake them. A request does not: it queues behind them.
 func (m *Manager) AwaitReleases(ctx context.Context) error {
-	var pending []<-chan struct{}
-	m.mu.Lock()
-	for g := range m.releasing {
-		pending = append(pending, g.endedLocked())
-	}
-	m.mu.Unlock()
-	for _, ended := range pending {
+	for _, ended := range m.pendingReleases() {
 		select {
 		case <-ended:
 		case <-ctx.Done():
@@ -300,28 +305,43 @@ func (m *Manager) AwaitReleases(ctx context.Context) error {
 	return nil
 }
 
+// pendingReleases returns a channel for each unfinished release of an Async grant.
+func (m *Manager) pendingReleases() (ended []<-chan struct{}) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for g := range m.releasing {
+		ended = append(ended, g.endedLocked())
+	}
+	return ended
+}
+
 func (g *Grant) awaitRelease(ctx context.Context, wake chan struct{}) error {
-	m := g.m
 	for {
 		select {
 		case <-wake:
-			m.mu.Lock()
-			isFinished, end := g.state == finished, g.resultLocked()
-			m.mu.Unlock()
-			if isFinished { // otherwise the token was for the previous user of the pooled channel
-				return end
+			// If g is not finished, the token was for the previous user of the pooled channel.
+			if isFinished, result := g.releaseResult(wake); isFinished {
+				return result
 			}
 		case <-ctx.Done():
-			m.mu.Lock()
-			isFinished, end := g.state == finished, g.resultLocked()
-			g.wake = nil
-			m.mu.Unlock()
-			if isFinished {
-				return end
+			if isFinished, result := g.releaseResult(nil); isFinished {
+				return result
 			}
-			return m.waitEnded(g, ctx.Err())
+			return g.m.waitEnded(g, ctx.Err())
 		}
 	}
+}
+
+// releaseResult returns the result of the release, if it is finished. Otherwise its end will wake
+// the channel wake, which is nil if the caller stops waiting.
+func (g *Grant) releaseResult(wake chan struct{}) (isFinished bool, result error) {
+	g.m.mu.Lock()
+	defer g.m.mu.Unlock()
+	if g.state == finished {
+		return true, g.resultLocked()
+	}
+	g.wake = wake
+	return false, nil
 }
 
 // notifyLocked wakes the callers that wait in awaitUpdate.

@@ -40,25 +40,32 @@ func (m *Manager) EndContexts(cause error) {
 // ends first, Drain returns an error that names some of the locks and wraps ctx.Err().
 func (m *Manager) Drain(ctx context.Context) error {
 	for {
-		m.mu.Lock()
-		if m.held-m.detached+m.unlocking == 0 {
-			m.mu.Unlock()
-			return nil
+		idle, err := m.untilDrained(ctx.Err())
+		if idle == nil {
+			return err
 		}
-		if err := ctx.Err(); err != nil {
-			defer m.mu.Unlock()
-			return fmt.Errorf("%s: %w", m.undrainedLocked(), err)
-		}
-		if m.idle == nil {
-			m.idle = make(chan struct{})
-		}
-		idle := m.idle
-		m.mu.Unlock()
 		select {
 		case <-idle:
 		case <-ctx.Done():
 		}
 	}
+}
+
+// untilDrained returns the channel on which Drain must wait, or nil and the result of Drain. ended
+// is the error of its context.
+func (m *Manager) untilDrained(ended error) (idle <-chan struct{}, result error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.held-m.detached+m.unlocking == 0 {
+		return nil, nil
+	}
+	if ended != nil {
+		return nil, fmt.Errorf("%s: %w", m.undrainedLocked(), ended)
+	}
+	if m.idle == nil {
+		m.idle = make(chan struct{})
+	}
+	return m.idle, nil
 }
 
 // maxNamed is how many locks an error of Drain names.

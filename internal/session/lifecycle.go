@@ -48,9 +48,9 @@ func Start(cfg Config) (*Manager, error) {
 	}
 	m.sessionTTL.Store(int64(cfg.TTL))
 	m.ctx, m.cancel = context.WithCancel(context.Background())
-	m.wg.Go(m.connectLoop) // all three goroutines return when Stop cancels m.ctx
-	m.wg.Go(m.send)
-	m.wg.Go(m.watch)
+	cfg.Spawner.GoIn(&m.wg, m.connectLoop) // all three goroutines return when Stop cancels m.ctx
+	cfg.Spawner.GoIn(&m.wg, m.send)
+	cfg.Spawner.GoIn(&m.wg, m.watch)
 	return m, nil
 }
 
@@ -124,11 +124,7 @@ func (m *Manager) CloseSession(ctx context.Context) error {
 			return nil
 		}
 		if link != nil && link.CloseSession(ctx, session) == nil {
-			m.mu.Lock()
-			if m.session == session {
-				m.sessionEndedLocked()
-			}
-			m.mu.Unlock()
+			m.noteClosed(session)
 			return nil
 		}
 		if link != nil && ctx.Err() == nil {
@@ -141,6 +137,15 @@ func (m *Manager) CloseSession(ctx context.Context) error {
 		case <-m.ctx.Done():
 			return fmt.Errorf("close the session of %q: %w; the session expires within %s", m.cfg.Name, base.ErrClosed, m.ttl())
 		}
+	}
+}
+
+// noteClosed records that the leader has ended session on request.
+func (m *Manager) noteClosed(session uint64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.session == session {
+		m.sessionEndedLocked()
 	}
 }
 
@@ -175,7 +180,11 @@ func (m *Manager) closeForCallers(reason error, withdraw bool) {
 	if m.closed != nil {
 		return
 	}
-	m.closed, m.now = reason, max(m.now, m.cfg.Clock.Now())
+	// The Manager may be closing because it has panicked, and whatever is broken may panic again. So
+	// each step runs by itself: no panic may leave the Done of another grant open.
+	step := m.cfg.Spawner.Run
+	m.closed = reason
+	step(func() { m.now = max(m.now, m.cfg.Clock.Now()) })
 	var withdrawn []*Grant
 	if withdraw && m.session != 0 && m.maySend() {
 		for _, g := range m.inOrderLocked() {
@@ -186,11 +195,11 @@ func (m *Manager) closeForCallers(reason error, withdraw bool) {
 	}
 	for _, g := range m.reqs {
 		if g.isHeld() {
-			m.closeDoneLocked(g, reason)
+			step(func() { m.closeDoneLocked(g, reason) })
 		}
 	}
 	for _, g := range m.reqs {
-		m.failLocked(g, fmt.Errorf("%s: %w%s", g.describe(), reason, g.waitedFor()))
+		step(func() { m.failLocked(g, fmt.Errorf("%s: %w%s", g.describe(), reason, g.waitedFor())) })
 	}
 	m.clearLocked()
 	for _, w := range withdrawn {

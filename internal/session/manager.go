@@ -21,7 +21,8 @@ type Config struct {
 	// Connect finds the leader; it blocks until there is one or ctx ends. The Link reports to sink.
 	Connect func(ctx context.Context, sink wire.Sink) (wire.Link, error)
 	Clock   base.Clock
-	Lag     *base.Lag     // stretches the timeout of a link; may be nil
+	Lag     *base.Lag // stretches the timeout of a link; may be nil
+	Spawner *base.Spawner
 	TTL     time.Duration // used as the SessionTTL until the leader reports the committed value
 	Name    string        // the name of this process, for messages
 	// OnTTL, if not nil, is called whenever the leader reports the cluster's SessionTTL. The Manager
@@ -52,7 +53,7 @@ type Manager struct {
 
 	ctx    context.Context // ends with Stop
 	cancel context.CancelFunc
-	wg     sync.WaitGroup // waits for connectLoop, send and watch
+	wg     base.WaitGroup // waits for connectLoop, send and watch
 
 	queued   chan struct{} // cap 1; wakes send when queue has operations
 	lost     chan struct{} // cap 1; wakes renewLoop when the session is lost or the Manager closes

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/metrics"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -46,7 +47,8 @@ type subscription struct {
 //  4. When Done closes, the Manager calls Call.ended under its mutex. So the functions Held run
 //     later: in Call.afterUnlock, or for a lost lock on the goroutine of Observers.
 type Observers struct {
-	Logger *slog.Logger // receives the panics of observers; may be nil; set before the first use
+	Logger  *slog.Logger  // receives the panics of observers; may be nil; set before the first use
+	Spawner *base.Spawner // set before the first use
 
 	entries  atomic.Pointer[[]*subscription] // nil if empty; replaced with mu held, and never modified
 	failures [len(failureReasons)]atomic.Uint64
@@ -118,7 +120,7 @@ func (o *Observers) queueLost(c *Call) {
 	}
 	if o.flushed == nil {
 		o.flushed = make(chan struct{})
-		go o.reportLost() // ends when the queue is empty; Flush waits for it
+		o.Spawner.Go(o.reportLost) // ends when the queue is empty; Flush waits for it
 	}
 }
 
@@ -126,7 +128,7 @@ func (o *Observers) reportLost() {
 	c := o.nextLost()
 	defer func() {
 		if c != nil { // an observer has called runtime.Goexit
-			go o.reportLost() // replaces this goroutine; Flush waits for it
+			o.Spawner.Go(o.reportLost) // replaces this goroutine; Flush waits for it
 		}
 	}()
 	for ; c != nil; c = o.nextLost() {

@@ -1,9 +1,9 @@
 package session
 
 import (
-	"math/rand/v2"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -14,8 +14,9 @@ import (
 func (m *Manager) renewLoop(link wire.Link, s *sink, session uint64, fresh bool, failedAttempts int) bool {
 	first := m.renewAfter()
 	if fresh {
+		now := m.cfg.Clock.Now()
 		m.mu.Lock()
-		first -= m.cfg.Clock.Now() - m.renewedAt
+		first -= now - m.renewedAt
 		m.mu.Unlock()
 	} else if !m.renew(link, session) {
 		return false
@@ -58,25 +59,32 @@ func (m *Manager) renewLoop(link wire.Link, s *sink, session uint64, fresh bool,
 // renewals of processes that started together.
 func (m *Manager) renewAfter() time.Duration {
 	d := m.timeBase() / 6
-	return d - rand.N(d/10+1)
+	return d - base.Jitter(d/10)
 }
 
 // renew sends a renewal and reports whether the link still works. Several renewals may be in
 // flight.
 func (m *Manager) renew(link wire.Link, session uint64) bool {
+	number, alive := m.beginRenewal(session)
+	if !alive {
+		return true // renewLoop learns of the loss from m.lost
+	}
+	return link.Renew(session, number) == nil
+}
+
+// beginRenewal records a renewal of session and returns its number, unless the session is lost.
+func (m *Manager) beginRenewal(session uint64) (number uint64, alive bool) {
 	m.mu.Lock()
+	defer m.mu.Unlock()
 	now := m.cfg.Clock.Now() // read before the send, because the lease starts here
 	m.checkLocked(now)
 	if m.session != session {
-		m.mu.Unlock()
-		return true // renewLoop learns of the loss from m.lost
+		return 0, false
 	}
 	m.attempt++
-	number := m.attempt
-	m.attempts = append(m.attempts, attempt{number, now})
+	m.attempts = append(m.attempts, attempt{m.attempt, now})
 	m.flushForgetsLocked()
-	m.mu.Unlock()
-	return link.Renew(session, number) == nil
+	return m.attempt, true
 }
 
 // Renewed implements wire.Sink. It moves the session's deadline to one lease after the send time of

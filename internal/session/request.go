@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -25,21 +26,34 @@ func (m *Manager) Revoke(ctx context.Context, key string, fence uint64) error {
 
 // await starts the request g and waits for its answer.
 func (m *Manager) await(ctx context.Context, g *Grant) error {
-	began, ended := time.Since(m.started), ctx.Err()
+	began := time.Since(m.started)
 	woken := m.wakes.Get().(chan struct{})
 	defer m.wakes.Put(woken)
-	m.mu.Lock()
-	err := m.refusalLocked(g)
-	switch {
-	case err != nil:
-	case ended != nil:
-		err = ended // nothing was sent
-	case len(m.reqs)-m.held >= m.cfg.MaxPending:
-		err = fmt.Errorf("%w: %d calls of this process wait for an answer (Config.MaxPending); make fewer concurrent calls", base.ErrLimit, m.cfg.MaxPending)
-	}
-	if err != nil {
-		m.mu.Unlock()
+	if err := m.begin(g, woken, ctx.Err()); err != nil {
 		return fmt.Errorf("%s: %w", g.describe(), err)
+	}
+	for {
+		select {
+		case <-woken:
+			if taken, err := m.take(g, time.Since(m.started)-began); taken {
+				return err
+			}
+		case <-ctx.Done():
+			return m.withdraw(g, ctx.Err())
+		}
+	}
+}
+
+// begin queues the request g, whose caller waits on woken. ended is the error of the caller's
+// context. After an error, nothing was sent.
+func (m *Manager) begin(g *Grant, woken chan struct{}, ended error) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if err := cmp.Or(m.refusalLocked(g), ended); err != nil {
+		return err
+	}
+	if len(m.reqs)-m.held >= m.cfg.MaxPending {
+		return fmt.Errorf("%w: %d calls of this process wait for an answer (Config.MaxPending); make fewer concurrent calls", base.ErrLimit, m.cfg.MaxPending)
 	}
 	g.wake = woken
 	if m.link == nil { // waitEndedLocked uses this to decide whether to report ErrNoQuorum
@@ -52,18 +66,7 @@ func (m *Manager) await(ctx context.Context, g *Grant) error {
 	m.countWaitingLocked(g, +1)
 	m.addLocked(g)
 	m.enqueueLocked(g)
-	m.mu.Unlock()
-
-	for {
-		select {
-		case <-woken:
-			if taken, err := m.take(g, time.Since(m.started)-began); taken {
-				return err
-			}
-		case <-ctx.Done():
-			return m.withdraw(g, ctx.Err())
-		}
-	}
+	return nil
 }
 
 // refusalLocked returns why the Manager refuses the new request g, or nil if it accepts g.

@@ -71,15 +71,10 @@ func (m *Manager) maySend() bool {
 
 // sendQueue submits the queued operations and reports whether there were any.
 func (m *Manager) sendQueue() bool {
-	m.mu.Lock()
-	if m.link == nil || len(m.queue) == 0 {
-		m.mu.Unlock()
+	link, session, ops := m.takeQueue()
+	if len(ops) == 0 {
 		return false
 	}
-	m.flushForgetsLocked()
-	link, session, ops := m.link, m.session, m.queue
-	m.queue = make([]wire.Op, 0, min(len(ops), wire.MaxOps)) // the link may keep ops
-	m.mu.Unlock()
 	for part := range wire.SplitOps(ops) {
 		if err := link.Submit(session, part); err != nil {
 			// resendLocked queues all these operations again for the next link.
@@ -89,6 +84,19 @@ func (m *Manager) sendQueue() bool {
 		}
 	}
 	return true
+}
+
+// takeQueue empties the queue, if there is a link to which its operations can go.
+func (m *Manager) takeQueue() (link wire.Link, session uint64, ops []wire.Op) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.link == nil || len(m.queue) == 0 {
+		return nil, 0, nil
+	}
+	m.flushForgetsLocked()
+	ops = m.queue
+	m.queue = make([]wire.Op, 0, min(len(ops), wire.MaxOps)) // the link may keep ops
+	return m.link, m.session, ops
 }
 
 // flushForgetsLocked puts the pending OpForgets into the queue.

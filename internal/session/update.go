@@ -23,52 +23,84 @@ func (g *Grant) Extend(ctx context.Context, ttl time.Duration) error {
 	if ttl == 0 {
 		return fmt.Errorf("extend %q: %w: the duration must not be 0", g.key, base.ErrInvalid)
 	}
+	committed, err := g.beginExtend(ttl)
+	if committed == nil {
+		return err
+	}
+	return g.awaitUpdate(ctx, "extend", committed)
+}
+
+// beginExtend sets the new deadline. If the leader must commit it too, beginExtend returns the
+// condition for awaitUpdate.
+func (g *Grant) beginExtend(ttl time.Duration) (committed func() bool, err error) {
 	m := g.m
 	now := m.cfg.Clock.Now()
 	m.mu.Lock()
+	defer m.mu.Unlock()
 	m.checkLocked(now)
 	switch {
 	case !g.isHeld():
-		err := g.notHeld("extend", g.err)
-		m.mu.Unlock()
-		return err
+		return nil, g.notHeld("extend", g.err)
 	case !g.isDetached():
 		m.setDeadlineLocked(g, now+ttl)
-		m.mu.Unlock()
-		return nil
+		return nil, nil
 	}
 	revision := m.sendTimeLimitLocked(g, ttl)
 	// Until the answer arrives, the leader may use the old time limit or the new one.
 	m.setDeadlineLocked(g, min(g.extras.deadline, g.extras.detached.deadline()))
-	m.mu.Unlock()
-	return g.awaitUpdate(ctx, "extend", func() bool { return g.extras.detached.acked >= revision })
+	return func() bool { return g.extras.detached.acked >= revision }, nil
 }
 
 // Downgrade atomically turns an exclusive grant into a shared grant with the same fence. It returns
 // nil for a shared grant, and ErrInvalid for units of a semaphore. For a lost grant, the error
 // matches ErrNotHeld and Err. If ctx ends first, the downgrade continues.
 func (g *Grant) Downgrade(ctx context.Context) error {
+	committed, err := g.beginDowngrade()
+	if committed == nil {
+		return err
+	}
+	return g.awaitUpdate(ctx, "downgrade", committed)
+}
+
+// beginDowngrade asks the leader for the downgrade, if g needs one, and then returns the condition
+// for awaitUpdate.
+func (g *Grant) beginDowngrade() (committed func() bool, err error) {
 	m := g.m
 	now := m.cfg.Clock.Now()
 	m.mu.Lock()
+	defer m.mu.Unlock()
 	m.checkLocked(now)
-	var err error
 	switch mode := g.modeLocked(); {
 	case mode == wire.Units:
-		err = fmt.Errorf("downgrade %s: %w: units of a semaphore are neither exclusive nor shared", g.name(), base.ErrInvalid)
+		return nil, fmt.Errorf("downgrade %s: %w: units of a semaphore are neither exclusive nor shared", g.name(), base.ErrInvalid)
 	case !g.isHeld():
-		err = g.notHeld("downgrade", g.err)
+		return nil, g.notHeld("downgrade", g.err)
 	case mode == wire.Shared:
+		return nil, nil
 	case !g.extrasLocked().downgrading:
 		g.extras.downgrading = true
 		m.queueLocked(g.downgradeOp())
-		fallthrough
-	default:
-		m.mu.Unlock()
-		return g.awaitUpdate(ctx, "downgrade", func() bool { return g.extras.mode == wire.Shared })
 	}
-	m.mu.Unlock()
-	return err
+	return func() bool { return g.extras.mode == wire.Shared }, nil
+}
+
+// untilUpdated returns the channel on which awaitUpdate must wait, or nil and its result.
+func (g *Grant) untilUpdated(verb string, done func() bool) (changed <-chan struct{}, result error) {
+	m := g.m
+	now := m.cfg.Clock.Now()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.checkLocked(now)
+	switch {
+	case done():
+		return nil, nil
+	case !g.isHeld():
+		return nil, g.notHeld(verb, g.err)
+	}
+	if g.extras.changed == nil {
+		g.extras.changed = make(chan struct{})
+	}
+	return g.extras.changed, nil
 }
 
 // awaitUpdate waits until done returns true, g is no longer held, or ctx ends. It calls done with
@@ -76,23 +108,10 @@ func (g *Grant) Downgrade(ctx context.Context) error {
 func (g *Grant) awaitUpdate(ctx context.Context, verb string, done func() bool) error {
 	m := g.m
 	for {
-		now := m.cfg.Clock.Now()
-		m.mu.Lock()
-		m.checkLocked(now)
-		switch {
-		case done():
-			m.mu.Unlock()
-			return nil
-		case !g.isHeld():
-			err := g.notHeld(verb, g.err)
-			m.mu.Unlock()
+		changed, err := g.untilUpdated(verb, done)
+		if changed == nil {
 			return err
 		}
-		if g.extras.changed == nil {
-			g.extras.changed = make(chan struct{})
-		}
-		changed := g.extras.changed
-		m.mu.Unlock()
 		select {
 		case <-changed:
 		case <-ctx.Done():

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
@@ -41,7 +40,7 @@ func (t Table) Retry(ctx context.Context, attempt func() error) error {
 			return err
 		}
 		select {
-		case <-time.After(backoff/2 + rand.N(backoff)):
+		case <-time.After(backoff/2 + base.Jitter(backoff)):
 		case <-ctx.Done():
 			return fmt.Errorf("%w; the last attempt ended with: %w", ctx.Err(), err)
 		}

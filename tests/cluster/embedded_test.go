@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/harness/fatalpanics"
 	"github.com/godistlock/distlock/internal/harness/fixture"
 	"github.com/godistlock/distlock/internal/harness/testhook"
 	"github.com/godistlock/distlock/internal/node"
@@ -196,7 +197,7 @@ func TestPanicWhileApplying(t *testing.T) {
 				applied := 0 // used only by the applying goroutine
 				c, err := join(ctx, cfg, hooked(node.Hooks{Applied: func(*raftfsm.Result) {
 					if applied++; applied == k {
-						panic("a bug")
+						panic(fatalpanics.Planted("a bug"))
 					}
 				}}))
 				if err != nil {
@@ -221,7 +222,7 @@ func TestPanicOfOneOfThree(t *testing.T) {
 		ms := newMembersIn(t, 3, func(i int) testhook.Environment {
 			return hooked(node.Hooks{Applied: func(*raftfsm.Result) {
 				if int(broken.Load()) == i {
-					panic("a bug")
+					panic(fatalpanics.Planted("a bug"))
 				}
 			}})
 		})

@@ -230,7 +230,7 @@ func readUses(tree fs.FS, file string, uses map[string]string) error {
 		if err != nil {
 			return err
 		}
-		name := path.Base(p)
+		name := path.Base(strings.TrimSuffix(p, "/v2"))
 		if s.Name != nil {
 			name = s.Name.Name
 		}

@@ -78,7 +78,7 @@ func TestVirtualOldDirectoriesReturnWithSlowLookups(t *testing.T) {
 		for _, m := range old {
 			if w.seed%2 == 1 {
 				m.cfg.Peers, m.cfg.Discover = nil, func(ctx context.Context) ([]string, error) {
-					return discovery.Resolve(ctx, []string{"shop.test:7950"}, names)
+					return discovery.Resolve(ctx, nil, []string{"shop.test:7950"}, names)
 				}
 			}
 		}

@@ -152,6 +152,7 @@ var sweeps = []func(*testing.T){
 	TestVirtualAListedProcessGetsItsVoteBack,
 	TestVirtualALostVoterIsReplaced,
 	TestVirtualANewClusterYields,
+	TestVirtualAPanicAtEverySite,
 	TestVirtualAReplacedVoterIsRemovedAtOnce,
 	TestVirtualASingleSeedRestarts,
 	TestVirtualAStandbyThatTheLeaderCannotReach,

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"sync/atomic"
 	"time"
+
+	"github.com/godistlock/distlock/internal/base"
 )
 
 // maxHanging bounds the calls that have ignored the end of their context, and still run.
@@ -20,8 +22,9 @@ type Store interface {
 // Client calls a Store, which is the user's code. A Store that hangs or panics only causes an
 // error. Client is safe for concurrent use.
 type Client struct {
-	Store Store
-	Group string
+	Store   Store
+	Group   string
+	Spawner *base.Spawner
 
 	running atomic.Int32
 }
@@ -82,7 +85,7 @@ func (c *Client) call(ctx context.Context, name string, limit time.Duration, do 
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	answered := make(chan answer, 1)
-	go func() { // ends with ctx, if the Store keeps its contract
+	c.Spawner.Go(func() { // ends with ctx, if the Store keeps its contract
 		a := answer{err: fmt.Errorf("its %s has ended its goroutine", name)}
 		defer func() {
 			if p := recover(); p != nil {
@@ -94,7 +97,7 @@ func (c *Client) call(ctx context.Context, name string, limit time.Duration, do 
 		if a = do(ctx); a.err != nil {
 			a.err = fmt.Errorf("its %s has failed: %w", name, a.err) // calls Error, which may panic too
 		}
-	}()
+	})
 	select {
 	case a := <-answered:
 		return a

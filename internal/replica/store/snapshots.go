@@ -43,8 +43,9 @@ func (m *memorySnapshots) Create(version raft.SnapshotVersion, index, term uint6
 	}
 	m.mu.Lock()
 	m.next++
-	id := fmt.Sprintf("%d-%d-%d", term, index, m.next)
+	number := m.next
 	m.mu.Unlock()
+	id := fmt.Sprintf("%d-%d-%d", term, index, number)
 	return &memorySink{store: m, meta: raft.SnapshotMeta{
 		Version: version, ID: id, Index: index, Term: term, Configuration: conf.Clone(), ConfigurationIndex: confIndex,
 	}}, nil

@@ -113,7 +113,7 @@ func TestResolveByTheDNS(t *testing.T) {
 		{"_other._tcp.shop.test.", nil, "_other._tcp.shop.test."},
 		{"nowhere.test.:7950", nil, "nowhere.test."},
 	} {
-		got, err := Resolve(t.Context(), []string{c.peer}, resolver)
+		got, err := Resolve(t.Context(), nil, []string{c.peer}, resolver)
 		if !slices.Equal(got, c.want) {
 			t.Errorf("%s: got %q, want %q", c.peer, got, c.want)
 		}

@@ -7,8 +7,9 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"sync"
 	"sync/atomic"
+
+	"github.com/godistlock/distlock/internal/base"
 )
 
 // Bounds of Resolve. The peers come from user code, and a name may have any number of records.
@@ -34,14 +35,14 @@ type Resolver interface {
 //
 // Lookups run concurrently. A nil resolver means the system's resolver. If a peer is invalid or
 // does not resolve before ctx ends, Resolve returns the other addresses together with an error.
-func Resolve(ctx context.Context, peers []string, resolver Resolver) ([]string, error) {
-	found, _, err := resolveEach(ctx, peers, resolver)
+func Resolve(ctx context.Context, spawner *base.Spawner, peers []string, resolver Resolver) ([]string, error) {
+	found, _, err := resolveEach(ctx, spawner, peers, resolver)
 	return flatten(found), err
 }
 
 // resolveEach returns the addresses and the error of each of the first MaxPeers peers, and all
 // errors as one.
-func resolveEach(ctx context.Context, peers []string, resolver Resolver) (found [][]netip.AddrPort, failed []error, _ error) {
+func resolveEach(ctx context.Context, spawner *base.Spawner, peers []string, resolver Resolver) (found [][]netip.AddrPort, failed []error, _ error) {
 	if resolver == nil {
 		resolver = net.DefaultResolver
 	}
@@ -50,16 +51,17 @@ func resolveEach(ctx context.Context, peers []string, resolver Resolver) (found 
 		f.add(fmt.Errorf("%d peers, only the first %d are used", len(peers), MaxPeers))
 		peers = peers[:MaxPeers]
 	}
-	s := &search{resolver: resolver, slots: make(chan struct{}, maxLookups)}
+	s := &search{spawner: spawner, resolver: resolver, slots: make(chan struct{}, maxLookups)}
 	found, failed = make([][]netip.AddrPort, len(peers)), make([]error, len(peers))
-	var wg sync.WaitGroup
+	var wg base.WaitGroup
 	for i, peer := range peers {
 		if ap, err := netip.ParseAddrPort(peer); err == nil && Dialable(peer) == nil {
 			// Start no goroutine: callers often pass thousands of IP addresses.
 			found[i] = []netip.AddrPort{netip.AddrPortFrom(ap.Addr().Unmap(), ap.Port())}
 			continue
 		}
-		wg.Go(func() { // ends with its lookups
+		s.spawner.GoIn(&wg, func() { // ends with its lookups
+			defer spawner.Catch(&failed[i])
 			found[i], failed[i] = s.peer(ctx, peer)
 		})
 	}
@@ -131,6 +133,7 @@ func (f *faults) err(what string) error {
 
 // search is the state of one Resolve call.
 type search struct {
+	spawner  *base.Spawner
 	resolver Resolver
 	slots    chan struct{} // cap maxLookups: held during a lookup
 	targets  atomic.Int64  // counts targets, including those beyond maxTargets
@@ -182,9 +185,10 @@ func (s *search) service(ctx context.Context, name string) ([]netip.AddrPort, er
 	}
 	found := make([][]netip.AddrPort, len(hosts))
 	failed := make([]error, len(hosts))
-	var wg sync.WaitGroup
+	var wg base.WaitGroup
 	for i, host := range hosts {
-		wg.Go(func() { // ends with its lookup
+		s.spawner.GoIn(&wg, func() { // ends with its lookup
+			defer s.spawner.Catch(&failed[i])
 			var ips []netip.Addr
 			ips, failed[i] = s.addrs(ctx, host, maxPerHost)
 			found[i] = withPorts(ips, ports[host])

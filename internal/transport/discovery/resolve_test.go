@@ -112,7 +112,7 @@ func TestResolve(t *testing.T) {
 			errs: []string{"neither host:port", "has no port: ", "port 0", "every address", "no addresses", `"http"`, "' ' cannot"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got, err := Resolve(t.Context(), c.peers, lookup)
+			got, err := Resolve(t.Context(), nil, c.peers, lookup)
 			if !slices.Equal(got, c.want) {
 				t.Errorf("got %q, want %q", got, c.want)
 			}
@@ -129,7 +129,7 @@ func TestResolve(t *testing.T) {
 }
 
 func TestResolveKeepsTheCause(t *testing.T) {
-	if _, err := Resolve(t.Context(), []string{"nowhere:1"}, names{}); !errors.Is(err, errNoHost) {
+	if _, err := Resolve(t.Context(), nil, []string{"nowhere:1"}, names{}); !errors.Is(err, errNoHost) {
 		t.Errorf("got %v, want one that matches the resolver's", err)
 	}
 }
@@ -143,7 +143,7 @@ func TestResolveEndsWithItsContext(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	lookup := names{"_some._tcp.shop": {"hangs:1"}}
-	got, err := Resolve(ctx, peers, lookup)
+	got, err := Resolve(ctx, nil, peers, lookup)
 	if !slices.Equal(got, []string{"10.0.0.1:2"}) || !errors.Is(err, context.Canceled) {
 		t.Errorf("got %q, %v: want the address beside context.Canceled", got, err)
 	}
@@ -183,7 +183,7 @@ func TestResolveIsBounded(t *testing.T) {
 	for i := range ten {
 		ten[i] = fmt.Sprintf("10.0.0.%d", i+1)
 	}
-	got, err := Resolve(t.Context(), peers, names{"many": ten})
+	got, err := Resolve(t.Context(), nil, peers, names{"many": ten})
 	if len(got) != MaxAddrs {
 		t.Errorf("%d addresses, want %d", len(got), MaxAddrs)
 	}
@@ -204,7 +204,7 @@ func TestResolveBoundsServices(t *testing.T) {
 			c.names[name] = append(c.names[name], fmt.Sprintf("pod-%d.shop-%d.:%d", j, i, j+1))
 		}
 	}
-	_, err := Resolve(t.Context(), peers, c)
+	_, err := Resolve(t.Context(), nil, peers, c)
 	if c.all != maxTargets {
 		t.Errorf("%d targets were looked up, want %d", c.all, maxTargets)
 	}
@@ -219,7 +219,7 @@ func TestResolveBoundsServices(t *testing.T) {
 	for i := range 1000 {
 		gone["_lock._tcp.shop"] = append(gone["_lock._tcp.shop"], fmt.Sprintf("pod-%d.:1", i))
 	}
-	if _, err := Resolve(t.Context(), []string{"_lock._tcp.shop"}, gone); err == nil || len(err.Error()) > 4096 || !strings.Contains(err.Error(), "and 984 more") {
+	if _, err := Resolve(t.Context(), nil, []string{"_lock._tcp.shop"}, gone); err == nil || len(err.Error()) > 4096 || !strings.Contains(err.Error(), "and 984 more") {
 		t.Errorf("of a service whose 1000 targets are gone: %v", err)
 	}
 
@@ -227,7 +227,7 @@ func TestResolveBoundsServices(t *testing.T) {
 	for i := range 1000 {
 		many.names["_lock._tcp.host"] = append(many.names["_lock._tcp.host"], fmt.Sprintf("host.:%d", i+1))
 	}
-	got, err := Resolve(t.Context(), []string{"_lock._tcp.host"}, many)
+	got, err := Resolve(t.Context(), nil, []string{"_lock._tcp.host"}, many)
 	if len(got) != maxPorts || err != nil || many.all != 1 {
 		t.Errorf("%d addresses by %d lookups, %v; want %d by one", len(got), many.all, err, maxPorts)
 	}

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/godistlock/distlock/internal/base"
 )
 
 // MaxLookup is the longest time for a lookup of the seeds. It outlasts the five seconds after which
@@ -28,8 +30,8 @@ type Listing struct {
 // and so does a service if the lookup of one of its targets fails in this way.
 // The function returns the Listing together with all errors, and is safe for concurrent use.
 // A call of discover may outlive its caller, until MaxLookup has passed or lifetime ends.
-func Seeds(lifetime context.Context, configured []string, discover func(context.Context) ([]string, error), names Resolver) func(context.Context) (Listing, error) {
-	static, dynamic := &source{names: names}, &source{names: names}
+func Seeds(lifetime context.Context, spawner *base.Spawner, configured []string, discover func(context.Context) ([]string, error), names Resolver) func(context.Context) (Listing, error) {
+	static, dynamic := &source{spawner: spawner, names: names}, &source{spawner: spawner, names: names}
 	peers := func(ctx context.Context) (l Listing, err error) {
 		var found [][]netip.AddrPort
 		found, l.Unknown, err = static.resolve(ctx, configured)
@@ -43,10 +45,13 @@ func Seeds(lifetime context.Context, configured []string, discover func(context.
 	if discover == nil {
 		return peers
 	}
-	d := &discoverer{lifetime: lifetime, discover: discover}
+	d := &discoverer{spawner: spawner, lifetime: lifetime, discover: discover}
 	return func(ctx context.Context) (l Listing, err error) {
-		var looked sync.WaitGroup
-		looked.Go(func() { l, err = peers(ctx) })
+		var looked base.WaitGroup
+		spawner.GoIn(&looked, func() {
+			defer spawner.Catch(&err)
+			l, err = peers(ctx)
+		})
 		given, known, derr := d.latest(ctx)
 		found, unknown, rerr := dynamic.resolve(ctx, given)
 		if !known {
@@ -85,7 +90,8 @@ func fixedAmong(peers []string, found [][]netip.AddrPort) map[string]bool {
 
 // source resolves one list of peers again and again, and remembers the last result of each name.
 type source struct {
-	names Resolver
+	spawner *base.Spawner
+	names   Resolver
 
 	mu   sync.Mutex // guards last
 	last map[string][]netip.AddrPort
@@ -93,7 +99,7 @@ type source struct {
 
 // resolve returns the addresses of each peer, and Listing.Unknown. A malformed peer lists nothing.
 func (s *source) resolve(ctx context.Context, peers []string) (found [][]netip.AddrPort, unknown []string, _ error) {
-	found, failed, err := resolveEach(ctx, peers, s.names)
+	found, failed, err := resolveEach(ctx, s.spawner, peers, s.names)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	last := make(map[string][]netip.AddrPort)
@@ -116,6 +122,7 @@ func (s *source) resolve(ctx context.Context, peers []string) (found [][]netip.A
 // discoverer runs at most one call of Config.Discover at a time, because the user's function may
 // ignore its context and never return.
 type discoverer struct {
+	spawner  *base.Spawner
 	lifetime context.Context
 	discover func(context.Context) ([]string, error)
 
@@ -148,20 +155,7 @@ type discovered struct {
 // found waits for the result of Discover until ctx ends. If Discover has not returned by then, the
 // next call of found waits for the same result.
 func (d *discoverer) found(ctx context.Context) ([]string, error) {
-	d.mu.Lock()
-	a := d.pending
-	if a == nil {
-		a = &discovered{done: make(chan struct{})}
-		d.pending = a
-		go func() { // ends when the user's function returns, which the Cluster cannot force
-			defer close(a.done)
-			// Later callers share this call, so the deadline of the first one must not end it.
-			ctx, cancel := context.WithTimeout(d.lifetime, MaxLookup)
-			defer cancel()
-			a.peers, a.err = d.discover(ctx)
-		}()
-	}
-	d.mu.Unlock()
+	a := d.call()
 	select {
 	case <-a.done:
 		d.mu.Lock()
@@ -173,4 +167,24 @@ func (d *discoverer) found(ctx context.Context) ([]string, error) {
 	case <-ctx.Done():
 		return nil, fmt.Errorf("it has not come back: %w", ctx.Err())
 	}
+}
+
+// call returns the pending call of Discover. If there is none, it begins one.
+func (d *discoverer) call() *discovered {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.pending != nil {
+		return d.pending
+	}
+	a := &discovered{done: make(chan struct{})}
+	d.pending = a
+	d.spawner.Go(func() { // ends when the user's function returns, which the Cluster cannot force
+		defer close(a.done)
+		defer d.spawner.Catch(&a.err)
+		// Later callers share this call, so the deadline of the first one must not end it.
+		ctx, cancel := context.WithTimeout(d.lifetime, MaxLookup)
+		defer cancel()
+		a.peers, a.err = d.discover(ctx)
+	})
+	return a
 }

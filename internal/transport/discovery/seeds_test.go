@@ -103,7 +103,7 @@ func TestSeedsOverSeveralLookups(t *testing.T) {
 			var z zone
 			discover := func(context.Context) ([]string, error) { return []string{c.peer}, nil }
 			for from, seeds := range map[string]func(context.Context) (Listing, error){
-				"Peers": Seeds(t.Context(), []string{c.peer}, nil, &z), "Discover": Seeds(t.Context(), nil, discover, &z),
+				"Peers": Seeds(t.Context(), nil, []string{c.peer}, nil, &z), "Discover": Seeds(t.Context(), nil, nil, discover, &z),
 			} {
 				for i, l := range c.lookups {
 					z.names = l.zone
@@ -122,7 +122,7 @@ func TestFixedAddresses(t *testing.T) {
 		"mixed": {"10.0.4.1", "2001:db8::2", "2001:db8::3"}, "_locks._tcp.shop": {"target:1"}, "target": {"10.0.5.1"},
 	}}
 	discover := func(context.Context) ([]string, error) { return []string{"10.0.6.1:1"}, nil }
-	l, err := Seeds(t.Context(), []string{"10.0.0.1:1", "one:1", "many:1", "dual:1", "mixed:1", "_locks._tcp.shop"}, discover, z)(t.Context())
+	l, err := Seeds(t.Context(), nil, []string{"10.0.0.1:1", "one:1", "many:1", "dual:1", "mixed:1", "_locks._tcp.shop"}, discover, z)(t.Context())
 	want := []string{"10.0.0.1:1", "10.0.1.1:1", "10.0.3.1:1", "10.0.4.1:1", "[2001:db8::1]:1"}
 	if got := slices.Sorted(maps.Keys(l.Fixed)); err != nil || !slices.Equal(got, want) || len(l.Addrs) != 11 {
 		t.Errorf("of %q, %q are fixed (%v); want %q", l.Addrs, got, err, want)
@@ -133,7 +133,7 @@ func TestSeedsWhileDiscoverFails(t *testing.T) {
 	errRegistry := errors.New("the registry is down")
 	var found []string
 	var failure error
-	seeds := Seeds(t.Context(), []string{"10.0.0.9:1"}, func(context.Context) ([]string, error) { return found, failure }, nil)
+	seeds := Seeds(t.Context(), nil, []string{"10.0.0.9:1"}, func(context.Context) ([]string, error) { return found, failure }, nil)
 	for i, c := range []struct {
 		found []string
 		err   error
@@ -163,7 +163,7 @@ func TestSeedsWhileDiscoverFails(t *testing.T) {
 // A slow Discover is unknown until it returns. Its callers share one call.
 func TestSeedsWhileDiscoverIsSlow(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		seeds := Seeds(t.Context(), nil, func(context.Context) ([]string, error) {
+		seeds := Seeds(t.Context(), nil, nil, func(context.Context) ([]string, error) {
 			time.Sleep(2500 * time.Millisecond)
 			return []string{"10.0.0.1:1"}, nil
 		}, nil)
@@ -180,7 +180,7 @@ func TestSeedsWhileDiscoverIsSlow(t *testing.T) {
 
 func TestDiscoverMayReturnLists(t *testing.T) {
 	discover := func(context.Context) ([]string, error) { return []string{"10.0.0.1:1, 10.0.0.2:1\n", ""}, nil }
-	l, err := Seeds(t.Context(), nil, discover, nil)(t.Context())
+	l, err := Seeds(t.Context(), nil, nil, discover, nil)(t.Context())
 	if err != nil || !slices.Equal(l.Addrs, []string{"10.0.0.1:1", "10.0.0.2:1"}) {
 		t.Errorf("%q, %v", l.Addrs, err)
 	}

@@ -201,9 +201,7 @@ func (m *Mux) serve(c *Conn) {
 		m.logRefusal(c, h, a, err)
 		return
 	}
-	m.mu.Lock()
-	ch := m.channel(h.Kind)
-	m.mu.Unlock()
+	ch := m.queueFor(h.Kind)
 	timer := time.NewTimer(time.Until(deadline))
 	defer timer.Stop()
 	select {
@@ -256,6 +254,13 @@ func (m *Mux) refuseUnauthenticated(c *Conn, a wire.Welcome) (wire.Welcome, erro
 	a.Version = wire.ProtocolVersion
 	_, err := c.raw.Write(encodeWelcome(a))
 	return a, err
+}
+
+// queueFor is channel for a caller that does not hold mu.
+func (m *Mux) queueFor(kind wire.Kind) chan *Conn {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.channel(kind)
 }
 
 // secure sets the handshake's deadline and wraps the raw stream. An incoming stream must send its

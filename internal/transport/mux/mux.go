@@ -56,7 +56,8 @@ type Config struct {
 	// set, and it is closed when the Mux closes. Nil leaves the stream as it is.
 	Secure Secure
 
-	Logger *slog.Logger // nil: nothing is logged
+	Spawner *base.Spawner
+	Logger  *slog.Logger // nil: nothing is logged
 }
 
 // Mux accepts and dials the streams of one port. It is safe for concurrent use.
@@ -67,7 +68,7 @@ type Mux struct {
 	ctx     context.Context   // ends at Close: dials in progress end with it
 	cancel  context.CancelFunc
 	// The accept loop and the handshakes of incoming streams; Close waits for them.
-	wg sync.WaitGroup
+	wg base.WaitGroup
 
 	mu      sync.Mutex // guards the fields below
 	closed  bool       // Close has begun
@@ -104,7 +105,7 @@ func newMux(cfg Config, limit count) *Mux {
 		m.log = slog.New(slog.DiscardHandler)
 	}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
-	m.wg.Go(m.acceptLoop) // ends when Close closes the listener
+	m.cfg.Spawner.GoIn(&m.wg, m.acceptLoop) // ends when Close closes the listener
 	return m
 }
 
@@ -310,15 +311,7 @@ func (m *Mux) AcceptError() error {
 func (m *Mux) incoming(raw net.Conn) {
 	c := &Conn{Conn: raw, raw: raw, mux: m, host: hostOf(raw), incoming: true, pending: true, closing: make(chan struct{})}
 	m.makeRoom(c.host)
-	m.mu.Lock()
-	ok := !m.closed && m.load.begin(c.host)
-	if ok {
-		m.streams[c] = struct{}{}
-		m.pending[c] = struct{}{}
-		m.wg.Add(1) // safe while Close waits: the accept loop keeps the count above zero
-	}
-	m.mu.Unlock()
-	if !ok {
+	if !m.beginHandshake(c) {
 		raw.Close() // no Hello was read, so no refusal is sent
 		m.charge(rejectionCharge)
 		if m.ctx.Err() == nil && m.logDue(c.host, "pending") {
@@ -326,10 +319,21 @@ func (m *Mux) incoming(raw net.Conn) {
 		}
 		return
 	}
-	go func() { // ends within HandshakeTimeout, or when Close closes the stream
-		defer m.wg.Done()
-		m.serve(c)
-	}()
+	// This is safe while Close waits, because the accept loop keeps the count of wg above zero.
+	// The goroutine ends within HandshakeTimeout, or when Close closes the stream.
+	m.cfg.Spawner.GoIn(&m.wg, func() { m.serve(c) })
+}
+
+// beginHandshake tracks the incoming stream c, and reports whether there was a slot for it.
+func (m *Mux) beginHandshake(c *Conn) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.closed || !m.load.begin(c.host) {
+		return false
+	}
+	m.streams[c] = struct{}{}
+	m.pending[c] = struct{}{}
+	return true
 }
 
 // hostOf returns the host that a stream counts for, as hostIn does.
@@ -390,16 +394,20 @@ func (m *Mux) open(ctx context.Context, addr string, kind wire.Kind, target wire
 	return c, c.welcome, nil
 }
 
-func (m *Mux) dial(ctx context.Context, addr string, kind wire.Kind, target wire.UUID, outsider bool) (*Conn, error) {
+// mayDial is usable for a caller that does not hold mu.
+func (m *Mux) mayDial(kind wire.Kind) error {
 	m.mu.Lock()
-	err := m.usable(kind)
-	m.mu.Unlock()
-	if err != nil {
+	defer m.mu.Unlock()
+	return m.usable(kind)
+}
+
+func (m *Mux) dial(ctx context.Context, addr string, kind wire.Kind, target wire.UUID, outsider bool) (*Conn, error) {
+	if err := m.mayDial(kind); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(m.ctx, cancel)()
+	defer m.cfg.Spawner.AfterDone(m.ctx, cancel)()
 
 	raw, err := m.cfg.Dial(ctx, addr)
 	if err != nil {
@@ -410,7 +418,7 @@ func (m *Mux) dial(ctx context.Context, addr string, kind wire.Kind, target wire
 		raw.Close()
 		return nil, err
 	}
-	stop := context.AfterFunc(ctx, c.abort)
+	stop := m.cfg.Spawner.AfterDone(ctx, c.abort)
 	err = m.clientHandshake(c, addr, target, outsider)
 	if !stop() && err == nil {
 		err = ctx.Err() // too late: the stream is being closed

@@ -5,11 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/godistlock/distlock/internal/base"
 )
 
 const (
@@ -26,33 +27,28 @@ const (
 // Conn.Close, which waits for them. They may call Conn.Fail.
 type Handler interface {
 	// Call answers a call on its own goroutine, and may keep body. ctx ends when the caller cancels or
-	// the connection breaks, and Call must then return. A panic is logged and answered with CodePanic.
+	// the connection breaks, and Call must then return.
 	Call(ctx context.Context, c *Conn, kind uint8, body []byte) ([]byte, error)
 	// Message receives the messages in the order of sending. It runs on the reader's goroutine, so it
-	// must not block. body is valid only during the call. A panic is logged and breaks the connection.
+	// must not block. body is valid only during the call.
 	Message(c *Conn, kind uint8, body []byte)
 	// Closed is called once, after all calls of Message and Call have returned. It must not wait for
 	// the connection.
 	Closed(c *Conn)
 }
 
-// Options configures a Conn.
-type Options struct {
-	Logger *slog.Logger // for panics of the Handler; nil: nothing is logged
-}
-
 // Conn is an RPC connection. It is safe for concurrent use.
 type Conn struct {
 	nc      net.Conn
 	handler Handler
-	opts    Options
+	spawner *base.Spawner
 
 	ctx     context.Context // the parent context of incoming calls; ends with the connection
 	cancel  context.CancelFunc
 	done    chan struct{}        // closed when the connection breaks
 	ended   chan struct{}        // closed when all its goroutines have returned
 	wake    chan struct{}        // capacity 1: queue is no longer empty
-	wg      sync.WaitGroup       // writer and handlers; the reader waits for them
+	wg      base.WaitGroup       // writer and handlers; the reader waits for them
 	writeBy time.Time            // the write deadline; only the writer uses it
 	onward  atomic.Pointer[Conn] // set by Splice; receives the frames instead of handler
 
@@ -76,21 +72,18 @@ type result struct {
 }
 
 // New takes ownership of nc and starts reading. h may be nil if only replies are expected.
-func New(nc net.Conn, h Handler, opts Options) *Conn {
-	c := newConn(nc, h, opts)
+func New(nc net.Conn, h Handler, spawner *base.Spawner) *Conn {
+	c := newConn(nc, h, spawner)
 	c.start()
 	return c
 }
 
-func newConn(nc net.Conn, h Handler, opts Options) *Conn {
-	if opts.Logger == nil {
-		opts.Logger = slog.New(slog.DiscardHandler)
-	}
+func newConn(nc net.Conn, h Handler, spawner *base.Spawner) *Conn {
 	if h == nil {
 		h = noHandler{}
 	}
 	c := &Conn{
-		nc: nc, handler: h, opts: opts,
+		nc: nc, handler: h, spawner: spawner,
 		done: make(chan struct{}), ended: make(chan struct{}), wake: make(chan struct{}, 1),
 		calls: map[uint64]chan<- result{}, running: map[uint64]context.CancelFunc{},
 	}
@@ -99,8 +92,8 @@ func newConn(nc net.Conn, h Handler, opts Options) *Conn {
 }
 
 func (c *Conn) start() {
-	c.wg.Go(c.write) // ends when the connection breaks
-	go c.run()       // ends when the connection breaks; Close waits for it
+	c.spawner.GoIn(&c.wg, c.write) // ends when the connection breaks
+	c.spawner.Go(c.run)            // ends when the connection breaks; Close waits for it
 }
 
 // run reads until the connection breaks, and then waits for the other goroutines.
@@ -126,13 +119,13 @@ func (c *Conn) Fail(cause error) {
 	if errors.Is(cause, io.EOF) {
 		cause = errors.New("closed by the other side")
 	}
+	broken := fmt.Errorf("%w: %w", ErrBroken, cause)
 	c.mu.Lock()
 	if c.err != nil {
 		c.mu.Unlock()
 		return
 	}
-	c.err = fmt.Errorf("%w: %w", ErrBroken, cause)
-	c.queue = nil
+	c.err, c.queue = broken, nil
 	c.mu.Unlock()
 	close(c.done)
 	c.cancel()
@@ -153,6 +146,9 @@ func (c *Conn) Err() error {
 // Stream returns the underlying stream, for its Hello and addresses. Do not read or write it.
 func (c *Conn) Stream() net.Conn { return c.nc }
 
+// Spawner returns the Spawner that New was given.
+func (c *Conn) Spawner() *base.Spawner { return c.spawner }
+
 // Send queues a copy of body as a message, and does not block. Messages arrive in order and without
 // gaps until the connection breaks. An error other than ErrTooLarge means that the connection is
 // broken.
@@ -160,7 +156,6 @@ func (c *Conn) Send(kind uint8, body []byte) error {
 	if len(body) > MaxBody {
 		return ErrTooLarge
 	}
-	c.mu.Lock()
 	return c.enqueue(frame{typ: frameMessage, kind: kind, body: body})
 }
 
@@ -170,10 +165,11 @@ func (c *Conn) SendWait(ctx context.Context, kind uint8, body []byte) error {
 	if len(body) > MaxBody {
 		return ErrTooLarge
 	}
-	if !c.lockWithRoom(ctx.Done()) {
+	err := c.enqueueWithRoom(frame{typ: frameMessage, kind: kind, body: body}, ctx.Done())
+	if errors.Is(err, errGaveUp) {
 		return context.Cause(ctx)
 	}
-	return c.enqueue(frame{typ: frameMessage, kind: kind, body: body})
+	return err
 }
 
 // Call sends a call and blocks until the reply arrives, ctx ends or the connection breaks. An error
@@ -188,10 +184,7 @@ func (c *Conn) Call(ctx context.Context, kind uint8, body []byte) ([]byte, error
 		return nil, err
 	}
 	ch := make(chan result, 1)
-	c.mu.Lock()
-	c.lastID++
-	id := callID(c.lastID)
-	c.calls[id] = ch
+	id := c.register(ch)
 	if err := c.enqueue(frame{typ: frameCall, id: id, kind: kind, body: body}); err != nil {
 		return nil, err
 	}
@@ -199,13 +192,10 @@ func (c *Conn) Call(ctx context.Context, kind uint8, body []byte) ([]byte, error
 	case r := <-ch:
 		return r.body, r.err
 	case <-ctx.Done():
-		c.mu.Lock()
-		if _, waiting := c.calls[id]; !waiting { // the reply has just arrived
-			c.mu.Unlock()
+		if c.unregister(id) == nil { // the reply has just arrived
 			r := <-ch
 			return r.body, r.err
 		}
-		delete(c.calls, id)
 		_ = c.enqueue(frame{typ: frameCancel, id: id}) // a broken connection has cancelled it too
 		return nil, ctx.Err()
 	case <-c.done:
@@ -216,4 +206,23 @@ func (c *Conn) Call(ctx context.Context, kind uint8, body []byte) ([]byte, error
 			return nil, c.Err()
 		}
 	}
+}
+
+// register returns the ID of a new outgoing call, whose result goes to ch.
+func (c *Conn) register(ch chan<- result) uint64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.lastID++
+	id := callID(c.lastID)
+	c.calls[id] = ch
+	return id
+}
+
+// unregister forgets an outgoing call. It returns the call's channel, or nil if it was forgotten.
+func (c *Conn) unregister(id uint64) chan<- result {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	ch := c.calls[id]
+	delete(c.calls, id)
+	return ch
 }

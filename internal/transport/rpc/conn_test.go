@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"strings"
 	"sync"
@@ -16,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -53,9 +53,9 @@ func waitForEnd(ctx context.Context, _ *Conn, _ uint8, _ []byte) ([]byte, error)
 }
 
 // pair connects two Conns by net.Pipe, which exposes code that relies on buffering.
-func pair(t testing.TB, near, far Handler, opts Options) (*Conn, *Conn) {
+func pair(t testing.TB, near, far Handler, spawner *base.Spawner) (*Conn, *Conn) {
 	a, b := net.Pipe()
-	x, y := New(a, near, opts), New(b, far, opts)
+	x, y := New(a, near, spawner), New(b, far, spawner)
 	t.Cleanup(func() { x.Close(); y.Close() })
 	return x, y
 }
@@ -76,7 +76,7 @@ func loopback(t testing.TB, near, far Handler) (*Conn, *Conn) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	x, y := New(a, near, Options{}), New(b, far, Options{})
+	x, y := New(a, near, nil), New(b, far, nil)
 	t.Cleanup(func() { x.Close(); y.Close() })
 	return x, y
 }
@@ -177,8 +177,8 @@ func TestQueuedFramesGoOutInOneWrite(t *testing.T) {
 	a, b := net.Pipe()
 	nc := &counted{Conn: a, begun: make(chan struct{}), hold: make(chan struct{})}
 	got := make(chan uint8, 101)
-	x := New(nc, nil, Options{})
-	y := New(b, handler{message: func(_ *Conn, kind uint8, _ []byte) { got <- kind }}, Options{})
+	x := New(nc, nil, nil)
+	y := New(b, handler{message: func(_ *Conn, kind uint8, _ []byte) { got <- kind }}, nil)
 	defer x.Close()
 	defer y.Close()
 	x.Send(0, nil)
@@ -210,7 +210,7 @@ func TestRemoteErrors(t *testing.T) {
 	}
 	x, _ := pair(t, nil, handler{call: func(_ context.Context, _ *Conn, kind uint8, _ []byte) ([]byte, error) {
 		return nil, tests[kind].err
-	}}, Options{})
+	}}, nil)
 	for i, tt := range tests {
 		_, err := x.Call(t.Context(), uint8(i), nil)
 		var remote *RemoteError
@@ -223,22 +223,25 @@ func TestRemoteErrors(t *testing.T) {
 	}
 }
 
-func TestHandlerPanicsAreRecovered(t *testing.T) {
-	var log bytes.Buffer
-	closed := make(chan struct{})
-	x, y := pair(t, nil, handler{
-		call:    func(context.Context, *Conn, uint8, []byte) ([]byte, error) { panic("in call") },
-		message: func(*Conn, uint8, []byte) { panic("in message") },
-		closed:  func(*Conn) { close(closed) },
-	}, Options{Logger: slog.New(slog.NewTextHandler(&log, nil))})
-	var remote *RemoteError
-	if _, err := x.Call(t.Context(), 1, nil); !errors.As(err, &remote) || remote.Code != CodePanic {
-		t.Errorf("got %v", err)
-	}
-	x.Send(1, nil)
-	<-closed
-	if y.Err() == nil || !strings.Contains(log.String(), "in call") || !strings.Contains(log.String(), "in message") {
-		t.Errorf("%v, log:\n%s", y.Err(), &log)
+func TestPanicsOfTheHandlerReachTheSpawner(t *testing.T) {
+	for where, provoke := range map[string]func(context.Context, *Conn){
+		"in call":    func(ctx context.Context, c *Conn) { c.Call(ctx, 1, nil) },
+		"in message": func(_ context.Context, c *Conn) { c.Send(1, nil) },
+	} {
+		virtualtime.Test(t, func(t *testing.T) {
+			spawner := base.NewSpawner()
+			x, _ := pair(t, nil, handler{
+				call:    func(context.Context, *Conn, uint8, []byte) ([]byte, error) { panic("in call") },
+				message: func(*Conn, uint8, []byte) { panic("in message") },
+			}, spawner)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			provoke(ctx, x)
+			<-spawner.Panicked()
+			if err := spawner.Err(); !strings.Contains(err.Error(), where) {
+				t.Errorf("%s: the Spawner has caught %v", where, err)
+			}
+		})
 	}
 }
 
@@ -252,7 +255,7 @@ func TestCancellationReachesTheHandler(t *testing.T) {
 				<-answer
 			}
 			return []byte("late"), nil
-		}}, Options{})
+		}}, nil)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if _, err := x.Call(ctx, 1, nil); err != context.DeadlineExceeded {
@@ -293,7 +296,7 @@ func TestBrokenConnection(t *testing.T) {
 						t.Error("Closed came before a handler had returned")
 					}
 				},
-			}, Options{})
+			}, nil)
 		errs := make(chan error)
 		go func() {
 			_, err := x.Call(t.Context(), 1, nil)
@@ -327,7 +330,7 @@ func TestBrokenConnection(t *testing.T) {
 
 func TestHandlersMayFailTheConnection(t *testing.T) {
 	reason := errors.New("makes no sense")
-	x, y := pair(t, nil, handler{message: func(c *Conn, _ uint8, _ []byte) { c.Fail(reason) }}, Options{})
+	x, y := pair(t, nil, handler{message: func(c *Conn, _ uint8, _ []byte) { c.Fail(reason) }}, nil)
 	x.Send(1, nil)
 	<-y.Done()
 	<-x.Done()
@@ -340,7 +343,7 @@ func TestTooManyCalls(t *testing.T) {
 	for name, c := range map[string]struct{ fit, size int }{"in number": {MaxCalls, 1}, "in bytes": {16, MaxCallBytes / 16}} {
 		t.Run(name, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
-				x, y := pair(t, nil, handler{call: waitForEnd}, Options{})
+				x, y := pair(t, nil, handler{call: waitForEnd}, nil)
 				ctx, cancel := context.WithCancel(t.Context())
 				var wg sync.WaitGroup
 				busy, body := 0, make([]byte, c.size)
@@ -373,7 +376,7 @@ func TestTooManyCalls(t *testing.T) {
 func TestSlowPeerIsDisconnected(t *testing.T) {
 	a, b := net.Pipe() // b never reads
 	defer b.Close()
-	x := New(a, nil, Options{})
+	x := New(a, nil, nil)
 	defer x.Close()
 	var err error
 	body, sent := make([]byte, MaxBody), 0
@@ -390,7 +393,7 @@ func TestSlowPeerIsDisconnected(t *testing.T) {
 
 func TestKeepaliveHoldsAnIdleConnection(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		x, y := pair(t, nil, handler{call: echo}, Options{})
+		x, y := pair(t, nil, handler{call: echo}, nil)
 		time.Sleep(5 * time.Minute)
 		if _, err := y.Call(t.Context(), 1, nil); err == nil {
 			t.Error("a call without a handler was answered")
@@ -411,7 +414,7 @@ func TestKeepaliveBreaksASilentConnection(t *testing.T) {
 		a, b := net.Pipe()
 		defer b.Close()
 		begin := time.Now()
-		x := New(blackhole{a}, nil, Options{})
+		x := New(blackhole{a}, nil, nil)
 		defer x.Close()
 		busy := make(chan struct{})
 		go func() { // outgoing messages must not keep the connection alive
@@ -433,7 +436,7 @@ func TestKeepaliveBreaksAStalledWrite(t *testing.T) {
 		a, b := net.Pipe() // b is never read
 		defer b.Close()
 		begin := time.Now()
-		x := New(a, nil, Options{})
+		x := New(a, nil, nil)
 		x.Send(1, nil)
 		<-x.Done()
 		if d := time.Since(begin); d != BrokenAfter {
@@ -445,7 +448,7 @@ func TestKeepaliveBreaksAStalledWrite(t *testing.T) {
 
 func TestPingsCannotFillTheQueue(t *testing.T) {
 	a, b := net.Pipe()
-	x := New(a, nil, Options{})
+	x := New(a, nil, nil)
 	defer x.Close()
 	defer b.Close()
 	ping := appendFrame(nil, frame{typ: framePing})
@@ -468,7 +471,7 @@ func TestMalformedFramesBreakTheConnection(t *testing.T) {
 		"an endless reason": appendFrame(nil, frame{typ: frameFailed, body: make([]byte, wire.MaxText+1)}),
 	} {
 		a, b := net.Pipe()
-		x := New(a, handler{call: waitForEnd}, Options{})
+		x := New(a, handler{call: waitForEnd}, nil)
 		go io.Copy(io.Discard, b)
 		b.Write(p)
 		<-x.Done()
@@ -479,7 +482,7 @@ func TestMalformedFramesBreakTheConnection(t *testing.T) {
 		b.Close()
 	}
 	a, b := net.Pipe()
-	x := New(a, nil, Options{})
+	x := New(a, nil, nil)
 	defer x.Close()
 	defer b.Close()
 	// Frames with unknown IDs are ignored.
@@ -512,7 +515,7 @@ func TestPeerThatNeverReadsIsDisconnected(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		a, b := net.Pipe()
 		defer b.Close()
-		x := New(a, nil, Options{})
+		x := New(a, nil, nil)
 		defer x.Close()
 		began := time.Now()
 		if err := x.Send(1, []byte("never read")); err != nil {
@@ -536,7 +539,7 @@ func TestPeerThatNeverReadsIsDisconnected(t *testing.T) {
 // A connection can still write after it was idle for longer than the write timeout.
 func TestIdleConnectionCanStillWrite(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		x, _ := pair(t, nil, handler{call: func(context.Context, *Conn, uint8, []byte) ([]byte, error) { return make([]byte, 3*writeStep), nil }}, Options{})
+		x, _ := pair(t, nil, handler{call: func(context.Context, *Conn, uint8, []byte) ([]byte, error) { return make([]byte, 3*writeStep), nil }}, nil)
 		for range 3 {
 			if _, err := x.Call(t.Context(), 1, make([]byte, 2*writeStep)); err != nil {
 				t.Fatal(err)
@@ -549,7 +552,7 @@ func TestIdleConnectionCanStillWrite(t *testing.T) {
 // SendWait waits while the other side does not read, at most until its context ends.
 func TestSendSlowlyWaitsForRoom(t *testing.T) {
 	near, far := net.Pipe()
-	c := New(near, nil, Options{})
+	c := New(near, nil, nil)
 	defer c.Close()
 	defer far.Close()
 	body := make([]byte, MaxRelayQueue)

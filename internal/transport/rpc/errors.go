@@ -16,11 +16,9 @@ var (
 	ErrTooLarge = fmt.Errorf("message of more than %d bytes", MaxBody)
 )
 
-// Codes of a RemoteError that this package reserves. Handlers may use all other codes.
-const (
-	CodeBusy  uint8 = 255 // MaxCalls or MaxCallBytes is reached; the call did not run
-	CodePanic uint8 = 254 // the handler panicked; the outcome is unknown
-)
+// CodeBusy is the code of a RemoteError if MaxCalls or MaxCallBytes is reached; the call did not
+// run. Handlers may use the codes below 254, which older builds send after a panic.
+const CodeBusy uint8 = 255
 
 // RemoteError is an error from the peer's Handler.Call. A handler returns a *RemoteError to choose
 // the code. Any other error is sent with code 0 and its text.

@@ -14,7 +14,7 @@ func (logForger) Call(context.Context, *Conn, uint8, []byte) ([]byte, error) {
 }
 
 func TestReasonOfAFailedCallIsPrintable(t *testing.T) {
-	c, _ := pair(t, logForger{}, logForger{}, Options{})
+	c, _ := pair(t, logForger{}, logForger{}, nil)
 	if _, err := c.Call(t.Context(), 1, nil); err == nil || err.Error() != "x ERROR forged?[2J" {
 		t.Errorf("the call fails with %q", err)
 	}

@@ -172,7 +172,7 @@ func FuzzConn(f *testing.F) {
 		virtualtime.Test(t, func(t *testing.T) {
 			near, far := net.Pipe()
 			ended := 0
-			c := New(near, handler{call: echo, closed: func(*Conn) { ended++ }}, Options{})
+			c := New(near, handler{call: echo, closed: func(*Conn) { ended++ }}, nil)
 			said := make(chan []byte)
 			go func() { // ends with the pipe
 				all, _ := io.ReadAll(far)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"runtime/debug"
 	"strings"
 	"time"
 
@@ -13,46 +12,55 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// enqueue gives a frame to the writer. It is called with c.mu held and unlocks it.
+// enqueue gives a frame to the writer. It breaks the connection if too many bytes are waiting.
 func (c *Conn) enqueue(f frame) error {
-	if err := c.err; err != nil {
-		c.mu.Unlock()
-		return err
-	}
-	if c.writing+len(c.queue)+len(f.body) > MaxQueued && c.writing+len(c.queue) > 0 {
-		c.mu.Unlock()
+	room, err := c.offer(f, MaxQueued-len(f.body))
+	if room != nil {
 		c.Fail(fmt.Errorf("%w: %d MiB are waiting", ErrSlow, MaxQueued>>20))
 		return c.Err()
 	}
-	wasEmpty := len(c.queue) == 0
-	c.queue = appendFrame(c.queue, f)
-	c.mu.Unlock()
-	if wasEmpty { // otherwise the writer was already woken
-		base.Wake(c.wake)
-	}
-	return nil
+	return err
 }
 
-// lockWithRoom locks c.mu when fewer than MaxRelayQueue bytes wait to be written, or when c is
-// broken. It returns false, without the lock, if giveUp is closed before.
-func (c *Conn) lockWithRoom(giveUp <-chan struct{}) bool {
+// errGaveUp is the result of enqueueWithRoom if it has not waited long enough.
+var errGaveUp = errors.New("no room for the frame")
+
+// enqueueWithRoom gives a frame to the writer when fewer than MaxRelayQueue bytes are waiting. It
+// returns errGaveUp if giveUp is closed before.
+func (c *Conn) enqueueWithRoom(f frame, giveUp <-chan struct{}) error {
 	for {
-		c.mu.Lock()
-		if c.err != nil || c.writing+len(c.queue) < MaxRelayQueue {
-			return true
+		room, err := c.offer(f, MaxRelayQueue-1)
+		if room == nil {
+			return err
 		}
-		if c.room == nil {
-			c.room = make(chan struct{})
-		}
-		room := c.room
-		c.mu.Unlock()
 		select {
 		case <-room:
 		case <-c.done:
 		case <-giveUp:
-			return false
+			return errGaveUp
 		}
 	}
+}
+
+// offer queues f, unless c is broken or more than limit bytes are waiting. In the second case it
+// returns a channel that is closed after the next write.
+func (c *Conn) offer(f frame, limit int) (room <-chan struct{}, broken error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.err != nil {
+		return nil, c.err
+	}
+	if c.writing+len(c.queue) > max(limit, 0) {
+		if c.room == nil {
+			c.room = make(chan struct{})
+		}
+		return c.room, nil
+	}
+	if len(c.queue) == 0 { // otherwise the writer was already woken
+		base.Wake(c.wake)
+	}
+	c.queue = appendFrame(c.queue, f)
+	return nil, nil
 }
 
 // write is the writer's loop. Each write sends all frames that were queued during the last one.
@@ -136,7 +144,6 @@ func (h *keepaliveReader) Read(p []byte) (int, error) {
 			return 0, fmt.Errorf("%w for %v", ErrSilent, idle.Round(time.Millisecond))
 		}
 		if idle >= PingAfter {
-			h.c.mu.Lock()
 			_ = h.c.enqueue(frame{typ: framePing}) // a broken connection ends the next read
 			next = now.Add(min(PingAfter, BrokenAfter-idle))
 		}
@@ -147,7 +154,8 @@ func (h *keepaliveReader) Read(p []byte) (int, error) {
 }
 
 // read is the reader's loop. It returns the error that ended it.
-func (c *Conn) read() error {
+func (c *Conn) read() (err error) {
+	defer c.spawner.Catch(&err) // so that run still closes the connection
 	h := &keepaliveReader{c: c, last: time.Now()}
 	if err := c.nc.SetReadDeadline(h.last.Add(PingAfter)); err != nil {
 		return err
@@ -169,7 +177,7 @@ func (c *Conn) read() error {
 func (c *Conn) dispatch(f frame) error {
 	switch f.typ {
 	case frameMessage:
-		return c.message(f)
+		c.handler.Message(c, f.kind, f.body)
 	case frameCall:
 		return c.serve(f)
 	case frameReply:
@@ -188,67 +196,75 @@ func (c *Conn) dispatch(f frame) error {
 		}
 	case framePing:
 		c.mu.Lock()
-		if c.pong {
-			c.mu.Unlock()
-			return nil
-		}
+		queued := c.pong
 		c.pong = true
-		_ = c.enqueue(frame{typ: framePong}) // a broken connection ends the next read
+		c.mu.Unlock()
+		if !queued {
+			_ = c.enqueue(frame{typ: framePong}) // a broken connection ends the next read
+		}
 	}
 	return nil
 }
 
 // resolve passes r to the waiting call with this ID. If no call waits, it drops r.
 func (c *Conn) resolve(id uint64, r result) {
-	id = c.noteAnswer(id)
-	c.mu.Lock()
-	ch := c.calls[id]
-	delete(c.calls, id)
-	c.mu.Unlock()
-	if ch != nil {
+	if ch := c.unregister(c.noteAnswer(id)); ch != nil {
 		ch <- r
 	}
-}
-
-func (c *Conn) message(f frame) (err error) {
-	defer c.recovered(&err)
-	c.handler.Message(c, f.kind, f.body)
-	return nil
 }
 
 // serve starts an incoming call, or replies with CodeBusy if a limit is reached.
 func (c *Conn) serve(f frame) error {
 	c.noteCall(f.id)
-	c.mu.Lock()
-	if c.running[f.id] != nil {
-		c.mu.Unlock()
-		return fmt.Errorf("%w: call %d is already running", wire.ErrMalformed, f.id)
-	}
-	if len(c.running) >= MaxCalls || c.callBytes+len(f.body) > MaxCallBytes && c.callBytes > 0 {
+	ctx, err := c.admit(f)
+	if errors.Is(err, errBusy) {
 		// A broken connection ends the next read.
-		_ = c.enqueue(frame{typ: frameFailed, id: c.answerID(f.id), kind: CodeBusy, body: []byte("too many calls on one connection")})
+		_ = c.enqueue(frame{typ: frameFailed, id: c.answerID(f.id), kind: CodeBusy, body: []byte(errBusy.Error())})
 		return nil
 	}
-	ctx, cancel := context.WithCancel(c.ctx)
-	c.running[f.id] = cancel
-	c.callBytes += len(f.body)
-	c.mu.Unlock()
+	if err != nil {
+		return err
+	}
 	body := append([]byte(nil), f.body...)
 	size := len(body)
-	c.wg.Go(func() { // ends when the handler returns, at the latest with ctx
+	c.spawner.GoIn(&c.wg, func() { // ends when the handler returns, at the latest with ctx
 		answer := c.answer(ctx, f.id, f.kind, body)
-		cancel()
-		c.mu.Lock()
-		delete(c.running, f.id)
-		c.callBytes -= size
+		c.release(f.id, size)
 		_ = c.enqueue(answer) // if this fails, the caller gets ErrBroken
 	})
 	return nil
 }
 
+var errBusy = errors.New("too many calls on one connection")
+
+// admit counts the incoming call f as running, and returns its context.
+func (c *Conn) admit(f frame) (context.Context, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.running[f.id] != nil {
+		return nil, fmt.Errorf("%w: call %d is already running", wire.ErrMalformed, f.id)
+	}
+	if len(c.running) >= MaxCalls || c.callBytes+len(f.body) > MaxCallBytes && c.callBytes > 0 {
+		return nil, errBusy
+	}
+	ctx, cancel := context.WithCancel(c.ctx)
+	c.running[f.id] = cancel
+	c.callBytes += len(f.body)
+	return ctx, nil
+}
+
+// release undoes admit for a call whose body has size bytes.
+func (c *Conn) release(id uint64, size int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.running[id]()
+	delete(c.running, id)
+	c.callBytes -= size
+}
+
 // answer runs the handler and returns its result as a frame.
 func (c *Conn) answer(ctx context.Context, id uint64, kind uint8, body []byte) frame {
-	reply, err := c.handle(ctx, kind, body)
+	reply, err := c.handler.Call(ctx, c, kind, body)
 	id = c.answerID(id) // after the handler, which may have spliced c
 	if err == nil && len(reply) > MaxBody {
 		err = ErrTooLarge
@@ -265,19 +281,6 @@ func (c *Conn) answer(ctx context.Context, id uint64, kind uint8, body []byte) f
 		text = strings.ToValidUTF8(text[:wire.MaxText], "")
 	}
 	return frame{typ: frameFailed, id: id, kind: remote.Code, body: []byte(text)}
-}
-
-func (c *Conn) handle(ctx context.Context, kind uint8, body []byte) (reply []byte, err error) {
-	defer c.recovered(&err)
-	return c.handler.Call(ctx, c, kind, body)
-}
-
-// recovered turns a handler's panic into an error, so that the application does not crash.
-func (c *Conn) recovered(err *error) {
-	if p := recover(); p != nil {
-		c.opts.Logger.Warn("a call failed: please report this as a bug of distlock", "error", fmt.Sprintf("panic: %v\n%s", p, debug.Stack()))
-		*err = &RemoteError{Text: fmt.Sprintf("the handler panicked: %v", p), Code: CodePanic}
-	}
 }
 
 // noHandler is the Handler of a connection that expects only replies.

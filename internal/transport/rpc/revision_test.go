@@ -38,14 +38,14 @@ func checkRevision(t *testing.T, when string, c *Conn, want uint8) {
 
 func TestBothEndsLearnTheRevision(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		near, _ := pair(t, nil, tellRevision, Options{})
+		near, _ := pair(t, nil, tellRevision, nil)
 		checkRevision(t, "before a call", near, 0)
 		if got, err := near.Call(t.Context(), 1, nil); err != nil || got[0] != wire.Revision {
 			t.Errorf("the handler of the first call sees revision %v, %v", got, err)
 		}
 		checkRevision(t, "after a reply", near, wire.Revision)
 
-		near, _ = pair(t, nil, tellRevision, Options{})
+		near, _ = pair(t, nil, tellRevision, nil)
 		if _, err := near.Call(t.Context(), 0, nil); err == nil {
 			t.Error("the call has not failed")
 		}
@@ -56,7 +56,7 @@ func TestBothEndsLearnTheRevision(t *testing.T) {
 func TestCallerOfRevision0GetsItsOwnID(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		old, far := net.Pipe()
-		defer New(far, tellRevision, Options{}).Close()
+		defer New(far, tellRevision, nil).Close()
 		if _, err := old.Write(appendFrame(nil, frame{typ: frameCall, id: 1, kind: 1})); err != nil {
 			t.Fatal(err)
 		}
@@ -82,7 +82,7 @@ func TestRelayDoesNotAnnounceForATargetOfRevision0(t *testing.T) {
 		onward, old := net.Pipe()
 		go answerAsRevision0(old) // ends with the splice
 		relay := &splicer{far: func() net.Conn { return onward }, joined: make(chan *Conn, 1)}
-		near, _ := pair(t, nil, relay, Options{})
+		near, _ := pair(t, nil, relay, nil)
 		for _, from := range []string{"relay", "target"} {
 			if _, err := near.Call(t.Context(), 0, nil); err != nil {
 				t.Fatal(err)

@@ -38,7 +38,7 @@ func across(t *testing.T, n *simnet.Net, h Handler) (*Conn, *Conn) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	x, y := New(nc, nil, Options{}), New(<-called.Accept(wire.KindCall), h, Options{})
+	x, y := New(nc, nil, nil), New(<-called.Accept(wire.KindCall), h, nil)
 	t.Cleanup(func() { x.Close(); y.Close() })
 	if to, from := x.Stream().(*mux.Conn).Welcome().Name, y.Stream().(*mux.Conn).Hello().Name; to != calledIP || from != callerIP {
 		t.Errorf("a stream from %q to %q", from, to)

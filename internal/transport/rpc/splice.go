@@ -1,6 +1,9 @@
 package rpc
 
-import "net"
+import (
+	"errors"
+	"net"
+)
 
 // MaxRelayQueue limits the queued bytes of SendWait and of each direction of a splice. One frame
 // may exceed it. At the limit a splice stops reading, so the sender's queue grows as it would on a
@@ -13,8 +16,8 @@ const MaxRelayQueue = 1 << 20
 //
 // When one connection ends, the other ends too and drops its queued frames. The caller must still
 // close both. Neither may be spliced again or make its own calls, because call IDs would collide.
-func (c *Conn) Splice(nc net.Conn, opts Options) *Conn {
-	far := newConn(nc, nil, opts)
+func (c *Conn) Splice(nc net.Conn) *Conn {
+	far := newConn(nc, nil, c.spawner)
 	far.onward.Store(c)
 	c.onward.Store(far)
 	far.start()
@@ -25,10 +28,11 @@ func (c *Conn) Splice(nc net.Conn, opts Options) *Conn {
 // until either connection ends. c answers no pings meanwhile, so its peer breaks the connection
 // after BrokenAfter.
 func (c *Conn) forward(f frame, to *Conn) error {
-	if !to.lockWithRoom(c.done) {
+	err := to.enqueueWithRoom(f, c.done)
+	if errors.Is(err, errGaveUp) {
 		return c.Err()
 	}
-	return to.enqueue(f)
+	return err
 }
 
 // isForwarded reports whether a splice relays f.

@@ -21,7 +21,7 @@ type splicer struct {
 }
 
 func (s *splicer) Call(ctx context.Context, c *Conn, kind uint8, body []byte) ([]byte, error) {
-	s.joined <- c.Splice(s.far(), Options{})
+	s.joined <- c.Splice(s.far())
 	return []byte("joined"), nil
 }
 
@@ -30,8 +30,8 @@ func spliced(t testing.TB, nearH, farH Handler) (near, middle, onward, far *Conn
 	t.Helper()
 	c, d := net.Pipe()
 	s := &splicer{far: func() net.Conn { return c }, joined: make(chan *Conn, 1)}
-	near, middle = pair(t, nearH, s, Options{})
-	far = New(d, farH, Options{})
+	near, middle = pair(t, nearH, s, nil)
+	far = New(d, farH, nil)
 	t.Cleanup(func() { far.Close() })
 	if got, err := near.Call(t.Context(), 0, nil); err != nil || string(got) != "joined" {
 		t.Fatalf("%q, %v", got, err)

@@ -160,8 +160,9 @@ var errIncomplete = corrupt("a record is incomplete")
 // transfer reads or writes consecutive sectors, with one call of readOrWrite for each segment.
 func (l *Log) transfer(readOrWrite func([]byte, int64) (int, error), at Position, sectors []byte) error {
 	for len(sectors) > 0 {
+		segment := at.segment()
 		l.mu.RLock()
-		offset, ok := l.offsets[at.segment()]
+		offset, ok := l.offsets[segment]
 		l.mu.RUnlock()
 		if !ok {
 			return errIncomplete

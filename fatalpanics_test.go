@@ -1,0 +1,3 @@
+package distlock
+
+import _ "github.com/godistlock/distlock/internal/harness/fatalpanics"

@@ -1,0 +1,3 @@
+package baddays
+
+import _ "github.com/godistlock/distlock/internal/harness/fatalpanics"

@@ -1,0 +1,3 @@
+package jobrecipes
+
+import _ "github.com/godistlock/distlock/internal/harness/fatalpanics"

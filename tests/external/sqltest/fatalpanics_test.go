@@ -1,0 +1,3 @@
+package sqltest
+
+import _ "github.com/godistlock/distlock/internal/harness/fatalpanics"

@@ -1,0 +1,5 @@
+//go:build long
+
+package process
+
+import _ "github.com/godistlock/distlock/internal/harness/fatalpanics"
