@@ -8,9 +8,10 @@ permissions:
 concurrency:
   group: ci-${{ github.ref }}
   cancel-in-progress: true
+# The runner is pinned, because the steps take servers from its distribution.
 jobs:
   list: # .ci/run has the only list of steps
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     outputs:
       steps: ${{ steps.list.outputs.steps }}
     steps:
@@ -25,12 +26,12 @@ jobs:
       fail-fast: false
       matrix:
         step: ${{ fromJSON(needs.list.outputs.steps) }}
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 50
     steps:
       - uses: actions/checkout@v4
         with:
-          fetch-depth: 0 # the step compat builds earlier commits
+          fetch-depth: 0 # the steps compat and release need earlier commits
       - uses: actions/setup-go@v5
         with:
           go-version: "1.26.x"
@@ -42,10 +43,20 @@ jobs:
             ~/.cache/go-build
           key: go-${{ matrix.step }}-${{ hashFiles('**/go.sum') }}
           restore-keys: go-${{ matrix.step }}-
+      - name: Install micromamba, which provides the Kubernetes API server
+        if: matrix.step == 'adapters'
+        uses: mamba-org/setup-micromamba@v3.0.0
+        with:
+          init-shell: none
+      - name: Allow the user namespaces in which the Kubernetes tests run their pods
+        if: matrix.step == 'adapters'
+        run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/run ${{ matrix.step }}
+        env:
+          SKIPS: fail # nobody reads the log of a job that passes
   passed: # the one check that a protected branch must require
     needs: step
     if: always()
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     steps:
       - run: test '${{ needs.step.result }}' = success
