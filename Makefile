@@ -147,10 +147,10 @@ screenshots:
 	cd tests/browser && npm ci --ignore-scripts && node pictures.js
 	pngquant --force --strip --nofs --speed 1 --ext .png docs/dashboard-healthy.png docs/dashboard-stuck.png
 
-## Require the newest version of CHANGELOG.md in all modules, and run go mod tidy
-## in the published adapters.
+## Pin the published modules to the library of the last commit, and run go mod tidy
+## in them. For a release, VERSION names that library by its future tag.
 tidy:
-	.ci/release tidy
+	.ci/release tidy $(VERSION)
 
 ## Check that this commit can be released as VERSION (runs all of CI), and print
 ## the tags in their order. Never tags or pushes.
