@@ -44,7 +44,7 @@ func TestReleasePrintsTagsOnlyIfAllChecksPass(t *testing.T) {
 	}
 }
 
-// The script runs in a small repository with a library, an adapter, a command and a module of tests.
+// The script runs in a small repository with a library and three modules that require it.
 func TestTidyPinsTheLibrary(t *testing.T) {
 	for name, c := range map[string]struct{ before, version, want, wantInTests string }{
 		"no tags":          {"", "", `^v0.0.0-\d{14}-COMMIT$`, `^v0.1.0$`},
