@@ -38,13 +38,13 @@ const (
 var textLimits = map[string]int{
 	"Node": maxNodeName, "From": maxNodeName, "SourceNode": maxNodeName, "Name": maxNodeName,
 	"Addr": maxIP, "SourceAddr": maxIP, "Target": maxIP,
-	"Vsn": maxVersions, "Meta": memberlist.MetaMaxSize, "Error": maxErrorText,
+	"Vsn": nodeVersions, "Meta": memberlist.MetaMaxSize, "Error": maxErrorText,
 }
 
 const (
 	maxNodeName  = 64 // this library uses UUIDs
 	maxIP        = 16
-	maxVersions  = 6
+	nodeVersions = 6
 	maxErrorText = 4096
 )
 
@@ -90,13 +90,17 @@ func validateMessage(p []byte) error {
 	if len(p) == 0 {
 		return errMalformed
 	}
+	f := fields{b: p[1:]}
+	var err error
 	switch p[0] {
-	case msgPing, msgIndirect, msgAck, msgSuspect, msgAlive, msgDead, msgNack:
+	case msgAlive:
+		err = f.readNode()
+	case msgPing, msgIndirect, msgAck, msgSuspect, msgDead, msgNack:
+		err = f.read(nil, nil)
 	default:
 		return errMalformed
 	}
-	f := fields{b: p[1:]}
-	if err := f.read(nil, nil); err != nil || len(f.b) > 0 {
+	if err != nil || len(f.b) > 0 {
 		return errMalformed
 	}
 	return nil
@@ -150,6 +154,21 @@ func (f *fields) read(number func(name string, n uint64), text func(name string,
 		}
 	}
 	return nil
+}
+
+// readNode consumes a map that describes a node. The node must have all its protocol versions,
+// because memberlist v0.6.0 panics on a shorter list (hazard 43).
+func (f *fields) readNode() error {
+	versions := 0
+	err := f.read(nil, func(name string, t []byte) {
+		if name == "Vsn" {
+			versions = len(t)
+		}
+	})
+	if err == nil && versions != nodeVersions {
+		return errMalformed
+	}
+	return err
 }
 
 func (f *fields) mapLen() (int, error) {

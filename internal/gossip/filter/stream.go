@@ -265,7 +265,7 @@ func (x *streamParser) advance(b []byte) ([]byte, error) {
 	}
 	for ; x.nodes > 0; x.nodes-- {
 		f := fields{b}
-		if err := f.read(nil, nil); err != nil {
+		if err := f.readNode(); err != nil {
 			return b, err
 		}
 		if len(b)-len(f.b) < minNode {

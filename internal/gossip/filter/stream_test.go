@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"maps"
 	"net"
 	"strings"
 	"testing"
@@ -44,7 +45,7 @@ func sealedStream(s ciphers, label string, p []byte) []byte {
 // hostile returns unlabelled stream messages that are cheap to send and costly for memberlist.
 func hostile(tb testing.TB) map[string][]byte {
 	deep := bytes.Repeat([]byte{0x91}, 60000)
-	return map[string][]byte{
+	all := map[string][]byte{
 		"a million nodes":       packed(tb, msgPushPull, "Nodes", 1<<20, "UserStateLen", 0, "Join", true),
 		"nodes of nothing":      append(packed(tb, msgPushPull, "Nodes", 30000, "Join", true), bytes.Repeat([]byte{0x80}, 30000)...),
 		"nodes said twice":      packed(tb, msgPushPull, "Nodes", 0, "Nodes", 1<<20),
@@ -65,6 +66,9 @@ func hostile(tb testing.TB) map[string][]byte {
 		"encrypted":             sealedStream(mustCiphers(tb, key('x')), "distlock/test", packed(tb, msgPing, "SeqNo", 1)),
 		"no type there is":      {200, 0x80},
 	}
+	maps.Copy(all, exchangesWithBadVersions(tb))
+	maps.Copy(all, unusedTypes(tb))
+	return all
 }
 
 // openStream is a stream whose peer has sent the content of r and has not closed it.
