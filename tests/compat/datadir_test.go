@@ -15,10 +15,7 @@ func TestDataDirsOpen(t *testing.T) {
 		members := leaderFirst(startCluster(t, release, 3, setup{durable: true}))
 		m := members[0]
 		inSnapshot, ended := newStock(m, "snapshot/"), m.lock("key=ended&detached=1h")
-		m.call("fill", "", nil)
-		for _, each := range members {
-			each.await("a snapshot", func() bool { return len(must(filepath.Glob(each.data+"/snapshots/*[0-9]"))) > 0 })
-		}
+		fillUntilSnapshots(members)
 
 		const timer = 15 * time.Second
 		inTail := newStock(m, "tail/")
@@ -56,6 +53,14 @@ func TestDataDirsOpen(t *testing.T) {
 		m.lock("key=ordinary") // the session of its holder has ended
 		m.wantHeld("cools")
 	})
+}
+
+// fillUntilSnapshots fills the log through the first member, and waits until each has a snapshot.
+func fillUntilSnapshots(members []*member) {
+	members[0].call("fill", "", nil)
+	for _, m := range members {
+		m.await("a snapshot", func() bool { return len(must(filepath.Glob(m.data+"/snapshots/*[0-9]"))) > 0 })
+	}
 }
 
 // inSnapshots reports whether a complete snapshot of m has the key.

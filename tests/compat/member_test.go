@@ -18,10 +18,11 @@ import (
 	"github.com/godistlock/distlock/internal/harness/testpki"
 )
 
-// setup chooses the storage, the credentials and the SessionTTL of a cluster.
+// setup chooses the storage, the credentials, the SessionTTL and the witness of a cluster.
 type setup struct {
 	durable, pki bool
 	ttl          time.Duration // 0 for the default
+	witness      *witness      // nil for none
 }
 
 // secret is the Config.Secret of all clusters without a PKI.
@@ -47,16 +48,25 @@ func startCluster(t *testing.T, tr *tree, n int, s setup) []*member {
 // name, so it bootstraps their cluster and is its first leader.
 func newMembers(t *testing.T, prefix string, n int, s setup) []*member {
 	t.Helper()
-	peers, authority := ports.Pick(t, n), testpki.New(t)
+	return newMembersAt(t, prefix, ports.Pick(t, n), s)
+}
+
+// newMembersAt is newMembers with the addresses peers.
+func newMembersAt(t *testing.T, prefix string, peers []string, s setup) []*member {
+	t.Helper()
+	authority := testpki.New(t)
 	var all []*member
 	for i, bind := range peers {
 		m := &member{name: fmt.Sprint(prefix, i), bind: bind, web: ports.Pick(t, 1)[0]}
 		m.args = []string{"-name", m.name, "-bind", bind, "-web", m.web, "-peers", strings.Join(peers, ",")}
-		m.args = append(m.args, "-expect", strconv.Itoa(min(n, 3)), "-ttl", s.ttl.String())
+		m.args = append(m.args, "-expect", strconv.Itoa(min(len(peers), 3)), "-ttl", s.ttl.String())
 		if s.pki {
 			m.args = append(m.args, credentials(t, authority, m.name)...)
 		} else {
 			m.args = append(m.args, "-secret", secret)
+		}
+		if s.witness != nil {
+			m.args = append(m.args, "-witness", s.witness.url)
 		}
 		if s.durable {
 			m.data = filepath.Join(t.TempDir(), "data")
@@ -182,6 +192,11 @@ type lockInfo struct {
 func (m *member) locks(prefix string) (list []lockInfo) {
 	m.t.Helper()
 	m.call("locks", "prefix="+prefix, &list)
+	for _, info := range list {
+		for i, holder := range info.Holders {
+			info.Holders[i].Since = holder.Since.UTC() // stored data may come from another time zone
+		}
+	}
 	return list
 }
 

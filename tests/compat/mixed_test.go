@@ -14,6 +14,9 @@ import (
 // shortTTL is the minimum of SessionTTL, for clusters that must wait out a grace period.
 const shortTTL = 2 * time.Second
 
+// firstThatMixes is the release whose leader cannot end its cluster, and asks founders for locks.
+const firstThatMixes = "0dc3aab"
+
 // A memory cluster loses its majority in the middle of an update. The voters return with one build,
 // while a process of the other build holds a lock.
 func TestRecoveryDuringUpdate(t *testing.T) {
@@ -68,8 +71,8 @@ func recoverAround(t *testing.T, index int, ofHolder, ofOthers *tree) {
 	}
 }
 
-// The leader of a release asks each founder for the locks of other clusters. Today's build does not
-// know them, so that leader must wait until they have expired.
+// The leader of 0dc3aab asks each founder for the locks of other clusters. Today's build does not
+// know them, so that leader must wait until they have expired. A later one barely waits on loopback.
 func TestFirstStartUnderLeaderOfRelease(t *testing.T) {
 	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
 		const ttl = 5 * time.Second // 0dc3aab creates sessions after 3 s, and grants later
@@ -86,7 +89,7 @@ func TestFirstStartUnderLeaderOfRelease(t *testing.T) {
 		if first.status != http.StatusOK {
 			t.Fatalf("TryLock fails after WaitReady: %s", first.body)
 		}
-		if took < ttl {
+		if release.name == firstThatMixes && took < ttl {
 			t.Errorf("the cluster grants a lock %s after its start", took)
 		}
 
@@ -100,36 +103,58 @@ func TestFirstStartUnderLeaderOfRelease(t *testing.T) {
 	})
 }
 
-// The leader of 0dc3aab cannot end its cluster. So today's cluster ends, although it is older and
-// has granted a lock too.
-func TestClusterOfReleaseWinsMeeting(t *testing.T) {
+// Both clusters have granted a lock, so the older one wins. But the leader of 0dc3aab cannot end its
+// cluster, so today's ends although it is older.
+func TestClustersOfBothBuildsMeet(t *testing.T) {
 	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
-		today, theirs := newMembers(t, "today-", 3, setup{ttl: shortTTL}), newMembers(t, "release-", 3, setup{})
-		// Only today's cluster lists the other, by an address that refuses connections at first.
-		door, history := ports.Pick(t, 1)[0], newHistory(t)
-		for _, m := range today {
-			m.args = append(m.args, "-peers", strings.Join([]string{today[0].bind, today[1].bind, today[2].bind, door}, ","))
+		if release.name == firstThatMixes {
+			meet(t, meeting{winner: release, loser: working, loserIsOlder: true})
+			return
 		}
-		start(t, working, today...)
-		today[1].call("hold", "key=lost&history="+url.QueryEscape(history), nil)
-		start(t, release, theirs...)
-		kept := theirs[1].lock("key=kept")
-
-		forward(t, door, theirs[2].bind)
-		for _, m := range today {
-			m.await("the leader of the release", func() bool { return strings.HasPrefix(m.leader(), "release-") })
-			m.call("waitready", "", nil)
-			m.wantHeld("kept")
-		}
-		theirs[1].call("unlock", kept.query(), nil) // fails if the lock was lost
-		theirs[0].call("hold", "key=lost&history="+url.QueryEscape(history), nil)
-		for _, fault := range checkHistory(read(history)) {
-			t.Error(fault)
-		}
-		if log := read(today[0].log) + read(today[1].log) + read(today[2].log); !strings.Contains(log, "two clusters of one group have met") {
-			t.Error("no process of the cluster that has ended logs the meeting")
+		var cases sync.WaitGroup // they mostly wait, so together they count as one parallel test
+		defer cases.Wait()
+		for _, c := range []meeting{{winner: release, loser: working}, {winner: working, loser: release}} {
+			cases.Go(func() { t.Run(c.winner.name+" wins", func(t *testing.T) { meet(t, c) }) })
 		}
 	})
+}
+
+type meeting struct {
+	winner, loser *tree
+	loserIsOlder  bool
+}
+
+func meet(t *testing.T, c meeting) {
+	losers, winners := newMembers(t, "loser-", 3, setup{ttl: shortTTL}), newMembers(t, "winner-", 3, setup{})
+	// Only the losers list the other cluster, by an address that refuses connections at first.
+	door, history := ports.Pick(t, 1)[0], newHistory(t)
+	for _, m := range losers {
+		m.args = append(m.args, "-peers", strings.Join([]string{losers[0].bind, losers[1].bind, losers[2].bind, door}, ","))
+	}
+	if c.loserIsOlder {
+		start(t, c.loser, losers...)
+		start(t, c.winner, winners...)
+	} else {
+		start(t, c.winner, winners...)
+		start(t, c.loser, losers...)
+	}
+	losers[1].call("hold", "key=lost&history="+url.QueryEscape(history), nil)
+	kept := winners[1].lock("key=kept")
+
+	forward(t, door, winners[2].bind)
+	for _, m := range losers {
+		m.await("the leader of the other cluster", func() bool { return strings.HasPrefix(m.leader(), "winner-") })
+		m.call("waitready", "", nil)
+		m.wantHeld("kept")
+	}
+	winners[1].call("unlock", kept.query(), nil) // fails if the lock was lost
+	winners[0].call("hold", "key=lost&history="+url.QueryEscape(history), nil)
+	for _, fault := range checkHistory(read(history)) {
+		t.Error(fault)
+	}
+	if log := read(losers[0].log) + read(losers[1].log) + read(losers[2].log); !strings.Contains(log, "two clusters of one group have met") {
+		t.Error("no process of the cluster that has ended logs the meeting")
+	}
 }
 
 // forward passes the connections at the address from on to the address to, until the test ends.

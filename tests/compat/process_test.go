@@ -17,7 +17,7 @@ import (
 // the compiler.
 const patience = time.Minute
 
-var ports = testport.Range{Low: 3000, High: 4000}
+var ports = testport.Range{Low: 3000, High: 3990} // TestStoredData has the next ten
 
 // process is a child of a test. It is killed when the test ends.
 type process struct {

@@ -11,25 +11,62 @@ import (
 	"testing"
 )
 
-// The way back also shows that a cluster without a witness keeps the release's format of the log
-// and of snapshots: each process of the release must become a voter again.
+// The way back also shows that a cluster keeps the release's format of the log, of snapshots and of
+// the witness's record: each process of the release must become a voter again.
 func TestRollingUpdateAndBack(t *testing.T) {
 	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
-		for name, s := range map[string]setup{
-			"memory,secret": {}, "memory,PKI": {pki: true}, "durable,secret": {durable: true}, "durable,PKI": {durable: true, pki: true},
+		// These four cases have each pair of choices. A release without witnesses runs all without one.
+		for _, c := range []struct {
+			name                  string
+			durable, pki, witness bool
+		}{
+			{name: "memory,secret", witness: true},
+			{name: "memory,PKI", pki: true},
+			{name: "durable,secret", durable: true},
+			{name: "durable,PKI", durable: true, pki: true, witness: true},
 		} {
-			t.Run(name, func(t *testing.T) {
+			c.witness = c.witness && release.hasWitness()
+			if c.witness {
+				c.name += ",witness"
+			}
+			t.Run(c.name, func(t *testing.T) {
 				t.Parallel()
-				u := &update{t: t, members: startCluster(t, release, 3, s), history: newHistory(t)}
-				u.load(u.members...)
-				u.roll(working)
-				u.roll(release)
-				for _, fault := range checkHistory(read(u.history)) {
-					t.Error(fault)
+				s := setup{durable: c.durable, pki: c.pki}
+				if c.witness {
+					s.witness = serveWitness(t)
 				}
+				rollThereAndBack(t, release, s)
 			})
 		}
 	})
+}
+
+func rollThereAndBack(t *testing.T, release *tree, s setup) {
+	u := &update{t: t, members: startCluster(t, release, 3, s), history: newHistory(t)}
+	u.load(u.members...)
+	if s.witness != nil {
+		u.members[0].await("the cluster in the record", func() bool { return s.witness.record().Cluster != "" })
+	}
+	for _, to := range []*tree{working, release} {
+		var jobs *pausedJobs
+		if release.hasJobRecords() {
+			jobs = newPausedJobs(u.members[0], "jobs/"+to.name+"/")
+		}
+		var was record
+		if s.witness != nil {
+			was = s.witness.record()
+		}
+		u.roll(to)
+		if jobs != nil {
+			jobs.use(u.members[0])
+		}
+		if s.witness != nil {
+			u.wantRecordKept(s.witness, was)
+		}
+	}
+	for _, fault := range checkHistory(read(u.history)) {
+		t.Error(fault)
+	}
 }
 
 // update is a cluster under load whose processes are replaced.
@@ -94,6 +131,15 @@ func (u *update) replace(m *member, to *tree, prefix string) {
 		})
 	}
 	waiter.call("unlock", next.query(), nil)
+}
+
+// wantRecordKept checks that the same cluster still writes the record.
+func (u *update) wantRecordKept(w *witness, was record) {
+	beat := w.record().Beat
+	u.members[0].await("a beat", func() bool { return w.record().Beat > beat })
+	if r := w.record(); r.Cluster != was.Cluster || r.Takeovers != was.Takeovers || r.Ceiling < was.Ceiling {
+		u.t.Errorf("the record was %+v, and is %+v", was, r)
+	}
 }
 
 // load starts the load of members, and waits until the whole cluster makes progress.

@@ -5,11 +5,11 @@ import (
 	"strings"
 )
 
-// stock is a set of locks of every kind that outlive their processes. All keys begin with prefix.
+// stock is a set of locks of every kind that outlive their processes. All keys begin with Prefix.
 type stock struct {
-	prefix string
-	grants map[string]grant // by the name in kinds
-	listed []lockInfo
+	Prefix string
+	Grants map[string]grant // by the name in kinds
+	Listed []lockInfo
 }
 
 // kinds describes the locks of a stock. The @ stands for its prefix.
@@ -26,14 +26,14 @@ var kinds = map[string]string{
 
 func newStock(m *member, prefix string) *stock {
 	m.t.Helper()
-	s := &stock{prefix: prefix, grants: map[string]grant{}}
+	s := &stock{Prefix: prefix, Grants: map[string]grant{}}
 	for name, query := range kinds {
-		s.grants[name] = m.lock(strings.ReplaceAll(query, "@", prefix) + "&detached=1h")
+		s.Grants[name] = m.lock(strings.ReplaceAll(query, "@", prefix) + "&detached=1h")
 	}
 	m.call("force", "key="+prefix+"cooling", nil)
 	m.wantHeld(prefix + "cooling")
-	if s.listed = m.locks(prefix); len(s.listed) < 7 {
-		m.t.Fatalf("the listing lacks keys: %+v", s.listed)
+	if s.Listed = m.locks(prefix); len(s.Listed) < 7 {
+		m.t.Fatalf("the listing lacks keys: %+v", s.Listed)
 	}
 	return s
 }
@@ -41,11 +41,11 @@ func newStock(m *member, prefix string) *stock {
 // check verifies through m that the locks are unchanged.
 func (s *stock) check(m *member) {
 	m.t.Helper()
-	if got := m.locks(s.prefix); !reflect.DeepEqual(got, s.listed) {
-		m.t.Errorf("%s lists\n%+v\nand before the update it was\n%+v", m.cmd.Path, got, s.listed)
+	if got := m.locks(s.Prefix); !reflect.DeepEqual(got, s.Listed) {
+		m.t.Errorf("%s lists\n%+v\nand before the update it was\n%+v", m.cmd.Path, got, s.Listed)
 	}
 	for _, key := range []string{"plain", "shared", "right", "cooling", "semaphore&limit=3&weight=2"} {
-		m.wantHeld(s.prefix + key)
+		m.wantHeld(s.Prefix + key)
 	}
 }
 
@@ -54,20 +54,20 @@ func (s *stock) use(m *member) {
 	m.t.Helper()
 	s.check(m)
 	var adopted grant
-	if m.call("adopt", s.grants["adopted"].query(), &adopted); adopted != s.grants["adopted"] {
-		m.t.Errorf("Adopt returns %+v for %+v", adopted, s.grants["adopted"])
+	if m.call("adopt", s.Grants["adopted"].query(), &adopted); adopted != s.Grants["adopted"] {
+		m.t.Errorf("Adopt returns %+v for %+v", adopted, s.Grants["adopted"])
 	}
 	m.call("downgrade", adopted.query(), nil)
 	m.call("unlock", adopted.query(), nil)
 	for _, name := range []string{"plain", "reader", "reader 2", "units", "pair", "cools"} {
-		m.call("release", s.grants[name].query(), nil)
+		m.call("release", s.Grants[name].query(), nil)
 	}
-	m.wantHeld(s.prefix + "cools")
+	m.wantHeld(s.Prefix + "cools")
 	for _, key := range []string{"adopted", "plain", "shared", "semaphore", "left", "right"} {
 		var next grant
-		m.call("trylock", "key="+s.prefix+key, &next)
+		m.call("trylock", "key="+s.Prefix+key, &next)
 		m.call("unlock", next.query(), nil)
-		for _, earlier := range s.grants {
+		for _, earlier := range s.Grants {
 			if next.Fence <= earlier.Fence {
 				m.t.Errorf("%s gets the fence %d after %d", key, next.Fence, earlier.Fence)
 			}

@@ -2,6 +2,7 @@ package compat
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"os"
@@ -59,15 +60,16 @@ func readReleases() error {
 	return nil
 }
 
-// extract returns a directory with the files of a commit. The path is the same in every run,
-// because it is part of the keys of Go's build cache.
+// extract returns a directory with the files of a commit, whose modules require the pinned
+// versions. The path changes only with those, because it is part of the keys of Go's build cache.
 func extract(commit string) (string, error) {
 	hash, err := output(working.dir, nil, "git", "rev-parse", "--verify", "--end-of-options", commit+"^{commit}")
 	if err != nil {
 		return "", fmt.Errorf("%s is not in this clone; a shallow clone needs git fetch --unshallow: %w", commit, err)
 	}
 	hash = strings.TrimSpace(hash)
-	dir := filepath.Join(must(os.UserCacheDir()), "distlock-compat", hash)
+	versions := sha256.Sum256(fmt.Append(nil, pinned))
+	dir := filepath.Join(must(os.UserCacheDir()), "distlock-compat", fmt.Sprintf("%s-%.4x", hash, versions))
 	if exists(dir) {
 		return dir, nil
 	}
@@ -78,6 +80,9 @@ func extract(commit string) (string, error) {
 	defer os.RemoveAll(partial)
 	const script = `git archive -o "$2/tar" "$1" && mkdir "$2/files" && tar -x -f "$2/tar" -C "$2/files"`
 	if _, err := output(working.dir, nil, "sh", "-c", script, "sh", hash, partial); err != nil {
+		return "", err
+	}
+	if err := pinModules(filepath.Join(partial, "files")); err != nil {
 		return "", err
 	}
 	if err := os.Rename(filepath.Join(partial, "files"), dir); !exists(dir) { // another run may win
@@ -112,6 +117,11 @@ func eachReleaseThatMixes(t *testing.T, check func(t *testing.T, release *tree))
 
 func (tr *tree) has(file string) bool { return exists(filepath.Join(tr.dir, file)) }
 
+func (tr *tree) hasWitness() bool { return tr.has("witness.go") }
+
+// hasJobRecords reports whether the tree has Cluster.Jobs and PauseJob.
+func (tr *tree) hasJobRecords() bool { return tr.has("internal/jobs/record.go") }
+
 // dirsWith returns the directories of the files that match pattern, relative to the tree.
 func (tr *tree) dirsWith(pattern string) (dirs []string) {
 	for _, file := range must(filepath.Glob(filepath.Join(tr.dir, pattern))) {
@@ -120,7 +130,7 @@ func (tr *tree) dirsWith(pattern string) (dirs []string) {
 	return slices.Compact(dirs)
 }
 
-// adapters returns the directories of the published modules other than the library. The releases
+// adapters returns the directories of the published modules other than the library. Early releases
 // also have the module contrib/storetest, which contains only tests.
 func (tr *tree) adapters() []string {
 	return slices.DeleteFunc(tr.dirsWith("contrib/*/go.mod"), func(dir string) bool { return dir == "contrib/storetest" })
@@ -152,8 +162,8 @@ func (tr *tree) command(t *testing.T, dir string) string {
 	return tr.build(t, dir, filepath.Join(tr.dir, dir), nil, ".")
 }
 
-// member builds programs/member inside the tree's own module, so that it gets exactly the versions
-// of Raft and memberlist that the tree requires.
+// member builds programs/member inside the tree's own module, so that the drivers of this module
+// raise no version of its dependencies.
 func (tr *tree) member(t *testing.T) string {
 	t.Helper()
 	return tr.build(t, "programs/member", tr.dir, nil, must(filepath.Glob(must(filepath.Abs("programs/member/*.go"))))...)

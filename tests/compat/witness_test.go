@@ -25,8 +25,8 @@ const updateTTL = 4 * time.Second
 
 func TestUpdateAddsWitness(t *testing.T) {
 	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
-		if release.has("witness.go") {
-			t.Skip("the release has witnesses")
+		if release.hasWitness() {
+			t.Skip("the release has witnesses, so TestRollingUpdateAndBack covers them")
 		}
 		var cases sync.WaitGroup // they mostly wait, so together they count as one parallel test
 		defer cases.Wait()
@@ -48,8 +48,7 @@ func TestUpdateAddsWitness(t *testing.T) {
 		})
 		cases.Go(func() {
 			t.Run("durable without a snapshot", func(t *testing.T) {
-				m := newMembers(t, "member-", 1, setup{durable: true, ttl: updateTTL})[0]
-				m.args = append(m.args, "-witness", serveWitness(t).url)
+				m := newMembers(t, "member-", 1, setup{durable: true, ttl: updateTTL, witness: serveWitness(t)})[0]
 				start(t, working, m)
 				refuseDataDir(m, release, "entry")
 			})
@@ -209,15 +208,30 @@ type record struct {
 	Durable                  bool
 }
 
-// record returns the stored record, or zero if there is none.
-func (w *witness) record() (r record) {
+// load returns the text of the stored record, or nothing if there is none.
+func (w *witness) load() []byte {
 	w.t.Helper()
-	data, version, err := w.store.Load(w.t.Context(), "distlock")
-	if err == nil && version != "" {
-		err = json.Unmarshal(data, &r)
-	}
+	data, _, err := w.store.Load(w.t.Context(), "distlock")
 	if err != nil {
 		w.t.Fatal(err)
 	}
+	return data
+}
+
+// record returns the stored record, or zero if there is none.
+func (w *witness) record() (r record) {
+	w.t.Helper()
+	if data := w.load(); len(data) > 0 {
+		decode(w.t, string(data), &r)
+	}
 	return r
+}
+
+// put stores the first record, and returns it.
+func (w *witness) put(text string) record {
+	w.t.Helper()
+	if _, swapped, err := w.store.Swap(w.t.Context(), "distlock", "", []byte(text)); !swapped {
+		w.t.Fatalf("the witness does not store the record: %v", err)
+	}
+	return w.record()
 }

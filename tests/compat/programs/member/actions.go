@@ -20,6 +20,7 @@ type member struct {
 	stopping context.Context // ends with SIGTERM
 	loading  sync.WaitGroup  // the goroutines of the load
 	held     sync.Map        // *distlock.Lock by Handle
+	jobs     sync.Map        // each job's context.CancelFunc, by a channel that closes at its end
 }
 
 // ServeHTTP runs an action, and answers with its result as JSON. ErrHeld has the status 409.
@@ -69,16 +70,24 @@ func (m *member) do(ctx context.Context, action string, q url.Values) (any, erro
 	case "status":
 		return m.cluster.Status(), nil
 	case "waitready":
-		if cluster, ok := any(m.cluster).(interface{ WaitReady(context.Context) error }); ok {
-			return nil, cluster.WaitReady(ctx)
-		}
-		return nil, errors.New("this release has no WaitReady")
+		return m.call("WaitReady", ctx)
 	case "hold":
 		return nil, m.hold(ctx, q.Get("key"), q.Get("history"))
 	case "fill":
 		return nil, m.fill(ctx)
 	case "cron":
 		return nil, m.cron(q.Get("history"))
+	case "runjobs":
+		return nil, m.runJobs(q.Get("prefix"))
+	case "stopjobs":
+		m.stopJobs()
+		return nil, nil
+	case "jobs":
+		return m.call("Jobs", ctx)
+	case "pause":
+		return m.call("PauseJob", ctx, q.Get("key"))
+	case "resume":
+		return m.call("ResumeJob", ctx, q.Get("key"))
 	case "load":
 		return nil, m.load(ctx, q.Get("history"))
 	}

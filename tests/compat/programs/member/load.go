@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"reflect"
 	"sync"
 	"time"
 
@@ -93,32 +92,6 @@ func (m *member) load(ctx context.Context, history string) error {
 		if m.stopping.Err() == nil {
 			fmt.Fprintf(file, "error %s: %q\n", m.name, err)
 		}
-	})
-	return nil
-}
-
-// tenths is a schedule that is due ten times a second.
-type tenths struct{}
-
-func (tenths) Next(t time.Time) time.Time { return t.Truncate(time.Second / 10).Add(time.Second / 10) }
-
-// cron runs a cron job until SIGTERM, and appends each tick to the file history. It uses
-// reflection, because the first release lacks the type of RunCron's schedule.
-func (m *member) cron(history string) error {
-	runCron := reflect.ValueOf(m.cluster).MethodByName("RunCron")
-	if !runCron.IsValid() {
-		return errors.New("this release has no RunCron")
-	}
-	file, err := os.OpenFile(history, os.O_WRONLY|os.O_APPEND, 0) // open until the process ends
-	if err != nil {
-		return err
-	}
-	job := func(_ context.Context, tick time.Time) error {
-		_, err := fmt.Fprintln(file, m.name, tick.UnixMilli())
-		return err
-	}
-	m.loading.Go(func() {
-		runCron.Call([]reflect.Value{reflect.ValueOf(m.stopping), reflect.ValueOf("report"), reflect.ValueOf(tenths{}), reflect.ValueOf(job)})
 	})
 	return nil
 }

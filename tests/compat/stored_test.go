@@ -1,0 +1,201 @@
+package compat
+
+import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	witnessrecord "github.com/godistlock/distlock/internal/bootstrap/witness"
+	"github.com/godistlock/distlock/raftfsm"
+)
+
+// The directory testdata/RELEASE has data that a release with a witness has written:
+//
+//	datadirs.tar.gz      the DataDirs of three killed voters, each with a snapshot and a log tail
+//	record-durable.json  the witness's record of that cluster
+//	record-memory.json   the witness's record of a killed cluster in memory
+//	told.json            what the release has told its callers
+//
+// Never change these files. Only a new release adds a directory:
+//
+//	go -C tests/compat test -run TestStoredData -store RELEASE .
+var storeRelease = flag.String("store", "", "a release that writes its directory in testdata")
+
+// The stored data names these addresses, and the processes dial them. So they are outside of ports.
+var (
+	storedVoters = []string{"127.0.0.1:3990", "127.0.0.1:3991", "127.0.0.1:3992"}
+	storedMemory = []string{"127.0.0.1:3993"}
+)
+
+type told struct {
+	InSnapshot, InTail         *stock
+	JobsInSnapshot, JobsInTail *pausedJobs
+	LastFence                  fence // only the counter remembers it
+}
+
+// The subtests of one kind run one at a time, because they have the same addresses.
+func TestStoredData(t *testing.T) {
+	t.Parallel()
+	if *storeRelease != "" {
+		writeStoredData(t, *storeRelease)
+	}
+	dirs := must(filepath.Glob("testdata/*"))
+	if !slices.Contains(dirs, filepath.Join("testdata", "4798e0a")) {
+		t.Fatalf("the data of 4798e0a is not among %q", dirs)
+	}
+	for kind, open := range map[string]func(*testing.T, string){"DataDirs": openDataDirs, "takeover": takeRecordOver, "records": decodeRecords} {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			for _, dir := range dirs {
+				t.Run(filepath.Base(dir), func(t *testing.T) { open(t, dir) })
+			}
+		})
+	}
+}
+
+// openDataDirs resumes the durable cluster, which must keep its record.
+func openDataDirs(t *testing.T, dir string) {
+	var want told
+	decode(t, read(dir, "told.json"), &want)
+	w, unpacked := serveWitness(t), t.TempDir()
+	was := w.put(read(dir, "record-durable.json"))
+	members := durableMembersIn(t, unpacked, w)
+	run(t, "tar", "-xzf", filepath.Join(dir, "datadirs.tar.gz"), "-C", unpacked, "--no-same-owner")
+	wantSnapshotAndTail(t, members)
+
+	start(t, working, members...)
+	m := leaderFirst(members)[1]
+	if first := m.lock("key=last"); first.Fence <= want.LastFence {
+		t.Errorf("the fence %d follows %d", first.Fence, want.LastFence)
+	}
+	want.InSnapshot.use(m)
+	want.InTail.use(m)
+	want.JobsInSnapshot.use(m)
+	want.JobsInTail.use(m)
+	m.await("two beats", func() bool { return w.record().Beat >= was.Beat+2 })
+	if r := w.record(); r.Cluster != was.Cluster || r.Takeovers != was.Takeovers || r.Ceiling < was.Ceiling || !r.Durable {
+		t.Errorf("the record was %+v, and is %+v", was, r)
+	}
+}
+
+// takeRecordOver starts a new cluster under the record of the cluster in memory.
+func takeRecordOver(t *testing.T, dir string) {
+	w := serveWitness(t)
+	was := w.put(read(dir, "record-memory.json"))
+	m := startCluster(t, working, 1, setup{ttl: updateTTL, witness: w})[0]
+	if first := m.lock("key=first"); first.Fence <= fence(was.Ceiling) {
+		t.Errorf("the fence %d follows the ceiling %d", first.Fence, was.Ceiling)
+	}
+	if r := w.record(); r.Cluster == was.Cluster || r.Takeovers != was.Takeovers+1 {
+		t.Errorf("the record was %+v, and is %+v", was, r)
+	}
+}
+
+// decodeRecords checks that the decoder, which skips unknown fields, loses no field of a record.
+func decodeRecords(t *testing.T, dir string) {
+	for _, file := range []string{"record-durable.json", "record-memory.json"} {
+		r, err := witnessrecord.Decode([]byte(read(dir, file)))
+		if err != nil {
+			t.Fatalf("%s: %v", file, err)
+		}
+		var stored, kept map[string]json.RawMessage
+		decode(t, read(dir, file), &stored)
+		decode(t, string(must(r.Encode())), &kept)
+		for name, value := range stored {
+			if name != "format" && !slices.Equal(kept[name], value) {
+				t.Errorf("%s: the field %s was %s, and is %s", file, name, value, kept[name])
+			}
+		}
+	}
+}
+
+// durableMembersIn returns the members of the stored cluster, with their DataDirs in parent.
+func durableMembersIn(t *testing.T, parent string, w *witness) []*member {
+	members := newMembersAt(t, "member-", storedVoters, setup{ttl: updateTTL, witness: w})
+	for _, m := range members {
+		m.data = filepath.Join(parent, m.name)
+	}
+	return members
+}
+
+// wantSnapshotAndTail checks that the directories have what the stored data is meant to cover.
+func wantSnapshotAndTail(t *testing.T, members []*member) {
+	t.Helper()
+	for _, m := range members {
+		for _, key := range []string{"/plain", "-singleton"} {
+			if !inSnapshots(m, "snapshot"+key) || inSnapshots(m, "tail"+key) {
+				t.Fatalf("%s does not have snapshot%[2]s in a snapshot and tail%[2]s only in the log", m.name, key)
+			}
+		}
+		for _, file := range must(filepath.Glob(m.data + "/snapshots/*[0-9]/state.bin")) {
+			fsm := raftfsm.New()
+			if err := fsm.Restore(must(os.Open(file))); err != nil || !fsm.View().Witnessed() {
+				t.Fatalf("%s is not a snapshot of a cluster with a witness: %v", file, err)
+			}
+		}
+	}
+}
+
+func writeStoredData(t *testing.T, name string) {
+	index := slices.IndexFunc(releases, func(release *tree) bool { return release.name == name })
+	if index < 0 || !releases[index].hasWitness() {
+		t.Fatalf("%s is not a release with a witness in releases.txt", name)
+	}
+	dir := filepath.Join("testdata", name)
+	if exists(dir) {
+		t.Fatalf("%s exists, and stored data must not change", dir)
+	}
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		t.Fatal(err)
+	}
+	defer func() {
+		if t.Failed() {
+			os.RemoveAll(dir)
+		}
+	}()
+	writeDurableCluster(t, releases[index], dir)
+	writeMemoryCluster(t, releases[index], dir)
+}
+
+func writeDurableCluster(t *testing.T, release *tree, dir string) {
+	w, parent := serveWitness(t), t.TempDir()
+	members := durableMembersIn(t, parent, w)
+	start(t, release, members...)
+	m := leaderFirst(members)[0]
+	all := told{InSnapshot: newStock(m, "snapshot/"), JobsInSnapshot: newPausedJobs(m, "snapshot-")}
+	fillUntilSnapshots(members)
+	all.InTail, all.JobsInTail = newStock(m, "tail/"), newPausedJobs(m, "tail-")
+	last := m.lock("key=last")
+	m.call("unlock", last.query(), nil)
+	all.LastFence = last.Fence
+
+	pack := []string{"tar", "-czf", filepath.Join(dir, "datadirs.tar.gz"), "-C", parent}
+	for _, each := range members {
+		each.kill()
+		pack = append(pack, each.name)
+	}
+	wantSnapshotAndTail(t, members)
+	run(t, pack...)
+	write(t, filepath.Join(dir, "record-durable.json"), string(w.load()))
+	write(t, filepath.Join(dir, "told.json"), fmt.Sprintf("%s\n", must(json.MarshalIndent(all, "", "\t"))))
+}
+
+func writeMemoryCluster(t *testing.T, release *tree, dir string) {
+	w := serveWitness(t)
+	m := newMembersAt(t, "memory-", storedMemory, setup{ttl: shortTTL, witness: w})[0]
+	start(t, release, m)
+	m.lock("key=held")
+	m.kill()
+	write(t, filepath.Join(dir, "record-memory.json"), string(w.load()))
+}
+
+func decode(t *testing.T, text string, value any) {
+	t.Helper()
+	if err := json.Unmarshal([]byte(text), value); err != nil {
+		t.Fatal(err)
+	}
+}
