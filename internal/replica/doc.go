@@ -1,6 +1,6 @@
 // Package replica runs hashicorp/raft in this process. A lock is safe only if Raft never loses a
-// committed entry, and a library must not crash its application. Raft v1.8.0 breaks both rules in
-// rare cases, and this package corrects it from the outside, without a fork.
+// committed entry, and a library must not crash its application. Raft breaks both rules in rare
+// cases, and this package corrects it from the outside, without a fork.
 //
 // A [Replica] is one server of one Raft group. [Start] puts these layers around Raft:
 //

@@ -56,7 +56,7 @@ type failStopConfig struct {
 }
 
 // failStop wraps a Store so that a storage failure stops this member and not the process. Raft
-// v1.8.0 handles store errors in three ways:
+// handles store errors in three ways:
 //
 //   - For StoreLogs, DeleteRange, Set, Get, GetUint64, FirstIndex and LastIndex, Raft fails the
 //     request or refuses the vote, and continues. These methods return the error.

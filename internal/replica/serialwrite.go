@@ -26,7 +26,7 @@ import (
 //  4. Every other write waits for the pending one. Raft saves a new term before it votes or accepts
 //     a request of another leader. So a former leader confirms only durable entries.
 //
-// If the pending write fails before a configuration entry, Raft v1.8.0 may count it as committed.
+// If the pending write fails before a configuration entry, Raft may count it as committed.
 // But Raft has stepped down by then, and the poisoned member applies and sends nothing.
 //
 // At most one write is pending. It runs through the failStop, which detects a disk that hangs,

@@ -16,7 +16,7 @@ import (
 // Reading a missing stable key returns an error whose text is exactly NotFoundText.
 //
 // Raft saves a vote in two steps: first the term, then the candidate. A process that dies between
-// them must not restart with the new term and the candidate of an earlier vote: Raft v1.8.0 would
+// them must not restart with the new term and the candidate of an earlier vote: Raft would
 // vote for that candidate again without checking the candidate's log (raft #661, hazard 33). So a
 // Store deletes the candidate in the same step in which it saves the term.
 type Store interface {
