@@ -72,7 +72,7 @@ func recoverAround(t *testing.T, index int, ofHolder, ofOthers *tree) {
 }
 
 // The leader of 0dc3aab asks each founder for the locks of other clusters. Today's build does not
-// know them, so that leader must wait until they have expired. A later one barely waits on loopback.
+// know them, so that leader must wait until they have expired. Later ones barely wait here.
 func TestFirstStartUnderLeaderOfRelease(t *testing.T) {
 	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
 		const ttl = 5 * time.Second // 0dc3aab creates sessions after 3 s, and grants later
@@ -103,8 +103,8 @@ func TestFirstStartUnderLeaderOfRelease(t *testing.T) {
 	})
 }
 
-// Both clusters have granted a lock, so the older one wins. But the leader of 0dc3aab cannot end its
-// cluster, so today's ends although it is older.
+// Both clusters have granted a lock, so the older one wins. But the leader of 0dc3aab cannot end
+// its cluster, so today's ends although it is older.
 func TestClustersOfBothBuildsMeet(t *testing.T) {
 	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
 		if release.name == firstThatMixes {

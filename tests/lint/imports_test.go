@@ -63,6 +63,11 @@ var importers = map[string][]string{
 	"golang.org/x/sys/windows":                   {"internal/replica/store", "cmd/distlock"},
 	"github.com/anishathalye/porcupine":          {},
 	"pgregory.net/rapid":                         {},
+
+	// Hazard 44: the version of Raft decides which of these exist and are in use.
+	"github.com/armon/go-metrics":            {},
+	"github.com/hashicorp/go-metrics":        {},
+	"github.com/hashicorp/go-metrics/compat": {},
 }
 
 func TestImportsPointDownward(t *testing.T) {
@@ -95,6 +100,7 @@ func TestWrongImportsAreFound(t *testing.T) {
 		{"examples/http", module + "/internal/transport/discovery", "public"},
 		{"internal/node", "github.com/hashicorp/memberlist", "may import"},
 		{"internal/node", "pgregory.net/rapid", "may import"},
+		{"internal/metrics", "github.com/hashicorp/go-metrics/compat", "may import"},
 		{"internal/attic", "fmt", "no level"},
 		{"internal/node", module + "/internal/attic", "no level"},
 	} {
