@@ -29,12 +29,31 @@ var (
 	// commandUsage matches a line such as "  distlock ls URL [PREFIX]  list the keys".
 	commandUsage = regexp.MustCompile(`(?m)^  distlock((?: \S+)+)`)
 	variable     = regexp.MustCompile(`\b(DISTLOCK|SHOP)_[A-Z_]+`)
+	// converterUsage matches the line that has the converter's only flag and its arguments.
+	converterUsage = regexp.MustCompile(`(?m)^usage: distlock-convert (.+)`)
+	getenv         = regexp.MustCompile(`os\.Getenv\("(\w+)"\)`)
 )
+
+// withoutFlags is the example that has only environment variables. It would start in spite of -h.
+const withoutFlags = "examples/service"
+
+// addVariables adds the environment variables that a program's source reads. It returns the number
+// of new facts.
+func (f facts) addVariables(dir string, tr *tree) int {
+	before := len(f)
+	for _, m := range getenv.FindAllStringSubmatch(read(tr.dir, dir, "main.go"), -1) {
+		f.add("%s reads %s", dir, m[1])
+	}
+	return len(f) - before
+}
 
 // addUsage adds the flags, arguments and environment variables that a program lists for -h. It
 // returns the number of new facts.
 func (f facts) addUsage(t *testing.T, dir string, tr *tree) int {
 	t.Helper()
+	if dir == withoutFlags {
+		return f.addVariables(dir, tr)
+	}
 	exe := tr.command(t, dir)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
@@ -49,6 +68,9 @@ func (f facts) addUsage(t *testing.T, dir string, tr *tree) int {
 		for i := range parts {
 			f.add("%s %s", dir, strings.TrimSpace(strings.Join(parts[:i+1], "")))
 		}
+	}
+	for _, m := range converterUsage.FindAllStringSubmatch(usage, -1) {
+		f.add("%s %s", dir, m[1])
 	}
 	for _, name := range variable.FindAllString(usage, -1) {
 		f.add("%s reads %s", dir, name)
