@@ -1,6 +1,7 @@
 package distlocktest_test
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"os/exec"
@@ -8,13 +9,16 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
+	"github.com/godistlock/distlock/internal/harness/fatalpanics"
 	"github.com/godistlock/distlock/internal/harness/fixture"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
 )
 
 // recorder is a test with its own output, result and cleanup.
@@ -34,6 +38,8 @@ func (r *recorder) Fatalf(format string, args ...any) {
 	runtime.Goexit()
 }
 
+func (r *recorder) Errorf(format string, args ...any) { r.failure = fmt.Sprintf(format, args...) }
+
 func record(t testing.TB, test func(testing.TB)) *recorder {
 	r := &recorder{TB: t}
 	var wg sync.WaitGroup
@@ -43,6 +49,27 @@ func record(t testing.TB, test func(testing.TB)) *recorder {
 		f()
 	}
 	return r
+}
+
+func TestAPanicOfAProcessFailsTheTest(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		var broken atomic.Bool
+		discover := func(context.Context) ([]string, error) {
+			if broken.Load() {
+				panic(fatalpanics.Planted("a bug in Discover"))
+			}
+			return nil, nil
+		}
+		r := record(t, func(t testing.TB) {
+			c := distlocktest.New(t, 1, func(_ int, cfg *distlock.Config) { cfg.Discover = discover })
+			process := c.Member(0)
+			broken.Store(true)
+			<-process.Done()
+		})
+		if !strings.Contains(r.failure, "a bug in Discover") {
+			t.Errorf("the test has ended with %q", r.failure)
+		}
+	})
 }
 
 func TestOnlyAFailedTestGetsAllLevels(t *testing.T) {
