@@ -152,8 +152,12 @@ func (c *Cluster) Done() <-chan struct{} { return c.done }
 //
 // A panic on one of the Cluster's goroutines stops the Cluster, and not the program. The error then
 // has the panic and its stack. That includes a panic of Config.Discover or of the log handler, but
-// not one of a job or of a function of LeaveWhenDone.
-func (c *Cluster) Err() error {
+// not one of a job, of a function of LeaveWhenDone, or inside Raft's or memberlist's own code. The
+// errors of other calls name the panic without the stack.
+func (c *Cluster) Err() error { return base.WithStack(c.stopped()) }
+
+// stopped is Err without the stack of a panic, for answers that may leave the process.
+func (c *Cluster) stopped() error {
 	select {
 	case <-c.done:
 		return c.err

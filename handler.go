@@ -42,7 +42,7 @@ func (c *Cluster) newHandler() http.Handler {
 		Jobs:     c.node.Console.Jobs,
 		Metrics:  func(w io.Writer) error { return metrics.WriteText(w, c.listMetrics()) },
 		Status:   func() any { return c.Status() },
-		Live:     c.Err,
+		Live:     c.stopped,
 		Ready: func(ctx context.Context) error {
 			if err := c.unready(); err != nil {
 				return err

@@ -40,7 +40,7 @@ func join(ctx context.Context, cfg Config, env environment) (*Cluster, error) {
 		c.stop(err)
 		c.owner.Wait()
 		// c.failure is err, unless a failure of the node has ended the wait.
-		return nil, fmt.Errorf("distlock: join group %q as %q: %w", c.settings.Group, c.settings.Name, c.failure)
+		return nil, fmt.Errorf("distlock: join group %q as %q: %w", c.settings.Group, c.settings.Name, base.WithStack(c.failure))
 	}
 	return c, nil
 }
@@ -65,7 +65,7 @@ func open(ctx context.Context, cfg Config, env environment, joining bool) (*Clus
 	if err != nil {
 		s.endLog()
 	}
-	return c, err
+	return c, base.WithStack(err)
 }
 
 func (s *settings) open(env environment, joining bool) (_ *Cluster, err error) {
@@ -312,7 +312,7 @@ func (c *Cluster) shutDown(ctx context.Context, timeout time.Duration, before []
 	err := c.callInOrder(calls, patience.Done(), before)
 	if c.usable() != nil {
 		<-c.done
-		return errors.Join(c.err, err)
+		return errors.Join(c.Err(), err)
 	}
 	return errors.Join(err, c.leaveWithin(locks, rest))
 }

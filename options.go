@@ -87,7 +87,7 @@ type Config struct {
 	Peers []string
 	// Discover returns more peers, written as in Peers. Own. It is called during Join and then
 	// periodically, and should return when its context ends. If it returns both peers and an error,
-	// the peers are used. See PeersFile for an example.
+	// the peers are used. If it panics, the Cluster stops. See PeersFile for an example.
 	Discover func(context.Context) ([]string, error)
 	// Group names the cluster. Processes of different groups reject each other. All. It has 1 to 64
 	// bytes of printable UTF-8. The default is "distlock".
@@ -192,7 +192,8 @@ type Config struct {
 	// The Cluster does not wait for the handler of Logger: a goroutine of its own calls Handle with
 	// one record at a time. Handle may block, and it may call the Cluster. While it blocks, 1,024
 	// records are kept, and further ones are only counted. Close and Leave wait up to a second for the
-	// remaining records. Enabled is called directly and must not block.
+	// remaining records. Enabled is called directly and must not block. If the handler panics, the
+	// Cluster stops.
 	Logger *slog.Logger
 
 	// Operator authorizes a request to force a lock, to reform the cluster or to see lock values. It

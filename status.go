@@ -50,8 +50,8 @@ func roleOf(m gossip.Member) Role {
 // only the leader knows.
 func (c *Cluster) unready() error {
 	switch {
-	case c.Err() != nil:
-		return c.Err()
+	case c.stopped() != nil:
+		return c.stopped()
 	case c.isLeaving():
 		return ErrLeaving
 	case !isClosed(c.joined), !c.sessions.Ready():

@@ -2,15 +2,9 @@ package base
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"runtime/debug"
 	"sync"
 	"time"
 )
-
-// ErrPanic matches the error of a Spawner that has caught a panic.
-var ErrPanic = errors.New("panic")
 
 // Spawner starts all goroutines and timer callbacks of one Cluster, and catches their panics. Go
 // ends the whole process after a panic that nobody recovers, and that process is the application's.
@@ -109,23 +103,6 @@ func (s *Spawner) record(value any, result *error) {
 	}
 }
 
-// PanicError returns the error for a value that the caller has just recovered, with the stack of
-// the panic. The error matches ErrPanic.
-func PanicError(value any) error {
-	if IsFatalPanic != nil && IsFatalPanic(value) {
-		panic(value)
-	}
-	cause, isError := value.(error)
-	if !isError {
-		cause = fmt.Errorf("%v", value)
-	}
-	return fmt.Errorf("%w: %w\n\n%s", ErrPanic, cause, debug.Stack())
-}
-
-// IsFatalPanic is nil in every program. Only package harness/fatalpanics sets it, before the tests
-// begin: many tests allow a Cluster to stop, and would otherwise pass after a panic.
-var IsFatalPanic func(value any) bool
-
 // Panicked returns a channel that is closed at the first panic.
 func (s *Spawner) Panicked() <-chan struct{} {
 	if s == nil {
@@ -134,7 +111,7 @@ func (s *Spawner) Panicked() <-chan struct{} {
 	return s.panicked
 }
 
-// Err returns the first panic with its stack, or nil. The error matches ErrPanic.
+// Err returns the first panic, or nil. The error matches ErrPanic.
 func (s *Spawner) Err() error {
 	select {
 	case <-s.Panicked():

@@ -34,8 +34,11 @@ func TestSpawnerCatchesEachKindOfGoroutine(t *testing.T) {
 		start(s)
 		<-s.Panicked()
 		s.Run(func() { panic("only the first panic counts") })
-		if err := s.Err(); !errors.Is(err, ErrPanic) || !errors.Is(err, io.ErrUnexpectedEOF) || !strings.Contains(err.Error(), "base.faulty") {
-			t.Errorf("%s: the error lacks the panic or its stack: %v", name, err)
+		if err := s.Err(); !errors.Is(err, ErrPanic) || !errors.Is(err, io.ErrUnexpectedEOF) || !strings.HasSuffix(err.Error(), "base.faulty)") {
+			t.Errorf("%s: the error lacks the panic or its function: %v", name, err)
+		}
+		if err := WithStack(s.Err()); !strings.Contains(err.Error(), "spawner_test.go:") {
+			t.Errorf("%s: the error lacks the stack: %v", name, err)
 		}
 	}
 }

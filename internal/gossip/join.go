@@ -201,7 +201,8 @@ func (g *Gossip) lookUpSeeds() {
 	if err != nil && (ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded)) {
 		g.slowLookups = !g.slowLookups
 	}
-	if err != nil && g.ctx.Err() == nil && g.members.repeats.Due(time.Now(), "seeds") {
+	stopping := g.ctx.Err() != nil || g.cfg.Spawner.Err() != nil
+	if err != nil && !stopping && g.members.repeats.Due(time.Now(), "seeds") {
 		g.log.Warn("some names in Peers cannot be resolved", "error", err)
 	}
 	var old []string

@@ -70,7 +70,7 @@ func (n *Node) Fail(err error) {
 		err = n.advise(err)
 		n.failure.Store(&err)
 		n.mux.Mute(wire.KindRaft, true)
-		n.Config.Logger.Error("cluster member stopped", "error", err)
+		n.Config.Logger.Error("cluster member stopped", "error", base.WithStack(err))
 		n.Config.Failed(err)
 	})
 }
@@ -87,7 +87,7 @@ func (n *Node) Failure() error {
 func (n *Node) advise(err error) error {
 	switch {
 	case errors.Is(err, base.ErrPanic) && !errors.Is(err, replica.ErrPoisoned):
-		return fmt.Errorf("%w\nstart this process again; unless your own code has panicked, please report this as a bug of distlock", err)
+		return fmt.Errorf("%w; start this process again, and unless that function is your own, please report this as a bug of distlock", err)
 	case errors.Is(err, raftfsm.ErrVersion), !errors.Is(err, replica.ErrPoisoned):
 		return err
 	case errors.Is(err, replica.ErrStateMachine):

@@ -165,11 +165,14 @@ func (r *panicRun) checkStop(p *fragileProcess) {
 		case <-time.After(15 * time.Second):
 			w.fatalf("the Cluster has not stopped after a panic %v", r.site)
 		}
+		if _, err := p.cluster.Lock(r.ctx, "late"); !errors.Is(err, distlock.ErrClosed) || strings.Contains(err.Error(), "\n") {
+			w.errorf("after a panic %v, Lock must fail with one line: %v", r.site, err)
+		}
 		if err = p.cluster.Err(); !errors.Is(err, distlock.ErrClosed) {
 			w.errorf("after a panic %v, Err does not match ErrClosed: %v", r.site, err)
 		}
 	}
-	if text := fmt.Sprint(err); !strings.Contains(text, "planted panic") || !strings.Contains(text, r.site.caller) {
+	if text := fmt.Sprint(err); !strings.Contains(text, "planted panic") || !strings.Contains(text, "panicsites_test.go:") {
 		w.errorf("after a panic %v, the error lacks the value or the stack: %v", r.site, err)
 	}
 	p.calls.Wait()
