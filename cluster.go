@@ -448,10 +448,11 @@ func (c *Cluster) Watch(ctx context.Context, prefix string) (<-chan Event, error
 // resume the old cluster if they reach no process of the new one.
 //
 // To call Reform in a process that cannot join, use Start instead of Join, or see Config.DataDir.
-func (c *Cluster) Reform(ctx context.Context, gone ...string) error {
+func (c *Cluster) Reform(ctx context.Context, gone ...string) (err error) {
 	if err := c.usable(); err != nil {
 		return err
 	}
+	defer c.settings.spawner.Catch(&err) // Peers.ForEach passes the panics of its goroutines on
 	if err := c.node.Console.Reform(ctx, gone); err != nil {
 		return fmt.Errorf("distlock: reform: %w", err)
 	}

@@ -342,10 +342,11 @@ func (c *Cluster) callInOrder(ctx context.Context, giveUp <-chan struct{}, funct
 
 // leaveWithin implements Leave. After ctx has ended, it takes at most rest. Before that, a voter
 // may wait up to maxLeaveWait for permission to leave.
-func (c *Cluster) leaveWithin(ctx context.Context, rest time.Duration) error {
+func (c *Cluster) leaveWithin(ctx context.Context, rest time.Duration) (err error) {
 	if err := c.usable(); err != nil {
 		return err
 	}
+	defer c.settings.spawner.Catch(&err)            // as in Reform
 	cause := fmt.Errorf("distlock: %w", ErrLeaving) // a new value in each call
 	c.leave(cause)
 	if !errors.Is(context.Cause(c.leaving), cause) { // another call of Leave or Close came first
@@ -362,7 +363,7 @@ func (c *Cluster) leaveWithin(ctx context.Context, rest time.Duration) error {
 		c.stop(nil)
 		return nil
 	}
-	err := c.drain(ctx)
+	err = c.drain(ctx)
 	// The next steps run even if ctx has ended. Otherwise the other processes would have to wait until
 	// this session expires.
 	after, cancel := context.WithTimeout(context.WithoutCancel(ctx), rest)
@@ -385,6 +386,7 @@ func (c *Cluster) leaveWithin(ctx context.Context, rest time.Duration) error {
 // leaveBriefly is Leave for a process that has never been ready. It has no locks, and may have no
 // leader that could agree. So it asks only briefly, and then says goodbye.
 func (c *Cluster) leaveBriefly(ctx context.Context, rest time.Duration) {
+	defer c.settings.spawner.Catch(nil) // as in Reform
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), min(rest, membership.GoodbyeTimeout))
 	defer cancel()
 	_ = c.sessions.CloseSession(ctx) // otherwise the session, if there is one, expires

@@ -29,6 +29,9 @@ func (e *panicError) Unwrap() []error { return []error{ErrPanic, e.cause} }
 // PanicError returns the error for a value that the caller has just recovered. The error matches
 // ErrPanic, and the value too if that is an error.
 func PanicError(value any) error {
+	if passedOn, ok := value.(*panicError); ok { // from the goroutine that the caller has waited for
+		return passedOn
+	}
 	if IsFatalPanic != nil && IsFatalPanic(value) {
 		panic(value)
 	}

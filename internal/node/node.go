@@ -119,11 +119,19 @@ func (h *host) Dial(ctx context.Context, addr string, kind wire.Kind, target wir
 }
 
 // Start opens the node: it listens, gossips and begins to look for its cluster.
-func Start(cfg Config) (*Node, error) {
+func Start(cfg Config) (_ *Node, err error) {
 	n := compose(cfg)
-	var err error
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, n.stop())
+		}
+		if err != nil && n.mux != nil {
+			err = errors.Join(err, n.mux.Close())
+		}
+	}()
+	defer cfg.Spawner.Catch(&err)
 	if n.Driver, err = bootstrap.NewDriver(n.Self, n.Grace, n.Prober); err != nil {
-		return nil, errors.Join(err, n.stop())
+		return nil, err
 	}
 	n.mux = mux.New(mux.Config{Listener: cfg.Listener, Dial: peers.TrackConnects(cfg.Dial), Self: n.hello, Admit: n.admit, OnHandshake: n.Self.NoteHeld, Secure: n.securing(), Spawner: cfg.Spawner, Logger: cfg.Logger})
 	gc := gossip.Config{
@@ -136,7 +144,7 @@ func Start(cfg Config) (*Node, error) {
 		gc.Keys = cfg.Credentials.GossipKeys()
 	}
 	if n.Gossip, err = gossip.Start(gc); err != nil {
-		return nil, errors.Join(err, n.stop(), n.mux.Close())
+		return nil, err
 	}
 	n.Peers.Gossip = n.Gossip
 	n.Go(n.acceptCalls) // all five end with n.ctx

@@ -79,11 +79,11 @@ type watch struct {
 func (w *watch) run(ctx context.Context, s *subscription, out chan<- wire.Event) {
 	defer w.node.endWatch()
 	defer close(out)
+	var keeper base.WaitGroup
+	defer keeper.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer w.node.Config.Spawner.AfterDone(w.node.ctx, cancel)()
-	var keeper base.WaitGroup
-	defer keeper.Wait()
 	w.node.Config.Spawner.GoIn(&keeper, func() { w.keepSubscribed(ctx, s) }) // ends with ctx
 	for {
 		batch := w.queue.Take(wire.MaxEventBatch)

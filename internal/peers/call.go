@@ -80,18 +80,25 @@ func (ps *Peers) Dial(ctx context.Context, addr string, kind wire.Kind, target w
 	return conn, w, nil
 }
 
-// ForEach calls f for all members, at most maxParallelCalls at a time, and waits.
+// ForEach calls f for all members, at most maxParallelCalls at a time, and waits. If f panics,
+// ForEach panics too, because its callers decide from the results: a voter without a result must
+// not count as gone.
 func (ps *Peers) ForEach(members []gossip.Member, f func(gossip.Member)) {
 	var wg base.WaitGroup
+	var returned atomic.Int64
 	free := make(chan struct{}, maxParallelCalls)
 	for _, m := range members {
 		free <- struct{}{}
 		ps.cfg.Spawner.GoIn(&wg, func() {
 			defer func() { <-free }()
 			f(m)
+			returned.Add(1)
 		})
 	}
 	wg.Wait()
+	if returned.Load() < int64(len(members)) {
+		panic(ps.cfg.Spawner.Err())
+	}
 }
 
 // HasForgotten reports whether the error of a call shows that the called process no longer belongs

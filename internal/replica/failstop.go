@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"runtime"
@@ -171,7 +172,7 @@ func (g *failStop) Do(f func() error) error {
 			if p := recover(); p != nil {
 				err = &panicError{p}
 			} else if !finished {
-				err = g.Err() // Goexit
+				err = cmp.Or(g.Err(), g.cfg.Spawner.Err()) // Goexit, by this failStop or by caughtLog
 			}
 			done <- err
 		}()
