@@ -38,6 +38,7 @@ type world struct {
 	names   discovery.Resolver // nil in tests that resolve no names
 	members []*member
 	history *history
+	faults  faultList
 
 	hasJoined atomic.Bool // a Join has succeeded
 }
@@ -116,6 +117,7 @@ func inBubbleFor(t *testing.T, seed uint64, most time.Duration, f func(w *world)
 func newWorld(t *testing.T, seed uint64) *world {
 	w := &world{t: t, seed: seed, rng: rand.New(rand.NewPCG(seed, 0)), net: simnet.New(seed), began: time.Now(), logs: newLogRing()}
 	w.history = newHistory(w)
+	w.faults.omitted = testseed.Omitted(t)
 	return w
 }
 

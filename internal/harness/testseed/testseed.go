@@ -3,6 +3,7 @@
 //
 //	DISTLOCK_SEED   the first seed, in decimal; the default is 1
 //	DISTLOCK_SEEDS  the number of seeds of each test
+//	DISTLOCK_OMIT   the numbered faults that a simulation leaves out, such as 1-4,7,9-
 //
 // The seeds of a sweep are consecutive. A test with n seeds can therefore select one of n cases by
 // the remainder of its seed, and all cases run from any first seed.
