@@ -1,6 +1,6 @@
 # Commands for contributors. The CI steps are defined in .ci/run.
 # "make help" prints the comments that start with "##".
-.PHONY: help test race long lint external compat model ci fuzz sweep chaos baddays flood faults fleet recipes bench bench-fleet bench-overload bench-peers bench-waiter bench-lockall bench-one fencing-cost screenshots tidy release
+.PHONY: help test race long lint external compat model ci fuzz sweep sweep-packages chaos baddays flood faults fleet recipes bench bench-fleet bench-overload bench-peers bench-waiter bench-lockall bench-one fencing-cost screenshots tidy release
 .DEFAULT_GOAL := help
 
 LONG = go test -count=1 -timeout 12h -tags long
@@ -50,9 +50,17 @@ ci:
 fuzz:
 	STEP_LIMIT=0 FUZZTIME=$${FUZZTIME:-10m} .ci/run fuzz
 
-## Run the random tests with DISTLOCK_SEEDS seeds each, from DISTLOCK_SEED on.
+## Run the simulations with one seed after the other, on all cores, for TIME (10m).
+## RUN selects them by an expression, SEED is the first seed, and SEEDS limits the
+## seeds of each. COVER names a file for the coverage, OVERLAY a file for go build.
 sweep:
-	DISTLOCK_SEEDS=$${DISTLOCK_SEEDS:-100} $(LONG) -run '^TestLong' ./...
+	go run ./tests/replay sweep -time $(or $(TIME),$(if $(SEEDS),0,10m)) -seed $(or $(SEED),1) -seeds $(or $(SEEDS),0) \
+		-run '$(value RUN)' $(if $(COVER),-cover '$(COVER)') $(if $(OVERLAY),-overlay '$(OVERLAY)')
+
+## Run the random tests of the other packages with DISTLOCK_SEEDS seeds each, from
+## DISTLOCK_SEED on.
+sweep-packages:
+	DISTLOCK_SEEDS=$${DISTLOCK_SEEDS:-100} $(LONG) -run '^TestLong' $$(go list -tags long ./... | grep -v /tests/simulation$$)
 
 ## Kill, pause, update and partition real processes for many rounds, and check the
 ## times of failover and recovery. Needs an idle machine.

@@ -31,7 +31,7 @@ func (m *member) callStart() *distlock.Cluster {
 	m.w.t.Helper()
 	cfg, l, began := m.cfg, m.newInstance(), time.Now()
 	cfg.Logger = l.Logger(cfg.Logger)
-	c, err := testhook.Start(cfg, testhook.Environment{Network: l, Clock: m.clock, Proof: m.proof, Names: m.w.names, Hooks: m.hooks})
+	c, err := testhook.Start(cfg, testhook.Environment{Network: l, Clock: m.clock, Proof: m.proofAt(cfg.DataDir), Names: m.w.names, Hooks: m.hooks})
 	if err != nil {
 		m.w.fatalf("%s: start: %v", m.cfg.Name, err)
 	}

@@ -5,15 +5,19 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
+	"regexp"
 	"runtime"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/harness/fixture"
+	"github.com/godistlock/distlock/internal/harness/replay"
 	"github.com/godistlock/distlock/internal/harness/testhook"
 	"github.com/godistlock/distlock/internal/harness/testseed"
 	"github.com/godistlock/distlock/internal/node"
@@ -38,9 +42,12 @@ type world struct {
 	names   discovery.Resolver // nil in tests that resolve no names
 	members []*member
 	history *history
-	faults  faultList
+	run     *replay.Run
 
 	hasJoined atomic.Bool // a Join has succeeded
+
+	mu          sync.Mutex // guards directories
+	directories []string   // each DataDir that a process has used
 }
 
 // member is a host and the process on it, if one runs.
@@ -90,8 +97,8 @@ func virtualSeeds(t *testing.T, seeds []uint64, f func(w *world)) {
 	}
 }
 
-// stuckAfter is the real time after which a simulation counts as stuck. Virtual time stops while a
-// goroutine waits for a mutex.
+// stuckAfter is the real time after which a simulation on the normal runtime counts as stuck.
+// Virtual time stops while a goroutine waits for a mutex.
 const stuckAfter = 4 * time.Minute
 
 func inBubble(t *testing.T, seed uint64, f func(w *world)) {
@@ -102,22 +109,35 @@ func inBubble(t *testing.T, seed uint64, f func(w *world)) {
 // inBubbleFor is inBubble with a custom limit on real time.
 func inBubbleFor(t *testing.T, seed uint64, most time.Duration, f func(w *world)) {
 	t.Helper()
-	stuck := time.AfterFunc(most, func() {
-		buf := make([]byte, 16<<20)
-		panic(fmt.Sprintf("seed %d is stuck; rerun: %s\n%s", seed, testseed.Command(t, seed, "./tests/simulation"), buf[:runtime.Stack(buf, true)]))
-	})
-	defer stuck.Stop()
-	virtualtime.Test(t, func(t *testing.T) {
-		w := newWorld(t, seed)
+	run := replay.Begin(t)
+	var w *world
+	var simulated time.Duration
+	defer func() {
+		run.End(simulated, w.net.Fingerprint())
+		w.logs.printAtEnd(t)
+	}()
+	bubble := virtualtime.Test
+	if replay.Exact { // has its own settings for the runtime, and notices a stuck run at once
+		bubble = synctest.Test
+	} else {
+		defer time.AfterFunc(most, func() { panicWithStacks(t, seed) }).Stop()
+	}
+	bubble(t, func(t *testing.T) {
+		w = newWorld(t, seed, run)
+		defer func() { simulated = time.Since(w.began) }()
 		defer w.end()
 		f(w)
 	})
 }
 
-func newWorld(t *testing.T, seed uint64) *world {
-	w := &world{t: t, seed: seed, rng: rand.New(rand.NewPCG(seed, 0)), net: simnet.New(seed), began: time.Now(), logs: newLogRing()}
+func panicWithStacks(t *testing.T, seed uint64) {
+	buf := make([]byte, 16<<20)
+	panic(fmt.Sprintf("seed %d is stuck; rerun: %s\n%s", seed, testseed.Command(t, seed, "./tests/simulation"), buf[:runtime.Stack(buf, true)]))
+}
+
+func newWorld(t *testing.T, seed uint64, run *replay.Run) *world {
+	w := &world{t: t, seed: seed, run: run, rng: rand.New(rand.NewPCG(seed, 0)), net: simnet.New(seed), began: time.Now(), logs: newLogRing()}
 	w.history = newHistory(w)
-	w.faults.omitted = testseed.Omitted(t)
 	return w
 }
 
@@ -232,7 +252,7 @@ func (m *member) newInstance() *instance {
 func (m *member) joinAs(ctx context.Context, l *instance) error {
 	cfg := m.cfg
 	cfg.Logger = l.Logger(cfg.Logger)
-	c, err := testhook.Join(ctx, cfg, testhook.Environment{Network: l, Clock: m.clock, Proof: m.proof, Machine: discovery.Machine{}, Names: m.w.names, Hooks: m.hooks})
+	c, err := testhook.Join(ctx, cfg, testhook.Environment{Network: l, Clock: m.clock, Proof: m.proofAt(cfg.DataDir), Machine: discovery.Machine{}, Names: m.w.names, Hooks: m.hooks})
 	if err != nil {
 		return err
 	}
@@ -241,6 +261,22 @@ func (m *member) joinAs(ctx context.Context, l *instance) error {
 	defer m.mu.Unlock()
 	m.c = c
 	return nil
+}
+
+// proofAt returns the proof of a process that uses the DataDir dir. It names the directory by a
+// number, because the inode of its lock file differs from run to run.
+func (m *member) proofAt(dir string) wire.Proof {
+	w, proof := m.w, m.proof
+	if dir == "" {
+		return proof
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !slices.Contains(w.directories, dir) {
+		w.directories = append(w.directories, dir)
+	}
+	proof.Dir = fmt.Sprint("directory ", slices.Index(w.directories, dir))
+	return proof
 }
 
 // crash kills the member's process. It closes the sockets first, so that no peer is notified.
@@ -367,6 +403,20 @@ func (w *world) errorf(format string, args ...any) {
 // note adds a line from the test to the members' log.
 func (w *world) note(format string, args ...any) { w.logs.add(-1, fmt.Sprintf(format, args...)) }
 
+// inject gives a random fault the next number, notes it in the log, and reports whether the caller
+// must cause it. It returns false if the run leaves that number out, as the shrinker does.
+//
+// The other faults must keep their numbers and their times when one is left out. So the caller
+// draws all random numbers of the fault before it asks, and asks whatever the cluster's state is.
+func (w *world) inject(format string, args ...any) bool {
+	text := fmt.Sprintf(format, args...)
+	number, happens := w.run.Inject(time.Since(w.began), text)
+	if happens {
+		w.note("fault %d: %s", number, text)
+	}
+	return happens
+}
+
 // lock takes a lock and fails the test on an error.
 func (m *member) lock(key string) *distlock.Lock {
 	m.w.t.Helper()
@@ -446,12 +496,14 @@ func (w *world) end() {
 			w.t.Errorf("%s leaves %d sockets open", m.cfg.Name, open)
 		}
 	}
-	if w.t.Failed() || os.Getenv("DISTLOCK_LOG") != "" {
-		w.t.Logf("rerun: %s\n%s", w.rerun(), w.logs)
+	if w.t.Failed() && !replay.Exact { // the command tests/replay prints its own advice
+		name, _ := strings.CutSuffix(w.t.Name(), fmt.Sprint("/seed=", w.seed))
+		w.t.Logf("rerun: %s\nlook for a failure that replays exactly: go run ./tests/replay sweep -time 5m -failfast -seed %d -run '^%s$'",
+			w.rerun(), w.seed, strings.ReplaceAll(regexp.QuoteMeta(name), "'", "."))
 	}
 }
 
-// rerun returns the command that repeats this simulation.
+// rerun returns the command that runs this simulation again on the normal runtime.
 func (w *world) rerun() string { return testseed.Command(w.t, w.seed, "./tests/simulation") }
 
 // whenApplied calls f with each entry that a member applies. It must be set before the member

@@ -1,9 +1,10 @@
 // Package testseed gives random tests their seeds, so that a failure can be repeated and CI can
 // try new sequences with each commit.
 //
-//	DISTLOCK_SEED   the first seed, in decimal; the default is 1
-//	DISTLOCK_SEEDS  the number of seeds of each test
-//	DISTLOCK_OMIT   the numbered faults that a simulation leaves out, such as 1-4,7,9-
+//	DISTLOCK_SEED      the first seed, in decimal; the default is 1
+//	DISTLOCK_SEEDS     the number of seeds of each test
+//	DISTLOCK_OMIT      the numbered faults that a simulation leaves out, such as 1-4,7,9-
+//	DISTLOCK_SCHEDULE  selects another order of goroutines for the same seed, under exact replay
 //
 // The seeds of a sweep are consecutive. A test with n seeds can therefore select one of n cases by
 // the remainder of its seed, and all cases run from any first seed.
@@ -33,6 +34,12 @@ func ByTier[T any](t testing.TB, short, long T) T {
 func First(t testing.TB) uint64 {
 	t.Helper()
 	return number(t, "DISTLOCK_SEED", 1)
+}
+
+// Schedule returns which of a seed's orders of goroutines a run uses. The default is 0.
+func Schedule(t testing.TB) uint64 {
+	t.Helper()
+	return number(t, "DISTLOCK_SCHEDULE", 0)
 }
 
 // Sweep returns n seeds in the long tier, and one in the short tier.

@@ -17,6 +17,7 @@ const maxLines = 4000 // lines that a Log keeps
 type Log struct {
 	began time.Time
 	level slog.Level
+	watch func(Line) // may be nil
 
 	mu       sync.Mutex // guards the fields below
 	lines    []Line     // a ring; line n is at n%maxLines
@@ -40,6 +41,10 @@ func NewLog(level slog.Level) *Log { return &Log{began: time.Now(), level: level
 // Logger returns the logger of a process.
 func (g *Log) Logger(member int) *slog.Logger { return slog.New(&logHandler{log: g, member: member}) }
 
+// Watch calls f with each line, also with the records below the Log's level. Call it before the Log
+// is used.
+func (g *Log) Watch(f func(Line)) { g.watch = f }
+
 // CopyWarnings also writes later warnings and errors to w. A nil w ends that.
 func (g *Log) CopyWarnings(w io.Writer) {
 	g.mu.Lock()
@@ -51,9 +56,15 @@ func (g *Log) CopyWarnings(w io.Writer) {
 func (g *Log) Add(member int, text string) { g.put(Line{Member: member, text: text}) }
 
 func (g *Log) put(l Line) {
+	l.At = time.Since(g.began)
+	if g.watch != nil {
+		g.watch(l)
+	}
+	if l.Record != nil && l.Record.Level < g.level {
+		return
+	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	l.At = time.Since(g.began)
 	if g.count < maxLines {
 		g.lines = append(g.lines, l)
 	} else {
@@ -61,7 +72,7 @@ func (g *Log) put(l Line) {
 	}
 	g.count++
 	if g.warnings != nil && l.Record != nil && l.Record.Level >= slog.LevelWarn {
-		l.write(g.warnings)
+		fmt.Fprint(g.warnings, l.Stamped())
 	}
 }
 
@@ -81,23 +92,24 @@ func (g *Log) linesFromLocked(first int) (lines []Line) {
 	return lines
 }
 
-// String returns all lines, each with its time in seconds and its process.
+// String returns all lines, stamped.
 func (g *Log) String() string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	var b strings.Builder
 	for _, l := range g.linesFromLocked(0) {
-		l.write(&b)
+		b.WriteString(l.Stamped())
 	}
 	return b.String()
 }
 
-func (l Line) write(w io.Writer) {
+// Stamped returns the line with its time in seconds and its process.
+func (l Line) Stamped() string {
 	source := "test"
 	if l.Member >= 0 {
 		source = fmt.Sprintf("m%d", l.Member)
 	}
-	fmt.Fprintf(w, "%12.6f %-4s %s", l.At.Seconds(), source, l)
+	return fmt.Sprintf("%12.6f %-4s %s", l.At.Seconds(), source, l)
 }
 
 // String returns the record or the text as one line.
@@ -121,7 +133,9 @@ type logHandler struct {
 	attrs  []slog.Attr
 }
 
-func (h *logHandler) Enabled(_ context.Context, level slog.Level) bool { return level >= h.log.level }
+func (h *logHandler) Enabled(_ context.Context, level slog.Level) bool {
+	return level >= h.log.level || h.log.watch != nil
+}
 
 func (h *logHandler) Handle(_ context.Context, r slog.Record) error {
 	r = r.Clone()

@@ -52,6 +52,8 @@ type Net struct {
 	tap       func(Write) (int, Fate)
 	packetTap func(from, to *net.UDPAddr, data []byte)
 	losses    []*Loss
+
+	fingerprint uint64
 }
 
 // link is one direction between two hosts.

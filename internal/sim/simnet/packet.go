@@ -46,13 +46,15 @@ func (p *packetConn) WriteTo(b []byte, addr net.Addr) (int, error) {
 	if n.packetTap != nil {
 		n.packetTap(p.addr, to, b)
 	}
-	l := n.link(p.host.ip, to.IP.String())
+	receiver := to.IP.String()
+	n.record(p.host.ip, receiver, b)
+	l := n.link(p.host.ip, receiver)
 	if lost := l.loss > 0 && l.rng.Float64() < l.loss; lost || l.partitioned || p.host.frozen {
 		return len(b), nil
 	}
 	pkt := packet{p.addr, append([]byte(nil), b...)}
 	arrive := func() {
-		h := n.hosts[to.IP.String()]
+		h := n.hosts[receiver]
 		if h == nil {
 			return
 		}

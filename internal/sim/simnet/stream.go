@@ -241,6 +241,7 @@ func (c *conn) describe(p []byte) Write {
 		Kind: mux.KindOf(s.opening), Offset: c.out.sent, Data: p,
 	}
 	c.out.sent += len(p)
+	n.record(w.From, w.To, p)
 	return w
 }
 

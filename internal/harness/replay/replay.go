@@ -1,0 +1,75 @@
+// Package replay is the part of exact replay that runs inside a test. The command tests/replay
+// builds the test with a deterministic runtime and the build tag replay, and starts one process for
+// each run. This package seeds that runtime, numbers the run's faults, and reports to the command.
+//
+// On the normal runtime, a seed decides only what the test itself draws from it.
+package replay
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock/internal/harness/testseed"
+)
+
+// ListVariable names the environment variable under which tests report their names and do not run.
+const ListVariable = "DISTLOCK_LIST"
+
+// switchRates are the choices for the mean number of operations on mutexes and channels between two
+// forced switches of the goroutine. Frequent switches find short races. Rare ones let a goroutine
+// get far ahead of the one that was interrupted. 0 forces none.
+var switchRates = []uint64{0, 2, 8, 32, 256}
+
+// Run is one simulation.
+type Run struct {
+	omitted testseed.Numbers
+
+	mu     sync.Mutex // guards faults
+	faults int        // includes the omitted ones
+}
+
+// Begin prepares the run of t. Call it just before t enters its synctest bubble.
+func Begin(t *testing.T) *Run {
+	t.Helper()
+	if Exact && os.Getenv(ListVariable) != "" {
+		send(Event{Test: t.Name()})
+		t.SkipNow()
+	}
+	// Tests with a fixed seed for their faults get new schedules too.
+	schedule := rand.New(rand.NewPCG(testseed.First(t), testseed.Schedule(t)))
+	seedRuntime(t, schedule.Uint64(), switchRates[schedule.IntN(len(switchRates))])
+	return &Run{omitted: testseed.Omitted(t)}
+}
+
+// Inject gives a fault the next number, and reports whether the caller must cause it. at is the
+// virtual time since the beginning of the run.
+func (r *Run) Inject(at time.Duration, text string) (number int, happens bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.faults++
+	if r.omitted.Has(r.faults) {
+		return r.faults, false
+	}
+	if Exact {
+		send(Event{Fault: &Fault{Number: r.faults, At: at, Text: text}})
+	}
+	return r.faults, true
+}
+
+// End reports the run's virtual time, and a hash of all its messages. Call it after the bubble.
+func (r *Run) End(simulated time.Duration, messages uint64) {
+	if Exact {
+		steps, schedule := progress()
+		send(Event{End: &Fingerprint{Simulated: simulated, Steps: steps, Schedule: schedule, Messages: messages}})
+	}
+}
+
+// Print writes the result of text to standard output at once, so that a panic does not lose it. The
+// run goes on exactly as it would without the call, unless text blocks.
+func Print(text func() string) {
+	aside(func() { fmt.Fprint(os.Stdout, text()) })
+}

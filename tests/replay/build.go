@@ -1,0 +1,161 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/godistlock/distlock/tests/replay/overlay"
+)
+
+const simulations = "./tests/simulation"
+
+// buildOptions are the flags that all commands share. Paths start at the repository's root.
+type buildOptions struct {
+	pkg      string
+	overlays []string
+	cover    string
+	timeout  time.Duration
+}
+
+func (o *buildOptions) define(flags *flag.FlagSet) {
+	flags.StringVar(&o.pkg, "package", simulations, "the `directory` of the tests")
+	flags.Func("overlay", "also replace source files as this `file` says, in the format of go build -overlay", func(file string) error {
+		o.overlays = append(o.overlays, file)
+		return nil
+	})
+	flags.StringVar(&o.cover, "cover", "", "write to this `file` how many runs reach each statement of the library")
+	flags.DurationVar(&o.timeout, "timeout", 15*time.Minute, "the real time after which one run fails")
+}
+
+// binary is a package's tests, built with the deterministic runtime.
+type binary struct {
+	buildOptions
+	root     string // of the repository
+	scratch  string // holds the program and the files of its runs, until close
+	coverage coverage
+}
+
+// goEnvironment is a part of what "go env" prints.
+type goEnvironment struct {
+	overlay.Toolchain
+	GOMOD string
+}
+
+// withBinary builds the tests, calls use, and writes the coverage of its runs.
+func withBinary(ctx context.Context, options buildOptions, use func(*binary) error) error {
+	if options.cover != "" && len(options.overlays) > 0 {
+		return errors.New("-cover excludes -overlay, because Go's coverage tool ignores overlays")
+	}
+	env, err := readGoEnvironment(ctx)
+	if err != nil {
+		return err
+	}
+	scratch, err := os.MkdirTemp("", "replay")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(scratch)
+	b := &binary{buildOptions: options, root: filepath.Dir(env.GOMOD), scratch: scratch}
+	if err := b.build(ctx, env.Toolchain); err != nil {
+		return err
+	}
+	err = use(b)
+	if b.cover != "" {
+		err = errors.Join(err, b.coverage.save(b.path(b.cover)))
+	}
+	return err
+}
+
+func readGoEnvironment(ctx context.Context) (env goEnvironment, err error) {
+	text, err := output(exec.CommandContext(ctx, "go", "env", "-json", "GOROOT", "GOVERSION", "GOMODCACHE", "GOMOD"))
+	if err != nil {
+		return env, err
+	}
+	return env, json.Unmarshal(text, &env)
+}
+
+// path resolves a path that starts at the repository's root.
+func (b *binary) path(name string) string {
+	if filepath.IsAbs(name) {
+		return name
+	}
+	return filepath.Join(b.root, name)
+}
+
+func (b *binary) program() string { return filepath.Join(b.scratch, "tests.exe") }
+
+func (b *binary) build(ctx context.Context, toolchain overlay.Toolchain) error {
+	overlayFile := filepath.Join(b.scratch, "overlay.json")
+	goroot, err := b.writeOverlay(toolchain, overlayFile)
+	if err != nil {
+		return err
+	}
+	goCommand := func(args ...string) *exec.Cmd {
+		cmd := exec.CommandContext(ctx, filepath.Join(goroot, "bin", "go"), args...)
+		cmd.Dir = b.root
+		cmd.Env = append(os.Environ(), "GOROOT="+goroot, "GOTOOLCHAIN=local", "CGO_ENABLED=0")
+		return cmd
+	}
+	// The go command does not link again if this file is up to date.
+	variant := sha256.Sum256(fmt.Append(nil, b.pkg, b.cover != ""))
+	linked := b.path(fmt.Sprintf("bin/replay/%x.test", variant[:4]))
+	if len(b.overlays) > 0 { // builds with different overlays may run at the same time
+		linked = b.program()
+	}
+	args := []string{"test", "-c", "-vet=off", "-ldflags=-w", "-tags=long,replay", "-overlay", overlayFile, "-o", linked}
+	if b.cover != "" {
+		all, err := output(goCommand("list", "-deps", "-test", "-tags=long", "-f", "{{if and .Module .Module.Main}}{{.ImportPath}}{{end}}", b.pkg))
+		if err != nil {
+			return err
+		}
+		args = append(args, "-covermode=set", "-coverpkg", strings.Join(libraryPackages(string(all)), ","))
+	}
+	if _, err := output(goCommand(append(args, b.pkg)...)); err != nil {
+		return err
+	}
+	// A later build must not change the program under a sweep.
+	program, err := os.ReadFile(linked)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(b.program(), program, 0o755)
+}
+
+// writeOverlay writes the file for "go build -overlay", and returns the GOROOT that goes with it.
+func (b *binary) writeOverlay(toolchain overlay.Toolchain, file string) (goroot string, err error) {
+	cache, err := os.UserCacheDir()
+	if err != nil {
+		return "", err
+	}
+	o, err := overlay.Write(toolchain, filepath.Join(cache, "distlock-replay"))
+	if err != nil {
+		return "", err
+	}
+	for _, extra := range b.overlays {
+		if err := o.Include(b.path(extra)); err != nil {
+			return "", err
+		}
+	}
+	return o.GOROOT, o.Save(file)
+}
+
+// output runs a command. An error includes what the command has printed.
+func output(cmd *exec.Cmd) ([]byte, error) {
+	var stderr bytes.Buffer
+	cmd.Stderr = &stderr
+	stdout, err := cmd.Output()
+	if err != nil {
+		return nil, fmt.Errorf("%s %s: %w\n%s%s", filepath.Base(cmd.Path), cmd.Args[1], err, stdout, &stderr)
+	}
+	return stdout, nil
+}

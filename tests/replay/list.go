@@ -1,0 +1,110 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/godistlock/distlock/internal/harness/replay"
+)
+
+// simulation is a test or a subtest with one bubble for each seed.
+type simulation struct {
+	name     string
+	subtests bool // each seed has a subtest, "seed=N", below name
+	seeds    int  // how many the test asks for
+}
+
+// listSeed is the first seed of a listing. A subtest with a lower seed has chosen that seed itself.
+const listSeed = 1 << 40
+
+// list returns the simulations whose tests match a pattern of "go test -run", sorted by name.
+func (b *binary) list(ctx context.Context, pattern string) ([]simulation, error) {
+	r, err := b.execute(ctx, pattern, replay.ListVariable+"=1", fmt.Sprint("DISTLOCK_SEED=", uint64(listSeed)))
+	if err != nil {
+		return nil, err
+	}
+	if r.failed {
+		return nil, fmt.Errorf("the tests fail before any simulation begins:\n%s", r.output)
+	}
+	return simulationsOf(r.tests), nil
+}
+
+func simulationsOf(tests []string) []simulation {
+	found := map[string]simulation{}
+	for _, test := range tests {
+		s := simulation{name: test}
+		if parent, text, ok := strings.Cut(test, "/seed="); ok {
+			if seed, err := strconv.ParseUint(text, 10, 64); err == nil && seed >= listSeed {
+				s = simulation{name: parent, subtests: true}
+			}
+		}
+		s.seeds = found[s.name].seeds + 1
+		found[s.name] = s
+	}
+	return slices.SortedFunc(maps.Values(found), func(a, b simulation) int { return strings.Compare(a.name, b.name) })
+}
+
+// matching returns the simulations whose names contain a match of a regular expression.
+func (b *binary) matching(ctx context.Context, expression string) ([]simulation, error) {
+	pattern, err := regexp.Compile(expression)
+	if err != nil {
+		return nil, fmt.Errorf("-run: %w", err)
+	}
+	all, err := b.list(ctx, "")
+	if err != nil {
+		return nil, err
+	}
+	found := slices.DeleteFunc(all, func(s simulation) bool { return !pattern.MatchString(s.name) })
+	if len(found) == 0 {
+		return nil, fmt.Errorf("no simulation matches %q", expression)
+	}
+	return withoutShortForms(found), nil
+}
+
+// withoutShortForms removes each test of the short tier that the long tier runs at its full size,
+// as a subtest of the same name.
+func withoutShortForms(all []simulation) []simulation {
+	repeated := map[string]bool{}
+	for _, s := range all {
+		if levels := strings.Split(s.name, "/"); len(levels) > 1 {
+			repeated[levels[1]] = true
+		}
+	}
+	return slices.DeleteFunc(all, func(s simulation) bool {
+		test, _, _ := strings.Cut(s.name, "/")
+		return repeated[test]
+	})
+}
+
+// named returns the one simulation that has this name, or lies below the test of this name.
+func (b *binary) named(ctx context.Context, name string) (simulation, error) {
+	found, err := b.list(ctx, exactPattern(name))
+	if err != nil {
+		return simulation{}, err
+	}
+	if len(found) == 0 {
+		return simulation{}, fmt.Errorf("no simulation has the name %q; leave out the seed of a subtest, and use -seed", name)
+	}
+	if len(found) > 1 {
+		var names strings.Builder
+		for _, s := range found {
+			names.WriteString("\n  " + quote(s.name))
+		}
+		return simulation{}, fmt.Errorf("%s has %d simulations; choose one:%s", name, len(found), &names)
+	}
+	return found[0], nil
+}
+
+// exactPattern returns the pattern of "go test -run" for a test and its subtests.
+func exactPattern(name string) string {
+	levels := strings.Split(name, "/")
+	for i, level := range levels {
+		levels[i] = "^" + regexp.QuoteMeta(level) + "$"
+	}
+	return strings.Join(levels, "/")
+}

@@ -1,0 +1,53 @@
+// Replay runs simulations on a deterministic runtime, so that a seed repeats a run exactly.
+//
+//	go run ./tests/replay run    [flags] NAME   runs one simulation, and prints its output
+//	go run ./tests/replay shrink [flags] NAME   finds the fewest faults with which a run still fails
+//	go run ./tests/replay sweep  [flags]        runs many seeds on all cores, and lists the failures
+//	go run ./tests/replay check  [flags]        runs what CI runs, and verifies that runs repeat
+//
+// The flag -help after a command lists its flags. docs/contributing/simulation.md is the manual.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"syscall"
+)
+
+// A command defines its flags, and returns the function that carries it out.
+type command func(*flag.FlagSet) action
+
+// An action gets the arguments that follow the flags.
+type action func(ctx context.Context, options buildOptions, args []string, out io.Writer) error
+
+var commands = map[string]command{"run": runCommand, "shrink": shrinkCommand, "sweep": sweepCommand, "check": checkCommand}
+
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	err := execute(ctx, os.Args[1:], os.Stdout)
+	stop()
+	if err != nil && !errors.Is(err, flag.ErrHelp) {
+		fmt.Fprintln(os.Stderr, "replay:", err)
+		os.Exit(1) //nolint:forbidigo // a program may exit its own process
+	}
+}
+
+func execute(ctx context.Context, args []string, out io.Writer) error {
+	if len(args) == 0 || commands[args[0]] == nil {
+		return errors.New("the first argument must be run, shrink, sweep or check")
+	}
+	flags := flag.NewFlagSet(args[0], flag.ContinueOnError)
+	flags.SetOutput(out)
+	var options buildOptions
+	options.define(flags)
+	act := commands[args[0]](flags)
+	if err := flags.Parse(args[1:]); err != nil {
+		return err
+	}
+	return act(ctx, options, flags.Args(), out)
+}

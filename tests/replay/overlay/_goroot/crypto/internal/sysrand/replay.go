@@ -1,0 +1,5 @@
+package sysrand
+
+import "runtime"
+
+func replayRead(b []byte) { runtime.ReplayRead(b) }

@@ -1,0 +1,40 @@
+package overlay
+
+// knownVersion is the release of Go for whose source the edits are written.
+const knownVersion = "go1.26"
+
+// edits connect Go's source with the files in _goroot. The keys are package directories.
+var edits = map[string][]edit{
+	"runtime": {
+		// The bubble has its own run queue.
+		prologue{"runqput", "if replayPut(gp) { return }"},
+		prologue{"globrunqput", "if replayPut(gp) { return }"},
+		prologue{"findRunnable", "if next := replayPick(); next != nil { return next, false, false }"},
+		// Real time preempts no goroutine, and takes no processor away from a system call.
+		prologue{"retake", "if true { return 0 }"},
+		redirect{"synctestRun", "gopark", "replayParkRoot"},
+
+		prologue{"chansend", "ReplaySwitch()"},
+		prologue{"chanrecv", "ReplaySwitch()"},
+		prologue{"closechan", "ReplaySwitch()"},
+		prologue{"selectgo", "ReplaySwitch()"},
+
+		prologue{"rand", "if stream := replayOwnStream(); stream != nil { return stream.next() }"},
+		redirect{"selectgo", "cheaprandn", "replaySelectOrder"},
+		redirect{"timer.maybeAdd", "cheaprand", "replayTimerOrder"},
+		prologue{"alginit", "if true { replayFixHashes(); return }"},
+		// A mutex changes its order of waiters when one has waited for a millisecond.
+		prologue{"internal_sync_nanotime", "if bubble := getg().bubble; bubble != nil { return bubble.now }"},
+	},
+	"internal/runtime/maps": {
+		redirectMethod{"Hasher", "replayHash"},
+	},
+	"sync": {
+		prologue{"Mutex.Lock", "replaySwitch()"}, // RWMutex.Lock begins with this call
+		prologue{"RWMutex.RLock", "replaySwitch()"},
+		prologue{"poolCleanup", "if true { replayKeepPools(); return }"},
+	},
+	"crypto/internal/sysrand": {
+		prologue{"Read", "if true { replayRead(b); return }"},
+	},
+}
