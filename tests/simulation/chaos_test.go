@@ -14,7 +14,7 @@ import (
 type activeFault struct {
 	name   string
 	ends   time.Time
-	repair func()
+	repair func() // nil if the run leaves the fault out
 }
 
 // chaos injects random faults, which may overlap.
@@ -53,86 +53,109 @@ func (c *chaos) repair(now time.Time) {
 		if f.ends.After(now) {
 			return false
 		}
-		c.w.note("repair: %s", f.name)
-		f.repair()
+		if f.repair != nil {
+			c.w.note("repair: %s", f.name)
+			f.repair()
+		}
 		return true
 	})
 }
 
-// add records a fault with a random duration below most.
-func (c *chaos) add(most time.Duration, repair func(), kind, format string, args ...any) {
-	name := kind + fmt.Sprintf(format, args...)
+// add begins a fault with a random duration below most. A fault that the run leaves out still takes
+// its place in the list, so that the later faults stay the same.
+func (c *chaos) add(most time.Duration, begin, repair func(), kind, format string, args ...any) {
+	f := activeFault{name: kind + fmt.Sprintf(format, args...)}
 	lasts := time.Duration(c.w.rng.Int64N(int64(most)))
-	c.w.note("fault: %s for %s", name, lasts)
-	c.counts[kind]++
-	c.faults = append(c.faults, activeFault{name, time.Now().Add(lasts), repair})
+	f.ends = time.Now().Add(lasts)
+	if c.inject(kind, "%s for %s", f.name, lasts) {
+		begin()
+		f.repair = repair
+	}
+	c.faults = append(c.faults, f)
+}
+
+// inject is world.inject, and counts the faults of each kind.
+func (c *chaos) inject(kind, format string, args ...any) bool {
+	happens := c.w.inject(format, args...)
+	if happens {
+		c.counts[kind]++
+	}
+	return happens
 }
 
 func (c *chaos) pick() *member { return c.w.members[c.w.rng.IntN(len(c.w.members))] }
 
 // target returns the leader half of the time, and otherwise a random member.
 func (c *chaos) target() *member {
-	if c.w.rng.IntN(2) == 0 {
+	wantsLeader, other := c.w.rng.IntN(2) == 0, c.pick()
+	if wantsLeader {
 		for _, m := range c.w.running() {
 			if m.cluster().Status().Leader == m.cfg.Name {
 				return m
 			}
 		}
 	}
-	return c.pick()
+	return other
+}
+
+// pair returns a target and another member. Its draws do not depend on who leads.
+func (c *chaos) pair() (m, other *member) {
+	members := c.w.members
+	m = c.target()
+	return m, members[(m.i+1+c.w.rng.IntN(len(members)-1))%len(members)]
 }
 
 func (c *chaos) begin() {
 	w := c.w
-	m, o := c.target(), c.pick()
+	m, o := c.pair()
 	if c.servers != nil {
 		c.disturbRaft()
 	}
+	healAll, healLink := func() { c.heal(m) }, func() { w.net.Heal(m.ip, o.ip) }
 	switch p := w.rng.IntN(100); {
 	case p < 15:
-		w.net.Isolate(m.ip)
-		c.add(6*time.Second, func() { c.heal(m) }, "isolate", " %s", m.cfg.Name)
-	case p < 28 && m != o:
-		w.net.Cut(m.ip, o.ip)
-		c.add(6*time.Second, func() { w.net.Heal(m.ip, o.ip) }, "cut", " %s from %s", m.cfg.Name, o.cfg.Name)
-	case p < 41 && m != o:
-		w.net.CutOneWay(m.ip, o.ip)
-		c.add(6*time.Second, func() { w.net.Heal(m.ip, o.ip) }, "one way", " %s to %s", m.cfg.Name, o.cfg.Name)
-	case p < 48: // m can only receive, or only send
-		in := w.rng.IntN(2) == 0
-		for _, x := range w.members {
-			if x != m && in {
-				w.net.CutOneWay(x.ip, m.ip)
-			} else if x != m {
-				w.net.CutOneWay(m.ip, x.ip)
-			}
-		}
-		c.add(5*time.Second, func() { c.heal(m) }, "deaf or mute", " %s (deaf: %v)", m.cfg.Name, in)
+		c.add(6*time.Second, func() { w.net.Isolate(m.ip) }, healAll, "isolate", " %s", m.cfg.Name)
+	case p < 28:
+		c.add(6*time.Second, func() { w.net.Cut(m.ip, o.ip) }, healLink, "cut", " %s from %s", m.cfg.Name, o.cfg.Name)
+	case p < 41:
+		c.add(6*time.Second, func() { w.net.CutOneWay(m.ip, o.ip) }, healLink, "one way", " %s to %s", m.cfg.Name, o.cfg.Name)
+	case p < 48:
+		deaf := w.rng.IntN(2) == 0
+		c.add(5*time.Second, func() { c.cutOneDirection(m, deaf) }, healAll, "deaf or mute", " %s (deaf: %v)", m.cfg.Name, deaf)
 	case p < 53:
 		lag := randomDuration(w.rng, time.Second)
-		m.overload(lag)
-		c.add(6*time.Second, func() { m.overload(0) }, "overload", " of %s by %s", m.cfg.Name, lag)
+		c.add(6*time.Second, func() { m.overload(lag) }, func() { m.overload(0) }, "overload", " of %s by %s", m.cfg.Name, lag)
 	case p < 60:
-		w.net.Freeze(m.ip)
-		c.add(5*time.Second, func() { w.net.Thaw(m.ip) }, "freeze", " %s", m.cfg.Name)
+		c.add(5*time.Second, func() { w.net.Freeze(m.ip) }, func() { w.net.Thaw(m.ip) }, "freeze", " %s", m.cfg.Name)
 	case p < 68:
-		m.pause()
-		c.add(5*time.Second, m.thaw, "pause", " %s", m.cfg.Name)
+		c.add(5*time.Second, m.pause, m.thaw, "pause", " %s", m.cfg.Name)
 	case p < 74:
 		base, jitter := time.Duration(w.rng.Int64N(int64(30*time.Millisecond))), time.Duration(1+w.rng.Int64N(int64(40*time.Millisecond)))
-		w.net.SetDelays(base, jitter)
-		c.add(5*time.Second, func() { w.net.SetDelays(200*time.Microsecond, 0) }, "delays", " of %s to %s", base, base+jitter)
+		delay, restore := func() { w.net.SetDelays(base, jitter) }, func() { w.net.SetDelays(200*time.Microsecond, 0) }
+		c.add(5*time.Second, delay, restore, "delays", " of %s to %s", base, base+jitter)
 	case p < 79:
-		w.net.SetLosses(0.5)
-		c.add(5*time.Second, func() { w.net.SetLosses(0) }, "losses", "")
-	case p < 87 && m != o:
-		w.net.LoseReplies(m.ip, o.ip, 0, w.rng.IntN(2000))
-		c.counts["lost reply"]++
-	case p < 92 && m != o:
-		w.net.LoseRequests(m.ip, o.ip, 0, w.rng.IntN(2000))
-		c.counts["lost request"]++
+		c.add(5*time.Second, func() { w.net.SetLosses(0.5) }, func() { w.net.SetLosses(0) }, "losses", "")
+	case p < 87:
+		if size := w.rng.IntN(2000); c.inject("lost reply", "a reply from %s to %s is lost", m.cfg.Name, o.cfg.Name) {
+			w.net.LoseReplies(m.ip, o.ip, 0, size)
+		}
+	case p < 92:
+		if size := w.rng.IntN(2000); c.inject("lost request", "a request from %s to %s is lost", m.cfg.Name, o.cfg.Name) {
+			w.net.LoseRequests(m.ip, o.ip, 0, size)
+		}
 	default:
 		c.crash(m)
+	}
+}
+
+// cutOneDirection lets m only send if it is deaf, and otherwise only receive.
+func (c *chaos) cutOneDirection(m *member, deaf bool) {
+	for _, x := range c.w.members {
+		if x != m && deaf {
+			c.w.net.CutOneWay(x.ip, m.ip)
+		} else if x != m {
+			c.w.net.CutOneWay(m.ip, x.ip)
+		}
 	}
 }
 
@@ -141,31 +164,36 @@ func (c *chaos) disturbRaft() {
 	w, m := c.w, c.target()
 	switch s := c.servers.of[m]; w.rng.IntN(4) {
 	case 0:
-		s.slowReads.Add(1)
-		c.add(6*time.Second, func() { s.slowReads.Add(-1) }, "slow reads", " on %s", m.cfg.Name)
+		c.add(6*time.Second, func() { s.slowReads.Add(1) }, func() { s.slowReads.Add(-1) }, "slow reads", " on %s", m.cfg.Name)
 	case 1:
-		s.slowSnapshots.Add(1)
-		c.add(6*time.Second, func() { s.slowSnapshots.Add(-1) }, "slow snapshots", " on %s", m.cfg.Name)
+		c.add(6*time.Second, func() { s.slowSnapshots.Add(1) }, func() { s.slowSnapshots.Add(-1) }, "slow snapshots", " on %s", m.cfg.Name)
 	case 2:
 		c.missElection(c.pick())
 	}
 }
 
 // missElection starts an election while m is cut off. The links of m return one by one, so it may
-// hear the old leader before the new one.
+// hear the old leader before the new one. If the run leaves this fault out, only its time passes.
 func (c *chaos) missElection(m *member) {
-	w := c.w
-	w.note("fault: %s misses an election", m.cfg.Name)
-	c.counts["missed election"]++
-	w.net.Isolate(m.ip)
+	w, candidate := c.w, c.pick()
+	happens := c.inject("missed election", "%s misses an election of %s", m.cfg.Name, candidate.cfg.Name)
+	if happens {
+		w.net.Isolate(m.ip)
+	}
 	sleepUpTo(w.rng, time.Second)
-	c.servers.campaign(c.pick())
+	if happens {
+		c.servers.campaign(candidate)
+	}
 	sleepUpTo(w.rng, 2*time.Second)
 	for _, i := range w.rng.Perm(len(w.members)) {
-		if o := w.members[i]; o != m {
-			w.net.Heal(m.ip, o.ip)
-			sleepUpTo(w.rng, time.Second)
+		o := w.members[i]
+		if o == m {
+			continue
 		}
+		if happens {
+			w.net.Heal(m.ip, o.ip)
+		}
+		sleepUpTo(w.rng, time.Second)
 	}
 }
 
@@ -182,7 +210,11 @@ func (c *chaos) heal(m *member) {
 // so no further crash happens until it has been replaced.
 func (c *chaos) crash(m *member) {
 	w := c.w
-	if !c.crashes || m.cluster() == nil {
+	after := time.Duration(w.rng.Int64N(int64(2 * time.Second)))
+	if w.rng.IntN(3) == 0 {
+		after = 0
+	}
+	if !c.crashes || !w.inject("%s crashes for %s, if the cluster can spare it", m.cfg.Name, after) || m.cluster() == nil {
 		return
 	}
 	if c.joining != nil {
@@ -198,10 +230,6 @@ func (c *chaos) crash(m *member) {
 	w.note("crash: %s", m.cfg.Name)
 	c.counts["crash"]++
 	m.crash()
-	after := time.Duration(w.rng.Int64N(int64(2 * time.Second)))
-	if w.rng.IntN(3) == 0 {
-		after = 0
-	}
 	c.joining = make(chan struct{})
 	go func() { // ends within JoinTimeout
 		defer close(c.joining)

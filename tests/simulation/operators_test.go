@@ -7,10 +7,8 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -20,7 +18,6 @@ import (
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/harness/fixture"
 	"github.com/godistlock/distlock/internal/harness/testhook"
-	"github.com/godistlock/distlock/internal/harness/testseed"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -36,8 +33,8 @@ import (
 //	DISTLOCK_OPERATORS="kill one"   only these steps of the table, separated by commas
 //	DISTLOCK_FLEETS=memory          only fleets in memory; or durable
 //	DISTLOCK_SEED, DISTLOCK_SEEDS   as in all tests in virtual time
-//	DISTLOCK_STEPS=0,3              only these steps of the sequence
-//	DISTLOCK_SHORTEN=1              find the shortest part of the sequence that still fails
+//
+// Each step but the first counts as a fault, so the shrinker finds the steps that a failure needs.
 
 const (
 	servedWithin = 40 * time.Second // a lost voter is replaced after 20 s, a session ends after 10 s
@@ -835,24 +832,15 @@ func (f *fleet) fault(format string, args ...any) {
 	f.w.errorf(format, args...)
 }
 
-// faultKinds are the phrases that identify a failure, so that shorten can recognize it again.
-var faultKinds = []string{"a key has two holders", "a fence was given twice", "fence not above", "had been given", "several clusters", "not served after Reform", "not served", "served late", "is stuck", "panic: "}
-
 // close ends all processes. It prints the sequence if the test has failed.
-func (f *fleet) close(steps []fleetStep) {
+func (f *fleet) close() {
 	f.actions.Wait()
 	for _, r := range f.created {
 		r.end(false)
 	}
-	if !f.w.t.Failed() {
-		return
+	if f.w.t.Failed() {
+		f.w.t.Logf("sequence:\n%s", strings.Join(f.sequence, "\n"))
 	}
-	var chosen []string
-	for _, s := range steps {
-		chosen = append(chosen, strconv.Itoa(s.number))
-	}
-	f.w.t.Logf("sequence:\n%s\nagain: DISTLOCK_OPERATORS=%q DISTLOCK_FLEETS=%q DISTLOCK_STEPS=%s %s", strings.Join(f.sequence, "\n"),
-		os.Getenv("DISTLOCK_OPERATORS"), os.Getenv("DISTLOCK_FLEETS"), strings.Join(chosen, ","), f.w.rerun())
 }
 
 // fleetStep is one operation of a sequence. Its choices depend on its number and the seed only, so
@@ -864,7 +852,7 @@ type fleetStep struct {
 	pause time.Duration // the wait after the step
 }
 
-// plan returns the sequence of a seed, reduced to DISTLOCK_STEPS if that is set.
+// plan returns the sequence of a seed.
 func plan(seed uint64, chosen []operation) []fleetStep {
 	rng := rand.New(rand.NewPCG(seed, 1))
 	var first, others []operation
@@ -894,9 +882,6 @@ func plan(seed uint64, chosen []operation) []fleetStep {
 		}
 		steps = append(steps, s)
 	}
-	if only := os.Getenv("DISTLOCK_STEPS"); only != "" {
-		steps = slices.DeleteFunc(steps, func(s fleetStep) bool { return !slices.Contains(strings.Split(only, ","), strconv.Itoa(s.number)) })
-	}
 	return steps
 }
 
@@ -919,18 +904,16 @@ func chosenOperations(t *testing.T) []operation {
 
 func TestVirtualOperators(t *testing.T) {
 	chosen := chosenOperations(t)
-	if os.Getenv("DISTLOCK_SHORTEN") != "" {
-		for _, seed := range testseed.Sweep(t, 1) {
-			shorten(t, seed, plan(seed, chosen))
-		}
-		return
-	}
 	virtual(t, 20, func(w *world) {
 		steps := plan(w.seed, chosen)
 		f := newFleet(w)
 		defer f.load.end()
-		defer f.close(steps)
+		defer f.close()
 		for _, s := range steps {
+			// The first step starts the fleet, so a run cannot leave it out.
+			if s.number > 0 && !w.inject("%s", s.name) {
+				continue
+			}
 			s.do(f, s.rng)
 			f.sleep(s.pause)
 		}
@@ -962,46 +945,4 @@ func newFleet(w *world) *fleet {
 	f.configure(f.replicas...)
 	f.record("%d processes on %s, %s, with %d voters", len(f.replicas), f.platform, map[bool]string{true: "durable", false: "in memory"}[f.durable], f.voters)
 	return f
-}
-
-// shorten leaves out one step after the other as long as the fault stays, each time in a process of
-// its own. The order of goroutines is not part of a seed, so each candidate runs up to three times.
-func shorten(t *testing.T, seed uint64, steps []fleetStep) {
-	t.Helper()
-	fails := func(steps []fleetStep, kind string) (string, string) {
-		var numbers []string
-		for _, s := range steps {
-			numbers = append(numbers, strconv.Itoa(s.number))
-		}
-		for range 3 {
-			run := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestVirtualOperators$")
-			run.Env = append(os.Environ(), "DISTLOCK_SHORTEN=", "DISTLOCK_SEEDS=1", "DISTLOCK_SEED="+strconv.FormatUint(seed, 10), "DISTLOCK_STEPS="+strings.Join(numbers, ","))
-			out, err := run.CombinedOutput()
-			if err == nil {
-				continue
-			}
-			for _, k := range faultKinds {
-				if strings.Contains(string(out), k) && (kind == "" || k == kind) {
-					return k, string(out)
-				}
-			}
-		}
-		return "", ""
-	}
-	kind, output := fails(steps, "")
-	if kind == "" {
-		t.Logf("seed %d passes", seed)
-		return
-	}
-	for i := len(steps) - 1; i > 0; i-- {
-		fewer := slices.Delete(slices.Clone(steps), i, i+1)
-		if k, out := fails(fewer, kind); k != "" {
-			steps, output = fewer, out
-		}
-	}
-	_, output, _ = strings.Cut(output, "sequence:\n")
-	output, again, _ := strings.Cut(output, "again: ")
-	again, _, _ = strings.Cut(again, "\n")
-	output += "again: " + again
-	t.Errorf("seed %d, shortened to %d steps, still fails with %q:\n%s", seed, len(steps), kind, output)
 }
