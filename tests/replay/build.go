@@ -41,7 +41,8 @@ func (o *buildOptions) define(flags *flag.FlagSet) {
 type binary struct {
 	buildOptions
 	root     string // of the repository
-	scratch  string // holds the program and the files of its runs, until close
+	cache    string // keeps the overlays of the runtime
+	scratch  string // holds the program and the files of its runs
 	coverage coverage
 }
 
@@ -60,12 +61,16 @@ func withBinary(ctx context.Context, options buildOptions, use func(*binary) err
 	if err != nil {
 		return err
 	}
+	cache, err := os.UserCacheDir()
+	if err != nil {
+		return err
+	}
 	scratch, err := os.MkdirTemp("", "replay")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(scratch)
-	b := &binary{buildOptions: options, root: filepath.Dir(env.GOMOD), scratch: scratch}
+	b := &binary{buildOptions: options, root: filepath.Dir(env.GOMOD), cache: filepath.Join(cache, "distlock-replay"), scratch: scratch}
 	if err := b.build(ctx, env.Toolchain); err != nil {
 		return err
 	}
@@ -133,11 +138,7 @@ func (b *binary) build(ctx context.Context, toolchain overlay.Toolchain) error {
 
 // writeOverlay writes the file for "go build -overlay", and returns the GOROOT that goes with it.
 func (b *binary) writeOverlay(toolchain overlay.Toolchain, file string) (goroot string, err error) {
-	cache, err := os.UserCacheDir()
-	if err != nil {
-		return "", err
-	}
-	o, err := overlay.Write(toolchain, filepath.Join(cache, "distlock-replay"))
+	o, err := overlay.Write(toolchain, b.cache)
 	if err != nil {
 		return "", err
 	}

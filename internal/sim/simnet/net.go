@@ -3,7 +3,7 @@
 // time of testing/synctest.
 //
 // A seed determines all random decisions, separately for each direction between two hosts. The seed
-// does not determine the order in which goroutines run.
+// does not determine the order in which goroutines run; the command tests/replay adds that.
 package simnet
 
 import (

@@ -21,6 +21,9 @@ var edits = map[string][]edit{
 
 		prologue{"rand", "if stream := replayOwnStream(); stream != nil { return stream.next() }"},
 		redirect{"selectgo", "cheaprandn", "replaySelectOrder"},
+		// A select statement starts the timers of its channels in the order of their sort keys.
+		field{"hchan", "replayOrder uintptr"},
+		prologue{"hchan.sortkey", "if true { return replayChannelOrder(c) }"},
 		redirect{"timer.maybeAdd", "cheaprand", "replayTimerOrder"},
 		prologue{"alginit", "if true { replayFixHashes(); return }"},
 		// A mutex changes its order of waiters when one has waited for a millisecond.

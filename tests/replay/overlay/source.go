@@ -14,8 +14,8 @@ import (
 
 // An edit is one change to a package. None adds a line, so stack traces keep Go's line numbers.
 type edit interface {
-	// splices returns the changes to one function, if there are any.
-	splices(f function) []splice
+	// splices returns the changes to one declaration, if there are any.
+	splices(d declaration) []splice
 	// String names the place that the edit needs.
 	String() string
 }
@@ -26,10 +26,24 @@ type splice struct {
 	text     string
 }
 
-// function is a function with a body. The name of a method is "Type.Method".
-type function struct {
+// declaration is a function with its body, or a struct with its fields. The name of a method is
+// "Type.Method".
+type declaration struct {
 	name string
-	body *ast.BlockStmt
+	body ast.Node // begins and ends with a brace
+}
+
+// field appends a field to a struct.
+type field struct{ structure, definition string }
+
+func (f field) String() string { return "the struct " + f.structure }
+
+func (f field) splices(d declaration) []splice {
+	if d.name != f.structure {
+		return nil
+	}
+	at := d.body.End() - 1
+	return []splice{{at, at, f.definition + " "}}
 }
 
 // prologue inserts a statement at the beginning of a function.
@@ -37,11 +51,11 @@ type prologue struct{ function, statement string }
 
 func (p prologue) String() string { return "the function " + p.function }
 
-func (p prologue) splices(f function) []splice {
-	if f.name != p.function {
+func (p prologue) splices(d declaration) []splice {
+	if d.name != p.function {
 		return nil
 	}
-	at := f.body.Lbrace + 1
+	at := d.body.Pos() + 1
 	return []splice{{at, at, " " + p.statement + ";"}}
 }
 
@@ -50,11 +64,11 @@ type redirect struct{ function, callee, replacement string }
 
 func (r redirect) String() string { return "a call of " + r.callee + " in " + r.function }
 
-func (r redirect) splices(f function) (found []splice) {
-	if f.name != r.function {
+func (r redirect) splices(d declaration) (found []splice) {
+	if d.name != r.function {
 		return nil
 	}
-	for _, call := range f.calls() {
+	for _, call := range d.calls() {
 		if name, ok := call.Fun.(*ast.Ident); ok && name.Name == r.callee {
 			found = append(found, splice{name.Pos(), name.End(), r.replacement})
 		}
@@ -67,8 +81,8 @@ type redirectMethod struct{ method, replacement string }
 
 func (r redirectMethod) String() string { return "a call of " + r.method }
 
-func (r redirectMethod) splices(f function) (found []splice) {
-	for _, call := range f.calls() {
+func (r redirectMethod) splices(d declaration) (found []splice) {
+	for _, call := range d.calls() {
 		if selector, ok := call.Fun.(*ast.SelectorExpr); ok && selector.Sel.Name == r.method {
 			found = append(found,
 				splice{call.Pos(), call.Pos(), r.replacement + "("},
@@ -78,8 +92,8 @@ func (r redirectMethod) splices(f function) (found []splice) {
 	return found
 }
 
-func (f function) calls() (calls []*ast.CallExpr) {
-	for node := range ast.Preorder(f.body) {
+func (d declaration) calls() (calls []*ast.CallExpr) {
+	for node := range ast.Preorder(d.body) {
 		if call, ok := node.(*ast.CallExpr); ok {
 			calls = append(calls, call)
 		}
@@ -106,9 +120,9 @@ func editPackage(dir string, edits []edit) (map[string][]byte, error) {
 			return nil, err
 		}
 		var splices []splice
-		for _, f := range functionsOf(file) {
+		for _, d := range declarationsOf(file) {
 			for _, e := range edits {
-				found := e.splices(f)
+				found := e.splices(d)
 				splices = append(splices, found...)
 				applied[e] = applied[e] || len(found) > 0
 			}
@@ -125,19 +139,26 @@ func editPackage(dir string, edits []edit) (map[string][]byte, error) {
 	return changed, nil
 }
 
-func functionsOf(file *ast.File) (functions []function) {
-	for _, declaration := range file.Decls {
-		f, ok := declaration.(*ast.FuncDecl)
-		if !ok || f.Body == nil {
-			continue
+func declarationsOf(file *ast.File) (found []declaration) {
+	ast.Inspect(file, func(node ast.Node) bool {
+		switch n := node.(type) {
+		case *ast.TypeSpec:
+			if s, ok := n.Type.(*ast.StructType); ok {
+				found = append(found, declaration{n.Name.Name, s.Fields})
+			}
+		case *ast.FuncDecl:
+			name := n.Name.Name
+			if n.Recv != nil {
+				name = typeName(n.Recv.List[0].Type) + "." + name
+			}
+			if n.Body != nil {
+				found = append(found, declaration{name, n.Body})
+			}
+			return false // skips local types
 		}
-		name := f.Name.Name
-		if f.Recv != nil {
-			name = typeName(f.Recv.List[0].Type) + "." + name
-		}
-		functions = append(functions, function{name, f.Body})
-	}
-	return functions
+		return true
+	})
+	return found
 }
 
 // typeName returns the first identifier in the type of a receiver.

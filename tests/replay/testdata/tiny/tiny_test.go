@@ -18,7 +18,7 @@ import (
 	"github.com/godistlock/distlock/internal/harness/replay"
 )
 
-// simulate runs f in a bubble. What f writes to trace counts as its messages.
+// simulate runs f in a bubble. The bytes that f writes to trace count as its messages.
 func simulate(t *testing.T, f func(t *testing.T, run *replay.Run, trace io.Writer)) {
 	run, trace := replay.Begin(t), fnv.New64a()
 	var took time.Duration
@@ -30,7 +30,10 @@ func simulate(t *testing.T, f func(t *testing.T, run *replay.Run, trace io.Write
 	})
 }
 
-var garbage []byte
+var (
+	garbage []byte
+	channel chan int
+)
 
 // TestChance observes each source of chance, across several collections.
 func TestChance(t *testing.T) {
@@ -46,7 +49,7 @@ func TestChance(t *testing.T) {
 			defer mu.Unlock()
 			fmt.Fprintln(trace, values...)
 			if os.Getenv("DISTLOCK_LOG") != "" {
-				garbage = make([]byte, 1<<16) // moves the collections
+				garbage, channel = make([]byte, 1<<16), make(chan int) // moves collections and addresses
 				replay.Print(func() string { return fmt.Sprintln(rand.Int(), values) })
 			}
 		}
@@ -55,7 +58,9 @@ func TestChance(t *testing.T) {
 			ctx, cancel := context.WithCancel(context.Background())
 			keys, names := map[key]int{}, map[string]int{}
 			var all sync.WaitGroup
-			for i := range 50 {
+			timers := make([]*time.Timer, 50)
+			for i := range timers {
+				timers[i] = time.NewTimer(5 * time.Second)
 				keys[key{new(int), netip.MustParseAddrPort("10.0.0.1:1"), new(string)}] = i
 				names[fmt.Sprint(i)] = i
 				child, cancelChild := context.WithCancel(ctx)
@@ -68,6 +73,12 @@ func TestChance(t *testing.T) {
 						note(i, "first")
 					case <-ctx.Done():
 						note(i, "second")
+					}
+					select {
+					case <-time.After(time.Second):
+						note(i, "first timer")
+					case <-timers[i].C:
+						note(i, "second timer")
 					}
 				})
 			}
@@ -112,7 +123,7 @@ func TestLostUpdate(t *testing.T) {
 	})
 }
 
-// TestTwoFaults crashes if the faults 7 and 23 both happen. It fails for another reason if none does.
+// TestTwoFaults crashes if the faults 7 and 23 both happen. Without any fault it fails too.
 func TestTwoFaults(t *testing.T) {
 	simulate(t, func(t *testing.T, run *replay.Run, _ io.Writer) {
 		happened := map[int]bool{}

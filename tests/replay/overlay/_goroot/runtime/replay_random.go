@@ -46,6 +46,17 @@ func replaySelectOrder(n uint32) uint32 {
 	return uint32(replay.inside.below(uint64(n)))
 }
 
+var replayChannels uintptr // how many have a sort key
+
+// replayChannelOrder sorts channels by their first use, in place of their addresses.
+func replayChannelOrder(c *hchan) uintptr {
+	if c.replayOrder == 0 {
+		replayChannels++
+		c.replayOrder = replayChannels
+	}
+	return c.replayOrder
+}
+
 // replayTimerOrder orders the bubble's timers of the same instant.
 func replayTimerOrder() uint32 { return uint32(replay.inside.next()) }
 

@@ -52,7 +52,7 @@ func ReplayBegin(options ReplayOptions) {
 	replayPlanSwitch()
 }
 
-// ReplayProgress returns how often a goroutine of the bubble was resumed, and a hash of these steps.
+// ReplayProgress returns how often the bubble has resumed a goroutine, and a hash of these steps.
 func ReplayProgress() (steps, fingerprint uint64) {
 	return replay.steps, replay.fingerprint ^ uint64(replay.inside)
 }

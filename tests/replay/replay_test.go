@@ -1,0 +1,62 @@
+package main
+
+import (
+	"io"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestMinimizeKeepsWhatTheFailureNeeds(t *testing.T) {
+	for _, needed := range [][]int{nil, {1}, {9}, {2, 5, 8}, {1, 2, 3, 4, 5, 6, 7, 8, 9}} {
+		smallest := []int{1, 2, 3, 4, 5, 6, 7, 8, 9}
+		err := minimize(smallest, func(kept []int) (bool, error) {
+			fails := !slices.ContainsFunc(needed, func(n int) bool { return !slices.Contains(kept, n) })
+			if fails {
+				smallest = kept
+			}
+			return fails, nil
+		})
+		if err != nil || !slices.Equal(smallest, needed) {
+			t.Errorf("got %v, %v; want %v", smallest, err, needed)
+		}
+	}
+}
+
+func TestListingGroupsSeeds(t *testing.T) {
+	got := withoutShortForms(simulationsOf([]string{
+		"TestA/seed=1099511627776", "TestFixed/seed=2", "TestPlain",
+		"TestLong/TestA/seed=1099511627776", "TestLong/TestA/seed=1099511627777",
+	}))
+	want := []simulation{{"TestFixed/seed=2", false, 1}, {"TestLong/TestA", true, 2}, {"TestPlain", false, 1}}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %v; want %v", got, want)
+	}
+}
+
+func TestCoverageCountsRuns(t *testing.T) {
+	var c coverage
+	c.add("mode: set\na.go:1.1,2.2 1 1\na.go:3.1,4.2 1 0\n")
+	c.add("mode: set\na.go:1.1,2.2 1 1\na.go:3.1,4.2 1 0\n")
+	if never, listed := c.runs["a.go:3.1,4.2 1"]; len(c.runs) != 2 || c.runs["a.go:1.1,2.2 1"] != 2 || !listed || never != 0 {
+		t.Errorf("got %v", c.runs)
+	}
+}
+
+func TestBadArgumentsAreExplained(t *testing.T) {
+	for args, want := range map[string]string{
+		"":                                   "must be run, shrink, sweep or check",
+		"run":                                "the name of one simulation",
+		"run -log loud X":                    "want info or debug",
+		"run -omit 0 X":                      "neither a positive number nor a range",
+		"shrink -schedules 0 X":              "at least 1",
+		"sweep":                              "needs a positive -time or -seeds",
+		"sweep -seeds 1 X":                   "select simulations with -run",
+		"check -parallel 0":                  "at least 1",
+		"sweep -seeds 1 -cover c -overlay o": "-cover excludes -overlay",
+	} {
+		if err := execute(t.Context(), strings.Fields(args), io.Discard); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: got %v; want %q", args, err, want)
+		}
+	}
+}
