@@ -12,7 +12,7 @@ import (
 	"github.com/godistlock/distlock/internal/harness/replay"
 )
 
-// simulation is a test or a subtest with one bubble for each seed.
+// simulation is a test or a subtest that enters a synctest bubble.
 type simulation struct {
 	name     string
 	subtests bool // each seed has a subtest, "seed=N", below name

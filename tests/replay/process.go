@@ -84,8 +84,10 @@ func parseOutput(text string) (r result) {
 			r.tests = append(r.tests, event.Test)
 		case event.Fault != nil:
 			r.faults = append(r.faults, *event.Fault)
-		case event.End != nil:
+		case event.End != nil && r.end == nil:
 			r.end = event.End
+		case event.End != nil:
+			*r.end = r.end.Then(*event.End)
 		}
 	}
 	r.output = output.String()

@@ -92,6 +92,12 @@ func TestLongCheckFindsARunThatDoesNotReplay(t *testing.T) {
 	wantFailure(t, output, err, "does not replay")
 }
 
+func TestLongBubblesOfOneTestAddUp(t *testing.T) {
+	if output, err := onTiny(t, "run", "TestTwoBubbles"); err != nil || !strings.Contains(output, "simulated 2m0s") {
+		t.Errorf("%v\n%s", err, output)
+	}
+}
+
 func TestLongAStuckRunFails(t *testing.T) {
 	output, err := onTiny(t, "run", "TestStuck")
 	wantFailure(t, output, err, "the simulation is stuck", "tiny.TestStuck")

@@ -3,6 +3,7 @@ package replay
 import (
 	"encoding/json"
 	"fmt"
+	"math/bits"
 	"os"
 	"strings"
 	"time"
@@ -30,6 +31,14 @@ type Fingerprint struct {
 	Steps     uint64 // how often a goroutine was resumed
 	Schedule  uint64 // a hash of those steps
 	Messages  uint64 // a hash of all that was sent
+}
+
+// Then returns the fingerprint of a test that enters another bubble after that of f. The steps and
+// the schedule of next already include those of f.
+func (f Fingerprint) Then(next Fingerprint) Fingerprint {
+	next.Simulated += f.Simulated
+	next.Messages ^= bits.RotateLeft64(f.Messages, 1)
+	return next
 }
 
 func (f Fingerprint) String() string {

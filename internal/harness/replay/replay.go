@@ -27,6 +27,7 @@ var switchRates = []uint64{0, 2, 8, 32, 256}
 // Run is one simulation.
 type Run struct {
 	omitted testseed.Numbers
+	end     func()
 
 	mu     sync.Mutex // guards faults
 	faults int        // includes the omitted ones
@@ -41,8 +42,8 @@ func Begin(t *testing.T) *Run {
 	}
 	// Tests with a fixed seed for their faults get new schedules too.
 	schedule := rand.New(rand.NewPCG(testseed.First(t), testseed.Schedule(t)))
-	seedRuntime(t, schedule.Uint64(), switchRates[schedule.IntN(len(switchRates))])
-	return &Run{omitted: testseed.Omitted(t)}
+	end := seedRuntime(schedule.Uint64(), switchRates[schedule.IntN(len(switchRates))])
+	return &Run{omitted: testseed.Omitted(t), end: end}
 }
 
 // Inject gives a fault the next number, and reports whether the caller must cause it. at is the
@@ -62,6 +63,7 @@ func (r *Run) Inject(at time.Duration, text string) (number int, happens bool) {
 
 // End reports the run's virtual time, and a hash of all its messages. Call it after the bubble.
 func (r *Run) End(simulated time.Duration, messages uint64) {
+	r.end()
 	if Exact {
 		steps, schedule := progress()
 		send(Event{End: &Fingerprint{Simulated: simulated, Steps: steps, Schedule: schedule, Messages: messages}})

@@ -4,7 +4,6 @@ package replay
 
 import (
 	"runtime"
-	"testing"
 	"time"
 )
 
@@ -15,11 +14,14 @@ const Exact = true
 // the collector takes more time. With more, the system takes more time to provide fresh pages.
 const garbage = 16 << 20
 
-func seedRuntime(t *testing.T, seed, switchEvery uint64) {
+// seedRuntime prepares the runtime for a bubble. The caller calls end after that bubble.
+func seedRuntime(seed, switchEvery uint64) (end func()) {
 	// The first use of the time zone takes mutexes. It must not matter whether a log is printed.
 	time.Now().Zone()
-	go watch(t.Context().Done())
+	done := make(chan struct{})
+	go watch(done)
 	runtime.ReplayBegin(runtime.ReplayOptions{Seed: seed, SwitchEvery: switchEvery, Garbage: garbage})
+	return func() { close(done) }
 }
 
 // watch ends a process whose bubble is stuck. A goroutine outside the bubble runs only while none

@@ -2,12 +2,10 @@
 
 package replay
 
-import "testing"
-
 // Exact reports whether the test was built with the deterministic runtime.
 const Exact = false
 
-func seedRuntime(*testing.T, uint64, uint64) {}
+func seedRuntime(_, _ uint64) (end func()) { return func() {} }
 
 func progress() (steps, fingerprint uint64) { return 0, 0 }
 

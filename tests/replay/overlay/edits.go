@@ -13,6 +13,7 @@ var edits = map[string][]edit{
 		// Real time preempts no goroutine, and takes no processor away from a system call.
 		prologue{"retake", "if true { return 0 }"},
 		redirect{"synctestRun", "gopark", "replayParkRoot"},
+		prologue{"internal_weak_runtime_registerWeakPointer", "replayKeep(p)"},
 
 		prologue{"chansend", "ReplaySwitch()"},
 		prologue{"chanrecv", "ReplaySwitch()"},

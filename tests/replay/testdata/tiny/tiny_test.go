@@ -14,6 +14,7 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+	"weak"
 
 	"github.com/godistlock/distlock/internal/harness/replay"
 )
@@ -82,6 +83,7 @@ func TestChance(t *testing.T) {
 					}
 				})
 			}
+			cached := weak.Make(new([64]byte))
 			pooled := pool.Get()
 			pool.Put(pooled)
 			for range 4 {
@@ -90,6 +92,7 @@ func TestChance(t *testing.T) {
 			}
 			cancel()
 			all.Wait()
+			note(cached.Value() == nil)
 			for _, i := range keys {
 				note(i, pooled)
 			}
@@ -98,6 +101,13 @@ func TestChance(t *testing.T) {
 			}
 		}
 	})
+}
+
+// TestTwoBubbles simulates a minute twice.
+func TestTwoBubbles(t *testing.T) {
+	for range 2 {
+		simulate(t, func(*testing.T, *replay.Run, io.Writer) { time.Sleep(time.Minute) })
+	}
 }
 
 // TestLostUpdate fails only if a goroutine is interrupted between two sections of a mutex.

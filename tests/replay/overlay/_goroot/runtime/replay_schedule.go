@@ -17,7 +17,6 @@ type ReplayOptions struct {
 
 var replay struct {
 	ReplayOptions
-	begun      bool
 	collecting bool
 
 	inside, outside replayStream // random numbers for the bubble, and for all other goroutines
@@ -38,15 +37,11 @@ const (
 	replayRunaway = 4 << 30
 )
 
-// ReplayBegin sets the options for the only bubble of this process.
+// ReplayBegin sets the options for the next bubble. Only one may run at a time.
 func ReplayBegin(options ReplayOptions) {
-	if replay.begun {
-		fatal("replay: a process can run only one simulation")
-	}
 	if gomaxprocs != 1 || gcController.gcPercent.Load() >= 0 {
 		fatal("replay: the process needs GOMAXPROCS=1 and GOGC=off")
 	}
-	replay.begun = true
 	replay.ReplayOptions = options
 	replay.inside = replayStream(options.Seed)
 	replayPlanSwitch()
@@ -145,6 +140,12 @@ func (q *replayQueue) take(i uint64) *g {
 	q.items[i] = q.items[q.count]
 	return gp
 }
+
+var replayKept []unsafe.Pointer
+
+// replayKeep keeps the target of a weak pointer alive. Otherwise the caches of crypto/tls would hit
+// or miss by the times of the collections.
+func replayKeep(target unsafe.Pointer) { replayKept = append(replayKept, target) }
 
 func replayHeapGoal() uint64 { return 2*replay.liveHeap + replay.Garbage }
 
