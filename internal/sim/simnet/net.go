@@ -3,7 +3,7 @@
 // time of testing/synctest.
 //
 // A seed determines all random decisions, separately for each direction between two hosts. The seed
-// does not determine the order in which goroutines run.
+// does not determine the order in which goroutines run; the command tests/replay adds that.
 package simnet
 
 import (
@@ -52,6 +52,8 @@ type Net struct {
 	tap       func(Write) (int, Fate)
 	packetTap func(from, to *net.UDPAddr, data []byte)
 	losses    []*Loss
+
+	fingerprint uint64
 }
 
 // link is one direction between two hosts.
