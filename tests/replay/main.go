@@ -3,7 +3,7 @@
 //	go run ./tests/replay run    [flags] NAME   runs one simulation, and prints its output
 //	go run ./tests/replay shrink [flags] NAME   finds the fewest faults with which a run still fails
 //	go run ./tests/replay sweep  [flags]        runs many seeds on all cores, and lists the failures
-//	go run ./tests/replay check  [flags]        runs what CI runs, and verifies that runs repeat
+//	go run ./tests/replay check  [flags]        runs all simulations, and verifies that runs repeat
 //
 // The flag -help after a command lists its flags. docs/contributing/simulation.md is the manual.
 package main
