@@ -5,7 +5,7 @@ go 1.25.0
 toolchain go1.25.14
 
 require (
-	github.com/godistlock/distlock v0.0.0-20261226231615-6708bbbe99aa
+	github.com/godistlock/distlock v0.0.0-20261226232151-64bda84ebe9b
 	k8s.io/api v0.35.12
 	k8s.io/apimachinery v0.35.12
 	k8s.io/client-go v0.35.12
