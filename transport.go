@@ -124,7 +124,8 @@ func (t *transport) nodeConfig(lifetime context.Context, s *settings, env enviro
 	proof := env.Proof
 	proof.Bound = t.listener.Addr().String()
 	proof.Started = env.Clock.Now().Microseconds() // after binding the port and locking the directory
-	if t.dir != nil && proof.Dir == "" { // a simulation names its directories itself
+	// A simulation names its directories itself.
+	if t.dir != nil && proof.Dir == "" {
 		proof.Dir = t.dir.ID()
 	}
 	id := t.identity
