@@ -1,4 +1,3 @@
-//nolint:forbidigo // a standalone program
 package main
 
 import (
