@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/bench/internal/spin"
 	"github.com/godistlock/distlock/internal/sim/subprocess"
 )
 
@@ -74,9 +75,9 @@ func (m *member) execute(c command) answer {
 	case doCallBare:
 		a.Load, err = callBare(ctx, c.Bare.Bind, c.Load)
 	case doSpin:
-		spin(c.Load)
+		a.Took = spin.Until(time.Now().Add(c.Load.Warm+c.Load.Measure), max(1, c.Load.Callers))
 	case doPersist:
-		a.Index, a.Took = m.persist(ctx, c.Key, c.Load.Measure)
+		a.Index, a.Load = m.persist(ctx, c.Key, c.Load.Measure)
 	case doLowerPriority:
 		err = lowerPriority()
 	case doHold:

@@ -13,8 +13,8 @@ const (
 	doStatus        = "status"  // return State
 	doPair          = "pair"    // lock and unlock Key; Took is the slowest member's Lock
 	doLoad          = "load"    // run Load
-	doSpin          = "spin"    // compute for the duration of Load
-	doPersist       = "persist" // lock Key for the duration of Load; Index counts, Took is the slowest
+	doSpin          = "spin"    // compute for the duration of Load; Took is the scheduling delay
+	doPersist       = "persist" // lock Key for the duration of Load; Index counts the grants
 	doLowerPriority = "behind"  // lower the priority of the process
 	doHold          = "hold"    // lock Load.Pairs keys and keep them
 	doFree          = "free"    // release the locks of doHold

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 )
 
 // strain is one way in which the processes of a cluster lack processor time.
@@ -18,19 +20,26 @@ type strain struct {
 	name       string
 	goroutines int // that compute, for each processor
 	leaderOnly bool
-	run, stop  time.Duration // the period of a process that is throttled
+	failure    func(*process) error // ends the leader during the strain; may be nil
+	run, stop  time.Duration        // the period of a process that is throttled
 }
 
 var strains = []strain{
 	{name: "all-50", goroutines: 50},
 	{name: "all-100", goroutines: 100},
 	{name: "all-200", goroutines: 200},
+	{name: "kill-30", goroutines: 30, failure: (*process).kill},
+	{name: "kill-50", goroutines: 50, failure: (*process).kill},
+	{name: "vanish-30", goroutines: 30, failure: vanish},
 	{name: "leader-50", goroutines: 50, leaderOnly: true},
 	{name: "leader-200", goroutines: 200, leaderOnly: true},
 	{name: "stop-450ms", run: 50 * time.Millisecond, stop: 450 * time.Millisecond},
 	{name: "stop-900ms", run: 100 * time.Millisecond, stop: 900 * time.Millisecond},
 	{name: "leader-stopped", leaderOnly: true, stop: 3 * time.Second},
 }
+
+// vanish stops p for good. Its connections stay open, as after the failure of its machine.
+func vanish(p *process) error { return p.child.Pause() }
 
 func strainNames() (names []string) {
 	for _, s := range strains {
@@ -39,101 +48,146 @@ func strainNames() (names []string) {
 	return names
 }
 
-// overload measures clusters in memory, with a secret, under each strain. Each member holds one
-// lock, and takes others one after the other.
+// overload measures clusters with a secret under each strain. Each member holds one lock, and takes
+// others one after the other.
 func (b *bench) overload(ctx context.Context) error {
-	rows := [][]string{{"strain", "for", "grants", "longest Lock", "elections", "first after", "locks lost", "all grant again after"}}
-	for _, s := range strains {
-		if !slices.Contains(b.strains, s.name) {
-			continue
+	rows := [][]string{{
+		"strain", "store", "for", "scheduling delay", "grants", "median Lock", "in delays", "longest Lock",
+		"elections", "first after", "locks lost", "all grant again after",
+	}}
+	for i, name := range b.strains {
+		s := strains[slices.Index(strainNames(), name)]
+		for _, store := range b.stores {
+			f, err := b.startVariant(ctx, store, fmt.Sprint(i, "-", name), variant{secret: benchSecret})
+			if err != nil {
+				return err
+			}
+			result, err := b.endure(ctx, f, s)
+			if err := errors.Join(err, f.end()); err != nil {
+				return err
+			}
+			row := append([]string{name, store}, result.cells()...)
+			b.note("overload: %v", row)
+			rows = append(rows, row)
 		}
-		f, err := b.startVariant(ctx, storeMemory, s.name, variant{secret: benchSecret})
-		if err != nil {
-			return err
-		}
-		row, err := b.endure(ctx, f, s)
-		if err := errors.Join(err, f.end()); err != nil {
-			return err
-		}
-		b.note("overload: %v", row)
-		rows = append(rows, row)
 	}
 	writeTable(b.out, "Processes that lack processor time", rows)
 	return nil
 }
 
-func (b *bench) endure(ctx context.Context, f *fleet, s strain) ([]string, error) {
-	leader, err := f.awaitHealthy(ctx)
-	if err != nil {
-		return nil, err
+// endurance is what a strain has cost. Each time is that of the member for which it is longest.
+type endurance struct {
+	lasted, delay   time.Duration
+	grants, lost    int
+	median, longest time.Duration
+	elections       []time.Duration // after the leader's failure, or else after the strain began
+	again           time.Duration
+}
+
+func (e endurance) cells() []string {
+	delay, inDelays, first := "-", "-", "-"
+	if e.delay > 0 {
+		delay, inDelays = short(e.delay), fmt.Sprintf("%.1f", float64(e.median)/float64(e.delay))
 	}
-	if _, err := f.askAll(ctx, func(p *process) command {
+	if len(e.elections) > 0 {
+		first = short(slices.Min(e.elections))
+	}
+	return []string{
+		short(e.lasted), delay, fmt.Sprint(e.grants), short(e.median), inDelays, short(e.longest),
+		fmt.Sprint(len(e.elections)), first, fmt.Sprint(e.lost), short(e.again),
+	}
+}
+
+func (b *bench) endure(ctx context.Context, f *fleet, s strain) (e endurance, err error) {
+	index, err := f.awaitHealthy(ctx)
+	if err != nil {
+		return e, err
+	}
+	if _, err := askAll(ctx, f.procs, func(p *process) command {
 		return command{Do: doHold, Load: &load{Callers: 1, Pairs: 1, Prefix: p.name}}
 	}); err != nil {
-		return nil, err
+		return e, err
 	}
-	lasts := b.strainFor
+	leader, measured := f.procs[index], f.procs
+	if s.leaderOnly || s.failure != nil {
+		measured = slices.Delete(slices.Clone(f.procs), index, index+1)
+	}
+	e.lasted = b.strainFor
 	if s.leaderOnly {
-		lasts = min(lasts, 8*time.Second)
+		e.lasted = min(e.lasted, 8*time.Second)
 	}
-	var loaded, strained sync.WaitGroup
 	var loads []answer
-	errs := make([]error, members+2)
-	defer loaded.Wait()
-	loaded.Go(func() {
-		loads, errs[members] = f.askAll(ctx, func(p *process) command { return command{Do: doPersist, Key: p.name, Load: &load{Measure: lasts}} })
+	var loaded errgroup.Group
+	loaded.Go(func() (err error) {
+		loads, err = askAll(ctx, measured, func(p *process) command {
+			return command{Do: doPersist, Key: p.name, Load: &load{Measure: e.lasted}}
+		})
+		return err
 	})
-	if err := wait(ctx, persistPause/2); err != nil { // a busy process would read that command late
-		return nil, err
-	}
-	began := time.Now()
-	for i, p := range f.procs {
-		if !s.leaderOnly || i == leader {
-			strained.Go(func() { errs[i] = s.apply(ctx, p, lasts) })
-		}
-	}
-	strained.Wait()
+	_ = wait(ctx, persistPause/2) // a busy process would read that command late; all calls end with ctx
+	began, delay, strainErr := s.applyTo(ctx, f, leader, e.lasted)
 	ended := time.Now()
-	_, errs[members+1] = f.askAll(ctx, func(p *process) command { return command{Do: doPair, Key: "after-" + p.name} })
-	again := time.Since(ended)
-	if loaded.Wait(); errors.Join(errs...) != nil {
-		return nil, errors.Join(errs...)
+	_, err = askAll(ctx, measured, func(p *process) command { return command{Do: doPair, Key: "after-" + p.name} })
+	e.delay, e.again = delay, time.Since(ended)
+	if err := errors.Join(strainErr, err, loaded.Wait()); err != nil {
+		return e, err
 	}
-	holders, err := f.askAll(ctx, func(*process) command { return command{Do: doLost} })
+	holders, err := askAll(ctx, measured, func(*process) command { return command{Do: doLost} })
 	if err != nil {
-		return nil, err
+		return e, err
 	}
-	grants, longest, lost := 0, time.Duration(0), 0
-	for i := range members {
-		lost += holders[i].Lost
-		if !s.leaderOnly || i != leader {
-			grants, longest = grants+int(loads[i].Index), max(longest, loads[i].Took)
-		}
+	for i, a := range loads {
+		e.grants, e.lost = e.grants+int(a.Index), e.lost+holders[i].Lost
+		e.median, e.longest = max(e.median, a.Load.P50), max(e.longest, a.Load.Longest)
 	}
-	elections, err := f.electionsSince(began)
-	first := "-"
-	if len(elections) > 0 {
-		first = short(slices.Min(elections))
+	e.elections, err = f.electionsSince(began)
+	return e, err
+}
+
+// applyTo strains f for so long. It returns the time of the leader's failure, or else the start,
+// and the greatest scheduling delay.
+func (s strain) applyTo(ctx context.Context, f *fleet, leader *process, lasts time.Duration) (began time.Time, delay time.Duration, err error) {
+	began = time.Now()
+	var strained errgroup.Group
+	delays := make([]time.Duration, len(f.procs))
+	for i, p := range f.procs {
+		strained.Go(func() (err error) {
+			switch {
+			case p == leader && s.failure != nil:
+				// The random part spreads the failures over the time between two renewals.
+				alive, end := context.WithTimeout(ctx, lasts/4+rand.N(lasts/8))
+				defer end()
+				if _, err := s.apply(alive, p, lasts); alive.Err() == nil {
+					return err
+				}
+				began = time.Now()
+				return s.failure(p)
+			case p == leader || !s.leaderOnly:
+				delays[i], err = s.apply(ctx, p, lasts)
+			}
+			return err
+		})
 	}
-	return []string{s.name, short(lasts), fmt.Sprint(grants), short(longest), fmt.Sprint(len(elections)), first, fmt.Sprint(lost), short(again)}, err
+	err = strained.Wait()
+	return began, slices.Max(delays), err
 }
 
 // askAll gives each member a command at the same time.
-func (f *fleet) askAll(ctx context.Context, of func(*process) command) ([]answer, error) {
+func askAll(ctx context.Context, procs []*process, of func(*process) command) ([]answer, error) {
 	var calls sync.WaitGroup
-	answers, errs := make([]answer, len(f.procs)), make([]error, len(f.procs))
-	for i, p := range f.procs {
+	answers, errs := make([]answer, len(procs)), make([]error, len(procs))
+	for i, p := range procs {
 		calls.Go(func() { answers[i], errs[i] = p.call(ctx, of(p)) })
 	}
 	calls.Wait()
 	return answers, errors.Join(errs...)
 }
 
-// apply strains p for so long.
-func (s strain) apply(ctx context.Context, p *process, lasts time.Duration) error {
+// apply strains p for so long. It returns the scheduling delay, if goroutines compute.
+func (s strain) apply(ctx context.Context, p *process, lasts time.Duration) (time.Duration, error) {
 	if s.goroutines > 0 {
-		_, err := p.call(ctx, command{Do: doSpin, Load: &load{Callers: s.goroutines, Measure: lasts}})
-		return err
+		a, err := p.call(ctx, command{Do: doSpin, Load: &load{Callers: s.goroutines, Measure: lasts}})
+		return a.Took, err
 	}
 	end, err := time.Now().Add(lasts), error(nil)
 	if s.run > 0 {
@@ -145,7 +199,7 @@ func (s strain) apply(ctx context.Context, p *process, lasts time.Duration) erro
 			break
 		}
 	}
-	return err
+	return 0, err
 }
 
 // electionsSince returns how long after began each later leader has logged its election.
@@ -168,18 +222,23 @@ func (f *fleet) electionsSince(began time.Time) (after []time.Duration, err erro
 const persistPause = 100 * time.Millisecond
 
 // persist locks and unlocks key ten times a second for so long, whatever fails. It returns the
-// number of grants and the longest wait for one.
-func (m *member) persist(ctx context.Context, key string, lasts time.Duration) (grants uint64, longest time.Duration) {
+// number of grants and the waits for them.
+func (m *member) persist(ctx context.Context, key string, lasts time.Duration) (grants uint64, waits *rate) {
+	var took []time.Duration
 	ctx, cancel := context.WithTimeout(ctx, lasts)
 	defer cancel()
 	for wait(ctx, persistPause) == nil {
 		began := time.Now()
 		lock, err := m.cluster.Lock(ctx, key)
-		longest = max(longest, time.Since(began))
+		took = append(took, time.Since(began))
 		if err == nil {
 			grants++
 			_ = lock.Unlock(ctx) // a lost session is counted by the lock that the member holds
 		}
 	}
-	return grants, longest
+	if len(took) == 0 {
+		return 0, &rate{}
+	}
+	slices.Sort(took)
+	return grants, &rate{P50: took[len(took)/2], Longest: took[len(took)-1]}
 }

@@ -3,9 +3,7 @@ package main
 import (
 	"context"
 	"math/rand/v2"
-	"runtime"
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/godistlock/distlock"
@@ -68,24 +66,3 @@ func (c *caller) transfer(ctx context.Context) (*distlock.Lock, error) {
 	}
 	return c.cluster.LockAll(ctx, []string{account(n), account(n + 1 + rand.IntN(c.load.Accounts-1))})
 }
-
-// spin keeps all processors busy for the duration of l.
-func spin(l *load) {
-	until := time.Now().Add(l.Warm + l.Measure)
-	var wg sync.WaitGroup
-	for range max(1, l.Callers) * runtime.GOMAXPROCS(0) {
-		wg.Go(func() { // ends at until
-			for slice := time.Now(); time.Now().Before(until); {
-				if time.Since(slice) >= timeSlice {
-					runtime.Gosched()
-					slice = time.Now()
-				}
-			}
-		})
-	}
-	wg.Wait()
-}
-
-// timeSlice is how long a goroutine of spin computes in one turn. Go's own preemption takes between
-// 10 and 20 ms, so the scheduling delay would differ between machines.
-const timeSlice = 10 * time.Millisecond

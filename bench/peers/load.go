@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/godistlock/distlock/bench/internal/spin"
 	"golang.org/x/sync/errgroup"
 )
 
@@ -42,12 +43,14 @@ func (w workload) String() string {
 type request struct {
 	Workload         workload
 	WarmUp, Measured time.Duration
+	Busy             bool // the process computes meanwhile
 }
 
 type result struct {
 	Pairs    float64 // per second
 	Handoffs float64 // grants per second to another caller than the key's previous holder
 	Latency  float64 // median of Lock, in ms
+	Delay    float64 // the scheduling delay of a busy process, in ms
 }
 
 // mutex is one caller's handle for a key. Both methods wait for the servers' answer.
@@ -78,7 +81,11 @@ func serveLoad(connect func(ctx context.Context, addrs []string) (client, error)
 			if err := errors.Join(out.Encode(reply), in.Decode(&r)); err != nil {
 				return err
 			}
-			if reply, err = c.measure(ctx, r); err != nil {
+			measure := c.measure
+			if r.Busy {
+				measure = c.measureBusy
+			}
+			if reply, err = measure(ctx, r); err != nil {
 				return err
 			}
 		}
@@ -123,7 +130,21 @@ func (c client) measure(ctx context.Context, r request) (result, error) {
 	if len(all) == 0 {
 		return result{}, errors.New("no grant during the measurement: raise -measure")
 	}
-	return result{float64(len(all)) / seconds, float64(handoffs.Load()) / seconds, median(all)}, nil
+	return result{Pairs: float64(len(all)) / seconds, Handoffs: float64(handoffs.Load()) / seconds, Latency: median(all)}, nil
+}
+
+// busyGoroutines compute for each processor of a busy process, which gives a scheduling delay of
+// about 100 ms. At a much longer one redsync gets no lock, because it gives a server 400 ms.
+const busyGoroutines = 10
+
+// measureBusy is measure in a process that computes meanwhile.
+func (c client) measureBusy(ctx context.Context, r request) (result, error) {
+	end := time.Now().Add(r.WarmUp + r.Measured + time.Second) // measure prepares first
+	delay := make(chan time.Duration, 1)
+	go func() { delay <- spin.Until(end, busyGoroutines) }()
+	busy, err := c.measure(ctx, r)
+	busy.Delay = (<-delay).Seconds() * 1000
+	return busy, err
 }
 
 // prepare returns one mutex for each caller. It uses all mutexes once and concurrently, so that the

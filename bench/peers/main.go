@@ -28,6 +28,7 @@ var (
 	rounds    = flag.Int("rounds", 4, "number of rounds")
 	warmUp    = flag.Duration("warm", 300*time.Millisecond, "duration of the load before each measurement")
 	measured  = flag.Duration("measure", time.Second, "duration of each measurement")
+	busyFor   = flag.Duration("busy", 3*time.Second, "duration of the measurement of a caller in a busy process")
 	dataDir   = flag.String("dir", "/var/tmp", "directory for the servers' data; it should be on a disk")
 	svgFile   = flag.String("svg", "bin/bench-peers.svg", "file for the picture")
 	onlyEtcd  = flag.Bool("only-etcd", false, "measure only the durable library and etcd")
@@ -57,7 +58,7 @@ func run() error {
 	if role, ok := roles[flag.Arg(0)]; ok {
 		return role(flag.Args()[1:])
 	}
-	if flag.NArg() > 0 || *rounds < 1 || *measured <= 0 {
+	if flag.NArg() > 0 || *rounds < 1 || min(*measured, *busyFor) <= 0 {
 		return errors.New("invalid arguments: see -help")
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)

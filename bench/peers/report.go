@@ -60,6 +60,15 @@ func printReport(out io.Writer, setup string, systems []*system, comparisons []c
 		printRow(out, cells(c.system.name+" / "+c.baseline.name, c.ratio)...)
 	}
 
+	printHead(out, "One caller in a busy process", "system", "scheduling delay, ms", "median Lock, ms", "in delays", "a pair in delays, mean")
+	for _, s := range systems {
+		printRow(out, s.name,
+			number(s.median(func(t turn) float64 { return t.busy.Delay })),
+			number(s.median(func(t turn) float64 { return t.busy.Latency })),
+			number(s.median(func(t turn) float64 { return t.busy.Latency / t.busy.Delay })),
+			number(s.median(func(t turn) float64 { return 1000 / t.busy.Pairs / t.busy.Delay })))
+	}
+
 	printHead(out, "Handoffs and idle cost", "system", "one key, handoffs/s", "three idle servers, ms of CPU per second", "an idle client", "fsync of 4 KiB before the start, µs")
 	for _, s := range systems {
 		printRow(out, s.name,

@@ -39,11 +39,12 @@ type turn struct {
 	idle    float64 // ms of processor time per second, for all servers together
 	client  float64 // the same for the idle load process
 	results [len(workloads)]result
+	busy    result // of one caller in a busy process
 }
 
 // takeTurn measures a new cluster. It leaves no process and no file behind.
 func (s *system) takeTurn(ctx context.Context) error {
-	planned := time.Duration(len(workloads)+2) * (*warmUp + *measured)
+	planned := time.Duration(len(workloads)+2)*(*warmUp+*measured) + *busyFor
 	ctx, cancel := context.WithTimeout(ctx, planned+spareTime)
 	defer cancel()
 	dir, err := os.MkdirTemp(*dataDir, "bench-peers-")
@@ -94,12 +95,12 @@ func (c *cluster) measure(ctx context.Context, s *system) (t turn, err error) {
 	}
 	t.idle, t.client = usage[0]+usage[1]+usage[2], usage[serverCount]
 	for i, w := range workloads {
-		if err = c.requests.Encode(request{w, *warmUp, *measured}); err != nil {
-			return t, err
-		}
-		if err = c.replies.Decode(&t.results[i]); err != nil {
+		if t.results[i], err = c.ask(request{Workload: w, WarmUp: *warmUp, Measured: *measured}); err != nil {
 			return t, fmt.Errorf("%s: %w", w, err)
 		}
+	}
+	if t.busy, err = c.ask(request{Workload: workload{Callers: 1}, WarmUp: *warmUp, Measured: *busyFor, Busy: true}); err != nil {
+		return t, fmt.Errorf("a busy caller: %w", err)
 	}
 	for _, p := range c.processes {
 		if hasExited(p) { // two servers would still grant locks, with less work
@@ -107,6 +108,15 @@ func (c *cluster) measure(ctx context.Context, s *system) (t turn, err error) {
 		}
 	}
 	return t, nil
+}
+
+// ask lets the load process measure.
+func (c *cluster) ask(r request) (reply result, err error) {
+	if err := c.requests.Encode(r); err != nil {
+		return reply, err
+	}
+	err = c.replies.Decode(&reply)
+	return reply, err
 }
 
 // start starts all processes and waits until the load process has taken its first lock.

@@ -1,0 +1,34 @@
+// Package spin makes a process busy, as an application does that computes in many goroutines.
+package spin
+
+import (
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// timeSlice is how long a goroutine computes in one turn. Go's own preemption takes between 10 and
+// 20 ms, so the scheduling delay would differ between machines.
+const timeSlice = 10 * time.Millisecond
+
+// Until computes in so many goroutines for each processor, and returns at end. The result is the
+// scheduling delay: the mean time for which these goroutines have waited for their next turn.
+func Until(end time.Time, goroutines int) time.Duration {
+	var turns, waited atomic.Int64
+	var wg sync.WaitGroup
+	for range goroutines * runtime.GOMAXPROCS(0) {
+		wg.Go(func() {
+			for turn, now := time.Now(), time.Now(); now.Before(end); now = time.Now() {
+				if now.Sub(turn) >= timeSlice {
+					runtime.Gosched()
+					turn = time.Now()
+					turns.Add(1)
+					waited.Add(int64(turn.Sub(now)))
+				}
+			}
+		})
+	}
+	wg.Wait()
+	return time.Duration(waited.Load() / max(1, turns.Load()))
+}
