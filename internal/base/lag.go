@@ -1,8 +1,10 @@
 package base
 
 import (
+	"context"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -13,6 +15,9 @@ const (
 	// lagPeriod is the length of a period of samples. The lag is the greatest sample of the current
 	// and the previous period, so a sample counts for up to two periods while further samples arrive.
 	lagPeriod = RefreshInterval
+	// busyTurn is the turn of the run queue from which a process is busy. A message then waits longer
+	// for a processor than for the network.
+	busyTurn = RoundTrip
 )
 
 // Lag measures how long a goroutine of this process waits for a processor. It is the library's one
@@ -26,6 +31,8 @@ const (
 type Lag struct {
 	// Yield, if not nil, replaces runtime.Gosched. A simulation has no run queue, and sleeps here.
 	Yield func()
+
+	turn atomic.Int64 // see Turn
 
 	mu                sync.Mutex    // guards the fields below
 	began             time.Time     // when the current period began
@@ -66,13 +73,51 @@ func (l *Lag) LateSince(t time.Time) bool {
 // because Go runs a goroutine that a timer has woken before them. Call Measure before you act on a
 // timeout, because the goroutine that reads the answer may be one of those that wait.
 func (l *Lag) Measure(due time.Time) {
-	if l != nil && l.Yield != nil {
+	if l == nil {
+		runtime.Gosched()
+		return
+	}
+	began := time.Now()
+	if l.Yield != nil {
 		l.Yield()
 	} else {
 		runtime.Gosched()
 	}
+	l.turn.Store(int64(time.Since(began)))
 	l.Note(due)
 }
+
+// Watch calls Measure regularly until ctx ends. It does so more often in a busy process, so that
+// IsBusy is false soon after the load has ended.
+func (l *Lag) Watch(ctx context.Context) {
+	timer := time.NewTimer(Idle)
+	defer timer.Stop()
+	for {
+		due := NextTick(lagPeriod)
+		if l.IsBusy() {
+			due = NextTick(PollInterval)
+		}
+		timer.Reset(time.Until(due))
+		select {
+		case <-timer.C:
+			l.Measure(due)
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// Turn returns how long the latest Measure has waited for the other runnable goroutines.
+func (l *Lag) Turn() time.Duration {
+	if l == nil {
+		return 0
+	}
+	return time.Duration(l.turn.Load())
+}
+
+// IsBusy reports whether a turn of the run queue takes so long that a goroutine on the path of a
+// lock should avoid the end of that queue.
+func (l *Lag) IsBusy() bool { return l.Turn() >= busyTurn }
 
 // Extension returns the time by which to extend the timeout of something that takes so many hops.
 func (l *Lag) Extension(hops int) time.Duration {

@@ -14,7 +14,7 @@ import (
 )
 
 // After a notification, leadershipLoop polls Raft soon, because the change may come later. The
-// pause doubles up to idlePoll, at which the loop also measures the lag of this process.
+// pause doubles up to idlePoll.
 const (
 	idlePoll  = base.RefreshInterval
 	firstPoll = idlePoll / 64
@@ -32,7 +32,6 @@ func (n *Node) leadershipLoop() {
 		n.endTerm()
 	}()
 	var lastLeader wire.UUID
-	var measured time.Time
 	lastRole, diskHung := planner.Suffrage(0), false
 	for pause, changed := firstPoll, n.Changed(); ; {
 		var news, ended <-chan struct{}
@@ -42,18 +41,13 @@ func (n *Node) leadershipLoop() {
 		if term := n.term.Load(); term != nil {
 			ended = term.Done()
 		}
-		due, idle := base.NextTick(pause), pause == idlePoll
-		timer.Reset(time.Until(due))
+		timer.Reset(time.Until(base.NextTick(pause)))
 		select {
 		case <-n.ctx.Done():
 			return
 		case <-timer.C:
 			pause = min(2*pause, idlePoll)
-			if idle || time.Since(measured) >= idlePoll {
-				n.Peers.Lag.Measure(due)
-				n.fenceClock.Now() // notices a step of the wall clock
-				measured = time.Now()
-			}
+			n.fenceClock.Now() // notices a step of the wall clock
 		case <-news:
 			pause = firstPoll
 		case <-ended:

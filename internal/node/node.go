@@ -119,7 +119,7 @@ func Start(cfg Config) (_ *Node, err error) {
 	}
 	n.mux = mux.New(mux.Config{
 		Listener: cfg.Listener, Dial: peers.TrackConnects(cfg.Dial), Self: n.hello, Admit: n.admit, OnHandshake: n.HeldLocks.Note,
-		Secure: n.securing(), Spawner: cfg.Spawner, Logger: cfg.Logger,
+		Secure: n.securing(), Lag: &n.Peers.Lag, Spawner: cfg.Spawner, Logger: cfg.Logger,
 	})
 	gc := gossip.Config{
 		Self: n.Meta(), Stored: n.Identity.ServerID(), Group: cfg.Group, Packets: cfg.Packets, Spawner: cfg.Spawner, Logger: cfg.Logger,
@@ -135,11 +135,12 @@ func Start(cfg Config) (_ *Node, err error) {
 		return nil, err
 	}
 	n.Peers.Gossip = n.Gossip
-	n.Go(n.acceptCalls) // all six end with n.ctx
+	n.Go(n.acceptCalls) // all of them end with n.ctx
 	n.Go(n.Driver.Run)
 	n.Go(n.Witness.Watch)
 	n.Go(n.Witness.Follow)
 	n.Go(n.leadershipLoop)
+	n.Go(func() { n.Peers.Lag.Watch(n.ctx) })
 	n.Go(n.Dashboard.Run)
 	n.Go(n.watchJobState)
 	return n, nil

@@ -53,8 +53,10 @@ func (m *Manager) send() {
 		for sent := true; sent; {
 			// Yield, so that runnable callers can add their operations to this batch. Otherwise each
 			// operation would need its own message, log entry and goroutine switch. The yield costs nothing
-			// if no caller is runnable.
-			runtime.Gosched()
+			// if no caller is runnable, but a whole turn of the run queue in a busy process.
+			if !m.cfg.Lag.IsBusy() {
+				runtime.Gosched()
+			}
 			sent = m.sendQueue()
 		}
 	}

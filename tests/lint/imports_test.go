@@ -63,7 +63,7 @@ var importers = map[string][]string{
 	"github.com/vmihailenco/msgpack/v5":          {"internal/wire", "internal/gossip/filter"},
 	"github.com/vmihailenco/msgpack/v5/msgpcode": {"internal/replica", "internal/replica/store"},
 	"github.com/google/btree":                    {"raftfsm"},
-	"golang.org/x/sys/unix":                      {"internal/base", "internal/replica/store", "cmd/distlock", "examples/demo"},
+	"golang.org/x/sys/unix":                      {"internal/base", "internal/transport/mux", "internal/replica/store", "cmd/distlock", "examples/demo"},
 	"golang.org/x/sys/windows":                   {"internal/replica/store", "cmd/distlock"},
 	"github.com/anishathalye/porcupine":          {},
 	"pgregory.net/rapid":                         {},

@@ -56,6 +56,7 @@ type Config struct {
 	// set, and it is closed when the Mux closes. Nil leaves the stream as it is.
 	Secure Secure
 
+	Lag     *base.Lag // says when readers poll; may be nil
 	Spawner *base.Spawner
 	Logger  *slog.Logger // nil: nothing is logged
 }
@@ -84,6 +85,7 @@ type Mux struct {
 	budget        budget // limits the processor time of incoming handshakes
 
 	acceptError atomic.Pointer[error] // the result of the latest Accept; nil after a success
+	polling     atomic.Int32          // the readers that poll; see polling.go
 }
 
 // New starts accepting streams.
@@ -251,7 +253,7 @@ func (m *Mux) acceptLoop() {
 	backoff := acceptBackoffMin
 	var resumed time.Time // after the last pause
 	for {
-		raw, err := m.cfg.Listener.Accept()
+		raw, err := m.acceptNext()
 		if err == nil {
 			backoff = acceptBackoffMin
 			m.acceptError.Store(nil)
@@ -318,7 +320,8 @@ func (m *Mux) AcceptError() error {
 
 // incoming starts the handshake of a raw stream, if a slot is free.
 func (m *Mux) incoming(raw net.Conn) {
-	c := &Conn{Conn: raw, raw: raw, mux: m, host: hostOf(raw), incoming: true, pending: true, closing: make(chan struct{})}
+	c := &Conn{mux: m, host: hostOf(raw), incoming: true, pending: true, closing: make(chan struct{})}
+	c.use(raw)
 	m.makeRoom(c.host)
 	if !m.beginHandshake(c) {
 		raw.Close() // no Hello was read, so no refusal is sent
@@ -428,7 +431,8 @@ func (m *Mux) dial(ctx context.Context, addr string, kind wire.Kind, target wire
 	if err != nil {
 		return nil, m.dialError(ctx, nil, err)
 	}
-	c := &Conn{Conn: raw, raw: raw, mux: m, host: hostOf(raw), kind: kind, closing: make(chan struct{})}
+	c := &Conn{mux: m, host: hostOf(raw), kind: kind, closing: make(chan struct{})}
+	c.use(raw)
 	if err := m.track(c); err != nil {
 		raw.Close()
 		return nil, err
