@@ -69,14 +69,16 @@ func (l *Lag) LateSince(t time.Time) bool {
 	return l.lateFrom.After(t)
 }
 
-// Measure lets all runnable goroutines run, and then calls Note. Note alone misses busy goroutines,
-// because Go runs a goroutine that a timer has woken before them. Call Measure before you act on a
-// timeout, because the goroutine that reads the answer may be one of those that wait.
+// Measure calls Note, lets all runnable goroutines run, and records how long that takes. Note alone
+// misses busy goroutines, because Go runs a goroutine that a timer has woken before them. Call
+// Measure before you act on a timeout, because the goroutine that reads the answer may be one of
+// those that wait.
 func (l *Lag) Measure(due time.Time) {
 	if l == nil {
 		runtime.Gosched()
 		return
 	}
+	l.Note(due)
 	began := time.Now()
 	if l.Yield != nil {
 		l.Yield()
@@ -84,7 +86,7 @@ func (l *Lag) Measure(due time.Time) {
 		runtime.Gosched()
 	}
 	l.turn.Store(int64(time.Since(began)))
-	l.Note(due)
+	l.Note(began)
 }
 
 // Watch calls Measure regularly until ctx ends. It does so more often in a busy process, so that

@@ -1,6 +1,7 @@
 package base
 
 import (
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -25,6 +26,27 @@ func TestLagExtendsTimeoutsOnlyWhileItLasts(t *testing.T) {
 			if l.Measure(time.Now().Add(-step.late)); l.Extension(4) != step.want {
 				t.Errorf("step %d: four hops take %s longer, want %s", i, l.Extension(4), step.want)
 			}
+		}
+	})
+}
+
+func TestAProcessIsBusyOnlyWhileGoroutinesWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var turn atomic.Int64
+		l := &Lag{Yield: func() { time.Sleep(time.Duration(turn.Load())) }}
+		go l.Watch(t.Context())
+		if l.Measure(time.Now().Add(-time.Second)); l.IsBusy() {
+			t.Error("a process is busy after a pause")
+		}
+		turn.Store(int64(2 * busyTurn))
+		time.Sleep(lagPeriod + 3*busyTurn)
+		if !l.IsBusy() || l.Turn() != 2*busyTurn {
+			t.Errorf("under load: busy %v, with a turn of %s", l.IsBusy(), l.Turn())
+		}
+		turn.Store(0)
+		time.Sleep(PollInterval)
+		if l.IsBusy() {
+			t.Error("a process is busy after the end of its load")
 		}
 	})
 }
