@@ -56,9 +56,11 @@ func (m *Manager) renewLoop(link wire.Link, s *sink, session uint64, fresh bool,
 }
 
 // renewAfter returns a sixth of the time base, minus up to 10% of jitter. The jitter spreads the
-// renewals of processes that started together.
+// renewals of processes that started together. A busy process renews up to three times as often,
+// because each answer comes late, and little of its lease is left then.
 func (m *Manager) renewAfter() time.Duration {
 	d := m.timeBase() / 6
+	d = max(d-renewalHops*m.cfg.Lag.Turn(), d/3)
 	return d - base.Jitter(d/10)
 }
 
