@@ -29,7 +29,7 @@ const (
 	// notice the leader's death a moment later. The pause doubles up to HeartbeatInterval.
 	firstPreVotePause = HeartbeatInterval / 16
 	// electionStagger separates the campaigns of the followers, so that they do not split the votes.
-	// They campaign in the order of their IDs.
+	// rank.go has their order.
 	electionStagger = HeartbeatInterval / 2
 	// voteWrites is the number of writes that Raft needs for a vote, with one to spare. The candidate
 	// makes them first, and then each voter.
@@ -154,6 +154,7 @@ func (r *Replica) follow(f *followerState) time.Time {
 		base.Wake(r.Changes)
 	}
 	if !silent && !gone {
+		r.keepStreamsWarm()
 		// Sleep for at most SuspectAfter, because the lag may fall and shorten the timeout.
 		return time.Now().Add(min(r.untilSuspicion(f, last), SuspectAfter))
 	}
@@ -178,7 +179,7 @@ func (r *Replica) follow(f *followerState) time.Time {
 // untilSuspicion returns how much longer the leader may stay silent after the contact last. The
 // silence begins no earlier than f.began, because this server expected no heartbeats before.
 func (r *Replica) untilSuspicion(f *followerState, last contactID) time.Duration {
-	timeout := SuspectAfter + r.extension(last, 2*callHops)
+	timeout := SuspectAfter + r.extension(last, heartbeatHops)
 	silence := min(time.Since(last.at), time.Since(f.began))
 	return timeout - silence
 }
@@ -197,23 +198,18 @@ func (r *Replica) campaign(voters []raft.Server, last contactID) {
 		return
 	}
 	roundTrip := time.Since(began)
-	var rank time.Duration // the number of followers whose turn comes earlier
 	_, leader := r.Raft.LeaderWithID()
-	for _, v := range voters {
-		if v.ID < r.id() && v.ID != leader {
-			rank++
-		}
-	}
+	earlier := r.candidates.rank(voters, r.id(), leader)
 	voteOnDisk := voteWrites * time.Duration(r.store.lastWrite.Load())
 	oneTurn := max(electionStagger, 2*voteOnDisk) + 2*roundTrip
-	wait := rank * oneTurn
+	wait := time.Duration(earlier) * oneTurn
 	if _, gone := r.suspects(); !gone {
 		wait += 2 * roundTrip
 	}
 	if stopped := r.sleep(wait); stopped {
 		return
 	}
-	if rank > 0 {
+	if earlier > 0 {
 		// This process may have become busy since the pre-vote. The request of the follower before it
 		// may then wait for a processor, and a campaign now would split the votes.
 		r.cfg.Lag.Measure(time.Now())
@@ -238,6 +234,9 @@ func (r *Replica) campaign(voters []raft.Server, last contactID) {
 
 // sleep waits for d, or until the replica stops.
 func (r *Replica) sleep(d time.Duration) (stopped bool) {
+	if d <= 0 {
+		return false
+	}
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
@@ -267,6 +266,7 @@ func (r *Replica) winsPreVote(voters []raft.Server) bool {
 		return false
 	}
 	req := &raft.RequestPreVoteRequest{RPCHeader: r.header(), Term: r.Raft.CurrentTerm() + 1, LastLogIndex: index, LastLogTerm: term}
+	r.candidates.note(r.lastContact(), r.id(), logEnd{term, index})
 	answers := make(chan bool, len(voters))
 	for _, v := range voters {
 		if v.ID == r.id() {

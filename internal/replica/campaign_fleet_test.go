@@ -13,7 +13,7 @@ import (
 )
 
 // Under load, the voter that campaigns first may lack the last entry. The other voter refuses its
-// vote, and must not wait for Raft's timeout afterwards.
+// vote, and must not wait for the turn of the first.
 func TestVirtualSecondVoterCampaignsIfTheFirstIsBehind(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		network := simnet.New(1)
@@ -34,7 +34,7 @@ func TestVirtualSecondVoterCampaignsIfTheFirstIsBehind(t *testing.T) {
 		for _, n := range f.Others(lead) {
 			n.LocalRaft.Replica().SuspectGone(lead.Identity.ServerID())
 		}
-		time.Sleep(replica.SuspectAfter / 2)
+		time.Sleep(replica.HeartbeatInterval / 4)
 		if state := second.LocalRaft.Replica().Raft.State(); state != raft.Leader {
 			t.Errorf("the voter with the longer log is a %s", state)
 		}

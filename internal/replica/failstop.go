@@ -31,6 +31,9 @@ const (
 	DefaultPoisonAfter = 10 * time.Second
 	// closeWait is how long Close waits for a disk that hangs.
 	closeWait = base.CallTimeout
+	// diskTurns is how many turns of the run queue an operation may cost in a busy process: one to
+	// start its goroutine, and one after each of its system calls.
+	diskTurns = 4
 )
 
 // ErrPoisoned matches the errors of a replica that is poisoned: a failure has stopped it
@@ -50,6 +53,7 @@ type failStopConfig struct {
 	MuteAfter   time.Duration  // default defaultMuteAfter
 	PoisonAfter time.Duration  // default DefaultPoisonAfter
 	LogWrites   *metrics.Timer // measures StoreLogs; may be nil
+	Lag         *base.Lag      // extends MuteAfter; may be nil
 	Spawner     *base.Spawner
 
 	// OnMute is called with true when an operation takes longer than MuteAfter, and must then stop all
@@ -260,33 +264,38 @@ func (g *failStop) run(what string, op func() error) error {
 		g.finish()
 		done <- err
 	})
-	// Wait in two halves, because the timer can fire before the disk responds when a paused process
-	// resumes. The disk then still has the second half.
-	half := g.cfg.MuteAfter / 2
-	timer := time.NewTimer(half)
+	timer := time.NewTimer(g.cfg.MuteAfter / 2)
 	defer timer.Stop()
-	for range 2 {
+	await := func() (ended bool, _ error) {
 		select {
 		case err := <-done:
-			return g.poisonOnFailure(what, err)
+			return true, g.poisonOnFailure(what, err)
 		case <-g.dead:
-			return g.err
+			return true, g.err
 		case <-timer.C:
-			timer.Reset(half)
+			return false, nil
 		}
+	}
+	if ended, err := await(); ended {
+		return err
+	}
+	// The wait has a second half, because this process may be the slow one. The timer can fire before
+	// the disk responds when a paused process resumes, and the operation may wait for a processor.
+	if !g.cfg.Lag.IsBusy() {
+		g.cfg.Lag.Measure(time.Now()) // the load may just have begun
+	}
+	timer.Reset(g.cfg.MuteAfter/2 + min(diskTurns*g.cfg.Lag.Turn(), base.MaxExtension))
+	if ended, err := await(); ended {
+		return err
 	}
 	g.mute(+1)
 	// This runs after poisonOnFailure, so no traffic flows between muting and poisoning.
 	defer g.mute(-1)
 	timer.Reset(g.cfg.PoisonAfter - g.cfg.MuteAfter)
-	select {
-	case err := <-done:
-		return g.poisonOnFailure(what, err)
-	case <-g.dead:
-		return g.err
-	case <-timer.C:
-		return g.poisonOnFailure(what, fmt.Errorf("the disk did not answer for %g seconds", g.cfg.PoisonAfter.Seconds()))
+	if ended, err := await(); ended {
+		return err
 	}
+	return g.poisonOnFailure(what, fmt.Errorf("the disk did not answer for %g seconds", g.cfg.PoisonAfter.Seconds()))
 }
 
 // write is run for a write, whose time it records.

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/hashicorp/raft"
@@ -167,6 +168,22 @@ func TestSlowOperationMutes(t *testing.T) {
 		f.fail(func(op string) error { time.Sleep(400 * time.Millisecond); return nil })
 		mustDo(t, g.StoreLogs(entries(2, 2, 1)))
 		d.want(t, "mute true at 500ms", "mute false at 3s")
+		g.Close()
+	})
+}
+
+// In a busy process an operation waits for a processor, although the disk is fast.
+func TestABusyProcessGivesItsDiskMoreTime(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		const turn = 500 * time.Millisecond
+		g, f, d := faultyFailStop()
+		g.cfg.Lag = &base.Lag{Yield: func() { time.Sleep(turn) }}
+		f.fail(func(string) error { time.Sleep(diskTurns * turn); return nil })
+		mustDo(t, g.StoreLogs(entries(1, 1, 1)))
+		d.want(t)
+		f.fail(func(string) error { time.Sleep(3 * time.Second); return nil })
+		mustDo(t, g.StoreLogs(entries(2, 2, 1)))
+		d.want(t, "mute true at 4.5s", "mute false at 5s")
 		g.Close()
 	})
 }

@@ -38,6 +38,7 @@ func (r *Replica) editVoteRequest(command any) error {
 		candidate := c.ID
 		c.ID = acceptedID(running.GetConfiguration().Configuration(), candidate)
 		if isVoter := bytes.Equal(c.ID, candidate); isVoter {
+			r.candidates.note(r.lastContact(), raft.ServerID(candidate), logEnd{c.LastLogTerm, c.LastLogIndex})
 			r.confirmSuspicion()
 		}
 		if leader := r.suspectedLeader(running); leader != "" {

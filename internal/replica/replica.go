@@ -81,6 +81,7 @@ type Replica struct {
 	watching    base.WaitGroup // watch, and its heartbeats and campaigns
 
 	suspicion    suspicion
+	candidates   candidates
 	wake         chan struct{}         // wakes watch; cap 1
 	stateChanges chan raft.Observation // wakes watch too
 
@@ -105,7 +106,8 @@ func Start(cfg Config, bootstrap *raft.Configuration) (r *Replica, err error) {
 	}
 	logs, snaps = cfg.Hooks.wrap(logs, snaps)
 	r.store = newFailStop(logs, failStopConfig{
-		Name: storeName(cfg.Dir), OnPoison: cfg.OnFailure, OnMute: cfg.OnDiskHang, LogWrites: cfg.LogWrites, Spawner: cfg.Spawner,
+		Name: storeName(cfg.Dir), OnPoison: cfg.OnFailure, OnMute: cfg.OnDiskHang, LogWrites: cfg.LogWrites,
+		Lag: cfg.Lag, Spawner: cfg.Spawner,
 	})
 	r.FSM.OnResult(r.checkResult)
 	conf := raftConfig(cfg)

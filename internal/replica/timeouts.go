@@ -36,6 +36,9 @@ const (
 	// callHops is the lag that a call to another server may cost: one hop for the request and one for
 	// the answer, and as much again because the processes differ.
 	callHops = 4
+	// heartbeatHops is the lag between two heartbeats. The leader waits for the answer to the first,
+	// and then for its other goroutines.
+	heartbeatHops = callHops + 1
 )
 
 // watch leads or follows, as Raft's state demands. It returns when the replica stops.
@@ -148,9 +151,13 @@ func (r *Replica) Resign(term uint64) {
 }
 
 // enterTerm makes this server a follower in term, unless it has reached that term. Raft has no
-// method for that, so enterTerm asks it for a vote in that term. Raft enters the term, and then
-// refuses the vote, because the request describes an empty log.
+// method for that, so enterTerm asks it for a vote in that term.
 func (r *Replica) enterTerm(term uint64) {
-	req := &raft.RequestVoteRequest{RPCHeader: r.header(), Term: term, LeadershipTransfer: true}
-	_ = r.validator.deliver(req) // fails only if Raft stops
+	_ = r.validator.deliver(r.hopelessRequest(term)) // fails only if Raft stops
+}
+
+// hopelessRequest returns a request that makes Raft enter term, and then refuse its vote, because
+// the request describes an empty log. The term 0 changes nothing.
+func (r *Replica) hopelessRequest(term uint64) *raft.RequestVoteRequest {
+	return &raft.RequestVoteRequest{RPCHeader: r.header(), Term: term, LeadershipTransfer: true}
 }

@@ -40,6 +40,8 @@ type transport struct {
 type contact struct {
 	heartbeatPending atomic.Bool  // a heartbeat is under way
 	roundTrip        atomic.Int64 // how long the last heartbeat or vote took
+	warming          atomic.Bool  // Replica.warm is at work
+	warmed           time.Time    // when it last began; only Replica.watch uses it
 
 	mu      sync.Mutex // guards the fields below
 	term    uint64     // the leadership term of the last answer
