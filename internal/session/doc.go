@@ -37,7 +37,7 @@
 // # Files
 //
 //   - manager.go and grant.go: the state of the session and of one request
-//   - lock.go, request.go, send.go and outcome.go: the path of a request, in this order
+//   - lock.go, request.go, gather.go, send.go and outcome.go: the path of a request, in this order
 //   - update.go, handle.go, detached.go, expiry.go and contexts.go: features of a grant
 //   - connect.go, renew.go and deadline.go: leader changes, renewals and the loss of the session
 //   - observers.go and reasons.go: reports of lock calls, and counts of failures and losses

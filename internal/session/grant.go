@@ -53,6 +53,7 @@ type Grant struct {
 
 	state   state // guarded by m.mu, like all fields below
 	sent    bool  // an operation may have reached the leader under the current session
+	woken   bool  // the caller was woken, and has not run yet
 	confirm bool  // in state finishing, send OpConfirm before OpFinish
 	expire  bool  // in state finishing, send OpExpire instead of OpFinish
 	// release makes Drain wait for the end of the request. It is set if the caller has unlocked the
@@ -337,6 +338,7 @@ func (g *Grant) awaitRelease(ctx context.Context, wake chan struct{}) error {
 func (g *Grant) releaseResult(wake chan struct{}) (isFinished bool, result error) {
 	g.m.mu.Lock()
 	defer g.m.mu.Unlock()
+	g.m.resumeLocked(g)
 	if g.state == finished {
 		return true, g.resultLocked()
 	}

@@ -42,6 +42,7 @@ func Start(cfg Config) (*Manager, error) {
 		queued: make(chan struct{}, 1), lost: make(chan struct{}, 1), rearm: make(chan struct{}, 1),
 		opened: make(chan struct{}), failed: make(chan struct{}),
 		wakes:       sync.Pool{New: func() any { return make(chan struct{}, 1) }},
+		wakeups:     wakeups{reached: make(chan struct{}, 1)},
 		nonce:       wire.NewUUID(),
 		linkChanged: make(chan struct{}),
 		next:        1, reqs: map[uint64]*Grant{},

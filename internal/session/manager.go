@@ -92,6 +92,7 @@ type Manager struct {
 	releasing map[*Grant]struct{} // those of them that are releases of Async grants
 	idle      chan struct{}       // closed when Drain may return; nil if no Drain waits
 	queue     []wire.Op           // operations to send on link, in order
+	wakeups   wakeups
 
 	forgets []uint64 // answered requests that hold nothing; the next batch has their OpForgets
 	// Sent OpForgets, kept until a later renewal shows that they are committed.

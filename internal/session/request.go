@@ -90,6 +90,7 @@ func (m *Manager) take(g *Grant, waited time.Duration) (bool, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.checkNowLocked() // if the session has just expired, g goes back to waiting
+	m.resumeLocked(g)
 	switch g.state {
 	case granted:
 		g.state, g.wake = held, nil
@@ -167,6 +168,7 @@ func (m *Manager) withdraw(g *Grant, ended error) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.checkLocked(now)
+	m.resumeLocked(g)
 	m.countWaitingLocked(g, -1)
 	if g.state == finished { // the final answer arrived first
 		return g.resultLocked()
@@ -261,10 +263,8 @@ func (m *Manager) finishLocked(g *Grant, result error) {
 	if result != nil {
 		g.extrasLocked().result = result
 	}
-	if g.wake != nil {
-		base.Wake(g.wake)
-		g.wake = nil
-	}
+	m.wakeLocked(g)
+	g.wake = nil
 	if g.extras != nil && g.extras.ended != nil {
 		close(g.extras.ended)
 	}
@@ -276,14 +276,6 @@ func (m *Manager) failLocked(g *Grant, err error) {
 		err = fmt.Errorf("%w: the leader did not answer the release: %w", err, base.ErrNotHeld)
 	}
 	m.finishLocked(g, err)
-}
-
-// wakeLocked wakes the caller that waits for g, if there is one. The channels are pooled, so a
-// token only tells its receiver to check the state again.
-func (m *Manager) wakeLocked(g *Grant) {
-	if g.wake != nil {
-		base.Wake(g.wake)
-	}
 }
 
 func (m *Manager) notifyIfDrainedLocked() {

@@ -1,7 +1,6 @@
 package session
 
 import (
-	"runtime"
 	"slices"
 
 	"github.com/godistlock/distlock/internal/base"
@@ -50,15 +49,8 @@ func (m *Manager) send() {
 		case <-m.ctx.Done():
 			return
 		}
-		for sent := true; sent; {
-			// Yield, so that runnable callers can add their operations to this batch. Otherwise each
-			// operation would need its own message, log entry and goroutine switch. The yield costs nothing
-			// if no caller is runnable, but a whole turn of the run queue in a busy process.
-			if !m.cfg.Lag.IsBusy() {
-				runtime.Gosched()
-			}
-			sent = m.sendQueue()
-		}
+		m.gather()
+		m.sendQueue()
 	}
 }
 
@@ -72,11 +64,11 @@ func (m *Manager) maySend() bool {
 	}
 }
 
-// sendQueue submits the queued operations and reports whether there were any.
-func (m *Manager) sendQueue() bool {
+// sendQueue submits the queued operations.
+func (m *Manager) sendQueue() {
 	link, session, ops := m.takeQueue()
 	if len(ops) == 0 {
-		return false
+		return
 	}
 	for part := range wire.SplitOps(ops) {
 		if err := link.Submit(session, part); err != nil {
@@ -86,7 +78,6 @@ func (m *Manager) sendQueue() bool {
 			break
 		}
 	}
-	return true
 }
 
 // takeQueue empties the queue, if there is a link to which its operations can go.

@@ -1,0 +1,96 @@
+package session
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/godistlock/distlock/internal/base"
+)
+
+// countingLink is an instant leader that counts the renewals.
+type countingLink struct {
+	*instant
+	renewals atomic.Int64
+}
+
+func (l *countingLink) Renew(session, attempt uint64) error {
+	l.renewals.Add(1)
+	return l.instant.Renew(session, attempt)
+}
+
+type virtualClock struct{ began time.Time }
+
+func (c virtualClock) Now() time.Duration { return time.Since(c.began) }
+
+// openWithTurn opens a Manager in virtual time, in a process whose run queue takes so long.
+func openWithTurn(t *testing.T, turn time.Duration) (*Manager, *countingLink) {
+	t.Helper()
+	link := &countingLink{instant: &instant{done: make(chan struct{})}}
+	cfg := instantConfig(link, link.instant, ttl)
+	cfg.Clock, cfg.Lag = virtualClock{time.Now()}, &base.Lag{Yield: func() { time.Sleep(turn) }}
+	cfg.Lag.Measure(time.Now())
+	m, err := Open(t.Context(), cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(m.Close)
+	return m, link
+}
+
+// beginOnly begins a request whose caller gets no processor afterwards.
+func beginOnly(t *testing.T, m *Manager, key string) *Grant {
+	t.Helper()
+	g := &Grant{m: m, key: key}
+	if err := m.begin(g, make(chan struct{}, 1), nil); err != nil {
+		t.Fatal(err)
+	}
+	synctest.Wait()
+	return g
+}
+
+func TestABatchWaitsForTheCallersThatWereWoken(t *testing.T) {
+	for name, resume := range map[string]func(*Grant){
+		"the caller takes its grant": func(g *Grant) { _, _ = g.m.take(g, 0) },
+		"the caller's context ends":  func(g *Grant) { _ = g.m.withdraw(g, context.Canceled) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				m, link := openWithTurn(t, 0)
+				woken := beginOnly(t, m, "a")
+				beginOnly(t, m, "b")
+				beginOnly(t, m, "c")
+				resume(woken)
+				synctest.Wait()
+				if link.calls != 2 || link.fence != 3 {
+					t.Errorf("%d batches had %d requests; want 2 with 3", link.calls, link.fence)
+				}
+			})
+		})
+	}
+}
+
+func TestABusyProcessSendsAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, link := openWithTurn(t, time.Second)
+		beginOnly(t, m, "a")
+		beginOnly(t, m, "b")
+		if link.fence != 2 {
+			t.Errorf("%d of 2 requests were sent", link.fence)
+		}
+	})
+}
+
+func TestABusyProcessRenewsMoreOften(t *testing.T) {
+	for turn, want := range map[time.Duration]int64{0: 6, ttl / 10: 18} {
+		synctest.Test(t, func(t *testing.T) {
+			_, link := openWithTurn(t, turn)
+			time.Sleep(ttl)
+			if got := link.renewals.Load(); got < want || got > want*10/9 {
+				t.Errorf("a turn of %s: %d renewals in one TTL, want about %d", turn, got, want)
+			}
+		})
+	}
+}
