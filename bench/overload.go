@@ -124,7 +124,8 @@ func (b *bench) endure(ctx context.Context, f *fleet, s strain) (e endurance, er
 		})
 		return err
 	})
-	_ = wait(ctx, persistPause/2) // a busy process would read that command late; all calls end with ctx
+	// A busy process would read that command late. The calls below report the end of ctx.
+	_ = wait(ctx, persistPause/2)
 	began, delay, strainErr := s.applyTo(ctx, f, leader, e.lasted)
 	ended := time.Now()
 	_, err = askAll(ctx, measured, func(p *process) command { return command{Do: doPair, Key: "after-" + p.name} })

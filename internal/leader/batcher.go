@@ -11,7 +11,10 @@ import (
 )
 
 const (
-	entriesInFlight = 2 // the batcher sends the next entry while Raft replicates the previous one
+	// entriesInFlight bounds the entries that are proposed and not applied. Raft sends a follower all
+	// new entries as soon as that has answered the previous request. An item that still waits here
+	// then loses a round trip, so the bound must cover two requests.
+	entriesInFlight = 8
 
 	// maxRenewalDelay is how long a renewal waits to share an entry. A thousand idle processes renew
 	// 600 times per second, and all voters write each entry to disk. The delay does not shorten a

@@ -11,7 +11,7 @@ import (
 
 const (
 	// maxShare bounds one queue's part of an entry while other queues are active. Their operations
-	// wait for at most two entries, and larger entries take longer. So a process gets full entries
+	// wait for the entries in flight, and larger entries take longer. So a process gets full entries
 	// only while it is the only active process.
 	maxShare = 64
 

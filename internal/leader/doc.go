@@ -5,7 +5,7 @@
 // A Term ends for good when Raft steps down, Raft's term changes or the disk hangs. The first call
 // binds a connection to one Term, so no message reaches another.
 //
-// Operations (batcher.go). Two entries are in flight. Operations that arrive meanwhile form the
+// Operations (batcher.go). A few entries are in flight. Operations that arrive meanwhile form the
 // next entry, without a timer, and the client queues take turns. Outcomes come from applied entries
 // (Term.Deliver), not from the futures of proposals: a new leader has no futures for the entries of
 // earlier terms.

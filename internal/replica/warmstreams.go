@@ -15,7 +15,7 @@ import (
 // request that changes nothing, and Raft's transport then keeps them in its pool.
 
 const (
-	// warmStreams is what a new leader needs for each follower: one for entries and one for heartbeats.
+	// warmStreams is what a new leader needs for each follower: for entries and for heartbeats.
 	warmStreams = 2
 	// warmInterval is the pause between two checks. A check replaces a stream that has died.
 	warmInterval = base.TaskTimeout

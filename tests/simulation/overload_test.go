@@ -16,7 +16,7 @@ import (
 
 // overload makes each goroutine of m wait for about lag when the network wakes it, or when it
 // yields the processor. A real process does that if its application computes in many goroutines.
-// 0 ends the overload.
+// Its readers then poll, so lag stands for about half of its scheduling delay. 0 ends the overload.
 func (m *member) overload(lag time.Duration) {
 	m.lag.Store(int64(lag))
 	for _, o := range m.w.members {
@@ -121,7 +121,7 @@ func TestVirtualBusyProcessesKeepTheirLocksThroughAFailover(t *testing.T) {
 	virtual(t, 3, func(w *world) {
 		held, leader := w.startHolders(), w.leader()
 		for _, m := range w.members {
-			m.overload(100 * time.Millisecond)
+			m.overload(150 * time.Millisecond)
 		}
 		time.Sleep(3 * time.Second)
 		sleepUpTo(w.rng, 2*time.Second)
@@ -174,8 +174,9 @@ func TestVirtualNobodyWaitsForALeaderThatIsGone(t *testing.T) {
 		time.Sleep(time.Second)
 		before := w.elections()
 		leader.crash()
-		// The election and the first commit take 7 round trips. That wait would add 4.
-		w.within(9*rtt, "another voter leads", func() bool { return w.elections() > before })
+		// The election and the first commits take 5 round trips. That wait would add 2, and new streams
+		// between the followers at least 1.
+		w.within(11*rtt/2, "another voter leads", func() bool { return w.elections() > before })
 	})
 }
 
