@@ -1,6 +1,7 @@
 // Package distlock provides distributed locks without a lock server. The processes of an
 // application form the lock cluster themselves: they find each other by gossip, and some of them
-// run Raft.
+// run Raft. These voters store each lock, and a majority of them, the quorum, must be running.
+// docs/how-it-works.md explains the design.
 //
 // # The first lock
 //
@@ -32,22 +33,26 @@
 //	})
 //
 // [Join] blocks until the process can take locks. A new cluster first checks that no other one runs
-// at the addresses in Peers, and then waits one SessionTTL, except on loopback. Three processes
-// continue if one fails. The locks are in memory unless Config.DataDir is set.
+// at the addresses in Peers, and then waits one SessionTTL, except on loopback, so that the locks
+// of an earlier cluster expire. Three processes continue if one fails. The locks are in memory
+// unless Config.DataDir is set.
 //
 // Where processes get new names and addresses at each start, as in a Kubernetes Deployment, set a
-// [Witness] too. The cluster then recovers by itself from any loss of processes.
+// [Witness] too: one record outside the cluster, which says whether the old cluster has stopped.
+// The cluster then recovers by itself from any loss of processes, without split brain. In return,
+// it pauses during a long outage of the witness.
 //
 // # Guarantees
 //
 // A majority of the voters has stored a grant before Lock returns. Lock.Done closes before the next
-// holder is granted the key. The table in docs/guarantees.md has all conditions of this promise.
+// holder is granted the key. docs/guarantees.md has the conditions of this promise for each setup.
 //
 // The first condition is that the holder's process runs. While the operating system or the garbage
 // collector stops it, its lock can expire, and another process can get the key. When the paused
-// process wakes, it may still write. Only the resource can reject that write: pass Lock.Fence to
-// it, and let it reject a fence that is smaller than one it has seen. [SQLGuard] does that in a
-// database, and [RequireFence] in an HTTP service. [Cluster.CheckFence] asks the cluster.
+// process wakes, it may still write. Only the resource can reject that write: pass it the fencing
+// token, Lock.Fence, and let it reject a fence that is smaller than one it has seen. [SQLGuard]
+// does that in a database, and [RequireFence] in an HTTP service. [Cluster.CheckFence] asks the
+// cluster.
 //
 // # Leader election, cron jobs and shards
 //

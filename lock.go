@@ -52,7 +52,7 @@ func (l *Lock) Keys() []string {
 // Mode returns the kind of the lock. It is SharedMode after Downgrade.
 func (l *Lock) Mode() Mode { return modes[l.grant.Mode()] }
 
-// Fence returns the lock's fence, which is greater than the fences of all earlier grants in the
+// Fence returns the lock's fencing token, which is greater than those of all earlier grants in the
 // cluster. Pass it to the protected resource, and let the resource reject smaller fences (see
 // Guard). Nothing else protects against a holder that was paused until its lock expired.
 func (l *Lock) Fence() Fence { return Fence(l.grant.Fence()) }

@@ -59,8 +59,8 @@ func (g SQLGuard) TableSQL() (string, error) {
 	return table.CreateSQL(), nil
 }
 
-// CreateTable creates the table if it is missing, and adds the columns that a table of an earlier
-// release lacks. If nothing is missing, it needs no right to create or change a table. Many
+// CreateTable creates the table if it is missing, and adds the columns that an existing table
+// lacks. If nothing is missing, it needs no right to create or change a table. Many
 // processes may call it at once. It blocks until the table is complete or ctx ends. If it cannot
 // add a column, the error has the statements for your migrations, as have those of Admit and Prune.
 //
@@ -133,29 +133,9 @@ func (g SQLGuard) AdmitAll(ctx context.Context, tx SQLTx, keys []string, fence F
 // In MySQL and MariaDB, Prune waits for running transactions that have used a new key, and others
 // with new keys wait behind it. MySQL must be 8.0 or later.
 //
-// # Tables of release efbe60c
-//
-// Processes of efbe60c keep working on the table, and the releases reject each other's stale
-// fences. Those processes store no time, so the age of their rows counts from the first Prune that
-// sees them. Prune may remove a row that only they still use.
-//
-// They do not read the floor either. So if that release has created the table, or a row that no
-// later release has used, Prune first adds a trigger that checks the floor for them. It waits for
-// open transactions as CreateTable does. In PostgreSQL it also adds the function
-// distlock_check_floor. The old processes get a database error that says "stale fence". If the
-// database refuses the trigger, Prune removes nothing, and its error has the statements for a
-// migration. Never run efbe60c on a table that is pruned without the trigger, as v0.1.0 does.
-//
-// If no process of efbe60c can reach the table, you may drop the trigger; its name begins with
-// distlock_floor. To keep Prune from adding it, run this after CreateTable (0 undoes it):
-//
-//	UPDATE distlock_fences SET admitted_at = 1 WHERE "key" = '';   -- PostgreSQL
-//	UPDATE distlock_fences SET admitted_at = 1 WHERE `key` = x'';  -- MySQL, MariaDB
-//
-// In MySQL and MariaDB, the trigger runs as the account that has created it. If you remove that
-// account, no new key is admitted, so run the statement first if your accounts are temporary. MySQL
-// can create the trigger from 8.0.29, which is untested. In MySQL, MariaDB and SQLite, drop the
-// trigger before you rename the table.
+// If the table was created without the column admitted_at, or has rows without that time, its
+// writers may not read the floor. Prune then first adds a trigger that checks it for them. See
+// "SQL fences" in docs/upgrading.md.
 func (g SQLGuard) Prune(ctx context.Context, db *sql.DB, olderThan time.Duration) (int64, error) {
 	table, err := g.table()
 	switch {

@@ -6,8 +6,8 @@
 // requests.go applies the lock operations among them. The output is a [Result]. The data is defined
 // in state.go and records.go. Other goroutines read it through an immutable [View].
 //
-// You can read this package to see how locks are decided. Its API stays compatible from release
-// 0dc3aab on. To take locks, import package distlock.
+// You can read this package to see how locks are decided. Its API stays compatible. To take locks,
+// import package distlock.
 //
 // # Requests and keys
 //

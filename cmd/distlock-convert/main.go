@@ -1,4 +1,5 @@
-// Command distlock-convert converts the DataDirs of a stopped cluster of commit efbe60c:
+// Command distlock-convert converts the DataDirs of a stopped cluster from the bbolt format, which
+// the library does not open:
 //
 //	distlock-convert -out NEW_DIR OLD_DIR...
 //

@@ -59,17 +59,9 @@
 //
 // # Legacy keys
 //
-// Release efbe60c stores each fence in a string: "fence:{"+key+"}", or key+":fence" if the key has
-// a "}". Every call checks and raises that string if it exists, but never creates or deletes it. So
-// both releases reject each other's stale fences, except in these cases:
-//
-//   - A newer release uses a key first that has no legacy key. Stop the processes of efbe60c first,
-//     or create the legacy key: SET name 100000000000000 NX.
-//   - Processes of v0.1.0 run, which ignore legacy keys. Update from efbe60c directly.
-//   - An ACL hides the legacy key, or forbids writing it.
-//   - A slot migrates while efbe60c creates a legacy key in it. Do not reshard during the update.
-//
-// You may delete legacy keys when no process of efbe60c runs and none of its requests can arrive.
+// A legacy key is a string that holds one fence: "fence:{"+key+"}", or key+":fence" if the key has
+// a "}". Every call checks and raises that string if it exists, but never creates or deletes it. If
+// your server has such keys, see "Redis fences" in docs/upgrading.md.
 //
 // A key of your own with such a name is ignored if it is not a plain number from 1 to 2^53-1, if it
 // has a fence of its own, or if the call names it among its keys. A number is never overwritten if

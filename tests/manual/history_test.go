@@ -1,0 +1,86 @@
+package manual
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// A new user needs only the present product. Old releases belong in the changelog and in the
+// upgrade steps.
+func TestPagesTellNoHistory(t *testing.T) {
+	history := historyPattern(t)
+	exempt := regexp.MustCompile(`(CHANGELOG|CONTRIBUTING|upgrading)\.md$|^(docs/contributing|tests)/`)
+	for _, page := range slices.DeleteFunc(files(t, `\.md$`), exempt.MatchString) {
+		// Users look this error up by its text.
+		text := strings.ReplaceAll(read(t, page), "`was written by an earlier release`", "")
+		for _, found := range history.FindAllString(text, -1) {
+			t.Errorf("%s says %q; move that to docs/upgrading.md", page, found)
+		}
+	}
+}
+
+func TestDocCommentsTellNoHistory(t *testing.T) {
+	t.Parallel()
+	history, count := historyPattern(t), 0
+	private := regexp.MustCompile(`_test\.go$|(^|/)(internal|testdata)/|^(tests|tools|bench)/`)
+	for _, file := range slices.DeleteFunc(files(t, `\.go$`), private.MatchString) {
+		for _, comment := range publicComments(t, read(t, file)) {
+			count++
+			for _, found := range history.FindAllString(comment, -1) {
+				t.Errorf("a doc comment in %s says %q; move that to docs/upgrading.md", file, found)
+			}
+		}
+	}
+	if count < 300 {
+		t.Errorf("found only %d doc comments", count)
+	}
+}
+
+// historyPattern matches the name of each release in the changelog's headings and in the list of
+// the compatibility tests, and phrases that mean an old release.
+func historyPattern(t *testing.T) *regexp.Regexp {
+	patterns := []string{`(earlier|older|old|previous|former|first)\s+(releases?|builds?)`, `formerly`}
+	for file, name := range map[string]string{"CHANGELOG.md": `(?m)^## (v\S+)`, "tests/compat/releases.txt": `(?m)^(\w\S*)`} {
+		for _, m := range regexp.MustCompile(name).FindAllStringSubmatch(read(t, file), -1) {
+			patterns = append(patterns, regexp.QuoteMeta(m[1]))
+		}
+	}
+	return regexp.MustCompile(`(?i)\b(` + strings.Join(patterns, "|") + `)\b`)
+}
+
+// publicComments returns the comments of a file's package and of its exported names.
+func publicComments(t *testing.T, source string) (all []string) {
+	file, err := parser.ParseFile(token.NewFileSet(), "", source, parser.ParseComments|parser.SkipObjectResolution)
+	must(t, err)
+	ast.FileExports(file)
+	ast.Inspect(file, func(n ast.Node) bool {
+		if comment, ok := n.(*ast.CommentGroup); ok {
+			all = append(all, comment.Text())
+		}
+		_, isBody := n.(*ast.BlockStmt)
+		return !isBody
+	})
+	return all
+}
+
+func TestHistoryIsFound(t *testing.T) {
+	history := historyPattern(t)
+	for source, want := range map[string]bool{
+		"// Package p reads efbe60c.\npackage p":                     true,
+		"package p\n// F differs from v0.1.0.\nfunc F() {}":          true,
+		"package p\n// F suits an earlier\n// release.\nfunc F() {}": true,
+		"package p\ntype T struct {\nA int // since 4798e0a\n}":      true,
+		"package p\n// f reads efbe60c.\nfunc f() {}":                false,
+		"package p\nfunc F() {\n// for efbe60c\nvar A int\n}":        false,
+		"package p\n// F waits for the release.\nfunc F() {}":        false,
+	} {
+		if got := slices.ContainsFunc(publicComments(t, source), history.MatchString); got != want {
+			t.Errorf("%q: got %v", source, got)
+		}
+	}
+}
