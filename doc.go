@@ -19,7 +19,8 @@
 // [Cluster.Do] waits for the key, runs the function and unlocks. [Cluster.Lock], [Cluster.TryLock]
 // and [Cluster.LockAll] return a [Lock] instead. Options limit the wait ([Wait]) or the lock
 // ([TTL]), or let several holders in ([Shared], [Limit]). Let your code depend on [Locker], and
-// test it with package distlocktest.
+// test it with package distlocktest. [Cluster.Inspect] shows the holders and waiters of a key, and
+// [Cluster.Revoke] ends one grant from any process.
 //
 // # Several machines
 //
