@@ -1,6 +1,6 @@
 # Commands for contributors. The CI steps are defined in .ci/run.
 # "make help" prints the comments that start with "##".
-.PHONY: help test race long lint external compat model ci fuzz sweep sweep-packages planted chaos baddays flood faults fleet recipes bench bench-fleet bench-overload bench-peers bench-waiter bench-lockall bench-one fencing-cost screenshots tidy release
+.PHONY: help test race long lint external compat model ci fuzz sweep sweep-packages planted chaos baddays flood faults fleet recipes bench bench-fleet bench-overload bench-peers bench-waiter bench-lockall bench-reads bench-one fencing-cost screenshots tidy release
 .DEFAULT_GOAL := help
 
 LONG = go test -count=1 -timeout 12h -tags long
@@ -141,6 +141,10 @@ bench-waiter:
 ## Compare LockAll of 2 of 700 keys with 3,000 callers and with 100.
 bench-lockall:
 	go -C bench run . -parts transfers -crowds 100,3000 $(BENCH)
+
+## Compare Holders, Inspect, CheckFence and a short list of Locks.
+bench-reads:
+	go test -run '^$$' -bench '^BenchmarkReads$$' -count 3 ./tests/cluster
 
 ## Compare one durable caller with a bare program that has the same messages and
 ## syncs, and with a caller that uses AsyncUnlock.

@@ -32,6 +32,8 @@ var (
 	_ func(*distlock.Cluster, context.Context) (distlock.Stats, error)                         = (*distlock.Cluster).Stats
 	_ func(*distlock.Cluster, context.Context, string, distlock.Fence) error                   = (*distlock.Cluster).CheckFence
 	_ func(*distlock.Cluster, context.Context, string) error                                   = (*distlock.Cluster).ForceUnlock
+	_ func(*distlock.Cluster, context.Context, string, distlock.Fence) error                   = (*distlock.Cluster).Revoke
+	_ func(*distlock.Cluster, context.Context, string) (distlock.LockInfo, error)              = (*distlock.Cluster).Inspect
 	_ func(*distlock.Cluster, context.Context, distlock.Handle) error                          = (*distlock.Cluster).Release
 	_ func(*distlock.Cluster, context.Context, distlock.Handle) (*distlock.Lock, error)        = (*distlock.Cluster).Adopt
 	_ func(*distlock.Cluster, context.Context, string) (<-chan distlock.Event, error)          = (*distlock.Cluster).Watch

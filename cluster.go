@@ -237,7 +237,8 @@ func (c *Cluster) LeaveWhenDone(ctx context.Context, timeout time.Duration, befo
 
 // Locks lists the keys in use that begin with prefix, in key order. The result is linearizable: the
 // leader commits a log entry before it reads. Locks blocks until the leader has answered or ctx
-// ends. The leader limits concurrent listings, so a call may wait for others.
+// ends. A list of more than 64 KiB, which is several hundred keys, needs a connection of its own.
+// The leader sends only two such lists at a time, so a call may wait for others.
 func (c *Cluster) Locks(ctx context.Context, prefix string) ([]LockInfo, error) {
 	all, err := read(ctx, c, "locks", func() ([]raftfsm.LockInfo, error) { return c.node.Locks(ctx, prefix) })
 	if err != nil {
@@ -261,6 +262,28 @@ func (c *Cluster) Holders(ctx context.Context, key string) ([]Holder, error) {
 	}
 	grants, err := read(ctx, c, "holders", func() ([]raftfsm.GrantInfo, error) { return c.node.Holders(ctx, key) })
 	return holdersOf(grants), err
+}
+
+// Inspect returns the holders and waiters of one key. It is linearizable, and as cheap as Holders.
+// A free key has neither, and an empty Mode. A request of LockAll waits at one of its unavailable
+// keys at a time, and only that key shows it.
+//
+// Inspect blocks until the leader answers; if ctx ends first, the error matches ErrNoQuorum.
+func (c *Cluster) Inspect(ctx context.Context, key string) (LockInfo, error) {
+	if err := c.usable(); err != nil {
+		return LockInfo{}, err
+	}
+	if err := checkKey(key); err != nil {
+		return LockInfo{}, err
+	}
+	found, err := read(ctx, c, "inspect", func() ([]raftfsm.LockInfo, error) { return c.node.Inspect(ctx, key) })
+	switch {
+	case err != nil:
+		return LockInfo{}, err
+	case len(found) == 0:
+		return LockInfo{Key: key}, nil
+	}
+	return lockInfo(found[0]), nil
 }
 
 // WatchHolders returns a channel that receives the holders of key, at once and after each change.
@@ -349,7 +372,8 @@ func (c *Cluster) CheckFence(ctx context.Context, key string, fence Fence) error
 
 // ForceUnlock ends all grants of key. Waiters stay in the queue. ForceUnlock blocks until each
 // holder has closed Done or lost its session. If ctx ends first, the outcome is unknown. If key is
-// free, the error matches ErrNotHeld.
+// free, the error matches ErrNotHeld. A repeated call can end the lock of the next holder, so use
+// Revoke in code that retries.
 func (c *Cluster) ForceUnlock(ctx context.Context, key string) error {
 	if err := c.usable(); err != nil {
 		return err
@@ -358,6 +382,48 @@ func (c *Cluster) ForceUnlock(ctx context.Context, key string) error {
 		return err
 	}
 	return c.explainJoin(c.sessions.Force(ctx, key))
+}
+
+// Revoke ends the grant of key that has this fence, as ForceUnlock ends all of them. It never
+// touches another grant, so it is safe to repeat. If that grant has ended, the error matches
+// ErrNotHeld. A grant of LockAll ends with all its keys. A fence of 0 is ErrInvalid.
+//
+// Revoke blocks until the holder has closed Done, with ErrForced, or has lost its session. The
+// grant's Cooldown begins then. If ctx ends first, or the error matches ErrSessionLost, the outcome
+// is unknown: call Revoke again.
+func (c *Cluster) Revoke(ctx context.Context, key string, fence Fence) error {
+	if err := c.usable(); err != nil {
+		return err
+	}
+	if err := checkKey(key); err != nil {
+		return err
+	}
+	if fence == 0 {
+		return fmt.Errorf("%w fence 0 of %q: no grant has it", ErrInvalid, key)
+	}
+	_, err := read(ctx, c, fmt.Sprintf("revoke fence %d", fence), func() (struct{}, error) {
+		return struct{}{}, c.revoke(ctx, key, uint64(fence))
+	})
+	return err
+}
+
+// revoke commits the revocation of a grant, and then waits for the end of the grant.
+func (c *Cluster) revoke(ctx context.Context, key string, fence uint64) error {
+	cluster := c.node.Identity.ClusterID()
+	switch err := c.sessions.Revoke(ctx, key, fence); {
+	case errors.Is(err, ErrHeld):
+		return fmt.Errorf("%w: only other grants hold %q", ErrNotHeld, key)
+	case err != nil:
+		return err
+	}
+	if err := c.node.AwaitGrantEnd(ctx, key, fence); err != nil {
+		return fmt.Errorf("wait for the holder of %q: %w", key, err)
+	}
+	// A new cluster knows no earlier grant, although its holder may still rely on it.
+	if c.node.Identity.ClusterID() != cluster {
+		return fmt.Errorf("%w: the cluster ended before the holder of %q answered", ErrSessionLost, key)
+	}
+	return nil
 }
 
 // Release ends the lock that h names, also if another process took it. It returns once the holder

@@ -87,10 +87,10 @@ func Detached(d time.Duration) LockOption {
 }
 
 // Cooldown keeps the key locked for d after the lock ended without its holder's Unlock, because the
-// holder's code may still be running. That is the case after expiry, a lost session, ForceUnlock
-// and Release, and if the process leaves while it holds the lock. An Unlock that never reached the
-// cluster counts as a lost session. Adopt does not end a lock, so no cooldown runs. d is at most 30
-// days; zero means no cooldown.
+// holder's code may still be running. That is the case after expiry, a lost session, ForceUnlock,
+// Revoke and Release, and if the process leaves while it holds the lock. An Unlock that never
+// reached the cluster counts as a lost session. Adopt does not end a lock, so no cooldown runs. d
+// is at most 30 days; zero means no cooldown.
 func Cooldown(d time.Duration) LockOption {
 	return func(o *lockOptions) {
 		o.cooldown = d

@@ -22,7 +22,7 @@ var (
 	ErrUnlocked = base.ErrUnlocked
 	// ErrExpired means that the lock's TTL or Detached time has passed.
 	ErrExpired = base.ErrExpired
-	// ErrForced means that the lock was ended by ForceUnlock.
+	// ErrForced means that the lock was ended by ForceUnlock or Revoke.
 	ErrForced = base.ErrForced
 	// ErrMoved means that the lock was taken over by Adopt.
 	ErrMoved = base.ErrMoved

@@ -193,11 +193,11 @@ func (v *View) Grant(key string, fence uint64) (info GrantInfo, ok bool) {
 	if !found {
 		return GrantInfo{}, false
 	}
-	v.s.eachHolder(l, func(h *request) bool {
+	v.s.eachHolderFrom(l, fence, func(h *request) bool {
 		if h.state == granted && (fence == 0 || h.fence == fence) {
 			info, ok = v.grant(key, h), true
 		}
-		return !ok
+		return false
 	})
 	return info, ok
 }
@@ -260,11 +260,27 @@ func (v *View) Locks(prefix, after string, limit int) (all []LockInfo) {
 	return all
 }
 
+// EachLock calls f for key if it is in use. With prefix it does so for all keys that begin with
+// key, in byte order, until f returns false. Each LockInfo has the first holders and waiters of its
+// key, at most listed of each. listed must be positive.
+func (v *View) EachLock(key string, prefix bool, listed int, f func(LockInfo) bool) {
+	if prefix {
+		v.eachLock(key, "", func(l *lock) bool { return f(v.lockInfo(l, listed)) })
+		return
+	}
+	if l, ok := v.s.locks.Get(&lock{key: key}); ok && l.isListed() {
+		f(v.lockInfo(l, listed))
+	}
+}
+
+// isListed is false for a key that is in use only because multi-key requests in other queues name
+// it.
+func (l *lock) isListed() bool { return l.holders > 0 || l.waiters > 0 || l.forces > 0 }
+
 // eachLock calls f for the keys that Locks selects, until f returns false.
 func (v *View) eachLock(prefix, after string, f func(*lock) bool) {
 	v.s.locks.AscendGreaterOrEqual(&lock{key: max(prefix, after)}, func(l *lock) bool {
-		// Skip a key that is in use only because multi-key requests in other queues name it.
-		skip := l.key == after || l.holders+l.waiters+uint32(l.forces) == 0
+		skip := l.key == after || !l.isListed()
 		return strings.HasPrefix(l.key, prefix) && (skip || f(l))
 	})
 }

@@ -65,9 +65,9 @@ type pager struct {
 func (p *pager) add(k raftfsm.LockInfo) error {
 	for {
 		part := k
-		p.size += len(k.Key) + 20
+		p.size += len(k.Key) + keyOverhead
 		part.Holders, k.Holders = fit(p, k.Holders, holderSize)
-		part.Waiters, k.Waiters = fit(p, k.Waiters, func(w *raftfsm.WaiterInfo) int { return len(w.Member) + 12 })
+		part.Waiters, k.Waiters = fit(p, k.Waiters, waiterSize)
 		p.page = append(p.page, part)
 		if p.size < pageBytes {
 			return nil
@@ -193,16 +193,32 @@ func AppendPage(all, page []raftfsm.LockInfo) []raftfsm.LockInfo {
 	return append(all, page...)
 }
 
-// maxHoldersReply bounds the bytes of the reply to a CallHolders.
-const maxHoldersReply = 64 << 10
+// maxShortReply bounds the bytes of the reply to a CallHolders or CallInspect. These replies share
+// the connection of a session, and a long one would delay its grants and renewals.
+const maxShortReply = 64 << 10
 
-// Holders answers a CallHolders after a Barrier. The reply is a page with one element for each
-// grant. If the grants exceed maxHoldersReply, the reply has no bytes, and the caller asks for a
-// listing.
+// Holders answers a CallHolders. The page has one element for each grant. See shortReply.
 func (t *Term) Holders(ctx context.Context, body []byte) ([]byte, error) {
-	r := wire.NewReader(body)
-	key, prefix := r.String(wire.MaxKey), r.Bool()
-	if err := r.End(); err != nil {
+	return t.shortReply(ctx, body, func(s wire.Selection, add func(raftfsm.LockInfo) bool) {
+		t.View().EachHolder(s.Key, s.Prefix, func(h raftfsm.GrantInfo) bool {
+			return add(raftfsm.LockInfo{Key: h.Key, Mode: h.Mode, Holders: []raftfsm.GrantInfo{h}})
+		})
+	})
+}
+
+// Inspect answers a CallInspect. The page has one element for each key. See shortReply.
+func (t *Term) Inspect(ctx context.Context, body []byte) ([]byte, error) {
+	const tooMany = maxShortReply/waiterOverhead + 1 // so a key that EachLock cuts off never fits
+	return t.shortReply(ctx, body, func(s wire.Selection, add func(raftfsm.LockInfo) bool) {
+		t.View().EachLock(s.Key, s.Prefix, tooMany, add)
+	})
+}
+
+// shortReply passes a Barrier, and returns one page with all that collect adds for the Selection in
+// body. If that exceeds maxShortReply, the reply has no bytes, and the caller asks for a listing.
+func (t *Term) shortReply(ctx context.Context, body []byte, collect func(s wire.Selection, add func(raftfsm.LockInfo) bool)) ([]byte, error) {
+	selection, err := wire.DecodeSelection(body)
+	if err != nil {
 		return nil, err
 	}
 	if err := t.Barrier(ctx); err != nil {
@@ -210,16 +226,37 @@ func (t *Term) Holders(ctx context.Context, body []byte) ([]byte, error) {
 	}
 	var page []raftfsm.LockInfo
 	size := 0
-	t.View().EachHolder(key, prefix, func(h raftfsm.GrantInfo) bool {
-		page = append(page, raftfsm.LockInfo{Key: h.Key, Mode: h.Mode, Holders: []raftfsm.GrantInfo{h}})
-		size += len(h.Key) + holderSize(&h)
-		return size <= maxHoldersReply
+	collect(selection, func(k raftfsm.LockInfo) bool {
+		page = append(page, k)
+		size += lockSize(&k)
+		return size <= maxShortReply
 	})
-	if size > maxHoldersReply {
+	if size > maxShortReply {
 		return nil, nil
 	}
 	return EncodePage(page), nil
 }
 
-// holderSize estimates the bytes of h in a page.
-func holderSize(h *raftfsm.GrantInfo) int { return len(h.Member) + len(h.Value) + len(h.Where) + 40 }
+// These constants estimate the bytes that an element of a page needs beside its texts.
+const (
+	keyOverhead    = 20
+	holderOverhead = 40
+	waiterOverhead = 12
+)
+
+func lockSize(k *raftfsm.LockInfo) int {
+	size := len(k.Key) + keyOverhead
+	for i := range k.Holders {
+		size += holderSize(&k.Holders[i])
+	}
+	for i := range k.Waiters {
+		size += waiterSize(&k.Waiters[i])
+	}
+	return size
+}
+
+func holderSize(h *raftfsm.GrantInfo) int {
+	return len(h.Member) + len(h.Value) + len(h.Where) + holderOverhead
+}
+
+func waiterSize(w *raftfsm.WaiterInfo) int { return len(w.Member) + waiterOverhead }

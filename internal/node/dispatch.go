@@ -69,6 +69,8 @@ func (n *Node) answer(ctx context.Context, from wire.Hello, kind uint8, body []b
 		return nil, n.Witness.AnswerEnd(ctx, term)
 	case wire.CallHolders:
 		return term.Holders(ctx, body)
+	case wire.CallInspect:
+		return term.Inspect(ctx, body)
 	case wire.CallQuery:
 		q, err := wire.DecodeQuery(body)
 		if err != nil {

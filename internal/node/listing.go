@@ -16,22 +16,19 @@ import (
 
 const maxListing = 2 * leader.MaxState // bytes that a process accepts for one listing
 
-// Locks lists the keys in use that begin with prefix, as of one moment during the call. It waits
-// while leader.MaxListings other calls of this process run. If the leader changes, Locks retries
-// until ctx ends.
-func (n *Node) Locks(ctx context.Context, prefix string) ([]raftfsm.LockInfo, error) {
-	if len(prefix) > wire.MaxKey {
-		return nil, fmt.Errorf("%w: a prefix of %d bytes, no key has more than %d", base.ErrInvalid, len(prefix), wire.MaxKey)
-	}
+// list reads a listing of any size, on a connection of its own. It has the keys in use that begin
+// with prefix, as of one moment during the call. list waits while leader.MaxListings other calls of
+// this process run. If the leader changes, it retries until ctx ends.
+func (n *Node) list(ctx context.Context, prefix string) ([]raftfsm.LockInfo, error) {
 	if err := n.listings.Acquire(ctx, n.ctx.Done()); err != nil {
 		return nil, err
 	}
 	defer n.listings.Release()
-	return peers.RetryRead(ctx, n.Peers, func() ([]raftfsm.LockInfo, error) { return n.locks(ctx, prefix) })
+	return peers.RetryRead(ctx, n.Peers, func() ([]raftfsm.LockInfo, error) { return n.listOnce(ctx, prefix) })
 }
 
-// locks makes one attempt to read the listing.
-func (n *Node) locks(ctx context.Context, prefix string) (all []raftfsm.LockInfo, err error) {
+// listOnce makes one attempt to read the listing.
+func (n *Node) listOnce(ctx context.Context, prefix string) (all []raftfsm.LockInfo, err error) {
 	if term := n.term.Load(); term != nil && term.IsReady() {
 		err := term.List(ctx, prefix, func(_ context.Context, page []raftfsm.LockInfo) error {
 			for _, k := range page {

@@ -91,10 +91,10 @@ type Node struct {
 	led        ledCounters
 	delayed    atomic.Int64 // calls that wait in awaitNextLeader
 
-	session     atomic.Pointer[attachedSession] // nil if there is none
-	jobs        atomic.Pointer[jobs.Runner]
-	listings    leader.Semaphore
-	holderReads chan struct{} // has one element for each running call of Holders
+	session    atomic.Pointer[attachedSession] // nil if there is none
+	jobs       atomic.Pointer[jobs.Runner]
+	listings   leader.Semaphore
+	shortReads chan struct{} // has one element for each running call of askShort
 
 	mu      sync.Mutex // guards the fields below
 	conns   map[*peerConn]*rpc.Conn
@@ -151,7 +151,7 @@ func compose(cfg Config) *Node {
 	cfg.SessionTTL = cmp.Or(cfg.SessionTTL, wire.MaxHeldFor).Truncate(time.Millisecond)
 	n := &Node{
 		Config: cfg, started: gossip.Millis(cfg.Hooks.Now()), changed: make(chan struct{}), conns: make(map[*peerConn]*rpc.Conn),
-		listings: make(leader.Semaphore, leader.MaxListings), holderReads: make(chan struct{}, maxHolderReads),
+		listings: make(leader.Semaphore, leader.MaxListings), shortReads: make(chan struct{}, maxShortReads),
 		leaveBegun: make(chan struct{}), fenceClock: leader.NewFenceClock(cfg.Hooks.Now),
 	}
 	n.ctx, n.cancel = context.WithCancel(context.Background())

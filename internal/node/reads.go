@@ -4,10 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"time"
 
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/peers"
+	"github.com/godistlock/distlock/internal/transport/rpc"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 )
@@ -16,7 +19,7 @@ import (
 // answer is lost or the leader changes, Query retries until ctx ends.
 func (n *Node) Query(ctx context.Context, q wire.Query) (leader.Answer, error) {
 	return peers.RetryRead(ctx, n.Peers, func() (leader.Answer, error) {
-		body, err := n.AskLeader(ctx, wire.CallQuery, q.Encode())
+		body, err := n.askShort(ctx, wire.CallQuery, q.Encode())
 		if err != nil {
 			return leader.Answer{}, err
 		}
@@ -24,57 +27,103 @@ func (n *Node) Query(ctx context.Context, q wire.Query) (leader.Answer, error) {
 	})
 }
 
-// maxHolderReads bounds the concurrent calls of Holders, since they share the session's connection.
-const maxHolderReads = 32
+// The pause between two questions of AwaitGrantEnd doubles within these bounds. A running holder
+// confirms a revocation within one commit, and a dead one takes a whole SessionTTL.
+const (
+	firstEndPause = time.Millisecond
+	lastEndPause  = 250 * time.Millisecond
+)
 
-// Holders returns the grants of key, the oldest first. The read is linearizable, and is retried
-// until ctx ends. A small result needs no connection of its own, unlike that of Locks.
+// AwaitGrantEnd blocks until key has no grant with this fence, not even a revoked one, or until ctx
+// ends. It asks repeatedly, because the log has no operation that waits for a grant by its fence,
+// and voters of an earlier release could not apply a new one.
+func (n *Node) AwaitGrantEnd(ctx context.Context, key string, fence uint64) error {
+	for pause := firstEndPause; ; pause = min(2*pause, lastEndPause) {
+		a, err := n.Query(ctx, wire.Query{Kind: wire.QueryGrant, Key: key, Fence: fence})
+		if err != nil || a.Fence != fence {
+			return err
+		}
+		if err := n.Peers.WaitRetry(ctx, n.Peers.LeaderState(), pause); err != nil {
+			return err
+		}
+	}
+}
+
+// Locks lists the keys in use that begin with prefix. See readKeys.
+func (n *Node) Locks(ctx context.Context, prefix string) ([]raftfsm.LockInfo, error) {
+	if len(prefix) > wire.MaxKey {
+		return nil, fmt.Errorf("%w: a prefix of %d bytes, no key has more than %d", base.ErrInvalid, len(prefix), wire.MaxKey)
+	}
+	return n.readKeys(ctx, wire.CallInspect, wire.Selection{Key: prefix, Prefix: true})
+}
+
+// Inspect is like Locks for one key. The result is empty if the key is not in use.
+func (n *Node) Inspect(ctx context.Context, key string) ([]raftfsm.LockInfo, error) {
+	return n.readKeys(ctx, wire.CallInspect, wire.Selection{Key: key})
+}
+
+// Holders returns the grants of key, the oldest first. See readKeys.
 func (n *Node) Holders(ctx context.Context, key string) ([]raftfsm.GrantInfo, error) {
-	return n.readGrants(ctx, key, false)
+	return n.readGrants(ctx, wire.Selection{Key: key})
 }
 
 // Grants is like Holders, for all keys that begin with prefix.
 func (n *Node) Grants(ctx context.Context, prefix string) ([]raftfsm.GrantInfo, error) {
-	return n.readGrants(ctx, prefix, true)
+	return n.readGrants(ctx, wire.Selection{Key: prefix, Prefix: true})
 }
 
-func (n *Node) readGrants(ctx context.Context, key string, prefix bool) (grants []raftfsm.GrantInfo, err error) {
-	w := wire.NewWriter()
-	w.String(key)
-	w.Bool(prefix)
-	tooLarge := false
-	locks, err := peers.RetryRead(ctx, n.Peers, func() ([]raftfsm.LockInfo, error) {
-		reply, err := n.askHolders(ctx, w.Bytes())
-		tooLarge = len(reply) == 0 // the leader sends nothing if the grants need a listing
-		if err != nil || tooLarge {
-			return nil, err
-		}
-		return leader.DecodePage(reply)
-	})
-	if err == nil && tooLarge {
-		locks, err = n.Locks(ctx, key)
-		if err != nil && !errors.Is(err, base.ErrNoQuorum) {
-			err = fmt.Errorf("%w (%w)", err, base.ErrNoQuorum)
-		}
-	}
+func (n *Node) readGrants(ctx context.Context, s wire.Selection) (grants []raftfsm.GrantInfo, err error) {
+	locks, err := n.readKeys(ctx, wire.CallHolders, s)
 	for _, l := range locks {
-		if prefix || l.Key == key {
-			grants = append(grants, l.Holders...)
-		}
+		grants = append(grants, l.Holders...)
 	}
 	return grants, err
 }
 
-// askHolders asks the leader once.
-func (n *Node) askHolders(ctx context.Context, body []byte) ([]byte, error) {
+// readKeys reads the keys of s with a CallHolders or CallInspect. If the leader cannot answer that
+// call, readKeys takes them from a listing, which costs a connection. The read is linearizable, and
+// is retried until ctx ends.
+func (n *Node) readKeys(ctx context.Context, kind uint8, s wire.Selection) ([]raftfsm.LockInfo, error) {
+	needsListing := false
+	locks, err := peers.RetryRead(ctx, n.Peers, func() ([]raftfsm.LockInfo, error) {
+		reply, err := n.askShort(ctx, kind, s.Encode())
+		tooLarge := err == nil && len(reply) == 0
+		// A leader of an earlier release does not know CallInspect. Its error has no code, but a listing
+		// is also correct after any other refusal.
+		refused := kind == wire.CallInspect && errors.As(err, new(*rpc.RemoteError))
+		needsListing = tooLarge || refused
+		switch {
+		case needsListing:
+			return nil, nil
+		case err != nil:
+			return nil, err
+		}
+		return leader.DecodePage(reply)
+	})
+	if !needsListing {
+		return locks, err
+	}
+	locks, err = n.list(ctx, s.Key)
+	if err != nil && !errors.Is(err, base.ErrNoQuorum) {
+		err = fmt.Errorf("%w (%w)", err, base.ErrNoQuorum)
+	}
+	return slices.DeleteFunc(locks, func(l raftfsm.LockInfo) bool { return !s.Prefix && l.Key != s.Key }), err
+}
+
+// maxShortReads bounds the concurrent calls of askShort, since they share the session's connection.
+const maxShortReads = 32
+
+// askShort makes one call with a short reply to the leader. It uses the session's connection if
+// there is one, because a dial costs many times more than the call.
+func (n *Node) askShort(ctx context.Context, kind uint8, body []byte) ([]byte, error) {
 	select {
-	case n.holderReads <- struct{}{}:
-		defer func() { <-n.holderReads }()
+	case n.shortReads <- struct{}{}:
+		defer func() { <-n.shortReads }()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 	if conn := n.Peers.LeaderConn(); conn != nil {
-		return conn.Call(ctx, wire.CallHolders, body)
+		return conn.Call(ctx, kind, body)
 	}
-	return n.AskLeader(ctx, wire.CallHolders, body)
+	return n.AskLeader(ctx, kind, body)
 }

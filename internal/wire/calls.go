@@ -26,6 +26,7 @@ const (
 	// it gets an error.
 	CallLocks         uint8 = 30 // a prefix -> all its locks, by MsgLocks
 	CallHolders       uint8 = 36 // key or prefix -> a page with its grants
+	CallInspect       uint8 = 37 // key or prefix -> a page with its holders and waiters
 	CallClusterEnded  uint8 = 32 // a cluster has lost its majority forever; the receiver gives it up
 	CallGoodbye       uint8 = 33 // servers that will never vote or lead again
 	CallMembers       uint8 = 34 // the leader's list of members

@@ -134,6 +134,7 @@ func FuzzCalls(f *testing.F) {
 	f.Add(ConfirmCall{Cluster: UUID{1}, Server: UUID{2}, Instance: UUID{3}, Name: "web-1", Clock: 1795400835142333}.Encode())
 	f.Add(EncodeUUID(UUID{7}))
 	f.Add(StartRaftCall{Cluster: UUID{1}, Voters: map[UUID]Peer{{2}: {Name: "web-1", Addr: "10.0.0.1:7950"}}}.Encode())
+	f.Add(Selection{Key: "a", Prefix: true}.Encode())
 	f.Add(Query{Kind: QueryGrant, Key: "a", Fence: 2}.Encode())
 	f.Add(EncodeEvents([]Event{{Type: "granted", Index: 3, Key: "k", Member: "web-1", Fence: 7, Time: time.UnixMicro(1)}, {Type: EventMissed}}))
 	f.Add([]byte{0xdd, 0x00, 0x7f, 0xff, 0xff})                              // a huge array
@@ -154,6 +155,7 @@ func FuzzCalls(f *testing.F) {
 		alloctest.CheckRoundTrip(t, body, DecodeConfirmCall, ConfirmCall.Encode)
 		alloctest.CheckRoundTrip(t, body, DecodeUUID, EncodeUUID)
 		alloctest.CheckRoundTrip(t, body, DecodeQuery, Query.Encode)
+		alloctest.CheckRoundTrip(t, body, DecodeSelection, Selection.Encode)
 		alloctest.CheckRoundTrip(t, body, DecodeEvents, EncodeEvents)
 		alloctest.CheckRoundTrip(t, body, DecodeStartRaftCall, StartRaftCall.Encode)
 	})

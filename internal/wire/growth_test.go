@@ -86,5 +86,6 @@ func TestMessagesCanGrow(t *testing.T) {
 	wiretest.CheckGrows(t, StartRaftCall{Voters: map[UUID]Peer{{1}: {"a", "b"}}}.Encode(), "l", DecodeStartRaftCall)
 	wiretest.CheckGrows(t, EncodeUUID(UUID{1}), "", DecodeUUID)
 	wiretest.CheckGrows(t, Query{Kind: QueryGrant, Key: "k", Fence: 1}.Encode(), "r", DecodeQuery)
+	wiretest.CheckGrows(t, Selection{Key: "k", Prefix: true}.Encode(), "", DecodeSelection)
 	wiretest.CheckGrows(t, EncodeEvents([]Event{{Type: "granted", Key: "k"}, {Type: EventMissed}}), "lrr", DecodeEvents)
 }

@@ -231,3 +231,25 @@ type SeenFence struct {
 	Fence uint64     // 0: the process has received none
 	From  Leadership // the leadership term that sent it
 }
+
+// Selection is the body of CallHolders and CallInspect. It selects Key, or with Prefix all keys
+// that begin with Key.
+type Selection struct {
+	Key    string
+	Prefix bool
+}
+
+// Encode returns the body of the call.
+func (s Selection) Encode() []byte {
+	w := NewWriter()
+	w.String(s.Key)
+	w.Bool(s.Prefix)
+	return w.Bytes()
+}
+
+// DecodeSelection decodes the result of Selection.Encode.
+func DecodeSelection(body []byte) (Selection, error) {
+	r := NewReader(body)
+	s := Selection{Key: r.String(MaxKey), Prefix: r.Bool()}
+	return s, r.End()
+}

@@ -23,12 +23,15 @@ type member struct {
 	jobs     sync.Map        // each job's context.CancelFunc, by a channel that closes at its end
 }
 
-// ServeHTTP runs an action, and answers with its result as JSON. ErrHeld has the status 409.
+// ServeHTTP runs an action, and answers with its result as JSON. ErrHeld has the status 409, and
+// ErrNotHeld 410.
 func (m *member) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	result, err := m.do(context.WithoutCancel(r.Context()), r.PathValue("action"), r.URL.Query())
 	switch {
 	case errors.Is(err, distlock.ErrHeld):
 		http.Error(w, err.Error(), http.StatusConflict)
+	case errors.Is(err, distlock.ErrNotHeld):
+		http.Error(w, err.Error(), http.StatusGone)
 	case err != nil:
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 	default:
@@ -56,6 +59,14 @@ func (m *member) do(ctx context.Context, action string, q url.Values) (any, erro
 		return nil, m.cluster.Release(ctx, handle)
 	case "force":
 		return nil, m.cluster.ForceUnlock(ctx, q.Get("key"))
+	case "revoke":
+		fence, err := strconv.ParseUint(q.Get("fence"), 10, 64)
+		if err != nil {
+			return nil, err
+		}
+		return m.call("Revoke", ctx, q.Get("key"), distlock.Fence(fence))
+	case "inspect":
+		return m.call("Inspect", ctx, q.Get("key"))
 	case "unlock", "downgrade":
 		lock, ok := m.held.Load(handle)
 		switch {
