@@ -3,6 +3,7 @@ package leader
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/godistlock/distlock/internal/wire"
@@ -111,7 +112,9 @@ func EncodePage(page []raftfsm.LockInfo) []byte {
 // DecodePage decodes the body of a MsgLocks.
 func DecodePage(body []byte) (page []raftfsm.LockInfo, err error) {
 	r := wire.NewReader(body)
-	for range r.Array(wire.MaxFrame) {
+	keys := r.Array(wire.MaxFrame)
+	page = slices.Grow(page, min(keys, r.Len()/keyOverhead)) // the peer may claim any number
+	for range keys {
 		k := decodeLock(r)
 		if r.Err() != nil {
 			break
