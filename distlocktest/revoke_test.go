@@ -152,13 +152,15 @@ func TestInspectShowsOneKey(t *testing.T) {
 	})
 }
 
-func TestInspectShowsMoreWaitersThanFitInOneReply(t *testing.T) {
+func TestInspectShowsMoreValuesThanFitInOneReply(t *testing.T) {
 	fromLeaderAndFollower(t, func(t *testing.T, caller, other *distlock.Cluster) {
-		const waiters = 6000
-		lock(t, other, "job-1")
+		const holders = 20
 		lock(t, other, "job-10")
-		queue(t, other, waiters, []string{"job-1"})
-		inspect(t, caller, "job-1", 1, waiters)
+		for range holders {
+			lock(t, other, "job-1", distlock.Shared(), distlock.Value(make([]byte, 4000)))
+		}
+		queue(t, other, 1, []string{"job-1"})
+		inspect(t, caller, "job-1", holders, 1)
 	})
 }
 

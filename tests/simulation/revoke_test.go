@@ -9,7 +9,7 @@ import (
 	"github.com/godistlock/distlock/internal/sim/simnet"
 )
 
-// The caller's stream breaks at each write of a Revoke in turn, while the next holder already waits.
+// The caller's stream breaks at each write of a Revoke in turn, while the next holder waits.
 func TestVirtualRevokeWithLostRepliesSparesTheNextHolder(t *testing.T) {
 	virtual(t, 2, func(w *world) {
 		w.add(3)
