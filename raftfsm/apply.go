@@ -18,7 +18,7 @@ func (m *machine) apply(index, term uint64, e Entry) *Result {
 	}
 	res := &Result{Index: index, Term: term, Wall: e.Wall, Replies: make([]Reply, len(e.Commands))}
 	if ops > 0 {
-		res.Outcomes = make([]Routed, 0, ops)
+		res.Outcomes = make([]Routed, 0, ops+min(ops, m.waiting)) // a release may also grant a waiter
 	}
 	m.res, m.served, m.cleaned = res, 0, 0
 	m.cleanUpEnded()

@@ -84,8 +84,8 @@ func (v *View) EachSummary(prefix, after string, listed int, f func(Summary) boo
 
 // Contended returns up to limit keys at which requests wait or gave up. They are sorted by the
 // requests that gave up (fewer than 3 count as 0), then by waiters. Contended visits at most look
-// waiters, and partial reports whether there are more. Its cost does not depend on the number of
-// held keys.
+// waiters and as many of their keys, and partial reports whether there are more. Its cost does not
+// depend on the number of held keys.
 func (v *View) Contended(limit, look int) (keys []Summary, partial bool) {
 	// The candidates are the first keys by either count, because a lookup of every key would take too
 	// long.
@@ -94,8 +94,9 @@ func (v *View) Contended(limit, look int) (keys []Summary, partial bool) {
 		candidates = append(candidates, k)
 		return len(candidates) < limit
 	})
-	candidates = append(candidates, longestQueues(v.s.queue, limit, look)...)
-	candidates = append(candidates, longestQueues(v.s.multiQueue, limit, look-v.s.queue.Len())...)
+	candidates = append(candidates, longestQueues(v.s.queue.Ascend, limit, look)...)
+	lanes := func(f btree.ItemIteratorG[place]) { v.s.ascendLanes(look, f) }
+	candidates = append(candidates, longestQueues(lanes, limit, look-v.s.queue.Len())...)
 	locks := make([]*lock, len(candidates))
 	for i, k := range candidates {
 		locks[i], _ = v.s.locks.Get(&lock{key: k.key})
@@ -108,11 +109,11 @@ func (v *View) Contended(limit, look int) (keys []Summary, partial bool) {
 	for _, l := range locks[:min(len(locks), limit)] {
 		keys = append(keys, v.summary(l, contendedListed))
 	}
-	return keys, v.s.waiting > look
+	return keys, max(v.s.waiting, v.s.laneKeys.Len()) > look
 }
 
-// longestQueues returns the limit keys that occur most often in the first look places of queue.
-func longestQueues(queue *btree.BTreeG[place], limit, look int) (top []keyCount) {
+// longestQueues returns the limit keys that occur most often in the first look places of ascend.
+func longestQueues(ascend func(btree.ItemIteratorG[place]), limit, look int) (top []keyCount) {
 	var run keyCount
 	shortest := 0 // a run must be longer to get into top
 	endRun := func() {
@@ -125,7 +126,7 @@ func longestQueues(queue *btree.BTreeG[place], limit, look int) (top []keyCount)
 			top, shortest = top[:limit], top[limit].n
 		}
 	}
-	queue.Ascend(func(p place) bool {
+	ascend(func(p place) bool {
 		look--
 		if look < 0 {
 			return false

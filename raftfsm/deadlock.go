@@ -57,9 +57,9 @@ func (s *state) claimAt(l *lock, w *request) uint32 {
 		return claim
 	}
 	older, least := 0, uint32(math.MaxUint32)
-	s.multiQueue.AscendRange(place{key: l.key}, place{key: l.key, at: w.ticket}, func(p place) bool {
+	l.eachInLane(w.ticket, func(ahead waiter) bool {
 		older++
-		least = min(least, s.at(p).claim())
+		least = min(least, s.at(ahead.place(l.key)).claim())
 		return older < maxOvertaken
 	})
 	if older == maxOvertaken {

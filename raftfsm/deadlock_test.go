@@ -231,7 +231,7 @@ func (w *threads) run() {
 			done[x] = true
 		}
 	}
-	if n := w.m.requests.Len() + w.m.locks.Len() + w.m.queue.Len() + w.m.waiting + w.m.nested.Len() + w.m.multiQueue.Len() + w.m.due.Len() + w.m.holds.Len(); n > 0 {
+	if n := w.m.requests.Len() + w.m.locks.Len() + w.m.queue.Len() + w.m.waiting + w.m.nested.Len() + w.m.laneKeys.Len() + w.m.due.Len() + w.m.holds.Len(); n > 0 {
 		w.t.Fatalf("%s: %d items are left", w.what, n)
 	}
 }

@@ -166,13 +166,13 @@ func (m *machine) downgrade(ses *session, seq uint64) {
 // reassign moves the grant or cooldown r to (session, seq) and gives it the extras x. It returns
 // the new request, which is mutable.
 func (m *machine) reassign(r *request, session, seq uint64, x *extras) *request {
-	m.requests.Delete(r)
+	m.takeRequest(r.session, r.seq)
 	if r.extras != nil {
 		m.unlinkFromParent(r)
 	}
 	c := *r
 	c.gen, c.session, c.seq, c.extras = m.gen, session, seq, x
-	m.requests.ReplaceOrInsert(&c)
+	m.putRequest(&c)
 	for _, key := range c.keys() {
 		if c.mode == wire.Exclusive {
 			l := m.mutableLock(m.lock(key))

@@ -35,6 +35,8 @@ type machine struct {
 	// recent caches items of trees.locks by a hash of their keys, because a waiter for several keys
 	// needs each lock many times. Only putLock and deleteLock change that tree.
 	recent [1 << recentBits]*lock
+	// recentRequests does the same for trees.requests, which only putRequest and takeRequest change.
+	recentRequests [2 << recentBits]*request
 
 	orderlyCancel wire.Origin // volatile: the last waiter that got an OpForget; see contended.go
 }
@@ -65,15 +67,35 @@ func (m *machine) anySession(id uint64) *session {
 }
 
 func (m *machine) request(session, seq uint64) *request {
+	slot := m.requestSlot(session, seq)
+	if r := *slot; r != nil && r.session == session && r.seq == seq {
+		return r
+	}
 	m.probeRequest.session, m.probeRequest.seq = session, seq
 	r, _ := m.requests.Get(&m.probeRequest)
+	if r != nil {
+		*slot = r
+	}
 	return r
+}
+
+// requestSlot returns the place of a request in m.recentRequests. Consecutive requests of one
+// session never collide.
+func (m *machine) requestSlot(session, seq uint64) **request {
+	return &m.recentRequests[(session*fibonacci>>32+seq)%uint64(len(m.recentRequests))]
+}
+
+// putRequest adds r, or replaces the request with its session and sequence number.
+func (m *machine) putRequest(r *request) {
+	m.requests.ReplaceOrInsert(r)
+	*m.requestSlot(r.session, r.seq) = r
 }
 
 // takeRequest removes a request from the tree of requests and returns it, or nil.
 func (m *machine) takeRequest(session, seq uint64) *request {
 	m.probeRequest.session, m.probeRequest.seq = session, seq
 	r, _ := m.requests.Delete(&m.probeRequest)
+	*m.requestSlot(session, seq) = nil
 	return r
 }
 
@@ -97,20 +119,22 @@ func (m *machine) putLock(l *lock) {
 	*m.recentSlot(l.key) = l
 }
 
-const recentBits = 12
+const (
+	recentBits = 12
+	fibonacci  = 0x9e3779b97f4a7c15 // 2^64 divided by the golden ratio
+)
 
 // recentSlot returns the place of key in m.recent, by Fibonacci hashing. A collision only costs a
 // search of the tree.
 func (m *machine) recentSlot(key string) **lock {
-	const golden = 0x9e3779b97f4a7c15
 	var h uint64
 	for ; len(key) >= 8; key = key[8:] {
-		h = (h ^ h>>32 ^ binary.LittleEndian.Uint64([]byte(key[:8]))) * golden
+		h = (h ^ h>>32 ^ binary.LittleEndian.Uint64([]byte(key[:8]))) * fibonacci
 	}
 	for i := range len(key) {
 		h = h*31 + uint64(key[i])
 	}
-	return &m.recent[h*golden>>(64-recentBits)]
+	return &m.recent[h*fibonacci>>(64-recentBits)]
 }
 
 // mutableSession returns ses if it is mutable. Otherwise it replaces ses with a clone and returns
@@ -133,7 +157,7 @@ func (m *machine) mutableRequest(r *request) *request {
 	}
 	c := *r
 	c.gen = m.gen
-	m.requests.ReplaceOrInsert(&c)
+	m.putRequest(&c)
 	return &c
 }
 
@@ -143,7 +167,7 @@ func (m *machine) mutableLock(l *lock) *lock {
 		return l
 	}
 	c := *l
-	c.gen = m.gen
+	c.gen, c.lane = m.gen, l.cloneLane()
 	m.putLock(&c)
 	return &c
 }

@@ -57,7 +57,7 @@ func (m *machine) whyNotFree(l *lock, r *request) string {
 	}
 	p := m.text[:0]
 	if r != nil && r.isMultiKey() {
-		p = strconv.AppendQuote(p, l.key)
+		p = appendQuote(p, l.key)
 		p = append(p, ": "...)
 	}
 	h := m.firstHolder(l)
@@ -97,7 +97,7 @@ func (m *machine) appendHolder(p []byte, l *lock, h *request) []byte {
 		p = append(p, "held detached"...)
 	} else {
 		p = append(p, "held by "...)
-		p = strconv.AppendQuote(p, m.member(h.session))
+		p = appendQuote(p, m.member(h.session))
 	}
 	p = append(p, " (fence "...)
 	p = strconv.AppendUint(p, h.fence, 10)
@@ -121,7 +121,7 @@ func (m *machine) queued(r *request) wire.Outcome {
 	o.Holder = m.holderName(l)
 	p := m.text[:0]
 	if r.isMultiKey() {
-		p = strconv.AppendQuote(p, l.key)
+		p = appendQuote(p, l.key)
 		p = append(p, ": "...)
 	}
 	h := m.firstHolder(l)
@@ -139,6 +139,19 @@ func (m *machine) queued(r *request) wire.Outcome {
 	m.text = p
 	o.Text = string(p[:min(len(p), wire.MaxText)])
 	return o
+}
+
+// appendQuote is strconv.AppendQuote, but faster for a text that needs no escapes.
+func appendQuote(p []byte, text string) []byte {
+	for _, c := range []byte(text) {
+		printable := c >= ' ' && c <= '~'
+		if !printable || c == '"' || c == '\\' {
+			return strconv.AppendQuote(p, text)
+		}
+	}
+	p = append(p, '"')
+	p = append(p, text...)
+	return append(p, '"')
 }
 
 func tooManyRequests(seq uint64) wire.Outcome {

@@ -373,7 +373,7 @@ func expireTimers(f *FSM, index, term uint64) {
 // itemsIn counts the items in all collections of s.
 func itemsIn(s *state) int {
 	return s.sessions.Len() + s.ended.Len() + s.names.Len() + s.gaps.Len() + s.requests.Len() + s.locks.Len() + s.queue.Len() + s.forces.Len() + s.holds.Len() +
-		s.timers.Len() + s.multiQueue.Len() + s.due.Len() + s.nested.Len() + s.backlog.Len() + s.waiting + s.moves.Len() +
+		s.timers.Len() + s.laneKeys.Len() + s.due.Len() + s.nested.Len() + s.backlog.Len() + s.waiting + s.moves.Len() +
 		s.revoking.Len() + s.gaveUpKeys.Len()
 }
 

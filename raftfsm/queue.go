@@ -4,7 +4,6 @@ import (
 	"strconv"
 
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/google/btree"
 )
 
 // Each key has a queue of waiters, ordered by age. Single-key requests are served in that order.
@@ -53,30 +52,21 @@ func (m *machine) joinQueue(r *request, key string) {
 	l := m.lockFor(key, r.limit())
 	l.waiters++
 	r.key = l.key // the waiters share its bytes, which makes comparisons cheap
-	m.queueFor(r).ReplaceOrInsert(place{r.key, r.ticket, r.session, r.seq})
+	m.addWaiter(l, r)
 }
 
-// leaveQueue takes r out of the queue of its key.
-func (m *machine) leaveQueue(r *request) {
-	m.queueFor(r).Delete(place{key: r.key, at: r.ticket})
-	l := m.mutableLock(m.lock(r.key))
+// leaveQueue takes r out of the queue of l, which is the lock of r.key.
+func (m *machine) leaveQueue(l *lock, r *request) {
+	l = m.mutableLock(l)
+	m.removeWaiter(l, r)
 	l.waiters--
 	if l.waiters == 0 {
 		m.backlog.Delete(r.key)
 	}
 }
 
-// queueFor returns the tree in which r waits. Multi-key requests have their own tree, because other
-// requests can overtake them.
-func (s *state) queueFor(r *request) *btree.BTreeG[place] {
-	if r.isMultiKey() {
-		return s.multiQueue
-	}
-	return s.queue
-}
-
-// stopWaiting removes r from the counts of waiters and ends its privilege. It does not take r out
-// of its queue, and it does not delete idle locks.
+// stopWaiting removes r from the counts of waiters and ends its privilege. r must have left its
+// queue. stopWaiting does not delete idle locks.
 func (m *machine) stopWaiting(r *request) {
 	m.waiting--
 	if !r.isMultiKey() {
@@ -84,13 +74,15 @@ func (m *machine) stopWaiting(r *request) {
 	}
 	m.endPrivilege(r)
 	for _, key := range r.extras.keys {
-		m.mutableLock(m.lock(key)).wanted--
+		l := m.mutableLock(m.lock(key))
+		l.wanted--
+		m.dropUnwantedLane(l)
 	}
 }
 
 // cancel ends the wait of r without a grant.
 func (m *machine) cancel(r *request) {
-	m.leaveQueue(r)
+	m.leaveQueue(m.lock(r.key), r)
 	m.stopWaiting(r)
 	m.unlinkFromParent(r)
 	for _, key := range r.keysTo(&m.oneKey) {
@@ -161,7 +153,7 @@ func (m *machine) serve(key string, budget int) {
 			return
 		}
 		if m.served < budget {
-			m.serveNext(r)
+			m.serveNext(l, r)
 			continue
 		}
 		m.backlog.ReplaceOrInsert(key)
@@ -169,7 +161,7 @@ func (m *machine) serve(key string, budget int) {
 			r = m.nextSingle(l)
 		}
 		if r != nil && !m.hasEnded(r) {
-			m.serveNext(r)
+			m.serveNext(l, r)
 		}
 		return
 	}
@@ -178,17 +170,17 @@ func (m *machine) serve(key string, budget int) {
 	}
 }
 
-// serveNext takes r out of its queue, and then grants or moves it. r.key must be available to r.
-func (m *machine) serveNext(r *request) {
+// serveNext takes r out of the queue of l, and then grants or moves it. l must be available to r.
+func (m *machine) serveNext(l *lock, r *request) {
 	m.served += len(r.keysTo(&m.oneKey))
 	if m.hasEnded(r) {
-		m.requests.Delete(r)
+		m.takeRequest(r.session, r.seq)
 		m.event(evCancelled, r)
 		m.cancel(r)
 		return
 	}
 	r = m.mutableRequest(r)
-	m.leaveQueue(r)
+	m.leaveQueue(l, r)
 	if at := m.blockedAt(r); at != "" {
 		m.moveToQueue(r, at)
 		return
@@ -210,8 +202,8 @@ func (m *machine) nextInLine(l *lock) (found *request) {
 		single.at = youngest
 	}
 	passed := 0
-	m.multiQueue.AscendRange(place{key: l.key}, place{key: l.key, at: single.at}, func(p place) bool {
-		found = m.ifFree(l, m.at(p))
+	l.eachInLane(single.at, func(w waiter) bool {
+		found = m.ifFree(l, m.request(w.session, w.seq))
 		passed++
 		return found == nil && passed < maxOvertaken
 	})
@@ -279,12 +271,16 @@ func (m *machine) countMove(r *request) {
 // countOvertakes is called before r is granted. At each key, it counts a move for the oldest
 // multi-key waiter if r overtakes that waiter.
 func (m *machine) countOvertakes(r *request) {
-	if m.multiQueue.Len() == 0 {
+	if m.laneKeys.Len() == 0 {
 		return
 	}
 	for _, key := range r.keysTo(&m.oneKey) {
-		if p, ok := next(m.multiQueue, key, 0); ok && p.at < r.age() {
-			m.countMove(m.mutableRequest(m.at(p)))
+		l := m.lock(key)
+		if l == nil {
+			continue
+		}
+		if w, ok := l.firstInLane(); ok && w.ticket < r.age() {
+			m.countMove(m.mutableRequest(m.request(w.session, w.seq)))
 		}
 	}
 }
@@ -362,7 +358,7 @@ func (m *machine) isFree(l *lock, r *request) bool {
 		return true
 	}
 	older := 0
-	m.multiQueue.AscendRange(place{key: l.key}, place{key: l.key, at: r.age()}, func(place) bool {
+	l.eachInLane(r.age(), func(waiter) bool {
 		older++
 		return older < maxOvertaken
 	})

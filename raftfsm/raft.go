@@ -173,6 +173,7 @@ func (f *FSM) applyOne(l *raft.Log) (res *Result) {
 			// A View of inconsistent trees could be wrong, or panic too.
 			f.m.trees, f.m.holders = newState().trees, 0
 			clear(f.m.recent[:])
+			clear(f.m.recentRequests[:])
 			res = &Result{Index: l.Index, Term: l.Term, Err: f.broken}
 		}
 	}()

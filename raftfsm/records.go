@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/google/btree"
 )
 
 // This file defines the records that the state holds, and their index entries.
@@ -204,6 +205,8 @@ type lock struct {
 	used    uint32    // semaphore units in use
 	limit   uint32    // semaphore capacity, or 0 for a lock; fixed while the key is in use
 	mode    wire.Mode // mode of the holders, if there are any
+
+	lane *btree.BTreeG[waiter] // the multi-key waiters in its queue, or nil; see lane.go
 }
 
 // isAwaited reports whether any request waits for l, or for the end of one of its grants.

@@ -81,7 +81,7 @@ func (m *machine) begin(ses *session, o *wire.Op) bool {
 // record stores a new request.
 func (m *machine) record(ses *session, o *wire.Op, key string, state requestState) *request {
 	r := &request{gen: m.gen, session: ses.id, seq: o.Seq, key: key, since: m.wall, state: state}
-	m.requests.ReplaceOrInsert(r)
+	m.putRequest(r)
 	ses.requests++
 	return r
 }
@@ -245,7 +245,7 @@ func (m *machine) finish(ses *session, seq uint64, why cause) {
 // confirmRevocation applies the holder's confirmation that it has released a revoked grant.
 func (m *machine) confirmRevocation(ses *session, seq uint64) {
 	if r := m.request(ses.id, seq); r != nil && r.state == granted && r.revoked {
-		m.requests.Delete(r)
+		m.takeRequest(r.session, r.seq)
 		ses.requests--
 		ses.revoked--
 		m.finishRevocation(ses, r, &m.releases)
@@ -259,7 +259,7 @@ func (m *machine) forget(ses *session, seq uint64) {
 			if r.state == waiting {
 				m.orderlyCancel = wire.Origin{Session: ses.id, Seq: seq}
 			} else if r.state != granted {
-				m.requests.Delete(r)
+				m.takeRequest(r.session, r.seq)
 				ses.requests--
 				m.end(ses, r, byUnlock)
 			}

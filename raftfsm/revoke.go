@@ -209,7 +209,7 @@ func (m *machine) revoke(r *request, code wire.Code) {
 	r = m.mutableRequest(r)
 	r.revoked, r.code = true, code
 	if r.session == noSession {
-		m.requests.Delete(r)
+		m.takeRequest(r.session, r.seq)
 		m.finishRevocation(nil, r, &m.releases)
 		return
 	}

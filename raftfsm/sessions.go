@@ -110,13 +110,13 @@ func (m *machine) cleanUpSome(ses *session) {
 	}
 	for _, r := range some { // end the waits first, so that the session gets no new grant
 		if r.state != granted {
-			m.requests.Delete(r)
+			m.takeRequest(r.session, r.seq)
 			m.end(ses, r, byUnlock)
 		}
 	}
 	for _, r := range some {
 		if r.state == granted {
-			m.requests.Delete(r)
+			m.takeRequest(r.session, r.seq)
 			m.cleanUpGrant(ses, r)
 		}
 	}

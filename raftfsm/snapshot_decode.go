@@ -411,7 +411,7 @@ func (l *loader) waiter(r *request) error {
 			continue
 		}
 		k.waiters++
-		if _, twice := l.queueFor(r).ReplaceOrInsert(place{key, r.ticket, r.session, r.seq}); twice {
+		if twice := l.addWaiter(k, r); twice {
 			return errors.New("its position in the queue is used twice")
 		}
 	}

@@ -280,10 +280,15 @@ func derivedState(f *FSM) string {
 	s.locks.Ascend(func(l *lock) bool {
 		c := *l
 		c.gen, c.gaveUp = 0, 0 // both are volatile
+		c.lane = nil           // its items follow below
 		if c.holders == 0 {
 			c.mode = 0
 		}
 		fmt.Fprintf(&out, "%+v\n", c)
+		return true
+	})
+	s.ascendLanes(s.locks.Len(), func(p place) bool {
+		fmt.Fprintf(&out, "%+v\n", p)
 		return true
 	})
 	for _, tree := range []*btree.BTreeG[place]{s.queue, s.holds, s.timers, s.due} {

@@ -21,7 +21,7 @@ type trees struct {
 	requests   *btree.BTreeG[*request]   // by session and seq
 	locks      *btree.BTreeG[*lock]      // by key
 	queue      *btree.BTreeG[place]      // single-key waiters, by key and ticket
-	multiQueue *btree.BTreeG[place]      // multi-key waiters, by current key and ticket
+	laneKeys   *btree.BTreeG[string]     // keys whose lock has a lane
 	forces     *btree.BTreeG[force]      // revoking requests, by key, fence and ticket
 	revoking   *btree.BTreeG[fenceRange] // grants that an OpForce has yet to revoke, by key
 	holds      *btree.BTreeG[place]      // non-exclusive holders, by key and rank
@@ -31,6 +31,8 @@ type trees struct {
 	backlog    *btree.BTreeG[string]     // keys that are still to be served
 	moves      *btree.BTreeG[move]       // by origin
 	gaveUpKeys *btree.BTreeG[keyCount]   // volatile: keys with lock.gaveUp > 0, the greatest first
+
+	newLane func() *btree.BTreeG[waiter]
 }
 
 // state is the complete replicated state. A View holds a copy with cloned trees, and the data that
@@ -100,7 +102,7 @@ func newTrees(compared func()) trees {
 			return a.session < b.session || a.session == b.session && a.seq < b.seq
 		}),
 		locks: newTree(compared, func(a, b *lock) bool { return a.key < b.key }),
-		queue: places(), multiQueue: places(), holds: places(), timers: places(), due: places(),
+		queue: places(), holds: places(), timers: places(), due: places(),
 		forces: newTree(compared, func(a, b force) bool {
 			return cmp.Or(strings.Compare(a.key, b.key), cmp.Compare(a.fence, b.fence), cmp.Compare(a.ticket, b.ticket)) < 0
 		}),
@@ -109,6 +111,8 @@ func newTrees(compared func()) trees {
 			return cmp.Or(cmp.Compare(a.session, b.session), cmp.Compare(a.under, b.under), cmp.Compare(a.seq, b.seq)) < 0
 		}),
 		gaveUpKeys: newTree(compared, func(a, b keyCount) bool { return byCount(a, b) < 0 }),
+		laneKeys:   newTree(compared, cmp.Less[string]),
+		newLane:    laneMaker(compared),
 		backlog:    newTree(compared, cmp.Less[string]),
 		moves: newTree(compared, func(a, b move) bool {
 			return cmp.Or(cmp.Compare(a.from.Session, b.from.Session), cmp.Compare(a.from.Seq, b.from.Seq)) < 0
@@ -117,13 +121,18 @@ func newTrees(compared func()) trees {
 }
 
 func newTree[T any](compared func(), less btree.LessFunc[T]) *btree.BTreeG[T] {
+	return btree.NewG(treeDegree, counted(compared, less))
+}
+
+// counted returns less, with a call of compared before each comparison unless that is nil.
+func counted[T any](compared func(), less btree.LessFunc[T]) btree.LessFunc[T] {
 	if compared == nil {
-		return btree.NewG(treeDegree, less)
+		return less
 	}
-	return btree.NewG(treeDegree, func(a, b T) bool {
+	return func(a, b T) bool {
 		compared()
 		return less(a, b)
-	})
+	}
 }
 
 func byPlace(a, b place) bool {
@@ -135,9 +144,9 @@ func byPlace(a, b place) bool {
 func (t trees) clone() trees {
 	return trees{
 		sessions: t.sessions.Clone(), ended: t.ended.Clone(), names: t.names.Clone(), gaps: t.gaps.Clone(), requests: t.requests.Clone(),
-		locks: t.locks.Clone(), queue: t.queue.Clone(), multiQueue: t.multiQueue.Clone(), forces: t.forces.Clone(), revoking: t.revoking.Clone(), holds: t.holds.Clone(),
+		locks: t.locks.Clone(), queue: t.queue.Clone(), laneKeys: t.laneKeys.Clone(), forces: t.forces.Clone(), revoking: t.revoking.Clone(), holds: t.holds.Clone(),
 		timers: t.timers.Clone(), due: t.due.Clone(), nested: t.nested.Clone(), backlog: t.backlog.Clone(), moves: t.moves.Clone(),
-		gaveUpKeys: t.gaveUpKeys.Clone(),
+		gaveUpKeys: t.gaveUpKeys.Clone(), newLane: t.newLane,
 	}
 }
 

@@ -61,7 +61,7 @@ func (m *machine) updateTimers(c UpdateTimers) Reply {
 			r.extras = r.cloneExtras()
 			r.extras.timer.left = min(r.extras.timer.left, t.Left)
 		case r.state == cooling:
-			m.requests.Delete(r)
+			m.takeRequest(r.session, r.seq)
 			m.disarm(r)
 			for _, key := range r.keys() {
 				m.vacate(key, r)
@@ -75,7 +75,7 @@ func (m *machine) updateTimers(c UpdateTimers) Reply {
 
 // withdraw ends a grant that its session has not finished, and tells the session if there is one.
 func (m *machine) withdraw(r *request, why cause, count *uint64) {
-	m.requests.Delete(r)
+	m.takeRequest(r.session, r.seq)
 	if ses := m.session(r.session); ses != nil {
 		ses = m.mutableSession(ses)
 		ses.requests--

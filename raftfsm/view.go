@@ -309,19 +309,24 @@ func (v *View) lockInfo(l *lock, listed int) LockInfo {
 	return info
 }
 
-// eachWaiter calls f for the requests in the queue of key, by age, until f returns false.
+// eachWaiter calls f for the requests in the queue of key, by age, until f returns false. key must
+// be in use.
 func (s *state) eachWaiter(key string, f func(*request) bool) {
 	single, singles := next(s.queue, key, 0)
-	multi, multis := next(s.multiQueue, key, 0)
-	for more := true; more && (singles || multis); {
-		if singles && (!multis || single.at < multi.at) {
+	more := true
+	visitSinglesBefore := func(ticket uint64) {
+		for more && singles && single.at < ticket {
 			more = f(s.at(single))
 			single, singles = next(s.queue, key, single.at+1)
-		} else {
-			more = f(s.at(multi))
-			multi, multis = next(s.multiQueue, key, multi.at+1)
 		}
 	}
+	l, _ := s.locks.Get(&lock{key: key})
+	l.eachInLane(youngest, func(w waiter) bool {
+		visitSinglesBefore(w.ticket)
+		more = more && f(s.at(w.place(key)))
+		return more
+	})
+	visitSinglesBefore(youngest)
 }
 
 // EachInLine calls f for a grant with its number of keys, unless the grant has ended. If f returns
