@@ -34,7 +34,7 @@ var levels = [][]string{
 	{"internal/dashboard/backend"},
 	{"internal/node"},
 	{"."},
-	{"distlocktest", "cmd/distlock", "examples/demo", "examples/http", "examples/jobs", "examples/service"},
+	{"distlocktest", "cmd/distlock", "examples/demo", "examples/http", "examples/jobs", "examples/lockserver", "examples/service"},
 }
 
 // testOnly packages may import any package. Of the library, only distlocktest may import them.

@@ -105,7 +105,7 @@ func useResults(body *ast.BlockStmt) (uses string) {
 // them. It omits those that are a part of a recipe or of the example service.
 func goBlocks(t *testing.T) map[string][]block {
 	var recipes string
-	for _, file := range files(t, `^tests/external/(jobrecipes/recipes|recipes/\w+/recipe)_test\.go$|^examples/service/main\.go$`) {
+	for _, file := range files(t, `^(tests/external|contrib/internal)/.*/recipes?_test\.go$|^examples/service/main\.go$`) {
 		recipes += strings.ReplaceAll(read(t, file), "\t", "")
 	}
 	modules := map[string][]block{}

@@ -3,5 +3,6 @@
 //
 // A block of Go is a program, declarations or statements. It needs no imports of the packages in
 // knownPackages, and statements may use the names in ambient (code_test.go). Code for other
-// libraries must be a part of a file in tests/external/jobrecipes or tests/external/recipes.
+// libraries must be a part of a file recipe_test.go or recipes_test.go below tests/external or
+// contrib/internal.
 package manual

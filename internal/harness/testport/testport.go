@@ -23,7 +23,8 @@ type Range struct{ Low, High int }
 // and examples/demo (11000 to 13000) pick their own ports. The tests of cmd/distlock-convert and
 // tests/compat run one after the other, and share 3000 to 4000.
 var (
-	HTTPExample    = Range{10000, 10800}
+	HTTPExample    = Range{10000, 10700}
+	LockServer     = Range{10700, 10800}
 	ServiceExample = Range{10800, 11000}
 	Distlock       = Range{13000, 28000}
 	Proctest       = Range{28000, 32000}
