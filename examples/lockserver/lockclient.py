@@ -1,0 +1,59 @@
+import contextlib
+import http.client
+import math
+import threading
+import time
+import urllib.parse
+
+TIMEOUT = 2  # seconds without a heartbeat after which the lock counts as lost
+
+
+class LockError(Exception):
+    """The lock was not granted, or it may have been lost."""
+
+
+@contextlib.contextmanager
+def lock(key, server="127.0.0.1:7960", wait=math.inf):
+    """Hold key during the block. Yield the fence, and an Event that is set when the lock ends."""
+    deadline, lost = time.monotonic() + wait, threading.Event()
+    with contextlib.ExitStack() as stack:
+        with _as_lock_error():
+            response = stack.enter_context(_request(server, "POST", key=key))
+            while (line := response.readline()) == b"waiting\n":
+                if time.monotonic() > deadline:
+                    raise LockError(f"{key!r} was not granted within {wait} s")
+        if not (line.startswith(b"held ") and line.endswith(b"\n")):
+            raise LockError(line.decode().strip() or "the server closed the connection")
+        fence = int(line.split()[1])
+        request = stack.pop_all()  # from here on, watch closes it
+
+    def watch():
+        with request, contextlib.suppress(OSError, http.client.HTTPException):
+            while not lost.is_set() and response.readline() == line:
+                pass
+        lost.set()
+
+    threading.Thread(target=watch, daemon=True).start()
+    try:
+        yield fence, lost
+    finally:
+        was_lost = lost.is_set()
+        lost.set()
+        with _as_lock_error(), _request(server, "DELETE", key=key, fence=fence) as answer:
+            if was_lost or answer.status != 204:
+                raise LockError(f"the lock of {key!r} was lost")
+
+
+@contextlib.contextmanager
+def _request(server, method, **query):
+    with contextlib.closing(http.client.HTTPConnection(server, timeout=TIMEOUT)) as connection:
+        connection.request(method, "/lock?" + urllib.parse.urlencode(query))
+        yield connection.getresponse()
+
+
+@contextlib.contextmanager
+def _as_lock_error():
+    try:
+        yield
+    except (OSError, http.client.HTTPException) as error:
+        raise LockError(f"the lock server does not answer: {error}") from error
