@@ -1,0 +1,3 @@
+package lockrecipes
+
+import _ "github.com/godistlock/distlock/internal/harness/fatalpanics"
