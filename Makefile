@@ -138,9 +138,11 @@ bench-overload:
 bench-waiter:
 	go -C bench run . -parts deadwaiter $(BENCH)
 
-## Compare LockAll of 2 of 700 keys with 3,000 callers and with 100.
+## Compare LockAll of 2 of 700 keys with 3,000 callers and with 100: on three
+## processes, on three members in one process, and in the state machine alone.
 bench-lockall:
 	go -C bench run . -parts transfers -crowds 100,3000 $(BENCH)
+	go test -p 1 -run '^$$' -bench '^Benchmark(LockAll|Transfers)$$' -benchtime 2s ./tests/cluster ./raftfsm
 
 ## Compare Holders, Inspect, CheckFence and a short list of Locks.
 bench-reads:
