@@ -78,18 +78,6 @@ func TestLockOutlivesTheCommand(t *testing.T) {
 	wantErr(t, awaitDeployment(ctx, cluster), nil)
 }
 
-func TestCertmagicLocksByName(t *testing.T) {
-	ctx, cluster := join(t)
-	s := &storage{cluster: cluster}
-	for range 2 {
-		wantErr(t, s.Lock(ctx, "example.com"), nil)
-		_, err := cluster.TryLock(ctx, "certmagic/example.com")
-		wantErr(t, err, distlock.ErrHeld)
-		wantErr(t, s.Unlock(ctx, "example.com"), nil)
-	}
-	wantErr(t, s.Unlock(ctx, "example.com"), distlock.ErrNotHeld)
-}
-
 func TestParserSkipsOrRepeatsWhenClocksChange(t *testing.T) {
 	nights := []time.Time{time.Date(2026, 3, 28, 20, 0, 0, 0, time.UTC), time.Date(2026, 10, 24, 20, 0, 0, 0, time.UTC)}
 	for spec, want := range map[string][2]int{"30 2 * * *": {0, 2}, "30 3 * * *": {1, 1}} {

@@ -4,24 +4,14 @@ import (
 	"context"
 	"errors"
 	"hash/crc32"
-	"sync"
 	"time"
 
-	"github.com/caddyserver/certmagic"
 	"github.com/go-co-op/gocron/v2"
 	"github.com/hibiken/asynq"
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/contrib/gocronlock"
 )
-
-type storage struct {
-	certmagic.Storage
-	cluster *distlock.Cluster
-	locks   sync.Map
-}
-
-var _ certmagic.Storage = (*storage)(nil)
 
 // These recipes are only compiled. The tests of the library cover their calls.
 var _ = []any{runReport, runOrders, shardOf, migrate, newScheduler, runScheduler}
@@ -137,19 +127,4 @@ func awaitDeployment(ctx context.Context, cluster *distlock.Cluster) error {
 		return err
 	}
 	return lock.Unlock(ctx)
-}
-
-func (s *storage) Lock(ctx context.Context, name string) error {
-	lock, err := s.cluster.Lock(ctx, "certmagic/"+name)
-	if err == nil {
-		s.locks.Store(name, lock)
-	}
-	return err
-}
-
-func (s *storage) Unlock(ctx context.Context, name string) error {
-	if lock, ok := s.locks.LoadAndDelete(name); ok {
-		return lock.(*distlock.Lock).Unlock(ctx)
-	}
-	return distlock.ErrNotHeld
 }
