@@ -7,7 +7,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"log"
+	"log/slog"
 	"sync"
 	"time"
 
@@ -32,7 +32,7 @@ type uploadLock struct {
 func (u *uploadLock) Lock(ctx context.Context, requestUnlock func()) (err error) {
 	u.lock, err = u.cluster.Lock(ctx, u.key, distlock.Cooldown(10*time.Second))
 	if err != nil {
-		log.Print(err)
+		slog.Default().Warn("cannot lock an upload", "error", err)
 		return tusd.ErrLockTimeout // tusd would send the text of err to its client
 	}
 	held := u.lock.Context(context.WithoutCancel(ctx))
