@@ -1,6 +1,8 @@
 package gossip
 
 import (
+	"encoding/binary"
+	"errors"
 	"fmt"
 	"time"
 
@@ -31,10 +33,7 @@ func (g *Gossip) NotifyMsg([]byte) {}
 // LocalState implements memberlist.Delegate. It returns the greeting of this process.
 func (g *Gossip) LocalState(bool) []byte {
 	defer g.cfg.Spawner.Catch(nil)
-	t := &g.members
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return greeting{t.greetingMeta(), t.size()}.encode()
+	return g.members.greeting().encode()
 }
 
 // MergeRemoteState implements memberlist.Delegate. It receives the greeting of a peer.
@@ -45,27 +44,36 @@ func (g *Gossip) MergeRemoteState(p []byte, _ bool) {
 	}
 }
 
-// AckPayload implements memberlist.PingDelegate.
-func (g *Gossip) AckPayload() []byte { return nil }
+// AckPayload implements memberlist.PingDelegate. The answer to a probe has the size of the fleet,
+// because the next exchange is too late for a client of a fleet that grows fast.
+func (g *Gossip) AckPayload() []byte {
+	defer g.cfg.Spawner.Catch(nil)
+	return binary.AppendUvarint(nil, uint64(g.Size()))
+}
 
 // NotifyPingComplete implements memberlist.PingDelegate. n has answered a direct probe.
-func (g *Gossip) NotifyPingComplete(n *memberlist.Node, _ time.Duration, _ []byte) {
+func (g *Gossip) NotifyPingComplete(n *memberlist.Node, _ time.Duration, payload []byte) {
 	defer g.cfg.Spawner.Catch(nil)
 	g.members.heard(n.Name)
+	if size, length := binary.Uvarint(payload); length > 0 { // released builds send none
+		g.members.answeredWithSize(n.Name, int(min(size, maxMembers)))
+	}
+	g.restAfterProbe()
 }
 
 // NotifyAlive implements memberlist.AliveDelegate. An error keeps n out of the list.
 func (g *Gossip) NotifyAlive(n *memberlist.Node) (err error) {
 	defer g.cfg.Spawner.Catch(&err)
-	g.idle.noteActivity() // memberlist forwards the message, or sends its own
-	if n.Name == g.node {
-		return nil
+	if n.Name != g.node {
+		err = g.members.admit(n)
 	}
-	if err := g.members.admit(n); err != nil {
+	switch {
+	case err == nil:
+		base.Wake(g.idle.wake) // memberlist may forward the message, or send its own
+	case errors.Is(err, errForeign):
 		g.notifyChanged()
-		return err
 	}
-	return nil
+	return err
 }
 
 // NotifyMerge implements memberlist.MergeDelegate. It rejects a peer's whole list if all live
@@ -107,9 +115,12 @@ func (g *Gossip) put(n *memberlist.Node, s State) {
 	if n.Name == g.node {
 		return
 	}
-	if changed := g.members.put(n, s); changed {
+	if isNews := g.members.put(n, s); isNews {
 		g.notifyChanged()
+		return
 	}
+	g.idle.noteActivity()
+	base.Wake(g.share)
 }
 
 func (g *Gossip) notifyChanged() {

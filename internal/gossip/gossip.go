@@ -216,7 +216,8 @@ func (g *Gossip) Members() []Member { return g.members.list() }
 // minutes.
 func (g *Gossip) Conflicts() []Member { return g.members.conflicting() }
 
-// Changed returns a channel that receives a value when Members may have changed.
+// Changed returns a channel that receives a value when Members may have changed. At a hub of a
+// crowd, it does not report the changes of clients.
 func (g *Gossip) Changed() <-chan struct{} { return g.changed }
 
 // Rediscover starts the next search for peers early, even if enough peers are listed. Call it when
@@ -266,6 +267,7 @@ func (g *Gossip) updater() {
 			// UpdateNode waits until the last copy is sent. That is not needed here, so the timeout is
 			// minimal.
 			_ = g.ml.UpdateNode(time.Nanosecond)
+			g.idle.noteActivity()
 		}
 		g.mlMu.unlock()
 		if hasGivenUpCluster := self.Cluster.IsZero() && !cluster.IsZero(); hasGivenUpCluster {

@@ -32,13 +32,39 @@ func (s *idleSleep) noteActivity() {
 	base.Wake(s.wake)
 }
 
+func (s *idleSleep) wasActive() bool {
+	last := s.lastActivity.Load()
+	return last != nil && time.Since(*last) < probeInterval
+}
+
+// clientProbeInterval replaces probeInterval at a client while its probes are answered and its list
+// does not change. No lock depends on these probes, and each one wakes two processes.
+const clientProbeInterval = 3 * probeInterval
+
+// restAfterProbe delays the next probe of an idle client. It blocks the goroutine that probes,
+// because memberlist's interval is fixed, and the role of a process is not.
+func (g *Gossip) restAfterProbe() {
+	if self := g.members.selfMeta(); self.Open && !self.inRaft() && !g.idle.wasActive() {
+		g.sleep(clientProbeInterval)
+	}
+}
+
+// sleep waits for d, or until Close.
+func (g *Gossip) sleep(d time.Duration) (closed bool) {
+	select {
+	case <-time.After(d):
+		return false
+	case <-g.ctx.Done():
+		return true
+	}
+}
+
 // GetBroadcasts implements memberlist.Delegate. This package has no broadcasts.
 func (g *Gossip) GetBroadcasts(_, room int) [][]byte {
 	defer g.cfg.Spawner.Catch(nil)
-	last := g.idle.lastActivity.Load()
-	wasActive := last != nil && time.Since(*last) < probeInterval
 	hasMessage := room != g.idle.emptyPacket
-	if hasMessage || wasActive {
+	// A change reaches all clients of a large fleet at once, so they do not stay awake after it.
+	if hasMessage || g.idle.wasActive() && !g.Partial() {
 		return nil
 	}
 	timer := time.NewTimer(time.Until(base.NextTick(probeInterval)))

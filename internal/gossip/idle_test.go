@@ -2,12 +2,17 @@ package gossip
 
 import (
 	"bytes"
+	"net"
 	"runtime"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/gossip/filter"
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
+	"github.com/godistlock/distlock/internal/wire"
 )
 
 // The sleep depends on how memberlist computes the room in a packet.
@@ -43,4 +48,30 @@ func TestVirtualGossipSleepsOnlyWhileIdle(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestVirtualIdleClientProbesLessOften(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		w, cluster := newWorld(t, 2), wire.NewUUID()
+		defer w.end()
+		w.startIn(cluster, 0, nil)
+		client := w.startIn(cluster, 1, nil)
+		time.Sleep(10 * time.Second)
+		var probes atomic.Int64
+		w.net.TapPackets(func(from, _ *net.UDPAddr, data []byte) {
+			if _, isProbe := filter.PingSeq(client.tr.filter.Plaintext(data)); isProbe && from.IP.String() == w.ip(1) {
+				probes.Add(1)
+			}
+		})
+		time.Sleep(time.Minute)
+		// memberlist skips some turns if its list is so short.
+		if got, most := probes.Load(), int64(time.Minute/clientProbeInterval); got < most/2 || got > most {
+			t.Errorf("%d probes in a minute, want nearly %d", got, most)
+		}
+		w.crash(0)
+		time.Sleep(2 * base.GossipDelay)
+		if got := see(client.Gossip); got != "p0 failed, p1 alive" {
+			t.Errorf("the client lists %s", got)
+		}
+	})
 }

@@ -27,6 +27,10 @@ func (t *table) count(r *row, by int) {
 		return
 	}
 	t.living += by
+	delete(t.inRaft, r)
+	if by > 0 && r.inRaft() {
+		t.inRaft[r] = true
+	}
 	switch {
 	case r.superseded:
 		t.superseded += by

@@ -39,6 +39,7 @@ type Member struct {
 const (
 	maxMembers   = filter.MaxMembers // live members; more are rejected
 	maxDead      = 1024
+	extraDead    = maxDead / 8 // are kept but not listed, so that not every death needs a sort
 	maxConflicts = 64
 	deadFor      = base.IncidentMemory / 2 // how long a dead member stays listed
 	conflictFor  = base.IncidentMemory / 2 // how long a conflict stays listed
@@ -69,6 +70,7 @@ type table struct {
 	closed        bool
 	rows          map[string]*row // by node name
 	sorted        []*row          // the same rows, sorted by name and instance
+	inRaft        map[*row]bool   // the Alive rows that announce a role in Raft
 	living        int             // rows that are Alive
 	superseded    int             // Alive rows whose process has restarted since
 	servers       int             // other Alive rows for which isServer is true
@@ -93,7 +95,7 @@ type row struct {
 
 func (t *table) init(self Meta, log *slog.Logger) {
 	t.self, t.log, t.since = self, log, time.Now()
-	t.rows = map[string]*row{}
+	t.rows, t.inRaft = map[string]*row{}, map[*row]bool{}
 	t.conflicts = map[wire.UUID]Member{}
 }
 
@@ -249,7 +251,8 @@ func (t *table) checkAlive(node string, m Meta) error {
 	return nil
 }
 
-// put records the state that memberlist reports for n, and reports whether the list has changed.
+// put records the state that memberlist reports for n, and reports whether the list shows a change
+// at once.
 func (t *table) put(n *memberlist.Node, s State) bool {
 	m, err := parseNode(n)
 	if err != nil {
@@ -270,6 +273,7 @@ func (t *table) put(n *memberlist.Node, s State) bool {
 	if s == Failed && m.Leaving {
 		s = Left
 	}
+	canWait := t.isInCrowd(r.Meta) && t.isInCrowd(m)
 	t.count(r, -1)
 	if wasAlive := r.State == Alive; wasAlive != (s == Alive) {
 		r.Since, r.missedAt, r.rechecks = now, time.Time{}, 0
@@ -283,16 +287,20 @@ func (t *table) put(n *memberlist.Node, s State) bool {
 	if s == Alive && !r.inConflict {
 		t.resolveConflicts(m)
 	}
-	t.listed = nil
+	if !canWait {
+		t.listed = nil
+	} else if due := now.Add(crowdDelay); due.Before(t.listedUntil) {
+		t.listedUntil = due
+	}
 	if t.rows[n.Name] == nil {
 		t.add(n.Name, r)
 	}
 	t.count(r, 1)
 	t.markSuperseded(r.Name)
-	if len(t.rows)-t.living > maxDead {
+	if len(t.rows)-t.living > maxDead+extraDead {
 		t.pruneDead(now)
 	}
-	return true
+	return !canWait
 }
 
 // pruneDead removes dead rows that have expired, and the oldest ones beyond maxDead. t.mu must be

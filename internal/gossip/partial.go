@@ -1,7 +1,9 @@
 package gossip
 
 import (
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
@@ -19,6 +21,19 @@ const (
 	maxFounders = 8 // processes with the lowest names
 	maxOthers   = 8 // other clients that a client lists
 )
+
+// In a crowd, clients come and go all the time. Each reader of a hub's list visits all members, so
+// the list shows the changes of clients in batches. Only the changes of servers are urgent.
+const (
+	crowd      = 64 // processes
+	crowdDelay = base.RefreshInterval / 2
+)
+
+// isInCrowd reports whether m is one of the many clients of this server. t.mu must be held.
+func (t *table) isInCrowd(m Meta) bool {
+	isHubOfCrowd := t.self.Open && t.self.inRaft() && t.living >= crowd
+	return isHubOfCrowd && !m.inRaft()
+}
 
 // inRaft reports whether the process is a member of a Raft configuration.
 func (m Meta) inRaft() bool { return m.Voter || m.Standby || m.Leader }
@@ -117,6 +132,23 @@ func (t *table) greeted(g greeting) {
 	}
 }
 
+// answeredWithSize records the fleet size from the answer to a probe, if node is a hub. Clients
+// would pass an old size back and forth.
+func (t *table) answeredWithSize(node string, size int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if r := t.rows[node]; r != nil && t.isHub(r.Meta) {
+		t.reportedSize = size
+	}
+}
+
+// greeting returns the greeting of this process.
+func (t *table) greeting() greeting {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return greeting{t.greetingMeta(), t.size()}
+}
+
 // greetingMeta returns the metadata for this process's greeting. It includes the stored server ID,
 // so that peers report other processes with that ID. t.mu must be held.
 func (t *table) greetingMeta() Meta {
@@ -181,9 +213,8 @@ func (t *table) nodesFor(reader Meta) map[string]bool {
 	}
 	nodes := map[string]bool{t.self.Instance.String(): true, reader.Instance.String(): true}
 	others := 0
-	for _, i := range rand.Perm(len(t.sorted)) {
-		r := t.sorted[i]
-		if !r.isPresent() {
+	for _, r := range t.candidatesFor(reader) {
+		if !r.isPresent() || nodes[r.Instance.String()] {
 			continue
 		}
 		if !t.isHub(r.Meta) && !sameNameOrServer(reader, r.Meta) {
@@ -195,6 +226,28 @@ func (t *table) nodesFor(reader Meta) map[string]bool {
 		nodes[r.Instance.String()] = true
 	}
 	return nodes
+}
+
+// candidatesFor returns rows that include the hubs, the duplicates of reader, and enough random
+// others. It avoids a visit of each row of a crowd. t.mu must be held.
+func (t *table) candidatesFor(reader Meta) []*row {
+	if t.living < crowd || !t.hasServers() {
+		all := slices.Clone(t.sorted)
+		rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+		return all
+	}
+	rows := append(slices.Collect(maps.Keys(t.inRaft)), t.instances(reader.Name)...)
+	for range 2 * maxOthers * len(t.sorted) / t.living { // some draws find a dead row, or one twice
+		rows = append(rows, t.sorted[rand.IntN(len(t.sorted))])
+	}
+	if reader.Durable { // only a copied DataDir gives another name the same server ID
+		for _, r := range t.sorted {
+			if r.Server == reader.Server {
+				rows = append(rows, r)
+			}
+		}
+	}
+	return rows
 }
 
 // A client sends its updates to few peers. So after a change of its list, a hub exchanges lists
@@ -279,14 +332,15 @@ const (
 func (g *Gossip) syncWithVoter() {
 	var synced wire.UUID // the cluster of the last exchange
 	for {
-		select {
-		case <-time.After(base.Jitter(syncWithin)):
-		case <-g.ctx.Done():
+		if closed := g.sleep(time.Until(base.NextTick(syncWithin / 5))); closed {
 			return
 		}
 		self := g.members.selfMeta()
 		if !self.Open || self.Cluster == synced || !g.Partial() {
 			continue
+		}
+		if closed := g.sleep(base.Jitter(syncWithin * 4 / 5)); closed {
+			return
 		}
 		addrs := g.members.hubAddresses()
 		if len(addrs) == 0 {

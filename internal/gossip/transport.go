@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
@@ -46,8 +47,9 @@ type transport struct {
 	in      chan *memberlist.Packet // unbuffered; never closed, or memberlist would read nil
 	streams chan net.Conn
 	pings   pings
-	repeats base.KeyedRepeats // for rejected input, by host and reason
-	wg      base.WaitGroup    // counts read and acceptLoop
+	written atomic.Pointer[writtenList] // nil unless this process lists a crowd
+	repeats base.KeyedRepeats           // for rejected input, by host and reason
+	wg      base.WaitGroup              // counts read and acceptLoop
 	once    sync.Once
 
 	mu       sync.Mutex // guards conns, accepted and closed
@@ -261,6 +263,7 @@ func (s *stream) Read(p []byte) (_ int, err error) {
 		if err := s.receive(); err != nil {
 			return 0, err
 		}
+		s.answerFromList()
 	}
 	if len(s.unread) == 0 {
 		return 0, io.EOF
@@ -286,22 +289,25 @@ func (s *stream) receive() error {
 	return err
 }
 
+// answerFromList answers a request from the written list, if it can. memberlist then finds the
+// stream empty.
+func (s *stream) answerFromList() {
+	if !s.accepted {
+		return
+	}
+	if reply := s.t.answerFromList(s.unread, s.peer()); reply != nil {
+		s.unread = nil
+		_, _ = s.Conn.Write(reply) // the peer notices a failure, and tries again
+	}
+}
+
 func (s *stream) Write(p []byte) (_ int, err error) {
 	defer s.t.spawner.Catch(&err)
-	if n, err := s.Conn.Write(s.t.filter.Trim(p, s.nodesForPeer)); err != nil {
+	if n, err := s.Conn.Write(s.t.trim(p, s.peer())); err != nil {
 		_ = s.Close()
 		return min(n, len(p)), err
 	}
 	return len(p), nil
-}
-
-// nodesForPeer returns the nodes that an exchange sends to the remote process, or nil for all.
-func (s *stream) nodesForPeer() map[string]bool {
-	peer := s.peer()
-	if peer.Instance.IsZero() {
-		return nil
-	}
-	return s.t.members.nodesFor(peer)
 }
 
 // peer returns the metadata of the remote process, or the zero Meta if it is unknown.

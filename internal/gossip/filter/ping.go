@@ -50,15 +50,11 @@ func PingSeq(b []byte) (uint32, bool) {
 
 // AckPacket returns a packet that memberlist accepts as the reply to its probe seq.
 func (f *Filter) AckPacket(seq uint32) (*memberlist.Packet, error) {
-	var buf bytes.Buffer
-	buf.WriteByte(msgAck)
-	e := msgpack.NewEncoder(&buf)
-	for _, err := range []error{e.EncodeMapLen(1), e.EncodeString("SeqNo"), e.EncodeUint32(seq)} {
-		if err != nil {
-			return nil, err
-		}
-	}
-	b := buf.Bytes()
+	return f.localPacket(encodeMessage(msgAck, struct{ SeqNo uint32 }{seq}))
+}
+
+// localPacket returns the message b as a packet for this process's own memberlist.
+func (f *Filter) localPacket(b []byte) (*memberlist.Packet, error) {
 	if f.ciphers != nil {
 		b = f.ciphers.seal(nil, b, []byte(f.label))
 	}

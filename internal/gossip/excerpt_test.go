@@ -1,0 +1,67 @@
+package gossip
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// startIn starts process i in an open cluster. Process 0 is the only voter, and the seed of all.
+func (w *world) startIn(cluster wire.UUID, i int, keys [][]byte) *proc {
+	w.change = func(c *Config) {
+		c.Self.Cluster, c.Self.Open, c.Self.Voter, c.Keys = cluster, true, i == 0, keys
+	}
+	return w.startWith(i, 2, w.seeds[:1])
+}
+
+func (p *proc) lists(m Meta) bool {
+	return slices.ContainsFunc(p.Members(), func(o Member) bool { return o.Meta == m && o.State == Alive })
+}
+
+func TestVirtualHubOfACrowdReusesItsList(t *testing.T) {
+	for name, keys := range map[string][][]byte{"plain": nil, "encrypted": {key('k')}} {
+		t.Run(name, func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
+				const moment = 5 * time.Millisecond // enough for an exchange, but not for gossip
+				w, cluster := newWorld(t, crowd+3), wire.NewUUID()
+				defer w.end()
+				for i := range crowd + 1 {
+					w.startIn(cluster, i, keys)
+					time.Sleep(time.Millisecond)
+				}
+				time.Sleep(moment)
+				hub := w.procs[0]
+				written := hub.tr.written.Load()
+
+				client := w.startIn(cluster, crowd+1, keys)
+				time.Sleep(moment)
+				if written == nil || hub.tr.written.Load() != written {
+					t.Error("memberlist has written its list again")
+				}
+				if !client.lists(hub.members.selfMeta()) || client.Size() < crowd {
+					t.Errorf("the client lists %s, of %d", see(client.Gossip), client.Size())
+				}
+				if hub.members.metaOf(client.node) != client.members.selfMeta() {
+					t.Error("the hub has not learned of the client")
+				}
+
+				leads := hub.members.selfMeta()
+				leads.Leader = true
+				hub.Update(leads)
+				hub.Members() // caches the list
+				client = w.startIn(cluster, crowd+2, keys)
+				time.Sleep(moment)
+				if !client.lists(leads) {
+					t.Error("the client has got an old entry of the hub")
+				}
+				time.Sleep(crowdDelay)
+				if !hub.lists(client.members.selfMeta()) {
+					t.Errorf("the hub does not list the client after %s", crowdDelay)
+				}
+			})
+		})
+	}
+}
