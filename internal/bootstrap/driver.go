@@ -203,7 +203,7 @@ func (dr *Driver) tick() time.Duration {
 		dr.host.Announce() // gossip.Meta.OmitsSelf may have changed
 	}
 	interval := idleTick
-	if dr.contact.Leaderless() {
+	if m := dr.gatherMember(); m.LeaderlessFor > 0 && m.FleetDelay-m.LeaderlessFor < idleTick {
 		interval = recoverEvery
 	}
 	return time.Until(base.NextTick(interval))

@@ -51,13 +51,17 @@ type recoveryState struct {
 // gatherMember takes a snapshot of this process. It must run on the driver loop.
 func (dr *Driver) gatherMember() rules.Member {
 	const backoffsPerAttempt = 4 // an attempt probes several members
+	spread := time.Duration(dr.peers.Gossip.Size()) * recoverEach
+	if dr.replica == nil { // the servers are few, so they need not wait
+		spread = max(spread, dr.peers.QueueDelay())
+	}
 	return rules.Member{
 		Now: time.Now(), HasCluster: !dr.machine.Cluster().IsZero(), Joined: dr.machine.Joined(),
 		EndCommitted: dr.replica != nil && dr.machine.Open() && dr.replica.FSM.View().Dissolved(),
 		HasDataDir:   dr.cfg.Dir != "", ExpectsLogs: dr.durability.ExpectsLogs(),
 		LeaderlessFor: dr.contact.leaderlessFor(), EverConnected: dr.peers.EverConnected(), SessionTTL: dr.ttl.OfCluster(),
 		Probing: dr.recovery.probing, NextProbe: dr.recovery.next,
-		FleetDelay: time.Duration(dr.peers.Gossip.Size())*recoverEach + backoffsPerAttempt*dr.peers.Backoff(),
+		FleetDelay: spread + backoffsPerAttempt*dr.peers.Backoff(),
 	}
 }
 

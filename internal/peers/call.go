@@ -120,10 +120,10 @@ func (ps *Peers) DialAsOutsider(ctx context.Context, addr string) (net.Conn, wir
 // Visit opens and closes a stream to addr. A zero target accepts any server there. connected
 // reports whether the machine has accepted the connection, also if the handshake has then failed.
 func (ps *Peers) Visit(ctx context.Context, addr string, target wire.UUID) (w wire.Welcome, connected bool, err error) {
-	var accepted atomic.Bool
-	conn, w, err := ps.Dial(withConnected(ctx, &accepted), addr, wire.KindCall, target)
+	var a attempt
+	conn, w, err := ps.Dial(withAttempt(ctx, &a), addr, wire.KindCall, target)
 	if err == nil {
 		conn.Close()
 	}
-	return w, accepted.Load(), err
+	return w, a.accepted.Load(), err
 }

@@ -18,6 +18,10 @@ import (
 const (
 	listFresh = base.RefreshInterval // an older list is refreshed on its next use
 	listValid = 2 * time.Minute      // an older list is too stale to use
+
+	// listFreshEach extends listFresh for a long list. The leader then sends each client at most a
+	// hundred entries in a second.
+	listFreshEach = listFresh / 100
 )
 
 // leaderList caches the leader's list of members.
@@ -58,7 +62,8 @@ func (ps *Peers) leaderMembers() []gossip.Member {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	age := time.Since(l.at)
-	if age > listFresh && !l.asking {
+	freshFor := min(max(listFresh, time.Duration(len(l.members))*listFreshEach), listValid/2)
+	if age > freshFor && !l.asking {
 		l.asking = ps.host.Go(func() { ps.askForList(k) }) // ends within base.CallTimeout
 	}
 	if age > listValid {

@@ -7,7 +7,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
-	"sync/atomic"
+	"os"
 	"syscall"
 	"time"
 
@@ -95,8 +95,8 @@ func (ps *Peers) reach(ctx context.Context, server wire.UUID, h rpc.Handler, gon
 	}()
 	// If the server's machine has accepted the connection, the server is only busy, and a relay would
 	// not help.
-	var accepted atomic.Bool
-	try(func() route { return ps.dialServer(withConnected(ctx, &accepted), server) })
+	direct := attemptOf(ctx)
+	try(func() route { return ps.dialServer(withAttempt(ctx, direct), server) })
 	relays, known := ps.relaysTo(server)
 	began, pause := time.Now(), relayAfter+ps.askInterval()
 	after := pause
@@ -120,13 +120,15 @@ func (ps *Peers) reach(ctx context.Context, server wire.UUID, h rpc.Handler, gon
 				return x.use(h, ps.cfg.Spawner), x.via, nil
 			case x.via.IsZero():
 				failed = x.err
-				accepted.Store(false)
-				if !relayHelps(x.err) {
+				wasAccepted := direct.accepted.Swap(false)
+				if isBusy := wasAccepted && errors.Is(x.err, os.ErrDeadlineExceeded); isBusy || !relayHelps(x.err) {
 					relays = nil
 				}
 				if provesGone(x.err) {
 					ps.host.CampaignEarly(server)
 					if !known {
+						direct.gone.Store(true)
+						base.Wake(direct.onGone)
 						next.Reset(goneAfter - time.Since(began))
 						continue
 					}
@@ -140,7 +142,12 @@ func (ps *Peers) reach(ctx context.Context, server wire.UUID, h rpc.Handler, gon
 				next.Reset(0)
 			}
 		case <-next.C:
-			if len(relays) > 0 && !accepted.Load() {
+			if direct.accepted.Load() {
+				continue // a failure of the handshake starts the timer again
+			}
+			// The server in whose queue this process waits will say whether this one still leads.
+			awaitsTurn := !known && !direct.named.Load() && time.Since(began) < ps.QueueDelay()
+			if len(relays) > 0 && !awaitsTurn {
 				via := relays[0]
 				relays = relays[1:]
 				try(func() route { return ps.dialRelay(ctx, via, server) })
@@ -150,25 +157,6 @@ func (ps *Peers) reach(ctx context.Context, server wire.UUID, h rpc.Handler, gon
 		}
 	}
 	return nil, wire.UUID{}, failed
-}
-
-type connectedKey struct{}
-
-// withConnected returns a context that makes TrackConnects set accepted when a dial succeeds.
-func withConnected(ctx context.Context, accepted *atomic.Bool) context.Context {
-	return context.WithValue(ctx, connectedKey{}, accepted)
-}
-
-// TrackConnects wraps the dial function of the mux. Reach and Visit can then tell a busy server,
-// whose machine accepts the connection, from an unreachable one.
-func TrackConnects(dial func(context.Context, string) (net.Conn, error)) func(context.Context, string) (net.Conn, error) {
-	return func(ctx context.Context, addr string) (net.Conn, error) {
-		nc, err := dial(ctx, addr)
-		if accepted, ok := ctx.Value(connectedKey{}).(*atomic.Bool); ok && err == nil {
-			accepted.Store(true)
-		}
-		return nc, err
-	}
 }
 
 // use returns the connection of a working route, with h as its handler.
@@ -220,7 +208,7 @@ func (ps *Peers) dialServer(ctx context.Context, server wire.UUID) route {
 
 // dialRelay connects to server through the relay via.
 func (ps *Peers) dialRelay(ctx context.Context, via, server wire.UUID) route {
-	first := ps.dialServer(ctx, via)
+	first := ps.dialServer(withAttempt(ctx, &attempt{}), via) // not the direct connection
 	if first.err != nil {
 		return route{via: via, err: first.err}
 	}

@@ -65,13 +65,25 @@ func (ps *Peers) askInterval() time.Duration {
 	if !ps.linkedOnce.Load() {
 		size = max(size, assumedClusterSize)
 	}
-	return time.Duration(size)*pausePerMember + min(ps.Backoff(), maxRetry)
+	return min(time.Duration(size)*pausePerMember, ps.cfg.SessionTTL/6) + min(ps.Backoff(), maxRetry)
 }
 
 // timeToServeAll returns how long a new leader may need to serve the whole cluster. A search waits
 // that long, because each further handshake would take processor time from the answer.
 func (ps *Peers) timeToServeAll() time.Duration {
 	return min(time.Duration(ps.Gossip.Size())*serveTimePerMember, answerTimeout/2, ps.cfg.SessionTTL/6)
+}
+
+// firstPause returns how long a search waits for news before its first call. Only a client of a
+// large fleet waits, and only if it still presumes the leader that it has lost. The voters need the
+// processor for the election first, and the port of a killed leader stays open until the kernel has
+// closed all its connections.
+func (ps *Peers) firstPause(presumed, lost wire.UUID) time.Duration {
+	hasNoNews := !lost.IsZero() && presumed == lost && ps.openLink() == nil
+	if !hasNoNews || !ps.Gossip.Partial() {
+		return 0
+	}
+	return ps.timeToServeAll()/4 + base.Jitter(ps.timeToServeAll()/2)
 }
 
 // Connect searches for a remote leader and opens the session's link to it. accept may reject the
@@ -107,11 +119,13 @@ func search[T any](ctx context.Context, ps *Peers, ask func(context.Context, wir
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	answers := make(chan answer)
+	answers, gone := make(chan answer), make(chan struct{}, 1)
 	asked := map[wire.UUID]*leaderProbe{}
-	start := func(server wire.UUID) {
+	start := func(server wire.UUID, a *attempt) {
+		a.onGone = gone
 		ps.host.Go(func() { // ends with ctx
-			one, end := context.WithTimeout(ctx, answerTimeout+ps.Backoff())
+			defer ps.trackAttempt(a)()
+			one, end := context.WithTimeout(withAttempt(ctx, a), max(answerTimeout, ps.queueTime())+ps.Backoff())
 			defer end()
 			found, leader := ask(one, server)
 			select {
@@ -132,11 +146,11 @@ func search[T any](ctx context.Context, ps *Peers, ask func(context.Context, wir
 	askNext := func() time.Duration {
 		var waitUntil time.Time
 		for server, q := range asked {
-			if until := q.began.Add(ps.timeToServeAll()); q.pending > 0 && server != lost && until.After(waitUntil) {
+			if until := q.began.Add(ps.patience(q)); q.pending > 0 && server != lost && until.After(waitUntil) {
 				waitUntil = until
 			}
 		}
-		wait := sameRetry
+		wait := max(sameRetry, time.Until(waitUntil)) // an answer or news of a leader ends it early
 		var best wire.UUID
 		for _, server := range append([]wire.UUID{named}, ps.leaderCandidates()...) {
 			if server.IsZero() || server == ps.host.ServerID() {
@@ -147,6 +161,9 @@ func search[T any](ctx context.Context, ps *Peers, ask func(context.Context, wir
 			}
 			q := asked[server]
 			due := time.Until(q.again)
+			if q.isQueued() {
+				due = max(due, ps.queueTime()+ps.Backoff()-time.Since(q.began))
+			}
 			// A newly presumed leader is asked at once. All other calls wait for the pending ones.
 			presumedLeader := server == named || server == was.leader
 			if askAtOnce := presumedLeader && server != lost && q.pending == 0; !askAtOnce {
@@ -161,13 +178,14 @@ func search[T any](ctx context.Context, ps *Peers, ask func(context.Context, wir
 		}
 		if !best.IsZero() {
 			asked[best].begin(best == named || best == was.leader)
-			start(best)
+			asked[best].last.named.Store(best == named)
+			start(best, asked[best].last)
 			wait = pause/2 + base.Jitter(pause)
 			pause = min(2*pause, maxRetry+ps.askInterval())
 		}
 		return wait
 	}
-	next := time.NewTimer(0)
+	next := time.NewTimer(ps.firstPause(was.leader, lost))
 	defer next.Stop()
 	for {
 		changed := ps.host.Changed()
@@ -185,7 +203,7 @@ func search[T any](ctx context.Context, ps *Peers, ask func(context.Context, wir
 		select {
 		case <-next.C:
 			next.Reset(askNext())
-			if time.Since(began) >= rediscoverAfter+ps.timeToServeAll() {
+			if time.Since(began) >= rediscoverAfter+max(ps.timeToServeAll(), ps.QueueDelay()) {
 				ps.Gossip.Rediscover()
 			}
 		case a := <-answers:
@@ -196,6 +214,11 @@ func search[T any](ctx context.Context, ps *Peers, ask func(context.Context, wir
 			if !a.leader.IsZero() {
 				named = a.leader
 			}
+			if q := asked[named]; q != nil && q.pending > 0 {
+				q.last.named.Store(true)
+			}
+			next.Reset(0)
+		case <-gone:
 			next.Reset(0)
 		case <-changed:
 		case <-ctx.Done():
@@ -211,6 +234,21 @@ type leaderProbe struct {
 	times, pending int       // all calls, and unanswered calls
 	began          time.Time // of the last call
 	again          time.Time // when the member may be asked again
+	last           *attempt  // nil before the first call
+}
+
+// isQueued reports whether the last call waits for its turn at the member.
+func (q *leaderProbe) isQueued() bool { return q.pending > 0 && q.last.accepted.Load() }
+
+// patience returns how long the last call of q keeps a search from asking other members.
+func (ps *Peers) patience(q *leaderProbe) time.Duration {
+	switch {
+	case q.isQueued():
+		return ps.queueTime()
+	case q.pending > 0 && q.last.gone.Load(): // gossip may list many such voters after an update
+		return 0
+	}
+	return ps.timeToServeAll()
 }
 
 // begin records a call. leader says that the member is the presumed leader.
@@ -221,6 +259,7 @@ func (q *leaderProbe) begin(leader bool) {
 	}
 	q.times++
 	q.pending++
+	q.last = &attempt{}
 	q.began, q.again = time.Now(), time.Now().Add(pause)
 }
 

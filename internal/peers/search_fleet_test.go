@@ -164,3 +164,27 @@ func TestSearchAsksVotersInTheOrderOfTheirCampaigns(t *testing.T) {
 		}
 	})
 }
+
+// After an update, gossip may list several voters that are gone. None of them delays the search.
+func TestSearchGoesOnWhenAServerIsGone(t *testing.T) {
+	nodetest.Virtual(t, func(t *testing.T) {
+		f := nodetest.StartFleet(t, 3, 3)
+		leader, _ := f.Leader(t)
+		n, gone := f.Others(leader)[0], wire.NewUUID()
+		nodetest.Await(t, n, "gossip lists the voters", func() bool { return len(n.Peers.LeaderCandidates()) == 2+len(f) })
+		n.Peers.Remember(gone, "10.0.9.9:7950")
+		first, began := leader.Identity.ServerID(), time.Now()
+		_, ok := peers.Search(t.Context(), n.Peers, func(ctx context.Context, server wire.UUID) (found *wire.UUID, names wire.UUID) {
+			if server != first {
+				return &server, server
+			}
+			if _, _, err := n.Peers.Reach(ctx, gone, peers.NoHandler{}); err == nil {
+				t.Error("a server that is gone was reached")
+			}
+			return nil, names
+		}, func(*wire.UUID) {})
+		if took := time.Since(began); !ok || took >= peers.NextRetry/4 {
+			t.Errorf("found %t after %s", ok, took)
+		}
+	})
+}

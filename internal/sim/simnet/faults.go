@@ -26,6 +26,14 @@ func (n *Net) SetInputDelay(ip string, d time.Duration) {
 	n.host(ip).inputDelay = d
 }
 
+// SetAcceptTime makes each Accept on the host ip take d, also if the dialer has given up. Further
+// streams wait in the backlog, as they do for a process that lacks the processor for handshakes.
+func (n *Net) SetAcceptTime(ip string, d time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.host(ip).acceptTime = d
+}
+
 // SetDelays is SetDelay for all pairs of different hosts, present and future.
 func (n *Net) SetDelays(base, jitter time.Duration) {
 	n.mu.Lock()

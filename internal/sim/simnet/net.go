@@ -163,6 +163,7 @@ type host struct {
 	lastLocal int
 
 	inputDelay time.Duration // see SetInputDelay
+	acceptTime time.Duration // see SetAcceptTime
 }
 
 // Listen takes ":0", ":port" or "ip:port" with the host's own ip or the unspecified one.

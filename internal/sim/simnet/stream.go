@@ -355,7 +355,9 @@ func (l *listener) Accept() (net.Conn, error) {
 			c := l.backlog[0]
 			l.backlog = l.backlog[1:]
 			n.changed.raise() // a dial may have waited for room
+			takes := l.host.acceptTime
 			n.mu.Unlock()
+			time.Sleep(takes)
 			return c, nil
 		}
 		wait := l.changed.wait()

@@ -1,0 +1,91 @@
+package peers
+
+import (
+	"context"
+	"net"
+	"sync/atomic"
+	"time"
+
+	"github.com/godistlock/distlock/internal/transport/mux"
+)
+
+// When a leader dies, all processes connect to the next one at once, and wait in its queue. A
+// process that gives up there, or also tries a relay or a probe, adds handshakes to the same queue.
+// Then more processes give up, and the queue never empties.
+//
+// So a process whose connection a server's machine has accepted waits for its turn, and dials
+// nothing else meanwhile. The wait has a limit, because the machine of a paused process accepts
+// connections too. News of another leader is followed at once.
+
+// queueTimePerMember is what one member may cost a leader that gets a tenth of a core.
+const queueTimePerMember = 20 * time.Millisecond
+
+// queueTime returns how long a call waits for its turn. It leaves the session time for another one.
+func (ps *Peers) queueTime() time.Duration {
+	size := ps.Gossip.Size()
+	if ps.Gossip.Partial() { // the fleet may have grown since this client has heard its size
+		size = max(size, assumedClusterSize)
+	}
+	return min(time.Duration(size)*queueTimePerMember, mux.HandshakeTimeout, ps.cfg.SessionTTL/2)
+}
+
+// QueueDelay returns the time by which to delay other dials for a missing leader. It is zero unless
+// a search waits in the queue of a server.
+func (ps *Peers) QueueDelay() time.Duration {
+	ps.mu.Lock()
+	isQueued := false
+	for a := range ps.attempts {
+		isQueued = isQueued || a.accepted.Load()
+	}
+	ps.mu.Unlock()
+	if !isQueued {
+		return 0
+	}
+	return ps.queueTime()
+}
+
+// attempt is the state of one call that its caller and its dial share through the context.
+type attempt struct {
+	accepted atomic.Bool   // the server's machine has accepted the direct connection
+	named    atomic.Bool   // another member has named the server as the leader
+	gone     atomic.Bool   // the server is not at its address, so only a relay could still reach it
+	onGone   chan struct{} // is woken when gone is set; may be nil
+}
+
+// trackAttempt makes a count for QueueDelay until end is called.
+func (ps *Peers) trackAttempt(a *attempt) (end func()) {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	ps.attempts[a] = true
+	return func() {
+		ps.mu.Lock()
+		defer ps.mu.Unlock()
+		delete(ps.attempts, a)
+	}
+}
+
+type attemptKey struct{}
+
+func withAttempt(ctx context.Context, a *attempt) context.Context {
+	return context.WithValue(ctx, attemptKey{}, a)
+}
+
+// attemptOf returns the attempt of ctx, or else a new one.
+func attemptOf(ctx context.Context) *attempt {
+	if a, ok := ctx.Value(attemptKey{}).(*attempt); ok {
+		return a
+	}
+	return &attempt{}
+}
+
+// TrackConnects wraps the dial function of the mux. Peers can then tell a busy server, whose
+// machine accepts the connection, from an unreachable one.
+func TrackConnects(dial func(context.Context, string) (net.Conn, error)) func(context.Context, string) (net.Conn, error) {
+	return func(ctx context.Context, addr string) (net.Conn, error) {
+		nc, err := dial(ctx, addr)
+		if err == nil {
+			attemptOf(ctx).accepted.Store(true)
+		}
+		return nc, err
+	}
+}
