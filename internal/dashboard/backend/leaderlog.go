@@ -48,6 +48,9 @@ func (l *leaderLog) note(now time.Time, leader, emptied bool) (took time.Duratio
 // must not be called concurrently.
 func (b *Backend) LogLeader() {
 	leader, isOpen := b.peers.ConnectedLeader(), b.bootstrap.isOpen()
+	if leader.IsZero() && time.Since(b.leaderLog.lost) < b.peers.QueueDelay() {
+		return // the warning probes the voters, and a whole fleet would do that at once
+	}
 	emptied := false
 	// Only a durable cluster needs this advice, because a memory cluster recovers by itself.
 	if !b.leaderLog.lost.IsZero() && b.bootstrap.Durability.ExpectsLogs() && isOpen {
