@@ -52,7 +52,9 @@ func (n *Node) leadershipLoop() {
 			pause = firstPoll
 		case <-ended:
 		case <-changed:
-			pause = min(pause, idlePoll/8)
+			if n.LocalRaft.Replica() != nil { // a client has no Raft to poll
+				pause = min(pause, idlePoll/8)
+			}
 		}
 		changed = n.Changed()
 		n.followRaft(n.LocalRaft.Replica())
