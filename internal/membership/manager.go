@@ -52,6 +52,8 @@ func NewManager(ctx context.Context, host Host, cfg Config, ps *peers.Peers) *Ma
 
 // termState holds what the Manager remembers during one leadership term.
 type termState struct {
+	settled planner.Situation // the last one that needed nothing; only Run uses it
+
 	// Only Run uses these fields.
 	restarted map[wire.UUID]time.Time // when each server was last asked to restart Raft
 	ttlSince  time.Time               // when this term began, or last committed a SessionTTL

@@ -17,12 +17,19 @@ type Member struct {
 // Members returns the processes of this cluster, including this one, sorted by name. While no
 // cluster is known, it returns the processes without one. Roles from Raft take precedence over
 // roles from gossip. While there is no leader, the result includes the missing voters.
-func (mg *Manager) Members() []Member {
+func (mg *Manager) Members() []Member { return mg.membersAmong(mg.peers.AllMembers()) }
+
+// LocalMembers is Members without the clients that only the leader's list has. Its cost for the
+// leader is none, while that of Members grows with the fleet.
+func (mg *Manager) LocalMembers() []Member { return mg.membersAmong(mg.peers.Gossip.Members()) }
+
+// membersAmong is Members for the processes in listed.
+func (mg *Manager) membersAmong(listed []gossip.Member) []Member {
 	facts := mg.host.Facts()
 	roles, known := facts.roles()
 	leader, _ := mg.peers.LeaderHint()
-	var out []Member
-	for _, m := range mg.peers.AllMembers() {
+	out := make([]Member, 0, len(listed))
+	for _, m := range listed {
 		self := m.Instance == mg.cfg.Instance
 		if !self && m.Cluster != facts.Cluster {
 			continue

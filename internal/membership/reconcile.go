@@ -104,6 +104,10 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 		return nil // the last change is not committed here yet
 	}
 	v := mg.situation(term, conf, index)
+	if v.Equal(ts.settled) || planner.IsSettled(v) { // a plan sorts the whole fleet
+		ts.settled = v
+		return mg.endForDataDirs(ctx, term, v)
+	}
 	if mg.cfg.HasPeers && planner.NeedsProcessWithoutWitness(v) {
 		err := mg.host.Record().Release(ctx, term)
 		if err == nil {

@@ -42,6 +42,7 @@ func (mg *Manager) situation(term *leader.Term, conf raft.Configuration, index u
 	term.KeepUnsentGrants(slices.ContainsFunc(members, func(m gossip.Member) bool {
 		return roles[m.Server] != 0 && m.Format < raftfsm.WitnessVersion // a server of release 0dc3aab
 	}))
+	v.Members = make([]planner.Candidate, 0, len(members))
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	v.ListPending = ts.listed == nil && !state.Witnessed() // a witness needs no roll call

@@ -21,6 +21,7 @@ package planner
 import (
 	"bytes"
 	"cmp"
+	"reflect"
 	"slices"
 
 	"github.com/godistlock/distlock/internal/wire"
@@ -171,6 +172,20 @@ func NeedsProcessWithoutWitness(v Situation) bool {
 		withoutWitness = withoutWitness || c.LacksWitness
 	}
 	return withoutWitness
+}
+
+// IsSettled reports whether v asks nothing of the leader.
+func IsSettled(v Situation) bool {
+	_, changes := Next(v)
+	_, handsOver := Successor(v)
+	return !changes && !handsOver && !NeedsProcessWithoutWitness(v)
+}
+
+// Equal reports whether v and o are the same in all fields, and so have the same plan.
+func (v Situation) Equal(o Situation) bool {
+	sameMembers := slices.Equal(v.Members, o.Members) // much faster than reflection
+	v.Members, o.Members = nil, nil
+	return sameMembers && reflect.DeepEqual(v, o)
 }
 
 // plan is a Situation with lookup tables. All lists of servers are in order of preference.
