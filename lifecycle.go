@@ -139,8 +139,8 @@ func (c *Cluster) followJoin(began time.Time) error {
 		case c.isLeaving():
 			return nil
 		case err == nil:
-			status := c.Status()
-			s.Logger.Info("joined", "member", s.Name, "addr", s.Advertise, "leader", status.Leader, "members", len(status.Members),
+			members := c.node.Membership.LocalMembers() // Status would fetch the whole fleet
+			s.Logger.Info("joined", "member", s.Name, "addr", s.Advertise, "leader", c.node.Peers.Leader(), "members", len(members),
 				"took", time.Since(began).Round(time.Millisecond))
 			close(c.joined)
 			return nil
