@@ -1,6 +1,6 @@
 # Commands for contributors. The CI steps are defined in .ci/run.
 # "make help" prints the comments that start with "##".
-.PHONY: help test race long lint external compat model ci fuzz sweep sweep-packages planted chaos baddays flood faults fleet recipes bench bench-fleet bench-overload bench-peers bench-waiter bench-lockall bench-one fencing-cost screenshots tidy release
+.PHONY: help test race long lint external compat model ci fuzz sweep sweep-packages planted chaos baddays flood faults fleet recipes bench bench-fleet bench-scale bench-overload bench-peers bench-waiter bench-lockall bench-one fencing-cost screenshots tidy release
 .DEFAULT_GOAL := help
 
 LONG = go test -count=1 -timeout 12h -tags long
@@ -109,6 +109,16 @@ fleet:
 ## failover. Needs an idle Linux machine.
 bench-fleet:
 	$(LONG) -run '^$$' -bench '^BenchmarkFleetFailover$$' -benchtime 1x ./tests/cluster
+
+## Start, update and fail over fleets of SIZES members with a Secret in virtual time,
+## and print the leader's costs for each member. The profiles stay in bin/profiles.
+## 3,000 members need 12 GiB of memory.
+bench-scale:
+	mkdir -p bin/profiles
+	@set -e; for n in $(or $(SIZES),300 1000 3000); do \
+		GOMAXPROCS=1 GOMEMLIMIT=10GiB DISTLOCK_FLEET=$$n DISTLOCK_PROFILES='$(CURDIR)/bin/profiles' \
+			$(LONG) -v -run '^TestLongFleetScales$$' ./tests/simulation; \
+	done
 
 ## Test the recipes in docs/fencing-stores.md for sqlc, GORM, ent, MongoDB, DynamoDB,
 ## Spanner and Kafka. CI does not build them.

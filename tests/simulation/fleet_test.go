@@ -84,13 +84,7 @@ func testLongFleetNeedsOneHandshakeEach(t *testing.T) {
 	inBubbleFor(t, testseed.First(t), stuckAfter+time.Duration(n)*3*time.Second, func(w *world) {
 		w.startFleet(n)
 		clients := w.withRole(distlock.Client)
-		connections := func() (n int64) {
-			for _, m := range clients {
-				n += m.instance.Connections()
-			}
-			return n
-		}
-		leader, before := w.leader(), connections()
+		leader, before := w.leader(), connectionsOf(clients)
 		leader.crash()
 		_, took := lockEach(clients, "after it by ")
 		for _, m := range clients {
@@ -98,10 +92,38 @@ func testLongFleetNeedsOneHandshakeEach(t *testing.T) {
 				w.errorf("%s has a lock, but its Status says: ready %t, leader %q", m.cfg.Name, s.Ready, s.Leader)
 			}
 		}
-		each := float64(connections()-before) / float64(len(clients))
+		each := float64(connectionsOf(clients)-before) / float64(len(clients))
 		t.Logf("%d members: all have a lock after %s, and %.2f handshakes each", n, took[len(took)-1], each)
 		if each > 1.25 { // gossip exchanges a few lists meanwhile
 			w.errorf("each client has made %.2f handshakes, want one", each)
+		}
+	})
+}
+
+// The next leader needs seconds for the handshakes of all clients. They wait for their turn,
+// because each further dial, relay or probe would lengthen the queue until the sessions expire.
+func TestVirtualFleetWaitsForASlowLeader(t *testing.T) {
+	virtual(t, 3, func(w *world) {
+		const n, timeForAll = 24, 3500 * time.Millisecond
+		w.startFleet(n)
+		leader, clients := w.leader(), w.withRole(distlock.Client)
+		held, _ := lockEach(clients, "held by ")
+		for _, m := range w.withRole(distlock.Voter) {
+			w.net.SetAcceptTime(m.ip, timeForAll/n)
+		}
+		before := connectionsOf(clients)
+		leader.crash()
+		_, took := lockEach(clients, "after it by ")
+		each := float64(connectionsOf(clients)-before) / float64(len(clients))
+		w.t.Logf("all have a lock after %s, and %.2f handshakes each", took[len(took)-1], each)
+		if each > 2 {
+			w.errorf("each client has made %.2f handshakes, want at most 2", each)
+		}
+		time.Sleep(fixture.DefaultSessionTTL)
+		for _, l := range held {
+			if err := l.Err(); err != nil {
+				w.errorf("the lock %q is lost: %v", l.Key(), err)
+			}
 		}
 	})
 }
@@ -197,6 +219,14 @@ func (w *world) startFleet(n int) {
 func dialsOf(members []*member) (n int64) {
 	for _, m := range members {
 		n += m.instance.Dials()
+	}
+	return n
+}
+
+// connectionsOf returns the total number of handshakes that members have begun.
+func connectionsOf(members []*member) (n int64) {
+	for _, m := range members {
+		n += m.instance.Connections()
 	}
 	return n
 }
