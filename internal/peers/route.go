@@ -146,7 +146,7 @@ func (ps *Peers) reach(ctx context.Context, server wire.UUID, h rpc.Handler, gon
 				continue // a failure of the handshake starts the timer again
 			}
 			// The server in whose queue this process waits will say whether this one still leads.
-			awaitsTurn := !known && !direct.named.Load() && time.Since(began) < ps.QueueDelay()
+			awaitsTurn := direct.gone.Load() && !direct.named.Load() && time.Since(began) < ps.QueueDelay()
 			if len(relays) > 0 && !awaitsTurn {
 				via := relays[0]
 				relays = relays[1:]
