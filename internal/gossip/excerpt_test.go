@@ -7,6 +7,7 @@ import (
 
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/hashicorp/memberlist"
 )
 
 // startIn starts process i in an open cluster. Process 0 is the only voter, and the seed of all.
@@ -46,6 +47,18 @@ func TestVirtualHubOfACrowdReusesItsList(t *testing.T) {
 				}
 				if hub.members.metaOf(client.node) != client.members.selfMeta() {
 					t.Error("the hub has not learned of the client")
+				}
+
+				// As in memberlist's own merge, a reported death is only a suspicion, but a leave counts.
+				node, reported := written.nodes[w.procs[1].node], w.procs[1].members.selfMeta()
+				w.crash(1)
+				for _, node.State = range []memberlist.NodeStateType{memberlist.StateDead, memberlist.StateLeft} {
+					before := hub.ml.NumMembers()
+					hub.tr.merge(node, hub.node)
+					time.Sleep(moment)
+					if removed := hub.ml.NumMembers() < before; removed != (node.State == memberlist.StateLeft) {
+						t.Errorf("%s in state %d: removed is %t", reported.Name, node.State, removed)
+					}
 				}
 
 				leads := hub.members.selfMeta()

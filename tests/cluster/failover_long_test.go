@@ -39,7 +39,7 @@ func init() { children["fleet"] = fleetChild }
 // BenchmarkFleetFailover kills the leader of DISTLOCK_MEMBERS members that have a Secret.
 // Each member holds a lock, and asks for another one at the time of the kill. The voters
 // and standbys are processes of their own. The clients share one process, or have one each.
-// The default is 400 members, or 100 processes: 250 idle ones use most of two cores.
+// The default is 400 members, or 100 processes: 250 idle ones use a whole core.
 func BenchmarkFleetFailover(b *testing.B) {
 	for _, c := range []struct {
 		name                string
