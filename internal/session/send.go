@@ -88,8 +88,12 @@ func (m *Manager) takeQueue() (link wire.Link, session uint64, ops []wire.Op) {
 		return nil, 0, nil
 	}
 	m.flushForgetsLocked()
-	ops = m.queue
-	m.queue = make([]wire.Op, 0, min(len(ops), wire.MaxOps)) // the link may keep ops
+	ops = slices.Clone(m.queue) // the link may keep ops
+	clear(m.queue)
+	m.queue = m.queue[:0]
+	if cap(m.queue) > smallPeak {
+		m.queue = nil
+	}
 	return m.link, m.session, ops
 }
 
