@@ -19,8 +19,10 @@ def lock(key, server="127.0.0.1:7960", wait=math.inf):
     with contextlib.ExitStack() as stack:
         with _as_lock_error():
             response = stack.enter_context(_request(server, "POST", key=key))
-            while (line := response.readline()) == b"waiting\n":
-                if time.monotonic() > deadline:
+            line = response.readline()  # "waiting" comes first even if the key is free
+            while line == b"waiting\n":
+                line = response.readline()
+                if line == b"waiting\n" and time.monotonic() > deadline:
                     raise LockError(f"{key!r} was not granted within {wait} s")
         if not (line.startswith(b"held ") and line.endswith(b"\n")):
             raise LockError(line.decode().strip() or "the server closed the connection")

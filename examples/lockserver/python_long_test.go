@@ -119,6 +119,7 @@ func TestLongPythonClient(t *testing.T) {
 		"server killed": func(t *testing.T, servers []process) { loseServer(t, servers, servers[0].Kill) },
 		"server paused": pauseServer,
 		"client killed": killClient,
+		"no wait":       tryWithoutWaiting,
 	} {
 		cases.Go(func() { t.Run(name, func(t *testing.T) { test(t, startServers(t)) }) })
 	}
@@ -160,4 +161,13 @@ func killClient(t *testing.T, servers []process) {
 	if took := time.Since(killed); took < delay {
 		t.Errorf("the next worker begins %s after the kill", took)
 	}
+}
+
+func tryWithoutWaiting(t *testing.T, servers []process) {
+	first := startWorker(t, servers[0], 60, 1) // waits for the end of the grace period
+	first.begins()
+	first.says("stopped")
+	first.says("released")
+	startWorker(t, servers[0], 0, endless).begins()
+	startWorker(t, servers[1], 0, 1).says("failed")
 }
