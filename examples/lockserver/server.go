@@ -74,7 +74,10 @@ func (s *server) await(ctx context.Context, w http.ResponseWriter, key string) (
 func (s *server) hold(request context.Context, w http.ResponseWriter, lock *distlock.Lock) error {
 	name := grant{lock.Key(), strconv.FormatUint(uint64(lock.Fence()), 10)}
 	s.held.Store(name, lock)
-	defer s.held.Delete(name)
+	go func() { // during Leave the lock outlasts the request, and its client may still release it
+		<-lock.Done()
+		s.held.Delete(name)
+	}()
 
 	open := lock.Context(request)
 	// Err reads the clock, so the server sends no heartbeat for a lock that it lost in a pause.
@@ -91,7 +94,7 @@ func (s *server) hold(request context.Context, w http.ResponseWriter, lock *dist
 
 // unlock releases a lock without the delay. The fence makes a repeated request harmless.
 func (s *server) unlock(w http.ResponseWriter, r *http.Request) {
-	lock, ok := s.held.Load(grant{r.URL.Query().Get("key"), r.URL.Query().Get("fence")})
+	lock, ok := s.held.LoadAndDelete(grant{r.URL.Query().Get("key"), r.URL.Query().Get("fence")})
 	if !ok {
 		http.Error(w, "this server holds no lock with this key and fence", http.StatusGone)
 		return

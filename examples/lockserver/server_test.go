@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
 )
 
@@ -37,12 +38,12 @@ func awaitLine(t *testing.T, lines *bufio.Scanner, skip, word string) string {
 	return ""
 }
 
-func TestProtocol(t *testing.T) {
-	locks := distlocktest.NewLocker(t)
+// serve starts a server. call sends it a request, and returns the lines of the response.
+func serve(t *testing.T, locks distlock.Locker) (call func(method, query string, status int) *bufio.Scanner) {
 	web := httptest.NewServer((&server{locks: locks, delay: time.Minute}).routes(http.NotFoundHandler()))
 	t.Cleanup(web.Close)
 	web.Client().Timeout = 30 * time.Second // less than the delay, which a release must skip
-	call := func(method, query string, status int) *bufio.Scanner {
+	return func(method, query string, status int) *bufio.Scanner {
 		t.Helper()
 		request, err := http.NewRequestWithContext(t.Context(), method, web.URL+"/lock?"+query, nil)
 		check(t, err)
@@ -54,6 +55,11 @@ func TestProtocol(t *testing.T) {
 		}
 		return bufio.NewScanner(response.Body)
 	}
+}
+
+func TestProtocol(t *testing.T) {
+	locks := distlocktest.NewLocker(t)
+	call := serve(t, locks)
 	call("POST", "", http.StatusBadRequest)
 	awaitLine(t, call("POST", "key="+strings.Repeat("k", 2000), http.StatusOK), "waiting", "ended")
 
