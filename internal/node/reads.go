@@ -19,7 +19,11 @@ import (
 // answer is lost or the leader changes, Query retries until ctx ends.
 func (n *Node) Query(ctx context.Context, q wire.Query) (leader.Answer, error) {
 	return peers.RetryRead(ctx, n.Peers, func() (leader.Answer, error) {
-		body, err := n.askShort(ctx, wire.CallQuery, q.Encode())
+		ask := n.askShort
+		if n.IsLeader() { // no connection needs protection, so any number of queries can share a barrier
+			ask = n.AskLeader
+		}
+		body, err := ask(ctx, wire.CallQuery, q.Encode())
 		if err != nil {
 			return leader.Answer{}, err
 		}
