@@ -390,7 +390,8 @@ func (c *Cluster) ForceUnlock(ctx context.Context, key string) error {
 //
 // Revoke blocks until the holder has closed Done, with ErrForced, or has lost its session. The
 // grant's Cooldown begins then. If ctx ends first, or the error matches ErrSessionLost, the outcome
-// is unknown: call Revoke again.
+// is unknown: call Revoke again. A new cluster knows no earlier grant, and answers ErrNotHeld also
+// in its grace period, while a holder that is cut off may still rely on that grant.
 func (c *Cluster) Revoke(ctx context.Context, key string, fence Fence) error {
 	if err := c.usable(); err != nil {
 		return err

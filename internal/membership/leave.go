@@ -85,7 +85,8 @@ func (mg *Manager) leaveAsStandby(ctx context.Context, server wire.UUID) {
 func (mg *Manager) OthersStay() bool {
 	self := mg.host.Facts()
 	needsWitness := self.witnessed() && !mg.cfg.HasPeers // with Peers, the leader can release it
-	for _, m := range mg.LocalMembers() {                // a server lists all, and a client lists the servers
+	// A server lists all members, and a client lists the servers.
+	for _, m := range mg.LocalMembers() {
 		stays := !m.Self && m.State == gossip.Alive && !m.Leaving
 		if stays && mayVoteIn(m.Member, mg.cfg.Durable, needsWitness) {
 			return true

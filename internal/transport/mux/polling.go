@@ -14,8 +14,8 @@ import (
 // that a timer wakes runs next, or at worst after those that already wait for the same processor.
 //
 // So while this process is busy, a reader does not wait for the network. It sleeps for a moment and
-// looks at its socket, until there is input. Only the time of a read depends on that, never its
-// result. docs/contributing/scheduling.md has the details.
+// looks at its socket, until there is input. A read then follows, with its usual deadline.
+// docs/contributing/scheduling.md has the details.
 
 const (
 	// pollsPerTurn is how often a reader looks at its socket during one turn of the run queue.
