@@ -357,7 +357,7 @@ func (l *listener) Accept() (net.Conn, error) {
 			n.changed.raise() // a dial may have waited for room
 			takes := l.host.acceptTime
 			n.mu.Unlock()
-			time.Sleep(takes)
+			time.Sleep(takes) //nolint:forbidigo // simulates work, which nothing interrupts
 			return c, nil
 		}
 		wait := l.changed.wait()

@@ -92,6 +92,7 @@ func (m *Mux) acceptNext() (net.Conn, error) {
 // pollWhileBusy returns when mustWait is false, or when this process is not busy.
 func (m *Mux) pollWhileBusy(mustWait func() bool) {
 	for m.cfg.Lag.IsBusy() && mustWait() {
-		time.Sleep(min(m.cfg.Lag.Turn()/pollsPerTurn, base.RoundTrip))
+		pause := min(m.cfg.Lag.Turn()/pollsPerTurn, base.RoundTrip)
+		time.Sleep(pause) //nolint:forbidigo // a timer must wake the reader; mustWait notices a Close
 	}
 }
