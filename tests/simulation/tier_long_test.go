@@ -295,6 +295,7 @@ var sweeps = []func(*testing.T){
 	TestVirtualSingletonSkipsLeavingWaiter,
 	TestVirtualSingletonSurvivesRandomFaults,
 	TestVirtualSlowDisksNeedOneElection,
+	TestVirtualFleetWaitsForASlowLeader, TestVirtualRevokeWithLostRepliesSparesTheNextHolder,
 	TestVirtualSlowStandbyDelaysNoElection,
 	TestVirtualStartSaysWhatItWaitsFor,
 	TestVirtualStartWaitsForItsName,
