@@ -27,6 +27,7 @@ type fleet struct {
 type variant struct {
 	secret  string
 	witness string // the address of a witnessServer
+	clients int    // further members with NoVote; they come last
 }
 
 // startFleet starts a cluster in its own folder and waits until the cluster is healthy.
@@ -36,11 +37,14 @@ func (b *bench) startFleet(ctx context.Context, store, part string) (*fleet, err
 
 // startVariant is startFleet with other settings.
 func (b *bench) startVariant(ctx context.Context, store, part string, v variant) (*fleet, error) {
-	addrs, err := freePorts(members)
+	addrs, err := freePorts(members + v.clients)
 	if err != nil {
 		return nil, err
 	}
-	f := &fleet{folder: filepath.Join(b.folder, part+"-"+store), durable: store == storeDurable, addrs: addrs, seeds: addrs, expect: members, variant: v, procs: make([]*process, members)}
+	f := &fleet{
+		variant: v, folder: filepath.Join(b.folder, part+"-"+store), durable: store == storeDurable,
+		addrs: addrs, seeds: addrs[:members], expect: members, procs: make([]*process, len(addrs)),
+	}
 	if err := mkdir(f.folder); err != nil {
 		return nil, err
 	}
@@ -56,8 +60,8 @@ func (b *bench) startVariant(ctx context.Context, store, part string, v variant)
 // startAll starts all members at once, and waits until they have joined.
 func (f *fleet) startAll(ctx context.Context) error {
 	var joins sync.WaitGroup
-	errs := make([]error, members)
-	for i := range members {
+	errs := make([]error, members+f.clients)
+	for i := range errs {
 		joins.Go(func() { errs[i] = f.start(ctx, i) })
 	}
 	joins.Wait()
@@ -80,7 +84,8 @@ func (f *fleet) launch(i int) (err error) {
 
 func (f *fleet) join(ctx context.Context, i int) error {
 	j := &join{Name: nameOf(i), Bind: f.addrs[i], Peers: f.seeds, Expect: f.expect, Secret: f.secret, Witness: f.witness}
-	if f.durable {
+	j.NoVote = i >= len(f.procs)-f.clients
+	if f.durable && !j.NoVote {
 		j.Dir = filepath.Join(f.folder, j.Name)
 	}
 	_, err := f.procs[i].call(ctx, command{Do: doJoin, Join: j})

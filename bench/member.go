@@ -107,6 +107,7 @@ func (m *member) join(ctx context.Context, j *join) (err error) {
 func joinAs(ctx context.Context, j *join) (*distlock.Cluster, error) {
 	cfg := distlock.Config{
 		Name: j.Name, Bind: j.Bind, Peers: j.Peers, Expect: j.Expect, DataDir: j.Dir, Secret: j.Secret,
+		NoVote:      j.NoVote,
 		JoinTimeout: time.Hour, // ctx ends earlier
 		Logger:      slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelInfo})),
 	}

@@ -52,6 +52,7 @@ type join struct {
 	Dir     string   `json:"dir,omitempty"`
 	Secret  string   `json:"secret,omitempty"`
 	Witness string   `json:"witness,omitempty"`
+	NoVote  bool     `json:"no_vote,omitempty"`
 }
 
 // swarm lists the members that one process simulates. AtOnce of them join concurrently.

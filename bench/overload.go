@@ -48,8 +48,8 @@ func strainNames() (names []string) {
 	return names
 }
 
-// overload measures clusters with a secret under each strain. Each member holds one lock, and takes
-// others one after the other.
+// overload measures three voters and a client with a secret under each strain. Each member holds
+// one lock, and takes others one after the other.
 func (b *bench) overload(ctx context.Context) error {
 	rows := [][]string{{
 		"strain", "store", "for", "scheduling delay", "grants", "median Lock", "in delays", "longest Lock",
@@ -58,7 +58,7 @@ func (b *bench) overload(ctx context.Context) error {
 	for i, name := range b.strains {
 		s := strains[slices.Index(strainNames(), name)]
 		for _, store := range b.stores {
-			f, err := b.startVariant(ctx, store, fmt.Sprint(i, "-", name), variant{secret: benchSecret})
+			f, err := b.startVariant(ctx, store, fmt.Sprint(i, "-", name), variant{secret: benchSecret, clients: 1})
 			if err != nil {
 				return err
 			}
