@@ -142,7 +142,7 @@ func (m *Manager) setPending(what error) {
 
 // linkTimeout returns how long the Manager waits for an answer before it closes a link. The leader
 // may be paused, and a new leader may exist. The timeout grows with failedAttempts, because several
-// failed links suggest that all links are slow. Callers extend the timeout by Config.Lag.
+// failed links suggest that all links are slow. Callers allow for Config.Lag.
 func (m *Manager) linkTimeout(s *sink, failedAttempts int) time.Duration {
 	if s.hasAnswered {
 		return m.timeBase() / 3

@@ -14,10 +14,14 @@ import (
 type countingLink struct {
 	*instant
 	renewals atomic.Int64
+	silent   atomic.Bool // renewals get no answer
 }
 
 func (l *countingLink) Renew(session, attempt uint64) error {
 	l.renewals.Add(1)
+	if l.silent.Load() {
+		return nil
+	}
 	return l.instant.Renew(session, attempt)
 }
 
@@ -93,4 +97,19 @@ func TestABusyProcessRenewsMoreOften(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The session must have time left to find another leader.
+func TestABusyProcessGivesUpASilentLeaderAfterTheTurnsOfOneRenewal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const turn = ttl / 20
+		_, link := openWithTurn(t, turn)
+		link.silent.Store(true)
+		began := time.Now()
+		<-link.Done()
+		// The renewal is sent after about one turn, and the last look at the lag costs another one.
+		if turns := time.Since(began) / turn; turns < renewalHops || turns > renewalHops+3 {
+			t.Errorf("the link was closed after %d turns", turns)
+		}
+	})
 }

@@ -127,13 +127,19 @@ func (s *sink) answered() {
 }
 
 // untilLinkTimeout returns how much longer the Manager waits for an answer on the link of s. The
-// lag extends the timeout by at most maxBackoff at a time, because the lag may end meanwhile.
+// link fails when its timeout has passed, and the lag cannot explain the missing answer either. The
+// two times overlap, because their sum would leave too little of the lease to find another leader.
+// The lag adds at most maxBackoff at a time, because it may end meanwhile.
 func (m *Manager) untilLinkTimeout(s *sink, failedAttempts int) time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	left := s.lastHeard + m.linkTimeout(s, failedAttempts) - m.cfg.Clock.Now()
-	if left > 0 {
+	now := m.cfg.Clock.Now()
+	if left := s.lastHeard + m.linkTimeout(s, failedAttempts) - now; left > 0 {
 		return left
 	}
-	return min(left+m.cfg.Lag.Extension(renewalHops), maxBackoff)
+	awaitedSince := now // a process that was stopped has yet to send its renewal
+	if len(m.attempts) > 0 {
+		awaitedSince = max(s.lastHeard, m.attempts[0].sent)
+	}
+	return min(awaitedSince+m.cfg.Lag.Extension(renewalHops)-now, maxBackoff)
 }
