@@ -91,10 +91,11 @@ type Node struct {
 	led        ledCounters
 	delayed    atomic.Int64 // calls that wait in awaitNextLeader
 
-	session    atomic.Pointer[attachedSession] // nil if there is none
-	jobs       atomic.Pointer[jobs.Runner]
-	listings   leader.Semaphore
-	shortReads chan struct{} // has one element for each running call of askShort
+	session      atomic.Pointer[attachedSession] // nil if there is none
+	jobs         atomic.Pointer[jobs.Runner]
+	listings     leader.Semaphore
+	shortReads   chan struct{} // see maxShortReads
+	endQuestions chan struct{} // see maxEndQuestions
 
 	mu      sync.Mutex // guards the fields below
 	conns   map[*peerConn]*rpc.Conn
@@ -153,7 +154,8 @@ func compose(cfg Config) *Node {
 	n := &Node{
 		Config: cfg, started: gossip.Millis(cfg.Hooks.Now()), changed: make(chan struct{}), conns: make(map[*peerConn]*rpc.Conn),
 		listings: make(leader.Semaphore, leader.MaxListings), shortReads: make(chan struct{}, maxShortReads),
-		leaveBegun: make(chan struct{}), fenceClock: leader.NewFenceClock(cfg.Hooks.Now),
+		endQuestions: make(chan struct{}, maxEndQuestions),
+		leaveBegun:   make(chan struct{}), fenceClock: leader.NewFenceClock(cfg.Hooks.Now),
 	}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.announcer = newAnnouncer(n.Meta, func(m gossip.Meta) { n.Gossip.Update(m) })

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/leader"
@@ -19,11 +18,7 @@ import (
 // answer is lost or the leader changes, Query retries until ctx ends.
 func (n *Node) Query(ctx context.Context, q wire.Query) (leader.Answer, error) {
 	return peers.RetryRead(ctx, n.Peers, func() (leader.Answer, error) {
-		ask := n.askShort
-		if n.IsLeader() { // no connection needs protection, so any number of queries can share a barrier
-			ask = n.AskLeader
-		}
-		body, err := ask(ctx, wire.CallQuery, q.Encode())
+		body, err := n.askShort(ctx, wire.CallQuery, q.Encode())
 		if err != nil {
 			return leader.Answer{}, err
 		}
@@ -34,16 +29,22 @@ func (n *Node) Query(ctx context.Context, q wire.Query) (leader.Answer, error) {
 // The pause between two questions of AwaitGrantEnd doubles within these bounds. A running holder
 // confirms a revocation within one commit, and a dead one takes a whole SessionTTL.
 const (
-	firstEndPause = time.Millisecond
-	lastEndPause  = 250 * time.Millisecond
+	firstEndPause = lastEndPause / 256
+	lastEndPause  = 2 * base.PollInterval
 )
+
+// maxEndQuestions bounds the concurrent questions of AwaitGrantEnd. Thousands of calls may wait for
+// a dead holder, and other reads must not queue behind them.
+const maxEndQuestions = maxShortReads / 2
 
 // AwaitGrantEnd blocks until key has no grant with this fence, not even a revoked one, or until ctx
 // ends. It asks repeatedly, because the log has no operation that waits for a grant by its fence,
 // and voters of an earlier release could not apply a new one.
 func (n *Node) AwaitGrantEnd(ctx context.Context, key string, fence uint64) error {
 	for pause := firstEndPause; ; pause = min(2*pause, lastEndPause) {
-		a, err := n.Query(ctx, wire.Query{Kind: wire.QueryGrant, Key: key, Fence: fence})
+		a, err := inSlot(ctx, n.endQuestions, func() (leader.Answer, error) {
+			return n.Query(ctx, wire.Query{Kind: wire.QueryGrant, Key: key, Fence: fence})
+		})
 		if err != nil || a.Fence != fence {
 			return err
 		}
@@ -114,20 +115,31 @@ func (n *Node) readKeys(ctx context.Context, kind uint8, s wire.Selection) ([]ra
 	return slices.DeleteFunc(locks, func(l raftfsm.LockInfo) bool { return !s.Prefix && l.Key != s.Key }), err
 }
 
-// maxShortReads bounds the concurrent calls of askShort, since they share the session's connection.
+// maxShortReads bounds the concurrent calls of askShort to another process, since they share the
+// session's connection.
 const maxShortReads = 32
 
 // askShort makes one call with a short reply to the leader. It uses the session's connection if
 // there is one, because a dial costs many times more than the call.
 func (n *Node) askShort(ctx context.Context, kind uint8, body []byte) ([]byte, error) {
+	if n.IsLeader() {
+		return n.AskLeader(ctx, kind, body)
+	}
+	return inSlot(ctx, n.shortReads, func() ([]byte, error) {
+		if conn := n.Peers.LeaderConn(); conn != nil {
+			return conn.Call(ctx, kind, body)
+		}
+		return n.AskLeader(ctx, kind, body)
+	})
+}
+
+// inSlot waits for room in slots, and occupies it during call.
+func inSlot[T any](ctx context.Context, slots chan struct{}, call func() (T, error)) (none T, _ error) {
 	select {
-	case n.shortReads <- struct{}{}:
-		defer func() { <-n.shortReads }()
+	case slots <- struct{}{}:
+		defer func() { <-slots }()
+		return call()
 	case <-ctx.Done():
-		return nil, ctx.Err()
+		return none, ctx.Err()
 	}
-	if conn := n.Peers.LeaderConn(); conn != nil {
-		return conn.Call(ctx, kind, body)
-	}
-	return n.AskLeader(ctx, kind, body)
 }

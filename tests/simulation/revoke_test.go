@@ -2,6 +2,7 @@ package simulation_test
 
 import (
 	"errors"
+	"sync"
 	"testing"
 	"time"
 
@@ -43,5 +44,26 @@ func TestVirtualRevokeWithLostRepliesSparesTheNextHolder(t *testing.T) {
 			}
 			w.succeeds(caller.cluster().CheckFence(ctx, "k", held.Fence()))
 		}
+	})
+}
+
+// Each Revoke of a dead holder's grant asks the leader again and again, until the session expires.
+func TestVirtualWaitingRevokesDelayNoOtherRead(t *testing.T) {
+	const rtt, revokes = 20 * time.Millisecond, 1000
+	virtual(t, 1, func(w *world) {
+		held, leader := w.startHolders(), w.leader()
+		caller, dead := w.others(leader)[0], w.others(leader)[1]
+		w.setRTT([]*member{leader}, []*member{caller}, rtt)
+		dead.crash()
+		ctx := w.until(time.Minute)
+		var calls sync.WaitGroup
+		for range revokes {
+			calls.Go(func() { w.succeeds(caller.cluster().Revoke(ctx, dead.cfg.Name, held[dead].Fence())) })
+		}
+		time.Sleep(4 * time.Second)
+		began := time.Now()
+		w.succeeds(caller.cluster().CheckFence(ctx, caller.cfg.Name, held[caller].Fence()))
+		w.wantBetween("CheckFence", time.Since(began), 0, 4*rtt)
+		calls.Wait()
 	})
 }
