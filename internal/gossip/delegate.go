@@ -113,6 +113,7 @@ func (g *Gossip) NotifyLeave(n *memberlist.Node) { g.put(n, Failed) }
 func (g *Gossip) put(n *memberlist.Node, s State) {
 	defer g.cfg.Spawner.Catch(nil)
 	if n.Name == g.node {
+		g.idle.noteActivity() // memberlist has a broadcast about this process
 		return
 	}
 	if isNews := g.members.put(n, s); isNews {

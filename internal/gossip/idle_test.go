@@ -75,3 +75,23 @@ func TestVirtualIdleClientProbesLessOften(t *testing.T) {
 		}
 	})
 }
+
+// Only the sleeping goroutine sends the notice, and a Leave that times out never sends it.
+func TestVirtualLeaveEndsTheSleep(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		const n, leavers = 24, 8
+		w, cluster := newWorld(t, n), wire.NewUUID()
+		defer w.end()
+		for i := range n {
+			w.startIn(cluster, i, nil)
+		}
+		for i := n - leavers; i < n; i++ {
+			time.Sleep(10*time.Second + gossipInterval)
+			began := time.Now()
+			if err := w.procs[i].Leave(probeInterval); err != nil {
+				t.Errorf("p%d after %s: %v", i, time.Since(began), err)
+			}
+			w.close(i)
+		}
+	})
+}
