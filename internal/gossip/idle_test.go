@@ -2,8 +2,10 @@ package gossip
 
 import (
 	"bytes"
+	"context"
 	"net"
 	"runtime"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -92,6 +94,41 @@ func TestVirtualLeaveEndsTheSleep(t *testing.T) {
 				t.Errorf("p%d after %s: %v", i, time.Since(began), err)
 			}
 			w.close(i)
+		}
+	})
+}
+
+// Without UDP, a probe that finds its stream closed costs two handshakes.
+func TestVirtualIdleClientKeepsItsPacketStreams(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		const n, servers = 32, 5
+		w, cluster := newWorld(t, n), wire.NewUUID()
+		defer w.end()
+		var dials atomic.Int64
+		for i := range n {
+			host := w.net.Host(w.ip(i))
+			listener, _, err := host.Listen(":7951")
+			if err != nil {
+				t.Fatal(err)
+			}
+			dial := func(ctx context.Context, addr string) (net.Conn, error) {
+				if i >= servers {
+					dials.Add(1)
+				}
+				return host.Dial(ctx, strings.Replace(addr, ":7950", ":7951", 1))
+			}
+			w.change = func(c *Config) {
+				c.Self.Cluster, c.Self.Open, c.Self.Voter = cluster, true, i < servers
+				c.Packets, c.PacketStreams = nil, PacketStreams{Local: c.Packets.LocalAddr(), Dial: dial, Accept: accept(listener)}
+			}
+			w.startWith(i, 2, w.seeds[:1])
+			time.Sleep(gossipInterval)
+		}
+		time.Sleep(time.Minute)
+		dials.Store(0)
+		time.Sleep(time.Minute)
+		if each := float64(dials.Load()) / (n - servers); each > 3 {
+			t.Errorf("each idle client opens %.1f streams in a minute", each)
 		}
 	})
 }

@@ -88,9 +88,12 @@ const (
 
 	dialTimeout  = base.CallTimeout
 	writeTimeout = base.CallTimeout / 2
-	ackTimeout   = base.CallTimeout   // a stream without an ack is closed after this time
-	idleOut      = 30 * probeInterval // a stream without packets is closed after this time
-	busyFor      = probeInterval      // a stream is not evicted for this time after a packet
+	ackTimeout   = base.CallTimeout // a stream without an ack is closed after this time
+	busyFor      = probeInterval    // a stream is not evicted for this time after a packet
+
+	// A stream without packets is closed after idleOut. That covers two rounds of an idle client's
+	// probes, because each round has another order.
+	idleOut = 30 * clientProbeInterval
 
 	firstRedial = probeInterval / 4 // backoff after a failed dial; doubles up to lastRedial
 	lastRedial  = 2 * probeInterval
