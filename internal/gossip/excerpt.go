@@ -13,8 +13,8 @@ import (
 // fleet. A hub of a crowd therefore keeps the list that memberlist has written last, and answers
 // clients from it. memberlist then gets the client's news as packets.
 //
-// An old entry does no harm, because the client ignores it if it knows a later one. Only the
-// entries of the hubs must be current, because the client finds the leader by them.
+// An excerpt has only entries that are still current, because a new client would believe an old
+// one. If the list lacks such an entry that the client needs, memberlist writes a new list.
 
 // reuseEach is the time for which a written list is reused, for each of its nodes. So the share of
 // a hub's time that goes into writing lists is the same for each size.
@@ -97,37 +97,33 @@ func (t *transport) merge(n filter.Node, self string) {
 // excerpt returns the nodes of list that reader needs. It returns nil if reader needs all nodes, or
 // if list is too old for it.
 func (t *table) excerpt(list *writtenList, reader Meta) (nodes []filter.Node) {
-	for name := range t.nodesFor(reader) {
-		n, isWritten := list.nodes[name]
-		if t.needsLaterEntry(reader, name, n) {
-			return nil
-		}
-		if isWritten {
-			nodes = append(nodes, n)
-		}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	own := t.rows[reader.Instance.String()]
+	mustRefute := own != nil && own.State != Alive
+	if t.sendsAllTo(reader) || mustRefute || !list.isCurrent(t.self) {
+		return nil
+	}
+	needed, others := t.neededBy(reader), t.othersFor(reader, list.isCurrent)
+	if len(others) < maxOthers || slices.ContainsFunc(needed, func(r *row) bool { return !list.isCurrent(r.Meta) }) {
+		return nil
+	}
+	nodes = append(nodes, list.nodes[t.self.Instance.String()])
+	for _, r := range append(needed, others...) {
+		nodes = append(nodes, list.nodes[r.Instance.String()])
+	}
+	if n, isWritten := list.nodes[reader.Instance.String()]; isWritten { // it may be a suspect there
+		nodes = append(nodes, n)
 	}
 	return nodes
 }
 
-// needsLaterEntry reports whether reader must learn more of the node name than entry says. entry is
-// zero if the list lacks the node.
-func (t *table) needsLaterEntry(reader Meta, name string, entry filter.Node) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	isCurrent := func(m Meta) bool {
-		written, err := decodeMeta(entry.Meta)
-		return err == nil && written == m && entry.State == memberlist.StateAlive
-	}
-	switch r := t.rows[name]; {
-	case name == t.self.Instance.String():
-		return !isCurrent(t.self)
-	case r == nil:
+// isCurrent reports whether l has the process m as alive, and with this metadata.
+func (l *writtenList) isCurrent(m Meta) bool {
+	entry, isWritten := l.nodes[m.Instance.String()]
+	if !isWritten || entry.State != memberlist.StateAlive {
 		return false
-	case r.Instance == reader.Instance: // it must refute its failure
-		return r.State != Alive
-	case t.isHub(r.Meta):
-		return !isCurrent(r.Meta)
-	default: // it must find a duplicate of itself
-		return entry.Name == "" && sameNameOrServer(reader, r.Meta)
 	}
+	written, err := decodeMeta(entry.Meta)
+	return err == nil && written == m
 }

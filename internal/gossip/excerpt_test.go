@@ -1,10 +1,12 @@
 package gossip
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/gossip/filter"
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/hashicorp/memberlist"
@@ -76,5 +78,70 @@ func TestVirtualHubOfACrowdReusesItsList(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// hubOfCrowd returns the table of a voter, its clients, and the list that it has written of them.
+func hubOfCrowd() (hub *table, clients []Meta, list *writtenList) {
+	self := meta("hub")
+	self.Voter = true
+	hub = newTable(self, nil)
+	clients = addClients(hub, "early", crowd, Alive)
+	list = &writtenList{nodes: map[string]filter.Node{}}
+	for _, m := range append(clients, self) {
+		list.nodes[m.Instance.String()] = filter.Node{Name: m.Instance.String(), Meta: m.encode()}
+	}
+	return hub, clients, list
+}
+
+func addClients(hub *table, prefix string, n int, s State) (clients []Meta) {
+	for i := range n {
+		clients = append(clients, meta(fmt.Sprint(prefix, i)))
+		hub.put(node(clients[i]), s)
+	}
+	return clients
+}
+
+// With fewer other clients, the reader would take its list for the whole fleet.
+func TestExcerptHasEnoughOtherClients(t *testing.T) {
+	for _, late := range []State{Alive, Left} {
+		hub, _, list := hubOfCrowd()
+		addClients(hub, "late", 3*crowd, late)
+		short := 0
+		for range 1000 {
+			if len(hub.excerpt(list, meta("reader"))) != 1+maxOthers {
+				short++
+			}
+		}
+		if short > 0 {
+			t.Errorf("the later clients are %s: %d of 1,000 excerpts lack clients", late, short)
+		}
+	}
+}
+
+// A new process knows no later entry, so it believes an old one.
+func TestExcerptHasNoOldEntry(t *testing.T) {
+	for name, c := range map[string]func(written, reader *Meta){
+		"a client that has led": func(written, _ *Meta) { written.Voter, written.Leader = true, true },
+		"a duplicate that had not announced its server": func(written, reader *Meta) {
+			reader.Durable, reader.Server = true, written.Server
+			clear(written.Server[:])
+		},
+	} {
+		hub, clients, list := hubOfCrowd()
+		written, reader := clients[0], meta("reader")
+		c(&written, &reader)
+		old := filter.Node{Name: written.Instance.String(), Meta: written.encode()}
+		list.nodes[old.Name] = old
+		for range 200 {
+			nodes := hub.excerpt(list, reader)
+			if slices.ContainsFunc(nodes, func(n filter.Node) bool { return n.Name == old.Name }) {
+				t.Errorf("%s: the excerpt has its old entry", name)
+				break
+			}
+			if needsNewList := reader.Durable; (nodes == nil) != needsNewList {
+				t.Fatalf("%s: the excerpt has %d nodes", name, len(nodes))
+			}
+		}
 	}
 }

@@ -208,38 +208,41 @@ func (t *table) metaOf(node string) (m Meta) {
 func (t *table) nodesFor(reader Meta) map[string]bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.isHub(reader) || !t.isLargeFleet() {
+	if t.sendsAllTo(reader) {
 		return nil
 	}
 	nodes := map[string]bool{t.self.Instance.String(): true, reader.Instance.String(): true}
-	others := 0
-	for _, r := range t.candidatesFor(reader) {
-		if !r.isPresent() || nodes[r.Instance.String()] {
-			continue
-		}
-		if !t.isHub(r.Meta) && !sameNameOrServer(reader, r.Meta) {
-			if others == maxOthers {
-				continue
-			}
-			others++
-		}
+	others := t.othersFor(reader, func(Meta) bool { return true })
+	for _, r := range append(t.neededBy(reader), others...) {
 		nodes[r.Instance.String()] = true
 	}
 	return nodes
 }
 
-// candidatesFor returns rows that include the hubs, the duplicates of reader, and enough random
-// others. It avoids a visit of each row of a crowd. t.mu must be held.
+// sendsAllTo reports whether reader gets the whole list in an exchange. t.mu must be held.
+func (t *table) sendsAllTo(reader Meta) bool { return t.isHub(reader) || !t.isLargeFleet() }
+
+// isNeededBy reports whether reader must list m. t.mu must be held.
+func (t *table) isNeededBy(reader, m Meta) bool { return t.isHub(m) || sameNameOrServer(reader, m) }
+
+// neededBy returns the hubs and the duplicates of reader. t.mu must be held.
+func (t *table) neededBy(reader Meta) (rows []*row) {
+	for _, r := range t.candidatesFor(reader) {
+		isPeer := r.isPresent() && r.Instance != reader.Instance
+		if isPeer && t.isNeededBy(reader, r.Meta) && !slices.Contains(rows, r) {
+			rows = append(rows, r)
+		}
+	}
+	return rows
+}
+
+// candidatesFor returns rows that include the hubs and the duplicates of reader. It avoids a visit
+// of each row of a crowd. t.mu must be held.
 func (t *table) candidatesFor(reader Meta) []*row {
 	if t.living < crowd || !t.hasServers() {
-		all := slices.Clone(t.sorted)
-		rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
-		return all
+		return t.sorted
 	}
 	rows := append(slices.Collect(maps.Keys(t.inRaft)), t.instances(reader.Name)...)
-	for range 2 * maxOthers * len(t.sorted) / t.living { // some draws find a dead row, or one twice
-		rows = append(rows, t.sorted[rand.IntN(len(t.sorted))])
-	}
 	if reader.Durable { // only a copied DataDir gives another name the same server ID
 		for _, r := range t.sorted {
 			if r.Server == reader.Server {
@@ -248,6 +251,32 @@ func (t *table) candidatesFor(reader Meta) []*row {
 		}
 	}
 	return rows
+}
+
+// othersFor returns maxOthers random clients that are usable, or all if there are no more. With
+// fewer, reader takes its list for the whole fleet. t.mu must be held.
+func (t *table) othersFor(reader Meta, usable func(Meta) bool) (rows []*row) {
+	for r := range t.drawRows {
+		isOther := r.isPresent() && !t.isNeededBy(reader, r.Meta)
+		if isOther && !slices.Contains(rows, r) && usable(r.Meta) {
+			rows = append(rows, r)
+		}
+		if len(rows) == maxOthers {
+			break
+		}
+	}
+	return rows
+}
+
+// drawRows yields random rows, and then all rows, because the draws miss some. Unlike a shuffle, it
+// costs little if the caller stops early. t.mu must be held.
+func (t *table) drawRows(yield func(*row) bool) {
+	for range t.sorted {
+		if !yield(t.sorted[rand.IntN(len(t.sorted))]) {
+			return
+		}
+	}
+	slices.Values(t.sorted)(yield)
 }
 
 // A client sends its updates to few peers. So after a change of its list, a hub exchanges lists
