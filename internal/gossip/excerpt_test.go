@@ -145,3 +145,29 @@ func TestExcerptHasNoOldEntry(t *testing.T) {
 		}
 	}
 }
+
+func TestFailedReaderGetsANewList(t *testing.T) {
+	hub, clients, list := hubOfCrowd()
+	for _, s := range []State{Alive, Failed} {
+		hub.put(node(clients[0]), s)
+		if isReused := hub.excerpt(list, clients[0]) != nil; isReused != (s == Alive) {
+			t.Errorf("the reader is %s: reused is %t", s, isReused)
+		}
+	}
+}
+
+func TestHubOfACrowdListsChangesOfServersAtOnce(t *testing.T) {
+	hub, clients, _ := hubOfCrowd()
+	hub.self.Open = true
+	m := clients[0]
+	for _, m.Standby = range []bool{true, false} {
+		hub.list() // caches the list
+		isNews := hub.put(node(m), Alive)
+		if isListed := slices.ContainsFunc(hub.list(), func(o Member) bool { return o.Meta == m }); !isNews || !isListed {
+			t.Errorf("Standby becomes %t: news is %t, listed is %t", m.Standby, isNews, isListed)
+		}
+	}
+	if hub.put(node(m), Left) {
+		t.Error("the change of a client is news")
+	}
+}

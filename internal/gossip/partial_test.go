@@ -42,3 +42,15 @@ func TestFoundersAreListedWhileDeadVotersAre(t *testing.T) {
 		t.Error("the voters of the cluster that this process has joined again do not count")
 	}
 }
+
+func TestClientTakesTheSizeOnlyFromTheAnswerOfAHub(t *testing.T) {
+	tab, hub, other := newTable(meta("client"), nil), meta("hub"), meta("other")
+	hub.Voter = true
+	tab.put(node(hub), Alive)
+	tab.put(node(other), Alive)
+	tab.answeredWithSize(hub.Instance.String(), 300)
+	tab.answeredWithSize(other.Instance.String(), 900)
+	if got := tab.size(); got != 300 {
+		t.Errorf("the size is %d, want 300", got)
+	}
+}
