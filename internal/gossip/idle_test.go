@@ -2,8 +2,10 @@ package gossip
 
 import (
 	"bytes"
+	"context"
 	"net"
 	"runtime"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -72,6 +74,61 @@ func TestVirtualIdleClientProbesLessOften(t *testing.T) {
 		time.Sleep(2 * base.GossipDelay)
 		if got := see(client.Gossip); got != "p0 failed, p1 alive" {
 			t.Errorf("the client lists %s", got)
+		}
+	})
+}
+
+// Only the sleeping goroutine sends the notice, and a Leave that times out never sends it.
+func TestVirtualLeaveEndsTheSleep(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		const n, leavers = 24, 8
+		w, cluster := newWorld(t, n), wire.NewUUID()
+		defer w.end()
+		for i := range n {
+			w.startIn(cluster, i, nil)
+		}
+		for i := n - leavers; i < n; i++ {
+			time.Sleep(10*time.Second + gossipInterval)
+			began := time.Now()
+			if err := w.procs[i].Leave(probeInterval); err != nil {
+				t.Errorf("p%d after %s: %v", i, time.Since(began), err)
+			}
+			w.close(i)
+		}
+	})
+}
+
+// Without UDP, a probe that finds its stream closed costs two handshakes.
+func TestVirtualIdleClientKeepsItsPacketStreams(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		const n, servers = 32, 5
+		w, cluster := newWorld(t, n), wire.NewUUID()
+		defer w.end()
+		var dials atomic.Int64
+		for i := range n {
+			host := w.net.Host(w.ip(i))
+			listener, _, err := host.Listen(":7951")
+			if err != nil {
+				t.Fatal(err)
+			}
+			dial := func(ctx context.Context, addr string) (net.Conn, error) {
+				if i >= servers {
+					dials.Add(1)
+				}
+				return host.Dial(ctx, strings.Replace(addr, ":7950", ":7951", 1))
+			}
+			w.change = func(c *Config) {
+				c.Self.Cluster, c.Self.Open, c.Self.Voter = cluster, true, i < servers
+				c.Packets, c.PacketStreams = nil, PacketStreams{Local: c.Packets.LocalAddr(), Dial: dial, Accept: accept(listener)}
+			}
+			w.startWith(i, 2, w.seeds[:1])
+			time.Sleep(gossipInterval)
+		}
+		time.Sleep(time.Minute)
+		dials.Store(0)
+		time.Sleep(time.Minute)
+		if each := float64(dials.Load()) / (n - servers); each > 3 {
+			t.Errorf("each idle client opens %.1f streams in a minute", each)
 		}
 	})
 }
