@@ -4,7 +4,8 @@
 //
 // A [Replica] is one server of one Raft group. [Start] puts these layers around Raft:
 //
-//	network:   transport, currentTermOnly, validator, durableTransport, pools, Streams
+//	network:   restingTransport, transport, currentTermOnly, validator, durableTransport,
+//	           pools, Streams
 //	log:       lateEntryFilter, configurations, store.CacheRecent, parallelLog, failStop, store.Store
 //	snapshots: configurations, failStop, the snapshots of package store
 //	state:     failStop, measuredFSM, raftfsm.FSM
@@ -45,6 +46,9 @@
 // resigns after 1 s. Both times grow with the lag of the process. A founder or a sole voter does
 // not wait ([Replica.CampaignNow]), and neither does a follower whose leader's process is gone
 // ([Replica.SuspectGone]).
+//
+// Three files only save time: rank.go orders the campaigns, warmstreams.go opens their streams
+// beforehand, and sparefollowers.go sends fewer requests to followers that no commit waits for.
 //
 // # Several groups
 //

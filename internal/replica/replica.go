@@ -135,7 +135,8 @@ func Start(cfg Config, bootstrap *raft.Configuration) (r *Replica, err error) {
 		r.confs.changed = r.Changes
 		fsm := r.store.FSM(&measuredFSM{FSM: r.FSM, applied: r.compactIfDue})
 		filtered := lateEntryFilter{r.confs.Log(), &r.proposer}
-		r.Raft, err = raft.NewRaft(conf, fsm, caughtLog{filtered, cfg.Spawner}, r.parallel, r.confs.Snapshots(), caughtTransport{r.transport, cfg.Spawner})
+		trans := caughtTransport{restingTransport{r.transport, r}, cfg.Spawner}
+		r.Raft, err = raft.NewRaft(conf, fsm, caughtLog{filtered, cfg.Spawner}, r.parallel, r.confs.Snapshots(), trans)
 		r.running.Store(r.Raft)
 		return err
 	})

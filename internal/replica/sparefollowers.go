@@ -1,0 +1,40 @@
+package replica
+
+import (
+	"time"
+
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/hashicorp/raft"
+)
+
+// A commit needs only the fastest majority. But Raft also sends each entry to the other followers
+// as soon as it can, and each request costs two processes a wake-up, and one of them a disk write.
+//
+// So a follower that confirms only committed entries rests until spareInterval after that request.
+// Its next request has all the entries of the meantime. The followers of the majority never rest.
+// If one of them stalls, one commit waits for the end of the rest, and the two change places.
+
+// spareInterval is the least time between two requests to a follower that no commit waits for. It
+// has no effect if a request takes longer anyway, or if entries are rarer.
+const spareInterval = base.RoundTrip / 5
+
+// restingTransport makes the followers rest that the last commit has not needed.
+type restingTransport struct {
+	raftTransport
+	replica *Replica
+}
+
+func (t restingTransport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	sent := time.Now()
+	err := t.raftTransport.AppendEntries(id, addr, req, resp)
+	if err == nil && resp.Success && t.areCommitted(req.Entries) {
+		t.replica.sleep(spareInterval - time.Since(sent))
+	}
+	return err
+}
+
+// areCommitted reports whether there are entries, and all of them are committed.
+func (t restingTransport) areCommitted(entries []*raft.Log) bool {
+	running := t.replica.running.Load()
+	return running != nil && len(entries) > 0 && entries[len(entries)-1].Index <= running.CommitIndex()
+}
