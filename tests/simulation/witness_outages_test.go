@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -339,4 +340,43 @@ func TestVirtualALeaderLeavesAtTheStartOfAnOutage(t *testing.T) {
 		s.stopPods(w.leader())
 		w.wantBetween("Leave", time.Since(began), 0, 3*time.Second)
 	})
+}
+
+func TestVirtualLockNamesAWitnessThatIsDown(t *testing.T) {
+	for _, hangs := range []bool{false, true} {
+		t.Run(fmt.Sprint("hangs ", hangs), func(t *testing.T) {
+			withWitnessSeeds(t, 1, func(w witnessed) {
+				w.deploy(7, withStore(w.store))
+				time.Sleep(10 * time.Second)
+				if hangs {
+					w.store.Hang()
+				} else {
+					w.store.Fail()
+				}
+				var callers sync.WaitGroup
+				for _, m := range w.members {
+					callers.Go(func() { m.wantErrorsNameWitness(3 * defaultTimeout) })
+				}
+				callers.Wait()
+			})
+		})
+	}
+}
+
+// wantErrorsNameWitness takes locks for so long. Some calls must fail, and each must say why.
+func (m *member) wantErrorsNameWitness(lasts time.Duration) {
+	failures := 0
+	for began := time.Now(); time.Since(began) < lasts; time.Sleep(100 * time.Millisecond) {
+		_, err := m.cluster().Lock(m.w.until(time.Second), fmt.Sprint(m.cfg.Name, time.Since(began)))
+		if err == nil {
+			continue
+		}
+		failures++
+		if !errors.Is(err, distlock.ErrNoQuorum) || !strings.Contains(err.Error(), "witness") {
+			m.w.errorf("%s: %v", m.cfg.Name, err)
+		}
+	}
+	if failures == 0 {
+		m.w.errorf("%s gets locks without the witness", m.cfg.Name)
+	}
 }

@@ -20,6 +20,8 @@ type Outage struct {
 	Rejected    bool     // needed processes reject this one; Advice begins with that
 	Unaccounted []string // see Gone; set in place of Missing if the cluster is not open
 	Advice      string   // the operator's next step
+
+	WitnessDown bool // a voter that answers cannot use the witness
 }
 
 // BeforeOpening returns the Outage of a process whose cluster is not open.
@@ -70,6 +72,8 @@ func (p Process) NoLeader(o Outage) string {
 		return join(o.Advice, text+" that this process can reach")
 	case o.Voters == 0:
 		return join(text, o.Advice)
+	case len(o.Missing) == 0 && o.WitnessDown: // this process has yet to read the witness itself
+		return join(text, "a voter reports that its calls of the witness fail")
 	case len(o.Missing) == 0:
 		return text
 	}

@@ -115,6 +115,7 @@ func (b *Backend) outageOf(voters []gossip.Member, all int, answers func(gossip.
 		if missing := b.describeMissing(m, false); missing.Restarted || missing.DiskHangs || !answers(m) {
 			add(m, missing)
 		}
+		o.WitnessDown = o.WitnessDown || m.WitnessDown && answers(m)
 	}
 	o.Answering = all - len(o.Missing)
 	if len(o.Missing) > 0 {
