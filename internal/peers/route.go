@@ -142,12 +142,9 @@ func (ps *Peers) reach(ctx context.Context, server wire.UUID, h rpc.Handler, gon
 				next.Reset(0)
 			}
 		case <-next.C:
-			if direct.accepted.Load() {
-				continue // a failure of the handshake starts the timer again
-			}
 			// The server in whose queue this process waits will say whether this one still leads.
 			awaitsTurn := direct.gone.Load() && !direct.named.Load() && time.Since(began) < ps.QueueDelay()
-			if len(relays) > 0 && !awaitsTurn {
+			if len(relays) > 0 && !direct.accepted.Load() && !awaitsTurn {
 				via := relays[0]
 				relays = relays[1:]
 				try(func() route { return ps.dialRelay(ctx, via, server) })

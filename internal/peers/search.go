@@ -21,7 +21,8 @@ import (
 //
 // A voter that does not know the next leader delays its reply until it does (see package node). All
 // processes search when a leader dies, and with that delay they need not poll the voters. They
-// ask the voters in the order in which those campaign, so one handshake is usually enough.
+// ask the voters in the order of their IDs. Voters with equal logs campaign in that order, so one
+// handshake is usually enough.
 const (
 	// nextRetry is the first pause before the next member is asked. It doubles up to maxRetry.
 	nextRetry = base.PollInterval
@@ -97,7 +98,7 @@ func (ps *Peers) Connect(ctx context.Context, sink wire.Sink, accept func(wire.L
 		return nil
 	}
 	ps.mu.Lock()
-	ps.last, ps.lastTerm = k.server, k.term
+	ps.last = k
 	ps.mu.Unlock()
 	ps.linked.Store(k)
 	ps.host.Go(func() { ps.watchLink(k) }) // ends with the link
@@ -139,14 +140,15 @@ func search[T any](ctx context.Context, ps *Peers, ask func(context.Context, wir
 	}
 	began, was, pause := time.Now(), ps.LeaderState(), nextRetry+ps.askInterval()
 	ps.mu.Lock()
-	lost := ps.last // if it is silent, it is probably paused or gone
+	lost := ps.last.server                                           // if it is silent, it is probably paused or gone
+	lastChance := ps.last.renewedAt().Add(ps.cfg.SessionTTL * 2 / 3) // the lease is 4/5
 	ps.mu.Unlock()
 	var named wire.UUID // the leader that a member has named
 	// askNext asks the likeliest member that is due. It returns the time until its next call.
 	askNext := func() time.Duration {
 		var waitUntil time.Time
 		for server, q := range asked {
-			if until := q.began.Add(ps.patience(q)); q.pending > 0 && server != lost && until.After(waitUntil) {
+			if until := q.began.Add(ps.patience(q, lastChance)); q.pending > 0 && server != lost && until.After(waitUntil) {
 				waitUntil = until
 			}
 		}
@@ -240,9 +242,13 @@ type leaderProbe struct {
 // isQueued reports whether the last call waits for its turn at the member.
 func (q *leaderProbe) isQueued() bool { return q.pending > 0 && q.last.accepted.Load() }
 
-// patience returns how long the last call of q keeps a search from asking other members.
-func (ps *Peers) patience(q *leaderProbe) time.Duration {
+// patience returns how long the last call of q keeps a search from asking other members. A wait
+// in a queue ends at lastChance, when another member could just save the session, because this one
+// may be paused.
+func (ps *Peers) patience(q *leaderProbe, lastChance time.Time) time.Duration {
 	switch {
+	case q.isQueued() && q.began.Before(lastChance):
+		return min(ps.queueTime(), lastChance.Sub(q.began))
 	case q.isQueued():
 		return ps.queueTime()
 	case q.pending > 0 && q.last.gone.Load(): // gossip may list many such voters after an update
@@ -292,7 +298,7 @@ func (ps *Peers) linkTo(ctx context.Context, server wire.UUID, sink wire.Sink, a
 	k.server, k.via = server, via
 	k.Use(conn)
 	ps.mu.Lock()
-	call := wire.LeaderCall{LastLeader: ps.last, Term: ps.lastTerm}
+	call := wire.LeaderCall{LastLeader: ps.last.server, Term: ps.last.term}
 	ps.mu.Unlock()
 	call.Seen = ps.Fences.Latest()
 	var reply wire.LeaderReply
@@ -416,8 +422,7 @@ func (ps *Peers) watchLink(k *RemoteLink) {
 }
 
 // leaderCandidates lists servers to ask, the likeliest first: the leader as far as this process
-// knows, the last one that it was connected to, and the other voters in the order in which they
-// campaign (see package replica).
+// knows, the last one that it was connected to, and the other voters in the order of their IDs.
 func (ps *Peers) leaderCandidates() []wire.UUID {
 	leader, _ := ps.KnownLeader()
 	cluster := ps.host.ClusterID()
@@ -435,5 +440,5 @@ func (ps *Peers) leaderCandidates() []wire.UUID {
 		voters = slices.Collect(maps.Keys(ps.addrs.entries))
 		rand.Shuffle(len(voters), func(i, j int) { voters[i], voters[j] = voters[j], voters[i] })
 	}
-	return append([]wire.UUID{leader, ps.last}, voters...)
+	return append([]wire.UUID{leader, ps.last.server}, voters...)
 }

@@ -129,6 +129,7 @@ func TestVirtualNewProcessesWaitBesideSilentVoters(t *testing.T) {
 		case 0:
 			w.net.Partition([]string{old[0].ip, old[1].ip, old[2].ip})
 		case 1:
+			seen = "connects but does not answer"
 			for _, m := range old {
 				m.pause()
 			}

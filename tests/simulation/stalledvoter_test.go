@@ -9,13 +9,10 @@ import (
 	"github.com/godistlock/distlock/internal/harness/fixture"
 )
 
-// stall makes m deaf for a minute. Unlike with pause, its machine still accepts connections.
-func (m *member) stall() { m.w.net.SetInputDelay(m.ip, time.Minute) }
-
 // Two of five voters stall: the leader, and the voter that clients ask first. UDP is blocked, so no
 // news ends a client's wait in that voter's queue. The client must ask another voter in time.
 func TestVirtualFleetPassesAStalledVoter(t *testing.T) {
-	virtualSeeds(t, []uint64{1, 2, 3, 4, 5, 6}, func(w *world) {
+	virtual(t, 6, func(w *world) {
 		const voters = 5
 		w.add(20, func(m *member) {
 			m.cfg.SessionTTL, m.cfg.Expect, m.cfg.Voters, m.cfg.NoVote = fixture.DefaultSessionTTL, 3, voters, m.i >= voters
@@ -29,8 +26,10 @@ func TestVirtualFleetPassesAStalledVoter(t *testing.T) {
 			x, y := a.ownNode().Identity.ServerID(), b.ownNode().Identity.ServerID()
 			return bytes.Compare(x[:], y[:])
 		})
-		first.stall()
-		leader.stall()
+		first.pause()
+		leader.pause()
+		defer first.thaw()
+		defer leader.thaw()
 		time.Sleep(2 * fixture.DefaultSessionTTL)
 		for _, l := range held {
 			if err := l.Err(); err != nil {

@@ -112,7 +112,8 @@ func (n *Net) setPartitioned(partitioned bool, pairs ...[2]string) {
 
 // Freeze stops a host's sockets until Thaw, as if its process were paused. The host cannot send,
 // receive, read or accept. Its goroutines keep running, so socket deadlines still expire. Packets
-// from the host are lost, and packets to it are queued.
+// from the host are lost, and packets to it are queued. A dial to it succeeds, because a kernel
+// completes that without the process.
 func (n *Net) Freeze(ip string) { n.setFrozen(ip, true) }
 
 // Thaw resumes a frozen host.

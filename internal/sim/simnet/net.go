@@ -234,7 +234,7 @@ func (h *host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 		case ctx.Err() != nil:
 			n.mu.Unlock()
 			return fail(ctx.Err())
-		case !n.passable(h, target) || !n.passable(target, h):
+		case h.frozen || n.link(h.ip, target.ip).partitioned || n.link(target.ip, h.ip).partitioned:
 			wait, arrived = n.changed.wait(), false
 		case !arrived:
 			trip, arrived = n.link(h.ip, target.ip).sample()+n.link(target.ip, h.ip).sampleInput(h), true
