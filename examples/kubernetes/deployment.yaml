@@ -115,7 +115,7 @@ spec:
         config.linkerd.io/skip-inbound-ports: "7950,8090"
         config.linkerd.io/skip-outbound-ports: "7950"
     spec:
-      terminationGracePeriodSeconds: 45 # preStop 5 + requests 20 + Leave 15 + margin
+      terminationGracePeriodSeconds: 45 # preStop 5 + timeout of LeaveWhenDone, up to 35 + margin
       serviceAccountName: shop
       automountServiceAccountToken: true
       enableServiceLinks: false
