@@ -13,6 +13,9 @@ import (
 // So a follower that confirms only committed entries rests until spareInterval after that request.
 // Its next request has all the entries of the meantime. The followers of the majority never rest.
 // If one of them stalls, one commit waits for the end of the rest, and the two change places.
+//
+// The follower with the lowest ID never rests either. All processes ask it first after the leader's
+// death, and a shorter log would cost it the election, and each of them a second handshake.
 
 // spareInterval is the least time between two requests to a follower that no commit waits for. It
 // has no effect if a request takes longer anyway, or if entries are rarer.
@@ -27,7 +30,7 @@ type restingTransport struct {
 func (t restingTransport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	sent := time.Now()
 	err := t.raftTransport.AppendEntries(id, addr, req, resp)
-	if err == nil && resp.Success && t.areCommitted(req.Entries) {
+	if err == nil && resp.Success && t.areCommitted(req.Entries) && !t.campaignsFirst(id) {
 		t.replica.sleep(spareInterval - time.Since(sent))
 	}
 	return err
@@ -37,4 +40,10 @@ func (t restingTransport) AppendEntries(id raft.ServerID, addr raft.ServerAddres
 func (t restingTransport) areCommitted(entries []*raft.Log) bool {
 	running := t.replica.running.Load()
 	return running != nil && len(entries) > 0 && entries[len(entries)-1].Index <= running.CommitIndex()
+}
+
+// campaignsFirst reports whether id would be the first to campaign if all logs were equal.
+func (t restingTransport) campaignsFirst(id raft.ServerID) bool {
+	voters := t.replica.voters()
+	return hasServer(voters, id) && new(candidates).rank(voters, id, t.replica.id()) == 0
 }

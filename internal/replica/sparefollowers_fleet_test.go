@@ -1,7 +1,9 @@
 package replica_test
 
 import (
+	"cmp"
 	"net/netip"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -20,7 +22,8 @@ type unevenFleet struct {
 	fast, slow string // the followers' IP addresses
 }
 
-func startUnevenFleet(t *testing.T) unevenFleet {
+// startUnevenFleet slows the follower that has this place in the order of the IDs.
+func startUnevenFleet(t *testing.T, slow int) unevenFleet {
 	t.Helper()
 	ipOf := func(n *nodetest.Node) string { return netip.MustParseAddrPort(n.Config.Addr).Addr().String() }
 	network := simnet.New(1)
@@ -28,7 +31,10 @@ func startUnevenFleet(t *testing.T) unevenFleet {
 	lead, term := fleet.Leader(t)
 	time.Sleep(5 * time.Second) // the first start has ended
 	followers := fleet.Others(lead)
-	f := unevenFleet{network, term, ipOf(followers[0]), ipOf(followers[1])}
+	slices.SortFunc(followers, func(a, b *nodetest.Node) int {
+		return cmp.Compare(a.Identity.ServerID().String(), b.Identity.ServerID().String())
+	})
+	f := unevenFleet{network, term, ipOf(followers[1-slow]), ipOf(followers[slow])}
 	network.SetDelays(simnet.DefaultDelay, 0)
 	network.SetDelay(f.slow, ipOf(lead), simnet.DefaultDelay*3/2, 0)
 	return f
@@ -47,29 +53,41 @@ func (f unevenFleet) commit(t *testing.T, n int) (longest time.Duration) {
 	return longest
 }
 
+// requestsToSlow commits n entries, and counts the requests that the slower follower gets.
+func (f unevenFleet) requestsToSlow(t *testing.T, n int) int {
+	t.Helper()
+	var requests atomic.Int64
+	f.network.Tap(func(x simnet.Write) (int, simnet.Action) {
+		if x.Kind == wire.KindRaft && x.To == f.slow {
+			requests.Add(1)
+		}
+		return len(x.Data), simnet.Deliver
+	})
+	if longest := f.commit(t, n); longest > time.Millisecond {
+		t.Errorf("a commit took %s", longest)
+	}
+	return int(requests.Load())
+}
+
 func TestVirtualASpareFollowerGetsFewRequests(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		const entries = 200
-		f := startUnevenFleet(t)
-		var requests atomic.Int64
-		f.network.Tap(func(x simnet.Write) (int, simnet.Action) {
-			if x.Kind == wire.KindRaft && x.To == f.slow {
-				requests.Add(1)
-			}
-			return len(x.Data), simnet.Deliver
-		})
-		if longest := f.commit(t, entries); longest > time.Millisecond {
-			t.Errorf("a commit took %s", longest)
+		if n := startUnevenFleet(t, 1).requestsToSlow(t, 200); n == 0 || n > 40 {
+			t.Errorf("%d requests for 200 entries", n)
 		}
-		if n := requests.Load(); n == 0 || n > entries/5 {
-			t.Errorf("the slower follower got %d requests for %d entries", n, entries)
+	})
+}
+
+func TestVirtualTheLikelySuccessorIsNoSpareFollower(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		if n := startUnevenFleet(t, 0).requestsToSlow(t, 200); n < 150 {
+			t.Errorf("%d requests for 200 entries", n)
 		}
 	})
 }
 
 func TestVirtualASpareFollowerTakesOverSoon(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		f := startUnevenFleet(t)
+		f := startUnevenFleet(t, 1)
 		f.commit(t, 20)
 		f.network.Isolate(f.fast)
 		if took := f.commit(t, 1); took > 6*time.Millisecond {

@@ -235,6 +235,7 @@ var sweeps = []func(*testing.T){
 	TestVirtualLeavingHolderAndNewPods,
 	TestVirtualLeavingVotersAreReplacedFirst,
 	TestVirtualListsWithoutTheirOwnerMoveNoVote,
+	TestVirtualLockNamesAWitnessThatIsDown,
 	TestVirtualLogKeepsTheTimeOfAFailure,
 	TestVirtualLogOfEmptyDirectoriesComesSoon,
 	TestVirtualLoggersThatBlockOrAskBack,
