@@ -14,7 +14,8 @@ import (
 )
 
 // maxReplyDelay is the longest delay in awaitNextLeader. The reply must arrive before the call's
-// timeout.
+// timeout. Both grow with the lag, because the election does, and an early reply costs the caller
+// another handshake.
 const maxReplyDelay = base.CallTimeout / 2
 
 // replySpacing is the average time between two delayed replies. The next leader then gets about a
@@ -112,7 +113,7 @@ func (p *peerConn) Closed(c *rpc.Conn) {
 func (n *Node) awaitNextLeader(ctx context.Context, lastLeader wire.UUID, lastTerm uint64) *leader.Term {
 	n.delayed.Add(1)
 	defer n.delayed.Add(-1)
-	ctx, cancel := context.WithTimeout(ctx, maxReplyDelay)
+	ctx, cancel := context.WithTimeout(ctx, maxReplyDelay+n.Peers.Backoff())
 	defer cancel()
 	for waited := false; ; waited = true {
 		changed := n.Changed()

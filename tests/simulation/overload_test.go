@@ -1,6 +1,7 @@
 package simulation_test
 
 import (
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -121,7 +122,7 @@ func TestVirtualBusyProcessesKeepTheirLocksThroughAFailover(t *testing.T) {
 	virtual(t, 3, func(w *world) {
 		held, leader := w.startHolders(), w.leader()
 		for _, m := range w.members {
-			m.overload(150 * time.Millisecond)
+			m.overload(200 * time.Millisecond)
 		}
 		time.Sleep(3 * time.Second)
 		sleepUpTo(w.rng, 2*time.Second)
@@ -129,6 +130,42 @@ func TestVirtualBusyProcessesKeepTheirLocksThroughAFailover(t *testing.T) {
 		delete(held, leader)
 		time.Sleep(fixture.DefaultSessionTTL)
 		w.stillHeld(held)
+	})
+}
+
+// An election among busy voters takes seconds. A caller that is sent away meanwhile needs a new
+// handshake, and may then be too late for its renewal.
+func TestVirtualABusyVoterLetsCallersWaitForTheElection(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		w.startHolders()
+		leader := w.leader()
+		caller, voter := w.others(leader)[0].ownNode(), w.others(leader)[1].ownNode()
+		call := wire.LeaderCall{LastLeader: leader.ownNode().Identity.ServerID(), Term: w.latestTerm()}
+		began := time.Now()
+		voter.Peers.Lag.Note(began.Add(-100 * time.Millisecond))
+		_, err := caller.Peers.Call(w.until(5*time.Second), voter.Identity.ServerID(), wire.CallLeader, call.Encode())
+		w.succeeds(err)
+		w.wantBetween("the reply", time.Since(began), 1800*time.Millisecond, 1900*time.Millisecond)
+	})
+}
+
+// A Lock waits for the request that is under way to a follower, and goes into the next one.
+func TestVirtualACommitTakesAtMostTwoRoundTrips(t *testing.T) {
+	const rtt = 100 * time.Millisecond
+	virtual(t, 1, func(w *world) {
+		w.startHolders()
+		leader := w.leader()
+		w.setRTT([]*member{leader}, w.others(leader), rtt)
+		var calls sync.WaitGroup
+		for i := range 30 {
+			calls.Go(func() {
+				began := time.Now()
+				leader.lock(strconv.Itoa(i))
+				w.wantBetween("Lock", time.Since(began), rtt, 2*rtt+10*time.Millisecond)
+			})
+			time.Sleep(rtt * 2 / 5)
+		}
+		calls.Wait()
 	})
 }
 
