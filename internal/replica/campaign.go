@@ -34,6 +34,8 @@ const (
 	// voteWrites is the number of writes that Raft needs for a vote, with one to spare. The candidate
 	// makes them first, and then each voter.
 	voteWrites = 4
+	// campaignHops is the lag until a follower campaigns: its pre-vote, and twice that time.
+	campaignHops = 3 * 2
 )
 
 // suspicion is what this server knows about the silence of its leader.
@@ -210,10 +212,10 @@ func (r *Replica) campaign(voters []raft.Server, last contactID) {
 		return
 	}
 	if earlier > 0 {
-		// This process may have become busy since the pre-vote. The request of the follower before it
-		// may then wait for a processor, and a campaign now would split the votes.
+		// The pre-vote says little about a busy process: it may have been lucky, or the load may have
+		// begun since. The follower before this one may need longer, and the votes would be split.
 		r.cfg.Lag.Measure(time.Now())
-		if stopped := r.sleep(r.extension(last, callHops/2) - 2*roundTrip); stopped {
+		if stopped := r.sleep(r.extension(last, campaignHops) - 2*roundTrip); stopped {
 			return
 		}
 	}

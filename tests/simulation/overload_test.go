@@ -133,6 +133,30 @@ func TestVirtualBusyProcessesKeepTheirLocksThroughAFailover(t *testing.T) {
 	})
 }
 
+// A reader that polls waits for any part of a turn. So one pre-vote can be much faster than the
+// next, and a follower cannot tell from its own how long the other follower needs.
+func TestVirtualBusyProcessesReplaceASilentLeaderInOneTerm(t *testing.T) {
+	const turn = 300 * time.Millisecond
+	virtual(t, 20, func(w *world) {
+		held := w.startHolders()
+		for _, m := range w.members {
+			m.lag.Store(int64(turn))
+		}
+		time.Sleep(2 * time.Second)
+		w.net.SetDelays(simnet.DefaultDelay, turn)
+		time.Sleep(3*time.Second + randomDuration(w.rng, 2*time.Second))
+		leader, before := w.leader(), w.latestTerm()
+		leader.pause()
+		defer leader.thaw()
+		delete(held, leader)
+		time.Sleep(fixture.DefaultSessionTTL)
+		if more := w.others(leader)[0].raftServer().Raft.CurrentTerm() - before; more != 1 {
+			w.errorf("the election took %d terms", more)
+		}
+		w.stillHeld(held)
+	})
+}
+
 // An election among busy voters takes seconds. A caller that is sent away meanwhile needs a new
 // handshake, and may then be too late for its renewal.
 func TestVirtualABusyVoterLetsCallersWaitForTheElection(t *testing.T) {

@@ -183,6 +183,7 @@ var sweeps = []func(*testing.T){
 	TestVirtualBadDaysWithAWitness,
 	TestVirtualBusyProcessesKeepLeaderAndLocks,
 	TestVirtualBusyProcessesKeepTheirLocksThroughAFailover,
+	TestVirtualBusyProcessesReplaceASilentLeaderInOneTerm,
 	TestVirtualCancelAgainstGrant,
 	TestVirtualCancelledJoinsLeave,
 	TestVirtualChaos,
