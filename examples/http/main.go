@@ -155,7 +155,8 @@ func order(locker distlock.Locker) http.Handler {
 		ctx := r.Context()
 		lock, err := locker.Lock(ctx, "sku-42")
 		if err != nil {
-			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			log.Print(err) // it names other processes, which customers must not see
+			http.Error(w, "try again later", http.StatusServiceUnavailable)
 			return
 		}
 		defer lock.Unlock(ctx)

@@ -1,10 +1,13 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"testing"
+
+	"github.com/godistlock/distlock/distlocktest"
 )
 
 func TestCustomersSeeNoReasonOfAFailedCheck(t *testing.T) {
@@ -17,5 +20,15 @@ func TestCustomersSeeNoReasonOfAFailedCheck(t *testing.T) {
 		if w.Code != code || w.Body.String() != want {
 			t.Errorf("%d %q, want %d %q", w.Code, w.Body, code, want)
 		}
+	}
+}
+
+func TestCustomersSeeNoReasonOfAFailedOrder(t *testing.T) {
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	w := httptest.NewRecorder()
+	order(distlocktest.NewLocker(t)).ServeHTTP(w, httptest.NewRequestWithContext(ended, http.MethodPost, "/order", nil))
+	if w.Code != http.StatusServiceUnavailable || w.Body.String() != "try again later\n" {
+		t.Errorf("%d %q", w.Code, w.Body)
 	}
 }

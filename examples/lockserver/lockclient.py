@@ -35,15 +35,21 @@ def lock(key, server="127.0.0.1:7960", wait=math.inf):
                 pass
         lost.set()
 
-    threading.Thread(target=watch, daemon=True).start()
-    try:
-        yield fence, lost
-    finally:
+    def release():
         was_lost = lost.is_set()
         lost.set()
         with _as_lock_error(), _request(server, "DELETE", key=key, fence=fence) as answer:
             if was_lost or answer.status != 204:
                 raise LockError(f"the lock of {key!r} was lost")
+
+    threading.Thread(target=watch, daemon=True).start()
+    try:
+        yield fence, lost
+    except BaseException:
+        with contextlib.suppress(LockError):  # it would hide the block's exception
+            release()
+        raise
+    release()
 
 
 @contextlib.contextmanager

@@ -120,6 +120,7 @@ func TestLongPythonClient(t *testing.T) {
 		"server paused": pauseServer,
 		"client killed": killClient,
 		"no wait":       tryWithoutWaiting,
+		"block raises":  raiseInBlock,
 	} {
 		cases.Go(func() { t.Run(name, func(t *testing.T) { test(t, startServers(t)) }) })
 	}
@@ -170,4 +171,17 @@ func tryWithoutWaiting(t *testing.T, servers []process) {
 	first.says("released")
 	startWorker(t, servers[0], 0, endless).begins()
 	startWorker(t, servers[1], 0, 1).says("failed")
+}
+
+// The block's own exception releases the lock, and arrives even if the lock is lost too.
+func raiseInBlock(t *testing.T, servers []process) {
+	first := startWorker(t, servers[0], 60, -1)
+	first.begins()
+	first.says("stopped")
+	first.says("raised")
+	second := startWorker(t, servers[0], 0, -endless)
+	second.begins()
+	check(t, servers[0].Kill())
+	second.says("stopped")
+	second.says("raised")
 }

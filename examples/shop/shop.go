@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"log"
 	"net/http"
 	"time"
 
@@ -42,7 +43,7 @@ func (s *shop) order(w http.ResponseWriter, r *http.Request) {
 	if s.mode != none {
 		lock, err := s.locks.Lock(ctx, sku)
 		if err != nil {
-			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			failOrder(w, err, http.StatusServiceUnavailable)
 			return
 		}
 		defer lock.Unlock(ctx)
@@ -57,7 +58,7 @@ func (s *shop) order(w http.ResponseWriter, r *http.Request) {
 	stock, err := s.stock(ctx, sku)
 	switch {
 	case err != nil:
-		http.Error(w, err.Error(), http.StatusInternalServerError)
+		failOrder(w, err, http.StatusInternalServerError)
 		return
 	case stock <= 0:
 		http.Error(w, "sold out", http.StatusGone)
@@ -75,11 +76,17 @@ func (s *shop) order(w http.ResponseWriter, r *http.Request) {
 // refuse sends the error response for an order that wrote nothing.
 func (s *shop) refuse(w http.ResponseWriter, r *http.Request, sku string, fence distlock.Fence, err error) {
 	if !errors.Is(err, distlock.ErrStaleFence) {
-		http.Error(w, err.Error(), http.StatusInternalServerError)
+		failOrder(w, err, http.StatusInternalServerError)
 		return
 	}
 	s.noteRefused(r.Context(), sku, fence)
-	http.Error(w, err.Error(), http.StatusConflict) // the customer may try again
+	http.Error(w, "please order again", http.StatusConflict)
+}
+
+// failOrder keeps the cause of a failure in the log, because customers must not see it.
+func failOrder(w http.ResponseWriter, err error, status int) {
+	log.Print(err)
+	http.Error(w, "try again later", status)
 }
 
 // admit records the fence before the stock is read. From then on, the database rejects writes of

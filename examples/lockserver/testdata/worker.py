@@ -1,4 +1,7 @@
-"""Arguments: the server, the seconds to wait for the lock, and the number of steps of work."""
+"""Arguments: the server, the seconds to wait for the lock, and the number of steps of work.
+
+With a negative number, the block raises an exception of its own at its end.
+"""
 
 import functools
 import sys
@@ -7,7 +10,8 @@ import time
 import lockclient
 
 lockclient.lock = functools.partial(lockclient.lock, server=sys.argv[1], wait=float(sys.argv[2]))
-pages = range(int(sys.argv[3]))
+steps = int(sys.argv[3])
+pages = range(abs(steps))
 
 
 def write_page(page, fence):
@@ -23,6 +27,10 @@ try:
                 break
             write_page(page, fence)
         print("stopped")
+        if steps < 0:
+            raise ValueError
     print("released")
 except lockclient.LockError as error:
     print("failed", error)
+except ValueError:
+    print("raised")
