@@ -140,9 +140,11 @@ func search[T any](ctx context.Context, ps *Peers, ask func(context.Context, wir
 	}
 	began, was, pause := time.Now(), ps.LeaderState(), nextRetry+ps.askInterval()
 	ps.mu.Lock()
-	lost := ps.last.server                                           // if it is silent, it is probably paused or gone
-	lastChance := ps.last.renewedAt().Add(ps.cfg.SessionTTL * 2 / 3) // the lease is 4/5
+	last := ps.last
 	ps.mu.Unlock()
+	lost := last.server // if it is silent, it is probably paused or gone
+	// The session's lease is 4/5 of the TTL.
+	lastChance := last.renewedAt().Add(ps.cfg.SessionTTL * 2 / 3)
 	var named wire.UUID // the leader that a member has named
 	// askNext asks the likeliest member that is due. It returns the time until its next call.
 	askNext := func() time.Duration {

@@ -30,7 +30,8 @@ type restingTransport struct {
 func (t restingTransport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	sent := time.Now()
 	err := t.raftTransport.AppendEntries(id, addr, req, resp)
-	if err == nil && resp.Success && t.areCommitted(req.Entries) && !t.campaignsFirst(id) {
+	isStored := err == nil && resp.Success
+	if isStored && t.areCommitted(req.Entries) && !t.campaignsFirst(id) {
 		t.replica.sleep(spareInterval - time.Since(sent))
 	}
 	return err
