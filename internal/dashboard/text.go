@@ -37,11 +37,7 @@ func writeAdvised(w io.Writer, o diagnose.Overview, address string) {
 	}
 	line("")
 	line("Group %s at %s, answered by %s.", o.Group, o.At.Format("15:04:05 MST"), o.From)
-	margin := ""
-	if o.Voters.Answering == o.Voters.Needed {
-		margin = ", tolerates no failure"
-	}
-	line("Leader %s. Voters %d of %d, quorum %d%s.", cmp.Or(o.Leader.Name, "unknown"), o.Voters.Answering, o.Voters.All, o.Voters.Needed, margin)
+	line("Leader %s. %s", cmp.Or(o.Leader.Name, "unknown"), votersText(o))
 	if o.Witness.Timeout > 0 {
 		line("%s", witnessText(o))
 	}
@@ -100,10 +96,24 @@ func commandLine(words ...string) string {
 	return "distlock " + strings.Join(slices.DeleteFunc(words, func(word string) bool { return word == "" }), " ")
 }
 
+func votersText(o diagnose.Overview) string {
+	v, margin := o.Voters, ""
+	if v.All == 0 {
+		return "Voters unknown."
+	}
+	if v.Answering == v.Needed {
+		margin = ", tolerates no failure"
+	}
+	return fmt.Sprintf("Voters %d of %d, quorum %d%s.", v.Answering, v.All, v.Needed, margin)
+}
+
 func witnessText(o diagnose.Overview) string {
 	w, last := o.Witness, "no success yet"
 	if !w.LastSuccess.IsZero() {
 		last = "last success " + diagnose.Age(o.At.Sub(w.LastSuccess)) + " ago"
+	}
+	if !w.InUse && w.Error != "" {
+		return "Witness not in use while its calls fail, " + last + "."
 	}
 	if !w.InUse {
 		return "Witness not in use, " + last + "."

@@ -110,6 +110,11 @@ func (n *Node) endTerm() {
 	if term == nil {
 		return
 	}
+	select {
+	case <-term.Ready():
+		n.ledUntil = time.Now()
+	default:
+	}
 	term.End()
 	n.led.end()
 	n.term.Store(nil)
@@ -127,7 +132,10 @@ func (n *Node) beginTerm(rep *replica.Replica) {
 	n.term.Store(term)
 	term.Go(func() { n.Witness.Lead(term) }) // ends with the term
 	lost := rep.Raft.LastContact()           // with the previous leader
-	term.Go(func() {                         // ends with the term
+	if n.ledUntil.After(lost) {
+		lost = n.ledUntil
+	}
+	term.Go(func() { // ends with the term
 		if err := term.Begin(); err != nil {
 			return
 		}

@@ -85,6 +85,7 @@ type Node struct {
 	shortage      shortage
 	leaderChanges atomic.Uint64
 	lastLeader    wire.UUID
+	ledUntil      time.Time // when the last ready term ended; only leadershipLoop uses it
 
 	termPauses atomic.Int32  // see PauseTerms
 	commits    metrics.Timer // of all leadership terms of this process

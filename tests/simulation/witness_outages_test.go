@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -379,4 +380,25 @@ func (m *member) wantErrorsNameWitness(lasts time.Duration) {
 	if failures == 0 {
 		m.w.errorf("%s gets locks without the witness", m.cfg.Name)
 	}
+}
+
+// The leader has followed another one long before the outage. That time must not count.
+func TestVirtualTheLogHasTheLengthOfAPauseForTheWitness(t *testing.T) {
+	withWitness(t, func(w witnessed) {
+		s := w.deploy(1, withStore(w.store))
+		old, next := w.leader(), s.startPod()
+		if !s.becomesReady(next, time.Minute) {
+			w.fatalf("the new pod is not ready")
+		}
+		s.stopPods(old)
+		time.Sleep(2 * time.Minute)
+		w.store.Fail()
+		time.Sleep(time.Minute)
+		w.store.Heal()
+		w.recovers(30 * time.Second)
+		lines := regexp.MustCompile(`became leader.* took=(\S+)`).FindAllStringSubmatch(w.logs.String(), -1)
+		took, err := time.ParseDuration(lines[len(lines)-1][1])
+		w.succeeds(err)
+		w.wantBetween("the logged pause", took, time.Minute-defaultTimeout, time.Minute)
+	})
 }

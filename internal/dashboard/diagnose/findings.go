@@ -94,7 +94,7 @@ func (v *Facts) noMajority() {
 	if v.LocksEnd.After(v.At) {
 		f.Text += " Held locks end at " + v.clock(v.LocksEnd) + "."
 	} else if !v.LocksEnd.IsZero() {
-		f.Text += " Held locks ended at " + v.clock(v.LocksEnd) + "."
+		f.Text += " Held locks ended by " + v.clock(v.LocksEnd) + "."
 	}
 	if v.ShutOut {
 		gone = nil

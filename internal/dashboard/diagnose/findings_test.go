@@ -38,7 +38,7 @@ func TestFindings(t *testing.T) {
 		but   = "warn Locks are granted, but "
 		none  = "bad No locks can be granted.\nno-majority bad No locks can be granted. Voters missing since "
 		alone = "bad No locks can be granted.\nno-majority bad shop-1 reaches no other process. First check the dashboards of the others. No locks can be granted. " +
-			"Voters missing since 14:01:41: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks ended at 14:01:49."
+			"Voters missing since 14:01:41: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks ended by 14:01:49."
 		risk    = " If they still run, a lock can have two holders after Reform."
 		oneLeft = but + "no more voters may fail.\none-left warn 2 of 3 voters answer. If one more fails, no locks can be granted. | "
 		gone    = " | They may only be disconnected from shop-1, so check their dashboards first." + risk
@@ -59,13 +59,13 @@ func TestFindings(t *testing.T) {
 		"no majority": {func(v *Facts) { outage(v, 2) },
 			none + "14:02:09: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks end at 14:02:17." + advice},
 		"gone": {func(v *Facts) { outage(v, 30); v.Missing[0].Dead = true },
-			none + "14:01:41: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks ended at 14:01:49." + advice +
+			none + "14:01:41: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks ended by 14:01:49." + advice +
 				"\ngone bad Missing since 14:01:41, but possibly still running: shop-3." + gone},
 		"an isolated voter": {func(v *Facts) { outage(v, 30); v.Alone = true },
 			alone + advice + "\ngone bad Missing since 14:01:41, but possibly still running: shop-2, shop-3." + gone},
 		"an isolated client": {func(v *Facts) { outage(v, 30); v.Alone, v.Voters.Answering = true, 0 }, alone + advice + risk},
 		"a voter has restarted": {func(v *Facts) { outage(v, 29); v.Missing[0].Restarted = true },
-			none + "14:01:42: shop-3 (10.0.0.3:7950). shop-2 runs again, but without the old data. Held locks ended at 14:01:50." + advice},
+			none + "14:01:42: shop-3 (10.0.0.3:7950). shop-2 runs again, but without the old data. Held locks ended by 14:01:50." + advice},
 		"no cluster yet": {func(v *Facts) {
 			v.Proven, v.LeaderLost, v.Advice, v.Unaccounted = false, ago(30), "start them", []string{"b:1", "a:1"}
 		},
