@@ -5,7 +5,6 @@ import (
 	"errors"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/godistlock/distlock/internal/transport/rpc"
 	"github.com/godistlock/distlock/internal/wire"
@@ -13,18 +12,17 @@ import (
 
 // RemoteLink implements wire.Link over one connection to a leader in another process.
 type RemoteLink struct {
-	server  wire.UUID
-	via     wire.UUID // the relay; zero for a direct connection
-	name    string    // the leader's name, for logs
-	term    uint64    // the leader's Raft term
-	conn    *rpc.Conn
-	window  *sendWindow
-	sink    wire.Sink
-	fences  *fenceRecord
-	from    atomic.Pointer[wire.Leadership] // nil until the leader has answered
-	renewed atomic.Pointer[time.Time]       // see renewedAt
-	done    chan struct{}
-	once    sync.Once
+	server wire.UUID
+	via    wire.UUID // the relay; zero for a direct connection
+	name   string    // the leader's name, for logs
+	term   uint64    // the leader's Raft term
+	conn   *rpc.Conn
+	window *sendWindow
+	sink   wire.Sink
+	fences *fenceRecord
+	from   atomic.Pointer[wire.Leadership] // nil until the leader has answered
+	done   chan struct{}
+	once   sync.Once
 }
 
 var _ wire.Link = (*RemoteLink)(nil)
@@ -51,14 +49,6 @@ func (k *RemoteLink) hasEnded() bool {
 	}
 }
 
-// renewedAt returns when the leader has last answered a renewal, or zero if it never has.
-func (k *RemoteLink) renewedAt() time.Time {
-	if at := k.renewed.Load(); at != nil {
-		return *at
-	}
-	return time.Time{}
-}
-
 // Call returns an error, because a leader makes no calls on this connection.
 func (k *RemoteLink) Call(context.Context, *rpc.Conn, uint8, []byte) ([]byte, error) {
 	return nil, errors.New("this connection takes no calls")
@@ -78,8 +68,6 @@ func (k *RemoteLink) Message(_ *rpc.Conn, kind uint8, body []byte) {
 	case wire.MsgRenewed:
 		id, attempt, ttl := r.Uint(), r.Uint(), wire.DecodeTTL(r)
 		if r.End() == nil {
-			now := time.Now()
-			k.renewed.Store(&now)
 			k.sink.Renewed(id, attempt, ttl)
 			return
 		}

@@ -71,7 +71,8 @@ type Peers struct {
 
 	mu          sync.Mutex // guards the fields below
 	addrs       addressBook
-	last        *RemoteLink              // the latest link; it has no server before the first one
+	last        wire.UUID                // the leader of the last link
+	lastTerm    uint64                   // the term of that leader
 	attempts    map[*attempt]bool        // the pending calls of all searches
 	relayed     int                      // connections that this process relays
 	relayRoutes map[wire.UUID]relayRoute // servers that were reached through a relay
@@ -80,7 +81,7 @@ type Peers struct {
 // New returns a Peers whose background work ends with ctx.
 func New(ctx context.Context, host Host, cfg Config) *Peers {
 	return &Peers{
-		ctx: ctx, cfg: cfg, logger: cfg.Logger, host: host, last: &RemoteLink{},
+		ctx: ctx, cfg: cfg, logger: cfg.Logger, host: host,
 		attempts: make(map[*attempt]bool), relayRoutes: make(map[wire.UUID]relayRoute),
 	}
 }

@@ -215,7 +215,7 @@ func (r *Replica) campaign(voters []raft.Server, last contactID) {
 		// The pre-vote says little about a busy process: it may have been lucky, or the load may have
 		// begun since. The follower before this one may need longer, and the votes would be split.
 		r.cfg.Lag.Measure(time.Now())
-		if stopped := r.sleep(r.extension(last, campaignHops) - 2*roundTrip); stopped {
+		if stopped := r.sleep(r.extension(last, earlier*campaignHops) - 2*roundTrip); stopped {
 			return
 		}
 	}

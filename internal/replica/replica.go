@@ -116,7 +116,7 @@ func Start(cfg Config, bootstrap *raft.Configuration) (r *Replica, err error) {
 	held := localLog{Log: log, Applied: r.applied}
 	network := r.parallel.Transport(newPools(cfg, r.isServer))
 	r.validator = newValidator(cfg.Spawner, network, held, r.editVoteRequest, r.follows)
-	r.transport = newTransport(currentTermOnly{r.validator, r.currentTerm}, r.replicatesTo)
+	r.transport = newTransport(restingTransport{currentTermOnly{r.validator, r.currentTerm}, r}, r.replicatesTo)
 	if bootstrap != nil {
 		err = r.store.Do(func() error { return raft.BootstrapCluster(conf, log, r.store, snaps, r.transport, *bootstrap) })
 		if err != nil && !errors.Is(err, raft.ErrCantBootstrap) {
@@ -135,8 +135,7 @@ func Start(cfg Config, bootstrap *raft.Configuration) (r *Replica, err error) {
 		r.confs.changed = r.Changes
 		fsm := r.store.FSM(&measuredFSM{FSM: r.FSM, applied: r.compactIfDue})
 		filtered := lateEntryFilter{r.confs.Log(), &r.proposer}
-		trans := caughtTransport{restingTransport{r.transport, r}, cfg.Spawner}
-		r.Raft, err = raft.NewRaft(conf, fsm, caughtLog{filtered, cfg.Spawner}, r.parallel, r.confs.Snapshots(), trans)
+		r.Raft, err = raft.NewRaft(conf, fsm, caughtLog{filtered, cfg.Spawner}, r.parallel, r.confs.Snapshots(), caughtTransport{r.transport, cfg.Spawner})
 		r.running.Store(r.Raft)
 		return err
 	})

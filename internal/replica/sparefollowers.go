@@ -21,7 +21,8 @@ import (
 // has no effect if a request takes longer anyway, or if entries are rarer.
 const spareInterval = base.RoundTrip / 5
 
-// restingTransport makes the followers rest that the last commit has not needed.
+// restingTransport makes the followers rest that the last commit has not needed. It is below
+// transport, so that LastContact reports a match only when Raft learns it too.
 type restingTransport struct {
 	raftTransport
 	replica *Replica
@@ -31,16 +32,21 @@ func (t restingTransport) AppendEntries(id raft.ServerID, addr raft.ServerAddres
 	sent := time.Now()
 	err := t.raftTransport.AppendEntries(id, addr, req, resp)
 	isStored := err == nil && resp.Success
-	if isStored && t.areCommitted(req.Entries) && !t.campaignsFirst(id) {
+	if isStored && t.wasOvertaken(req) && !t.campaignsFirst(id) {
 		t.replica.sleep(spareInterval - time.Since(sent))
 	}
 	return err
 }
 
-// areCommitted reports whether there are entries, and all of them are committed.
-func (t restingTransport) areCommitted(entries []*raft.Log) bool {
+// wasOvertaken reports whether others have committed the entries of req. A request that was only a
+// part of a backlog does not count, because its follower must catch up.
+func (t restingTransport) wasOvertaken(req *raft.AppendEntriesRequest) bool {
 	running := t.replica.running.Load()
-	return running != nil && len(entries) > 0 && entries[len(entries)-1].Index <= running.CommitIndex()
+	if running == nil || len(req.Entries) == 0 {
+		return false
+	}
+	last := req.Entries[len(req.Entries)-1].Index
+	return req.LeaderCommitIndex <= last && last <= running.CommitIndex()
 }
 
 // campaignsFirst reports whether id would be the first to campaign if all logs were equal.

@@ -99,3 +99,17 @@ func TestVirtualASpareFollowerTakesOverSoon(t *testing.T) {
 		f.network.HealAll()
 	})
 }
+
+func TestVirtualAFollowerCatchesUpWithoutARest(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		f := startUnevenFleet(t, 1)
+		f.network.Isolate(f.slow)
+		f.commit(t, 800)
+		f.network.HealAll()
+		f.network.Isolate(f.fast)
+		if took := f.commit(t, 1); took > 15*time.Millisecond {
+			t.Errorf("the commit took %s", took)
+		}
+		f.network.HealAll()
+	})
+}
