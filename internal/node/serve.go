@@ -13,9 +13,9 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// maxReplyDelay is the longest delay in awaitNextLeader. The reply must arrive before the call's
-// timeout. Both grow with the lag, because the election does, and an early reply costs the caller
-// another handshake.
+// maxReplyDelay is the longest delay in awaitNextLeader of a process without lag. The reply should
+// arrive before the call's timeout. The lag adds to it, because it also prolongs the election, and
+// an early reply costs the caller another handshake. A caller without lag may then ask again first.
 const maxReplyDelay = base.CallTimeout / 2
 
 // replySpacing is the average time between two delayed replies. The next leader then gets about a

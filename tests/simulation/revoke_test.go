@@ -64,6 +64,9 @@ func TestVirtualWaitingRevokesDelayNoOtherRead(t *testing.T) {
 		began := time.Now()
 		w.succeeds(caller.cluster().CheckFence(ctx, caller.cfg.Name, held[caller].Fence()))
 		w.wantBetween("CheckFence", time.Since(began), 0, 4*rtt)
+		began = time.Now()
+		w.succeeds(caller.cluster().Revoke(ctx, leader.cfg.Name, held[leader].Fence()))
+		w.wantBetween("Revoke of a living holder", time.Since(began), 0, time.Second)
 		calls.Wait()
 	})
 }
