@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/transport/mux"
+	"github.com/godistlock/distlock/internal/wire"
 )
 
 // When a leader dies, all processes connect to the next one at once, and wait in its queue. A
@@ -27,6 +28,16 @@ func (ps *Peers) queueTime() time.Duration {
 		size = max(size, assumedClusterSize)
 	}
 	return min(time.Duration(size)*queueTimePerMember, mux.HandshakeTimeout, ps.cfg.SessionTTL/2)
+}
+
+// lastChance returns when the session of sink has just enough time left to ask two more members and
+// to renew. The result is zero or past if there is no session.
+func (ps *Peers) lastChance(sink wire.Sink) time.Time {
+	session, ok := sink.(wire.LeasedSink)
+	if !ok {
+		return time.Time{}
+	}
+	return time.Now().Add(session.LeaseLeft() - ps.cfg.SessionTTL/6)
 }
 
 // QueueDelay returns the time by which to delay other dials for a missing leader. It is zero unless

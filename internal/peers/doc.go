@@ -2,7 +2,7 @@
 // a process may reach every member except the leader.
 //
 // Search (search.go). A process asks the leader that Raft or gossip names, then the last leader,
-// then the other voters in the order in which they campaign. If a reply is late, it asks the next
+// then the other voters in the order of their IDs. If a reply is late, it asks the next
 // member in parallel; the larger the cluster, the longer it waits. A follower names the leader, or
 // delays its reply until it knows one, so that a large fleet does not poll. Only the presumed
 // leader is asked again while a call is open: a silently broken connection could otherwise outlast

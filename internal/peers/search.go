@@ -91,14 +91,14 @@ func (ps *Peers) firstPause(presumed, lost wire.UUID) time.Duration {
 // leader. The result is nil if ctx ends, this process becomes the leader, or it changes its
 // cluster.
 func (ps *Peers) Connect(ctx context.Context, sink wire.Sink, accept func(wire.LeaderReply) bool) wire.Link {
-	k, ok := search(ctx, ps, func(ctx context.Context, server wire.UUID) (*RemoteLink, wire.UUID) {
+	k, ok := search(ctx, ps, ps.lastChance(sink), func(ctx context.Context, server wire.UUID) (*RemoteLink, wire.UUID) {
 		return ps.linkTo(ctx, server, sink, accept)
 	}, (*RemoteLink).Close)
 	if !ok {
 		return nil
 	}
 	ps.mu.Lock()
-	ps.last = k
+	ps.last, ps.lastTerm = k.server, k.term
 	ps.mu.Unlock()
 	ps.linked.Store(k)
 	ps.host.Go(func() { ps.watchLink(k) }) // ends with the link
@@ -112,8 +112,8 @@ func (ps *Peers) Connect(ctx context.Context, sink wire.Sink, accept func(wire.L
 // search calls ask for one member after the other until it gets a result. Without a result, ask
 // returns nil and the leader that the member names. Results after the first go to drop. search
 // returns false when ctx ends, when this process becomes the leader, or when it joins or leaves a
-// cluster.
-func search[T any](ctx context.Context, ps *Peers, ask func(context.Context, wire.UUID) (*T, wire.UUID), drop func(*T)) (*T, bool) {
+// cluster. lastChance may be zero; see patience.
+func search[T any](ctx context.Context, ps *Peers, lastChance time.Time, ask func(context.Context, wire.UUID) (*T, wire.UUID), drop func(*T)) (*T, bool) {
 	type answer struct {
 		server, leader wire.UUID
 		found          *T
@@ -140,11 +140,8 @@ func search[T any](ctx context.Context, ps *Peers, ask func(context.Context, wir
 	}
 	began, was, pause := time.Now(), ps.LeaderState(), nextRetry+ps.askInterval()
 	ps.mu.Lock()
-	last := ps.last
+	lost := ps.last // if it is silent, it is probably paused or gone
 	ps.mu.Unlock()
-	lost := last.server // if it is silent, it is probably paused or gone
-	// The session's lease is 4/5 of the TTL.
-	lastChance := last.renewedAt().Add(ps.cfg.SessionTTL * 2 / 3)
 	var named wire.UUID // the leader that a member has named
 	// askNext asks the likeliest member that is due. It returns the time until its next call.
 	askNext := func() time.Duration {
@@ -300,7 +297,7 @@ func (ps *Peers) linkTo(ctx context.Context, server wire.UUID, sink wire.Sink, a
 	k.server, k.via = server, via
 	k.Use(conn)
 	ps.mu.Lock()
-	call := wire.LeaderCall{LastLeader: ps.last.server, Term: ps.last.term}
+	call := wire.LeaderCall{LastLeader: ps.last, Term: ps.lastTerm}
 	ps.mu.Unlock()
 	call.Seen = ps.Fences.Latest()
 	var reply wire.LeaderReply
@@ -337,7 +334,7 @@ func (ps *Peers) FindLeader(ctx context.Context) (wire.UUID, error) {
 func (ps *Peers) AskForLeader(ctx context.Context, enough func(wire.LeaderReply) bool) (wire.LeaderReply, error) {
 	ctx, cancel := context.WithTimeout(ctx, findTimeout)
 	defer cancel()
-	found, ok := search(ctx, ps, func(ctx context.Context, server wire.UUID) (*wire.LeaderReply, wire.UUID) {
+	found, ok := search(ctx, ps, time.Time{}, func(ctx context.Context, server wire.UUID) (*wire.LeaderReply, wire.UUID) {
 		body, err := ps.Call(ctx, server, wire.CallFindLeader, nil)
 		if err != nil {
 			return nil, wire.UUID{}
@@ -442,5 +439,5 @@ func (ps *Peers) leaderCandidates() []wire.UUID {
 		voters = slices.Collect(maps.Keys(ps.addrs.entries))
 		rand.Shuffle(len(voters), func(i, j int) { voters[i], voters[j] = voters[j], voters[i] })
 	}
-	return append([]wire.UUID{leader, ps.last.server}, voters...)
+	return append([]wire.UUID{leader, ps.last}, voters...)
 }

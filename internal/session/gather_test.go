@@ -8,13 +8,19 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/wire"
 )
 
 // countingLink is an instant leader that counts the renewals.
 type countingLink struct {
 	*instant
+	ttl      time.Duration // of a new session
 	renewals atomic.Int64
 	silent   atomic.Bool // renewals get no answer
+}
+
+func (l *countingLink) Create(context.Context, wire.CreateSession) (wire.SessionReply, error) {
+	return wire.SessionReply{Session: 1, TTL: l.ttl}, nil
 }
 
 func (l *countingLink) Renew(session, attempt uint64) error {
@@ -32,7 +38,12 @@ func (c virtualClock) Now() time.Duration { return time.Since(c.began) }
 // openWithTurn opens a Manager in virtual time, in a process whose run queue takes so long.
 func openWithTurn(t *testing.T, turn time.Duration) (*Manager, *countingLink) {
 	t.Helper()
-	link := &countingLink{instant: &instant{done: make(chan struct{})}}
+	return openWithTurnAndTTL(t, turn, ttl)
+}
+
+func openWithTurnAndTTL(t *testing.T, turn, ttl time.Duration) (*Manager, *countingLink) {
+	t.Helper()
+	link := &countingLink{instant: &instant{done: make(chan struct{})}, ttl: ttl}
 	cfg := instantConfig(link, link.instant, ttl)
 	cfg.Clock, cfg.Lag = virtualClock{time.Now()}, &base.Lag{Yield: func() { time.Sleep(turn) }}
 	cfg.Lag.Measure(time.Now())
@@ -110,6 +121,18 @@ func TestABusyProcessGivesUpASilentLeaderAfterTheTurnsOfOneRenewal(t *testing.T)
 		// The renewal is sent after about one turn, and the last look at the lag costs another one.
 		if turns := time.Since(began) / turn; turns < renewalHops || turns > renewalHops+3 {
 			t.Errorf("the link was closed after %d turns", turns)
+		}
+	})
+}
+
+func TestALongTTLGivesABusyLeaderMoreTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, link := openWithTurnAndTTL(t, time.Second, time.Minute)
+		link.silent.Store(true)
+		began := time.Now()
+		<-link.Done()
+		if took := time.Since(began); took < maxTimeBase/3+base.MaxExtension {
+			t.Errorf("the link was closed after %s", took)
 		}
 	})
 }

@@ -119,6 +119,16 @@ func (s *sink) Renewed(session, number uint64, ttl time.Duration) {
 	}
 }
 
+// LeaseLeft implements wire.LeasedSink.
+func (s *sink) LeaseLeft() time.Duration {
+	s.m.mu.Lock()
+	defer s.m.mu.Unlock()
+	if s.m.session == 0 {
+		return 0
+	}
+	return max(0, s.m.deadline-s.m.cfg.Clock.Now())
+}
+
 // answered notes that the link works.
 func (s *sink) answered() {
 	s.m.mu.Lock()
@@ -129,17 +139,19 @@ func (s *sink) answered() {
 // untilLinkTimeout returns how much longer the Manager waits for an answer on the link of s. The
 // link fails when its timeout has passed, and the lag cannot explain the missing answer either. The
 // two times overlap, because their sum would leave too little of the lease to find another leader.
-// The lag adds at most maxBackoff at a time, because it may end meanwhile.
+// Only a TTL above the time base has room for the sum. The lag adds at most maxBackoff at a time,
+// because it may end meanwhile.
 func (m *Manager) untilLinkTimeout(s *sink, failedAttempts int) time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	now := m.cfg.Clock.Now()
-	if left := s.lastHeard + m.linkTimeout(s, failedAttempts) - now; left > 0 {
-		return left
+	now, timesOut := m.cfg.Clock.Now(), s.lastHeard+m.linkTimeout(s, failedAttempts)
+	if now < timesOut {
+		return timesOut - now
 	}
-	awaitedSince := now // a process that was stopped has yet to send its renewal
+	lagCountsFrom := timesOut
 	if len(m.attempts) > 0 {
-		awaitedSince = max(s.lastHeard, m.attempts[0].sent)
+		awaitedSince, room := max(s.lastHeard, m.attempts[0].sent), m.ttl()-m.timeBase()
+		lagCountsFrom = min(timesOut, awaitedSince+room)
 	}
-	return min(awaitedSince+m.cfg.Lag.Extension(renewalHops)-now, maxBackoff)
+	return min(lagCountsFrom+m.cfg.Lag.Extension(renewalHops)-now, maxBackoff)
 }

@@ -59,6 +59,13 @@ type Sink interface {
 	Renewed(session, attempt uint64, ttl time.Duration)
 }
 
+// LeasedSink is a Sink that knows how urgently its session needs a Link.
+type LeasedSink interface {
+	Sink
+	// LeaseLeft returns the time until the session is lost; 0 if there is none.
+	LeaseLeft() time.Duration
+}
+
 // ReportEnded tells sink that session has ended. The protocol has no message of its own for that.
 // It uses the answer to a renewal, with a SessionTTL of 0.
 func ReportEnded(sink Sink, session uint64) { sink.Renewed(session, 0, 0) }

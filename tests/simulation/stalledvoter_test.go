@@ -20,7 +20,9 @@ func TestVirtualFleetPassesAStalledVoter(t *testing.T) {
 		w.startVoters(voters)
 		w.net.SetLosses(1)
 		time.Sleep(2 * fixture.DefaultSessionTTL)
-		leader := w.leader()
+		leader, newest := w.leader(), w.members[len(w.members)-1]
+		w.succeeds(newest.cluster().Leave(w.until(10 * time.Second)))
+		w.joinAll(newest) // its session has had no renewal yet
 		held, _ := lockEach(w.members[voters:], "held by ")
 		first := slices.MinFunc(w.others(leader)[:voters-1], func(a, b *member) int {
 			x, y := a.ownNode().Identity.ServerID(), b.ownNode().Identity.ServerID()
