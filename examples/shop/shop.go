@@ -43,7 +43,7 @@ func (s *shop) order(w http.ResponseWriter, r *http.Request) {
 	if s.mode != none {
 		lock, err := s.locks.Lock(ctx, sku)
 		if err != nil {
-			failOrder(w, err, http.StatusServiceUnavailable)
+			s.fail(w, err, http.StatusServiceUnavailable)
 			return
 		}
 		defer lock.Unlock(ctx)
@@ -58,7 +58,7 @@ func (s *shop) order(w http.ResponseWriter, r *http.Request) {
 	stock, err := s.stock(ctx, sku)
 	switch {
 	case err != nil:
-		failOrder(w, err, http.StatusInternalServerError)
+		s.fail(w, err, http.StatusInternalServerError)
 		return
 	case stock <= 0:
 		http.Error(w, "sold out", http.StatusGone)
@@ -76,16 +76,17 @@ func (s *shop) order(w http.ResponseWriter, r *http.Request) {
 // refuse sends the error response for an order that wrote nothing.
 func (s *shop) refuse(w http.ResponseWriter, r *http.Request, sku string, fence distlock.Fence, err error) {
 	if !errors.Is(err, distlock.ErrStaleFence) {
-		failOrder(w, err, http.StatusInternalServerError)
+		s.fail(w, err, http.StatusInternalServerError)
 		return
 	}
 	s.noteRefused(r.Context(), sku, fence)
-	http.Error(w, "please order again", http.StatusConflict)
+	s.fail(w, err, http.StatusConflict) // the customer may try again
 }
 
-// failOrder keeps the cause of a failure in the log, because customers must not see it.
-func failOrder(w http.ResponseWriter, err error, status int) {
-	log.Print(err)
+// fail logs why an order has failed. The customer gets a plain message, because err may name other
+// processes or the database.
+func (s *shop) fail(w http.ResponseWriter, err error, status int) {
+	log.Printf("%s refuses an order: %v", s.name, err)
 	http.Error(w, "try again later", status)
 }
 
