@@ -43,7 +43,7 @@ func TestSearchAsksInTurn(t *testing.T) {
 			var mu sync.Mutex // guards asked
 			var asked []wire.UUID
 			began := time.Now()
-			got, ok := peers.Search(t.Context(), n.Peers, func(ctx context.Context, server wire.UUID) (found *wire.UUID, names wire.UUID) {
+			got, ok := peers.Search(t.Context(), n.Peers, time.Time{}, func(ctx context.Context, server wire.UUID) (found *wire.UUID, names wire.UUID) {
 				mu.Lock()
 				asked = append(asked, server)
 				mu.Unlock()
@@ -128,7 +128,7 @@ func TestSearchEndsSoonAfterAnOverload(t *testing.T) {
 		for i := range 100 {
 			all.Go(func() {
 				ends := time.Now().Add(10*time.Second + time.Duration(i)*20*time.Millisecond)
-				_, ok := peers.Search(t.Context(), n.Peers, func(ctx context.Context, server wire.UUID) (found *wire.UUID, names wire.UUID) {
+				_, ok := peers.Search(t.Context(), n.Peers, time.Time{}, func(ctx context.Context, server wire.UUID) (found *wire.UUID, names wire.UUID) {
 					switch {
 					case time.Now().After(ends) && server == id:
 						return &server, server
@@ -174,7 +174,7 @@ func TestSearchGoesOnWhenAServerIsGone(t *testing.T) {
 		nodetest.Await(t, n, "gossip lists the voters", func() bool { return len(n.Peers.LeaderCandidates()) == 2+len(f) })
 		n.Peers.Remember(gone, "10.0.9.9:7950")
 		first, began := leader.Identity.ServerID(), time.Now()
-		_, ok := peers.Search(t.Context(), n.Peers, func(ctx context.Context, server wire.UUID) (found *wire.UUID, names wire.UUID) {
+		_, ok := peers.Search(t.Context(), n.Peers, time.Time{}, func(ctx context.Context, server wire.UUID) (found *wire.UUID, names wire.UUID) {
 			if server != first {
 				return &server, server
 			}
