@@ -132,7 +132,7 @@ func (n *Node) beginTerm(rep *replica.Replica) {
 	n.term.Store(term)
 	term.Go(func() { n.Witness.Lead(term) }) // ends with the term
 	lost := rep.Raft.LastContact()           // with the previous leader
-	if n.ledUntil.After(lost) {
+	if n.ledUntil.After(lost) {              // this process was the previous leader, as before a pause
 		lost = n.ledUntil
 	}
 	term.Go(func() { // ends with the term

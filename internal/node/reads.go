@@ -134,7 +134,7 @@ const maxShortReads = 32
 // askShort makes one call with a short reply to the leader. It uses the session's connection if
 // there is one, because a dial costs many times more than the call.
 func (n *Node) askShort(ctx context.Context, kind uint8, body []byte) ([]byte, error) {
-	if n.IsLeader() {
+	if n.IsLeader() { // no connection needs protection, so any number of reads can share a barrier
 		return n.AskLeader(ctx, kind, body)
 	}
 	return inSlot(ctx, n.shortReads, func() ([]byte, error) {

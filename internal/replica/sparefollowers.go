@@ -12,7 +12,8 @@ import (
 //
 // So a follower that confirms only committed entries rests until spareInterval after that request.
 // Its next request has all the entries of the meantime. The followers of the majority never rest.
-// If one of them stalls, one commit waits for the end of the rest, and the two change places.
+// If one of them stalls, one commit waits for the end of the rest. Safety is not affected, because
+// a rest only delays an answer, as the network may.
 //
 // The follower with the lowest ID never rests either. All processes ask it first after the leader's
 // death, and a shorter log would cost it the election, and each of them a second handshake.
