@@ -190,7 +190,9 @@ func (g *Gossip) Partial() bool {
 	t := &g.members
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.isLargeFleet() && !t.isHub(t.self)
+	// The list alone looks complete when one of its few clients has just become a server.
+	hasHeardOfMore := t.hasServers() && t.size()-t.servers > maxOthers
+	return (t.isLargeFleet() || hasHeardOfMore) && !t.isHub(t.self)
 }
 
 // metaOf returns the metadata of node, or the zero Meta if node is unknown.
