@@ -122,9 +122,9 @@ type cancels struct {
 
 // Leave stops the Cluster in an orderly way. It cancels the jobs of RunSingleton, RunCron and
 // RunShards, refuses new locks with ErrLeaving, waits until the held locks are unlocked or expire,
-// hands over Raft leadership and leaves the cluster. It does not wait for held Detached locks. A
-// function that holds a lock can still take others with the context that Do or Lock.Context gave
-// it.
+// and leaves the cluster. Meanwhile it hands its vote and the leadership to processes that stay. It
+// does not wait for held Detached locks. A function that holds a lock can still take others with
+// the context that Do or Lock.Context gave it.
 //
 // ctx limits the wait for locks. Shortly before its deadline (a quarter of the time, at most five
 // seconds), the contexts of Do and Lock.Context end with the cause ErrLeaving. Functions can then
@@ -205,7 +205,8 @@ func LeaveOnSignal(ctx context.Context, c *Cluster, timeout time.Duration, sig .
 // LeaveWhenDone blocks until ctx ends or the Cluster stops. It then calls each function of before,
 // such as http.Server.Shutdown, and then Leave, all within timeout. Requests that still run can
 // take locks until these functions have returned, and jobs continue until then. The endpoint readyz
-// fails from the beginning, so a function that waits gives a load balancer the time to notice.
+// fails from the beginning, so a function that waits gives a load balancer the time to notice. The
+// vote and the leadership also move at the beginning, if a process that stays can take them.
 //
 // The functions are called in order, also after an error. Their context ends after half of timeout,
 // or 15 seconds before its end if that is later. Leave has the rest, and begins even if a function

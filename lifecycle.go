@@ -308,6 +308,7 @@ func (c *Cluster) watchFailure() {
 // count.
 func (c *Cluster) shutDown(ctx context.Context, timeout time.Duration, before []func(context.Context) error) error {
 	c.draining.Store(true)
+	c.node.BeginStop()
 	plan := planStop(time.Now(), timeout)
 	locks, cancel := context.WithDeadline(context.WithoutCancel(ctx), plan.locks)
 	defer cancel()
@@ -410,6 +411,7 @@ func (c *Cluster) leaveBy(ctx context.Context, plan stopPlan) (err error) {
 			return ctx.Err()
 		}
 	}
+	c.node.BeginStop()
 	c.sessions.Refuse()
 	// The steps after the wait for locks run even if ctx has ended. Otherwise the other processes
 	// would have to wait until this session expires.

@@ -118,7 +118,10 @@ func (l *leadership) round(ctx context.Context) (pause time.Duration, wake <-cha
 		}
 	}
 	if l.granting {
-		return callEvery, nil, l.followClock(ctx)
+		if !roll.Fresh { // the vote of the previous leader waits for the first lookup
+			wake = l.rollCall.changed
+		}
+		return callEvery, wake, l.followClock(ctx)
 	}
 
 	if l.term.View().InGracePeriod() {
@@ -165,7 +168,7 @@ func (l *leadership) callRoll(ctx context.Context) (_ rules.Roll, others []rules
 
 // noteListed tells the planner which processes roll has found at listed addresses.
 func (l *leadership) noteListed(roll rules.Roll) {
-	if !roll.Fresh || roll.IsPending() {
+	if !roll.Fresh {
 		return
 	}
 	var servers []wire.UUID
@@ -175,7 +178,10 @@ func (l *leadership) noteListed(roll rules.Roll) {
 	for _, e := range roll.Entries {
 		servers = append(servers, e.Server())
 	}
-	l.membership.NoteListed(l.term, servers, roll.Assumed)
+	l.membership.NoteListed(l.term, servers) // at once, because a dead address takes seconds
+	if !roll.IsPending() {
+		l.membership.NoteRollCallEnded(l.term, roll.Assumed)
+	}
 }
 
 // gather takes the snapshot of a leader that grants no locks yet.

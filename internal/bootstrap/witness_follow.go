@@ -115,7 +115,7 @@ func (w *Witness) callForReport(beat bool) (witness.Report, error) {
 	var body []byte
 	var err error
 	switch conn := w.peers.LeaderConn(); {
-	case w.membership.Leaving():
+	case conn == nil && w.membership.Leaving():
 		body, err = w.host.AskLeader(ctx, wire.CallLease, request.Bytes())
 	case conn == nil:
 		err = errNoLink

@@ -9,19 +9,27 @@
 // Listed voters (listed.go). The roll call of a new cluster dials only the addresses of Peers and
 // Discover, so it finds this cluster only if its voters are there. The leader's own roll call tells
 // Manager which servers are listed. A listed server without a vote is promoted, and an unlisted
-// voter is then removed. An unlisted leader goes last, after it has transferred the leadership.
+// voter is then demoted. An unlisted leader goes last, after it has transferred the leadership.
 //
 // Zones and machines (planner/spread.go). Of equally listed servers, those vote that share a zone,
 // and then a machine, with the fewest voters. The standbys are spread likewise. Such a move begins
 // only while all voters live and stay and, without a witness, after the leader's first roll call.
 // No vote moves to a process whose place is unknown.
 //
-// Lost voters. The leader judges servers by their replies to Raft, so the loss of all UDP costs no
-// vote. A voter is lost after LostAfter of silence in both Raft and gossip. The leader first
-// promotes a standby that has just answered, and then removes the voter. It also removes a lost
-// voter if the number of voters is even or, with a DataDir, if another voter leaves. A proof of
-// death removes a voter at once. A standby that gossip hears, but that does not answer the leader,
-// is removed until it answers.
+// Silent voters (silence.go). The leader judges servers by their replies to Raft, so the loss of
+// all UDP costs no vote. A voter in memory never returns with its log once it has died, so waiting
+// for it gains nothing. After about a second of silence, the leader promotes a listed standby that
+// has just answered, and demotes the voter. A silent nonvoter counts as no standby. It is removed
+// when another has its place, or after LostAfter, but not while the witness fails and it could not
+// be added again.
+//
+// Lost voters. A voter is lost after LostAfter of silence in both Raft and gossip. Only then is a
+// durable voter replaced, or any voter by an unlisted standby. The leader also removes a lost voter
+// if the number of voters is even or, with a DataDir, if another voter leaves. A proof of death
+// removes a voter at once.
+//
+// Stopping (stopping.go). A process that begins to stop gives its vote and its leadership to
+// processes that stay. If there are none, it keeps both until it leaves.
 //
 // Leaving (leave.go). A leader first transfers the leadership to a voter that stays. The leader
 // removes a process once any available replacement votes and the rest is a responsive majority, so
@@ -34,7 +42,7 @@
 //
 // Readiness (role.go). A role is stable if gossip lists the process, no change is planned for it,
 // and its log is nearly current. The first check also waits until the cluster can lose one more
-// voter, so an update that kills a voter pauses for LostAfter.
+// voter, so an update that kills a voter pauses until that voter is replaced.
 //
 // Exhausted hosts (transfer.go). A leader without free file descriptors transfers the leadership
 // if a majority of the voters has accepted connections for ten minutes. Without this condition,

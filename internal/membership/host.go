@@ -22,6 +22,11 @@ type Host interface {
 	// SaidGoodbye reports whether server has declared that it will never vote again.
 	SaidGoodbye(server wire.UUID) bool
 
+	// ConnectedTo returns the instances whose sessions have a direct connection to term.
+	ConnectedTo(term *leader.Term) map[wire.UUID]bool
+	// Changed returns a channel that is closed at the next change, such as a new link to a leader.
+	Changed() <-chan struct{}
+
 	// AskLeader makes one call to the leader, which may be this process.
 	AskLeader(ctx context.Context, kind uint8, body []byte) ([]byte, error)
 	// RolesChanged tells the node that a change of the Raft configuration is committed.

@@ -18,9 +18,10 @@ import (
 const (
 	// leaderTimeout is how long a process that leaves waits for a leader. Several elections fit in it.
 	leaderTimeout = 2 * base.TaskTimeout
-	// leaveCallTimeout bounds one call that asks the leader for removal.
-	leaveCallTimeout = base.ProbeTimeout
-	// standbyLeaveTimeout bounds all such calls of a standby, which the cluster rarely needs.
+	// futilityInterval is the pause between two checks whether that wait is still of use. Each check
+	// reads the list of members.
+	futilityInterval = 500 * time.Millisecond
+	// standbyLeaveTimeout bounds the wait of a standby, which the cluster rarely needs.
 	standbyLeaveTimeout = base.CallTimeout
 
 	// GoodbyeTimeout bounds the time that a leaving process spends on notifying other processes.
@@ -74,7 +75,7 @@ func (mg *Manager) LeaveRaft(ctx context.Context) error {
 // leaveAsStandby asks the leader to remove this standby. The leader may be about to promote it, and
 // a voter that has left can cost the majority.
 func (mg *Manager) leaveAsStandby(ctx context.Context, server wire.UUID) {
-	ctx, cancel := context.WithTimeout(ctx, standbyLeaveTimeout)
+	ctx, cancel := context.WithTimeout(ctx, standbyLeaveTimeout+mg.peers.Backoff())
 	defer cancel()
 	if err := mg.RequestLeave(ctx, server); err != nil {
 		mg.cfg.Logger.Debug("this standby leaves without an answer of the leader", "error", err)
@@ -119,26 +120,56 @@ func (mg *Manager) newcomers(self Facts) (count int) {
 // RequestLeave asks the current leader to remove server, and retries until the leader agrees or no
 // other process can replace server. It fails if ctx ends or no leader is known for leaderTimeout.
 func (mg *Manager) RequestLeave(ctx context.Context, server wire.UUID) error {
-	led := time.Now() // when a leader was last known
+	asking, stop := context.WithCancelCause(ctx)
+	var watcher base.WaitGroup
+	defer watcher.Wait()
+	defer stop(nil)
+	// A call waits for the leader's consent, because each further call would cost a handshake.
+	mg.cfg.Spawner.GoIn(&watcher, func() { stop(mg.awaitFutility(asking)) }) // ends with asking
 	for round := 0; ; round++ {
 		was := mg.peers.LeaderState()
-		// Raft keeps a leader that has no lease from the witness, but that leader removes no server.
-		self := mg.host.Facts()
-		lacksLease := self.Leaderless && self.witnessed()
-		if lead, _ := mg.peers.KnownLeader(); !lead.IsZero() && !lacksLease {
+		_, err := mg.askLeader(asking, wire.CallLeave, wire.EncodeUUID(server))
+		if err == nil || mg.hasNoSuccessor() {
+			return nil
+		}
+		werr := mg.peers.WaitRetry(asking, was, peers.RetryPause(round))
+		switch cause := context.Cause(asking); {
+		case errors.Is(cause, errNoSuccessor):
+			return nil
+		case errors.Is(cause, errNoLeader):
+			return cause
+		case werr != nil:
+			return errors.Join(werr, err)
+		}
+	}
+}
+
+// The results of awaitFutility.
+var (
+	errNoSuccessor = errors.New("no other process can take the vote")
+	errNoLeader    = fmt.Errorf("%w: there is no leader", base.ErrNoQuorum)
+)
+
+func (mg *Manager) hasNoSuccessor() bool { return !mg.OthersStay() || mg.LeavesAlone() }
+
+// awaitFutility blocks until waiting for the leader's consent is of no use, or until ctx ends. It
+// returns the reason.
+func (mg *Manager) awaitFutility(ctx context.Context) error {
+	led := time.Now() // when a leader was last known
+	for {
+		select {
+		case <-time.After(futilityInterval):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		if !mg.host.Facts().Leaderless {
 			led = time.Now()
 		}
-		actx, cancel := context.WithTimeout(ctx, leaveCallTimeout) // OthersStay may change meanwhile
-		_, err := mg.host.AskLeader(actx, wire.CallLeave, wire.EncodeUUID(server))
-		cancel()
 		switch {
-		case err == nil || !mg.OthersStay() || mg.LeavesAlone():
-			return nil
+		case mg.hasNoSuccessor():
+			return errNoSuccessor
 		case time.Since(led) > leaderTimeout:
-			return fmt.Errorf("%w: there is no leader: %w", base.ErrNoQuorum, err)
-		}
-		if werr := mg.peers.WaitRetry(ctx, was, peers.RetryPause(round)); werr != nil {
-			return errors.Join(werr, err)
+			return errNoLeader
 		}
 	}
 }
@@ -167,7 +198,7 @@ func (mg *Manager) AwaitRemoval(ctx context.Context, term *leader.Term, server w
 		// A plan without a change is not enough, because the planner also proposes nothing if no change
 		// is safe.
 		if v := mg.situation(term, conf, index); index > 0 && index <= term.Replica.Raft.AppliedIndex() && planner.MayKeep(v, server) {
-			if others, answering := mg.othersAnswering(ctx, v, server); planner.Majority(others+1, answering) {
+			if mg.othersAnswer(ctx, term, v, server, len(v.VotersWithout(server))+1) {
 				return term.Barrier(ctx)
 			}
 		}

@@ -1,7 +1,6 @@
 package membership
 
 import (
-	"maps"
 	"time"
 
 	"github.com/godistlock/distlock/internal/leader"
@@ -12,23 +11,29 @@ import (
 // give different answers for that long, and votes must not move back and forth.
 const ListedFor = 30 * time.Second
 
-// NoteListed records the servers that the roll call of term has found at listed addresses.
-// With assumed, this process counts as listed too, but only until the next call.
-func (mg *Manager) NoteListed(term *leader.Term, servers []wire.UUID, assumed bool) {
-	ts, now, self := mg.stateOf(term), time.Now(), mg.host.Facts().Server
+// NoteListed records servers that the roll call of term has found at listed addresses.
+func (mg *Manager) NoteListed(term *leader.Term, servers []wire.UUID) {
+	ts, now := mg.stateOf(term), time.Now()
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
+	for _, server := range servers {
+		ts.listed[server] = now
+	}
+}
+
+// NoteRollCallEnded records that the roll call of term has a result for each address, so that the
+// servers that it has not found are unlisted. With assumed, this process counts as listed, but only
+// until the next call.
+func (mg *Manager) NoteRollCallEnded(term *leader.Term, assumed bool) {
+	ts, self := mg.stateOf(term), mg.host.Facts().Server
+	ts.mu.Lock()
+	defer ts.mu.Unlock()
+	ts.listKnown = true
 	ts.assumed = wire.UUID{}
 	if assumed {
 		ts.assumed = self
 	}
-	if ts.listed == nil {
-		ts.listed = make(map[wire.UUID]time.Time)
-	}
-	maps.DeleteFunc(ts.listed, func(_ wire.UUID, at time.Time) bool { return now.Sub(at) > ListedFor })
-	for _, server := range servers {
-		ts.listed[server] = now
-	}
+	ts.listed.forgetOlder(ListedFor)
 }
 
 // IsUnlisted reports whether the roll call of term has missed server.
@@ -41,8 +46,7 @@ func (mg *Manager) IsUnlisted(term *leader.Term, server wire.UUID) bool {
 
 // isUnlistedLocked reports whether a roll call has missed server. ts.mu must be held.
 func (ts *termState) isUnlistedLocked(server wire.UUID) bool {
-	_, listed := ts.listed[server]
-	return ts.listed != nil && !listed && server != ts.assumed
+	return ts.listKnown && !ts.listed.has(server) && server != ts.assumed
 }
 
 // ClearListed makes all processes count as listed, because a witness has replaced the roll call.
@@ -50,5 +54,6 @@ func (mg *Manager) ClearListed(term *leader.Term) {
 	ts := mg.stateOf(term)
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
-	ts.listed = nil
+	ts.listKnown = false
+	clear(ts.listed)
 }

@@ -36,8 +36,9 @@ type Manager struct {
 	host  Host
 	peers *peers.Peers
 
-	leaving atomic.Bool // BeginLeave was called
-	mayGo   atomic.Bool // EndLeave was called
+	stopping atomic.Bool // BeginStop was called
+	leaving  atomic.Bool // BeginLeave was called
+	mayGo    atomic.Bool // EndLeave was called
 
 	mu           sync.Mutex // guards the fields below
 	terms        map[*leader.Term]*termState
@@ -48,6 +49,17 @@ type Manager struct {
 // NewManager returns a Manager whose work ends with ctx.
 func NewManager(ctx context.Context, host Host, cfg Config, ps *peers.Peers) *Manager {
 	return &Manager{ctx: ctx, cfg: cfg, host: host, peers: ps, terms: make(map[*leader.Term]*termState)}
+}
+
+// askLeader makes one call to the leader. It prefers the session's connection, because a new search
+// and dial can take too long for a distant or busy process.
+func (mg *Manager) askLeader(ctx context.Context, kind uint8, body []byte) ([]byte, error) {
+	if conn := mg.peers.LeaderConn(); conn != nil {
+		if reply, err := conn.Call(ctx, kind, body); err == nil {
+			return reply, nil
+		}
+	}
+	return mg.host.AskLeader(ctx, kind, body)
 }
 
 // termState holds what the Manager remembers during one leadership term.
@@ -65,11 +77,32 @@ type termState struct {
 	// The server whose role is being changed; zero if there is none.
 	changing wire.UUID
 	// Servers that asked to leave, with the instance if it is known.
-	leaving map[wire.UUID]gossip.Meta
-	backoff map[wire.UUID]backoffState // candidates that did not answer
-	listed  map[wire.UUID]time.Time    // see NoteListed; nil before its first call
-	assumed wire.UUID                  // the leader, while it only assumes that it is listed
+	leaving   map[wire.UUID]gossip.Meta
+	backoff   map[wire.UUID]backoffState // candidates that did not answer
+	listed    events                     // see NoteListed
+	listKnown bool                       // see NoteRollCallEnded
+	assumed   wire.UUID                  // the leader, while it only assumes that it is listed
+
+	stopping  events // instances that have begun to stop
+	added     events // servers that this term has added
+	wasSilent events // servers of a cluster in memory that have been silent
 }
+
+// events has the time of the latest event for each server or instance.
+type events map[wire.UUID]time.Time
+
+// note records an event of id, and forgets those that are older than keep.
+func (e events) note(id wire.UUID, keep time.Duration) {
+	e.forgetOlder(keep)
+	e[id] = time.Now()
+}
+
+func (e events) forgetOlder(age time.Duration) {
+	now := time.Now()
+	maps.DeleteFunc(e, func(_ wire.UUID, at time.Time) bool { return now.Sub(at) > age })
+}
+
+func (e events) has(id wire.UUID) bool { return !e[id].IsZero() }
 
 // plannedRoles holds the current and the planned role of each server at one moment.
 type plannedRoles struct {
@@ -98,6 +131,7 @@ func (mg *Manager) stateOf(term *leader.Term) *termState {
 		mg.terms[term] = &termState{
 			restarted: make(map[wire.UUID]time.Time), ttlSince: term.Began,
 			leaving: make(map[wire.UUID]gossip.Meta), backoff: make(map[wire.UUID]backoffState),
+			listed: make(events), stopping: make(events), added: make(events), wasSilent: make(events),
 		}
 	}
 	return mg.terms[term]

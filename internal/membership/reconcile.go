@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync/atomic"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
@@ -23,12 +22,11 @@ const (
 	// pauseAfterChange is the pause after a change. It is short, because the removal of a dead voter
 	// may have to follow a promotion.
 	pauseAfterChange = 10 * time.Millisecond
-	changeTimeout    = base.TaskTimeout  // bounds one membership change
-	askTimeout       = base.ProbeTimeout // bounds a call to one server, which blocks Run
-	standbys         = 2                 // nonvoters that follow the log, ready for promotion
+	changeTimeout    = base.TaskTimeout // bounds one membership change
+	standbys         = 2                // nonvoters that follow the log, ready for promotion
 
-	// LostAfter is how long a voter must be silent, to the leader and in gossip, before it is
-	// replaced. It is longer than a restart, and still lets the change finish within half a minute.
+	// LostAfter is how long a server must be silent before the leader no longer expects it back.
+	// It is longer than a restart, and still lets the change finish within half a minute.
 	LostAfter = 2 * base.GossipDelay
 )
 
@@ -127,7 +125,7 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 			return fmt.Errorf("server %s is not added before the witness has its name: %w", change.Server, err)
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout+mg.peers.Backoff())
 	defer cancel()
 	id, addr := raft.ServerID(change.Server.String()), raft.ServerAddress(change.Server.String())
 	var f raft.IndexFuture
@@ -136,18 +134,23 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 		if err := ts.noteAnswer(change.Server, mg.askToRunRaft(ctx, change.Server)); err != nil {
 			return err
 		}
+		ts.noteAdded(change.Server)
 		f = term.Replica.Raft.AddNonvoter(id, addr, change.Index, changeTimeout)
 	case planner.Promote:
 		// A voter counts for the quorum even if it is dead, so the standby must answer now.
-		if err := ts.noteAnswer(change.Server, mg.askInTime(ctx, change.Server)); err != nil {
+		if err := ts.noteAnswer(change.Server, mg.askInTime(ctx, term, change.Server)); err != nil {
 			return fmt.Errorf("a standby is not promoted, because it does not answer: %w", err)
 		}
 		f = term.Replica.Raft.AddVoter(id, addr, change.Index, changeTimeout)
-	case planner.Remove:
-		if others, answering := mg.othersAnswering(ctx, v, change.Server); !planner.Majority(others, answering) {
-			return fmt.Errorf("server %s is not removed: without it most voters do not answer", change.Server)
+	case planner.Demote, planner.Remove:
+		if !mg.othersAnswer(ctx, term, v, change.Server, len(v.VotersWithout(change.Server))) {
+			return fmt.Errorf("server %s keeps its role: without it most voters do not answer", change.Server)
 		}
-		f = term.Replica.Raft.RemoveServer(id, change.Index, changeTimeout)
+		if change.Kind == planner.Demote {
+			f = term.Replica.Raft.DemoteVoter(id, change.Index, changeTimeout)
+		} else {
+			f = term.Replica.Raft.RemoveServer(id, change.Index, changeTimeout)
+		}
 	}
 	mg.cfg.Logger.Debug("the Raft group changes", "change", change.Kind, "server", change.Server, "why", change.Reason)
 	// Raft answers once the change is committed or the leadership is lost. A term that has ended must
@@ -165,25 +168,6 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 	case <-term.Done():
 		return leader.ErrNotLeader
 	}
-}
-
-// othersAnswering counts the voters other than server, and how many of them answer now. Gossip
-// lists a dead process as alive for seconds. Without this check, a voter that leaves just after
-// another has died could cost the majority.
-func (mg *Manager) othersAnswering(ctx context.Context, v planner.Situation, server wire.UUID) (others, answering int) {
-	var asked []gossip.Member
-	for _, s := range v.Config {
-		if s.Suffrage == planner.Voter && s.ID != server && s.ID != v.Leader {
-			asked = append(asked, gossip.Member{Meta: gossip.Meta{Server: s.ID}})
-		}
-	}
-	var answered atomic.Int32
-	mg.peers.ForEach(asked, func(m gossip.Member) {
-		if mg.askInTime(ctx, m.Server) == nil {
-			answered.Add(1)
-		}
-	})
-	return len(asked) + 1, int(answered.Load()) + 1
 }
 
 // setChanging records the server whose role is being changed; zero means none.
@@ -223,7 +207,7 @@ func (mg *Manager) restartRaftOn(ctx context.Context, term *leader.Term) error {
 			continue
 		}
 		ts.restarted[m.Server] = now
-		if err := mg.askInTime(ctx, m.Server); err != nil {
+		if err := mg.askInTime(ctx, term, m.Server); err != nil {
 			return fmt.Errorf("%q is in the Raft configuration, but its replica does not answer: %w", m.Name, err)
 		}
 		return nil // one at a time
@@ -244,8 +228,8 @@ func (mg *Manager) askToRunRaft(ctx context.Context, server wire.UUID) error {
 }
 
 // askInTime is askToRunRaft with a short timeout, for a server that should run Raft already.
-func (mg *Manager) askInTime(ctx context.Context, server wire.UUID) error {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+func (mg *Manager) askInTime(ctx context.Context, term *leader.Term, server wire.UUID) error {
+	ctx, cancel := context.WithTimeout(ctx, term.Replica.Patience(server))
 	defer cancel()
 	return mg.askToRunRaft(ctx, server)
 }

@@ -20,7 +20,7 @@ const (
 	// stableFor is how long RoleStable caches a positive answer.
 	stableFor = base.RefreshInterval
 	// riskFor is how long a silent voter keeps new processes from being ready. The voter is replaced
-	// after LostAfter, if a candidate exists.
+	// within LostAfter, if a candidate exists.
 	riskFor = 2 * LostAfter
 )
 
@@ -203,17 +203,10 @@ func instancesOf(cluster wire.UUID, members []gossip.Member) map[wire.UUID]wire.
 	return instances
 }
 
-// AskRole asks the leader for the role of this process. It prefers the session's connection,
-// because a new search and dial can take too long for a distant process.
+// AskRole asks the leader for the role of this process.
 func (mg *Manager) AskRole(ctx context.Context, first bool) (RaftRole, error) {
 	call := RoleCall{Server: mg.host.Facts().Server, Instance: mg.cfg.Instance, First: first}
-	if conn := mg.peers.LeaderConn(); conn != nil {
-		body, err := conn.Call(ctx, wire.CallRole, call.Encode())
-		if err == nil {
-			return DecodeRaftRole(body)
-		}
-	}
-	body, err := mg.host.AskLeader(ctx, wire.CallRole, call.Encode())
+	body, err := mg.askLeader(ctx, wire.CallRole, call.Encode())
 	if err != nil {
 		return RaftRole{}, err
 	}

@@ -38,6 +38,7 @@ func (mg *Manager) situation(term *leader.Term, conf raft.Configuration, index u
 		v.Dead[dead] = true
 	}
 	members := mg.peers.Gossip.Members()
+	connected := mg.host.ConnectedTo(term)
 	v.Format = term.Format()
 	term.KeepUnsentGrants(slices.ContainsFunc(members, func(m gossip.Member) bool {
 		return roles[m.Server] != 0 && m.Format < raftfsm.WitnessVersion // a server of release 0dc3aab
@@ -45,47 +46,64 @@ func (mg *Manager) situation(term *leader.Term, conf raft.Configuration, index u
 	v.Members = make([]planner.Candidate, 0, len(members))
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
-	v.ListPending = ts.listed == nil && !state.Witnessed() // a witness needs no roll call
+	v.ListPending = !ts.listKnown && !state.Witnessed() // a witness needs no roll call
+	v.CannotAdd = state.Witnessed() && self.WitnessFails
+	hearings := make(map[wire.UUID]hearing, len(roles))
+	for id := range roles {
+		if id != self.Server {
+			hearings[id] = ts.hearLocked(term, id, now)
+		}
+		if hearings[id].silent && !v.Durable {
+			ts.wasSilent.note(id, steadyAfter)
+		}
+	}
 	for _, m := range members {
 		if m.Cluster != state.Cluster() {
 			continue
 		}
-		silent, backoff := term.SilentFor(m.Server, now), now.Before(ts.backoff[m.Server].until)
+		role, heard := roles[m.Server], hearings[m.Server]
+		backoff := now.Before(ts.backoff[m.Server].until)
 		// Gossip lists a process as alive even if it accepts no connections.
-		longSilent := roles[m.Server] != 0 && silent >= LostAfter
-		alive := gossip.IsLive(m) && !(m.Exhausted && longSilent)
+		alive := gossip.IsLive(m) && !(m.Exhausted && heard.longSilent)
 		// A standby that the leader cannot reach is useless. It is added again when it answers.
-		unreached := roles[m.Server] == planner.Nonvoter && silent >= LostAfter
+		lost := heard.longSilent && (!alive || role == planner.Nonvoter)
+		if role != 0 && !v.Durable {
+			alive = !heard.silent // gossip needs seconds to notice a death, and also a return
+		}
 		// A candidate that did not answer the leader waits, so that the others are tried.
-		postponed := roles[m.Server] == 0 && backoff
+		postponed := role == 0 && backoff
 		// The leader adds only a server that has proven its witness, and that it can name there.
-		hasNoRole := state.Witnessed() && m.Witness && roles[m.Server] == 0
-		awaitsWitness := hasNoRole && (m.LacksProof || self.WitnessFails)
+		hasNoRole := state.Witnessed() && m.Witness && role == 0
+		awaitsWitness := hasNoRole && (m.LacksProof || v.CannotAdd)
+		wasSilent := now.Before(ts.wasSilent[m.Server].Add(steadyAfter))
+		mayBeGone := role == 0 && !connected[m.Instance]
 		fits := mayVoteIn(m, state.Durable(), state.Witnessed())
 		v.Members = append(v.Members, planner.Candidate{
 			Server: m.Server, Name: m.Name,
-			Alive:         alive,
-			MayVote:       fits && !unreached && !postponed,
+			Alive:         alive && !lost,
+			MayVote:       fits && !postponed,
 			AwaitsWitness: fits && awaitsWitness,
 			LacksWitness:  !fits && mayVoteIn(m, state.Durable(), false),
+			Stopping:      ts.stopping.has(m.Instance) || m.Instance == mg.cfg.Instance && mg.stopping.Load(),
 			Leaving:       m.Leaving || ts.isLeavingLocked(m),
-			Lost:          !alive && longSilent,
-			// The server must have answered recently, because gossip lists a dead process as alive for
-			// seconds.
-			CaughtUp: !backoff && silent <= leader.HeardWithin && term.CaughtUp(m.Server),
-			Unlisted: ts.isUnlistedLocked(m.Server),
-			Format:   m.Format,
-			Since:    m.Started,
-			Zone:     uint32(m.Zone),
-			Machine:  uint32(m.Machine),
+			Silent:        heard.silent && !v.Durable,
+			Unsteady:      wasSilent || mayBeGone,
+			Lost:          lost,
+			CaughtUp:      role != 0 && !backoff && keepsUp(term, m.Server, now),
+			Unlisted:      ts.isUnlistedLocked(m.Server),
+			Findable:      state.Witnessed() || ts.listed.has(m.Server),
+			Format:        m.Format,
+			Since:         m.Started,
+			Zone:          uint32(m.Zone),
+			Machine:       uint32(m.Machine),
 		})
 	}
 	for _, s := range v.Config { // add the servers that gossip does not list
 		if !hasCandidate(v.Members, s.ID) {
 			_, leaving := ts.leaving[s.ID]
-			silent := term.SilentFor(s.ID, now)
+			heard := hearings[s.ID]
 			v.Members = append(v.Members, planner.Candidate{
-				Server: s.ID, Leaving: leaving, Lost: silent >= LostAfter, Unseen: silent > leader.HeardWithin,
+				Server: s.ID, Leaving: leaving, Silent: heard.silent && !v.Durable, Lost: heard.longSilent, Unseen: heard.silent,
 			})
 		}
 	}
@@ -100,7 +118,7 @@ func mayVoteIn(m gossip.Member, durable, witnessed bool) bool {
 
 // keepsUp reports whether server has answered the leader recently, and has nearly the whole log.
 func keepsUp(term *leader.Term, server wire.UUID, now time.Time) bool {
-	return term.SilentFor(server, now) <= leader.HeardWithin && term.CaughtUp(server)
+	return term.SilentFor(server, now) <= term.Replica.Patience(server) && term.CaughtUp(server)
 }
 
 // isLeavingLocked reports whether m is the instance that asked for removal. A later instance of the

@@ -99,11 +99,12 @@ func (mg *Manager) transferLeadership(term *leader.Term, successor wire.UUID) {
 	defer mg.host.PauseTerms()()
 	term.EndAsync() // End may wait for this goroutine
 	id := successor.String()
-	inTime := mg.handOver(func() (err error) {
+	limit := transferTimeout + mg.peers.Backoff()
+	inTime := mg.handOver(limit, func() (err error) {
 		// Retry, because all connections to the successor can be in use while this process cannot open
 		// another.
 		for range transferTries {
-			if !awaitWholeLog(mg.ctx, term, successor) { // a last entry of term may come late
+			if !awaitWholeLog(mg.ctx, term, successor, limit/2) { // a last entry of term may come late
 				return errors.New("the next leader lacks entries")
 			}
 			err = term.Replica.Await(term.Replica.Raft.LeadershipTransferToServer(raft.ServerID(id), raft.ServerAddress(id)))
@@ -125,8 +126,8 @@ func (mg *Manager) transferLeadership(term *leader.Term, successor wire.UUID) {
 // awaitWholeLog waits until server has all entries of the ended term, and reports whether it has.
 // Otherwise Raft would ask its replication goroutine to send the rest. If that goroutine is blocked
 // or has ended, the transfer never ends, and the leader rejects every entry (raft #696).
-func awaitWholeLog(ctx context.Context, term *leader.Term, server wire.UUID) bool {
-	for began := time.Now(); time.Since(began) < transferTimeout/2; {
+func awaitWholeLog(ctx context.Context, term *leader.Term, server wire.UUID, limit time.Duration) bool {
+	for began := time.Now(); time.Since(began) < limit; {
 		_, matched := term.Replica.LastContact(server, term.Number)
 		if matched >= term.Replica.Raft.LastIndex() {
 			return true
@@ -140,12 +141,12 @@ func awaitWholeLog(ctx context.Context, term *leader.Term, server wire.UUID) boo
 	return false
 }
 
-// handOver runs transfer and waits for at most transferTimeout.
-func (mg *Manager) handOver(transfer func() error) (inTime bool) {
+// handOver runs transfer and waits for at most limit.
+func (mg *Manager) handOver(limit time.Duration, transfer func() error) (inTime bool) {
 	done := make(chan error, 1)
 	// The goroutine ends with the transfer's own time-out, or with Raft.
 	mg.cfg.Spawner.Go(func() { done <- transfer() })
-	t := time.NewTimer(transferTimeout)
+	t := time.NewTimer(limit)
 	defer t.Stop()
 	select {
 	case err := <-done:
@@ -153,8 +154,10 @@ func (mg *Manager) handOver(transfer func() error) (inTime bool) {
 			mg.cfg.Logger.Debug("the leadership is not handed over; the others elect a leader", "error", err)
 		}
 		return true
+	case <-mg.ctx.Done(): // the node closes, and waits for this goroutine
+		return false
 	case <-t.C:
-		mg.cfg.Logger.Debug("the leadership is not handed over in time; the others elect a leader", "limit", transferTimeout)
+		mg.cfg.Logger.Debug("the leadership is not handed over in time; the others elect a leader", "limit", limit)
 		return false
 	}
 }

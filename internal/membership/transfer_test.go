@@ -11,11 +11,11 @@ import (
 // A leadership transfer can hang forever (hashicorp/raft #696).
 func TestHandOverIsBounded(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		n := &Manager{cfg: Config{Logger: slog.New(slog.DiscardHandler)}}
+		n := &Manager{ctx: t.Context(), cfg: Config{Logger: slog.New(slog.DiscardHandler)}}
 		never := make(chan struct{})
 		defer close(never)
 		began := time.Now()
-		inTime := n.handOver(func() error {
+		inTime := n.handOver(transferTimeout, func() error {
 			<-never
 			return nil
 		})

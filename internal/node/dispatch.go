@@ -104,6 +104,13 @@ func (n *Node) answer(ctx context.Context, from wire.Hello, kind uint8, body []b
 			return nil, err
 		}
 		return s.Encode(), nil
+	case wire.CallStopping:
+		instance, err := wire.DecodeUUID(body)
+		if err != nil {
+			return nil, err
+		}
+		n.Membership.NoteStopping(term, instance)
+		return nil, nil
 	case wire.CallLeave:
 		server, err := wire.DecodeUUID(body)
 		if err != nil {
@@ -135,9 +142,5 @@ func (n *Node) AskLeader(ctx context.Context, kind uint8, body []byte) ([]byte, 
 	if n.IsLeader() {
 		return n.answer(ctx, wire.Hello{}, kind, body) // the calls of a leader do not read the Hello
 	}
-	server, err := n.Peers.FindLeader(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return n.Peers.Call(ctx, server, kind, body)
+	return n.Peers.CallLeader(ctx, kind, body)
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/godistlock/distlock/internal/dashboard/advice"
 	"github.com/godistlock/distlock/internal/gossip"
+	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership"
 	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/wire"
@@ -42,6 +43,8 @@ func (h membershipHost) MissingVoters() []gossip.Member      { return h.Voters.M
 func (h membershipHost) VoterPeers() map[wire.UUID]wire.Peer { return h.Voters.Peers() }
 func (h membershipHost) SaidGoodbye(server wire.UUID) bool   { return h.Goodbyes.Has(server) }
 func (h membershipHost) CloseRaftStreams()                   { h.mux.CloseStreams(wire.KindRaft) }
+
+func (h membershipHost) ConnectedTo(term *leader.Term) map[wire.UUID]bool { return h.connectedTo(term) }
 
 func (h membershipHost) Record() membership.Record { return h.Witness }
 

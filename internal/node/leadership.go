@@ -61,6 +61,9 @@ func (n *Node) leadershipLoop() {
 		n.checkShortage()
 		n.countLeaderChange()
 		leader, _ := n.Peers.LeaderHint()
+		if leader != lastLeader && n.Membership.Leaving() { // it has no session that would notice
+			n.Contact.SetLeaderLost(time.Now())
+		}
 		n.Dashboard.LogLeader()
 		roles, _ := n.LocalRaft.Roles() // Raft sends no notification of a promotion or demotion
 		role, diskHangs := roles[n.Identity.ServerID()], n.LocalRaft.DiskHangs()

@@ -7,6 +7,14 @@ import (
 	"github.com/godistlock/distlock/internal/membership"
 )
 
+// BeginStop tells the leader that this process will leave soon, so that it gives its vote to a
+// process that stays. Locks keep working. BeginStop does not block, and may be called repeatedly.
+func (n *Node) BeginStop() {
+	if first := n.Membership.BeginStop(); first {
+		n.Go(func() { n.Membership.AnnounceStop(n.ctx) }) // ends with the node
+	}
+}
+
 // Leave takes this process out of the cluster in order: first out of the Raft configuration, and
 // then out of gossip. The session must have ended, and the caller closes the node afterwards. Only
 // the first call does anything.

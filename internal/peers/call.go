@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"sync/atomic"
+	"time"
 
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/gossip"
@@ -32,9 +33,12 @@ func (NoHandler) Message(*rpc.Conn, uint8, []byte) {}
 // Closed does nothing.
 func (NoHandler) Closed(*rpc.Conn) {}
 
+// callTimeout returns the time for a call on a new connection.
+func (ps *Peers) callTimeout() time.Duration { return base.CallTimeout + ps.Backoff() }
+
 // Call makes one call to a server of the cluster, through a relay if necessary.
 func (ps *Peers) Call(ctx context.Context, server wire.UUID, kind uint8, body []byte) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, base.CallTimeout)
+	ctx, cancel := context.WithTimeout(ctx, ps.callTimeout())
 	defer cancel()
 	c, _, err := ps.Reach(ctx, server, NoHandler{})
 	if err != nil {
@@ -52,7 +56,7 @@ func (ps *Peers) CallAddr(ctx context.Context, addr string, target wire.UUID, ki
 
 // CallAt is like CallAddr, and also returns the Welcome of the process that answered.
 func (ps *Peers) CallAt(ctx context.Context, addr string, target wire.UUID, kind uint8, body []byte) ([]byte, wire.Welcome, error) {
-	ctx, cancel := context.WithTimeout(ctx, base.CallTimeout)
+	ctx, cancel := context.WithTimeout(ctx, ps.callTimeout())
 	defer cancel()
 	conn, who, err := ps.Dial(ctx, addr, wire.KindCall, target)
 	if err != nil {

@@ -3,7 +3,6 @@ package peers
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -41,8 +40,6 @@ const (
 	// answerTimeout bounds one call. It covers a delayed reply, and some round trips to a distant or
 	// busy member.
 	answerTimeout = base.CallTimeout * 3 / 2
-	// findTimeout bounds the search of AskForLeader, which serves a single call.
-	findTimeout = base.CallTimeout
 	// rediscoverAfter is when a search makes gossip look for more members. An election takes less
 	// time, so the leader may be a member that gossip has not found.
 	rediscoverAfter = time.Second
@@ -321,38 +318,6 @@ func (ps *Peers) linkTo(ctx context.Context, server wire.UUID, sink wire.Sink, a
 	k.term, k.name = reply.Term, ps.NameOf(server)
 	k.from.Store(&wire.Leadership{Cluster: reply.Cluster, ID: reply.Leadership})
 	return k, wire.UUID{}
-}
-
-// FindLeader returns a server that claims to be the leader.
-func (ps *Peers) FindLeader(ctx context.Context) (wire.UUID, error) {
-	reply, err := ps.AskForLeader(ctx, func(r wire.LeaderReply) bool { return r.Leads })
-	return reply.Leader, err
-}
-
-// AskForLeader asks one member after the other about the leader, and returns the first reply for
-// which enough(reply) is true. The search ends after findTimeout.
-func (ps *Peers) AskForLeader(ctx context.Context, enough func(wire.LeaderReply) bool) (wire.LeaderReply, error) {
-	ctx, cancel := context.WithTimeout(ctx, findTimeout)
-	defer cancel()
-	found, ok := search(ctx, ps, time.Time{}, func(ctx context.Context, server wire.UUID) (*wire.LeaderReply, wire.UUID) {
-		body, err := ps.Call(ctx, server, wire.CallFindLeader, nil)
-		if err != nil {
-			return nil, wire.UUID{}
-		}
-		reply, err := wire.DecodeLeaderReply(body)
-		if err != nil {
-			return nil, wire.UUID{}
-		}
-		ps.Remember(reply.Leader, reply.Addr)
-		if enough(reply) {
-			return &reply, reply.Leader
-		}
-		return nil, reply.Leader
-	}, func(*wire.LeaderReply) {})
-	if !ok {
-		return wire.LeaderReply{}, errors.New("no process answered as the leader")
-	}
-	return *found, nil
 }
 
 // RetryPause returns the least pause before the next round; WaitRetry waits at most twice as long.

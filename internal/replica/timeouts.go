@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/wire"
 	"github.com/hashicorp/raft"
 )
 
@@ -125,7 +126,6 @@ func (r *Replica) sendHeartbeat(to raft.Server, term uint64) {
 
 // hearsMajority reports whether most voters have answered this leader lately.
 func (r *Replica) hearsMajority(l *leaderState, servers []raft.Server) bool {
-	timeout := 2*SuspectAfter + r.cfg.Lag.Extension(2*callHops)
 	voters, answering := 0, 0
 	for _, s := range servers {
 		if s.Suffrage != raft.Voter {
@@ -133,13 +133,22 @@ func (r *Replica) hearsMajority(l *leaderState, servers []raft.Server) bool {
 		}
 		voters++
 		heard, _ := r.transport.contactWith(s.ID, l.term)
-		roundTrip := time.Duration(r.transport.contact(s.ID).roundTrip.Load())
 		silence := min(time.Since(heard), time.Since(l.began))
-		if s.ID == r.id() || silence < timeout+2*roundTrip {
+		if s.ID == r.id() || silence < r.patience(s.ID) {
 			answering++
 		}
 	}
 	return answering > voters/2
+}
+
+// Patience returns how long a leader waits for an answer of server before it counts it as silent.
+func (r *Replica) Patience(server wire.UUID) time.Duration {
+	return r.patience(raft.ServerID(server.String()))
+}
+
+func (r *Replica) patience(id raft.ServerID) time.Duration {
+	roundTrip := time.Duration(r.transport.contact(id).roundTrip.Load())
+	return 2*SuspectAfter + r.cfg.Lag.Extension(2*callHops) + 2*roundTrip
 }
 
 // Resign makes this server a follower if it still leads term. It does not block.

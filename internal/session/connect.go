@@ -93,7 +93,7 @@ func (m *Manager) sleep(d time.Duration, link wire.Link) bool {
 	return false
 }
 
-// useLink keeps a session alive over link, until the link fails or is no longer needed. Then it
+// useLink keeps a session alive over link, until the link fails or the Manager stops. Then it
 // closes link.
 func (m *Manager) useLink(link wire.Link, s *sink, failedAttempts int) {
 	defer link.Close()
@@ -122,6 +122,9 @@ func (m *Manager) useLink(link wire.Link, s *sink, failedAttempts int) {
 			return
 		}
 	}
+	// A process that leaves makes its last calls to the leader over this connection.
+	m.unlink()
+	m.sleep(base.Idle, link)
 }
 
 // isOpen reports whether the first session has been attached.

@@ -41,6 +41,7 @@ const (
 	CallLease         uint8 = 47 // whether to beat first -> the rest of the leader's lease
 	CallInquire       uint8 = 48 // before a takeover -> where the receiver runs, and in which cluster
 	CallTryWitness    uint8 = 49 // the leader asks a voter whether it can write to the witness
+	CallStopping      uint8 = 50 // an instance that will leave soon, so its vote should move now
 
 	MsgAttach    uint8 = 16 // session
 	MsgOps       uint8 = 17 // session, ops

@@ -139,8 +139,12 @@ func TestVirtualMetricsFollowTheRole(t *testing.T) {
 
 		leader.crash()
 		time.Sleep(4 * time.Second)
-		w.leader().wantMetrics("leader=1 leader_changes_total=1 cluster_voters=3 cluster_voters_answering=2")
+		w.leader().wantMetrics("leader=1 leader_changes_total=1 cluster_voters=3 cluster_voters_answering=3")
 		client.wantMetrics("leader_changes_total=1")
+
+		w.followingVoter().crash() // no standby is left
+		time.Sleep(4 * time.Second)
+		w.leader().wantMetrics("cluster_voters=3 cluster_voters_answering=2")
 	})
 }
 

@@ -85,8 +85,8 @@ func TestVirtualRoles(t *testing.T) {
 	})
 }
 
-// A standby replaces a lost voter within 30 s, even without proof of its death. This works twice in
-// a row. The returning process is no longer a voter and causes no election.
+// A standby replaces a silent voter in seconds, even without proof of its death. This works twice
+// in a row. The returning process is no longer a voter and causes no election.
 func TestVirtualALostVoterIsReplaced(t *testing.T) {
 	virtual(t, 3, func(w *world) {
 		w.add(6)
@@ -117,9 +117,7 @@ func TestVirtualALostVoterIsReplaced(t *testing.T) {
 				}
 				return true
 			})
-			if took < 15*time.Second {
-				w.errorf("%s was replaced after %s: a process that restarts would be", lost.cfg.Name, took)
-			}
+			w.wantBetween("the replacement of "+lost.cfg.Name, took, 750*time.Millisecond, 3*time.Second)
 			term := testhook.Inspect(w.leader(rest...).cluster()).Node.Meta().Term
 			if cut {
 				w.net.HealAll()

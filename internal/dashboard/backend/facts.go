@@ -102,7 +102,7 @@ func (b *Backend) addServers(v *diagnose.Facts, term *leader.Term, committed uin
 		}
 		if m.Voter {
 			v.Missing = append(v.Missing, diagnose.Missing{
-				Name: m.Name, Addr: m.Addr, Since: row.Since, ReplacedAt: v.At.Add(membership.LostAfter - silent),
+				Name: m.Name, Addr: m.Addr, Since: row.Since, ReplacedAt: v.At.Add(membership.ReplacedAfter(term, m.Server) - silent),
 				Restarted: restarted, DiskHangs: m.DiskHangs && gossip.IsLive(m), Left: m.State == gossip.Left,
 			})
 		}

@@ -37,7 +37,7 @@ func applied(config []Server, c Change) []Server {
 		}
 	}
 	switch c.Kind {
-	case AddNonvoter:
+	case AddNonvoter, Demote:
 		out = append(out, Server{ID: c.Server, Suffrage: Nonvoter})
 	case Promote:
 		out = append(out, Server{ID: c.Server, Suffrage: Voter})

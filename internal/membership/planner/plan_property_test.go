@@ -145,6 +145,11 @@ func (w *world) follow(t *rapid.T, c Change) {
 			t.Fatalf("%+v is no living nonvoter with the log", c)
 		}
 		w.config[i].Suffrage = Voter
+	case Demote:
+		if !w.votes(c.Server) || c.Server == w.leader {
+			t.Fatalf("%+v does not vote, or leads", c)
+		}
+		w.config[i].Suffrage = Nonvoter
 	case Remove:
 		if i < 0 || c.Server == w.leader {
 			t.Fatalf("%+v is not there, or leads", c)

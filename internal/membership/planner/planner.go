@@ -12,6 +12,11 @@
 // the group then tolerates one more failure, or so that another durable voter can leave (see
 // removeLost).
 //
+// A silent or stopping voter is doubtful: it may be gone, or will be soon. It opens a vacancy at
+// once, but loses its vote only as a surplus voter, so the number of voters does not shrink. Only a
+// listed server that stays may fill that vacancy. A surplus voter that may still be of use is
+// demoted, and not removed, because adding a server needs the witness.
+//
 // Listed servers get votes first, so that a new cluster's roll call finds this one. Then the voters
 // are spread over zones, and then over machines (see spread.go). A better server displaces a voter,
 // one at a time. That is never urgent: vacancies are filled first, with the best server that has
@@ -46,12 +51,16 @@ type Server struct {
 type Candidate struct {
 	Server   wire.UUID
 	Name     string
-	Alive    bool   // gossip lists the process as alive or suspect
+	Alive    bool   // it is not Silent, if it is a server in memory; otherwise gossip decides
 	MayVote  bool   // false if the user has configured the process never to vote
+	Stopping bool   // the process will ask to leave when its requests have ended
 	Leaving  bool   // the process itself has asked to leave; it may already be gone
-	Lost     bool   // neither the leader nor gossip has heard from the process for a long time
+	Silent   bool   // it is a server in memory, and has not answered the leader for a moment
+	Unsteady bool   // it has been Silent lately, or is a client without a connection to the leader
+	Lost     bool   // the leader has not heard from it for a long time; if it votes, nor has gossip
 	Unseen   bool   // gossip does not list the process, and it does not answer the leader now
 	Unlisted bool   // Peers and Discover do not give its address, so a roll call would miss it
+	Findable bool   // a roll call has found it, or a witness makes that needless
 	CaughtUp bool   // its log is close to the leader's
 	Format   uint64 // the highest log format that the process can read
 	Since    uint64 // join time in any ordered unit; the oldest member is preferred
@@ -77,6 +86,18 @@ type Situation struct {
 	// ListPending means that the leader does not know yet which servers are listed. Nothing moves for
 	// a better spread meanwhile, because the vote might have to move back.
 	ListPending bool
+	// CannotAdd means that the witness fails, so a server that is removed now could not return.
+	CannotAdd bool
+}
+
+// VotersWithout returns the voters other than server.
+func (v Situation) VotersWithout(server wire.UUID) (voters []wire.UUID) {
+	for _, s := range v.Config {
+		if s.Suffrage == Voter && s.ID != server {
+			voters = append(voters, s.ID)
+		}
+	}
+	return voters
 }
 
 // Kind is the type of a Change.
@@ -86,6 +107,7 @@ const (
 	AddNonvoter Kind = 1
 	Promote     Kind = 2
 	Remove      Kind = 3
+	Demote      Kind = 4
 )
 
 func (k Kind) String() string {
@@ -96,6 +118,8 @@ func (k Kind) String() string {
 		return "promote"
 	case Remove:
 		return "remove"
+	case Demote:
+		return "demote"
 	}
 	return "none"
 }
@@ -124,6 +148,7 @@ func Next(v Situation) (Change, bool) {
 		(*plan).removeLost,
 		(*plan).removeDeparting,
 		(*plan).removeSurplus,
+		(*plan).dropSilent,
 		(*plan).addNonvoter,
 	} {
 		if c, ok := rule(p); ok {
@@ -138,19 +163,14 @@ func Next(v Situation) (Change, bool) {
 // false if the leader stays or has no successor. It also returns false while a change is due, so
 // that the new leader inherits as few changes as possible.
 func Successor(v Situation) (wire.UUID, bool) {
-	p := newPlan(v)
-	if !p.mustGo(v.Leader) && !p.replaced(v.Leader) {
+	successor := newPlan(v).successor()
+	if successor.IsZero() {
 		return wire.UUID{}, false
 	}
-	if _, ok := Next(v); ok {
+	if _, due := Next(v); due {
 		return wire.UUID{}, false
 	}
-	for _, s := range p.successors() {
-		if p.members[s].CaughtUp {
-			return s, true
-		}
-	}
-	return wire.UUID{}, false
+	return successor, true
 }
 
 // NeedsProcessWithoutWitness reports whether a voter must be replaced, and only a process without a
@@ -193,7 +213,8 @@ type plan struct {
 	Situation
 	members   map[wire.UUID]Candidate
 	voters    []wire.UUID
-	nonvoters []wire.UUID
+	nonvoters []wire.UUID // without the silent ones
+	silent    []wire.UUID // nonvoters that count as no standbys, but may return
 	outside   []wire.UUID // eligible servers that are not in the configuration
 
 	displaced wire.UUID          // the voter that gives its vote to a better server, or zero
@@ -210,12 +231,16 @@ func newPlan(v Situation) *plan {
 		p.members[c.Server] = c
 	}
 	delete(p.members, wire.UUID{}) // ignore processes that have no Raft identity yet
+	p.ignoreStopsIfNobodyStays()
 	in := make(map[wire.UUID]bool, len(v.Config))
 	for _, s := range v.Config {
 		in[s.ID] = true
-		if s.Suffrage == Voter {
+		switch {
+		case s.Suffrage == Voter:
 			p.voters = append(p.voters, s.ID)
-		} else {
+		case p.mayReturn(s.ID):
+			p.silent = append(p.silent, s.ID)
+		default:
 			p.nonvoters = append(p.nonvoters, s.ID)
 		}
 	}
@@ -224,11 +249,25 @@ func newPlan(v Situation) *plan {
 			p.outside = append(p.outside, id)
 		}
 	}
-	for _, list := range [][]wire.UUID{p.voters, p.nonvoters, p.outside} {
+	for _, list := range [][]wire.UUID{p.voters, p.nonvoters, p.silent, p.outside} {
 		slices.SortFunc(list, p.order)
 	}
 	p.chooseDisplaced()
 	return p
+}
+
+// ignoreStopsIfNobodyStays treats the stopping processes like any others if no other can vote.
+// Their last requests need locks, so they must get the votes of those that leave first.
+func (p *plan) ignoreStopsIfNobodyStays() {
+	for s := range p.members {
+		if p.eligible(s) {
+			return
+		}
+	}
+	for s, c := range p.members {
+		c.Stopping = false
+		p.members[s] = c
+	}
 }
 
 // better reports whether c replaces old, another report about the same server.
@@ -239,10 +278,15 @@ func better(c, old Candidate) bool {
 	return c.Since > old.Since
 }
 
-// order puts listed servers first. Age, name and ID follow, so that equal views give equal plans.
+// order puts reliable servers first. Age, name and ID follow, so that equal views give equal plans.
 func (p *plan) order(a, b wire.UUID) int {
 	x, y := p.members[a], p.members[b]
-	return cmp.Or(falseFirst(x.Unlisted, y.Unlisted), cmp.Compare(x.Since, y.Since), cmp.Compare(x.Name, y.Name), bytes.Compare(a[:], b[:]))
+	return cmp.Or(reliableFirst(x, y), cmp.Compare(x.Since, y.Since), cmp.Compare(x.Name, y.Name), bytes.Compare(a[:], b[:]))
+}
+
+// reliableFirst puts listed servers first, and then steady ones.
+func reliableFirst(x, y Candidate) int {
+	return cmp.Or(falseFirst(x.Unlisted, y.Unlisted), falseFirst(x.Unsteady, y.Unsteady))
 }
 
 func (p *plan) living(s wire.UUID) bool {
@@ -259,7 +303,7 @@ func (p *plan) eligible(s wire.UUID) bool {
 func (p *plan) couldRun(s wire.UUID) bool {
 	c := p.members[s]
 	stays := c.Alive && !c.Leaving && !p.Dead[s]
-	return stays && c.Format >= p.Format
+	return stays && !c.Stopping && c.Format >= p.Format
 }
 
 // departing reports whether voter s should be replaced and then removed.
@@ -277,9 +321,25 @@ func (p *plan) replaced(s wire.UUID) bool { return s == p.displaced && p.vacanci
 // lost reports whether voter s should be replaced because it has been unreachable for a long time.
 func (p *plan) lost(s wire.UUID) bool { return p.members[s].Lost && !p.living(s) }
 
-// vacancies returns how many new voters are needed, including replacements for departing and lost
-// voters.
-func (p *plan) vacancies() int { return max(p.Voters-p.present(), 0) }
+// mayReturn reports whether s is silent, and worth a place as a nonvoter until it answers again.
+func (p *plan) mayReturn(s wire.UUID) bool {
+	c := p.members[s]
+	ends := c.Stopping || c.Leaving || p.Dead[s]
+	isExpected := !c.Lost || p.CannotAdd
+	return c.Silent && !ends && isExpected
+}
+
+// isPresent reports whether voter s is neither departing nor lost.
+func (p *plan) isPresent(s wire.UUID) bool { return !p.departing(s) && !p.lost(s) }
+
+// doubtful reports whether voter s should be replaced, but keeps its vote until then.
+func (p *plan) doubtful(s wire.UUID) bool { return p.members[s].Silent || p.members[s].Stopping }
+
+// isSound reports whether voter s needs no replacement.
+func (p *plan) isSound(s wire.UUID) bool { return p.isPresent(s) && !p.doubtful(s) }
+
+// vacancies returns how many new voters are needed, including all replacements.
+func (p *plan) vacancies() int { return max(p.Voters-len(filter(p.voters, p.isSound)), 0) }
 
 // staying counts the voters that are not departing.
 func (p *plan) staying() int {
@@ -287,13 +347,18 @@ func (p *plan) staying() int {
 }
 
 // present counts the voters that are neither departing nor lost.
-func (p *plan) present() int {
-	return len(filter(p.voters, func(s wire.UUID) bool { return !p.departing(s) && !p.lost(s) }))
-}
+func (p *plan) present() int { return len(filter(p.voters, p.isPresent)) }
 
-// successors returns the voters that could replace the leader.
-func (p *plan) successors() []wire.UUID {
-	return filter(p.voters, func(s wire.UUID) bool { return s != p.Leader && p.eligible(s) })
+// successor returns the voter that should lead instead of the leader, or zero. It prefers the
+// youngest, because an update stops the older processes next.
+func (p *plan) successor() wire.UUID {
+	leaderGoes := p.mustGo(p.Leader) || p.replaced(p.Leader) || p.members[p.Leader].Stopping
+	fit := filter(p.voters, func(s wire.UUID) bool { return s != p.Leader && p.eligible(s) && p.members[s].CaughtUp })
+	if !leaderGoes || len(fit) == 0 {
+		return wire.UUID{}
+	}
+	slices.Reverse(fit)
+	return slices.MinFunc(fit, func(a, b wire.UUID) int { return reliableFirst(p.members[a], p.members[b]) })
 }
 
 // safeToRemove reports whether the living voters are still a majority without voter s, so that this
@@ -343,6 +408,15 @@ func (p *plan) dropNonvoter() (Change, bool) {
 	return Change{}, false
 }
 
+// dropSilent removes a silent nonvoter once other servers have taken its place, and have the log.
+func (p *plan) dropSilent() (Change, bool) {
+	ready := filter(p.nonvoters, func(s wire.UUID) bool { return p.members[s].CaughtUp })
+	if len(p.silent) == 0 || len(ready) < p.vacancies()+p.Standbys {
+		return Change{}, false
+	}
+	return Change{Kind: Remove, Server: p.silent[0], Reason: "this nonvoter is silent, and another has its place"}, true
+}
+
 func falseFirst(a, b bool) int {
 	switch {
 	case a == b:
@@ -358,7 +432,12 @@ func (p *plan) promotable() []wire.UUID {
 	if p.vacancies() == 0 {
 		return nil
 	}
-	return filter(p.nonvoters, func(s wire.UUID) bool { return p.eligible(s) && p.members[s].CaughtUp && p.mayFill(s) })
+	ready := filter(p.nonvoters, func(s wire.UUID) bool { return p.eligible(s) && p.members[s].CaughtUp && p.mayFill(s) })
+	if p.present() < p.Voters {
+		return ready
+	}
+	// Only doubtful voters are to be replaced. That must not hide the cluster from a roll call.
+	return filter(ready, func(s wire.UUID) bool { return p.members[s].Findable })
 }
 
 // promote fills a vacancy with a nonvoter that has caught up. It adds a living voter to a living
@@ -385,7 +464,7 @@ func (p *plan) removeLost() (Change, bool) {
 		switch {
 		case !p.safeToRemove(s):
 		case even && p.lost(s):
-			return Change{Kind: Remove, Server: s, Reason: "it is lost, and without it the group tolerates one more failure"}, true
+			return p.takeVote(s, "it is lost, and without it the group tolerates one more failure"), true
 		case p.blocksDeparture(s):
 			return Change{Kind: Remove, Server: s, Reason: "it is missing, and another voter leaves"}, true
 		}
@@ -405,15 +484,14 @@ func (p *plan) blocksDeparture(s wire.UUID) bool {
 // removeDeparting removes a departing voter once its replacement votes, or if no server could
 // replace it.
 func (p *plan) removeDeparting() (Change, bool) {
-	remaining := len(p.voters) - len(filter(p.voters, p.mustGo))
-	awaitsReplacement := remaining < p.Voters && len(p.outside)+len(p.nonvoters) > 0
+	awaitsReplacement := len(p.voters) <= p.Voters && len(p.outside)+len(p.nonvoters) > 0
 	for _, s := range p.voters {
 		switch {
 		case !p.safeToRemove(s):
 		case p.mustGo(s) && !awaitsReplacement && !p.keeps(s):
 			return Change{Kind: Remove, Server: s, Reason: "it leaves or may not vote"}, true
 		case p.replaced(s):
-			return Change{Kind: Remove, Server: s, Reason: "its vote has gone to a server that is listed or spreads the voters better"}, true
+			return p.takeVote(s, "its vote has gone to a server that is listed or spreads the voters better"), true
 		}
 	}
 	return Change{}, false
@@ -442,9 +520,17 @@ func MayKeep(v Situation, server wire.UUID) bool {
 	return len(p.outside)+len(p.nonvoters) == 0 && Majority(len(p.voters), len(others))
 }
 
-// removeSurplus removes one voter if there are more than wanted. It prefers lost voters, then
-// unreachable voters, then the costliest, then voters that are behind, then the youngest. Gossip
-// may decide here, because some voter must be removed anyway.
+// takeVote demotes voter s if it can be a standby, and otherwise removes it.
+func (p *plan) takeVote(s wire.UUID, reason string) Change {
+	if p.eligible(s) || p.mayReturn(s) {
+		return Change{Kind: Demote, Server: s, Reason: reason}
+	}
+	return Change{Kind: Remove, Server: s, Reason: reason}
+}
+
+// removeSurplus takes one vote if there are more than wanted. It prefers lost voters, then
+// unreachable voters, then stopping ones, then the costliest, then voters that are behind, then the
+// youngest. Gossip may decide here, because some voter must go anyway.
 func (p *plan) removeSurplus() (Change, bool) {
 	if p.staying() <= p.Voters {
 		return Change{}, false
@@ -454,11 +540,16 @@ func (p *plan) removeSurplus() (Change, bool) {
 	g := p.voterGroup().without(p.displaced)
 	slices.SortStableFunc(worst, func(a, b wire.UUID) int {
 		x, y := p.members[a], p.members[b]
-		return cmp.Or(falseFirst(!p.lost(a), !p.lost(b)), falseFirst(p.living(a), p.living(b)), g.compare(y, x), falseFirst(x.CaughtUp, y.CaughtUp))
+		return cmp.Or(
+			falseFirst(!p.lost(a), !p.lost(b)), falseFirst(p.living(a), p.living(b)), falseFirst(!x.Stopping, !y.Stopping),
+			g.compare(y, x), falseFirst(x.CaughtUp, y.CaughtUp),
+		)
 	})
+	// A stopping leader cannot remove itself, and no sound voter must go in its place.
+	hasSoundToSpare := len(filter(p.voters, p.isSound)) > p.Voters
 	for _, s := range worst {
-		if p.safeToRemove(s) {
-			return Change{Kind: Remove, Server: s, Reason: "there are more voters than wanted"}, true
+		if p.safeToRemove(s) && (hasSoundToSpare || !p.isSound(s)) {
+			return p.takeVote(s, "there are more voters than wanted"), true
 		}
 	}
 	return Change{}, false
@@ -469,10 +560,13 @@ func (p *plan) removeSurplus() (Change, bool) {
 func (p *plan) addNonvoter() (Change, bool) {
 	var wanted []wire.UUID
 	switch {
+	case p.vacancies() == 0 && !p.successor().IsZero():
+		// A leader that stops has little time, so it leaves the standbys to its successor.
 	case len(p.replacers) > 0 && !slices.ContainsFunc(p.nonvoters, p.mayFill):
 		wanted = filter(p.outside, p.mayFill)
 	case len(p.nonvoters) < p.vacancies()+p.Standbys:
-		wanted = p.outside
+		// A call to a dead process takes seconds, in which the leader changes nothing else.
+		wanted = filter(p.outside, func(s wire.UUID) bool { return reliableFirst(p.members[s], p.members[p.outside[0]]) == 0 })
 	default:
 		wanted = p.betterStandbys()
 	}

@@ -22,6 +22,7 @@ func label(u wire.UUID) string { return strings.TrimRight(string(u[:]), "\x00") 
 //	L leader  V voter  N nonvoter  (neither: outside)
 //	- unreachable  ! lost  ? unseen  + proven dead  c behind with the log
 //	x may not vote  l leaving  o reads only an older log format  u unlisted
+//	q silent  f unsteady  s stopping  p not found by the roll call yet
 //	w lacks the witness  a awaits the witness
 //	1 to 4 its zone  W, X, Y or Z its machine  (neither: unknown)
 //
@@ -33,9 +34,10 @@ func view(voters, standbys int, text string) Situation {
 		has := func(f string) bool { return strings.Contains(flags, f) }
 		c := Candidate{
 			Server: id(name), Name: name, Since: uint64(i + 1),
-			Alive: !has("-") && !has("+") && !has("!") && !has("?"), Lost: has("!"), Unseen: has("?"),
+			Alive: !has("-") && !has("+") && !has("!") && !has("?") && !has("q"), Lost: has("!"), Unseen: has("?"),
 			MayVote: !has("x") && !has("w"), LacksWitness: has("w"), AwaitsWitness: has("a"),
 			Leaving: has("l"), CaughtUp: !has("c"), Unlisted: has("u"), Format: 2,
+			Silent: has("q"), Unsteady: has("q") || has("f"), Stopping: has("s"), Findable: !has("u") && !has("p"),
 		}
 		if at := strings.IndexAny(flags, "1234"); at >= 0 {
 			c.Zone = uint32(flags[at])
@@ -116,7 +118,7 @@ func TestNext(t *testing.T) {
 		{"a server that is here longest first", 3, 2, "d:N a:L b:V c:V! e:N", "promote d"},
 		{"then it goes", 3, 2, "a:L b:V c:V! d:V e:N", "remove c"},
 		{"a unreachable one is not lost yet", 3, 2, "a:L b:V c:V- d:N e:N", ""},
-		{"one that came back in the last moment stays, the youngest goes", 3, 2, "a:L b:V c:V d:V e:N", "remove d"},
+		{"one that came back in the last moment stays, the youngest goes", 3, 2, "a:L b:V c:V d:V e:N", "demote d"},
 		{"of two lost ones one at a time", 5, 2, "a:L b:V c:V d:V! e:V! f:N g:N", "promote f"},
 		{"each before the next goes", 5, 2, "a:L b:V c:V d:V! e:V! f:V g:N", "promote g"},
 		{"lost ones go when they are replaced", 5, 2, "a:L b:V c:V d:V! e:V! f:V g:V", "remove e"},
@@ -157,9 +159,9 @@ func TestNext(t *testing.T) {
 		{"too many: a voter that leaves first", 1, 0, "a:L b:Vl c:V", "remove b"},
 		{"too many: but not into a minority", 1, 0, "a:L b:Vl c:V-", "remove c"},
 		{"too many: then a voter that is unreachable", 3, 0, "a:L b:V c:V- d:V e:V", "remove c"},
-		{"too many: then a voter that is behind", 3, 0, "a:L b:Vc c:V d:V", "remove b"},
-		{"too many: then the youngest", 3, 0, "a:L b:V c:V d:V e:V", "remove e"},
-		{"too many: never the leader", 1, 0, "a:V b:L", "remove a"},
+		{"too many: then a voter that is behind", 3, 0, "a:L b:Vc c:V d:V", "demote b"},
+		{"too many: then the youngest", 3, 0, "a:L b:V c:V d:V e:V", "demote e"},
+		{"too many: never the leader", 1, 0, "a:V b:L", "demote a"},
 		{"from five to three with two unreachable", 3, 0, "a:L b:V c:V d:V- e:V-", "remove e"},
 
 		{"a listed server before an older one", 3, 0, "a:L b:u c", "add nonvoter c"},
@@ -171,9 +173,9 @@ func TestNext(t *testing.T) {
 		{"which waits until the listed server has the log", 3, 0, "a:L b:V c:Vu d:Nc", ""},
 		{"no unlisted standby gets that vote", 3, 1, "a:L b:V c:Vu d:Nu e:Nc", ""},
 		{"the listed server votes", 3, 1, "a:L b:V c:Vu d:Nu e:N", "promote e"},
-		{"and then the unlisted voter goes", 3, 0, "a:L b:Vu c:V d:V", "remove b"},
-		{"the youngest unlisted voter first", 3, 0, "a:L b:Vu c:Vu d:V", "remove c"},
-		{"an unlisted leader last", 3, 0, "a:Vu b:V c:V d:Lu", "remove a"},
+		{"and then the unlisted voter goes", 3, 0, "a:L b:Vu c:V d:V", "demote b"},
+		{"the youngest unlisted voter first", 3, 0, "a:L b:Vu c:Vu d:V", "demote c"},
+		{"an unlisted leader last", 3, 0, "a:Vu b:V c:V d:Lu", "demote a"},
 		{"no listed voter goes for an unlisted leader", 3, 0, "a:Lu b:V c:V d:V", ""},
 		{"a single unlisted voter", 1, 0, "a:Lu b", "add nonvoter b"},
 		{"unlisted nonvoters keep no listed server out", 3, 1, "a:L b:V c:Vu d:Nu e:Nu f", "add nonvoter f"},
@@ -230,15 +232,15 @@ func TestProcessesWithoutAnIdentityAreNoCandidates(t *testing.T) {
 func TestSuccessor(t *testing.T) {
 	for _, c := range []struct{ name, group, want string }{
 		{"a leader that stays", "a:L b:V c:V", ""},
-		{"a leader that leaves", "a:Ll b:V c:V", "b"},
-		{"one that may no longer vote", "a:Lx b:V c:V", "b"},
+		{"a leader that leaves", "a:Ll b:V c:V", "c"},
+		{"one that may no longer vote", "a:Lx b:V c:V", "c"},
 		{"to one that has the log and lives", "a:Ll b:Vc c:V- d:V", "d"},
 		{"to one that stays", "a:Ll b:Vl c:V d:V", ""},
 		{"not before its replacement votes", "a:Ll b:V c:V d:N", ""},
 		{"nobody is there", "a:Ll", ""},
 		{"an unlisted leader that no server displaces", "a:Lu b:V c:V d:u", ""},
 		{"an unlisted leader whose replacement lacks the log", "a:Lu b:V c:V d:Nc", ""},
-		{"an unlisted leader whose replacement votes", "a:Lu b:V c:V d:V", "b"},
+		{"an unlisted leader whose replacement votes", "a:Lu b:V c:V d:V", "d"},
 		{"to a listed voter", "a:Ll b:Vu c:V", "c"},
 	} {
 		got, ok := Successor(view(3, 0, c.group))
@@ -311,7 +313,7 @@ func TestDurableVotersThatLeave(t *testing.T) {
 		{"one that may not vote any more", 3, "a:L b:V c:Vx", "remove c"},
 		{"the leader hands over first", 3, "a:Ll b:V c:V", "none"},
 		{"a displacement costs a missing voter no vote", 3, "a:L b:Vu c:V? d", "add nonvoter d"},
-		{"and ends without it", 3, "a:L b:Vu c:V? d:V", "remove b"},
+		{"and ends without it", 3, "a:L b:Vu c:V? d:V", "demote b"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			v := view(c.voters, 0, c.group)

@@ -38,7 +38,7 @@ func (p *plan) groupOf(servers []wire.UUID) group {
 
 // voterGroup returns the voters that need no replacement.
 func (p *plan) voterGroup() group {
-	return p.groupOf(filter(p.voters, func(s wire.UUID) bool { return !p.mustGo(s) && !p.lost(s) }))
+	return p.groupOf(filter(p.voters, func(s wire.UUID) bool { return !p.mustGo(s) && !p.lost(s) && !p.doubtful(s) }))
 }
 
 // standbyGroup returns the group that a nonvoter should fit into. Another nonvoter weighs more than
@@ -106,6 +106,9 @@ func (p *plan) replacements(g group, holders, candidates []wire.UUID, allowed fu
 		}
 		for _, s := range candidates {
 			gain := rest.gain(out, p.members[s])
+			if p.members[s].Unsteady && gain[listingCost] == 0 {
+				continue // its next stall would undo the move
+			}
 			if gain == (cost{}) || gain.compare(most) < 0 || !allowed(gain) {
 				continue
 			}

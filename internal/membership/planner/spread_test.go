@@ -11,14 +11,14 @@ import (
 )
 
 // steps returns all changes and leadership transfers that follow from v, in short words: "+a" adds
-// a nonvoter, "^a" promotes, "-a" removes, and ">a" transfers. Nonvoters catch up only if the
-// planner waits, which is "~".
+// a nonvoter, "^a" promotes, "_a" demotes, "-a" removes, and ">a" transfers. Nonvoters catch up
+// only if the planner waits, which is "~".
 func steps(v Situation) string {
 	var words []string
 	for len(words) < 50 {
 		behind := slices.IndexFunc(v.Members, func(c Candidate) bool { return !c.CaughtUp && SuffrageOf(v.Config, c.Server) == Nonvoter })
 		if c, ok := Next(v); ok {
-			words = append(words, map[Kind]string{AddNonvoter: "+", Promote: "^", Remove: "-"}[c.Kind]+label(c.Server))
+			words = append(words, map[Kind]string{AddNonvoter: "+", Promote: "^", Demote: "_", Remove: "-"}[c.Kind]+label(c.Server))
 			v.Config = applied(v.Config, c)
 			if c.Kind == AddNonvoter {
 				v.Members[slices.IndexFunc(v.Members, func(m Candidate) bool { return m.Server == c.Server })].CaughtUp = false
@@ -42,42 +42,42 @@ func TestSpread(t *testing.T) {
 	}{
 		{"spread voters stay", 3, 0, "a:L1 b:V2 c:V3 d:4 e:1", ""},
 		{"a new cluster begins spread", 3, 0, "a:L1 b:1 c:2 d:2 e:3", "+c +e ~ ^c ~ ^e"},
-		{"a zone loses its majority", 3, 0, "a:L1 b:V1 c:V2 d:2 e:3", "+e ~ ^e -b"},
-		{"one vote at a time", 3, 0, "a:L1 b:V1 c:V1 d:2 e:3", "+d ~ ^d -c +e ~ ^e -b"},
-		{"the leader stays", 3, 0, "a:V1 b:L1 c:V2 d:3", "+d ~ ^d -a"},
+		{"a zone loses its majority", 3, 0, "a:L1 b:V1 c:V2 d:2 e:3", "+e ~ ^e _b -b"},
+		{"one vote at a time", 3, 0, "a:L1 b:V1 c:V1 d:2 e:3", "+d ~ ^d _c +e -c ~ ^e _b -b"},
+		{"the leader stays", 3, 0, "a:V1 b:L1 c:V2 d:3", "+d ~ ^d _a -a"},
 		{"two zones can't avoid a majority", 3, 0, "a:L1 b:V1 c:V2 d:2 e:2", ""},
-		{"five voters in three zones", 5, 0, "a:L1 b:V1 c:V1 d:V2 e:V3 f:1 g:3", "+g ~ ^g -c"},
+		{"five voters in three zones", 5, 0, "a:L1 b:V1 c:V1 d:V2 e:V3 f:1 g:3", "+g ~ ^g _c -c"},
 		{"a single voter", 1, 0, "a:L1 b:2", ""},
-		{"a new voter that falls behind keeps its vote", 3, 0, "a:L1 b:V1 c:V2 d:Vc3", "-b"},
+		{"a new voter that falls behind keeps its vote", 3, 0, "a:L1 b:V1 c:V2 d:Vc3", "_b -b"},
 
-		{"machines without zones", 3, 0, "a:LX b:VX c:VY d:Y e:Z", "+e ~ ^e -b"},
+		{"machines without zones", 3, 0, "a:LX b:VX c:VY d:Y e:Z", "+e ~ ^e _b -b"},
 		{"all on one machine", 3, 2, "a:LX b:VX c:VX d:NX e:NX f:X", ""},
-		{"on one machine, a surplus voter that is behind goes", 3, 0, "a:LX b:VcX c:VX d:VX", "-b"},
-		{"zones before machines", 3, 0, "a:L1X b:V1Y c:V2Z d:3Z", "+d ~ ^d -b"},
-		{"machines within a zone", 3, 0, "a:L1X b:V1X c:V2Y d:1Z", "+d ~ ^d -b"},
-		{"a leader hands over for a machine", 3, 0, "a:L1X b:V2X c:V3X d:1Y", "+d ~ ^d >b -a"},
+		{"on one machine, a surplus voter that is behind goes", 3, 0, "a:LX b:VcX c:VX d:VX", "_b -b"},
+		{"zones before machines", 3, 0, "a:L1X b:V1Y c:V2Z d:3Z", "+d ~ ^d _b -b"},
+		{"machines within a zone", 3, 0, "a:L1X b:V1X c:V2Y d:1Z", "+d ~ ^d _b -b"},
+		{"a leader hands over for a machine", 3, 0, "a:L1X b:V2X c:V3X d:1Y", "+d ~ ^d >d _a -a"},
 		{"no machine is worth a second voter in a zone", 3, 0, "a:L1Y b:V2X c:V3X d:1Z", ""},
 
 		{"listed servers before zones", 3, 0, "a:L1 b:V1 c:V1 d:u2 e:u3", ""},
-		{"also if that crowds a zone", 3, 0, "a:L1 b:V2 c:Vu3 d:1", "+d ~ ^d -c"},
-		{"the listed server that spreads best", 3, 0, "a:L1 b:V2 c:Vu3 d:1 e:3", "+e ~ ^e -c"},
-		{"unlisted voters are spread too", 3, 0, "a:L1 b:Vu1 c:Vu2 d:u3", "+d ~ ^d -b"},
-		{"an unlisted leader in the zone of a listed voter", 3, 0, "a:V1 b:Lu1 c:Vu2 d:u3", "+d ~ ^d >a -b"},
-		{"a surplus beside a displaced leader", 3, 0, "a:Lu1 b:V2 c:V2 d:V2 e:V1", "-d >b -a"},
+		{"also if that crowds a zone", 3, 0, "a:L1 b:V2 c:Vu3 d:1", "+d ~ ^d _c -c"},
+		{"the listed server that spreads best", 3, 0, "a:L1 b:V2 c:Vu3 d:1 e:3", "+e ~ ^e _c -c"},
+		{"unlisted voters are spread too", 3, 0, "a:L1 b:Vu1 c:Vu2 d:u3", "+d ~ ^d _b -b"},
+		{"an unlisted leader in the zone of a listed voter", 3, 0, "a:V1 b:Lu1 c:Vu2 d:u3", "+d ~ ^d >a _b -b"},
+		{"a surplus beside a displaced leader", 3, 0, "a:Lu1 b:V2 c:V2 d:V2 e:V1", "_d -d >e _a -a"},
 
 		{"no vote moves to an unknown zone", 3, 0, "a:L1 b:V1 c:V2 d", ""},
 		{"or to an unknown machine", 3, 0, "a:LX b:VX c:VY d", ""},
 		{"or from an unknown place", 3, 0, "a:L b:V c:V d:1X e:2Y", ""},
 		{"a known zone is not given up for a machine", 3, 0, "a:L1X b:V2X c:V3Y d:Z", ""},
-		{"an unknown machine in a free zone", 3, 0, "a:L1X b:V1Y c:V2Z d:3", "+d ~ ^d -b"},
+		{"an unknown machine in a free zone", 3, 0, "a:L1X b:V1Y c:V2Z d:3", "+d ~ ^d _b -b"},
 
 		{"nothing moves while a voter is unreachable", 3, 0, "a:L1 b:V1 c:V-2 d:3", ""},
 		{"or can't read the log", 3, 0, "a:L1X b:V1Y c:Vo2X d:3Z", ""},
 		{"a move ends with the removal of an unreachable voter", 3, 0, "a:L1 b:V1 c:V-2 d:V3", "-c"},
-		{"a voter that leaves goes before the next move", 3, 1, "a:L1 b:V1 c:Vl2 d:V2 e:N3", "-c ^e -b +b"},
+		{"a voter that leaves goes before the next move", 3, 1, "a:L1 b:V1 c:Vl2 d:V2 e:N3", "-c ^e _b"},
 		{"a lost voter is replaced from its zone", 3, 2, "a:L1 b:V2 c:V!3 d:N1 e:N3", "^e -c"},
 		{"so is one that leaves", 3, 2, "a:L1 b:V2 c:Vl3 d:N1 e:N3", "^e -c"},
-		{"a vacancy waits for no better server", 3, 1, "a:L1 b:V2 c:V!3 d:N1 e:3", "^d -c +e ~ ^e -d +d"},
+		{"a vacancy waits for no better server", 3, 1, "a:L1 b:V2 c:V!3 d:N1 e:3", "^d -c +e ~ ^e _d"},
 		{"a dead zone is replaced from another", 3, 2, "a:L1 b:V2 c:V!3 d:N1 e:N2 f:-3", "^d -c"},
 
 		{"standbys begin spread", 3, 2, "a:L1 b:V2 c:V3 d:1 e:1 f:2", "+d +f"},
@@ -86,7 +86,7 @@ func TestSpread(t *testing.T) {
 		{"but first each other's", 3, 2, "a:L1 b:V1 c:V2 d:N2 e:N2 f:1", "+f -e"},
 		{"no standby moves to an unknown zone", 3, 2, "a:L1 b:V2 c:V3 d:N1 e:N1 f", ""},
 		{"or to an unlisted server", 3, 2, "a:L1 b:V2 c:V3 d:N1 e:N1 f:u2", ""},
-		{"standbys keep no better voter out", 3, 1, "a:L1 b:V1 c:V2 d:N2 e:N1 f:3", "+f -e ~ ^f -b"},
+		{"standbys keep no better voter out", 3, 1, "a:L1 b:V1 c:V2 d:N2 e:N1 f:3", "+f -e ~ ^f _b -d"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			if got := steps(view(c.voters, c.standbys, c.group)); got != c.want {

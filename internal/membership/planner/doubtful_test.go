@@ -1,0 +1,87 @@
+package planner
+
+import (
+	"testing"
+
+	"pgregory.net/rapid"
+)
+
+func TestSilentAndStoppingServers(t *testing.T) {
+	for _, c := range []struct{ name, group, want string }{
+		{"a silent voter changes places with a standby", "a:L b:V c:Vq d:N e:N", "^d _c"},
+		{"and goes when another standby has the log", "a:L b:V c:Vq d:N e:N f", "^d _c +f ~ -c"},
+		{"or when it is lost", "a:L b:V c:Nq! d:V e:N", "-c"},
+		{"or dead", "a:L b:V c:Nq+ d:V e:N", "-c"},
+		{"it keeps its vote without a replacement", "a:L b:V c:Vq", ""},
+		{"a silent standby is none", "a:L b:V c:Vq d:Nq e", "+e ~ ^e _c"},
+		{"nor is an unlisted one", "a:L b:V c:Vq d:Nu", ""},
+		{"or one that may be unlisted", "a:L b:V c:Vq d:Np", ""},
+		{"until the voter is lost", "a:L b:V c:Vq! d:Nu", "^d -c"},
+		{"a steady standby comes first", "a:L b:V c:Vq d:Nf e:N", "^e _c"},
+		{"and so does a steady client, in any zone", "a:L1 b:V2 c:V1 d:N2 e:f3 f:1", "+f"},
+		{"no vote returns to an unsteady server for its zone", "a:L1 b:V2 c:Nf3 d:V1", ""},
+		{"but for the roll call", "a:L b:V c:Nf d:Vu", "^c _d"},
+		{"a voter that leaves waits for no silent standby", "a:L b:V c:Vl d:Nq", "-c"},
+
+		{"a stopping voter is replaced", "a:L b:V c:Vs d:N", "^d -c"},
+		{"it keeps its vote without a replacement", "a:L b:V c:Vs", ""},
+		{"a stopping standby is none", "a:L b:V c:Vs d:Ns e:s", "-d"},
+		{"the only replacement is for the silent voter", "a:L b:Vs c:Vq d:N", "^d _c"},
+		{"a stopping leader hands over before it adds a standby", "a:Ls b:V c:V d:N e", "^d >d -a +e"},
+		{"and also without a replacement", "a:Ls b:V c:V", ">c"},
+		{"all voters stop", "a:Ls b:Vs c:Vs d:N e:N f", "^d ^e -c -b +f >e ~ ^f -a"},
+		{"all but one process stop", "a:Ls b:Vs c:Vs d:N", "^d -c >d"},
+		{"nothing moves if all stop", "a:Ls b:Vs c:Vs d:Ns e:Ns f:s", ""},
+		{"until one leaves", "a:Lsl b:Vs c:Vs d:Ns", "^d >d -a"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			if got := steps(view(3, 2, c.group)); got != c.want {
+				t.Errorf("%s: got %q, want %q", c.group, got, c.want)
+			}
+		})
+	}
+}
+
+func TestALostServerStaysWhileNoneCanBeAdded(t *testing.T) {
+	v := view(3, 2, "a:L b:V c:Vq! d:N e:Nq!")
+	v.CannotAdd = true
+	if got := steps(v); got != "^d _c" {
+		t.Errorf("got %q", got)
+	}
+}
+
+// Silence and stops move votes only to listed processes that stay, and never lower their number.
+func TestDoubtCostsNoVote(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		w := newWorld(t)
+		clear(w.dead)
+		for _, p := range w.procs {
+			*p = Candidate{Server: p.Server, Since: p.Since, Zone: p.Zone, Machine: p.Machine, Unlisted: p.Unlisted, Findable: !p.Unlisted, Alive: true, MayVote: true}
+		}
+		w.settle(t)
+		before, _ := w.counts()
+		for _, u := range w.ids {
+			p := w.procs[u]
+			p.Stopping = rapid.Bool().Draw(t, "stops")
+			if u != w.leader && w.indexOf(u) >= 0 && rapid.Bool().Draw(t, "falls silent") {
+				p.Alive = false
+				p.Silent = w.majority()
+				p.Alive = !p.Silent
+			}
+		}
+		w.mixed = true // a server may get back the vote that it has lost for the spread
+		w.settle(t)
+		if after, _ := w.counts(); after != before {
+			t.Errorf("%d voters have become %d: %+v", before, after, w.view())
+		}
+		var doubtful, spare bool
+		for u, p := range w.procs {
+			isDoubtful := p.Silent || p.Stopping
+			doubtful = doubtful || w.votes(u) && isDoubtful
+			spare = spare || !w.votes(u) && !isDoubtful && p.Findable
+		}
+		if doubtful && spare {
+			t.Errorf("a doubtful voter is not replaced: %+v", w.view())
+		}
+	})
+}

@@ -1,0 +1,110 @@
+package membership
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/gossip"
+	"github.com/godistlock/distlock/internal/leader"
+	"github.com/godistlock/distlock/internal/membership/planner"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// This file tells which servers answer the leader.
+
+// steadyAfter is how long a server must answer after a silence, before it gets a role for a better
+// spread. Otherwise a vote would move back and forth with each stall of that server.
+const steadyAfter = 30 * time.Second
+
+// ReplacedAfter returns how long a voter must be silent before a listed standby gets its vote.
+func ReplacedAfter(term *leader.Term, voter wire.UUID) time.Duration {
+	if term.View().Durable() {
+		return LostAfter
+	}
+	return term.Replica.Patience(voter)
+}
+
+// hearing is what the leader has heard of a server in its Raft configuration.
+type hearing struct {
+	silent     bool // it has not answered for about a second, or longer among busy processes
+	longSilent bool // it has not answered for LostAfter
+}
+
+// hearLocked judges the answers of a server in the Raft configuration. ts.mu must be held.
+func (ts *termState) hearLocked(term *leader.Term, server wire.UUID, now time.Time) hearing {
+	silence := term.SilentFor(server, now)
+	if added, ok := ts.added[server]; ok { // it could not answer before
+		silence = min(silence, now.Sub(added))
+	}
+	return hearing{silent: silence > term.Replica.Patience(server), longSilent: silence >= LostAfter}
+}
+
+// noteAdded records that server enters the Raft configuration now.
+func (ts *termState) noteAdded(server wire.UUID) {
+	ts.mu.Lock()
+	defer ts.mu.Unlock()
+	ts.added.note(server, LostAfter)
+}
+
+// othersAnswer reports whether the voters other than server that answer now are a majority of so
+// many seats. A dead voter counts as alive for a while. Without this check, a voter that leaves
+// just after another has died could cost the majority.
+//
+// A voter that stays shows that it lives by its next answer to Raft, which costs no handshake. A
+// voter that leaves is asked, because its Raft still answers when it has given up waiting.
+func (mg *Manager) othersAnswer(ctx context.Context, term *leader.Term, v planner.Situation, server wire.UUID, seats int) bool {
+	var staying []wire.UUID
+	var leaving []gossip.Member
+	for _, voter := range v.VotersWithout(server) {
+		switch {
+		case voter == v.Leader:
+		case slices.ContainsFunc(v.Members, func(c planner.Candidate) bool { return c.Server == voter && c.Leaving }):
+			leaving = append(leaving, gossip.Member{Meta: gossip.Meta{Server: voter}})
+		default:
+			staying = append(staying, voter)
+		}
+	}
+	needed := seats / 2 // besides the leader
+	needed -= awaitAnswers(ctx, term, staying, needed)
+	if needed <= 0 {
+		return true
+	}
+	var answered atomic.Int32
+	mg.peers.ForEach(leaving, func(m gossip.Member) {
+		if mg.askInTime(ctx, term, m.Server) == nil {
+			answered.Add(1)
+		}
+	})
+	return int(answered.Load()) >= needed
+}
+
+// awaitAnswers waits until enough of servers have answered Raft after this call began, or until the
+// others are silent. It returns how many have answered.
+func awaitAnswers(ctx context.Context, term *leader.Term, servers []wire.UUID, enough int) int {
+	began := time.Now()
+	if err := term.Barrier(ctx); err != nil { // its entry is answered sooner than the next heartbeat
+		return 0
+	}
+	for {
+		answered, awaited := 0, 0
+		for _, server := range servers {
+			switch heard, _ := term.Replica.LastContact(server, term.Number); {
+			case heard.After(began):
+				answered++
+			case term.SilentFor(server, time.Now()) <= term.Replica.Patience(server):
+				awaited++
+			}
+		}
+		if answered >= enough || awaited == 0 {
+			return answered
+		}
+		select {
+		case <-time.After(base.RoundTrip):
+		case <-ctx.Done():
+			return answered
+		}
+	}
+}

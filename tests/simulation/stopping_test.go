@@ -1,0 +1,153 @@
+package simulation_test
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock"
+)
+
+// These tests cover the time between a process's SIGTERM and its Leave.
+
+// terminate stops m as a service does that has a grace period of 30 s. Its requests need drain to
+// finish, and the last one takes a lock.
+func (m *member) terminate(drain time.Duration) {
+	signalled, signal := context.WithCancel(context.Background())
+	signal()
+	c := m.cluster()
+	err := c.LeaveWhenDone(signalled, 25*time.Second, func(ctx context.Context) error {
+		if drain == 0 {
+			return nil
+		}
+		time.Sleep(drain)
+		return c.Do(ctx, "last request of "+m.cfg.Name, func(context.Context, distlock.Fence) error { return nil })
+	})
+	if err != nil {
+		m.w.errorf("%s: %v", m.cfg.Name, err)
+	}
+}
+
+// addGreen starts n pods beside the running ones, and waits until they are ready.
+func (s *podSet) addGreen(n int) (green []*member) {
+	for range n {
+		green = append(green, s.startPod())
+	}
+	for _, m := range green {
+		if !s.becomesReady(m, time.Minute) {
+			s.fatalf("%s is not ready", m.cfg.Name)
+		}
+	}
+	return green
+}
+
+func TestVirtualTheVotesGoBeforeTheRequestsHaveDrained(t *testing.T) {
+	withWitnessSeeds(t, 5, func(w witnessed) {
+		s := w.deployRecommended(6)
+		blue := s.all()
+		green := s.addGreen(3)
+		held, elections := holdOneEach(green), w.elections()
+		w.net.SetLosses(1) // the leader must not depend on gossip for this
+		var stops sync.WaitGroup
+		defer stops.Wait()
+		for _, m := range blue {
+			stops.Go(func() { m.terminate(10 * time.Second) })
+		}
+		time.Sleep(3 * time.Second)
+		leader := w.leader(green...)
+		for _, m := range blue {
+			if leader.suffrageOf(m) != 0 {
+				w.errorf("%s is still a server", m.cfg.Name)
+			}
+		}
+		stops.Wait()
+		if more := w.elections() - elections; more != 1 {
+			w.errorf("the leader has changed %d times", more)
+		}
+		w.stillHeld(held)
+	})
+}
+
+// Leave itself may wait long for a lock that the program holds.
+func TestVirtualTheVoteGoesWhileLeaveWaitsForALock(t *testing.T) {
+	withWitness(t, func(w witnessed) {
+		w.deployRecommended(4)
+		old := w.leader()
+		rest, l := w.others(old), old.lock("held")
+		left := make(chan error, 1)
+		go func() { left <- old.cluster().Leave(w.until(time.Minute)) }()
+		time.Sleep(2 * time.Second)
+		if w.leader(rest...).suffrageOf(old) != 0 {
+			w.errorf("%s is still a server", old.cfg.Name)
+		}
+		w.unlock(l)
+		w.succeeds(<-left)
+	})
+}
+
+// Without a replacement the vote is still needed: here for the election after a crash.
+func TestVirtualAStoppingVoterWithoutReplacementKeepsVoting(t *testing.T) {
+	withWitness(t, func(w witnessed) {
+		s := w.deployRecommended(3)
+		stopping := w.leader()
+		var stop sync.WaitGroup
+		defer stop.Wait()
+		stop.Go(func() { stopping.terminate(10 * time.Second) })
+		time.Sleep(2 * time.Second)
+		w.leader(w.others(stopping)...).crash()
+		w.run(3*time.Second, stopping)
+		s.startPod() // the last voter could not go on alone
+	})
+}
+
+// No process stays, so those that drain longest get the votes of those that leave.
+func TestVirtualTheLastRequestsOfAFleetGetTheirLocks(t *testing.T) {
+	withWitnessSeeds(t, 5, func(w witnessed) {
+		s := w.deployRecommended(6)
+		drains := map[distlock.Role]time.Duration{distlock.Voter: time.Second, distlock.Standby: 5 * time.Second, distlock.Client: 10 * time.Second}
+		var stops sync.WaitGroup
+		for _, m := range s.all() {
+			drain := drains[m.cluster().Status().Role]
+			stops.Go(func() {
+				began := time.Now()
+				m.terminate(drain)
+				w.wantBetween("the stop of "+m.cfg.Name, time.Since(began), drain, drain+3*time.Second)
+			})
+		}
+		stops.Wait()
+	})
+}
+
+// The lag of 150 ms stands for the scheduling delay that the manual allows in a failover.
+func TestVirtualBusyVotersStopTogether(t *testing.T) {
+	for _, drain := range []time.Duration{0, 5 * time.Second} {
+		t.Run(fmt.Sprint("drain=", drain), func(t *testing.T) {
+			withWitnessSeeds(t, 10, func(w witnessed) {
+				s := w.deployRecommended(3, withOwnSecret("s"))
+				blue := s.all()
+				green := s.addGreen(3)
+				time.Sleep(30 * time.Second)
+				held := holdOneEach(green)
+				for _, m := range s.all() {
+					m.overload(150 * time.Millisecond)
+				}
+				time.Sleep(3*time.Second + randomDuration(w.rng, 2*time.Second))
+				began, before := time.Now(), connectionsOf(s.all())
+				var stops sync.WaitGroup
+				for _, m := range blue {
+					stops.Go(func() { m.terminate(drain) })
+				}
+				stops.Wait()
+				handshakes := connectionsOf(s.all()) - before
+				w.t.Logf("the stop took %s and %d handshakes", time.Since(began), handshakes)
+				if handshakes > 130 { // most are the streams between new voters, and gossip
+					w.errorf("the stop took %d handshakes", handshakes)
+				}
+				time.Sleep(defaultTTL)
+				w.stillHeld(held)
+			})
+		})
+	}
+}
