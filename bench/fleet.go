@@ -27,6 +27,7 @@ type fleet struct {
 type variant struct {
 	secret  string
 	witness string // the address of a witnessServer
+	spares  int    // further members that may vote
 	clients int    // further members with NoVote; they come last
 }
 
@@ -37,13 +38,13 @@ func (b *bench) startFleet(ctx context.Context, store, part string) (*fleet, err
 
 // startVariant is startFleet with other settings.
 func (b *bench) startVariant(ctx context.Context, store, part string, v variant) (*fleet, error) {
-	addrs, err := freePorts(members + v.clients)
+	addrs, err := freePorts(members + v.spares + v.clients)
 	if err != nil {
 		return nil, err
 	}
 	f := &fleet{
 		variant: v, folder: filepath.Join(b.folder, part+"-"+store), durable: store == storeDurable,
-		addrs: addrs, seeds: addrs[:members], expect: members, procs: make([]*process, len(addrs)),
+		addrs: addrs, seeds: addrs[:members+v.spares], expect: members + v.spares, procs: make([]*process, len(addrs)),
 	}
 	if err := mkdir(f.folder); err != nil {
 		return nil, err
@@ -60,7 +61,7 @@ func (b *bench) startVariant(ctx context.Context, store, part string, v variant)
 // startAll starts all members at once, and waits until they have joined.
 func (f *fleet) startAll(ctx context.Context) error {
 	var joins sync.WaitGroup
-	errs := make([]error, members+f.clients)
+	errs := make([]error, members+f.spares+f.clients)
 	for i := range errs {
 		joins.Go(func() { errs[i] = f.start(ctx, i) })
 	}

@@ -57,7 +57,7 @@ func run(ctx context.Context, o options, out, progress io.Writer) (err error) {
 	measure := map[string]func(context.Context) error{
 		partThroughput: b.throughput, partFailover: b.failover, partAlone: b.alone, partMemory: b.memory, partKinds: b.kinds, partFleet: b.fleets,
 		partFlood: b.flood, partSecret: b.secrets, partValues: b.value, partTransfers: b.transfers, partRestart: b.restart, partWitness: b.witnesses,
-		partOneCaller: b.oneCaller, partDeadWaiter: b.deadWaiter, partOverload: b.overload,
+		partOneCaller: b.oneCaller, partDeadWaiter: b.deadWaiter, partOverload: b.overload, partBlueGreen: b.blueGreen,
 	}
 	for _, part := range o.parts {
 		if err := measure[part](ctx); err != nil {

@@ -56,6 +56,8 @@ func (m *member) execute(c command) answer {
 		err = m.joinSwarm(ctx, c.Swarm)
 	case doAwait:
 		a.Took, err = m.await(ctx, c.Await)
+	case doLeave:
+		a.Took, err = m.leave(ctx)
 	case doLost:
 		a.Lost = m.lost()
 	case doIndex:
@@ -139,7 +141,7 @@ func (m *member) state() *state { return stateOf(m.cluster) }
 
 func stateOf(c *distlock.Cluster) *state {
 	st := c.Status()
-	s := &state{Ready: st.Ready, Leader: st.Leader, Client: st.Role == distlock.Client}
+	s := &state{Ready: st.Ready, Leader: st.Leader, Voter: st.Role == distlock.Voter, Client: st.Role == distlock.Client}
 	for _, o := range st.Members {
 		// A suspect counts as alive, because possibly only this process cannot reach it.
 		if o.State == distlock.Alive || o.State == distlock.Suspect {

@@ -18,6 +18,7 @@ const (
 	doLowerPriority = "behind"  // lower the priority of the process
 	doHold          = "hold"    // lock Load.Pairs keys and keep them
 	doFree          = "free"    // release the locks of doHold
+	doLeave         = "leave"   // stop gracefully within stopTimeout, and return Took
 	doLost          = "lost"    // return Lost, the number of lost locks of doHold
 	doIndex         = "index"   // return Index, the number of log entries
 	doUsage         = "usage"   // return Usage
@@ -105,7 +106,8 @@ type state struct {
 	Leader string `json:"leader"`
 	Voters int    `json:"voters"` // live voters
 	Alive  int    `json:"alive"`  // live members
-	Client bool   `json:"client"` // the member does not run Raft
+	Voter  bool
+	Client bool `json:"client"` // the member does not run Raft
 }
 
 // rate is the result of a load.

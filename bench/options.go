@@ -54,6 +54,7 @@ const (
 	partFleet      = "fleet"
 	partFlood      = "flood"
 	partOverload   = "overload"
+	partBlueGreen  = "bluegreen"
 	partSecret     = "secret"
 	partWitness    = "witness"
 	partRestart    = "restart"
@@ -74,7 +75,7 @@ func parse(args []string, usage io.Writer) (options, error) {
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
 	flags.SetOutput(usage)
 	parts := flags.String("parts", "throughput,failover,alone,memory,kinds,transfers,fleet,flood,secret,witness,values,restart,onecaller,deadwaiter", "what to measure")
-	stores := flags.String("stores", "durable,memory", "where clusters keep their log in throughput, failover, secret, witness, values and overload")
+	stores := flags.String("stores", "durable,memory", "where clusters keep their log in throughput, failover, secret, witness, values, overload and bluegreen")
 	from := flags.String("from", "leader,follower", "which member takes the locks of throughput, floods, or is the dead waiter")
 	callers := flags.String("callers", "1,64,256", "concurrent callers of throughput and kinds")
 	flags.DurationVar(&o.measure, "measure", 4*time.Second, "measured time of each row of throughput, kinds and flood")
@@ -92,14 +93,14 @@ func parse(args []string, usage io.Writer) (options, error) {
 	flags.IntVar(&o.held, "held", 10_000, "locks that an idle fleet holds")
 	flags.DurationVar(&o.settle, "settle", 6*time.Second, "time for a fleet to settle before it is measured, and between the kills of the part witness")
 	strained := flags.String("strains", strings.Join(strainNames(), ","), "rows of the part overload")
-	flags.DurationVar(&o.strainFor, "strain", 30*time.Second, "duration of each row of the part overload")
+	flags.DurationVar(&o.strainFor, "strain", 30*time.Second, "duration of each row of the parts overload and bluegreen")
 	flags.StringVar(&o.dir, "dir", "", "folder in which a temporary one is made for all data; the default is the system's")
 	flags.StringVar(&o.profile, "profile", "", "folder for profiles of all members, one set for each row of throughput and transfers, and each phase of fleet")
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
 	var errs [6]error
-	o.parts, errs[0] = choice("parts", *parts, partThroughput, partFailover, partAlone, partMemory, partKinds, partTransfers, partFleet, partFlood, partSecret, partWitness, partValues, partRestart, partOneCaller, partDeadWaiter, partOverload)
+	o.parts, errs[0] = choice("parts", *parts, partThroughput, partFailover, partAlone, partMemory, partKinds, partTransfers, partFleet, partFlood, partSecret, partWitness, partValues, partRestart, partOneCaller, partDeadWaiter, partOverload, partBlueGreen)
 	o.stores, errs[1] = choice("stores", *stores, storeDurable, storeMemory)
 	o.from, errs[2] = choice("from", *from, fromLeader, fromFollower)
 	o.callers, errs[3] = numbers("callers", *callers)

@@ -19,6 +19,7 @@ import (
 type strain struct {
 	name       string
 	goroutines int // that compute, for each processor
+	spares     int // members to which votes can move
 	leaderOnly bool
 	failure    func(*process) error // ends the leader during the strain; may be nil
 	run, stop  time.Duration        // the period of a process that is throttled
@@ -31,6 +32,8 @@ var strains = []strain{
 	{name: "kill-30", goroutines: 30, failure: (*process).kill},
 	{name: "kill-50", goroutines: 50, failure: (*process).kill},
 	{name: "vanish-30", goroutines: 30, failure: vanish},
+	{name: "standbys-50", goroutines: 50, spares: 2},
+	{name: "standbys-kill-20", goroutines: 20, spares: 2, failure: (*process).kill},
 	{name: "leader-50", goroutines: 50, leaderOnly: true},
 	{name: "leader-200", goroutines: 200, leaderOnly: true},
 	{name: "stop-450ms", run: 50 * time.Millisecond, stop: 450 * time.Millisecond},
@@ -48,8 +51,8 @@ func strainNames() (names []string) {
 	return names
 }
 
-// overload measures three voters and a client with a secret under each strain. Each member holds
-// one lock, and takes others one after the other.
+// overload measures three voters, any spares and a client with a secret under each strain. Each
+// member holds one lock, and takes others one after the other.
 func (b *bench) overload(ctx context.Context) error {
 	rows := [][]string{{
 		"strain", "store", "for", "scheduling delay", "grants", "median Lock", "in delays", "longest Lock",
@@ -58,7 +61,7 @@ func (b *bench) overload(ctx context.Context) error {
 	for i, name := range b.strains {
 		s := strains[slices.Index(strainNames(), name)]
 		for _, store := range b.stores {
-			f, err := b.startVariant(ctx, store, fmt.Sprint(i, "-", name), variant{secret: benchSecret, clients: 1})
+			f, err := b.startVariant(ctx, store, fmt.Sprint(i, "-", name), variant{secret: benchSecret, spares: s.spares, clients: 1})
 			if err != nil {
 				return err
 			}
