@@ -2,6 +2,7 @@ package distlock
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"net/http"
 	"time"
@@ -22,8 +23,11 @@ import (
 //   - status, which is Status as JSON.
 //   - livez, which is 200 until the Cluster has stopped.
 //   - readyz, which is 200 if this process can take locks and its role is not about to change.
-//     Otherwise the answer names the reason. In a rolling update, wait for it before you restart
-//     the next process. It fails as soon as LeaveWhenDone begins the stop.
+//     Otherwise the answer names the reason. It fails as soon as LeaveWhenDone begins the stop.
+//   - startupz, which is 200 once this process has been ready, or has found that the locks are down
+//     for all processes. In a rolling update, wait for it before you stop the next process. So a
+//     process that cannot join holds the update back, but an outage of the locks does not keep the
+//     application down. After that, it fails only when the process stops.
 //   - unlock, reform, trigger, pause and resume, which need Config.Operator.
 //
 // If the router passes on only the path itself, name the endpoint in a parameter, as the page does:
@@ -47,6 +51,7 @@ func (c *Cluster) newHandler() http.Handler {
 		Status:   func() any { return c.Status() },
 		Live:     c.stopped,
 		Ready:    c.checkReady,
+		Started:  c.checkStarted,
 		Operator: c.settings.Operator,
 		Force: func(ctx context.Context, operator, key string, fence uint64) error {
 			return c.node.Dashboard.Force(ctx, c.sessions.Revoke, operator, key, fence)
@@ -64,7 +69,31 @@ func (c *Cluster) checkReady(ctx context.Context) error {
 	if c.draining.Load() { // locks still work, but a load balancer should send no more requests
 		return ErrLeaving
 	}
-	return c.roleStable(ctx)
+	if err := c.roleStable(ctx); err != nil {
+		return err
+	}
+	c.node.Startup.Pass()
+	return nil
+}
+
+// checkStarted is the check of startupz.
+func (c *Cluster) checkStarted(ctx context.Context) error {
+	switch {
+	case c.stopped() != nil:
+		return c.stopped()
+	case c.isLeaving(), c.draining.Load():
+		return ErrLeaving
+	case c.node.Startup.HasPassed():
+		return nil
+	}
+	unready := c.checkReady(ctx)
+	if unready == nil {
+		return nil
+	}
+	if err := c.node.Startup.Check(); err != nil {
+		return fmt.Errorf("%w; %w", unready, err)
+	}
+	return nil
 }
 
 // Pauses between the questions of settleRole.

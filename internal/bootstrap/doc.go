@@ -19,6 +19,7 @@
 //	Does a process have the right witness?     witness/follow.go     witness_follow.go
 //	When does a cluster use its witness?       witness/adding.go     witness_adding.go
 //	What does a leader write to the witness?   witness/lead.go       witness_lead.go
+//	May the application start without locks?   rules/startup.go      startup.go
 //
 // Prober.Probe (probe.go) is the one way to ask who is at an address. Parts (parts.go) lists the
 // types that hold the state. The sentences for an operator are in package dashboard/advice.

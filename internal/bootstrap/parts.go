@@ -29,6 +29,7 @@ type Parts struct {
 	Witness   *Witness   // reads and writes the record of the witness
 	Grace     *Grace     // decides when a leader begins to grant
 	Driver    *Driver    // founds, joins and gives up clusters
+	Startup   *Startup   // says whether the application may start
 }
 
 // New returns the parts of a process that knows no cluster. It starts nothing and reads no file.
@@ -66,6 +67,7 @@ func New(ctx context.Context, cfg Config, n Node) Parts {
 	}
 	p.Driver = newDriver(e, n, p)
 	p.Witness.driver = p.Driver
+	p.Startup = &Startup{env: e, contact: p.Contact, prober: p.Prober, witness: p.Witness}
 	return p
 }
 

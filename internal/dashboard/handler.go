@@ -28,6 +28,7 @@ type Handler struct {
 	Status   func() any
 	Live     func() error                // returns nil while the member runs
 	Ready    func(context.Context) error // returns nil while the member can take locks
+	Started  func(context.Context) error // returns nil once the application may serve
 
 	// LastKeys and LastJobs answer from what the member last knew, without a leader.
 	LastKeys func(context.Context, diagnose.KeyQuery) (diagnose.KnownKeys, error)
@@ -56,6 +57,7 @@ var endpoints = map[string]struct {
 	"status":   {http.MethodGet, (*Handler).status},
 	"livez":    {http.MethodGet, (*Handler).livez},
 	"readyz":   {http.MethodGet, (*Handler).readyz},
+	"startupz": {http.MethodGet, (*Handler).startupz},
 	"login":    {http.MethodPost, (*Handler).login},
 	"unlock":   {http.MethodPost, (*Handler).unlock},
 	"reform":   {http.MethodPost, (*Handler).reform},
@@ -239,6 +241,10 @@ func (h *Handler) livez(w http.ResponseWriter, _ *http.Request) error {
 
 func (h *Handler) readyz(w http.ResponseWriter, r *http.Request) error {
 	return writeHealth(w, h.Ready(r.Context()))
+}
+
+func (h *Handler) startupz(w http.ResponseWriter, r *http.Request) error {
+	return writeHealth(w, h.Started(r.Context()))
 }
 
 func writeHealth(w io.Writer, err error) error {

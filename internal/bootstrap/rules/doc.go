@@ -15,5 +15,7 @@
 //   - grace.go has its states, and says how long it waits before the first grant.
 //   - meeting.go says which of two clusters ends.
 //
-// Both learn about other processes from one kind of result, the Answer in answer.go.
+// A process that is not ready decides in startup.go whether its application may start.
+//
+// All learn about other processes from one kind of result, the Answer in answer.go.
 package rules

@@ -1,0 +1,85 @@
+package rules
+
+import "time"
+
+// This file decides whether the application may start in a process that is not ready.
+//
+// An orchestrator stops an old process for each new one that has started. If the locks work, a
+// process that cannot join must therefore wait: with a wrong secret, the update would replace the
+// whole cluster. If the locks are down, waiting protects nothing, and keeps the application down
+// too. So the process starts only if it has evidence of an outage. No lock's safety depends on this.
+
+// LeaderlessAfter is how long the listed addresses must show no leader. It is longer than an
+// election, because a process that waits for hours will see one.
+const LeaderlessAfter = 3 * time.Second
+
+// RecordState is what a process can read from a witness.
+type RecordState uint8
+
+// The states of the record.
+const (
+	RecordUnreadable RecordState = iota // the process has no witness, or its calls fail
+	RecordAwaited                       // the first call has not ended
+	RecordVacant                        // it is missing, or names no cluster that may run
+	RecordInUse                         // it names a cluster
+)
+
+// Sighting is what one listed address shows of a leader.
+type Sighting struct {
+	Addr      string // "" if nothing is listed, or a lookup has never worked
+	Answer    Answer
+	HasLeader bool
+}
+
+// Startup is a snapshot of a process that has never been ready.
+type Startup struct {
+	HasLeader bool
+
+	Record    RecordState
+	BeatEvery time.Duration
+	NoBeatFor time.Duration // for so long, all reads have succeeded and shown the same beat
+
+	LeaderlessFor time.Duration // for so long, MayHideLeader has been false for each listed address
+}
+
+// StartupVerdict says whether the application starts, or else what it waits for.
+type StartupVerdict uint8
+
+// The verdicts.
+const (
+	AwaitReadiness StartupVerdict = iota // the process has a leader, so it will be ready
+	AwaitRecord                          // a cluster may be beating
+	AwaitAddresses                       // a cluster may run at the listed addresses
+	LocksAreDown                         // the application starts without them
+)
+
+// Verdict decides.
+func (s Startup) Verdict() StartupVerdict {
+	isReadable := s.Record != RecordUnreadable
+	missesTwoBeats := s.NoBeatFor >= 2*s.BeatEvery
+	switch {
+	case !isReadable && s.HasLeader:
+		return AwaitReadiness
+	case s.Record == RecordAwaited, isReadable && !missesTwoBeats:
+		return AwaitRecord
+	case s.Record == RecordInUse:
+		return LocksAreDown
+	case s.LeaderlessFor < LeaderlessAfter: // also if the record is vacant: a cluster may run without it
+		return AwaitAddresses
+	}
+	return LocksAreDown
+}
+
+// MayHideLeader reports whether a cluster that works may be behind the address of at.
+func (s Startup) MayHideLeader(at Sighting) bool {
+	switch at.Answer.Outcome {
+	case Accepted:
+		return at.HasLeader
+	case NothingListens:
+		return false
+	case TimedOut, NoRoute, LookupFailed:
+		// A firewall looks like a dead machine, so silence needs the record as a second sign.
+		return s.Record != RecordVacant
+	}
+	return true
+}

@@ -1,0 +1,56 @@
+package rules
+
+import (
+	"testing"
+	"time"
+)
+
+func TestStartupVerdict(t *testing.T) {
+	const beat = 5 * time.Second
+	for name, c := range map[string]struct {
+		facts Startup
+		want  StartupVerdict
+	}{
+		"the first read runs":        {Startup{Record: RecordAwaited, LeaderlessFor: time.Hour}, AwaitRecord},
+		"one beat is missing":        {Startup{Record: RecordInUse, NoBeatFor: 2*beat - 1}, AwaitRecord},
+		"two beats are missing":      {Startup{Record: RecordInUse, NoBeatFor: 2 * beat}, LocksAreDown},
+		"its leader cannot beat":     {Startup{Record: RecordInUse, NoBeatFor: 2 * beat, HasLeader: true}, LocksAreDown},
+		"an unlisted cluster beats":  {Startup{Record: RecordInUse, LeaderlessFor: time.Hour}, AwaitRecord},
+		"a first start":              {Startup{Record: RecordVacant, LeaderlessFor: time.Hour}, AwaitRecord},
+		"a cluster without a record": {Startup{Record: RecordVacant, NoBeatFor: time.Hour}, AwaitAddresses},
+		"a first start that fails":   {Startup{Record: RecordVacant, NoBeatFor: 2 * beat, LeaderlessFor: LeaderlessAfter}, LocksAreDown},
+		"no witness, and a leader":   {Startup{HasLeader: true, LeaderlessFor: time.Hour}, AwaitReadiness},
+		"no witness, an election":    {Startup{LeaderlessFor: LeaderlessAfter - 1}, AwaitAddresses},
+		"no witness, and no leader":  {Startup{LeaderlessFor: LeaderlessAfter}, LocksAreDown},
+	} {
+		c.facts.BeatEvery = beat
+		if got := c.facts.Verdict(); got != c.want {
+			t.Errorf("%s: verdict %d, want %d", name, got, c.want)
+		}
+	}
+}
+
+func TestWhichAddressesMayHideALeader(t *testing.T) {
+	for _, c := range []struct {
+		outcomes               []Outcome
+		hasLeader              bool
+		ifUnreadable, ifVacant bool
+	}{
+		{outcomes: []Outcome{Accepted, NothingListens}},
+		{outcomes: []Outcome{Accepted}, hasLeader: true, ifUnreadable: true, ifVacant: true},
+		{outcomes: []Outcome{TimedOut, NoRoute, LookupFailed}, ifUnreadable: true},
+		{
+			outcomes:     []Outcome{NotYet, Declined, OtherGroup, OneSidedTLS, Refused, OtherSecret, OtherProgram, Hangs, Disconnects, NoFiles},
+			ifUnreadable: true, ifVacant: true,
+		},
+	} {
+		for _, outcome := range c.outcomes {
+			at := Sighting{Answer: Answer{Outcome: outcome}, HasLeader: c.hasLeader}
+			for record, want := range map[RecordState]bool{RecordUnreadable: c.ifUnreadable, RecordVacant: c.ifVacant} {
+				if got := (Startup{Record: record}).MayHideLeader(at); got != want {
+					t.Errorf("outcome %d, leader %v, record %d: %v, want %v", outcome, c.hasLeader, record, got, want)
+				}
+			}
+		}
+	}
+}

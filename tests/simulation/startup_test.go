@@ -1,0 +1,194 @@
+package simulation_test
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock"
+)
+
+// probeStartup asks /startupz each second, as the manifests do, until it passes or limit is over.
+func (m *member) probeStartup(limit time.Duration) (passed bool, reason string) {
+	for end := time.Now().Add(limit); ; time.Sleep(time.Second) {
+		answer, began := httptest.NewRecorder(), time.Now()
+		m.cluster().Handler().ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "/startupz", nil))
+		if took := time.Since(began); took > time.Second {
+			m.w.errorf("/startupz took %s", took)
+		}
+		if answer.Code == http.StatusOK || !time.Now().Before(end) {
+			return answer.Code == http.StatusOK, answer.Body.String()
+		}
+	}
+}
+
+// wantStartup checks that m passes /startupz within limit, and what /readyz answers then.
+func (w *world) wantStartup(m *member, limit time.Duration, readyz int) {
+	w.t.Helper()
+	if passed, reason := m.probeStartup(limit); !passed {
+		w.fatalf("%s has not started after %s: %s", m.cfg.Name, limit, reason)
+	}
+	w.wantPage(m.cluster(), "readyz", nil, "", readyz)
+}
+
+func (w *world) wantHeldBack(m *member, d time.Duration, because string) {
+	w.t.Helper()
+	if passed, reason := m.probeStartup(d); passed || !strings.Contains(reason, because) {
+		w.fatalf("/startupz of %s says %q; want a failure with %q", m.cfg.Name, reason, because)
+	}
+}
+
+func withWrongAccount(s *podSet, m *member) {
+	m.cfg.Witness = &witnessLine{Witness: s.store}
+	m.witnessLine().cut.Store(true)
+}
+
+// The first probe after the start passes, so an update is as fast as without the library.
+func TestVirtualStartupDoesNotDelayAnUpdate(t *testing.T) {
+	withWitnessSeeds(t, 3, func(w witnessed) {
+		s := w.deploy(4, withPeers, withStore(w.store), withTimeout(recommendedTimeout))
+		for _, old := range s.all() {
+			w.wantStartup(s.startPod(), time.Second, http.StatusOK)
+			s.stopPods(old)
+		}
+	})
+}
+
+func TestVirtualStartupPassesWhenTheBeatsHaveStopped(t *testing.T) {
+	withWitness(t, func(w witnessed) {
+		s := w.deploy(3, withPeers, withStore(w.store), withTimeout(recommendedTimeout))
+		for _, m := range s.all() {
+			w.net.Isolate(m.ip)
+			m.crash()
+		}
+		pod := s.startPod()
+		w.wantHeldBack(pod, 9*time.Second, "two beats")
+		w.wantStartup(pod, 3*time.Second, http.StatusServiceUnavailable)
+
+		w.store.Fail() // the result is final
+		time.Sleep(3 * time.Second)
+		w.wantStartup(pod, 0, http.StatusServiceUnavailable)
+		c := pod.cluster()
+		s.stopPods(pod)
+		w.wantPage(c, "startupz", nil, "closed", http.StatusServiceUnavailable)
+	})
+}
+
+func TestVirtualStartupHoldsBackAWrongPod(t *testing.T) {
+	type template = []func(*podSet, *member)
+	right, wrong := withOwnSecret("a"), withOwnSecret("b")
+	account := func(s *podSet, m *member) { m.cfg.Witness = s.store }
+	cutOff := func(s *podSet, m *member) { s.net.Isolate(m.ip) }
+	for _, c := range []struct {
+		name      string
+		old, next template
+		because   string
+	}{
+		{"secret", template{withPeers, account, right}, template{withPeers, account, wrong}, "two beats"},
+		{"secret without a witness", template{withPeers, right}, template{withPeers, wrong}, "another Secret"},
+		{"secret while adding the witness", template{withPeers, right}, template{withPeers, account, wrong}, "another Secret"},
+		{"account", template{withPeers, account}, template{withPeers, withWrongAccount}, errWitnessLine.Error()},
+		{"account without Peers", template{account}, template{withWrongAccount}, "lists no address"},
+		{"firewall without a witness", template{withPeers}, template{withPeers, cutOff}, "cannot ask"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			withWitness(t, func(w witnessed) {
+				s := w.deploy(3, c.old...)
+				leader := w.leader()
+				s.change(c.next...)
+				pod := s.startPod()
+				w.wantHeldBack(pod, 12*time.Second, c.because)
+				w.net.Isolate(leader.ip) // an election is no outage
+				s.locked(func() { s.pods = w.others(leader) })
+				w.wantHeldBack(pod, 8*time.Second, c.because)
+			})
+		})
+	}
+}
+
+// After an outage of the witness, a pod may read the old beat before the leader writes the next one.
+func TestVirtualStartupCountsNoBeatsThatItCouldNotRead(t *testing.T) {
+	withWitness(t, func(w witnessed) {
+		line := &witnessLine{Witness: w.store}
+		s := w.deploy(3, withPeers, withStore(line), withTimeout(recommendedTimeout), withOwnSecret("a"))
+		s.change(withPeers, withStore(line), withOwnSecret("b"))
+		line.readOnly.Store(true)
+		pod := s.startPod()
+		w.wantHeldBack(pod, time.Second, "two beats")
+		line.cut.Store(true)
+		w.wantHeldBack(pod, 12*time.Second, "cannot ask")
+		line.cut.Store(false)
+		w.wantHeldBack(pod, 3*time.Second, "two beats")
+	})
+}
+
+func TestVirtualStartupWhileTheWitnessIsDown(t *testing.T) {
+	t.Run("until the lease ends", func(t *testing.T) {
+		withWitness(t, func(w witnessed) {
+			s := w.deploy(3, withPeers, withStore(w.store))
+			w.store.Fail()
+			pod := s.startPod()
+			w.wantHeldBack(pod, defaultTimeout/2, "has a leader")
+			w.wantStartup(pod, defaultTimeout, http.StatusServiceUnavailable)
+		})
+	})
+	t.Run("a survivor has a lease and no majority", func(t *testing.T) {
+		withWitness(t, func(w witnessed) {
+			s := w.deploy(3, withPeers, withStore(w.store), withTimeout(recommendedTimeout))
+			w.store.Fail()
+			for _, m := range w.leaderFirst()[:2] {
+				m.crash()
+			}
+			w.wantStartup(s.startPod(), 15*time.Second, http.StatusServiceUnavailable)
+		})
+	})
+	t.Run("at the first start", func(t *testing.T) {
+		withWitness(t, func(w witnessed) {
+			w.store.Hang()
+			s := w.deploy(0, withPeers, withStore(w.store))
+			s.startPod()
+			w.wantStartup(s.startPod(), 8*time.Second, http.StatusServiceUnavailable)
+		})
+	})
+}
+
+func TestVirtualStartupWithoutAWitness(t *testing.T) {
+	t.Run("the majority is lost", func(t *testing.T) {
+		withWitness(t, func(w witnessed) {
+			s := w.deploy(3, withPeers)
+			for _, m := range w.leaderFirst()[:2] {
+				m.crash()
+			}
+			w.wantStartup(s.startPod(), 15*time.Second, http.StatusServiceUnavailable)
+		})
+	})
+	t.Run("too few for the first start", func(t *testing.T) {
+		withWitness(t, func(w witnessed) {
+			pod := w.deploy(0, withPeers).startPod()
+			w.wantHeldBack(pod, 2*time.Second, "asking the listed addresses")
+			w.wantStartup(pod, 2*time.Second, http.StatusServiceUnavailable)
+		})
+	})
+}
+
+// A new cluster has a leader, and its grace period ends by itself.
+func TestVirtualStartupWaitsForTheGracePeriod(t *testing.T) {
+	for _, name := range []string{"witness", "no witness"} {
+		t.Run(name, func(t *testing.T) {
+			withWitness(t, func(w witnessed) {
+				var store distlock.Witness
+				if name == "witness" {
+					store = w.store
+				}
+				s := w.deploy(0, withPeers, withStore(store))
+				s.startPod()
+				s.startPod()
+				pod := s.startPod()
+				w.wantHeldBack(pod, defaultTTL-time.Second, "grants no locks yet")
+				w.wantStartup(pod, 5*time.Second, http.StatusOK)
+			})
+		})
+	}
+}
