@@ -229,8 +229,8 @@ func TestServerAcceptsTheManifests(t *testing.T) {
 		}
 	}
 	for _, c := range []struct{ old, broken, fault string }{
-		{"minReadySeconds", "minReadySecond", "unknown field"},
-		{"maxSurge: 1", "maxSurge: 0", "may not be 0"},
+		{"enableServiceLinks", "enableServiceLink", "unknown field"},
+		{"replicas: 3", "replicas: -3", "greater than or equal to 0"},
 		{"metadata.labels[", "spec.labels[", "fieldPath"},
 		{"runAsNonRoot: true", "runAsNonRoot: false", "PodSecurity"},
 	} {

@@ -27,12 +27,13 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
-	"sync/atomic"
 	"syscall"
 	"time"
 
 	"github.com/godistlock/distlock"
 )
+
+const defaultJoin = 30 * time.Second
 
 func main() { run(order) }
 
@@ -51,10 +52,10 @@ func run(order func(distlock.Locker) http.Handler) {
 	flag.StringVar(&cfg.DataDir, "data", cfg.DataDir, "directory for the lock log (default: in memory)")
 	flag.IntVar(&cfg.Expect, "expect", cfg.Expect, "shops that must find each other before the first cluster forms; 0: 3, or 1 without peers")
 	flag.BoolVar(&cfg.Insecure, "insecure", cfg.Insecure, "allow a -bind that other machines can reach without DISTLOCK_SECRET, so without authentication")
-	flag.DurationVar(&cfg.JoinTimeout, "join", cmp.Or(cfg.JoinTimeout, 30*time.Second), "how long to wait for the other shops")
+	flag.DurationVar(&cfg.JoinTimeout, "join", cmp.Or(cfg.JoinTimeout, defaultJoin), "how long to wait for the other shops")
 	peers := flag.String("peers", "", "comma-separated -bind addresses of the other shops, or DNS names for them (default: run alone)")
-	web := flag.String("http", "127.0.0.1:8081", "the shop's address, which also answers /livez and /readyz")
-	status := flag.String("status", "127.0.0.1:0", "the address of /livez, /readyz and /status, which customers must not reach; port 0: a free one")
+	web := flag.String("http", "127.0.0.1:8081", "the shop's address, which also answers /startupz, /livez and /readyz")
+	status := flag.String("status", "127.0.0.1:0", "the address of /startupz, /livez, /readyz and /status, which customers must not reach; port 0: a free one")
 	grace := flag.Duration("grace", 20*time.Second, "how long requests may run after SIGTERM; leaving takes up to 15s more")
 	check := flag.String("check", "", "only get this URL, and fail unless the answer is 200: a health check where there is no curl")
 	flag.Parse()
@@ -72,28 +73,31 @@ func run(order func(distlock.Locker) http.Handler) {
 		cfg.Peers = []string{*peers}
 	}
 
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	context.AfterFunc(ctx, stop) // a second signal ends the process at once
+	signalled, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	context.AfterFunc(signalled, stop) // a second signal ends the process at once
 	listener, err := net.Listen("tcp", *status)
 	if err != nil {
 		log.Fatal(err)
 	}
-	var joined atomic.Value // the cluster's handler, after Join
-	health, served := &http.Server{Handler: whileJoining(&joined)}, make(chan error, 2)
-	go func() { served <- health.Serve(listener); stop() }() // ended by Close
-
-	locker, err := distlock.JoinContext(ctx, cfg)
+	locker, err := distlock.Start(cfg) // joins in the background, so the shop serves without a cluster too
 	if err != nil {
 		log.Fatal(err)
 	}
-	joined.Store(locker.Handler())
 	mux := http.NewServeMux()
 	mux.Handle("POST /order", order(locker))
-	mux.Handle("GET /livez", withoutReason(locker.Handler()))
-	mux.Handle("GET /readyz", withoutReason(locker.Handler()))
-	shop := &http.Server{Addr: *web, Handler: mux}
-	go func() { served <- shop.ListenAndServe(); stop() }() // ended by Shutdown
-	log.Printf("shop %s on http://%s, locks on %s, status on http://%s/status", locker.Status().Name, *web, locker.Status().Addr, listener.Addr())
+	for _, probe := range []string{"/startupz", "/livez", "/readyz"} {
+		mux.Handle("GET "+probe, withoutReason(locker.Handler()))
+	}
+	health, shop := &http.Server{Handler: locker.Handler()}, &http.Server{Addr: *web, Handler: mux}
+	ctx, fail := context.WithCancelCause(signalled) // a part that ends stops the shop
+	go func() { fail(health.Serve(listener)) }()
+	go func() { fail(shop.ListenAndServe()) }()
+	joinErr := awaitCluster(ctx, locker, cmp.Or(cfg.JoinTimeout, defaultJoin))
+	if joinErr != nil {
+		fail(nil)
+	} else {
+		log.Printf("shop %s on http://%s, locks on %s, status on http://%s/status", locker.Status().Name, *web, locker.Status().Addr, listener.Addr())
+	}
 	// The order matters. First /readyz stops answering, so load balancers avoid this process. Then the
 	// shop stops accepting requests; running requests finish and can still use locks. Finally the
 	// process leaves the cluster.
@@ -105,23 +109,24 @@ func run(order func(distlock.Locker) http.Handler) {
 		}
 		return nil
 	})
-	if first := <-served; !errors.Is(first, http.ErrServerClosed) {
-		err = errors.Join(first, err)
+	if cause := context.Cause(ctx); errors.As(cause, new(*net.OpError)) { // a server has failed
+		err = errors.Join(cause, err)
 	}
-	if err != nil {
+	if err := errors.Join(joinErr, err); err != nil {
 		log.Fatal(err)
 	}
 }
 
-// whileJoining reports the process as alive but not ready, until joined holds a handler.
-func whileJoining(joined *atomic.Value) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if handler, ok := joined.Load().(http.Handler); ok {
-			handler.ServeHTTP(w, r)
-		} else if r.URL.Path != "/livez" {
-			http.Error(w, "still joining: the log names the missing processes", http.StatusServiceUnavailable)
-		}
-	})
+// awaitCluster waits for the other shops. Like Join, it accepts a new cluster whose grace period
+// outlasts limit.
+func awaitCluster(ctx context.Context, locker *distlock.Cluster, limit time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	err := locker.WaitReady(ctx)
+	if errors.Is(err, context.DeadlineExceeded) && locker.Status().Leader != "" {
+		return nil
+	}
+	return err
 }
 
 // withoutReason hides why a health check fails, because the reason names other processes.
@@ -153,7 +158,7 @@ func (w *silentFailure) Write(p []byte) (int, error) {
 func order(locker distlock.Locker) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ctx := r.Context()
-		lock, err := locker.Lock(ctx, "sku-42")
+		lock, err := locker.Lock(ctx, "sku-42", distlock.Wait(15*time.Second)) // outlasts a dead holder's SessionTTL
 		if err != nil {
 			log.Print(err) // it names other processes, which customers must not see
 			http.Error(w, "try again later", http.StatusServiceUnavailable)

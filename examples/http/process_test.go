@@ -63,7 +63,7 @@ func start(t *testing.T, play, web string, args ...string) *shop {
 	return &shop{cmd: cmd, web: web, out: bufio.NewReader(out)}
 }
 
-// waitUntilServing waits until the shop listens. The shop logs its address just before that.
+// waitUntilServing waits until the shop listens. The shop logs its address when it has joined.
 func (s *shop) waitUntilServing(t *testing.T) {
 	t.Helper()
 	for said := ""; ; {
@@ -179,4 +179,5 @@ func TestAWaitingShopIsAliveAndNamesTheMissing(t *testing.T) {
 	if err := get("http://" + status + "/readyz"); err == nil || !strings.Contains(err.Error(), "503") {
 		t.Errorf("/readyz: %v; want 503", err)
 	}
+	within(t, 6*time.Second, "the shop serves without a cluster", func() bool { return get("http://"+web+"/startupz") == nil })
 }

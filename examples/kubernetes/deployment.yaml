@@ -95,13 +95,6 @@ metadata:
     app.kubernetes.io/name: shop
 spec:
   replicas: 3 # for fewer, see README.md; remove the line if an autoscaler sets it
-  strategy:
-    type: RollingUpdate
-    rollingUpdate:
-      maxUnavailable: 0
-      maxSurge: 1 # the new pod has a copy of the state before an old pod stops
-  # If a pod exits without Leave, its vote must be replaced before the next pod stops.
-  minReadySeconds: 65 # terminationGracePeriodSeconds 45 - preStop 5 + replacement 20 + margin
   selector:
     matchLabels:
       app.kubernetes.io/name: shop
@@ -115,7 +108,6 @@ spec:
         config.linkerd.io/skip-inbound-ports: "7950,8090"
         config.linkerd.io/skip-outbound-ports: "7950"
     spec:
-      terminationGracePeriodSeconds: 45 # preStop 5 + timeout of LeaveWhenDone, up to 35 + margin
       serviceAccountName: shop
       automountServiceAccountToken: true
       enableServiceLinks: false
@@ -191,15 +183,15 @@ spec:
               containerPort: 8080
             - name: status
               containerPort: 8090
-          # A new pod waits here until it can take locks and has no pending role change. That holds
-          # back a rolling update.
+          # A new pod waits here until it can take locks, so a pod that cannot join holds back a
+          # rolling update. If the locks are down for all pods, it starts without them.
           startupProbe:
             httpGet:
-              path: /readyz
+              path: /startupz
               port: status
-            periodSeconds: 2
+            periodSeconds: 1 # a pod joins within a second
             timeoutSeconds: 2
-            failureThreshold: 43200 # a day, because a restart does not shorten the wait
+            failureThreshold: 86400 # a day, because a restart does not shorten the wait
           readinessProbe: # not /readyz: a lost majority must not empty the Service
             httpGet:
               path: /livez
@@ -217,7 +209,7 @@ spec:
           lifecycle:
             preStop: # lets load balancers drop the pod before SIGTERM
               sleep: # Kubernetes 1.30 or later; on older versions, exec a sleep binary
-                seconds: 5
+                seconds: 3 # with the 25 s of LeaveWhenDone, within the default grace period of 30 s
           resources:
             requests:
               cpu: 100m

@@ -60,9 +60,6 @@ spec:
   # The first pod is not ready until it has found the others. An update replaces one pod at a time,
   # but it does not wait for a pod that was down before: see README.md.
   podManagementPolicy: Parallel
-  updateStrategy:
-    type: RollingUpdate
-  minReadySeconds: 5
   selector:
     matchLabels:
       app.kubernetes.io/name: shop
@@ -76,7 +73,6 @@ spec:
         config.linkerd.io/skip-inbound-ports: "7950,8090"
         config.linkerd.io/skip-outbound-ports: "7950"
     spec:
-      terminationGracePeriodSeconds: 45 # preStop 5 + -grace 20 + Leave 15 + margin
       automountServiceAccountToken: false
       enableServiceLinks: false
       topologySpreadConstraints:
@@ -111,12 +107,12 @@ spec:
             - -peers=shop-locks.$(POD_NAMESPACE).svc:7950
             - -expect=3 # the default, because -peers lists all pods: docs/guarantees.md#expect
             - -data=/data/locks
-            # Other pods may wait for a node. A running process finds them when they start; a
-            # process in restart backoff may miss them.
-            - -join=10m
+            # The shop exits after this time without a cluster. A running process serves, and finds
+            # the other pods when they start; a process in restart backoff does neither.
+            - -join=12h
             - -http=:8080
             - -status=:8090 # for the probes and Prometheus; no Service exposes it
-            - -grace=20s
+            - -grace=10s # leaving takes up to 15 s more
           env:
             - name: DISTLOCK_SECRET # README.md shows how to create the Secret
               valueFrom:
@@ -146,15 +142,15 @@ spec:
               containerPort: 8080
             - name: status
               containerPort: 8090
-          # A new pod waits here until it can take locks and has no pending role change. That holds
-          # back a rolling update.
+          # A new pod waits here until it can take locks, so a pod that cannot join holds back a
+          # rolling update. If the locks are down for all pods, it starts without them.
           startupProbe:
             httpGet:
-              path: /readyz
+              path: /startupz
               port: status
-            periodSeconds: 2
+            periodSeconds: 1 # a pod joins within a second
             timeoutSeconds: 2
-            failureThreshold: 43200 # a day, because a restart does not shorten the wait
+            failureThreshold: 86400 # a day, because a restart does not shorten the wait
           readinessProbe: # not /readyz: a lost majority must not empty the Service
             httpGet:
               path: /livez
@@ -172,7 +168,7 @@ spec:
           lifecycle:
             preStop: # lets load balancers drop the pod before SIGTERM
               sleep: # Kubernetes 1.30 or later; on older versions, exec a sleep binary
-                seconds: 5
+                seconds: 3 # with the 25 s of LeaveWhenDone, within the default grace period of 30 s
           resources:
             requests:
               cpu: 100m

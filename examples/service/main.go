@@ -14,8 +14,8 @@
 //	SHOP_ADMIN=:8090
 //	SHOP_ADMIN_PASSWORD=…
 //
-// SHOP_ADMIN serves /livez, /readyz, /metrics and the dashboard. Customers must not reach it.
-// distlock.ConfigFromEnv lists the other variables. For Kubernetes, copy
+// SHOP_ADMIN serves /startupz, /livez, /readyz, /metrics and the dashboard. Customers must not
+// reach it. distlock.ConfigFromEnv lists the other variables. For Kubernetes, copy
 // contrib/kubewitness/example instead, which is this program with a witness.
 package main
 

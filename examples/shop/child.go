@@ -95,7 +95,7 @@ func (s start) serve(ctx context.Context, f *fault) (err error) {
 		}
 		shop.locks = cluster
 		// Customers reach this listener, so it must not serve the dashboard with its keys.
-		for _, path := range []string{"/livez", "/readyz", "/status"} {
+		for _, path := range []string{"/startupz", "/livez", "/readyz", "/status"} {
 			mux.Handle(path, cluster.Handler())
 		}
 	}

@@ -25,7 +25,7 @@ func applyFlags(cfg *distlock.Config, shop, admin *http.Server, grace *time.Dura
 	flag.IntVar(&cfg.Expect, "expect", cfg.Expect, "only with peers: shops that must find each other before the first cluster forms")
 	peers := flag.String("peers", "", "comma-separated addresses or DNS names of the other shops")
 	flag.StringVar(&shop.Addr, "http", shop.Addr, "the shop's address")
-	flag.StringVar(&admin.Addr, "status", admin.Addr, "the address of /livez, /readyz and the dashboard, which customers must not reach")
+	flag.StringVar(&admin.Addr, "status", admin.Addr, "the address of /startupz, /livez, /readyz and the dashboard, which customers must not reach")
 	flag.DurationVar(grace, "grace", *grace, "the time for requests that run at SIGTERM; stopping takes up to 15s more")
 	flag.Parse()
 	if flag.NArg() > 0 {

@@ -9,7 +9,8 @@
 //	SHOP_ADMIN=:8090
 //	SHOP_ADMIN_PASSWORD=…
 //
-// SHOP_ADMIN serves /livez, /readyz, /metrics and the dashboard. Customers must not reach it.
+// SHOP_ADMIN serves /startupz, /livez, /readyz, /metrics and the dashboard. Customers must not
+// reach it.
 package main
 
 import (
@@ -39,7 +40,7 @@ func main() {
 	}
 	shop := &http.Server{Addr: cmp.Or(os.Getenv("SHOP_HTTP"), "127.0.0.1:8081")}
 	admin := &http.Server{Addr: cmp.Or(os.Getenv("SHOP_ADMIN"), "127.0.0.1:8091")}
-	grace := 20 * time.Second // for the orders that run at SIGTERM
+	grace := 10 * time.Second // for running orders; with leaveTime, it fits into Kubernetes' 30 s
 	applyFlags(&cfg, shop, admin, &grace)
 
 	cfg.Operator = operator                    // authorizes forcing a lock, steering a job and Reform

@@ -91,16 +91,14 @@ func (m *manifests) workload() (w workload, faults []string) {
 		if s.PodManagementPolicy != appsv1.ParallelPodManagement {
 			faults = append(faults, "the pods start one after the other's readiness, and the first waits for the others")
 		}
-		if s.UpdateStrategy.Type != appsv1.RollingUpdateStatefulSetStrategyType || s.UpdateStrategy.RollingUpdate != nil {
-			faults = append(faults, "pods are not updated one by one")
+		if s.UpdateStrategy != (appsv1.StatefulSetUpdateStrategy{}) || s.MinReadySeconds != 0 {
+			faults = append(faults, "the update is not the default one")
 		}
 	case m.deployed != nil && m.stateful == nil:
 		d := m.deployed.Spec
 		w = workload{selector: d.Selector, template: d.Template, replicas: replicas(d.Replicas)}
-		r := d.Strategy.RollingUpdate
-		if d.Strategy.Type != appsv1.RollingUpdateDeploymentStrategyType || r == nil || r.MaxSurge == nil || r.MaxUnavailable == nil ||
-			r.MaxSurge.IntValue() != 1 || r.MaxUnavailable.IntValue() != 0 {
-			faults = append(faults, "pods are not updated one by one, the new one first")
+		if d.Strategy != (appsv1.DeploymentStrategy{}) || d.MinReadySeconds != 0 {
+			faults = append(faults, "the update is not the default one")
 		}
 	default:
 		faults = append(faults, "want either a StatefulSet or a Deployment")

@@ -15,14 +15,16 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/intstr"
-
-	"github.com/godistlock/distlock/internal/membership"
 )
 
 const (
 	namespace = "somewhere"
 
 	witnessTimeout = 3 * time.Minute // the recommended one
+
+	defaultGrace = corev1.DefaultTerminationGracePeriodSeconds * time.Second
+	// exitTime is the time for the signal and the exit. LeaveWhenDone itself keeps its timeout.
+	exitTime = 2 * time.Second
 )
 
 func TestKubernetes(t *testing.T) {
@@ -80,24 +82,26 @@ var breakagesOfBoth = []breakage{
 		"    metadata:\n      labels:\n        app.kubernetes.io/name: shop",
 		"    metadata:\n      labels:\n        app.kubernetes.io/name: stop", "does not select",
 	},
-	{"terminationGracePeriodSeconds: 45", "terminationGracePeriodSeconds: 35", "killed"},
-	{"seconds: 5", "seconds: 15", "killed"},
+	{"      enableServiceLinks:", "      terminationGracePeriodSeconds: 45\n      enableServiceLinks:", "default grace period"},
+	{"  replicas: 3", "  minReadySeconds: 5\n  replicas: 3", "not the default"},
+	{"periodSeconds: 1 #", "periodSeconds: 2 #", "delays"},
+	{"seconds: 3", "seconds: 5", "killed"},
 	{"              sleep: #", "              exec: #", `unknown field`},
-	{"seconds: 5", "seconds: 0", "preStop"},
+	{"seconds: 3", "seconds: 0", "preStop"},
 	{"name: DISTLOCK_SECRET #", "name: DISTLOCK_SECRETS #", "DISTLOCK_SECRET"},
 	{"                secretKeyRef:\n                  name: shop-locks\n                  key: secret", "                configMapKeyRef:\n                  name: shop-locks\n                  key: secret", "DISTLOCK_SECRET"},
 	{"containerPort: 7950\n              protocol: UDP", "containerPort: 7950\n              protocol: SCTP", "no container port"},
-	{"              path: /readyz", "              path: /ready", "startup"},
-	{"              path: /readyz\n              port: status", "              path: /readyz\n              port: web", "startup"},
-	{"              path: /readyz\n              port: status", "              path: /readyz\n              port: http", "startup"},
+	{"              path: /startupz", "              path: /readyz", "startup"},
+	{"              path: /startupz\n              port: status", "              path: /startupz\n              port: web", "startup"},
+	{"              path: /startupz\n              port: status", "              path: /startupz\n              port: http", "startup"},
 	{"          livenessProbe:", "          livenessprobe:", "unknown field"},
 	{
 		"path: /livez\n              port: status\n            periodSeconds: 10",
 		"path: /readyz\n              port: status\n            periodSeconds: 10", "liveness",
 	},
-	{"failureThreshold: 43200", "failureThreshold: 30", "startup"},
+	{"failureThreshold: 86400", "failureThreshold: 30", "startup"},
 	{"path: /livez", "path: /readyz", "readiness"},
-	{"path: /readyz", "path: /livez", "startup"},
+	{"path: /startupz", "path: /livez", "startup"},
 	{"path: /livez\n              port: status", "path: /livez\n              port: http", "readiness"},
 	{"              memory: 256Mi #", "              cpu: 100m\n              memory: 256Mi #", "CPU"},
 	{"memory: 64Mi", "memory: 64 Mi", "quantities"},
@@ -125,7 +129,7 @@ var breakagesOfBoth = []breakage{
 }
 
 var breakagesOfStatefulSet = []breakage{
-	{"-grace=20s", "-grace=30s", "killed"},
+	{"-grace=10s", "-grace=20s", "killed"},
 	{"-bind=:7950", "-bind=127.0.0.1:7950", "every address"},
 	{"-bind=:7950", "-bind=:7951", "no container port"},
 	{"-http=:8080", "-http=:8081", "no container port"},
@@ -138,13 +142,13 @@ var breakagesOfStatefulSet = []breakage{
 	{"-expect=3", "-expect=1", "two clusters"},
 	{"  replicas: 3", "  replicas: 2", "or none"},
 	{"            - -expect=3 #", "            - -insecure\n            - -expect=3 #", "-insecure"},
-	{"-join=10m", "-join=10", "does not know"},
-	{"-join=10m", "-join=30s", "may never meet"},
-	{"-join=10m", "-join=25h", "startup"},
+	{"-join=12h", "-join=10", "does not know"},
+	{"-join=12h", "-join=30s", "may never meet"},
+	{"-join=12h", "-join=25h", "startup"},
 	{"-expect=3", "-expect=2", "two clusters"},
 	{"serviceName: shop-locks", "serviceName: shop", "serviceName"},
 	{"podManagementPolicy: Parallel", "podManagementPolicy: OrderedReady", "one after the other"},
-	{"type: RollingUpdate", "type: OnDelete", "one by one"},
+	{"  replicas: 3", "  updateStrategy: {type: OnDelete}\n  replicas: 3", "not the default"},
 	{"            - name: data\n              mountPath", "            - name: date\n              mountPath", "no volume"},
 	{"mountPath: /data", "mountPath: /date", "not below"},
 	{"-data=/data/locks", "-data=/data", "not below"},
@@ -154,10 +158,7 @@ var breakagesOfStatefulSet = []breakage{
 }
 
 var breakagesOfDeployment = []breakage{
-	{"maxSurge: 1", "maxSurge: 2", "one by one"},
-	{"maxUnavailable: 0", "maxUnavailable: 1", "one by one"},
-	{"minReadySeconds: 65", "minReadySeconds: 60", "without Leave"},
-	{"terminationGracePeriodSeconds: 45", "terminationGracePeriodSeconds: 60", "without Leave"},
+	{"  replicas: 3", "  strategy: {rollingUpdate: {maxSurge: 1}}\n  replicas: 3", "not the default"},
 	{"value: 3m", "value: 2m", "outage"},
 	{"DISTLOCK_WITNESS_TIMEOUT", "DISTLOCK_WITNES_TIMEOUT", "does not read"},
 	{"          env:\n", "          env:\n            - {name: DISTLOCK_DATA_DIR, value: /data/locks}\n", "no volume"},
@@ -191,7 +192,6 @@ func (m *manifests) check(img *image) []string {
 	j.names()
 	if m.deployed != nil {
 		j.witness()
-		j.rollout()
 		j.job(img)
 	} else {
 		j.faults = append(j.faults, j.command.checkPeers(w.replicas)...)
@@ -446,7 +446,7 @@ func (j *checker) probes() {
 		what, path string
 		probe      *corev1.Probe
 	}{
-		{"startup", "/readyz", j.container.StartupProbe},
+		{"startup", "/startupz", j.container.StartupProbe},
 		{"readiness", "/livez", j.container.ReadinessProbe}, // it must not depend on the cluster
 		{"liveness", "/livez", j.container.LivenessProbe},
 	} {
@@ -467,36 +467,24 @@ func (j *checker) number(port intstr.IntOrString) int {
 	return port.IntValue()
 }
 
-// stopTimes returns how long after its deletion a pod gets SIGTERM, and SIGKILL.
-func (j *checker) stopTimes() (sleep, grace time.Duration) {
+func (j *checker) times() {
+	if j.pod.TerminationGracePeriodSeconds != nil {
+		j.fault("the pod does not have the default grace period")
+	}
+	var sleep time.Duration
 	if l := j.container.Lifecycle; l != nil && l.PreStop != nil && l.PreStop.Sleep != nil {
 		sleep = time.Duration(l.PreStop.Sleep.Seconds) * time.Second
 	}
-	if s := j.pod.TerminationGracePeriodSeconds; s != nil {
-		grace = time.Duration(*s) * time.Second
-	}
-	return sleep, grace
-}
-
-// rollout checks that a voter is replaced before the next one stops. The Deployment does not wait
-// for a deleted pod. So one pod may run until SIGKILL, and the next one may die of its SIGTERM.
-func (j *checker) rollout() {
-	sleep, grace := j.stopTimes()
-	apart := time.Duration(j.deployed.Spec.MinReadySeconds)*time.Second + sleep - grace
-	if apart < membership.LostAfter+margin {
-		j.fault("pods that exit without Leave may stop %s apart, and a voter is replaced after %s", apart, membership.LostAfter)
-	}
-}
-
-func (j *checker) times() {
-	sleep, grace := j.stopTimes()
 	if sleep == 0 {
 		j.fault("preStop does not sleep: customers are still sent here after SIGTERM")
 	}
-	if least := sleep + j.command.stopping() + margin; grace < least {
-		j.fault("the pod is killed after %s; stopping takes up to %s, and a margin", grace, least-margin)
+	if least := sleep + j.command.stopping() + exitTime; defaultGrace < least {
+		j.fault("the pod is killed after %s; stopping takes up to %s", defaultGrace, least)
 	}
 	if p := j.container.StartupProbe; p != nil {
+		if p.PeriodSeconds != 1 || p.InitialDelaySeconds != 0 {
+			j.fault("the startup probe delays each pod of an update by more than a second")
+		}
 		timeout := time.Duration(max(p.PeriodSeconds, 1)) * time.Duration(p.FailureThreshold) * time.Second
 		// A restart begins the wait for a takeover again, and may cost a majority.
 		if needed := max(j.command.seconds("join"), time.Hour); timeout < needed+margin {

@@ -25,7 +25,7 @@ const (
 	witnessDockerfile = "contrib/kubewitness/example/Dockerfile"
 
 	leaving = 15 * time.Second // the time that the examples allow for Leave
-	margin  = 5 * time.Second  // minimum margin on every sum of durations
+	margin  = 5 * time.Second  // the usual margin on a sum of durations
 )
 
 // image describes the image that the Dockerfile builds.
