@@ -2,7 +2,7 @@
 
 #define only(i)     (1 << (i))
 #define has(set, i) (((set) >> (i)) & 1)
-#define size(set)   (has(set, 0) + has(set, 1) + has(set, 2) + has(set, 3) + has(set, 4))
+#define size(set)   (has(set, 0) + has(set, 1) + has(set, 2) + has(set, 3) + has(set, 4) + has(set, 5))
 #define down(timer) timer = (timer > 0 -> timer - 1 : 0)
 
 #define TTL 2 /* SessionTTL, in ticks */

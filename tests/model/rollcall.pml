@@ -4,7 +4,10 @@
    process may be silent for any question, and any running majority may commit. That includes every
    partition and every pause. An address without a voter is free: it may have no process, a process
    without a cluster, or a member that discovery omits. The holder is such a member, so no roll call
-   finds it, except on loopback. */
+   finds it, except on loopback.
+
+   STANDBYS adds the listed members without a vote. A vote moves between them and the voters at any
+   time, also in the middle of a roll call. */
 #include "common.h"
 
 #ifndef N
@@ -49,6 +52,7 @@
 
 byte phase[2];
 byte voters[2];   /* the addresses of the voters that run */
+byte standbys[2]; /* the addresses of the other members that a roll call finds */
 byte dead[2];     /* the number of voters that have died, and are still in the configuration */
 byte asked[2];    /* the addresses for which the roll call has a result */
 byte missing[2];  /* how many of them are unaccounted for */
@@ -58,18 +62,21 @@ byte unaware[2];  /* voters that do not know yet that their cluster is open */
 byte holder;      /* on loopback: the set of the holder's address */
 
 #define ALL        (only(N) - 1)
-#define free       (ALL & ~voters[0] & ~voters[1])
+#define members(c) (voters[c] | standbys[c])
+#define free       (ALL & ~members(0) & ~members(1))
 #define seats(c)   (size(voters[c]) + dead[c])
 #define commits(c) (size(voters[c]) > dead[c])
 
-#ifdef UNLISTED_VOTES
-#define ELIGIBLE ALL
+#if defined(UNLISTED_VOTES)
+#define eligible(c) ALL
+#elif defined(STANDBYS) /* Cluster 1 has two addresses of its own, which keeps the search small. */
+#define eligible(c) (c == 1 -> 3 : ALL & ~3)
 #else
-#define ELIGIBLE (only(LISTED) - 1) /* rule 3 */
+#define eligible(c) (only(LISTED) - 1) /* rule 3 */
 #endif
 
-/* The condition that cluster c gives no vote to an address that the other cluster's roll call has
-   already passed. */
+/* The condition that cluster c gives no vote to a process that has joined it at an address which
+   the other cluster's roll call had already passed. */
 #ifdef VOTES_MOVE
 #define passed(c, i) false
 #else
@@ -81,8 +88,10 @@ byte holder;      /* on loopback: the set of the holder's address */
 #define unlisted(i) true
 #elif defined(UNLISTED_HOLDER)
 #define unlisted(i) !has(voters[0] | voters[1], i)
+#elif defined(UNLISTED_STANDBY)
+#define unlisted(i) !has(voters[0] | voters[1] | holder, i)
 #else
-#define unlisted(i) (i >= LISTED || !has(voters[0] | voters[1] | holder, i))
+#define unlisted(i) (i >= LISTED || !has(members(0) | members(1) | holder, i))
 #endif
 
 #ifdef FIREWALL
@@ -98,8 +107,10 @@ byte holder;      /* on loopback: the set of the holder's address */
 #define blocks(c, i) has(voters[1 - c] & ~unaware[1 - c], i)
 #elif defined(ONLY_HELD_FOR_BLOCKS)
 #define blocks(c, i) (has(voters[1 - c], i) && (!reformed[c] || holds > 0 && grantor == 1 - c))
-#else
+#elif defined(ONLY_VOTERS_BLOCK)
 #define blocks(c, i) has(voters[1 - c] | holder, i)
+#else
+#define blocks(c, i) has(members(1 - c) | holder, i)
 #endif
 
 /* The condition on Reform: no voter hides behind an address for which the operator vouches. */
@@ -119,7 +130,7 @@ inline call(c, i) {
   if
   :: unlisted(i) || refuses(i) || !blocks(c, i) -> asked[c] = asked[c] | only(i)
   :: blocks(c, i) -> reset(c, OPEN)
-  :: has(voters[1 - c] | holder, i) && mayBeSilent(c, i) ->
+  :: has(members(1 - c) | holder, i) && mayBeSilent(c, i) ->
      asked[c] = asked[c] | only(i);
      missing[c] = missing[c] + !reformed[c];
      if
@@ -132,13 +143,18 @@ inline call(c, i) {
 /* The leader of cluster c changes the vote of process i. A replacement needs one more seat. */
 #define mayChange(c) (phase[c] >= OPEN && commits(c))
 #define mayPromote(c, i) \
-  (has(free & ELIGIBLE, i) && !passed(c, i) && mayChange(c) && seats(c) <= VOTERS)
+  (has(free & eligible(c), i) && !passed(c, i) && mayChange(c) && seats(c) <= VOTERS)
 #define mayDemote(c, i) (has(voters[c], i) && mayChange(c) && seats(c) > FEWEST)
 
 inline remove(c, i) {
   voters[c] = voters[c] & ~only(i);
+  standbys[c] = standbys[c] & ~only(i);
   unaware[c] = unaware[c] & ~only(i)
 }
+
+/* Only cluster 0 has room for standbys. */
+#define mayAdd(i)  (has(free & eligible(0), i) && !passed(0, i) && mayChange(0))
+#define mayMove(i) (has(standbys[0], i) && mayChange(0) && seats(0) <= VOTERS)
 
 inline kill(c, i) {
   dead[c] = dead[c] + has(voters[c], i);
@@ -153,7 +169,7 @@ proctype address(byte i) {
 end:
   do
   :: d_step { /* The process stops. Another one may start here, without its memory. */
-       has(voters[0] | voters[1] | holder, i) ->
+       has(members(0) | members(1) | holder, i) ->
        kill(0, i); kill(1, i);
        holds = (has(holder, i) -> 0 : holds);
        holder = holder & ~only(i)
@@ -162,6 +178,17 @@ end:
   :: d_step { mayPromote(1, i) -> voters[1] = voters[1] | only(i) }
   :: d_step { mayDemote(0, i) -> remove(0, i) }
   :: d_step { mayDemote(1, i) -> remove(1, i) }
+#ifdef STANDBYS
+  :: d_step { mayAdd(i) -> standbys[0] = standbys[0] | only(i) }
+  :: d_step { mayDemote(0, i) -> remove(0, i); standbys[0] = standbys[0] | only(i) }
+  :: d_step {
+       mayMove(i) -> remove(0, i); voters[0] = voters[0] | only(i);
+       if
+       :: has(asked[1], i) -> printf("reached: a vote moves to an address that a roll call has passed\n")
+       :: else
+       fi
+     }
+#endif
   :: atomic { phase[0] == CALLING && !has(asked[0], i) -> call(0, i) }
   :: atomic { phase[1] == CALLING && !has(asked[1], i) -> call(1, i) }
   od
@@ -173,7 +200,8 @@ inline pick(chosen, candidates) {
   if :: skip :: chosen = chosen | candidates & 2 fi;
   if :: skip :: chosen = chosen | candidates & 4 fi;
   if :: skip :: chosen = chosen | candidates & 8 fi;
-  if :: skip :: chosen = chosen | candidates & 16 fi
+  if :: skip :: chosen = chosen | candidates & 16 fi;
+  if :: skip :: chosen = chosen | candidates & 32 fi
 }
 
 proctype cluster(bit c) {
@@ -182,7 +210,7 @@ end:
   do
   :: atomic { /* A bootstrap. The inviter's roll call could only prevent it, and is left out. */
        phase[c] == NONE && (size(free) >= EXPECT || reformed[c]) ->
-       pick(set, (free & ELIGIBLE));
+       pick(set, (free & eligible(c)));
        if
        :: size(set) >= FEWEST && size(set) <= VOTERS ->
           voters[c] = set;
@@ -214,6 +242,8 @@ end:
        phase[c] = CALLING;
 #ifdef NO_ROLL_CALL
        asked[c] = ALL
+#elif defined(STANDBYS)
+       asked[c] = eligible(c) /* the other cluster cannot be there */
 #endif
      }
   :: d_step { /* The roll call has passed. A paused leader repeats none, so none is required. */
@@ -269,7 +299,7 @@ end:
   :: d_step { /* The survivors forget the cluster: by proof of death, by Reform or by rule 4. */
        phase[c] != NONE && (!commits(c) || phase[1 - c] >= OPEN) ->
        reset(c, NONE);
-       voters[c] = 0; dead[c] = 0; unaware[c] = 0; reformed[c] = false;
+       voters[c] = 0; standbys[c] = 0; dead[c] = 0; unaware[c] = 0; reformed[c] = false;
        grantor = (grantor == c -> EARLIER : grantor)
      }
 #ifdef REFORM
