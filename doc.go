@@ -11,10 +11,10 @@
 //	if err != nil {
 //		return err
 //	}
-//	defer cluster.Close()
+//	defer cluster.Close() // one of several processes stops with LeaveWhenDone: see Production
 //	return cluster.Do(ctx, "sku-42", func(ctx context.Context, fence distlock.Fence) error {
 //		return sell(ctx, fence) // ctx ends if the lock is lost
-//	})
+//	}, distlock.Wait(5*time.Second))
 //
 // [Cluster.Do] waits for the key, runs the function and unlocks. [Cluster.Lock], [Cluster.TryLock]
 // and [Cluster.LockAll] return a [Lock] instead. Options limit the wait ([Wait]) or the lock
@@ -82,5 +82,5 @@
 //	err = cluster.LeaveWhenDone(ctx, 25*time.Second, server.Shutdown)
 //
 // The program examples/service is complete, and meant to be copied. In a rolling update, wait for
-// /readyz of each new process before you stop the next one.
+// /startupz of each new process before you stop the next one.
 package distlock

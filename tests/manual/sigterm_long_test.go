@@ -1,0 +1,110 @@
+//go:build long && unix
+
+package manual
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock"
+	_ "github.com/godistlock/distlock/internal/harness/fatalpanics"
+)
+
+// People deploy the first program that they copy. The test is the other member of its cluster.
+func TestLongFirstProgramsAreSafeToDeploy(t *testing.T) {
+	for _, page := range []string{"README.md", "docs/getting-started.md"} {
+		t.Run(page, func(t *testing.T) {
+			addrs := strings.Fields(withFreePorts(t, "127.0.0.1:1 127.0.0.1:2 127.0.0.1:3"))
+			web, peers := addrs[0], addrs[1:]
+			exe := buildProgram(t, strings.Replace(blocksOf(t, "go", page)[0].code, `":8080"`, `"`+web+`"`, 1))
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			shop := exec.CommandContext(ctx, exe, web)
+			shop.Env = []string{"DISTLOCK_BIND=" + peers[0], "DISTLOCK_PEERS=" + strings.Join(peers, ","), "DISTLOCK_EXPECT=2"}
+			shop.Stderr = t.Output()
+			must(t, shop.Start())
+			t.Cleanup(func() { shop.Wait() }) // after a failure, the end of ctx has killed it
+			other, err := distlock.JoinContext(ctx, distlock.Config{Bind: peers[1], Peers: peers, Expect: 2})
+			must(t, err)
+			defer other.Close()
+			await(ctx, t, "the program listens", func() bool { return listens(web) })
+
+			_, err = other.Lock(ctx, "stuck")
+			must(t, err)
+			if status := order(ctx, web, "stuck"); status != "503 Service Unavailable" {
+				t.Fatalf("an order behind a stuck holder: %s", status)
+			}
+
+			held, err := other.Lock(ctx, "busy")
+			must(t, err)
+			running := make(chan string, 1)
+			go func() { running <- order(ctx, web, "busy") }()
+			await(ctx, t, "the order waits", func() bool {
+				keys, _ := other.Locks(ctx, "busy")
+				return len(keys) == 1 && len(keys[0].Waiters) == 1
+			})
+			must(t, shop.Process.Signal(syscall.SIGTERM))
+			await(ctx, t, "the program takes no more orders", func() bool { return !listens(web) })
+			must(t, held.Unlock(ctx))
+			if status := <-running; status != "200 OK" {
+				t.Errorf("the order that ran at SIGTERM: %s", status)
+			}
+			must(t, shop.Wait())
+			if _, err := other.TryLock(ctx, "busy"); err != nil {
+				t.Errorf("the program has taken its vote or its lock with it: %v", err)
+			}
+		})
+	}
+}
+
+// buildProgram builds code with the library of this checkout, and returns the executable.
+func buildProgram(t *testing.T, code string) string {
+	t.Helper()
+	exe := filepath.Join(t.TempDir(), "shop")
+	must(t, os.WriteFile(exe+".go", []byte(code), 0o600))
+	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", exe, exe+".go").CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	return exe
+}
+
+// order returns the status of the answer, or the error.
+func order(ctx context.Context, addr, sku string) string {
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+addr+"/orders/"+sku, nil)
+	if err != nil {
+		return err.Error()
+	}
+	answer, err := http.DefaultClient.Do(request)
+	if err != nil {
+		return err.Error()
+	}
+	defer answer.Body.Close()
+	return answer.Status
+}
+
+func listens(addr string) bool {
+	conn, err := net.Dial("tcp", addr)
+	if err == nil {
+		conn.Close()
+	}
+	return err == nil
+}
+
+func await(ctx context.Context, t *testing.T, what string, done func() bool) {
+	t.Helper()
+	for !done() {
+		select {
+		case <-time.After(10 * time.Millisecond):
+		case <-ctx.Done():
+			t.Fatalf("in vain, the test has waited until %s", what)
+		}
+	}
+}
