@@ -137,8 +137,7 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 		ts.noteAdded(change.Server)
 		f = term.Replica.Raft.AddNonvoter(id, addr, change.Index, changeTimeout)
 	case planner.Promote:
-		// A voter counts for the quorum even if it is dead, so the standby must answer now.
-		if err := ts.noteAnswer(change.Server, mg.askInTime(ctx, term, change.Server)); err != nil {
+		if err := ts.noteAnswer(change.Server, mg.checkStandby(ctx, term, change.Server)); err != nil {
 			return fmt.Errorf("a standby is not promoted, because it does not answer: %w", err)
 		}
 		f = term.Replica.Raft.AddVoter(id, addr, change.Index, changeTimeout)

@@ -2,6 +2,7 @@ package membership
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -53,7 +54,7 @@ func (ts *termState) noteAdded(server wire.UUID) {
 // many seats. A dead voter counts as alive for a while. Without this check, a voter that leaves
 // just after another has died could cost the majority.
 //
-// A voter that stays shows that it lives by its next answer to Raft, which costs no handshake. A
+// A voter that stays shows that it lives by storing an entry, which costs no handshake. A
 // voter that leaves is asked, because its Raft still answers when it has given up waiting.
 func (mg *Manager) othersAnswer(ctx context.Context, term *leader.Term, v planner.Situation, server wire.UUID, seats int) bool {
 	var staying []wire.UUID
@@ -81,18 +82,39 @@ func (mg *Manager) othersAnswer(ctx context.Context, term *leader.Term, v planne
 	return int(answered.Load()) >= needed
 }
 
-// awaitAnswers waits until enough of servers have answered Raft after this call began, or until the
-// others are silent. It returns how many have answered.
+// checkStandby returns an error unless standby accepts a connection and stores an entry now. A
+// voter counts for the quorum even if it does neither.
+func (mg *Manager) checkStandby(ctx context.Context, term *leader.Term, standby wire.UUID) error {
+	stored := make(chan int, 1)
+	var waiter base.WaitGroup
+	defer waiter.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	mg.cfg.Spawner.GoIn(&waiter, func() { // ends with ctx
+		defer close(stored)
+		stored <- awaitAnswers(ctx, term, []wire.UUID{standby}, 1)
+	})
+	if err := mg.askInTime(ctx, term, standby); err != nil {
+		return err
+	}
+	if <-stored == 0 {
+		return errors.New("it stores no entry")
+	}
+	return nil
+}
+
+// awaitAnswers commits an entry. It then waits until enough of servers have stored that, until the
+// others are silent, or until ctx ends. It returns how many have stored it.
 func awaitAnswers(ctx context.Context, term *leader.Term, servers []wire.UUID, enough int) int {
-	began := time.Now()
-	if err := term.Barrier(ctx); err != nil { // its entry is answered sooner than the next heartbeat
+	before := term.Replica.Raft.LastIndex()
+	if err := term.Barrier(ctx); err != nil {
 		return 0
 	}
 	for {
 		answered, awaited := 0, 0
 		for _, server := range servers {
-			switch heard, _ := term.Replica.LastContact(server, term.Number); {
-			case heard.After(began):
+			switch _, matched := term.Replica.LastContact(server, term.Number); {
+			case matched > before:
 				answered++
 			case term.SilentFor(server, time.Now()) <= term.Replica.Patience(server):
 				awaited++
