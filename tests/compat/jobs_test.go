@@ -69,3 +69,33 @@ func (p *pausedJobs) use(m *member) {
 		}
 	}
 }
+
+// pendingRetry is a cron job that no process runs, and whose only tick waits for its retry.
+type pendingRetry struct {
+	Key  string
+	Tick time.Time
+}
+
+func newPendingRetry(m *member, key string) pendingRetry {
+	m.t.Helper()
+	p := pendingRetry{Key: key, Tick: time.Now().UTC().Add(3 * time.Second).Truncate(time.Second)}
+	m.call("runtick", p.query()+"&fails", nil)
+	m.await("a failure", func() bool {
+		list := m.jobs(key)
+		return len(list) == 1 && list[0].Last.Err != ""
+	})
+	m.call("stopjobs", "", nil)
+	return p
+}
+
+func (p pendingRetry) query() string { return "key=" + p.Key + "&tick=" + p.Tick.Format(time.RFC3339) }
+
+// use starts the job in m, which must run the tick again.
+func (p pendingRetry) use(m *member) {
+	m.t.Helper()
+	m.call("runtick", p.query(), nil)
+	m.await("the retry of "+p.Key, func() bool {
+		list := m.jobs(p.Key)
+		return len(list) == 1 && !list[0].LastOK.IsZero() && list[0].Last.Tick.Equal(p.Tick)
+	})
+}

@@ -6,8 +6,11 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
+	"syscall"
 	"testing"
+	"time"
 
 	witnessrecord "github.com/godistlock/distlock/internal/bootstrap/witness"
 	"github.com/godistlock/distlock/raftfsm"
@@ -18,6 +21,7 @@ import (
 //	datadirs.tar.gz      the DataDirs of three killed voters, each with a snapshot and a log tail
 //	record-durable.json  the witness's record of that cluster
 //	record-memory.json   the witness's record of a killed cluster in memory
+//	record-ended.json    the record after a clean end, with saved jobs; 4798e0a has none
 //	told.json            what the release has told its callers
 //
 // Never change these files. Only a new release adds a directory:
@@ -35,6 +39,10 @@ type told struct {
 	InSnapshot, InTail         *stock
 	JobsInSnapshot, JobsInTail *pausedJobs
 	LastFence                  fence // only the counter remembers it
+
+	Retries    []pendingRetry // in the snapshot and in the tail; 4798e0a has none
+	SavedJobs  *pausedJobs    // in record-ended.json
+	SavedRetry pendingRetry   // likewise
 }
 
 // The subtests of one kind run one at a time, because they have the same addresses.
@@ -44,10 +52,15 @@ func TestStoredData(t *testing.T) {
 		writeStoredData(t, *storeRelease)
 	}
 	dirs := slices.DeleteFunc(must(filepath.Glob("testdata/*")), func(dir string) bool { return dir == recordsDir })
-	if !slices.Contains(dirs, filepath.Join("testdata", "4798e0a")) {
-		t.Fatalf("the data of 4798e0a is not among %q", dirs)
+	for _, name := range []string{"4798e0a", "e7b3aaa7"} {
+		if !slices.Contains(dirs, filepath.Join("testdata", name)) {
+			t.Fatalf("the data of %s is not among %q", name, dirs)
+		}
 	}
-	for kind, open := range map[string]func(*testing.T, string){"DataDirs": openDataDirs, "takeover": takeRecordOver, "records": decodeRecords} {
+	kinds := map[string]func(*testing.T, string){
+		"DataDirs": openDataDirs, "takeover": takeRecordOver, "saved jobs": restoreSavedJobs, "records": decodeRecords,
+	}
+	for kind, open := range kinds {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
 			for _, dir := range dirs {
@@ -76,6 +89,9 @@ func openDataDirs(t *testing.T, dir string) {
 	want.InTail.use(m)
 	want.JobsInSnapshot.use(m)
 	want.JobsInTail.use(m)
+	for _, retry := range want.Retries {
+		retry.use(m)
+	}
 	m.await("two beats", func() bool { return w.record().Beat >= was.Beat+2 })
 	if r := w.record(); r.Cluster != was.Cluster || r.Takeovers != was.Takeovers || r.Ceiling < was.Ceiling || !r.Durable {
 		t.Errorf("the record was %+v, and is %+v", was, r)
@@ -95,15 +111,35 @@ func takeRecordOver(t *testing.T, dir string) {
 	}
 }
 
+// restoreSavedJobs starts a new cluster under the record of a clean end.
+func restoreSavedJobs(t *testing.T, dir string) {
+	var want told
+	decode(t, read(dir, "told.json"), &want)
+	if want.SavedJobs == nil {
+		t.Skip("the release saves no jobs")
+	}
+	// A saved job expires after 30 days, so the test makes it young again.
+	now := fmt.Sprint(`"written":`, time.Now().Unix())
+	w := serveWitness(t)
+	w.put(regexp.MustCompile(`"written":\d+`).ReplaceAllString(read(dir, "record-ended.json"), now))
+	m := startCluster(t, working, 1, setup{ttl: updateTTL, witness: w})[0]
+	want.SavedRetry.use(m)
+	for _, job := range want.SavedJobs.Listed { // the results of their runs are not saved
+		if got := m.jobs(job.Key); len(got) != 1 || !got[0].Paused || got[0].Kind != job.Kind {
+			t.Errorf("%+v is restored as %+v", job, got)
+		}
+	}
+}
+
 // decodeRecords checks that the decoder, which skips unknown fields, loses no field of a record.
 func decodeRecords(t *testing.T, dir string) {
-	for _, file := range []string{"record-durable.json", "record-memory.json"} {
-		r, err := witnessrecord.Decode([]byte(read(dir, file)))
+	for _, file := range must(filepath.Glob(filepath.Join(dir, "record-*.json"))) {
+		r, err := witnessrecord.Decode([]byte(read(file)))
 		if err != nil {
 			t.Fatalf("%s: %v", file, err)
 		}
 		var stored, kept map[string]json.RawMessage
-		decode(t, read(dir, file), &stored)
+		decode(t, read(file), &stored)
 		decode(t, string(must(r.Encode())), &kept)
 		for name, value := range stored {
 			if name != "format" && !slices.Equal(kept[name], value) {
@@ -142,8 +178,8 @@ func wantSnapshotAndTail(t *testing.T, members []*member) {
 
 func writeStoredData(t *testing.T, name string) {
 	index := slices.IndexFunc(releases, func(release *tree) bool { return release.name == name })
-	if index < 0 || !releases[index].hasWitness() {
-		t.Fatalf("%s is not a release with a witness in releases.txt", name)
+	if index < 0 || !releases[index].hasRetries() {
+		t.Fatalf("%s is not a release with a witness and retries in releases.txt", name)
 	}
 	dir := filepath.Join("testdata", name)
 	if exists(dir) {
@@ -157,17 +193,21 @@ func writeStoredData(t *testing.T, name string) {
 			os.RemoveAll(dir)
 		}
 	}()
-	writeDurableCluster(t, releases[index], dir)
+	all := writeDurableCluster(t, releases[index], dir)
 	writeMemoryCluster(t, releases[index], dir)
+	all.SavedJobs, all.SavedRetry = writeCleanEnd(t, releases[index], dir)
+	write(t, filepath.Join(dir, "told.json"), fmt.Sprintf("%s\n", must(json.MarshalIndent(all, "", "\t"))))
 }
 
-func writeDurableCluster(t *testing.T, release *tree, dir string) {
+func writeDurableCluster(t *testing.T, release *tree, dir string) told {
 	w, parent := serveWitness(t), t.TempDir()
 	members := durableMembersIn(t, parent, w)
 	start(t, release, members...)
 	m := leaderFirst(members)[0]
 	all := told{InSnapshot: newStock(m, "snapshot/"), JobsInSnapshot: newPausedJobs(m, "snapshot-")}
+	all.Retries = append(all.Retries, newPendingRetry(m, "retry-in-snapshot"))
 	fillUntilSnapshots(members)
+	all.Retries = append(all.Retries, newPendingRetry(m, "retry-in-tail"))
 	all.InTail, all.JobsInTail = newStock(m, "tail/"), newPausedJobs(m, "tail-")
 	last := m.lock("key=last")
 	m.call("unlock", last.query(), nil)
@@ -181,7 +221,7 @@ func writeDurableCluster(t *testing.T, release *tree, dir string) {
 	wantSnapshotAndTail(t, members)
 	run(t, pack...)
 	write(t, filepath.Join(dir, "record-durable.json"), string(w.load()))
-	write(t, filepath.Join(dir, "told.json"), fmt.Sprintf("%s\n", must(json.MarshalIndent(all, "", "\t"))))
+	return all
 }
 
 func writeMemoryCluster(t *testing.T, release *tree, dir string) {
@@ -189,8 +229,20 @@ func writeMemoryCluster(t *testing.T, release *tree, dir string) {
 	m := newMembersAt(t, "memory-", storedMemory, setup{ttl: shortTTL, witness: w})[0]
 	start(t, release, m)
 	m.lock("key=held")
+	m.await("a record with proofs", func() bool { return w.record().Complete })
 	m.kill()
 	write(t, filepath.Join(dir, "record-memory.json"), string(w.load()))
+}
+
+func writeCleanEnd(t *testing.T, release *tree, dir string) (*pausedJobs, pendingRetry) {
+	w := serveWitness(t)
+	m := newMembersAt(t, "memory-", storedMemory, setup{ttl: updateTTL, witness: w})[0]
+	start(t, release, m)
+	paused, retry := newPausedJobs(m, "saved-"), newPendingRetry(m, "retry-saved")
+	m.cmd.Process.Signal(syscall.SIGTERM)
+	m.awaitEnd()
+	write(t, filepath.Join(dir, "record-ended.json"), string(w.load()))
+	return paused, retry
 }
 
 func decode(t *testing.T, text string, value any) {

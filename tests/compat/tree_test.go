@@ -125,6 +125,9 @@ func (tr *tree) namesServers() bool { return tr.has("internal/bootstrap/witness/
 // hasJobRecords reports whether the tree has Cluster.Jobs and PauseJob.
 func (tr *tree) hasJobRecords() bool { return tr.has("internal/jobs/record.go") }
 
+// hasRetries reports whether the tree has RetryAfter.
+func (tr *tree) hasRetries() bool { return tr.has("internal/jobs/retry.go") }
+
 // dirsWith returns the directories of the files that match pattern, relative to the tree.
 func (tr *tree) dirsWith(pattern string) (dirs []string) {
 	for _, file := range must(filepath.Glob(filepath.Join(tr.dir, pattern))) {
@@ -169,7 +172,11 @@ func (tr *tree) command(t *testing.T, dir string) string {
 // raise no version of its dependencies.
 func (tr *tree) member(t *testing.T) string {
 	t.Helper()
-	return tr.build(t, "programs/member", tr.dir, nil, must(filepath.Glob(must(filepath.Abs("programs/member/*.go"))))...)
+	sources := must(filepath.Glob(must(filepath.Abs("programs/member/*.go"))))
+	if !tr.hasRetries() {
+		sources = slices.DeleteFunc(sources, func(file string) bool { return filepath.Base(file) == "retry.go" })
+	}
+	return tr.build(t, "programs/member", tr.dir, nil, sources...)
 }
 
 // program builds a directory in programs with the tree's modules and this module's drivers.

@@ -90,6 +90,8 @@ func (m *member) do(ctx context.Context, action string, q url.Values) (any, erro
 		return nil, m.cron(q.Get("history"))
 	case "runjobs":
 		return nil, m.runJobs(q.Get("prefix"))
+	case "runtick":
+		return nil, m.runTick(q.Get("key"), q.Get("tick"), q.Has("fails"))
 	case "stopjobs":
 		m.stopJobs()
 		return nil, nil

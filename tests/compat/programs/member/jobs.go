@@ -88,3 +88,31 @@ func (m *member) runJobs(prefix string) error {
 		m.runJob("RunSingleton", prefix+"singleton", func(context.Context) error { return errors.New("out of paper") }),
 	)
 }
+
+// retryAfter is distlock.RetryAfter, or nil if the release lacks it.
+var retryAfter func(time.Duration, error) error
+
+// centennial is a schedule that is due at first, and then a hundred years later.
+type centennial struct{ first time.Time }
+
+func (c centennial) Next(t time.Time) time.Time {
+	if t.Before(c.first) {
+		return c.first
+	}
+	return c.first.AddDate(100, 0, 0)
+}
+
+// runTick runs a cron job that is due at tick. If it fails, it asks for a retry, which is late
+// enough for the test to stop the job first.
+func (m *member) runTick(key, tick string, fails bool) error {
+	first, err := time.Parse(time.RFC3339, tick)
+	if err != nil {
+		return err
+	}
+	return m.runJob("RunCron", key, centennial{first}, func(context.Context, time.Time) error {
+		if fails {
+			return retryAfter(3*time.Second, errors.New("out of ink"))
+		}
+		return nil
+	})
+}
