@@ -79,7 +79,7 @@ func run(order func(distlock.Locker) http.Handler) {
 	if err != nil {
 		log.Fatal(err)
 	}
-	locker, err := distlock.Start(cfg) // joins in the background, so the shop serves without a cluster too
+	locker, err := distlock.Start(cfg) // the shop serves while it joins
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -158,7 +158,7 @@ func (w *silentFailure) Write(p []byte) (int, error) {
 func order(locker distlock.Locker) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ctx := r.Context()
-		lock, err := locker.Lock(ctx, "sku-42", distlock.Wait(15*time.Second)) // outlasts a dead holder's SessionTTL
+		lock, err := locker.Lock(ctx, "sku-42", distlock.Wait(15*time.Second)) // outlasts a dead holder
 		if err != nil {
 			log.Print(err) // it names other processes, which customers must not see
 			http.Error(w, "try again later", http.StatusServiceUnavailable)

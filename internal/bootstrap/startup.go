@@ -38,7 +38,7 @@ func (s *Startup) Pass() { s.passed.Store(true) }
 func (s *Startup) HasPassed() bool { return s.passed.Load() }
 
 // Check returns nil if the application may start, and otherwise the reason. It does not block. Only
-// its first call begins to watch the listed addresses, so a process that nobody probes dials nobody.
+// its first call begins to watch the listed addresses, so an unused route costs no dial.
 func (s *Startup) Check() error {
 	verdict := s.decide(s.gather())
 	if s.HasPassed() {
@@ -120,7 +120,7 @@ func (s *Startup) lastObstacle() rules.Sighting {
 }
 
 // findObstacle returns a listed address that may hide a leader. It tries the last such address
-// first, so a process that is held back for hours asks one process in each round, and not the fleet.
+// first, so a process that is held back for hours asks one process in each round, not all.
 func (s *Startup) findObstacle(facts rules.Startup) (_ rules.Sighting, found bool) {
 	_, err := s.peers.LookUpSeeds(s.ctx)
 	listing, _ := s.peers.Listing()

@@ -108,7 +108,7 @@ func TestVirtualStartupHoldsBackAWrongPod(t *testing.T) {
 	}
 }
 
-// After an outage of the witness, a pod may read the old beat before the leader writes the next one.
+// After an outage of the witness, a pod may read the old beat before the leader beats again.
 func TestVirtualStartupCountsNoBeatsThatItCouldNotRead(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		line := &witnessLine{Witness: w.store}

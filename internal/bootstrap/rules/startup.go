@@ -7,7 +7,7 @@ import "time"
 // An orchestrator stops an old process for each new one that has started. If the locks work, a
 // process that cannot join must therefore wait: with a wrong secret, the update would replace the
 // whole cluster. If the locks are down, waiting protects nothing, and keeps the application down
-// too. So the process starts only if it has evidence of an outage. No lock's safety depends on this.
+// too. So the process starts only with evidence of an outage. No lock's safety depends on this.
 
 // LeaderlessAfter is how long the listed addresses must show no leader. It is longer than an
 // election, because a process that waits for hours will see one.
@@ -64,7 +64,7 @@ func (s Startup) Verdict() StartupVerdict {
 		return AwaitRecord
 	case s.Record == RecordInUse:
 		return LocksAreDown
-	case s.LeaderlessFor < LeaderlessAfter: // also if the record is vacant: a cluster may run without it
+	case s.LeaderlessFor < LeaderlessAfter: // a cluster may also run beside a vacant record
 		return AwaitAddresses
 	}
 	return LocksAreDown
