@@ -55,6 +55,10 @@ func NewManager(ctx context.Context, host Host, cfg Config, ps *peers.Peers) *Ma
 // and dial can take too long for a distant or busy process.
 func (mg *Manager) askLeader(ctx context.Context, kind uint8, body []byte) ([]byte, error) {
 	if conn := mg.peers.LeaderConn(); conn != nil {
+		// The connection may have died unnoticed. But a busy leader may make some other changes first.
+		const changes = 4
+		ctx, cancel := context.WithTimeout(ctx, base.CallTimeout+changes*mg.peers.Backoff())
+		defer cancel()
 		if reply, err := conn.Call(ctx, kind, body); err == nil {
 			return reply, nil
 		}
@@ -66,9 +70,7 @@ func (mg *Manager) askLeader(ctx context.Context, kind uint8, body []byte) ([]by
 type termState struct {
 	settled planner.Situation // the last one that needed nothing; only Run uses it
 
-	// Only Run uses these fields.
-	restarted map[wire.UUID]time.Time // when each server was last asked to restart Raft
-	ttlSince  time.Time               // when this term began, or last committed a SessionTTL
+	ttlSince time.Time // when this term began, or last committed a SessionTTL; only Run uses it
 
 	plannedMu    sync.Mutex // guards the next field
 	plannedRoles plannedRoles
@@ -83,9 +85,10 @@ type termState struct {
 	listKnown bool                       // see NoteRollCallEnded
 	assumed   wire.UUID                  // the leader, while it only assumes that it is listed
 
-	stopping  events // instances that have begun to stop
-	added     events // servers that this term has added
-	wasSilent events // servers of a cluster in memory that have been silent
+	stopping    events // instances that have begun to stop
+	added       events // servers that this term has added
+	wasSilent   events // servers of a cluster in memory that have been silent
+	silentAgain events // those whose silence has followed another within steadyAfter
 }
 
 // events has the time of the latest event for each server or instance.
@@ -100,6 +103,10 @@ func (e events) note(id wire.UUID, keep time.Duration) {
 func (e events) forgetOlder(age time.Duration) {
 	now := time.Now()
 	maps.DeleteFunc(e, func(_ wire.UUID, at time.Time) bool { return now.Sub(at) > age })
+}
+
+func (e events) within(id wire.UUID, age time.Duration) bool {
+	return e.has(id) && time.Since(e[id]) < age
 }
 
 func (e events) has(id wire.UUID) bool { return !e[id].IsZero() }
@@ -129,9 +136,9 @@ func (mg *Manager) stateOf(term *leader.Term) *termState {
 	if mg.terms[term] == nil {
 		maps.DeleteFunc(mg.terms, func(old *leader.Term, _ *termState) bool { return old.HasEnded() })
 		mg.terms[term] = &termState{
-			restarted: make(map[wire.UUID]time.Time), ttlSince: term.Began,
-			leaving: make(map[wire.UUID]gossip.Meta), backoff: make(map[wire.UUID]backoffState),
-			listed: make(events), stopping: make(events), added: make(events), wasSilent: make(events),
+			ttlSince: term.Began,
+			leaving:  make(map[wire.UUID]gossip.Meta), backoff: make(map[wire.UUID]backoffState),
+			listed: make(events), stopping: make(events), added: make(events), wasSilent: make(events), silentAgain: make(events),
 		}
 	}
 	return mg.terms[term]

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
-	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership/planner"
 	"github.com/godistlock/distlock/internal/peers"
@@ -30,9 +29,6 @@ const (
 	LostAfter = 2 * base.GossipDelay
 )
 
-// restartRaftInterval is the least time between two requests to a server to restart Raft.
-const restartRaftInterval = base.TaskTimeout
-
 // The leader backs off from a candidate for standby or voter that does not answer. The backoff
 // starts at firstBackoff and doubles at most maxDoublings times. So every other candidate is tried,
 // however many do not answer.
@@ -50,6 +46,7 @@ func (mg *Manager) Run(term *leader.Term) {
 	if !ok {
 		return
 	}
+	term.Go(func() { mg.keepReplicasRunning(ctx, term) }) // ends with ctx
 	t := time.NewTimer(reconcileInterval)
 	defer t.Stop()
 	for {
@@ -60,7 +57,7 @@ func (mg *Manager) Run(term *leader.Term) {
 		}
 		before := configurationIndex(term)
 		mg.stepDownIfUnreachable(term)
-		err := errors.Join(mg.reconcileTTL(ctx, term), mg.reconcile(ctx, term), mg.restartRaftOn(ctx, term))
+		err := errors.Join(mg.reconcileTTL(ctx, term), mg.reconcile(ctx, term))
 		// If the term has ended, the next leader retries the change, so the error needs no log line.
 		ended := ctx.Err() != nil || errors.Is(err, raft.ErrNotLeader) || errors.Is(err, leader.ErrNotLeader)
 		if err != nil && !ended {
@@ -121,8 +118,8 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 	ts.setChanging(change.Server)
 	defer ts.setChanging(wire.UUID{})
 	if change.Kind == planner.AddNonvoter { // after setChanging, which ServersToName reads
-		if err := mg.host.Record().NameServers(ctx, term); err != nil {
-			return fmt.Errorf("server %s is not added before the witness has its name: %w", change.Server, err)
+		if err := mg.prepareServer(ctx, term, change.Server); err != nil {
+			return err
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout+mg.peers.Backoff())
@@ -131,9 +128,6 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 	var f raft.IndexFuture
 	switch change.Kind {
 	case planner.AddNonvoter:
-		if err := ts.noteAnswer(change.Server, mg.askToRunRaft(ctx, change.Server)); err != nil {
-			return err
-		}
 		ts.noteAdded(change.Server)
 		f = term.Replica.Raft.AddNonvoter(id, addr, change.Index, changeTimeout)
 	case planner.Promote:
@@ -169,6 +163,45 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 	}
 }
 
+// prepareServer names a new server in the witness, and asks it to run Raft. Both can hang for
+// seconds, so it gives up when a promotion becomes due.
+func (mg *Manager) prepareServer(ctx context.Context, term *leader.Term, server wire.UUID) error {
+	var watcher base.WaitGroup
+	defer watcher.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	mg.cfg.Spawner.GoIn(&watcher, func() { // ends with ctx
+		defer cancel()
+		mg.awaitDuePromotion(ctx, term)
+	})
+	if err := mg.host.Record().NameServers(ctx, term); err != nil {
+		return fmt.Errorf("server %s is not added before the witness has its name: %w", server, err)
+	}
+	err := mg.askToRunRaft(ctx, server)
+	if ctx.Err() != nil { // the server is not to blame
+		return ctx.Err()
+	}
+	return mg.stateOf(term).noteAnswer(server, err)
+}
+
+// awaitDuePromotion blocks until the planner's next change is a promotion, or until ctx ends.
+func (mg *Manager) awaitDuePromotion(ctx context.Context, term *leader.Term) {
+	for {
+		select {
+		case <-time.After(reconcileInterval):
+		case <-ctx.Done():
+			return
+		}
+		conf, index, err := term.Replica.Configuration()
+		if err != nil {
+			return // Raft has stopped
+		}
+		if next, _ := planner.Next(mg.situation(term, conf, index)); next.Kind == planner.Promote {
+			return
+		}
+	}
+}
+
 // setChanging records the server whose role is being changed; zero means none.
 func (ts *termState) setChanging(server wire.UUID) {
 	ts.mu.Lock()
@@ -181,37 +214,6 @@ func (ts *termState) isChanging(server wire.UUID) bool {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	return !server.IsZero() && ts.changing == server
-}
-
-// restartRaftOn asks one live server in the configuration to restart Raft, if its replica is
-// silent. A late reply can tell a process that it is outside the configuration just when the leader
-// adds it, and the process then stops Raft. It would look healthy, and could not replace a voter.
-func (mg *Manager) restartRaftOn(ctx context.Context, term *leader.Term) error {
-	ts := mg.stateOf(term)
-	conf, _, err := term.Replica.Configuration()
-	if err != nil {
-		return err
-	}
-	now, self := time.Now(), mg.host.Facts()
-	for _, m := range mg.peers.Gossip.Members() {
-		// Until a process knows that the cluster is open, bootstrap decides when it runs Raft.
-		isMember := m.Cluster == self.Cluster && m.Open
-		stays := m.State == gossip.Alive && !m.Leaving
-		shouldFollow := isMember && stays && m.Server != self.Server
-		if !shouldFollow || !inConfiguration(conf, m.Server) {
-			continue
-		}
-		askedRecently := now.Sub(ts.restarted[m.Server]) < restartRaftInterval
-		if askedRecently || term.SilentFor(m.Server, now) < SilentReplicaAfter {
-			continue
-		}
-		ts.restarted[m.Server] = now
-		if err := mg.askInTime(ctx, term, m.Server); err != nil {
-			return fmt.Errorf("%q is in the Raft configuration, but its replica does not answer: %w", m.Name, err)
-		}
-		return nil // one at a time
-	}
-	return nil
 }
 
 // askToRunRaft asks server to run Raft. The call uses no relay, because replication needs a direct

@@ -16,8 +16,9 @@ import (
 
 // This file tells which servers answer the leader.
 
-// steadyAfter is how long a server must answer after a silence, before it gets a role for a better
-// spread. Otherwise a vote would move back and forth with each stall of that server.
+// steadyAfter is how long a server must answer after a repeated silence, before it gets a role for
+// a better spread. Otherwise a vote would move back and forth with each stall of that server. A
+// single stall does not count, because meanwhile the cluster may not survive the loss of a zone.
 const steadyAfter = 30 * time.Second
 
 // ReplacedAfter returns how long a voter must be silent before a listed standby gets its vote.
@@ -41,6 +42,16 @@ func (ts *termState) hearLocked(term *leader.Term, server wire.UUID, now time.Ti
 		silence = min(silence, now.Sub(added))
 	}
 	return hearing{silent: silence > term.Replica.Patience(server), longSilent: silence >= LostAfter}
+}
+
+// noteSilenceLocked records that server is silent now. ts.mu must be held.
+func (ts *termState) noteSilenceLocked(term *leader.Term, server wire.UUID) {
+	heard, _ := term.Replica.LastContact(server, term.Number)
+	hadReturned := ts.wasSilent.within(server, steadyAfter) && heard.After(ts.wasSilent[server])
+	if hadReturned || ts.silentAgain.within(server, steadyAfter) {
+		ts.silentAgain.note(server, steadyAfter)
+	}
+	ts.wasSilent.note(server, steadyAfter)
 }
 
 // noteAdded records that server enters the Raft configuration now.

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership/planner"
@@ -54,7 +55,7 @@ func (mg *Manager) situation(term *leader.Term, conf raft.Configuration, index u
 			hearings[id] = ts.hearLocked(term, id, now)
 		}
 		if hearings[id].silent && !v.Durable {
-			ts.wasSilent.note(id, steadyAfter)
+			ts.noteSilenceLocked(term, id)
 		}
 	}
 	for _, m := range members {
@@ -75,8 +76,8 @@ func (mg *Manager) situation(term *leader.Term, conf raft.Configuration, index u
 		// The leader adds only a server that has proven its witness, and that it can name there.
 		hasNoRole := state.Witnessed() && m.Witness && role == 0
 		awaitsWitness := hasNoRole && (m.LacksProof || v.CannotAdd)
-		wasSilent := now.Before(ts.wasSilent[m.Server].Add(steadyAfter))
-		mayBeGone := role == 0 && !connected[m.Instance]
+		// The connection of a machine that has vanished stays open.
+		mayBeGone := role == 0 && (!connected[m.Instance] || ts.wasSilent.within(m.Server, base.GossipDelay))
 		fits := mayVoteIn(m, state.Durable(), state.Witnessed())
 		v.Members = append(v.Members, planner.Candidate{
 			Server: m.Server, Name: m.Name,
@@ -87,7 +88,7 @@ func (mg *Manager) situation(term *leader.Term, conf raft.Configuration, index u
 			Stopping:      ts.stopping.has(m.Instance) || m.Instance == mg.cfg.Instance && mg.stopping.Load(),
 			Leaving:       m.Leaving || ts.isLeavingLocked(m),
 			Silent:        heard.silent && !v.Durable,
-			Unsteady:      wasSilent || mayBeGone,
+			Unsteady:      mayBeGone || ts.silentAgain.within(m.Server, steadyAfter),
 			Lost:          lost,
 			CaughtUp:      role != 0 && !backoff && keepsUp(term, m.Server, now),
 			Unlisted:      ts.isUnlistedLocked(m.Server),

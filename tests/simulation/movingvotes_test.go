@@ -118,16 +118,30 @@ func TestVirtualAVoteReturnsOnlyToASteadyServer(t *testing.T) {
 		s := w.deployRecommended(4, func(_ *podSet, m *member) { m.cfg.Zone = fmt.Sprint("zone ", min(m.i, 2)) })
 		leader := w.leader()
 		voter := w.others(leader)[0]
-		for range 4 {
+		for stall, want := range []wire.Suffrage{wire.Voter, wire.Nonvoter, wire.Nonvoter, wire.Nonvoter} {
 			voter.pause()
 			time.Sleep(3 * time.Second)
 			voter.thaw()
 			s.keepsGranting(leader, 5*time.Second)
-			if leader.suffrageOf(voter) != wire.Nonvoter {
-				w.fatalf("%s is no standby between its stalls", voter.cfg.Name)
+			if got := leader.suffrageOf(voter); got != want {
+				w.fatalf("after stall %d, the role of %s is %d", stall+1, voter.cfg.Name, got)
 			}
 		}
 		w.within(time.Minute, "the third zone has a voter again", func() bool { return leader.suffrageOf(voter) == wire.Voter })
+	})
+}
+
+// The leader tries to add a standby after each death, and that waits for the witness.
+func TestVirtualAHangingWitnessDelaysNoMove(t *testing.T) {
+	withWitness(t, func(w witnessed) {
+		s := w.deployRecommended(8)
+		leader := w.leader()
+		w.store.Hang()
+		defer w.store.Heal()
+		for range 3 {
+			s.kill(w.followingVoter())
+			s.keepsGranting(leader, 2*time.Second)
+		}
 	})
 }
 

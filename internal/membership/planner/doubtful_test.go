@@ -32,6 +32,7 @@ func TestSilentAndStoppingServers(t *testing.T) {
 		{"all voters stop", "a:Ls b:Vs c:Vs d:N e:N f", "^d ^e -c -b +f >e ~ ^f -a"},
 		{"all but one process stop", "a:Ls b:Vs c:Vs d:N", "^d -c >d"},
 		{"nothing moves if all stop", "a:Ls b:Vs c:Vs d:Ns e:Ns f:s", ""},
+		{"or if only an unlisted process stays", "a:Lsl b:Vs c:Vs d:Vs e:Nu", ">d -a"},
 		{"until one leaves", "a:Lsl b:Vs c:Vs d:Ns", "^d >d -a"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -56,7 +56,7 @@ type Candidate struct {
 	Stopping bool   // the process will ask to leave when its requests have ended
 	Leaving  bool   // the process itself has asked to leave; it may already be gone
 	Silent   bool   // it is a server in memory, and has not answered the leader for a moment
-	Unsteady bool   // it has been Silent lately, or is a client without a connection to the leader
+	Unsteady bool   // it has been Silent again and again, or is a client that may be gone
 	Lost     bool   // the leader has not heard from it for a long time; if it votes, nor has gossip
 	Unseen   bool   // gossip does not list the process, and it does not answer the leader now
 	Unlisted bool   // Peers and Discover do not give its address, so a roll call would miss it
@@ -259,8 +259,8 @@ func newPlan(v Situation) *plan {
 // ignoreStopsIfNobodyStays treats the stopping processes like any others if no other can vote.
 // Their last requests need locks, so they must get the votes of those that leave first.
 func (p *plan) ignoreStopsIfNobodyStays() {
-	for s := range p.members {
-		if p.eligible(s) {
+	for s, c := range p.members {
+		if p.eligible(s) && (c.Findable || SuffrageOf(p.Config, s) == Voter) {
 			return
 		}
 	}
