@@ -9,7 +9,6 @@ import (
 
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/bootstrap/rules"
-	"github.com/godistlock/distlock/internal/bootstrap/witness"
 	"github.com/godistlock/distlock/internal/dashboard/advice"
 	"github.com/godistlock/distlock/internal/gossip"
 )
@@ -66,7 +65,7 @@ func (s *Startup) gather() rules.Startup {
 		return facts
 	}
 	f := s.witness.facts()
-	facts.BeatEvery = witness.BeatEvery(f.Timeout())
+	facts.BeatEvery = f.Seen.WritersBeatEvery(f.Timeout())
 	// No leader can beat during an outage of the witness, so the time before a failure does not count.
 	facts.NoBeatFor = min(f.Seen.UnchangedFor(), f.Seen.At.Sub(f.Seen.WorksSince))
 	switch {

@@ -108,6 +108,18 @@ func TestVirtualStartupHoldsBackAWrongPod(t *testing.T) {
 	}
 }
 
+// The cluster still grants, but can give the new pod no vote.
+func TestVirtualStartupHoldsAnUpdateBackWhileTheLeaseLasts(t *testing.T) {
+	withWitness(t, func(w witnessed) {
+		line := &witnessLine{Witness: w.store}
+		s := w.deploy(3, withPeers, withStore(line), withTimeout(time.Minute))
+		line.readOnly.Store(true)
+		pod := s.startPod()
+		w.wantHeldBack(pod, 30*time.Second, "has a leader")
+		w.wantStartup(pod, 30*time.Second, 503)
+	})
+}
+
 // After an outage of the witness, a pod may read the old beat before the leader beats again.
 func TestVirtualStartupCountsNoBeatsThatItCouldNotRead(t *testing.T) {
 	withWitness(t, func(w witnessed) {

@@ -58,7 +58,7 @@ func (s Startup) Verdict() StartupVerdict {
 	isReadable := s.Record != RecordUnreadable
 	missesTwoBeats := s.NoBeatFor >= 2*s.BeatEvery
 	switch {
-	case !isReadable && s.HasLeader:
+	case s.HasLeader && s.Record != RecordVacant: // also without beats, because its lease still lasts
 		return AwaitReadiness
 	case s.Record == RecordAwaited, isReadable && !missesTwoBeats:
 		return AwaitRecord

@@ -14,7 +14,7 @@ func TestStartupVerdict(t *testing.T) {
 		"the first read runs":        {Startup{Record: RecordAwaited, LeaderlessFor: time.Hour}, AwaitRecord},
 		"one beat is missing":        {Startup{Record: RecordInUse, NoBeatFor: 2*beat - 1}, AwaitRecord},
 		"two beats are missing":      {Startup{Record: RecordInUse, NoBeatFor: 2 * beat}, LocksAreDown},
-		"its leader cannot beat":     {Startup{Record: RecordInUse, NoBeatFor: 2 * beat, HasLeader: true}, LocksAreDown},
+		"its leader cannot beat":     {Startup{Record: RecordInUse, NoBeatFor: 2 * beat, HasLeader: true}, AwaitReadiness},
 		"an unlisted cluster beats":  {Startup{Record: RecordInUse, LeaderlessFor: time.Hour}, AwaitRecord},
 		"a first start":              {Startup{Record: RecordVacant, LeaderlessFor: time.Hour}, AwaitRecord},
 		"a cluster without a record": {Startup{Record: RecordVacant, NoBeatFor: time.Hour}, AwaitAddresses},

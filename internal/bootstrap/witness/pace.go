@@ -40,6 +40,15 @@ const (
 // BeatEvery returns the interval between two beats, if W is w.
 func BeatEvery(w time.Duration) time.Duration { return min(w/beatPart, maxBeat) }
 
+// WritersBeatEvery is BeatEvery for the leader that has written r. Release 4798e0a, which writes no
+// stamp, does not bound the interval.
+func (r Record) WritersBeatEvery(w time.Duration) time.Duration {
+	if r.Stamp == 0 && !r.Vacant() {
+		return w / beatPart
+	}
+	return BeatEvery(w)
+}
+
 func retryPause(w time.Duration) time.Duration { return min(w/retryPart, waitingPause) }
 
 // Timeout returns W: that of the recorded cluster, or else that of the process.

@@ -1,0 +1,16 @@
+package witness
+
+import (
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+func TestALeaderWithoutStampsBeatsLessOften(t *testing.T) {
+	for stamp, want := range map[uint32]time.Duration{0: 22500 * time.Millisecond, 1: 5 * time.Second} {
+		if got := (Record{Cluster: wire.UUID{1}, Stamp: stamp}).WritersBeatEvery(3 * time.Minute); got != want {
+			t.Errorf("stamp %d: got %s, want %s", stamp, got, want)
+		}
+	}
+}
