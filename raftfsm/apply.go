@@ -55,6 +55,8 @@ func (m *machine) command(c Command) Reply {
 		return m.endUnopened(c)
 	case UpdateTimers:
 		return m.updateTimers(c)
+	case PassTime:
+		return m.passTime(c)
 	case Bind:
 		return m.bind(c)
 	case Unbind:

@@ -100,6 +100,14 @@ type (
 		Timers []Timer
 	}
 
+	// PassTime shortens all timers by the time that the leader of Term has measured since its
+	// previous entry. It leaves at least 1 ms of each, because only UpdateTimers ends a timer. It is
+	// valid in every version. Reply: CodeOK, or CodeStale if Term has ended.
+	PassTime struct {
+		Term    uint64
+		Elapsed int64 // ms, at most 30 days
+	}
+
 	// Bind binds Server to the name that its certificate proves. The leader proposes it before it adds
 	// Server to the Raft configuration, or else as soon as possible. Reply: CodeOK (also if the
 	// binding exists), CodeHeld if Server is bound to another name, CodeLimit, or CodeInvalid.

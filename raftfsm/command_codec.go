@@ -190,6 +190,12 @@ func (c UpdateTimers) encode(w *wire.Writer) {
 	}
 }
 
+// encode writes c as the update of a timer without key and fence. No such timer exists, so a
+// release that does not know PassTime skips it. timers.go explains why that is safe.
+func (c PassTime) encode(w *wire.Writer) {
+	UpdateTimers{Term: c.Term, Timers: []Timer{{Left: c.Elapsed}}}.encode(w)
+}
+
 // DecodeEntry is the inverse of Encode. Its error matches wire.ErrMalformed or ErrVersion.
 func DecodeEntry(p []byte) (Entry, error) { return decodeEntry(wire.NewStrictReader(p), Version) }
 
@@ -255,7 +261,7 @@ func decodeCommand(r *wire.Reader) Command {
 	case numDissolve:
 		want, c = 2, Dissolve{Cluster: r.UUID()}
 	case numUpdateTimers:
-		want, c = 3, UpdateTimers{Term: r.Uint(), Timers: decodeTimers(r)}
+		want, c = 3, decodeTimeCommand(r)
 	case numBind:
 		want, c = 3, Bind{Server: r.UUID(), Name: r.Text(wire.MaxName)}
 	case numUnbind:
@@ -279,6 +285,16 @@ func decodeCommand(r *wire.Reader) Command {
 		r.Fail("command %d with %d fields", num, n)
 	}
 	return c
+}
+
+// decodeTimeCommand reads an UpdateTimers or a PassTime.
+func decodeTimeCommand(r *wire.Reader) Command {
+	term := r.Uint()
+	timers := decodeTimers(r)
+	if len(timers) == 1 && timers[0] == (Timer{Left: timers[0].Left}) {
+		return PassTime{Term: term, Elapsed: timers[0].Left}
+	}
+	return UpdateTimers{Term: term, Timers: timers}
 }
 
 func decodeTimers(r *wire.Reader) []Timer {

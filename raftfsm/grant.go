@@ -124,7 +124,8 @@ func (m *machine) vacate(key string, r *request) {
 
 // startCooldown turns the lost grant r into a cooldown of its keys.
 func (m *machine) startCooldown(r *request) {
-	x := &extras{keys: r.extras.keys, limit: r.extras.limit, cooldown: r.extras.cooldown, timer: timer{left: r.extras.cooldown, armed: m.index}}
+	x := &extras{keys: r.extras.keys, limit: r.extras.limit, cooldown: r.extras.cooldown}
+	x.timer = timer{ends: m.elapsed + x.cooldown, armed: m.index}
 	m.holders -= len(r.keys())
 	if r.mode != wire.Exclusive {
 		for _, key := range r.keys() {

@@ -112,6 +112,15 @@ func (m *model) command(c Command) Reply {
 		for _, t := range c.Timers {
 			m.updateTimer(t)
 		}
+	case PassTime:
+		if c.Term != m.term {
+			return Reply{Code: wire.CodeStale}
+		}
+		for _, r := range m.held {
+			if r.armed != 0 {
+				r.left = max(1, r.left-c.Elapsed)
+			}
+		}
 	case RejectDeadlock:
 		return m.rejectDeadlock(c)
 	case EndDue:

@@ -134,6 +134,9 @@ func drawTime(t *rapid.T, m *model) Command {
 	if rapid.IntRange(0, 4).Draw(t, "now") > 0 {
 		c.Term = m.term
 	}
+	if rapid.IntRange(0, 2).Draw(t, "all timers") == 0 {
+		return PassTime{Term: c.Term, Elapsed: rapid.Int64Range(0, 4).Draw(t, "elapsed")}
+	}
 	for _, r := range m.held {
 		if r.armed > 0 && rapid.Bool().Draw(t, "told") {
 			c.Timers = append(c.Timers, Timer{
@@ -229,10 +232,18 @@ func againstModel(t *rapid.T) {
 	var waiting []*raft.Log // entries that the follower has not applied yet
 	kept := map[*View]string{}
 
+	earlier := New() // a release that skips PassTime must decide the same
+	earlier.m.movesToDue = modelMovesToDue
+	earlier.Watch(true)
+
 	commit := func(index uint64, e Entry) *Result {
 		l := &raft.Log{Type: raft.LogCommand, Index: index, Term: e.Term, Data: e.Encode()}
 		waiting = append(waiting, l)
-		return leader.Apply(l).(*Result)
+		res := leader.Apply(l).(*Result)
+		if other := applyWithoutTime(earlier, index, e); showResult(other) != showResult(res) {
+			t.Fatalf("entry %d\nwith PassTime:\n%swithout:\n%s", index, showResult(res), showResult(other))
+		}
+		return res
 	}
 	start.Term = 1
 	commit(1, start)
@@ -268,6 +279,7 @@ func againstModel(t *rapid.T) {
 		if showResult(got) != showResult(want) || !reflect.DeepEqual(got.Replies, want.Replies) {
 			t.Fatalf("entry %d %+v\nmachine:\n%smodel:\n%s", index, e.Commands, showResult(got), showResult(want))
 		}
+		checkTimers(t, m, &View{leader.m.state})
 		checker.check(t, e, got, &View{leader.m.state})
 		watcher.check(t, got.Events, &View{leader.m.state})
 		switch rapid.IntRange(0, 9).Draw(t, "then") {
@@ -303,6 +315,26 @@ func againstModel(t *rapid.T) {
 		}
 	}
 	checkEmpty(t, leader, 60, term)
+}
+
+// applyWithoutTime applies e as a release does that does not know PassTime.
+func applyWithoutTime(f *FSM, index uint64, e Entry) *Result {
+	e.Commands = slices.Clone(e.Commands)
+	for i, c := range e.Commands {
+		if c, ok := c.(PassTime); ok {
+			e.Commands[i] = UpdateTimers{Term: c.Term}
+		}
+	}
+	return f.Apply(&raft.Log{Type: raft.LogCommand, Index: index, Term: e.Term, Data: e.Encode()}).(*Result)
+}
+
+// checkTimers compares the remaining times with those of the model.
+func checkTimers(t rapid.TB, m *model, v *View) {
+	for _, x := range v.Timers() {
+		if !slices.ContainsFunc(m.held, func(r *modelRequest) bool { return r.fence == x.Fence && r.left == x.Left }) {
+			t.Fatalf("the model has no timer %+v", x)
+		}
+	}
 }
 
 // checkServed fails if a request waits for a key that it could have, and no later entry is to serve

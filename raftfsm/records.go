@@ -186,7 +186,7 @@ func (s *extrasCache) intern(x *extras) *extras {
 
 // A timer is the remaining time of a detached grant or a cooldown. The leader measures the time.
 type timer struct {
-	left     int64  // last committed value, in ms
+	ends     int64  // the value of state.elapsed at which no time is left
 	armed    uint64 // index of the entry that last started the timer; 0 if it is not running
 	revision uint64 // revision of the last OpSetTimeLimit
 }

@@ -47,7 +47,7 @@ func (v *View) WriteSnapshot(out io.Writer) error {
 		return w.next()
 	})
 	v.s.requests.Ascend(func(r *request) bool {
-		r.encode(w.Writer)
+		r.encode(w.Writer, v.s.elapsed)
 		return w.next()
 	})
 	for _, r := range v.s.dueRequests() {

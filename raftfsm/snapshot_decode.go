@@ -41,7 +41,7 @@ func decodeExtras(r *wire.Reader) *extras {
 	x.limit, x.under = uint32(number(r, wire.MaxUnits)), r.Uint()
 	x.ttl, x.cooldown = duration(r), duration(r)
 	x.value, x.where, x.adopted = r.Blob(wire.MaxValue), r.Text(wire.MaxWhere), r.Bool()
-	x.timer = timer{left: duration(r), armed: r.Uint(), revision: r.Uint()}
+	x.timer = timer{ends: duration(r), armed: r.Uint(), revision: r.Uint()}
 	x.origin, x.nonce = wire.Origin{Session: r.Uint(), Seq: r.Uint()}, r.UUID()
 	return x
 }
@@ -311,7 +311,7 @@ func (x *extras) consistent(r *request) error {
 	switch {
 	case x.under > wire.MaxSeq, x.origin.IsZero() != x.nonce.IsZero(), (x.origin.Session == 0) != (x.origin.Seq == 0),
 		x.adopted && x.origin.IsZero(), !x.origin.IsZero() && r.state != granted,
-		runs != (x.timer.left > 0), !runs && x.timer.revision > 0, runs && !held,
+		runs != (x.timer.ends > 0), !runs && x.timer.revision > 0, runs && !held,
 		r.state == cooling && (!runs || x.cooldown == 0),
 		r.session == noSession && r.state == granted && x.origin.IsZero():
 		return errors.New("its extras contradict its other fields")

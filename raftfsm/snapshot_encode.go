@@ -78,7 +78,7 @@ func (f fenceRange) encode(w *wire.Writer) {
 	w.Uint(f.to)
 }
 
-func (r *request) encode(w *wire.Writer) {
+func (r *request) encode(w *wire.Writer, elapsed int64) {
 	w.Array(13)
 	w.Uint(r.session)
 	w.Uint(r.seq)
@@ -92,10 +92,10 @@ func (r *request) encode(w *wire.Writer) {
 	w.String(r.text())
 	w.Uint(uint64(r.mode))
 	w.Uint(uint64(r.weight))
-	r.extras.encode(w)
+	r.extras.encode(w, elapsed)
 }
 
-func (x *extras) encode(w *wire.Writer) {
+func (x *extras) encode(w *wire.Writer, elapsed int64) {
 	if x == nil || x.hasOnlyText() {
 		w.Array(0)
 		return
@@ -112,7 +112,7 @@ func (x *extras) encode(w *wire.Writer) {
 	w.Blob(x.value)
 	w.String(x.where)
 	w.Bool(x.adopted)
-	w.Int(x.timer.left)
+	w.Int(x.timer.left(elapsed))
 	w.Uint(x.timer.armed)
 	w.Uint(x.timer.revision)
 	w.Uint(x.origin.Session)

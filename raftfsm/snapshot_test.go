@@ -374,7 +374,7 @@ func TestLargestItemsFitInABlock(t *testing.T) {
 	}
 	w := wire.NewWriter()
 	f.m.sessions.Ascend(func(ses *session) bool { ses.encode(w); return true })
-	f.m.requests.Ascend(func(r *request) bool { r.encode(w); return true })
+	f.m.requests.Ascend(func(r *request) bool { r.encode(w, 0); return true })
 	if w.Len() > blockMax-blockFull {
 		t.Errorf("%d bytes do not fit behind a full block", w.Len())
 	}
@@ -487,9 +487,9 @@ func TestInconsistentSnapshotsAreRejected(t *testing.T) {
 		{"keys out of order", changeExtras(2, 22, func(x *extras) { x.keys = []string{"r", "z", "x"} }), "ascend"},
 		{"another first key", changeExtras(2, 22, func(x *extras) { x.keys = []string{"q", "x", "z"} }), "does not match its keys"},
 		{"one key as several", changeExtras(2, 22, func(x *extras) { x.keys = []string{"r"} }), "ascend"},
-		{"a timer of a waiter", changeExtras(2, 23, func(x *extras) { x.timer = timer{left: 1, armed: 1} }), "contradict"},
-		{"a running timer with no time left", changeExtras(2, 24, func(x *extras) { x.timer.left = 0 }), "contradict"},
-		{"a negative time", changeExtras(2, 24, func(x *extras) { x.timer.left = -1 }), "number up to"},
+		{"a timer of a waiter", changeExtras(2, 23, func(x *extras) { x.timer = timer{ends: 1, armed: 1} }), "contradict"},
+		{"a running timer with no time left", changeExtras(2, 24, func(x *extras) { x.timer.ends = 0 }), "contradict"},
+		{"a negative time", changeExtras(2, 24, func(x *extras) { x.timer.ends = -1 }), "number up to"},
 		{"a revision of a stopped timer", changeExtras(1, 20, func(x *extras) { x.timer.revision = 1 }), "contradict"},
 		{"adopted without an origin", changeExtras(1, 20, func(x *extras) { x.adopted = true }), "contradict"},
 		{"an origin without a nonce", changeExtras(3, 22, func(x *extras) { x.nonce = wire.UUID{} }), "contradict"},

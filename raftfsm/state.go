@@ -55,6 +55,8 @@ type state struct {
 
 	ttl, previousTTL int64 // ms; see SetTTL
 
+	elapsed int64 // ms that PassTime has added since the last restore; see timers.go
+
 	clock int64
 	// founders lists the servers that have confirmed, until the cluster opens. The slice is replaced,
 	// never changed in place.

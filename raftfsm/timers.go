@@ -2,11 +2,35 @@ package raftfsm
 
 import "github.com/godistlock/distlock/internal/wire"
 
+// Each timer stores when it ends on one shared count, state.elapsed. So PassTime shortens all
+// timers in constant time. A snapshot stores the remaining times, and a restored state counts from
+// zero.
+//
+// The remaining time decides nothing here. It is an upper bound from which the next leader
+// continues, and a timer ends only when a leader says so. A replica of a release that skips
+// PassTime therefore makes the same decisions, and only has greater bounds. That is why PassTime
+// needs no new version, which would keep each cluster with a timer from going back to such a
+// release. No outcome may ever depend on the remaining time.
+
+// left returns the remaining ms of t. The elapsed time never takes the last one.
+func (t timer) left(elapsed int64) int64 {
+	return t.ends - min(elapsed, max(0, t.ends-1))
+}
+
+// passTime shortens all timers.
+func (m *machine) passTime(c PassTime) Reply {
+	if c.Term != m.term {
+		return Reply{Code: wire.CodeStale}
+	}
+	m.elapsed += c.Elapsed
+	return Reply{}
+}
+
 // arm starts the timer of the grant or cooldown r. r must be mutable and must not share its extras.
 func (m *machine) arm(r *request) {
 	r.extras.timer.armed = m.index
 	m.timers.ReplaceOrInsert(place{r.key, r.fence, r.session, r.seq})
-	m.res.Armed = append(m.res.Armed, r.timer())
+	m.res.Armed = append(m.res.Armed, m.timerOf(r))
 }
 
 // disarm stops the timer of r, if it has one.
@@ -17,9 +41,9 @@ func (m *machine) disarm(r *request) {
 	}
 }
 
-func (r *request) timer() Timer {
+func (s *state) timerOf(r *request) Timer {
 	t := r.extras.timer
-	return Timer{Key: r.key, Fence: r.fence, Armed: t.armed, Left: t.left, Keys: len(r.keys())}
+	return Timer{Key: r.key, Fence: r.fence, Armed: t.armed, Left: t.left(s.elapsed), Keys: len(r.keys())}
 }
 
 // setTimer sets the time after which a grant ends. The first OpSetTimeLimit detaches the grant from
@@ -34,7 +58,7 @@ func (m *machine) setTimer(ses *session, o *wire.Op) {
 		attached := !r.isDetached()
 		r = m.mutableRequest(r)
 		r.extras = r.cloneExtras()
-		r.extras.timer = timer{left: o.Options.Time, revision: o.Options.Revision}
+		r.extras.timer = timer{ends: m.elapsed + o.Options.Time, revision: o.Options.Revision}
 		m.arm(r)
 		if attached {
 			m.event(evDetached, r)
@@ -59,7 +83,7 @@ func (m *machine) updateTimers(c UpdateTimers) Reply {
 		case t.Left > 0:
 			r = m.mutableRequest(r)
 			r.extras = r.cloneExtras()
-			r.extras.timer.left = min(r.extras.timer.left, t.Left)
+			r.extras.timer.ends = min(r.extras.timer.ends, m.elapsed+t.Left)
 		case r.state == cooling:
 			m.takeRequest(r.session, r.seq)
 			m.disarm(r)

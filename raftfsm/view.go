@@ -226,7 +226,7 @@ func (v *View) Format() uint64 { return v.s.format }
 func (v *View) Timers() []Timer {
 	all := make([]Timer, 0, v.s.timers.Len())
 	v.s.timers.Ascend(func(p place) bool {
-		all = append(all, v.s.at(p).timer())
+		all = append(all, v.s.timerOf(v.s.at(p)))
 		return true
 	})
 	return all

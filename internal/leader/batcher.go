@@ -64,6 +64,7 @@ type batcher struct {
 	endTerm   func()        // ends the term; called when a proposal fails
 	leaseLost func() bool   // reports that a commit must not be answered; see Lease
 	format    atomic.Uint64 // the version of the entries; it only rises
+	stopwatch stopwatch
 
 	mu       sync.Mutex     // guards the fields below
 	waiting  []item         // commands
@@ -212,6 +213,9 @@ func (b *batcher) take() []item {
 
 func (b *batcher) encode(items []item) []byte {
 	e := raftfsm.Entry{Version: b.format.Load(), Term: b.term}
+	if elapsed := b.stopwatch.beginEntry(); elapsed > 0 { // first, so that it spares new timers
+		e.Commands = append(e.Commands, raftfsm.PassTime{Term: b.term, Elapsed: elapsed})
+	}
 	for _, it := range items {
 		e.Wall = max(e.Wall, it.raiseTo)
 		if it.cmd != nil {
@@ -227,6 +231,7 @@ func (b *batcher) encode(items []item) []byte {
 // finish waits for the proposal and passes its replies to the items, in order.
 func (b *batcher) finish(items []item, p proposal) {
 	r, err := p.Wait()
+	b.stopwatch.finishEntry()
 	if err == nil && b.leaseLost() {
 		err = ErrNotLeader
 	}
@@ -237,7 +242,7 @@ func (b *batcher) finish(items []item, p proposal) {
 		}
 		return
 	}
-	next := 0
+	next := len(r.Replies) - countCommands(items) // skips the reply to PassTime
 	for _, it := range items {
 		var reply raftfsm.Reply
 		if it.cmd != nil {
@@ -246,6 +251,15 @@ func (b *batcher) finish(items []item, p proposal) {
 		}
 		it.done(reply, nil)
 	}
+}
+
+func countCommands(items []item) (n int) {
+	for _, it := range items {
+		if it.cmd != nil {
+			n++
+		}
+	}
+	return n
 }
 
 func (b *batcher) close() {

@@ -13,8 +13,8 @@
 // Time (expiry.go, timers.go). The leader measures with a monotonic clock, and commits its decision
 // with its term and the state that it saw. If either has changed, the entry has no effect. It
 // answers a renewal only after a barrier (Term.Barrier), and expires a session no earlier than one
-// SessionTTL after it received the last renewal. It commits the remaining time of detached grants
-// and cooldowns after each eighth of their duration.
+// SessionTTL after it received the last renewal. While detached grants or cooldowns exist, each
+// entry says how much time has passed, so the next leader continues their timers (stopwatch.go).
 //
 // Dead waiters (absent.go). The leader takes back a grant that it could not send, because the
 // session has had no link for a moment. The key then goes to the next waiter.

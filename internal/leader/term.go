@@ -124,6 +124,7 @@ func (t *Term) Begin() error {
 	view := t.View()
 	t.inherited = view.Counters().LastFence
 	t.RaiseFormat(view.Format())
+	t.resumeTimers(view)
 	if err := t.awaitLease(); err != nil {
 		return err
 	}
@@ -132,7 +133,6 @@ func (t *Term) Begin() error {
 	}
 	now := time.Now() // later than every commit in view
 	t.inherit(view.Sessions(), now)
-	t.resumeTimers(view.Timers(), now)
 	close(t.ready)
 	return nil
 }
@@ -302,6 +302,7 @@ func (t *Term) Deliver(r *raftfsm.Result) {
 	if sooner := t.timers.apply(r, now); sooner || len(r.Created) > 0 {
 		base.Wake(t.wake)
 	}
+	t.batch.stopwatch.setRunning(t.timers.run())
 	// This also finds the requests of earlier terms, because the entry of Begin comes through here.
 	if t.Replica.FSM.NeedsLeader() {
 		base.Wake(t.contended)

@@ -2,6 +2,7 @@ package leader
 
 import (
 	"container/heap"
+	"context"
 	"slices"
 	"time"
 
@@ -10,8 +11,13 @@ import (
 )
 
 const (
-	// timerUpdates is how often the leader commits the remaining time of a timer. The next leader
-	// continues from the last committed value.
+	// saveInterval is the longest time without an entry while timers run, and so the most that the
+	// crash of a leader takes from the stopwatch. Renewals usually cause entries more often.
+	saveInterval = 15 * time.Second
+
+	// timerUpdates is how often the leader commits the remaining time of each single timer. A release
+	// that skips raftfsm.PassTime continues from this value. It also makes up for the time in which
+	// the stopwatch stood still.
 	timerUpdates = 8
 	// minUpdateGap is the least time between two updates of a timer. More updates would gain nothing,
 	// because an election delays the timer for longer.
@@ -24,7 +30,8 @@ const timersPerOp = 16
 // timers runs the timers of detached grants and cooldowns on Go's monotonic clock. They are in a
 // heap, so only due timers cost processor time. Term.mu guards all fields.
 type timers struct {
-	began time.Time // the origin of all offsets
+	began time.Time     // the origin of all offsets
+	saved time.Duration // when takeSave last returned true
 	byID  map[uint64]*runningTimer
 	heap  timerHeap
 }
@@ -134,12 +141,25 @@ func (s *timers) resume(t raftfsm.Timer, now time.Time) {
 	s.start(t, now)
 }
 
-// next returns when the next update is due, or false if no timer runs.
+// run reports whether any timer runs.
+func (s *timers) run() bool { return len(s.heap) > 0 }
+
+// takeSave returns true once in each saveInterval, while timers run.
+func (s *timers) takeSave(now time.Time) bool {
+	at := now.Sub(s.began)
+	if !s.run() || at < s.saved+saveInterval {
+		return false
+	}
+	s.saved = at
+	return true
+}
+
+// next returns when the next update or save is due, or false if no timer runs.
 func (s *timers) next() (time.Time, bool) {
-	if len(s.heap) == 0 {
+	if !s.run() {
 		return time.Time{}, false
 	}
-	return s.began.Add(s.heap[0].next), true
+	return s.began.Add(min(s.heap[0].next, s.saved+saveInterval)), true
 }
 
 // due returns the due updates that fit into one command, and their cost in bytes. It removes
@@ -168,15 +188,17 @@ func (s *timers) due(now time.Time) (out []raftfsm.Timer, size int) {
 
 // resumeTimers continues the previous leader's timers from their committed remaining time. It
 // releases mu between chunks, so that entries can be applied.
-func (t *Term) resumeTimers(timers []raftfsm.Timer, now time.Time) {
+func (t *Term) resumeTimers(view *raftfsm.View) {
+	from := time.Now().Add(resumeMargin)
 	resume := func(chunk []raftfsm.Timer) {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		for _, timer := range chunk {
-			t.timers.resume(timer, now)
+			t.timers.resume(timer, from)
 		}
+		t.batch.stopwatch.setRunning(true)
 	}
-	for chunk := range slices.Chunk(timers, raftfsm.MaxTimers) {
+	for chunk := range slices.Chunk(view.Timers(), raftfsm.MaxTimers) {
 		resume(chunk)
 	}
 }
@@ -187,8 +209,31 @@ func (t *Term) dueTimers() (timers []raftfsm.Timer, size int) {
 	return t.timers.due(time.Now())
 }
 
-// proposeTimers proposes the updates of all due timers.
+// SaveTime commits the time that has passed, so that a handover takes none from the timers. It
+// waits for at most slowCommit.
+func (t *Term) SaveTime(ctx context.Context) {
+	t.mu.Lock()
+	timersRun := t.timers.run()
+	t.mu.Unlock()
+	if timersRun {
+		ctx, cancel := context.WithTimeout(ctx, slowCommit)
+		defer cancel()
+		_ = t.Barrier(ctx) // a failure costs no more than a crash
+	}
+}
+
+func (t *Term) takeSave() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.timers.takeSave(time.Now())
+}
+
+// proposeTimers proposes the updates of all due timers, and an entry for the stopwatch if one is
+// due.
 func (t *Term) proposeTimers() {
+	if t.takeSave() {
+		t.batch.add(item{canWait: true, done: func(raftfsm.Reply, error) {}})
+	}
 	for {
 		timers, size := t.dueTimers()
 		if len(timers) == 0 {

@@ -94,33 +94,83 @@ func TestWakeUpsDoNotDelayExpiry(t *testing.T) {
 	})
 }
 
-// A new leader resumes a timer from its committed value. Each leader change adds at most an eighth,
-// and no timer expires early.
+// wantEnd checks that key is held until end, and for at most late after that.
+func wantEnd(t *testing.T, term *Term, key string, end time.Time, late time.Duration) {
+	t.Helper()
+	time.Sleep(time.Until(end) - time.Microsecond)
+	synctest.Wait()
+	if !isHeld(term, key) {
+		t.Errorf("%s has ended early", key)
+	}
+	time.Sleep(late + timerTick)
+	synctest.Wait()
+	if isHeld(term, key) {
+		t.Errorf("%s is still held %s after its end", key, time.Since(end))
+	}
+}
+
+// No leader lasts for an eighth of the timer, and no session causes entries.
 func TestNewLeaderResumesTimers(t *testing.T) {
+	const d, changes = 24 * time.Hour, 11
+	for _, graceful := range []bool{true, false} {
+		virtualtime.Test(t, func(t *testing.T) {
+			f, term := newFakeCluster(t)
+			var sink fakelog.Sink
+			detached(t, term, newSession(t, term, "m", &sink), 1, "k", d, &sink)
+			end, late := time.Now().Add(d), resumeMargin
+			for range changes {
+				time.Sleep(2*time.Hour - time.Second)
+				if graceful {
+					term.SaveTime(t.Context())
+				} else {
+					late += saveInterval
+				}
+				term = succeed(t, f, term)
+			}
+			wantEnd(t, term, "k", end, late)
+		})
+	}
+}
+
+// Neither the time before its entry nor a slow commit counts for a timer.
+func TestResumedTimerCountsFromItsCommit(t *testing.T) {
+	for _, commit := range []time.Duration{0, slowCommit / 2, 20 * time.Second} {
+		virtualtime.Test(t, func(t *testing.T) {
+			f, term := newFakeCluster(t)
+			var sink fakelog.Sink
+			id := newSession(t, term, "m", &sink)
+			detached(t, term, id, 1, "k", time.Hour, &sink)
+			time.Sleep(5 * time.Second)
+			f.CommitAll(false)
+			submitOps(term, id, []wire.Op{{Kind: wire.OpSetTimeLimit, Seq: 1, Options: &wire.RequestOptions{Time: 60_000, Revision: 2}}}, &sink)
+			time.Sleep(commit)
+			f.CommitAll(true)
+			end := time.Now().Add(time.Minute)
+			time.Sleep(time.Second)
+			term.SaveTime(t.Context())
+			wantEnd(t, succeed(t, f, term), "k", end, resumeMargin)
+		})
+	}
+}
+
+func TestOneEntrySavesAllTimers(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		f, term := newFakeCluster(t)
 		var sink fakelog.Sink
 		id := newSession(t, term, "m", &sink)
-		const d = 80 * time.Second
-		began := time.Now()
-		detached(t, term, id, 1, "k", d, &sink)
-		for range 3 {
-			time.Sleep(25 * time.Second)
-			term = succeed(t, f, term)
+		for i := range uint64(raftfsm.MaxTimers + 1) {
+			detached(t, term, id, i+1, fmt.Sprint(i), time.Hour, &sink)
 		}
-		left := term.View().Timers()[0].Left
-		if really := (d - time.Since(began)).Milliseconds(); left < really || left > really+3*d.Milliseconds()/timerUpdates {
-			t.Errorf("%d ms are committed as left, in truth it is %d", left, really)
+		before := f.LastIndex()
+		time.Sleep(time.Second)
+		term.SaveTime(t.Context())
+		if entries := f.LastIndex() - before; entries != 1 {
+			t.Errorf("%d entries", entries)
 		}
-		time.Sleep(d - time.Since(began) - time.Millisecond)
-		synctest.Wait()
-		if !isHeld(term, "k") {
-			t.Error("ended early")
-		}
-		time.Sleep(3*d/timerUpdates + timerTick)
-		synctest.Wait()
-		if isHeld(term, "k") {
-			t.Errorf("not ended after %s", time.Since(began))
+		for _, timer := range term.View().Timers() {
+			if ms(timer.Left) != time.Hour-time.Second {
+				t.Fatalf("%+v", timer)
+			}
 		}
 	})
 }
