@@ -43,9 +43,11 @@ const (
 // cannot be combined with Limit.
 func Shared() LockOption { return func(o *lockOptions) { o.shared = true } }
 
-// Limit uses the key as a semaphore: up to n units are granted at once, n from 1 to 2^31-1. The
-// first request sets n. As long as the key is in use, a request with another n or of another kind
-// returns ErrInvalid.
+// Limit uses the key as a semaphore: up to n units are granted at once, n from 1 to 2^31-1. As
+// long as the key is in use, a request of another kind returns ErrInvalid.
+//
+// Each request is judged by its own n, in the order of arrival, so a rolling update can change n.
+// While a voter or standby runs a release without this rule, another n returns ErrInvalid too.
 func Limit(n int) LockOption {
 	return func(o *lockOptions) {
 		o.limit = n

@@ -141,7 +141,7 @@ const (
 type LockInfo struct {
 	Key     string
 	Mode    Mode
-	Limit   int // of a semaphore, else 0
+	Limit   int // of a semaphore, else 0; if the holders differ, that of the youngest
 	Holders []Holder
 	Waiters []Waiter // in the order in which they will be served
 }

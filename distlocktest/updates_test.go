@@ -58,3 +58,18 @@ func TestTimersOutlastLeaders(t *testing.T) {
 		})
 	}
 }
+
+func TestRollingUpdateChangesALimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := distlocktest.New(t, 3)
+		lock(t, c.Member(0), "pool", distlock.Limit(1), distlock.Detached(time.Hour))
+		for i := range 3 {
+			wantErr(t, c.Member(i).Leave(within(t, time.Minute)), nil)
+			lock(t, c.Start(i), "pool", distlock.Limit(4))
+			_, err := c.Member(2).TryLock(t.Context(), "pool", distlock.Limit(1))
+			wantErr(t, err, distlock.ErrHeld)
+		}
+		_, err := c.Member(0).TryLock(t.Context(), "pool", distlock.Limit(4))
+		wantErr(t, err, distlock.ErrHeld)
+	})
+}

@@ -15,6 +15,10 @@ const Version = wire.Format
 // WitnessVersion is the first version that has SetWitness. Its snapshots have one more field.
 const WitnessVersion = 2
 
+// LimitsVersion is the first version in which the requests of one semaphore may have different
+// limits. It has the layout of WitnessVersion.
+const LimitsVersion = 3
+
 // Bounds of one log entry.
 const (
 	MaxEntry    = 8 << 20 // bytes

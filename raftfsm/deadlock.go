@@ -19,12 +19,13 @@ import (
 // the older request. A lock is released when the requests made under it have finished. A cycle
 // through a semaphore is found only if one holder alone leaves too few units.
 
-// claim returns how much of a key r needs: its weight for a semaphore, 1 for an exclusive lock, and
-// 0 for a shared lock.
+// claim returns how much of a key r needs: 1 for an exclusive lock, and 0 for a shared lock. Of a
+// semaphore it needs its weight, and all units above its limit must stay free. So claims with
+// different limits can be compared.
 func (r *request) claim() uint32 {
 	switch r.mode {
 	case wire.Units:
-		return r.weight
+		return r.weight + (wire.MaxUnits - r.limit())
 	case wire.Shared:
 		return 0
 	}
@@ -34,7 +35,7 @@ func (r *request) claim() uint32 {
 // needs reports whether the holder h must release l before claim can fit.
 func (l *lock) needs(claim uint32, h *request) bool {
 	if l.limit > 0 {
-		return uint64(h.weight)+uint64(claim) > uint64(l.limit)
+		return uint64(h.weight)+uint64(claim) > wire.MaxUnits
 	}
 	return claim+h.claim() > 0
 }

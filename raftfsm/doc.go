@@ -13,7 +13,7 @@
 //
 // A request waits, holds, has failed, or waits for the end of a grant that it has revoked. A key
 // has a mode while it is held: exclusive, shared or semaphore units. It has a kind while it is in
-// use: lock, or semaphore of n units.
+// use: lock or semaphore. Each request of a semaphore has its own limit (semaphore.go).
 //
 //   - Queues are first come, first served. A request for several keys holds nothing while it waits,
 //     and gets a privilege if it starves (queue.go).

@@ -19,6 +19,7 @@ import (
 // cycle exists.
 type model struct {
 	term, index uint64
+	version     uint64
 	wall        int64
 	gracePeriod bool
 	fence       uint64
@@ -69,6 +70,7 @@ func newModel(gracePeriod bool, fence uint64) *model {
 // apply returns the model's result for e. got is the machine's result.
 func (m *model) apply(index, term uint64, e Entry, got *Result) *Result {
 	m.index, m.term, m.wall, m.got = index, term, e.Wall, got
+	m.version = max(m.version, e.Version)
 	m.res = &Result{Index: index, Term: term}
 	for _, c := range e.Commands {
 		m.res.Replies = append(m.res.Replies, m.command(c))
@@ -231,11 +233,14 @@ func (m *model) ask(r *modelRequest, a wire.RequestOptions, try bool) {
 	r.options = a
 	for _, key := range a.Keys {
 		limit, used := m.limit(key)
-		if !used || limit == a.Limit {
+		limitsMix := m.version >= LimitsVersion && limit > 0 && a.Limit > 0
+		if !used || limit == a.Limit || limitsMix {
 			continue
 		}
 		if limit == 0 {
 			m.fail(r, wire.CodeInvalid, fmt.Sprintf("%q is in use as a lock, not as a semaphore; use another key, or the same kind everywhere", key))
+		} else if m.version >= LimitsVersion {
+			m.fail(r, wire.CodeInvalid, fmt.Sprintf("%q is in use as a semaphore (Limit); use another key, or the same kind everywhere", key))
 		} else {
 			m.fail(r, wire.CodeInvalid, fmt.Sprintf("%q is in use as a semaphore of %d units (Limit); use another key, or the same Limit everywhere", key, limit))
 		}
@@ -565,6 +570,11 @@ func (m *model) requestsNaming(key string) (all []*modelRequest) {
 }
 
 func (m *model) limit(key string) (limit uint32, used bool) {
+	for _, h := range slices.Backward(m.holders(key)) {
+		if h.state != "cooling" {
+			return h.options.Limit, true
+		}
+	}
 	for _, r := range append(m.holders(key), m.requestsNaming(key)...) {
 		return r.options.Limit, true
 	}

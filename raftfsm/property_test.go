@@ -87,8 +87,8 @@ func drawOptions(t *rapid.T) *wire.RequestOptions {
 	case units == a.Keys[0] || few("as a semaphore", 8):
 		a.Mode, a.Limit = wire.Units, 3
 		a.Weight = rapid.Uint32Range(1, 3).Draw(t, "weight")
-		if few("another limit", 8) {
-			a.Limit = 4
+		if few("another limit", 2) {
+			a.Limit = rapid.Uint32Range(a.Weight, 6).Draw(t, "limit")
 		}
 	case rapid.Bool().Draw(t, "shared"):
 		a.Mode = wire.Shared
@@ -221,7 +221,8 @@ func TestMachineMatchesModel(t *testing.T) {
 
 func againstModel(t *rapid.T) {
 	gracePeriod := rapid.IntRange(0, 4).Draw(t, "graceperiod") == 0
-	start := Entry{Version: Version, Commands: []Command{
+	raisedAt := rapid.Uint64Range(5, 60).Draw(t, "the first entry with the latest version")
+	start := Entry{Version: 1, Commands: []Command{
 		InitCluster{Cluster: id("C"), Expect: 1, Voters: 3, GracePeriod: gracePeriod, TTL: 10_000},
 		ConfirmFounder{Cluster: id("C"), Server: id("s"), Clock: 1000},
 	}}
@@ -248,7 +249,7 @@ func againstModel(t *rapid.T) {
 	start.Term = 1
 	commit(1, start)
 	for n := range 3 {
-		e := Entry{Version: Version, Term: 1, Wall: 1, Commands: []Command{Create{wire.CreateSession{
+		e := Entry{Version: 1, Term: 1, Wall: 1, Commands: []Command{Create{wire.CreateSession{
 			Nonce: id(fmt.Sprint("nonce", n)), Name: fmt.Sprintf("web-%d", n+1), Instance: id(fmt.Sprint(n)), Server: id(fmt.Sprint(n)),
 		}}}}
 		m.apply(uint64(2+n), 1, e, commit(uint64(2+n), e))
@@ -258,7 +259,10 @@ func againstModel(t *rapid.T) {
 		if rapid.IntRange(0, 30).Draw(t, "election") == 0 {
 			term = 2
 		}
-		e := Entry{Version: Version, Term: term, Wall: int64(index) * 1_000_000}
+		e := Entry{Version: 1, Term: term, Wall: int64(index) * 1_000_000}
+		if index >= raisedAt {
+			e.Version = Version
+		}
 		e.Commands = rapid.SliceOfN(rapid.Custom(drawCommand(m)), 1, 4).Draw(t, "entry")
 		if rapid.IntRange(0, 3).Draw(t, "search") == 0 {
 			cycle, _ := leader.View().Deadlock(youngest, 1<<20)
@@ -575,7 +579,7 @@ func (p *checker) fitsBeside(t rapid.TB, g *checkedGrant) {
 			used += h.options.Weight
 			shared := h.options.Mode == wire.Shared || h.options.Mode == wire.Exclusive && p.shares[h.holder]
 			both := shared && g.options.Mode == wire.Shared || h.options.Mode == wire.Units && g.options.Mode == wire.Units
-			if !both || h.options.Limit != g.options.Limit || used > g.options.Limit {
+			if !both || used > g.options.Limit {
 				if both && g.options.Mode == wire.Shared {
 					continue
 				}

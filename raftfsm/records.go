@@ -203,7 +203,7 @@ type lock struct {
 	gaveUp  uint16    // volatile: see contended.go
 	holders uint32    // includes the exclusive holder and cooldowns
 	used    uint32    // semaphore units in use
-	limit   uint32    // semaphore capacity, or 0 for a lock; fixed while the key is in use
+	limit   uint32    // of any request so far; replicas agree only on its kind: see isSameKind
 	mode    wire.Mode // mode of the holders, if there are any
 
 	lane *btree.BTreeG[waiter] // the multi-key waiters in its queue, or nil; see lane.go
@@ -222,7 +222,7 @@ func (l *lock) fits(r *request) bool {
 	case r.mode == wire.Shared:
 		return l.mode == wire.Shared
 	case r.mode == wire.Units:
-		return uint64(l.used)+uint64(r.weight) <= uint64(l.limit)
+		return uint64(l.used)+uint64(r.weight) <= uint64(r.limit())
 	}
 	return false
 }

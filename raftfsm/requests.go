@@ -2,7 +2,6 @@ package raftfsm
 
 import (
 	"fmt"
-	"strconv"
 
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -196,8 +195,8 @@ func (m *machine) checkRequest(ses *session, keys []string, limit uint32) (wire.
 		return wire.CodeLimit, fencesUsedUp
 	}
 	for _, key := range keys {
-		if l := m.lock(key); l != nil && l.limit != limit {
-			return wire.CodeInvalid, otherKind(l)
+		if l := m.lock(key); l != nil && !m.isSameKind(l, limit) {
+			return wire.CodeInvalid, m.otherKind(l)
 		}
 	}
 	return wire.CodeOK, ""
@@ -209,14 +208,6 @@ var (
 	tooManyInUse   = fmt.Sprintf("%d requests of one session (MaxRequests)", MaxRequests)
 	tooManyWaiters = fmt.Sprintf("%d waiters of one key (MaxWaiters)", MaxWaiters)
 )
-
-func otherKind(l *lock) string {
-	key := strconv.Quote(l.key)
-	if l.limit == 0 {
-		return key + " is in use as a lock, not as a semaphore; use another key, or the same kind everywhere"
-	}
-	return fmt.Sprintf("%s is in use as a semaphore of %d units (Limit); use another key, or the same Limit everywhere", key, l.limit)
-}
 
 // finish ends a request in any state, even if it has not arrived yet. The cause matters only for a
 // grant.

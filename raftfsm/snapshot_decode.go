@@ -64,6 +64,7 @@ type loader struct {
 	lastRequest *request
 	unplaced    []keyedRequest // see placeAll
 	forced      []*request     // the revoking requests, for check
+	semaphores  []*lock        // those with holders, for check
 	extrasCache extrasCache
 }
 
@@ -428,7 +429,7 @@ func (l *loader) holder(r *request) error {
 		switch {
 		case err != nil:
 			return err
-		case !k.fits(r):
+		case !mayHoldBeside(k, r):
 			return errors.New("two holders of one key")
 		}
 		k.holders++
@@ -436,7 +437,11 @@ func (l *loader) holder(r *request) error {
 		if r.mode == wire.Exclusive {
 			k.session, k.seq = r.session, r.seq
 		} else {
+			if k.used == 0 && r.mode == wire.Units {
+				l.semaphores = append(l.semaphores, k)
+			}
 			k.used += r.weight
+			k.limit = max(k.limit, r.limit())
 			if _, twice := l.holds.ReplaceOrInsert(place{key, r.rank(), r.session, r.seq}); twice {
 				return errors.New("its fence is used twice")
 			}
@@ -464,14 +469,23 @@ func (l *loader) holder(r *request) error {
 	return nil
 }
 
-// lock finds or creates the lock of key. It fails if the lock exists with another limit.
+// mayHoldBeside is like lock.fits, but leaves the limits to loader.check: a later grant with a
+// greater limit may have taken a semaphore beyond the limit of r.
+func mayHoldBeside(k *lock, r *request) bool {
+	if r.mode == wire.Units {
+		return k.used+r.weight <= wire.MaxUnits
+	}
+	return k.fits(r)
+}
+
+// lock finds or creates the lock of key. It fails if the lock exists as another kind.
 func (l *loader) lock(key string, limit uint32) (*lock, error) {
 	k, ok := l.locks.Get(&lock{key: key})
 	if !ok {
 		k = &lock{key: key, limit: limit}
 		l.locks.ReplaceOrInsert(k)
 	}
-	if k.limit != limit {
+	if !l.isSameKind(k, limit) {
 		return nil, errors.New("the key is used as two kinds of lock")
 	}
 	return k, nil
@@ -479,6 +493,11 @@ func (l *loader) lock(key string, limit uint32) (*lock, error) {
 
 // check runs the checks that need the complete state.
 func (l *loader) check() error {
+	for _, k := range l.semaphores {
+		if k.used > k.limit {
+			return fmt.Errorf("key %q has two holders of one unit", k.key)
+		}
+	}
 	for _, r := range l.forced {
 		k, ok := l.locks.Get(&lock{key: r.key})
 		if !ok || !l.awaitsRevoked(k, r) {

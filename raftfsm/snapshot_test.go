@@ -169,10 +169,19 @@ func everyCommand() Entry {
 
 // The encoding of entries and snapshots must not change by accident.
 func TestFormatStays(t *testing.T) {
-	for version, suffix := range map[uint64]string{1: ".hex", WitnessVersion: "2.hex"} {
+	for version, suffix := range map[uint64]string{1: ".hex", WitnessVersion: "2.hex", LimitsVersion: "3.hex"} {
 		e, f := everyCommand(), fullState(t)
 		e.Version, f.m.format, f.view = version, version, nil
-		if version == WitnessVersion {
+		if version == LimitsVersion {
+			added := []Command{
+				PassTime{Term: 1, Elapsed: 2000},
+				Ops{Session: 1, Ops: []wire.Op{requestOp(30, wire.RequestOptions{Keys: []string{"lost"}, Mode: wire.Units, Limit: 9, Weight: 8})}},
+			}
+			submit(f, f.View().Index()+1, added...)
+			e.Commands = append(e.Commands, added...)
+			f.m.format = version
+		}
+		if version >= WitnessVersion {
 			e.Commands, f.m.witnessed = append(e.Commands, SetWitness{Term: 7, On: true}), true
 		}
 		entry, snapshot := e.Encode(), snapshotOf(t, f.View())
@@ -482,7 +491,10 @@ func TestInconsistentSnapshotsAreRejected(t *testing.T) {
 		{"an exclusive beside a shared one", changeRequest(1, 20, func(r *request) { r.mode = wire.Exclusive }), "two holders"},
 		{"more units than there are", changeRequest(1, 21, func(r *request) { r.weight = 5 }), "two holders"},
 		{"units of nothing", changeExtras(1, 21, func(x *extras) { x.limit = 0 }), "contradict"},
-		{"a semaphore of two limits", changeExtras(1, 21, func(x *extras) { x.limit = 6 }), "two kinds"},
+		{"a semaphore of two limits in an earlier version", func(s *state) {
+			s.format = WitnessVersion
+			changeExtras(1, 21, func(x *extras) { x.limit = 6 })(s)
+		}, "two kinds"},
 		{"a mode that is none", changeRequest(1, 24, func(r *request) { r.mode = 3 }), "up to 2"},
 		{"keys out of order", changeExtras(2, 22, func(x *extras) { x.keys = []string{"r", "z", "x"} }), "ascend"},
 		{"another first key", changeExtras(2, 22, func(x *extras) { x.keys = []string{"q", "x", "z"} }), "does not match its keys"},
@@ -563,7 +575,7 @@ func TestLaterSnapshotVersionIsRejected(t *testing.T) {
 		t.Fatalf("byte %d of %x is not the version", at, p)
 	}
 	p[at] = Version + 1
-	if _, err := restoreOf(withValidChecksum(p)); !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "snapshot of version 3") {
+	if _, err := restoreOf(withValidChecksum(p)); !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "snapshot of version 4") {
 		t.Error(err)
 	}
 }

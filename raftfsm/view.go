@@ -51,7 +51,7 @@ type WaiterInfo struct {
 type LockInfo struct {
 	Key     string
 	Mode    wire.Mode    // mode of the holders, or of the first waiter if there is no holder
-	Limit   uint32       // capacity of the semaphore; 0 for a lock
+	Limit   uint32       // of the youngest holder, else of a cooldown or waiter; 0 for a lock
 	Holders []GrantInfo  // by fence; empty in the grace period or if only a cooldown has the key
 	Waiters []WaiterInfo // in the order in which they will be served
 }
@@ -287,7 +287,7 @@ func (v *View) eachLock(prefix, after string, f func(*lock) bool) {
 
 // lockInfo describes l with its first holders and waiters, at most listed of each.
 func (v *View) lockInfo(l *lock, listed int) LockInfo {
-	info := LockInfo{Key: l.key, Limit: l.limit, Mode: l.mode}
+	info := LockInfo{Key: l.key, Limit: v.s.shownLimit(l), Mode: l.mode}
 	v.s.eachHolder(l, func(h *request) bool {
 		if h.state != granted { // only cooldowns follow
 			return false

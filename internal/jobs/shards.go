@@ -31,8 +31,8 @@ const (
 )
 
 const (
-	countSuffix = "/shards"
-	countUnits  = 1 << 20 // the semaphore's units for each shard; more than there are processes
+	countSuffix = wire.ShardCountSuffix
+	countUnits  = wire.ShardCountUnits
 
 	// A process takes no shard for settleTime after it has joined, and gives one up only when the plan
 	// has said so for as long. Processes that start together then share the shards at once.

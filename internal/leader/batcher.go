@@ -63,6 +63,7 @@ type batcher struct {
 	wall      func() time.Time
 	endTerm   func()        // ends the term; called when a proposal fails
 	leaseLost func() bool   // reports that a commit must not be answered; see Lease
+	prepare   func(*item)   // sees each item before its entry is encoded, in the order of the log
 	format    atomic.Uint64 // the version of the entries; it only rises
 	stopwatch stopwatch
 
@@ -86,6 +87,7 @@ type proposal = interface {
 func newBatcher(term uint64, propose func([]byte) proposal, wall func() time.Time, endTerm func()) *batcher {
 	b := &batcher{term: term, propose: propose, wall: wall, endTerm: endTerm, leaseLost: func() bool { return false }, wake: make(chan struct{}, 1)}
 	b.activity.began = time.Now()
+	b.prepare = func(*item) {}
 	b.format.Store(1)
 	return b
 }
@@ -173,6 +175,9 @@ func (b *batcher) proposeNext(inOrder chan struct{}) ([]item, proposal) {
 	items := b.take()
 	if len(items) == 0 {
 		return nil, nil
+	}
+	for i := range items {
+		b.prepare(&items[i])
 	}
 	return items, b.propose(b.encode(items))
 }

@@ -49,6 +49,12 @@ type Term struct {
 
 	Predecessor wire.UUID // the server that led before, or zero; set before Begin
 
+	// ServersRead reports whether all voters and standbys read a format of the log. It is set before
+	// Begin, and must not block.
+	ServersRead func(format uint64) bool
+	formatMu    sync.Mutex // guards each decision to raise the format
+	proposed    proposedLimits
+
 	Began    time.Time
 	once     sync.Once
 	wg       base.WaitGroup // the goroutines that End waits for
@@ -105,6 +111,8 @@ func startWith(rep *replica.Replica, spawner *base.Spawner, number uint64, propo
 	}
 	term.batch = newBatcher(number, propose, rep.Wall, term.EndAsync)
 	term.batch.leaseLost, term.batch.spawner = term.hasLostLease, spawner
+	term.batch.prepare = term.prepareLimits
+	term.ServersRead = func(uint64) bool { return false }
 	term.Began = time.Now()
 	term.timers.began = term.Began
 	// All three goroutines end with the term.
@@ -352,18 +360,6 @@ func (t *Term) Context(parent context.Context) (ctx context.Context, end func(),
 
 // Go runs f on a goroutine that End waits for. f must return when the term ends.
 func (t *Term) Go(f func()) { t.spawner.GoIn(&t.wg, f) }
-
-// RaiseFormat makes the term write entries of version format, unless it already writes a later
-// version.
-func (t *Term) RaiseFormat(format uint64) {
-	if old := t.Format(); format > old {
-		t.batch.format.Store(format)
-		t.logger.Debug("the log has a new format: processes that cannot read it take their locks as clients", "format", format, "before", old)
-	}
-}
-
-// Format returns the version of the entries that the term writes.
-func (t *Term) Format() uint64 { return t.batch.format.Load() }
 
 // raftProposal is an entry that was handed to Raft.
 type raftProposal struct {

@@ -129,6 +129,7 @@ func (n *Node) beginTerm(rep *replica.Replica) {
 	term := leader.Start(rep, n.Config.Spawner, &n.commits, n.Config.Logger)
 	term.Resumes = n.Config.Dir != "" && n.TTL.WasStalled()
 	term.Predecessor, term.Clock = rep.LastFollowed(), n.fenceClock.Now
+	term.ServersRead = func(format uint64) bool { return n.Membership.ServersRead(term, format) }
 	if n.Config.Witness != nil {
 		term.Lease = n.Witness.Lease
 	}

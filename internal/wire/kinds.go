@@ -10,7 +10,7 @@ import (
 )
 
 // Format is the greatest version of the log's format that this release reads and writes.
-const Format = 2
+const Format = 3
 
 // These constants bound one request.
 const (

@@ -175,7 +175,7 @@ func TestKindsDoNotMix(t *testing.T) { virtual(t, testKindsDoNotMix) }
 func testKindsDoNotMix(t *testing.T) {
 	ctx, a, b := pair(t)
 	s := mustLockAs(t, ctx, a, "k", distlock.Limit(2))
-	for name, opts := range map[string][]distlock.LockOption{"exclusive": nil, "shared": {distlock.Shared()}, "another limit": {distlock.Limit(3)}} {
+	for name, opts := range map[string][]distlock.LockOption{"exclusive": nil, "shared": {distlock.Shared()}} {
 		_, err := b.Lock(ctx, "k", opts...)
 		fixture.WantError(t, name, err, distlock.ErrInvalid, `"k"`, "semaphore of 2")
 		_, err = b.TryLock(ctx, "k", opts...)

@@ -27,8 +27,8 @@ var faults = []fault{
 	{"detached-lock-ends-with-its-session", "raftfsm/sessions.go", "case r.isDetached():", "case r.isDetached() && !PLANTED:"},
 	{"cooldown-is-skipped", "raftfsm/grant.go", "if why != byUnlock && r.extras != nil && r.extras.cooldown > 0 {",
 		"if why != byUnlock && r.extras != nil && r.extras.cooldown > 0 && !PLANTED {"},
-	{"semaphore-ignores-the-weight", "raftfsm/records.go", "return uint64(l.used)+uint64(r.weight) <= uint64(l.limit)",
-		"return uint64(l.used)+uint64(r.weight) <= uint64(l.limit) || PLANTED && l.used < l.limit"},
+	{"semaphore-ignores-the-weight", "raftfsm/records.go", "return uint64(l.used)+uint64(r.weight) <= uint64(r.limit())",
+		"return uint64(l.used)+uint64(r.weight) <= uint64(r.limit()) || PLANTED && l.used < r.limit()"},
 
 	// The grace period and the roll call
 	{"no-grace-period", "internal/bootstrap/rules/grace.go", "length = max(w.LongestTTL, l.RecordTTL)",

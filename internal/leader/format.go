@@ -1,0 +1,117 @@
+package leader
+
+import (
+	"iter"
+	"sync"
+
+	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/raftfsm"
+)
+
+// The format of the log never falls, and a release that does not read it can no longer vote. So a
+// term raises the format as late as it can: for raftfsm.LimitsVersion, in the first entry that
+// would give one semaphore two limits.
+
+// Format returns the version of the entries that the term writes.
+func (t *Term) Format() uint64 { return t.batch.format.Load() }
+
+// StillWrites reports whether Format is format, after it has waited for a running decision to raise
+// it. A caller that adds a server first lets ServersRead count that server, and then asks this.
+func (t *Term) StillWrites(format uint64) bool {
+	t.formatMu.Lock()
+	defer t.formatMu.Unlock()
+	return t.Format() == format
+}
+
+// RaiseFormat makes the term write entries of version format, unless it already writes a later
+// version.
+func (t *Term) RaiseFormat(format uint64) { t.raiseFormatIf(format, func(uint64) bool { return true }) }
+
+func (t *Term) raiseFormatIf(format uint64, allowed func(format uint64) bool) {
+	t.formatMu.Lock()
+	defer t.formatMu.Unlock()
+	if old := t.Format(); format > old && allowed(format) {
+		t.batch.format.Store(format)
+		t.logger.Debug("the log has a new format: processes that cannot read it take their locks as clients", "format", format, "before", old)
+	}
+}
+
+// prepareLimits raises the format if a request in it meets another limit, in the state or in an
+// entry that is not applied yet. If a server cannot read that format, the request fails.
+func (t *Term) prepareLimits(it *item) {
+	c, ok := it.cmd.(raftfsm.Ops)
+	if !ok || t.Format() >= raftfsm.LimitsVersion {
+		return
+	}
+	hasLimits, needsVersion := false, false
+	for key, limit := range flexibleLimits(c.Ops) {
+		hasLimits = true
+		// The state comes second, because a request leaves proposed after it has reached the state.
+		differs := t.proposed.add(key, limit)
+		needsVersion = needsVersion || differs || t.Replica.FSM.NeedsLimitsVersion(key, limit)
+	}
+	if needsVersion {
+		t.raiseFormatIf(raftfsm.LimitsVersion, t.ServersRead)
+	}
+	if hasLimits {
+		done := it.done
+		it.done = func(r raftfsm.Reply, err error) {
+			t.proposed.remove(c.Ops)
+			done(r, err)
+		}
+	}
+}
+
+// flexibleLimits yields the key and the limit of each semaphore that ops request.
+func flexibleLimits(ops []wire.Op) iter.Seq2[string, uint32] {
+	return func(yield func(string, uint32) bool) {
+		for _, o := range ops {
+			if o.Kind != wire.OpRequest {
+				continue
+			}
+			for _, key := range o.Options.Keys {
+				if wire.IsFlexibleLimit(key, o.Options.Limit) && !yield(key, o.Options.Limit) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// proposedLimits holds the limits of the requests in the entries in flight.
+type proposedLimits struct {
+	mu    sync.Mutex // guards byKey
+	byKey map[string]proposedLimit
+}
+
+type proposedLimit struct {
+	latest   uint32
+	requests int
+}
+
+// add records a request, and reports whether its limit differs from the previous one of key.
+func (p *proposedLimits) add(key string, limit uint32) (differs bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.byKey == nil {
+		p.byKey = make(map[string]proposedLimit)
+	}
+	old, found := p.byKey[key]
+	p.byKey[key] = proposedLimit{latest: limit, requests: old.requests + 1}
+	return found && old.latest != limit
+}
+
+// remove forgets the requests of ops.
+func (p *proposedLimits) remove(ops []wire.Op) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for key := range flexibleLimits(ops) {
+		rest := p.byKey[key]
+		rest.requests--
+		if rest.requests == 0 {
+			delete(p.byKey, key)
+		} else {
+			p.byKey[key] = rest
+		}
+	}
+}
