@@ -212,14 +212,17 @@ func (t *Term) dueTimers() (timers []raftfsm.Timer, size int) {
 // SaveTime commits the time that has passed, so that a handover takes none from the timers. It
 // waits for at most slowCommit.
 func (t *Term) SaveTime(ctx context.Context) {
-	t.mu.Lock()
-	timersRun := t.timers.run()
-	t.mu.Unlock()
-	if timersRun {
+	if t.hasTimers() {
 		ctx, cancel := context.WithTimeout(ctx, slowCommit)
 		defer cancel()
 		_ = t.Barrier(ctx) // a failure costs no more than a crash
 	}
+}
+
+func (t *Term) hasTimers() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.timers.run()
 }
 
 func (t *Term) takeSave() bool {

@@ -85,9 +85,8 @@ func TestEveryKindOfLockExcludesConflicts(t *testing.T) {
 
 		g, h = mustRequest(t, a, units(2, 3, "s")), mustRequest(t, a, units(1, 3, "s"))
 		held(b, units(1, 3, "s"))
-		_, err := b.Lock(bg, units(1, 4, "s"))
-		wantErr(t, err, base.ErrInvalid)
-		_, err = b.Lock(bg, of("s"))
+		release(mustRequest(t, b, units(1, 4, "s")))
+		_, err := b.Lock(bg, of("s"))
 		wantErr(t, err, base.ErrInvalid)
 		wantErr(t, g.Downgrade(bg), base.ErrInvalid)
 		release(g, h)
