@@ -117,6 +117,9 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 	}
 	ts.setChanging(change.Server)
 	defer ts.setChanging(wire.UUID{})
+	if !term.StillWrites(v.Format) { // after setChanging, which ServersRead reads
+		return nil
+	}
 	if change.Kind == planner.AddNonvoter { // after setChanging, which ServersToName reads
 		if err := mg.prepareServer(ctx, term, change.Server); err != nil {
 			return err

@@ -96,6 +96,7 @@ func (mg *Manager) beginTransfer() (due bool) {
 
 // transferLeadership ends term and makes successor the leader.
 func (mg *Manager) transferLeadership(term *leader.Term, successor wire.UUID) {
+	term.SaveTime(mg.ctx)
 	defer mg.host.PauseTerms()()
 	term.EndAsync() // End may wait for this goroutine
 	id := successor.String()
