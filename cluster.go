@@ -52,6 +52,8 @@ func JoinContext(ctx context.Context, cfg Config) (*Cluster, error) {
 // Start fails if cfg is invalid (ErrInvalid), or if it cannot open the port or the DataDir. A later
 // permanent failure, such as ErrNameTaken or a damaged log, closes Done, and Err returns it.
 //
+// Start waits for the network if it needs that to find its own address; see Config.Advertise.
+//
 // Join is Start and WaitReady within JoinTimeout, except that Join returns no error if only the
 // grace period remains. Its note on loopback addresses applies to Start too.
 func Start(cfg Config) (*Cluster, error) {

@@ -13,10 +13,11 @@ import (
 	"github.com/godistlock/distlock/internal/membership"
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/session"
+	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// start implements Start. ctx limits only the lookup of Config.Bind.
+// start implements Start. ctx limits only the search for the own address.
 func start(ctx context.Context, cfg Config, env environment) (*Cluster, error) {
 	c, err := open(ctx, cfg, env, false)
 	if err != nil {
@@ -27,11 +28,12 @@ func start(ctx context.Context, cfg Config, env environment) (*Cluster, error) {
 
 // join implements JoinContext.
 func join(ctx context.Context, cfg Config, env environment) (*Cluster, error) {
+	began := time.Now()
 	c, err := open(ctx, cfg, env, true)
 	if err != nil {
 		return nil, fmt.Errorf("distlock: join: %w", err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.settings.JoinTimeout)
+	ctx, cancel := context.WithDeadline(ctx, began.Add(c.settings.JoinTimeout))
 	defer cancel()
 	if err := c.awaitReady(ctx, true); err != nil {
 		if isClosed(c.joined) && c.sessions.Ready() { // it may be a voter that the others need
@@ -58,7 +60,7 @@ func open(ctx context.Context, cfg Config, env environment, joining bool) (*Clus
 		defer s.spawner.Catch(&err)
 		pprof.Do(ctx, pprof.Labels("distlock", s.Group), func(context.Context) {
 			s.startLog()
-			c, err = s.open(env, joining)
+			c, err = s.open(ctx, env, joining)
 		})
 	})
 	opening.Wait()
@@ -68,8 +70,18 @@ func open(ctx context.Context, cfg Config, env environment, joining bool) (*Clus
 	return c, base.WithStack(err)
 }
 
-func (s *settings) open(env environment, joining bool) (_ *Cluster, err error) {
+func (s *settings) open(ctx context.Context, env environment, joining bool) (_ *Cluster, err error) {
 	began := time.Now()
+	lifetime, cancelLookups := context.WithCancel(context.Background())
+	defer func() {
+		if err != nil {
+			cancelLookups()
+		}
+	}()
+	s.seeds = discovery.Seeds(lifetime, s.spawner, s.Peers, s.Discover, env.Names)
+	if err := s.awaitAddress(ctx, env.Machine, joining); err != nil {
+		return nil, err
+	}
 	t, err := openTransport(s, env)
 	if err != nil {
 		return nil, err
@@ -80,7 +92,6 @@ func (s *settings) open(env environment, joining bool) (_ *Cluster, err error) {
 	}
 	c.observers, c.cancels = &session.Observers{Spawner: s.spawner, Logger: s.Logger}, new(cancels)
 	c.leaving, c.leave = context.WithCancelCause(context.Background())
-	lifetime, cancelLookups := context.WithCancel(context.Background())
 	c.cancelLookups = cancelLookups
 	defer func() {
 		if err == nil {
@@ -89,11 +100,10 @@ func (s *settings) open(env environment, joining bool) (_ *Cluster, err error) {
 		if c.node != nil {
 			_ = c.node.Abort()
 		}
-		cancelLookups()
 		t.close()
 	}()
 	defer s.spawner.Catch(&err)
-	nc := t.nodeConfig(lifetime, s, env, func(err error) { c.failed <- err })
+	nc := t.nodeConfig(s, env, func(err error) { c.failed <- err })
 	c.jobs = &jobs.Runner{Name: s.Name, Started: env.Hooks.Now(), Spawner: s.spawner, Logger: s.Logger, Now: env.Hooks.Now, Leaving: c.leaving}
 	c.node, err = node.Start(nc)
 	if err != nil {

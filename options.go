@@ -71,8 +71,11 @@ type Config struct {
 	Bind string
 	// Advertise is the host:port that the other processes dial. Each process has its own address. The
 	// default is Bind. If Bind is a wildcard such as 0.0.0.0, the default is the source address of the
-	// machine's outgoing packets. If the processes meet in another network, name that network, as in
-	// Bind.
+	// route to the processes that Peers and Discover list, or else of the default route. If the
+	// processes meet in another network, name that network, as in Bind.
+	//
+	// While a machine boots, it may have no route yet. Join then waits within JoinTimeout, and Start
+	// for at most 30s. They fail rather than announce a loopback address to other machines.
 	Advertise string
 	// Peers lists processes through which this process finds the others. Processes may have different
 	// lists. The list may contain this process and processes that do not run. Processes that Peers or

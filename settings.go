@@ -50,12 +50,14 @@ type settings struct {
 	Config
 	Credentials   *tls.Credentials // nil without a secret and TLS
 	hostname      string           // for the default Name
-	ip            netip.Addr       // for the default Advertise
+	ip            netip.Addr       // for the default Advertise; may be a wildcard until awaitAddress
 	spawner       *base.Spawner    // set by open
 	log           *base.LogQueue   // set by startLog; nil if nothing is logged
 	warnings      []string         // about values that work but look mistyped; startLog logs them
 	secretWarning string           // the first of them that is about a secret
 	setup         backend.OwnSetup // for the dashboard
+
+	seeds func(context.Context) (discovery.Listing, error) // looks up Peers and Discover; set by open
 }
 
 // warn notes a value that works but looks mistyped, for the log and the dashboard.
@@ -237,11 +239,15 @@ func (s *settings) resolveBind(ctx context.Context, f *faultList, m discovery.Ma
 		f.invalid("Config.Bind", given, "other machines can reach it and connections are not authenticated; bind to 127.0.0.1, "+
 			"set Secret or TLS, or, if every program in the network may take every lock, set Insecure")
 	}
-	if s.Advertise != "" {
+	if s.Advertise != "" && (discovery.Loopback(ip) || !s.isLoopbackHere(ctx, m)) {
+		return
+	}
+	if s.seeksOthers() {
+		s.ip = ip
 		return
 	}
 	s.ip, err = m.Advertised(ip)
-	if err != nil {
+	if err != nil && s.Advertise == "" {
 		f.invalid("Config.Bind", given, "%w; set Advertise", err)
 	}
 }

@@ -68,7 +68,10 @@ const roleStableTimeout = 700 * time.Millisecond
 func (c *Cluster) roleStable(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, roleStableTimeout)
 	defer cancel()
-	return c.node.Membership.RoleStable(ctx)
+	if err := c.node.Membership.RoleStable(ctx); err != nil {
+		return c.node.Dashboard.WithNetworkFault(err)
+	}
+	return nil
 }
 
 // Status is a process's view of the cluster.

@@ -1,7 +1,6 @@
 package distlock
 
 import (
-	"context"
 	"crypto/sha256"
 	"fmt"
 	"net"
@@ -124,7 +123,7 @@ func (t *transport) release() {
 }
 
 // nodeConfig builds the node's configuration from the settings and the open port.
-func (t *transport) nodeConfig(lifetime context.Context, s *settings, env environment, failed func(error)) node.Config {
+func (t *transport) nodeConfig(s *settings, env environment, failed func(error)) node.Config {
 	proof := env.Proof
 	proof.Bound = t.listener.Addr().String()
 	proof.Started = env.Clock.Now().Microseconds() // after binding the port and locking the directory
@@ -144,7 +143,7 @@ func (t *transport) nodeConfig(lifetime context.Context, s *settings, env enviro
 		},
 		Zone: s.Zone, Setup: s.setup, Failed: failed,
 		Listener: t.listener, Packets: t.packets, Dial: env.Network.Dial, Full: env.Network.Full, Credentials: s.Credentials,
-		Seeds: discovery.Seeds(lifetime, s.spawner, s.Peers, s.Discover, env.Names), Resolver: env.Names,
+		Seeds: s.seeds, Resolver: env.Names, PacketAddr: s.packetAddr(),
 	}
 }
 

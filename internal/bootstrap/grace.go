@@ -39,8 +39,9 @@ type Grace struct {
 	witness   *Witness
 	grants    *grantsReport
 
-	meeting    atomic.Bool       // a call of meet is in progress
-	meetingLog base.KeyedRepeats // by the other cluster
+	meeting    atomic.Bool                // a call of meet is in progress
+	meetingLog base.KeyedRepeats          // by the other cluster
+	ties       atomic.Pointer[rules.Ties] // nil unless this process leads
 }
 
 // leadership is the state of one call of Lead.
@@ -70,6 +71,7 @@ func (gr *Grace) Lead(term *leader.Term, connected func() map[wire.UUID]bool) {
 		return
 	}
 	defer gr.rollCalls.discard()
+	defer gr.ties.Store(nil)
 	view := term.View()
 	mustWait := view.InGracePeriod() || term.Resumes && !view.Witnessed()
 	if !mustWait {
@@ -155,7 +157,9 @@ func (l *leadership) callRoll(ctx context.Context) (_ rules.Roll, others []rules
 	if l.term.View().Witnessed() {
 		l.rollCalls.discard()
 		l.membership.ClearListed(l.term)
-		return rules.Roll{Fresh: true}, l.rollCall.collect(ctx, steady, l.connected()).Others
+		roll := l.rollCall.collect(ctx, steady, l.connected())
+		l.noteTies(roll)
+		return rules.Roll{Fresh: true}, roll.Others
 	}
 	p := hurried
 	if l.granting {
@@ -163,6 +167,7 @@ func (l *leadership) callRoll(ctx context.Context) (_ rules.Roll, others []rules
 	}
 	roll := l.rollCall.call(ctx, p, l.connected())
 	l.noteListed(roll)
+	l.noteTies(roll)
 	return roll, roll.Others
 }
 

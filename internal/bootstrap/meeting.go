@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
@@ -21,8 +22,8 @@ import (
 
 var errNoCluster = errors.New("no leader of another open cluster answers")
 
-// summarize describes the cluster of term. The barrier proves that this process leads.
-func (gr *Grace) summarize(ctx context.Context, term *leader.Term) (rules.Summary, error) {
+// summarize describes the cluster of term to other. The barrier proves that this process leads.
+func (gr *Grace) summarize(ctx context.Context, term *leader.Term, other rules.Summary) (rules.Summary, error) {
 	if err := term.Barrier(ctx); err != nil {
 		return rules.Summary{}, err
 	}
@@ -30,11 +31,31 @@ func (gr *Grace) summarize(ctx context.Context, term *leader.Term) (rules.Summar
 	if !v.Open() || v.Dissolved() {
 		return rules.Summary{}, errNoCluster
 	}
-	return rules.Summary{
+	listing, _ := gr.peers.Listing()
+	own := rules.Summary{
 		Cluster: v.Cluster(), Granted: v.Counters().Grants > 0, Predecessors: v.Predecessors(), Durable: v.Durable(),
 		Bootstrapped: v.Bootstrapped(), LastFence: v.Counters().LastFence,
 		Leader: gr.identity.ServerID(), Peer: wire.Peer{Name: gr.cfg.Name, Addr: gr.cfg.Addr},
-	}, nil
+		Leased: v.Witnessed() && gr.witness.Lease.Left(v.Cluster()) > 0,
+		Tie:    gr.latestTies().To(other.Cluster, slices.Contains(listing.Addrs, other.Addr)),
+	}
+	if gr.cfg.Alone && gr.peers.Gossip.Size() == 1 {
+		return own.OfLoneProcess(), nil
+	}
+	return own, nil
+}
+
+// noteTies records the clusters that roll has found at listed addresses.
+func (gr *Grace) noteTies(roll rules.Roll) {
+	ties := gr.latestTies().After(roll, time.Now())
+	gr.ties.Store(&ties)
+}
+
+func (gr *Grace) latestTies() rules.Ties {
+	if ties := gr.ties.Load(); ties != nil {
+		return *ties
+	}
+	return nil
 }
 
 // meetOneOf begins to meet the cluster of a random one of others, unless a meeting is in progress.
@@ -64,7 +85,7 @@ func (gr *Grace) meet(ctx context.Context, term *leader.Term, addr string) error
 		return err
 	}
 	defer conn.Close()
-	own, err := gr.summarize(ctx, term)
+	own, err := gr.summarize(ctx, term, other)
 	if err != nil {
 		return err
 	}
@@ -87,7 +108,7 @@ func (gr *Grace) AnswerMeeting(ctx context.Context, term *leader.Term, body []by
 	if err != nil {
 		return nil, err
 	}
-	own, err := gr.summarize(ctx, term)
+	own, err := gr.summarize(ctx, term, other)
 	if err != nil {
 		return nil, err
 	}
@@ -100,7 +121,14 @@ func (gr *Grace) endOrOvertake(ctx context.Context, term *leader.Term, own, othe
 	if own.Cluster == other.Cluster {
 		return errNoCluster
 	}
-	wins := own.Beats(other)
+	wins := other.EndsFor(own)
+	if bothStay := !wins && !own.EndsFor(other); bothStay {
+		if gr.meetingLog.Due(time.Now(), "apart from "+other.Cluster.String()) {
+			gr.cfg.Logger.Warn("two clusters with one Group stay apart: they do not list each other; "+
+				"give two services different Groups, or list all processes of one service in Peers or Discover", "member", other.Name, "addr", other.Addr)
+		}
+		return nil
+	}
 	if due := gr.meetingLog.Due(time.Now(), other.Cluster.String()); due || !wins {
 		gr.cfg.Logger.Error(advice.Meeting(own, other), "member", other.Name, "addr", other.Addr)
 	}
@@ -154,7 +182,10 @@ func (pr *Prober) connectToOtherLeader(ctx context.Context, addr string) (*rpc.C
 	return nil, rules.Summary{}, errNoCluster
 }
 
-const summaryFields = 9
+const (
+	summaryFields         = 11
+	requiredSummaryFields = 9 // without Leased and Tie
+)
 
 func encodeSummary(s rules.Summary) []byte {
 	w := wire.NewWriter()
@@ -171,18 +202,26 @@ func encodeSummary(s rules.Summary) []byte {
 	for _, id := range s.Predecessors {
 		w.UUID(id)
 	}
+	w.Bool(s.Leased)
+	w.Uint(uint64(s.Tie))
 	return w.Bytes()
 }
 
 func decodeSummary(body []byte) (rules.Summary, error) {
 	r := wire.NewReader(body)
-	f := r.Fields("summary", summaryFields)
+	f := r.Fields("summary", requiredSummaryFields)
 	s := rules.Summary{
 		Cluster: r.UUID(), Granted: r.Bool(), Durable: r.Bool(), Bootstrapped: r.Int(), LastFence: r.Uint(),
 		Leader: r.UUID(), Peer: wire.Peer{Name: r.Text(wire.MaxName), Addr: r.Text(wire.MaxAddr)},
 	}
 	for range r.Array(raftfsm.MaxPredecessors) {
 		s.Predecessors = append(s.Predecessors, r.UUID())
+	}
+	if f.More() {
+		s.Leased = r.Bool()
+	}
+	if f.More() {
+		s.Tie = rules.Tie(min(r.Uint(), uint64(rules.LongListed)))
 	}
 	f.End()
 	return s, r.End()

@@ -164,11 +164,18 @@ func (dr *Driver) findSuccessor(ctx context.Context, ended wire.UUID) (name stri
 	addrs = append(addrs, dr.peers.FounderAddresses()...)
 	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
-	for _, a := range dr.prober.probeAll(ctx, addrs) {
-		if p := a.Process(); p.HeldFor > 0 && p.Cluster != ended {
+	var mu sync.Mutex // guards name and found
+	dr.peers.ForEach(membersAt(addrs), func(m gossip.Member) {
+		p := dr.prober.Probe(ctx, m.Addr, wire.UUID{}).Process()
+		if p.HeldFor == 0 || p.Cluster == ended {
+			return
+		}
+		if relation := dr.recognize(m.Addr, p); relation != rules.Unrelated {
+			mu.Lock()
+			defer mu.Unlock()
 			name, found = p.Name, true
 		}
-	}
+	})
 	return name, found
 }
 

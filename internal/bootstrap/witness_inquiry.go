@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/bootstrap/rules"
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/peers"
@@ -53,12 +54,16 @@ func (w *Witness) inquire(r witness.Record, in introductions) (answers []witness
 func (w *Witness) inquireAt(addr string) (witness.Answer, error) {
 	ctx, cancel := context.WithTimeout(w.ctx, base.ProbeTimeout+w.peers.Backoff())
 	defer cancel()
-	stream, _, err := w.peers.DialAsOutsider(ctx, addr)
+	stream, occupant, err := w.peers.DialAsOutsider(ctx, addr)
 	if err != nil {
 		return witness.Answer{}, err
 	}
 	conn := rpc.New(stream, peers.NoHandler{}, w.cfg.Spawner)
 	defer conn.Close()
+	// A process without a cluster forbids nothing, and may have a proof of death.
+	if relation := w.driver.recognize(addr, occupant); relation == rules.Unrelated && !occupant.Cluster.IsZero() {
+		return witness.Answer{}, errNotRelated
+	}
 	// A process that has answered the dial gets more time, because its silence allows the takeover.
 	ctx, cancel = context.WithTimeout(w.ctx, base.CallTimeout+w.peers.Backoff())
 	defer cancel()

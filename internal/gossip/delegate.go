@@ -55,6 +55,7 @@ func (g *Gossip) AckPayload() []byte {
 func (g *Gossip) NotifyPingComplete(n *memberlist.Node, _ time.Duration, payload []byte) {
 	defer g.cfg.Spawner.Catch(nil)
 	g.members.heard(n.Name)
+	g.members.probes.answered.Add(1)
 	if size, length := binary.Uvarint(payload); length > 0 { // released builds send none
 		g.members.answeredWithSize(n.Name, int(min(size, maxMembers)))
 	}

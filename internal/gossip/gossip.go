@@ -81,6 +81,8 @@ type Gossip struct {
 	seeds   seedTable
 	idle    idleSleep
 
+	mlLog *logWriter // receives the log of memberlist
+
 	slowLookups bool // used only by lookUpSeeds
 
 	changed       chan struct{} // cap 1
@@ -203,7 +205,8 @@ func (g *Gossip) settings() (c *memberlist.Config, err error) {
 		g.idle.noteActivity()
 		return false
 	}
-	c.Logger = log.New(&logWriter{spawner: g.cfg.Spawner, to: g.log}, "", 0)
+	g.mlLog = &logWriter{spawner: g.cfg.Spawner, to: g.log}
+	c.Logger = log.New(g.mlLog, "", 0)
 	return c, err
 }
 

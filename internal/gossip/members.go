@@ -63,6 +63,7 @@ type table struct {
 	log     *slog.Logger
 	repeats base.KeyedRepeats
 	stored  wire.UUID // Config.Stored
+	probes  probeCounts
 
 	mu            sync.Mutex // guards the fields below
 	self          Meta
@@ -340,6 +341,7 @@ func (t *table) heard(node string) {
 
 // missed records that node has not answered a probe.
 func (t *table) missed(node string) {
+	t.probes.missed.Add(1)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if r := t.rows[node]; r != nil && (r.missedAt.IsZero() || time.Since(r.missedAt) > suspectFor) {

@@ -18,6 +18,27 @@ func (n *Node) dialing(kind wire.Kind) func(context.Context, string) (net.Conn, 
 	}
 }
 
+// dialingGossip is dialing for gossip, but only to processes of this deployment. Gossip dials while
+// it starts, and the check reads its members. So the function waits until started is closed.
+func (n *Node) dialingGossip(started <-chan struct{}) func(context.Context, string) (net.Conn, error) {
+	return func(ctx context.Context, addr string) (net.Conn, error) {
+		select {
+		case <-started:
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+		conn, occupant, err := n.Peers.DialGossip(ctx, addr)
+		if err != nil {
+			return nil, err
+		}
+		if err := n.Driver.CheckGossipPartner(addr, occupant); err != nil {
+			conn.Close()
+			return nil, err
+		}
+		return conn, nil
+	}
+}
+
 // accepting returns a function that waits for the next incoming stream of the given kind.
 func (n *Node) accepting(kind wire.Kind) func(context.Context) (net.Conn, error) {
 	return func(ctx context.Context) (net.Conn, error) {

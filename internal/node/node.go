@@ -36,6 +36,7 @@ type Config struct {
 	Setup       backend.OwnSetup
 	Listener    net.Listener
 	Packets     net.PacketConn // nil: gossip's packets go over streams
+	PacketAddr  string         // the IP:port that peers send packets to; "": that of Addr
 	Dial        func(ctx context.Context, addr string) (net.Conn, error)
 	Full        func() error     // returns why this process can open no more streams; nil if it can
 	Credentials *tls.Credentials // nil: streams are not encrypted
@@ -123,10 +124,11 @@ func Start(cfg Config) (_ *Node, err error) {
 		Listener: cfg.Listener, Dial: peers.TrackConnects(cfg.Dial), Self: n.hello, Admit: n.admit, OnHandshake: n.HeldLocks.Note,
 		Secure: n.securing(), Lag: &n.Peers.Lag, Spawner: cfg.Spawner, Logger: cfg.Logger,
 	})
+	gossipStarted := make(chan struct{})
 	gc := gossip.Config{
 		Self: n.Meta(), Stored: n.Identity.ServerID(), Group: cfg.Group, Packets: cfg.Packets, Spawner: cfg.Spawner, Logger: cfg.Logger,
 		Seeds: n.Peers.LookUpSeeds, Remembered: n.Peers.Remembered, Resolver: cfg.Resolver, Lag: &n.Peers.Lag,
-		Dial: n.dialing(wire.KindGossip), Accept: n.accepting(wire.KindGossip), Rejected: n.mux.NoteRejectedGossip,
+		Advertise: cfg.PacketAddr, Dial: n.dialingGossip(gossipStarted), Accept: n.accepting(wire.KindGossip), Rejected: n.mux.NoteRejectedGossip,
 		PacketStreams: gossip.PacketStreams{Local: cfg.Listener.Addr(), Dial: n.dialing(wire.KindPacket), Accept: n.accepting(wire.KindPacket)},
 	}
 	if cfg.Credentials != nil {
@@ -137,6 +139,7 @@ func Start(cfg Config) (_ *Node, err error) {
 		return nil, err
 	}
 	n.Peers.Gossip = n.Gossip
+	close(gossipStarted)
 	n.Go(n.acceptCalls) // all of them end with n.ctx
 	n.Go(n.Driver.Run)
 	n.Go(n.Witness.Watch)

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -19,7 +18,10 @@ func (n *Node) JoinProgress() string {
 			}
 		}
 	}
-	reason := cmp.Or(n.Dashboard.Waiting(), fmt.Sprintf("this process waits for a session from the leader %q", n.Peers.Leader()))
+	reason := n.Dashboard.Waiting()
+	if reason == "" {
+		reason = n.Dashboard.WithNetworkFault(fmt.Errorf("this process waits for a session from the leader %q", n.Peers.Leader())).Error()
+	}
 	if n.Identity.Open() { // after a rejection, the voters of a stored cluster only seem to be missing
 		return strings.Join(append(parts, reason), "; ")
 	}

@@ -17,7 +17,8 @@ type addressBook struct {
 
 type addressEntry struct {
 	wire.Peer
-	at uint64 // the value of addressBook.updates at the last update
+	at    uint64 // the value of addressBook.updates at the last update
+	taken bool   // see Peers.NoteTaken
 }
 
 // learn records the address of server. It keeps the known name if p has none.
@@ -30,7 +31,7 @@ func (b *addressBook) learn(server wire.UUID, p wire.Peer) {
 	if b.entries == nil {
 		b.entries = make(map[wire.UUID]addressEntry)
 	}
-	b.entries[server] = addressEntry{p, b.updates}
+	b.entries[server] = addressEntry{Peer: p, at: b.updates}
 	if len(b.entries) <= wire.MaxPeers {
 		return
 	}
@@ -112,12 +113,47 @@ func (ps *Peers) Remembered() []string {
 	defer ps.mu.Unlock()
 	var out []string
 	for _, p := range ps.addrs.entries {
-		if p.Addr != ps.cfg.Addr && !slices.Contains(out, p.Addr) {
+		if p.Addr != ps.cfg.Addr && !p.taken && !slices.Contains(out, p.Addr) {
 			out = append(out, p.Addr)
 		}
 	}
 	slices.Sort(out)
 	return out
+}
+
+// Remembers reports whether an address of server is remembered.
+func (ps *Peers) Remembers(server wire.UUID) bool {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	_, known := ps.addrs.entries[server]
+	return known
+}
+
+// RemembersPeer reports whether a server is remembered with the name and the address of p.
+func (ps *Peers) RemembersPeer(p wire.Peer) bool {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	for _, e := range ps.addrs.entries {
+		if e.Peer == p {
+			return true
+		}
+	}
+	return false
+}
+
+// NoteTaken removes addr from Remembered, because another service has it now. It reports whether
+// addr was remembered. AddrOf still returns it, because a dial that names its server is safe.
+func (ps *Peers) NoteTaken(addr string) (wasRemembered bool) {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	for server, e := range ps.addrs.entries {
+		if e.Addr == addr && !e.taken {
+			e.taken = true
+			ps.addrs.entries[server] = e
+			wasRemembered = true
+		}
+	}
+	return wasRemembered
 }
 
 // NoteAddresses records the addresses of the live servers of this cluster that run Raft.

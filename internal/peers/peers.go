@@ -65,6 +65,7 @@ type Peers struct {
 	logger     *slog.Logger
 	host       Host
 	listing    atomic.Pointer[datedListing] // nil before the first lookup
+	stalledAt  atomic.Pointer[time.Time]    // see StreamsStall
 	list       leaderList
 	linkedOnce atomic.Bool                // the session has been connected to a leader
 	linked     atomic.Pointer[RemoteLink] // the session's link, if the leader is another process

@@ -52,7 +52,7 @@ var forbidden = []struct {
 	{"one port", "net.ListenConfig", []string{"internal/transport/mux/network.go"}},
 	{"one port", "net.Dialer", []string{"internal/transport/mux/network.go"}},
 	// This call only queries the routing table and sends nothing.
-	{"one port", "net.Dial", []string{"internal/transport/discovery/machine.go"}},
+	{"one port", "net.Dial", []string{"internal/transport/discovery/route.go"}},
 	{"one port", "net.DialTimeout", nil},
 	{"the application's process", "signal.Notify", []string{"cmd/distlock/run.go", "cmd/distlock/supervisor_unix.go"}},
 	{"the application's process", "signal.NotifyContext", []string{"cluster.go"}},

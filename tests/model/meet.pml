@@ -2,13 +2,18 @@
 
    Each leader compares its own cluster with the other leader's last claim. A claim takes any time
    and may be out of date, because a cluster may grant its first lock meanwhile. A leader repeats
-   its claim until it has arrived. So every run is finite, and init checks its last state. */
+   its claim until it has arrived. So every run is finite, and init checks its last state.
+
+   With LISTS, a leader may not list the other cluster, and may have a lease of its own witness.
+   Each list has stayed the same for so long that it is not out of date. */
 
 bit oldBuild[2]; /* the leader cannot yield */
 bit granted[2];
 bit successor[2]; /* the cluster names the other one as its predecessor */
 bit durable[2];
 bit later[2];    /* the bootstrap time; the cluster's number is its ID */
+bit lists[2] = 1; /* the leader lists a process of the other cluster */
+bit leased[2];
 
 #define RUNS       0
 #define YIELDS     1 /* the leader has decided, and the end is not committed yet */
@@ -34,7 +39,20 @@ bit failed;             /* a cluster has lost its majority */
 #define mayGrant(c) (state[c] == RUNS)
 #endif
 
-bit oneRemains = true, notBothYield = true;
+#define oneService (lists[0] || lists[1] || successor[0] || successor[1])
+#define ignores(c) (leased[c] && !lists[c])
+
+#if defined(ADDRESS_JOINS)
+#define yields(c) (heard[c] > rank(c) && !ignores(c))
+#elif defined(LEASED_YIELDS)
+#define yields(c) (heard[c] > rank(c) && oneService)
+#elif defined(WINNER_STAYS)
+#define yields(c) (heard[c] > rank(c) && oneService && !ignores(c))
+#else
+#define yields(c) (heard[c] > rank(c) && oneService && !ignores(c) || heard[c] && ignores(1 - c) && lists[c])
+#endif
+
+bit oneRemains = true, notBothYield = true, servicesStayApart = true, leasedStays = true;
 
 proctype cluster(bit c) {
 end:
@@ -43,7 +61,7 @@ end:
   :: d_step { state[c] <= YIELDS && sent[1 - c] != rank(c) -> sent[1 - c] = rank(c) }
   :: d_step { heard[c] != sent[c] -> heard[c] = sent[c] }
 #ifndef NO_YIELD
-  :: d_step { state[c] == RUNS && !oldBuild[c] && heard[c] > rank(c) -> state[c] = YIELDS }
+  :: d_step { state[c] == RUNS && !oldBuild[c] && yields(c) -> state[c] = YIELDS }
 #endif
   :: d_step { state[c] == YIELDS -> state[c] = ENDED }
   :: d_step { state[c] <= YIELDS && !durable[c] && !failed -> state[c] = LEADERLESS; failed = true }
@@ -51,7 +69,7 @@ end:
 #ifdef LEADERLESS_STAY
        state[c] == ENDED &&
 #endif
-       state[c] >= ENDED && members[c] > 0 && state[1 - c] <= YIELDS ->
+       oneService && state[c] >= ENDED && members[c] > 0 && state[1 - c] <= YIELDS ->
        members[c]--; members[1 - c]++
      }
   od
@@ -66,7 +84,12 @@ inline choose(x) {
 
 init {
   atomic {
-    atMostOne(oldBuild); atMostOne(successor); atMostOne(later);
+#ifdef LISTS
+    choose(lists[0]); choose(lists[1]); choose(leased[0]); choose(leased[1]);
+#else
+    atMostOne(oldBuild);
+#endif
+    atMostOne(successor); atMostOne(later);
     choose(durable[0]); choose(durable[1]);
     run cluster(0); run cluster(1)
   }
@@ -74,12 +97,16 @@ init {
   atomic {
     notBothYield = (state[0] != ENDED || state[1] != ENDED);
     assert(notBothYield);
+    servicesStayApart = (oneService || state[0] != ENDED && state[1] != ENDED);
+    assert(servicesStayApart);
+    leasedStays = !(ignores(0) && state[0] == ENDED || ignores(1) && state[1] == ENDED);
+    assert(leasedStays);
     if
-    :: state[0] == RUNS || state[1] == RUNS ->
+    :: (state[0] == RUNS || state[1] == RUNS) && (lists[0] || lists[1]) ->
        oneRemains = (state[0] == RUNS && members[0] == 4 || state[1] == RUNS && members[1] == 4);
        assert(oneRemains);
        printf("reached: one cluster has all members\n")
-    :: else -> skip /* The winner has lost its majority, which is a case for recovery. */
+    :: else -> skip /* Nobody lists the other, or the winner has lost its majority and recovers. */
     fi
   }
 }

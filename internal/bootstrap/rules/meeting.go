@@ -16,15 +16,52 @@ type Summary struct {
 	Durable      bool
 	Bootstrapped int64 // µs since 1970
 	LastFence    uint64
+	Leased       bool // it has a live lease of its witness
+	Tie          Tie  // to the other cluster
 
 	Leader wire.UUID
 	wire.Peer
 }
 
-// Beats reports whether the cluster of s continues when it meets that of o. The first difference
-// decides.
+// EndsFor reports whether the cluster of s ends when it meets that of o. At most one of the two
+// does. Both go on if they may be two services with one Group, which have met at a reused address.
+func (s Summary) EndsFor(o Summary) bool {
+	switch {
+	case s.ignoresOther():
+		return false
+	case s.Beats(o):
+		// The loser may stay, and then the winner ends in its place. The wait gives the loser time to
+		// look its own list up again.
+		return o.ignoresOther() && s.Tie == LongListed
+	case s.Tie == UnknownTie, o.Tie == UnknownTie, s.succeeds(o), o.succeeds(s):
+		return true
+	}
+	listEachOther := min(s.Tie, o.Tie) >= NewlyListed
+	if hasMuchToLose := s.Granted || s.Leased; hasMuchToLose {
+		return listEachOther || max(s.Tie, o.Tie) >= ListedAsFixed
+	}
+	return max(s.Tie, o.Tie) >= NewlyListed
+}
+
+// OfLoneProcess returns s for a cluster of one process that has neither Peers nor Discover. Its
+// lease does not protect it from a cluster that lists it. Otherwise one new process with a wrong
+// witness would end the cluster of its whole service.
+func (s Summary) OfLoneProcess() Summary {
+	if s.Leased {
+		s.Tie = NewlyListed
+	}
+	return s
+}
+
+// ignoresOther reports whether the witness of s calls it the only cluster of its deployment, and
+// its list does not contradict that.
+func (s Summary) ignoresOther() bool { return s.Leased && s.Tie == Unlisted }
+
+func (s Summary) succeeds(o Summary) bool { return slices.Contains(s.Predecessors, o.Cluster) }
+
+// Beats reports whether the cluster of s ranks above that of o. The first difference decides.
 func (s Summary) Beats(o Summary) bool {
-	succeeds, precedes := slices.Contains(s.Predecessors, o.Cluster), slices.Contains(o.Predecessors, s.Cluster)
+	succeeds, precedes := s.succeeds(o), o.succeeds(s)
 	switch {
 	case s.CannotEnd != o.CannotEnd:
 		return s.CannotEnd

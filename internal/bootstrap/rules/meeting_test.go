@@ -44,3 +44,35 @@ func TestFirstDifferenceDecidesAMeeting(t *testing.T) {
 		}
 	}
 }
+
+func TestListsAndLeasesDecideWhetherAClusterEnds(t *testing.T) {
+	var kinds []Summary
+	for tie := Unlisted; tie <= LongListed; tie++ {
+		kinds = append(kinds, Summary{Granted: true, Tie: tie}, Summary{Granted: true, Tie: tie, Leased: true})
+	}
+	for _, older := range kinds {
+		for _, younger := range kinds {
+			younger.Bootstrapped = 1
+			olderEnds, youngerEnds := older.EndsFor(younger), younger.EndsFor(older)
+			weak, strong := min(older.Tie, younger.Tie), max(older.Tie, younger.Tie)
+			for fault, found := range map[string]bool{
+				"both end":                    olderEnds && youngerEnds,
+				"a lease is ignored":          olderEnds && older.ignoresOther() || youngerEnds && younger.ignoresOther(),
+				"an outdated list ends one":   weak == Unlisted && strong <= NewlyListed && (olderEnds || youngerEnds),
+				"a lasting list ends none":    strong == LongListed && !olderEnds && !youngerEnds,
+				"two lists leave the younger": weak >= NewlyListed && !youngerEnds,
+			} {
+				if found {
+					t.Errorf("%s: %+v meets %+v", fault, older, younger)
+				}
+			}
+		}
+	}
+	// The leader of an earlier release ends exactly if it is beaten.
+	for _, s := range kinds {
+		beaten, beating := Summary{}, Summary{Granted: true, Durable: true}
+		if s.EndsFor(beaten) || !beaten.EndsFor(s) || beating.EndsFor(s) || s.EndsFor(beating) == s.ignoresOther() {
+			t.Errorf("%+v disagrees with an earlier release", s)
+		}
+	}
+}

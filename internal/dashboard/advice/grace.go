@@ -30,7 +30,7 @@ func DelayByWitness(err error) string { return raftfsm.GracePeriodText + ": " + 
 // Meeting says what follows from a meeting of the own cluster with another one.
 func Meeting(own, other rules.Summary) string {
 	outcome := "this cluster ends, all its locks are lost, and its processes join the other one"
-	if own.Beats(other) {
+	if other.EndsFor(own) {
 		outcome = "the other cluster ends, and its processes join this one"
 	}
 	if own.BothMayHaveGranted(other) {

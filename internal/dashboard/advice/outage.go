@@ -39,7 +39,7 @@ func (p Process) BeforeOpening() Outage {
 
 // Advise adds the next step to o, and marks the voters that only seem to be missing.
 func (p Process) Advise(o *Outage) {
-	o.Advice = p.nextStep(*o)
+	o.Advice = join(p.NetworkFault(), p.nextStep(*o))
 	if !o.Durable && p.witnessDecides() { // the witness ends the outage
 		return
 	}
@@ -75,7 +75,7 @@ func (p Process) NoLeader(o Outage) string {
 	case len(o.Missing) == 0 && o.WitnessDown: // this process has yet to read the witness itself
 		return join(text, "a voter reports that its calls of the witness fail")
 	case len(o.Missing) == 0:
-		return text
+		return join(text, p.NetworkFault())
 	}
 	return join(text, "missing voters: "+o.NameMissing(diagnose.Missing.String), o.Advice)
 }

@@ -23,6 +23,8 @@ type Process struct {
 	Expect    int
 	Alone     bool // it has no Peers and no Discover
 	OnlyLocal bool // Peers names other machines, but they cannot reach Addr
+	Unreached bool // it reaches others, but no packet has ever arrived at Addr
+	Stalls    bool // it has never had a leader, and its connections open but get no answer
 
 	HasCluster, Open bool
 	ExpectsLogs      bool // missing voters can return with their logs
@@ -56,9 +58,9 @@ func (p Process) NoCluster() string {
 	case waitsForWitness && p.OnlyLocal:
 		return join(p.witnessText(), p.wrongAddress())
 	case waitsForWitness:
-		return join(rejections.advice(), p.witnessText())
+		return join(rejections.advice(), p.witnessText(), p.NetworkFault())
 	}
-	return join(rejections.advice(), Founding(p.Founding), p.wrongAddress(), p.missingAddresses(len(rejections) > 0))
+	return join(rejections.advice(), Founding(p.Founding), p.NetworkFault(), p.missingAddresses(len(rejections) > 0))
 }
 
 // seesTooFew reports whether the process has no cluster, and too few others to found one. That does
@@ -66,25 +68,6 @@ func (p Process) NoCluster() string {
 func (p Process) seesTooFew() bool {
 	needsFounders := !p.HasCluster && !p.witnessDecides()
 	return needsFounders && p.GossipSize < p.Expect && p.Roll.Answering() < p.GossipSize
-}
-
-// wrongAddress says why other processes may not find or reach this one, or returns "".
-func (p Process) wrongAddress() string {
-	roll := p.Roll
-	isStuck := roll.Answering() > 0 && len(roll.Others) == 0 && p.WaitedFor >= stuckAfter
-	setAdvertise := "this process announces " + p.Addr + ": if its peers cannot reach that address, set Advertise"
-	switch {
-	case p.OnlyLocal:
-		return "other machines cannot reach " + p.Addr + ": set Bind"
-	case p.Alone && p.seesTooFew():
-		return "this process has no Peers: set Peers or Discover"
-	case !isStuck || p.ListsOwnAddr:
-	case roll.Alias != "":
-		return setAdvertise + " to " + roll.Alias
-	case roll.Answering()+1 >= p.Expect && roll.Obstacle() == rules.NoObstacle:
-		return setAdvertise
-	}
-	return ""
 }
 
 // missingAddresses names the listed addresses that a process without a cluster waits for, with

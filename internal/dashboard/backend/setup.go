@@ -84,6 +84,7 @@ func (r *recorder) setupOf(term *leader.Term, now time.Time) diagnose.Setup {
 		// written the witness's record.
 		Witness: w.InUse || w.Timeout > 0 && state.InGracePeriod(),
 	}
+	s.UDPBlocked = r.peers.Gossip.UDPBlocked()
 	s.Fixed, s.Misdirected = r.bootstrap.listedAddresses()
 	unlisted, machines := make(map[wire.UUID]time.Time), make(map[string][]string)
 	for server := range voters {

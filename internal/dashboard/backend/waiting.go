@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/godistlock/distlock/internal/dashboard/advice"
@@ -28,6 +29,15 @@ func (b *Backend) Waiting() string {
 	return p.NoLeader(o)
 }
 
+// WithNetworkFault adds a suspected fault of the network to err, which says what a process with a
+// known leader waits for.
+func (b *Backend) WithNetworkFault(err error) error {
+	if fault := b.gatherProcess().NetworkFault(); fault != "" {
+		return fmt.Errorf("%w; %s", err, fault)
+	}
+	return err
+}
+
 // SetRefusal records why the leader refuses a session for now; "" if it does not.
 func (b *Backend) SetRefusal(text string) { b.refusal.Store(&text) }
 
@@ -40,7 +50,8 @@ func (b *Backend) gatherProcess() advice.Process {
 		Clock: advice.Clock{Now: time.Now(), Wall: b.cfg.Hooks.Now()},
 		Addr:  b.cfg.Addr, Dir: b.cfg.Dir, Expect: b.cfg.Expect, Alone: b.cfg.Alone, OnlyLocal: b.cfg.OnlyLocal,
 		HasCluster: !id.Cluster.IsZero(), Open: id.Open, ExpectsLogs: parts.Durability.ExpectsLogs(), DiskHangs: parts.LocalRaft.DiskHangs(),
-		Listed: listing.Addrs, Rejections: b.recentRejections(),
+		Listed: listing.Addrs, ListsOwnAddr: parts.RollCalls.ListsSelf(), Rejections: b.recentRejections(),
+		Unreached: b.peers.Gossip.Unreached(), Stalls: !b.peers.EverConnected() && b.peers.StreamsStall(),
 	}
 	if lost := parts.Contact.LeaderLostAt(); !lost.IsZero() {
 		p.WaitedFor = time.Since(lost)
@@ -52,7 +63,7 @@ func (b *Backend) gatherProcess() advice.Process {
 	if p.Open {
 		return p
 	}
-	p.Founding, p.Roll, p.ListsOwnAddr = parts.Driver.Wait(), parts.RollCalls.Latest(), parts.RollCalls.ListsSelf()
+	p.Founding, p.Roll = parts.Driver.Wait(), parts.RollCalls.Latest()
 	p.GossipSize, p.LiveAddrs = b.peers.Gossip.Size(), make(map[string]bool)
 	for addr, m := range gossip.LatestByAddr(b.peers.Gossip.Members()) {
 		p.LiveAddrs[addr] = gossip.IsLive(m)

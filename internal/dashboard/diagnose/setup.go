@@ -13,6 +13,7 @@ type Setup struct {
 	Together    []string // the largest group of voters on one machine
 	Misdirected []string // listed addresses at which another program answers
 	Witness     bool     // the witness keeps the cluster from splitting
+	UDPBlocked  bool     // probes of the leader fail over UDP, and work over TCP
 	Durable     bool
 	Loopback    bool // other machines cannot reach the process, so only NoPeers is set
 }
@@ -20,7 +21,7 @@ type Setup struct {
 // riskHeadlines continues the headline, for each ID of Risks.
 var riskHeadlines = map[string]string{
 	"unlisted": "the cluster could split", "expect": "the cluster could split", "no-peers": "this process has no peers and runs alone",
-	"other-program": "a listed address is wrong", "one-machine": "most voters share a machine",
+	"other-program": "a listed address is wrong", "one-machine": "most voters share a machine", "udp": "UDP is blocked",
 }
 
 // RunsAlone reports whether the cluster is one process that cannot find others. s may be nil.
@@ -60,6 +61,10 @@ func (s *Setup) Risks() (all []Finding) {
 	if s.Voters > 2 && len(s.Together) > s.Voters/2 {
 		add("one-machine", "The voters "+Names(s.Together)+" share a machine. If it fails, "+outage(s.Witness && !s.Durable),
 			"Run processes that may vote on more machines, and give those of one machine the same Zone. The leader then moves the votes.")
+	}
+	if s.UDPBlocked {
+		add("udp", "UDP is blocked between the leader and other processes, so they hear of changes later.",
+			"Let UDP through on the same port as TCP. If it is open, check Advertise of the leader.")
 	}
 	return all
 }

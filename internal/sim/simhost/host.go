@@ -37,6 +37,7 @@ func (h Host) Machine() discovery.Machine {
 			return nil, &net.DNSError{Err: "no such host", Name: host, IsNotFound: true}
 		},
 		Outgoing:   func() (netip.Addr, error) { return ip, nil },
+		Route:      func(netip.Addr) (netip.Addr, error) { return ip, nil },
 		Interfaces: func() ([]netip.Addr, error) { return []netip.Addr{ip}, nil },
 	}
 }

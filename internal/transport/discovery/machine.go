@@ -14,6 +14,8 @@ type Machine struct {
 	Lookup func(ctx context.Context, host string) ([]netip.Addr, error) // resolves a host name
 	// Outgoing returns the source address of the default route.
 	Outgoing func() (netip.Addr, error)
+	// Route returns the source address of the route to an address.
+	Route func(to netip.Addr) (netip.Addr, error)
 	// Interfaces returns the addresses of all interfaces that are up.
 	Interfaces func() ([]netip.Addr, error)
 }
@@ -123,22 +125,17 @@ func ThisMachine() Machine {
 			return net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 		},
 		Outgoing:   outgoing,
+		Route:      route,
 		Interfaces: interfaces,
 	}
 }
 
-// outgoing queries the routing table: connecting a UDP socket chooses its local address and sends
-// nothing. The remote addresses are reserved for documentation.
+// outgoing returns the source of the route to an address that is reserved for documentation.
 func outgoing() (netip.Addr, error) {
-	c, err := net.Dial("udp4", "192.0.2.1:9")
-	if err != nil {
-		c, err = net.Dial("udp6", "[2001:db8::1]:9")
+	if ip, err := route(netip.MustParseAddr("192.0.2.1")); err == nil {
+		return ip, nil
 	}
-	if err != nil {
-		return netip.Addr{}, err
-	}
-	defer func() { _ = c.Close() }()
-	return c.LocalAddr().(*net.UDPAddr).AddrPort().Addr(), nil
+	return route(netip.MustParseAddr("2001:db8::1"))
 }
 
 func interfaces() ([]netip.Addr, error) {

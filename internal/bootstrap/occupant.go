@@ -1,0 +1,64 @@
+package bootstrap
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/godistlock/distlock/internal/bootstrap/rules"
+	"github.com/godistlock/distlock/internal/bootstrap/witness"
+	"github.com/godistlock/distlock/internal/gossip"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// This file gathers what is known of the process at an address. rules/occupant.go judges it.
+
+var errNotRelated = errors.New("the process at this address is neither listed nor known")
+
+// CheckGossipPartner returns an error if this process must not exchange members with p, which has
+// answered at addr. Gossip must have started.
+func (dr *Driver) CheckGossipPartner(addr string, p wire.Welcome) error {
+	if isFellow := !p.Cluster.IsZero() && p.Cluster == dr.identity.ClusterID(); isFellow {
+		return nil // the usual case needs no search through a fleet
+	}
+	if relation := dr.recognize(addr, p); relation != rules.Related {
+		return errNotRelated
+	}
+	return nil
+}
+
+// recognize judges p, which has answered at addr. If an unrelated cluster has the address, this
+// process stops looking there, because each handshake extends the grace period of a new cluster.
+func (dr *Driver) recognize(addr string, p wire.Welcome) rules.Relation {
+	o := dr.gatherOccupant(addr, p)
+	relation := o.Relation()
+	if relation != rules.Unrelated || !o.HasCluster {
+		return relation
+	}
+	if isNews := dr.peers.NoteTaken(addr); isNews {
+		dr.cfg.Logger.Warn("another cluster with this Group has the address of an earlier member: it is not listed, so this process ignores it; "+
+			"give each service its own Group and Secret", "member", p.Name, "addr", addr)
+	}
+	return relation
+}
+
+func (dr *Driver) gatherOccupant(addr string, p wire.Welcome) rules.Occupant {
+	listing, listedAt := dr.peers.Listing()
+	var record witness.Record
+	seeksLeader := !dr.peers.EverConnected() || !dr.contact.LeaderLostAt().IsZero()
+	if seeksLeader { // otherwise the last read may be days old
+		record = dr.witness.lastSeen().Record
+	}
+	isCurrent := p.Cluster == dr.identity.ClusterID() || p.Cluster == record.User()
+	return rules.Occupant{
+		Listed:         slices.Contains(listing.Addrs, addr),
+		KnownCluster:   !p.Cluster.IsZero() && (isCurrent || dr.ended.HasEnded(p.Cluster)),
+		KnownProcess:   dr.peers.Remembers(p.Server) || hasInstance(dr.peers.Gossip.Members(), p.Instance),
+		InConflict:     slices.ContainsFunc(dr.peers.Gossip.Conflicts(), func(m gossip.Member) bool { return m.Cluster == p.Cluster }),
+		HasCluster:     !p.Cluster.IsZero(),
+		RememberedName: dr.peers.RemembersPeer(wire.Peer{Name: p.Name, Addr: addr}),
+		RecordedName:   slices.ContainsFunc(record.Servers, func(s witness.Server) bool { return s.Name == p.Name && s.Addr == addr }),
+		HasWitness:     dr.cfg.Witness != nil,
+		UnknownList:    !dr.cfg.Alone && (listedAt.IsZero() || len(listing.Unknown) > 0),
+		FixedList:      dr.cfg.Alone || len(listing.Addrs) > 0 && len(listing.Fixed) == len(listing.Addrs),
+	}
+}

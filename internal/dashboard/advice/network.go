@@ -1,0 +1,44 @@
+package advice
+
+import (
+	"net/netip"
+
+	"github.com/godistlock/distlock/internal/bootstrap/rules"
+)
+
+// NetworkFault says why this process and the others may not reach each other, or returns "". Such a
+// fault can cause every kind of wait.
+func (p Process) NetworkFault() string {
+	var stalls string
+	if p.Stalls {
+		stalls = "connections open and then stall: unless the other processes are paused or overloaded, " +
+			"the network drops large packets, so check its MTU"
+	}
+	return join(p.wrongAddress(), stalls)
+}
+
+// wrongAddress says why other processes may not find or reach this one, or returns "".
+func (p Process) wrongAddress() string {
+	roll := p.Roll
+	isStuck := roll.Answering() > 0 && len(roll.Others) == 0 && p.WaitedFor >= stuckAfter
+	setAdvertise := "this process announces " + p.Addr + ": if its peers cannot reach that address, set Advertise"
+	alias, err := netip.ParseAddrPort(roll.Alias)
+	hasAlias := err == nil && !alias.Addr().IsLoopback() // a machine's own name often means 127.0.1.1
+	if hasAlias {
+		setAdvertise += " to " + roll.Alias
+	}
+	switch {
+	case p.OnlyLocal && !p.Open:
+		return "other machines cannot reach " + p.Addr + ": set Bind"
+	case p.Unreached && p.ListsOwnAddr:
+		return "no packet has arrived at " + p.Addr + ": let TCP and UDP of the port pass"
+	case p.Unreached:
+		return setAdvertise + "; no packet has arrived there, so otherwise UDP is blocked"
+	case p.Alone && p.seesTooFew():
+		return "this process has no Peers: set Peers or Discover"
+	case !isStuck || p.ListsOwnAddr:
+	case hasAlias, roll.Answering()+1 >= p.Expect && roll.Obstacle() == rules.NoObstacle:
+		return setAdvertise
+	}
+	return ""
+}

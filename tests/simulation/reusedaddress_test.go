@@ -1,0 +1,140 @@
+package simulation_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/distlocktest"
+	"github.com/godistlock/distlock/internal/bootstrap/rules"
+)
+
+// In these tests two services have one Group, and each lists only its own processes.
+
+// listedService is the processes of one service. Its last member holds a lock.
+type listedService struct {
+	members []*member
+	listed  *directory
+	held    *distlock.Lock
+}
+
+// startService starts three processes, with a witness of their own if witnessed is true.
+func (w *world) startService(witnessed bool) *listedService {
+	s := &listedService{members: []*member{w.newMember(), w.newMember(), w.newMember()}}
+	s.listed = discover(s.members)
+	s.listed.list(s.members...)
+	if witnessed {
+		store := distlocktest.NewWitness()
+		for _, m := range s.members {
+			m.cfg.Witness = store
+		}
+	}
+	w.startVoters(len(w.members))
+	s.held = s.members[2].lock("mailer")
+	time.Sleep(6 * time.Second) // the members note each other's addresses
+	return s
+}
+
+// inherit starts a process of s at the address of the stopped member old, and with its name.
+func (s *listedService) inherit(old *member) *member {
+	heir := old.w.newMember()
+	unused := heir.ip
+	heir.moveTo(old.ip)
+	old.moveTo(unused) // the sockets at an address count for its member
+	heir.cfg.Name = old.cfg.Name
+	s.admit(heir)
+	return heir
+}
+
+// admit starts m as a further process of s.
+func (s *listedService) admit(m *member) {
+	m.cfg.Witness, m.cfg.Discover = s.members[0].cfg.Witness, s.listed.lookUp
+	s.members = append(s.members, m)
+	s.listed.list(s.members...)
+	m.w.succeeds(m.join(m.w.until(time.Minute)))
+}
+
+func (w *world) wantUndisturbed(services ...*listedService) {
+	w.t.Helper()
+	for _, s := range services {
+		w.succeeds(s.held.Err())
+		for _, m := range s.members {
+			if m.cluster() != nil && m.clusterID() != s.members[2].clusterID() {
+				w.errorf("%s has left the cluster of its service", m.cfg.Name)
+			}
+		}
+	}
+}
+
+// withTwoServices runs f with and without witnesses. Staging is older, and so would win a meeting.
+func withTwoServices(t *testing.T, f func(w *world, staging, production *listedService)) {
+	for _, witnessed := range []bool{false, true} {
+		t.Run(fmt.Sprint("witness=", witnessed), func(t *testing.T) {
+			virtual(t, 1, func(w *world) { f(w, w.startService(witnessed), w.startService(witnessed)) })
+		})
+	}
+}
+
+func TestVirtualAnOldAddressJoinsNoServices(t *testing.T) {
+	withTwoServices(t, func(w *world, staging, production *listedService) {
+		old := production.members[0]
+		w.succeeds(old.cluster().Leave(w.until(time.Minute)))
+		old.crash()
+		production.listed.list(production.members[1:]...)
+		time.Sleep(50 * time.Second)
+		staging.inherit(old)
+		time.Sleep(50 * time.Second)
+		w.wantUndisturbed(staging, production)
+		w.wantLogged("has the address of an earlier member")
+		for _, m := range w.running() {
+			if conflicts := m.cluster().Status().Conflicts; len(conflicts) > 0 {
+				w.errorf("%s reports the conflicts %v", m.cfg.Name, conflicts)
+			}
+		}
+	})
+}
+
+func TestVirtualAnOutdatedListJoinsNoServices(t *testing.T) {
+	withTwoServices(t, func(w *world, staging, production *listedService) {
+		production.listed.list(append(production.members, staging.members[0])...)
+		time.Sleep(rules.StaleFor / 2)
+		production.listed.list(production.members...)
+		time.Sleep(rules.StaleFor)
+		w.wantUndisturbed(staging, production)
+		w.wantLogged("two clusters with one Group stay apart")
+	})
+}
+
+// A list that keeps a process of the other cluster shows that both are one deployment. The older
+// cluster wins, unless the younger one has a lease and does not list it.
+func TestVirtualALastingListEndsOneCluster(t *testing.T) {
+	withTwoServices(t, func(w *world, older, younger *listedService) {
+		winner, loser := older, younger
+		if younger.members[0].cfg.Witness != nil {
+			winner, loser = younger, older
+		}
+		older.listed.list(append(older.members, younger.members[0])...)
+		w.within(rules.StaleFor+15*time.Second, "one cluster ends", func() bool { return loser.held.Err() != nil })
+		time.Sleep(10 * time.Second)
+		w.wantUndisturbed(winner)
+		if winner == older {
+			w.awaitCluster(10*time.Second, older.members[0].clusterID())
+		}
+	})
+}
+
+func TestVirtualAnOldAddressDelaysNoTakeover(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		staging, production := w.startService(true), w.startService(true)
+		for _, m := range production.members {
+			m.crash()
+		}
+		staging.inherit(production.members[0])
+		production.members = production.members[1:]
+		next := w.newMember()
+		production.admit(next)
+		next.lock("mailer")
+		w.wantUndisturbed(staging)
+	})
+}
