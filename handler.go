@@ -51,7 +51,7 @@ func (c *Cluster) newHandler() http.Handler {
 		Status:   func() any { return c.Status() },
 		Live:     c.stopped,
 		Ready:    c.checkReady,
-		Started:  c.checkStarted,
+		Started:  c.awaitStarted,
 		Operator: c.settings.Operator,
 		Force: func(ctx context.Context, operator, key string, fence uint64) error {
 			return c.node.Dashboard.Force(ctx, c.sessions.Revoke, operator, key, fence)
@@ -76,7 +76,32 @@ func (c *Cluster) checkReady(ctx context.Context) error {
 	return nil
 }
 
-// checkStarted is the check of startupz.
+const (
+	// startupWait is how long startupz waits before it fails. A probe comes at most once a second, so
+	// an early failure would delay each step of an update. A kubelet waits for a second by default.
+	startupWait = 900 * time.Millisecond
+	// startupRetry is the pause between its checks. Each may cost the leader a commit.
+	startupRetry = 50 * time.Millisecond
+)
+
+// awaitStarted is the check of startupz.
+func (c *Cluster) awaitStarted(ctx context.Context) error {
+	for began := time.Now(); ; {
+		err := c.checkStarted(ctx)
+		if err == nil || c.draining.Load() || time.Since(began) >= startupWait {
+			return err
+		}
+		select {
+		case <-time.After(startupRetry):
+		case <-c.leaving.Done():
+			return err
+		case <-ctx.Done():
+			return err
+		}
+	}
+}
+
+// checkStarted returns nil if the application may serve now.
 func (c *Cluster) checkStarted(ctx context.Context) error {
 	switch {
 	case c.stopped() != nil:

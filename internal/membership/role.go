@@ -22,6 +22,8 @@ const (
 	// riskFor is how long a silent voter keeps new processes from being ready. The voter is replaced
 	// within LostAfter, if a candidate exists.
 	riskFor = 2 * LostAfter
+	// cachedPerMember is far more than one member adds to the time for a plan.
+	cachedPerMember = 2 * time.Millisecond
 )
 
 // SilentReplicaAfter is how long a voter or standby hears from no leader before it asks whether it
@@ -107,8 +109,8 @@ func roleText(s planner.Suffrage) string {
 	return "client"
 }
 
-// plannedRoles returns the planned roles. It caches them for reconcileInterval while the
-// configuration is unchanged, because many processes ask in a large cluster.
+// plannedRoles returns the planned roles. It caches them while the configuration is unchanged,
+// because many processes ask in a large cluster. In a small one, a new process should not wait.
 func (mg *Manager) plannedRoles(term *leader.Term) (plannedRoles, error) {
 	ts := mg.stateOf(term)
 	ts.plannedMu.Lock()
@@ -117,7 +119,8 @@ func (mg *Manager) plannedRoles(term *leader.Term) (plannedRoles, error) {
 	if err != nil {
 		return plannedRoles{}, err
 	}
-	if p := ts.plannedRoles; time.Since(p.at) < reconcileInterval && slices.Equal(p.of, conf.Servers) {
+	cachedFor := min(time.Duration(len(ts.plannedRoles.servers))*cachedPerMember, reconcileInterval)
+	if p := ts.plannedRoles; time.Since(p.at) < cachedFor && slices.Equal(p.of, conf.Servers) {
 		return p, nil
 	}
 	v := mg.situation(term, conf, index)
