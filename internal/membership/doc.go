@@ -18,10 +18,10 @@
 //
 // Silent voters (silence.go). The leader judges servers by their replies to Raft, so the loss of
 // all UDP costs no vote. A voter in memory never returns with its log once it has died, so waiting
-// for it gains nothing. After about a second of silence, the leader promotes a listed standby that
-// has just answered, and demotes the voter. A silent nonvoter counts as no standby. It is removed
-// when another has its place, or after LostAfter, but not while the witness fails and it could not
-// be added again.
+// for it gains nothing. After about a second of silence, or at once if its port is closed, the
+// leader promotes a listed standby that has just answered, and demotes the voter. A silent nonvoter
+// counts as no standby. It is removed when another has its place, or after LostAfter, but not while
+// the witness fails and it could not be added again.
 //
 // Lost voters. A voter is lost after LostAfter of silence in both Raft and gossip. Only then is a
 // durable voter replaced, or any voter by an unlisted standby. The leader also removes a lost voter

@@ -41,7 +41,9 @@ func (ts *termState) hearLocked(term *leader.Term, server wire.UUID, now time.Ti
 	if added, ok := ts.added[server]; ok { // it could not answer before
 		silence = min(silence, now.Sub(added))
 	}
-	return hearing{silent: silence > term.Replica.Patience(server), longSilent: silence >= LostAfter}
+	// A closed port needs no patience. An update may end the next voter within a second.
+	silent := silence > term.Replica.Patience(server) || term.Replica.HasRefused(server, term.Number)
+	return hearing{silent: silent, longSilent: silence >= LostAfter}
 }
 
 // noteSilenceLocked records that server is silent now. ts.mu must be held.

@@ -88,6 +88,9 @@ func (p *pools) Close() error {
 }
 
 func (p *pools) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if isHeartbeat(req) { // only a new stream shows whether the server's process has ended
+		return p.urgentCall(id, func(t *raft.NetworkTransport) error { return t.AppendEntries(id, addr, req, resp) })
+	}
 	return p.pool(id).AppendEntries(id, addr, req, resp)
 }
 
@@ -96,20 +99,20 @@ func (p *pools) InstallSnapshot(id raft.ServerID, addr raft.ServerAddress, req *
 }
 
 func (p *pools) RequestPreVote(id raft.ServerID, addr raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	return p.electionCall(id, func(t *raft.NetworkTransport) error { return t.RequestPreVote(id, addr, req, resp) })
+	return p.urgentCall(id, func(t *raft.NetworkTransport) error { return t.RequestPreVote(id, addr, req, resp) })
 }
 
 func (p *pools) RequestVote(id raft.ServerID, addr raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	return p.electionCall(id, func(t *raft.NetworkTransport) error { return t.RequestVote(id, addr, req, resp) })
+	return p.urgentCall(id, func(t *raft.NetworkTransport) error { return t.RequestVote(id, addr, req, resp) })
 }
 
 func (p *pools) TimeoutNow(id raft.ServerID, addr raft.ServerAddress, req *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
-	return p.electionCall(id, func(t *raft.NetworkTransport) error { return t.TimeoutNow(id, addr, req, resp) })
+	return p.urgentCall(id, func(t *raft.NetworkTransport) error { return t.TimeoutNow(id, addr, req, resp) })
 }
 
-// electionCall makes a call, and repeats it on a new stream if it fails soon. A call that fails
-// after SuspectAfter is not repeated, because its round of the election is over.
-func (p *pools) electionCall(id raft.ServerID, call func(*raft.NetworkTransport) error) error {
+// urgentCall makes a call, and repeats it on a new stream if it fails soon. A call that fails
+// after SuspectAfter is not repeated, because the next one is due then.
+func (p *pools) urgentCall(id raft.ServerID, call func(*raft.NetworkTransport) error) error {
 	t, began := p.pool(id), time.Now()
 	if err := call(t); err == nil || time.Since(began) >= SuspectAfter {
 		return err

@@ -141,6 +141,12 @@ func (r *Replica) hearsMajority(l *leaderState, servers []raft.Server) bool {
 	return answering > voters/2
 }
 
+// HasRefused reports whether the port of server was closed at a heartbeat of term, and the server
+// has not answered since.
+func (r *Replica) HasRefused(server wire.UUID, term uint64) bool {
+	return r.transport.contact(raft.ServerID(server.String())).refusedIn.Load() == term
+}
+
 // Patience returns how long a leader waits for an answer of server before it counts it as silent.
 func (r *Replica) Patience(server wire.UUID) time.Duration {
 	return r.patience(raft.ServerID(server.String()))

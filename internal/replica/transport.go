@@ -1,10 +1,12 @@
 package replica
 
 import (
+	"errors"
 	"io"
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -38,10 +40,11 @@ type transport struct {
 
 // contact records the answers of one server.
 type contact struct {
-	heartbeatPending atomic.Bool  // a heartbeat is under way
-	roundTrip        atomic.Int64 // how long the last heartbeat or vote took
-	warming          atomic.Bool  // Replica.warm is at work
-	warmed           time.Time    // when it last began; only Replica.watch uses it
+	heartbeatPending atomic.Bool   // a heartbeat is under way
+	roundTrip        atomic.Int64  // how long the last heartbeat or vote took
+	refusedIn        atomic.Uint64 // the term in which its port was closed; 0 after an answer
+	warming          atomic.Bool   // Replica.warm is at work
+	warmed           time.Time     // when it last began; only Replica.watch uses it
 
 	mu      sync.Mutex // guards the fields below
 	term    uint64     // the leadership term of the last answer
@@ -55,10 +58,8 @@ func newTransport(t raftTransport, replicatesTo func(raft.ServerID, uint64) bool
 
 func (t *transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	// Raft's own heartbeats are not sent, because they are too rare to be of use. They are reported as
-	// answered, so that Raft's lease never ends a term. Replica.lead does both jobs. Raft recognizes a
-	// heartbeat by the same condition.
-	isHeartbeat := len(req.Entries) == 0 && req.PrevLogEntry == 0 && req.LeaderCommitIndex == 0
-	if isHeartbeat {
+	// answered, so that Raft's lease never ends a term. Replica.lead does both jobs.
+	if isHeartbeat(req) {
 		return nil
 	}
 	req.Entries = firstBytes(req.Entries, maxAppendBytes)
@@ -73,10 +74,19 @@ func (t *transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req
 	return err
 }
 
+// isHeartbeat has the condition by which Raft recognizes a heartbeat.
+func isHeartbeat(req *raft.AppendEntriesRequest) bool {
+	return len(req.Entries) == 0 && req.PrevLogEntry == 0 && req.LeaderCommitIndex == 0
+}
+
 // heartbeat sends a heartbeat of Replica.lead, also to a server that is down.
 func (t *transport) heartbeat(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	err := t.measure(id, func() error { return t.raftTransport.AppendEntries(id, addr, req, resp) })
+	if errors.Is(err, syscall.ECONNREFUSED) {
+		t.contact(id).refusedIn.Store(req.Term)
+	}
 	if err == nil {
+		t.contact(id).refusedIn.Store(0)
 		t.markUp(id)
 		t.answered(id, req.Term, 0)
 	}

@@ -64,6 +64,19 @@ func TestVirtualARolloutWithoutLeaveKeepsTheMajority(t *testing.T) {
 	})
 }
 
+func TestVirtualVotersExitWithinASecond(t *testing.T) {
+	withWitnessSeeds(t, 5, func(w witnessed) {
+		s := w.deployRecommended(5)
+		held, voters := holdOneEach(w.withRole(distlock.Standby)), w.withRole(distlock.Voter)
+		for _, i := range w.rng.Perm(len(voters)) {
+			voters[i].crash()
+			time.Sleep(600 * time.Millisecond)
+		}
+		s.keepsGranting(w.running()[0], defaultTTL)
+		w.stillHeld(held)
+	})
+}
+
 func TestVirtualLeadersVanishOneAfterTheOther(t *testing.T) {
 	for name, deploy := range map[string]func(witnessed) *podSet{
 		"with a witness": func(w witnessed) *podSet { return w.deployRecommended(8) },

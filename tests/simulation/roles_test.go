@@ -117,7 +117,11 @@ func TestVirtualALostVoterIsReplaced(t *testing.T) {
 				}
 				return true
 			})
-			w.wantBetween("the replacement of "+lost.cfg.Name, took, 750*time.Millisecond, 3*time.Second)
+			if cut {
+				w.wantBetween("the replacement of a silent voter", took, 750*time.Millisecond, 3*time.Second)
+			} else {
+				w.wantBetween("the replacement of a voter whose port is closed", took, 0, 2*time.Second)
+			}
 			term := testhook.Inspect(w.leader(rest...).cluster()).Node.Meta().Term
 			if cut {
 				w.net.HealAll()

@@ -329,6 +329,7 @@ var sweeps = []func(*testing.T){
 	TestVirtualVoterRestoredFromABackup,
 	TestVirtualVoterThatLagsVotesForOneItDoesNotKnow,
 	TestVirtualVoterWithAnOldConfiguration,
+	TestVirtualVotersExitWithinASecond,
 	TestVirtualVotersLeaveInTurn,
 	TestVirtualVotersThatCannotJoin,
 	TestVirtualWaitReadyMeansLocks,
