@@ -73,7 +73,8 @@
 //		return err
 //	}
 //
-// Some S3-compatible stores silently ignore conditions, so call Verify once at startup.
+// Some S3-compatible stores silently ignore conditions. Others, such as SeaweedFS 4.09, accept
+// several concurrent writes with the same condition. So call Verify once at startup.
 // Some versions of Ceph RGW and DigitalOcean Spaces return an ETag in quotes, but accept it only
 // without them. Verify reports that too. For such a store, let Put send strings.Trim(etag, `"`).
 //

@@ -14,7 +14,7 @@ import (
 )
 
 // Bucket is the part of an object store that this package uses. The package documentation shows an
-// implementation for aws-sdk-go-v2.
+// implementation for aws-sdk-go-v2. A Bucket must be safe for concurrent use.
 type Bucket interface {
 	// Get returns a whole object and its ETag, or the ETag "" if the object does not exist. It must
 	// not read from a cache.
@@ -102,40 +102,6 @@ func Get(ctx context.Context, b Bucket, key string) ([]byte, distlock.Fence, err
 		return nil, 0, fmt.Errorf("object %q: %w", key, err)
 	}
 	return o.content, o.fence, nil
-}
-
-// Verify returns an error unless the store rejects a write whose condition fails. It writes to key,
-// which must have no other use. Many processes may call it at once. If the error matches
-// distlock.ErrInvalid, the store or b.Put ignores conditions or refuses correct ones, and fencing
-// cannot work.
-func Verify(ctx context.Context, b Bucket, key string) error {
-	write := func(etag string) error { return b.Put(ctx, key, object{1, []string{rand.Text()}, nil}.encode(), etag) }
-	var retry retries
-	for {
-		body, etag, err := b.Get(ctx, key)
-		if err != nil {
-			return err
-		}
-		switch err := write(etag); {
-		case errors.Is(err, ErrChanged): // another process may do the same
-		case err != nil:
-			return err
-		default:
-			for _, outdated := range []string{etag, ""} {
-				if err := write(outdated); err == nil {
-					return fmt.Errorf("%w bucket: it ignores the condition of a write with the outdated ETag %q", distlock.ErrInvalid, outdated)
-				} else if !errors.Is(err, ErrChanged) {
-					return err
-				}
-			}
-			if etag != "" { // otherwise only If-None-Match was tested
-				return nil
-			}
-		}
-		if err := retry.wait(ctx, body, etag); err != nil {
-			return err
-		}
-	}
 }
 
 // object is a decoded object: its header line and its content.

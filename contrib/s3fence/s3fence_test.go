@@ -37,9 +37,12 @@ func (b *bucket) Get(_ context.Context, key string) ([]byte, string, error) {
 }
 
 func (b *bucket) Put(_ context.Context, key string, body []byte, tag string) error {
-	if f := b.before; f != nil {
-		b.before = nil
-		f()
+	b.mu.Lock()
+	before := b.before
+	b.before = nil
+	b.mu.Unlock()
+	if before != nil {
+		before()
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -1,0 +1,115 @@
+package s3fence
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"sync"
+
+	"github.com/godistlock/distlock"
+)
+
+// A store may test a condition and write in two steps. It then rejects a write that comes late, but
+// accepts several that come together. Whether they overlap is chance, so Verify repeats its race.
+const (
+	racers = 4
+	races  = 16
+)
+
+// Verify returns an error unless the store rejects a write whose condition fails, also among
+// concurrent writes. It writes to key, which must have no other use. Many processes may call it at
+// once. If the error matches distlock.ErrInvalid, the store or b.Put ignores conditions, does not
+// apply them atomically, or refuses correct ones, and fencing cannot work.
+//
+// Verify makes about 90 requests, up to four at a time. It can miss a fault that is rare, or that
+// needs two servers of the store. It races the creation of an object only if key is new.
+func Verify(ctx context.Context, b Bucket, key string) error {
+	p := probe{b, key}
+	if err := p.checkConditions(ctx); err != nil {
+		return err
+	}
+	for range races {
+		_, etag, err := b.Get(ctx, key)
+		if err != nil {
+			return err
+		}
+		// Other errors are no fault here, because some stores limit the rate of writes to one object.
+		if err := p.race(ctx, etag); errors.Is(err, distlock.ErrInvalid) {
+			return err
+		}
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// probe is the object on which Verify tests a store.
+type probe struct {
+	bucket Bucket
+	key    string
+}
+
+// write stores a content that the object has never had.
+func (p probe) write(ctx context.Context, etag string) error {
+	return p.bucket.Put(ctx, p.key, object{1, []string{rand.Text()}, nil}.encode(), etag)
+}
+
+// checkConditions checks that the store accepts the current ETag, and rejects outdated ones.
+func (p probe) checkConditions(ctx context.Context) error {
+	var retry retries
+	for {
+		body, etag, err := p.bucket.Get(ctx, p.key)
+		if err != nil {
+			return err
+		}
+		switch err := p.race(ctx, etag); {
+		case errors.Is(err, ErrChanged): // another process may do the same
+		case err != nil:
+			return err
+		default:
+			for _, outdated := range []string{etag, ""} {
+				if err := p.write(ctx, outdated); err == nil {
+					return fmt.Errorf("%w bucket: it ignores the condition of a write with the outdated ETag %q", distlock.ErrInvalid, outdated)
+				} else if !errors.Is(err, ErrChanged) {
+					return err
+				}
+			}
+			if etag != "" { // otherwise only If-None-Match was tested
+				return nil
+			}
+		}
+		if err := retry.wait(ctx, body, etag); err != nil {
+			return err
+		}
+	}
+}
+
+// race sends several writes with one condition at once, and returns nil if exactly one succeeds.
+// It returns ErrChanged if all fail their condition.
+func (p probe) race(ctx context.Context, etag string) error {
+	var results [racers]error
+	var writes sync.WaitGroup
+	for i := range results {
+		writes.Go(func() { results[i] = p.write(ctx, etag) }) // ends with ctx
+	}
+	writes.Wait()
+
+	accepted, failure := 0, ErrChanged
+	for _, err := range results {
+		if err == nil {
+			accepted++
+		} else if !errors.Is(err, ErrChanged) {
+			failure = err
+		}
+	}
+	switch accepted {
+	case 0:
+		return failure
+	case 1:
+		return nil
+	}
+	return fmt.Errorf("%w bucket: it has accepted %d concurrent writes with the ETag %#q, "+
+		"so it ignores the condition of a write, or does not apply it atomically", distlock.ErrInvalid, accepted, etag)
+}
