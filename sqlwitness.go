@@ -28,9 +28,17 @@ import (
 // in a write blocks the witness until it resumes or dies.
 //
 // With synchronous replication in PostgreSQL, an old primary that keeps running does no harm,
-// because its commits wait for the standby. statement_timeout and pg_terminate_backend keep it so.
-// But pg_cancel_backend ends that wait with a success. So a program that cancels long statements
-// must leave out those of the witness, or terminate them.
+// because its commits wait for the standby. The witness raises synchronous_commit to "on" for its
+// own writes, and warns if it needs that and may not call set_config. statement_timeout and
+// pg_terminate_backend do no harm either. But pg_cancel_backend ends the wait with a success, and
+// so may KILL QUERY in MariaDB. So a program that cancels long statements must leave out those of
+// the witness, or terminate them.
+//
+// A semisynchronous primary of MySQL or MariaDB commits alone after rpl_semi_sync_source_timeout
+// (MariaDB: rpl_semi_sync_master_timeout). Swap fails on a primary that has lost its replicas in
+// this way. It cannot tell an old primary that has restarted from a new one. So the log and the
+// dashboard warn while the timeout is below a day, or rpl_semi_sync_source_wait_no_replica is off.
+// Asynchronous replicas cause no warning, because no server reports whether they may be promoted.
 //
 // A router that splits reads from writes must send the witness's reads to the primary, and must not
 // cache them. They end in FOR UPDATE for ProxySQL and MaxScale, and begin with /*NO LOAD BALANCE*/

@@ -53,7 +53,7 @@ func newClient(cfg Config) *witnessio.Client {
 	if cfg.Witness == nil {
 		return nil
 	}
-	return &witnessio.Client{Store: cfg.Witness, Group: cfg.Group, Spawner: cfg.Spawner}
+	return &witnessio.Client{Store: cfg.Witness, Group: cfg.Group, Spawner: cfg.Spawner, Logger: cfg.Logger}
 }
 
 func (w *Witness) isConfigured() bool { return w.client != nil }
@@ -127,6 +127,15 @@ func (w *Witness) Status() witness.Status {
 	}
 	f, failure := w.Gather()
 	return f.Status(textOf(failure), w.Lease.Left(f.Cluster))
+}
+
+// Risk returns the setting with which the store can lose writes, or "". Only the leader knows,
+// because the others rarely write.
+func (w *Witness) Risk() string {
+	if !w.isConfigured() || w.host.Term() == nil {
+		return ""
+	}
+	return w.client.Risk()
 }
 
 func textOf(err error) string {

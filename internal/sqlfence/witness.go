@@ -62,22 +62,9 @@ func (w Witness) Swap(ctx context.Context, db *sql.DB, group, version string, re
 	} else if t.dialect != MySQL { // its INSERT IGNORE would hide other errors too
 		query += " ON CONFLICT DO NOTHING"
 	}
-	err = w.call(ctx, db, group, func(s server) error {
-		if err := s.checkBeforeWrite(ctx); err != nil {
-			return err
-		}
-		const duplicateKey = "1062" // of MySQL
-		result, err := s.conn.ExecContext(ctx, query, args...)
-		if t.hasCode(err, duplicateKey) {
-			return nil
-		} else if err != nil {
-			return err
-		}
-		rows, err := result.RowsAffected()
-		swapped = rows > 0
-		return err
-	})
-	if err != nil || !swapped {
+	change := write{table: t, query: query, args: args}
+	err = w.call(ctx, db, group, func(s server) error { return change.run(ctx, s) })
+	if err != nil || !change.stored {
 		return "", false, err
 	}
 	return next, true, nil

@@ -50,26 +50,33 @@ type server struct {
 	conn    *sql.Conn
 	dialect string
 	flaws   []flaw // those that this kind of server can have
+
+	hasSemisync bool // its software has semisynchronous replication, which may be off
 }
 
 func newServer(ctx context.Context, conn *sql.Conn, dialect string) (server, error) {
 	switch dialect {
 	case Postgres:
-		return server{conn, dialect, []flaw{postgresStandby}}, nil
+		return server{conn: conn, dialect: dialect, flaws: []flaw{postgresStandby}}, nil
 	case SQLite:
-		return server{conn, dialect, []flaw{sqliteInMemory}}, nil
+		return server{conn: conn, dialect: dialect, flaws: []flaw{sqliteInMemory}}, nil
 	}
-	flaws := []flaw{mysqlReadOnly, innodbReadOnly, noAutocommit}
 	// A SELECT fails if it names a variable that the server lacks. SHOW only tells whether the
-	// software has Galera's variables, because their values may be those of another machine.
-	var name, value string
-	err := conn.QueryRowContext(ctx, "SHOW VARIABLES LIKE 'wsrep_sync_wait'").Scan(&name, &value)
-	if err == nil {
-		flaws = append(flaws, galeraMayLag)
-	} else if !errors.Is(err, sql.ErrNoRows) {
+	// software has these variables, because their values may be those of another machine.
+	const optional = "SHOW VARIABLES WHERE Variable_name = 'wsrep_sync_wait' OR Variable_name LIKE 'rpl_semi_sync%enabled'"
+	variables := map[string]string{}
+	if err := show(ctx, conn, optional, variables); err != nil {
 		return server{}, err
 	}
-	return server{conn, dialect, flaws}, nil
+	s := server{conn: conn, dialect: dialect, flaws: []flaw{mysqlReadOnly, innodbReadOnly, noAutocommit}}
+	for name := range variables {
+		if name == "wsrep_sync_wait" {
+			s.flaws = append(s.flaws, galeraMayLag)
+		} else {
+			s.hasSemisync = true
+		}
+	}
+	return s, nil
 }
 
 // read runs a SELECT that returns one row, and fails if the machine that has run it has a flaw.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 	"time"
@@ -27,10 +28,12 @@ type Client struct {
 	Store   Store
 	Group   string
 	Spawner *base.Spawner
+	Logger  *slog.Logger // may be nil
 
 	mu    sync.Mutex // guards the fields below
 	begun uint64     // numbers the calls
 	open  []uint64   // the calls that run, in ascending order
+	risk  string
 }
 
 // Reply is the end of one call.
@@ -66,7 +69,7 @@ func (c *Client) Swap(ctx context.Context, lifetime time.Duration, version strin
 		if err != nil {
 			return Reply{Err: err}
 		}
-		next, swapped, err := c.Store.Swap(ctx, c.Group, version, data)
+		next, swapped, err := c.Store.Swap(base.WithRiskReport(ctx, c.noteRisk), c.Group, version, data)
 		switch {
 		case err != nil:
 			return Reply{Err: fmt.Errorf("its Swap has failed: %w", err)}

@@ -74,6 +74,7 @@ func (a bootstrapParts) witness() diagnose.Witness {
 		LeaseLeft: w.LeaseLeft.Truncate(time.Millisecond).Seconds(), Takeovers: w.Takeovers,
 		Error: fmt.Sprintf("%.*s", maxWitnessError, w.Error),
 		Lease: w.LeaseLength.Seconds(), TakeoverAt: w.TakeoverAt, OtherCluster: others,
+		Risk: a.Witness.Risk(),
 	}
 }
 

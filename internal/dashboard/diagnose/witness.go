@@ -21,6 +21,8 @@ type Witness struct {
 	TakeoverAt time.Time `json:"takeover_at,omitzero"`
 	// OtherCluster names the servers of another cluster that uses the record.
 	OtherCluster []string `json:"other_cluster,omitempty"`
+	// Risk names a setting with which the database can lose writes, and what to change.
+	Risk string `json:"risk,omitempty"`
 }
 
 // WitnessOutage is a time in which the cluster had no lease, because its witness failed.
@@ -63,6 +65,7 @@ func (v *Facts) witness() {
 	v.witnessOutage()
 	v.witnessShared()
 	v.witnessProof()
+	v.witnessRisk()
 }
 
 // lacksLeaderFor reports whether the serving process has had no leader for d.
@@ -173,6 +176,15 @@ func (v *Facts) witnessProof() {
 		ID:   "witness-proof",
 		Text: Names(v.AwaitProof) + plural(n, " has not yet seen that it has", " have not yet seen that they have") + " the same witness as the cluster.",
 		Help: "Until then a process neither votes nor is ready. It must read the witness, and the leader must write to it. Their logs have the error.",
+	})
+}
+
+func (v *Facts) witnessRisk() {
+	if v.Witness.Risk == "" {
+		return
+	}
+	v.warn("the witness's database can lose writes", Finding{
+		ID: "witness-risk", Text: "A failover of the witness's database can give a lock two holders.", Help: sentence(v.Witness.Risk),
 	})
 }
 

@@ -85,12 +85,18 @@ func failOverBesideTheOldPrimary(t *testing.T, driver string) {
 	standby, promoted := servers.standby(primary)
 	w, secondZone := distlock.SQLWitness{Dialect: distlock.Postgres}, newLink(t, primary)
 	c := clusterWith(t, through(t, w, driver, primary), through(t, w, driver, primary), through(t, w, driver, secondZone.dsn))
-	first := acquire(t, c.Member(0), "k")
+	keepsOneHolder(t, c, func() {
+		exec(t, promoted, "SELECT pg_promote()")
+		secondZone.leadTo(t, standby)
+		secondZone.reset()
+	})
+}
 
+// keepsOneHolder cuts the third process off, and checks that it alone grants locks after failOver.
+func keepsOneHolder(t *testing.T, c *distlocktest.Cluster, failOver func()) {
+	first := acquire(t, c.Member(0), "k")
 	c.Cut(2)
-	exec(t, promoted, "SELECT pg_promote()")
-	secondZone.leadTo(t, standby)
-	secondZone.reset()
+	failOver()
 	second := acquire(t, c.Member(2), "k")
 	if first.Err() == nil || second.Fence() <= first.Fence() {
 		t.Errorf("fence %d is granted after fence %d, whose error is %v", second.Fence(), first.Fence(), first.Err())

@@ -46,6 +46,20 @@ func mysqlWith(dsn, parameters string) string {
 	return dsn + "?" + parameters
 }
 
+// isMariaDB tells the two servers of the dialect MySQL apart.
+func isMariaDB(t *testing.T, db *sql.DB) bool {
+	return number(t, db, "SELECT VERSION() LIKE '%MariaDB%'") == 1
+}
+
+// sharedMySQL returns the DSN of the shared MariaDB or MySQL, with more parameters.
+func sharedMySQL(t *testing.T, parameters string) string {
+	dsn := server(t, "DISTLOCK_TEST_MYSQL")
+	if !isMariaDB(t, mariadb.openBy(t, dsn)) {
+		parameters = strings.ReplaceAll(parameters, "tx_isolation", "transaction_isolation")
+	}
+	return mysqlWith(dsn, parameters)
+}
+
 // eachWitness runs test with a DSN of each database, and of PostgreSQL behind PgBouncer.
 func eachWitness(t *testing.T, test func(t *testing.T, d database, dsn string)) {
 	each(t, func(t *testing.T, d database) { test(t, d, d.dsn(t, "0")) })
@@ -92,10 +106,10 @@ func TestWitnessKeepsTheContract(t *testing.T) {
 	for _, parameters := range []string{
 		"charset=latin1", "charset=utf8mb3", "charset=utf8mb3&interpolateParams=true", "sql_mode=''",
 		"sql_mode='ANSI,TRADITIONAL,ONLY_FULL_GROUP_BY,NO_BACKSLASH_ESCAPES'&interpolateParams=true",
-		"sql_safe_updates=1", "tx_isolation='READ-UNCOMMITTED'", "tx_isolation='SERIALIZABLE'",
+		"sql_safe_updates=1", "completion_type=1", "tx_isolation='READ-UNCOMMITTED'", "tx_isolation='SERIALIZABLE'",
 	} {
 		t.Run("mariadb, "+parameters, func(t *testing.T) {
-			distlocktest.CheckWitness(t, mariadb.witness(t, mysqlWith(server(t, "DISTLOCK_TEST_MYSQL"), parameters)))
+			distlocktest.CheckWitness(t, mariadb.witness(t, sharedMySQL(t, parameters)))
 		})
 	}
 	t.Run("postgres, serializable", func(t *testing.T) {
@@ -251,7 +265,7 @@ func TestWitnessDoesNotBlameThePoolForASlowDatabase(t *testing.T) {
 }
 
 func TestWitnessReadsOnlyCommittedRecords(t *testing.T) {
-	w := mariadb.witness(t, mysqlWith(server(t, "DISTLOCK_TEST_MYSQL"), "tx_isolation='READ-UNCOMMITTED'"))
+	w := mariadb.witness(t, sharedMySQL(t, "tx_isolation='READ-UNCOMMITTED'"))
 	swap(t, w, "")
 	exec(t, begin(t, w.DB, sql.LevelDefault), "UPDATE "+w.Table+" SET record = '[]'")
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
@@ -268,21 +282,24 @@ func TestWitnessRefusesUnsafeConnections(t *testing.T) {
 		}
 	})
 	t.Run("no autocommit", func(t *testing.T) {
-		fails(t, mariadb.witness(t, mysqlWith(server(t, "DISTLOCK_TEST_MYSQL"), "autocommit=0")), time.Minute, "autocommit=1")
+		fails(t, mariadb.witness(t, sharedMySQL(t, "autocommit=0")), time.Minute, "autocommit=1")
 	})
 }
 
 // movingDSN is the address of a database that can move to another server, as in a failover.
-type movingDSN struct{ atomic.Value }
+type movingDSN struct {
+	atomic.Value
+	driver driver.Driver
+}
 
 func (m *movingDSN) Connect(context.Context) (driver.Conn, error) {
 	return m.Driver().Open(m.Load().(string))
 }
 
-func (*movingDSN) Driver() driver.Driver { return stdlib.GetDefaultDriver() }
+func (m *movingDSN) Driver() driver.Driver { return m.driver }
 
 func TestWitnessRefusesAStandbyAndFollowsAFailover(t *testing.T) {
-	primary, address := server(t, "DISTLOCK_TEST_POSTGRES"), new(movingDSN)
+	primary, address := server(t, "DISTLOCK_TEST_POSTGRES"), &movingDSN{driver: stdlib.GetDefaultDriver()}
 	address.Store(server(t, "DISTLOCK_TEST_STANDBY"))
 	w := postgres.witness(t, primary)
 	onStandby := distlock.SQLWitness{DB: sql.OpenDB(address), Dialect: w.Dialect, Table: w.Table}
