@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/godistlock/distlock"
 )
@@ -13,8 +14,11 @@ import (
 // A store may test a condition and write in two steps. It then rejects a write that comes late, but
 // accepts several that come together. Whether they overlap is chance, so Verify repeats its race.
 const (
-	racers = 4
-	races  = 16
+	racers = 3
+	races  = 20
+
+	// raceTime ends the repeats early, because a store may delay each concurrent write by a second.
+	raceTime = 2 * time.Second
 )
 
 // Verify returns an error unless the store rejects a write whose condition fails, also among
@@ -22,14 +26,16 @@ const (
 // once. If the error matches distlock.ErrInvalid, the store or b.Put ignores conditions, does not
 // apply them atomically, or refuses correct ones, and fencing cannot work.
 //
-// Verify makes about 90 requests, up to four at a time. It can miss a fault that is rare, or that
-// needs two servers of the store. It races the creation of an object only if key is new.
+// Verify makes up to about 90 requests, three at a time, which can take some seconds. It can miss a
+// fault that is rare, or that needs two servers of the store. It races the creation of an object
+// only if key is new.
 func Verify(ctx context.Context, b Bucket, key string) error {
 	p := probe{b, key}
 	if err := p.checkConditions(ctx); err != nil {
 		return err
 	}
-	for range races {
+	began := time.Now()
+	for i := 0; i < races && time.Since(began) < raceTime; i++ {
 		_, etag, err := b.Get(ctx, key)
 		if err != nil {
 			return err

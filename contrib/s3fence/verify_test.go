@@ -68,6 +68,19 @@ func TestManyProcessesVerifyAtOnce(t *testing.T) {
 	})
 }
 
+func TestVerifyRacesLessOnASlowStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, began := newBucket(), time.Now()
+		err := Verify(t.Context(), intercepted{b, func(body []byte, etag string) error {
+			time.Sleep(time.Second)
+			return b.Put(t.Context(), "k", body, etag)
+		}}, "k")
+		if took := time.Since(began); err != nil || took > 10*time.Second {
+			t.Errorf("%v after %v", err, took)
+		}
+	})
+}
+
 func TestVerifyTellsARateLimitFromAnOutage(t *testing.T) {
 	refused := errors.New("429 Too Many Requests")
 	for allowed, want := range map[int32]error{0: refused, 20: nil} {
