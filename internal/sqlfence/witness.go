@@ -146,11 +146,14 @@ var errNoTable = errors.New("the table is missing and cannot be created")
 // advice returns what the user can do about an error of the database, or "".
 func (w Witness) advice(err error) string {
 	const duplicateStatement, unknownStatement = "42P05", "26000" // of PostgreSQL
+	const unknownDatabase = "1049"                                // of MySQL; MariaDB reports a missing table
 	switch t := w.table; {
 	case t.isReadOnly(err):
 		return "; connect to the primary"
 	case t.hasCode(err, duplicateStatement, unknownStatement):
 		return "; behind PgBouncer, turn off the driver's prepared statements (pgx: default_query_exec_mode=exec)"
+	case t.hasCode(err, unknownDatabase):
+		return "; create the database, and run the statement of SQLWitness.TableSQL in a migration"
 	case errors.Is(err, errNoTable) || t.isRefusal(err): // MySQL hides whether the table exists
 		return "; run the statement of SQLWitness.TableSQL in a migration, and grant SELECT, INSERT and UPDATE on the table"
 	}
