@@ -3,6 +3,7 @@ package peers
 import (
 	"context"
 	"errors"
+	"math"
 	"testing"
 	"testing/synctest"
 
@@ -78,7 +79,7 @@ func TestSenderStaysWithinTheWindow(t *testing.T) {
 			t.Errorf("%d operations are in flight before the first answer, limit %d", first, firstWindow)
 		}
 		total := <-asked
-		for _, window := range []int{wire.MaxQueue, wire.MaxQueue, wire.MinQueue, 1, 1 << 40} {
+		for _, window := range []int{wire.MaxQueue, wire.MaxQueue, wire.MinQueue, 1, math.MaxInt} {
 			before := sent()
 			answer <- window
 			may := total + uint64(min(max(window, wire.MinQueue), wire.MaxQueue))

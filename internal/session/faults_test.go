@@ -301,7 +301,7 @@ func chaos(t *testing.T, seed uint64) {
 			}
 			c.elect()
 		case 2:
-			clocks[rng.IntN(members)].Jump(time.Duration(rng.IntN(int(3 * ttl))))
+			clocks[rng.IntN(members)].Jump(time.Duration(rng.Int64N(int64(3 * ttl))))
 		case 3: // one process's link hangs
 			c.mu.Lock()
 			for l := range c.links {

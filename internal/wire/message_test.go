@@ -187,7 +187,7 @@ func TestInvalidOpsAreRejected(t *testing.T) {
 		"expire with a key":   values(7, 1, "k"),
 		"time without one":    values(8, 1, 0, 1),
 		"time, no revision":   values(8, 1, 1, 0),
-		"too long a time":     values(8, 1, MaxTime+1, 1),
+		"too long a time":     values(8, 1, uint64(MaxTime+1), 1),
 		"time of two fields":  values(8, 1),
 		"adopt, no handle":    values(11, 1, "k"),
 		"request, no array":   values(6, 1, "k", 0, 0, 0, 0, 0, 0, 0, 0, "", "", 0, 0),
