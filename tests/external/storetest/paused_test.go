@@ -148,7 +148,7 @@ func TestRedisRejectsAPausedHolder(t *testing.T) {
 }
 
 func TestS3RejectsAPausedHolder(t *testing.T) {
-	b, p := serve(t, asItIs), newPauser(t)
+	b, p := newBucket(t), newPauser(t)
 	paused := &bucket{url: b.url, client: &http.Client{Transport: &http.Transport{DialContext: p.dial}}}
 	defer paused.client.CloseIdleConnections()
 	of := func(b *bucket) register {
@@ -165,9 +165,13 @@ func TestS3RejectsAPausedHolder(t *testing.T) {
 			},
 		}
 	}
+	rounds := 1000
+	if os.Getenv("DISTLOCK_TEST_S3") != "" { // a real server is slower
+		rounds = 200
+	}
 	old := of(paused) // its Put reads the object anyway
 	old.read = func(context.Context, distlock.Fence) (string, error) { return "", nil }
-	p.prove(t, 1000, old, of(b), func() string {
+	p.prove(t, rounds, old, of(b), func() string {
 		content, _, err := s3fence.Get(t.Context(), b, "n")
 		if err != nil {
 			t.Error(err)

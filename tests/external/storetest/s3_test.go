@@ -91,7 +91,7 @@ func asItIs(h http.Handler) http.Handler { return h }
 
 // A fence in the metadata is not safe: a newer holder that writes the same content keeps the ETag.
 func TestS3MetadataIsNotEnough(t *testing.T) {
-	b := serve(t, asItIs)
+	b := newBucket(t)
 	const name = "X-Amz-Meta-Distlock-Fence"
 	put := func(fence, content string, condition ...string) int {
 		resp, _, err := b.do(t.Context(), http.MethodPut, "state", []byte(content), append(condition, name, fence)...)
@@ -166,7 +166,7 @@ func TestS3Writers(t *testing.T) {
 }
 
 func TestS3Verify(t *testing.T) {
-	if err := s3fence.Verify(t.Context(), serve(t, asItIs), "check"); err != nil {
+	if err := s3fence.Verify(t.Context(), newBucket(t), "check"); err != nil {
 		t.Error(err)
 	}
 	for _, unconditional := range []string{"If-Match", "If-None-Match"} {
