@@ -146,7 +146,7 @@ var errNoTable = errors.New("the table is missing and cannot be created")
 // advice returns what the user can do about an error of the database, or "".
 func (w Witness) advice(err error) string {
 	const duplicateStatement, unknownStatement = "42P05", "26000" // of PostgreSQL
-	const unknownDatabase = "1049"                                // of MySQL; MariaDB reports a missing table
+	const unknownDatabase = "1049"                                // of MySQL
 	switch t := w.table; {
 	case t.isReadOnly(err):
 		return "; connect to the primary"

@@ -29,7 +29,7 @@ type semisync struct {
 }
 
 // readSemisync uses a transaction, because a router may otherwise send SHOW to a replica. The
-// transaction locks nothing. It is no sql.Tx, whose end would ignore ctx while the server is silent.
+// transaction locks nothing. It is no sql.Tx, whose end would ignore ctx.
 func readSemisync(ctx context.Context, conn *sql.Conn) (_ semisync, err error) {
 	if _, err := conn.ExecContext(ctx, "BEGIN"); err != nil {
 		return semisync{}, err
