@@ -12,7 +12,9 @@ import (
 
 // probeStartup asks /startupz each second, as the manifests do, until it passes or limit is over.
 func (m *member) probeStartup(limit time.Duration) (passed bool, reason string) {
-	for end := time.Now().Add(limit); ; time.Sleep(time.Second) {
+	period := time.NewTicker(time.Second)
+	defer period.Stop()
+	for end := time.Now().Add(limit); ; <-period.C {
 		answer, began := httptest.NewRecorder(), time.Now()
 		m.cluster().Handler().ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "/startupz", nil))
 		if took := time.Since(began); took > time.Second {
@@ -50,7 +52,7 @@ func TestVirtualStartupDoesNotDelayAnUpdate(t *testing.T) {
 	withWitnessSeeds(t, 3, func(w witnessed) {
 		s := w.deploy(4, withPeers, withStore(w.store), withTimeout(recommendedTimeout))
 		for _, old := range s.all() {
-			w.wantStartup(s.startPod(), time.Second, http.StatusOK)
+			w.wantStartup(s.startPod(), 0, http.StatusOK)
 			s.stopPods(old)
 		}
 	})
