@@ -29,8 +29,10 @@ lint:
 	.ci/run format vet lint
 
 ## Test the adapters, the alert rules, the manifests, and fences on real servers.
+## Then run what is too slow for CI: MySQL, S3, systemd (root), 386 and arm64.
 external:
 	.ci/run adapters external
+	.ci/external mysql s3 systemd 386 arm64
 
 ## Check that the programs and the data of each release work with this code.
 compat:

@@ -46,8 +46,15 @@ func decodeExtras(r *wire.Reader) *extras {
 	return x
 }
 
-// duration reads a duration in ms.
-func duration(r *wire.Reader) int64 { return int64(number(r, wire.MaxTime)) }
+// duration reads milliseconds, which may not fit into an int of 32 bits.
+func duration(r *wire.Reader) int64 {
+	ms := r.Int()
+	if ms < 0 || ms > wire.MaxTime {
+		r.Fail("got %d, want a number up to %d", ms, int64(wire.MaxTime))
+		return 0
+	}
+	return ms
+}
 
 // maxCount bounds the session and ticket counters. No cluster reaches it, and a greater value could
 // overflow.

@@ -43,8 +43,8 @@ jobs:
             ~/.cache/go-build
           key: go-${{ matrix.step }}-${{ hashFiles('**/go.sum') }}
           restore-keys: go-${{ matrix.step }}-
-      - name: Install micromamba, which provides the Kubernetes API server
-        if: matrix.step == 'adapters'
+      - name: Install micromamba, which provides the Kubernetes API server and Valkey
+        if: matrix.step == 'adapters' || matrix.step == 'external'
         uses: mamba-org/setup-micromamba@v3.0.0
         with:
           init-shell: none
