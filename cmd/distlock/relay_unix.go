@@ -16,10 +16,11 @@ const spreadTime = base.ProbeTimeout / 2
 
 // A relay decides which signals of the holder the command still needs.
 //
-// A person or a container runtime signals only the holder. systemd signals every process of the
-// unit, and many programs abort their orderly stop at a second signal. Nobody has a reason to
-// signal the supervisor but not the command. So a signal that the supervisor has got too has
-// reached everybody. The two may get it in either order, so the relay waits for spreadTime.
+// A person or a container runtime does not signal the command. systemd signals every process of the
+// unit, and many programs abort their orderly stop at a second signal. So in a unit, a signal that
+// the supervisor has got too counts as one that has reached everybody. The two may get it in either
+// order, so the relay waits for spreadTime. Elsewhere the relay does not hear of the supervisor's
+// signals, because "kill $(pidof distlock)" reaches just these two processes.
 type relay struct {
 	waiting []relayed                        // in the order of arrival
 	own     map[syscall.Signal]time.Duration // when the supervisor got a signal before the holder

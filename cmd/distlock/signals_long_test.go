@@ -14,9 +14,37 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+const inUnit = "INVOCATION_ID=1" // systemd sets it
+
+// pidof finds both processes of run, because they have the same executable.
+func TestLongSignalToBothProcessesReachesTheCommand(t *testing.T) {
+	const script = `echo $PPID $(cut -d" " -f4 /proc/$PPID/stat) >pids; trap "exit 7" TERM; echo rea""dy; while :; do sleep 0.1 & wait; done`
+	signalBoth := func(m *machine) {
+		for _, pid := range m.pids("pids") {
+			unix.Kill(pid, unix.SIGTERM)
+		}
+	}
+	t.Run("without systemd", func(t *testing.T) {
+		m := newMachine(t)
+		p := m.run("k", "sh", "-c", script).says("ready")
+		signalBoth(m)
+		p.ends(7, "ready")
+	})
+	t.Run("in a terminal that systemd has started", func(t *testing.T) {
+		m := newMachine(t)
+		m.env = append(m.env, inUnit)
+		p, enter := m.shell()
+		enter("distlock run k sh -c '" + script + "'\n")
+		p.says("ready")
+		signalBoth(m)
+		p.says("[7]")
+	})
+}
+
 // A service manager signals the command and both processes of run.
 func TestLongCommandGetsEachSignalOnce(t *testing.T) {
 	m := newMachine(t)
+	m.env = append(m.env, inUnit)
 	p := m.run("k", "sh", "-c", `echo $PPID $$ >pids; for s in HUP TERM USR2; do trap "echo got SIG$s" $s; done
 		echo ready; while :; do sleep 0.1 & wait; done`).says("ready")
 	supervisor, command := m.pids("pids")[0], m.pids("pids")[1]
@@ -83,6 +111,7 @@ func TestLongFamilyGetsItsTimeAfterAStop(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := newMachine(t)
+			m.env = append(m.env, inUnit)
 			must(t, os.WriteFile(m.dir+"/worker", []byte(slowWorker), 0o600))
 			p := m.run("k", "sh", "-c", "echo $PPID $$ >pids; "+c.script).says("ready")
 			c.stop(m, p)

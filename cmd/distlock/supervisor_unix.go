@@ -221,8 +221,12 @@ func (s *supervisor) watch(done func() bool, timeout <-chan time.Time) bool {
 	}
 }
 
+// isInUnit reports whether systemd runs this process. A shell on a desktop may inherit the variable
+// from its session, but it has a terminal.
+func (s *supervisor) isInUnit() bool { return os.Getenv("INVOCATION_ID") != "" && s.terminal.fd < 0 }
+
 func (s *supervisor) noteOwn(sig os.Signal) {
-	if sig, ok := sig.(syscall.Signal); ok && hidesTheSupervisor {
+	if sig, ok := sig.(syscall.Signal); ok && hidesTheSupervisor && s.isInUnit() {
 		s.relay.fromOutside(sig, s.clock.Now())
 	}
 }
