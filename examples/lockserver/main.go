@@ -16,6 +16,7 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 	"time"
 
@@ -25,6 +26,7 @@ import (
 func main() {
 	addr := flag.String("http", "127.0.0.1:7960", "address for the clients")
 	delay := flag.Duration("delay", 5*time.Second, "how long a key stays locked if its client did not release it")
+	hosts := flag.String("hosts", "", "further host names by which clients call this server, separated by commas")
 	flag.Parse()
 	if *delay <= clientTimeout {
 		log.Fatalf("-delay must be more than %s, because a client needs that long to notice a silent server", clientTimeout)
@@ -39,7 +41,8 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	locks := &server{locks: cluster, delay: *delay}
+	machine, _ := os.Hostname() // the other names work without it
+	locks := &server{locks: cluster, delay: *delay, hosts: append(strings.Split(*hosts, ","), *addr, machine)}
 	web := &http.Server{Addr: *addr, Handler: locks.routes(cluster.Handler()), ReadHeaderTimeout: 10 * time.Second}
 	ctx, fail := context.WithCancelCause(signalled)
 	go func() { fail(web.ListenAndServe()) }()

@@ -26,6 +26,7 @@ const (
 type server struct {
 	locks distlock.Locker
 	delay time.Duration
+	hosts []string // the names by which clients may call this server
 	held  sync.Map // *distlock.Lock by grant
 }
 
@@ -38,7 +39,8 @@ func (s *server) routes(dashboard http.Handler) http.Handler {
 	mux.HandleFunc("POST /lock", s.lock)
 	mux.HandleFunc("DELETE /lock", s.unlock)
 	mux.Handle("/", dashboard)
-	return http.NewCrossOriginProtection().Handler(mux) // a web page can also reach loopback
+	// A web page can also reach loopback.
+	return checkHost(s.hosts, http.NewCrossOriginProtection().Handler(mux))
 }
 
 // lock waits for a key, and holds it until the request or the lock ends.
