@@ -181,10 +181,12 @@ func (r *Redis) Raise(ctx context.Context, key string, fence distlock.Fence) (di
 	return fence, nil
 }
 
-// run sends the script's source only if the server has not cached it.
-func (r *Redis) run(ctx context.Context, s *Script, keys []string, args []any) (any, error) {
-	answer, err := r.evalSHA(ctx, s.sha, keys, args)
-	if isReply(err, "NOSCRIPT") {
+// run sends the script's source only if the server has not cached it, or its hash is unknown.
+func (r *Redis) run(ctx context.Context, s *Script, keys []string, args []any) (answer any, err error) {
+	if s.sha != "" {
+		answer, err = r.evalSHA(ctx, s.sha, keys, args)
+	}
+	if s.sha == "" || isReply(err, "NOSCRIPT") {
 		answer, err = r.eval(ctx, s.source, keys, args)
 	}
 	if answer == nil && err == nil {

@@ -1,6 +1,7 @@
 package redisfence
 
 import (
+	"crypto/fips140"
 	"crypto/sha1"
 	"encoding/hex"
 	"fmt"
@@ -9,8 +10,9 @@ import (
 
 // Script is a Lua script that checks a fence before it runs. Create it once and reuse it.
 type Script struct {
-	source, sha string
-	guarded     int
+	source  string
+	sha     string // "" in FIPS 140 mode, which may forbid SHA-1
+	guarded int
 }
 
 // NewScript returns a script that runs body only if its first guarded keys all admit the fence.
@@ -27,6 +29,9 @@ func NewScript(guarded int, body string) *Script {
 }
 
 func compile(guarded int, source string) *Script {
+	if fips140.Enabled() {
+		return &Script{source: source, guarded: guarded}
+	}
 	sum := sha1.Sum([]byte(source))
 	return &Script{source: source, sha: hex.EncodeToString(sum[:]), guarded: guarded}
 }
