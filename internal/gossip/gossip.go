@@ -140,10 +140,7 @@ func Start(cfg Config) (*Gossip, error) {
 	g.seeds.init(advertise, bound)
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	g.tr = newTransport(cfg, f, advertise, &g.members, cfg.Logger)
-	settings, err := g.settings()
-	if err == nil {
-		g.ml, err = memberlist.Create(settings)
-	}
+	g.ml, err = memberlist.Create(g.settings())
 	if err != nil {
 		g.cancel()
 		_ = g.tr.Shutdown()
@@ -177,8 +174,8 @@ const (
 	awarenessMax = 4 // the largest factor by which a slow memberlist extends probeInterval
 )
 
-func (g *Gossip) settings() (c *memberlist.Config, err error) {
-	c = memberlist.DefaultLANConfig()
+func (g *Gossip) settings() *memberlist.Config {
+	c := memberlist.DefaultLANConfig()
 	c.Name = g.node // unique per instance, so a restarted process is a new node
 	c.Transport = g.tr
 	c.Label = g.tr.filter.Label()
@@ -190,13 +187,8 @@ func (g *Gossip) settings() (c *memberlist.Config, err error) {
 	c.PushPullInterval = exchangeInterval
 	c.DeadNodeReclaimTime = probeInterval // 0 would reject a known node at a new address
 	c.EnableCompression = false           // states are small; the filter rejects compression
-	c.Keyring, err = filter.Keyring(g.cfg.Keys)
-	c.GossipVerifyIncoming, c.GossipVerifyOutgoing = true, true
+	c.UDPBufferSize -= g.tr.filter.PacketOverhead()
 	overhead := 2 + 2 + len(c.Label) // the headers of a compound message and of the label
-	if c.Keyring != nil {
-		c.UDPBufferSize -= filter.StampSize
-		overhead += 1 + 12 + 16 // the version, nonce and tag of the encryption
-	}
 	g.idle.emptyPacket = c.UDPBufferSize - overhead
 	c.Delegate, c.Events, c.Alive, c.Merge, c.Ping = g, g, g, g, g
 	c.DisableTcpPingsForNode = func(node string) bool { // called exactly when a direct probe fails
@@ -207,7 +199,7 @@ func (g *Gossip) settings() (c *memberlist.Config, err error) {
 	}
 	g.mlLog = &logWriter{spawner: g.cfg.Spawner, to: g.log}
 	c.Logger = log.New(g.mlLog, "", 0)
-	return c, err
+	return c
 }
 
 // Members returns the known processes, including this one, sorted by name and instance. Dead

@@ -110,7 +110,7 @@ func (t *transport) WriteToAddress(b []byte, a memberlist.Address) (_ time.Time,
 	if t.shouldFakeAck() {
 		t.fakeAck(plain)
 	}
-	t.packets.send(t.filter.Stamp(b, a.Name), ap)
+	t.packets.send(t.filter.SealPacket(b, a.Name), ap)
 	return time.Now(), nil
 }
 
@@ -126,7 +126,7 @@ func (t *transport) read() {
 			t.reject(packetInput, in.from, err)
 			continue
 		}
-		p := &memberlist.Packet{Buf: append([]byte(nil), b...), From: in.from, Timestamp: time.Now()}
+		p := &memberlist.Packet{Buf: b, From: in.from, Timestamp: time.Now()}
 		select {
 		case t.in <- p:
 		case <-t.ctx.Done():
@@ -297,13 +297,13 @@ func (s *stream) answerFromList() {
 	}
 	if reply := s.t.answerFromList(s.unread, s.peer()); reply != nil {
 		s.unread = nil
-		_, _ = s.Conn.Write(reply) // the peer notices a failure, and tries again
+		_, _ = s.Conn.Write(s.t.filter.SealStream(reply)) // the peer notices a failure, and tries again
 	}
 }
 
 func (s *stream) Write(p []byte) (_ int, err error) {
 	defer s.t.spawner.Catch(&err)
-	if n, err := s.Conn.Write(s.t.trim(p, s.peer())); err != nil {
+	if n, err := s.Conn.Write(s.t.filter.SealStream(s.t.trim(p, s.peer()))); err != nil {
 		_ = s.Close()
 		return min(n, len(p)), err
 	}

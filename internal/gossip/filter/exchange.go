@@ -2,7 +2,6 @@ package filter
 
 import (
 	"bytes"
-	"encoding/binary"
 
 	"github.com/hashicorp/memberlist"
 	"github.com/vmihailenco/msgpack/v5"
@@ -32,7 +31,9 @@ func (n Node) Equal(o Node) bool { return bytes.Equal(n.encoded, o.encoded) }
 // DecodeExchange reads the stream message p, which may begin with the label. It returns false if p
 // is no exchange.
 func (f *Filter) DecodeExchange(p []byte) (x Exchange, ok bool) {
-	p = f.streamPlaintext(p)
+	if labelSize := 2 + len(f.label); len(p) >= labelSize && p[0] == labelMark {
+		p = p[labelSize:]
+	}
 	if len(p) == 0 || p[0] != msgPushPull {
 		return Exchange{}, false
 	}
@@ -57,22 +58,6 @@ func (f *Filter) DecodeExchange(p []byte) (x Exchange, ok bool) {
 	}
 	x.UserState = rest.b
 	return x, true
-}
-
-// streamPlaintext returns the stream message p without its label and encryption, or nil.
-func (f *Filter) streamPlaintext(p []byte) []byte {
-	const head = 5 // type and length of a sealed message
-	if labelSize := 2 + len(f.label); len(p) >= labelSize && p[0] == labelMark {
-		p = p[labelSize:]
-	}
-	if f.ciphers == nil {
-		return p
-	}
-	if len(p) <= head || p[0] != msgSealed {
-		return nil
-	}
-	plain, _ := f.ciphers.open(nil, p[head:], append(p[:head:head], f.label...)) // nil after an error
-	return plain
 }
 
 func (n *Node) decode(f *fields) error {
@@ -112,12 +97,7 @@ func (f *Filter) EncodeExchange(x Exchange) []byte {
 	for _, n := range x.Nodes {
 		plain = append(plain, n.encoded...)
 	}
-	plain = append(plain, x.UserState...)
-	if f.ciphers == nil {
-		return plain
-	}
-	head := binary.BigEndian.AppendUint32([]byte{msgSealed}, uint32(len(plain)+sealExtra))
-	return f.ciphers.seal(head, plain, append(bytes.Clone(head), f.label...))
+	return append(plain, x.UserState...)
 }
 
 // NodePacket returns a packet that has the same effect on the memberlist of the node self as n has

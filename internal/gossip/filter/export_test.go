@@ -15,6 +15,3 @@ var (
 	Compound     = compound
 	AliveMessage = aliveMessage
 )
-
-func (f *Filter) SealPacket(p []byte) []byte { return f.ciphers.seal(nil, p, []byte(f.label)) }
-func (f *Filter) SealStream(p []byte) []byte { return sealedStream(f.ciphers, f.label, p) }

@@ -103,18 +103,13 @@ func TestHostilePayloadsCostLittle(t *testing.T) {
 			group := f.peer.Label()
 			allowed := uint64(4 << 20)
 			for name, p := range filter.Hostile(t) {
-				s, packet := p, p
-				if keys != nil {
-					s, packet = f.peer.SealStream(p), f.peer.SealPacket(p)
-				}
+				s := f.peer.SealStream(p)
 				s = append(append([]byte{filter.LabelMark, byte(len(group))}, group...), s...)
-				packet, err := memberlist.AddLabelHeaderToPacket(packet[:min(len(packet), 1<<16-100)], group)
+				packet, err := memberlist.AddLabelHeaderToPacket(p[:min(len(p), 1<<16-200)], group)
 				if err != nil {
 					t.Fatal(err)
 				}
-				if keys != nil {
-					packet = f.peer.Stamp(packet, f.node)
-				}
+				packet = f.peer.SealPacket(packet, f.node)
 				runtime.ReadMemStats(&before)
 				f.stream(s)
 				f.packets <- packet
@@ -151,7 +146,7 @@ func FuzzGossip(f *testing.F) {
 		}
 		group := keyed.peer.Label()
 		plain.packets <- onWire(plain.peer.Label(), p)
-		keyed.packets <- keyed.peer.Stamp(onWire(group, keyed.peer.SealPacket(p)), keyed.node)
+		keyed.packets <- keyed.peer.SealPacket(onWire(group, p), keyed.node)
 		plain.streamWhole(onWire(plain.peer.Label(), p))
 		keyed.streamWhole(onWire(group, keyed.peer.SealStream(p)))
 	})

@@ -13,8 +13,8 @@ const maxPacketIn = 4096
 
 var errReplayed = errors.New("the packet is a replay, or is addressed to another instance")
 
-// CheckPacket validates an incoming packet, and returns it without its stamp, for memberlist. If
-// the sender is at fault, the error is a *Rejection. plain is scratch memory for decryption.
+// CheckPacket validates an incoming packet, and returns a decrypted copy for memberlist. If the
+// sender is at fault, the error is a *Rejection. plain is scratch memory for decryption.
 func (f *Filter) CheckPacket(p, plain []byte) ([]byte, error) {
 	stamped := f.ciphers == nil // plaintext packets need no stamp
 	if f.ciphers != nil {
@@ -26,64 +26,69 @@ func (f *Filter) CheckPacket(p, plain []byte) ([]byte, error) {
 			}
 		}
 	}
-	if why, ok := f.inspect(p, plain); !ok {
+	message, why, ok := f.inspect(p, plain)
+	if !ok {
 		return nil, reject(why)
 	}
 	if !stamped { // the sender has removed the stamp
 		return nil, reject(OtherSecret)
 	}
-	return p, nil
+	return memberlist.AddLabelHeaderToPacket(message, f.label)
 }
 
 // inspect reports whether memberlist may read a packet whose stamp was removed, and if not, why.
-// plain is scratch memory for decryption.
-func (f *Filter) inspect(p, plain []byte) (why Reason, ok bool) {
+// message is the packet without label and encryption. plain is scratch memory for decryption.
+func (f *Filter) inspect(p, plain []byte) (message []byte, why Reason, ok bool) {
 	p, group, err := memberlist.RemoveLabelHeaderFromPacket(p)
 	hasLabel := err == nil && group != ""
 	switch {
 	case !hasLabel || len(p) == 0 || len(p) > maxPacketIn:
-		return Malformed, false
+		return nil, Malformed, false
 	case group == f.otherLabel && f.ciphers == nil:
-		return NoLocalSecret, false
+		return nil, NoLocalSecret, false
 	case group == f.otherLabel:
-		return OtherSecret, false
+		return nil, OtherSecret, false
 	case group != f.label:
-		return OtherGroup, false
+		return nil, OtherGroup, false
 	case f.ciphers == nil:
 		if validatePacket(p) == nil {
-			return 0, true
+			return p, 0, true
 		}
 		if looksEncrypted := p[0] <= sealVersion && len(p) > sealExtra; looksEncrypted {
-			return NoLocalSecret, false
+			return nil, NoLocalSecret, false
 		}
-		return Malformed, false
+		return nil, Malformed, false
 	}
 	plain, err = f.ciphers.open(plain[:0], p, []byte(f.label))
 	if err != nil {
-		return OtherSecret, false
+		return nil, OtherSecret, false
 	}
-	return Malformed, validatePacket(plain) == nil
+	return plain, Malformed, validatePacket(plain) == nil
 }
 
-// Plaintext returns an outgoing packet without its label and encryption, or nil if it cannot be
-// read.
+// Plaintext returns a packet of memberlist without its label, or nil if it cannot be read.
 func (f *Filter) Plaintext(p []byte) []byte {
-	p, _, err := memberlist.RemoveLabelHeaderFromPacket(p)
-	if err != nil || f.ciphers == nil {
-		return p
-	}
-	plain, err := f.ciphers.open(make([]byte, 0, len(p)), p, []byte(f.label))
-	if err != nil {
-		return nil
-	}
-	return plain
+	p, _, _ = memberlist.RemoveLabelHeaderFromPacket(p) // nil after an error
+	return p
 }
 
-// Stamp adds replay protection to an outgoing packet for node. Without encryption it returns p.
-func (f *Filter) Stamp(p []byte, node string) []byte {
+// PacketOverhead returns the number of bytes that SealPacket adds.
+func (f *Filter) PacketOverhead() int {
+	if f.ciphers == nil {
+		return 0
+	}
+	return sealExtra + stampSize
+}
+
+// SealPacket encrypts a packet of memberlist for node, and adds replay protection. Without
+// encryption it returns p.
+func (f *Filter) SealPacket(p []byte, node string) []byte {
 	if f.ciphers == nil {
 		return p
 	}
+	message := f.Plaintext(p)
+	label := append(make([]byte, 0, len(p)+f.PacketOverhead()), p[:len(p)-len(message)]...)
+	p = f.ciphers.seal(label, message, []byte(f.label))
 	// If memberlist does not know the name, to is zero, and no process accepts the packet.
 	to, _ := wire.ParseUUID(node)
 	return f.replays.stamp(p, to)

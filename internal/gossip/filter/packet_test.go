@@ -34,7 +34,7 @@ func compound(msgs ...[]byte) []byte {
 // acceptable reports whether the unencrypted packet p would reach memberlist.
 func acceptable(p []byte) bool {
 	f := Filter{label: "l"}
-	_, ok := f.inspect(p, nil)
+	_, _, ok := f.inspect(p, nil)
 	return ok
 }
 
@@ -104,20 +104,20 @@ func TestEncryptedPacketsAreValidated(t *testing.T) {
 		"cut": {cut[:len(cut)-1], OtherSecret}, "of nothing": {in(mine, "l", nil), Malformed}, "long": {in(mine, "l", compound(long...)), Malformed}, "version 0": {old, OtherSecret},
 		"another key": {in(mustCiphers(t, key('c')), "l", ping), OtherSecret},
 	} {
-		if why, ok := f.inspect(labelled(t, c.p), nil); ok || why != c.want {
+		if _, why, ok := f.inspect(labelled(t, c.p), nil); ok || why != c.want {
 			t.Errorf("%s: let through %v, reason %v; want %v", name, ok, why, c.want)
 		}
 	}
 	for name, p := range map[string][]byte{"the first key": in(theirs, "l", ping), "the second": in(mine, "l", compound(ping, ping))} {
-		if why, ok := f.inspect(labelled(t, p), nil); !ok {
+		if _, why, ok := f.inspect(labelled(t, p), nil); !ok {
 			t.Errorf("encrypted with %s: dropped because the sender %s", name, why)
 		}
 	}
 	f = Filter{label: "l"}
-	if why, ok := f.inspect(labelled(t, in(mine, "l", ping)), nil); ok || why != NoLocalSecret {
+	if _, why, ok := f.inspect(labelled(t, in(mine, "l", ping)), nil); ok || why != NoLocalSecret {
 		t.Errorf("sealed, and we have no key: %v, %v", why, ok)
 	}
-	if why, ok := f.inspect([]byte{labelMark, 1, 'm', msgPing, 0x80}, nil); ok || why != OtherGroup {
+	if _, why, ok := f.inspect([]byte{labelMark, 1, 'm', msgPing, 0x80}, nil); ok || why != OtherGroup {
 		t.Errorf("another group's: %v, %v", why, ok)
 	}
 }
@@ -150,7 +150,7 @@ func BenchmarkInspect(b *testing.B) {
 			p, buf := labelled(b, p), make([]byte, 0, 1<<16)
 			b.ReportAllocs()
 			for b.Loop() {
-				if _, ok := f.inspect(p, buf); !ok {
+				if _, _, ok := f.inspect(p, buf); !ok {
 					b.Fatal("dropped")
 				}
 			}

@@ -55,9 +55,6 @@ func (f *Filter) AckPacket(seq uint32) (*memberlist.Packet, error) {
 
 // localPacket returns the message b as a packet for this process's own memberlist.
 func (f *Filter) localPacket(b []byte) (*memberlist.Packet, error) {
-	if f.ciphers != nil {
-		b = f.ciphers.seal(nil, b, []byte(f.label))
-	}
 	b, err := memberlist.AddLabelHeaderToPacket(b, f.label)
 	return &memberlist.Packet{Buf: b, From: &net.UDPAddr{}, Timestamp: time.Now()}, err
 }

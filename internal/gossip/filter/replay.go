@@ -17,8 +17,8 @@ import (
 // once, only if it is addressed to this instance, and only if it is not late.
 
 const (
-	// StampSize is the number of bytes that Stamp adds to an encrypted packet.
-	StampSize  = sealExtra + 16 + 16 + 8
+	// stampSize is the number of bytes that a stamp adds to an encrypted packet.
+	stampSize  = sealExtra + 16 + 16 + 8
 	stampOrder = 8          // packets of a sender that may overtake each other
 	maxDrift   = 100        // clock rates differ by less than 1/maxDrift
 	maxSenders = MaxMembers // senders that are remembered
@@ -70,11 +70,11 @@ func (r *replayDetector) stamp(p []byte, to wire.UUID) []byte {
 
 // unstamp splits p into the packet and its stamp. ok is false if p has no valid stamp.
 func (r *replayDetector) unstamp(p []byte) (rest []byte, s stamp, ok bool) {
-	if len(p) < StampSize {
+	if len(p) < stampSize {
 		return p, s, false
 	}
-	rest = p[:len(p)-StampSize]
-	text, err := r.ciphers.open(make([]byte, 0, StampSize), p[len(rest):], rest)
+	rest = p[:len(p)-stampSize]
+	text, err := r.ciphers.open(make([]byte, 0, stampSize), p[len(rest):], rest)
 	if err != nil {
 		return p, s, false
 	}

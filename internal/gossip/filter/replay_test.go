@@ -60,7 +60,7 @@ func TestOnlyStampedPacketsCount(t *testing.T) {
 	f := Filter{label: "l", ciphers: keys, replays: newReplayDetector(wire.NewUUID(), keys)}
 	body := labelled(t, keys.seal(nil, []byte{msgPing, 0x80}, []byte("l")))
 	whole := peer.stamp(body[:len(body):len(body)], f.replays.self)
-	if p, err := f.CheckPacket(whole, nil); err != nil || string(p) != string(body) {
+	if p, err := f.CheckPacket(whole, nil); err != nil || string(p) != string(labelled(t, []byte{msgPing, 0x80})) {
 		t.Errorf("a stamped packet: %v", err)
 	}
 	other := labelled(t, keys.seal(nil, []byte{msgPing, 0x80}, []byte("l")))

@@ -3,11 +3,10 @@ package filter
 import (
 	"crypto/aes"
 	"crypto/cipher"
-	"crypto/rand"
+	"encoding/binary"
 	"errors"
 	"fmt"
-
-	"github.com/hashicorp/memberlist"
+	"slices"
 )
 
 // KeySize is the size of a key in bytes. The cipher is AES-256.
@@ -17,8 +16,7 @@ const KeySize = 32
 const maxKeys = 8
 
 // An encrypted message of memberlist consists of a version, a nonce and the AES-GCM ciphertext (see
-// its security.go). Version 0 uses padding and is rejected: this library never sends it, and
-// memberlist panics if the padding is longer than the message.
+// its security.go). Version 0 uses padding and is rejected: this library never sends it.
 const (
 	sealVersion = 1
 	nonceSize   = 12
@@ -27,8 +25,9 @@ const (
 
 var errSealed = errors.New("no key decrypts the message")
 
-// ciphers encrypts and decrypts in the same way as memberlist, so that the filter can inspect the
-// traffic. Nil means no encryption.
+// ciphers encrypts and decrypts in memberlist's format. memberlist itself has no key: the filter
+// must read the traffic anyway, and GODEBUG=fips140=only forbids memberlist's use of GCM. Nil means
+// no encryption.
 type ciphers []cipher.AEAD
 
 // newCiphers returns a cipher for each key. The first one encrypts.
@@ -45,7 +44,7 @@ func newCiphers(keys [][]byte) (ciphers, error) {
 		if err != nil {
 			return nil, fmt.Errorf("gossip: key %d: %w", i, err)
 		}
-		aead, err := cipher.NewGCM(block)
+		aead, err := cipher.NewGCMWithRandomNonce(block) // it puts the nonce before the ciphertext
 		if err != nil {
 			return nil, fmt.Errorf("gossip: key %d: %w", i, err)
 		}
@@ -60,7 +59,7 @@ func (s ciphers) open(dst, p, extra []byte) ([]byte, error) {
 		return nil, errSealed
 	}
 	for _, aead := range s {
-		if plain, err := aead.Open(dst, p[1:1+nonceSize], p[1+nonceSize:], extra); err == nil {
+		if plain, err := aead.Open(dst, nil, p[1:], extra); err == nil {
 			return plain, nil
 		}
 	}
@@ -69,20 +68,16 @@ func (s ciphers) open(dst, p, extra []byte) ([]byte, error) {
 
 // seal encrypts plain in memberlist's format, and appends the result to dst.
 func (s ciphers) seal(dst, plain, extra []byte) []byte {
-	var nonce [nonceSize]byte
-	_, _ = rand.Read(nonce[:]) // never fails
-	dst = append(append(dst, sealVersion), nonce[:]...)
-	return s[0].Seal(dst, nonce[:], plain, extra)
+	return s[0].Seal(append(dst, sealVersion), nil, plain, extra)
 }
 
-// Keyring returns a keyring for memberlist with copies of keys, or nil if there are no keys.
-func Keyring(keys [][]byte) (*memberlist.Keyring, error) {
-	if len(keys) == 0 {
-		return nil, nil
+// SealStream encrypts one write of memberlist to a stream. That is either the label, which stays as
+// it is, or a whole message.
+func (f *Filter) SealStream(p []byte) []byte {
+	isLabel := len(p) == 2+len(f.label) && p[0] == labelMark
+	if f.ciphers == nil || isLabel {
+		return p
 	}
-	var own [][]byte
-	for _, key := range keys {
-		own = append(own, append([]byte(nil), key...))
-	}
-	return memberlist.NewKeyring(own, own[0])
+	head := binary.BigEndian.AppendUint32([]byte{msgSealed}, uint32(len(p)+sealExtra))
+	return f.ciphers.seal(head, p, slices.Concat(head, []byte(f.label)))
 }

@@ -73,7 +73,7 @@ func (f *Filter) NewIncoming(accepted bool) Incoming {
 // UserState returns the user state of the received exchange. It is empty for other messages.
 func (m *Incoming) UserState() []byte { return m.state }
 
-// Receive reads the whole message from c, validates it, and returns it unchanged. It blocks at most
+// Receive reads the whole message from c, validates it, and returns it decrypted. It blocks at most
 // until c's deadline. If the sender is at fault, the error is a *Rejection.
 func (m *Incoming) Receive(c net.Conn) ([]byte, error) {
 	at := 0
@@ -94,7 +94,7 @@ func (m *Incoming) Receive(c net.Conn) ([]byte, error) {
 	case !sealed && m.ciphers != nil:
 		return nil, reject(OtherSecret)
 	case sealed:
-		err := m.openSealed(c, at) // grows m.buf
+		err := m.openSealed(c, at) // changes m.buf
 		return m.buf, err
 	}
 	x := streamParser{isReply: !m.accepted}
@@ -141,7 +141,7 @@ func (m *Incoming) readLabel(c net.Conn) (int, error) {
 	return 0, reject(OtherGroup)
 }
 
-// openSealed reads an encrypted message and validates its plaintext.
+// openSealed reads an encrypted message, validates its plaintext, and puts that in its place.
 func (m *Incoming) openSealed(c net.Conn, at int) error {
 	const head = 5 // type and length
 	if err := m.need(c, at+head); err != nil {
@@ -171,6 +171,7 @@ func (m *Incoming) openSealed(c net.Conn, at int) error {
 		return reject(Malformed)
 	}
 	m.keepState(x.state)
+	m.buf = append(m.buf[:at], plain...)
 	return nil
 }
 

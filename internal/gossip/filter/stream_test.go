@@ -2,7 +2,6 @@ package filter
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"maps"
 	"net"
@@ -38,8 +37,7 @@ func exchangeOf(tb testing.TB, nodes int) []byte {
 
 // sealedStream encrypts p as memberlist does on a stream.
 func sealedStream(s ciphers, label string, p []byte) []byte {
-	head := binary.BigEndian.AppendUint32([]byte{msgSealed}, uint32(len(p)+sealExtra))
-	return s.seal(head, p, append(head[:len(head):len(head)], label...))
+	return (&Filter{ciphers: s, label: label}).SealStream(p)
 }
 
 // hostile returns unlabelled stream messages that are cheap to send and costly for memberlist.
@@ -103,7 +101,7 @@ func TestStreamsAreValidatedBeforeDecoding(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 		s := sealedStream(mine, "test", p)
-		if got, err := receive(withLabel(s), "test", mustCiphers(t, key('b'), key('a')), true); err != nil || !bytes.Equal(got, withLabel(s)) {
+		if got, err := receive(withLabel(s), "test", mustCiphers(t, key('b'), key('a')), true); err != nil || !bytes.Equal(got, withLabel(p)) {
 			t.Errorf("%s, sealed: %v", name, err)
 		}
 		var no *Rejection

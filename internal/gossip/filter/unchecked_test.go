@@ -70,9 +70,9 @@ func packetVerdicts(t *testing.T, p []byte) map[string]bool {
 	verdicts := map[string]bool{}
 	plain, keyed := Filter{label: "l"}, Filter{label: "l", ciphers: mustCiphers(t, key('a'))}
 	for way, p := range map[string][]byte{"alone": p, "in a compound": compound([]byte{msgPing, 0x80}, p)} {
-		why, ok := plain.inspect(labelled(t, p), nil)
+		_, why, ok := plain.inspect(labelled(t, p), nil)
 		verdicts["in a packet, "+way] = !ok && why == Malformed
-		why, ok = keyed.inspect(labelled(t, keyed.ciphers.seal(nil, p, []byte("l"))), nil)
+		_, why, ok = keyed.inspect(labelled(t, keyed.ciphers.seal(nil, p, []byte("l"))), nil)
 		verdicts["in an encrypted packet, "+way] = !ok && why == Malformed
 	}
 	return verdicts
