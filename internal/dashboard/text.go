@@ -179,7 +179,9 @@ func cell(s string) string { return cmp.Or(wire.Printable(s), "-") }
 // quoteKey returns the key, as a Go string literal if it has spaces or needs escapes.
 func quoteKey(readable string, exact []byte) string {
 	key := cmp.Or(string(exact), readable)
-	if quoted := strconv.Quote(key); len(quoted) != len(key)+2 || strings.Contains(key, " ") {
+	// Quote keeps U+FFFD, but wire.Printable would replace it.
+	quoted := strings.ReplaceAll(strconv.Quote(key), "\ufffd", `\ufffd`)
+	if len(quoted) != len(key)+2 || strings.Contains(key, " ") {
 		return quoted
 	}
 	return key

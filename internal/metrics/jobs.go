@@ -2,7 +2,9 @@ package metrics
 
 import (
 	"strconv"
+	"strings"
 	"time"
+	"unicode"
 	"unicode/utf8"
 )
 
@@ -76,10 +78,11 @@ func (l *list) jobs(all []Job) {
 }
 
 // keyLabel returns a distinct label for each key. It quotes a key that is not UTF-8, because a
-// label must be. It also quotes a key that begins with a quote, because that key could otherwise
-// get the same label as a quoted one.
+// label must be, and one with control characters, which a terminal would obey. It also quotes a key
+// that begins with a quote, because that key could otherwise get the same label as a quoted one.
 func keyLabel(key string) string {
-	if !utf8.ValidString(key) || key != "" && key[0] == '"' {
+	isControl := func(r rune) bool { return unicode.In(r, unicode.Cc, unicode.Bidi_Control, unicode.Zl, unicode.Zp) }
+	if !utf8.ValidString(key) || strings.ContainsFunc(key, isControl) || strings.HasPrefix(key, `"`) {
 		return strconv.Quote(key)
 	}
 	return key
