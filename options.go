@@ -175,14 +175,18 @@ type Config struct {
 	// downtime: old and new, then new and old, then only new.
 	Secrets []string
 	// TLS authenticates the processes with your own PKI instead of a secret. If one process sets it,
-	// all must. Name must be exactly one of the DNS names in this process's certificate. Without a
-	// secret, gossip also runs over TLS, and UDP is not used.
+	// all must. Name must be one of the DNS names in this process's certificate. Processes can share
+	// a wildcard: "*.shop.svc" covers "pod-1.shop.svc", "pod-1" and the default "pod-1:7950". Without
+	// a secret, gossip also runs over TLS, and UDP is not used.
 	//
-	// The library always uses mutual TLS 1.3. It copies only these fields: Certificates,
-	// GetCertificate, GetClientCertificate, RootCAs, ClientCAs, Time, Rand, CurvePreferences and
-	// KeyLogWriter. RootCAs verifies servers and ClientCAs verifies clients. If only one is set, it
-	// verifies both. The two Get functions are called for every stream, so you can renew certificates
-	// while the process runs.
+	// The library always uses mutual TLS 1.3. RootCAs verifies servers and ClientCAs verifies clients.
+	// If only one is set, it verifies both. VerifyPeerCertificate, VerifyConnection, ServerName and
+	// GetConfigForClient can then exclude a peer, as SECURITY.md describes. Time, Rand,
+	// CurvePreferences and KeyLogWriter apply too.
+	//
+	// A process loses its streams within a minute after its certificate expires, and warns before. To
+	// renew certificates while it runs, set GetCertificate and GetClientCertificate in place of
+	// Certificates. They are called for every stream, and the latter also every 15 seconds.
 	TLS *tls.Config
 	// Insecure allows a Bind that other machines can reach without Secret or TLS. Each process decides
 	// this for itself. Any program that reaches the port can then take every lock and stop the

@@ -58,8 +58,12 @@ func (t *transport) open(s *settings, env environment) (err error) {
 			_ = t.packets.Close() // nothing was sent
 			t.packets = nil
 		}
-		if err := s.Credentials.CheckOwn(tls.Subject{Group: s.Group, Name: s.Name}); err != nil {
+		self := tls.Subject{Group: s.Group, Name: s.Name}
+		if err := s.Credentials.CheckOwn(self); err != nil {
 			return fmt.Errorf("%w Config.TLS: %w", ErrInvalid, err)
+		}
+		if reason := s.Credentials.DropUnfitServerName(self); reason != "" {
+			s.Logger.Warn("Config.TLS.ServerName is ignored: it must be a name that the certificates of all processes have", "reason", reason)
 		}
 	}
 	if s.DataDir == "" {

@@ -31,7 +31,8 @@ type Conn struct {
 	// Before protectedUntil, other handshakes of the same host cannot evict this one. It is zero until
 	// the first message arrives. They never evict a member.
 	protectedUntil time.Time
-	cause          error // why the Mux closed it
+	cause          error       // why the Mux closed it
+	expiry         *time.Timer // see closeAtExpiry; may be nil
 }
 
 // Hello returns the dialer's handshake message.

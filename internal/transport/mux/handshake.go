@@ -164,7 +164,7 @@ func (m *Mux) clientHandshake(c *Conn, addr string, target wire.UUID, outsider b
 	if a.Refusal != 0 {
 		return &RefusedError{Addr: addr, Welcome: a, Direct: a.Arrived == c.raw.RemoteAddr().String()}
 	}
-	if err := c.verifyPeer(h.Group, a.Name, a.Server); err != nil {
+	if err := c.verifyPeer(h.Kind, h.Group, a.Name, a.Server); err != nil {
 		return &RejectedPeerError{Addr: addr, Name: a.Name, Reason: refusalName(wire.RefusedIdentity), Err: err}
 	}
 	c.hello, c.welcome = h, a
@@ -173,7 +173,7 @@ func (m *Mux) clientHandshake(c *Conn, addr string, target wire.UUID, outsider b
 
 // verifyPeer checks the peer's claims against its certificate, and then lifts the read
 // limit for unauthenticated peers. Without Config.Secure it does nothing.
-func (c *Conn) verifyPeer(group, name string, server wire.UUID) error {
+func (c *Conn) verifyPeer(kind wire.Kind, group, name string, server wire.UUID) error {
 	if c.secured == nil {
 		return nil
 	}
@@ -181,6 +181,9 @@ func (c *Conn) verifyPeer(group, name string, server wire.UUID) error {
 		return err
 	}
 	c.secured.Trust()
+	if s, ok := c.secured.(Expiring); ok {
+		c.mux.closeAtExpiry(c, kind, s)
+	}
 	return nil
 }
 
@@ -349,7 +352,7 @@ func (m *Mux) admit(c *Conn, h, self wire.Hello) wire.Welcome {
 	if a.Refusal != 0 {
 		return a
 	}
-	if err := c.verifyPeer(h.Group, h.Name, h.Server); err != nil {
+	if err := c.verifyPeer(h.Kind, h.Group, h.Name, h.Server); err != nil {
 		return refuse(wire.RefusedIdentity, "%v", err)
 	}
 	return m.markOpen(c, h.Kind, a)

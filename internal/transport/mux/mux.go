@@ -227,6 +227,9 @@ func (m *Mux) untrack(c *Conn) {
 	}
 	delete(m.streams, c)
 	delete(m.pending, c)
+	if c.expiry != nil {
+		c.expiry.Stop()
+	}
 	if c.incoming {
 		m.load.end(c.host, c.pending)
 	}

@@ -11,15 +11,16 @@ import (
 // maxNonces limits each of the two generations of remembered nonces: about 3 MiB in total.
 const maxNonces = 16384
 
-var (
-	nonceSize         = len(rand.Text())
+// The sizes are part of the protocol.
+const (
+	nonceSize         = 26
 	authenticatorSize = nonceSize + 2*sha256.Size
 )
 
 // newAuthenticator returns a nonce and its HMAC, which prove that the dialer knows key. The dialer
 // sends the authenticator as an ALPN protocol name in its ClientHello.
 func newAuthenticator(key []byte) string {
-	nonce := rand.Text()
+	nonce := rand.Text()[:nonceSize] // a later Go may return a longer text
 	return nonce + nonceMAC(key, nonce)
 }
 

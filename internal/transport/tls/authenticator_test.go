@@ -106,3 +106,11 @@ func TestAMessageHasOneAuthenticator(t *testing.T) {
 		return func() {}, nil
 	})
 }
+
+// All releases look for the nonce and its HMAC at these offsets.
+func TestAuthenticatorHasAFixedLayout(t *testing.T) {
+	key := []byte(one)
+	if text := newAuthenticator(key); len(text) != 90 || text[26:] != nonceMAC(key, text[:26]) {
+		t.Errorf("got %q", text)
+	}
+}

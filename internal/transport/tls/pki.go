@@ -12,18 +12,23 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 )
 
-// pki takes certificates from a clone of the user's tls.Config. It ignores the settings for
-// protocol versions and verification.
-type pki struct{ given *tls.Config }
+// pki takes certificates from a clone of the user's tls.Config. It ignores the settings that would
+// weaken mutual TLS 1.3. restrictions.go applies those that exclude peers.
+type pki struct {
+	given  *tls.Config
+	served atomic.Pointer[served] // the latest one
+}
 
 // FromTLS returns credentials that use the user's PKI for streams, and secrets, if any, for gossip
-// packets. Every peer with a certificate from that PKI is trusted. The error names the missing
-// field of given.
+// packets. A peer with a certificate from that PKI is trusted, unless given excludes it. The error
+// names the missing field of given.
 func FromTLS(given *tls.Config, secrets []string) (*Credentials, error) {
 	p := &pki{given: given.Clone()}
 	switch g := p.given; {
@@ -55,11 +60,13 @@ func (p *pki) config() *tls.Config {
 func (p *pki) dialing() *tls.Config {
 	c := p.config()
 	c.GetClientCertificate = p.given.GetClientCertificate
+	c.VerifyConnection = p.checkServer
 	return c
 }
 
 func (p *pki) accepting(wait func() (end func())) *tls.Config {
 	c := p.config()
+	p.restrictClient(c, wait)
 	c.Certificates = slices.Clone(c.Certificates)
 	for i := range c.Certificates {
 		c.Certificates[i].PrivateKey = waitingKey(c.Certificates[i].PrivateKey, wait)
@@ -73,6 +80,7 @@ func (p *pki) accepting(wait func() (end func())) *tls.Config {
 			}
 			own := *cert
 			own.PrivateKey = waitingKey(own.PrivateKey, wait)
+			p.served.Store(&served{&own, time.Now()})
 			return &own, nil
 		}
 	}
@@ -113,29 +121,33 @@ func (p *pki) authenticatorKeys(self Subject) (keys [][]byte, required bool) {
 
 func (p *pki) certificate(Subject) (*tls.Certificate, error) { return nil, nil } // config has them
 
-func (p *pki) roots(server bool) (*x509.CertPool, time.Time) {
+func (p *pki) roots(server bool) *x509.CertPool {
 	pool, other := p.given.RootCAs, p.given.ClientCAs
 	if server {
 		pool, other = other, pool
 	}
-	if pool == nil {
-		pool = other
-	}
-	if p.given.Time != nil {
-		return pool, p.given.Time()
-	}
-	return pool, time.Now()
+	return cmp.Or(pool, other)
 }
 
-// verify checks the first certificate of chain. The others may come in any order. Package x509
-// alone would search all paths through an attacker's certificates, with keys of the attacker's
-// choice. So it gets only the certificates that descend from a root.
-func (p *pki) verify(chain []*x509.Certificate, server bool) error {
-	roots, now := p.roots(server)
+func (p *pki) now() time.Time {
+	if p.given.Time != nil {
+		return p.given.Time()
+	}
+	return time.Now()
+}
+
+func (p *pki) verify(chain []*x509.Certificate, server bool) ([][]*x509.Certificate, error) {
+	return verifyChain(chain, p.roots(server), p.now(), server)
+}
+
+// verifyChain returns the paths from the first certificate of chain to roots. The others may come
+// in any order. Package x509 alone would search all paths through an attacker's certificates, with
+// keys of the attacker's choice. So it gets only the certificates that descend from a root.
+func verifyChain(chain []*x509.Certificate, roots *x509.CertPool, now time.Time, server bool) ([][]*x509.Certificate, error) {
 	opts := x509.VerifyOptions{Roots: roots, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}
 	genuine, err := descendants(chain, opts)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	opts.Intermediates = x509.NewCertPool()
 	for _, cert := range genuine {
@@ -145,8 +157,7 @@ func (p *pki) verify(chain []*x509.Certificate, server bool) error {
 	if server {
 		opts.KeyUsages = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
 	}
-	_, err = chain[0].Verify(opts)
-	return err
+	return chain[0].Verify(opts)
 }
 
 // descendants returns the certificates of chain that descend from opts.Roots, or an error if
@@ -192,11 +203,26 @@ func descendants(chain []*x509.Certificate, opts x509.VerifyOptions) (genuine []
 	return genuine, nil
 }
 
-// verifySubject checks that the peer's name is one of leaf's DNS names. Wildcards do not match,
-// because one member could then impersonate all others.
+// covers reports whether a process with the certificate leaf may have this name. A wildcard stands
+// for one label. It also covers that label alone, and a port after it, because the default name of
+// a pod looks like "shop-7d9f:7950".
+func covers(leaf *x509.Certificate, name string) bool {
+	host, _, err := net.SplitHostPort(name)
+	if err != nil {
+		host = name
+	}
+	label, domain, hasDomain := strings.Cut(host, ".")
+	return slices.ContainsFunc(leaf.DNSNames, func(allowed string) bool {
+		if parent, isWildcard := strings.CutPrefix(allowed, "*."); isWildcard {
+			return label != "" && (!hasDomain || strings.EqualFold(domain, parent))
+		}
+		return strings.EqualFold(allowed, name)
+	})
+}
+
 func (p *pki) verifySubject(leaf *x509.Certificate, peer Subject) error {
-	if !slices.ContainsFunc(leaf.DNSNames, func(name string) bool { return strings.EqualFold(name, peer.Name) }) {
-		return fmt.Errorf("its certificate is for %s, but it claims the name %q: the name must be one of the certificate's DNS names",
+	if !covers(leaf, peer.Name) {
+		return fmt.Errorf("its certificate is for %s, but it claims the name %q: the name must match one of the certificate's DNS names",
 			listed(leaf.DNSNames), peer.Name)
 	}
 	return nil
@@ -226,27 +252,37 @@ func (c *Credentials) CheckOwn(self Subject) error {
 	if own == nil || err != nil {
 		return err
 	}
-	var chain []*x509.Certificate
-	for _, der := range own.Certificate {
-		cert, err := x509.ParseCertificate(der)
-		if err != nil {
-			return fmt.Errorf("this process's certificate: %w", err)
-		}
-		chain = append(chain, cert)
-	}
-	if len(chain) == 0 {
-		return errors.New("this process's certificate is empty")
+	chain, err := parseOwn(own)
+	if err != nil {
+		return err
 	}
 	for _, server := range []bool{true, false} {
-		if err := c.verify(chain, server); err != nil {
+		if _, err := c.verify(chain, server); err != nil {
 			return fmt.Errorf("this process's own certificate would be refused by the others: %w", err)
 		}
 	}
-	if !slices.ContainsFunc(chain[0].DNSNames, func(name string) bool { return strings.EqualFold(name, self.Name) }) {
-		return fmt.Errorf("this process's certificate is for %s, and not for its Name %q: set Name to one of the certificate's DNS names",
+	if !covers(chain[0], self.Name) {
+		return fmt.Errorf("this process's certificate is for %s, and not for its Name %q: set Name to one of the certificate's DNS names; "+
+			"processes that share a certificate need a wildcard in it, and names that match it",
 			listed(chain[0].DNSNames), self.Name)
 	}
 	return nil
+}
+
+// parseOwn returns the chain of cert, which has at least one certificate. cert may be nil.
+func parseOwn(cert *tls.Certificate) ([]*x509.Certificate, error) {
+	if cert == nil || len(cert.Certificate) == 0 {
+		return nil, errors.New("this process's certificate is empty")
+	}
+	var chain []*x509.Certificate
+	for _, der := range cert.Certificate {
+		parsed, err := x509.ParseCertificate(der)
+		if err != nil {
+			return nil, fmt.Errorf("this process's certificate: %w", err)
+		}
+		chain = append(chain, parsed)
+	}
+	return chain, nil
 }
 
 // own returns this process's client certificate, or nil if it is known only in a handshake.

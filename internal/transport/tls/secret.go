@@ -162,16 +162,16 @@ func (s *secrets) authenticatorKeys(Subject) (keys [][]byte, required bool) {
 
 // verify accepts exactly one certificate, which an authority of these secrets has signed. The clock
 // does not matter.
-func (s *secrets) verify(chain []*x509.Certificate, _ bool) error {
+func (s *secrets) verify(chain []*x509.Certificate, _ bool) ([][]*x509.Certificate, error) {
 	if len(chain) > 1 {
-		return fmt.Errorf("it has a chain of %d, and a process with a Secret shows one", len(chain))
+		return nil, fmt.Errorf("it has a chain of %d, and a process with a Secret shows one", len(chain))
 	}
 	for _, a := range s.all {
 		if chain[0].CheckSignatureFrom(a.cert) == nil {
-			return nil
+			return [][]*x509.Certificate{{chain[0], a.cert}}, nil
 		}
 	}
-	return x509.UnknownAuthorityError{Cert: chain[0]}
+	return nil, x509.UnknownAuthorityError{Cert: chain[0]}
 }
 
 // verifySubject returns an error unless the verified leaf has the group, name and server ID of

@@ -2,6 +2,7 @@ package tls
 
 import (
 	"cmp"
+	"crypto/ecdh"
 	"crypto/rsa"
 	"crypto/tls"
 	"crypto/x509"
@@ -11,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -43,7 +45,8 @@ const (
 type provider interface {
 	// dialing and accepting return the base configuration of each side. The user's code may fetch a
 	// certificate or a signature from another machine. The configuration calls wait before that code
-	// and end after it, so that other handshakes can run meanwhile.
+	// and end after it, so that other handshakes can run meanwhile. Its VerifyConnection, if any,
+	// runs after verify, and gets the paths as VerifiedChains.
 	dialing() *tls.Config
 	accepting(wait func() (end func())) *tls.Config
 	// authenticatorKeys returns the keys of valid authenticators. Dialers use the first. If required
@@ -51,9 +54,9 @@ type provider interface {
 	authenticatorKeys(self Subject) (keys [][]byte, required bool)
 	// certificate returns this process's certificate, or nil if the configuration has it.
 	certificate(self Subject) (*tls.Certificate, error)
-	// verify returns an error if chain is not trusted. server is true on the accepting side. An
+	// verify returns the paths from chain to a trusted root. server is true on the accepting side. An
 	// attacker can send any chain, so the cost of a rejection must not depend on the chain.
-	verify(chain []*x509.Certificate, server bool) error
+	verify(chain []*x509.Certificate, server bool) (paths [][]*x509.Certificate, err error)
 	// verifySubject returns an error unless the verified leaf belongs to peer.
 	verifySubject(leaf *x509.Certificate, peer Subject) error
 }
@@ -77,9 +80,10 @@ func (c *Credentials) GossipKeys() [][]byte { return c.gossip }
 // Conn is a TLS stream whose peer has presented a trusted certificate.
 type Conn struct {
 	*tls.Conn
-	raw      *metered
-	leaf     *x509.Certificate
-	provider provider
+	raw        *metered
+	leaf       *x509.Certificate
+	validUntil time.Time // the end of leaf, or of one of its authorities
+	provider   provider
 }
 
 // VerifySubject returns an error unless the peer's certificate has these values.
@@ -103,7 +107,7 @@ func (c *Conn) Trust() { c.raw.left = unmetered }
 // Dial runs the dialing side of a handshake on raw, within raw's deadline. After an error, which
 // may be a *RejectedPeerError, the caller must close raw.
 func (c *Credentials) Dial(raw net.Conn, self Subject) (*Conn, error) {
-	conf, err := c.config(c.provider.dialing(), self, false)
+	conf, err := c.config(c.provider.dialing(), self)
 	if err != nil {
 		return nil, err
 	}
@@ -111,7 +115,7 @@ func (c *Credentials) Dial(raw net.Conn, self Subject) (*Conn, error) {
 		conf.NextProtos = append(conf.NextProtos, newAuthenticator(keys[0]))
 	}
 	m := &metered{Conn: raw, left: maxHandshake}
-	return c.handshake(tls.Client(m, conf), m)
+	return c.handshake(m, conf, false)
 }
 
 // Accept is the accepting side of a handshake. It computes in steps, between which it waits for the
@@ -124,7 +128,7 @@ func (c *Credentials) Accept(raw net.Conn, self Subject, step func(preauthentica
 	if err != nil {
 		return nil, err
 	}
-	conf, err := c.config(c.provider.accepting(m.wait), self, true)
+	conf, err := c.config(c.provider.accepting(m.wait), self)
 	if err != nil {
 		return nil, err
 	}
@@ -141,11 +145,35 @@ func (c *Credentials) Accept(raw net.Conn, self Subject, step func(preauthentica
 	if m.stopped != nil {
 		return nil, m.stopped
 	}
-	conn, err := c.handshake(tls.Server(m, conf), m)
+	conn, err := c.handshake(m, conf, true)
 	return conn, cmp.Or(m.stopped, err)
 }
 
-func (c *Credentials) handshake(tc *tls.Conn, m *metered) (*Conn, error) {
+func (c *Credentials) handshake(m *metered, conf *tls.Config, server bool) (*Conn, error) {
+	var validUntil time.Time
+	restrict := conf.VerifyConnection
+	// InsecureSkipVerify skips the checks of the chain and the host name. verify checks the chain
+	// instead, on both sides, and the certificates do not name the dialed host.
+	conf.ClientAuth, conf.InsecureSkipVerify = tls.RequireAnyClientCert, true
+	conf.VerifyConnection = func(s tls.ConnectionState) (err error) {
+		s.VerifiedChains, err = c.verify(s.PeerCertificates, server)
+		if err != nil {
+			return err
+		}
+		validUntil = endOf(longestLived(s.VerifiedChains))
+		if restrict == nil {
+			return nil
+		}
+		if err := restrict(s); err != nil {
+			return &certificateError{err}
+		}
+		return nil
+	}
+	side := tls.Client
+	if server {
+		side = tls.Server
+	}
+	tc := side(m, conf)
 	if err := tc.Handshake(); err != nil {
 		return nil, explain(shorten(err))
 	}
@@ -153,10 +181,10 @@ func (c *Credentials) handshake(tc *tls.Conn, m *metered) (*Conn, error) {
 	if state.NegotiatedProtocol != protocol {
 		return nil, &RejectedPeerError{Text: "it is not a distlock process, although it has a certificate that is accepted here"}
 	}
-	return &Conn{Conn: tc, raw: m, leaf: state.PeerCertificates[0], provider: c.provider}, nil
+	return &Conn{Conn: tc, raw: m, leaf: state.PeerCertificates[0], validUntil: validUntil, provider: c.provider}, nil
 }
 
-func (c *Credentials) config(conf *tls.Config, self Subject, server bool) (*tls.Config, error) {
+func (c *Credentials) config(conf *tls.Config, self Subject) (*tls.Config, error) {
 	own, err := c.provider.certificate(self)
 	if err != nil {
 		return nil, err
@@ -165,22 +193,26 @@ func (c *Credentials) config(conf *tls.Config, self Subject, server bool) (*tls.
 		conf.Certificates = []tls.Certificate{*own}
 	}
 	conf.MinVersion = tls.VersionTLS13
-	if len(conf.CurvePreferences) == 0 { // the dialer chooses, and P-521 costs five times as much
-		conf.CurvePreferences = []tls.CurveID{tls.X25519MLKEM768, tls.X25519, tls.CurveP256}
+	if len(conf.CurvePreferences) == 0 {
+		conf.CurvePreferences = defaultCurves()
 	}
 	conf.NextProtos = []string{protocol}
 	conf.SessionTicketsDisabled = true      // every stream authenticates again
 	conf.DynamicRecordSizingDisabled = true // it helps browsers, but splits a write into many records
-	// InsecureSkipVerify skips the checks of the chain and the host name. verify checks the chain
-	// instead, on both sides, and the certificates do not name the dialed host.
-	conf.ClientAuth, conf.InsecureSkipVerify = tls.RequireAnyClientCert, true
-	conf.VerifyConnection = func(s tls.ConnectionState) error { return c.verify(s.PeerCertificates, server) }
 	return conf, nil
 }
 
-// verify returns an error if chain exceeds a limit or is not trusted.
-func (c *Credentials) verify(chain []*x509.Certificate, server bool) error {
-	var err error
+// defaultCurves returns the cheap key exchanges: the dialer chooses, and P-521 costs five times as
+// much. GODEBUG=fips140=only forbids X25519, and in Go 1.25 also as a part of X25519MLKEM768.
+func defaultCurves() []tls.CurveID {
+	if _, err := ecdh.X25519().NewPublicKey(make([]byte, 32)); err != nil {
+		return []tls.CurveID{tls.CurveP256}
+	}
+	return []tls.CurveID{tls.X25519MLKEM768, tls.X25519, tls.CurveP256}
+}
+
+// verify returns the paths from chain to a root, unless chain exceeds a limit or is not trusted.
+func (c *Credentials) verify(chain []*x509.Certificate, server bool) (paths [][]*x509.Certificate, err error) {
 	switch n := len(chain); {
 	case n == 0:
 		err = errors.New("there is none")
@@ -189,12 +221,12 @@ func (c *Credentials) verify(chain []*x509.Certificate, server bool) error {
 	case slices.ContainsFunc(chain, hasLargeKey):
 		err = errLargeKey
 	default:
-		err = c.provider.verify(chain, server)
+		paths, err = c.provider.verify(chain, server)
 	}
 	if err != nil {
-		return &certificateError{err}
+		return nil, &certificateError{err}
 	}
-	return nil
+	return paths, nil
 }
 
 var errLargeKey = fmt.Errorf("the chain has an RSA key of more than %d bits", maxRSABits)
@@ -256,7 +288,10 @@ func explain(err error) error {
 	var alert tls.AlertError
 	var unknown x509.UnknownAuthorityError
 	var record tls.RecordHeaderError
+	var invalid x509.CertificateInvalidError
 	switch {
+	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
+		return &RejectedPeerError{Text: "its certificate is not valid now; renew it, or correct the clocks", Err: err}
 	case errors.As(err, &unknown):
 		return &RejectedPeerError{Text: "the peer has another Secret, or a certificate of another authority; use the same Secret or authority in all processes", Err: err}
 	case errors.As(err, &ours):
@@ -281,7 +316,8 @@ func refused(err error) error {
 	if !isAlertOfPeer(err) {
 		return err
 	}
-	return &RejectedPeerError{Text: "the peer rejects this process: it has another Secret or certificate authority; use the same one in all processes", Err: err}
+	return &RejectedPeerError{Text: "the peer rejects this process: it has another Secret or certificate authority; use the same one in all processes; " +
+		"if this process's certificate has expired or is excluded, the peer's log says so", Err: err}
 }
 
 // metered limits the bytes that are read from an unauthenticated peer.

@@ -329,7 +329,7 @@ func TestOwnPKIWithIntermediateAuthorities(t *testing.T) {
 			}
 			chain = append(chain, cert)
 		}
-		if err := creds.verify(chain, true); (err == nil) != c.ok {
+		if _, err := creds.verify(chain, true); (err == nil) != c.ok {
 			t.Errorf("%s: %v", c.name, err)
 		}
 	}
@@ -379,7 +379,7 @@ func TestHostileChainsAreCheap(t *testing.T) {
 		fastest := time.Hour
 		for range 5 { // the machine may be busy
 			began := time.Now()
-			if c.creds.verify(c.chain, true) == nil {
+			if _, err := c.creds.verify(c.chain, true); err == nil {
 				t.Fatalf("%s: accepted", name)
 			}
 			fastest = min(fastest, time.Since(began))
@@ -431,13 +431,13 @@ func TestOwnPKI(t *testing.T) {
 	}
 	wild := config(ca.Issue(t, soon, both, "*.shop"), ca.Pool)
 	_, server, dialed, accepted = connect(t, fromTLS(t, wild), fromTLS(t, m2), Subject{}, Subject{})
-	if dialed != nil || accepted != nil || server.VerifySubject("g", "a.shop", wire.UUID{}) == nil {
+	if dialed != nil || accepted != nil || server.VerifySubject("g", "a.wiki", wire.UUID{}) == nil {
 		t.Errorf("a wildcard matches any name: %v, %v", dialed, accepted)
 	}
 }
 
-// Certificates are fetched for each stream, so that they can be renewed. The user's settings for
-// versions and verification are ignored.
+// Certificates are fetched for each stream, so that they can be renewed. The user's settings that
+// would weaken TLS are ignored.
 func TestOwnPKIIsAskedEachTime(t *testing.T) {
 	ca := testpki.New(t)
 	soon := time.Now().Add(time.Hour)

@@ -1,0 +1,22 @@
+package tls
+
+import (
+	"crypto/tls"
+	"testing"
+)
+
+// onlyP256 accepts streams like a process with GODEBUG=fips140=only.
+type onlyP256 struct{ provider }
+
+func (onlyP256) accepting(func() (end func())) *tls.Config {
+	return &tls.Config{CurvePreferences: []tls.CurveID{tls.CurveP256}}
+}
+
+// Such a process asks other dialers for a second ClientHello, which counts toward maxAfterHello.
+func TestSecondClientHelloFitsTheLimit(t *testing.T) {
+	acceptor := fromSecrets(t, one)
+	acceptor.provider = onlyP256{acceptor.provider}
+	if _, _, dialed, accepted := connect(t, fromSecrets(t, one), acceptor, member("d"), member("a")); dialed != nil || accepted != nil {
+		t.Error(dialed, accepted)
+	}
+}
