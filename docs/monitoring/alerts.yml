@@ -141,3 +141,12 @@ groups:
         annotations:
           summary: '{{ $labels.member }} in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} has no peers and runs alone. Another such process can hold the same lock.'
           description: Set Peers, Discover or Witness, and check that DISTLOCK_PEERS is not empty. For a single process, bind to 127.0.0.1 and set Expect to 1.
+
+      - alert: DistlockCertificateExpires
+        expr: distlock_certificate_expiring == 1
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'A certificate of {{ $labels.member }} in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} expires soon, or has expired.'
+          description: Renew it, and restart the process unless it reloads certificates. The log says which one it is. A process with an expired certificate loses its locks and its vote.

@@ -514,3 +514,20 @@ tests:
             exp_annotations:
               summary: shop-1 in shop has no peers and runs alone. Another such process can hold the same lock.
               description: Set Peers, Discover or Witness, and check that DISTLOCK_PEERS is not empty. For a single process, bind to 127.0.0.1 and set Expect to 1.
+
+  - name: A certificate near its end causes an alert, unless it is renewed at once.
+    interval: 30s
+    input_series:
+      - series: distlock_certificate_expiring{group="shop", member="shop-1"}
+        values: 1x6
+      - series: distlock_certificate_expiring{group="shop", member="shop-2"}
+        values: 1 1 1 0x3
+    alert_rule_test:
+      - {eval_time: 1m, alertname: DistlockCertificateExpires, exp_alerts: []}
+      - eval_time: 2m
+        alertname: DistlockCertificateExpires
+        exp_alerts:
+          - exp_labels: {severity: warning, group: shop, member: shop-1}
+            exp_annotations:
+              summary: A certificate of shop-1 in shop expires soon, or has expired.
+              description: Renew it, and restart the process unless it reloads certificates. The log says which one it is. A process with an expired certificate loses its locks and its vote.

@@ -30,6 +30,14 @@ type Process struct {
 	Witness             *Witness // nil unless the process has the present state of a witness
 	Led                 *Led     // nil unless the process has been the leader
 	Cluster             *Cluster // nil unless the process is the leader
+
+	Certificate *Certificate // nil without Config.TLS
+}
+
+// Certificate holds values of tls.Expiry.
+type Certificate struct {
+	Expiry   time.Time
+	Expiring bool
 }
 
 // Count is the value of a counter for one value of the label "reason".
@@ -90,6 +98,10 @@ func (p *Process) List() []Metric {
 	l.counter("sessions_lost_total", "Sessions lost by this process.", p.Locks.SessionsLost)
 	l.gauge("rejected_peers", "Rejected peers in Status.", p.RejectedPeers)
 	l.jobTotals(p.Jobs)
+	if c := p.Certificate; c != nil {
+		l.add("gauge", "certificate_expiry_timestamp_seconds", "Unix time at which the certificate of Config.TLS, or of one of its authorities, expires.", unixSeconds(c.Expiry))
+		l.flag("certificate_expiring", "1 if such a certificate has less than a tenth of its lifetime and less than 30 days left.", c.Expiring)
+	}
 	if r := p.Raft; r != nil {
 		l.raftHistogram("raft_log_write_seconds", "Time for one log write with fsync.", &r.LogWrites)
 		l.add("gauge", "raft_applied_index", "Last applied log index.", float64(r.AppliedIndex))

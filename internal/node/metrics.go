@@ -24,6 +24,9 @@ func (n *Node) Metrics() metrics.Process {
 			InUse: w.InUse, Failing: w.Failing, LastSuccess: w.LastSuccess, Timeout: w.Timeout, LeaseLeft: w.LeaseLeft, Takeovers: w.Takeovers,
 		}
 	}
+	if e := n.expiry.Load(); e != nil {
+		p.Certificate = &metrics.Certificate{Expiry: e.At, Expiring: e.Due != nil}
+	}
 	if r := n.Jobs(); r != nil {
 		p.Jobs = r.Counts()
 	}

@@ -88,6 +88,8 @@ type Node struct {
 	lastLeader    wire.UUID
 	ledUntil      time.Time // when the last ready term ended; only leadershipLoop uses it
 
+	expiry atomic.Pointer[tls.Expiry] // see watchCertificate; nil without Config.TLS
+
 	termPauses atomic.Int32  // see PauseTerms
 	commits    metrics.Timer // of all leadership terms of this process
 	led        ledCounters
@@ -148,6 +150,9 @@ func Start(cfg Config) (_ *Node, err error) {
 	n.Go(func() { n.Peers.Lag.Watch(n.ctx) })
 	n.Go(n.Dashboard.Run)
 	n.Go(n.watchJobState)
+	if cfg.Credentials != nil && cfg.Credentials.CanExpire() {
+		n.Go(n.watchCertificate)
+	}
 	return n, nil
 }
 

@@ -44,6 +44,7 @@ type Host interface {
 	Go(func()) bool
 	Changed() <-chan struct{}
 	Failure() error
+	CertificateWarning() string
 
 	Term() *leader.Term
 	AwaitTerm(context.Context) *leader.Term

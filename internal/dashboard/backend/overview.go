@@ -86,6 +86,7 @@ func (b *Backend) diagnose(v diagnose.Facts) diagnose.Overview {
 	v.SessionTTL = cmp.Or(v.SessionTTL, b.bootstrap.clusterTTL().Seconds())
 	b.addOutsiders(&v)
 	addMistakes(&v, b.cfg.Name, b.cfg.Setup.Mistakes)
+	v.AddCertificate(b.cfg.Name, b.host.CertificateWarning())
 	v.Waiting, v.Jobs, v.Members, v.Events = notNull(v.Waiting), notNull(v.Jobs), notNull(v.Members), notNull(v.Events)
 	h := &v.History
 	h.Step, h.Grants, h.Waiters, h.GaveUp = int(step/time.Second), notNull(h.Grants), notNull(h.Waiters), notNull(h.GaveUp)

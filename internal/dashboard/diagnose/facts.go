@@ -39,6 +39,8 @@ type Facts struct {
 	Setup    *Setup    // nil without a leader, in distlocktest, and on loopback unless NoPeers is set
 	Mistakes []Mistake // of the voters, the standbys and the serving process
 
+	Certificates map[string]string `json:",omitempty"` // see AddCertificate; of the same processes
+
 	LastGrants []time.Time // raftfsm.Summary.BlockedSince, for each key in Waiting
 	Expired    []Note      // the latest expired sessions, the oldest first
 	Disks      []Disk

@@ -21,7 +21,7 @@ func OwnShares() map[string]string {
 func All() []Entry {
 	oneReason := []metrics.Count{{}}
 	leader := metrics.Process{
-		Failures: oneReason, Locks: metrics.Locks{Lost: oneReason},
+		Failures: oneReason, Locks: metrics.Locks{Lost: oneReason}, Certificate: new(metrics.Certificate),
 		Raft: new(metrics.Raft), Led: new(metrics.Led), Witness: &metrics.Witness{InUse: true}, Cluster: &metrics.Cluster{Jobs: []metrics.Job{{Kind: "cron"}}},
 	}
 	var all []Entry

@@ -1,0 +1,61 @@
+package node
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/transport/mux"
+	"github.com/godistlock/distlock/internal/transport/tls"
+)
+
+var _ mux.Expiring = (*tls.Conn)(nil)
+
+// certificateCheck is the pause between two looks at the user's certificates. It is a usual
+// interval of scrapes.
+const certificateCheck = 15 * time.Second
+
+// watchCertificate keeps n.expiry up to date, and warns before the user's certificates expire. It
+// returns when the node stops.
+func (n *Node) watchCertificate() {
+	var soon, expired base.Repeats
+	for {
+		e := n.Config.Credentials.OwnExpiry()
+		if !e.At.IsZero() { // a source of certificates that fails must not end the alert
+			n.expiry.Store(&e)
+		}
+		switch {
+		case e.Expired:
+			if expired.Due(time.Now()) {
+				n.Config.Logger.Warn("certificate expired: the other processes reject this one; renew it", "reason", expiryText(&e))
+			}
+		case e.Due != nil:
+			if soon.Due(time.Now()) {
+				n.Config.Logger.Warn("certificate expires soon: this process will then lose its locks; renew it", "reason", expiryText(&e))
+			}
+		}
+		select {
+		case <-n.ctx.Done():
+			return
+		case <-time.After(certificateCheck):
+		}
+	}
+}
+
+// CertificateWarning says which certificate of this process expires soon or has expired. It returns
+// "" if there is none, and does not block.
+func (n *Node) CertificateWarning() string { return expiryText(n.expiry.Load()) }
+
+func expiryText(e *tls.Expiry) string {
+	if e == nil || e.Due == nil {
+		return ""
+	}
+	what, verb := "the certificate", "expires"
+	if e.Due.IsCA {
+		what = fmt.Sprintf("the certificate of the authority %q", e.Due.Subject)
+	}
+	if e.Expired {
+		verb = "has expired"
+	}
+	return fmt.Sprintf("%s %s at %s", what, verb, e.Due.NotAfter.UTC().Format(time.RFC3339))
+}

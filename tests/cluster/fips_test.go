@@ -1,0 +1,31 @@
+package cluster_test
+
+import (
+	"crypto/fips140"
+	"os"
+	"os/exec"
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/harness/testpki"
+)
+
+func TestOnlyApprovedCryptography(t *testing.T) {
+	if !fips140.Enabled() { // a program chooses the mode at its start
+		again := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
+		again.Env = append(os.Environ(), "GODEBUG=fips140=only")
+		if out, err := again.CombinedOutput(); err != nil {
+			t.Fatalf("%v\n%s", err, out)
+		}
+		return
+	}
+	check := func(t *testing.T, configure func(int, *distlock.Config)) {
+		ctx := testContext(t, time.Minute)
+		for _, m := range newMembers(t, 3, durable(t), configure).all {
+			mustUnlock(t, ctx, mustLock(t, ctx, m, "key"))
+		}
+	}
+	runVirtual(t, "Secret", func(t *testing.T) { check(t, withSecrets(newSecret)) })
+	runVirtual(t, "TLS", func(t *testing.T) { check(t, newSharedCertificate(t, testpki.New(t), time.Hour).configure) })
+}
