@@ -121,11 +121,15 @@ type serverFacts struct {
 	Zone    string
 	Slowest time.Duration // its slowest recent log write
 
-	Mistakes []string `json:",omitempty"` // as in OwnSetup
+	Mistakes    []string `json:",omitempty"` // as in OwnSetup
+	Certificate string   `json:",omitempty"` // from Host.CertificateWarning
 }
 
 func (b *Backend) ownFacts() serverFacts {
-	return serverFacts{Member: b.cfg.Name, Zone: b.cfg.Zone, Slowest: b.bootstrap.slowestLogWrite(), Mistakes: b.cfg.Setup.Mistakes}
+	return serverFacts{
+		Member: b.cfg.Name, Zone: b.cfg.Zone, Slowest: b.bootstrap.slowestLogWrite(), Mistakes: b.cfg.Setup.Mistakes,
+		Certificate: b.host.CertificateWarning(),
+	}
 }
 
 // askServers returns the facts of this process and of the followers.
@@ -162,6 +166,7 @@ func addServerFacts(v *diagnose.Facts, servers []serverFacts, members []membersh
 	for _, f := range servers {
 		v.Disks = append(v.Disks, diagnose.Disk{Member: f.Member, Slowest: f.Slowest})
 		addMistakes(v, f.Member, f.Mistakes)
+		v.AddCertificate(f.Member, f.Certificate)
 		names[gossip.PlaceOf(f.Zone)] = f.Zone
 	}
 	zones := make(map[string]string)

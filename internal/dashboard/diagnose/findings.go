@@ -40,7 +40,7 @@ func Diagnose(v Facts) Overview {
 		return v.Overview
 	}
 	for _, check := range []func(){ // the worst first
-		v.noMajority, v.twoClusters, v.unproven, v.gracePeriod, v.witness, v.stuck, v.oneLeft, v.jobs, v.lost,
+		v.noMajority, v.twoClusters, v.unproven, v.gracePeriod, v.witness, v.stuck, v.oneLeft, v.certificates, v.jobs, v.lost,
 		v.disk, v.rejectedPeers, v.full, v.witnessLacks, v.setup, v.mistyped, v.fewVoters, v.old,
 	} {
 		check()
