@@ -1,6 +1,6 @@
 # Commands for contributors. The CI steps are defined in .ci/run.
 # "make help" prints the comments that start with "##".
-.PHONY: help test race long lint external compat model ci fuzz sweep sweep-packages planted chaos baddays flood faults fleet recipes bench bench-fleet bench-scale bench-overload bench-peers bench-waiter bench-lockall bench-reads bench-one fencing-cost screenshots tidy release
+.PHONY: help test race long lint external compat model ci fuzz sweep sweep-packages planted chaos kube baddays flood faults fleet recipes bench bench-fleet bench-scale bench-overload bench-peers bench-waiter bench-lockall bench-reads bench-one fencing-cost screenshots tidy release
 .DEFAULT_GOAL := help
 
 LONG = go test -count=1 -timeout 12h -tags long
@@ -73,6 +73,11 @@ planted:
 ## times of failover and recovery. Needs an idle machine.
 chaos:
 	DISTLOCK_CHAOS=1 DISTLOCK_NO_ELECTIONS=$${DISTLOCK_NO_ELECTIONS:-10m} $(LONG) -v ./tests/process
+
+## Play rollouts and failures under real kubelets (Debian, root, cgroup v1). RUN
+## selects scenarios by an expression. LOGS names a directory that keeps the logs.
+kube:
+	DISTLOCK_KUBE_LOGS='$(LOGS)' tests/kube/run '$(value RUN)'
 
 ## Play the bad days of a Kubernetes cluster against real processes (Linux, root,
 ## iproute2, nftables). DAYS chooses scenarios or groups, as in DAYS='d g-scale-up'.

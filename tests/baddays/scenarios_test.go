@@ -26,14 +26,6 @@ type scenario struct {
 }
 
 var scenarios = []scenario{
-	{"control-rollout", "Deployment of 3: a rolling update", listed, withGrants, func(w *world) {
-		pods := w.start(3)
-		w.fault()
-		if !w.rollOut(pods, 80*s) {
-			w.t.Fatal("the rolling update is stuck")
-		}
-		w.watch(8 * s)
-	}},
 	{"control-one-machine", "Deployment of 3: the leader's machine dies", listed, withGrants, func(w *world) {
 		w.start(3)
 		w.fault()

@@ -23,7 +23,7 @@ import (
 	"github.com/godistlock/distlock/internal/sim/subprocess"
 )
 
-// The settings of examples/kubernetes, with the minReadySeconds for a program that always leaves.
+// The settings of a cautious Deployment. tests/kube plays those of examples/kubernetes.
 const (
 	preStop          = 5 * time.Second
 	terminationGrace = 45 * time.Second
