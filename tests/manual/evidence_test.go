@@ -23,6 +23,7 @@ func TestTrustPageHasTheTrueSizes(t *testing.T) {
 		fmt.Sprintf("In %d cases", holding),
 		fmt.Sprintf("Each of %d others", cases-holding-ofTheScript),
 		fmt.Sprintf("| %d faults |", lines(`^tests/planted/faults\.go$`, `\t\{"`)),
+		fmt.Sprintf("| %d scenarios | `make kube`", lines(`^tests/kube/\w+_test\.go$`, `func Test`)),
 		fmt.Sprintf("| %d scenarios |", lines(`^tests/baddays/scenarios_test\.go$`, `\t\{"`)),
 		fmt.Sprintf("| %d releases |", lines(`^tests/compat/releases\.txt$`, `\w`)),
 	} {
