@@ -141,22 +141,30 @@ type Change struct {
 // users have requested.
 func Next(v Situation) (Change, bool) {
 	p := newPlan(v)
-	for _, rule := range []func(*plan) (Change, bool){
-		(*plan).removeDead,
-		(*plan).dropNonvoter,
-		(*plan).promote,
-		(*plan).removeLost,
-		(*plan).removeDeparting,
-		(*plan).removeSurplus,
-		(*plan).dropSilent,
-		(*plan).addNonvoter,
-	} {
+	for _, rule := range p.rules() {
 		if c, ok := rule(p); ok {
 			c.Index = v.Index
 			return c, true
 		}
 	}
 	return Change{}, false
+}
+
+// A rule returns a change, if it finds one due.
+type rule func(*plan) (Change, bool)
+
+// rules returns the rules in the order of their urgency. A leader that stops has little time, and
+// in an update the standbys change all the time. So it moves the votes first, and leaves the
+// standbys to its successor.
+func (p *plan) rules() []rule {
+	moveVotes := []rule{(*plan).promote, (*plan).removeLost, (*plan).removeDeparting, (*plan).removeSurplus}
+	switch {
+	case !p.members[p.Leader].Stopping:
+		return slices.Concat([]rule{(*plan).removeDead, (*plan).dropNonvoter}, moveVotes, []rule{(*plan).dropSilent, (*plan).addNonvoter})
+	case p.successor().IsZero():
+		return slices.Concat([]rule{(*plan).removeDead}, moveVotes, []rule{(*plan).dropNonvoter, (*plan).addNonvoter})
+	}
+	return slices.Concat([]rule{(*plan).removeDead}, moveVotes)
 }
 
 // Successor returns the voter to which a departing leader should transfer leadership. It returns
@@ -252,6 +260,10 @@ func newPlan(v Situation) *plan {
 	for _, list := range [][]wire.UUID{p.voters, p.nonvoters, p.silent, p.outside} {
 		slices.SortFunc(list, p.order)
 	}
+	if slices.ContainsFunc(v.Members, func(c Candidate) bool { return p.members[c.Server].Stopping }) {
+		p.putYoungestFirst(p.nonvoters)
+		p.putYoungestFirst(p.outside)
+	}
 	p.chooseDisplaced()
 	return p
 }
@@ -282,6 +294,13 @@ func better(c, old Candidate) bool {
 func (p *plan) order(a, b wire.UUID) int {
 	x, y := p.members[a], p.members[b]
 	return cmp.Or(reliableFirst(x, y), cmp.Compare(x.Since, y.Since), cmp.Compare(x.Name, y.Name), bytes.Compare(a[:], b[:]))
+}
+
+// putYoungestFirst reorders a list that is in order of preference. When processes stop, an update
+// is likely under way, and it stops the older processes next.
+func (p *plan) putYoungestFirst(servers []wire.UUID) {
+	slices.Reverse(servers)
+	slices.SortStableFunc(servers, func(a, b wire.UUID) int { return reliableFirst(p.members[a], p.members[b]) })
 }
 
 // reliableFirst puts listed servers first, and then steady ones.
@@ -349,16 +368,15 @@ func (p *plan) staying() int {
 // present counts the voters that are neither departing nor lost.
 func (p *plan) present() int { return len(filter(p.voters, p.isPresent)) }
 
-// successor returns the voter that should lead instead of the leader, or zero. It prefers the
-// youngest, because an update stops the older processes next.
+// successor returns the voter that should lead instead of the leader, or zero.
 func (p *plan) successor() wire.UUID {
 	leaderGoes := p.mustGo(p.Leader) || p.replaced(p.Leader) || p.members[p.Leader].Stopping
 	fit := filter(p.voters, func(s wire.UUID) bool { return s != p.Leader && p.eligible(s) && p.members[s].CaughtUp })
 	if !leaderGoes || len(fit) == 0 {
 		return wire.UUID{}
 	}
-	slices.Reverse(fit)
-	return slices.MinFunc(fit, func(a, b wire.UUID) int { return reliableFirst(p.members[a], p.members[b]) })
+	p.putYoungestFirst(fit)
+	return fit[0]
 }
 
 // safeToRemove reports whether the living voters are still a majority without voter s, so that this
@@ -560,8 +578,6 @@ func (p *plan) removeSurplus() (Change, bool) {
 func (p *plan) addNonvoter() (Change, bool) {
 	var wanted []wire.UUID
 	switch {
-	case p.vacancies() == 0 && !p.successor().IsZero():
-		// A leader that stops has little time, so it leaves the standbys to its successor.
 	case len(p.replacers) > 0 && !slices.ContainsFunc(p.nonvoters, p.mayFill):
 		wanted = filter(p.outside, p.mayFill)
 	case len(p.nonvoters) < p.vacancies()+p.Standbys:
