@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/transport/mux"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -27,7 +28,9 @@ func (ps *Peers) queueTime() time.Duration {
 	if ps.Gossip.Partial() { // the fleet may have grown since this client has heard its size
 		size = max(size, assumedClusterSize)
 	}
-	return min(time.Duration(size)*queueTimePerMember, mux.HandshakeTimeout, ps.cfg.SessionTTL/2)
+	// A few processes can also swamp a starved leader, if each dials it again and again.
+	wait := max(time.Duration(size)*queueTimePerMember, base.CallTimeout)
+	return min(wait, mux.HandshakeTimeout, ps.cfg.SessionTTL/2)
 }
 
 // lastChance returns when the session of sink has just enough time left to ask two more members and
