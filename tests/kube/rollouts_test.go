@@ -22,13 +22,14 @@ func TestRollout(t *testing.T) {
 }
 
 // Each pod waits for the ticks of its kubelet, so single rollouts vary too much for a comparison.
-// The two Deployments take turns, so that other load on the machine delays both.
+// The two Deployments take turns, so that other load on the machine delays both. Both are nearly
+// idle, because the pods share their processors with the kubelets and the control plane.
 func TestRolloutTime(t *testing.T) {
 	const replicas, rounds = 8, 5
 	bare := newShop(t)
-	bare.deploy(replicas, withWorkload(plan.Options{NoLibrary: true}))
+	bare.deploy(replicas, withWorkload(plan.Options{NoLibrary: true, Idle: true}))
 	bare.settle()
-	s := install(t, replicas)
+	s := install(t, replicas, withWorkload(plan.Options{Idle: true}))
 	var with, without time.Duration
 	f := s.measure(func() {
 		for range rounds {

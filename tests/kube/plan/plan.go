@@ -12,7 +12,8 @@ const Variable = "WORKLOAD"
 
 // Options change what a pod does.
 type Options struct {
-	NoLibrary bool          // the process only answers its probes
+	NoLibrary bool          // the process only answers its probes, and runs client-go's election
+	Idle      bool          // the process locks and reports only once a second
 	NoLeave   bool          // the process dies of SIGTERM
 	Drain     time.Duration // the process takes locks for so long after SIGTERM
 	Callers   int           // goroutines that compete with those of all pods for a few keys

@@ -20,7 +20,7 @@ import (
 )
 
 // step is the pause between two observations, and so the precision of the figures.
-const step = 100 * time.Millisecond
+var step = 100 * time.Millisecond
 
 var (
 	pod     = os.Getenv("HOSTNAME")
@@ -32,7 +32,11 @@ func init() {
 	if text := os.Getenv(plan.Variable); text != "" {
 		must(json.Unmarshal([]byte(text), &options))
 	}
+	if options.Idle {
+		step = time.Second
+	}
 	if options.NoLibrary {
+		go campaign(context.Background())
 		serveProbes()
 	}
 }
