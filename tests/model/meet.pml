@@ -39,7 +39,8 @@ bit failed;             /* a cluster has lost its majority */
 #define mayGrant(c) (state[c] == RUNS)
 #endif
 
-#define oneService (lists[0] || lists[1] || successor[0] || successor[1])
+#define noLease    (!leased[0] && !leased[1]) /* a follower may list the other cluster */
+#define oneService (lists[0] || lists[1] || successor[0] || successor[1] || noLease)
 #define ignores(c) (leased[c] && !lists[c])
 
 #if defined(ADDRESS_JOINS)
@@ -102,7 +103,7 @@ init {
     leasedStays = !(ignores(0) && state[0] == ENDED || ignores(1) && state[1] == ENDED);
     assert(leasedStays);
     if
-    :: (state[0] == RUNS || state[1] == RUNS) && (lists[0] || lists[1]) ->
+    :: (state[0] == RUNS || state[1] == RUNS) && (lists[0] || lists[1] || noLease) ->
        oneRemains = (state[0] == RUNS && members[0] == 4 || state[1] == RUNS && members[1] == 4);
        assert(oneRemains);
        printf("reached: one cluster has all members\n")

@@ -95,8 +95,36 @@ func TestVirtualAnOldAddressJoinsNoServices(t *testing.T) {
 	})
 }
 
-func TestVirtualAnOutdatedListJoinsNoServices(t *testing.T) {
-	withTwoServices(t, func(w *world, staging, production *listedService) {
+// Each process lists only the one before it, and the first one founds a cluster when it returns.
+func TestVirtualAFollowersListEndsASecondCluster(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		for i := range 5 {
+			m := w.newMember()
+			if i > 0 {
+				m.cfg.Peers = []string{w.members[i-1].cfg.Bind}
+			}
+			w.start()
+		}
+		time.Sleep(30 * time.Second)
+		first, second := w.members[0], w.members[1]
+		w.succeeds(first.leave(w.until(time.Minute)))
+		time.Sleep(30 * time.Second)
+		if w.leader() == second {
+			second.pause()
+			time.Sleep(5 * time.Second)
+			second.thaw()
+		}
+		held := w.members[4].lock("mailer")
+		first.callStart()
+		time.Sleep(3 * time.Minute)
+		w.wantHeld(held)
+		w.awaitCluster(time.Second, second.clusterID())
+	})
+}
+
+func TestVirtualAnOutdatedListJoinsNoServicesWithWitnesses(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		staging, production := w.startService(true), w.startService(true)
 		production.listed.list(append(production.members, staging.members[0])...)
 		time.Sleep(rules.StaleFor / 2)
 		production.listed.list(production.members...)

@@ -24,7 +24,8 @@ type Summary struct {
 }
 
 // EndsFor reports whether the cluster of s ends when it meets that of o. At most one of the two
-// does. Both go on if they may be two services with one Group, which have met at a reused address.
+// does. With a witness, both go on if they may be two services with one Group, which have met at a
+// reused address.
 func (s Summary) EndsFor(o Summary) bool {
 	switch {
 	case s.ignoresOther():
@@ -33,6 +34,8 @@ func (s Summary) EndsFor(o Summary) bool {
 		// The loser may stay, and then the winner ends in its place. The wait gives the loser time to
 		// look its own list up again.
 		return o.ignoresOther() && s.Tie == LongListed
+	case !s.Leased && !o.Leased: // a follower may list the other, and nothing else would end the split
+		return true
 	case s.Tie == UnknownTie, o.Tie == UnknownTie, s.succeeds(o), o.succeeds(s):
 		return true
 	}
