@@ -117,7 +117,7 @@ func TestVirtualAFollowersListEndsASecondCluster(t *testing.T) {
 		held := w.members[4].lock("mailer")
 		first.callStart()
 		time.Sleep(3 * time.Minute)
-		w.wantHeld(held)
+		w.succeeds(held.Err())
 		w.awaitCluster(time.Second, second.clusterID())
 	})
 }
