@@ -98,22 +98,19 @@ func (mg *Manager) othersAnswer(ctx context.Context, term *leader.Term, v planne
 // checkStandby returns an error unless standby accepts a connection and stores an entry now. A
 // voter counts for the quorum even if it does neither.
 func (mg *Manager) checkStandby(ctx context.Context, term *leader.Term, standby wire.UUID) error {
-	stored := make(chan int, 1)
-	var waiter base.WaitGroup
-	defer waiter.Wait()
+	var caller base.WaitGroup
+	defer caller.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	mg.cfg.Spawner.GoIn(&waiter, func() { // ends with ctx
-		defer close(stored)
-		stored <- awaitAnswers(ctx, term, []wire.UUID{standby}, 1)
-	})
-	if err := mg.askInTime(ctx, term, standby); err != nil {
-		return err
-	}
-	if <-stored == 0 {
+	// The call has its full time, because a busy standby needs long for a handshake. A dead one shows
+	// sooner, by its silence.
+	answer := base.ErrPanic
+	mg.cfg.Spawner.GoIn(&caller, func() { answer = mg.askToRunRaft(ctx, standby) }) // ends with ctx
+	if awaitAnswers(ctx, term, []wire.UUID{standby}, 1) == 0 {
 		return errors.New("it stores no entry")
 	}
-	return nil
+	caller.Wait()
+	return answer
 }
 
 // awaitAnswers commits an entry. It then waits until enough of servers have stored that, until the

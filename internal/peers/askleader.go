@@ -31,7 +31,7 @@ func (ps *Peers) CallLeader(ctx context.Context, kind uint8, body []byte) ([]byt
 }
 
 // AskForLeader asks one member after the other about the leader, and returns the first reply for
-// which enough(reply) is true. The search has the time of one call.
+// which enough(reply) is true. The search has the time of one call, and of one wait in a queue.
 func (ps *Peers) AskForLeader(ctx context.Context, enough func(wire.LeaderReply) bool) (wire.LeaderReply, error) {
 	found, err := ps.findInformant(ctx, enough)
 	if err != nil {
@@ -51,7 +51,7 @@ type informant struct {
 
 // findInformant is AskForLeader, but the caller closes the connection.
 func (ps *Peers) findInformant(ctx context.Context, enough func(wire.LeaderReply) bool) (*informant, error) {
-	ctx, cancel := context.WithTimeout(ctx, ps.callTimeout())
+	ctx, cancel := context.WithTimeout(ctx, ps.callTimeout()+ps.queueTime())
 	defer cancel()
 	found, ok := search(ctx, ps, time.Time{}, func(ctx context.Context, server wire.UUID) (*informant, wire.UUID) {
 		conn, _, err := ps.Reach(ctx, server, NoHandler{})
