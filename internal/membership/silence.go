@@ -82,7 +82,7 @@ func (mg *Manager) othersAnswer(ctx context.Context, term *leader.Term, v planne
 		}
 	}
 	needed := seats / 2 // besides the leader
-	needed -= awaitAnswers(ctx, term, staying, needed)
+	needed -= mg.awaitAnswers(ctx, term, staying, needed)
 	if needed <= 0 {
 		return true
 	}
@@ -106,25 +106,28 @@ func (mg *Manager) checkStandby(ctx context.Context, term *leader.Term, standby 
 	// sooner, by its silence.
 	answer := base.ErrPanic
 	mg.cfg.Spawner.GoIn(&caller, func() { answer = mg.askToRunRaft(ctx, standby) }) // ends with ctx
-	if awaitAnswers(ctx, term, []wire.UUID{standby}, 1) == 0 {
+	if mg.awaitAnswers(ctx, term, []wire.UUID{standby}, 1) == 0 {
 		return errors.New("it stores no entry")
 	}
 	caller.Wait()
 	return answer
 }
 
-// awaitAnswers commits an entry. It then waits until enough of servers have stored that, until the
+// awaitAnswers proposes an entry. It then waits until enough of servers have stored that, until the
 // others are silent, or until ctx ends. It returns how many have stored it.
-func awaitAnswers(ctx context.Context, term *leader.Term, servers []wire.UUID, enough int) int {
-	before := term.Replica.Raft.LastIndex()
-	if err := term.Barrier(ctx); err != nil {
-		return 0
-	}
-	for {
+func (mg *Manager) awaitAnswers(ctx context.Context, term *leader.Term, servers []wire.UUID, enough int) int {
+	began, committed := time.Now(), term.Replica.Raft.CommitIndex()
+	// The commit is not awaited, because it may be the planned change that restores the majority.
+	var proposer base.WaitGroup
+	defer proposer.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	mg.cfg.Spawner.GoIn(&proposer, func() { _ = term.Barrier(ctx) }) // ends with ctx
+	for pause := time.Millisecond; ; pause = min(2*pause, base.RoundTrip) {
 		answered, awaited := 0, 0
 		for _, server := range servers {
-			switch _, matched := term.Replica.LastContact(server, term.Number); {
-			case matched > before:
+			switch heard, matched := term.Replica.LastContact(server, term.Number); {
+			case heard.After(began) && matched > committed:
 				answered++
 			case term.SilentFor(server, time.Now()) <= term.Replica.Patience(server):
 				awaited++
@@ -134,7 +137,7 @@ func awaitAnswers(ctx context.Context, term *leader.Term, servers []wire.UUID, e
 			return answered
 		}
 		select {
-		case <-time.After(base.RoundTrip):
+		case <-time.After(pause):
 		case <-ctx.Done():
 			return answered
 		}
