@@ -290,7 +290,9 @@ func chaos(t *testing.T, seed uint64) {
 			})
 		}
 	}
-	for ctx.Err() == nil { // inject faults
+	time.Sleep(time.Second)
+	clocks[0].Jump(2 * ttl) // the random faults of some seeds end no session
+	for ctx.Err() == nil {  // inject faults
 		time.Sleep(time.Duration(500+rng.IntN(3000)) * time.Millisecond)
 		switch rng.IntN(5) {
 		case 0, 1:
