@@ -77,7 +77,11 @@ func startUnder(t *testing.T, release *tree, text string) {
 	m := newMembers(t, "member-", 1, setup{ttl: shortTTL, witness: w})[0]
 	m.args = append(m.args, "-peers", "", "-expect", "0")
 	launch(t, release, m)
-	if was.Durable || was.Released && release.namesServers() {
+	needsReform := was.Durable
+	if release.namesServers() { // it also knows these fields, and the process has no DataDir
+		needsReform = was.Durable && !was.Stopped || was.Released
+	}
+	if needsReform {
 		m.await("the advice", func() bool { return strings.Contains(read(m.log), "Reform") })
 		if r := w.record(); r != was {
 			t.Errorf("the record was %+v, and is %+v", was, r)

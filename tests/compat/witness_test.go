@@ -203,10 +203,10 @@ func (w *witness) ServeHTTP(out http.ResponseWriter, r *http.Request) {
 }
 
 type record struct {
-	Cluster                  string
-	Beat, Ceiling, Takeovers uint64
-	Durable                  bool
-	Complete, Released       bool // 4798e0a writes neither
+	Cluster                     string
+	Beat, Ceiling, Takeovers    uint64
+	Durable                     bool
+	Complete, Released, Stopped bool // 4798e0a writes none of them
 }
 
 // load returns the text of the stored record, or nothing if there is none.
