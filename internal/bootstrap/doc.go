@@ -15,6 +15,7 @@
 //	Can another cluster be granting locks?     rules/roll.go         rollcall.go
 //	When does a new cluster begin to grant?    rules/grace.go        grace.go
 //	Which of two clusters ends?                rules/meeting.go      meeting.go
+//	Does a process belong to this service?     rules/occupant.go     occupant.go, ties.go
 //	When does a process take over?             witness/takeover.go   witness_watch.go
 //	Does a process have the right witness?     witness/follow.go     witness_follow.go
 //	When does a cluster use its witness?       witness/adding.go     witness_adding.go
@@ -50,7 +51,8 @@
 //     open at once. The leader also waits out the locks that other clusters have reported.
 //  3. Voters are listed (membership/listed.go and membership/planner). The leader's roll call tells
 //     the planner which processes are listed, and these get the votes first.
-//  4. When two clusters meet, one ends. Both leaders compare the same two summaries, and the loser
+//  4. When two clusters of one service meet, one ends. Their lists show whether they are of one
+//     service (rules/ties.go). Both leaders compare the same two summaries, and the loser
 //     commits its end. A process in memory that has had no leader for a SessionTTL joins a cluster
 //     that has one. A durable cluster that resumes waits while a process of another one answers.
 //  5. Fences follow the clock (leader.Term.RaiseFences). The leader raises them when its term

@@ -46,6 +46,7 @@ type Driver struct {
 	voters     *Voters
 	prober     *Prober
 	rollCalls  *RollCalls
+	ties       *Ties
 	witness    *Witness
 	grace      *Grace
 
@@ -93,7 +94,7 @@ func newDriver(e env, n Node, p Parts) *Driver {
 	return &Driver{
 		env: e, raftHost: n.RaftHost, session: n.Session, started: n.Started,
 		identity: p.Identity, raft: p.LocalRaft, ended: p.EndedClusters, durability: p.Durability, ttl: p.TTL, contact: p.Contact,
-		heldLocks: p.HeldLocks, voters: p.Voters, prober: p.Prober, rollCalls: p.RollCalls, witness: p.Witness, grace: p.Grace,
+		heldLocks: p.HeldLocks, voters: p.Voters, prober: p.Prober, rollCalls: p.RollCalls, ties: p.Ties, witness: p.Witness, grace: p.Grace,
 
 		resumed: make(chan struct{}), events: make(chan protocol.Input, maxQueuedEvents), calls: make(chan func()),
 		pollResults: make(chan protocol.RaftStatus, 1), roleReplies: make(chan roleReply, 1),

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/bootstrap/rules"
 	"github.com/godistlock/distlock/internal/harness/alloctest"
 	"github.com/godistlock/distlock/internal/membership"
 	"github.com/godistlock/distlock/internal/membership/planner"
@@ -29,21 +30,24 @@ func FuzzCalls(f *testing.F) {
 	f.Add(encodeDelayNow(GraceStatus{Reason: "grace period", End: now.Add(time.Second)}))
 	f.Add(encodeDelayNow(GraceStatus{}))
 	f.Add(encodeSummary(someSummary))
+	f.Add(encodeStranger(rules.Stranger{Cluster: wire.UUID{1}, Instance: wire.UUID{2}, Addr: "10.0.0.1:7950", Fixed: true}))
 	f.Add([]byte{0xdd, 0x00, 0x7f, 0xff, 0xff})                              // a huge array
 	f.Add(append([]byte{0xdc, 1, 0}, bytes.Repeat([]byte{0xdc, 1}, 300)...)) // arrays in arrays
 	f.Fuzz(func(t *testing.T, body []byte) {
-		const decoders = 5
+		const decoders = 6
 		// Measure all decoders together, because measuring takes longer than decoding.
 		alloctest.CheckBoundedWith(t, decoders*len(body), decoders*alloctest.Constant, func() {
 			_, _ = membership.DecodeRaftRole(body)
 			_, _ = decodeDelayNow(body)
 			_, _ = decodeSummary(body)
+			_, _ = decodeStranger(body)
 			_, _ = membership.DecodeRoleCall(body)
 			_, _ = DecodeLogState(body)
 		})
 		alloctest.CheckRoundTrip(t, body, membership.DecodeRaftRole, membership.RaftRole.Encode)
 		alloctest.CheckRoundTrip(t, body, decodeDelayNow, encodeDelayNow)
 		alloctest.CheckRoundTrip(t, body, decodeSummary, encodeSummary)
+		alloctest.CheckRoundTrip(t, body, decodeStranger, encodeStranger)
 		alloctest.CheckRoundTrip(t, body, membership.DecodeRoleCall, membership.RoleCall.Encode)
 		alloctest.CheckRoundTrip(t, body, DecodeLogState, LogState.Encode)
 		_, _, _ = decodeConfirmReply(body)

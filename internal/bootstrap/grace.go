@@ -25,6 +25,8 @@ const (
 	pausedAfter = 5 * callEvery
 	// logObstacleAfter is how long an obstacle lasts before it is logged.
 	logObstacleAfter = 2 * callEvery
+	// meetReportedFor is how long a leader tries to meet a cluster after a report of it.
+	meetReportedFor = 3 * callEvery
 )
 
 // Grace keeps a cluster from granting locks that another cluster may have granted.
@@ -36,12 +38,12 @@ type Grace struct {
 	heldLocks *HeldLocks
 	prober    *Prober
 	rollCalls *RollCalls
+	ties      *Ties
 	witness   *Witness
 	grants    *grantsReport
 
-	meeting    atomic.Bool                // a call of meet is in progress
-	meetingLog base.KeyedRepeats          // by the other cluster
-	ties       atomic.Pointer[rules.Ties] // nil unless this process leads
+	meeting    atomic.Bool       // a call of meet is in progress
+	meetingLog base.KeyedRepeats // by the other cluster
 }
 
 // leadership is the state of one call of Lead.
@@ -71,7 +73,6 @@ func (gr *Grace) Lead(term *leader.Term, connected func() map[wire.UUID]bool) {
 		return
 	}
 	defer gr.rollCalls.discard()
-	defer gr.ties.Store(nil)
 	view := term.View()
 	mustWait := view.InGracePeriod() || term.Resumes && !view.Witnessed()
 	if !mustWait {
@@ -114,11 +115,7 @@ func (gr *Grace) awaitOpen(ctx context.Context, term *leader.Term) bool {
 // round calls the roll once, and acts on it. The next round is due after pause, or at wake.
 func (l *leadership) round(ctx context.Context) (pause time.Duration, wake <-chan struct{}, err error) {
 	roll, others := l.callRoll(ctx)
-	if time.Since(l.metAt) >= callEvery {
-		if begun := l.meetOneOf(ctx, l.term, others); begun {
-			l.metAt = time.Now()
-		}
-	}
+	l.meetIfDue(ctx, others)
 	if l.granting {
 		if !roll.Fresh { // the vote of the previous leader waits for the first lookup
 			wake = l.rollCall.changed
@@ -151,23 +148,38 @@ func (l *leadership) round(ctx context.Context) (pause time.Duration, wake <-cha
 	return callEvery, l.rollCall.changed, l.beginGrants(ctx)
 }
 
+// meetIfDue begins to meet the cluster of one of others, or one that a member has reported.
+func (l *leadership) meetIfDue(ctx context.Context, others []rules.Entry) {
+	if time.Since(l.metAt) < callEvery {
+		return
+	}
+	addrs := l.ties.addrsSince(time.Now().Add(-meetReportedFor))
+	for _, e := range others {
+		addrs = append(addrs, e.Addr)
+	}
+	if begun := l.meetOneOf(ctx, l.term, addrs); begun {
+		l.metAt = time.Now()
+	}
+}
+
 // callRoll returns the latest roll call, and the processes of other clusters that have answered.
 // With a witness the roll call has always passed, and serves only to meet other clusters.
 func (l *leadership) callRoll(ctx context.Context) (_ rules.Roll, others []rules.Entry) {
+	connected := l.connected()
 	if l.term.View().Witnessed() {
 		l.rollCalls.discard()
 		l.membership.ClearListed(l.term)
-		roll := l.rollCall.collect(ctx, steady, l.connected())
-		l.noteTies(roll)
+		roll := l.rollCall.collect(ctx, steady, connected)
+		l.ties.noteRoll(roll, connected)
 		return rules.Roll{Fresh: true}, roll.Others
 	}
 	p := hurried
 	if l.granting {
 		p = steady
 	}
-	roll := l.rollCall.call(ctx, p, l.connected())
+	roll := l.rollCall.call(ctx, p, connected)
 	l.noteListed(roll)
-	l.noteTies(roll)
+	l.ties.noteRoll(roll, connected)
 	return roll, roll.Others
 }
 

@@ -31,42 +31,31 @@ func (gr *Grace) summarize(ctx context.Context, term *leader.Term, other rules.S
 	if !v.Open() || v.Dissolved() {
 		return rules.Summary{}, errNoCluster
 	}
-	listing, _ := gr.peers.Listing()
+	// The lease of a single process without a list does not count. Otherwise one new process with a
+	// wrong witness would end the cluster of its whole service.
+	isLone := gr.cfg.Alone && gr.peers.Gossip.Size() == 1
 	own := rules.Summary{
 		Cluster: v.Cluster(), Granted: v.Counters().Grants > 0, Predecessors: v.Predecessors(), Durable: v.Durable(),
 		Bootstrapped: v.Bootstrapped(), LastFence: v.Counters().LastFence,
 		Leader: gr.identity.ServerID(), Peer: wire.Peer{Name: gr.cfg.Name, Addr: gr.cfg.Addr},
-		Leased: v.Witnessed() && gr.witness.Lease.Left(v.Cluster()) > 0,
-		Tie:    gr.latestTies().To(other.Cluster, slices.Contains(listing.Addrs, other.Addr)),
+		Leased: v.Witnessed() && gr.witness.Lease.Left(v.Cluster()) > 0 && !isLone,
+		Tie:    gr.ties.to(other.Cluster),
 	}
-	if gr.cfg.Alone && gr.peers.Gossip.Size() == 1 {
-		return own.OfLoneProcess(), nil
+	if listing, _ := gr.peers.Listing(); slices.Contains(listing.Addrs, other.Addr) { // even if no probe gets there
+		own.Tie = max(own.Tie, rules.NewlyListed)
 	}
 	return own, nil
 }
 
-// noteTies records the clusters that roll has found at listed addresses.
-func (gr *Grace) noteTies(roll rules.Roll) {
-	ties := gr.latestTies().After(roll, time.Now())
-	gr.ties.Store(&ties)
-}
-
-func (gr *Grace) latestTies() rules.Ties {
-	if ties := gr.ties.Load(); ties != nil {
-		return *ties
-	}
-	return nil
-}
-
-// meetOneOf begins to meet the cluster of a random one of others, unless a meeting is in progress.
-func (gr *Grace) meetOneOf(ctx context.Context, term *leader.Term, others []rules.Entry) (begun bool) {
-	if len(others) == 0 {
+// meetOneOf begins to meet the cluster at a random one of addrs, unless a meeting is in progress.
+func (gr *Grace) meetOneOf(ctx context.Context, term *leader.Term, addrs []string) (begun bool) {
+	if len(addrs) == 0 {
 		return false
 	}
 	if inProgress := gr.meeting.Swap(true); inProgress {
 		return false
 	}
-	addr := others[rand.IntN(len(others))].Addr
+	addr := addrs[rand.IntN(len(addrs))]
 	return gr.host.Go(func() { // ends with the timeouts of the calls
 		defer gr.meeting.Store(false)
 		if err := gr.meet(ctx, term, addr); err != nil {

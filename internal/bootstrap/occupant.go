@@ -3,6 +3,7 @@ package bootstrap
 import (
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/godistlock/distlock/internal/bootstrap/rules"
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
@@ -23,7 +24,32 @@ func (dr *Driver) CheckGossipPartner(addr string, p wire.Welcome) error {
 	if relation := dr.recognize(addr, p); relation != rules.Related {
 		return errNotRelated
 	}
+	listing, listedAt := dr.peers.Listing()
+	isListed := time.Since(listedAt) < rules.TieLasts && slices.Contains(listing.Addrs, addr)
+	if isListed && !p.Cluster.IsZero() && dr.identity.IDs().Open {
+		dr.ties.report(rules.Stranger{Cluster: p.Cluster, Instance: p.Instance, Addr: addr, Fixed: listing.Fixed[addr]})
+	}
 	return nil
+}
+
+// AcceptsGossipFrom reports whether this process exchanges members with one that has dialed it. A
+// new process tries its own list first, because the caller may belong to another service, whose
+// list still has this address. Gossip must have started.
+func (dr *Driver) AcceptsGossipFrom(caller wire.Hello) bool {
+	isNew := dr.identity.ClusterID().IsZero() && !dr.peers.EverConnected()
+	if !isNew || caller.Cluster.IsZero() || dr.cfg.Alone || dr.peers.Gossip.Exchanged() {
+		return true
+	}
+	roll := dr.rollCalls.Latest()
+	return roll.Fresh && !roll.IsPending()
+}
+
+// mayFollow reports whether this process, which has lost its leader, may join the cluster of m.
+// Without a list and a witness, it has nothing to tell its service from another.
+func (dr *Driver) mayFollow(m gossip.Member) bool {
+	o := dr.gatherOccupant(m.Addr, wire.Welcome{Cluster: m.Cluster, Server: m.Server, Instance: m.Instance, Name: m.Name})
+	o.Listed = o.Listed || dr.ties.to(m.Cluster) != rules.Unlisted
+	return o.Relation() == rules.Related || dr.cfg.Alone && !o.HasWitness
 }
 
 // recognize judges p, which has answered at addr. If an unrelated cluster has the address, this

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/godistlock/distlock/internal/bootstrap/rules"
 	"github.com/godistlock/distlock/internal/bootstrap/witnessio"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/membership/planner"
@@ -26,6 +27,7 @@ type Parts struct {
 
 	Prober    *Prober    // asks other processes
 	RollCalls *RollCalls // asks the listed addresses
+	Ties      *Ties      // knows the other clusters at listed addresses
 	Witness   *Witness   // reads and writes the record of the witness
 	Grace     *Grace     // decides when a leader begins to grant
 	Driver    *Driver    // founds, joins and gives up clusters
@@ -54,6 +56,7 @@ func New(ctx context.Context, cfg Config, n Node) Parts {
 		env: e, identity: p.Identity, raft: p.LocalRaft, ended: p.EndedClusters, goodbyes: p.Goodbyes, heldLocks: p.HeldLocks, voters: p.Voters,
 	}
 	p.RollCalls = &RollCalls{env: e, identity: p.Identity, ended: p.EndedClusters, prober: p.Prober}
+	p.Ties = &Ties{env: e, identity: p.Identity, found: make(rules.Ties)}
 	grants := &grantsReport{host: n.Host, identity: p.Identity}
 	p.Witness = &Witness{
 		env: e, identity: p.Identity, raft: p.LocalRaft, ended: p.EndedClusters, goodbyes: p.Goodbyes, durability: p.Durability,
@@ -63,7 +66,7 @@ func New(ctx context.Context, cfg Config, n Node) Parts {
 	p.RollCalls.recordEnded = func() bool { return p.Witness.lastSeen().Ended }
 	p.Grace = &Grace{
 		env: e, identity: p.Identity, raft: p.LocalRaft, ttl: p.TTL, heldLocks: p.HeldLocks, prober: p.Prober, rollCalls: p.RollCalls,
-		witness: p.Witness, grants: grants,
+		ties: p.Ties, witness: p.Witness, grants: grants,
 	}
 	p.Driver = newDriver(e, n, p)
 	p.Witness.driver = p.Driver

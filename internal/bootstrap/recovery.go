@@ -157,10 +157,10 @@ func (dr *Driver) attemptRecovery(m rules.Member, cluster wire.UUID, before []go
 	}
 }
 
-// joinOtherCluster gives up cluster if the leader of another one answers. It reports whether it has
-// done so.
+// joinOtherCluster gives up cluster if the leader of another one of this deployment answers. It
+// reports whether it has done so.
 func (dr *Driver) joinOtherCluster(cluster wire.UUID) bool {
-	foreign := dr.prober.foreignMembers()
+	foreign := slices.DeleteFunc(dr.prober.foreignMembers(), func(m gossip.Member) bool { return !dr.mayFollow(m) })
 	if len(foreign) == 0 {
 		return false
 	}

@@ -63,6 +63,8 @@ func (n *Node) answer(ctx context.Context, from wire.Hello, kind uint8, body []b
 		return nil, n.Grace.ConfirmGone(term)
 	case wire.CallMeet:
 		return n.Grace.AnswerMeeting(ctx, term, body)
+	case wire.CallStranger:
+		return nil, n.Ties.AnswerStranger(body)
 	case wire.CallLease:
 		return n.Witness.AnswerLease(ctx, term, body)
 	case wire.CallEnd:

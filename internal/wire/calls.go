@@ -42,6 +42,7 @@ const (
 	CallInquire       uint8 = 48 // before a takeover -> where the receiver runs, and in which cluster
 	CallTryWitness    uint8 = 49 // the leader asks a voter whether it can write to the witness
 	CallStopping      uint8 = 50 // an instance that will leave soon, so its vote should move now
+	CallStranger      uint8 = 51 // a member has found a process of another cluster at a listed address
 
 	MsgAttach    uint8 = 16 // session
 	MsgOps       uint8 = 17 // session, ops

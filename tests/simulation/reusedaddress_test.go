@@ -1,6 +1,7 @@
 package simulation_test
 
 import (
+	"context"
 	"fmt"
 	"testing"
 	"time"
@@ -122,15 +123,93 @@ func TestVirtualAFollowersListEndsASecondCluster(t *testing.T) {
 	})
 }
 
-func TestVirtualAnOutdatedListJoinsNoServicesWithWitnesses(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		staging, production := w.startService(true), w.startService(true)
-		production.listed.list(append(production.members, staging.members[0])...)
-		time.Sleep(rules.StaleFor / 2)
-		production.listed.list(production.members...)
+// listBriefly makes the list of s give the address of stranger for as long as a cache of DNS would.
+func (s *listedService) listBriefly(stranger *member) {
+	s.listed.list(append(s.members, stranger)...)
+	time.Sleep(rules.StaleFor / 2)
+	s.listed.list(s.members...)
+}
+
+func TestVirtualAnOutdatedListJoinsNoServices(t *testing.T) {
+	withTwoServices(t, func(w *world, staging, production *listedService) {
+		for _, stranger := range staging.members { // together, these last longer than StaleFor
+			production.listBriefly(stranger)
+		}
 		time.Sleep(rules.StaleFor)
 		w.wantUndisturbed(staging, production)
 		w.wantLogged("two clusters with one Group stay apart")
+	})
+}
+
+func TestVirtualAnOutdatedListJoinsNoLoneProcess(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		staging := w.newMember()
+		staging.cfg.Witness = distlocktest.NewWitness()
+		w.start()
+		held := staging.lock("mailer")
+		production := w.startService(true)
+		production.listBriefly(staging)
+		time.Sleep(rules.StaleFor)
+		w.succeeds(held.Err())
+		w.wantUndisturbed(production)
+	})
+}
+
+// The leader of production dials the new process of staging before that one's lookup has ended.
+func TestVirtualAnOutdatedListCapturesNoStartingProcess(t *testing.T) {
+	withTwoServices(t, func(w *world, staging, production *listedService) {
+		heir := w.newMember()
+		production.listed.list(append(production.members, heir)...)
+		time.Sleep(10 * time.Second)
+		heir.cfg.Witness = staging.members[0].cfg.Witness
+		heir.cfg.Discover = func(ctx context.Context) ([]string, error) {
+			sleepWithin(ctx, 1500*time.Millisecond)
+			return staging.listed.lookUp(ctx)
+		}
+		staging.members = append(staging.members, heir)
+		staging.listed.list(staging.members...)
+		w.succeeds(heir.join(w.until(20 * time.Second)))
+		production.listed.list(production.members...)
+		time.Sleep(2 * rules.StaleFor)
+		w.wantUndisturbed(staging, production)
+	})
+}
+
+func TestVirtualAProcessWithoutALeaderJoinsNoUnlistedCluster(t *testing.T) {
+	withTwoServices(t, func(w *world, staging, production *listedService) {
+		production.listBriefly(staging.members[0])
+		time.Sleep(rules.StaleFor / 2)
+		cut := w.leader(production.members...)
+		own := cut.clusterID()
+		for _, m := range production.members {
+			if m != cut {
+				w.net.Cut(cut.ip, m.ip)
+			}
+		}
+		time.Sleep(20 * time.Second)
+		w.net.HealAll()
+		time.Sleep(20 * time.Second)
+		w.succeeds(cut.cluster().Err())
+		if cut.clusterID() != own {
+			w.errorf("%s has left the cluster of its service", cut.cfg.Name)
+		}
+	})
+}
+
+// Neither leader lists the other cluster, and gossip tells neither of it.
+func TestVirtualAListBetweenFollowersEndsOneCluster(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		older, younger := w.startService(false), w.startService(false)
+		stranger := w.newMember()
+		older.admit(stranger)
+		follower := w.newMember()
+		listed := discover([]*member{follower})
+		listed.list(younger.members...)
+		w.succeeds(follower.join(w.until(time.Minute)))
+		listed.list(append(younger.members, stranger)...)
+		w.within(3*rules.StaleFor, "one cluster ends", func() bool { return younger.held.Err() != nil })
+		w.awaitCluster(time.Minute, stranger.clusterID())
+		w.wantUndisturbed(older)
 	})
 }
 

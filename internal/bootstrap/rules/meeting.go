@@ -24,8 +24,7 @@ type Summary struct {
 }
 
 // EndsFor reports whether the cluster of s ends when it meets that of o. At most one of the two
-// does. With a witness, both go on if they may be two services with one Group, which have met at a
-// reused address.
+// does. Both go on if they may be two services with one Group, which have met at a reused address.
 func (s Summary) EndsFor(o Summary) bool {
 	switch {
 	case s.ignoresOther():
@@ -34,8 +33,6 @@ func (s Summary) EndsFor(o Summary) bool {
 		// The loser may stay, and then the winner ends in its place. The wait gives the loser time to
 		// look its own list up again.
 		return o.ignoresOther() && s.Tie == LongListed
-	case !s.Leased && !o.Leased: // a follower may list the other, and nothing else would end the split
-		return true
 	case s.Tie == UnknownTie, o.Tie == UnknownTie, s.succeeds(o), o.succeeds(s):
 		return true
 	}
@@ -44,16 +41,6 @@ func (s Summary) EndsFor(o Summary) bool {
 		return listEachOther || max(s.Tie, o.Tie) >= ListedAsFixed
 	}
 	return max(s.Tie, o.Tie) >= NewlyListed
-}
-
-// OfLoneProcess returns s for a cluster of one process that has neither Peers nor Discover. Its
-// lease does not protect it from a cluster that lists it. Otherwise one new process with a wrong
-// witness would end the cluster of its whole service.
-func (s Summary) OfLoneProcess() Summary {
-	if s.Leased {
-		s.Tie = NewlyListed
-	}
-	return s
 }
 
 // ignoresOther reports whether the witness of s calls it the only cluster of its deployment, and

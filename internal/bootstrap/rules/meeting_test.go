@@ -55,13 +55,11 @@ func TestListsAndLeasesDecideWhetherAClusterEnds(t *testing.T) {
 			younger.Bootstrapped = 1
 			olderEnds, youngerEnds := older.EndsFor(younger), younger.EndsFor(older)
 			weak, strong := min(older.Tie, younger.Tie), max(older.Tie, younger.Tie)
-			leased := older.Leased || younger.Leased
 			staleList := weak == Unlisted && strong <= NewlyListed
 			for fault, found := range map[string]bool{
-				"both stay without a witness": !leased && !youngerEnds,
 				"both end":                    olderEnds && youngerEnds,
 				"a lease is ignored":          olderEnds && older.ignoresOther() || youngerEnds && younger.ignoresOther(),
-				"an outdated list ends one":   leased && staleList && (olderEnds || youngerEnds),
+				"an outdated list ends one":   staleList && (olderEnds || youngerEnds),
 				"a lasting list ends none":    strong == LongListed && !olderEnds && !youngerEnds,
 				"two lists leave the younger": weak >= NewlyListed && !youngerEnds,
 			} {

@@ -1,6 +1,8 @@
 package rules
 
 import (
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/godistlock/distlock/internal/wire"
@@ -10,7 +12,7 @@ import (
 // the DNS records of Kubernetes for 30 s.
 const StaleFor = time.Minute
 
-// Tie says how surely the Peers and Discover of a leader list a process of another cluster. Its
+// Tie says how surely the Peers and Discover of a cluster list a process of another one. Its
 // values are sent in a Summary.
 type Tie uint8
 
@@ -20,53 +22,66 @@ const (
 	Unlisted                 // no listed address has a process of that cluster
 	NewlyListed              // one has, but the list may be out of date
 	ListedAsFixed            // a fixed address has
-	LongListed               // some address has had one for StaleFor
+	LongListed               // one process of that cluster has been listed for StaleFor
 )
 
-// Ties has the other clusters that the roll calls of a leader find at listed addresses.
-type Ties map[wire.UUID]listedCluster
+const (
+	// TieLasts is how long a lookup or a sighting says what is listed now.
+	TieLasts = 10 * time.Second
+	// strangerKeptFor spans the pauses of gossip, which looks at a listed address only now and then.
+	strangerKeptFor = 10 * StaleFor
+)
 
-type listedCluster struct {
-	since, last time.Time
-	fixed       bool
+// Stranger is a process of another cluster that has answered at a listed address.
+type Stranger struct {
+	Cluster, Instance wire.UUID
+	Addr              string
+	Fixed             bool
 }
 
-// After returns the ties after a further roll call. It does not change t. A cluster stays for a
-// while without an answer, so that a lost probe does not restart its time.
-func (t Ties) After(roll Roll, now time.Time) Ties {
-	const keptFor = 10 * time.Second
-	next := make(Ties)
-	for cluster, c := range t {
-		if now.Sub(c.last) < keptFor {
-			next[cluster] = c
-		}
-	}
-	for _, e := range roll.Entries {
-		cluster := e.Answer.Process().Cluster
-		if cluster.IsZero() {
-			continue
-		}
-		c, known := next[cluster]
+// Ties has the times at which strangers were found. Each has its own times, because the lists are
+// out of date again and again during a long update, but never long for one process.
+type Ties map[Stranger]sightings
+
+type sightings struct{ first, last time.Time }
+
+// Note records that these strangers are listed now.
+func (t Ties) Note(now time.Time, found ...Stranger) {
+	maps.DeleteFunc(t, func(_ Stranger, seen sightings) bool { return now.Sub(seen.last) >= strangerKeptFor })
+	for _, s := range found {
+		seen, known := t[s]
 		if !known {
-			c.since = now
+			seen.first = now
 		}
-		c.last = now
-		c.fixed = c.fixed || e.Fixed
-		next[cluster] = c
+		seen.last = now
+		t[s] = seen
 	}
-	return next
 }
 
-// To returns the tie to cluster. leaderIsListed says that the list has the address of its leader,
-// which counts even if no probe gets there.
-func (t Ties) To(cluster wire.UUID, leaderIsListed bool) Tie {
-	switch c, found := t[cluster]; {
-	case c.last.Sub(c.since) >= StaleFor:
-		return LongListed
-	case c.fixed:
-		return ListedAsFixed
-	case found, leaderIsListed:
-		return NewlyListed
+// To returns the tie to cluster.
+func (t Ties) To(cluster wire.UUID, now time.Time) Tie {
+	tie := Unlisted
+	for s, seen := range t {
+		switch {
+		case s.Cluster != cluster, now.Sub(seen.last) >= TieLasts:
+		case seen.last.Sub(seen.first) >= StaleFor:
+			return LongListed
+		case s.Fixed:
+			tie = ListedAsFixed
+		default:
+			tie = max(tie, NewlyListed)
+		}
 	}
-	return Unlisted
+	return tie
+}
+
+// AddrsSince returns the sorted addresses of the strangers that were found after since.
+func (t Ties) AddrsSince(since time.Time) (addrs []string) {
+	for s, seen := range t {
+		if seen.last.After(since) {
+			addrs = append(addrs, s.Addr)
+		}
+	}
+	slices.Sort(addrs)
+	return addrs
 }
