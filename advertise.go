@@ -98,7 +98,7 @@ func (s *settings) findAddress(ctx context.Context, m discovery.Machine) (netip.
 	if ip, doubt := m.AddrToward(s.ip, known); doubt == nil {
 		return ip, nil
 	}
-	known.Answered = s.witnessAnswers(ctx)
+	known.Answered = s.Witness == nil || s.witnessAnswers(ctx)
 	return m.AddrToward(s.ip, known)
 }
 

@@ -66,6 +66,7 @@ func TestVirtualOwnAddressFollowsTheRouteToThePeers(t *testing.T) {
 	peers := func(list string) Config { return Config{Peers: []string{list}} }
 	private := peers("127.0.1.1:7950 10.9.0.2:7950")
 	noRegistry := Config{Discover: func(context.Context) ([]string, error) { return nil, errUnreachable }}
+	nobodyYet := Config{Discover: func(context.Context) ([]string, error) { return nil, nil }}
 	for name, c := range map[string]struct {
 		cfg               Config
 		early, late, want string
@@ -77,7 +78,12 @@ func TestVirtualOwnAddressFollowsTheRouteToThePeers(t *testing.T) {
 		"private IPv6":                   {peers("[fd77::2]:7950"), "fd77::1/64 10.8.0.1/0", "", "[fd77::1]", 0},
 		"both families":                  {peers("[fd77::2]:7950 [fd77::3]:7950 10.9.0.2:7950"), "fd77::1/64 10.9.0.1/24", "", "10.9.0.1", 0},
 		"a laptop without a network":     {peers("127.0.0.1:7951"), "", "", "127.0.0.1", 0},
-		"a local witness":                {Config{Witness: emptyWitness{}}, "", "", "127.0.0.1", 0},
+		"a local witness":                {Config{Witness: emptyWitness{}}, "", "", "127.0.0.1", 10},
+		"a local witness at boot":        {Config{Witness: emptyWitness{}}, "", "10.9.0.1/0", "10.9.0.1", 3},
+		"a first process without Peers":  {Config{}, "", "10.9.0.1/0", "10.9.0.1", 3},
+		"a seed that lists only itself":  {peers("127.0.1.1:7950"), "", "10.9.0.1/0", "10.9.0.1", 3},
+		"an empty registry":              {nobodyYet, "", "10.9.0.1/0", "10.9.0.1", 3},
+		"a process that runs alone":      {Config{Expect: 1}, "", "", "127.0.0.1", 0},
 		"a remote witness":               {Config{Witness: emptyWitness{errUnreachable}}, "", "10.9.0.1/0", "10.9.0.1", 3},
 		"no lookup":                      {noRegistry, "172.17.0.1/16 10.9.0.1/0", "", "10.9.0.1", 0},
 		"no lookup and no gateway":       {noRegistry, "10.9.0.1/24", "", "10.9.0.1", 10},

@@ -75,7 +75,8 @@ type Config struct {
 	// processes meet in another network, name that network, as in Bind.
 	//
 	// While a machine boots, it may have no route yet. Join then waits within JoinTimeout, and Start
-	// for at most 30s. They fail rather than announce a loopback address to other machines.
+	// for at most 30s. They fail rather than announce a loopback address to other machines. If nothing
+	// points to another machine, they take the loopback address after 10s.
 	Advertise string
 	// Peers lists processes through which this process finds the others. Processes may have different
 	// lists. The list may contain this process and processes that do not run. Processes that Peers or

@@ -250,6 +250,9 @@ func (s *settings) resolveBind(ctx context.Context, f *faultList, m discovery.Ma
 	if err != nil && s.Advertise == "" {
 		f.invalid("Config.Bind", given, "%w; set Advertise", err)
 	}
+	if discovery.Loopback(s.ip) && !s.setup.MeantAlone { // other machines may list this one
+		s.ip = ip
+	}
 }
 
 // resolveAdvertise replaces a network in Advertise with the machine's address in it.

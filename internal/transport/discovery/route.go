@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"strings"
 )
 
 // A process that listens on all addresses must tell the others one of them, and keeps that one for
@@ -51,11 +52,21 @@ func (m Machine) AddrToward(bound netip.Addr, s Surroundings) (netip.Addr, error
 	case err != nil:
 		return netip.Addr{}, err
 	case Loopback(ip) && (!s.Answered || s.LookupError != nil):
-		return netip.Addr{}, errors.New("the machine has no address but loopback")
+		return netip.Addr{}, errOnlyLoopback
+	case Loopback(ip) && !slices.ContainsFunc(s.Addrs, isLocalhost):
+		return ip, errOnlyLoopback
 	case !s.Answered:
 		return ip, errors.New("the machine has no default route, and knows no peer")
 	}
 	return ip, nil
+}
+
+var errOnlyLoopback = errors.New("the machine has no address but loopback")
+
+// isLocalhost reports whether addr shows that the processes are meant to share this machine. Other
+// loopback addresses do not, because Debian and Ubuntu resolve a machine's own name to 127.0.1.1.
+func isLocalhost(addr string) bool {
+	return strings.HasPrefix(addr, "127.0.0.1:") || strings.HasPrefix(addr, "[::1]:")
 }
 
 // defaultSource returns the source address of the default route, if peers can dial it.
