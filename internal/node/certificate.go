@@ -11,8 +11,8 @@ import (
 
 var _ mux.Expiring = (*tls.Conn)(nil)
 
-// certificateCheck is the pause between two looks at the user's certificates. It is a usual
-// interval of scrapes.
+// certificateCheck is the longest pause between two looks at the user's certificates. It is a
+// usual interval of scrapes.
 const certificateCheck = 15 * time.Second
 
 // watchCertificate keeps n.expiry up to date, and warns before the user's certificates expire. It
@@ -37,9 +37,18 @@ func (n *Node) watchCertificate() {
 		select {
 		case <-n.ctx.Done():
 			return
-		case <-time.After(certificateCheck):
+		case <-time.After(checkPause(e)):
 		}
 	}
+}
+
+// checkPause returns the time until the next look. It shrinks toward the end, so that a certificate
+// of a minute also gets its warning.
+func checkPause(e tls.Expiry) time.Duration {
+	if e.At.IsZero() || e.Expired {
+		return certificateCheck
+	}
+	return min(max(time.Until(e.At)/4, time.Second), certificateCheck)
 }
 
 // CertificateWarning says which certificate of this process expires soon or has expired. It returns
