@@ -51,7 +51,7 @@ type recoveryState struct {
 // gatherMember takes a snapshot of this process. It must run on the driver loop.
 func (dr *Driver) gatherMember() rules.Member {
 	const backoffsPerAttempt = 4 // an attempt probes several members
-	spread := time.Duration(dr.peers.Gossip.Size()) * recoverEach
+	spread := max(time.Duration(dr.peers.Gossip.Size())*recoverEach, dr.peers.HandoverDelay())
 	if dr.replica == nil { // the servers are few, so they need not wait
 		spread = max(spread, dr.peers.QueueDelay())
 	}
@@ -80,7 +80,9 @@ func (dr *Driver) checkForEnd() {
 	dr.tellLatecomers()
 	dr.correctEnded()
 	dr.reformByFile()
-	dr.stepRecovery(m)
+	if !dr.membership.MayGo() { // a process that has left needs no leader
+		dr.stepRecovery(m)
+	}
 }
 
 // stepRecovery takes the next step of the recovery of m.

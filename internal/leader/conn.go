@@ -43,7 +43,7 @@ func (p *Conn) Bind(c *rpc.Conn, term *Term) error {
 		return fmt.Errorf("%w: this connection belongs to a term that has ended", ErrNotLeader)
 	}
 	// Closed runs only after this call. If Send fails, the peer sees the connection end instead.
-	if !term.onEndCall(p, func() { _ = c.Send(wire.MsgTermEnded, nil) }) {
+	if !term.onEndCall(p, func() { _ = c.Send(wire.MsgTermEnded, term.endMessage()) }) {
 		return ErrNotLeader
 	}
 	return nil

@@ -65,7 +65,8 @@ type Term struct {
 	id        wire.UUID // random; see wire.Leadership
 	inherited uint64    // at least the last fence of earlier terms; set before ready is closed
 
-	keepsUnsent atomic.Bool // see KeepUnsentGrants
+	successor   atomic.Pointer[wire.Successor] // see EndFor
+	keepsUnsent atomic.Bool                    // see KeepUnsentGrants
 
 	mu      sync.Mutex // guards the fields below
 	leases  map[uint64]*lease
@@ -191,6 +192,20 @@ func (t *Term) EndAsync() {
 		t.onEnd = nil
 		t.endWatchesLocked()
 	})
+}
+
+// EndFor is EndAsync for a leader that hands over. It tells the sessions where to go.
+func (t *Term) EndFor(next wire.Successor) {
+	t.successor.Store(&next)
+	t.EndAsync()
+}
+
+// endMessage returns the body of wire.MsgTermEnded.
+func (t *Term) endMessage() []byte {
+	if next := t.successor.Load(); next != nil {
+		return next.Encode()
+	}
+	return nil
 }
 
 // onEndCall registers notify to run once when the term ends. notify must not block. onEndCall

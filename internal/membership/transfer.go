@@ -98,7 +98,10 @@ func (mg *Manager) beginTransfer() (due bool) {
 func (mg *Manager) transferLeadership(term *leader.Term, successor wire.UUID) {
 	term.SaveTime(mg.ctx)
 	defer mg.host.PauseTerms()()
-	term.EndAsync() // End may wait for this goroutine
+	addr, _ := mg.peers.AddrOf(successor)
+	next := wire.Successor{Server: successor, Addr: addr}
+	mg.peers.ExpectLeader(next)
+	term.EndFor(next) // End may wait for this goroutine
 	id := successor.String()
 	limit := transferTimeout + mg.peers.Backoff()
 	inTime := mg.handOver(limit, func() (err error) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/transport/rpc"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -53,12 +54,20 @@ type informant struct {
 func (ps *Peers) findInformant(ctx context.Context, enough func(wire.LeaderReply) bool) (*informant, error) {
 	ctx, cancel := context.WithTimeout(ctx, ps.callTimeout()+ps.queueTime())
 	defer cancel()
+	successor := ps.currentHandover().next
 	found, ok := search(ctx, ps, time.Time{}, func(ctx context.Context, server wire.UUID) (*informant, wire.UUID) {
 		conn, _, err := ps.Reach(ctx, server, NoHandler{})
 		if err != nil {
 			return nil, wire.UUID{}
 		}
 		reply, err := ps.askWhoLeads(ctx, conn)
+		for err == nil && !enough(reply) && server == successor { // a new dial would take longer
+			select {
+			case <-time.After(base.RoundTrip):
+			case <-ctx.Done():
+			}
+			reply, err = ps.askWhoLeads(ctx, conn)
+		}
 		if err != nil || !enough(reply) {
 			conn.Close()
 			return nil, reply.Leader

@@ -44,7 +44,7 @@ func (ps *Peers) lastChance(sink wire.Sink) time.Time {
 }
 
 // QueueDelay returns the time by which to delay other dials for a missing leader. It is zero unless
-// a search waits in the queue of a server.
+// a search waits in the queue of a server, or for a handover.
 func (ps *Peers) QueueDelay() time.Duration {
 	ps.mu.Lock()
 	isQueued := false
@@ -53,9 +53,9 @@ func (ps *Peers) QueueDelay() time.Duration {
 	}
 	ps.mu.Unlock()
 	if !isQueued {
-		return 0
+		return ps.HandoverDelay()
 	}
-	return ps.queueTime()
+	return max(ps.queueTime(), ps.HandoverDelay())
 }
 
 // attempt is the state of one call that its caller and its dial share through the context.

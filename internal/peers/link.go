@@ -23,6 +23,8 @@ type RemoteLink struct {
 	from   atomic.Pointer[wire.Leadership] // nil until the leader has answered
 	done   chan struct{}
 	once   sync.Once
+
+	onHandover func(wire.Successor) // runs before done is closed; may be nil
 }
 
 var _ wire.Link = (*RemoteLink)(nil)
@@ -72,6 +74,9 @@ func (k *RemoteLink) Message(_ *rpc.Conn, kind uint8, body []byte) {
 			return
 		}
 	case wire.MsgTermEnded:
+		if next, err := wire.DecodeSuccessor(body); err == nil && k.onHandover != nil {
+			k.onHandover(next)
+		}
 	}
 	k.finish() // the term has ended, or the message is unknown or malformed
 }

@@ -66,6 +66,7 @@ type Peers struct {
 	host       Host
 	listing    atomic.Pointer[datedListing] // nil before the first lookup
 	stalledAt  atomic.Pointer[time.Time]    // see StreamsStall
+	handover   atomic.Pointer[handover]     // nil if no next leader is expected
 	list       leaderList
 	linkedOnce atomic.Bool                // the session has been connected to a leader
 	linked     atomic.Pointer[RemoteLink] // the session's link, if the leader is another process
@@ -103,7 +104,10 @@ func (ps *Peers) KnownServers() map[wire.UUID]wire.Peer {
 }
 
 // NoteConnected records that the session has been connected to a leader.
-func (ps *Peers) NoteConnected() { ps.linkedOnce.Store(true) }
+func (ps *Peers) NoteConnected() {
+	ps.linkedOnce.Store(true)
+	ps.handover.Store(nil)
+}
 
 // EverConnected reports whether NoteConnected was called.
 func (ps *Peers) EverConnected() bool { return ps.linkedOnce.Load() }

@@ -139,10 +139,10 @@ func search[T any](ctx context.Context, ps *Peers, lastChance time.Time, ask fun
 	ps.mu.Lock()
 	lost := ps.last // if it is silent, it is probably paused or gone
 	ps.mu.Unlock()
-	var named wire.UUID // the leader that a member has named
+	named := ps.currentHandover().next // the leader that a member has named
 	// askNext asks the likeliest member that is due. It returns the time until its next call.
 	askNext := func() time.Duration {
-		var waitUntil time.Time
+		waitUntil := ps.currentHandover().waitEnds(lastChance)
 		for server, q := range asked {
 			if until := q.began.Add(ps.patience(q, lastChance)); q.pending > 0 && server != lost && until.After(waitUntil) {
 				waitUntil = until
@@ -209,6 +209,9 @@ func search[T any](ctx context.Context, ps *Peers, lastChance time.Time, ask fun
 				return a.found, true
 			}
 			asked[a.server].end()
+			if a.server == ps.currentHandover().next {
+				ps.handover.Store(nil)
+			}
 			if !a.leader.IsZero() {
 				named = a.leader
 			}
@@ -287,6 +290,7 @@ func (q *leaderProbe) elected() {
 // that server names, if any.
 func (ps *Peers) linkTo(ctx context.Context, server wire.UUID, sink wire.Sink, accept func(wire.LeaderReply) bool) (*RemoteLink, wire.UUID) {
 	k := NewRemoteLink(sink, &ps.Fences)
+	k.onHandover = ps.ExpectLeader
 	conn, via, err := ps.reach(ctx, server, k, goneRelayAfter+ps.timeToServeAll())
 	if err != nil {
 		return nil, wire.UUID{}

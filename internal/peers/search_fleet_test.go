@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -65,6 +66,33 @@ func TestSearchAsksInTurn(t *testing.T) {
 				t.Errorf("%s: asked %v, want %v", c.name, asked, c.asked)
 			}
 			mu.Unlock()
+		}
+	})
+}
+
+// After a handover, a search asks only the successor, until that has had its time.
+func TestSearchWaitsForTheSuccessor(t *testing.T) {
+	nodetest.Virtual(t, func(t *testing.T) {
+		f := nodetest.StartFleet(t, 3, 3)
+		leader, _ := f.Leader(t)
+		n, successor := f.Others(leader)[0], f.Others(leader)[1].Identity.ServerID()
+		link := n.Peers.Connect(t.Context(), nil, func(wire.LeaderReply) bool { return true })
+		defer link.Close()
+		leader.Term().EndFor(wire.Successor{Server: successor})
+		<-link.Done()
+		began := time.Now()
+		var askedSuccessor atomic.Bool
+		_, found := peers.Search(t.Context(), n.Peers, time.Time{}, func(ctx context.Context, server wire.UUID) (*wire.UUID, wire.UUID) {
+			if server != successor {
+				return &server, server
+			}
+			askedSuccessor.Store(true)
+			<-ctx.Done()
+			return nil, wire.UUID{}
+		}, func(*wire.UUID) {})
+		wait := min(2*time.Second, n.Config.SessionTTL/2)
+		if took := time.Since(began); !found || !askedSuccessor.Load() || took < wait || took > 2*wait {
+			t.Errorf("found %t after %s; the successor was asked: %t", found, took, askedSuccessor.Load())
 		}
 	})
 }

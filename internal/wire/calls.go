@@ -49,7 +49,7 @@ const (
 	MsgRenew     uint8 = 18 // session, attempt
 	MsgOutcomes  uint8 = 19 // session, outcomes
 	MsgRenewed   uint8 = 20 // session, attempt, SessionTTL (0 if the session has ended)
-	MsgTermEnded uint8 = 21 // the sender is no longer the leader
+	MsgTermEnded uint8 = 21 // the sender is no longer the leader; empty, or Successor
 	MsgEvents    uint8 = 23 // events
 	MsgEventsAck uint8 = 24 // acknowledges one MsgEvents
 	MsgLocks     uint8 = 31 // a page of a listing
