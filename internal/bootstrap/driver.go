@@ -138,7 +138,7 @@ func (dr *Driver) Run() {
 	for {
 		changed := dr.host.Changed()
 		var answered chan struct{}
-		if dr.rollCall != nil && dr.machine.HasTurn() {
+		if dr.rollCall != nil && dr.awaitsRoll() {
 			answered = dr.rollCall.changed
 		}
 		for range maxStatusSteps { // initializing, confirming and opening trigger one another
@@ -177,8 +177,12 @@ func (dr *Driver) Run() {
 func (dr *Driver) onGossip() {
 	if !dr.machine.Open() {
 		dr.checkNameConflict()
+		wasFree := dr.machine.Cluster().IsZero()
 		dr.step(dr.view())
 		dr.peers.NoteAddresses()
+		if wasFree { // it may have found its cluster, and each step of an update waits for the join
+			dr.pollRaftStatus()
+		}
 		dr.ttl.updateLongest()
 	}
 	dr.host.Notify()
@@ -222,8 +226,11 @@ func (dr *Driver) publishWait() {
 	dr.wait.Store(&wait)
 }
 
+// awaitsRoll reports whether this process would invite the others if its roll call passed.
+func (dr *Driver) awaitsRoll() bool { return dr.machine.HasTurn() && !dr.witness.decides() }
+
 // callRoll returns the roll call of a process without a cluster, and otherwise a zero Roll. Only a
-// process whose turn it is to invite hurries. The others call the roll to tell an operator what is
+// process that awaits the result hurries. The others call the roll to tell an operator what is
 // wrong, and so slowly that all of them together make few dials.
 func (dr *Driver) callRoll() rules.Roll {
 	if !dr.machine.Cluster().IsZero() {
@@ -242,7 +249,7 @@ func (dr *Driver) callRoll() rules.Roll {
 	slowEvery := callEvery * time.Duration(1+max(dr.peers.Gossip.Size(), len(listing.Addrs))/slowDials)
 	p := hurried
 	switch {
-	case dr.machine.HasTurn() || dr.cfg.Alone:
+	case dr.awaitsRoll() || dr.cfg.Alone:
 	case time.Since(dr.calledAt) >= slowEvery:
 		p.dials, dr.calledAt = slowDials, time.Now()
 	case len(dr.rollCall.changed) > 0: // only this loop receives

@@ -211,7 +211,7 @@ func (dr *Driver) replicaConfig(memory *replica.Memory) replica.Config {
 			Dial:     dr.peers.Dial, Resolve: dr.peers.AddrOf, Changed: dr.host.Changed, Lag: &dr.peers.Lag,
 			Spawner: dr.cfg.Spawner,
 		}),
-		OnResult: dr.raftHost.RouteResult, OnFailure: dr.host.Fail, Hooks: dr.cfg.Hooks,
+		OnResult: dr.raftHost.RouteResult, OnFailure: dr.host.Fail, Hooks: dr.cfg.Hooks, Stopping: dr.membership.Stopping,
 		OnDiskHang: dr.raft.setDiskHangs, LogWrites: &dr.raft.LogWrites, Lag: &dr.peers.Lag, Spawner: dr.cfg.Spawner,
 	}
 }

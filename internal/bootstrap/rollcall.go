@@ -22,7 +22,7 @@ const callEvery = base.RefreshInterval
 // pace limits the work of a roll call.
 type pace struct {
 	dials  int           // concurrent dials
-	lookUp time.Duration // interval between two lookups
+	lookUp time.Duration // interval between two lookups, and two dials of a member that leaves
 }
 
 var (
@@ -104,6 +104,7 @@ type visit struct {
 	answer  rules.Answer // of the last dial that has ended
 	at      time.Time    // when the last dial began
 	dialing bool
+	leaves  bool // a member has answered that has closed its session, and is about to stop
 }
 
 // call is collect, and publishes the result.
@@ -176,6 +177,7 @@ func (rc *rollCall) addAnswers(facts *rules.RollCall, members map[string]gossip.
 		if !known { // it may announce a host name
 			m, known = byInstance[p.Instance]
 		}
+		v.leaves = m.Leaving && gossip.IsLive(m) && m.Instance == p.Instance
 		a.Gossip = rules.Gossip{Known: known, Instance: m.Instance, Server: m.Server, Cluster: m.Cluster, Open: m.Open, OmitsSelf: m.OmitsSelf}
 		if !p.Cluster.IsZero() && p.Cluster != facts.Cluster {
 			facts.Ended[p.Cluster] = rc.ended.HasEnded(p.Cluster)
@@ -213,7 +215,11 @@ func (rc *rollCall) lookUpIfDue(p pace) {
 func (rc *rollCall) dialIfDue(ctx context.Context, p pace, addrs []string) {
 	var due []*visit
 	for _, addr := range addrs {
-		if v := rc.visits[addr]; !v.dialing && time.Since(v.at) >= callEvery {
+		v, pause := rc.visits[addr], callEvery
+		if v.leaves {
+			pause = p.lookUp
+		}
+		if !v.dialing && time.Since(v.at) >= pause {
 			due = append(due, v)
 		}
 	}

@@ -240,7 +240,7 @@ func (g *Gossip) updater() {
 	again := time.NewTimer(base.Idle)
 	defer again.Stop()
 	repeats := len(repeatDelays) // how often the last change has been repeated
-	cluster := g.cfg.Self.Cluster
+	cluster, told := g.cfg.Self.Cluster, g.cfg.Self
 	// Peers may miss the first announcement too, so a small cluster repeats it.
 	joined := time.After(repeatDelays[0])
 	for {
@@ -265,6 +265,10 @@ func (g *Gossip) updater() {
 			g.idle.noteActivity()
 		}
 		g.mlMu.unlock()
+		if isNews := self != told; isNews {
+			told = self
+			g.tellLeader()
+		}
 		if hasGivenUpCluster := self.Cluster.IsZero() && !cluster.IsZero(); hasGivenUpCluster {
 			g.syncWithFounders()
 		}
@@ -277,6 +281,15 @@ func (g *Gossip) updater() {
 		case <-g.ctx.Done():
 			return
 		}
+	}
+}
+
+// tellLeader sends the queued broadcasts to the leader, which waits for them before it calls a new
+// process ready. Gossip would take several rounds. memberlist adds its broadcasts to each ping.
+func (g *Gossip) tellLeader() {
+	if node, addr, ok := g.members.leader(); ok {
+		// The goroutine ends with probeTimeout. If the packet is lost, gossip brings the news.
+		g.cfg.Spawner.Go(func() { _, _ = g.ml.Ping(node, net.UDPAddrFromAddrPort(addr)) })
 	}
 }
 

@@ -38,6 +38,7 @@ type Meta struct {
 	Leader  bool
 	Standby bool
 	Leaving bool // it is leaving or has left
+	Overdue bool // it is leaving, and cannot wait for a replacement any longer
 
 	OmitsSelf bool // its own Peers and Discover give only other addresses
 	Exhausted bool // it recently lacked file descriptors or memory to accept connections
@@ -99,6 +100,7 @@ const (
 	flagWitnessDown
 	flagSharesLease
 	flagLacksProof
+	flagOverdue // the last bit below zoneShift
 )
 
 const metaFields = 14
@@ -169,7 +171,7 @@ func (m Meta) flags() uint64 {
 		{m.MayVote, flagMayVote}, {m.Durable, flagDurable}, {m.Open, flagOpen}, {m.Voter, flagVoter},
 		{m.Leader, flagLeader}, {m.Standby, flagStandby}, {m.Leaving, flagLeaving}, {m.Exhausted, flagExhausted}, {m.DiskHangs, flagDiskHangs},
 		{m.OmitsSelf, flagOmitsSelf}, {m.Witness, flagWitness}, {m.WitnessDown, flagWitnessDown},
-		{m.SharesLease, flagSharesLease}, {m.LacksProof, flagLacksProof},
+		{m.SharesLease, flagSharesLease}, {m.LacksProof, flagLacksProof}, {m.Overdue, flagOverdue},
 	} {
 		if b.on {
 			f |= b.bit
@@ -200,6 +202,7 @@ func decodeMeta(p []byte) (Meta, error) {
 	m.Leader = f&flagLeader != 0
 	m.Standby = f&flagStandby != 0
 	m.Leaving = f&flagLeaving != 0
+	m.Overdue = f&flagOverdue != 0
 	m.Exhausted = f&flagExhausted != 0
 	m.OmitsSelf = f&flagOmitsSelf != 0
 	m.Witness = f&flagWitness != 0

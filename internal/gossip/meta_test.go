@@ -34,7 +34,7 @@ func anyMeta() *rapid.Generator[Meta] {
 		}
 		m.Zone, m.Machine = PlaceOf(rapid.String().Draw(t, "zone")), PlaceOf(rapid.String().Draw(t, "machine"))
 		m.Instance[0] = 1 // not zero
-		for _, b := range []*bool{&m.MayVote, &m.Durable, &m.Open, &m.Voter, &m.Leader, &m.Standby, &m.Leaving, &m.Exhausted, &m.DiskHangs, &m.OmitsSelf, &m.Witness, &m.WitnessDown} {
+		for _, b := range []*bool{&m.MayVote, &m.Durable, &m.Open, &m.Voter, &m.Leader, &m.Standby, &m.Leaving, &m.Overdue, &m.Exhausted, &m.DiskHangs, &m.OmitsSelf, &m.Witness, &m.WitnessDown} {
 			*b = rapid.Bool().Draw(t, "flag")
 		}
 		return m

@@ -3,6 +3,7 @@ package gossip
 import (
 	"maps"
 	"math/rand/v2"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -284,8 +285,10 @@ func (t *table) drawRows(yield func(*row) bool) {
 // A client sends its updates to few peers. So after a change of its list, a hub exchanges lists
 // with another hub. These constants set the delay.
 const (
-	shareAfter = gossipInterval       // the shortest delay
-	shareEach  = 5 * time.Millisecond // for each process, because a longer list costs more to send
+	shareAfter     = gossipInterval       // the shortest delay among founders
+	shareOpenAfter = probeInterval        // in an open cluster, whose leader gets each update directly
+	shareHops      = 8                    // of an exchange, so that those of a busy hub do not pile up
+	shareEach      = 5 * time.Millisecond // for each process, because a longer list costs more to send
 )
 
 // shareChanges exchanges member lists after each change of the list. It returns at Close.
@@ -297,7 +300,7 @@ func (g *Gossip) shareChanges() {
 			return
 		}
 		select {
-		case <-time.After(jitter(g.members.sharePause())):
+		case <-time.After(jitter(g.members.sharePause() + g.cfg.Lag.Extension(shareHops))):
 		case <-g.ctx.Done():
 			return
 		}
@@ -317,7 +320,11 @@ func (g *Gossip) shareChanges() {
 func (t *table) sharePause() time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return max(shareAfter, time.Duration(t.living)*shareEach)
+	least := shareAfter
+	if t.self.Open {
+		least = shareOpenAfter
+	}
+	return max(least, time.Duration(t.living)*shareEach)
 }
 
 // partners chooses the peers for the next exchanges. partner is another hub; it is
@@ -392,6 +399,22 @@ func (g *Gossip) syncWithFounders() {
 		// The goroutine ends with memberlist's stream timeout, or Shutdown.
 		g.cfg.Spawner.GoIn(&g.wg, func() { _ = g.SyncWith(addr) })
 	}
+}
+
+// leader returns the other process that claims the latest term in this process's cluster.
+func (t *table) leader() (node string, addr netip.AddrPort, ok bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	var latest *row
+	for r := range t.inRaft {
+		if r.Leader && r.Cluster == t.self.Cluster && (latest == nil || r.Term > latest.Term) {
+			latest = r
+		}
+	}
+	if latest == nil {
+		return "", netip.AddrPort{}, false
+	}
+	return latest.Instance.String(), latest.addr, true
 }
 
 // hubAddresses returns the addresses of the living hubs.

@@ -34,6 +34,7 @@
 // Leaving (leave.go). A leader first transfers the leadership to a voter that stays. The leader
 // removes a process once any available replacement votes and the rest is a responsive majority, so
 // voters leave one at a time. If all voters leave, all stay in the configuration and none waits.
+// A voter in memory whose time runs short is overdue, and goes before its replacement votes.
 //
 // Durable restarts. A voter with a DataDir gets its vote back when it returns. If one of three
 // leaves without a replacement, it stays in the configuration however long it is away: after a

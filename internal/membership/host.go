@@ -29,6 +29,8 @@ type Host interface {
 
 	// AskLeader makes one call to the leader, which may be this process.
 	AskLeader(ctx context.Context, kind uint8, body []byte) ([]byte, error)
+	// Announce publishes the state of this process by gossip.
+	Announce()
 	// RolesChanged tells the node that a change of the Raft configuration is committed.
 	RolesChanged()
 	// PauseTerms keeps a new leadership term from beginning here until resume is called.

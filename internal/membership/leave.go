@@ -21,6 +21,9 @@ const (
 	// futilityInterval is the pause between two checks whether that wait is still of use. Each check
 	// reads the list of members.
 	futilityInterval = 500 * time.Millisecond
+	// maxReplacementWait is the longest time until a voter is overdue. With a deadline it is at most
+	// half of the time that is left, because the removal needs the rest among busy processes.
+	maxReplacementWait = 2 * base.TaskTimeout
 	// standbyLeaveTimeout bounds the wait of a standby, which the cluster rarely needs.
 	standbyLeaveTimeout = base.CallTimeout
 
@@ -38,6 +41,10 @@ func (mg *Manager) EndLeave() { mg.mayGo.Store(true) }
 // Leaving reports whether BeginLeave was called.
 func (mg *Manager) Leaving() bool { return mg.leaving.Load() }
 
+// Overdue reports whether this voter in memory has waited too long for its replacement. The leader
+// then removes it without one, because a voter that stops with its vote can cost the majority.
+func (mg *Manager) Overdue() bool { return mg.overdue.Load() }
+
 // LeavesAlone reports whether this process is leaving and belongs to no cluster any more.
 func (mg *Manager) LeavesAlone() bool { return mg.Leaving() && mg.host.Facts().Cluster.IsZero() }
 
@@ -47,8 +54,8 @@ func (mg *Manager) MayGo() bool { return mg.mayGo.Load() }
 // LeaveRaft waits until the leader lets this voter or standby go.
 //
 // A voter stays until the leader has committed its removal. The leader first promotes a
-// replacement, if there is one, and waits until the other voters are a majority. So voters leave
-// one at a time. A voter with a DataDir may stay in the configuration (planner.MayKeep).
+// replacement, if one is ready in time, and waits until the other voters are a majority. So voters
+// leave one at a time. A voter with a DataDir may stay in the configuration (planner.MayKeep).
 //
 // LeaveRaft returns an error if ctx ends before a voter without a DataDir may go.
 func (mg *Manager) LeaveRaft(ctx context.Context) error {
@@ -57,9 +64,13 @@ func (mg *Manager) LeaveRaft(ctx context.Context) error {
 	if self.Replica == nil || !mg.OthersStay() {
 		return nil // this process is a client, or no process can replace it
 	}
-	if voters, _ := self.voters(); !voters[server] {
-		mg.leaveAsStandby(ctx, server)
-		return nil
+	if !mg.cfg.Durable {
+		defer mg.becomeOverdueBefore(ctx).Stop()
+	}
+	if !mg.votes() {
+		if removed := mg.leaveAsStandby(ctx, server); removed || !mg.votes() {
+			return nil
+		}
 	}
 	err := mg.RequestLeave(ctx, server)
 	if err != nil && mg.cfg.Durable {
@@ -72,14 +83,35 @@ func (mg *Manager) LeaveRaft(ctx context.Context) error {
 	return nil
 }
 
+// votes reports whether the local Raft configuration has this process as a voter.
+func (mg *Manager) votes() bool {
+	self := mg.host.Facts()
+	voters, _ := self.voters()
+	return voters[self.Server]
+}
+
+// becomeOverdueBefore returns a timer that makes this voter overdue in time for the end of ctx.
+func (mg *Manager) becomeOverdueBefore(ctx context.Context) *time.Timer {
+	wait := maxReplacementWait
+	if deadline, ok := ctx.Deadline(); ok {
+		wait = min(wait, time.Until(deadline)/2)
+	}
+	return mg.cfg.Spawner.AfterFunc(wait, func() {
+		mg.overdue.Store(true)
+		mg.host.Announce()
+	})
+}
+
 // leaveAsStandby asks the leader to remove this standby. The leader may be about to promote it, and
 // a voter that has left can cost the majority.
-func (mg *Manager) leaveAsStandby(ctx context.Context, server wire.UUID) {
+func (mg *Manager) leaveAsStandby(ctx context.Context, server wire.UUID) (removed bool) {
 	ctx, cancel := context.WithTimeout(ctx, standbyLeaveTimeout+mg.peers.Backoff())
 	defer cancel()
-	if err := mg.RequestLeave(ctx, server); err != nil {
-		mg.cfg.Logger.Debug("this standby leaves without an answer of the leader", "error", err)
+	err := mg.RequestLeave(ctx, server)
+	if err != nil {
+		mg.cfg.Logger.Debug("the leader has not removed this standby", "error", err)
 	}
+	return err == nil
 }
 
 // OthersStay reports whether a process that is not leaving could replace this one.

@@ -38,6 +38,7 @@ type Manager struct {
 
 	stopping atomic.Bool // BeginStop was called
 	leaving  atomic.Bool // BeginLeave was called
+	overdue  atomic.Bool // see Overdue
 	mayGo    atomic.Bool // EndLeave was called
 
 	mu           sync.Mutex // guards the fields below

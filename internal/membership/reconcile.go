@@ -137,6 +137,9 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 		if err := ts.noteAnswer(change.Server, mg.checkStandby(ctx, term, change.Server)); err != nil {
 			return fmt.Errorf("a standby is not promoted, because it does not answer: %w", err)
 		}
+		if !planner.MayPromote(mg.situation(term, conf, index), change.Server) {
+			return nil // the check can take seconds, in which the standby may have begun to stop
+		}
 		f = term.Replica.Raft.AddVoter(id, addr, change.Index, changeTimeout)
 	case planner.Demote, planner.Remove:
 		if !mg.othersAnswer(ctx, term, v, change.Server, len(v.VotersWithout(change.Server))) {
@@ -167,7 +170,7 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 }
 
 // prepareServer names a new server in the witness, and asks it to run Raft. Both can hang for
-// seconds, so it gives up when a promotion becomes due.
+// seconds, so it gives up when a change of the voters becomes due.
 func (mg *Manager) prepareServer(ctx context.Context, term *leader.Term, server wire.UUID) error {
 	var watcher base.WaitGroup
 	defer watcher.Wait()
@@ -175,7 +178,7 @@ func (mg *Manager) prepareServer(ctx context.Context, term *leader.Term, server 
 	defer cancel()
 	mg.cfg.Spawner.GoIn(&watcher, func() { // ends with ctx
 		defer cancel()
-		mg.awaitDuePromotion(ctx, term)
+		mg.awaitDueVoteChange(ctx, term)
 	})
 	if err := mg.host.Record().NameServers(ctx, term); err != nil {
 		return fmt.Errorf("server %s is not added before the witness has its name: %w", server, err)
@@ -187,8 +190,8 @@ func (mg *Manager) prepareServer(ctx context.Context, term *leader.Term, server 
 	return mg.stateOf(term).noteAnswer(server, err)
 }
 
-// awaitDuePromotion blocks until the planner's next change is a promotion, or until ctx ends.
-func (mg *Manager) awaitDuePromotion(ctx context.Context, term *leader.Term) {
+// awaitDueVoteChange blocks until the planner's next change gives or takes a vote, or ctx ends.
+func (mg *Manager) awaitDueVoteChange(ctx context.Context, term *leader.Term) {
 	for {
 		select {
 		case <-time.After(reconcileInterval):
@@ -199,7 +202,8 @@ func (mg *Manager) awaitDuePromotion(ctx context.Context, term *leader.Term) {
 		if err != nil {
 			return // Raft has stopped
 		}
-		if next, _ := planner.Next(mg.situation(term, conf, index)); next.Kind == planner.Promote {
+		v := mg.situation(term, conf, index)
+		if next, _ := planner.Next(v); next.Kind == planner.Promote || planner.SuffrageOf(v.Config, next.Server) == planner.Voter {
 			return
 		}
 	}

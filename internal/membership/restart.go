@@ -46,7 +46,8 @@ func (mg *Manager) restartRaftOn(ctx context.Context, term *leader.Term, asked e
 		if !shouldFollow || !inConfiguration(conf, m.Server) {
 			continue
 		}
-		if asked.within(m.Server, restartRaftInterval) || term.SilentFor(m.Server, now) < SilentReplicaAfter {
+		wasAsked := asked.within(m.Server, restartRaftInterval) || mg.isJustAdded(term, m.Server)
+		if wasAsked || term.SilentFor(m.Server, now) < SilentReplicaAfter {
 			continue
 		}
 		asked.note(m.Server, restartRaftInterval)

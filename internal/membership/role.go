@@ -234,6 +234,9 @@ func (mg *Manager) RoleStable(ctx context.Context) error {
 	case first && self.ProofErr != nil:
 		return self.ProofErr
 	}
+	if err := mg.awaitLink(ctx); err != nil {
+		return fmt.Errorf("%w: this process looks for its leader: %w", base.ErrNoQuorum, err)
+	}
 	s, err := mg.AskRole(ctx, first)
 	switch {
 	case err != nil:
@@ -247,6 +250,22 @@ func (mg *Manager) RoleStable(ctx context.Context) error {
 	mg.stableAt = time.Now()
 	mg.mu.Unlock()
 	return nil
+}
+
+// awaitLink blocks until this process leads, or its session has found the leader. Otherwise each
+// probe would begin a search of its own, when the next leader has least time for handshakes.
+func (mg *Manager) awaitLink(ctx context.Context) error {
+	for {
+		changed := mg.host.Changed()
+		if mg.peers.LeaderConn() != nil || mg.peers.LeaderState().Leads {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
 }
 
 // Encode returns the body of a wire.CallRole.

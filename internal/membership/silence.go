@@ -63,19 +63,30 @@ func (ts *termState) noteAdded(server wire.UUID) {
 	ts.added.note(server, LostAfter)
 }
 
+// isJustAdded reports whether server has been asked to run Raft a moment ago, when it was added. A
+// second request would show nothing new, and would cost a handshake.
+func (mg *Manager) isJustAdded(term *leader.Term, server wire.UUID) bool {
+	ts := mg.stateOf(term)
+	ts.mu.Lock()
+	defer ts.mu.Unlock()
+	return ts.added.within(server, SilentReplicaAfter+mg.peers.Backoff())
+}
+
 // othersAnswer reports whether the voters other than server that answer now are a majority of so
 // many seats. A dead voter counts as alive for a while. Without this check, a voter that leaves
 // just after another has died could cost the majority.
 //
-// A voter that stays shows that it lives by storing an entry, which costs no handshake. A
-// voter that leaves is asked, because its Raft still answers when it has given up waiting.
+// A voter that stays shows that it lives by storing an entry, which costs no handshake. Before the
+// quorum changes, a voter that leaves is asked, because its Raft still answers when it has given up
+// waiting.
 func (mg *Manager) othersAnswer(ctx context.Context, term *leader.Term, v planner.Situation, server wire.UUID, seats int) bool {
+	losesVote := planner.SuffrageOf(v.Config, server) == planner.Voter
 	var staying []wire.UUID
 	var leaving []gossip.Member
 	for _, voter := range v.VotersWithout(server) {
 		switch {
 		case voter == v.Leader:
-		case slices.ContainsFunc(v.Members, func(c planner.Candidate) bool { return c.Server == voter && c.Leaving }):
+		case losesVote && slices.ContainsFunc(v.Members, func(c planner.Candidate) bool { return c.Server == voter && c.Leaving }):
 			leaving = append(leaving, gossip.Member{Meta: gossip.Meta{Server: voter}})
 		default:
 			staying = append(staying, voter)
@@ -104,8 +115,11 @@ func (mg *Manager) checkStandby(ctx context.Context, term *leader.Term, standby 
 	defer cancel()
 	// The call has its full time, because a busy standby needs long for a handshake. A dead one shows
 	// sooner, by its silence.
-	answer := base.ErrPanic
-	mg.cfg.Spawner.GoIn(&caller, func() { answer = mg.askToRunRaft(ctx, standby) }) // ends with ctx
+	var answer error
+	if !mg.isJustAdded(term, standby) {
+		answer = base.ErrPanic
+		mg.cfg.Spawner.GoIn(&caller, func() { answer = mg.askToRunRaft(ctx, standby) }) // ends with ctx
+	}
 	if mg.awaitAnswers(ctx, term, []wire.UUID{standby}, 1) == 0 {
 		return errors.New("it stores no entry")
 	}

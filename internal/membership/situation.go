@@ -87,6 +87,7 @@ func (mg *Manager) situation(term *leader.Term, conf raft.Configuration, index u
 			LacksWitness:  !fits && mayVoteIn(m, state.Durable(), false),
 			Stopping:      ts.stopping.has(m.Instance) || m.Instance == mg.cfg.Instance && mg.stopping.Load(),
 			Leaving:       m.Leaving || ts.isLeavingLocked(m),
+			Overdue:       m.Overdue,
 			Silent:        heard.silent && !v.Durable,
 			Unsteady:      mayBeGone || ts.silentAgain.within(m.Server, steadyAfter),
 			Lost:          lost,

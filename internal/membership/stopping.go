@@ -22,6 +22,9 @@ const stoppingFor = 10 * time.Minute
 // then runs AnnounceStop.
 func (mg *Manager) BeginStop() (first bool) { return !mg.stopping.Swap(true) }
 
+// Stopping reports whether BeginStop was called.
+func (mg *Manager) Stopping() bool { return mg.stopping.Load() }
+
 // AnnounceStop tells each leader to which the session connects that this process stops. It returns
 // when ctx ends.
 func (mg *Manager) AnnounceStop(ctx context.Context) {

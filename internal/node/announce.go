@@ -16,7 +16,7 @@ func (n *Node) Meta() gossip.Meta {
 		Expect: uint8(min(cfg.Expect, 255)), Voters: uint8(cfg.Voters), Format: wire.Format,
 		MayVote: cfg.MayVote, Durable: cfg.Dir != "",
 		Zone: gossip.PlaceOf(cfg.Zone), Machine: gossip.PlaceOf(cfg.Proof.Boot),
-		Leader: n.IsLeader(), Leaving: n.Membership.Leaving(), Exhausted: n.exhausted.Load(),
+		Leader: n.IsLeader(), Leaving: n.Membership.Leaving(), Overdue: n.Membership.Overdue(), Exhausted: n.exhausted.Load(),
 	}
 	n.Describe(&m, n.HasSession())
 	return m

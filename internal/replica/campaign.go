@@ -172,6 +172,9 @@ func (r *Replica) follow(f *followerState) time.Time {
 	if time.Since(f.nextPreVote) >= extension {
 		// The goroutine ends with the timeouts of its calls.
 		r.cfg.Spawner.GoIn(&r.watching, func() { r.campaign(voters, last) })
+		if r.isStopping() { // it has likely missed its removal, and each pre-vote would open new streams
+			f.pause = 2 * SuspectAfter
+		}
 		f.nextPreVote = time.Now().Add(f.pause + base.Jitter(f.pause/2))
 		f.pause = min(2*f.pause, HeartbeatInterval)
 	}

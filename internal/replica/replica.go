@@ -50,6 +50,7 @@ type Config struct {
 	// Raft's traffic before it returns.
 	OnFailure  func(error)
 	OnDiskHang func(bool)     // the disk hangs (true) or has come back
+	Stopping   func() bool    // the process will soon leave; may be nil
 	LogWrites  *metrics.Timer // may be nil
 	Lag        *base.Lag      // may be nil
 	Spawner    *base.Spawner

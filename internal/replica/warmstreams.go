@@ -25,7 +25,7 @@ const (
 func (r *Replica) keepStreamsWarm() {
 	_, leader := r.Raft.LeaderWithID()
 	voters := r.voters()
-	if leader == "" || !hasServer(voters, r.id()) {
+	if leader == "" || !hasServer(voters, r.id()) || r.isStopping() {
 		return
 	}
 	for _, v := range voters {
@@ -38,6 +38,9 @@ func (r *Replica) keepStreamsWarm() {
 		}
 	}
 }
+
+// isStopping reports whether this process will soon leave, so that it should not lead next.
+func (r *Replica) isStopping() bool { return r.cfg.Stopping != nil && r.cfg.Stopping() }
 
 // warm makes warmStreams calls to a server at once, so that each needs a stream of its own.
 func (r *Replica) warm(to raft.Server) {

@@ -58,6 +58,22 @@ func TestVirtualStartupDoesNotDelayAnUpdate(t *testing.T) {
 	})
 }
 
+// Among a dozen processes, gossip alone needs several rounds to reach the leader.
+func TestVirtualANewProcessWaitsForNoRoundOfGossip(t *testing.T) {
+	withWitness(t, func(w witnessed) {
+		s := w.deployRecommended(12)
+		const starts = 8
+		var took time.Duration
+		for range starts {
+			time.Sleep(time.Second)
+			began := time.Now()
+			w.wantStartup(s.startPod(), 0, http.StatusOK)
+			took += time.Since(began)
+		}
+		w.wantBetween("the mean start", took/starts, 0, 150*time.Millisecond)
+	})
+}
+
 func TestVirtualStartupPassesWhenTheBeatsHaveStopped(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		s := w.deploy(3, withPeers, withStore(w.store), withTimeout(recommendedTimeout))

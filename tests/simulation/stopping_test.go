@@ -142,7 +142,7 @@ func TestVirtualBusyVotersStopTogether(t *testing.T) {
 				stops.Wait()
 				handshakes := connectionsOf(s.all()) - before
 				w.t.Logf("the stop took %s and %d handshakes", time.Since(began), handshakes)
-				if handshakes > 130 { // most are the streams between new voters, and gossip
+				if handshakes > 100 { // most are the streams between new voters, and gossip
 					w.errorf("the stop took %d handshakes", handshakes)
 				}
 				time.Sleep(defaultTTL)
@@ -150,4 +150,29 @@ func TestVirtualBusyVotersStopTogether(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The lag is a third above what the manual allows. Only clients stay, and the time is too short to
+// make three voters of them.
+func TestVirtualStarvedVotersDoNotStopWithTheirVotes(t *testing.T) {
+	withWitnessSeeds(t, 10, func(w witnessed) {
+		s := w.deployRecommended(5, withOwnSecret("s"))
+		blue := s.all()
+		green := s.addGreen(3)
+		time.Sleep(10 * time.Second)
+		cluster := green[0].clusterID()
+		for _, m := range s.all() {
+			m.overload(200 * time.Millisecond)
+		}
+		time.Sleep(3*time.Second + randomDuration(w.rng, 2*time.Second))
+		var stops sync.WaitGroup
+		for _, m := range blue {
+			stops.Go(func() { m.terminate(0) })
+		}
+		stops.Wait()
+		w.run(defaultTTL, green...)
+		if green[0].clusterID() != cluster {
+			w.errorf("the cluster has been replaced")
+		}
+	})
 }

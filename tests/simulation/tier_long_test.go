@@ -308,6 +308,7 @@ var sweeps = []func(*testing.T){
 	TestVirtualStallingVotersCostNoStandby,
 	TestVirtualStartSaysWhatItWaitsFor,
 	TestVirtualStartWaitsForItsName,
+	TestVirtualStarvedVotersDoNotStopWithTheirVotes,
 	TestVirtualStartupDoesNotDelayAnUpdate,
 	TestVirtualSurvivingVoterHidesNoHolder,
 	TestVirtualSurvivorLeaves,

@@ -35,6 +35,10 @@ func TestSilentAndStoppingServers(t *testing.T) {
 		{"nothing moves if all stop", "a:Ls b:Vs c:Vs d:Ns e:Ns f:s", ""},
 		{"or if only an unlisted process stays", "a:Lsl b:Vs c:Vs d:Vs e:Nu", ">d -a"},
 		{"until one leaves", "a:Lsl b:Vs c:Vs d:Ns", "^d >d -a"},
+
+		{"overdue voters wait for no replacement", "a:L b:Vld c:Vld d", "-b -c +d ~ ^d"},
+		{"but take one that is ready", "a:L b:V c:Vld d:N", "^d -c"},
+		{"and keep the majority", "a:L b:Vq c:Vld d", "+d ~ ^d -c"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			if got := steps(view(3, 2, c.group)); got != c.want {

@@ -55,6 +55,7 @@ type Candidate struct {
 	MayVote  bool   // false if the user has configured the process never to vote
 	Stopping bool   // the process will ask to leave when its requests have ended
 	Leaving  bool   // the process itself has asked to leave; it may already be gone
+	Overdue  bool   // it is Leaving, and cannot wait for a replacement any longer
 	Silent   bool   // it is a server in memory, and has not answered the leader for a moment
 	Unsteady bool   // it has been Silent again and again, or is a client that may be gone
 	Lost     bool   // the leader has not heard from it for a long time; if it votes, nor has gossip
@@ -458,6 +459,11 @@ func (p *plan) promotable() []wire.UUID {
 	return filter(ready, func(s wire.UUID) bool { return p.members[s].Findable })
 }
 
+// MayPromote reports whether server could fill a vacancy now.
+func MayPromote(v Situation, server wire.UUID) bool {
+	return slices.Contains(newPlan(v).promotable(), server)
+}
+
 // promote fills a vacancy with a nonvoter that has caught up. It adds a living voter to a living
 // majority, so it is always safe. There may briefly be one voter more than Voters, until the
 // replaced voter is removed.
@@ -500,10 +506,11 @@ func (p *plan) blocksDeparture(s wire.UUID) bool {
 }
 
 // removeDeparting removes a departing voter once its replacement votes, or if no server could
-// replace it.
+// replace it in time.
 func (p *plan) removeDeparting() (Change, bool) {
-	awaitsReplacement := len(p.voters) <= p.Voters && len(p.outside)+len(p.nonvoters) > 0
+	replacementComes := len(p.voters) <= p.Voters && len(p.outside)+len(p.nonvoters) > 0
 	for _, s := range p.voters {
+		awaitsReplacement := replacementComes && !p.members[s].Overdue
 		switch {
 		case !p.safeToRemove(s):
 		case p.mustGo(s) && !awaitsReplacement && !p.keeps(s):

@@ -21,7 +21,7 @@ func label(u wire.UUID) string { return strings.TrimRight(string(u[:]), "\x00") 
 //
 //	L leader  V voter  N nonvoter  (neither: outside)
 //	- unreachable  ! lost  ? unseen  + proven dead  c behind with the log
-//	x may not vote  l leaving  o reads only an older log format  u unlisted
+//	x may not vote  l leaving  d overdue  o reads only an older log format  u unlisted
 //	q silent  f unsteady  s stopping  p not found by the roll call yet
 //	w lacks the witness  a awaits the witness
 //	1 to 4 its zone  W, X, Y or Z its machine  (neither: unknown)
@@ -36,7 +36,7 @@ func view(voters, standbys int, text string) Situation {
 			Server: id(name), Name: name, Since: uint64(i + 1),
 			Alive: !has("-") && !has("+") && !has("!") && !has("?") && !has("q"), Lost: has("!"), Unseen: has("?"),
 			MayVote: !has("x") && !has("w"), LacksWitness: has("w"), AwaitsWitness: has("a"),
-			Leaving: has("l"), CaughtUp: !has("c"), Unlisted: has("u"), Format: 2,
+			Leaving: has("l"), Overdue: has("d"), CaughtUp: !has("c"), Unlisted: has("u"), Format: 2,
 			Silent: has("q"), Unsteady: has("q") || has("f"), Stopping: has("s"), Findable: !has("u") && !has("p"),
 		}
 		if at := strings.IndexAny(flags, "1234"); at >= 0 {
