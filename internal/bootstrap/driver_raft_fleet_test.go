@@ -173,6 +173,7 @@ func TestUnneededReplicaLearnsThatTheClusterIsOpen(t *testing.T) {
 		f := nodetest.StartFleet(t, 5, 3)
 		leader, _ := f.Leader(t)
 		nodetest.Await(t, leader, "three voters and two standbys", func() bool { roles, _ := leader.LocalRaft.Roles(); return len(roles) == 5 })
+		time.Sleep(wire.MaxHeldFor) // no role is settled during the grace period
 		c := nodetest.Config(t, "late", nodetest.Fleet{leader}.Addrs)
 		c.Expect, c.Voters = 5, 3
 		n := nodetest.Start(t, c)
@@ -188,6 +189,8 @@ func TestUnneededReplicaLearnsThatTheClusterIsOpen(t *testing.T) {
 			t.Fatal("wrong setup: the process knew that the cluster is open before it started Raft")
 		}
 		nodetest.Await(t, n, "the process knows that its cluster is open", n.Identity.Open)
+		time.Sleep(5 * time.Second)
+		t.Log(n.Membership.AskRole(t.Context(), false))
 		nodetest.Await(t, n, "Raft has stopped", func() bool { return n.LocalRaft.Replica() == nil })
 	})
 }

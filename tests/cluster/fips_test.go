@@ -26,6 +26,7 @@ func TestOnlyApprovedCryptography(t *testing.T) {
 			mustUnlock(t, ctx, mustLock(t, ctx, m, "key"))
 		}
 	}
-	runVirtual(t, "Secret", func(t *testing.T) { check(t, withSecrets(newSecret)) })
-	runVirtual(t, "TLS", func(t *testing.T) { check(t, newSharedCertificate(t, testpki.New(t), time.Hour).configure) })
+	// Virtual time would not do, because this mode draws its entropy from the jitter of the clock.
+	t.Run("Secret", func(t *testing.T) { check(t, withSecrets(newSecret)) })
+	t.Run("TLS", func(t *testing.T) { check(t, newSharedCertificate(t, testpki.New(t), time.Hour).configure) })
 }
