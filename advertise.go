@@ -62,7 +62,8 @@ func (s *settings) awaitAddress(ctx context.Context, m discovery.Machine, joinin
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	guessAt := time.Now().Add(min(guessAddressAfter, limit/3))
+	deadline, _ := ctx.Deadline() // the caller's may come first
+	guessAt := time.Now().Add(min(guessAddressAfter, time.Until(deadline)/3))
 	var repeats base.Repeats
 	for {
 		ip, doubt := s.findAddress(ctx, m)
@@ -74,7 +75,7 @@ func (s *settings) awaitAddress(ctx context.Context, m discovery.Machine, joinin
 			s.Logger.Info("waiting for the network", "reason", doubt.Error())
 		}
 		select {
-		case <-time.After(addressRetry):
+		case <-time.After(min(addressRetry, max(time.Until(deadline)/2, base.RoundTrip))):
 		case <-ctx.Done():
 			return fmt.Errorf("%w Config.Bind %q: %v; bring the network up, set Advertise, or bind to 127.0.0.1 if all processes run here: %w",
 				ErrInvalid, s.Bind, doubt, ctx.Err())

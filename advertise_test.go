@@ -112,6 +112,19 @@ func TestVirtualStartFailsRatherThanAnnounceLoopback(t *testing.T) {
 	})
 }
 
+func TestVirtualTheWaitForANetworkFitsIntoTheDeadline(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		env := environment{Network: wildcardNetwork{simnet.New(1).Host(simhost.IP(0))}, Clock: simhost.NewClock(), Machine: bootingMachine("", "")}
+		c, err := start(ctx, Config{Bind: ":7950", Insecure: true}, env)
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.Close()
+	})
+}
+
 func TestVirtualOwnNameOnLoopbackIsNotAnnounced(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		m := bootingMachine("10.9.0.1/0", "")
