@@ -25,10 +25,11 @@ const (
 // SayGoodbye stops this process's Raft traffic permanently. Then it sends its own goodbye, and the
 // goodbyes that it has received, to the members that run Raft and to the configured addresses. It
 // does nothing with a DataDir, because only an in-memory server never comes back.
-func (pr *Prober) SayGoodbye() { pr.SayGoodbyeWithin(membership.GoodbyeTimeout) }
+func (pr *Prober) SayGoodbye() { pr.SayGoodbyeWithin(membership.GoodbyeTimeout, false) }
 
-// SayGoodbyeWithin is SayGoodbye with another timeout.
-func (pr *Prober) SayGoodbyeWithin(timeout time.Duration) {
+// SayGoodbyeWithin is SayGoodbye with another timeout. goesOn says that the cluster has a leader,
+// and does not need this process.
+func (pr *Prober) SayGoodbyeWithin(timeout time.Duration, goesOn bool) {
 	if pr.cfg.Dir != "" {
 		return
 	}
@@ -44,18 +45,30 @@ func (pr *Prober) SayGoodbyeWithin(timeout time.Duration) {
 			to = append(to, m)
 		}
 	}
-	// A process that stops has little time, so a slow lookup gets only half of it.
-	pr.peers.RefreshSeeds(ctx, timeout/2)
-	for _, addr := range pr.peers.FounderAddresses() {
-		if !slices.ContainsFunc(to, func(m gossip.Member) bool { return m.Addr == addr }) {
-			to = append(to, gossip.Member{Meta: gossip.Meta{Addr: addr}})
-		}
+	staying := slices.DeleteFunc(slices.Clone(to), func(m gossip.Member) bool { return m.Leaving })
+	// With a witness, no recovery depends on the goodbye of a process without a role.
+	if goesOn && pr.cfg.Witness != nil && len(staying) > 0 {
+		to = staying
+	} else {
+		to = pr.addFounders(ctx, to, timeout/2) // a process that stops has little time
 	}
 	pr.peers.ForEach(to[:min(len(to), maxNotified)], func(m gossip.Member) {
 		if _, err := pr.peers.CallAddr(ctx, m.Addr, wire.UUID{}, wire.CallGoodbye, body); err != nil {
 			pr.cfg.Logger.Debug("the goodbye was not delivered", "addr", m.Addr, "error", err)
 		}
 	})
+}
+
+// addFounders adds the addresses at which a next cluster may start to members. It waits at most
+// limit for their lookup.
+func (pr *Prober) addFounders(ctx context.Context, members []gossip.Member, limit time.Duration) []gossip.Member {
+	pr.peers.RefreshSeeds(ctx, limit)
+	for _, addr := range pr.peers.FounderAddresses() {
+		if !slices.ContainsFunc(members, func(m gossip.Member) bool { return m.Addr == addr }) {
+			members = append(members, gossip.Member{Meta: gossip.Meta{Addr: addr}})
+		}
+	}
+	return members
 }
 
 // askForGoodbyes asks some live processes which servers have said goodbye. This process may have

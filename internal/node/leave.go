@@ -28,6 +28,7 @@ func (n *Node) LeaveBy(ctx context.Context, goodbyeBy time.Time) error {
 	if first := n.Membership.BeginLeave(); !first {
 		return nil
 	}
+	hadLeader := !n.Contact.Leaderless()
 	n.Contact.SetLeaderLost(time.Now()) // the session has ended, so only Raft knows the leader now
 	close(n.leaveBegun)
 	n.Announce()
@@ -38,14 +39,15 @@ func (n *Node) LeaveBy(ctx context.Context, goodbyeBy time.Time) error {
 		n.warnOfUnsavedJobs()
 	}
 	n.Membership.EndLeave()
-	if isLast || err != nil { // otherwise the leader has removed this server
+	isRemoved := !isLast && err == nil
+	if !isRemoved {
 		n.Witness.MarkAsLeft(ctx)
 	}
 	each := membership.GoodbyeTimeout
 	if !goodbyeBy.IsZero() {
 		each = min(each, time.Until(goodbyeBy)/2)
 	}
-	n.Prober.SayGoodbyeWithin(each)
+	n.Prober.SayGoodbyeWithin(each, hadLeader && isRemoved)
 	if gerr := n.Gossip.Leave(each); gerr != nil {
 		n.Config.Logger.Debug("the other processes find out by themselves that this process left", "error", gerr)
 	}
