@@ -190,7 +190,7 @@ func (c *Cluster) explain(err error) error {
 	if why := c.node.Dashboard.Waiting(); why != "" {
 		return fmt.Errorf("%w; %s", err, why)
 	}
-	return err
+	return c.node.Dashboard.WithNetworkFault(err)
 }
 
 // request builds a request from opts, nested in outer if that is not nil. wait is the value of the

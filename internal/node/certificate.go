@@ -55,6 +55,12 @@ func checkPause(e tls.Expiry) time.Duration {
 // "" if there is none, and does not block.
 func (n *Node) CertificateWarning() string { return expiryText(n.expiry.Load()) }
 
+// CertificateHasExpired reports whether a certificate of this process has expired.
+func (n *Node) CertificateHasExpired() bool {
+	e := n.expiry.Load()
+	return e != nil && e.Expired
+}
+
 func expiryText(e *tls.Expiry) string {
 	if e == nil || e.Due == nil {
 		return ""

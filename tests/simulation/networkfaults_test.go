@@ -2,9 +2,11 @@ package simulation_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
 	"github.com/godistlock/distlock/internal/harness/fixture"
 	"github.com/godistlock/distlock/internal/sim/simnet"
@@ -64,12 +66,41 @@ func TestVirtualAWrongMTUIsNamed(t *testing.T) {
 		for _, m := range w.members {
 			m.cfg.Secret, m.cfg.Insecure = fixture.Secret, false
 		}
-		w.net.Tap(func(write simnet.Write) (int, simnet.Action) {
-			if len(write.Data) > 600 {
-				return 0, simnet.Lose
-			}
-			return 0, simnet.Deliver
-		})
+		w.loseLargeWrites()
+	})
+}
+
+func (w *world) loseLargeWrites() {
+	w.net.Tap(func(write simnet.Write) (int, simnet.Action) {
+		if len(write.Data) > 600 {
+			return 0, simnet.Lose
+		}
+		return 0, simnet.Deliver
+	})
+}
+
+func TestVirtualAWrongMTUIsNamedInARunningCluster(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		w.add(3, func(m *member) { m.cfg.Secret, m.cfg.Insecure = fixture.Secret, false })
+		w.startVoters(3)
+		follower := w.others(w.leader())[0]
+		w.loseLargeWrites()
+		_, err := follower.cluster().Lock(w.until(45*time.Second), strings.Repeat("k", 1000))
+		w.wantFailure("Lock", err, "MTU", distlock.ErrNoQuorum)
+	})
+}
+
+// The first process has no Peers, and its default route leads into another network.
+func TestVirtualAWrongAnnouncementOfTheLeaderIsNamed(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		first := w.newMember()
+		first.cfg.Advertise = "10.88.0.1:7950"
+		w.net.Isolate("10.88.0.1")
+		w.start()
+		second := w.newMember()
+		second.cfg.Peers = []string{first.cfg.Bind}
+		second.callStart()
+		w.wantFailure("WaitReady", second.cluster().WaitReady(w.until(20*time.Second)), "the leader announces 10.88.0.1", distlock.ErrNoQuorum)
 	})
 }
 

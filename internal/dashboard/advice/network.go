@@ -2,6 +2,7 @@ package advice
 
 import (
 	"net/netip"
+	"slices"
 
 	"github.com/godistlock/distlock/internal/bootstrap/rules"
 )
@@ -14,7 +15,16 @@ func (p Process) NetworkFault() string {
 		stalls = "connections open and then stall: unless the other processes are paused or overloaded, " +
 			"the network drops large packets, so check its MTU"
 	}
-	return join(p.wrongAddress(), stalls)
+	return join(p.wrongAddress(), p.wrongLeaderAddress(), stalls)
+}
+
+// wrongLeaderAddress says why this process may not reach its leader, or returns "".
+func (p Process) wrongLeaderAddress() string {
+	isUnlisted := p.LeaderAddr != "" && !slices.Contains(p.Listed, p.LeaderAddr)
+	if !isUnlisted || p.WaitedFor < stuckAfter || p.LeaderAddr == p.Addr {
+		return ""
+	}
+	return "the leader announces " + p.LeaderAddr + ": if it runs, and this machine cannot reach that address, set Advertise there"
 }
 
 // wrongAddress says why other processes may not find or reach this one, or returns "".

@@ -24,7 +24,9 @@ type Process struct {
 	Alone     bool // it has no Peers and no Discover
 	OnlyLocal bool // Peers names other machines, but they cannot reach Addr
 	Unreached bool // it reaches others, but no packet has ever arrived at Addr
-	Stalls    bool // it has never had a leader, and its connections open but get no answer
+	Stalls    bool // it waits for a leader, and its connections open but get no answer
+
+	LeaderAddr string // the address of the leader, if this process has never reached a leader
 
 	HasCluster, Open bool
 	ExpectsLogs      bool // missing voters can return with their logs

@@ -12,7 +12,11 @@ import (
 type Rejection struct {
 	Addr       string
 	OtherGroup bool // otherwise it has another secret
+	Expired    bool // the certificate of this process has expired
 }
+
+// ExpiredCertificate explains why a process can open no connection.
+const ExpiredCertificate = "the certificate of this process has expired, so the others reject it: renew it"
 
 // Rejections is a list of rejections.
 type Rejections []Rejection
@@ -31,6 +35,9 @@ func (r Rejections) advice() string {
 		if x.OtherGroup == r[0].OtherGroup {
 			addrs = append(addrs, x.Addr)
 		}
+	}
+	if r[0].Expired {
+		return ExpiredCertificate
 	}
 	verbs, setting := " run, but reject this process: they have", "Secret or certificate"
 	if len(addrs) == 1 {

@@ -45,6 +45,7 @@ type Host interface {
 	Changed() <-chan struct{}
 	Failure() error
 	CertificateWarning() string
+	CertificateHasExpired() bool
 
 	Term() *leader.Term
 	AwaitTerm(context.Context) *leader.Term

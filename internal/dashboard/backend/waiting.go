@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/dashboard/advice"
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/gossip"
@@ -29,9 +30,12 @@ func (b *Backend) Waiting() string {
 	return p.NoLeader(o)
 }
 
-// WithNetworkFault adds a suspected fault of the network to err, which says what a process with a
-// known leader waits for.
+// WithNetworkFault adds a suspected fault of the connections to err, which says what a process with
+// a known leader waits for.
 func (b *Backend) WithNetworkFault(err error) error {
+	if b.host.CertificateHasExpired() {
+		return fmt.Errorf("%w; %s", err, advice.ExpiredCertificate)
+	}
 	if fault := b.gatherProcess().NetworkFault(); fault != "" {
 		return fmt.Errorf("%w; %s", err, fault)
 	}
@@ -51,10 +55,15 @@ func (b *Backend) gatherProcess() advice.Process {
 		Addr:  b.cfg.Addr, Dir: b.cfg.Dir, Expect: b.cfg.Expect, Alone: b.cfg.Alone, OnlyLocal: b.cfg.OnlyLocal,
 		HasCluster: !id.Cluster.IsZero(), Open: id.Open, ExpectsLogs: parts.Durability.ExpectsLogs(), DiskHangs: parts.LocalRaft.DiskHangs(),
 		Listed: listing.Addrs, ListsOwnAddr: parts.RollCalls.ListsSelf(), Rejections: b.recentRejections(),
-		Unreached: b.peers.Gossip.Unreached(), Stalls: !b.peers.EverConnected() && b.peers.StreamsStall(),
+		Unreached: b.peers.Gossip.Unreached(),
 	}
 	if lost := parts.Contact.LeaderLostAt(); !lost.IsZero() {
 		p.WaitedFor = time.Since(lost)
+	}
+	// An election after the pause of a leader also begins with stalls.
+	p.Stalls = b.peers.StreamsStall() && (!b.peers.EverConnected() || p.WaitedFor >= base.GossipDelay)
+	if !b.peers.EverConnected() {
+		_, p.LeaderAddr = b.peers.LeaderHint()
 	}
 	if b.cfg.HasWitness {
 		facts, failure := parts.Witness.Gather()
@@ -76,7 +85,7 @@ func (b *Backend) recentRejections() (recent advice.Rejections) {
 	for _, x := range b.rejectedPeers() {
 		isOfSettings := x.Reason == "secret" || x.Reason == "group"
 		if !x.Incoming && isOfSettings && time.Since(x.Last) <= diagnose.RejectsFor {
-			recent = append(recent, advice.Rejection{Addr: x.Addr, OtherGroup: x.Reason == "group"})
+			recent = append(recent, advice.Rejection{Addr: x.Addr, OtherGroup: x.Reason == "group", Expired: b.host.CertificateHasExpired()})
 		}
 	}
 	return recent
