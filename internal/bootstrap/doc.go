@@ -15,6 +15,7 @@
 //	Can another cluster be granting locks?     rules/roll.go         rollcall.go
 //	When does a new cluster begin to grant?    rules/grace.go        grace.go
 //	Which of two clusters ends?                rules/meeting.go      meeting.go
+//	Which cluster does a new process join?     rules/newcomer.go     newcomer.go
 //	Does a process belong to this service?     rules/occupant.go     occupant.go, ties.go
 //	When does a process take over?             witness/takeover.go   witness_watch.go
 //	Does a process have the right witness?     witness/follow.go     witness_follow.go

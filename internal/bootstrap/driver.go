@@ -276,9 +276,10 @@ func (dr *Driver) view() protocol.View {
 	if _, tookOver := dr.witness.bootstrappedClaim(dr.machine.Cluster()); tookOver {
 		members = nil // gossip still lists the clusters that this one replaces
 	}
+	members, doubts := dr.withoutDoubted(members, roll)
 	v := protocol.View{
-		Members: make([]protocol.Member, 0, len(members)), Unanswered: !roll.AllPresent(), Blocked: !roll.Passed() || dr.witness.decides(),
-		EndedCleanly: dr.witness.lastSeen().Ended,
+		Members: make([]protocol.Member, 0, len(members)), Unanswered: !roll.AllPresent(),
+		Blocked: !roll.Passed() || dr.witness.decides() || doubts, EndedCleanly: dr.witness.lastSeen().Ended,
 	}
 	for _, m := range members {
 		leavesWithoutCluster := m.Leaving && m.Cluster.IsZero()

@@ -30,7 +30,7 @@ func FuzzCalls(f *testing.F) {
 	f.Add(encodeDelayNow(GraceStatus{Reason: "grace period", End: now.Add(time.Second)}))
 	f.Add(encodeDelayNow(GraceStatus{}))
 	f.Add(encodeSummary(someSummary))
-	f.Add(encodeStranger(rules.Stranger{Cluster: wire.UUID{1}, Instance: wire.UUID{2}, Addr: "10.0.0.1:7950", Fixed: true}))
+	f.Add(encodeStranger(rules.Stranger{Cluster: wire.UUID{1}, Instance: wire.UUID{2}, Addr: "10.0.0.1:7950", Literal: true}))
 	f.Add([]byte{0xdd, 0x00, 0x7f, 0xff, 0xff})                              // a huge array
 	f.Add(append([]byte{0xdc, 1, 0}, bytes.Repeat([]byte{0xdc, 1}, 300)...)) // arrays in arrays
 	f.Fuzz(func(t *testing.T, body []byte) {

@@ -31,17 +31,16 @@ func (gr *Grace) summarize(ctx context.Context, term *leader.Term, other rules.S
 	if !v.Open() || v.Dissolved() {
 		return rules.Summary{}, errNoCluster
 	}
-	// The lease of a single process without a list does not count. Otherwise one new process with a
-	// wrong witness would end the cluster of its whole service.
-	isLone := gr.cfg.Alone && gr.peers.Gossip.Size() == 1
 	own := rules.Summary{
 		Cluster: v.Cluster(), Granted: v.Counters().Grants > 0, Predecessors: v.Predecessors(), Durable: v.Durable(),
 		Bootstrapped: v.Bootstrapped(), LastFence: v.Counters().LastFence,
 		Leader: gr.identity.ServerID(), Peer: wire.Peer{Name: gr.cfg.Name, Addr: gr.cfg.Addr},
-		Leased: v.Witnessed() && gr.witness.Lease.Left(v.Cluster()) > 0 && !isLone,
+		Leased: v.Witnessed() && gr.witness.Lease.Left(v.Cluster()) > 0,
+		Lone:   gr.cfg.Alone && gr.peers.Gossip.Size() == 1,
 		Tie:    gr.ties.to(other.Cluster),
 	}
-	if listing, _ := gr.peers.Listing(); slices.Contains(listing.Addrs, other.Addr) { // even if no probe gets there
+	listing, _ := gr.peers.Listing()
+	if slices.Contains(listing.Addrs, other.Addr) { // even if no probe gets there
 		own.Tie = max(own.Tie, rules.NewlyListed)
 	}
 	return own, nil
@@ -172,8 +171,8 @@ func (pr *Prober) connectToOtherLeader(ctx context.Context, addr string) (*rpc.C
 }
 
 const (
-	summaryFields         = 11
-	requiredSummaryFields = 9 // without Leased and Tie
+	summaryFields         = 12
+	requiredSummaryFields = 9 // without Leased, Tie and Lone
 )
 
 func encodeSummary(s rules.Summary) []byte {
@@ -193,6 +192,7 @@ func encodeSummary(s rules.Summary) []byte {
 	}
 	w.Bool(s.Leased)
 	w.Uint(uint64(s.Tie))
+	w.Bool(s.Lone)
 	return w.Bytes()
 }
 
@@ -211,6 +211,9 @@ func decodeSummary(body []byte) (rules.Summary, error) {
 	}
 	if f.More() {
 		s.Tie = rules.Tie(min(r.Uint(), uint64(rules.LongListed)))
+	}
+	if f.More() {
+		s.Lone = r.Bool()
 	}
 	f.End()
 	return s, r.End()

@@ -27,21 +27,9 @@ func (dr *Driver) CheckGossipPartner(addr string, p wire.Welcome) error {
 	listing, listedAt := dr.peers.Listing()
 	isListed := time.Since(listedAt) < rules.TieLasts && slices.Contains(listing.Addrs, addr)
 	if isListed && !p.Cluster.IsZero() && dr.identity.IDs().Open {
-		dr.ties.report(rules.Stranger{Cluster: p.Cluster, Instance: p.Instance, Addr: addr, Fixed: listing.Fixed[addr]})
+		dr.ties.report(strangerAt(addr, p, listing))
 	}
 	return nil
-}
-
-// AcceptsGossipFrom reports whether this process exchanges members with one that has dialed it. A
-// new process tries its own list first, because the caller may belong to another service, whose
-// list still has this address. Gossip must have started.
-func (dr *Driver) AcceptsGossipFrom(caller wire.Hello) bool {
-	isNew := dr.identity.ClusterID().IsZero() && !dr.peers.EverConnected()
-	if !isNew || caller.Cluster.IsZero() || dr.cfg.Alone || dr.peers.Gossip.Exchanged() {
-		return true
-	}
-	roll := dr.rollCalls.Latest()
-	return roll.Fresh && !roll.IsPending()
 }
 
 // mayFollow reports whether this process, which has lost its leader, may join the cluster of m.

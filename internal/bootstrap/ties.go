@@ -7,6 +7,7 @@ import (
 
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/bootstrap/rules"
+	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -43,14 +44,19 @@ func (t *Ties) addrsSince(since time.Time) []string {
 // its cluster since they answered.
 func (t *Ties) noteRoll(roll rules.Roll, connected map[wire.UUID]bool) {
 	own := t.identity.ClusterID()
+	listing, _ := t.peers.Listing()
 	var found []rules.Stranger
 	for _, e := range roll.Entries {
 		p := e.Answer.Process()
 		if !p.Cluster.IsZero() && p.Cluster != own && !connected[p.Instance] {
-			found = append(found, rules.Stranger{Cluster: p.Cluster, Instance: p.Instance, Addr: e.Addr, Fixed: e.Fixed})
+			found = append(found, strangerAt(e.Addr, p, listing))
 		}
 	}
 	t.note(found...)
+}
+
+func strangerAt(addr string, p wire.Welcome, l discovery.Listing) rules.Stranger {
+	return rules.Stranger{Cluster: p.Cluster, Instance: p.Instance, Addr: addr, Literal: l.Literal[addr], Kept: l.Kept[addr]}
 }
 
 // report records a stranger that gossip has dialed, and tells the leader. It does not block.
@@ -78,7 +84,7 @@ func (t *Ties) AnswerStranger(body []byte) error {
 	return nil
 }
 
-const strangerFields = 4
+const strangerFields = 5
 
 func encodeStranger(s rules.Stranger) []byte {
 	w := wire.NewWriter()
@@ -86,14 +92,15 @@ func encodeStranger(s rules.Stranger) []byte {
 	w.UUID(s.Cluster)
 	w.UUID(s.Instance)
 	w.String(s.Addr)
-	w.Bool(s.Fixed)
+	w.Bool(s.Literal)
+	w.Bool(s.Kept)
 	return w.Bytes()
 }
 
 func decodeStranger(body []byte) (rules.Stranger, error) {
 	r := wire.NewReader(body)
 	f := r.Fields("stranger", strangerFields)
-	s := rules.Stranger{Cluster: r.UUID(), Instance: r.UUID(), Addr: r.Text(wire.MaxAddr), Fixed: r.Bool()}
+	s := rules.Stranger{Cluster: r.UUID(), Instance: r.UUID(), Addr: r.Text(wire.MaxAddr), Literal: r.Bool(), Kept: r.Bool()}
 	f.End()
 	return s, r.End()
 }

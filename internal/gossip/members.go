@@ -369,6 +369,21 @@ func (t *table) livingAt() map[netip.AddrPort]bool {
 	return at
 }
 
+// ClustersByAddr returns the open cluster of each other live process, by the IP:port of its
+// packets. The caller owns the map.
+func (g *Gossip) ClustersByAddr() map[string]wire.UUID {
+	t := &g.members
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	at := make(map[string]wire.UUID, t.living)
+	for _, r := range t.sorted {
+		if r.isPresent() && r.Open {
+			at[r.addr.String()] = r.Cluster
+		}
+	}
+	return at
+}
+
 // NoteDisplaced records that another server answers at addr, where server is listed. The search for
 // peers skips the addresses of live members. It would otherwise find the new process only after the
 // failure of the old one, which takes long if most members have restarted.

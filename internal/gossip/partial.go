@@ -407,7 +407,8 @@ func (t *table) leader() (node string, addr netip.AddrPort, ok bool) {
 	defer t.mu.Unlock()
 	var latest *row
 	for r := range t.inRaft {
-		if r.Leader && r.Cluster == t.self.Cluster && (latest == nil || r.Term > latest.Term) {
+		claimsToLead := r.Leader && r.Cluster == t.self.Cluster
+		if claimsToLead && (latest == nil || r.Term > latest.Term) {
 			latest = r
 		}
 	}

@@ -39,36 +39,15 @@ func (n *Node) dialingGossip(started <-chan struct{}) func(context.Context, stri
 	}
 }
 
-// acceptingGossip returns a function that waits for the next stream of gossip that this process
-// wants. It waits for started like dialingGossip.
-func (n *Node) acceptingGossip(started <-chan struct{}) func(context.Context) (net.Conn, error) {
+// accepting returns a function that waits for the next incoming stream of the given kind.
+func (n *Node) accepting(kind wire.Kind) func(context.Context) (net.Conn, error) {
 	return func(ctx context.Context) (net.Conn, error) {
-		select {
-		case <-started:
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
-		return n.accept(ctx, wire.KindGossip, n.Driver.AcceptsGossipFrom)
-	}
-}
-
-// acceptPackets waits for the next stream that carries gossip's packets.
-func (n *Node) acceptPackets(ctx context.Context) (net.Conn, error) {
-	return n.accept(ctx, wire.KindPacket, func(wire.Hello) bool { return true })
-}
-
-// accept waits for the next incoming stream of a kind that is wanted, and closes the others.
-func (n *Node) accept(ctx context.Context, kind wire.Kind, isWanted func(wire.Hello) bool) (net.Conn, error) {
-	for {
 		select {
 		case c, ok := <-n.mux.Accept(kind):
 			if !ok {
 				return nil, net.ErrClosed
 			}
-			if isWanted(c.Hello()) {
-				return c, nil
-			}
-			c.Close()
+			return c, nil
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}

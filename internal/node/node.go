@@ -130,8 +130,8 @@ func Start(cfg Config) (_ *Node, err error) {
 	gc := gossip.Config{
 		Self: n.Meta(), Stored: n.Identity.ServerID(), Group: cfg.Group, Packets: cfg.Packets, Spawner: cfg.Spawner, Logger: cfg.Logger,
 		Seeds: n.Peers.LookUpSeeds, Remembered: n.Peers.Remembered, Resolver: cfg.Resolver, Lag: &n.Peers.Lag,
-		Advertise: cfg.PacketAddr, Dial: n.dialingGossip(gossipStarted), Accept: n.acceptingGossip(gossipStarted), Rejected: n.mux.NoteRejectedGossip,
-		PacketStreams: gossip.PacketStreams{Local: cfg.Listener.Addr(), Dial: n.dialing(wire.KindPacket), Accept: n.acceptPackets},
+		Advertise: cfg.PacketAddr, Dial: n.dialingGossip(gossipStarted), Accept: n.accepting(wire.KindGossip), Rejected: n.mux.NoteRejectedGossip,
+		PacketStreams: gossip.PacketStreams{Local: cfg.Listener.Addr(), Dial: n.dialing(wire.KindPacket), Accept: n.accepting(wire.KindPacket)},
 	}
 	if cfg.Credentials != nil {
 		gc.Keys = cfg.Credentials.GossipKeys()

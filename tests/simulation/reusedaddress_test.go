@@ -1,7 +1,6 @@
 package simulation_test
 
 import (
-	"context"
 	"fmt"
 	"testing"
 	"time"
@@ -39,12 +38,18 @@ func (w *world) startService(witnessed bool) *listedService {
 
 // inherit starts a process of s at the address of the stopped member old, and with its name.
 func (s *listedService) inherit(old *member) *member {
+	heir := heirOf(old)
+	s.admit(heir)
+	return heir
+}
+
+// heirOf returns a new member with the address and the name of old.
+func heirOf(old *member) *member {
 	heir := old.w.newMember()
 	unused := heir.ip
 	heir.moveTo(old.ip)
 	old.moveTo(unused) // the sockets at an address count for its member
 	heir.cfg.Name = old.cfg.Name
-	s.admit(heir)
 	return heir
 }
 
@@ -155,23 +160,63 @@ func TestVirtualAnOutdatedListJoinsNoLoneProcess(t *testing.T) {
 	})
 }
 
-// The leader of production dials the new process of staging before that one's lookup has ended.
-func TestVirtualAnOutdatedListCapturesNoStartingProcess(t *testing.T) {
+// Production still lists the address of a process that has crashed, and sends packets there. The
+// first lookups of the heir fail.
+func TestVirtualAnOldAddressCapturesNoStartingProcess(t *testing.T) {
 	withTwoServices(t, func(w *world, staging, production *listedService) {
-		heir := w.newMember()
-		production.listed.list(append(production.members, heir)...)
-		time.Sleep(10 * time.Second)
-		heir.cfg.Witness = staging.members[0].cfg.Witness
-		heir.cfg.Discover = func(ctx context.Context) ([]string, error) {
-			sleepWithin(ctx, 1500*time.Millisecond)
-			return staging.listed.lookUp(ctx)
-		}
+		production.members[0].crash()
+		staging.listed.fail()
+		heir := heirOf(production.members[0])
+		heir.cfg.Witness, heir.cfg.Discover = staging.members[0].cfg.Witness, staging.listed.lookUp
+		heir.callStart()
+		production.admit(w.newMember())
+		time.Sleep(3 * time.Second)
 		staging.members = append(staging.members, heir)
 		staging.listed.list(staging.members...)
-		w.succeeds(heir.join(w.until(20 * time.Second)))
-		production.listed.list(production.members...)
-		time.Sleep(2 * rules.StaleFor)
+		w.succeeds(heir.cluster().WaitReady(w.until(20 * time.Second)))
+		production.listed.list(production.members[1:]...)
+		time.Sleep(rules.StaleFor + rules.TieLasts)
 		w.wantUndisturbed(staging, production)
+	})
+}
+
+// The process at the outdated address answers first.
+func TestVirtualAnOutdatedListMisleadsNoStartingProcess(t *testing.T) {
+	withTwoServices(t, func(w *world, staging, production *listedService) {
+		m := w.newMember()
+		m.cfg.Witness, m.cfg.Discover = production.members[0].cfg.Witness, production.listed.lookUp
+		for _, fellow := range production.members {
+			w.net.SetDelay(fellow.ip, m.ip, 100*time.Millisecond, 0)
+		}
+		production.members = append(production.members, m)
+		production.listed.list(append(production.members, staging.members[0])...)
+		w.succeeds(m.join(w.until(20 * time.Second)))
+		production.listed.list(production.members...)
+		time.Sleep(rules.StaleFor + rules.TieLasts)
+		w.wantUndisturbed(staging, production)
+	})
+}
+
+func TestVirtualAFailingLookupJoinsNoServices(t *testing.T) {
+	withTwoServices(t, func(w *world, staging, production *listedService) {
+		production.listed.fail()
+		old := production.members[0]
+		w.succeeds(old.cluster().Leave(w.until(time.Minute)))
+		old.crash()
+		staging.inherit(old)
+		time.Sleep(rules.StaleFor + 2*rules.TieLasts)
+		w.wantUndisturbed(staging, production)
+	})
+}
+
+func TestVirtualAListedProcessJoinsDespiteALongDeadList(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		s, m := w.startService(false), w.newMember()
+		for i := range 100 {
+			m.cfg.Peers = append(m.cfg.Peers, fmt.Sprintf("10.77.0.%d:7950", i+1))
+		}
+		s.listed.list(append(s.members, m)...)
+		w.succeeds(m.join(w.until(rules.NewcomerWait + time.Second)))
 	})
 }
 

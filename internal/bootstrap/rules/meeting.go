@@ -18,6 +18,9 @@ type Summary struct {
 	LastFence    uint64
 	Leased       bool // it has a live lease of its witness
 	Tie          Tie  // to the other cluster
+	// Lone says that it is one process without Peers and Discover. It gets no protection, because
+	// otherwise one new process with a wrong witness would end the cluster of its whole service.
+	Lone bool
 
 	Leader wire.UUID
 	wire.Peer
@@ -37,7 +40,7 @@ func (s Summary) EndsFor(o Summary) bool {
 		return true
 	}
 	listEachOther := min(s.Tie, o.Tie) >= NewlyListed
-	if hasMuchToLose := s.Granted || s.Leased; hasMuchToLose {
+	if hasMuchToLose := s.Granted || s.Leased; hasMuchToLose && !s.Lone {
 		return listEachOther || max(s.Tie, o.Tie) >= ListedAsFixed
 	}
 	return max(s.Tie, o.Tie) >= NewlyListed
@@ -45,7 +48,7 @@ func (s Summary) EndsFor(o Summary) bool {
 
 // ignoresOther reports whether the witness of s calls it the only cluster of its deployment, and
 // its list does not contradict that.
-func (s Summary) ignoresOther() bool { return s.Leased && s.Tie == Unlisted }
+func (s Summary) ignoresOther() bool { return s.Leased && s.Tie == Unlisted && !s.Lone }
 
 func (s Summary) succeeds(o Summary) bool { return slices.Contains(s.Predecessors, o.Cluster) }
 

@@ -21,7 +21,7 @@ const (
 	UnknownTie    Tie = iota // the leader runs a release that decides by Summary.Beats alone
 	Unlisted                 // no listed address has a process of that cluster
 	NewlyListed              // one has, but the list may be out of date
-	ListedAsFixed            // a fixed address has
+	ListedAsFixed            // an IP address in Peers has
 	LongListed               // one process of that cluster has been listed for StaleFor
 )
 
@@ -36,7 +36,8 @@ const (
 type Stranger struct {
 	Cluster, Instance wire.UUID
 	Addr              string
-	Fixed             bool
+	Literal           bool // Peers gives Addr without a lookup
+	Kept              bool // the lookup fails, so the list stays out of date for any time
 }
 
 // Ties has the times at which strangers were found. Each has its own times, because the lists are
@@ -64,9 +65,9 @@ func (t Ties) To(cluster wire.UUID, now time.Time) Tie {
 	for s, seen := range t {
 		switch {
 		case s.Cluster != cluster, now.Sub(seen.last) >= TieLasts:
-		case seen.last.Sub(seen.first) >= StaleFor:
+		case seen.last.Sub(seen.first) >= StaleFor && !s.Kept:
 			return LongListed
-		case s.Fixed:
+		case s.Literal:
 			tie = ListedAsFixed
 		default:
 			tie = max(tie, NewlyListed)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"sync"
@@ -21,6 +22,10 @@ type Listing struct {
 	Addrs []string // the addresses of Peers, and then those of Discover
 	// Fixed has the addresses for which an entry of Peers stands alone in its address family.
 	Fixed map[string]bool
+	// Literal has the addresses that Peers gives without a lookup, so that no cache can outdate them.
+	Literal map[string]bool
+	// Kept has the addresses that are listed only because a failed lookup keeps its last result.
+	Kept map[string]bool
 	// Unknown has the error of each lookup that has failed and has no earlier result.
 	Unknown []string
 }
@@ -33,9 +38,14 @@ type Listing struct {
 func Seeds(lifetime context.Context, spawner *base.Spawner, configured []string, discover func(context.Context) ([]string, error), names Resolver) func(context.Context) (Listing, error) {
 	static, dynamic := &source{spawner: spawner, names: names}, &source{spawner: spawner, names: names}
 	peers := func(ctx context.Context) (l Listing, err error) {
-		var found [][]netip.AddrPort
-		found, l.Unknown, err = static.resolve(ctx, configured)
-		l.Addrs, l.Fixed = flatten(found), fixedAmong(configured, found)
+		r, err := static.resolve(ctx, configured)
+		l = Listing{Addrs: flatten(r.found), Fixed: fixedAmong(configured, r.found), Kept: setOf(r.kept), Unknown: r.unknown}
+		l.Literal = make(map[string]bool)
+		for i, addrs := range r.found {
+			if !isName(configured[i]) && len(addrs) > 0 {
+				l.Literal[addrs[0].String()] = true
+			}
+		}
 		return l, err
 	}
 	if !slices.ContainsFunc(configured, isName) { // the result cannot change
@@ -52,19 +62,33 @@ func Seeds(lifetime context.Context, spawner *base.Spawner, configured []string,
 			defer spawner.Catch(&err)
 			l, err = peers(ctx)
 		})
-		given, known, derr := d.latest(ctx)
-		found, unknown, rerr := dynamic.resolve(ctx, given)
-		if !known {
-			unknown = []string{"Config.Discover: " + derr.Error()}
+		given, age, derr := d.latest(ctx)
+		r, rerr := dynamic.resolve(ctx, given)
+		switch age {
+		case noResult:
+			r.unknown = []string{"Config.Discover: " + derr.Error()}
+		case keptResult:
+			r.kept = r.found
 		}
 		derr = errors.Join(derr, rerr)
 		if derr != nil {
 			derr = fmt.Errorf("Config.Discover: %w", derr)
 		}
 		looked.Wait()
-		l.Addrs, l.Unknown = slices.Concat(l.Addrs, flatten(found)), slices.Concat(l.Unknown, unknown)
+		l.Addrs, l.Unknown = slices.Concat(l.Addrs, flatten(r.found)), slices.Concat(l.Unknown, r.unknown)
+		kept := setOf(r.kept) // a new map, because that of l may be shared
+		maps.Copy(kept, l.Kept)
+		l.Kept = kept
 		return l, errors.Join(err, derr)
 	}
+}
+
+func setOf(found [][]netip.AddrPort) map[string]bool {
+	set := make(map[string]bool)
+	for _, addr := range flatten(found) {
+		set[addr] = true
+	}
+	return set
 }
 
 func isName(peer string) bool {
@@ -98,9 +122,17 @@ type source struct {
 	last map[string][]netip.AddrPort
 }
 
-// resolve returns the addresses of each peer, and Listing.Unknown. A malformed peer lists nothing.
-func (s *source) resolve(ctx context.Context, peers []string) (found [][]netip.AddrPort, unknown []string, _ error) {
+// resolved is the result of source.resolve.
+type resolved struct {
+	found   [][]netip.AddrPort // the addresses of each peer
+	kept    [][]netip.AddrPort // see Listing.Kept
+	unknown []string           // see Listing.Unknown
+}
+
+// resolve looks peers up. A malformed peer lists nothing.
+func (s *source) resolve(ctx context.Context, peers []string) (resolved, error) {
 	found, failed, err := resolveEach(ctx, s.spawner, peers, s.names)
+	r := resolved{found: found}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	last := make(map[string][]netip.AddrPort)
@@ -113,12 +145,13 @@ func (s *source) resolve(ctx context.Context, peers []string) (found [][]netip.A
 			last[peer] = found[i]
 		} else if earlier, known := s.last[peer]; known {
 			last[peer], found[i] = earlier, slices.Concat(earlier, found[i])
+			r.kept = append(r.kept, earlier)
 		} else {
-			unknown = append(unknown, fmt.Sprintf("peer %q: %v", peer, failed[i]))
+			r.unknown = append(r.unknown, fmt.Sprintf("peer %q: %v", peer, failed[i]))
 		}
 	}
 	s.last = last
-	return found, unknown, err
+	return r, err
 }
 
 // discoverer runs at most one call of Config.Discover at a time, because the user's function may
@@ -134,17 +167,29 @@ type discoverer struct {
 	known   bool        // a call has had a result
 }
 
+// resultAge says which call of Discover a list comes from.
+type resultAge uint8
+
+const (
+	noResult   resultAge = iota // no call has worked
+	keptResult                  // an earlier one
+	newResult
+)
+
 // latest calls Discover. If that fails without a result, it returns the last result and the error.
-// known is false if there is none.
-func (d *discoverer) latest(ctx context.Context) (peers []string, known bool, _ error) {
+func (d *discoverer) latest(ctx context.Context) ([]string, resultAge, error) {
 	peers, err := d.found(ctx)
 	peers = SplitLists(peers)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if err == nil || len(peers) > 0 || isAbsent(err) {
+	switch {
+	case err == nil, len(peers) > 0, isAbsent(err):
 		d.last, d.known = peers, true
+		return peers, newResult, err
+	case d.known:
+		return d.last, keptResult, err
 	}
-	return d.last, d.known, err
+	return nil, noResult, err
 }
 
 // discovered is the result of one call. All waiting callers share it.
