@@ -46,7 +46,7 @@ func (mg *Manager) restartRaftOn(ctx context.Context, term *leader.Term, asked e
 		if !shouldFollow || !inConfiguration(conf, m.Server) {
 			continue
 		}
-		wasAsked := asked.within(m.Server, restartRaftInterval) || mg.isJustAdded(term, m.Server)
+		wasAsked := asked.within(m.Server, restartRaftInterval) || mg.stateOf(term).addedWithin(m.Server, SilentReplicaAfter+mg.peers.Backoff())
 		if wasAsked || term.SilentFor(m.Server, now) < SilentReplicaAfter {
 			continue
 		}

@@ -63,13 +63,12 @@ func (ts *termState) noteAdded(server wire.UUID) {
 	ts.added.note(server, LostAfter)
 }
 
-// isJustAdded reports whether server has been asked to run Raft a moment ago, when it was added. A
-// second request would show nothing new, and would cost a handshake.
-func (mg *Manager) isJustAdded(term *leader.Term, server wire.UUID) bool {
-	ts := mg.stateOf(term)
+// addedWithin reports whether server has entered the Raft configuration within the last d. It has
+// answered a call just before.
+func (ts *termState) addedWithin(server wire.UUID, d time.Duration) bool {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
-	return ts.added.within(server, SilentReplicaAfter+mg.peers.Backoff())
+	return ts.added.within(server, d)
 }
 
 // othersAnswer reports whether the voters other than server that answer now are a majority of so
@@ -114,9 +113,9 @@ func (mg *Manager) checkStandby(ctx context.Context, term *leader.Term, standby 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	// The call has its full time, because a busy standby needs long for a handshake. A dead one shows
-	// sooner, by its silence.
+	// sooner, by its silence. A busy leader does not repeat the call with which it has just added it.
 	var answer error
-	if !mg.isJustAdded(term, standby) {
+	if !mg.stateOf(term).addedWithin(standby, 2*mg.peers.Backoff()) {
 		answer = base.ErrPanic
 		mg.cfg.Spawner.GoIn(&caller, func() { answer = mg.askToRunRaft(ctx, standby) }) // ends with ctx
 	}

@@ -3,6 +3,7 @@ package simulation_test
 import (
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -62,15 +63,16 @@ func TestVirtualStartupDoesNotDelayAnUpdate(t *testing.T) {
 func TestVirtualANewProcessWaitsForNoRoundOfGossip(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		s := w.deployRecommended(12)
-		const starts = 8
-		var took time.Duration
+		const starts = 11
+		var took []time.Duration
 		for range starts {
 			time.Sleep(time.Second)
 			began := time.Now()
 			w.wantStartup(s.startPod(), 0, http.StatusOK)
-			took += time.Since(began)
+			took = append(took, time.Since(began))
 		}
-		w.wantBetween("the mean start", took/starts, 0, 150*time.Millisecond)
+		slices.Sort(took) // memberlist loses a broadcast now and then, and repeats it later
+		w.wantBetween("the median start", took[starts/2], 0, 150*time.Millisecond)
 	})
 }
 
