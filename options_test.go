@@ -243,6 +243,10 @@ func TestJoinValidatesConfigFirst(t *testing.T) {
 func TestInvalidLockOptionsAreRejected(t *testing.T) {
 	beyond := maxLimit
 	beyond++
+	errBeyond, bound := ErrLimit, "2147483647"
+	if hasWrapped := beyond < 0; hasWrapped { // an int has 32 bits
+		errBeyond, bound = ErrInvalid, "at least 1"
+	}
 	for _, c := range []struct {
 		name    string
 		opts    []LockOption
@@ -252,7 +256,7 @@ func TestInvalidLockOptionsAreRejected(t *testing.T) {
 		{"nil", []LockOption{Shared(), nil}, ErrInvalid, []string{"number 2 of 2"}},
 		{"limit 0", []LockOption{Limit(0)}, ErrInvalid, []string{"Limit 0"}},
 		{"limit -1", []LockOption{Limit(-1)}, ErrInvalid, []string{"Limit -1"}},
-		{"limit over", []LockOption{Limit(maxLimit), Limit(beyond)}, ErrLimit, []string{"Limit", "2147483647"}},
+		{"limit over", []LockOption{Limit(maxLimit), Limit(beyond)}, errBeyond, []string{"Limit", bound}},
 		{"weight 0", []LockOption{Limit(1), Weight(0)}, ErrInvalid, []string{"Weight 0"}},
 		{"weight alone", []LockOption{Weight(2)}, ErrInvalid, []string{"Weight 2", "add Limit"}},
 		{"weight above", []LockOption{Weight(3), Limit(2)}, ErrInvalid, []string{"Weight 3", "Limit 2"}},

@@ -134,13 +134,24 @@ func (r *Reader) Array(limit int) int {
 	if r.err != nil {
 		return 0
 	}
-	n, err := r.dec.DecodeArrayLen()
-	n = max(0, checked(r, n, err)) // msgpack reports nil as the length -1
+	n := r.length((*msgpack.Decoder).DecodeArrayLen)
 	if n > limit || n > r.src.Len() {
 		r.Fail("array of %d elements, limit %d, %d bytes left", n, limit, r.src.Len())
 		return 0
 	}
 	return n
+}
+
+// length reads a length with decode. msgpack reports nil as -1. Where an int has 32 bits, a length
+// of 2 GiB or more is negative too, but its header is longer.
+func (r *Reader) length(decode func(*msgpack.Decoder) (int, error)) int {
+	before := r.src.Len()
+	n, err := decode(r.dec)
+	n = checked(r, n, err)
+	if hasOverflowed := n < 0 && before-r.src.Len() > 1; hasOverflowed {
+		r.Fail("length of %d", uint32(n))
+	}
+	return max(n, 0)
 }
 
 // Blob reads a byte string of at most limit bytes and returns a copy.
@@ -179,9 +190,8 @@ func (r *Reader) raw(limit int) []byte {
 	if r.err != nil {
 		return nil
 	}
-	n, err := r.dec.DecodeBytesLen()
-	n = checked(r, n, err)
-	if n <= 0 {
+	n := r.length((*msgpack.Decoder).DecodeBytesLen)
+	if n == 0 {
 		return nil
 	}
 	if n > limit || n > r.src.Len() {

@@ -255,11 +255,11 @@ func decodeTimers(r *wire.Reader) []Timer {
 }
 
 // number reads a number from 0 to limit.
-func number(r *wire.Reader, limit int) int {
+func number[N int | int64](r *wire.Reader, limit N) N {
 	v := r.Int()
 	if v < 0 || v > int64(limit) {
 		r.Fail("%d where a number up to %d belongs", v, limit)
 		return 0
 	}
-	return int(v)
+	return N(v)
 }

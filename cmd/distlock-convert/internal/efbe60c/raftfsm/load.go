@@ -42,7 +42,7 @@ func decodeMore(r *wire.Reader) *more {
 }
 
 // duration reads ms.
-func duration(r *wire.Reader) int64 { return int64(number(r, wire.MaxTime)) }
+func duration(r *wire.Reader) int64 { return number(r, int64(wire.MaxTime)) }
 
 // maxCount is more sessions or tickets than there can ever be: a count beyond it could overflow.
 const maxCount = 1 << 62
