@@ -448,6 +448,8 @@ func (p *checker) check(t rapid.TB, e Entry, res *Result, after *View) {
 	// at once.
 	handled := map[uint64]bool{}
 	returned := map[uint64]bool{} // fences that an OpReturn names
+	// A request that is in both of these has become a shared one in this entry.
+	downgrades, updated := map[[2]uint64]bool{}, map[[2]uint64]bool{}
 	// asked holds the requests with another operation that may also be answered with OutEnded.
 	finished, asked := map[[2]uint64]bool{}, map[[2]uint64]bool{}
 	for i, c := range e.Commands {
@@ -477,7 +479,7 @@ func (p *checker) check(t rapid.TB, e Entry, res *Result, after *View) {
 			case wire.OpSetTimeLimit:
 				asked[r] = true
 			case wire.OpDowngrade:
-				asked[r], p.shares[r] = true, true
+				asked[r], p.shares[r], downgrades[r] = true, true, true
 			}
 		}
 	}
@@ -499,6 +501,8 @@ func (p *checker) check(t rapid.TB, e Entry, res *Result, after *View) {
 			if finished[r] && !asked[r] {
 				p.finished[r] = true
 			}
+		case wire.OutUpdated:
+			updated[r] = true
 		case wire.OutRevoked:
 			if g := p.grants[o.Fence]; g != nil {
 				g.revoked = true
@@ -542,6 +546,10 @@ func (p *checker) check(t rapid.TB, e Entry, res *Result, after *View) {
 		if g := p.grants[x.Fence]; g != nil {
 			// This is a cooldown or a grant without a session, unless the next loop replaces it.
 			left[x.Fence] = &checkedGrant{options: g.options}
+			isDowngraded := downgrades[g.holder] && updated[g.holder] // a timer shows no mode
+			if g.options.Mode == wire.Exclusive && isDowngraded {
+				left[x.Fence].options.Mode = wire.Shared
+			}
 		}
 	}
 	for _, l := range after.Locks("", "", 1000) {
