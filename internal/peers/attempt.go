@@ -22,8 +22,20 @@ import (
 // queueTimePerMember is what one member may cost a leader that gets a tenth of a core.
 const queueTimePerMember = 20 * time.Millisecond
 
-// queueTime returns how long a call waits for its turn. It leaves the session time for another one.
+// queueTime returns how long a call waits for its turn. It does not fall while a call waits,
+// because the estimate dips when a client becomes a standby, and the queue stays as long.
 func (ps *Peers) queueTime() time.Duration {
+	wait := ps.estimateQueueTime()
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	for _, atItsStart := range ps.attempts {
+		wait = max(wait, atItsStart)
+	}
+	return wait
+}
+
+// estimateQueueTime follows the size of the fleet. It leaves the session time for another call.
+func (ps *Peers) estimateQueueTime() time.Duration {
 	size := ps.Gossip.Size()
 	if ps.Gossip.Partial() { // the fleet may have grown since this client has heard its size
 		size = max(size, assumedClusterSize)
@@ -66,11 +78,12 @@ type attempt struct {
 	onGone   chan struct{} // is woken when gone is set; may be nil
 }
 
-// trackAttempt makes a count for QueueDelay until end is called.
+// trackAttempt makes a count for queueTime and QueueDelay until end is called.
 func (ps *Peers) trackAttempt(a *attempt) (end func()) {
+	wait := ps.estimateQueueTime()
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	ps.attempts[a] = true
+	ps.attempts[a] = wait
 	return func() {
 		ps.mu.Lock()
 		defer ps.mu.Unlock()

@@ -73,18 +73,18 @@ type Peers struct {
 
 	mu          sync.Mutex // guards the fields below
 	addrs       addressBook
-	last        wire.UUID                // the leader of the last link
-	lastTerm    uint64                   // the term of that leader
-	attempts    map[*attempt]bool        // the pending calls of all searches
-	relayed     int                      // connections that this process relays
-	relayRoutes map[wire.UUID]relayRoute // servers that were reached through a relay
+	last        wire.UUID                  // the leader of the last link
+	lastTerm    uint64                     // the term of that leader
+	attempts    map[*attempt]time.Duration // pending calls, each with its first queue time
+	relayed     int                        // connections that this process relays
+	relayRoutes map[wire.UUID]relayRoute   // servers that were reached through a relay
 }
 
 // New returns a Peers whose background work ends with ctx.
 func New(ctx context.Context, host Host, cfg Config) *Peers {
 	return &Peers{
 		ctx: ctx, cfg: cfg, logger: cfg.Logger, host: host,
-		attempts: make(map[*attempt]bool), relayRoutes: make(map[wire.UUID]relayRoute),
+		attempts: make(map[*attempt]time.Duration), relayRoutes: make(map[wire.UUID]relayRoute),
 	}
 }
 
