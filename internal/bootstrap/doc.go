@@ -24,7 +24,7 @@
 //	May the application start without locks?   rules/startup.go      startup.go
 //
 // Prober.Probe (probe.go) is the one way to ask who is at an address. Parts (parts.go) lists the
-// types that hold the state. The sentences for an operator are in package dashboard/advice.
+// types that hold the state. The sentences for an operator are in package advice.
 //
 // # A new cluster
 //

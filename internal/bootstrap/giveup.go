@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 
+	"github.com/godistlock/distlock/internal/bootstrap/advice"
 	"github.com/godistlock/distlock/internal/bootstrap/giveup"
 	"github.com/godistlock/distlock/internal/bootstrap/protocol"
-	"github.com/godistlock/distlock/internal/dashboard/advice"
 	"github.com/godistlock/distlock/internal/replica/store"
 )
 

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/bootstrap/advice"
 	"github.com/godistlock/distlock/internal/bootstrap/rules"
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
-	"github.com/godistlock/distlock/internal/dashboard/advice"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"

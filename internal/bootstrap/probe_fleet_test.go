@@ -12,8 +12,8 @@ import (
 
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/bootstrap"
+	"github.com/godistlock/distlock/internal/bootstrap/advice"
 	"github.com/godistlock/distlock/internal/bootstrap/rules"
-	"github.com/godistlock/distlock/internal/dashboard/advice"
 	"github.com/godistlock/distlock/internal/harness/nodetest"
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/transport/mux"

@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/bootstrap/advice"
 	"github.com/godistlock/distlock/internal/bootstrap/giveup"
 	"github.com/godistlock/distlock/internal/bootstrap/protocol"
 	"github.com/godistlock/distlock/internal/bootstrap/rules"
-	"github.com/godistlock/distlock/internal/dashboard/advice"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/replica"

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/bootstrap/advice"
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
-	"github.com/godistlock/distlock/internal/dashboard/advice"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/wire"

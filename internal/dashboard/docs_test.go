@@ -16,8 +16,8 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
+	"github.com/godistlock/distlock/internal/bootstrap/advice"
 	"github.com/godistlock/distlock/internal/dashboard"
-	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 )
 
 // The test runs each example of docs/http.md against a cluster. Before the examples of reform, the
@@ -43,7 +43,7 @@ func TestDocumentedAnswersAreReal(t *testing.T) {
 					for _, earlier := range examples[:i] {
 						run(earlier[1])
 					}
-					time.Sleep(diagnose.GoneAfter + 10*time.Second)
+					time.Sleep(advice.GoneAfter + 10*time.Second)
 				})
 			}
 			want := "^" + strings.ReplaceAll(regexp.QuoteMeta(normalize(example[2])), "…", ".*") + "$"

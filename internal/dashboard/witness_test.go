@@ -14,6 +14,7 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
+	"github.com/godistlock/distlock/internal/bootstrap/advice"
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 )
 
@@ -92,11 +93,11 @@ func TestAClientShowsTheWitnessOfTheLeader(t *testing.T) {
 
 func TestATakeoverIsCountedAndNeedsNoReform(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const witnessTimeout = 2 * diagnose.GoneAfter
+		const witnessTimeout = 2 * advice.GoneAfter
 		c, _, client := witnessed(t, witnessTimeout)
 		c.Kill(0)
 		c.Kill(1)
-		time.Sleep(diagnose.GoneAfter + 10*time.Second)
+		time.Sleep(advice.GoneAfter + 10*time.Second)
 		for _, m := range []*distlock.Cluster{c.Member(2), client} {
 			wantAnswer(t, m, "", "^■ No locks can be granted", "Witness in use", "![Rr]eform")
 		}
@@ -235,7 +236,7 @@ func TestAnotherServiceInTheRecordIsNamed(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(diagnose.GoneAfter + 5*time.Second)
+		time.Sleep(advice.GoneAfter + 5*time.Second)
 		wantAnswer(t, stranger, "", `stranger cannot join it\. The record names billing \(`, "its own Group", "!is due")
 		wantAnswer(t, owner.Member(0), "", `^● Locks are granted\.`)
 	})

@@ -3,7 +3,6 @@ package leader
 import (
 	"fmt"
 
-	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 )
@@ -62,13 +61,19 @@ func refusal(seq uint64, text string) wire.Outcome {
 	return wire.Outcome{Kind: wire.OutFailed, Seq: seq, Code: wire.CodeLimit, Text: text}
 }
 
+// Usage says how much of a limit is in use. Name is the constant in docs/contributing/bounds.md.
+type Usage struct {
+	Used, Limit int
+	What, Name  string
+}
+
 // Usage returns how much of each limit of the whole cluster is in use.
-func (t *Term) Usage(v *raftfsm.View) []diagnose.Usage {
+func (t *Term) Usage(v *raftfsm.View) []Usage {
 	size := t.Replica.FSM.Size()
 	t.mu.Lock()
 	watches := len(t.watches)
 	t.mu.Unlock()
-	return []diagnose.Usage{
+	return []Usage{
 		{Used: v.Counters().Sessions, Limit: raftfsm.MaxSessions, What: "sessions", Name: "MaxSessions"},
 		{Used: v.MostRequests(), Limit: raftfsm.MaxRequests, What: "requests of one session", Name: "MaxRequests"},
 		{Used: size.Waiting, Limit: t.bounds.waiting, What: "places for waiters", Name: "maxWaiting"},

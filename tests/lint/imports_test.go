@@ -18,23 +18,25 @@ import (
 
 const module = "github.com/godistlock/distlock"
 
-// levels lists the packages from the bottom up. A package imports only from lower levels, so the
-// number of levels bounds the longest chain of imports.
-var levels = [][]string{
-	{"internal/wire", "internal/base", "internal/metrics", "internal/dashboard/diagnose", "internal/replica/store/wal"},
-	{
-		"internal/transport/mux", "internal/transport/tls", "internal/transport/discovery", "internal/gossip/filter",
-		"internal/sqlfence", "internal/dashboard", "internal/metrics/catalog", "internal/replica/store",
-		"internal/bootstrap/giveup", "internal/bootstrap/rules", "internal/bootstrap/witness", "internal/membership/planner", "internal/session", "raftfsm",
-	},
-	{"internal/transport/rpc", "internal/gossip", "internal/replica", "internal/jobs", "internal/bootstrap/protocol", "internal/bootstrap/witnessio"},
-	{"internal/leader", "internal/peers", "internal/dashboard/advice"},
-	{"internal/membership"},
-	{"internal/bootstrap"},
-	{"internal/dashboard/backend"},
-	{"internal/node"},
-	{"."},
-	{"distlocktest", "cmd/distlock", "examples/demo", "examples/http", "examples/jobs", "examples/lockserver", "examples/service"},
+// architecture has the table of the layers.
+const architecture = "docs/contributing/architecture.md"
+
+// layers has the rows of that table from the bottom up, each with the patterns of its packages.
+type layers [][]string
+
+func readLayers(t *testing.T) (rows layers) {
+	t.Helper()
+	text, err := fs.ReadFile(repository, architecture)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, section, _ := strings.Cut(string(text), "\n## The layers")
+	section, _, _ = strings.Cut(section, "\n## ")
+	for _, row := range regexp.MustCompile("(?m)^\\|[^|]*\\| `([^|]+)` \\|").FindAllStringSubmatch(section, -1) {
+		rows = append(rows, strings.Split(row[1], "`, `"))
+	}
+	slices.Reverse(rows)
+	return rows
 }
 
 // testOnly packages may import any package. Of the library, only distlocktest may import them.
@@ -43,7 +45,7 @@ var testOnly = regexp.MustCompile(`^(internal/sim|internal/harness|tests)(/|$)`)
 // pure packages always give the same output for the same input. They use no clock, I/O, goroutine
 // or randomness. Of this module they import only wire and each other.
 var pure = []string{
-	"raftfsm", "internal/membership/planner", "internal/dashboard/diagnose", "internal/dashboard/advice",
+	"raftfsm", "internal/membership/planner", "internal/dashboard/diagnose", "internal/bootstrap/advice",
 	"internal/bootstrap/protocol", "internal/bootstrap/giveup", "internal/bootstrap/rules", "internal/bootstrap/witness",
 }
 
@@ -79,12 +81,19 @@ func TestImportsPointDownward(t *testing.T) {
 	if len(pkgs) < 5 {
 		t.Fatalf("only %d packages found: this test looks in the wrong place", len(pkgs))
 	}
-	for _, fault := range checkImports(pkgs) {
+	table := readLayers(t)
+	for _, fault := range table.checkImports(pkgs) {
 		t.Error(fault)
+	}
+	for _, pattern := range slices.Concat(table...) {
+		if !slices.ContainsFunc(slices.Collect(maps.Keys(pkgs)), func(pkg string) bool { return standsFor(pattern, pkg) }) {
+			t.Errorf("%s names %s, which does not exist", architecture, pattern)
+		}
 	}
 }
 
 func TestWrongImportsAreFound(t *testing.T) {
+	table := readLayers(t)
 	for _, c := range []struct {
 		pkg   string
 		uses  string
@@ -96,6 +105,8 @@ func TestWrongImportsAreFound(t *testing.T) {
 		{"internal/dashboard/backend", module + "/internal/node", "upward"},
 		{"internal/leader", module + "/internal/membership", "upward"},
 		{"internal/membership", module + "/internal/bootstrap", "upward"},
+		{"internal/bootstrap", module + "/internal/dashboard/diagnose", "upward"},
+		{"internal/leader", module + "/internal/dashboard/diagnose", "upward"},
 		{"internal/node", module + "/internal/sim/simnet", "only tests"},
 		{"raftfsm", module + "/internal/transport/mux", "pure"},
 		{"raftfsm", module + "/internal/base", "pure"},
@@ -103,7 +114,7 @@ func TestWrongImportsAreFound(t *testing.T) {
 		{"internal/bootstrap/protocol", "go statement", "pure"},
 		{"internal/bootstrap/protocol", "net", "pure"},
 		{"internal/bootstrap/rules", "sync", "pure"},
-		{"internal/dashboard/advice", module + "/internal/bootstrap/witnessio", "pure"},
+		{"internal/bootstrap/advice", module + "/internal/bootstrap/witnessio", "pure"},
 		{"examples/http", module + "/internal/transport/discovery", "public"},
 		{"internal/node", "github.com/hashicorp/memberlist", "may import"},
 		{"internal/node", "pgregory.net/rapid", "may import"},
@@ -111,7 +122,7 @@ func TestWrongImportsAreFound(t *testing.T) {
 		{"internal/attic", "fmt", "no level"},
 		{"internal/node", module + "/internal/attic", "no level"},
 	} {
-		faults := checkImports(map[string]map[string]string{c.pkg: {c.uses: "x.go:1"}})
+		faults := table.checkImports(map[string]map[string]string{c.pkg: {c.uses: "x.go:1"}})
 		if len(faults) != 1 || !strings.Contains(faults[0], c.fault) {
 			t.Errorf("%s uses %s: got %q; want one fault that says %q", c.pkg, c.uses, faults, c.fault)
 		}
@@ -120,7 +131,7 @@ func TestWrongImportsAreFound(t *testing.T) {
 		"internal/transport/mux": module + "/internal/wire", ".": module + "/internal/node", "raftfsm": module + "/internal/wire", "internal/gossip": "time.Now",
 		"examples/demo": module, "internal/sim/simnet": module + "/internal/transport/mux", "internal/membership/planner": "time",
 	} {
-		if faults := checkImports(map[string]map[string]string{pkg: {use: "x.go:1"}}); len(faults) > 0 {
+		if faults := table.checkImports(map[string]map[string]string{pkg: {use: "x.go:1"}}); len(faults) > 0 {
 			t.Errorf("%s uses %s: got %q; want no fault", pkg, use, faults)
 		}
 	}
@@ -128,11 +139,11 @@ func TestWrongImportsAreFound(t *testing.T) {
 
 // checkImports returns the violations in pkgs. For each package, pkgs maps a use to its position. A
 // use is an import path, "path.Name" or "go statement".
-func checkImports(pkgs map[string]map[string]string) []string {
+func (l layers) checkImports(pkgs map[string]map[string]string) []string {
 	var faults []string
 	for _, pkg := range slices.Sorted(maps.Keys(pkgs)) {
 		for _, use := range slices.Sorted(maps.Keys(pkgs[pkg])) {
-			if why := checkUse(pkg, use); why != "" {
+			if why := l.checkUse(pkg, use); why != "" {
 				faults = append(faults, fmt.Sprintf("%s: %s uses %s: %s", pkgs[pkg][use], pkg, use, why))
 			}
 		}
@@ -140,11 +151,11 @@ func checkImports(pkgs map[string]map[string]string) []string {
 	return faults
 }
 
-func checkUse(pkg, use string) string {
-	from, known := levelOf(pkg)
+func (l layers) checkUse(pkg, use string) string {
+	from, known := l.levelOf(pkg)
 	isTest := testOnly.MatchString(pkg)
 	if !known && !isTest {
-		return "the package has no level: add it to imports_test.go"
+		return "the package has no level: add it to " + architecture
 	}
 	isPure := slices.Contains(pure, pkg)
 	if isPure && (slices.Contains(impure, use) || use == "go statement") {
@@ -165,7 +176,7 @@ func checkUse(pkg, use string) string {
 	if target = strings.TrimPrefix(target, "/"); target == "" {
 		target = "."
 	}
-	to, known := levelOf(target)
+	to, known := l.levelOf(target)
 	switch {
 	case isTest, pkg == "distlocktest" && strings.HasPrefix(target, "internal/sim/"):
 		return ""
@@ -175,7 +186,7 @@ func checkUse(pkg, use string) string {
 	case testOnly.MatchString(target):
 		return "only tests may"
 	case !known:
-		return "the package used has no level: add it to imports_test.go"
+		return "the package used has no level: add it to " + architecture
 	case isPure && target != "internal/wire" && !slices.Contains(pure, target):
 		return "the package is pure, and imports only wire and other pure packages"
 	case strings.HasPrefix(pkg, "examples/") && target != ".":
@@ -186,13 +197,20 @@ func checkUse(pkg, use string) string {
 	return ""
 }
 
-func levelOf(pkg string) (int, bool) {
-	for i, pkgs := range levels {
-		if slices.Contains(pkgs, pkg) {
-			return i, true
-		}
+func (l layers) levelOf(pkg string) (level int, known bool) {
+	level = slices.IndexFunc(l, func(row []string) bool {
+		return slices.ContainsFunc(row, func(pattern string) bool { return standsFor(pattern, pkg) })
+	})
+	return level, level >= 0
+}
+
+// standsFor reports whether a pattern in the table of the layers matches the directory pkg.
+func standsFor(pattern, pkg string) bool {
+	if pkg == "." {
+		pkg = "distlock"
 	}
-	return 0, false
+	matches, err := path.Match(pattern, strings.TrimPrefix(pkg, "internal/"))
+	return err == nil && matches
 }
 
 // readPackages returns the uses of each package, for all systems. It skips tests and other modules.

@@ -95,7 +95,7 @@ func libraryPackages(t *testing.T) []*source {
 		packages[dir].add(t, file, read(t, file))
 	}
 	for _, pkg := range packages {
-		pkg.advice = packages["internal/dashboard/advice"]
+		pkg.advice = packages["internal/bootstrap/advice"]
 	}
 	return slices.Collect(maps.Values(packages))
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/bootstrap/advice"
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/harness/testhook"
 	"github.com/godistlock/distlock/internal/transport/mux"
@@ -44,7 +45,7 @@ func (w *world) wantLogged(text string) {
 // confirmsGone waits until the dashboard of m offers Reform for exactly gone, and confirms that.
 func (m *member) confirmsGone(gone ...string) {
 	m.w.t.Helper()
-	if o := m.awaitOverview(diagnose.GoneAfter+5*time.Second, "\ngone: "); !slices.Equal(o.Gone, gone) {
+	if o := m.awaitOverview(advice.GoneAfter+5*time.Second, "\ngone: "); !slices.Equal(o.Gone, gone) {
 		m.w.fatalf("%s lists %q as gone, want %q", m.cfg.Name, o.Gone, gone)
 	}
 	if err := m.ownNode().Dashboard.ConfirmGone(context.Background(), "anna", gone); err != nil && !errors.Is(err, diagnose.ErrPending) {
@@ -204,7 +205,7 @@ func TestVirtualAdviceForAnotherSecret(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		w.members[0].explains("10.0.0.3:7950 (it has another Secret")
 		w.members[2].explains("10.0.0.1:7950 (it has another Secret", "10.0.0.2:7950 (it has another Secret")
-		time.Sleep(diagnose.GoneAfter)
+		time.Sleep(advice.GoneAfter)
 		if o := w.members[2].awaitOverview(2*time.Second, "another Secret"); len(o.Gone) > 0 {
 			w.errorf("the dashboard offers Reform for %q, which answer", o.Gone)
 		}
@@ -222,7 +223,7 @@ func TestVirtualAdviceForAnUnreachableAnnouncement(t *testing.T) {
 					w.net.Isolate(outside)
 				}
 				callStartOn(w.members...)
-				time.Sleep(diagnose.GoneAfter + 5*time.Second)
+				time.Sleep(advice.GoneAfter + 5*time.Second)
 				for _, m := range w.members[3-wrong:] {
 					m.explains("this process announces "+m.cfg.Advertise, "set Advertise to "+m.cfg.Bind)
 					if gone := m.overview().Gone; gone != nil {

@@ -11,12 +11,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/bootstrap/advice"
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/harness/testhook"
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/replica/store"
-	"github.com/hashicorp/raft"
 )
 
 func (m *member) ownNode() *node.Node { return testhook.Inspect(m.cluster()).Node }
@@ -207,7 +209,7 @@ func TestVirtualOverviewOfAnIsolatedClient(t *testing.T) {
 		client.lock("k")
 		w.net.Isolate(client.ip)
 		client.awaitOverview(15*time.Second, "no-majority: m3 reaches no other process")
-		time.Sleep(diagnose.GoneAfter)
+		time.Sleep(advice.GoneAfter)
 		err := client.ownNode().Dashboard.ConfirmGone(context.Background(), "anna", []string{"m0", "m1", "m2"})
 		if o := client.overview(); o.Gone != nil || !errors.Is(err, diagnose.ErrConflict) {
 			w.errorf("gone: %q; reform: %v", o.Gone, err)

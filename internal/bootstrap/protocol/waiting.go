@@ -9,7 +9,7 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// This file says why this process belongs to no open cluster yet. Package dashboard/advice has the
+// This file says why this process belongs to no open cluster yet. Package advice has the
 // sentences, which users read in the error of Join, in the log and in Status.
 
 // maxNamed bounds how many processes a text names.

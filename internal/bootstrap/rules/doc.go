@@ -1,6 +1,6 @@
 // Package rules holds the decisions that keep a group at one cluster without a witness. It is pure:
 // package bootstrap gathers the facts, with the time, and carries the results out. Package
-// dashboard/advice turns the results into sentences.
+// advice turns the results into sentences.
 //
 // The member decides whether its cluster has ended:
 //

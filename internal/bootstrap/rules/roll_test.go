@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/godistlock/distlock/internal/bootstrap/advice"
 	"github.com/godistlock/distlock/internal/bootstrap/rules"
-	"github.com/godistlock/distlock/internal/dashboard/advice"
 	"github.com/godistlock/distlock/internal/wire"
 )
 

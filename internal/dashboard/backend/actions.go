@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/bootstrap/advice"
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
@@ -66,7 +67,7 @@ func (b *Backend) ConfirmGone(ctx context.Context, operator string, gone []strin
 	switch {
 	case len(o.Gone) == 0:
 		return fmt.Errorf("%w: nothing is listed as gone; the list appears after a wait of %s for missing processes, but not on an isolated client or standby",
-			diagnose.ErrConflict, diagnose.Age(diagnose.GoneAfter))
+			diagnose.ErrConflict, diagnose.Age(advice.GoneAfter))
 	case !slices.Equal(gone, o.Gone):
 		return fmt.Errorf("%w: confirm exactly these names: %s", diagnose.ErrConflict, strings.Join(o.Gone, ", "))
 	}

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/bootstrap"
+	"github.com/godistlock/distlock/internal/bootstrap/advice"
 	"github.com/godistlock/distlock/internal/bootstrap/rules"
-	"github.com/godistlock/distlock/internal/dashboard/advice"
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/replica"

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
-	"github.com/godistlock/distlock/internal/dashboard/advice"
+	"github.com/godistlock/distlock/internal/bootstrap/advice"
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/gossip/filter"
@@ -36,7 +36,10 @@ const (
 // if it lacks entries up to the index committed.
 func (b *Backend) leaderFacts(ctx context.Context, term *leader.Term, committed uint64) diagnose.Facts {
 	state := term.View()
-	v := diagnose.Facts{Durable: state.Durable(), Grace: state.InGracePeriod(), WantedVoters: state.Voters(), Usage: term.Usage(state)}
+	v := diagnose.Facts{Durable: state.Durable(), Grace: state.InGracePeriod(), WantedVoters: state.Voters()}
+	for _, usage := range term.Usage(state) {
+		v.Usage = append(v.Usage, diagnose.Usage(usage))
+	}
 	v.At, v.Proven = time.Now(), true
 	v.Leader = diagnose.Leader{Name: b.cfg.Name, Since: term.Began, Term: term.Number}
 	_, expiry := term.Replica.FSM.SessionTTL()
@@ -101,7 +104,7 @@ func (b *Backend) addServers(v *diagnose.Facts, term *leader.Term, committed uin
 			v.Members = append(v.Members, row)
 		}
 		if m.Voter {
-			v.Missing = append(v.Missing, diagnose.Missing{
+			v.Missing = append(v.Missing, advice.Missing{
 				Name: m.Name, Addr: m.Addr, Since: row.Since, ReplacedAt: v.At.Add(membership.ReplacedAfter(term, m.Server) - silent),
 				Restarted: restarted, DiskHangs: m.DiskHangs && gossip.IsLive(m), Left: m.State == gossip.Left,
 			})

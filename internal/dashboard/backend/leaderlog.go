@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
-	"github.com/godistlock/distlock/internal/dashboard/advice"
+	"github.com/godistlock/distlock/internal/bootstrap/advice"
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership/planner"
@@ -69,7 +69,7 @@ func (b *Backend) LogLeader() {
 // votersEmptied reports whether too few voters are left, and all others have restarted without
 // their data.
 func votersEmptied(o advice.Outage) bool {
-	return !planner.Majority(o.Voters, o.Answering) && !slices.ContainsFunc(o.Missing, func(m diagnose.Missing) bool { return !m.Restarted })
+	return !planner.Majority(o.Voters, o.Answering) && !slices.ContainsFunc(o.Missing, func(m advice.Missing) bool { return !m.Restarted })
 }
 
 // logNoLeader probes the voters and logs the missing ones.
@@ -79,6 +79,6 @@ func (b *Backend) logNoLeader(took time.Duration) {
 		return
 	}
 	o := b.probeVoters(b.ctx)
-	missing := o.NameMissing(func(m diagnose.Missing) string { return m.String() + " since " + m.Since.Format(time.TimeOnly) })
+	missing := o.NameMissing(func(m advice.Missing) string { return m.String() + " since " + m.Since.Format(time.TimeOnly) })
 	b.cfg.Logger.Warn(noLeaderPhrase+o.Advice, "took", took.Round(time.Second), "voters", leader.VotersText(o.Voters, o.Answering), "missing", missing)
 }

@@ -9,9 +9,8 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/bootstrap/advice"
 	"github.com/godistlock/distlock/internal/bootstrap/rules"
-	"github.com/godistlock/distlock/internal/dashboard/advice"
-	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -52,7 +51,7 @@ func (b *Backend) probeOutage(ctx context.Context) advice.Outage {
 	silent := slices.DeleteFunc(others, func(m gossip.Member) bool { return answering[targetOf(m)] || parts.Goodbyes.Has(m.Server) })
 	slices.SortFunc(silent, func(a, b gossip.Member) int { return cmp.Compare(a.Name, b.Name) })
 	for _, m := range silent {
-		if i := slices.IndexFunc(o.Missing, func(o diagnose.Missing) bool { return o.Name == m.Name }); i >= 0 {
+		if i := slices.IndexFunc(o.Missing, func(o advice.Missing) bool { return o.Name == m.Name }); i >= 0 {
 			o.Missing[i].Dead = false
 		} else {
 			o.Missing = append(o.Missing, b.describeMissing(m, true))
@@ -107,7 +106,7 @@ func (b *Backend) outageByGossip() advice.Outage {
 // outageOf describes a cluster with all voters. Those that may be missing are in voters.
 func (b *Backend) outageOf(voters []gossip.Member, all int, answers func(gossip.Member) bool) advice.Outage {
 	o := advice.Outage{Voters: all, Durable: b.bootstrap.Durability.ExpectsLogs()}
-	add := func(m gossip.Member, missing diagnose.Missing) {
+	add := func(m gossip.Member, missing advice.Missing) {
 		missing.Since = b.absences.since(m, cmp.Or(b.bootstrap.leaderLostAt(), time.Now()))
 		o.Missing, o.Durable = append(o.Missing, missing), o.Durable || m.Voter && m.Durable
 	}
@@ -123,14 +122,14 @@ func (b *Backend) outageOf(voters []gossip.Member, all int, answers func(gossip.
 			add(m, b.describeMissing(m, true))
 		}
 	}
-	slices.SortFunc(o.Missing, func(a, b diagnose.Missing) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(o.Missing, func(a, b advice.Missing) int { return cmp.Compare(a.Name, b.Name) })
 	return o
 }
 
 // describeMissing describes m, a voter or a silent candidate, as far as gossip and earlier probes
 // know it.
-func (b *Backend) describeMissing(m gossip.Member, candidate bool) diagnose.Missing {
-	d := diagnose.Missing{Name: m.Name, Addr: m.Addr, Candidate: candidate}
+func (b *Backend) describeMissing(m gossip.Member, candidate bool) advice.Missing {
+	d := advice.Missing{Name: m.Name, Addr: m.Addr, Candidate: candidate}
 	inMemory := !m.Durable && !b.bootstrap.Durability.ExpectsLogs() // a DataDir can return
 	hasStopped := b.bootstrap.Goodbyes.Has(m.Server)
 	d.Mapped = inMemory && !hasStopped && b.bootstrap.Prober.IsMapped(m.Server)

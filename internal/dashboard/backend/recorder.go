@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/bootstrap/advice"
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/jobs"
@@ -206,7 +207,7 @@ func changeOf(old, m gossip.Member) (_ change, changed bool) {
 }
 
 func (r *recorder) noteMembers(at time.Time, role string, names []string, c change) {
-	e := diagnose.Note{At: r.onWall(at), Level: diagnose.Info, Text: role + diagnose.Names(names) + " " + c.text}
+	e := diagnose.Note{At: r.onWall(at), Level: diagnose.Info, Text: role + advice.Names(names) + " " + c.text}
 	if c.isFailure {
 		e.Level = diagnose.Warn
 	}

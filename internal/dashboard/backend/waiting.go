@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
-	"github.com/godistlock/distlock/internal/dashboard/advice"
+	"github.com/godistlock/distlock/internal/bootstrap/advice"
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/gossip"
 )

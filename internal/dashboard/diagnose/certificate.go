@@ -3,6 +3,8 @@ package diagnose
 import (
 	"maps"
 	"slices"
+
+	"github.com/godistlock/distlock/internal/bootstrap/advice"
 )
 
 // AddCertificate notes that a certificate of member expires soon or has expired, unless the warning
@@ -26,7 +28,7 @@ func (v *Facts) certificates() {
 	for _, warning := range slices.Sorted(maps.Keys(members)) {
 		slices.Sort(members[warning])
 		v.warn("a certificate must be renewed", Finding{
-			ID: "certificate", Text: "On " + Names(members[warning]) + ", " + warning + ".",
+			ID: "certificate", Text: "On " + advice.Names(members[warning]) + ", " + warning + ".",
 			Help: "Renew it, and restart each process that does not reload it. A process with an expired certificate loses its locks and its vote.",
 		})
 	}

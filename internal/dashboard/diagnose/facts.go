@@ -1,6 +1,10 @@
 package diagnose
 
-import "time"
+import (
+	"time"
+
+	"github.com/godistlock/distlock/internal/bootstrap/advice"
+)
 
 // Facts is the input of Diagnose. The leader sends it to the serving process as JSON, so fields may
 // be added, but not renamed.
@@ -16,7 +20,7 @@ type Facts struct {
 	Advice     string    `json:"-"` // the next step without a leader
 
 	Durable    bool
-	Missing    []Missing
+	Missing    []advice.Missing
 	Standbys   []string  // standbys that answer
 	Conflicts  []string  // processes of another cluster
 	Rejected   string    // the text of the first rejected peer
@@ -49,20 +53,6 @@ type Facts struct {
 	WantedVoters int
 	VotersSince  time.Time // when the number of voters last changed
 	Candidate    string    // a process that can become a voter
-}
-
-// Missing is a voter that takes no part in elections.
-type Missing struct {
-	Name, Addr string
-	Since      time.Time
-	ReplacedAt time.Time // when a standby may take its place
-	Restarted  bool      // its process runs again, without the old data
-	DiskHangs  bool
-	Rejects    bool // its process runs, but has another secret or group
-	Left       bool // the process has called Leave
-	Dead       bool // the death of the server is proven
-	Mapped     bool // a NAT or proxy keeps its restart from proving its death
-	Candidate  bool // the process is not known as a voter, but may have become one
 }
 
 // Disk describes the disk of a voter or standby.

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/godistlock/distlock/internal/bootstrap/advice"
 )
 
 // These thresholds say what deserves the attention of a person.
@@ -13,8 +15,6 @@ const (
 	// NoLeaderAfter is how long a cluster is without a leader before the dashboard and the log say
 	// so. An election takes less.
 	NoLeaderAfter = 2 * time.Second
-	// GoneAfter is how long a cluster is without a leader before they name Reform.
-	GoneAfter = 30 * time.Second
 	// RejectsFor is how long a rejected dial shows that its peer runs. It is dialed again sooner.
 	RejectsFor = 15 * time.Second
 
@@ -89,7 +89,7 @@ func (v *Facts) noMajority() {
 		f.Text += fmt.Sprintf(" Voters missing since %s: %s.", v.clock(f.Since), strings.Join(missing, ", "))
 	}
 	if n := len(restarted); n > 0 {
-		f.Text += fmt.Sprintf(" %s %s again, but without the old data.", Names(restarted), plural(n, "runs", "run"))
+		f.Text += fmt.Sprintf(" %s %s again, but without the old data.", advice.Names(restarted), plural(n, "runs", "run"))
 	}
 	if v.LocksEnd.After(v.At) {
 		f.Text += " Held locks end at " + v.clock(v.LocksEnd) + "."
@@ -118,7 +118,7 @@ func (v *Facts) noMajority() {
 
 // offerReform adds the finding "gone", if the processes in gone have been missing for long enough.
 func (v *Facts) offerReform(since time.Time, gone []string) {
-	if len(gone) == 0 || v.At.Sub(since) < GoneAfter {
+	if len(gone) == 0 || v.At.Sub(since) < advice.GoneAfter {
 		return
 	}
 	v.Gone = slices.Compact(slices.Sorted(slices.Values(gone)))
@@ -138,7 +138,7 @@ func (v *Facts) twoClusters() {
 		}
 		v.add(Finding{
 			ID: "two-clusters", Level: Bad, Help: help,
-			Text: Names(v.Conflicts) + plural(n, " forms", " form") + " another cluster of the same group.",
+			Text: advice.Names(v.Conflicts) + plural(n, " forms", " form") + " another cluster of the same group.",
 		})
 	}
 }
@@ -264,7 +264,7 @@ func (v *Facts) lost() {
 	}
 	slices.Sort(others)
 	if len(others) > 0 {
-		f.Text += " Earlier: " + Names(slices.Compact(others)) + "."
+		f.Text += " Earlier: " + advice.Names(slices.Compact(others)) + "."
 	}
 	v.warn("a session expired", f)
 }
@@ -335,6 +335,6 @@ func (v *Facts) fewVoters() {
 
 func (v *Facts) old() {
 	if n := len(v.Old); n > 0 {
-		v.add(Finding{ID: "old", Level: Info, Text: Names(v.Old) + plural(n, " runs", " run") + " an older version.", Help: plural(n, "Update it.", "Update them.")})
+		v.add(Finding{ID: "old", Level: Info, Text: advice.Names(v.Old) + plural(n, " runs", " run") + " an older version.", Help: plural(n, "Update it.", "Update them.")})
 	}
 }

@@ -5,15 +5,17 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/godistlock/distlock/internal/bootstrap/advice"
 )
 
 func TestFindings(t *testing.T) {
 	now := time.Date(2026, 12, 17, 14, 2, 11, 0, time.UTC)
 	ago := func(seconds time.Duration) time.Time { return now.Add(-seconds * time.Second) }
-	two := Missing{Name: "shop-2", Addr: "10.0.0.2:7950"}
-	three := Missing{Name: "shop-3", Addr: "10.0.0.3:7950", Since: ago(10), ReplacedAt: ago(-10)}
+	two := advice.Missing{Name: "shop-2", Addr: "10.0.0.2:7950"}
+	three := advice.Missing{Name: "shop-3", Addr: "10.0.0.3:7950", Since: ago(10), ReplacedAt: ago(-10)}
 	outage := func(v *Facts, seconds time.Duration) {
-		v.Proven, v.Voters.Answering, v.Missing = false, 1, []Missing{two, three}
+		v.Proven, v.Voters.Answering, v.Missing = false, 1, []advice.Missing{two, three}
 		v.LeaderLost, v.LocksEnd = ago(seconds), ago(seconds-8)
 		v.Advice = "start them"
 	}
@@ -39,13 +41,13 @@ func TestFindings(t *testing.T) {
 		none  = "bad No locks can be granted.\nno-majority bad No locks can be granted. Voters missing since "
 		alone = "bad No locks can be granted.\nno-majority bad shop-1 reaches no other process. First check the dashboards of the others. No locks can be granted. " +
 			"Voters missing since 14:01:41: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks ended by 14:01:49."
-		risk    = " If they still run, a lock can have two holders after Reform."
-		oneLeft = but + "no more voters may fail.\none-left warn 2 of 3 voters answer. If one more fails, no locks can be granted. | "
-		gone    = " | They may only be disconnected from shop-1, so check their dashboards first." + risk
-		advice  = " | Start them."
-		split   = but + "the cluster could split.\n"
-		list    = " | List every process that may vote in Peers or Discover of all processes, or set NoVote on the others."
-		fragile = but + "the cluster survives no failure.\nvoters warn The cluster has "
+		risk     = " If they still run, a lock can have two holders after Reform."
+		oneLeft  = but + "no more voters may fail.\none-left warn 2 of 3 voters answer. If one more fails, no locks can be granted. | "
+		gone     = " | They may only be disconnected from shop-1, so check their dashboards first." + risk
+		nextStep = " | Start them."
+		split    = but + "the cluster could split.\n"
+		list     = " | List every process that may vote in Peers or Discover of all processes, or set NoVote on the others."
+		fragile  = but + "the cluster survives no failure.\nvoters warn The cluster has "
 	)
 	for name, c := range map[string]struct {
 		change func(*Facts)
@@ -57,19 +59,19 @@ func TestFindings(t *testing.T) {
 		"stopped by a failure": {func(v *Facts) { v.Stopped, v.Failure = true, "the disk hangs" },
 			"bad shop-1 has stopped: the disk hangs. Ask another process."},
 		"no majority": {func(v *Facts) { outage(v, 2) },
-			none + "14:02:09: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks end at 14:02:17." + advice},
+			none + "14:02:09: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks end at 14:02:17." + nextStep},
 		"gone": {func(v *Facts) { outage(v, 30); v.Missing[0].Dead = true },
-			none + "14:01:41: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks ended by 14:01:49." + advice +
+			none + "14:01:41: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks ended by 14:01:49." + nextStep +
 				"\ngone bad Missing since 14:01:41, but possibly still running: shop-3." + gone},
 		"an isolated voter": {func(v *Facts) { outage(v, 30); v.Alone = true },
-			alone + advice + "\ngone bad Missing since 14:01:41, but possibly still running: shop-2, shop-3." + gone},
-		"an isolated client": {func(v *Facts) { outage(v, 30); v.Alone, v.Voters.Answering = true, 0 }, alone + advice + risk},
+			alone + nextStep + "\ngone bad Missing since 14:01:41, but possibly still running: shop-2, shop-3." + gone},
+		"an isolated client": {func(v *Facts) { outage(v, 30); v.Alone, v.Voters.Answering = true, 0 }, alone + nextStep + risk},
 		"a voter has restarted": {func(v *Facts) { outage(v, 29); v.Missing[0].Restarted = true },
-			none + "14:01:42: shop-3 (10.0.0.3:7950). shop-2 runs again, but without the old data. Held locks ended by 14:01:50." + advice},
+			none + "14:01:42: shop-3 (10.0.0.3:7950). shop-2 runs again, but without the old data. Held locks ended by 14:01:50." + nextStep},
 		"no cluster yet": {func(v *Facts) {
 			v.Proven, v.LeaderLost, v.Advice, v.Unaccounted = false, ago(30), "start them", []string{"b:1", "a:1"}
 		},
-			"bad No locks can be granted.\nno-majority bad No locks can be granted." + advice +
+			"bad No locks can be granted.\nno-majority bad No locks can be granted." + nextStep +
 				"\ngone bad Missing since 14:01:41, but possibly still running: a:1, b:1." + gone},
 		"the worst finding is the headline": {func(v *Facts) { v.Conflicts, v.Rejected = []string{"shop-8", "shop-9"}, "Fix it." },
 			"bad Two clusters may grant the same locks.\ntwo-clusters bad shop-8 and shop-9 form another cluster of the same group. | " +
@@ -79,7 +81,7 @@ func TestFindings(t *testing.T) {
 		"a blocked grace period": {func(v *Facts) {
 			v.Grace, v.Obstacle, v.Unaccounted, v.Leader.Since = true, "start them", []string{"a:1"}, ago(30)
 		},
-			"bad New cluster: no locks are granted yet.\ngrace-period bad New cluster: no locks are granted yet." + advice +
+			"bad New cluster: no locks are granted yet.\ngrace-period bad New cluster: no locks are granted yet." + nextStep +
 				"\ngone bad Missing since 14:01:41, but possibly still running: a:1." + gone},
 		"a cluster resumes": {func(v *Facts) { v.Grace, v.Resumes = true, true }, "warn The cluster resumes: no locks are granted yet.\n" +
 			"grace-period warn The cluster resumes: no locks are granted yet. The leader asks the listed addresses for another cluster."},
@@ -97,11 +99,13 @@ func TestFindings(t *testing.T) {
 		},
 			fragile + "1 of 1 voters. If one fails, no locks can be granted. | Start all processes anew with Voters 3, and run at least three."},
 		"the third voter is on its way": {func(v *Facts) { v.Voters, v.VotersSince, v.Candidate, v.Setup = Voters{2, 2, 2}, now, "c", &Setup{} }, ok},
-		"one left": {func(v *Facts) { v.Voters.Answering, v.Missing = 2, []Missing{three} },
+		"one left": {func(v *Facts) { v.Voters.Answering, v.Missing = 2, []advice.Missing{three} },
 			oneLeft + "shop-3 (10.0.0.3:7950) failed at 14:02:01. Start shop-3 again, or another process that may vote. Or check its network."},
-		"a voter has left": {func(v *Facts) { v.Voters.Answering, v.Missing = 2, []Missing{three}; v.Missing[0].Left = true },
+		"a voter has left": {func(v *Facts) { v.Voters.Answering, v.Missing = 2, []advice.Missing{three}; v.Missing[0].Left = true },
 			oneLeft + "shop-3 (10.0.0.3:7950) left at 14:02:01. Start shop-3 again, or another process that may vote."},
-		"one left and a standby": {func(v *Facts) { v.Voters.Answering, v.Missing, v.Standbys = 2, []Missing{three}, []string{"shop-4"} },
+		"one left and a standby": {func(v *Facts) {
+			v.Voters.Answering, v.Missing, v.Standbys = 2, []advice.Missing{three}, []string{"shop-4"}
+		},
 			oneLeft + "shop-3 (10.0.0.3:7950) failed at 14:02:01. shop-4 replaces it in 10 s."},
 		"a witness works": {func(v *Facts) { witness(v, 15, "") }, ok},
 		"the witness fails": {func(v *Facts) { witness(v, 12.5, "it is %s down"); v.WitnessDown = []string{"shop-2"} },
@@ -115,14 +119,14 @@ func TestFindings(t *testing.T) {
 			witness(v, 0, "down")
 			v.Proven, v.LeaderLost, v.Advice = false, ago(40), "start them"
 		},
-			"bad No locks can be granted.\nno-majority bad No locks can be granted." + advice + "\nwitness bad The witness fails on shop-1. A leader needs it. | Down."},
+			"bad No locks can be granted.\nno-majority bad No locks can be granted." + nextStep + "\nwitness bad The witness fails on shop-1. A leader needs it. | Down."},
 		"the error appears once": {func(v *Facts) { witness(v, 0, "down"); v.Proven, v.LeaderLost, v.Advice = false, ago(40), "down" },
 			"bad No locks can be granted.\nno-majority bad No locks can be granted. | Down.\nwitness bad The witness fails on shop-1. A leader needs it."},
 		"a takeover is overdue": {func(v *Facts) {
 			witness(v, 0, "")
 			v.Proven, v.LeaderLost, v.Advice, v.Witness.TakeoverAt = false, ago(40), "start them", ago(5)
 		},
-			"bad No locks can be granted.\nno-majority bad No locks can be granted." + advice + "\ntakeover info A takeover has been due since 14:02:06. | " +
+			"bad No locks can be granted.\nno-majority bad No locks can be granted." + nextStep + "\ntakeover info A takeover has been due since 14:02:06. | " +
 				"It needs a process that may vote and can write to the witness. It waits while a cluster of this group answers."},
 		"an outage of the witness long ago": {func(v *Facts) { witness(v, 15, ""); v.WitnessOutage = &WitnessOutage{ago(700), ago(600)} }, ok},
 		"a new process sees a cluster beat": {func(v *Facts) { v.Proven, v.LeaderLost, v.Witness.OtherCluster = false, ago(1), []string{"a"} },
@@ -131,9 +135,9 @@ func TestFindings(t *testing.T) {
 			"no-witness warn a and b have no Witness. The cluster uses the witness once all processes that may vote have it." + lacks},
 		"a process lacks the witness": {func(v *Facts) { witness(v, 15, ""); v.NoWitness = []string{"a"} },
 			but + "not all processes have the witness.\nno-witness warn a has no Witness, and so cannot vote." + lacks},
-		"a takeover needs no Reform": {func(v *Facts) { outage(v, 30); witness(v, 0, ""); v.Alone = true }, alone + advice},
+		"a takeover needs no Reform": {func(v *Facts) { outage(v, 30); witness(v, 0, ""); v.Alone = true }, alone + nextStep},
 		"a durable cluster with a witness needs Reform": {func(v *Facts) { outage(v, 30); witness(v, 0, ""); v.Alone, v.Durable = true, true },
-			alone + advice + "\ngone bad Missing since 14:01:41, but possibly still running: shop-2, shop-3." + strings.TrimSuffix(gone, risk) +
+			alone + nextStep + "\ngone bad Missing since 14:01:41, but possibly still running: shop-2, shop-3." + strings.TrimSuffix(gone, risk) +
 				" Reform ends all locks. The witness lets it take effect only if they have no leader."},
 		"a witness prevents a split": {func(v *Facts) {
 			v.Setup = &Setup{Witness: true, Voters: 3, Unlisted: []string{"a"}, Expect: 1, Fixed: 3, NoPeers: true}
@@ -185,10 +189,10 @@ func TestFindings(t *testing.T) {
 
 func TestSentencesStayShortAndPrintable(t *testing.T) {
 	for got, want := range map[string]string{
-		KeyText("größe"):                       "größe",
-		KeyText("a\n\x1b\xff"):                 `"a\n\x1b\xff"`,
-		KeyText(strings.Repeat("ä", 512)):      strings.Repeat("ä", maxKeyRunes) + "…",
-		Names(strings.Split("abcdefghij", "")): "a, b, c, d, e, f, g, h and 2 more",
+		KeyText("größe"):                              "größe",
+		KeyText("a\n\x1b\xff"):                        `"a\n\x1b\xff"`,
+		KeyText(strings.Repeat("ä", 512)):             strings.Repeat("ä", maxKeyRunes) + "…",
+		advice.Names(strings.Split("abcdefghij", "")): "a, b, c, d, e, f, g, h and 2 more",
 	} {
 		if got != want {
 			t.Errorf("got %s, want %s", got, want)

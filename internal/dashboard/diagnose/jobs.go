@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/godistlock/distlock/internal/bootstrap/advice"
 )
 
 // Bounds of the jobs in an Overview.
@@ -194,7 +196,7 @@ func (v *Facts) schedulesDiffer(j Job) Finding {
 			names = append(names, Number(s.More)+" more")
 		}
 		if s.Random && len(j.Schedules) == 1 {
-			return Finding{Text: "has a random schedule in " + Names(names) + ".",
+			return Finding{Text: "has a random schedule in " + advice.Names(names) + ".",
 				Help: "A tick can run twice or not at all. Use fixed ticks, and let the job itself wait for a random time."}
 		}
 		which := "another"
@@ -203,7 +205,7 @@ func (v *Facts) schedulesDiffer(j Job) Finding {
 		} else if i == 0 {
 			which = "one"
 		}
-		parts[i] = which + " in " + Names(names)
+		parts[i] = which + " in " + advice.Names(names)
 	}
 	return Finding{Text: "has different schedules: " + strings.Join(parts, ", ") + ".",
 		Help: "Ticks can run twice or not at all. Unless an update is changing the schedule, compare the time zones and settings " +
@@ -218,7 +220,7 @@ func (v *Facts) missedTick(j Job) Finding {
 	case !j.Missed.Equal(j.Next):
 		f.Help = "A later tick has run. An earlier run took too long, or no process could run the job."
 	case j.Runs > 0:
-		f.Help = "A run on " + Names(j.Running) + " has lasted " + Age(v.At.Sub(j.Since)) + "."
+		f.Help = "A run on " + advice.Names(j.Running) + " has lasted " + Age(v.At.Sub(j.Since)) + "."
 	default:
 		f.Help = "Check the logs and the clocks of the processes, and whether a lock holds the job's key."
 	}

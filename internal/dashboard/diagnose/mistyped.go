@@ -1,6 +1,10 @@
 package diagnose
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/godistlock/distlock/internal/bootstrap/advice"
+)
 
 // Mistake is a setting of a process that works, but is probably not what its author meant.
 type Mistake struct {
@@ -21,7 +25,7 @@ func (v *Facts) mistyped() {
 	for _, text := range texts {
 		names := slices.Compact(slices.Sorted(slices.Values(members[text])))
 		v.warn("a setting is probably mistyped", Finding{
-			ID: "mistyped", Text: "On " + Names(names) + ", " + text + ".",
+			ID: "mistyped", Text: "On " + advice.Names(names) + ", " + text + ".",
 			Help: "The value is used as it is. Before you correct Group, DataDir or a secret, see the runbook.",
 		})
 	}

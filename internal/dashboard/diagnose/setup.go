@@ -1,6 +1,10 @@
 package diagnose
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/godistlock/distlock/internal/bootstrap/advice"
+)
 
 // Setup is what the leader sees of the deployment. Its faults do no harm until a process or the
 // network fails.
@@ -37,9 +41,9 @@ func (s *Setup) Risks() (all []Finding) {
 	switch n := len(s.Unlisted); {
 	case s.Witness:
 	case n > s.Voters/2:
-		add("unlisted", "Most voters are not listed: "+Names(s.Unlisted)+". The cluster could split as soon as new processes miss it.", list)
+		add("unlisted", "Most voters are not listed: "+advice.Names(s.Unlisted)+". The cluster could split as soon as new processes miss it.", list)
 	case n > 0:
-		add("unlisted", plural(n, "A voter is", "Voters are")+" not listed: "+Names(s.Unlisted)+". The cluster could split in a partition.", list)
+		add("unlisted", plural(n, "A voter is", "Voters are")+" not listed: "+advice.Names(s.Unlisted)+". The cluster could split in a partition.", list)
 	}
 	if least := max(s.Fixed-1, min(s.Fixed, 2)); s.Expect < least && !s.Witness {
 		add("expect", fmt.Sprintf("Expect is %d, but Peers has %d fixed addresses. The cluster could split in a partition.", s.Expect, s.Fixed),
@@ -56,10 +60,10 @@ func (s *Setup) Risks() (all []Finding) {
 			"Set Peers or Discover. For a single process, bind to 127.0.0.1 and set Expect to 1.")
 	}
 	if len(s.Misdirected) > 0 {
-		add("other-program", "Another program answers at "+Names(s.Misdirected)+".", "Correct the port in Peers or Discover, or remove the address.")
+		add("other-program", "Another program answers at "+advice.Names(s.Misdirected)+".", "Correct the port in Peers or Discover, or remove the address.")
 	}
 	if s.Voters > 2 && len(s.Together) > s.Voters/2 {
-		add("one-machine", "The voters "+Names(s.Together)+" share a machine. If it fails, "+outage(s.Witness && !s.Durable),
+		add("one-machine", "The voters "+advice.Names(s.Together)+" share a machine. If it fails, "+outage(s.Witness && !s.Durable),
 			"Run processes that may vote on more machines, and give those of one machine the same Zone. The leader then moves the votes.")
 	}
 	if s.UDPBlocked {

@@ -1,7 +1,6 @@
 package diagnose
 
 import (
-	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -13,22 +12,6 @@ const (
 	maxNamed    = 8  // names in one sentence
 	maxKeyRunes = 80 // characters of a key in a sentence
 )
-
-// String returns name and address of m, and why m is missing. The log and errors use it too.
-func (m Missing) String() string {
-	addr := cmp.Or(m.Addr, "address unknown")
-	switch {
-	case m.Mapped:
-		addr += ", restarted behind a mapped port"
-	case m.Restarted:
-		addr += ", restarted without its old data"
-	case m.DiskHangs:
-		addr += ", its disk does not respond"
-	case m.Candidate:
-		addr += ", a process that may vote by now"
-	}
-	return fmt.Sprintf("%s (%s)", m.Name, addr)
-}
 
 // KeyText returns key for use in a sentence: shortened, and quoted if it has special characters.
 func KeyText(key string) string {
@@ -64,17 +47,6 @@ func Age(d time.Duration) string {
 		return fmt.Sprintf("%d h", d/time.Hour)
 	}
 	return fmt.Sprintf("%d days", d/day)
-}
-
-// Names joins names for use in a sentence, such as "a, b and c". It shortens a long list.
-func Names(names []string) string {
-	switch n := len(names); {
-	case n > maxNamed:
-		return strings.Join(names[:maxNamed], ", ") + " and " + Number(n-maxNamed) + " more"
-	case n > 1:
-		return strings.Join(names[:n-1], ", ") + " and " + names[n-1]
-	}
-	return strings.Join(names, "")
 }
 
 func plural(n int, one, many string) string {

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/godistlock/distlock/internal/bootstrap/advice"
 )
 
 // Witness is what the leader knows of the witness. Without a leader it is what the serving process
@@ -91,11 +93,11 @@ func (v *Facts) witnessFails() {
 	case w.Error == "" && lacksLeader && v.noVoterReachesWitness():
 		v.add(Finding{
 			ID: "witness", Level: Bad, Help: "The logs of the voters have the error.",
-			Text: "The witness fails on " + Names(v.WitnessDown) + ". A leader needs it.",
+			Text: "The witness fails on " + advice.Names(v.WitnessDown) + ". A leader needs it.",
 		})
 	case w.Error == "":
 		f.Since, f.Help = time.Time{}, "Such a voter can lead only until the lease ends. The log of the process has the error."
-		f.Text = "The witness fails on " + Names(v.WitnessDown) + "."
+		f.Text = "The witness fails on " + advice.Names(v.WitnessDown) + "."
 		v.warn("a voter does not reach the witness", f)
 	case !v.Proven && left <= 0:
 		f.Level, f.Text = Bad, "The witness fails on "+v.From+". A leader needs it."
@@ -154,13 +156,13 @@ func (v *Facts) witnessShared() {
 	if len(v.Witness.OtherCluster) == 0 {
 		return
 	}
-	names := " The record names " + Names(v.Witness.OtherCluster) + "."
+	names := " The record names " + advice.Names(v.Witness.OtherCluster) + "."
 	f := Finding{ID: "witness-shared", Help: "Give each service its own Group."}
 	switch {
 	case v.Proven:
 		f.Text = "Another cluster uses the record of the witness, so this one goes on without it." + names
 		v.warn("another service uses the witness", f)
-	case v.lacksLeaderFor(GoneAfter): // each new process sees a cluster beat before it has joined
+	case v.lacksLeaderFor(advice.GoneAfter): // a new process sees beats before it has joined
 		f.Level, f.Text = Bad, "A cluster uses the record of the witness, and "+v.From+" cannot join it."+names
 		f.Help += " If these processes belong to this service, check the secret and the network."
 		v.add(f)
@@ -174,7 +176,7 @@ func (v *Facts) witnessProof() {
 	}
 	v.warn(plural(n, "a new process waits", "new processes wait")+" for the witness", Finding{
 		ID:   "witness-proof",
-		Text: Names(v.AwaitProof) + plural(n, " has not yet seen that it has", " have not yet seen that they have") + " the same witness as the cluster.",
+		Text: advice.Names(v.AwaitProof) + plural(n, " has not yet seen that it has", " have not yet seen that they have") + " the same witness as the cluster.",
 		Help: "Until then a process neither votes nor is ready. It must read the witness, and the leader must write to it. Their logs have the error.",
 	})
 }
@@ -193,7 +195,7 @@ func (v *Facts) witnessLacks() {
 	if n == 0 {
 		return
 	}
-	f := Finding{ID: "no-witness", Text: Names(v.NoWitness) + plural(n, " has", " have") + " no Witness", Help: "Set Config.Witness in all processes."}
+	f := Finding{ID: "no-witness", Text: advice.Names(v.NoWitness) + plural(n, " has", " have") + " no Witness", Help: "Set Config.Witness in all processes."}
 	if v.Witness.InUse {
 		f.Text += ", and so cannot vote."
 		v.warn("not all processes have the witness", f)

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/godistlock/distlock/internal/bootstrap/advice"
 	"github.com/godistlock/distlock/internal/dashboard"
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 )
@@ -152,7 +153,7 @@ func largeView() diagnose.Facts {
 	failed := &v.Members[2]
 	failed.State, failed.Since, failed.Behind = diagnose.Failed, ago(10), 120
 	v.Voters.Answering, v.Standbys = 2, []string{"shop-4"}
-	v.Missing = []diagnose.Missing{{Name: failed.Name, Addr: failed.Addr, Since: ago(10), ReplacedAt: ago(-10)}}
+	v.Missing = []advice.Missing{{Name: failed.Name, Addr: failed.Addr, Since: ago(10), ReplacedAt: ago(-10)}}
 	v.Expired = []diagnose.Note{{At: ago(0), Level: diagnose.Warn, Text: "session of shop-3 expired; 4 locks released"}}
 	v.Events = slices.Concat(v.Expired, []diagnose.Note{{At: ago(10), Level: diagnose.Warn, Text: "voter shop-3 failed"}}, v.Events)
 	return v

@@ -26,3 +26,14 @@ type Clock struct{ Now, Wall time.Time }
 func (c Clock) text(t time.Time) string {
 	return c.Wall.Add(t.Sub(c.Now)).Round(time.Second).UTC().Format("15:04:05 UTC")
 }
+
+// Names joins names for use in a sentence, such as "a, b and c". It shortens a long list.
+func Names(names []string) string {
+	switch n := len(names); {
+	case n > maxNamed:
+		return strings.Join(names[:maxNamed], ", ") + " and " + strconv.Itoa(n-maxNamed) + " more"
+	case n > 1:
+		return strings.Join(names[:n-1], ", ") + " and " + names[n-1]
+	}
+	return strings.Join(names, "")
+}

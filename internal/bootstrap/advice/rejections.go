@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/godistlock/distlock/internal/bootstrap/rules"
-	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 )
 
 // Rejection is a recent dial of this process that a running process has rejected. Such a process is
@@ -46,7 +45,7 @@ func (r Rejections) advice() string {
 	if r[0].OtherGroup {
 		setting = "Group"
 	}
-	return diagnose.Names(addrs) + verbs + " another " + setting + "; correct that setting, or Peers, and restart the process that differs"
+	return Names(addrs) + verbs + " another " + setting + "; correct that setting, or Peers, and restart the process that differs"
 }
 
 // relevantRejections returns a copy of p.Rejections. It returns none if no listed address is among

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
-	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 )
 
 // Outage describes the voters of a cluster without a leader.
@@ -14,7 +13,7 @@ type Outage struct {
 	Voters, Answering int
 	Durable           bool
 	Alone             bool // no other process answers
-	Missing           []diagnose.Missing
+	Missing           []Missing
 
 	// Process.Advise and Process.BeforeOpening set these.
 	Rejected    bool     // needed processes reject this one; Advice begins with that
@@ -47,7 +46,7 @@ func (p Process) Advise(o *Outage) {
 	if o.Voters > 0 {
 		// A rejection does not name its process, so any listed address may be a voter that has moved.
 		rejections = slices.DeleteFunc(rejections, func(x Rejection) bool {
-			mayBe := func(m diagnose.Missing) bool {
+			mayBe := func(m Missing) bool {
 				return !m.Restarted && m.Addr == x.Addr || slices.Contains(p.Listed, x.Addr)
 			}
 			return !slices.ContainsFunc(o.Missing, mayBe)
@@ -77,11 +76,11 @@ func (p Process) NoLeader(o Outage) string {
 	case len(o.Missing) == 0:
 		return join(text, p.NetworkFault())
 	}
-	return join(text, "missing voters: "+o.NameMissing(diagnose.Missing.String), o.Advice)
+	return join(text, "missing voters: "+o.NameMissing(Missing.String), o.Advice)
 }
 
 // NameMissing lists the processes of o.Missing that need an action.
-func (o Outage) NameMissing(describe func(diagnose.Missing) string) string {
+func (o Outage) NameMissing(describe func(Missing) string) string {
 	var texts []string
 	for _, m := range o.needAction() {
 		texts = append(texts, describe(m))
@@ -91,8 +90,8 @@ func (o Outage) NameMissing(describe func(diagnose.Missing) string) string {
 
 // needAction returns o.Missing without the voters of a memory cluster that have restarted in place.
 // If no other voter is missing, it returns the whole list.
-func (o Outage) needAction() []diagnose.Missing {
-	rest := slices.DeleteFunc(slices.Clone(o.Missing), func(m diagnose.Missing) bool { return m.Restarted && m.Dead })
+func (o Outage) needAction() []Missing {
+	rest := slices.DeleteFunc(slices.Clone(o.Missing), func(m Missing) bool { return m.Restarted && m.Dead })
 	if len(rest) == 0 {
 		return o.Missing
 	}
@@ -117,24 +116,24 @@ func (p Process) nextStep(o Outage) string {
 	if p.ExpectsLogs {
 		reform += ", or with a file named reform in the DataDir of this process"
 	}
-	all := func(is func(diagnose.Missing) bool) bool {
-		return !slices.ContainsFunc(missing, func(m diagnose.Missing) bool { return !is(m) })
+	all := func(is func(Missing) bool) bool {
+		return !slices.ContainsFunc(missing, func(m Missing) bool { return !is(m) })
 	}
 	switch {
 	case o.Voters == 0:
 		return "this process does not know who the voters are: start or reconnect them; if they are gone for good, " + reform
 	case len(missing) == 0:
 		return "the voters answer this process, but do not elect a leader: check the network between them"
-	case all(func(m diagnose.Missing) bool { return m.DiskHangs }):
+	case all(func(m Missing) bool { return m.DiskHangs }):
 		return "repair the disks of the missing voters"
-	case o.Durable && all(func(m diagnose.Missing) bool { return m.Restarted }):
+	case o.Durable && all(func(m Missing) bool { return m.Restarted }):
 		return "the missing voters run again, but with empty data directories; restart them with the old ones; if those are lost for good, " + reform
-	case slices.ContainsFunc(missing, func(m diagnose.Missing) bool { return m.Mapped }):
+	case slices.ContainsFunc(missing, func(m Missing) bool { return m.Mapped }):
 		return "ports are mapped, so a restart does not prove that the old process has stopped; if the missing voters have stopped, " + reform
 	case p.witnessDecides() && p.Alone: // the record has only the old addresses
 		return "start or reconnect the missing voters, with their data directories; if they all have new addresses, set Peers or Discover; " +
 			"if they are gone for good, " + reform
-	case p.WaitedFor < diagnose.GoneAfter:
+	case p.WaitedFor < GoneAfter:
 		return "start or reconnect the missing voters"
 	case o.Durable:
 		return "start or reconnect the missing voters, with their data directories; if they are gone for good, " + reform

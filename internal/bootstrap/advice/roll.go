@@ -9,7 +9,7 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/rules"
 )
 
-// maxNamed bounds the addresses in one text.
+// maxNamed bounds the names or addresses in one text.
 const maxNamed = 8
 
 // unnamed stands for the missing processes whose addresses are not known.

@@ -8,7 +8,6 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/protocol"
 	"github.com/godistlock/distlock/internal/bootstrap/rules"
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
-	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 )
 
 // stuckAfter is how long processes that answer each other take at most to bootstrap a cluster.
@@ -102,7 +101,7 @@ func (p Process) missingAddresses(rejected bool) string {
 	case tooFew && roll.AllPresent() && len(roll.Entries)+1 < p.Expect:
 		remedy = "Peers and Discover list no more processes: check them, start more, or lower Expect"
 	}
-	if !hasOtherRemedy && tooFew && p.WaitedFor >= diagnose.GoneAfter {
+	if !hasOtherRemedy && tooFew && p.WaitedFor >= GoneAfter {
 		reform = "to start without the missing processes, confirm with Reform that they have stopped"
 	}
 	return join(named, lookup, Obstacle(obstacle, roll), remedy, reform)
