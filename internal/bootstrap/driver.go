@@ -279,7 +279,7 @@ func (dr *Driver) view() protocol.View {
 	members, doubts := dr.withoutDoubted(members, roll)
 	v := protocol.View{
 		Members: make([]protocol.Member, 0, len(members)), Unanswered: !roll.AllPresent(),
-		Blocked: !roll.Passed() || dr.witness.decides() || doubts, EndedCleanly: dr.witness.lastSeen().Ended,
+		Blocked: !roll.Passed() || dr.witness.decides() || doubts, EndedCleanly: dr.witness.lastSeen().HasEnded(),
 	}
 	for _, m := range members {
 		leavesWithoutCluster := m.Leaving && m.Cluster.IsZero()

@@ -63,7 +63,7 @@ func New(ctx context.Context, cfg Config, n Node) Parts {
 		contact: p.Contact, prober: p.Prober, grants: grants, client: newClient(cfg), Lease: lease, began: time.Now(), turn: make(chan struct{}, 1),
 		beats: beats{urgent: make(chan struct{}, 1), requested: make(chan struct{}, 1), onAck: make(chan struct{})},
 	}
-	p.RollCalls.recordEnded = func() bool { return p.Witness.lastSeen().Ended }
+	p.RollCalls.recordEnded = func() bool { return p.Witness.lastSeen().HasEnded() }
 	p.Grace = &Grace{
 		env: e, identity: p.Identity, raft: p.LocalRaft, ttl: p.TTL, heldLocks: p.HeldLocks, prober: p.Prober, rollCalls: p.RollCalls,
 		ties: p.Ties, witness: p.Witness, grants: grants,

@@ -13,6 +13,7 @@ import (
 // This file has the state of the witness. Package witness has the rules, and these files act:
 //
 //	witness_calls.go    calls the store, and remembers the results
+//	witness_write.go    makes each change of the record
 //	witness_watch.go    a process without a leader finds its cluster, or takes over
 //	witness_inquiry.go  it asks the other processes first
 //	witness_follow.go   a process with a leader gets the lease, and proves its witness

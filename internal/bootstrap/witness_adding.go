@@ -21,7 +21,7 @@ func (w *Witness) addIfReady(ctx context.Context, term *leader.Term, clashLog *b
 		return false, err
 	}
 	c, seen := clusterOf(term.View()), w.lastSeen()
-	if c.Clashes(seen) && !seen.Ended && !c.InGracePeriod {
+	if c.Clashes(seen) && !seen.HasEnded() && !c.InGracePeriod {
 		if due := clashLog.Due(time.Now()); due {
 			w.cfg.Logger.Warn("another cluster uses the record of the witness, so this one goes on without it; give each service its own Group",
 				"reason", advice.RecordedCluster(seen.Record))
@@ -45,7 +45,7 @@ func (w *Witness) add(ctx context.Context, term *leader.Term, seen witness.Seen)
 	case witness.JoinOtherCluster:
 		return errors.Join(errOtherCluster, setWitness(ctx, term, true))
 	case witness.WriteBlank:
-		if err := w.advance(ctx, seen, c.Blank(seen.Record, w.settings()), nil); err != nil {
+		if err := w.replace(ctx, seen, writeOf(witness.Reserving, c, c.Blank(seen.Record, w.settings()))); err != nil {
 			return err
 		}
 	}
@@ -119,7 +119,7 @@ func (w *Witness) addBeforeFirstGrant(ctx context.Context, term *leader.Term, ba
 // endedCleanly reports whether seen shows that the last cluster has left no lock behind, and the
 // cluster of this process will replace that record before it grants.
 func (w *Witness) endedCleanly(seen witness.Seen) bool {
-	if !seen.Ended || seen.Version == "" {
+	if !seen.HasEnded() || seen.Version == "" {
 		return false
 	}
 	someLack, _ := w.membership.WithoutWitness()
@@ -144,15 +144,9 @@ func (w *Witness) Release(ctx context.Context, term *leader.Term) error {
 		return err
 	}
 	return w.inTurn(ctx, func() error {
-		err := w.update(ctx, beatAttempts, func(was witness.Seen) error {
-			if err := term.Barrier(ctx); err != nil { // as in beat
-				return err
-			}
-			c := clusterOf(term.View())
-			if !c.MayBeat(was.Record) {
-				return errOtherCluster
-			}
-			return w.advance(ctx, was, c.Released(was.Record, w.settings()), nil)
+		err := w.update(ctx, beatAttempts, func(was witness.Seen) (write, error) {
+			c, err := confirmedCluster(ctx, term)
+			return writeOf(witness.Releasing, c, c.Released(was.Record, w.settings())), err
 		})
 		if err != nil {
 			return err

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
@@ -22,8 +21,6 @@ import (
 // This file calls the store of the witness. One goroutine at a time waits for a call, and only for
 // witness.Limits.Wait. The call lives on after that, and its result still counts, unless a newer
 // one has come in. So a slow witness works, and a connection that hangs is replaced in time.
-
-var errRecordChanged = errors.New("another process has changed the record of the witness")
 
 // callState is what the calls so far have shown.
 type callState struct {
@@ -116,57 +113,6 @@ func (w *Witness) read(ctx context.Context) error {
 // gossipShows reports whether gossip knows a process of cluster, which is not that of this process.
 func (w *Witness) gossipShows(cluster wire.UUID) bool {
 	return slices.ContainsFunc(w.prober.foreignMembers(), func(m gossip.Member) bool { return m.Cluster == cluster })
-}
-
-// swap replaces was with r. It returns nil only if the store has acknowledged that in time.
-// acknowledged may be nil; see call.
-func (w *Witness) swap(ctx context.Context, was witness.Seen, r witness.Record, acknowledged func()) error {
-	c, _ := w.newCall(true)
-	c.acknowledged = acknowledged
-	w.client.Swap(w.ctx, c.limits.Lifetime, was.Version, r, w.ending(c))
-	return w.await(ctx, c, nil)
-}
-
-// advance replaces was with r as the next beat. If r names a cluster that runs, the acknowledgement
-// gives a lease. That counts from before the call, because others may read r before it returns.
-func (w *Witness) advance(ctx context.Context, was witness.Seen, r witness.Record, acknowledged func()) error {
-	r.Beat, r.Stamp = was.Beat+1, rand.Uint32()
-	w.mu.Lock()
-	w.calls.ownStamp = r.Stamp
-	w.mu.Unlock()
-	began := w.cfg.Clock.Now()
-	return w.swap(ctx, was, r, func() {
-		if !r.Vacant() {
-			w.Lease.Extend(began, r.Lease(w.cfg.WitnessTimeout))
-		}
-		if acknowledged != nil {
-			acknowledged()
-		}
-	})
-}
-
-// update calls write with the stored record, which it reads first unless it is known. If write
-// returns errRecordChanged, update tries again, at most attempts times in all.
-func (w *Witness) update(ctx context.Context, attempts int, write func(was witness.Seen) error) error {
-	var refused []string // versions
-	for {
-		if !w.isUpToDate() {
-			if err := w.read(ctx); err != nil {
-				return err
-			}
-		}
-		was := w.lastSeen()
-		switch {
-		case slices.Contains(refused, was.Version):
-			return w.fail(&call{isSwap: true, results: w.results()}, errors.New("its Swap refuses the version that its Load returns"), true)
-		case len(refused) == attempts:
-			return errRecordChanged
-		}
-		if err := write(was); !errors.Is(err, errRecordChanged) {
-			return err
-		}
-		refused = append(refused, was.Version)
-	}
 }
 
 func (w *Witness) results() uint64 {

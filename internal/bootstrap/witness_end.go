@@ -69,19 +69,13 @@ func (w *Witness) AnswerEnd(ctx context.Context, term *leader.Term) error {
 		return err
 	}
 	c := endingCluster(term.View())
-	if !c.HasEndedCleanly() {
-		return nil
-	}
 	saved, lost := jobs.Save(term.View(), w.cfg.Hooks.Now())
 	lost.Log(w.cfg.Logger, "the record of the witness is full")
 	err := w.inTurn(ctx, func() error {
-		return w.update(ctx, beatAttempts, func(was witness.Seen) error {
-			if !c.MayRecordEnd(was.Record) {
-				return errOtherCluster
-			}
+		return w.update(ctx, beatAttempts, func(was witness.Seen) (write, error) {
 			r := c.EndRecord(was.Record, w.settings())
 			r.Jobs, r.UnsavedJobs = saved, false
-			return w.advance(ctx, was, r, nil)
+			return writeOf(witness.Ending, c, r), nil
 		})
 	})
 	if err != nil && !errors.Is(err, errOtherCluster) {
@@ -100,7 +94,7 @@ func (w *Witness) MarkAsLeft(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, membership.GoodbyeTimeout)
 	defer cancel()
 	err := w.inTurn(ctx, func() error {
-		if w.lastSeen().Ended {
+		if w.lastSeen().HasEnded() {
 			return nil
 		}
 		if term := w.host.Term(); term != nil && term.IsReady() {
@@ -109,12 +103,8 @@ func (w *Witness) MarkAsLeft(ctx context.Context) {
 		w.Lease.Close()
 		w.distrustSeen()
 		// All servers may do this at once, and each round has one winner.
-		return w.update(ctx, witness.MaxServers, func(was witness.Seen) error {
-			r, changed := was.WithLeft(f.Settings.Server.ID)
-			if !changed || was.Version == "" {
-				return nil
-			}
-			return w.swap(ctx, was, r, nil)
+		return w.update(ctx, witness.MaxServers, func(was witness.Seen) (write, error) {
+			return write{Change: was.MarkAsLeft(f.Settings.Server.ID)}, nil
 		})
 	})
 	if err != nil {

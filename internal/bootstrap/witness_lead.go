@@ -26,8 +26,6 @@ const (
 	maxBeatWait = 2 * base.TaskTimeout
 )
 
-var errOtherCluster = errors.New("the record of the witness names another cluster")
-
 // beats numbers the beats of this process, so that a goroutine can wait for one that begins later.
 type beats struct {
 	// Each of these asks Lead for a beat, and has room for one element.
@@ -206,30 +204,34 @@ func (w *Witness) leadOnce(ctx context.Context, term *leader.Term, clashLog *bas
 
 // beat swaps the next beat in.
 func (w *Witness) beat(ctx context.Context, term *leader.Term) error {
-	return w.update(ctx, beatAttempts, func(was witness.Seen) error {
-		if c := clusterOf(term.View()); c.MayBeat(was.Record) && c.MustRaiseFences(was.Record) {
+	return w.update(ctx, beatAttempts, func(was witness.Seen) (write, error) {
+		if clusterOf(term.View()).MustRaiseFences(was.Record) {
 			if err := term.RaiseFences(ctx, was.Ceiling); err != nil {
-				return err
+				return write{}, err
 			}
 		}
 		acknowledged := w.beats.begin(term.Leadership())
 		l, err := w.gatherLeader(term)
 		if err != nil {
-			return err
+			return write{}, err
 		}
-		// This commit follows the read, so a deposed leader cannot write over its successor. It also
-		// follows gatherLeader, so the removal of each server that is missing there is committed.
-		if err := term.Barrier(ctx); err != nil {
-			return err
-		}
-		c := clusterOf(term.View())
-		if !c.MayBeat(was.Record) {
-			w.distrustSeen() // the next round must read, because only a read gives up the cluster
-			return errOtherCluster
+		// This follows gatherLeader, so the removal of each server that is missing there is committed.
+		c, err := confirmedCluster(ctx, term)
+		if err != nil {
+			return write{}, err
 		}
 		_, l.SessionTTL = term.Replica.FSM.SessionTTL()
-		return w.advance(ctx, was, c.NextBeat(was.Record, l), acknowledged)
+		next := writeOf(witness.Beating, c, c.NextBeat(was.Record, l))
+		next.acknowledged = acknowledged
+		return next, nil
 	})
+}
+
+// confirmedCluster returns the cluster of term after a commit. A leader calls it between its read
+// and its write, so a deposed one cannot write over its successor.
+func confirmedCluster(ctx context.Context, term *leader.Term) (witness.Cluster, error) {
+	err := term.Barrier(ctx)
+	return clusterOf(term.View()), err
 }
 
 // gatherLeader takes the snapshot for a beat, without its SessionTTL.
@@ -270,11 +272,8 @@ func (w *Witness) AnswerTry(ctx context.Context) error {
 	}
 	return w.inTurn(ctx, func() error {
 		w.distrustSeen()
-		return w.update(ctx, beatAttempts, func(was witness.Seen) error {
-			if was.Version == "" || was.User() != w.identity.ClusterID() {
-				return errOtherCluster
-			}
-			return w.swap(ctx, was, was.Record, nil)
+		return w.update(ctx, beatAttempts, func(was witness.Seen) (write, error) {
+			return writeOf(witness.Trying, witness.Cluster{ID: w.identity.ClusterID()}, was.Record), nil
 		})
 	})
 }

@@ -31,7 +31,7 @@ func (w *Witness) watchOnce(in introductions) error {
 	if err := w.read(w.ctx); err != nil {
 		return err
 	}
-	err := w.update(w.ctx, beatAttempts, func(was witness.Seen) error { return w.takeOverIfDue(was, in) })
+	err := w.update(w.ctx, beatAttempts, func(was witness.Seen) (write, error) { return write{Change: w.planTakeover(was, in)}, nil })
 	if err != nil && !errors.Is(err, errRecordChanged) {
 		return err
 	}
@@ -46,8 +46,8 @@ func (w *Witness) watchOnce(in introductions) error {
 	return nil
 }
 
-// takeOverIfDue replaces was with a new cluster, or challenges its leader, if that is due.
-func (w *Witness) takeOverIfDue(was witness.Seen, in introductions) error {
+// planTakeover returns the takeover of was or the challenge of its leader, if one of them is due.
+func (w *Witness) planTakeover(was witness.Seen, in introductions) witness.Change {
 	// The rules judge the version that the swap replaces, even if a late result changes Seen.
 	facts := func() witness.Facts {
 		f := w.facts()
@@ -57,15 +57,13 @@ func (w *Witness) takeOverIfDue(was witness.Seen, in introductions) error {
 	if facts().MustInquire() {
 		answers := w.inquire(was.Record, in)
 		if facts().MayTakeOver(answers) {
-			return w.advance(w.ctx, was, w.claimOver(was).Record(was.Record, w.settings()), nil)
+			return witness.Change{Transition: witness.TakingOver, Record: w.claimOver(was).Record(was.Record, w.settings())}
 		}
 	}
-	if !facts().MustChallenge() {
-		return nil
+	if facts().MustChallenge() {
+		return was.Challenge()
 	}
-	challenged := was.Record
-	challenged.Challenged = true
-	return w.swap(w.ctx, was, challenged, nil)
+	return witness.Change{}
 }
 
 // claimOver returns the attempt to replace was. It is stored before the swap, because the swap may

@@ -61,8 +61,8 @@ var faults = []fault{
 		"return a.Runs && !hasEnded && !PLANTED"},
 	{"empty-list-passes-the-roll-call", "internal/bootstrap/rules/roll.go", "return r.EmptyList && !r.ReformConfirmed",
 		"return r.EmptyList && !r.ReformConfirmed && !PLANTED"},
-	{"commit-comes-before-the-release", "internal/bootstrap/witness_adding.go", "return w.advance(ctx, was, c.Released(",
-		"if PLANTED { _ = setWitness(ctx, term, false) }; return w.advance(ctx, was, c.Released("},
+	{"commit-comes-before-the-release", "internal/bootstrap/witness_adding.go", "return writeOf(witness.Releasing,",
+		"if PLANTED { _ = setWitness(ctx, term, false) }; return writeOf(witness.Releasing,"},
 
 	// Fences
 	{"fences-follow-a-short-step", "internal/leader/fenceclock.go", "if c.trusted.Before(origin) {", "if c.trusted.Before(origin) && !PLANTED {"},

@@ -112,7 +112,7 @@ func (ch *recordChecker) checkTakeover(was witness.Record) {
 // checkLeader checks the record that a leader has replaced. A candidate may have relied on it.
 func (ch *recordChecker) checkLeader(leader *node.Node, c recordChange) {
 	w := ch.swarm.w
-	if c.now.Released && !leader.LocalRaft.Witnessed() {
+	if c.now.State == witness.Released && !leader.LocalRaft.Witnessed() {
 		w.errorf("the record has named a cluster that needs no lease: that of m%d", c.writer.i)
 	}
 	roles, _ := leader.LocalRaft.Roles()

@@ -93,7 +93,7 @@ func TestVirtualAnIdleClientAllowsACleanEnd(t *testing.T) {
 					client.lock("held")
 				}
 				w.succeeds(voter.leave(w.until(5 * time.Second)))
-				if r := w.record(); r.Ended == holds {
+				if r := w.record(); r.HasEnded() == holds {
 					w.fatalf("the record is %+v", r)
 				}
 				if !holds {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
+	"github.com/godistlock/distlock/internal/bootstrap/witness"
 )
 
 // This file tests the steps of an operator that give a process the wrong record, or none.
@@ -115,7 +116,7 @@ func TestVirtualARollbackOfTheWitnessLosesNoLock(t *testing.T) {
 					s.keepsGranting(s.all()[0], defaultTimeout)
 					w.wantHeld(held)
 					w.unlock(held)
-					if r := w.record(); !r.Released || w.voterCount() != min(replicas, 3) {
+					if r := w.record(); r.State != witness.Released || w.voterCount() != min(replicas, 3) {
 						w.fatalf("%d voters, and the record is %+v", w.voterCount(), r)
 					}
 				}

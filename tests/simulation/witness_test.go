@@ -192,7 +192,7 @@ func TestVirtualAWitnessRecordsACleanEnd(t *testing.T) {
 					}
 				}
 				wg.Wait()
-				if r := w.record(); !r.Ended || r.Ceiling < uint64(old) || r.Ceiling > uint64(time.Now().UnixMicro()) {
+				if r := w.record(); !r.HasEnded() || r.Ceiling < uint64(old) || r.Ceiling > uint64(time.Now().UnixMicro()) {
 					w.errorf("the record is %+v after fence %d", r, old)
 				}
 				if least, _ := w.run(time.Second, w.pods(2, dayBehind)...); least <= old {
@@ -214,7 +214,7 @@ func TestVirtualAWitnessRecordsNoEndDuringAGracePeriod(t *testing.T) {
 		w.within(witnessedTakeover, "a takeover", func() bool { return pods[1].cluster().Status().Leader != "" })
 		time.Sleep(witnessedTTL / 4)
 		w.succeeds(pods[1].leave(w.until(time.Second)))
-		if r := w.record(); r.Ended {
+		if r := w.record(); r.HasEnded() {
 			w.errorf("the record is %+v", r)
 		}
 	})
@@ -412,7 +412,7 @@ func TestVirtualAWitnessIsAddedAndRemoved(t *testing.T) {
 		for _, m := range w.members {
 			m.witnessLine().readOnly.Store(false)
 		}
-		w.within(5*time.Second, "the record names the cluster", func() bool { return w.record().Cluster == w.clusterID() && w.record().Durable })
+		w.within(5*time.Second, "the record names the cluster", func() bool { return w.record().Cluster == w.clusterID() && w.record().IsDurable() })
 		time.Sleep(witnessedTimeout)
 		w.wantHeld(held)
 

@@ -165,13 +165,13 @@ func (d *witnessDay) noteSwap(r *replica, record witness.Record, late bool) {
 	defer d.mu.Unlock()
 	was := d.stored
 	d.stored = record
-	isMoreThanABeat := record.Cluster != was.Cluster || record.Ended != was.Ended || record.Durable != was.Durable
+	isMoreThanABeat := record.Cluster != was.Cluster || record.HasEnded() != was.HasEnded() || record.IsDurable() != was.IsDurable()
 	if isMoreThanABeat || late {
 		d.w.note("m%d swaps%s: %+v", r.i, ifTrue(late, " late"), record)
 	}
 	takeover := record.Takeovers > was.Takeovers
 	for event, happened := range map[dayEvent]bool{
-		tookOver: takeover, behindFounder: takeover && time.Since(r.hooks.Now()) > 0, endedCleanly: record.Ended, lateSwap: late,
+		tookOver: takeover, behindFounder: takeover && time.Since(r.hooks.Now()) > 0, endedCleanly: record.HasEnded(), lateSwap: late,
 	} {
 		if happened {
 			d.seen[event] = true

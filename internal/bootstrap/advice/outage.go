@@ -103,7 +103,7 @@ func (p Process) nextStep(o Outage) string {
 	missing := o.needAction()
 	if p.witnessDecides() {
 		allAnswer := len(missing) == 0 && o.Voters > 0
-		switch recordIsDurable := p.Witness.Seen.Durable; {
+		switch recordIsDurable := p.Witness.Seen.IsDurable(); {
 		case p.Witness.Failing:
 			return p.WitnessError.Error()
 		case allAnswer && (recordIsDurable || p.witnessWait() == witness.ForOtherTakeover):

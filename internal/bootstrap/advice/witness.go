@@ -38,7 +38,7 @@ func (p Process) witnessText() string {
 		return "the cluster in the witness has ended, and this process could not join it; it may belong to another service with this Group, " +
 			"so this process waits one SessionTTL for it to return"
 	case witness.ForReform:
-		if p.Witness.Seen.Released {
+		if p.Witness.Seen.State == witness.Released {
 			return "a cluster has released the witness, and may run without it: set Peers; if it has stopped, confirm that with Reform"
 		}
 		return p.recordedCluster() + ", which keeps its locks on disk and has no leader: start its voters; " +

@@ -42,8 +42,8 @@ func (c Cluster) Adding(s Seen) Adding {
 	// The other leader may have been unable to write while the calls of this one failed.
 	silentFor := s.At.Sub(later(s.UnchangedSince, s.WorksSince))
 	otherMayRun := !s.Vacant()
-	otherHasExpired := !s.Durable && silentFor >= s.Timeout+s.SessionTTL
-	otherMayRestart := s.Ended && c.Clashes(s) && silentFor < s.SessionTTL
+	otherHasExpired := !s.IsDurable() && silentFor >= s.Timeout+s.SessionTTL
+	otherMayRestart := s.HasEnded() && c.Clashes(s) && silentFor < s.SessionTTL
 	switch {
 	case s.Cluster == c.ID:
 		return UseOwn
@@ -63,7 +63,10 @@ func (c Cluster) Clashes(s Seen) bool {
 // Blank returns the record without a cluster with which the leader of c replaces was.
 func (c Cluster) Blank(was Record, own Settings) Record {
 	r := was.successor(own)
-	r.Owner, r.Released = c.ID, was.Released
+	r.Owner = c.ID
+	if was.State == Released { // until the first beat, because its last owner may still grant
+		r.State = Released
+	}
 	return r
 }
 
@@ -85,7 +88,7 @@ func (c Cluster) MayRelease(clock time.Time) bool {
 // Released returns the record with which the leader of c gives was up.
 func (c Cluster) Released(was Record, own Settings) Record {
 	r := c.Blank(was, own)
-	r.Released = true
+	r.State = Released
 	return r
 }
 

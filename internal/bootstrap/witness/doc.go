@@ -24,6 +24,7 @@
 //     vacant, because a cluster may run without the witness. The record names a cluster only while
 //     that cluster has committed raftfsm.SetWitness.
 //
-// facts.go has the input of the rules, and pace.go says when calls are due. The package is pure:
-// bootstrap.Witness gathers the facts and makes the calls.
+// state.go has the states of the record and all legal writes. facts.go has the input of the rules,
+// and pace.go says when calls are due. The package is pure: bootstrap.Witness gathers the facts and
+// makes the calls.
 package witness

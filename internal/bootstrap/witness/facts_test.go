@@ -34,7 +34,7 @@ func voter(changes ...change) Facts {
 	f := Facts{
 		Now: start.Add(w), Settings: settings, Membership: member, Open: true, HasGranted: true, MayLead: true, LeaderLost: start,
 		Seen: Seen{
-			Record:  Record{Cluster: own, Beat: 7, Timeout: w, SessionTTL: 10 * sec, Challenged: true},
+			Record:  Record{State: InMemory, Cluster: own, Beat: 7, Timeout: w, SessionTTL: 10 * sec, Challenged: true},
 			Version: "7", Before: member, At: start.Add(w), UnchangedSince: start, WorksSince: start, ChallengedSince: start.Add(w - notice),
 		},
 	}
@@ -59,11 +59,11 @@ func failing(f *Facts)    { f.Failing = true }
 func adding(f *Facts)     { f.Witnessed, f.Seen.Before.Witnessed = false, false }
 func inGrace(f *Facts)    { f.HasGranted = false }
 func noRecord(f *Facts)   { f.Seen.Record, f.Seen.Version = Record{}, "" }
-func blank(f *Facts)      { f.Seen.Cluster, f.Seen.Owner = none, own }
-func released(f *Facts)   { f.Seen.Cluster, f.Seen.Owner, f.Seen.Released = none, other, true }
-func ended(f *Facts)      { f.Seen.Ended = true }
-func durable(f *Facts)    { f.Seen.Durable = true }
-func stopped(f *Facts)    { f.Seen.Durable, f.Seen.Stopped = true, true }
+func blank(f *Facts)      { f.Seen.State, f.Seen.Cluster, f.Seen.Owner = Blank, none, own }
+func released(f *Facts)   { f.Seen.State, f.Seen.Cluster, f.Seen.Owner = Released, none, other }
+func ended(f *Facts)      { f.Seen.State = Ended }
+func durable(f *Facts)    { f.Seen.State = Durable }
+func stopped(f *Facts)    { f.Seen.State = Stopped }
 func namesOther(f *Facts) { f.Seen.Cluster = other }
 func unread(f *Facts)     { f.Seen = Seen{} }
 func claimed(f *Facts)    { f.Claim.Cluster, f.Seen.Cluster = other, other }
@@ -120,7 +120,7 @@ func TestSeen(t *testing.T) {
 		{"a mark is no beat", voter(unchallenged).Seen, was.Record, "8", false, start},
 		{"the first read", Seen{}, was.Record, "8", false, now},
 		{"a backup that is being restored", voter(noRecord).Seen, was.Record, "8", false, now},
-		{"a clean end", was, with(func(r *Record) { r.Beat, r.Ended = 8, true }), "8", false, now},
+		{"a clean end", was, with(func(r *Record) { r.Beat, r.State = 8, Ended }), "8", false, now},
 		{"a deletion", was, Record{}, "", false, now},
 	} {
 		got := c.was.Next(Result{Record: c.r, Version: c.version, At: now, Before: was.Before})

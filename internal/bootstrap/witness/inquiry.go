@@ -71,7 +71,7 @@ func (f Facts) MayTakeOver(answers []Answer) bool {
 // forbids reports whether a comes from a cluster that must not be replaced. The last processes of a
 // cluster that has ended may still have their lease.
 func (f Facts) forbids(a Answer) bool {
-	hasEnded := f.Seen.Ended && a.Cluster == f.Seen.Cluster
+	hasEnded := f.Seen.HasEnded() && a.Cluster == f.Seen.Cluster
 	return a.Runs && !hasEnded
 }
 

@@ -10,7 +10,7 @@ import (
 
 func TestSavedJobsStayUntilTheFirstGrant(t *testing.T) {
 	own := Settings{Timeout: MinTimeout, SessionTTL: time.Second}
-	r := Record{Cluster: wire.UUID{1}, Ended: true, Jobs: []byte(`[{"key":"report"}]`)}
+	r := Record{Cluster: wire.UUID{1}, State: Ended, Jobs: []byte(`[{"key":"report"}]`)}
 	for _, step := range []struct {
 		name                                 string
 		inGracePeriod, aboutToGrant, hasJobs bool

@@ -50,7 +50,7 @@ func (r Record) successor(own Settings) Record {
 		Takeovers: r.Takeovers, Processes: r.Processes, Servers: []Server{own.Server},
 		Jobs: r.Jobs, UnsavedJobs: r.UnsavedJobs,
 	}
-	if !r.Ended {
+	if !r.HasEnded() {
 		next.Timeout, next.SessionTTL = max(next.Timeout, r.Timeout), max(next.SessionTTL, r.SessionTTL)
 	}
 	return next
@@ -58,14 +58,16 @@ func (r Record) successor(own Settings) Record {
 
 // MustRaiseFences reports whether the leader of c raises its fences before it beats in r. A blank
 // record may have got its ceiling from another cluster since c last raised them.
-func (c Cluster) MustRaiseFences(r Record) bool { return r.Cluster.IsZero() && r.Ceiling > c.LastFence }
+func (c Cluster) MustRaiseFences(r Record) bool {
+	return c.mayBeat(r) && r.Cluster.IsZero() && r.Ceiling > c.LastFence
+}
 
-// MayBeat reports whether the leader of c may replace r with a beat. It must not write over another
+// mayBeat reports whether the leader of c may replace r with a beat. It must not write over another
 // cluster, because that one may be granting locks.
-func (c Cluster) MayBeat(r Record) bool {
+func (c Cluster) mayBeat(r Record) bool {
 	isOwnOrUnused := r.User() == c.ID || r.User().IsZero()
 	needsLease := c.Witnessed && !c.Ended
-	return isOwnOrUnused && !r.Ended && needsLease
+	return isOwnOrUnused && !r.HasEnded() && needsLease
 }
 
 // Leader is what a beat needs to know of the leader.
@@ -94,7 +96,9 @@ type Peer struct {
 // NextBeat returns the record with which l, the leader of c, replaces was.
 func (c Cluster) NextBeat(was Record, l Leader) Record {
 	r := was.successor(l.Settings)
-	r.Cluster, r.Processes, r.SessionTTL = c.ID, c.Sessions, max(r.SessionTTL, l.SessionTTL)
+	r.State, r.Cluster = InMemory, c.ID
+	r.Processes = c.Sessions
+	r.SessionTTL = max(r.SessionTTL, l.SessionTTL)
 	if l.BeatsFor >= r.Timeout && !l.HasOldMember { // the longer leases of earlier leaders have ended
 		r.Timeout = l.Settings.Timeout
 	}
@@ -102,11 +106,18 @@ func (c Cluster) NextBeat(was Record, l Leader) Record {
 	r.Complete = r.Complete && !c.Durable // a server with a log can return in another process
 	if c.InGracePeriod && !l.AboutToGrant {
 		// Until the first grant, the record still describes the locks of the earlier clusters.
-		r.Durable = was.Durable
+		if was.IsDurable() {
+			r.State = Durable
+		}
 		return r
 	}
 	r.Ceiling = max(r.Ceiling, l.ceiling(c.LastFence))
-	r.Durable, r.Stopped = c.Durable, c.Durable && l.IsLast
+	switch {
+	case c.Durable && l.IsLast:
+		r.State = Stopped
+	case c.Durable:
+		r.State = Durable
+	}
 	// The saved state goes before any job runs, because a second restore could repeat a tick.
 	isRestoring := c.InGracePeriod && (was.Jobs != nil || was.UnsavedJobs)
 	r.Jobs, r.UnsavedJobs = nil, l.HasJobs || isRestoring
@@ -157,19 +168,16 @@ func (c Cluster) MayRecordStop() bool { return c.Witnessed && c.Durable && !c.In
 // and those end with their cluster.
 func (c Cluster) MayHoldLocks() bool { return c.Sessions > 0 && c.Holders > 0 }
 
-// HasEndedCleanly reports whether the end of c may go into the record. The end must be committed,
+// hasEndedCleanly reports whether the end of c may go into the record. The end must be committed,
 // because otherwise another leader could still grant. The locks count again, because one may have
 // been granted just before that commit.
-func (c Cluster) HasEndedCleanly() bool { return c.Ended && !c.MayHoldLocks() }
-
-// MayRecordEnd reports whether the end of c may replace r. The end of c says nothing about the
-// locks of another cluster.
-func (c Cluster) MayRecordEnd(r Record) bool { return r.Cluster == c.ID && !r.Ended }
+func (c Cluster) hasEndedCleanly() bool { return c.Ended && !c.MayHoldLocks() }
 
 // EndRecord returns the record of the clean end of c.
 func (c Cluster) EndRecord(was Record, own Settings) Record {
 	r := was.successor(own)
-	r.Cluster, r.Ended, r.Processes, r.Servers = c.ID, true, 0, nil
+	r.State, r.Cluster = Ended, c.ID
+	r.Processes, r.Servers = 0, nil
 	r.Ceiling = c.LastFence
 	return r
 }

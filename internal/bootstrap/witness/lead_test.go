@@ -22,31 +22,32 @@ func TestWhatALeaderMayWrite(t *testing.T) {
 	disk, over := granting(func(c *Cluster) { c.Durable = true }), granting(func(c *Cluster) { c.Ended = true })
 	unflagged := granting(func(c *Cluster) { c.Witnessed = false })
 	holders := granting(func(c *Cluster) { c.Ended, c.Sessions, c.Holders = true, 1, 1 })
-	mine, theirs := Record{Cluster: own, Ceiling: 60}, Record{Cluster: other, Ceiling: 60}
+	mine, theirs := Record{State: InMemory, Cluster: own, Ceiling: 60}, Record{State: InMemory, Cluster: other, Ceiling: 60}
+	mayRecordEnd := func(r Record) bool { return Change{Ending, over, over.EndRecord(r, settings)}.IsLegal(Seen{Record: r}) }
 	for name, holds := range map[string]bool{
-		"it beats in its own record, and in a blank one":    c.Duty() == Beat && c.MayBeat(mine) && c.MayBeat(Record{}),
-		"not in another one":                                !c.MayBeat(theirs),
-		"not after the end":                                 !c.MayBeat(Record{Cluster: own, Ended: true}) && !over.MayBeat(mine) && over.Duty() == NoDuty,
+		"it beats in its own record, and in a blank one":    c.Duty() == Beat && c.mayBeat(mine) && c.mayBeat(Record{}),
+		"not in another one":                                !c.mayBeat(theirs),
+		"not after the end":                                 !c.mayBeat(Record{Cluster: own, State: Ended}) && !over.mayBeat(mine) && over.Duty() == NoDuty,
 		"not before the commit":                             unflagged.Duty() == Add && Cluster{}.Duty() == NoDuty,
 		"a blank ceiling raises the fences":                 c.MustRaiseFences(Record{Ceiling: 60}) && !c.MustRaiseFences(mine),
-		"a memory cluster may end cleanly":                  c.MayEndCleanly() && over.HasEndedCleanly() && over.MayRecordEnd(mine),
+		"a memory cluster may end cleanly":                  c.MayEndCleanly() && over.hasEndedCleanly() && mayRecordEnd(mine),
 		"not a durable one":                                 !disk.MayEndCleanly(),
 		"not in the grace period":                           !grace.MayEndCleanly(),
 		"not without the witness":                           !unflagged.MayEndCleanly(),
-		"not with holders":                                  !holders.HasEndedCleanly(),
+		"not with holders":                                  !holders.hasEndedCleanly(),
 		"detached locks do not count":                       !Cluster{Holders: 1}.MayHoldLocks(),
-		"no end before the commit":                          !c.HasEndedCleanly(),
-		"not in another record":                             !over.MayRecordEnd(theirs),
-		"the end has the last fence":                        over.EndRecord(mine, settings).Ceiling == 50 && over.EndRecord(mine, settings).Ended,
+		"no end before the commit":                          !c.hasEndedCleanly(),
+		"not in another record":                             !mayRecordEnd(theirs),
+		"the end has the last fence":                        over.EndRecord(mine, settings).Ceiling == 50 && over.EndRecord(mine, settings).HasEnded(),
 		"adding waits for all members and the grace period": c.ReadyToAdd(true) && !c.ReadyToAdd(false) && !grace.ReadyToAdd(true),
 		"only a durable cluster removes the witness":        disk.MayRemove(true) && !disk.MayRemove(false) && !c.MayRemove(true),
 		"the provisional lease is short, whatever W is":     c.Provisional(time.Hour, sec).Length == 16*sec && c.Provisional(w, sec).Ceiling == 50+2_000_000,
 		"and never longer than a beat's":                    c.Provisional(5*sec, sec).Length == 4*sec,
-		"not in the blank record of another cluster":        !c.MayBeat(Record{Owner: other}) && c.MayBeat(c.Released(mine, settings)),
-		"not after the release is committed":                !unflagged.MayBeat(Record{Owner: own}),
+		"not in the blank record of another cluster":        !c.mayBeat(Record{Owner: other}) && c.mayBeat(c.Released(mine, settings)),
+		"not after the release is committed":                !unflagged.mayBeat(Record{Owner: own}),
 		"a release waits for the clock":                     c.MayRelease(time.UnixMicro(50)) && !c.MayRelease(time.UnixMicro(49)) && !grace.MayRelease(start),
 		"a released record keeps the ceiling":               c.Released(mine, settings).Ceiling == 60 && c.Released(mine, settings).Vacant(),
-		"adding keeps that mark until the first beat":       c.Blank(c.Released(mine, settings), settings).Released,
+		"adding keeps that mark until the first beat":       c.Blank(c.Released(mine, settings), settings).State == Released,
 		"only a durable cluster records a stop":             disk.MayRecordStop() && !c.MayRecordStop(),
 	} {
 		if !holds {
@@ -76,7 +77,7 @@ func TestNextBeat(t *testing.T) {
 	} {
 		c.leader.Settings = settings
 		r := c.cluster.NextBeat(Record{Cluster: own, Ceiling: c.was, Timeout: w, SessionTTL: 10 * sec, Challenged: true}, c.leader)
-		got, want := []any{r.Cluster, r.Timeout, r.Ceiling, r.SessionTTL, r.Durable, r.Challenged}, []any{own, w, c.ceiling, c.ttl, c.durable, false}
+		got, want := []any{r.Cluster, r.Timeout, r.Ceiling, r.SessionTTL, r.IsDurable(), r.Challenged}, []any{own, w, c.ceiling, c.ttl, c.durable, false}
 		if !slices.Equal(got, want) {
 			t.Errorf("%s: got %v, want %v", c.name, got, want)
 		}

@@ -27,7 +27,8 @@ const (
 
 // Record is what a witness stores for one group.
 type Record struct {
-	Cluster wire.UUID // zero in a blank record
+	State   RecordState
+	Cluster wire.UUID // zero if the record is Blank or Released
 	// Owner is the cluster that has written a blank record. No other cluster may beat in it, because
 	// the owner grants without a lease.
 	Owner   wire.UUID
@@ -41,10 +42,6 @@ type Record struct {
 	// No lease and no renewal is longer than these two.
 	Timeout, SessionTTL time.Duration
 
-	Durable    bool // the cluster has granted locks that are on disks
-	Stopped    bool // it is durable, and all its processes are leaving
-	Ended      bool // all processes have left, and no lock is held
-	Released   bool // the Owner goes on without the witness
 	Challenged bool // a mark: a candidate has written the record since the beat
 
 	Takeovers uint64
@@ -110,9 +107,6 @@ type storedProof struct {
 	Started int64  `json:"started"`
 }
 
-// Vacant reports whether no cluster can have a lease from r.
-func (r Record) Vacant() bool { return r.Cluster.IsZero() || r.Ended }
-
 // User returns the cluster that r belongs to, or zero.
 func (r Record) User() wire.UUID { return cmp.Or(r.Cluster, r.Owner) }
 
@@ -131,16 +125,16 @@ func (r Record) server(id wire.UUID) (_ Server, found bool) {
 	return Server{}, false
 }
 
-// WithLeft returns r with the mark that the server id has left. changed is false if r does not name
-// that server, or has the mark already.
-func (r Record) WithLeft(id wire.UUID) (_ Record, changed bool) {
+// MarkAsLeft returns the change that says that the server id has left. It is zero if r does not
+// name that server, or has the mark already.
+func (r Record) MarkAsLeft(id wire.UUID) Change {
 	s, found := r.server(id)
 	if !found || s.Left {
-		return r, false
+		return Change{}
 	}
 	r.Servers = slices.Clone(r.Servers)
 	r.Servers[slices.Index(r.Servers, s)].Left = true
-	return r, true
+	return Change{Transition: MarkingAsLeft, Record: r}
 }
 
 // Encode returns r as JSON of at most MaxRecord bytes. It leaves out the servers that do not fit.
@@ -151,7 +145,7 @@ func (r Record) Encode() ([]byte, error) {
 	s := stored{
 		Format: Format, Cluster: idText(r.Cluster), Owner: idText(r.Owner), Beat: r.Beat, Stamp: r.Stamp, Ceiling: r.Ceiling,
 		Timeout: r.Timeout.String(), SessionTTL: r.SessionTTL.String(),
-		Durable: r.Durable, Stopped: r.Stopped, Ended: r.Ended, Released: r.Released, Challenged: r.Challenged,
+		Durable: r.IsDurable(), Stopped: r.State == Stopped, Ended: r.State == Ended, Released: r.State == Released, Challenged: r.Challenged,
 		Takeovers: r.Takeovers, Processes: r.Processes, Jobs: r.Jobs, UnsavedJobs: r.UnsavedJobs,
 	}
 	for _, server := range r.Servers[:min(len(r.Servers), MaxServers)] {
@@ -224,14 +218,15 @@ func decode(data []byte) (r Record, err error) {
 	}
 	r = Record{
 		Beat: s.Beat, Stamp: s.Stamp, Ceiling: s.Ceiling, Takeovers: s.Takeovers, Processes: max(0, s.Processes),
-		Durable: s.Durable, Stopped: s.Stopped, Ended: s.Ended, Released: s.Released, Challenged: s.Challenged,
-		Complete: s.Complete && len(s.Servers) > 0 && len(s.Servers) <= MaxServers,
-		Jobs:     s.Jobs, UnsavedJobs: s.UnsavedJobs,
+		Challenged: s.Challenged,
+		Complete:   s.Complete && len(s.Servers) > 0 && len(s.Servers) <= MaxServers,
+		Jobs:       s.Jobs, UnsavedJobs: s.UnsavedJobs,
 	}
 	r.Cluster, err = parseID("cluster", s.Cluster)
 	if err != nil {
 		return r, err
 	}
+	r.State = s.state(r.Cluster)
 	r.Owner, err = parseID("owner", s.Owner)
 	if err != nil {
 		return r, err
@@ -246,6 +241,23 @@ func decode(data []byte) (r Record, err error) {
 	}
 	r.SessionTTL, err = duration("sessionTTL", s.SessionTTL, time.Millisecond, wire.MaxHeldFor)
 	return r, err
+}
+
+// state returns the state that the flags of s stand for, in a record that names cluster.
+func (s stored) state(cluster wire.UUID) RecordState {
+	switch {
+	case cluster.IsZero() && s.Released:
+		return Released
+	case cluster.IsZero():
+		return Blank
+	case s.Durable && s.Stopped:
+		return Stopped
+	case s.Durable:
+		return Durable
+	case s.Ended:
+		return Ended
+	}
+	return InMemory
 }
 
 func decodeServers(all []storedServer) (servers []Server, err error) {

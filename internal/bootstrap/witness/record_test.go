@@ -16,7 +16,7 @@ const format1 = `{"format":1,"cluster":"01000000000000000000000000000000","beat"
 func example() Record {
 	return Record{
 		Cluster: wire.UUID{1}, Beat: 7, Ceiling: 1767323085000000, Timeout: 20 * time.Second, SessionTTL: 10 * time.Second,
-		Durable: true, Takeovers: 2, Processes: 3, Servers: []Server{{Name: "web-1", Addr: "10.0.0.1:7950"}},
+		State: Durable, Takeovers: 2, Processes: 3, Servers: []Server{{Name: "web-1", Addr: "10.0.0.1:7950"}},
 	}
 }
 
@@ -32,24 +32,45 @@ func TestRecordFormatStays(t *testing.T) {
 }
 
 // withMarks is format1 with the fields that release 4798e0a does not know.
-const withMarks = `{"format":1,"cluster":"","beat":7,"ceiling":1767323085000000,"witnessTimeout":"20s","sessionTTL":"10s","durable":true,` +
+const withMarks = `{"format":1,"cluster":"","beat":7,"ceiling":1767323085000000,"witnessTimeout":"20s","sessionTTL":"10s","durable":false,` +
 	`"ended":false,"takeovers":2,"processes":3,"servers":[{"name":"b","addr":"b:1","id":"09010000000000000000000000000000",` +
 	`"proof":{"boot":"b","netns":"net","bound":":1","started":5},"left":true}],"owner":"02000000000000000000000000000000",` +
-	`"stamp":11,"stopped":true,"released":true,"challenged":true,"complete":true}`
+	`"stamp":11,"released":true,"challenged":true,"complete":true}`
 
 func TestLaterFieldsOfTheRecordStay(t *testing.T) {
 	unmarked := example()
 	unmarked.Cluster, unmarked.Owner, unmarked.Stamp, unmarked.Servers = none, other, 11, []Server{server(1)}
-	unmarked.Stopped, unmarked.Released, unmarked.Challenged, unmarked.Complete = true, true, true, true
-	want, changed := unmarked.WithLeft(server(1).ID)
-	if _, again := want.WithLeft(server(1).ID); !changed || again || unmarked.Servers[0].Left {
-		t.Errorf("WithLeft has changed %t, and then %t; its input is now %+v", changed, again, unmarked)
+	unmarked.State, unmarked.Challenged, unmarked.Complete = Released, true, true
+	want := unmarked.MarkAsLeft(server(1).ID).Record
+	if again := want.MarkAsLeft(server(1).ID); again.Transition != NoTransition || unmarked.Servers[0].Left {
+		t.Errorf("a second mark gives %+v, and the input of the first is now %+v", again, unmarked)
 	}
 	if data, err := want.Encode(); err != nil || string(data) != withMarks {
 		t.Errorf("Encode = %s, %v", data, err)
 	}
 	if r, err := Decode([]byte(withMarks)); err != nil || !reflect.DeepEqual(r, want) {
 		t.Errorf("Decode = %+v, %v", r, err)
+	}
+}
+
+func TestEachStateKeepsItsFlags(t *testing.T) {
+	const id = "01000000000000000000000000000000"
+	for state, c := range map[RecordState]struct{ cluster, flags, laterFlags string }{
+		Blank:    {"", `"durable":false,"ended":false`, ""},
+		Released: {"", `"durable":false,"ended":false`, `,"released":true`},
+		InMemory: {id, `"durable":false,"ended":false`, ""},
+		Durable:  {id, `"durable":true,"ended":false`, ""},
+		Stopped:  {id, `"durable":true,"ended":false`, `,"stopped":true`},
+		Ended:    {id, `"durable":false,"ended":true`, ""},
+	} {
+		text := strings.NewReplacer(id, c.cluster, `"durable":true,"ended":false`, c.flags, "]}", "]"+c.laterFlags+"}").Replace(format1)
+		r, err := Decode([]byte(text))
+		if err != nil || r.State != state {
+			t.Errorf("Decode(%s) has state %d, want %d: %v", text, r.State, state, err)
+		}
+		if data, err := r.Encode(); err != nil || string(data) != text {
+			t.Errorf("state %d: Encode = %s, %v", state, data, err)
+		}
 	}
 }
 

@@ -73,7 +73,7 @@ func (f Facts) expectedTakeover() time.Time {
 func (f Facts) sharesRecord() bool {
 	if f.Leads {
 		goesOnWithout := f.HasGranted && !f.Witnessed
-		return goesOnWithout && !f.Seen.Ended && Cluster{ID: f.Cluster}.Clashes(f.Seen)
+		return goesOnWithout && !f.Seen.HasEnded() && Cluster{ID: f.Cluster}.Clashes(f.Seen)
 	}
 	return f.IsStranger() && f.Wait() == ForContact && !f.namesOwnCluster()
 }

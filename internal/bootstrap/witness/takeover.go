@@ -60,7 +60,7 @@ func (f Facts) veto() Veto {
 		return HasLeader
 	case !f.Seen.IsRead():
 		return NotObserved
-	case f.Seen.Ended && f.namesOwnCluster():
+	case f.Seen.HasEnded() && f.namesOwnCluster():
 		return NoVeto
 	case f.Seen.Vacant() && (!f.Settings.Alone || isMember):
 		return RollCallDecides
@@ -79,8 +79,8 @@ func (f Facts) recordNeedsReform() bool {
 	// Reform makes a process give up its cluster, so it allows nothing to a process in an open one.
 	isConfirmed := f.ReformConfirmed && !f.Open
 	// An operator removes the DataDir in this way, and means to lose the locks.
-	dropsDataDir := f.Seen.Stopped && !f.Settings.HasDataDir && f.Cluster.IsZero()
-	isProtected := f.Seen.Released || f.Seen.Durable && !dropsDataDir
+	dropsDataDir := f.Seen.State == Stopped && !f.Settings.HasDataDir && f.Cluster.IsZero()
+	isProtected := f.Seen.State == Released || f.Seen.IsDurable() && !dropsDataDir
 	return isProtected && !isConfirmed
 }
 
@@ -91,7 +91,7 @@ func (f Facts) recordNeedsReform() bool {
 // the record has been reading an unchanged beat all along.
 func (f Facts) leaseEnd() time.Time {
 	s := f.Seen
-	if s.NeverExisted() || s.Ended {
+	if s.NeverExisted() || s.HasEnded() {
 		return s.UnchangedSince
 	}
 	return later(s.UnchangedSince, f.LeaderLost).Add(s.Timeout)
@@ -134,6 +134,12 @@ func (f Facts) MustChallenge() bool {
 	return isCandidate && isDue
 }
 
+// Challenge returns the change that challenges the leader of r.
+func (r Record) Challenge() Change {
+	r.Challenged = true
+	return Change{Transition: Challenging, Record: r}
+}
+
 // Claim is the last attempt of a process to swap a new cluster in.
 type Claim struct {
 	Cluster      wire.UUID // zero before the first attempt
@@ -144,7 +150,7 @@ type Claim struct {
 
 // NewClaim returns an attempt to replace s with cluster, which must be a new ID.
 func NewClaim(cluster wire.UUID, s Seen) Claim {
-	return Claim{Cluster: cluster, Over: s.Version, Clean: s.Ended || s.NeverExisted()}
+	return Claim{Cluster: cluster, Over: s.Version, Clean: s.HasEnded() || s.NeverExisted()}
 }
 
 func (c Claim) isOpen() bool { return !c.Cluster.IsZero() && !c.Bootstrapped }
@@ -157,7 +163,7 @@ func (c Claim) Fits(s Seen) bool { return c.isOpen() && c.Over == s.Version }
 // Record returns the record with which c replaces was.
 func (c Claim) Record(was Record, own Settings) Record {
 	r := was.successor(own)
-	r.Cluster = c.Cluster
+	r.State, r.Cluster = InMemory, c.Cluster
 	if !c.Clean {
 		r.Takeovers++
 	}

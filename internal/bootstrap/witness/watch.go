@@ -58,7 +58,7 @@ func (f Facts) neverReachedRecord() bool {
 
 // NeedsReform reports whether only Reform lets the process take over, and no cluster beats.
 func (f Facts) NeedsReform() bool {
-	return f.recordNeedsReform() && (f.Seen.Released || f.Seen.UnchangedFor() >= f.notice())
+	return f.recordNeedsReform() && (f.Seen.State == Released || f.Seen.UnchangedFor() >= f.notice())
 }
 
 // Wait says what the witness has to do with the wait of a process for a leader.
@@ -91,13 +91,13 @@ func (f Facts) Wait() Wait {
 		return ForFirstRead
 	case s.Vacant() && !f.Settings.MayVote:
 		return ForVoter
-	case s.Released && f.Cluster.IsZero() && f.NeedsReform():
+	case s.State == Released && f.Cluster.IsZero() && f.NeedsReform():
 		return ForReform
 	case s.Vacant() && f.Cluster.IsZero() && f.IsStranger():
 		return ForOwner
 	case s.Vacant() && f.Cluster.IsZero():
 		return ForFounder
-	case s.Vacant(), f.namesOwnCluster() && (s.Durable || !beatsStopped):
+	case s.Vacant(), f.namesOwnCluster() && (s.IsDurable() || !beatsStopped):
 		return NoWait
 	case f.NeedsReform():
 		return ForReform

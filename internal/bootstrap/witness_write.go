@@ -1,0 +1,94 @@
+package bootstrap
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"slices"
+
+	"github.com/godistlock/distlock/internal/bootstrap/witness"
+)
+
+// This file is the only writer of the record. witness/state.go says which changes are legal.
+
+var (
+	errRecordChanged = errors.New("another process has changed the record of the witness")
+	errOtherCluster  = errors.New("the record of the witness names another cluster")
+)
+
+// write is a change that a process wants to make. The zero value changes nothing.
+type write struct {
+	witness.Change
+	acknowledged func() // may be nil; see call
+}
+
+// replace makes the change next if it is legal, and the witness still has was. It returns nil only
+// if the store has acknowledged that in time.
+//
+// A new beat that names a running cluster gives a lease. That counts from before the call, because
+// others may read the beat before the call returns.
+func (w *Witness) replace(ctx context.Context, was witness.Seen, next write) error {
+	if next.Transition == witness.NoTransition {
+		return nil
+	}
+	if !next.IsLegal(was) {
+		w.distrustSeen() // the next round must read, because only a read gives up a replaced cluster
+		return errOtherCluster
+	}
+	r, isNewBeat := next.Record, !next.Transition.KeepsBeat()
+	if isNewBeat {
+		r.Beat, r.Stamp = was.Beat+1, w.newStamp()
+	}
+	began := w.cfg.Clock.Now()
+	c, _ := w.newCall(true)
+	c.acknowledged = func() {
+		if isNewBeat && !r.Vacant() {
+			w.Lease.Extend(began, r.Lease(w.cfg.WitnessTimeout))
+		}
+		if next.acknowledged != nil {
+			next.acknowledged()
+		}
+	}
+	w.client.Swap(w.ctx, c.limits.Lifetime, was.Version, r, w.ending(c))
+	return w.await(ctx, c, nil)
+}
+
+func (w *Witness) newStamp() uint32 {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.calls.ownStamp = rand.Uint32()
+	return w.calls.ownStamp
+}
+
+// update makes the change that plan returns for the stored record, which it reads first unless it
+// is known. If another process writes meanwhile, update tries again, at most attempts times in all.
+func (w *Witness) update(ctx context.Context, attempts int, plan func(was witness.Seen) (write, error)) error {
+	var refused []string // versions
+	for {
+		if !w.isUpToDate() {
+			if err := w.read(ctx); err != nil {
+				return err
+			}
+		}
+		was := w.lastSeen()
+		switch {
+		case slices.Contains(refused, was.Version):
+			return w.fail(&call{isSwap: true, results: w.results()}, errors.New("its Swap refuses the version that its Load returns"), true)
+		case len(refused) == attempts:
+			return errRecordChanged
+		}
+		next, err := plan(was)
+		if err != nil {
+			return err
+		}
+		if err := w.replace(ctx, was, next); !errors.Is(err, errRecordChanged) {
+			return err
+		}
+		refused = append(refused, was.Version)
+	}
+}
+
+// writeOf returns the write with which a process of the cluster by stores r.
+func writeOf(t witness.Transition, by witness.Cluster, r witness.Record) write {
+	return write{Change: witness.Change{Transition: t, By: by, Record: r}}
+}
