@@ -21,8 +21,6 @@ const (
 	// maxFenceLag is how far the fences may be behind the leader's clock. With the interval of the
 	// check, it stays below the minute that docs/guarantees.md promises.
 	maxFenceLag = time.Minute - 5*callEvery
-	// pausedAfter is the length of a round that shows a pause of this process.
-	pausedAfter = 5 * callEvery
 	// logObstacleAfter is how long an obstacle lasts before it is logged.
 	logObstacleAfter = 2 * callEvery
 	// meetReportedFor is how long a leader tries to meet a cluster after a report of it.
@@ -73,25 +71,22 @@ func (gr *Grace) Lead(term *leader.Term, connected func() map[wire.UUID]bool) {
 		return
 	}
 	defer gr.rollCalls.discard()
-	view := term.View()
-	mustWait := view.InGracePeriod() || term.Resumes && !view.Witnessed()
-	if !mustWait {
+	l := &leadership{Grace: gr, term: term, connected: connected}
+	l.granting = !l.gather(rules.Roll{}, gr.witness.lastSeen()).MustWait()
+	if l.granting {
 		term.AllowSessions()
 		if !sleep(ctx, callEvery, nil) { // members connect meanwhile, and then need no dial
 			return
 		}
 	}
-	l := &leadership{Grace: gr, term: term, connected: connected, rollCall: gr.rollCalls.begin(), granting: !mustWait}
-	for began := time.Now(); !term.View().Dissolved(); began = time.Now() {
+	l.rollCall = gr.rollCalls.begin()
+	for !term.View().Dissolved() {
 		pause, wake, err := l.round(ctx)
 		if err != nil {
 			return // the term has ended
 		}
 		if !sleep(ctx, pause, wake) {
 			return
-		}
-		if !l.granting && time.Since(began) > pausedAfter { // the answers are too old
-			l.rollCall, l.wait.PassedSince = gr.rollCalls.begin(), time.Time{}
 		}
 	}
 }
@@ -114,8 +109,8 @@ func (gr *Grace) awaitOpen(ctx context.Context, term *leader.Term) bool {
 
 // round calls the roll once, and acts on it. The next round is due after pause, or at wake.
 func (l *leadership) round(ctx context.Context) (pause time.Duration, wake <-chan struct{}, err error) {
-	roll, others := l.callRoll(ctx)
-	l.meetIfDue(ctx, others)
+	roll := l.callRoll(ctx)
+	l.meetIfDue(ctx, roll.Others)
 	if l.granting {
 		if !roll.Fresh { // the vote of the previous leader waits for the first lookup
 			wake = l.rollCall.changed
@@ -131,16 +126,20 @@ func (l *leadership) round(ctx context.Context) (pause time.Duration, wake <-cha
 	facts := l.gather(roll, record)
 	var delay rules.Delay
 	l.wait, delay = l.wait.Next(facts)
+	if delay.StartsOver {
+		l.rollCall = l.rollCalls.begin()
+	}
 	if delay.State != rules.Granting {
 		clock := advice.Clock{Now: time.Now(), Wall: l.cfg.Hooks.Now()}
-		l.publish(advice.Delay(facts, delay, clock), delay.End, delay.Obstacle != rules.NoObstacle)
+		isBlocked := delay.Obstacle != rules.NoObstacle || delay.State == rules.AwaitingRecord
+		l.publish(advice.Delay(facts, delay, clock, l.witness.Failure()), delay.End, isBlocked)
 		pause = base.PollInterval
 		if delay.State == rules.AwaitingExpiry {
 			pause = min(pause, delay.End.Sub(facts.Now))
 		}
 		return pause, l.rollCall.changed, nil
 	}
-	if refusal := l.witness.prepareFirstGrant(ctx, l.term, record, facts.RecordEnded); refusal != nil {
+	if refusal := l.witness.prepareFirstGrant(ctx, l.term, delay.Preparation, record); refusal != nil {
 		l.publish(advice.DelayByWitness(refusal), time.Time{}, true)
 		return callEvery / 2, nil, nil
 	}
@@ -162,16 +161,15 @@ func (l *leadership) meetIfDue(ctx context.Context, others []rules.Entry) {
 	}
 }
 
-// callRoll returns the latest roll call, and the processes of other clusters that have answered.
-// With a witness the roll call has always passed, and serves only to meet other clusters.
-func (l *leadership) callRoll(ctx context.Context) (_ rules.Roll, others []rules.Entry) {
+// callRoll returns the latest roll call. With a witness it serves only to meet other clusters.
+func (l *leadership) callRoll(ctx context.Context) rules.Roll {
 	connected := l.connected()
 	if l.term.View().Witnessed() {
 		l.rollCalls.discard()
 		l.membership.ClearListed(l.term)
 		roll := l.rollCall.collect(ctx, steady, connected)
 		l.ties.noteRoll(roll, connected)
-		return rules.Roll{Fresh: true}, roll.Others
+		return roll
 	}
 	p := hurried
 	if l.granting {
@@ -180,7 +178,7 @@ func (l *leadership) callRoll(ctx context.Context) (_ rules.Roll, others []rules
 	roll := l.rollCall.call(ctx, p, connected)
 	l.noteListed(roll)
 	l.ties.noteRoll(roll, connected)
-	return roll, roll.Others
+	return roll
 }
 
 // noteListed tells the planner which processes roll has found at listed addresses.
@@ -205,13 +203,15 @@ func (l *leadership) noteListed(roll rules.Roll) {
 func (l *leadership) gather(roll rules.Roll, record witness.Seen) rules.Leader {
 	now, view := time.Now(), l.term.View()
 	claim, isClaimed := l.witness.bootstrappedClaim(view.Cluster())
+	someLack, _ := l.membership.WithoutWitness()
 	return rules.Leader{
 		Now: now, TermBegan: l.term.Began, Roll: roll,
-		IsNew: view.InGracePeriod(), HasPredecessors: len(view.Predecessors()) > 0,
+		IsNew: view.InGracePeriod(), Resumes: l.term.Resumes, HasPredecessors: len(view.Predecessors()) > 0,
 		OnLoopback: l.cfg.Loopback && l.peers.Gossip.Advertised().Addr().IsLoopback(),
 		LongestTTL: l.ttl.longest(), HeldUntil: l.heldLocks.elsewhere(),
-		Witnessed: view.Witnessed(), CleanStart: isClaimed && claim.Clean, RecordEnded: l.witness.endedCleanly(record),
-		RecordInUse: !record.Vacant(), RecordTTL: record.SessionTTL,
+		HasWitness: l.witness.isConfigured(), SomeLackWitness: someLack, Witnessed: view.Witnessed(),
+		CleanStart: isClaimed && claim.Clean, RecordEnded: record.ShowsCleanEnd(),
+		RecordInUse: !record.Vacant(), RecordIsOwn: record.User() == view.Cluster(), RecordTTL: record.SessionTTL,
 	}
 }
 

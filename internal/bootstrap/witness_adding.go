@@ -1,13 +1,13 @@
 package bootstrap
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/bootstrap/advice"
+	"github.com/godistlock/distlock/internal/bootstrap/rules"
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/raftfsm"
@@ -35,7 +35,7 @@ func (w *Witness) addIfReady(ctx context.Context, term *leader.Term, clashLog *b
 	return err == nil, err
 }
 
-// add commits the witness in a cluster that has begun without it. It has just read seen.
+// add commits the witness in a cluster that has begun without it. It replaces only seen.
 func (w *Witness) add(ctx context.Context, term *leader.Term, seen witness.Seen) error {
 	c, began := clusterOf(term.View()), w.cfg.Clock.Now()
 	adding := c.Adding(seen)
@@ -70,60 +70,36 @@ func setWitness(ctx context.Context, term *leader.Term, on bool) error {
 	return err
 }
 
-// prepareFirstGrant raises the fences of a new cluster above those of all earlier clusters, and
-// makes the record cover them. The length of the grace period has followed from the record basis,
-// and isShortened says that its clean end has counted. After an error the grace period must go on.
-func (w *Witness) prepareFirstGrant(ctx context.Context, term *leader.Term, basis witness.Seen, isShortened bool) error {
-	if !w.isConfigured() || !term.View().InGracePeriod() {
+// prepareFirstGrant carries out p. judged is the record from which p has followed.
+func (w *Witness) prepareFirstGrant(ctx context.Context, term *leader.Term, p rules.Preparation, judged witness.Seen) error {
+	if p == rules.NoPreparation {
 		return nil
 	}
 	return w.inTurn(ctx, func() error {
-		c := clusterOf(term.View())
-		someLack, _ := w.membership.WithoutWitness()
-		switch {
-		case c.Witnessed && basis.User() != c.ID: // it has its lease from an earlier leader
-			return cmp.Or(w.Failure(), errors.New("the leader has not yet read the witness"))
-		case c.Witnessed:
-		case someLack && isShortened:
-			return errors.New("a process without a witness has joined")
-		case someLack:
-			return nil
-		default:
-			if err := w.addBeforeFirstGrant(ctx, term, basis); err != nil {
+		if p == rules.AddWitness {
+			if err := w.read(ctx); err != nil { // if the record has changed, the next check judges that
+				return err
+			}
+			if err := w.add(ctx, term, judged); err != nil {
 				return err
 			}
 		}
-		if aboutToGrant, _ := w.beats.of(term.Leadership()); !aboutToGrant {
-			if err := term.RaiseFences(ctx, w.lastSeen().Ceiling); err != nil {
-				return err
-			}
-			seen := w.lastSeen()
-			w.host.RestoreJobs(ctx, term, seen.Jobs, seen.UnsavedJobs)
-			w.beats.setAboutToGrant(term.Leadership())
-		}
-		return w.beat(ctx, term)
+		return w.coverFences(ctx, term)
 	})
 }
 
-func (w *Witness) addBeforeFirstGrant(ctx context.Context, term *leader.Term, basis witness.Seen) error {
-	if err := w.read(ctx); err != nil {
-		return err
+// coverFences raises the fences of a new cluster above those of all earlier clusters, restores
+// their jobs, and beats.
+func (w *Witness) coverFences(ctx context.Context, term *leader.Term) error {
+	if aboutToGrant, _ := w.beats.of(term.Leadership()); !aboutToGrant {
+		if err := term.RaiseFences(ctx, w.lastSeen().Ceiling); err != nil {
+			return err
+		}
+		seen := w.lastSeen()
+		w.host.RestoreJobs(ctx, term, seen.Jobs, seen.UnsavedJobs)
+		w.beats.setAboutToGrant(term.Leadership())
 	}
-	seen := w.lastSeen()
-	if seen.Vacant() && seen.Version != basis.Version { // a cluster may have run since
-		return errRecordChanged
-	}
-	return w.add(ctx, term, seen)
-}
-
-// endedCleanly reports whether seen shows that the last cluster has left no lock behind, and the
-// cluster of this process will replace that record before it grants.
-func (w *Witness) endedCleanly(seen witness.Seen) bool {
-	if !seen.HasEnded() || seen.Version == "" {
-		return false
-	}
-	someLack, _ := w.membership.WithoutWitness()
-	return !someLack
+	return w.beat(ctx, term)
 }
 
 // CheckRelease returns why Release would fail now, or nil.

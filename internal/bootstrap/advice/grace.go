@@ -1,6 +1,9 @@
 package advice
 
 import (
+	"cmp"
+	"errors"
+
 	"github.com/godistlock/distlock/internal/bootstrap/rules"
 	"github.com/godistlock/distlock/raftfsm"
 )
@@ -8,8 +11,8 @@ import (
 // GraceUnknown is the state of a process whose leader has not said yet whether it grants locks.
 const GraceUnknown = "this process asks the leader whether the cluster grants locks"
 
-// Delay says why the leader l grants no locks yet.
-func Delay(l rules.Leader, d rules.Delay, c Clock) string {
+// Delay says why the leader l grants no locks yet. witnessFailure may be nil.
+func Delay(l rules.Leader, d rules.Delay, c Clock, witnessFailure error) string {
 	text := raftfsm.GracePeriodText
 	if !l.IsNew {
 		text = "the cluster in DataDir does not resume yet"
@@ -17,6 +20,8 @@ func Delay(l rules.Leader, d rules.Delay, c Clock) string {
 	switch {
 	case d.State == rules.AwaitingExpiry:
 		return text + "; the wait ends at " + c.text(d.End) + ", when all locks of an earlier cluster have expired"
+	case d.State == rules.AwaitingRecord:
+		return DelayByWitness(cmp.Or(witnessFailure, errors.New("the leader has not yet read the witness")))
 	case d.Obstacle == rules.NoObstacle:
 		return text + ": its leader asks the listed addresses for another cluster"
 	}

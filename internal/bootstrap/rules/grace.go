@@ -2,6 +2,8 @@ package rules
 
 import "time"
 
+// Wait.Next has every condition of a first grant.
+//
 // A roll call that passes shows that no other cluster grants locks now. The holders of an earlier
 // cluster may still rely on theirs, for one SessionTTL. So a leader grants only after its roll
 // calls have passed for that long.
@@ -13,6 +15,9 @@ const (
 
 	// lookupWait is how long a durable cluster that resumes waits for its first lookup.
 	lookupWait = time.Second
+
+	// pausedAfter is the time between two checks that shows a pause of the leader.
+	pausedAfter = 5 * time.Second
 )
 
 // HasGracePeriod reports whether a new cluster begins with a grace period. A process on loopback
@@ -29,14 +34,30 @@ type LeaderState uint8
 const (
 	CallingRoll    LeaderState = iota // another cluster may be granting locks
 	AwaitingExpiry                    // no other cluster grants, but earlier locks may be held
+	AwaitingRecord                    // it has not yet read how long those locks may last
 	Granting
+)
+
+// Preparation is what a leader writes to its witness before its first grant. If that fails, it
+// checks again.
+type Preparation uint8
+
+// The preparations.
+const (
+	NoPreparation Preparation = iota
+	// CoverFences raises the fences above the ceiling, and then the ceiling above the fences.
+	CoverFences
+	// AddWitness first replaces the very version of the record that was judged. Another version may
+	// show a cluster that has run since.
+	AddWitness
 )
 
 // Leader is a snapshot of a leader that grants no locks yet.
 type Leader struct {
 	Now, TermBegan time.Time
 
-	IsNew           bool // the cluster has never granted; otherwise it is durable and resumes
+	IsNew           bool // the cluster has never granted
+	Resumes         bool // it is durable, and may have had no leader for any time
 	HasPredecessors bool // its founders have belonged to an earlier cluster
 	OnLoopback      bool // only this machine can reach this process
 	Roll            Roll
@@ -44,28 +65,47 @@ type Leader struct {
 	LongestTTL time.Duration // the longest SessionTTL that a member announces
 	HeldUntil  time.Time     // when the locks end that other clusters have reported, or zero
 
-	Witnessed   bool          // the cluster has committed the witness
-	CleanStart  bool          // the record that it has replaced allowed no lock to be held
-	RecordEnded bool          // the record that it will replace shows a clean end
-	RecordInUse bool          // the record names a cluster that has not ended
-	RecordTTL   time.Duration // the SessionTTL in the record, or 0
+	HasWitness      bool          // this process has one
+	SomeLackWitness bool          // a member that may vote has none
+	Witnessed       bool          // the cluster has committed the witness
+	CleanStart      bool          // the record that it has replaced allowed no lock to be held
+	RecordEnded     bool          // the record exists, and shows a clean end
+	RecordInUse     bool          // the record names a cluster that has not ended
+	RecordIsOwn     bool          // the record belongs to this cluster
+	RecordTTL       time.Duration // the SessionTTL in the record, or 0
 }
+
+// MustWait reports whether the term of l begins with a Wait. A witness has kept other clusters from
+// starting while a durable one was down.
+func (l Leader) MustWait() bool { return l.IsNew || l.Resumes && !l.Witnessed }
 
 // Wait is what a leader remembers from one check to the next. It begins as the zero value.
 type Wait struct {
+	CheckedAt   time.Time
 	PassedSince time.Time     // since when all roll calls have passed; zero if the last has failed
 	LongestTTL  time.Duration // the longest SessionTTL that the wait must outlast
 }
 
 // Delay is the result of Wait.Next.
 type Delay struct {
-	State    LeaderState
-	Obstacle Obstacle  // for CallingRoll
-	End      time.Time // for AwaitingExpiry
+	State       LeaderState
+	Obstacle    Obstacle    // for CallingRoll
+	StartsOver  bool        // for CallingRoll: all answers so far are too old
+	End         time.Time   // for AwaitingExpiry
+	Preparation Preparation // for Granting
 }
 
 // Next applies the latest facts to w.
 func (w Wait) Next(l Leader) (Wait, Delay) {
+	wasPaused := !w.CheckedAt.IsZero() && l.Now.Sub(w.CheckedAt) > pausedAfter
+	w.CheckedAt = l.Now
+	if wasPaused { // another cluster may have granted meanwhile
+		w.PassedSince = time.Time{}
+		return w, Delay{State: CallingRoll, StartsOver: true}
+	}
+	if l.Witnessed { // the record decides in place of the roll call
+		l.Roll = Roll{Fresh: true}
+	}
 	roll := l.Roll
 	var passed bool
 	if l.IsNew {
@@ -93,7 +133,22 @@ func (w Wait) Next(l Leader) (Wait, Delay) {
 	if end := w.end(l); end.After(l.Now) {
 		return w, Delay{State: AwaitingExpiry, End: end}
 	}
-	return w, Delay{State: Granting}
+	if l.preparation() == CoverFences && !l.RecordIsOwn { // its lease comes from an earlier leader
+		return w, Delay{State: AwaitingRecord}
+	}
+	return w, Delay{State: Granting, Preparation: l.preparation()}
+}
+
+func (l Leader) preparation() Preparation {
+	switch {
+	case !l.IsNew, !l.HasWitness:
+		return NoPreparation
+	case l.Witnessed:
+		return CoverFences
+	case l.SomeLackWitness:
+		return NoPreparation
+	}
+	return AddWitness
 }
 
 // end returns when all locks of other clusters have expired.
@@ -102,7 +157,7 @@ func (w Wait) end(l Leader) time.Time {
 	switch {
 	case !l.IsNew:
 		length = w.LongestTTL
-	case l.CleanStart, l.RecordEnded && len(l.Roll.Unaccounted()) == 0:
+	case l.CleanStart, l.followsCleanEnd():
 		return w.PassedSince
 	case l.Witnessed && l.RecordInUse:
 		// HeldUntil does not count, because the handshakes of a replaced cluster may report locks for
@@ -117,6 +172,12 @@ func (w Wait) end(l Leader) time.Time {
 		return end
 	}
 	return l.HeldUntil
+}
+
+// followsCleanEnd reports whether the last cluster has left no lock behind. Only a cluster that
+// replaces the record may rely on that, because otherwise the next one would rely on it too.
+func (l Leader) followsCleanEnd() bool {
+	return l.RecordEnded && l.preparation() == AddWitness && len(l.Roll.Unaccounted()) == 0
 }
 
 // isFirstOnLoopback reports whether all processes answer, and none knows of an earlier cluster.

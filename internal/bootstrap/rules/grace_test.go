@@ -66,15 +66,76 @@ func TestWait(t *testing.T) {
 	} {
 		var w Wait
 		for _, check := range c.checks {
-			l := Leader{Now: start.Add(check.after), TermBegan: start, IsNew: true, LongestTTL: 10 * sec, Roll: Roll{Fresh: true, Expect: 3, Voters: 3}}
+			l := newLeader()
+			l.Now = start.Add(check.after)
 			c.leader(&l)
 			check.change(&l)
 			var d Delay
+			w.CheckedAt = l.Now // the table leaves out the checks that change nothing
 			w, d = w.Next(l)
 			got := map[LeaderState]time.Duration{CallingRoll: calling, AwaitingExpiry: d.End.Sub(start), Granting: granting}[d.State]
 			if got != check.want {
 				t.Errorf("%s: after %v: got %v, want %v", c.name, check.after, got, check.want)
 			}
+		}
+	}
+}
+
+// newLeader returns the leader of a new cluster whose roll call passes.
+func newLeader() Leader {
+	return Leader{Now: start, TermBegan: start, IsNew: true, LongestTTL: 10 * sec, Roll: Roll{Fresh: true, Expect: 3, Voters: 3}}
+}
+
+func TestAPauseRestartsTheWait(t *testing.T) {
+	l := newLeader()
+	var w Wait
+	for _, check := range []struct {
+		after time.Duration
+		want  Delay
+	}{
+		{0, Delay{State: AwaitingExpiry, End: start.Add(10 * sec)}},
+		{5 * sec, Delay{State: AwaitingExpiry, End: start.Add(10 * sec)}},
+		{10*sec + 1, Delay{State: CallingRoll, StartsOver: true}},
+		{11 * sec, Delay{State: AwaitingExpiry, End: start.Add(21 * sec)}},
+	} {
+		l.Now = start.Add(check.after)
+		var got Delay
+		w, got = w.Next(l)
+		if got != check.want {
+			t.Errorf("after %v: got %+v, want %+v", check.after, got, check.want)
+		}
+	}
+}
+
+func TestFirstGrantWithAWitness(t *testing.T) {
+	grants := func(p Preparation) Delay { return Delay{State: Granting, Preparation: p} }
+	waits := Delay{State: AwaitingExpiry, End: start.Add(10 * sec)}
+	silent := Entry{Addr: "host", Presence: Off}
+	for name, c := range map[string]struct {
+		change func(*Leader)
+		after  time.Duration
+		want   Delay
+	}{
+		"a first cluster adds the witness": {func(*Leader) {}, 10 * sec, grants(AddWitness)},
+		"after its grace period":           {func(*Leader) {}, 0, waits},
+		"unless a member lacks it":         {func(l *Leader) { l.SomeLackWitness = true }, 10 * sec, grants(NoPreparation)},
+		"or the leader":                    {func(l *Leader) { l.HasWitness = false }, 10 * sec, grants(NoPreparation)},
+		"a cluster that resumes does not":  {func(l *Leader) { l.IsNew = false }, 0, grants(NoPreparation)},
+
+		"a clean end saves the wait":        {func(l *Leader) { l.RecordEnded = true }, 0, grants(AddWitness)},
+		"not if the record would stay":      {func(l *Leader) { l.RecordEnded, l.SomeLackWitness = true, true }, 0, waits},
+		"not if an address is silent":       {func(l *Leader) { l.RecordEnded, l.Roll.Entries = true, []Entry{silent} }, 0, waits},
+		"a later leader has read no record": {func(l *Leader) { l.Witnessed = true }, 10 * sec, Delay{State: AwaitingRecord}},
+		"with its own, silence is no obstacle": {func(l *Leader) {
+			l.Witnessed, l.RecordIsOwn = true, true
+			l.Roll.Entries = []Entry{silent, silent}
+		}, 10 * sec, grants(CoverFences)},
+	} {
+		l := newLeader()
+		l.Now, l.HasWitness = start.Add(c.after), true
+		c.change(&l)
+		if _, got := (Wait{PassedSince: start}).Next(l); got != c.want {
+			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
 		}
 	}
 }

@@ -52,6 +52,9 @@ func (s Seen) IsRead() bool { return !s.At.IsZero() }
 // NeverExisted reports whether the witness has had no record since the process started.
 func (s Seen) NeverExisted() bool { return s.Timeout == 0 }
 
+// ShowsCleanEnd reports whether the witness still has the record of a clean end.
+func (s Seen) ShowsCleanEnd() bool { return s.HasEnded() && s.Version != "" }
+
 // UnchangedFor returns the time between the first and the last call that have shown this beat.
 func (s Seen) UnchangedFor() time.Duration { return s.At.Sub(s.UnchangedSince) }
 
