@@ -21,15 +21,9 @@ const (
 	confirmedFor = 3 * base.RefreshInterval // how long a confirmation is valid
 )
 
-// claim says that a cluster is open, or else that it has a leader.
-type claim struct {
-	cluster wire.UUID
-	open    bool
-}
-
 // claims records the confirmed claims. Only the driver loop uses it.
 type claims struct {
-	confirmed map[claim]time.Time
+	confirmed map[rules.Claim]time.Time
 	asked     time.Time
 }
 
@@ -37,13 +31,13 @@ type claims struct {
 // own. It begins to ask one of the processes that make such claims.
 func (dr *Driver) confirmedOnly(members []gossip.Member, own wire.UUID) (out []gossip.Member) {
 	c := &dr.claims
-	maps.DeleteFunc(c.confirmed, func(_ claim, at time.Time) bool { return time.Since(at) >= confirmedFor })
+	maps.DeleteFunc(c.confirmed, func(_ rules.Claim, at time.Time) bool { return time.Since(at) >= confirmedFor })
 	var claimants []gossip.Member
 	for _, m := range members {
 		makesClaim := m.Open || m.Leader
 		if gossip.IsLive(m) && m.Cluster != own && makesClaim {
 			claimants = append(claimants, m)
-			if _, ok := c.confirmed[claim{m.Cluster, m.Open}]; !ok {
+			if _, ok := c.confirmed[claimOf(m)]; !ok {
 				m.Open, m.Leader = false, false
 			}
 		}
@@ -59,22 +53,15 @@ func (dr *Driver) confirmedOnly(members []gossip.Member, own wire.UUID) (out []g
 
 // confirmClaim records the claim of m if m confirms it.
 func (dr *Driver) confirmClaim(m gossip.Member) {
-	if confirmed := dr.askToConfirm(m); !confirmed {
+	answer := dr.prober.askAt(dr.ctx, dr.prober.whoLeads(), m.Addr)
+	if !claimOf(m).IsConfirmed(m.Instance, answer) {
 		return
 	}
 	_ = dr.onLoop(dr.ctx, func() error { // fails only when the node ends
-		dr.claims.confirmed[claim{m.Cluster, m.Open}] = time.Now()
+		dr.claims.confirmed[claimOf(m)] = time.Now()
 		dr.step(dr.view())
 		return nil
 	})
 }
 
-// askToConfirm reports whether m confirms its gossiped claim in a call.
-func (dr *Driver) askToConfirm(m gossip.Member) bool {
-	answer, reply := dr.prober.askForLeader(m.Addr)
-	if p := answer.Process(); p.Instance != m.Instance || p.Cluster != m.Cluster {
-		return false
-	}
-	// A member of an open cluster confirms by declining a caller from another cluster.
-	return answer.Outcome == rules.Declined || !m.Open && reply.Leads
-}
+func claimOf(m gossip.Member) rules.Claim { return rules.Claim{Cluster: m.Cluster, Open: m.Open} }

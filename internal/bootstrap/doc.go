@@ -23,8 +23,10 @@
 //	What does a leader write to the witness?   witness/lead.go       witness_lead.go
 //	May the application start without locks?   rules/startup.go      startup.go
 //
-// Prober.Probe (probe.go) is the one way to ask who is at an address. Parts (parts.go) lists the
-// types that hold the state. The sentences for an operator are in package advice.
+// Prober.Ask (ask.go) is the one way to ask who is at an address. Witness.replace
+// (witness_write.go) is the one writer of the record. rules.Wait.Next has every condition of a
+// first grant. Parts (parts.go) lists the types that hold the state. The sentences for an operator
+// are in package advice.
 //
 // # A new cluster
 //
@@ -65,9 +67,8 @@
 //
 // # The end of a cluster
 //
-// The survivors of a memory cluster end it when most voters are provably gone. A voter is gone if
-// it has said goodbye, or if another server with its name answers at its address without NAT. A
-// killed pod returns at another address, which proves nothing.
+// The survivors of a memory cluster end it when most voters are provably gone. "Proofs of death" in
+// docs/contributing/architecture.md says what counts, and why.
 //
 // Reform skips the proof, because the operator confirms that the silent members have stopped.
 // Addresses that do not answer then block no roll call until the first grant. Without a witness, a

@@ -98,7 +98,7 @@ func newDriver(e env, n Node, p Parts) *Driver {
 
 		resumed: make(chan struct{}), events: make(chan protocol.Input, maxQueuedEvents), calls: make(chan func()),
 		pollResults: make(chan protocol.RaftStatus, 1), roleReplies: make(chan roleReply, 1),
-		clock: base.MonotonicClock(), claims: claims{confirmed: make(map[claim]time.Time)}, stored: e.cfg.Identity, memory: replica.NewMemory(),
+		clock: base.MonotonicClock(), claims: claims{confirmed: make(map[rules.Claim]time.Time)}, stored: e.cfg.Identity, memory: replica.NewMemory(),
 	}
 }
 

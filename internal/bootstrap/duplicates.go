@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
-	"github.com/godistlock/distlock/internal/bootstrap/rules"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -37,7 +36,8 @@ func (dr *Driver) checkNameConflict() {
 		}
 		dr.nameProbedAt = time.Now()
 		dr.host.Go(func() { // ends with the timeout of the probe
-			if a := dr.prober.probeWithin(dr.ctx, shortProbeTimeout, m.Addr, wire.UUID{}); a.Replied() && a.Welcome.Instance == m.Instance {
+			answer := dr.prober.askAt(dr.ctx, Question{Limit: shortProbeTimeout}, m.Addr)
+			if answer.IsFrom(m.Instance) {
 				dr.host.Fail(fmt.Errorf("%w: the process at %s has the name %q too; give each process a name of its own",
 					base.ErrNameTaken, m.Addr, m.Name))
 			}
@@ -116,9 +116,9 @@ func duplicatesOf(server, instance wire.UUID, addr string, members []gossip.Memb
 // findDuplicate returns the first of suspects at whose address another instance answers as this
 // server. It probes them, because gossip takes seconds to notice that a process has stopped.
 func (dr *Driver) findDuplicate(suspects []gossip.Member) (gossip.Member, bool) {
-	for _, m := range suspects {
-		a := dr.prober.probeWithin(dr.ctx, shortProbeTimeout, m.Addr, m.Server)
-		if a.Outcome == rules.Accepted && a.Welcome.Server == m.Server && a.Welcome.Instance != dr.cfg.Instance {
+	answers := dr.prober.Ask(dr.ctx, Question{Limit: shortProbeTimeout}, TargetsOf(suspects...)...)
+	for i, m := range suspects {
+		if answers[i].ShowsDuplicate(m.Server, dr.cfg.Instance) {
 			return m, true
 		}
 	}

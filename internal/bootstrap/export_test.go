@@ -44,7 +44,8 @@ func (dr *Driver) ReportRemoved(g *replica.Replica, startRequests uint64) {
 var AnswerOf = answerOf
 
 func (pr *Prober) Liveness(m *gossip.Member) rules.Liveness {
-	liveness, _ := pr.probeMember(m)
+	p := pr.probeMembers([]gossip.Member{*m})[0]
+	liveness, _ := p.Judge(p.Answer)
 	return liveness
 }
 

@@ -1,7 +1,6 @@
 package bootstrap
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -12,7 +11,6 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/advice"
 	"github.com/godistlock/distlock/internal/bootstrap/rules"
 	"github.com/godistlock/distlock/internal/leader"
-	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/transport/rpc"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
@@ -143,29 +141,19 @@ func (pr *Prober) findOtherLeader(addr string) (_ rules.Summary, found bool) {
 // connectToOtherLeader connects to the leader of the process at addr, if that leads another open
 // cluster. Of the Summary, only the cluster, the leader and CannotEnd are set.
 func (pr *Prober) connectToOtherLeader(ctx context.Context, addr string) (*rpc.Conn, rules.Summary, error) {
+	q := pr.whoLeads()
+	q.AsOutsider = true
 	for range 2 { // a member, and the leader that it names
-		stream, w, err := pr.peers.DialAsOutsider(ctx, addr)
-		if err != nil {
-			return nil, rules.Summary{}, err
+		a, conn := pr.probe(ctx, q, rules.Target{Addr: addr})
+		if conn == nil {
+			break
 		}
-		conn := rpc.New(stream, peers.NoHandler{}, pr.cfg.Spawner)
-		var reply wire.LeaderReply
-		body, err := conn.Call(ctx, wire.CallFindLeader, nil)
-		if err == nil {
-			reply, err = wire.DecodeLeaderReply(body)
-		}
-		leadsOpenCluster := reply.Leads && reply.Open && !reply.Ended
-		if err == nil && leadsOpenCluster && reply.Cluster != pr.identity.ClusterID() {
-			return conn, rules.Summary{
-				Cluster: reply.Cluster, CannotEnd: conn.PeerRevision() < wire.MeetRevision,
-				Leader: reply.Leader, Peer: wire.Peer{Name: w.Name, Addr: addr},
-			}, nil
+		if other, found := rules.OtherLeader(a, pr.identity.ClusterID()); found {
+			other.CannotEnd = conn.PeerRevision() < wire.MeetRevision
+			return conn, other, nil
 		}
 		conn.Close()
-		if err != nil || reply.Leads || reply.Addr == "" {
-			return nil, rules.Summary{}, cmp.Or(err, errNoCluster)
-		}
-		addr = reply.Addr
+		addr = a.Referral()
 	}
 	return nil, rules.Summary{}, errNoCluster
 }

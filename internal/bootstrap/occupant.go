@@ -55,6 +55,17 @@ func (dr *Driver) recognize(addr string, p wire.Welcome) rules.Relation {
 	return relation
 }
 
+// recognizeAll is recognize for each process that has identified itself in answers.
+func (dr *Driver) recognizeAll(answers []rules.Answer) rules.Relations {
+	relations := make(rules.Relations)
+	for _, a := range answers {
+		if a.Identified() {
+			relations[a.Addr] = dr.recognize(a.Addr, a.Welcome)
+		}
+	}
+	return relations
+}
+
 func (dr *Driver) gatherOccupant(addr string, p wire.Welcome) rules.Occupant {
 	listing, listedAt := dr.peers.Listing()
 	var record witness.Record

@@ -1,7 +1,6 @@
 package bootstrap_test
 
 import (
-	"context"
 	"io"
 	"net"
 	"net/http"
@@ -112,9 +111,7 @@ func TestClassify(t *testing.T) {
 					})
 					c.there(t, there)
 					n := startWaiting(t, here, letter)
-					ctx, cancel := context.WithTimeout(t.Context(), base.CallTimeout)
-					defer cancel()
-					a := n.Prober.Probe(ctx, there.Addr, wire.UUID{})
+					a := n.Prober.Ask(t.Context(), bootstrap.Question{Limit: base.CallTimeout}, rules.Target{Addr: there.Addr})[0]
 					if a.Identified() {
 						t.Fatalf("the roll call takes %+v for a process of this group", a)
 					}

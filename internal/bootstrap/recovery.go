@@ -179,10 +179,8 @@ func (dr *Driver) joinOtherCluster(cluster wire.UUID) bool {
 // Raft resumes it. Otherwise restarted voters could elect a leader while a successor is running.
 func (dr *Driver) checkStoredCluster() {
 	dr.peers.RefreshSeeds(dr.ctx, discovery.MaxLookup)
-	ctx, cancel := context.WithTimeout(dr.ctx, roundTimeout)
-	defer cancel()
 	addrs := dr.peers.KnownAddresses()
-	answers := dr.prober.probeAll(ctx, addrs[:min(len(addrs), maxNotified)])
+	answers := dr.prober.Ask(dr.ctx, Question{Limit: roundTimeout}, anyoneAt(addrs[:min(len(addrs), maxNotified)])...)
 	if rules.EndedWhileStopped(answers, dr.heldLocks.inUse()) {
 		// giveUp cannot fail, because this reason counts despite a leader.
 		_ = dr.giveUp(protocol.ClusterEnded{Cluster: dr.machine.Cluster(), Reason: giveup.EndedWhileStopped})
@@ -204,8 +202,9 @@ func (dr *Driver) HandleClusterEnded(ctx context.Context, ev protocol.ClusterEnd
 		return err
 	}
 	if isMember {
-		voters, _, _ := dr.prober.probeVoters(ev.Cluster, before)
-		switch voters.CheckReport(reporter.Cluster == ev.Cluster, dr.heldLocks.inUse()) {
+		s, _ := dr.prober.probeVoters(ev.Cluster, before)
+		voters := s.Count()
+		switch voters.CheckReport(reporter.Cluster == ev.Cluster, s.InUse) {
 		case rules.MajorityAnswers:
 			return fmt.Errorf("%d of %d voters answer", voters.Running, voters.All)
 		case rules.LocksMayBeHeld:

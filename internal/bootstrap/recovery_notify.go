@@ -6,6 +6,7 @@ import (
 
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/bootstrap/protocol"
+	"github.com/godistlock/distlock/internal/bootstrap/rules"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/wire"
@@ -17,14 +18,13 @@ import (
 const roundTimeout = 2 * base.ProbeTimeout
 
 // notifyMembers tells all live members of a cluster that the cluster has ended. It reports whether
-// all of them that may vote have given it up. It skips the silent ones, because gossip lists
-// dead processes as alive for seconds. It includes s.running, because gossip may not list live
-// processes yet after a partition.
-func (pr *Prober) notifyMembers(ev protocol.ClusterEnded, s survey) (allAgree bool) {
-	if hasLeader := pr.askReplacements(ev.Cluster, s.replaced); hasLeader {
-		return false
-	}
-	live, surveyed := slices.Clone(s.running), slices.Concat(s.running, s.unproven, s.ignored)
+// all of them that may vote have given it up. It skips those of them that were silent in s, because
+// gossip lists dead processes as alive for seconds. It includes all that have answered, in s or in
+// more, because gossip may not list live processes yet after a partition.
+func (pr *Prober) notifyMembers(ev protocol.ClusterEnded, s survey, more ...gossip.Member) (allAgree bool) {
+	live := append(s.membersFor(s.Running()), more...)
+	silent := s.membersFor(rules.Having(rules.Unproven, s.Voters, s.Others))
+	surveyed := slices.Concat(live, slices.DeleteFunc(silent, func(m gossip.Member) bool { return !m.MayVote }))
 	for _, m := range pr.peers.Gossip.Members() {
 		isMember := m.Cluster == ev.Cluster && m.Open
 		if isMember && pr.isOtherLive(m) && !hasInstance(surveyed, m.Instance) {
@@ -40,33 +40,6 @@ func (pr *Prober) notifyMembers(ev protocol.ClusterEnded, s survey) (allAgree bo
 		}
 	})
 	return !objects.Load()
-}
-
-// askReplacements reports whether a process that has replaced a voter knows a leader of cluster.
-// Such a process may have become a voter while this one was partitioned. The cluster has not ended
-// then.
-func (pr *Prober) askReplacements(cluster wire.UUID, replaced []gossip.Member) bool {
-	ask := func(addr string) wire.LeaderReply {
-		if addr == "" {
-			return wire.LeaderReply{}
-		}
-		if answer, reply := pr.askForLeader(addr); answer.Welcome.Cluster == cluster {
-			return reply
-		}
-		return wire.LeaderReply{}
-	}
-	var hasLeader atomic.Bool
-	pr.peers.ForEach(replaced, func(m gossip.Member) {
-		reply := ask(m.Addr)
-		if !reply.Leads { // the reply may be stale, so only the leader's own word counts
-			reply = ask(reply.Addr)
-		}
-		if reply.Leads {
-			pr.cfg.Logger.Debug("the process in a voter's place knows a leader", "member", m.Name)
-			hasLeader.Store(true)
-		}
-	})
-	return hasLeader.Load()
 }
 
 // EncodeClusterEnded encodes ev as the body of wire.CallClusterEnded.

@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/bootstrap/advice"
 	"github.com/godistlock/distlock/internal/bootstrap/giveup"
 	"github.com/godistlock/distlock/internal/bootstrap/protocol"
@@ -98,32 +97,21 @@ func (dr *Driver) confirmAtLeader(ctx context.Context, gone []string) error {
 // reformLeaderless ends cluster, which has no leader.
 func (dr *Driver) reformLeaderless(ctx context.Context, cluster wire.UUID, before []gossip.Member, gone []string) error {
 	s := dr.prober.survey(cluster, before, true)
-	if s.EndReported || dr.identity.ClusterID() != cluster { // it may have ended during the survey
+	if s.EndReported() || dr.identity.ClusterID() != cluster { // it may have ended during the survey
 		return dr.reformAfterEnd(ctx, cluster, gone)
 	}
-	if s.voters.All == 0 && len(gone) == 0 {
+	if s.Count().All == 0 && len(gone) == 0 {
 		if err := dr.checkRememberedServers(); err != nil {
 			return err
 		}
 	}
-	claim := rules.Reform{Gone: gone, VotersRun: s.VotersRun, Unproven: namesOf(s.unproven), Replaced: namesOf(s.replaced)}
-	for _, m := range s.running {
-		claim.Running = append(claim.Running, wire.Peer{Name: m.Name, Addr: m.Addr})
-	}
-	if refusal := claim.Check(); refusal.Kind != rules.NoRefusal {
-		return advice.ReformRefused(refusal, s.voters)
+	if refusal := s.CheckReform(gone); refusal.Kind != rules.NoRefusal {
+		return advice.ReformRefused(refusal, s.Count())
 	}
 	if err := dr.checkUnnamed(ctx, gone); err != nil {
 		return err
 	}
 	return dr.foundWithReachable(ctx, cluster, s)
-}
-
-func namesOf(members []gossip.Member) (names []string) {
-	for _, m := range members {
-		names = append(names, m.Name)
-	}
-	return names
 }
 
 // checkRememberedServers is the check of a process that has started after the voters stopped, and
@@ -134,7 +122,7 @@ func (dr *Driver) checkRememberedServers() error {
 	for server, p := range dr.peers.KnownServers() {
 		servers = append(servers, gossip.Member{Meta: gossip.Meta{Server: server, Name: p.Name, Addr: p.Addr}})
 	}
-	silent := namesOf(dr.prober.probeMembers(servers).by[rules.Unproven])
+	silent := rules.NamesOf(rules.Having(rules.Unproven, dr.prober.probeMembers(servers)))
 	if len(servers) > 0 && len(silent) == 0 {
 		return nil
 	}
@@ -157,26 +145,11 @@ func (dr *Driver) reformAfterEnd(ctx context.Context, cluster wire.UUID, gone []
 // findSuccessor looks for a process that may hold locks in another cluster than ended.
 func (dr *Driver) findSuccessor(ctx context.Context, ended wire.UUID) (name string, found bool) {
 	dr.peers.RefreshSeeds(ctx, roundTimeout)
-	var addrs []string
-	for _, m := range dr.prober.foreignMembers() {
-		addrs = append(addrs, m.Addr)
-	}
-	addrs = append(addrs, dr.peers.FounderAddresses()...)
+	addrs := append(addrsOf(dr.prober.foreignMembers()), dr.peers.FounderAddresses()...)
 	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
-	var mu sync.Mutex // guards name and found
-	dr.peers.ForEach(membersAt(addrs), func(m gossip.Member) {
-		p := dr.prober.Probe(ctx, m.Addr, wire.UUID{}).Process()
-		if p.HeldFor == 0 || p.Cluster == ended {
-			return
-		}
-		if relation := dr.recognize(m.Addr, p); relation != rules.Unrelated {
-			mu.Lock()
-			defer mu.Unlock()
-			name, found = p.Name, true
-		}
-	})
-	return name, found
+	answers := dr.prober.Ask(ctx, Question{Limit: roundTimeout}, anyoneAt(addrs)...)
+	return dr.recognizeAll(answers).Successor(answers, ended)
 }
 
 // checkUnnamed returns an error if the silent addresses that gone does not name can be the majority
@@ -186,25 +159,11 @@ func (dr *Driver) checkUnnamed(ctx context.Context, gone []string) error {
 		return nil
 	}
 	unnamed, unplaced := dr.splitByNames(gone)
-	var mu sync.Mutex // guards silent and closed
-	var silent []string
-	closed := 0
-	dr.peers.ForEach(unnamed, func(m gossip.Member) {
-		a := dr.prober.probeWithin(ctx, base.ProbeTimeout, m.Addr, wire.UUID{})
-		mu.Lock()
-		defer mu.Unlock()
-		switch {
-		case a.Outcome == rules.NothingListens:
-			closed++
-		case !a.Identified():
-			silent = append(silent, m.Addr)
-		}
-	})
-	count := rules.UnnamedAddresses{Silent: len(silent), Closed: closed, Unplaced: len(unplaced), Voters: dr.cfg.Voters}
-	if !count.MayHideCluster() {
+	answers := dr.prober.Ask(ctx, whoIsThere(), anyoneAt(addrsOf(unnamed))...)
+	silent, mayHide := rules.UnnamedAddresses{Answers: answers, Unplaced: len(unplaced), Voters: dr.cfg.Voters}.MayHideCluster()
+	if !mayHide {
 		return nil
 	}
-	slices.Sort(silent)
 	dr.prober.addNeededByReform(silent)
 	return advice.UnnamedAddresses(silent)
 }
@@ -232,15 +191,15 @@ func (dr *Driver) splitByNames(gone []string) (unnamed []gossip.Member, unplaced
 // that belong to no cluster. Each of them must receive the new Expect, because this process may be
 // unable to found a cluster itself.
 func (dr *Driver) foundWithReachable(ctx context.Context, cluster wire.UUID, s survey) error {
-	more := dr.findReachable(cluster, s.running)
-	ev := protocol.ClusterEnded{Cluster: cluster, Reason: giveup.Reformed, Expect: 1 + len(s.running) + more.all}
-	s.running = slices.Concat(s.running, more.members)
-	allAgree := dr.prober.notifyMembers(ev, s)
+	running := s.membersFor(s.Running())
+	more := dr.findReachable(cluster, running)
+	ev := protocol.ClusterEnded{Cluster: cluster, Reason: giveup.Reformed, Expect: 1 + len(running) + more.all}
+	allAgree := dr.prober.notifyMembers(ev, s, more.members...)
 	if !allAgree {
 		// Some members have given up the cluster by now, so one more try is worthwhile. A voter may have
 		// answered too late, because its Raft waits for dials to stop. A new member that knows only the
 		// surviving voter refuses until that voter has given up the cluster.
-		allAgree = dr.prober.notifyMembers(ev, s)
+		allAgree = dr.prober.notifyMembers(ev, s, more.members...)
 	}
 	if !allAgree {
 		return errors.New("a member did not forget the cluster; try again")
@@ -269,18 +228,16 @@ type reachable struct {
 // findReachable probes the live processes except counted. Their answers decide, and not gossip,
 // because a process may be joining cluster, or a concurrent Reform may just have freed it.
 func (dr *Driver) findReachable(cluster wire.UUID, counted []gossip.Member) (r reachable) {
-	var mu sync.Mutex // guards r
-	dr.peers.ForEach(dr.peers.Gossip.Members(), func(m gossip.Member) {
-		if !dr.isOtherLive(m) || hasInstance(counted, m.Instance) {
-			return
-		}
-		// The caller's context does not count here, because its end would make Expect too small.
-		p := dr.prober.probeWithin(dr.ctx, base.ProbeTimeout, m.Addr, wire.UUID{}).Process()
+	others := slices.DeleteFunc(slices.Clone(dr.peers.Gossip.Members()), func(m gossip.Member) bool {
+		return !dr.isOtherLive(m) || hasInstance(counted, m.Instance)
+	})
+	// The caller's context does not count here, because its end would make Expect too small.
+	answers := dr.prober.Ask(dr.ctx, whoIsThere(), anyoneAt(addrsOf(others))...)
+	for i, m := range others {
+		p := answers[i].Process()
 		if p.Instance != m.Instance {
-			return
+			continue
 		}
-		mu.Lock()
-		defer mu.Unlock()
 		r.all++
 		m.Server = p.Server
 		switch {
@@ -289,7 +246,7 @@ func (dr *Driver) findReachable(cluster wire.UUID, counted []gossip.Member) (r r
 		case p.Cluster == cluster:
 			r.members = append(r.members, m)
 		}
-	})
+	}
 	return r
 }
 

@@ -257,7 +257,7 @@ func (rc *rollCall) wake() {
 // dial probes addr. It introduces a process outside this cluster to gossip, which then leads the
 // process without a cluster to the one with a cluster.
 func (rc *rollCall) dial(ctx context.Context, addr string) rules.Answer {
-	a := rc.prober.probeWithin(ctx, base.CallTimeout+rc.peers.Backoff(), addr, wire.UUID{})
+	a := rc.prober.askAt(ctx, Question{Limit: rc.prober.callLimit()}, addr)
 	isKnown := func(m gossip.Member) bool {
 		return m.Instance == a.Welcome.Instance && m.Cluster == a.Welcome.Cluster && gossip.IsLive(m)
 	}

@@ -10,7 +10,6 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/bootstrap/advice"
 	"github.com/godistlock/distlock/internal/bootstrap/rules"
-	"github.com/godistlock/distlock/internal/gossip"
 )
 
 // This file looks for evidence that the locks are down. rules/startup.go decides.
@@ -135,22 +134,12 @@ func (s *Startup) findObstacle(facts rules.Startup) (_ rules.Sighting, found boo
 		batches = slices.Insert(batches, 0, []string{last})
 	}
 	for _, batch := range batches {
-		sightings := make([]rules.Sighting, len(batch))
-		s.peers.ForEach(membersAt(batch), func(m gossip.Member) { sightings[slices.Index(batch, m.Addr)] = s.ask(m.Addr) })
+		answers := s.prober.Ask(s.ctx, s.prober.whoLeads(), anyoneAt(batch)...)
+		statements := s.prober.Ask(s.ctx, s.prober.whoRuns(), anyoneAt(rules.KnowALeader(answers))...)
+		sightings := rules.Sightings(answers, statements)
 		if i := slices.IndexFunc(sightings, facts.MayHideLeader); i >= 0 {
 			return sightings[i], true
 		}
 	}
 	return rules.Sighting{}, false
-}
-
-// ask finds out whether the process at addr has a leader.
-func (s *Startup) ask(addr string) rules.Sighting {
-	answer, reply := s.prober.askForLeader(addr)
-	at := rules.Sighting{Addr: addr, Answer: answer}
-	if !reply.Leader.IsZero() { // Raft also elects leaders that have no lease, and those serve nobody
-		inquiry, err := s.witness.inquireAt(addr)
-		at.HasLeader = err != nil || inquiry.Runs
-	}
-	return at
 }

@@ -5,9 +5,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
-	"sync"
 
-	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/bootstrap/rules"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/membership/planner"
@@ -16,90 +14,84 @@ import (
 
 // This file probes the members of a cluster that has no leader. rules/survey.go judges the answers.
 
-// survey is the result of probing the members of a cluster.
+// survey is a rules.Survey, with what gossip knows of its servers.
 type survey struct {
 	rules.Survey
-	voters rules.VoterCount
+	members map[wire.UUID]gossip.Member // by server
+}
 
-	// The lists are empty if the voters run, or if one of them reports the end.
-	running  []gossip.Member // members that answer and still belong to the cluster
-	unproven []gossip.Member // members that do not answer and may have a vote
-	ignored  []gossip.Member // such members of a cluster with a witness, unless they are known voters
-	replaced []gossip.Member // voters at whose address another server answers
+// membersFor returns the members that some stands for. It takes the instances from the answers,
+// because gossip may still list an earlier one.
+func (s survey) membersFor(some []rules.Probed) (members []gossip.Member) {
+	for _, p := range some {
+		m := s.members[p.ID]
+		if p.Answer.Welcome.Server == p.ID {
+			m.Instance = p.Answer.Welcome.Instance
+		}
+		members = append(members, m)
+	}
+	return members
 }
 
 // survey probes the members of cluster. before holds the members that gossip listed when a leader
-// was last known. Reform needs all members to be probed. Otherwise the survey stops as early as it
-// can, because a whole fleet may be searching for its leader.
+// was last known.
 func (pr *Prober) survey(cluster wire.UUID, before []gossip.Member, forReform bool) survey {
-	if !forReform && !pr.raft.Runs() {
-		if answers := pr.probeOneVoter(cluster); answers {
-			return survey{Survey: rules.Survey{VotersRun: true}}
+	if !forReform && !pr.raft.Runs() { // one voter that runs is enough for a client
+		first := rules.Survey{Cluster: cluster, Voters: pr.probeMembers(pr.anyVoter(cluster))}
+		if len(first.Running()) > 0 {
+			return survey{Survey: first}
 		}
 	}
-	count, voters, others := pr.probeVoters(cluster, before)
-	believesEnd := !count.MayStillGrant(pr.heldLocks.inUse())
-	s := survey{Survey: rules.Survey{Durable: count.Durable}, voters: count}
-	s.VotersRun = count.MajorityRuns() || !forReform && count.LeavesRecoveryToVoters(pr.raft.Runs())
-	s.EndReported = voters.endReported && believesEnd && !count.MajorityRuns()
-	if s.VotersRun || s.EndReported {
+	s, others := pr.probeVoters(cluster, before)
+	s.ForReform = forReform
+	if !s.NeedsOthers() {
 		pr.candidates.Store(nil)
 		return s
 	}
-
-	if !forReform && !count.MajorityGone() { // only look for a process that knows more
+	if !s.NeedsAllOthers() {
 		others = pr.sample(others)
 	}
-	rest := pr.probeMembers(others)
-	endReported := rest.endReported
-	if !endReported { // the next cluster may have only members that this process has never seen
-		endReported = pr.probeMembers(pr.sample(pr.foreignMembers())).endReported
+	s.Others = pr.probeMembers(others)
+	if s.NeedsOthers() {
+		s.Foreign = pr.probeMembers(pr.sample(pr.foreignMembers()))
 	}
-	// A process without a vote does not count, because it can only hold locks, and the next grace
-	// period outlasts those.
-	candidates := slices.DeleteFunc(rest.by[rules.Unproven], func(m gossip.Member) bool { return !m.MayVote || !gossip.IsLive(m) && !m.Standby })
-	// With a witness no silent process needs to count, because the record keeps a next cluster from
-	// granting beside this one.
-	if pr.raft.Witnessed() {
-		s.ignored, candidates = candidates, nil
+	if s.NeedsReplacements() {
+		replaced := s.membersFor(rules.Having(rules.Replaced, s.Voters))
+		s.Replacements = pr.Ask(pr.ctx, pr.whoLeads(), anyoneAt(addrsOf(replaced))...)
+		s.Replacements = append(s.Replacements, pr.Ask(pr.ctx, pr.whoLeads(), anyoneAt(s.Referrals())...)...)
 	}
-	s.running = slices.Concat(voters.by[rules.Running], rest.by[rules.Running])
-	s.unproven = slices.Concat(voters.by[rules.Unproven], candidates)
-	s.replaced = voters.by[rules.Replaced]
-	s.EndReported, s.Unproven = endReported && believesEnd, len(s.unproven)
-	pr.keepForOperator(s, candidates, forReform)
+	pr.keepForOperator(s)
 	return s
 }
 
-// probeOneVoter reports whether a random voter of cluster answers.
-func (pr *Prober) probeOneVoter(cluster wire.UUID) bool {
+// anyVoter returns a random one of the voters of cluster that gossip sees alive, or none.
+func (pr *Prober) anyVoter(cluster wire.UUID) []gossip.Member {
 	members := pr.peers.Gossip.Members()
 	for _, i := range rand.Perm(len(members)) {
 		if m := members[i]; m.Voter && m.Cluster == cluster && gossip.IsLive(m) {
-			liveness, _ := pr.probeMember(&m)
-			return liveness == rules.Running
+			return []gossip.Member{m}
 		}
 	}
-	return false
+	return nil
 }
 
-// probeVoters probes the voters of cluster. It also returns the other members, without probing
-// them. If a voter has a newer Raft configuration than this process, probeVoters starts again with
-// that configuration.
-func (pr *Prober) probeVoters(cluster wire.UUID, before []gossip.Member) (rules.VoterCount, probed, []gossip.Member) {
+// probeVoters begins a survey with the voters of cluster. It also returns the other members. If a
+// voter has a newer Raft configuration than this process, probeVoters starts again with that.
+func (pr *Prober) probeVoters(cluster wire.UUID, before []gossip.Member) (survey, []gossip.Member) {
 	for log := pr.LogState(); ; {
 		voters, others := pr.splitMembers(log.Roles, cluster, before)
-		isDurable := func(m gossip.Member) bool { return m.Durable }
-		durable := pr.raft.Runs() && pr.cfg.Dir != "" || slices.ContainsFunc(voters, isDurable)
-		p := pr.probeMembers(voters)
-		count := rules.VoterCount{All: len(voters), Running: len(p.by[rules.Running]), Unproven: len(p.by[rules.Unproven]), Durable: durable}
-		if log.Roles[pr.identity.ServerID()] == planner.Voter {
-			count.All++
-			count.Running++
+		s := survey{members: make(map[wire.UUID]gossip.Member), Survey: rules.Survey{
+			Cluster: cluster, RunsRaft: pr.raft.Runs(), HasDataDir: pr.cfg.Dir != "", Witnessed: pr.raft.Witnessed(),
+			Votes: log.Roles[pr.identity.ServerID()] == planner.Voter,
+		}}
+		for _, m := range slices.Concat(voters, others) {
+			s.members[m.Server] = m
 		}
-		newest := pr.newestLog(log, p.by[rules.Running])
+		s.Voters = pr.probeMembers(voters)
+		newest := pr.newestLog(log, s.membersFor(s.Running()))
 		if maps.Equal(newest.Roles, log.Roles) {
-			return count, p, others
+			s.InUse = pr.heldLocks.inUse() // the handshakes have reported that
+			return s, others
 		}
 		log = newest
 	}
@@ -186,55 +178,35 @@ func membersOf(cluster wire.UUID, before, now []gossip.Member) []gossip.Member {
 	return out
 }
 
-// probed is the result of probeMembers.
-type probed struct {
-	by          map[rules.Liveness][]gossip.Member
-	endReported bool // a process says that the cluster has ended
-}
-
-// probeMembers probes members concurrently.
-func (pr *Prober) probeMembers(members []gossip.Member) probed {
-	var mu sync.Mutex // guards p
-	p := probed{by: make(map[rules.Liveness][]gossip.Member)}
-	pr.peers.ForEach(members, func(m gossip.Member) {
-		liveness, endReported := pr.probeMember(&m)
-		mu.Lock()
-		defer mu.Unlock()
-		p.by[liveness] = append(p.by[liveness], m)
-		p.endReported = p.endReported || endReported
-	})
-	return p
-}
-
-// probeMember probes the address of m. If m runs, it sets m.Instance to the instance that answers,
-// because gossip may still list an earlier one.
-func (pr *Prober) probeMember(m *gossip.Member) (_ rules.Liveness, endReported bool) {
-	server := rules.Server{ID: m.Server, Name: m.Name, SaidGoodbye: pr.goodbyes.Has(m.Server)}
-	answer := rules.Answer{Outcome: rules.LookupFailed}
-	if m.Addr != "" {
-		answer = pr.probeWithin(pr.ctx, base.ProbeTimeout, m.Addr, m.Server)
+// probeMembers probes the servers of members.
+func (pr *Prober) probeMembers(members []gossip.Member) (all []rules.Probed) {
+	answers := pr.Ask(pr.ctx, whoIsThere(), TargetsOf(members...)...)
+	for i, m := range members {
+		server := rules.Server{
+			ID: m.Server, Name: m.Name, SaidGoodbye: pr.goodbyes.Has(m.Server),
+			Alive: gossip.IsLive(m), MayVote: m.MayVote, Standby: m.Standby, Durable: m.Durable,
+		}
+		switch liveness, mapped := server.Judge(answers[i]); {
+		case liveness == rules.Replaced:
+			pr.goodbyes.Add(m.Server) // keeps the proof, in case the new process stops too
+		case mapped:
+			pr.mapped.Add(m.Server)
+		}
+		all = append(all, rules.Probed{Server: server, Answer: answers[i]})
 	}
-	liveness, mapped := server.Judge(answer)
-	switch {
-	case liveness == rules.Running:
-		m.Instance = answer.Welcome.Instance
-	case liveness == rules.Replaced:
-		pr.goodbyes.Add(m.Server) // keeps the proof, in case the new process stops too
-	case mapped:
-		pr.mapped.Add(m.Server)
-	}
-	return liveness, answer.ReportsEnd()
+	return all
 }
 
 // keepForOperator stores the silent members of s, so that the advice can name them.
-func (pr *Prober) keepForOperator(s survey, candidates []gossip.Member, forReform bool) {
-	if s.Durable { // only Reform ends that outage, so the candidates block nothing
+func (pr *Prober) keepForOperator(s survey) {
+	candidates := s.membersFor(s.Candidates())
+	if s.Count().Durable { // only Reform ends that outage, so the candidates block nothing
 		candidates = nil
 	}
 	slices.SortFunc(candidates, func(a, b gossip.Member) int { return cmp.Compare(a.Name, b.Name) })
 	pr.candidates.Store(&candidates)
-	if forReform {
-		unproven := slices.Clone(s.unproven)
+	if s.ForReform {
+		unproven := s.membersFor(s.Unproven())
 		pr.unproven.Store(&unproven)
 	}
 }

@@ -3,14 +3,10 @@ package bootstrap
 import (
 	"context"
 	"slices"
-	"sync"
 
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/bootstrap/rules"
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
-	"github.com/godistlock/distlock/internal/gossip"
-	"github.com/godistlock/distlock/internal/peers"
-	"github.com/godistlock/distlock/internal/transport/rpc"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -18,7 +14,7 @@ import (
 
 // inquire returns the answers of this process, and of those at the addresses in r, in Peers and in
 // gossip. It introduces the processes of a running cluster to gossip.
-func (w *Witness) inquire(r witness.Record, in introductions) (answers []witness.Answer) {
+func (w *Witness) inquire(r witness.Record, in introductions) (answers []rules.Statement) {
 	if !w.cfg.Alone {
 		w.peers.RefreshSeeds(w.ctx, base.ProbeTimeout)
 	}
@@ -29,20 +25,14 @@ func (w *Witness) inquire(r witness.Record, in introductions) (answers []witness
 	slices.Sort(addrs)
 	addrs = slices.DeleteFunc(slices.Compact(addrs), func(addr string) bool { return addr == "" || w.isOwnAddr(addr) })
 
-	var mu sync.Mutex // guards answers
-	w.peers.ForEach(membersAt(addrs), func(m gossip.Member) {
-		a, err := w.inquireAt(m.Addr)
-		if err != nil {
-			return
+	all := w.prober.Ask(w.ctx, w.prober.whoRuns(), anyoneAt(addrs)...)
+	for _, a := range w.driver.recognizeAll(all).Relevant(all) {
+		answers = append(answers, a.Statement)
+		if a.Statement.Runs {
+			in.begin(&w.env, a.Addr)
 		}
-		if a.Runs {
-			in.begin(&w.env, m.Addr)
-		}
-		mu.Lock()
-		defer mu.Unlock()
-		answers = append(answers, a)
-	})
-	if own, err := w.ownAnswer(w.ctx); err == nil {
+	}
+	if own, err := w.ownStatement(w.ctx); err == nil {
 		answers = append(answers, own)
 	}
 	// The recovery uses the proof too, so that the survivors give up their cluster sooner.
@@ -50,47 +40,17 @@ func (w *Witness) inquire(r witness.Record, in introductions) (answers []witness
 	return answers
 }
 
-// inquireAt asks the process at addr.
-func (w *Witness) inquireAt(addr string) (witness.Answer, error) {
-	ctx, cancel := context.WithTimeout(w.ctx, base.ProbeTimeout+w.peers.Backoff())
-	defer cancel()
-	stream, occupant, err := w.peers.DialAsOutsider(ctx, addr)
-	if err != nil {
-		return witness.Answer{}, err
-	}
-	conn := rpc.New(stream, peers.NoHandler{}, w.cfg.Spawner)
-	defer conn.Close()
-	// A process without a cluster forbids nothing, and may have a proof of death.
-	if relation := w.driver.recognize(addr, occupant); relation == rules.Unrelated && !occupant.Cluster.IsZero() {
-		return witness.Answer{}, errNotRelated
-	}
-	// A process that has answered the dial gets more time, because its silence allows the takeover.
-	ctx, cancel = context.WithTimeout(w.ctx, base.CallTimeout+w.peers.Backoff())
-	defer cancel()
-	body, err := conn.Call(ctx, wire.CallInquire, nil)
-	if err == nil {
-		return decodeAnswer(body)
-	}
-	// An earlier release does not know that call, and tells only whether it leads.
-	body, err = conn.Call(ctx, wire.CallFindLeader, nil)
-	if err != nil {
-		return witness.Answer{}, err
-	}
-	reply, err := wire.DecodeLeaderReply(body)
-	return witness.Answer{Cluster: reply.Cluster, Runs: reply.Leads && reply.Open && !reply.Ended}, err
-}
-
-// ownAnswer returns what this process says to a candidate. It runs on the driver loop, because a
+// ownStatement returns what this process says to a candidate. It runs on the driver loop, because a
 // process takes its next server ID shortly before its Raft has stopped.
-func (w *Witness) ownAnswer(ctx context.Context) (witness.Answer, error) {
-	answer := make(chan witness.Answer, 1)
+func (w *Witness) ownStatement(ctx context.Context) (rules.Statement, error) {
+	answer := make(chan rules.Statement, 1)
 	err := w.driver.onLoop(ctx, func() error {
 		f := w.facts()
-		answer <- f.Answer(w.Lease.Left(f.Cluster) > 0)
+		answer <- f.Statement(w.Lease.Left(f.Cluster) > 0)
 		return nil
 	})
 	if err != nil {
-		return witness.Answer{}, err
+		return rules.Statement{}, err
 	}
 	return <-answer, nil
 }
@@ -101,15 +61,15 @@ func (w *Witness) AnswerInquiry(ctx context.Context) ([]byte, error) {
 	if err := w.driver.onLoop(ctx, func() error { w.driver.hurryRecovery(); return nil }); err != nil {
 		return nil, err
 	}
-	a, err := w.ownAnswer(ctx)
-	return encodeAnswer(a), err
+	a, err := w.ownStatement(ctx)
+	return encodeStatement(a), err
 }
 
-const answerFields = 4
+const statementFields = 4
 
-func encodeAnswer(a witness.Answer) []byte {
+func encodeStatement(a rules.Statement) []byte {
 	w := wire.NewWriter()
-	w.Array(answerFields)
+	w.Array(statementFields)
 	w.UUID(a.Server)
 	w.UUID(a.Cluster)
 	a.Proof.Encode(w)
@@ -117,10 +77,10 @@ func encodeAnswer(a witness.Answer) []byte {
 	return w.Bytes()
 }
 
-func decodeAnswer(body []byte) (witness.Answer, error) {
+func decodeStatement(body []byte) (rules.Statement, error) {
 	r := wire.NewReader(body)
-	f := r.Fields("answer", answerFields)
-	a := witness.Answer{Server: r.UUID(), Cluster: r.UUID(), Proof: wire.DecodeProof(r), Runs: r.Bool()}
+	f := r.Fields("answer", statementFields)
+	a := rules.Statement{Server: r.UUID(), Cluster: r.UUID(), Proof: wire.DecodeProof(r), Runs: r.Bool()}
 	f.End()
 	return a, r.End()
 }

@@ -6,13 +6,14 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership/planner"
 	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/replica"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/hashicorp/raft"
 )
 
 const (
@@ -231,7 +232,7 @@ func (mg *Manager) askToRunRaft(ctx context.Context, server wire.UUID) error {
 		return fmt.Errorf("%w of server %s", peers.ErrNoAddress, server)
 	}
 	call := wire.StartRaftCall{Cluster: mg.host.Facts().Cluster, Voters: mg.host.VoterPeers()}
-	_, _, err := mg.peers.CallAt(ctx, addr, server, wire.CallStartRaft, call.Encode())
+	_, err := mg.peers.CallAddr(ctx, addr, server, wire.CallStartRaft, call.Encode())
 	return err
 }
 

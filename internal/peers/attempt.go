@@ -116,3 +116,10 @@ func TrackConnects(dial func(context.Context, string) (net.Conn, error)) func(co
 		return nc, err
 	}
 }
+
+// WatchConnect returns a context for one dial. connected reports whether the machine has accepted
+// the connection, also if the handshake has then failed.
+func WatchConnect(ctx context.Context) (_ context.Context, connected func() bool) {
+	var a attempt
+	return withAttempt(ctx, &a), a.accepted.Load
+}

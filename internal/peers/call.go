@@ -50,22 +50,15 @@ func (ps *Peers) Call(ctx context.Context, server wire.UUID, kind uint8, body []
 
 // CallAddr makes one call to an address. A zero target accepts any server at that address.
 func (ps *Peers) CallAddr(ctx context.Context, addr string, target wire.UUID, kind uint8, body []byte) ([]byte, error) {
-	reply, _, err := ps.CallAt(ctx, addr, target, kind, body)
-	return reply, err
-}
-
-// CallAt is like CallAddr, and also returns the Welcome of the process that answered.
-func (ps *Peers) CallAt(ctx context.Context, addr string, target wire.UUID, kind uint8, body []byte) ([]byte, wire.Welcome, error) {
 	ctx, cancel := context.WithTimeout(ctx, ps.callTimeout())
 	defer cancel()
-	conn, who, err := ps.Dial(ctx, addr, wire.KindCall, target)
+	conn, _, err := ps.Dial(ctx, addr, wire.KindCall, target)
 	if err != nil {
-		return nil, who, err
+		return nil, err
 	}
 	c := rpc.New(conn, NoHandler{}, ps.cfg.Spawner)
 	defer c.Close()
-	reply, err := c.Call(ctx, kind, body)
-	return reply, who, err
+	return c.Call(ctx, kind, body)
 }
 
 // Dial opens a stream and records the server's name.
@@ -84,19 +77,24 @@ func (ps *Peers) Dial(ctx context.Context, addr string, kind wire.Kind, target w
 // ForEach panics too, because its callers decide from the results: a voter without a result must
 // not count as gone.
 func (ps *Peers) ForEach(members []gossip.Member, f func(gossip.Member)) {
+	ps.ForEachIndex(len(members), func(i int) { f(members[i]) })
+}
+
+// ForEachIndex is ForEach for the numbers below n.
+func (ps *Peers) ForEachIndex(n int, f func(i int)) {
 	var wg base.WaitGroup
 	var returned atomic.Int64
 	free := make(chan struct{}, maxParallelCalls)
-	for _, m := range members {
+	for i := range n {
 		free <- struct{}{}
 		ps.cfg.Spawner.GoIn(&wg, func() {
 			defer func() { <-free }()
-			f(m)
+			f(i)
 			returned.Add(1)
 		})
 	}
 	wg.Wait()
-	if returned.Load() < int64(len(members)) {
+	if returned.Load() < int64(n) {
 		panic(ps.cfg.Spawner.Err())
 	}
 }
@@ -119,15 +117,4 @@ func HasGivenUpCluster(err error) bool {
 // of another cluster accept it.
 func (ps *Peers) DialAsOutsider(ctx context.Context, addr string) (net.Conn, wire.Welcome, error) {
 	return ps.host.DialAsOutsider(ctx, addr)
-}
-
-// Visit opens and closes a stream to addr. A zero target accepts any server there. connected
-// reports whether the machine has accepted the connection, also if the handshake has then failed.
-func (ps *Peers) Visit(ctx context.Context, addr string, target wire.UUID) (w wire.Welcome, connected bool, err error) {
-	var a attempt
-	conn, w, err := ps.Dial(withAttempt(ctx, &a), addr, wire.KindCall, target)
-	if err == nil {
-		conn.Close()
-	}
-	return w, a.accepted.Load(), err
 }

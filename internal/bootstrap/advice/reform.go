@@ -16,6 +16,8 @@ func ReformRefused(r rules.ReformRefusal, voters rules.VoterCount) error {
 	switch r.Kind {
 	case rules.VotersCanElect:
 		return fmt.Errorf("%d of %d voters answer: they elect a leader by themselves if they reach each other", voters.Running, voters.All)
+	case rules.LeaderAnswers:
+		return errors.New("the cluster has a leader among other voters, so nothing is to be repaired")
 	case rules.NamedButRunning:
 		return fmt.Errorf("%q has not stopped: it answers at %s", r.Running.Name, r.Running.Addr)
 	case rules.SilentButUnnamed:

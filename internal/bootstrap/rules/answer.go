@@ -2,12 +2,31 @@ package rules
 
 import "github.com/godistlock/distlock/internal/wire"
 
+// Target is where a probe goes.
+type Target struct {
+	Addr   string    // "" if it is not known
+	Server wire.UUID // unless it is zero, only this server accepts
+}
+
 // Answer is the result of a probe. It says who is at an address.
 type Answer struct {
+	Addr    string
 	Outcome Outcome
 	Welcome wire.Welcome // zero unless Replied is true
 	Direct  bool         // a refusal shows that no NAT or proxy lies before the process
 	Detail  string       // why the process has refused, for an operator
+
+	// Each of these is zero unless the probe has asked for it, and the Outcome is Accepted.
+	Leader    wire.LeaderReply
+	Statement Statement
+}
+
+// Statement is what a process says about itself to a candidate for a takeover.
+type Statement struct {
+	Server  wire.UUID
+	Cluster wire.UUID
+	Proof   wire.Proof // zero if it runs an earlier release
+	Runs    bool       // its cluster has a leader, or it could lead that cluster with a lease
 }
 
 // Outcome says how a probe has ended.
@@ -57,3 +76,23 @@ func (a Answer) Process() wire.Welcome {
 
 // ReportsEnd reports whether the process says that the cluster of the caller has ended.
 func (a Answer) ReportsEnd() bool { return a.Welcome.Refusal == wire.RefusedClusterEnded }
+
+// LeadsOpenCluster reports whether the process leads a cluster that has opened and not ended.
+func (a Answer) LeadsOpenCluster() bool { return a.Leader.Leads && a.Leader.Open && !a.Leader.Ended }
+
+// Referral returns the address of the leader that a follower names, or "". That may be out of date,
+// so only the leader's own answer counts.
+func (a Answer) Referral() string {
+	if a.Leader.Leads {
+		return ""
+	}
+	return a.Leader.Addr
+}
+
+// IsFrom reports whether this instance has replied, even with a refusal.
+func (a Answer) IsFrom(instance wire.UUID) bool { return a.Replied() && a.Welcome.Instance == instance }
+
+// ShowsDuplicate reports whether another instance than own acts as server.
+func (a Answer) ShowsDuplicate(server, own wire.UUID) bool {
+	return a.Outcome == Accepted && a.Welcome.Server == server && a.Welcome.Instance != own
+}

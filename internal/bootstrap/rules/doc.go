@@ -5,7 +5,7 @@
 // The member decides whether its cluster has ended:
 //
 //   - member.go has its states, and says when it probes the voters.
-//   - survey.go judges the answers of the voters.
+//   - liveness.go judges the answer of one server, and survey.go those of all members.
 //   - reform.go checks an operator's claim that members have stopped.
 //
 // The leader decides whether its cluster may grant locks:

@@ -26,6 +26,12 @@ type Summary struct {
 	wire.Peer
 }
 
+// OtherLeader returns the cluster and the leader in a, if that leads another open cluster than own.
+func OtherLeader(a Answer, own wire.UUID) (_ Summary, found bool) {
+	other := Summary{Cluster: a.Leader.Cluster, Leader: a.Leader.Leader, Peer: wire.Peer{Name: a.Welcome.Name, Addr: a.Addr}}
+	return other, a.LeadsOpenCluster() && other.Cluster != own
+}
+
 // EndsFor reports whether the cluster of s ends when it meets that of o. At most one of the two
 // does. Both go on if they may be two services with one Group, which have met at a reused address.
 func (s Summary) EndsFor(o Summary) bool {

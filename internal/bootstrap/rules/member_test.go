@@ -1,7 +1,6 @@
 package rules
 
 import (
-	"reflect"
 	"testing"
 
 	"github.com/godistlock/distlock/internal/wire"
@@ -96,56 +95,6 @@ func TestCheckReport(t *testing.T) {
 	} {
 		if got := c.v.CheckReport(c.fromMember, c.inUse); got != c.want {
 			t.Errorf("%s: got %d, want %d", c.name, got, c.want)
-		}
-	}
-}
-
-func TestSurveyNext(t *testing.T) {
-	for s, want := range map[Survey]SurveyStep{
-		{}:                                 EndWithAllOthers,
-		{VotersRun: true}:                  KeepCluster,
-		{Unproven: 1}:                      AskForGoodbyes,
-		{Durable: true}:                    KeepCluster,
-		{Durable: true, Unproven: 1}:       KeepCluster,
-		{Durable: true, EndReported: true}: BelieveEnd,
-	} {
-		if got := s.Next(); got != want {
-			t.Errorf("%+v: got %d, want %d", s, got, want)
-		}
-	}
-	one := VoterCount{All: 3, Running: 1}
-	if !one.LeavesRecoveryToVoters(false) || one.LeavesRecoveryToVoters(true) || !(VoterCount{}).LeavesRecoveryToVoters(true) {
-		t.Error("only a client that reaches a voter, or a process that knows none, leaves the recovery to others")
-	}
-}
-
-func TestReformCheck(t *testing.T) {
-	a := wire.Peer{Name: "a", Addr: "host"}
-	for _, c := range []struct {
-		name   string
-		reform Reform
-		want   ReformRefusal
-	}{
-		{"no names", Reform{Unproven: []string{"b", "c"}}, ReformRefusal{}},
-		{"all names", Reform{Gone: []string{"b", "c"}, Unproven: []string{"b", "c"}}, ReformRefusal{}},
-		{"a majority runs", Reform{VotersRun: true}, ReformRefusal{Kind: VotersCanElect}},
-		{"a name is missing", Reform{Gone: []string{"b"}, Unproven: []string{"b", "c"}}, ReformRefusal{Kind: SilentButUnnamed, Silent: []string{"c"}}},
-		{"it answers (REFORM_FOR_RUNNING)", Reform{Gone: []string{"a"}, Running: []wire.Peer{a}}, ReformRefusal{Kind: NamedButRunning, Running: a}},
-		{"it has restarted empty", Reform{Gone: []string{"a"}, Running: []wire.Peer{a}, Replaced: []string{"a"}}, ReformRefusal{}},
-	} {
-		if got := c.reform.Check(); !reflect.DeepEqual(got, c.want) {
-			t.Errorf("%s: got %+v, want %+v", c.name, got, c.want)
-		}
-	}
-	for u, want := range map[UnnamedAddresses]bool{
-		{Silent: 1, Voters: 3}:                         false,
-		{Silent: 1, Voters: 1}:                         true,
-		{Silent: 2, Voters: 3}:                         true,
-		{Silent: 2, Unplaced: 1, Voters: 3}:            false,
-		{Silent: 2, Unplaced: 1, Closed: 1, Voters: 3}: true,
-	} {
-		if u.MayHideCluster() != want {
-			t.Errorf("%+v: got %t", u, !want)
 		}
 	}
 }

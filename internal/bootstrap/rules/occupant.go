@@ -1,5 +1,11 @@
 package rules
 
+import (
+	"slices"
+
+	"github.com/godistlock/distlock/internal/wire"
+)
+
 // A process dials addresses at which its group has run: from its memory, its DataDir and the record
 // of the witness. But a platform gives a free address to any service, also to a copy of this one
 // with the same Group and secret. So an old address says where to look, and never who belongs.
@@ -54,4 +60,26 @@ func (o Occupant) hasRestartedInPlace() bool {
 		return o.RecordedName
 	}
 	return o.RememberedName && !o.HasCluster
+}
+
+// Relations has the Relation to each process that has identified itself, by its address.
+type Relations map[string]Relation
+
+// Relevant returns those answers to an inquiry whose Statement counts. A process without a cluster
+// always does, because it forbids nothing, and may have a proof of death.
+func (r Relations) Relevant(answers []Answer) []Answer {
+	return slices.DeleteFunc(slices.Clone(answers), func(a Answer) bool {
+		isOtherService := r[a.Addr] == Unrelated && !a.Welcome.Cluster.IsZero()
+		return a.Outcome != Accepted || isOtherService
+	})
+}
+
+// Successor returns a process of this service that may hold locks in another cluster than ended.
+func (r Relations) Successor(answers []Answer, ended wire.UUID) (name string, found bool) {
+	for _, a := range answers {
+		if p := a.Process(); p.HeldFor > 0 && p.Cluster != ended && r[a.Addr] != Unrelated {
+			return p.Name, true
+		}
+	}
+	return "", false
 }

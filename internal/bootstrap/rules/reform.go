@@ -33,16 +33,6 @@ func (m Member) PlanReform() ReformPlan {
 	return ConfirmAddresses
 }
 
-// Reform holds an operator's claim, and what the probes of the members have shown.
-type Reform struct {
-	Gone []string // the names that the operator gives; none stands for all silent members
-
-	VotersRun bool
-	Running   []wire.Peer // members that answer
-	Unproven  []string    // silent members that may have a vote
-	Replaced  []string    // voters at whose address another server with their name answers
-}
-
 // ReformRefusal says why Reform changes nothing. It is zero if Reform may go on.
 type ReformRefusal struct {
 	Kind    RefusalKind
@@ -57,34 +47,46 @@ type RefusalKind uint8
 const (
 	NoRefusal        RefusalKind = iota
 	VotersCanElect               // a majority of the voters answers
+	LeaderAnswers                // see Survey.FindsLeader
 	NamedButRunning              // a member that the operator has named answers
 	SilentButUnnamed             // the operator has named some silent members, but not all
 )
 
-// Check decides whether r may end the cluster (giveup.Reformed).
-func (r Reform) Check() ReformRefusal {
-	if r.VotersRun {
+// CheckReform decides whether Reform may end the cluster (giveup.Reformed). gone has the names that
+// the operator gives; none stands for all silent members.
+func (s Survey) CheckReform(gone []string) ReformRefusal {
+	switch {
+	case s.VotersRun():
 		return ReformRefusal{Kind: VotersCanElect}
+	case s.FindsLeader():
+		return ReformRefusal{Kind: LeaderAnswers}
 	}
-	for _, p := range r.Running {
-		// The name may also stand for a stopped voter, because a voter that has lost its data can run
-		// again under its old name.
-		hasStoppedNamesake := slices.Contains(r.Unproven, p.Name) || slices.Contains(r.Replaced, p.Name)
-		if slices.Contains(r.Gone, p.Name) && !hasStoppedNamesake {
-			return ReformRefusal{Kind: NamedButRunning, Running: p}
+	// The name of a process that answers may also stand for a stopped voter, because a voter that has
+	// lost its data can run again under its old name.
+	stopped := NamesOf(s.Unproven(), Having(Replaced, s.Voters))
+	for _, p := range s.Running() {
+		if slices.Contains(gone, p.Name) && !slices.Contains(stopped, p.Name) {
+			return ReformRefusal{Kind: NamedButRunning, Running: wire.Peer{Name: p.Name, Addr: p.Answer.Addr}}
 		}
 	}
-	unnamed := slices.DeleteFunc(slices.Clone(r.Unproven), func(name string) bool { return slices.Contains(r.Gone, name) })
-	if len(r.Gone) > 0 && len(unnamed) > 0 {
+	unnamed := slices.DeleteFunc(NamesOf(s.Unproven()), func(name string) bool { return slices.Contains(gone, name) })
+	if len(gone) > 0 && len(unnamed) > 0 {
 		return ReformRefusal{Kind: SilentButUnnamed, Silent: unnamed}
 	}
 	return ReformRefusal{}
 }
 
-// UnnamedAddresses counts the listed addresses that the operator has not named in Reform.
+// NamesOf returns the names of all.
+func NamesOf(all ...[]Probed) (names []string) {
+	for _, p := range slices.Concat(all...) {
+		names = append(names, p.Name)
+	}
+	return names
+}
+
+// UnnamedAddresses has the listed addresses that the operator has not named in Reform.
 type UnnamedAddresses struct {
-	Silent   int // no process identifies itself there
-	Closed   int // nothing listens there
+	Answers  []Answer
 	Unplaced int // names of the operator whose addresses are not known
 	Voters   int // Config.Voters
 }
@@ -92,8 +94,17 @@ type UnnamedAddresses struct {
 // MayHideCluster reports whether the silent addresses can be the majority of another cluster. Each
 // unplaced name may stand for any one address. The closed addresses use such names up first,
 // because the operator most likely means those.
-func (u UnnamedAddresses) MayHideCluster() bool {
-	explained := max(0, u.Unplaced-u.Closed)
+func (u UnnamedAddresses) MayHideCluster() (silent []string, mayHide bool) {
+	closed := 0
+	for _, a := range u.Answers {
+		switch {
+		case a.Outcome == NothingListens:
+			closed++
+		case !a.Identified():
+			silent = append(silent, a.Addr)
+		}
+	}
+	explained := max(0, u.Unplaced-closed)
 	smallestMajority := min(2, u.Voters)
-	return u.Silent-explained >= smallestMajority
+	return silent, len(silent)-explained >= smallestMajority
 }

@@ -31,6 +31,29 @@ type Sighting struct {
 	HasLeader bool
 }
 
+// KnowALeader returns the addresses in answers whose Raft has a leader.
+func KnowALeader(answers []Answer) (addrs []string) {
+	for _, a := range answers {
+		if !a.Leader.Leader.IsZero() {
+			addrs = append(addrs, a.Addr)
+		}
+	}
+	return addrs
+}
+
+// Sightings combines answers with the statements of those that KnowALeader. A statement can deny
+// the leader, because Raft also elects leaders that have no lease, and those serve nobody.
+func Sightings(answers, statements []Answer) (all []Sighting) {
+	hasLeader := make(map[string]bool)
+	for _, a := range statements {
+		hasLeader[a.Addr] = a.Outcome != Accepted || a.Statement.Runs
+	}
+	for _, a := range answers {
+		all = append(all, Sighting{Addr: a.Addr, Answer: a, HasLeader: hasLeader[a.Addr]})
+	}
+	return all
+}
+
 // Startup is a snapshot of a process that has never been ready.
 type Startup struct {
 	HasLeader bool

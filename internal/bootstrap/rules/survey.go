@@ -1,106 +1,106 @@
 package rules
 
-import "github.com/godistlock/distlock/internal/wire"
+import (
+	"slices"
 
-// Liveness is what a probe proves about a server of a cluster.
-type Liveness uint8
-
-// The kinds of liveness.
-const (
-	Unproven Liveness = iota // it does not answer, so it may be dead or behind a partition
-	Running                  // it runs, and still belongs to the cluster
-	Gone                     // it has stopped, or has given up the cluster
-	Replaced                 // it is gone, and another server with its name answers at its address
+	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Server is a server of a cluster that is probed.
-type Server struct {
-	ID          wire.UUID
-	Name        string
-	SaidGoodbye bool
+// Probed is a server, and the answer at its address.
+type Probed struct {
+	Server
+	Answer Answer
 }
 
-// Judge returns what a, the answer at the address of s, proves about s.
-//
-// If another server with the same name answers, s has stopped or has taken a new server ID, because
-// two processes cannot have one port. That does not hold behind a NAT or a proxy, where one address
-// may lead to several processes; mapped reports that case. A goodbye counts only if s does not
-// answer, because another process may have reported it by mistake.
-func (s Server) Judge(a Answer) (l Liveness, mapped bool) {
-	sameServer := a.Replied() && a.Welcome.Server == s.ID
-	sameName := a.Outcome == Declined && a.Welcome.Name == s.Name
-	switch {
-	case a.Outcome == Accepted, sameServer && !a.ReportsEnd():
-		return Running, false
-	case sameServer:
-		return Gone, false
-	case sameName && a.Direct:
-		return Replaced, false
-	case s.SaidGoodbye:
-		return Gone, sameName
-	}
-	return Unproven, sameName
+// Having returns those of all whose answers prove l.
+func Having(l Liveness, all ...[]Probed) []Probed {
+	return slices.DeleteFunc(slices.Concat(all...), func(p Probed) bool {
+		liveness, _ := p.Judge(p.Answer)
+		return liveness != l
+	})
 }
 
-// VoterCount sums up the probes of the voters of a cluster.
-type VoterCount struct {
-	All      int  // 0 if no voter is known
-	Running  int  // including this process, if it votes
-	Unproven int  // voters that do not answer, and may still run
-	Durable  bool // at least one voter has a DataDir
-}
-
-func (v VoterCount) majority() int { return v.All/2 + 1 }
-
-// MajorityRuns reports whether a majority of the voters still runs in the cluster.
-func (v VoterCount) MajorityRuns() bool { return v.Running >= v.majority() }
-
-// MajorityGone reports whether the cluster lacks a majority even if all silent voters run.
-func (v VoterCount) MajorityGone() bool { return v.Running+v.Unproven < v.majority() }
-
-// MayStillGrant reports whether the cluster is durable and may still grant locks, whatever another
-// cluster claims. inUse says that a member has had a leader within the last SessionTTL. The claim
-// may be wrong then, because an operator may have called Reform in a minority partition.
-func (v VoterCount) MayStillGrant(inUse bool) bool { return v.Durable && !v.MajorityGone() && inUse }
-
-// LeavesRecoveryToVoters reports whether a process that is not doing a Reform stops its survey. A
-// client stops if a voter answers, because the voters know better who votes.
-func (v VoterCount) LeavesRecoveryToVoters(runsRaft bool) bool {
-	return v.All == 0 || v.Running > 0 && !runsRaft
-}
-
-// Objection says why a member does not believe that its cluster has ended.
-type Objection uint8
-
-// The objections.
-const (
-	NoObjection     Objection = iota
-	MajorityAnswers           // most voters answer this process
-	LocksMayBeHeld            // see MayStillGrant
-)
-
-// CheckReport decides whether a member believes another process that says that their cluster has
-// ended (giveup.EndReported). v comes from the member's own probes, so that one mistaken process
-// cannot end a cluster. fromMember says that the reporter still belongs to the cluster, as it does
-// during Reform.
-func (v VoterCount) CheckReport(fromMember, inUse bool) Objection {
-	switch {
-	case v.MajorityRuns():
-		return MajorityAnswers
-	case !fromMember && v.MayStillGrant(inUse):
-		return LocksMayBeHeld
-	}
-	return NoObjection
-}
-
-// Survey sums up the probes of all members of a cluster that has no leader.
+// Survey has all that a process has heard from the members of its cluster, which has no leader.
+// A whole fleet may be asking, so each list is filled only if the ones before it leave a need.
 type Survey struct {
-	// VotersRun says that a majority of the voters answers, or that this process leaves the recovery
-	// to the voters.
-	VotersRun   bool
-	EndReported bool // a process says that the cluster has ended, and that is believable
-	Durable     bool // the voters keep their logs
-	Unproven    int  // silent members that vote, or may have got a vote behind a partition
+	Cluster   wire.UUID
+	ForReform bool // an operator wants to end the cluster, so all members are asked
+
+	RunsRaft, Votes, HasDataDir bool // this process
+	Witnessed                   bool // the cluster has committed the witness
+	InUse                       bool // a member has had a leader within the last SessionTTL
+
+	Voters  []Probed // without this process
+	Others  []Probed // the other members; see NeedsOthers
+	Foreign []Probed // members of other clusters, which may know of the end
+	// Replacements has the processes in the places of Replaced voters, and the leaders that they name.
+	Replacements []Answer
+}
+
+// Count sums up the voters.
+func (s Survey) Count() VoterCount {
+	count := VoterCount{All: len(s.Voters), Running: len(Having(Running, s.Voters)), Unproven: len(Having(Unproven, s.Voters))}
+	count.Durable = s.RunsRaft && s.HasDataDir || slices.ContainsFunc(s.Voters, func(p Probed) bool { return p.Durable })
+	if s.Votes {
+		count.All++
+		count.Running++
+	}
+	return count
+}
+
+// VotersRun reports whether a majority of the voters answers, or this process leaves the recovery
+// to the voters.
+func (s Survey) VotersRun() bool {
+	count := s.Count()
+	return count.MajorityRuns() || !s.ForReform && count.LeavesRecoveryToVoters(s.RunsRaft)
+}
+
+// EndReported reports whether a process says that the cluster has ended, and that is believable.
+func (s Survey) EndReported() bool {
+	isReported := slices.ContainsFunc(slices.Concat(s.Voters, s.Others, s.Foreign), func(p Probed) bool { return p.Answer.ReportsEnd() })
+	return isReported && s.Count().CheckReport(false, s.InUse) == NoObjection
+}
+
+// NeedsOthers reports whether the answers so far leave the fate of the cluster open.
+func (s Survey) NeedsOthers() bool { return !s.VotersRun() && !s.EndReported() }
+
+// NeedsAllOthers reports whether s may end the cluster. Otherwise a few others are enough, which
+// may know more.
+func (s Survey) NeedsAllOthers() bool { return s.ForReform || s.Count().MajorityGone() }
+
+// NeedsReplacements reports whether only a leader would still keep the cluster from ending.
+func (s Survey) NeedsReplacements() bool { return s.ForReform || s.Next() == EndWithAllOthers }
+
+// Running returns the members that answer and still belong to the cluster.
+func (s Survey) Running() []Probed { return Having(Running, s.Voters, s.Others) }
+
+// Candidates returns the silent members that may have got a vote behind a partition. The others
+// can only hold locks, and the next grace period outlasts those. With a witness none counts,
+// because the record keeps a next cluster from granting beside this one.
+func (s Survey) Candidates() []Probed {
+	return slices.DeleteFunc(Having(Unproven, s.Others), func(p Probed) bool {
+		mayHaveVote := p.MayVote && (p.Alive || p.Standby)
+		return s.Witnessed || !mayHaveVote
+	})
+}
+
+// Unproven returns the silent members that may have a majority on the other side of a partition.
+func (s Survey) Unproven() []Probed { return append(Having(Unproven, s.Voters), s.Candidates()...) }
+
+// FindsLeader reports whether the cluster goes on with other voters. They have all restarted, one
+// at a time, while this process was cut off.
+func (s Survey) FindsLeader() bool {
+	return slices.ContainsFunc(s.Replacements, func(a Answer) bool { return a.Leader.Leads && a.Welcome.Cluster == s.Cluster })
+}
+
+// Referrals returns the addresses at which the Replacements presume the leader of the cluster.
+func (s Survey) Referrals() (addrs []string) {
+	for _, a := range s.Replacements {
+		if a.Welcome.Cluster == s.Cluster {
+			addrs = append(addrs, a.Referral())
+		}
+	}
+	return addrs
 }
 
 // SurveyStep is what a member does after a Survey.
@@ -117,14 +117,14 @@ const (
 // Next returns the step that follows s.
 func (s Survey) Next() SurveyStep {
 	switch {
-	case s.EndReported:
+	case s.EndReported():
 		return BelieveEnd
-	case s.Durable: // the voters can return with their logs, so only an operator can declare them gone
+	case s.Count().Durable: // only an operator can know that the voters never return with their logs
 		return KeepCluster
-	case s.Unproven > 0: // a silent member may have a majority on the other side of a partition
+	case s.VotersRun(), s.FindsLeader():
+		return KeepCluster
+	case len(s.Unproven()) > 0:
 		return AskForGoodbyes
-	case s.VotersRun:
-		return KeepCluster
 	}
 	return EndWithAllOthers
 }

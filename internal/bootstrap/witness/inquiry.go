@@ -3,6 +3,7 @@ package witness
 import (
 	"slices"
 
+	"github.com/godistlock/distlock/internal/bootstrap/rules"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -13,37 +14,31 @@ import (
 // an earlier use.
 //
 // The wait of W protects the leases, and only the servers in a Complete record can lead with one.
-// So no wait is needed if all of these are gone. A name and an address do not prove that, because
-// two networks can have the same ones. The kernel does: see wire.Proof.
-
-// Answer is what a process says about itself to a candidate.
-type Answer struct {
-	Server  wire.UUID
-	Cluster wire.UUID
-	Proof   wire.Proof // zero if it runs an earlier release
-	Runs    bool       // its cluster has a leader, or it could lead that cluster with a lease
-}
+// So no wait is needed if all of these are gone. Only a mark or the kernel proves that: see "Proofs
+// of death" in docs/contributing/architecture.md.
 
 // disproves reports whether a shows that s can never lead again. Either the process of s has died,
 // or it has given up its cluster, and has taken another server ID. a must be younger than the read
 // that has shown s, because otherwise s might be the later of the two IDs.
-func (a Answer) disproves(s Server) bool { return a.Server != s.ID && a.Proof.ProvesDead(s.Proof) }
+func disproves(a rules.Statement, s Server) bool {
+	return a.Server != s.ID && a.Proof.ProvesDead(s.Proof)
+}
 
 // Disproved returns the servers of r that answers show to be gone.
-func (r Record) Disproved(answers []Answer) (gone []wire.UUID) {
+func (r Record) Disproved(answers []rules.Statement) (gone []wire.UUID) {
 	for _, s := range r.Servers {
-		if slices.ContainsFunc(answers, func(a Answer) bool { return a.disproves(s) }) {
+		if slices.ContainsFunc(answers, func(a rules.Statement) bool { return disproves(a, s) }) {
 			gone = append(gone, s.ID)
 		}
 	}
 	return gone
 }
 
-// Answer returns what the process says to a candidate.
-func (f Facts) Answer(hasLease bool) Answer {
+// Statement returns what the process says to a candidate.
+func (f Facts) Statement(hasLease bool) rules.Statement {
 	couldLead := f.MayLead && hasLease
 	runs := f.Open && (f.hasLeader() || couldLead)
-	return Answer{Server: f.Settings.Server.ID, Cluster: f.Cluster, Proof: f.Settings.Server.Proof, Runs: runs}
+	return rules.Statement{Server: f.Settings.Server.ID, Cluster: f.Cluster, Proof: f.Settings.Server.Proof, Runs: runs}
 }
 
 // MustInquire reports whether the process asks the others now. It has just read the record.
@@ -57,11 +52,11 @@ func (f Facts) MustInquire() bool {
 // disprovesOne reports whether the process itself is a part of a proof of death. Only such a
 // process looks for the rest, because a fleet can be large.
 func (f Facts) disprovesOne() bool {
-	return f.Seen.Complete && slices.ContainsFunc(f.Seen.Servers, f.Answer(false).disproves)
+	return f.Seen.Complete && len(f.Seen.Disproved([]rules.Statement{f.Statement(false)})) > 0
 }
 
 // MayTakeOver reports whether the process takes over, after an inquiry that has got these answers.
-func (f Facts) MayTakeOver(answers []Answer) bool {
+func (f Facts) MayTakeOver(answers []rules.Statement) bool {
 	if f.veto() != NoVeto || slices.ContainsFunc(answers, f.forbids) {
 		return false
 	}
@@ -70,14 +65,14 @@ func (f Facts) MayTakeOver(answers []Answer) bool {
 
 // forbids reports whether a comes from a cluster that must not be replaced. The last processes of a
 // cluster that has ended may still have their lease.
-func (f Facts) forbids(a Answer) bool {
+func (f Facts) forbids(a rules.Statement) bool {
 	hasEnded := f.Seen.HasEnded() && a.Cluster == f.Seen.Cluster
 	return a.Runs && !hasEnded
 }
 
 // allGone reports whether answers prove that no server of the recorded cluster can lead again. A
 // stranger waits nevertheless.
-func (f Facts) allGone(answers []Answer) bool {
+func (f Facts) allGone(answers []rules.Statement) bool {
 	disproved := f.Seen.Disproved(answers)
 	mayLead := func(s Server) bool { return !s.Left && !slices.Contains(disproved, s.ID) }
 	hasWaited := !f.Seen.UnchangedSince.Add(f.strangersWait()).After(f.Now)

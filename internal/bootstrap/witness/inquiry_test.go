@@ -3,12 +3,13 @@ package witness
 import (
 	"testing"
 
+	"github.com/godistlock/distlock/internal/bootstrap/rules"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
 // restarted returns the answer of a process that has started in the place of the nth server.
-func restarted(n byte) Answer {
-	a := Answer{Server: wire.UUID{8, n}, Proof: server(n).Proof}
+func restarted(n byte) rules.Statement {
+	a := rules.Statement{Server: wire.UUID{8, n}, Proof: server(n).Proof}
 	a.Proof.Started++
 	return a
 }
@@ -22,32 +23,32 @@ func restartedInPlace(f *Facts) {
 func TestInquiry(t *testing.T) {
 	early := func(more ...change) Facts { return voter(append([]change{free, fresh, restartedInPlace}, more...)...) }
 	left := func(n int) change { return func(f *Facts) { f.Seen.Servers[n].Left = true } }
-	gaveUp := Answer{Server: wire.UUID{7}, Proof: server(2).Proof}
-	stillMember := Answer{Server: server(2).ID, Proof: server(2).Proof}
-	elsewhere := Answer{Server: wire.UUID{7}, Proof: wire.Proof{Boot: "another network", NetNS: "net", Bound: ":1", Started: 6}}
-	both := []Answer{restarted(1), restarted(2)}
+	gaveUp := rules.Statement{Server: wire.UUID{7}, Proof: server(2).Proof}
+	stillMember := rules.Statement{Server: server(2).ID, Proof: server(2).Proof}
+	elsewhere := rules.Statement{Server: wire.UUID{7}, Proof: wire.Proof{Boot: "another network", NetNS: "net", Bound: ":1", Started: 6}}
+	both := []rules.Statement{restarted(1), restarted(2)}
 	for _, c := range []struct {
 		name            string
 		facts           Facts
-		answers         []Answer
+		answers         []rules.Statement
 		asks, takesOver bool
 	}{
 		{"all have restarted in place", early(), both, true, true},
-		{"the survivor has given up", early(), []Answer{restarted(1), gaveUp}, true, true},
+		{"the survivor has given up", early(), []rules.Statement{restarted(1), gaveUp}, true, true},
 		{"the other one has left", early(left(1)), both[:1], true, true},
 		{"all have left", early(left(0), left(1), func(f *Facts) { f.Settings.Server = server(3) }), nil, true, true},
-		{"the survivor has not given up", early(), []Answer{restarted(1), stillMember}, true, false},
+		{"the survivor has not given up", early(), []rules.Statement{restarted(1), stillMember}, true, false},
 		{"one is silent", early(), both[:1], true, false},
-		{"an address proves nothing", early(), []Answer{restarted(1), elsewhere}, true, false},
-		{"a server without a proof", early(func(f *Facts) { f.Seen.Servers[1].Proof = wire.Proof{} }), append(both[:1:1], Answer{}), true, false},
+		{"an address proves nothing", early(), []rules.Statement{restarted(1), elsewhere}, true, false},
+		{"a server without a proof", early(func(f *Facts) { f.Seen.Servers[1].Proof = wire.Proof{} }), append(both[:1:1], rules.Statement{}), true, false},
 		{"the list is not complete", early(func(f *Facts) { f.Seen.Complete = false }), both, false, false},
 		{"the record was deleted", early(func(f *Facts) { f.Seen.Version = "" }), both, true, false},
 		{"a stranger waits", early(stranger), both, true, false},
 		{"a process that proves nothing does not ask", early(func(f *Facts) { f.Settings.Server = server(3) }), nil, false, false},
 		{"a proof lifts no veto", early(noVote), both, false, false},
-		{"a running cluster answers", voter(), []Answer{{Cluster: other, Runs: true}}, true, false},
-		{"also against a proof", early(), append(both[:2:2], Answer{Cluster: own, Runs: true}), true, false},
-		{"it has ended", voter(ended), []Answer{{Cluster: own, Runs: true}}, true, true},
+		{"a running cluster answers", voter(), []rules.Statement{{Cluster: other, Runs: true}}, true, false},
+		{"also against a proof", early(), append(both[:2:2], rules.Statement{Cluster: own, Runs: true}), true, false},
+		{"it has ended", voter(ended), []rules.Statement{{Cluster: own, Runs: true}}, true, true},
 	} {
 		if f := c.facts; f.MustInquire() != c.asks || f.MayTakeOver(c.answers) != c.takesOver {
 			t.Errorf("%s: it asks %t, and takes over %t", c.name, f.MustInquire(), f.MayTakeOver(c.answers))
@@ -57,11 +58,11 @@ func TestInquiry(t *testing.T) {
 
 func TestWhoSaysThatItsClusterRuns(t *testing.T) {
 	for name, holds := range map[string]bool{
-		"a process with a leader":         voter(client, led).Answer(false).Runs,
-		"a voter with a lease":            voter().Answer(true).Runs,
-		"not without one":                 !voter().Answer(false).Runs,
-		"not a client, which cannot lead": !voter(client).Answer(true).Runs,
-		"not a process without a cluster": !voter(free, led).Answer(true).Runs,
+		"a process with a leader":         voter(client, led).Statement(false).Runs,
+		"a voter with a lease":            voter().Statement(true).Runs,
+		"not without one":                 !voter().Statement(false).Runs,
+		"not a client, which cannot lead": !voter(client).Statement(true).Runs,
+		"not a process without a cluster": !voter(free, led).Statement(true).Runs,
 	} {
 		if !holds {
 			t.Errorf("does not hold: %s", name)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/bootstrap"
 	"github.com/godistlock/distlock/internal/bootstrap/advice"
 	"github.com/godistlock/distlock/internal/bootstrap/rules"
 	"github.com/godistlock/distlock/internal/gossip"
@@ -182,14 +183,12 @@ func targetOf(m gossip.Member) target { return target{m.Addr, m.Server} }
 func (b *Backend) probe(ctx context.Context, members []gossip.Member) map[target]bool {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	var mu sync.Mutex // guards answering
+	answers := b.bootstrap.Prober.Ask(ctx, bootstrap.Question{Limit: probeTimeout}, bootstrap.TargetsOf(members...)...)
 	answering := make(map[target]bool)
-	b.peers.ForEach(members, func(m gossip.Member) {
-		if a := b.bootstrap.Prober.Probe(ctx, m.Addr, m.Server); a.Outcome == rules.Accepted {
-			mu.Lock()
-			defer mu.Unlock()
+	for i, m := range members {
+		if answers[i].Outcome == rules.Accepted {
 			answering[targetOf(m)] = true
 		}
-	})
+	}
 	return answering
 }

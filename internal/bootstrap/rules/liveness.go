@@ -1,0 +1,97 @@
+package rules
+
+import "github.com/godistlock/distlock/internal/wire"
+
+// Liveness is what a probe proves about a server of a cluster.
+type Liveness uint8
+
+// The kinds of liveness.
+const (
+	Unproven Liveness = iota // it does not answer, so it may be dead or behind a partition
+	Running                  // it runs, and still belongs to the cluster
+	Gone                     // it has stopped, or has given up the cluster
+	Replaced                 // it is gone, and another server with its name answers at its address
+)
+
+// Server is a server of a cluster that is probed.
+type Server struct {
+	ID          wire.UUID
+	Name        string
+	SaidGoodbye bool
+
+	// Gossip says these.
+	Alive, MayVote, Standby, Durable bool
+}
+
+// Judge returns what a, the answer at the address of s, proves about s.
+//
+// If another server with the same name answers, s has stopped or has taken a new server ID, because
+// two processes cannot have one port. That does not hold behind a NAT or a proxy, where one address
+// may lead to several processes; mapped reports that case. A goodbye counts only if s does not
+// answer, because another process may have reported it by mistake.
+func (s Server) Judge(a Answer) (l Liveness, mapped bool) {
+	sameServer := a.Replied() && a.Welcome.Server == s.ID
+	sameName := a.Outcome == Declined && a.Welcome.Name == s.Name
+	switch {
+	case a.Outcome == Accepted, sameServer && !a.ReportsEnd():
+		return Running, false
+	case sameServer:
+		return Gone, false
+	case sameName && a.Direct:
+		return Replaced, false
+	case s.SaidGoodbye:
+		return Gone, sameName
+	}
+	return Unproven, sameName
+}
+
+// VoterCount sums up the probes of the voters of a cluster.
+type VoterCount struct {
+	All      int  // 0 if no voter is known
+	Running  int  // including this process, if it votes
+	Unproven int  // voters that do not answer, and may still run
+	Durable  bool // at least one voter has a DataDir
+}
+
+func (v VoterCount) majority() int { return v.All/2 + 1 }
+
+// MajorityRuns reports whether a majority of the voters still runs in the cluster.
+func (v VoterCount) MajorityRuns() bool { return v.Running >= v.majority() }
+
+// MajorityGone reports whether the cluster lacks a majority even if all silent voters run.
+func (v VoterCount) MajorityGone() bool { return v.Running+v.Unproven < v.majority() }
+
+// MayStillGrant reports whether the cluster is durable and may still grant locks, whatever another
+// cluster claims. inUse says that a member has had a leader within the last SessionTTL. The claim
+// may be wrong then, because an operator may have called Reform in a minority partition.
+func (v VoterCount) MayStillGrant(inUse bool) bool { return v.Durable && !v.MajorityGone() && inUse }
+
+// LeavesRecoveryToVoters reports whether a process that is not doing a Reform stops its survey. A
+// client stops if a voter answers, because the voters know better who votes.
+func (v VoterCount) LeavesRecoveryToVoters(runsRaft bool) bool {
+	return v.All == 0 || v.Running > 0 && !runsRaft
+}
+
+// Objection says why a member does not believe that its cluster has ended.
+type Objection uint8
+
+// The objections.
+const (
+	NoObjection     Objection = iota
+	MajorityAnswers           // most voters answer this process
+	LocksMayBeHeld            // see MayStillGrant
+)
+
+// CheckReport decides whether a member believes another process that says that their cluster has
+// ended (giveup.EndReported). v comes from the member's own probes, so that one mistaken process
+// cannot end a cluster. fromMember says that the reporter still belongs to the cluster, as it does
+// during Reform.
+func (v VoterCount) CheckReport(fromMember, inUse bool) Objection {
+	switch {
+	case v.MajorityRuns():
+		return MajorityAnswers
+	case !fromMember && v.MayStillGrant(inUse):
+		return LocksMayBeHeld
+	}
+	return NoObjection
+}

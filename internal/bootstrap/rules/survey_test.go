@@ -1,0 +1,115 @@
+package rules
+
+import (
+	"reflect"
+	"testing"
+
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+func silentServer(name string) Probed {
+	return Probed{Server{ID: peer, Name: name, Alive: true, MayVote: true}, Answer{Addr: "host", Outcome: TimedOut}}
+}
+
+func runningServer(name string) Probed {
+	p := silentServer(name)
+	p.Answer.Outcome = Accepted
+	return p
+}
+
+func replacedServer(name string) Probed {
+	p := silentServer(name)
+	p.Answer = Answer{Outcome: Declined, Direct: true, Welcome: wire.Welcome{Server: self, Name: name}}
+	return p
+}
+
+// lastVoter returns the survey of a voter in memory, whose two fellows have restarted in place.
+func lastVoter(changes ...func(*Survey)) Survey {
+	s := Survey{Cluster: wire.UUID{7}, RunsRaft: true, Votes: true, Voters: []Probed{replacedServer("b"), replacedServer("c")}}
+	for _, change := range changes {
+		change(&s)
+	}
+	return s
+}
+
+func withVoters(voters ...Probed) func(*Survey) { return func(s *Survey) { s.Voters = voters } }
+
+func withOthers(others ...Probed) func(*Survey) { return func(s *Survey) { s.Others = others } }
+
+func withLeader(s *Survey) {
+	s.Replacements = []Answer{{Outcome: Accepted, Welcome: wire.Welcome{Cluster: s.Cluster}, Leader: wire.LeaderReply{Leads: true}}}
+}
+
+func TestSurveyNext(t *testing.T) {
+	onDisk := func(s *Survey) { s.HasDataDir = true }
+	witnessed := func(s *Survey) { s.Witnessed = true }
+	reported := func(s *Survey) { s.Voters[0].Answer.Welcome.Refusal = wire.RefusedClusterEnded }
+	client := func(s *Survey) { s.RunsRaft, s.Votes = false, false }
+	standby := func(s *Survey) { s.Votes = false }
+	oneSilent, oneRuns := withVoters(replacedServer("b"), silentServer("c")), withVoters(replacedServer("b"), runningServer("c"))
+	for name, c := range map[string]struct {
+		survey Survey
+		want   SurveyStep
+	}{
+		"the majority is gone":               {lastVoter(), EndWithAllOthers},
+		"it runs":                            {lastVoter(oneRuns), KeepCluster},
+		"a voter is silent":                  {lastVoter(oneSilent), AskForGoodbyes},
+		"a silent member may vote by now":    {lastVoter(withOthers(silentServer("d"))), AskForGoodbyes},
+		"a witness covers that member":       {lastVoter(withOthers(silentServer("d")), witnessed), EndWithAllOthers},
+		"the restarted voters have a leader": {lastVoter(withLeader), KeepCluster},
+		"a durable cluster stays":            {lastVoter(onDisk), KeepCluster},
+		"also with a silent voter":           {lastVoter(onDisk, oneSilent), KeepCluster},
+		"unless its end is reported":         {lastVoter(onDisk, reported), BelieveEnd},
+		"a client leaves it to a voter":      {lastVoter(oneRuns, client), KeepCluster},
+		"a standby does not":                 {lastVoter(oneRuns, standby), EndWithAllOthers},
+		"unless it knows none of the voters": {lastVoter(withVoters(), standby), KeepCluster},
+	} {
+		if got := c.survey.Next(); got != c.want {
+			t.Errorf("%s: got %d, want %d", name, got, c.want)
+		}
+	}
+}
+
+func TestCheckReform(t *testing.T) {
+	bothSilent := withVoters(silentServer("b"), silentServer("c"))
+	for _, c := range []struct {
+		name   string
+		survey Survey
+		gone   []string
+		want   ReformRefusal
+	}{
+		{"no names", lastVoter(bothSilent), nil, ReformRefusal{}},
+		{"all names", lastVoter(bothSilent), []string{"b", "c"}, ReformRefusal{}},
+		{"a majority runs", lastVoter(withVoters(runningServer("b"))), nil, ReformRefusal{Kind: VotersCanElect}},
+		{"a leader answers", lastVoter(withLeader), nil, ReformRefusal{Kind: LeaderAnswers}},
+		{"a name is missing", lastVoter(bothSilent), []string{"b"}, ReformRefusal{Kind: SilentButUnnamed, Silent: []string{"c"}}},
+		{
+			"it answers (REFORM_FOR_RUNNING)", lastVoter(withOthers(runningServer("a"))), []string{"a"},
+			ReformRefusal{Kind: NamedButRunning, Running: wire.Peer{Name: "a", Addr: "host"}},
+		},
+		{"it has restarted empty", lastVoter(withOthers(runningServer("b"))), []string{"b"}, ReformRefusal{}},
+	} {
+		c.survey.ForReform = true
+		if got := c.survey.CheckReform(c.gone); !reflect.DeepEqual(got, c.want) {
+			t.Errorf("%s: got %+v, want %+v", c.name, got, c.want)
+		}
+	}
+}
+
+func TestUnnamedAddresses(t *testing.T) {
+	silent, closed, present := Answer{Outcome: TimedOut}, Answer{Outcome: NothingListens}, Answer{Outcome: Accepted}
+	for _, c := range []struct {
+		unnamed UnnamedAddresses
+		want    bool
+	}{
+		{UnnamedAddresses{Answers: []Answer{silent, closed, present}, Voters: 3}, false},
+		{UnnamedAddresses{Answers: []Answer{silent}, Voters: 1}, true},
+		{UnnamedAddresses{Answers: []Answer{silent, silent}, Voters: 3}, true},
+		{UnnamedAddresses{Answers: []Answer{silent, silent}, Unplaced: 1, Voters: 3}, false},
+		{UnnamedAddresses{Answers: []Answer{silent, silent, closed}, Unplaced: 1, Voters: 3}, true},
+	} {
+		if _, got := c.unnamed.MayHideCluster(); got != c.want {
+			t.Errorf("%+v: got %t", c.unnamed, got)
+		}
+	}
+}
