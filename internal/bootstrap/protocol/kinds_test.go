@@ -104,3 +104,102 @@ func TestDurableMinorityBootstrapsAfterClusterEnded(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyFreeCandidatesDecideTheKind(t *testing.T) {
+	other := wire.UUID{7}
+	for name, c := range map[string]struct {
+		m    *Machine
+		view View
+		want string // the voters; "" if the process does not invite
+	}{
+		"the other kind may not vote": {
+			machine("a", withDataDir), view(peer("b").withoutVote(), peer("c").withoutVote()), "a",
+		},
+		"most of the other kind are bound": {
+			machine("a", withDataDir, withExpect(2)), view(peer("b"), peer("c").in(other, false, false)), "a",
+		},
+		"this process is of the chosen kind, but may not vote": {
+			machine("a", withDataDir, withoutVote), view(peer("b").withDataDir(), peer("c")), "",
+		},
+		"a peer is of the chosen kind, but may not vote": {
+			machine("a", withDataDir), view(peer("b").withDataDir().withoutVote(), peer("c")), "a",
+		},
+	} {
+		c.m.Step(0, c.view)
+		pass(c.m, 0, c.m.t.NextInviter)
+		got := ""
+		for _, voter := range c.m.Saved().Spec.Voters {
+			got += string(voter[1])
+		}
+		if got != c.want {
+			t.Errorf("%s: the voters are %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestMemoryProcessesDoNotWaitForAnAbsentDurableKind(t *testing.T) {
+	acts := play(machine("a"), 0, ClusterEnded{Cluster: wire.UUID{8}, Durable: true}, view(peers("bc")...))
+	if recipients(acts, wire.BootstrapInvite) != "bc" {
+		t.Errorf("no round: %+v", acts)
+	}
+}
+
+func TestDirectoryKeepsItsPromisesToADurableCluster(t *testing.T) {
+	m, x := bound3(t, withDataDir)
+	acts := m.Step(0, RaftStatus{Cluster: x.Cluster, Leader: true, Initialized: true})
+	savedBefore[ConfirmFounder](t, acts, func(s Saved) bool { return s.Confirmed && s.Spec.Cluster == x.Cluster })
+	acts = m.Step(0, Confirmed{Cluster: x.Cluster, Open: true})
+	if s := find[Save](t, acts).Saved; !s.Open || !s.Confirmed {
+		t.Errorf("saved %+v", s)
+	}
+}
+
+// A memory cluster may have ended when a client with a DataDir restarts.
+func TestDirectoryStoresOnlyADurableClusterAsOpen(t *testing.T) {
+	cluster := wire.UUID{7}
+	earlier := newSpec(8, "a", "a", "c", "d")
+	member := view(peer("c").in(cluster, true, false))
+	memoryLeader := view(peer("a").in(cluster, true, true))
+	durableLeader := view(peer("a").withDataDir().in(cluster, true, true))
+	open := RaftStatus{Cluster: cluster, Leader: true, Open: true}
+	openInMemory := open
+	openInMemory.Memory = true
+	for name, c := range map[string]struct {
+		inputs []Input
+		want   bool
+	}{
+		"the leader has a DataDir":                {[]Input{durableLeader, open}, true},
+		"the leader has none":                     {[]Input{memoryLeader, open}, false},
+		"gossip shows that leader late":           {[]Input{member, open, memoryLeader}, false},
+		"a member says that the voters have none": {[]Input{member, openInMemory}, false},
+		"only an earlier cluster was in memory":   {[]Input{invitedTo(earlier), durableLeader, open}, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := machine("b", withDataDir)
+			if s := find[Save](t, play(m, 0, c.inputs...)).Saved; s.Open != c.want || !m.Open() {
+				t.Errorf("open %t, saved %+v", m.Open(), s)
+			}
+		})
+	}
+}
+
+func TestUnchangedViewOfAMemoryClusterIsNotSaved(t *testing.T) {
+	cluster := wire.UUID{7}
+	led := view(peer("a").in(cluster, true, true))
+	open := RaftStatus{Cluster: cluster, Leader: true, Open: true}
+	m := machine("b", withDataDir)
+	if acts := play(m, 0, led, led); has[Save](acts) {
+		t.Errorf("while the process joins: %+v", acts)
+	}
+	if acts := play(m, 0, open, led); has[Save](acts) {
+		t.Errorf("as a member: %+v", acts)
+	}
+}
+
+func TestProcessWithoutADirectorySavesItsClusterAsOpen(t *testing.T) {
+	m, x := bound3(t)
+	acts := m.Step(0, RaftStatus{Cluster: x.Cluster, Leader: true, Open: true, Memory: true})
+	if s := find[Save](t, acts).Saved; !s.Open {
+		t.Errorf("saved %+v", s)
+	}
+}

@@ -110,6 +110,9 @@ func TestLowestEligibleNameInvites(t *testing.T) {
 		if got := !c.m.s.Spec.IsZero(); got != c.want {
 			t.Errorf("%s: invites %v: %+v", name, got, acts)
 		}
+		if !c.want && len(sent(acts, wire.BootstrapInvite)) > 0 {
+			t.Errorf("%s: a round has begun and ended: %+v", name, acts)
+		}
 	}
 }
 

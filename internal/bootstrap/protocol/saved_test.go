@@ -106,3 +106,50 @@ func FuzzSaved(f *testing.F) {
 		}
 	})
 }
+
+// The instance of the inviter is not saved, so its absence from gossip says nothing.
+func TestRestartedAcceptorWaitsTheFullTime(t *testing.T) {
+	x := newSpec(8, "a", "a", "b", "c")
+	x.Durable = true
+	m := New(machine("b", withDataDir).cfg, Saved{Accepted: x.Cluster, Spec: x})
+	m.Step(time.Second, view(peer("a").withDataDir()))
+	dueAt[Save](t, m, time.Second+m.t.Withdraw)
+}
+
+func TestRestartResumesDespiteTheEndOfAnotherCluster(t *testing.T) {
+	own := wire.UUID{8}
+	m := New(machine("b", withDataDir).cfg, Saved{Cluster: own, Open: true})
+	if acts := m.Step(0, ClusterEnded{Cluster: wire.UUID{7}}); find[Join](t, acts).Cluster != own {
+		t.Errorf("%+v", acts)
+	}
+}
+
+func TestDamagedSavedIsRejected(t *testing.T) {
+	encode := func(s Saved) []byte {
+		w := wire.NewWriter()
+		s.Encode(w)
+		return w.Bytes()
+	}
+	intact := Saved{Server: wire.UUID{1}, Expect: wire.MaxSpecExpect}
+	firstRefusal := len(encode(intact)) // the refusals come last
+	intact.Refused = []Refusal{{Cluster: wire.UUID{3}, Server: wire.UUID{4}}}
+	if got := DecodeSaved(wire.NewStrictReader(encode(intact))); !reflect.DeepEqual(got, intact) {
+		t.Fatalf("%+v became %+v", intact, got)
+	}
+	shortenArrayAt := func(offset int) []byte {
+		p := encode(intact)
+		p[offset]-- // the first byte of a short array holds its length
+		return p
+	}
+	for name, p := range map[string][]byte{
+		"the state has too few fields": shortenArrayAt(0),
+		"a refusal has too few fields": shortenArrayAt(firstRefusal),
+		"the data ends in a refusal":   encode(intact)[:firstRefusal+5],
+		"Expect is too great":          encode(Saved{Expect: wire.MaxSpecExpect + 1}),
+	} {
+		r := wire.NewStrictReader(p)
+		if got := DecodeSaved(r); r.Err() == nil || !reflect.DeepEqual(got, Saved{}) {
+			t.Errorf("%s: decoded %+v, error %v", name, got, r.Err())
+		}
+	}
+}

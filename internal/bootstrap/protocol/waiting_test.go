@@ -2,6 +2,7 @@ package protocol
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -115,5 +116,88 @@ func TestQuoteIsBounded(t *testing.T) {
 	}
 	if got, want := QuoteNames(names[:maxNamed+1]), `"0", "1", "2", "3", "4", "5", "6", "7"`; got != want {
 		t.Errorf("%s, want %s", got, want)
+	}
+}
+
+func TestQuoteOfNoNames(t *testing.T) {
+	if got := QuoteNames(nil); got != "none" {
+		t.Errorf("%q, want none", got)
+	}
+}
+
+func TestCauseOfWait(t *testing.T) {
+	asVoter := newSpec(8, "a", "a", "b", "c")
+	asClient := newSpec(8, "a", "a", "c", "d")
+	cluster := asVoter.Cluster
+	led := view(peer("a").in(cluster, false, true))
+	for name, c := range map[string]struct {
+		m      *Machine
+		inputs []Input
+		want   Cause
+	}{
+		"a process without peers has not begun": {
+			machine("b", withoutPeers), nil, Starting,
+		},
+		"a process without peers needs no view": {
+			machine("b", withoutPeers), []Input{Tick{}}, TooFewProcesses,
+		},
+		"two processes have one name": {
+			machine("b"), []Input{view(peer("c"), peer("d").named("c"))}, DuplicateName,
+		},
+		"the roll call fails when a round is aborted": {
+			machine("b"), []Input{view(peers("cd")...), View{Members: peers("de"), Blocked: true}}, RollCall,
+		},
+		"a process with Expect 1 pauses between two rounds": {
+			machine("b", withExpect(1)), []Input{view(peer("c")), view()}, OwnTurn,
+		},
+		"only gossip tells a voter of a leader": {
+			machine("b"), []Input{invitedTo(asVoter), led}, Election,
+		},
+		"only gossip tells a client of a leader": {
+			machine("b"), []Input{invitedTo(asClient), led}, FirstEntry,
+		},
+		"a client hears from a leader that gossip does not show": {
+			machine("b"), []Input{invitedTo(asClient), announced(asClient), RaftStatus{Cluster: cluster, Leader: true}}, FirstEntry,
+		},
+	} {
+		play(c.m, 0, c.inputs...)
+		if got := c.m.Wait().Cause; got != c.want {
+			t.Errorf("%s: cause %d, want %d: %s", name, got, c.want, c.m.Waiting())
+		}
+	}
+}
+
+func TestHigherNameWaitsForTheRollCallOnlyInItsTurn(t *testing.T) {
+	m := machine("b")
+	m.Step(0, View{Members: peers("ac"), Blocked: true})
+	if m.Wait().Cause != Invitation {
+		t.Errorf("before its turn: %s", m.Waiting())
+	}
+	m.Step(m.t.NextInviter, Tick{})
+	if m.Wait().Cause != RollCall {
+		t.Errorf("in its turn: %s", m.Waiting())
+	}
+}
+
+func TestWaitForASilentAddressNamesItsLimit(t *testing.T) {
+	m := machine("a")
+	m.Step(0, View{Members: peers("bc"), Unanswered: true})
+	if w := m.Wait(); w.Cause != SilentAddress || w.Limit != m.t.Settle {
+		t.Errorf("%+v", w)
+	}
+}
+
+func TestJoiningProcessNamesOnlyMembersOfItsCluster(t *testing.T) {
+	m, cluster := machine("b"), wire.UUID{7}
+	member := peer("a").in(cluster, true, false)
+	joining := peer("c").in(cluster, false, false)
+	stranger := peer("d").in(wire.UUID{9}, true, true)
+	m.Step(0, view(member, joining, stranger))
+	if w := m.Wait(); w.Cause != NoLeaderOfOpen || !slices.Equal(w.Names, []string{"a"}) {
+		t.Errorf("with a member: %+v", w)
+	}
+	m.Step(0, view(joining))
+	if w := m.Wait(); w.Cause != NoMemberOfOpen {
+		t.Errorf("without a member: %+v", w)
 	}
 }
