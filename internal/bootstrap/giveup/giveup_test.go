@@ -51,3 +51,9 @@ func TestEachReasonHasItsOwnText(t *testing.T) {
 		seen[r.LogText()] = true
 	}
 }
+
+func TestNeverRecordedDoesNotApplyToAFounder(t *testing.T) {
+	if got := NeverRecorded.Check(Process{Belongs: true}); got != Outdated {
+		t.Errorf("verdict %d, want %d", got, Outdated)
+	}
+}

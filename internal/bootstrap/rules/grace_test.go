@@ -57,12 +57,14 @@ func TestWait(t *testing.T) {
 		{"and not for reported locks", takeover, []check{{0, func(l *Leader) { l.HeldUntil = start.Add(time.Hour) }, 30 * sec}}},
 		{"a clean start does not wait", takeover, []check{{0, func(l *Leader) { held(l); l.CleanStart = true }, granting}}},
 		{"a blank record is not clean (BLANK_IS_CLEAN)", takeover, []check{{0, func(l *Leader) { l.RecordInUse = false }, 30 * sec}}},
+		{"and does not bound reported locks", held, []check{{0, func(l *Leader) { l.Witnessed = true }, 25 * sec}}},
 
 		{"a cluster resumes despite silence", resumes, []check{{0, at(Off, Off, Unclear), granting}}},
 		{"but dials first (NO_DIAL)", resumes, []check{{0, at(Pending), calling}}},
 		{"and waits a second for its lookup", resumes, []check{{sec - 1, stale, calling}, {sec, stale, granting}}},
 		{"it outlasts another cluster (ONLY_IN_USE, NO_GRACE)", resumes, []check{{0, foreign, calling}, {sec, same, 11 * sec}}},
 		{"and the holders of an ended one (END_CLEARS_HELD_FOR)", resumes, []check{{0, held, 25 * sec}}},
+		{"without them it does not wait on loopback", resumes, []check{{0, loopback, granting}}},
 	} {
 		var w Wait
 		for _, check := range c.checks {
@@ -170,9 +172,27 @@ func TestFencesLag(t *testing.T) {
 		{"a minute behind (NO_RAISE_WHEN_BEHIND)", limit, start, true},
 		{"less", limit + 1, start, false},
 		{"a clock before 1970", 0, time.Unix(-5, 0), false},
+		{"a clock in its first minute", 0, time.Unix(60, 0), false},
 	} {
 		if got := FencesLag(c.fence, c.wall, time.Minute); got != c.want {
 			t.Errorf("%s: got %t", c.name, got)
+		}
+	}
+}
+
+func TestWhichTermsBeginWithAWait(t *testing.T) {
+	for name, c := range map[string]struct {
+		leader Leader
+		want   bool
+	}{
+		"a new cluster":                   {Leader{IsNew: true}, true},
+		"a takeover":                      {Leader{IsNew: true, Witnessed: true}, true},
+		"a durable cluster resumes":       {Leader{Resumes: true}, true},
+		"its witness has kept others out": {Leader{Resumes: true, Witnessed: true}, false},
+		"an ordinary election":            {Leader{}, false},
+	} {
+		if got := c.leader.MustWait(); got != c.want {
+			t.Errorf("%s: got %t", name, got)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"reflect"
 	"testing"
 
 	"github.com/godistlock/distlock/internal/wire"
@@ -74,6 +75,62 @@ func TestListsAndLeasesDecideWhetherAClusterEnds(t *testing.T) {
 		beaten, beating := Summary{}, Summary{Granted: true, Durable: true}
 		if s.EndsFor(beaten) || !beaten.EndsFor(s) || beating.EndsFor(s) || s.EndsFor(beating) == s.ignoresOther() {
 			t.Errorf("%+v disagrees with an earlier release", s)
+		}
+	}
+}
+
+func TestWhenTheLoserOfAMeetingEnds(t *testing.T) {
+	for name, c := range map[string]struct {
+		loser, winner Summary
+		want          bool
+	}{
+		"neither lists the other":          {Summary{Tie: Unlisted}, Summary{Tie: Unlisted}, false},
+		"but the winner has replaced it":   {Summary{Tie: Unlisted}, Summary{Tie: Unlisted, Predecessors: []wire.UUID{own}}, true},
+		"or it has replaced the winner":    {Summary{Tie: Unlisted, Predecessors: []wire.UUID{other}}, Summary{Tie: Unlisted}, true},
+		"it has nothing to lose":           {Summary{Tie: NewlyListed}, Summary{Tie: Unlisted}, true},
+		"it has a lease":                   {Summary{Tie: NewlyListed, Leased: true}, Summary{Tie: Unlisted}, false},
+		"an IP address in Peers lists it":  {Summary{Tie: Unlisted, Granted: true}, Summary{Tie: ListedAsFixed}, true},
+		"one process with a wrong witness": {Summary{Tie: Unlisted, Granted: true, Leased: true, Lone: true}, Summary{Tie: NewlyListed}, true},
+	} {
+		c.loser.Cluster, c.winner.Cluster = own, other
+		c.winner.Granted, c.winner.Durable = true, true
+		if got := c.loser.EndsFor(c.winner); got != c.want || c.winner.EndsFor(c.loser) {
+			t.Errorf("%s: the loser ends %t, the winner %t", name, got, c.winner.EndsFor(c.loser))
+		}
+	}
+}
+
+func TestOtherLeader(t *testing.T) {
+	want := Summary{Cluster: other, Leader: peer, Peer: wire.Peer{Name: "b", Addr: "host"}}
+	for name, c := range map[string]struct {
+		cluster      wire.UUID
+		leads, found bool
+	}{
+		"the leader of another cluster": {other, true, true},
+		"its follower":                  {other, false, false},
+		"the own leader":                {own, true, false},
+	} {
+		reply := wire.LeaderReply{Cluster: c.cluster, Leader: peer, Leads: c.leads, Open: true}
+		got, found := OtherLeader(Answer{Addr: "host", Outcome: Accepted, Welcome: wire.Welcome{Name: "b"}, Leader: reply}, own)
+		if found != c.found || found && !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: got %+v, %t", name, got, found)
+		}
+	}
+}
+
+func TestBothMayHaveGranted(t *testing.T) {
+	granted := Summary{Granted: true}
+	for name, c := range map[string]struct {
+		own, other Summary
+		want       bool
+	}{
+		"both have":                       {granted, granted, true},
+		"only this one":                   {granted, Summary{}, false},
+		"only the other":                  {Summary{}, granted, false},
+		"an earlier release does not say": {granted, Summary{CannotEnd: true}, true},
+	} {
+		if got := c.own.BothMayHaveGranted(c.other); got != c.want {
+			t.Errorf("%s: got %t", name, got)
 		}
 	}
 }

@@ -26,6 +26,8 @@ func TestMember(t *testing.T) {
 		{"the pause lasts", func(m *Member) { m.NextProbe = start.Add(1) }, Leaderless, AwaitElection, EndCluster},
 		{"a large fleet", func(m *Member) { m.FleetDelay = 2 * sec }, Leaderless, AwaitElection, EndCluster},
 		{"just started", func(m *Member) { m.EverConnected = false }, Leaderless, AwaitElection, EndCluster},
+		{"it has searched for long enough", func(m *Member) { m.EverConnected, m.LeaderlessFor = false, firstProbeAfter }, Leaderless, ProbeVoters, EndCluster},
+		{"the delay of the fleet is over", func(m *Member) { m.FleetDelay = sec }, Leaderless, ProbeVoters, EndCluster},
 	} {
 		m := Member{Now: start, HasCluster: true, Joined: true, LeaderlessFor: sec, EverConnected: true}
 		if c.change(&m); m.State() != c.state || m.Recovery() != c.step || m.PlanReform() != c.plan {
@@ -92,9 +94,17 @@ func TestCheckReport(t *testing.T) {
 		{"a member does", silent, true, true, NoObjection},
 		{"its locks have expired", silent, false, false, NoObjection},
 		{"its majority is gone", VoterCount{All: 3, Running: 1, Durable: true}, false, true, NoObjection},
+		{"a silent voter would complete it", VoterCount{All: 3, Running: 1, Unproven: 1, Durable: true}, false, true, LocksMayBeHeld},
+		{"a memory cluster", VoterCount{All: 3, Running: 1, Unproven: 2}, false, true, NoObjection},
 	} {
 		if got := c.v.CheckReport(c.fromMember, c.inUse); got != c.want {
 			t.Errorf("%s: got %d, want %d", c.name, got, c.want)
 		}
+	}
+}
+
+func TestSilenceProvesNothingAboutAServerWithoutID(t *testing.T) {
+	if got, _ := (Server{Name: "a"}).Judge(Answer{Outcome: TimedOut}); got != Unproven {
+		t.Errorf("got %d", got)
 	}
 }

@@ -2,6 +2,7 @@ package rules_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -85,6 +86,7 @@ func TestRollPassed(t *testing.T) {
 		{"or their names are unknown", "present* present* off* unknown", nil, passes},
 		{"fewer than Expect answer", "present* closed* off* off*", nil, "host2 (off), host3 (off)"},
 		{"an unlisted process does not count itself", "present* present* off* off*", unlisted, "host2 (off), host3 (off)"},
+		{"unless it expects only itself", "off* off*", func(r *rules.Roll) { unlisted(r); r.Expect = 1 }, passes},
 		{"discovered processes do not count", "present* present off* off*", nil, "host2 (off), host3 (off)"},
 		{"a discovered address is off", "present* present* off* off", nil, "host2 (off), host3 (off)"},
 		{"a fixed address accepts connections (LEFT_TO_EXPECT)", "present* present* off* unclear*", nil, "host2 (off), host3 (unclear)"},
@@ -143,5 +145,60 @@ func TestRollAllPresentAndMissing(t *testing.T) {
 	}
 	if r := (rules.Roll{}); r.AllPresent() || r.Passed() || r.Obstacle() != rules.NoObstacle {
 		t.Errorf("before a roll call: AllPresent is %t, Passed is %t, Obstacle is %d", r.AllPresent(), r.Passed(), r.Obstacle())
+	}
+}
+
+func TestAnEmptyListBlocksTheFirstStart(t *testing.T) {
+	for name, c := range map[string]struct {
+		roll     rules.Roll
+		passes   bool
+		obstacle rules.Obstacle
+	}{
+		"before the lookup": {rules.Roll{EmptyList: true}, false, rules.NoObstacle},
+		"after the lookup":  {rules.Roll{EmptyList: true, Fresh: true}, false, rules.NothingListed},
+		"after Reform":      {rules.Roll{EmptyList: true, Fresh: true, ReformConfirmed: true}, true, rules.NoObstacle},
+	} {
+		if r := c.roll; r.Passed() != c.passes || r.Obstacle() != c.obstacle {
+			t.Errorf("%s: passed %t, obstacle %d", name, r.Passed(), r.Obstacle())
+		}
+	}
+}
+
+func TestRollFixed(t *testing.T) {
+	for name, c := range map[string]struct {
+		entries string
+		atFixed bool
+		want    int
+	}{
+		"a fixed list with this process": {"present* off*", true, 3},
+		"without it":                     {"present* off*", false, 2},
+		"with a discovered address":      {"present* off", true, 1},
+	} {
+		r := rollOf(c.entries)
+		r.AtFixed = c.atFixed
+		if got := r.Fixed(); got != c.want {
+			t.Errorf("%s: got %d, want %d", name, got, c.want)
+		}
+	}
+}
+
+func TestWhoAnswersARollCall(t *testing.T) {
+	for name, c := range map[string]struct {
+		outcome     rules.Outcome
+		answering   int
+		otherSecret bool
+		misdirected []string
+	}{
+		"one process at two addresses": {rules.Accepted, 1, false, nil},
+		"another group":                {rules.OtherGroup, 0, false, nil},
+		"another secret":               {rules.OtherSecret, 0, true, nil},
+		"no secret":                    {rules.OneSidedTLS, 0, true, nil},
+		"another program":              {rules.OtherProgram, 0, false, []string{"a", "b"}},
+	} {
+		a := rules.Answer{Outcome: c.outcome, Welcome: wire.Welcome{Server: wire.UUID{1}}}
+		r := rules.Roll{Entries: []rules.Entry{{Addr: "a", Answer: a}, {Addr: "b", Answer: a}}}
+		if r.Answering() != c.answering || r.HasOtherSecret() != c.otherSecret || !slices.Equal(r.Misdirected(), c.misdirected) {
+			t.Errorf("%s: %d answer, another secret %t, misdirected %v", name, r.Answering(), r.HasOtherSecret(), r.Misdirected())
+		}
 	}
 }

@@ -35,6 +35,10 @@ func TestEvaluateAnAddress(t *testing.T) {
 		{"also before it opens (ONLY_OPEN_BLOCKS)", own, in(other), gossip(other, false), false, Foreign, true, true},
 		{"but not for an inviter", none, in(other), gossip(other, false), false, Present, true, true},
 		{"unless it is open", none, in(other), gossip(other, true), false, Foreign, true, true},
+		{"or gossip describes another process", none, in(other), Gossip{Known: true, Instance: wire.UUID{9}, Cluster: other}, false, Foreign, true, true},
+		{"or its earlier cluster", none, in(other), gossip(ended, false), false, Foreign, true, true},
+		{"silence, for an inviter", none, silent, Gossip{}, false, Off, false, true},
+		{"a member that has not connected", own, in(own), Gossip{}, false, Present, false, true},
 		{"an ended cluster", own, in(ended), Gossip{}, false, Present, true, true},
 		{"it has joined since it answered", own, in(other), Gossip{}, true, Present, false, false},
 		{"a connected member", own, Answer{}, gossip(own, true), true, Present, false, false},
@@ -80,6 +84,43 @@ func TestEvaluateRaisesExpectWithAWitness(t *testing.T) {
 		r, _ := RollCall{Fresh: true, Expect: 1, Voters: 3, FixedAddrs: 5, HasWitness: hasWitness, FailedLookups: []string{"timeout"}}.Evaluate()
 		if r.Expect != want || r.Passed() {
 			t.Errorf("witness is %t: Expect is %d, and a failed lookup passes: %t", hasWitness, r.Expect, r.Passed())
+		}
+	}
+}
+
+func TestEvaluateCombinesTheAddresses(t *testing.T) {
+	ownFixed, alias := Address{Listed: true, Own: true, Fixed: true}, Address{Listed: true, Own: true}
+	omitsSelf, silent := Address{Listed: true, Gossip: Gossip{OmitsSelf: true}}, Address{Listed: true}
+	for name, c := range map[string]struct {
+		addresses        []Address
+		assumed, atFixed bool
+	}{
+		"one of two own addresses is fixed":   {[]Address{ownFixed, alias}, false, true},
+		"one discovered list omits its owner": {[]Address{omitsSelf, silent}, true, false},
+		"but the own list does not":           {[]Address{omitsSelf, alias}, false, false},
+	} {
+		r, _ := RollCall{Instance: self, Addresses: c.addresses}.Evaluate()
+		if r.Assumed != c.assumed || r.AtFixed != c.atFixed {
+			t.Errorf("%s: got %+v", name, r)
+		}
+	}
+}
+
+func TestEvaluateAFirstStart(t *testing.T) {
+	for name, c := range map[string]struct {
+		isFirst   bool
+		addresses []Address
+		empty     bool
+		expect    int
+	}{
+		"nothing is listed": {true, nil, true, 3},
+		"only this process": {true, []Address{{Listed: true, Own: true}}, false, 3},
+		"only another one":  {true, []Address{{Listed: true}}, false, 3},
+		"after a clean end": {false, nil, false, 1},
+	} {
+		r, _ := RollCall{Instance: self, Expect: 1, HasWitness: true, IsFirstStart: c.isFirst, Addresses: c.addresses}.Evaluate()
+		if r.EmptyList != c.empty || r.Expect != c.expect {
+			t.Errorf("%s: got %+v", name, r)
 		}
 	}
 }

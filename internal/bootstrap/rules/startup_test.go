@@ -1,8 +1,12 @@
 package rules
 
 import (
+	"reflect"
+	"slices"
 	"testing"
 	"time"
+
+	"github.com/godistlock/distlock/internal/wire"
 )
 
 func TestStartupVerdict(t *testing.T) {
@@ -19,6 +23,8 @@ func TestStartupVerdict(t *testing.T) {
 		"a first start":              {Startup{Record: RecordVacant, LeaderlessFor: time.Hour}, AwaitRecord},
 		"a cluster without a record": {Startup{Record: RecordVacant, NoBeatFor: time.Hour}, AwaitAddresses},
 		"a first start that fails":   {Startup{Record: RecordVacant, NoBeatFor: 2 * beat, LeaderlessFor: LeaderlessAfter}, LocksAreDown},
+		"the first read hangs":       {Startup{Record: RecordAwaited, NoBeatFor: time.Hour, LeaderlessFor: time.Hour}, AwaitRecord},
+		"its leader is not recorded": {Startup{Record: RecordVacant, NoBeatFor: 2 * beat, HasLeader: true}, AwaitAddresses},
 		"no witness, and a leader":   {Startup{HasLeader: true, LeaderlessFor: time.Hour}, AwaitReadiness},
 		"no witness, an election":    {Startup{LeaderlessFor: LeaderlessAfter - 1}, AwaitAddresses},
 		"no witness, and no leader":  {Startup{LeaderlessFor: LeaderlessAfter}, LocksAreDown},
@@ -51,6 +57,31 @@ func TestWhichAddressesMayHideALeader(t *testing.T) {
 					t.Errorf("outcome %d, leader %v, record %d: %v, want %v", outcome, c.hasLeader, record, got, want)
 				}
 			}
+		}
+	}
+}
+
+func TestKnowALeader(t *testing.T) {
+	answers := []Answer{{Addr: "leaderless"}, {Addr: "follower", Leader: wire.LeaderReply{Leader: peer}}}
+	if got := KnowALeader(answers); !slices.Equal(got, []string{"follower"}) {
+		t.Errorf("got %v", got)
+	}
+}
+
+func TestSightings(t *testing.T) {
+	answer := Answer{Addr: "host", Outcome: Accepted}
+	for name, c := range map[string]struct {
+		statements []Answer
+		hasLeader  bool
+	}{
+		"its Raft has no leader":  {nil, false},
+		"its cluster runs":        {[]Answer{{Addr: "host", Outcome: Accepted, Statement: Statement{Runs: true}}}, true},
+		"its leader has no lease": {[]Answer{{Addr: "host", Outcome: Accepted}}, false},
+		"silence denies nothing":  {[]Answer{{Addr: "host", Outcome: TimedOut}}, true},
+	} {
+		want := []Sighting{{Addr: "host", Answer: answer, HasLeader: c.hasLeader}}
+		if got := Sightings([]Answer{answer}, c.statements); !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: got %+v", name, got)
 		}
 	}
 }

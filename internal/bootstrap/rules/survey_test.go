@@ -2,6 +2,7 @@ package rules
 
 import (
 	"reflect"
+	"slices"
 	"testing"
 
 	"github.com/godistlock/distlock/internal/wire"
@@ -63,6 +64,9 @@ func TestSurveyNext(t *testing.T) {
 		"a client leaves it to a voter":      {lastVoter(oneRuns, client), KeepCluster},
 		"a standby does not":                 {lastVoter(oneRuns, standby), EndWithAllOthers},
 		"unless it knows none of the voters": {lastVoter(withVoters(), standby), KeepCluster},
+		"a client's DataDir holds no log":    {lastVoter(client, onDisk), EndWithAllOthers},
+		"a client of durable voters":         {lastVoter(client, func(s *Survey) { s.Voters[0].Durable = true }), KeepCluster},
+		"a majority disproves a report":      {lastVoter(withVoters(replacedServer("b"), runningServer("c")), reported), KeepCluster},
 	} {
 		if got := c.survey.Next(); got != c.want {
 			t.Errorf("%s: got %d, want %d", name, got, c.want)
@@ -88,6 +92,7 @@ func TestCheckReform(t *testing.T) {
 			ReformRefusal{Kind: NamedButRunning, Running: wire.Peer{Name: "a", Addr: "host"}},
 		},
 		{"it has restarted empty", lastVoter(withOthers(runningServer("b"))), []string{"b"}, ReformRefusal{}},
+		{"an unnamed member answers", lastVoter(bothSilent, withOthers(runningServer("a"))), []string{"b", "c"}, ReformRefusal{}},
 	} {
 		c.survey.ForReform = true
 		if got := c.survey.CheckReform(c.gone); !reflect.DeepEqual(got, c.want) {
@@ -110,6 +115,66 @@ func TestUnnamedAddresses(t *testing.T) {
 	} {
 		if _, got := c.unnamed.MayHideCluster(); got != c.want {
 			t.Errorf("%+v: got %t", c.unnamed, got)
+		}
+	}
+}
+
+func TestWhomASurveyStillAsks(t *testing.T) {
+	reform := func(s *Survey) { s.ForReform = true }
+	client := func(s *Survey) { s.RunsRaft, s.Votes = false, false }
+	reported := func(s *Survey) { s.Voters[0].Answer.Welcome.Refusal = wire.RefusedClusterEnded }
+	oneRuns := withVoters(runningServer("b"), silentServer("c"))
+	type needs struct{ others, allOthers, replacements bool }
+	for name, c := range map[string]struct {
+		survey Survey
+		want   needs
+	}{
+		"the majority is gone":     {lastVoter(), needs{true, true, true}},
+		"the end is reported":      {lastVoter(reported), needs{allOthers: true}},
+		"the majority runs":        {lastVoter(oneRuns), needs{}},
+		"it is silent":             {lastVoter(withVoters(silentServer("b"), silentServer("c"))), needs{others: true}},
+		"a client reaches a voter": {lastVoter(oneRuns, client), needs{}},
+		"for Reform it asks all":   {lastVoter(oneRuns, client, reform), needs{true, true, true}},
+	} {
+		s := c.survey
+		if got := (needs{s.NeedsOthers(), s.NeedsAllOthers(), s.NeedsReplacements()}); got != c.want {
+			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
+		}
+	}
+}
+
+func TestWhichSilentMembersMayHaveAVote(t *testing.T) {
+	for name, c := range map[string]struct {
+		server Server
+		want   bool
+	}{
+		"a live client":                  {Server{ID: peer, MayVote: true, Alive: true}, true},
+		"with NoVote":                    {Server{ID: peer, Alive: true}, false},
+		"a client that gossip has lost":  {Server{ID: peer, MayVote: true}, false},
+		"a standby that gossip has lost": {Server{ID: peer, MayVote: true, Standby: true}, true},
+	} {
+		s := lastVoter(withOthers(Probed{c.server, Answer{Outcome: TimedOut}}))
+		if got := s.Candidates(); (len(got) == 1) != c.want {
+			t.Errorf("%s: got %+v", name, got)
+		}
+	}
+}
+
+func TestWhatRestartedVotersShow(t *testing.T) {
+	for name, c := range map[string]struct {
+		cluster   wire.UUID
+		referrals []string
+		leads     bool
+	}{
+		"a follower in this cluster": {own, []string{"leader"}, false},
+		"a follower in another one":  {other, nil, false},
+		"the leader of another one":  {other, nil, true},
+	} {
+		a := Answer{Outcome: Accepted, Welcome: wire.Welcome{Cluster: c.cluster}}
+		a.Leader.Leads, a.Leader.Addr = c.leads, "leader"
+		s := Survey{Cluster: own, Replacements: []Answer{a}}
+		if s.FindsLeader() || !slices.Equal(s.Referrals(), c.referrals) {
+			t.Errorf("%s: finds a leader %t, refers to %q", name, s.FindsLeader(), s.Referrals())
 		}
 	}
 }

@@ -68,6 +68,8 @@ func namesOther(f *Facts) { f.Seen.Cluster = other }
 func unread(f *Facts)     { f.Seen = Seen{} }
 func claimed(f *Facts)    { f.Claim.Cluster, f.Seen.Cluster = other, other }
 func stranger(f *Facts)   { f.Seen.ForeignRanAfter = start }
+func otherBeats(f *Facts) { f.Seen.Cluster, f.Seen.Advanced = other, other }
+func deleted(f *Facts)    { f.Seen.Version = "" }
 
 func unchallenged(f *Facts) { f.Seen.Challenged, f.Seen.ChallengedSince = false, time.Time{} }
 
@@ -91,6 +93,7 @@ func TestWhoDecides(t *testing.T) {
 		"a stranger waits for the owner first":     voter(free, peers, ended, stranger, after(2*sec-1)).Decides(),
 		"for one SessionTTL":                       !voter(free, peers, ended, stranger, after(2*sec)).Decides(),
 		"nobody is a stranger after it has joined": !voter(stranger, func(f *Facts) { f.LeaderLost = start.Add(1) }).IsStranger(),
+		"or while it has a leader":                 !voter(stranger, led).IsStranger(),
 	} {
 		if !holds {
 			t.Errorf("does not hold: %s", name)

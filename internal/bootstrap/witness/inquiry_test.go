@@ -49,6 +49,7 @@ func TestInquiry(t *testing.T) {
 		{"a running cluster answers", voter(), []rules.Statement{{Cluster: other, Runs: true}}, true, false},
 		{"also against a proof", early(), append(both[:2:2], rules.Statement{Cluster: own, Runs: true}), true, false},
 		{"it has ended", voter(ended), []rules.Statement{{Cluster: own, Runs: true}}, true, true},
+		{"but another one runs", voter(ended), []rules.Statement{{Cluster: other, Runs: true}}, true, false},
 	} {
 		if f := c.facts; f.MustInquire() != c.asks || f.MayTakeOver(c.answers) != c.takesOver {
 			t.Errorf("%s: it asks %t, and takes over %t", c.name, f.MustInquire(), f.MayTakeOver(c.answers))

@@ -18,8 +18,10 @@ func TestSavedJobsStayUntilTheFirstGrant(t *testing.T) {
 	}{
 		{name: "grace period", inGracePeriod: true, saved: true},
 		{name: "before the first grant", inGracePeriod: true, aboutToGrant: true, unsaved: true},
+		{name: "that beat is repeated", inGracePeriod: true, aboutToGrant: true, unsaved: true},
 		{name: "with jobs", hasJobs: true, unsaved: true},
 		{name: "without jobs"},
+		{name: "a first grant with nothing to restore", inGracePeriod: true, aboutToGrant: true},
 	} {
 		c := Cluster{ID: wire.UUID{2}, InGracePeriod: step.inGracePeriod}
 		data, err := c.NextBeat(r, Leader{Settings: own, AboutToGrant: step.aboutToGrant, HasJobs: step.hasJobs}).Encode()
@@ -41,5 +43,26 @@ func TestJobsThatAreTooLargeCountAsUnsaved(t *testing.T) {
 	}
 	if r, err := Decode(data); err != nil || r.Jobs != nil || !r.UnsavedJobs {
 		t.Errorf("the record is %s: %v", data, err)
+	}
+}
+
+func TestServersMakeRoomForSavedJobs(t *testing.T) {
+	long := Server{Name: strings.Repeat("<", wire.MaxName), Addr: strings.Repeat("<", wire.MaxAddr)}
+	for name, c := range map[string]struct {
+		writer            Server
+		jobBytes, servers int
+		unsaved           bool
+	}{
+		"the other servers go first":        {server(1), MaxRecord - 1000, 1, false},
+		"the jobs go before the writer":     {long, MaxRecord - 1000, 1, true},
+		"a writer that never fits goes too": {Server{Name: strings.Repeat("n", MaxRecord)}, 1, 0, true},
+	} {
+		r := example()
+		r.Servers = []Server{c.writer, long}
+		r.Jobs = []byte(`"` + strings.Repeat("j", c.jobBytes) + `"`)
+		got := roundTrip(t, r)
+		if len(got.Servers) != c.servers || got.UnsavedJobs != c.unsaved || (got.Jobs == nil) != c.unsaved {
+			t.Errorf("%s: %d servers, %d bytes of jobs, unsaved %t", name, len(got.Servers), len(got.Jobs), got.UnsavedJobs)
+		}
 	}
 }

@@ -21,6 +21,8 @@ func TestWhatALeaderMayWrite(t *testing.T) {
 	c, grace := granting(nil), granting(func(c *Cluster) { c.InGracePeriod = true })
 	disk, over := granting(func(c *Cluster) { c.Durable = true }), granting(func(c *Cluster) { c.Ended = true })
 	unflagged := granting(func(c *Cluster) { c.Witnessed = false })
+	unopened := granting(func(c *Cluster) { c.Open = false })
+	diskInGrace := granting(func(c *Cluster) { c.Durable, c.InGracePeriod = true, true })
 	holders := granting(func(c *Cluster) { c.Ended, c.Sessions, c.Holders = true, 1, 1 })
 	mine, theirs := Record{State: InMemory, Cluster: own, Ceiling: 60}, Record{State: InMemory, Cluster: other, Ceiling: 60}
 	mayRecordEnd := func(r Record) bool { return Change{Ending, over, over.EndRecord(r, settings)}.IsLegal(Seen{Record: r}) }
@@ -49,6 +51,13 @@ func TestWhatALeaderMayWrite(t *testing.T) {
 		"a released record keeps the ceiling":               c.Released(mine, settings).Ceiling == 60 && c.Released(mine, settings).Vacant(),
 		"adding keeps that mark until the first beat":       c.Blank(c.Released(mine, settings), settings).State == Released,
 		"only a durable cluster records a stop":             disk.MayRecordStop() && !c.MayRecordStop(),
+		"and only with the witness":                         !Cluster{ID: own, Open: true, Durable: true}.MayRecordStop(),
+		"no stop or removal in the grace period":            !diskInGrace.MayRecordStop() && !diskInGrace.MayRemove(true),
+		"no adding, release or end before the opening":      !unopened.ReadyToAdd(true) && !unopened.MayRelease(start) && !unopened.MayEndCleanly(),
+		"no release after the end, and no second one":       !over.MayRelease(start) && !unflagged.MayRelease(start),
+		"fences at the ceiling stay":                        !c.MustRaiseFences(Record{Ceiling: 50}),
+		"the blank record of another cluster raises none":   !c.MustRaiseFences(Record{Owner: other, Ceiling: 60}),
+		"a session alone holds no lock":                     !Cluster{Sessions: 1}.MayHoldLocks(),
 	} {
 		if !holds {
 			t.Errorf("does not hold: %s", name)
@@ -135,6 +144,8 @@ func TestAdding(t *testing.T) {
 		{"a clean end", voter(namesOther, ended, after(0)), false, WriteBlank},
 		{"of a service that may restart", voter(namesOther, ended, beats, after(10*sec-1)), false, AwaitOtherCluster},
 		{"it has not", voter(namesOther, ended, beats, after(10*sec)), false, WriteBlank},
+		{"a new cluster does not wait for it", voter(otherBeats, ended, after(0)), true, WriteBlank},
+		{"a first cluster", voter(noRecord), true, WriteBlank},
 		{"its own record", voter(after(expired)), false, UseOwn},
 		{"holders may be left", voter(namesOther, after(expired-1)), false, AwaitOtherCluster},
 		{"they have expired", voter(namesOther, after(expired)), false, WriteBlank},
@@ -145,6 +156,24 @@ func TestAdding(t *testing.T) {
 		cluster := Cluster{ID: own, Open: true, InGracePeriod: c.inGrace}
 		if got := cluster.Adding(c.facts.Seen); got != c.want {
 			t.Errorf("%s: got %d, want %d", c.name, got, c.want)
+		}
+	}
+}
+
+func TestTheStateOfABeat(t *testing.T) {
+	for name, c := range map[string]struct {
+		cluster   Cluster
+		isLast    bool
+		was, want RecordState
+	}{
+		"a durable cluster":                     {Cluster{Durable: true}, false, Durable, Durable},
+		"its last process leaves":               {Cluster{Durable: true}, true, Durable, Stopped},
+		"the last process in memory leaves":     {Cluster{}, true, InMemory, InMemory},
+		"locks on disks outlast a grace period": {Cluster{InGracePeriod: true}, false, Durable, Durable},
+	} {
+		c.cluster.ID = own
+		if got := c.cluster.NextBeat(recordOf(own, c.was), Leader{Settings: settings, IsLast: c.isLast}).State; got != c.want {
+			t.Errorf("%s: got %d, want %d", name, got, c.want)
 		}
 	}
 }

@@ -14,3 +14,9 @@ func TestALeaderWithoutStampsBeatsLessOften(t *testing.T) {
 		}
 	}
 }
+
+func TestAVacantRecordShowsNoOldLeader(t *testing.T) {
+	if got := (Record{}).WritersBeatEvery(3 * time.Minute); got != 5*time.Second {
+		t.Errorf("got %s", got)
+	}
+}

@@ -24,6 +24,10 @@ func TestNextRead(t *testing.T) {
 		{"a server that has just lost its leader", voter(func(f *Facts) { f.LeaderLost = start.Add(4 * sec) }), read, 4*sec + proofPause},
 		{"it collects a proof of death", voter(restartedInPlace, after(sec)), read, 3*sec + proofPause},
 		{"and that fails", voter(restartedInPlace, noVote), read, 4 * sec},
+		{"after one SessionTTL", voter(restartedInPlace, after(settings.SessionTTL)), read, 4 * sec},
+		{"it has no part of a proof", voter(after(sec)), read, 4 * sec},
+		{"a client that has just lost its leader", voter(client, func(f *Facts) { f.LeaderLost = start.Add(4 * sec) }), read, 5 * sec},
+		{"a failure without a leader", voter(noVote, failing), read, 4 * sec},
 		{"at the challenge", voter(unchallenged), justBefore(w - notice), w - notice},
 		{"at the takeover", voter(), justBefore(w), w},
 	} {
@@ -57,6 +61,11 @@ func TestFollowing(t *testing.T) {
 		{"and tries again sooner", voter(led, reported(true), proven), failed, false, 3*sec + settings.Timeout/32},
 		{"also while it leaves", voter(reported(true), proven, func(f *Facts) { f.Leaving = true }), asked, false, beat},
 		{"the cluster may add the witness", voter(led, client, reported(false)), asked, false, 4 * sec},
+		{"a client does not try again sooner", voter(led, client, reported(true), proven), failed, false, 0},
+		{"a client that leaves", voter(client, func(f *Facts) { f.Leaving = true }), asked, true, 0},
+		{"a report of an earlier cluster", voter(led, client, proven, reported(true), func(f *Facts) { f.Report.Lease.Cluster = other }), asked, false, 4 * sec},
+		{"before the opening", voter(led, func(f *Facts) { f.Open = false }), asked, true, 0},
+		{"without a cluster", voter(free, otherBeats), asked, false, 0},
 		{"without a leader", voter(), asked, true, 0},
 		{"the leader", voter(led, leads), asked, false, 0},
 	} {
@@ -71,12 +80,14 @@ func TestFollowing(t *testing.T) {
 func TestPaceOfALeader(t *testing.T) {
 	c := granting(nil)
 	for r, want := range map[Round]AfterRound{
-		{Cluster: c, Took: sec / 2}:                                        {Pause: w/8 - sec/2},
-		{Cluster: Cluster{ID: own}, Failed: true, WitnessFails: true}:      {Pause: sec},
-		{Cluster: c, Failed: true}:                                         {Pause: w / 32},
-		{Cluster: c, Failed: true, WitnessFails: true, LeaseLeft: 7 * sec}: {Pause: w / 32},
-		{Cluster: c, Failed: true, WitnessFails: true, LeaseLeft: 6 * sec}: {Pause: w / 32, HandOver: true},
-		{Cluster: c, Failed: true, WitnessFails: true}:                     {Pause: w / 32, HandOver: true, Stalled: true},
+		{Cluster: c, Took: sec / 2}:                                          {Pause: w/8 - sec/2},
+		{Cluster: Cluster{ID: own}, Failed: true, WitnessFails: true}:        {Pause: sec},
+		{Cluster: c, Failed: true}:                                           {Pause: w / 32},
+		{Cluster: c, Failed: true, WitnessFails: true, LeaseLeft: 7 * sec}:   {Pause: w / 32},
+		{Cluster: c, Failed: true, WitnessFails: true, LeaseLeft: w * 2 / 5}: {Pause: w / 32},
+		{Cluster: Cluster{Witnessed: true}}:                                  {Pause: sec},
+		{Cluster: c, Failed: true, WitnessFails: true, LeaseLeft: 6 * sec}:   {Pause: w / 32, HandOver: true},
+		{Cluster: c, Failed: true, WitnessFails: true}:                       {Pause: w / 32, HandOver: true, Stalled: true},
 	} {
 		r.Timeout = w
 		if r.Next() != want {
@@ -100,5 +111,11 @@ func TestCallLimits(t *testing.T) {
 		if c.got != c.want {
 			t.Errorf("%s: got %+v, want %+v", name, c.got, c.want)
 		}
+	}
+}
+
+func TestAProcessWithoutAClusterHasNoReport(t *testing.T) {
+	if voter(free).HasReport() {
+		t.Error("the empty report counts")
 	}
 }

@@ -1,7 +1,9 @@
 package witness
 
 import (
+	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -84,6 +86,13 @@ func TestInvalidRecordsAreNamed(t *testing.T) {
 		{`1767323085000000`, `9007199254740992`, "its ceiling"},
 		{`"20s"`, `"0s"`, "its witnessTimeout"},
 		{`"10s"`, `"1000h"`, "its sessionTTL"},
+		{`"20s"`, `"soon"`, "its witnessTimeout"},
+		{`"beat"`, `"owner":"zz","beat"`, "its owner is not an ID"},
+		{`"name"`, `"id":"zz","name"`, "its server is not an ID"},
+		{`10.0.0.1:7950`, strings.Repeat("a", wire.MaxAddr+1), "too long"},
+		{`"format":1`, `"format":2,"format":"two"`, "not the JSON"},
+		{format1, fmt.Sprintf("%-*s", MaxRecord, `{"format":2}`), "upgrade this process"},
+		{format1, fmt.Sprintf("%-*s", MaxRecord+1, `{"format":2}`), "the limit is 16384"},
 		{`web-1`, strings.Repeat("n", wire.MaxName+1), "too long"},
 		{`web-1`, strings.Repeat("n", MaxRecord), "the limit is 16384"},
 	} {
@@ -123,4 +132,72 @@ func FuzzRecord(f *testing.F) {
 			t.Errorf("%+v becomes %+v, %v", r, again, err)
 		}
 	})
+}
+
+// roundTrip returns r as the next reader gets it.
+func roundTrip(t *testing.T, r Record) Record {
+	t.Helper()
+	data, err := r.Encode()
+	if err != nil {
+		t.Fatal(err)
+	}
+	got, err := Decode(data)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return got
+}
+
+func TestARecordMayReachItsBounds(t *testing.T) {
+	const roomForJobs = MaxRecord - len(format1) - len(`,"jobs":""`)
+	for name, edit := range map[string]func(*Record){
+		"the greatest ceiling": func(r *Record) { r.Ceiling = maxCeiling },
+		"the shortest times":   func(r *Record) { r.Timeout, r.SessionTTL = MinTimeout, time.Millisecond },
+		"the longest times":    func(r *Record) { r.Timeout, r.SessionTTL = MaxTimeout, wire.MaxHeldFor },
+		"the greatest size":    func(r *Record) { r.Jobs = []byte(`"` + strings.Repeat("j", roomForJobs) + `"`) },
+	} {
+		r := example()
+		edit(&r)
+		if got := roundTrip(t, r); !reflect.DeepEqual(got, r) {
+			t.Errorf("%s: got %+v", name, got)
+		}
+	}
+}
+
+func TestAnUnreadableRecordIsNotWritten(t *testing.T) {
+	for name, r := range map[string]Record{
+		"a clock far in the future": {Ceiling: maxCeiling + 1},
+		"jobs that are not JSON":    {Jobs: []byte("{")},
+	} {
+		if data, err := r.Encode(); err == nil {
+			t.Errorf("%s: got %s", name, data)
+		}
+	}
+}
+
+func TestAnEmptyOrCutListIsNotComplete(t *testing.T) {
+	for n, want := range map[int]bool{0: false, 1: true, MaxServers: true, MaxServers + 1: false} {
+		servers := strings.Join(slices.Repeat([]string{`{"name":"a"}`}, n), ",")
+		text := `{"format":1,"witnessTimeout":"20s","sessionTTL":"10s","complete":true,"servers":[` + servers + `]}`
+		if r, err := Decode([]byte(text)); err != nil || r.Complete != want {
+			t.Errorf("%d servers: complete is %t: %v", n, r.Complete, err)
+		}
+	}
+}
+
+func TestStrayFlagsDoNotChangeAMemoryCluster(t *testing.T) {
+	for _, flag := range []string{`"released":true`, `"stopped":true`} {
+		text := strings.Replace(format1, `"durable":true`, flag, 1)
+		if r, err := Decode([]byte(text)); err != nil || r.State != InMemory {
+			t.Errorf("with %s: state %d: %v", flag, r.State, err)
+		}
+	}
+}
+
+func TestOnlyANamedServerIsMarkedAsLeft(t *testing.T) {
+	for name, id := range map[string]wire.UUID{"an unknown server": server(2).ID, "a server without an ID": none} {
+		if got := example().MarkAsLeft(id); got.Transition != NoTransition {
+			t.Errorf("%s: got %+v", name, got)
+		}
+	}
 }

@@ -77,3 +77,12 @@ func TestOnlyTheseChangesAreLegal(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyMarksAndTriesKeepTheBeat(t *testing.T) {
+	for transition := Reserving; transition <= Trying; transition++ {
+		want := slices.Contains([]Transition{Challenging, MarkingAsLeft, Trying}, transition)
+		if got := transition.KeepsBeat(); got != want {
+			t.Errorf("transition %d: got %t", transition, got)
+		}
+	}
+}

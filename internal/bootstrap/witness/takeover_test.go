@@ -1,6 +1,7 @@
 package witness
 
 import (
+	"reflect"
 	"slices"
 	"testing"
 	"time"
@@ -43,6 +44,8 @@ func TestTakeoverAt(t *testing.T) {
 		{"DataDir is removed", voter(stopped, free), NoVeto, w},
 		{"DataDir is only empty", voter(stopped, free, onDisk), NeedsReform, 0},
 		{"a client of the stopped cluster", voter(stopped), NeedsReform, 0},
+		{"no record, read before the search began", voter(noRecord, free, func(f *Facts) { f.LeaderLost = start.Add(sec) }), NoVeto, 0},
+		{"a failed call before the challenge", voter(unchallenged, func(f *Facts) { f.Seen.WorksSince = start.Add(w) }), NoVeto, w},
 	} {
 		at, veto := c.facts.TakeoverAt()
 		if veto != c.veto || veto == NoVeto && at.Sub(start) != c.after {
@@ -105,6 +108,24 @@ func TestStateAndSteps(t *testing.T) {
 		{"but only just leaderless", voter(blank, inGrace, func(f *Facts) { f.LeaderLost = f.Now }), Watching, nothing, Stay, NoWait},
 		{"but it has granted", voter(blank), Watching, nothing, Stay, NoWait},
 		{"but it is durable", voter(blank, inGrace, onDisk), Watching, nothing, Stay, NoWait},
+		{"leaderless for exactly W", voter(blank, inGrace, after(settings.Timeout)), Watching, nothing, StartAgain, NoWait},
+		{"recorded in its grace period", voter(inGrace), Holding, takesOver, FindServers, ForOwnTakeover},
+		{"one beat is missing", voter(unchallenged, after(w/4-1)), Holding, nothing, FindServers, NoWait},
+		{"two beats are missing", voter(unchallenged, after(w/4)), Holding, nothing, FindServers, ForOwnTakeover},
+		{"its swap has failed", voter(func(f *Facts) { f.Claim.Cluster = other }), Holding, takesOver, FindServers, ForOwnTakeover},
+		{"it does not replace its own claim", voter(free, claimed), Claiming, nothing, Bootstrap, ForOwnTakeover},
+		{"or challenge it", voter(free, claimed, unchallenged), Claiming, nothing, Bootstrap, ForOwnTakeover},
+		{"NoVote challenges nobody", voter(noVote, unchallenged), Holding, nothing, FindServers, ForOtherTakeover},
+		{"a deleted record needs no challenge", voter(deleted, unchallenged), Holding, takesOver, FindServers, ForOwnTakeover},
+		{"and gets none", voter(deleted, unchallenged, after(w-1)), Holding, nothing, FindServers, ForOwnTakeover},
+		{"a durable cluster waits for its voters", voter(durable, onDisk), Holding, nothing, FindServers, NoWait},
+		{"a durable cluster that beats", voter(free, durable, fresh), Watching, nothing, FindServers, ForContact},
+		{"it has missed four beats", voter(free, durable, after(notice)), Watching, nothing, FindServers, ForReform},
+		{"a record that was just released", voter(free, released, fresh), Watching, nothing, Stay, ForReform},
+		{"a released record after Reform", voter(free, released, reformed), Watching, takesOver, Stay, ForFounder},
+		{"a member beside a released record", voter(released), Watching, nothing, Stay, NoWait},
+		{"a member does not wait for an owner", voter(namesOther, ended, stranger), Watching, nothing, Stay, NoWait},
+		{"a stranger beside a running cluster", voter(free, fresh, stranger), Watching, nothing, FindServers, ForContact},
 	} {
 		f := c.facts
 		if got, want := []any{f.State(), actOf(f), f.AfterRead(), f.Wait()}, []any{c.state, c.act, c.step, c.wait}; !slices.Equal(got, want) {
@@ -121,6 +142,8 @@ func TestIsReplaced(t *testing.T) {
 	}{
 		{"its own record", voter(), false, false},
 		{"its own blank record", voter(blank), false, false},
+		{"no record", voter(noRecord), false, false},
+		{"a stranger has nothing to give up", voter(free, stranger), false, false},
 		{"no cluster", voter(free), false, false},
 		{"it has joined since the read began", voter(namesOther, func(f *Facts) { f.Seen.Before = Membership{} }), false, false},
 		{"another cluster", voter(namesOther, onDisk), true, true},
@@ -160,5 +183,12 @@ func TestClaim(t *testing.T) {
 		if !holds {
 			t.Errorf("does not hold: %s", name)
 		}
+	}
+}
+
+func TestAChallengeOnlyAddsItsMark(t *testing.T) {
+	want := Change{Transition: Challenging, Record: voter().Seen.Record}
+	if got := voter(unchallenged).Seen.Challenge(); !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
 	}
 }

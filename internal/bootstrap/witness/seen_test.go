@@ -1,0 +1,45 @@
+package witness
+
+import (
+	"testing"
+	"time"
+)
+
+func TestWhatTheCallsHaveShown(t *testing.T) {
+	ranAfter := func(at time.Time) change { return func(f *Facts) { f.Seen.RanAfter = at } }
+	takeover := Result{Record: Record{State: InMemory, Cluster: other, Beat: 8}, Version: "8", At: start.Add(time.Minute)}
+	for name, holds := range map[string]bool{
+		"a beat since the loss of the leader":    voter(ranAfter(start)).HasJustSeenBeat(),
+		"not one that may be older":              !voter(ranAfter(start.Add(-1))).HasJustSeenBeat(),
+		"a leader does not count as a beat":      !voter(led).HasJustSeenBeat(),
+		"a clean end":                            voter(ended).Seen.ShowsCleanEnd(),
+		"not after its deletion":                 !voter(ended, deleted).Seen.ShowsCleanEnd(),
+		"not while the cluster runs":             !voter().Seen.ShowsCleanEnd(),
+		"a missing record, since the first read": Seen{}.Next(Result{At: start}).UnchangedSince.Equal(start),
+		"a takeover makes nobody a stranger":     voter().Seen.Next(takeover).ForeignRanAfter.IsZero(),
+		"two clusters never have the same beat":  !takeover.Record.SameBeat(Record{Cluster: own, Beat: 8}),
+	} {
+		if !holds {
+			t.Errorf("does not hold: %s", name)
+		}
+	}
+}
+
+func TestAChallengeCountsFromItsFirstRead(t *testing.T) {
+	plain, marked := voter(unchallenged).Seen, voter().Seen
+	now := start.Add(time.Minute)
+	for name, c := range map[string]struct {
+		was  Seen
+		read Record
+		want time.Time
+	}{
+		"no challenge":            {plain, plain.Record, time.Time{}},
+		"the first read":          {plain, marked.Record, now},
+		"a later read":            {marked, marked.Record, marked.ChallengedSince},
+		"the leader has answered": {marked, Record{State: InMemory, Cluster: own, Beat: 8}, time.Time{}},
+	} {
+		if got := c.was.Next(Result{Record: c.read, Version: "8", At: now}).ChallengedSince; !got.Equal(c.want) {
+			t.Errorf("%s: got %v, want %v", name, got, c.want)
+		}
+	}
+}
