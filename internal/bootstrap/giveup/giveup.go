@@ -54,7 +54,7 @@ const (
 	OtherClusterLeads
 
 	// Reformed means that an operator has called Reform in this process, to confirm that the silent
-	// members have stopped. See rules.Reform.Check.
+	// members have stopped. See rules.Survey.CheckReform.
 	Reformed
 
 	// ReplacedInWitness means that the record of the witness belongs to another cluster, and that this

@@ -98,7 +98,7 @@ func (m *Machine) driveBound() {
 	if m.hasLeader() {
 		b.leaderAt = m.now
 	}
-	if open, ok := m.openCluster(); ok && open != cluster && !m.seenOpen(cluster) {
+	if open, ok := m.openCluster(); ok && !m.seenOpen(cluster) {
 		m.giveUp(giveup.OtherClusterOpened)
 		m.joinOpen(open)
 		return
@@ -138,8 +138,7 @@ func (m *Machine) initAndConfirm() {
 	}
 	// The confirmation waits for a commit, because a committed entry survives the loss of one voter.
 	hasCommitted := b.status.Leader && b.status.Initialized
-	needsConfirmation := !b.stopping && !b.status.Confirmed
-	if !hasCommitted || !needsConfirmation || m.now < b.confirm {
+	if !hasCommitted || b.status.Confirmed || m.now < b.confirm {
 		return
 	}
 	b.confirm = m.now + m.t.Retry
@@ -188,7 +187,7 @@ func (m *Machine) onBound(msg wire.Bootstrap) {
 // Otherwise both clusters could lack confirmations for ever.
 func (m *Machine) breakTie() {
 	b := &m.bound
-	other, ok := m.lowestClusterLeader(m.s.Cluster)
+	other, ok := m.lowestClusterLeader()
 	losesTie := ok && other.Cluster.Less(m.s.Cluster)
 	if !losesTie || !b.status.Leading || !b.status.Initialized {
 		b.tie = -1

@@ -1,6 +1,9 @@
 package protocol
 
 import (
+	"cmp"
+	"slices"
+
 	"github.com/godistlock/distlock/internal/bootstrap/giveup"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -13,14 +16,12 @@ type Process struct {
 	MayVote  bool
 }
 
-// before reports whether p sorts before q. It compares the names, and the instances if the names
-// are equal.
-func (p Process) before(q Process) bool {
-	if p.Name != q.Name {
-		return p.Name < q.Name
-	}
-	return p.Instance.Less(q.Instance)
+// compare orders processes by their names, and by their instances if the names are equal.
+func (p Process) compare(q Process) int {
+	return cmp.Or(cmp.Compare(p.Name, q.Name), slices.Compare(p.Instance[:], q.Instance[:]))
 }
+
+func (p Process) before(q Process) bool { return p.compare(q) < 0 }
 
 // Member is a process as gossip reports it.
 type Member struct {

@@ -71,7 +71,7 @@ func (m *Machine) holdInvitation() {
 // idle asks to join an unopened cluster that has a leader and needs confirmations. If there is
 // none, idle starts a round when it is this process's turn.
 func (m *Machine) idle() {
-	if leader, ok := m.lowestClusterLeader(wire.UUID{}); ok {
+	if leader, ok := m.lowestClusterLeader(); ok {
 		m.eligible = -1
 		if m.now-m.asked >= m.t.Retry || m.asked == 0 {
 			m.asked = m.now
@@ -80,8 +80,7 @@ func (m *Machine) idle() {
 		return
 	}
 	seeksPeers := m.cfg.Expect == 1 && !m.cfg.Alone // it needs no others, but they may exist
-	needsView := m.cfg.Expect > 1 || seeksPeers
-	if !m.mayVote || needsView && !m.viewed {
+	if !m.mayVote || seeksPeers && !m.viewed {
 		return
 	}
 	c := m.countPeers()
@@ -178,7 +177,7 @@ func (m *Machine) configuration(invited []Process) []wire.UUID {
 // driveRound resends unanswered invitations, and ends the round when it has succeeded or failed.
 func (m *Machine) driveRound() {
 	r := m.round
-	if _, led := m.lowestClusterLeader(wire.UUID{}); led {
+	if _, led := m.lowestClusterLeader(); led {
 		m.abort("another cluster already has a leader", nil)
 		return
 	}

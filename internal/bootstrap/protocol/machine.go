@@ -197,7 +197,6 @@ func (m *Machine) begin() {
 	case !m.s.Cluster.IsZero():
 		m.bound = newBound(m.now)
 		m.enter(wire.UUID{})
-	case m.s.Accepted.IsZero():
 	case m.s.Spec.Inviter == m.s.Server: // this process's round ended with its previous instance
 		m.refuse()
 		m.save()
@@ -225,8 +224,8 @@ func (m *Machine) save() {
 // inMemory reports whether this process has a DataDir but belongs to a memory cluster. A leader
 // without a DataDir identifies such a cluster.
 func (m *Machine) inMemory() bool {
-	leader, led := m.leaderOf(m.s.Cluster)
-	return m.cfg.Durable && (led && leader.Memory || m.memory == m.s.Cluster && !m.memory.IsZero())
+	leader, _ := m.leaderOf(m.s.Cluster)
+	return m.cfg.Durable && (leader.Memory || m.memory == m.s.Cluster)
 }
 
 func (m *Machine) send(to wire.UUID, msg wire.Bootstrap) { m.act(Send{To: to, Message: msg}) }
@@ -268,15 +267,7 @@ func (m *Machine) onView(v View) {
 			m.peers = append(m.peers, p)
 		}
 	}
-	slices.SortFunc(m.peers, func(p, q Member) int {
-		switch {
-		case p.before(q.Process):
-			return -1
-		case q.before(p.Process):
-			return 1
-		}
-		return 0
-	})
+	slices.SortFunc(m.peers, func(p, q Member) int { return p.compare(q.Process) })
 	m.peers = slices.CompactFunc(m.peers, func(p, q Member) bool { return p.Instance == q.Instance })
 	m.chooseKind()
 	for inst, until := range m.backoff { // order does not matter
@@ -330,13 +321,12 @@ func (m *Machine) leaderOf(cluster wire.UUID) (Member, bool) {
 	return Member{}, false
 }
 
-// lowestClusterLeader returns the leader whose cluster has the lowest UUID. It ignores the cluster
-// except.
-func (m *Machine) lowestClusterLeader(except wire.UUID) (Member, bool) {
+// lowestClusterLeader returns the leader whose cluster has the lowest UUID.
+func (m *Machine) lowestClusterLeader() (Member, bool) {
 	var best Member
 	for _, p := range m.peers {
-		leadsAnother := p.Leads && !p.Cluster.IsZero() && p.Cluster != except
-		if leadsAnother && (best.Cluster.IsZero() || p.Cluster.Less(best.Cluster)) {
+		leads := p.Leads && !p.Cluster.IsZero()
+		if leads && (best.Cluster.IsZero() || p.Cluster.Less(best.Cluster)) {
 			best = p
 		}
 	}

@@ -52,7 +52,7 @@ func (m *Machine) onInvite(from Process, msg wire.Bootstrap) {
 		m.noteDifference(answer.Text)
 	case !m.mayAccept(from):
 		answer.Verdict, answer.Text = wire.VerdictBusy, m.s.Spec.Name
-	case !m.s.Accepted.IsZero() && m.inviter.Instance == from.Instance && msg.Round < m.inviterRound:
+	case m.inviter.Instance == from.Instance && msg.Round < m.inviterRound:
 		answer.Verdict = wire.VerdictRefused // older than the accepted invitation
 	default:
 		if m.round != nil {
@@ -113,7 +113,7 @@ func (m *Machine) onAnswer(from Process, msg wire.Bootstrap) {
 		}
 		if msg.Cluster == m.s.Cluster && m.s.Bootstrap { // a late duplicate
 			m.send(from.Instance, wire.Bootstrap{Kind: wire.BootstrapBegun, Cluster: m.s.Cluster, Spec: m.s.Spec})
-		} else if f, ok := m.s.refusal(msg.Cluster); ok && f.Server == m.s.Server {
+		} else if f, _ := m.s.refusal(msg.Cluster); f.Server == m.s.Server {
 			m.send(from.Instance, wire.Bootstrap{Kind: wire.BootstrapRelease, Cluster: msg.Cluster})
 		}
 		return

@@ -90,7 +90,7 @@ func (m *Machine) Wait() (w Wait) {
 
 // waitFree is Wait for a process that belongs to no cluster.
 func (m *Machine) waitFree() Wait {
-	leader, isLed := m.lowestClusterLeader(wire.UUID{})
+	leader, isLed := m.lowestClusterLeader()
 	switch {
 	case m.round != nil:
 		return Wait{Cause: Acceptances, Count: len(m.round.invited), Names: m.round.missing(), Limit: m.t.Invite}

@@ -43,7 +43,7 @@ func (c Cluster) Adding(s Seen) Adding {
 	silentFor := s.At.Sub(later(s.UnchangedSince, s.WorksSince))
 	otherMayRun := !s.Vacant()
 	otherHasExpired := !s.IsDurable() && silentFor >= s.Timeout+s.SessionTTL
-	otherMayRestart := s.HasEnded() && c.Clashes(s) && silentFor < s.SessionTTL
+	otherMayRestart := c.Clashes(s) && silentFor < s.SessionTTL
 	switch {
 	case s.Cluster == c.ID:
 		return UseOwn

@@ -156,8 +156,11 @@ func (r Record) Encode() ([]byte, error) {
 	for {
 		s.Complete = r.Complete && len(s.Servers) == len(r.Servers)
 		data, err := json.Marshal(s)
-		if err != nil || len(data) <= MaxRecord {
-			return data, err
+		if err != nil {
+			return nil, err
+		}
+		if len(data) <= MaxRecord {
+			return data, nil
 		}
 		if len(s.Servers) <= 1 && s.Jobs != nil { // only another writer can have made them so large
 			s.Jobs, s.UnsavedJobs = nil, true

@@ -95,6 +95,5 @@ func (s Seen) AfterFailure() Seen {
 // showsBeat reports whether r proves that its cluster runs. The first record proves nothing,
 // because it may be old, or come from a backup that is being restored.
 func (s Seen) showsBeat(r Result) bool {
-	bothExist := s.Version != "" && r.Version != ""
-	return bothExist && !r.Record.SameBeat(s.Record) && !r.Record.Vacant()
+	return s.Version != "" && !r.Record.SameBeat(s.Record) && !r.Record.Vacant()
 }

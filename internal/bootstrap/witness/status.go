@@ -75,5 +75,5 @@ func (f Facts) sharesRecord() bool {
 		goesOnWithout := f.HasGranted && !f.Witnessed
 		return goesOnWithout && !f.Seen.HasEnded() && Cluster{ID: f.Cluster}.Clashes(f.Seen)
 	}
-	return f.IsStranger() && f.Wait() == ForContact && !f.namesOwnCluster()
+	return f.IsStranger() && f.Wait() == ForContact
 }

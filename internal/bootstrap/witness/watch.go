@@ -91,7 +91,7 @@ func (f Facts) Wait() Wait {
 		return ForFirstRead
 	case s.Vacant() && !f.Settings.MayVote:
 		return ForVoter
-	case s.State == Released && f.Cluster.IsZero() && f.NeedsReform():
+	case f.Cluster.IsZero() && f.NeedsReform():
 		return ForReform
 	case s.Vacant() && f.Cluster.IsZero() && f.IsStranger():
 		return ForOwner
