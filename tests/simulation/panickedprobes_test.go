@@ -64,7 +64,7 @@ type fragileProbes struct {
 }
 
 func (n *fragileProbes) Dial(ctx context.Context, addr string) (net.Conn, error) {
-	if n.armed.Load() && slices.Contains(n.addrs, addr) && bytes.Contains(debug.Stack(), []byte(".probeMember(")) {
+	if n.armed.Load() && slices.Contains(n.addrs, addr) && bytes.Contains(debug.Stack(), []byte(".(*Prober).probe(")) {
 		panic(fatalpanics.Planted("planted panic"))
 	}
 	return n.Network.Dial(ctx, addr)
