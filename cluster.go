@@ -29,7 +29,8 @@ import (
 // After cfg.JoinTimeout, Join returns an error that matches ErrNoQuorum and
 // context.DeadlineExceeded. The error lists the processes that were seen and that were missing.
 // Other errors match ErrInvalid if cfg is invalid, and ErrNameTaken if the name is in use. If the
-// process is a member when Join fails, it first leaves the cluster, within about three seconds.
+// process is a member when Join fails, it first leaves the cluster. That takes up to about three
+// seconds, or up to twelve if it has a leader and must hand over a vote.
 //
 // On a loopback address without Secret or TLS, every local user of the machine is a member, and can
 // take and force all locks. Set Config.Secret if the machine has other users.

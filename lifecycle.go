@@ -36,7 +36,9 @@ func join(ctx context.Context, cfg Config, env environment) (*Cluster, error) {
 	ctx, cancel := context.WithDeadline(ctx, began.Add(c.settings.JoinTimeout))
 	defer cancel()
 	if err := c.awaitReady(ctx, true); err != nil {
-		if isClosed(c.joined) && c.sessions.Ready() { // it may be a voter that the others need
+		hasSession := isClosed(c.joined) && c.sessions.Ready()
+		isCancelledMember := errors.Is(ctx.Err(), context.Canceled) && !c.node.Identity.ClusterID().IsZero()
+		if hasSession || isCancelledMember { // it may be a voter that the others need
 			c.leaveBriefly(context.WithoutCancel(ctx), time.Time{})
 		}
 		c.stop(err)
@@ -454,12 +456,20 @@ func (c *Cluster) leaveBy(ctx context.Context, plan stopPlan) (err error) {
 	return nil
 }
 
-// leaveBriefly is Leave for a process that has never been ready. It has no locks, and may have no
-// leader that could agree. So it asks only briefly, and then says goodbye, as in node.LeaveBy.
+// leaveBriefly is Leave for a process that has never been ready. It has no locks. Without a session
+// it may have no leader that could agree either, so it then asks only briefly before its goodbye.
 func (c *Cluster) leaveBriefly(ctx context.Context, goodbyeBy time.Time) {
 	defer c.settings.spawner.Catch(nil) // as in Reform
-	ctx, cancel := context.WithTimeout(ctx, membership.GoodbyeTimeout)
+	limit := membership.GoodbyeTimeout
+	if isClosed(c.joined) && c.sessions.Ready() {
+		limit = leaveRest
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+	select {
+	case <-c.node.Driver.Resumed(): // only the stored log says whether this process votes
+	case <-ctx.Done():
+	}
 	_ = c.sessions.CloseSession(ctx)   // otherwise the session, if there is one, expires
 	_ = c.node.LeaveBy(ctx, goodbyeBy) // otherwise the leader removes a voter that is gone
 }

@@ -144,6 +144,8 @@ func TestLongSweepsAreComplete(t *testing.T) {
 }
 
 var sweeps = []func(*testing.T){
+	TestVirtualACancelledJoinGivesUpItsStoredVote,
+	TestVirtualACancelledJoinWaitsForItsSuccessor,
 	TestVirtualAClusterStartsAmongManyDeadPods,
 	TestVirtualABusyLeaderIsReplaced,
 	TestVirtualACopyOfAServiceTakesNoLock,
