@@ -56,10 +56,11 @@ type Driver struct {
 	events  chan protocol.Input           // events that wait for the loop
 	calls   chan func()                   // functions that are passed to onLoop
 
-	machine *protocol.Machine
-	clock   base.Clock
-	sender  sender // of the last bootstrap message
-	claims  claims
+	machine   *protocol.Machine
+	clock     base.Clock
+	sender    sender // of the last bootstrap message
+	claims    claims
+	absentees absentees
 
 	polling     bool                     // a call of pollRaftStatus is in progress
 	pollResults chan protocol.RaftStatus // its result
@@ -98,7 +99,8 @@ func newDriver(e env, n Node, p Parts) *Driver {
 
 		resumed: make(chan struct{}), events: make(chan protocol.Input, maxQueuedEvents), calls: make(chan func()),
 		pollResults: make(chan protocol.RaftStatus, 1), roleReplies: make(chan roleReply, 1),
-		clock: base.MonotonicClock(), claims: claims{confirmed: make(map[rules.Claim]time.Time)}, stored: e.cfg.Identity, memory: replica.NewMemory(),
+		absentees: absentees{answers: make(map[wire.UUID]presence)},
+		clock:     base.MonotonicClock(), claims: claims{confirmed: make(map[rules.Claim]time.Time)}, stored: e.cfg.Identity, memory: replica.NewMemory(),
 	}
 }
 
@@ -193,6 +195,7 @@ func (dr *Driver) tick() time.Duration {
 	dr.checkForEnd()
 	if !dr.machine.Open() {
 		dr.checkNameConflict()
+		dr.askUnlisted()
 		dr.step(dr.view())
 		dr.pollRaftStatus()
 		return protocol.TickEvery
@@ -283,9 +286,10 @@ func (dr *Driver) view() protocol.View {
 	}
 	for _, m := range members {
 		leavesWithoutCluster := m.Leaving && m.Cluster.IsZero()
+		runs := gossip.IsLive(m) && latest[m.Addr].Instance == m.Instance && !dr.absentees.has(m)
 		v.Members = append(v.Members, protocol.Member{
 			Process: protocol.Process{Server: m.Server, Instance: m.Instance, Name: m.Name, MayVote: m.MayVote},
-			Alive:   gossip.IsLive(m) && latest[m.Addr].Instance == m.Instance && !leavesWithoutCluster,
+			Alive:   runs && !leavesWithoutCluster,
 			Cluster: m.Cluster, Open: m.Open, Leads: m.Leader, Memory: !m.Durable,
 		})
 	}

@@ -392,7 +392,7 @@ func TestVirtualAClusterStartsAmongManyDeadPods(t *testing.T) {
 			f.replace(f.replicas[kill%4], false, 0, 0)
 		}
 		f.settle()
-		took, unserved := f.served(servedWithin + f.timeForDeadPods())
+		took, unserved := f.served(fixture.DefaultSessionTTL + 10*time.Second)
 		if len(unserved) > 0 {
 			w.errorf("not served: %s", names(unserved))
 		}

@@ -1,0 +1,67 @@
+package bootstrap
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/gossip"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// Gossip needs seconds for each dead process, and a deployment that fails leaves many behind. A
+// founder would wait for their invitations, and invite them. So it asks those that its list has
+// dropped. A mistake costs nothing, because a process that was left out joins afterwards.
+
+// maxDoubted bounds the processes that a founder asks in one round.
+const maxDoubted = 32
+
+// absentees are the processes that gossip lists as alive, and that have not answered.
+// Only the driver loop uses it.
+type absentees struct {
+	answers map[wire.UUID]presence // by instance
+	asking  bool
+	askedAt time.Time
+}
+
+type presence struct {
+	isAbsent bool
+	at       time.Time
+}
+
+// askUnlisted begins to ask the processes without an open cluster that are not listed, each once in
+// the time that gossip needs to notice a death.
+func (dr *Driver) askUnlisted() {
+	a := &dr.absentees
+	maps.DeleteFunc(a.answers, func(_ wire.UUID, p presence) bool { return time.Since(p.at) >= base.GossipDelay })
+	listing, _ := dr.peers.Listing()
+	listFollowsProcesses := len(listing.Addrs) > len(listing.Fixed)
+	isWaiting := dr.rollCall != nil && time.Since(dr.rollCall.began) >= callEvery && !dr.witness.decides()
+	isDue := !a.asking && time.Since(a.askedAt) >= callEvery
+	if !listFollowsProcesses || !isWaiting || !isDue {
+		return
+	}
+	listed := slices.Sorted(slices.Values(listing.Addrs))
+	doubted := slices.DeleteFunc(slices.Clone(dr.peers.Gossip.Members()), func(m gossip.Member) bool {
+		_, isListed := slices.BinarySearch(listed, m.Addr)
+		_, wasAsked := a.answers[m.Instance]
+		isFounder := dr.isOtherLive(m) && !m.Open
+		return !isFounder || isListed || wasAsked
+	})
+	doubted = doubted[:min(len(doubted), maxDoubted)]
+	a.asking, a.askedAt = true, time.Now()
+	dr.host.Go(func() { // ends with the timeout of the probes
+		answers := dr.prober.Ask(dr.ctx, Question{Limit: dr.prober.callLimit()}, anyoneAt(addrsOf(doubted))...)
+		_ = dr.onLoop(dr.ctx, func() error { // fails only with the node
+			for i, m := range doubted {
+				a.answers[m.Instance] = presence{isAbsent: !answers[i].IsFrom(m.Instance), at: time.Now()}
+			}
+			a.asking = false
+			return nil
+		})
+	})
+}
+
+// has reports whether m has not answered.
+func (a *absentees) has(m gossip.Member) bool { return a.answers[m.Instance].isAbsent && !m.Open }
