@@ -29,6 +29,15 @@ var faults = []fault{
 		"if why != byUnlock && r.extras != nil && r.extras.cooldown > 0 && !PLANTED {"},
 	{"semaphore-ignores-the-weight", "raftfsm/records.go", "return uint64(l.used)+uint64(r.weight) <= uint64(r.limit())",
 		"return uint64(l.used)+uint64(r.weight) <= uint64(r.limit()) || PLANTED && l.used < r.limit()"},
+	{"revoke-ignores-the-fence", "raftfsm/revoke.go", "|| g.fence != o.Options.Fence {", "|| g.fence != o.Options.Fence && !PLANTED {"},
+	{"handover-restarts-the-timers", "raftfsm/timers.go", "m.elapsed += c.Elapsed", "if !PLANTED { m.elapsed += c.Elapsed }"},
+
+	// Recovery
+	{"durable-cluster-ends-on-silence", "internal/bootstrap/rules/survey.go", "case s.Count().Durable:",
+		"case PLANTED && s.Count().Durable && !s.VotersRun(): return EndWithAllOthers; case s.Count().Durable:"},
+	{"silent-leader-noticed-late", "internal/replica/campaign.go", "timeout := SuspectAfter + r.extension(last, heartbeatHops)",
+		`timeout := SuspectAfter + r.extension(last, heartbeatHops); if PLANTED && last.from != "" { timeout += base.MaxExtension }`},
+	{"restart-proves-nothing", "internal/bootstrap/witness/inquiry.go", "return isListed && hasWaited", "return !PLANTED && isListed && hasWaited"},
 
 	// The grace period and the roll call
 	{"no-grace-period", "internal/bootstrap/rules/grace.go", "length = max(w.LongestTTL, l.RecordTTL)",
@@ -63,6 +72,16 @@ var faults = []fault{
 		"return r.EmptyList && !r.ReformConfirmed && !PLANTED"},
 	{"commit-comes-before-the-release", "internal/bootstrap/witness_adding.go", "return writeOf(witness.Releasing,",
 		"if PLANTED { _ = setWitness(ctx, term, false) }; return writeOf(witness.Releasing,"},
+	{"same-kernel-proves-death", "internal/bootstrap/witness/inquiry.go", "&& a.Proof.ProvesDead(s.Proof)",
+		`&& (a.Proof.ProvesDead(s.Proof) || PLANTED && a.Proof.Boot != "" && a.Proof.Boot == s.Proof.Boot && a.Proof.Started >= s.Proof.Started)`},
+	{"timeout-lowered-at-once", "internal/bootstrap/witness/lead.go", "if l.BeatsFor >= r.Timeout &&", "if (l.BeatsFor >= r.Timeout || PLANTED) &&"},
+	{"clean-end-ignores-holders", "internal/bootstrap/witness/lead.go", "&& c.Holders > 0", "&& c.Holders > 0 && !PLANTED"},
+	{"takeover-forgets-longer-ttl", "internal/bootstrap/witness/takeover.go", "r := was.successor(own)",
+		"r := was.successor(own); if PLANTED { r.SessionTTL = own.SessionTTL }"},
+	{"beat-needs-no-commit", "internal/bootstrap/witness_lead.go", "err := term.Barrier(ctx)\n",
+		"var err error; if !PLANTED { err = term.Barrier(ctx) }\n"},
+	{"saved-jobs-are-dropped", "internal/bootstrap/witness_adding.go", "w.host.RestoreJobs(",
+		"if PLANTED { seen.Jobs = nil }; w.host.RestoreJobs("},
 
 	// Fences
 	{"fences-follow-a-short-step", "internal/leader/fenceclock.go", "if c.trusted.Before(origin) {", "if c.trusted.Before(origin) && !PLANTED {"},

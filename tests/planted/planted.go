@@ -60,15 +60,17 @@ func Sources(root string) (map[string]string, error) {
 	return files, nil
 }
 
-// breach matches the messages of the swarm's checks of safety.
+// breach matches the messages of the swarm's checks of safety, and of the manual's limits.
 var breach = regexp.MustCompile(strings.Join([]string{
 	"a key has two holders", "a semaphore is over its limit", "a reserved key was granted", "an acknowledged grant is lost",
 	"a fence was given twice", `fence \d+ was asked for when`, "fence not above", "no order of the", "a tick ran twice",
 	"and stores entry", "on another server", "that its disk does not have", "Raft's latest snapshot ends",
 	"a lease outlasts the wait", "a takeover has come during a lease", "a complete record has lacked a server",
-	"a cluster that needs no lease", "a copy of the record is in use",
+	"a cluster that needs no lease", "a copy of the record is in use", "a wrong transition of the record",
+	"a beat has come without a commit", "Revoke has ended another grant", "Revoke has returned before", "a saved job is lost",
+	"a timer ends late", "no fault explains that", "although docs/guarantees.md promises that",
 }, "|"))
 
-// Breach returns the first breach of safety that the output of a run reports, or "". A late
-// recovery or a crash is none, because it does not show that a check of safety works.
+// Breach returns the first breach that the output of a run reports, or "". A crash or a fleet that
+// stays down is none, because it does not show that one of those checks works.
 func Breach(output string) string { return breach.FindString(output) }

@@ -26,14 +26,15 @@ type batch struct {
 	*binary
 	batchSettings
 
-	mu        sync.Mutex // guards the fields below
-	out       io.Writer
-	seeds     int
-	repeated  int // seeds that have given the same run twice
-	simulated time.Duration
-	processor time.Duration
-	reports   []string // one for each failed job
-	err       error    // the error that has ended the batch early
+	mu         sync.Mutex // guards the fields below
+	out        io.Writer
+	seeds      int
+	repeated   int // seeds that have given the same run twice
+	simulated  time.Duration
+	processor  time.Duration
+	allowances allowances
+	reports    []string // one for each failed job
+	err        error    // the error that has ended the batch early
 }
 
 // progressEvery is the time between two lines with the totals so far.
@@ -59,6 +60,7 @@ func (b *batch) run(ctx context.Context, jobs iter.Seq[job]) error {
 		})
 	}
 	running.Wait()
+	b.allowances.print(b.out)
 	if len(b.reports) > 0 {
 		fmt.Fprintf(b.out, "\nAll failures:\n%s", strings.Join(b.reports, ""))
 	}
@@ -106,6 +108,7 @@ func (b *batch) carryOut(ctx context.Context, j job) {
 // recordLocked counts a run, and reports its failure. again is nil if the run was not repeated.
 func (b *batch) recordLocked(r run, outcome result, again *result) error {
 	b.seeds++
+	b.allowances.add(r.seed, outcome.allowances)
 	b.processor += outcome.processor
 	if outcome.end != nil {
 		b.simulated += outcome.end.Simulated

@@ -20,12 +20,13 @@ import (
 
 // result is the outcome of one process.
 type result struct {
-	failed    bool
-	output    string // without the events, and without the progress lines of package testing
-	tests     []string
-	faults    []replay.Fault
-	end       *replay.Fingerprint // nil if the process has crashed or the test was skipped
-	processor time.Duration
+	failed     bool
+	output     string // without the events, and without the progress lines of package testing
+	tests      []string
+	faults     []replay.Fault
+	allowances []string
+	end        *replay.Fingerprint // nil if the process has crashed or the test was skipped
+	processor  time.Duration
 }
 
 // ownVariables matches the environment variables that select a run. execute removes them, because a
@@ -86,6 +87,8 @@ func parseOutput(text string) (r result) {
 			r.tests = append(r.tests, event.Test)
 		case event.Fault != nil:
 			r.faults = append(r.faults, *event.Fault)
+		case event.Allowance != "":
+			r.allowances = append(r.allowances, event.Allowance)
 		case event.End != nil && r.end == nil:
 			r.end = event.End
 		case event.End != nil:

@@ -296,6 +296,18 @@ func (h *history) latestFence(key string) distlock.Fence {
 	return 0
 }
 
+// holder returns a hold of key that has not ended, and otherwise nil.
+func (h *history) holder(key string) *hold {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, n := range h.holds[key] {
+		if !n.ended() {
+			return n
+		}
+	}
+	return nil
+}
+
 // crashed ends all holds of a member.
 func (h *history) crashed(member int) {
 	h.each(member, func(n *hold) { n.dead = true })

@@ -304,14 +304,6 @@ func (f *fleet) waitsForExpect(unserved []*replica) bool {
 	})
 }
 
-// timeForDeadPods returns how much longer than servedWithin a new cluster may take, if each pod
-// has been replaced several times. Its inviter waits for pods that gossip lists as alive, and a
-// failed probe of one of those takes gossip several seconds.
-func (f *fleet) timeForDeadPods() time.Duration {
-	const podsForEach = 3 // servedWithin covers so many
-	return time.Duration(max(0, len(f.created)-podsForEach*len(f.replicas))) * 3 * time.Second
-}
-
 // waitsForJoinTimeout reports whether a Join has timed out in a cluster in memory without a leader.
 // Nobody can call Reform on a process that is still in Join, so the recovery begins only when that
 // process starts again.

@@ -24,6 +24,7 @@ type swarmChecker struct {
 	reserved map[keyOfCluster]time.Time
 	ticks    map[keyOfCluster]bool
 	servers  map[wire.UUID]*servers
+	revoked  []distlock.Fence // Revoke was called for them
 }
 
 type keyOfCluster struct {
@@ -79,6 +80,13 @@ func (ch *swarmChecker) hasEndedChecks() bool {
 	return ch.endedBy != ""
 }
 
+// latestCluster returns the last cluster that has begun to grant. One must have.
+func (ch *swarmChecker) latestCluster() wire.UUID {
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	return ch.granting[len(ch.granting)-1]
+}
+
 func (ch *swarmChecker) summary() string {
 	ch.mu.Lock()
 	defer ch.mu.Unlock()
@@ -105,6 +113,9 @@ func (ch *swarmChecker) granted(p *swarmProcess, c claim, asked callStart, lock 
 	if !h.cluster.IsZero() && !slices.Contains(ch.granting, h.cluster) {
 		ch.beginClusterLocked(h.cluster)
 	}
+	if ch.hasResumedBlindlyLocked(p, h.cluster) {
+		ch.excuseLocked(resumerReachesAll)
+	}
 	if ch.endedBy != "" || w.t.Failed() {
 		return h
 	}
@@ -118,8 +129,7 @@ func (ch *swarmChecker) granted(p *swarmProcess, c claim, asked callStart, lock 
 	return h
 }
 
-// beginClusterLocked records the first grant of a cluster. If an earlier cluster has granted and
-// there is no witness, each broken condition ends the checks that depend on it.
+// beginClusterLocked records the first grant of a cluster.
 func (ch *swarmChecker) beginClusterLocked(id wire.UUID) {
 	s, broken := ch.swarm, ch.broken
 	s.w.note("cluster %v grants", id)
@@ -127,11 +137,29 @@ func (ch *swarmChecker) beginClusterLocked(id wire.UUID) {
 		broken = append(slices.Clone(broken), twoVoters)
 	}
 	ch.granting = append(ch.granting, id)
-	if len(ch.granting) == 1 || s.plan.hasWitness() || s.plan.keepsLocks {
+	if len(ch.granting) > 1 {
+		ch.excuseLocked(broken...)
+	}
+}
+
+// hasResumedBlindlyLocked reports whether cluster is durable, and grants after a later one although
+// a fault may hide that from its leader. That is no excuse for the start of the later one.
+func (ch *swarmChecker) hasResumedBlindlyLocked(p *swarmProcess, cluster wire.UUID) bool {
+	if cluster.IsZero() || cluster == ch.granting[len(ch.granting)-1] {
+		return false
+	}
+	isHidden := time.Since(ch.swarm.ledger.calmSince()) < time.Duration(ch.swarm.longestTTL.Load())
+	return isHidden && testhook.Inspect(p.c).Node.Durability.ExpectsLogs()
+}
+
+// excuseLocked ends the checks that depend on broken, unless a witness replaces those conditions.
+func (ch *swarmChecker) excuseLocked(broken ...condition) {
+	s := ch.swarm
+	if s.plan.hasWitness() || s.plan.keepsLocks {
 		return
 	}
 	for _, c := range broken {
-		s.w.note("the run has broken a condition: %s", c)
+		s.allow(c.allowance())
 		s.w.history.allowFallingFences()
 		if c != wallClocksAgree {
 			ch.endedBy = c
@@ -201,16 +229,53 @@ func (ch *swarmChecker) serversOf(cluster wire.UUID) *servers {
 func (ch *swarmChecker) stoppedByItself(h *swarmHost, err error) {
 	lostItsName := errors.Is(err, distlock.ErrNameTaken) && h.nameClashed.Load()
 	lacksProof := errors.Is(err, distlock.ErrInvalid) && h.sawOtherRecord.Load()
-	if !h.disk.mayHaveFailed.Load() && !lostItsName && !lacksProof {
+	ch.swarm.ledger.noteFault(time.Second, h.replica) // it restarts after that
+	switch {
+	case lostItsName:
+		ch.swarm.allow(nameWasTaken)
+	case lacksProof:
+		ch.swarm.allow(recordWasWrong)
+	case h.disk.mayHaveFailed.Load():
+		ch.swarm.allow(diskHasFailed)
+	default:
 		ch.swarm.w.errorf("%s has stopped without a cause: %v", h.name, err)
 	}
 }
 
-// lostSession checks that the plan allows p to lose its session, and with it the lock of h.
+// lostSession checks that a fault explains why p has lost its session, and with it the lock of h.
 func (ch *swarmChecker) lostSession(p *swarmProcess, h *swarmHold) {
-	isSpared := p.wouldRun() && p.wanted.Err() == nil && !p.host.sawOtherRecord.Load()
-	if ch.swarm.plan.keepsLocks && isSpared {
-		ch.swarm.w.errorf("a lock is lost, although the steps should cost none: %v", h.hold)
+	s := ch.swarm
+	if !p.wouldRun() || p.wanted.Err() != nil {
+		return
+	}
+	switch cause := s.ledger.explainLoss(p.host, h.cluster); {
+	case s.plan.keepsLocks && p.host.sawOtherRecord.Load():
+		s.allow(recordWasWrong)
+	case s.plan.keepsLocks:
+		s.w.errorf("a lock is lost, although the steps should cost none: %v", h.hold)
+	case cause != "":
+		s.allow(cause)
+	case ch.hasEndedChecks():
+		s.allow(clusterWasRival)
+	default:
+		s.w.errorf("a lock is lost, and no fault explains that: %v", h.hold)
+	}
+}
+
+// revoking is called before Revoke.
+func (ch *swarmChecker) revoking(fence distlock.Fence) {
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	ch.revoked = append(ch.revoked, fence)
+}
+
+// forced checks that somebody has asked for the end of h.
+func (ch *swarmChecker) forced(h *swarmHold) {
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	forcesKeys := slices.ContainsFunc(ch.swarm.plan.calls, func(c swarmCall) bool { return c.name == "ForceUnlock" })
+	if !forcesKeys && !slices.Contains(ch.revoked, h.lock.Fence()) {
+		ch.swarm.w.errorf("Revoke has ended another grant: %v", h.hold)
 	}
 }
 
@@ -239,7 +304,14 @@ func (s *swarm) checkAnchor() {
 	resumes := staysDurable && !s.reformed && !mayBeReplaced
 	mustLast := resumes || s.plan.keepsLocks
 	hasEnded := clusterOf(c) != s.anchor.cluster
-	if s.anchor.fence == 0 || hasEnded && !mustLast {
+	switch {
+	case s.anchor.fence == 0:
+		return
+	case hasEnded && !mustLast && s.plan.isDurable():
+		s.allow(disksWereGivenUp)
+		return
+	case hasEnded && !mustLast:
+		s.allow(memoryClusterEnds)
 		return
 	}
 	switch err := c.CheckFence(s.w.until(servedWithin), anchorKey, s.anchor.fence); {

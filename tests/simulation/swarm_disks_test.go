@@ -74,6 +74,7 @@ func (s *swarm) troubleDisks(step swarmStep, faults diskFault) {
 }
 
 func (s *swarm) troubleEach(some []*replica, d time.Duration, faults diskFault) {
+	s.ledger.noteFault(d, some...)
 	for _, r := range some {
 		count := faults(s.host(r).disk)
 		count.Add(1)
@@ -83,7 +84,7 @@ func (s *swarm) troubleEach(some []*replica, d time.Duration, faults diskFault) 
 
 // cutPower holds the writes of the targets back for a moment, and then loses them.
 func (s *swarm) cutPower(step swarmStep) {
-	for _, r := range s.beginFault(step) {
+	for _, r := range s.beginTrouble(step) {
 		disk := s.host(r).disk
 		disk.hangs.Add(1)
 		s.later(randomDuration(step.rng, time.Second), func() {

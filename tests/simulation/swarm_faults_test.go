@@ -30,7 +30,8 @@ var otherFaults = []stepKind{
 	{name: "pause", do: (*swarm).pause},
 	{name: "overload", do: (*swarm).overload},
 	{name: "switch machines off", do: (*swarm).switchOff},
-	{name: "campaign", do: func(s *swarm, step swarmStep) { s.beginFault(step)[0].campaign() }},
+	{name: "kill machines for good", fits: swarmPlan.canScale, do: func(s *swarm, step swarmStep) { s.killMachines(step.rng, s.beginFault(step)) }},
+	{name: "campaign", do: func(s *swarm, step swarmStep) { s.startElection(s.beginFault(step)[0]) }},
 	{name: "step the wall clock", do: (*swarm).stepWallClock},
 	{name: "suspend", do: (*swarm).suspend},
 }
@@ -54,11 +55,21 @@ var witnessFaults = []stepKind{
 
 // beginFault records that a fault begins, and returns its targets.
 func (s *swarm) beginFault(step swarmStep) []*replica {
-	s.affected, s.disturbed = s.choose(step), true
-	if s.durable { // almost any fault can hide a process from a leader
-		s.checker.breaks(resumerReachesAll)
-	}
+	s.affected = s.choose(step)
 	return s.affected
+}
+
+// beginTrouble is beginFault for a fault inside the processes or their machines.
+func (s *swarm) beginTrouble(step swarmStep) []*replica {
+	s.ledger.noteFault(step.lasts, s.beginFault(step)...)
+	return s.affected
+}
+
+// startElection makes r campaign, which troubles the leader.
+func (s *swarm) startElection(r *replica) {
+	leaders, _ := split(s.replicas, leads)
+	s.ledger.noteFault(0, leaders...)
+	r.campaign()
 }
 
 // linkState is what the faults do to the messages from one host to another.
@@ -75,10 +86,11 @@ type linkFault func(from, to *replica, state *linkState)
 // swarmLinks lets the faults of the network overlap: the end of one does not end another.
 type swarmLinks struct {
 	faults []*linkFault
-	state  map[[2]*replica]linkState
+	state  map[[2]string]linkState // by IP addresses
 }
 
 func (s *swarm) disturbLinks(d time.Duration, fault linkFault) {
+	s.ledger.noteFault(d)
 	s.links.faults = append(s.links.faults, &fault)
 	s.rewire()
 	s.later(d, func() {
@@ -89,10 +101,13 @@ func (s *swarm) disturbLinks(d time.Duration, fault linkFault) {
 
 // rewire brings the network into the state that the present faults describe.
 func (s *swarm) rewire() {
-	for i, a := range s.created {
-		for _, b := range s.created[:i] {
-			there, back := s.links.wanted(a, b), s.links.wanted(b, a)
-			if there == s.links.state[[2]*replica{a, b}] && back == s.links.state[[2]*replica{b, a}] {
+	_, wired := split(s.created, func(r *replica) bool { return s.host(r).lostAddress })
+	for i, a := range wired {
+		for _, b := range wired[:i] {
+			there, back := s.wantedLink(a, b), s.wantedLink(b, a)
+			s.ledger.noteLink(a, b, there)
+			s.ledger.noteLink(b, a, back)
+			if there == s.links.state[[2]string{a.ip, b.ip}] && back == s.links.state[[2]string{b.ip, a.ip}] {
 				continue
 			}
 			s.w.net.Heal(a.ip, b.ip)
@@ -102,15 +117,16 @@ func (s *swarm) rewire() {
 	}
 }
 
-func (l *swarmLinks) wanted(from, to *replica) (state linkState) {
-	for _, fault := range l.faults {
+func (s *swarm) wantedLink(from, to *replica) (state linkState) {
+	state.cut = s.isSilent(from) || s.isSilent(to)
+	for _, fault := range s.links.faults {
 		(*fault)(from, to, &state)
 	}
 	return state
 }
 
 func (s *swarm) setLink(from, to *replica, state linkState) {
-	s.links.state[[2]*replica{from, to}] = state
+	s.links.state[[2]string{from.ip, to.ip}] = state
 	s.w.net.SetDelay(from.ip, to.ip, s.plan.latency+state.delay, state.jitter)
 	s.w.net.SetLoss(from.ip, to.ip, state.loss)
 	if state.cut {
@@ -162,7 +178,7 @@ func (s *swarm) missElection(step swarmStep) {
 	}
 	_, followers := split(without(s.pick(step.rng, len(s.replicas)), absent), leads)
 	if len(followers) > 0 {
-		s.later(randomDuration(step.rng, step.lasts/2), followers[0].campaign)
+		s.later(randomDuration(step.rng, step.lasts/2), func() { s.startElection(followers[0]) })
 	}
 }
 
@@ -216,6 +232,10 @@ func (s *swarm) troubleWitness(some []*replica, step swarmStep, trouble witnessT
 // setWitness gives the calls of the troubled replicas this trouble for d.
 func (s *swarm) setWitness(troubled func(*replica) bool, d time.Duration, trouble witnessTrouble, delay time.Duration) {
 	s.record("for %s, the witness %s (%s)", d, trouble, delay)
+	isBridged := s.settings.witnessTimeout == recommendedWitnessTimeout && d <= bridgedOutage
+	if !isBridged {
+		s.ledger.noteWitnessFault(d + 4*delay) // a late swap takes so long
+	}
 	ends := time.Now().Add(d)
 	s.witness.set(trouble, delay, func(r *replica) bool { return troubled(r) && time.Now().Before(ends) })
 	s.postponeRecovery(d)
@@ -243,7 +263,7 @@ func (s *swarm) losePackets(step swarmStep) {
 
 // breakStreams resets streams of the targets in the middle of a request or a reply.
 func (s *swarm) breakStreams(step swarmStep) {
-	for _, r := range s.beginFault(step) {
+	for _, r := range s.beginTrouble(step) {
 		for _, other := range without(s.replicas, r) {
 			lose := oneOf(step.rng, s.w.net.LoseReplies, s.w.net.LoseRequests)
 			lose(r.ip, other.ip, 0, step.rng.IntN(1000))
@@ -252,14 +272,14 @@ func (s *swarm) breakStreams(step swarmStep) {
 }
 
 func (s *swarm) limitSockets(step swarmStep) {
-	for _, r := range s.beginFault(step) {
+	for _, r := range s.beginTrouble(step) {
 		s.w.net.LimitSockets(r.ip, 3+step.rng.IntN(6))
 		s.later(step.lasts, func() { s.w.net.LimitSockets(r.ip, 0) })
 	}
 }
 
 func (s *swarm) pause(step swarmStep) {
-	for _, r := range s.beginFault(step) {
+	for _, r := range s.beginTrouble(step) {
 		if !r.clock.Stopped() {
 			r.pause()
 			s.later(step.lasts, r.thaw)
@@ -269,7 +289,7 @@ func (s *swarm) pause(step swarmStep) {
 
 // overload is member.overload for faults that overlap.
 func (s *swarm) overload(step swarmStep) {
-	some, lag := s.beginFault(step), time.Millisecond+randomDuration(step.rng, oneOf(step.rng, 100*time.Millisecond, time.Second))
+	some, lag := s.beginTrouble(step), time.Millisecond+randomDuration(step.rng, oneOf(step.rng, 100*time.Millisecond, time.Second))
 	for _, r := range some {
 		r.lag.Add(int64(lag))
 		s.later(step.lasts, func() { r.lag.Add(-int64(lag)) })
@@ -310,7 +330,7 @@ func (s *swarm) stepWallClock(step swarmStep) {
 
 // suspend lets the clocks of hosts leap ahead of Go's timers, as the sleep of a machine does.
 func (s *swarm) suspend(step swarmStep) {
-	for _, r := range s.beginFault(step) {
+	for _, r := range s.beginTrouble(step) {
 		r.clock.Jump(step.lasts)
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"net/netip"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -13,7 +12,6 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
-	"github.com/godistlock/distlock/internal/harness/fixture"
 )
 
 // swarmService says to which service a process belongs.
@@ -34,11 +32,19 @@ type swarmHost struct {
 	disk        *swarmDisk
 	skew        atomic.Int64 // of the wall clock, a time.Duration
 	gone        atomic.Bool  // it has stopped for good
+	createdAt   time.Time
+	goneAt      time.Time    // valid once gone is set
+	vanished    atomic.Bool  // it has gone with its DataDir, or its goodbye may be lost
+	staysListed atomic.Bool  // although it has gone
 	unready     atomic.Int32 // the number of faults that keep it out of discovery
 	holding     atomic.Bool  // it holds keptKey
 	nameClashed atomic.Bool  // it has had the name of another process, or another process had its name
 	// sawOtherRecord says that it has had a copy of the record, or the old primary of the store.
 	sawOtherRecord atomic.Bool
+
+	// Only the test's goroutine uses these.
+	dead        bool // its machine never answers again
+	lostAddress bool // a later host has it
 }
 
 func (s *swarm) host(r *replica) *swarmHost { return s.allHosts()[r.i] }
@@ -49,7 +55,7 @@ func (s *swarm) allHosts() []*swarmHost {
 	return s.hosts
 }
 
-// create returns a replica at a new address, and starts its application. An empty name means a new
+// create returns a new replica, and starts its application. An empty name means a new
 // one. The caller configures the replica.
 func (s *swarm) create(rng *rand.Rand, name, dir string, noVote bool) *replica {
 	return s.createIn(ownService, rng, name, dir, noVote)
@@ -63,11 +69,12 @@ func (s *swarm) createIn(service swarmService, rng *rand.Rand, name, dir string,
 		name = fmt.Sprintf("%c-%d", 'a'+rng.IntN(26), len(s.created))
 	}
 	r := s.newReplica(name, dir)
+	s.place(rng, r, service)
 	r.cfg.NoVote, r.cfg.JoinTimeout = noVote, 0
 	if p.zones {
 		r.cfg.Zone = oneOf(rng, "east", "west", "north")
 	}
-	h := &swarmHost{replica: r, service: service, noVote: noVote, clockRate: 1}
+	h := &swarmHost{replica: r, service: service, noVote: noVote, clockRate: 1, createdAt: time.Now()}
 	h.disk = newSwarmDisk(s, h)
 	if p.slowestClock != 0 { // Go's timers have the rate 1, which is in each range
 		h.clockRate = p.slowestClock * oneOf(rng, 1, 1, 1.1, 1.2)
@@ -98,6 +105,7 @@ func (s *swarm) use(next swarmSettings) {
 	}
 	s.previous, s.settings, s.durable = s.settings, next, next.durable
 	s.longest.ttl, s.longest.witnessTimeout = max(s.longest.ttl, next.ttl), max(s.longest.witnessTimeout, next.witnessTimeout)
+	s.longestTTL.Store(int64(s.longest.ttl))
 }
 
 // configuration returns a function that gives r the present settings of the fleet. It also undoes
@@ -133,39 +141,6 @@ func (s *swarm) configuration(r *replica) func(*distlock.Config) {
 			s.host(r).sawOtherRecord.Store(true)
 		}
 	}
-}
-
-// listed returns the addresses that DNS and Discover give now.
-func (s *swarm) listed() (ips []netip.Addr) {
-	if s.listsNothing.Load() {
-		return nil
-	}
-	for _, h := range s.allHosts() {
-		if h.service == ownService && !h.gone.Load() && h.unready.Load() == 0 {
-			ips = append(ips, netip.MustParseAddr(h.ip))
-		}
-	}
-	return ips
-}
-
-func (s *swarm) discover(context.Context) (peers []string, _ error) {
-	for _, ip := range s.listed() {
-		peers = append(peers, ip.String()+":7950")
-	}
-	return peers, nil
-}
-
-// swarmResolver resolves every name to the fleet.
-type swarmResolver struct {
-	*fixture.Resolver
-	swarm *swarm
-}
-
-func (z swarmResolver) LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error) {
-	if ips := z.swarm.listed(); len(ips) > 0 {
-		return ips, nil
-	}
-	return z.Resolver.LookupNetIP(ctx, network, host) // no such host
 }
 
 // noteSwap logs the swaps that are no beats, or that arrive after their caller has timed out.

@@ -26,7 +26,7 @@ var (
 			p.size, p.voters, p.troubledStart = max(p.size, 3), max(p.voters, 3), false
 			p.slowestClock = 1 / 1.2
 			if oneIn(rng, 2) {
-				p.calls = []swarmCall{oneOf(rng, callsNamed("Detached", "Detached", "Cooldown", "ForceUnlock", "TTL", "Adopt", "CheckFence")...)}
+				p.calls = []swarmCall{oneOf(rng, callsNamed("Detached", "Detached", "Cooldown", "ForceUnlock", "Revoke", "TTL", "Adopt", "CheckFence")...)}
 				p.callEvery = 200 * time.Millisecond
 			}
 		},
@@ -123,7 +123,7 @@ var (
 			p.settings.witness = p.settings.witness && p.settings.durable
 		},
 		steps: func(p *swarmPlan, rng *rand.Rand) {
-			kinds := p.fitting(kindsNamed("lose with the disk", "call Reform during a partition", "switch machines off"))
+			kinds := p.fitting(kindsNamed("lose with the disk", "kill machines for good", "call Reform during a partition", "switch machines off"))
 			p.addSteps(rng, kinds, []targets{allButOne, allButOne, anySome}, oneAtATime(1+rng.IntN(2), 2*p.settings.ttl))
 		},
 	}
@@ -149,6 +149,9 @@ var (
 )
 
 func drawFocus(rng *rand.Rand) swarmFocus {
+	if oneIn(rng, 5) {
+		return oneOf(rng, onKubernetes, onKubernetes, onKubernetes, onFixedMachines)
+	}
 	if oneIn(rng, 5) {
 		return oneOf(rng, onOutages, onOutages, onRestartsInPlace, onRestartsInPlace, onCopies, onCopies,
 			onAddingTheWitness, onAddingTheWitness, onAddingTheWitness, onClockSteps, onRemovingDirectories)

@@ -3,6 +3,7 @@ package simulation_test
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/godistlock/distlock"
@@ -82,5 +83,25 @@ func (s *swarm) resumeJobs() {
 		if err := s.replicas[0].cluster().ResumeJob(s.w.until(servedWithin), job.name); err != nil && !errors.Is(err, distlock.ErrInvalid) {
 			s.w.fatalf("resume %s: %v", job, err)
 		}
+	}
+}
+
+// pauseAllJobs pauses the jobs of a cluster that works.
+func (s *swarm) pauseAllJobs() {
+	for _, job := range s.plan.jobs {
+		s.pausedJobs = append(s.pausedJobs, job)
+		if err := s.replicas[0].cluster().PauseJob(s.w.until(servedWithin), job.name); err != nil {
+			s.w.fatalf("pause %s: %v", job, err)
+		}
+	}
+}
+
+// checkJobsArePaused checks that the cluster after a clean end knows the pauses of pauseAllJobs.
+func (s *swarm) checkJobsArePaused() {
+	s.wait(time.Second) // the application registers its jobs
+	all, err := s.replicas[0].cluster().Jobs(s.w.until(servedWithin))
+	runs := func(job distlock.JobInfo) bool { return !job.Paused || len(job.Running) > 0 }
+	if err != nil || len(all) != len(s.plan.jobs) || slices.ContainsFunc(all, runs) {
+		s.w.errorf("a saved job is lost: %+v, %v", all, err)
 	}
 }

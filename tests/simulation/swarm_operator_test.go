@@ -27,8 +27,7 @@ var operatorActions = []stepKind{
 	}},
 	{name: "lose with the disk", fits: swarmPlan.canScale, do: func(s *swarm, step swarmStep) {
 		s.stopEach(step, false, func(r *replica, graceful bool, down time.Duration) {
-			s.shrunk = true
-			s.replaceWith(r, s.create(step.rng, "", "", s.host(r).noVote), graceful, down)
+			s.replaceWithoutDisk(step.rng, r, graceful, down)
 		})
 	}},
 	{name: "scale up", fits: swarmPlan.canScale, do: (*swarm).scaleUp},
@@ -42,7 +41,7 @@ var operatorActions = []stepKind{
 	}},
 	{name: "add directories", fits: func(p swarmPlan) bool { return !p.isDurable() && p.platform != deployment && p.discovery != "" }, do: func(s *swarm, step swarmStep) {
 		s.update(step, func(next *swarmSettings) { next.durable = true })
-		s.checker.breaks(resumerReachesAll) // the faults so far may still hide a process
+		s.ledger.noteFault(step.lasts) // the cluster in memory ends with its last voter
 	}},
 	{name: "add the witness", fits: func(p swarmPlan) bool { return !p.hasWitness() }, do: func(s *swarm, step swarmStep) {
 		s.update(step, func(next *swarmSettings) { next.witness = true })
@@ -97,7 +96,6 @@ var operatorMistakes = []stepKind{
 func (s *swarm) stopEach(step swarmStep, graceful bool, stop func(r *replica, graceful bool, down time.Duration)) {
 	s.record("the next processes %s", map[bool]string{true: "leave", false: "are killed"}[graceful])
 	some, longest := s.choose(step), oneOf(step.rng, 50*time.Millisecond, 500*time.Millisecond, step.lasts)
-	s.disturbed = s.disturbed || len(some) > 1
 	for _, r := range some {
 		stop(r, graceful, randomDuration(step.rng, longest))
 	}
@@ -105,12 +103,11 @@ func (s *swarm) stopEach(step swarmStep, graceful bool, stop func(r *replica, gr
 
 // restartWith restarts r in place with the settings that it has, except for changes.
 func (s *swarm) restartWith(r *replica, graceful bool, down time.Duration, changes ...func(*distlock.Config)) {
-	s.disturbed = s.disturbed || !graceful
 	s.background(r, func() {
 		if s.host(r).gone.Load() {
 			return
 		}
-		r.end(graceful)
+		s.stop(r, graceful, down)
 		time.Sleep(down)
 		for _, change := range changes {
 			change(&r.cfg)
@@ -121,6 +118,16 @@ func (s *swarm) restartWith(r *replica, graceful bool, down time.Duration, chang
 
 func (s *swarm) restartInPlace(r *replica, graceful bool, down time.Duration) {
 	s.restartWith(r, graceful, down)
+}
+
+// restartEmpty kills r, and starts it with an empty DataDir.
+func (s *swarm) restartEmpty(r *replica) {
+	s.record("%s restarts with an empty DataDir", r.name)
+	dir := s.w.t.TempDir()
+	s.restartWith(r, false, 0, func(cfg *distlock.Config) {
+		r.problem.Store("")
+		cfg.DataDir = dir
+	})
 }
 
 // reboot restarts r with its machine, so nothing proves the death of the earlier process.
@@ -139,6 +146,26 @@ func (s *swarm) renew(rng *rand.Rand, r *replica, graceful bool, down time.Durat
 	s.shrunk = s.shrunk || !s.plan.isDurable()
 	s.replaceWith(r, next, graceful, down, func(cfg *distlock.Config) { cfg.DataDir = r.cfg.DataDir })
 	return next
+}
+
+// replaceWithoutDisk replaces r by a process with another name and an empty DataDir.
+func (s *swarm) replaceWithoutDisk(rng *rand.Rand, r *replica, graceful bool, down time.Duration) {
+	s.shrunk = true
+	s.replaceWith(r, s.create(rng, "", "", s.host(r).noVote), graceful, down)
+}
+
+// stop ends the process of r, which then stays down for a while. A graceful stop counts as a fault
+// only if too few processes stay for a majority. All goroutines may call stop.
+func (s *swarm) stop(r *replica, graceful bool, down time.Duration) {
+	noteFault := func() {
+		staying := slices.DeleteFunc(slices.Clone(s.allHosts()), func(h *swarmHost) bool { return h.noVote || !isInService(h.replica) })
+		if !graceful || len(staying) < 2 {
+			s.ledger.noteFault(down, r)
+		}
+	}
+	noteFault()
+	r.end(graceful)
+	noteFault() // others may have begun to stop meanwhile
 }
 
 // replaceWith stops r for good, and starts next in its place after down.
@@ -160,25 +187,37 @@ func (s *swarm) replaceWith(r, next *replica, graceful bool, down time.Duration,
 
 // stopForGood stops r, which never starts again, and then calls next.
 func (s *swarm) stopForGood(r *replica, graceful bool, next func()) {
-	s.disturbed = s.disturbed || !graceful
+	keepsDisk := s.plan.isDurable() && slices.ContainsFunc(s.replicas, func(o *replica) bool { return o.name == r.name })
+	h := s.host(r)
 	s.background(r, func() {
-		r.end(graceful)
-		s.host(r).gone.Store(true)
+		began := time.Now()
+		s.stop(r, graceful, 0)
+		h.vanished.Store(!keepsDisk && s.ledger.calmSince().After(began))
+		h.goneAt = time.Now()
+		h.gone.Store(true)
 		next()
 	})
+	if s.plan.silencesPods {
+		s.silenceWhenGone(h)
+	}
 }
 
 // scaleUp usually starts enough processes for a cluster of their own.
 func (s *swarm) scaleUp(step swarmStep) {
 	var added []*replica
 	for range min(max(1, s.expect-step.rng.IntN(4)/3), mostSwarmProcesses-len(s.replicas)) {
-		r := s.create(step.rng, "", "", false)
-		s.configuration(r)(&r.cfg)
-		s.start(r, randomDuration(step.rng, 300*time.Millisecond))
-		added = append(added, r)
+		added = append(added, s.addProcess(step.rng))
 	}
-	s.replicas = append(s.replicas, added...)
 	s.record("added: %s", names(added))
+}
+
+// addProcess starts one more process that may vote.
+func (s *swarm) addProcess(rng *rand.Rand) *replica {
+	r := s.create(rng, "", "", false)
+	s.configuration(r)(&r.cfg)
+	s.start(r, randomDuration(rng, 300*time.Millisecond))
+	s.replicas = append(s.replicas, r)
+	return r
 }
 
 // scaleDown keeps as many processes that may vote as a new cluster needs.
@@ -233,11 +272,8 @@ func (u *swarmUpdate) proceed() {
 	if u.number != s.updates || len(u.outdated) == 0 {
 		return
 	}
-	mayGoOn := u.latest == nil || len(u.latest.busy) == 0 && u.latest.isReady()
-	if mayGoOn {
-		u.renewNext()
-	} else if !u.waits || time.Since(u.began) > updateReadyTimeout {
-		s.disturbed = true
+	isReady := u.latest == nil || isInService(u.latest)
+	if isReady || !u.waits || time.Since(u.began) > updateReadyTimeout {
 		u.renewNext()
 	}
 	s.later(500*time.Millisecond, u.proceed)
@@ -252,7 +288,7 @@ func (u *swarmUpdate) renewNext() {
 
 // misconfigure restarts r with a wrong configuration, and later with the right one.
 func (s *swarm) misconfigure(r *replica, step swarmStep, mistake func(*distlock.Config)) {
-	s.disturbed = true
+	s.ledger.noteFault(step.lasts, r)
 	s.restartWith(r, !oneIn(step.rng, 4), 0, mistake)
 	s.later(step.lasts, func() {
 		s.record("the mistake of %s is corrected", r.name)

@@ -184,7 +184,7 @@ func (s *swarm) stepClocksBriefly(step swarmStep) {
 		s.host(r).skew.Add(int64(size))
 	}
 	if oneIn(step.rng, 2) { // a term begins by raising the fences
-		s.pick(step.rng, 1)[0].campaign()
+		s.startElection(s.pick(step.rng, 1)[0])
 	}
 	s.wait(2*time.Second + step.lasts)
 	for _, r := range s.replicas {

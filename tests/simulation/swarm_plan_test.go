@@ -34,6 +34,7 @@ const shortestSessionTTL = 2 * time.Second
 
 // swarmPlan is all that a seed decides before the run begins.
 type swarmPlan struct {
+	swarmSite
 	focus          string
 	platform       platform
 	discovery      discoveryMethod // "": only through the witness
@@ -105,8 +106,8 @@ const (
 func (s swarmStep) String() string { return fmt.Sprintf("%s (%s, %s)", s.kind.name, s.whom, s.lasts) }
 
 func (p swarmPlan) String() string {
-	return fmt.Sprintf("focus on %s: %d processes and %d clients on %s, listed by %q; Voters %d, Expect %d, %+v; latency %s, slowest clock %.2f%s%s; calls %v, jobs %v",
-		p.focus, p.size, p.clients, p.platform, p.discovery, p.voters, p.expect, p.settings, p.latency, p.slowestClock,
+	return fmt.Sprintf("focus on %s: %d processes and %d clients on %s %+v, listed by %q; Voters %d, Expect %d, %+v; latency %s, slowest clock %.2f%s%s; calls %v, jobs %v",
+		p.focus, p.size, p.clients, p.platform, p.swarmSite, p.discovery, p.voters, p.expect, p.settings, p.latency, p.slowestClock,
 		ifTrue(p.wallsDiffer, ", wall clocks days apart"), ifTrue(p.snapshots, ", snapshots"), p.calls, p.jobs)
 }
 
@@ -128,7 +129,10 @@ func drawSwarmPlan(seed uint64) swarmPlan {
 	p.drawFleet(rng)
 	p.drawApplication(rng)
 	focus.fleet(&p, rng)
-	p.drawDiscovery(rng)
+	if p.discovery == "" { // unless the focus has a whole setup
+		p.drawDiscovery(rng)
+	}
+	p.drawSite(rng)
 	focus.steps(&p, rng)
 	return p
 }

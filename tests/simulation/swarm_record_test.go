@@ -1,12 +1,14 @@
 package simulation_test
 
 import (
+	"bytes"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
 	"github.com/godistlock/distlock/internal/harness/testhook"
+	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -17,9 +19,16 @@ import (
 type recordChecker struct {
 	swarm *swarm
 
-	mu sync.Mutex // guards waitEnds
+	mu sync.Mutex // guards the fields below
 	// waitEnds has the earliest time of a takeover without a proof of death, by cluster.
 	waitEnds map[wire.UUID]time.Time
+	lastBeat beatCommit
+}
+
+// beatCommit is the end of a leader's committed log at one of its beats.
+type beatCommit struct {
+	term  *leader.Term
+	index uint64
 }
 
 func newRecordChecker(s *swarm) *recordChecker {
@@ -28,6 +37,7 @@ func newRecordChecker(s *swarm) *recordChecker {
 
 // check is faultyWitness.replaced.
 func (ch *recordChecker) check(c recordChange) {
+	ch.checkTransition(c.was, c.now)
 	for _, h := range ch.swarm.allHosts() {
 		ch.checkLease(h)
 	}
@@ -45,9 +55,48 @@ func (ch *recordChecker) check(c recordChange) {
 	if c.late || c.now.SameBeat(c.was) {
 		return
 	}
-	if leader := ch.nodeOf(ch.swarm.host(c.writer), c.was.Cluster); leader != nil {
-		ch.checkLeader(leader, c)
+	if writer := ch.nodeOf(ch.swarm.host(c.writer), c.was.Cluster); writer != nil {
+		ch.checkLeader(writer, c)
+		ch.checkCommit(writer.Term(), c.now)
 	}
+}
+
+// checkTransition checks that a legal transition leads from was to now, and keeps what later
+// clusters rely on.
+func (ch *recordChecker) checkTransition(was, now witness.Record) {
+	forbid := func(happens bool, what string) {
+		if happens {
+			ch.swarm.w.errorf("a wrong transition of the record: %s, from %+v to %+v", what, was, now)
+		}
+	}
+	isLegal := false
+	for t := witness.Reserving; t <= witness.Trying; t++ {
+		change := witness.Change{Transition: t, By: witness.Cluster{ID: now.User(), Witnessed: true, Ended: now.HasEnded()}, Record: now}
+		fits := t.KeepsBeat() == now.SameBeat(was) && change.IsLegal(witness.Seen{Record: was, Version: "stored"})
+		isLegal = isLegal || fits
+	}
+	ends := now.HasEnded() && !was.HasEnded()
+	forbid(!isLegal, "it is not in the list")
+	forbid(now.Ceiling < was.Ceiling && !ends, "the ceiling falls")
+	forbid(now.SessionTTL < was.SessionTTL && !was.HasEnded(), "the SessionTTL falls")
+	forbid(now.User() != was.User() && !bytes.Equal(now.Jobs, was.Jobs), "the saved jobs change with the cluster")
+	if holder := ch.swarm.w.history.holder(keptKey); ends && holder != nil {
+		forbid(ch.swarm.checker.latestCluster() == now.Cluster, "a clean end leaves a holder behind")
+	}
+}
+
+// checkCommit checks that term has committed an entry since its last beat. It may be nil.
+func (ch *recordChecker) checkCommit(term *leader.Term, now witness.Record) {
+	if term == nil || now.HasEnded() {
+		return
+	}
+	beat := beatCommit{term, term.Replica.Raft.CommitIndex()}
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	if beat == ch.lastBeat {
+		ch.swarm.w.errorf("a beat has come without a commit: %+v", now)
+	}
+	ch.lastBeat = beat
 }
 
 // noteBeat records the wait of a candidate that reads r at once.
@@ -110,12 +159,12 @@ func (ch *recordChecker) checkTakeover(was witness.Record) {
 }
 
 // checkLeader checks the record that a leader has replaced. A candidate may have relied on it.
-func (ch *recordChecker) checkLeader(leader *node.Node, c recordChange) {
+func (ch *recordChecker) checkLeader(writer *node.Node, c recordChange) {
 	w := ch.swarm.w
-	if c.now.State == witness.Released && !leader.LocalRaft.Witnessed() {
+	if c.now.State == witness.Released && !writer.LocalRaft.Witnessed() {
 		w.errorf("the record has named a cluster that needs no lease: that of m%d", c.writer.i)
 	}
-	roles, _ := leader.LocalRaft.Roles()
+	roles, _ := writer.LocalRaft.Roles()
 	for server := range roles {
 		if c.was.Complete && !recordNames(c.was, server) {
 			w.errorf("a complete record has lacked a server: %v, which m%d has in its configuration", server, c.writer.i)

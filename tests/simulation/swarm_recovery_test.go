@@ -7,7 +7,6 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/bootstrap/protocol"
-	"github.com/godistlock/distlock/internal/harness/fixture"
 )
 
 const (
@@ -32,47 +31,62 @@ func (s *swarm) checkEnd() {
 	s.awaitFreeKeys()
 }
 
-// recoveryLimit returns the time within which all processes can lock without an operator.
+// recoveryLimit returns the time within which all processes can lock, after any mix of faults.
 func (s *swarm) recoveryLimit() time.Duration {
-	if s.mayNeedReform() && s.waitsForJoinTimeout(s.replicas) {
-		return servedWithin + fixture.DefaultJoinTimeout
-	}
 	if !s.plan.hasWitness() || s.durable {
-		return servedWithin + s.timeForDeadPods()
+		return servedWithin + s.plan.dnsLag
 	}
-	limit := s.longest.witnessTimeout + s.longest.ttl + takeoverSlack
-	// A first start with Peers waits like any new cluster, also for a founder that has died.
-	if s.storedRecord().Cluster.IsZero() {
-		limit += 2 * protocol.DefaultTimeouts().GiveUp
-	}
-	return limit
+	return s.longest.witnessTimeout + s.longest.ttl + takeoverSlack + s.plan.dnsLag
 }
 
-// mayNeedReform reports whether docs/guarantees.md lets the fleet wait for an operator: voters may
-// have gone for good without a goodbye, or Reform has left processes behind.
-func (s *swarm) mayNeedReform() bool {
-	recoversByItself := s.plan.hasWitness() && !s.durable
-	mayHaveLostVoters := s.shrunk && s.disturbed
-	return !recoversByItself && (mayHaveLostVoters || s.reformed)
+// needForOperator returns why docs/guarantees.md lets the fleet wait for an operator, or "".
+func (s *swarm) needForOperator() allowance {
+	record := s.storedRecord()
+	hasVanished := slices.ContainsFunc(s.allHosts(), func(h *swarmHost) bool { return h.vanished.Load() })
+	switch {
+	case s.deadBlockTheRollCall() && record.HasEnded():
+		return deadPodsBlockARestart
+	case s.deadBlockTheRollCall() && record.Vacant():
+		return deadAreListed
+	case s.plan.hasWitness() && !s.durable:
+		return ""
+	case hasVanished && s.ledger.hasLostMajority(s.plan.isDurable()):
+		return votersAreLost
+	case s.reformed:
+		return reformWasCalled
+	}
+	return ""
+}
+
+// awaitService waits until all processes can lock, and returns those that cannot in time. The
+// operator acts only if the manual demands it, and the fleet has not recovered by itself.
+func (s *swarm) awaitService() (unserved []*replica) {
+	isFirstStart := s.plan.hasWitness() && !s.durable && s.storedRecord().Cluster.IsZero()
+	_, unserved = s.served(s.recoveryLimit())
+	for attempt := 0; len(unserved) > 0 && attempt < 4; attempt++ {
+		need := s.needForOperator()
+		if need == "" {
+			break
+		}
+		s.allow(need)
+		if need == deadAreListed || need == deadPodsBlockARestart {
+			s.unlistDead()
+		} else if repaired := s.repair(unserved, attempt > 1); !repaired {
+			s.allow(reformMustWait)
+		}
+		_, unserved = s.served(s.recoveryLimit())
+	}
+	if len(unserved) > 0 && isFirstStart {
+		s.allow(founderMayBeDead)
+		_, unserved = s.served(2 * protocol.DefaultTimeouts().GiveUp)
+	}
+	return unserved
 }
 
 // awaitRecovery waits until one cluster serves all processes. It follows the runbook meanwhile.
 func (s *swarm) awaitRecovery() {
-	began := time.Now()
-	for attempt := 0; s.mayNeedReform() && attempt < 4; attempt++ {
-		_, unserved := s.served(reformAfter + s.longest.ttl)
-		if len(unserved) == 0 {
-			if took, limit := time.Since(began), s.recoveryLimit(); took > limit {
-				s.w.fatalf("served late, after %s; the limit is %s", took, limit)
-			}
-			break
-		}
-		if s.repair(unserved, attempt > 1) {
-			began = time.Now()
-		}
-	}
 	limit := s.recoveryLimit()
-	if _, unserved := s.served(max(limit-time.Since(began), time.Second)); len(unserved) > 0 {
+	if unserved := s.awaitService(); len(unserved) > 0 {
 		more, still := s.served(servedWithin)
 		if len(still) == 0 {
 			s.w.fatalf("served late, %s after the limit of %s: %s", more, limit, names(unserved))
@@ -91,12 +105,7 @@ func (s *swarm) awaitRecovery() {
 func (s *swarm) repair(waiting []*replica, namesGone bool) bool {
 	stuck, _ := split(waiting, advises("restart this process with an empty DataDir"))
 	for _, r := range stuck {
-		s.record("%s restarts with an empty DataDir", r.name)
-		dir := s.w.t.TempDir()
-		s.restartWith(r, false, 0, func(cfg *distlock.Config) {
-			r.problem.Store("")
-			cfg.DataDir = dir
-		})
+		s.restartEmpty(r)
 	}
 	s.settle()
 	var gone []string
@@ -165,7 +174,9 @@ func (s *swarm) awaitFreeKeys() {
 		if err != nil {
 			s.w.fatalf("locks: %v", err)
 		}
-		left = slices.DeleteFunc(locks, func(l distlock.LockInfo) bool { return l.Key == anchorKey || strings.HasPrefix(l.Key, "cron@") })
+		left = slices.DeleteFunc(locks, func(l distlock.LockInfo) bool {
+			return l.Key == anchorKey || l.Key == timerKey || strings.HasPrefix(l.Key, "cron@")
+		})
 		return len(left) == 0
 	})
 	if !free {

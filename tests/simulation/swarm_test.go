@@ -19,18 +19,23 @@ import (
 //
 //	swarm_plan_test.go        what a seed draws, and the conditions that a plan can break
 //	swarm_focus_test.go       how most plans are steered to rare states
-//	swarm_fleet_test.go       the processes, their settings and their discovery
+//	swarm_fleet_test.go       the processes and their settings
+//	swarm_site_test.go        the machines, the addresses and the DNS
 //	swarm_faults_test.go      the faults of networks, machines, clocks and the witness
 //	swarm_disks_test.go       the faults of disks, and the comparison of the logs
 //	swarm_operator_test.go    restarts, scaling, updates and mistakes
 //	swarm_rollout_test.go     the rolling update of a careful orchestrator
 //	swarm_setup_test.go       adding, removing and copying a witness
 //	swarm_outages_test.go     the failures that must cost nothing, or little time
+//	swarm_promises_test.go    the events of the recommended setups, each with its limit
 //	swarm_workload_test.go    the locks of the application
 //	swarm_jobs_test.go        its jobs
 //	swarm_checks_test.go      the checks of safety
 //	swarm_record_test.go      those of the witness's record
 //	swarm_recovery_test.go    the checks of the recovery
+//	swarm_timers_test.go      those of the timers
+//	swarm_ledger_test.go      which fault explains a lost lock
+//	swarm_allowances_test.go  all that the checks let pass, and the known failures
 
 func TestVirtualSwarm(t *testing.T) {
 	virtual(t, 100, func(w *world) { playSwarm(w, drawSwarmPlan(w.seed)) })
@@ -45,6 +50,7 @@ type swarm struct {
 	witness *faultyWitness
 	checker *swarmChecker
 	records *recordChecker
+	ledger  *faultLedger
 	work    *swarmWorkload
 
 	schedule []timedAction // the actions that are due later, by time
@@ -56,53 +62,62 @@ type swarm struct {
 	updates            int           // a rolling update goes on only while it is the latest
 	longest            swarmSettings // has the longest timeouts of the run
 
-	disturbed bool // a fault has happened, or processes have stopped together
 	shrunk    bool // a process has gone for good, with its name and its DataDir
 	reformed  bool // Reform was called
+	abandoned bool // a known failure has ended the run
 
 	pausedJobs []swarmJob // PauseJob was called for them
 
-	listsNothing atomic.Bool // discovery gives no address; other goroutines read it too
+	// Other goroutines use these too.
+	listsNothing atomic.Bool  // discovery gives no address
+	longestTTL   atomic.Int64 // longest.ttl
+	allowed      sync.Map     // the allowances that have applied
 
 	mu    sync.Mutex   // guards hosts, which other goroutines read too
 	hosts []*swarmHost // by the number of the member
 }
 
-func playSwarm(w *world, p swarmPlan) {
+func playSwarm(w *world, p swarmPlan) *swarm {
 	ctx, cancel := context.WithCancel(context.Background())
 	s := newSwarm(ctx, w, p)
 	defer s.end(cancel)
 	s.record("%s", p)
+	s.workers.Go(s.ledger.follow)
 	for _, r := range s.replicas {
 		s.start(r, randomDuration(w.rng, p.startsWithin))
 	}
 	if !p.troubledStart {
 		s.awaitRecovery()
 		s.takeAnchor()
+		s.startTimer()
 	}
 	for _, step := range p.steps {
 		s.wait(step.after)
 		if w.t.Failed() {
-			return // later failures would only follow from the first
+			return s // later failures would only follow from the first
 		}
 		if w.inject("%s", step) {
 			step.kind.do(s, step)
+		}
+		if s.abandoned {
+			return s
 		}
 	}
 	for len(s.schedule) > 0 && !w.t.Failed() {
 		s.wait(time.Until(s.schedule[0].at))
 	}
 	s.checkEnd()
+	return s
 }
 
 func newSwarm(ctx context.Context, w *world, p swarmPlan) *swarm {
 	s := &swarm{
 		fleet: &fleet{w: w, names: &fixture.Resolver{}, load: &load{}, platform: p.platform, voters: p.voters, expect: p.expect},
-		plan:  p, ctx: ctx, links: swarmLinks{state: map[[2]*replica]linkState{}},
+		plan:  p, ctx: ctx, links: swarmLinks{state: map[[2]string]linkState{}},
 	}
 	w.names = swarmResolver{s.names, s}
 	w.net.SetDelays(p.latency, 0)
-	s.records = newRecordChecker(s)
+	s.records, s.ledger = newRecordChecker(s), newFaultLedger(s)
 	s.witness = &faultyWitness{ctx: ctx, store: distlocktest.NewWitness(), swapped: s.noteSwap, replaced: s.records.check, rng: w.rngFor(0, -2)}
 	s.checker, s.work = newSwarmChecker(s), newSwarmWorkload(s)
 	s.use(p.settings)

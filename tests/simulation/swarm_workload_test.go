@@ -24,6 +24,7 @@ const (
 	movingKey    = "moving"
 	cooldownKey  = "cooldown"
 	anchorKey    = "anchor" // see takeAnchor
+	timerKey     = "timer"  // see startTimer
 
 	swarmUnits = 3 // of semaphoreKey
 )
@@ -59,6 +60,7 @@ var swarmCalls = []swarmCall{
 	{"Adopt", (*swarmWorker).move},
 	{"Cooldown", (*swarmWorker).coolDown},
 	{"ForceUnlock", func(k *swarmWorker) { (&load{w: k.swarm.w}).force(k.ctx, k.c, k.keyToInspect()) }},
+	{"Revoke", (*swarmWorker).revoke},
 	{"CheckFence", (*swarmWorker).checkFence},
 	{"Holders", (*swarmWorker).readHolders},
 	{"Watch", (*swarmWorker).watch},
@@ -221,6 +223,9 @@ func (k *swarmWorker) hold(ctx context.Context, h *swarmHold, d time.Duration) b
 		if errors.Is(h.lock.Err(), distlock.ErrSessionLost) {
 			k.swarm.checker.lostSession(k.swarmProcess, h)
 		}
+		if errors.Is(h.lock.Err(), distlock.ErrForced) {
+			k.swarm.checker.forced(h)
+		}
 		return false
 	case <-timer.C:
 	case <-ctx.Done():
@@ -349,6 +354,27 @@ func (k *swarmWorker) coolDown() {
 	h := k.lock(k.ctx, cooldownKey, claim{}, distlock.Cooldown(cooldown), distlock.TTL(time.Millisecond+k.briefly()))
 	if h != nil {
 		k.swarm.checker.reserve(h, time.Now().Add(cooldown))
+	}
+}
+
+// revoke ends the latest grant of a key. It may repeat the call, which must spare the next holder.
+func (k *swarmWorker) revoke() {
+	history, key := k.swarm.w.history, k.keyToInspect()
+	fence := history.latestFence(key)
+	if fence == 0 {
+		return
+	}
+	k.swarm.checker.revoking(fence)
+	for range 1 + k.rng.IntN(2) {
+		history.beginForce(key)
+		err := k.c.Revoke(k.ctx, key, fence)
+		history.endForce(key, err == nil || errors.Is(err, distlock.ErrNotHeld))
+		k.expect("revoke", err, distlock.ErrNotHeld, distlock.ErrSessionLost)
+		holder := history.holder(key)
+		isStillHeld := holder != nil && holder.lock.Fence() == fence
+		if err == nil && isStillHeld && k.wouldRun() {
+			k.swarm.w.errorf("Revoke has returned before the holder knew: fence %d of %q", fence, key)
+		}
 	}
 }
 

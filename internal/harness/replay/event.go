@@ -11,9 +11,10 @@ import (
 
 // Event is what a test tells the command tests/replay in one line of its output. One field is set.
 type Event struct {
-	Test  string       `json:",omitempty"` // the name of a test that is a simulation
-	Fault *Fault       `json:",omitempty"`
-	End   *Fingerprint `json:",omitempty"`
+	Test      string       `json:",omitempty"` // the name of a test that is a simulation
+	Fault     *Fault       `json:",omitempty"`
+	Allowance string       `json:",omitempty"` // see Run.Allow
+	End       *Fingerprint `json:",omitempty"`
 }
 
 // Fault is a random fault that a run has injected.

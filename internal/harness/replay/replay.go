@@ -61,6 +61,14 @@ func (r *Run) Inject(at time.Duration, text string) (number int, happens bool) {
 	return r.faults, true
 }
 
+// Allow reports that a check has let something pass for this reason. A sweep counts the runs of
+// each reason, so that an excuse which hides too much stands out.
+func (r *Run) Allow(reason string) {
+	if Exact {
+		send(Event{Allowance: reason})
+	}
+}
+
 // End reports the run's virtual time, and a hash of all its messages. Call it after the bubble.
 func (r *Run) End(simulated time.Duration, messages uint64) {
 	r.end()

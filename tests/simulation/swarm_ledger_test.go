@@ -1,0 +1,214 @@
+package simulation_test
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/harness/fixture"
+	"github.com/godistlock/distlock/internal/harness/testhook"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// faultLedger knows whom the faults have hit, and who has voted and led meanwhile. So it can say
+// whether a fault explains a lost lock. All goroutines may use it.
+type faultLedger struct {
+	swarm *swarm
+
+	mu            sync.Mutex // guards the fields below
+	badLinks      map[[2]*replica]bool
+	troubleEnds   map[*replica]time.Time // of faults inside a process or its machine
+	witnessHeals  time.Time
+	lastFaultEnds time.Time
+
+	servers  map[wire.UUID]observedServer
+	clusters map[wire.UUID]observedCluster
+	causes   map[*replica]observedCause // the latest
+}
+
+// observedServer is the last process that has acted as a server.
+type observedServer struct {
+	host *swarmHost
+	c    *distlock.Cluster
+}
+
+func (o observedServer) runs() bool {
+	return o.host != nil && o.host.cluster() == o.c && !o.host.present.Load().Stopped()
+}
+
+// observedCluster is a cluster as its latest leader has seen it.
+type observedCluster struct {
+	term   uint64
+	leader wire.UUID
+	voters map[wire.UUID]bool
+}
+
+type observedCause struct {
+	allowance
+	at time.Time
+}
+
+// observeEvery is far shorter than a fault that can cost a lock.
+const observeEvery = 200 * time.Millisecond
+
+func newFaultLedger(s *swarm) *faultLedger {
+	return &faultLedger{
+		swarm: s, badLinks: map[[2]*replica]bool{}, troubleEnds: map[*replica]time.Time{},
+		servers: map[wire.UUID]observedServer{}, clusters: map[wire.UUID]observedCluster{}, causes: map[*replica]observedCause{},
+	}
+}
+
+func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
+
+// noteFault records a fault that lasts for d, and the processes that it troubles from inside.
+func (l *faultLedger) noteFault(d time.Duration, troubled ...*replica) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	end := time.Now().Add(max(d, observeEvery))
+	l.lastFaultEnds = latest(l.lastFaultEnds, end)
+	for _, r := range troubled {
+		l.troubleEnds[r] = latest(l.troubleEnds[r], end)
+	}
+}
+
+func (l *faultLedger) noteWitnessFault(d time.Duration) {
+	l.noteFault(d)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.witnessHeals = latest(l.witnessHeals, time.Now().Add(d))
+}
+
+// noteLink records the state of a link. Lost packets do not count, because locks use streams.
+func (l *faultLedger) noteLink(from, to *replica, state linkState) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.badLinks[[2]*replica{from, to}] = state.cut || state.delay > 0
+}
+
+// calmSince returns the end of the last fault, which may be in the future.
+func (l *faultLedger) calmSince() time.Time {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.lastFaultEnds
+}
+
+func (l *faultLedger) isTroubled(r *replica) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.isTroubledLocked(r)
+}
+
+func (l *faultLedger) isTroubledLocked(r *replica) bool { return !time.Now().After(l.troubleEnds[r]) }
+
+// follow observes the processes until the run ends.
+func (l *faultLedger) follow() {
+	for sleepWithin(l.swarm.ctx, observeEvery) {
+		for _, h := range l.swarm.allHosts() {
+			l.observeRoles(h)
+		}
+		for _, h := range l.swarm.allHosts() {
+			if c := h.cluster(); c != nil {
+				l.observeCause(h, clusterOf(c))
+			}
+		}
+	}
+}
+
+func (l *faultLedger) observeRoles(h *swarmHost) {
+	c := h.cluster()
+	if c == nil {
+		return
+	}
+	n := testhook.Inspect(c).Node
+	id, term := n.Identity.IDs(), n.Term()
+	voters, _ := n.LocalRaft.VoterSet()
+	if voters[id.Server] && l.swarm.plan.listsWhatRuns() && !h.isListed(l.swarm.plan.dnsLag) {
+		l.swarm.checker.breaks(votersAreListed)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.servers[id.Server] = observedServer{h, c}
+	if term != nil && len(voters) > 0 && term.Number >= l.clusters[id.Cluster].term {
+		l.clusters[id.Cluster] = observedCluster{term.Number, id.Server, voters}
+	}
+}
+
+// observeCause records the fault that can now keep h from renewing its session in cluster, if there
+// is one. It returns the latest such fault.
+func (l *faultLedger) observeCause(h *swarmHost, cluster wire.UUID) observedCause {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if cause := l.causeLocked(h, cluster); cause != "" {
+		l.causes[h.replica] = observedCause{cause, time.Now()}
+	}
+	return l.causes[h.replica]
+}
+
+func (l *faultLedger) causeLocked(h *swarmHost, cluster wire.UUID) allowance {
+	c := l.clusters[cluster]
+	leaderWorks := l.servesLocked(c.leader, h) && l.hasMajorityLocked(c, l.servers[c.leader].host)
+	switch {
+	case l.lastFaultEnds.IsZero(): // a graceful stop is no fault, so it must not cost the majority
+		return ""
+	case l.isTroubledLocked(h.replica):
+		return holderWasHit
+	case !l.hasMajorityLocked(c, h):
+		return majorityWasHit
+	case !leaderWorks && l.swarm.plan.settings.ttl < fixture.DefaultSessionTTL:
+		return leaderWasHit // an election may take half of such a SessionTTL
+	case time.Now().Before(l.witnessHeals):
+		return witnessWasHit
+	}
+	return ""
+}
+
+// servesLocked reports whether the process of server runs well, and has good links with h.
+func (l *faultLedger) servesLocked(server wire.UUID, h *swarmHost) bool {
+	o := l.servers[server]
+	if !o.runs() || l.isTroubledLocked(o.host.replica) {
+		return false
+	}
+	return !l.badLinks[[2]*replica{h.replica, o.host.replica}] && !l.badLinks[[2]*replica{o.host.replica, h.replica}]
+}
+
+func (l *faultLedger) hasMajorityLocked(c observedCluster, h *swarmHost) bool {
+	return c.mostVoters(func(server wire.UUID) bool { return l.servesLocked(server, h) })
+}
+
+func (c observedCluster) mostVoters(are func(server wire.UUID) bool) bool {
+	count := 0
+	for server := range c.voters {
+		if are(server) {
+			count++
+		}
+	}
+	return count > len(c.voters)/2
+}
+
+// explainLoss returns the fault that explains why h has just lost its session in cluster, or "".
+func (l *faultLedger) explainLoss(h *swarmHost, cluster wire.UUID) allowance {
+	cause := l.observeCause(h, cluster)
+	if time.Since(cause.at) > time.Duration(l.swarm.longestTTL.Load()) {
+		return ""
+	}
+	return cause.allowance
+}
+
+// hasLostMajority reports whether some cluster lacks most of its voters for good. A cluster whose
+// processes are all still in Join cannot be observed, so it may have.
+func (l *faultLedger) hasLostMajority(durable bool) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	remains := func(server wire.UUID) bool {
+		o := l.servers[server]
+		canReturn := durable && o.host != nil && !o.host.vanished.Load()
+		return o.runs() || canReturn
+	}
+	for _, c := range l.clusters {
+		if !c.mostVoters(remains) {
+			return true
+		}
+	}
+	return len(l.clusters) == 0
+}

@@ -1,0 +1,310 @@
+package simulation_test
+
+import (
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/bootstrap/advice"
+	"github.com/godistlock/distlock/internal/harness/fixture"
+)
+
+// This file plays the rows of the tables "On Kubernetes" and "On fixed machines" in
+// docs/guarantees.md, with exactly the recommended settings. Each event has the limit of its row,
+// so a needless wait for WitnessTimeout shows. faultLedger checks the column "held locks".
+
+// The limits of the manual. A time that it gives as "about" gets 2 s more.
+const (
+	anElection       = 3 * time.Second
+	aFewSeconds      = 5 * time.Second
+	afterARestart    = 14 * time.Second
+	afterAnOutage    = 15 * time.Second
+	withOldPodsInDNS = 22 * time.Second
+	aTakeover        = 3*time.Minute + 15*time.Second
+	bridgedOutage    = 2 * time.Minute
+	afterReform      = 12 * time.Second
+)
+
+var (
+	onKubernetes = swarmFocus{
+		name: "the recommended setup on Kubernetes",
+		fleet: func(p *swarmPlan, rng *rand.Rand) {
+			p.useKubernetesSetup()
+			p.size, p.jobs = oneOf(rng, 3, 3, 4, 5), someOf(rng, 0, 1, swarmJobs)
+		},
+		steps: func(p *swarmPlan, rng *rand.Rand) {
+			p.addSteps(rng, p.fitting(shortKubernetesEvents), []targets{theLeader, anyOne}, oneAtATime(1+rng.IntN(2), time.Second))
+			if oneIn(rng, 4) { // they are expensive
+				p.addStep(rng, oneOf(rng, p.fitting(longKubernetesEvents)...))
+			}
+		},
+	}
+
+	onFixedMachines = swarmFocus{
+		name: "the recommended setup on fixed machines",
+		fleet: func(p *swarmPlan, _ *rand.Rand) {
+			p.useSetup(machines, byList, swarmSettings{durable: true})
+			p.size, p.expect = 3, fixture.DefaultExpect
+		},
+		steps: func(p *swarmPlan, rng *rand.Rand) {
+			p.addSteps(rng, machineEvents, []targets{theLeader, anyOne}, oneAtATime(1+rng.IntN(2), time.Second))
+		},
+	}
+)
+
+func (p *swarmPlan) useKubernetesSetup() {
+	p.useSetup(deployment, byName, swarmSettings{witness: true, witnessTimeout: recommendedWitnessTimeout})
+}
+
+// useSetup gives p a secret, sound machines in one region, and the default of each other setting.
+func (p *swarmPlan) useSetup(on platform, discovery discoveryMethod, settings swarmSettings) {
+	settings.ttl, settings.secret = fixture.DefaultSessionTTL, true
+	p.platform, p.discovery, p.settings = on, discovery, settings
+	p.voters, p.clients = 3, 0
+	p.zones, p.snapshots, p.troubledStart = false, false, false
+	p.slowestClock, p.wallsDiffer = 0, false
+	p.latency = min(p.latency, 2*time.Millisecond)
+	p.callEvery = 2 * time.Second
+}
+
+func hasStandbys(n int) func(swarmPlan) bool {
+	return func(p swarmPlan) bool { return p.size-p.voters >= n }
+}
+
+var shortKubernetesEvents = []stepKind{
+	{name: "a rolling update", do: (*swarm).updateAll},
+	{name: "a process crashes", do: (*swarm).crashOne},
+	{name: "a process is cut off", do: (*swarm).cutOffOne},
+	{name: "a node with one voter dies", do: func(s *swarm, step swarmStep) { s.killVotersInTurn(step, 1) }},
+	{name: "voters die a few seconds apart", fits: hasStandbys(2), do: func(s *swarm, step swarmStep) { s.killVotersInTurn(step, 2) }},
+	{name: "most voters crash and restart", do: (*swarm).crashMostVoters},
+	{name: "most voters crash and restart while the API server is down", do: (*swarm).crashMostVotersInOutage},
+	{name: "all pods stop gracefully, and new ones start", do: (*swarm).redeploy},
+}
+
+var longKubernetesEvents = []stepKind{
+	{name: "the API server is down for two minutes", do: (*swarm).bridgeOutage},
+	{name: "the API server is down for longer", do: (*swarm).outlastLease},
+	{name: "most voters vanish", do: (*swarm).killMostVoters},
+	{name: "all pods crash in a loop", do: (*swarm).crashInALoop},
+	{name: "a standby leaves while most voters restart", fits: hasStandbys(1), do: (*swarm).leaveWhileVotersRestart},
+	{name: "the manifest is deleted and applied again", do: (*swarm).redeployWithTheAccount},
+}
+
+var machineEvents = []stepKind{
+	{name: "a rolling update", do: (*swarm).updateAll},
+	{name: "a process crashes", do: (*swarm).crashOne},
+	{name: "a process is cut off", do: (*swarm).cutOffOne},
+	{name: "one disk is lost", do: (*swarm).loseOneDisk},
+	{name: "most machines lose power", do: (*swarm).rebootMostVoters},
+	{name: "two disks are lost", do: (*swarm).loseTwoDisks},
+}
+
+func hasRole(role distlock.Role) func(*replica) bool {
+	return func(r *replica) bool {
+		c := r.cluster()
+		return c != nil && c.Status().Role == role
+	}
+}
+
+// beginEvent waits until the last event has left no trace. It returns the voters, shuffled.
+func (s *swarm) beginEvent(step swarmStep) (voters []*replica) {
+	if !s.waitFor(time.Minute, func() bool {
+		voters, _ = split(s.pick(step.rng, len(s.replicas)), hasRole(distlock.Voter))
+		clients, _ := split(s.replicas, hasRole(distlock.Client))
+		namesDeadServers := len(s.storedRecord().Servers) > len(s.replicas)
+		return len(voters) == s.plan.voters && len(clients) == 0 && !namesDeadServers
+	}) {
+		s.explain(s.replicas)
+		s.w.fatalf("the processes have not got their roles")
+	}
+	s.awaitCalm()
+	s.record("the event begins: %s", step.kind.name)
+	voters, _ = split(s.pick(step.rng, len(s.replicas)), hasRole(distlock.Voter))
+	return voters
+}
+
+// keepsPromise fails the test unless each of some has taken a lock within limit.
+func (s *swarm) keepsPromise(some []*replica, limit time.Duration) {
+	s.wait(time.Millisecond) // the actions in the background begin
+	s.mustServe(some, limit, "docs/guarantees.md promises that")
+}
+
+// mayBreakPromise is keepsPromise for a known failure. That ends the run, because the wait for a
+// takeover is expensive.
+func (s *swarm) mayBreakPromise(known allowance, limit time.Duration) {
+	if _, unserved := s.served(limit); len(unserved) > 0 {
+		s.allow(known)
+		s.abandoned = true
+	}
+}
+
+func (s *swarm) updateAll(step swarmStep) {
+	s.beginEvent(step)
+	s.rollOut(step.rng, s.replicas, func() { s.keepsPromise(s.replicas, time.Second) })
+}
+
+func (s *swarm) crashOne(step swarmStep) {
+	s.beginEvent(step)
+	r := s.choose(step)[0]
+	s.restartInPlace(r, false, randomDuration(step.rng, 10*time.Second))
+	s.keepsPromise(without(s.replicas, r), anElection)
+	s.settle()
+}
+
+func (s *swarm) cutOffOne(step swarmStep) {
+	s.beginEvent(step)
+	r, lasts := s.choose(step)[0], anElection+randomDuration(step.rng, 10*time.Second)
+	s.isolate([]*replica{r}, lasts)
+	s.keepsPromise(without(s.replicas, r), anElection)
+	s.wait(lasts)
+}
+
+func (s *swarm) killVotersInTurn(step swarmStep, count int) {
+	voters, survivors := s.beginEvent(step), slices.Clone(s.replicas)
+	for _, r := range voters[:count] {
+		next := time.Now().Add(aFewSeconds)
+		survivors = without(survivors, r)
+		s.killMachines(step.rng, []*replica{r})
+		s.keepsPromise(survivors, anElection)
+		s.wait(time.Until(next))
+	}
+}
+
+// crash kills some, and returns when they have restarted in place after down.
+func (s *swarm) crash(some []*replica, down time.Duration) {
+	s.record("%s crash, and restart after %s", names(some), down)
+	for _, r := range some {
+		s.restartInPlace(r, false, down)
+	}
+	s.wait(down + time.Millisecond)
+}
+
+func mostOf(rng *rand.Rand, voters []*replica) []*replica { return voters[rng.IntN(2):] }
+
+func (s *swarm) crashMostVoters(step swarmStep) {
+	s.crash(mostOf(step.rng, s.beginEvent(step)), randomDuration(step.rng, 10*time.Second))
+	s.keepsPromise(s.replicas, afterARestart)
+}
+
+func (s *swarm) crashMostVotersInOutage(step swarmStep) {
+	voters, rest := s.beginEvent(step), randomDuration(step.rng, 10*time.Second)
+	s.setWitness(everyReplica, time.Second+rest, witnessIsDown, 0)
+	s.crash(mostOf(step.rng, voters), time.Second)
+	s.wait(rest)
+	s.keepsPromise(s.replicas, afterAnOutage)
+}
+
+func (s *swarm) killMostVoters(step swarmStep) {
+	s.killMachines(step.rng, s.beginEvent(step)[:2])
+	s.keepsPromise(s.replicas, aTakeover)
+}
+
+func (s *swarm) bridgeOutage(step swarmStep) {
+	s.beginEvent(step)
+	s.setWitness(everyReplica, bridgedOutage, oneOf(step.rng, witnessIsDown, witnessHangs), 0)
+	s.keepServing(s.replicas, time.Now().Add(bridgedOutage+2*s.beatEvery()))
+}
+
+func (s *swarm) outlastLease(step swarmStep) {
+	s.beginEvent(step)
+	lasts := 150*time.Second + randomDuration(step.rng, 20*time.Second)
+	s.setWitness(everyReplica, lasts, witnessIsDown, 0)
+	s.wait(lasts)
+	s.keepsPromise(s.replicas, aFewSeconds)
+}
+
+// crashInALoop kills all pods again, in the moment of their takeover.
+func (s *swarm) crashInALoop(step swarmStep) {
+	s.beginEvent(step)
+	s.crash(s.replicas, time.Second)
+	was := s.storedRecord().Cluster
+	s.w.within(aFewSeconds, "a takeover", func() bool { return s.storedRecord().Cluster != was })
+	s.crash(s.replicas, time.Second)
+	s.mayBreakPromise(crashLoopCostsW, afterARestart)
+}
+
+func (s *swarm) leaveWhileVotersRestart(step swarmStep) {
+	leaders, followers := split(s.beginEvent(step), leads)
+	standbys, _ := split(s.replicas, hasRole(distlock.Standby))
+	s.later(3*time.Second, func() { s.renew(step.rng, standbys[0], true, 0) })
+	s.crash(append(leaders, followers[0]), 10*time.Second)
+	s.mayBreakPromise(leaverCostsW, afterARestart)
+}
+
+// replaceAll stops all pods gracefully and together, calls between, and starts as many new ones. It
+// returns the time within which these must grant.
+func (s *swarm) replaceAll(rng *rand.Rand, between func()) time.Duration {
+	old := s.replicas
+	s.replicas, s.shrunk = nil, true
+	for _, r := range old {
+		s.stopForGood(r, true, func() {})
+	}
+	s.settle()
+	s.wait(swarmPollEvery)
+	between()
+	limit := aFewSeconds
+	if len(s.listed()) > 0 {
+		limit = withOldPodsInDNS
+	}
+	for range old {
+		s.addProcess(rng)
+	}
+	return limit
+}
+
+// redeploy also checks that a paused job stays paused.
+func (s *swarm) redeploy(step swarmStep) {
+	s.beginEvent(step)
+	s.pauseAllJobs()
+	limit := s.replaceAll(step.rng, func() {})
+	if s.deadBlockTheRollCall() {
+		s.mayBreakPromise(deadPodsBlockARestart, limit)
+		return
+	}
+	s.keepsPromise(s.replicas, limit)
+	s.checkJobsArePaused()
+	s.resumeJobs()
+}
+
+func (s *swarm) redeployBesideDeadPods(step swarmStep) {
+	s.killVotersInTurn(step, 2)
+	s.redeploy(step)
+}
+
+// redeployWithTheAccount is "kubectl delete -f", which deletes the pods' rights before they stop.
+func (s *swarm) redeployWithTheAccount(step swarmStep) {
+	s.beginEvent(step)
+	s.witness.set(witnessIsDown, 0, everyReplica)
+	s.mayBreakPromise(unrecordedEndCostsW, s.replaceAll(step.rng, s.witness.heal))
+}
+
+func (s *swarm) loseOneDisk(step swarmStep) {
+	r := s.beginEvent(step)[0]
+	s.restartEmpty(r)
+	s.keepsPromise(without(s.replicas, r), anElection)
+}
+
+func (s *swarm) rebootMostVoters(step swarmStep) {
+	some, down := mostOf(step.rng, s.beginEvent(step)), time.Second+randomDuration(step.rng, 20*time.Second)
+	s.isolate(some, down)
+	for _, r := range some {
+		s.reboot(r, false, down)
+	}
+	s.wait(down)
+	_, spared := split(s.replicas, func(r *replica) bool { return slices.Contains(some, r) })
+	s.keepsPromise(spared, aFewSeconds)
+	s.keepsPromise(some, afterARestart)
+}
+
+func (s *swarm) loseTwoDisks(step swarmStep) {
+	voters := s.beginEvent(step)
+	s.restartEmpty(voters[1])
+	s.restartEmpty(voters[2])
+	s.wait(advice.GoneAfter)
+	if !s.reform(voters[0]) {
+		s.w.fatalf("Reform has failed")
+	}
+	s.keepsPromise(s.replicas, afterReform)
+}

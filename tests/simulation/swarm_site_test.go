@@ -1,0 +1,140 @@
+package simulation_test
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/godistlock/distlock/internal/harness/fixture"
+)
+
+// This file has the place in which a fleet runs: its machines, its addresses and its DNS.
+
+// swarmSite is the part of a plan that describes that place.
+type swarmSite struct {
+	nodes           int           // the pods share so many kernels; 0: each has its own
+	dnsLag          time.Duration // discovery is so far behind
+	silencesPods    bool          // the address of a deleted pod is silent; otherwise it refuses
+	reusesAddresses bool          // a new pod gets such an address
+}
+
+func (p *swarmPlan) drawSite(rng *rand.Rand) {
+	if p.platform == deployment {
+		p.nodes = oneOf(rng, 0, 1, 2, 3)
+	}
+	if p.listsWhatRuns() {
+		p.dnsLag = oneOf(rng, 0, 0, time.Second, 5*time.Second)
+	}
+	if p.platform != machines {
+		p.silencesPods, p.reusesAddresses = oneIn(rng, 2), oneIn(rng, 3)
+	}
+}
+
+// place gives a new replica its kernel, and perhaps the address of a deleted one.
+func (s *swarm) place(rng *rand.Rand, r *replica, service swarmService) {
+	if s.plan.nodes > 0 {
+		r.proof.Boot = fmt.Sprint("boot of node ", rng.IntN(s.plan.nodes))
+		r.clock.Jump(time.Since(s.w.began)) // a proof has the time since that boot
+	}
+	if !s.plan.reusesAddresses || service != ownService {
+		return
+	}
+	for _, old := range s.allHosts() {
+		isFree := old.gone.Load() && !old.dead && !old.lostAddress
+		if isFree && !s.ledger.isTroubled(old.replica) { // the end of that fault would hit r
+			s.record("%s gets the address of %s", r.name, old.name)
+			old.lostAddress = true
+			r.ip, r.cfg.Bind = old.ip, old.cfg.Bind
+			return
+		}
+	}
+}
+
+// isSilent reports whether nothing answers at the address of r any more.
+func (s *swarm) isSilent(r *replica) bool {
+	h := s.host(r)
+	return h.dead || s.plan.silencesPods && h.gone.Load()
+}
+
+// silenceWhenGone takes the network of h away soon after its process has stopped.
+func (s *swarm) silenceWhenGone(h *swarmHost) {
+	s.later(swarmPollEvery, func() {
+		if h.gone.Load() {
+			s.rewire()
+		} else {
+			s.silenceWhenGone(h)
+		}
+	})
+}
+
+// killMachines ends some with their machines, which stay dead and listed. New processes start
+// elsewhere.
+func (s *swarm) killMachines(rng *rand.Rand, some []*replica) {
+	s.record("the machines of %s die for good", names(some))
+	for _, r := range some {
+		s.host(r).dead = true
+		s.host(r).staysListed.Store(true)
+	}
+	s.rewire()
+	for _, r := range some {
+		s.replaceWithoutDisk(rng, r, false, randomDuration(rng, time.Second))
+	}
+}
+
+// deadBlockTheRollCall reports whether the listed dead machines could hide a cluster.
+func (s *swarm) deadBlockTheRollCall() bool {
+	dead, _ := split(s.created, func(r *replica) bool { return s.host(r).staysListed.Load() })
+	return s.plan.listsWhatRuns() && len(dead) >= min(2, s.plan.voters)
+}
+
+// unlistDead is what the runbook tells an operator to do about them.
+func (s *swarm) unlistDead() {
+	s.record("the dead machines are removed from discovery")
+	for _, h := range s.allHosts() {
+		h.staysListed.Store(false)
+	}
+}
+
+// isListed reports whether discovery gives the address of h, if it is lag behind.
+func (h *swarmHost) isListed(lag time.Duration) bool {
+	if h.service != ownService || h.unready.Load() > 0 || time.Since(h.createdAt) < lag {
+		return false
+	}
+	return !h.gone.Load() || h.staysListed.Load() || time.Since(h.goneAt) < lag
+}
+
+// listed returns the addresses that DNS and Discover give now.
+func (s *swarm) listed() (ips []netip.Addr) {
+	if s.listsNothing.Load() {
+		return nil
+	}
+	for _, h := range s.allHosts() {
+		if ip := netip.MustParseAddr(h.ip); h.isListed(s.plan.dnsLag) && !slices.Contains(ips, ip) {
+			ips = append(ips, ip)
+		}
+	}
+	return ips
+}
+
+func (s *swarm) discover(context.Context) (peers []string, _ error) {
+	for _, ip := range s.listed() {
+		peers = append(peers, ip.String()+":7950")
+	}
+	return peers, nil
+}
+
+// swarmResolver resolves every name to the fleet.
+type swarmResolver struct {
+	*fixture.Resolver
+	swarm *swarm
+}
+
+func (z swarmResolver) LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error) {
+	if ips := z.swarm.listed(); len(ips) > 0 {
+		return ips, nil
+	}
+	return z.Resolver.LookupNetIP(ctx, network, host) // no such host
+}
