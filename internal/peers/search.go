@@ -140,6 +140,10 @@ func search[T any](ctx context.Context, ps *Peers, lastChance time.Time, ask fun
 	lost := ps.last // if it is silent, it is probably paused or gone
 	ps.mu.Unlock()
 	named := ps.currentHandover().next // the leader that a member has named
+
+	if lost == named { // this process has led since that link, and hands the lead back
+		lost = wire.UUID{}
+	}
 	// askNext asks the likeliest member that is due. It returns the time until its next call.
 	askNext := func() time.Duration {
 		waitUntil := ps.currentHandover().waitEnds(lastChance)

@@ -402,3 +402,19 @@ func TestVirtualTheLogHasTheLengthOfAPauseForTheWitness(t *testing.T) {
 		w.wantBetween("the logged pause", took, time.Minute-defaultTimeout, time.Minute)
 	})
 }
+
+// The lead goes to another voter, and back. That voter's last link has led to the first leader.
+func TestVirtualALeaderThatHandsBackFindsItsSuccessorAtOnce(t *testing.T) {
+	withWitness(t, func(w witnessed) {
+		all := w.three(func(m *member) { m.cfg.SessionTTL = defaultTTL })
+		first, second := all[0], all[1]
+		for _, next := range []*member{second, first} {
+			for _, m := range all {
+				m.witnessLine().cut.Store(m != next)
+			}
+			w.leader(next)
+			w.run(500*time.Millisecond, all...)
+			time.Sleep(defaultTimeout)
+		}
+	})
+}
