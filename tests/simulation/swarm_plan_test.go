@@ -186,7 +186,7 @@ func (p *swarmPlan) drawDiscovery(rng *rand.Rand) {
 		if needsPeers := p.settings.durable && p.platform == statefulSet; !needsPeers && !oneIn(rng, 3) {
 			p.discovery = ""
 		}
-	case oneIn(rng, 25):
+	case oneIn(rng, 25) && !p.keepsLocks:
 		p.expect = 1
 	}
 }

@@ -25,7 +25,8 @@ func (p *swarmPlan) drawSite(rng *rand.Rand) {
 	if p.platform == deployment {
 		p.nodes = oneOf(rng, 0, 1, 2, 3)
 	}
-	if p.listsWhatRuns() {
+	// Without a witness, a lag can break the condition that voters are listed.
+	if p.listsWhatRuns() && (p.hasWitness() || !p.keepsLocks) {
 		p.dnsLag = oneOf(rng, 0, 0, time.Second, 5*time.Second)
 	}
 	if p.platform != machines {
