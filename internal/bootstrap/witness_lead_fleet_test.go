@@ -1,0 +1,137 @@
+package bootstrap_test
+
+import (
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/godistlock/distlock/internal/bootstrap/witness"
+	"github.com/godistlock/distlock/internal/gossip"
+	"github.com/godistlock/distlock/internal/harness/nodetest"
+	"github.com/godistlock/distlock/internal/node"
+	"github.com/godistlock/distlock/internal/replica/store"
+)
+
+// The absent voter may return without a witness, and could then get no lease as a leader.
+func TestTheWitnessIsNotAddedWhenGossipForgetsAVoterWithoutOne(t *testing.T) {
+	t.Parallel()
+	nodetest.Virtual(t, func(t *testing.T) {
+		s := newRecordStore()
+		f := nodetest.StartFleetWith(t, 3, func(i int, c *node.Config) {
+			c.Dir, c.SessionTTL = t.TempDir(), recordedTTL
+			if i < 2 {
+				s.configure(c)
+			}
+		})
+		n, term := f.Leader(t)
+		awaitTermGrants(t, n, term)
+		if err := f[2].Close(); err != nil {
+			t.Fatal(err)
+		}
+		n, term = f[:2].Leader(t)
+		for began := time.Now(); ; time.Sleep(time.Second) {
+			if _, forgotten := n.Membership.WithoutWitness(); forgotten {
+				break
+			}
+			if time.Since(began) > 20*time.Minute {
+				t.Fatal("gossip still lists all voters")
+			}
+		}
+		time.Sleep(2 * n.Config.WitnessTimeout) // several rounds of the leader
+		if term.View().Witnessed() {
+			t.Error("the cluster has added the witness")
+		}
+	})
+}
+
+// As a deposed leader, such a member would beat in the released record.
+func TestTheWitnessIsKeptWhileAMemberRunsAnEarlierRelease(t *testing.T) {
+	t.Parallel()
+	nodetest.Virtual(t, func(t *testing.T) {
+		s := newRecordStore()
+		n, member := startWithWitnesses(t, s, nil)
+		term := nodetest.AwaitTerm(t, n)
+		nodetest.Await(t, n, "the leader may release the witness", func() bool { return n.Witness.CheckRelease(term) == nil })
+		old := member.Meta()
+		old.Witness, old.SharesLease = true, false
+		nodetest.Await(t, n, "gossip shows the earlier release", func() bool {
+			member.Gossip.Update(old)
+			m, _ := gossip.LatestInstance(old.Server, n.Gossip.Members())
+			return m.Witness
+		})
+		if err := n.Witness.Release(t.Context(), term); err == nil {
+			t.Error("the leader has released the witness")
+		}
+	})
+}
+
+// Another cluster may have granted fences up to the ceiling of a blank record.
+func TestALeaderThatBeatsInABlankRecordRaisesItsFences(t *testing.T) {
+	t.Parallel()
+	nodetest.Virtual(t, func(t *testing.T) {
+		s := newRecordStore()
+		n, term := s.startAlone(t, "")
+		awaitTermGrants(t, n, term)
+		blank := witness.Record{Ceiling: uint64(time.Now().Add(time.Hour).UnixMicro()), Timeout: witness.MinTimeout, SessionTTL: recordedTTL}
+		s.put(t, blank)
+		nodetest.Await(t, n, "the leader beats", func() bool { return s.get(t).Cluster == term.View().Cluster() })
+		if last := term.View().Counters().LastFence; last < blank.Ceiling {
+			t.Errorf("the last fence is %d, below the ceiling %d", last, blank.Ceiling)
+		}
+	})
+}
+
+// The record names the cluster from the takeover on. Without beats in the grace period, the next
+// candidate could take it over.
+func TestAClusterThatTakesOverUsesTheWitnessWhenItOpens(t *testing.T) {
+	t.Parallel()
+	nodetest.Virtual(t, func(t *testing.T) {
+		s := newRecordStore()
+		s.put(t, runningRecord())
+		_, term := s.startAlone(t, "")
+		if v := term.View(); !v.InGracePeriod() || !v.Witnessed() {
+			t.Errorf("in the grace period: %v, uses the witness: %v; want both", v.InGracePeriod(), v.Witnessed())
+		}
+	})
+}
+
+// slowToOpen is a log whose writes are so slow that a new cluster needs seconds to open.
+type slowToOpen struct{ store.Store }
+
+func (s slowToOpen) StoreLogs(logs []*raft.Log) error {
+	time.Sleep(400 * time.Millisecond)
+	return s.Store.StoreLogs(logs)
+}
+
+// A founder normally yields to a cluster that is open. But the replaced one can never grant again.
+func TestATakeoverDoesNotYieldToASurvivorOfTheReplacedCluster(t *testing.T) {
+	t.Parallel()
+	nodetest.Virtual(t, func(t *testing.T) {
+		s := newRecordStore()
+		voter, survivor := startWithWitnesses(t, s, nil)
+		killOnlyVoter(t, voter, survivor)
+		var listed atomic.Pointer[[]string] // gives the survivor only after the takeover
+		listed.Store(new([]string))
+		c := nodetest.Config(t, "next", func() []string { return *listed.Load() })
+		s.configure(&c)
+		c.SessionTTL = recordedTTL
+		c.Hooks.Store = func(log store.Store) store.Store { return slowToOpen{log} }
+		n := nodetest.Start(t, c)
+		nodetest.Await(t, n, "the process takes over", func() bool { return n.Identity.ClusterID() == s.get(t).Cluster })
+		founded := n.Identity.ClusterID()
+		listed.Store(&[]string{survivor.Config.Addr})
+		n.Peers.RefreshSeeds(t.Context(), time.Second)
+		if err := n.Gossip.SyncWith(survivor.Config.Addr); err != nil {
+			t.Fatal(err)
+		}
+		if n.Identity.Open() {
+			t.Fatal("the cluster has opened before its founder met the survivor")
+		}
+		nodetest.Await(t, n, "the process is in an open cluster", n.Identity.Open)
+		if n.Identity.ClusterID() != founded {
+			t.Error("the process has given up the cluster with which it took over")
+		}
+	})
+}
