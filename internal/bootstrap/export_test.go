@@ -6,6 +6,7 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/protocol"
 	"github.com/godistlock/distlock/internal/bootstrap/rules"
 	"github.com/godistlock/distlock/internal/gossip"
+	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/replica"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -50,3 +51,50 @@ func (pr *Prober) Liveness(m *gossip.Member) rules.Liveness {
 }
 
 func (dr *Driver) ReplicaConfig() replica.Config { return dr.replicaConfig(replica.NewMemory()) }
+
+// View must run on the driver loop.
+func (dr *Driver) View() protocol.View { return dr.view() }
+
+func (dr *Driver) GiveUp(ctx context.Context, ev protocol.ClusterEnded) error {
+	return dr.requestGiveUp(ctx, ev)
+}
+
+func (dr *Driver) ReformLeaderless(ctx context.Context, cluster wire.UUID) error {
+	return dr.reformLeaderless(ctx, cluster, nil, nil)
+}
+
+// CountCorrections returns how many leaders correctEnded would call now. It must run on the driver
+// loop.
+func (dr *Driver) CountCorrections() int {
+	var host goCounter
+	dry := &Driver{env: dr.env, machine: dr.machine, ended: dr.ended}
+	dry.host = &host
+	dry.correctEnded()
+	return host.count
+}
+
+// goCounter is a Host that counts goroutines, and starts none.
+type goCounter struct {
+	Host
+	count int
+}
+
+func (h *goCounter) Go(func()) bool {
+	h.count++
+	return true
+}
+
+func (pr *Prober) Survey() rules.Survey { return pr.survey(pr.identity.ClusterID(), nil, false).Survey }
+
+func (id *Identity) ReformIsConfirmed() bool { return id.isReformConfirmed() }
+
+// LeadInSteps is a second Lead, for a term that grants no locks yet. The caller runs each round.
+func (gr *Grace) LeadInSteps(term *leader.Term) (round func() (rules.Wait, error)) {
+	l := &leadership{Grace: gr, term: term, connected: func() map[wire.UUID]bool { return nil }, rollCall: gr.rollCalls.begin()}
+	return func() (rules.Wait, error) {
+		_, _, err := l.round(gr.ctx)
+		return l.wait, err
+	}
+}
+
+var EncodeSummary = encodeSummary

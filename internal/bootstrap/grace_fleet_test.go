@@ -1,0 +1,36 @@
+package bootstrap_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/harness/nodetest"
+)
+
+// During the pause, two listed addresses fall silent, and another cluster may begin to grant there.
+// Their answers from before the pause must not begin the new wait.
+func TestPausedLeaderCallsTheRollAnew(t *testing.T) {
+	nodetest.Virtual(t, func(t *testing.T) {
+		n := nodetest.Start(t, configListing(t, vacantAddrs(t)...))
+		round := n.Grace.LeadInSteps(nodetest.AwaitTerm(t, n))
+		passes := func() bool {
+			wait, err := round()
+			if err != nil {
+				t.Fatal(err)
+			}
+			return !wait.PassedSince.IsZero()
+		}
+		nodetest.Await(t, n, "the roll call passes", passes)
+		cutOff(t, n.Config)
+		time.Sleep(6 * time.Second) // the pause
+		for range 10 {
+			if passes() {
+				t.Fatal("the leader relies on answers from before its pause")
+			}
+			time.Sleep(base.PollInterval)
+		}
+		nodetest.Net(t).HealAll()
+		nodetest.Await(t, n, "the roll call passes again", passes)
+	})
+}

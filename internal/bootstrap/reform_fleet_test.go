@@ -1,0 +1,119 @@
+package bootstrap_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock/internal/bootstrap/protocol"
+	"github.com/godistlock/distlock/internal/bootstrap/rules"
+	"github.com/godistlock/distlock/internal/gossip"
+	"github.com/godistlock/distlock/internal/harness/nodetest"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+const nothingToRepair = "the cluster has a leader, so nothing is to be repaired"
+
+// wantNoConfirmation checks that silent addresses still block the roll calls of n.
+func wantNoConfirmation(t *testing.T, n *nodetest.Node) {
+	t.Helper()
+	if n.Identity.ReformIsConfirmed() {
+		t.Error("the process believes that nothing runs at silent addresses")
+	}
+}
+
+func TestLateReformOfAnEarlierClusterConfirmsNothing(t *testing.T) {
+	nodetest.Virtual(t, func(t *testing.T) {
+		n, earlier := nodetest.StartFleet(t, 1, 1)[0], wire.NewUUID()
+		if err := n.Driver.HandleClusterEnded(t.Context(), protocol.ClusterEnded{Cluster: earlier, Expect: 2}, wire.Hello{}); err != nil {
+			t.Fatal(err)
+		}
+		wantNoConfirmation(t, n)
+	})
+}
+
+func TestReformConfirmsNothingWhileTheRollCallPasses(t *testing.T) {
+	nodetest.Virtual(t, func(t *testing.T) {
+		n := nodetest.Start(t, configListing(t, vacantAddrs(t)...))
+		term := nodetest.AwaitTerm(t, n)
+		time.Sleep(time.Second)
+		if !term.View().InGracePeriod() {
+			t.Fatal("wrong setup: the grace period has ended")
+		}
+		wantRefusal(t, n.Driver.Reform(t.Context(), nil), nothingToRepair)
+		wantNoConfirmation(t, n)
+	})
+}
+
+func TestReformConfirmsNothingAfterTheGracePeriod(t *testing.T) {
+	nodetest.Virtual(t, func(t *testing.T) {
+		n := nodetest.Start(t, configListing(t, vacantAddrs(t)...))
+		term := nodetest.AwaitTerm(t, n)
+		n.Grace.Follow(n.Identity.ClusterID(), nil) // returns when the cluster grants
+		cutOff(t, n.Config)
+		nodetest.Await(t, n, "the roll call fails", func() bool { return n.RollCalls.Latest().Obstacle() == rules.UnaccountedAddresses })
+
+		// The operator is not told to stop the processes at the silent addresses.
+		wantRefusal(t, n.Driver.Reform(t.Context(), []string{"b"}), nothingToRepair)
+		// A member that has not heard of the first grant asks the leader.
+		wantRefusal(t, n.Grace.ConfirmGone(term), nothingToRepair)
+		wantNoConfirmation(t, n)
+	})
+}
+
+func TestReformConfirmsNothingWhileAnotherClusterAnswers(t *testing.T) {
+	nodetest.Virtual(t, func(t *testing.T) {
+		other := nodetest.StartFleet(t, 3, 3)
+		crashAll(t, other[1:]...) // without a leader, no meeting ends either cluster
+		c := configListing(t, other[0].Config.Addr)
+		c.Name, c.Voters = "new", 3 // one silent address does not stop it
+		cutOff(t, c)
+		n := nodetest.Start(t, c)
+		nodetest.AwaitTerm(t, n)
+		nodetest.Net(t).HealAll()
+		nodetest.Await(t, n, "the other cluster answers", func() bool { return n.RollCalls.Latest().Obstacle() == rules.OtherCluster })
+		wantRefusal(t, n.Driver.Reform(t.Context(), nil), "a process that answers has not stopped")
+		wantNoConfirmation(t, n)
+	})
+}
+
+// The process has given up the cluster after Reform began, so its survey finds no voters.
+func TestReformGoesOnIfTheClusterHasEndedMeanwhile(t *testing.T) {
+	nodetest.Virtual(t, func(t *testing.T) {
+		n, ended := startFree(t, configListing(t)), wire.NewUUID()
+		n.EndedClusters.Add(ended)
+		if err := n.Driver.ReformLeaderless(t.Context(), ended); err != nil {
+			t.Fatal(err)
+		}
+		nodetest.Await(t, n, "the next cluster is open", n.Identity.Open)
+	})
+}
+
+func TestReformNeedsNamesFromAProcessThatKnowsNoVoter(t *testing.T) {
+	nodetest.Virtual(t, func(t *testing.T) {
+		n, cluster := startFree(t, configListing(t)), wire.NewUUID()
+		hearStaleGossip(t, n, func(m *gossip.Meta) {
+			memberOfOpen(cluster)(m)
+			m.MayVote = false
+		})
+		nodetest.Await(t, n, "the process joins", func() bool { return n.Identity.ClusterID() == cluster })
+		cutOff(t, n.Config)
+		n.Contact.SetLeaderLost(time.Now())
+		wantRefusal(t, n.Driver.Reform(t.Context(), nil), "does not know who the voters were")
+	})
+}
+
+// Two of five voters survive. The second has not noticed the loss of the leader, so it refuses.
+func TestReformFailsWhileAVoterKeepsTheCluster(t *testing.T) {
+	nodetest.Virtual(t, func(t *testing.T) {
+		f := nodetest.StartFleet(t, 5, 5)
+		n, cluster := f[0], f[0].Identity.ClusterID()
+		time.Sleep(5 * time.Second) // gossip names the voters
+		crashAll(t, f[2:]...)
+		n.Contact.SetLeaderLost(time.Now())
+		nodetest.Await(t, n, "no leader", n.Contact.Leaderless)
+		wantRefusal(t, n.Driver.Reform(t.Context(), nil), "a member did not forget the cluster")
+		if n.Identity.ClusterID() != cluster {
+			t.Error("the process has given up the cluster alone")
+		}
+	})
+}
