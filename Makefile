@@ -1,6 +1,6 @@
 # Commands for contributors. The CI steps are defined in .ci/run.
 # "make help" prints the comments that start with "##".
-.PHONY: help test race long lint external compat model ci fuzz sweep sweep-packages planted chaos kube baddays flood faults fleet recipes bench bench-fleet bench-scale bench-overload bench-peers bench-waiter bench-lockall bench-reads bench-one fencing-cost screenshots tidy release
+.PHONY: help test race long lint external compat model ci fuzz sweep sweep-packages planted mutants chaos kube baddays flood faults fleet recipes bench bench-fleet bench-scale bench-overload bench-peers bench-waiter bench-lockall bench-reads bench-one fencing-cost screenshots tidy release
 .DEFAULT_GOAL := help
 
 LONG = go test -count=1 -timeout 12h -tags long
@@ -68,6 +68,11 @@ sweep-packages:
 ## seeds. FAULTS is a regular expression that chooses some by name.
 planted:
 	go run ./tests/replay planted -run '$(value FAULTS)' -seeds $(or $(SEEDS),2500)
+
+## Change each condition of bootstrap's deciding packages, and print the changes that
+## their tests miss.
+mutants:
+	.ci/mutants
 
 ## Kill, pause, update and partition real processes for many rounds, and check the
 ## times of failover and recovery. Needs an idle machine.
