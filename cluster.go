@@ -30,7 +30,7 @@ import (
 // context.DeadlineExceeded. The error lists the processes that were seen and that were missing.
 // Other errors match ErrInvalid if cfg is invalid, and ErrNameTaken if the name is in use. If the
 // process is a member when Join fails, it first leaves the cluster. That takes up to about three
-// seconds, or up to twelve if it has a leader and must hand over a vote.
+// seconds, or about eight if it has a vote to hand over.
 //
 // On a loopback address without Secret or TLS, every local user of the machine is a member, and can
 // take and force all locks. Set Config.Secret if the machine has other users.
@@ -137,7 +137,8 @@ type cancels struct {
 //
 // A voter also waits until the other voters have a quorum without it, for at most 45 seconds. After
 // ctx has ended, all remaining steps take at most ten seconds. The Cluster has stopped when Leave
-// returns, even with an error. A process that has not joined yet leaves within about three seconds.
+// returns, even with an error. A process that has not joined yet leaves within about three seconds,
+// or five if it is still opening its DataDir.
 func (c *Cluster) Leave(ctx context.Context) error { return c.leaveBy(ctx, stopPlan{}) }
 
 // Close stops the Cluster at once, without telling the other processes. They can lock the keys of

@@ -460,16 +460,17 @@ func (c *Cluster) leaveBy(ctx context.Context, plan stopPlan) (err error) {
 // it may have no leader that could agree either, so it then asks only briefly before its goodbye.
 func (c *Cluster) leaveBriefly(ctx context.Context, goodbyeBy time.Time) {
 	defer c.settings.spawner.Catch(nil) // as in Reform
+	select {
+	case <-c.node.Driver.Resumed(): // only the stored log says whether this process votes
+	case <-time.After(base.CallTimeout):
+	case <-ctx.Done():
+	}
 	limit := membership.GoodbyeTimeout
 	if isClosed(c.joined) && c.sessions.Ready() {
-		limit = leaveRest
+		limit = base.TaskTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	select {
-	case <-c.node.Driver.Resumed(): // only the stored log says whether this process votes
-	case <-ctx.Done():
-	}
 	_ = c.sessions.CloseSession(ctx)   // otherwise the session, if there is one, expires
 	_ = c.node.LeaveBy(ctx, goodbyeBy) // otherwise the leader removes a voter that is gone
 }

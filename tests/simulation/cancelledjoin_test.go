@@ -1,6 +1,7 @@
 package simulation_test
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -17,7 +18,8 @@ func (m *member) cancelJoin() {
 	}
 }
 
-// A durable voter restarts, and is stopped for good before it has a session.
+// A durable voter restarts, and is stopped for good before it has a session. A listed machine that
+// is off delays the opening of its log.
 func TestVirtualACancelledJoinGivesUpItsStoredVote(t *testing.T) {
 	virtual(t, 3, func(w *world) {
 		w.net.SetDelays(2*time.Millisecond, 0)
@@ -27,6 +29,9 @@ func TestVirtualACancelledJoinGivesUpItsStoredVote(t *testing.T) {
 		voter, standby := w.withRole(distlock.Voter)[0], w.withRole(distlock.Standby)[0]
 		voter.crash()
 		time.Sleep(time.Second)
+		off := w.newMember()
+		w.net.Isolate(off.ip)
+		voter.cfg.Peers = append(slices.Clone(w.peers), off.cfg.Bind)
 		voter.begin()
 		time.Sleep(time.Millisecond + randomDuration(w.rng, 20*time.Millisecond))
 		voter.cancelJoin()
