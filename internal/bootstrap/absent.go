@@ -34,22 +34,30 @@ type presence struct {
 // the time that gossip needs to notice a death.
 func (dr *Driver) askUnlisted() {
 	a := &dr.absentees
-	maps.DeleteFunc(a.answers, func(_ wire.UUID, p presence) bool { return time.Since(p.at) >= base.GossipDelay })
 	listing, _ := dr.peers.Listing()
 	listFollowsProcesses := len(listing.Addrs) > len(listing.Fixed)
 	isWaiting := dr.rollCall != nil && time.Since(dr.rollCall.began) >= callEvery && !dr.witness.decides()
 	isDue := !a.asking && time.Since(a.askedAt) >= callEvery
-	if !listFollowsProcesses || !isWaiting || !isDue {
+	if !listFollowsProcesses || !isWaiting {
+		clear(a.answers) // nothing would correct them
 		return
 	}
+	if !isDue {
+		return
+	}
+	members := dr.peers.Gossip.Members()
+	maps.DeleteFunc(a.answers, func(instance wire.UUID, _ presence) bool { return !hasInstance(members, instance) })
 	listed := slices.Sorted(slices.Values(listing.Addrs))
-	doubted := slices.DeleteFunc(slices.Clone(dr.peers.Gossip.Members()), func(m gossip.Member) bool {
+	var doubted []gossip.Member
+	for _, m := range members {
 		_, isListed := slices.BinarySearch(listed, m.Addr)
-		_, wasAsked := a.answers[m.Instance]
-		isFounder := dr.isOtherLive(m) && !m.Open
-		return !isFounder || isListed || wasAsked
-	})
-	doubted = doubted[:min(len(doubted), maxDoubted)]
+		switch {
+		case isListed, m.Open, !dr.isOtherLive(m):
+			delete(a.answers, m.Instance)
+		case time.Since(a.answers[m.Instance].at) >= base.GossipDelay && len(doubted) < maxDoubted:
+			doubted = append(doubted, m)
+		}
+	}
 	a.asking, a.askedAt = true, time.Now()
 	dr.host.Go(func() { // ends with the timeout of the probes
 		answers := dr.prober.Ask(dr.ctx, Question{Limit: dr.prober.callLimit()}, anyoneAt(addrsOf(doubted))...)

@@ -105,9 +105,10 @@ func (pr *Prober) probe(ctx context.Context, q Question, t rules.Target) (rules.
 	defer cancel()
 	conn := rpc.New(stream, peers.NoHandler{}, pr.cfg.Spawner)
 	var err error
-	if q.Topic == ItsLeader {
+	switch q.Topic {
+	case ItsLeader:
 		answer.Leader, err = callForLeader(ctx, conn)
-	} else {
+	case ItsStatement:
 		answer.Statement, err = callForStatement(ctx, conn)
 	}
 	if err != nil {

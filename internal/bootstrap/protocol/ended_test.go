@@ -69,3 +69,15 @@ func TestLooksForTheNextCluster(t *testing.T) {
 		t.Errorf("the process belongs to %v", m.Cluster())
 	}
 }
+
+// The end of one cluster says nothing about the members of another one.
+func TestAnEndLeavesTheNextClusterInView(t *testing.T) {
+	old, next := wire.UUID{7}, peer("x")
+	next.Cluster, next.Open = wire.UUID{8}, true
+	m := New(Config{Self: process("a"), Expect: 3, Voters: 3, NewID: sequentialIDs(9)}, Saved{Server: process("a").Server, Cluster: old, Open: true})
+	m.Step(time.Second, View{Members: []Member{next}})
+	m.Step(time.Second, ClusterEnded{Cluster: old, Reason: giveup.OtherClusterLeads})
+	if m.Cluster() != next.Cluster {
+		t.Errorf("the process belongs to %v", m.Cluster())
+	}
+}

@@ -201,3 +201,15 @@ func TestJoiningProcessNamesOnlyMembersOfItsCluster(t *testing.T) {
 		t.Errorf("without a member: %+v", w)
 	}
 }
+
+func TestAFounderCountsOnlyTheVotersThatItSees(t *testing.T) {
+	self, fellow, cluster := process("a"), peer("b"), wire.UUID{7}
+	fellow.Cluster = cluster
+	voters := []wire.UUID{self.Server, fellow.Server, process("c").Server, process("d").Server, process("e").Server}
+	spec := wire.ClusterSpec{Cluster: cluster, Inviter: self.Server, Name: self.Name, Expect: 5, Size: 5, Voters: voters}
+	m := New(Config{Self: self, Expect: 5, Voters: 5, NewID: sequentialIDs(9)}, Saved{Server: self.Server, Cluster: cluster, Spec: spec})
+	m.Step(time.Second, View{Members: []Member{fellow}})
+	if w := m.Wait(); w.Cause != MissingVoters || w.Count != 2 {
+		t.Errorf("got %+v, want 2 of 5 voters", w)
+	}
+}

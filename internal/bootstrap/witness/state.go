@@ -48,7 +48,7 @@ const (
 )
 
 // KeepsBeat reports whether t changes at most a mark. It then gives no lease, and restarts no wait.
-func (t Transition) KeepsBeat() bool { return t >= Challenging }
+func (t Transition) KeepsBeat() bool { return t == Challenging || t == MarkingAsLeft || t == Trying }
 
 // Change is one write of the record.
 type Change struct {
