@@ -78,7 +78,10 @@ func TestVirtualKnownFailuresStillFail(t *testing.T) {
 				p := swarmPlan{size: 5, latency: simnet.DefaultDelay, startsWithin: time.Second, calls: callsNamed("Lock")}
 				p.useKubernetesSetup()
 				p.settings.secret = false // TLS is expensive
-				p.addStep(w.rng, stepKind{name: string(failure), do: event})
+				p.addStep(w.rng, stepKind{name: string(failure), do: func(s *swarm, step swarmStep) {
+					event(s, step)
+					s.abandoned = false // the fleet must still recover in the end
+				}})
 				if _, fails := playSwarm(w, p).allowed.Load(failure); !fails {
 					w.errorf("the promise holds, so delete the allowance")
 				}

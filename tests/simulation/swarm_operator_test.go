@@ -158,7 +158,9 @@ func (s *swarm) replaceWithoutDisk(rng *rand.Rand, r *replica, graceful bool, do
 // only if too few processes stay for a majority. All goroutines may call stop.
 func (s *swarm) stop(r *replica, graceful bool, down time.Duration) {
 	noteFault := func() {
-		staying := slices.DeleteFunc(slices.Clone(s.allHosts()), func(h *swarmHost) bool { return h.noVote || !isInService(h.replica) })
+		staying := slices.DeleteFunc(slices.Clone(s.allHosts()), func(h *swarmHost) bool {
+			return h.noVote || len(h.busy) > 0 || h.cluster() == nil
+		})
 		if !graceful || len(staying) < 2 {
 			s.ledger.noteFault(down, r)
 		}

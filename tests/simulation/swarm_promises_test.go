@@ -89,6 +89,7 @@ var longKubernetesEvents = []stepKind{
 	{name: "most voters vanish", do: (*swarm).killMostVoters},
 	{name: "all pods crash in a loop", do: (*swarm).crashInALoop},
 	{name: "a standby leaves while most voters restart", fits: hasStandbys(1), do: (*swarm).leaveWhileVotersRestart},
+	{name: "all pods stop and start beside two dead ones", fits: hasStandbys(2), do: (*swarm).redeployBesideDeadPods},
 	{name: "the manifest is deleted and applied again", do: (*swarm).redeployWithTheAccount},
 }
 
@@ -228,8 +229,8 @@ func (s *swarm) crashInALoop(step swarmStep) {
 func (s *swarm) leaveWhileVotersRestart(step swarmStep) {
 	leaders, followers := split(s.beginEvent(step), leads)
 	standbys, _ := split(s.replicas, hasRole(distlock.Standby))
-	s.later(3*time.Second, func() { s.renew(step.rng, standbys[0], true, 0) })
-	s.crash(append(leaders, followers[0]), 10*time.Second)
+	s.later(time.Second, func() { s.renew(step.rng, standbys[0], true, 0) })
+	s.crash(append(leaders, followers[0]), 20*time.Second) // it has left by then
 	s.mayBreakPromise(leaverCostsW, afterARestart)
 }
 

@@ -21,7 +21,7 @@ func (s *swarm) startTimer() {
 		s.w.fatalf("the timer: %v", err)
 	}
 	began := time.Now()
-	deadline := func() time.Time { return latest(began, s.ledger.calmSince()).Add(lasts + timerSlack) }
+	deadline := func() time.Time { return latest(began, s.ledger.calmSince().Add(anElection)).Add(lasts + timerSlack) }
 	s.workers.Go(func() {
 		for time.Now().Before(deadline()) {
 			if !sleepWithin(s.ctx, time.Until(deadline())) {
@@ -36,9 +36,9 @@ func (s *swarm) startTimer() {
 
 // isStillHeld reports whether some process can confirm the grant of lock.
 func (s *swarm) isStillHeld(lock *distlock.Lock) bool {
-	ctx, cancel := context.WithTimeout(s.ctx, time.Second)
-	defer cancel()
 	return slices.ContainsFunc(s.allHosts(), func(h *swarmHost) bool {
+		ctx, cancel := context.WithTimeout(s.ctx, time.Second)
+		defer cancel()
 		c := h.cluster()
 		return c != nil && c.CheckFence(ctx, lock.Key(), lock.Fence()) == nil
 	})
