@@ -472,7 +472,7 @@ func (r *replica) end(graceful bool) {
 	r.stop = nil
 	c := r.cluster()
 	if c == nil {
-		// A Join that ends without a session does not hand over the vote that its DataDir has.
+		// A Join that ends without a session may find no leader that takes its stored vote.
 		r.lost = r.lost || r.cfg.DataDir != ""
 		return
 	}

@@ -6,7 +6,9 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/bootstrap/protocol"
+	"github.com/godistlock/distlock/internal/bootstrap/witness"
 )
 
 const (
@@ -61,7 +63,7 @@ func (s *swarm) needForOperator() allowance {
 // awaitService waits until all processes can lock, and returns those that cannot in time. The
 // operator acts only if the manual demands it, and the fleet has not recovered by itself.
 func (s *swarm) awaitService() (unserved []*replica) {
-	isFirstStart := s.plan.hasWitness() && !s.durable && s.storedRecord().Cluster.IsZero()
+	record := s.storedRecord()
 	_, unserved = s.served(s.recoveryLimit())
 	for attempt := 0; len(unserved) > 0 && attempt < 4; attempt++ {
 		need := s.needForOperator()
@@ -76,7 +78,12 @@ func (s *swarm) awaitService() (unserved []*replica) {
 		}
 		_, unserved = s.served(s.recoveryLimit())
 	}
-	if len(unserved) > 0 && isFirstStart {
+	switch {
+	case len(unserved) == 0, !s.plan.hasWitness(), s.durable:
+	case record.State == witness.InMemory && !record.Complete && len(record.Servers) == 1: // no beat
+		s.allow(joinersDelayATakeover)
+		_, unserved = s.served(base.GossipDelay + protocol.DefaultTimeouts().Joining)
+	case record.Cluster.IsZero():
 		s.allow(founderMayBeDead)
 		_, unserved = s.served(2 * protocol.DefaultTimeouts().GiveUp)
 	}
