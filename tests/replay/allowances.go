@@ -20,7 +20,7 @@ func (a *allowances) add(seed uint64, reasons []string) {
 	}
 }
 
-func (a *allowances) print(out io.Writer) {
+func (a *allowances) report(out io.Writer) {
 	if len(a.seeds) > 0 {
 		fmt.Fprintln(out, "\nRuns in which a check has let something pass:")
 	}

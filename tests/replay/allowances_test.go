@@ -11,7 +11,7 @@ func TestAnAllowanceCountsOnceForEachRun(t *testing.T) {
 	counted.add(8, parseOutput(lost+late+lost).allowances)
 	counted.add(7, parseOutput(lost).allowances)
 	var out strings.Builder
-	counted.print(&out)
+	counted.report(&out)
 	if want := "     1  late (first: seed 8)\n     2  lost (first: seed 7)\n"; !strings.HasSuffix(out.String(), want) {
 		t.Errorf("got %q, want the end %q", &out, want)
 	}

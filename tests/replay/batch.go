@@ -60,7 +60,7 @@ func (b *batch) run(ctx context.Context, jobs iter.Seq[job]) error {
 		})
 	}
 	running.Wait()
-	b.allowances.print(b.out)
+	b.allowances.report(b.out)
 	if len(b.reports) > 0 {
 		fmt.Fprintf(b.out, "\nAll failures:\n%s", strings.Join(b.reports, ""))
 	}

@@ -17,7 +17,7 @@ import (
 // The limits of the manual. A time that it gives as "about" gets 2 s more.
 const (
 	anElection       = 3 * time.Second
-	aFewSeconds      = 5 * time.Second
+	aMoment          = 5 * time.Second // "a few seconds"
 	afterARestart    = 14 * time.Second
 	afterAnOutage    = 15 * time.Second
 	withOldPodsInDNS = 22 * time.Second
@@ -165,7 +165,7 @@ func (s *swarm) cutOffOne(step swarmStep) {
 func (s *swarm) killVotersInTurn(step swarmStep, count int) {
 	voters, survivors := s.beginEvent(step), slices.Clone(s.replicas)
 	for _, r := range voters[:count] {
-		next := time.Now().Add(aFewSeconds)
+		next := time.Now().Add(aMoment)
 		survivors = without(survivors, r)
 		s.killMachines(step.rng, []*replica{r})
 		s.keepsPromise(survivors, anElection)
@@ -213,7 +213,7 @@ func (s *swarm) outlastLease(step swarmStep) {
 	lasts := 150*time.Second + randomDuration(step.rng, 20*time.Second)
 	s.setWitness(everyReplica, lasts, witnessIsDown, 0)
 	s.wait(lasts)
-	s.keepsPromise(s.replicas, aFewSeconds)
+	s.keepsPromise(s.replicas, aMoment)
 }
 
 // crashInALoop kills all pods again, in the moment of their takeover.
@@ -221,7 +221,7 @@ func (s *swarm) crashInALoop(step swarmStep) {
 	s.beginEvent(step)
 	s.crash(s.replicas, time.Second)
 	was := s.storedRecord().Cluster
-	s.w.within(aFewSeconds, "a takeover", func() bool { return s.storedRecord().Cluster != was })
+	s.w.within(aMoment, "a takeover", func() bool { return s.storedRecord().Cluster != was })
 	s.crash(s.replicas, time.Second)
 	s.mayBreakPromise(crashLoopCostsW, afterARestart)
 }
@@ -245,7 +245,7 @@ func (s *swarm) replaceAll(rng *rand.Rand, between func()) time.Duration {
 	s.settle()
 	s.wait(swarmPollEvery)
 	between()
-	limit := aFewSeconds
+	limit := aMoment
 	if len(s.listed()) > 0 {
 		limit = withOldPodsInDNS
 	}
@@ -295,7 +295,7 @@ func (s *swarm) rebootMostVoters(step swarmStep) {
 	}
 	s.wait(down)
 	_, spared := split(s.replicas, func(r *replica) bool { return slices.Contains(some, r) })
-	s.keepsPromise(spared, aFewSeconds)
+	s.keepsPromise(spared, aMoment)
 	s.keepsPromise(some, afterARestart)
 }
 
