@@ -1,6 +1,6 @@
 /* A cluster that began without a record adds the witness: its leader swaps in a blank record, takes
    a provisional lease, commits the flag, and then beats. A cluster that the roll call founds over
-   a missing, blank or ended record does the same before its first grant.
+   a missing or blank record does the same before its first grant. A takeover replaces an ended one.
 
    Place 0 may start with a cluster that grants without a witness. Until the record names that
    cluster, only the roll call protects it, and rollcall.pml checks that. All other roll calls may
@@ -46,11 +46,11 @@ bit durableStays = true;
 #define findsNone (!unnamed)
 #endif
 
-/* A process without Peers replaces a vacant record, and so does a member of the ended cluster. The
-   conditions are that no such process runs beside a cluster that the record does not name. */
+/* A process without Peers replaces a vacant record. The conditions are that no such process runs
+   beside a cluster that the record does not name. */
 #if defined(TAKES_MISSING)
 #define replacesAtOnce missing
-#elif defined(TAKES_ENDED) || defined(OLD_RECORD)
+#elif defined(OLD_RECORD)
 #define replacesAtOnce ended[record]
 #else
 #define replacesAtOnce (ended[record] && !leftOver)
@@ -61,11 +61,14 @@ bit durableStays = true;
 #define replacesBlank (blank && findsNone && mayWin)
 #endif
 
-/* A holder is listed, so it is silent or reports its lock if its cluster has died. */
-#ifdef SAVES_DESPITE_SILENCE
-#define allAccountedFor true
+/* With Peers, an ended record needs a roll call, or a wait if addresses stay silent. The condition
+   is that no cluster without the witness runs at these addresses. */
+#if defined(TAKES_ENDED)
+#define replacesEnded ended[record]
+#elif defined(SILENT_CLUSTER)
+#define replacesEnded (ended[record] && (findsNone || quiet >= 1))
 #else
-#define allAccountedFor (holds == 0)
+#define replacesEnded (ended[record] && findsNone)
 #endif
 
 /* The condition that no other cluster wins the record between the flag of a durable cluster and its
@@ -109,7 +112,7 @@ inline start(time) { phase[me] = GRACE; grace[me] = time }
 proctype place(byte me) {
 end:
   do
-  :: d_step { /* The processes have read a vacant record, some time ago. */
+  :: d_step { /* The processes have read a missing or blank record, some time ago. */
        phase[me] == FREE && findsNone -> start(1)
      }
   :: d_step { /* A takeover. Without Peers, it also replaces a blank record. */
@@ -125,16 +128,24 @@ end:
        write(me)
      }
   :: d_step { phase[me] == FREE && replacesAtOnce -> start(0); write(me) }
+  :: atomic {
+       phase[me] == FREE && replacesEnded && mayWin ->
+       goal(leftOver, "reached: a takeover of an ended record, after a cluster without the witness\n");
+#ifdef ENDED_IS_CLEAN
+       start(0);
+#else
+       start(1);
+#endif
+       write(me)
+     }
+#ifdef ENDED_STAYS /* The new cluster has a process without the witness, and so does not add it. */
+  :: d_step { phase[me] == FREE && replacesEnded && holds == 0 -> phase[me] = GRANTING }
+#endif
   :: d_step { /* The leader writes a blank record, which gives the provisional lease. */
 #ifdef BLANKS_WITH_FLAG
        phase[me] != FREE && (vacant || stale) ->
 #else
        phase[me] != FREE && (vacant || stale) && !flag[me] && mayWin ->
-#endif
-#ifdef SAVES_OVER_BLANK
-       grace[me] = (vacant -> 0 : grace[me]);
-#else
-       grace[me] = (ended[record] && allAccountedFor -> 0 : grace[me]);
 #endif
        write(BLANK);
        raiseFences();

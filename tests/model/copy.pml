@@ -102,7 +102,10 @@ active proctype process() {
 end:
   do
   :: d_step { !restored -> restored = true; advanced = true; rewritten = true }
-  :: d_step { restored -> rewritten = true } /* A challenge, or a server strikes its name. */
+  :: d_step { restored -> rewritten = true } /* A challenge, or a server is marked. */
+#ifdef MARK_IS_BEAT
+  :: d_step { restored -> advanced = true }
+#endif
   :: d_step { alive && !replaced -> beatTrueRecord() }
   :: d_step { state == UNPROVEN && alive && !replaced -> beatTrueRecord(); requested = true }
 #ifdef FAILED_BEAT_COUNTS

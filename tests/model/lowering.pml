@@ -1,28 +1,32 @@
-/* A leader lowers the record's WitnessTimeout to its own, once all longer leases have ended.
+/* A leader chooses WitnessTimeout for each beat. It lowers that of the record once all longer leases
+   have ended.
 
-   Server 0 has the long timeout, and server 1 the short one. Leases pass between servers, so one
-   counter has the longest lease of them all. A process of an old build takes a lease of the
+   Server 0 always chooses the long timeout, and server 1 either one. Leases pass between servers, so
+   one counter has the longest lease of them all. Each swap gives its whole lease when it is applied,
+   which is the longest of all the cases in lease.pml. A process of an old build takes a lease of the
    record's timeout from each beat that it reads, also while it is no server. */
 #include "candidate.h"
 
-#define own(i) (i == 0 -> LONG : SHORT)
+#define own(i) (i == 0 -> LONG : choice)
 
 #define IDLE      0
 #define READ      1
 #define COMMITTED 2
 #define SWAPPING  3
-#define SWAPPED   4
 
 bit leader;
 byte lease;
-byte call[2], age[2]; /* a server's beat, and the time since the start of its swap */
-bit current[2];       /* the record has the version that the server has read */
-byte stored[2];       /* the timeout that it has read, and then the one that it writes */
+byte call[2];   /* a server's beat */
+bit current[2]; /* the record has the version that the server has read */
+byte stored[2]; /* the timeout that it has read, and then the one that it writes */
 
-/* Server 1 keeps these until its next election, because it may not know that it is deposed. */
-bit ofTerm;   /* its swap has begun in its latest term */
-bit settled;  /* such a swap has been acknowledged */
-byte since;   /* the time since the start of the first of them */
+/* A run is a series of short beats in one term. Server 1 keeps its run until its next election,
+   because it may not know that it is deposed. */
+byte choice = SHORT;
+bit ofRun;    /* its swap has begun in this run */
+bit replying; /* the acknowledgement of such a swap is on its way, and later beats may overtake it */
+bit settled;  /* one has arrived */
+byte since;   /* the time since the first of them */
 
 #define ABSENT 0
 #define UNSEEN 1 /* it runs, and gossip has not shown it to the leader */
@@ -51,8 +55,18 @@ byte oldBuild, oldLease;
 #endif
 
 inline hangUp(i) {
-  call[i] = IDLE; age[i] = 0; current[i] = false; stored[i] = 0;
-  ofTerm = (ofTerm && i != 1)
+  call[i] = IDLE; current[i] = false; stored[i] = 0;
+  ofRun = (ofRun && i != 1)
+}
+
+inline chooseLong() {
+  choice = LONG;
+#ifndef EARLIER_REPLY_COUNTS
+  replying = false;
+#endif
+#ifndef COUNT_OUTLASTS_CHOICE
+  settled = false; since = 0
+#endif
 }
 
 proctype server(bit i) {
@@ -69,7 +83,7 @@ end:
        :: i == 1 ->
           since = 0;
 #ifndef ANY_TERM
-          ofTerm = false;
+          ofRun = false; replying = false;
 #endif
 #ifdef FROM_ELECTION
           settled = true
@@ -90,10 +104,13 @@ end:
   :: d_step {
        call[i] == COMMITTED ->
        if
+#ifdef RISES_LATE
+       :: i == 1 && !longerLeasesEnded -> skip
+#endif
        :: i == 1 && longerLeasesEnded && !oldBuildObjects -> stored[i] = own(i)
        :: else -> stored[i] = max(stored[i], own(i))
        fi;
-       ofTerm = (ofTerm || i == 1); call[i] = SWAPPING
+       ofRun = (i == 1 -> choice == SHORT : ofRun); call[i] = SWAPPING
      }
   :: atomic {
        call[i] == SWAPPING && current[i] && runs ->
@@ -101,27 +118,21 @@ end:
        wait[record] = stored[i];
        beaten(); current[0] = false; current[1] = false;
        oldLease = (oldBuild == ABSENT -> 0 : max(oldLease, leaseOf(wait[record])));
-       call[i] = SWAPPED
-     }
-  :: d_step {
-       call[i] == SWAPPED ->
-       lease = max(lease, leaseFor(i) - age[i]);
-       if
-       :: i == 1 && ofTerm && !settled -> settled = true; since = min(age[i], LONG)
-       :: else
-       fi;
+       lease = max(lease, leaseFor(i));
+       replying = (replying || i == 1 && ofRun);
        hangUp(i)
      }
   :: d_step { call[i] != IDLE -> hangUp(i) } /* The call fails. */
   od
 }
 
-#define older(i) (call[i] >= SWAPPING -> min(age[i] + 1, leaseOf(LONG)) : 0)
-
 init {
   atomic { begin(); run server(0); run server(1) };
 end:
   do
+  :: d_step { call[1] == READ -> chooseLong() }
+  :: d_step { call[1] == READ -> choice = SHORT }
+  :: d_step { replying -> replying = false; settled = true }
   :: d_step { lease > 0 || oldBuild == SERVER && oldLease > 0 -> grantFor(OLD, SHORT) }
 #ifdef UNSEEN_OLD_BUILD
   :: d_step { oldBuild == ABSENT -> oldBuild = UNSEEN }
@@ -131,7 +142,6 @@ end:
   :: d_step { oldBuild != ABSENT -> oldBuild = ABSENT; oldLease = 0 }
   :: d_step {
        tickCandidate(); down(lease); down(oldLease);
-       age[0] = older(0); age[1] = older(1);
        since = (settled -> min(since + 1, LONG) : 0)
      }
   od

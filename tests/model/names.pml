@@ -5,8 +5,8 @@
    election includes the first commit of its term, which settles an uncommitted change.
 
    The named servers die in the step of the takeover, because a server that dies earlier only takes
-   fewer steps. Server 0 has founded the cluster, and may leave. With the switch OLD_BUILD, server 2
-   has an old build. */
+   fewer steps. Server 0 has founded the cluster by a takeover, whose record names it, and may leave.
+   With the switch OLD_BUILD, server 2 has an old build. */
 #include "witness.h"
 
 #define OLD 0
@@ -46,6 +46,7 @@ byte names[3];
 bit complete[3];
 bit current[3]; /* the swap has the version of the record */
 
+bit beaten; /* the witness has stored a beat, without which the cluster grants nothing */
 bit replaced;
 byte survivors; /* the servers that can grant after the takeover */
 byte grace;
@@ -64,7 +65,7 @@ inline written() {
 #endif
 }
 
-inline store(r) { names[record] = names[r]; complete[record] = complete[r]; written() }
+inline store(r) { names[record] = names[r]; complete[record] = complete[r]; beaten = true; written() }
 
 inline endBeat() {
   step = IDLE; drop(sent);
@@ -198,8 +199,9 @@ end:
 
 init {
   atomic {
-#ifdef TAKEOVER_COMPLETE /* The record lists the ID that the founder had before, which is gone. */
-    complete[record] = true;
+    names[record] = only(0); complete[record] = true;
+#ifdef GRANTS_BEFORE_BEAT
+    beaten = true;
 #endif
     run server(0); run server(1); run server(2); run lead()
   };
@@ -219,7 +221,7 @@ end:
 #endif
        committed = 0; latest = 0; leader = 0; endAdding(); endBeat(); drop(late); drop(record)
      }
-  :: d_step { survivors != 0 -> grantFor(OLD, 1) }
+  :: d_step { survivors != 0 && beaten -> grantFor(OLD, 1) }
   :: d_step { replaced && grace == 0 -> grantFor(NEW, 1) }
   :: d_step { replaced -> down(holds); down(grace) }
   od

@@ -69,7 +69,7 @@ byte takeovers; /* since the last grant, up to 2 */
 #define mayReplace (!durable[record] || reform[me] || isStopped && !onDisk(me))
 #endif
 
-#define idle (holds == 0 || grantor != me) /* the cluster has no session */
+#define idle (holds == 0 || grantor != me) /* no session holds a grant */
 #if defined(ENDS_IN_GRACE)
 #define mayEnd (phase[me] != FREE && idle && !onDisk(me))
 #elif defined(ENDS_WITH_SESSIONS)
@@ -103,7 +103,7 @@ inline replace(c, t) {
 #else
   ttl[record] = (vacant -> t : max(ttl[record], t));
 #endif
-  wait[record] = (vacant -> t : max(wait[record], t));
+  wait[record] = t;
 #ifdef TAKEOVER_DROPS_CEILING
   ceiling[record] = 0;
 #endif
@@ -222,6 +222,9 @@ end:
 #endif
        written()
      }
+#ifdef LOWERS_IN_GRACE
+  :: d_step { phase[me] == GRACE && cluster[record] == me -> ceiling[record] = fence[me]; written() }
+#endif
   :: d_step { dropID(); forget() } /* The processes die, or yield. The holder may hear nothing. */
 #ifdef KEEPS_ID
   :: d_step { phase[me] != FREE -> forget(); grantor = (grantor == me -> EARLIER : grantor) }

@@ -1,0 +1,82 @@
+/* The record of a takeover is complete, and names the server ID that its founder will take. Until
+   the founder bootstraps, it answers with its old ID, which seems to disprove the named one. A rival
+   may then take over, but only from a version that no beat has replaced.
+
+   Each of two places has a process, which is the only server of the clusters that it founds. */
+#include "witness.h"
+
+#define me    _pid
+#define other (1 - _pid)
+#define own   (me + 1) /* the WitnessTimeout and the SessionTTL of a place */
+
+#define FREE    0
+#define CLAIMED 1 /* the witness has applied its swap */
+#define FOUNDED 2 /* it has the named ID */
+
+byte phase[2], grace[2], lease[2];
+bit opened[2];    /* a beat has ended the grace period */
+bit disproved[2]; /* since its read of this version, an answer has shown another ID than the named one */
+bit marked;
+byte quiet;
+
+#ifdef NAMES_OLD_ID
+#define showsOtherID (cluster[record] != other || phase[other] == FOUNDED)
+#else
+#define showsOtherID (cluster[record] != other || phase[other] == CLAIMED)
+#endif
+
+inline written() { disproved[0] = false; disproved[1] = false }
+
+active [2] proctype place() {
+end:
+  do
+  :: d_step { phase[me] == FREE && showsOtherID -> disproved[me] = true }
+  :: d_step { cluster[record] == EARLIER -> marked = true; written() }
+#ifdef MARKS_BY_ANSWER
+  :: d_step { disproved[me] -> marked = true; written() }
+#endif
+#ifdef MARKS_NEXT_ID /* The record has the founder's proof and another ID, like that of a predecessor. */
+  :: d_step { phase[me] == CLAIMED && cluster[record] == me -> marked = true; written() }
+#endif
+  :: atomic {
+       phase[me] == FREE && (marked || disproved[me] || quiet >= wait[record]) ->
+       goal(cluster[record] == other && phase[other] == FOUNDED && quiet == 0,
+            "reached: a rival replaces a founder that runs\n");
+       goal(own < wait[record] && holds > 0, "reached: a takeover lowers the timeout\n");
+       cluster[record] = me; wait[record] = own;
+       ttl[record] = max(ttl[record], own);
+#ifdef GRANTS_BEFORE_BEAT
+       lease[me] = leaseOf(own); opened[me] = true;
+#endif
+       phase[me] = CLAIMED; grace[me] = ttl[record]; marked = false; quiet = 0; written()
+     }
+  :: d_step { phase[me] == CLAIMED -> phase[me] = FOUNDED }
+  :: d_step { /* A beat. It keeps the mark. */
+       phase[me] == FOUNDED && cluster[record] == me ->
+#ifndef ANSWER_OUTLASTS_BEAT
+       written();
+#endif
+       quiet = 0; lease[me] = leaseOf(own); opened[me] = (grace[me] == 0)
+     }
+  :: atomic {
+       phase[me] == FOUNDED && opened[me] && grace[me] == 0 && lease[me] > 0 ->
+       goal(grantor == other, "reached: a grant after a takeover\n");
+       grantFor(me, own)
+     }
+  :: d_step { /* The process dies, or gives up its cluster. */
+       cluster[record] = (cluster[record] == me -> EARLIER : cluster[record]);
+       grantor = (grantor == me -> EARLIER : grantor);
+       phase[me] = FREE; grace[me] = 0; lease[me] = 0; opened[me] = false; disproved[me] = false
+     }
+  od
+}
+
+active proctype world() {
+end:
+  do
+  :: d_step {
+       up(quiet, wait[record]);
+       down(holds); down(grace[0]); down(grace[1]); down(lease[0]); down(lease[1])
+     }
+  od
+}
