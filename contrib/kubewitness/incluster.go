@@ -2,6 +2,8 @@ package kubewitness
 
 import (
 	"cmp"
+	"encoding/base64"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -10,43 +12,95 @@ import (
 	"path/filepath"
 	"strings"
 
+	"k8s.io/apimachinery/pkg/types"
 	typed "k8s.io/client-go/kubernetes/typed/coordination/v1"
 	"k8s.io/client-go/rest"
 
 	"github.com/godistlock/distlock"
 )
 
+// The kubelet gives these to each container.
+const (
+	hostVariable = "KUBERNETES_SERVICE_HOST"
+	portVariable = "KUBERNETES_SERVICE_PORT"
+	accountDir   = "/var/run/secrets/kubernetes.io/serviceaccount"
+)
+
 // InCluster returns a witness that uses the pod's service account and namespace. It calls no
 // server. It fails outside a pod, and in a pod without the token of its service account. The
 // witness reads the token and the CA for each call, so it follows their rotation.
+//
+// [Configure] sets this witness, and the rest of the recommended setup.
 func InCluster() (distlock.Witness, error) {
-	return inCluster(os.Getenv("KUBERNETES_SERVICE_HOST"), os.Getenv("KUBERNETES_SERVICE_PORT"), "/var/run/secrets/kubernetes.io/serviceaccount")
+	return inCluster(os.Getenv(hostVariable), os.Getenv(portVariable), accountDir)
 }
 
-// inCluster does not use rest.InClusterConfig, which only logs a missing certificate or token.
 func inCluster(host, port, dir string) (distlock.Witness, error) {
+	a, err := openAccount(host, port, dir)
+	if err != nil {
+		return nil, err
+	}
+	return New(a.leases()), nil
+}
+
+// account is a pod's access to its API server.
+type account struct {
+	client    *typed.CoordinationV1Client
+	namespace string
+	claims    claims
+}
+
+func (a account) leases() typed.LeaseInterface { return a.client.Leases(a.namespace) }
+
+// openAccount does not use rest.InClusterConfig, which only logs a missing certificate or token.
+func openAccount(host, port, dir string) (account, error) {
 	if host == "" || port == "" {
-		return nil, fmt.Errorf("kubewitness: %w", rest.ErrNotInCluster)
+		return account{}, fmt.Errorf("kubewitness: %w", rest.ErrNotInCluster)
 	}
 	tokenFile, caFile := filepath.Join(dir, "token"), filepath.Join(dir, "ca.crt")
-	_, tokenErr := readLine(tokenFile)
+	token, tokenErr := readLine(tokenFile)
 	namespace, namespaceErr := readLine(filepath.Join(dir, "namespace"))
 	ca, caErr := readLine(caFile)
 	if err := cmp.Or(tokenErr, namespaceErr, caErr); err != nil {
-		return nil, fmt.Errorf("kubewitness: %w; the pod needs automountServiceAccountToken: true", err)
+		return account{}, fmt.Errorf("kubewitness: %w; the pod needs automountServiceAccountToken: true", err)
 	}
 	transport, err := newCATransport(caFile, ca)
 	if err != nil {
-		return nil, fmt.Errorf("kubewitness: %w", err)
+		return account{}, fmt.Errorf("kubewitness: %w", err)
 	}
-	leases, err := newLeases(rest.Config{
+	client, err := newClient(rest.Config{
 		Host:      "https://" + net.JoinHostPort(host, port),
 		Transport: bearer{tokenFile, transport},
-	}, namespace)
+	})
 	if err != nil {
-		return nil, fmt.Errorf("kubewitness: %w", err)
+		return account{}, fmt.Errorf("kubewitness: %w", err)
 	}
-	return New(leases), nil
+	return account{client: client, namespace: namespace, claims: claimsOf(token)}, nil
+}
+
+// claims name the objects for which the kubelet has requested a token.
+type claims struct {
+	Pod, Node struct {
+		Name string
+		UID  types.UID
+	}
+}
+
+// claimsOf returns empty claims for any other token, which is still good for the witness. It checks
+// no signature, because the API server does that at each call.
+func claimsOf(token string) claims {
+	parts := strings.Split(token, ".")
+	if len(parts) != 3 {
+		return claims{}
+	}
+	var payload struct {
+		Claims claims `json:"kubernetes.io"`
+	}
+	text, err := base64.RawURLEncoding.DecodeString(parts[1])
+	if err != nil || json.Unmarshal(text, &payload) != nil {
+		return claims{}
+	}
+	return payload.Claims
 }
 
 func readLine(file string) (string, error) {
@@ -77,12 +131,8 @@ func (b bearer) RoundTrip(r *http.Request) (*http.Response, error) {
 	return b.next.RoundTrip(r)
 }
 
-func newLeases(cfg rest.Config, namespace string) (typed.LeaseInterface, error) {
+func newClient(cfg rest.Config) (*typed.CoordinationV1Client, error) {
 	cfg.UserAgent = "distlock-kubewitness"
 	cfg.QPS = -1 // no rate limiter, because the cluster paces its calls
-	client, err := typed.NewForConfig(&cfg)
-	if err != nil {
-		return nil, err
-	}
-	return client.Leases(namespace), nil
+	return typed.NewForConfig(&cfg)
 }

@@ -1,12 +1,11 @@
-// Package kubewitness keeps the record of a [distlock.Witness] in a Kubernetes Lease. With it, a
-// Deployment of any size recovers by itself from any loss of pods:
+// Package kubewitness sets a cluster up for Kubernetes. A Lease is its [distlock.Witness], so a
+// Deployment of any size recovers by itself from any loss of pods. The API server is its
+// [distlock.Platform], so a recovery need not wait for pods that are known to have ended.
 //
-//	witness, err := kubewitness.InCluster()
+//	cfg := distlock.Config{Group: "shop", Secret: secret}
+//	err := kubewitness.Configure(&cfg)
 //	…
-//	cluster, err := distlock.Start(distlock.Config{
-//		Group: "shop", Bind: ":7950", Secret: secret, Witness: witness,
-//		Peers: []string{"shop-locks:7950"}, // a headless Service
-//	})
+//	cluster, err := distlock.Start(cfg)
 //
 // The Lease has the name of the Group, so each application in a namespace needs a Group of its own.
 // The first process creates the Lease. Do not put it into your manifests, and do not delete it
@@ -20,6 +19,9 @@
 //	  resources: [leases]
 //	  resourceNames: [shop]
 //	  verbs: [get, patch]
+//	- apiGroups: [""]
+//	  resources: [pods]
+//	  verbs: [get] # only for the Platform
 //
 // A Group that is no valid object name, such as "My Shop", gets the name "group-my-shop-" and its
 // SHA-256 in hex. Each error has the name. The record is in the annotation distlock/record. Each
@@ -67,7 +69,7 @@ const (
 )
 
 // New returns a witness that keeps its records in leases, such as
-// clientset.CoordinationV1().Leases(namespace). In a pod, prefer [InCluster].
+// clientset.CoordinationV1().Leases(namespace). In a pod, prefer [Configure].
 //
 // Give the witness a client of its own. A client has one rate limiter, by default for 5 calls a
 // second. If the application uses them up, the witness waits too, and the cluster pauses.
@@ -76,7 +78,7 @@ func New(leases typed.LeaseInterface) distlock.Witness { return witness{leases} 
 type witness struct{ leases typed.LeaseInterface }
 
 func (w witness) Load(ctx context.Context, group string) ([]byte, string, error) {
-	ctx, c := begin(ctx, "get", group)
+	ctx, c := begin(ctx, "get", leaseOf(group))
 	lease, err := w.leases.Get(ctx, c.name, metav1.GetOptions{}) // no resourceVersion, so no cache
 	if c.isMissing(err) {
 		return nil, "", nil
@@ -100,7 +102,7 @@ func (w witness) Swap(ctx context.Context, group, version string, record []byte)
 		Labels:      map[string]string{noBackupLabel: "true"}, // a Lease of an earlier release lacks it
 	}
 	if version == "" {
-		ctx, c := begin(ctx, "create", group)
+		ctx, c := begin(ctx, "create", leaseOf(group))
 		meta.Name = c.name
 		return c.outcome(w.leases.Create(ctx, &coordinationv1.Lease{ObjectMeta: meta}, metav1.CreateOptions{FieldManager: fieldManager}))
 	}
@@ -115,7 +117,7 @@ func (w witness) Swap(ctx context.Context, group, version string, record []byte)
 	if err != nil {
 		return "", false, fmt.Errorf("kubewitness: %w", err)
 	}
-	ctx, c := begin(ctx, "patch", group)
+	ctx, c := begin(ctx, "patch", leaseOf(group))
 	return c.outcome(w.leases.Patch(ctx, c.name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: fieldManager}))
 }
 
@@ -136,17 +138,30 @@ func leaseName(group string) string {
 	return fmt.Sprintf("%s-%x", strings.Join(words, "-"), sha256.Sum256([]byte(group)))
 }
 
+// object is the target of a call.
+type object struct {
+	kind, resource, name string
+	rights               string // what a Role must allow, for the error
+}
+
+func leaseOf(group string) object {
+	name := leaseName(group)
+	rights := fmt.Sprintf("create on leases in coordination.k8s.io, and with get and patch on the Lease %q", name)
+	return object{kind: "Lease", resource: "leases", name: name, rights: rights}
+}
+
 // call is one call of client-go. That may be several requests: after the status 429 or 5xx with
 // Retry-After, client-go waits and sends the request again.
 type call struct {
-	verb, name     string
+	object
+	verb           string
 	sent, answered atomic.Int32
 }
 
 // begin returns a context that counts the requests, and discards client-go's log and the server's
 // warnings.
-func begin(ctx context.Context, verb, group string) (context.Context, *call) {
-	c := &call{verb: verb, name: leaseName(group)}
+func begin(ctx context.Context, verb string, target object) (context.Context, *call) {
+	c := &call{object: target, verb: verb}
 	return httptrace.WithClientTrace(klog.NewContext(ctx, klog.Logger{}), &httptrace.ClientTrace{
 		WroteHeaders:         func() { c.sent.Add(1) },
 		GotFirstResponseByte: func() { c.answered.Add(1) },
@@ -166,7 +181,7 @@ func (c *call) outcome(lease *coordinationv1.Lease, err error) (next string, swa
 	return "", false, nil
 }
 
-// isMissing reports whether err says that the Lease does not exist. The status 404 alone may be
+// isMissing reports whether err says that the object does not exist. The status 404 alone may be
 // about the namespace, or come from a proxy.
 func (c *call) isMissing(err error) bool {
 	var status apierrors.APIStatus
@@ -174,7 +189,7 @@ func (c *call) isMissing(err error) bool {
 		return false
 	}
 	details := status.Status().Details
-	return details != nil && details.Kind == "leases"
+	return details != nil && details.Kind == c.resource && details.Name == c.name
 }
 
 // explain adds the call to err, and the likely cause.
@@ -182,8 +197,7 @@ func (c *call) explain(err error) error {
 	var hint string
 	switch {
 	case apierrors.IsForbidden(err):
-		hint = fmt.Sprintf("; check that a RoleBinding gives the service account a Role with create on leases in coordination.k8s.io, "+
-			"and with get and patch on the Lease %q", c.name)
+		hint = "; check that a RoleBinding gives the service account a Role with " + c.rights
 	case apierrors.IsUnauthorized(err):
 		hint = "; the API server rejects the token"
 	case errors.Is(err, context.DeadlineExceeded) && c.answered.Load() > 0:
@@ -191,5 +205,5 @@ func (c *call) explain(err error) error {
 	case errors.Is(err, context.DeadlineExceeded) && c.sent.Load() == 0:
 		hint = "; no request was sent: check that NetworkPolicies allow egress to the API server"
 	}
-	return fmt.Errorf("kubewitness: %s the Lease %q: %w%s", c.verb, c.name, err, hint)
+	return fmt.Errorf("kubewitness: %s the %s %q: %w%s", c.verb, c.kind, c.name, err, hint)
 }

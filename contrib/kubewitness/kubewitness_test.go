@@ -126,11 +126,11 @@ func TestInClusterNamesWhatIsMissing(t *testing.T) {
 func TestUnreachableServer(t *testing.T) {
 	silent := httptest.NewUnstartedServer(nil) // it listens, and never answers
 	defer silent.Close()
-	leases, err := newLeases(rest.Config{Host: "https://" + silent.Listener.Addr().String()}, "default")
+	client, err := newClient(rest.Config{Host: "https://" + silent.Listener.Addr().String()})
 	if err != nil {
 		t.Fatal(err)
 	}
-	wantError(t, loadError(within(t, 50*time.Millisecond), New(leases)), "no request was sent", "NetworkPolicies")
+	wantError(t, loadError(within(t, 50*time.Millisecond), New(client.Leases("default"))), "no request was sent", "NetworkPolicies")
 }
 
 // apart gives each group a namespace with the example's Role, which allows only one name.

@@ -123,13 +123,12 @@ func (n namespace) apply(text string) error {
 	return nil
 }
 
-// deploy applies deployment.yaml to a new namespace, after the given replacements and without pods.
-// It returns when the Role is in force.
+// deploy applies locks.yaml to a new namespace, after the given replacements. It returns when the
+// Role is in force.
 func (s *server) deploy(t *testing.T, oldNew ...string) namespace {
 	t.Helper()
 	n := s.newNamespace(t)
-	oldNew = append([]string{"replicas: 3", "replicas: 0"}, oldNew...)
-	if err := n.apply(strings.NewReplacer(oldNew...).Replace(read(t, manifests, "deployment.yaml"))); err != nil {
+	if err := n.apply(strings.NewReplacer(oldNew...).Replace(read(t, manifests, "locks.yaml"))); err != nil {
 		t.Fatal(err)
 	}
 	w := n.mount().witness(t)
@@ -224,6 +223,9 @@ func TestServerAcceptsTheManifests(t *testing.T) {
 		t.Fatalf("only %q: this test looks in the wrong place", files)
 	}
 	for _, file := range files {
+		if strings.HasSuffix(file, ".patch.yaml") {
+			continue // no complete object; tests/kube applies it
+		}
 		if err := s.newNamespace(t).apply(read(t, file)); err != nil {
 			t.Errorf("%s: %v", file, err)
 		}
@@ -231,7 +233,7 @@ func TestServerAcceptsTheManifests(t *testing.T) {
 	for _, c := range []struct{ old, broken, fault string }{
 		{"enableServiceLinks", "enableServiceLink", "unknown field"},
 		{"replicas: 3", "replicas: -3", "greater than or equal to 0"},
-		{"metadata.labels[", "spec.labels[", "fieldPath"},
+		{"port: 8090}", "port: 80900}", "between 1 and 65535"},
 		{"runAsNonRoot: true", "runAsNonRoot: false", "PodSecurity"},
 	} {
 		wantError(t, s.newNamespace(t).apply(strings.Replace(read(t, manifests, "deployment.yaml"), c.old, c.broken, 1)), c.fault)

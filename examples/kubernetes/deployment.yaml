@@ -1,66 +1,8 @@
-# Three or more shops that keep their locks in memory. A Lease is their witness, so they recover by
-# themselves from any loss of pods. README.md explains the unusual settings. Create the Secret first.
+# An ordinary application. Only the lines marked "locks" are for the library: add them to your own
+# Deployment. Create the Secret and apply locks.yaml first, as README.md shows.
 #
-# If your pods already run, keep their group, here and in the Role. Pods of another group are
-# another cluster. If they have no witness yet, read "Adding the witness" in docs/upgrading.md.
-apiVersion: v1
-kind: ServiceAccount
-metadata:
-  name: shop
-  labels:
-    app.kubernetes.io/name: shop
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: Role
-metadata:
-  name: shop-witness
-  labels:
-    app.kubernetes.io/name: shop
-rules:
-  - apiGroups: [coordination.k8s.io]
-    resources: [leases]
-    verbs: [create] # resourceNames cannot restrict this request
-  - apiGroups: [coordination.k8s.io]
-    resources: [leases]
-    resourceNames: [shop] # DISTLOCK_GROUP
-    verbs: [get, patch]
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: RoleBinding
-metadata:
-  name: shop-witness
-  labels:
-    app.kubernetes.io/name: shop
-roleRef:
-  apiGroup: rbac.authorization.k8s.io
-  kind: Role
-  name: shop-witness
-subjects:
-  - kind: ServiceAccount # of the same namespace
-    name: shop
----
-apiVersion: v1
-kind: Service
-metadata:
-  name: shop-locks # only for peer discovery
-  labels:
-    app.kubernetes.io/name: shop
-spec:
-  clusterIP: None # headless: the name resolves to the addresses of all pods
-  publishNotReadyAddresses: true # pods become ready only after they have found each other
-  selector:
-    app.kubernetes.io/name: shop
-  ports:
-    - name: locks
-      port: 7950
-      targetPort: locks
-      protocol: TCP
-      appProtocol: tcp # a mesh that carries the port must not look for HTTP in it
-    - name: locks-udp
-      port: 7950
-      targetPort: locks-udp
-      protocol: UDP
----
+# If your pods already run, keep their group, because pods of another group are another cluster.
+# If they have no witness yet, read "Adding the witness" in docs/upgrading.md.
 apiVersion: v1
 kind: Service
 metadata:
@@ -75,18 +17,6 @@ spec:
       port: 80
       targetPort: http
 ---
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: shop
-  labels:
-    app.kubernetes.io/name: shop
-spec:
-  maxUnavailable: 1 # drains evict one pod at a time; minAvailable would block the only replica
-  selector:
-    matchLabels:
-      app.kubernetes.io/name: shop
----
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -94,7 +24,7 @@ metadata:
   labels:
     app.kubernetes.io/name: shop
 spec:
-  replicas: 3 # for fewer, see README.md; remove the line if an autoscaler sets it
+  replicas: 3 # remove the line if an autoscaler sets it
   selector:
     matchLabels:
       app.kubernetes.io/name: shop
@@ -102,30 +32,9 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/name: shop
-      annotations: # a mesh's proxy must not carry the locks, which have their own mutual TLS
-        traffic.sidecar.istio.io/excludeInboundPorts: "7950,8090"
-        traffic.sidecar.istio.io/excludeOutboundPorts: "7950"
-        config.linkerd.io/skip-inbound-ports: "7950,8090"
-        config.linkerd.io/skip-outbound-ports: "7950"
     spec:
-      serviceAccountName: shop
-      automountServiceAccountToken: true
+      serviceAccountName: shop # locks
       enableServiceLinks: false
-      topologySpreadConstraints:
-        - topologyKey: kubernetes.io/hostname
-          maxSkew: 1
-          whenUnsatisfiable: ScheduleAnyway
-          labelSelector:
-            matchLabels:
-              app.kubernetes.io/name: shop
-          matchLabelKeys: [pod-template-hash] # spread each revision separately
-        - topologyKey: topology.kubernetes.io/zone
-          maxSkew: 1
-          whenUnsatisfiable: ScheduleAnyway
-          labelSelector:
-            matchLabels:
-              app.kubernetes.io/name: shop
-          matchLabelKeys: [pod-template-hash] # as above
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -136,36 +45,18 @@ spec:
         - name: shop
           # docker build -t registry.example/shop:1 -f contrib/kubewitness/example/Dockerfile .
           image: registry.example/shop:1
-          env:
-            - name: POD_NAMESPACE
-              valueFrom:
-                fieldRef:
-                  fieldPath: metadata.namespace
-            - name: DISTLOCK_NAME # each pod is a new member with a new name
-              valueFrom:
-                fieldRef:
-                  fieldPath: metadata.name
-            - name: DISTLOCK_ZONE # Kubernetes 1.35 copies the node's label to the pod; else it is empty
-              valueFrom:
-                fieldRef:
-                  fieldPath: metadata.labels['topology.kubernetes.io/zone']
-            - name: DISTLOCK_GROUP # also the name of the Lease
-              value: shop
-            - name: DISTLOCK_BIND
-              value: ":7950"
-            - name: DISTLOCK_PEERS
-              value: shop-locks.$(POD_NAMESPACE).svc:7950
-            - name: DISTLOCK_WITNESS_TIMEOUT # the API server may be down for two minutes
-              value: 3m
-            - name: DISTLOCK_SECRET # README.md shows how to create the Secret
-              valueFrom:
-                secretKeyRef:
-                  name: shop-locks
-                  key: secret
+          env: # locks
+            - name: DISTLOCK_GROUP # locks: names the Lease and the headless Service
+              value: shop # locks
+            - name: DISTLOCK_SECRET # locks
+              valueFrom: # locks
+                secretKeyRef: {name: shop-locks, key: secret} # locks
+            - name: DISTLOCK_PEERS # locks: only for "distlock run" in this pod
+              value: shop-locks:7950 # locks
+            - name: SHOP_ADMIN # locks: where main serves cluster.Handler(); no Service exposes it
+              value: ":8090" # locks
             - name: SHOP_HTTP
               value: ":8080"
-            - name: SHOP_ADMIN # for the probes and Prometheus; no Service exposes it
-              value: ":8090"
             - name: SHOP_ADMIN_PASSWORD # without it, nobody can force a lock
               valueFrom:
                 secretKeyRef:
@@ -173,25 +64,14 @@ spec:
                   key: admin-password
                   optional: true
           ports:
-            - name: locks
-              containerPort: 7950
-              protocol: TCP
-            - name: locks-udp
-              containerPort: 7950
-              protocol: UDP
             - name: http
               containerPort: 8080
             - name: status
               containerPort: 8090
-          # A new pod waits here until it can take locks, so a pod that cannot join holds back a
-          # rolling update. If the locks are down for all pods, it starts without them.
-          startupProbe:
-            httpGet:
-              path: /startupz
-              port: status
-            periodSeconds: 1 # a pod joins within a second
-            timeoutSeconds: 2
-            failureThreshold: 86400 # a day, because a restart does not shorten the wait
+          startupProbe: # locks: a pod that cannot join holds back a rolling update
+            httpGet: {path: /startupz, port: 8090} # locks
+            periodSeconds: 1 # locks: a pod joins within a second
+            failureThreshold: 86400 # locks: a day, because a restart does not shorten the wait
           readinessProbe: # not /readyz: a lost majority must not empty the Service
             httpGet:
               path: /livez

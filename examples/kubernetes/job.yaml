@@ -31,16 +31,12 @@ spec:
           command: [/distlock, run, --port=7950, migration, --]
           args: [/distlock, version] # replace this by your command
           env:
-            - name: POD_NAMESPACE
-              valueFrom:
-                fieldRef:
-                  fieldPath: metadata.namespace
             - name: DISTLOCK_GROUP
               value: shop
             - name: DISTLOCK_BIND
               value: ":7950"
             - name: DISTLOCK_PEERS
-              value: shop-locks.$(POD_NAMESPACE).svc:7950
+              value: shop-locks:7950
             - name: DISTLOCK_SECRET
               valueFrom:
                 secretKeyRef:

@@ -6,6 +6,7 @@ import (
 	"log"
 	"net/http"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/godistlock/distlock"
@@ -20,10 +21,10 @@ func applyFlags(cfg *distlock.Config, shop, admin *http.Server, grace *time.Dura
 	flag.StringVar(&cfg.Name, "name", cfg.Name, "this shop's name in the cluster (default: host name and port)")
 	flag.StringVar(&cfg.Group, "group", cmp.Or(cfg.Group, "distlock"), "the name of the cluster and of its Lease")
 	flag.StringVar(&cfg.Zone, "zone", cfg.Zone, "this shop's zone; the voters spread over the zones")
-	flag.StringVar(&cfg.Bind, "bind", cmp.Or(cfg.Bind, "127.0.0.1:7951"), "the locks' address, TCP and UDP")
+	flag.StringVar(&cfg.Bind, "bind", cfg.Bind, "the locks' address, TCP and UDP (default: port 7950)")
 	flag.DurationVar(&cfg.SessionTTL, "ttl", cmp.Or(cfg.SessionTTL, 10*time.Second), "how long the locks of a dead shop stay held")
 	flag.IntVar(&cfg.Expect, "expect", cfg.Expect, "only with peers: shops that must find each other before the first cluster forms")
-	peers := flag.String("peers", "", "comma-separated addresses or DNS names of the other shops")
+	peers := flag.String("peers", strings.Join(cfg.Peers, ","), "comma-separated addresses or DNS names of the other shops")
 	flag.StringVar(&shop.Addr, "http", shop.Addr, "the shop's address")
 	flag.StringVar(&admin.Addr, "status", admin.Addr, "the address of /startupz, /livez, /readyz and the dashboard, which customers must not reach")
 	flag.DurationVar(grace, "grace", *grace, "the time for requests that run at SIGTERM; stopping takes up to 15s more")
@@ -34,4 +35,14 @@ func applyFlags(cfg *distlock.Config, shop, admin *http.Server, grace *time.Dura
 	if *peers != "" {
 		cfg.Peers = []string{*peers}
 	}
+}
+
+// keepPeersOfFlags undoes the default of Configure for a manifest that passes -bind and names no
+// peers. Such a manifest has no headless Service, and a first start would wait for one.
+func keepPeersOfFlags(cfg *distlock.Config) {
+	flag.Visit(func(f *flag.Flag) {
+		if f.Name == "bind" && flag.Lookup("peers").Value.String() == "" {
+			cfg.Peers = nil
+		}
+	})
 }

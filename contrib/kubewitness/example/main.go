@@ -1,9 +1,9 @@
 // This example is the whole main function of a service on Kubernetes: an HTTP server, probes, the
-// dashboard, two jobs and a graceful stop. It is examples/service of the library, with a Lease as
-// the witness. Copy this file, drop the call of applyFlags, and replace the functions below main.
+// dashboard, two jobs and a graceful stop. It is examples/service of the library, with a call of
+// kubewitness.Configure, and it also runs on a laptop. Copy this file, drop the two calls of
+// flags.go, and replace the functions below main.
 //
-// All settings come from the environment. examples/kubernetes/deployment.yaml of the library sets
-// those of distlock.ConfigFromEnv, and these:
+// All settings come from the environment: those of distlock.ConfigFromEnv, and these:
 //
 //	SHOP_HTTP=:8080
 //	SHOP_ADMIN=:8090
@@ -43,11 +43,11 @@ func main() {
 	grace := 10 * time.Second // for running orders; with leaveTime, it fits into Kubernetes' 30 s
 	applyFlags(&cfg, shop, admin, &grace)
 
-	cfg.Operator = operator                    // authorizes forcing a lock, steering a job and Reform
-	cfg.Witness, err = kubewitness.InCluster() // the Lease has the name of the Group
-	if err != nil {
+	cfg.Operator = operator // authorizes forcing a lock, steering a job and Reform
+	if err := kubewitness.Configure(&cfg); err != nil {
 		log.Fatal(err)
 	}
+	keepPeersOfFlags(&cfg)
 	signalled, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(signalled, stop)  // a second signal ends the process at once
 	cluster, err := distlock.Start(cfg) // joins in the background; the startupProbe waits for that

@@ -1,0 +1,110 @@
+package kubewitness
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+)
+
+// errNoPod is the API server's own answer that a pod does not exist.
+var errNoPod = errors.New("the pod does not exist")
+
+// platform is a [distlock.Platform] that reads Pod objects. Its fields never change.
+type platform struct {
+	account account
+	group   string
+	self    process // without the Lease, which may not exist yet
+}
+
+func newPlatform(a account, group string) *platform {
+	mounts, _ := os.ReadFile("/proc/self/mountinfo") // without it, the container is unknown
+	return &platform{account: a, group: group, self: process{
+		podName:   a.claims.Pod.Name,
+		pod:       a.claims.Pod.UID,
+		container: containerIn(string(mounts), a.claims.Pod.UID),
+		began:     time.Now().Unix(),
+		nonce:     rand.Text(),
+	}}
+}
+
+// Self first reads this process's own pod. Otherwise a pod that this API server does not show would
+// get an ID, and would seem to have ended.
+func (p *platform) Self(ctx context.Context) (id, machine string, err error) {
+	self := p.self
+	if self.podName == "" || self.pod == "" {
+		return "", "", errors.New("kubewitness: the token names no pod; use that of automountServiceAccountToken, not one from a Secret")
+	}
+	pod, err := p.readPod(ctx, self.podName)
+	switch {
+	case err != nil:
+		return "", "", err
+	case pod.UID != self.pod:
+		return "", "", fmt.Errorf("kubewitness: the Pod %q has the UID %s, but the token names %s", self.podName, pod.UID, self.pod)
+	case pod.Spec.NodeName == "":
+		return "", "", fmt.Errorf("kubewitness: the Pod %q has no node", self.podName)
+	}
+	if self.lease, err = p.readLeaseUID(ctx); err != nil {
+		return "", "", err
+	}
+	// This process runs, so an end that the status already shows is that of a predecessor. It can
+	// look later than began if the node's clock was set back.
+	self.began = max(self.began, self.containerFinished(pod))
+	return self.id(), pod.Spec.NodeName, nil
+}
+
+func (p *platform) Gone(ctx context.Context, id string) (bool, error) {
+	other, ok := parseProcess(id)
+	if !ok {
+		return false, nil // the ID is from another kind of Platform
+	}
+	lease, err := p.readLeaseUID(ctx)
+	if err != nil || lease != other.lease {
+		return false, err
+	}
+	pod, err := p.readPod(ctx, other.podName)
+	if errors.Is(err, errNoPod) {
+		return true, nil
+	} else if err != nil {
+		return false, err
+	}
+	return other.hasEnded(pod), nil
+}
+
+func (p *platform) readLeaseUID(ctx context.Context) (types.UID, error) {
+	ctx, c := begin(ctx, "get", leaseOf(p.group))
+	lease, err := p.account.leases().Get(ctx, c.name, metav1.GetOptions{})
+	switch {
+	case c.isMissing(err):
+		return "", fmt.Errorf("%w; set Group before Configure, or clear Config.Platform if the witness is not this Lease", c.explain(err))
+	case err != nil:
+		return "", c.explain(err)
+	case lease.UID == "":
+		return "", c.explain(errors.New("the answer has no UID"))
+	}
+	return lease.UID, nil
+}
+
+// readPod uses the client of the Leases, because the typed client of Pods would enlarge the
+// program. The request has no resourceVersion, so no outdated cache answers it.
+func (p *platform) readPod(ctx context.Context, name string) (*corev1.Pod, error) {
+	ctx, c := begin(ctx, "get", object{kind: "Pod", resource: "pods", name: name, rights: "get on pods"})
+	var pod corev1.Pod
+	err := p.account.client.RESTClient().Get().AbsPath("/api/v1").
+		Namespace(p.account.namespace).Resource(c.resource).Name(name).Do(ctx).Into(&pod)
+	switch {
+	case c.isMissing(err):
+		return nil, c.explain(errNoPod)
+	case err != nil:
+		return nil, c.explain(err)
+	case pod.Name != name || pod.UID == "":
+		return nil, c.explain(errors.New("the answer is not that Pod"))
+	}
+	return &pod, nil
+}
