@@ -53,7 +53,7 @@ func decode(text string) (*manifests, error) {
 		case *appsv1.StatefulSet:
 			m.stateful = o
 		case *appsv1.Deployment:
-			m.deployed = o
+			m.addDeployment(o)
 		case *batchv1.Job:
 			m.client = o
 		case *corev1.Service:
@@ -73,6 +73,18 @@ func decode(text string) (*manifests, error) {
 		}
 	}
 	return m, nil
+}
+
+// addDeployment takes a second Deployment as a patch, with the fields of hardening.patch.yaml.
+func (m *manifests) addDeployment(d *appsv1.Deployment) {
+	if m.deployed == nil {
+		m.deployed = d
+		return
+	}
+	pod, patch := &m.deployed.Spec.Template, d.Spec.Template
+	pod.Annotations = patch.Annotations
+	pod.Spec.TopologySpreadConstraints = patch.Spec.TopologySpreadConstraints
+	pod.Spec.Containers[0].Env = append(pod.Spec.Containers[0].Env, patch.Spec.Containers[0].Env...)
 }
 
 // workload holds the fields that a StatefulSet and a Deployment have in common.

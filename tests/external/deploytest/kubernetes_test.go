@@ -1,6 +1,7 @@
 package deploytest
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"reflect"
@@ -20,8 +21,6 @@ import (
 const (
 	namespace = "somewhere"
 
-	witnessTimeout = 3 * time.Minute // the recommended one
-
 	defaultGrace = corev1.DefaultTerminationGracePeriodSeconds * time.Second
 	// exitTime is the time for the signal and the exit. LeaveWhenDone itself keeps its timeout.
 	exitTime = 2 * time.Second
@@ -38,7 +37,7 @@ func TestKubernetes(t *testing.T) {
 			slices.Concat(breakagesOfBoth, breakagesOfNetwork, breakagesOfStatefulSet),
 		},
 		{
-			[]string{"deployment.yaml", "networkpolicy.yaml", "job.yaml"}, witnessDockerfile,
+			[]string{"deployment.yaml", "locks.yaml", "hardening.patch.yaml", "budget.yaml", "networkpolicy.yaml", "job.yaml"}, witnessDockerfile,
 			slices.Concat(breakagesOfBoth, breakagesOfNetwork, breakagesOfDeployment, breakagesOfJob),
 		},
 	} {
@@ -89,11 +88,6 @@ var breakagesOfBoth = []breakage{
 	{"              sleep: #", "              exec: #", `unknown field`},
 	{"seconds: 3", "seconds: 0", "preStop"},
 	{"name: DISTLOCK_SECRET #", "name: DISTLOCK_SECRETS #", "DISTLOCK_SECRET"},
-	{"                secretKeyRef:\n                  name: shop-locks\n                  key: secret", "                configMapKeyRef:\n                  name: shop-locks\n                  key: secret", "DISTLOCK_SECRET"},
-	{"containerPort: 7950\n              protocol: UDP", "containerPort: 7950\n              protocol: SCTP", "no container port"},
-	{"              path: /startupz", "              path: /readyz", "startup"},
-	{"              path: /startupz\n              port: status", "              path: /startupz\n              port: web", "startup"},
-	{"              path: /startupz\n              port: status", "              path: /startupz\n              port: http", "startup"},
 	{"          livenessProbe:", "          livenessprobe:", "unknown field"},
 	{
 		"path: /livez\n              port: status\n            periodSeconds: 10",
@@ -118,6 +112,14 @@ var breakagesOfBoth = []breakage{
 	{"clusterIP: None", "clusterIP: None\n  clusterIP: None", "already set"},
 	{"  clusterIP: None", "  type: ClusterIP", "not headless"},
 	{"  publishNotReadyAddresses: true", "  publishNotReadyAddresses: false", "before they are ready"},
+}
+
+var breakagesOfStatefulSet = []breakage{
+	{"                secretKeyRef:\n                  name: shop-locks\n                  key: secret", "                configMapKeyRef:\n                  name: shop-locks\n                  key: secret", "DISTLOCK_SECRET"},
+	{"containerPort: 7950\n              protocol: UDP", "containerPort: 7950\n              protocol: SCTP", "no container port"},
+	{"              path: /startupz", "              path: /readyz", "startup"},
+	{"              path: /startupz\n              port: status", "              path: /startupz\n              port: web", "startup"},
+	{"              path: /startupz\n              port: status", "              path: /startupz\n              port: http", "startup"},
 	{"      targetPort: locks\n", "      targetPort: lock\n", "no container port"},
 	{"      targetPort: locks-udp\n      protocol: UDP", "      targetPort: locks-udp", "no container port"},
 	{"      port: 7950\n      targetPort: locks\n", "      port: 7951\n      targetPort: locks\n", "not 7950"},
@@ -126,9 +128,6 @@ var breakagesOfBoth = []breakage{
 	{"shop-locks.$(POD_NAMESPACE)", "shop-locks.$(NAMESPACE)", "not set"},
 	{"shop-locks.$(POD_NAMESPACE)", "shop-lock.$(POD_NAMESPACE)", "no Service"},
 	{"fieldPath: metadata.namespace", "fieldPath: metadata.name", "no Service"},
-}
-
-var breakagesOfStatefulSet = []breakage{
 	{"-grace=10s", "-grace=20s", "killed"},
 	{"-bind=:7950", "-bind=127.0.0.1:7950", "every address"},
 	{"-bind=:7950", "-bind=:7951", "no container port"},
@@ -159,24 +158,27 @@ var breakagesOfStatefulSet = []breakage{
 
 var breakagesOfDeployment = []breakage{
 	{"  replicas: 3", "  strategy: {rollingUpdate: {maxSurge: 1}}\n  replicas: 3", "not the default"},
-	{"value: 3m", "value: 2m", "outage"},
-	{"DISTLOCK_WITNESS_TIMEOUT", "DISTLOCK_WITNES_TIMEOUT", "does not read"},
+	{"env: # locks\n", "env:\n            - {name: DISTLOCK_WITNESS_TIMEOUT, value: 3m}\n", "leader cannot choose"},
+	{"name: DISTLOCK_GROUP", "name: DISTLOCK_GRUOP", "does not read"},
+	{"secretKeyRef: {", "configMapKeyRef: {", "DISTLOCK_SECRET"},
+	{"port: 8090}", "port: 8080}", "startup"},
+	{"name: shop-locks #", "name: shop-peers #", "no Service"},
+	{"value: shop-locks:7950", "value: shop:7950", "not the default of Configure"},
+	{"targetPort: 7950", "targetPort: 7951", "no container port"},
+	{"resources: [pods]", "resources: [pods, nodes]", "Role"},
 	{"          env:\n", "          env:\n            - {name: DISTLOCK_DATA_DIR, value: /data/locks}\n", "no volume"},
 	{"          env:\n", "          env:\n            - {name: DISTLOCK_EXPECT, value: '3'}\n", "any number of replicas"},
-	{"          env:\n", "          args: [-grace=20s]\n          env:\n", "has no flags"},
-	{`value: ":7950"`, `value: "127.0.0.1:7950"`, "every address"},
-	{`value: ":7950"`, `value: ":7951"`, "no container port"},
+	{"env: # locks\n", "args: [-grace=20s]\n          env:\n", "has no flags"},
 	{`value: ":8080"`, `value: ":8081"`, "no container port"},
 	{`value: ":8090"`, `value: ":8091"`, "readiness"},
 	{`value: ":8090"`, `value: "127.0.0.1:8090"`, "probes do not reach"},
-	{"fieldPath: metadata.name\n", "fieldPath: metadata.namespace\n", "all have the name"},
 	{"topology.kubernetes.io/zone']", "topology.kubernetes.io/zones']", "zone"},
-	{"value: shop\n", "value: stop\n", "Role"},
+	{"value: shop #", "value: stop #", "Role"},
 	{"verbs: [get, patch]", "verbs: [get, patch, delete]", "Role"},
 	{"verbs: [create]", "verbs: [get]", "Role"},
 	{"kind: Role\n  name: shop-witness", "kind: Role\n  name: shop", "RoleBinding"},
 	{"serviceAccountName: shop", "serviceAccountName: default", "RoleBinding"},
-	{"automountServiceAccountToken: true", "automountServiceAccountToken: false", "token"},
+	{"enableServiceLinks: false", "automountServiceAccountToken: false", "token"},
 }
 
 // check returns the faults of m for pods that run img.
@@ -187,6 +189,9 @@ func (m *manifests) check(img *image) []string {
 	}
 	j := &checker{manifests: m, workload: w, pod: w.template.Spec, container: w.template.Spec.Containers[0], faults: faults}
 	j.command = j.settings(img)
+	if m.deployed != nil {
+		j.configure()
+	}
 	j.faults = append(j.faults, j.command.check()...)
 	j.secret()
 	j.names()
@@ -251,6 +256,21 @@ func (j *checker) settings(img *image) command {
 	}
 	maps.Copy(c, flags)
 	return c
+}
+
+// configure adds the settings that the Deployment leaves to kubewitness.Configure and the library.
+func (j *checker) configure() {
+	service := j.command["group"] + "-locks"
+	if j.command["peers"] != service+":7950" {
+		j.fault("DISTLOCK_PEERS=%s is not the default of Configure", j.command["peers"])
+	}
+	j.command["peers"] = service + "." + namespace + ".svc:7950"
+	j.command["bind"] = cmp.Or(j.command["bind"], ":7950")
+	j.command["name"] = cmp.Or(j.command["name"], "a-pod:7950")
+	// A port works without a declaration, unless a Service uses its name.
+	j.container.Ports = append(j.container.Ports,
+		corev1.ContainerPort{Name: "undeclared", ContainerPort: 7950},
+		corev1.ContainerPort{Name: "undeclared", ContainerPort: 7950, Protocol: corev1.ProtocolUDP})
 }
 
 // environment returns the variables of a container. As in the kubelet, a value may use the
@@ -367,8 +387,8 @@ func (j *checker) witness() {
 	if len(j.container.Args) > 0 {
 		j.fault("a copy of the example's main.go has no flags, and would ignore %q", j.container.Args)
 	}
-	if timeout := j.command.seconds("witness-timeout"); timeout < witnessTimeout {
-		j.fault("WitnessTimeout is %s: an outage of the API server of two minutes may stop the grants", timeout)
+	if j.command["witness-timeout"] != "" {
+		j.fault("WitnessTimeout is set, so the leader cannot choose it")
 	}
 	if j.account == nil || j.role == nil || j.binding == nil {
 		j.fault("want a ServiceAccount, a Role and a RoleBinding")
@@ -378,6 +398,7 @@ func (j *checker) witness() {
 	if !reflect.DeepEqual(j.role.Rules, []rbacv1.PolicyRule{
 		{APIGroups: groups, Resources: leases, Verbs: []string{"create"}},
 		{APIGroups: groups, Resources: leases, Verbs: []string{"get", "patch"}, ResourceNames: []string{j.command["group"]}},
+		{APIGroups: []string{""}, Resources: []string{"pods"}, Verbs: []string{"get"}},
 	}) {
 		j.fault("the Role does not allow exactly the calls for -group=%s", j.command["group"])
 	}
@@ -385,7 +406,7 @@ func (j *checker) witness() {
 		!slices.Equal(j.binding.Subjects, []rbacv1.Subject{{Kind: rbacv1.ServiceAccountKind, Name: j.account.Name}}) {
 		j.fault("the RoleBinding does not give the Role to the pods")
 	}
-	if mount := j.pod.AutomountServiceAccountToken; mount == nil || !*mount {
+	if mount := j.pod.AutomountServiceAccountToken; mount != nil && !*mount {
 		j.fault("the pods may have no token")
 	}
 }
