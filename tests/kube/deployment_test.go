@@ -5,6 +5,7 @@ package kube
 import (
 	"encoding/json"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -36,8 +37,6 @@ func withWorkload(options plan.Options) change {
 	return withVariable(plan.Variable, string(text))
 }
 
-var withDefaultTimeout = withVariable("DISTLOCK_WITNESS_TIMEOUT", "")
-
 // withoutHooks makes the container of somebody who has not read the manual. It is ready as soon as
 // it runs, and gets SIGTERM as soon as it is deleted.
 func withoutHooks(c *corev1.Container) {
@@ -58,8 +57,51 @@ func install(t *testing.T, replicas int32, changes ...change) *shop {
 	return s
 }
 
-// deploy applies deployment.yaml.
+// installWithoutPlatform is install for three pods that have an explicit WitnessTimeout, and may
+// not read pods.
+func installWithoutPlatform(t *testing.T) *shop {
+	t.Helper()
+	s := newShop(t)
+	text, err := os.ReadFile("testdata/without-platform.yaml")
+	s.must(err)
+	s.apply(string(text))
+	s.settle()
+	s.awaitWork(patience)
+	s.awaitVoters()
+	return s
+}
+
+// installOnAllNodes is install with the Peers of Configure and a voter on each node. The leader
+// then chooses the long WitnessTimeout, so no recovery is fast only because the timeout is short.
+func installOnAllNodes(t *testing.T, replicas int32) *shop {
+	t.Helper()
+	s := install(t, replicas, withVariable("DISTLOCK_PEERS", ""))
+	for node := range strings.FieldsSeq(nodes) {
+		if len(byNode(s.pods())[node]) == 0 { // the scheduler only prefers to spread pods
+			s.kubectl("cordon -l kubernetes.io/hostname!=" + node)
+			s.kubectl("delete pod " + fullestNode(s.pods())[0].Name)
+			s.settle()
+			s.kubectl("uncordon " + nodes)
+		}
+	}
+	s.awaitTimeout(witnessTimeout, patience)
+	s.awaitWork(patience)
+	return s
+}
+
+// fullestNode returns the pods of the node that has the most.
+func fullestNode(pods []pod) (most []pod) {
+	for _, there := range byNode(pods) {
+		if len(there) > len(most) {
+			most = there
+		}
+	}
+	return most
+}
+
+// deploy applies locks.yaml and deployment.yaml.
 func (s *shop) deploy(replicas int32, changes ...change) {
+	s.apply(s.manifest("locks.yaml"))
 	const separator = "\n---\n"
 	documents := strings.Split(s.manifest("deployment.yaml"), separator)
 	at := slices.IndexFunc(documents, func(text string) bool { return strings.Contains(text, "\nkind: Deployment\n") })
@@ -118,22 +160,37 @@ type record struct {
 	Takeovers int
 }
 
+// recordText returns the whole record, or "" without a Lease.
+func (s *shop) recordText() string {
+	lease, err := s.api.CoordinationV1().Leases(s.namespace).Get(s.ctx, "shop", metav1.GetOptions{})
+	if err != nil {
+		return ""
+	}
+	return lease.Annotations["distlock/record"]
+}
+
 // record waits until the Lease names a cluster.
 func (s *shop) record() (r record) {
 	s.t.Helper()
 	s.await(patience, func() error {
-		lease, err := s.api.CoordinationV1().Leases(s.namespace).Get(s.ctx, "shop", metav1.GetOptions{})
-		if err != nil {
-			return err
+		if text := s.recordText(); json.Unmarshal([]byte(text), &r) != nil || r.Cluster == "" {
+			return fmt.Errorf("the record is %q", text)
 		}
-		for _, text := range lease.Annotations {
-			if json.Unmarshal([]byte(text), &r) == nil && r.Cluster != "" {
-				return nil
-			}
-		}
-		return fmt.Errorf("the Lease has the annotations %v", lease.Annotations)
+		return nil
 	})
 	return r
+}
+
+// awaitTimeout waits until the record has a WitnessTimeout.
+func (s *shop) awaitTimeout(want, limit time.Duration) {
+	s.t.Helper()
+	s.await(limit, func() error {
+		var r struct{ WitnessTimeout metav1.Duration }
+		if text := s.recordText(); json.Unmarshal([]byte(text), &r) != nil || r.WitnessTimeout.Duration != want {
+			return fmt.Errorf("want the timeout %v in the record %s", want, text)
+		}
+		return nil
+	})
 }
 
 // wantRecord checks that the cluster is still the same.

@@ -5,6 +5,7 @@ package kube
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -35,6 +36,48 @@ func (s *shop) signal(signal syscall.Signal, pods ...pod) {
 		container := filepath.Base(p.Status.ContainerStatuses[0].ContainerID)
 		s.signalAll(fmt.Sprintf("/sys/fs/cgroup/pids/%s/kubepods/burstable/pod%s/%s/cgroup.procs", p.Spec.NodeName, p.UID, container), signal)
 	}
+}
+
+// The programs of a pod.
+const (
+	shopProgram    = "shop"
+	sandboxProgram = "sleep"
+)
+
+// killProgram kills a program in those of pods in which it runs now. It does not use their status,
+// which lags behind a restart. It ignores errors, because processes and cgroups come and go.
+func killProgram(program string, pods ...pod) {
+	for _, p := range pods {
+		files, _ := filepath.Glob(fmt.Sprintf("/sys/fs/cgroup/pids/%s/kubepods/burstable/pod%s/*/cgroup.procs", p.Spec.NodeName, p.UID))
+		for _, file := range files {
+			text, _ := os.ReadFile(file)
+			for word := range strings.FieldsSeq(string(text)) {
+				name, _ := os.ReadFile("/proc/" + word + "/comm")
+				if pid, _ := strconv.Atoi(word); pid > 0 && string(name) == program+"\n" {
+					_ = syscall.Kill(pid, syscall.SIGKILL)
+				}
+			}
+		}
+	}
+}
+
+// withoutNode cuts a node's power, and boots it again after f.
+func (s *shop) withoutNode(node string, f func()) {
+	s.run("ip link delete "+node, "") // first, so that no peer sees its connections close
+	s.signalAll(filepath.Join(*lab, node, "pid"), syscall.SIGKILL)
+	defer s.boot(node)
+	f()
+}
+
+// boot starts a node's machine, which ends with the lab.
+func (s *shop) boot(node string) {
+	log, err := os.OpenFile(filepath.Join(*lab, "logs", node+".log"), os.O_WRONLY|os.O_APPEND, 0)
+	s.must(err)
+	defer log.Close()
+	machine := exec.Command("lab/machine", strings.TrimPrefix(node, "node"))
+	machine.Stdout = log
+	machine.Stderr = log
+	s.must(machine.Start())
 }
 
 // destroy kills pods at once and for good. Their successors have other addresses.

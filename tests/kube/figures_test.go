@@ -13,7 +13,8 @@ import (
 
 const (
 	sessionTTL     = 10 * time.Second // the default
-	witnessTimeout = 3 * time.Minute  // of deployment.yaml
+	witnessTimeout = 3 * time.Minute  // the leader's choice for voters on three nodes
+	defaultTimeout = 2 * sessionTTL   // its choice otherwise
 	gracePeriod    = 30 * time.Second // Kubernetes' default
 
 	// anElection leaves room for a busy machine, but not for a wait until any session has expired.
@@ -75,6 +76,26 @@ func (f figures) wantEvery(limit time.Duration, kind history.Kind) {
 	if gap := f.gap(kind); gap > limit {
 		f.t.Errorf("no event %q for %v; want at most %v", kind, gap, limit)
 	}
+}
+
+// firstStart returns when the first process began in a pod that is not among old.
+func (f figures) firstStart(old []pod) time.Time {
+	f.t.Helper()
+	starts := f.events.Of(history.Started).Where(func(e history.Event) bool { return !hasPod(old, e.Pod) })
+	if len(starts) == 0 {
+		f.t.Fatal("no new pod has started")
+	}
+	return starts[0].At
+}
+
+// wantRecovery checks the longest time without grants since a process could act. The time before
+// that is Kubernetes' own.
+func (f figures) wantRecovery(goal time.Duration, since time.Time) {
+	f.t.Helper()
+	f.from = since
+	f.t.Logf("from the first process that can act: no grants %.1f s (goal %.0f s), no leader of client-go %.1f s",
+		f.gap(history.Granted).Seconds(), goal.Seconds(), f.gap(history.Led).Seconds())
+	f.wantEvery(goal, history.Granted)
 }
 
 func (f figures) wantNo(kinds ...history.Kind) {

@@ -26,8 +26,9 @@ func TestTwoVotersDie(t *testing.T) {
 	s.wantRecord(before)
 }
 
+// Without a Platform, the outage lasts long enough to look at it.
 func TestPodsServeWhileLocksAreDown(t *testing.T) {
-	s := install(t, 3)
+	s := installWithoutPlatform(t)
 	voters := s.awaitVoters()
 	f := s.measure(func() {
 		s.destroy(voters[:2]...)
@@ -55,7 +56,7 @@ func TestPodsServeWhileLocksAreDown(t *testing.T) {
 
 func TestAPIServerOutage(t *testing.T) {
 	const outage = 2 * time.Minute
-	s := install(t, 3)
+	s := installOnAllNodes(t, 3)
 	before := s.record()
 	f := s.measure(func() { s.withoutAPIServer(func() { time.Sleep(outage) }) })
 	f.wantNo(history.Lost, history.Failed)
@@ -73,7 +74,7 @@ func TestDeploymentHealsItself(t *testing.T) {
 		podStart = 5 * time.Second
 	)
 	s := newShop(t)
-	s.deploy(1, withDefaultTimeout)
+	s.deploy(1)
 	s.sell(s.settle()...)
 	s.scale(3)
 	s.sell(s.settle()...)

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -15,6 +16,7 @@ import (
 )
 
 const (
+	locksPort  = ":7950" // also the end of a default Name
 	shopPort   = ":8080"
 	statusPort = ":8090"
 
@@ -84,6 +86,18 @@ func (s *shop) pods() (pods []pod) {
 	return pods
 }
 
+func byNode(pods []pod) map[string][]pod {
+	on := map[string][]pod{}
+	for _, p := range pods {
+		on[p.Spec.NodeName] = append(on[p.Spec.NodeName], p)
+	}
+	return on
+}
+
+func hasPod(pods []pod, name string) bool {
+	return slices.ContainsFunc(pods, func(p pod) bool { return p.Name == name })
+}
+
 func (s *shop) awaitPods(count int) (pods []pod) {
 	s.t.Helper()
 	s.await(patience, func() error {
@@ -106,7 +120,7 @@ func (s *shop) awaitVoters() (voters []pod) {
 			if err != nil {
 				return err
 			}
-			if status.Leader == p.Name {
+			if strings.TrimSuffix(status.Leader, locksPort) == p.Name {
 				leaders = append(leaders, p)
 			} else if status.Role == "voter" {
 				followers = append(followers, p)

@@ -101,7 +101,7 @@ func TestAllVotersStopAtOnce(t *testing.T) {
 // Each rollout begins while the old pods of the one before are still stopping.
 func TestFiveRolloutsUnderLoad(t *testing.T) {
 	const replicas, rounds = 8, 5
-	s := install(t, replicas, withDefaultTimeout, withWorkload(plan.Options{Callers: 8, Drain: time.Second}))
+	s := install(t, replicas, withWorkload(plan.Options{Callers: 8, Drain: time.Second}))
 	before := s.record()
 	f := s.measure(func() {
 		for range rounds {

@@ -13,6 +13,8 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/godistlock/distlock/tests/kube/history"
 )
 
 // These scenarios check what examples/kubernetes/README.md and docs/upgrading.md tell an operator.
@@ -25,9 +27,10 @@ var expectedWarnings = []string{
 
 func TestSetupRunsAsShipped(t *testing.T) {
 	s := install(t, 3)
+	s.awaitPlatformIDs()
 	p := s.pods()[0]
 	for path, want := range map[string]string{
-		"/metrics": fmt.Sprintf(`distlock_witness_timeout_seconds{group="shop",member=%q} %.0f`, p.Name, witnessTimeout.Seconds()),
+		"/metrics": fmt.Sprintf(`distlock_witness_timeout_seconds{group="shop",member=%q}`, p.Name+locksPort),
 		"/jobs":    "mailer",
 		"/keys":    `"can_force":true`,
 	} {
@@ -43,7 +46,8 @@ func TestSetupRunsAsShipped(t *testing.T) {
 	s.apply(s.manifest("job.yaml"))
 	s.kubectl("wait job/shop-migrate --for=condition=Complete --timeout=" + patience.String())
 	s.sell(s.pods()...)
-	s.rollOut()
+	s.apply(s.manifest("budget.yaml"))
+	s.kubectl("patch deployment shop --patch-file " + examples + "hardening.patch.yaml")
 	s.sell(s.settle()...)
 
 	for _, line := range append(s.logs.containing(" WARN "), s.logs.containing(" ERROR ")...) {
@@ -51,6 +55,37 @@ func TestSetupRunsAsShipped(t *testing.T) {
 			t.Error(line)
 		}
 	}
+}
+
+// awaitPlatformIDs waits until the record names the pod and the container of each voter.
+func (s *shop) awaitPlatformIDs() {
+	s.t.Helper()
+	s.await(patience, func() error {
+		text := s.recordText()
+		for _, p := range s.awaitVoters() {
+			if id := fmt.Sprintf("/%s/%s/shop/", p.Name, p.UID); !strings.Contains(text, id) {
+				return fmt.Errorf("no %s in the record %s", id, text)
+			}
+		}
+		return nil
+	})
+}
+
+func TestAddingThePlatform(t *testing.T) {
+	s := installWithoutPlatform(t)
+	before := s.record()
+	s.awaitTimeout(witnessTimeout, patience)
+	s.await(patience, func() error {
+		if len(s.logs.containing("get on pods")) == 0 {
+			return errors.New("the log does not name the missing right")
+		}
+		return nil
+	})
+	f := s.measure(func() { s.update() })
+	f.wantNo(history.Lost, history.Failed)
+	f.wantEvery(anElection, history.Granted)
+	s.wantRecord(before)
+	s.awaitPlatformIDs()
 }
 
 // The Role names the Lease, so it does not cover another group.
@@ -75,18 +110,15 @@ func TestPodNamesTheMissingRole(t *testing.T) {
 // withoutWitness runs examples/http, which finds the others only through the headless Service.
 func withoutWitness(c *corev1.Container) {
 	c.Image = "registry.example/shop-on-disk:1"
-	c.Args = []string{"-http=:8080", "-status=:8090"}
-	withDefaultTimeout(c)
+	c.Args = []string{"-bind=:7950", "-http=:8080", "-status=:8090"}
 }
 
 // withFlags makes the container of the release 4798e0a, which has flags and no Peers.
 func withFlags(c *corev1.Container) {
-	c.Args = []string{"-name=$(POD_NAME)", "-group=shop", "-zone=$(POD_ZONE)", "-bind=:7950", "-http=:8080", "-status=:8090", "-grace=20s"}
-	renamed := map[string]string{"DISTLOCK_NAME": "POD_NAME", "DISTLOCK_ZONE": "POD_ZONE", "DISTLOCK_SECRET": "DISTLOCK_SECRET"}
-	c.Env = slices.DeleteFunc(c.Env, func(e corev1.EnvVar) bool { return renamed[e.Name] == "" })
-	for i := range c.Env {
-		c.Env[i].Name = renamed[c.Env[i].Name]
-	}
+	c.Args = []string{"-name=$(POD_NAME)", "-group=shop", "-zone=a", "-bind=:7950", "-http=:8080", "-status=:8090", "-grace=20s"}
+	c.Env = slices.DeleteFunc(c.Env, func(e corev1.EnvVar) bool { return e.Name != "DISTLOCK_SECRET" })
+	name := &corev1.EnvVarSource{FieldRef: &corev1.ObjectFieldSelector{FieldPath: "metadata.name"}}
+	c.Env = append(c.Env, corev1.EnvVar{Name: "POD_NAME", ValueFrom: name})
 }
 
 func TestAddingTheWitness(t *testing.T) {

@@ -27,6 +27,7 @@ const (
 	patience = 2 * time.Minute // for events whose time no scenario measures
 	poll     = 200 * time.Millisecond
 	nodes    = "node1 node2 node3"
+	examples = "../../examples/kubernetes/"
 )
 
 // shop is a namespace for the manifests of examples/kubernetes, as its operator sees it. Scenarios
@@ -120,7 +121,7 @@ func (s *shop) run(command, input string) string {
 
 // manifest returns a file of examples/kubernetes.
 func (s *shop) manifest(name string) string {
-	text, err := os.ReadFile(filepath.Join("../../examples/kubernetes", name))
+	text, err := os.ReadFile(examples + name)
 	s.must(err)
 	return string(text)
 }

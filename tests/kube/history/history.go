@@ -15,6 +15,7 @@ const Prefix = "event "
 type Kind string
 
 const (
+	Started  Kind = "started"  // the process has begun
 	Granted  Kind = "granted"  // a call of Lock has succeeded, and Took so long
 	Failed   Kind = "failed"   // a call of Lock has returned Err
 	Held     Kind = "held"     // the process held Key under Fence at this moment

@@ -29,6 +29,7 @@ var (
 
 // init runs before the example starts the library.
 func init() {
+	report(history.Event{Kind: history.Started})
 	if text := os.Getenv(plan.Variable); text != "" {
 		must(json.Unmarshal([]byte(text), &options))
 	}

@@ -1,0 +1,122 @@
+//go:build long && linux
+
+package kube
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock/tests/kube/history"
+)
+
+// These scenarios lose the majority. With TestAPIServerOutage, they are the table of failures in
+// docs/guarantees.md.
+
+const (
+	goalIfEnded  = 25 * time.Second // Kubernetes knows that the processes have ended
+	goalIfSilent = 35 * time.Second // it does not, so the default WitnessTimeout must pass
+)
+
+// The account goes first, so the pods cannot record their end.
+func TestReinstall(t *testing.T) {
+	s := installOnAllNodes(t, 3)
+	old := s.pods()
+	f := s.measure(func() {
+		files := fmt.Sprintf("-f %[1]slocks.yaml -f %[1]sdeployment.yaml", examples)
+		s.kubectl("delete " + files)
+		s.awaitPods(0)
+		s.kubectl("apply " + files)
+	})
+	f.wantRecovery(goalIfEnded, f.firstStart(old))
+}
+
+func TestAllPodsDeletedByForce(t *testing.T) {
+	s := installOnAllNodes(t, 3)
+	old := s.pods()
+	f := s.measure(func() {
+		s.kubectl("delete pod --all --force --grace-period=0")
+		time.Sleep(sessionTTL) // the old processes outlive their Pod objects, and may still grant
+	})
+	f.wantRecovery(goalIfEnded, f.firstStart(old))
+}
+
+func TestCrashLoopIsRepaired(t *testing.T) {
+	const untilRepair = 45 * time.Second // three crashes, with the kubelet's backoff
+	s := installOnAllNodes(t, 3)
+	old := s.pods()
+	f := s.measure(func() {
+		for began := time.Now(); time.Since(began) < untilRepair; time.Sleep(500 * time.Millisecond) {
+			killProgram(shopProgram, old...)
+		}
+		s.kubectl("set resources deployment/shop --limits=memory=512Mi")
+		s.await(witnessTimeout+patience, func() error {
+			killProgram(shopProgram, old...)
+			if slices.ContainsFunc(s.pods(), func(p pod) bool { return hasPod(old, p.Name) }) {
+				return errors.New("the update has not replaced all crashing pods")
+			}
+			return nil
+		})
+	})
+	f.wantRecovery(goalIfEnded, f.firstStart(old))
+}
+
+// A new sandbox has another network namespace, so the kernel cannot prove the old process's end.
+func TestTwoVotersGetNewSandboxes(t *testing.T) {
+	s := installOnAllNodes(t, 3)
+	voters := s.awaitVoters()
+	victims := voters[:2]
+	if led := s.logs.history().Of(history.Led); !hasPod(victims, led[len(led)-1].Pod) {
+		victims[1] = voters[2] // so client-go loses its leader too
+	}
+	f := s.measure(func() {
+		killProgram(sandboxProgram, victims...)
+		killProgram(shopProgram, victims...)
+	})
+	f.wantRecovery(goalIfEnded, f.from)
+	s.wantTakeovers(1)
+	for _, p := range s.pods() {
+		if slices.ContainsFunc(victims, func(v pod) bool { return v.Status.PodIP == p.Status.PodIP }) {
+			t.Errorf("%v has kept its sandbox", p)
+		}
+	}
+}
+
+// This is the end of a blue-green update that kills the old pods.
+func TestAllVotersDieAtOnce(t *testing.T) {
+	s := installOnAllNodes(t, 6)
+	voters := s.awaitVoters()
+	f := s.measure(func() { s.destroy(voters...) })
+	f.wantRecovery(goalIfEnded, f.from)
+	s.wantTakeovers(1)
+}
+
+// The last drain leaves three pods on two nodes. The leader then lowers WitnessTimeout, which
+// counts only when the leases of the long one have ended.
+func TestNodeWithTwoVotersDies(t *testing.T) {
+	s := installOnAllNodes(t, 3)
+	t.Cleanup(func() { s.kubectl("uncordon " + nodes) })
+	s.measure(func() {
+		for node := range strings.FieldsSeq(nodes) {
+			s.kubectl("drain " + node + " --timeout=" + patience.String())
+			s.settle()
+			s.kubectl("uncordon " + node)
+		}
+	}).wantNo(history.Lost)
+	drained := time.Now()
+	s.awaitTimeout(defaultTimeout, witnessTimeout+patience)
+	t.Logf("the record has the default timeout %.0f s after the last drain", time.Since(drained).Seconds())
+
+	victims := fullestNode(s.awaitVoters())
+	if len(victims) != 2 {
+		t.Fatalf("the drains have left %v on one node; want two pods", victims)
+	}
+	f := s.measure(func() {
+		s.withoutNode(victims[0].Spec.NodeName, func() { time.Sleep(goalIfSilent + anElection) })
+	})
+	f.wantRecovery(goalIfSilent, f.from)
+	s.wantTakeovers(1)
+}
