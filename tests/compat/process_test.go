@@ -64,7 +64,11 @@ func (p *process) awaitEnd() {
 	}
 }
 
+// lastLines returns the end of the log, or the whole panic that has ended the process.
 func (p *process) lastLines() string {
+	if _, stack, hasPanicked := strings.Cut(read(p.log), "\npanic: "); hasPanicked {
+		return "panic: " + stack
+	}
 	var lines []string
 	for line := range strings.Lines(read(p.log)) {
 		if !strings.Contains(line, "level=DEBUG") {

@@ -60,16 +60,19 @@ func readReleases() error {
 	return nil
 }
 
-// extract returns a directory with the files of a commit, whose modules require the pinned
-// versions. The path changes only with those, because it is part of the keys of Go's build cache.
+// extract returns a directory with the files of a commit, with the pinned versions and its
+// backports. The path changes only with those, because it is part of the keys of Go's build cache.
 func extract(commit string) (string, error) {
 	hash, err := output(working.dir, nil, "git", "rev-parse", "--verify", "--end-of-options", commit+"^{commit}")
 	if err != nil {
 		return "", fmt.Errorf("%s is not in this clone; a shallow clone needs git fetch --unshallow: %w", commit, err)
 	}
 	hash = strings.TrimSpace(hash)
-	versions := sha256.Sum256(fmt.Append(nil, pinned))
-	dir := filepath.Join(must(os.UserCacheDir()), "distlock-compat", fmt.Sprintf("%s-%.4x", hash, versions))
+	changes := fmt.Append(nil, pinned)
+	for _, b := range backports[commit] {
+		changes = fmt.Append(changes, b)
+	}
+	dir := filepath.Join(must(os.UserCacheDir()), "distlock-compat", fmt.Sprintf("%s-%.4x", hash, sha256.Sum256(changes)))
 	if exists(dir) {
 		return dir, nil
 	}
@@ -83,6 +86,9 @@ func extract(commit string) (string, error) {
 		return "", err
 	}
 	if err := pinModules(filepath.Join(partial, "files")); err != nil {
+		return "", err
+	}
+	if err := applyBackports(commit, filepath.Join(partial, "files")); err != nil {
 		return "", err
 	}
 	if err := os.Rename(filepath.Join(partial, "files"), dir); !exists(dir) { // another run may win
