@@ -33,9 +33,7 @@ func join(ctx context.Context, cfg Config, env environment) (*Cluster, error) {
 	if err != nil {
 		return nil, fmt.Errorf("distlock: join: %w", err)
 	}
-	ctx, cancel := context.WithDeadline(ctx, began.Add(c.settings.JoinTimeout))
-	defer cancel()
-	if err := c.awaitReady(ctx, true); err != nil {
+	if err := c.awaitJoin(ctx, began); err != nil {
 		hasSession := isClosed(c.joined) && c.sessions.Ready()
 		isCancelledMember := errors.Is(ctx.Err(), context.Canceled) && !c.node.Identity.ClusterID().IsZero()
 		if hasSession || isCancelledMember { // it may be a voter that the others need
@@ -47,6 +45,29 @@ func join(ctx context.Context, cfg Config, env environment) (*Cluster, error) {
 		return nil, fmt.Errorf("distlock: join group %q as %q: %w", c.settings.Group, c.settings.Name, base.WithStack(c.failure))
 	}
 	return c, nil
+}
+
+// awaitJoin is awaitReady within JoinTimeout, which counts from began.
+func (c *Cluster) awaitJoin(ctx context.Context, began time.Time) error {
+	for {
+		timeout := c.joinTimeout()
+		limited, cancel := context.WithDeadline(ctx, began.Add(timeout))
+		err := c.awaitReady(limited, true)
+		hasTimedOut := err != nil && limited.Err() != nil && ctx.Err() == nil
+		cancel()
+		if !hasTimedOut || c.joinTimeout() == timeout {
+			return err
+		}
+	}
+}
+
+// joinTimeout returns JoinTimeout. Its default covers a takeover of each record that this process
+// has read, because the record's times count then.
+func (c *Cluster) joinTimeout() time.Duration {
+	if !c.settings.hasDefaultJoinTimeout {
+		return c.settings.JoinTimeout
+	}
+	return max(c.settings.JoinTimeout, defaultJoinTimeout+c.node.Witness.LongestTakeover())
 }
 
 // open returns a Cluster that joins in the background. joining says that the caller is Join.

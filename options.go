@@ -131,13 +131,20 @@ type Config struct {
 	Witness Witness
 	// WitnessTimeout is how long the record must stay unchanged before a new cluster takes it over.
 	// All processes must have the same value, except during the rolling update that changes it. It
-	// needs a Witness. It is from 2s to 1h; the default is 2 SessionTTL.
+	// needs a Witness. It is from 2s to 1h; the default is 2 SessionTTL, but see Platform.
 	//
 	// A longer time covers a longer outage of the witness: about 8s by default, and two minutes with
 	// 3m. During a longer one the cluster pauses, and its holders lose their locks. The price is this
 	// time without grants if most voters vanish, as when their machines die. Voters that crash and
-	// restart in place do not wait for it. Use 3m for three or more processes on different machines.
+	// restart in place do not wait for it. Keep the default, unless the witness is down more often
+	// than most voters vanish.
 	WitnessTimeout time.Duration
+	// Platform tells the processes that have ended from those that are only silent, so a new cluster
+	// replaces them within seconds. Set it for all processes that may vote. It needs a Witness.
+	//
+	// Without a WitnessTimeout, the leader then chooses that time: 3m while the voters would keep
+	// their majority without any one machine, and otherwise the default.
+	Platform Platform
 	// DataDir is the directory of the Raft log and its snapshots. Each process has its own, because
 	// only one process may use a directory at a time.
 	//
@@ -204,8 +211,8 @@ type Config struct {
 	// partitioned process could still hold a lock that is granted again.
 	SessionTTL time.Duration
 	// JoinTimeout limits how long Join blocks. Processes may have different values. The default is
-	// 30s, and with a Witness also WitnessTimeout and SessionTTL, the time of a takeover. Start
-	// ignores it.
+	// 30s, and with a Witness also WitnessTimeout and SessionTTL, the time of a takeover. If the
+	// record has longer times than this Config, those count. Start ignores JoinTimeout.
 	JoinTimeout time.Duration
 	// MaxPending limits the unfinished lock and unlock requests of this process. Processes may have
 	// different values. It is from 1 to 262,144, which is the default. Held locks do not count. At the
@@ -271,6 +278,7 @@ func (c Config) attrs() []slog.Attr {
 	add(c.Zone != "", "Zone", c.Zone)
 	add(c.Witness != nil, "Witness", "set") // it may have credentials
 	add(c.WitnessTimeout != 0, "WitnessTimeout", c.WitnessTimeout)
+	add(c.Platform != nil, "Platform", "set")
 	add(c.DataDir != "", "DataDir", c.DataDir)
 	add(c.Secret != "", "Secret", hidden)
 	add(len(c.Secrets) > 0, "Secrets", fmt.Sprintf("%d %s", len(c.Secrets), hidden))

@@ -57,6 +57,9 @@ type settings struct {
 	secretWarning string           // the first of them that is about a secret
 	setup         backend.OwnSetup // for the dashboard
 
+	// These say that the Config has left the field empty, so its value may follow the cluster.
+	hasDefaultWitnessTimeout, hasDefaultJoinTimeout bool
+
 	seeds func(context.Context) (discovery.Listing, error) // looks up Peers and Discover; set by open
 }
 
@@ -80,6 +83,7 @@ func (c Config) resolve(ctx context.Context, m discovery.Machine) (*settings, er
 	var f faultList
 	s := &settings{Config: c.tidy(&f).withDefaults()}
 	s.setup.MeantAlone = c.Expect == 1
+	s.hasDefaultWitnessTimeout, s.hasDefaultJoinTimeout = c.WitnessTimeout == 0, c.JoinTimeout == 0
 	field := func(name string) string { return "Config." + name }
 	s.check(&f, field)
 	c.checkPeers(&f, field) // with the user's indexes
@@ -321,6 +325,9 @@ func (s *settings) checkNumbers(f *faultList, field func(string) string) {
 		f.invalid(field("WitnessTimeout"), w, "it has no effect without a Witness; set Witness, or leave it out")
 	case w != 0 && (w < witness.MinTimeout || w > witness.MaxTimeout):
 		f.invalid(field("WitnessTimeout"), w, "it must be from %v to %v; leave it out for 2 SessionTTL", witness.MinTimeout, witness.MaxTimeout)
+	}
+	if s.Platform != nil && s.Witness == nil {
+		f.invalid(field("Platform"), "set", "it has no effect without a Witness; set Witness, or leave it out")
 	}
 	if s.JoinTimeout < 0 {
 		f.invalid(field("JoinTimeout"), s.JoinTimeout, "a timeout cannot be negative; leave it out for %v", defaultJoinTimeout)

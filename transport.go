@@ -143,6 +143,7 @@ func (t *transport) nodeConfig(s *settings, env environment, failed func(error))
 			Dir: s.DataDir, Identity: id, Expect: s.Expect, Voters: s.Voters, MayVote: !s.NoVote, SessionTTL: s.SessionTTL,
 			Alone: len(s.Peers) == 0 && s.Discover == nil, Loopback: discovery.ListensOnLoopback(t.listener.Addr()),
 			OnlyLocal: s.onlyLocal(), Witness: s.Witness, WitnessTimeout: s.WitnessTimeout, Proof: provenAt(proof, s.Advertise), Clock: env.Clock,
+			Platform: s.Platform, ChoosesTimeout: s.Platform != nil && s.hasDefaultWitnessTimeout,
 			Spawner: s.spawner, Logger: s.Logger, Hooks: env.Hooks,
 		},
 		Zone: s.Zone, Setup: s.setup, Failed: failed,

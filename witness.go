@@ -15,6 +15,9 @@ import "context"
 //
 // Swap may report success only for a write that no failover of the store can lose, because the
 // cluster grants locks on that answer. Load may show a write that is lost later.
+//
+// If the process may not write, Swap should fail also for an outdated version. Each new process
+// tries such a swap, so that an update to an account that can only read stalls.
 type Witness interface {
 	// Load returns the record and its version. The version is "" if there is no record.
 	Load(ctx context.Context, group string) (record []byte, version string, err error)
@@ -22,4 +25,21 @@ type Witness interface {
 	// version never repeats, also after a record was deleted or a failover has lost a write. After an
 	// error the outcome is unknown.
 	Swap(ctx context.Context, group, version string, record []byte) (next string, swapped bool, err error)
+}
+
+// Platform tells whether a process has ended, so that a takeover need not wait for WitnessTimeout.
+// kubewitness.Configure sets one for Kubernetes.
+//
+// The cluster believes Gone only about a process that does not answer, after the leader has missed
+// two beats. If that process still runs and leads, a lock can have two holders, and only the fences
+// tell them apart.
+//
+// Both calls must be safe for concurrent use, and should return when ctx ends. Failed calls are
+// logged and repeated, and never delay a start. The first call comes when the record exists.
+type Platform interface {
+	// Self returns an ID that no other process ever has, and the name of this process's machine. Both
+	// are UTF-8 and not empty. The ID has at most 512 bytes, and the name at most 253.
+	Self(ctx context.Context) (id, machine string, err error)
+	// Gone reports whether that process has ended. In doubt it returns false.
+	Gone(ctx context.Context, id string) (bool, error)
 }

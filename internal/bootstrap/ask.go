@@ -150,7 +150,8 @@ func callForStatement(ctx context.Context, conn *rpc.Conn) (rules.Statement, err
 	}
 	// An earlier release does not know that call, and tells only whether it leads.
 	reply, err := callForLeader(ctx, conn)
-	return rules.Statement{Cluster: reply.Cluster, Runs: rules.Answer{Leader: reply}.LeadsOpenCluster()}, err
+	leads := rules.Answer{Leader: reply}.LeadsOpenCluster()
+	return rules.Statement{Cluster: reply.Cluster, Runs: leads, IsLed: leads}, err
 }
 
 // answerOf classifies the result of a dial. connected says that the machine has accepted the

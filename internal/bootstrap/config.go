@@ -36,8 +36,10 @@ type Config struct {
 
 	Witness        witnessio.Store // nil if there is none
 	WitnessTimeout time.Duration
-	Proof          wire.Proof // where this process runs
-	Clock          base.Clock // measures the lease of the witness
+	Platform       witnessio.Platform // nil if there is none
+	ChoosesTimeout bool               // see witness.Settings
+	Proof          wire.Proof         // where this process runs
+	Clock          base.Clock         // measures the lease of the witness
 
 	Alone     bool // no Peers and no Discover
 	Loopback  bool // bound to loopback

@@ -11,6 +11,7 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/giveup"
 	"github.com/godistlock/distlock/internal/bootstrap/protocol"
 	"github.com/godistlock/distlock/internal/bootstrap/rules"
+	"github.com/godistlock/distlock/internal/bootstrap/witness"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership"
@@ -229,8 +230,8 @@ func (dr *Driver) publishWait() {
 	dr.wait.Store(&wait)
 }
 
-// awaitsRoll reports whether this process would invite the others if its roll call passed.
-func (dr *Driver) awaitsRoll() bool { return dr.machine.HasTurn() && !dr.witness.decides() }
+// awaitsRoll reports whether this process would found a cluster if its roll call passed.
+func (dr *Driver) awaitsRoll() bool { return dr.machine.HasTurn() && dr.witness.heedsRollCall() }
 
 // callRoll returns the roll call of a process without a cluster, and otherwise a zero Roll. Only a
 // process that awaits the result hurries. The others call the roll to tell an operator what is
@@ -261,7 +262,11 @@ func (dr *Driver) callRoll() rules.Roll {
 	default:
 		return dr.roll
 	}
+	hadPassed := dr.roll.Passed()
 	dr.roll = dr.rollCall.call(dr.ctx, p, nil)
+	if !hadPassed && dr.roll.Passed() && dr.witness.decides() {
+		dr.host.Notify() // Witness.Watch may wait for this
+	}
 	return dr.roll
 }
 
@@ -304,6 +309,7 @@ func (dr *Driver) step(ev protocol.Input) (acted bool) {
 		// This process would bootstrap or wait for a cluster, and then leave it without a leader.
 		return false
 	}
+	server := dr.machine.Server()
 	for _, a := range dr.machine.Step(dr.clock.Now(), ev) {
 		if err := dr.do(a); err != nil {
 			if dr.ctx.Err() == nil { // otherwise Close has interrupted the action
@@ -312,6 +318,9 @@ func (dr *Driver) step(ev protocol.Input) (acted bool) {
 			return false
 		}
 		acted = true
+	}
+	if dr.machine.Server() != server && dr.replica == nil {
+		dr.identity.givenUp.Add(server)
 	}
 	if !hadTurn && dr.machine.HasTurn() && dr.rollCall != nil {
 		base.Wake(dr.rollCall.changed) // the loop then calls the roll
@@ -389,9 +398,9 @@ func (dr *Driver) initCluster(ctx context.Context, term *leader.Term, spec wire.
 	return err
 }
 
-// foundAlone bootstraps next, which this process has swapped into the record of the witness.
-func (dr *Driver) foundAlone(next wire.UUID) error {
-	ev := protocol.ClusterEnded{Cluster: dr.machine.Cluster(), Reason: giveup.TakesOver, Founds: next}
+// foundAlone bootstraps the cluster that this process has swapped into the record of the witness.
+func (dr *Driver) foundAlone(claim witness.Claim) error {
+	ev := protocol.ClusterEnded{Cluster: dr.machine.Cluster(), Reason: giveup.TakesOver, Founds: claim.Cluster, As: claim.Server}
 	if ev.Cluster.IsZero() { // there is nothing to give up
 		dr.step(ev)
 		return nil

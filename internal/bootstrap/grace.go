@@ -210,7 +210,7 @@ func (l *leadership) gather(roll rules.Roll, record witness.Seen) rules.Leader {
 		OnLoopback: l.cfg.Loopback && l.peers.Gossip.Advertised().Addr().IsLoopback(),
 		LongestTTL: l.ttl.longest(), HeldUntil: l.heldLocks.elsewhere(),
 		HasWitness: l.witness.isConfigured(), SomeLackWitness: someLack, Witnessed: view.Witnessed(),
-		CleanStart: isClaimed && claim.Clean, RecordEnded: record.ShowsCleanEnd(),
+		CleanStart: isClaimed && claim.Clean, Alone: l.cfg.Alone,
 		RecordInUse: !record.Vacant(), RecordIsOwn: record.User() == view.Cluster(), RecordTTL: record.SessionTTL,
 	}
 }

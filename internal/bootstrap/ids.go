@@ -21,7 +21,8 @@ type Identity struct {
 	host  Host
 	ended *EndedClusters
 
-	unique atomic.Bool // no other process was found that uses the stored server ID
+	unique  atomic.Bool // no other process was found that uses the stored server ID
+	givenUp IDSet       // the earlier server IDs of this process; their Raft has stopped
 
 	mu              sync.Mutex // guards the fields below
 	ids             IDs

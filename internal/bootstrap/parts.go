@@ -60,9 +60,11 @@ func New(ctx context.Context, cfg Config, n Node) Parts {
 	grants := &grantsReport{host: n.Host, identity: p.Identity}
 	p.Witness = &Witness{
 		env: e, identity: p.Identity, raft: p.LocalRaft, ended: p.EndedClusters, goodbyes: p.Goodbyes, durability: p.Durability,
-		contact: p.Contact, prober: p.Prober, grants: grants, client: newClient(cfg), Lease: lease, began: time.Now(), turn: make(chan struct{}, 1),
+		contact: p.Contact, prober: p.Prober, rollCalls: p.RollCalls, grants: grants, client: newClient(cfg), platform: newPlatform(cfg),
+		Lease: lease, began: time.Now(), turn: make(chan struct{}, 1),
 		beats: beats{urgent: make(chan struct{}, 1), requested: make(chan struct{}, 1), onAck: make(chan struct{})},
 	}
+	p.Prober.presumedGone = p.Witness.presumedGone
 	p.RollCalls.recordEnded = func() bool { return p.Witness.lastSeen().HasEnded() }
 	p.Grace = &Grace{
 		env: e, identity: p.Identity, raft: p.LocalRaft, ttl: p.TTL, heldLocks: p.HeldLocks, prober: p.Prober, rollCalls: p.RollCalls,

@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 
 	"github.com/godistlock/distlock/internal/gossip"
+	"github.com/godistlock/distlock/internal/wire"
 )
 
 // maxForeign bounds the members of other clusters that are asked at a time.
@@ -18,6 +19,8 @@ type Prober struct {
 	goodbyes  *IDSet
 	heldLocks *HeldLocks
 	voters    *Voters
+	// presumedGone returns the servers that have ended according to the record or the platform.
+	presumedGone func() []wire.UUID
 
 	// The last survey leaves these for the operator. No decision reads them.
 	candidates atomic.Pointer[[]gossip.Member] // see SilentCandidates

@@ -18,13 +18,14 @@ import (
 const roundTimeout = 2 * base.ProbeTimeout
 
 // notifyMembers tells all live members of a cluster that the cluster has ended. It reports whether
-// all of them that may vote have given it up. It skips those of them that were silent in s, because
-// gossip lists dead processes as alive for seconds. It includes all that have answered, in s or in
-// more, because gossip may not list live processes yet after a partition.
+// all of them that may vote have given it up. It skips those of them that are silent or gone in s,
+// because gossip lists dead processes as alive for seconds. It includes all that have answered, in
+// s or in more, because gossip may not list live processes yet after a partition.
 func (pr *Prober) notifyMembers(ev protocol.ClusterEnded, s survey, more ...gossip.Member) (allAgree bool) {
 	live := append(s.membersFor(s.Running()), more...)
 	silent := s.membersFor(rules.Having(rules.Unproven, s.Voters, s.Others))
-	surveyed := slices.Concat(live, slices.DeleteFunc(silent, func(m gossip.Member) bool { return !m.MayVote }))
+	gone := s.membersFor(rules.Having(rules.Gone, s.Voters, s.Others))
+	surveyed := slices.Concat(live, gone, slices.DeleteFunc(silent, func(m gossip.Member) bool { return !m.MayVote }))
 	for _, m := range pr.peers.Gossip.Members() {
 		isMember := m.Cluster == ev.Cluster && m.Open
 		if isMember && pr.isOtherLive(m) && !hasInstance(surveyed, m.Instance) {

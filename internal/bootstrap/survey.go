@@ -181,9 +181,10 @@ func membersOf(cluster wire.UUID, before, now []gossip.Member) []gossip.Member {
 // probeMembers probes the servers of members.
 func (pr *Prober) probeMembers(members []gossip.Member) (all []rules.Probed) {
 	answers := pr.Ask(pr.ctx, whoIsThere(), TargetsOf(members...)...)
+	presumedGone := pr.presumedGone()
 	for i, m := range members {
 		server := rules.Server{
-			ID: m.Server, Name: m.Name, SaidGoodbye: pr.goodbyes.Has(m.Server),
+			ID: m.Server, Name: m.Name, SaidGoodbye: pr.goodbyes.Has(m.Server) || slices.Contains(presumedGone, m.Server),
 			Alive: gossip.IsLive(m), MayVote: m.MayVote, Standby: m.Standby, Durable: m.Durable,
 		}
 		switch liveness, mapped := server.Judge(answers[i]); {

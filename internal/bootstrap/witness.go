@@ -3,6 +3,7 @@ package bootstrap
 import (
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
@@ -13,11 +14,14 @@ import (
 // This file has the state of the witness. Package witness has the rules, and these files act:
 //
 //	witness_calls.go    calls the store, and remembers the results
+//	witness_overlap.go  limits the calls that run at once
 //	witness_write.go    makes each change of the record
 //	witness_watch.go    a process without a leader finds its cluster, or takes over
 //	witness_inquiry.go  it asks the other processes first
+//	witness_platform.go it asks the platform which of them have ended
 //	witness_follow.go   a process with a leader gets the lease, and proves its witness
 //	witness_lead.go     the leader beats
+//	witness_beats.go    it remembers its beats, and what the members say of themselves
 //	witness_adding.go   the leader adds and releases the witness
 //	witness_end.go      a process that leaves shortens the wait of the next cluster
 
@@ -31,9 +35,11 @@ type Witness struct {
 	durability *Durability
 	contact    *Contact
 	prober     *Prober
+	rollCalls  *RollCalls
 	grants     *grantsReport
 	driver     *Driver
 	client     *witnessio.Client // nil without a witness
+	platform   *platform         // nil without a platform
 	began      time.Time         // the start of this process
 
 	// Lease belongs to the cluster of the last beat or report.
@@ -41,13 +47,18 @@ type Witness struct {
 
 	// turn is held while a goroutine waits for calls of the witness. Unlike a mutex, a channel lets
 	// virtual time advance.
-	turn  chan struct{}
-	beats beats
+	turn         chan struct{}
+	beats        beats
+	descriptions descriptions
+	cleanEnd     atomic.Pointer[cleanEnd] // nil until this process has committed one
 
 	mu     sync.Mutex // guards the fields below
 	calls  callState
 	claim  witness.Claim
 	report witness.Report
+	place  witness.Place
+	words  witness.Words
+	unused unusedLog
 }
 
 func newClient(cfg Config) *witnessio.Client {
@@ -60,10 +71,14 @@ func newClient(cfg Config) *witnessio.Client {
 func (w *Witness) isConfigured() bool { return w.client != nil }
 
 func (w *Witness) settings() witness.Settings {
+	server := witness.Server{Name: w.cfg.Name, Addr: w.cfg.Addr, ID: w.identity.ServerID(), Proof: w.cfg.Proof}
+	w.mu.Lock()
+	server.Place = w.place
+	w.mu.Unlock()
 	return witness.Settings{
-		Server:  witness.Server{Name: w.cfg.Name, Addr: w.cfg.Addr, ID: w.identity.ServerID(), Proof: w.cfg.Proof},
-		Timeout: w.cfg.WitnessTimeout, SessionTTL: w.cfg.SessionTTL,
+		Server: server, Timeout: w.cfg.WitnessTimeout, SessionTTL: w.cfg.SessionTTL,
 		MayVote: w.cfg.MayVote, Alone: w.cfg.Alone, HasDataDir: w.cfg.Dir != "",
+		HasPlatform: w.platform != nil, ChoosesTimeout: w.cfg.ChoosesTimeout,
 	}
 }
 
@@ -72,6 +87,8 @@ func (w *Witness) settings() witness.Settings {
 func (w *Witness) Gather() (f witness.Facts, failure error) {
 	f, failure = w.gatherOwn()
 	f.ReformConfirmed = w.identity.isReformConfirmed()
+	f.GivenUp = w.identity.givenUp.Latest(witness.MaxServers)
+	f.RollPassed = f.NeedsRollCall() && w.rollCalls.Latest().Passed()
 	f.HasGranted, f.ExpectsLogs = w.grants.status().Grants, w.durability.ExpectsLogs()
 
 	roles, _ := w.raft.Roles()
@@ -87,17 +104,19 @@ func (w *Witness) Gather() (f witness.Facts, failure error) {
 // It does not need gossip, which asks for these facts before it starts.
 func (w *Witness) gatherOwn() (f witness.Facts, failure error) {
 	f.Now, f.Settings = time.Now(), w.settings()
-	f.Seen, f.Claim, f.Report, failure = w.state()
+	failure = w.addState(&f)
 	id := w.identity.IDs()
 	f.Failing, f.Cluster, f.Open, f.Leads = failure != nil, id.Cluster, id.Open, w.host.Term() != nil
 	f.Witnessed = w.raft.Witnessed() || f.HasReport() && f.Report.Witnessed
 	return f, failure
 }
 
-func (w *Witness) state() (witness.Seen, witness.Claim, witness.Report, error) {
+// addState adds the fields that mu guards to f.
+func (w *Witness) addState(f *witness.Facts) (failure error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.calls.seen, w.claim, w.report, w.calls.failure()
+	f.Seen, f.MayWrite, f.Claim, f.Report, f.Words = w.calls.seen, w.calls.mayWrite, w.claim, w.report, w.words
+	return w.calls.failure()
 }
 
 func (w *Witness) facts() witness.Facts {
@@ -120,6 +139,17 @@ func (w *Witness) Failure() error {
 
 // decides reports whether only the witness lets this process found a cluster.
 func (w *Witness) decides() bool { return w.isConfigured() && w.facts().Decides() }
+
+// heedsRollCall reports whether a passed roll call lets this process found a cluster.
+func (w *Witness) heedsRollCall() bool { return !w.decides() || w.facts().NeedsRollCall() }
+
+// LongestTakeover returns the longest time that a takeover of a record needs, among those that this
+// process has read.
+func (w *Witness) LongestTakeover() time.Duration {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.calls.longestTakeover
+}
 
 // Status returns what this process knows of its witness. It does not block.
 func (w *Witness) Status() witness.Status {
@@ -167,5 +197,8 @@ func (w *Witness) repeat(round func() error, due func(witness.Facts, witness.Att
 // attempt calls round, and describes that call.
 func attempt(f witness.Facts, round func() error) witness.Attempt {
 	err := round()
-	return witness.Attempt{Cluster: f.Cluster, Began: f.Now, Ended: time.Now(), Failed: err != nil, Jitter: rand.Float64()}
+	return witness.Attempt{
+		Cluster: f.Cluster, Place: f.Settings.Server.Place, RollPassed: f.RollPassed,
+		Began: f.Now, Ended: time.Now(), Failed: err != nil, Jitter: rand.Float64(),
+	}
 }

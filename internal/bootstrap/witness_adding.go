@@ -1,6 +1,7 @@
 package bootstrap
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -33,6 +34,33 @@ func (w *Witness) addIfReady(ctx context.Context, term *leader.Term, clashLog *b
 	}
 	err = w.add(ctx, term, seen)
 	return err == nil, err
+}
+
+// warnOfUnusedAfter is much longer than a cluster needs to add a witness that all its members have.
+const warnOfUnusedAfter = 2 * base.TaskTimeout
+
+// unusedLog limits the warnings of warnIfUnused.
+type unusedLog struct {
+	since   time.Time // zero while the witness is in use
+	repeats base.Repeats
+}
+
+// warnIfUnused warns if the cluster of this process has been running without the witness.
+func (w *Witness) warnIfUnused() {
+	f := w.facts()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !f.RunsWithout() {
+		w.unused.since = time.Time{}
+		return
+	}
+	w.unused.since = cmp.Or(w.unused.since, f.Now)
+	if f.Now.Sub(w.unused.since) < warnOfUnusedAfter {
+		return
+	}
+	if due := w.unused.repeats.Due(f.Now); due {
+		w.cfg.Logger.Warn("this cluster runs without its witness, so a lost majority may need an operator; give each process the Witness, or NoVote")
+	}
 }
 
 // add commits the witness in a cluster that has begun without it. It replaces only seen.
@@ -91,7 +119,7 @@ func (w *Witness) prepareFirstGrant(ctx context.Context, term *leader.Term, p ru
 // coverFences raises the fences of a new cluster above those of all earlier clusters, restores
 // their jobs, and beats.
 func (w *Witness) coverFences(ctx context.Context, term *leader.Term) error {
-	if aboutToGrant, _ := w.beats.of(term.Leadership()); !aboutToGrant {
+	if !w.beats.isAboutToGrant(term.Leadership()) {
 		if err := term.RaiseFences(ctx, w.lastSeen().Ceiling); err != nil {
 			return err
 		}

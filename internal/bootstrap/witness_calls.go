@@ -31,6 +31,10 @@ type callState struct {
 	loadTook, swapTook time.Duration
 	late               chan struct{} // closed by the next result, or nil if no read waits for that
 	ownStamp           uint32        // of the last beat that this process has tried to write
+	running            []*call       // the oldest first; see runningCalls
+	expired            int           // the calls that have outlived their context since the last success
+	mayWrite           bool          // see witness.Facts
+	longestTakeover    time.Duration // see Witness.LongestTakeover
 
 	loadErr error // of the last call, if that was a Load
 	swapErr error // of the last Swap, until some swap is known to work
@@ -56,6 +60,9 @@ type call struct {
 	before  witness.Membership
 	limits  witness.Limits
 
+	ctx    context.Context // of the store; it also ends when the result has been recorded
+	cancel context.CancelFunc
+
 	// acknowledged is called if the store acknowledges the swap, also if nobody waits any more.
 	acknowledged func()
 	ended        chan error // gets the result; it has room for that
@@ -74,7 +81,7 @@ func (w *Witness) inTurn(ctx context.Context, calls func() error) error {
 
 // newCall returns a call that begins now, and a channel that the next result closes.
 func (w *Witness) newCall(isSwap bool) (_ *call, nextResult <-chan struct{}) {
-	f, _ := w.gatherOwn()
+	f := w.facts()
 	hasLease := w.Lease.Left(f.Cluster) > 0
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -85,18 +92,22 @@ func (w *Witness) newCall(isSwap bool) (_ *call, nextResult <-chan struct{}) {
 	if isSwap {
 		took = max(took, w.calls.swapTook)
 	}
-	return &call{
+	c := &call{
 		isSwap: isSwap, began: time.Now(), results: w.calls.results, before: f.Membership, ended: make(chan error, 1),
 		limits: witness.CallLimits(w.cfg.WitnessTimeout, took, hasLease),
-	}, w.calls.late
+	}
+	if !f.MayOverlap() {
+		c.limits = c.limits.Single(w.calls.expired)
+	}
+	c.ctx, c.cancel = context.WithTimeout(w.ctx, c.limits.Lifetime)
+	w.calls.running = append(w.calls.running, c)
+	return c, w.calls.late
 }
 
 // read loads the record. If that shows that another cluster has replaced the one of this process,
 // read gives that one up.
 func (w *Witness) read(ctx context.Context) error {
-	c, nextResult := w.newCall(false)
-	w.client.Load(w.ctx, c.limits.Lifetime, w.ending(c))
-	if err := w.await(ctx, c, nextResult); err != nil {
+	if err := w.load(ctx); err != nil {
 		return err
 	}
 	f := w.facts()
@@ -108,6 +119,17 @@ func (w *Witness) read(ctx context.Context) error {
 		return nil
 	}
 	return w.driver.requestGiveUp(ctx, protocol.ClusterEnded{Cluster: f.Seen.Before.Cluster, Reason: giveup.ReplacedInWitness})
+}
+
+// load returns nil when a call has shown the record. That may be an earlier one that ends late.
+func (w *Witness) load(ctx context.Context) error {
+	results := w.results()
+	if err := w.makeRoom(ctx); err != nil || w.results() != results {
+		return err
+	}
+	c, nextResult := w.newCall(false)
+	w.client.Load(c.ctx, c.limits.Lifetime, w.ending(c))
+	return w.await(ctx, c, nextResult)
 }
 
 // gossipShows reports whether gossip knows a process of cluster, which is not that of this process.
@@ -134,15 +156,14 @@ func (w *Witness) distrustSeen() {
 	w.calls.upToDate = false
 }
 
-// await waits for the end of c. A read is also content with the result of an earlier call, which
-// closes nextResult.
-func (w *Witness) await(ctx context.Context, c *call, nextResult <-chan struct{}) error {
+// await waits for the end of c, or until enough is closed.
+func (w *Witness) await(ctx context.Context, c *call, enough <-chan struct{}) error {
 	timer := time.NewTimer(c.limits.Wait)
 	defer timer.Stop()
 	select {
 	case err := <-c.ended:
 		return err
-	case <-nextResult:
+	case <-enough:
 		return nil
 	case <-ctx.Done():
 		w.distrustSeen()
@@ -160,45 +181,70 @@ func (w *Witness) await(ctx context.Context, c *call, nextResult <-chan struct{}
 func (w *Witness) ending(c *call) func(witnessio.Reply) {
 	return func(reply witnessio.Reply) {
 		// Host.Go does nothing once the node stops, and the caller's context has ended then.
-		w.host.Go(func() { c.ended <- w.end(c, reply) }) // ends at once
+		w.host.Go(func() { // ends at once
+			err := w.end(c, reply)
+			c.cancel()
+			c.ended <- err
+		})
 	}
 }
 
 // end records the reply of c.
 func (w *Witness) end(c *call, reply witnessio.Reply) error {
+	isRefused := c.isSwap && reply.Version == ""
 	switch {
-	case w.ctx.Err() != nil: // this process has interrupted the call
-		return w.ctx.Err()
+	case w.ctx.Err() != nil, errors.Is(c.ctx.Err(), context.Canceled): // this process has interrupted it
+		return context.Canceled
 	case reply.Err != nil:
 		return w.fail(c, reply.Err, true)
-	case c.isSwap && reply.Version == "":
-		w.distrustSeen()
-		return errRecordChanged
-	case c.acknowledged != nil:
+	case c.acknowledged != nil && !isRefused:
 		c.acknowledged()
 	}
 	hadFailed, lackedProof := w.Failure() != nil, w.LacksProof()
-	if endsWarning := w.storeSuccess(c, reply); endsWarning {
+	if isRefused {
+		w.storeRefusal()
+	} else {
+		w.storeSuccess(c, reply)
+	}
+	if hasEnded := w.endWarning(); hasEnded {
 		w.cfg.Logger.Info("the witness works again")
 	}
 	if hadFailed && w.Failure() == nil || lackedProof != w.LacksProof() {
 		w.host.Announce()
 		w.host.Notify()
 	}
+	if isRefused {
+		return errRecordChanged
+	}
+	if reply.Version != "" {
+		w.beginLocating()
+	}
 	return nil
 }
 
-// storeSuccess stores the record that c has shown. It reports whether that ends a failure that the
-// log has warned of.
-func (w *Witness) storeSuccess(c *call, reply witnessio.Reply) (endsWarning bool) {
+// storeRefusal stores that a swap has found another version. The first such answer shows that this
+// process may write.
+func (w *Witness) storeRefusal() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	s := &w.calls
+	if !s.mayWrite {
+		s.mayWrite, s.swapErr = true, nil
+	}
+	s.upToDate = false
+}
+
+// storeSuccess stores the record that c has shown.
+func (w *Witness) storeSuccess(c *call, reply witnessio.Reply) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	s, now := &w.calls, time.Now()
 	if c.isSwap {
-		s.swapTook = now.Sub(c.began)
+		s.swapTook, s.mayWrite = now.Sub(c.began), true
 	} else {
 		s.loadTook = now.Sub(c.began)
 	}
+	s.expired, s.longestTakeover = 0, max(s.longestTakeover, reply.Record.Timeout+reply.Record.SessionTTL)
 	// The beat of another process shows that swaps work. An own one may lack its acknowledgement.
 	isOthersBeat := !reply.Record.SameBeat(s.seen.Record) && reply.Record.Stamp != s.ownStamp
 	if c.isSwap || isOthersBeat {
@@ -212,11 +258,24 @@ func (w *Witness) storeSuccess(c *call, reply witnessio.Reply) (endsWarning bool
 			s.late = nil
 		}
 	}
+}
+
+// endWarning reports, once, that a failure is over of which the log has warned.
+func (w *Witness) endWarning() (hasEnded bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	s := &w.calls
 	if s.failure() != nil {
 		return false
 	}
-	endsWarning, s.warned, s.cause = s.warned, false, nil
-	return endsWarning
+	hasEnded, s.warned, s.cause = s.warned, false, nil
+	return hasEnded
+}
+
+// foreignText returns the text of err, which comes from the user's code, for messages and pages.
+func foreignText(err error) string {
+	text := err.Error()
+	return wire.Printable(strings.ToValidUTF8(text[:min(len(text), 2*wire.MaxReason)], "?"))
 }
 
 // fail records the error of c, and returns it. hasEnded is false if only the wait for c is over.
@@ -225,8 +284,7 @@ func (w *Witness) fail(c *call, err error, hasEnded bool) error {
 		w.host.Fail(fmt.Errorf("Config.Witness: %w", err))
 		return err
 	}
-	text := err.Error() // it comes from the user's code, and goes into messages and pages
-	err = errors.New("the witness does not work: " + wire.Printable(strings.ToValidUTF8(text[:min(len(text), 2*wire.MaxReason)], "?")))
+	err = errors.New("the witness does not work: " + foreignText(err))
 	hadWorked := w.Failure() == nil
 	warningDue := w.storeFailure(c, err, hasEnded)
 	if hadWorked && w.Failure() != nil {

@@ -95,6 +95,7 @@ func TestALateErrorOfTheWitnessDoesNotUndoANewerSuccess(t *testing.T) {
 		if err := w.ReadRecord(); err == nil {
 			t.Error("a read that hangs has succeeded")
 		}
+		time.Sleep(time.Minute) // its context ends, so the next call may begin
 		if err := w.ReadRecord(); err != nil {
 			t.Error(err)
 		}

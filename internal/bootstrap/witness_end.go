@@ -4,18 +4,21 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
 	"github.com/godistlock/distlock/internal/jobs"
 	"github.com/godistlock/distlock/internal/leader"
-	"github.com/godistlock/distlock/internal/membership"
 	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 )
 
 // This file has what the last processes of a cluster write, so that the next cluster waits less.
+
+// lastAttempts allows all servers to write at once, because each round has one winner.
+const lastAttempts = witness.MaxServers
 
 // EndCleanly asks the leader to end the cluster, because no process stays that may vote. It blocks
 // for at most base.CallTimeout. Without a clean end, the next start is a takeover.
@@ -42,12 +45,21 @@ func (w *Witness) EndCleanly(ctx context.Context) {
 	}
 }
 
-// endingCluster is clusterOf without the records of jobs. They are locks, but no process relies on
-// them to be alone, because a job runs only under its own key.
+// endingCluster is clusterOf with HoldsLocks. A grant that has outlived its session is detached,
+// and ends with its cluster.
 func endingCluster(view *raftfsm.View) witness.Cluster {
 	c := clusterOf(view)
-	c.Holders = jobs.Counters(view).Holders
+	view.EachHolder("", true, func(g raftfsm.GrantInfo) bool {
+		c.HoldsLocks = g.Session != 0
+		return !c.HoldsLocks
+	})
 	return c
+}
+
+// cleanEnd is an end that this process has committed, and that may go into the record.
+type cleanEnd struct {
+	cluster witness.Cluster
+	jobs    []byte
 }
 
 // AnswerEnd answers wire.CallEnd. It ends the cluster if this process leaves too and no process
@@ -62,21 +74,28 @@ func (w *Witness) AnswerEnd(ctx context.Context, term *leader.Term) error {
 	switch c := endingCluster(term.View()); {
 	case c.MayRecordStop():
 		return w.inTurn(ctx, func() error { return w.beat(ctx, term) })
-	case !c.MayEndCleanly() || c.MayHoldLocks():
+	case !c.MayEndCleanly() || c.HoldsLocks:
 		return nil
 	}
 	if _, err := term.Propose(ctx, raftfsm.Retire{Term: term.Number}); err != nil {
 		return err
 	}
-	c := endingCluster(term.View())
 	saved, lost := jobs.Save(term.View(), w.cfg.Hooks.Now())
 	lost.Log(w.cfg.Logger, "the record of the witness is full")
-	err := w.inTurn(ctx, func() error {
-		return w.update(ctx, beatAttempts, func(was witness.Seen) (write, error) {
-			r := c.EndRecord(was.Record, w.settings())
-			r.Jobs, r.UnsavedJobs = saved, false
-			return writeOf(witness.Ending, c, r), nil
-		})
+	w.cleanEnd.Store(&cleanEnd{cluster: endingCluster(term.View()), jobs: saved})
+	return w.inTurn(ctx, func() error { return w.recordEnd(ctx) })
+}
+
+// recordEnd writes the clean end, if there is one that the record can take.
+func (w *Witness) recordEnd(ctx context.Context) error {
+	end := w.cleanEnd.Load()
+	if end == nil || w.lastSeen().HasEnded() {
+		return nil
+	}
+	err := w.update(ctx, lastAttempts, func(was witness.Seen) (write, error) {
+		r := end.cluster.EndRecord(was.Record, w.settings())
+		r.Jobs, r.UnsavedJobs = end.jobs, false
+		return writeOf(witness.Ending, end.cluster, r), nil
 	})
 	if err != nil && !errors.Is(err, errOtherCluster) {
 		return fmt.Errorf("the end of the cluster is not recorded: %w", err)
@@ -84,30 +103,65 @@ func (w *Witness) AnswerEnd(ctx context.Context, term *leader.Term) error {
 	return nil
 }
 
-// MarkAsLeft tells the record that this server will never lead again. A server does that if it
-// leaves without a removal, so that a takeover need not wait for its lease.
-func (w *Witness) MarkAsLeft(ctx context.Context) {
-	f, _ := w.gatherOwn()
-	if !w.isConfigured() || !w.raft.Witnessed() || f.Settings.HasDataDir {
+// WriteLast is the last write of a process that leaves without a removal, so that a takeover need
+// not wait for its lease. It records the clean end, or else its marks. It waits for a slow witness
+// until ctx ends, and at least for the time least. An error of the store ends it at once.
+func (w *Witness) WriteLast(ctx context.Context, least time.Duration) {
+	if !w.isConfigured() || w.cfg.Dir != "" {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, membership.GoodbyeTimeout)
+	if mayBeNamed := w.raft.Witnessed() || len(w.facts().KnownGone()) > 0; !mayBeNamed {
+		return
+	}
+	brief, cancel := context.WithTimeout(context.WithoutCancel(ctx), least)
 	defer cancel()
-	err := w.inTurn(ctx, func() error {
-		if w.lastSeen().HasEnded() {
-			return nil
-		}
-		if term := w.host.Term(); term != nil && term.IsReady() {
-			_ = w.beat(ctx, term) // it drops the servers that were just removed; the mark helps without that
-		}
-		w.Lease.Close()
-		w.distrustSeen()
-		// All servers may do this at once, and each round has one winner.
-		return w.update(ctx, witness.MaxServers, func(was witness.Seen) (write, error) {
-			return write{Change: was.MarkAsLeft(f.Settings.Server.ID)}, nil
-		})
-	})
+	err := w.writeLastBy(ctx)
+	if err != nil && ctx.Err() != nil {
+		err = w.writeLastBy(brief)
+	}
 	if err != nil {
 		w.cfg.Logger.Debug("the witness does not know that this server has left, so a takeover waits for its lease", "error", err)
 	}
+}
+
+func (w *Witness) writeLastBy(ctx context.Context) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	return w.inTurn(ctx, func() error {
+		w.beatLast(ctx)
+		w.Lease.Close()
+		for {
+			err := w.recordEnd(ctx)
+			if err == nil {
+				err = w.markAsLeft(ctx)
+			}
+			isSlow := err != nil && len(w.runningCalls()) > 0
+			if !isSlow || !sleep(ctx, base.PollInterval, nil) {
+				return err
+			}
+		}
+	})
+}
+
+// beatLast drops the servers from the record that this leader has just removed. It waits only
+// briefly, because the other voters may have gone.
+func (w *Witness) beatLast(ctx context.Context) {
+	if term := w.host.Term(); term != nil && term.IsReady() && w.cleanEnd.Load() == nil {
+		ctx, cancel := context.WithTimeout(ctx, base.ProbeTimeout)
+		defer cancel()
+		_ = w.beat(ctx, term) // the mark helps without it
+	}
+}
+
+// markAsLeft marks this server, and those whose end this process knows. The lease must be closed.
+func (w *Witness) markAsLeft(ctx context.Context) error {
+	if end := w.cleanEnd.Load(); end != nil && w.lastSeen().HasEnded() {
+		return nil
+	}
+	w.distrustSeen() // the last read may not name this server yet
+	return w.update(ctx, lastAttempts, func(was witness.Seen) (write, error) {
+		f := w.facts()
+		return write{Change: was.MarkAsLeft(append(f.KnownGone(), f.Settings.Server.ID)...)}, nil
+	})
 }

@@ -1,6 +1,7 @@
 package bootstrap_test
 
 import (
+	"context"
 	"testing"
 	"time"
 
@@ -67,12 +68,28 @@ func TestOnlyAServerInMemoryMarksItselfAsLeft(t *testing.T) {
 			s := newRecordStore()
 			n, term := s.startAlone(t, dir)
 			awaitTermGrants(t, n, term)
-			n.Witness.MarkAsLeft(t.Context())
+			n.Witness.WriteLast(t.Context(), 0)
 			if left := s.get(t).Servers[0].Left; left != (dir == "") {
 				t.Errorf("with the DataDir %q, Left is %v", dir, left)
 			}
 		})
 	}
+}
+
+// A voter without a leader has used up its time before it comes to the mark.
+func TestTheLastWriteOutlivesItsContext(t *testing.T) {
+	t.Parallel()
+	nodetest.Virtual(t, func(t *testing.T) {
+		s := newRecordStore()
+		n, term := s.startAlone(t, "")
+		awaitTermGrants(t, n, term)
+		ended, cancel := context.WithCancel(t.Context())
+		cancel()
+		n.Witness.WriteLast(ended, time.Second)
+		if !s.get(t).Servers[0].Left {
+			t.Error("the server has no mark")
+		}
+	})
 }
 
 // The record names no client, so there is nothing to mark.
@@ -100,12 +117,12 @@ func TestAfterACleanEndTheLeaderLeavesWithoutWaitingForTheWitness(t *testing.T) 
 	})
 }
 
-// checkLeavesDespiteAHang makes s hang, and fails the test if that delays MarkAsLeft.
+// checkLeavesDespiteAHang makes s hang, and fails the test if that delays WriteLast.
 func checkLeavesDespiteAHang(t *testing.T, s *recordStore, n *nodetest.Node) {
 	t.Helper()
 	s.Hang()
 	began := time.Now()
-	n.Witness.MarkAsLeft(t.Context())
+	n.Witness.WriteLast(t.Context(), 0)
 	if took := time.Since(began); took > 0 {
 		t.Errorf("the process has waited %v for the witness", took)
 	}

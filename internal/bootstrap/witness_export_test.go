@@ -14,7 +14,7 @@ func (w *Witness) IdleWith(store witnessio.Store) *Witness {
 	e.cfg.Witness, e.cfg.WitnessTimeout, e.cfg.Clock = store, witness.MinTimeout, base.MonotonicClock()
 	return &Witness{
 		env: e, identity: w.identity, raft: w.raft, ended: w.ended, goodbyes: w.goodbyes, durability: w.durability,
-		contact: w.contact, prober: w.prober, grants: w.grants, driver: w.driver,
+		contact: w.contact, prober: w.prober, rollCalls: w.rollCalls, grants: w.grants, driver: w.driver,
 		client: newClient(e.cfg), Lease: &witnessio.Lease{Clock: e.cfg.Clock}, began: w.began, turn: make(chan struct{}, 1),
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
@@ -31,12 +30,24 @@ func (w *Witness) Follow() {
 
 func (w *Witness) followOnce() error {
 	report, err := w.askLeader(false)
-	for misses := 0; err == nil && w.LacksProof(); misses++ {
+	if err != nil {
+		return err
+	}
+	w.warnIfUnused()
+	if err := w.proveRecord(report); err != nil {
+		return err
+	}
+	return w.proveWriting()
+}
+
+// proveRecord reads the record until that shows a beat of the leader that has sent report.
+func (w *Witness) proveRecord(report witness.Report) (err error) {
+	for misses := 0; err == nil && w.facts().LacksBeat(); misses++ {
 		if err := w.inTurn(w.ctx, func() error { return w.read(w.ctx) }); err != nil {
 			return err
 		}
 		switch {
-		case !w.LacksProof() || w.identity.ClusterID() != report.Lease.Cluster:
+		case !w.facts().LacksBeat() || w.identity.ClusterID() != report.Lease.Cluster:
 			return nil
 		case misses == witness.ProofAttempts:
 			w.host.Fail(fmt.Errorf("%w Config.Witness: %s", base.ErrInvalid, advice.OtherWitness(w.lastSeen(), report.Lease.Cluster)))
@@ -50,7 +61,25 @@ func (w *Witness) followOnce() error {
 	return err
 }
 
-// LacksProof reports whether this process has still to see a beat of its cluster.
+// proveWriting swaps a version that a beat has replaced. A store refuses that only after it has
+// checked the right to write. Nothing changes, so no beat fails even if a whole fleet starts.
+func (w *Witness) proveWriting() error {
+	f := w.facts()
+	if f.LacksBeat() || !f.LacksWrite() {
+		return nil
+	}
+	outdated := f.Seen
+	outdated.Version = f.Seen.Outdated
+	err := w.inTurn(w.ctx, func() error {
+		return w.replace(w.ctx, outdated, writeOf(witness.Trying, witness.Cluster{ID: f.Cluster}, outdated.Record))
+	})
+	if errors.Is(err, errRecordChanged) {
+		return nil
+	}
+	return err
+}
+
+// LacksProof reports whether this process has still to show that it can use its cluster's record.
 func (w *Witness) LacksProof() bool {
 	if !w.isConfigured() {
 		return false
@@ -110,19 +139,18 @@ func (w *Witness) callForReport(beat bool) (witness.Report, error) {
 	}
 	ctx, cancel := context.WithTimeout(w.ctx, limit)
 	defer cancel()
-	request := wire.NewWriter()
-	request.Bool(beat)
+	request := encodeLeaseRequest(beat, w.settings().Server)
 	var body []byte
 	var err error
 	switch conn := w.peers.LeaderConn(); {
 	case conn == nil && w.membership.Leaving():
-		body, err = w.host.AskLeader(ctx, wire.CallLease, request.Bytes())
+		body, err = w.host.AskLeader(ctx, wire.CallLease, request)
 	case conn == nil:
 		err = errNoLink
 	case conn.PeerRevision() < wire.LeaseRevision:
 		return w.guessReport(ctx)
 	default:
-		body, err = conn.Call(ctx, wire.CallLease, request.Bytes())
+		body, err = conn.Call(ctx, wire.CallLease, request)
 	}
 	if err != nil {
 		return witness.Report{}, err
@@ -142,12 +170,18 @@ func (w *Witness) guessReport(ctx context.Context) (witness.Report, error) {
 	return witness.Report{Lease: witness.Lease{Cluster: own}, Witnessed: w.lastSeen().Cluster == own, OldLeader: true}, nil
 }
 
-// AnswerLease answers wire.CallLease.
-func (w *Witness) AnswerLease(ctx context.Context, term *leader.Term, body []byte) ([]byte, error) {
-	r := wire.NewReader(body)
-	wantsBeat := r.Bool()
-	if err := r.End(); err != nil {
+// AnswerLease answers wire.CallLease of the server from.
+func (w *Witness) AnswerLease(ctx context.Context, term *leader.Term, from wire.UUID, body []byte) ([]byte, error) {
+	wantsBeat, caller, err := decodeLeaseRequest(body)
+	if err != nil {
 		return nil, err
+	}
+	caller.ID = from
+	if w.isConfigured() {
+		w.descriptions.add(caller)
+	}
+	if w.lastSeen().Lacks(caller) {
+		base.Wake(w.beats.requested)
 	}
 	c := clusterOf(term.View())
 	report := witness.Report{Witnessed: c.Witnessed}
@@ -158,49 +192,4 @@ func (w *Witness) AnswerLease(ctx context.Context, term *leader.Term, body []byt
 	report.Lease, report.Error = w.Lease.Rest(c.ID), textOf(failure)
 	report.Timeout, report.Takeovers, report.LastSuccess = f.Timeout(), f.Seen.Takeovers, f.Seen.At
 	return encodeReport(report, f.Now), nil
-}
-
-const reportFields = 10
-
-// maxReportedAge bounds the age of the last success. A leader without one sends this.
-const maxReportedAge = 365 * 24 * time.Hour
-
-// encodeReport sends times as durations, so the clocks need not agree.
-func encodeReport(report witness.Report, now time.Time) []byte {
-	w := wire.NewWriter()
-	millis := func(d time.Duration) { w.Int(max(0, d.Milliseconds())) } // rounded down
-	w.Array(reportFields)
-	w.UUID(report.Lease.Cluster)
-	millis(report.Lease.Length)
-	w.Uint(report.Lease.Ceiling)
-	millis(report.Lease.SessionTTL)
-	w.Bool(report.Witnessed)
-	w.Bool(report.Beaten)
-	millis(report.Timeout)
-	w.Uint(report.Takeovers)
-	w.String(strings.ToValidUTF8(report.Error[:min(len(report.Error), wire.MaxReason)], ""))
-	millis(min(now.Sub(report.LastSuccess), maxReportedAge))
-	return w.Bytes()
-}
-
-func decodeReport(body []byte, now time.Time) (witness.Report, error) {
-	r := wire.NewReader(body)
-	millis := func(most time.Duration) time.Duration {
-		ms := r.Int()
-		if ms < 0 || ms > most.Milliseconds() {
-			r.Fail("a duration of %d ms, at most %s is allowed", ms, most)
-			return 0
-		}
-		return time.Duration(ms) * time.Millisecond
-	}
-	f := r.Fields("report", reportFields)
-	report := witness.Report{
-		Lease:     witness.Lease{Cluster: r.UUID(), Length: millis(witness.MaxTimeout), Ceiling: r.Uint(), SessionTTL: millis(wire.MaxHeldFor)},
-		Witnessed: r.Bool(), Beaten: r.Bool(), Timeout: millis(witness.MaxTimeout), Takeovers: r.Uint(), Error: r.Text(wire.MaxReason),
-	}
-	if age := millis(maxReportedAge); age < maxReportedAge {
-		report.LastSuccess = now.Add(-age)
-	}
-	f.End()
-	return report, r.End()
 }

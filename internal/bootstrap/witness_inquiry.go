@@ -58,22 +58,28 @@ func (w *Witness) ownStatement(ctx context.Context) (rules.Statement, error) {
 // AnswerInquiry answers wire.CallInquire. A process without a witness does so too.
 func (w *Witness) AnswerInquiry(ctx context.Context) ([]byte, error) {
 	// The candidate waits for this process to give up its cluster.
-	if err := w.driver.onLoop(ctx, func() error { w.driver.hurryRecovery(); return nil }); err != nil {
+	if err := w.hurryRecovery(ctx); err != nil {
 		return nil, err
 	}
 	a, err := w.ownStatement(ctx)
 	return encodeStatement(a), err
 }
 
+func (w *Witness) hurryRecovery(ctx context.Context) error {
+	return w.driver.onLoop(ctx, func() error { w.driver.hurryRecovery(); return nil })
+}
+
+// statementFields counts the fields of release e7b3aaa7. IsLed follows them.
 const statementFields = 4
 
 func encodeStatement(a rules.Statement) []byte {
 	w := wire.NewWriter()
-	w.Array(statementFields)
+	w.Array(statementFields + 1)
 	w.UUID(a.Server)
 	w.UUID(a.Cluster)
 	a.Proof.Encode(w)
 	w.Bool(a.Runs)
+	w.Bool(a.IsLed)
 	return w.Bytes()
 }
 
@@ -81,6 +87,10 @@ func decodeStatement(body []byte) (rules.Statement, error) {
 	r := wire.NewReader(body)
 	f := r.Fields("answer", statementFields)
 	a := rules.Statement{Server: r.UUID(), Cluster: r.UUID(), Proof: wire.DecodeProof(r), Runs: r.Bool()}
+	a.IsLed = a.Runs
+	if f.More() {
+		a.IsLed = r.Bool()
+	}
 	f.End()
 	return a, r.End()
 }

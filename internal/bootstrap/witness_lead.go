@@ -1,10 +1,10 @@
 package bootstrap
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -13,6 +13,7 @@ import (
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/jobs"
 	"github.com/godistlock/distlock/internal/leader"
+	"github.com/godistlock/distlock/internal/membership/planner"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 )
@@ -26,66 +27,12 @@ const (
 	maxBeatWait = 2 * base.TaskTimeout
 )
 
-// beats numbers the beats of this process, so that a goroutine can wait for one that begins later.
-type beats struct {
-	// Each of these asks Lead for a beat, and has room for one element.
-	urgent    chan struct{} // at once
-	requested chan struct{} // after witness.RequestedBeatPause
-
-	mu           sync.Mutex // guards the fields below
-	begun, acked uint64
-	onAck        chan struct{}   // closed and replaced by each acknowledgement
-	aboutToGrant wire.Leadership // the term that ends the grace period
-	firstOf      wire.Leadership // the term of firstAt
-	firstAt      time.Time       // the first acknowledgement of a beat that this term has begun
-}
-
-// begin numbers a beat of term. It returns the function to call when that beat is acknowledged.
-func (b *beats) begin(term wire.Leadership) (acknowledged func()) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.begun++
-	number := b.begun
-	return func() {
-		b.mu.Lock()
-		defer b.mu.Unlock()
-		if b.firstOf != term {
-			b.firstOf, b.firstAt = term, time.Now()
-		}
-		b.acked = max(b.acked, number)
-		close(b.onAck)
-		b.onAck = make(chan struct{})
-	}
-}
-
-func (b *beats) state() (begun, acked uint64, onAck <-chan struct{}) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.begun, b.acked, b.onAck
-}
-
-// of returns witness.Leader.AboutToGrant and BeatsFor.
-func (b *beats) of(term wire.Leadership) (aboutToGrant bool, beatsFor time.Duration) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.firstOf == term {
-		beatsFor = time.Since(b.firstAt)
-	}
-	return b.aboutToGrant == term, beatsFor
-}
-
-func (b *beats) setAboutToGrant(term wire.Leadership) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.aboutToGrant = term
-}
-
 // clusterOf returns the facts in view that the rules need.
 func clusterOf(view *raftfsm.View) witness.Cluster {
 	n := view.Counters()
 	return witness.Cluster{
 		ID: view.Cluster(), Open: view.Open(), Ended: view.Dissolved(), Witnessed: view.Witnessed(), InGracePeriod: view.InGracePeriod(),
-		Durable: view.Durable(), LastFence: n.LastFence, Sessions: n.Sessions, Holders: n.Holders,
+		Durable: view.Durable(), LastFence: n.LastFence, Sessions: n.Sessions,
 	}
 }
 
@@ -111,9 +58,12 @@ func (w *Witness) Lead(term *leader.Term) {
 		began := time.Now()
 		err := w.inTurn(ctx, func() error { return w.leadOnce(ctx, term, &clashLog) })
 		term.CheckLease()
+		w.descriptions.dropOld()
+		w.warnIfUnused()
 		c, failure := clusterOf(term.View()), w.Failure()
 		next := witness.Round{
-			Cluster: c, Timeout: w.cfg.WitnessTimeout, Took: time.Since(began), Failed: err != nil, WitnessFails: failure != nil, LeaseLeft: w.Lease.Left(c.ID),
+			Cluster: c, Timeout: cmp.Or(w.beats.timeout(), w.cfg.WitnessTimeout), Took: time.Since(began),
+			Failed: err != nil, WitnessFails: failure != nil, LeaseLeft: w.Lease.Left(c.ID),
 		}.Next()
 		if next.Stalled && !warned && !term.HasEnded() {
 			warned = true
@@ -210,7 +160,7 @@ func (w *Witness) beat(ctx context.Context, term *leader.Term) error {
 				return write{}, err
 			}
 		}
-		acknowledged := w.beats.begin(term.Leadership())
+		number, began := w.beats.begin(), time.Now()
 		l, err := w.gatherLeader(term)
 		if err != nil {
 			return write{}, err
@@ -221,8 +171,10 @@ func (w *Witness) beat(ctx context.Context, term *leader.Term) error {
 			return write{}, err
 		}
 		_, l.SessionTTL = term.Replica.FSM.SessionTTL()
+		times := l.Times(was.Record)
+		l.SteadyFor = w.beats.choose(number, began, term.Leadership(), times)
 		next := writeOf(witness.Beating, c, c.NextBeat(was.Record, l))
-		next.acknowledged = acknowledged
+		next.times, next.acknowledged = times, func() { w.beats.acknowledge(number) }
 		return next, nil
 	})
 }
@@ -234,16 +186,17 @@ func confirmedCluster(ctx context.Context, term *leader.Term) (witness.Cluster, 
 	return clusterOf(term.View()), err
 }
 
-// gatherLeader takes the snapshot for a beat, without its SessionTTL.
+// gatherLeader takes the snapshot for a beat, without SessionTTL and SteadyFor.
 func (w *Witness) gatherLeader(term *leader.Term) (witness.Leader, error) {
 	l := witness.Leader{Settings: w.settings(), Clock: w.fenceClock.Now(), IsLast: w.membership.Leaving() && !w.membership.OthersStay()}
-	l.AboutToGrant, l.BeatsFor = w.beats.of(term.Leadership())
+	l.AboutToGrant = w.beats.isAboutToGrant(term.Leadership())
 	servers, err := w.membership.ServersToName(term)
 	if err != nil {
 		return l, err
 	}
 	members, view := w.peers.Gossip.Members(), term.View()
-	l.HasOldMember, l.HasJobs = w.hasOldMember(), jobs.HasState(term.View())
+	l.HasOldMember, l.HasJobs = slices.ContainsFunc(members, keepsLongerTimes), jobs.HasState(term.View())
+	roles, _ := w.raft.Roles()
 	for _, server := range servers {
 		if server == l.Settings.Server.ID {
 			continue
@@ -251,12 +204,18 @@ func (w *Witness) gatherLeader(term *leader.Term) (witness.Leader, error) {
 		m, _ := gossip.LatestInstance(server, members)
 		addr, _ := w.peers.AddrOf(server)
 		name := w.peers.NameOf(server) // an address may stand in for it
-		l.OtherServers = append(l.OtherServers, witness.Peer{
-			Server:      witness.Server{Name: name[:min(len(name), wire.MaxName)], Addr: addr, ID: server, Proof: view.Proof(server)},
-			SharesLease: m.SharesLease,
-		})
+		s := w.descriptions.of(server)
+		s.Name, s.Addr, s.ID, s.Proof = name[:min(len(name), wire.MaxName)], addr, server, cmp.Or(view.Proof(server), s.Proof)
+		l.OtherServers = append(l.OtherServers, witness.Peer{Server: s, Votes: roles[server] == planner.Voter, SharesLease: m.SharesLease})
 	}
 	return l, nil
+}
+
+// keepsLongerTimes reports whether m could lead with release e7b3aaa7 or an earlier one, which its
+// log format shows. See witness.Leader.HasOldMember.
+func keepsLongerTimes(m gossip.Member) bool {
+	couldLead := gossip.IsLive(m) && m.Witness && m.MayVote
+	return couldLead && m.Format < raftfsm.LimitsVersion
 }
 
 // hasOldMember reports whether a process uses the witness by the rules of release 4798e0a.

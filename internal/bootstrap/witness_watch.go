@@ -31,6 +31,12 @@ func (w *Witness) watchOnce(in introductions) error {
 	if err := w.read(w.ctx); err != nil {
 		return err
 	}
+	w.askPlatform()
+	if f := w.facts(); f.MayLead && len(f.PresumedGone()) > 0 { // a takeover waits for each survivor
+		if err := w.hurryRecovery(w.ctx); err != nil {
+			return err
+		}
+	}
 	err := w.update(w.ctx, beatAttempts, func(was witness.Seen) (write, error) { return write{Change: w.planTakeover(was, in)}, nil })
 	if err != nil && !errors.Is(err, errRecordChanged) {
 		return err
@@ -46,7 +52,7 @@ func (w *Witness) watchOnce(in introductions) error {
 	return nil
 }
 
-// planTakeover returns the takeover of was or the challenge of its leader, if one of them is due.
+// planTakeover returns the takeover of was, or else the marks or the challenge that are due.
 func (w *Witness) planTakeover(was witness.Seen, in introductions) witness.Change {
 	// The rules judge the version that the swap replaces, even if a late result changes Seen.
 	facts := func() witness.Facts {
@@ -58,6 +64,9 @@ func (w *Witness) planTakeover(was witness.Seen, in introductions) witness.Chang
 		answers := w.inquire(was.Record, in)
 		if facts().MayTakeOver(answers) {
 			return witness.Change{Transition: witness.TakingOver, Record: w.claimOver(was).Record(was.Record, w.settings())}
+		}
+		if marks := facts().Marks(answers); marks.Transition != witness.NoTransition {
+			return marks
 		}
 	}
 	if facts().MustChallenge() {
@@ -72,7 +81,7 @@ func (w *Witness) claimOver(was witness.Seen) witness.Claim {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !w.claim.Fits(was) {
-		w.claim = witness.NewClaim(wire.NewUUID(), was)
+		w.claim = witness.NewClaim(wire.NewUUID(), wire.NewUUID(), was)
 	}
 	return w.claim
 }
@@ -87,7 +96,7 @@ func (w *Witness) bootstrapClaim() error {
 	if !claim.Clean {
 		w.cfg.Logger.Warn("takeover: the cluster in the record of the witness has stopped, and this process bootstraps the next one")
 	}
-	return w.driver.foundAlone(claim.Cluster)
+	return w.driver.foundAlone(claim)
 }
 
 // bootstrappedClaim returns the Claim with which this process has founded cluster, if it has.

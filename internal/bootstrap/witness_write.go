@@ -1,6 +1,7 @@
 package bootstrap
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -19,7 +20,8 @@ var (
 // write is a change that a process wants to make. The zero value changes nothing.
 type write struct {
 	witness.Change
-	acknowledged func() // may be nil; see call
+	times        witness.Times // of the lease; zero for those of the Config
+	acknowledged func()        // may be nil; see call
 }
 
 // replace makes the change next if it is legal, and the witness still has was. It returns nil only
@@ -35,6 +37,9 @@ func (w *Witness) replace(ctx context.Context, was witness.Seen, next write) err
 		w.distrustSeen() // the next round must read, because only a read gives up a replaced cluster
 		return errOtherCluster
 	}
+	if err := w.makeRoom(ctx); err != nil {
+		return err
+	}
 	r, isNewBeat := next.Record, !next.Transition.KeepsBeat()
 	if isNewBeat {
 		r.Beat, r.Stamp = was.Beat+1, w.newStamp()
@@ -43,13 +48,13 @@ func (w *Witness) replace(ctx context.Context, was witness.Seen, next write) err
 	c, _ := w.newCall(true)
 	c.acknowledged = func() {
 		if isNewBeat && !r.Vacant() {
-			w.Lease.Extend(began, r.Lease(w.cfg.WitnessTimeout))
+			w.Lease.Extend(began, r.Lease(cmp.Or(next.times, w.settings().Times())))
 		}
 		if next.acknowledged != nil {
 			next.acknowledged()
 		}
 	}
-	w.client.Swap(w.ctx, c.limits.Lifetime, was.Version, r, w.ending(c))
+	w.client.Swap(c.ctx, c.limits.Lifetime, was.Version, r, w.ending(c))
 	return w.await(ctx, c, nil)
 }
 

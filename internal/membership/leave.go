@@ -6,13 +6,14 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership/planner"
 	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/hashicorp/raft"
 )
 
 const (
@@ -57,30 +58,31 @@ func (mg *Manager) MayGo() bool { return mg.mayGo.Load() }
 // replacement, if one is ready in time, and waits until the other voters are a majority. So voters
 // leave one at a time. A voter with a DataDir may stay in the configuration (planner.MayKeep).
 //
-// LeaveRaft returns an error if ctx ends before a voter without a DataDir may go.
-func (mg *Manager) LeaveRaft(ctx context.Context) error {
+// unanswered says that the process has asked in vain, so the configuration may still have it. That
+// is an error only for a voter without a DataDir.
+func (mg *Manager) LeaveRaft(ctx context.Context) (unanswered bool, _ error) {
 	self := mg.host.Facts()
 	server := self.Server
 	if self.Replica == nil || !mg.OthersStay() {
-		return nil // this process is a client, or no process can replace it
+		return false, nil // this process is a client, or no process can replace it
 	}
 	if !mg.cfg.Durable {
 		defer mg.becomeOverdueBefore(ctx).Stop()
 	}
 	if !mg.votes() {
 		if removed := mg.leaveAsStandby(ctx, server); removed || !mg.votes() {
-			return nil
+			return !removed, nil
 		}
 	}
 	err := mg.RequestLeave(ctx, server)
 	if err != nil && mg.cfg.Durable {
 		mg.cfg.Logger.Debug("the process leaves while it is a voter: no standby has replaced it in time", "error", err)
-		return nil
+		return true, nil
 	}
 	if err != nil {
-		return fmt.Errorf("voter %q was not replaced: %w", mg.cfg.Name, err)
+		return true, fmt.Errorf("voter %q was not replaced: %w", mg.cfg.Name, err)
 	}
-	return nil
+	return false, nil
 }
 
 // votes reports whether the local Raft configuration has this process as a voter.

@@ -66,7 +66,7 @@ func (n *Node) answer(ctx context.Context, from wire.Hello, kind uint8, body []b
 	case wire.CallStranger:
 		return nil, n.Ties.AnswerStranger(body)
 	case wire.CallLease:
-		return n.Witness.AnswerLease(ctx, term, body)
+		return n.Witness.AnswerLease(ctx, term, from.Server, body)
 	case wire.CallEnd:
 		return nil, n.Witness.AnswerEnd(ctx, term)
 	case wire.CallHolders:

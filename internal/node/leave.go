@@ -32,24 +32,29 @@ func (n *Node) LeaveBy(ctx context.Context, goodbyeBy time.Time) error {
 	n.Contact.SetLeaderLost(time.Now()) // the session has ended, so only Raft knows the leader now
 	close(n.leaveBegun)
 	n.Announce()
-	err := n.Membership.LeaveRaft(ctx)
+	unanswered, err := n.Membership.LeaveRaft(ctx)
 	isLast := !n.Membership.OthersStay()
 	if isLast {
 		n.Witness.EndCleanly(ctx)
 		n.warnOfUnsavedJobs()
 	}
 	n.Membership.EndLeave()
-	isRemoved := !isLast && err == nil
-	if !isRemoved {
-		n.Witness.MarkAsLeft(ctx)
+	isRemoved := !isLast && !unanswered
+	if !isRemoved || n.Membership.LeavesAlone() {
+		n.Witness.WriteLast(ctx, timeForStep(goodbyeBy, 3))
 	}
-	each := membership.GoodbyeTimeout
-	if !goodbyeBy.IsZero() {
-		each = min(each, time.Until(goodbyeBy)/2)
-	}
+	each := timeForStep(goodbyeBy, 2)
 	n.Prober.SayGoodbyeWithin(each, hadLeader && isRemoved)
 	if gerr := n.Gossip.Leave(each); gerr != nil {
 		n.Config.Logger.Debug("the other processes find out by themselves that this process left", "error", gerr)
 	}
 	return err
+}
+
+// timeForStep returns the time for each of the last steps, if so many must end by goodbyeBy.
+func timeForStep(goodbyeBy time.Time, steps int) time.Duration {
+	if goodbyeBy.IsZero() {
+		return membership.GoodbyeTimeout
+	}
+	return min(membership.GoodbyeTimeout, time.Until(goodbyeBy)/time.Duration(steps))
 }

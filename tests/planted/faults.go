@@ -37,7 +37,7 @@ var faults = []fault{
 		"case PLANTED && s.Count().Durable && !s.VotersRun(): return EndWithAllOthers; case s.Count().Durable:"},
 	{"silent-leader-noticed-late", "internal/replica/campaign.go", "timeout := SuspectAfter + r.extension(last, heartbeatHops)",
 		`timeout := SuspectAfter + r.extension(last, heartbeatHops); if PLANTED && last.from != "" { timeout += base.MaxExtension }`},
-	{"restart-proves-nothing", "internal/bootstrap/witness/inquiry.go", "return isListed && hasWaited", "return !PLANTED && isListed && hasWaited"},
+	{"restart-proves-nothing", "internal/bootstrap/witness/inquiry.go", "&& hasWaited &&", "&& hasWaited && !PLANTED &&"},
 
 	// The grace period and the roll call
 	{"no-grace-period", "internal/bootstrap/rules/grace.go", "length = max(w.LongestTTL, l.RecordTTL)",

@@ -144,12 +144,12 @@ func TestVirtualAddingAWitnessWithAnEmptyListStalls(t *testing.T) {
 	})
 }
 
-// A cluster without the witness has started since the clean end, and a new pod cannot reach it.
+// A cluster without the witness has started since the clean end, and a new pod reaches it late.
 func TestVirtualAnEndedRecordNeedsARollCall(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		s := w.deploy(3, withPeers, withStore(w.store))
 		s.stopPods(s.all()...)
-		w.run(2*time.Second, s.startPod()) // all addresses answer, so there is no grace period
+		w.run(defaultTTL+time.Second, s.startPod()) // all addresses answer, so only the grace period is left
 		s.stopPods(s.all()...)
 
 		s.change(withPeers)
@@ -157,8 +157,14 @@ func TestVirtualAnEndedRecordNeedsARollCall(t *testing.T) {
 		s.change(withPeers, withStore(w.store))
 		next := s.startPod()
 		w.net.Isolate(next.ip)
-		_, err := next.cluster().Lock(w.until(3*defaultTimeout), "key")
-		w.wantFailure("Lock", err, "unaccounted for", distlock.ErrNoQuorum)
+		_, err := next.cluster().Lock(w.until(defaultTimeout-3*time.Second), "key")
+		w.wantFailure("Lock", err, "when the listed addresses have answered", distlock.ErrNoQuorum)
+		w.net.Heal()
+		w.run(defaultTTL, next)
+		time.Sleep(3 * defaultTimeout)
+		if r := w.record(); !r.HasEnded() {
+			w.errorf("the pod has replaced the record: %+v", r)
+		}
 	})
 }
 
@@ -194,7 +200,11 @@ func TestVirtualAStrangerLetsTheOwnerOfTheRecordRestart(t *testing.T) {
 				s.stopPods(s.all()...)
 				time.Sleep(3 * time.Second)
 				stranger.explains("may belong to another service")
-				s.keepsGranting(s.startPod(), 2*defaultTimeout)
+				owner := s.startPod()
+				if listed {
+					time.Sleep(defaultTTL) // its grace period
+				}
+				s.keepsGranting(owner, 2*defaultTimeout)
 			})
 		})
 	}

@@ -208,6 +208,7 @@ func TestVirtualOneSilentServerPreventsTheProofOfDeath(t *testing.T) {
 		w.deploy(3, withStore(w.store), withTimeout(time.Minute))
 		all := w.leaderFirst()
 		w.net.Isolate(all[0].ip)
+		all[0].witnessLine().cut.Store(true) // otherwise it would read their marks, and give up
 		for _, m := range all[1:] {
 			m.crash()
 			m.callStart()

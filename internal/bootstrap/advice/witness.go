@@ -34,6 +34,10 @@ func (p Process) witnessText() string {
 		return "the witness names no cluster, and this process has NoVote: start one without NoVote"
 	case witness.ForFounder:
 		return "the witness names no cluster; this process or another one founds the next"
+	case witness.ForRollCall:
+		at, _ := p.Witness.TakeoverAt()
+		return "the cluster in the witness has ended; no action is needed: the next one starts when the listed addresses have answered, " +
+			"or else at about " + p.Clock.text(at)
 	case witness.ForOwner:
 		return "the cluster in the witness has ended, and this process could not join it; it may belong to another service with this Group, " +
 			"so this process waits one SessionTTL for it to return"
@@ -70,7 +74,7 @@ func (p Process) recordedCluster() string {
 // AwaitsProof says why a process waits that has not yet seen a beat of its cluster. failure says
 // why its calls of the witness fail, or is nil.
 func AwaitsProof(failure error) string {
-	text := "this process has not yet seen that it has the same witness as its cluster"
+	text := "this process has not yet seen that it has the same witness as its cluster, and can use it"
 	if failure != nil {
 		return join(text, failure.Error())
 	}

@@ -10,7 +10,7 @@ import (
 // runs again. The caller leaves the members of that cluster out of each later View.
 func (m *Machine) onClusterEnded(ev ClusterEnded) {
 	if !ev.Founds.IsZero() {
-		defer m.found(ev.Founds)
+		defer m.found(ev.Founds, ev.As)
 	}
 	if ev.Cluster.IsZero() {
 		return

@@ -90,6 +90,8 @@ type (
 		// Founds, if not zero, is the next cluster, which this process has swapped into the witness and
 		// bootstraps alone. Cluster is then zero if the process belongs to none.
 		Founds wire.UUID
+		// As is the new server ID with which the process founds that cluster. The record has it already.
+		As wire.UUID
 	}
 
 	// Stopped answers a StopRaft without Wipe, after the local Raft has stopped. Empty means that

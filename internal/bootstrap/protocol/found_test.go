@@ -23,10 +23,10 @@ func TestWinnerOfTheWitnessFoundsAlone(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			m := machine("b")
 			play(m, 0, c.before...)
-			held := m.Saved().Spec
-			acts := m.Step(ms, ClusterEnded{Cluster: c.ended, Reason: giveup.TakesOver, Founds: next})
-			savedBefore[StartRaft](t, acts, func(s Saved) bool { return s.Cluster == next && s.Spec.Expect == 1 })
-			want := StartRaft{Cluster: next, Voters: []wire.UUID{m.Server()}, Bootstrap: true}
+			held, server := m.Saved().Spec, wire.UUID{21}
+			acts := m.Step(ms, ClusterEnded{Cluster: c.ended, Reason: giveup.TakesOver, Founds: next, As: server})
+			savedBefore[StartRaft](t, acts, func(s Saved) bool { return s.Cluster == next && s.Server == server && s.Spec.Expect == 1 })
+			want := StartRaft{Cluster: next, Voters: []wire.UUID{server}, Bootstrap: true}
 			if got := find[StartRaft](t, acts); !reflect.DeepEqual(got, want) {
 				t.Errorf("started %+v, want %+v", got, want)
 			}

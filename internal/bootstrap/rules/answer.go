@@ -27,6 +27,7 @@ type Statement struct {
 	Cluster wire.UUID
 	Proof   wire.Proof // zero if it runs an earlier release
 	Runs    bool       // its cluster has a leader, or it could lead that cluster with a lease
+	IsLed   bool       // its cluster has a leader
 }
 
 // Outcome says how a probe has ended.

@@ -60,6 +60,7 @@ type Leader struct {
 	Resumes         bool // it is durable, and may have had no leader for any time
 	HasPredecessors bool // its founders have belonged to an earlier cluster
 	OnLoopback      bool // only this machine can reach this process
+	Alone           bool // it has no Peers and no Discover
 	Roll            Roll
 
 	LongestTTL time.Duration // the longest SessionTTL that a member announces
@@ -69,7 +70,6 @@ type Leader struct {
 	SomeLackWitness bool          // a member that may vote has none
 	Witnessed       bool          // the cluster has committed the witness
 	CleanStart      bool          // the record that it has replaced allowed no lock to be held
-	RecordEnded     bool          // the record exists, and shows a clean end
 	RecordInUse     bool          // the record names a cluster that has not ended
 	RecordIsOwn     bool          // the record belongs to this cluster
 	RecordTTL       time.Duration // the SessionTTL in the record, or 0
@@ -157,7 +157,7 @@ func (w Wait) end(l Leader) time.Time {
 	switch {
 	case !l.IsNew:
 		length = w.LongestTTL
-	case l.CleanStart, l.followsCleanEnd():
+	case l.CleanStart && l.Alone: // with Peers, a cluster may have run without the witness since
 		return w.PassedSince
 	case l.Witnessed && l.RecordInUse:
 		// HeldUntil does not count, because the handshakes of a replaced cluster may report locks for
@@ -172,12 +172,6 @@ func (w Wait) end(l Leader) time.Time {
 		return end
 	}
 	return l.HeldUntil
-}
-
-// followsCleanEnd reports whether the last cluster has left no lock behind. Only a cluster that
-// replaces the record may rely on that, because otherwise the next one would rely on it too.
-func (l Leader) followsCleanEnd() bool {
-	return l.RecordEnded && l.preparation() == AddWitness && len(l.Roll.Unaccounted()) == 0
 }
 
 // isFirstOnLoopback reports whether all processes answer, and none knows of an earlier cluster.

@@ -55,7 +55,7 @@ func TestWait(t *testing.T) {
 
 		{"a takeover waits for the record's SessionTTL (NO_GRACE, OWN_TTL)", takeover, []check{{0, same, 30 * sec}}},
 		{"and not for reported locks", takeover, []check{{0, func(l *Leader) { l.HeldUntil = start.Add(time.Hour) }, 30 * sec}}},
-		{"a clean start does not wait", takeover, []check{{0, func(l *Leader) { held(l); l.CleanStart = true }, granting}}},
+		{"a clean start does not wait", takeover, []check{{0, func(l *Leader) { held(l); l.CleanStart, l.Alone = true, true }, granting}}},
 		{"a blank record is not clean (BLANK_IS_CLEAN)", takeover, []check{{0, func(l *Leader) { l.RecordInUse = false }, 30 * sec}}},
 		{"and does not bound reported locks", held, []check{{0, func(l *Leader) { l.Witnessed = true }, 25 * sec}}},
 
@@ -124,10 +124,8 @@ func TestFirstGrantWithAWitness(t *testing.T) {
 		"or the leader":                    {func(l *Leader) { l.HasWitness = false }, 10 * sec, grants(NoPreparation)},
 		"a cluster that resumes does not":  {func(l *Leader) { l.IsNew = false }, 0, grants(NoPreparation)},
 
-		"a clean end saves the wait":        {func(l *Leader) { l.RecordEnded = true }, 0, grants(AddWitness)},
-		"not if the record would stay":      {func(l *Leader) { l.RecordEnded, l.SomeLackWitness = true, true }, 0, waits},
-		"not if an address is silent":       {func(l *Leader) { l.RecordEnded, l.Roll.Entries = true, []Entry{silent} }, 0, waits},
-		"a later leader has read no record": {func(l *Leader) { l.Witnessed = true }, 10 * sec, Delay{State: AwaitingRecord}},
+		"with Peers, a clean end saves no wait": {func(l *Leader) { l.Witnessed, l.CleanStart = true, true }, 0, waits},
+		"a later leader has read no record":     {func(l *Leader) { l.Witnessed = true }, 10 * sec, Delay{State: AwaitingRecord}},
 		"with its own, silence is no obstacle": {func(l *Leader) {
 			l.Witnessed, l.RecordIsOwn = true, true
 			l.Roll.Entries = []Entry{silent, silent}

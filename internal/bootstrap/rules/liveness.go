@@ -17,7 +17,7 @@ const (
 type Server struct {
 	ID          wire.UUID
 	Name        string
-	SaidGoodbye bool
+	SaidGoodbye bool // or the record or the platform says that it has ended
 
 	// Gossip says these.
 	Alive, MayVote, Standby, Durable bool

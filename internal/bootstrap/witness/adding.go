@@ -74,8 +74,8 @@ func (c Cluster) Blank(was Record, own Settings) Record {
 // counts from the start of the swap of the blank record. It is safe, because each record of c is
 // written later, with at least these values. timeout is that of the leader.
 func (c Cluster) Provisional(timeout, sessionTTL time.Duration) Lease {
-	r := Record{Cluster: c.ID, SessionTTL: sessionTTL, Ceiling: c.LastFence + micros(MinTimeout)}
-	return r.Lease(min(timeout, maxProvisional))
+	r := Record{Cluster: c.ID, Ceiling: c.LastFence + micros(MinTimeout)}
+	return r.Lease(Times{Timeout: min(timeout, maxProvisional), SessionTTL: sessionTTL})
 }
 
 // MayRelease reports whether c may go on without the witness. clock is that of its leader. It must
@@ -97,4 +97,10 @@ func (c Cluster) Released(was Record, own Settings) Record {
 // without Reform.
 func (c Cluster) MayRemove(noVoterHasWitness bool) bool {
 	return c.Durable && !c.InGracePeriod && noVoterHasWitness
+}
+
+// RunsWithout reports whether the process knows that its cluster grants locks without the witness.
+func (f Facts) RunsWithout() bool {
+	isInformed := f.Leads || f.HasReport() && !f.Report.OldLeader
+	return isInformed && f.HasGranted && !f.Witnessed
 }

@@ -13,15 +13,19 @@
 //     for the witness.
 //   - Takeover (takeover.go). A process that has had no leader and seen one beat for W swaps a new
 //     cluster in, and bootstraps it alone. The grace period follows, and then the fences rise above
-//     the ceiling. A proof that all named servers are gone saves W.
+//     the ceiling. W is saved if all named servers are gone: by a proof (inquiry.go), a mark
+//     (marks.go) or the word of a platform (platform.go).
+//   - Times (times.go). With a platform, the leader chooses W. The record's W and SessionTTL fall
+//     only when no lease relies on them.
 //   - Replacement (watch.go). A process gives up its cluster if that needs a lease, and the record
 //     belongs to another one.
 //   - Proof (follow.go). A new process neither votes nor is ready until its own reads have shown a
-//     beat of its cluster, because it may have been given a copy of the record.
+//     beat of its cluster, because it may have been given a copy of the record. It also shows that
+//     it may write.
 //   - Clean end (lead.go). The last processes that leave commit the end and record it. The next
-//     cluster then needs no wait.
+//     cluster then needs no W. With Peers it needs a roll call and its grace period.
 //   - Adding and releasing (adding.go). With Peers, the roll call decides while the record is
-//     vacant, because a cluster may run without the witness. The record names a cluster only while
+//     blank, because a cluster may run without the witness. The record names a cluster only while
 //     that cluster has committed raftfsm.SetWitness.
 //
 // state.go has the states of the record and all legal writes. facts.go has the input of the rules,

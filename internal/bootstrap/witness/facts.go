@@ -2,6 +2,8 @@ package witness
 
 import (
 	"time"
+
+	"github.com/godistlock/distlock/internal/wire"
 )
 
 // Settings are the values of a process that the rules need.
@@ -11,6 +13,8 @@ type Settings struct {
 	MayVote             bool
 	Alone               bool // it has no Peers and no Discover
 	HasDataDir          bool
+	HasPlatform         bool
+	ChoosesTimeout      bool // it has a platform, and Timeout is only the default
 }
 
 // Facts is a snapshot of a process that has a witness.
@@ -22,6 +26,11 @@ type Facts struct {
 	Failing bool // its last read has failed, or its last swap, and no other process has written since
 	Claim   Claim
 	Report  Report // the last answer of a leader; it may be about an earlier cluster
+	Words   Words
+
+	MayWrite   bool        // the witness has answered one of its swaps without an error
+	GivenUp    []wire.UUID // its earlier server IDs; their Raft has stopped
+	RollPassed bool        // NeedsRollCall is true, and its latest roll call has passed
 
 	Membership
 	Open            bool // its cluster has opened
@@ -63,10 +72,16 @@ func (f Facts) State() State {
 }
 
 // Decides reports whether only the witness lets a process found a cluster. With Peers, the roll
-// call decides while the record is vacant, because a cluster may run that has no witness.
+// call decides while the record names no cluster, because one may run that has no witness.
 func (f Facts) Decides() bool {
-	isInUse := !f.Seen.Vacant() || f.Now.Before(f.Seen.UnchangedSince.Add(f.strangersWait()))
+	isInUse := f.Seen.namesCluster() || f.Now.Before(f.Seen.UnchangedSince.Add(f.strangersWait()))
 	return f.Settings.Alone || !f.Seen.IsRead() || isInUse
+}
+
+// NeedsRollCall reports whether a takeover follows a clean end, after which a cluster may have
+// begun without the witness.
+func (f Facts) NeedsRollCall() bool {
+	return f.Seen.ShowsCleanEnd() && !f.Settings.Alone && !f.namesOwnCluster()
 }
 
 // IsStranger reports whether the process has seen another cluster beat, and has not been able to

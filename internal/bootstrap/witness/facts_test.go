@@ -86,12 +86,13 @@ func after(d time.Duration) change {
 
 func TestWhoDecides(t *testing.T) {
 	for name, holds := range map[string]bool{
-		"the witness, without Peers":                voter(free, noRecord).Decides(),
-		"and while it names a cluster":              voter(free, peers).Decides() && voter(free, peers, unread).Decides(),
-		"the roll call, if it is missing or vacant": !voter(free, peers, noRecord).Decides() && !voter(free, peers, ended).Decides(),
+		"the witness, without Peers":               voter(free, noRecord).Decides(),
+		"and while it names a cluster":             voter(free, peers).Decides() && voter(free, peers, unread).Decides(),
+		"or shows a clean end":                     voter(free, peers, ended).Decides(),
+		"the roll call, if it is missing or blank": !voter(free, peers, noRecord).Decides() && !voter(free, peers, blank).Decides(),
 		"or released":                              !voter(free, peers, released).Decides(),
-		"a stranger waits for the owner first":     voter(free, peers, ended, stranger, after(2*sec-1)).Decides(),
-		"for one SessionTTL":                       !voter(free, peers, ended, stranger, after(2*sec)).Decides(),
+		"a stranger waits for the owner first":     voter(free, peers, blank, stranger, after(2*sec-1)).Decides(),
+		"for one SessionTTL":                       !voter(free, peers, blank, stranger, after(2*sec)).Decides(),
 		"nobody is a stranger after it has joined": !voter(stranger, func(f *Facts) { f.LeaderLost = start.Add(1) }).IsStranger(),
 		"or while it has a leader":                 !voter(stranger, led).IsStranger(),
 	} {
@@ -131,6 +132,10 @@ func TestSeen(t *testing.T) {
 		if !isRight || (got.Advanced == own) != c.beats || !got.ForeignRanAfter.IsZero() {
 			t.Errorf("%s: the next state is %+v", c.name, got)
 		}
+	}
+	changed := was.Next(Result{Version: "8", At: now})
+	if got := changed.Next(Result{Version: "8", At: now}).Outdated; got != was.Version {
+		t.Errorf("the outdated version is %q", got)
 	}
 	next := Result{Record: with(func(r *Record) { r.Beat++ }), Version: "8", At: now}
 	if got := was.Next(next); !got.ForeignRanAfter.Equal(was.At) {

@@ -30,11 +30,19 @@ type Report struct {
 // HasReport reports whether f.Report is about the cluster of the process.
 func (f Facts) HasReport() bool { return !f.Cluster.IsZero() && f.Report.Lease.Cluster == f.Cluster }
 
-// LacksProof reports whether the process may have another record than its cluster, such as a copy.
+// LacksProof reports whether the process has still to show that it can use its cluster's record.
+func (f Facts) LacksProof() bool { return f.LacksBeat() || f.LacksWrite() }
+
+// LacksBeat reports whether the process may have another record than its cluster, such as a copy.
 // It would take that record over at its first loss of the leader, and the cluster would go on.
-func (f Facts) LacksProof() bool {
+func (f Facts) LacksBeat() bool { return f.needsProof() && f.Seen.Advanced != f.Cluster }
+
+// LacksWrite reports whether the process may become a leader that cannot beat.
+func (f Facts) LacksWrite() bool { return f.needsProof() && f.Settings.MayVote && !f.MayWrite }
+
+func (f Facts) needsProof() bool {
 	needsNone := f.Leads || f.HasReport() && !f.Report.Witnessed
-	return !f.Cluster.IsZero() && f.Seen.Advanced != f.Cluster && !needsNone
+	return !f.Cluster.IsZero() && !needsNone
 }
 
 // NextAsk returns when the process asks its leader again. ok is false if it has no reason to.
@@ -45,7 +53,7 @@ func (f Facts) NextAsk(last Attempt) (next time.Time, ok bool) {
 	}
 	w := f.Settings.Timeout
 	switch {
-	case last.Cluster != f.Cluster:
+	case last.Cluster != f.Cluster, last.Place != f.Settings.Server.Place:
 		return f.Now, true
 	case f.LacksProof():
 		return last.Ended.Add(f.waitingPause(last)), true

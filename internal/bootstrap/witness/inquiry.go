@@ -15,7 +15,7 @@ import (
 //
 // The wait of W protects the leases, and only the servers in a Complete record can lead with one.
 // So no wait is needed if all of these are gone. Only a mark or the kernel proves that: see "Proofs
-// of death" in docs/contributing/architecture.md.
+// of death" in docs/contributing/architecture.md. The word of a platform can stand in for a proof.
 
 // disproves reports whether a shows that s can never lead again. Either the process of s has died,
 // or it has given up its cluster, and has taken another server ID. a must be younger than the read
@@ -38,7 +38,8 @@ func (r Record) Disproved(answers []rules.Statement) (gone []wire.UUID) {
 func (f Facts) Statement(hasLease bool) rules.Statement {
 	couldLead := f.MayLead && hasLease
 	runs := f.Open && (f.hasLeader() || couldLead)
-	return rules.Statement{Server: f.Settings.Server.ID, Cluster: f.Cluster, Proof: f.Settings.Server.Proof, Runs: runs}
+	own := f.Settings.Server
+	return rules.Statement{Server: own.ID, Cluster: f.Cluster, Proof: own.Proof, Runs: runs, IsLed: f.hasLeader()}
 }
 
 // MustInquire reports whether the process asks the others now. It has just read the record.
@@ -52,7 +53,7 @@ func (f Facts) MustInquire() bool {
 // disprovesOne reports whether the process itself is a part of a proof of death. Only such a
 // process looks for the rest, because a fleet can be large.
 func (f Facts) disprovesOne() bool {
-	return f.Seen.Complete && len(f.Seen.Disproved([]rules.Statement{f.Statement(false)})) > 0
+	return f.Seen.Complete && len(f.gone([]rules.Statement{f.Statement(false)})) > 0
 }
 
 // MayTakeOver reports whether the process takes over, after an inquiry that has got these answers.
@@ -70,12 +71,20 @@ func (f Facts) forbids(a rules.Statement) bool {
 	return a.Runs && !hasEnded
 }
 
-// allGone reports whether answers prove that no server of the recorded cluster can lead again. A
-// stranger waits nevertheless.
+// gone returns the servers whose end the process knows, or answers prove.
+func (f Facts) gone(answers []rules.Statement) []wire.UUID {
+	return append(f.KnownGone(), f.Seen.Disproved(answers)...)
+}
+
+// allGone reports whether no server of the recorded cluster can lead again. A stranger waits
+// nevertheless.
 func (f Facts) allGone(answers []rules.Statement) bool {
-	disproved := f.Seen.Disproved(answers)
-	mayLead := func(s Server) bool { return !s.Left && !slices.Contains(disproved, s.ID) }
+	gone := f.gone(answers)
+	mayLead := func(s Server) bool {
+		isProvenGone := s.Left || slices.Contains(gone, s.ID)
+		hasAnswered := slices.ContainsFunc(answers, func(a rules.Statement) bool { return a.Server == s.ID })
+		return !isProvenGone && (hasAnswered || !f.hasWord(s))
+	}
 	hasWaited := !f.Seen.UnchangedSince.Add(f.strangersWait()).After(f.Now)
-	isListed := f.Seen.Complete && f.Seen.Version != ""
-	return isListed && hasWaited && !slices.ContainsFunc(f.Seen.Servers, mayLead)
+	return f.Seen.namesAllServers() && hasWaited && !slices.ContainsFunc(f.Seen.Servers, mayLead)
 }

@@ -61,7 +61,8 @@ func TestWhoSaysThatItsClusterRuns(t *testing.T) {
 	for name, holds := range map[string]bool{
 		"a process with a leader":         voter(client, led).Statement(false).Runs,
 		"a voter with a lease":            voter().Statement(true).Runs,
-		"not without one":                 !voter().Statement(false).Runs,
+		"only the first is led":           voter(led).Statement(true).IsLed && !voter().Statement(true).IsLed,
+		"not without a lease":             !voter().Statement(false).Runs,
 		"not a client, which cannot lead": !voter(client).Statement(true).Runs,
 		"not a process without a cluster": !voter(free, led).Statement(true).Runs,
 	} {

@@ -17,8 +17,9 @@ type Cluster struct {
 	InGracePeriod bool
 	Durable       bool
 
-	LastFence         uint64
-	Sessions, Holders int
+	LastFence  uint64
+	Sessions   int
+	HoldsLocks bool // a session has a grant; it is gathered only for the end
 }
 
 // Duty is what a leader does with the record in one round.
@@ -80,15 +81,18 @@ type Leader struct {
 	HasJobs      bool          // see Record.UnsavedJobs
 	IsLast       bool          // it leaves, and no process stays that may vote
 
-	// BeatsFor is the time since the witness acknowledged the first beat of its term, or 0.
-	BeatsFor time.Duration
-	// HasOldMember says that a member runs release 4798e0a, which takes a lease from each read.
+	// SteadyFor says for how long its term has wanted the same Times. It counts from the first
+	// acknowledgement of such a beat.
+	SteadyFor time.Duration
+	// HasOldMember says that a member runs a release that may keep a lease with longer Times: 4798e0a
+	// takes one from each read, and e7b3aaa7 never lowers its SessionTTL.
 	HasOldMember bool
 }
 
-// Peer is a server other than the leader.
+// Peer is a server, as the leader knows it.
 type Peer struct {
 	Server
+	Votes bool
 	// SharesLease says that gossip shows a release that names a server before it adds it.
 	SharesLease bool
 }
@@ -98,10 +102,8 @@ func (c Cluster) NextBeat(was Record, l Leader) Record {
 	r := was.successor(l.Settings)
 	r.State, r.Cluster = InMemory, c.ID
 	r.Processes = c.Sessions
-	r.SessionTTL = max(r.SessionTTL, l.SessionTTL)
-	if l.BeatsFor >= r.Timeout && !l.HasOldMember { // the longer leases of earlier leaders have ended
-		r.Timeout = l.Settings.Timeout
-	}
+	times := c.recordedTimes(was, l)
+	r.Timeout, r.SessionTTL = times.Timeout, times.SessionTTL
 	r.Servers, r.Complete = l.servers(was)
 	r.Complete = r.Complete && !c.Durable // a server with a log can return in another process
 	if c.InGracePeriod && !l.AboutToGrant {
@@ -111,7 +113,7 @@ func (c Cluster) NextBeat(was Record, l Leader) Record {
 		}
 		return r
 	}
-	r.Ceiling = max(r.Ceiling, l.ceiling(c.LastFence))
+	r.Ceiling = max(r.Ceiling, l.ceiling(c.LastFence, l.Times(was).Timeout))
 	switch {
 	case c.Durable && l.IsLast:
 		r.State = Stopped
@@ -129,23 +131,31 @@ func (c Cluster) NextBeat(was Record, l Leader) Record {
 //
 // After a takeover the fences are ahead of the clock. They get less room then, about the time that
 // a takeover needs. Otherwise each crash of a crash loop would add W to their lead.
-func (l Leader) ceiling(lastFence uint64) uint64 {
-	w := l.Settings.Timeout
+func (l Leader) ceiling(lastFence uint64, w time.Duration) uint64 {
 	clock := uint64(max(0, l.Clock.UnixMicro()))
 	return max(clock+micros(w), lastFence+micros(max(l.SessionTTL, BeatEvery(w))))
 }
 
 func micros(d time.Duration) uint64 { return uint64(max(0, d.Microseconds())) }
 
+// peers returns all servers, the leader first. It adds what was says of them, because gossip and
+// the sessions may have dropped a server that is still in the configuration.
+func (l Leader) peers(was Record) (all []Peer) {
+	for _, p := range append([]Peer{{Server: l.Settings.Server, Votes: true, SharesLease: true}}, l.OtherServers...) {
+		earlier, wasNamed := was.server(p.ID)
+		p.Proof, p.Place, p.Left = cmp.Or(p.Proof, earlier.Proof), cmp.Or(p.Place, earlier.Place), earlier.Left
+		p.SharesLease = p.SharesLease || wasNamed
+		all = append(all, p)
+	}
+	return all
+}
+
 // servers returns the servers of the beat that replaces was. The list is complete unless one of
 // them could, as the next leader, add a server without naming it.
 func (l Leader) servers(was Record) (servers []Server, complete bool) {
 	complete = true
-	for _, p := range append([]Peer{{Server: l.Settings.Server, SharesLease: true}}, l.OtherServers...) {
-		// Gossip and the sessions may have dropped a server that is still in the configuration.
-		earlier, wasNamed := was.server(p.ID)
-		p.Proof, p.Left = cmp.Or(p.Proof, earlier.Proof), earlier.Left
-		if !p.SharesLease && !wasNamed {
+	for _, p := range l.peers(was) {
+		if !p.SharesLease {
 			p.Server, complete = Server{Name: p.Name, Addr: p.Addr}, false
 		}
 		servers = append(servers, p.Server)
@@ -164,20 +174,16 @@ func (c Cluster) MayEndCleanly() bool {
 // MayRecordStop reports whether the last processes of c write a beat that says Stopped.
 func (c Cluster) MayRecordStop() bool { return c.Witnessed && c.Durable && !c.InGracePeriod }
 
-// MayHoldLocks reports whether a process may hold a lock. Without a session all locks are detached,
-// and those end with their cluster.
-func (c Cluster) MayHoldLocks() bool { return c.Sessions > 0 && c.Holders > 0 }
-
 // hasEndedCleanly reports whether the end of c may go into the record. The end must be committed,
 // because otherwise another leader could still grant. The locks count again, because one may have
 // been granted just before that commit.
-func (c Cluster) hasEndedCleanly() bool { return c.Ended && !c.MayHoldLocks() }
+func (c Cluster) hasEndedCleanly() bool { return c.Ended && !c.HoldsLocks }
 
 // EndRecord returns the record of the clean end of c.
 func (c Cluster) EndRecord(was Record, own Settings) Record {
 	r := was.successor(own)
 	r.State, r.Cluster = Ended, c.ID
 	r.Processes, r.Servers = 0, nil
-	r.Ceiling = c.LastFence
+	r.Ceiling, r.Timeout = c.LastFence, own.Timeout
 	return r
 }

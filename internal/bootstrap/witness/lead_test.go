@@ -23,7 +23,7 @@ func TestWhatALeaderMayWrite(t *testing.T) {
 	unflagged := granting(func(c *Cluster) { c.Witnessed = false })
 	unopened := granting(func(c *Cluster) { c.Open = false })
 	diskInGrace := granting(func(c *Cluster) { c.Durable, c.InGracePeriod = true, true })
-	holders := granting(func(c *Cluster) { c.Ended, c.Sessions, c.Holders = true, 1, 1 })
+	holders := granting(func(c *Cluster) { c.Ended, c.HoldsLocks = true, true })
 	mine, theirs := Record{State: InMemory, Cluster: own, Ceiling: 60}, Record{State: InMemory, Cluster: other, Ceiling: 60}
 	mayRecordEnd := func(r Record) bool { return Change{Ending, over, over.EndRecord(r, settings)}.IsLegal(Seen{Record: r}) }
 	for name, holds := range map[string]bool{
@@ -37,7 +37,6 @@ func TestWhatALeaderMayWrite(t *testing.T) {
 		"not in the grace period":                           !grace.MayEndCleanly(),
 		"not without the witness":                           !unflagged.MayEndCleanly(),
 		"not with holders":                                  !holders.hasEndedCleanly(),
-		"detached locks do not count":                       !Cluster{Holders: 1}.MayHoldLocks(),
 		"no end before the commit":                          !c.hasEndedCleanly(),
 		"not in another record":                             !mayRecordEnd(theirs),
 		"the end has the last fence":                        over.EndRecord(mine, settings).Ceiling == 50 && over.EndRecord(mine, settings).HasEnded(),
@@ -57,7 +56,6 @@ func TestWhatALeaderMayWrite(t *testing.T) {
 		"no release after the end, and no second one":       !over.MayRelease(start) && !unflagged.MayRelease(start),
 		"fences at the ceiling stay":                        !c.MustRaiseFences(Record{Ceiling: 50}),
 		"the blank record of another cluster raises none":   !c.MustRaiseFences(Record{Owner: other, Ceiling: 60}),
-		"a session alone holds no lock":                     !Cluster{Sessions: 1}.MayHoldLocks(),
 	} {
 		if !holds {
 			t.Errorf("does not hold: %s", name)
@@ -93,21 +91,9 @@ func TestNextBeat(t *testing.T) {
 	}
 }
 
-func TestTheTimeoutFallsWhenLongerLeasesHaveEnded(t *testing.T) {
-	for _, c := range []struct {
-		leader Leader
-		want   time.Duration
-	}{{Leader{BeatsFor: w - 1}, w}, {Leader{BeatsFor: w}, settings.Timeout}, {Leader{BeatsFor: w, HasOldMember: true}, w}} {
-		c.leader.Settings = settings
-		if got := granting(nil).NextBeat(Record{Cluster: own, Timeout: w}, c.leader).Timeout; got != c.want {
-			t.Errorf("%+v: the timeout is %v, want %v", c.leader, got, c.want)
-		}
-	}
-}
-
 func TestABeatNamesTheServers(t *testing.T) {
 	gone, bare, anonymous := server(2), server(2), Server{Name: server(2).Name, Addr: server(2).Addr}
-	gone.Left, bare.Proof = true, wire.Proof{}
+	gone.Left, gone.Place, bare.Proof = true, Place{ID: "pod", Machine: "node"}, wire.Proof{}
 	for _, c := range []struct {
 		name     string
 		durable  bool
@@ -116,11 +102,11 @@ func TestABeatNamesTheServers(t *testing.T) {
 		want     Server
 		complete bool
 	}{
-		{"with ID and proof", false, nil, Peer{server(2), true}, server(2), true},
-		{"an earlier release", false, nil, Peer{server(2), false}, anonymous, false},
-		{"it stays one", false, []Server{anonymous}, Peer{server(2), false}, anonymous, false},
-		{"gossip and the sessions have dropped it", false, []Server{gone}, Peer{bare, false}, gone, true},
-		{"a durable cluster", true, nil, Peer{server(2), true}, server(2), false},
+		{"with ID and proof", false, nil, Peer{Server: server(2), SharesLease: true}, server(2), true},
+		{"an earlier release", false, nil, Peer{Server: server(2)}, anonymous, false},
+		{"it stays one", false, []Server{anonymous}, Peer{Server: server(2)}, anonymous, false},
+		{"gossip and the sessions have dropped it", false, []Server{gone}, Peer{Server: bare}, gone, true},
+		{"a durable cluster", true, nil, Peer{Server: server(2), SharesLease: true}, server(2), false},
 	} {
 		cluster := granting(func(cluster *Cluster) { cluster.Durable = c.durable })
 		r := cluster.NextBeat(Record{Cluster: own, Servers: c.was}, Leader{Settings: settings, OtherServers: []Peer{c.peer}})

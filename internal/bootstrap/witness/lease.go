@@ -16,8 +16,10 @@ type Lease struct {
 }
 
 // Lease returns what the acknowledged swap of r gives to its writer, from the start of that swap.
-// timeout is the writer's own, and r has at least that. A candidate waits for r.Timeout after it
+// t is the writer's choice, and r has at least that. A candidate waits for r.Timeout after it
 // has read r. The lease is a fifth shorter, because clocks differ in rate.
-func (r Record) Lease(timeout time.Duration) Lease {
-	return Lease{Cluster: r.Cluster, Length: timeout / 5 * 4, Ceiling: r.Ceiling, SessionTTL: r.SessionTTL}
+func (r Record) Lease(t Times) Lease {
+	return Lease{Cluster: r.Cluster, Length: leaseLength(t.Timeout), Ceiling: r.Ceiling, SessionTTL: t.SessionTTL}
 }
+
+func leaseLength(w time.Duration) time.Duration { return w / 5 * 4 }

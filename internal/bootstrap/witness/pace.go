@@ -59,8 +59,16 @@ func (f Facts) Timeout() time.Duration {
 	return f.Seen.Timeout
 }
 
+// MaxCalls bounds the calls of a process that may overlap them.
+const MaxCalls = 4
+
+// MayOverlap reports whether the process begins a call while an earlier one runs. Most do not,
+// because each call holds a connection of a store that is in trouble. But the lease of a leader
+// runs out, and so does the time of a server that leaves.
+func (f Facts) MayOverlap() bool { return f.Leads || f.Leaving }
+
 // Limits bound one call. They differ because a process cannot tell a dead connection from a slow
-// one. After Wait it tries again, and it still takes an answer that comes within Lifetime.
+// one. After Wait the call counts as failed, but an answer within Lifetime is still taken.
 type Limits struct{ Wait, Lifetime time.Duration }
 
 // CallLimits returns the limits of the next call. lastTook is the duration of the last call that
@@ -74,6 +82,16 @@ func CallLimits(w, lastTook time.Duration, hasLease bool) Limits {
 	return Limits{Wait: min(wait, lifetime), Lifetime: lifetime}
 }
 
+// Single returns l for a call that no other may overlap. It ends sooner, so that a dead connection
+// is replaced. Each of the expired calls before it doubles its time, so that a slow witness works.
+func (l Limits) Single(expired int) Limits {
+	lifetime := 2 * l.Wait
+	for range expired {
+		lifetime = min(2*lifetime, l.Lifetime)
+	}
+	return Limits{Wait: l.Wait, Lifetime: min(lifetime, l.Lifetime)}
+}
+
 // Watches reports whether the process follows the state of the witness. A standby does so too,
 // because it can be promoted and elected while the witness is down.
 func (f Facts) Watches() bool { return f.MayLead || !f.hasLeader() }
@@ -81,6 +99,8 @@ func (f Facts) Watches() bool { return f.MayLead || !f.hasLeader() }
 // Attempt describes the last round of a process that does not lead.
 type Attempt struct {
 	Cluster      wire.UUID // of the process, when the round began
+	Place        Place     // likewise
+	RollPassed   bool      // likewise
 	Began, Ended time.Time
 	Failed       bool
 	Jitter       float64 // random, from 0 to 1
@@ -108,11 +128,18 @@ func (f Facts) NextRead(last Attempt) (next time.Time, ok bool) {
 	if f.MayLead && last.Ended.Before(f.LeaderLost) { // its last read may not show it as a server
 		due = append(due, f.LeaderLost.Add(proofPause))
 	}
-	if f.disprovesOne() && f.Now.Sub(f.LeaderLost) < f.Settings.SessionTTL {
+	if f.RollPassed && !last.RollPassed {
+		due = append(due, last.Ended)
+	}
+	hasJustGivenUp := last.Cluster != f.Cluster
+	if f.disprovesOne() && (hasJustGivenUp || f.Now.Sub(f.LeaderLost) < f.Settings.SessionTTL) {
 		due = append(due, last.Ended.Add(proofPause))
 	}
 	if at, veto := f.TakeoverAt(); veto == NoVeto {
 		steps := []time.Time{f.challengeTime(), at}
+		if f.Settings.HasPlatform && f.MayLead {
+			steps = append(steps, f.wordsCountAt())
+		}
 		due = append(due, slices.DeleteFunc(steps, func(t time.Time) bool { return !t.After(last.Began) })...)
 	}
 	return slices.MinFunc(due, time.Time.Compare), true

@@ -6,7 +6,7 @@ import (
 )
 
 func TestNextRead(t *testing.T) {
-	read := Attempt{Began: start.Add(2 * sec), Ended: start.Add(3 * sec), Jitter: 1}
+	read := Attempt{Cluster: own, Began: start.Add(2 * sec), Ended: start.Add(3 * sec), Jitter: 1}
 	justBefore := func(d time.Duration) Attempt { return Attempt{Began: start.Add(d - 1), Ended: start.Add(d - 1)} }
 	for _, c := range []struct {
 		name  string
@@ -28,6 +28,9 @@ func TestNextRead(t *testing.T) {
 		{"it has no part of a proof", voter(after(sec)), read, 4 * sec},
 		{"a client that has just lost its leader", voter(client, func(f *Facts) { f.LeaderLost = start.Add(4 * sec) }), read, 5 * sec},
 		{"a failure without a leader", voter(noVote, failing), read, 4 * sec},
+		{"it has given up its cluster since", voter(restartedInPlace, free), read, 3*sec + proofPause},
+		{"its roll call has passed since", voter(ended, free, peers, func(f *Facts) { f.RollPassed = true }), read, 3 * sec},
+		{"a survivor, when words count", voter(onPlatform), justBefore(twoBeats), twoBeats},
 		{"at the challenge", voter(unchallenged), justBefore(w - notice), w - notice},
 		{"at the takeover", voter(), justBefore(w), w},
 	} {
@@ -42,7 +45,8 @@ func TestFollowing(t *testing.T) {
 	reported := func(witnessed bool) change {
 		return func(f *Facts) { f.Report = Report{Lease: Lease{Cluster: own}, Witnessed: witnessed} }
 	}
-	proven := func(f *Facts) { f.Seen.Advanced = own }
+	proven := func(f *Facts) { f.Seen.Advanced, f.MayWrite = own, true }
+	readsOnly := func(f *Facts) { f.Seen.Advanced = own }
 	asked := Attempt{Cluster: own, Began: start.Add(2 * sec), Ended: start.Add(3 * sec)}
 	failed, beat := asked, 2*sec+settings.Timeout/8
 	failed.Failed = true
@@ -55,8 +59,11 @@ func TestFollowing(t *testing.T) {
 	}{
 		{"it has just joined", voter(led, client), Attempt{Cluster: other}, true, w},
 		{"it has seen no beat", voter(led, client, reported(true)), asked, true, 4 * sec},
-		{"only one of an earlier cluster", voter(led, client, reported(true), func(f *Facts) { f.Seen.Advanced = other }), asked, true, 4 * sec},
+		{"only one of an earlier cluster", voter(led, client, reported(true), proven, func(f *Facts) { f.Seen.Advanced = other }), asked, true, 4 * sec},
 		{"a client with the proof", voter(led, client, reported(true), proven), asked, false, 0},
+		{"it has not written", voter(led, client, reported(true), readsOnly), asked, true, 4 * sec},
+		{"NoVote need not", voter(led, client, noVote, reported(true), readsOnly), asked, false, 0},
+		{"it has learned its place", voter(led, reported(true), proven, func(f *Facts) { f.Settings.Server = placed(1, "a") }), asked, false, w},
 		{"a voter needs the lease", voter(led, reported(true), proven), asked, false, beat},
 		{"and tries again sooner", voter(led, reported(true), proven), failed, false, 3*sec + settings.Timeout/32},
 		{"also while it leaves", voter(reported(true), proven, func(f *Facts) { f.Leaving = true }), asked, false, beat},
@@ -117,5 +124,13 @@ func TestCallLimits(t *testing.T) {
 func TestAProcessWithoutAClusterHasNoReport(t *testing.T) {
 	if voter(free).HasReport() {
 		t.Error("the empty report counts")
+	}
+}
+
+func TestASingleCallGetsMoreTimeAfterEachThatHasExpired(t *testing.T) {
+	for expired, want := range map[int]time.Duration{0: 4 * sec, 1: 8 * sec, 3: 30 * sec, 100: 30 * sec} {
+		if got := (Limits{Wait: 2 * sec, Lifetime: 30 * sec}).Single(expired); got != (Limits{2 * sec, want}) {
+			t.Errorf("after %d calls: got %v, want a lifetime of %v", expired, got, want)
+		}
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/godistlock/distlock/internal/wire"
@@ -61,7 +60,8 @@ type Server struct {
 	Name, Addr string
 	ID         wire.UUID  // zero if it may run an earlier release
 	Proof      wire.Proof // zero if it is not known
-	Left       bool       // a mark: it has left, and has given up its lease
+	Place      Place      // zero if it is not known
+	Left       bool       // a mark: it will never lead again
 }
 
 // stored is the JSON form of a Record. Release 4798e0a knows only the fields without omitzero. It
@@ -95,7 +95,14 @@ type storedServer struct {
 	Addr  string      `json:"addr"`
 	ID    string      `json:"id,omitzero"`
 	Proof storedProof `json:"proof,omitzero"`
+	Place storedPlace `json:"platform,omitzero"`
 	Left  bool        `json:"left,omitzero"`
+}
+
+// storedPlace has the fields of Place. Release e7b3aaa7 drops it when it writes.
+type storedPlace struct {
+	ID      string `json:"id"`
+	Machine string `json:"machine"`
 }
 
 // storedProof has the fields of wire.Proof.
@@ -125,18 +132,6 @@ func (r Record) server(id wire.UUID) (_ Server, found bool) {
 	return Server{}, false
 }
 
-// MarkAsLeft returns the change that says that the server id has left. It is zero if r does not
-// name that server, or has the mark already.
-func (r Record) MarkAsLeft(id wire.UUID) Change {
-	s, found := r.server(id)
-	if !found || s.Left {
-		return Change{}
-	}
-	r.Servers = slices.Clone(r.Servers)
-	r.Servers[slices.Index(r.Servers, s)].Left = true
-	return Change{Transition: MarkingAsLeft, Record: r}
-}
-
 // Encode returns r as JSON of at most MaxRecord bytes. It leaves out the servers that do not fit.
 func (r Record) Encode() ([]byte, error) {
 	if r.Ceiling > maxCeiling {
@@ -150,7 +145,7 @@ func (r Record) Encode() ([]byte, error) {
 	}
 	for _, server := range r.Servers[:min(len(r.Servers), MaxServers)] {
 		s.Servers = append(s.Servers, storedServer{
-			Name: server.Name, Addr: server.Addr, ID: idText(server.ID), Proof: storedProof(server.Proof), Left: server.Left,
+			Name: server.Name, Addr: server.Addr, ID: idText(server.ID), Proof: storedProof(server.Proof), Place: storedPlace(server.Place), Left: server.Left,
 		})
 	}
 	for {
@@ -272,7 +267,7 @@ func decodeServers(all []storedServer) (servers []Server, err error) {
 		if err != nil {
 			return nil, err
 		}
-		servers = append(servers, Server{Name: s.Name, Addr: s.Addr, ID: id, Proof: wire.Proof(s.Proof), Left: s.Left})
+		servers = append(servers, Server{Name: s.Name, Addr: s.Addr, ID: id, Proof: wire.Proof(s.Proof), Place: Place(s.Place), Left: s.Left})
 	}
 	return servers, nil
 }

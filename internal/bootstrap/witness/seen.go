@@ -1,6 +1,7 @@
 package witness
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/godistlock/distlock/internal/wire"
@@ -26,6 +27,8 @@ type Seen struct {
 	// process still respects its times and its ceiling.
 	Record
 	Version string // "" if the witness has no record
+	// Outdated is a version that the witness has had before, or "".
+	Outdated string
 	// Before is the membership when the last call began. The record may be older than a cluster that
 	// the process has joined since.
 	Before Membership
@@ -55,6 +58,12 @@ func (s Seen) NeverExisted() bool { return s.Timeout == 0 }
 // ShowsCleanEnd reports whether the witness still has the record of a clean end.
 func (s Seen) ShowsCleanEnd() bool { return s.HasEnded() && s.Version != "" }
 
+// namesCluster reports whether a cluster has the record, or has ended in it.
+func (s Seen) namesCluster() bool { return !s.Vacant() || s.ShowsCleanEnd() }
+
+// namesAllServers reports whether the witness still has a Complete record.
+func (s Seen) namesAllServers() bool { return s.Complete && s.Version != "" }
+
 // UnchangedFor returns the time between the first and the last call that have shown this beat.
 func (s Seen) UnchangedFor() time.Duration { return s.At.Sub(s.UnchangedSince) }
 
@@ -65,6 +74,9 @@ func (s Seen) Next(r Result) Seen {
 	}
 	next := s
 	next.Record, next.Version, next.Before, next.At = r.Record, r.Version, r.Before, r.At
+	if s.Version != r.Version {
+		next.Outdated = cmp.Or(s.Version, s.Outdated)
+	}
 	createdOrDeleted := (r.Version == "") != (s.Version == "")
 	if !s.IsRead() || createdOrDeleted || !r.Record.SameBeat(s.Record) {
 		next.UnchangedSince, next.ChallengedSince = r.At, time.Time{}

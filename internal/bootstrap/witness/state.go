@@ -43,8 +43,8 @@ const (
 	TakingOver // Claim.Record
 
 	Challenging   // a candidate marks the beat
-	MarkingAsLeft // a server marks itself
-	Trying        // a voter writes the record as it is, to show that it could beat
+	MarkingAsLeft // see marks.go
+	Trying        // a process writes the record as it is, to show that it could beat
 )
 
 // KeepsBeat reports whether t changes at most a mark. It then gives no lease, and restarts no wait.

@@ -34,7 +34,7 @@ type Status struct {
 func (f Facts) Status(failure string, leaseLeft time.Duration) Status {
 	s := Status{
 		Timeout: f.Timeout(), InUse: f.namesOwnCluster(), Watching: f.Watches(),
-		LastSuccess: f.Seen.At, LeaseLength: f.Seen.Lease(f.Settings.Timeout).Length, Takeovers: f.Seen.Takeovers,
+		LastSuccess: f.Seen.At, LeaseLength: leaseLength(f.Settings.Timeout), Takeovers: f.Seen.Takeovers,
 		TakeoverAt: f.expectedTakeover(),
 	}
 	if f.sharesRecord() {
@@ -49,6 +49,9 @@ func (f Facts) Status(failure string, leaseLeft time.Duration) Status {
 		s.LastSuccess, failure = r.LastSuccess, cmp.Or(failure, r.Error)
 	case follows:
 		s.InUse = false
+	}
+	if f.Settings.ChoosesTimeout {
+		s.LeaseLength = leaseLength(s.Timeout)
 	}
 	if s.Watching {
 		s.LeaseLeft, s.Failing, s.Error = leaseLeft, failure != "", failure

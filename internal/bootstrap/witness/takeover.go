@@ -9,8 +9,8 @@ import (
 // This file has the conditions of a takeover. A process swaps a new cluster into the record if
 //
 //  1. no Veto applies (Facts.veto),
-//  2. the record has stayed unchanged for long enough (Facts.TakeoverAt), or all its servers are
-//     provably gone (inquiry.go),
+//  2. the record has stayed unchanged for long enough (Facts.TakeoverAt), or each of its servers has
+//     a proof of death, a mark or a word (inquiry.go),
 //  3. no process of a running cluster answers (inquiry.go), and
 //  4. the witness still has the version that the process has read. The witness checks that.
 //
@@ -38,11 +38,12 @@ const (
 	HasLeader
 	// NotObserved means that the process has never read the record.
 	NotObserved
-	// RollCallDecides means that the record is vacant, and that the process has Peers or a cluster. A
-	// cluster may run then that uses no witness.
+	// RollCallDecides means that a cluster may run that uses no witness: the record is vacant and the
+	// process has a cluster, or the record names no cluster and the process has Peers.
 	RollCallDecides
 	// NamesOtherCluster means that the process belongs to another cluster than the recorded one. The
-	// record then says nothing about the cluster that the process would leave behind.
+	// record then says nothing about the cluster that the process would leave behind. A process that
+	// is only joining leaves nothing behind.
 	NamesOtherCluster
 	// NeedsReform means that only an operator can know that the earlier cluster has stopped for good.
 	// See Facts.recordNeedsReform.
@@ -50,7 +51,7 @@ const (
 )
 
 func (f Facts) veto() Veto {
-	isMember := !f.Cluster.IsZero()
+	isMember, hasJoined := !f.Cluster.IsZero(), f.Open || f.MayLead
 	switch {
 	case !f.Settings.MayVote:
 		return MayNotVote
@@ -62,9 +63,9 @@ func (f Facts) veto() Veto {
 		return NotObserved
 	case f.Seen.HasEnded() && f.namesOwnCluster():
 		return NoVeto
-	case f.Seen.Vacant() && (!f.Settings.Alone || isMember):
+	case f.Seen.Vacant() && isMember, !f.Seen.namesCluster() && !f.Settings.Alone:
 		return RollCallDecides
-	case isMember && !f.namesOwnCluster():
+	case hasJoined && !f.namesOwnCluster():
 		return NamesOtherCluster
 	case f.recordNeedsReform():
 		return NeedsReform
@@ -86,15 +87,25 @@ func (f Facts) recordNeedsReform() bool {
 
 // leaseEnd returns when no lease of the recorded cluster is left, if the record stays as it is. A
 // lease lasts 0.8 W from a time before its beat, and the process has read the beat after that.
-//
-// The wait also begins no sooner than the loss of the leader, because a process that has a copy of
-// the record has been reading an unchanged beat all along.
 func (f Facts) leaseEnd() time.Time {
 	s := f.Seen
 	if s.NeverExisted() || s.HasEnded() {
 		return s.UnchangedSince
 	}
-	return later(s.UnchangedSince, f.LeaderLost).Add(s.Timeout)
+	return f.silentSince().Add(s.Timeout)
+}
+
+// silentSince returns when a wait for the next beat has begun. That is no sooner than the loss of
+// the leader, because a process with a copy of the record has read an unchanged beat all along.
+func (f Facts) silentSince() time.Time { return later(f.Seen.UnchangedSince, f.LeaderLost) }
+
+// rollCallEnd returns when the process stops waiting for silent addresses. It could then take over
+// from a cluster that has crashed, and a clean end must not be worse.
+func (f Facts) rollCallEnd() time.Time {
+	if f.Settings.HasPlatform {
+		return f.wordsCountAt()
+	}
+	return f.silentSince().Add(f.Timeout())
 }
 
 // needsChallenge reports whether the record may have a leader that only waits for the witness.
@@ -112,6 +123,9 @@ func (f Facts) TakeoverAt() (time.Time, Veto) {
 		return time.Time{}, veto
 	}
 	at := f.leaseEnd().Add(f.strangersWait())
+	if f.NeedsRollCall() && !f.RollPassed {
+		at = later(at, f.rollCallEnd())
+	}
 	if s := f.Seen; f.needsChallenge() && s.Challenged {
 		// After a failed call the leader gets its time again, because its calls may have failed too.
 		at = later(at, later(s.ChallengedSince, s.WorksSince).Add(f.notice()))
@@ -143,14 +157,15 @@ func (r Record) Challenge() Change {
 // Claim is the last attempt of a process to swap a new cluster in.
 type Claim struct {
 	Cluster      wire.UUID // zero before the first attempt
+	Server       wire.UUID // the ID with which the process founds that cluster
 	Over         string    // the version that it replaces
-	Clean        bool      // that version allows no lock to be held, so no grace period is needed
+	Clean        bool      // that version allows no lock to be held
 	Bootstrapped bool
 }
 
-// NewClaim returns an attempt to replace s with cluster, which must be a new ID.
-func NewClaim(cluster wire.UUID, s Seen) Claim {
-	return Claim{Cluster: cluster, Over: s.Version, Clean: s.HasEnded() || s.NeverExisted()}
+// NewClaim returns an attempt to replace s with cluster. Both IDs must be new.
+func NewClaim(cluster, server wire.UUID, s Seen) Claim {
+	return Claim{Cluster: cluster, Server: server, Over: s.Version, Clean: s.HasEnded() || s.NeverExisted()}
 }
 
 func (c Claim) isOpen() bool { return !c.Cluster.IsZero() && !c.Bootstrapped }
@@ -160,10 +175,13 @@ func (c Claim) isOpen() bool { return !c.Cluster.IsZero() && !c.Bootstrapped }
 // a new ID, because it may need another grace period.
 func (c Claim) Fits(s Seen) bool { return c.isOpen() && c.Over == s.Version }
 
-// Record returns the record with which c replaces was.
+// Record returns the record with which c replaces was. It is complete, so a founder that dies at
+// once costs no W either. It has the founder's W, because no earlier lease is left.
 func (c Claim) Record(was Record, own Settings) Record {
+	own.Server.ID = c.Server
 	r := was.successor(own)
 	r.State, r.Cluster = InMemory, c.Cluster
+	r.Timeout, r.Complete = own.Timeout, !own.HasDataDir
 	if !c.Clean {
 		r.Takeovers++
 	}

@@ -36,7 +36,12 @@ func TestTakeoverAt(t *testing.T) {
 		{"a deleted record", voter(func(f *Facts) { f.Seen.Version = "" }), NoVeto, w},
 		{"the own clean end", voter(ended, peers), NoVeto, 0},
 		{"a clean end", voter(ended, free), NoVeto, 0},
-		{"a clean end, with Peers", voter(ended, free, peers), RollCallDecides, 0},
+		{"a clean end, with Peers", voter(ended, free, peers, func(f *Facts) { f.RollPassed = true }), NoVeto, 0},
+		{"if addresses stay silent", voter(ended, free, peers), NoVeto, settings.Timeout},
+		{"a platform would end a crash sooner", voter(ended, free, peers, onPlatform), NoVeto, settings.Timeout / 4},
+		{"a deleted clean end", voter(ended, free, peers, deleted), RollCallDecides, 0},
+		{"a client of another cluster", voter(namesOther, client), NamesOtherCluster, 0},
+		{"it is only joining that one", voter(namesOther, client, func(f *Facts) { f.Open = false }), NoVeto, w},
 		{"the clean end of another cluster", voter(ended, namesOther), RollCallDecides, 0},
 		{"a durable record", voter(durable, free), NeedsReform, 0},
 		{"Reform waits too", voter(durable, free, reformed), NoVeto, w},
@@ -102,6 +107,7 @@ func TestStateAndSteps(t *testing.T) {
 		{"the first start", voter(noRecord, free), Watching, takesOver, Stay, ForFounder},
 		{"with NoVote", voter(noRecord, free, noVote), Watching, nothing, Stay, ForVoter},
 		{"with Peers", voter(noRecord, free, peers), Watching, nothing, Stay, NoWait},
+		{"after a clean end", voter(ended, free, peers, after(sec)), Watching, nothing, Stay, ForRollCall},
 		{"never recorded", voter(blank, inGrace), Watching, nothing, StartAgain, NoWait},
 		{"another one was", voter(namesOther, inGrace), Watching, nothing, StartAgain, ForOtherTakeover},
 		{"but it is still joining", voter(namesOther, inGrace, func(f *Facts) { f.Open = false }), Watching, nothing, FindServers, ForOtherTakeover},
@@ -162,22 +168,25 @@ func TestIsReplaced(t *testing.T) {
 }
 
 func TestClaim(t *testing.T) {
-	seen := voter().Seen
+	seen, next := voter().Seen, server(5).ID
 	seen.Ceiling = 99
-	c, changed := NewClaim(other, seen), seen
+	c, changed := NewClaim(other, next, seen), seen
 	changed.Version = "8"
 	done := c
 	done.Bootstrapped = true
-	r, clean := c.Record(seen.Record, settings), NewClaim(other, voter(ended).Seen)
+	r, clean := c.Record(seen.Record, settings), NewClaim(other, next, voter(ended).Seen)
 	for name, holds := range map[string]bool{
 		"a retry keeps its ID":                            c.Fits(seen),
 		"another version needs a new ID":                  !c.Fits(changed),
 		"an ID founds one cluster":                        !done.Fits(seen),
 		"a takeover is counted, and is not clean":         r.Cluster == other && r.Takeovers == 1 && !c.Clean,
-		"it keeps the times":                              r.Timeout == w && r.SessionTTL == 10*sec,
+		"it names only the founder, with its next ID":     r.Complete && len(r.Servers) == 1 && r.Servers[0].ID == next,
+		"a founder with a log can return":                 !c.Record(seen.Record, voter(onDisk).Settings).Complete,
+		"no lease needs the earlier W":                    r.Timeout == settings.Timeout,
+		"it keeps the SessionTTL":                         r.SessionTTL == 10*sec,
 		"and the ceiling":                                 r.Ceiling == 99,
-		"a blank record is not clean":                     !NewClaim(other, voter(blank).Seen).Clean,
-		"a missing record is clean":                       NewClaim(other, voter(noRecord).Seen).Clean,
+		"a blank record is not clean":                     !NewClaim(other, next, voter(blank).Seen).Clean,
+		"a missing record is clean":                       NewClaim(other, next, voter(noRecord).Seen).Clean,
 		"a clean start is not counted, and has own times": clean.Record(voter(ended).Seen.Record, settings).Timeout == settings.Timeout && clean.Clean,
 	} {
 		if !holds {

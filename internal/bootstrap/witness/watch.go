@@ -71,6 +71,7 @@ const (
 	ForFirstRead                 // no call has ended yet
 	ForVoter                     // the record is vacant, and this process has NoVote
 	ForFounder                   // the record is vacant, and some process founds the next cluster
+	ForRollCall                  // see NeedsRollCall
 	ForReform                    // see NeedsReform
 	ForOwnTakeover               // the beats have stopped, and this process will take over
 	ForOtherTakeover             // the beats have stopped, and this process has a Veto
@@ -95,6 +96,8 @@ func (f Facts) Wait() Wait {
 		return ForReform
 	case s.Vacant() && f.Cluster.IsZero() && f.IsStranger():
 		return ForOwner
+	case f.NeedsRollCall() && f.veto() == NoVeto:
+		return ForRollCall
 	case s.Vacant() && f.Cluster.IsZero():
 		return ForFounder
 	case s.Vacant(), f.namesOwnCluster() && (s.IsDurable() || !beatsStopped):

@@ -13,9 +13,6 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
 )
 
-// maxHanging bounds the calls that have ignored the end of their context, and still run.
-const maxHanging = 64
-
 // Store is distlock.Witness.
 type Store interface {
 	Load(ctx context.Context, group string) (record []byte, version string, err error)
@@ -88,26 +85,28 @@ func (c *Client) begin(ctx context.Context, name string, lifetime time.Duration,
 	number, ok := c.enter()
 	if !ok {
 		c.Spawner.Go(func() { // ends at once
-			done(Reply{Err: fmt.Errorf("%d of its calls hang although their contexts have ended", maxHanging)})
+			done(Reply{Err: errTooManyHang})
 		})
 		return
 	}
 	ctx, cancel := context.WithTimeout(base.WithEarlierCalls(ctx, func() int { return c.earlier(number) }), lifetime)
 	c.Spawner.Go(func() { // ends with ctx, if the Store keeps its contract
-		reply := Reply{Err: fmt.Errorf("its %s has ended its goroutine", name)}
-		defer func() {
-			if p := recover(); p != nil {
-				reply = Reply{Err: fmt.Errorf("its %s has panicked: %v", name, p)}
+		var reply Reply
+		guard(name, func() error {
+			reply = call(ctx)
+			// PostgreSQL answers a commit that is cancelled while it waits for the replicas as a success.
+			if reply.Err == nil && ctx.Err() != nil {
+				return fmt.Errorf("its %s has not returned within %v", name, lifetime)
+			}
+			return reply.Err
+		}, func(err error) {
+			if err != nil {
+				reply = Reply{Err: err}
 			}
 			cancel()
 			c.leave(number)
 			done(reply)
-		}()
-		reply = call(ctx)
-		// PostgreSQL answers a commit that is cancelled while it waits for the replicas as a success.
-		if reply.Err == nil && ctx.Err() != nil {
-			reply = Reply{Err: fmt.Errorf("its %s has not returned within %v", name, lifetime)}
-		}
+		})
 	})
 }
 

@@ -24,8 +24,8 @@ type lease struct {
 	since, end time.Duration // on Clock
 }
 
-// Extend adds more, which counts from since, a time of Clock. Leases may arrive in any order,
-// because the record of one cluster keeps the bounds of all its earlier leases.
+// Extend adds more, which counts from since, a time of Clock. Leases may arrive in any order.
+// Two of them add up only if they have the same SessionTTL, because that of the record can fall.
 func (l *Lease) Extend(since time.Duration, more witness.Lease) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -33,9 +33,9 @@ func (l *Lease) Extend(since time.Duration, more witness.Lease) {
 	switch {
 	case l.closed || more.Length <= 0:
 		return
-	case was != nil && was.Cluster == more.Cluster:
-		next.end, next.Ceiling, next.SessionTTL = max(next.end, was.end), max(next.Ceiling, was.Ceiling), max(next.SessionTTL, was.SessionTTL)
-	case was != nil && since < was.since: // a late answer about an earlier cluster
+	case was != nil && was.Cluster == more.Cluster && was.SessionTTL == more.SessionTTL:
+		next.since, next.end, next.Ceiling = max(since, was.since), max(next.end, was.end), max(next.Ceiling, was.Ceiling)
+	case was != nil && since < was.since: // a late answer
 		return
 	}
 	l.held.Store(next)

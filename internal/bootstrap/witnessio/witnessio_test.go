@@ -17,7 +17,7 @@ func TestALeaseCoversOnlyItsRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, r := Lease{Clock: base.MonotonicClock()}, witness.Record{Cluster: wire.UUID{1}, Ceiling: 100, Timeout: 20 * time.Second, SessionTTL: 10 * time.Second}
 		time.Sleep(time.Second) // the swap takes this long
-		l.Extend(0, r.Lease(r.Timeout))
+		l.Extend(0, r.Lease(witness.Times{Timeout: r.Timeout, SessionTTL: r.SessionTTL}))
 		if l.Covers(wire.UUID{2}, 0, 0) || l.Covers(r.Cluster, r.Ceiling+1, 0) || l.Covers(r.Cluster, 0, r.SessionTTL+1) {
 			t.Error("the lease covers more than its record")
 		}
@@ -38,7 +38,7 @@ func TestLeasesArriveInAnyOrder(t *testing.T) {
 		time.Sleep(time.Second)
 		l.Extend(time.Second, newer)
 		l.Extend(0, witness.Lease{Cluster: wire.UUID{2}, Length: time.Hour})
-		l.Extend(0, witness.Lease{Cluster: own, Length: time.Minute, Ceiling: 5})
+		l.Extend(0, witness.Lease{Cluster: own, Length: time.Minute, Ceiling: 5, SessionTTL: time.Second})
 		if got := l.Rest(own); got != newer {
 			t.Errorf("after two late answers the lease is %+v, want %+v", got, newer)
 		}
@@ -46,6 +46,19 @@ func TestLeasesArriveInAnyOrder(t *testing.T) {
 		l.Extend(time.Second, newer)
 		if l.Covers(own, 0, 0) {
 			t.Error("a closed lease has come back")
+		}
+	})
+}
+
+// The record's SessionTTL falls when the leases with the longer one have ended.
+func TestALongerSessionTTLEndsWithItsLease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, own := Lease{Clock: base.MonotonicClock()}, wire.UUID{1}
+		l.Extend(0, witness.Lease{Cluster: own, Length: time.Second, SessionTTL: time.Minute})
+		l.Extend(1, witness.Lease{Cluster: own, Length: time.Hour, SessionTTL: time.Second})
+		time.Sleep(time.Second)
+		if l.Covers(own, 0, time.Minute) || !l.Covers(own, 0, time.Second) {
+			t.Errorf("the lease is %+v", l.Rest(own))
 		}
 	})
 }

@@ -58,6 +58,9 @@ func run() error {
 	}
 	if *witnessURL != "" {
 		reflect.ValueOf(&cfg).Elem().FieldByName("Witness").Set(reflect.ValueOf(witness(*witnessURL)))
+		if platform := reflect.ValueOf(&cfg).Elem().FieldByName("Platform"); platform.IsValid() {
+			platform.Set(reflect.ValueOf(thisMachine{}))
+		}
 	}
 	if *root != "" {
 		own, err := tls.LoadX509KeyPair(*certificate, *certificate)

@@ -1,0 +1,58 @@
+package witness
+
+import (
+	"slices"
+
+	"github.com/godistlock/distlock/internal/bootstrap/rules"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// A mark says that a server will never lead again. Each process marks the servers of which it knows
+// that itself. The marks add up in the record, so these processes need not run at the same time.
+
+// MarkAsLeft returns the change that marks the servers ids. It is zero if r names none of them
+// without a mark.
+func (r Record) MarkAsLeft(ids ...wire.UUID) (c Change) {
+	r.Servers = slices.Clone(r.Servers)
+	for i, s := range r.Servers {
+		if !s.Left && !s.ID.IsZero() && slices.Contains(ids, s.ID) {
+			r.Servers[i].Left = true
+			c = Change{Transition: MarkingAsLeft, Record: r}
+		}
+	}
+	return c
+}
+
+// KnownGone returns the servers of the record that the process has given up, and those of the
+// processes before it in its place.
+func (f Facts) KnownGone() (gone []wire.UUID) {
+	for _, s := range f.Seen.Servers {
+		// The kernel cannot tell the IDs of one process apart, and the next one may be in the record.
+		isPredecessor := s.Proof != f.Settings.Server.Proof && disproves(f.Statement(false), s)
+		if isPredecessor || slices.Contains(f.GivenUp, s.ID) {
+			gone = append(gone, s.ID)
+		}
+	}
+	return gone
+}
+
+// Marks returns the marks that the process writes after an inquiry with these answers. It writes
+// none while the cluster has a leader, which removes the server, because each write fails a beat.
+func (f Facts) Marks(answers []rules.Statement) Change {
+	isLed := func(a rules.Statement) bool { return a.IsLed && a.Cluster == f.Seen.Cluster }
+	if !f.Seen.namesAllServers() || slices.ContainsFunc(answers, isLed) {
+		return Change{}
+	}
+	return f.Seen.MarkAsLeft(f.KnownGone()...)
+}
+
+// PresumedGone returns the servers with a mark or a word. The survivors of their cluster give it up
+// if these leave no majority, and do not answer.
+func (f Facts) PresumedGone() (gone []wire.UUID) {
+	for _, s := range f.Seen.Servers {
+		if s.Left || f.hasWord(s) {
+			gone = append(gone, s.ID)
+		}
+	}
+	return gone
+}

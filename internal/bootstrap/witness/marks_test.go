@@ -1,0 +1,37 @@
+package witness
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/godistlock/distlock/internal/bootstrap/rules"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+func TestWhomAProcessMarks(t *testing.T) {
+	sameProcess := func(f *Facts) { f.Settings.Server.Proof = server(1).Proof }
+	gaveUp := func(f *Facts) { f.GivenUp, f.Settings.Server.Proof = []wire.UUID{server(1).ID}, wire.Proof{} }
+	for name, c := range map[string]struct {
+		facts  Facts
+		answer rules.Statement
+		marks  bool
+	}{
+		"its predecessor":                      {voter(restartedInPlace), rules.Statement{Cluster: own, Runs: true}, true},
+		"but not that of another process":      {voter(restartedInPlace), restarted(2), true},
+		"the server that it has given up":      {voter(restartedInPlace, gaveUp), rules.Statement{}, true},
+		"not its next server":                  {voter(restartedInPlace, sameProcess), rules.Statement{}, false},
+		"not while the cluster has a leader":   {voter(restartedInPlace), rules.Statement{Cluster: own, IsLed: true}, false},
+		"the leader of another removes nobody": {voter(restartedInPlace), rules.Statement{Cluster: other, IsLed: true}, true},
+		"not in an incomplete record":          {voter(restartedInPlace, func(f *Facts) { f.Seen.Complete = false }), rules.Statement{}, false},
+		"not for a word":                       {voter(onPlatform, declaredGone(1, 2, 3)), rules.Statement{}, false},
+	} {
+		var want []Server
+		if c.marks {
+			want = []Server{server(1), server(2)}
+			want[0].Left = true
+		}
+		if got := c.facts.Marks([]rules.Statement{c.answer}).Record.Servers; !slices.Equal(got, want) {
+			t.Errorf("%s: got %+v", name, got)
+		}
+	}
+}

@@ -1,0 +1,52 @@
+package witness
+
+import (
+	"testing"
+	"time"
+)
+
+func TestTheTimesFallWhenNothingReliesOnThem(t *testing.T) {
+	was := Times{Timeout: w, SessionTTL: 10 * sec}
+	for name, c := range map[string]struct {
+		leader  Leader
+		inGrace bool
+		want    Times
+	}{
+		"a longer lease may be left":          {Leader{SteadyFor: w - 1}, false, was},
+		"none is":                             {Leader{SteadyFor: w}, false, settings.Times()},
+		"the cluster has a longer SessionTTL": {Leader{SteadyFor: w, SessionTTL: 5 * sec}, false, Times{settings.Timeout, 5 * sec}},
+		"an earlier release keeps its lease":  {Leader{SteadyFor: w, HasOldMember: true}, false, was},
+		"earlier locks may be held":           {Leader{SteadyFor: w}, true, was},
+	} {
+		c.leader.Settings = settings
+		r := Cluster{ID: own, InGracePeriod: c.inGrace}.NextBeat(Record{Timeout: was.Timeout, SessionTTL: was.SessionTTL}, c.leader)
+		if got := (Times{r.Timeout, r.SessionTTL}); got != c.want {
+			t.Errorf("%s: got %v, want %v", name, got, c.want)
+		}
+	}
+}
+
+func TestTheLeaderChoosesTheTimeout(t *testing.T) {
+	voterOn := func(machine string) Peer { return Peer{Server: placed(2, machine), Votes: true} }
+	a, b, c, standby := voterOn("a"), voterOn("b"), voterOn("c"), Peer{Server: placed(3, "c")}
+	for name, tc := range map[string]struct {
+		others    []Peer // the leader is on the machine a
+		chooses   bool
+		own, want time.Duration
+	}{
+		"three machines":            {[]Peer{b, c, standby}, true, w, LongTimeout},
+		"two of five voters on one": {[]Peer{a, b, b, c}, true, w, LongTimeout},
+		"two of four":               {[]Peer{b, b, c}, true, w, w},
+		"two of three":              {[]Peer{a, b, standby}, true, w, w},
+		"two voters":                {[]Peer{b}, true, w, w},
+		"a standby that the platform does not know": {[]Peer{b, c, {Server: server(3)}}, true, w, w},
+		"an explicit WitnessTimeout":                {[]Peer{b, c}, false, w, w},
+		"a longer default":                          {[]Peer{b, c}, true, time.Hour, time.Hour},
+	} {
+		l := Leader{Settings: Settings{Server: placed(1, "a"), Timeout: tc.own, ChoosesTimeout: tc.chooses}, OtherServers: tc.others, Clock: start}
+		r := granting(nil).NextBeat(Record{}, l)
+		if r.Timeout != tc.want || r.Ceiling != uint64(start.Add(tc.want).UnixMicro()) {
+			t.Errorf("%s: the timeout is %v, want %v; the ceiling is %d", name, r.Timeout, tc.want, r.Ceiling)
+		}
+	}
+}

@@ -1,0 +1,114 @@
+package bootstrap
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/bootstrap/witness"
+	"github.com/godistlock/distlock/internal/bootstrap/witnessio"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// This file asks the platform where this process is, and which servers have ended.
+// witness/platform.go says what the answers mean.
+
+// maxLocatePause bounds the pause after a failed call of Self, which doubles.
+const maxLocatePause = base.ReminderInterval / 2
+
+// platform is the state of the calls of Config.Platform.
+type platform struct {
+	witnessio.PlatformClient
+	locating sync.Once
+	asking   atomic.Bool  // a call of collectWords is in progress
+	askLog   base.Repeats // belongs to that call
+}
+
+func newPlatform(cfg Config) *platform {
+	if cfg.Platform == nil || !cfg.MayVote {
+		return nil
+	}
+	return &platform{PlatformClient: witnessio.PlatformClient{Platform: cfg.Platform, Spawner: cfg.Spawner}}
+}
+
+// beginLocating starts locate once. The record must exist, because an ID may refer to it.
+func (w *Witness) beginLocating() {
+	if w.platform != nil {
+		w.platform.locating.Do(func() { w.host.Go(w.locate) }) // ends with the node
+	}
+}
+
+// locate asks for the Place of this process until it has one, and then passes that on.
+func (w *Witness) locate() {
+	var log base.Repeats
+	for pause := base.RefreshInterval; ; pause = min(2*pause, maxLocatePause) {
+		place, err := w.platform.Self(w.ctx)
+		if err == nil {
+			w.mu.Lock()
+			w.place = place
+			w.mu.Unlock()
+			w.BeatSoon()
+			w.host.Notify()
+			return
+		}
+		w.warnOfPlatform(&log, err)
+		if !sleep(w.ctx, pause, nil) {
+			return
+		}
+	}
+}
+
+func (w *Witness) warnOfPlatform(log *base.Repeats, err error) {
+	if w.ctx.Err() != nil {
+		return
+	}
+	if due := log.Due(time.Now()); due {
+		w.cfg.Logger.Warn("a call of the platform has failed; until it works, a takeover may wait for WitnessTimeout", "error", foreignText(err))
+	}
+}
+
+// askPlatform asks the questions that are due. It waits only briefly, so that a slow platform
+// delays no takeover. Later answers count in the next round.
+func (w *Witness) askPlatform() {
+	f := w.facts()
+	servers, needsEach := f.Questions()
+	if len(servers) == 0 {
+		return
+	}
+	if isAsking := w.platform.asking.Swap(true); isAsking {
+		return
+	}
+	done := make(chan struct{})
+	w.host.Go(func() { // ends with the timeouts of its calls
+		defer close(done)
+		defer w.platform.asking.Store(false)
+		w.collectWords(f.Seen.Record, servers, needsEach)
+	})
+	sleep(w.ctx, base.ProbeTimeout, done)
+}
+
+// collectWords asks about these servers of r. See witness.Facts.Questions.
+func (w *Witness) collectWords(r witness.Record, servers []witness.Server, needsEach bool) {
+	for _, s := range servers {
+		isGone, err := w.platform.Gone(w.ctx, s.Place)
+		if err != nil {
+			w.warnOfPlatform(&w.platform.askLog, err)
+		}
+		switch {
+		case isGone:
+			w.mu.Lock()
+			w.words = w.words.With(r, s.ID)
+			w.mu.Unlock()
+		case !needsEach:
+			return
+		}
+	}
+}
+
+func (w *Witness) presumedGone() []wire.UUID {
+	if !w.isConfigured() {
+		return nil
+	}
+	return w.facts().PresumedGone()
+}

@@ -1,0 +1,76 @@
+package bootstrap
+
+import (
+	"strings"
+	"time"
+
+	"github.com/godistlock/distlock/internal/bootstrap/witness"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// This file has the request and the answer of wire.CallLease.
+
+func encodeLeaseRequest(wantsBeat bool, caller witness.Server) []byte {
+	w := wire.NewWriter()
+	w.Bool(wantsBeat)
+	caller.Proof.Encode(w)
+	w.String(caller.Place.ID)
+	w.String(caller.Place.Machine)
+	return w.Bytes()
+}
+
+// decodeLeaseRequest returns the Proof and the Place of the caller. Release e7b3aaa7 sends neither.
+func decodeLeaseRequest(body []byte) (wantsBeat bool, caller witness.Server, _ error) {
+	r := wire.NewReader(body)
+	wantsBeat = r.Bool()
+	if r.More() {
+		caller.Proof = wire.DecodeProof(r)
+		caller.Place = witness.Place{ID: r.String(witness.MaxPlaceID), Machine: r.String(witness.MaxMachine)}
+	}
+	return wantsBeat, caller, r.End()
+}
+
+const reportFields = 10
+
+// maxReportedAge bounds the age of the last success. A leader without one sends this.
+const maxReportedAge = 365 * 24 * time.Hour
+
+// encodeReport sends times as durations, so the clocks need not agree.
+func encodeReport(report witness.Report, now time.Time) []byte {
+	w := wire.NewWriter()
+	millis := func(d time.Duration) { w.Int(max(0, d.Milliseconds())) } // rounded down
+	w.Array(reportFields)
+	w.UUID(report.Lease.Cluster)
+	millis(report.Lease.Length)
+	w.Uint(report.Lease.Ceiling)
+	millis(report.Lease.SessionTTL)
+	w.Bool(report.Witnessed)
+	w.Bool(report.Beaten)
+	millis(report.Timeout)
+	w.Uint(report.Takeovers)
+	w.String(strings.ToValidUTF8(report.Error[:min(len(report.Error), wire.MaxReason)], ""))
+	millis(min(now.Sub(report.LastSuccess), maxReportedAge))
+	return w.Bytes()
+}
+
+func decodeReport(body []byte, now time.Time) (witness.Report, error) {
+	r := wire.NewReader(body)
+	millis := func(most time.Duration) time.Duration {
+		ms := r.Int()
+		if ms < 0 || ms > most.Milliseconds() {
+			r.Fail("a duration of %d ms, at most %s is allowed", ms, most)
+			return 0
+		}
+		return time.Duration(ms) * time.Millisecond
+	}
+	f := r.Fields("report", reportFields)
+	report := witness.Report{
+		Lease:     witness.Lease{Cluster: r.UUID(), Length: millis(witness.MaxTimeout), Ceiling: r.Uint(), SessionTTL: millis(wire.MaxHeldFor)},
+		Witnessed: r.Bool(), Beaten: r.Bool(), Timeout: millis(witness.MaxTimeout), Takeovers: r.Uint(), Error: r.Text(wire.MaxReason),
+	}
+	if age := millis(maxReportedAge); age < maxReportedAge {
+		report.LastSuccess = now.Add(-age)
+	}
+	f.End()
+	return report, r.End()
+}
