@@ -21,15 +21,16 @@ const maxLocatePause = base.ReminderInterval / 2
 type platform struct {
 	witnessio.PlatformClient
 	locating sync.Once
-	asking   atomic.Bool  // a call of collectWords is in progress
-	askLog   base.Repeats // belongs to that call
+	tried    chan struct{} // closed when the first call of Self has ended
+	asking   atomic.Bool   // a call of collectWords is in progress
+	askLog   base.Repeats  // belongs to that call
 }
 
 func newPlatform(cfg Config) *platform {
 	if cfg.Platform == nil || !cfg.MayVote {
 		return nil
 	}
-	return &platform{PlatformClient: witnessio.PlatformClient{Platform: cfg.Platform, Spawner: cfg.Spawner}}
+	return &platform{PlatformClient: witnessio.PlatformClient{Platform: cfg.Platform, Spawner: cfg.Spawner}, tried: make(chan struct{})}
 }
 
 // beginLocating starts locate once. The record must exist, because an ID may refer to it.
@@ -42,6 +43,8 @@ func (w *Witness) beginLocating() {
 // locate asks for the Place of this process until it has one, and then passes that on.
 func (w *Witness) locate() {
 	var log base.Repeats
+	hasTried := sync.OnceFunc(func() { close(w.platform.tried) })
+	defer hasTried()
 	for pause := base.RefreshInterval; ; pause = min(2*pause, maxLocatePause) {
 		place, err := w.platform.Self(w.ctx)
 		if err == nil {
@@ -52,10 +55,19 @@ func (w *Witness) locate() {
 			w.host.Notify()
 			return
 		}
+		hasTried()
 		w.warnOfPlatform(&log, err)
 		if !sleep(w.ctx, pause, nil) {
 			return
 		}
+	}
+}
+
+// awaitPlace waits briefly for the first call of Self. A process that restarts in place takes over
+// at once, and if it then dies without a Place in the record, the next takeover needs W.
+func (w *Witness) awaitPlace() {
+	if w.platform != nil && !w.lastSeen().Vacant() {
+		sleep(w.ctx, base.ProbeTimeout, w.platform.tried)
 	}
 }
 

@@ -63,6 +63,7 @@ func (w *Witness) planTakeover(was witness.Seen, in introductions) witness.Chang
 	if facts().MustInquire() {
 		answers := w.inquire(was.Record, in)
 		if facts().MayTakeOver(answers) {
+			w.awaitPlace()
 			return witness.Change{Transition: witness.TakingOver, Record: w.claimOver(was).Record(was.Record, w.settings())}
 		}
 		if marks := facts().Marks(answers); marks.Transition != witness.NoTransition {

@@ -159,7 +159,7 @@ func TestVirtualAnEndedRecordNeedsARollCall(t *testing.T) {
 		w.net.Isolate(next.ip)
 		_, err := next.cluster().Lock(w.until(defaultTimeout-3*time.Second), "key")
 		w.wantFailure("Lock", err, "when the listed addresses have answered", distlock.ErrNoQuorum)
-		w.net.Heal()
+		w.net.HealAll()
 		w.run(defaultTTL, next)
 		time.Sleep(3 * defaultTimeout)
 		if r := w.record(); !r.HasEnded() {

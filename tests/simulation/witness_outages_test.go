@@ -205,7 +205,7 @@ func TestVirtualARestartInPlaceSavesTheWitnessTimeout(t *testing.T) {
 // Two voters restart, but the third is only cut off, and may have the other two in another network.
 func TestVirtualOneSilentServerPreventsTheProofOfDeath(t *testing.T) {
 	withWitness(t, func(w witnessed) {
-		w.deploy(3, withStore(w.store), withTimeout(time.Minute))
+		w.deploy(3, func(_ *podSet, m *member) { m.cfg.Witness = &witnessLine{Witness: w.store} }, withTimeout(time.Minute))
 		all := w.leaderFirst()
 		w.net.Isolate(all[0].ip)
 		all[0].witnessLine().cut.Store(true) // otherwise it would read their marks, and give up
