@@ -232,7 +232,7 @@ func (s *swarm) troubleWitness(some []*replica, step swarmStep, trouble witnessT
 // setWitness gives the calls of the troubled replicas this trouble for d.
 func (s *swarm) setWitness(troubled func(*replica) bool, d time.Duration, trouble witnessTrouble, delay time.Duration) {
 	s.record("for %s, the witness %s (%s)", d, trouble, delay)
-	isBridged := s.settings.witnessTimeout == recommendedWitnessTimeout && d <= bridgedOutage
+	isBridged := s.settings.witnessTimeout == longWitnessTimeout && d <= bridgedOutage
 	if !isBridged {
 		s.ledger.noteWitnessFault(d + 4*delay) // a late swap takes so long
 	}
@@ -307,6 +307,9 @@ func (s *swarm) switchOff(step swarmStep) {
 	some := s.beginFault(step)
 	s.isolate(some, step.lasts)
 	for _, r := range some {
+		off := &s.host(r).off
+		off.Add(1)
+		s.later(step.lasts, func() { off.Add(-1) })
 		s.reboot(r, false, step.lasts)
 	}
 }

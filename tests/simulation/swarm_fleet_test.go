@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -28,6 +29,7 @@ type swarmHost struct {
 	*replica
 	service     swarmService
 	noVote      bool
+	machine     string
 	clockRate   float64
 	disk        *swarmDisk
 	skew        atomic.Int64 // of the wall clock, a time.Duration
@@ -41,6 +43,11 @@ type swarmHost struct {
 	nameClashed atomic.Bool  // it has had the name of another process, or another process had its name
 	// sawOtherRecord says that it has had a copy of the record, or the old primary of the store.
 	sawOtherRecord atomic.Bool
+
+	hasHadDataDir atomic.Bool
+	off           atomic.Int32             // the number of faults that keep its machine off
+	exited        atomic.Pointer[instance] // the last process that the orchestrator has stopped
+	timeouts      sync.Map                 // has each configuredTimeout of its processes as a key
 
 	// Only the test's goroutine uses these.
 	dead        bool // its machine never answers again
@@ -69,12 +76,13 @@ func (s *swarm) createIn(service swarmService, rng *rand.Rand, name, dir string,
 		name = fmt.Sprintf("%c-%d", 'a'+rng.IntN(26), len(s.created))
 	}
 	r := s.newReplica(name, dir)
-	s.place(rng, r, service)
+	machine := s.place(rng, r)
+	s.reuseAddress(r, service)
 	r.cfg.NoVote, r.cfg.JoinTimeout = noVote, 0
 	if p.zones {
 		r.cfg.Zone = oneOf(rng, "east", "west", "north")
 	}
-	h := &swarmHost{replica: r, service: service, noVote: noVote, clockRate: 1, createdAt: time.Now()}
+	h := &swarmHost{replica: r, service: service, noVote: noVote, machine: machine, clockRate: 1, createdAt: time.Now()}
 	h.disk = newSwarmDisk(s, h)
 	if p.slowestClock != 0 { // Go's timers have the rate 1, which is in each range
 		h.clockRate = p.slowestClock * oneOf(rng, 1, 1, 1.1, 1.2)
@@ -86,7 +94,7 @@ func (s *swarm) createIn(service swarmService, rng *rand.Rand, name, dir string,
 		h.skew.Store(int64(oneOf[time.Duration](rng, 48, 24, 0) * time.Hour))
 	}
 	r.hooks.Wall = func() time.Time { return time.Now().Add(time.Duration(h.skew.Load())) }
-	s.w.note("m%d is %s", r.i, name)
+	s.w.note("m%d is %s on %s", r.i, name, machine)
 
 	s.mu.Lock()
 	s.hosts = append(s.hosts, h)
@@ -104,7 +112,7 @@ func (s *swarm) use(next swarmSettings) {
 		s.checker.breaks(ttlIsNotShortened)
 	}
 	s.previous, s.settings, s.durable = s.settings, next, next.durable
-	s.longest.ttl, s.longest.witnessTimeout = max(s.longest.ttl, next.ttl), max(s.longest.witnessTimeout, next.witnessTimeout)
+	s.longest.ttl, s.longest.witnessTimeout = max(s.longest.ttl, next.ttl), max(s.longest.witnessTimeout, s.plan.longestTimeout(next))
 	s.longestTTL.Store(int64(s.longest.ttl))
 }
 
@@ -130,16 +138,34 @@ func (s *swarm) configuration(r *replica) func(*distlock.Config) {
 		if cfg.DataDir == "" || !settings.durable {
 			cfg.DataDir = dir
 		}
+		if cfg.DataDir != "" {
+			s.host(r).hasHadDataDir.Store(true)
+		}
 		if settings.noExpect {
 			cfg.Expect = 0
 		}
-		cfg.Witness, cfg.WitnessTimeout = nil, 0
+		cfg.Witness, cfg.WitnessTimeout, cfg.Platform = nil, 0, nil
 		if settings.witness {
-			cfg.Witness, cfg.WitnessTimeout = faultyAccess{cmp.Or(settings.copied, s.witness), r}, settings.witnessTimeout
+			s.giveWitness(s.host(r), cfg, settings)
 		}
-		if settings.copied != nil {
-			s.host(r).sawOtherRecord.Store(true)
-		}
+	}
+}
+
+// giveWitness sets the fields of cfg that concern the witness.
+func (s *swarm) giveWitness(h *swarmHost, cfg *distlock.Config, settings swarmSettings) {
+	access := faultyAccess{cmp.Or(settings.copied, s.witness), h.replica}
+	line := &witnessLine{Witness: access}
+	line.readOnly.Store(settings.readOnly)
+	cfg.Witness = line
+	if !settings.timeoutIsUnset {
+		cfg.WitnessTimeout = settings.witnessTimeout
+	}
+	h.timeouts.Store(settings.configuredTimeout(), true)
+	if settings.platform {
+		cfg.Platform = swarmPlatform{s, access}
+	}
+	if settings.copied != nil {
+		h.sawOtherRecord.Store(true)
 	}
 }
 

@@ -17,7 +17,7 @@ type swarmFocus struct {
 }
 
 var (
-	onAnything = swarmFocus{"anything", func(*swarmPlan, *rand.Rand) {}, (*swarmPlan).drawAnySteps}
+	onAnything = swarmFocus{"anything", (*swarmPlan).mayLetTheLeaderChoose, (*swarmPlan).drawAnySteps}
 
 	// A lease matters if its holder is cut off, and the others can grant the key again.
 	onLeases = swarmFocus{
@@ -74,6 +74,7 @@ var (
 		name: "the successors of a cluster",
 		fleet: func(p *swarmPlan, rng *rand.Rand) {
 			p.settings.witness, p.wallsDiffer = true, !oneIn(rng, 3)
+			p.mayLetTheLeaderChoose(rng)
 		},
 		steps: func(p *swarmPlan, rng *rand.Rand) {
 			kinds := kindsNamed("restart gracefully", "restart gracefully", "kill", "replace")
@@ -150,7 +151,8 @@ var (
 
 func drawFocus(rng *rand.Rand) swarmFocus {
 	if oneIn(rng, 5) {
-		return oneOf(rng, onKubernetes, onKubernetes, onKubernetes, onFixedMachines)
+		return oneOf(rng, onKubernetes, onKubernetes, onKubernetes, onKubernetes,
+			onALongTimeout, onADatabase, onFixedMachines, onFixedMachines)
 	}
 	if oneIn(rng, 5) {
 		return oneOf(rng, onOutages, onOutages, onRestartsInPlace, onRestartsInPlace, onCopies, onCopies,

@@ -167,6 +167,7 @@ func (s *swarm) stop(r *replica, graceful bool, down time.Duration) {
 	}
 	noteFault()
 	r.end(graceful)
+	s.host(r).exited.Store(r.present.Load())
 	noteFault() // others may have begun to stop meanwhile
 }
 
@@ -241,7 +242,9 @@ func (s *swarm) updateTimeouts(step swarmStep) {
 
 // rollBack returns to the previous timeouts.
 func (s *swarm) rollBack(step swarmStep) {
-	s.update(step, func(next *swarmSettings) { next.ttl, next.witnessTimeout = s.previous.ttl, s.previous.witnessTimeout })
+	s.update(step, func(next *swarmSettings) {
+		next.ttl, next.witnessTimeout, next.timeoutIsUnset = s.previous.ttl, s.previous.witnessTimeout, s.previous.timeoutIsUnset
+	})
 }
 
 // update begins a rolling update, which replaces one that is in progress. Other steps go on

@@ -11,9 +11,9 @@ import (
 // nothing happens, or that the next cluster comes early. No other fault may overlap with them.
 
 const (
-	recommendedWitnessTimeout = 3 * time.Minute
-	slowestHarmlessCall       = 4 * time.Second // with the default timeouts
-	electionWithin            = 5 * time.Second
+	longWitnessTimeout  = 3 * time.Minute
+	slowestHarmlessCall = 4 * time.Second // with the default timeouts
+	electionWithin      = 5 * time.Second
 	// restartSlack is what the first grant after a restart in place may take beyond SessionTTL.
 	restartSlack = 2 * time.Second
 )
@@ -32,7 +32,7 @@ var (
 			// The long timeouts are rare, because their outages are expensive.
 			const byDefault = 2 * fixture.DefaultSessionTTL
 			p.settings.witness, p.settings.ttl = true, fixture.DefaultSessionTTL
-			p.settings.witnessTimeout = oneOf(rng, byDefault, byDefault, byDefault, byDefault, byDefault, byDefault, time.Minute, recommendedWitnessTimeout)
+			p.settings.witnessTimeout = oneOf(rng, byDefault, byDefault, byDefault, byDefault, byDefault, byDefault, time.Minute, longWitnessTimeout)
 			p.callEvery = 2 * time.Second
 		},
 		steps: func(p *swarmPlan, rng *rand.Rand) {
@@ -45,7 +45,7 @@ var (
 		name: "restarts in place",
 		fleet: func(p *swarmPlan, rng *rand.Rand) {
 			p.troubledStart, p.settings.witness, p.settings.durable = false, true, false
-			p.settings.witnessTimeout = oneOf(rng, p.settings.witnessTimeout, 20*time.Second, recommendedWitnessTimeout)
+			p.settings.witnessTimeout = oneOf(rng, p.settings.witnessTimeout, 20*time.Second, longWitnessTimeout)
 		},
 		steps: func(p *swarmPlan, rng *rand.Rand) {
 			if oneIn(rng, 4) {

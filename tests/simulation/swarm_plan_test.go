@@ -48,6 +48,7 @@ type swarmPlan struct {
 	snapshots      bool    // the servers take snapshots at any moment
 	plainMemory    bool    // logs in memory are not wrapped, so they take their usual path
 	startsWithin   time.Duration
+	isWholeSetup   bool // the focus has chosen all settings, and the discovery
 	troubledStart  bool // the steps do not wait for the first cluster
 	keepsLocks     bool // the rules promise that its steps cost no lock, and keep the first cluster
 
@@ -63,13 +64,25 @@ type swarmSettings struct {
 	durable, witness    bool
 	secret              bool
 	noExpect            bool
+	platform            bool           // a process that has the witness has a Platform too
+	timeoutIsUnset      bool           // witnessTimeout is only the W that the steps expect
+	readOnly            bool           // the account may not write the record
 	copied              *faultyWitness // replaces the witness if it is not nil
 }
 
 func (s swarmSettings) String() string {
-	return fmt.Sprintf("{SessionTTL %s, WitnessTimeout %s%s%s%s%s%s}", s.ttl, s.witnessTimeout,
+	return fmt.Sprintf("{SessionTTL %s, WitnessTimeout %s%s%s%s%s%s%s%s%s}", s.ttl, s.witnessTimeout,
+		ifTrue(s.timeoutIsUnset, " (unset)"), ifTrue(s.platform, ", Platform"), ifTrue(s.readOnly, ", read-only"),
 		ifTrue(s.durable, ", DataDir"), ifTrue(s.witness, ", Witness"), ifTrue(s.secret, ", Secret"),
 		ifTrue(s.noExpect, ", no Expect"), ifTrue(s.copied != nil, ", a copy of the record"))
+}
+
+// configuredTimeout returns WitnessTimeout, or its default.
+func (s swarmSettings) configuredTimeout() time.Duration {
+	if s.timeoutIsUnset {
+		return 2 * s.ttl
+	}
+	return s.witnessTimeout
 }
 
 // stepKind is a fault, or an action of the operator.
@@ -129,7 +142,7 @@ func drawSwarmPlan(seed uint64) swarmPlan {
 	p.drawFleet(rng)
 	p.drawApplication(rng)
 	focus.fleet(&p, rng)
-	if p.discovery == "" { // unless the focus has a whole setup
+	if !p.isWholeSetup {
 		p.drawDiscovery(rng)
 	}
 	p.drawSite(rng)
@@ -153,6 +166,7 @@ func (p *swarmPlan) drawFleet(rng *rand.Rand) {
 	// A secret is rare, because TLS is expensive.
 	p.settings = swarmSettings{durable: oneIn(rng, 3), witness: rng.IntN(5) < 2, secret: oneIn(rng, 40)}
 	p.settings.drawTimeouts(rng)
+	p.settings.platform = oneIn(rng, 3)
 	p.platform = oneOf(rng, machines, statefulSet, deployment)
 	if p.settings.durable {
 		p.platform = oneOf(rng, machines, statefulSet)
@@ -168,6 +182,7 @@ func (p *swarmPlan) drawFleet(rng *rand.Rand) {
 func (s *swarmSettings) drawTimeouts(rng *rand.Rand) {
 	s.ttl = oneOf(rng, shortestSessionTTL, shortestSessionTTL, shortestSessionTTL, shortestSessionTTL, 3*time.Second, 5*time.Second)
 	s.witnessTimeout = oneOf[time.Duration](rng, 2, 2, 3, 4, 6) * time.Second
+	s.timeoutIsUnset = false
 }
 
 // drawDiscovery follows the advice of docs/guarantees.md on Expect, except in a few plans.
@@ -266,6 +281,8 @@ func (p swarmPlan) takesSnapshots() bool { return p.snapshots }
 func (p swarmPlan) hasJobs() bool { return len(p.jobs) > 0 }
 
 func (p swarmPlan) hasWitness() bool { return p.settings.witness }
+
+func (p swarmPlan) hasPlatform() bool { return p.settings.platform }
 
 func (p swarmPlan) canScale() bool { return p.discovery != byList }
 

@@ -21,25 +21,16 @@ const (
 	afterARestart    = 14 * time.Second
 	afterAnOutage    = 15 * time.Second
 	withOldPodsInDNS = 22 * time.Second
-	aTakeover        = 3*time.Minute + 15*time.Second
+	afterProofs      = fixture.DefaultSessionTTL + 3*time.Second
+	afterWords       = 25 * time.Second // the Platform knows that the servers have ended
 	bridgedOutage    = 2 * time.Minute
 	afterReform      = 12 * time.Second
 )
 
 var (
-	onKubernetes = swarmFocus{
-		name: "the recommended setup on Kubernetes",
-		fleet: func(p *swarmPlan, rng *rand.Rand) {
-			p.useKubernetesSetup()
-			p.size, p.jobs = oneOf(rng, 3, 3, 4, 5), someOf(rng, 0, 1, swarmJobs)
-		},
-		steps: func(p *swarmPlan, rng *rand.Rand) {
-			p.addSteps(rng, p.fitting(shortKubernetesEvents), []targets{theLeader, anyOne}, oneAtATime(1+rng.IntN(2), time.Second))
-			if oneIn(rng, 4) { // they are expensive
-				p.addStep(rng, oneOf(rng, p.fitting(longKubernetesEvents)...))
-			}
-		},
-	}
+	onKubernetes   = focusOnSetup("the recommended setup on Kubernetes", (*swarmPlan).useKubernetesSetup)
+	onALongTimeout = focusOnSetup("Kubernetes without a Platform", (*swarmPlan).useLongTimeoutSetup)
+	onADatabase    = focusOnSetup("the recommended setup with a database", (*swarmPlan).useDatabaseSetup)
 
 	onFixedMachines = swarmFocus{
 		name: "the recommended setup on fixed machines",
@@ -53,15 +44,43 @@ var (
 	}
 )
 
+// focusOnSetup returns the focus on a setup with a witness.
+func focusOnSetup(name string, use func(*swarmPlan)) swarmFocus {
+	return swarmFocus{
+		name: name,
+		fleet: func(p *swarmPlan, rng *rand.Rand) {
+			use(p)
+			p.size, p.jobs = oneOf(rng, 3, 3, 4, 5), someOf(rng, 0, 1, swarmJobs)
+		},
+		steps: func(p *swarmPlan, rng *rand.Rand) {
+			p.expectChosenTimeout()
+			events := p.fitting(shortWitnessEvents)
+			p.addSteps(rng, events, []targets{theLeader, anyOne}, oneAtATime(rng.IntN(2), time.Second))
+			if oneIn(rng, 2) {
+				events = p.fitting(longWitnessEvents)
+			}
+			p.addSteps(rng, events, []targets{theLeader, anyOne}, oneAtATime(1, time.Second))
+		},
+	}
+}
+
 func (p *swarmPlan) useKubernetesSetup() {
-	p.useSetup(deployment, byName, swarmSettings{witness: true, witnessTimeout: recommendedWitnessTimeout})
+	p.useSetup(deployment, byName, swarmSettings{witness: true, witnessTimeout: defaultTimeout, timeoutIsUnset: true, platform: true})
+}
+
+func (p *swarmPlan) useLongTimeoutSetup() {
+	p.useSetup(deployment, byName, swarmSettings{witness: true, witnessTimeout: longWitnessTimeout})
+}
+
+func (p *swarmPlan) useDatabaseSetup() {
+	p.useSetup(deployment, "", swarmSettings{witness: true, witnessTimeout: defaultTimeout, timeoutIsUnset: true})
 }
 
 // useSetup gives p a secret, sound machines in one region, and the default of each other setting.
 func (p *swarmPlan) useSetup(on platform, discovery discoveryMethod, settings swarmSettings) {
 	settings.ttl, settings.secret = fixture.DefaultSessionTTL, true
 	p.platform, p.discovery, p.settings = on, discovery, settings
-	p.voters, p.clients = 3, 0
+	p.voters, p.clients, p.isWholeSetup = 3, 0, true
 	p.zones, p.snapshots, p.troubledStart = false, false, false
 	p.slowestClock, p.wallsDiffer = 0, false
 	p.latency = min(p.latency, 2*time.Millisecond)
@@ -72,7 +91,13 @@ func hasStandbys(n int) func(swarmPlan) bool {
 	return func(p swarmPlan) bool { return p.size-p.voters >= n }
 }
 
-var shortKubernetesEvents = []stepKind{
+func (p swarmPlan) hasLongTimeout() bool { return p.settings.witnessTimeout == longWitnessTimeout }
+
+// replacesEndedServersSoon reports whether the end of servers on living machines costs seconds.
+// Otherwise it costs as much as the death of their machines, which is expensive to play.
+func (p swarmPlan) replacesEndedServersSoon() bool { return p.hasPlatform() || !p.hasLongTimeout() }
+
+var shortWitnessEvents = []stepKind{
 	{name: "a rolling update", do: (*swarm).updateAll},
 	{name: "a process crashes", do: (*swarm).crashOne},
 	{name: "a process is cut off", do: (*swarm).cutOffOne},
@@ -83,14 +108,22 @@ var shortKubernetesEvents = []stepKind{
 	{name: "all pods stop gracefully, and new ones start", do: (*swarm).redeploy},
 }
 
-var longKubernetesEvents = []stepKind{
-	{name: "the API server is down for two minutes", do: (*swarm).bridgeOutage},
+// longWitnessEvents come last in a plan.
+var longWitnessEvents = []stepKind{
+	{name: "the API server is down for two minutes", fits: swarmPlan.hasLongTimeout, do: (*swarm).bridgeOutage},
 	{name: "the API server is down for longer", do: (*swarm).outlastLease},
 	{name: "most voters vanish", do: (*swarm).killMostVoters},
 	{name: "all pods crash in a loop", do: (*swarm).crashInALoop},
 	{name: "a standby leaves while most voters restart", fits: hasStandbys(1), do: (*swarm).leaveWhileVotersRestart},
 	{name: "all pods stop and start beside two dead ones", fits: hasStandbys(2), do: (*swarm).redeployBesideDeadPods},
-	{name: "the manifest is deleted and applied again", do: (*swarm).redeployWithTheAccount},
+	{name: "the manifest is deleted and applied again", fits: swarmPlan.replacesEndedServersSoon, do: (*swarm).redeployWithTheAccount},
+	{name: "all pods are deleted by force", fits: swarmPlan.replacesEndedServersSoon, do: (*swarm).deleteAllByForce},
+	{name: "new pods repair a crash loop", fits: swarmPlan.replacesEndedServersSoon, do: (*swarm).repairCrashLoop},
+	{name: "two voters get new sandboxes", fits: swarmPlan.replacesEndedServersSoon, do: (*swarm).renewSandboxes},
+	{name: "most voters exit without Leave", fits: swarmPlan.replacesEndedServersSoon, do: (*swarm).exitMostVoters},
+	{name: "a node with two voters dies", fits: swarmPlan.crowdsVoters, do: (*swarm).killCrowdedNode},
+	{name: "a takeover fails", fits: swarmPlan.replacesEndedServersSoon, do: (*swarm).failATakeover},
+	{name: "an update to an account that cannot write", do: (*swarm).updateToReadOnlyAccount},
 }
 
 var machineEvents = []stepKind{
@@ -132,18 +165,13 @@ func (s *swarm) keepsPromise(some []*replica, limit time.Duration) {
 	s.mustServe(some, limit, "docs/guarantees.md promises that")
 }
 
-// mayBreakPromise is keepsPromise for a known failure. That ends the run, because the wait for a
-// takeover is expensive.
-func (s *swarm) mayBreakPromise(known allowance, limit time.Duration) {
-	if _, unserved := s.served(limit); len(unserved) > 0 {
-		s.allow(known)
-		s.abandoned = true
-	}
-}
-
 func (s *swarm) updateAll(step swarmStep) {
 	s.beginEvent(step)
+	marks := s.records.marks.Load()
 	s.rollOut(step.rng, s.replicas, func() { s.keepsPromise(s.replicas, time.Second) })
+	if s.records.marks.Load() > marks {
+		s.w.errorf("a server was marked as left, although a leader could remove it")
+	}
 }
 
 func (s *swarm) crashOne(step swarmStep) {
@@ -184,24 +212,6 @@ func (s *swarm) crash(some []*replica, down time.Duration) {
 
 func mostOf(rng *rand.Rand, voters []*replica) []*replica { return voters[rng.IntN(2):] }
 
-func (s *swarm) crashMostVoters(step swarmStep) {
-	s.crash(mostOf(step.rng, s.beginEvent(step)), randomDuration(step.rng, 10*time.Second))
-	s.keepsPromise(s.replicas, afterARestart)
-}
-
-func (s *swarm) crashMostVotersInOutage(step swarmStep) {
-	voters, rest := s.beginEvent(step), randomDuration(step.rng, 10*time.Second)
-	s.setWitness(everyReplica, time.Second+rest, witnessIsDown, 0)
-	s.crash(mostOf(step.rng, voters), time.Second)
-	s.wait(rest)
-	s.keepsPromise(s.replicas, afterAnOutage)
-}
-
-func (s *swarm) killMostVoters(step swarmStep) {
-	s.killMachines(step.rng, s.beginEvent(step)[:2])
-	s.keepsPromise(s.replicas, aTakeover)
-}
-
 func (s *swarm) bridgeOutage(step swarmStep) {
 	s.beginEvent(step)
 	s.setWitness(everyReplica, bridgedOutage, oneOf(step.rng, witnessIsDown, witnessHangs), 0)
@@ -210,75 +220,10 @@ func (s *swarm) bridgeOutage(step swarmStep) {
 
 func (s *swarm) outlastLease(step swarmStep) {
 	s.beginEvent(step)
-	lasts := 150*time.Second + randomDuration(step.rng, 20*time.Second)
+	lasts := s.settings.witnessTimeout/6*5 + randomDuration(step.rng, 20*time.Second)
 	s.setWitness(everyReplica, lasts, witnessIsDown, 0)
 	s.wait(lasts)
 	s.keepsPromise(s.replicas, aMoment)
-}
-
-// crashInALoop kills all pods again, in the moment of their takeover.
-func (s *swarm) crashInALoop(step swarmStep) {
-	s.beginEvent(step)
-	s.crash(s.replicas, time.Second)
-	was := s.storedRecord().Cluster
-	s.w.within(aMoment, "a takeover", func() bool { return s.storedRecord().Cluster != was })
-	s.crash(s.replicas, time.Second)
-	s.mayBreakPromise(crashLoopCostsW, afterARestart)
-}
-
-func (s *swarm) leaveWhileVotersRestart(step swarmStep) {
-	leaders, followers := split(s.beginEvent(step), leads)
-	standbys, _ := split(s.replicas, hasRole(distlock.Standby))
-	s.later(time.Second, func() { s.renew(step.rng, standbys[0], true, 0) })
-	s.crash(append(leaders, followers[0]), 20*time.Second) // it has left by then
-	s.mayBreakPromise(leaverCostsW, afterARestart)
-}
-
-// replaceAll stops all pods gracefully and together, calls between, and starts as many new ones. It
-// returns the time within which these must grant.
-func (s *swarm) replaceAll(rng *rand.Rand, between func()) time.Duration {
-	old := s.replicas
-	s.replicas, s.shrunk = nil, true
-	for _, r := range old {
-		s.stopForGood(r, true, func() {})
-	}
-	s.settle()
-	s.wait(swarmPollEvery)
-	between()
-	limit := aMoment
-	if len(s.listed()) > 0 {
-		limit = withOldPodsInDNS
-	}
-	for range old {
-		s.addProcess(rng)
-	}
-	return limit
-}
-
-// redeploy also checks that a paused job stays paused.
-func (s *swarm) redeploy(step swarmStep) {
-	s.beginEvent(step)
-	s.pauseAllJobs()
-	limit := s.replaceAll(step.rng, func() {})
-	if s.deadBlockTheRollCall() {
-		s.mayBreakPromise(deadPodsBlockARestart, limit)
-		return
-	}
-	s.keepsPromise(s.replicas, limit)
-	s.checkJobsArePaused()
-	s.resumeJobs()
-}
-
-func (s *swarm) redeployBesideDeadPods(step swarmStep) {
-	s.killVotersInTurn(step, 2)
-	s.redeploy(step)
-}
-
-// redeployWithTheAccount is "kubectl delete -f", which deletes the pods' rights before they stop.
-func (s *swarm) redeployWithTheAccount(step swarmStep) {
-	s.beginEvent(step)
-	s.witness.set(witnessIsDown, 0, everyReplica)
-	s.mayBreakPromise(unrecordedEndCostsW, s.replaceAll(step.rng, s.witness.heal))
 }
 
 func (s *swarm) loseOneDisk(step swarmStep) {

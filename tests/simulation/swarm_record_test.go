@@ -1,9 +1,9 @@
 package simulation_test
 
 import (
-	"bytes"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
@@ -18,11 +18,13 @@ import (
 // moments, so the history alone would seldom show it. All goroutines may use it.
 type recordChecker struct {
 	swarm *swarm
+	marks atomic.Int32 // how many servers were marked as left
 
 	mu sync.Mutex // guards the fields below
 	// waitEnds has the earliest time of a takeover without a proof of death, by cluster.
 	waitEnds map[wire.UUID]time.Time
 	lastBeat beatCommit
+	series   beatSeries
 }
 
 // beatCommit is the end of a leader's committed log at one of its beats.
@@ -37,7 +39,8 @@ func newRecordChecker(s *swarm) *recordChecker {
 
 // check is faultyWitness.replaced.
 func (ch *recordChecker) check(c recordChange) {
-	ch.checkTransition(c.was, c.now)
+	ch.checkTransition(c)
+	ch.checkMarks(c)
 	for _, h := range ch.swarm.allHosts() {
 		ch.checkLease(h)
 	}
@@ -58,30 +61,6 @@ func (ch *recordChecker) check(c recordChange) {
 	if writer := ch.nodeOf(ch.swarm.host(c.writer), c.was.Cluster); writer != nil {
 		ch.checkLeader(writer, c)
 		ch.checkCommit(writer.Term(), c.now)
-	}
-}
-
-// checkTransition checks that a legal transition leads from was to now, and keeps what later
-// clusters rely on.
-func (ch *recordChecker) checkTransition(was, now witness.Record) {
-	forbid := func(happens bool, what string) {
-		if happens {
-			ch.swarm.w.errorf("a wrong transition of the record: %s, from %+v to %+v", what, was, now)
-		}
-	}
-	isLegal := false
-	for t := witness.Reserving; t <= witness.Trying; t++ {
-		change := witness.Change{Transition: t, By: witness.Cluster{ID: now.User(), Witnessed: true, Ended: now.HasEnded()}, Record: now}
-		fits := t.KeepsBeat() == now.SameBeat(was) && change.IsLegal(witness.Seen{Record: was, Version: "stored"})
-		isLegal = isLegal || fits
-	}
-	ends := now.HasEnded() && !was.HasEnded()
-	forbid(!isLegal, "it is not in the list")
-	forbid(now.Ceiling < was.Ceiling && !ends, "the ceiling falls")
-	forbid(now.SessionTTL < was.SessionTTL && !was.HasEnded(), "the SessionTTL falls")
-	forbid(now.User() != was.User() && !bytes.Equal(now.Jobs, was.Jobs), "the saved jobs change with the cluster")
-	if holder := ch.swarm.w.history.holder(keptKey); ends && holder != nil {
-		forbid(ch.swarm.checker.latestCluster() == now.Cluster, "a clean end leaves a holder behind")
 	}
 }
 
@@ -158,6 +137,24 @@ func (ch *recordChecker) checkTakeover(was witness.Record) {
 	}
 }
 
+// checkMarks checks that no server that c marks as left has a lease.
+func (ch *recordChecker) checkMarks(c recordChange) {
+	for _, server := range c.now.Servers {
+		if !server.Left || isMarkedAsLeft(c.was, server.ID) {
+			continue
+		}
+		ch.marks.Add(1)
+		ch.swarm.w.note("m%d marks %s as left", c.writer.i, server.Name)
+		for _, h := range ch.swarm.allHosts() {
+			n := ch.nodeOf(h, c.now.Cluster)
+			isThatServer := n != nil && n.Identity.ServerID() == server.ID
+			if isThatServer && n.Witness.Lease.Left(c.now.Cluster) > 0 {
+				ch.swarm.w.errorf("a mark has come during a lease: that of m%d", h.i)
+			}
+		}
+	}
+}
+
 // checkLeader checks the record that a leader has replaced. A candidate may have relied on it.
 func (ch *recordChecker) checkLeader(writer *node.Node, c recordChange) {
 	w := ch.swarm.w
@@ -181,4 +178,8 @@ func (ch *recordChecker) checkCopy(c recordChange) {
 
 func recordNames(r witness.Record, server wire.UUID) bool {
 	return slices.ContainsFunc(r.Servers, func(s witness.Server) bool { return s.ID == server })
+}
+
+func isMarkedAsLeft(r witness.Record, server wire.UUID) bool {
+	return slices.ContainsFunc(r.Servers, func(s witness.Server) bool { return s.ID == server && s.Left })
 }

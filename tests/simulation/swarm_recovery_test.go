@@ -6,9 +6,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
-	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/bootstrap/protocol"
-	"github.com/godistlock/distlock/internal/bootstrap/witness"
 )
 
 const (
@@ -46,9 +44,7 @@ func (s *swarm) needForOperator() allowance {
 	record := s.storedRecord()
 	hasVanished := slices.ContainsFunc(s.allHosts(), func(h *swarmHost) bool { return h.vanished.Load() })
 	switch {
-	case s.deadBlockTheRollCall() && record.HasEnded():
-		return deadPodsBlockARestart
-	case s.deadBlockTheRollCall() && record.Vacant():
+	case s.deadBlockTheRollCall() && record.Vacant() && !record.HasEnded():
 		return deadAreListed
 	case s.plan.hasWitness() && !s.durable:
 		return ""
@@ -71,7 +67,7 @@ func (s *swarm) awaitService() (unserved []*replica) {
 			break
 		}
 		s.allow(need)
-		if need == deadAreListed || need == deadPodsBlockARestart {
+		if need == deadAreListed {
 			s.unlistDead()
 		} else if repaired := s.repair(unserved, attempt > 1); !repaired {
 			s.allow(reformMustWait)
@@ -80,9 +76,6 @@ func (s *swarm) awaitService() (unserved []*replica) {
 	}
 	switch {
 	case len(unserved) == 0, !s.plan.hasWitness(), s.durable:
-	case record.State == witness.InMemory && !record.Complete && len(record.Servers) == 1: // no beat
-		s.allow(joinersDelayATakeover)
-		_, unserved = s.served(base.GossipDelay + protocol.DefaultTimeouts().Joining)
 	case record.Cluster.IsZero():
 		s.allow(founderMayBeDead)
 		_, unserved = s.served(2 * protocol.DefaultTimeouts().GiveUp)

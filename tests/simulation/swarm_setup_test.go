@@ -106,6 +106,19 @@ func (s *swarm) updateToCopy(step swarmStep) {
 	s.undoRenewal(step.rng, renewal)
 }
 
+// updateToReadOnlyAccount begins an update that must stall. Then the operator undoes it.
+func (s *swarm) updateToReadOnlyAccount(step swarmStep) {
+	old := s.beginEvent(step)
+	s.change(func(next *swarmSettings) { next.readOnly = true })
+	renewal := s.beginRenewal(step.rng, old[0])
+	if s.waitFor(defaultTimeout+aMoment, renewal.next.isReady) {
+		s.w.fatalf("an account that cannot write is in use: %s is ready", renewal.next.name)
+	}
+	s.keepsPromise(old, time.Second)
+	s.change(func(next *swarmSettings) { next.readOnly = false })
+	s.undoRenewal(step.rng, renewal)
+}
+
 // cutOffBriefly cuts a new process off until shortly before it could take its copy over. A longer
 // time would break a condition, because nothing tells a copy from the record of a dead cluster.
 func (s *swarm) cutOffBriefly(rng *rand.Rand, next *replica) {
@@ -182,7 +195,7 @@ func (s *swarm) copyService(step swarmStep) {
 func (s *swarm) startOtherService(rng *rand.Rand) *replica {
 	r := s.createOutsider(rng, otherService)
 	r.cfg.Secret, r.cfg.Insecure, r.cfg.DataDir = strings.Repeat("other", 8), false, ""
-	r.cfg.Witness, r.cfg.WitnessTimeout = faultyAccess{s.witness, r}, s.settings.witnessTimeout
+	s.giveWitness(s.host(r), &r.cfg, s.settings)
 	s.record("%s belongs to another service with the same Group", r.name)
 	s.start(r, 0)
 	return r

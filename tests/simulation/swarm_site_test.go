@@ -23,7 +23,7 @@ type swarmSite struct {
 
 func (p *swarmPlan) drawSite(rng *rand.Rand) {
 	if p.platform == deployment {
-		p.nodes = oneOf(rng, 0, 1, 2, 3)
+		p.nodes = oneOf(rng, 0, 0, 1, 2, 3)
 	}
 	// Without a witness, a lag can break the condition that voters are listed.
 	if p.listsWhatRuns() && (p.hasWitness() || !p.keepsLocks) {
@@ -34,12 +34,25 @@ func (p *swarmPlan) drawSite(rng *rand.Rand) {
 	}
 }
 
-// place gives a new replica its kernel, and perhaps the address of a deleted one.
-func (s *swarm) place(rng *rand.Rand, r *replica, service swarmService) {
-	if s.plan.nodes > 0 {
-		r.proof.Boot = fmt.Sprint("boot of node ", rng.IntN(s.plan.nodes))
-		r.clock.Jump(time.Since(s.w.began)) // a proof has the time since that boot
+// place gives a new replica its kernel, and returns the name of its machine.
+func (s *swarm) place(rng *rand.Rand, r *replica) (machine string) {
+	if s.plan.nodes == 0 {
+		return fmt.Sprint("machine ", r.i)
 	}
+	machine = fmt.Sprint("node ", rng.IntN(s.plan.nodes))
+	for slices.Contains(s.deadNodes, machine) {
+		machine += "+"
+	}
+	r.proof.Boot = "boot of " + machine
+	r.clock.Jump(time.Since(s.w.began)) // a proof has the time since that boot
+	return machine
+}
+
+// crowdsVoters reports whether some node always has two of three voters.
+func (p swarmPlan) crowdsVoters() bool { return p.nodes == 1 || p.nodes == 2 }
+
+// reuseAddress may give a new replica the address of a deleted one.
+func (s *swarm) reuseAddress(r *replica, service swarmService) {
 	if !s.plan.reusesAddresses || service != ownService {
 		return
 	}

@@ -21,6 +21,7 @@ import (
 //	swarm_focus_test.go       how most plans are steered to rare states
 //	swarm_fleet_test.go       the processes and their settings
 //	swarm_site_test.go        the machines, the addresses and the DNS
+//	swarm_platform_test.go    the Platform, which knows the processes that have ended
 //	swarm_faults_test.go      the faults of networks, machines, clocks and the witness
 //	swarm_disks_test.go       the faults of disks, and the comparison of the logs
 //	swarm_operator_test.go    restarts, scaling, updates and mistakes
@@ -28,14 +29,17 @@ import (
 //	swarm_setup_test.go       adding, removing and copying a witness
 //	swarm_outages_test.go     the failures that must cost nothing, or little time
 //	swarm_promises_test.go    the events of the recommended setups, each with its limit
+//	swarm_losses_test.go      those of them in which a cluster with a witness ends
+//	swarm_events_test.go      one run of each event that few seeds draw
 //	swarm_workload_test.go    the locks of the application
 //	swarm_jobs_test.go        its jobs
 //	swarm_checks_test.go      the checks of safety
 //	swarm_record_test.go      those of the witness's record
+//	swarm_transitions_test.go those of its transitions
 //	swarm_recovery_test.go    the checks of the recovery
 //	swarm_timers_test.go      those of the timers
 //	swarm_ledger_test.go      which fault explains a lost lock
-//	swarm_allowances_test.go  all that the checks let pass, and the known failures
+//	swarm_allowances_test.go  all that the checks let pass
 
 func TestVirtualSwarm(t *testing.T) {
 	virtual(t, 100, func(w *world) { playSwarm(w, drawSwarmPlan(w.seed)) })
@@ -53,31 +57,32 @@ type swarm struct {
 	ledger  *faultLedger
 	work    *swarmWorkload
 
-	schedule []timedAction // the actions that are due later, by time
-	affected []*replica    // the targets of the latest fault
-	links    swarmLinks
-	anchor   swarmAnchor // zero after a troubled start
+	schedule  []timedAction // the actions that are due later, by time
+	affected  []*replica    // the targets of the latest fault
+	links     swarmLinks
+	deadNodes []string    // new pods avoid them
+	anchor    swarmAnchor // zero after a troubled start
 
 	settings, previous swarmSettings // of the processes that start, now and before the last update
 	updates            int           // a rolling update goes on only while it is the latest
 	longest            swarmSettings // has the longest timeouts of the run
 
-	shrunk    bool // a process has gone for good, with its name and its DataDir
-	reformed  bool // Reform was called
-	abandoned bool // a known failure has ended the run
+	shrunk   bool // a process has gone for good, with its name and its DataDir
+	reformed bool // Reform was called
 
 	pausedJobs []swarmJob // PauseJob was called for them
 
 	// Other goroutines use these too.
 	listsNothing atomic.Bool  // discovery gives no address
 	longestTTL   atomic.Int64 // longest.ttl
+	processes    sync.Map     // each placedProcess, by its ID
 	allowed      sync.Map     // the allowances that have applied
 
 	mu    sync.Mutex   // guards hosts, which other goroutines read too
 	hosts []*swarmHost // by the number of the member
 }
 
-func playSwarm(w *world, p swarmPlan) *swarm {
+func playSwarm(w *world, p swarmPlan) {
 	ctx, cancel := context.WithCancel(context.Background())
 	s := newSwarm(ctx, w, p)
 	defer s.end(cancel)
@@ -94,20 +99,16 @@ func playSwarm(w *world, p swarmPlan) *swarm {
 	for _, step := range p.steps {
 		s.wait(step.after)
 		if w.t.Failed() {
-			return s // later failures would only follow from the first
+			return // later failures would only follow from the first
 		}
 		if w.inject("%s", step) {
 			step.kind.do(s, step)
-		}
-		if s.abandoned {
-			return s
 		}
 	}
 	for len(s.schedule) > 0 && !w.t.Failed() {
 		s.wait(time.Until(s.schedule[0].at))
 	}
 	s.checkEnd()
-	return s
 }
 
 func newSwarm(ctx context.Context, w *world, p swarmPlan) *swarm {

@@ -1,0 +1,89 @@
+package simulation_test
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/godistlock/distlock/internal/harness/fixture"
+)
+
+// This file has the Platform of the swarm, and the W that a leader chooses with it.
+
+// swarmPlatform is the distlock.Platform of one replica. It tells the truth. The server of the
+// witness answers its calls, so they have the same troubles.
+type swarmPlatform struct {
+	swarm *swarm
+	api   faultyAccess
+}
+
+// placedProcess is a process that has got an ID.
+type placedProcess struct {
+	host     *swarmHost
+	instance *instance
+}
+
+func (p swarmPlatform) Self(ctx context.Context) (id, machine string, err error) {
+	h := p.swarm.host(p.api.r)
+	self := placedProcess{h, h.present.Load()}
+	if err := p.call(ctx, func() {}); err != nil {
+		return "", "", err
+	}
+	for n := 0; ; n++ {
+		id = fmt.Sprintf("m%d/%d", h.i, n)
+		if owner, _ := p.swarm.processes.LoadOrStore(id, self); owner == self {
+			return id, h.machine, nil
+		}
+	}
+}
+
+func (p swarmPlatform) Gone(ctx context.Context, id string) (bool, error) {
+	var isGone bool
+	err := p.call(ctx, func() {
+		process, isKnown := p.swarm.processes.Load(id)
+		isGone = isKnown && process.(placedProcess).isSeenToHaveEnded()
+	})
+	return isGone && err == nil, err
+}
+
+func (p swarmPlatform) call(ctx context.Context, arrive func()) error {
+	if p.api.oldPrimaryOf(p.api.r, fixture.DefaultGroup) != nil {
+		return errNoWitness
+	}
+	return p.api.call(ctx, false, arrive)
+}
+
+func (p placedProcess) isSeenToHaveEnded() bool {
+	h := p.host
+	hasEnded := p.instance.Stopped() || h.exited.Load() == p.instance || h.present.Load() != p.instance
+	runsOrIsDeleted := h.off.Load() == 0 || h.gone.Load()
+	// The pod of a dead node stays until an operator deletes it.
+	return hasEnded && runsOrIsDeleted && !h.staysListed.Load()
+}
+
+// mayLetTheLeaderChoose leaves WitnessTimeout unset in some Deployments that have a Platform.
+func (p *swarmPlan) mayLetTheLeaderChoose(rng *rand.Rand) {
+	canChoose := p.hasWitness() && p.hasPlatform() && p.platform == deployment
+	if canChoose && oneIn(rng, 2) {
+		p.settings.timeoutIsUnset = true
+		p.settings.witnessTimeout = p.settings.configuredTimeout()
+	}
+}
+
+func (s swarmSettings) letsTheLeaderChoose() bool { return s.platform && s.timeoutIsUnset }
+
+// expectChosenTimeout makes the steps rely on the long W if each pod has its own machine.
+func (p *swarmPlan) expectChosenTimeout() {
+	if p.settings.letsTheLeaderChoose() && p.nodes == 0 {
+		p.settings.witnessTimeout = longWitnessTimeout
+	}
+}
+
+// longestTimeout returns the longest W that a leader with these settings may write.
+func (p swarmPlan) longestTimeout(s swarmSettings) time.Duration {
+	if s.letsTheLeaderChoose() && !p.crowdsVoters() {
+		return longWitnessTimeout
+	}
+	return s.witnessTimeout
+}
