@@ -14,7 +14,7 @@ import (
 
 // slowDatabase makes each call of the witness take a time that the test can change.
 type slowDatabase struct {
-	callTime atomic.Int64     // a time.Duration
+	callTime atomic.Int64    // a time.Duration
 	open     [7]atomic.Int32 // the calls that run, by member
 }
 
