@@ -135,10 +135,10 @@ type cancels struct {
 // returns an error that names some of them. Give ctx a deadline: without a majority, the Unlock of
 // a Detached lock and an interrupted tick of RunCron delay Leave until ctx ends.
 //
-// A voter also waits until the other voters have a quorum without it, for at most 45 seconds. After
-// ctx has ended, all remaining steps take at most ten seconds. The Cluster has stopped when Leave
-// returns, even with an error. A process that has not joined yet leaves within about three seconds,
-// or five if it is still opening its DataDir.
+// A voter also waits until the other voters have a quorum without it, or else until its Witness
+// knows that it has left, for at most 45 seconds. After ctx has ended, all remaining steps take at
+// most ten seconds. The Cluster has stopped when Leave returns, even with an error. A process that
+// has not joined yet leaves within about three seconds, or five if it is still opening its DataDir.
 func (c *Cluster) Leave(ctx context.Context) error { return c.leaveBy(ctx, stopPlan{}) }
 
 // Close stops the Cluster at once, without telling the other processes. They can lock the keys of

@@ -154,6 +154,7 @@ func TestInvalidConfigIsRejected(t *testing.T) {
 		{Config{WitnessTimeout: time.Minute}, []string{"Config.WitnessTimeout", "without a Witness"}},
 		{Config{Witness: anyWitness{}, WitnessTimeout: time.Second}, []string{"Config.WitnessTimeout", "from 2s to 1h"}},
 		{Config{Witness: anyWitness{}, WitnessTimeout: 2 * time.Hour}, []string{"Config.WitnessTimeout", "from 2s to 1h"}},
+		{Config{Platform: anyWitness{}}, []string{"Config.Platform", "without a Witness"}},
 		{Config{JoinTimeout: -1}, []string{"Config.JoinTimeout", "-1ns", "negative"}},
 		{Config{MaxPending: -1}, []string{"Config.MaxPending", "-1", "1 to 262144"}},
 		{Config{MaxPending: 262_145}, []string{"Config.MaxPending", "262145", "1 to 262144"}},
@@ -428,8 +429,11 @@ func TestEachFieldOfConfigIsShown(t *testing.T) {
 	}
 }
 
-// anyWitness is a Witness that is never called.
-type anyWitness struct{ Witness }
+// anyWitness is a Witness and a Platform that is never called.
+type anyWitness struct {
+	Witness
+	Platform
+}
 
 func TestDefaultsWithAWitness(t *testing.T) {
 	s, err := Config{Witness: anyWitness{}, Peers: []string{"127.0.0.1:7951"}}.resolve(t.Context(), office)

@@ -14,17 +14,19 @@ type Contact struct {
 	raft     *LocalRaft
 	lease    *witnessio.Lease
 
-	mu     sync.Mutex // guards lostAt
-	lostAt time.Time
+	mu       sync.Mutex // guards the fields below
+	lostAt   time.Time
+	silentAt time.Time // raftSilentSince at lostAt; it outlasts the replica
 }
 
 // SetLeaderLost records when the session lost the leader, unless a loss is already recorded. The
 // zero time means that the session is connected again.
 func (c *Contact) SetLeaderLost(at time.Time) {
+	silentAt := c.raftSilentSince()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if at.IsZero() || c.lostAt.IsZero() {
-		c.lostAt = at
+		c.lostAt, c.silentAt = at, silentAt
 	}
 }
 
@@ -33,6 +35,25 @@ func (c *Contact) LeaderLostAt() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.lostAt
+}
+
+// leaderSilentSince returns witness.Facts.LeaderSilent.
+func (c *Contact) leaderSilentSince() time.Time {
+	c.mu.Lock()
+	lostAt, silentAt := c.lostAt, c.silentAt
+	c.mu.Unlock()
+	if lostAt.IsZero() {
+		return c.raftSilentSince()
+	}
+	return silentAt
+}
+
+// raftSilentSince returns the last contact of the local Raft if that knows no leader, or zero.
+func (c *Contact) raftSilentSince() time.Time {
+	if rep := c.raft.Replica(); rep != nil && rep.Leader().IsZero() {
+		return rep.Raft.LastContact()
+	}
+	return time.Time{}
 }
 
 // Leaderless reports whether neither the session nor the local Raft knows a leader.

@@ -1,7 +1,9 @@
 package bootstrap
 
 import (
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -93,6 +95,8 @@ func (w *Witness) Gather() (f witness.Facts, failure error) {
 
 	roles, _ := w.raft.Roles()
 	f.MayLead, f.Leaving = roles[f.Settings.Server.ID] != 0, w.membership.Leaving()
+	f.Configuration = slices.Collect(maps.Keys(roles))
+	f.LeaderSilent = w.contact.leaderSilentSince()
 	f.LeaderLost, f.FleetSize = w.contact.LeaderLostAt(), w.peers.Gossip.Size()
 	if f.LeaderLost.IsZero() && !w.peers.EverConnected() { // the session has not begun to search yet
 		f.LeaderLost = w.began

@@ -31,10 +31,12 @@ type callState struct {
 	loadTook, swapTook time.Duration
 	late               chan struct{} // closed by the next result, or nil if no read waits for that
 	ownStamp           uint32        // of the last beat that this process has tried to write
-	running            []*call       // the oldest first; see runningCalls
-	expired            int           // the calls that have outlived their context since the last success
-	mayWrite           bool          // see witness.Facts
-	longestTakeover    time.Duration // see Witness.LongestTakeover
+
+	running []*call // the oldest first; see runningCalls
+	expired int     // the calls that have outlived their context since the witness last worked
+
+	mayWrite        bool          // see witness.Facts
+	longestTakeover time.Duration // see Witness.LongestTakeover
 
 	loadErr error // of the last call, if that was a Load
 	swapErr error // of the last Swap, until some swap is known to work
@@ -193,7 +195,7 @@ func (w *Witness) ending(c *call) func(witnessio.Reply) {
 func (w *Witness) end(c *call, reply witnessio.Reply) error {
 	isRefused := c.isSwap && reply.Version == ""
 	switch {
-	case w.ctx.Err() != nil, errors.Is(c.ctx.Err(), context.Canceled): // this process has interrupted it
+	case w.ctx.Err() != nil, errors.Is(c.ctx.Err(), context.Canceled): // by this process
 		return context.Canceled
 	case reply.Err != nil:
 		return w.fail(c, reply.Err, true)
@@ -206,7 +208,7 @@ func (w *Witness) end(c *call, reply witnessio.Reply) error {
 	} else {
 		w.storeSuccess(c, reply)
 	}
-	if hasEnded := w.endWarning(); hasEnded {
+	if hadWarned := w.endFailure(); hadWarned {
 		w.cfg.Logger.Info("the witness works again")
 	}
 	if hadFailed && w.Failure() == nil || lackedProof != w.LacksProof() {
@@ -244,7 +246,7 @@ func (w *Witness) storeSuccess(c *call, reply witnessio.Reply) {
 	} else {
 		s.loadTook = now.Sub(c.began)
 	}
-	s.expired, s.longestTakeover = 0, max(s.longestTakeover, reply.Record.Timeout+reply.Record.SessionTTL)
+	s.longestTakeover = max(s.longestTakeover, reply.Record.Timeout+reply.Record.SessionTTL)
 	// The beat of another process shows that swaps work. An own one may lack its acknowledgement.
 	isOthersBeat := !reply.Record.SameBeat(s.seen.Record) && reply.Record.Stamp != s.ownStamp
 	if c.isSwap || isOthersBeat {
@@ -260,16 +262,16 @@ func (w *Witness) storeSuccess(c *call, reply witnessio.Reply) {
 	}
 }
 
-// endWarning reports, once, that a failure is over of which the log has warned.
-func (w *Witness) endWarning() (hasEnded bool) {
+// endFailure forgets a failure that is over. It reports whether the log has warned of it.
+func (w *Witness) endFailure() (hadWarned bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	s := &w.calls
 	if s.failure() != nil {
 		return false
 	}
-	hasEnded, s.warned, s.cause = s.warned, false, nil
-	return hasEnded
+	hadWarned, s.warned, s.cause, s.expired = s.warned, false, nil, 0
+	return hadWarned
 }
 
 // foreignText returns the text of err, which comes from the user's code, for messages and pages.

@@ -110,7 +110,7 @@ func (w *Witness) WriteLast(ctx context.Context, least time.Duration) {
 	if !w.isConfigured() || w.cfg.Dir != "" {
 		return
 	}
-	if mayBeNamed := w.raft.Witnessed() || len(w.facts().KnownGone()) > 0; !mayBeNamed {
+	if !w.raft.Witnessed() && !w.facts().MayOweMark() {
 		return
 	}
 	brief, cancel := context.WithTimeout(context.WithoutCancel(ctx), least)
@@ -161,7 +161,6 @@ func (w *Witness) markAsLeft(ctx context.Context) error {
 	}
 	w.distrustSeen() // the last read may not name this server yet
 	return w.update(ctx, lastAttempts, func(was witness.Seen) (write, error) {
-		f := w.facts()
-		return write{Change: was.MarkAsLeft(append(f.KnownGone(), f.Settings.Server.ID)...)}, nil
+		return write{Change: was.MarkAsLeft(w.facts().GoneAfterLeaving()...)}, nil
 	})
 }

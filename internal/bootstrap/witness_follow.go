@@ -71,6 +71,9 @@ func (w *Witness) proveWriting() error {
 	outdated := f.Seen
 	outdated.Version = f.Seen.Outdated
 	err := w.inTurn(w.ctx, func() error {
+		if err := w.makeRoom(w.ctx); err != nil || !w.facts().LacksWrite() { // a slow swap has ended
+			return err
+		}
 		return w.replace(w.ctx, outdated, writeOf(witness.Trying, witness.Cluster{ID: f.Cluster}, outdated.Record))
 	})
 	if errors.Is(err, errRecordChanged) {

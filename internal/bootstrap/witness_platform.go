@@ -109,13 +109,17 @@ func (w *Witness) collectWords(r witness.Record, servers []witness.Server, needs
 		}
 		switch {
 		case isGone:
-			w.mu.Lock()
-			w.words = w.words.With(r, s.ID)
-			w.mu.Unlock()
+			w.addWord(r, s.ID)
 		case !needsEach:
 			return
 		}
 	}
+}
+
+func (w *Witness) addWord(r witness.Record, server wire.UUID) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.words = w.words.With(r, server)
 }
 
 func (w *Witness) presumedGone() []wire.UUID {

@@ -40,7 +40,7 @@ func (n *Node) LeaveBy(ctx context.Context, goodbyeBy time.Time) error {
 	}
 	n.Membership.EndLeave()
 	isRemoved := !isLast && !unanswered
-	if !isRemoved || n.Membership.LeavesAlone() {
+	if !isRemoved || !n.Identity.Open() {
 		n.Witness.WriteLast(ctx, timeForStep(goodbyeBy, 3))
 	}
 	each := timeForStep(goodbyeBy, 2)

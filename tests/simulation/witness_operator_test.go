@@ -149,7 +149,7 @@ func TestVirtualAnEndedRecordNeedsARollCall(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		s := w.deploy(3, withPeers, withStore(w.store))
 		s.stopPods(s.all()...)
-		w.run(defaultTTL+time.Second, s.startPod()) // all addresses answer, so only the grace period is left
+		w.run(defaultTTL+time.Second, s.startPod()) // only the grace period
 		s.stopPods(s.all()...)
 
 		s.change(withPeers)
@@ -157,7 +157,7 @@ func TestVirtualAnEndedRecordNeedsARollCall(t *testing.T) {
 		s.change(withPeers, withStore(w.store))
 		next := s.startPod()
 		w.net.Isolate(next.ip)
-		_, err := next.cluster().Lock(w.until(defaultTimeout-3*time.Second), "key")
+		_, err := next.cluster().Lock(w.until(defaultTTL-3*time.Second), "key")
 		w.wantFailure("Lock", err, "when the listed addresses have answered", distlock.ErrNoQuorum)
 		w.net.HealAll()
 		w.run(defaultTTL, next)

@@ -38,13 +38,18 @@ type Facts struct {
 	ExpectsLogs     bool // missing voters can return with their logs
 	ReformConfirmed bool // an operator has confirmed that the recorded cluster has stopped
 
+	Configuration []wire.UUID // the servers that its own Raft knows
+
 	Leads   bool
 	MayLead bool // it is a voter or a standby
 	Leaving bool
 	// LeaderLost says since when its session has had no link to a leader, or is zero. Raft's leader
 	// does not count, because that one may have no lease.
 	LeaderLost time.Time
-	FleetSize  int // the processes that gossip knows
+	// LeaderSilent says since when its Raft has heard no leader, or is zero. If a leader's machine
+	// dies, that is seconds before LeaderLost.
+	LeaderSilent time.Time
+	FleetSize    int // the processes that gossip knows
 }
 
 // State says how a process stands to the record.

@@ -36,6 +36,16 @@ func (f Facts) KnownGone() (gone []wire.UUID) {
 	return gone
 }
 
+// GoneAfterLeaving is KnownGone for a process that has closed its lease for good.
+func (f Facts) GoneAfterLeaving() []wire.UUID {
+	return append(f.KnownGone(), f.Settings.Server.ID, f.Claim.Server)
+}
+
+// MayOweMark reports whether the record may name one of GoneAfterLeaving.
+func (f Facts) MayOweMark() bool {
+	return f.Claim.Fits(f.Seen) || f.Seen.MarkAsLeft(f.GoneAfterLeaving()...).Transition != NoTransition
+}
+
 // Marks returns the marks that the process writes after an inquiry with these answers. It writes
 // none while the cluster has a leader, which removes the server, because each write fails a beat.
 func (f Facts) Marks(answers []rules.Statement) Change {
@@ -46,9 +56,14 @@ func (f Facts) Marks(answers []rules.Statement) Change {
 	return f.Seen.MarkAsLeft(f.KnownGone()...)
 }
 
-// PresumedGone returns the servers with a mark or a word. The survivors of their cluster give it up
-// if these leave no majority, and do not answer.
+// PresumedGone returns the servers with a mark or a word, and those whose removal the process has
+// missed. A survivor gives its cluster up if these leave no majority, and do not answer.
 func (f Facts) PresumedGone() (gone []wire.UUID) {
+	for _, id := range f.Configuration {
+		if _, isNamed := f.Seen.server(id); !isNamed && f.namesOwnCluster() && f.hasMissedTwoBeats() {
+			gone = append(gone, id)
+		}
+	}
 	for _, s := range f.Seen.Servers {
 		if s.Left || f.hasWord(s) {
 			gone = append(gone, s.ID)

@@ -35,3 +35,34 @@ func TestWhomAProcessMarks(t *testing.T) {
 		}
 	}
 }
+
+func TestASurvivorLearnsOfARemovalThatItHasMissed(t *testing.T) {
+	outdated := func(f *Facts) { f.Configuration = []wire.UUID{server(1).ID, server(2).ID, server(7).ID} }
+	for name, c := range map[string]struct {
+		facts Facts
+		want  []wire.UUID
+	}{
+		"after two beats":                        {voter(onPlatform, outdated), []wire.UUID{server(7).ID}},
+		"not from an old read":                   {voter(onPlatform, outdated, after(twoBeats-1)), nil},
+		"not from the record of another cluster": {voter(onPlatform, outdated, namesOther), nil},
+	} {
+		if got := c.facts.PresumedGone(); !slices.Equal(got, c.want) {
+			t.Errorf("%s: got %v, want %v", name, got, c.want)
+		}
+	}
+}
+
+func TestWhoMayOweAMarkWhenItLeaves(t *testing.T) {
+	swaps := func(f *Facts) { f.Claim = NewClaim(other, server(7).ID, f.Seen) }
+	hasSwapped := func(f *Facts) { f.Seen.Record, f.Seen.Version = f.Claim.Record(f.Seen.Record, f.Settings), "8" }
+	for name, holds := range map[string]bool{
+		"a successor":               voter(restartedInPlace).MayOweMark(),
+		"a founder during its swap": voter(newcomer, swaps).MayOweMark(),
+		"and after it":              voter(newcomer, swaps, hasSwapped).MayOweMark(),
+		"no other process":          !voter(onPlatform, newcomer).MayOweMark(),
+	} {
+		if !holds {
+			t.Errorf("does not hold: %s", name)
+		}
+	}
+}

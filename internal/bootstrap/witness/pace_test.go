@@ -16,6 +16,8 @@ func TestNextRead(t *testing.T) {
 	}{
 		{"a follower", voter(led), read, 3*sec + settings.Timeout},
 		{"after a failure", voter(led, failing), read, 3*sec + settings.Timeout/8},
+		{"its Raft hears no leader", voter(led, func(f *Facts) { f.LeaderSilent = start.Add(4 * sec) }), read, 4*sec + proofPause},
+		{"it has read since", voter(led, func(f *Facts) { f.LeaderSilent = start }), read, 3*sec + settings.Timeout},
 		{"the leader", voter(leads), read, 0},
 		{"a client", voter(client, led), read, 0},
 		{"without a leader", voter(noVote), read, 4 * sec},

@@ -63,10 +63,14 @@ func (f Facts) wordsCountAt() time.Time {
 	return later(f.silentSince(), f.Seen.WorksSince).Add(2 * BeatEvery(f.Timeout()))
 }
 
-func (f Facts) wordsCount() bool {
-	needsWords := f.Settings.HasPlatform && f.veto() == NoVeto && f.Seen.namesAllServers()
-	return needsWords && !f.Seen.At.Before(f.wordsCountAt())
+// hasMissedTwoBeats reports whether the process has no leader, and has read at wordsCountAt or
+// later that a complete record is unchanged.
+func (f Facts) hasMissedTwoBeats() bool {
+	isLeaderless := !f.hasLeader() && !f.Leads
+	return isLeaderless && f.Seen.namesAllServers() && !f.Seen.At.Before(f.wordsCountAt())
 }
+
+func (f Facts) wordsCount() bool { return f.Settings.HasPlatform && f.hasMissedTwoBeats() }
 
 func (f Facts) hasWord(s Server) bool {
 	return f.wordsCount() && f.Words.Beat.SameBeat(f.Seen.Record) && slices.Contains(f.Words.Ended, s.ID)

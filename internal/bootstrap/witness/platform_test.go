@@ -73,6 +73,8 @@ func TestQuestionsToThePlatform(t *testing.T) {
 		"a mark":                 {func(f *Facts) { f.Seen.Servers[2].Left = true }, "c", true},
 		"a server without an ID": {func(f *Facts) { f.Seen.Servers[2] = server(3) }, "c", true},
 		"no platform":            {func(f *Facts) { f.Settings.HasPlatform = false }, "", false},
+		"a survivor that leaves": {func(f *Facts) { f.Leaving = true }, "cd", true},
+		"it leads":               {leads, "", false},
 		"a leader":               {led, "", false},
 		"an incomplete record":   {func(f *Facts) { f.Seen.Complete = false }, "", false},
 	} {

@@ -1,6 +1,7 @@
 package witness
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/godistlock/distlock/internal/wire"
@@ -9,8 +10,8 @@ import (
 // This file has the conditions of a takeover. A process swaps a new cluster into the record if
 //
 //  1. no Veto applies (Facts.veto),
-//  2. the record has stayed unchanged for long enough (Facts.TakeoverAt), or each of its servers has
-//     a proof of death, a mark or a word (inquiry.go),
+//  2. the record has stayed unchanged for long enough (Facts.TakeoverAt), or each of its servers
+//     has a proof of death, a mark or a word (inquiry.go),
 //  3. no process of a running cluster answers (inquiry.go), and
 //  4. the witness still has the version that the process has read. The witness checks that.
 //
@@ -97,15 +98,14 @@ func (f Facts) leaseEnd() time.Time {
 
 // silentSince returns when a wait for the next beat has begun. That is no sooner than the loss of
 // the leader, because a process with a copy of the record has read an unchanged beat all along.
-func (f Facts) silentSince() time.Time { return later(f.Seen.UnchangedSince, f.LeaderLost) }
+func (f Facts) silentSince() time.Time {
+	return later(f.Seen.UnchangedSince, cmp.Or(f.LeaderSilent, f.LeaderLost))
+}
 
-// rollCallEnd returns when the process stops waiting for silent addresses. It could then take over
-// from a cluster that has crashed, and a clean end must not be worse.
+// rollCallEnd returns when the process stops waiting for silent addresses, which would not stop it
+// after a crash either. A long W does not count, because no lease is left.
 func (f Facts) rollCallEnd() time.Time {
-	if f.Settings.HasPlatform {
-		return f.wordsCountAt()
-	}
-	return f.silentSince().Add(f.Timeout())
+	return f.silentSince().Add(min(f.Settings.Timeout, f.Settings.SessionTTL))
 }
 
 // needsChallenge reports whether the record may have a leader that only waits for the witness.

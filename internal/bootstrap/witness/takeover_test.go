@@ -16,6 +16,7 @@ func TestTakeoverAt(t *testing.T) {
 	}{
 		{"the record's W counts", voter(), NoVeto, w},
 		{"from the loss of the leader too", voter(func(f *Facts) { f.LeaderLost = start.Add(sec) }), NoVeto, w + sec},
+		{"Raft notices that first", voter(func(f *Facts) { f.LeaderSilent, f.LeaderLost = start.Add(sec), start.Add(5*sec) }), NoVeto, w + sec},
 		{"a late challenge", voter(func(f *Facts) { f.Seen.ChallengedSince = start.Add(w) }), NoVeto, w + notice},
 		{"after a failed call, not another W", voter(func(f *Facts) { f.Seen.WorksSince = start.Add(w) }), NoVeto, w + notice},
 		{"a stranger", voter(free, stranger), NoVeto, w + settings.SessionTTL},
@@ -37,8 +38,8 @@ func TestTakeoverAt(t *testing.T) {
 		{"the own clean end", voter(ended, peers), NoVeto, 0},
 		{"a clean end", voter(ended, free), NoVeto, 0},
 		{"a clean end, with Peers", voter(ended, free, peers, func(f *Facts) { f.RollPassed = true }), NoVeto, 0},
-		{"if addresses stay silent", voter(ended, free, peers), NoVeto, settings.Timeout},
-		{"a platform would end a crash sooner", voter(ended, free, peers, onPlatform), NoVeto, settings.Timeout / 4},
+		{"if addresses stay silent", voter(ended, free, peers), NoVeto, settings.SessionTTL},
+		{"at most W, as after a crash", voter(ended, free, peers, func(f *Facts) { f.Settings.SessionTTL = w }), NoVeto, settings.Timeout},
 		{"a deleted clean end", voter(ended, free, peers, deleted), RollCallDecides, 0},
 		{"a client of another cluster", voter(namesOther, client), NamesOtherCluster, 0},
 		{"it is only joining that one", voter(namesOther, client, func(f *Facts) { f.Open = false }), NoVeto, w},
