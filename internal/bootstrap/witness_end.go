@@ -110,7 +110,7 @@ func (w *Witness) WriteLast(ctx context.Context, least time.Duration) {
 	if !w.isConfigured() || w.cfg.Dir != "" {
 		return
 	}
-	if !w.raft.Witnessed() && !w.facts().MayOweMark() {
+	if !w.raft.Witnessed() && !w.facts().MayBeNamed() {
 		return
 	}
 	brief, cancel := context.WithTimeout(context.WithoutCancel(ctx), least)

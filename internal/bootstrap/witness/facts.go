@@ -115,6 +115,8 @@ func (f Facts) namesOwnCluster() bool { return !f.Cluster.IsZero() && f.Seen.Clu
 
 func (f Facts) hasLeader() bool { return f.LeaderLost.IsZero() }
 
+func (f Facts) isLeaderless() bool { return !f.hasLeader() && !f.Leads }
+
 func later(a, b time.Time) time.Time {
 	if b.After(a) {
 		return b

@@ -91,6 +91,7 @@ func TestWhoDecides(t *testing.T) {
 		"or shows a clean end":                     voter(free, peers, ended).Decides(),
 		"the roll call, if it is missing or blank": !voter(free, peers, noRecord).Decides() && !voter(free, peers, blank).Decides(),
 		"or released":                              !voter(free, peers, released).Decides(),
+		"a crash needs no roll call":               !voter(free, peers).NeedsRollCall(),
 		"a stranger waits for the owner first":     voter(free, peers, blank, stranger, after(2*sec-1)).Decides(),
 		"for one SessionTTL":                       !voter(free, peers, blank, stranger, after(2*sec)).Decides(),
 		"nobody is a stranger after it has joined": !voter(stranger, func(f *Facts) { f.LeaderLost = start.Add(1) }).IsStranger(),

@@ -45,7 +45,7 @@ func (f Facts) Statement(hasLease bool) rules.Statement {
 // MustInquire reports whether the process asks the others now. It has just read the record.
 func (f Facts) MustInquire() bool {
 	if f.veto() != NoVeto || f.State() == Claiming {
-		return false
+		return f.owesMarks()
 	}
 	return f.isOverdue() || f.disprovesOne() || f.allGone(nil)
 }

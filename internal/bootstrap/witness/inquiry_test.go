@@ -46,6 +46,8 @@ func TestInquiry(t *testing.T) {
 		{"a stranger waits", early(stranger), both, true, false},
 		{"a process that proves nothing does not ask", early(func(f *Facts) { f.Settings.Server = server(3) }), nil, false, false},
 		{"a proof lifts no veto", early(noVote), both, false, false},
+		{"a process that leaves only writes its marks", early(func(f *Facts) { f.Leaving = true }), both, true, false},
+		{"one with a leader does not", early(led), both, false, false},
 		{"a running cluster answers", voter(), []rules.Statement{{Cluster: other, Runs: true}}, true, false},
 		{"also against a proof", early(), append(both[:2:2], rules.Statement{Cluster: own, Runs: true}), true, false},
 		{"it has ended", voter(ended), []rules.Statement{{Cluster: own, Runs: true}}, true, true},

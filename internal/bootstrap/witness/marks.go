@@ -41,8 +41,8 @@ func (f Facts) GoneAfterLeaving() []wire.UUID {
 	return append(f.KnownGone(), f.Settings.Server.ID, f.Claim.Server)
 }
 
-// MayOweMark reports whether the record may name one of GoneAfterLeaving.
-func (f Facts) MayOweMark() bool {
+// MayBeNamed reports whether the record may name one of GoneAfterLeaving without a mark.
+func (f Facts) MayBeNamed() bool {
 	return f.Claim.Fits(f.Seen) || f.Seen.MarkAsLeft(f.GoneAfterLeaving()...).Transition != NoTransition
 }
 
@@ -54,6 +54,12 @@ func (f Facts) Marks(answers []rules.Statement) Change {
 		return Change{}
 	}
 	return f.Seen.MarkAsLeft(f.KnownGone()...)
+}
+
+// owesMarks reports whether the process may have to write Marks. A Veto does not excuse it, because
+// the takeover of another process waits for them.
+func (f Facts) owesMarks() bool {
+	return f.Settings.MayVote && f.isLeaderless() && f.Marks(nil).Transition != NoTransition
 }
 
 // PresumedGone returns the servers with a mark or a word, and those whose removal the process has

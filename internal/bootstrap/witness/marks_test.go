@@ -56,10 +56,10 @@ func TestWhoMayOweAMarkWhenItLeaves(t *testing.T) {
 	swaps := func(f *Facts) { f.Claim = NewClaim(other, server(7).ID, f.Seen) }
 	hasSwapped := func(f *Facts) { f.Seen.Record, f.Seen.Version = f.Claim.Record(f.Seen.Record, f.Settings), "8" }
 	for name, holds := range map[string]bool{
-		"a successor":               voter(restartedInPlace).MayOweMark(),
-		"a founder during its swap": voter(newcomer, swaps).MayOweMark(),
-		"and after it":              voter(newcomer, swaps, hasSwapped).MayOweMark(),
-		"no other process":          !voter(onPlatform, newcomer).MayOweMark(),
+		"a successor":               voter(restartedInPlace).MayBeNamed(),
+		"a founder during its swap": voter(newcomer, swaps).MayBeNamed(),
+		"and after it":              voter(newcomer, swaps, hasSwapped).MayBeNamed(),
+		"no other process":          !voter(onPlatform, newcomer).MayBeNamed(),
 	} {
 		if !holds {
 			t.Errorf("does not hold: %s", name)

@@ -118,7 +118,7 @@ func (f Facts) NextRead(last Attempt) (next time.Time, ok bool) {
 	switch {
 	case f.Leads || !f.Watches():
 		return next, false
-	case f.hasLeader() && last.Began.Before(f.LeaderSilent): // a takeover counts from this read
+	case last.Began.Before(f.LeaderSilent): // a takeover counts from this read
 		return f.LeaderSilent.Add(proofPause), true
 	case f.hasLeader() && f.Failing:
 		return last.Ended.Add(BeatEvery(w)), true

@@ -33,6 +33,9 @@ func TestNextRead(t *testing.T) {
 		{"it has given up its cluster since", voter(restartedInPlace, free), read, 3*sec + proofPause},
 		{"its roll call has passed since", voter(ended, free, peers, func(f *Facts) { f.RollPassed = true }), read, 3 * sec},
 		{"a survivor, when words count", voter(onPlatform), justBefore(twoBeats), twoBeats},
+		{"a whole fleet must not read then", voter(onPlatform, client), justBefore(twoBeats), twoBeats - 1 + sec},
+		{"without a platform", voter(), justBefore(twoBeats), twoBeats - 1 + sec},
+		{"its roll call had passed before", voter(ended, free, peers, func(f *Facts) { f.RollPassed = true }), Attempt{RollPassed: true, Began: start}, sec},
 		{"at the challenge", voter(unchallenged), justBefore(w - notice), w - notice},
 		{"at the takeover", voter(), justBefore(w), w},
 	} {
@@ -134,5 +137,12 @@ func TestASingleCallGetsMoreTimeAfterEachThatHasExpired(t *testing.T) {
 		if got := (Limits{Wait: 2 * sec, Lifetime: 30 * sec}).Single(expired); got != (Limits{2 * sec, want}) {
 			t.Errorf("after %d calls: got %v, want a lifetime of %v", expired, got, want)
 		}
+	}
+}
+
+func TestWhoOverlapsItsCalls(t *testing.T) {
+	leader, leaver, other := voter(leads).MayOverlap(), Facts{Leaving: true}.MayOverlap(), voter().MayOverlap()
+	if !leader || !leaver || other {
+		t.Errorf("the leader %t, a process that leaves %t, another one %t", leader, leaver, other)
 	}
 }

@@ -66,8 +66,7 @@ func (f Facts) wordsCountAt() time.Time {
 // hasMissedTwoBeats reports whether the process has no leader, and has read at wordsCountAt or
 // later that a complete record is unchanged.
 func (f Facts) hasMissedTwoBeats() bool {
-	isLeaderless := !f.hasLeader() && !f.Leads
-	return isLeaderless && f.Seen.namesAllServers() && !f.Seen.At.Before(f.wordsCountAt())
+	return f.isLeaderless() && f.Seen.namesAllServers() && !f.Seen.At.Before(f.wordsCountAt())
 }
 
 func (f Facts) wordsCount() bool { return f.Settings.HasPlatform && f.hasMissedTwoBeats() }

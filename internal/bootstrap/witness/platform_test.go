@@ -110,7 +110,8 @@ func TestPlacesThatTheRecordCanHave(t *testing.T) {
 
 func TestOnlyANewPlaceOfAServerNeedsABeat(t *testing.T) {
 	r := voter(onPlatform).Seen.Record
-	for s, want := range map[Server]bool{placed(1, "a"): false, placed(1, "z"): true, placed(4, "z"): false} {
+	r.Servers[2].ID = none
+	for s, want := range map[Server]bool{{}: false, placed(1, "a"): false, placed(1, "z"): true, placed(4, "z"): false} {
 		if got := r.Lacks(s); got != want {
 			t.Errorf("%+v: got %t", s, got)
 		}

@@ -80,3 +80,26 @@ func TestStatusNamesAClusterThatSharesTheRecord(t *testing.T) {
 		}
 	}
 }
+
+func TestWhoKnowsThatItsClusterRunsWithoutTheWitness(t *testing.T) {
+	reported := func(f *Facts) { f.Report.Lease.Cluster = own }
+	for name, holds := range map[string]bool{
+		"the leader":               voter(adding, leads).RunsWithout(),
+		"a member with its report": voter(adding, reported).RunsWithout(),
+		"not without a report":     !voter(adding).RunsWithout(),
+		"or with a guess":          !voter(adding, reported, func(f *Facts) { f.Report.OldLeader = true }).RunsWithout(),
+		"not in the grace period":  !voter(adding, leads, inGrace).RunsWithout(),
+		"not after the commit":     !voter(leads).RunsWithout(),
+	} {
+		if !holds {
+			t.Errorf("does not hold: %s", name)
+		}
+	}
+}
+
+func TestAChosenTimeoutSetsTheLengthOfTheLease(t *testing.T) {
+	f := voter(led, leads, func(f *Facts) { f.Settings.ChoosesTimeout = true })
+	if got := f.Status("", sec).LeaseLength; got != w/5*4 {
+		t.Errorf("the lease has %v", got)
+	}
+}

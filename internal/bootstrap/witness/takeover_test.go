@@ -108,6 +108,8 @@ func TestStateAndSteps(t *testing.T) {
 		{"the first start", voter(noRecord, free), Watching, takesOver, Stay, ForFounder},
 		{"with NoVote", voter(noRecord, free, noVote), Watching, nothing, Stay, ForVoter},
 		{"with Peers", voter(noRecord, free, peers), Watching, nothing, Stay, NoWait},
+		{"a member waits for no roll call", voter(namesOther, ended, peers), Watching, nothing, Stay, NoWait},
+		{"a member beside another durable cluster", voter(namesOther, durable), Watching, nothing, FindServers, ForReform},
 		{"after a clean end", voter(ended, free, peers, after(sec)), Watching, nothing, Stay, ForRollCall},
 		{"never recorded", voter(blank, inGrace), Watching, nothing, StartAgain, NoWait},
 		{"another one was", voter(namesOther, inGrace), Watching, nothing, StartAgain, ForOtherTakeover},
