@@ -34,14 +34,24 @@ func TestReinstall(t *testing.T) {
 	f.wantRecovery(goalIfEnded, f.firstStart(old))
 }
 
+// The old processes outlive their Pod objects by seconds. Successors that start at once may still
+// get their votes, so one round delays them, as the pull of an image does.
 func TestAllPodsDeletedByForce(t *testing.T) {
 	s := installOnAllNodes(t, 3)
-	old := s.pods()
-	f := s.measure(func() {
-		s.kubectl("delete pod --all --force --grace-period=0")
-		time.Sleep(sessionTTL) // the old processes outlive their Pod objects, and may still grant
-	})
-	f.wantRecovery(goalIfEnded, f.firstStart(old))
+	for _, late := range []bool{true, false} {
+		t.Logf("the successors start late: %v", late)
+		old := s.pods()
+		f := s.measure(func() {
+			if late {
+				s.kubectl("cordon " + nodes)
+				defer s.kubectl("uncordon " + nodes)
+			}
+			s.kubectl("delete pod --all --force --grace-period=0")
+			time.Sleep(sessionTTL) // until the old processes grant no more
+		})
+		f.wantRecovery(goalIfEnded, f.firstStart(old))
+		t.Logf("%d takeovers so far", s.record().Takeovers)
+	}
 }
 
 func TestCrashLoopIsRepaired(t *testing.T) {
