@@ -141,7 +141,7 @@ func leaseName(group string) string {
 // object is the target of a call.
 type object struct {
 	kind, resource, name string
-	rights               string // what a Role must allow, for the error
+	rights               string // the rules that a Role needs, for the error
 }
 
 func leaseOf(group string) object {
