@@ -64,17 +64,14 @@ func (p *platform) Gone(ctx context.Context, id string) (bool, error) {
 	if !ok {
 		return false, nil // the ID is from another kind of Platform
 	}
+	switch pod, err := p.readPod(ctx, other.podName); {
+	case errors.Is(err, errNoPod):
+	case err != nil, !other.hasEnded(pod):
+		return false, err
+	}
+	// The Lease comes last, because a whole fleet may be asking about a pod that has not ended.
 	lease, err := p.readLeaseUID(ctx)
-	if err != nil || lease != other.lease {
-		return false, err
-	}
-	pod, err := p.readPod(ctx, other.podName)
-	if errors.Is(err, errNoPod) {
-		return true, nil
-	} else if err != nil {
-		return false, err
-	}
-	return other.hasEnded(pod), nil
+	return err == nil && lease == other.lease, err
 }
 
 func (p *platform) readLeaseUID(ctx context.Context) (types.UID, error) {
