@@ -139,8 +139,8 @@ type Config struct {
 	// restart in place do not wait for it. Keep the default, unless the witness is down more often
 	// than most voters vanish.
 	WitnessTimeout time.Duration
-	// Platform tells the processes that have ended from those that are only silent, so a new cluster
-	// replaces them within seconds. Set it for all processes that may vote. It needs a Witness.
+	// Platform tells the processes that have ended from those that are only silent, so that a takeover
+	// need not wait for WitnessTimeout. Set it for all processes that may vote. It needs a Witness.
 	//
 	// Without a WitnessTimeout, the leader then chooses that time: 3m while the voters would keep
 	// their majority without any one machine, and otherwise the default.
