@@ -37,12 +37,12 @@ func applyFlags(cfg *distlock.Config, shop, admin *http.Server, grace *time.Dura
 	}
 }
 
-// keepPeersOfFlags undoes the default of Configure for a manifest that passes -bind and names no
-// peers. Such a manifest has no headless Service, and a first start would wait for one.
+// keepPeersOfFlags undoes the default of Configure for a manifest that sets the address and names
+// no peers. Such a manifest has no headless Service, and a first start would wait for one.
 func keepPeersOfFlags(cfg *distlock.Config) {
-	flag.Visit(func(f *flag.Flag) {
-		if f.Name == "bind" && flag.Lookup("peers").Value.String() == "" {
-			cfg.Peers = nil
-		}
-	})
+	setsAddress := flag.Lookup("bind").DefValue != "" // from the environment
+	flag.Visit(func(f *flag.Flag) { setsAddress = setsAddress || f.Name == "bind" })
+	if setsAddress && flag.Lookup("peers").Value.String() == "" {
+		cfg.Peers = nil
+	}
 }
