@@ -246,7 +246,9 @@ func (w *Witness) storeSuccess(c *call, reply witnessio.Reply) {
 	} else {
 		s.loadTook = now.Sub(c.began)
 	}
-	s.longestTakeover = max(s.longestTakeover, reply.Record.Timeout+reply.Record.SessionTTL)
+	if r := reply.Record; !r.HasEnded() {
+		s.longestTakeover = max(s.longestTakeover, r.Timeout+r.SessionTTL)
+	}
 	// The beat of another process shows that swaps work. An own one may lack its acknowledgement.
 	isOthersBeat := !reply.Record.SameBeat(s.seen.Record) && reply.Record.Stamp != s.ownStamp
 	if c.isSwap || isOthersBeat {

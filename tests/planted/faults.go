@@ -87,8 +87,8 @@ var faults = []fault{
 	{"fences-follow-a-short-step", "internal/leader/fenceclock.go", "if c.trusted.Before(origin) {", "if c.trusted.Before(origin) && !PLANTED {"},
 	{"fences-ignore-the-ceiling", "internal/bootstrap/witness_adding.go", "if err := term.RaiseFences(ctx, w.lastSeen().Ceiling); err != nil {",
 		"if err := func() error { if PLANTED { return nil }; return term.RaiseFences(ctx, w.lastSeen().Ceiling) }(); err != nil {"},
-	{"clean-end-forgets-the-fences", "internal/bootstrap/witness/lead.go", "= c.LastFence, own.Timeout",
-		"= c.LastFence, own.Timeout; if PLANTED { r.Ceiling = 0 }"},
+	{"clean-end-forgets-the-fences", "internal/bootstrap/witness/lead.go", "r.Ceiling = c.LastFence",
+		"r.Ceiling = c.LastFence; if PLANTED { r.Ceiling = 0 }"},
 
 	// The repairs of Raft
 	{"commit-ignores-the-leaders-disk", "internal/replica/serialwrite.go", "w != nil && w.first() <= req.Entries[len(req.Entries)-1].Index {",

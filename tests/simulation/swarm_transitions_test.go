@@ -73,8 +73,8 @@ func (ch *recordChecker) checkTimes(c recordChange) {
 	was, now := c.was, c.now
 	leasesHaveEnded := ch.continueSeries(c) >= was.Timeout/5*4
 	mayFall := leasesHaveEnded || was.HasEnded()
-	ch.forbid(c, now.SessionTTL < was.SessionTTL && !mayFall && !c.ends(), "the SessionTTL falls")
-	if c.takesOver() || c.ends() {
+	ch.forbid(c, now.SessionTTL < was.SessionTTL && !mayFall, "the SessionTTL falls")
+	if c.takesOver() {
 		_, isConfigured := ch.swarm.host(c.writer).timeouts.Load(now.Timeout)
 		ch.forbid(c, !isConfigured, "W is not the configured one of the writer")
 	} else if !was.Vacant() {

@@ -184,6 +184,6 @@ func (c Cluster) EndRecord(was Record, own Settings) Record {
 	r := was.successor(own)
 	r.State, r.Cluster = Ended, c.ID
 	r.Processes, r.Servers = 0, nil
-	r.Ceiling, r.Timeout = c.LastFence, own.Timeout
+	r.Ceiling = c.LastFence
 	return r
 }
