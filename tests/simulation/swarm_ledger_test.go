@@ -198,11 +198,16 @@ func (l *faultLedger) explainLoss(h *swarmHost, cluster wire.UUID) allowance {
 // hasLostMajority reports whether some cluster lacks most of its voters for good. A cluster whose
 // processes are all still in Join cannot be observed, so it may have.
 func (l *faultLedger) hasLostMajority(durable bool) bool {
+	// A disk passes to the next pod with the same name, which may vanish before anybody observes it.
+	lostDisks := map[string]bool{}
+	for _, h := range l.swarm.allHosts() {
+		lostDisks[h.name] = lostDisks[h.name] || h.vanished.Load()
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	remains := func(server wire.UUID) bool {
 		o := l.servers[server]
-		canReturn := durable && o.host != nil && !o.host.vanished.Load()
+		canReturn := durable && o.host != nil && !lostDisks[o.host.name]
 		return o.runs() || canReturn
 	}
 	for _, c := range l.clusters {
