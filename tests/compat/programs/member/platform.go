@@ -25,6 +25,6 @@ func (thisMachine) Gone(_ context.Context, id string) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	defer process.Release()
-	return errors.Is(process.Signal(syscall.Signal(0)), os.ErrProcessDone), nil
+	hasEnded := errors.Is(process.Signal(syscall.Signal(0)), os.ErrProcessDone)
+	return hasEnded, process.Release()
 }
