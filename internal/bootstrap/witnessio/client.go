@@ -66,7 +66,11 @@ func (c *Client) Swap(ctx context.Context, lifetime time.Duration, version strin
 		if err != nil {
 			return Reply{Err: err}
 		}
-		next, swapped, err := c.Store.Swap(base.WithRiskReport(ctx, c.noteRisk), c.Group, version, data)
+		risk := c.Risk()
+		next, swapped, err := c.Store.Swap(base.WithRiskReport(ctx, func(text string) { risk = text }), c.Group, version, data)
+		if isRefused := err == nil && !swapped; !isRefused { // or each new process would warn
+			c.noteRisk(risk)
+		}
 		switch {
 		case err != nil:
 			return Reply{Err: fmt.Errorf("its Swap has failed: %w", err)}
