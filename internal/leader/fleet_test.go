@@ -71,11 +71,14 @@ func TestDeposedLeaderDoesNotStop(t *testing.T) {
 			t.Error("the leader serves a process although it can't commit")
 		}
 	})
-	_, l := leader.NewFakeCluster(t)
-	l.Number-- // Raft has won another term since l began
-	if err := check(t, l); err != leader.ErrNotLeader {
-		t.Errorf("in another term: %v", err)
-	}
+	virtualtime.Test(t, func(t *testing.T) {
+		_, l := leader.NewFakeCluster(t)
+		synctest.Wait() // its goroutines read Number
+		l.Number--      // Raft has won another term since l began
+		if err := check(t, l); err != leader.ErrNotLeader {
+			t.Errorf("in another term: %v", err)
+		}
+	})
 }
 
 // A process that reports a lost fence makes the leader's member stop, and all sessions end.
