@@ -265,7 +265,8 @@ func (g *Gossip) updater() {
 			g.idle.noteActivity()
 		}
 		g.mlMu.unlock()
-		if isNews := self != told; isNews {
+		// The first ping may lack the change, because a new process has more broadcasts than fit.
+		if self != told || repeats == 1 {
 			told = self
 			g.tellLeader()
 		}
@@ -293,7 +294,7 @@ func (g *Gossip) tellLeader() {
 	}
 }
 
-// repeatDelays are the pauses before each repetition of a change. A large fleet uses only the last
+// repeatDelays are the pauses before each repetition of a change. A crowd uses only the last
 // one. There, each process forwards a change at least eight times, so only an unreachable process
 // misses all copies. Also, when many processes join at once, their repetitions would fill all
 // packets.

@@ -402,7 +402,7 @@ func (g *Gossip) NoteDisplaced(server wire.UUID, addr string) {
 func (t *table) firstRepeat() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.isLargeFleet() {
+	if t.size() >= crowd {
 		return len(repeatDelays) - 1
 	}
 	return 0

@@ -133,9 +133,9 @@ func TestTheLivingAreBounded(t *testing.T) {
 	}
 }
 
-func TestALargeFleetRepeatsLess(t *testing.T) {
-	const few = maxFounders + maxOthers
-	tab := newTable(meta("me"), nil)
+func TestACrowdRepeatsLess(t *testing.T) {
+	const few = crowd - 1
+	tab := newTable(meta("!founder"), nil) // a hub, which lists all others
 	for i := range few {
 		if got := tab.firstRepeat(); got != 0 {
 			t.Fatalf("among %d others the first repetition is number %d", i, got)
