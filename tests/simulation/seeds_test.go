@@ -95,10 +95,15 @@ func TestVirtualSeedsRestartTogether(t *testing.T) {
 		case 2: // the leader leaves while the seeds start
 			w.leaveInTurn(seeds...)
 			sleepUpTo(w.rng, 3*time.Second)
+			leader := w.leader()
+			if leader == holder { // it has got the vote of a seed, and then the lead
+				w.unlock(held)
+				held = w.others(leader)[0].lock("k")
+			}
 			for _, m := range seeds {
 				m.begin()
 			}
-			w.leaveInTurn(w.leader())
+			w.leaveInTurn(leader)
 			w.within(time.Minute, "the seeds have joined", func() bool { return len(w.running()) == 7 })
 		}
 		w.keepsOneHolder(held, kept)
