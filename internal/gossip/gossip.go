@@ -9,11 +9,12 @@ import (
 	"net"
 	"time"
 
+	"github.com/hashicorp/memberlist"
+
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/gossip/filter"
 	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/hashicorp/memberlist"
 )
 
 // KeySize is the size of each of Config.Keys in bytes. The cipher is AES-256.
@@ -265,11 +266,15 @@ func (g *Gossip) updater() {
 			g.idle.noteActivity()
 		}
 		g.mlMu.unlock()
-		// The first ping may lack the change, because a new process has more broadcasts than fit.
-		if self != told || repeats == 1 {
-			told = self
-			g.tellLeader()
+		switch hasJoined := self.Open && !told.Open; {
+		case hasJoined && g.Size() < crowd:
+			// memberlist has queued a broadcast for each member that it has just learned of, and sends
+			// the longest first.
+			g.tellLeader(1 + len(g.Members())/broadcastsPerPing)
+		case self != told, repeats == 1:
+			g.tellLeader(1)
 		}
+		told = self
 		if hasGivenUpCluster := self.Cluster.IsZero() && !cluster.IsZero(); hasGivenUpCluster {
 			g.syncWithFounders()
 		}
@@ -285,10 +290,17 @@ func (g *Gossip) updater() {
 	}
 }
 
+// broadcastsPerPing is about how many announcements of members fit into one packet.
+const broadcastsPerPing = 6
+
 // tellLeader sends the queued broadcasts to the leader, which waits for them before it calls a new
 // process ready. Gossip would take several rounds. memberlist adds its broadcasts to each ping.
-func (g *Gossip) tellLeader() {
-	if node, addr, ok := g.members.leader(); ok {
+func (g *Gossip) tellLeader(pings int) {
+	node, addr, ok := g.members.leader()
+	if !ok {
+		return
+	}
+	for range pings {
 		// The goroutine ends with probeTimeout. If the packet is lost, gossip brings the news.
 		g.cfg.Spawner.Go(func() { _, _ = g.ml.Ping(node, net.UDPAddrFromAddrPort(addr)) })
 	}

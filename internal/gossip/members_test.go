@@ -9,9 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/memberlist"
+
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/hashicorp/memberlist"
 )
 
 func newTable(self Meta, log *slog.Logger) *table {
@@ -135,7 +136,9 @@ func TestTheLivingAreBounded(t *testing.T) {
 
 func TestACrowdRepeatsLess(t *testing.T) {
 	const few = crowd - 1
-	tab := newTable(meta("!founder"), nil) // a hub, which lists all others
+	voter := meta("me")
+	voter.Voter = true // so it lists all others
+	tab := newTable(voter, nil)
 	for i := range few {
 		if got := tab.firstRepeat(); got != 0 {
 			t.Fatalf("among %d others the first repetition is number %d", i, got)
