@@ -2,11 +2,14 @@
 #
 # A cluster is known by its group and its Kubernetes namespace, so each "by" and "on" has both
 # labels. The rules also work for series without a namespace.
+#
+# Prometheus keeps the last pushed value of a process that has exited for five minutes. So the rules
+# for which that value would mislead count only series with a sample in the last 90 s.
 groups:
   - name: distlock
     rules:
       - alert: DistlockNoLeader
-        expr: sum by (namespace, group) (distlock_leader) == 0
+        expr: sum by (namespace, group) (distlock_leader and present_over_time(distlock_leader[90s])) == 0
         for: 30s
         labels:
           severity: critical
@@ -14,9 +17,21 @@ groups:
           summary: 'No locks can be granted in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }}, because it has no leader.'
           description: Open the lock dashboard of any process. It says whether voters are missing or the witness fails, and what to do.
 
+      - alert: DistlockCannotLock
+        expr: distlock_ready == 0 and present_over_time(distlock_ready[90s]) and on (namespace, group) distlock_leader == 1
+        for: 3m
+        labels:
+          severity: critical
+        annotations:
+          summary: '{{ $labels.member }} in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} cannot take locks, although there is a leader.'
+          description: Open the lock dashboard of that process. It says what the process waits for.
+
+      # Each leader must have led for two minutes, because a rolling update has one leader after the other.
       - alert: DistlockTwoClusters
-        expr: sum by (namespace, group) (distlock_leader) > 1
-        for: 2m
+        expr: >-
+          sum by (namespace, group) (
+            min_over_time(distlock_leader[2m]) and distlock_leader offset 2m == 1 and present_over_time(distlock_leader[90s])
+          ) > 1
         labels:
           severity: critical
         annotations:
@@ -24,7 +39,9 @@ groups:
           description: One cluster ends when the leaders reach each other. Check the network, Peers and the secret, or stop one cluster. Give separate deployments their own Config.Group.
 
       - alert: DistlockNoSpareVoter
-        expr: distlock_cluster_voters_answering <= floor(distlock_cluster_voters / 2) + 1 and distlock_cluster_voters > 1
+        expr: >-
+          distlock_cluster_voters_answering <= floor(distlock_cluster_voters / 2) + 1 and distlock_cluster_voters > 1
+          and present_over_time(distlock_cluster_voters[90s])
         for: 5m
         labels:
           severity: warning
@@ -40,6 +57,16 @@ groups:
         annotations:
           summary: 'Lock requests in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} keep timing out.'
           description: Open the lock dashboard. It shows the keys with waiters, and their holders.
+
+      # An election fails requests for some seconds, which stay in the rate for less than five minutes.
+      - alert: DistlockRequestsFail
+        expr: sum by (namespace, group, reason) (rate(distlock_lock_failures_total{reason=~"no_quorum|limit|deadlock"}[3m])) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Lock requests in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} keep failing: {{ $labels.reason }}.'
+          description: The errors in the log of the application name the cause.
 
       - alert: DistlockLocksLost
         expr: sum by (namespace, group) (increase(distlock_sessions_lost_total[10m])) > 0

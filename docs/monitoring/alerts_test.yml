@@ -531,3 +531,49 @@ tests:
             exp_annotations:
               summary: A certificate of shop-1 in shop expires soon, or has expired.
               description: Renew it, and restart the process unless it reloads certificates. The log says which one it is. A process with an expired certificate loses its locks and its vote.
+
+  - name: With pushed metrics, leaders that exit in turn are no split brain, and a dead leader does not count.
+    interval: 1m
+    input_series:
+      - {series: 'distlock_leader{group="shop", member="shop-1"}', values: 1 1 1}
+      - {series: 'distlock_leader{group="shop", member="shop-2"}', values: 0 0 0 1}
+      - {series: 'distlock_leader{group="shop", member="shop-3"}', values: _ _ _ _ 1 1 1}
+      - {series: 'distlock_leader{group="shop", member="shop-4"}', values: 0+0x12}
+    promql_expr_test:
+      - {eval_time: 7m, expr: 'count_over_time(ALERTS[7m])', exp_samples: []}
+      - eval_time: 8m30s
+        expr: count by (alertname, alertstate) (ALERTS)
+        exp_samples: [{labels: '{alertname="DistlockNoLeader", alertstate="firing"}', value: 1}]
+
+  - name: A process that cannot lock causes an alert. A start, an exit and an outage of all do not.
+    interval: 1m
+    input_series:
+      - {series: 'distlock_leader{group="shop", member="shop-1"}', values: 1+0x9}
+      - {series: 'distlock_ready{group="shop", member="cut-off"}', values: 0+0x9}
+      - {series: 'distlock_ready{group="shop", member="starts"}', values: 0 1+0x8}
+      - {series: 'distlock_ready{group="shop", member="exits"}', values: '0'}
+      - {series: 'distlock_leader{group="mail", member="mail-1"}', values: 0+0x9}
+      - {series: 'distlock_ready{group="mail", member="mail-1"}', values: 0+0x9}
+    alert_rule_test:
+      - {eval_time: 2m45s, alertname: DistlockCannotLock, exp_alerts: []}
+      - eval_time: 3m
+        alertname: DistlockCannotLock
+        exp_alerts:
+          - exp_labels: {severity: critical, group: shop, member: cut-off}
+            exp_annotations:
+              summary: cut-off in shop cannot take locks, although there is a leader.
+              description: Open the lock dashboard of that process. It says what the process waits for.
+
+  - name: Requests that keep failing cause an alert. An election does not.
+    interval: 1m
+    input_series:
+      - {series: 'distlock_lock_failures_total{group="shop", member="shop-1", reason="no_quorum"}', values: 0+9x9}
+      - {series: 'distlock_lock_failures_total{group="mail", member="mail-1", reason="no_quorum"}', values: 0 50 90+0x7}
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: DistlockRequestsFail
+        exp_alerts:
+          - exp_labels: {severity: warning, group: shop, reason: no_quorum}
+            exp_annotations:
+              summary: 'Lock requests in shop keep failing: no_quorum.'
+              description: The errors in the log of the application name the cause.
