@@ -17,46 +17,48 @@ import (
 
 // These declarations fail to compile when a public name or signature changes.
 var (
-	_ func(distlock.Config) (*distlock.Cluster, error)                                         = distlock.Join
-	_ func(context.Context, distlock.Config) (*distlock.Cluster, error)                        = distlock.JoinContext
-	_ func(distlock.Config) (*distlock.Cluster, error)                                         = distlock.Start
-	_ func(*distlock.Cluster, context.Context) error                                           = (*distlock.Cluster).WaitReady
-	_ func(context.Context, *distlock.Cluster, time.Duration, ...os.Signal) error              = distlock.LeaveOnSignal
-	_ func(*distlock.Cluster, context.Context) error                                           = (*distlock.Cluster).Leave
-	_ func(*distlock.Cluster) error                                                            = (*distlock.Cluster).Close
-	_ func(*distlock.Cluster) <-chan struct{}                                                  = (*distlock.Cluster).Done
-	_ func(*distlock.Cluster) error                                                            = (*distlock.Cluster).Err
-	_ func(*distlock.Cluster) distlock.Status                                                  = (*distlock.Cluster).Status
-	_ func(*distlock.Cluster) http.Handler                                                     = (*distlock.Cluster).Handler
-	_ func(*distlock.Cluster, context.Context, string) ([]distlock.LockInfo, error)            = (*distlock.Cluster).Locks
-	_ func(*distlock.Cluster, context.Context) (distlock.Stats, error)                         = (*distlock.Cluster).Stats
-	_ func(*distlock.Cluster, context.Context, string, distlock.Fence) error                   = (*distlock.Cluster).CheckFence
-	_ func(*distlock.Cluster, context.Context, string) error                                   = (*distlock.Cluster).ForceUnlock
-	_ func(*distlock.Cluster, context.Context, string, distlock.Fence) error                   = (*distlock.Cluster).Revoke
-	_ func(*distlock.Cluster, context.Context, string) (distlock.LockInfo, error)              = (*distlock.Cluster).Inspect
-	_ func(*distlock.Cluster, context.Context, distlock.Handle) error                          = (*distlock.Cluster).Release
-	_ func(*distlock.Cluster, context.Context, distlock.Handle) (*distlock.Lock, error)        = (*distlock.Cluster).Adopt
-	_ func(*distlock.Cluster, context.Context, string) (<-chan distlock.Event, error)          = (*distlock.Cluster).Watch
-	_ func(*distlock.Cluster, context.Context, ...string) error                                = (*distlock.Cluster).Reform
-	_ func(string) func(context.Context) ([]string, error)                                     = distlock.PeersFile
-	_ func() distlock.Schedule                                                                 = distlock.Manual
-	_ func(...distlock.Schedule) distlock.Schedule                                             = distlock.AnyOf
-	_ func(time.Duration, error) error                                                         = distlock.RetryAfter
-	_ func(distlock.Config) string                                                             = distlock.Config.String
-	_ func() distlock.Schedule                                                                 = distlock.Manual
-	_ func(...distlock.Schedule) distlock.Schedule                                             = distlock.AnyOf
-	_ func(time.Duration, error) error                                                         = distlock.RetryAfter
-	_ func(distlock.Config) string                                                             = distlock.Config.GoString
-	_ func(distlock.Config, fmt.State, rune)                                                   = distlock.Config.Format
-	_ func(distlock.Config) slog.Value                                                         = distlock.Config.LogValue
-	_ func(distlock.Config) ([]byte, error)                                                    = distlock.Config.MarshalJSON
-	_ func(context.Context) (distlock.Fence, bool)                                             = distlock.FenceFrom
-	_ func() distlock.Guard                                                                    = distlock.NewGuard
-	_ func(distlock.Guard, func(*http.Request) string, http.Handler) http.Handler              = distlock.RequireFence
-	_ func(distlock.SQLGuard, context.Context, distlock.SQLTx) error                           = distlock.SQLGuard.CreateTable
-	_ func(distlock.SQLGuard, context.Context, distlock.SQLTx, string, distlock.Fence) error   = distlock.SQLGuard.Admit
-	_ func(distlock.SQLGuard, context.Context, distlock.SQLTx, []string, distlock.Fence) error = distlock.SQLGuard.AdmitAll
-	_ func(distlock.SQLGuard, context.Context, *sql.DB, time.Duration) (int64, error)          = distlock.SQLGuard.Prune
+	_ func(distlock.Config) (*distlock.Cluster, error)                                                   = distlock.Join
+	_ func(context.Context, distlock.Config) (*distlock.Cluster, error)                                  = distlock.JoinContext
+	_ func(distlock.Config) (*distlock.Cluster, error)                                                   = distlock.Start
+	_ func(*distlock.Cluster, context.Context) error                                                     = (*distlock.Cluster).WaitReady
+	_ func(context.Context, *distlock.Cluster, time.Duration, ...os.Signal) error                        = distlock.LeaveOnSignal
+	_ func(*distlock.Cluster, context.Context) error                                                     = (*distlock.Cluster).Leave
+	_ func(*distlock.Cluster) error                                                                      = (*distlock.Cluster).Close
+	_ func(*distlock.Cluster) <-chan struct{}                                                            = (*distlock.Cluster).Done
+	_ func(*distlock.Cluster) error                                                                      = (*distlock.Cluster).Err
+	_ func(*distlock.Cluster) distlock.Status                                                            = (*distlock.Cluster).Status
+	_ func(*distlock.Cluster) http.Handler                                                               = (*distlock.Cluster).Handler
+	_ func(*distlock.Cluster, context.Context, string) ([]distlock.LockInfo, error)                      = (*distlock.Cluster).Locks
+	_ func(*distlock.Cluster, context.Context) (distlock.Stats, error)                                   = (*distlock.Cluster).Stats
+	_ func(*distlock.Cluster, context.Context, string, distlock.Fence) error                             = (*distlock.Cluster).CheckFence
+	_ func(*distlock.Cluster, context.Context, string) error                                             = (*distlock.Cluster).ForceUnlock
+	_ func(*distlock.Cluster, context.Context, string, distlock.Fence) error                             = (*distlock.Cluster).Revoke
+	_ func(*distlock.Cluster, context.Context, string) (distlock.LockInfo, error)                        = (*distlock.Cluster).Inspect
+	_ func(*distlock.Cluster, context.Context, distlock.Handle) error                                    = (*distlock.Cluster).Release
+	_ func(*distlock.Cluster, context.Context, distlock.Handle) (*distlock.Lock, error)                  = (*distlock.Cluster).Adopt
+	_ func(*distlock.Cluster, context.Context, distlock.Handle, time.Duration) error                     = (*distlock.Cluster).Extend
+	_ func(*distlock.Cluster, context.Context, []string, ...distlock.LockOption) (*distlock.Lock, error) = (*distlock.Cluster).TryLockAll
+	_ func(*distlock.Cluster, context.Context, string) (<-chan distlock.Event, error)                    = (*distlock.Cluster).Watch
+	_ func(*distlock.Cluster, context.Context, ...string) error                                          = (*distlock.Cluster).Reform
+	_ func(string) func(context.Context) ([]string, error)                                               = distlock.PeersFile
+	_ func() distlock.Schedule                                                                           = distlock.Manual
+	_ func(...distlock.Schedule) distlock.Schedule                                                       = distlock.AnyOf
+	_ func(time.Duration, error) error                                                                   = distlock.RetryAfter
+	_ func(distlock.Config) string                                                                       = distlock.Config.String
+	_ func() distlock.Schedule                                                                           = distlock.Manual
+	_ func(...distlock.Schedule) distlock.Schedule                                                       = distlock.AnyOf
+	_ func(time.Duration, error) error                                                                   = distlock.RetryAfter
+	_ func(distlock.Config) string                                                                       = distlock.Config.GoString
+	_ func(distlock.Config, fmt.State, rune)                                                             = distlock.Config.Format
+	_ func(distlock.Config) slog.Value                                                                   = distlock.Config.LogValue
+	_ func(distlock.Config) ([]byte, error)                                                              = distlock.Config.MarshalJSON
+	_ func(context.Context) (distlock.Fence, bool)                                                       = distlock.FenceFrom
+	_ func() distlock.Guard                                                                              = distlock.NewGuard
+	_ func(distlock.Guard, func(*http.Request) string, http.Handler) http.Handler                        = distlock.RequireFence
+	_ func(distlock.SQLGuard, context.Context, distlock.SQLTx) error                                     = distlock.SQLGuard.CreateTable
+	_ func(distlock.SQLGuard, context.Context, distlock.SQLTx, string, distlock.Fence) error             = distlock.SQLGuard.Admit
+	_ func(distlock.SQLGuard, context.Context, distlock.SQLTx, []string, distlock.Fence) error           = distlock.SQLGuard.AdmitAll
+	_ func(distlock.SQLGuard, context.Context, *sql.DB, time.Duration) (int64, error)                    = distlock.SQLGuard.Prune
 
 	_ func(distlock.SQLGuard, context.Context, *sql.DB, *distlock.Lock, func(*sql.Tx) error) error = distlock.SQLGuard.Tx
 
@@ -139,7 +141,7 @@ var (
 		Name: "", Bind: "", Advertise: "", Peers: []string(nil), Discover: (func(context.Context) ([]string, error))(nil), Group: "",
 		Expect: int(0), Voters: int(0), NoVote: false, DataDir: "", Secret: "", Secrets: []string(nil), TLS: (*tls.Config)(nil),
 		Insecure: false, SessionTTL: time.Duration(0), JoinTimeout: time.Duration(0), MaxPending: int(0), Logger: (*slog.Logger)(nil),
-		Operator: (func(*http.Request) (string, error))(nil),
+		Operator: (func(*http.Request) (string, error))(nil), Defaults: []distlock.LockOption(nil),
 	}
 	_ = distlock.Status{Name: "", Addr: "", Role: distlock.Voter, Leader: "", Ready: false, Members: []distlock.Member(nil)}
 	_ = distlock.Member{Name: "", Addr: "", Role: distlock.Client, Leader: false, State: distlock.Alive}
@@ -193,7 +195,7 @@ func TestConstants(t *testing.T) {
 	}
 }
 
-// No sentinel error matches another.
+// No sentinel error matches another, except that ErrHeld is a kind of ErrBusy.
 func TestErrorsAreDistinct(t *testing.T) {
 	all := []error{
 		distlock.ErrHeld, distlock.ErrUnlocked, distlock.ErrExpired, distlock.ErrForced, distlock.ErrMoved, distlock.ErrSessionLost, distlock.ErrNotHeld,
@@ -201,6 +203,9 @@ func TestErrorsAreDistinct(t *testing.T) {
 		distlock.ErrNameTaken, errors.ErrUnsupported, context.Canceled, context.DeadlineExceeded,
 	}
 	for i, a := range all {
+		if errors.Is(a, distlock.ErrBusy) != (i == 0) || errors.Is(distlock.ErrBusy, a) {
+			t.Errorf("%q has the wrong relation to ErrBusy", a)
+		}
 		for j, b := range all {
 			if errors.Is(a, b) != (i == j) {
 				t.Errorf("errors.Is(%q, %q) = %v", a, b, i != j)

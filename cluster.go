@@ -447,6 +447,30 @@ func (c *Cluster) Release(ctx context.Context, h Handle) error {
 	return c.explainJoin(c.sessions.Release(ctx, w))
 }
 
+// Extend lets the Detached lock that h names end d from now, which may be earlier than before. It
+// blocks until that is committed, and does not tie the lock to this process. d is more than zero and
+// at most 30 days. Rely on four fifths of d, counted from the call, because clocks differ in rate.
+//
+// Done of the Lock that gave h does not close later for this call, but always before the next
+// holder is granted the key. So if that process has died, the lock lasts at least as long as its
+// session.
+//
+// If the lock has ended, the error matches ErrNotHeld, and if it is not detached, ErrInvalid. While
+// a voter or standby runs a release without Extend, the error matches errors.ErrUnsupported. If ctx
+// ends first, the outcome is unknown: call Extend again.
+func (c *Cluster) Extend(ctx context.Context, h Handle, d time.Duration) error {
+	var f faultList
+	checkTime(&f, "Extend", d, 1)
+	w, err := h.parse()
+	if err := errors.Join(err, f.err()); err != nil {
+		return fmt.Errorf("extend: %w", err)
+	}
+	_, err = read(ctx, c, fmt.Sprintf("extend the grant with fence %d", w.Fence), func() (struct{}, error) {
+		return struct{}{}, c.node.Extend(ctx, w, d)
+	})
+	return err
+}
+
 // Adopt moves the lock that h names to this process, with the same fence and handle. Its TTL
 // restarts, and a Detached lock becomes an ordinary lock. Adopt blocks until the old holder has
 // closed Done, with ErrMoved, or has lost its session. If the lock is not held any more, the error
@@ -468,7 +492,7 @@ func (c *Cluster) Adopt(ctx context.Context, h Handle) (_ *Lock, err error) {
 	if err != nil {
 		return nil, c.explainJoin(err)
 	}
-	return &Lock{cluster: c, grant: grant}, nil
+	return watched(ctx, &Lock{cluster: c, grant: grant}), nil
 }
 
 // Watch returns a channel of events about the keys that begin with prefix, in commit order. Events

@@ -25,6 +25,7 @@ type grantKey struct{}
 type contextGrant struct {
 	fence Fence
 	lock  *Lock
+	ctx   context.Context // ends with lock
 }
 
 // withLock returns a context that carries l and its fence. The context does not end with l.
@@ -33,7 +34,7 @@ func withLock(parent context.Context, l *Lock) context.Context {
 }
 
 func withGrant(parent context.Context, fence Fence, lock *Lock) context.Context {
-	return context.WithValue(parent, grantKey{}, contextGrant{fence, lock})
+	return context.WithValue(parent, grantKey{}, contextGrant{fence, lock, parent})
 }
 
 // LockFrom returns the innermost lock whose Do or Lock.Context made ctx, or nil. Use it to call

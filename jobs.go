@@ -252,8 +252,8 @@ func (c *Cluster) lockForJob(ctx context.Context, r session.Request) (_ jobs.Loc
 		r.Call = c.observers.Begin(ctx, r.Keys...)
 		defer c.observers.End(r.Call, &err)
 	}
-	outer := LockFrom(ctx)
-	r.Under, r.Background = c.enclosing(outer), true
+	outer := c.nest(ctx, &r)
+	r.Background = true
 	grant, err := c.take(ctx, r, 0)
 	if err != nil {
 		return nil, err

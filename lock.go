@@ -31,6 +31,7 @@ type Lock struct {
 	grant   *session.Grant
 	keys    *[]string // the distinct keys of LockAll in the caller's order; otherwise nil
 	outer   *Lock     // the lock in which this one is nested, or nil
+	taker   session.Taker
 }
 
 // Key returns the locked key. For a lock from LockAll, it returns the first key.
@@ -112,7 +113,7 @@ func (l *Lock) Downgrade(ctx context.Context) error { return l.grant.Downgrade(c
 func (l *Lock) Handle() Handle { return Handle(l.grant.Handle().String()) }
 
 // Handle is opaque text that identifies a grant. Any process of the cluster that has the handle can
-// pass it to Cluster.Release or Cluster.Adopt.
+// pass it to Cluster.Release, Cluster.Extend or Cluster.Adopt.
 type Handle string
 
 func (h Handle) parse() (wire.Handle, error) {
@@ -124,20 +125,24 @@ func (h Handle) parse() (wire.Handle, error) {
 }
 
 // Lock blocks until a majority has stored the grant of key, or until ctx ends. Requests for a key
-// are served first come, first served. The lock is held until Unlock, also after ctx has ended.
+// are served first come, first served. The lock is held until Unlock, also after ctx has ended. If
+// the program seems to have forgotten Unlock, Config.Logger gets a warning with the call site.
 //
 // If ctx ends or the time of Wait is up, Lock returns at once and leaves nothing behind. The error
-// matches the context's error, and ErrNoQuorum if no leader was known. It names the holder and says
-// how many requests were ahead. If the process loses its session, the request queues again.
+// matches the context's error, and also ErrNoQuorum if no leader was known, or else ErrBusy if
+// others had the key. It names the holder shortly before the deadline, or after a cancel, the
+// holder when the wait began. If the process loses its session, the request queues again.
 //
 // A context from Lock.Context or Do makes the request nested. If that context already holds key
 // exclusively, Lock returns ErrDeadlock at once. If nested requests wait for each other in a
 // cycle, the youngest gets ErrDeadlock within a second. Cycles through a semaphore (see Limit)
-// are not found, so give such requests a deadline.
+// are not found, so give such requests a deadline. A context that does not end with the lock, such
+// as that of context.WithoutCancel, is not nested.
 //
 // A key has 1 to 1,024 bytes. Other errors match ErrInvalid, ErrLimit, ErrLeaving or ErrClosed.
 func (c *Cluster) Lock(ctx context.Context, key string, opts ...LockOption) (*Lock, error) {
-	return c.acquire(ctx, key, false, opts)
+	l, err := c.acquire(ctx, key, false, opts)
+	return watched(ctx, l), err
 }
 
 // TryLock takes key if that is possible at once. It returns ErrHeld whenever Lock would have to
@@ -147,7 +152,17 @@ func (c *Cluster) Lock(ctx context.Context, key string, opts ...LockOption) (*Lo
 // To run something once per interval, use RunCron: after Unlock, the next caller gets the key at
 // once.
 func (c *Cluster) TryLock(ctx context.Context, key string, opts ...LockOption) (*Lock, error) {
-	return c.acquire(ctx, key, true, opts)
+	l, err := c.acquire(ctx, key, true, opts)
+	return watched(ctx, l), err
+}
+
+// watched returns l, which may be nil, and arranges the warning for a forgotten Unlock. The method
+// that the application has called must call it directly.
+func watched(ctx context.Context, l *Lock) *Lock {
+	if l != nil {
+		l.grant.Watch(ctx, &l.taker, 2)
+	}
+	return l
 }
 
 func (c *Cluster) acquire(ctx context.Context, key string, try bool, opts []LockOption) (_ *Lock, err error) {
@@ -159,19 +174,20 @@ func (c *Cluster) acquire(ctx context.Context, key string, try bool, opts []Lock
 	if err := checkKey(key); err != nil {
 		return nil, fmt.Errorf("lock: %w", err)
 	}
-	outer := LockFrom(ctx)
-	if len(opts) == 0 && outer == nil {
+	hasOptions := len(opts) > 0 || c.settings.defaults != nil
+	if !hasOptions && LockFrom(ctx) == nil {
 		grant, err := c.sessions.AcquireObserved(ctx, key, try, call)
 		if err != nil {
 			return nil, c.explain(err)
 		}
 		return &Lock{cluster: c, grant: grant}, nil
 	}
-	r, wait, err := c.request(opts, outer)
+	r, wait, err := c.request(opts)
 	if err != nil {
 		return nil, fmt.Errorf("lock %q: %w", key, err)
 	}
 	r.Keys, r.Try, r.Call = []string{key}, try, call
+	outer := c.nest(ctx, &r)
 	grant, err := c.take(ctx, r, wait)
 	if err != nil {
 		return nil, err
@@ -193,16 +209,24 @@ func (c *Cluster) explain(err error) error {
 	return c.node.Dashboard.WithNetworkFault(err)
 }
 
-// request builds a request from opts, nested in outer if that is not nil. wait is the value of the
-// option Wait, or 0.
-func (c *Cluster) request(opts []LockOption, outer *Lock) (r session.Request, wait time.Duration, err error) {
+// request builds a request from opts and Config.Defaults. wait is the value of the option Wait, or 0.
+func (c *Cluster) request(opts []LockOption) (r session.Request, wait time.Duration, err error) {
 	o, err := buildLockOptions(opts)
 	if err != nil {
 		return session.Request{}, 0, err
 	}
-	r = o.request()
-	r.Under = c.enclosing(outer)
-	return r, o.wait, nil
+	if c.settings.defaults != nil {
+		o.fillFrom(c.settings.defaults)
+	}
+	return o.request(), o.wait, nil
+}
+
+// nest tells r the lock whose context ctx is, and returns that lock, or nil.
+func (c *Cluster) nest(ctx context.Context, r *session.Request) *Lock {
+	outer, _ := ctx.Value(grantKey{}).(contextGrant)
+	r.Under = c.enclosing(outer.lock)
+	r.Outlives = r.Under != nil && session.Outlives(ctx, outer.ctx)
+	return outer.lock
 }
 
 // enclosing returns the innermost grant of c among l and the locks in which l is nested, or nil.
@@ -219,7 +243,19 @@ func (c *Cluster) enclosing(l *Lock) *session.Grant {
 // holds none of them while it waits. Requests in opposite orders do not deadlock, and no request
 // waits forever. The options apply to all keys. A key named twice counts once, and more than 64
 // keys are ErrLimit. The other errors are those of Lock.
-func (c *Cluster) LockAll(ctx context.Context, keys []string, opts ...LockOption) (_ *Lock, err error) {
+func (c *Cluster) LockAll(ctx context.Context, keys []string, opts ...LockOption) (*Lock, error) {
+	l, err := c.acquireAll(ctx, keys, false, opts)
+	return watched(ctx, l), err
+}
+
+// TryLockAll takes all keys at once, or none. It returns ErrHeld whenever LockAll would have to
+// wait, and otherwise behaves like TryLock.
+func (c *Cluster) TryLockAll(ctx context.Context, keys []string, opts ...LockOption) (*Lock, error) {
+	l, err := c.acquireAll(ctx, keys, true, opts)
+	return watched(ctx, l), err
+}
+
+func (c *Cluster) acquireAll(ctx context.Context, keys []string, try bool, opts []LockOption) (_ *Lock, err error) {
 	call := c.observers.Begin(ctx, keys...)
 	defer c.observers.End(call, &err)
 	if err := c.usable(); err != nil {
@@ -229,12 +265,12 @@ func (c *Cluster) LockAll(ctx context.Context, keys []string, opts ...LockOption
 	if err != nil {
 		return nil, fmt.Errorf("lock all: %w", err)
 	}
-	outer := LockFrom(ctx)
-	r, wait, err := c.request(opts, outer)
+	r, wait, err := c.request(opts)
 	if err != nil {
 		return nil, fmt.Errorf("lock all %q and so on: %w", named[0], err)
 	}
-	r.Keys, r.Call = sorted, call
+	r.Keys, r.Try, r.Call = sorted, try, call
+	outer := c.nest(ctx, &r)
 	if call != nil {
 		call.Keys = append(call.Keys[:0], named...)
 	}
@@ -285,19 +321,22 @@ func distinctKeys(keys []string) (named, sorted []string, err error) {
 // fn; use Wait to limit only the wait. The context of fn also ends when the lock is lost, and
 // shortly before Leave takes the lock away.
 //
-// Do returns the error of Lock, or the errors of fn and Unlock joined. If the lock was lost while
-// fn ran, the error matches ErrNotHeld and the reason. Do waits for the release even after ctx has
-// ended, at most until the session expires.
+// If Do does not get the key, it returns the error of Lock, and fn has not run. If the lock was
+// still held when fn returned, Do returns the result of fn, whatever becomes of the release.
+// Otherwise the error also matches ErrNotHeld and the reason.
+//
+// Do waits for the release until ctx ends or the session expires. After the end of ctx, the release
+// goes on in the background, as with AsyncUnlock.
 //
 // For a job that runs as long as the process, use RunSingleton.
 func (c *Cluster) Do(ctx context.Context, key string, fn func(ctx context.Context, fence Fence) error, opts ...LockOption) (err error) {
-	l, err := c.Lock(ctx, key, opts...)
+	l, err := c.acquire(ctx, key, false, opts)
 	if err != nil {
 		return err
 	}
 	defer func() {
-		if uerr := l.Unlock(context.WithoutCancel(ctx)); uerr != nil {
-			err = errors.Join(err, uerr)
+		if lost := l.grant.Finish(ctx); lost != nil {
+			err = errors.Join(err, lost)
 		}
 	}()
 	return fn(l.Context(ctx), l.Fence())

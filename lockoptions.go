@@ -2,10 +2,8 @@ package distlock
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
-	"path/filepath"
-	"runtime"
-	"strings"
 	"time"
 
 	"github.com/godistlock/distlock/internal/session"
@@ -102,7 +100,8 @@ func Cooldown(d time.Duration) LockOption {
 
 // Wait limits how long Lock, LockAll and Do wait for the key, to d. ctx limits the waiting as well,
 // and in Do also the work under the lock. When d has passed, the error matches
-// context.DeadlineExceeded. d is more than zero and at most 30 days.
+// context.DeadlineExceeded, and ErrBusy if others had the key. For TryLock, d limits the wait for
+// a leader. d is more than zero and at most 30 days.
 func Wait(d time.Duration) LockOption {
 	return func(o *lockOptions) {
 		o.wait = d
@@ -127,7 +126,8 @@ func Value(b []byte) LockOption {
 	}
 }
 
-// Caller records the file and line of the call that takes the lock. They appear in Holder.Caller
+// Caller records the file and line of the call that takes the lock, and of up to three calls that
+// led to it, as in "shop/locks.go:12 from shop/orders.go:40". They appear in Holder.Caller
 // and in the errors of requests that wait for the key. A direct go statement, as in
 // "go c.RunSingleton(...)", has no line; wrap the call in a function.
 func Caller() LockOption { return func(o *lockOptions) { o.caller = true } }
@@ -175,6 +175,34 @@ func buildLockOptions(opts []LockOption) (lockOptions, error) {
 	return o, o.faults.err()
 }
 
+// buildDefaults applies Config.Defaults, and adds their faults to f.
+func buildDefaults(f *faultList, defaults []LockOption) *lockOptions {
+	if len(defaults) == 0 {
+		return nil
+	}
+	o, err := buildLockOptions(defaults)
+	if err != nil {
+		f.invalid("Config.Defaults", "option", "%w", err)
+	}
+	names := []string{"Shared", "Limit", "Weight", "Detached", "Cooldown", "Value"}
+	for i, set := range []bool{o.shared, o.limit != 0, o.weight != 0, o.detached != 0, o.cooldown != 0, len(o.value) > 0} {
+		if set {
+			f.invalid("Config.Defaults", names[i], "only Wait, TTL, Caller and AsyncUnlock fit every key; pass it to the call")
+		}
+	}
+	return &o
+}
+
+// fillFrom sets the options that o lacks to their defaults.
+func (o *lockOptions) fillFrom(defaults *lockOptions) {
+	o.wait = cmp.Or(o.wait, defaults.wait)
+	o.caller = o.caller || defaults.caller
+	o.async = o.async || defaults.async
+	if o.detached == 0 {
+		o.ttl = cmp.Or(o.ttl, defaults.ttl)
+	}
+}
+
 func (o *lockOptions) checkConflicts() {
 	if o.shared && o.limit != 0 {
 		o.faults.invalid("Shared", "with Limit", "a semaphore has no shared holders; use one of them")
@@ -200,31 +228,10 @@ func (o *lockOptions) request() session.Request {
 		r.Mode, r.Limit, r.Weight = wire.Units, uint32(o.limit), uint32(max(o.weight, 1))
 	}
 	if o.caller {
-		r.Where = callerOfPackage()
+		r.Where = session.CallSite()
 	}
 	return r
 }
-
-// callerOfPackage returns "directory/file:line" of the call into this package.
-func callerOfPackage() string {
-	var pcs [32]uintptr
-	frames := runtime.CallersFrames(pcs[:runtime.Callers(2, pcs[:])])
-	for {
-		f, more := frames.Next()
-		if f.Function == "runtime.goexit" { // a go statement made the call
-			return ""
-		}
-		if !strings.HasPrefix(f.Function, packagePath+".") || strings.HasSuffix(f.File, "_test.go") {
-			where := fmt.Sprintf("%s/%s:%d", filepath.Base(filepath.Dir(f.File)), filepath.Base(f.File), f.Line)
-			return where[max(0, len(where)-wire.MaxWhere):]
-		}
-		if !more {
-			return ""
-		}
-	}
-}
-
-const packagePath = "github.com/godistlock/distlock"
 
 // checkKey returns an error unless key has 1 to 1,024 bytes. All byte values are allowed.
 func checkKey(key string) error {

@@ -16,6 +16,9 @@ import (
 
 // Test for these errors with errors.Is. The returned errors wrap them and add the details.
 var (
+	// ErrBusy means that a call did not get its key because others had it. ErrHeld matches it, and so
+	// does a wait that ended in the key's queue, which also matches the context's error.
+	ErrBusy = base.ErrBusy
 	// ErrHeld means that TryLock could not take the key at once.
 	ErrHeld = base.ErrHeld
 	// ErrUnlocked means that the lock was ended by Unlock or Release.
@@ -220,6 +223,10 @@ type Config struct {
 	// bytes in this process. While it waits for its key, it uses about as much on every voter and
 	// standby.
 	MaxPending int
+	// Defaults are options for each Lock, TryLock, LockAll, TryLockAll and Do of this process, but not
+	// for jobs. Only Wait, TTL, Caller and AsyncUnlock are allowed, because the others change what a
+	// key means. A call's own options win, and a Detached lock gets no TTL.
+	Defaults []LockOption
 	// Logger receives the log messages. Each process has its own. By default nothing is logged, also
 	// not while Join waits for other processes.
 	//
@@ -286,6 +293,7 @@ func (c Config) attrs() []slog.Attr {
 	add(c.Insecure, "Insecure", c.Insecure)
 	add(c.SessionTTL != 0, "SessionTTL", c.SessionTTL)
 	add(c.MaxPending != 0, "MaxPending", c.MaxPending)
+	add(len(c.Defaults) > 0, "Defaults", "set")
 	add(c.JoinTimeout != 0, "JoinTimeout", c.JoinTimeout)
 	add(c.Logger != nil, "Logger", "set")
 	add(c.Operator != nil, "Operator", "set")

@@ -49,6 +49,7 @@ const (
 type settings struct {
 	Config
 	Credentials   *tls.Credentials // nil without a secret and TLS
+	defaults      *lockOptions     // nil without Defaults
 	hostname      string           // for the default Name
 	ip            netip.Addr       // for the default Advertise; may be a wildcard until awaitAddress
 	spawner       *base.Spawner    // set by open
@@ -91,6 +92,7 @@ func (c Config) resolve(ctx context.Context, m discovery.Machine) (*settings, er
 	s.resolveBind(ctx, &f, m)
 	s.resolveAdvertise(&f, m)
 	s.resolveSecrets(&f)
+	s.defaults = buildDefaults(&f, c.Defaults)
 	if err := f.err(); err != nil {
 		return nil, err
 	}

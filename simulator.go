@@ -35,7 +35,7 @@ func (simulator) StartIn(ctx context.Context, cfg Config, env environment) (*Clu
 
 // NewLocker returns a Locker that has only a session, and no node.
 func (simulator) NewLocker(sessions *session.Manager) Locker {
-	return &Cluster{sessions: sessions, observers: new(session.Observers)}
+	return &Cluster{settings: new(settings), sessions: sessions, observers: new(session.Observers)}
 }
 
 // Inspect returns the internals of c.

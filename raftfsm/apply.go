@@ -57,6 +57,8 @@ func (m *machine) command(c Command) Reply {
 		return m.updateTimers(c)
 	case PassTime:
 		return m.passTime(c)
+	case Extend:
+		return m.extend(c)
 	case Bind:
 		return m.bind(c)
 	case Unbind:

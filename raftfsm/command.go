@@ -16,8 +16,12 @@ const Version = wire.Format
 const WitnessVersion = 2
 
 // LimitsVersion is the first version in which the requests of one semaphore may have different
-// limits. It has the layout of WitnessVersion.
+// limits.
 const LimitsVersion = 3
+
+// ExtendVersion is the first version that has Extend. In its snapshots, a grant that Extend has
+// changed has one more field.
+const ExtendVersion = 3
 
 // Bounds of one log entry.
 const (
@@ -110,6 +114,13 @@ type (
 	PassTime struct {
 		Term    uint64
 		Elapsed int64 // ms, at most 30 days
+	}
+
+	// Extend restarts the timer of the detached grant of Handle. It needs ExtendVersion. Reply: CodeOK,
+	// CodeNotHeld if the grant has ended or is revoked, or CodeInvalid.
+	Extend struct {
+		Handle wire.Handle
+		Time   int64 // ms, more than 0 and at most 30 days
 	}
 
 	// Bind binds Server to the name that its certificate proves. The leader proposes it before it adds

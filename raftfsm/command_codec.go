@@ -26,6 +26,7 @@ const (
 	numRetire         = 18
 	numRaiseFences    = 19
 	numSetWitness     = 20
+	numExtend         = 21
 )
 
 // Encode returns e in the log format.
@@ -165,6 +166,13 @@ func (c SetWitness) encode(w *wire.Writer) {
 	w.Bool(c.On)
 }
 
+func (c Extend) encode(w *wire.Writer) {
+	w.Array(3)
+	w.Uint(numExtend)
+	c.Handle.Encode(w)
+	w.Int(c.Time)
+}
+
 func (c Noop) encode(w *wire.Writer) {
 	w.Array(1)
 	w.Uint(numNoop)
@@ -278,6 +286,8 @@ func decodeCommand(r *wire.Reader) Command {
 		want, c = 2, RaiseFences{Term: r.Uint()}
 	case numSetWitness:
 		want, c = 3, SetWitness{Term: r.Uint(), On: r.Bool()}
+	case numExtend:
+		want, c = 3, Extend{Handle: wire.DecodeHandle(r), Time: duration(r)}
 	default:
 		r.Fail("unknown command %d", num)
 	}

@@ -61,6 +61,7 @@ type modelRequest struct {
 	nonce           wire.UUID
 	left            int64
 	armed, revision uint64
+	byHandle        bool
 }
 
 func newModel(gracePeriod bool, fence uint64) *model {
@@ -123,6 +124,8 @@ func (m *model) command(c Command) Reply {
 				r.left = max(1, r.left-c.Elapsed)
 			}
 		}
+	case Extend:
+		return m.extend(c)
 	case RejectDeadlock:
 		return m.rejectDeadlock(c)
 	case EndDue:
@@ -273,7 +276,7 @@ func (m *model) ask(r *modelRequest, a wire.RequestOptions, try bool) {
 	}
 	r.state, r.at = "waiting", blocked
 	m.queue = append(m.queue, r)
-	m.emitState(r)
+	m.emit(r.session, m.queued(r, ""))
 }
 
 func (m *model) grant(r *modelRequest) {
@@ -385,6 +388,8 @@ func (m *model) finishRevocation(g *modelRequest, count *uint64) {
 		m.end(g, "forced", count)
 	case wire.CodeUnlocked:
 		m.end(g, "taken", count)
+	case wire.CodeExpired:
+		m.end(g, "expired", &m.expirations)
 	default:
 		for _, w := range m.revokers {
 			if w.state == "adopting" && w.ends[0] == g {
@@ -453,7 +458,7 @@ func (m *model) emitState(r *modelRequest) {
 	case "settled":
 		m.emit(r.session, wire.Outcome{Kind: wire.OutSettled, Seq: r.seq})
 	case "waiting":
-		m.emit(r.session, m.queued(r))
+		m.emit(r.session, m.queued(r, "up to "))
 	}
 }
 
@@ -505,7 +510,23 @@ func (m *model) end(g *modelRequest, why string, count *uint64) {
 
 func (m *model) arm(r *modelRequest, left int64) {
 	r.left, r.armed = left, m.index
+	r.byHandle = false
 	m.res.Armed = append(m.res.Armed, Timer{Key: r.options.Keys[0], Fence: r.fence, Armed: m.index, Left: left, Keys: len(r.options.Keys)})
+}
+
+func (m *model) extend(c Extend) Reply {
+	g := m.grantOfHandle(c.Handle)
+	switch {
+	case m.version < ExtendVersion:
+		return Reply{Code: wire.CodeInvalid}
+	case g == nil || g.revoked:
+		return Reply{Code: wire.CodeNotHeld}
+	case g.armed == 0:
+		return Reply{Code: wire.CodeInvalid}
+	}
+	m.arm(g, c.Time)
+	g.byHandle = true
+	return Reply{}
 }
 
 func (m *model) disarm(r *modelRequest) {
@@ -524,6 +545,8 @@ func (m *model) updateTimer(t Timer) {
 		case r.state == "cooling":
 			m.disarm(r)
 			m.remove(r)
+		case r.byHandle:
+			m.revoke(r, wire.CodeExpired)
 		default:
 			m.withdraw(r, "expired", &m.expirations)
 		}
@@ -819,15 +842,16 @@ func (m *model) whyNot(r *modelRequest, key string) string {
 	return text
 }
 
-func (m *model) queued(r *modelRequest) wire.Outcome {
+func (m *model) queued(r *modelRequest, bound string) wire.Outcome {
 	key := r.at
 	o := wire.Outcome{Kind: wire.OutQueued, Seq: r.seq}
 	text, h := m.holderText(key)
 	if h != nil {
 		o.Fence, o.Since = h.fence, h.since
 	}
-	text += fmt.Sprintf(", %d ahead in the queue", len(m.waiters(key))-1)
+	text += fmt.Sprintf(", %s%d ahead in the queue", bound, len(m.waiters(key))-1)
 	if m.gracePeriod {
+		o.Code = wire.CodeNotOpen
 		text = GracePeriodText
 	}
 	if len(r.options.Keys) > 1 {

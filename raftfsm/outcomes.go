@@ -32,7 +32,7 @@ func (m *machine) emitState(r *request) {
 	case settled:
 		m.emit(r.session, wire.Outcome{Kind: wire.OutSettled, Seq: r.seq})
 	case waiting:
-		m.emit(r.session, m.queued(r))
+		m.emit(r.session, m.queued(r, "up to ")) // counting the older waiters would take too long
 	}
 }
 
@@ -114,8 +114,9 @@ func (m *machine) appendHolder(p []byte, l *lock, h *request) []byte {
 	return p
 }
 
-// queued returns the outcome that tells the waiter r which holder it waits for.
-func (m *machine) queued(r *request) wire.Outcome {
+// queued returns the outcome that tells the waiter r which holder it waits for. The text has
+// the number of the other waiters, after the words in bound.
+func (m *machine) queued(r *request, bound string) wire.Outcome {
 	o := wire.Outcome{Kind: wire.OutQueued, Seq: r.seq}
 	l := m.lock(r.key)
 	o.Holder = m.holderName(l)
@@ -131,9 +132,11 @@ func (m *machine) queued(r *request) wire.Outcome {
 	if m.granting() {
 		p = m.appendHolder(p, l, h)
 		p = append(p, ", "...)
+		p = append(p, bound...)
 		p = strconv.AppendUint(p, uint64(l.waiters-1), 10)
 		p = append(p, " ahead in the queue"...)
 	} else {
+		o.Code = wire.CodeNotOpen
 		p = append(p, GracePeriodText...)
 	}
 	m.text = p

@@ -10,10 +10,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/godistlock/distlock/internal/harness/testseed"
-	"github.com/godistlock/distlock/internal/wire"
 	"github.com/hashicorp/raft"
 	"pgregory.net/rapid"
+
+	"github.com/godistlock/distlock/internal/harness/testseed"
+	"github.com/godistlock/distlock/internal/wire"
 )
 
 // Few sequence numbers and keys make conflicts frequent: resends, cancels that overtake their
@@ -130,6 +131,9 @@ func drawHandle(t *rapid.T, m *model) wire.Handle {
 }
 
 func drawTime(t *rapid.T, m *model) Command {
+	if rapid.IntRange(0, 3).Draw(t, "by handle") == 0 {
+		return Extend{Handle: drawHandle(t, m), Time: rapid.Int64Range(1, 4).Draw(t, "time")}
+	}
 	c := UpdateTimers{Term: rapid.Uint64Range(1, 2).Draw(t, "term")}
 	if rapid.IntRange(0, 4).Draw(t, "now") > 0 {
 		c.Term = m.term

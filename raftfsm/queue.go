@@ -44,7 +44,7 @@ func (m *machine) enqueue(r *request, key string) {
 		m.backlog.ReplaceOrInsert(key)
 	}
 	m.event(evQueued, r)
-	m.emitState(r)
+	m.emit(r.session, m.queued(r, ""))
 }
 
 // joinQueue puts r into the queue of key. r must be mutable.

@@ -4,8 +4,9 @@ import (
 	"cmp"
 	"strings"
 
-	"github.com/godistlock/distlock/internal/wire"
 	"github.com/google/btree"
+
+	"github.com/godistlock/distlock/internal/wire"
 )
 
 // This file defines the records that the state holds, and their index entries.
@@ -189,6 +190,7 @@ type timer struct {
 	ends     int64  // the value of state.elapsed at which no time is left
 	armed    uint64 // index of the entry that last started the timer; 0 if it is not running
 	revision uint64 // revision of the last OpSetTimeLimit
+	byHandle bool   // Extend has set the time, so the process that took the grant does not know it
 }
 
 // A lock is the record of a key that is held or waited for. An idle key has no record.

@@ -236,6 +236,8 @@ func (m *machine) finishRevocation(ses *session, r *request, count *uint64) {
 		m.drop(r, byOthers, count)
 	case wire.CodeUnlocked:
 		m.drop(r, byOthers, count)
+	case wire.CodeExpired:
+		m.drop(r, byExpiry, &m.expirations)
 	default:
 		m.drop(r, byForce, count)
 	}

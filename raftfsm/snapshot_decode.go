@@ -26,12 +26,13 @@ func decodeSkippedRanges(r *wire.Reader, fence uint64) []skippedRange {
 	return ranges
 }
 
-func decodeExtras(r *wire.Reader) *extras {
-	n := r.Array(14)
+func decodeExtras(r *wire.Reader, version uint64) *extras {
+	n := r.Array(15)
 	if n == 0 {
 		return nil
 	}
-	if n != 14 {
+	byHandle := n == 15 && version >= ExtendVersion
+	if n != 14 && !byHandle {
 		r.Fail("request extras with %d fields", n)
 	}
 	x := &extras{}
@@ -41,8 +42,11 @@ func decodeExtras(r *wire.Reader) *extras {
 	x.limit, x.under = uint32(number(r, wire.MaxUnits)), r.Uint()
 	x.ttl, x.cooldown = duration(r), duration(r)
 	x.value, x.where, x.adopted = r.Blob(wire.MaxValue), r.Text(wire.MaxWhere), r.Bool()
-	x.timer = timer{ends: duration(r), armed: r.Uint(), revision: r.Uint()}
+	x.timer = timer{ends: duration(r), armed: r.Uint(), revision: r.Uint(), byHandle: byHandle}
 	x.origin, x.nonce = wire.Origin{Session: r.Uint(), Seq: r.Uint()}, r.UUID()
+	if byHandle && !r.Bool() {
+		r.Fail("request extras with a needless field")
+	}
 	return x
 }
 
@@ -213,7 +217,7 @@ func (l *loader) request(in *wire.Reader) error {
 		state: requestState(number(in, int(cooling))), revoked: in.Bool(), code: wire.Code(number(in, math.MaxUint8)),
 	}
 	text := in.String(wire.MaxText)
-	r.mode, r.weight, r.extras = wire.Mode(number(in, int(wire.Units))), uint32(number(in, wire.MaxUnits)), l.extrasCache.intern(decodeExtras(in))
+	r.mode, r.weight, r.extras = wire.Mode(number(in, int(wire.Units))), uint32(number(in, wire.MaxUnits)), l.extrasCache.intern(decodeExtras(in, l.format))
 	switch {
 	case r.state == failed && r.extras == nil:
 		r.extras = &extras{text: text}
@@ -320,6 +324,7 @@ func (x *extras) consistent(r *request) error {
 	case x.under > wire.MaxSeq, x.origin.IsZero() != x.nonce.IsZero(), (x.origin.Session == 0) != (x.origin.Seq == 0),
 		x.adopted && x.origin.IsZero(), !x.origin.IsZero() && r.state != granted,
 		runs != (x.timer.ends > 0), !runs && x.timer.revision > 0, runs && !held,
+		x.timer.byHandle && !r.isDetached(),
 		r.state == cooling && (!runs || x.cooldown == 0),
 		r.session == noSession && r.state == granted && x.origin.IsZero():
 		return errors.New("its extras contradict its other fields")

@@ -100,7 +100,11 @@ func (x *extras) encode(w *wire.Writer, elapsed int64) {
 		w.Array(0)
 		return
 	}
-	w.Array(14)
+	if x.timer.byHandle {
+		w.Array(15)
+	} else {
+		w.Array(14)
+	}
 	w.Array(len(x.keys))
 	for _, k := range x.keys {
 		w.String(k)
@@ -118,4 +122,7 @@ func (x *extras) encode(w *wire.Writer, elapsed int64) {
 	w.Uint(x.origin.Session)
 	w.Uint(x.origin.Seq)
 	w.UUID(x.nonce)
+	if x.timer.byHandle {
+		w.Bool(true)
+	}
 }

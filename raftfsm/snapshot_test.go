@@ -16,8 +16,9 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/godistlock/distlock/internal/wire"
 	"github.com/google/btree"
+
+	"github.com/godistlock/distlock/internal/wire"
 )
 
 // plainLocks returns an FSM with exclusive single-key requests in every possible state.
@@ -175,6 +176,7 @@ func TestFormatStays(t *testing.T) {
 		if version == LimitsVersion {
 			added := []Command{
 				PassTime{Term: 1, Elapsed: 2000},
+				Extend{Handle: handleOf(f, 2, 24), Time: 9000},
 				Ops{Session: 1, Ops: []wire.Op{requestOp(30, wire.RequestOptions{Keys: []string{"lost"}, Mode: wire.Units, Limit: 9, Weight: 8})}},
 			}
 			submit(f, f.View().Index()+1, added...)

@@ -67,6 +67,25 @@ func (m *machine) setTimer(ses *session, o *wire.Op) {
 	m.emit(ses.id, wire.Outcome{Kind: wire.OutUpdated, Seq: o.Seq, Fence: r.extras.timer.revision})
 }
 
+// extend restarts the timer of a detached grant, for any process that has its handle.
+func (m *machine) extend(c Extend) Reply {
+	r := m.byHandle(c.Handle)
+	switch {
+	case m.format < ExtendVersion || c.Time == 0:
+		return Reply{Code: wire.CodeInvalid}
+	case r == nil || r.revoked:
+		return Reply{Code: wire.CodeNotHeld}
+	case !r.isDetached():
+		return Reply{Code: wire.CodeInvalid}
+	}
+	r = m.mutableRequest(r)
+	r.extras = r.cloneExtras()
+	r.extras.timer.ends = m.elapsed + c.Time
+	r.extras.timer.byHandle = true
+	m.arm(r)
+	return Reply{}
+}
+
 // updateTimers stores the remaining times, and ends the grants and cooldowns that have expired.
 func (m *machine) updateTimers(c UpdateTimers) Reply {
 	if c.Term != m.term {
@@ -90,6 +109,9 @@ func (m *machine) updateTimers(c UpdateTimers) Reply {
 			for _, key := range r.keys() {
 				m.vacate(key, r)
 			}
+		case r.extras.timer.byHandle:
+			// The process that took the grant may still rely on a longer time, so it must close Done first.
+			m.revoke(r, wire.CodeExpired)
 		default:
 			m.withdraw(r, byExpiry, &m.expirations)
 		}

@@ -4,7 +4,8 @@ import "errors"
 
 // The sentinel errors of the public API. Package distlock documents them.
 var (
-	ErrHeld        = errors.New("held by another")
+	ErrBusy        = errors.New("the key is busy")
+	ErrHeld        = error(heldError{})
 	ErrUnlocked    = errors.New("unlocked")
 	ErrExpired     = errors.New("expired")
 	ErrForced      = errors.New("forced to unlock")
@@ -20,3 +21,11 @@ var (
 	ErrLimit       = errors.New("limit reached")
 	ErrNameTaken   = errors.New("name taken by a living process")
 )
+
+// heldError is ErrHeld, which matches ErrBusy without repeating its text.
+type heldError struct{}
+
+func (heldError) Error() string { return "held by another" }
+
+// Is implements the interface that errors.Is uses.
+func (heldError) Is(target error) bool { return target == ErrBusy }

@@ -73,6 +73,8 @@ func (n *Node) answer(ctx context.Context, from wire.Hello, kind uint8, body []b
 		return term.Holders(ctx, body)
 	case wire.CallInspect:
 		return term.Inspect(ctx, body)
+	case wire.CallExtend:
+		return term.Extend(ctx, body)
 	case wire.CallQuery:
 		q, err := wire.DecodeQuery(body)
 		if err != nil {

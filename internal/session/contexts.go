@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"reflect"
 	"slices"
 	"sync"
 )
@@ -49,4 +50,46 @@ func (c *contexts) end(cause error) {
 		o.cancel(cause)
 	}
 	c.open = nil
+}
+
+// anyAlive reports whether a derived context has not ended.
+func (c *contexts) anyAlive() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.ContainsFunc(c.open, func(o cancelable) bool { return o.Err() == nil })
+}
+
+// Outlives reports whether ctx, which descends from ancestor, does not end with it. That is so if a
+// context between the two can never end, such as that of context.WithoutCancel.
+//
+// A context does not tell its parent, but those of the standard library and most others embed it.
+// If Outlives cannot find a parent, it returns false.
+func Outlives(ctx, ancestor context.Context) bool {
+	for ; ctx != nil; ctx = embeddedContext(ctx) {
+		switch ctx.Done() {
+		case nil:
+			return true
+		case ancestor.Done():
+			return false
+		}
+	}
+	return false
+}
+
+// embeddedContext returns the context.Context that the struct ctx embeds, or nil.
+func embeddedContext(ctx context.Context) context.Context {
+	value := reflect.Indirect(reflect.ValueOf(ctx))
+	if value.Kind() != reflect.Struct {
+		return nil
+	}
+	field, ok := value.Type().FieldByName("Context")
+	if !ok || !field.Anonymous || field.Type != reflect.TypeFor[context.Context]() {
+		return nil
+	}
+	embedded, err := value.FieldByIndexErr(field.Index)
+	if err != nil {
+		return nil
+	}
+	parent, _ := embedded.Interface().(context.Context)
+	return parent
 }

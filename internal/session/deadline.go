@@ -39,6 +39,7 @@ func (m *Manager) checkDeadlines() (left time.Duration, due bool) {
 	defer m.mu.Unlock()
 	now := m.cfg.Clock.Now()
 	m.checkLocked(now)
+	m.searchForgottenLocked(now)
 	left = time.Until(base.NextTick(m.ttl() / 20))
 	if m.session != 0 {
 		left = min(left, m.deadline-now)

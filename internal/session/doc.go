@@ -39,6 +39,7 @@
 //   - manager.go and grant.go: the state of the session and of one request
 //   - lock.go, request.go, gather.go, send.go and outcome.go: the path of a request, in this order
 //   - update.go, handle.go, detached.go, expiry.go and contexts.go: features of a grant
+//   - blocker.go, callsite.go and forgotten.go: explanations for a key that stays locked
 //   - connect.go, renew.go and deadline.go: leader changes, renewals and the loss of the session
 //   - observers.go and reasons.go: reports of lock calls, and counts of failures and losses
 //   - lifecycle.go and leave.go: start and shutdown

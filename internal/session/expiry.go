@@ -7,7 +7,8 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 )
 
-// byDeadline is a min-heap of the held grants that have a deadline.
+// byDeadline is a min-heap of the requests that have a deadline. At that time, a held grant
+// expires, and a waiting request asks for its blocker again.
 type byDeadline []*Grant
 
 func (h byDeadline) Len() int           { return len(h) }
@@ -30,7 +31,7 @@ func (h *byDeadline) Pop() any {
 	return g
 }
 
-// setDeadlineLocked sets the time at which g's Done closes.
+// setDeadlineLocked sets the deadline of g.
 func (m *Manager) setDeadlineLocked(g *Grant, deadline time.Duration) {
 	x := g.extrasLocked()
 	x.deadline = deadline
@@ -55,6 +56,10 @@ func (m *Manager) clearDeadlineLocked(g *Grant) {
 func (m *Manager) expireLocked(now time.Duration) {
 	for len(m.timers) > 0 && m.timers[0].extras.deadline <= now {
 		g := m.timers[0]
+		if !g.isHeld() {
+			m.askAgainLocked(g)
+			continue
+		}
 		m.closeDoneLocked(g, base.ErrExpired) // removes g from m.timers
 		if d := g.extras.detached; d != nil && d.acked == d.revision {
 			m.finishLocked(g, nil) // the leader ends the grant by its own clock

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
@@ -45,6 +46,9 @@ type Grant struct {
 	key   string // the first key; "" while only a handle identifies the grant
 	fence uint64
 
+	givesUpAt time.Duration         // the deadline of the request's context, since m.started; 0 if none
+	taker     atomic.Pointer[Taker] // set from Watch until the Manager looks at the grant, or Done closes
+
 	kind       requestKind
 	try        bool
 	measured   bool // the request counts in the metrics
@@ -58,11 +62,12 @@ type Grant struct {
 	expire  bool  // in state finishing, send OpExpire instead of OpFinish
 	// release makes Drain wait for the end of the request. It is set if the caller has unlocked the
 	// grant, or if the context of a detached Lock ended after the grant.
-	release bool
-	seq     uint64
-	takenAt time.Duration // when the caller took the grant, on cfg.Clock
-	origin  *owner        // the session that got the grant; nil if not granted, or adopted
-	extras  *extras       // nil for most requests
+	release   bool
+	hasHandle bool // Handle was called, so any process may end the grant
+	seq       uint64
+	takenAt   time.Duration // when the caller took the grant, on cfg.Clock
+	origin    *owner        // the session that got the grant; nil if not granted, or adopted
+	extras    *extras       // nil for most requests
 
 	wake chan struct{} // wakes the caller that waits for a change of state; nil if no caller waits
 	done chan struct{} // the channel that Done returns; created on demand
@@ -74,22 +79,22 @@ type Grant struct {
 // extras holds the fields that few requests need. Manager.mu guards them, except that mode and keys
 // follow the rule of Grant.key.
 type extras struct {
-	req     *Request             // nil for a plain request; see isPlain
-	under   *Grant               // see Request
-	options *wire.RequestOptions // sent with the current sequence number; nil for OpAcquire
-	handle  *wire.Handle         // set for OpRelease, OpAdopt, OpReturn and an adopted grant
-	keys    []string             // set if the request is not plain, or the grant was adopted
-	mode    wire.Mode
+	req      *Request             // nil for a plain request; see isPlain
+	under    *Grant               // see Request
+	options  *wire.RequestOptions // sent with the current sequence number; nil for OpAcquire
+	handle   *wire.Handle         // set for OpRelease, OpAdopt, OpReturn and an adopted grant
+	keys     []string             // set if the request is not plain, or the grant was adopted
+	mode     wire.Mode
+	outlives bool // see Request
 
 	beganUnlinked bool          // the request began while there was no link
 	orderlyCancel bool          // see isOrderlyCancel
 	unawaited     bool          // see newReturnLocked
 	began         time.Duration // when the request began; set only with beganUnlinked
-	blocker       string        // the leader's description of the blocking holder, from OutQueued
-	blockerSince  int64         // when that holder got its grant, in µs since 1970; 0 if none
+	blocker       blocker       // set while the request waits in a queue
 
 	ttl      time.Duration // starts when Lock returns; 0 means none
-	deadline time.Duration // when Done closes, on cfg.Clock; valid while index > 0
+	deadline time.Duration // see byDeadline; on cfg.Clock, and valid while index > 0
 	index    int           // position in Manager.timers plus one; 0 if the grant is not in the heap
 
 	detached    *detached     // set when the first OpSetTimeLimit is sent
@@ -155,6 +160,7 @@ func (g *Grant) Fence() uint64 { return g.fence }
 func (g *Grant) Handle() wire.Handle {
 	g.m.mu.Lock()
 	defer g.m.mu.Unlock()
+	g.hasHandle = true
 	return g.handleLocked()
 }
 
@@ -224,6 +230,25 @@ func (g *Grant) Release(ctx context.Context) error {
 	err := g.releaseAndWait(ctx)
 	g.call.afterUnlock()
 	return err
+}
+
+// Finish is Release after finished work. It fails only if the grant was lost before the call,
+// because the fate of the release says nothing about the work. A release that outlasts ctx continues
+// like that of an Async grant.
+func (g *Grant) Finish(ctx context.Context) error {
+	err := g.Release(ctx)
+	if err == nil {
+		return nil
+	}
+	g.m.mu.Lock()
+	defer g.m.mu.Unlock()
+	if !g.release {
+		return err
+	}
+	if g.state != finished {
+		g.m.releasing[g] = struct{}{}
+	}
+	return nil
 }
 
 func (g *Grant) releaseAndWait(ctx context.Context) error {

@@ -21,6 +21,9 @@ type Request struct {
 	Value                   []byte // shown beside the holder; the caller must not modify it afterwards
 	Where                   string // the caller's source location, for messages
 	Under                   *Grant // the enclosing lock, from the same Manager; may be nil
+	// Outlives says that the request does not end with Under. The holder of Under is then not taken to
+	// wait for the request, so the two form no deadlock.
+	Outlives bool
 
 	Call       *Call // receives the blocking holder, the grant and its end; may be nil
 	Unmeasured bool  // the lock only stores data, and does not count in the metrics
@@ -60,9 +63,9 @@ func (m *Manager) Lock(ctx context.Context, r Request) (*Grant, error) {
 	switch {
 	case !r.isPlain():
 		kept := r // a plain request stays on the stack
-		g.extras = &extras{req: &kept, under: r.Under, keys: r.Keys, mode: r.Mode, ttl: r.TTL}
+		g.extras = &extras{req: &kept, under: r.Under, outlives: r.Outlives, keys: r.Keys, mode: r.Mode, ttl: r.TTL}
 	case r.Under != nil:
-		g.extras = &extras{under: r.Under}
+		g.extras = &extras{under: r.Under, outlives: r.Outlives}
 	}
 	if r.Background {
 		g.extrasLocked().orderlyCancel = true // g is not shared yet
@@ -152,7 +155,7 @@ func (m *Manager) buildOptionsLocked(g *Grant) {
 // underLocked returns the sequence number of the innermost enclosing lock that the session still
 // has, or 0 if there is none.
 func (m *Manager) underLocked(x *extras) uint64 {
-	for x != nil && x.under != nil {
+	for x != nil && x.under != nil && !x.outlives {
 		if g := x.under; m.reqs[g.seq] == g {
 			return g.seq
 		}

@@ -87,12 +87,13 @@ type Manager struct {
 	peak      int                 // the greatest size that reqs has had; see shrinkLocked
 	held      int                 // grants whose Done is open
 	detached  int                 // held grants that are detached
-	timers    byDeadline          // held grants that have a deadline
+	timers    byDeadline          // requests that have a deadline
 	unlocking int                 // unanswered requests that end locks
-	releasing map[*Grant]struct{} // those of them that are releases of Async grants
+	releasing map[*Grant]struct{} // those of them for which no caller waits
 	idle      chan struct{}       // closed when Drain may return; nil if no Drain waits
 	queue     []wire.Op           // operations to send on link, in order
 	wakeups   wakeups
+	forgotten forgottenSearch
 
 	forgets []uint64 // answered requests that hold nothing; the next batch has their OpForgets
 	// Sent OpForgets, kept until a later renewal shows that they are committed.

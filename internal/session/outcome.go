@@ -45,8 +45,7 @@ func (m *Manager) outcomeLocked(o *wire.Outcome) {
 		}
 	case wire.OutQueued:
 		if g.state == waiting && g.kind == kindLock {
-			x := g.extrasLocked()
-			x.blocker, x.blockerSince = o.Text, o.Since
+			m.queuedLocked(g, o)
 		}
 	case wire.OutUpdated:
 		m.updateAckedLocked(g, o)
@@ -156,6 +155,8 @@ func revocation(code wire.Code) error {
 		return base.ErrMoved
 	case wire.CodeUnlocked:
 		return base.ErrUnlocked
+	case wire.CodeExpired:
+		return base.ErrExpired
 	}
 	return base.ErrForced
 }
@@ -212,5 +213,9 @@ func failure(g *Grant, o *wire.Outcome) error {
 	if o.Text == "" {
 		return fmt.Errorf("%s: %w", g.describe(), why)
 	}
-	return fmt.Errorf("%s: %w: %s", g.describe(), why, o.Text)
+	text := o.Text
+	if g.m.isOwnHolder(o) {
+		text += ownHolderText
+	}
+	return fmt.Errorf("%s: %w: %s", g.describe(), why, text)
 }

@@ -27,6 +27,9 @@ func (m *Manager) Revoke(ctx context.Context, key string, fence uint64) error {
 // await starts the request g and waits for its answer.
 func (m *Manager) await(ctx context.Context, g *Grant) error {
 	began := time.Since(m.started)
+	if deadline, ok := ctx.Deadline(); ok {
+		g.givesUpAt = deadline.Sub(m.started)
+	}
 	woken := m.wakes.Get().(chan struct{})
 	defer m.wakes.Put(woken)
 	if err := m.begin(g, woken, ctx.Err()); err != nil {
@@ -150,7 +153,8 @@ func (m *Manager) measureHoldLocked(g *Grant) {
 // grant.
 func (m *Manager) takenLocked(g *Grant) {
 	x := g.extras
-	x.beganUnlinked, x.blocker = false, ""
+	x.beganUnlinked, x.blocker = false, blocker{}
+	m.clearDeadlineLocked(g) // of queuedLocked
 	switch {
 	case x.req == nil && x.under == nil && x.handle == nil: // the extras only described the wait
 		g.extras = nil
@@ -206,9 +210,8 @@ func (m *Manager) addLocked(g *Grant) {
 func (m *Manager) removeLocked(g *Grant) {
 	g.state = finished
 	delete(m.reqs, g.seq)
-	if g.async {
-		delete(m.releasing, g)
-	}
+	delete(m.releasing, g)
+	m.clearDeadlineLocked(g)
 	m.shrinkLocked()
 	if g.unlocks() {
 		m.unlocking--
@@ -239,6 +242,7 @@ func (m *Manager) shrinkLocked() {
 // if necessary.
 func (m *Manager) closeDoneLocked(g *Grant, why error) {
 	g.err = why
+	g.taker.Store(nil)
 	if g.contexts != nil {
 		g.contexts.end(why)
 		g.contexts = nil
@@ -294,7 +298,8 @@ func (m *Manager) waitEnded(g *Grant, ended error) error {
 }
 
 // waitEndedLocked wraps ended, the context's error. It adds ErrNoQuorum if there is no leader, if
-// the leader does not answer, or if there was no leader for more than half of the wait.
+// the leader does not answer, or if there was no leader for more than half of the wait. Otherwise
+// it adds ErrBusy if g has waited for its key.
 func (m *Manager) waitEndedLocked(g *Grant, ended error, now time.Duration) error {
 	noLeader := m.link == nil || !m.maySend() || m.renewalOverdueLocked(now)
 	if x := g.extras; x != nil && x.beganUnlinked && !noLeader {
@@ -303,19 +308,8 @@ func (m *Manager) waitEndedLocked(g *Grant, ended error, now time.Duration) erro
 	if noLeader {
 		return fmt.Errorf("%s: %w: no leader answers: %w%s", g.describe(), base.ErrNoQuorum, ended, g.waitedFor())
 	}
+	if g.isBehindOthers() {
+		ended = fmt.Errorf("%w: %w", base.ErrBusy, ended)
+	}
 	return fmt.Errorf("%s: %w%s", g.describe(), ended, g.waitedFor())
-}
-
-// waitedFor returns a suffix for errors that names the blocking holder, if the leader has reported
-// one.
-func (g *Grant) waitedFor() string {
-	x := g.extras
-	if x == nil || x.blocker == "" {
-		return ""
-	}
-	since := ""
-	if x.blockerSince != 0 {
-		since = ", held since " + time.UnixMicro(x.blockerSince).UTC().Format(time.RFC3339)
-	}
-	return fmt.Sprintf(" (%s%s)", x.blocker, since)
 }

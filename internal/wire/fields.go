@@ -8,7 +8,11 @@ package wire
 //	2  reads Outcome.Holder
 //	3  answers CallGrace, CallConfirmReform and CallMeet
 //	4  answers CallLease, CallInquire and CallTryWitness
-const Revision = 4
+//	5  answers CallExtend
+const Revision = 5
+
+// ExtendRevision is the first Revision that answers CallExtend.
+const ExtendRevision = 5
 
 // LeaseRevision is the first Revision that answers CallLease.
 const LeaseRevision = 4

@@ -156,6 +156,8 @@ func FuzzCalls(f *testing.F) {
 		alloctest.CheckRoundTrip(t, body, DecodeUUID, EncodeUUID)
 		alloctest.CheckRoundTrip(t, body, DecodeQuery, Query.Encode)
 		alloctest.CheckRoundTrip(t, body, DecodeSelection, Selection.Encode)
+		alloctest.CheckRoundTrip(t, body, DecodeExtendCall, ExtendCall.Encode)
+		alloctest.CheckRoundTrip(t, body, DecodeCode, EncodeCode)
 		alloctest.CheckRoundTrip(t, body, DecodeEvents, EncodeEvents)
 		alloctest.CheckRoundTrip(t, body, DecodeStartRaftCall, StartRaftCall.Encode)
 	})

@@ -87,5 +87,7 @@ func TestMessagesCanGrow(t *testing.T) {
 	wiretest.CheckGrows(t, EncodeUUID(UUID{1}), "", DecodeUUID)
 	wiretest.CheckGrows(t, Query{Kind: QueryGrant, Key: "k", Fence: 1}.Encode(), "r", DecodeQuery)
 	wiretest.CheckGrows(t, Selection{Key: "k", Prefix: true}.Encode(), "", DecodeSelection)
+	wiretest.CheckGrows(t, ExtendCall{Handle: NewHandle(UUID{1}, Origin{1, 2}, 3), Time: 4}.Encode(), "r", DecodeExtendCall)
+	wiretest.CheckGrows(t, EncodeCode(CodeNotHeld), "", DecodeCode)
 	wiretest.CheckGrows(t, EncodeEvents([]Event{{Type: "granted", Key: "k"}, {Type: EventMissed}}), "lrr", DecodeEvents)
 }

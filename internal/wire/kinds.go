@@ -50,8 +50,8 @@ const (
 
 // These outcomes answer the operations above.
 const (
-	// OutQueued is sent once, when a request begins to wait. Fence, Since and the human-readable Text
-	// describe a holder.
+	// OutQueued answers a request that waits, and each copy of it. Fence, Since and the human-readable
+	// Text describe a holder. Code is CodeNotOpen if the cluster grants no locks at all.
 	OutQueued OutcomeKind = 6
 	// OutUpdated answers OpSetTimeLimit (Fence is the current Revision) or OpDowngrade (0).
 	OutUpdated OutcomeKind = 7
@@ -60,9 +60,11 @@ const (
 
 // These codes belong to the operations above.
 const (
-	CodeDeadlock Code = 10 // ErrDeadlock; Text names the cycle
-	CodeMoved    Code = 11 // ErrMoved: another request adopted the grant
-	CodeUnlocked Code = 12 // ErrUnlocked: another request released the grant by its handle
+	CodeDeadlock  Code = 10 // ErrDeadlock; Text names the cycle
+	CodeMoved     Code = 11 // ErrMoved: another request adopted the grant
+	CodeUnlocked  Code = 12 // ErrUnlocked: another request released the grant by its handle
+	CodeExpired   Code = 13 // ErrExpired: the time that a CallExtend has set is over
+	CodeOldServer Code = 14 // a voter or standby cannot read the format that the request needs
 )
 
 // Mode is how a request holds its keys. Values are part of the log's format.

@@ -4,14 +4,18 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net/http"
+	"net/http/httptest"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 	_ "time/tzdata"
 
 	"github.com/robfig/cron/v3"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/distlocktest"
 )
 
 func wantErr(t *testing.T, got, want error) {
@@ -93,4 +97,28 @@ func TestParserSkipsOrRepeatsWhenClocksChange(t *testing.T) {
 			t.Errorf("%q has %v ticks in March and October; want %v", spec, got, want)
 		}
 	}
+}
+
+func TestOrderTellsWhatHasHappened(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := distlocktest.New(t, 3)
+		wantStatus := func(want int, sku string, sell func(context.Context) error) {
+			t.Helper()
+			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+			defer cancel()
+			answer, request := httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, http.MethodPost, "/", nil)
+			request.SetPathValue("sku", sku)
+			order(answer, request, c.Member(0), sell)
+			if answer.Code != want {
+				t.Errorf("%s: got %d; want %d", sku, answer.Code, want)
+			}
+		}
+		_, err := c.Member(1).Lock(t.Context(), "busy", distlock.TTL(time.Hour))
+		wantErr(t, err, nil)
+		wantStatus(http.StatusConflict, "busy", nil)
+		wantStatus(http.StatusGatewayTimeout, "slow", func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() })
+		wantStatus(http.StatusInternalServerError, "broken", func(context.Context) error { return io.EOF })
+		wantStatus(http.StatusOK, "finished", func(context.Context) error { c.Cut(0); return nil })
+		wantStatus(http.StatusServiceUnavailable, "cut off", nil)
+	})
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"hash/crc32"
+	"log"
+	"net/http"
 	"time"
 
 	"github.com/go-co-op/gocron/v2"
@@ -87,6 +89,30 @@ func runScheduler(ctx context.Context, cluster *distlock.Cluster, redis asynq.Re
 		scheduler.Shutdown()
 		return nil
 	})
+}
+
+func order(w http.ResponseWriter, r *http.Request, locks distlock.Locker, sell func(context.Context) error) {
+	began := false
+	err := locks.Do(r.Context(), r.PathValue("sku"), func(ctx context.Context, _ distlock.Fence) error {
+		began = true
+		return sell(ctx)
+	}, distlock.Wait(2*time.Second))
+	if err != nil {
+		log.Print(err) // it names other processes, which customers must not see
+		w.WriteHeader(statusOf(err, began))
+	}
+}
+
+func statusOf(err error, began bool) int {
+	switch {
+	case !began && errors.Is(err, distlock.ErrBusy):
+		return http.StatusConflict // 409: others had the key, and nothing was sold
+	case !began:
+		return http.StatusServiceUnavailable // 503: no lock was to be had, and nothing was sold
+	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, distlock.ErrNotHeld):
+		return http.StatusGatewayTimeout // 504: the sale was interrupted, and may be half done
+	}
+	return http.StatusInternalServerError
 }
 
 func lockDeployment(ctx context.Context, config distlock.Config) (distlock.Handle, error) {

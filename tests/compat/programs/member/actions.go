@@ -57,6 +57,8 @@ func (m *member) do(ctx context.Context, action string, q url.Values) (any, erro
 		return m.keep(m.cluster.Adopt(ctx, handle))
 	case "release":
 		return nil, m.cluster.Release(ctx, handle)
+	case "extend":
+		return m.call("Extend", ctx, handle, time.Millisecond)
 	case "force":
 		return nil, m.cluster.ForceUnlock(ctx, q.Get("key"))
 	case "revoke":

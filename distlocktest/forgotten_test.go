@@ -1,0 +1,76 @@
+package distlocktest_test
+
+import (
+	"context"
+	"log/slog"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/distlocktest"
+)
+
+// forgottenLines receives the warnings about a forgotten Unlock.
+type forgottenLines chan string
+
+func (f forgottenLines) Write(line []byte) (int, error) {
+	if strings.Contains(string(line), "forgotten Unlock") {
+		f <- string(line)
+	}
+	return len(line), nil
+}
+
+func (f forgottenLines) wantOne(t *testing.T, phrases ...string) {
+	t.Helper()
+	if len(f) != 1 {
+		t.Fatalf("%d warnings, want one with %q", len(f), phrases)
+	}
+	line := <-f
+	for _, phrase := range phrases {
+		if !strings.Contains(line, phrase) {
+			t.Errorf("%q is missing in %s", phrase, line)
+		}
+	}
+}
+
+func TestAForgottenUnlockGetsOneWarning(t *testing.T) {
+	lines := make(forgottenLines, 100)
+	logs := func(_ int, cfg *distlock.Config) { cfg.Logger = slog.New(slog.NewTextHandler(lines, nil)) }
+	withThree(t, func(t *testing.T, c *distlocktest.Cluster) {
+		m := c.Member(0)
+		lock(t, m, "dropped")
+		request, end := context.WithCancel(t.Context())
+		outliving, err := m.TryLock(request, "outliving")
+		wantErr(t, err, nil)
+
+		// These locks are not forgotten.
+		working, err := m.Lock(request, "working")
+		wantErr(t, err, nil)
+		work := working.Context(t.Context())
+		forLife, err := m.Lock(context.Background(), "for life")
+		wantErr(t, err, nil)
+		lock(t, m, "detached", distlock.Detached(time.Hour))
+		lock(t, m, "expiring", distlock.TTL(time.Hour))
+		lock(t, m, "passed on").Handle()
+		go func() { _ = m.Do(t.Context(), "do", untilTheEnd) }()
+		go func() {
+			_ = m.RunSingleton(t.Context(), "job", func(ctx context.Context) error { return untilTheEnd(ctx, 0) })
+		}()
+
+		end()
+		time.Sleep(2 * time.Second)
+		runtime.GC()
+		time.Sleep(50 * time.Second)
+		lines.wantOne(t, "key=dropped", "no longer reach", `caller="distlocktest/helpers_test.go:`, " from distlocktest/forgotten_test.go:")
+		time.Sleep(80 * time.Second)
+		lines.wantOne(t, "key=outliving", "its request", `caller="distlocktest/forgotten_test.go:`)
+
+		_, err = m.TryLock(work, "dropped")
+		wantErr(t, err, distlock.ErrHeld)
+		for _, held := range []*distlock.Lock{outliving, working, forLife} {
+			wantErr(t, held.Unlock(t.Context()), nil)
+		}
+	}, logs)
+}

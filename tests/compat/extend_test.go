@@ -1,0 +1,38 @@
+package compat
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+// Extend needs a format of the log at which a server of the release would stop.
+func TestExtendWaitsForTheLastServer(t *testing.T) {
+	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
+		if release.has("internal/node/extend.go") {
+			return // it reads that format
+		}
+		members := newMembers(t, "member-", 5, setup{})
+		voters, caller, holder := members[:3], members[3], members[4]
+		caller.args = append(caller.args, "-novote")
+		holder.args = append(holder.args, "-novote")
+		start(t, release, voters...)
+		start(t, release, holder)
+		start(t, working, caller)
+		held := holder.lock("key=k&detached=1h")
+
+		u := &update{t: t, members: members, history: newHistory(t)}
+		u.load(members...)
+		for i, voter := range leaderFirst(voters) {
+			if a := caller.try("extend", held.query()); !strings.Contains(a.body, "update all processes") {
+				t.Fatalf("with %d updated voters: %d %s", i, a.status, a.body)
+			}
+			u.replace(voter, working, fmt.Sprint(i, "/"))
+		}
+		caller.call("extend", held.query(), nil) // by a millisecond
+		caller.lock("key=k")
+		if a := holder.try("unlock", held.query()); !strings.Contains(a.body, "not held") {
+			t.Errorf("the holder has not learned that its lock has ended: %d %s", a.status, a.body)
+		}
+	})
+}
