@@ -1,0 +1,66 @@
+package planner
+
+import (
+	"time"
+
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// Each lock waits several times for the leader, but never for one slow follower. So a leader hands
+// over if, even at its best, it has been much slower than another voter at its worst. A pause or a
+// burst of load leaves the leader's best as it was, and voters with the same load differ too
+// little.
+
+const (
+	// slowDelay is the delay from which a leader is slow. A process that is stopped for half of each
+	// 100 ms has 12 ms, and a healthy one has about 1 ms.
+	slowDelay = 10 * time.Millisecond
+	// slowFactor is how many times slower than its successor a leader must be. It leaves room for the
+	// work that moves with the leadership.
+	slowFactor = 4
+	// delaysPerElection is how many delays must fit into SessionTTL, so that a process keeps its locks
+	// through a change of the leader.
+	delaysPerElection = 33
+)
+
+// Pace says how long a process has lately waited for a processor.
+type Pace struct {
+	Best, Worst time.Duration // the least and the greatest mean delay of several periods
+	// Declines means that the process takes part in no handover for speed now, in either direction.
+	Declines bool
+}
+
+// SeeksFasterVoter reports whether a leader with this pace would hand over to a voter without
+// delay.
+func (p Pace) SeeksFasterVoter(sessionTTL time.Duration) bool {
+	return p.Best >= slowDelay && !p.Declines && p.survivesElection(sessionTTL)
+}
+
+func (p Pace) survivesElection(sessionTTL time.Duration) bool {
+	return p.Worst <= sessionTTL/delaysPerElection
+}
+
+// FasterVoter returns the voter to which a slow leader should transfer the leadership, if any.
+// Speed is worth no risk: the leader stays while a change is due, and unless paces shows that
+// each living voter would keep its locks.
+func FasterVoter(v Situation, paces map[wire.UUID]Pace, sessionTTL time.Duration) (wire.UUID, bool) {
+	leader := paces[v.Leader]
+	if !leader.SeeksFasterVoter(sessionTTL) || !IsSettled(v) {
+		return wire.UUID{}, false
+	}
+	p := newPlan(v)
+	var fastest wire.UUID
+	for _, s := range filter(v.VotersWithout(v.Leader), p.living) {
+		pace, known := paces[s]
+		if !known || !pace.survivesElection(sessionTTL) {
+			return wire.UUID{}, false
+		}
+		couldLead := p.eligible(s) && p.members[s].CaughtUp && !pace.Declines
+		muchFaster := pace.Worst <= leader.Best/slowFactor
+		isFastest := fastest.IsZero() || pace.Worst < paces[fastest].Worst
+		if couldLead && muchFaster && isFastest {
+			fastest = s
+		}
+	}
+	return fastest, !fastest.IsZero()
+}
