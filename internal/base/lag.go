@@ -80,13 +80,28 @@ func (l *Lag) Measure(due time.Time) {
 	}
 	l.Note(due)
 	began := time.Now()
+	l.yield()
+	l.turn.Store(int64(time.Since(began)))
+	l.Note(began)
+}
+
+// Delay lets all runnable goroutines run, and returns the time since a timer was due. A message
+// that arrived at that moment has waited as long. Delay records nothing, so it extends no
+// timeout.
+func (l *Lag) Delay(due time.Time) time.Duration {
+	if l == nil {
+		return 0
+	}
+	l.yield()
+	return time.Since(due)
+}
+
+func (l *Lag) yield() {
 	if l.Yield != nil {
 		l.Yield()
 	} else {
 		runtime.Gosched()
 	}
-	l.turn.Store(int64(time.Since(began)))
-	l.Note(began)
 }
 
 // Watch calls Measure regularly until ctx ends. It does so more often in a busy process, so that

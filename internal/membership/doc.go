@@ -49,6 +49,9 @@
 // if a majority of the voters has accepted connections for ten minutes. Without this condition,
 // the leadership would rotate in a fleet that is too large for any process.
 //
+// Slow leaders (pace.go). A leader that keeps waiting much longer for a processor than another
+// voter transfers the leadership to that voter.
+//
 // The leader also commits the SessionTTL on which all members agree (ttl.go). In a cluster with a
 // witness, only processes that have proven theirs may vote, and the record names each server before
 // it is added (witness.go). A cluster in memory ends when an update gives its voters a DataDir

@@ -35,6 +35,7 @@ type Manager struct {
 	cfg   Config
 	host  Host
 	peers *peers.Peers
+	pace  paceMeter
 
 	stopping atomic.Bool // BeginStop was called
 	leaving  atomic.Bool // BeginLeave was called

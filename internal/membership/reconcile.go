@@ -48,12 +48,17 @@ func (mg *Manager) Run(term *leader.Term) {
 		return
 	}
 	term.Go(func() { mg.keepReplicasRunning(ctx, term) }) // ends with ctx
+	paces := make(chan map[wire.UUID]planner.Pace)
+	term.Go(func() { mg.gatherPaces(ctx, term, paces) }) // ends with ctx
 	t := time.NewTimer(reconcileInterval)
 	defer t.Stop()
 	for {
 		select {
 		case <-term.Done():
 			return
+		case gathered := <-paces:
+			mg.stepDownIfSlow(term, gathered)
+			continue
 		case <-t.C:
 		}
 		before := configurationIndex(term)

@@ -44,6 +44,8 @@ func (n *Node) answer(ctx context.Context, from wire.Hello, kind uint8, body []b
 		return n.Witness.AnswerInquiry(ctx)
 	case wire.CallTryWitness:
 		return nil, n.Witness.AnswerTry(ctx)
+	case wire.CallPace:
+		return n.Membership.AnswerPace()
 	case wire.CallStartRaft:
 		call, err := wire.DecodeStartRaftCall(body)
 		if err != nil {

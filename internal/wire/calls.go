@@ -43,6 +43,7 @@ const (
 	CallTryWitness    uint8 = 49 // the leader asks a voter whether it can write to the witness
 	CallStopping      uint8 = 50 // an instance that will leave soon, so its vote should move now
 	CallStranger      uint8 = 51 // a member has found a process of another cluster at a listed address
+	CallPace          uint8 = 52 // a slow leader asks how long a voter waits for a processor
 	CallExtend        uint8 = 55 // ExtendCall -> Code
 
 	MsgAttach    uint8 = 16 // session

@@ -148,6 +148,7 @@ var sweeps = []func(*testing.T){
 	TestVirtualACancelledJoinWaitsForItsSuccessor,
 	TestVirtualAClusterStartsAmongManyDeadPods,
 	TestVirtualABusyLeaderIsReplaced,
+	TestVirtualASlowLeaderHandsOver,
 	TestVirtualACopyOfAServiceTakesNoLock,
 	TestVirtualADeadStandbyIsNotPromoted,
 	TestVirtualALatecomerAsksUnknownSuccessors,
