@@ -74,3 +74,19 @@ func TestBadArgumentsAreExplained(t *testing.T) {
 		}
 	}
 }
+
+func TestEachPartRunsAllSeedsAndRepeatsItsOwn(t *testing.T) {
+	all := []simulation{{name: "a", seeds: 2}, {name: "b", seeds: 1}, {name: "c", seeds: 3}}
+	for first, want := range []string{"ac", "b"} {
+		runs, repeated := 0, ""
+		for j := range checkJobs(all, uint64(first), 2) {
+			runs++
+			if j.twice {
+				repeated += j.name
+			}
+		}
+		if runs != 6 || repeated != want {
+			t.Errorf("seed %d: %d runs, and %q twice; want 6 and %q", first, runs, repeated, want)
+		}
+	}
+}
