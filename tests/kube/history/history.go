@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/godistlock/distlock/internal/harness/holders"
 )
 
 // Prefix begins each line of a pod's log that has an Event, as JSON.
@@ -85,18 +87,11 @@ func (h History) Slowest() (slowest time.Duration) {
 	return slowest
 }
 
-// CheckHolders returns an error if a key has had two holders, or a fence that did not rise. Both
-// look alike: a holder reports at the beginning and at the end of its work, so of two that overlap,
-// the one with the smaller fence reports after the other.
+// CheckHolders returns an error if a key has had two holders, or a fence that did not rise.
 func (h History) CheckHolders() error {
-	latest := map[string]Event{}
+	var reports []holders.Report
 	for _, e := range h.Of(Held, Worked) {
-		before := latest[e.Key]
-		sameGrant := e.Fence == before.Fence && e.Pod == before.Pod
-		if !sameGrant && e.Fence <= before.Fence {
-			return fmt.Errorf("two holders, or a fence that did not rise:\n%v\n%v", before, e)
-		}
-		latest[e.Key] = e
+		reports = append(reports, holders.Report{At: e.At, Pod: e.Pod, Key: e.Key, Fence: e.Fence})
 	}
-	return nil
+	return holders.Check(reports)
 }
