@@ -1,0 +1,273 @@
+// Package rollout plays the updates of docs/switching.md in virtual time. A Fleet is a Deployment
+// whose pods run different steps of that page. Its cluster has a witness, and a list of the pods.
+package rollout
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/distlocktest"
+	"github.com/godistlock/distlock/internal/harness/holders"
+)
+
+// Step is a version of the service. The values are the numbers of the page.
+type Step int
+
+// The steps.
+const (
+	Before  Step = iota // the old lock, and no cluster
+	Joined              // the old lock, in a member of the cluster
+	Both                // both locks
+	Dropped             // the new lock
+)
+
+// Program is the application in a pod. ctx ends at SIGTERM, and at a crash.
+type Program func(ctx context.Context, p *Pod)
+
+// Fleet is a set of pods. Only the test's goroutine may call its methods.
+type Fleet struct {
+	Group string // of the pods that start from now on
+
+	t       *testing.T
+	network *distlocktest.Cluster
+	witness distlock.Witness
+	program Program
+	started int
+
+	mu      sync.Mutex // guards the fields below, and Pod.working
+	pods    []*Pod     // those that run, the oldest first
+	history []holders.Report
+}
+
+// Pod is one process.
+type Pod struct {
+	Name    string
+	Step    Step
+	Cluster *distlock.Cluster // nil in the step Before
+
+	fleet     *Fleet
+	index     int // in Fleet.network
+	addr      string
+	terminate context.CancelFunc
+	running   sync.WaitGroup
+	crashed   atomic.Bool
+	working   bool
+}
+
+// New starts a pod for each of steps. Call it in a synctest bubble.
+func New(t *testing.T, program Program, steps ...Step) *Fleet {
+	f := &Fleet{Group: "shop", t: t, network: distlocktest.New(t, 1), witness: distlocktest.NewWitness(), program: program}
+	f.network.Kill(0) // only the network is needed, because the pods must found their own cluster
+	for _, step := range steps {
+		f.Add(step)
+	}
+	return f
+}
+
+// Add starts a pod, and waits until it is ready.
+func (f *Fleet) Add(step Step) *Pod {
+	f.started++
+	name := fmt.Sprintf("pod%d-step%d", f.started, step)
+	cfg := f.network.Config(name)
+	ctx, terminate := context.WithCancel(f.t.Context())
+	p := &Pod{Name: name, Step: step, fleet: f, index: f.started, addr: cfg.Bind, terminate: terminate}
+	f.mu.Lock()
+	f.pods = append(f.pods, p)
+	f.mu.Unlock()
+	if step != Before {
+		p.Cluster = f.startMember(cfg)
+	}
+	p.running.Go(func() { f.program(ctx, p) }) // ends with ctx
+	f.t.Cleanup(p.running.Wait)
+	f.Await(name+" is ready", p.isReady)
+	return p
+}
+
+func (f *Fleet) startMember(cfg distlock.Config) *distlock.Cluster {
+	cfg.Group = f.Group
+	cfg.NoVote = false
+	cfg.Witness = f.witness
+	cfg.Peers = nil
+	cfg.Discover = func(context.Context) (addrs []string, _ error) {
+		for _, p := range f.Pods() {
+			if p.Step != Before {
+				addrs = append(addrs, p.addr)
+			}
+		}
+		return addrs, nil
+	}
+	cluster, err := distlock.Start(cfg)
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	return cluster
+}
+
+// Pods returns the pods that run, the oldest first.
+func (f *Fleet) Pods() []*Pod {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.Clone(f.pods)
+}
+
+// Stop sends SIGTERM to all of pods at once, and waits until they have exited.
+func (f *Fleet) Stop(pods ...*Pod) {
+	var stopping sync.WaitGroup
+	for _, p := range pods {
+		stopping.Go(p.stop) // ends with Leave
+	}
+	stopping.Wait()
+}
+
+// Crash kills p, which releases nothing.
+func (f *Fleet) Crash(p *Pod) {
+	p.crashed.Store(true)
+	f.network.Kill(p.index) // before the work ends, or its release could still be sent
+	p.terminate()
+	p.running.Wait()
+	f.remove(p)
+}
+
+func (f *Fleet) remove(p *Pod) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.pods = slices.DeleteFunc(f.pods, func(other *Pod) bool { return other == p })
+}
+
+// Leader waits for the leader of the cluster.
+func (f *Fleet) Leader() *Pod {
+	index := f.network.Leader()
+	return f.find(func(p *Pod) bool { return p.index == index })
+}
+
+// Holder waits for a pod that is in Work.
+func (f *Fleet) Holder() (holder *Pod) {
+	f.Await("a pod works", func() bool {
+		holder = f.find(func(p *Pod) bool { return p.working })
+		return holder != nil
+	})
+	return holder
+}
+
+func (f *Fleet) find(matches func(*Pod) bool) *Pod {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if i := slices.IndexFunc(f.pods, matches); i >= 0 {
+		return f.pods[i]
+	}
+	return nil
+}
+
+// Await fails the test unless happened returns true within five minutes.
+func (f *Fleet) Await(what string, happened func() bool) {
+	f.t.Helper()
+	for end := time.Now().Add(5 * time.Minute); !happened(); <-time.After(100 * time.Millisecond) {
+		if time.Now().After(end) {
+			f.t.Fatalf("waited in vain until %s", what)
+		}
+	}
+}
+
+// Update is a rolling update to step. It calls between after it has replaced each pod.
+func (f *Fleet) Update(step Step, between func()) {
+	isOutdated := func(p *Pod) bool { return p.Step != step }
+	for old := f.find(isOutdated); old != nil; old = f.find(isOutdated) {
+		f.Add(step)
+		f.Stop(old)
+		between()
+	}
+}
+
+// Switch takes each step, rolls it back, and takes it again. It calls event three times for each
+// step: when one pod has that step, when all but one have it, and when all have it.
+func (f *Fleet) Switch(event func()) {
+	for step := Joined; step <= Dropped; step++ {
+		f.Update(step, once(event))
+		f.Update(step-1, once(event))
+		f.Update(step, func() {})
+		event()
+	}
+}
+
+// once is like sync.OnceFunc, which would turn a call of t.Fatal into a panic.
+func once(f func()) func() {
+	var o sync.Once
+	return func() { o.Do(f) }
+}
+
+// CrashHolderAndLeader crashes and replaces the pod that works, and then the leader if there is a
+// cluster. The work must go on afterwards.
+func (f *Fleet) CrashHolderAndLeader() {
+	replace := func(p *Pod) {
+		f.Crash(p)
+		f.Add(p.Step)
+	}
+	replace(f.Holder())
+	if f.find(func(p *Pod) bool { return p.Step != Before }) != nil {
+		replace(f.Leader())
+	}
+	f.Holder()
+}
+
+// Finish stops all pods. Its error matches holders.ErrTwo if calls of Work have overlapped.
+func (f *Fleet) Finish() error {
+	f.Stop(f.Pods()...)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if len(f.history) == 0 {
+		f.t.Fatal("no pod has worked")
+	}
+	return holders.Check(f.history)
+}
+
+// Work is what the locks protect. It lasts until ctx ends.
+func (p *Pod) Work(ctx context.Context) error {
+	f := p.fleet
+	f.mu.Lock()
+	order := uint64(len(f.history) + 1) // in place of a fence, which the old locks lack
+	f.history = append(f.history, holders.Report{At: time.Now(), Pod: p.Name, Fence: order})
+	p.working = true
+	f.mu.Unlock()
+
+	<-ctx.Done()
+
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.history = append(f.history, holders.Report{At: time.Now(), Pod: p.Name, Fence: order})
+	p.working = false
+	return nil
+}
+
+// HasCrashed reports whether p is dead. The store of the old lock must then ignore its calls.
+func (p *Pod) HasCrashed() bool { return p.crashed.Load() }
+
+func (p *Pod) isReady() bool {
+	if p.Step == Before {
+		return true
+	}
+	reply := httptest.NewRecorder()
+	p.Cluster.Handler().ServeHTTP(reply, httptest.NewRequest(http.MethodGet, "/readyz", nil))
+	return reply.Code == http.StatusOK
+}
+
+func (p *Pod) stop() {
+	defer p.fleet.remove(p)
+	p.terminate()
+	p.running.Wait()
+	if p.Step == Before {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), 25*time.Second)
+	defer cancel()
+	if err := p.Cluster.Leave(ctx); err != nil {
+		p.fleet.t.Errorf("%s cannot leave: %v", p.Name, err)
+	}
+}
