@@ -6,6 +6,7 @@
 //   - routertest mounts the dashboard in chi, gin and echo.
 //   - jobrecipes compiles and runs the code of docs/jobs.md and docs/locks.md.
 //   - lockrecipes runs the code of docs/recipes.md with tusd, goose and certmagic.
+//   - switching runs the code of docs/switching.md with redsync and Redis.
 //   - recipes checks that docs/fencing-stores.md shows the code of its subdirectories.
 //
 // The subdirectories of recipes need large SDKs, and two need generated code. Only "make recipes"

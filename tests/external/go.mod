@@ -15,6 +15,7 @@ require (
 	github.com/gin-gonic/gin v1.12.0
 	github.com/go-chi/chi/v5 v5.5.0
 	github.com/go-co-op/gocron/v2 v2.23.2
+	github.com/go-redsync/redsync/v4 v4.18.1
 	github.com/go-sql-driver/mysql v1.10.1
 	github.com/godistlock/distlock v0.1.0
 	github.com/godistlock/distlock/contrib/gocronlock v0.0.0
@@ -27,7 +28,7 @@ require (
 	github.com/labstack/echo/v4 v4.16.6
 	github.com/lib/pq v1.12.3
 	github.com/pressly/goose/v3 v3.30.2
-	github.com/redis/go-redis/v9 v9.14.1
+	github.com/redis/go-redis/v9 v9.23.0
 	github.com/robfig/cron/v3 v3.0.1
 	github.com/tus/tusd/v2 v2.9.1
 	github.com/twmb/franz-go v1.22.4
@@ -215,5 +216,5 @@ replace (
 	github.com/godistlock/distlock/contrib/s3fence => ../../contrib/s3fence
 )
 
-// storetest checks redisfence with an old client. asynq would raise the version.
+// storetest checks redisfence with an old client. asynq and redsync would raise the version.
 replace github.com/redis/go-redis/v9 => github.com/redis/go-redis/v9 v9.7.3

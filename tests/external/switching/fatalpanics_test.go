@@ -1,0 +1,3 @@
+package switching
+
+import _ "github.com/godistlock/distlock/internal/harness/fatalpanics"

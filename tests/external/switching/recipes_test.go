@@ -1,0 +1,46 @@
+// Package switching tests the way from redsync in docs/switching.md, and the updates with overlap
+// in docs/deploying.md. tests/manual checks that the page shows the code of this file.
+package switching
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/go-redsync/redsync/v4"
+
+	"github.com/godistlock/distlock"
+)
+
+func doWithBoth(ctx context.Context, old *redsync.Mutex, cluster distlock.Locker, work func(context.Context) error) error {
+	if err := old.LockContext(ctx); err != nil {
+		return err
+	}
+	defer old.UnlockContext(context.WithoutCancel(ctx))
+	return cluster.Do(ctx, old.Name(), func(ctx context.Context, _ distlock.Fence) error {
+		if ok, err := old.ExtendContext(ctx); !ok {
+			return fmt.Errorf("the lock in Redis may have expired: %w", err)
+		}
+		return work(ctx)
+	})
+}
+
+type cronJob = func(ctx context.Context, tick time.Time) error
+
+func onceWithBoth(rs *redsync.Redsync, key string, expiry time.Duration, job cronJob) cronJob {
+	return func(ctx context.Context, tick time.Time) error {
+		left := time.Until(tick.Add(expiry)) // a late run must not block the next tick
+		if left < expiry/2 {
+			return errors.New("too late to tell whether an old process has run this tick")
+		}
+		err := rs.NewMutex(key, redsync.WithExpiry(left)).TryLockContext(ctx)
+		if errors.As(err, new(*redsync.ErrTaken)) {
+			return nil // an old process has this tick
+		}
+		if err != nil {
+			return err
+		}
+		return job(ctx, tick)
+	}
+}
