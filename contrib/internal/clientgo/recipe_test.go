@@ -1,5 +1,5 @@
-// Package clientgo tests the recipe for client-go's leader election in docs/recipes.md.
-// tests/manual checks that the page shows the code of this file.
+// Package clientgo tests the recipes for client-go's leader election in docs/recipes.md and
+// docs/switching.md. tests/manual checks that the pages show the code of this file.
 //
 // The module is not published. It is in the workspace of contrib because client-go takes minutes to
 // compile, and here it shares that build with kubewitness.
@@ -7,8 +7,10 @@ package clientgo
 
 import (
 	"context"
+	"log/slog"
 	"time"
 
+	"k8s.io/client-go/tools/leaderelection"
 	"k8s.io/client-go/tools/leaderelection/resourcelock"
 
 	"github.com/godistlock/distlock"
@@ -50,3 +52,15 @@ func (e *electionLock) Create(ctx context.Context, r record) error { return e.Up
 func (e *electionLock) Identity() string                           { return e.identity }
 func (e *electionLock) Describe() string                           { return e.key }
 func (e *electionLock) RecordEvent(string)                         {}
+
+func leadWithBoth(ctx context.Context, old leaderelection.LeaderElectionConfig, cluster *distlock.Cluster, job func(context.Context) error) {
+	ctx, resign := context.WithCancel(ctx)
+	defer resign()
+	old.Callbacks.OnStartedLeading = func(leading context.Context) {
+		defer resign() // a process that cannot run the job must not keep the Lease
+		if err := cluster.RunSingleton(leading, "controller", job); err != nil {
+			slog.Default().Error("cannot run the controller", "error", err)
+		}
+	}
+	leaderelection.RunOrDie(ctx, old)
+}
