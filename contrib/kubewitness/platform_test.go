@@ -177,15 +177,7 @@ func TestPlatformOnTheServer(t *testing.T) {
 	t.Parallel()
 	const pods = "/api/v1/namespaces/%s/pods"
 	n := theServer(t).deploy(t)
-	n.do(http.MethodPatch, "/api/v1/namespaces/%s", `{"metadata": {"labels": {"pod-security.kubernetes.io/warn": null}}}`, nil)
-	n.do(http.MethodPost, pods, `{"metadata": {"name": "shop-1"},
-		"spec": {"nodeName": "node1", "serviceAccountName": "shop", "containers": [{"name": "shop", "image": "shop"}]}}`, nil)
-	var bound struct{ Status struct{ Token string } }
-	n.do(http.MethodPost, "/api/v1/namespaces/%s/serviceaccounts/shop/token",
-		`{"spec": {"boundObjectRef": {"apiVersion": "v1", "kind": "Pod", "name": "shop-1"}}}`, &bound)
-	m := n.mount()
-	m.write(t, "token", bound.Status.Token)
-	cfg := m.configure(t, distlock.Config{Group: group})
+	cfg := n.newPod().configure(t, distlock.Config{Group: group})
 	if cfg.Zone != "node1" {
 		t.Errorf("the Zone is %q", cfg.Zone)
 	}
@@ -203,4 +195,17 @@ func TestPlatformOnTheServer(t *testing.T) {
 	copied := n.deploy(t).mount()
 	store(t, copied.witness(t), "", "one")
 	wantGone(t, copied.platform(t), id, false)
+}
+
+// newPod creates the pod shop-1 on node1, and returns its mount.
+func (n namespace) newPod() mount {
+	n.do(http.MethodPatch, "/api/v1/namespaces/%s", `{"metadata": {"labels": {"pod-security.kubernetes.io/warn": null}}}`, nil)
+	n.do(http.MethodPost, "/api/v1/namespaces/%s/pods", `{"metadata": {"name": "shop-1"},
+		"spec": {"nodeName": "node1", "serviceAccountName": "shop", "containers": [{"name": "shop", "image": "shop"}]}}`, nil)
+	var bound struct{ Status struct{ Token string } }
+	n.do(http.MethodPost, "/api/v1/namespaces/%s/serviceaccounts/shop/token",
+		`{"spec": {"boundObjectRef": {"apiVersion": "v1", "kind": "Pod", "name": "shop-1"}}}`, &bound)
+	m := n.mount()
+	m.write(n.t, "token", bound.Status.Token)
+	return m
 }
