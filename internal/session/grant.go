@@ -57,6 +57,7 @@ type Grant struct {
 
 	state   state // guarded by m.mu, like all fields below
 	sent    bool  // an operation may have reached the leader under the current session
+	checked bool  // the holder has called Err
 	woken   bool  // the caller was woken, and has not run yet
 	confirm bool  // in state finishing, send OpConfirm before OpFinish
 	expire  bool  // in state finishing, send OpExpire instead of OpFinish
@@ -92,6 +93,7 @@ type extras struct {
 	unawaited     bool          // see newReturnLocked
 	began         time.Duration // when the request began; set only with beganUnlinked
 	blocker       blocker       // set while the request waits in a queue
+	blockage      blockage      // see tally.go
 
 	ttl      time.Duration // starts when Lock returns; 0 means none
 	deadline time.Duration // see byDeadline; on cfg.Clock, and valid while index > 0
@@ -211,6 +213,7 @@ func (g *Grant) Err() error {
 	g.m.mu.Lock()
 	defer g.m.mu.Unlock()
 	g.m.checkNowLocked()
+	g.checked = true
 	return g.err
 }
 

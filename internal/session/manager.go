@@ -103,6 +103,7 @@ type Manager struct {
 	now       time.Duration  // the latest reading or estimate of cfg.Clock
 	measured  metrics.Locks  // without Lost and SessionsLost
 	lostLocks lossCounts
+	tally     tally
 
 	refused error // why new requests are refused; nil while they are accepted
 	gone    bool  // the Manager is closed, and the end of its session is committed

@@ -34,6 +34,9 @@ func (m *Manager) outcomeLocked(o *wire.Outcome) {
 	if g.call != nil && g.state == waiting && isBlocked {
 		g.call.Behind = blockingHolder(o)
 	}
+	if isBlocked {
+		m.tallyBlockedLocked(g, o)
+	}
 	switch o.Kind {
 	case wire.OutGranted:
 		if g.state == waiting && g.kind == kindLock {

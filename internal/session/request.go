@@ -25,11 +25,12 @@ func (m *Manager) Revoke(ctx context.Context, key string, fence uint64) error {
 }
 
 // await starts the request g and waits for its answer.
-func (m *Manager) await(ctx context.Context, g *Grant) error {
+func (m *Manager) await(ctx context.Context, g *Grant) (err error) {
 	began := time.Since(m.started)
 	if deadline, ok := ctx.Deadline(); ok {
 		g.givesUpAt = deadline.Sub(m.started)
 	}
+	defer m.tallyFailure(g, began, &err)
 	woken := m.wakes.Get().(chan struct{})
 	defer m.wakes.Put(woken)
 	if err := m.begin(g, woken, ctx.Err()); err != nil {
@@ -125,6 +126,7 @@ func (m *Manager) measureGrantLocked(g *Grant, waited time.Duration) {
 	if g.measured && !g.background {
 		m.measured.Waiting--
 		m.measured.Waits.Add(waited)
+		m.tallyGrantLocked(g, waited)
 	}
 	if c := g.call; c != nil {
 		c.Fence = g.fence

@@ -44,6 +44,8 @@ const (
 	CallStopping      uint8 = 50 // an instance that will leave soon, so its vote should move now
 	CallStranger      uint8 = 51 // a member has found a process of another cluster at a listed address
 	CallPace          uint8 = 52 // a slow leader asks how long a voter waits for a processor
+	CallReport        uint8 = 53 // the lock calls of the sender, for the dashboard
+	CallWorstKeys     uint8 = 54 // the leader's worst keys of the last hour, for its successor
 	CallExtend        uint8 = 55 // ExtendCall -> Code
 
 	MsgAttach    uint8 = 16 // session

@@ -1,0 +1,189 @@
+package session
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// Only the caller's process knows how long a lock call took, and how it ended. This file counts
+// that for the dashboard. It leaves out the calls of jobs.
+
+const (
+	// minWait keeps the short waits of a busy process from searching the list of keys.
+	minWait = 10 * time.Millisecond
+	// standbyWait is longer than a request waits. Such a caller stands by, as in an election.
+	standbyWait = time.Minute
+	// patience is how long a cancelled call must have waited to count as failed. An HTTP server
+	// cancels a request whose client has timed out, but also one that is no longer needed.
+	patience = 100 * time.Millisecond
+	// pollPause is the longest pause between two calls of one loop.
+	pollPause = 30 * time.Second
+
+	watchedAfter   = 2 * time.Second // early enough for a report before the key counts as stuck
+	forgottenAfter = time.Minute     // longer than a request
+
+	maxPolled  = 256    // keys in tally.turnedAway
+	maxScanned = 10_000 // requests that Holdings visits while it blocks all lock calls
+)
+
+// A tally counts lock calls. Its times are durations since Manager.started.
+type tally struct {
+	calls      wire.Tally
+	turnedAway map[string]time.Duration // when the last call for a key gave up or was refused
+}
+
+// A blockage is the leader's first answer that a key of a request is held.
+type blockage struct {
+	key    string        // "" if there was no such answer
+	at     time.Duration // since Manager.started
+	bySelf bool          // this process holds the key
+}
+
+func (g *Grant) isTallied() bool { return g.kind == kindLock && g.measured && !g.background }
+
+func (g *Grant) blockageLocked() (b blockage, blocked bool) {
+	if g.extras != nil {
+		b = g.extras.blockage
+	}
+	return b, b.key != ""
+}
+
+// tallyBlockedLocked records the outcome o, which says that a key of g is held.
+func (m *Manager) tallyBlockedLocked(g *Grant, o *wire.Outcome) {
+	if _, known := g.blockageLocked(); known || g.state != waiting || !g.isTallied() {
+		return
+	}
+	x := g.extrasLocked()
+	// Without a held lock, the holder is an earlier process with the same name.
+	x.blockage = blockage{key: g.key, at: time.Since(m.started), bySelf: m.held > 0 && o.Holder == m.cfg.Name}
+	if len(x.keys) > 1 { // only the text names the key; see holderInText
+		quoted, _ := strconv.QuotedPrefix(o.Text)
+		if key, err := strconv.Unquote(quoted); err == nil {
+			x.blockage.key = key
+		}
+	}
+}
+
+// tallyGrantLocked counts a call that returns the grant g. It allocates only after a wait.
+func (m *Manager) tallyGrantLocked(g *Grant, took time.Duration) {
+	var queued time.Duration
+	b, blocked := g.blockageLocked()
+	if blocked {
+		queued = time.Since(m.started) - b.at
+	}
+	if !g.isTallied() || queued > standbyWait {
+		return
+	}
+	c := &m.tally.calls
+	c.All++
+	c.Cluster.Add(took - queued)
+	c.Queue.Add(queued)
+	if queued >= minWait {
+		c.Keys.Add(wire.KeyCalls{Key: []byte(b.key), Waited: queued.Seconds(), Longest: queued})
+	}
+}
+
+// tallyFailure counts the call of g if it has failed. err is a pointer, so that the caller can
+// defer tallyFailure.
+func (m *Manager) tallyFailure(g *Grant, began time.Duration, err *error) {
+	if *err == nil || !g.isTallied() {
+		return
+	}
+	now := time.Since(m.started)
+	isAbandoned := errors.Is(*err, context.Canceled) && now-began >= patience && now-began <= standbyWait
+	timedOut := isAbandoned || errors.Is(*err, context.DeadlineExceeded)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	c := &m.tally.calls
+	switch b, blocked := g.blockageLocked(); {
+	case m.refused != nil: // the process is leaving
+		return
+	case errors.Is(*err, base.ErrLimit), errors.Is(*err, base.ErrDeadlock):
+		c.Rejected++
+	case blocked && (g.try || timedOut):
+		m.tally.turnAway(b, g.try, began, now)
+	case timedOut && g.seq != 0: // without a number, the context had ended before the call
+		c.NoAnswer++
+		c.Cluster.Add(now - began)
+	default:
+		return
+	}
+	c.All++
+}
+
+// turnAway counts a call that has ended because its key was held.
+func (t *tally) turnAway(b blockage, try bool, began, now time.Duration) {
+	k := wire.KeyCalls{Key: []byte(b.key)}
+	if try {
+		k.Refused = 1
+	} else {
+		k.GaveUp = 1
+		k.Longest = now - b.at
+		k.Waited = k.Longest.Seconds()
+	}
+	switch last, known := t.turnedAway[b.key]; {
+	case b.bySelf, began < last:
+		k.Crowded = 1
+	case known && began-last <= pollPause:
+		k.Repeated = 1
+	}
+	if t.turnedAway == nil || len(t.turnedAway) == maxPolled {
+		t.turnedAway = make(map[string]time.Duration)
+	}
+	t.turnedAway[b.key] = now
+	t.calls.GaveUp += k.GaveUp
+	t.calls.Cluster.Add(b.at - began)
+	t.calls.Keys.Add(k)
+}
+
+// TakeCalls returns the lock calls that have ended since its last call.
+func (m *Manager) TakeCalls() wire.Tally {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	calls := m.tally.calls
+	m.tally.calls = wire.Tally{}
+	return calls
+}
+
+// Holdings describes the locks that this process has held for a while. known is false if it has too
+// many requests to look at.
+func (m *Manager) Holdings() (h wire.Holdings, known bool) {
+	now := m.cfg.Clock.Now()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if len(m.reqs) > maxScanned {
+		return h, false
+	}
+	for _, g := range m.reqs {
+		hasTimeLimit := g.extras != nil && g.extras.index > 0
+		switch age := now - g.takenAt; {
+		case !g.isHeld() || !g.isTallied() || age < watchedAfter:
+		case g.done != nil || g.checked || g.contexts.anyOpen():
+			h.Watched = append(h.Watched, g.fence)
+		case age >= forgottenAfter && !hasTimeLimit:
+			h.Forgotten++
+			if h.Forgotten == 1 || g.fence < h.OldestFence {
+				h.OldestKey, h.OldestFence = []byte(g.key), g.fence
+			}
+		}
+	}
+	slices.Sort(h.Watched)
+	h.Watched = h.Watched[:min(len(h.Watched), wire.MaxReported)]
+	return h, true
+}
+
+// anyOpen reports whether a context has not ended yet. c may be nil.
+func (c *contexts) anyOpen() bool {
+	if c == nil {
+		return false
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.ContainsFunc(c.open, func(o cancelable) bool { return o.Err() == nil })
+}
