@@ -153,6 +153,7 @@ func (s *settings) open(ctx context.Context, env environment, joining bool) (_ *
 			c.node.Fail(err)
 		}
 	})
+	c.node.Go(func() { c.node.Dashboard.Report(c.sessions) }) // ends with the node
 	c.watch(c.settleRole)
 	c.settings.spawner.GoIn(&c.owner, c.watchFailure) // ends with the Cluster
 	return c, nil

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"unicode"
 )
 
 var (
@@ -28,19 +29,56 @@ type document struct {
 }
 
 // tightCSS removes the spaces around punctuation. No string in page.css has such a space.
-var tightCSS = strings.NewReplacer(" { ", "{", "; }", "}", ": ", ":", "; ", ";", ", ", ",", "\n", "")
+var tightCSS = strings.NewReplacer(" { ", "{", " {\n", "{", ";\n}", "}", " > ", ">", " / ", "/", "; }", "}", ": ", ":", "; ", ";", ", ", ",", "\n", "")
 
-// tightJS removes line ends and punctuation that separate nothing. No string in page.js spans two
-// lines.
-var tightJS = strings.NewReplacer(";\n}", "}", ",\n}", "}", ";\n", ";", "{\n", "{", ",\n", ",")
+// tightJS removes the white space and the punctuation that separate nothing, outside of strings. In
+// page.js every statement ends with a semicolon, and no regular expression has a space or a quote.
+func tightJS(source string) string {
+	var out []byte
+	open := []byte{'{'} // the quotes and braces around the current byte
+	for i := 0; i < len(source); i++ {
+		c, inside := source[i], open[len(open)-1]
+		switch {
+		case c == '\\':
+			out = append(out, c)
+			i++
+		case inside == '`' && c == '{' && source[i-1] == '$':
+			open = append(open, c)
+		case inside != '{':
+			if c == inside {
+				open = open[:len(open)-1]
+			}
+		case c == '\'', c == '`', c == '{':
+			open = append(open, c)
+		case c == '}':
+			open = open[:len(open)-1]
+			if source[i-1] == '\n' {
+				out = bytes.TrimRight(out, ";,")
+			}
+		case c == ' ', c == '\n':
+			if i+1 == len(source) || !isWordByte(source[i-1]) || !isWordByte(source[i+1]) {
+				continue
+			}
+		}
+		out = append(out, source[i])
+	}
+	return string(out)
+}
+
+func isWordByte(c byte) bool {
+	return c == '$' || c == '_' || unicode.IsLetter(rune(c)) || unicode.IsDigit(rune(c))
+}
 
 // page builds the document at the first request for it.
 var page = sync.OnceValue(func() document {
-	style, script := tightCSS.Replace(compact(pageCSS)), tightJS.Replace(compact(pageJS))
-	html := strings.NewReplacer("</style>", style+"</style>", "</script>", script+"</script>").Replace(compact(pageHTML))
+	style, script := tightCSS.Replace(compact(pageCSS)), tightJS(compact(pageJS))
+	html := strings.NewReplacer("</style>", style+"</style>", "</script>", script+"</script>", ">\n", ">").Replace(compact(pageHTML))
 	var gzipped bytes.Buffer
 	z, _ := gzip.NewWriterLevel(&gzipped, gzip.BestCompression) // the level is valid
-	_, _ = z.Write([]byte(html))                                // a bytes.Buffer never fails
+	for part := range strings.SplitAfterSeq(html, "</style>") {
+		_, _ = z.Write([]byte(part)) // a bytes.Buffer never fails
+		_ = z.Flush()                // style and script are smaller with their own Huffman codes
+	}
 	_ = z.Close()
 	return document{
 		plain: []byte(html), gzipped: gzipped.Bytes(),

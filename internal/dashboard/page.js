@@ -54,7 +54,7 @@ const join = names => new Intl.ListFormat('en').format(names);
 const hex = c => c.codePointAt(0).toString(16).padStart(2, 0);
 const printable = (text, base64) => base64
   ? atob(base64).replace(/[^!-~]|\\/g, c => `\\x${hex(c)}`)
-  : text.replace(/[\p{Cc}\p{Cf}\p{DI}]|[^\S ]|^ | (?= |$)/gu, c => c === '\n' ? '\\n' : `\\u{${hex(c)}}`);
+  : text.replace(/[\p{Cc}\p{Cf}\p{DI}]|[^\S\x20]|^\x20|\x20(?=\x20|$)/gu, c => c === '\n' ? '\\n' : `\\u{${hex(c)}}`);
 const keyName = k => printable(k.key.replaceAll('\\', '\\\\'), k.key_base64);
 const keyID = k => `${k.key_base64} ${k.key}`;
 const keyParam = (name, k) => k.key_base64 ? { [`${name}_base64`]: k.key_base64 } : { [name]: k.key };
@@ -73,6 +73,7 @@ const mark = level => el('i', { class: level, role: 'img', 'aria-label': level }
 const button = (kind, text, onclick) => el('button', { type: 'button', class: kind, onclick }, text);
 const foot = (...children) => el('div', { class: 'foot' }, children);
 const field = (name, ...value) => [el('dt', {}, name), el('dd', {}, value)];
+const fact = (name, value, note, more) => field(name, el('b', {}, value), ' ', small(note), more);
 const empty = text => el('p', { class: 'empty' }, text);
 
 // Times use the clock and the time zone of the serving process, as the findings do.
@@ -103,7 +104,7 @@ function fold(noun, items, keep) {
   })];
 }
 
-const align = name => /Waiting|Gave up|Log/.test(name) ? 'number' : '';
+const align = name => /Waiting|Gave up|Refused|wait|Latest|Log/.test(name) ? 'number' : '';
 const table = (caption, columns, bodies) => el('table', {}, el('caption', {}, caption),
   el('thead', {}, el('tr', {}, columns.map(name => el('th', { scope: 'col', class: align(name) }, name)))), bodies);
 
@@ -120,6 +121,7 @@ function render() {
   patch($('findings'), findings());
   patch($('keys-title'), searching() ? 'Keys in use' : 'Waiting');
   patch($('key-list'), keys());
+  patch($('call-list'), view.calls ? calls() : empty('unknown'));
   $('jobs').hidden = !view.jobs?.length;
   patch($('job-list'), view.jobs && jobs());
   patch($('facts'), facts());
@@ -151,7 +153,6 @@ const offer = (allowed, ...buttons) => el('div', { class: 'offer' }, allowed ? b
 
 function facts() {
   const { leader, voters, witness: w, now } = view, spare = voters.answering - voters.needed;
-  const fact = (name, value, note, more) => field(name, el('b', {}, value), ' ', small(note), more);
   const lease = () => [w.lease_left_s, w.lease_s].filter(Boolean).map(s => `${Math.floor(s)} s`).join(' of ');
   const margin = spare > 0 ? state('ok', `tolerates ${count(spare, 'failure')}`)
     : spare < 0 ? state('bad', 'no majority') : state(voters.all > 1 ? 'warn' : 'info', 'tolerates no failure');
@@ -251,6 +252,21 @@ function keyDetail({ key: k, canForce, error }) {
     k.queue && [el('h3', {}, 'Waiters in queue order', k.waiters > k.queue.length && ` (the first ${k.queue.length})`),
       el('ol', {}, k.queue.map(w => el('li', {}, prose(w.member), small(' · ', age(w.since)))))],
   ];
+}
+
+function calls() {
+  const { all, failed, cluster, queue } = view.calls, columns = ['Worst keys of the last hour', 'Gave up', 'Refused', 'Longest wait', 'Latest'];
+  const [shown, more] = fold('busy key', view.worst_keys ?? [], (k, i) => i < 3);
+  const ms = n => n < 1000 ? `${number(n)} ms` : `${number(n / 1000)} s`;
+  const time = (name, t) => fact(`Median in the ${name}`, all ? ms(t.median_ms) : '–', all && `p99\u00a0${ms(t.p99_ms)}`);
+  const line = k => {
+    const cells = [number(k.gave_up), number(k.refused), ms(k.longest_wait_ms), clock(k.last)];
+    return el('tr', { key: keyID(k) },
+      el('th', { scope: 'row' }, el('b', { title: keyName(k) }, breakable(shorten(keyName(k)))), ' ', k.election && el('span', { class: 'role' }, 'election')),
+      columns.slice(1).map((name, i) => el('td', { class: align(name), 'data-label': name }, cells[i])));
+  };
+  return [el('dl', {}, fact('Failed in the last minute', number(failed), `of ${number(all)}`), time('cluster', cluster), time('queue', queue)),
+    shown.length && table(columns[0], columns, el('tbody', {}, shown.map(line))), foot(more)];
 }
 
 const JOB_COLUMNS = ['Job', 'Runs on', 'Last run', 'Last success', 'Next tick'];

@@ -48,12 +48,21 @@ func writeAdvised(w io.Writer, o diagnose.Overview, address string) {
 		line("Last known state, from %s:", o.Stale.In(o.At.Location()).Format(time.TimeOnly))
 	}
 	line("Held %d, waiting %d.", o.Now.Holders, o.Now.Waiters)
+	if c := o.Calls; c != nil && c.All > 0 {
+		ms := diagnose.Millis
+		line("Last minute: %s, %s failed.", diagnose.Count(c.All, "lock call", "lock calls"), diagnose.Number(c.Failed))
+		line("Median time: cluster %s, queue %s. 99th percentile: %s, %s.", ms(c.Cluster.Median), ms(c.Queue.Median), ms(c.Cluster.P99), ms(c.Queue.P99))
+	}
 	if len(o.Waiting) > 0 {
 		line("")
 		writeKeys(w, cmp.Or(o.Stale, o.At), o.Waiting) // the locks of stale data may have ended
 	}
 	if o.WaitingPartial {
 		line("Too many waiters: some keys may be missing.")
+	}
+	if len(o.WorstKeys) > 0 {
+		line("")
+		writeWorstKeys(w, o.At, o.WorstKeys)
 	}
 	if len(o.Jobs) > 0 {
 		line("")
@@ -146,6 +155,20 @@ func writeKeys(w io.Writer, now time.Time, keys []diagnose.Key) {
 		} else if len(k.Holders) == 0 {
 			row("", "", "", "")
 		}
+	}
+	writeTable(w, rows)
+}
+
+func writeWorstKeys(w io.Writer, now time.Time, keys []diagnose.WorstKey) {
+	rows := [][]string{{"WORST IN 1 H", "GAVE UP", "REFUSED", "LONGEST WAIT", "LAST", "NOTE"}}
+	for _, k := range keys {
+		note := ""
+		if k.Election {
+			note = "election"
+		}
+		rows = append(rows, []string{
+			quoteKey(k.Key, k.KeyBase64), strconv.Itoa(k.GaveUp), strconv.Itoa(k.Refused), diagnose.Millis(k.Longest), diagnose.Age(now.Sub(k.Last)) + " ago", note,
+		})
 	}
 	writeTable(w, rows)
 }

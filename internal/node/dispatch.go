@@ -40,6 +40,8 @@ func (n *Node) answer(ctx context.Context, from wire.Hello, kind uint8, body []b
 		return nil, err
 	case wire.CallOverview, wire.CallKeys, wire.CallLogWrite:
 		return n.Dashboard.Answer(ctx, kind, body)
+	case wire.CallReport, wire.CallWorstKeys:
+		return nil, n.Dashboard.Receive(kind, body)
 	case wire.CallInquire:
 		return n.Witness.AnswerInquiry(ctx)
 	case wire.CallTryWitness:

@@ -76,6 +76,7 @@ type Backend struct {
 	rejectedPeers func() []mux.RejectedPeer
 
 	history   history
+	ledger    ledger
 	absences  absences
 	leaderLog leaderLog              // only LogLeader uses it
 	refusal   atomic.Pointer[string] // see SetRefusal

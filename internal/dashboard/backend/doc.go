@@ -4,7 +4,9 @@
 // The dashboard must work during an outage, and must not cause one:
 //
 //   - Voters and standbys record graphs and recent changes all the time, from local data only
-//     (recorder.go, history.go). All other work begins with a request.
+//     (recorder.go, history.go).
+//   - Processes report their lock calls to the leader, which adds them up (reports.go, ledger.go).
+//     All other work begins with a request.
 //   - The serving process asks the leader for its diagnose.Facts at most once a second, or collects
 //     them itself if no leader answers (overview.go, facts.go).
 //   - Every answer is bounded, and so is the number of requests that run at once (keys.go).

@@ -51,6 +51,7 @@ func (b *Backend) leaderFacts(ctx context.Context, term *leader.Term, committed 
 	}
 	v.Setup, v.Witness, v.WitnessOutage = b.setup.Load(), b.bootstrap.witness(), b.witnessOutage.Load()
 	addLocks(&v, state)
+	v.Reports = b.ledger.sum(state, b.cfg.Hooks.Now())
 	addJobs(&v, state, b.cfg.Hooks.Now())
 	b.history.addTo(&v)
 	b.addOutsiders(&v)

@@ -89,7 +89,13 @@ func (b *Backend) answerKeys(ctx context.Context, term *leader.Term, body []byte
 	if err := term.Barrier(ctx); err != nil {
 		return nil, err
 	}
-	return json.Marshal(pageOf(term.View(), q, b.cfg.Hooks.Now()))
+	state := term.View()
+	page := pageOf(state, q, b.cfg.Hooks.Now())
+	reports := b.ledger.sum(state, page.At)
+	for i := range page.Keys {
+		page.Keys[i].ExcuseElection(reports)
+	}
+	return json.Marshal(page)
 }
 
 func pageOf(state *raftfsm.View, q diagnose.KeyQuery, now time.Time) diagnose.KeyPage {
@@ -124,6 +130,13 @@ func sizeOf(k diagnose.Key) int {
 	return size
 }
 
+func holderOf(g raftfsm.GrantInfo) diagnose.Holder {
+	return diagnose.Holder{
+		Member: g.Member, Since: time.UnixMicro(g.Since), Fence: g.Fence, Where: g.Where, Weight: int(g.Weight),
+		Detached: g.Detached, Revoked: g.Revoked,
+	}
+}
+
 func keyOf(k raftfsm.Summary, values bool) diagnose.Key {
 	key := diagnose.Key{
 		Mode: modes[k.Mode], Limit: int(k.Limit), Waiters: k.AllWaiters, GaveUp: k.GaveUp, MoreHolders: k.MoreHolders,
@@ -131,10 +144,7 @@ func keyOf(k raftfsm.Summary, values bool) diagnose.Key {
 	}
 	key.Key, key.KeyBase64 = diagnose.Readable(k.Key)
 	for _, g := range k.Holders {
-		h := diagnose.Holder{
-			Member: g.Member, Since: time.UnixMicro(g.Since), Fence: g.Fence, Where: g.Where, Weight: int(g.Weight),
-			Detached: g.Detached, Revoked: g.Revoked,
-		}
+		h := holderOf(g)
 		if values {
 			h.Value, h.ValueBase64 = diagnose.Readable(string(g.Value))
 		}

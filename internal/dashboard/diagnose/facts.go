@@ -9,7 +9,7 @@ import (
 // Facts is the input of Diagnose. The leader sends it to the serving process as JSON, so fields may
 // be added, but not renamed.
 type Facts struct {
-	Overview // without Verdict, Findings and Gone
+	Overview // without Verdict, Findings, Gone, Calls and WorstKeys
 
 	Stopped    bool      `json:"-"` // the serving process has stopped
 	Failure    string    `json:"-"` // the error that has stopped it, if any
@@ -49,6 +49,8 @@ type Facts struct {
 	Expired    []Note      // the latest expired sessions, the oldest first
 	Disks      []Disk
 	Usage      []Usage
+
+	Reports *Reports `json:",omitempty"` // nil without a leader, or if its release takes no reports
 
 	WantedVoters int
 	VotersSince  time.Time // when the number of voters last changed

@@ -29,6 +29,8 @@ const (
 	fewVotersAfter = time.Minute            // longer than the replacement of a lost voter
 )
 
+var severity = map[Level]int{Info: 1, Warn: 2, Bad: 3}
+
 // Diagnose returns the overview of v with its findings and its verdict.
 func Diagnose(v Facts) Overview {
 	v.Verdict, v.Findings, v.Gone = Verdict{}, []Finding{}, nil
@@ -40,12 +42,13 @@ func Diagnose(v Facts) Overview {
 		return v.Overview
 	}
 	for _, check := range []func(){ // the worst first
-		v.noMajority, v.twoClusters, v.unproven, v.gracePeriod, v.witness, v.stuck, v.oneLeft, v.certificates, v.jobs, v.lost,
+		v.noMajority, v.twoClusters, v.unproven, v.gracePeriod, v.witness, v.stuck, v.callers, v.oneLeft, v.certificates, v.jobs, v.lost,
 		v.disk, v.rejectedPeers, v.full, v.witnessLacks, v.setup, v.mistyped, v.fewVoters, v.old,
 	} {
 		check()
 	}
 	v.headline(OK, "Locks are granted.")
+	slices.SortStableFunc(v.Findings, func(a, b Finding) int { return severity[b.Level] - severity[a.Level] })
 	return v.Overview
 }
 
@@ -177,13 +180,25 @@ func (v *Facts) stuck() {
 	for i := range min(len(v.Waiting), len(v.LastGrants)) {
 		k := &v.Waiting[i]
 		k.MarkStuck(v.At.Sub(v.LastGrants[i]))
+		k.ExcuseElection(v.Reports)
 		if k.Stuck {
 			all = append(all, v.stuckKey(*k))
 		}
 	}
 	for _, f := range all[:min(len(all), maxStuck)] {
-		v.warn(plural(len(all), "one key is stuck", Number(len(all))+" keys are stuck"), f)
+		v.warn(stuckText(len(all)), f)
 	}
+}
+
+func stuckText(n int) string { return plural(n, "one key is stuck", Number(n)+" keys are stuck") }
+
+func (v *Facts) countStuck() (n int) {
+	for _, k := range v.Waiting {
+		if k.Stuck {
+			n++
+		}
+	}
+	return n
 }
 
 func (v *Facts) stuckKey(k Key) Finding {
@@ -274,7 +289,7 @@ func (v *Facts) disk() {
 		switch {
 		case d.Hangs:
 			v.warn("a disk does not respond", Finding{ID: "disk", Text: "The disk of " + d.Member + " does not respond."})
-		case d.Slowest > slowWrite:
+		case d.Slowest > slowWrite && v.Durable: // a write to memory waits only for the processor
 			text := fmt.Sprintf("The disk of %s is slow: %s ms for a log write.", d.Member, Number(int(d.Slowest.Milliseconds())))
 			v.warn("a disk is slow", Finding{ID: "disk", Text: text})
 		}

@@ -163,6 +163,7 @@ func TestFindings(t *testing.T) {
 			v.Disks = []Disk{{"shop-1", slowWrite, false}, {"shop-2", 340 * time.Millisecond, false}, {"shop-3", 0, true}}
 		},
 			but + "a disk is slow.\ndisk warn The disk of shop-2 is slow: 340 ms for a log write.\ndisk warn The disk of shop-3 does not respond."},
+		"no disks": {func(v *Facts) { v.Durable, v.Disks = false, []Disk{{"shop-2", time.Second, false}} }, ok},
 		"full": {func(v *Facts) {
 			v.Usage = []Usage{{80_000, 100_000, "sessions", "MaxSessions"}, {79, 100, "watches", "other"}}
 		},

@@ -1,6 +1,7 @@
 package diagnose
 
 import (
+	"cmp"
 	"errors"
 	"strings"
 	"time"
@@ -58,6 +59,11 @@ type Key struct {
 // MarkStuck sets k.Stuck. blocked is the age of the grant that the waiters are behind.
 func (k *Key) MarkStuck(blocked time.Duration) {
 	k.Stuck = k.GaveUp >= stuckRequests && len(k.Holders) > 0 && blocked > stuckAfter
+}
+
+// ExcuseElection clears k.Stuck if the requests that gave up were the polls of an election.
+func (k *Key) ExcuseElection(r *Reports) {
+	k.Stuck = k.Stuck && !r.IsElection(cmp.Or(string(k.KeyBase64), k.Key))
 }
 
 // Holder is a grant of a key.

@@ -39,6 +39,9 @@ type Overview struct {
 	Members        []Member `json:"members"` // the leader, voters, standbys, then some clients
 	Clients        Clients  `json:"clients"`
 	Events         []Note   `json:"events"` // the latest first
+	// Calls and WorstKeys are absent without a leader, or if its release does not count calls.
+	Calls     *Calls     `json:"calls,omitempty"`
+	WorstKeys []WorstKey `json:"worst_keys,omitempty"`
 	// NoOperator reports that the serving process has no Config.Operator, and so refuses actions.
 	NoOperator bool `json:"no_operator,omitempty"`
 }

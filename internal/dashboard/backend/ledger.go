@@ -1,0 +1,169 @@
+package backend
+
+import (
+	"bytes"
+	"cmp"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/godistlock/distlock/internal/dashboard/diagnose"
+	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/raftfsm"
+)
+
+const (
+	recentFor    = time.Minute
+	periodLength = 5 * time.Minute
+	maxPeriods   = int(time.Hour / periodLength)
+)
+
+// A ledger adds up the reports of all processes. Its times are from the clock of Hooks.Now.
+type ledger struct {
+	mu       sync.Mutex               // guards the fields below
+	minute   []recentStep             // the oldest first
+	hour     []period                 // the oldest first
+	version  uint64                   // counts the changes of the keys in hour
+	holdings map[string]wire.Holdings // by the name of the process
+}
+
+type recentStep struct {
+	began time.Time
+	calls wire.Tally
+}
+
+// A period is a part of the last hour. A list of them is the body of wire.CallWorstKeys.
+type period struct {
+	Began time.Time
+	Keys  wire.WorstKeys
+	Usual time.Duration // as in diagnose.Reports
+}
+
+func (l *ledger) add(r *report, state *raftfsm.View, now time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.holdings == nil {
+		l.holdings = make(map[string]wire.Holdings)
+	}
+	l.holdings[r.Member] = r.Holdings
+	if n := len(l.minute); n == 0 || now.Sub(l.minute[n-1].began).Abs() >= step {
+		l.noteUsualLocked()
+		l.minute = append(l.minute, recentStep{began: now})
+	}
+	l.expireLocked(now)
+	if n := len(l.hour); n == 0 || now.Sub(l.hour[n-1].Began) >= periodLength {
+		l.hour = append(l.hour, period{Began: now})
+	}
+	for i := range r.Calls.Keys {
+		k := &r.Calls.Keys[i]
+		k.Last = now
+		l.noteWatchedLocked(k, state, now)
+		l.version++
+	}
+	l.minute[len(l.minute)-1].calls.Add(&r.Calls)
+	l.hour[len(l.hour)-1].Keys.Add(r.Calls.Keys...)
+}
+
+func (l *ledger) minuteLocked() (calls wire.Tally) {
+	for i := range l.minute {
+		calls.Add(&l.minute[i].calls)
+	}
+	return calls
+}
+
+// noteUsualLocked keeps the median of the last minute, if it is the lowest of its period.
+func (l *ledger) noteUsualLocked() {
+	calls := l.minuteLocked()
+	if n := len(l.hour); n > 0 && calls.Cluster.Count() >= diagnose.MinCalls {
+		l.hour[n-1].Usual = lowerKnown(l.hour[n-1].Usual, max(calls.Cluster.Quantile(0.5), time.Microsecond))
+	}
+}
+
+// lowerKnown returns the lower of a and b, for which 0 means unknown.
+func lowerKnown(a, b time.Duration) time.Duration { return min(cmp.Or(a, b), cmp.Or(b, a)) }
+
+// noteWatchedLocked sets k.Watched if the holder of the key watches its lock.
+func (l *ledger) noteWatchedLocked(k *wire.KeyCalls, state *raftfsm.View, now time.Time) {
+	if g, held := state.Grant(string(k.Key), 0); held && slices.Contains(l.holdings[g.Member].Watched, g.Fence) {
+		k.Watched = now
+	}
+}
+
+// expireLocked drops what is too old, or too far ahead because the clock was set back.
+func (l *ledger) expireLocked(now time.Time) {
+	l.minute = slices.DeleteFunc(l.minute, func(s recentStep) bool { return now.Sub(s.began).Abs() >= recentFor })
+	l.hour = slices.DeleteFunc(l.hour, func(p period) bool { return now.Sub(p.Began).Abs() >= time.Hour })
+}
+
+// dropEnded drops the holdings of processes without a session.
+func (l *ledger) dropEnded(state *raftfsm.View) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	maps.DeleteFunc(l.holdings, func(name string, _ wire.Holdings) bool {
+		_, exists := state.SessionNamed(name)
+		return !exists
+	})
+}
+
+func (l *ledger) copyHour(now time.Time) (hour []period, version uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.noteUsualLocked()
+	l.expireLocked(now)
+	for _, p := range l.hour {
+		p.Keys = slices.Clone(p.Keys)
+		hour = append(hour, p)
+	}
+	return hour, l.version
+}
+
+func (l *ledger) setHour(hour []period) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.hour = nil
+	l.version++
+	for _, p := range hour[max(0, len(hour)-maxPeriods):] {
+		var ranked wire.WorstKeys
+		ranked.Add(p.Keys...)
+		p.Keys = ranked
+		l.hour = append(l.hour, p)
+	}
+}
+
+// sum returns the facts about the callers of the cluster.
+func (l *ledger) sum(state *raftfsm.View, now time.Time) *diagnose.Reports {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.expireLocked(now)
+	r := &diagnose.Reports{Minute: l.minuteLocked()}
+	var keys wire.WorstKeys
+	for i := range l.hour {
+		keys.Add(l.hour[i].Keys...)
+		r.Usual = lowerKnown(r.Usual, l.hour[i].Usual)
+	}
+	slices.SortFunc(keys, func(a, b wire.KeyCalls) int {
+		return cmp.Or(cmp.Compare(b.Harm(), a.Harm()), bytes.Compare(a.Key, b.Key))
+	})
+	for _, k := range keys {
+		l.noteWatchedLocked(&k, state, now)
+		r.Hour = append(r.Hour, diagnose.ReportedKey{KeyCalls: k, Holder: soleHolder(state, string(k.Key))})
+	}
+	for _, h := range l.holdings {
+		if g, held := state.Grant(string(h.OldestKey), h.OldestFence); held { // otherwise h is outdated
+			r.NoteForgotten(h.Forgotten, diagnose.HeldKey{Key: h.OldestKey, Holder: holderOf(g)})
+		}
+	}
+	return r
+}
+
+// soleHolder returns the holder of key, or the zero Holder if it has none or several.
+func soleHolder(state *raftfsm.View, key string) (h diagnose.Holder) {
+	state.EachSummary(key, "", 1, func(k raftfsm.Summary) bool {
+		if k.Key == key && len(k.Holders) == 1 && k.MoreHolders == 0 {
+			h = holderOf(k.Holders[0])
+		}
+		return false
+	})
+	return h
+}

@@ -1,0 +1,157 @@
+package backend
+
+import (
+	"context"
+	"encoding/json"
+	"maps"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/godistlock/distlock/internal/gossip"
+	"github.com/godistlock/distlock/internal/leader"
+	"github.com/godistlock/distlock/internal/transport/rpc"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// Each process reports its lock calls to the leader, over the connection of its session, so a page
+// view asks no client. A process without news sends nothing. The leader copies the worst keys to
+// the voters and standbys, so that they outlast it.
+//
+// No report is sent twice, because a lost one does less harm than one that counts twice. A release
+// that does not know these calls answers with an error, and keeps the connection.
+
+const (
+	reportEvery = 5 * time.Second
+	copyEvery   = 30 * time.Second // longer, because each copy costs a connection
+)
+
+// Session is the source of the reports of this process. Package session documents the methods.
+type Session interface {
+	TakeCalls() wire.Tally
+	Holdings() (_ wire.Holdings, known bool)
+}
+
+// A report is the body of wire.CallReport.
+type report struct {
+	Member   string
+	Calls    wire.Tally `json:",omitzero"`
+	Holdings wire.Holdings
+}
+
+// A route leads to one leadership term. It is zero without a leader.
+type route struct {
+	term *leader.Term // if this process leads
+	conn *rpc.Conn
+}
+
+// A reporter sends reports and copies. Only Report uses it.
+type reporter struct {
+	*Backend
+
+	next  report
+	began time.Time // when next got its first calls
+
+	route route
+	told  wire.Holdings // as the leader of route knows them
+
+	copiedAt time.Time
+	copied   map[wire.UUID]uint64 // the version of the worst keys that each follower was sent
+}
+
+// Report sends the reports of this process. It returns when the node stops.
+func (b *Backend) Report(s Session) {
+	r := reporter{Backend: b, next: report{Member: b.cfg.Name}}
+	for {
+		select {
+		case <-b.ctx.Done():
+			return
+		case <-time.After(reportEvery):
+		}
+		r.gather(s)
+		r.send()
+		if term := b.host.Term(); term != nil && time.Since(r.copiedAt) >= copyEvery {
+			b.ledger.dropEnded(term.View())
+			r.copyWorstKeys(term)
+		}
+	}
+}
+
+func (r *reporter) gather(s Session) {
+	if r.next.Calls.All == 0 || time.Since(r.began) >= recentFor { // the leader takes calls for recent
+		r.next.Calls, r.began = wire.Tally{}, time.Now()
+	}
+	calls := s.TakeCalls()
+	r.next.Calls.Add(&calls)
+	if h, known := s.Holdings(); known {
+		r.next.Holdings = h
+	}
+}
+
+func (r *reporter) send() {
+	to := route{r.host.Term(), r.peers.LeaderConn()}
+	if to != r.route {
+		r.route, r.told = to, wire.Holdings{}
+	}
+	hasNews := r.next.Calls.All > 0 || !reflect.DeepEqual(r.next.Holdings, r.told)
+	if !hasNews || to == (route{}) {
+		return
+	}
+	if to.term != nil {
+		r.ledger.add(&r.next, to.term.View(), r.cfg.Hooks.Now())
+	} else if body, err := json.Marshal(&r.next); err == nil {
+		ctx, cancel := context.WithTimeout(r.ctx, reportEvery)
+		defer cancel()
+		_, _ = to.conn.Call(ctx, wire.CallReport, body) // see the top of this file
+	}
+	r.next.Calls, r.told = wire.Tally{}, r.next.Holdings
+}
+
+// copyWorstKeys sends the worst keys to the followers that lack their latest version.
+func (r *reporter) copyWorstKeys(term *leader.Term) {
+	r.copiedAt = time.Now()
+	hour, version := r.ledger.copyHour(r.cfg.Hooks.Now())
+	if len(hour) == 0 {
+		return
+	}
+	roles, _ := term.Replica.Roles()
+	var behind []gossip.Member
+	copied := make(map[wire.UUID]uint64)
+	for _, m := range r.bootstrap.latestInstances(slices.Collect(maps.Keys(roles))) {
+		if !term.Answers(m.Server, r.copiedAt) {
+			continue
+		}
+		copied[m.Instance] = version
+		if r.copied[m.Instance] != version {
+			behind = append(behind, m)
+		}
+	}
+	r.copied = copied
+	body, err := json.Marshal(hour)
+	if err != nil {
+		return
+	}
+	r.peers.ForEach(behind, func(m gossip.Member) {
+		_, _ = r.peers.CallAddr(r.ctx, m.Addr, m.Server, wire.CallWorstKeys, body) // as for a report
+	})
+}
+
+// Receive serves wire.CallReport and wire.CallWorstKeys.
+func (b *Backend) Receive(kind uint8, body []byte) error {
+	term := b.host.Term()
+	if kind == wire.CallWorstKeys {
+		hour, err := decode[[]period](body)
+		if err == nil && term == nil {
+			b.ledger.setHour(hour)
+		}
+		return err
+	}
+	if term == nil {
+		return leader.ErrNotLeader
+	}
+	r, err := decode[report](body)
+	if err == nil {
+		b.ledger.add(&r, term.View(), b.cfg.Hooks.Now())
+	}
+	return err
+}

@@ -1,0 +1,59 @@
+package diagnose
+
+import (
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+func TestFindingsAboutCallers(t *testing.T) {
+	const ms = time.Millisecond
+	now := time.Date(2026, 12, 17, 14, 2, 11, 0, time.UTC)
+	old := Holder{Member: "a", Since: now.Add(-time.Minute)}
+	timed := func(n int, usual, cluster, queue time.Duration) Reports {
+		r := Reports{Usual: usual, Minute: wire.Tally{Keys: wire.WorstKeys{{Waited: 1}}}}
+		for range n {
+			r.Minute.Cluster.Add(cluster)
+			r.Minute.Queue.Add(queue)
+		}
+		return r
+	}
+	at := func(k wire.KeyCalls, h Holder) Reports {
+		k.Last = now
+		return Reports{Minute: wire.Tally{All: 20, GaveUp: k.GaveUp, Keys: wire.WorstKeys{k}}, Hour: []ReportedKey{{k, h}}}
+	}
+	for name, c := range map[string]struct {
+		reports Reports
+		want    string
+	}{
+		"few failures":          {Reports{Minute: wire.Tally{All: 4, GaveUp: 4}}, "ok"},
+		"rare failures":         {Reports{Minute: wire.Tally{All: 501, GaveUp: 5}}, "ok"},
+		"some failures":         {Reports{Minute: wire.Tally{All: 500, NoAnswer: 5}}, "warn failing"},
+		"many failures":         {Reports{Minute: wire.Tally{All: 20, Rejected: 5}}, "bad failing"},
+		"between regions":       {timed(10, 140*ms, 150*ms, 0), "ok"},
+		"slower, but fast":      {timed(10, ms, 50*ms, 0), "ok"},
+		"slower":                {timed(10, 20*ms, 150*ms, 0), "warn slow-cluster"},
+		"always slow":           {timed(10, 440*ms, 440*ms, 0), "warn slow-cluster"},
+		"few slow calls":        {timed(9, ms, 440*ms, 2000*ms), "ok"},
+		"long queue":            {timed(10, ms, ms, 2000*ms), "warn slow-queue"},
+		"election":              {at(wire.KeyCalls{GaveUp: 20, Repeated: 18, Watched: now}, old), "ok"},
+		"retries behind a leak": {at(wire.KeyCalls{GaveUp: 20, Repeated: 18}, old), "bad failing"},
+		"single requests":       {at(wire.KeyCalls{GaveUp: 20, Repeated: 2, Watched: now}, old), "bad failing"},
+		"crowded requests":      {at(wire.KeyCalls{GaveUp: 20, Repeated: 15, Crowded: 3, Watched: now}, old), "bad failing"},
+		"careless election":     {at(wire.KeyCalls{Refused: 20, Repeated: 18}, old), "ok refusing"},
+		"leak":                  {at(wire.KeyCalls{Refused: 20, Crowded: 3}, old), "warn refusing"},
+		"young holder":          {at(wire.KeyCalls{Refused: 20, Crowded: 3}, Holder{Member: "a", Since: now}), "ok"},
+		"detached holder":       {at(wire.KeyCalls{Refused: 20, Crowded: 3}, Holder{Since: old.Since}), "ok"},
+		"few forgotten":         {Reports{Forgotten: 9, OldestForgotten: []HeldKey{{Holder: old}}}, "ok forgotten"},
+	} {
+		o := Diagnose(Facts{Overview: Overview{At: now, Proven: true}, Reports: &c.reports})
+		got := string(o.Verdict.Level)
+		for _, f := range o.Findings {
+			got += " " + f.ID
+		}
+		if got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}

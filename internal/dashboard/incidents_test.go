@@ -1,0 +1,160 @@
+package dashboard_test
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/distlocktest"
+)
+
+const green = `^● Locks are granted\.\n`
+
+// incident runs f in virtual time, with three voters and the client m3.
+func incident(t *testing.T, f func(*testing.T, *distlocktest.Cluster)) {
+	synctest.Test(t, func(t *testing.T) {
+		f(t, distlocktest.New(t, 4, func(i int, cfg *distlock.Config) { cfg.NoVote = i == 3 }))
+	})
+}
+
+// requests starts n requests at a fixed rate, and waits for them.
+func requests(n int, every time.Duration, request func(i int)) {
+	var all sync.WaitGroup
+	for i := range n {
+		all.Go(func() { request(i) })
+		time.Sleep(every)
+	}
+	all.Wait()
+}
+
+func work(d time.Duration) func(context.Context, distlock.Fence) error {
+	return func(ctx context.Context, _ distlock.Fence) error {
+		select {
+		case <-ctx.Done():
+		case <-time.After(d):
+		}
+		return nil
+	}
+}
+
+func TestAHotKeyIsNamedAndRemembered(t *testing.T) {
+	incident(t, func(t *testing.T, c *distlocktest.Cluster) {
+		requests(200, 50*time.Millisecond, func(i int) {
+			c.Member(i%4).Do(t.Context(), "sku-\xff", work(200*time.Millisecond), distlock.Wait(time.Second))
+		})
+		time.Sleep(10 * time.Second)
+		const row = `(?m)^"sku-\\xff" +14\d `
+		wantAnswer(t, c.Member(3), "", `^■ 7\d% of lock calls failed`, `14\d of 200 calls failed.*sku-\\xff`, `queue 9\d\d ms`, row)
+		time.Sleep(time.Minute)
+		wantAnswer(t, c.Member(3), "", green, row)
+		c.Kill(c.Leader())
+		time.Sleep(5 * time.Second)
+		wantAnswer(t, c.Member(3), "", row, "!Last known")
+	})
+}
+
+func TestLockAllBlamesTheKeyThatWasHeld(t *testing.T) {
+	incident(t, func(t *testing.T, c *distlocktest.Cluster) {
+		c.Member(0).Lock(t.Context(), "b")
+		c.Member(3).LockAll(t.Context(), []string{"a", "b"}, distlock.Wait(time.Second))
+		time.Sleep(6 * time.Second)
+		wantAnswer(t, c.Member(3), "overview", `"worst_keys":\[{"key":"b","gave_up":1,`)
+	})
+}
+
+func TestAThrottledLeaderShowsAsTimeInTheCluster(t *testing.T) {
+	incident(t, func(t *testing.T, c *distlocktest.Cluster) {
+		sell := func(i int) { c.Member(3).Do(t.Context(), fmt.Sprint("sku-", i), work(0)) }
+		requests(20, 50*time.Millisecond, sell)
+		time.Sleep(6 * time.Second)
+		wantAnswer(t, c.Member(3), "", green, `20 lock calls`)
+		time.Sleep(time.Minute)
+		leader := c.Leader()
+		for range 10 {
+			c.Pause(leader)
+			time.AfterFunc(200*time.Millisecond, func() { c.Resume(leader) })
+			requests(3, time.Millisecond, sell)
+		}
+		time.Sleep(6 * time.Second)
+		wantAnswer(t, c.Member(3), "", `^▲ .* the cluster answers slowly`, `cluster [12]\d\d ms`, `queue 0 ms`, `!disk`)
+	})
+}
+
+func TestLeakedLocksAreNamed(t *testing.T) {
+	incident(t, func(t *testing.T, c *distlocktest.Cluster) {
+		var leaked []*distlock.Lock
+		for i := range 41 {
+			request, end := context.WithCancel(t.Context())
+			l, _ := c.Member(i%4).Lock(request, fmt.Sprint("sku-", i), distlock.Caller())
+			if i%2 == 1 {
+				l.Context(request)
+			}
+			end()
+			leaked = append(leaked, l)
+		}
+		c.Member(0).Lock(t.Context(), "expires", distlock.TTL(time.Hour))
+		go c.Member(0).Do(t.Context(), "import", work(time.Hour))
+		time.Sleep(70 * time.Second)
+		wantAnswer(t, c.Member(3), "", `^▲ .* 41 locks look forgotten`, `sku-0.* m0.*incidents_test.go:\d+`)
+		for _, l := range leaked {
+			l.Unlock(t.Context())
+		}
+		time.Sleep(6 * time.Second)
+		wantAnswer(t, c.Member(3), "", green+`\n`)
+	})
+}
+
+func TestALeakedLockThatRefusesTryLockIsNamed(t *testing.T) {
+	incident(t, func(t *testing.T, c *distlocktest.Cluster) {
+		c.Member(0).Lock(t.Context(), "sku-1")
+		requests(600, 100*time.Millisecond, func(i int) { c.Member(i%4).TryLock(t.Context(), "sku-1") })
+		time.Sleep(6 * time.Second)
+		wantAnswer(t, c.Member(3), "", `^▲`, `sku-1: held by m0 for 1 min\. 600 TryLock calls`)
+	})
+}
+
+// The holder watches its lock like the winner of an election, but the callers do not poll.
+func TestWorkThatHangsIsNoElection(t *testing.T) {
+	incident(t, func(t *testing.T, c *distlocktest.Cluster) {
+		go c.Member(0).Do(t.Context(), "sku-1", work(time.Hour))
+		time.Sleep(time.Second)
+		requests(20, 700*time.Millisecond, func(int) { c.Member(3).Lock(t.Context(), "sku-1", distlock.Wait(time.Second)) })
+		wantAnswer(t, c.Member(3), "", `^■ .* one key is stuck`)
+	})
+}
+
+func TestElectionsAreNoAlarm(t *testing.T) {
+	incident(t, func(t *testing.T, c *distlocktest.Cluster) {
+		ctx, stop := context.WithCancel(t.Context())
+		var candidates sync.WaitGroup
+		defer candidates.Wait()
+		defer stop()
+		campaign := func(attempt func()) {
+			candidates.Go(func() {
+				for ; ctx.Err() == nil; time.Sleep(time.Second) {
+					attempt()
+				}
+			})
+		}
+		for i := range 4 {
+			m := c.Member(i)
+			campaign(func() { m.RunSingleton(ctx, "job", untilCancelled) })
+			campaign(func() { m.Do(ctx, "waits", work(time.Hour)) })
+			campaign(func() { m.Do(ctx, "polls", work(40*time.Second), distlock.Wait(time.Second)) })
+			campaign(func() {
+				for l, err := m.TryLock(ctx, "tries"); err == nil && ctx.Err() == nil; err = l.Err() {
+					time.Sleep(time.Second)
+				}
+			})
+		}
+		for i := 0; i < 40 && !t.Failed(); i++ {
+			time.Sleep(2 * time.Second)
+			wantAnswer(t, c.Member(3), "", green+`\n`)
+		}
+		wantAnswer(t, c.Member(3), "", `(?m)^polls .* election$`, `(?m)^tries .* election$`)
+	})
+}
