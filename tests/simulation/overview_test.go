@@ -235,7 +235,7 @@ func (s delayedStore) StoreLogs(logs []*raft.Log) error {
 func TestVirtualOverviewOfAnIncompleteCluster(t *testing.T) {
 	virtual(t, 1, func(w *world) {
 		var slow [3]atomic.Bool
-		w.add(3, func(m *member) {
+		w.add(3, onDisk, func(m *member) {
 			m.cfg.Expect, m.cfg.SessionTTL = 2, 10*time.Second
 			m.hooks.Store = func(s store.Store) store.Store { return delayedStore{s, &slow[m.i]} }
 		})
