@@ -174,7 +174,7 @@ function graphs() {
   return [
     graph('Grants per second', 'ok', grants.map(n => n / step)),
     graph('Requests waiting', 'info', waiters, view.now.waiters),
-    graph('Gave up per minute', perMinute.at(-1) ? 'warn' : '', perMinute),
+    graph('Gave up per minute', perMinute.at(-1) && view.findings.length ? 'warn' : '', perMinute),
   ];
 }
 
@@ -258,7 +258,7 @@ function calls() {
   const { all, failed, cluster, queue } = view.calls, columns = ['Worst keys of the last hour', 'Gave up', 'Refused', 'Longest wait', 'Latest'];
   const [shown, more] = fold('busy key', view.worst_keys ?? [], (k, i) => i < 3);
   const ms = n => n < 1000 ? `${number(n)} ms` : `${number(n / 1000)} s`;
-  const time = (name, t) => fact(`Median in the ${name}`, all ? ms(t.median_ms) : '–', all && `p99\u00a0${ms(t.p99_ms)}`);
+  const time = (name, t) => fact(`Median in the ${name}`, all ? ms(t.median_ms) : '–', all && el('span', { class: 'word' }, `p99 ${ms(t.p99_ms)}`));
   const line = k => {
     const cells = [number(k.gave_up), number(k.refused), ms(k.longest_wait_ms), clock(k.last)];
     return el('tr', { key: keyID(k) },

@@ -125,6 +125,19 @@ scene('takeover', 'the page says when a takeover is due', async page => {
   await inspect(page, 'takeover');
 });
 
+for (const [name, verdict, selector, text] of [
+  ['hot-key', /■\s*7\d% of lock calls failed/, '#calls tbody', /sku-42\s*14\d/],
+  ['slow-leader', /the cluster answers slowly/, '#calls dl', /cluster\s*[12]\d\d ms.*queue\s*0 ms/],
+  ['leaks', /an old lock turns callers away/, '#findings', /600 TryLock calls.*41 locks look forgotten/],
+  ['election', /Locks are granted\./, '#calls tbody', /controller election/],
+]) {
+  scene(name, 'the verdict follows the callers', async page => {
+    assert.match(await page.textContent('#headline'), verdict);
+    assert.match(await page.textContent(selector), text);
+    await inspect(page, name);
+  });
+}
+
 // fakeTimers lets a test run the page's timer by hand, and counts the page's requests.
 const fakeTimers = page => page.addInitScript(() => {
   const send = window.fetch;

@@ -6,7 +6,6 @@ import (
 	"math"
 	"math/rand/v2"
 	"net/http"
-	"net/http/httptest"
 	"strconv"
 	"testing"
 	"testing/synctest"
@@ -14,18 +13,11 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
-	"github.com/godistlock/distlock/internal/dashboard"
 )
 
 // mountReadme serves the scenes of the README. A cluster runs in virtual time until its graphs are
 // full, and the scenes repeat its answers.
 func mountReadme(t *testing.T, mux *http.ServeMux) {
-	record := func(scene string, c *distlock.Cluster) {
-		answer := httptest.NewRecorder()
-		c.Handler().ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "/overview", nil))
-		mux.Handle("/readme-"+scene+"/", new(dashboard.Handler))
-		mux.HandleFunc("/readme-"+scene+"/overview", func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(answer.Body.Bytes()) })
-	}
 	synctest.Test(t, func(t *testing.T) {
 		pass(13*time.Hour + 46*time.Minute)
 		s := &scenes{t: t}
@@ -45,9 +37,13 @@ func mountReadme(t *testing.T, mux *http.ServeMux) {
 		pass(3 * time.Second)
 		s.shop(c.Start(4), bankFails)
 		pass(7 * time.Minute)
-		s.hold(c, "stock/import", 2)
+		for i := range 3 {
+			s.callers.Go(func() {
+				_ = c.Member(i).Do(t.Context(), "stock/import", work(time.Hour), distlock.Caller())
+			})
+		}
 		pass(9 * time.Second)
-		record("healthy", c.Member(1))
+		record(mux, "readme-healthy", c.Member(1))
 
 		s.hold(c, "sku-42", 7)
 		s.callers.Go(func() {
@@ -56,7 +52,7 @@ func mountReadme(t *testing.T, mux *http.ServeMux) {
 			}
 		})
 		pass(250 * time.Second)
-		record("stuck", c.Member(1))
+		record(mux, "readme-stuck", c.Member(1))
 	})
 }
 
@@ -81,7 +77,7 @@ func (s *scenes) shop(c *distlock.Cluster, bankFails time.Time) {
 	for range 3 {
 		s.callers.Go(func() {
 			for ctx.Err() == nil && c.Err() == nil {
-				_ = c.Do(ctx, "sku-"+strconv.Itoa(rand.N(20)), func(context.Context, distlock.Fence) error {
+				_ = c.Do(ctx, "sku-"+strconv.Itoa(rand.N(30)), func(context.Context, distlock.Fence) error {
 					pass(rand.N(800 * time.Millisecond))
 					return nil
 				}, distlock.Caller())
