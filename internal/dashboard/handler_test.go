@@ -284,7 +284,7 @@ func TestPageIsOneSmallDocument(t *testing.T) {
 	}
 	plain, gzipped := get("Accept-Encoding: gzip;q=0"), get("Accept-Encoding: br, gzip")
 	t.Logf("%d bytes, %d gzipped", plain.Body.Len(), gzipped.Body.Len())
-	if plain.Body.Len() > 40_000 || gzipped.Body.Len() > 12_000 {
+	if plain.Body.Len() > 48_000 || gzipped.Body.Len() > 16_000 {
 		t.Error("the page is too large")
 	}
 	z, err := gzip.NewReader(gzipped.Body)

@@ -10,7 +10,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"unicode"
 )
 
 var (
@@ -28,57 +27,13 @@ type document struct {
 	etag, policy   string
 }
 
-// tightCSS removes the spaces around punctuation. No string in page.css has such a space.
-var tightCSS = strings.NewReplacer(" { ", "{", " {\n", "{", ";\n}", "}", " > ", ">", " / ", "/", "; }", "}", ": ", ":", "; ", ";", ", ", ",", "\n", "")
-
-// tightJS removes the white space and the punctuation that separate nothing, outside of strings. In
-// page.js every statement ends with a semicolon, and no regular expression has a space or a quote.
-func tightJS(source string) string {
-	var out []byte
-	open := []byte{'{'} // the quotes and braces around the current byte
-	for i := 0; i < len(source); i++ {
-		c, inside := source[i], open[len(open)-1]
-		switch {
-		case c == '\\':
-			out = append(out, c)
-			i++
-		case inside == '`' && c == '{' && source[i-1] == '$':
-			open = append(open, c)
-		case inside != '{':
-			if c == inside {
-				open = open[:len(open)-1]
-			}
-		case c == '\'', c == '`', c == '{':
-			open = append(open, c)
-		case c == '}':
-			open = open[:len(open)-1]
-			if source[i-1] == '\n' {
-				out = bytes.TrimRight(out, ";,")
-			}
-		case c == ' ', c == '\n':
-			if i+1 == len(source) || !isWordByte(source[i-1]) || !isWordByte(source[i+1]) {
-				continue
-			}
-		}
-		out = append(out, source[i])
-	}
-	return string(out)
-}
-
-func isWordByte(c byte) bool {
-	return c == '$' || c == '_' || unicode.IsLetter(rune(c)) || unicode.IsDigit(rune(c))
-}
-
 // page builds the document at the first request for it.
 var page = sync.OnceValue(func() document {
-	style, script := tightCSS.Replace(compact(pageCSS)), tightJS(compact(pageJS))
-	html := strings.NewReplacer("</style>", style+"</style>", "</script>", script+"</script>", ">\n", ">").Replace(compact(pageHTML))
+	style, script := unixLines(pageCSS), unixLines(pageJS)
+	html := strings.NewReplacer("</style>", style+"</style>", "</script>", script+"</script>").Replace(unixLines(pageHTML))
 	var gzipped bytes.Buffer
 	z, _ := gzip.NewWriterLevel(&gzipped, gzip.BestCompression) // the level is valid
-	for part := range strings.SplitAfterSeq(html, "</style>") {
-		_, _ = z.Write([]byte(part)) // a bytes.Buffer never fails
-		_ = z.Flush()                // style and script are smaller with their own Huffman codes
-	}
+	_, _ = z.Write([]byte(html))                                // a bytes.Buffer never fails
 	_ = z.Close()
 	return document{
 		plain: []byte(html), gzipped: gzipped.Bytes(),
@@ -88,19 +43,9 @@ var page = sync.OnceValue(func() document {
 	}
 })
 
-// compact removes indentation and comments. It also removes the carriage returns of a Windows
-// checkout, which a browser drops before it checks the hash.
-func compact(source string) string {
-	var b strings.Builder
-	for line := range strings.Lines(source) {
-		line, _, _ = strings.Cut(" "+line, " // ")
-		line = strings.TrimSpace(line)
-		if line != "" {
-			b.WriteString(line + "\n")
-		}
-	}
-	return b.String()
-}
+// unixLines removes the carriage returns of a Windows checkout, which a browser drops before it
+// checks the hash.
+func unixLines(source string) string { return strings.ReplaceAll(source, "\r", "") }
 
 func hash(s string) string {
 	sum := sha256.Sum256([]byte(s))
