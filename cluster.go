@@ -492,7 +492,7 @@ func (c *Cluster) Adopt(ctx context.Context, h Handle) (_ *Lock, err error) {
 	if err != nil {
 		return nil, c.explainJoin(err)
 	}
-	return watched(ctx, &Lock{cluster: c, grant: grant}), nil
+	return tracked(ctx, &Lock{cluster: c, grant: grant}), nil
 }
 
 // Watch returns a channel of events about the keys that begin with prefix, in commit order. Events

@@ -142,7 +142,7 @@ func (h Handle) parse() (wire.Handle, error) {
 // A key has 1 to 1,024 bytes. Other errors match ErrInvalid, ErrLimit, ErrLeaving or ErrClosed.
 func (c *Cluster) Lock(ctx context.Context, key string, opts ...LockOption) (*Lock, error) {
 	l, err := c.acquire(ctx, key, false, opts)
-	return watched(ctx, l), err
+	return tracked(ctx, l), err
 }
 
 // TryLock takes key if that is possible at once. It returns ErrHeld whenever Lock would have to
@@ -153,14 +153,14 @@ func (c *Cluster) Lock(ctx context.Context, key string, opts ...LockOption) (*Lo
 // once.
 func (c *Cluster) TryLock(ctx context.Context, key string, opts ...LockOption) (*Lock, error) {
 	l, err := c.acquire(ctx, key, true, opts)
-	return watched(ctx, l), err
+	return tracked(ctx, l), err
 }
 
-// watched returns l, which may be nil, and arranges the warning for a forgotten Unlock. The method
+// tracked returns l, which may be nil, and arranges the warning for a forgotten Unlock. The method
 // that the application has called must call it directly.
-func watched(ctx context.Context, l *Lock) *Lock {
+func tracked(ctx context.Context, l *Lock) *Lock {
 	if l != nil {
-		l.grant.Watch(ctx, &l.taker, 2)
+		l.grant.Track(ctx, &l.taker, 2)
 	}
 	return l
 }
@@ -245,14 +245,14 @@ func (c *Cluster) enclosing(l *Lock) *session.Grant {
 // keys are ErrLimit. The other errors are those of Lock.
 func (c *Cluster) LockAll(ctx context.Context, keys []string, opts ...LockOption) (*Lock, error) {
 	l, err := c.acquireAll(ctx, keys, false, opts)
-	return watched(ctx, l), err
+	return tracked(ctx, l), err
 }
 
 // TryLockAll takes all keys at once, or none. It returns ErrHeld whenever LockAll would have to
 // wait, and otherwise behaves like TryLock.
 func (c *Cluster) TryLockAll(ctx context.Context, keys []string, opts ...LockOption) (*Lock, error) {
 	l, err := c.acquireAll(ctx, keys, true, opts)
-	return watched(ctx, l), err
+	return tracked(ctx, l), err
 }
 
 func (c *Cluster) acquireAll(ctx context.Context, keys []string, try bool, opts []LockOption) (_ *Lock, err error) {

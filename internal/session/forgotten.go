@@ -17,14 +17,14 @@ import (
 // that a periodic search finds still held gets a weak pointer.
 
 const (
-	// outlivesAfter is the time after the end of its request from which a lock looks forgotten. It is
-	// longer than the usual timeouts of handlers.
-	outlivesAfter = time.Minute
+	// forgottenAfter is the time after which an unused lock looks forgotten. It is longer than the
+	// usual timeouts of handlers.
+	forgottenAfter = time.Minute
 
 	searchInterval = time.Second
-	// maxWatched bounds the watched grants, and the requests that one search visits, because the
+	// maxTracked bounds the tracked grants, and the requests that one search visits, because the
 	// search holds Manager.mu.
-	maxWatched = 1024
+	maxTracked = 1024
 )
 
 // Taker describes the call that has taken a grant. It must be a field of the value through which
@@ -34,9 +34,9 @@ type Taker struct {
 	request <-chan struct{} // Done of the request's context
 }
 
-// Watch makes the Manager warn if the program seems to have forgotten g. ctx is the context of the
-// request. skip is the number of the library's functions on the stack, without Watch.
-func (g *Grant) Watch(ctx context.Context, taker *Taker, skip int) {
+// Track makes the Manager warn if the program seems to have forgotten g. ctx is the context of the
+// request. skip is the number of the library's functions on the stack, without Track.
+func (g *Grant) Track(ctx context.Context, taker *Taker, skip int) {
 	runtime.Callers(skip+2, taker.stack[:])
 	taker.request = ctx.Done()
 	g.taker.Store(taker)
@@ -45,14 +45,14 @@ func (g *Grant) Watch(ctx context.Context, taker *Taker, skip int) {
 // forgottenSearch is the state of the search. Manager.mu guards it.
 type forgottenSearch struct {
 	next    time.Duration // on cfg.Clock
-	watched []*watchedGrant
+	tracked []*trackedGrant
 }
 
-type watchedGrant struct {
+type trackedGrant struct {
 	Taker
 	grant    *Grant
 	original weak.Pointer[Taker]
-	usedAt   time.Duration // when a search last saw a context of the grant alive
+	usedAt   time.Duration // when a search last saw the grant in use
 }
 
 // searchForgottenLocked warns once of each forgotten grant, with one line for each call site.
@@ -63,23 +63,23 @@ func (m *Manager) searchForgottenLocked(now time.Duration) {
 	}
 	s.next = now + searchInterval
 	type finding struct {
-		first *watchedGrant
+		first *trackedGrant
 		sign  string
 		locks int
 	}
 	var found []finding
-	s.watched = slices.DeleteFunc(s.watched, func(w *watchedGrant) bool {
-		if !w.grant.needsUnlock() {
+	s.tracked = slices.DeleteFunc(s.tracked, func(t *trackedGrant) bool {
+		if !t.grant.needsUnlock() {
 			return true
 		}
-		sign := w.check(now)
+		sign := t.check(now)
 		if sign == "" {
 			return false
 		}
-		if i := slices.IndexFunc(found, func(f finding) bool { return f.first.stack == w.stack }); i >= 0 {
+		if i := slices.IndexFunc(found, func(f finding) bool { return f.first.stack == t.stack }); i >= 0 {
 			found[i].locks++
 		} else {
-			found = append(found, finding{first: w, sign: sign, locks: 1})
+			found = append(found, finding{first: t, sign: sign, locks: 1})
 		}
 		return true
 	})
@@ -87,21 +87,21 @@ func (m *Manager) searchForgottenLocked(now time.Duration) {
 		m.cfg.Logger.Warn("forgotten Unlock: a lock seems unused, and stays held; use Do, or defer Unlock",
 			"key", f.first.grant.key, "fence", f.first.grant.fence, "caller", describeStack(f.first.stack[:]), "reason", f.sign, "locks", f.locks)
 	}
-	m.watchMoreLocked(now)
+	m.trackMoreLocked(now)
 }
 
-// watchMoreLocked begins to watch new grants. The order of a map is random, so repeated calls reach
+// trackMoreLocked begins to track new grants. The order of a map is random, so repeated calls reach
 // all requests.
-func (m *Manager) watchMoreLocked(now time.Duration) {
+func (m *Manager) trackMoreLocked(now time.Duration) {
 	s := &m.forgotten
 	visited := 0
 	for _, g := range m.reqs {
-		if visited == maxWatched || len(s.watched) == maxWatched {
+		if visited == maxTracked || len(s.tracked) == maxTracked {
 			return
 		}
 		visited++
 		if taker := g.taker.Swap(nil); taker != nil && g.needsUnlock() {
-			s.watched = append(s.watched, &watchedGrant{Taker: *taker, grant: g, original: weak.Make(taker), usedAt: now})
+			s.tracked = append(s.tracked, &trackedGrant{Taker: *taker, grant: g, original: weak.Make(taker), usedAt: now})
 		}
 	}
 }
@@ -113,24 +113,31 @@ func (g *Grant) needsUnlock() bool {
 }
 
 // check returns why the grant seems forgotten, or "".
-func (w *watchedGrant) check(now time.Duration) (sign string) {
+func (t *trackedGrant) check(now time.Duration) (sign string) {
 	switch {
-	case w.original.Value() == nil:
+	case t.original.Value() == nil:
 		return "the program can no longer reach it"
-	case w.hasLiveContext():
-		w.usedAt = now
-	case now-w.usedAt >= outlivesAfter:
+	case t.isInUse():
+		t.usedAt = now
+	case now-t.usedAt >= forgottenAfter:
 		return "the context of its request ended a minute ago"
 	}
 	return ""
 }
 
-// hasLiveContext reports whether the context of the request or one from Grant.Context is alive.
-func (w *watchedGrant) hasLiveContext() bool {
+// isInUse reports whether the request still runs, or the program watches the grant.
+func (t *trackedGrant) isInUse() bool {
 	select {
-	case <-w.request:
-		return w.grant.contexts != nil && w.grant.contexts.anyAlive()
+	case <-t.request:
+		return t.grant.isWatched()
 	default:
 		return true
 	}
+}
+
+// isWatched reports whether the program looks out for the loss of g, as code must that keeps a lock
+// on purpose.
+func (g *Grant) isWatched() bool {
+	hasLiveContext := g.contexts != nil && g.contexts.anyAlive()
+	return g.done != nil || g.checked || hasLiveContext
 }

@@ -47,7 +47,7 @@ type Grant struct {
 	fence uint64
 
 	givesUpAt time.Duration         // the deadline of the request's context, since m.started; 0 if none
-	taker     atomic.Pointer[Taker] // set from Watch until the Manager looks at the grant, or Done closes
+	taker     atomic.Pointer[Taker] // set from Track until the Manager looks at the grant, or Done closes
 
 	kind       requestKind
 	try        bool

@@ -25,8 +25,7 @@ const (
 	// pollPause is the longest pause between two calls of one loop.
 	pollPause = 30 * time.Second
 
-	watchedAfter   = 2 * time.Second // early enough for a report before the key counts as stuck
-	forgottenAfter = time.Minute     // longer than a request
+	watchedAfter = 2 * time.Second // early enough for a report before the key counts as stuck
 
 	maxPolled  = 256    // keys in tally.turnedAway
 	maxScanned = 10_000 // requests that Holdings visits while it blocks all lock calls
@@ -56,6 +55,9 @@ func (g *Grant) blockageLocked() (b blockage, blocked bool) {
 
 // tallyBlockedLocked records the outcome o, which says that a key of g is held.
 func (m *Manager) tallyBlockedLocked(g *Grant, o *wire.Outcome) {
+	if o.Code == wire.CodeNotOpen { // g waits for the cluster, and not for its key
+		return
+	}
 	if _, known := g.blockageLocked(); known || g.state != waiting || !g.isTallied() {
 		return
 	}
@@ -98,6 +100,7 @@ func (m *Manager) tallyFailure(g *Grant, began time.Duration, err *error) {
 	now := time.Since(m.started)
 	isAbandoned := errors.Is(*err, context.Canceled) && now-began >= patience && now-began <= standbyWait
 	timedOut := isAbandoned || errors.Is(*err, context.DeadlineExceeded)
+	isTurnedAway := g.try || timedOut
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	c := &m.tally.calls
@@ -106,7 +109,7 @@ func (m *Manager) tallyFailure(g *Grant, began time.Duration, err *error) {
 		return
 	case errors.Is(*err, base.ErrLimit), errors.Is(*err, base.ErrDeadlock):
 		c.Rejected++
-	case blocked && (g.try || timedOut):
+	case blocked && errors.Is(*err, base.ErrBusy) && isTurnedAway:
 		m.tally.turnAway(b, g.try, began, now)
 	case timedOut && g.seq != 0: // without a number, the context had ended before the call
 		c.NoAnswer++
@@ -161,12 +164,11 @@ func (m *Manager) Holdings() (h wire.Holdings, known bool) {
 		return h, false
 	}
 	for _, g := range m.reqs {
-		hasTimeLimit := g.extras != nil && g.extras.index > 0
 		switch age := now - g.takenAt; {
 		case !g.isHeld() || !g.isTallied() || age < watchedAfter:
-		case g.done != nil || g.checked || g.contexts.anyOpen():
+		case g.isWatched():
 			h.Watched = append(h.Watched, g.fence)
-		case age >= forgottenAfter && !hasTimeLimit:
+		case age >= forgottenAfter && g.needsUnlock():
 			h.Forgotten++
 			if h.Forgotten == 1 || g.fence < h.OldestFence {
 				h.OldestKey, h.OldestFence = []byte(g.key), g.fence
@@ -176,14 +178,4 @@ func (m *Manager) Holdings() (h wire.Holdings, known bool) {
 	slices.Sort(h.Watched)
 	h.Watched = h.Watched[:min(len(h.Watched), wire.MaxReported)]
 	return h, true
-}
-
-// anyOpen reports whether a context has not ended yet. c may be nil.
-func (c *contexts) anyOpen() bool {
-	if c == nil {
-		return false
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return slices.ContainsFunc(c.open, func(o cancelable) bool { return o.Err() == nil })
 }

@@ -21,8 +21,8 @@ func TestExtendWaitsForTheLastServer(t *testing.T) {
 		start(t, working, caller)
 		held := holder.lock("key=k&detached=1h")
 
-		u := &update{t: t, members: members, history: newHistory(t)}
-		u.load(members...)
+		u := &update{t: t, members: voters, history: newHistory(t)}
+		u.load(voters...)
 		for i, voter := range leaderFirst(voters) {
 			if a := caller.try("extend", held.query()); !strings.Contains(a.body, "update all processes") {
 				t.Fatalf("with %d updated voters: %d %s", i, a.status, a.body)
