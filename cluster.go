@@ -448,8 +448,9 @@ func (c *Cluster) Release(ctx context.Context, h Handle) error {
 }
 
 // Extend lets the Detached lock that h names end d from now, which may be earlier than before. It
-// blocks until that is committed, and does not tie the lock to this process. d is more than zero and
-// at most 30 days. Rely on four fifths of d, counted from the call, because clocks differ in rate.
+// blocks until that is committed, and does not tie the lock to this process. d is more than zero
+// and at most 30 days. Rely on four fifths of d, counted from the call, because clocks differ in
+// rate.
 //
 // Done of the Lock that gave h does not close later for this call, but always before the next
 // holder is granted the key. So if that process has died, the lock lasts at least as long as its

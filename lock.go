@@ -209,7 +209,8 @@ func (c *Cluster) explain(err error) error {
 	return c.node.Dashboard.WithNetworkFault(err)
 }
 
-// request builds a request from opts and Config.Defaults. wait is the value of the option Wait, or 0.
+// request builds a request from opts and Config.Defaults. wait is the value of the option Wait, or
+// 0.
 func (c *Cluster) request(opts []LockOption) (r session.Request, wait time.Duration, err error) {
 	o, err := buildLockOptions(opts)
 	if err != nil {

@@ -116,8 +116,8 @@ type (
 		Elapsed int64 // ms, at most 30 days
 	}
 
-	// Extend restarts the timer of the detached grant of Handle. It needs ExtendVersion. Reply: CodeOK,
-	// CodeNotHeld if the grant has ended or is revoked, or CodeInvalid.
+	// Extend restarts the timer of the detached grant of Handle. It needs ExtendVersion. Reply:
+	// CodeOK, CodeNotHeld if the grant has ended or is revoked, or CodeInvalid.
 	Extend struct {
 		Handle wire.Handle
 		Time   int64 // ms, more than 0 and at most 30 days

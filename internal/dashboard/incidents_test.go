@@ -109,12 +109,14 @@ func TestLeakedLocksAreNamed(t *testing.T) {
 }
 
 func TestALeakedLockThatRefusesTryLockIsNamed(t *testing.T) {
-	incident(t, func(t *testing.T, c *distlocktest.Cluster) {
-		c.Member(0).Lock(t.Context(), "sku-1")
-		requests(600, 100*time.Millisecond, func(i int) { c.Member(i%4).TryLock(t.Context(), "sku-1") })
-		time.Sleep(6 * time.Second)
-		wantAnswer(t, c.Member(3), "", `^▲`, `sku-1: held by m0 for 1 min\. 600 TryLock calls`)
-	})
+	for _, callers := range []int{1, 4} {
+		incident(t, func(t *testing.T, c *distlocktest.Cluster) {
+			c.Member(0).Lock(t.Context(), "sku-1")
+			requests(600, 100*time.Millisecond, func(i int) { c.Member(3-i%callers).TryLock(t.Context(), "sku-1") })
+			time.Sleep(6 * time.Second)
+			wantAnswer(t, c.Member(3), "", `^▲`, `sku-1: held by m0 for 1 min\. 600 TryLock calls`)
+		})
+	}
 }
 
 // The holder watches its lock like the winner of an election, but the callers do not poll.

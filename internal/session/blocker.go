@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -45,6 +46,20 @@ func (m *Manager) askAgainLocked(g *Grant) {
 		m.enqueueLocked(g)
 	}
 }
+
+// busyError is the error of a wait behind others. It wraps only the error of the context, so that
+// errors.Unwrap returns that, as for any other wait.
+type busyError struct {
+	text  string
+	ended error
+}
+
+func (e *busyError) Error() string { return e.text }
+
+func (e *busyError) Unwrap() error { return e.ended }
+
+// Is implements the interface that errors.Is uses.
+func (e *busyError) Is(target error) bool { return target == base.ErrBusy }
 
 // isBehindOthers reports whether g has waited because others had its key.
 func (g *Grant) isBehindOthers() bool { return g.extras != nil && g.extras.blocker.isKey }

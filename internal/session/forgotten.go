@@ -13,8 +13,8 @@ import (
 // context of the request has ended long ago. It never releases such a lock, because the work may
 // still go on.
 //
-// Most locks end within milliseconds, and should cost the garbage collector nothing. So only a grant
-// that a periodic search finds still held gets a weak pointer.
+// Most locks end within milliseconds, and should cost the garbage collector nothing. So only a
+// grant that a periodic search finds still held gets a weak pointer.
 
 const (
 	// forgottenAfter is the time after which an unused lock looks forgotten. It is longer than the

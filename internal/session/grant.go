@@ -46,8 +46,8 @@ type Grant struct {
 	key   string // the first key; "" while only a handle identifies the grant
 	fence uint64
 
-	givesUpAt time.Duration         // the deadline of the request's context, since m.started; 0 if none
-	taker     atomic.Pointer[Taker] // set from Track until the Manager looks at the grant, or Done closes
+	givesUpAt time.Duration         // the caller's deadline, since m.started; 0 if none
+	taker     atomic.Pointer[Taker] // set by Track, until the next search or Done
 
 	kind       requestKind
 	try        bool
@@ -236,8 +236,8 @@ func (g *Grant) Release(ctx context.Context) error {
 }
 
 // Finish is Release after finished work. It fails only if the grant was lost before the call,
-// because the fate of the release says nothing about the work. A release that outlasts ctx continues
-// like that of an Async grant.
+// because the fate of the release says nothing about the work. A release that outlasts ctx
+// continues like that of an Async grant.
 func (g *Grant) Finish(ctx context.Context) error {
 	err := g.Release(ctx)
 	if err == nil {

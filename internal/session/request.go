@@ -311,7 +311,7 @@ func (m *Manager) waitEndedLocked(g *Grant, ended error, now time.Duration) erro
 		return fmt.Errorf("%s: %w: no leader answers: %w%s", g.describe(), base.ErrNoQuorum, ended, g.waitedFor())
 	}
 	if g.isBehindOthers() {
-		ended = fmt.Errorf("%w: %w", base.ErrBusy, ended)
+		return &busyError{fmt.Sprintf("%s: %v: %v%s", g.describe(), base.ErrBusy, ended, g.waitedFor()), ended}
 	}
 	return fmt.Errorf("%s: %w%s", g.describe(), ended, g.waitedFor())
 }

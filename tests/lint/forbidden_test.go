@@ -156,7 +156,7 @@ func librarySources(t *testing.T) map[string]*ast.File {
 
 // logKeys are the keys allowed in records above debug level, besides "distlock". Dashboards and
 // alerts rely on them.
-var logKeys = []string{"member", "addr", "leader", "members", "missing", "voters", "locks", "key", "fence", "took", "reason", "error", "pause", "tick", "cause", "operator"}
+var logKeys = []string{"member", "addr", "leader", "members", "missing", "voters", "locks", "key", "fence", "took", "reason", "error", "pause", "tick", "cause", "operator", "caller"}
 
 func TestLogKeys(t *testing.T) {
 	found := 0

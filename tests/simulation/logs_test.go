@@ -9,16 +9,18 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/harness/testhook"
 	"github.com/godistlock/distlock/internal/replica/store"
-	"github.com/hashicorp/raft"
 )
 
 var update = flag.Bool("update", false, "rewrite testdata/logs")
@@ -136,7 +138,7 @@ func testLongLogs(t *testing.T) {
 		})
 		d.during("m2 is killed. It held a lock.", func() []*member {
 			order := w.leaderFirst()
-			order[2].lock("m2's")
+			defer runtime.KeepAlive(order[2].lock("m2's")) // or the log would call it forgotten
 			order[2].crash()
 			time.Sleep(time.Minute)
 			return order
@@ -153,7 +155,7 @@ func testLongLogs(t *testing.T) {
 		})
 		restart()
 		d.during("m0 and m1 are killed, and nobody starts them for half an hour. m2 held a lock.", func() []*member {
-			w.members[2].lock("m2's")
+			defer runtime.KeepAlive(w.members[2].lock("m2's")) // or the log would call it forgotten
 			w.members[0].crash()
 			w.members[1].crash()
 			time.Sleep(30 * time.Minute)

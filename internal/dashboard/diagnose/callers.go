@@ -244,8 +244,8 @@ func (v *Facts) slowQueue(c *wire.Tally) {
 	}
 }
 
-// refusing names old locks that turn away calls of TryLock. If those come only from loops in other
-// processes, the holder may have won an election without watching its lock, so that is no warning.
+// refusing names old locks that turn away calls of TryLock. That is a warning if the calls look
+// like requests, or the lock looks forgotten. Otherwise a loop may poll the key of a job.
 func (v *Facts) refusing() {
 	named := 0
 	for _, k := range v.Reports.Hour {
@@ -260,7 +260,8 @@ func (v *Facts) refusing() {
 		f.Key, _ = Readable(string(k.Key))
 		f.Text = fmt.Sprintf("%s: held by %s for %s. %s TryLock calls were refused in the last hour.",
 			KeyText(string(k.Key)), h.Member, Age(v.At.Sub(h.Since)), Number(k.Refused))
-		v.warnIf(k.Crowded >= minCrowded, "an old lock turns callers away", f)
+		isForgotten := slices.ContainsFunc(v.Reports.OldestForgotten, func(old HeldKey) bool { return old.Holder.Fence == h.Fence })
+		v.warnIf(k.Crowded >= minCrowded || isForgotten, "an old lock turns callers away", f)
 	}
 }
 

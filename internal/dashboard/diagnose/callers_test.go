@@ -41,7 +41,7 @@ func TestFindingsAboutCallers(t *testing.T) {
 		"retries behind a leak": {at(wire.KeyCalls{GaveUp: 20, Repeated: 18}, old), "bad failing"},
 		"single requests":       {at(wire.KeyCalls{GaveUp: 20, Repeated: 2, Watched: now}, old), "bad failing"},
 		"crowded requests":      {at(wire.KeyCalls{GaveUp: 20, Repeated: 15, Crowded: 3, Watched: now}, old), "bad failing"},
-		"careless election":     {at(wire.KeyCalls{Refused: 20, Repeated: 18}, old), "ok refusing"},
+		"polled job":            {at(wire.KeyCalls{Refused: 20, Repeated: 18}, old), "ok refusing"},
 		"leak":                  {at(wire.KeyCalls{Refused: 20, Crowded: 3}, old), "warn refusing"},
 		"young holder":          {at(wire.KeyCalls{Refused: 20, Crowded: 3}, Holder{Member: "a", Since: now}), "ok"},
 		"detached holder":       {at(wire.KeyCalls{Refused: 20, Crowded: 3}, Holder{Since: old.Since}), "ok"},
