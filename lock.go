@@ -326,8 +326,8 @@ func distinctKeys(keys []string) (named, sorted []string, err error) {
 // still held when fn returned, Do returns the result of fn, whatever becomes of the release.
 // Otherwise the error also matches ErrNotHeld and the reason.
 //
-// Do waits for the release until ctx ends or the session expires. After the end of ctx, the release
-// goes on in the background, as with AsyncUnlock.
+// Do waits for the release until ctx ends or the session expires, and for 100 ms if ctx has ended
+// before. After that, the release goes on in the background, as with AsyncUnlock.
 //
 // For a job that runs as long as the process, use RunSingleton.
 func (c *Cluster) Do(ctx context.Context, key string, fn func(ctx context.Context, fence Fence) error, opts ...LockOption) (err error) {

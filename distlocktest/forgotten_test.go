@@ -40,6 +40,14 @@ func TestAForgottenUnlockGetsOneWarning(t *testing.T) {
 	logs := func(_ int, cfg *distlock.Config) { cfg.Logger = slog.New(slog.NewTextHandler(lines, nil)) }
 	withThree(t, func(t *testing.T, c *distlocktest.Cluster) {
 		m := c.Member(0)
+		var many []*distlock.Lock // more than one search visits
+		for range 1100 {
+			held, err := m.Lock(t.Context(), "many", distlock.Shared())
+			wantErr(t, err, nil)
+			many = append(many, held)
+		}
+		defer runtime.KeepAlive(many)
+		time.Sleep(5 * time.Second)
 		lock(t, m, "dropped")
 		request, end := context.WithCancel(t.Context())
 		outliving, err := m.TryLock(request, "outliving")
@@ -51,6 +59,9 @@ func TestAForgottenUnlockGetsOneWarning(t *testing.T) {
 		work := working.Context(t.Context())
 		forLife, err := m.Lock(context.Background(), "for life")
 		wantErr(t, err, nil)
+		onlyDone, err := m.Lock(t.Context(), "only Done")
+		wantErr(t, err, nil)
+		onlyDone.Done()
 		lock(t, m, "detached", distlock.Detached(time.Hour))
 		lock(t, m, "expiring", distlock.TTL(time.Hour))
 		lock(t, m, "passed on").Handle()
@@ -60,9 +71,9 @@ func TestAForgottenUnlockGetsOneWarning(t *testing.T) {
 		}()
 
 		end()
-		time.Sleep(2 * time.Second)
+		time.Sleep(10 * time.Second)
 		runtime.GC()
-		time.Sleep(50 * time.Second)
+		time.Sleep(40 * time.Second)
 		lines.wantOne(t, "key=dropped", "no longer reach", `caller="distlocktest/helpers_test.go:`, " from distlocktest/forgotten_test.go:")
 		time.Sleep(80 * time.Second)
 		lines.wantOne(t, "key=outliving", "its request", `caller="distlocktest/forgotten_test.go:`)

@@ -59,13 +59,28 @@ func TestDoReturnsTheResultOfFinishedWork(t *testing.T) {
 
 func TestAReadSeesTheReleaseOfADoWhoseContextHasEnded(t *testing.T) {
 	withThree(t, func(t *testing.T, c *distlocktest.Cluster) {
+		untilJustBefore := func(ctx context.Context, _ distlock.Fence) error {
+			deadline, _ := ctx.Deadline()
+			time.Sleep(time.Until(deadline) - time.Nanosecond)
+			return nil
+		}
 		for i := range 30 {
 			m := c.Member(i % 3)
-			wantTimeoutThatIsNotBusy(t, m.Do(within(t, 100*time.Millisecond), "k", untilTheEnd))
+			wantErr(t, m.Do(within(t, 100*time.Millisecond), "k", untilJustBefore), nil)
 			if holders, err := m.Holders(t.Context(), "k"); err != nil || len(holders) > 0 {
 				t.Fatal(holders, err)
 			}
 		}
+	})
+}
+
+func TestAProgramThatExitsAfterDoHasReleased(t *testing.T) {
+	withThree(t, func(t *testing.T, c *distlocktest.Cluster) {
+		leader := c.Leader()
+		m := c.Member((leader + 1) % 3)
+		wantTimeoutThatIsNotBusy(t, m.Do(within(t, time.Second), "k", untilTheEnd))
+		wantErr(t, m.Close(), nil)
+		lock(t, c.Member(leader), "k", distlock.Wait(time.Second))
 	})
 }
 

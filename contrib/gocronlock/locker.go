@@ -96,6 +96,10 @@ func (l *locker) patience(j *job) int {
 	return 1
 }
 
+// longestRun is the greatest TTL. It replaces one from Config.Defaults, which is meant for
+// requests, and would let a long run overlap the next.
+const longestRun = 30 * 24 * time.Hour
+
 func (l *locker) Lock(ctx context.Context, key string) (gocron.Lock, error) {
 	if l.minGap <= 0 {
 		return nil, fmt.Errorf("gocronlock: %w minGap %v: it must be more than zero", distlock.ErrInvalid, l.minGap)
@@ -117,7 +121,7 @@ func (l *locker) Lock(ctx context.Context, key string) (gocron.Lock, error) {
 		return nil, fmt.Errorf("gocronlock: job %q still runs: %w", key, distlock.ErrHeld)
 	}
 	if j.lock == nil || j.lock.Err() != nil {
-		lock, err := l.cluster.TryLock(ctx, key)
+		lock, err := l.cluster.TryLock(ctx, key, distlock.TTL(longestRun))
 		if err != nil {
 			return nil, err
 		}
@@ -158,7 +162,7 @@ func (l *locker) beginGap(ctx context.Context, j *job, asked time.Time) error {
 			j.started = gap.Fence()
 		}
 		return err
-	}, distlock.AsyncUnlock())
+	}, distlock.AsyncUnlock(), distlock.TTL(longestRun))
 }
 
 // jobRun is one run of a job.

@@ -22,9 +22,9 @@ const (
 	forgottenAfter = time.Minute
 
 	searchInterval = time.Second
-	// maxTracked bounds the tracked grants, and the requests that one search visits, because the
+	// maxVisits bounds the tracked grants and the new requests that one search visits, because the
 	// search holds Manager.mu.
-	maxTracked = 1024
+	maxVisits = 1024
 )
 
 // Taker describes the call that has taken a grant. It must be a field of the value through which
@@ -44,8 +44,8 @@ func (g *Grant) Track(ctx context.Context, taker *Taker, skip int) {
 
 // forgottenSearch is the state of the search. Manager.mu guards it.
 type forgottenSearch struct {
-	next    time.Duration // on cfg.Clock
-	tracked []*trackedGrant
+	next    time.Duration   // on cfg.Clock
+	tracked []*trackedGrant // the next to visit first
 }
 
 type trackedGrant struct {
@@ -68,7 +68,8 @@ func (m *Manager) searchForgottenLocked(now time.Duration) {
 		locks int
 	}
 	var found []finding
-	s.tracked = slices.DeleteFunc(s.tracked, func(t *trackedGrant) bool {
+	visits := min(len(s.tracked), maxVisits)
+	inUse := slices.DeleteFunc(slices.Clone(s.tracked[:visits]), func(t *trackedGrant) bool {
 		if !t.grant.needsUnlock() {
 			return true
 		}
@@ -83,6 +84,8 @@ func (m *Manager) searchForgottenLocked(now time.Duration) {
 		}
 		return true
 	})
+	clear(s.tracked[:visits])
+	s.tracked = append(s.tracked[visits:], inUse...)
 	for _, f := range found {
 		m.cfg.Logger.Warn("forgotten Unlock: a lock seems unused, and stays held; use Do, or defer Unlock",
 			"key", f.first.grant.key, "fence", f.first.grant.fence, "caller", describeStack(f.first.stack[:]), "reason", f.sign, "locks", f.locks)
@@ -96,7 +99,7 @@ func (m *Manager) trackMoreLocked(now time.Duration) {
 	s := &m.forgotten
 	visited := 0
 	for _, g := range m.reqs {
-		if visited == maxTracked || len(s.tracked) == maxTracked {
+		if visited == maxVisits {
 			return
 		}
 		visited++
@@ -114,10 +117,11 @@ func (g *Grant) needsUnlock() bool {
 
 // check returns why the grant seems forgotten, or "".
 func (t *trackedGrant) check(now time.Duration) (sign string) {
+	isForLife := t.grant.done != nil && t.requestRuns() // such a program needs only the channel
 	switch {
-	case t.original.Value() == nil:
+	case t.original.Value() == nil && !isForLife:
 		return "the program can no longer reach it"
-	case t.isInUse():
+	case t.requestRuns(), t.grant.isWatched():
 		t.usedAt = now
 	case now-t.usedAt >= forgottenAfter:
 		return "the context of its request ended a minute ago"
@@ -125,11 +129,10 @@ func (t *trackedGrant) check(now time.Duration) (sign string) {
 	return ""
 }
 
-// isInUse reports whether the request still runs, or the program watches the grant.
-func (t *trackedGrant) isInUse() bool {
+func (t *trackedGrant) requestRuns() bool {
 	select {
 	case <-t.request:
-		return t.grant.isWatched()
+		return false
 	default:
 		return true
 	}

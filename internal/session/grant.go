@@ -235,10 +235,19 @@ func (g *Grant) Release(ctx context.Context) error {
 	return err
 }
 
+// lastWait is how long Finish waits if its context has already ended. A signal ends the context of
+// a program that is about to exit, and an unsent release would block the key for a SessionTTL.
+const lastWait = 100 * time.Millisecond
+
 // Finish is Release after finished work. It fails only if the grant was lost before the call,
 // because the fate of the release says nothing about the work. A release that outlasts ctx
 // continues like that of an Async grant.
 func (g *Grant) Finish(ctx context.Context) error {
+	if ctx.Err() != nil {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), lastWait)
+		defer cancel()
+	}
 	err := g.Release(ctx)
 	if err == nil {
 		return nil

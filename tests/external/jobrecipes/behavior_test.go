@@ -15,6 +15,7 @@ import (
 	"github.com/robfig/cron/v3"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/contrib/gocronlock"
 	"github.com/godistlock/distlock/distlocktest"
 )
 
@@ -120,5 +121,15 @@ func TestOrderTellsWhatHasHappened(t *testing.T) {
 		wantStatus(http.StatusInternalServerError, "broken", func(context.Context) error { return io.EOF })
 		wantStatus(http.StatusOK, "finished", func(context.Context) error { c.Cut(0); return nil })
 		wantStatus(http.StatusServiceUnavailable, "cut off", nil)
+	})
+}
+
+func TestADefaultTTLEndsNoRunOfGocron(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := distlocktest.New(t, 1, func(_ int, cfg *distlock.Config) { cfg.Defaults = []distlock.LockOption{distlock.TTL(time.Second)} })
+		run, err := gocronlock.NewLocker(c.Member(0), time.Second).Lock(t.Context(), "report")
+		wantErr(t, err, nil)
+		time.Sleep(time.Minute)
+		wantErr(t, run.Unlock(t.Context()), nil)
 	})
 }
