@@ -129,6 +129,15 @@ func TestWorkThatHangsIsNoElection(t *testing.T) {
 	})
 }
 
+func TestRareRequestsBehindHangingWorkAreNoElection(t *testing.T) {
+	incident(t, func(t *testing.T, c *distlocktest.Cluster) {
+		go c.Member(0).Do(t.Context(), "sku-1", work(time.Hour))
+		time.Sleep(time.Second)
+		requests(8, 6*time.Second, func(int) { c.Member(3).Lock(t.Context(), "sku-1", distlock.Wait(2*time.Second)) })
+		wantAnswer(t, c.Member(3), "", `^■ .* one key is stuck`, `!election`)
+	})
+}
+
 func TestElectionsAreNoAlarm(t *testing.T) {
 	incident(t, func(t *testing.T, c *distlocktest.Cluster) {
 		ctx, stop := context.WithCancel(t.Context())

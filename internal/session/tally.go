@@ -22,8 +22,10 @@ const (
 	// patience is how long a cancelled call must have waited to count as failed. An HTTP server
 	// cancels a request whose client has timed out, but also one that is no longer needed.
 	patience = 100 * time.Millisecond
-	// pollPause is the longest pause between two calls of one loop.
-	pollPause = 30 * time.Second
+	// These are the longest pauses between two calls of one loop. A loop around Lock needs hardly any,
+	// and a longer one would take rare requests behind hanging work for an election.
+	tryPause  = 30 * time.Second
+	waitPause = 3 * time.Second
 
 	watchedAfter = 2 * time.Second // early enough for a report before the key counts as stuck
 
@@ -123,7 +125,9 @@ func (m *Manager) tallyFailure(g *Grant, began time.Duration, err *error) {
 // turnAway counts a call that has ended because its key was held.
 func (t *tally) turnAway(b blockage, try bool, began, now time.Duration) {
 	k := wire.KeyCalls{Key: []byte(b.key)}
+	pollPause := waitPause
 	if try {
+		pollPause = tryPause
 		k.Refused = 1
 	} else {
 		k.GaveUp = 1

@@ -206,7 +206,7 @@ func (v *Facts) failing(c *wire.Tally) {
 	v.Verdict, v.Findings = Verdict{f.Level, headline + "."}, slices.Insert(v.Findings, 0, f)
 }
 
-const hotKeyHelp = "Callers come faster than the holders finish. Shorten the work under the lock, or split the key."
+const hotKeyHelp = "A holder took long, or callers came faster than the holders finished. Shorten the work under the lock, or split the key."
 
 // worstOf returns the end of a sentence that names the key with the greatest measure, or "".
 func worstOf(keys wire.WorstKeys, measure func(wire.KeyCalls) float64) (text string) {
