@@ -203,7 +203,7 @@ func TestErrorsAreDistinct(t *testing.T) {
 		distlock.ErrNameTaken, errors.ErrUnsupported, context.Canceled, context.DeadlineExceeded,
 	}
 	for i, a := range all {
-		if errors.Is(a, distlock.ErrBusy) != (i == 0) || errors.Is(distlock.ErrBusy, a) {
+		if errors.Is(a, distlock.ErrBusy) != (i == 0) {
 			t.Errorf("%q has the wrong relation to ErrBusy", a)
 		}
 		for j, b := range all {

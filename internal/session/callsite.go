@@ -52,7 +52,7 @@ func describeStack(stack []uintptr) string {
 }
 
 // plumbing has the prefixes of the functions that say nothing about the purpose of a lock.
-var plumbing = []string{"github.com/godistlock/distlock.", "github.com/godistlock/distlock/internal/", "runtime.", "testing.", "net/http."}
+var plumbing = []string{"github.com/godistlock/distlock.", "github.com/godistlock/distlock/internal/", "runtime.", "sync.", "testing.", "net/http."}
 
 func isApplication(frame runtime.Frame) bool {
 	isPlumbing := slices.ContainsFunc(plumbing, func(prefix string) bool { return strings.HasPrefix(frame.Function, prefix) })
