@@ -147,7 +147,7 @@ func (t *transport) nodeConfig(s *settings, env environment, failed func(error))
 			Spawner: s.spawner, Logger: s.Logger, Hooks: env.Hooks,
 		},
 		Zone: s.Zone, Setup: s.setup, Failed: failed,
-		Listener: t.listener, Packets: t.packets, Dial: env.Network.Dial, Full: env.Network.Full, Credentials: s.Credentials,
+		Listener: t.listener, Packets: t.packets, Dial: env.Network.Dial, Hold: env.Network.Hold, Credentials: s.Credentials,
 		Seeds: s.seeds, Resolver: env.Names, PacketAddr: s.packetAddr(),
 	}
 }

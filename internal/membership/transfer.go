@@ -54,7 +54,7 @@ func (mg *Manager) stepDownIfUnreachable(term *leader.Term) {
 	}
 	mg.cfg.Logger.Warn("other processes cannot connect to this leader; it hands over the leadership", "member", mg.cfg.Name)
 	mg.transferLeadership(term, successor)
-	// This process needs their file descriptors to connect to the next leader.
+	// This process needs their file descriptors to accept the streams of the next leader.
 	mg.host.CloseRaftStreams()
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io"
 	"maps"
 	"net"
 	"slices"
@@ -38,8 +39,8 @@ type Config struct {
 	Packets     net.PacketConn // nil: gossip's packets go over streams
 	PacketAddr  string         // the IP:port that peers send packets to; "": that of Addr
 	Dial        func(ctx context.Context, addr string) (net.Conn, error)
-	Full        func() error     // returns why this process can open no more streams; nil if it can
-	Credentials *tls.Credentials // nil: streams are not encrypted
+	Hold        func() (io.Closer, error) // see mux.Network
+	Credentials *tls.Credentials          // nil: streams are not encrypted
 
 	Seeds    func(context.Context) (discovery.Listing, error)
 	Resolver discovery.Resolver // resolves remembered host names; nil: the system's resolver
@@ -124,7 +125,7 @@ func Start(cfg Config) (_ *Node, err error) {
 	}
 	n.mux = mux.New(mux.Config{
 		Listener: cfg.Listener, Dial: peers.TrackConnects(cfg.Dial), Self: n.hello, Admit: n.admit, OnHandshake: n.HeldLocks.Note,
-		Secure: n.securing(), Lag: &n.Peers.Lag, Spawner: cfg.Spawner, Logger: cfg.Logger,
+		Hold: cfg.Hold, Secure: n.securing(), Lag: &n.Peers.Lag, Spawner: cfg.Spawner, Logger: cfg.Logger,
 	})
 	gossipStarted := make(chan struct{})
 	gc := gossip.Config{

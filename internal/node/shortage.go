@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
@@ -35,10 +36,7 @@ func (n *Node) checkShortage() {
 		return
 	}
 	s.checked = now
-	err := n.mux.AcceptError()
-	if err == nil && n.Config.Full != nil {
-		err = n.Config.Full()
-	}
+	err := cmp.Or(n.mux.Full(), n.mux.AcceptError())
 	switch {
 	case err == nil:
 		s.since = time.Time{}
@@ -53,3 +51,6 @@ func (n *Node) checkShortage() {
 		n.Announce()
 	}
 }
+
+// LacksDescriptors reports whether this process has no free file descriptor now.
+func (n *Node) LacksDescriptors() bool { return n.mux.Full() != nil }

@@ -4,8 +4,11 @@ package process
 
 import (
 	"net"
+	"os"
 	"runtime"
+	"strings"
 	"testing"
+	"time"
 )
 
 // A member that may open 1,024 files is dialed 2,000 times from outside. The web server in the same
@@ -35,5 +38,42 @@ func TestWebServerOutlivesDialsFromOutside(t *testing.T) {
 		if err := f.members[0].readyz(); err != nil {
 			t.Fatalf("after %d dials: %v", i+1, err)
 		}
+	}
+}
+
+// takeAllFiles takes each descriptor that is free or becomes so, as a leaking application does.
+func (p *process) takeAllFiles() {
+	var files []*os.File
+	for p.lifetime.Err() == nil {
+		if f, err := os.Open(os.DevNull); err == nil {
+			files = append(files, f)
+		} else {
+			nap(p.lifetime.Done(), 2*time.Millisecond)
+		}
+	}
+	runtime.KeepAlive(files)
+}
+
+func TestLeaderWithoutDescriptorsKeepsItsLocks(t *testing.T) {
+	for name, durable := range map[string]bool{"memory": false, "durable": true} {
+		t.Run(name, func(t *testing.T) {
+			parallelIfShort(t)
+			f := newFleet(t, 3, durable, sessionTTL)
+			f.environment = customLoopback{func(_ *member, cfg *config) { cfg.Files = 256 }}
+			f.start(f.members...)
+			f.voters(3)
+			exhausted := f.leader()
+			exhausted.must(command{Do: "lock", Key: "k"})
+			exhausted.must(command{Do: "exhaust"})
+			next := f.leader(f.others(exhausted)...)
+			time.Sleep(sessionTTL)
+			exhausted.must(command{Do: "unlock", Key: "k"})
+			for _, m := range []*member{exhausted, next} {
+				text := m.must(command{Do: "summary"}).Text
+				if !strings.Contains(text, exhausted.name+" has run out of file descriptors") || strings.Contains(text, "Voters missing") {
+					t.Errorf("%s says:\n%s", m.name, text)
+				}
+			}
+		})
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"io"
 	"log/slog"
 	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/signal"
 	"sync"
@@ -108,6 +110,12 @@ func (p *process) execute(c command) answer {
 		var st distlock.Stats
 		st, err = p.cluster.Stats(ctx)
 		a.Stats = &st
+	case "exhaust":
+		p.tasks.Go(p.takeAllFiles)
+	case "summary":
+		page := httptest.NewRecorder()
+		p.cluster.Handler().ServeHTTP(page, httptest.NewRequestWithContext(ctx, http.MethodGet, "/", nil))
+		a.Text = page.Body.String()
 	case "used":
 		a.Used, err = processorTime()
 	case "take", "keep":

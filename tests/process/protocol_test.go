@@ -90,8 +90,8 @@ func (a lockOptions) mode() mode {
 type command struct {
 	ID uint64 `json:"id"`
 	// Do is one of join, lock, trylock, unlock, held, status, locks, load, rest, leave, used,
-	// stats, take, keep, adopt and release. "take" locks and unlocks, and records the grant
-	// as a load does. "keep" does the same but never unlocks. "adopt" adopts, then unlocks.
+	// stats, exhaust, summary, take, keep, adopt and release. "take" locks and unlocks, and records
+	// the grant as a load does. "keep" does the same but never unlocks. "adopt" adopts, then unlocks.
 	Do      string        `json:"do"`
 	Key     string        `json:"key,omitempty"`
 	Timeout time.Duration `json:"timeout,omitempty"`
@@ -124,6 +124,7 @@ type answer struct {
 	Handle string              `json:"handle,omitempty"` // with Holds: for another process to use
 	Stats  *distlock.Stats     `json:"stats,omitempty"`
 	Used   time.Duration       `json:"used,omitempty"` // processor time since process start
+	Text   string              `json:"text,omitempty"` // the dashboard's summary
 	Loss   *loss               `json:"loss,omitempty"`
 	Left   *left               `json:"left,omitempty"`
 	Fault  string              `json:"fault,omitempty"` // an unexpected result from the library

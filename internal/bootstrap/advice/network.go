@@ -10,6 +10,9 @@ import (
 // NetworkFault says why this process and the others may not reach each other, or returns "". Such a
 // fault can cause every kind of wait.
 func (p Process) NetworkFault() string {
+	if p.NoFiles {
+		return "this process has run out of file descriptors, so it cannot connect: find the leak in the application, or raise its limit"
+	}
 	var stalls string
 	if p.Stalls {
 		stalls = "connections open and then stall: unless the other processes are paused or overloaded, " +

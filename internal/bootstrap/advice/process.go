@@ -23,6 +23,7 @@ type Process struct {
 	Alone     bool // it has no Peers and no Discover
 	OnlyLocal bool // Peers names other machines, but they cannot reach Addr
 	Unreached bool // it reaches others, but no packet has ever arrived at Addr
+	NoFiles   bool // it has no free file descriptor
 	Stalls    bool // it waits for a leader, and its connections open but get no answer
 
 	LeaderAddr string // the address of the leader, if this process has never reached a leader

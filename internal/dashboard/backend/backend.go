@@ -46,6 +46,7 @@ type Host interface {
 	Failure() error
 	CertificateWarning() string
 	CertificateHasExpired() bool
+	LacksDescriptors() bool
 
 	Term() *leader.Term
 	AwaitTerm(context.Context) *leader.Term

@@ -281,6 +281,9 @@ func addLiveMember(v *diagnose.Facts, m gossip.Member, newestFormat uint64, anyW
 	if m.Format < newestFormat {
 		v.Old = append(v.Old, m.Name)
 	}
+	if m.Exhausted {
+		v.Exhausted = append(v.Exhausted, m.Name)
+	}
 	if m.DiskHangs {
 		v.Disks = append(v.Disks, diagnose.Disk{Member: m.Name, Hangs: true})
 	}

@@ -179,14 +179,15 @@ type target struct {
 
 func targetOf(m gossip.Member) target { return target{m.Addr, m.Server} }
 
-// probe returns those of members that answer. It takes at most probeTimeout.
+// probe returns those of members that answer. It takes at most probeTimeout. A dial without a file
+// descriptor says nothing about its target, so gossip decides then.
 func (b *Backend) probe(ctx context.Context, members []gossip.Member) map[target]bool {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	answers := b.bootstrap.Prober.Ask(ctx, bootstrap.Question{Limit: probeTimeout}, bootstrap.TargetsOf(members...)...)
 	answering := make(map[target]bool)
 	for i, m := range members {
-		if answers[i].Outcome == rules.Accepted {
+		if outcome := answers[i].Outcome; outcome == rules.Accepted || outcome == rules.NoFiles && gossip.IsLive(m) {
 			answering[targetOf(m)] = true
 		}
 	}

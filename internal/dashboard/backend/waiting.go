@@ -55,7 +55,7 @@ func (b *Backend) gatherProcess() advice.Process {
 		Addr:  b.cfg.Addr, Dir: b.cfg.Dir, Expect: b.cfg.Expect, Alone: b.cfg.Alone, OnlyLocal: b.cfg.OnlyLocal,
 		HasCluster: !id.Cluster.IsZero(), Open: id.Open, ExpectsLogs: parts.Durability.ExpectsLogs(), DiskHangs: parts.LocalRaft.DiskHangs(),
 		Listed: listing.Addrs, ListsOwnAddr: parts.RollCalls.ListsSelf(), Rejections: b.recentRejections(),
-		Unreached: b.peers.Gossip.Unreached(),
+		Unreached: b.peers.Gossip.Unreached(), NoFiles: b.host.LacksDescriptors(),
 	}
 	if lost := parts.Contact.LeaderLostAt(); !lost.IsZero() {
 		p.WaitedFor = time.Since(lost)

@@ -47,6 +47,7 @@ type Facts struct {
 
 	LastGrants []time.Time // raftfsm.Summary.BlockedSince, for each key in Waiting
 	Expired    []Note      // the latest expired sessions, the oldest first
+	Exhausted  []string    // the processes that have lately lacked file descriptors
 	Disks      []Disk
 	Usage      []Usage
 

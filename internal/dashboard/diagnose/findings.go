@@ -42,7 +42,7 @@ func Diagnose(v Facts) Overview {
 		return v.Overview
 	}
 	for _, check := range []func(){ // the worst first
-		v.noMajority, v.twoClusters, v.unproven, v.gracePeriod, v.witness, v.stuck, v.callers, v.oneLeft, v.certificates, v.jobs, v.lost,
+		v.noMajority, v.twoClusters, v.unproven, v.gracePeriod, v.witness, v.descriptors, v.stuck, v.callers, v.oneLeft, v.certificates, v.jobs, v.lost,
 		v.disk, v.rejectedPeers, v.full, v.witnessLacks, v.setup, v.mistyped, v.fewVoters, v.old,
 	} {
 		check()
@@ -242,6 +242,8 @@ func (v *Facts) oneLeft() {
 		switch left := m.ReplacedAt.Sub(v.At); {
 		case m.Restarted:
 			help = append(help, m.Name+" runs again, but without the old data. The leader replaces the old voter.")
+		case slices.Contains(v.Exhausted, m.Name):
+			help = append(help, m.Name+" runs, but has no file descriptor for a connection from the leader.")
 		case m.DiskHangs:
 			help = append(help, "Repair the disk of "+m.Name+".")
 		case strings.HasPrefix(v.Rejected, m.Addr+" ") && v.At.Sub(v.RejectedAt) <= RejectsFor:
@@ -282,6 +284,15 @@ func (v *Facts) lost() {
 		f.Text += " Earlier: " + advice.Names(slices.Compact(others)) + "."
 	}
 	v.warn("a session expired", f)
+}
+
+func (v *Facts) descriptors() {
+	if n := len(v.Exhausted); n > 0 {
+		v.warn("a process ran out of file descriptors", Finding{
+			ID: "descriptors", Text: advice.Names(v.Exhausted) + plural(n, " has", " have") + " run out of file descriptors.",
+			Help: "Find the leak in the application, or raise its limit. This finding ends ten minutes after the shortage.",
+		})
+	}
 }
 
 func (v *Facts) disk() {

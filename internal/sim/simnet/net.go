@@ -10,6 +10,7 @@ import (
 	"context"
 	"fmt"
 	"hash/fnv"
+	"io"
 	"maps"
 	"math/rand/v2"
 	"net"
@@ -257,14 +258,14 @@ func (h *host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	}
 }
 
-// Full returns an error while h is at the limit set by LimitSockets.
-func (h *host) Full() error {
+// Hold fails while h is at the limit set by LimitSockets. Its result does not count as a socket.
+func (h *host) Hold() (io.Closer, error) {
 	h.net.mu.Lock()
 	defer h.net.mu.Unlock()
 	if h.full() {
-		return syscall.EMFILE
+		return nil, syscall.EMFILE
 	}
-	return nil
+	return io.NopCloser(nil), nil
 }
 
 // pause blocks until wait is closed, or for d if wait is nil. It returns early when ctx ends.

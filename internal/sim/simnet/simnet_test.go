@@ -288,7 +288,7 @@ func TestLimitSockets(t *testing.T) {
 			t.Errorf("dial: %v", err)
 		}
 		first.Close()
-		if err := n.Host(ipA).Full(); err != nil {
+		if _, err := n.Host(ipA).Hold(); err != nil {
 			t.Errorf("with room for one: %v", err)
 		}
 		n.LimitSockets(ipB, 0)

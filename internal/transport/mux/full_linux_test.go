@@ -18,11 +18,12 @@ func TestFullWithoutFileDescriptors(t *testing.T) {
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &before); err != nil {
 		t.Fatal(err)
 	}
-	if err := System().Full(); err != nil {
+	m := &Mux{cfg: Config{Hold: System().Hold}}
+	if err := m.Full(); err != nil {
 		t.Error(err)
 	}
 	limit(&unix.Rlimit{Cur: 3, Max: before.Max})
-	err := System().Full()
+	err := m.Full()
 	limit(&before)
 	if !errors.Is(err, unix.EMFILE) {
 		t.Errorf("without a file descriptor: %v", err)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -37,6 +38,7 @@ type Secure func(raw net.Conn, server bool, step func(preauthenticated bool) (do
 type Config struct {
 	Listener net.Listener // owned and closed by the Mux
 	Dial     func(ctx context.Context, addr string) (net.Conn, error)
+	Hold     func() (io.Closer, error) // see Network.Hold
 
 	// Self describes this process. The Mux sends the result when it dials, and uses it for the
 	// fields of a Welcome that Admit leaves zero. The Mux sets Version, Kind and Target. Self is
@@ -82,6 +84,7 @@ type Mux struct {
 	refused bucket             // paces the accept loop
 
 	rejectedPeers rejectedPeers
+	reserve       reserve
 	budget        budget // limits the processor time of incoming handshakes
 
 	acceptError atomic.Pointer[error] // the result of the latest Accept; nil after a success
@@ -100,12 +103,14 @@ func newMux(cfg Config, limit count) *Mux {
 		muted:   map[wire.Kind]bool{},
 		accept:  map[wire.Kind]chan *Conn{},
 		load:    load{limit: limit},
+		reserve: reserve{hold: cfg.Hold},
 
 		rejectedPeers: rejectedPeers{streams: map[rejectedKey]RejectedPeer{}, gossip: map[rejectedKey]RejectedPeer{}},
 	}
 	if m.log == nil {
 		m.log = slog.New(slog.DiscardHandler)
 	}
+	m.reserve.fill()
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	m.cfg.Spawner.GoIn(&m.wg, m.acceptLoop) // ends when Close closes the listener
 	return m
@@ -178,6 +183,7 @@ func (m *Mux) Close() error {
 	m.closed = true
 	m.mu.Unlock()
 	m.cancel()
+	m.reserve.close()
 	err := m.cfg.Listener.Close()
 	m.closeAll(net.ErrClosed, 0)
 	m.wg.Wait()
@@ -220,6 +226,7 @@ func (m *Mux) usable(kind wire.Kind) error {
 
 // untrack removes c and frees its slot. It is idempotent.
 func (m *Mux) untrack(c *Conn) {
+	m.reserve.fill()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if _, ok := m.streams[c]; !ok {
@@ -430,7 +437,7 @@ func (m *Mux) dial(ctx context.Context, addr string, kind wire.Kind, target wire
 	defer cancel()
 	defer m.cfg.Spawner.AfterDone(m.ctx, cancel)()
 
-	raw, err := m.cfg.Dial(ctx, addr)
+	raw, err := m.connect(ctx, addr, kind)
 	if err != nil {
 		return nil, m.dialError(ctx, nil, err)
 	}

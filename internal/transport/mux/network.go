@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"runtime"
@@ -19,8 +20,8 @@ type Network interface {
 	Listen(bind string) (net.Listener, net.PacketConn, error)
 	// Dial opens a stream; ctx bounds the dialing only.
 	Dial(ctx context.Context, addr string) (net.Conn, error)
-	// Full returns an error if this process can open no stream, since it has no file descriptor left.
-	Full() error
+	// Hold occupies one file descriptor until the result is closed.
+	Hold() (io.Closer, error)
 }
 
 // portTries limits how many ports Listen tries until one is free for both TCP and UDP.
@@ -89,17 +90,7 @@ func (system) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	return d.DialContext(ctx, "tcp", addr)
 }
 
-// Full opens a file to test for a free file descriptor. It ignores all other errors.
-func (system) Full() error {
-	f, err := os.Open(os.DevNull)
-	switch {
-	case err == nil:
-		return f.Close()
-	case OutOfFiles(err):
-		return err
-	}
-	return nil
-}
+func (system) Hold() (io.Closer, error) { return os.Open(os.DevNull) }
 
 // OutOfFiles reports whether err says that no file descriptor is left.
 func OutOfFiles(err error) bool {
