@@ -1,6 +1,6 @@
 # Commands for contributors. The CI steps are defined in .ci/run.
 # "make help" prints the comments that start with "##".
-.PHONY: help test race long lint external compat model ci fuzz sweep sweep-packages planted mutants chaos kube baddays flood faults fleet recipes bench bench-fleet bench-scale bench-overload bench-peers bench-waiter bench-lockall bench-reads bench-one fencing-cost screenshots tidy release
+.PHONY: help test race long lint external compat model ci fuzz sweep sweep-packages planted mutants chaos kube baddays flood faults fleet recipes bench bench-costs bench-fleet bench-scale bench-overload bench-peers bench-waiter bench-lockall bench-reads bench-one fencing-cost screenshots tidy release
 .DEFAULT_GOAL := help
 
 LONG = go test -count=1 -timeout 12h -tags long
@@ -146,6 +146,11 @@ recipes:
 bench:
 	go -C bench run . $(BENCH)
 	go test -run '^$$' -bench . -benchmem ./...
+
+## Measure what the library costs its host, at a usual size and at ten times that.
+bench-costs:
+	$(LONG) -p 1 -run '^$$' -bench '^BenchmarkCost' -benchtime 1x ./distlocktest ./tests/cluster
+	$(LONG) -p 1 -v -run '^TestVirtualCostOf|^TestLeaderWithoutDescriptors' ./tests/simulation ./tests/process
 
 ## Compare this library with etcd and Redis (Linux). REF adds the library of an
 ## earlier commit. BENCH passes flags: see BENCH=-help.

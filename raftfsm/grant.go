@@ -72,6 +72,9 @@ func (m *machine) grant(r *request) {
 // keys are served at the end of the entry.
 func (m *machine) drop(r *request, why cause, count *uint64) {
 	*count++
+	if r.revoked {
+		m.res.Revoked = append(m.res.Revoked, r.fence)
+	}
 	if r.extras != nil {
 		m.unlinkFromParent(r)
 		m.disarm(r)

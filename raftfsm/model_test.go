@@ -482,6 +482,9 @@ func (m *model) remove(r *modelRequest) {
 // end ends a grant. why is "released" if the holder unlocked it; other causes start the cooldown.
 func (m *model) end(g *modelRequest, why string, count *uint64) {
 	*count++
+	if g.revoked {
+		m.res.Revoked = append(m.res.Revoked, g.fence)
+	}
 	m.disarm(g)
 	m.remove(g)
 	if why != "released" && g.options.Cooldown > 0 {

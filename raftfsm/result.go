@@ -25,6 +25,8 @@ type Result struct {
 	Opened bool
 	// Ignored lists the resent lock requests that had already finished. They have no outcome.
 	Ignored []wire.Origin
+	// Revoked lists the fences of the revoked grants that have ended.
+	Revoked []uint64
 }
 
 // NoticeKind is the kind of a Notice.

@@ -49,11 +49,13 @@ func (p *Conn) Bind(c *rpc.Conn, term *Term) error {
 	return nil
 }
 
-// Call answers CallCloseSession and CallWindow.
+// Call answers CallCloseSession, CallWindow and CallFollowGrant.
 func (p *Conn) Call(ctx context.Context, _ *rpc.Conn, kind uint8, body []byte) ([]byte, error) {
 	switch kind {
 	case wire.CallWindow:
 		return p.serveWindow(ctx, body)
+	case wire.CallFollowGrant:
+		return p.followGrant(ctx, body)
 	case wire.CallCloseSession:
 		r := wire.NewReader(body)
 		id := r.Uint()

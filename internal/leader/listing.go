@@ -3,6 +3,7 @@ package leader
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -29,7 +30,7 @@ var errSlowListing = fmt.Errorf("the listing was not read within %v (listingTime
 
 // List calls take for each page of a listing. It waits while MaxListings other listings run. Then
 // it passes a Barrier and reads all pages from the state of that moment.
-func (t *Term) List(ctx context.Context, prefix string, take func(context.Context, []raftfsm.LockInfo) error) error {
+func (t *Term) List(ctx context.Context, s wire.Selection, take func(context.Context, []raftfsm.LockInfo) error) error {
 	if err := t.listings.Acquire(ctx, t.done); err != nil {
 		return err
 	}
@@ -40,20 +41,15 @@ func (t *Term) List(ctx context.Context, prefix string, take func(context.Contex
 		return err
 	}
 	p := pager{take: func(page []raftfsm.LockInfo) error { return take(ctx, page) }}
-	v := t.View()
-	for after := ""; ; {
-		const batch = 64
-		locks := v.Locks(prefix, after, batch)
-		for _, k := range locks {
-			if err := p.add(k); err != nil {
-				return err
-			}
-		}
-		if len(locks) < batch {
-			return p.flush()
-		}
-		after = locks[batch-1].Key
+	var err error
+	t.View().EachLock(s.Key, s.Prefix, math.MaxInt, func(k raftfsm.LockInfo) bool {
+		err = p.add(k)
+		return err == nil
+	})
+	if err != nil {
+		return err
 	}
+	return p.flush()
 }
 
 // pager splits a listing into pages of about pageBytes. One key may span several pages.

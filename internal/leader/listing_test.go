@@ -30,13 +30,13 @@ func TestListingsHaveTurns(t *testing.T) {
 		reading, next, ended := make(chan int, all), make(chan struct{}), make(chan error, all)
 		for i := range all {
 			go func() {
-				ended <- term.List(t.Context(), "", func(context.Context, []raftfsm.LockInfo) error { reading <- i; <-next; return nil })
+				ended <- term.List(t.Context(), wire.Selection{Prefix: true}, func(context.Context, []raftfsm.LockInfo) error { reading <- i; <-next; return nil })
 			}()
 			synctest.Wait()
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if err := term.List(ctx, "", nil); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "maxListings") {
+		if err := term.List(ctx, wire.Selection{Prefix: true}, nil); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "maxListings") {
 			t.Errorf("a listing that never had its turn: %v", err)
 		}
 		for i := range all {
@@ -63,7 +63,7 @@ func TestAListingEndsInTime(t *testing.T) {
 		submitOps(term, newSession(t, term, "m", &sink), acquires("k", 1, 1), &sink)
 		synctest.Wait()
 		began := time.Now()
-		err := term.List(t.Context(), "", func(ctx context.Context, _ []raftfsm.LockInfo) error { <-ctx.Done(); return context.Cause(ctx) })
+		err := term.List(t.Context(), wire.Selection{Prefix: true}, func(ctx context.Context, _ []raftfsm.LockInfo) error { <-ctx.Done(); return context.Cause(ctx) })
 		if took := time.Since(began); took != listingTime || err == nil || !strings.Contains(err.Error(), "listingTime") {
 			t.Errorf("after %v: %v", took, err)
 		}
@@ -76,7 +76,7 @@ func TestAListingEndsInTime(t *testing.T) {
 // pagesOf returns the listing of prefix as another process gets it, and the sizes of its pages.
 func pagesOf(t *testing.T, term *Term, prefix string) (all []raftfsm.LockInfo, sizes []int) {
 	t.Helper()
-	err := term.List(t.Context(), prefix, func(_ context.Context, page []raftfsm.LockInfo) error {
+	err := term.List(t.Context(), wire.Selection{Key: prefix, Prefix: true}, func(_ context.Context, page []raftfsm.LockInfo) error {
 		body := EncodePage(page)
 		sizes = append(sizes, len(body))
 		page, err := DecodePage(body)

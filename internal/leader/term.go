@@ -78,6 +78,8 @@ type Term struct {
 
 	lastFence uint64               // the greatest fence that the term has inherited or delivered
 	withdrawn map[wire.Origin]bool // the requests whose end the term has proposed; see absent.go
+
+	endSinks map[uint64]map[EndSink]bool // by the fence of a revoked grant
 }
 
 // lease records a session's renewals. It is not replicated: a new leader starts with a full TTL.
@@ -338,6 +340,7 @@ func (t *Term) Deliver(r *raftfsm.Result) {
 	t.noteUnsentLocked(r.Outcomes)
 	t.pushLocked(r.Outcomes)
 	t.answerIgnoredLocked(r.Ignored)
+	t.reportEndsLocked(r.Revoked...)
 	for _, id := range r.Ended {
 		if s := t.sinks[id]; s != nil {
 			wire.ReportEnded(s, id)

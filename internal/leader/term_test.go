@@ -231,7 +231,7 @@ func TestProposalsEndWithTheirContext(t *testing.T) {
 				_, err := term.Query(ctx, wire.Query{Kind: wire.QueryStats})
 				return err
 			},
-			"list": func(ctx context.Context) error { return term.List(ctx, "", nil) },
+			"list": func(ctx context.Context) error { return term.List(ctx, wire.Selection{Prefix: true}, nil) },
 		} {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			began := time.Now()

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/leader"
@@ -16,21 +17,21 @@ import (
 
 const maxListing = 2 * leader.MaxState // bytes that a process accepts for one listing
 
-// list reads a listing of any size, on a connection of its own. It has the keys in use that begin
-// with prefix, as of one moment during the call. list waits while leader.MaxListings other calls of
-// this process run. If the leader changes, it retries until ctx ends.
-func (n *Node) list(ctx context.Context, prefix string) ([]raftfsm.LockInfo, error) {
+// list reads a listing of any size, on a connection of its own. It has the selected keys that are
+// in use, as of one moment during the call. list waits while leader.MaxListings other calls of this
+// process run. If the leader changes, it retries until ctx ends.
+func (n *Node) list(ctx context.Context, s wire.Selection) ([]raftfsm.LockInfo, error) {
 	if err := n.listings.Acquire(ctx, n.ctx.Done()); err != nil {
 		return nil, err
 	}
 	defer n.listings.Release()
-	return peers.RetryRead(ctx, n.Peers, func() ([]raftfsm.LockInfo, error) { return n.listOnce(ctx, prefix) })
+	return peers.RetryRead(ctx, n.Peers, func() ([]raftfsm.LockInfo, error) { return n.listOnce(ctx, s) })
 }
 
 // listOnce makes one attempt to read the listing.
-func (n *Node) listOnce(ctx context.Context, prefix string) (all []raftfsm.LockInfo, err error) {
+func (n *Node) listOnce(ctx context.Context, s wire.Selection) (all []raftfsm.LockInfo, err error) {
 	if term := n.term.Load(); term != nil && term.IsReady() {
-		err := term.List(ctx, prefix, func(_ context.Context, page []raftfsm.LockInfo) error {
+		err := term.List(ctx, s, func(_ context.Context, page []raftfsm.LockInfo) error {
 			for _, k := range page {
 				for i := range k.Holders {
 					h := &k.Holders[i]
@@ -62,12 +63,25 @@ func (n *Node) listOnce(ctx context.Context, prefix string) (all []raftfsm.LockI
 			c.Fail(leader.ErrNotLeader)
 		}
 	})
-	w := wire.NewWriter()
-	w.String(prefix)
-	if _, err := c.Call(ctx, wire.CallLocks, w.Bytes()); err != nil {
+	if err := requestPages(ctx, c, s); err != nil {
 		return nil, err
 	}
-	return h.all, nil // the answer comes after the last page
+	return slices.DeleteFunc(h.all, func(l raftfsm.LockInfo) bool { return !s.Prefix && l.Key != s.Key }), nil
+}
+
+// requestPages returns when the leader has sent the last page for s. A leader below
+// wire.FollowRevision takes a single key for a prefix. Only its answer shows its revision.
+func requestPages(ctx context.Context, c *rpc.Conn, s wire.Selection) error {
+	w := wire.NewWriter()
+	w.String(s.Key)
+	if !s.Prefix {
+		_, err := c.Call(ctx, wire.CallListKey, w.Bytes())
+		if !errors.As(err, new(*rpc.RemoteError)) || c.PeerRevision() >= wire.FollowRevision {
+			return err
+		}
+	}
+	_, err := c.Call(ctx, wire.CallLocks, w.Bytes())
+	return err
 }
 
 // listing is the rpc.Handler that collects the pages of one listing.

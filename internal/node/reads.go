@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/leader"
@@ -17,53 +16,13 @@ import (
 // Query performs a linearizable read: the leader passes a barrier and then reads its state. If the
 // answer is lost or the leader changes, Query retries until ctx ends.
 func (n *Node) Query(ctx context.Context, q wire.Query) (leader.Answer, error) {
-	return n.query(ctx, q, n.askShort)
-}
-
-func (n *Node) query(ctx context.Context, q wire.Query, ask func(context.Context, uint8, []byte) ([]byte, error)) (leader.Answer, error) {
 	return peers.RetryRead(ctx, n.Peers, func() (leader.Answer, error) {
-		body, err := ask(ctx, wire.CallQuery, q.Encode())
+		body, err := n.askShort(ctx, wire.CallQuery, q.Encode())
 		if err != nil {
 			return leader.Answer{}, err
 		}
 		return leader.DecodeAnswer(body)
 	})
-}
-
-// The pause between two questions of AwaitGrantEnd doubles within these bounds. A running holder
-// confirms a revocation within one commit, and a dead one takes a whole SessionTTL.
-const (
-	firstEndPause = lastEndPause / 256
-	lastEndPause  = 2 * base.PollInterval
-)
-
-// maxEndQuestions bounds the questions of AwaitGrantEnd on the session's connection. Their replies
-// have only a few bytes, so many fit.
-const maxEndQuestions = rpc.MaxCalls / 2
-
-// askForEnd is like askShort, but has its own bound on the session's connection. Thousands of calls
-// may wait for a dead holder, and other reads must not queue behind them.
-func (n *Node) askForEnd(ctx context.Context, kind uint8, body []byte) ([]byte, error) {
-	conn := n.Peers.LeaderConn()
-	if conn == nil {
-		return n.askShort(ctx, kind, body)
-	}
-	return inSlot(ctx, n.endQuestions, func() ([]byte, error) { return conn.Call(ctx, kind, body) })
-}
-
-// AwaitGrantEnd blocks until key has no grant with this fence, not even a revoked one, or until ctx
-// ends. It asks repeatedly, because the log has no operation that waits for a grant by its fence,
-// and voters of an earlier release could not apply a new one.
-func (n *Node) AwaitGrantEnd(ctx context.Context, key string, fence uint64) error {
-	for pause := firstEndPause; ; pause = min(2*pause, lastEndPause) {
-		a, err := n.query(ctx, wire.Query{Kind: wire.QueryGrant, Key: key, Fence: fence}, n.askForEnd)
-		if err != nil || a.Fence != fence {
-			return err
-		}
-		if err := n.Peers.WaitRetry(ctx, n.Peers.LeaderState(), pause); err != nil {
-			return err
-		}
-	}
 }
 
 // Locks lists the keys in use that begin with prefix. See readKeys.
@@ -120,11 +79,11 @@ func (n *Node) readKeys(ctx context.Context, kind uint8, s wire.Selection) ([]ra
 	if !needsListing {
 		return locks, err
 	}
-	locks, err = n.list(ctx, s.Key)
+	locks, err = n.list(ctx, s)
 	if err != nil && !errors.Is(err, base.ErrNoQuorum) {
 		err = fmt.Errorf("%w (%w)", err, base.ErrNoQuorum)
 	}
-	return slices.DeleteFunc(locks, func(l raftfsm.LockInfo) bool { return !s.Prefix && l.Key != s.Key }), err
+	return locks, err
 }
 
 // maxShortReads bounds the concurrent calls of askShort to another process, since they share the

@@ -67,12 +67,12 @@ func (p *peerConn) Call(ctx context.Context, c *rpc.Conn, kind uint8, body []byt
 		w := wire.NewWriter()
 		reply.Encode(w)
 		return w.Bytes(), nil
-	case wire.CallCloseSession, wire.CallWindow:
+	case wire.CallCloseSession, wire.CallWindow, wire.CallFollowGrant:
 		return p.Conn.Call(ctx, c, kind, body)
 	case wire.CallWatch:
 		return p.Watch(ctx, c, p.node.AwaitTerm(ctx), body, p.node.Go)
-	case wire.CallLocks:
-		return nil, p.node.sendLocks(ctx, c, body)
+	case wire.CallLocks, wire.CallListKey:
+		return nil, p.node.sendLocks(ctx, c, kind, body)
 	case wire.CallRelay:
 		return p.relay(ctx, c, body)
 	default:
@@ -145,11 +145,12 @@ func (n *Node) awaitNextLeader(ctx context.Context, lastLeader wire.UUID, lastTe
 	}
 }
 
-// sendLocks answers CallLocks. It sends the pages as messages before the reply, no faster than the
-// caller reads. If the caller stops reading for a while, the connection and the listing end.
-func (n *Node) sendLocks(ctx context.Context, c *rpc.Conn, body []byte) error {
+// sendLocks answers CallLocks and CallListKey. It sends the pages as messages before the reply, no
+// faster than the caller reads. If the caller stops reading for a while, the connection and the
+// listing end.
+func (n *Node) sendLocks(ctx context.Context, c *rpc.Conn, kind uint8, body []byte) error {
 	r := wire.NewReader(body)
-	prefix := r.String(wire.MaxKey)
+	selection := wire.Selection{Key: r.String(wire.MaxKey), Prefix: kind == wire.CallLocks}
 	if err := r.End(); err != nil {
 		return err
 	}
@@ -157,7 +158,7 @@ func (n *Node) sendLocks(ctx context.Context, c *rpc.Conn, body []byte) error {
 	if term == nil {
 		return leader.ErrNotLeader
 	}
-	return term.List(ctx, prefix, func(ctx context.Context, page []raftfsm.LockInfo) error {
+	return term.List(ctx, selection, func(ctx context.Context, page []raftfsm.LockInfo) error {
 		return c.SendWait(ctx, wire.MsgLocks, leader.EncodePage(page))
 	})
 }

@@ -25,6 +25,7 @@ type RemoteLink struct {
 	once   sync.Once
 
 	onHandover func(wire.Successor) // runs before done is closed; may be nil
+	onGrantEnd func(fence uint64)   // may be nil
 }
 
 var _ wire.Link = (*RemoteLink)(nil)
@@ -56,7 +57,7 @@ func (k *RemoteLink) Call(context.Context, *rpc.Conn, uint8, []byte) ([]byte, er
 	return nil, errors.New("this connection takes no calls")
 }
 
-// Message passes outcomes and renewals to the sink. Any other message ends the link.
+// Message passes on outcomes, renewals and the ends of grants. Any other message ends the link.
 func (k *RemoteLink) Message(_ *rpc.Conn, kind uint8, body []byte) {
 	r := wire.NewReader(body)
 	switch kind {
@@ -71,6 +72,12 @@ func (k *RemoteLink) Message(_ *rpc.Conn, kind uint8, body []byte) {
 		id, attempt, ttl := r.Uint(), r.Uint(), wire.DecodeTTL(r)
 		if r.End() == nil {
 			k.sink.Renewed(id, attempt, ttl)
+			return
+		}
+	case wire.MsgGrantEnded:
+		fence := r.Uint()
+		if r.End() == nil && k.onGrantEnd != nil {
+			k.onGrantEnd(fence)
 			return
 		}
 	case wire.MsgTermEnded:

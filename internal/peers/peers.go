@@ -60,6 +60,8 @@ type Peers struct {
 	Lag    base.Lag       // of this process; all its parts share it
 	Fences fenceRecord
 
+	GrantEnds GrantEnds
+
 	ctx        context.Context // ends when the node closes
 	cfg        Config
 	logger     *slog.Logger

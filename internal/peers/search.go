@@ -295,6 +295,7 @@ func (q *leaderProbe) elected() {
 func (ps *Peers) linkTo(ctx context.Context, server wire.UUID, sink wire.Sink, accept func(wire.LeaderReply) bool) (*RemoteLink, wire.UUID) {
 	k := NewRemoteLink(sink, &ps.Fences)
 	k.onHandover = ps.ExpectLeader
+	k.onGrantEnd = ps.GrantEnds.GrantEnded
 	conn, via, err := ps.reach(ctx, server, k, goneRelayAfter+ps.timeToServeAll())
 	if err != nil {
 		return nil, wire.UUID{}

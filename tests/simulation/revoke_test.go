@@ -47,7 +47,7 @@ func TestVirtualRevokeWithLostRepliesSparesTheNextHolder(t *testing.T) {
 	})
 }
 
-// Each Revoke of a dead holder's grant asks the leader again and again, until the session expires.
+// Each Revoke of a dead holder's grant waits until the session expires.
 func TestVirtualWaitingRevokesDelayNoOtherRead(t *testing.T) {
 	const rtt, revokes = 20 * time.Millisecond, 1000
 	virtual(t, 1, func(w *world) {
