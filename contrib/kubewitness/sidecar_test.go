@@ -24,7 +24,7 @@ func sidecar(t *testing.T) string {
 }
 
 // The sidecars of two old pods look like the paused majority of a cluster without a witness. So
-// docs/switching.md keeps the old pods out of the Service, for which Discover stands here.
+// docs/kubernetes.md keeps the old pods out of the Service, for which Discover stands here.
 func TestFirstStartWaitsWhileSidecarsAreListed(t *testing.T) {
 	t.Parallel()
 	m := theServer(t).deploy(t).newPod()

@@ -9,7 +9,7 @@ import (
 // deployment.yaml marks the lines that a user adds to their own Deployment.
 func TestSetupAddsAtMost15Lines(t *testing.T) {
 	ofLibrary := regexp.MustCompile(`DISTLOCK_|7950|startupz|[sS]erviceAccount`)
-	manual := read(t, "docs/deploying.md")
+	manual := read(t, "docs/kubernetes.md")
 	var added int
 	var own strings.Builder
 	for line := range strings.Lines(read(t, "examples/kubernetes/deployment.yaml")) {
@@ -20,7 +20,7 @@ func TestSetupAddsAtMost15Lines(t *testing.T) {
 		}
 		added++
 		if !strings.Contains(manual, strings.TrimSpace(setting)) {
-			t.Errorf("docs/deploying.md does not show %q", setting)
+			t.Errorf("docs/kubernetes.md does not show %q", setting)
 		}
 	}
 	if added > 15 {
