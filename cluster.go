@@ -26,6 +26,8 @@ import (
 // A new cluster first waits for one SessionTTL. If that grace period ends after cfg.JoinTimeout,
 // Join returns early without an error, and lock calls wait.
 //
+// [Start] is the usual choice. Join suits a short program that can do nothing without locks.
+//
 // After cfg.JoinTimeout, Join returns an error that matches ErrNoQuorum and
 // context.DeadlineExceeded. The error lists the processes that were seen and that were missing.
 // Other errors match ErrInvalid if cfg is invalid, and ErrNameTaken if the name is in use. If the
@@ -49,6 +51,8 @@ func JoinContext(ctx context.Context, cfg Config) (*Cluster, error) {
 // long as that takes: JoinTimeout does not apply. Until then lock calls, reads and jobs wait, and
 // Status, Metrics, Handler, Reform, Leave and Close work. If the context of a waiting call ends,
 // its error matches ErrNoQuorum and says what the process waits for.
+//
+// Start is the usual way to start, and [Cluster.LeaveWhenDone] the usual way to stop.
 //
 // Start fails if cfg is invalid (ErrInvalid), or if it cannot open the port or the DataDir. A later
 // permanent failure, such as ErrNameTaken or a damaged log, closes Done, and Err returns it.
@@ -129,6 +133,8 @@ type cancels struct {
 // does not wait for held Detached locks. A function that holds a lock can still take others with
 // the context that Do or Lock.Context gave it.
 //
+// [Cluster.LeaveWhenDone] is the usual choice. Leave suits a program that ends by itself.
+//
 // ctx limits the wait for locks. Shortly before its deadline (a quarter of the time, at most five
 // seconds), the contexts of Do and Lock.Context end with the cause ErrLeaving. Functions can then
 // stop while they still hold their locks. When ctx ends, Leave releases the remaining locks and
@@ -144,6 +150,8 @@ func (c *Cluster) Leave(ctx context.Context) error { return c.leaveBy(ctx, stopP
 // Close stops the Cluster at once, without telling the other processes. They can lock the keys of
 // its locks when its session has expired. Before Close returns, Done of every lock is closed and
 // every context of Do and Lock.Context has ended, with ErrClosed as the reason.
+//
+// [Cluster.LeaveWhenDone] is the usual choice, because the others take Close for a crash.
 func (c *Cluster) Close() error {
 	c.stop(nil)
 	c.owner.Wait()
@@ -191,6 +199,8 @@ func (c *Cluster) isLeaving() bool { return c.leaving.Err() != nil }
 //
 // A second signal is not caught, so by default it ends the program. If c stops before a signal
 // comes, LeaveOnSignal returns c.Err().
+//
+// [Cluster.LeaveWhenDone] is the usual choice, because it also lets running requests finish.
 func LeaveOnSignal(ctx context.Context, c *Cluster, timeout time.Duration, sig ...os.Signal) error {
 	if len(sig) == 0 {
 		sig = []os.Signal{os.Interrupt, syscall.SIGTERM}
@@ -211,6 +221,8 @@ func LeaveOnSignal(ctx context.Context, c *Cluster, timeout time.Duration, sig .
 // take locks until these functions have returned, and jobs continue until then. The endpoint readyz
 // fails from the beginning, so a function that waits gives a load balancer the time to notice. The
 // vote and the leadership also move at the beginning, if a process that stays can take them.
+//
+// LeaveWhenDone is the usual way to stop. Give it a context from signal.NotifyContext.
 //
 // The functions are called in order, also after an error. Their context ends after half of timeout,
 // or 15 seconds before its end if that is later. Leave has the rest, and begins even if a function

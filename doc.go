@@ -7,11 +7,11 @@
 //
 // The zero [Config] makes a cluster of one process, which is enough for development:
 //
-//	cluster, err := distlock.Join(distlock.Config{})
+//	cluster, err := distlock.Start(distlock.Config{})
 //	if err != nil {
 //		return err
 //	}
-//	defer cluster.Close() // one of several processes stops with LeaveWhenDone: see Production
+//	defer cluster.Close() // a service stops with LeaveWhenDone: see Production
 //	return cluster.Do(ctx, "sku-42", func(ctx context.Context, fence distlock.Fence) error {
 //		return sell(ctx, fence) // ctx ends if the lock is lost
 //	}, distlock.Wait(5*time.Second))
@@ -26,14 +26,14 @@
 //
 // Each process needs a port that the others reach, a way to find them, and a shared secret:
 //
-//	cluster, err := distlock.Join(distlock.Config{
+//	cluster, err := distlock.Start(distlock.Config{
 //		Bind:   ":7950", // the default is 127.0.0.1:7950, which other machines cannot reach
 //		Peers:  []string{"shop-1:7950", "shop-2:7950", "shop-3:7950"},
 //		Secret: os.Getenv("DISTLOCK_SECRET"), // from: openssl rand -base64 32
 //		Logger: slog.Default(),
 //	})
 //
-// [Join] blocks until the process can take locks. A new cluster first checks that no other one runs
+// Lock calls wait until the process has joined. A new cluster first checks that no other one runs
 // at the addresses in Peers, and then waits one SessionTTL, except on loopback, so that the locks
 // of an earlier cluster expire. Three processes continue if one fails. The locks are in memory
 // unless Config.DataDir is set.
@@ -67,10 +67,11 @@
 //
 // # Production
 //
-// A service reads its settings with [ConfigFromEnv]. It calls [Start], which returns at once, so
-// that it can serve [Cluster.Handler] while it joins: the probes, the metrics, and a dashboard that
-// says what the process waits for. [Cluster.LeaveWhenDone] lets running requests finish, and then
-// hands the jobs and the vote to other processes. Without the checks of errors:
+// The usual way to start is [Start], and the usual way to stop is [Cluster.LeaveWhenDone]. Start
+// does not wait for the other processes, so a service can serve [Cluster.Handler] while it joins:
+// the probes, the metrics, and a dashboard that says what the process waits for. LeaveWhenDone lets
+// running requests finish, and then hands the jobs to other processes. With the settings from
+// [ConfigFromEnv], and without the checks of errors:
 //
 //	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 //	defer stop()

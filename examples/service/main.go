@@ -40,7 +40,7 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	cfg.Operator = operator // authorizes forcing a lock, steering a job and Reform
+	cfg.Operator = operator // decides who may act on the dashboard
 	signalled, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(signalled, stop)  // a second signal ends the process at once
 	cluster, err := distlock.Start(cfg) // joins in the background; /readyz says when it is done

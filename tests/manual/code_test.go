@@ -161,7 +161,7 @@ func TestReadmeCompiles(t *testing.T) {
 	if len(blocks) == 0 {
 		t.Fatal("the README has no Go")
 	}
-	for _, part := range []string{"package main\n", "distlock.Join(", ".Lock(", ".Unlock(", ".Fence()"} {
+	for _, part := range []string{"package main\n", "distlock.Start(", ".Lock(", ".Unlock(", ".Fence()"} {
 		if !strings.Contains(blocks[0].code, part) {
 			t.Errorf("the first program has no %q", part)
 		}

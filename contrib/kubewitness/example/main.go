@@ -43,7 +43,7 @@ func main() {
 	grace := 10 * time.Second // for running orders; with leaveTime, it fits into Kubernetes' 30 s
 	applyFlags(&cfg, shop, admin, &grace)
 
-	cfg.Operator = operator // authorizes forcing a lock, steering a job and Reform
+	cfg.Operator = operator // decides who may act on the dashboard
 	if err := kubewitness.Configure(&cfg); err != nil {
 		log.Fatal(err)
 	}
