@@ -237,9 +237,9 @@ type Config struct {
 	// Cluster stops.
 	Logger *slog.Logger
 
-	// Operator authorizes a request to force a lock, to reform the cluster or to see lock values. It
-	// returns the operator's name for the log, or an error, whose text is sent with status 403. If
-	// Operator is nil, nobody is authorized. Members may have different Operators.
+	// Operator authorizes each action of Cluster.Handler, and a request to see lock values. It returns
+	// the operator's name for the log, or an error, whose text is sent with status 403. If Operator is
+	// nil, nobody is authorized. Members may have different Operators.
 	//
 	// Cluster.Handler calls Operator concurrently, also for each listing of keys. Check credentials,
 	// not only the client's address: see SECURITY.md.
