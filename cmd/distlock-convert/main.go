@@ -5,7 +5,7 @@
 //
 // It writes one new DataDir for each old one, and changes no old one; read-only copies are enough.
 // NEW_DIR must be absent or empty, and no mount point. It also gets the report, as converted.txt.
-// The steps are in docs/upgrading.md. In a checkout, run "go -C cmd/distlock-convert run ." with
+// The steps are in README.md. In a checkout, run "go -C cmd/distlock-convert run ." with
 // absolute paths.
 //
 // # What is carried

@@ -61,7 +61,7 @@
 //
 // A legacy key is a string that holds one fence: "fence:{"+key+"}", or key+":fence" if the key has
 // a "}". Every call checks and raises that string if it exists, but never creates or deletes it. If
-// your server has such keys, see "Redis fences" in docs/upgrading.md.
+// your server has such keys, see "Redis fences" in cmd/distlock-convert/README.md.
 //
 // A key of your own with such a name is ignored if it is not a plain number from 1 to 2^53-1, if it
 // has a fence of its own, or if the call names it among its keys. A number is never overwritten if

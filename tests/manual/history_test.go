@@ -14,12 +14,37 @@ import (
 // upgrade steps.
 func TestPagesTellNoHistory(t *testing.T) {
 	history := historyPattern(t)
-	exempt := regexp.MustCompile(`(CHANGELOG|CONTRIBUTING|upgrading)\.md$|^(docs/contributing|tests)/`)
+	exempt := regexp.MustCompile(`(CHANGELOG|CONTRIBUTING|upgrading)\.md$|^(docs/contributing|tests|cmd/distlock-convert)/`)
 	for _, page := range slices.DeleteFunc(files(t, `\.md$`), exempt.MatchString) {
 		// Users look this error up by its text.
 		text := strings.ReplaceAll(read(t, page), "`was written by an earlier release`", "")
 		for _, found := range history.FindAllString(text, -1) {
 			t.Errorf("%s says %q; move that to docs/upgrading.md", page, found)
+		}
+	}
+}
+
+// A reader cannot tell which of two hashes is the later release, so pages name versions.
+func TestOnlyTheTableOfVersionsNamesCommits(t *testing.T) {
+	commits := regexp.MustCompile(`(?m)^[0-9a-f]{7,}`).FindAllString(read(t, "tests/compat/releases.txt"), -1)
+	if len(commits) == 0 {
+		t.Fatal("tests/compat/releases.txt has no commits")
+	}
+	// A directory may have the name of a commit.
+	hash := regexp.MustCompile(`[^/](` + strings.Join(commits, "|") + `)`)
+	for _, page := range files(t, `\.md$`) {
+		text := read(t, page)
+		if page == "CHANGELOG.md" {
+			for _, commit := range commits {
+				before, after, found := strings.Cut(text, "| `"+commit+"` |")
+				if !found {
+					t.Errorf("the table in CHANGELOG.md gives %s no version", commit)
+				}
+				text = before + after
+			}
+		}
+		for _, m := range hash.FindAllStringSubmatch(text, -1) {
+			t.Errorf("%s names the commit %s; use its version from CHANGELOG.md", page, m[1])
 		}
 	}
 }
