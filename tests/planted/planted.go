@@ -1,6 +1,6 @@
 // Package planted shows that the swarm simulation can fail. It has faults for the library's safety
 // rules, which "go run ./tests/replay planted" plants through a build overlay. A check of safety
-// must find each of them. docs/contributing/swarm.md is the manual.
+// must find each of them. docs/contributing/testing.md is the manual.
 package planted
 
 import (

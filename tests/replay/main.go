@@ -6,7 +6,7 @@
 //	go run ./tests/replay check   [flags]        runs all simulations, and verifies that runs repeat
 //	go run ./tests/replay planted [flags]        verifies that the swarm finds each planted fault
 //
-// The flag -help after a command lists its flags. docs/contributing/simulation.md is the manual.
+// The flag -help after a command lists its flags. docs/contributing/testing.md is the manual.
 package main
 
 import (

@@ -4,7 +4,7 @@
 // The rules that keep a group to one cluster have their scenarios in fiverules_test.go.
 //
 // The command tests/replay runs these tests on a deterministic runtime, where a seed repeats a run
-// exactly: see docs/contributing/simulation.md. Under "go test", the seed decides only the test's
+// exactly: see docs/contributing/testing.md. Under "go test", the seed decides only the test's
 // own random choices. Go's scheduler, Raft and memberlist add theirs, so each run differs.
 //
 // The short tier runs each TestVirtual function with one seed. The long tier (build tag long) is

@@ -2,7 +2,7 @@
 // for "go build -overlay". With it, a seed decides everything inside a testing/synctest bubble.
 //
 // The directory _goroot holds the files that are added to Go's packages, and edits.go lists the
-// places where Go's own code calls them. docs/contributing/simulation.md explains each part.
+// places where Go's own code calls them. docs/contributing/testing.md explains each part.
 //
 // The overlay makes crypto/rand predictable. Use it only for test binaries.
 package overlay
