@@ -88,7 +88,7 @@ kube:
 ## iproute2, nftables). DAYS chooses scenarios or groups, as in DAYS='d g-scale-up'.
 ## PARALLEL of them run at a time. LOGS names a directory that keeps the logs.
 ## WITNESS=postgres gives the pods a witness. WITNESS_TIMEOUT=3m PEERS=true then
-## gives them the recommended settings.
+## gives them a long timeout, and Discover.
 baddays:
 	go $(if $(WITNESS),-C tests/external test -overlay ../baddays/testdata/overlay.json,test) \
 		-c -tags long -o '$(CURDIR)/bin/baddays' github.com/godistlock/distlock/tests/baddays

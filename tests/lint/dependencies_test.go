@@ -34,7 +34,7 @@ func direct(mod string) (all []string) {
 
 // explained returns the modules whose table row has no empty column, sorted.
 func explained(page string) (all []string) {
-	for _, m := range regexp.MustCompile("(?m)^\\| `([^`]+)` (?:\\| \\S[^|]*){5}\\|$").FindAllStringSubmatch(page, -1) {
+	for _, m := range regexp.MustCompile("(?m)^\\| `([^`]+)` (?:\\| \\S[^|]*){3}\\|$").FindAllStringSubmatch(page, -1) {
 		all = append(all, m[1])
 	}
 	slices.Sort(all)
