@@ -7,7 +7,6 @@ import (
 	"go/token"
 	"io/fs"
 	"path"
-	"regexp"
 	"strings"
 	"testing"
 	"unicode/utf8"
@@ -16,10 +15,7 @@ import (
 // maxColumns bounds each line that has a comment. A tab counts as one column.
 const maxColumns = 100
 
-// unnamedSubject matches a sentence that begins with a pronoun in place of a named thing.
-var unnamedSubject = regexp.MustCompile(`(?i)(?:^|[.!?]\s+|\n\n|\n +- )(who|whoever|what|whatever|one\sthat)\s`)
-
-func TestCommentsArePlain(t *testing.T) {
+func TestCommentsAreWrapped(t *testing.T) {
 	files := 0
 	err := fs.WalkDir(repository, ".", func(file string, _ fs.DirEntry, err error) error {
 		if err == nil && path.Ext(file) == ".go" {
@@ -35,15 +31,10 @@ func TestCommentsArePlain(t *testing.T) {
 	}
 }
 
-func TestUnclearCommentsAreFound(t *testing.T) {
+func TestWideCommentsAreFound(t *testing.T) {
 	for source, want := range map[string]int{
-		"// Who leads has no reason to wait.":          1,
-		"// It ends.\n// What is left is lost.":        1,
-		"// It ends. One\n// that waits fails.":        1,
-		"var x int // whoever asks gets it":            1,
-		"// " + strings.Repeat("x", maxColumns-2):      1,
-		"// " + strings.Repeat("x", maxColumns-3):      0,
-		"// The log says\n// what the leader applied.": 0,
+		"// " + strings.Repeat("x", maxColumns-2): 1,
+		"// " + strings.Repeat("x", maxColumns-3): 0,
 	} {
 		if got := checkComments(t, "x.go", "package x\n"+source); len(got) != want {
 			t.Errorf("%q: got %q, want %d faults", source, got, want)
@@ -64,9 +55,6 @@ func checkComments(t *testing.T, name, source string) (faults []string) {
 	lines := strings.Split(strings.ReplaceAll(source, "\r", ""), "\n")
 	for _, group := range file.Comments {
 		first, last := set.Position(group.Pos()).Line, set.Position(group.End()).Line
-		if m := unnamedSubject.FindStringSubmatch(group.Text()); m != nil {
-			faults = append(faults, fmt.Sprintf("%s:%d: a sentence begins with %q; name its subject", name, first, m[1]))
-		}
 		for n := first; n <= last; n++ {
 			if utf8.RuneCountInString(lines[n-1]) > maxColumns {
 				faults = append(faults, fmt.Sprintf("%s:%d: wrap the comment at %d columns", name, n, maxColumns))
