@@ -14,8 +14,8 @@ import (
 )
 
 // The swarm is one simulation of everything. Each seed switches most features off and draws a plan
-// from the rest, so that a rare combination gets a whole run to itself. docs/contributing/testing.md
-// describes it. Its files are:
+// from the rest, so that a rare combination gets a whole run to itself.
+// docs/contributing/testing.md describes it. Its files are:
 //
 //	swarm_plan_test.go        what a seed draws, and the conditions that a plan can break
 //	swarm_focus_test.go       how most plans are steered to rare states
