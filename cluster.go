@@ -205,6 +205,7 @@ func LeaveOnSignal(ctx context.Context, c *Cluster, timeout time.Duration, sig .
 	if len(sig) == 0 {
 		sig = []os.Signal{os.Interrupt, syscall.SIGTERM}
 	}
+	//nolint:forbidigo // the application asks for these signals
 	wait, stop := signal.NotifyContext(ctx, sig...)
 	defer stop()
 	select {

@@ -54,7 +54,9 @@ import (
 //
 // The error names all invalid variables, contains no secret, and matches ErrInvalid. Set further
 // fields, such as Witness and Operator, before you pass the Config to Start or Join.
-func ConfigFromEnv() (Config, error) { return configFromEnv(slog.Default()) }
+func ConfigFromEnv() (Config, error) {
+	return configFromEnv(slog.Default()) //nolint:forbidigo // the application asks for it
+}
 
 func configFromEnv(logger *slog.Logger) (Config, error) {
 	c := Config{Logger: logger}

@@ -111,6 +111,7 @@ func (mg *Manager) transferLeadership(term *leader.Term, successor wire.UUID) {
 			if !awaitWholeLog(mg.ctx, term, successor, limit/2) { // a last entry of term may come late
 				return errors.New("the next leader lacks entries")
 			}
+			//nolint:forbidigo // handOver bounds the wait
 			err = term.Replica.Await(term.Replica.Raft.LeadershipTransferToServer(raft.ServerID(id), raft.ServerAddress(id)))
 			if err == nil {
 				break

@@ -12,7 +12,7 @@ import (
 //
 // Repair: a future stops waiting when the channel in its field ShutdownCh is closed. Raft sets that
 // field only in the futures that it waits for itself, so Await sets it in the others. The field is
-// exported, but the types that have it are not, so Await needs reflection. tests/lint checks that
+// exported, but the types that have it are not, so Await needs reflection. The linter checks that
 // the library waits for futures only with Await.
 
 // Await is like f.Error, but returns raft.ErrRaftShutdown if Raft stops without an answer.
@@ -22,6 +22,7 @@ func (r *Replica) Await(f raft.Future) error {
 	if index := shutdownField(future.Type()); index != nil {
 		future.FieldByIndex(index).Set(reflect.ValueOf(r.stopped))
 	}
+	//nolint:forbidigo // this future ends with Raft
 	return f.Error()
 }
 

@@ -119,6 +119,7 @@ func Start(cfg Config, bootstrap *raft.Configuration) (r *Replica, err error) {
 	r.validator = newValidator(cfg.Spawner, network, held, r.editVoteRequest, r.follows)
 	r.transport = newTransport(restingTransport{currentTermOnly{r.validator, r.currentTerm}, r}, r.replicatesTo)
 	if bootstrap != nil {
+		//nolint:forbidigo // this is the one bootstrap
 		err = r.store.Do(func() error { return raft.BootstrapCluster(conf, log, r.store, snaps, r.transport, *bootstrap) })
 		if err != nil && !errors.Is(err, raft.ErrCantBootstrap) {
 			return nil, errors.Join(fmt.Errorf("first configuration of the Raft group: %w", err), r.transport.Close(), r.parallel.Close())
@@ -317,6 +318,7 @@ func (r *Replica) Shutdown() (err error) {
 			r.transport.release()
 			r.cfg.Streams.endDials()
 			r.store.Release() // Raft's traffic has stopped, so unblock the calls that wait for the disk
+			//nolint:forbidigo // the future of Shutdown only waits for Raft's goroutines
 			e := stopped.Error()
 			r.background.Wait()
 			r.watching.Wait()

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// Each row of docs/contributing/hazards.md names a test, and every named test exists.
+// Each row of docs/contributing/hazards.md names a test or a rule of forbidigo, and these exist.
 func TestHazardsNameTheirTests(t *testing.T) {
 	page, err := fs.ReadFile(repository, "docs/contributing/hazards.md")
 	if err != nil {
@@ -21,7 +21,12 @@ func TestHazardsNameTheirTests(t *testing.T) {
 	for _, line := range strings.Split(string(page), "\n") {
 		if row := regexp.MustCompile(`^\| (\d+) \|`).FindStringSubmatch(line); row != nil {
 			number, _ := strconv.Atoi(row[1])
-			if number <= last || !named.MatchString(line) {
+			linted := strings.Contains(line, "forbidigo")
+			if linted && !regexp.MustCompile(`hazard `+row[1]+`\b`).MatchString(readText(t, ".golangci.yml")) {
+				t.Errorf(".golangci.yml has no rule for hazard %d", number)
+			}
+			checked := linted || named.MatchString(line)
+			if number <= last || !checked {
 				t.Errorf("row %d of docs/contributing/hazards.md names no test, or follows row %d", number, last)
 			}
 			last = number

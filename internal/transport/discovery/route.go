@@ -120,6 +120,7 @@ func (m Machine) sourceToward(bound netip.Addr, peers []netip.Addr) (_ netip.Add
 // nothing.
 func route(to netip.Addr) (netip.Addr, error) {
 	const discardPort = 9
+	//nolint:forbidigo // this only queries the routing table, and sends nothing
 	c, err := net.Dial("udp", netip.AddrPortFrom(to, discardPort).String())
 	if err != nil {
 		return netip.Addr{}, err
