@@ -15,7 +15,7 @@ import (
 
 // etcdSystem returns etcd with its default settings. It logs only errors, because it would
 // otherwise spend time on a warning for each slow request.
-func etcdSystem(binary string) *system {
+func etcdSystem(binary, role string) *system {
 	server := func(i int, addrs []string, dir string) []string {
 		peers := addrs[serverCount:]
 		clientURL, peerURL := "http://"+addrs[i], "http://"+peers[i]
@@ -26,7 +26,7 @@ func etcdSystem(binary string) *system {
 			"--initial-cluster", fmt.Sprintf("0=http://%s,1=http://%s,2=http://%s", peers[0], peers[1], peers[2]),
 		}
 	}
-	return &system{name: "etcd", color: "#555555", server: server, load: []string{binary, "etcd-load"}}
+	return &system{name: "etcd", color: "#555555", server: server, load: []string{binary, role}}
 }
 
 // serveEtcd runs the main function of the etcd program.
@@ -44,6 +44,16 @@ func connectEtcd(ctx context.Context, addrs []string) (client, error) {
 		session, err := concurrency.NewSession(c)
 		return concurrency.NewMutex(session, key), err
 	}, err
+}
+
+// etcdHandler uses one session for all requests, so that no request has to create a lease.
+func etcdHandler(ctx context.Context, addrs []string) (handler, error) {
+	c, err := dialEtcdLeader(ctx, addrs)
+	if err != nil {
+		return nil, err
+	}
+	session, err := concurrency.NewSession(c)
+	return client(func(key string) (mutex, error) { return concurrency.NewMutex(session, key), nil }).handle, err
 }
 
 func dialEtcdLeader(ctx context.Context, addrs []string) (*clientv3.Client, error) {

@@ -59,7 +59,7 @@ type mutex interface {
 	Unlock(context.Context) error
 }
 
-// client returns a new mutex for key. This call is not measured.
+// client returns a new mutex for key. The loopback part does not measure this call.
 type client func(key string) (mutex, error)
 
 // serveLoad returns the main function of a load process. The process answers requests from its
@@ -74,20 +74,26 @@ func serveLoad(connect func(ctx context.Context, addrs []string) (client, error)
 		if _, err := c.prepare(ctx, workload{Callers: 1}); err != nil {
 			return err
 		}
-		in, out := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
-		var reply any = "ready"
-		for {
-			var r request
-			if err := errors.Join(out.Encode(reply), in.Decode(&r)); err != nil {
-				return err
-			}
-			measure := c.measure
+		return answer(func(r request) (result, error) {
 			if r.Busy {
-				measure = c.measureBusy
+				return c.measureBusy(ctx, r)
 			}
-			if reply, err = measure(ctx, r); err != nil {
-				return err
-			}
+			return c.measure(ctx, r)
+		})
+	}
+}
+
+// answer tells the parent that this process is ready, and then answers its requests.
+func answer[Request, Reply any](measure func(Request) (Reply, error)) (err error) {
+	in, out := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
+	var reply any = "ready"
+	for {
+		var r Request
+		if err := errors.Join(out.Encode(reply), in.Decode(&r)); err != nil {
+			return err
+		}
+		if reply, err = measure(r); err != nil {
+			return err
 		}
 	}
 }

@@ -3,13 +3,14 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -49,14 +50,16 @@ func fsyncTime(dir string) (float64, error) {
 	return median(times), nil
 }
 
-// cpuUsage watches the processes for d and returns the processor time of each, in ms per second.
-func cpuUsage(ctx context.Context, processes []*exec.Cmd, d time.Duration) ([]float64, error) {
+// cpuUsage returns the processor time of each process during a call, in ms per second.
+func cpuUsage(processes []*exec.Cmd, during func() error) ([]float64, error) {
 	before, err := cpuTimes(processes)
 	if err != nil {
 		return nil, err
 	}
 	began := time.Now()
-	pause(ctx, d)
+	if err := during(); err != nil {
+		return nil, err
+	}
 	usage, err := cpuTimes(processes)
 	for i := range usage {
 		usage[i] = (usage[i] - before[i]) / time.Since(began).Seconds()
@@ -64,17 +67,35 @@ func cpuUsage(ctx context.Context, processes []*exec.Cmd, d time.Duration) ([]fl
 	return usage, err
 }
 
-// cpuTimes reads the processes' CPU clocks, in ms. The times in /proc/pid/stat have steps of 10 ms.
+// cpuTimes returns the processor time of each process, in ms. It includes the running children,
+// because PostgreSQL has one for each connection.
 func cpuTimes(processes []*exec.Cmd) (times []float64, err error) {
 	for _, p := range processes {
-		var t unix.Timespec
-		clock := int32(^p.Process.Pid<<3 | 2) // as in clock_getcpuclockid(3)
-		if err := unix.ClockGettime(clock, &t); err != nil {
+		total, clockErr := cpuTime(p.Process.Pid)
+		children, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", p.Process.Pid))
+		if err := errors.Join(clockErr, err); err != nil {
 			return nil, fmt.Errorf("processor time of %s: %w", p, err)
 		}
-		times = append(times, float64(t.Nano())/1e6)
+		for child := range strings.FieldsSeq(string(children)) {
+			pid, err := strconv.Atoi(child)
+			if err != nil {
+				return nil, err
+			}
+			if t, err := cpuTime(pid); err == nil { // the child may have exited
+				total += t
+			}
+		}
+		times = append(times, total)
 	}
 	return times, nil
+}
+
+// cpuTime reads the CPU clock of a process, in ms. The times in /proc/pid/stat have steps of 10 ms.
+func cpuTime(pid int) (float64, error) {
+	var t unix.Timespec
+	clock := int32(^pid<<3 | 2) // as in clock_getcpuclockid(3)
+	err := unix.ClockGettime(clock, &t)
+	return float64(t.Nano()) / 1e6, err
 }
 
 // hasExited reports whether p has exited. The caller must still call p.Wait.

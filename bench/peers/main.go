@@ -1,12 +1,15 @@
 //go:build linux
 
-// Command peers compares this library with etcd and with redsync on Redis. It needs Linux.
+// Command peers compares this library with etcd, redsync on Redis, and PostgreSQL. It needs Linux.
 //
 //	make bench-peers
 //
-// The systems take turns in each round. A turn starts three new servers and one load process,
-// measures them, and kills them. No other system runs meanwhile, because idle servers also use
-// processor time. Except for Redis, the processes are copies of this program.
+// The loopback part measures the throughput of callers that never pause. The network part measures
+// the latency of requests that arrive at a fixed rate, over delayed links. It needs root.
+//
+// The systems take turns in each round. A turn starts new servers and one load process, measures
+// them, and kills them. No other system runs meanwhile, because idle servers also use processor
+// time. Except for Redis and PostgreSQL, the processes are copies of this program.
 //
 // The program uses only the library's public API, so that it also builds with an earlier commit
 // (see the script run). For that reason, and because Redis does not exit at the end of its input,
@@ -15,26 +18,13 @@ package main
 
 import (
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"os"
 	"os/signal"
+	"regexp"
+	"strings"
 	"syscall"
-	"time"
-)
-
-var (
-	rounds    = flag.Int("rounds", 4, "number of rounds")
-	warmUp    = flag.Duration("warm", 300*time.Millisecond, "duration of the load before each measurement")
-	measured  = flag.Duration("measure", time.Second, "duration of each measurement")
-	busyFor   = flag.Duration("busy", 3*time.Second, "duration of the measurement of a caller in a busy process")
-	dataDir   = flag.String("dir", "/var/tmp", "directory for the servers' data; it should be on a disk")
-	svgFile   = flag.String("svg", "bin/bench-peers.svg", "file for the picture")
-	onlyEtcd  = flag.Bool("only-etcd", false, "measure only the durable library and etcd")
-	noSecret  = flag.Bool("no-secret", false, "run the library without encryption, like the other systems")
-	refName   = flag.String("ref", "", "name of an earlier commit of the library")
-	refBinary = flag.String("ref-binary", "", "this program, built with the library of that commit")
 )
 
 // roles maps the first argument of a child process to its main function.
@@ -44,6 +34,12 @@ var roles = map[string]func(args []string) error{
 	"etcd-load":     serveLoad(connectEtcd),
 	"redis-load":    serveLoad(connectRedis),
 	"distlock-load": serveLoad(connectDistlock),
+
+	"delay-line":        serveDelayLine,
+	"etcd-arrivals":     serveArrivals(etcdHandler),
+	"redis-arrivals":    serveArrivals(redisHandler),
+	"postgres-arrivals": serveArrivals(postgresHandler),
+	"distlock-arrivals": serveArrivals(distlockHandler()),
 }
 
 func main() {
@@ -58,50 +54,83 @@ func run() error {
 	if role, ok := roles[flag.Arg(0)]; ok {
 		return role(flag.Args()[1:])
 	}
-	if flag.NArg() > 0 || *rounds < 1 || min(*measured, *busyFor) <= 0 {
-		return errors.New("invalid arguments: see -help")
+	if err := checkFlags(); err != nil {
+		return err
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
 	defer stop()
 	return compare(ctx)
 }
 
-// compare runs all rounds, prints the tables and writes the picture.
+// compare runs the parts that the flags select.
 func compare(ctx context.Context) error {
+	if *onlyEtcd {
+		*systemNames = "^(distlock, durable|etcd)$"
+	}
+	names, err := regexp.Compile(*systemNames)
+	if err != nil {
+		return fmt.Errorf("-systems: %w", err)
+	}
+	if *part == "" && os.Geteuid() != 0 {
+		fmt.Fprintln(os.Stderr, "SKIPPED: the network part needs root")
+		*part = "loopback"
+	}
+	var onLoopback, onNetwork plan
+	if *part != "network" {
+		onLoopback = loopbackPlan().only(names)
+	}
+	if *part != "loopback" {
+		onNetwork = networkPlan().only(names)
+	}
+	if len(onLoopback.systems)+len(onNetwork.systems) == 0 {
+		return fmt.Errorf("-systems %q matches no system", names)
+	}
 	setup, err := describeSetup()
 	if err != nil {
 		return err
 	}
-	systems, comparisons := plan()
+	if err := compareOnLoopback(ctx, setup, onLoopback); err != nil {
+		return err
+	}
+	return compareOnNetwork(ctx, setup, onNetwork)
+}
+
+func compareOnLoopback(ctx context.Context, setup string, p plan) error {
+	if len(p.systems) == 0 {
+		return nil
+	}
+	if err := playRounds(ctx, p.systems, (*system).takeLoopbackTurn); err != nil {
+		return err
+	}
+	printReport(os.Stdout, setup, p.systems, p.comparisons)
+	fmt.Fprintln(os.Stderr, "writing", *svgFile)
+	return os.WriteFile(*svgFile, picture(p.systems), 0o644)
+}
+
+func compareOnNetwork(ctx context.Context, setup string, p plan) error {
+	if len(p.systems) == 0 {
+		return nil
+	}
+	postgres, err := versionOf("PostgreSQL", strings.Fields(postgresCommand()))
+	if err != nil {
+		return err
+	}
+	if err := playRounds(ctx, p.systems, (*system).takeNetworkTurn); err != nil {
+		return err
+	}
+	printNetworkReport(os.Stdout, setup+", "+postgres, p.systems, p.comparisons)
+	return nil
+}
+
+func playRounds(ctx context.Context, systems []*system, takeTurn func(*system, context.Context) error) error {
 	for round := range *rounds {
 		for i := range systems {
 			s := systems[(round+i)%len(systems)] // each round starts with another system
 			fmt.Fprintf(os.Stderr, "round %d of %d: %s\n", round+1, *rounds, s.name)
-			if err := s.takeTurn(ctx); err != nil {
+			if err := takeTurn(s, ctx); err != nil {
 				return fmt.Errorf("%s: %w", s.name, err)
 			}
 		}
 	}
-	printReport(os.Stdout, setup, systems, comparisons)
-	fmt.Fprintln(os.Stderr, "writing", *svgFile)
-	return os.WriteFile(*svgFile, picture(systems), 0o644)
-}
-
-// plan returns the systems to measure and the ratios to report.
-func plan() ([]*system, []comparison) {
-	self := os.Args[0]
-	durable, memory := distlockSystems("distlock", self)
-	etcd, redis := etcdSystem(self), redisSystem(self)
-	if *onlyEtcd {
-		return []*system{durable, etcd}, []comparison{{durable, etcd}}
-	}
-	systems := []*system{durable, memory, etcd, redis}
-	comparisons := []comparison{{durable, etcd}, {durable, redis}}
-	if *refName != "" {
-		oldDurable, oldMemory := distlockSystems(*refName, *refBinary)
-		oldDurable.dashed, oldMemory.dashed = true, true
-		systems = append(systems, oldDurable, oldMemory)
-		comparisons = append(comparisons, comparison{durable, oldDurable}, comparison{memory, oldMemory})
-	}
-	return systems, comparisons
+	return nil
 }

@@ -18,13 +18,23 @@ import (
 
 // redisSystem returns three independent servers that sync each write before they answer. They
 // never spend time on snapshots or on rewriting their logs.
-func redisSystem(binary string) *system {
+func redisSystem(binary, role string) *system {
 	server := func(i int, addrs []string, dir string) []string {
-		host, port, _ := strings.Cut(addrs[i], ":")
-		return redisCommand("--bind", host, "--port", port, "--dir", dir, "--loglevel", "warning",
+		return append(redisServer(i, addrs, dir),
 			"--appendonly", "yes", "--appendfsync", "always", "--save", "", "--auto-aof-rewrite-percentage", "0")
 	}
-	return &system{name: "Redis with fsync", color: "#d55e00", server: server, load: []string{binary, "redis-load"}}
+	return &system{name: "Redis with fsync", color: "#d55e00", server: server, load: []string{binary, role}}
+}
+
+// singleRedisSystem returns one server with the default settings: no replica and no log on disk.
+func singleRedisSystem(binary string) *system {
+	return &system{name: "one Redis", single: true, server: redisServer, load: []string{binary, "redis-arrivals"}}
+}
+
+// redisServer turns the protected mode off, because the client may be in another namespace.
+func redisServer(i int, addrs []string, dir string) []string {
+	host, port, _ := strings.Cut(addrs[i], ":")
+	return redisCommand("--bind", host, "--port", port, "--dir", dir, "--loglevel", "warning", "--protected-mode", "no")
 }
 
 // redisCommand returns a command for the redis-server that .ci/databases has found.
@@ -47,6 +57,11 @@ func connectRedis(ctx context.Context, addrs []string) (client, error) {
 	return func(key string) (mutex, error) {
 		return redisMutex{locks.NewMutex(key, redsync.WithTries(math.MaxInt))}, nil
 	}, nil
+}
+
+func redisHandler(ctx context.Context, addrs []string) (handler, error) {
+	c, err := connectRedis(ctx, addrs)
+	return c.handle, err
 }
 
 type redisMutex struct{ mutex *redsync.Mutex }

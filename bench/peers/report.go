@@ -27,28 +27,41 @@ A handoff is a grant to another caller than the previous holder. redsync has no 
 waiter retries after 50 to 250 ms, so the previous holder usually takes the key again.
 `
 
-// comparison divides the pairs/s of a system by those of a baseline.
+// comparison divides a figure of a system by that of a baseline.
 type comparison struct{ system, baseline *system }
+
+func (c comparison) String() string { return c.system.name + " / " + c.baseline.name }
 
 // describeSetup names the machine and the versions. It fails if Redis is missing.
 func describeSetup() (string, error) {
-	args := redisCommand("--version")
-	redis, err := exec.Command(args[0], args[1:]...).Output()
+	redis, err := versionOf("Redis", redisCommand())
 	if err != nil {
-		return "", fmt.Errorf("%w: install Redis", err)
+		return "", err
 	}
-	return fmt.Sprintf("%s: %d cores, %s, etcd %s, Redis %s", time.Now().Format(time.DateOnly),
-		runtime.NumCPU(), runtime.Version(), version.Version, regexp.MustCompile(`[0-9.]+`).Find(redis)), nil
+	return fmt.Sprintf("%s: %d cores, %s, etcd %s, %s", time.Now().Format(time.DateOnly),
+		runtime.NumCPU(), runtime.Version(), version.Version, redis), nil
 }
 
-// printReport prints the results as Markdown.
+// versionOf returns the name of a server with its version.
+func versionOf(name string, command []string) (string, error) {
+	out, err := exec.Command(command[0], append(command[1:], "--version")...).Output()
+	if err != nil {
+		return "", fmt.Errorf("%w: install %s", err, name)
+	}
+	return fmt.Sprintf("%s %s", name, regexp.MustCompile(`[0-9.]+`).Find(out)), nil
+}
+
+func encryption() string {
+	if *noSecret {
+		return "no Secret"
+	}
+	return "a Secret (TLS)"
+}
+
+// printReport prints the results of the loopback part as Markdown.
 func printReport(out io.Writer, setup string, systems []*system, comparisons []comparison) {
 	fmt.Fprintf(out, "\nMeasured on %s.\nFigures are medians of %d rounds of %v.\n\n", setup, *rounds, *measured)
-	encryption := "a Secret (TLS)"
-	if *noSecret {
-		encryption = "no Secret"
-	}
-	fmt.Fprintf(out, conditions, encryption)
+	fmt.Fprintf(out, conditions, encryption())
 
 	printHead(out, "Pairs of Lock and Unlock per second, and median latency of Lock", cells("system", workloadName)...)
 	for _, s := range systems {
@@ -57,7 +70,7 @@ func printReport(out io.Writer, setup string, systems []*system, comparisons []c
 
 	printHead(out, "Ratios of pairs per second, with the lowest and the highest round", cells("ratio", workloadName)...)
 	for _, c := range comparisons {
-		printRow(out, cells(c.system.name+" / "+c.baseline.name, c.ratio)...)
+		printRow(out, cells(c.String(), c.ratio)...)
 	}
 
 	printHead(out, "One caller in a busy process", "system", "scheduling delay, ms", "median Lock, ms", "in delays", "a pair in delays, mean")
@@ -86,7 +99,12 @@ func (c comparison) ratio(w int) string {
 	for round, t := range c.system.turns {
 		ratios = append(ratios, t.results[w].Pairs/c.baseline.turns[round].results[w].Pairs)
 	}
-	return fmt.Sprintf("%.2f (%.2f to %.2f)", median(ratios), slices.Min(ratios), slices.Max(ratios))
+	return withRange(median(ratios), ratios)
+}
+
+// withRange formats a figure with its lowest and its highest round.
+func withRange(figure float64, rounds []float64) string {
+	return fmt.Sprintf("%.2f (%.2f to %.2f)", figure, slices.Min(rounds), slices.Max(rounds))
 }
 
 func (s *system) pairs(w int) float64 {
@@ -99,11 +117,15 @@ func (s *system) latency(w int) float64 {
 
 // median returns the median of a figure over all rounds.
 func (s *system) median(figure func(turn) float64) float64 {
-	var values []float64
-	for _, t := range s.turns {
-		values = append(values, figure(t))
+	return median(each(s.turns, figure))
+}
+
+// each returns a figure of each item.
+func each[Item, Figure any](items []Item, figure func(Item) Figure) (figures []Figure) {
+	for _, item := range items {
+		figures = append(figures, figure(item))
 	}
-	return median(values)
+	return figures
 }
 
 // median sorts the values and returns their median.

@@ -26,8 +26,11 @@ type system struct {
 	name   string
 	color  string
 	dashed bool
+	single bool // it has one server, not three
 	// server returns the command of server i. Clients use the first three of the six addresses.
 	server func(i int, addrs []string, dir string) []string
+	// prepare, if not nil, adapts a server and its directory before the start.
+	prepare func(server *exec.Cmd, dir string) error
 	// load is the command of the load process, without the servers' addresses.
 	load  []string
 	turns []turn
@@ -40,11 +43,22 @@ type turn struct {
 	client  float64 // the same for the idle load process
 	results [len(workloads)]result
 	busy    result // of one caller in a busy process
+
+	samples map[scenario]sample // in the network part, in place of results and busy
 }
 
+// site is where the processes of a turn run.
+type site interface {
+	// addresses returns an address of each server, and then a second one of each.
+	addresses() ([]string, error)
+	start(host int, cmd *exec.Cmd) error
+}
+
+// measurement fills t with the results of a running cluster.
+type measurement func(ctx context.Context, c *cluster, t *turn) error
+
 // takeTurn measures a new cluster. It leaves no process and no file behind.
-func (s *system) takeTurn(ctx context.Context) error {
-	planned := time.Duration(len(workloads)+2)*(*warmUp+*measured) + *busyFor
+func (s *system) takeTurn(ctx context.Context, at site, planned time.Duration, measure measurement) error {
 	ctx, cancel := context.WithTimeout(ctx, planned+spareTime)
 	defer cancel()
 	dir, err := os.MkdirTemp(*dataDir, "bench-peers-")
@@ -57,12 +71,12 @@ func (s *system) takeTurn(ctx context.Context) error {
 		return err
 	}
 	defer log.Close()
-	c := &cluster{dir: dir, log: log}
+	c := &cluster{site: at, dir: dir, log: log}
 	if !*noSecret {
 		c.secret = rand.Text() + rand.Text()
 	}
 	defer c.kill()
-	t, err := c.measure(ctx, s)
+	t, err := c.run(ctx, s, measure)
 	if err != nil {
 		text, _ := os.ReadFile(log.Name())
 		return fmt.Errorf("%w\n%s", errors.Join(ctx.Err(), err), text)
@@ -73,6 +87,7 @@ func (s *system) takeTurn(ctx context.Context) error {
 
 // cluster owns the processes of one turn.
 type cluster struct {
+	site      site
 	dir       string
 	log       *os.File
 	secret    string
@@ -81,26 +96,15 @@ type cluster struct {
 	replies   *json.Decoder
 }
 
-func (c *cluster) measure(ctx context.Context, s *system) (t turn, err error) {
+func (c *cluster) run(ctx context.Context, s *system, measure measurement) (t turn, err error) {
 	if t.fsync, err = fsyncTime(c.dir); err != nil {
 		return t, err
 	}
 	if err = c.start(ctx, s); err != nil {
 		return t, err
 	}
-	pause(ctx, settleTime)
-	usage, err := cpuUsage(ctx, c.processes, 2**measured)
-	if err != nil {
+	if err = measure(ctx, c, &t); err != nil {
 		return t, err
-	}
-	t.idle, t.client = usage[0]+usage[1]+usage[2], usage[serverCount]
-	for i, w := range workloads {
-		if t.results[i], err = c.ask(request{Workload: w, WarmUp: *warmUp, Measured: *measured}); err != nil {
-			return t, fmt.Errorf("%s: %w", w, err)
-		}
-	}
-	if t.busy, err = c.ask(request{Workload: workload{Callers: 1}, WarmUp: *warmUp, Measured: *busyFor, Busy: true}); err != nil {
-		return t, fmt.Errorf("a busy caller: %w", err)
 	}
 	for _, p := range c.processes {
 		if hasExited(p) { // two servers would still grant locks, with less work
@@ -110,36 +114,67 @@ func (c *cluster) measure(ctx context.Context, s *system) (t turn, err error) {
 	return t, nil
 }
 
-// ask lets the load process measure.
-func (c *cluster) ask(r request) (reply result, err error) {
-	if err := c.requests.Encode(r); err != nil {
-		return reply, err
+// measureIdle lets the processes settle, and then watches them for d.
+func (c *cluster) measureIdle(ctx context.Context, t *turn, d time.Duration) error {
+	pause(ctx, settleTime)
+	usage, err := cpuUsage(c.processes, func() error {
+		pause(ctx, d)
+		return ctx.Err()
+	})
+	if err != nil {
+		return err
 	}
-	err = c.replies.Decode(&reply)
-	return reply, err
+	t.idle, t.client = splitUsage(usage)
+	return nil
+}
+
+// splitUsage divides the usage of a cluster's processes into that of the servers and of the load.
+func splitUsage(usage []float64) (servers, client float64) {
+	last := len(usage) - 1
+	for _, server := range usage[:last] {
+		servers += server
+	}
+	return servers, usage[last]
+}
+
+// ask lets the load process measure.
+func (c *cluster) ask(request, reply any) error {
+	if err := c.requests.Encode(request); err != nil {
+		return err
+	}
+	return c.replies.Decode(reply)
 }
 
 // start starts all processes and waits until the load process has taken its first lock.
 func (c *cluster) start(ctx context.Context, s *system) error {
-	addrs, err := freeAddresses(2 * serverCount)
+	addrs, err := c.site.addresses()
 	if err != nil {
 		return err
 	}
-	for i := range serverCount {
+	servers := serverCount
+	if s.single {
+		servers = 1
+	}
+	for i := range servers {
 		dir, err := os.MkdirTemp(c.dir, "server-")
 		if err != nil {
 			return err
 		}
 		server := c.command(ctx, s.server(i, addrs, dir))
 		server.Stdout = c.log
-		if err := server.Start(); err != nil {
+		if s.prepare != nil {
+			if err := s.prepare(server, dir); err != nil {
+				return err
+			}
+		}
+		if err := c.site.start(i, server); err != nil {
 			return err
 		}
 	}
-	load := c.command(ctx, append(s.load, addrs[:serverCount]...))
+	load := c.command(ctx, append(s.load, addrs[:servers]...))
 	in, inErr := load.StdinPipe()
 	out, outErr := load.StdoutPipe()
-	if err := errors.Join(inErr, outErr, load.Start()); err != nil {
+	if err := errors.Join(inErr, outErr, c.site.start(clientHost, load)); err != nil {
 		return err
 	}
 	c.requests, c.replies = json.NewEncoder(in), json.NewDecoder(out)

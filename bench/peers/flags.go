@@ -1,0 +1,82 @@
+//go:build linux
+
+package main
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+var (
+	part        = flag.String("part", "", "loopback or network (default both; the network part needs root)")
+	systemNames = flag.String("systems", "", "measure only the systems whose names match this regular `expression`")
+	onlyEtcd    = flag.Bool("only-etcd", false, "measure only the durable library and etcd")
+	rounds      = flag.Int("rounds", 4, "number of rounds")
+	warmUp      = flag.Duration("warm", 300*time.Millisecond, "duration of the load before each measurement")
+	dataDir     = flag.String("dir", "/var/tmp", "directory for the servers' data; it should be on a disk")
+	noSecret    = flag.Bool("no-secret", false, "run the library without encryption, like the other systems")
+	refNames    = listFlag("ref", nil, "names of other builds of the library", func(s string) (string, error) { return s, nil })
+	refBinaries = listFlag("ref-binary", nil, "this program, built with each of those libraries", exec.LookPath)
+
+	measured = flag.Duration("measure", time.Second, "loopback: duration of each measurement")
+	busyFor  = flag.Duration("busy", 3*time.Second, "loopback: duration of the measurement of a caller in a busy process")
+	svgFile  = flag.String("svg", "bin/bench-peers.svg", "loopback: file for the picture")
+
+	roundTrips = listFlag("round-trips", []time.Duration{500 * time.Microsecond, 2 * time.Millisecond},
+		"network: round trips between any two hosts", time.ParseDuration)
+	rates     = listFlag("rates", []int{100, 1000}, "network: requests per second", strconv.Atoi)
+	arriveFor = flag.Duration("arrivals", 1500*time.Millisecond, "network: duration of each measurement")
+	idleFor   = flag.Duration("idle", 0, "network: also measure the idle processor time, for so long")
+)
+
+// maxRate bounds the goroutines that pile up in front of an overloaded system.
+const maxRate = 100_000
+
+// listFlag defines a flag for a list. The flag may be repeated, and then adds to the list.
+func listFlag[T any](name string, values []T, usage string, parse func(string) (T, error)) *[]T {
+	usage += ", as a `list` with commas"
+	if len(values) > 0 {
+		usage += fmt.Sprintf(" (default %v)", values)
+	}
+	var given []T
+	flag.Func(name, usage, func(list string) error {
+		for text := range strings.SplitSeq(list, ",") {
+			value, err := parse(text)
+			if err != nil {
+				return err
+			}
+			given = append(given, value)
+		}
+		values = given
+		return nil
+	})
+	return &values
+}
+
+func checkFlags() error {
+	switch {
+	case flag.NArg() > 0:
+		return fmt.Errorf("this build does not know the argument %q: see -help", flag.Arg(0))
+	case !slices.Contains([]string{"", "loopback", "network"}, *part):
+		return fmt.Errorf("-part is %q, but must be loopback or network", *part)
+	case *onlyEtcd && *systemNames != "":
+		return errors.New("-only-etcd and -systems exclude each other")
+	case *rounds < 1 || min(*measured, *busyFor, *arriveFor) <= 0:
+		return errors.New("-rounds, -measure, -busy and -arrivals must be positive")
+	case min(*warmUp, *idleFor, slices.Min(*roundTrips)) < 0:
+		return errors.New("-warm, -idle and -round-trips must not be negative")
+	case slices.Min(*rates) < 1 || slices.Max(*rates) > maxRate:
+		return fmt.Errorf("-rates must be from 1 to %d", maxRate)
+	case arrivals{slices.Min(*rates), *arriveFor}.count() < minArrivals:
+		return fmt.Errorf("a measurement needs %d requests: raise -rates or -arrivals", minArrivals)
+	case len(*refNames) != len(*refBinaries):
+		return fmt.Errorf("-ref names %d builds, but -ref-binary %d", len(*refNames), len(*refBinaries))
+	}
+	return nil
+}

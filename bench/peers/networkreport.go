@@ -1,0 +1,127 @@
+//go:build linux
+
+package main
+
+import (
+	"fmt"
+	"io"
+	"math"
+	"slices"
+)
+
+const networkConditions = `Each server and the load process has a network namespace on this machine. Requests arrive at a fixed
+rate. Each locks and unlocks a new key, and its latency counts from its planned arrival. distlock
+uses %s, and a client calls Do with Wait, Caller and AsyncUnlock. The other systems do not
+encrypt, and their clients wait for the release.
+
+Percentiles cover the requests of all rounds. Parentheses hold the lowest and the highest round.
+CPU is processor time in ms per second. The delay line's includes the kernel's work to receive.
+`
+
+// printNetworkReport prints the results of the network part as Markdown.
+func printNetworkReport(out io.Writer, setup string, systems []*system, comparisons []comparison) {
+	fmt.Fprintf(out, "\nMeasured on %s, in %d rounds of %v.\n\n", setup, *rounds, *arriveFor)
+	fmt.Fprintf(out, networkConditions, encryption())
+	for _, sc := range scenarios() {
+		printHead(out, sc.String(), "system", "median, ms", "p99, ms", "median in pings",
+			"ping: median, ms", "ping: p99, ms", "CPU: servers", "CPU: client", "CPU: delay line")
+		for _, s := range systems {
+			printRow(out, sc.row(s)...)
+		}
+		if len(comparisons) > 0 {
+			printHead(out, "Ratios at "+sc.String(), "lower is better", "median", "p99", "CPU of servers and client")
+		}
+		for _, c := range comparisons {
+			printRow(out, c.String(), sc.ratio(c, series.median), sc.ratio(c, series.p99), sc.ratio(c, series.cpu))
+		}
+	}
+	printHead(out, "Without load", "system", "fsync of 4 KiB before the start, µs", "CPU: idle servers", "CPU: idle client")
+	for _, s := range systems {
+		printRow(out, s.name, number(s.median(func(t turn) float64 { return t.fsync })),
+			idleCell(s, func(t turn) float64 { return t.idle }),
+			idleCell(s, func(t turn) float64 { return t.client }))
+	}
+}
+
+func idleCell(s *system, figure func(turn) float64) string {
+	if *idleFor == 0 {
+		return "needs -idle"
+	}
+	return withRange(s.median(figure), each(s.turns, figure))
+}
+
+func (sc scenario) row(s *system) []string {
+	all := sc.series(s)
+	pings := slices.Concat(each(all, func(s sample) []float64 { return s.pings })...)
+	row := []string{s.name}
+	if shortfall := all.shortfall(sc.rate); shortfall != "" {
+		row = append(row, shortfall, "", "")
+	} else {
+		row = append(row,
+			withRange(all.median(), all.byRound(series.median)),
+			withRange(all.p99(), all.byRound(series.p99)),
+			fmt.Sprintf("%.2f", all.median()/median(pings)))
+	}
+	return append(row, fmt.Sprintf("%.2f", median(pings)), fmt.Sprintf("%.2f", p99(pings)),
+		number(median(each(all, func(s sample) float64 { return s.servers }))),
+		number(median(each(all, func(s sample) float64 { return s.client }))),
+		number(median(each(all, func(s sample) float64 { return s.line }))))
+}
+
+func (sc scenario) ratio(c comparison, figure func(series) float64) string {
+	ours, theirs := sc.series(c.system), sc.series(c.baseline)
+	if ours.shortfall(sc.rate) != "" || theirs.shortfall(sc.rate) != "" {
+		return "rate not kept"
+	}
+	ratios := ours.byRound(figure)
+	for round, baseline := range theirs.byRound(figure) {
+		ratios[round] /= baseline
+	}
+	return withRange(figure(ours)/figure(theirs), ratios)
+}
+
+// series holds the samples of one system in one scenario, one for each round.
+type series []sample
+
+func (sc scenario) series(s *system) series {
+	return each(s.turns, func(t turn) sample { return t.samples[sc] })
+}
+
+// shortfall describes the rounds that have missed the rate, or returns "". Their latency means
+// nothing, because it grows with the length of the measurement.
+func (all series) shortfall(rate int) string {
+	missed := slices.DeleteFunc(slices.Clone(all), func(s sample) bool { return s.keptRate(rate) })
+	if len(missed) == 0 {
+		return ""
+	}
+	text := fmt.Sprintf("cannot keep the rate in %d of %d rounds: completes %s per second", len(missed), len(all),
+		number(median(each(missed, func(s sample) float64 { return s.Completed }))))
+	for _, s := range missed {
+		if s.Failure != "" {
+			return fmt.Sprintf("%s, and fails with %.100q", text, s.Failure)
+		}
+	}
+	return text
+}
+
+func (all series) latencies() []float64 {
+	return slices.Concat(each(all, func(s sample) []float64 { return s.Latencies })...)
+}
+
+func (all series) median() float64 { return median(all.latencies()) }
+
+func (all series) p99() float64 { return p99(all.latencies()) }
+
+func (all series) cpu() float64 {
+	return median(each(all, func(s sample) float64 { return s.servers + s.client }))
+}
+
+func (all series) byRound(figure func(series) float64) []float64 {
+	return each(all, func(s sample) float64 { return figure(series{s}) })
+}
+
+// p99 sorts the values and returns their 99th percentile, by the nearest rank.
+func p99(values []float64) float64 {
+	slices.Sort(values)
+	return values[int(math.Ceil(float64(99*len(values))/100))-1]
+}
