@@ -20,8 +20,8 @@ func distlockSystems(name, binary, role string) (durable, memory *system) {
 	}
 	inMemory := func(i int, addrs []string, _ string) []string { return onDisk(i, addrs, "") }
 	load := []string{binary, role}
-	return &system{name: name + ", durable", color: "#0072b2", server: onDisk, load: load},
-		&system{name: name + ", in memory", color: "#009e73", server: inMemory, load: load}
+	return &system{name: name + ", durable", color: "#0072b2", hasGrace: true, server: onDisk, load: load},
+		&system{name: name + ", in memory", color: "#009e73", hasGrace: true, server: inMemory, load: load}
 }
 
 func serveDistlock(args []string) error {

@@ -16,10 +16,15 @@ func (loopback) addresses() ([]string, error) { return freeAddresses(2 * serverC
 
 func (loopback) start(_ int, cmd *exec.Cmd) error { return cmd.Start() }
 
-// takeLoopbackTurn measures all workloads with one new cluster.
-func (s *system) takeLoopbackTurn(ctx context.Context) error {
+// playLoopbackRound gives each system a turn with all workloads.
+func playLoopbackRound(ctx context.Context, systems []*system) error {
 	planned := time.Duration(len(workloads)+2)*(*warmUp+*measured) + *busyFor
-	return s.takeTurn(ctx, loopback{}, planned, measureWorkloads)
+	for _, s := range systems {
+		if err := s.takeTurn(ctx, loopback{}, planned, measureWorkloads); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func measureWorkloads(ctx context.Context, c *cluster, t *turn) error {

@@ -9,7 +9,8 @@
 //
 // The systems take turns in each round. A turn starts new servers and one load process, measures
 // them, and kills them. No other system runs meanwhile, because idle servers also use processor
-// time. Except for Redis and PostgreSQL, the processes are copies of this program.
+// time (playNetworkRound makes one exception). Except for Redis and PostgreSQL, the processes are
+// copies of this program.
 //
 // The program uses only the library's public API, so that it also builds with an earlier commit
 // (see the script run). For that reason, and because Redis does not exit at the end of its input,
@@ -23,6 +24,7 @@ import (
 	"os"
 	"os/signal"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 )
@@ -99,7 +101,7 @@ func compareOnLoopback(ctx context.Context, setup string, p plan) error {
 	if len(p.systems) == 0 {
 		return nil
 	}
-	if err := playRounds(ctx, p.systems, (*system).takeLoopbackTurn); err != nil {
+	if err := playRounds(ctx, p.systems, playLoopbackRound); err != nil {
 		return err
 	}
 	printReport(os.Stdout, setup, p.systems, p.comparisons)
@@ -115,21 +117,18 @@ func compareOnNetwork(ctx context.Context, setup string, p plan) error {
 	if err != nil {
 		return err
 	}
-	if err := playRounds(ctx, p.systems, (*system).takeNetworkTurn); err != nil {
+	if err := playRounds(ctx, p.systems, playNetworkRound); err != nil {
 		return err
 	}
 	printNetworkReport(os.Stdout, setup+", "+postgres, p.systems, p.comparisons)
 	return nil
 }
 
-func playRounds(ctx context.Context, systems []*system, takeTurn func(*system, context.Context) error) error {
+func playRounds(ctx context.Context, systems []*system, play func(context.Context, []*system) error) error {
 	for round := range *rounds {
-		for i := range systems {
-			s := systems[(round+i)%len(systems)] // each round starts with another system
-			fmt.Fprintf(os.Stderr, "round %d of %d: %s\n", round+1, *rounds, s.name)
-			if err := takeTurn(s, ctx); err != nil {
-				return fmt.Errorf("%s: %w", s.name, err)
-			}
+		first := round % len(systems) // each round starts with another system
+		if err := play(ctx, slices.Concat(systems[first:], systems[:first])); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os/exec"
 	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -40,8 +41,47 @@ type sample struct {
 	servers, client, line float64   // ms of processor time per second
 }
 
-// takeNetworkTurn measures all scenarios with one new cluster on a new network.
-func (s *system) takeNetworkTurn(ctx context.Context) error {
+// playNetworkRound gives each system a turn. A new cluster of the library grants nothing during its
+// grace period, which is longer than its measurements. So these clusters start together, and idle
+// until their turn. The other systems run alone.
+func playNetworkRound(ctx context.Context, systems []*system) error {
+	var ours []*system
+	for _, s := range systems {
+		if s.hasGrace {
+			ours = append(ours, s)
+		} else if err := startTogether(ctx, s); err != nil {
+			return err
+		}
+	}
+	return startTogether(ctx, ours...)
+}
+
+// startTogether starts the systems. When all are ready, it puts load on one after the other.
+func startTogether(ctx context.Context, systems ...*system) error {
+	planned := time.Duration(len(systems)*len(scenarios()))*(*warmUp+*arriveFor+2*drainTime) + *idleFor
+	turns, ctx := errgroup.WithContext(ctx)
+	var starting sync.WaitGroup
+	starting.Add(len(systems))
+	awaitLast := starting.Wait
+	for _, s := range systems {
+		started := sync.OnceFunc(starting.Done)
+		awaitPrevious, ended := awaitLast, make(chan struct{})
+		awaitLast = func() { <-ended }
+		turns.Go(func() error {
+			defer close(ended)
+			defer started() // also after a failure
+			return s.takeNetworkTurn(ctx, planned, func() {
+				started()
+				awaitPrevious()
+			})
+		})
+	}
+	return turns.Wait()
+}
+
+// takeNetworkTurn measures all scenarios with one new cluster on a new network. It calls awaitTurn
+// before the load begins.
+func (s *system) takeNetworkTurn(ctx context.Context, planned time.Duration, awaitTurn func()) error {
 	var n network
 	defer n.close()
 	if err := n.open(); err != nil {
@@ -50,17 +90,19 @@ func (s *system) takeNetworkTurn(ctx context.Context) error {
 	if err := n.setRoundTrip(scenarios()[0].roundTrip); err != nil {
 		return err
 	}
-	planned := time.Duration(len(scenarios()))*(*warmUp+*arriveFor+2*drainTime) + *idleFor
-	return s.takeTurn(ctx, &n, planned, n.measure)
+	return s.takeTurn(ctx, &n, planned, func(ctx context.Context, c *cluster, t *turn) error {
+		if *idleFor > 0 {
+			if err := c.measureIdle(ctx, t, *idleFor); err != nil {
+				return err
+			}
+		}
+		awaitTurn()
+		return n.measure(ctx, c, t)
+	})
 }
 
 func (n *network) measure(ctx context.Context, c *cluster, t *turn) (err error) {
 	pause(ctx, 500*time.Millisecond) // a pool may still be opening connections
-	if *idleFor > 0 {
-		if err := c.measureIdle(ctx, t, *idleFor); err != nil {
-			return err
-		}
-	}
 	t.samples = map[scenario]sample{}
 	for _, sc := range scenarios() {
 		if t.samples[sc], err = n.play(ctx, c, sc); err != nil {

@@ -23,10 +23,11 @@ const (
 
 // system is a lock service and its results.
 type system struct {
-	name   string
-	color  string
-	dashed bool
-	single bool // it has one server, not three
+	name     string
+	color    string
+	dashed   bool
+	single   bool // it has one server, not three
+	hasGrace bool // a new cluster waits before its first grant
 	// server returns the command of server i. Clients use the first three of the six addresses.
 	server func(i int, addrs []string, dir string) []string
 	// prepare, if not nil, adapts a server and its directory before the start.
@@ -59,6 +60,7 @@ type measurement func(ctx context.Context, c *cluster, t *turn) error
 
 // takeTurn measures a new cluster. It leaves no process and no file behind.
 func (s *system) takeTurn(ctx context.Context, at site, planned time.Duration, measure measurement) error {
+	fmt.Fprintf(os.Stderr, "round %d of %d: %s\n", len(s.turns)+1, *rounds, s.name)
 	ctx, cancel := context.WithTimeout(ctx, planned+spareTime)
 	defer cancel()
 	dir, err := os.MkdirTemp(*dataDir, "bench-peers-")
@@ -79,7 +81,7 @@ func (s *system) takeTurn(ctx context.Context, at site, planned time.Duration, m
 	t, err := c.run(ctx, s, measure)
 	if err != nil {
 		text, _ := os.ReadFile(log.Name())
-		return fmt.Errorf("%w\n%s", errors.Join(ctx.Err(), err), text)
+		return fmt.Errorf("%s: %w\n%s", s.name, errors.Join(ctx.Err(), err), text)
 	}
 	s.turns = append(s.turns, t)
 	return nil
