@@ -152,8 +152,8 @@ bench-costs:
 	$(LONG) -p 1 -run '^$$' -bench '^BenchmarkCost' -benchtime 1x ./distlocktest ./tests/cluster
 	$(LONG) -p 1 -v -run '^TestVirtualCostOf|^TestLeaderWithoutDescriptors' ./tests/simulation ./tests/process
 
-## Compare this library with etcd and Redis (Linux). REF adds the library of an
-## earlier commit. BENCH passes flags: see BENCH=-help.
+## Compare this library with etcd, Redis and PostgreSQL (Linux; root for the delayed
+## links). REF adds the library of other commits. BENCH passes flags: see BENCH=-help.
 bench-peers:
 	bench/peers/run $(BENCH)
 
