@@ -121,7 +121,8 @@ func (c Config) checkVariables(f *faultList) {
 		}
 		return "DISTLOCK_" + strings.ToUpper(regexp.MustCompile(`([a-z])([A-Z])`).ReplaceAllString(field, "${1}_$2"))
 	}
-	c.Witness = SQLWitness{} // the caller may add one for WitnessTimeout
+	// The caller may add a witness for WitnessTimeout. A real one here would be in every binary.
+	c.Witness = struct{ Witness }{}
 	(&settings{Config: c.withDefaults()}).check(f, variable)
 	c.checkPeers(f, variable)
 }
