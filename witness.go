@@ -28,7 +28,7 @@ type Witness interface {
 }
 
 // Platform tells whether a process has ended, so that a takeover need not wait for WitnessTimeout.
-// kubewitness.Configure sets one for Kubernetes.
+// The package contrib/kubewitness/incluster sets one for Kubernetes.
 //
 // The cluster believes Gone only about a process that does not answer, after the leader has missed
 // two beats. If that process still runs and leads, a lock can have two holders, and only the fences

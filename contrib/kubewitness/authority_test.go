@@ -17,7 +17,7 @@ import (
 	"time"
 )
 
-// authority is a certificate for 127.0.0.1 that is its own CA.
+// authority is a certificate for the loopback addresses that is its own CA.
 type authority struct {
 	config *tls.Config // of a server
 	pem    string
@@ -29,7 +29,7 @@ func newAuthority(t *testing.T) *authority {
 	if err != nil {
 		t.Fatal(err)
 	}
-	template := &x509.Certificate{NotAfter: time.Now().Add(time.Hour), IPAddresses: []net.IP{{127, 0, 0, 1}}}
+	template := &x509.Certificate{NotAfter: time.Now().Add(time.Hour), IPAddresses: []net.IP{{127, 0, 0, 1}, net.IPv6loopback}}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, public, private)
 	if err != nil {
 		t.Fatal(err)
@@ -60,11 +60,16 @@ func serveWith(t *testing.T, a *authority) (*rotatingServer, mount) {
 	}}
 	s.StartTLS()
 	t.Cleanup(s.Close)
-	m := mount{s.Listener.Addr().String(), t.TempDir()}
+	return s, mountAt(t, s.Listener.Addr().String(), a)
+}
+
+// mountAt returns a mount for a server of the test.
+func mountAt(t *testing.T, addr string, a *authority) mount {
+	m := mount{addr: addr, dir: t.TempDir()}
 	m.write(t, "token", "token")
 	m.write(t, "namespace", "default")
 	m.write(t, "ca.crt", a.pem)
-	return s, m
+	return m
 }
 
 // restartWith ends all connections, so that the next call has to verify the certificate of a.

@@ -2,7 +2,6 @@ package kubewitness
 
 import (
 	"context"
-	"net"
 	"path/filepath"
 	"reflect"
 	"slices"
@@ -10,13 +9,13 @@ import (
 	"testing"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/contrib/kubewitness/internal/kube"
 	"github.com/godistlock/distlock/distlocktest"
 )
 
 func (m mount) configure(t *testing.T, cfg distlock.Config) distlock.Config {
 	t.Helper()
-	host, port, _ := net.SplitHostPort(m.addr)
-	if err := configure(&cfg, host, port, m.dir); err != nil {
+	if err := kube.Configure(&cfg, m.environment()); err != nil {
 		t.Fatal(err)
 	}
 	return cfg
@@ -34,7 +33,7 @@ func TestConfigureFillsEmptyFieldsWithoutACall(t *testing.T) {
 	if calls := api.calls.Load(); calls > 0 {
 		t.Errorf("%d calls of the API server", calls)
 	}
-	own := distlock.Config{Witness: distlocktest.NewWitness(), Platform: &platform{}, Bind: ":1", Peers: []string{"a:1"}, Zone: "a"}
+	own := distlock.Config{Witness: distlocktest.NewWitness(), Platform: m.platform(t), Bind: ":1", Peers: []string{"a:1"}, Zone: "a"}
 	if got := m.configure(t, own); !reflect.DeepEqual(got, own) {
 		t.Errorf("%v has become %v", own, got)
 	}
@@ -63,21 +62,18 @@ func TestConfigureChangesNothingOutsideAPodOrOnAnError(t *testing.T) {
 	_, m := newFakeAPI(t)
 	missing := filepath.Join(m.dir, "missing")
 	cfg := distlock.Config{Group: "My Shop"}
-	if err := configure(&cfg, "", "", missing); err != nil {
+	configure := func(host, port, dir string) error {
+		return kube.Configure(&cfg, kube.Environment{Host: host, Port: port, Dir: dir})
+	}
+	if err := configure("", "", missing); err != nil {
 		t.Errorf("outside a pod: %v", err)
 	}
-	wantError(t, configure(&cfg, "127.0.0.1", "1", missing), "automountServiceAccountToken")
-	wantError(t, configure(&cfg, "127.0.0.1", "", missing), portVariable)
-	wantError(t, configure(&cfg, "", "", m.dir), hostVariable)
-	wantError(t, configure(&cfg, "127.0.0.1", "1", m.dir), "My Shop-locks", "Config.Peers")
+	wantError(t, configure("127.0.0.1", "1", missing), "automountServiceAccountToken")
+	wantError(t, configure("127.0.0.1", "", missing), "KUBERNETES_SERVICE_PORT")
+	wantError(t, configure("", "", m.dir), "KUBERNETES_SERVICE_HOST")
+	wantError(t, configure("127.0.0.1", "1", m.dir), "My Shop-locks", "Config.Peers")
+	wantError(t, configure("127.0.0.1", "https", m.dir), "invalid address")
 	if !reflect.DeepEqual(cfg, distlock.Config{Group: "My Shop"}) {
 		t.Errorf("got %v", cfg)
-	}
-}
-
-func TestLongNodeNamesGiveDifferentZones(t *testing.T) {
-	long := strings.Repeat("n", maxZone)
-	if a, b := zoneOf(long+"a"), zoneOf(long+"b"); a == b || len(a) > maxZone {
-		t.Errorf("the zones are %q and %q", a, b)
 	}
 }

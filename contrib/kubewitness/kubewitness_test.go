@@ -25,6 +25,7 @@ import (
 	"k8s.io/klog/v2/textlogger"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/contrib/kubewitness/internal/kube"
 	"github.com/godistlock/distlock/distlocktest"
 )
 
@@ -82,6 +83,42 @@ func within(t *testing.T, d time.Duration) context.Context {
 	return ctx
 }
 
+// nameRecorder remembers the name of the Lease that a witness reads.
+type nameRecorder struct {
+	kube.Leases
+	name string
+}
+
+func (r *nameRecorder) Get(_ context.Context, name string) (kube.Metadata, error) {
+	r.name = name
+	return kube.Metadata{}, nil
+}
+
+func leaseName(group string) string {
+	var r nameRecorder
+	kube.NewWitness(&r).Load(context.Background(), group)
+	return r.name
+}
+
+// Earlier releases ask Kubernetes' own validation. Another verdict would give a group two Leases.
+func TestEachValidGroupNamesItsLease(t *testing.T) {
+	groups := []string{""}
+	for i := 0; len(groups[i]) < 4; i++ {
+		for _, r := range "az09-.A_\n" {
+			groups = append(groups, groups[i]+string(r))
+		}
+	}
+	for r := range rune(256) {
+		groups = append(groups, "a"+string(r)+"a")
+	}
+	for _, group := range append(groups, strings.Repeat("a", 64)) {
+		valid := len(validation.IsDNS1123Subdomain(group)) == 0
+		if name := leaseName(group); (name == group) != valid {
+			t.Errorf("the group %q gets the name %q", group, name)
+		}
+	}
+}
+
 func TestLeaseName(t *testing.T) {
 	// These names are stored, so they must never change.
 	for group, want := range map[string]string{
@@ -110,27 +147,25 @@ func TestInClusterNamesWhatIsMissing(t *testing.T) {
 	if _, err := InCluster(); !errors.Is(err, rest.ErrNotInCluster) {
 		t.Errorf("outside a pod: %v", err)
 	}
-	m := mount{dir: t.TempDir()}
+	m := mount{addr: "127.0.0.1:1", dir: t.TempDir()}
 	for _, file := range []string{"token", "namespace", "ca.crt"} {
-		_, err := inCluster("127.0.0.1", "1", m.dir)
+		_, err := inCluster(m.environment())
 		wantError(t, err, filepath.Join(m.dir, file), "automountServiceAccountToken")
 		m.write(t, file, "\n")
-		_, err = inCluster("127.0.0.1", "1", m.dir)
+		_, err = inCluster(m.environment())
 		wantError(t, err, file+" is empty")
 		m.write(t, file, "text")
 	}
-	_, err := inCluster("127.0.0.1", "1", m.dir)
+	_, err := inCluster(m.environment())
 	wantError(t, err, "root certificates")
 }
 
 func TestUnreachableServer(t *testing.T) {
-	silent := httptest.NewUnstartedServer(nil) // it listens, and never answers
-	defer silent.Close()
-	client, err := newClient(rest.Config{Host: "https://" + silent.Listener.Addr().String()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	wantError(t, loadError(within(t, 50*time.Millisecond), New(client.Leases("default"))), "no request was sent", "NetworkPolicies")
+	withEachClient(t, func(t *testing.T, c client) {
+		m := mountAt(t, sidecar(t), newAuthority(t))
+		m.client = c
+		wantError(t, loadError(within(t, 50*time.Millisecond), m.witness(t)), "no request was sent", "NetworkPolicies")
+	})
 }
 
 // apart gives each group a namespace with the example's Role, which allows only one name.
@@ -159,7 +194,13 @@ func (a *apart) Swap(ctx context.Context, name, version string, record []byte) (
 
 func TestContract(t *testing.T) {
 	t.Parallel()
+	withEachClient(t, testContract)
+}
+
+func testContract(t *testing.T, c client) {
+	t.Parallel()
 	s := theServer(t)
+	s.client = c
 	t.Run("the example's Role", func(t *testing.T) {
 		add := func() distlock.Witness { return s.deploy(t).mount().witness(t) }
 		distlocktest.CheckWitness(t, &apart{witnesses: map[string]distlock.Witness{}, add: add})
@@ -172,12 +213,18 @@ func TestContract(t *testing.T) {
 // TestServer runs each case in a namespace with the example's objects.
 func TestServer(t *testing.T) {
 	t.Parallel()
+	withEachClient(t, testServer)
+}
+
+func testServer(t *testing.T, c client) {
+	t.Parallel()
 	s := theServer(t)
+	s.client = c
 	for name, run := range map[string]func(*testing.T, namespace){
 		"deleted Lease": deletedLease, "bad input": badInput, "labels of others": labelsOfOthers, "foreign Lease": foreignLease,
 		"forbidden": forbidden, "token rotation": tokenRotation, "too many requests": tooManyRequests, "repeated write": repeatedWrite,
 		"other 404": otherNotFound, "dead connection": deadConnection, "warning": warning,
-		"no backup": noBackup, "earlier release": earlierRelease,
+		"no backup": noBackup, "earlier release": earlierRelease, "other client": otherClient,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -222,13 +269,17 @@ func badInput(t *testing.T, n namespace) {
 func labelsOfOthers(t *testing.T, n namespace) {
 	w := n.mount().witness(t)
 	version := store(t, w, "", "one")
-	n.do(http.MethodPatch, leasePath+"/shop", `{"metadata": {"labels": {"team": "a"}, "annotations": {"note": "b"}}}`, nil)
+	n.do(http.MethodPatch, leasePath+"/shop", `{"metadata": {"labels": {"team": "a"}, "annotations": {"note": "b"},
+		"finalizers": ["example.com/keep"]}, "spec": {"holderIdentity": "c"}}`, nil)
 	refuses(t, w, version)
 	store(t, w, holds(t, w, "one"), "two")
 	var lease coordinationv1.Lease
 	n.do(http.MethodGet, leasePath+"/shop", "", &lease)
 	if lease.Labels["team"] != "a" || lease.Annotations["note"] != "b" || lease.Annotations["distlock/record"] != "two" {
 		t.Errorf("the Lease has %v and %v", lease.Labels, lease.Annotations)
+	}
+	if len(lease.Finalizers) != 1 || lease.Spec.HolderIdentity == nil {
+		t.Errorf("the Lease has lost a field that the witness does not know: %v", lease)
 	}
 }
 
@@ -263,6 +314,18 @@ func earlierRelease(t *testing.T, n namespace) {
 	store(t, w, holds(t, w, "three"), "four")
 }
 
+// The clients take turns during a rolling update from InCluster to Configure.
+func otherClient(t *testing.T, n namespace) {
+	const record = "<\"\\\x00\u2028🔒>" // client-go reads protobuf, and the own client JSON
+	m := n.mount()
+	version := store(t, m.witness(t), "", record)
+	for _, m.client = range []client{ownClient, typedClient, ownClient} {
+		w := m.witness(t)
+		holds(t, w, record)
+		version = store(t, w, version, record)
+	}
+}
+
 func foreignLease(t *testing.T, n namespace) {
 	w := n.mount().witness(t)
 	var before, after coordinationv1.Lease
@@ -288,7 +351,7 @@ func forbidden(t *testing.T, n namespace) {
 	})
 	for _, err := range []error{loadError(t.Context(), w), swapError(t.Context(), w, ""), swapError(t.Context(), w, version)} {
 		wantError(t, err, "RoleBinding", "create on leases", "serviceaccount:"+n.name+":shop")
-		if !apierrors.IsForbidden(err) {
+		if n.client == typedClient && !apierrors.IsForbidden(err) {
 			t.Errorf("%v hides the status 403", err)
 		}
 	}
@@ -358,7 +421,7 @@ func repeatedWrite(t *testing.T, n namespace) {
 func otherNotFound(t *testing.T, n namespace) {
 	w := n.mountBehind(func(w http.ResponseWriter, r *http.Request, _ http.Handler) { http.NotFound(w, r) }).witness(t)
 	for _, err := range []error{loadError(t.Context(), w), swapError(t.Context(), w, ""), swapError(t.Context(), w, "uid/1")} {
-		wantError(t, err, "could not find")
+		wantError(t, err, map[client]string{ownClient: "status 404", typedClient: "could not find"}[n.client])
 	}
 	m := n.mount()
 	m.write(t, "token", n.token)

@@ -67,7 +67,7 @@ func newFakeAPI(t *testing.T) (*fakeAPI, mount) {
 	s.TLS = ca.config
 	s.StartTLS()
 	t.Cleanup(s.Close)
-	m := mount{s.Listener.Addr().String(), t.TempDir()}
+	m := mount{addr: s.Listener.Addr().String(), dir: t.TempDir()}
 	payload := `{"kubernetes.io": {"pod": {"name": "shop-1", "uid": "pod-uid"}, "node": {"name": "node1"}}}`
 	m.write(t, "token", "header."+base64.RawURLEncoding.EncodeToString([]byte(payload))+".signature")
 	m.write(t, "namespace", "default")

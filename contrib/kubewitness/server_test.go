@@ -1,7 +1,6 @@
 package kubewitness
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/tls"
@@ -23,6 +22,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/contrib/kubewitness/internal/kube"
 )
 
 const (
@@ -31,10 +31,24 @@ const (
 	leasePath = "/apis/coordination.k8s.io/v1/namespaces/%s/leases"
 )
 
+// client says how a witness calls the API server.
+type client int
+
+const (
+	ownClient   client = iota // as from Configure
+	typedClient               // as from InCluster and New
+)
+
+func withEachClient(t *testing.T, test func(*testing.T, client)) {
+	t.Run("own client", func(t *testing.T) { test(t, ownClient) })
+	t.Run("client-go", func(t *testing.T) { test(t, typedClient) })
+}
+
 // server is the API server of ".ci/databases kubernetes", as its administrator sees it.
 type server struct {
 	addr, ca, token string
 	transport       *http.Transport
+	client          client // of the witnesses
 }
 
 func theServer(t *testing.T) *server {
@@ -148,13 +162,16 @@ func (n namespace) newToken(account string) string {
 }
 
 // mount is what the kubelet gives a pod: the API server's address, and the service account's files.
-type mount struct{ addr, dir string }
+type mount struct {
+	addr, dir string
+	client    client
+}
 
 func (n namespace) mount() mount { return n.mountOf("shop") }
 
 func (n namespace) mountOf(account string) mount {
 	n.t.Helper()
-	m := mount{n.addr, n.t.TempDir()}
+	m := mount{n.addr, n.t.TempDir(), n.client}
 	m.write(n.t, "token", n.newToken(account))
 	m.write(n.t, "namespace", n.name)
 	m.write(n.t, "ca.crt", n.ca)
@@ -184,11 +201,18 @@ func (m mount) write(t *testing.T, name, text string) {
 	}
 }
 
+func (m mount) environment() kube.Environment {
+	host, port, _ := net.SplitHostPort(m.addr)
+	return kube.Environment{Host: host, Port: port, Dir: m.dir}
+}
+
 func (m mount) witness(t *testing.T) distlock.Witness {
 	t.Helper()
-	host, port, splitErr := net.SplitHostPort(m.addr)
-	w, err := inCluster(host, port, m.dir)
-	if err := cmp.Or(splitErr, err); err != nil {
+	if m.client == ownClient {
+		return m.configure(t, distlock.Config{}).Witness
+	}
+	w, err := inCluster(m.environment())
+	if err != nil {
 		t.Fatal(err)
 	}
 	return w
@@ -196,11 +220,11 @@ func (m mount) witness(t *testing.T) distlock.Witness {
 
 func read(t *testing.T, path ...string) string {
 	t.Helper()
-	text, err := readLine(filepath.Join(path...))
+	text, err := os.ReadFile(filepath.Join(path...))
 	if err != nil {
 		t.Fatal(err)
 	}
-	return text
+	return strings.TrimSpace(string(text))
 }
 
 func eventually(t *testing.T, limit time.Duration, try func() error) {

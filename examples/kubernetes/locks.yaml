@@ -1,4 +1,4 @@
-# All objects that kubewitness.Configure needs. Replace "shop" by your DISTLOCK_GROUP, and give the
+# All objects that incluster.Configure needs. Replace "shop" by your DISTLOCK_GROUP, and give the
 # Service the selector of your pods. The first pod creates the Lease.
 apiVersion: v1
 kind: ServiceAccount

@@ -25,7 +25,7 @@ const module = "github.com/godistlock/distlock"
 var knownPackages = []string{
 	"context", "database/sql", "errors", "fmt", "log", "log/slog", "net/http", "os", "testing", "testing/synctest", "time",
 	module, module + "/distlocktest", module + "/contrib/distlockotel", module + "/contrib/distlockprom",
-	module + "/contrib/gocronlock", module + "/contrib/kubewitness", module + "/contrib/pgxfence",
+	module + "/contrib/gocronlock", module + "/contrib/kubewitness", module + "/contrib/kubewitness/incluster", module + "/contrib/pgxfence",
 	module + "/contrib/redisfence", module + "/contrib/s3fence", "github.com/prometheus/client_golang/prometheus",
 }
 
@@ -114,7 +114,7 @@ func goBlocks(t *testing.T) map[string][]block {
 			continue
 		}
 		dir := "."
-		if adapter := regexp.MustCompile(`"` + module + `/(contrib/\w+)"`).FindStringSubmatch(b.complete()); adapter != nil {
+		if adapter := regexp.MustCompile(`"` + module + `/(contrib/\w+)["/]`).FindStringSubmatch(b.complete()); adapter != nil {
 			dir = adapter[1]
 		}
 		modules[dir] = append(modules[dir], b)

@@ -1,6 +1,6 @@
 // This example is the whole main function of a service on Kubernetes: an HTTP server, probes, the
 // dashboard, two jobs and a graceful stop. It is examples/service of the library, with a call of
-// kubewitness.Configure, and it also runs on a laptop. Copy this file, drop the two calls of
+// incluster.Configure, and it also runs on a laptop. Copy this file, drop the two calls of
 // flags.go, and replace the functions below main.
 //
 // All settings come from the environment: those of distlock.ConfigFromEnv, and these:
@@ -27,7 +27,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
-	"github.com/godistlock/distlock/contrib/kubewitness"
+	"github.com/godistlock/distlock/contrib/kubewitness/incluster"
 )
 
 // leaveTime is the time for the jobs to return, and for the process to hand over its vote.
@@ -44,7 +44,7 @@ func main() {
 	applyFlags(&cfg, shop, admin, &grace)
 
 	cfg.Operator = operator // decides who may act on the dashboard
-	if err := kubewitness.Configure(&cfg); err != nil {
+	if err := incluster.Configure(&cfg); err != nil {
 		log.Fatal(err)
 	}
 	keepPeersOfFlags(&cfg)

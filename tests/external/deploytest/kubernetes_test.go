@@ -258,7 +258,7 @@ func (j *checker) settings(img *image) command {
 	return c
 }
 
-// configure adds the settings that the Deployment leaves to kubewitness.Configure and the library.
+// configure adds the settings that the Deployment leaves to incluster.Configure and the library.
 func (j *checker) configure() {
 	service := j.command["group"] + "-locks"
 	if j.command["peers"] != service+":7950" {

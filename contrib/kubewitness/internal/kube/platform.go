@@ -1,4 +1,4 @@
-package kubewitness
+package kube
 
 import (
 	"context"
@@ -7,10 +7,6 @@ import (
 	"fmt"
 	"os"
 	"time"
-
-	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 )
 
 // errNoPod is the API server's own answer that a pod does not exist.
@@ -18,14 +14,14 @@ var errNoPod = errors.New("the pod does not exist")
 
 // platform is a [distlock.Platform] that reads Pod objects. Its fields never change.
 type platform struct {
-	account account
-	group   string
-	self    process // without the Lease, which may not exist yet
+	client client
+	group  string
+	self   process // without the Lease, which may not exist yet
 }
 
-func newPlatform(a account, group string) *platform {
+func newPlatform(a Account, group string) *platform {
 	mounts, _ := os.ReadFile("/proc/self/mountinfo") // without it, the container is unknown
-	return &platform{account: a, group: group, self: process{
+	return &platform{client: client{a}, group: group, self: process{
 		podName:   a.claims.Pod.Name,
 		pod:       a.claims.Pod.UID,
 		container: containerIn(string(mounts), a.claims.Pod.UID),
@@ -74,27 +70,21 @@ func (p *platform) Gone(ctx context.Context, id string) (bool, error) {
 	return err == nil && lease == other.lease, err
 }
 
-func (p *platform) readLeaseUID(ctx context.Context) (types.UID, error) {
+func (p *platform) readLeaseUID(ctx context.Context) (string, error) {
 	ctx, c := begin(ctx, "get", leaseOf(p.group))
-	lease, err := p.account.leases().Get(ctx, c.name, metav1.GetOptions{})
+	lease, err := p.client.Get(ctx, c.name)
 	switch {
 	case c.isMissing(err):
 		return "", fmt.Errorf("%w; set Group before Configure, or clear Config.Platform if the witness is not this Lease", c.explain(err))
 	case err != nil:
 		return "", c.explain(err)
-	case lease.UID == "":
-		return "", c.explain(errors.New("the answer has no UID"))
 	}
 	return lease.UID, nil
 }
 
-// readPod uses the client of the Leases, because the typed client of Pods would enlarge the
-// program. The request has no resourceVersion, so no outdated cache answers it.
-func (p *platform) readPod(ctx context.Context, name string) (*corev1.Pod, error) {
+func (p *platform) readPod(ctx context.Context, name string) (*podObject, error) {
 	ctx, c := begin(ctx, "get", object{kind: "Pod", resource: "pods", name: name, rights: "get on pods"})
-	var pod corev1.Pod
-	err := p.account.client.RESTClient().Get().AbsPath("/api/v1").
-		Namespace(p.account.namespace).Resource(c.resource).Name(name).Do(ctx).Into(&pod)
+	pod, err := p.client.getPod(ctx, name)
 	switch {
 	case c.isMissing(err):
 		return nil, c.explain(errNoPod)
@@ -103,5 +93,5 @@ func (p *platform) readPod(ctx context.Context, name string) (*corev1.Pod, error
 	case pod.Name != name || pod.UID == "":
 		return nil, c.explain(errors.New("the answer is not that Pod"))
 	}
-	return &pod, nil
+	return pod, nil
 }

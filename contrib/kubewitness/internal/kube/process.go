@@ -1,4 +1,4 @@
-package kubewitness
+package kube
 
 import (
 	"fmt"
@@ -6,9 +6,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-
-	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/types"
 )
 
 // idFormat begins each ID. Other releases read the IDs, so another meaning needs another word.
@@ -23,9 +20,9 @@ const idFormat = "pod"
 type process struct {
 	// lease stands for the Kubernetes cluster and the namespace. A copy of the record lies in a Lease
 	// with another UID, in a place where the running pods do not exist.
-	lease     types.UID
+	lease     string
 	podName   string
-	pod       types.UID
+	pod       string
 	container string // "" if unknown
 	began     int64  // Unix seconds on the node's clock, which also dates the container's end
 	nonce     string // for processes that begin in the same second
@@ -42,9 +39,9 @@ func parseProcess(id string) (p process, ok bool) {
 	}
 	began, err := strconv.ParseInt(parts[5], 10, 64)
 	return process{
-		lease:     types.UID(parts[1]),
+		lease:     parts[1],
 		podName:   parts[2],
-		pod:       types.UID(parts[3]),
+		pod:       parts[3],
 		container: parts[4],
 		began:     began,
 		nonce:     parts[6],
@@ -56,13 +53,13 @@ func parseProcess(id string) (p process, ok bool) {
 //
 // The pod's phase, conditions and deletionTimestamp prove nothing, because controllers also set
 // them for a node that is only unreachable.
-func (p process) hasEnded(pod *corev1.Pod) bool {
+func (p process) hasEnded(pod *podObject) bool {
 	return pod.UID != p.pod || p.containerFinished(pod) > p.began
 }
 
 // containerFinished returns when the process's container last finished, in Unix seconds, or 0. If
 // the container is unknown, it returns the earliest of these times among all that it could be.
-func (p process) containerFinished(pod *corev1.Pod) int64 {
+func (p process) containerFinished(pod *podObject) int64 {
 	if p.container != "" {
 		return lastFinish(pod.Status, p.container)
 	}
@@ -86,9 +83,9 @@ func (p process) containerFinished(pod *corev1.Pod) int64 {
 
 // lastFinish returns 0 for a container that the kubelet has merely lost sight of. The kubelet calls
 // such a container terminated, but gives it no time.
-func lastFinish(status corev1.PodStatus, container string) (last int64) {
+func lastFinish(status podStatus, container string) (last int64) {
 	for _, s := range slices.Concat(status.ContainerStatuses, status.InitContainerStatuses, status.EphemeralContainerStatuses) {
-		for _, end := range []*corev1.ContainerStateTerminated{s.State.Terminated, s.LastTerminationState.Terminated} {
+		for _, end := range []*termination{s.State.Terminated, s.LastState.Terminated} {
 			if s.Name == container && end != nil {
 				last = max(last, end.FinishedAt.Unix())
 			}
@@ -100,8 +97,8 @@ func lastFinish(status corev1.PodStatus, container string) (last int64) {
 // containerIn finds a container's name in its /proc/self/mountinfo, or returns "". No API tells a
 // container its name, but the kubelet mounts the termination log from UID/containers/NAME/RANDOM.
 // A sandbox such as gVisor may hide that path.
-func containerIn(mounts string, pod types.UID) string {
-	source := regexp.MustCompile(`(?m)^\S+ \S+ \S+ \S*/` + regexp.QuoteMeta(string(pod)) + `/containers/([a-z0-9-]{1,63})/\w+ `)
+func containerIn(mounts, pod string) string {
+	source := regexp.MustCompile(`(?m)^\S+ \S+ \S+ \S*/` + regexp.QuoteMeta(pod) + `/containers/([a-z0-9-]{1,63})/\w+ `)
 	if found := source.FindAllStringSubmatch(mounts, 2); len(found) == 1 {
 		return found[0][1]
 	}

@@ -1,43 +1,58 @@
-package kubewitness
+package kube
 
 import (
 	"bytes"
 	"crypto/tls"
+	"crypto/x509"
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"sync"
-
-	utilnet "k8s.io/apimachinery/pkg/util/net"
-	"k8s.io/client-go/rest"
+	"time"
 )
 
 // caTransport trusts the CAs that a file has at the time of each request. The kubelet replaces that
-// file when the CA of the cluster rotates, and client-go would read it only once.
+// file when the CA of the cluster rotates.
 type caTransport struct {
 	file string
 
-	mu        sync.Mutex        // guards ca and transport
-	ca        string            // the last usable text of file
-	transport http.RoundTripper // trusts ca
+	mu        sync.Mutex      // guards ca and transport
+	ca        string          // the last usable text of file
+	transport *http.Transport // trusts ca
 }
 
 // newCATransport returns a transport for file, whose text is ca.
 func newCATransport(file, ca string) (*caTransport, error) {
 	transport, err := trusting(ca)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%s: %w", file, err)
 	}
 	return &caTransport{file: file, ca: ca, transport: transport}, nil
 }
 
-func trusting(ca string) (http.RoundTripper, error) {
+// trusting returns a transport with the proxy and the limits that client-go has.
+func trusting(ca string) (*http.Transport, error) {
+	roots := x509.NewCertPool()
+	if !roots.AppendCertsFromPEM([]byte(ca)) {
+		return nil, errors.New("no root certificates in PEM format")
+	}
 	// With HTTP/1.1, a call that times out closes its connection, and the next call can reach
-	// another API server. HTTP/2 would keep a dead connection for 45 s, longer than the lease.
-	return rest.TransportFor(&rest.Config{
-		TLSClientConfig: rest.TLSClientConfig{CAData: []byte(ca), NextProtos: []string{"http/1.1"}},
-	})
+	// another API server. HTTP/2 would keep a dead connection for longer than the lease.
+	var protocols http.Protocols
+	protocols.SetHTTP1(true)
+	//nolint:forbidigo // it reaches the API server, and no member
+	dialer := net.Dialer{Timeout: 30 * time.Second, KeepAlive: 30 * time.Second}
+	return &http.Transport{
+		Protocols:           &protocols,
+		Proxy:               http.ProxyFromEnvironment,
+		DialContext:         dialer.DialContext,
+		TLSClientConfig:     &tls.Config{RootCAs: roots, NextProtos: []string{"http/1.1"}},
+		TLSHandshakeTimeout: 10 * time.Second,
+		IdleConnTimeout:     90 * time.Second,
+		MaxIdleConnsPerHost: 25,
+	}, nil
 }
 
 // RoundTrip keeps the last CAs while the file is not usable, because somebody may be writing it.
@@ -68,7 +83,7 @@ func (c *caTransport) reload() error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", c.file, err)
 	}
-	utilnet.CloseIdleConnectionsFor(c.transport)
+	c.transport.CloseIdleConnections()
 	c.ca, c.transport = ca, transport
 	return nil
 }

@@ -1,4 +1,4 @@
-package kubewitness
+package kube
 
 import (
 	"crypto/rand"
@@ -7,8 +7,6 @@ import (
 	"math"
 	"strings"
 	"testing"
-
-	corev1 "k8s.io/api/core/v1"
 )
 
 func TestHasEnded(t *testing.T) {
@@ -35,7 +33,7 @@ func TestHasEnded(t *testing.T) {
 		{"restarted", "shop", alone, list(end("shop", "lastState", began+1)), true},
 		{"the status shows the predecessor", "shop", alone, list(end("shop", "state", began-1)), false},
 		{"the same second", "shop", alone, list(end("shop", "lastState", began)), false},
-		{"lost by the kubelet", "shop", alone, list(`{"name": "shop", "state": {"terminated": {"reason": "ContainerStatusUnknown"}}}`), false},
+		{"lost by the kubelet", "shop", alone, list(`{"name": "shop", "state": {"terminated": {"reason": "ContainerStatusUnknown", "finishedAt": null}}}`), false},
 		{"a start that was dated late", "shop", alone, list(`{"name": "shop", "state": {"running": {"startedAt": "1970-01-01T00:00:31Z"}}}`), false},
 		{"another container finished", "shop", two, list(other), false},
 		{"finished as a sidecar", "other", sidecar, `"initContainerStatuses": [` + other + `]`, true},
@@ -47,7 +45,7 @@ func TestHasEnded(t *testing.T) {
 		{"unknown, a debugger runs", "", debug, list(shop), false},
 		{"unknown, no containers", "", "", "", false},
 	} {
-		var pod corev1.Pod
+		var pod podObject
 		if err := json.Unmarshal(fmt.Appendf(nil, `{"metadata": {"uid": "u"}, "spec": {%s}, "status": {%s}}`, c.spec, c.status), &pod); err != nil {
 			t.Fatal(err)
 		}

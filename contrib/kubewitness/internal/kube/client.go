@@ -1,0 +1,157 @@
+package kube
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strconv"
+	"time"
+)
+
+// Each client gives the API server these names.
+const (
+	UserAgent    = "distlock-kubewitness"
+	FieldManager = "distlock"
+)
+
+const (
+	maxRetries = 10       // as in client-go
+	maxAnswer  = 16 << 20 // bytes; etcd stores objects of at most 1.5 MiB by default
+)
+
+// client calls the API server with net/http. It implements [Leases].
+type client struct{ account Account }
+
+type request struct {
+	method, path, contentType string
+	body                      []byte
+}
+
+type answer struct {
+	code   int
+	header http.Header
+	body   []byte
+}
+
+func (c client) Get(ctx context.Context, name string) (Metadata, error) {
+	return c.callLease(ctx, request{method: http.MethodGet, path: c.leasesPath() + "/" + name})
+}
+
+func (c client) Create(ctx context.Context, lease Metadata) (Metadata, error) {
+	body, err := json.Marshal(leaseObject{lease})
+	if err != nil {
+		return Metadata{}, err
+	}
+	path := c.leasesPath() + "?fieldManager=" + FieldManager
+	return c.callLease(ctx, request{method: http.MethodPost, path: path, contentType: "application/json", body: body})
+}
+
+func (c client) Patch(ctx context.Context, name string, patch []byte) (Metadata, error) {
+	path := c.leasesPath() + "/" + name + "?fieldManager=" + FieldManager
+	return c.callLease(ctx, request{method: http.MethodPatch, path: path, contentType: "application/merge-patch+json", body: patch})
+}
+
+func (c client) leasesPath() string {
+	return "/apis/coordination.k8s.io/v1/namespaces/" + url.PathEscape(c.account.Namespace) + "/leases"
+}
+
+func (c client) callLease(ctx context.Context, r request) (Metadata, error) {
+	var lease leaseObject
+	if err := c.call(ctx, r, &lease); err != nil {
+		return Metadata{}, err
+	}
+	if lease.UID == "" { // the status 200 of a proxy must not count as a write
+		return Metadata{}, errors.New("the answer has no UID")
+	}
+	return lease.Metadata, nil
+}
+
+// getPod sends no resourceVersion, so that no outdated cache answers.
+func (c client) getPod(ctx context.Context, name string) (*podObject, error) {
+	path := "/api/v1/namespaces/" + url.PathEscape(c.account.Namespace) + "/pods/" + url.PathEscape(name)
+	var pod podObject
+	err := c.call(ctx, request{method: http.MethodGet, path: path}, &pod)
+	return &pod, err
+}
+
+// call sends r, and decodes the answer into result. It repeats r only if the server asks for that.
+func (c client) call(ctx context.Context, r request, result any) error {
+	for retries := 0; ; retries++ {
+		a, err := c.send(ctx, r)
+		if err != nil {
+			return err
+		}
+		pause, asked := a.retryAfter()
+		if !asked || retries == maxRetries {
+			return a.decode(result)
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// send follows no redirect, because the transport would give the token to any host.
+func (c client) send(ctx context.Context, r request) (answer, error) {
+	out, err := http.NewRequestWithContext(ctx, r.method, c.account.URL+r.path, bytes.NewReader(r.body))
+	if err != nil {
+		return answer{}, err
+	}
+	out.Header.Set("Accept", "application/json")
+	out.Header.Set("User-Agent", UserAgent)
+	if r.contentType != "" {
+		out.Header.Set("Content-Type", r.contentType)
+	}
+	response, err := c.account.Transport.RoundTrip(out)
+	if err != nil {
+		return answer{}, fmt.Errorf("%s: %w", c.account.URL, err)
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(io.LimitReader(response.Body, maxAnswer+1))
+	if err != nil {
+		return answer{}, fmt.Errorf("reading the answer: %w", err)
+	}
+	if len(body) > maxAnswer {
+		return answer{}, fmt.Errorf("the answer is longer than %d bytes", maxAnswer)
+	}
+	return answer{code: response.StatusCode, header: response.Header, body: body}, nil
+}
+
+// retryAfter reports whether the server asks for the request again, and after which pause.
+func (a answer) retryAfter() (pause time.Duration, asked bool) {
+	if a.code != http.StatusTooManyRequests && a.code < http.StatusInternalServerError {
+		return 0, false
+	}
+	seconds, err := strconv.ParseUint(a.header.Get("Retry-After"), 10, 32)
+	return time.Duration(seconds) * time.Second, err == nil
+}
+
+func (a answer) decode(result any) error {
+	if a.code != http.StatusOK && a.code != http.StatusCreated {
+		return a.refusal()
+	}
+	if err := json.Unmarshal(a.body, result); err != nil {
+		return fmt.Errorf("decoding the answer: %w", err)
+	}
+	return nil
+}
+
+func (a answer) refusal() *StatusError {
+	var status statusObject
+	if json.Unmarshal(a.body, &status) != nil || status.Kind != "Status" { // as from a proxy
+		return &StatusError{Code: a.code, Err: fmt.Errorf("status %d: %.200q", a.code, bytes.TrimSpace(a.body))}
+	}
+	return &StatusError{
+		Code:     a.code,
+		Resource: status.Details.Kind,
+		Name:     status.Details.Name,
+		Err:      fmt.Errorf("status %d: %s", a.code, status.Message),
+	}
+}

@@ -1,0 +1,65 @@
+package kube
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"net"
+	"strings"
+
+	"github.com/godistlock/distlock"
+)
+
+const (
+	defaultGroup = "distlock" // that of Config.Group
+	defaultPort  = "7950"
+	maxZone      = 64 // the bytes of the longest Config.Zone
+	maxService   = 63 // the bytes of the longest name of a Service
+)
+
+// Configure is incluster.Configure in the given environment.
+func Configure(cfg *distlock.Config, e Environment) error {
+	if !e.isPod() {
+		return nil
+	}
+	a, err := OpenAccount(e)
+	if err != nil {
+		return err
+	}
+	group := cmp.Or(cfg.Group, defaultGroup)
+	hasPeers := strings.Trim(strings.Join(cfg.Peers, ""), ", \t\r\n") != ""
+	if !hasPeers && cfg.Discover == nil {
+		service := group + "-locks"
+		if len(service) > maxService || !isLabel(service) {
+			return fmt.Errorf("kubewitness: no Service can have the name %q; set Config.Peers to your headless Service", service)
+		}
+		cfg.Peers = []string{net.JoinHostPort(service+"."+a.Namespace+".svc", peerPort(cfg.Bind))}
+	}
+	if cfg.Witness == nil {
+		cfg.Witness = NewWitness(client{a})
+	}
+	if cfg.Platform == nil {
+		cfg.Platform = newPlatform(a, group)
+	}
+	cfg.Bind = cmp.Or(cfg.Bind, ":"+defaultPort)
+	cfg.Zone = cmp.Or(cfg.Zone, zoneOf(a.claims.Node.Name))
+	return nil
+}
+
+// peerPort returns the port of the other pods. Start reports a bind that is invalid.
+func peerPort(bind string) string {
+	_, port, _ := net.SplitHostPort(bind)
+	if port == "" || port == "0" {
+		return defaultPort
+	}
+	return port
+}
+
+// zoneOf returns a Zone that only this node has. A node's name may be too long for a Zone.
+func zoneOf(node string) string {
+	if len(node) <= maxZone {
+		return node
+	}
+	suffix := fmt.Sprintf("-%.8x", sha256.Sum256([]byte(node)))
+	return node[:maxZone-len(suffix)] + suffix
+}
