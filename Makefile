@@ -1,6 +1,6 @@
 # Commands for contributors. The CI steps are defined in .ci/run.
 # "make help" prints the comments that start with "##".
-.PHONY: help test race long lint external compat model ci fuzz sweep sweep-packages planted mutants chaos kube baddays flood faults fleet recipes bench bench-costs bench-fleet bench-scale bench-overload bench-peers bench-waiter bench-lockall bench-reads bench-one fencing-cost screenshots tidy release
+.PHONY: help test race long lint external compat model ci fuzz sweep sweep-packages planted mutants chaos kube baddays flood faults fleet recipes bench bench-costs bench-fleet bench-scale bench-overload bench-peers bench-waiter bench-lockall bench-reads bench-one bench-size fencing-cost screenshots tidy release
 .DEFAULT_GOAL := help
 
 LONG = go test -count=1 -timeout 12h -tags long
@@ -179,6 +179,10 @@ bench-reads:
 ## syncs, and with a caller that uses AsyncUnlock.
 bench-one:
 	go -C bench run . -parts onecaller -rounds 15 -warm 100ms -measure 400ms $(BENCH)
+
+## Measure what the library and its setup for Kubernetes add to a binary.
+bench-size:
+	bench/size/run
 
 ## Measure the cost of a guard on PostgreSQL, MariaDB, SQLite, Redis and gRPC.
 fencing-cost:
