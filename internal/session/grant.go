@@ -80,7 +80,7 @@ type Grant struct {
 // extras holds the fields that few requests need. Manager.mu guards them, except that mode and keys
 // follow the rule of Grant.key.
 type extras struct {
-	req      *Request             // nil for a plain request; see isPlain
+	req      *Request             // nil for a plain request (see isPlain), and once it is held
 	under    *Grant               // see Request
 	options  *wire.RequestOptions // sent with the current sequence number; nil for OpAcquire
 	handle   *wire.Handle         // set for OpRelease, OpAdopt, OpReturn and an adopted grant

@@ -166,6 +166,7 @@ func (m *Manager) takenLocked(g *Grant) {
 	case x.ttl > 0: // m.now may be ahead of the clock
 		m.setDeadlineLocked(g, min(m.now, m.cfg.Clock.Now())+x.ttl)
 	}
+	x.req, x.options = nil, nil // a held grant is never requested again
 }
 
 // withdraw ends g because the caller's context has ended.

@@ -7,8 +7,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Memory returns a Store that is lost when the process ends. It does not copy the entries that Raft
-// passes in.
+// Memory returns a Store that is lost when the process ends. It does not copy the data of the
+// entries that Raft passes in.
 func Memory() Store { return &memory{stable: map[string][]byte{}} }
 
 // IsMemory reports whether s is the result of Memory, so that no operation can hang.
@@ -57,6 +57,7 @@ func (m *memory) StoreLogs(logs []*raft.Log) error {
 	if len(logs) == 0 {
 		return nil
 	}
+	logs = withoutFutures(logs)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	after, reset, err := m.span.appended(logs)
@@ -80,6 +81,17 @@ func (m *memory) StoreLogs(logs []*raft.Log) error {
 	}
 	m.span = after
 	return nil
+}
+
+// withoutFutures returns shallow copies of logs, for a store that keeps them. In a leader, an entry
+// is a field of its future, so a pointer to it would keep the much larger result in memory too.
+func withoutFutures(logs []*raft.Log) []*raft.Log {
+	copies := make([]*raft.Log, len(logs))
+	for i, l := range logs {
+		c := *l
+		copies[i] = &c
+	}
+	return copies
 }
 
 func (m *memory) DeleteRange(lo, hi uint64) error {

@@ -50,7 +50,7 @@ func (r *recent) StoreLogs(logs []*raft.Log) error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, l := range logs {
+	for _, l := range withoutFutures(logs) {
 		if n := len(r.logs); n > 0 && l.Index != r.logs[n-1].Index+1 {
 			r.logs, r.size = nil, 0
 		}
