@@ -77,7 +77,7 @@ func (m *machine) drop(r *request, why cause, count *uint64) {
 	}
 	if r.extras != nil {
 		m.unlinkFromParent(r)
-		m.disarm(r)
+		m.reportDisarmed(r)
 		if !r.extras.origin.IsZero() {
 			m.moves.Delete(move{from: r.extras.origin})
 		}
@@ -127,7 +127,7 @@ func (m *machine) vacate(key string, r *request) {
 
 // startCooldown turns the lost grant r into a cooldown of its keys.
 func (m *machine) startCooldown(r *request) {
-	x := &extras{keys: r.extras.keys, limit: r.extras.limit, cooldown: r.extras.cooldown}
+	x := newExtras(details{keys: r.extras.keys, limit: r.extras.limit, cooldown: r.extras.cooldown})
 	x.timer = timer{ends: m.elapsed + x.cooldown, armed: m.index}
 	m.holders -= len(r.keys())
 	if r.mode != wire.Exclusive {
@@ -138,7 +138,7 @@ func (m *machine) startCooldown(r *request) {
 	c := *r
 	c.state, c.revoked, c.code = cooling, false, wire.CodeOK
 	n := m.reassign(&c, noSession, m.ticket(), x)
-	m.arm(n)
+	m.reportArmed(n)
 	for _, key := range n.keys() {
 		l := m.mutableLock(m.lock(key))
 		m.noteProgress(l, r)
@@ -184,9 +184,6 @@ func (m *machine) reassign(r *request, session, seq uint64, x *extras) *request 
 		} else {
 			m.holds.ReplaceOrInsert(place{key, c.rank(), session, seq})
 		}
-	}
-	if x.timer.armed != 0 {
-		m.timers.ReplaceOrInsert(place{c.key, c.fence, session, seq})
 	}
 	if !x.origin.IsZero() {
 		m.moves.ReplaceOrInsert(move{x.origin, session, seq})

@@ -87,14 +87,28 @@ func (m *machine) requestSlot(session, seq uint64) **request {
 
 // putRequest adds r, or replaces the request with its session and sequence number.
 func (m *machine) putRequest(r *request) {
-	m.requests.ReplaceOrInsert(r)
+	old, replaced := m.requests.ReplaceOrInsert(r)
+	if replaced {
+		m.tally.remove(old)
+	}
+	m.tally.add(r)
 	*m.requestSlot(r.session, r.seq) = r
+}
+
+// setExtras replaces the extras of r, which is mutable and in the tree of requests.
+func (m *machine) setExtras(r *request, x *extras) {
+	m.tally.remove(r)
+	r.extras = x
+	m.tally.add(r)
 }
 
 // takeRequest removes a request from the tree of requests and returns it, or nil.
 func (m *machine) takeRequest(session, seq uint64) *request {
 	m.probeRequest.session, m.probeRequest.seq = session, seq
-	r, _ := m.requests.Delete(&m.probeRequest)
+	r, found := m.requests.Delete(&m.probeRequest)
+	if found {
+		m.tally.remove(r)
+	}
 	*m.requestSlot(session, seq) = nil
 	return r
 }

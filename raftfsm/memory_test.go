@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"fmt"
 	"runtime"
 	"testing"
 
@@ -95,5 +96,45 @@ func TestMemoryPerKeyIsBoundedInEveryMode(t *testing.T) {
 			t.Errorf("%s: %.0f bytes a held key", name, cost)
 		}
 		runtime.KeepAlive(f)
+	}
+}
+
+// The estimate is within a fifth of the heap that each kind of lock really takes.
+func TestMemoryEstimateMatchesTheHeap(t *testing.T) {
+	oneGoroutine(t)
+	const locks = 5000
+	for name, c := range map[string]struct {
+		keys, value int
+		mode        wire.Mode
+		detached    bool
+		most        float64 // bytes for each lock
+	}{
+		"plain":                 {keys: 1, most: 250},
+		"shared":                {keys: 1, mode: wire.Shared, most: 330},
+		"detached":              {keys: 1, detached: true, most: 330},
+		"detached with a value": {keys: 1, value: 1024, detached: true, most: 1500},
+		"four keys":             {keys: 4, most: 950},
+	} {
+		f, index := opened(t, 1)
+		f.m.durable = true // the test takes no snapshots
+		before := heapInUse()
+		for i := range locks {
+			ask := wire.RequestOptions{Mode: c.mode, Value: make([]byte, c.value)}
+			for k := range c.keys {
+				ask.Keys = append(ask.Keys, fmt.Sprintf("order/%020d", i*c.keys+k))
+			}
+			ops := []wire.Op{{Kind: wire.OpRequest, Seq: uint64(i + 1), Options: &ask}}
+			if c.detached {
+				ops = append(ops, wire.Op{Kind: wire.OpSetTimeLimit, Seq: uint64(i + 1), Options: &wire.RequestOptions{Time: 1000, Revision: 1}})
+			}
+			index++
+			f.m.apply(index, 1, Entry{Version: Version, Commands: []Command{Ops{Session: 1, Ops: ops}}})
+		}
+		heap := float64(heapInUse()-before) / locks
+		estimate := float64(f.MemoryIn("no holder")-f.m.tally.timers*timerBytes) / locks
+		t.Logf("%s: %.0f bytes, estimated as %.0f", name, heap, estimate)
+		if heap > c.most || estimate < 0.8*heap || estimate > 1.2*heap {
+			t.Errorf("%s: want at most %.0f bytes, and an estimate within a fifth", name, c.most)
+		}
 	}
 }

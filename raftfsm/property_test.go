@@ -309,6 +309,9 @@ func againstModel(t *rapid.T) {
 			if err := follower.Restore(io.NopCloser(bytes.NewReader(snapshotOf(t, leader.View())))); err != nil {
 				t.Fatalf("after entry %d: %v", index, err)
 			}
+			if follower.m.tally != leader.m.tally {
+				t.Fatalf("after entry %d: the tally is %+v, and %+v after a restore", index, leader.m.tally, follower.m.tally)
+			}
 			follower.m.movesToDue = modelMovesToDue
 			waiting = nil
 		}
@@ -413,7 +416,7 @@ func expireTimers(f *FSM, index, term uint64) {
 // itemsIn counts the items in all collections of s.
 func itemsIn(s *state) int {
 	return s.sessions.Len() + s.ended.Len() + s.names.Len() + s.gaps.Len() + s.requests.Len() + s.locks.Len() + s.queue.Len() + s.forces.Len() + s.holds.Len() +
-		s.timers.Len() + s.laneKeys.Len() + s.due.Len() + s.nested.Len() + s.backlog.Len() + s.waiting + s.moves.Len() +
+		int(s.tally.timers+s.tally.payload+s.tally.extras+s.tally.details) + s.laneKeys.Len() + s.due.Len() + s.nested.Len() + s.backlog.Len() + s.waiting + s.moves.Len() +
 		s.revoking.Len() + s.gaveUpKeys.Len()
 }
 

@@ -36,6 +36,7 @@ type FSM struct {
 	watch  bool // see Watch
 
 	waiting, requests, sessions atomic.Int64 // see Size
+	memory                      atomic.Int64 // see Size
 	logged                      atomic.Int64 // bytes of all entries that were applied
 	saved                       atomic.Pointer[savedSize]
 	needsLeader                 atomic.Bool // see NeedsLeader
@@ -172,6 +173,7 @@ func (f *FSM) applyOne(l *raft.Log) (res *Result) {
 			f.broken = fmt.Errorf("%w: entry %d of term %d: %v\n%s", ErrBroken, l.Index, l.Term, p, debug.Stack())
 			// A View of inconsistent trees could be wrong, or panic too.
 			f.m.trees, f.m.holders = newState().trees, 0
+			f.m.tally = tally{}
 			clear(f.m.recent[:])
 			clear(f.m.recentRequests[:])
 			res = &Result{Index: l.Index, Term: l.Term, Err: f.broken}

@@ -77,8 +77,11 @@ func isWaiting(r *request) bool { return r != nil && r.state == waiting }
 
 // isDetached reports whether r is a grant that outlives its session.
 func (r *request) isDetached() bool {
-	return r.state == granted && r.extras != nil && r.extras.timer.armed != 0
+	return r.state == granted && r.hasTimer()
 }
+
+// hasTimer reports whether r is a detached grant or a cooldown.
+func (r *request) hasTimer() bool { return r.extras != nil && r.extras.timer.armed != 0 }
 
 // isMultiKey reports whether r asks for several keys.
 func (r *request) isMultiKey() bool { return r.extras != nil && len(r.extras.keys) > 1 }
@@ -91,13 +94,13 @@ func (r *request) under() uint64 {
 	return r.extras.under
 }
 
-// cloneExtras returns a copy of r.extras that the caller may change. The result is never nil.
+// cloneExtras returns a copy of r.extras that the caller may change, except for its details. The
+// result is never nil.
 func (r *request) cloneExtras() *extras {
 	if r.extras == nil {
-		return &extras{}
+		return &extras{details: &noDetails}
 	}
-	c := *r.extras
-	return &c
+	return r.extras.clone()
 }
 
 func (r *request) text() string {
@@ -136,6 +139,16 @@ func (r *request) force() force { return force{r.key, r.fence, r.ticket, r.sessi
 
 // extras holds the fields that few requests need, which keeps request small.
 type extras struct {
+	*details // never nil
+
+	adopted bool        // an OpAdopt has moved the grant to its current session
+	timer   timer       // runs for a cooldown and for a detached grant
+	origin  wire.Origin // the request that first got the grant, if that was another request
+	nonce   wire.UUID   // nonce of the session of origin
+}
+
+// details holds the extras that a plain detached grant does not need.
+type details struct {
 	keys     []string // all keys in ascending order; nil for a single key
 	limit    uint32   // capacity of the semaphore, in units
 	under    uint64   // seq of the parent, under whose lock the request was made; 0 for none
@@ -143,15 +156,46 @@ type extras struct {
 	cooldown int64    // ms
 	value    []byte
 	where    string
-	text     string      // human-readable reason for a failure
-	adopted  bool        // an OpAdopt has moved the grant to its current session
-	timer    timer       // runs for a cooldown and for a detached grant
-	origin   wire.Origin // the request that first got the grant, if that was another request
-	nonce    wire.UUID   // nonce of the session of origin
+	text     string // human-readable reason for a failure
+}
+
+// noDetails is shared by all extras that need none. It is never written.
+var noDetails details
+
+// newExtras returns extras with d, in one allocation.
+func newExtras(d details) *extras {
+	both := &struct {
+		extras  extras
+		details details
+	}{details: d}
+	both.extras.details = &both.details
+	return &both.extras
+}
+
+// clone returns a copy of x. It has details of its own unless they are empty, because those of x
+// would keep x in memory.
+func (x *extras) clone() *extras {
+	var c *extras
+	if x.limit == 0 && x.text == "" && !x.hasOptions() {
+		c = &extras{details: &noDetails}
+	} else {
+		c = newExtras(*x.details)
+	}
+	c.adopted = x.adopted
+	c.timer = x.timer
+	c.origin, c.nonce = x.origin, x.nonce
+	return c
+}
+
+// leaveParent clears the parent of x, which must be a clone.
+func (x *extras) leaveParent() {
+	if x.under != 0 { // otherwise the details may be noDetails
+		x.under = 0
+	}
 }
 
 // hasOptions reports whether x has an option of the request other than its limit.
-func (x *extras) hasOptions() bool {
+func (x *details) hasOptions() bool {
 	hasTimes := x.ttl != 0 || x.cooldown != 0
 	hasDescription := len(x.value) > 0 || x.where != ""
 	involvesOthers := x.keys != nil || x.under != 0
@@ -255,7 +299,7 @@ const (
 type gap struct{ session, from, to uint64 }
 
 // A place is an index entry for a request at one of its keys. The field at is a ticket in the
-// queues, a rank among the holders, and a fence among the timers.
+// queues, and a rank among the holders.
 type place struct {
 	key          string
 	at           uint64

@@ -95,7 +95,9 @@ func (m *machine) fail(r *request, code wire.Code, text string) {
 	if len(text) > wire.MaxText {
 		text = text[:wire.MaxText]
 	}
-	*r = request{gen: r.gen, session: r.session, seq: r.seq, since: m.wall, state: failed, code: code, extras: &extras{text: text}}
+	m.tally.remove(r)
+	*r = request{gen: r.gen, session: r.session, seq: r.seq, since: m.wall, state: failed, code: code, extras: newExtras(details{text: text})}
+	m.tally.add(r)
 	m.emitState(r)
 }
 
@@ -136,7 +138,8 @@ func (m *machine) acquireWithOptions(ses *session, o *wire.Op) {
 		return
 	}
 	r := m.record(ses, o, a.Keys[0], waiting)
-	r.mode, r.weight, r.extras = a.Mode, a.Weight, m.extrasCache.intern(extrasOf(a, o.Seq))
+	r.mode, r.weight = a.Mode, a.Weight
+	m.setExtras(r, m.extrasCache.intern(extrasOf(a, o.Seq)))
 	m.grantOrEnqueue(r, o.Try)
 }
 
@@ -170,7 +173,7 @@ func (m *machine) grantOrEnqueue(r *request, try bool) {
 
 // extrasOf returns the extras for the options a, or nil if the request needs none.
 func extrasOf(a *wire.RequestOptions, seq uint64) *extras {
-	x := &extras{
+	x := details{
 		limit: a.Limit, ttl: a.TTL, cooldown: a.Cooldown, value: a.Value, where: a.Where, under: a.Under,
 	}
 	if len(a.Keys) > 1 {
@@ -182,7 +185,7 @@ func extrasOf(a *wire.RequestOptions, seq uint64) *extras {
 	if x.limit == 0 && !x.hasOptions() {
 		return nil
 	}
-	return x
+	return newExtras(x)
 }
 
 // checkRequest returns the reason why a request for keys can neither be granted nor wait, or

@@ -258,12 +258,13 @@ func (m *machine) adopter(r *request) (found *request) {
 func (m *machine) moveTo(ses *session, r, a *request) {
 	m.forces.Delete(a.force())
 	m.mutableLock(m.lock(a.key)).forces--
-	m.disarm(r)
+	m.reportDisarmed(r)
 	x := r.cloneExtras()
 	if x.origin.IsZero() {
 		x.origin, x.nonce = r.origin(), ses.owner.Nonce
 	}
-	x.adopted, x.timer, x.under = true, timer{}, 0
+	x.adopted, x.timer = true, timer{}
+	x.leaveParent()
 	n := m.reassign(r, a.session, a.seq, x)
 	n.revoked, n.code = false, wire.CodeOK
 	m.event(evMoved, n)

@@ -35,7 +35,7 @@ func decodeExtras(r *wire.Reader, version uint64) *extras {
 	if n != 14 && !byHandle {
 		r.Fail("request extras with %d fields", n)
 	}
-	x := &extras{}
+	x := extras{details: &details{}}
 	for range r.Array(wire.MaxKeys) {
 		x.keys = append(x.keys, r.String(wire.MaxKey))
 	}
@@ -47,7 +47,7 @@ func decodeExtras(r *wire.Reader, version uint64) *extras {
 	if byHandle && !r.Bool() {
 		r.Fail("request extras with a needless field")
 	}
-	return x
+	return x.clone()
 }
 
 // duration reads milliseconds, which may not fit into an int of 32 bits.
@@ -220,7 +220,7 @@ func (l *loader) request(in *wire.Reader) error {
 	r.mode, r.weight, r.extras = wire.Mode(number(in, int(wire.Units))), uint32(number(in, wire.MaxUnits)), l.extrasCache.intern(decodeExtras(in, l.format))
 	switch {
 	case r.state == failed && r.extras == nil:
-		r.extras = &extras{text: text}
+		r.extras = newExtras(details{text: text})
 	case r.state == failed || text != "":
 		in.Fail("text or extras do not match the state of the request")
 	}
@@ -260,6 +260,7 @@ func (l *loader) add(r *request) error {
 		return errors.New("no such session, or not seen by it")
 	}
 	l.requests.ReplaceOrInsert(r)
+	l.tally.add(r)
 	l.lastRequest = r
 	if err := r.consistent(l.fence, l.lastTicket); err != nil {
 		return err
@@ -454,9 +455,10 @@ func (l *loader) holder(r *request) error {
 			}
 			k.used += r.weight
 			k.limit = max(k.limit, r.limit())
-			if _, twice := l.holds.ReplaceOrInsert(place{key, r.rank(), r.session, r.seq}); twice {
+			if l.holds.Has(place{key: key, at: r.fence}) || l.holds.Has(place{key: key, at: fenceEnd + r.fence}) {
 				return errors.New("its fence is used twice")
 			}
+			l.holds.ReplaceOrInsert(place{key, r.rank(), r.session, r.seq})
 		}
 		if r.state == granted {
 			l.holders++
@@ -467,11 +469,6 @@ func (l *loader) holder(r *request) error {
 	}
 	if r.under() != 0 {
 		l.nested.ReplaceOrInsert(child{r.session, r.under(), r.seq})
-	}
-	if r.extras.timer.armed > 0 {
-		if _, twice := l.timers.ReplaceOrInsert(place{r.key, r.fence, r.session, r.seq}); twice {
-			return errors.New("its timer is used twice")
-		}
 	}
 	if o := r.extras.origin; !o.IsZero() {
 		if _, twice := l.moves.ReplaceOrInsert(move{o, r.session, r.seq}); twice {

@@ -107,7 +107,7 @@ func fullState(t testing.TB) *FSM {
 	)
 	run(Expire{Session: last, Term: 1, Seen: index - 1}, Bind{Server: id("p2"), Name: "web-2"}, Bind{Server: id("p1"), Name: "web-1"})
 	s := &f.m.state
-	if min(s.gaps.Len(), s.queue.Len(), s.forces.Len(), s.holds.Len(), s.timers.Len(), s.nested.Len(), s.moves.Len()) == 0 || s.sessions.Has(&session{id: last}) {
+	if min(s.gaps.Len(), s.queue.Len(), s.forces.Len(), s.holds.Len(), int(s.tally.timers), s.nested.Len(), s.moves.Len()) == 0 || s.sessions.Has(&session{id: last}) {
 		t.Fatalf("the test state does not cover every feature:\n%s", dump(f.View()))
 	}
 	return f
@@ -302,7 +302,7 @@ func derivedState(f *FSM) string {
 		fmt.Fprintf(&out, "%+v\n", p)
 		return true
 	})
-	for _, tree := range []*btree.BTreeG[place]{s.queue, s.holds, s.timers, s.due} {
+	for _, tree := range []*btree.BTreeG[place]{s.queue, s.holds, s.due} {
 		tree.Ascend(func(p place) bool {
 			fmt.Fprintf(&out, "%+v\n", p)
 			return true
@@ -326,6 +326,7 @@ func derivedState(f *FSM) string {
 		fmt.Fprintf(&out, "%d %d %d %d\n", ses.id, ses.requests, ses.revoked, ses.gaps)
 		return true
 	})
+	fmt.Fprintf(&out, "%+v %+v\n", s.tally, f.View().Timers())
 	fmt.Fprintf(&out, "%d holders, %d waiting, format %d", s.holders, s.waiting, s.format)
 	return out.String()
 }
@@ -430,6 +431,8 @@ func TestInconsistentSnapshotsAreRejected(t *testing.T) {
 	changeExtras := func(session, seq uint64, change func(*extras)) func(*state) {
 		return changeRequest(session, seq, func(r *request) {
 			r.extras = r.cloneExtras()
+			own := *r.extras.details
+			r.extras.details = &own
 			change(r.extras)
 		})
 	}

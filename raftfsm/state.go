@@ -25,7 +25,6 @@ type trees struct {
 	forces     *btree.BTreeG[force]      // revoking requests, by key, fence and ticket
 	revoking   *btree.BTreeG[fenceRange] // grants that an OpForce has yet to revoke, by key
 	holds      *btree.BTreeG[place]      // non-exclusive holders, by key and rank
-	timers     *btree.BTreeG[place]      // running timers, by first key and fence
 	due        *btree.BTreeG[place]      // due requests at each of their keys, by ticket
 	nested     *btree.BTreeG[child]      // nested requests, by parent
 	backlog    *btree.BTreeG[string]     // keys that are still to be served
@@ -73,6 +72,7 @@ type state struct {
 	format  uint64 // the greatest version of the entries so far, and the version of snapshots
 	holders int    // current grants, counted once per key, without cooldowns
 	waiting int    // requests that wait
+	tally   tally  // of all requests; see memory.go
 
 	backlogCursor string // the last key that was served from the backlog
 
@@ -104,7 +104,7 @@ func newTrees(compared func()) trees {
 			return a.session < b.session || a.session == b.session && a.seq < b.seq
 		}),
 		locks: newTree(compared, func(a, b *lock) bool { return a.key < b.key }),
-		queue: places(), holds: places(), timers: places(), due: places(),
+		queue: places(), holds: places(), due: places(),
 		forces: newTree(compared, func(a, b force) bool {
 			return cmp.Or(strings.Compare(a.key, b.key), cmp.Compare(a.fence, b.fence), cmp.Compare(a.ticket, b.ticket)) < 0
 		}),
@@ -147,7 +147,7 @@ func (t trees) clone() trees {
 	return trees{
 		sessions: t.sessions.Clone(), ended: t.ended.Clone(), names: t.names.Clone(), gaps: t.gaps.Clone(), requests: t.requests.Clone(),
 		locks: t.locks.Clone(), queue: t.queue.Clone(), laneKeys: t.laneKeys.Clone(), forces: t.forces.Clone(), revoking: t.revoking.Clone(), holds: t.holds.Clone(),
-		timers: t.timers.Clone(), due: t.due.Clone(), nested: t.nested.Clone(), backlog: t.backlog.Clone(), moves: t.moves.Clone(),
+		due: t.due.Clone(), nested: t.nested.Clone(), backlog: t.backlog.Clone(), moves: t.moves.Clone(),
 		gaveUpKeys: t.gaveUpKeys.Clone(), newLane: t.newLane,
 	}
 }

@@ -26,19 +26,49 @@ func (m *machine) passTime(c PassTime) Reply {
 	return Reply{}
 }
 
-// arm starts the timer of the grant or cooldown r. r must be mutable and must not share its extras.
-func (m *machine) arm(r *request) {
-	r.extras.timer.armed = m.index
-	m.timers.ReplaceOrInsert(place{r.key, r.fence, r.session, r.seq})
-	m.res.Armed = append(m.res.Armed, m.timerOf(r))
+// replaceTimer gives r the timer t, and returns the mutable request.
+func (m *machine) replaceTimer(r *request, t timer) *request {
+	r = m.mutableRequest(r)
+	x := r.cloneExtras()
+	x.timer = t
+	m.setExtras(r, x)
+	return r
 }
 
-// disarm stops the timer of r, if it has one.
-func (m *machine) disarm(r *request) {
-	if r.extras != nil && r.extras.timer.armed != 0 {
-		m.timers.Delete(place{key: r.key, at: r.fence})
+// reportArmed tells the leader to start the timer of the grant or cooldown r.
+func (m *machine) reportArmed(r *request) { m.res.Armed = append(m.res.Armed, m.timerOf(r)) }
+
+// reportDisarmed tells the leader to stop the timer of r, if it has one.
+func (m *machine) reportDisarmed(r *request) {
+	if r.hasTimer() {
 		m.res.Disarmed = append(m.res.Disarmed, r.fence)
 	}
+}
+
+// byTimer returns the grant or cooldown with a timer that has this first key and fence, or nil.
+func (m *machine) byTimer(key string, fence uint64) *request {
+	r := m.holderAt(key, fence)
+	if r == nil {
+		r = m.holderAt(key, fenceEnd+fence)
+	}
+	if r == nil || !r.hasTimer() {
+		return nil
+	}
+	if r.key != key || r.fence != fence {
+		return nil
+	}
+	return r
+}
+
+// holderAt returns the exclusive holder of key, or else the holder with this rank, or nil.
+func (m *machine) holderAt(key string, rank uint64) *request {
+	if l := m.lock(key); l != nil && l.session != 0 {
+		return m.request(l.session, l.seq)
+	}
+	if p, ok := m.holds.Get(place{key: key, at: rank}); ok {
+		return m.at(p)
+	}
+	return nil
 }
 
 func (s *state) timerOf(r *request) Timer {
@@ -56,10 +86,8 @@ func (m *machine) setTimer(ses *session, o *wire.Op) {
 	}
 	if r.extras == nil || o.Options.Revision > r.extras.timer.revision {
 		attached := !r.isDetached()
-		r = m.mutableRequest(r)
-		r.extras = r.cloneExtras()
-		r.extras.timer = timer{ends: m.elapsed + o.Options.Time, revision: o.Options.Revision}
-		m.arm(r)
+		r = m.replaceTimer(r, timer{ends: m.elapsed + o.Options.Time, armed: m.index, revision: o.Options.Revision})
+		m.reportArmed(r)
 		if attached {
 			m.event(evDetached, r)
 		}
@@ -78,11 +106,8 @@ func (m *machine) extend(c Extend) Reply {
 	case !r.isDetached():
 		return Reply{Code: wire.CodeInvalid}
 	}
-	r = m.mutableRequest(r)
-	r.extras = r.cloneExtras()
-	r.extras.timer.ends = m.elapsed + c.Time
-	r.extras.timer.byHandle = true
-	m.arm(r)
+	r = m.replaceTimer(r, timer{ends: m.elapsed + c.Time, armed: m.index, revision: r.extras.timer.revision, byHandle: true})
+	m.reportArmed(r)
 	return Reply{}
 }
 
@@ -92,20 +117,16 @@ func (m *machine) updateTimers(c UpdateTimers) Reply {
 		return Reply{Code: wire.CodeStale}
 	}
 	for _, t := range c.Timers {
-		p, ok := m.timers.Get(place{key: t.Key, at: t.Fence})
-		if !ok {
-			continue
-		}
-		r := m.at(p)
+		r := m.byTimer(t.Key, t.Fence)
 		switch {
-		case r.extras.timer.armed != t.Armed:
+		case r == nil || r.extras.timer.armed != t.Armed:
 		case t.Left > 0:
-			r = m.mutableRequest(r)
-			r.extras = r.cloneExtras()
-			r.extras.timer.ends = min(r.extras.timer.ends, m.elapsed+t.Left)
+			shorter := r.extras.timer
+			shorter.ends = min(shorter.ends, m.elapsed+t.Left)
+			m.replaceTimer(r, shorter)
 		case r.state == cooling:
 			m.takeRequest(r.session, r.seq)
-			m.disarm(r)
+			m.reportDisarmed(r)
 			for _, key := range r.keys() {
 				m.vacate(key, r)
 			}
@@ -140,7 +161,7 @@ func (m *machine) detach(ses *session, r *request) {
 	if x.origin.IsZero() {
 		x.origin, x.nonce = r.origin(), ses.owner.Nonce
 	}
-	x.under = 0
+	x.leaveParent()
 	n := m.reassign(r, noSession, m.ticket(), x)
 	n.revoked, n.code = false, wire.CodeOK
 }

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"strings"
@@ -224,11 +225,14 @@ func (v *View) Format() uint64 { return v.s.format }
 
 // Timers lists the running timers with their last committed remaining times.
 func (v *View) Timers() []Timer {
-	all := make([]Timer, 0, v.s.timers.Len())
-	v.s.timers.Ascend(func(p place) bool {
-		all = append(all, v.s.timerOf(v.s.at(p)))
-		return true
+	all := make([]Timer, 0, v.s.tally.timers)
+	v.s.requests.Ascend(func(r *request) bool {
+		if r.hasTimer() {
+			all = append(all, v.s.timerOf(r))
+		}
+		return len(all) < cap(all)
 	})
+	slices.SortFunc(all, func(a, b Timer) int { return cmp.Or(strings.Compare(a.Key, b.Key), cmp.Compare(a.Fence, b.Fence)) })
 	return all
 }
 

@@ -1,0 +1,114 @@
+package raftfsm
+
+import "github.com/godistlock/distlock/internal/wire"
+
+// The leader must know how much memory the locks take in each replica, so that it can refuse new
+// ones in time. A process cannot measure that, because it shares its heap with the application. So
+// the state counts its items, and multiplies them by their sizes. No outcome depends on the result.
+
+// Bytes of live heap on a 64-bit machine. An item includes its place in a half-full tree node.
+const (
+	requestBytes = 104
+	lockBytes    = 100
+	extrasBytes  = 80
+	detailsBytes = 112
+	indexBytes   = 84 // an item of any other tree
+	sessionBytes = 512
+	stringBytes  = 16  // a key in a list of keys
+	timerBytes   = 116 // only in the leader, but each replica may become that
+
+	savedRequestBytes = 35 // in a snapshot
+	savedExtrasBytes  = 40
+
+	heldRequestBytes = 176 // in the process that has made the request
+	heldExtrasBytes  = 320
+)
+
+// savedCopies is how many snapshots' worth of bytes a replica without a disk has at its peak: the
+// last snapshot, the one that it writes, and the log that it keeps for slow followers.
+const savedCopies = 3
+
+// A tally holds the sums over all requests that the lengths of the trees do not show.
+type tally struct {
+	payload int64 // bytes of keys, values and texts
+	extras  int64 // requests with extras
+	details int64 // requests with options or a text
+	timers  int64 // requests with a timer
+}
+
+func (t *tally) add(r *request)    { t.count(r, +1) }
+func (t *tally) remove(r *request) { t.count(r, -1) }
+
+func (t *tally) count(r *request, sign int64) {
+	var one [1]string
+	t.payload += sign * keyBytes(r.keysTo(&one))
+	x := r.extras
+	if x == nil {
+		return
+	}
+	t.payload += sign * int64(len(x.value)+len(x.where)+len(x.text))
+	t.extras += sign
+	if x.hasOptions() || x.text != "" {
+		t.details += sign
+	}
+	if r.hasTimer() {
+		t.timers += sign
+	}
+}
+
+func keyBytes(keys []string) int64 {
+	n := stringBytes * (len(keys) - 1)
+	for _, key := range keys {
+		n += len(key)
+	}
+	return int64(n)
+}
+
+// replicaMemory returns the bytes that s takes in a replica, during a snapshot.
+func (s *state) replicaMemory() int64 {
+	requests := int64(s.requests.Len())
+	indexed := s.waiting + s.holds.Len() + s.moves.Len() + s.nested.Len() + s.forces.Len() + s.gaps.Len()
+	n := requests*requestBytes + s.tally.payload
+	n += int64(s.locks.Len())*lockBytes + int64(indexed)*indexBytes + int64(s.sessions.Len())*sessionBytes
+	n += s.tally.extras*extrasBytes + s.tally.details*detailsBytes + s.tally.timers*timerBytes
+	if !s.durable {
+		n += savedCopies * (requests*savedRequestBytes + s.tally.extras*savedExtrasBytes + s.tally.payload)
+	}
+	return n
+}
+
+// holderMemory returns the bytes that all requests take in the processes that have made them. It
+// leaves out keys and values, which the application has allocated.
+func (s *state) holderMemory() int64 {
+	return int64(s.requests.Len())*heldRequestBytes + s.tally.extras*heldExtrasBytes
+}
+
+// MemoryIn estimates the bytes of live heap that the locks take in the named member, if that has a
+// replica. The member's own requests count on top, each with the average size.
+func (f *FSM) MemoryIn(member string) int64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	n := f.m.replicaMemory()
+	if ses := f.m.named(member); ses != nil && ses.requests > 0 {
+		n += f.m.holderMemory() / int64(f.m.requests.Len()) * int64(ses.requests)
+	}
+	return n
+}
+
+// MemoryOf estimates by how much ops raise FSM.MemoryIn, if all their requests are new.
+func MemoryOf(ops []wire.Op) (n int64) {
+	for i := range ops {
+		switch o := &ops[i]; o.Kind {
+		case wire.OpAcquire:
+			n += newRequestMemory(1, int64(len(o.Key)))
+		case wire.OpRequest:
+			a := o.Options
+			n += extrasBytes + newRequestMemory(len(a.Keys), keyBytes(a.Keys)+int64(len(a.Value)+len(a.Where)))
+		}
+	}
+	return n
+}
+
+func newRequestMemory(keys int, payload int64) int64 {
+	return requestBytes + int64(keys)*lockBytes + payload + savedCopies*(savedRequestBytes+payload)
+}
