@@ -15,6 +15,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/godistlock/distlock/internal/hostmemory"
 	"github.com/godistlock/distlock/internal/transport/discovery"
 )
 
@@ -38,10 +39,12 @@ import (
 //	DISTLOCK_SESSION_TTL      SessionTTL      10s
 //	DISTLOCK_JOIN_TIMEOUT     JoinTimeout     2m
 //	DISTLOCK_WITNESS_TIMEOUT  WitnessTimeout  20s
+//	DISTLOCK_MAX_STATE        MaxState        64MiB
 //
 // White space, line ends and a pair of quotes around a value are removed, also in the secret's
 // file. Commas or white space separate the entries of a list. A switch is true, yes, on or 1, or
-// the opposite. Another variable that begins with DISTLOCK_ causes a warning in the log.
+// the opposite. A size counts bytes, or has a unit: MiB and Mi are 1024² bytes, MB and M are 1000².
+// Another variable that begins with DISTLOCK_ causes a warning in the log.
 //
 // A secret with a comma or a space needs quotes of its own in DISTLOCK_SECRETS, and so do the other
 // entries: "new","old,one". A single such entry needs a comma after its quotes.
@@ -136,6 +139,7 @@ func (c *Config) variables() map[string]any {
 		secretVariable: &c.Secret, secretsVariable: &c.Secrets,
 		secretFileVariable:     new(string), // see readSecretFile
 		"DISTLOCK_SESSION_TTL": &c.SessionTTL, "DISTLOCK_JOIN_TIMEOUT": &c.JoinTimeout, "DISTLOCK_WITNESS_TIMEOUT": &c.WitnessTimeout,
+		"DISTLOCK_MAX_STATE": &c.MaxState,
 	}
 }
 
@@ -174,6 +178,9 @@ func parseVariable(field any, value string) (err error) {
 			*field = 0
 			return errors.New("it is not a whole number, such as 3")
 		}
+	case *int64:
+		*field, err = hostmemory.ParseSize(value)
+		return err
 	case *time.Duration:
 		*field, err = time.ParseDuration(value)
 		if err != nil {

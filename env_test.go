@@ -37,12 +37,12 @@ func TestConfigFromEnv(t *testing.T) {
 	want := Config{
 		Name: "shop 1", Bind: ":7950", Advertise: "10.0.0.0/8:7950", Peers: []string{"a:1", "b:2"}, Group: "shop", Expect: 2, Voters: 5, NoVote: true,
 		Zone: "z", DataDir: "/var/locks", Secret: old + "1", Secrets: []string{old + "2", old + "3"}, Insecure: true,
-		SessionTTL: 5 * time.Second, JoinTimeout: 2 * time.Minute, WitnessTimeout: 90 * time.Second,
+		SessionTTL: 5 * time.Second, JoinTimeout: 2 * time.Minute, WitnessTimeout: 90 * time.Second, MaxState: 64 << 20,
 	}
 	plain := map[string]string{
 		"NAME": "shop 1", "BIND": ":7950", "ADVERTISE": "10.0.0.0/8:7950", "PEERS": "a:1, b:2,", "GROUP": "shop", "EXPECT": "2", "VOTERS": "5",
 		"NO_VOTE": "Yes", "ZONE": "z", "DATA_DIR": "/var/locks", "SECRET": old + "1", "SECRETS": old + "2,," + old + "3", "INSECURE": "1",
-		"SESSION_TTL": "5s", "JOIN_TIMEOUT": "2m", "WITNESS_TIMEOUT": "1m30s",
+		"SESSION_TTL": "5s", "JOIN_TIMEOUT": "2m", "WITNESS_TIMEOUT": "1m30s", "MAX_STATE": "64Mi",
 	}
 	for _, form := range []string{"*", "*\n", "*\r\n", " * ", `"*"`, "'*'\r", "\"*\n\""} {
 		env := map[string]string{}
@@ -76,6 +76,10 @@ func TestConfigFromEnvReportsAllFaults(t *testing.T) {
 		`DISTLOCK_SESSION_TTL "10": it is not a number with a unit`, "DISTLOCK_WITNESS_TIMEOUT 1s")
 	if text := err.Error(); strings.Count(text, "\n") != 9 || strings.Contains(text, "t0o") {
 		t.Errorf("want 10 lines without the secret:\n%v", err)
+	}
+	for value, cause := range map[string]string{"64": "at least 1MiB", "half": "such as 64MiB"} {
+		_, _, err = fromEnv(t, map[string]string{"MAX_STATE": value})
+		fixture.WantError(t, value, err, ErrInvalid, "DISTLOCK_MAX_STATE", cause)
 	}
 	_, _, err = fromEnv(t, map[string]string{"PEERS": ", ,"})
 	fixture.WantError(t, "only commas", err, ErrInvalid, "DISTLOCK_PEERS", "empty")

@@ -223,6 +223,16 @@ type Config struct {
 	// bytes in this process. While it waits for its key, it uses about as much on every voter and
 	// standby.
 	MaxPending int
+	// MaxState limits the bytes of live heap that the locks of the whole cluster take in this
+	// process while it is a voter or standby. Go's garbage collector needs as much again, unless
+	// GOMEMLIMIT is set. Processes may have different values, of at least 1 MiB. The dashboard
+	// warns when one of them reaches 80%. At the limit, new lock requests of all processes return
+	// ErrLimit, while held locks, waiting requests and jobs go on.
+	//
+	// The default is about half of the cgroup's memory limit, or most of GOMEMLIMIT, as they are when
+	// the Cluster starts. Without either there is no limit. The default leaves little for the
+	// application, so lower MaxState by the size of its live heap.
+	MaxState int64
 	// Defaults are options for each Lock, TryLock, LockAll, TryLockAll and Do of this process, but not
 	// for jobs. Only Wait, TTL, Caller and AsyncUnlock are allowed, because the others change what a
 	// key means. A call's own options win, and a Detached lock gets no TTL.
@@ -293,6 +303,7 @@ func (c Config) attrs() []slog.Attr {
 	add(c.Insecure, "Insecure", c.Insecure)
 	add(c.SessionTTL != 0, "SessionTTL", c.SessionTTL)
 	add(c.MaxPending != 0, "MaxPending", c.MaxPending)
+	add(c.MaxState != 0, "MaxState", c.MaxState)
 	add(len(c.Defaults) > 0, "Defaults", "set")
 	add(c.JoinTimeout != 0, "JoinTimeout", c.JoinTimeout)
 	add(c.Logger != nil, "Logger", "set")

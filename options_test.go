@@ -156,6 +156,7 @@ func TestInvalidConfigIsRejected(t *testing.T) {
 		{Config{Witness: anyWitness{}, WitnessTimeout: 2 * time.Hour}, []string{"Config.WitnessTimeout", "from 2s to 1h"}},
 		{Config{Platform: anyWitness{}}, []string{"Config.Platform", "without a Witness"}},
 		{Config{JoinTimeout: -1}, []string{"Config.JoinTimeout", "-1ns", "negative"}},
+		{Config{MaxState: -1}, []string{"Config.MaxState", "-1", "at least 1MiB"}},
 		{Config{MaxPending: -1}, []string{"Config.MaxPending", "-1", "1 to 262144"}},
 		{Config{MaxPending: 262_145}, []string{"Config.MaxPending", "262145", "1 to 262144"}},
 		{Config{Secret: "too short"}, []string{"Config.Secret", "9 characters", "at least 32"}},

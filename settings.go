@@ -18,6 +18,7 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
 	"github.com/godistlock/distlock/internal/dashboard/backend"
+	"github.com/godistlock/distlock/internal/hostmemory"
 	"github.com/godistlock/distlock/internal/session"
 	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/internal/transport/tls"
@@ -333,6 +334,9 @@ func (s *settings) checkNumbers(f *faultList, field func(string) string) {
 	}
 	if s.JoinTimeout < 0 {
 		f.invalid(field("JoinTimeout"), s.JoinTimeout, "a timeout cannot be negative; leave it out for %v", defaultJoinTimeout)
+	}
+	if s.MaxState != 0 && s.MaxState < hostmemory.MinState {
+		f.invalid(field("MaxState"), s.MaxState, "it counts bytes, and must be at least 1MiB; leave it out to follow the memory limit of the process")
 	}
 	if s.MaxPending < 1 || s.MaxPending > defaultMaxPending {
 		f.invalid(field("MaxPending"), s.MaxPending, "it must be from 1 to %d; leave it out for %d", defaultMaxPending, defaultMaxPending)

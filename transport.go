@@ -1,6 +1,7 @@
 package distlock
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"net"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/bootstrap"
+	"github.com/godistlock/distlock/internal/hostmemory"
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/transport/discovery"
@@ -20,7 +22,10 @@ import (
 type environment = node.Environment
 
 func machine() environment {
-	return environment{Network: mux.System(), Clock: base.BootClock(), Proof: node.MachineProof(), Machine: discovery.ThisMachine()}
+	return environment{
+		Network: mux.System(), Clock: base.BootClock(), Proof: node.MachineProof(), Machine: discovery.ThisMachine(),
+		Memory: hostmemory.Read(),
+	}
 }
 
 // transport holds the exclusive resources of a Cluster: its open port and its locked directory.
@@ -146,7 +151,7 @@ func (t *transport) nodeConfig(s *settings, env environment, failed func(error))
 			Platform: s.Platform, ChoosesTimeout: s.Platform != nil && s.hasDefaultWitnessTimeout,
 			Spawner: s.spawner, Logger: s.Logger, Hooks: env.Hooks,
 		},
-		Zone: s.Zone, Setup: s.setup, Failed: failed,
+		Zone: s.Zone, Setup: s.setup, Failed: failed, MaxState: cmp.Or(s.MaxState, env.Memory.MaxState()),
 		Listener: t.listener, Packets: t.packets, Dial: env.Network.Dial, Hold: env.Network.Hold, Credentials: s.Credentials,
 		Seeds: s.seeds, Resolver: env.Names, PacketAddr: s.packetAddr(),
 	}

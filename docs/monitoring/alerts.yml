@@ -49,6 +49,18 @@ groups:
           summary: 'If one more voter of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} fails, no locks can be granted.'
           description: Start the missing voter, or add a process that may vote.
 
+      - alert: DistlockMemoryNearLimit
+        expr: >-
+          max by (namespace, group) (
+            distlock_cluster_state_bytes / (distlock_cluster_max_state_bytes > 0)
+            and present_over_time(distlock_cluster_state_bytes[90s])
+          ) >= 0.8
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The locks of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} are near their memory limit, at which new locks fail.'
+          description: Hold fewer locks, or raise the memory limit or MaxState of each process that may vote.
+
       - alert: DistlockRequestsTimeOut
         expr: sum by (namespace, group) (rate(distlock_lock_failures_total{reason="timeout"}[5m])) > 0
         for: 5m

@@ -69,6 +69,27 @@ tests:
               description: Start the missing voter, or add a process that may vote.
       - {eval_time: 6m, alertname: DistlockNoSpareVoter, exp_alerts: []}
 
+  - name: 80% of MaxState cause an alert. A cluster without a limit causes none.
+    interval: 15s
+    input_series:
+      - series: distlock_cluster_state_bytes{group="shop", member="shop-1"}
+        values: 79+0x4 80+0x8
+      - series: distlock_cluster_max_state_bytes{group="shop", member="shop-1"}
+        values: 100+0x12
+      - series: distlock_cluster_state_bytes{group="mail", member="mail-1"}
+        values: 500+0x12
+      - series: distlock_cluster_max_state_bytes{group="mail", member="mail-1"}
+        values: 0+0x12
+    alert_rule_test:
+      - {eval_time: 1m, alertname: DistlockMemoryNearLimit, exp_alerts: []}
+      - eval_time: 2m
+        alertname: DistlockMemoryNearLimit
+        exp_alerts:
+          - exp_labels: {severity: warning, group: shop}
+            exp_annotations:
+              summary: The locks of shop are near their memory limit, at which new locks fail.
+              description: Hold fewer locks, or raise the memory limit or MaxState of each process that may vote.
+
   - name: Repeated timeouts cause an alert. A single timeout and failures of TryLock do not.
     interval: 15s
     input_series:

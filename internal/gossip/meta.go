@@ -54,6 +54,8 @@ type Meta struct {
 
 	SessionTTL time.Duration // at most wire.MaxHeldFor; sent in milliseconds, rounded up
 
+	MaxState int64 // bytes that the locks may take in it; 0 if it has no limit
+
 	Started uint64 // its join time by its own wall clock (see Millis); used only for ordering
 }
 
@@ -134,12 +136,27 @@ func (m Meta) encode() []byte { return m.encodeWith(0) }
 // maxFiller bounds the filler of a Meta.
 const maxFiller = 31
 
+// fillerStart returns the first bytes of the filler, which hold MaxState because the flags are used
+// up. Earlier releases ignore the content of the filler, and send zeros, which mean no limit.
+func (m Meta) fillerStart() []byte {
+	if m.MaxState <= 0 {
+		return nil
+	}
+	return binary.AppendVarint(nil, m.MaxState)
+}
+
+// maxStateIn returns the MaxState at the start of filler.
+func maxStateIn(filler []byte) int64 {
+	limit, _ := binary.Varint(filler) // 0 if there is no valid number
+	return max(limit, 0)
+}
+
 // encodeFilled encodes m with a filler of random length. memberlist loses one of two queued
 // messages that have the same length and sequence number, and it restarts the numbers at 1 whenever
 // its queue becomes empty.
 func (m Meta) encodeFilled() []byte {
 	room := MaxMeta - len(m.encode())
-	return m.encodeWith(rand.IntN(max(min(room, maxFiller), 0) + 1))
+	return m.encodeWith(rand.IntN(max(min(room, maxFiller-len(m.fillerStart())), 0) + 1))
 }
 
 func (m Meta) encodeWith(filler int) []byte {
@@ -158,7 +175,7 @@ func (m Meta) encodeWith(filler int) []byte {
 	w.Uint(m.Format)
 	w.Uint(m.Started)
 	w.Uint(uint64((m.SessionTTL + time.Millisecond - 1).Milliseconds()))
-	w.Blob(make([]byte, filler))
+	w.Blob(append(m.fillerStart(), make([]byte, filler)...))
 	return w.Bytes()
 }
 
@@ -217,7 +234,7 @@ func decodeMeta(p []byte) (Meta, error) {
 		r.Fail("session TTL of %d ms", ttl)
 	}
 	m.SessionTTL = time.Duration(ttl) * time.Millisecond
-	_ = r.Blob(maxFiller)
+	m.MaxState = maxStateIn(r.Blob(maxFiller))
 	fields.End()
 	if err := r.End(); err != nil {
 		return Meta{}, err

@@ -66,6 +66,7 @@ type batcher struct {
 	prepare   func(*item)   // sees each item before its entry is encoded, in the order of the log
 	format    atomic.Uint64 // the version of the entries; it only rises
 	stopwatch stopwatch
+	incoming  atomic.Int64 // item.memory of all that was submitted and is not applied yet
 
 	mu       sync.Mutex     // guards the fields below
 	waiting  []item         // commands
@@ -254,6 +255,7 @@ func (b *batcher) finish(items []item, p proposal) {
 			reply = r.Replies[next]
 			next++
 		}
+		b.incoming.Add(-it.memory())
 		it.done(reply, nil)
 	}
 }

@@ -34,8 +34,8 @@ func (b bounds) full(s raftfsm.Size) fullness {
 
 // withinBounds returns ops without the requests that would exceed a limit. It rejects those through
 // sink, and they never reach the log. Resent requests always pass, and so do operations that end,
-// shorten or adopt a grant.
-func (t *Term) withinBounds(id uint64, ops []wire.Op, sink wire.Sink, full fullness) []wire.Op {
+// shorten or adopt a grant. The requests of jobs need no room, because jobs must go on.
+func (t *Term) withinBounds(id uint64, ops []wire.Op, sink wire.Sink, full fullness, room memoryRoom) []wire.Op {
 	var outs []wire.Outcome
 	kept := make([]wire.Op, 0, len(ops)) // a copy, because the sender may resend ops
 	for i := range ops {
@@ -47,7 +47,10 @@ func (t *Term) withinBounds(id uint64, ops []wire.Op, sink wire.Sink, full fulln
 		case waiter && full.waiting:
 			outs = append(outs, refusal(ops[i].Seq, fmt.Sprintf(
 				"%d requests wait in the whole cluster (maxWaiting); use TryLock, or let fewer wait at a time", t.bounds.waiting)))
+		case request && room.free <= 0 && !t.IsOfJob(t.View(), &ops[i]):
+			outs = append(outs, refusal(ops[i].Seq, room.refusalText()))
 		default:
+			room.free -= raftfsm.MemoryOf(ops[i : i+1])
 			kept = append(kept, ops[i])
 		}
 	}
@@ -77,7 +80,7 @@ func (t *Term) Usage(v *raftfsm.View) []Usage {
 		{Used: v.Counters().Sessions, Limit: raftfsm.MaxSessions, What: "sessions", Name: "MaxSessions"},
 		{Used: v.MostRequests(), Limit: raftfsm.MaxRequests, What: "requests of one session", Name: "MaxRequests"},
 		{Used: size.Waiting, Limit: t.bounds.waiting, What: "places for waiters", Name: "maxWaiting"},
-		{Used: int(size.Bytes >> 20), Limit: int(t.bounds.state >> 20), What: "MiB of state", Name: "MaxState"},
+		{Used: int(size.Bytes >> 20), Limit: int(t.bounds.state >> 20), What: "MiB of state", Name: "leader.MaxState"},
 		{Used: watches, Limit: maxLeaderWatches, What: "watches", Name: "maxLeaderWatches"},
 	}
 }

@@ -82,6 +82,7 @@ func (b *batcher) tryToSubmit(q *clientQueue, p item) (progress <-chan struct{},
 		return q.progressLocked(), false
 	}
 	q.parts = append(q.parts, p)
+	b.incoming.Add(p.memory())
 	q.queued, b.queued = q.queued.Plus(p.size), b.queued.Plus(p.size)
 	if !q.scheduled {
 		q.scheduled = true

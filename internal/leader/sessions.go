@@ -85,9 +85,11 @@ func (t *Term) detach(id uint64, sink wire.Sink) {
 // handles only the reply to the proposal, and Deliver sends the outcomes. See "Why an operation has
 // two answers" at wire.Link.
 func (t *Term) submit(id uint64, ops []wire.Op, sink wire.Sink, q *clientQueue) {
-	if full := t.bounds.full(t.Replica.FSM.Size()); full != (fullness{}) {
+	size, wanted := t.Replica.FSM.Size(), raftfsm.MemoryOf(ops)
+	full, room := t.bounds.full(size), t.leastRoom(size, wanted)
+	if full != (fullness{}) || room.free < wanted {
 		all := len(ops)
-		ops = t.withinBounds(id, ops, sink, full)
+		ops = t.withinBounds(id, ops, sink, full, room)
 		t.batch.skip(q, all-len(ops))
 	}
 	t.batch.submit(q, opsItem(id, ops, func(r raftfsm.Reply, err error) {

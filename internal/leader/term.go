@@ -55,6 +55,12 @@ type Term struct {
 	formatMu    sync.Mutex // guards each decision to raise the format
 	proposed    proposedLimits
 
+	// MemoryLimits returns the limits of the voters and standbys, and IsOfJob reports whether a job
+	// has made a request. Both are set before Begin, and must not block. MemoryLimits may be nil.
+	MemoryLimits func() []MemoryLimit
+	IsOfJob      func(*raftfsm.View, *wire.Op) bool
+	limitCache   limitCache
+
 	Began    time.Time
 	once     sync.Once
 	wg       base.WaitGroup // the goroutines that End waits for
@@ -116,6 +122,7 @@ func startWith(rep *replica.Replica, spawner *base.Spawner, number uint64, propo
 	term.batch.leaseLost, term.batch.spawner = term.hasLostLease, spawner
 	term.batch.prepare = term.prepareLimits
 	term.ServersRead = func(uint64) bool { return false }
+	term.IsOfJob = func(*raftfsm.View, *wire.Op) bool { return false }
 	term.Began = time.Now()
 	term.timers.began = term.Began
 	// All three goroutines end with the term.

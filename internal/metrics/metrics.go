@@ -76,6 +76,7 @@ type Cluster struct {
 	Keys, Holders, Waiters, Sessions int
 	Grants, Releases, Expirations    uint64
 	Voters, VotersAnswering          int
+	StateBytes, MaxStateBytes        int64
 	Alone                            bool
 	Commits                          Histogram
 	Jobs                             []Job
@@ -129,6 +130,8 @@ func (p *Process) List() []Metric {
 		l.gauge("cluster_holders", "Lock holders. "+current, c.Holders)
 		l.gauge("cluster_waiters", "Waiting requests. "+current, c.Waiters)
 		l.gauge("cluster_sessions", "Open sessions. "+current, c.Sessions)
+		l.add("gauge", "cluster_state_bytes", "Memory of the locks in the voter or standby that is nearest to its MaxState.", float64(c.StateBytes))
+		l.add("gauge", "cluster_max_state_bytes", "The MaxState of that voter or standby, or 0 if none has a limit.", float64(c.MaxStateBytes))
 		l.counter("cluster_grants_total", "Granted locks. "+total, c.Grants)
 		l.counter("cluster_releases_total", "Released locks. "+total, c.Releases)
 		l.counter("cluster_expirations_total", "Locks that timed out or lost their session. "+total, c.Expirations)

@@ -2,6 +2,7 @@ package node
 
 import (
 	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/hostmemory"
 	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/internal/transport/mux"
 	"github.com/godistlock/distlock/internal/wire"
@@ -14,6 +15,7 @@ type Environment struct {
 	Proof   wire.Proof // identifies the machine; if zero, a restart proves no death
 	Machine discovery.Machine
 	Names   discovery.Resolver // resolves peers; nil means the system's resolver
+	Memory  hostmemory.Limits  // zero means none
 	Hooks   Hooks              // injects faults
 }
 

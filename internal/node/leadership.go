@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/jobs"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership/planner"
 	"github.com/godistlock/distlock/internal/replica"
@@ -130,6 +131,8 @@ func (n *Node) beginTerm(rep *replica.Replica) {
 	term.Resumes = n.Config.Dir != "" && n.TTL.WasStalled()
 	term.Predecessor, term.Clock = rep.LastFollowed(), n.fenceClock.Now
 	term.ServersRead = func(format uint64) bool { return n.Membership.ServersRead(term, format) }
+	term.MemoryLimits = func() []leader.MemoryLimit { return n.Membership.MemoryLimits(term) }
+	term.IsOfJob = jobs.IsOwnRequest
 	if n.Config.Witness != nil {
 		term.Lease = n.Witness.Lease
 	}

@@ -40,7 +40,9 @@ func (n *Node) clusterMetrics(term *leader.Term) *metrics.Cluster {
 	view := term.View()
 	c := jobs.Counters(view)
 	voters, answering, _ := term.Answering()
+	memory := term.Memory()
 	return &metrics.Cluster{
+		StateBytes: memory.Used, MaxStateBytes: memory.Limit,
 		Keys: c.Keys, Holders: c.Holders, Waiters: c.Waiters, Sessions: c.Sessions,
 		Grants: c.Grants, Releases: c.Releases, Expirations: c.Expirations,
 		Voters: voters, VotersAnswering: answering, Commits: n.commits.Histogram(),

@@ -34,6 +34,7 @@ type Config struct {
 	bootstrap.Config // a zero SessionTTL means wire.MaxHeldFor
 
 	Zone        string // "" if it is not known
+	MaxState    int64  // bytes that the locks may take here; 0: no limit
 	Setup       backend.OwnSetup
 	Listener    net.Listener
 	Packets     net.PacketConn // nil: gossip's packets go over streams

@@ -9,6 +9,7 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/harness/testhook"
+	"github.com/godistlock/distlock/internal/hostmemory"
 	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/sim/simhost"
 	"github.com/godistlock/distlock/internal/sim/simnet"
@@ -79,6 +80,7 @@ func (n *virtualNetwork) place(cfg distlock.Config, env testhook.Environment) te
 	defer n.mu.Unlock()
 	h := n.hosts[hostOf(cfg.Bind)]
 	env.Network, env.Clock, env.Proof, env.Machine = h.NewInstance(), h.Clock, h.Proof(), discovery.Machine{}
+	env.Memory = hostmemory.Limits{}
 	wrap := env.Hooks.Store
 	env.Hooks.Store = func(s store.Store) store.Store {
 		if s, ok := s.(interface{ SkipSync() }); ok {

@@ -40,6 +40,8 @@ func (b *Backend) leaderFacts(ctx context.Context, term *leader.Term, committed 
 	for _, usage := range term.Usage(state) {
 		v.Usage = append(v.Usage, diagnose.Usage(usage))
 	}
+	memory := term.Memory()
+	v.Memory = diagnose.Memory{Member: memory.Member, Used: memory.Used, Limit: memory.Limit}
 	v.At, v.Proven = time.Now(), true
 	v.Leader = diagnose.Leader{Name: b.cfg.Name, Since: term.Began, Term: term.Number}
 	_, expiry := term.Replica.FSM.SessionTTL()

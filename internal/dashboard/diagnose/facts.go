@@ -50,6 +50,7 @@ type Facts struct {
 	Exhausted  []string    // the processes that have lately lacked file descriptors
 	Disks      []Disk
 	Usage      []Usage
+	Memory     Memory
 
 	Reports *Reports `json:",omitempty"` // nil without a leader, or if its release takes no reports
 

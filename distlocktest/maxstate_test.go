@@ -1,0 +1,93 @@
+package distlocktest_test
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/distlocktest"
+	"github.com/godistlock/distlock/internal/harness/fixture"
+)
+
+// fillState takes large locks until one is refused, or until it has most.
+func fillState(t *testing.T, c *distlock.Cluster, prefix string, most int) (held []*distlock.Lock, refusal error) {
+	for i := range most {
+		l, err := c.Lock(t.Context(), fmt.Sprint(prefix, i), distlock.Value(make([]byte, 4096)))
+		if err != nil {
+			return held, err
+		}
+		held = append(held, l)
+	}
+	return held, nil
+}
+
+func TestSmallestMaxStateWarnsAndThenRefuses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := distlocktest.New(t, 4, func(i int, cfg *distlock.Config) {
+			cfg.MaxState = []int64{0, 64 << 20, 2 << 20, 1 << 20}[i]
+			cfg.NoVote = i == 3 // the limit of a client does not count
+		})
+		client, small := c.Member(3), c.Member(2).Status().Name
+		time.Sleep(5 * time.Second)
+		held, err := fillState(t, client, "first/", 105)
+		wantErr(t, err, nil)
+		wantPage(t, client, "/overview", "near their memory limit", "are refused")
+		values := map[string]float64{}
+		for _, m := range c.Member(c.Leader()).Metrics() {
+			values[m.Name] = m.Value
+		}
+		used, limit := values["distlock_cluster_state_bytes"], values["distlock_cluster_max_state_bytes"]
+		if limit != 2<<20 || used < 0.8*limit {
+			t.Errorf("the metrics show %v of %v bytes", used, limit)
+		}
+
+		_, err = fillState(t, client, "second/", 30)
+		fixture.WantError(t, "at the limit", err, distlock.ErrLimit, "Config.MaxState", "2 MiB", small)
+		time.Sleep(time.Minute)
+		wantPage(t, client, "/overview", "are refused", "near their memory limit")
+
+		old := c.Leader()
+		c.Pause(old)
+		_, err = client.Lock(within(t, 5*time.Second), "under the next leader")
+		wantErr(t, err, distlock.ErrLimit)
+		c.Resume(old)
+
+		for _, l := range held {
+			wantErr(t, l.Unlock(t.Context()), nil)
+		}
+		lock(t, client, "after the releases")
+	})
+}
+
+func TestJobsGoOnAtMaxState(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := distlocktest.New(t, 1, func(_ int, cfg *distlock.Config) { cfg.MaxState = 1 << 20 }).Member(0)
+		_, err := fillState(t, m, "k", 100)
+		wantErr(t, err, distlock.ErrLimit)
+
+		var ticks, running atomic.Int64
+		work := func(ctx context.Context) error {
+			running.Add(1)
+			<-ctx.Done()
+			return nil
+		}
+		go m.RunSingleton(t.Context(), "orders", work)
+		go m.RunShards(t.Context(), "topic", 4, func(ctx context.Context, _ int) error { return work(ctx) })
+		go m.RunCron(t.Context(), "a/report", distlock.Every(time.Second), func(context.Context, time.Time) error {
+			ticks.Add(1)
+			return nil
+		})
+		time.Sleep(20 * time.Second)
+		if running.Load() != 5 || ticks.Load() < 15 {
+			t.Errorf("%d of 5 jobs run, and %d ticks in 20 s", running.Load(), ticks.Load())
+		}
+		for _, key := range []string{"orders/1", "topic/4", "a/report@home", "other@2030-01-01T00:00:00Z"} {
+			_, err := m.Lock(t.Context(), key)
+			wantErr(t, err, distlock.ErrLimit)
+		}
+	})
+}

@@ -1,0 +1,29 @@
+package gossip
+
+import (
+	"math"
+	"strings"
+	"testing"
+
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// decodeMeta has the same bound for the filler as all releases.
+func TestMaxStateFitsIntoTheFiller(t *testing.T) {
+	small := Meta{Instance: wire.UUID{1}, Name: "n", Addr: "a"}
+	largest := Meta{
+		Instance: wire.UUID{1}, Server: wire.UUID{2}, Cluster: wire.UUID{3},
+		Name: strings.Repeat("n", wire.MaxName), Addr: strings.Repeat("a", wire.MaxAddr),
+		Term: math.MaxUint64, Expect: 255, Voters: 255, Format: MaxFormat, Machine: maxPlace,
+		SessionTTL: wire.MaxHeldFor, Started: math.MaxUint64,
+	}
+	for _, m := range []Meta{small, largest} {
+		for _, m.MaxState = range []int64{0, 64 << 20, math.MaxInt64} {
+			for range 200 {
+				if got, err := decodeMeta(m.encodeFilled()); err != nil || got != m {
+					t.Fatalf("sent %+v, got %+v, %v", m, got, err)
+				}
+			}
+		}
+	}
+}

@@ -1,0 +1,111 @@
+package hostmemory
+
+import (
+	"io/fs"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// unlimited is below the number by which cgroup v1 says "no limit", which depends on the page size.
+const unlimited = 1 << 62
+
+// A Cgroup is the place of a process in the hierarchy that has the memory controller.
+type Cgroup struct {
+	Dir       string // an absolute path
+	LimitFile string // the name of the file with the limit
+	mount     string // Dir, or its highest visible ancestor
+}
+
+// FindCgroup returns the cgroup of this process. root is the root of the file system.
+func FindCgroup(root fs.FS) (_ Cgroup, found bool) {
+	name, isV1 := cgroupName(root)
+	if name == "" || slices.Contains(strings.Split(name, "/"), "..") { // outside of its namespace
+		return Cgroup{}, false
+	}
+	limitFile := "memory.max"
+	if isV1 {
+		limitFile = "memory.limit_in_bytes"
+	}
+	unescape := strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace
+	for line := range strings.Lines(readText(root, "/proc/self/mountinfo")) {
+		// ID, parent, device, root, mount point, further fields - type, source, options
+		front, back, _ := strings.Cut(line, " - ")
+		mount := strings.Fields(front)
+		if len(mount) < 5 || !isMemoryHierarchy(strings.Fields(back), isV1) {
+			continue
+		}
+		top, point := strings.TrimSuffix(unescape(mount[3]), "/"), unescape(mount[4])
+		if below, isVisible := strings.CutPrefix(name+"/", top+"/"); isVisible {
+			return Cgroup{Dir: path.Join(point, below), LimitFile: limitFile, mount: point}, true
+		}
+	}
+	return Cgroup{}, false
+}
+
+// cgroupName returns the path of this process in its hierarchy. A host may have both versions, and
+// v2 then has only the controllers that v1 lacks.
+func cgroupName(root fs.FS) (name string, isV1 bool) {
+	for line := range strings.SplitSeq(readText(root, "/proc/self/cgroup"), "\n") {
+		fields := strings.SplitN(line, ":", 3) // ID, controllers, path
+		switch {
+		case len(fields) < 3:
+		case listsMemory(fields[1]):
+			return fields[2], true
+		case fields[0] == "0":
+			name = fields[2]
+		}
+	}
+	return name, false
+}
+
+// isMemoryHierarchy judges the type, source and options of a mount.
+func isMemoryHierarchy(fields []string, isV1 bool) bool {
+	if len(fields) == 0 {
+		return false
+	}
+	if isV1 {
+		return fields[0] == "cgroup" && listsMemory(fields[len(fields)-1])
+	}
+	return fields[0] == "cgroup2"
+}
+
+func listsMemory(list string) bool { return slices.Contains(strings.Split(list, ","), "memory") }
+
+// cgroupLimit returns the smallest limit of this process's cgroup and its ancestors, or 0.
+func cgroupLimit(root fs.FS) int64 {
+	group, found := FindCgroup(root)
+	if !found {
+		return 0
+	}
+	// Only v1 has this line. It includes the ancestors that a container cannot see.
+	_, inherited, _ := strings.Cut(readText(root, group.Dir+"/memory.stat"), "hierarchical_memory_limit ")
+	least := parseLimit(inherited)
+	for dir := group.Dir; ; dir = path.Dir(dir) {
+		least = min(least, parseLimit(readText(root, path.Join(dir, group.LimitFile))))
+		if len(dir) <= len(group.mount) {
+			break
+		}
+	}
+	if least >= unlimited {
+		return 0
+	}
+	return least
+}
+
+// parseLimit reads the first line of text. All but a positive number, such as "max", is no limit.
+func parseLimit(text string) int64 {
+	line, _, _ := strings.Cut(text, "\n")
+	limit, err := strconv.ParseInt(line, 10, 64)
+	if err != nil || limit <= 0 {
+		return unlimited
+	}
+	return limit
+}
+
+// readText returns the file at an absolute path, or "" if it cannot be read, as outside Linux.
+func readText(root fs.FS, name string) string {
+	content, _ := fs.ReadFile(root, strings.TrimPrefix(name, "/"))
+	return string(content)
+}

@@ -1,0 +1,82 @@
+package hostmemory
+
+import (
+	"runtime/debug"
+	"testing"
+	"testing/fstest"
+)
+
+func TestCgroupLimit(t *testing.T) {
+	const (
+		v1     = "37 36 0:33 / /cpu rw - cgroup cgroup rw,cpu\n40 36 0:36 / /v1 rw - cgroup cgroup rw,memory\n"
+		v2     = "46 36 0:42 / /v2 rw shared:4 - cgroup2 cgroup2 rw\n"
+		docker = `40 36 0:36 /a\134x2db /v1 ro - cgroup cgroup rw,memory` + "\n"
+		none   = "9223372036854771712"
+	)
+	type files = map[string]string
+	for name, c := range map[string]struct {
+		cgroup, mounts string
+		files          files
+		want           int64
+	}{
+		"no cgroups":         {},
+		"v2 in a container":  {"0::/\n", v2, files{"v2/memory.max": "5"}, 5},
+		"v2 without a limit": {"0::/a\n", v2, files{"v2/a/memory.max": "max"}, 0},
+		"v2 nested":          {"0::/a/b/c\n", v2, files{"v2/a/memory.max": "5", "v2/a/b/memory.max": "max", "v2/a/b/c/memory.max": "7"}, 5},
+		"outside":            {"0::/../a\n", v2, files{"v2/memory.max": "5", "a/memory.max": "5"}, 0},
+		"v1 beside v2":       {"4:memory:/a:b\n0::/\n", v2 + v1, files{"v1/a:b/memory.limit_in_bytes": "5"}, 5},
+		"v1 without a limit": {"4:memory:/\n", v1, files{"v1/memory.limit_in_bytes": none}, 0},
+		"v1 in a container":  {`4:memory:/a\x2db`, docker, files{"v1/memory.limit_in_bytes": "5"}, 5},
+		"v1 of another":      {`4:memory:/a\x2dbc`, docker, files{"v1/memory.limit_in_bytes": "5"}, 0},
+		"v1, hidden parent":  {"4:memory:/\n", v1, files{"v1/memory.stat": "rss 1\nhierarchical_memory_limit 5\ntotal_rss 1"}, 5},
+	} {
+		root := fstest.MapFS{"proc/self/cgroup": {Data: []byte(c.cgroup)}, "proc/self/mountinfo": {Data: []byte(c.mounts)}}
+		for file, text := range c.files {
+			root[file] = &fstest.MapFile{Data: []byte(text + "\n")}
+		}
+		if got := cgroupLimit(root); got != c.want {
+			t.Errorf("%s: got %d, want %d", name, got, c.want)
+		}
+	}
+}
+
+func TestReadKeepsTheLimitOfTheRuntime(t *testing.T) {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(1 << 30))
+	for range 2 {
+		if got := Read().Runtime; got != 1<<30 {
+			t.Errorf("got %d", got)
+		}
+	}
+}
+
+func TestMaxState(t *testing.T) {
+	for _, c := range []struct{ cgroup, runtime, want int64 }{ // MiB
+		{0, 0, 0},
+		{256, 0, 116},
+		{256, 1024, 116},
+		{256, 230, 206},
+		{256, 256, 206},
+		{0, 230, 206},
+		{16, 0, 2},
+	} {
+		if got := (Limits{Cgroup: c.cgroup << 20, Runtime: c.runtime << 20}).MaxState(); got>>20 != c.want {
+			t.Errorf("%+v: got %d MiB", c, got>>20)
+		}
+	}
+}
+
+func TestParseSize(t *testing.T) {
+	for text, want := range map[string]int64{
+		"67108864": 64 << 20, "64MiB": 64 << 20, "64Mi": 64 << 20, "64 mib": 64 << 20, "1.5GiB": 3 << 29,
+		"64MB": 64e6, "64M": 64e6, "2g": 2e9, "100B": 100, "0": 0, "0.5": 1,
+	} {
+		if got, err := ParseSize(text); got != want || err != nil {
+			t.Errorf("%q: got %d, %v; want %d", text, got, err, want)
+		}
+	}
+	for _, text := range []string{"", "MiB", "-1", "50%", "1,5GiB", "1.2.3M", "64Mbit", "64iB", "NaN", "9999999TiB"} {
+		if got, err := ParseSize(text); err == nil {
+			t.Errorf("%q: got %d", text, got)
+		}
+	}
+}

@@ -1,0 +1,71 @@
+package jobs
+
+import (
+	"strconv"
+	"strings"
+
+	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/raftfsm"
+)
+
+// IsOwnRequest reports whether the OpAcquire or OpRequest o asks for a key that a job needs. A
+// request does not say who has made it, so the key decides, which also works for earlier releases.
+func IsOwnRequest(v *raftfsm.View, o *wire.Op) bool {
+	if o.Kind == wire.OpAcquire {
+		return isOwnKey(v, o.Key)
+	}
+	if len(o.Options.Keys) > 1 {
+		return false
+	}
+	key := o.Options.Keys[0]
+	return countsShards(key, o.Options.Limit) || isOwnKey(v, key)
+}
+
+func isOwnKey(v *raftfsm.View, key string) bool {
+	if strings.HasPrefix(key, Prefix) || hasRecord(v, key) || shardsOf(v, key) > 0 {
+		return true
+	}
+	return isMarkerKey(v, key) || isShardKey(v, key)
+}
+
+func isMarkerKey(v *raftfsm.View, key string) bool {
+	at := strings.LastIndexByte(key, '@')
+	if at < 0 {
+		return false
+	}
+	_, isMarker := markedTick(key[:at], key)
+	return isMarker && hasRecord(v, key[:at])
+}
+
+func isShardKey(v *raftfsm.View, key string) bool {
+	slash := strings.LastIndexByte(key, '/')
+	if slash < 0 {
+		return false
+	}
+	shard, err := strconv.ParseUint(key[slash+1:], 10, 32)
+	return err == nil && shard < uint64(shardsOf(v, key[:slash]))
+}
+
+func hasRecord(v *raftfsm.View, job string) (found bool) {
+	id, _ := idOf(job)
+	v.EachHolder(Prefix+id+"/", true, func(raftfsm.GrantInfo) bool {
+		found = true
+		return false
+	})
+	return found
+}
+
+// shardsOf returns the number of shards with which job runs, or 0.
+func shardsOf(v *raftfsm.View, job string) (shards uint32) {
+	v.EachLock(job+wire.ShardCountSuffix, false, 1, func(l raftfsm.LockInfo) bool {
+		if countsShards(l.Key, l.Limit) {
+			shards = l.Limit / wire.ShardCountUnits
+		}
+		return false
+	})
+	return shards
+}
+
+func countsShards(key string, limit uint32) bool {
+	return limit > 0 && !wire.IsFlexibleLimit(key, limit)
+}

@@ -1,0 +1,50 @@
+package leader
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+func limitTo(term *Term, limits ...MemoryLimit) {
+	term.MemoryLimits = func() []MemoryLimit { return limits }
+}
+
+func TestFullMemoryRefusesOnlyNewRequests(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		_, term := newFakeCluster(t)
+		limitTo(term, MemoryLimit{"large", 1 << 30}, MemoryLimit{"small", 6000})
+		a := newTestClient(t, term, "a")
+		key := strings.Repeat("k", 1000)
+		wantOutcomes(t, "the holder", a.ask(acquires(key, 1, 1)...), 1, wire.OutGranted, 0)
+		wantOutcomes(t, "the waiter", a.ask(acquires(key, 2, 2)...), 1, wire.OutQueued, 0)
+		for range 2 {
+			wantOutcomes(t, "one more", a.ask(acquires("new", 3, 3)...), 1, wire.OutFailed, wire.CodeLimit)
+		}
+		wantOutcomes(t, "a copy of the holder", a.ask(acquires(key, 1, 1)...), 1, wire.OutGranted, 0)
+		wantOutcomes(t, "a copy of the waiter", a.ask(acquires(key, 2, 2)...), 1, wire.OutQueued, 0)
+		wantOutcomes(t, "an end", a.ask(wire.Op{Kind: wire.OpFinish, Seq: 2}), 1, wire.OutEnded, 0)
+		wantOutcomes(t, "a new request", a.ask(acquires("new", 4, 4)...), 1, wire.OutGranted, 0)
+		if n := term.batch.incoming.Load(); n != 0 {
+			t.Errorf("%d bytes still count as incoming", n)
+		}
+	})
+}
+
+func TestRequestsCountBeforeTheyCommit(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		f, term := newFakeCluster(t)
+		limitTo(term, MemoryLimit{"small", 1 << 20})
+		a := newTestClient(t, term, "a")
+		f.CommitAll(false)
+		admitted := 10_000
+		for i := range uint64(10) {
+			admitted -= len(a.ask(acquires(strings.Repeat("k", 100), i*1000+1, i*1000+1000)...))
+		}
+		if admitted < 1200 || admitted > 1800 {
+			t.Errorf("%d requests of about 700 bytes were admitted to 1 MiB", admitted)
+		}
+	})
+}

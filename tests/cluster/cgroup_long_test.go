@@ -1,0 +1,77 @@
+//go:build long && linux
+
+package cluster_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/hostmemory"
+)
+
+func init() { children["cgroup"] = fillCgroup }
+
+const cgroupEnv = "DISTLOCK_TEST_CGROUP"
+
+// newCgroup makes a cgroup with a memory limit below that of this process, or skips the test.
+func newCgroup(t *testing.T, limit int) string {
+	own, found := hostmemory.FindCgroup(os.DirFS("/"))
+	if !found {
+		t.Skip("this process has no visible cgroup")
+	}
+	dir, err := os.MkdirTemp(own.Dir, "distlock-test-")
+	if err != nil {
+		t.Skipf("this process cannot make a cgroup: %v", err)
+	}
+	t.Cleanup(func() {
+		if err := os.Remove(dir); err != nil {
+			t.Error(err)
+		}
+	})
+	if err := os.WriteFile(filepath.Join(dir, own.LimitFile), fmt.Append(nil, limit), 0o600); err != nil {
+		t.Skipf("the memory controller is not delegated to a new cgroup: %v", err)
+	}
+	return dir
+}
+
+// fillCgroup enters a cgroup, and takes locks until they are refused. It is both leader and holder,
+// which needs the most memory.
+func fillCgroup() error {
+	ctx := context.Background()
+	if err := os.WriteFile(filepath.Join(os.Getenv(cgroupEnv), "cgroup.procs"), fmt.Append(nil, os.Getpid()), 0o600); err != nil {
+		return err
+	}
+	c, err := distlock.Join(distlock.Config{Bind: "127.0.0.1:0"})
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	first, err := c.Lock(ctx, "first")
+	if err != nil {
+		return err
+	}
+	held, err := holdDetached(ctx, c, 200_000)
+	if !errors.Is(err, distlock.ErrLimit) || held < 25_000 {
+		return errors.Join(fmt.Errorf("want ErrLimit after at least 25,000 locks, but got %d", held), err)
+	}
+	if err := snapshotTwice(c); err != nil {
+		return err
+	}
+	_, peak, err := ownMemory()
+	fmt.Printf("%d locks, and a peak of %d MiB", held, peak>>20)
+	return errors.Join(err, first.Unlock(ctx))
+}
+
+func TestLongLocksAreRefusedBeforeTheCgroupKills(t *testing.T) {
+	dir := newCgroup(t, 96<<20)
+	out, err := child(t, "cgroup", cgroupEnv+"="+dir, "GOMEMLIMIT=off", "GOGC=100").CombinedOutput()
+	t.Logf("%s", out)
+	if err != nil {
+		t.Fatal(err)
+	}
+}
