@@ -52,11 +52,11 @@ func TestReadKeepsTheLimitOfTheRuntime(t *testing.T) {
 func TestMaxState(t *testing.T) {
 	for _, c := range []struct{ cgroup, runtime, want int64 }{ // MiB
 		{0, 0, 0},
-		{256, 0, 116},
-		{256, 1024, 116},
-		{256, 230, 206},
-		{256, 256, 206},
-		{0, 230, 206},
+		{256, 0, 108},
+		{256, 1024, 108},
+		{256, 230, 190},
+		{256, 256, 190},
+		{0, 230, 190},
 		{16, 0, 2},
 	} {
 		if got := (Limits{Cgroup: c.cgroup << 20, Runtime: c.runtime << 20}).MaxState(); got>>20 != c.want {

@@ -13,8 +13,8 @@ const (
 	// MinState is the least MaxState. A smaller number probably lacks its unit.
 	MinState = 1 << 20
 
-	// reserve is the memory that a busy process needs without any held lock.
-	reserve = 24 << 20
+	// reserve is the memory that a busy process needs without any held lock, mostly for its log.
+	reserve = 40 << 20
 )
 
 // Limits holds the memory limits of a process, in bytes. 0 means that there is none.

@@ -56,8 +56,8 @@ func fillCgroup() error {
 		return err
 	}
 	held, err := holdDetached(ctx, c, 200_000)
-	if !errors.Is(err, distlock.ErrLimit) || held < 25_000 {
-		return errors.Join(fmt.Errorf("want ErrLimit after at least 25,000 locks, but got %d", held), err)
+	if !errors.Is(err, distlock.ErrLimit) || held < 20_000 {
+		return errors.Join(fmt.Errorf("want ErrLimit after at least 20,000 locks, but got %d", held), err)
 	}
 	if err := snapshotTwice(c); err != nil {
 		return err
