@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"hash/crc32"
-	"log"
+	"log" //nolint:depguard // a recipe is code of the application
 	"net/http"
 	"time"
 
