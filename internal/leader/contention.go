@@ -27,6 +27,7 @@ type Contention struct {
 	tickets [2]uint64                 // the last ticket one tick ago and two ticks ago
 	steps   int                       // step limit of the next search
 	next    time.Time                 // earliest start of the next search
+	calmAt  uint64                    // the last ticket when no nested request waited
 }
 
 // contentionLoop runs until the term ends. It has no timer while neither job is needed.
@@ -90,7 +91,13 @@ func (c *Contention) rejectDeadlocks(view *raftfsm.View, propose func(raftfsm.Co
 	last := c.tickets[1]
 	c.tickets[0], c.tickets[1] = view.LastTicket(), c.tickets[0]
 	began := time.Now()
-	if began.Before(c.next) {
+	if began.Before(c.next) || view.LastTicket() == c.calmAt {
+		return
+	}
+	// Nested locks that are only held, like those of jobs, need no search until a request waits.
+	if !view.HasNestedWaiter() {
+		c.calmAt = view.LastTicket()
+		c.next = began.Add(restFactor * time.Since(began))
 		return
 	}
 	c.steps = max(c.steps, deadlockSteps)
