@@ -1,6 +1,7 @@
 package metrics
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -47,7 +48,7 @@ func (l *list) jobTotals(j Jobs) {
 }
 
 func (l *list) jobs(all []Job) {
-	var shown []Job
+	shown := make([]Job, 0, min(len(all), MaxJobs))
 	for _, needsAttention := range []bool{true, false} {
 		for _, j := range all {
 			if len(shown) < MaxJobs && j.needsAttention() == needsAttention {
@@ -55,7 +56,7 @@ func (l *list) jobs(all []Job) {
 			}
 		}
 	}
-	for _, g := range []struct {
+	gauges := []struct {
 		name, help string
 		cronOnly   bool
 		value      func(Job) float64
@@ -67,7 +68,9 @@ func (l *list) jobs(all []Job) {
 		{"next_tick_timestamp_seconds", "Unix time of the next tick, or 0.", true, func(j Job) float64 { return unixSeconds(j.Next) }},
 		{"tick_missed", "1 if a tick is a minute overdue, or was skipped before the last run.", true, func(j Job) float64 { return oneIf(j.Missed) }},
 		{"never_due", "1 if the schedule is never due.", true, func(j Job) float64 { return oneIf(j.NeverDue) }},
-	} {
+	}
+	l.all = slices.Grow(l.all, len(gauges)*len(shown))
+	for _, g := range gauges {
 		for _, j := range shown {
 			if !g.cronOnly || j.Kind == "cron" {
 				m := l.add("gauge", "cluster_job_"+g.name, g.help, g.value(j))

@@ -12,14 +12,18 @@ import (
 // ContentType is the media type of the output of WriteText.
 const ContentType = "text/plain; version=0.0.4; charset=utf-8"
 
+// usualLine estimates the bytes of a line, so that the text of many jobs is rarely copied.
+const usualLine = 128
+
 // WriteText writes the result of Process.List in Prometheus' text format 0.0.4.
 func WriteText(w io.Writer, all []Metric) error {
-	var b []byte
+	b := make([]byte, 0, len(all)*usualLine)
+	var labels []byte
 	for i, m := range all {
 		if i == 0 || m.Name != all[i-1].Name {
 			b = fmt.Appendf(b, "# HELP %s %s\n# TYPE %[1]s %[3]s\n", m.Name, m.Help, m.Type)
 		}
-		labels := formatLabels(m.Labels)
+		labels = appendLabels(labels[:0], m.Labels)
 		if m.Type != "histogram" {
 			b = fmt.Appendf(b, "%s{%s} %s\n", m.Name, labels, formatNumber(m.Value))
 			continue
@@ -37,12 +41,22 @@ func WriteText(w io.Writer, all []Metric) error {
 
 var labelEscaper = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)
 
-func formatLabels(labels map[string]string) string {
-	pairs := slices.Sorted(maps.Keys(labels))
-	for i, name := range pairs {
-		pairs[i] = name + `="` + labelEscaper.Replace(labels[name]) + `"`
+func appendLabels(b []byte, labels map[string]string) []byte {
+	names := make([]string, 0, 8) // stays on the stack
+	for name := range labels {
+		names = append(names, name)
 	}
-	return strings.Join(pairs, ",")
+	slices.Sort(names)
+	for i, name := range names {
+		if i > 0 {
+			b = append(b, ',')
+		}
+		b = append(b, name...)
+		b = append(b, `="`...)
+		b = append(b, labelEscaper.Replace(labels[name])...)
+		b = append(b, '"')
+	}
+	return b
 }
 
 func formatNumber(v float64) string { return strconv.FormatFloat(v, 'f', -1, 64) }
