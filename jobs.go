@@ -18,6 +18,7 @@ import (
 //
 // RunSingleton blocks until ctx ends or Leave is called, and job has returned. It then returns nil.
 // It returns an error only if a retry cannot help: ErrInvalid, ErrLimit, ErrDeadlock or ErrClosed.
+// A process runs at most 50,000 jobs of all kinds; a further call returns ErrLimit at once.
 //
 // job runs on the caller's goroutine and should run until its context ends. context.Cause then
 // returns the reason: ErrLeaving, the cause of ctx, the error of Lock.Err if the lock was lost, or
@@ -117,8 +118,6 @@ func RetryAfter(d time.Duration, err error) error {
 // Shard 7 of "orders" is the lock "orders/7": Holders returns the process that runs it. n is at
 // most 1024 and the same in all processes. A process with another n waits until those with the old
 // n have stopped.
-//
-// Each call counts as one Watch; beyond the limit it returns ErrLimit.
 func (c *Cluster) RunShards(ctx context.Context, key string, n int, job func(ctx context.Context, shard int) error, opts ...LockOption) error {
 	var f faultList
 	if n < 1 {

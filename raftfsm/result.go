@@ -68,9 +68,9 @@ type EventType string
 
 const (
 	evQueued    EventType = wire.EventQueued
-	evGranted   EventType = "granted"
-	evReleased  EventType = "released"
-	evExpired   EventType = "expired"
+	evGranted   EventType = wire.EventGranted
+	evReleased  EventType = wire.EventReleased
+	evExpired   EventType = wire.EventExpired
 	evForced    EventType = "forced"
 	evMoved     EventType = "moved"
 	evCancelled EventType = wire.EventCancelled

@@ -27,14 +27,9 @@ const (
 // ErrUnknown says that no job has the key. It matches base.ErrInvalid.
 var ErrUnknown = fmt.Errorf("%w key: no job has it", base.ErrInvalid)
 
-// List returns the jobs of the cluster. The read is linearizable, and is retried until ctx ends.
-func (r *Runner) List(ctx context.Context) ([]Info, error) {
-	grants, err := r.Reader.Grants(ctx, Prefix)
-	if err != nil {
-		return nil, err
-	}
-	return List(grants, r.wall()), nil
-}
+// List returns the jobs of the cluster. The read of each job is linearizable, and is retried until
+// ctx ends.
+func (r *Runner) List(ctx context.Context) ([]Info, error) { return r.Reader.ListJobs(ctx, r.wall()) }
 
 // awaitJob reads the record until it satisfies isReady. It gives up after startPatience, unless a
 // call of this process is about to write the record.

@@ -1,11 +1,10 @@
 package jobs
 
 import (
-	"maps"
+	"net/url"
 	"slices"
 	"strings"
 
-	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 )
 
@@ -27,9 +26,9 @@ func RecordLocks(v *raftfsm.View) (keys, holders, contended int) {
 	for _, helper := range HelperKeys(v) {
 		keys, holders = keys+1, holders+helper.holders
 	}
-	v.EachSummary(Prefix, "", 1, func(k raftfsm.Summary) bool {
-		keys, holders = keys+1, holders+len(k.Holders)+k.MoreHolders
-		if k.AllWaiters+k.GaveUp > 0 {
+	v.EachKey(Prefix, "", func(k raftfsm.KeyCounts) bool {
+		keys, holders = keys+1, holders+k.Holders
+		if k.Waiters+k.GaveUp > 0 {
 			contended++
 		}
 		return true
@@ -49,27 +48,32 @@ func (k HelperKey) Hidden(prefix string) bool { return !strings.HasPrefix(prefix
 
 // HelperKeys returns the markers of cron jobs, and the keys with which shards count their members.
 func HelperKeys(v *raftfsm.View) map[string]HelperKey {
-	newest := map[string]raftfsm.GrantInfo{} // by the ID of the job; it has the job's kind
-	v.EachHolder(Prefix, true, func(g raftfsm.GrantInfo) bool {
-		if id, _, _ := strings.Cut(g.Key[len(Prefix):], "/"); g.Fence > newest[id].Fence {
-			newest[id] = g
-		}
-		return true
-	})
 	helpers := map[string]HelperKey{}
-	add := func(key, stem string) { helpers[key] = HelperKey{stem: stem, holders: helpers[key].holders + 1} }
-	for job, r := range parseRecords(slices.Collect(maps.Values(newest))) {
-		switch r[0].Kind {
+	var e entry
+	for prefix := range recordPrefixes(v, "") {
+		var newest raftfsm.GrantInfo // it has the job's kind
+		eachOfOutline(v, prefix, func(g raftfsm.GrantInfo) {
+			if g.Fence > newest.Fence {
+				newest = g
+			}
+		})
+		job, isEntry := e.parse(newest)
+		if !isEntry {
+			continue
+		}
+		switch e.Kind {
 		case Cron:
 			v.EachHolder(job+"@", true, func(g raftfsm.GrantInfo) bool {
 				if _, isMarker := markedTick(job, g.Key); isMarker {
-					add(g.Key, job+"@")
+					helpers[g.Key] = HelperKey{stem: job + "@", holders: helpers[g.Key].holders + 1}
 				}
 				return true
 			})
 		case Shards:
 			for _, key := range []string{job, job + countSuffix} {
-				v.EachHolder(key, false, func(raftfsm.GrantInfo) bool { add(key, key); return true })
+				if n := v.CountHolders(key); n > 0 {
+					helpers[key] = HelperKey{stem: key, holders: n}
+				}
 			}
 		}
 	}
@@ -82,32 +86,57 @@ func Waiting(v *raftfsm.View) (all int, ofSingletons map[string]int) {
 	if v.Counters().Waiters == 0 {
 		return 0, nil
 	}
-	sessions := map[string]map[uint64]bool{} // of the candidates, by the ID of the job
-	var samples []raftfsm.GrantInfo          // one candidate of each job
-	v.EachSummary(Prefix, "", 1, func(s raftfsm.Summary) bool {
-		all += s.AllWaiters
-		id, part, _ := strings.Cut(s.Key[len(Prefix):], "/")
-		if strings.HasPrefix(part, candidatePart) && s.Mode == wire.Exclusive && len(s.Holders) > 0 {
-			if sessions[id] == nil {
-				sessions[id], samples = map[uint64]bool{}, append(samples, s.Holders[0])
-			}
-			sessions[id][s.Holders[0].Session] = true
+	var singletons []string // the prefixes of the records that have candidates
+	last := ""
+	v.EachKey(Prefix, "", func(k raftfsm.KeyCounts) bool {
+		all += k.Waiters
+		if prefix, part := splitKey(k.Key); strings.HasPrefix(part, candidatePart) && prefix != last {
+			singletons = append(singletons, prefix)
+			last = prefix
 		}
 		return true
 	})
-	ofSingletons = map[string]int{}
-	for key := range parseRecords(samples) {
-		id, _ := idOf(key)
-		v.EachSummary(key, "", len(sessions[id])+1, func(s raftfsm.Summary) bool {
-			for _, w := range s.Waiters {
-				if s.Key == key && sessions[id][w.Session] {
-					delete(sessions[id], w.Session) // a second request is the application's
-					ofSingletons[key]++
-					all++
-				}
-			}
-			return false
+	ofSingletons = make(map[string]int, len(singletons))
+	var sessions []uint64 // of the candidates of one job
+	for _, prefix := range singletons {
+		sessions = sessions[:0]
+		v.EachKey(prefix+candidatePart, "", func(k raftfsm.KeyCounts) bool {
+			sessions = append(sessions, k.Session)
+			return true
 		})
+		key := singletonKey(v, prefix)
+		if n := countWaiting(v, key, sessions); n > 0 {
+			ofSingletons[key] = n
+			all += n
+		}
 	}
 	return all, ofSingletons
+}
+
+// singletonKey returns the key of the job whose record has candidates and this prefix, or "".
+func singletonKey(v *raftfsm.View, prefix string) (key string) {
+	if id := prefix[len(Prefix) : len(prefix)-1]; !strings.HasPrefix(id, hashMark) {
+		key, _ = url.PathUnescape(id)
+		return key
+	}
+	v.EachHolder(prefix+candidatePart, true, func(g raftfsm.GrantInfo) bool {
+		key, _ = new(entry).parse(g)
+		return key == ""
+	})
+	return key
+}
+
+// countWaiting counts the sessions that are among the first waiters of key. It changes sessions.
+func countWaiting(v *raftfsm.View, key string, sessions []uint64) (n int) {
+	v.EachLock(key, false, len(sessions)+1, func(l raftfsm.LockInfo) bool {
+		for _, w := range l.Waiters {
+			if slices.Contains(sessions, w.Session) {
+				// A second request of that session is the application's.
+				sessions = slices.DeleteFunc(sessions, func(id uint64) bool { return id == w.Session })
+				n++
+			}
+		}
+		return false
+	})
+	return n
 }

@@ -53,13 +53,16 @@ type cron struct {
 
 // Cron implements distlock.Cluster.RunCron.
 func (r *Runner) Cron(ctx context.Context, key string, request session.Request, schedule Schedule, job func(context.Context, time.Time) error) error {
-	s := r.begin(key, Cron, 0)
+	s, err := r.begin(key, Cron, 0)
+	if err != nil {
+		return err
+	}
 	defer s.endCall()
 	c := &cron{unit: s.unit(key, 0, &listener{store: s}), request: request, next: schedule.Next, manual: schedule.Manual, job: job}
 	c.began, _ = c.readClock()
 	c.review = time.NewTicker(firstReview)
 	defer c.review.Stop()
-	err := r.untilLeaving(ctx, func(ctx context.Context) error {
+	err = r.untilLeaving(ctx, func(ctx context.Context) error {
 		defer c.presence.end(ctx)
 		for !r.cancelled(ctx) {
 			turn, err := c.awaitTurn(ctx)

@@ -17,6 +17,7 @@
 // waits. Operators write pauses and triggers (control.go), and then notify the processes that have
 // subscribed to the record (listener.go). saved.go carries the records over to the next cluster.
 //
-// FollowHolders (holders.go) finds the processes that share the shards. It also implements
+// The processes of a sharded job find each other in the roster of its key (roster.go). view.go
+// reads the records for the dashboard and the metrics. FollowHolders (holders.go) implements
 // distlock.Cluster.WatchHolders.
 package jobs

@@ -43,7 +43,7 @@ func FollowHolders[T any](ctx context.Context, reader Reader, key string, events
 			if !open {
 				return
 			}
-			stale = stale || changesHolders(e, key)
+			stale = stale || e.ChangesHolders(key)
 		case receiver <- value:
 			sent, sentAny, receiver = latest, true, nil
 		case <-paused:
@@ -53,9 +53,3 @@ func FollowHolders[T any](ctx context.Context, reader Reader, key string, events
 }
 
 func sameHolder(a, b raftfsm.GrantInfo) bool { return a.Fence == b.Fence && a.Member == b.Member }
-
-// changesHolders reports whether the holders of key may be different after e.
-func changesHolders(e wire.Event, key string) bool {
-	concernsWaiter := e.Type == wire.EventQueued || e.Type == wire.EventCancelled
-	return e.Type == wire.EventMissed || e.Key == key && !concernsWaiter
-}

@@ -17,9 +17,10 @@ const (
 	blockedAfter = 2 * maxPause
 )
 
-// Info describes a job. For shards, it sums up all of them.
+// Info describes a job. For shards, it sums up all of them. Its JSON is part of wire.CallJobs, so
+// a field keeps its name, also in ScheduleGroup.
 type Info struct {
-	Key        string
+	Key        string `json:"-"`
 	Kind       Kind
 	Shards     int       // 0 for other kinds
 	Running    []string  // the processes that run the job now, sorted, each once
@@ -63,9 +64,6 @@ func List(grants []raftfsm.GrantInfo, now time.Time) []Info {
 	}
 	return all
 }
-
-// ListView is List for the state of a replica.
-func ListView(v *raftfsm.View, now time.Time) []Info { return List(recordGrants(v), now.UTC()) }
 
 // recordGrants returns the locks of all records in v.
 func recordGrants(v *raftfsm.View) (grants []raftfsm.GrantInfo) {

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
@@ -59,7 +60,7 @@ func profileOf(next func(time.Time) time.Time, now time.Time) profile {
 
 // digestAfter returns the digest of the first ticks after t.
 func digestAfter(next func(time.Time) time.Time, t time.Time) uint32 {
-	var text []byte
+	text := make([]byte, 0, probeTicks*len(time.RFC3339Nano))
 	for i := 0; i < probeTicks && !t.IsZero(); i++ {
 		t = next(t).UTC()
 		text = t.AppendFormat(text, time.RFC3339Nano)
@@ -101,8 +102,10 @@ type ScheduleGroup struct {
 func (r record) scheduleGroups() (groups []ScheduleGroup) {
 	var profiles []profile // of groups
 	seen := map[string]bool{}
-	calls := slices.DeleteFunc(r.all(alivePart), func(e entry) bool { return e.Kind != Cron })
-	for _, e := range calls {
+	for _, e := range r {
+		if e.Kind != Cron || !strings.HasPrefix(e.part, alivePart) {
+			continue
+		}
 		if seen[e.Owner] { // the call is about to release an earlier presence
 			continue
 		}

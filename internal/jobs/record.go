@@ -47,6 +47,7 @@ const (
 	turnPart         = "turn"
 	candidatePart    = "candidate/"
 
+	hashMark = "#" // begins an ID that is a hash; an escaped key never has it
 	maxID    = 256 // bytes; a longer key is hashed
 	maxError = 256 // bytes of an error's text; JSON needs up to six times as many
 )
@@ -139,32 +140,44 @@ func idOf(key string) (id string, hashed bool) {
 		return id, false
 	}
 	sum := sha256.Sum256([]byte(key))
-	return "#" + hex.EncodeToString(sum[:]), true
+	return hashMark + hex.EncodeToString(sum[:]), true
 }
 
 // parseRecords returns the records among grants, by the keys of their jobs. It skips other locks.
 func parseRecords(grants []raftfsm.GrantInfo) map[string]record {
 	records := map[string]record{}
 	for _, g := range grants {
-		rest, ours := strings.CutPrefix(g.Key, Prefix)
-		id, part, _ := strings.Cut(rest, "/")
-		key, err := url.PathUnescape(id)
-		e := entry{grant: g, part: part}
-		if !ours || err != nil {
-			continue
+		var e entry
+		if key, isEntry := e.parse(g); isEntry {
+			records[key] = append(records[key], e)
 		}
-		if err := json.Unmarshal(g.Value, &e); err != nil || e.Kind == "" {
-			continue
-		}
-		if e.Key != nil {
-			key = string(e.Key)
-		}
-		records[key] = append(records[key], e)
 	}
 	for _, r := range records {
-		slices.SortFunc(r, func(a, b entry) int { return cmp.Compare(a.grant.Fence, b.grant.Fence) })
+		r.sort()
 	}
 	return records
+}
+
+// parse sets e to the entry in g, and returns the key of its job.
+func (e *entry) parse(g raftfsm.GrantInfo) (key string, isEntry bool) {
+	rest, ours := strings.CutPrefix(g.Key, Prefix)
+	id, part, _ := strings.Cut(rest, "/")
+	key, err := url.PathUnescape(id)
+	if !ours || err != nil {
+		return "", false
+	}
+	*e = entry{grant: g, part: part}
+	if err := json.Unmarshal(g.Value, e); err != nil || e.Kind == "" {
+		return "", false
+	}
+	if e.Key != nil {
+		key = string(e.Key)
+	}
+	return key, true
+}
+
+func (r record) sort() {
+	slices.SortFunc(r, func(a, b entry) int { return cmp.Compare(a.grant.Fence, b.grant.Fence) })
 }
 
 // exists reports whether r describes a job. A resume can outlast the job that it has resumed.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"sync"
 	"time"
@@ -32,6 +33,11 @@ const (
 	slowStop = 2 * base.TaskTimeout
 )
 
+// MaxCalls bounds the running calls of Singleton, Cron and Shards in one process. So many calls take
+// over a gigabyte, and a fifth of session.MaxOutstanding while they wait for their turns.
+// distlock.Cluster.RunSingleton promises this value.
+const MaxCalls = 50_000
+
 // Lock is the part of distlock.Lock that jobs use.
 type Lock interface {
 	Context(parent context.Context) context.Context
@@ -45,7 +51,9 @@ type Lock interface {
 type Reader interface {
 	Grants(ctx context.Context, prefix string) ([]raftfsm.GrantInfo, error)
 	Holders(ctx context.Context, key string) ([]raftfsm.GrantInfo, error)
-	Watch(ctx context.Context, prefix string) (<-chan wire.Event, error)
+	ListJobs(ctx context.Context, now time.Time) ([]Info, error)
+	Roster(ctx context.Context, key string, known wire.Roster) (wire.Roster, error)
+	WatchRoster(ctx context.Context, key string) (<-chan wire.Event, error)
 }
 
 // Runner runs the jobs of one process. It is safe for concurrent use.
@@ -66,11 +74,30 @@ type Runner struct {
 	mu       sync.Mutex    // guards the fields below
 	stepped  chan struct{} // closed by ClockChanged; nil while no job waits
 	counts   metrics.Jobs
+	calls    int            // see MaxCalls
 	starting map[string]int // by key: the calls that have no lock of their record yet
 }
 
 // rank orders the processes for work that should move rarely: a newer one has a greater rank.
 func (r *Runner) rank() int64 { return r.Started.UnixMilli() }
+
+// admit counts a new call of the job key, unless that exceeds MaxCalls.
+func (r *Runner) admit(key string) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.calls >= MaxCalls {
+		return fmt.Errorf("job %q: %w: %d jobs in one process (MaxCalls); let one job do the work of several, "+
+			"for example with RunShards", key, base.ErrLimit, MaxCalls)
+	}
+	r.calls++
+	return nil
+}
+
+func (r *Runner) dismiss() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.calls--
+}
 
 func (r *Runner) countStarting(key string, delta int) {
 	r.mu.Lock()

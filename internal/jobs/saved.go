@@ -10,7 +10,6 @@ import (
 	"math"
 	"net/url"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/godistlock/distlock/internal/session"
@@ -89,16 +88,18 @@ func AtRisk(v *raftfsm.View, now time.Time) (all Loss) {
 // HasState reports whether v has a paused job or a cron job. It is cheap enough for each beat,
 // because it decodes only the first unit of each job, and stops at the first find.
 func HasState(v *raftfsm.View) (found bool) {
-	v.EachHolder(Prefix, true, func(g raftfsm.GrantInfo) bool {
-		_, part, _ := strings.Cut(g.Key[len(Prefix):], "/")
-		found = strings.HasPrefix(part, pausedPart)
-		if strings.HasPrefix(part, unitPart(0)) {
+	for prefix := range recordPrefixes(v, "") {
+		_, found = firstGrant(v, prefix+pausedPart)
+		v.EachHolder(prefix+unitPart(0), true, func(g raftfsm.GrantInfo) bool {
 			var h header
-			found = json.Unmarshal(g.Value, &h) == nil && h.Kind == Cron
+			found = found || json.Unmarshal(g.Value, &h) == nil && h.Kind == Cron
+			return !found
+		})
+		if found {
+			return true
 		}
-		return !found
-	})
-	return found
+	}
+	return false
 }
 
 // Save returns the state of the jobs in v as JSON, or nil if they have none. lost is what does not

@@ -13,7 +13,6 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/session"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/godistlock/distlock/raftfsm"
 )
 
 // Shards use three kinds of locks:
@@ -47,7 +46,6 @@ type sharding struct {
 	request  session.Request
 	job      func(context.Context, int) error
 	presence presence
-	watched  bool           // a watch was opened before
 	wg       base.WaitGroup // the workers and watches of all memberships
 }
 
@@ -57,7 +55,11 @@ func (r *Runner) Shards(ctx context.Context, key string, n int, request session.
 		return fmt.Errorf("%w key %q: this process already runs its shards; call RunShards once", base.ErrInvalid, key)
 	}
 	defer r.sharded.Delete(key)
-	s := &sharding{store: r.begin(key, Shards, n), n: n, request: request, job: job}
+	st, err := r.begin(key, Shards, n)
+	if err != nil {
+		return err
+	}
+	s := &sharding{store: st, n: n, request: request, job: job}
 	defer s.endCall()
 	return r.untilLeaving(ctx, func(ctx context.Context) error {
 		defer s.presence.end(ctx)
@@ -104,27 +106,11 @@ func (s *sharding) run(ctx context.Context, count Lock) (_ time.Duration, err er
 	return 0, err
 }
 
-// watch opens a watch of the members. Only the first watch of a call may fail with ErrLimit. A
-// later one waits, because another caller may have taken its place during an outage.
-func (s *sharding) watch(ctx context.Context) (<-chan wire.Event, error) {
-	var repeats base.Repeats
-	for ; ; sleep(ctx, retryPause) {
-		events, err := s.Reader.Watch(ctx, s.key)
-		if !s.watched || !errors.Is(err, base.ErrLimit) {
-			s.watched = true
-			return events, err
-		}
-		if repeats.Due(time.Now()) {
-			s.Logger.Warn("job delayed: its watch is retried", "key", s.key, "error", err)
-		}
-	}
-}
-
 // participate runs this process's share until ctx ends or its membership is lost.
 func (s *sharding) participate(ctx context.Context) error {
 	watching, endWatch := context.WithCancel(ctx)
 	defer endWatch()
-	events, err := s.watch(watching)
+	events, err := s.Reader.WatchRoster(watching, s.key)
 	if err != nil {
 		return err
 	}
@@ -216,9 +202,11 @@ func (w *worker) outlivesLock() bool { return w.inRun.Load() && !w.holds() }
 func (b *balancer) run(ctx context.Context, events <-chan wire.Event) error {
 	updates := make(chan []string)
 	// Ends with ctx.
-	b.Spawner.GoIn(&b.wg, func() { FollowHolders(ctx, b.Reader, b.key, events, updates, memberNames) })
+	b.Spawner.GoIn(&b.wg, func() { followMembers(ctx, b.Reader, b.key, events, updates) })
 	settling, rejoin := time.After(settleTime), make(chan struct{}, 1)
 	defer b.spreader.update(b.Spawner, b.Name, b.key, memberList{})
+	check := time.NewTimer(base.RefreshInterval)
+	defer check.Stop()
 	var members []string
 	err := b.cancelIfPaused(ctx)
 	for open := true; open && err == nil; {
@@ -229,6 +217,7 @@ func (b *balancer) run(ctx context.Context, events <-chan wire.Event) error {
 			}
 			b.apply(ctx, plan)
 		}
+		check.Reset(b.nextCheck())
 		select {
 		case members, open = <-updates:
 			b.spreader.update(b.Spawner, b.Name, b.key, memberList{shards: b.n, members: members, rejoin: rejoin})
@@ -238,23 +227,11 @@ func (b *balancer) run(ctx context.Context, events <-chan wire.Event) error {
 			err = b.join(ctx)
 		case <-b.listener.subscription.Done():
 			err = b.cancelIfPaused(ctx)
-		case <-time.After(b.nextCheck()):
+		case <-check.C:
 		case err = <-b.failed:
 		}
 	}
 	return err
-}
-
-// memberNames returns the processes among holders, each once.
-func memberNames(holders []raftfsm.GrantInfo) (names []string) {
-	seen := map[string]bool{"": true}
-	for _, h := range holders {
-		if !seen[h.Member] {
-			seen[h.Member] = true
-			names = append(names, h.Member)
-		}
-	}
-	return names
 }
 
 func (b *balancer) shardKey(shard int) string { return b.key + "/" + strconv.Itoa(shard) }
@@ -276,15 +253,15 @@ func (b *balancer) holders(ctx context.Context) ([]string, error) {
 // holders do not affect the plan. So only a process that needs more shards asks the leader for the
 // list, which is large.
 func (b *balancer) plan(ctx context.Context, members []string) ([]int, error) {
-	own := make([]string, b.n)
+	var own []int
 	for shard, w := range b.workers {
 		if w.holds() {
-			own[shard] = b.Name
+			own = append(own, shard)
 		}
 	}
-	plan := planShards(b.Name, members, own)
-	if !slices.ContainsFunc(plan, func(shard int) bool { return own[shard] == "" }) {
-		return plan, nil
+	if quota := quotaOf(slices.Index(members, b.Name), len(members), b.n); len(own) >= quota {
+		slices.Sort(own)
+		return own[:quota], nil
 	}
 	holders, err := b.holders(ctx)
 	if err != nil {
@@ -293,19 +270,26 @@ func (b *balancer) plan(ctx context.Context, members []string) ([]int, error) {
 	return planShards(b.Name, members, holders), nil
 }
 
+// quotaOf returns how many shards the member with this index runs. The index of a process that is
+// no member is negative. The oldest members get the larger quotas. So no quota shrinks when a
+// member leaves, and none grows when one joins.
+func quotaOf(index, members, shards int) int {
+	switch {
+	case index < 0:
+		return 0
+	case index < shards%members:
+		return shards/members + 1
+	}
+	return shards / members
+}
+
 // planShards returns the shards that self should run, in ascending order. It is pure, so processes
 // that see the same state get matching plans. members are the participating processes, the oldest
 // first, each named once. holders[i] is the process that runs shard i, or "".
-//
-// The oldest members get the larger quotas. So no quota shrinks when a member leaves, and none
-// grows when one joins.
 func planShards(self string, members, holders []string) []int {
 	room := make(map[string]int, len(members))
 	for i, member := range members {
-		room[member] = len(holders) / len(members)
-		if i < len(holders)%len(members) {
-			room[member]++
-		}
+		room[member] = quotaOf(i, len(members), len(holders))
 	}
 	var own, free []int
 	for shard, holder := range holders {

@@ -2,13 +2,9 @@ package jobs
 
 import (
 	"context"
-	"log/slog"
 	"slices"
 	"testing"
 
-	"github.com/godistlock/distlock/internal/base"
-	"github.com/godistlock/distlock/internal/sim/virtualtime"
-	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 )
 
@@ -40,29 +36,4 @@ func TestShardsAreListedOnlyBelowQuota(t *testing.T) {
 			t.Errorf("members %v: got %v, %v after %d lists; want %v after %d", c.members, plan, err, reader.reads, c.plan, c.lists)
 		}
 	}
-}
-
-// fullReader has no room for the next few watches.
-type fullReader struct {
-	Reader
-	refusals int
-}
-
-func (r *fullReader) Watch(context.Context, string) (<-chan wire.Event, error) {
-	if r.refusals--; r.refusals >= 0 {
-		return nil, base.ErrLimit
-	}
-	return nil, nil
-}
-
-func TestRunningShardsWaitForAFreeWatch(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		reader := &fullReader{}
-		s := &sharding{store: store{Runner: &Runner{Reader: reader, Logger: slog.New(slog.DiscardHandler)}}}
-		for _, reader.refusals = range []int{0, 3} {
-			if _, err := s.watch(t.Context()); err != nil {
-				t.Errorf("watch: %v", err)
-			}
-		}
-	})
 }

@@ -58,7 +58,11 @@ type singleton struct {
 
 // Singleton implements distlock.Cluster.RunSingleton. request holds the options of the lock.
 func (r *Runner) Singleton(ctx context.Context, key string, request session.Request, job func(context.Context) error) error {
-	s := &singleton{listener: listener{store: r.begin(key, Singleton, 0)}, request: request, rank: r.rank()}
+	st, err := r.begin(key, Singleton, 0)
+	if err != nil {
+		return err
+	}
+	s := &singleton{listener: listener{store: st}, request: request, rank: r.rank()}
 	defer s.endCall()
 	run := s.unit(key, 0, &s.listener).restarting(job)
 	return r.untilLeaving(ctx, func(ctx context.Context) error {

@@ -48,16 +48,20 @@ func (r *Runner) store(key string, kind Kind, shards int) store {
 
 // begin returns the store of a call that runs a job. The job counts as starting until the call has
 // a lock of the record. The call ends with endCall.
-func (r *Runner) begin(key string, kind Kind, shards int) store {
+func (r *Runner) begin(key string, kind Kind, shards int) (store, error) {
+	if err := r.admit(key); err != nil {
+		return store{}, err
+	}
 	s := r.store(key, kind, shards)
 	r.countStarting(key, +1)
 	s.arrived = sync.OnceFunc(func() { r.countStarting(key, -1) })
-	return s
+	return s, nil
 }
 
 func (s store) endCall() {
 	s.arrived()
 	s.cleanups.Wait()
+	s.dismiss()
 }
 
 // read returns the entries of one part, or with "" all of them.

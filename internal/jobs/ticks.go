@@ -201,6 +201,8 @@ func (c *cron) awaitTick(ctx context.Context, last time.Time, unfinished bool) (
 		<-ctx.Done()
 		return time.Time{}, ctx.Err()
 	}
+	timer := time.NewTimer(clockCheck)
+	defer timer.Stop()
 	for ; err == nil; err = ctx.Err() {
 		stepped := c.clockChange()
 		now, latestValid := c.readClock()
@@ -222,8 +224,9 @@ func (c *cron) awaitTick(ctx context.Context, last time.Time, unfinished bool) (
 			}
 			now, _ = c.readClock()
 		}
+		timer.Reset(min(tick.Sub(now), clockCheck))
 		select {
-		case <-time.After(min(tick.Sub(now), clockCheck)):
+		case <-timer.C:
 		case <-stepped:
 		case <-ctx.Done():
 		}

@@ -2,13 +2,11 @@ package leader
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
 	"time"
 
-	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/transport/rpc"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -18,7 +16,7 @@ import (
 const maxSessionsPerConn = 1024
 
 // Conn is the leader's end of a connection from another process. It carries that process's
-// session, or one watch. The zero value is ready for use.
+// session, or its watches. The zero value is ready for use.
 type Conn struct {
 	// mu guards the fields below. A term pushes while it holds its own mutex, so no method of the
 	// term may be called under mu.
@@ -27,7 +25,7 @@ type Conn struct {
 	term     *Term // set by Bind
 	opsQueue *clientQueue
 	sessions []uint64
-	watching *peerWatch // set by Watch
+	watching *stream // set by Watch
 }
 
 // InUse reports whether the connection carries a session or a watch.
@@ -117,9 +115,9 @@ func (p *Conn) bindOnce(c *rpc.Conn, term *Term) bool {
 
 // Message handles a message from the peer. An invalid message ends the connection.
 func (p *Conn) Message(c *rpc.Conn, kind uint8, body []byte) {
-	if kind == wire.MsgEventsAck {
-		if hasWatch := p.ackEvents(); !hasWatch {
-			c.Fail(ErrUnknownMessage)
+	if kind == wire.MsgEventsAck || kind == wire.MsgUnsubscribe {
+		if err := p.streamMessage(kind, body); err != nil {
+			c.Fail(err)
 		}
 		return
 	}
@@ -165,18 +163,6 @@ func (p *Conn) addSession(id uint64) bool {
 	}
 	p.sessions = append(p.sessions, id)
 	return true
-}
-
-// ackEvents records that the peer has received a message of events. It reports whether the
-// connection carries a watch.
-func (p *Conn) ackEvents() bool {
-	p.mu.Lock()
-	w := p.watching
-	p.mu.Unlock()
-	if w != nil {
-		base.Wake(w.acks)
-	}
-	return w != nil
 }
 
 // Outcomes sends outcomes to the session's owner.
@@ -235,101 +221,18 @@ func (p *Conn) superseded() {
 	}
 }
 
-// Closed detaches the connection's sessions and ends its watch.
+// Closed detaches the connection's sessions and ends its watches.
 func (p *Conn) Closed(*rpc.Conn) {
 	p.mu.Lock()
 	term, ids, w := p.term, p.sessions, p.watching
 	p.mu.Unlock()
 	if w != nil {
-		close(w.closed)
-		w.term.Unsubscribe(w)
+		w.close()
 	}
 	if term != nil {
 		term.cancelOnEnd(p)
 		for _, id := range ids {
 			term.detach(id, p)
-		}
-	}
-}
-
-// peerWatch is a watch of another process. It sends on its own goroutine, so the goroutine that
-// applies the log only queues events.
-type peerWatch struct {
-	*EventQueue
-	conn   *rpc.Conn
-	term   *Term
-	closed chan struct{} // closed when the connection is gone
-	acks   chan struct{} // acknowledgements from the peer; cap maxUnacked
-}
-
-var _ EventSink = (*peerWatch)(nil)
-
-// Watch answers CallWatch: it subscribes the connection and returns the encoded term number. The
-// connection then serves only this watch. term is nil if this process is not the leader. spawn
-// starts the goroutine that sends the events.
-func (p *Conn) Watch(ctx context.Context, c *rpc.Conn, term *Term, body []byte, spawn func(func()) bool) ([]byte, error) {
-	r := wire.NewReader(body)
-	prefix := r.String(wire.MaxKey)
-	if err := r.End(); err != nil {
-		return nil, err
-	}
-	if term == nil {
-		return nil, ErrNotLeader
-	}
-	pw := &peerWatch{
-		EventQueue: NewEventQueue(), conn: c, term: term, closed: make(chan struct{}), acks: make(chan struct{}, maxUnacked),
-	}
-	p.mu.Lock()
-	busy := p.watching != nil
-	if !busy {
-		p.watching = pw
-	}
-	p.mu.Unlock()
-	if busy {
-		return nil, ErrUnknownMessage
-	}
-	if err := term.Subscribe(ctx, pw, prefix, func() { _ = c.Send(wire.MsgTermEnded, nil) }); err != nil {
-		return nil, watchError(err)
-	}
-	if !spawn(pw.send) { // ends with the connection or the term
-		term.Unsubscribe(pw)
-		return nil, ErrNotLeader
-	}
-	w := wire.NewWriter()
-	w.Uint(term.Number)
-	return w.Bytes(), nil
-}
-
-// watchError gives err a code that the other side can branch on.
-func watchError(err error) error {
-	if errors.Is(err, errTooManyWatches) {
-		return &rpc.RemoteError{Code: wire.CallErrLimit, Text: err.Error()}
-	}
-	return err
-}
-
-// send sends the queued events, with at most maxUnacked unacknowledged messages.
-func (w *peerWatch) send() {
-	for free := maxUnacked; ; {
-		var wake <-chan struct{}
-		if free > 0 {
-			if batch := w.Take(wire.MaxEventBatch); batch != nil {
-				if w.conn.Send(wire.MsgEvents, wire.EncodeEvents(batch)) != nil {
-					return // the connection is gone
-				}
-				free--
-				continue
-			}
-			wake = w.Wake
-		}
-		select {
-		case <-wake:
-		case <-w.acks:
-			free = min(free+1, maxUnacked)
-		case <-w.closed:
-			return
-		case <-w.term.done:
-			return
 		}
 	}
 }

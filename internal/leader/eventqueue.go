@@ -13,8 +13,12 @@ import (
 const (
 	// MaxEvents bounds the events queued for a watcher. The watcher misses further events.
 	MaxEvents        = 4096
-	maxUnacked       = 4    // unacknowledged messages of events per watch
-	maxLeaderWatches = 1024 // watches at one leader
+	maxUnacked       = 4    // unacknowledged messages of events per stream
+	maxLeaderWatches = 1024 // watches of prefixes at one leader
+
+	// maxRosterEvents is MaxEvents for the watch of a roster. It is small, because a leader has such a
+	// watch for each job in each process, and one read replaces any number of events.
+	maxRosterEvents = 16
 )
 
 // An EventSink takes events in commit order. It doesn't block, and doesn't keep the slice.
@@ -25,15 +29,25 @@ type EventSink interface {
 // EventQueue holds the events that a watcher has not read yet. The writer never blocks: a full
 // queue replaces the dropped events by one EventMissed.
 type EventQueue struct {
-	Wake chan struct{} // signals that events may be available; cap 1
+	Wake  chan struct{} // signals that events may be available; cap 1
+	limit int
 
 	mu   sync.Mutex   // guards the fields below
-	buf  []wire.Event // at most MaxEvents, plus one EventMissed
+	buf  []wire.Event // at most limit, plus one EventMissed
 	last uint64       // index of the last pushed event
 }
 
 // NewEventQueue returns an empty queue.
-func NewEventQueue() *EventQueue { return &EventQueue{Wake: make(chan struct{}, 1)} }
+func NewEventQueue() *EventQueue { return &EventQueue{Wake: make(chan struct{}, 1), limit: MaxEvents} }
+
+// NewEventQueueFor returns an empty queue of the right size for a watch of keys.
+func NewEventQueueFor(keys wire.Selection) *EventQueue {
+	q := NewEventQueue()
+	if !keys.Prefix {
+		q.limit = maxRosterEvents
+	}
+	return q
+}
 
 // Push appends events without blocking.
 func (q *EventQueue) Push(all []wire.Event) {
@@ -42,9 +56,9 @@ func (q *EventQueue) Push(all []wire.Event) {
 	for _, e := range all {
 		q.last = e.Index
 		switch n := len(q.buf); {
-		case n < MaxEvents:
+		case n < q.limit:
 			q.buf = append(q.buf, e)
-		case n == MaxEvents && q.buf[n-1].Type != wire.EventMissed:
+		case n == q.limit && q.buf[n-1].Type != wire.EventMissed:
 			q.buf = append(q.buf, missed(e))
 		}
 	}
@@ -66,11 +80,13 @@ func (q *EventQueue) Take(n int) []wire.Event {
 	if n == 0 {
 		return nil
 	}
+	if n == len(q.buf) {
+		out := q.buf
+		q.buf = nil
+		return out
+	}
 	out := slices.Clone(q.buf[:n])
 	q.buf = slices.Delete(q.buf, 0, n)
-	if len(q.buf) == 0 {
-		q.buf = nil
-	}
 	return out
 }
 

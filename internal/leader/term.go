@@ -82,6 +82,9 @@ type Term struct {
 	timers  timers               // timers of detached grants and cooldowns
 	wake    chan struct{}        // signals a new lease or timer; cap 1
 
+	rosters       map[string]*watchedRoster // by key
+	rosterWatches map[EventSink]string      // the key of each watch of a roster
+
 	lastFence uint64               // the greatest fence that the term has inherited or delivered
 	withdrawn map[wire.Origin]bool // the requests whose end the term has proposed; see absent.go
 
@@ -116,6 +119,7 @@ func startWith(rep *replica.Replica, spawner *base.Spawner, number uint64, propo
 		ready: make(chan struct{}), done: make(chan struct{}), sessionsAllowed: make(chan struct{}),
 		leases: make(map[uint64]*lease), sinks: make(map[uint64]wire.Sink), onEnd: make(map[any]func()),
 		watches: make(map[EventSink]string), wake: make(chan struct{}, 1), withdrawn: make(map[wire.Origin]bool),
+		rosters: make(map[string]*watchedRoster), rosterWatches: make(map[EventSink]string),
 		listings: make(Semaphore, MaxListings), contended: make(chan struct{}, 1), leaseChanged: make(chan struct{}, 1),
 	}
 	term.batch = newBatcher(number, propose, rep.Wall, term.EndAsync)

@@ -12,14 +12,17 @@ import (
 
 var errTooManyWatches = fmt.Errorf("%w: %d watches in the whole cluster (maxLeaderWatches); end some, or watch in fewer processes", base.ErrLimit, maxLeaderWatches)
 
-// Subscribe sends sink the events of the keys that begin with prefix, until Unsubscribe or the end
-// of the term. notify runs when the term ends. Subscribe turns events on and then passes a Barrier,
-// so a caller that reads the state afterwards misses no change.
-func (t *Term) Subscribe(ctx context.Context, sink EventSink, prefix string, notify func()) error {
+// Subscribe sends sink all events of a prefix, or those that change the roster of one key, until
+// Unsubscribe or the end of the term. notify runs when the term ends. Subscribe turns events on and
+// then passes a Barrier, so a caller that reads the state afterwards misses no change.
+//
+// Only the watches of prefixes have a bound here, because each event is compared with all of them.
+// The watch of a roster belongs to a job, and jobs have their own bounds.
+func (t *Term) Subscribe(ctx context.Context, sink EventSink, keys wire.Selection, notify func()) error {
 	if !t.onEndCall(sink, notify) {
 		return ErrNotLeader
 	}
-	if err := t.addWatch(sink, prefix); err != nil {
+	if err := t.addWatch(sink, keys); err != nil {
 		t.cancelOnEnd(sink)
 		return err
 	}
@@ -30,21 +33,25 @@ func (t *Term) Subscribe(ctx context.Context, sink EventSink, prefix string, not
 	return nil
 }
 
-func (t *Term) addWatch(sink EventSink, prefix string) error {
+func (t *Term) addWatch(sink EventSink, keys wire.Selection) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
 	case t.onEnd == nil:
 		return ErrNotLeader
-	case len(t.watches) >= maxLeaderWatches:
+	case keys.Prefix && len(t.watches) >= maxLeaderWatches:
 		return errTooManyWatches
 	}
-	if len(t.watches) == 0 {
+	if t.watchCountLocked() == 0 {
 		// This takes effect with the next batch. The barrier is proposed later, so it cannot be in an
 		// earlier batch.
 		t.Replica.FSM.Watch(true)
 	}
-	t.watches[sink] = prefix
+	if keys.Prefix {
+		t.watches[sink] = keys.Key
+	} else {
+		t.addRosterWatchLocked(sink, keys.Key)
+	}
 	return nil
 }
 
@@ -53,11 +60,12 @@ func (t *Term) Unsubscribe(sink EventSink) {
 	t.cancelOnEnd(sink)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if _, ok := t.watches[sink]; !ok {
+	if t.watchCountLocked() == 0 { // the events may belong to the next term by now
 		return
 	}
 	delete(t.watches, sink)
-	if len(t.watches) == 0 {
+	t.removeRosterWatchLocked(sink)
+	if t.watchCountLocked() == 0 {
 		t.Replica.FSM.Watch(false)
 	}
 }
@@ -65,19 +73,22 @@ func (t *Term) Unsubscribe(sink EventSink) {
 // endWatchesLocked runs once, when the term ends. The next term turns events on for its own
 // watches.
 func (t *Term) endWatchesLocked() {
-	if len(t.watches) > 0 {
+	if t.watchCountLocked() > 0 {
 		t.Replica.FSM.Watch(false)
 	}
 	t.watches = nil
+	t.rosters = nil
+	t.rosterWatches = nil
 }
 
-// pushEventsLocked pushes the events of r to the watches whose prefix matches.
+// pushEventsLocked pushes the events of r to the watches that select them.
 func (t *Term) pushEventsLocked(r *raftfsm.Result) {
-	if len(r.Events) == 0 || len(t.watches) == 0 {
+	if len(r.Events) == 0 || t.watchCountLocked() == 0 {
 		return
 	}
 	all := eventsOf(r)
-	some := make([]wire.Event, 0, len(all))
+	t.pushToRostersLocked(all)
+	var some []wire.Event
 	for sink, prefix := range t.watches {
 		if prefix == "" {
 			sink.Push(all)
@@ -99,5 +110,7 @@ func (t *Term) pushEventsLocked(r *raftfsm.Result) {
 func (t *Term) WatchCount() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return len(t.watches)
+	return t.watchCountLocked()
 }
+
+func (t *Term) watchCountLocked() int { return len(t.watches) + len(t.rosterWatches) }

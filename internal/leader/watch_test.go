@@ -14,6 +14,8 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
+var everyKey = wire.Selection{Prefix: true}
+
 // heard formats events like "granted k".
 func heard(all []wire.Event) (out []string) {
 	for _, e := range all {
@@ -34,8 +36,8 @@ func TestAWatchBeginsWithACommit(t *testing.T) {
 		f.CommitAll(false)
 		all, some := NewEventQueue(), NewEventQueue()
 		begun := make(chan error, 2)
-		go func() { begun <- term.Subscribe(t.Context(), all, "", func() {}) }()
-		go func() { begun <- term.Subscribe(t.Context(), some, "b/", func() {}) }()
+		go func() { begun <- term.Subscribe(t.Context(), all, everyKey, func() {}) }()
+		go func() { begun <- term.Subscribe(t.Context(), some, wire.Selection{Key: "b/", Prefix: true}, func() {}) }()
 		synctest.Wait()
 		if len(begun) > 0 {
 			t.Fatal("begun before anything has committed")
@@ -87,15 +89,15 @@ func TestEndOfTermEndsItsWatches(t *testing.T) {
 		f, first := newFakeCluster(t)
 		notified := make(chan struct{}, 1)
 		old, q := NewEventQueue(), NewEventQueue()
-		if err := first.Subscribe(t.Context(), old, "", func() { base.Wake(notified) }); err != nil {
+		if err := first.Subscribe(t.Context(), old, everyKey, func() { base.Wake(notified) }); err != nil {
 			t.Fatal(err)
 		}
 		second := succeed(t, f, first)
 		<-notified
-		if err := first.Subscribe(t.Context(), q, "", func() {}); !errors.Is(err, ErrNotLeader) {
+		if err := first.Subscribe(t.Context(), q, everyKey, func() {}); !errors.Is(err, ErrNotLeader) {
 			t.Errorf("a watch at an ended term: %v", err)
 		}
-		if err := second.Subscribe(t.Context(), q, "", func() {}); err != nil {
+		if err := second.Subscribe(t.Context(), q, everyKey, func() {}); err != nil {
 			t.Fatal(err)
 		}
 		first.Unsubscribe(old)
@@ -115,15 +117,15 @@ func TestWatchesAreBounded(t *testing.T) {
 		var last *EventQueue
 		for i := range maxLeaderWatches {
 			last = NewEventQueue()
-			if err := term.Subscribe(t.Context(), last, "", func() {}); err != nil {
+			if err := term.Subscribe(t.Context(), last, everyKey, func() {}); err != nil {
 				t.Fatalf("watch %d: %v", i, err)
 			}
 		}
-		if err := term.Subscribe(t.Context(), NewEventQueue(), "", func() {}); !errors.Is(err, base.ErrLimit) {
+		if err := term.Subscribe(t.Context(), NewEventQueue(), everyKey, func() {}); !errors.Is(err, base.ErrLimit) {
 			t.Errorf("one more: %v", err)
 		}
 		term.Unsubscribe(last)
-		if err := term.Subscribe(t.Context(), NewEventQueue(), "", func() {}); err != nil {
+		if err := term.Subscribe(t.Context(), NewEventQueue(), everyKey, func() {}); err != nil {
 			t.Errorf("after one has ended: %v", err)
 		}
 		term.mu.Lock()

@@ -77,6 +77,10 @@ func (n *Node) answer(ctx context.Context, from wire.Hello, kind uint8, body []b
 		return term.Holders(ctx, body)
 	case wire.CallInspect:
 		return term.Inspect(ctx, body)
+	case wire.CallRoster:
+		return term.Roster(ctx, body)
+	case wire.CallJobs:
+		return answerJobs(ctx, term, body)
 	case wire.CallExtend:
 		return term.Extend(ctx, body)
 	case wire.CallQuery:

@@ -24,3 +24,15 @@ func (n *Node) WatchCount() int {
 }
 
 func (n *Node) MayJoin(reply wire.LeaderReply) bool { return n.mayJoin(reply) }
+
+// ConnsInUse counts the incoming connections that carry a session or watches.
+func (n *Node) ConnsInUse() (count int) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for p := range n.conns {
+		if p.InUse() {
+			count++
+		}
+	}
+	return count
+}

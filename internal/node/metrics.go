@@ -46,16 +46,6 @@ func (n *Node) clusterMetrics(term *leader.Term) *metrics.Cluster {
 		Keys: c.Keys, Holders: c.Holders, Waiters: c.Waiters, Sessions: c.Sessions,
 		Grants: c.Grants, Releases: c.Releases, Expirations: c.Expirations,
 		Voters: voters, VotersAnswering: answering, Commits: n.commits.Histogram(),
-		Alone: n.Dashboard.RunsAlone(), Jobs: jobMetrics(jobs.ListView(view, n.Config.Hooks.Now())),
+		Alone: n.Dashboard.RunsAlone(), Jobs: jobs.Metrics(view, n.Config.Hooks.Now()),
 	}
-}
-
-func jobMetrics(infos []jobs.Info) (all []metrics.Job) {
-	for _, j := range infos {
-		all = append(all, metrics.Job{
-			Key: j.Key, Kind: string(j.Kind), Running: j.Runs, Failures: j.Failures,
-			Paused: j.Paused, Missed: !j.Missed.IsZero(), NeverDue: j.NeverDue, LastOK: j.LastOK, Next: j.Next,
-		})
-	}
-	return all
 }

@@ -97,6 +97,9 @@ type Node struct {
 	led        ledCounters
 	delayed    atomic.Int64 // calls that wait in awaitNextLeader
 
+	streams     *streams
+	rosterReads chan struct{} // see maxRosterReads
+
 	session      atomic.Pointer[attachedSession] // nil if there is none
 	jobs         atomic.Pointer[jobs.Runner]
 	listings     leader.Semaphore
@@ -170,6 +173,8 @@ func compose(cfg Config) *Node {
 		leaveBegun:   make(chan struct{}), fenceClock: leader.NewFenceClock(cfg.Hooks.Now),
 	}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
+	n.streams = newStreams(n)
+	n.rosterReads = make(chan struct{}, maxRosterReads)
 	n.announcer = newAnnouncer(n.Meta, func(m gossip.Meta) { n.Gossip.Update(m) })
 	n.Peers = peers.New(n.ctx, peersHost{n}, peers.Config{
 		Addr: cfg.Addr, SelfAddr: cfg.SelfAddr, SessionTTL: cfg.SessionTTL, Seeds: cfg.Seeds, Spawner: cfg.Spawner, Logger: cfg.Logger,

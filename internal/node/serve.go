@@ -69,8 +69,8 @@ func (p *peerConn) Call(ctx context.Context, c *rpc.Conn, kind uint8, body []byt
 		return w.Bytes(), nil
 	case wire.CallCloseSession, wire.CallWindow, wire.CallFollowGrant:
 		return p.Conn.Call(ctx, c, kind, body)
-	case wire.CallWatch:
-		return p.Watch(ctx, c, p.node.AwaitTerm(ctx), body, p.node.Go)
+	case wire.CallSubscribe, wire.CallWatch:
+		return p.Watch(ctx, c, p.node.AwaitTerm(ctx), kind, body, p.node.Go)
 	case wire.CallLocks, wire.CallListKey:
 		return nil, p.node.sendLocks(ctx, c, kind, body)
 	case wire.CallRelay:

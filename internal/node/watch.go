@@ -5,16 +5,20 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/peers"
-	"github.com/godistlock/distlock/internal/transport/rpc"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// maxWatches bounds the open watches of one process.
+// maxWatches bounds the open calls of Watch in one process.
 const maxWatches = 256
+
+// rosterPollPause is the least time between two reads of a roster whose watch the leader refuses.
+// It is long, because that leader serves over a thousand calls of RunShards.
+const rosterPollPause = 5 * time.Second
 
 // Watch returns the events of the keys that begin with prefix, in commit order. The channel is
 // closed when ctx ends or the node stops. Watch returns after the leader has turned events on and
@@ -35,17 +39,29 @@ func (n *Node) Watch(ctx context.Context, prefix string) (<-chan wire.Event, err
 	if err := n.beginWatch(); err != nil {
 		return nil, err
 	}
-	w := &watch{node: n, prefix: prefix, queue: leader.NewEventQueue()}
+	return n.startWatch(ctx, wire.Selection{Key: prefix, Prefix: true}, n.endWatch)
+}
+
+// WatchRoster is like Watch for the events that change the holders of key. It never returns
+// ErrLimit. A leader of an earlier release also sends other events. If it has no room for the
+// watch, the reader gets an EventMissed every few seconds instead.
+func (n *Node) WatchRoster(ctx context.Context, key string) (<-chan wire.Event, error) {
+	return n.startWatch(ctx, wire.Selection{Key: key}, func() {})
+}
+
+// startWatch starts a watch. ended runs when the watch has ended or has failed to start.
+func (n *Node) startWatch(ctx context.Context, keys wire.Selection, ended func()) (<-chan wire.Event, error) {
+	w := &watch{node: n, keys: keys, queue: leader.NewEventQueue(), ended: ended}
 	s, err := w.subscribe(ctx, true)
 	if err != nil {
-		n.endWatch()
+		ended()
 		return nil, err
 	}
 	out := make(chan wire.Event)
 	started := n.Go(func() { w.run(ctx, s, out) }) // ends with ctx or the node
 	if !started {
 		s.close()
-		n.endWatch()
+		ended()
 		return nil, base.ErrClosed
 	}
 	return out, nil
@@ -70,15 +86,16 @@ func (n *Node) endWatch() {
 	n.watches--
 }
 
-// watch is one call of Watch.
+// watch is one call of Watch or WatchRoster.
 type watch struct {
-	node   *Node
-	prefix string
-	queue  *leader.EventQueue
+	node  *Node
+	keys  wire.Selection
+	ended func()
+	queue *leader.EventQueue
 }
 
 func (w *watch) run(ctx context.Context, s *subscription, out chan<- wire.Event) {
-	defer w.node.endWatch()
+	defer w.ended()
 	defer close(out)
 	var subscriber base.WaitGroup
 	defer subscriber.Wait()
@@ -109,7 +126,10 @@ func (w *watch) run(ctx context.Context, s *subscription, out chan<- wire.Event)
 // keepSubscribed subscribes again whenever the subscription ends.
 func (w *watch) keepSubscribed(ctx context.Context, s *subscription) {
 	for {
-		w.node.Peers.AwaitSuccessor(ctx, s.server, s.term, s.done)
+		select {
+		case <-s.done:
+		case <-ctx.Done():
+		}
 		s.close()
 		if ctx.Err() != nil {
 			return
@@ -145,61 +165,59 @@ func (w *watch) subscribe(ctx context.Context, first bool) (*subscription, error
 }
 
 func (w *watch) trySubscribe(ctx context.Context) (*subscription, error) {
-	ctx, cancel := context.WithTimeout(ctx, base.CallTimeout)
-	defer cancel()
-	s := &subscription{to: w.queue, early: leader.NewEventQueue(), server: w.node.Identity.ServerID(), done: make(chan struct{})}
+	s := w.newSubscription()
+	var err error
 	if term := w.node.term.Load(); term != nil && term.IsReady() {
-		s.term, s.end = term.Number, func() { term.Unsubscribe(s) }
-		if err := term.Subscribe(ctx, s, w.prefix, s.finish); err != nil {
-			return nil, err
-		}
+		err = w.subscribeLocal(ctx, term, s)
+	} else {
+		err = w.node.streams.subscribe(ctx, s)
+	}
+	if err == nil {
 		return s, nil
 	}
-	if err := w.subscribeRemote(ctx, s); err != nil {
-		s.close()
-		return nil, err
+	s.close()
+	if !w.keys.Prefix && errors.Is(err, base.ErrLimit) {
+		return w.poll(), nil
 	}
-	return s, nil
+	return nil, err
 }
 
-// subscribeRemote subscribes at a leader in another process.
-func (w *watch) subscribeRemote(ctx context.Context, s *subscription) (err error) {
-	s.server, err = w.node.Peers.FindLeader(ctx)
-	if err != nil {
+func (w *watch) newSubscription() *subscription {
+	return &subscription{keys: w.keys, to: w.queue, early: leader.NewEventQueue(), done: make(chan struct{})}
+}
+
+// subscribeLocal subscribes at the term of this process.
+func (w *watch) subscribeLocal(ctx context.Context, term *leader.Term, s *subscription) error {
+	ctx, cancel := context.WithTimeout(ctx, base.CallTimeout)
+	defer cancel()
+	s.end = func() { term.Unsubscribe(s) }
+	if err := term.Subscribe(ctx, s, w.keys, s.finish); err != nil {
 		return err
 	}
-	conn, via, err := w.node.Peers.Reach(ctx, s.server, watchHandler{s})
-	if err != nil {
-		return err
-	}
-	s.end = func() { conn.Close() }
-	prefix := wire.NewWriter()
-	prefix.String(w.prefix)
-	body, err := conn.Call(ctx, wire.CallWatch, prefix.Bytes())
-	if err != nil {
-		var remote *rpc.RemoteError
-		if errors.As(err, &remote) && remote.Code == wire.CallErrLimit {
-			return fmt.Errorf("%w: %s", base.ErrLimit, remote.Text)
-		}
-		return err
-	}
-	r := wire.NewReader(body)
-	s.term = r.Uint()
-	if err := r.End(); err != nil || via.IsZero() {
-		return err
-	}
-	// Ends with the subscription.
-	w.node.Go(func() { w.node.Peers.SeekDirect(s.server, s.done, s.finish) })
+	n := w.node
+	n.Go(func() { // ends with the subscription
+		n.Peers.AwaitSuccessor(n.ctx, n.Identity.ServerID(), term.Number, s.done)
+		s.finish()
+	})
 	return nil
+}
+
+// poll returns a subscription without events that ends after a pause. The next one begins with
+// EventMissed, so the reader then reads the state again.
+func (w *watch) poll() *subscription {
+	s := w.newSubscription()
+	timer := w.node.Config.Spawner.AfterFunc(rosterPollPause+base.Jitter(rosterPollPause), s.finish)
+	s.end = func() { timer.Stop() }
+	return s
 }
 
 // subscription is the part of a watch that one leadership term serves.
 type subscription struct {
-	server wire.UUID // the leader
-	term   uint64
-	done   chan struct{} // closed when the term or the connection ends
-	once   sync.Once
-	end    func() // unsubscribes at the leader; may be nil
+	keys wire.Selection
+	id   uint64        // within its stream
+	done chan struct{} // closed when the term or the connection ends
+	once sync.Once
+	end  func() // unsubscribes at the leader; may be nil
 
 	mu     sync.Mutex // guards the fields below
 	to     *leader.EventQueue
@@ -244,28 +262,3 @@ func (s *subscription) close() {
 		s.end()
 	}
 }
-
-// watchHandler handles the connection of a subscription.
-type watchHandler struct{ s *subscription }
-
-var _ rpc.Handler = watchHandler{}
-
-// Call rejects all calls: the leader makes none on this connection.
-func (watchHandler) Call(context.Context, *rpc.Conn, uint8, []byte) ([]byte, error) {
-	return nil, peers.ErrNoCalls
-}
-
-// Message forwards and acknowledges the leader's events.
-func (h watchHandler) Message(c *rpc.Conn, kind uint8, body []byte) {
-	if kind == wire.MsgEvents {
-		if all, err := wire.DecodeEvents(body); err == nil {
-			h.s.Push(all)
-			_ = c.Send(wire.MsgEventsAck, nil) // fails only with the connection
-			return
-		}
-	}
-	h.s.finish() // the term has ended, or the message is invalid
-}
-
-// Closed ends the subscription.
-func (h watchHandler) Closed(*rpc.Conn) { h.s.finish() }

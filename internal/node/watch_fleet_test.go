@@ -228,3 +228,45 @@ func TestWatchesOfOneProcessAreBounded(t *testing.T) {
 		}
 	})
 }
+
+// The watches of a process share a connection, and each of them ends alone.
+func TestWatchesShareOneStream(t *testing.T) {
+	nodetest.Virtual(t, func(t *testing.T) {
+		f := nodetest.StartFleet(t, 2, 1)
+		lead, term := f.Leader(t)
+		follower := f.Others(lead)[0]
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		for range 10 {
+			if _, err := follower.Watch(ctx, "k"); err != nil {
+				t.Fatal(err)
+			}
+		}
+		roster, err := follower.WatchRoster(t.Context(), "k")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if n := lead.ConnsInUse(); n != 1 {
+			t.Errorf("the watches use %d connections", n)
+		}
+		cancel()
+		nodetest.Await(t, lead, "one watch is left", func() bool { return term.WatchCount() == 1 })
+
+		var known wire.Roster
+		wantSeats := func(n int) {
+			t.Helper()
+			known, err = follower.Roster(t.Context(), "k", known)
+			if err != nil || len(known) != n {
+				t.Fatalf("the roster is %v, want %d seats: %v", known, n, err)
+			}
+		}
+		wantSeats(0)
+		var sink fakelog.Sink
+		follower.OpenSession(t, &sink)(wire.Op{Kind: wire.OpAcquire, Seq: 1, Key: "k/1"}, wire.Op{Kind: wire.OpAcquire, Seq: 2, Key: "k"})
+		if got := describe(collect(t, roster, 1)); !slices.Equal(got, []string{"granted k"}) {
+			t.Errorf("got events %v", got)
+		}
+		wantSeats(1)
+		wantSeats(1) // the leader only confirms the copy
+	})
+}

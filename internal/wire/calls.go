@@ -47,17 +47,21 @@ const (
 	CallReport        uint8 = 53 // the lock calls of the sender, for the dashboard
 	CallWorstKeys     uint8 = 54 // the leader's worst keys of the last hour, for its successor
 	CallExtend        uint8 = 55 // ExtendCall -> Code
+	CallSubscribe     uint8 = 56 // SubscribeCall -> term number; makes the connection a stream
+	CallRoster        uint8 = 57 // RosterCall -> Roster, or nothing if the caller has it
+	CallJobs          uint8 = 58 // after, time -> one page of jobs
 	CallListKey       uint8 = 62 // a key -> its lock, by MsgLocks
 	CallFollowGrant   uint8 = 63 // as CallQuery for a revoked grant; MsgGrantEnded follows
 
-	MsgAttach     uint8 = 16 // session
-	MsgOps        uint8 = 17 // session, ops
-	MsgRenew      uint8 = 18 // session, attempt
-	MsgOutcomes   uint8 = 19 // session, outcomes
-	MsgRenewed    uint8 = 20 // session, attempt, SessionTTL (0 if the session has ended)
-	MsgTermEnded  uint8 = 21 // the sender is no longer the leader; empty, or Successor
-	MsgEvents     uint8 = 23 // events
-	MsgEventsAck  uint8 = 24 // acknowledges one MsgEvents
-	MsgLocks      uint8 = 31 // a page of a listing
-	MsgGrantEnded uint8 = 64 // fence
+	MsgAttach      uint8 = 16 // session
+	MsgOps         uint8 = 17 // session, ops
+	MsgRenew       uint8 = 18 // session, attempt
+	MsgOutcomes    uint8 = 19 // session, outcomes
+	MsgRenewed     uint8 = 20 // session, attempt, SessionTTL (0 if the session has ended)
+	MsgTermEnded   uint8 = 21 // the sender is no longer the leader; empty, or Successor
+	MsgEvents      uint8 = 23 // events; after CallSubscribe, a list of Delivery
+	MsgEventsAck   uint8 = 24 // acknowledges one MsgEvents
+	MsgLocks       uint8 = 31 // a page of a listing
+	MsgUnsubscribe uint8 = 59 // the ID of a watch that has ended
+	MsgGrantEnded  uint8 = 64 // fence
 )

@@ -35,9 +35,27 @@ const (
 // detached. WatchHolders needs it. Cluster.Watch does not pass it on.
 const EventDetached = "detached"
 
+// The types of the events for the start of a grant, and for its two usual ends.
+const (
+	EventGranted  = "granted"
+	EventReleased = "released"
+	EventExpired  = "expired"
+)
+
+// ChangesHolders reports whether the holders of key may be different after e.
+func (e Event) ChangesHolders(key string) bool {
+	concernsWaiter := e.Type == EventQueued || e.Type == EventCancelled
+	return e.Type == EventMissed || e.Key == key && !concernsWaiter
+}
+
 // EncodeEvents encodes the body of a MsgEvents.
 func EncodeEvents(all []Event) []byte {
 	w := NewWriter()
+	writeEvents(w, all)
+	return w.Bytes()
+}
+
+func writeEvents(w *Writer, all []Event) {
 	w.Array(len(all))
 	for _, e := range all {
 		w.Array(6)
@@ -48,12 +66,16 @@ func EncodeEvents(all []Event) []byte {
 		w.Uint(e.Fence)
 		w.Int(e.Time.UnixMicro())
 	}
-	return w.Bytes()
 }
 
 // DecodeEvents decodes the body of a MsgEvents.
 func DecodeEvents(body []byte) ([]Event, error) {
 	r := NewReader(body)
+	all := readEvents(r)
+	return all, r.End()
+}
+
+func readEvents(r *Reader) []Event {
 	n := r.Array(MaxEventBatch)
 	all := make([]Event, 0, min(n, r.Len()/7+1)) // an event takes at least seven bytes
 	for range n {
@@ -62,9 +84,9 @@ func DecodeEvents(body []byte) ([]Event, error) {
 		e.Time = time.UnixMicro(r.Int())
 		f.End()
 		if r.Err() != nil {
-			return nil, r.Err()
+			return nil
 		}
 		all = append(all, e)
 	}
-	return all, r.End()
+	return all
 }

@@ -8,7 +8,7 @@ package wire
 //	2  reads Outcome.Holder
 //	3  answers CallGrace, CallConfirmReform and CallMeet
 //	4  answers CallLease, CallInquire and CallTryWitness
-//	5  answers CallExtend, CallListKey and CallFollowGrant
+//	5  answers CallExtend, CallSubscribe, CallRoster, CallJobs, CallListKey and CallFollowGrant
 const Revision = 5
 
 // ExtendRevision is the first Revision that answers CallExtend.
@@ -16,6 +16,9 @@ const ExtendRevision = 5
 
 // FollowRevision is the first Revision that answers CallListKey and CallFollowGrant.
 const FollowRevision = 5
+
+// StreamRevision is the first Revision that answers CallSubscribe.
+const StreamRevision = 5
 
 // LeaseRevision is the first Revision that answers CallLease.
 const LeaseRevision = 4

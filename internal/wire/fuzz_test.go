@@ -140,7 +140,7 @@ func FuzzCalls(f *testing.F) {
 	f.Add([]byte{0xdd, 0x00, 0x7f, 0xff, 0xff})                              // a huge array
 	f.Add(append([]byte{0xdc, 1, 0}, bytes.Repeat([]byte{0xdc, 1}, 300)...)) // arrays in arrays
 	f.Fuzz(func(t *testing.T, body []byte) {
-		const decoders = 6
+		const decoders = 8
 		// Measure all decoders together, because measuring takes longer than decoding.
 		alloctest.CheckBoundedWith(t, decoders*len(body), decoders*alloctest.Constant, func() {
 			_, _ = DecodeLeaderCall(body)
@@ -148,6 +148,8 @@ func FuzzCalls(f *testing.F) {
 			_, _ = DecodeConfirmCall(body)
 			_, _ = DecodeQuery(body)
 			_, _ = DecodeEvents(body)
+			_, _ = DecodeDeliveries(body)
+			_, _ = DecodeRoster(body)
 			_, _ = DecodeStartRaftCall(body)
 		})
 		alloctest.CheckRoundTrip(t, body, DecodeLeaderCall, LeaderCall.Encode)
@@ -159,6 +161,10 @@ func FuzzCalls(f *testing.F) {
 		alloctest.CheckRoundTrip(t, body, DecodeExtendCall, ExtendCall.Encode)
 		alloctest.CheckRoundTrip(t, body, DecodeCode, EncodeCode)
 		alloctest.CheckRoundTrip(t, body, DecodeEvents, EncodeEvents)
+		alloctest.CheckRoundTrip(t, body, DecodeDeliveries, EncodeDeliveries)
+		alloctest.CheckRoundTrip(t, body, DecodeSubscribeCall, SubscribeCall.Encode)
+		alloctest.CheckRoundTrip(t, body, DecodeRosterCall, RosterCall.Encode)
+		alloctest.CheckRoundTrip(t, body, DecodeRoster, Roster.Encode)
 		alloctest.CheckRoundTrip(t, body, DecodeStartRaftCall, StartRaftCall.Encode)
 	})
 }

@@ -304,8 +304,14 @@ func TestVirtualHoldersWatchCountsAsWatchUntilClosed(t *testing.T) {
 		}
 		_, err := c.WatchHolders(ctx, "k")
 		fixture.WantError(w.t, "watch 257", err, distlock.ErrLimit)
-		err = c.RunShards(w.until(5*time.Second), "k", 1, func(ctx context.Context, _ int) error { return w.forbiddenJob(ctx) })
-		fixture.WantError(w.t, "RunShards", err, distlock.ErrLimit)
+		hasRun := false
+		w.succeeds(c.RunShards(w.until(5*time.Second), "shards", 1, func(ctx context.Context, _ int) error {
+			hasRun = true
+			return stopsAfter(0)(ctx)
+		}))
+		if !hasRun {
+			w.errorf("the watches have kept RunShards from running")
+		}
 		cancel()
 		first.wantClosed()
 		synctest.Wait()

@@ -103,7 +103,7 @@ func pageOf(state *raftfsm.View, q diagnose.KeyQuery, now time.Time) diagnose.Ke
 	size, last := 0, ""
 	_, ofSingletons := jobs.Waiting(state)
 	helpers := jobs.HelperKeys(state)
-	state.EachSummary(q.Prefix, q.After, diagnose.MaxListed, func(k raftfsm.Summary) bool {
+	state.EachKey(q.Prefix, q.After, func(k raftfsm.KeyCounts) bool {
 		if jobs.Hidden(k.Key, q.Prefix) || helpers[k.Key].Hidden(q.Prefix) {
 			return true
 		}
@@ -111,12 +111,22 @@ func pageOf(state *raftfsm.View, q diagnose.KeyQuery, now time.Time) diagnose.Ke
 			page.Next, page.NextBase64 = diagnose.Readable(last)
 			return false
 		}
-		key := keyOf(withoutJobs(k, ofSingletons[k.Key]), q.Values)
-		key.MarkStuck(page.At.Sub(time.UnixMicro(k.BlockedSince)))
+		summary := summaryOf(state, k.Key)
+		key := keyOf(withoutJobs(summary, ofSingletons[k.Key]), q.Values)
+		key.MarkStuck(page.At.Sub(time.UnixMicro(summary.BlockedSince)))
 		page.Keys, size, last = append(page.Keys, key), size+sizeOf(key), k.Key
 		return true
 	})
 	return page
+}
+
+// summaryOf describes a key that is in use.
+func summaryOf(state *raftfsm.View, key string) (summary raftfsm.Summary) {
+	state.EachSummary(key, "", diagnose.MaxListed, func(first raftfsm.Summary) bool {
+		summary = first
+		return false
+	})
+	return summary
 }
 
 func sizeOf(k diagnose.Key) int {

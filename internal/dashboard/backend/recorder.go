@@ -87,8 +87,9 @@ func (r *recorder) sample(fsm *raftfsm.FSM, now time.Time) {
 		return
 	}
 	state := fsm.View()
-	n := jobs.Counters(state)
-	s := sample{waiters: uint32(n.Waiters)}
+	n := state.Counters()
+	waitingJobs, _ := jobs.Waiting(state)
+	s := sample{waiters: uint32(n.Waiters - waitingJobs)}
 	// A new replica applies old entries in its first step, unless it has seen the cluster open.
 	if fsm == r.fsm || r.history.openedSince(r.onWall(end.Add(-step))) {
 		if fsm != r.fsm {

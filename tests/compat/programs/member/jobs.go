@@ -7,6 +7,8 @@ import (
 	"os"
 	"reflect"
 	"time"
+
+	"github.com/godistlock/distlock"
 )
 
 // method returns a function that calls a method of the Cluster which not every release has. That
@@ -39,7 +41,7 @@ func (m *member) call(name string, args ...any) (any, error) {
 	return method(args...)
 }
 
-// runJob calls RunCron or RunSingleton in the background, until SIGTERM or stopJobs. args follow
+// runJob calls a method like RunCron in the background, until SIGTERM or stopJobs. args follow
 // the context.
 func (m *member) runJob(name string, args ...any) error {
 	method, err := m.method(name)
@@ -115,4 +117,31 @@ func (m *member) runTick(key, tick string, fails bool) error {
 		}
 		return nil
 	})
+}
+
+// runShards runs a job with two shards for each key.
+func (m *member) runShards(keys []string) error {
+	idle := func(ctx context.Context, _ int) error {
+		<-ctx.Done()
+		return nil
+	}
+	for _, key := range keys {
+		if err := m.runJob("RunShards", key, 2, idle); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// useUpWatches opens watches until this process or the leader has no room for more.
+func (m *member) useUpWatches() error {
+	for {
+		_, err := m.cluster.Watch(m.stopping, "unused")
+		if errors.Is(err, distlock.ErrLimit) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+	}
 }

@@ -1,0 +1,222 @@
+package jobs
+
+import (
+	"bytes"
+	"iter"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/godistlock/distlock/internal/metrics"
+	"github.com/godistlock/distlock/raftfsm"
+)
+
+// This file reads records from the state of a replica. Most locks of a record belong to the crowd:
+// the turn, presences, candidates and subscriptions, which show only that a process takes part.
+// They say nearly the same, so a reader decodes only a few of them.
+
+var (
+	// The turn is first, because release 4798e0a has no other sign that the process of a tick lives.
+	crowdParts = []string{turnPart, alivePart, candidatePart, subscriptionPart}
+	coreParts  = []string{controlPart, statePart}
+)
+
+// afterParts sorts after all parts of a record, because those are ASCII.
+const afterParts = "\xff"
+
+// recordPrefixes yields the prefix of each record in v that sorts after the prefix after.
+func recordPrefixes(v *raftfsm.View, after string) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for prefix := nextRecord(v, after); prefix != ""; prefix = nextRecord(v, prefix) {
+			if !yield(prefix) {
+				return
+			}
+		}
+	}
+}
+
+// nextRecord returns the prefix of the record that follows the prefix last, or "" at the end.
+func nextRecord(v *raftfsm.View, last string) (next string) {
+	after := ""
+	if last != "" {
+		after = last + afterParts
+	}
+	v.EachKey(Prefix, after, func(k raftfsm.KeyCounts) bool {
+		if prefix, _ := splitKey(k.Key); prefix != last {
+			next = prefix
+		}
+		return next == ""
+	})
+	return next
+}
+
+// splitKey splits a key that begins with Prefix. prefix is "" if the key belongs to no record.
+func splitKey(key string) (prefix, part string) {
+	_, part, found := strings.Cut(key[len(Prefix):], "/")
+	if !found {
+		return "", ""
+	}
+	return key[:len(key)-len(part)], part
+}
+
+// excerpt is some entries of one record. It reuses its memory for the next record.
+type excerpt struct {
+	view    *raftfsm.View
+	prefix  string
+	key     string // of the job
+	entries record
+}
+
+// add decodes g, unless x has it already or it is no entry.
+func (x *excerpt) add(g raftfsm.GrantInfo) {
+	for i := range x.entries {
+		if x.entries[i].grant.Fence == g.Fence {
+			return
+		}
+	}
+	x.decode(g)
+}
+
+func (x *excerpt) decode(g raftfsm.GrantInfo) {
+	n := len(x.entries)
+	x.entries = append(x.entries, entry{})
+	key, isEntry := x.entries[n].parse(g)
+	if !isEntry {
+		x.entries = x.entries[:n]
+		return
+	}
+	x.key = key
+}
+
+// eachOfOutline calls f for the locks of a record without its crowd, and for one lock of the crowd.
+func eachOfOutline(v *raftfsm.View, prefix string, f func(raftfsm.GrantInfo)) {
+	for _, part := range coreParts {
+		v.EachHolder(prefix+part, true, func(g raftfsm.GrantInfo) bool {
+			f(g)
+			return true
+		})
+	}
+	for _, part := range crowdParts {
+		if g, found := firstGrant(v, prefix+part); found {
+			f(g)
+			return
+		}
+	}
+}
+
+// firstGrant returns the first grant of the keys that begin with prefix.
+func firstGrant(v *raftfsm.View, prefix string) (first raftfsm.GrantInfo, found bool) {
+	v.EachHolder(prefix, true, func(g raftfsm.GrantInfo) bool {
+		first, found = g, true
+		return false
+	})
+	return first, found
+}
+
+// readOutline replaces x by the outline of a record, with the presence of each call that has a run.
+func (x *excerpt) readOutline(prefix string) {
+	x.prefix = prefix
+	x.entries = x.entries[:0]
+	eachOfOutline(x.view, prefix, x.decode)
+	for _, e := range x.entries {
+		if e.Current.Process == "" {
+			continue
+		}
+		if presence, found := firstGrant(x.view, prefix+alivePart+e.Owner); found {
+			x.add(presence)
+		}
+	}
+}
+
+// addCrowd adds the locks that stand for the whole crowd: the oldest and the newest of each part,
+// and one for each profile of a schedule.
+func (x *excerpt) addCrowd() {
+	profiles := map[string]bool{}
+	for _, part := range crowdParts {
+		var oldest, newest raftfsm.GrantInfo
+		x.view.EachHolder(x.prefix+part, true, func(g raftfsm.GrantInfo) bool {
+			if oldest.Fence == 0 || g.Fence < oldest.Fence {
+				oldest = g
+			}
+			if g.Fence > newest.Fence {
+				newest = g
+			}
+			// The fields that differ between all calls come before this one.
+			if _, encoded, _ := bytes.Cut(g.Value, []byte(`"schedule":`)); !profiles[string(encoded)] {
+				profiles[string(encoded)] = true
+				x.add(g)
+			}
+			return true
+		})
+		x.add(oldest)
+		x.add(newest)
+	}
+}
+
+// readAll replaces x by its whole record.
+func (x *excerpt) readAll() {
+	x.entries = x.entries[:0]
+	x.view.EachHolder(x.prefix, true, func(g raftfsm.GrantInfo) bool {
+		x.decode(g)
+		return true
+	})
+}
+
+func (x *excerpt) info(now time.Time) Info {
+	x.entries.sort()
+	return x.entries.info(x.key, now.UTC())
+}
+
+// infos yields the jobs of v whose records sort after the prefix after, each with its prefix.
+func infos(v *raftfsm.View, after string, now time.Time) iter.Seq2[string, Info] {
+	return func(yield func(string, Info) bool) {
+		x := excerpt{view: v}
+		for prefix := range recordPrefixes(v, after) {
+			x.readOutline(prefix)
+			x.addCrowd()
+			if !x.entries.exists() {
+				continue
+			}
+			info := x.info(now)
+			if info.Schedules != nil { // the groups name each process
+				x.readAll()
+				info = x.info(now)
+			}
+			if !yield(prefix, info) {
+				return
+			}
+		}
+	}
+}
+
+// ListView is List for the state of a replica.
+func ListView(v *raftfsm.View, now time.Time) (all []Info) {
+	for _, info := range infos(v, "", now) {
+		all = append(all, info)
+	}
+	slices.SortFunc(all, byKey)
+	return all
+}
+
+func byKey(a, b Info) int { return strings.Compare(a.Key, b.Key) }
+
+// Metrics returns the jobs of v in the order of their keys. No metric describes the crowd, so the
+// cost does not depend on the number of processes.
+func Metrics(v *raftfsm.View, now time.Time) (all []metrics.Job) {
+	x := excerpt{view: v}
+	for prefix := range recordPrefixes(v, "") {
+		x.readOutline(prefix)
+		if x.entries.exists() {
+			all = append(all, x.info(now).metrics())
+		}
+	}
+	slices.SortFunc(all, func(a, b metrics.Job) int { return strings.Compare(a.Key, b.Key) })
+	return all
+}
+
+func (info Info) metrics() metrics.Job {
+	return metrics.Job{
+		Key: info.Key, Kind: string(info.Kind), Running: info.Runs, Failures: info.Failures,
+		Paused: info.Paused, Missed: !info.Missed.IsZero(), NeverDue: info.NeverDue, LastOK: info.LastOK, Next: info.Next,
+	}
+}

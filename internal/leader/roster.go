@@ -1,0 +1,112 @@
+package leader
+
+import (
+	"context"
+	"sync"
+
+	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/raftfsm"
+)
+
+// Each process of a sharded job follows the roster of the job's key. So a roster has as many
+// watches as holders, and they all read it at the same moments, such as after an election. The
+// leader therefore encodes it once for all of them.
+
+// watchedRoster is a key whose roster has watches. Term.mu guards its fields.
+type watchedRoster struct {
+	sinks  map[EventSink]struct{}
+	encode func() encodedRoster // does its work only once; nil after each change
+}
+
+type encodedRoster struct {
+	body   []byte
+	digest string
+}
+
+func (t *Term) addRosterWatchLocked(sink EventSink, key string) {
+	if t.rosters[key] == nil {
+		t.rosters[key] = &watchedRoster{sinks: make(map[EventSink]struct{})}
+	}
+	t.rosters[key].sinks[sink] = struct{}{}
+	t.rosterWatches[sink] = key
+}
+
+func (t *Term) removeRosterWatchLocked(sink EventSink) {
+	key, ok := t.rosterWatches[sink]
+	if !ok {
+		return
+	}
+	delete(t.rosterWatches, sink)
+	delete(t.rosters[key].sinks, sink)
+	if len(t.rosters[key].sinks) == 0 {
+		delete(t.rosters, key)
+	}
+}
+
+// pushToRostersLocked passes on the events that change a watched roster. Any other event costs one
+// lookup, however many watches there are.
+func (t *Term) pushToRostersLocked(all []wire.Event) {
+	changes := map[string][]wire.Event{}
+	for _, e := range all {
+		if t.rosters[e.Key] != nil && e.ChangesHolders(e.Key) {
+			changes[e.Key] = append(changes[e.Key], e)
+		}
+	}
+	for key, events := range changes {
+		roster := t.rosters[key]
+		roster.encode = nil
+		for sink := range roster.sinks {
+			sink.Push(events)
+		}
+	}
+}
+
+// Roster passes a Barrier and answers a CallRoster. Callers share the reply, and must not change
+// it.
+func (t *Term) Roster(ctx context.Context, body []byte) ([]byte, error) {
+	call, err := wire.DecodeRosterCall(body)
+	if err != nil {
+		return nil, err
+	}
+	encode := func() encodedRoster { return encodeRoster(t.View(), call.Key) }
+	// Only a roster that was watched before the barrier has an event for each change after it.
+	watched := t.watchedRoster(call.Key)
+	if err := t.Barrier(ctx); err != nil {
+		return nil, err
+	}
+	roster := t.shareEncoding(call.Key, watched, encode)()
+	if roster.digest == call.Known {
+		return nil, nil
+	}
+	return roster.body, nil
+}
+
+func (t *Term) watchedRoster(key string) *watchedRoster {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.rosters[key]
+}
+
+// shareEncoding returns a form of encode that runs once until the next change, if roster is still
+// watched.
+func (t *Term) shareEncoding(key string, roster *watchedRoster, encode func() encodedRoster) func() encodedRoster {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if roster == nil || t.rosters[key] != roster {
+		return encode
+	}
+	if roster.encode == nil {
+		roster.encode = sync.OnceValue(encode)
+	}
+	return roster.encode
+}
+
+func encodeRoster(v *raftfsm.View, key string) encodedRoster {
+	var roster wire.Roster
+	v.EachHolder(key, false, func(g raftfsm.GrantInfo) bool {
+		roster = append(roster, wire.Seat{Fence: g.Fence, Member: g.Member})
+		return true
+	})
+	body := roster.Encode()
+	return encodedRoster{body: body, digest: wire.RosterDigest(body)}
+}

@@ -1,0 +1,235 @@
+package leader
+
+import (
+	"context"
+	"errors"
+	"sync"
+
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/transport/rpc"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// stream serves the watches of another process. It sends on its own goroutine, so the goroutine
+// that applies the log only queues events. Each watch has its own queue, and the queues take turns,
+// so a busy watch makes no other one miss events.
+type stream struct {
+	conn   *rpc.Conn
+	term   *Term
+	single bool          // an earlier release has opened it with CallWatch, for one watch
+	wake   chan struct{} // signals that due may have a watch; cap 1
+	acks   chan struct{} // acknowledgements from the peer; cap maxUnacked
+
+	// mu guards the fields below. A term pushes while it holds its own mutex, so no method of the
+	// term may be called under mu.
+	mu      sync.Mutex
+	watches map[uint64]*peerWatch
+	due     []*peerWatch // the watches that may have events, in the order of their turns
+}
+
+// peerWatch is one watch of a stream.
+type peerWatch struct {
+	stream *stream
+	id     uint64
+	queue  *EventQueue
+	isDue  bool // guarded by stream.mu
+}
+
+var _ EventSink = (*peerWatch)(nil)
+
+func (w *peerWatch) Push(all []wire.Event) {
+	w.queue.Push(all)
+	s := w.stream
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !w.isDue {
+		w.isDue = true
+		s.due = append(s.due, w)
+		base.Wake(s.wake)
+	}
+}
+
+// Watch answers CallSubscribe and CallWatch: it adds a watch and returns the encoded term number.
+// The connection then serves only watches. term is nil if this process is not the leader. spawn
+// starts the goroutine that sends the events.
+func (p *Conn) Watch(ctx context.Context, c *rpc.Conn, term *Term, kind uint8, body []byte, spawn func(func()) bool) ([]byte, error) {
+	call, err := decodeWatch(kind, body)
+	if err != nil {
+		return nil, err
+	}
+	if term == nil {
+		return nil, ErrNotLeader
+	}
+	s, isNew := p.openStream(c, term, kind == wire.CallWatch)
+	if isNew {
+		if !spawn(s.send) { // ends with the connection or the term
+			return nil, ErrNotLeader
+		}
+	} else if s.single || kind == wire.CallWatch {
+		return nil, ErrUnknownMessage
+	}
+	if err := s.subscribe(ctx, call); err != nil {
+		return nil, watchError(err)
+	}
+	w := wire.NewWriter()
+	w.Uint(s.term.Number)
+	return w.Bytes(), nil
+}
+
+func decodeWatch(kind uint8, body []byte) (wire.SubscribeCall, error) {
+	if kind == wire.CallSubscribe {
+		return wire.DecodeSubscribeCall(body)
+	}
+	r := wire.NewReader(body)
+	keys := wire.Selection{Key: r.String(wire.MaxKey), Prefix: true}
+	return wire.SubscribeCall{Keys: keys}, r.End()
+}
+
+// watchError gives err a code that the other side can branch on.
+func watchError(err error) error {
+	if errors.Is(err, errTooManyWatches) {
+		return &rpc.RemoteError{Code: wire.CallErrLimit, Text: err.Error()}
+	}
+	return err
+}
+
+// openStream returns the stream of the connection. A later term needs a new connection.
+func (p *Conn) openStream(c *rpc.Conn, term *Term, single bool) (_ *stream, isNew bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.watching != nil {
+		return p.watching, false
+	}
+	p.watching = &stream{
+		conn: c, term: term, single: single,
+		wake: make(chan struct{}, 1), acks: make(chan struct{}, maxUnacked), watches: make(map[uint64]*peerWatch),
+	}
+	return p.watching, true
+}
+
+// streamMessage handles MsgEventsAck and MsgUnsubscribe.
+func (p *Conn) streamMessage(kind uint8, body []byte) error {
+	p.mu.Lock()
+	s := p.watching
+	p.mu.Unlock()
+	if s == nil {
+		return ErrUnknownMessage
+	}
+	if kind == wire.MsgEventsAck {
+		base.Wake(s.acks)
+		return nil
+	}
+	r := wire.NewReader(body)
+	id := r.Uint()
+	if err := r.End(); err != nil {
+		return err
+	}
+	s.unsubscribe(id)
+	return nil
+}
+
+func (s *stream) subscribe(ctx context.Context, call wire.SubscribeCall) error {
+	w := &peerWatch{stream: s, id: call.ID, queue: NewEventQueueFor(call.Keys)}
+	if err := s.term.Subscribe(ctx, w, call.Keys, func() {}); err != nil { // send reports the end
+		return err
+	}
+	if err := s.keep(ctx, w); err != nil {
+		s.term.Unsubscribe(w)
+		return err
+	}
+	return nil
+}
+
+// keep records w for unsubscribe. A peer that gives up cancels its call, and then sends
+// MsgUnsubscribe. So either ctx has ended here, or that message finds w.
+func (s *stream) keep(ctx context.Context, w *peerWatch) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	if s.watches[w.id] != nil {
+		return ErrUnknownMessage
+	}
+	s.watches[w.id] = w
+	return nil
+}
+
+func (s *stream) unsubscribe(id uint64) {
+	if w := s.forget(id); w != nil {
+		s.term.Unsubscribe(w)
+	}
+}
+
+func (s *stream) forget(id uint64) *peerWatch {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	w := s.watches[id]
+	delete(s.watches, id)
+	return w
+}
+
+// close ends all watches. It runs after the last call of the connection.
+func (s *stream) close() {
+	s.mu.Lock()
+	watches := s.watches
+	s.watches = nil
+	s.mu.Unlock()
+	for _, w := range watches {
+		s.term.Unsubscribe(w)
+	}
+}
+
+// take removes and returns the events for one message.
+func (s *stream) take() (all []wire.Delivery) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for room := wire.MaxEventBatch; room > 0 && len(s.due) > 0; {
+		w := s.due[0]
+		s.due = s.due[1:]
+		events := w.queue.Take(room)
+		if len(events) > 0 {
+			all = append(all, wire.Delivery{ID: w.id, Events: events})
+		}
+		room -= len(events)
+		w.isDue = room == 0 // its queue may have more
+		if w.isDue {
+			s.due = append(s.due, w)
+		}
+	}
+	return all
+}
+
+func (s *stream) encode(all []wire.Delivery) []byte {
+	if s.single {
+		return wire.EncodeEvents(all[0].Events)
+	}
+	return wire.EncodeDeliveries(all)
+}
+
+// send sends the queued events, with at most maxUnacked unacknowledged messages.
+func (s *stream) send() {
+	for free := maxUnacked; ; {
+		var wake <-chan struct{}
+		if free > 0 {
+			if batch := s.take(); batch != nil {
+				if s.conn.Send(wire.MsgEvents, s.encode(batch)) != nil {
+					return // the connection is gone
+				}
+				free--
+				continue
+			}
+			wake = s.wake
+		}
+		select {
+		case <-wake:
+		case <-s.acks:
+			free = min(free+1, maxUnacked)
+		case <-s.conn.Done():
+			return
+		case <-s.term.done:
+			_ = s.conn.Send(wire.MsgTermEnded, nil) // otherwise the peer sees the connection end
+			return
+		}
+	}
+}

@@ -1,0 +1,258 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/peers"
+	"github.com/godistlock/distlock/internal/transport/rpc"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// All watches of a process share one connection to the leader, the stream. The first watch opens
+// it, and the last one closes it. It is not the session's connection, because a flood of events
+// must not delay renewals. A leader of an earlier release needs a stream for each watch.
+
+// maxSubscribing bounds the watches of a process that subscribe at the same time. After an
+// election, all watches of the fleet do so.
+const maxSubscribing = 16
+
+// streams opens the streams of a node.
+type streams struct {
+	node        *Node
+	subscribing chan struct{} // see maxSubscribing
+
+	opening   chan struct{} // guards the fields below, also during a dial; cap 1
+	shared    *stream       // nil before the first one; it may have ended
+	refusal   error         // the last ErrLimit for the watch of a roster
+	refusedAt time.Time
+	warned    base.Repeats
+}
+
+func newStreams(n *Node) *streams {
+	return &streams{node: n, subscribing: make(chan struct{}, maxSubscribing), opening: make(chan struct{}, 1)}
+}
+
+// subscribe subscribes s at a leader in another process. The caller closes s, also after an error.
+func (ss *streams) subscribe(ctx context.Context, s *subscription) error {
+	joined, err := inSlot(ctx, ss.opening, func() (*stream, error) {
+		if ss.shared != nil && ss.shared.tryAdd(s) {
+			return ss.shared, nil
+		}
+		return nil, ss.openUnlessRefused(ctx, s)
+	})
+	if joined == nil {
+		return err
+	}
+	_, err = inSlot(ctx, ss.subscribing, func() (uint64, error) { return joined.subscribe(ctx, s) })
+	return err
+}
+
+// openUnlessRefused is open, but lets one refusal count for all rosters of this process. Each of
+// them would otherwise dial a full leader again and again.
+func (ss *streams) openUnlessRefused(ctx context.Context, s *subscription) error {
+	if s.keys.Prefix {
+		return ss.open(ctx, s)
+	}
+	if time.Since(ss.refusedAt) < rosterPollPause {
+		return ss.refusal
+	}
+	err := ss.open(ctx, s)
+	if errors.Is(err, base.ErrLimit) {
+		ss.refusal = err
+		ss.refusedAt = time.Now()
+		if ss.warned.Due(ss.refusedAt) {
+			ss.node.Config.Logger.Warn("job delayed: its watch is retried", "key", s.keys.Key, "error", err)
+		}
+	}
+	return err
+}
+
+// open opens a stream, with s as its first watch.
+func (ss *streams) open(ctx context.Context, s *subscription) error {
+	n := ss.node
+	if n.IsLeader() { // it has won an election while s waited for its turn
+		return errLeadsNow
+	}
+	ctx, cancel := context.WithTimeout(ctx, base.CallTimeout)
+	defer cancel()
+	server, err := n.Peers.FindLeader(ctx)
+	if err != nil {
+		return err
+	}
+	st := &stream{done: make(chan struct{}), subscriptions: make(map[uint64]*subscription)}
+	conn, via, err := n.Peers.Reach(ctx, server, st)
+	if err != nil {
+		return err
+	}
+	st.conn = conn
+	if !st.tryAdd(s) {
+		conn.Close()
+		return rpc.ErrBroken
+	}
+	term, err := st.subscribe(ctx, s)
+	if err == nil {
+		ss.shared = st
+	} else if errors.As(err, new(*rpc.RemoteError)) && conn.PeerRevision() < wire.StreamRevision {
+		term, err = st.watchAlone(ctx, s)
+	}
+	if err != nil {
+		return err
+	}
+	// Both goroutines end with the stream.
+	n.Go(func() {
+		n.Peers.AwaitSuccessor(n.ctx, server, term, st.done)
+		st.finish()
+		conn.Close() // ends the calls that wait for a paused leader
+	})
+	if !via.IsZero() {
+		n.Go(func() { n.Peers.SeekDirect(server, st.done, st.finish) })
+	}
+	return nil
+}
+
+var errLeadsNow = errors.New("this process has just become the leader")
+
+// firstWatch is the ID of the watch that has opened a stream.
+const firstWatch = 0
+
+// stream is a connection that carries watches during one leadership term.
+type stream struct {
+	conn   *rpc.Conn
+	done   chan struct{} // closed when the stream ends
+	single atomic.Bool   // see watchAlone
+
+	mu            sync.Mutex               // guards the fields below
+	subscriptions map[uint64]*subscription // by ID; nil when the stream has ended
+	nextID        uint64
+}
+
+var _ rpc.Handler = (*stream)(nil)
+
+// tryAdd gives s its ID. It returns false if the stream has ended.
+func (st *stream) tryAdd(s *subscription) bool {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if st.subscriptions == nil {
+		return false
+	}
+	s.id = st.nextID
+	s.end = func() { st.unsubscribe(s) }
+	st.subscriptions[s.id] = s
+	st.nextID++
+	return true
+}
+
+// subscribe asks the leader for the events of s, and returns the leader's term. It needs no timeout
+// of its own, because the stream ends if the leader is silent or replaced.
+func (st *stream) subscribe(ctx context.Context, s *subscription) (term uint64, _ error) {
+	return st.call(ctx, wire.CallSubscribe, wire.SubscribeCall{ID: s.id, Keys: s.keys}.Encode())
+}
+
+// watchAlone is subscribe for a leader of an earlier release, which knows only prefixes.
+func (st *stream) watchAlone(ctx context.Context, s *subscription) (term uint64, _ error) {
+	st.single.Store(true)
+	prefix := wire.NewWriter()
+	prefix.String(s.keys.Key)
+	return st.call(ctx, wire.CallWatch, prefix.Bytes())
+}
+
+func (st *stream) call(ctx context.Context, kind uint8, body []byte) (term uint64, _ error) {
+	reply, err := st.conn.Call(ctx, kind, body)
+	if err != nil {
+		var remote *rpc.RemoteError
+		if errors.As(err, &remote) && remote.Code == wire.CallErrLimit {
+			return 0, fmt.Errorf("%w: %s", base.ErrLimit, remote.Text)
+		}
+		return 0, err
+	}
+	r := wire.NewReader(reply)
+	term = r.Uint()
+	return term, r.End()
+}
+
+func (st *stream) unsubscribe(s *subscription) {
+	if others := st.remove(s); others == 0 {
+		st.conn.Close()
+		return
+	}
+	id := wire.NewWriter()
+	id.Uint(s.id)
+	_ = st.conn.Send(wire.MsgUnsubscribe, id.Bytes()) // fails only with the connection
+}
+
+// remove removes s, and ends the stream if no other watch is left.
+func (st *stream) remove(s *subscription) (others int) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	delete(st.subscriptions, s.id)
+	if len(st.subscriptions) == 0 {
+		st.finishLocked()
+	}
+	return len(st.subscriptions)
+}
+
+// finish ends the stream and its subscriptions.
+func (st *stream) finish() {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	st.finishLocked()
+}
+
+func (st *stream) finishLocked() {
+	if st.subscriptions == nil {
+		return
+	}
+	for _, s := range st.subscriptions {
+		s.finish()
+	}
+	st.subscriptions = nil
+	close(st.done)
+}
+
+// Call rejects all calls: the leader makes none on this connection.
+func (*stream) Call(context.Context, *rpc.Conn, uint8, []byte) ([]byte, error) {
+	return nil, peers.ErrNoCalls
+}
+
+// Message forwards and acknowledges the leader's events.
+func (st *stream) Message(c *rpc.Conn, kind uint8, body []byte) {
+	if kind == wire.MsgEvents {
+		if err := st.deliver(body); err == nil {
+			_ = c.Send(wire.MsgEventsAck, nil) // fails only with the connection
+			return
+		}
+	}
+	st.finish() // the term has ended, or the message is invalid
+}
+
+func (st *stream) deliver(body []byte) error {
+	all, err := st.decode(body)
+	if err != nil {
+		return err
+	}
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	for _, d := range all {
+		if s := st.subscriptions[d.ID]; s != nil {
+			s.Push(d.Events)
+		}
+	}
+	return nil
+}
+
+func (st *stream) decode(body []byte) ([]wire.Delivery, error) {
+	if !st.single.Load() {
+		return wire.DecodeDeliveries(body)
+	}
+	events, err := wire.DecodeEvents(body)
+	return []wire.Delivery{{ID: firstWatch, Events: events}}, err
+}
+
+// Closed ends the stream.
+func (st *stream) Closed(*rpc.Conn) { st.finish() }

@@ -1,0 +1,87 @@
+package wire
+
+import (
+	"crypto/sha256"
+	"slices"
+)
+
+// Roster lists who holds a key, the oldest grant first.
+type Roster []Seat
+
+// Seat is one grant of a Roster.
+type Seat struct {
+	Fence  uint64
+	Member string // "" if the grant is detached
+}
+
+// Apply changes the roster by an event of its key. It returns false if only a new read can tell the
+// result. The roster may be newer than e; it is right again when the events have caught up.
+func (r *Roster) Apply(e Event) (applied bool) {
+	switch e.Type {
+	case EventGranted:
+		if len(*r) == 0 || e.Fence > (*r)[len(*r)-1].Fence {
+			*r = append(*r, Seat{Fence: e.Fence, Member: e.Member})
+		}
+	case EventReleased, EventExpired:
+		*r = slices.DeleteFunc(*r, func(s Seat) bool { return s.Fence == e.Fence })
+	default:
+		return false
+	}
+	return true
+}
+
+// Encode encodes the reply to a CallRoster.
+func (r Roster) Encode() []byte {
+	w := NewWriter()
+	w.Array(len(r))
+	for _, s := range r {
+		w.Array(2)
+		w.Uint(s.Fence)
+		w.String(s.Member)
+	}
+	return w.Bytes()
+}
+
+// DecodeRoster decodes the reply to a CallRoster.
+func DecodeRoster(body []byte) (Roster, error) {
+	r := NewReader(body)
+	n := r.Array(MaxFrame)
+	roster := make(Roster, 0, min(n, r.Len()/3)) // a seat takes at least three bytes
+	for range n {
+		f := r.Fields("seat", 2)
+		s := Seat{Fence: r.Uint(), Member: r.Text(MaxName)}
+		f.End()
+		if r.Err() != nil {
+			return nil, r.Err()
+		}
+		roster = append(roster, s)
+	}
+	return roster, r.End()
+}
+
+// RosterDigest identifies an encoded Roster.
+func RosterDigest(encoded []byte) string {
+	sum := sha256.Sum256(encoded)
+	return string(sum[:])
+}
+
+// RosterCall is the body of a CallRoster.
+type RosterCall struct {
+	Key   string
+	Known string // the RosterDigest of the caller's copy; the reply is empty if that is up to date
+}
+
+// Encode encodes c.
+func (c RosterCall) Encode() []byte {
+	w := NewWriter()
+	w.String(c.Key)
+	w.String(c.Known)
+	return w.Bytes()
+}
+
+// DecodeRosterCall decodes the body of a CallRoster.
+func DecodeRosterCall(body []byte) (RosterCall, error) {
+	r := NewReader(body)
+	c := RosterCall{Key: r.String(MaxKey), Known: r.String(sha256.Size)}
+	return c, r.End()
+}
