@@ -45,9 +45,11 @@ type profile struct {
 func profileOf(next func(time.Time) time.Time, now time.Time) profile {
 	const stride = int64(probeStride / time.Second)
 	first := now.Unix()/stride + 1
+	var text []byte
 	digests := func() (all []byte) {
 		for probe := first; probe < first+probes; probe++ {
-			all = binary.BigEndian.AppendUint32(all, digestAfter(next, time.Unix(probe*stride, 0).UTC()))
+			text = appendTicks(text[:0], next, time.Unix(probe*stride, 0).UTC())
+			all = binary.BigEndian.AppendUint32(all, crc32.ChecksumIEEE(text))
 		}
 		return all
 	}
@@ -58,14 +60,13 @@ func profileOf(next func(time.Time) time.Time, now time.Time) profile {
 	return p
 }
 
-// digestAfter returns the digest of the first ticks after t.
-func digestAfter(next func(time.Time) time.Time, t time.Time) uint32 {
-	text := make([]byte, 0, probeTicks*len(time.RFC3339Nano))
+// appendTicks appends the first ticks after t to text.
+func appendTicks(text []byte, next func(time.Time) time.Time, t time.Time) []byte {
 	for i := 0; i < probeTicks && !t.IsZero(); i++ {
 		t = next(t).UTC()
 		text = t.AppendFormat(text, time.RFC3339Nano)
 	}
-	return crc32.ChecksumIEEE(text)
+	return text
 }
 
 // overlap returns the digests of p and of o for the probes that both have.

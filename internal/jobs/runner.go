@@ -33,8 +33,8 @@ const (
 	slowStop = 2 * base.TaskTimeout
 )
 
-// MaxCalls bounds the running calls of Singleton, Cron and Shards in one process. So many calls take
-// over a gigabyte, and a fifth of session.MaxOutstanding while they wait for their turns.
+// MaxCalls bounds the running calls of Singleton, Cron and Shards in one process. So many calls
+// take over a gigabyte, and a fifth of session.MaxOutstanding while they wait for their turns.
 // distlock.Cluster.RunSingleton promises this value.
 const MaxCalls = 50_000
 
