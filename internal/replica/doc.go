@@ -47,8 +47,8 @@
 // not wait ([Replica.CampaignNow]), and neither does a follower whose leader's process is gone
 // ([Replica.SuspectGone]).
 //
-// Three files only save time: rank.go orders the campaigns, warmstreams.go opens their streams
-// beforehand, and sparefollowers.go sends fewer requests to followers that no commit waits for.
+// Two files only save time: rank.go orders the campaigns, and warmstreams.go opens their streams
+// beforehand.
 //
 // # Several groups
 //

@@ -117,7 +117,7 @@ func Start(cfg Config, bootstrap *raft.Configuration) (r *Replica, err error) {
 	held := localLog{Log: log, Applied: r.applied}
 	network := r.parallel.Transport(newPools(cfg, r.isServer))
 	r.validator = newValidator(cfg.Spawner, network, held, r.editVoteRequest, r.follows)
-	r.transport = newTransport(restingTransport{currentTermOnly{r.validator, r.currentTerm}, r}, r.replicatesTo)
+	r.transport = newTransport(currentTermOnly{r.validator, r.currentTerm}, r.replicatesTo)
 	if bootstrap != nil {
 		//nolint:forbidigo // this is the one bootstrap
 		err = r.store.Do(func() error { return raft.BootstrapCluster(conf, log, r.store, snaps, r.transport, *bootstrap) })
