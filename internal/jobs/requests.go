@@ -9,7 +9,7 @@ import (
 )
 
 // IsOwnRequest reports whether the OpAcquire or OpRequest o asks for a key that a job needs. A
-// request does not say who has made it, so the key decides, which also works for earlier releases.
+// request does not say who has made it, so the key and the job's record decide.
 func IsOwnRequest(v *raftfsm.View, o *wire.Op) bool {
 	if o.Kind == wire.OpAcquire {
 		return isOwnKey(v, o.Key)
