@@ -91,3 +91,24 @@ func TestJobsGoOnAtMaxState(t *testing.T) {
 		}
 	})
 }
+
+// Each waiting request is sent again to the next leader, whose state has it already.
+func TestResentWaitersLeaveRoomForNewLocks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := distlocktest.New(t, 4, func(i int, cfg *distlock.Config) {
+			cfg.MaxState = 8 << 20
+			cfg.NoVote = i == 3
+		})
+		client := c.Member(3)
+		lock(t, client, "busy")
+		for range 300 { // 60% of MaxState
+			go client.Lock(t.Context(), "busy", distlock.Value(make([]byte, 4096)))
+		}
+		time.Sleep(5 * time.Second)
+		lock(t, client, "before the election")
+
+		c.Kill(c.Leader())
+		_, err := client.Lock(within(t, 5*time.Second), "during the election")
+		wantErr(t, err, nil)
+	})
+}

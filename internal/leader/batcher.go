@@ -35,6 +35,8 @@ type item struct {
 	raiseTo int64 // for raftfsm.RaiseFences, which reads it from the Wall of its entry; else 0
 	canWait bool  // the item may wait up to maxRenewalDelay to share an entry
 
+	lastResent uint64 // see Term.lastResent
+
 	// done is called once, on a goroutine of the batcher, with the command's reply or the reason why
 	// its outcome is unknown. It must not block.
 	done func(raftfsm.Reply, error)

@@ -50,7 +50,9 @@ func (t *Term) withinBounds(id uint64, ops []wire.Op, sink wire.Sink, full fulln
 		case request && room.free <= 0 && !t.IsOfJob(t.View(), &ops[i]):
 			outs = append(outs, refusal(ops[i].Seq, room.refusalText()))
 		default:
-			room.free -= raftfsm.MemoryOf(ops[i : i+1])
+			if request {
+				room.free -= raftfsm.MemoryOf(ops[i : i+1])
+			}
 			kept = append(kept, ops[i])
 		}
 	}

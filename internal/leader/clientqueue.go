@@ -2,6 +2,7 @@ package leader
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
@@ -27,6 +28,8 @@ const (
 type clientQueue struct {
 	batch *batcher
 	gone  <-chan struct{} // closed when the connection ends; unblocks submit
+
+	hasNewRequest atomic.Bool // see Term.lastResent
 
 	// Guarded by batch.mu:
 	parts     []item // made by opsItem
@@ -186,7 +189,9 @@ func (q *clientQueue) pop(credit int) item {
 	}
 	q.parts[0].cmd = raftfsm.Ops{Session: cmd.Session, Ops: cmd.Ops[c.Ops:]}
 	q.parts[0].size = first.size.Minus(c)
-	return opsItem(cmd.Session, cmd.Ops[:c.Ops:c.Ops], first.done)
+	part := opsItem(cmd.Session, cmd.Ops[:c.Ops:c.Ops], first.done)
+	part.lastResent = first.lastResent
+	return part
 }
 
 // signalProgress wakes the goroutines that wait for operations to leave q.

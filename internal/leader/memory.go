@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 )
 
@@ -92,8 +93,27 @@ func (r memoryRoom) refusalText() string {
 // mebibytes converts bytes to the nearest number of MiB.
 func mebibytes(bytes int64) int64 { return (bytes>>19 + 1) / 2 }
 
-// memory returns the bytes that the requests of the item will take.
-func (it item) memory() int64 {
+// lastResent returns the sequence number up to which the state has the requests in ops, or 0. A
+// session resends its requests in order at the start of a connection. So the first new request ends
+// the search for good, which spares the mutex of the state machine.
+func (t *Term) lastResent(id uint64, ops []wire.Op, q *clientQueue) (seq uint64) {
+	for i := 0; i < len(ops) && !q.hasNewRequest.Load(); i++ {
+		if isNew, _ := t.Replica.FSM.Adds(id, &ops[i]); isNew {
+			q.hasNewRequest.Store(true)
+		} else {
+			seq = max(seq, ops[i].Seq)
+		}
+	}
+	return seq
+}
+
+// memory returns the bytes that the new requests of the item will take.
+func (it item) memory() (bytes int64) {
 	c, _ := it.cmd.(raftfsm.Ops)
-	return raftfsm.MemoryOf(c.Ops)
+	for i := range c.Ops {
+		if c.Ops[i].Seq > it.lastResent {
+			bytes += raftfsm.MemoryOf(c.Ops[i : i+1])
+		}
+	}
+	return bytes
 }

@@ -48,3 +48,22 @@ func TestRequestsCountBeforeTheyCommit(t *testing.T) {
 		}
 	})
 }
+
+func TestResentRequestsTakeNoRoom(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		f, term := newFakeCluster(t)
+		limitTo(term, MemoryLimit{"small", 1 << 20})
+		a, b := newTestClient(t, term, "a"), newTestClient(t, term, "b")
+		requests := acquires(strings.Repeat("k", 100), 1, 1000) // two thirds of the limit
+		a.ask(requests...)
+		a.ask(requests...)
+		if n := term.batch.incoming.Load(); n != 0 {
+			t.Errorf("%d bytes still count as incoming", n)
+		}
+		f.CommitAll(false)
+		a.ask(requests...)
+		if refused := b.ask(acquires("new", 1, 1)...); len(refused) > 0 {
+			t.Errorf("a new request of another process: %+v", refused)
+		}
+	})
+}

@@ -92,11 +92,13 @@ func (t *Term) submit(id uint64, ops []wire.Op, sink wire.Sink, q *clientQueue) 
 		ops = t.withinBounds(id, ops, sink, full, room)
 		t.batch.skip(q, all-len(ops))
 	}
-	t.batch.submit(q, opsItem(id, ops, func(r raftfsm.Reply, err error) {
+	it := opsItem(id, ops, func(r raftfsm.Reply, err error) {
 		if err == nil && r.Code == wire.CodeSessionEnded {
 			wire.ReportEnded(sink, id)
 		}
-	}))
+	})
+	it.lastResent = t.lastResent(id, ops, q)
+	t.batch.submit(q, it)
 }
 
 // renew extends the lease at once, and answers after a barrier. The answer has a TTL of 0 if the
