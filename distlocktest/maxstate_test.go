@@ -3,6 +3,7 @@ package distlocktest_test
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -27,7 +28,9 @@ func fillState(t *testing.T, c *distlock.Cluster, prefix string, most int) (held
 
 func TestSmallestMaxStateWarnsAndThenRefuses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		var log fixture.Log
 		c := distlocktest.New(t, 4, func(i int, cfg *distlock.Config) {
+			cfg.Logger = log.Logger()
 			cfg.MaxState = []int64{0, 64 << 20, 2 << 20, 1 << 20}[i]
 			cfg.NoVote = i == 3 // the limit of a client does not count
 		})
@@ -47,8 +50,11 @@ func TestSmallestMaxStateWarnsAndThenRefuses(t *testing.T) {
 
 		_, err = fillState(t, client, "second/", 30)
 		fixture.WantError(t, "at the limit", err, distlock.ErrLimit, "Config.MaxState", "2 MiB", small)
-		time.Sleep(time.Minute)
-		wantPage(t, client, "/overview", "are refused", "near their memory limit")
+		time.Sleep(20 * time.Second) // the failed call still counts on the dashboard
+		wantPage(t, client, "/overview", "New locks are refused", "near their memory limit")
+		if !strings.Contains(log.String(), "new locks are refused for lack of memory") {
+			t.Error("the log does not name the refusal")
+		}
 
 		old := c.Leader()
 		c.Pause(old)

@@ -48,6 +48,7 @@ func (t *Term) withinBounds(id uint64, ops []wire.Op, sink wire.Sink, full fulln
 			outs = append(outs, refusal(ops[i].Seq, fmt.Sprintf(
 				"%d requests wait in the whole cluster (maxWaiting); use TryLock, or let fewer wait at a time", t.bounds.waiting)))
 		case request && room.free <= 0 && !t.IsOfJob(t.View(), &ops[i]):
+			t.warnOfRefusal(room)
 			outs = append(outs, refusal(ops[i].Seq, room.refusalText()))
 		default:
 			if request {

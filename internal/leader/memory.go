@@ -87,7 +87,14 @@ func (t *Term) leastRoom(size raftfsm.Size, wanted int64) memoryRoom {
 
 func (r memoryRoom) refusalText() string {
 	return fmt.Sprintf("the locks of the whole cluster fill the %d MiB that they may take in %q (Config.MaxState); "+
-		"hold fewer at a time, or give that process more memory", mebibytes(r.Limit), r.Member)
+		"hold fewer at a time, or raise MaxState, which by default follows the memory limit", mebibytes(r.Limit), r.Member)
+}
+
+// warnOfRefusal logs now and then that a member has no room.
+func (t *Term) warnOfRefusal(room memoryRoom) {
+	if t.refusals.Due(time.Now(), room.Member) {
+		t.logger.Warn("new locks are refused for lack of memory", "member", room.Member, "reason", room.refusalText())
+	}
 }
 
 // mebibytes converts bytes to the nearest number of MiB.

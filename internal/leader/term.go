@@ -60,6 +60,7 @@ type Term struct {
 	MemoryLimits func() []MemoryLimit
 	IsOfJob      func(*raftfsm.View, *wire.Op) bool
 	limitCache   limitCache
+	refusals     base.KeyedRepeats // see warnOfRefusal
 
 	Began    time.Time
 	once     sync.Once

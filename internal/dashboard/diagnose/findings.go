@@ -42,8 +42,8 @@ func Diagnose(v Facts) Overview {
 		return v.Overview
 	}
 	for _, check := range []func(){ // the worst first
-		v.noMajority, v.twoClusters, v.unproven, v.gracePeriod, v.witness, v.descriptors, v.stuck, v.callers, v.oneLeft, v.certificates, v.jobs, v.lost,
-		v.memory, v.disk, v.rejectedPeers, v.full, v.witnessLacks, v.setup, v.mistyped, v.fewVoters, v.old,
+		v.noMajority, v.twoClusters, v.unproven, v.gracePeriod, v.witness, v.memoryFull, v.descriptors, v.stuck, v.callers, v.oneLeft, v.certificates, v.jobs, v.lost,
+		v.disk, v.rejectedPeers, v.memoryNearlyFull, v.full, v.witnessLacks, v.setup, v.mistyped, v.fewVoters, v.old,
 	} {
 		check()
 	}

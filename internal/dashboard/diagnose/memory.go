@@ -12,24 +12,33 @@ type Memory struct {
 	Used, Limit int64 // bytes; Limit is 0 if no voter or standby has one
 }
 
-func (v *Facts) memory() {
-	m := v.Memory
+func (m Memory) percent() int64 {
 	if m.Limit == 0 {
-		return
+		return 0
 	}
-	percent := 100 * m.Used / m.Limit
-	if percent < fullPercent {
-		return
-	}
-	f := Finding{
+	return 100 * m.Used / m.Limit
+}
+
+func (m Memory) finding() Finding {
+	return Finding{
 		ID:   "memory",
-		Text: fmt.Sprintf("The locks take %d%% of the %.0f MiB of memory that they may take in %s (MaxState).", percent, float64(m.Limit)/(1<<20), m.Member),
+		Text: fmt.Sprintf("The locks take %d%% of the %.0f MiB of memory that they may take in %s (MaxState).", m.percent(), float64(m.Limit)/(1<<20), m.Member),
 		Help: "At the limit, new locks fail with ErrLimit; held locks and jobs go on. " +
-			"Hold fewer locks, or raise the memory limit or Config.MaxState of each process that may vote.",
+			"Hold fewer locks, or raise the memory limit or MaxState (DISTLOCK_MAX_STATE) of each process that may vote.",
 	}
-	if percent >= refusingPercent {
-		v.warn("new locks are refused for lack of memory", f)
-	} else {
-		v.warn("the locks are near their memory limit", f)
+}
+
+func (v *Facts) memoryFull() {
+	if v.Memory.percent() >= refusingPercent {
+		f := v.Memory.finding()
+		f.Level = Bad
+		v.add(f)
+		v.headline(Bad, "New locks are refused for lack of memory.")
+	}
+}
+
+func (v *Facts) memoryNearlyFull() {
+	if percent := v.Memory.percent(); fullPercent <= percent && percent < refusingPercent {
+		v.warn("the locks are near their memory limit", v.Memory.finding())
 	}
 }
