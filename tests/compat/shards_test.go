@@ -20,7 +20,7 @@ func TestShardsMoveBetweenBuilds(t *testing.T) {
 func TestShardsMoveUnderAReleaseThatHasNoRoomForWatches(t *testing.T) {
 	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
 		if !release.newest {
-			return // all releases refuse a watch in the same way, and a thousand connections are slow
+			t.Skip("all releases refuse a watch in the same way, and a thousand connections are slow")
 		}
 		voters, client := startWithClient(t, release, working)
 		voters[0].call("shards", "key=a&key=b", nil)
