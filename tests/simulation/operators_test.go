@@ -188,12 +188,18 @@ var operations = []operation{
 	}},
 
 	{"pause", false, func(f *fleet, rng *rand.Rand) {
+		if f.outnumbersExpect() {
+			return
+		}
 		r, d := f.pick(rng, 1)[0], randomDuration(rng, 30*time.Second)
 		f.record("%s is paused for %s", r.name, d)
 		r.pause()
 		f.later(d, r.thaw)
 	}},
 	{"cut", false, func(f *fleet, rng *rand.Rand) {
+		if f.outnumbersExpect() {
+			return
+		}
 		d := randomDuration(rng, time.Minute)
 		some := f.pick(rng, 1+rng.IntN(len(f.replicas)))
 		f.record("the network between %s and the others is cut for %s", names(some), d)

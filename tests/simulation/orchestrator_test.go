@@ -149,6 +149,10 @@ func (f *fleet) pick(rng *rand.Rand, n int) []*replica {
 // half of it.
 func (f *fleet) maxSize() int { return 2*f.expect - 1 }
 
+// outnumbersExpect reports whether a stalled update has left more processes than maxSize. A step
+// must not divide them, because each side could then start a cluster.
+func (f *fleet) outnumbersExpect() bool { return len(f.replicas) > f.maxSize() }
+
 // newReplicas returns n replicas with names that are free. A machine or volume of an earlier
 // replica with that name is used again.
 func (f *fleet) newReplicas(n int) []*replica {
