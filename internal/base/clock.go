@@ -52,10 +52,13 @@ func (e *Estimate) UpperBound() time.Duration {
 		return e.source.Now()
 	}
 	wall, mono := e.cheap()
-	age, wallWasSetBack := max(wall-e.wall, mono-e.mono), wall < e.wall
+	age := max(wall-e.wall, mono-e.mono)
+	wallWasSetBack := wall < e.wall
 	if !wallWasSetBack && age < maxAge {
 		return e.reading + age
 	}
-	e.wall, e.mono, e.reading = wall, mono, e.source.Now()
+	e.wall = wall
+	e.mono = mono
+	e.reading = e.source.Now()
 	return e.reading
 }

@@ -50,7 +50,8 @@ func (l *Lag) Note(due time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if now.Sub(l.began) >= lagPeriod {
-		l.began, l.current, l.previous = now, 0, l.current
+		l.began = now
+		l.previous, l.current = l.current, 0
 	}
 	delay := now.Sub(due)
 	l.current = max(l.current, delay)

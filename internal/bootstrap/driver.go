@@ -156,7 +156,8 @@ func (dr *Driver) Run() {
 			dr.onGossip()
 		case ev := <-dr.events:
 			if msg, ok := ev.(received); ok {
-				dr.sender, ev = msg.sender, msg.Received
+				dr.sender = msg.sender
+				ev = msg.Received
 			}
 			dr.step(ev)
 		case call := <-dr.calls:
@@ -246,7 +247,9 @@ func (dr *Driver) callRoll() rules.Roll {
 	}
 	if dr.rollCall == nil {
 		// The first slow call comes early, so that the first log line can name the missing addresses.
-		dr.rollCall, dr.roll, dr.calledAt = dr.rollCalls.begin(), rules.Roll{}, time.Now().Add(-callEvery*3/4)
+		dr.rollCall = dr.rollCalls.begin()
+		dr.roll = rules.Roll{}
+		dr.calledAt = time.Now().Add(-callEvery * 3 / 4)
 		base.Wake(dr.rollCall.changed)
 	}
 	listing, _ := dr.peers.Listing()
@@ -255,7 +258,8 @@ func (dr *Driver) callRoll() rules.Roll {
 	switch {
 	case dr.awaitsRoll() || dr.cfg.Alone:
 	case time.Since(dr.calledAt) >= slowEvery:
-		p.dials, dr.calledAt = slowDials, time.Now()
+		p.dials = slowDials
+		dr.calledAt = time.Now()
 	case len(dr.rollCall.changed) > 0: // only this loop receives
 		<-dr.rollCall.changed
 		p = collectOnly
@@ -272,7 +276,8 @@ func (dr *Driver) callRoll() rules.Roll {
 
 // view converts gossip and the roll call into an event for the machine.
 func (dr *Driver) view() protocol.View {
-	roll, members := dr.callRoll(), dr.peers.Gossip.Members()
+	roll := dr.callRoll()
+	members := dr.peers.Gossip.Members()
 	if own := dr.machine.Cluster(); !own.IsZero() && !dr.machine.Joined() && !dr.machine.Open() {
 		members = dr.confirmedOnly(members, own)
 	}
@@ -304,7 +309,9 @@ func (dr *Driver) view() protocol.View {
 // step passes one event to the machine and carries out the resulting actions in order. It reports
 // whether there were actions and all of them succeeded.
 func (dr *Driver) step(ev protocol.Input) (acted bool) {
-	was, wasOpen, hadTurn := dr.machine.Cluster(), dr.machine.Open(), dr.machine.HasTurn()
+	was := dr.machine.Cluster()
+	wasOpen := dr.machine.Open()
+	hadTurn := dr.machine.HasTurn()
 	if _, isView := ev.(protocol.View); isView && dr.membership.LeavesAlone() {
 		// This process would bootstrap or wait for a cluster, and then leave it without a leader.
 		return false
@@ -513,7 +520,10 @@ func (dr *Driver) pollRaftStatus() {
 			return r.Leads || isLedMember
 		})
 		if err == nil && r.Cluster == cluster {
-			status.Leader, status.Initialized, status.Open, status.Ended = r.Leads, true, r.Open, r.Ended
+			status.Leader = r.Leads
+			status.Initialized = true
+			status.Open = r.Open
+			status.Ended = r.Ended
 			status.Memory = !r.Durable
 		}
 		dr.pollResults <- status // never blocks: the capacity is 1, and only one request runs at a time

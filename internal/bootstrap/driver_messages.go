@@ -94,6 +94,7 @@ func ConfirmFounder(ctx context.Context, term *leader.Term, c wire.ConfirmCall) 
 
 func decodeConfirmReply(body []byte) (ok, open bool, err error) {
 	r := wire.NewReader(body)
-	ok, open = r.Bool(), r.Bool()
+	ok = r.Bool()
+	open = r.Bool()
 	return ok, open, r.End()
 }

@@ -43,7 +43,9 @@ func (dr *Driver) startReplica(cluster wire.UUID, bootstrap bool, voters []wire.
 		dr.raft.fsm.Store(nil)
 		return fmt.Errorf("raft did not start: %w", err)
 	}
-	dr.replica, dr.wroteConfiguration, dr.ledAt = rep, bootstrap, time.Now()
+	dr.replica = rep
+	dr.wroteConfiguration = bootstrap
+	dr.ledAt = time.Now()
 	dr.host.Notify()
 	if bootstrap || dr.isOnlyServer(rep) {
 		dr.host.Go(func() { // ends within awaitRaftTimeout plus the timeout of the call

@@ -201,7 +201,8 @@ func (l *leadership) noteListed(roll rules.Roll) {
 
 // gather takes the snapshot of a leader that grants no locks yet.
 func (l *leadership) gather(roll rules.Roll, record witness.Seen) rules.Leader {
-	now, view := time.Now(), l.term.View()
+	now := time.Now()
+	view := l.term.View()
 	claim, isClaimed := l.witness.bootstrappedClaim(view.Cluster())
 	someLack, _ := l.membership.WithoutWitness()
 	return rules.Leader{
@@ -225,7 +226,8 @@ type waitLog struct {
 // publish sets the Delay of the term, and logs a wait that lasts. end is zero if it is not known.
 // blocked says that the wait does not end by itself.
 func (l *leadership) publish(text string, end time.Time, blocked bool) {
-	now, log := time.Now(), &l.log
+	now := time.Now()
+	log := &l.log
 	text = strings.ToValidUTF8(text[:min(len(text), wire.MaxReason)], "")
 	if was := l.term.Delay.Swap(&leader.Delay{Reason: text, End: end}); was == nil || !was.End.Equal(end) {
 		l.host.Notify()

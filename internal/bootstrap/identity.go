@@ -53,7 +53,9 @@ func (dr *Driver) saveIdentity(saved protocol.Saved) error {
 	w := wire.NewWriter()
 	saved.Encode(w)
 	ident := dr.stored
-	ident.Server, ident.Cluster, ident.Bootstrap = saved.Server, saved.Cluster, w.Bytes()
+	ident.Server = saved.Server
+	ident.Cluster = saved.Cluster
+	ident.Bootstrap = w.Bytes()
 	ident.Peers = dr.peers.KnownServers()
 	ident.EndedClusters = dr.ended.Latest(store.MaxEndedClusters)
 	return dr.store(ident)

@@ -65,7 +65,8 @@ func (id *Identity) set(server, cluster wire.UUID) {
 	if id.ids.Open && id.ids.Cluster != cluster {
 		// Open ends at once, because stopping Raft takes a while, and gossip would announce an open
 		// cluster without an ID meanwhile.
-		id.ids.Open, id.reformConfirmed = false, false
+		id.ids.Open = false
+		id.reformConfirmed = false
 	}
 	id.ids.Server, id.ids.Cluster = server, cluster
 }
@@ -76,7 +77,8 @@ func (id *Identity) SetCluster(cluster wire.UUID, open bool) {
 		id.ended.Drop(cluster) // otherwise this process would refuse the calls of its own cluster
 	}
 	id.mu.Lock()
-	id.ids.Cluster, id.ids.Open = cluster, open
+	id.ids.Cluster = cluster
+	id.ids.Open = open
 	id.mu.Unlock()
 	id.host.Announce()
 	id.host.Notify()

@@ -39,7 +39,8 @@ func (pr *Prober) LogState() (s LogState) {
 			s = e
 		}
 	}
-	s.Roles, s.Voters = roles, pr.voters.Peers()
+	s.Roles = roles
+	s.Voters = pr.voters.Peers()
 	return s
 }
 
@@ -84,7 +85,8 @@ func DecodeLogState(body []byte) (LogState, error) {
 	r := wire.NewReader(body)
 	s := LogState{Term: r.Uint(), Index: r.Uint(), Roles: make(map[wire.UUID]planner.Suffrage)}
 	for range r.Array(2*wire.MaxPeers) / 2 {
-		server, suffrage := r.UUID(), r.Uint()
+		server := r.UUID()
+		suffrage := r.Uint()
 		if suffrage > uint64(planner.Nonvoter) {
 			r.Fail("suffrage %d", suffrage)
 		}

@@ -19,7 +19,8 @@ func (dr *Driver) withoutDoubted(members []gossip.Member, roll rules.Roll) (_ []
 	if !isNewcomer || !slices.ContainsFunc(members, isOpen) {
 		return members, false
 	}
-	n, doubted := dr.gatherNewcomer(roll), make(map[wire.UUID]bool)
+	n := dr.gatherNewcomer(roll)
+	doubted := make(map[wire.UUID]bool)
 	for _, m := range members {
 		if isOpen(m) && !n.MayJoin(m.Cluster) {
 			doubted[m.Cluster] = true

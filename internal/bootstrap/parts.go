@@ -86,12 +86,17 @@ func (p Parts) Describe(m *gossip.Meta, hasSession bool) {
 	if p.Identity.unique.Load() {
 		m.Server = id.Server
 	}
-	m.Cluster, m.Open, m.DiskHangs = id.Cluster, id.Open, p.LocalRaft.DiskHangs()
-	m.Witness, m.WitnessDown = p.Witness.isConfigured(), p.Witness.Failure() != nil
-	m.SharesLease, m.LacksProof = m.Witness, p.Witness.LacksProof()
+	m.Cluster = id.Cluster
+	m.Open = id.Open
+	m.DiskHangs = p.LocalRaft.DiskHangs()
+	m.Witness = p.Witness.isConfigured()
+	m.WitnessDown = p.Witness.Failure() != nil
+	m.SharesLease = m.Witness
+	m.LacksProof = p.Witness.LacksProof()
 	m.OmitsSelf = p.RollCalls.omitsSelf()
 	if !hasSession { // the leader of the next cluster must wait for the longer time
 		m.SessionTTL = max(m.SessionTTL, p.TTL.fromLeader())
 	}
-	m.Voter, m.Standby = roles[id.Server] == planner.Voter, roles[id.Server] == planner.Nonvoter
+	m.Voter = roles[id.Server] == planner.Voter
+	m.Standby = roles[id.Server] == planner.Nonvoter
 }

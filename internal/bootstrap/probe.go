@@ -30,7 +30,8 @@ type Prober struct {
 
 // foreignMembers returns some processes that gossip has seen in another open cluster.
 func (pr *Prober) foreignMembers() []gossip.Member {
-	own, all := pr.identity.ClusterID(), pr.peers.Gossip.Conflicts()
+	own := pr.identity.ClusterID()
+	all := pr.peers.Gossip.Conflicts()
 	for _, m := range pr.peers.Gossip.Members() {
 		inOtherCluster := gossip.IsLive(m) && m.Open && m.Cluster != own
 		if inOtherCluster && !pr.ended.HasEnded(m.Cluster) {

@@ -97,7 +97,8 @@ func (dr *Driver) stepRecovery(m rules.Member) {
 	case rules.ProbeVoters:
 		r.addServers(dr.peers.Gossip.Members())
 		r.probing = true
-		cluster, before := dr.machine.Cluster(), r.members
+		cluster := dr.machine.Cluster()
+		before := r.members
 		dr.host.Go(func() { dr.attemptRecovery(m, cluster, before) }) // ends with its timeouts
 	}
 }
@@ -107,7 +108,8 @@ func (dr *Driver) stepRecovery(m rules.Member) {
 func (dr *Driver) hurryRecovery() {
 	dr.voters.remember()
 	m := dr.gatherMember()
-	m.NextProbe, m.FleetDelay = time.Time{}, 0
+	m.NextProbe = time.Time{}
+	m.FleetDelay = 0
 	dr.stepRecovery(m)
 }
 
@@ -148,7 +150,8 @@ func (dr *Driver) attemptRecovery(m rules.Member, cluster wire.UUID, before []go
 	}
 	err := dr.onLoop(dr.ctx, func() error {
 		pause := recoverEvery + m.FleetDelay + recoverBackoff*time.Since(m.Now)
-		r.probing, r.next = false, time.Now().Add(pause/2+base.Jitter(pause/2))
+		r.probing = false
+		r.next = time.Now().Add(pause/2 + base.Jitter(pause/2))
 		if ev.Reason == giveup.None {
 			return nil
 		}
@@ -195,7 +198,8 @@ func (dr *Driver) HandleClusterEnded(ctx context.Context, ev protocol.ClusterEnd
 	var before []gossip.Member
 	isMember := false
 	err := dr.onLoop(ctx, func() error {
-		isMember, before = dr.machine.Joined() && dr.machine.Cluster() == ev.Cluster, dr.recovery.members
+		isMember = dr.machine.Joined() && dr.machine.Cluster() == ev.Cluster
+		before = dr.recovery.members
 		return nil
 	})
 	if err != nil {

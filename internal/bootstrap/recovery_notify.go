@@ -60,6 +60,7 @@ func DecodeClusterEnded(body []byte) (protocol.ClusterEnded, error) {
 	if expect > raftfsm.MaxExpect {
 		r.Fail("a cluster that expects %d processes", expect)
 	}
-	ev.Expect, ev.Durable = int(expect), r.Bool()
+	ev.Expect = int(expect)
+	ev.Durable = r.Bool()
 	return ev, r.End()
 }

@@ -52,7 +52,9 @@ func (dr *Driver) reform(ctx context.Context, gone []string) error {
 		before  []gossip.Member
 	)
 	err := dr.onLoop(ctx, func() error {
-		plan, cluster, before = dr.gatherMember().PlanReform(), dr.machine.Cluster(), dr.recovery.members
+		plan = dr.gatherMember().PlanReform()
+		cluster = dr.machine.Cluster()
+		before = dr.recovery.members
 		switch plan {
 		case rules.AwaitOpening:
 			return advice.NotOpened(dr.machine.Wait())
@@ -171,7 +173,8 @@ func (dr *Driver) checkUnnamed(ctx context.Context, gone []string) error {
 // splitByNames returns the listed processes that may vote and that gone does not name, and the
 // names in gone that belong to no listed address.
 func (dr *Driver) splitByNames(gone []string) (unnamed []gossip.Member, unplaced []string) {
-	members, unplaced := dr.peers.Gossip.Members(), slices.Clone(gone)
+	members := dr.peers.Gossip.Members()
+	unplaced = slices.Clone(gone)
 	for _, addr := range inFamily(dr.peers.ConfiguredAddresses(), dr.peers.Gossip.Advertised()) {
 		m := gossip.Member{Meta: gossip.Meta{Name: addr, Addr: addr, MayVote: true}}
 		if i := slices.IndexFunc(members, func(m gossip.Member) bool { return m.Addr == addr }); i >= 0 {

@@ -164,14 +164,16 @@ func (rc *rollCall) addAnswers(facts *rules.RollCall, members map[string]gossip.
 		byInstance[m.Instance] = m
 	}
 	visits := make(map[string]*visit, len(facts.Addresses))
-	facts.LookupError, facts.Ended = rc.lookupError, make(map[wire.UUID]bool)
+	facts.LookupError = rc.lookupError
+	facts.Ended = make(map[wire.UUID]bool)
 	for i := range facts.Addresses {
 		a := &facts.Addresses[i]
 		v := rc.visits[a.Addr]
 		if v == nil {
 			v = &visit{addr: a.Addr}
 		}
-		visits[a.Addr], a.Answer = v, v.answer
+		visits[a.Addr] = v
+		a.Answer = v.answer
 		p := v.answer.Process()
 		m, known := members[a.Addr]
 		if !known { // it may announce a host name
@@ -207,7 +209,10 @@ func (rc *rollCall) lookUpIfDue(p pace) {
 	rc.lookedUp, rc.looking = time.Now(), true
 	rc.host.Go(func() { // ends with discovery.MaxLookup
 		_, err := rc.peers.LookUpSeeds(rc.ctx)
-		rc.record(func() { rc.looking, rc.lookupError = false, err })
+		rc.record(func() {
+			rc.looking = false
+			rc.lookupError = err
+		})
 	})
 }
 
@@ -215,7 +220,8 @@ func (rc *rollCall) lookUpIfDue(p pace) {
 func (rc *rollCall) dialIfDue(ctx context.Context, p pace, addrs []string) {
 	var due []*visit
 	for _, addr := range addrs {
-		v, pause := rc.visits[addr], callEvery
+		v := rc.visits[addr]
+		pause := callEvery
 		if v.leaves {
 			pause = p.lookUp
 		}
@@ -229,7 +235,11 @@ func (rc *rollCall) dialIfDue(ctx context.Context, p pace, addrs []string) {
 		rc.dialing++
 		rc.host.Go(func() { // ends with the timeout of the dial
 			answer := rc.dial(ctx, v.addr)
-			rc.record(func() { v.answer, v.dialing, rc.dialing = answer, false, rc.dialing-1 })
+			rc.record(func() {
+				v.answer = answer
+				v.dialing = false
+				rc.dialing--
+			})
 		})
 	}
 }

@@ -85,7 +85,8 @@ func (s *Startup) gather() rules.Startup {
 func (s *Startup) watch() {
 	var leaderlessSince time.Time // zero unless the last round has shown no leader
 	for !s.HasPassed() {
-		began, facts := time.Now(), s.gather()
+		began := time.Now()
+		facts := s.gather()
 		isLeaderless := s.decide(facts) == rules.AwaitAddresses && s.showsNoLeader(facts)
 		switch {
 		case !isLeaderless:

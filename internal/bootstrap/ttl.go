@@ -79,7 +79,8 @@ func (t *TTL) longest() time.Duration {
 // updateLongest updates longest from gossip. A member that failed long ago does not count, because
 // its session has expired.
 func (t *TTL) updateLongest() {
-	now, longest := time.Now(), t.cfg.SessionTTL
+	now := time.Now()
+	longest := t.cfg.SessionTTL
 	for _, m := range t.peers.Gossip.Members() {
 		if gossip.IsLive(m) || m.State == gossip.Failed && now.Sub(m.Since) < wire.MaxHeldFor {
 			longest = max(longest, m.SessionTTL)

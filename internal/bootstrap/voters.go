@@ -25,7 +25,8 @@ type Voters struct {
 
 // remember saves the gossip records of the voters, including failed voters.
 func (v *Voters) remember() {
-	cluster, voters := v.identity.ClusterID(), make(map[wire.UUID]gossip.Member)
+	cluster := v.identity.ClusterID()
+	voters := make(map[wire.UUID]gossip.Member)
 	roles, known := v.raft.Roles()
 	votes := func(m gossip.Member) bool {
 		claimsVote := !known && (m.Voter || m.Leader) // counts only where no Raft runs
@@ -104,7 +105,8 @@ func (v *Voters) LatestInstances(servers []wire.UUID) (instances []gossip.Member
 		if !listed {
 			m = v.remembered(server)
 			if gossip.IsLive(m) {
-				m.State, m.Since = gossip.Failed, time.Time{}
+				m.State = gossip.Failed
+				m.Since = time.Time{}
 			}
 		}
 		if m.Instance == v.cfg.Instance { // this process has just given up that cluster

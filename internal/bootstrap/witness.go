@@ -91,13 +91,16 @@ func (w *Witness) Gather() (f witness.Facts, failure error) {
 	f.ReformConfirmed = w.identity.isReformConfirmed()
 	f.GivenUp = w.identity.givenUp.Latest(witness.MaxServers)
 	f.RollPassed = f.NeedsRollCall() && w.rollCalls.Latest().Passed()
-	f.HasGranted, f.ExpectsLogs = w.grants.status().Grants, w.durability.ExpectsLogs()
+	f.HasGranted = w.grants.status().Grants
+	f.ExpectsLogs = w.durability.ExpectsLogs()
 
 	roles, _ := w.raft.Roles()
-	f.MayLead, f.Leaving = roles[f.Settings.Server.ID] != 0, w.membership.Leaving()
+	f.MayLead = roles[f.Settings.Server.ID] != 0
+	f.Leaving = w.membership.Leaving()
 	f.Configuration = slices.Collect(maps.Keys(roles))
 	f.LeaderSilent = w.contact.leaderSilentSince()
-	f.LeaderLost, f.FleetSize = w.contact.LeaderLostAt(), w.peers.Gossip.Size()
+	f.LeaderLost = w.contact.LeaderLostAt()
+	f.FleetSize = w.peers.Gossip.Size()
 	if f.LeaderLost.IsZero() && !w.peers.EverConnected() { // the session has not begun to search yet
 		f.LeaderLost = w.began
 	}
@@ -107,10 +110,14 @@ func (w *Witness) Gather() (f witness.Facts, failure error) {
 // gatherOwn is the part of Gather that says what this process has seen, and in which cluster it is.
 // It does not need gossip, which asks for these facts before it starts.
 func (w *Witness) gatherOwn() (f witness.Facts, failure error) {
-	f.Now, f.Settings = time.Now(), w.settings()
+	f.Now = time.Now()
+	f.Settings = w.settings()
 	failure = w.addState(&f)
 	id := w.identity.IDs()
-	f.Failing, f.Cluster, f.Open, f.Leads = failure != nil, id.Cluster, id.Open, w.host.Term() != nil
+	f.Failing = failure != nil
+	f.Cluster = id.Cluster
+	f.Open = id.Open
+	f.Leads = w.host.Term() != nil
 	f.Witnessed = w.raft.Witnessed() || f.HasReport() && f.Report.Witnessed
 	return f, failure
 }
@@ -119,7 +126,11 @@ func (w *Witness) gatherOwn() (f witness.Facts, failure error) {
 func (w *Witness) addState(f *witness.Facts) (failure error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	f.Seen, f.MayWrite, f.Claim, f.Report, f.Words = w.calls.seen, w.calls.mayWrite, w.claim, w.report, w.words
+	f.Seen = w.calls.seen
+	f.MayWrite = w.calls.mayWrite
+	f.Claim = w.claim
+	f.Report = w.report
+	f.Words = w.words
 	return w.calls.failure()
 }
 

@@ -21,7 +21,8 @@ func (w *Witness) addIfReady(ctx context.Context, term *leader.Term, clashLog *b
 	if err := w.read(ctx); err != nil {
 		return false, err
 	}
-	c, seen := clusterOf(term.View()), w.lastSeen()
+	c := clusterOf(term.View())
+	seen := w.lastSeen()
 	if c.Clashes(seen) && !seen.HasEnded() && !c.InGracePeriod {
 		if due := clashLog.Due(time.Now()); due {
 			w.cfg.Logger.Warn("another cluster uses the record of the witness, so this one goes on without it; give each service its own Group",
@@ -65,7 +66,8 @@ func (w *Witness) warnIfUnused() {
 
 // add commits the witness in a cluster that has begun without it. It replaces only seen.
 func (w *Witness) add(ctx context.Context, term *leader.Term, seen witness.Seen) error {
-	c, began := clusterOf(term.View()), w.cfg.Clock.Now()
+	c := clusterOf(term.View())
+	began := w.cfg.Clock.Now()
 	adding := c.Adding(seen)
 	switch adding {
 	case witness.AwaitOtherCluster:

@@ -231,7 +231,8 @@ func (w *Witness) storeRefusal() {
 	defer w.mu.Unlock()
 	s := &w.calls
 	if !s.mayWrite {
-		s.mayWrite, s.swapErr = true, nil
+		s.mayWrite = true
+		s.swapErr = nil
 	}
 	s.upToDate = false
 }
@@ -240,9 +241,11 @@ func (w *Witness) storeRefusal() {
 func (w *Witness) storeSuccess(c *call, reply witnessio.Reply) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	s, now := &w.calls, time.Now()
+	s := &w.calls
+	now := time.Now()
 	if c.isSwap {
-		s.swapTook, s.mayWrite = now.Sub(c.began), true
+		s.swapTook = now.Sub(c.began)
+		s.mayWrite = true
 	} else {
 		s.loadTook = now.Sub(c.began)
 	}
@@ -256,7 +259,9 @@ func (w *Witness) storeSuccess(c *call, reply witnessio.Reply) {
 	}
 	if c.results == s.results { // otherwise seen may be newer
 		s.seen = s.seen.Next(witness.Result{Record: reply.Record, Version: reply.Version, At: now, Before: c.before})
-		s.results, s.upToDate, s.loadErr = s.results+1, true, nil
+		s.results++
+		s.upToDate = true
+		s.loadErr = nil
 		if s.late != nil {
 			close(s.late)
 			s.late = nil
@@ -272,7 +277,10 @@ func (w *Witness) endFailure() (hadWarned bool) {
 	if s.failure() != nil {
 		return false
 	}
-	hadWarned, s.warned, s.cause, s.expired = s.warned, false, nil, 0
+	hadWarned = s.warned
+	s.warned = false
+	s.cause = nil
+	s.expired = 0
 	return hadWarned
 }
 
@@ -320,7 +328,8 @@ func (w *Witness) storeFailure(c *call, err error, hasEnded bool) (warningDue bo
 		s.cause = err
 	}
 	*field = cmp.Or(s.cause, err)
-	s.seen, s.upToDate = s.seen.AfterFailure(), s.upToDate && isOutdated
+	s.seen = s.seen.AfterFailure()
+	s.upToDate = s.upToDate && isOutdated
 	isRepeatDue := s.repeats.Due(time.Now())
 	warningDue = isRepeatDue || explainsWarning
 	s.warned = s.warned || warningDue

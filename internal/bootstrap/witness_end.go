@@ -26,7 +26,8 @@ func (w *Witness) EndCleanly(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, base.CallTimeout)
 	defer cancel()
 	for round := 0; ; round++ {
-		was, fsm := w.peers.LeaderState(), w.raft.fsm.Load()
+		was := w.peers.LeaderState()
+		fsm := w.raft.fsm.Load()
 		if fsm == nil {
 			return
 		}

@@ -108,7 +108,8 @@ func (w *Witness) MayOpenSession() bool {
 // listsProvenMember reports whether Peers or Discover gives a member of this process's cluster that
 // lacks no proof. The other members of a copy do not count, because they lack it too.
 func (w *Witness) listsProvenMember() bool {
-	listed, own := w.peers.ConfiguredAddresses(), w.identity.ClusterID()
+	listed := w.peers.ConfiguredAddresses()
+	own := w.identity.ClusterID()
 	return slices.ContainsFunc(w.peers.Gossip.Members(), func(m gossip.Member) bool {
 		isProvenMember := w.isOtherLive(m) && m.Cluster == own && !m.LacksProof
 		return isProvenMember && slices.Contains(listed, m.Addr)
@@ -192,7 +193,10 @@ func (w *Witness) AnswerLease(ctx context.Context, term *leader.Term, from wire.
 		report.Beaten = w.awaitBeat(ctx, term, w.beats.requested) == nil
 	}
 	f, failure := w.gatherOwn()
-	report.Lease, report.Error = w.Lease.Rest(c.ID), textOf(failure)
-	report.Timeout, report.Takeovers, report.LastSuccess = f.Timeout(), f.Seen.Takeovers, f.Seen.At
+	report.Lease = w.Lease.Rest(c.ID)
+	report.Error = textOf(failure)
+	report.Timeout = f.Timeout()
+	report.Takeovers = f.Seen.Takeovers
+	report.LastSuccess = f.Seen.At
 	return encodeReport(report, f.Now), nil
 }

@@ -60,7 +60,8 @@ func (w *Witness) Lead(term *leader.Term) {
 		term.CheckLease()
 		w.descriptions.dropOld()
 		w.warnIfUnused()
-		c, failure := clusterOf(term.View()), w.Failure()
+		c := clusterOf(term.View())
+		failure := w.Failure()
 		next := witness.Round{
 			Cluster: c, Timeout: cmp.Or(w.beats.timeout(), w.cfg.WitnessTimeout), Took: time.Since(began),
 			Failed: err != nil, WitnessFails: failure != nil, LeaseLeft: w.Lease.Left(c.ID),
@@ -160,7 +161,8 @@ func (w *Witness) beat(ctx context.Context, term *leader.Term) error {
 				return write{}, err
 			}
 		}
-		number, began := w.beats.begin(), time.Now()
+		number := w.beats.begin()
+		began := time.Now()
 		l, err := w.gatherLeader(term)
 		if err != nil {
 			return write{}, err
@@ -174,7 +176,8 @@ func (w *Witness) beat(ctx context.Context, term *leader.Term) error {
 		times := l.Times(was.Record)
 		l.SteadyFor = w.beats.choose(number, began, term.Leadership(), times)
 		next := writeOf(witness.Beating, c, c.NextBeat(was.Record, l))
-		next.times, next.acknowledged = times, func() { w.beats.acknowledge(number) }
+		next.times = times
+		next.acknowledged = func() { w.beats.acknowledge(number) }
 		return next, nil
 	})
 }
@@ -194,8 +197,10 @@ func (w *Witness) gatherLeader(term *leader.Term) (witness.Leader, error) {
 	if err != nil {
 		return l, err
 	}
-	members, view := w.peers.Gossip.Members(), term.View()
-	l.HasOldMember, l.HasJobs = slices.ContainsFunc(members, keepsLongerTimes), jobs.HasState(term.View())
+	members := w.peers.Gossip.Members()
+	view := term.View()
+	l.HasOldMember = slices.ContainsFunc(members, keepsLongerTimes)
+	l.HasJobs = jobs.HasState(term.View())
 	roles, _ := w.raft.Roles()
 	for _, server := range servers {
 		if server == l.Settings.Server.ID {
@@ -205,7 +210,10 @@ func (w *Witness) gatherLeader(term *leader.Term) (witness.Leader, error) {
 		addr, _ := w.peers.AddrOf(server)
 		name := w.peers.NameOf(server) // an address may stand in for it
 		s := w.descriptions.of(server)
-		s.Name, s.Addr, s.ID, s.Proof = name[:min(len(name), wire.MaxName)], addr, server, cmp.Or(view.Proof(server), s.Proof)
+		s.Name = name[:min(len(name), wire.MaxName)]
+		s.Addr = addr
+		s.ID = server
+		s.Proof = cmp.Or(view.Proof(server), s.Proof)
 		l.OtherServers = append(l.OtherServers, witness.Peer{Server: s, Votes: roles[server] == planner.Voter, SharesLease: m.SharesLease})
 	}
 	return l, nil

@@ -115,7 +115,8 @@ func (w *Witness) introduceServers(r witness.Record, in introductions) {
 	}
 	// The search for the leader asks the voters that gossip lists, so these need no further handshake.
 	votes := func(m gossip.Member) bool { return m.Voter && m.Cluster == w.identity.ClusterID() && gossip.IsLive(m) }
-	writer, random := r.Servers[0], r.Servers[rand.IntN(len(r.Servers))]
+	writer := r.Servers[0]
+	random := r.Servers[rand.IntN(len(r.Servers))]
 	for _, addr := range slices.Compact([]string{writer.Addr, random.Addr}) {
 		isKnown := slices.ContainsFunc(w.peers.Gossip.Members(), func(m gossip.Member) bool { return m.Addr == addr && votes(m) })
 		if addr != "" && !w.isOwnAddr(addr) && !isKnown {

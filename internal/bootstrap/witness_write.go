@@ -40,9 +40,11 @@ func (w *Witness) replace(ctx context.Context, was witness.Seen, next write) err
 	if err := w.makeRoom(ctx); err != nil {
 		return err
 	}
-	r, isNewBeat := next.Record, !next.Transition.KeepsBeat()
+	r := next.Record
+	isNewBeat := !next.Transition.KeepsBeat()
 	if isNewBeat {
-		r.Beat, r.Stamp = was.Beat+1, w.newStamp()
+		r.Beat = was.Beat + 1
+		r.Stamp = w.newStamp()
 	}
 	began := w.cfg.Clock.Now()
 	c, _ := w.newCall(true)

@@ -104,7 +104,8 @@ func (t *table) excerpt(list *writtenList, reader Meta) (nodes []filter.Node) {
 	if t.sendsAllTo(reader) || mustRefute || !list.isCurrent(t.self) {
 		return nil
 	}
-	needed, others := t.neededBy(reader), t.othersFor(reader, list.isCurrent)
+	needed := t.neededBy(reader)
+	others := t.othersFor(reader, list.isCurrent)
 	if len(others) < maxOthers || slices.ContainsFunc(needed, func(r *row) bool { return !list.isCurrent(r.Meta) }) {
 		return nil
 	}

@@ -191,7 +191,11 @@ func (g *Gossip) settings() *memberlist.Config {
 	c.UDPBufferSize -= g.tr.filter.PacketOverhead()
 	overhead := 2 + 2 + len(c.Label) // the headers of a compound message and of the label
 	g.idle.emptyPacket = c.UDPBufferSize - overhead
-	c.Delegate, c.Events, c.Alive, c.Merge, c.Ping = g, g, g, g, g
+	c.Delegate = g
+	c.Events = g
+	c.Alive = g
+	c.Merge = g
+	c.Ping = g
 	c.DisableTcpPingsForNode = func(node string) bool { // called exactly when a direct probe fails
 		defer g.cfg.Spawner.Catch(nil)
 		g.members.missed(node)
@@ -241,7 +245,8 @@ func (g *Gossip) updater() {
 	again := time.NewTimer(base.Idle)
 	defer again.Stop()
 	repeats := len(repeatDelays) // how often the last change has been repeated
-	cluster, told := g.cfg.Self.Cluster, g.cfg.Self
+	cluster := g.cfg.Self.Cluster
+	told := g.cfg.Self
 	// Peers may miss the first announcement too, so a small cluster repeats it.
 	joined := time.After(repeatDelays[0])
 	for {
@@ -251,7 +256,8 @@ func (g *Gossip) updater() {
 				continue
 			}
 		case <-g.update:
-			repeats, joined = g.members.firstRepeat(), nil
+			repeats = g.members.firstRepeat()
+			joined = nil
 		case <-again.C:
 			repeats++
 		case <-g.ctx.Done():

@@ -66,7 +66,8 @@ func (b *seedTable) learn(seeds, old []string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if !slices.Equal(seeds, b.learned) {
-		b.current, b.learned = b.note(b.current[:0], seeds), slices.Clone(seeds)
+		b.current = b.note(b.current[:0], seeds)
+		b.learned = slices.Clone(seeds)
 	}
 	b.old = b.note(b.old[:0], old)
 }
@@ -163,7 +164,8 @@ func (g *Gossip) joiner() {
 	since := time.Now()     // the start of the fast search
 	for {
 		g.lookUpSeeds()
-		enough, n := g.members.hasEnoughPeers(), minAttempts
+		enough := g.members.hasEnoughPeers()
+		n := minAttempts
 		if !enough && !g.cfg.isLate() {
 			n = min(n+int(time.Since(since)/rampInterval), maxAttempts)
 		}
@@ -175,7 +177,8 @@ func (g *Gossip) joiner() {
 			if g.pause(jitter(wait), 0) == pauseClosed {
 				return
 			}
-			wait, soon = min(2*wait, fastRetry), firstRediscover
+			wait = min(2*wait, fastRetry)
+			soon = firstRediscover
 			continue
 		}
 		switch g.pause(jitter(slowRetry), jitter(soon)) {
@@ -186,7 +189,8 @@ func (g *Gossip) joiner() {
 		default:
 			soon = firstRediscover
 		}
-		wait, since = firstRetry, time.Now()
+		wait = firstRetry
+		since = time.Now()
 	}
 }
 
@@ -261,7 +265,8 @@ const (
 // Rediscover shortens it to soon. Every pause ends when this process gives up its cluster, because
 // another cluster may accept it now.
 func (g *Gossip) pause(d, soon time.Duration) pauseResult {
-	began, end := time.Now(), pauseElapsed
+	began := time.Now()
+	end := pauseElapsed
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	for {

@@ -62,7 +62,8 @@ func (w *logWriter) countUDPFailure() bool {
 	if now.Sub(w.failedAt) > udpFailureGap {
 		w.failures = 0
 	}
-	w.failures, w.failedAt = w.failures+1, now
+	w.failures++
+	w.failedAt = now
 	if w.failures < udpFailures {
 		return false
 	}
@@ -83,7 +84,8 @@ func (t *transport) reject(what inputKind, from net.Addr, err error) {
 	if !errors.As(err, &rejection) {
 		return
 	}
-	addr, why := fmt.Sprint(from), rejection.Reason
+	addr := fmt.Sprint(from)
+	why := rejection.Reason
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {
 		host = addr

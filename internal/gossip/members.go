@@ -95,8 +95,11 @@ type row struct {
 }
 
 func (t *table) init(self Meta, log *slog.Logger) {
-	t.self, t.log, t.since = self, log, time.Now()
-	t.rows, t.inRaft = map[string]*row{}, map[*row]bool{}
+	t.self = self
+	t.log = log
+	t.since = time.Now()
+	t.rows = map[string]*row{}
+	t.inRaft = map[*row]bool{}
 	t.conflicts = map[wire.UUID]Member{}
 }
 
@@ -125,12 +128,15 @@ func (t *table) setSelf(m Meta) bool {
 func (t *table) replaceSelf(m Meta) (changed bool, other *Meta) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	m.Instance, m.Name, m.Addr = t.self.Instance, t.self.Name, t.self.Addr
+	m.Instance = t.self.Instance
+	m.Name = t.self.Name
+	m.Addr = t.self.Addr
 	if m == t.self {
 		return false, nil
 	}
 	t.switchCluster(m.Cluster)
-	t.self, t.listed = m, nil
+	t.self = m
+	t.listed = nil
 	for _, r := range t.rows { // after the own cluster opens, listed processes may conflict with it
 		r.inConflict = t.conflictsWith(r.Meta)
 		if r.inConflict && r.State == Alive {
@@ -233,7 +239,8 @@ func (t *table) checkAlive(node string, m Meta) error {
 	}
 	if t.conflictsWith(m) {
 		if r != nil {
-			r.inConflict, t.listed = true, nil
+			r.inConflict = true
+			t.listed = nil
 		}
 		t.recordConflict(m)
 		return errForeign
@@ -277,13 +284,17 @@ func (t *table) put(n *memberlist.Node, s State) bool {
 	canWait := t.isInCrowd(r.Meta) && t.isInCrowd(m)
 	t.count(r, -1)
 	if wasAlive := r.State == Alive; wasAlive != (s == Alive) {
-		r.Since, r.missedAt, r.rechecks = now, time.Time{}, 0
+		r.Since = now
+		r.missedAt = time.Time{}
+		r.rechecks = 0
 		if s == Failed {
 			r.rechecks = 2 // the first exchange tells the peer that it is Failed; the second refutes that
 		}
 	}
 	a, _ := netip.AddrFromSlice(n.Addr)
-	r.Meta, r.State, r.addr = m, s, netip.AddrPortFrom(a.Unmap(), n.Port)
+	r.Meta = m
+	r.State = s
+	r.addr = netip.AddrPortFrom(a.Unmap(), n.Port)
 	r.inConflict = t.conflictsWith(m)
 	if s == Alive && !r.inConflict {
 		t.resolveConflicts(m)
@@ -352,7 +363,8 @@ func (t *table) missed(node string) {
 // setMissedAt sets the time since which r has not replied. t.mu must be held.
 func (t *table) setMissedAt(r *row, at time.Time) {
 	if !r.missedAt.Equal(at) {
-		r.missedAt, t.listed = at, nil
+		r.missedAt = at
+		t.listed = nil
 	}
 }
 
@@ -423,7 +435,8 @@ func (t *table) hasEnoughPeers() bool {
 func (t *table) recordConflict(m Meta) {
 	now := time.Now()
 	if t.otherCluster != m.Cluster || now.Sub(t.conflictSince) > conflictFor {
-		t.otherCluster, t.conflictSince = m.Cluster, now
+		t.otherCluster = m.Cluster
+		t.conflictSince = now
 	}
 	for id, c := range t.conflicts {
 		if now.Sub(c.Since) > conflictFor {

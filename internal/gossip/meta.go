@@ -227,8 +227,10 @@ func decodeMeta(p []byte) (Meta, error) {
 	m.SharesLease = f&flagSharesLease != 0
 	m.LacksProof = f&flagLacksProof != 0
 	m.DiskHangs = f&flagDiskHangs != 0
-	m.Zone, m.Machine = Place(f>>zoneShift&maxPlace), Place(f>>machineShift&maxPlace)
-	m.Format, m.Started = r.Uint(), r.Uint()
+	m.Zone = Place(f >> zoneShift & maxPlace)
+	m.Machine = Place(f >> machineShift & maxPlace)
+	m.Format = r.Uint()
+	m.Started = r.Uint()
 	ttl := r.Uint()
 	if ttl > uint64(wire.MaxHeldFor.Milliseconds()) {
 		r.Fail("session TTL of %d ms", ttl)
@@ -272,7 +274,8 @@ func DecodeMembers(r *wire.Reader) (members []Member) {
 	now := time.Now()
 	for range r.Array(maxMembers + maxDead + 1) {
 		m, err := decodeMeta(r.Blob(MaxMeta))
-		state, age := r.Uint(), r.Uint()
+		state := r.Uint()
+		age := r.Uint()
 		if r.Err() == nil && (err != nil || state >= uint64(len(stateCodes))) {
 			r.Fail("malformed member")
 		}

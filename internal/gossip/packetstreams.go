@@ -125,7 +125,8 @@ func (c *streamCarrier) send(b []byte, to netip.AddrPort) {
 	if c.closed || len(b) == 0 || len(b) > maxStreamPacket {
 		return
 	}
-	now, to := time.Now(), unmap(to)
+	now := time.Now()
+	to = unmap(to)
 	p := c.dests[to]
 	if p == nil {
 		if len(c.dests) >= maxDestinations {

@@ -99,7 +99,8 @@ func (g greeting) encode() []byte {
 
 func decodeGreeting(p []byte) (greeting, error) {
 	r := wire.NewReader(p)
-	meta, size := r.Blob(MaxMeta), r.Uint()
+	meta := r.Blob(MaxMeta)
+	size := r.Uint()
 	if err := r.End(); err != nil {
 		return greeting{}, err
 	}
@@ -333,7 +334,8 @@ func (t *table) sharePause() time.Duration {
 func (t *table) partners() (partner, failed string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	isLarge, isHub := t.isLargeFleet(), t.isHub(t.self)
+	isLarge := t.isLargeFleet()
+	isHub := t.isHub(t.self)
 	needsPartner := isLarge && isHub
 	// A client of a large fleet leaves the failed clients to the hubs.
 	rechecksAll := !isLarge || isHub

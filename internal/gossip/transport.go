@@ -275,7 +275,8 @@ func (s *stream) Read(p []byte) (_ int, err error) {
 
 func (s *stream) receive() error {
 	left, err := s.message.Receive(s.Conn)
-	s.unread, s.done = left, true
+	s.unread = left
+	s.done = true
 	if err == nil {
 		if s.node != "" {
 			s.t.members.heard(s.node)

@@ -26,7 +26,8 @@ func (mg *Manager) endForDataDirs(ctx context.Context, term *leader.Term, v plan
 	if len(lost) == 0 {
 		return nil
 	}
-	living, successor := 1, false
+	living := 1
+	successor := false
 	for _, m := range mg.peers.Gossip.Members() {
 		otherMember := m.Instance != mg.cfg.Instance && m.Cluster == state.Cluster()
 		if !otherMember || !gossip.IsLive(m) || m.Leaving {

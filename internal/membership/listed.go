@@ -13,7 +13,8 @@ const ListedFor = 30 * time.Second
 
 // NoteListed records servers that the roll call of term has found at listed addresses.
 func (mg *Manager) NoteListed(term *leader.Term, servers []wire.UUID) {
-	ts, now := mg.stateOf(term), time.Now()
+	ts := mg.stateOf(term)
+	now := time.Now()
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	for _, server := range servers {
@@ -25,7 +26,8 @@ func (mg *Manager) NoteListed(term *leader.Term, servers []wire.UUID) {
 // servers that it has not found are unlisted. With assumed, this process counts as listed, but only
 // until the next call.
 func (mg *Manager) NoteRollCallEnded(term *leader.Term, assumed bool) {
-	ts, self := mg.stateOf(term), mg.host.Facts().Server
+	ts := mg.stateOf(term)
+	self := mg.host.Facts().Server
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	ts.listKnown = true

@@ -35,7 +35,8 @@ func (mg *Manager) membersAmong(listed []gossip.Member) []Member {
 			continue
 		}
 		if known {
-			m.Voter, m.Standby = roles[m.Server] == planner.Voter, roles[m.Server] == planner.Nonvoter
+			m.Voter = roles[m.Server] == planner.Voter
+			m.Standby = roles[m.Server] == planner.Nonvoter
 		}
 		m.Leader = !leader.IsZero() && m.Server == leader
 		out = append(out, Member{Member: m, Self: self})

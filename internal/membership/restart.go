@@ -37,7 +37,8 @@ func (mg *Manager) restartRaftOn(ctx context.Context, term *leader.Term, asked e
 	if err != nil {
 		return err
 	}
-	now, self := time.Now(), mg.host.Facts()
+	now := time.Now()
+	self := mg.host.Facts()
 	for _, m := range mg.peers.Gossip.Members() {
 		// Until a process knows that the cluster is open, bootstrap decides when it runs Raft.
 		isMember := m.Cluster == self.Cluster && m.Open

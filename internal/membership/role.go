@@ -56,7 +56,8 @@ type RoleCall struct {
 // call began.
 func (mg *Manager) RoleOf(ctx context.Context, term *leader.Term, call RoleCall) (RaftRole, error) {
 	ts := mg.stateOf(term)
-	began, server := time.Now(), call.Server
+	began := time.Now()
+	server := call.Server
 	if err := term.Barrier(ctx); err != nil {
 		return RaftRole{}, err
 	}
@@ -131,7 +132,8 @@ func (mg *Manager) plannedRoles(term *leader.Term) (plannedRoles, error) {
 	}
 	for _, c := range v.Members {
 		if c.Alive {
-			p.awaitsWitness[c.Server], p.lacksWitness[c.Server] = c.AwaitsWitness, c.LacksWitness
+			p.awaitsWitness[c.Server] = c.AwaitsWitness
+			p.lacksWitness[c.Server] = c.LacksWitness
 		}
 	}
 	for _, s := range v.Config {
@@ -168,7 +170,8 @@ func (mg *Manager) riskSince(ctx context.Context, term *leader.Term, p plannedRo
 func (mg *Manager) risk(term *leader.Term, p plannedRoles, since time.Time) string {
 	self := mg.host.Facts().Server
 	var voters, living int
-	silent, promoted := false, false
+	silent := false
+	promoted := false
 	for server, s := range p.now {
 		if s != planner.Voter {
 			continue

@@ -129,7 +129,8 @@ func (mg *Manager) checkStandby(ctx context.Context, term *leader.Term, standby 
 // awaitAnswers proposes an entry. It then waits until enough of servers have stored that, until the
 // others are silent, or until ctx ends. It returns how many have stored it.
 func (mg *Manager) awaitAnswers(ctx context.Context, term *leader.Term, servers []wire.UUID, enough int) int {
-	began, committed := time.Now(), term.Replica.Raft.CommitIndex()
+	began := time.Now()
+	committed := term.Replica.Raft.CommitIndex()
 	// The commit is not awaited, because it may be the planned change that restores the majority.
 	var proposer base.WaitGroup
 	defer proposer.Wait()

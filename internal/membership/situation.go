@@ -16,7 +16,8 @@ import (
 // situation builds the planner's input from the Raft configuration, the state and gossip.
 func (mg *Manager) situation(term *leader.Term, conf raft.Configuration, index uint64) planner.Situation {
 	ts := mg.stateOf(term)
-	state, self := term.View(), mg.host.Facts()
+	state := term.View()
+	self := mg.host.Facts()
 	v := planner.Situation{Index: index, Voters: state.Voters(), Standbys: standbys, Leader: self.Server, Durable: state.Durable(), Dead: make(map[wire.UUID]bool)}
 	roles := make(map[wire.UUID]planner.Suffrage)
 	for _, s := range conf.Servers {
@@ -62,7 +63,8 @@ func (mg *Manager) situation(term *leader.Term, conf raft.Configuration, index u
 		if m.Cluster != state.Cluster() {
 			continue
 		}
-		role, heard := roles[m.Server], hearings[m.Server]
+		role := roles[m.Server]
+		heard := hearings[m.Server]
 		backoff := now.Before(ts.backoff[m.Server].until)
 		// Gossip lists a process as alive even if it accepts no connections.
 		alive := gossip.IsLive(m) && !(m.Exhausted && heard.longSilent)

@@ -17,7 +17,8 @@ import (
 // the Raft configuration, even absent ones, and the live processes that could be added. unknown is
 // true if gossip does not list one of the servers.
 func (mg *Manager) WithoutWitness() (some, unknown bool) {
-	members, self := mg.peers.Gossip.Members(), mg.host.Facts()
+	members := mg.peers.Gossip.Members()
+	self := mg.host.Facts()
 	some = slices.ContainsFunc(members, func(m gossip.Member) bool {
 		candidate := gossip.IsLive(m) && m.MayVote && m.Cluster == self.Cluster
 		return candidate && !m.Witness

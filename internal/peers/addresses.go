@@ -78,7 +78,8 @@ func (b *addressBook) find(server wire.UUID, members []gossip.Member) (string, b
 
 // AddrOf returns the address of server, and whether it is known.
 func (ps *Peers) AddrOf(server wire.UUID) (string, bool) {
-	members, self := ps.Gossip.Members(), ps.host.ServerID()
+	members := ps.Gossip.Members()
+	self := ps.host.ServerID()
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	if server == self {
@@ -158,7 +159,9 @@ func (ps *Peers) NoteTaken(addr string) (wasRemembered bool) {
 
 // NoteAddresses records the addresses of the live servers of this cluster that run Raft.
 func (ps *Peers) NoteAddresses() {
-	members, self, cluster := ps.Gossip.Members(), ps.host.ServerID(), ps.host.ClusterID()
+	members := ps.Gossip.Members()
+	self := ps.host.ServerID()
+	cluster := ps.host.ClusterID()
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	if cluster.IsZero() {

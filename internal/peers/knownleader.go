@@ -18,7 +18,8 @@ type LeaderState struct {
 func (ps *Peers) LeaderState() (s LeaderState) {
 	f := ps.host.LeaderFacts()
 	s.leader, s.term = ps.knownLeader(f)
-	s.Ready, s.Leads = f.MayConnect, f.Leads
+	s.Ready = f.MayConnect
+	s.Leads = f.Leads
 	return s
 }
 

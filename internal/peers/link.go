@@ -38,7 +38,8 @@ func NewRemoteLink(sink wire.Sink, fences *fenceRecord) *RemoteLink {
 
 // Use sets the connection of the link.
 func (k *RemoteLink) Use(conn *rpc.Conn) {
-	k.conn, k.window = conn, newSendWindow(conn.Spawner(), windowCaller(conn))
+	k.conn = conn
+	k.window = newSendWindow(conn.Spawner(), windowCaller(conn))
 }
 
 func (k *RemoteLink) finish() { k.once.Do(func() { close(k.done) }) }
@@ -62,14 +63,17 @@ func (k *RemoteLink) Message(_ *rpc.Conn, kind uint8, body []byte) {
 	r := wire.NewReader(body)
 	switch kind {
 	case wire.MsgOutcomes:
-		id, outs := r.Uint(), wire.DecodeOutcomes(r)
+		id := r.Uint()
+		outs := wire.DecodeOutcomes(r)
 		if r.End() == nil {
 			k.fences.Add(outs, k.from.Load())
 			k.sink.Outcomes(id, outs)
 			return
 		}
 	case wire.MsgRenewed:
-		id, attempt, ttl := r.Uint(), r.Uint(), wire.DecodeTTL(r)
+		id := r.Uint()
+		attempt := r.Uint()
+		ttl := wire.DecodeTTL(r)
 		if r.End() == nil {
 			k.sink.Renewed(id, attempt, ttl)
 			return

@@ -55,7 +55,8 @@ func (ps *Peers) AllMembers() []gossip.Member {
 }
 
 func (ps *Peers) leaderMembers() []gossip.Member {
-	l, k := &ps.list, ps.linked.Load()
+	l := &ps.list
+	k := ps.linked.Load()
 	if k == nil || !ps.Gossip.Partial() {
 		return nil
 	}

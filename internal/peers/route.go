@@ -98,7 +98,8 @@ func (ps *Peers) reach(ctx context.Context, server wire.UUID, h rpc.Handler, gon
 	direct := attemptOf(ctx)
 	try(func() route { return ps.dialServer(withAttempt(ctx, direct), server) })
 	relays, known := ps.relaysTo(server)
-	began, pause := time.Now(), relayAfter+ps.askInterval()
+	began := time.Now()
+	pause := relayAfter + ps.askInterval()
 	after := pause
 	if known {
 		after = knownRelayAfter
@@ -245,7 +246,8 @@ func isGone(err error) bool {
 // relaysTo returns the relays to try for server: first the relay that last worked, then voters,
 // then other members. known reports whether a relay was recently needed.
 func (ps *Peers) relaysTo(server wire.UUID) (via []wire.UUID, known bool) {
-	cluster, self := ps.host.ClusterID(), ps.host.ServerID()
+	cluster := ps.host.ClusterID()
+	self := ps.host.ServerID()
 	if cluster.IsZero() || server == self {
 		return nil, false
 	}

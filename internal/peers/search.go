@@ -117,7 +117,8 @@ func search[T any](ctx context.Context, ps *Peers, lastChance time.Time, ask fun
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	answers, gone := make(chan answer), make(chan struct{}, 1)
+	answers := make(chan answer)
+	gone := make(chan struct{}, 1)
 	asked := map[wire.UUID]*leaderProbe{}
 	start := func(server wire.UUID, a *attempt) {
 		a.onGone = gone
@@ -135,7 +136,9 @@ func search[T any](ctx context.Context, ps *Peers, lastChance time.Time, ask fun
 			}
 		})
 	}
-	began, was, pause := time.Now(), ps.LeaderState(), nextRetry+ps.askInterval()
+	began := time.Now()
+	was := ps.LeaderState()
+	pause := nextRetry + ps.askInterval()
 	ps.mu.Lock()
 	lost := ps.last // if it is silent, it is probably paused or gone
 	ps.mu.Unlock()
@@ -199,7 +202,8 @@ func search[T any](ctx context.Context, ps *Peers, lastChance time.Time, ask fun
 			if q := asked[now.leader]; q != nil {
 				q.elected()
 			}
-			was, pause = now, nextRetry+ps.askInterval()
+			was = now
+			pause = nextRetry + ps.askInterval()
 			next.Reset(0)
 		}
 		select {
@@ -269,7 +273,8 @@ func (q *leaderProbe) begin(leader bool) {
 	q.times++
 	q.pending++
 	q.last = &attempt{}
-	q.began, q.again = time.Now(), time.Now().Add(pause)
+	q.began = time.Now()
+	q.again = time.Now().Add(pause)
 }
 
 // end records that a call has returned without a result.
@@ -284,7 +289,8 @@ func (q *leaderProbe) end() {
 // elected resets the backoff when the member becomes the presumed leader. Its last answer is out of
 // date, but a pending call may bring the next one.
 func (q *leaderProbe) elected() {
-	q.times, q.again = 1, time.Now()
+	q.times = 1
+	q.again = time.Now()
 	if q.pending > 0 {
 		q.again = q.again.Add(leaderRetry)
 	}
@@ -300,7 +306,8 @@ func (ps *Peers) linkTo(ctx context.Context, server wire.UUID, sink wire.Sink, a
 	if err != nil {
 		return nil, wire.UUID{}
 	}
-	k.server, k.via = server, via
+	k.server = server
+	k.via = via
 	k.Use(conn)
 	ps.mu.Lock()
 	call := wire.LeaderCall{LastLeader: ps.last, Term: ps.lastTerm}
@@ -324,7 +331,8 @@ func (ps *Peers) linkTo(ctx context.Context, server wire.UUID, sink wire.Sink, a
 		k.Close()
 		return nil, wire.UUID{}
 	}
-	k.term, k.name = reply.Term, ps.NameOf(server)
+	k.term = reply.Term
+	k.name = ps.NameOf(server)
 	k.from.Store(&wire.Leadership{Cluster: reply.Cluster, ID: reply.Leadership})
 	return k, wire.UUID{}
 }

@@ -105,7 +105,8 @@ func (p *sendWindow) answered(about sum, window int, err error) bool {
 	if err != nil { // the leadership term or the connection has ended: no send has to wait
 		p.off = true
 	} else {
-		p.taken, p.size = about, min(max(window, wire.MinQueue), wire.MaxQueue)
+		p.taken = about
+		p.size = min(max(window, wire.MinQueue), wire.MaxQueue)
 	}
 	if p.moved != nil {
 		close(p.moved)

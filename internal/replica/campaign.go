@@ -161,7 +161,9 @@ func (r *Replica) follow(f *followerState) time.Time {
 		return time.Now().Add(min(r.untilSuspicion(f, last), SuspectAfter))
 	}
 	if f.preVoteAfter != last {
-		f.preVoteAfter, f.pause, f.nextPreVote = last, firstPreVotePause, time.Time{}
+		f.preVoteAfter = last
+		f.pause = firstPreVotePause
+		f.nextPreVote = time.Time{}
 	}
 	voters := r.voters()
 	isCampaigning := time.Until(campaignEnds) > 0

@@ -64,7 +64,8 @@ func (g *logGrowth) add(logs []*raft.Log, state raftfsm.Size) bool {
 		return false
 	}
 	g.unsaved += g.grown
-	g.busy, g.grown = true, 0
+	g.busy = true
+	g.grown = 0
 	return true
 }
 
@@ -72,7 +73,8 @@ func (g *logGrowth) add(logs []*raft.Log, state raftfsm.Size) bool {
 func (g *logGrowth) done(err error) (mustStop bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.busy, g.failed = false, err != nil
+	g.busy = false
+	g.failed = err != nil
 	if err == nil {
 		g.unsaved = 0
 	}

@@ -113,7 +113,8 @@ func (p *pools) TimeoutNow(id raft.ServerID, addr raft.ServerAddress, req *raft.
 // urgentCall makes a call, and repeats it on a new stream if it fails soon. A call that fails
 // after SuspectAfter is not repeated, because the next one is due then.
 func (p *pools) urgentCall(id raft.ServerID, call func(*raft.NetworkTransport) error) error {
-	t, began := p.pool(id), time.Now()
+	t := p.pool(id)
+	began := time.Now()
 	if err := call(t); err == nil || time.Since(began) >= SuspectAfter {
 		return err
 	}

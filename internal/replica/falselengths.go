@@ -198,7 +198,8 @@ func (w *walker) isComplete() bool {
 
 // begin starts a message and returns the number of bytes before its msgpack value.
 func (w *walker) begin(first byte) (n int, err error) {
-	w.inside, w.left[0] = true, 1
+	w.inside = true
+	w.left[0] = 1
 	if w.answers {
 		return 0, nil
 	}
@@ -212,7 +213,10 @@ func (w *walker) begin(first byte) (n int, err error) {
 // end prepares the walker for what follows a complete message.
 func (w *walker) end() {
 	w.pending = w.size
-	w.inside, w.total, w.size, w.sized = false, 0, 0, false
+	w.inside = false
+	w.total = 0
+	w.size = 0
+	w.sized = false
 	if w.answers {
 		w.kind = responseBody - w.kind // the two parts alternate
 	}
@@ -240,7 +244,8 @@ func (w *walker) gather(p []byte) (n int, err error) {
 	if err := w.inspect(w.seen[:w.have]); err != nil {
 		return n - 1, err
 	}
-	w.have, w.checked = 0, false
+	w.have = 0
+	w.checked = false
 	return n, nil
 }
 
@@ -336,7 +341,8 @@ func (w *walker) open(inside uint64, list bool) {
 // inspect checks a value that is not skipped. Its header has already been checked.
 func (w *walker) inspect(value []byte) error {
 	if w.isSize {
-		w.isSize, w.sized = false, true
+		w.isSize = false
+		w.sized = true
 		w.size = number(value)
 		if w.size < 0 {
 			return refuse("a snapshot of %d bytes", w.size)

@@ -186,7 +186,9 @@ func openStores(cfg Config) (store.Store, raft.SnapshotStore, error) {
 func raftConfig(cfg Config) *raft.Config {
 	conf := raft.DefaultConfig()
 	conf.LocalID = raft.ServerID(cfg.Server.String())
-	conf.HeartbeatTimeout, conf.ElectionTimeout, conf.LeaderLeaseTimeout = raftTimeout, raftTimeout, raftTimeout
+	conf.HeartbeatTimeout = raftTimeout
+	conf.ElectionTimeout = raftTimeout
+	conf.LeaderLeaseTimeout = raftTimeout
 	conf.CommitTimeout = commitTimeout
 	conf.MaxAppendEntries = maxAppendEntries
 	conf.BatchApplyCh = true

@@ -58,7 +58,8 @@ func (r *Replica) watch() {
 			return
 		}
 		if term, leads := r.ledTerm(); leads {
-			due, f = r.lead(&l, term), followerState{}
+			due = r.lead(&l, term)
+			f = followerState{}
 		} else {
 			due = r.follow(&f)
 		}

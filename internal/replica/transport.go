@@ -147,10 +147,12 @@ func (t *transport) answered(id raft.ServerID, term, matched uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if term > c.term {
-		c.term, c.matched = term, 0 // the server's log may have been truncated since
+		c.term = term
+		c.matched = 0 // the server's log may have been truncated since
 	}
 	if term == c.term {
-		c.heard, c.matched = time.Now(), max(c.matched, matched)
+		c.heard = time.Now()
+		c.matched = max(c.matched, matched)
 	}
 }
 

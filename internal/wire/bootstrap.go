@@ -53,8 +53,10 @@ func (c ClusterSpec) Encode(w *Writer) {
 func DecodeClusterSpec(r *Reader) ClusterSpec {
 	f := r.Fields("cluster spec", 8)
 	c := ClusterSpec{Cluster: r.UUID(), Inviter: r.UUID(), Name: r.Text(MaxName)}
-	expect, size := r.Uint(), r.Uint()
-	c.ReformConfirmed, c.Durable = r.Bool(), r.Bool()
+	expect := r.Uint()
+	size := r.Uint()
+	c.ReformConfirmed = r.Bool()
+	c.Durable = r.Bool()
 	n := r.Array(MaxSpecVoters)
 	validExpect := expect >= 1 && expect <= MaxSpecExpect
 	validVoters := size >= 1 && size <= MaxSpecVoters && n >= 1
@@ -165,17 +167,24 @@ func DecodeBootstrap(r *Reader) Bootstrap {
 	switch m.Kind {
 	case BootstrapInvite:
 		f.Require(2)
-		m.Spec, m.Target, m.Round = DecodeClusterSpec(r), r.UUID(), r.Uint()
+		m.Spec = DecodeClusterSpec(r)
+		m.Target = r.UUID()
+		m.Round = r.Uint()
 		m.Cluster = m.Spec.Cluster
 	case BootstrapAnswer:
 		f.Require(3)
-		m.Cluster, m.Verdict, m.Known, m.Text = r.UUID(), Verdict(small(r)), r.UUID(), r.Text(MaxText)
+		m.Cluster = r.UUID()
+		m.Verdict = Verdict(small(r))
+		m.Known = r.UUID()
+		m.Text = r.Text(MaxText)
 	case BootstrapBegun:
 		m.Spec = DecodeClusterSpec(r)
 		m.Cluster = m.Spec.Cluster
 	case BootstrapBound:
 		f.Require(2)
-		m.Cluster, m.Target, m.Verdict = r.UUID(), r.UUID(), Verdict(small(r))
+		m.Cluster = r.UUID()
+		m.Target = r.UUID()
+		m.Verdict = Verdict(small(r))
 	case BootstrapRelease, BootstrapAsk:
 		m.Cluster = r.UUID()
 	default:

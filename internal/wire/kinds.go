@@ -234,10 +234,16 @@ func (o Op) encodeRequest(w *Writer) {
 
 func decodeRequest(r *Reader, o *Op) {
 	a := &RequestOptions{Keys: DecodeKeys(r)}
-	o.Options, o.Try = a, r.Bool()
-	a.Mode, a.Limit, a.Weight = Mode(small(r)), units(r), units(r)
-	a.Under, a.TTL, a.Cooldown = r.Uint(), r.Int(), r.Int()
-	a.Value, a.Where = r.Blob(MaxValue), r.Text(MaxWhere)
+	o.Options = a
+	o.Try = r.Bool()
+	a.Mode = Mode(small(r))
+	a.Limit = units(r)
+	a.Weight = units(r)
+	a.Under = r.Uint()
+	a.TTL = r.Int()
+	a.Cooldown = r.Int()
+	a.Value = r.Blob(MaxValue)
+	a.Where = r.Text(MaxWhere)
 	if why := a.invalidPart(); why != "" {
 		r.Fail("request %d: %s", o.Seq, why)
 	}

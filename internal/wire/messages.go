@@ -79,7 +79,11 @@ func DecodeLeaderReply(body []byte) (LeaderReply, error) {
 	r := NewReader(body)
 	f := r.Fields("leader reply", 10)
 	a := LeaderReply{Leads: r.Bool(), Leader: r.UUID(), Addr: r.Text(MaxAddr), Term: r.Uint(), Applied: r.Uint()}
-	a.Cluster, a.Open, a.Ended, a.Leadership, a.Durable = r.UUID(), r.Bool(), r.Bool(), r.UUID(), r.Bool()
+	a.Cluster = r.UUID()
+	a.Open = r.Bool()
+	a.Ended = r.Bool()
+	a.Leadership = r.UUID()
+	a.Durable = r.Bool()
 	f.End()
 	return a, r.End()
 }

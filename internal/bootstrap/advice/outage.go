@@ -56,7 +56,8 @@ func (p Process) Advise(o *Outage) {
 		o.Missing[i].Rejects = rejections.has(m.Addr)
 	}
 	if len(rejections) > 0 {
-		o.Rejected, o.Advice = true, rejections.advice()
+		o.Rejected = true
+		o.Advice = rejections.advice()
 	}
 }
 

@@ -75,7 +75,9 @@ func (p Process) seesTooFew() bool {
 // missingAddresses names the listed addresses that a process without a cluster waits for, with
 // advice. rejected says that running processes reject this one.
 func (p Process) missingAddresses(rejected bool) string {
-	roll, obstacle, tooFew := p.Roll, p.Roll.Obstacle(), p.seesTooFew()
+	roll := p.Roll
+	obstacle := p.Roll.Obstacle()
+	tooFew := p.seesTooFew()
 	if rejected && !roll.HasOtherSecret() && obstacle == rules.UnaccountedAddresses {
 		obstacle = rules.NoObstacle // its text would name Reform
 	}

@@ -38,7 +38,8 @@ func (r Rejections) advice() string {
 	if r[0].Expired {
 		return ExpiredCertificate
 	}
-	verbs, setting := " run, but reject this process: they have", "Secret or certificate"
+	verbs := " run, but reject this process: they have"
+	setting := "Secret or certificate"
 	if len(addrs) == 1 {
 		verbs = " runs, but rejects this process: it has"
 	}

@@ -52,7 +52,10 @@ func (m *Machine) onRaftStatus(ev RaftStatus) {
 		}
 		m.expect(0)
 		m.survivor = true
-		m.s.Open, m.s.Confirmed, m.s.Bootstrap, m.s.Spec = true, true, false, wire.ClusterSpec{}
+		m.s.Open = true
+		m.s.Confirmed = true
+		m.s.Bootstrap = false
+		m.s.Spec = wire.ClusterSpec{}
 		m.save()
 		m.log("cluster %v is open", m.s.Cluster)
 	}
@@ -94,7 +97,8 @@ func (m *Machine) driveJoining() {
 
 // driveBound takes the next steps for a member of an unopened cluster.
 func (m *Machine) driveBound() {
-	b, cluster := &m.bound, m.s.Cluster
+	b := &m.bound
+	cluster := m.s.Cluster
 	if m.hasLeader() {
 		b.leaderAt = m.now
 	}
@@ -248,6 +252,7 @@ func (m *Machine) onStopped(ev Stopped) {
 		m.giveUp(giveup.NothingStored)
 		return
 	}
-	b.kept, b.leaderAt = true, m.now // Raft gets a new timeout to find a leader
+	b.kept = true
+	b.leaderAt = m.now // Raft gets a new timeout to find a leader
 	m.enter(wire.UUID{})
 }

@@ -37,7 +37,8 @@ func (m *Machine) giveUp(why giveup.Reason) {
 	cluster := m.s.Cluster
 	m.refuse()
 	m.s.Server = m.cfg.NewID()
-	m.eligible, m.nextTry = -1, m.now+m.t.Retry
+	m.eligible = -1
+	m.nextTry = m.now + m.t.Retry
 	m.save()
 	m.act(StopRaft{Cluster: cluster, Wipe: true})
 	m.log("cluster %v is given up: %s", cluster, why.LogText())

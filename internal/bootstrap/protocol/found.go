@@ -13,7 +13,9 @@ func (m *Machine) found(cluster, server wire.UUID) {
 	case !m.s.Accepted.IsZero():
 		m.refuse()
 	}
-	m.round, m.s.Accepted, m.s.Server = &round{}, cluster, server
+	m.round = &round{}
+	m.s.Accepted = cluster
+	m.s.Server = server
 	m.s.Spec = wire.ClusterSpec{
 		Cluster: cluster, Inviter: m.s.Server, Name: m.cfg.Self.Name, Expect: 1, Size: m.cfg.Voters, Durable: m.cfg.Durable,
 		Voters: []wire.UUID{m.s.Server},

@@ -226,8 +226,10 @@ func duplicateName(self Process, others []Process) string {
 // abort ends the round and releases all invited processes. It backs off from blamed or, after a
 // timeout, from the processes that did not accept.
 func (m *Machine) abort(why string, blamed *Process) {
-	r, cluster := m.round, m.s.Accepted
-	m.round, m.failure = nil, why
+	r := m.round
+	cluster := m.s.Accepted
+	m.round = nil
+	m.failure = why
 	m.nextTry = m.now + m.t.Retry<<min(m.failures, 4)
 	m.failures++
 	m.refuse()
@@ -247,7 +249,9 @@ func (m *Machine) abort(why string, blamed *Process) {
 func (m *Machine) bootstrap() {
 	r := m.round
 	m.round = nil
-	m.s.Cluster, m.s.Accepted, m.s.Bootstrap = m.s.Accepted, wire.UUID{}, true
+	m.s.Cluster = m.s.Accepted
+	m.s.Accepted = wire.UUID{}
+	m.s.Bootstrap = true
 	m.bound = newBound(m.now)
 	m.save()
 	m.enter(wire.UUID{})
@@ -264,12 +268,17 @@ func (m *Machine) bind(spec wire.ClusterSpec) {
 	if m.s.Accepted != spec.Cluster {
 		if _, ok := m.s.refusal(spec.Cluster); ok || spec.Has(m.s.Server) {
 			m.recordRefusal(spec.Cluster)
-			renounced, m.s.Server = m.s.Server, m.cfg.NewID()
+			renounced = m.s.Server
+			m.s.Server = m.cfg.NewID()
 		}
 	}
-	m.s.Cluster, m.s.Accepted, m.s.Spec = spec.Cluster, wire.UUID{}, spec
-	m.s.Bootstrap, m.s.Confirmed = false, false
-	m.inviter, m.inviterRound = Process{}, 0
+	m.s.Cluster = spec.Cluster
+	m.s.Accepted = wire.UUID{}
+	m.s.Spec = spec
+	m.s.Bootstrap = false
+	m.s.Confirmed = false
+	m.inviter = Process{}
+	m.inviterRound = 0
 	m.bound = newBound(m.now)
 	m.save()
 	m.enter(renounced)
@@ -299,9 +308,11 @@ func (m *Machine) joinOpen(cluster wire.UUID) {
 	}
 	var renounced wire.UUID
 	if _, ok := m.s.refusal(cluster); ok {
-		renounced, m.s.Server = m.s.Server, m.cfg.NewID()
+		renounced = m.s.Server
+		m.s.Server = m.cfg.NewID()
 	}
-	m.s.Cluster, m.eligible = cluster, -1
+	m.s.Cluster = cluster
+	m.eligible = -1
 	m.bound = newBound(m.now)
 	m.save()
 	m.act(Join{Cluster: cluster, Renounced: renounced})

@@ -113,7 +113,8 @@ func New(cfg Config, saved Saved) *Machine {
 
 // expect limits the effective Expect to n. An n of 0 restores Config.Expect.
 func (m *Machine) expect(n int) {
-	m.s.Expect, m.cfg.Expect = n, m.configured
+	m.s.Expect = n
+	m.cfg.Expect = m.configured
 	if n > 0 {
 		m.cfg.Expect = min(m.configured, n)
 	}
@@ -145,9 +146,13 @@ func (m *Machine) Step(now time.Duration, ev Input) []Action {
 	// A long gap means that this process was paused. The pause does not count as time without a leader
 	// or peers.
 	if gap := now - m.now; gap > m.t.Leaderless {
-		m.bound.at, m.bound.leaderAt, m.bound.openAt = m.bound.at+gap, m.bound.leaderAt+gap, m.bound.openAt+gap
+		m.bound.at += gap
+		m.bound.leaderAt += gap
+		m.bound.openAt += gap
 	}
-	m.now, m.out, m.turn = max(m.now, now), nil, false
+	m.now = max(m.now, now)
+	m.out = nil
+	m.turn = false
 	if !m.begun {
 		m.begun = true
 		// Raft must not restart for a cluster that has ended.
@@ -213,10 +218,13 @@ func (m *Machine) save() {
 	s := m.s.clone()
 	if c := s.Spec; m.cfg.Durable && !c.IsZero() && !c.Durable {
 		m.memory = c.Cluster
-		s.Accepted, s.Spec, s.Confirmed = wire.UUID{}, wire.ClusterSpec{}, false
+		s.Accepted = wire.UUID{}
+		s.Spec = wire.ClusterSpec{}
+		s.Confirmed = false
 	}
 	if s.Open && m.inMemory() {
-		m.memory, s.Open = s.Cluster, false
+		m.memory = s.Cluster
+		s.Open = false
 	}
 	m.act(Save{Saved: s})
 }
@@ -254,7 +262,9 @@ func (m *Machine) noteDifference(text string) {
 
 // onView stores the other living processes of v, sorted by name and with each instance once.
 func (m *Machine) onView(v View) {
-	m.viewed, m.unanswered, m.blocked = true, v.Unanswered, v.Blocked
+	m.viewed = true
+	m.unanswered = v.Unanswered
+	m.blocked = v.Blocked
 	if m.s.Cluster.IsZero() && m.s.Accepted.IsZero() {
 		m.expect(m.s.Expect)
 		if v.EndedCleanly {
@@ -339,9 +349,15 @@ func (m *Machine) refuse() {
 	if cluster.IsZero() {
 		cluster = m.s.Cluster
 	}
-	m.s.Accepted, m.s.Cluster, m.s.Spec = wire.UUID{}, wire.UUID{}, wire.ClusterSpec{}
-	m.s.Bootstrap, m.s.Confirmed, m.s.Open = false, false, false
-	m.inviter, m.inviterRound, m.names = Process{}, 0, nil
+	m.s.Accepted = wire.UUID{}
+	m.s.Cluster = wire.UUID{}
+	m.s.Spec = wire.ClusterSpec{}
+	m.s.Bootstrap = false
+	m.s.Confirmed = false
+	m.s.Open = false
+	m.inviter = Process{}
+	m.inviterRound = 0
+	m.names = nil
 	m.recordRefusal(cluster)
 }
 

@@ -48,7 +48,8 @@ func (m *Machine) onInvite(from Process, msg wire.Bootstrap) {
 	case refused:
 		answer.Verdict = wire.VerdictRefused
 	case !m.expects(c) || m.refusesKind(c):
-		answer.Verdict, answer.Text = wire.VerdictRefused, m.describeDifference(from, c)
+		answer.Verdict = wire.VerdictRefused
+		answer.Text = m.describeDifference(from, c)
 		m.noteDifference(answer.Text)
 	case !m.mayAccept(from):
 		answer.Verdict, answer.Text = wire.VerdictBusy, m.s.Spec.Name
@@ -64,8 +65,11 @@ func (m *Machine) onInvite(from Process, msg wire.Bootstrap) {
 			m.save()
 			return
 		}
-		m.s.Accepted, m.s.Spec = c.Cluster, c
-		m.inviter, m.inviterRound, m.since = from, msg.Round, m.now
+		m.s.Accepted = c.Cluster
+		m.s.Spec = c
+		m.inviter = from
+		m.inviterRound = msg.Round
+		m.since = m.now
 		m.save()
 	}
 	m.send(from.Instance, answer)
@@ -203,6 +207,7 @@ func (m *Machine) onBegun(from Process, c wire.ClusterSpec) {
 		m.recordRefusal(c.Cluster)
 		m.save()
 	}
-	answer.Target, answer.Verdict = f.Server, wire.VerdictRefused
+	answer.Target = f.Server
+	answer.Verdict = wire.VerdictRefused
 	m.send(from.Instance, answer)
 }

@@ -79,7 +79,9 @@ func DecodeSaved(r *wire.Reader) Saved {
 	if r.Array(1) == 1 {
 		s.Spec = wire.DecodeClusterSpec(r)
 	}
-	s.Bootstrap, s.Confirmed, s.Open = r.Bool(), r.Bool(), r.Bool()
+	s.Bootstrap = r.Bool()
+	s.Confirmed = r.Bool()
+	s.Open = r.Bool()
 	expect := r.Uint()
 	if expect > wire.MaxSpecExpect {
 		r.Fail("first start that expects %d processes", expect)

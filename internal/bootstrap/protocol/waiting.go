@@ -103,7 +103,8 @@ func (m *Machine) waitFree() Wait {
 	}
 	c := m.countPeers()
 	w := m.waitIdle(c)
-	w.Stranded, w.LastFailure = c.bound, m.failure
+	w.Stranded = c.bound
+	w.LastFailure = m.failure
 	return w
 }
 

@@ -56,7 +56,8 @@ func (c RollCall) Evaluate() (roll Roll, needProbe []string) {
 	listsOmitOwners := false
 	for _, a := range c.Addresses {
 		if a.Own || a.Answer.Process().Instance == c.Instance {
-			roll.Listed, roll.AtFixed = true, roll.AtFixed || a.Fixed
+			roll.Listed = true
+			roll.AtFixed = roll.AtFixed || a.Fixed
 			if !a.Announced {
 				roll.Alias = a.Addr
 			}
@@ -76,7 +77,8 @@ func (c RollCall) Evaluate() (roll Roll, needProbe []string) {
 	}
 	// If each list names only the other processes, this process is in their lists.
 	if !roll.Listed && listsOmitOwners {
-		roll.Assumed, roll.AtFixed = true, c.FixedAddrs > 0
+		roll.Assumed = true
+		roll.AtFixed = c.FixedAddrs > 0
 	}
 	roll.EmptyList = c.IsFirstStart && !roll.Listed && len(roll.Entries) == 0
 	return roll, needProbe

@@ -52,7 +52,8 @@ func (r Record) successor(own Settings) Record {
 		Jobs: r.Jobs, UnsavedJobs: r.UnsavedJobs,
 	}
 	if !r.HasEnded() {
-		next.Timeout, next.SessionTTL = max(next.Timeout, r.Timeout), max(next.SessionTTL, r.SessionTTL)
+		next.Timeout = max(next.Timeout, r.Timeout)
+		next.SessionTTL = max(next.SessionTTL, r.SessionTTL)
 	}
 	return next
 }
@@ -122,7 +123,8 @@ func (c Cluster) NextBeat(was Record, l Leader) Record {
 	}
 	// The saved state goes before any job runs, because a second restore could repeat a tick.
 	isRestoring := c.InGracePeriod && (was.Jobs != nil || was.UnsavedJobs)
-	r.Jobs, r.UnsavedJobs = nil, l.HasJobs || isRestoring
+	r.Jobs = nil
+	r.UnsavedJobs = l.HasJobs || isRestoring
 	return r
 }
 
@@ -143,7 +145,9 @@ func micros(d time.Duration) uint64 { return uint64(max(0, d.Microseconds())) }
 func (l Leader) peers(was Record) (all []Peer) {
 	for _, p := range append([]Peer{{Server: l.Settings.Server, Votes: true, SharesLease: true}}, l.OtherServers...) {
 		earlier, wasNamed := was.server(p.ID)
-		p.Proof, p.Place, p.Left = cmp.Or(p.Proof, earlier.Proof), cmp.Or(p.Place, earlier.Place), earlier.Left
+		p.Proof = cmp.Or(p.Proof, earlier.Proof)
+		p.Place = cmp.Or(p.Place, earlier.Place)
+		p.Left = earlier.Left
 		p.SharesLease = p.SharesLease || wasNamed
 		all = append(all, p)
 	}
@@ -156,7 +160,8 @@ func (l Leader) servers(was Record) (servers []Server, complete bool) {
 	complete = true
 	for _, p := range l.peers(was) {
 		if !p.SharesLease {
-			p.Server, complete = Server{Name: p.Name, Addr: p.Addr}, false
+			p.Server = Server{Name: p.Name, Addr: p.Addr}
+			complete = false
 		}
 		servers = append(servers, p.Server)
 	}

@@ -73,13 +73,17 @@ func (s Seen) Next(r Result) Seen {
 		r.Record = s.Record
 	}
 	next := s
-	next.Record, next.Version, next.Before, next.At = r.Record, r.Version, r.Before, r.At
+	next.Record = r.Record
+	next.Version = r.Version
+	next.Before = r.Before
+	next.At = r.At
 	if s.Version != r.Version {
 		next.Outdated = cmp.Or(s.Version, s.Outdated)
 	}
 	createdOrDeleted := (r.Version == "") != (s.Version == "")
 	if !s.IsRead() || createdOrDeleted || !r.Record.SameBeat(s.Record) {
-		next.UnchangedSince, next.ChallengedSince = r.At, time.Time{}
+		next.UnchangedSince = r.At
+		next.ChallengedSince = time.Time{}
 	}
 	if r.Record.Challenged && next.ChallengedSince.IsZero() {
 		next.ChallengedSince = r.At
@@ -91,7 +95,8 @@ func (s Seen) Next(r Result) Seen {
 	if !s.showsBeat(r) {
 		return next
 	}
-	next.Advanced, next.RanAfter = r.Record.Cluster, s.At
+	next.Advanced = r.Record.Cluster
+	next.RanAfter = s.At
 	if r.Record.Cluster == s.Cluster && r.Record.Cluster != r.Before.Cluster {
 		next.ForeignRanAfter = s.At
 	}

@@ -45,8 +45,11 @@ func (f Facts) Status(failure string, leaseLeft time.Duration) Status {
 	case follows && (!f.HasReport() || r.OldLeader):
 		s.Watching = false
 	case follows && r.Witnessed: // a follower rarely calls the witness itself
-		s.InUse, s.Timeout, s.Takeovers = true, r.Timeout, max(s.Takeovers, r.Takeovers)
-		s.LastSuccess, failure = r.LastSuccess, cmp.Or(failure, r.Error)
+		s.InUse = true
+		s.Timeout = r.Timeout
+		s.Takeovers = max(s.Takeovers, r.Takeovers)
+		s.LastSuccess = r.LastSuccess
+		failure = cmp.Or(failure, r.Error)
 	case follows:
 		s.InUse = false
 	}
@@ -54,7 +57,9 @@ func (f Facts) Status(failure string, leaseLeft time.Duration) Status {
 		s.LeaseLength = leaseLength(s.Timeout)
 	}
 	if s.Watching {
-		s.LeaseLeft, s.Failing, s.Error = leaseLeft, failure != "", failure
+		s.LeaseLeft = leaseLeft
+		s.Failing = failure != ""
+		s.Error = failure
 	}
 	return s
 }

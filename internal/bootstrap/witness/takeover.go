@@ -52,7 +52,8 @@ const (
 )
 
 func (f Facts) veto() Veto {
-	isMember, hasJoined := !f.Cluster.IsZero(), f.Open || f.MayLead
+	isMember := !f.Cluster.IsZero()
+	hasJoined := f.Open || f.MayLead
 	switch {
 	case !f.Settings.MayVote:
 		return MayNotVote
@@ -181,7 +182,8 @@ func (c Claim) Record(was Record, own Settings) Record {
 	own.Server.ID = c.Server
 	r := was.successor(own)
 	r.State, r.Cluster = InMemory, c.Cluster
-	r.Timeout, r.Complete = own.Timeout, !own.HasDataDir
+	r.Timeout = own.Timeout
+	r.Complete = !own.HasDataDir
 	if !c.Clean {
 		r.Takeovers++
 	}

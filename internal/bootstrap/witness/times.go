@@ -27,7 +27,9 @@ func (l Leader) Times(was Record) Times {
 // affordsLongTimeout reports whether no single failure makes a takeover wait for W. The platform
 // must know each server. It cannot speak for a dead machine, so the majority must outlive any one.
 func (l Leader) affordsLongTimeout(was Record) bool {
-	voters, mostOnOne, byMachine := 0, 0, make(map[string]int)
+	voters := 0
+	mostOnOne := 0
+	byMachine := make(map[string]int)
 	for _, p := range l.peers(was) {
 		if p.Place.ID == "" {
 			return false

@@ -6,7 +6,8 @@ package witness
 // when its last call began (giveup.ReplacedInWitness). gossipShowsOther says that gossip knows a
 // member of the recorded cluster.
 func (f Facts) IsReplaced(gossipShowsOther bool) bool {
-	own, user := f.Seen.Before, f.Seen.User()
+	own := f.Seen.Before
+	user := f.Seen.User()
 	belongsToOther := !own.Cluster.IsZero() && !user.IsZero() && user != own.Cluster
 	switch {
 	case !belongsToOther:

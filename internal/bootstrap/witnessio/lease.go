@@ -29,12 +29,15 @@ type lease struct {
 func (l *Lease) Extend(since time.Duration, more witness.Lease) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	next, was := &lease{Lease: more, since: since, end: since + more.Length}, l.held.Load()
+	next := &lease{Lease: more, since: since, end: since + more.Length}
+	was := l.held.Load()
 	switch {
 	case l.closed || more.Length <= 0:
 		return
 	case was != nil && was.Cluster == more.Cluster && was.SessionTTL == more.SessionTTL:
-		next.since, next.end, next.Ceiling = max(since, was.since), max(next.end, was.end), max(next.Ceiling, was.Ceiling)
+		next.since = max(since, was.since)
+		next.end = max(next.end, was.end)
+		next.Ceiling = max(next.Ceiling, was.Ceiling)
 	case was != nil && since < was.since: // a late answer
 		return
 	}

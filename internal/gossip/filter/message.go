@@ -203,7 +203,8 @@ func (f *fields) text(limit int) (t []byte, isText bool, err error) {
 	if len(f.b) == 0 {
 		return nil, false, errShort
 	}
-	n, head := uint64(0), 1
+	n := uint64(0)
+	head := 1
 	switch c := f.b[0]; {
 	case c&0xe0 == 0xa0: // a short string, whose length is part of the type code
 		n = uint64(c & 0x1f)
@@ -259,7 +260,8 @@ func (f *fields) number() (uint64, error) {
 		return 0, errShort
 	}
 	v := bigEndian(f.b[1 : 1+size])
-	isFloat, isNegative := c <= 0xcb, c >= 0xd0 && f.b[1]&0x80 != 0
+	isFloat := c <= 0xcb
+	isNegative := c >= 0xd0 && f.b[1]&0x80 != 0
 	if isFloat || isNegative {
 		v = ^uint64(0)
 	}

@@ -91,7 +91,8 @@ func (r *replayDetector) accept(s stamp) bool {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	x, now := r.senders[s.from], time.Now()
+	x := r.senders[s.from]
+	now := time.Now()
 	if x == nil {
 		x = r.remember(s.from)
 	} else if x.isLate(s.at, now) {

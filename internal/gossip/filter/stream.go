@@ -265,7 +265,8 @@ func (x *streamParser) advance(b []byte) ([]byte, error) {
 		if err != nil {
 			return b, err
 		}
-		b, x.begun = rest, true
+		b = rest
+		x.begun = true
 	}
 	for ; x.nodes > 0; x.nodes-- {
 		f := fields{b}

@@ -417,7 +417,8 @@ func (p *plan) dropNonvoter() (Change, bool) {
 		return Change{}, false // promote first
 	}
 	if len(p.nonvoters) > p.vacancies()+p.Standbys {
-		g, fit := p.standbyGroup(), slices.Clone(p.nonvoters)
+		g := p.standbyGroup()
+		fit := slices.Clone(p.nonvoters)
 		slices.SortStableFunc(fit, func(a, b wire.UUID) int {
 			x, y := p.members[a], p.members[b]
 			return cmp.Or(falseFirst(!p.mayFill(a), !p.mayFill(b)), g.compare(x, y), falseFirst(!x.CaughtUp, !y.CaughtUp))
@@ -527,7 +528,8 @@ func (p *plan) removeDeparting() (Change, bool) {
 // nothing, since both 3 voters and 2 voters need 2 answers. And if another voter died after the
 // removal, the survivor and the returning server could not form a majority.
 func (p *plan) keeps(s wire.UUID) bool {
-	odd, unreplaced := len(p.voters)%2 != 0, len(p.voters) <= p.Voters
+	odd := len(p.voters)%2 != 0
+	unreplaced := len(p.voters) <= p.Voters
 	othersPresent := p.present() == len(p.voters)-1
 	removalGainsNothing := odd && unreplaced && othersPresent
 	return p.Durable && p.members[s].Leaving && removalGainsNothing

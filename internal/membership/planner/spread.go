@@ -131,7 +131,8 @@ func (p *plan) settled() bool {
 // chooseDisplaced sets displaced to the costliest voter if another server should have its vote, or
 // has it already. Of equal voters the youngest goes first, and the leader last.
 func (p *plan) chooseDisplaced() {
-	g, holders := p.voterGroup(), filter(p.voters, p.eligible)
+	g := p.voterGroup()
+	holders := filter(p.voters, p.eligible)
 	if len(holders) == 0 || len(g) < p.Voters {
 		return
 	}

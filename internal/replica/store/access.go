@@ -104,8 +104,10 @@ func ownerMode(info fs.FileInfo) fs.FileMode {
 // checkOwner returns an error unless path belongs to this process's user. With orRoot it also
 // accepts root, which has full access anyway.
 func checkOwner(dir, path string, info fs.FileInfo, orRoot bool) error {
-	owner, me := ownerOf(info), os.Geteuid()
-	isUnknown, isAcceptedRoot := owner < 0, orRoot && owner == 0
+	owner := ownerOf(info)
+	me := os.Geteuid()
+	isUnknown := owner < 0
+	isAcceptedRoot := orRoot && owner == 0
 	if owner == me || isUnknown || isAcceptedRoot {
 		return nil
 	}

@@ -114,7 +114,8 @@ func lockFile(f *os.File, wait time.Duration) error {
 	if wait <= 0 || !errors.Is(err, ErrLocked) {
 		return err
 	}
-	timeout, again := time.NewTimer(wait), time.NewTicker(lockPoll)
+	timeout := time.NewTimer(wait)
+	again := time.NewTicker(lockPoll)
 	defer timeout.Stop()
 	defer again.Stop()
 	for errors.Is(err, ErrLocked) {

@@ -125,18 +125,21 @@ func SaveIdentity(dir string, id Identity) error {
 	}
 	switch {
 	case !known:
-		id.logged, id.former = exists(filepath.Join(dir, logFile)), wire.UUID{}
+		id.logged = exists(filepath.Join(dir, logFile))
+		id.former = wire.UUID{}
 	case old.Server == id.Server:
 		id.logged, id.former = old.logged, old.former
 	default: // a new server does not own any existing log
-		id.logged, id.former = false, old.Server
+		id.logged = false
+		id.former = old.Server
 	}
 	return saveAsIs(dir, id)
 }
 
 // markLogCreated records that a log was created for id's server.
 func markLogCreated(dir string, id Identity) error {
-	id.logged, id.former = true, wire.UUID{}
+	id.logged = true
+	id.former = wire.UUID{}
 	return saveAsIs(dir, id)
 }
 

@@ -50,7 +50,8 @@ func decodeRecord(p []byte) (record, error) {
 	r.offsets = []int{len(p) - in.Len()}
 	for in.Len() > 0 && in.Err() == nil {
 		l := decodeLog(in)
-		r.entries, r.offsets = append(r.entries, &l), append(r.offsets, len(p)-in.Len())
+		r.entries = append(r.entries, &l)
+		r.offsets = append(r.offsets, len(p)-in.Len())
 	}
 	return r, in.End()
 }

@@ -67,7 +67,8 @@ func (m *memorySnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, er
 	if m.latest == nil || m.latest.meta.ID != id {
 		return nil, nil, fmt.Errorf("snapshot %s does not exist or was replaced", id)
 	}
-	meta, data := m.latest.meta, slices.Clone(m.latest.data) // reading consumes a net.Buffers
+	meta := m.latest.meta
+	data := slices.Clone(m.latest.data) // reading consumes a net.Buffers
 	return &meta, io.NopCloser(&data), nil
 }
 

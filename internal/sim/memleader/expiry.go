@@ -63,7 +63,8 @@ func (l *Leader) expireTimers() time.Duration {
 
 // syncTimers starts the state machine's new timers and leaves running timers unchanged.
 func (l *Leader) syncTimers() {
-	now, old := time.Now(), l.timers
+	now := time.Now()
+	old := l.timers
 	l.timers = map[uint64]timer{}
 	for _, t := range l.FSM.View().Timers() {
 		running, ok := old[t.Fence]
@@ -79,7 +80,8 @@ func (l *Leader) syncTimers() {
 // until the next search.
 func (l *Leader) resolveContention() time.Duration {
 	if !l.FSM.NeedsLeader() {
-		l.contention, l.nextTick = leader.Contention{}, time.Time{}
+		l.contention = leader.Contention{}
+		l.nextTick = time.Time{}
 		return base.Idle
 	}
 	if now := time.Now(); !now.Before(l.nextTick) {

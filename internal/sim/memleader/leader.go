@@ -135,9 +135,11 @@ func (l *Leader) Elect() {
 	}
 	close(l.elected)
 	l.Term++
-	l.elected, l.timers = nil, nil
+	l.elected = nil
+	l.timers = nil
 	for _, lease := range l.Leases {
-		lease.Last, lease.Renewals = time.Now(), 0
+		lease.Last = time.Now()
+		lease.Renewals = 0
 	}
 	l.Apply(raftfsm.Noop{})
 	l.syncTimers()
@@ -182,7 +184,8 @@ func (l *Leader) Submit(session uint64, ops []wire.Op, sink wire.Sink) {
 func (l *Leader) Renew(session, attempt uint64, sink wire.Sink) {
 	var ttl time.Duration
 	if lease := l.Leases[session]; lease != nil {
-		lease.Last, ttl = time.Now(), lease.TTL
+		lease.Last = time.Now()
+		ttl = lease.TTL
 		lease.Renewals++
 	}
 	sink.Renewed(session, attempt, ttl)

@@ -35,7 +35,9 @@ func (c *Clock) now() time.Duration {
 func (c *Clock) SetRate(rate float64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.at, c.since, c.rate = c.now(), time.Now(), rate
+	c.at = c.now()
+	c.since = time.Now()
+	c.rate = rate
 }
 
 // Stop freezes the clock.
@@ -43,7 +45,9 @@ func (c *Clock) Stop() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.stopped {
-		c.at, c.since, c.stopped = c.now(), time.Now(), true
+		c.at = c.now()
+		c.since = time.Now()
+		c.stopped = true
 	}
 }
 

@@ -101,7 +101,9 @@ func (n *Net) link(from, to string) *link {
 		h.Write([]byte(from + ">" + to))
 		l = &link{delay: n.delay, jitter: n.jitter, loss: n.loss, rng: rand.New(rand.NewPCG(n.seed, h.Sum64()))}
 		if from == to {
-			l.delay, l.jitter, l.loss = 0, 0, 0
+			l.delay = 0
+			l.jitter = 0
+			l.loss = 0
 		}
 		n.links[[2]string{from, to}] = l
 	}
@@ -224,7 +226,8 @@ func (h *host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 		n.mu.Unlock()
 		return fail(syscall.EMFILE)
 	}
-	instance, target := h.instance, n.host(to.Addr().String())
+	instance := h.instance
+	target := n.host(to.Addr().String())
 	for arrived := false; ; { // n.mu is held at the beginning of each round
 		var wait <-chan struct{}
 		var trip time.Duration
@@ -236,9 +239,11 @@ func (h *host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 			n.mu.Unlock()
 			return fail(ctx.Err())
 		case h.frozen || n.link(h.ip, target.ip).partitioned || n.link(target.ip, h.ip).partitioned:
-			wait, arrived = n.changed.wait(), false
+			wait = n.changed.wait()
+			arrived = false
 		case !arrived:
-			trip, arrived = n.link(h.ip, target.ip).sample()+n.link(target.ip, h.ip).sampleInput(h), true
+			trip = n.link(h.ip, target.ip).sample() + n.link(target.ip, h.ip).sampleInput(h)
+			arrived = true
 		default:
 			l := target.listeners[int(to.Port())]
 			if l == nil {

@@ -59,7 +59,8 @@ func (d *deadline) set(t time.Time) {
 		d.timer = nil
 	}
 	if d.expired || d.passed == nil {
-		d.passed, d.expired = make(chan struct{}), false
+		d.passed = make(chan struct{})
+		d.expired = false
 	}
 	if t.IsZero() {
 		return

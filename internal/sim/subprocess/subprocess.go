@@ -50,7 +50,9 @@ func Start(cfg Config) (*Child, error) {
 	}
 	cmd := exec.Command(exe, cfg.Args...)
 	cmd.Env = append(os.Environ(), cfg.Env...)
-	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = cfg.Stdout, cfg.Stderr, ownGroup()
+	cmd.Stdout = cfg.Stdout
+	cmd.Stderr = cfg.Stderr
+	cmd.SysProcAttr = ownGroup()
 	if cfg.Log != "" {
 		log, err := os.OpenFile(cfg.Log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 		if err != nil {

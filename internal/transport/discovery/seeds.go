@@ -36,7 +36,8 @@ type Listing struct {
 // The function returns the Listing together with all errors, and is safe for concurrent use.
 // A call of discover may outlive its caller, until MaxLookup has passed or lifetime ends.
 func Seeds(lifetime context.Context, spawner *base.Spawner, configured []string, discover func(context.Context) ([]string, error), names Resolver) func(context.Context) (Listing, error) {
-	static, dynamic := &source{spawner: spawner, names: names}, &source{spawner: spawner, names: names}
+	static := &source{spawner: spawner, names: names}
+	dynamic := &source{spawner: spawner, names: names}
 	peers := func(ctx context.Context) (l Listing, err error) {
 		r, err := static.resolve(ctx, configured)
 		l = Listing{Addrs: flatten(r.found), Fixed: fixedAmong(configured, r.found), Kept: setOf(r.kept), Unknown: r.unknown}
@@ -75,7 +76,8 @@ func Seeds(lifetime context.Context, spawner *base.Spawner, configured []string,
 			derr = fmt.Errorf("Config.Discover: %w", derr)
 		}
 		looked.Wait()
-		l.Addrs, l.Unknown = slices.Concat(l.Addrs, flatten(r.found)), slices.Concat(l.Unknown, r.unknown)
+		l.Addrs = slices.Concat(l.Addrs, flatten(r.found))
+		l.Unknown = slices.Concat(l.Unknown, r.unknown)
 		kept := setOf(r.kept) // a new map, because that of l may be shared
 		maps.Copy(kept, l.Kept)
 		l.Kept = kept
@@ -144,7 +146,8 @@ func (s *source) resolve(ctx context.Context, peers []string) (resolved, error) 
 		if hasAllAddrs || isAbsent(failed[i]) {
 			last[peer] = found[i]
 		} else if earlier, known := s.last[peer]; known {
-			last[peer], found[i] = earlier, slices.Concat(earlier, found[i])
+			last[peer] = earlier
+			found[i] = slices.Concat(earlier, found[i])
 			r.kept = append(r.kept, earlier)
 		} else {
 			r.unknown = append(r.unknown, fmt.Sprintf("peer %q: %v", peer, failed[i]))

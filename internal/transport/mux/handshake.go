@@ -135,11 +135,15 @@ func (m *Mux) clientHandshake(c *Conn, addr string, target wire.UUID, outsider b
 	if c.secured != nil && h.Server != server {
 		return errNewServerID
 	}
-	h.Version, h.Kind, h.Target = wire.ProtocolVersion, c.kind, target
+	h.Version = wire.ProtocolVersion
+	h.Kind = c.kind
+	h.Target = target
 	if outsider {
 		// The instance is a new one, because release 0dc3aab would take a known instance without a
 		// cluster as proof that this process holds no locks any more.
-		h.Cluster, h.HeldFor, h.Instance = wire.UUID{}, 0, wire.NewUUID()
+		h.Cluster = wire.UUID{}
+		h.HeldFor = 0
+		h.Instance = wire.NewUUID()
 	}
 	if _, err := c.Conn.Write(encodeHello(h)); err != nil {
 		return fmt.Errorf("hello: %w", err)
@@ -383,7 +387,8 @@ func (m *Mux) markOpen(c *Conn, kind wire.Kind, a wire.Welcome) wire.Welcome {
 	if !m.load.open(c.host) {
 		return refuse(wire.RefusedBusy, "too many connections, in all or from %s", c.host)
 	}
-	c.kind, c.pending = kind, false
+	c.kind = kind
+	c.pending = false
 	delete(m.pending, c)
 	return a
 }

@@ -128,7 +128,8 @@ func (c *Conn) Fail(cause error) {
 		c.mu.Unlock()
 		return
 	}
-	c.err, c.queue = broken, nil
+	c.err = broken
+	c.queue = nil
 	c.mu.Unlock()
 	close(c.done)
 	c.cancel()

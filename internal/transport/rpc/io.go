@@ -74,7 +74,9 @@ func (c *Conn) write() {
 		}
 		c.mu.Lock()
 		out := c.queue
-		c.queue, c.writing, c.pong = spare[:0], len(out), false
+		c.queue = spare[:0]
+		c.writing = len(out)
+		c.pong = false
 		c.mu.Unlock()
 		if err := c.put(out); err != nil {
 			c.Fail(err)

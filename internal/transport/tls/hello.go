@@ -35,7 +35,8 @@ func (c *Credentials) checkClientHello(m *metered, self Subject) (member bool, e
 	if required && !member {
 		return false, reject(m, "the peer has another Secret, or replays a recorded handshake; give all processes the same Secret")
 	}
-	m.unread, m.left = hello, maxHandshake-len(hello)
+	m.unread = hello
+	m.left = maxHandshake - len(hello)
 	if required {
 		m.left = maxAfterHello
 	}

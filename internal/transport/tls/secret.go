@@ -146,7 +146,8 @@ func (s *secrets) certificate(self Subject) (*tls.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.leaf, s.subject = &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: s.key}, self
+	s.leaf = &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: s.key}
+	s.subject = self
 	return s.leaf, nil
 }
 

@@ -154,7 +154,8 @@ func (c *Credentials) handshake(m *metered, conf *tls.Config, server bool) (*Con
 	restrict := conf.VerifyConnection
 	// InsecureSkipVerify skips the checks of the chain and the host name. verify checks the chain
 	// instead, on both sides, and the certificates do not name the dialed host.
-	conf.ClientAuth, conf.InsecureSkipVerify = tls.RequireAnyClientCert, true
+	conf.ClientAuth = tls.RequireAnyClientCert
+	conf.InsecureSkipVerify = true
 	conf.VerifyConnection = func(s tls.ConnectionState) (err error) {
 		s.VerifiedChains, err = c.verify(s.PeerCertificates, server)
 		if err != nil {
@@ -406,7 +407,8 @@ func (m *metered) endStep() {
 	}
 	defer m.cpu.Unlock()
 	done := m.done
-	m.holdsCPU, m.done = false, nil
+	m.holdsCPU = false
+	m.done = nil
 	if done != nil {
 		done()
 	}

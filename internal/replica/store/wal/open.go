@@ -25,7 +25,8 @@ func Open(file File, visit func(at Position, record []byte) error) (*Log, error)
 		if err != nil {
 			return nil, err
 		}
-		last, end = record, end+Position(sectorsFor(len(record)))
+		last = record
+		end += Position(sectorsFor(len(record)))
 	}
 	if end < durable {
 		return nil, corrupt("record %d is incomplete, but the log had reached %d", end, durable)
