@@ -50,7 +50,8 @@ func TestEachKeyIsDueOnceAMinute(t *testing.T) {
 // A peer with many addresses, such as those of an IPv6 network, fills neither log nor memory.
 func TestManyKeysDoNotFloodTheLog(t *testing.T) {
 	var r KeyedRepeats
-	now, lines := time.Unix(1e9, 0), 0
+	now := time.Unix(1e9, 0)
+	lines := 0
 	for i := range 5000 {
 		if r.Due(now, fmt.Sprint(i)) {
 			lines++

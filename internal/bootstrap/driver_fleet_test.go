@@ -25,7 +25,8 @@ func TestFounderKeepsItsClusterDespiteStaleGossipOfAnOpenOne(t *testing.T) {
 
 func TestProcessDoesNotJoinAnEndedClusterThatGossipStillLists(t *testing.T) {
 	nodetest.Virtual(t, func(t *testing.T) {
-		n, ended := startFree(t, configListing(t)), wire.NewUUID()
+		n := startFree(t, configListing(t))
+		ended := wire.NewUUID()
 		n.EndedClusters.Add(ended)
 		time.Sleep(rules.NewcomerWait)
 		hearStaleGossip(t, n, memberOfOpen(ended))

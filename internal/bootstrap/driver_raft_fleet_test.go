@@ -27,7 +27,8 @@ import (
 func idleNode(t *testing.T) *nodetest.Node {
 	t.Helper()
 	c := nodetest.Config(t, "m", nil)
-	c.Expect, c.MayVote = 2, false
+	c.Expect = 2
+	c.MayVote = false
 	return nodetest.Start(t, c)
 }
 
@@ -41,7 +42,8 @@ func TestRaftThatIsStoppedAndStartedKeepsItsLog(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cluster, alone := wire.NewUUID(), []wire.UUID{n.Identity.ServerID()}
+	cluster := wire.NewUUID()
+	alone := []wire.UUID{n.Identity.ServerID()}
 	if err := driver.StartRaft(cluster, true, alone); err != nil {
 		t.Fatal(err)
 	}
@@ -90,7 +92,8 @@ func TestFailedRaftStartLeavesAClient(t *testing.T) {
 	nodetest.Await(t, leader, "the cluster is open", leader.Identity.Open)
 
 	c = nodetest.Config(t, "b", nodetest.Fleet{leader}.Addrs)
-	c.Voters, c.Dir = 3, t.TempDir()
+	c.Voters = 3
+	c.Dir = t.TempDir()
 	obstacle := filepath.Join(c.Dir, "raft.db.new") // the temporary name of a new log
 	if err := os.MkdirAll(filepath.Join(obstacle, "full"), 0o700); err != nil {
 		t.Fatal(err)
@@ -131,7 +134,9 @@ func TestReleasedStoreCausesNoWarning(t *testing.T) {
 	}{{replica.ErrReleased, 0}, {replica.ErrPoisoned, 0}, {errors.New("unknown"), 1}} {
 		var logged lines
 		cfg := nodetest.Config(t, "m", nil)
-		cfg.Expect, cfg.MayVote, cfg.Logger = 2, false, slog.New(slog.NewTextHandler(&logged, nil))
+		cfg.Expect = 2
+		cfg.MayVote = false
+		cfg.Logger = slog.New(slog.NewTextHandler(&logged, nil))
 		log := nodetest.Start(t, cfg).Driver.ReplicaConfig().Logger
 		log.Error("failed to commit logs", "error", fmt.Errorf("store logs: %w", c.err))
 		if got := logged.with("level=WARN", "failed to commit logs"); len(got) != c.warnings {

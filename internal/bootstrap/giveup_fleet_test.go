@@ -15,7 +15,8 @@ func TestProcessThatHasLeftEndsNoCluster(t *testing.T) {
 	for _, hasLeft := range []bool{false, true} {
 		nodetest.Virtual(t, func(t *testing.T) {
 			f := nodetest.StartFleet(t, 3, 3)
-			n, cluster := f[0], f[0].Identity.ClusterID()
+			n := f[0]
+			cluster := f[0].Identity.ClusterID()
 			if hasLeft {
 				n.Membership.EndLeave()
 			}
@@ -33,7 +34,8 @@ func TestProcessThatHasLeftEndsNoCluster(t *testing.T) {
 func TestLatecomerIsNotToldOfAnEndThatWasAMistake(t *testing.T) {
 	for _, wasMistake := range []bool{false, true} {
 		nodetest.Virtual(t, func(t *testing.T) {
-			n, cluster := startFree(t, configListing(t)), wire.NewUUID()
+			n := startFree(t, configListing(t))
+			cluster := wire.NewUUID()
 			if err := n.Driver.GiveUp(t.Context(), protocol.ClusterEnded{Cluster: cluster, Reason: giveup.MajorityGone}); err != nil {
 				t.Fatal(err)
 			}

@@ -10,7 +10,10 @@ import (
 
 func TestLocksOfOtherClustersAreRemembered(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		s, own, other, now := bareDriver(Config{}).heldLocks, wire.UUID{1}, wire.UUID{2}, time.Now()
+		s := bareDriver(Config{}).heldLocks
+		own := wire.UUID{1}
+		other := wire.UUID{2}
+		now := time.Now()
 		s.identity.Restore(IDs{Cluster: own})
 		for _, c := range []struct {
 			what    string

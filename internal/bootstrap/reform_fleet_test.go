@@ -23,7 +23,8 @@ func wantNoConfirmation(t *testing.T, n *nodetest.Node) {
 
 func TestLateReformOfAnEarlierClusterConfirmsNothing(t *testing.T) {
 	nodetest.Virtual(t, func(t *testing.T) {
-		n, earlier := nodetest.StartFleet(t, 1, 1)[0], wire.NewUUID()
+		n := nodetest.StartFleet(t, 1, 1)[0]
+		earlier := wire.NewUUID()
 		if err := n.Driver.HandleClusterEnded(t.Context(), protocol.ClusterEnded{Cluster: earlier, Expect: 2}, wire.Hello{}); err != nil {
 			t.Fatal(err)
 		}
@@ -79,7 +80,8 @@ func TestReformConfirmsNothingWhileAnotherClusterAnswers(t *testing.T) {
 // The process has given up the cluster after Reform began, so its survey finds no voters.
 func TestReformGoesOnIfTheClusterHasEndedMeanwhile(t *testing.T) {
 	nodetest.Virtual(t, func(t *testing.T) {
-		n, ended := startFree(t, configListing(t)), wire.NewUUID()
+		n := startFree(t, configListing(t))
+		ended := wire.NewUUID()
 		n.EndedClusters.Add(ended)
 		if err := n.Driver.ReformLeaderless(t.Context(), ended); err != nil {
 			t.Fatal(err)
@@ -90,7 +92,8 @@ func TestReformGoesOnIfTheClusterHasEndedMeanwhile(t *testing.T) {
 
 func TestReformNeedsNamesFromAProcessThatKnowsNoVoter(t *testing.T) {
 	nodetest.Virtual(t, func(t *testing.T) {
-		n, cluster := startFree(t, configListing(t)), wire.NewUUID()
+		n := startFree(t, configListing(t))
+		cluster := wire.NewUUID()
 		hearStaleGossip(t, n, func(m *gossip.Meta) {
 			memberOfOpen(cluster)(m)
 			m.MayVote = false
@@ -106,7 +109,8 @@ func TestReformNeedsNamesFromAProcessThatKnowsNoVoter(t *testing.T) {
 func TestReformFailsWhileAVoterKeepsTheCluster(t *testing.T) {
 	nodetest.Virtual(t, func(t *testing.T) {
 		f := nodetest.StartFleet(t, 5, 5)
-		n, cluster := f[0], f[0].Identity.ClusterID()
+		n := f[0]
+		cluster := f[0].Identity.ClusterID()
 		time.Sleep(5 * time.Second) // gossip names the voters
 		crashAll(t, f[2:]...)
 		n.Contact.SetLeaderLost(time.Now())

@@ -54,7 +54,9 @@ func startFree(t *testing.T, c node.Config) *nodetest.Node {
 // startUnopened starts the leader of a cluster whose second founder never confirms.
 func startUnopened(t *testing.T) (*nodetest.Node, *leader.Term) {
 	t.Helper()
-	c, server, cluster := configListing(t), wire.NewUUID(), wire.NewUUID()
+	c := configListing(t)
+	server := wire.NewUUID()
+	cluster := wire.NewUUID()
 	c.Expect = 2
 	spec := wire.ClusterSpec{Cluster: cluster, Inviter: server, Name: c.Name, Expect: c.Expect, Size: 1, Voters: []wire.UUID{server}}
 	w := wire.NewWriter()

@@ -11,12 +11,14 @@ import (
 
 func TestOnlyBeatsWithTheSameChoiceCountAsSteady(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, term := beats{onAck: make(chan struct{})}, wire.Leadership{ID: wire.UUID{1}}
+		b := beats{onAck: make(chan struct{})}
+		term := wire.Leadership{ID: wire.UUID{1}}
 		short, long := witness.Times{Timeout: time.Second}, witness.Times{Timeout: time.Minute}
 		beat := func(when string, times witness.Times, want time.Duration) uint64 {
 			t.Helper()
 			time.Sleep(time.Second)
-			number, began := b.begin(), time.Now()
+			number := b.begin()
+			began := time.Now()
 			time.Sleep(time.Hour) // the commit
 			if got := b.choose(number, began, term, times); got != want {
 				t.Errorf("%s: steady for %v, want %v", when, got, want)

@@ -52,7 +52,8 @@ func TestOnlyTheBeatOfARunningClusterGivesALease(t *testing.T) {
 func TestReadingAnOwnUnacknowledgedBeatEndsNoFailure(t *testing.T) {
 	t.Parallel()
 	nodetest.Virtual(t, func(t *testing.T) {
-		s, r := newRecordStore(), runningRecord()
+		s := newRecordStore()
+		r := runningRecord()
 		s.put(t, r)
 		w := idleNode(t).Witness.IdleWith(s)
 		s.LoseReplies()
@@ -83,7 +84,8 @@ func TestReadingAnOwnUnacknowledgedBeatEndsNoFailure(t *testing.T) {
 func TestALateErrorOfTheWitnessDoesNotUndoANewerSuccess(t *testing.T) {
 	t.Parallel()
 	nodetest.Virtual(t, func(t *testing.T) {
-		s, reset := newRecordStore(), make(chan struct{})
+		s := newRecordStore()
+		reset := make(chan struct{})
 		s.beforeLoad = func(number int) error {
 			if number > 1 {
 				return nil
@@ -135,7 +137,8 @@ func TestBeatsOfAnotherServiceDoNotEndALeaderlessCluster(t *testing.T) {
 		voter, client := startWithWitnesses(t, nil, nil)
 		own := client.Identity.ClusterID()
 		killOnlyVoter(t, voter, client)
-		s, other := newRecordStore(), runningRecord()
+		s := newRecordStore()
+		other := runningRecord()
 		w := client.Witness.IdleWith(s)
 		for range 2 {
 			other.Beat++
@@ -158,7 +161,8 @@ func TestAProcessThatChangesItsClusterDuringTheProofGoesOn(t *testing.T) {
 	t.Parallel()
 	nodetest.Virtual(t, func(t *testing.T) {
 		_, client := startWithWitnesses(t, newRecordStore(), nil)
-		s, next := newRecordStore(), wire.NewUUID()
+		s := newRecordStore()
+		next := wire.NewUUID()
 		s.beforeLoad = func(number int) error {
 			if number > witness.ProofAttempts { // one more miss would stop the process
 				client.Identity.SetCluster(next, true)

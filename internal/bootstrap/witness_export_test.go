@@ -11,7 +11,9 @@ import (
 // IdleWith returns a second Witness for the same node, which uses store. Its loops do not run.
 func (w *Witness) IdleWith(store witnessio.Store) *Witness {
 	e := w.env
-	e.cfg.Witness, e.cfg.WitnessTimeout, e.cfg.Clock = store, witness.MinTimeout, base.MonotonicClock()
+	e.cfg.Witness = store
+	e.cfg.WitnessTimeout = witness.MinTimeout
+	e.cfg.Clock = base.MonotonicClock()
 	return &Witness{
 		env: e, identity: w.identity, raft: w.raft, ended: w.ended, goodbyes: w.goodbyes, durability: w.durability,
 		contact: w.contact, prober: w.prober, rollCalls: w.rollCalls, grants: w.grants, driver: w.driver,

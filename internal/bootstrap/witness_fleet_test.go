@@ -70,7 +70,9 @@ func (s *recordStore) put(t *testing.T, r witness.Record) {
 
 // configure makes s the witness of c.
 func (s *recordStore) configure(c *node.Config) {
-	c.Witness, c.WitnessTimeout, c.Clock = s, 10*time.Second, base.MonotonicClock()
+	c.Witness = s
+	c.WitnessTimeout = 10 * time.Second
+	c.Clock = base.MonotonicClock()
 }
 
 // startAlone starts a process that has only s to find others. dir is its DataDir, or "". It returns
@@ -79,7 +81,9 @@ func (s *recordStore) startAlone(t *testing.T, dir string) (*nodetest.Node, *lea
 	t.Helper()
 	return nodetest.StartFleetWith(t, 1, func(_ int, c *node.Config) {
 		s.configure(c)
-		c.Alone, c.Dir, c.SessionTTL = true, dir, recordedTTL
+		c.Alone = true
+		c.Dir = dir
+		c.SessionTTL = recordedTTL
 	}).Leader(t)
 }
 
@@ -103,7 +107,10 @@ func awaitTermGrants(t *testing.T, n *nodetest.Node, term *leader.Term) {
 func startWithWitnesses(t *testing.T, ofVoter, ofClient *recordStore) (voter, client *nodetest.Node) {
 	t.Helper()
 	f := nodetest.StartFleetWith(t, 2, func(i int, c *node.Config) {
-		c.Expect, c.Voters, c.MayVote, c.SessionTTL = 1, 1, i == 0, recordedTTL
+		c.Expect = 1
+		c.Voters = 1
+		c.MayVote = i == 0
+		c.SessionTTL = recordedTTL
 		if s := []*recordStore{ofVoter, ofClient}[i]; s != nil {
 			s.configure(c)
 		}

@@ -20,7 +20,8 @@ func TestTheWitnessIsNotAddedWhenGossipForgetsAVoterWithoutOne(t *testing.T) {
 	nodetest.Virtual(t, func(t *testing.T) {
 		s := newRecordStore()
 		f := nodetest.StartFleetWith(t, 3, func(i int, c *node.Config) {
-			c.Dir, c.SessionTTL = t.TempDir(), recordedTTL
+			c.Dir = t.TempDir()
+			c.SessionTTL = recordedTTL
 			if i < 2 {
 				s.configure(c)
 			}

@@ -15,7 +15,10 @@ import (
 // startIn starts process i in an open cluster. Process 0 is the only voter, and the seed of all.
 func (w *world) startIn(cluster wire.UUID, i int, keys [][]byte) *proc {
 	w.change = func(c *Config) {
-		c.Self.Cluster, c.Self.Open, c.Self.Voter, c.Keys = cluster, true, i == 0, keys
+		c.Self.Cluster = cluster
+		c.Self.Open = true
+		c.Self.Voter = i == 0
+		c.Keys = keys
 	}
 	return w.startWith(i, 2, w.seeds[:1])
 }
@@ -29,7 +32,8 @@ func TestVirtualHubOfACrowdReusesItsList(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
 				const moment = 5 * time.Millisecond // enough for an exchange, but not for gossip
-				w, cluster := newWorld(t, crowd+3), wire.NewUUID()
+				w := newWorld(t, crowd+3)
+				cluster := wire.NewUUID()
 				defer w.end()
 				for i := range crowd + 1 {
 					w.startIn(cluster, i, keys)
@@ -52,7 +56,8 @@ func TestVirtualHubOfACrowdReusesItsList(t *testing.T) {
 				}
 
 				// As in memberlist's own merge, a reported death is only a suspicion, but a leave counts.
-				node, reported := written.nodes[w.procs[1].node], w.procs[1].members.selfMeta()
+				node := written.nodes[w.procs[1].node]
+				reported := w.procs[1].members.selfMeta()
 				w.crash(1)
 				for _, node.State = range []memberlist.NodeStateType{memberlist.StateDead, memberlist.StateLeft} {
 					before := hub.ml.NumMembers()
@@ -124,7 +129,8 @@ func TestExcerptHasNoOldEntry(t *testing.T) {
 	for name, c := range map[string]func(written, reader *Meta){
 		"a client that has led": func(written, _ *Meta) { written.Voter, written.Leader = true, true },
 		"a duplicate that had not announced its server": func(written, reader *Meta) {
-			reader.Durable, reader.Server = true, written.Server
+			reader.Durable = true
+			reader.Server = written.Server
 			clear(written.Server[:])
 		},
 	} {

@@ -63,7 +63,9 @@ type fleet struct {
 
 func (f *fleet) start(from, to int) {
 	f.change = func(c *Config) {
-		c.Self.Cluster, c.Self.Open, c.Self.MayVote = f.cluster, true, true
+		c.Self.Cluster = f.cluster
+		c.Self.Open = true
+		c.Self.MayVote = true
 		c.Self.Voter, c.Self.Standby = from < 3, from == 3 || from == 4
 	}
 	for ; from < to; from++ {

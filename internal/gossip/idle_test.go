@@ -54,7 +54,8 @@ func TestVirtualGossipSleepsOnlyWhileIdle(t *testing.T) {
 
 func TestVirtualIdleClientProbesLessOften(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		w, cluster := newWorld(t, 2), wire.NewUUID()
+		w := newWorld(t, 2)
+		cluster := wire.NewUUID()
 		defer w.end()
 		w.startIn(cluster, 0, nil)
 		client := w.startIn(cluster, 1, nil)
@@ -82,7 +83,8 @@ func TestVirtualIdleClientProbesLessOften(t *testing.T) {
 func TestVirtualLeaveEndsTheSleep(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		const n, leavers = 24, 8
-		w, cluster := newWorld(t, n), wire.NewUUID()
+		w := newWorld(t, n)
+		cluster := wire.NewUUID()
 		defer w.end()
 		for i := range n {
 			w.startIn(cluster, i, nil)
@@ -102,7 +104,8 @@ func TestVirtualLeaveEndsTheSleep(t *testing.T) {
 func TestVirtualIdleClientKeepsItsPacketStreams(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		const n, servers = 32, 5
-		w, cluster := newWorld(t, n), wire.NewUUID()
+		w := newWorld(t, n)
+		cluster := wire.NewUUID()
 		defer w.end()
 		var dials atomic.Int64
 		for i := range n {
@@ -118,7 +121,9 @@ func TestVirtualIdleClientKeepsItsPacketStreams(t *testing.T) {
 				return host.Dial(ctx, strings.Replace(addr, ":7950", ":7951", 1))
 			}
 			w.change = func(c *Config) {
-				c.Self.Cluster, c.Self.Open, c.Self.Voter = cluster, true, i < servers
+				c.Self.Cluster = cluster
+				c.Self.Open = true
+				c.Self.Voter = i < servers
 				c.Packets, c.PacketStreams = nil, PacketStreams{Local: c.Packets.LocalAddr(), Dial: dial, Accept: accept(listener)}
 			}
 			w.startWith(i, 2, w.seeds[:1])

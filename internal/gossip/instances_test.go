@@ -51,7 +51,8 @@ func TestInstanceWithAnEarlierClockCounts(t *testing.T) {
 // A process that has just failed gets two exchanges over TCP. Without UDP it could not otherwise
 // learn of the failure report and refute it.
 func TestFailedPeerIsRecheckedTwice(t *testing.T) {
-	tab, other := newTable(meta("a"), nil), meta("b")
+	tab := newTable(meta("a"), nil)
+	other := meta("b")
 	for _, s := range []State{Alive, Failed} {
 		if err := tab.note(other, s); err != nil {
 			t.Fatal(err)

@@ -274,11 +274,14 @@ func TestConflictEndsWithTheProcess(t *testing.T) {
 	self, b := meta("me"), meta("b")
 	self.Cluster, self.Open = wire.NewUUID(), true
 	tab := newTable(self, nil)
-	b.Addr, b.Started = "127.0.0.1:2", 1
+	b.Addr = "127.0.0.1:2"
+	b.Started = 1
 	b.Cluster, b.Open = wire.NewUUID(), true
 	_ = tab.note(b, Alive)
 	next := b
-	next.Instance, next.Started, next.Cluster = wire.NewUUID(), 2, self.Cluster
+	next.Instance = wire.NewUUID()
+	next.Started = 2
+	next.Cluster = self.Cluster
 	_ = tab.note(next, Alive)
 	if names(tab.list()) != "b alive, me alive" || len(tab.conflicting()) != 0 {
 		t.Errorf("list: %s; conflicts: %s", names(tab.list()), names(tab.conflicting()))

@@ -17,7 +17,9 @@ func TestFoundersAreListedWhileDeadVotersAre(t *testing.T) {
 	tab := newTable(self, nil)
 	for i := range 3 {
 		voter := meta(fmt.Sprintf("db-%d", i))
-		voter.Cluster, voter.Open, voter.Voter = old, true, true
+		voter.Cluster = old
+		voter.Open = true
+		voter.Voter = true
 		if err := tab.note(voter, Alive); err != nil {
 			t.Fatal(err)
 		}
@@ -44,7 +46,9 @@ func TestFoundersAreListedWhileDeadVotersAre(t *testing.T) {
 }
 
 func TestClientTakesTheSizeOnlyFromTheAnswerOfAHub(t *testing.T) {
-	tab, hub, other := newTable(meta("client"), nil), meta("hub"), meta("other")
+	tab := newTable(meta("client"), nil)
+	hub := meta("hub")
+	other := meta("other")
 	hub.Voter = true
 	tab.put(node(hub), Alive)
 	tab.put(node(other), Alive)

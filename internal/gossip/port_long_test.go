@@ -42,7 +42,8 @@ func TestLongGossipOverStreamsInAFleet(t *testing.T) {
 		for range 5 {
 			time.Sleep(time.Second)
 			streams := strings.Count(running(), "gossip.(*streamCarrier).read(")
-			most, goroutines = max(most, streams), max(goroutines, runtime.NumGoroutine())
+			most = max(most, streams)
+			goroutines = max(goroutines, runtime.NumGoroutine())
 		}
 		t.Logf("at most %d streams in all, %d a process, %d goroutines", most, most/n, goroutines)
 		if most > n*(n-1) {

@@ -96,7 +96,8 @@ func (w *world) startWith(i, expect int, seeds []string) *proc {
 		w.t.Fatal(err)
 	}
 	self := meta(fmt.Sprint("p", i))
-	self.Addr, self.Expect = w.ip(i)+":7950", uint8(expect)
+	self.Addr = w.ip(i) + ":7950"
+	self.Expect = uint8(expect)
 	p := &proc{tcp: tcp, udp: udp}
 	cfg := Config{
 		Self: self, Group: "test", Packets: countedPackets{udp, w}, Dial: h.Dial, Rejected: p.noteRejected, Logger: testLogger(),
@@ -366,7 +367,8 @@ func TestVirtualRediscoverSearchesEarlyAndBacksOff(t *testing.T) {
 		took := w.after(2*firstRediscover, states(3, nil), 0)
 		t.Logf("found after %s", took)
 
-		before, began := asked.Load(), time.Now()
+		before := asked.Load()
+		began := time.Now()
 		for time.Since(began) < 5*time.Minute {
 			p.Rediscover()
 			time.Sleep(100 * time.Millisecond)

@@ -143,7 +143,8 @@ func setTTL(t *testing.T, l *leader.Term, ttl time.Duration) {
 func TestSessionTTLIsCommittedOnce(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Config(t, "a", nil)
-	c.Alone, c.SessionTTL = true, 2*time.Second+time.Microsecond
+	c.Alone = true
+	c.SessionTTL = 2*time.Second + time.Microsecond
 	n := nodetest.Start(t, c)
 	l := nodetest.AwaitTerm(t, n)
 	nodetest.Await(t, n, "the cluster is open", n.Identity.Open)

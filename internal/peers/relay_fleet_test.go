@@ -52,7 +52,8 @@ func (w *firewall) dialer(i int, dial dialFunc) dialFunc {
 func (w *firewall) block(index int, how func(context.Context) error, targets ...*nodetest.Node) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.index, w.blocked = index, map[string]func(context.Context) error{}
+	w.index = index
+	w.blocked = map[string]func(context.Context) error{}
 	for _, n := range targets {
 		w.blocked[n.Config.Addr] = how
 	}
@@ -288,7 +289,8 @@ func TestRelayAnswers(t *testing.T) {
 func TestRelaysToAClosedPortAreDelayed(t *testing.T) {
 	nodetest.Virtual(t, func(t *testing.T) {
 		f := nodetest.StartFleet(t, 3, 3)
-		n, absent := f[0], wire.NewUUID()
+		n := f[0]
+		absent := wire.NewUUID()
 		for _, o := range f {
 			o.Peers.Remember(absent, closedPort)
 		}

@@ -75,7 +75,8 @@ func TestSearchWaitsForTheSuccessor(t *testing.T) {
 	nodetest.Virtual(t, func(t *testing.T) {
 		f := nodetest.StartFleet(t, 3, 3)
 		leader, _ := f.Leader(t)
-		n, successor := f.Others(leader)[0], f.Others(leader)[1].Identity.ServerID()
+		n := f.Others(leader)[0]
+		successor := f.Others(leader)[1].Identity.ServerID()
 		link := n.Peers.Connect(t.Context(), nil, func(wire.LeaderReply) bool { return true })
 		defer link.Close()
 		leader.Term().EndFor(wire.Successor{Server: successor})
@@ -151,7 +152,8 @@ func TestSearchEndsSoonAfterAnOverload(t *testing.T) {
 	nodetest.Virtual(t, func(t *testing.T) {
 		f := nodetest.StartFleet(t, 3, 3)
 		leader, _ := f.Leader(t)
-		n, id := f.Others(leader)[0], leader.Identity.ServerID()
+		n := f.Others(leader)[0]
+		id := leader.Identity.ServerID()
 		var all sync.WaitGroup
 		for i := range 100 {
 			all.Go(func() {
@@ -198,10 +200,12 @@ func TestSearchGoesOnWhenAServerIsGone(t *testing.T) {
 	nodetest.Virtual(t, func(t *testing.T) {
 		f := nodetest.StartFleet(t, 3, 3)
 		leader, _ := f.Leader(t)
-		n, gone := f.Others(leader)[0], wire.NewUUID()
+		n := f.Others(leader)[0]
+		gone := wire.NewUUID()
 		nodetest.Await(t, n, "gossip lists the voters", func() bool { return len(n.Peers.LeaderCandidates()) == 2+len(f) })
 		n.Peers.Remember(gone, "10.0.9.9:7950")
-		first, began := leader.Identity.ServerID(), time.Now()
+		first := leader.Identity.ServerID()
+		began := time.Now()
 		_, ok := peers.Search(t.Context(), n.Peers, time.Time{}, func(ctx context.Context, server wire.UUID) (found *wire.UUID, names wire.UUID) {
 			if server != first {
 				return &server, server

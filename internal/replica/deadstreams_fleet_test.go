@@ -68,7 +68,9 @@ func TestSnapshotEndsWhenItsReceiverRestarts(t *testing.T) {
 
 		c := nodetest.Config(t, gone.Config.Name, f.Addrs)
 		moveToHost(t, network, len(f), &c)
-		c.Expect, c.Voters, c.Dir = 3, 3, gone.Config.Dir
+		c.Expect = 3
+		c.Voters = 3
+		c.Dir = gone.Config.Dir
 		var err error
 		c.Identity, _, err = store.LoadIdentity(c.Dir)
 		mustDo(t, err)

@@ -36,8 +36,12 @@ func moveToHost(t *testing.T, network *simnet.Net, i int, c *node.Config) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.Listener, c.Packets, c.Dial = l, p, host.Dial
-	c.Addr, c.SelfAddr, c.Loopback = l.Addr().String(), l.Addr().String(), false
+	c.Listener = l
+	c.Packets = p
+	c.Dial = host.Dial
+	c.Addr = l.Addr().String()
+	c.SelfAddr = l.Addr().String()
+	c.Loopback = false
 }
 
 // onlyHeartbeatsTo loses all requests that Raft sends to or from the server at ip, except other
@@ -143,14 +147,17 @@ func TestDeposedLeaderSendsNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		awaitApplied(t, f, l.Replica.Raft.LastIndex())
-		next, third := f.Others(old)[0], f.Others(old)[1].Identity.ServerID().String()
+		next := f.Others(old)[0]
+		third := f.Others(old)[1].Identity.ServerID().String()
 		conf, _, err := l.Replica.Configuration()
 		if err != nil {
 			t.Fatal(err)
 		}
 		self := []byte(old.Identity.ServerID().String())
 		header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: self, Addr: self}
-		id, addr, transport := raft.ServerID(third), raft.ServerAddress(third), l.Replica.Transport()
+		id := raft.ServerID(third)
+		addr := raft.ServerAddress(third)
+		transport := l.Replica.Transport()
 		send := func() (entries, snapshot error) {
 			entries = transport.AppendEntries(id, addr, &raft.AppendEntriesRequest{
 				RPCHeader: header, Term: l.Number, PrevLogEntry: 1, PrevLogTerm: 1,

@@ -129,12 +129,17 @@ func newTrio(t *testing.T, firstLeads bool) *trio {
 	}
 	for i, p := range c.peers {
 		rc := raft.DefaultConfig()
-		rc.LocalID, rc.Logger = p.id, hclog.NewNullLogger()
-		rc.HeartbeatTimeout, rc.ElectionTimeout, rc.LeaderLeaseTimeout = 300*time.Millisecond, 300*time.Millisecond, 200*time.Millisecond
+		rc.LocalID = p.id
+		rc.Logger = hclog.NewNullLogger()
+		rc.HeartbeatTimeout = 300 * time.Millisecond
+		rc.ElectionTimeout = 300 * time.Millisecond
+		rc.LeaderLeaseTimeout = 200 * time.Millisecond
 		if i == 0 != firstLeads { // the others begin the election
 			rc.HeartbeatTimeout, rc.ElectionTimeout = 900*time.Millisecond, 900*time.Millisecond
 		}
-		rc.SnapshotInterval, rc.SnapshotThreshold, rc.TrailingLogs = 200*time.Millisecond, 20, 5
+		rc.SnapshotInterval = 200 * time.Millisecond
+		rc.SnapshotThreshold = 20
+		rc.TrailingLogs = 5
 		err := p.log.Do(func() error {
 			snaps := p.log.Snapshots(store.MemorySnapshots())
 			if err := raft.BootstrapCluster(rc, p.log, p.log, snaps, p.trans, conf); err != nil {
@@ -261,7 +266,8 @@ func TestRaftSurvivesEveryFailingOperation(t *testing.T) {
 	if testseed.Long(t) {
 		ks = map[string][]int{"error": {1, 3, 9}, "panic": {2}, "hang": {1, 5}}
 		for _, seed := range testseed.Sweep(t, 1) { // 180 seeds try each failure at each k up to 60
-			how, k := []string{"error", "panic", "hang"}[seed%3], int(1+seed/3%60)
+			how := []string{"error", "panic", "hang"}[seed%3]
+			k := int(1 + seed/3%60)
 			if !slices.Contains(ks[how], k) {
 				ks[how] = append(ks[how], k)
 			}
@@ -351,7 +357,8 @@ func TestRaftSurvivesFailuresInItsConstructors(t *testing.T) {
 			f := &faulty{Store: store.Memory()}
 			_, trans := raft.NewInmemTransport("n")
 			rc := raft.DefaultConfig()
-			rc.LocalID, rc.Logger = "n", hclog.NewNullLogger()
+			rc.LocalID = "n"
+			rc.Logger = hclog.NewNullLogger()
 			if op == "GetLog" {
 				mustDo(t, raft.BootstrapCluster(rc, f, f, store.MemorySnapshots(), trans, conf))
 			}

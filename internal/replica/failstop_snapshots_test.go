@@ -52,7 +52,8 @@ func restart(t *testing.T, dir string) (last uint64, err error) {
 			return err
 		}
 		conf := raft.DefaultConfig()
-		conf.LocalID, conf.Logger = "a", hclog.NewNullLogger()
+		conf.LocalID = "a"
+		conf.Logger = hclog.NewNullLogger()
 		_, trans := raft.NewInmemTransport("a")
 		r, err := raft.NewRaft(conf, g.FSM(&listFSM{}), g, g, snaps, trans)
 		if err != nil {

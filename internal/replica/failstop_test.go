@@ -40,7 +40,8 @@ func (d *callbackLog) want(t *testing.T, lines ...string) {
 }
 
 func faultyFailStop() (*failStop, *faulty, *callbackLog) {
-	f, d := &faulty{Store: store.Memory()}, &callbackLog{start: time.Now()}
+	f := &faulty{Store: store.Memory()}
+	d := &callbackLog{start: time.Now()}
 	g := newFailStop(f, failStopConfig{
 		Name:     "dir/raft.db",
 		OnMute:   func(on bool) { d.say("mute %v", on) },

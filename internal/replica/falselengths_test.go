@@ -327,7 +327,8 @@ func TestRequestAfterASnapshot(t *testing.T) {
 // the body as requests.
 func TestRefusedSnapshotEndsTheStream(t *testing.T) {
 	p := sent(t, requests[5], hostile, false)
-	r, taken := newReceiver(t), 0
+	r := newReceiver(t)
+	taken := 0
 	alloctest.CheckBoundedWith(t, len(p), 1<<20, func() {
 		out := r.receive(checkRequests, bytes.NewReader(p), func(rpc raft.RPC) {
 			taken++

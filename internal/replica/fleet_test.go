@@ -127,7 +127,8 @@ func TestGarbageForRaft(t *testing.T) {
 func TestMemberWithoutItsSnapshotStops(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Config(t, "a", nil)
-	c.Alone, c.Dir = true, t.TempDir()
+	c.Alone = true
+	c.Dir = t.TempDir()
 	n := nodetest.Start(t, c)
 	nodetest.AwaitTerm(t, n)
 	if err := errors.Join(n.LocalRaft.Replica().Raft.Snapshot().Error(), n.Close()); err != nil {
@@ -144,7 +145,9 @@ func TestMemberWithoutItsSnapshotStops(t *testing.T) {
 
 	again := nodetest.Config(t, "a", nil)
 	failed := make(chan error, 1)
-	again.Alone, again.Dir, again.Failed = true, c.Dir, func(err error) { failed <- err }
+	again.Alone = true
+	again.Dir = c.Dir
+	again.Failed = func(err error) { failed <- err }
 	if again.Identity, _, err = store.LoadIdentity(c.Dir); err != nil {
 		t.Fatal(err)
 	}

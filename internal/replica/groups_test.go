@@ -68,7 +68,9 @@ func (h leaderHandler) Call(context.Context, *rpc.Conn, uint8, []byte) ([]byte, 
 
 // startGroups starts one process with a replica of each of two groups.
 func startGroups(t *testing.T, network *simnet.Net, self gossip.Member, members []gossip.Member) (hosts [2]*groupHost) {
-	machine, logger, wg := network.Host(self.Name), slog.New(slog.DiscardHandler), &sync.WaitGroup{}
+	machine := network.Host(self.Name)
+	logger := slog.New(slog.DiscardHandler)
+	wg := &sync.WaitGroup{}
 	listener, packets, err := machine.Listen(self.Addr)
 	if err != nil {
 		t.Fatal(err)

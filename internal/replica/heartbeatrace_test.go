@@ -43,8 +43,11 @@ func agree(trans raft.Transport, stop <-chan struct{}) {
 func startLeader(t *testing.T, trans raft.Transport, log store.Store, conf raft.Configuration) *raft.Raft {
 	t.Helper()
 	rc := raft.DefaultConfig()
-	rc.LocalID, rc.Logger = conf.Servers[0].ID, hclog.NewNullLogger()
-	rc.HeartbeatTimeout, rc.ElectionTimeout, rc.LeaderLeaseTimeout = 100*time.Millisecond, 100*time.Millisecond, 100*time.Millisecond
+	rc.LocalID = conf.Servers[0].ID
+	rc.Logger = hclog.NewNullLogger()
+	rc.HeartbeatTimeout = 100 * time.Millisecond
+	rc.ElectionTimeout = 100 * time.Millisecond
+	rc.LeaderLeaseTimeout = 100 * time.Millisecond
 	mustDo(t, raft.BootstrapCluster(rc, log, log, store.MemorySnapshots(), trans, conf))
 	r, err := raft.NewRaft(rc, &listFSM{}, log, log, store.MemorySnapshots(), trans)
 	mustDo(t, err)
@@ -65,7 +68,9 @@ func TestDeposedLeaderWritesNothing(t *testing.T) {
 		_, known := r.LeaderWithID()
 		return known == leader && r.State() == raft.Follower && r.CurrentTerm() == term
 	}
-	old, next, third := newValidator(nil, loopback(t), emptyLocalLog(), nil, follows), loopback(t), loopback(t)
+	old := newValidator(nil, loopback(t), emptyLocalLog(), nil, follows)
+	next := loopback(t)
+	third := loopback(t)
 	t.Cleanup(func() { mustDo(t, old.Close()) })
 	stop := make(chan struct{})
 	t.Cleanup(func() { close(stop) }) // after Raft has stopped, which waits for the answers

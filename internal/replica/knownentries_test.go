@@ -33,7 +33,8 @@ func newFollower(t *testing.T, log store.Store) *follower {
 	f := &follower{t: t, store: log, snaps: store.MemorySnapshots()}
 	_, trans := raft.NewInmemTransport("a")
 	conf := raft.DefaultConfig()
-	conf.LocalID, conf.Logger = "a", hclog.NewNullLogger()
+	conf.LocalID = "a"
+	conf.Logger = hclog.NewNullLogger()
 	mustDo(t, raft.BootstrapCluster(conf, log, log, f.snaps, trans, serversOf("a", "b", "c")))
 	return f
 }
@@ -53,7 +54,9 @@ func (f *follower) start() {
 		return 0
 	}}, nil, func(raft.ServerID, uint64) bool { return false })
 	conf := raft.DefaultConfig()
-	conf.LocalID, conf.Logger, conf.TrailingLogs = "a", hclog.NewNullLogger(), 1024
+	conf.LocalID = "a"
+	conf.Logger = hclog.NewNullLogger()
+	conf.TrailingLogs = 1024
 	conf.HeartbeatTimeout, conf.ElectionTimeout = time.Hour, time.Hour
 	f.news = make(chan struct{}, 1000)
 	f.fsm = &listFSM{apply: func(uint64) { f.news <- struct{}{} }}

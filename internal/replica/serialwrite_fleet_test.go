@@ -46,7 +46,8 @@ func TestLeaderReliesOnlyOnItsDurableEntries(t *testing.T) {
 		})
 		lead, _ := f.Leader(t)
 		time.Sleep(5 * time.Second) // the entries of the first start are written
-		leader, logs := lead.LocalRaft.Replica().Raft, lead.Log().(*slowStore)
+		leader := lead.LocalRaft.Replica().Raft
+		logs := lead.Log().(*slowStore)
 		next := f.Others(lead)[0].LocalRaft.Replica()
 		logs.slow.Store(true)
 

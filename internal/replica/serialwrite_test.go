@@ -65,7 +65,8 @@ func TestWhichCallsWaitForAPendingWrite(t *testing.T) {
 		}, write},
 	} {
 		virtualtime.Test(t, func(t *testing.T) {
-			p, start := leadingStore(t, func() error { time.Sleep(write); return nil }), time.Now()
+			p := leadingStore(t, func() error { time.Sleep(write); return nil })
+			start := time.Now()
 			mustDo(t, errors.Join(p.StoreLogs(entries(4, 5, 1)), c.call(p)))
 			if took := time.Since(start); took != c.want {
 				t.Errorf("%s: took %s, want %s", name, took, c.want)
@@ -170,8 +171,13 @@ func newPoweredCluster(t *testing.T, seed uint64) *poweredCluster {
 
 func (m *poweredMember) config() *raft.Config {
 	conf := raft.DefaultConfig()
-	conf.LocalID, conf.Logger, conf.ShutdownOnRemove, conf.BatchApplyCh = m.id, hclog.NewNullLogger(), false, true
-	conf.HeartbeatTimeout, conf.ElectionTimeout, conf.LeaderLeaseTimeout = 300*time.Millisecond, 300*time.Millisecond, 250*time.Millisecond
+	conf.LocalID = m.id
+	conf.Logger = hclog.NewNullLogger()
+	conf.ShutdownOnRemove = false
+	conf.BatchApplyCh = true
+	conf.HeartbeatTimeout = 300 * time.Millisecond
+	conf.ElectionTimeout = 300 * time.Millisecond
+	conf.LeaderLeaseTimeout = 250 * time.Millisecond
 	return conf
 }
 
@@ -229,7 +235,8 @@ func (c *poweredCluster) loadUntil(done func() bool) {
 			c.t.Fatal("the cluster makes no progress")
 		}
 		for _, m := range c.members {
-			r, other := m.raft.Load(), c.members[1+c.random(2)]
+			r := m.raft.Load()
+			other := c.members[1+c.random(2)]
 			if r.State() != raft.Leader || c.random(40) == 0 {
 				c.connect(m)
 				continue

@@ -17,7 +17,8 @@ import (
 func TestValuesRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		u, i := rapid.Uint64().Draw(t, "u"), rapid.Int64().Draw(t, "i")
-		b, s := rapid.Bool().Draw(t, "b"), string(rapid.SliceOf(rapid.Byte()).Draw(t, "s"))
+		b := rapid.Bool().Draw(t, "b")
+		s := string(rapid.SliceOf(rapid.Byte()).Draw(t, "s"))
 		id := drawUUID(t, "id")
 		w := NewWriter()
 		w.Array(5)
@@ -34,7 +35,9 @@ func TestValuesRoundTrip(t *testing.T) {
 		if gu, gi, gb := r.Uint(), r.Int(), r.Bool(); gu != u || gi != i || gb != b {
 			t.Fatalf("%d %d %v came back as %d %d %v", u, i, b, gu, gi, gb)
 		}
-		gs, gp, gid := r.String(len(s)), r.Blob(len(s)), r.UUID()
+		gs := r.String(len(s))
+		gp := r.Blob(len(s))
+		gid := r.UUID()
 		if gs != s || string(gp) != s || gid != id {
 			t.Fatalf("%q %v came back as %q %q %v", s, id, gs, gp, gid)
 		}

@@ -54,7 +54,8 @@ func drawOp(t *rapid.T) Op {
 	o := Op{Kind: OpKind(rapid.IntRange(1, 12).Draw(t, "kind")), Seq: rapid.Uint64Range(1, MaxSeq).Draw(t, "seq")}
 	switch o.Kind {
 	case OpRequest:
-		o.Options, o.Try = drawOptions(t), rapid.Bool().Draw(t, "try")
+		o.Options = drawOptions(t)
+		o.Try = rapid.Bool().Draw(t, "try")
 	case OpSetTimeLimit:
 		o.Options = &RequestOptions{Time: rapid.Int64Range(1, MaxTime).Draw(t, "time"), Revision: rapid.Uint64Range(1, maxCounter).Draw(t, "nth")}
 	case OpRelease, OpAdopt, OpReturn:

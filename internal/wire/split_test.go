@@ -61,7 +61,8 @@ func TestPartsOfOutcomesAreBounded(t *testing.T) {
 
 func TestMaxSizeBoundsAnOp(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		o, w := drawOp(t), NewWriter()
+		o := drawOp(t)
+		w := NewWriter()
 		o.Encode(w)
 		if n := o.MaxSize(); n < w.Len() {
 			t.Fatalf("an operation of %d bytes counts as %d", w.Len(), n)

@@ -96,7 +96,8 @@ func TestWaitingIsExplained(t *testing.T) {
 func TestUnopenedMeetsOpen(t *testing.T) {
 	m, x := bound3(t)
 	m.Step(0, RaftStatus{Cluster: x.Cluster, Leader: true, Initialized: true})
-	server, other := m.Server(), wire.UUID{7}
+	server := m.Server()
+	other := wire.UUID{7}
 	acts := m.Step(time.Second, view(peer("c").in(x.Cluster, false, true), peer("d").in(other, true, false)))
 	savedBefore[StopRaft](t, acts, func(s Saved) bool {
 		_, refused := s.refusal(x.Cluster)
@@ -289,7 +290,8 @@ func TestAsk(t *testing.T) {
 }
 
 func TestJoiningProcessLeavesClusterWithoutMembers(t *testing.T) {
-	m, z := machine("b"), wire.UUID{7}
+	m := machine("b")
+	z := wire.UUID{7}
 	m.Step(0, view(peer("d").in(z, true, false)))
 	if m.Cluster() != z {
 		t.Fatal("the process does not join")

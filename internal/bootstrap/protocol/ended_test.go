@@ -55,7 +55,8 @@ func TestExpectAfterReform(t *testing.T) {
 // Three voters of an ended cluster start together. They see each other before they see the
 // successor cluster, and still join the successor.
 func TestLooksForTheNextCluster(t *testing.T) {
-	old, next := wire.UUID{7}, peer("x")
+	old := wire.UUID{7}
+	next := peer("x")
 	next.Cluster, next.Open = wire.UUID{8}, true
 	m := New(Config{Self: process("a"), Expect: 3, Voters: 3, NewID: sequentialIDs(9)}, Saved{Server: process("a").Server, Cluster: old, Open: true})
 	m.Step(time.Second, ClusterEnded{Cluster: old, Reason: giveup.OtherClusterLeads})
@@ -72,7 +73,8 @@ func TestLooksForTheNextCluster(t *testing.T) {
 
 // The end of one cluster says nothing about the members of another one.
 func TestAnEndLeavesTheNextClusterInView(t *testing.T) {
-	old, next := wire.UUID{7}, peer("x")
+	old := wire.UUID{7}
+	next := peer("x")
 	next.Cluster, next.Open = wire.UUID{8}, true
 	m := New(Config{Self: process("a"), Expect: 3, Voters: 3, NewID: sequentialIDs(9)}, Saved{Server: process("a").Server, Cluster: old, Open: true})
 	m.Step(time.Second, View{Members: []Member{next}})

@@ -9,7 +9,8 @@ import (
 )
 
 func TestWinnerOfTheWitnessFoundsAlone(t *testing.T) {
-	x, next := newSpec(8, "a", "a", "b", "c"), wire.UUID{20}
+	x := newSpec(8, "a", "a", "b", "c")
+	next := wire.UUID{20}
 	for name, c := range map[string]struct {
 		before   []Input
 		ended    wire.UUID
@@ -23,7 +24,8 @@ func TestWinnerOfTheWitnessFoundsAlone(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			m := machine("b")
 			play(m, 0, c.before...)
-			held, server := m.Saved().Spec, wire.UUID{21}
+			held := m.Saved().Spec
+			server := wire.UUID{21}
 			acts := m.Step(ms, ClusterEnded{Cluster: c.ended, Reason: giveup.TakesOver, Founds: next, As: server})
 			savedBefore[StartRaft](t, acts, func(s Saved) bool { return s.Cluster == next && s.Server == server && s.Spec.Expect == 1 })
 			want := StartRaft{Cluster: next, Voters: []wire.UUID{server}, Bootstrap: true}

@@ -24,7 +24,8 @@ func TestJoiningIsTimedFromTheLastSignOfLife(t *testing.T) {
 }
 
 func TestJoiningProcessStaysWithALeaderThatGossipHasLost(t *testing.T) {
-	m, cluster := machine("b"), wire.UUID{7}
+	m := machine("b")
+	cluster := wire.UUID{7}
 	play(m, 0, view(peer("a").in(cluster, true, true)), RaftStatus{Cluster: cluster, Leader: true}, view())
 	if acts := pass(m, 0, 2*m.t.Joining); m.Cluster() != cluster {
 		t.Errorf("the process has left: %+v", acts)

@@ -24,7 +24,8 @@ func TestNewerRoundRefusesTheOlderOne(t *testing.T) {
 }
 
 func TestClusterIsRefusedOnce(t *testing.T) {
-	m, x := machine("b"), newSpec(8, "a", "a", "b", "c")
+	m := machine("b")
+	x := newSpec(8, "a", "a", "b", "c")
 	m.Step(0, invitedTo(x))
 	m.Step(m.t.Withdraw, Tick{})
 	play(m, m.now, view(peer("a").in(x.Cluster, true, true)), ClusterEnded{Cluster: x.Cluster})

@@ -396,7 +396,8 @@ func TestProcessWithPeersAsksThemFirst(t *testing.T) {
 
 func TestNameConflictPreventsBootstrap(t *testing.T) {
 	for _, name := range []string{"b", "c"} { // the inviter's name, and another process's name
-		m, duplicate := machine("b"), peer("d")
+		m := machine("b")
+		duplicate := peer("d")
 		duplicate.Name = name
 		m.Step(0, view(peer("c"), duplicate))
 		if acts := m.Step(m.t.Settle, view(peer("c"), duplicate)); len(sent(acts, wire.BootstrapInvite)) != 2 {
@@ -417,7 +418,8 @@ func TestBlockedProcessInvitesNobody(t *testing.T) {
 		"one of three":  func(*Config) {},
 		"with Expect 1": func(c *Config) { c.Expect = 1 },
 	} {
-		m, members := machine("a", change), []Member{peer("b"), peer("c")}
+		m := machine("a", change)
+		members := []Member{peer("b"), peer("c")}
 		for _, now := range []time.Duration{time.Second, time.Minute, time.Hour} {
 			if acts := m.Step(now, View{Members: members, Blocked: true}); has[Send](acts) || has[StartRaft](acts) || !m.HasTurn() {
 				t.Fatalf("%s, after %s: turn %t, actions %+v", name, now, m.HasTurn(), acts)
@@ -431,7 +433,8 @@ func TestBlockedProcessInvitesNobody(t *testing.T) {
 
 // Only the inviter calls the roll, so the roll of another process does not delay a cluster.
 func TestBlockedProcessAcceptsAndJoins(t *testing.T) {
-	m, spec := machine("b"), newSpec(7, "a", "a", "b", "c")
+	m := machine("b")
+	spec := newSpec(7, "a", "a", "b", "c")
 	m.Step(time.Second, View{Members: []Member{peer("a"), peer("c")}, Blocked: true})
 	acts := m.Step(time.Second, Received{From: process("a"), Message: invitation(spec, "b", 1)})
 	if a := sent(acts, wire.BootstrapAnswer); len(a) != 1 || a[0].Message.Verdict != wire.VerdictAccepted {
@@ -459,7 +462,8 @@ func TestHasTurn(t *testing.T) {
 		{what: "the last of maxTurns", self: "d", others: "abc", waited: time.Hour, want: true},
 		{what: "beyond maxTurns", self: "e", others: "abcd", waited: time.Hour},
 	} {
-		m, v := machine(c.self, func(cfg *Config) { cfg.Self.MayVote = !c.noVote }), View{Blocked: true}
+		m := machine(c.self, func(cfg *Config) { cfg.Self.MayVote = !c.noVote })
+		v := View{Blocked: true}
 		for _, name := range c.others {
 			v.Members = append(v.Members, peer(string(name)))
 		}

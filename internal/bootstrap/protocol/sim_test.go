@@ -132,7 +132,8 @@ func state(entries []simEntry, server wire.UUID) (founded, open, confirmed, ende
 		switch e.kind {
 		case 'f':
 			if !founded {
-				founded, expect = true, e.expect
+				founded = true
+				expect = e.expect
 			}
 		case 'd':
 			ended = ended || founded && !open
@@ -219,7 +220,10 @@ func (s *sim) start(p *proc) {
 	p.answered = make([]bool, len(s.procs))
 	p.rate = 1 + s.plan.rates*(2*s.rng.Float64()-1)
 	p.since = s.upTo(time.Hour)
-	p.up, p.paused, p.inbox, p.rest = true, false, nil, nil
+	p.up = true
+	p.paused = false
+	p.inbox = nil
+	p.rest = nil
 	p.instance = s.newID()
 	p.heard = make(map[wire.UUID]*heardPeer)
 	p.raft = wire.UUID{}
@@ -440,7 +444,8 @@ func (s *sim) arrive(p *proc, generation int, from Process, a Send) {
 // confirm sends p's confirmation to the leader. The commit may fail, and the answer may be late or
 // lost.
 func (s *sim) confirm(p *proc, cluster wire.UUID) {
-	e, generation := simEntry{kind: 'k', server: p.m.Server()}, p.generation
+	e := simEntry{kind: 'k', server: p.m.Server()}
+	generation := p.generation
 	s.after(s.delay(), func() { // the request may arrive even if the sender has crashed
 		g := s.groups[cluster]
 		if g == nil || g.leader == nil || !s.linked(p, g.leader) || s.lose() {

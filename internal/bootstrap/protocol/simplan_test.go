@@ -28,10 +28,16 @@ func choose(r *rand.Rand) plan {
 		p.noVote = r.IntN(p.n)
 	}
 	if r.IntN(2) == 0 {
-		p.loss, p.dup, p.slow = r.Float64()*0.4, r.Float64()*0.4, r.Float64()*0.2
+		p.loss = r.Float64() * 0.4
+		p.dup = r.Float64() * 0.4
+		p.slow = r.Float64() * 0.2
 	}
-	p.pauses, p.partitions, p.oneWay, p.crashes = r.IntN(2) == 0, r.IntN(2) == 0, r.IntN(3) == 0, r.IntN(2) == 0
-	p.relayed, p.addresses = r.IntN(2) == 0, r.IntN(2) == 0
+	p.pauses = r.IntN(2) == 0
+	p.partitions = r.IntN(2) == 0
+	p.oneWay = r.IntN(3) == 0
+	p.crashes = r.IntN(2) == 0
+	p.relayed = r.IntN(2) == 0
+	p.addresses = r.IntN(2) == 0
 	p.stepFault = []float64{0, 0.01, 0.04}[r.IntN(3)]
 	p.commitFault = []float64{0, 0.1, 0.3}[r.IntN(3)]
 	p.gap = []time.Duration{3 * time.Second, 6 * time.Second, 40 * time.Second}[r.IntN(3)]
@@ -54,11 +60,19 @@ func choose(r *rand.Rand) plan {
 	// With many processes, one voter and long partitions, several clusters start and none gets enough
 	// confirmations.
 	if r.IntN(30) == 0 {
-		p.n, p.voters, p.partitions, p.sides, p.crashes = 4+r.IntN(5), 1, true, 3, false
+		p.n = 4 + r.IntN(5)
+		p.voters = 1
+		p.partitions = true
+		p.sides = 3
+		p.crashes = false
 		p.expect = p.n/2 + 1 + r.IntN(2)
-		p.noVote, p.otherExpect, p.away = min(p.noVote, p.n-1), 0, 0
+		p.noVote = min(p.noVote, p.n-1)
+		p.otherExpect = 0
+		p.away = 0
 		p.faults += 40 * time.Second
-		p.stepFault, p.commitFault, p.gap = 0.04, 0.3, 3*time.Second
+		p.stepFault = 0.04
+		p.commitFault = 0.3
+		p.gap = 3 * time.Second
 	}
 	return p
 }

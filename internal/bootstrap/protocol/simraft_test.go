@@ -141,7 +141,9 @@ func (s *sim) elect(g *simGroup, majority int) {
 		}
 	}
 	if votes >= majority {
-		g.leader, g.generation, g.term = c, c.generation, mine.term
+		g.leader = c
+		g.generation = c.generation
+		g.term = mine.term
 		mine.entries = append(slices.Clip(mine.entries), simEntry{term: g.term, kind: 'n'})
 		s.logf("%s leads %s in term %d", c.name, short(g.cluster), g.term)
 	}

@@ -134,7 +134,8 @@ func (s *sim) unexplainedWait(reason string) string {
 	}
 	differs := false
 	for _, p := range there {
-		text, g := p.m.Waiting(), s.groups[p.m.Cluster()]
+		text := p.m.Waiting()
+		g := s.groups[p.m.Cluster()]
 		says := func(parts ...string) bool {
 			return !slices.ContainsFunc(parts, func(part string) bool { return !strings.Contains(text, part) })
 		}

@@ -76,12 +76,19 @@ func (r stepRun) run(trace bool) (s *sim, met []string) {
 	s = newSim(r.seed, trace, func(p *plan) {
 		chosen := *p
 		*p = r.plan
-		p.sides, p.late, p.faults = 2, time.Second, time.Minute+20*time.Second
-		p.tick, p.gossipTick, p.groupTicks, p.relayed, p.addresses = chosen.tick, chosen.gossipTick, chosen.groupTicks, chosen.relayed, chosen.addresses
+		p.sides = 2
+		p.late = time.Second
+		p.faults = time.Minute + 20*time.Second
+		p.tick = chosen.tick
+		p.gossipTick = chosen.gossipTick
+		p.groupTicks = chosen.groupTicks
+		p.relayed = chosen.relayed
+		p.addresses = chosen.addresses
 	})
 	for i, p := range s.procs {
 		if p.name = string(rune('a' + i)); i == len(s.procs)-1 && r.kind == "a lower name" {
-			p.name, p.gone = latecomer, r.at < 0
+			p.name = latecomer
+			p.gone = r.at < 0
 			continue
 		}
 		s.after(s.upTo(s.plan.late), func() { s.start(p) })
@@ -188,7 +195,8 @@ func TestEachPartitionAtEachCommit(t *testing.T) {
 				continue
 			}
 			for sides := 1; sides < 1<<(p.n-1); sides++ {
-				r.at, r.side = at, make([]int, p.n)
+				r.at = at
+				r.side = make([]int, p.n)
 				for j := range r.side {
 					r.side[j] = sides >> j & 1
 				}

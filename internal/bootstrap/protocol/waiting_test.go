@@ -188,7 +188,8 @@ func TestWaitForASilentAddressNamesItsLimit(t *testing.T) {
 }
 
 func TestJoiningProcessNamesOnlyMembersOfItsCluster(t *testing.T) {
-	m, cluster := machine("b"), wire.UUID{7}
+	m := machine("b")
+	cluster := wire.UUID{7}
 	member := peer("a").in(cluster, true, false)
 	joining := peer("c").in(cluster, false, false)
 	stranger := peer("d").in(wire.UUID{9}, true, true)
@@ -203,7 +204,9 @@ func TestJoiningProcessNamesOnlyMembersOfItsCluster(t *testing.T) {
 }
 
 func TestAFounderCountsOnlyTheVotersThatItSees(t *testing.T) {
-	self, fellow, cluster := process("a"), peer("b"), wire.UUID{7}
+	self := process("a")
+	fellow := peer("b")
+	cluster := wire.UUID{7}
 	fellow.Cluster = cluster
 	voters := []wire.UUID{self.Server, fellow.Server, process("c").Server, process("d").Server, process("e").Server}
 	spec := wire.ClusterSpec{Cluster: cluster, Inviter: self.Server, Name: self.Name, Expect: 5, Size: 5, Voters: voters}

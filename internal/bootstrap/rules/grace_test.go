@@ -132,7 +132,8 @@ func TestFirstGrantWithAWitness(t *testing.T) {
 		}, 10 * sec, grants(CoverFences)},
 	} {
 		l := newLeader()
-		l.Now, l.HasWitness = start.Add(c.after), true
+		l.Now = start.Add(c.after)
+		l.HasWitness = true
 		c.change(&l)
 		if _, got := (Wait{PassedSince: start}).Next(l); got != c.want {
 			t.Errorf("%s: got %+v, want %+v", name, got, c.want)

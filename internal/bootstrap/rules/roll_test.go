@@ -23,7 +23,8 @@ func rollOf(text string) rules.Roll {
 		word, fixed := strings.CutSuffix(word, "*")
 		e := rules.Entry{Fixed: fixed, Presence: presences[word], Answer: rules.Answer{Outcome: rules.LookupFailed, Detail: word}}
 		if word != "unknown" {
-			e.Addr, e.Answer = fmt.Sprint("host", i), answerWith(word)
+			e.Addr = fmt.Sprint("host", i)
+			e.Answer = answerWith(word)
 		}
 		if r.Entries = append(r.Entries, e); e.Presence == rules.Foreign {
 			r.Others = append(r.Others, e)

@@ -89,8 +89,10 @@ func TestEvaluateRaisesExpectWithAWitness(t *testing.T) {
 }
 
 func TestEvaluateCombinesTheAddresses(t *testing.T) {
-	ownFixed, alias := Address{Listed: true, Own: true, Fixed: true}, Address{Listed: true, Own: true}
-	omitsSelf, silent := Address{Listed: true, Gossip: Gossip{OmitsSelf: true}}, Address{Listed: true}
+	ownFixed := Address{Listed: true, Own: true, Fixed: true}
+	alias := Address{Listed: true, Own: true}
+	omitsSelf := Address{Listed: true, Gossip: Gossip{OmitsSelf: true}}
+	silent := Address{Listed: true}
 	for name, c := range map[string]struct {
 		addresses        []Address
 		assumed, atFixed bool

@@ -47,7 +47,8 @@ func TestSurveyNext(t *testing.T) {
 	reported := func(s *Survey) { s.Voters[0].Answer.Welcome.Refusal = wire.RefusedClusterEnded }
 	client := func(s *Survey) { s.RunsRaft, s.Votes = false, false }
 	standby := func(s *Survey) { s.Votes = false }
-	oneSilent, oneRuns := withVoters(replacedServer("b"), silentServer("c")), withVoters(replacedServer("b"), runningServer("c"))
+	oneSilent := withVoters(replacedServer("b"), silentServer("c"))
+	oneRuns := withVoters(replacedServer("b"), runningServer("c"))
 	for name, c := range map[string]struct {
 		survey Survey
 		want   SurveyStep
@@ -102,7 +103,9 @@ func TestCheckReform(t *testing.T) {
 }
 
 func TestUnnamedAddresses(t *testing.T) {
-	silent, closed, present := Answer{Outcome: TimedOut}, Answer{Outcome: NothingListens}, Answer{Outcome: Accepted}
+	silent := Answer{Outcome: TimedOut}
+	closed := Answer{Outcome: NothingListens}
+	present := Answer{Outcome: Accepted}
 	for _, c := range []struct {
 		unnamed UnnamedAddresses
 		want    bool

@@ -46,7 +46,9 @@ func voter(changes ...change) Facts {
 
 func free(f *Facts) {
 	f.Membership, f.Seen.Before = Membership{}, Membership{}
-	f.Open, f.HasGranted, f.MayLead = false, false, false
+	f.Open = false
+	f.HasGranted = false
+	f.MayLead = false
 }
 func led(f *Facts)        { f.LeaderLost = time.Time{} }
 func leads(f *Facts)      { f.Leads = true }
@@ -104,7 +106,8 @@ func TestWhoDecides(t *testing.T) {
 }
 
 func TestSeen(t *testing.T) {
-	was, now := voter().Seen, start.Add(time.Minute)
+	was := voter().Seen
+	now := start.Add(time.Minute)
 	with := func(edit func(*Record)) Record {
 		r := was.Record
 		edit(&r)

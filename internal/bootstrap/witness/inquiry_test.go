@@ -16,7 +16,8 @@ func restarted(n byte) rules.Statement {
 
 // restartedInPlace means that the record names two servers, and the process has replaced the first.
 func restartedInPlace(f *Facts) {
-	f.Seen.Servers, f.Seen.Complete = []Server{server(1), server(2)}, true
+	f.Seen.Servers = []Server{server(1), server(2)}
+	f.Seen.Complete = true
 	f.Settings.Server.ID, f.Settings.Server.Proof = restarted(1).Server, restarted(1).Proof
 }
 

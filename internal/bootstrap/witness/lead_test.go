@@ -19,12 +19,14 @@ func granting(change func(*Cluster)) Cluster {
 
 func TestWhatALeaderMayWrite(t *testing.T) {
 	c, grace := granting(nil), granting(func(c *Cluster) { c.InGracePeriod = true })
-	disk, over := granting(func(c *Cluster) { c.Durable = true }), granting(func(c *Cluster) { c.Ended = true })
+	disk := granting(func(c *Cluster) { c.Durable = true })
+	over := granting(func(c *Cluster) { c.Ended = true })
 	unflagged := granting(func(c *Cluster) { c.Witnessed = false })
 	unopened := granting(func(c *Cluster) { c.Open = false })
 	diskInGrace := granting(func(c *Cluster) { c.Durable, c.InGracePeriod = true, true })
 	holders := granting(func(c *Cluster) { c.Ended, c.HoldsLocks = true, true })
-	mine, theirs := Record{State: InMemory, Cluster: own, Ceiling: 60}, Record{State: InMemory, Cluster: other, Ceiling: 60}
+	mine := Record{State: InMemory, Cluster: own, Ceiling: 60}
+	theirs := Record{State: InMemory, Cluster: other, Ceiling: 60}
 	mayRecordEnd := func(r Record) bool { return Change{Ending, over, over.EndRecord(r, settings)}.IsLegal(Seen{Record: r}) }
 	for name, holds := range map[string]bool{
 		"it beats in its own record, and in a blank one":    c.Duty() == Beat && c.mayBeat(mine) && c.mayBeat(Record{}),
@@ -84,7 +86,8 @@ func TestNextBeat(t *testing.T) {
 	} {
 		c.leader.Settings = settings
 		r := c.cluster.NextBeat(Record{Cluster: own, Ceiling: c.was, Timeout: w, SessionTTL: 10 * sec, Challenged: true}, c.leader)
-		got, want := []any{r.Cluster, r.Timeout, r.Ceiling, r.SessionTTL, r.IsDurable(), r.Challenged}, []any{own, w, c.ceiling, c.ttl, c.durable, false}
+		got := []any{r.Cluster, r.Timeout, r.Ceiling, r.SessionTTL, r.IsDurable(), r.Challenged}
+		want := []any{own, w, c.ceiling, c.ttl, c.durable, false}
 		if !slices.Equal(got, want) {
 			t.Errorf("%s: got %v, want %v", c.name, got, want)
 		}
@@ -92,8 +95,12 @@ func TestNextBeat(t *testing.T) {
 }
 
 func TestABeatNamesTheServers(t *testing.T) {
-	gone, bare, anonymous := server(2), server(2), Server{Name: server(2).Name, Addr: server(2).Addr}
-	gone.Left, gone.Place, bare.Proof = true, Place{ID: "pod", Machine: "node"}, wire.Proof{}
+	gone := server(2)
+	bare := server(2)
+	anonymous := Server{Name: server(2).Name, Addr: server(2).Addr}
+	gone.Left = true
+	gone.Place = Place{ID: "pod", Machine: "node"}
+	bare.Proof = wire.Proof{}
 	for _, c := range []struct {
 		name     string
 		durable  bool

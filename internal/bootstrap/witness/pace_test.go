@@ -53,7 +53,8 @@ func TestFollowing(t *testing.T) {
 	proven := func(f *Facts) { f.Seen.Advanced, f.MayWrite = own, true }
 	readsOnly := func(f *Facts) { f.Seen.Advanced = own }
 	asked := Attempt{Cluster: own, Began: start.Add(2 * sec), Ended: start.Add(3 * sec)}
-	failed, beat := asked, 2*sec+settings.Timeout/8
+	failed := asked
+	beat := 2*sec + settings.Timeout/8
 	failed.Failed = true
 	for _, c := range []struct {
 		name       string
@@ -141,7 +142,9 @@ func TestASingleCallGetsMoreTimeAfterEachThatHasExpired(t *testing.T) {
 }
 
 func TestWhoOverlapsItsCalls(t *testing.T) {
-	leader, leaver, other := voter(leads).MayOverlap(), Facts{Leaving: true}.MayOverlap(), voter().MayOverlap()
+	leader := voter(leads).MayOverlap()
+	leaver := Facts{Leaving: true}.MayOverlap()
+	other := voter().MayOverlap()
 	if !leader || !leaver || other {
 		t.Errorf("the leader %t, a process that leaves %t, another one %t", leader, leaver, other)
 	}

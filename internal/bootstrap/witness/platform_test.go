@@ -21,7 +21,8 @@ func placed(n byte, machine string) Server {
 func onPlatform(f *Facts) {
 	after(twoBeats)(f)
 	f.Settings.HasPlatform = true
-	f.Seen.Servers, f.Seen.Complete = []Server{placed(1, "a"), placed(2, "b"), placed(3, "c")}, true
+	f.Seen.Servers = []Server{placed(1, "a"), placed(2, "b"), placed(3, "c")}
+	f.Seen.Complete = true
 }
 
 func newcomer(f *Facts) {
@@ -38,7 +39,8 @@ func declaredGone(servers ...byte) change {
 }
 
 func TestWhenWordsAllowATakeover(t *testing.T) {
-	all, nextBeat := declaredGone(1, 2, 3), func(f *Facts) { f.Seen.Beat++ }
+	all := declaredGone(1, 2, 3)
+	nextBeat := func(f *Facts) { f.Seen.Beat++ }
 	for name, c := range map[string]struct {
 		changes []change
 		answer  wire.UUID
@@ -96,7 +98,8 @@ func TestPlacesThatTheRecordCanHave(t *testing.T) {
 			t.Errorf("%q: %v", p, err)
 		}
 	}
-	r, s := voter(onPlatform).Seen.Record, server(1)
+	r := voter(onPlatform).Seen.Record
+	s := server(1)
 	s.Place = longest
 	r.Servers = slices.Repeat([]Server{s}, MaxServers)
 	data, err := r.Encode()

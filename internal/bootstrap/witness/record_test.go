@@ -41,8 +41,13 @@ const withMarks = `{"format":1,"cluster":"","beat":7,"ceiling":1767323085000000,
 
 func TestLaterFieldsOfTheRecordStay(t *testing.T) {
 	unmarked := example()
-	unmarked.Cluster, unmarked.Owner, unmarked.Stamp, unmarked.Servers = none, other, 11, []Server{server(1)}
-	unmarked.State, unmarked.Challenged, unmarked.Complete = Released, true, true
+	unmarked.Cluster = none
+	unmarked.Owner = other
+	unmarked.Stamp = 11
+	unmarked.Servers = []Server{server(1)}
+	unmarked.State = Released
+	unmarked.Challenged = true
+	unmarked.Complete = true
 	want := unmarked.MarkAsLeft(server(1).ID).Record
 	if again := want.MarkAsLeft(server(1).ID); again.Transition != NoTransition || unmarked.Servers[0].Left {
 		t.Errorf("a second mark gives %+v, and the input of the first is now %+v", again, unmarked)

@@ -171,13 +171,16 @@ func TestIsReplaced(t *testing.T) {
 }
 
 func TestClaim(t *testing.T) {
-	seen, next := voter().Seen, server(5).ID
+	seen := voter().Seen
+	next := server(5).ID
 	seen.Ceiling = 99
-	c, changed := NewClaim(other, next, seen), seen
+	c := NewClaim(other, next, seen)
+	changed := seen
 	changed.Version = "8"
 	done := c
 	done.Bootstrapped = true
-	r, clean := c.Record(seen.Record, settings), NewClaim(other, next, voter(ended).Seen)
+	r := c.Record(seen.Record, settings)
+	clean := NewClaim(other, next, voter(ended).Seen)
 	for name, holds := range map[string]bool{
 		"a retry keeps its ID":                            c.Fits(seen),
 		"another version needs a new ID":                  !c.Fits(changed),

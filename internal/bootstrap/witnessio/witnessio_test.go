@@ -15,7 +15,8 @@ import (
 
 func TestALeaseCoversOnlyItsRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, r := Lease{Clock: base.MonotonicClock()}, witness.Record{Cluster: wire.UUID{1}, Ceiling: 100, Timeout: 20 * time.Second, SessionTTL: 10 * time.Second}
+		l := Lease{Clock: base.MonotonicClock()}
+		r := witness.Record{Cluster: wire.UUID{1}, Ceiling: 100, Timeout: 20 * time.Second, SessionTTL: 10 * time.Second}
 		time.Sleep(time.Second) // the swap takes this long
 		l.Extend(0, r.Lease(witness.Times{Timeout: r.Timeout, SessionTTL: r.SessionTTL}))
 		if l.Covers(wire.UUID{2}, 0, 0) || l.Covers(r.Cluster, r.Ceiling+1, 0) || l.Covers(r.Cluster, 0, r.SessionTTL+1) {
@@ -33,7 +34,8 @@ func TestALeaseCoversOnlyItsRecord(t *testing.T) {
 
 func TestLeasesArriveInAnyOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, own := Lease{Clock: base.MonotonicClock()}, wire.UUID{1}
+		l := Lease{Clock: base.MonotonicClock()}
+		own := wire.UUID{1}
 		newer := witness.Lease{Cluster: own, Length: time.Minute, Ceiling: 9, SessionTTL: time.Second}
 		time.Sleep(time.Second)
 		l.Extend(time.Second, newer)
@@ -53,7 +55,8 @@ func TestLeasesArriveInAnyOrder(t *testing.T) {
 // The record's SessionTTL falls when the leases with the longer one have ended.
 func TestALongerSessionTTLEndsWithItsLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, own := Lease{Clock: base.MonotonicClock()}, wire.UUID{1}
+		l := Lease{Clock: base.MonotonicClock()}
+		own := wire.UUID{1}
 		l.Extend(0, witness.Lease{Cluster: own, Length: time.Second, SessionTTL: time.Minute})
 		l.Extend(1, witness.Lease{Cluster: own, Length: time.Hour, SessionTTL: time.Second})
 		time.Sleep(time.Second)

@@ -76,7 +76,8 @@ func newTarget(tb testing.TB, keys ...[]byte) *target {
 		tb.Fatal(err)
 	}
 	tb.Cleanup(func() { _ = g.Close() })
-	f.Gossip, f.node = g, self.Instance.String()
+	f.Gossip = g
+	f.node = self.Instance.String()
 	if f.peer, err = filter.New("test", wire.NewUUID(), keys); err != nil {
 		tb.Fatal(err)
 	}

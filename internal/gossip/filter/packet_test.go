@@ -85,7 +85,9 @@ func mustCiphers(t testing.TB, keys ...[]byte) ciphers {
 }
 
 func TestEncryptedPacketsAreValidated(t *testing.T) {
-	mine, theirs, both := mustCiphers(t, key('a')), mustCiphers(t, key('b')), mustCiphers(t, key('b'), key('a'))
+	mine := mustCiphers(t, key('a'))
+	theirs := mustCiphers(t, key('b'))
+	both := mustCiphers(t, key('b'), key('a'))
 	f := Filter{label: "l", ciphers: both}
 	ping, pack := []byte{msgPing, 0x80}, compressed([]byte{msgPing, 0x80})
 	in := func(s ciphers, label string, p []byte) []byte { return s.seal(nil, p, []byte(label)) }
@@ -143,11 +145,13 @@ func BenchmarkInspect(b *testing.B) {
 	plain := compound(msgs...)
 	for name, keys := range map[string]ciphers{"plain": nil, "sealed": mustCiphers(b, key('a')), "sealed with the second": mustCiphers(b, key('b'), key('a'))} {
 		b.Run(name, func(b *testing.B) {
-			f, p := Filter{label: "l", ciphers: keys}, plain
+			f := Filter{label: "l", ciphers: keys}
+			p := plain
 			if keys != nil {
 				p = keys[len(keys)-1:].seal(nil, plain, []byte("l"))
 			}
-			p, buf := labelled(b, p), make([]byte, 0, 1<<16)
+			p = labelled(b, p)
+			buf := make([]byte, 0, 1<<16)
 			b.ReportAllocs()
 			for b.Loop() {
 				if _, _, ok := f.inspect(p, buf); !ok {

@@ -36,7 +36,8 @@ func newWorld(t *rapid.T) *world {
 		u := w.arrive(t)
 		suffrage := rapid.SampledFrom([]Suffrage{Voter, Voter, Voter, Nonvoter}).Draw(t, "suffrage")
 		if w.leader.IsZero() {
-			suffrage, w.leader = Voter, u
+			suffrage = Voter
+			w.leader = u
 		}
 		w.config = append(w.config, Server{u, suffrage})
 		w.procs[u].CaughtUp = suffrage == Voter || rapid.Bool().Draw(t, "caught up")
@@ -97,7 +98,10 @@ func (w *world) randomEvent(t *rapid.T) {
 		}
 	case "comes back":
 		if !w.dead[u] {
-			p.Alive, p.Lost, p.Leaving, p.CaughtUp = true, false, false, false
+			p.Alive = true
+			p.Lost = false
+			p.Leaving = false
+			p.CaughtUp = false
 		}
 	case "leaves":
 		p.Leaving = p.Alive

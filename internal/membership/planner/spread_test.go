@@ -24,9 +24,11 @@ func steps(v Situation) string {
 				v.Members[slices.IndexFunc(v.Members, func(m Candidate) bool { return m.Server == c.Server })].CaughtUp = false
 			}
 		} else if s, ok := Successor(v); ok {
-			words, v.Leader = append(words, ">"+label(s)), s
+			words = append(words, ">"+label(s))
+			v.Leader = s
 		} else if behind >= 0 {
-			words, v.Members[behind].CaughtUp = append(words, "~"), true
+			words = append(words, "~")
+			v.Members[behind].CaughtUp = true
 		} else {
 			break
 		}

@@ -27,7 +27,8 @@ func forSeeds(t *testing.T, n int, test func(t *testing.T, seed uint64)) {
 func TestStoreSurvivesPowerLoss(t *testing.T) {
 	forSeeds(t, 20, func(t *testing.T, seed uint64) {
 		r := rand.New(rand.NewPCG(seed, 0))
-		file, model := simdisk.New(nil, r), Memory()
+		file := simdisk.New(nil, r)
+		model := Memory()
 		mustDo(t, formatDisk("simulated", file, wire.UUID{}))
 		d := reload(t, file, r)
 		for range 20 {

@@ -82,7 +82,9 @@ func TestMemberlistInVirtualTime(t *testing.T) {
 		for i := range 3 {
 			g := newGossip(newMember(t, n, fmt.Sprintf("10.0.0.%d", i+1)))
 			cfg := memberlist.DefaultLANConfig()
-			cfg.Name, cfg.Transport, cfg.LogOutput = g.m.ip, g, io.Discard
+			cfg.Name = g.m.ip
+			cfg.Transport = g
+			cfg.LogOutput = io.Discard
 			l, err := memberlist.Create(cfg)
 			if err != nil {
 				t.Fatal(err)

@@ -86,7 +86,9 @@ func (m *member) start(t *testing.T, all []*member) {
 	})
 	cfg := raft.DefaultConfig()
 	cfg.LocalID = raft.ServerID(m.id.String())
-	cfg.HeartbeatTimeout, cfg.ElectionTimeout, cfg.LeaderLeaseTimeout = 300*time.Millisecond, 300*time.Millisecond, 200*time.Millisecond
+	cfg.HeartbeatTimeout = 300 * time.Millisecond
+	cfg.ElectionTimeout = 300 * time.Millisecond
+	cfg.LeaderLeaseTimeout = 200 * time.Millisecond
 	cfg.Logger = hclog.NewNullLogger()
 	store := raft.NewInmemStore()
 	if err := raft.BootstrapCluster(cfg, store, store, raft.NewInmemSnapshotStore(), m.trans, conf); err != nil {

@@ -89,7 +89,8 @@ func TestChildEndsWithItsInput(t *testing.T) {
 
 func TestFailedStartLeavesNoChild(t *testing.T) {
 	var started *exec.Cmd
-	cfg, failure := as("echo"), errors.New("no network")
+	cfg := as("echo")
+	failure := errors.New("no network")
 	cfg.Start = func(cmd *exec.Cmd) error {
 		started = cmd
 		return errors.Join(cmd.Start(), failure)

@@ -92,7 +92,8 @@ func TestRejectedHandshakesAreRateLimited(t *testing.T) {
 func TestAFloodDoesNotUseUpTheTimeOfOthers(t *testing.T) {
 	const cost = time.Millisecond
 	var b budget
-	now, served := time.Now(), 0
+	now := time.Now()
+	served := 0
 	for i := range 100_000 { // by 200 hosts in ten seconds
 		now = now.Add(100 * time.Microsecond)
 		host := fmt.Sprint(i % 200)
@@ -236,7 +237,8 @@ func TestExpensiveHandshakesAreChargedMore(t *testing.T) {
 	const flood, dear = 10 * time.Second, 5 * usualCost
 	for _, preauthenticated := range []bool{false, true} {
 		var b budget
-		began, spent := time.Now(), time.Duration(0)
+		began := time.Now()
+		spent := time.Duration(0)
 		for now := began; now.Sub(began) < flood; now = now.Add(time.Millisecond) {
 			if b.try(now, "h", preauthenticated, dear, false) {
 				spent += dear

@@ -32,7 +32,8 @@ func startHolders(t *testing.T, dialerGroup string, refusal wire.Refusal) (diale
 			self := c.Self
 			c.Self = func(kind wire.Kind, target wire.UUID) wire.Hello {
 				hello := self(kind, target)
-				hello.Group, hello.HeldFor = group, heldFor
+				hello.Group = group
+				hello.HeldFor = heldFor
 				return hello
 			}
 			c.Admit = func(wire.Hello) wire.Welcome { return wire.Welcome{Refusal: refusal, HeldFor: heldFor} }

@@ -75,7 +75,8 @@ func start(t *testing.T, change func(*Config)) (*Mux, *pipes, identity) {
 // startWithFiles is start for a process that may open the given number of files.
 func startWithFiles(t *testing.T, files uint64, change func(*Config)) (*Mux, *pipes, identity) {
 	t.Helper()
-	p, id := newPipes(), newIdentity()
+	p := newPipes()
+	id := newIdentity()
 	cfg := Config{Listener: p, Dial: p.dial, Self: id.self}
 	if change != nil {
 		change(&cfg)

@@ -346,7 +346,8 @@ func TestTooManyCalls(t *testing.T) {
 				x, y := pair(t, nil, handler{call: waitForEnd}, nil)
 				ctx, cancel := context.WithCancel(t.Context())
 				var wg sync.WaitGroup
-				busy, body := 0, make([]byte, c.size)
+				busy := 0
+				body := make([]byte, c.size)
 				for range c.fit + 1 {
 					wg.Go(func() {
 						_, err := x.Call(ctx, 1, body)
@@ -379,7 +380,8 @@ func TestSlowPeerIsDisconnected(t *testing.T) {
 	x := New(a, nil, nil)
 	defer x.Close()
 	var err error
-	body, sent := make([]byte, MaxBody), 0
+	body := make([]byte, MaxBody)
+	sent := 0
 	for ; sent <= MaxQueued; sent += len(body) {
 		if err = x.Send(1, body); err != nil {
 			break

@@ -27,7 +27,8 @@ func TestNoticeFollowsTheLifetime(t *testing.T) {
 }
 
 func TestAuthorityEndsItsCertificates(t *testing.T) {
-	ca, now := testpki.New(t), time.Now() // it lasts for an hour
+	ca := testpki.New(t)
+	now := time.Now() // it lasts for an hour
 	leaf := ca.Issue(t, now.Add(24*time.Hour), both, "m")
 	leaf.Certificate = append(leaf.Certificate, ca.Issue(t, now.Add(-time.Minute), both, "unrelated").Certificate...)
 	creds := fromTLS(t, &tls.Config{Certificates: []tls.Certificate{leaf}, RootCAs: ca.Pool, Time: func() time.Time { return now }})
@@ -46,7 +47,8 @@ func TestAuthorityEndsItsCertificates(t *testing.T) {
 
 func TestSeparateServerCertificateIsWatched(t *testing.T) {
 	ca := testpki.New(t)
-	server, client := ca.Issue(t, time.Now().Add(3*time.Minute), both, "server"), ca.Issue(t, time.Now().Add(time.Hour), both, "client")
+	server := ca.Issue(t, time.Now().Add(3*time.Minute), both, "server")
+	client := ca.Issue(t, time.Now().Add(time.Hour), both, "client")
 	creds := fromTLS(t, &tls.Config{
 		RootCAs:              ca.Pool,
 		GetCertificate:       func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &server, nil },

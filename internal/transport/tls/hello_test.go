@@ -20,7 +20,8 @@ func clientHello(conf *tls.Config) []byte {
 
 // Package tls allocates 77 kB for a first message with 1,200 protocols.
 func TestRejectedHellosAreNotParsed(t *testing.T) {
-	creds, self := fromSecrets(t, one), member("a")
+	creds := fromSecrets(t, one)
+	self := member("a")
 	hello := clientHello(&tls.Config{NextProtos: append(slices.Repeat([]string{"a"}, 1200), protocol)})
 	allocations := testing.AllocsPerRun(10, func() {
 		if _, err := creds.Accept(&recorder{in: hello}, self, free); !strings.Contains(err.Error(), "another Secret") {

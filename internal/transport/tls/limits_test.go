@@ -46,7 +46,8 @@ func TestClientHelloIsBoundedInBytesAndReads(t *testing.T) {
 
 // The handshake ends at whichever step is refused, and every other step is reported as done.
 func TestABusyPeerIsNotReportedAsAnotherSecret(t *testing.T) {
-	creds, busy := fromSecrets(t, one), errors.New("busy")
+	creds := fromSecrets(t, one)
+	busy := errors.New("busy")
 	for allowed := 0; ; allowed++ {
 		ours, theirs := net.Pipe()
 		dialed := make(chan error, 1)
@@ -87,7 +88,8 @@ func TestMembersDoNotWaitForHandshakesOfOutsiders(t *testing.T) {
 	var outsider, known recorder
 	_, _ = creds.Dial(&outsider, Subject{})
 	_, _ = creds.Dial(&known, self)
-	answer, ended := &recorder{in: known.sent}, make(chan struct{})
+	answer := &recorder{in: known.sent}
+	ended := make(chan struct{})
 	_, _ = creds.Accept(&recorder{in: outsider.sent}, self, func(bool) (func(), error) {
 		// The outsider holds its mutex here.
 		go func() { // ends after the first message

@@ -126,7 +126,8 @@ func TestProcessesConnectDuringSecretRotation(t *testing.T) {
 
 // A peer may claim only the identity in its certificate.
 func TestCertificatesProveIdentity(t *testing.T) {
-	d, a := Subject{Group: "shop & co?", Name: "m1/ü %", Server: wire.NewUUID()}, member("a")
+	d := Subject{Group: "shop & co?", Name: "m1/ü %", Server: wire.NewUUID()}
+	a := member("a")
 	client, server, dialed, accepted := connect(t, fromSecrets(t, one), fromSecrets(t, one), d, a)
 	if dialed != nil || accepted != nil {
 		t.Fatal(dialed, accepted)
@@ -290,7 +291,11 @@ func TestOwnPKIWithIntermediateAuthorities(t *testing.T) {
 	leaf := lower.Issue(t, time.Now().Add(time.Hour), testpki.Both, "m")
 	rejected := testpki.New(t).Issue(t, time.Now().Add(time.Hour), testpki.Both, "m")
 	creds := fromTLS(t, &tls.Config{Certificates: []tls.Certificate{leaf}, RootCAs: root.Pool})
-	l, m, u, r, x := leaf.Certificate[0], lower.DER(), upper.DER(), root.DER(), rejected.Certificate[0]
+	l := leaf.Certificate[0]
+	m := lower.DER()
+	u := upper.DER()
+	r := root.DER()
+	x := rejected.Certificate[0]
 	deep, long := root, [][]byte{nil} // from the root down, after the leaf
 	for range 7 {
 		deep = deep.Intermediate(t)
