@@ -12,7 +12,7 @@
 // macOS, Go's monotonic clock does not count that time. So all such deadlines come from a Clock.
 // BootClock counts suspension, and an Estimate reads it with few system calls.
 //
-// The timeouts and intervals of all packages follow from the few base values in times.go.
+// times.go has the few timeouts and intervals that several packages share.
 //
 // # Overload
 //

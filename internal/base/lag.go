@@ -14,7 +14,7 @@ const (
 	MaxExtension = 5 * time.Second
 	// lagPeriod is the length of a period of samples. The lag is the greatest sample of the current
 	// and the previous period, so a sample counts for up to two periods while further samples arrive.
-	lagPeriod = RefreshInterval
+	lagPeriod = time.Second
 	// busyTurn is the turn of the run queue from which a process is busy. A message then waits longer
 	// for a processor than for the network.
 	busyTurn = RoundTrip

@@ -8,8 +8,8 @@ import (
 
 // The shortest and the longest pause of Repeats.
 const (
-	firstRepeat = ReminderInterval / 2
-	lastRepeat  = 10 * ReminderInterval
+	firstRepeat = 30 * time.Second // soon shows that the condition lasts
+	lastRepeat  = 10 * time.Minute // a long outage costs six lines in an hour
 )
 
 // Repeats decides when a message about a condition that lasts is logged again: after 30 seconds,

@@ -2,9 +2,8 @@ package base
 
 import "time"
 
-// The base values of the library's timeouts and intervals. A duration elsewhere follows from one of
-// these, or from a setting such as SessionTTL, if it waits for the same kind of thing. It stands
-// alone only if it has a reason of its own, such as a limit of the public API or of a dependency.
+// The timeouts and intervals that several packages share. Use one only to wait for the very thing
+// that it describes. Any other duration is a number of its own, with its reason.
 //
 // Safety does not depend on these values, because the leases follow from the settings. A value that
 // is too short costs a retry or an election, and one that is too long delays a recovery.

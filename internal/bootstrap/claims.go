@@ -17,8 +17,9 @@ import (
 // (pollRaftStatus).
 
 const (
-	confirmEvery = base.PollInterval        // minimum interval between two calls
-	confirmedFor = 3 * base.RefreshInterval // how long a confirmation is valid
+	confirmEvery = base.PollInterval // minimum interval between two calls
+	// confirmedFor is how long a confirmation is valid. It is short, because the cluster may end.
+	confirmedFor = 3 * time.Second
 )
 
 // claims records the confirmed claims. Only the driver loop uses it.

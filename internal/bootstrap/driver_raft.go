@@ -20,10 +20,12 @@ const (
 	// awaitRaftTimeout is how long the first election waits for the other voters to start Raft. It is
 	// longer than their start, and shorter than an election that fails without them.
 	awaitRaftTimeout = replica.SuspectAfter / 3
+	// awaitRaftPause separates the dials of that wait. It is short, because it delays the election.
+	awaitRaftPause = 5 * time.Millisecond
 
 	// removalTimeout bounds the wait for the removal of this process's earlier server ID from the Raft
 	// configuration. Other changes of the voters may come first.
-	removalTimeout = 6 * base.TaskTimeout
+	removalTimeout = 30 * time.Second
 )
 
 func (dr *Driver) startRaft(a protocol.StartRaft) error {
@@ -71,7 +73,7 @@ func (dr *Driver) awaitRaft(voters []wire.UUID) {
 				break
 			}
 			select {
-			case <-time.After(base.RoundTrip / 5):
+			case <-time.After(awaitRaftPause):
 			case <-ctx.Done():
 			}
 		}

@@ -15,10 +15,11 @@ import (
 // leader rejects a second session with the same name.
 
 const (
-	nameProbeEvery = base.RefreshInterval / 2 // minimum interval between two probes
+	// nameProbeEvery is the least time between two probes, so that not each event costs a dial.
+	nameProbeEvery = 500 * time.Millisecond
 	// shortProbeTimeout bounds a probe for a duplicate. It is short, because the suspect is usually a
 	// dead instance of this process, and the start waits for the probe.
-	shortProbeTimeout = base.ProbeTimeout * 3 / 5
+	shortProbeTimeout = 300 * time.Millisecond
 )
 
 // checkNameConflict stops this process if another process has the same name. It probes that process
@@ -52,9 +53,9 @@ func (dr *Driver) checkNameConflict() {
 // peer takes its address for the new address of the server.
 
 const (
-	duplicateWait  = base.ProbeTimeout        // how long to listen if gossip shows no member
-	duplicateEvery = 2 * base.RefreshInterval // minimum interval between later checks
-	maxDuplicates  = 4                        // suspects to probe; any peer can claim to be one
+	duplicateWait  = base.ProbeTimeout // how long to listen if gossip shows no member
+	duplicateEvery = 2 * time.Second   // between later checks, because each dials the suspects
+	maxDuplicates  = 4                 // suspects to probe; any peer can claim to be one
 )
 
 // claimIdentity blocks until this process may act as the stored server. It returns false if another

@@ -10,8 +10,9 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// storeEvery is the minimum interval between two writes of the addresses.
-const storeEvery = 5 * base.RefreshInterval
+// storeEvery is the minimum interval between two writes of the addresses. Each write blocks the
+// driver loop, and a rollout changes many addresses.
+const storeEvery = 5 * time.Second
 
 // restoreIdentity loads the stored identity, or creates a new server ID. Without a DataDir each
 // start is a new server: a server that came back with its old ID but without its log could vote

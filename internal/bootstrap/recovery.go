@@ -29,10 +29,12 @@ import (
 //  4. It gives up the cluster itself, and tells the processes that come later (latecomers.go).
 
 const (
-	// recoverEvery is the base pause between two attempts. A large fleet waits longer.
-	recoverEvery = base.RefreshInterval / 4
-	// recoverEach is the extra pause per member. It also delays the first attempt.
-	recoverEach = recoverEvery / 50
+	// recoverEvery is the base pause between two attempts. It is short, because no lock is granted
+	// meanwhile. A large fleet waits longer.
+	recoverEvery = 250 * time.Millisecond
+	// recoverEach is the extra pause per member, so that a whole fleet makes only a few hundred
+	// attempts in a second. It also delays the first attempt.
+	recoverEach = 5 * time.Millisecond
 	// recoverBackoff times the duration of the last attempt is added to the pause, because more probes
 	// would make slow replies slower.
 	recoverBackoff = 2

@@ -38,7 +38,7 @@ func (w *Witness) addIfReady(ctx context.Context, term *leader.Term, clashLog *b
 }
 
 // warnOfUnusedAfter is much longer than a cluster needs to add a witness that all its members have.
-const warnOfUnusedAfter = 2 * base.TaskTimeout
+const warnOfUnusedAfter = 10 * time.Second
 
 // unusedLog limits the warnings of warnIfUnused.
 type unusedLog struct {
@@ -165,6 +165,10 @@ func (w *Witness) Release(ctx context.Context, term *leader.Term) error {
 	})
 }
 
+// handOverPause separates the attempts of leadWithoutWitness. It is short, because the cluster
+// grants nothing meanwhile.
+const handOverPause = 250 * time.Millisecond
+
 // leadWithoutWitness finds a way out if the cluster needs a lease that this process cannot get.
 func (w *Witness) leadWithoutWitness(ctx context.Context, term *leader.Term) {
 	for term.View().Witnessed() {
@@ -176,7 +180,7 @@ func (w *Witness) leadWithoutWitness(ctx context.Context, term *leader.Term) {
 			return
 		}
 		w.membership.HandOverToWitness(ctx, term, func() bool { return true })
-		if !sleep(ctx, base.RefreshInterval/4, nil) {
+		if !sleep(ctx, handOverPause, nil) {
 			return
 		}
 	}

@@ -5,7 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -95,7 +94,7 @@ func (b *beats) setAboutToGrant(term wire.Leadership) {
 
 // describedFor is how long a leader keeps a description. A server repeats its own with each request
 // for the lease, and the record keeps it.
-const describedFor = base.ReminderInterval
+const describedFor = time.Minute
 
 // descriptions has the Proof and the Place that members have lately sent. So the first beat that
 // names a new server can say how its end shows.

@@ -24,7 +24,7 @@ const (
 	// beatAttempts allows a swap to be refused once, because a mark changes the version.
 	beatAttempts = 2
 	// maxBeatWait bounds the wait for the next beat. It covers two calls of a slow witness.
-	maxBeatWait = 2 * base.TaskTimeout
+	maxBeatWait = 10 * time.Second
 )
 
 // clusterOf returns the facts in view that the rules need.

@@ -14,8 +14,9 @@ import (
 // This file asks the platform where this process is, and which servers have ended.
 // witness/platform.go says what the answers mean.
 
-// maxLocatePause bounds the pause after a failed call of Self, which doubles.
-const maxLocatePause = base.ReminderInterval / 2
+// maxLocatePause bounds the pause after a failed call of Self, which doubles. So a process soon
+// learns its place when the platform works again.
+const maxLocatePause = 30 * time.Second
 
 // platform is the state of the calls of Config.Platform.
 type platform struct {

@@ -159,7 +159,7 @@ func Start(cfg Config) (*Gossip, error) {
 const (
 	probeInterval  = base.RefreshInterval
 	probeTimeout   = probeInterval / 4
-	gossipInterval = probeInterval / 10
+	gossipInterval = 100 * time.Millisecond // half of memberlist's default, for faster news
 	streamTimeout  = base.CallTimeout
 	lookupTimeout  = base.CallTimeout
 	maxLeave       = base.TaskTimeout

@@ -21,8 +21,8 @@ import (
 // slowRetry, so that two halves of a group that have lost each other join again. Rediscover
 // shortens a slow pause to firstRediscover. With repeated calls, that time doubles up to slowRetry.
 const (
-	firstRetry      = base.PollInterval / 2
-	fastRetry       = 2 * base.RefreshInterval
+	firstRetry      = 50 * time.Millisecond // processes often start a moment apart
+	fastRetry       = 2 * time.Second       // the start may be waiting for the missing peers
 	slowRetry       = 2 * exchangeInterval
 	firstRediscover = base.RefreshInterval
 

@@ -41,8 +41,8 @@ const (
 	maxDead      = 1024
 	extraDead    = maxDead / 8 // are kept but not listed, so that not every death needs a sort
 	maxConflicts = 64
-	deadFor      = base.IncidentMemory / 2 // how long a dead member stays listed
-	conflictFor  = base.IncidentMemory / 2 // how long a conflict stays listed
+	deadFor      = 5 * time.Minute // a dead member stays listed, so that an operator finds it
+	conflictFor  = 5 * time.Minute // and so does a conflict
 
 	conflictLogDelay = base.GossipDelay / 2 // how long a conflict must last before it is logged
 

@@ -33,7 +33,7 @@ const packetsWaiting = 512
 
 // readErrorPause keeps a socket whose reads keep failing from using a whole processor. It is short,
 // because the answers to probes wait meanwhile.
-const readErrorPause = base.PollInterval / 5
+const readErrorPause = 20 * time.Millisecond
 
 // udpCarrier carries packets over a socket. A write to a socket can block, so a goroutine writes.
 type udpCarrier struct {

@@ -87,7 +87,7 @@ const (
 	gatherBytes      = 16 << 10
 
 	dialTimeout  = base.CallTimeout
-	writeTimeout = base.CallTimeout / 2
+	writeTimeout = time.Second      // a write blocks only if the peer does not read
 	ackTimeout   = base.CallTimeout // a stream without an ack is closed after this time
 	busyFor      = probeInterval    // a stream is not evicted for this time after a packet
 

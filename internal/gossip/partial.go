@@ -26,8 +26,8 @@ const (
 // In a crowd, clients come and go all the time. Each reader of a hub's list visits all members, so
 // the list shows the changes of clients in batches. Only the changes of servers are urgent.
 const (
-	crowd      = 64 // processes
-	crowdDelay = base.RefreshInterval / 2
+	crowd      = 64                     // processes
+	crowdDelay = 500 * time.Millisecond // gathers many changes, and adds little to the delay of gossip
 )
 
 // isInCrowd reports whether m is one of the many clients of this server. t.mu must be held.

@@ -18,18 +18,19 @@ import (
 
 const (
 	// leaderTimeout is how long a process that leaves waits for a leader. Several elections fit in it.
-	leaderTimeout = 2 * base.TaskTimeout
+	leaderTimeout = 10 * time.Second
 	// futilityInterval is the pause between two checks whether that wait is still of use. Each check
 	// reads the list of members.
 	futilityInterval = 500 * time.Millisecond
 	// maxReplacementWait is the longest time until a voter is overdue. With a deadline it is at most
 	// half of the time that is left, because the removal needs the rest among busy processes.
-	maxReplacementWait = 2 * base.TaskTimeout
+	maxReplacementWait = 10 * time.Second
 	// standbyLeaveTimeout bounds the wait of a standby, which the cluster rarely needs.
 	standbyLeaveTimeout = base.CallTimeout
 
-	// GoodbyeTimeout bounds the time that a leaving process spends on notifying other processes.
-	GoodbyeTimeout = 2 * base.ProbeTimeout
+	// GoodbyeTimeout bounds the time that a leaving process spends on notifying other processes. It is
+	// short, because a dead process must not delay the stop for long.
+	GoodbyeTimeout = time.Second
 )
 
 // BeginLeave marks this process as leaving, and reports whether this is the first call. The node

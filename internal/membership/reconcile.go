@@ -27,14 +27,14 @@ const (
 
 	// LostAfter is how long a server must be silent before the leader no longer expects it back.
 	// It is longer than a restart, and still lets the change finish within half a minute.
-	LostAfter = 2 * base.GossipDelay
+	LostAfter = 20 * time.Second
 )
 
 // The leader backs off from a candidate for standby or voter that does not answer. The backoff
 // starts at firstBackoff and doubles at most maxDoublings times. So every other candidate is tried,
 // however many do not answer.
 const (
-	firstBackoff = base.TaskTimeout
+	firstBackoff = 5 * time.Second
 	maxDoublings = 4
 )
 

@@ -10,8 +10,9 @@ import (
 	"github.com/godistlock/distlock/internal/leader"
 )
 
-// restartRaftInterval is the least time between two requests to a server to restart Raft.
-const restartRaftInterval = base.TaskTimeout
+// restartRaftInterval is the least time between two requests to a server to restart Raft. It lets
+// the first restart take effect.
+const restartRaftInterval = 5 * time.Second
 
 // keepReplicasRunning calls restartRaftOn until ctx ends. It has a goroutine of its own, because a
 // silent server is usually dead, and the wait for it must not delay a change of the voters.

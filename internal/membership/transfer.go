@@ -18,11 +18,12 @@ const (
 	// ordinary election chooses the next leader.
 	transferTimeout = base.CallTimeout
 	transferTries   = 5
-	transferPause   = base.PollInterval / 5 // short, because no process leads meanwhile
+	transferPause   = 20 * time.Millisecond // short, because no process leads meanwhile
 )
 
-// transferRetry is the least time between two attempts to transfer the leadership.
-const transferRetry = transferTimeout + base.RefreshInterval
+// transferRetry is the least time between two attempts to transfer the leadership. A leader accepts
+// no entry during a transfer, so it gets a second for its work after one that hangs.
+const transferRetry = transferTimeout + time.Second
 
 // stepDownIfLeaving transfers the leadership if this process is leaving or may not vote, because a
 // leader never removes itself. The successor must be a voter that stays. Otherwise leaving voters

@@ -21,7 +21,7 @@ const (
 
 	// listFreshEach extends listFresh for a long list. The leader then sends each client at most a
 	// hundred entries in a second.
-	listFreshEach = listFresh / 100
+	listFreshEach = 10 * time.Millisecond
 )
 
 // leaderList caches the leader's list of members.

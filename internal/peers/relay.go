@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
-	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/transport/rpc"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -14,7 +14,7 @@ const (
 	// maxRelayed is how many connections a process relays at a time.
 	maxRelayed = 256
 	// relayDialTimeout bounds the dial to the target. Most callers stop waiting sooner.
-	relayDialTimeout = 2 * base.ProbeTimeout
+	relayDialTimeout = time.Second
 )
 
 var (

@@ -24,7 +24,7 @@ const (
 	relayAfter = 4 * base.RoundTrip
 	// knownRelayAfter applies if the server was reached through a relay before. It is long enough for
 	// the direct route to win once that works again.
-	knownRelayAfter = relayAfter / 5
+	knownRelayAfter = 20 * time.Millisecond
 
 	// goneRelayAfter applies if the server is proven gone from its address. It is longer, because all
 	// processes get that result when their leader dies.
@@ -39,9 +39,9 @@ const (
 
 	// A relayed connection tries the direct route every directRetry. The pause doubles each time that
 	// the direct route is found and soon lost again.
-	directRetry    = 4 * base.RefreshInterval
+	directRetry    = 4 * time.Second // no hurry, because the relay works meanwhile
 	maxDirectRetry = relayRouteTTL
-	directTimeout  = 3 * relayAfter // bounds one dial
+	directTimeout  = 300 * time.Millisecond // bounds one dial; a slower route is not worth the change
 )
 
 // ErrNoAddress means that neither gossip nor the address book knows a server.

@@ -27,19 +27,21 @@ const (
 	nextRetry = base.PollInterval
 	// firstRetry is the first pause before a search begins again; see RetryPause.
 	firstRetry = base.RoundTrip
-	// maxRetry caps the pauses. A search adds a jitter of half of the pause.
-	maxRetry = 4 * base.PollInterval
+	// maxRetry caps the pauses, because callers wait meanwhile. A search adds a jitter of half of the
+	// pause.
+	maxRetry = 400 * time.Millisecond
 	// sameRetry is the pause before a member that has answered is asked again. It doubles with each
 	// call, maxDoublings times.
 	sameRetry = base.PollInterval
 	// leaderRetry is the pause before the presumed leader is asked again while a call to it is
-	// pending. It doubles once less than sameRetry.
-	leaderRetry = 3 * base.PollInterval
+	// pending. It is longer than sameRetry, because that call may still succeed, and doubles once
+	// less.
+	leaderRetry = 300 * time.Millisecond
 	// maxDoublings keeps both pauses within 1.2 s, so that a search ends soon after an overload.
 	maxDoublings = 3
 	// answerTimeout bounds one call. It covers a delayed reply, and some round trips to a distant or
 	// busy member.
-	answerTimeout = base.CallTimeout * 3 / 2
+	answerTimeout = 3 * time.Second
 	// rediscoverAfter is when a search makes gossip look for more members. An election takes less
 	// time, so the leader may be a member that gossip has not found.
 	rediscoverAfter = time.Second

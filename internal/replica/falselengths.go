@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/vmihailenco/msgpack/v5/msgpcode"
 )
@@ -68,7 +67,7 @@ type acceptedConn struct{ walkedConn }
 // snapshotPause is the timeout for each read of a snapshot's body. It is needed because Raft reads
 // a snapshot on its main loop without a timeout, and this server neither votes nor campaigns in the
 // meantime. It is longer than the timeout of a call, because a snapshot that fails starts anew.
-const snapshotPause = 3 * base.CallTimeout / 2
+const snapshotPause = 3 * time.Second
 
 func (c *acceptedConn) Read(p []byte) (int, error) {
 	if c.walker.pending == 0 {

@@ -17,8 +17,9 @@ import (
 const (
 	// warmStreams is what a new leader needs for each follower: for entries and for heartbeats.
 	warmStreams = 2
-	// warmInterval is the pause between two checks. A check replaces a stream that has died.
-	warmInterval = base.TaskTimeout
+	// warmInterval is the pause between two checks. A check replaces a stream that has died. That is
+	// rare, and each check wakes two idle processes.
+	warmInterval = 5 * time.Second
 )
 
 // keepStreamsWarm checks the streams to each other follower for which that is due.

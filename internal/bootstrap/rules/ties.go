@@ -29,7 +29,7 @@ const (
 	// TieLasts is how long a lookup or a sighting says what is listed now.
 	TieLasts = 10 * time.Second
 	// strangerKeptFor spans the pauses of gossip, which looks at a listed address only now and then.
-	strangerKeptFor = 10 * StaleFor
+	strangerKeptFor = 10 * time.Minute
 )
 
 // Stranger is a process of another cluster that has answered at a listed address.

@@ -29,10 +29,10 @@ const (
 	waitingPause = time.Second
 	// proofPause replaces it for the few processes that collect a proof of death, until that seems
 	// to fail. The survivors need about a second to give up their cluster.
-	proofPause = waitingPause / 4
+	proofPause = 250 * time.Millisecond
 	// searchEach spreads the reads of processes without a leader. Together they make at most 50 reads
 	// a second, until each one waits for half of W.
-	searchEach = waitingPause / 50
+	searchEach = 20 * time.Millisecond
 	// maxLifetime ends a call that hangs. It allows a driver to try several hosts.
 	maxLifetime = 30 * time.Second
 )

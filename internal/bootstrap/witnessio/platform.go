@@ -4,13 +4,14 @@ import (
 	"context"
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
 )
 
 // platformTimeout bounds one call of a Platform, which may make several requests.
-const platformTimeout = 2 * base.TaskTimeout
+const platformTimeout = 10 * time.Second
 
 // Platform is distlock.Platform.
 type Platform interface {

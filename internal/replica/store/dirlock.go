@@ -11,8 +11,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/godistlock/distlock/internal/base"
 )
 
 // ErrLocked matches the errors of LockDir and OpenDisk when another process uses the directory.
@@ -105,7 +103,7 @@ var errReplaced = errors.New("the file was removed meanwhile")
 
 // lockPoll is the pause between two attempts of lockFile. It is short, because an attempt costs
 // only one system call.
-const lockPoll = base.PollInterval / 5
+const lockPoll = 20 * time.Millisecond
 
 // lockFile locks f exclusively and waits at most for wait. It polls, because the blocking system
 // call has no timeout.

@@ -6,15 +6,15 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"time"
 
-	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/replica/store/wal"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
 // lockTimeout is how long OpenDisk waits for another process to close the file, which costs that
 // process one write to the disk.
-const lockTimeout = base.CallTimeout / 2
+const lockTimeout = time.Second
 
 // OpenDisk opens or creates the log in dir, an existing directory that the caller has locked
 // (LockDir).

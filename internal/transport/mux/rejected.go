@@ -9,14 +9,13 @@ import (
 	"sync"
 	"time"
 
-	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
 // Limits on the number and the age of recorded rejections.
 const (
-	maxRejectedPeers = 64 // for streams, and as many for gossip
-	rejectedPeerTTL  = base.IncidentMemory / 2
+	maxRejectedPeers = 64              // for streams, and as many for gossip
+	rejectedPeerTTL  = 5 * time.Minute // long enough for an operator to find it
 )
 
 // RejectedPeer is a process that cannot connect with this one until an operator fixes the cause.

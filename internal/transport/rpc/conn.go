@@ -14,8 +14,9 @@ import (
 )
 
 const (
-	// PingAfter is the time without input after which a ping is sent.
-	PingAfter = 2 * base.RefreshInterval
+	// PingAfter is the time without input after which a ping is sent. A shorter time would wake idle
+	// processes more often.
+	PingAfter = 2 * time.Second
 	// BrokenAfter is the time without input after which the connection breaks. Two pings fit into it.
 	BrokenAfter = 3 * PingAfter
 
