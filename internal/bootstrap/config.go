@@ -114,12 +114,12 @@ func (e *env) isOtherLive(m gossip.Member) bool {
 	return gossip.IsLive(m) && m.Instance != e.cfg.Instance
 }
 
-// sleep waits for d or for changed. It returns false if ctx has ended.
-func sleep(ctx context.Context, d time.Duration, changed <-chan struct{}) bool {
+// sleep waits for d or for changed. It fails if ctx has ended.
+func sleep(ctx context.Context, d time.Duration, changed <-chan struct{}) error {
 	select {
 	case <-time.After(d):
 	case <-changed:
 	case <-ctx.Done():
 	}
-	return ctx.Err() == nil
+	return ctx.Err()
 }

@@ -127,7 +127,7 @@ func (dr *Driver) Restore() error {
 // Run is the driver loop. It blocks until the node stops.
 func (dr *Driver) Run() {
 	if !dr.identity.unique.Load() {
-		if claimed := dr.claimIdentity(); !claimed {
+		if !dr.tryUseIdentity() {
 			return
 		}
 		dr.checkStoredCluster()
@@ -145,7 +145,8 @@ func (dr *Driver) Run() {
 			answered = dr.rollCall.changed
 		}
 		for range maxStatusSteps { // initializing, confirming and opening trigger one another
-			if acted := dr.reportRaftStatus(); !acted {
+			acted := dr.reportRaftStatus()
+			if !acted {
 				break
 			}
 		}

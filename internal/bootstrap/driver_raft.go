@@ -184,7 +184,7 @@ func (dr *Driver) startFollower(cluster wire.UUID) error {
 func (dr *Driver) openReplica(bootstrap bool, voters []wire.UUID) (*replica.Replica, error) {
 	// The previous replica may have stopped while its disk hung. The new replica detects a hang
 	// itself.
-	if hasHung := dr.raft.diskHangs.Swap(false); hasHung {
+	if dr.raft.diskHangs.CompareAndSwap(true, false) {
 		dr.raft.mute(false)
 	}
 	cfg := dr.replicaConfig(dr.memory)

@@ -58,10 +58,11 @@ const (
 	maxDuplicates  = 4                 // suspects to probe; any peer can claim to be one
 )
 
-// claimIdentity blocks until this process may act as the stored server. It returns false if another
-// process acts as that server, or if the node stops. This process then gets no session either.
-func (dr *Driver) claimIdentity() bool {
-	if isUnique := dr.listenForDuplicate(); !isUnique {
+// tryUseIdentity blocks until this process may act as the stored server. It returns false if
+// another process acts as that server, or if the node stops. This process then gets no session
+// either.
+func (dr *Driver) tryUseIdentity() bool {
+	if !dr.findsNoDuplicate() {
 		return false
 	}
 	dr.identity.unique.Store(true)
@@ -70,8 +71,9 @@ func (dr *Driver) claimIdentity() bool {
 	return true
 }
 
-// listenForDuplicate reports whether no other process was found that acts as the stored server.
-func (dr *Driver) listenForDuplicate() (isUnique bool) {
+// findsNoDuplicate listens for another process that acts as the stored server. If it finds one, it
+// stops the node.
+func (dr *Driver) findsNoDuplicate() bool {
 	t := time.NewTimer(duplicateWait)
 	defer t.Stop()
 	for {

@@ -67,7 +67,7 @@ func (gr *Grace) Lead(term *leader.Term, connected func() map[wire.UUID]bool) {
 	if !ok {
 		return
 	}
-	if isOpen := gr.awaitOpen(ctx, term); !isOpen {
+	if !gr.awaitOpen(ctx, term) {
 		return
 	}
 	defer gr.rollCalls.discard()
@@ -75,7 +75,7 @@ func (gr *Grace) Lead(term *leader.Term, connected func() map[wire.UUID]bool) {
 	l.granting = !l.gather(rules.Roll{}, gr.witness.lastSeen()).MustWait()
 	if l.granting {
 		term.AllowSessions()
-		if !sleep(ctx, callEvery, nil) { // members connect meanwhile, and then need no dial
+		if sleep(ctx, callEvery, nil) != nil { // members connect meanwhile, and then need no dial
 			return
 		}
 	}
@@ -85,7 +85,7 @@ func (gr *Grace) Lead(term *leader.Term, connected func() map[wire.UUID]bool) {
 		if err != nil {
 			return // the term has ended
 		}
-		if !sleep(ctx, pause, wake) {
+		if sleep(ctx, pause, wake) != nil {
 			return
 		}
 	}
@@ -156,7 +156,7 @@ func (l *leadership) meetIfDue(ctx context.Context, others []rules.Entry) {
 	for _, e := range others {
 		addrs = append(addrs, e.Addr)
 	}
-	if begun := l.meetOneOf(ctx, l.term, addrs); begun {
+	if l.tryMeetOneOf(ctx, l.term, addrs) {
 		l.metAt = time.Now()
 	}
 }

@@ -44,12 +44,13 @@ func (gr *Grace) summarize(ctx context.Context, term *leader.Term, other rules.S
 	return own, nil
 }
 
-// meetOneOf begins to meet the cluster at a random one of addrs, unless a meeting is in progress.
-func (gr *Grace) meetOneOf(ctx context.Context, term *leader.Term, addrs []string) (begun bool) {
+// tryMeetOneOf begins to meet the cluster at a random one of addrs, unless a meeting is in
+// progress.
+func (gr *Grace) tryMeetOneOf(ctx context.Context, term *leader.Term, addrs []string) (begun bool) {
 	if len(addrs) == 0 {
 		return false
 	}
-	if inProgress := gr.meeting.Swap(true); inProgress {
+	if !gr.meeting.CompareAndSwap(false, true) {
 		return false
 	}
 	addr := addrs[rand.IntN(len(addrs))]
@@ -108,14 +109,15 @@ func (gr *Grace) endOrOvertake(ctx context.Context, term *leader.Term, own, othe
 		return errNoCluster
 	}
 	wins := other.EndsFor(own)
-	if bothStay := !wins && !own.EndsFor(other); bothStay {
+	bothStay := !wins && !own.EndsFor(other)
+	if bothStay {
 		if gr.meetingLog.Due(time.Now(), "apart from "+other.Cluster.String()) {
 			gr.cfg.Logger.Warn("two clusters with one Group stay apart: they do not list each other; "+
 				"give two services different Groups, or list all processes of one service in Peers or Discover", "member", other.Name, "addr", other.Addr)
 		}
 		return nil
 	}
-	if due := gr.meetingLog.Due(time.Now(), other.Cluster.String()); due || !wins {
+	if gr.meetingLog.Due(time.Now(), other.Cluster.String()) || !wins {
 		gr.cfg.Logger.Error(advice.Meeting(own, other), "member", other.Name, "addr", other.Addr)
 	}
 	if wins {

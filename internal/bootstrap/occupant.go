@@ -18,7 +18,8 @@ var errNotRelated = errors.New("the process at this address is neither listed no
 // CheckGossipPartner returns an error if this process must not exchange members with p, which has
 // answered at addr. Gossip must have started.
 func (dr *Driver) CheckGossipPartner(addr string, p wire.Welcome) error {
-	if isFellow := !p.Cluster.IsZero() && p.Cluster == dr.identity.ClusterID(); isFellow {
+	isFellow := !p.Cluster.IsZero() && p.Cluster == dr.identity.ClusterID()
+	if isFellow {
 		return nil // the usual case needs no search through a fleet
 	}
 	if relation := dr.recognize(addr, p); relation != rules.Related {
@@ -48,7 +49,8 @@ func (dr *Driver) recognize(addr string, p wire.Welcome) rules.Relation {
 	if relation != rules.Unrelated || !o.HasCluster {
 		return relation
 	}
-	if isNews := dr.peers.NoteTaken(addr); isNews {
+	isNews := dr.peers.NoteTaken(addr)
+	if isNews {
 		dr.cfg.Logger.Warn("another cluster with this Group has the address of an earlier member: it is not listed, so this process ignores it; "+
 			"give each service its own Group and Secret", "member", p.Name, "addr", addr)
 	}

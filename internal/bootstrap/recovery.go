@@ -134,7 +134,7 @@ func hasInstance(members []gossip.Member, instance wire.UUID) bool {
 func (dr *Driver) attemptRecovery(m rules.Member, cluster wire.UUID, before []gossip.Member) {
 	r := &dr.recovery
 	if m.MayJoinOtherCluster() {
-		if joined := dr.joinOtherCluster(cluster); joined {
+		if dr.tryJoinOtherCluster(cluster) {
 			_ = dr.onLoop(dr.ctx, func() error { r.probing = false; return nil }) // fails only with the node
 			return
 		}
@@ -146,7 +146,8 @@ func (dr *Driver) attemptRecovery(m rules.Member, cluster wire.UUID, before []go
 	case rules.BelieveEnd:
 		ev.Reason = giveup.EndFoundByProbe
 	case rules.EndWithAllOthers:
-		if allAgree := dr.prober.notifyMembers(ev, s); allAgree {
+		allAgree := dr.prober.notifyMembers(ev, s)
+		if allAgree {
 			ev.Reason = giveup.MajorityGone
 		}
 	}
@@ -164,9 +165,9 @@ func (dr *Driver) attemptRecovery(m rules.Member, cluster wire.UUID, before []go
 	}
 }
 
-// joinOtherCluster gives up cluster if the leader of another one of this deployment answers. It
+// tryJoinOtherCluster gives up cluster if the leader of another one of this deployment answers. It
 // reports whether it has done so.
-func (dr *Driver) joinOtherCluster(cluster wire.UUID) bool {
+func (dr *Driver) tryJoinOtherCluster(cluster wire.UUID) bool {
 	foreign := slices.DeleteFunc(dr.prober.foreignMembers(), func(m gossip.Member) bool { return !dr.mayFollow(m) })
 	if len(foreign) == 0 {
 		return false

@@ -39,7 +39,7 @@ func (dr *Driver) despiteOldHeartbeat(ctx context.Context, errLed error, step fu
 	if !errors.Is(err, errLed) || dr.contact.LeaderLostAt().IsZero() {
 		return err
 	}
-	if !sleep(ctx, 2*replica.SuspectAfter, nil) {
+	if sleep(ctx, 2*replica.SuspectAfter, nil) != nil {
 		return err
 	}
 	return step()

@@ -97,7 +97,7 @@ func (s *Startup) watch() {
 			facts.LeaderlessFor = began.Sub(leaderlessSince)
 			s.decide(facts)
 		}
-		if !sleep(s.ctx, base.RefreshInterval, nil) {
+		if sleep(s.ctx, base.RefreshInterval, nil) != nil {
 			return
 		}
 	}

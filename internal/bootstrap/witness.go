@@ -203,7 +203,7 @@ func (w *Witness) repeat(round func() error, due func(witness.Facts, witness.Att
 		if wait <= 0 {
 			last = attempt(f, round)
 		}
-		if !sleep(w.ctx, wait, changed) {
+		if sleep(w.ctx, wait, changed) != nil {
 			return
 		}
 	}

@@ -24,7 +24,7 @@ func (w *Witness) addIfReady(ctx context.Context, term *leader.Term, clashLog *b
 	c := clusterOf(term.View())
 	seen := w.lastSeen()
 	if c.Clashes(seen) && !seen.HasEnded() && !c.InGracePeriod {
-		if due := clashLog.Due(time.Now()); due {
+		if clashLog.Due(time.Now()) {
 			w.cfg.Logger.Warn("another cluster uses the record of the witness, so this one goes on without it; give each service its own Group",
 				"reason", advice.RecordedCluster(seen.Record))
 		}
@@ -59,7 +59,7 @@ func (w *Witness) warnIfUnused() {
 	if f.Now.Sub(w.unused.since) < warnOfUnusedAfter {
 		return
 	}
-	if due := w.unused.repeats.Due(f.Now); due {
+	if w.unused.repeats.Due(f.Now) {
 		w.cfg.Logger.Warn("this cluster runs without its witness, so a lost majority may need an operator; give each process the Witness, or NoVote")
 	}
 }
@@ -180,7 +180,7 @@ func (w *Witness) leadWithoutWitness(ctx context.Context, term *leader.Term) {
 			return
 		}
 		w.membership.HandOverToWitness(ctx, term, func() bool { return true })
-		if !sleep(ctx, handOverPause, nil) {
+		if sleep(ctx, handOverPause, nil) != nil {
 			return
 		}
 	}

@@ -208,7 +208,8 @@ func (w *Witness) end(c *call, reply witnessio.Reply) error {
 	} else {
 		w.storeSuccess(c, reply)
 	}
-	if hadWarned := w.endFailure(); hadWarned {
+	hadWarned := w.endFailure()
+	if hadWarned {
 		w.cfg.Logger.Info("the witness works again")
 	}
 	if hadFailed && w.Failure() == nil || lackedProof != w.LacksProof() {

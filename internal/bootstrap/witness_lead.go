@@ -77,15 +77,15 @@ func (w *Witness) Lead(term *leader.Term) {
 				w.membership.HandOverToWitness(ctx, term, func() bool { return w.Failure() != nil })
 			})
 		}
-		if goesOn := w.pauseBeats(ctx, began, next.Pause); !goesOn {
+		if w.pauseBeats(ctx, began, next.Pause) != nil {
 			return
 		}
 	}
 }
 
 // pauseBeats waits for pause, or until a beat is asked for. began is the start of the last round.
-// It returns false if ctx has ended.
-func (w *Witness) pauseBeats(ctx context.Context, began time.Time, pause time.Duration) bool {
+// It fails if ctx has ended.
+func (w *Witness) pauseBeats(ctx context.Context, began time.Time, pause time.Duration) error {
 	end := time.Now().Add(pause)
 	select {
 	case <-time.After(pause):
@@ -94,7 +94,7 @@ func (w *Witness) pauseBeats(ctx context.Context, began time.Time, pause time.Du
 		return sleep(ctx, min(time.Until(end), time.Until(began.Add(witness.RequestedBeatPause))), w.beats.urgent)
 	case <-ctx.Done():
 	}
-	return ctx.Err() == nil
+	return ctx.Err()
 }
 
 // awaitBeat asks for a beat through request, and waits until the witness has acknowledged one that

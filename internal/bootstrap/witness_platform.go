@@ -58,7 +58,7 @@ func (w *Witness) locate() {
 		}
 		hasTried()
 		w.warnOfPlatform(&log, err)
-		if !sleep(w.ctx, pause, nil) {
+		if sleep(w.ctx, pause, nil) != nil {
 			return
 		}
 	}
@@ -68,7 +68,7 @@ func (w *Witness) locate() {
 // at once, and if it then dies without a Place in the record, the next takeover needs W.
 func (w *Witness) awaitPlace() {
 	if w.platform != nil && !w.lastSeen().Vacant() {
-		sleep(w.ctx, base.ProbeTimeout, w.platform.tried)
+		_ = sleep(w.ctx, base.ProbeTimeout, w.platform.tried)
 	}
 }
 
@@ -76,7 +76,7 @@ func (w *Witness) warnOfPlatform(log *base.Repeats, err error) {
 	if w.ctx.Err() != nil {
 		return
 	}
-	if due := log.Due(time.Now()); due {
+	if log.Due(time.Now()) {
 		w.cfg.Logger.Warn("a call of the platform has failed; until it works, a takeover may wait for WitnessTimeout", "error", foreignText(err))
 	}
 }
@@ -89,7 +89,7 @@ func (w *Witness) askPlatform() {
 	if len(servers) == 0 {
 		return
 	}
-	if isAsking := w.platform.asking.Swap(true); isAsking {
+	if !w.platform.asking.CompareAndSwap(false, true) {
 		return
 	}
 	done := make(chan struct{})
@@ -98,7 +98,7 @@ func (w *Witness) askPlatform() {
 		defer w.platform.asking.Store(false)
 		w.collectWords(f.Seen.Record, servers, needsEach)
 	})
-	sleep(w.ctx, base.ProbeTimeout, done)
+	_ = sleep(w.ctx, base.ProbeTimeout, done)
 }
 
 // collectWords asks about these servers of r. See witness.Facts.Questions.

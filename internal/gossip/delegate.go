@@ -90,7 +90,7 @@ func (g *Gossip) NotifyMerge(peers []*memberlist.Node) (err error) {
 		if n.Name == g.node {
 			return nil
 		}
-		if isForeign := g.members.noteForeignNode(n); !isForeign {
+		if !g.members.noteIfForeignNode(n) {
 			return nil
 		}
 		foreign++
@@ -117,7 +117,8 @@ func (g *Gossip) put(n *memberlist.Node, s State) {
 		g.idle.noteActivity() // memberlist has a broadcast about this process
 		return
 	}
-	if isNews := g.members.put(n, s); isNews {
+	isNews := g.members.put(n, s)
+	if isNews {
 		g.notifyChanged()
 		return
 	}

@@ -281,7 +281,8 @@ func (g *Gossip) updater() {
 			g.tellLeader(1)
 		}
 		told = self
-		if hasGivenUpCluster := self.Cluster.IsZero() && !cluster.IsZero(); hasGivenUpCluster {
+		hasGivenUpCluster := self.Cluster.IsZero() && !cluster.IsZero()
+		if hasGivenUpCluster {
 			g.syncWithFounders()
 		}
 		cluster = self.Cluster

@@ -45,17 +45,17 @@ const clientProbeInterval = 3 * probeInterval
 // because memberlist's interval is fixed, and the role of a process is not.
 func (g *Gossip) restAfterProbe() {
 	if self := g.members.selfMeta(); self.Open && !self.inRaft() && !g.idle.wasActive() {
-		g.sleep(clientProbeInterval)
+		_ = g.sleep(clientProbeInterval) // Close ends the probes too
 	}
 }
 
-// sleep waits for d, or until Close.
-func (g *Gossip) sleep(d time.Duration) (closed bool) {
+// sleep waits for d. It fails if Close ends the wait.
+func (g *Gossip) sleep(d time.Duration) error {
 	select {
 	case <-time.After(d):
-		return false
+		return nil
 	case <-g.ctx.Done():
-		return true
+		return base.ErrClosed
 	}
 }
 

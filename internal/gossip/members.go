@@ -183,8 +183,8 @@ func parseNode(n *memberlist.Node) (Meta, error) {
 	return m, nil
 }
 
-// noteForeignNode is noteIfForeign for a node of memberlist. It also warns of the conflict.
-func (t *table) noteForeignNode(n *memberlist.Node) bool {
+// noteIfForeignNode is noteIfForeign for a node of memberlist. It also warns of the conflict.
+func (t *table) noteIfForeignNode(n *memberlist.Node) bool {
 	m, err := parseNode(n)
 	if err != nil {
 		return false

@@ -202,7 +202,7 @@ func TestOnlyTwoOpenClustersConflict(t *testing.T) {
 			if err := tab.note(b, Alive); (err == nil) != c.letIn {
 				t.Errorf("admitted with %v", err)
 			}
-			if foreign := tab.noteForeignNode(node(b)); foreign == c.letIn {
+			if foreign := tab.noteIfForeignNode(node(b)); foreign == c.letIn {
 				t.Errorf("foreign: %v", foreign)
 			}
 			if got := len(tab.conflicting()); (got == 0) != c.letIn {
@@ -261,7 +261,7 @@ func TestForgedMetadataDoesNotHideAMember(t *testing.T) {
 	if err := tab.note(lie, Alive); !errors.Is(err, errForged) {
 		t.Errorf("admitted with %v", err)
 	}
-	if tab.noteForeignNode(node(lie)) {
+	if tab.noteIfForeignNode(node(lie)) {
 		t.Error("the peer's member list is rejected")
 	}
 	if names(tab.list()) != "b alive, me alive" || len(tab.conflicting()) != 0 {
@@ -329,7 +329,7 @@ func TestMalformedNodesAreIgnored(t *testing.T) {
 			if tab.admit(n) == nil {
 				t.Errorf("%s: the peer is admitted", name)
 			}
-			if tab.put(n, Alive) || tab.noteForeignNode(n) {
+			if tab.put(n, Alive) || tab.noteIfForeignNode(n) {
 				t.Errorf("%s: noted", name)
 			}
 		}

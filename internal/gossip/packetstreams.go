@@ -129,10 +129,8 @@ func (c *streamCarrier) send(b []byte, to netip.AddrPort) {
 	to = unmap(to)
 	p := c.dests[to]
 	if p == nil {
-		if len(c.dests) >= maxDestinations {
-			if evicted := c.evict(now); !evicted {
-				return
-			}
+		if len(c.dests) >= maxDestinations && !c.tryEvict(now) {
+			return
 		}
 		p = &destination{to: to, queue: make(chan []byte, destinationQueue), gone: make(chan struct{})}
 		c.dests[to] = p
@@ -152,9 +150,9 @@ func (c *streamCarrier) send(b []byte, to netip.AddrPort) {
 	}
 }
 
-// evict removes the least recently used destination, and reports whether it found one. It prefers
-// those without a stream, and never removes a busy one. c.mu must be held.
-func (c *streamCarrier) evict(now time.Time) bool {
+// tryEvict removes the least recently used destination, and reports whether it found one. It
+// prefers those without a stream, and never removes a busy one. c.mu must be held.
+func (c *streamCarrier) tryEvict(now time.Time) bool {
 	var victim *destination
 	for _, p := range c.dests {
 		isBusy := p.running && now.Sub(p.last) < busyFor

@@ -169,8 +169,11 @@ func sameNameOrServer(a, b Meta) bool {
 
 // isHub reports whether m lists every process, and is listed by every process. t.mu must be held.
 func (t *table) isHub(m Meta) bool {
-	if server := t.isServer(m); server || t.hasServers() {
-		return server
+	if t.isServer(m) {
+		return true
+	}
+	if t.hasServers() {
+		return false
 	}
 	lower := 0 // processes that may vote and have a lower name than m
 	if t.self.MayVote && t.self.Name < m.Name {
@@ -372,14 +375,14 @@ const (
 func (g *Gossip) syncWithVoter() {
 	var synced wire.UUID // the cluster of the last exchange
 	for {
-		if closed := g.sleep(time.Until(base.NextTick(syncWithin / 5))); closed {
+		if g.sleep(time.Until(base.NextTick(syncWithin/5))) != nil {
 			return
 		}
 		self := g.members.selfMeta()
 		if !self.Open || self.Cluster == synced || !g.Partial() {
 			continue
 		}
-		if closed := g.sleep(base.Jitter(syncWithin * 4 / 5)); closed {
+		if g.sleep(base.Jitter(syncWithin*4/5)) != nil {
 			return
 		}
 		addrs := g.members.hubAddresses()

@@ -71,7 +71,8 @@ func (mg *Manager) LeaveRaft(ctx context.Context) (unanswered bool, _ error) {
 		defer mg.becomeOverdueBefore(ctx).Stop()
 	}
 	if !mg.votes() {
-		if removed := mg.leaveAsStandby(ctx, server); removed || !mg.votes() {
+		removed := mg.leaveAsStandby(ctx, server)
+		if removed || !mg.votes() {
 			return !removed, nil
 		}
 	}

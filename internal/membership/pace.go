@@ -168,7 +168,7 @@ func (mg *Manager) stepDownIfSlow(term *leader.Term, paces map[wire.UUID]planner
 	if !ok {
 		return
 	}
-	if due := mg.beginTransfer(); !due {
+	if !mg.tryBeginTransfer() {
 		return
 	}
 	mg.pace.beginRest()

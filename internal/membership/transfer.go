@@ -33,7 +33,7 @@ func (mg *Manager) stepDownIfLeaving(term *leader.Term, v planner.Situation) {
 	if !ok {
 		return
 	}
-	if due := mg.beginTransfer(); !due {
+	if !mg.tryBeginTransfer() {
 		return
 	}
 	mg.cfg.Logger.Debug("this process hands over the leadership", "member", mg.cfg.Name, "server", successor)
@@ -50,7 +50,7 @@ func (mg *Manager) stepDownIfUnreachable(term *leader.Term) {
 	if !ok {
 		return
 	}
-	if due := mg.beginTransfer(); !due {
+	if !mg.tryBeginTransfer() {
 		return
 	}
 	mg.cfg.Logger.Warn("other processes cannot connect to this leader; it hands over the leadership", "member", mg.cfg.Name)
@@ -84,8 +84,8 @@ func (mg *Manager) fitVoters(term *leader.Term, fits func(gossip.Member) bool) (
 	return fit
 }
 
-// beginTransfer records an attempt to transfer the leadership, if the next one is due.
-func (mg *Manager) beginTransfer() (due bool) {
+// tryBeginTransfer records an attempt to transfer the leadership, if the next one is due.
+func (mg *Manager) tryBeginTransfer() bool {
 	mg.mu.Lock()
 	defer mg.mu.Unlock()
 	if time.Since(mg.lastTransfer) < transferRetry {

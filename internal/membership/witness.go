@@ -93,7 +93,7 @@ func (mg *Manager) HandOverToWitness(ctx context.Context, term *leader.Term, sti
 	if ctx.Err() != nil || !stillFails() {
 		return
 	}
-	if due := mg.beginTransfer(); !due {
+	if !mg.tryBeginTransfer() {
 		return
 	}
 	mg.cfg.Logger.Warn("this leader cannot write to a witness; it hands over the leadership", "member", mg.cfg.Name)

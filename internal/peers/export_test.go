@@ -31,7 +31,7 @@ func (ps *Peers) RelaysTo(server wire.UUID) ([]wire.UUID, bool) { return ps.rela
 
 func (ps *Peers) NoteRoute(server, via wire.UUID) { ps.noteRoute(server, via) }
 
-func (ps *Peers) AcquireRelay() bool { return ps.acquireRelay() }
+func (ps *Peers) AcquireRelay() bool { return ps.tryAcquireRelay() }
 
 func (ps *Peers) ReleaseRelay() { ps.releaseRelay() }
 

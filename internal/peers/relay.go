@@ -25,7 +25,7 @@ var (
 // Relay dials server, and from then on forwards all traffic of c to it. caller is for the log. The
 // relay ends when leaving is closed, so that the caller finds another route in time.
 func (ps *Peers) Relay(ctx context.Context, c *rpc.Conn, server wire.UUID, caller string, leaving <-chan struct{}) error {
-	if acquired := ps.acquireRelay(); !acquired {
+	if !ps.tryAcquireRelay() {
 		return errRelayBusy
 	}
 	ctx, cancel := context.WithTimeout(ctx, relayDialTimeout)
@@ -62,8 +62,8 @@ func (ps *Peers) watchRelay(near, far *rpc.Conn, leaving <-chan struct{}) {
 	far.Close()
 }
 
-// acquireRelay reserves one of the maxRelayed slots, and reports whether one was free.
-func (ps *Peers) acquireRelay() bool {
+// tryAcquireRelay reserves one of the maxRelayed slots, and reports whether one was free.
+func (ps *Peers) tryAcquireRelay() bool {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	if ps.relayed >= maxRelayed {
@@ -73,7 +73,7 @@ func (ps *Peers) acquireRelay() bool {
 	return true
 }
 
-// releaseRelay frees a slot that acquireRelay has reserved.
+// releaseRelay frees a slot that tryAcquireRelay has reserved.
 func (ps *Peers) releaseRelay() {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()

@@ -122,7 +122,8 @@ func (ps *Peers) reach(ctx context.Context, server wire.UUID, h rpc.Handler, gon
 			case x.via.IsZero():
 				failed = x.err
 				wasAccepted := direct.accepted.Swap(false)
-				if isBusy := wasAccepted && errors.Is(x.err, os.ErrDeadlineExceeded); isBusy || !relayHelps(x.err) {
+				isBusy := wasAccepted && errors.Is(x.err, os.ErrDeadlineExceeded)
+				if isBusy || !relayHelps(x.err) {
 					relays = nil
 				}
 				if provesGone(x.err) {
@@ -181,7 +182,7 @@ func (ps *Peers) closeLateRoutes(routes <-chan route, late int) {
 	if late == 0 {
 		return
 	}
-	if started := ps.host.Go(collect); !started { // ends with the pending dials
+	if !ps.host.Go(collect) { // ends with the pending dials
 		collect()
 	}
 }
@@ -284,10 +285,9 @@ func (ps *Peers) noteRoute(server, via wire.UUID) {
 	defer ps.mu.Unlock()
 	d, ok := ps.relayRoutes[server]
 	now := time.Now()
-	if isNewRelay := !ok && !via.IsZero(); isNewRelay {
-		if fits := ps.makeRoomLocked(now); !fits {
-			return
-		}
+	isNewRelay := !ok && !via.IsZero()
+	if isNewRelay && !ps.tryMakeRoomLocked(now) {
+		return
 	}
 	switch {
 	case via.IsZero() && (!ok || d.via.IsZero()):
@@ -304,8 +304,8 @@ func (ps *Peers) noteRoute(server, via wire.UUID) {
 	ps.relayRoutes[server] = d
 }
 
-// makeRoomLocked reports whether another route fits. It drops expired routes if necessary.
-func (ps *Peers) makeRoomLocked(now time.Time) bool {
+// tryMakeRoomLocked reports whether another route fits. It drops expired routes if necessary.
+func (ps *Peers) tryMakeRoomLocked(now time.Time) bool {
 	if len(ps.relayRoutes) < maxRelayRoutes {
 		return true
 	}

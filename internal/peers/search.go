@@ -173,7 +173,8 @@ func search[T any](ctx context.Context, ps *Peers, lastChance time.Time, ask fun
 			}
 			// A newly presumed leader is asked at once. All other calls wait for the pending ones.
 			presumedLeader := server == named || server == was.leader
-			if askAtOnce := presumedLeader && server != lost && q.pending == 0; !askAtOnce {
+			askAtOnce := presumedLeader && server != lost && q.pending == 0
+			if !askAtOnce {
 				due = max(due, time.Until(waitUntil))
 			}
 			switch {

@@ -213,14 +213,14 @@ func (r *Replica) campaign(voters []raft.Server, last contactID) {
 	if _, gone := r.suspects(); !gone {
 		wait += 2 * roundTrip
 	}
-	if stopped := r.sleep(wait); stopped {
+	if r.sleep(wait) != nil {
 		return
 	}
 	if earlier > 0 {
 		// The pre-vote says little about a busy process: it may have been lucky, or the load may have
 		// begun since. The follower before this one may need longer, and the votes would be split.
 		r.cfg.Lag.Measure(time.Now())
-		if stopped := r.sleep(r.extension(last, earlier*campaignHops) - 2*roundTrip); stopped {
+		if r.sleep(r.extension(last, earlier*campaignHops)-2*roundTrip) != nil {
 			return
 		}
 	}
@@ -239,18 +239,18 @@ func (r *Replica) campaign(voters []raft.Server, last contactID) {
 	_ = r.CampaignNow() // after a failure, the next pre-vote repeats this
 }
 
-// sleep waits for d, or until the replica stops.
-func (r *Replica) sleep(d time.Duration) (stopped bool) {
+// sleep waits for d. It fails if the replica stops meanwhile.
+func (r *Replica) sleep(d time.Duration) error {
 	if d <= 0 {
-		return false
+		return nil
 	}
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
 	case <-timer.C:
-		return false
+		return nil
 	case <-r.transport.closed:
-		return true
+		return raft.ErrRaftShutdown
 	}
 }
 

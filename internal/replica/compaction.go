@@ -105,7 +105,8 @@ func (r *Replica) compactIfDue(logs []*raft.Log) {
 	}
 	r.cfg.Spawner.GoIn(&r.background, func() { // ends with the snapshot, or with Raft
 		err := r.compact()
-		if mustStop := r.growth.done(err); mustStop {
+		mustStop := r.growth.done(err)
+		if mustStop {
 			r.store.Poison(fmt.Errorf("%s: the log has grown by %d MiB since the last snapshot, and the next one fails: %w",
 				storeName(r.cfg.Dir), r.growth.limit>>20, err))
 		}

@@ -137,7 +137,8 @@ func (w *watchedLog) DeleteRange(lo, hi uint64) error {
 	if err != nil {
 		return err
 	}
-	if isWholeLog := lo <= first && hi >= last; isWholeLog {
+	isWholeLog := lo <= first && hi >= last
+	if isWholeLog {
 		hi, err = w.c.lastDeletable(lo, hi)
 		if err != nil {
 			return err
@@ -146,7 +147,8 @@ func (w *watchedLog) DeleteRange(lo, hi uint64) error {
 	if err := w.LogStore.DeleteRange(lo, hi); err != nil {
 		return err
 	}
-	if isCompaction := hi < last; isCompaction {
+	isCompaction := hi < last
+	if isCompaction {
 		return nil
 	}
 	w.c.mu.Lock()

@@ -48,9 +48,9 @@ func (h localLog) adapt(a *raft.AppendEntriesRequest) {
 	}
 }
 
-// answerKnownSnapshot answers a snapshot without Raft if the snapshot contains nothing new, and
+// tryAnswerKnownSnapshot answers a snapshot without Raft if the snapshot contains nothing new, and
 // reports whether it did.
-func (h localLog) answerKnownSnapshot(rpc raft.RPC) bool {
+func (h localLog) tryAnswerKnownSnapshot(rpc raft.RPC) bool {
 	s := rpc.Command.(*raft.InstallSnapshotRequest)
 	if !h.has(s.LastLogIndex, s.LastLogTerm) {
 		return false

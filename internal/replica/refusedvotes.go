@@ -37,7 +37,8 @@ func (r *Replica) editVoteRequest(command any) error {
 	case *raft.RequestPreVoteRequest:
 		candidate := c.ID
 		c.ID = acceptedID(running.GetConfiguration().Configuration(), candidate)
-		if isVoter := bytes.Equal(c.ID, candidate); isVoter {
+		isVoter := bytes.Equal(c.ID, candidate)
+		if isVoter {
 			r.candidates.note(r.lastContact(), raft.ServerID(candidate), logEnd{c.LastLogTerm, c.LastLogIndex})
 			r.confirmSuspicion()
 		}

@@ -40,7 +40,7 @@ func (v *validator) install(rpc raft.RPC) {
 	defer func() { <-v.snapshotting }()
 	// A heartbeat goes first, for two reasons:
 	//   - Raft takes it only after it has finished the previous request. That request may bring the
-	//     snapshot's entries, and answerKnownSnapshot must see them.
+	//     snapshot's entries, and tryAnswerKnownSnapshot must see them.
 	//   - Unlike a snapshot, it makes a candidate a follower. A candidate would count the votes of the
 	//     snapshot's configuration against the majority of its old one.
 	s := rpc.Command.(*raft.InstallSnapshotRequest)
@@ -48,7 +48,7 @@ func (v *validator) install(rpc raft.RPC) {
 	if !v.forward(raft.RPC{Command: heartbeat, RespChan: make(chan raft.RPCResponse, 1)}) {
 		return
 	}
-	if answered := v.local.answerKnownSnapshot(rpc); answered {
+	if v.local.tryAnswerKnownSnapshot(rpc) {
 		return
 	}
 	answer := make(chan raft.RPCResponse, 1)

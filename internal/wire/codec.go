@@ -148,7 +148,8 @@ func (r *Reader) length(decode func(*msgpack.Decoder) (int, error)) int {
 	before := r.src.Len()
 	n, err := decode(r.dec)
 	n = checked(r, n, err)
-	if hasOverflowed := n < 0 && before-r.src.Len() > 1; hasOverflowed {
+	hasOverflowed := n < 0 && before-r.src.Len() > 1
+	if hasOverflowed {
 		r.Fail("length of %d", uint32(n))
 	}
 	return max(n, 0)

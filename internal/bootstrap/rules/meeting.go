@@ -46,7 +46,8 @@ func (s Summary) EndsFor(o Summary) bool {
 		return true
 	}
 	listEachOther := min(s.Tie, o.Tie) >= NewlyListed
-	if hasMuchToLose := s.Granted || s.Leased; hasMuchToLose && !s.Lone {
+	hasMuchToLose := s.Granted || s.Leased
+	if hasMuchToLose && !s.Lone {
 		return listEachOther || max(s.Tie, o.Tie) >= ListedAsFixed
 	}
 	return max(s.Tie, o.Tie) >= NewlyListed

@@ -68,7 +68,8 @@ func (c *Client) Swap(ctx context.Context, lifetime time.Duration, version strin
 		}
 		risk := c.Risk()
 		next, swapped, err := c.Store.Swap(base.WithRiskReport(ctx, func(text string) { risk = text }), c.Group, version, data)
-		if isRefused := err == nil && !swapped; !isRefused { // or each new process would warn
+		isRefused := err == nil && !swapped
+		if !isRefused { // or each new process would warn
 			c.noteRisk(risk)
 		}
 		switch {

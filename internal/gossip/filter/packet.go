@@ -20,10 +20,8 @@ func (f *Filter) CheckPacket(p, plain []byte) ([]byte, error) {
 	if f.ciphers != nil {
 		var s stamp
 		p, s, stamped = f.replays.unstamp(p)
-		if stamped {
-			if isNew := f.replays.accept(s); !isNew {
-				return nil, errReplayed
-			}
+		if stamped && !f.replays.tryAccept(s) {
+			return nil, errReplayed
 		}
 	}
 	message, why, ok := f.inspect(p, plain)
@@ -54,7 +52,8 @@ func (f *Filter) inspect(p, plain []byte) (message []byte, why Reason, ok bool) 
 		if validatePacket(p) == nil {
 			return p, 0, true
 		}
-		if looksEncrypted := p[0] <= sealVersion && len(p) > sealExtra; looksEncrypted {
+		looksEncrypted := p[0] <= sealVersion && len(p) > sealExtra
+		if looksEncrypted {
 			return nil, NoLocalSecret, false
 		}
 		return nil, Malformed, false

@@ -84,8 +84,8 @@ func (r *replayDetector) unstamp(p []byte) (rest []byte, s stamp, ok bool) {
 	return rest, s, true
 }
 
-// accept reports whether a packet with this stamp is acceptable. If so, it records the stamp.
-func (r *replayDetector) accept(s stamp) bool {
+// tryAccept reports whether a packet with this stamp is acceptable. If so, it records the stamp.
+func (r *replayDetector) tryAccept(s stamp) bool {
 	if s.to != r.self {
 		return false
 	}
@@ -99,7 +99,8 @@ func (r *replayDetector) accept(s stamp) bool {
 		return false
 	}
 	i, seen := slices.BinarySearch(x.latest[:], s.at)
-	if tooOld := i == 0; tooOld || seen {
+	tooOld := i == 0
+	if tooOld || seen {
 		return false
 	}
 	copy(x.latest[:], x.latest[1:i])

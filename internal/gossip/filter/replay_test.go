@@ -17,7 +17,7 @@ func TestEachPacketCountsOnce(t *testing.T) {
 			if !ok || string(rest) != "news" || s.from != a.self {
 				t.Fatalf("%q is from %s, and has a stamp: %v", rest, s.from, ok)
 			}
-			return r.accept(s)
+			return r.tryAccept(s)
 		}
 		send := func() []byte { return a.stamp([]byte("news"), b.self) }
 		want := func(what string, got, want bool) {
@@ -74,7 +74,7 @@ func TestOnlyStampedPacketsCount(t *testing.T) {
 func TestSendersAreBounded(t *testing.T) {
 	r := newReplayDetector(wire.NewUUID(), nil)
 	for i := range maxSenders + 10 {
-		r.accept(stamp{from: wire.NewUUID(), to: r.self, at: uint64(i + 1)})
+		r.tryAccept(stamp{from: wire.NewUUID(), to: r.self, at: uint64(i + 1)})
 	}
 	if len(r.senders) != maxSenders {
 		t.Errorf("%d senders are remembered, want %d", len(r.senders), maxSenders)

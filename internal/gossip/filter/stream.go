@@ -32,7 +32,7 @@ type budget struct {
 	used int
 }
 
-func (b *budget) reserve(n int) bool {
+func (b *budget) tryReserve(n int) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.used+n > allExchanges {
@@ -218,10 +218,8 @@ func (m *Incoming) readMore(c net.Conn) error {
 // hold reserves n more bytes, and reports whether the budget allows it. release returns them.
 func (m *Incoming) hold(n int) bool {
 	over := max(m.held+n-freeExchange, 0) - max(m.held-freeExchange, 0)
-	if over > 0 {
-		if reserved := m.budget.reserve(over); !reserved {
-			return false
-		}
+	if over > 0 && !m.budget.tryReserve(over) {
+		return false
 	}
 	m.held += n
 	return true

@@ -49,7 +49,8 @@ func (p *packetConn) WriteTo(b []byte, addr net.Addr) (int, error) {
 	receiver := to.IP.String()
 	n.record(p.host.ip, receiver, b)
 	l := n.link(p.host.ip, receiver)
-	if lost := l.loss > 0 && l.rng.Float64() < l.loss; lost || l.partitioned || p.host.frozen {
+	lost := l.loss > 0 && l.rng.Float64() < l.loss
+	if lost || l.partitioned || p.host.frozen {
 		return len(b), nil
 	}
 	pkt := packet{p.addr, append([]byte(nil), b...)}

@@ -384,7 +384,7 @@ func (m *Mux) markOpen(c *Conn, kind wire.Kind, a wire.Welcome) wire.Welcome {
 	if kind == wire.KindRaft && m.raftStreams() >= MaxRaftStreams {
 		return refuse(wire.RefusedBusy, "%d streams for Raft are open", MaxRaftStreams)
 	}
-	if !m.load.open(c.host) {
+	if !m.load.tryOpen(c.host) {
 		return refuse(wire.RefusedBusy, "too many connections, in all or from %s", c.host)
 	}
 	c.kind = kind

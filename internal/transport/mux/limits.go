@@ -47,8 +47,8 @@ type load struct {
 	hosts map[string]count // has no zero entries
 }
 
-// begin reserves a slot for a handshake of host, and reports whether one was free.
-func (l *load) begin(host string) bool {
+// tryBegin reserves a slot for a handshake of host, and reports whether one was free.
+func (l *load) tryBegin(host string) bool {
 	if l.isFull(host) {
 		return false
 	}
@@ -80,8 +80,8 @@ func (l *load) busiestHost(host string) (string, bool) {
 	return busiest, busiest != ""
 }
 
-// open counts a handshake as an open stream, and reports whether the limits allow that.
-func (l *load) open(host string) bool {
+// tryOpen counts a handshake as an open stream, and reports whether the limits allow that.
+func (l *load) tryOpen(host string) bool {
 	h := l.hosts[host]
 	if l.total.open >= l.limit.open || h.open >= l.limit.open/2 {
 		return false

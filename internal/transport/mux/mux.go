@@ -356,7 +356,7 @@ func (m *Mux) beginHandshake(c *Conn) bool {
 	if m.closed {
 		return false
 	}
-	if hasSlot := m.load.begin(c.host); !hasSlot {
+	if !m.load.tryBegin(c.host) {
 		return false
 	}
 	m.streams[c] = struct{}{}
@@ -449,7 +449,8 @@ func (m *Mux) dial(ctx context.Context, addr string, kind wire.Kind, target wire
 	}
 	stop := m.cfg.Spawner.AfterDone(ctx, c.abort)
 	err = m.clientHandshake(c, addr, target, outsider)
-	if stoppedInTime := stop(); !stoppedInTime && err == nil {
+	stoppedInTime := stop()
+	if !stoppedInTime && err == nil {
 		err = ctx.Err() // the handshake has succeeded, but ctx has already begun to close the stream
 	}
 	if err != nil {

@@ -652,11 +652,11 @@ func TestRaftStreamsAreCapped(t *testing.T) {
 
 func TestLimitsInTotal(t *testing.T) {
 	l := load{limit: limitsFor(0), total: count{pending: MaxPending}}
-	if l.begin("h") {
+	if l.tryBegin("h") {
 		t.Error("a handshake beyond MaxPending")
 	}
 	l = load{limit: limitsFor(0), total: count{open: MaxStreams}}
-	if !l.begin("h") || l.open("h") {
+	if !l.tryBegin("h") || l.tryOpen("h") {
 		t.Error("a stream beyond MaxStreams")
 	}
 }

@@ -53,7 +53,8 @@ func (s system) Listen(bind string) (net.Listener, net.PacketConn, error) {
 	}
 	tries := 1
 	n, err := strconv.Atoi(port)
-	if anyPort := port == "" || err == nil && n == 0; anyPort {
+	anyPort := port == "" || err == nil && n == 0
+	if anyPort {
 		tries = portTries
 	}
 	for range tries {

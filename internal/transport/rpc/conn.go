@@ -197,7 +197,8 @@ func (c *Conn) Call(ctx context.Context, kind uint8, body []byte) ([]byte, error
 	case r := <-ch:
 		return r.body, r.err
 	case <-ctx.Done():
-		if replyHasArrived := c.unregister(id) == nil; replyHasArrived {
+		replyHasArrived := c.unregister(id) == nil
+		if replyHasArrived {
 			r := <-ch
 			return r.body, r.err
 		}

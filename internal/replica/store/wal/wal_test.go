@@ -106,7 +106,8 @@ func TestOnlyTheLastRecordMayBeTorn(t *testing.T) {
 			}
 			clear(sectorAt(file.Cache, lost))
 			_, records, err := reopen(file)
-			if torn := lost >= 4 && !marked; torn && (err != nil || len(records) != 2) || !torn && !isCorrupt(err) {
+			torn := lost >= 4 && !marked
+			if torn && (err != nil || len(records) != 2) || !torn && !isCorrupt(err) {
 				t.Errorf("sector %d is lost, end marked: %v: %d records, %v", lost, marked, len(records), err)
 			}
 		}
