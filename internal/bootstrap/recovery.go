@@ -105,8 +105,9 @@ func (dr *Driver) stepRecovery(m rules.Member) {
 	}
 }
 
-// hurryRecovery probes the voters now, if this process has no leader. The pauses only spare a whole
-// fleet, and a candidate asks few processes. It must run on the driver loop.
+// hurryRecovery probes the voters now, if this process has no leader. Probes normally wait, so that
+// a fleet does not dial the voters at once. A takeover asks only a few processes, so these may
+// probe immediately. It must run on the driver loop.
 func (dr *Driver) hurryRecovery() {
 	dr.voters.remember()
 	m := dr.gatherMember()

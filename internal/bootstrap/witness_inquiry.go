@@ -69,7 +69,7 @@ func (w *Witness) hurryRecovery(ctx context.Context) error {
 	return w.driver.onLoop(ctx, func() error { w.driver.hurryRecovery(); return nil })
 }
 
-// statementFields counts the fields of release e7b3aaa7. IsLed follows them.
+// statementFields counts the fields of release v0.3.0. IsLed follows them.
 const statementFields = 4
 
 func encodeStatement(a rules.Statement) []byte {

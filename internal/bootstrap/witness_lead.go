@@ -219,14 +219,14 @@ func (w *Witness) gatherLeader(term *leader.Term) (witness.Leader, error) {
 	return l, nil
 }
 
-// keepsLongerTimes reports whether m could lead with release e7b3aaa7 or an earlier one, which its
+// keepsLongerTimes reports whether m could lead with release v0.3.0 or an earlier one, which its
 // log format shows. See witness.Leader.HasOldMember.
 func keepsLongerTimes(m gossip.Member) bool {
 	couldLead := gossip.IsLive(m) && m.Witness && m.MayVote
 	return couldLead && m.Format < raftfsm.LimitsVersion
 }
 
-// hasOldMember reports whether a process uses the witness by the rules of release 4798e0a.
+// hasOldMember reports whether a process uses the witness by the rules of release v0.2.0.
 func (w *Witness) hasOldMember() bool {
 	return slices.ContainsFunc(w.peers.Gossip.Members(), func(m gossip.Member) bool { return gossip.IsLive(m) && m.Witness && !m.SharesLease })
 }

@@ -19,7 +19,7 @@ func encodeLeaseRequest(wantsBeat bool, caller witness.Server) []byte {
 	return w.Bytes()
 }
 
-// decodeLeaseRequest returns the Proof and the Place of the caller. Release e7b3aaa7 sends neither.
+// decodeLeaseRequest returns the Proof and the Place of the caller. Release v0.3.0 sends neither.
 func decodeLeaseRequest(body []byte) (wantsBeat bool, caller witness.Server, _ error) {
 	r := wire.NewReader(body)
 	wantsBeat = r.Bool()

@@ -72,7 +72,7 @@ func PlaceOf(name string) Place {
 	return max(Place(binary.BigEndian.Uint32(sum[:]))&maxPlace, 1)
 }
 
-// The places travel in bits 16 to 63 of the flags. Release 0dc3aab ignores unknown flags, but
+// The places travel in bits 16 to 63 of the flags. Release v0.1.0 ignores unknown flags, but
 // refuses another field.
 const (
 	placeBits    = 24
@@ -94,7 +94,7 @@ const (
 	flagLeaving
 	flagExhausted
 	flagDiskHangs
-	// flagDashboard is always set. Without it, release 0dc3aab shows a process as outdated, and its
+	// flagDashboard is always set. Without it, release v0.1.0 shows a process as outdated, and its
 	// dashboard refuses to force a lock.
 	flagDashboard
 	flagOmitsSelf

@@ -55,7 +55,7 @@ func TestMetaFitsWhateverIsInIt(t *testing.T) {
 	})
 }
 
-// Release 0dc3aab uses the ten lowest bits, and its processes must read them unchanged.
+// Release v0.1.0 uses the ten lowest bits, and its processes must read them unchanged.
 func TestOmitsSelfHasItsOwnFlag(t *testing.T) {
 	if got := (Meta{OmitsSelf: true}).flags() ^ (Meta{}).flags(); got != 1<<10 {
 		t.Errorf("OmitsSelf changes the bits %b", got)
@@ -128,7 +128,7 @@ func FuzzDecodeMeta(f *testing.F) {
 	})
 }
 
-// Release 0dc3aab reads bit 9 of the flags.
+// Release v0.1.0 reads bit 9 of the flags.
 func TestMetaAlwaysAnnouncesTheDashboard(t *testing.T) {
 	if got := (Meta{}).flags(); got != 1<<9 {
 		t.Errorf("the flags of an empty Meta are %b", got)

@@ -43,7 +43,7 @@ func (mg *Manager) situation(term *leader.Term, conf raft.Configuration, index u
 	connected := mg.host.ConnectedTo(term)
 	v.Format = term.Format()
 	term.KeepUnsentGrants(slices.ContainsFunc(members, func(m gossip.Member) bool {
-		return roles[m.Server] != 0 && m.Format < raftfsm.WitnessVersion // a server of release 0dc3aab
+		return roles[m.Server] != 0 && m.Format < raftfsm.WitnessVersion // a server of release v0.1.0
 	}))
 	v.Members = make([]planner.Candidate, 0, len(members))
 	ts.mu.Lock()

@@ -107,7 +107,7 @@ func (mg *Manager) voterWithWitness(ctx context.Context, term *leader.Term) wire
 	defer cancel()
 	var first atomic.Pointer[wire.UUID]
 	mg.peers.ForEach(mg.fitVoters(term, func(m gossip.Member) bool { return m.Witness }), func(m gossip.Member) {
-		works := !m.WitnessDown // release 4798e0a calls its witness all the time, and cannot be asked
+		works := !m.WitnessDown // release v0.2.0 calls its witness all the time, and cannot be asked
 		if m.SharesLease {
 			_, err := mg.peers.Call(ctx, m.Server, wire.CallTryWitness, nil)
 			works = err == nil

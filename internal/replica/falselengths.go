@@ -98,10 +98,10 @@ func (c *acceptedConn) Write(p []byte) (int, error) {
 // for a timestamp. For all other values it allocates as the data arrives, in steps of 256 KiB or
 // 4,096 list elements.
 const (
-	maxEntries = 1024    // entries in a request, or values in any list; a leader sends half as many
+	maxEntries = 1024    // entries in a request, or values in any list; far above maxAppendEntries
 	maxData    = 8 << 20 // bytes in an entry; equals raftfsm.MaxEntry
-	// maxRequest is the size of a request in bytes, without a snapshot's body. 512 entries of the size
-	// that a leader proposes take little more than half of it.
+	// maxRequest is the size of a request in bytes, without a snapshot's body. It is far above the
+	// maxAppendBytes that a leader sends.
 	maxRequest = 1 << 30
 	maxAnswer  = 64 << 10
 	maxTime    = 16 // bytes in a timestamp or any other extension

@@ -25,7 +25,7 @@ import (
 
 const (
 	// HeartbeatInterval is the time between two heartbeats. It must stay well below 300 ms, because a
-	// follower of release 0dc3aab waits only that long.
+	// follower of release v0.1.0 waits only that long.
 	HeartbeatInterval = 200 * time.Millisecond
 	// SuspectAfter is the silence after which a follower without lag suspects its leader. A leader
 	// waits twice as long for its followers. It does not grow with SessionTTL, and is short because an

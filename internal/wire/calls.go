@@ -22,7 +22,7 @@ const (
 	CallRelay        uint8 = 25 // server; the receiver then relays the connection to that server
 	CallRole         uint8 = 26 // server, instance -> its Raft role and planned changes
 	CallWindow       uint8 = 28 // operations sent -> send window, once they are proposed
-	// 29 is reserved. A new leader of release 0dc3aab sends it, and waits a full SessionTTL because
+	// 29 is reserved. A new leader of release v0.1.0 sends it, and waits a full SessionTTL because
 	// it gets an error.
 	CallLocks         uint8 = 30 // a prefix -> all its locks, by MsgLocks
 	CallHolders       uint8 = 36 // key or prefix -> a page with its grants

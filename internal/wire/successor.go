@@ -1,7 +1,7 @@
 package wire
 
 // Successor is the body of MsgTermEnded if the leader hands over: the server that is to lead next.
-// Releases up to e7b3aaa7 send no body, and ignore one.
+// Releases up to v0.3.0 send no body, and ignore one.
 type Successor struct {
 	Server UUID
 	Addr   string

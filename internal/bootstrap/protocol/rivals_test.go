@@ -49,7 +49,7 @@ func TestRivalInvitersDoNotWaitForEachOther(t *testing.T) {
 	}
 }
 
-// A process of release 0dc3aab names no rival.
+// A process of release v0.1.0 names no rival.
 func TestInviterAbortsOnlyForTheLowerRivalOfABusyProcess(t *testing.T) {
 	for rival, aborts := range map[string]bool{"a": true, "b": false, "e": false, "": false} {
 		m, mine := inviting(t)

@@ -10,7 +10,7 @@ import (
 // summaries, so they agree on the cluster that ends.
 type Summary struct {
 	Cluster      wire.UUID
-	CannotEnd    bool // its leader runs release 0dc3aab, which knows no meetings; never sent
+	CannotEnd    bool // its leader runs release v0.1.0, which knows no meetings; never sent
 	Granted      bool // it has granted a lock
 	Predecessors []wire.UUID
 	Durable      bool

@@ -85,8 +85,8 @@ type Leader struct {
 	// SteadyFor says for how long its term has wanted the same Times. It counts from the first
 	// acknowledgement of such a beat.
 	SteadyFor time.Duration
-	// HasOldMember says that a member runs a release that may keep a lease with longer Times: 4798e0a
-	// takes one from each read, and e7b3aaa7 never lowers its SessionTTL.
+	// HasOldMember says that a member runs a release that may keep a lease with longer Times: v0.2.0
+	// takes one from each read, and v0.3.0 never lowers its SessionTTL.
 	HasOldMember bool
 }
 

@@ -40,7 +40,7 @@ const (
 // BeatEvery returns the interval between two beats, if W is w.
 func BeatEvery(w time.Duration) time.Duration { return min(w/beatPart, maxBeat) }
 
-// WritersBeatEvery is BeatEvery for the leader that has written r. Release 4798e0a, which writes no
+// WritersBeatEvery is BeatEvery for the leader that has written r. Release v0.2.0, which writes no
 // stamp, does not bound the interval.
 func (r Record) WritersBeatEvery(w time.Duration) time.Duration {
 	if r.Stamp == 0 && !r.Vacant() {

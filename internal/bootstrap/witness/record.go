@@ -64,7 +64,7 @@ type Server struct {
 	Left       bool       // a mark: it will never lead again
 }
 
-// stored is the JSON form of a Record. Release 4798e0a knows only the fields without omitzero. It
+// stored is the JSON form of a Record. Release v0.2.0 knows only the fields without omitzero. It
 // drops the others when it writes, and each of them is safe if it is missing.
 type stored struct {
 	Format     int            `json:"format"`
@@ -99,7 +99,7 @@ type storedServer struct {
 	Left  bool        `json:"left,omitzero"`
 }
 
-// storedPlace has the fields of Place. Release e7b3aaa7 drops it when it writes.
+// storedPlace has the fields of Place. Release v0.3.0 drops it when it writes.
 type storedPlace struct {
 	ID      string `json:"id"`
 	Machine string `json:"machine"`

@@ -33,7 +33,7 @@ func TestRecordFormatStays(t *testing.T) {
 	}
 }
 
-// withMarks is format1 with the fields that release 4798e0a does not know.
+// withMarks is format1 with the fields that release v0.2.0 does not know.
 const withMarks = `{"format":1,"cluster":"","beat":7,"ceiling":1767323085000000,"witnessTimeout":"20s","sessionTTL":"10s","durable":false,` +
 	`"ended":false,"takeovers":2,"processes":3,"servers":[{"name":"b","addr":"b:1","id":"09010000000000000000000000000000",` +
 	`"proof":{"boot":"b","netns":"net","bound":":1","started":5},"left":true}],"owner":"02000000000000000000000000000000",` +

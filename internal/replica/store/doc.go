@@ -27,7 +27,7 @@
 //
 // All data is read with wire.NewStrictReader, because a replica that skipped a field would diverge.
 // So each change of a format needs a new version, and the data of each release must still open. A
-// directory of release efbe60c is recognized and refused; cmd/distlock-convert converts it.
+// directory of release v0.0.1 is recognized and refused; cmd/distlock-convert converts it.
 //
 // # Limits
 //

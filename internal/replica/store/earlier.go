@@ -11,7 +11,7 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// checkNotEarlier returns an error if the release of commit efbe60c wrote dir. Either file is
+// checkNotEarlier returns an error if v0.0.1 wrote dir. Either file is
 // enough to tell: a client has no log, and a voter's identity may be damaged.
 func checkNotEarlier(dir string) error {
 	if !isEarlierIdentity(readHead(dir, identityFile)) && !isEarlierLog(readHead(dir, logFile)) {
@@ -23,7 +23,7 @@ func checkNotEarlier(dir string) error {
 		"once, with the directories of all processes; see \"Converting a DataDir\" in docs/upgrading.md", dir)
 }
 
-// isEarlierIdentity reports whether p begins like an identity of efbe60c. That format has the
+// isEarlierIdentity reports whether p begins like an identity of v0.0.1. That format has the
 // version number 1 too, but 11 fields, of which the seventh is a boolean.
 func isEarlierIdentity(p []byte) bool {
 	fields, ok := bytes.CutPrefix(p, []byte(identityMagic+"\x00\x00\x00\x01"))

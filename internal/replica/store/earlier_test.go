@@ -12,7 +12,7 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A build of commit efbe60c wrote this identity, and a log that begins with these bytes.
+// A build of v0.0.1 wrote this identity, and a log that begins with these bytes.
 const (
 	earlierIdentityHex = "" +
 		"444c4b49000000019bc41073a6dcebbb5be1d1690bd8aa77499661a766697874757265a161c410b9c53b7c47a29e0db63dafadfbe7a0f4c2" +

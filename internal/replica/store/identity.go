@@ -54,7 +54,7 @@ func (id Identity) CheckGroup(dir, group string) error {
 }
 
 // CheckName returns an error if the directory belongs to a process with another name. With a PKI,
-// members of release 0dc3aab would reject the server under a new name.
+// members of release v0.1.0 would reject the server under a new name.
 func (id Identity) CheckName(dir, name string) error {
 	if id.Name == "" || id.Name == name { // a newcomer has none
 		return nil

@@ -38,7 +38,7 @@ func verifyLog(s Store, stored span) error {
 	return nil
 }
 
-// catchUpTerm raises the current term to that of the last entry. A follower of release 0dc3aab can
+// catchUpTerm raises the current term to that of the last entry. A follower of release v0.1.0 can
 // hold entries of a term that it has not reached (raft #119). A server may enter a later term at
 // any time, and it then rejects the earlier leaders, which could overwrite these entries.
 func catchUpTerm(s Store, stored span) error {

@@ -162,7 +162,7 @@ func TestSoundRecordsWithWrongContents(t *testing.T) {
 	}
 }
 
-// Hazard 37. A deposed leader of release 0dc3aab has sent an entry of its successor.
+// Hazard 37. A deposed leader of release v0.1.0 has sent an entry of its successor.
 func TestLogAheadOfItsTermOpens(t *testing.T) {
 	dir, _ := sample(t)
 	d := openTest(t, dir)
