@@ -113,7 +113,8 @@ func (pr *Prober) probe(ctx context.Context, q Question, t rules.Target) (rules.
 	}
 	if err != nil {
 		conn.Close()
-		return rules.Answer{Addr: t.Addr, Outcome: outcomeOf(true, err)}, nil
+		const connected = true
+		return rules.Answer{Addr: t.Addr, Outcome: outcomeOf(connected, err)}, nil
 	}
 	return answer, conn
 }

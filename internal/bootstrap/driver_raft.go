@@ -32,26 +32,27 @@ func (dr *Driver) startRaft(a protocol.StartRaft) error {
 	if dr.replica != nil {
 		return nil
 	}
-	return dr.startReplica(a.Cluster, a.Bootstrap, a.Voters)
+	return dr.startReplica(a)
 }
 
-// startReplica starts the local replica of cluster. If bootstrap is true, it writes the first Raft
-// configuration from voters and starts the first election early. It must run on the driver loop.
-func (dr *Driver) startReplica(cluster wire.UUID, bootstrap bool, voters []wire.UUID) error {
-	dr.identity.setRaftCluster(cluster)
-	rep, err := dr.openReplica(bootstrap, voters)
+// startReplica starts the local replica of a.Cluster. If a.Bootstrap is true, it writes the first
+// Raft configuration from a.Voters and starts the first election early. It must run on the driver
+// loop.
+func (dr *Driver) startReplica(a protocol.StartRaft) error {
+	dr.identity.setRaftCluster(a.Cluster)
+	rep, err := dr.openReplica(a.Bootstrap, a.Voters)
 	if err != nil {
 		dr.identity.setRaftCluster(wire.UUID{}) // stop accepting Raft streams that no replica would read
 		dr.raft.fsm.Store(nil)
 		return fmt.Errorf("raft did not start: %w", err)
 	}
 	dr.replica = rep
-	dr.wroteConfiguration = bootstrap
+	dr.wroteConfiguration = a.Bootstrap
 	dr.ledAt = time.Now()
 	dr.host.Notify()
-	if bootstrap || dr.isOnlyServer(rep) {
+	if a.Bootstrap || dr.isOnlyServer(rep) {
 		dr.host.Go(func() { // ends within awaitRaftTimeout plus the timeout of the call
-			dr.awaitRaft(voters)
+			dr.awaitRaft(a.Voters)
 			if err := rep.CampaignNow(); err != nil {
 				dr.cfg.Logger.Debug("the first election waits for its timeout", "error", err)
 			}
@@ -144,7 +145,7 @@ func (dr *Driver) join(a protocol.Join) error {
 	if dr.replica != nil || dr.cfg.Dir == "" || !store.HasLog(dr.cfg.Dir) {
 		return nil
 	}
-	return dr.startReplica(a.Cluster, false, nil)
+	return dr.startReplica(protocol.StartRaft{Cluster: a.Cluster})
 }
 
 // HandleStartRaft handles the leader's request to start a replica of cluster. It blocks until the
@@ -169,7 +170,7 @@ func (dr *Driver) startFollower(cluster wire.UUID) error {
 	case dr.membership.Leaving():
 		return errors.New("this process is leaving")
 	}
-	err := dr.startReplica(cluster, false, nil)
+	err := dr.startReplica(protocol.StartRaft{Cluster: cluster})
 	// A node that is stopping has already reported the reason.
 	if err == nil || dr.host.Failure() != nil || dr.ctx.Err() != nil {
 		return err
@@ -246,7 +247,8 @@ func (dr *Driver) checkRole() {
 	dr.host.Go(func() { // ends with the timeout of the call
 		ctx, cancel := context.WithTimeout(dr.ctx, base.CallTimeout)
 		defer cancel()
-		d.role, d.err = dr.membership.AskRole(ctx, false)
+		const first = false
+		d.role, d.err = dr.membership.AskRole(ctx, first)
 		dr.roleReplies <- d // never blocks: the capacity is 1, and only one call runs at a time
 	})
 }

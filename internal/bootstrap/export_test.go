@@ -32,7 +32,7 @@ func (dr *Driver) ConfirmedOnly(members []gossip.Member, own wire.UUID) []gossip
 }
 
 func (dr *Driver) StartRaft(cluster wire.UUID, bootstrap bool, voters []wire.UUID) error {
-	return dr.startReplica(cluster, bootstrap, voters)
+	return dr.startReplica(protocol.StartRaft{Cluster: cluster, Bootstrap: bootstrap, Voters: voters})
 }
 
 func (dr *Driver) StopRaft(a protocol.StopRaft) error { return dr.stopRaft(a) }
@@ -84,7 +84,7 @@ func (h *goCounter) Go(func()) bool {
 	return true
 }
 
-func (pr *Prober) Survey() rules.Survey { return pr.survey(pr.identity.ClusterID(), nil, false).Survey }
+func (pr *Prober) Survey() rules.Survey { return pr.survey(pr.identity.ClusterID(), nil).Survey }
 
 func (id *Identity) ReformIsConfirmed() bool { return id.isReformConfirmed() }
 

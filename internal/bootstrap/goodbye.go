@@ -25,7 +25,10 @@ const (
 // SayGoodbye stops this process's Raft traffic permanently. Then it sends its own goodbye, and the
 // goodbyes that it has received, to the members that run Raft and to the configured addresses. It
 // does nothing with a DataDir, because only an in-memory server never comes back.
-func (pr *Prober) SayGoodbye() { pr.SayGoodbyeWithin(membership.GoodbyeTimeout, false) }
+func (pr *Prober) SayGoodbye() {
+	const clusterGoesOn = false
+	pr.SayGoodbyeWithin(membership.GoodbyeTimeout, clusterGoesOn)
+}
 
 // SayGoodbyeWithin is SayGoodbye with another timeout. goesOn says that the cluster has a leader,
 // and does not need this process.

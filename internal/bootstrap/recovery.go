@@ -141,7 +141,7 @@ func (dr *Driver) attemptRecovery(m rules.Member, cluster wire.UUID, before []go
 		}
 	}
 	ev := protocol.ClusterEnded{Cluster: cluster, Reason: giveup.None}
-	switch s := dr.prober.survey(cluster, before, false); s.Next() {
+	switch s := dr.prober.survey(cluster, before); s.Next() {
 	case rules.AskForGoodbyes:
 		dr.prober.askForGoodbyes()
 	case rules.BelieveEnd:

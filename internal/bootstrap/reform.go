@@ -98,7 +98,7 @@ func (dr *Driver) confirmAtLeader(ctx context.Context, gone []string) error {
 
 // reformLeaderless ends cluster, which has no leader.
 func (dr *Driver) reformLeaderless(ctx context.Context, cluster wire.UUID, before []gossip.Member, gone []string) error {
-	s := dr.prober.survey(cluster, before, true)
+	s := dr.prober.surveyForReform(cluster, before)
 	if s.EndReported() || dr.identity.ClusterID() != cluster { // it may have ended during the survey
 		return dr.reformAfterEnd(ctx, cluster, gone)
 	}

@@ -35,15 +35,25 @@ func (s survey) membersFor(some []rules.Probed) (members []gossip.Member) {
 
 // survey probes the members of cluster. before holds the members that gossip listed when a leader
 // was last known.
-func (pr *Prober) survey(cluster wire.UUID, before []gossip.Member, forReform bool) survey {
-	if !forReform && !pr.raft.Runs() { // one voter that runs is enough for a client
+func (pr *Prober) survey(cluster wire.UUID, before []gossip.Member) survey {
+	if !pr.raft.Runs() { // one voter that runs is enough for a client
 		first := rules.Survey{Cluster: cluster, Voters: pr.probeMembers(pr.anyVoter(cluster))}
 		if len(first.Running()) > 0 {
 			return survey{Survey: first}
 		}
 	}
+	return pr.completeSurvey(pr.probeVoters(cluster, before))
+}
+
+// surveyForReform is survey for an operator who wants to end cluster, so it asks all members.
+func (pr *Prober) surveyForReform(cluster wire.UUID, before []gossip.Member) survey {
 	s, others := pr.probeVoters(cluster, before)
-	s.ForReform = forReform
+	s.ForReform = true
+	return pr.completeSurvey(s, others)
+}
+
+// completeSurvey probes the further processes that s needs after the answers of the voters.
+func (pr *Prober) completeSurvey(s survey, others []gossip.Member) survey {
 	if !s.NeedsOthers() {
 		pr.candidates.Store(nil)
 		return s

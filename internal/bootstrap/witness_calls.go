@@ -81,6 +81,12 @@ func (w *Witness) inTurn(ctx context.Context, calls func() error) error {
 	}
 }
 
+// The kinds of calls.
+const (
+	swapCall = true
+	loadCall = false
+)
+
 // newCall returns a call that begins now, and a channel that the next result closes.
 func (w *Witness) newCall(isSwap bool) (_ *call, nextResult <-chan struct{}) {
 	f := w.facts()
@@ -129,7 +135,7 @@ func (w *Witness) load(ctx context.Context) error {
 	if err := w.makeRoom(ctx); err != nil || w.results() != results {
 		return err
 	}
-	c, nextResult := w.newCall(false)
+	c, nextResult := w.newCall(loadCall)
 	w.client.Load(c.ctx, c.limits.Lifetime, w.ending(c))
 	return w.await(ctx, c, nextResult)
 }
@@ -176,7 +182,7 @@ func (w *Witness) await(ctx context.Context, c *call, enough <-chan struct{}) er
 	if c.isSwap {
 		name = "Swap"
 	}
-	return w.fail(c, fmt.Errorf("its %s has not returned within %v", name, c.limits.Wait), false)
+	return w.fail(c, fmt.Errorf("its %s has not returned within %v", name, c.limits.Wait), callStillRuns)
 }
 
 // ending returns the function that takes the reply of c.
@@ -198,7 +204,7 @@ func (w *Witness) end(c *call, reply witnessio.Reply) error {
 	case w.ctx.Err() != nil, errors.Is(c.ctx.Err(), context.Canceled): // by this process
 		return context.Canceled
 	case reply.Err != nil:
-		return w.fail(c, reply.Err, true)
+		return w.fail(c, reply.Err, callHasEnded)
 	case c.acknowledged != nil && !isRefused:
 		c.acknowledged()
 	}
@@ -290,6 +296,12 @@ func foreignText(err error) string {
 	text := err.Error()
 	return wire.Printable(strings.ToValidUTF8(text[:min(len(text), 2*wire.MaxReason)], "?"))
 }
+
+// The states of a call that counts as failed.
+const (
+	callHasEnded  = true
+	callStillRuns = false
+)
 
 // fail records the error of c, and returns it. hasEnded is false if only the wait for c is over.
 func (w *Witness) fail(c *call, err error, hasEnded bool) error {

@@ -29,7 +29,7 @@ func (w *Witness) Follow() {
 }
 
 func (w *Witness) followOnce() error {
-	report, err := w.askLeader(false)
+	report, err := w.askLeader(atOnce)
 	if err != nil {
 		return err
 	}
@@ -53,7 +53,7 @@ func (w *Witness) proveRecord(report witness.Report) (err error) {
 			w.host.Fail(fmt.Errorf("%w Config.Witness: %s", base.ErrInvalid, advice.OtherWitness(w.lastSeen(), report.Lease.Cluster)))
 			return nil
 		}
-		report, err = w.askLeader(true)
+		report, err = w.askLeader(afterNewBeat)
 		if !report.Beaten { // the next read may show no beat, and that would be no miss
 			break
 		}
@@ -115,6 +115,12 @@ func (w *Witness) listsProvenMember() bool {
 		return isProvenMember && slices.Contains(listed, m.Addr)
 	})
 }
+
+// These say when the leader answers.
+const (
+	afterNewBeat = true
+	atOnce       = false
+)
 
 // askLeader asks the leader for a report, and takes the lease in it. That counts from before the
 // question, because the answer may take any time. With beat, the leader beats first.

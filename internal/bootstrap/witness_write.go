@@ -47,7 +47,7 @@ func (w *Witness) replace(ctx context.Context, was witness.Seen, next write) err
 		r.Stamp = w.newStamp()
 	}
 	began := w.cfg.Clock.Now()
-	c, _ := w.newCall(true)
+	c, _ := w.newCall(swapCall)
 	c.acknowledged = func() {
 		if isNewBeat && !r.Vacant() {
 			w.Lease.Extend(began, r.Lease(cmp.Or(next.times, w.settings().Times())))
@@ -80,7 +80,7 @@ func (w *Witness) update(ctx context.Context, attempts int, plan func(was witnes
 		was := w.lastSeen()
 		switch {
 		case slices.Contains(refused, was.Version):
-			return w.fail(&call{isSwap: true, results: w.results()}, errors.New("its Swap refuses the version that its Load returns"), true)
+			return w.fail(&call{isSwap: true, results: w.results()}, errors.New("its Swap refuses the version that its Load returns"), callHasEnded)
 		case len(refused) == attempts:
 			return errRecordChanged
 		}

@@ -97,8 +97,14 @@ func (b *seedTable) note(list []netip.AddrPort, addrs []string) []netip.AddrPort
 func (b *seedTable) begin(n int, skip map[netip.AddrPort]bool) []netip.AddrPort {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return append(b.pick(b.current, n, false, skip), b.pick(b.old, minAttempts, true, skip)...)
+	return append(b.pick(b.current, n, seedAddrs, skip), b.pick(b.old, minAttempts, rememberedAddrs, skip)...)
 }
+
+// The kinds of addresses to pick.
+const (
+	rememberedAddrs = true
+	seedAddrs       = false
+)
 
 // pick picks addresses until n of their kind are in flight. The kind is remembered addresses if old
 // is true, and otherwise seeds. b.mu must be held.

@@ -152,7 +152,7 @@ func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 		_ = nc.Close()
 		return nil, err
 	}
-	s := t.track(nc, false)
+	s := t.track(nc, dialedStream)
 	if s == nil {
 		return nil, errClosed
 	}
@@ -166,7 +166,7 @@ func (t *transport) acceptLoop() {
 		if err != nil {
 			return
 		}
-		s := t.track(nc, true)
+		s := t.track(nc, acceptedStream)
 		if s == nil {
 			continue
 		}
@@ -178,6 +178,12 @@ func (t *transport) acceptLoop() {
 		}
 	}
 }
+
+// The origins of a stream.
+const (
+	acceptedStream = true
+	dialedStream   = false
+)
 
 // track registers nc, so that Shutdown closes it. If the transport is closed or has too many
 // streams, track closes nc and returns nil.

@@ -145,13 +145,19 @@ func (g *failStop) Err() error {
 // Poison calls OnPoison and then makes all operations fail. Only the first call has an effect;
 // later calls wait for the first.
 func (g *failStop) Poison(err error) {
-	g.end(fmt.Errorf("%w: %w", ErrPoisoned, err), true)
+	g.end(fmt.Errorf("%w: %w", ErrPoisoned, err), withCallback)
 }
 
 // Release unblocks all callers that wait for the store; they get an error. Use it during a
 // shutdown, after Raft's traffic has stopped: call raft.Shutdown, then Release, then wait for the
 // shutdown. A hanging disk then can't block the shutdown.
-func (g *failStop) Release() { g.end(ErrReleased, false) }
+func (g *failStop) Release() { g.end(ErrReleased, withoutCallback) }
+
+// These say whether end calls OnPoison.
+const (
+	withCallback    = true
+	withoutCallback = false
+)
 
 func (g *failStop) end(err error, notify bool) {
 	if !g.ending.CompareAndSwap(false, true) {

@@ -58,7 +58,8 @@ func (s Survey) VotersRun() bool {
 // EndReported reports whether a process says that the cluster has ended, and that is believable.
 func (s Survey) EndReported() bool {
 	isReported := slices.ContainsFunc(slices.Concat(s.Voters, s.Others, s.Foreign), func(p Probed) bool { return p.Answer.ReportsEnd() })
-	return isReported && s.Count().CheckReport(false, s.InUse) == NoObjection
+	const fromMember = false
+	return isReported && s.Count().CheckReport(fromMember, s.InUse) == NoObjection
 }
 
 // NeedsOthers reports whether the answers so far leave the fate of the cluster open.

@@ -34,6 +34,9 @@ func (r Record) Disproved(answers []rules.Statement) (gone []wire.UUID) {
 	return gone
 }
 
+// withoutLease is for a Statement that serves only as a proof of death, where no lease matters.
+const withoutLease = false
+
 // Statement returns what the process says to a candidate.
 func (f Facts) Statement(hasLease bool) rules.Statement {
 	couldLead := f.MayLead && hasLease
@@ -53,7 +56,7 @@ func (f Facts) MustInquire() bool {
 // disprovesOne reports whether the process itself is a part of a proof of death. Only such a
 // process looks for the rest, because a fleet can be large.
 func (f Facts) disprovesOne() bool {
-	return f.Seen.Complete && len(f.gone([]rules.Statement{f.Statement(false)})) > 0
+	return f.Seen.Complete && len(f.gone([]rules.Statement{f.Statement(withoutLease)})) > 0
 }
 
 // MayTakeOver reports whether the process takes over, after an inquiry that has got these answers.

@@ -28,7 +28,7 @@ func (r Record) MarkAsLeft(ids ...wire.UUID) (c Change) {
 func (f Facts) KnownGone() (gone []wire.UUID) {
 	for _, s := range f.Seen.Servers {
 		// The kernel cannot tell the IDs of one process apart, and the next one may be in the record.
-		isPredecessor := s.Proof != f.Settings.Server.Proof && disproves(f.Statement(false), s)
+		isPredecessor := s.Proof != f.Settings.Server.Proof && disproves(f.Statement(withoutLease), s)
 		if isPredecessor || slices.Contains(f.GivenUp, s.ID) {
 			gone = append(gone, s.ID)
 		}

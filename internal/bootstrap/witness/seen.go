@@ -53,7 +53,7 @@ type Seen struct {
 func (s Seen) IsRead() bool { return !s.At.IsZero() }
 
 // NeverExisted reports whether the witness has had no record since the process started.
-func (s Seen) NeverExisted() bool { return s.Timeout == 0 }
+func (s Seen) NeverExisted() bool { return s.isZero() }
 
 // ShowsCleanEnd reports whether the witness still has the record of a clean end.
 func (s Seen) ShowsCleanEnd() bool { return s.HasEnded() && s.Version != "" }

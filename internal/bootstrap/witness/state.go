@@ -20,6 +20,9 @@ const (
 // IsOneOf reports whether s is among states.
 func (s RecordState) IsOneOf(states ...RecordState) bool { return slices.Contains(states, s) }
 
+// isZero reports whether r stands for no record. Each stored one has at least MinTimeout.
+func (r Record) isZero() bool { return r.Timeout == 0 }
+
 // Vacant reports whether no cluster can have a lease from r.
 func (r Record) Vacant() bool { return r.State.IsOneOf(Blank, Released, Ended) }
 

@@ -40,7 +40,7 @@ func checkAccess(dir string) (a access, err error) {
 	if err != nil {
 		return a, dirError(dir, err)
 	}
-	if err := checkOwner(dir, dir, info, true); err != nil {
+	if err := checkOwner(dir, dir, info, userOrRoot); err != nil {
 		return a, err
 	}
 	if info.Mode().Perm()&othersWrite != 0 {
@@ -68,7 +68,7 @@ func checkAccess(dir string) (a access, err error) {
 		} else if err != nil {
 			return dirError(dir, err)
 		}
-		if err := checkOwner(dir, path, info, false); err != nil {
+		if err := checkOwner(dir, path, info, userOnly); err != nil {
 			return err
 		}
 		mode := info.Mode().Perm()
@@ -100,6 +100,12 @@ func ownerMode(info fs.FileInfo) fs.FileMode {
 	}
 	return fileMode
 }
+
+// The owners that checkOwner accepts.
+const (
+	userOrRoot = true
+	userOnly   = false
+)
 
 // checkOwner returns an error unless path belongs to this process's user. With orRoot it also
 // accepts root, which has full access anyway.

@@ -164,11 +164,11 @@ func TestAccessToOtherFilesDoesNotMatter(t *testing.T) {
 func TestFilesOfOtherUsersAreRefused(t *testing.T) {
 	root, err := os.Stat("/")
 	mustDo(t, err)
-	if err := checkOwner("/", "/", root, true); err != nil {
+	if err := checkOwner("/", "/", root, userOrRoot); err != nil {
 		t.Errorf("a directory of root: %v", err)
 	}
 	if me := os.Geteuid(); me > 0 { // only root can change a file's owner
-		if err := checkOwner("/", "/", root, false); err == nil || !strings.Contains(err.Error(), fmt.Sprintf("chown -R %d", me)) {
+		if err := checkOwner("/", "/", root, userOnly); err == nil || !strings.Contains(err.Error(), fmt.Sprintf("chown -R %d", me)) {
 			t.Errorf("a file of root: %v", err)
 		}
 		return

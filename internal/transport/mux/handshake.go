@@ -125,7 +125,7 @@ var errNewServerID = fmt.Errorf("this process has just taken a new server ID: %w
 // clientHandshake runs the dialing side of the handshake. Close c to interrupt it.
 func (m *Mux) clientHandshake(c *Conn, addr string, target wire.UUID, outsider bool) error {
 	server := m.cfg.Self(c.kind, target).Server
-	if err := m.secure(c, time.Now().Add(HandshakeTimeout), false); err != nil {
+	if err := m.secure(c, time.Now().Add(HandshakeTimeout), asClient); err != nil {
 		if isPlaintextPeer(err) {
 			return &RefusedError{Addr: addr, Welcome: wire.Welcome{Version: wire.ProtocolVersion, Refusal: wire.RefusedTLS}}
 		}
@@ -227,7 +227,7 @@ func (m *Mux) serve(c *Conn) {
 // means that the exchange itself failed.
 func (m *Mux) serverHandshake(c *Conn, deadline time.Time) (wire.Hello, wire.Welcome, error) {
 	server := m.cfg.Self(wire.KindCall, wire.UUID{}).Server
-	if err := m.secure(c, deadline, true); err != nil {
+	if err := m.secure(c, deadline, asServer); err != nil {
 		if isPlaintextPeer(err) {
 			a, err := m.refuseUnauthenticated(c, refuse(wire.RefusedPlain, "give all members the same Secret, or TLS"))
 			return wire.Hello{}, a, err
@@ -272,6 +272,12 @@ func (m *Mux) queueFor(kind wire.Kind) chan *Conn {
 	defer m.mu.Unlock()
 	return m.channel(kind)
 }
+
+// The sides of a handshake.
+const (
+	asServer = true
+	asClient = false
+)
 
 // secure sets the handshake's deadline and wraps the raw stream. An incoming stream must send its
 // first message within FirstByteTimeout, so that it does not waste a file descriptor.

@@ -395,14 +395,20 @@ func hostIn(addr string) string {
 // If the peer refuses the stream, the error is a *RefusedError. Dial fails at once with ErrMuted
 // while kind is muted, and with net.ErrClosed after Close.
 func (m *Mux) Dial(ctx context.Context, addr string, kind wire.Kind, target wire.UUID) (net.Conn, wire.Welcome, error) {
-	return m.open(ctx, addr, kind, target, false)
+	return m.open(ctx, addr, kind, target, asItself)
 }
 
 // DialAsOutsider opens a stream for calls to any server at addr, like a new process without a
 // cluster. So the members of another cluster accept the stream, in all releases.
 func (m *Mux) DialAsOutsider(ctx context.Context, addr string) (net.Conn, wire.Welcome, error) {
-	return m.open(ctx, addr, wire.KindCall, wire.UUID{}, true)
+	return m.open(ctx, addr, wire.KindCall, wire.UUID{}, asOutsider)
 }
+
+// The ways in which a dialer introduces itself.
+const (
+	asOutsider = true
+	asItself   = false
+)
 
 func (m *Mux) open(ctx context.Context, addr string, kind wire.Kind, target wire.UUID, outsider bool) (net.Conn, wire.Welcome, error) {
 	c, err := m.dial(ctx, addr, kind, target, outsider)

@@ -36,7 +36,7 @@ func (c *Credentials) OwnExpiry() Expiry {
 		return Expiry{}
 	}
 	client, _ := p.own() // each dial reports the error
-	return expiryOf(slices.Concat(p.ownPath(client, true), p.ownPath(p.serverCertificate(), false)), p.now())
+	return expiryOf(slices.Concat(p.ownPath(client, asServer), p.ownPath(p.serverCertificate(), asClient)), p.now())
 }
 
 func expiryOf(certs []*x509.Certificate, now time.Time) (e Expiry) {

@@ -115,7 +115,7 @@ func (c *Credentials) Dial(raw net.Conn, self Subject) (*Conn, error) {
 		conf.NextProtos = append(conf.NextProtos, newAuthenticator(keys[0]))
 	}
 	m := &metered{Conn: raw, left: maxHandshake}
-	return c.handshake(m, conf, false)
+	return c.handshake(m, conf, asClient)
 }
 
 // Accept is the accepting side of a handshake. It computes in steps, between which it waits for the
@@ -145,9 +145,15 @@ func (c *Credentials) Accept(raw net.Conn, self Subject, step func(preauthentica
 	if m.stopped != nil {
 		return nil, m.stopped
 	}
-	conn, err := c.handshake(m, conf, true)
+	conn, err := c.handshake(m, conf, asServer)
 	return conn, cmp.Or(m.stopped, err)
 }
+
+// The sides of a handshake.
+const (
+	asServer = true
+	asClient = false
+)
 
 func (c *Credentials) handshake(m *metered, conf *tls.Config, server bool) (*Conn, error) {
 	var validUntil time.Time
