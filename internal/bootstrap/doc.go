@@ -78,5 +78,5 @@
 // log and joins the new cluster.
 //
 // An operator may call Reform by mistake in a minority partition. So a durable member ignores the
-// claim of another cluster while any member has had a leader within SessionTTL.
+// report of another cluster while any member has had a leader within SessionTTL.
 package bootstrap

@@ -60,7 +60,7 @@ type Driver struct {
 	machine   *protocol.Machine
 	clock     base.Clock
 	sender    sender // of the last bootstrap message
-	claims    claims
+	rumors    rumors
 	absentees absentees
 
 	polling     bool                     // a call of pollRaftStatus is in progress
@@ -101,7 +101,7 @@ func newDriver(e env, n Node, p Parts) *Driver {
 		resumed: make(chan struct{}), events: make(chan protocol.Input, maxQueuedEvents), calls: make(chan func()),
 		pollResults: make(chan protocol.RaftStatus, 1), roleReplies: make(chan roleReply, 1),
 		absentees: absentees{answers: make(map[wire.UUID]presence)},
-		clock:     base.MonotonicClock(), claims: claims{confirmed: make(map[rules.Claim]time.Time)}, stored: e.cfg.Identity, memory: replica.NewMemory(),
+		clock:     base.MonotonicClock(), rumors: rumors{confirmed: make(map[rules.Rumor]time.Time)}, stored: e.cfg.Identity, memory: replica.NewMemory(),
 	}
 }
 

@@ -55,7 +55,7 @@ func (dr *Driver) checkNameConflict() {
 const (
 	duplicateWait  = base.ProbeTimeout // how long to listen if gossip shows no member
 	duplicateEvery = 2 * time.Second   // between later checks, because each dials the suspects
-	maxDuplicates  = 4                 // suspects to probe; any peer can claim to be one
+	maxDuplicates  = 4                 // suspects to probe; any peer can pose as one
 )
 
 // tryUseIdentity blocks until this process may act as the stored server. It returns false if

@@ -25,7 +25,7 @@ func (dr *Driver) Events() <-chan protocol.Input { return dr.events }
 
 func (dr *Driver) OnLoop(ctx context.Context, call func() error) error { return dr.onLoop(ctx, call) }
 
-func (dr *Driver) ConfirmClaim(m gossip.Member) { dr.confirmClaim(m) }
+func (dr *Driver) ConfirmRumor(m gossip.Member) { dr.confirmRumor(m) }
 
 func (dr *Driver) ConfirmedOnly(members []gossip.Member, own wire.UUID) []gossip.Member {
 	return dr.confirmedOnly(members, own)

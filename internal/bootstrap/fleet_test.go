@@ -30,15 +30,15 @@ func TestGossipOfAnotherClusterNeedsAConfirmation(t *testing.T) {
 	earlierRun, earlierCluster := present, present
 	earlierRun.Instance, earlierCluster.Cluster = wire.NewUUID(), wire.NewUUID()
 	for name, m := range map[string]gossip.Member{"run": earlierRun, "cluster": earlierCluster} {
-		n.Driver.ConfirmClaim(m)
+		n.Driver.ConfirmRumor(m)
 		if counts(m) {
-			t.Errorf("the claim of an earlier %s counts", name)
+			t.Errorf("the rumor of an earlier %s counts", name)
 		}
 	}
 	if counts(present) {
-		t.Error("a claim counts before its confirmation")
+		t.Error("a rumor counts before its confirmation")
 	}
-	nodetest.Await(t, n, "a true claim counts", func() bool { return counts(present) })
+	nodetest.Await(t, n, "a true rumor counts", func() bool { return counts(present) })
 }
 
 // A process answers a bootstrap invitation even if its gossip does not list the inviter.

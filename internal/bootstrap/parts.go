@@ -61,7 +61,7 @@ func New(ctx context.Context, cfg Config, n Node) Parts {
 	p.Witness = &Witness{
 		env: e, identity: p.Identity, raft: p.LocalRaft, ended: p.EndedClusters, goodbyes: p.Goodbyes, durability: p.Durability,
 		contact: p.Contact, prober: p.Prober, rollCalls: p.RollCalls, grants: grants, client: newClient(cfg), platform: newPlatform(cfg),
-		Lease: lease, began: time.Now(), turn: make(chan struct{}, 1),
+		Lease: lease, began: time.Now(), callLock: make(chan struct{}, 1),
 		beats: beats{urgent: make(chan struct{}, 1), requested: make(chan struct{}, 1), onAck: make(chan struct{})},
 	}
 	p.Prober.presumedGone = p.Witness.presumedGone

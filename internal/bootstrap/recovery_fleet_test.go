@@ -14,8 +14,8 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// One process claims that the cluster has ended while there is no leader. A voter rejects the
-// claim.
+// One process reports that the cluster has ended while there is no leader. A voter rejects the
+// report.
 func TestOneProcessCannotEndACluster(t *testing.T) {
 	nodetest.Virtual(t, func(t *testing.T) {
 		f := nodetest.StartFleet(t, 3, 3)
@@ -31,7 +31,7 @@ func TestOneProcessCannotEndACluster(t *testing.T) {
 		nodetest.Await(t, other, "no leader", other.Contact.Leaderless)
 		_, err := liar.Peers.CallAddr(t.Context(), other.Config.Addr, other.Identity.ServerID(), wire.CallClusterEnded, bootstrap.EncodeClusterEnded(protocol.ClusterEnded{Cluster: cluster}))
 		if err == nil || !strings.Contains(err.Error(), "2 of 3 voters answer") {
-			t.Errorf("the answer to a false claim: %v", err)
+			t.Errorf("the answer to a false report: %v", err)
 		}
 		other.Mux().Mute(wire.KindRaft, false)
 		nodetest.Await(t, other, "a new leader", func() bool { return !other.Contact.Leaderless() })
@@ -41,7 +41,7 @@ func TestOneProcessCannotEndACluster(t *testing.T) {
 	})
 }
 
-// A client rejects such a claim too, although it knows the voters only from gossip.
+// A client rejects such a report too, although it knows the voters only from gossip.
 func TestOneProcessCannotEndAClustersClient(t *testing.T) {
 	t.Parallel()
 	f := nodetest.StartFleetWith(t, 4, func(i int, c *node.Config) { c.Expect, c.Voters, c.MayVote = 3, 3, i != 3 })
@@ -64,7 +64,7 @@ func TestOneProcessCannotEndAClustersClient(t *testing.T) {
 	ended := protocol.ClusterEnded{Cluster: client.Identity.ClusterID()}
 	_, err := liar.Peers.CallAddr(t.Context(), client.Config.Addr, client.Identity.ServerID(), wire.CallClusterEnded, bootstrap.EncodeClusterEnded(ended))
 	if err == nil || !strings.Contains(err.Error(), "voters answer") {
-		t.Errorf("the answer to a false claim: %v", err)
+		t.Errorf("the answer to a false report: %v", err)
 	}
 }
 

@@ -29,8 +29,8 @@ func (v *Voters) remember() {
 	voters := make(map[wire.UUID]gossip.Member)
 	roles, known := v.raft.Roles()
 	votes := func(m gossip.Member) bool {
-		claimsVote := !known && (m.Voter || m.Leader) // counts only where no Raft runs
-		return m.Cluster == cluster && (roles[m.Server] == planner.Voter || claimsVote)
+		announcesVote := !known && (m.Voter || m.Leader) // counts only where no Raft runs
+		return m.Cluster == cluster && (roles[m.Server] == planner.Voter || announcesVote)
 	}
 	if old := v.records.Load(); old != nil && (known || v.contact.Leaderless()) {
 		for server, m := range *old {

@@ -47,9 +47,9 @@ type Witness struct {
 	// Lease belongs to the cluster of the last beat or report.
 	Lease *witnessio.Lease
 
-	// turn is held while a goroutine waits for calls of the witness. Unlike a mutex, a channel lets
-	// virtual time advance.
-	turn         chan struct{}
+	// callLock is held while a goroutine waits for calls of the witness. Unlike a mutex, a channel
+	// lets virtual time advance.
+	callLock     chan struct{}
 	beats        beats
 	descriptions descriptions
 	cleanEnd     atomic.Pointer[cleanEnd] // nil until this process has committed one

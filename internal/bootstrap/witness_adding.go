@@ -105,7 +105,7 @@ func (w *Witness) prepareFirstGrant(ctx context.Context, term *leader.Term, p ru
 	if p == rules.NoPreparation {
 		return nil
 	}
-	return w.inTurn(ctx, func() error {
+	return w.withCallLock(ctx, func() error {
 		if p == rules.AddWitness {
 			if err := w.read(ctx); err != nil { // if the record has changed, the next check judges that
 				return err
@@ -149,7 +149,7 @@ func (w *Witness) Release(ctx context.Context, term *leader.Term) error {
 	if err := w.CheckRelease(term); err != nil {
 		return err
 	}
-	return w.inTurn(ctx, func() error {
+	return w.withCallLock(ctx, func() error {
 		err := w.update(ctx, beatAttempts, func(was witness.Seen) (write, error) {
 			c, err := confirmedCluster(ctx, term)
 			return writeOf(witness.Releasing, c, c.Released(was.Record, w.settings())), err

@@ -70,11 +70,11 @@ type call struct {
 	ended        chan error // gets the result; it has room for that
 }
 
-// inTurn runs calls while no other goroutine waits for the witness.
-func (w *Witness) inTurn(ctx context.Context, calls func() error) error {
+// withCallLock runs calls while no other goroutine waits for the witness.
+func (w *Witness) withCallLock(ctx context.Context, calls func() error) error {
 	select {
-	case w.turn <- struct{}{}:
-		defer func() { <-w.turn }()
+	case w.callLock <- struct{}{}:
+		defer func() { <-w.callLock }()
 		return calls()
 	case <-ctx.Done():
 		return ctx.Err()

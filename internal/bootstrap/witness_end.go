@@ -74,7 +74,7 @@ func (w *Witness) AnswerEnd(ctx context.Context, term *leader.Term) error {
 	}
 	switch c := endingCluster(term.View()); {
 	case c.MayRecordStop():
-		return w.inTurn(ctx, func() error { return w.beat(ctx, term) })
+		return w.withCallLock(ctx, func() error { return w.beat(ctx, term) })
 	case !c.MayEndCleanly() || c.HoldsLocks:
 		return nil
 	}
@@ -84,7 +84,7 @@ func (w *Witness) AnswerEnd(ctx context.Context, term *leader.Term) error {
 	saved, lost := jobs.Save(term.View(), w.cfg.Hooks.Now())
 	lost.Log(w.cfg.Logger, "the record of the witness is full")
 	w.cleanEnd.Store(&cleanEnd{cluster: endingCluster(term.View()), jobs: saved})
-	return w.inTurn(ctx, func() error { return w.recordEnd(ctx) })
+	return w.withCallLock(ctx, func() error { return w.recordEnd(ctx) })
 }
 
 // recordEnd writes the clean end, if there is one that the record can take.
@@ -129,7 +129,7 @@ func (w *Witness) writeLastBy(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	return w.inTurn(ctx, func() error {
+	return w.withCallLock(ctx, func() error {
 		w.beatLast(ctx)
 		w.Lease.Close()
 		for {

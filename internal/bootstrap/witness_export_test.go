@@ -17,11 +17,13 @@ func (w *Witness) IdleWith(store witnessio.Store) *Witness {
 	return &Witness{
 		env: e, identity: w.identity, raft: w.raft, ended: w.ended, goodbyes: w.goodbyes, durability: w.durability,
 		contact: w.contact, prober: w.prober, rollCalls: w.rollCalls, grants: w.grants, driver: w.driver,
-		client: newClient(e.cfg), Lease: &witnessio.Lease{Clock: e.cfg.Clock}, began: w.began, turn: make(chan struct{}, 1),
+		client: newClient(e.cfg), Lease: &witnessio.Lease{Clock: e.cfg.Clock}, began: w.began, callLock: make(chan struct{}, 1),
 	}
 }
 
-func (w *Witness) ReadRecord() error { return w.inTurn(w.ctx, func() error { return w.read(w.ctx) }) }
+func (w *Witness) ReadRecord() error {
+	return w.withCallLock(w.ctx, func() error { return w.read(w.ctx) })
+}
 
 func (w *Witness) WriteRecord(c witness.Change) error {
 	return w.update(w.ctx, 1, func(witness.Seen) (write, error) { return write{Change: c}, nil })

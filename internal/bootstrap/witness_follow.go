@@ -43,7 +43,7 @@ func (w *Witness) followOnce() error {
 // proveRecord reads the record until that shows a beat of the leader that has sent report.
 func (w *Witness) proveRecord(report witness.Report) (err error) {
 	for misses := 0; err == nil && w.facts().LacksBeat(); misses++ {
-		if err := w.inTurn(w.ctx, func() error { return w.read(w.ctx) }); err != nil {
+		if err := w.withCallLock(w.ctx, func() error { return w.read(w.ctx) }); err != nil {
 			return err
 		}
 		switch {
@@ -70,7 +70,7 @@ func (w *Witness) proveWriting() error {
 	}
 	outdated := f.Seen
 	outdated.Version = f.Seen.Outdated
-	err := w.inTurn(w.ctx, func() error {
+	err := w.withCallLock(w.ctx, func() error {
 		if err := w.makeRoom(w.ctx); err != nil || !w.facts().LacksWrite() { // a slow swap has ended
 			return err
 		}
@@ -172,7 +172,7 @@ func (w *Witness) callForReport(beat bool) (witness.Report, error) {
 // the witness if the record names it.
 func (w *Witness) guessReport(ctx context.Context) (witness.Report, error) {
 	if !w.lastSeen().IsRead() {
-		if err := w.inTurn(ctx, func() error { return w.read(ctx) }); err != nil {
+		if err := w.withCallLock(ctx, func() error { return w.read(ctx) }); err != nil {
 			return witness.Report{}, err
 		}
 	}

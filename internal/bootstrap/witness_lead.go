@@ -56,7 +56,7 @@ func (w *Witness) Lead(term *leader.Term) {
 	var clashLog base.Repeats
 	for warned := false; ; {
 		began := time.Now()
-		err := w.inTurn(ctx, func() error { return w.leadOnce(ctx, term, &clashLog) })
+		err := w.withCallLock(ctx, func() error { return w.leadOnce(ctx, term, &clashLog) })
 		term.CheckLease()
 		w.descriptions.dropOld()
 		w.warnIfUnused()
@@ -237,7 +237,7 @@ func (w *Witness) AnswerTry(ctx context.Context) error {
 	if !w.isConfigured() {
 		return errors.New("this process has no witness")
 	}
-	return w.inTurn(ctx, func() error {
+	return w.withCallLock(ctx, func() error {
 		w.distrustSeen()
 		return w.update(ctx, beatAttempts, func(was witness.Seen) (write, error) {
 			return writeOf(witness.Trying, witness.Cluster{ID: w.identity.ClusterID()}, was.Record), nil

@@ -22,7 +22,7 @@ func (w *Witness) Watch() {
 		return
 	}
 	introductions := newIntroductions()
-	round := func() error { return w.inTurn(w.ctx, func() error { return w.watchOnce(introductions) }) }
+	round := func() error { return w.withCallLock(w.ctx, func() error { return w.watchOnce(introductions) }) }
 	w.repeat(round, witness.Facts.NextRead, attempt(w.facts(), round))
 }
 

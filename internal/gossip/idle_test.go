@@ -67,7 +67,7 @@ func TestVirtualIdleClientProbesLessOften(t *testing.T) {
 			}
 		})
 		time.Sleep(time.Minute)
-		// memberlist skips some turns if its list is so short.
+		// memberlist skips some probes if its list is so short.
 		if got, most := probes.Load(), int64(time.Minute/clientProbeInterval); got < most/2 || got > most {
 			t.Errorf("%d probes in a minute, want nearly %d", got, most)
 		}

@@ -26,7 +26,7 @@ type Meta struct {
 	Cluster  wire.UUID // zero if the process knows no cluster
 	Name     string
 	Addr     string // host:port that peers dial
-	Term     uint64 // its Raft term; if two processes claim to be leader, the higher term wins
+	Term     uint64 // its Raft term; if two processes say that they lead, the higher term wins
 	Expect   uint8
 	Voters   uint8
 	Format   uint64 // the highest log format version that it reads, at most MaxFormat

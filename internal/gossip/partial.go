@@ -406,14 +406,14 @@ func (g *Gossip) syncWithFounders() {
 	}
 }
 
-// leader returns the other process that claims the latest term in this process's cluster.
+// leader returns the other process that announces the latest term in this process's cluster.
 func (t *table) leader() (node string, addr netip.AddrPort, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var latest *row
 	for r := range t.inRaft {
-		claimsToLead := r.Leader && r.Cluster == t.self.Cluster
-		if claimsToLead && (latest == nil || r.Term > latest.Term) {
+		saysItLeads := r.Leader && r.Cluster == t.self.Cluster
+		if saysItLeads && (latest == nil || r.Term > latest.Term) {
 			latest = r
 		}
 	}

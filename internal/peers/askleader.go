@@ -12,7 +12,7 @@ import (
 
 // This file finds the leader for a caller that cannot use the session's link.
 
-// FindLeader returns a server that claims to be the leader.
+// FindLeader returns a server that says that it is the leader.
 func (ps *Peers) FindLeader(ctx context.Context) (wire.UUID, error) {
 	reply, err := ps.AskForLeader(ctx, leads)
 	return reply.Leader, err

@@ -35,8 +35,8 @@ func (ps *Peers) knownLeader(f LeaderFacts) (wire.UUID, uint64) {
 	var leader wire.UUID
 	var term uint64
 	for _, m := range ps.Gossip.Members() { // a deposed leader may still be listed as the leader
-		claimsToLead := m.Leader && m.Cluster == cluster && gossip.IsLive(m)
-		if claimsToLead && m.Term >= term {
+		saysItLeads := m.Leader && m.Cluster == cluster && gossip.IsLive(m)
+		if saysItLeads && m.Term >= term {
 			leader, term = m.Server, m.Term
 		}
 	}

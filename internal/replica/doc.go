@@ -23,7 +23,7 @@
 //	deadstreams.go    pooled streams are never checked or closed
 //	deposedleader.go  a deposed leader sends its successor's entries (raft #119)
 //	failstop*.go      a failing disk panics the process; a lost snapshot is skipped
-//	falselengths.go   the decoder allocates any length that a peer claims
+//	falselengths.go   the decoder allocates any length that a peer declares
 //	heartbeatrace.go  a heartbeat raises the term outside the main loop (raft #695)
 //	knownentries.go   a snapshot within the log deletes acknowledged entries (raft #697)
 //	lateentries.go    an entry is appended in a later term than it was proposed in

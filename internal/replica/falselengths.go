@@ -271,7 +271,7 @@ func (w *walker) checkHeader(head []byte) error {
 	if !ok {
 		return refuse("a Raft message with the invalid type code %#x", c)
 	}
-	claim := size - uint64(len(head))
+	declared := size - uint64(len(head))
 	limit := uint64(maxRequest)
 	if w.answers {
 		limit = maxAnswer
@@ -283,12 +283,12 @@ func (w *walker) checkHeader(head []byte) error {
 	list := msgpcode.IsFixedArray(c) || c == msgpcode.Array16 || c == msgpcode.Array32
 	fields := msgpcode.IsFixedMap(c) || c == msgpcode.Map16 || c == msgpcode.Map32
 	name := w.atName()
-	longExtension := msgpcode.IsExt(c) && claim > 1+maxTime // an extension has a byte for its type
-	longTimestamp := w.isTime && !msgpcode.IsExt(c) && claim > maxTime
+	longExtension := msgpcode.IsExt(c) && declared > 1+maxTime // an extension has a byte for its type
+	longTimestamp := w.isTime && !msgpcode.IsExt(c) && declared > maxTime
 	switch {
 	case w.depth == 0 && !w.mayBeginWith(c, fields):
 		return refuse("a Raft message that begins with %#x", c)
-	case name && (!msgpcode.IsFixedString(c) || claim == 0):
+	case name && (!msgpcode.IsFixedString(c) || declared == 0):
 		return refuse("a Raft message with a field whose name begins with %#x", c)
 	case list && w.list[w.depth]:
 		return refuse("a Raft message with a list in a list")
@@ -297,16 +297,16 @@ func (w *walker) checkHeader(head []byte) error {
 	case inside > 0 && w.depth == maxNested:
 		return refuse("a Raft message nested deeper than %d levels", maxNested)
 	case longExtension, longTimestamp:
-		return refuse("a Raft message with a timestamp of %d bytes, limit %d", claim, maxTime)
-	case claim > maxData:
-		return refuse("a Raft message with a string of %d bytes, limit %d", claim, maxData)
+		return refuse("a Raft message with a timestamp of %d bytes, limit %d", declared, maxTime)
+	case declared > maxData:
+		return refuse("a Raft message with a string of %d bytes, limit %d", declared, maxData)
 	case w.isSize && !integer(c):
 		return refuse("a snapshot whose size begins with %#x", c)
 	}
 	if name || w.isSize {
-		w.need += int(claim)
+		w.need += int(declared)
 	} else {
-		w.skip = claim
+		w.skip = declared
 	}
 	w.isTime = false
 	w.open(inside, list)

@@ -239,7 +239,7 @@ func pass(t *testing.T, wrap func(net.Conn) net.Conn, p []byte) {
 	through(fmt.Sprint("in pieces, seed ", seed), io.MultiReader(pieces...))
 }
 
-var claims = map[string]string{
+var falseLengths = map[string]string{
 	"a time in an unknown field":         hostile,
 	"an extension":                       "\x00\x81\xa1x\xc9\xff\xff\xff\xff\x01",
 	"a short time too long":              "\x00\x81\xa1x\xc7\x11\xff",
@@ -267,9 +267,9 @@ var claims = map[string]string{
 }
 
 // A header that declares more than Raft ever sends ends the stream before Raft allocates memory.
-func TestClaimsOfRequestsAreRefused(t *testing.T) {
+func TestFalseLengthsOfRequestsAreRefused(t *testing.T) {
 	r := newReceiver(t)
-	for name, p := range claims {
+	for name, p := range falseLengths {
 		t.Run(name, func(t *testing.T) {
 			head := sent(t, requests[0], "", false)
 			got, err := io.ReadAll(checkRequests(&scriptedConn{in: strings.NewReader(string(head) + p + "more")}))
@@ -366,7 +366,7 @@ func TestAnswersPass(t *testing.T) {
 	pass(t, checkResponses, p)
 }
 
-func TestClaimsOfAnswersAreRefused(t *testing.T) {
+func TestFalseLengthsOfAnswersAreRefused(t *testing.T) {
 	for _, p := range []string{
 		"\xdb\xff\xff\xff\xff", "\xc9\xff\xff\xff\xff\xff", "\x80", "\xa0\x81\xa1x\xc9\xff\xff\xff\xff\xff", "\xa0\x9f", "\xa0\x81\xa5Peers\xc6\x00\x02\x00\x00",
 		"\xa0\x80\xdb\xff\xff\xff\xff",
@@ -394,7 +394,7 @@ func FuzzRaftStream(f *testing.F) {
 		f.Add(p, uint(len(p)/2), true)
 		f.Add(p, uint(3), false)
 	}
-	for _, p := range claims {
+	for _, p := range falseLengths {
 		f.Add([]byte(p), uint(1), true)
 	}
 	r := newReceiver(f)

@@ -55,7 +55,7 @@ func (w *Writer) must(err error) {
 
 // Reader reads msgpack values from a byte slice. After the first error every read returns a zero
 // value, so a decoder can read all its fields and check Err once. Reader checks each length against
-// the remaining bytes before it allocates. (msgpack's own Unmarshal allocates any claimed length;
+// the remaining bytes before it allocates. (msgpack's own Unmarshal allocates any declared length;
 // see docs/contributing/hazards.md.)
 type Reader struct {
 	all []byte // the whole input of src

@@ -61,8 +61,8 @@ func TestBlobIsACopy(t *testing.T) {
 	}
 }
 
-// TestLengthsThatLie covers hazard 22: a length claims more data than the input has. For example,
-// five bytes claim sixteen million elements.
+// TestLengthsThatLie covers hazard 22: a length declares more data than the input has. For example,
+// five bytes declare sixteen million elements.
 func TestLengthsThatLie(t *testing.T) {
 	for name, read := range map[string]func(r *Reader){
 		"array":    func(r *Reader) { r.Array(math.MaxInt32) },

@@ -105,7 +105,7 @@ func FuzzSkip(f *testing.F) {
 	f.Fuzz(func(t *testing.T, p []byte) {
 		r := NewReader(p)
 		if r.skip(1); r.Err() != nil {
-			return // msgpack would allocate the lengths that p claims
+			return // msgpack would allocate the lengths that p declares
 		}
 		in := bytes.NewReader(p)
 		if err := msgpack.NewDecoder(in).Skip(); err != nil || in.Len() != r.Len() {

@@ -102,7 +102,7 @@ const (
 // rule says how a process acts on a Reason.
 type rule struct {
 	// despiteLeader means that the process gives up its cluster even if it knows a leader of it. The
-	// other reasons rest on silence or on a claim, and a leader disproves both.
+	// other reasons rest on silence or on a report, and a leader disproves both.
 	despiteLeader bool
 	// hasSuccessor means that the next cluster exists. The process looks for it before it founds one.
 	hasSuccessor bool

@@ -6,7 +6,7 @@
 //
 //   - member.go has its states, and says when it probes the voters.
 //   - liveness.go judges the answer of one server, and survey.go those of all members.
-//   - reform.go checks an operator's claim that members have stopped.
+//   - reform.go checks an operator's assurance that members have stopped.
 //
 // The leader decides whether its cluster may grant locks:
 //

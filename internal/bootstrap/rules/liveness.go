@@ -62,7 +62,7 @@ func (v VoterCount) MajorityRuns() bool { return v.Running >= v.majority() }
 func (v VoterCount) MajorityGone() bool { return v.Running+v.Unproven < v.majority() }
 
 // MayStillGrant reports whether the cluster is durable and may still grant locks, whatever another
-// cluster claims. inUse says that a member has had a leader within the last SessionTTL. The claim
+// cluster reports. inUse says that a member has had a leader within the last SessionTTL. The report
 // may be wrong then, because an operator may have called Reform in a minority partition.
 func (v VoterCount) MayStillGrant(inUse bool) bool { return v.Durable && !v.MajorityGone() && inUse }
 

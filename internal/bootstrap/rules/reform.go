@@ -7,7 +7,7 @@ import (
 )
 
 // With Reform, an operator replaces the proof that silent members have stopped. The rules in this
-// file refuse a claim that is visibly wrong or incomplete.
+// file refuse an assurance that is visibly wrong or incomplete.
 
 // ReformPlan says what Reform has to repair.
 type ReformPlan uint8

@@ -10,7 +10,7 @@ import (
 )
 
 // A gossip stream carries one message in each direction. The whole message is read and validated
-// before memberlist gets its first byte. Memory is allocated as bytes arrive, never for a claimed
+// before memberlist gets its first byte. Memory is allocated as bytes arrive, never for a declared
 // length.
 const (
 	// maxExchange bounds one message, in bytes. An exchange needs about 300 bytes per process.

@@ -175,7 +175,7 @@ func (m *Mux) clientHandshake(c *Conn, addr string, target wire.UUID, outsider b
 	return c.Conn.SetDeadline(time.Time{})
 }
 
-// verifyPeer checks the peer's claims against its certificate, and then lifts the read
+// verifyPeer checks the peer's declared identity against its certificate, and then lifts the read
 // limit for unauthenticated peers. Without Config.Secure it does nothing.
 func (c *Conn) verifyPeer(kind wire.Kind, group, name string, server wire.UUID) error {
 	if c.secured == nil {

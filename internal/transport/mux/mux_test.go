@@ -286,7 +286,7 @@ func TestSlowHandshakeIsClosed(t *testing.T) {
 	})
 }
 
-func TestUnclaimedStreamIsClosed(t *testing.T) {
+func TestUnacceptedStreamIsClosed(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		m, _, _ := start(t, nil)
 		begin := time.Now()

@@ -21,7 +21,7 @@ const (
 // RejectedPeer is a process that cannot connect with this one until an operator fixes the cause.
 type RejectedPeer struct {
 	Addr     string // host:port if this process dialed or got a packet, otherwise only the host
-	Name     string // the name that the peer claims; "" if unknown
+	Name     string // the name that the peer declares; "" if unknown
 	Reason   string // group, cluster, secret, version, identity or noise
 	Text     string // describes the problem
 	Incoming bool   // the peer dialed this process, or sent it a packet

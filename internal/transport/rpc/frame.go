@@ -42,7 +42,7 @@ type frame struct {
 	body []byte
 }
 
-// frameReader reads frames. It allocates for the bytes received, never for the claimed length.
+// frameReader reads frames. It allocates for the bytes received, never for the declared length.
 type frameReader struct {
 	br      *bufio.Reader
 	scratch []byte

@@ -81,12 +81,12 @@ func TestBadFrames(t *testing.T) {
 	}
 }
 
-// The reader does not allocate a frame's claimed length before the bytes arrive.
-func TestClaimedLengthIsNotAllocated(t *testing.T) {
-	claim := append(binary.BigEndian.AppendUint32(nil, wire.MaxFrame), make([]byte, 200_000)...)
-	r := newFrameReader(bytes.NewReader(claim))
+// The reader does not allocate a frame's declared length before the bytes arrive.
+func TestDeclaredLengthIsNotAllocated(t *testing.T) {
+	input := append(binary.BigEndian.AppendUint32(nil, wire.MaxFrame), make([]byte, 200_000)...)
+	r := newFrameReader(bytes.NewReader(input))
 	if got := allocated(func() { r.next() }); got > 1_000_000 {
-		t.Errorf("200 kB that claim to be 8 MiB allocated %d bytes", got)
+		t.Errorf("200 kB that declare 8 MiB allocated %d bytes", got)
 	}
 	whole := appendFrame(nil, frame{typ: frameMessage, kind: 1, body: make([]byte, MaxBody-idSize)})
 	r = newFrameReader(bytes.NewReader(append(whole, whole[:10]...)))

@@ -124,7 +124,7 @@ func TestProcessesConnectDuringSecretRotation(t *testing.T) {
 	}
 }
 
-// A peer may claim only the identity in its certificate.
+// A peer may declare only the identity in its certificate.
 func TestCertificatesProveIdentity(t *testing.T) {
 	d := Subject{Group: "shop & co?", Name: "m1/ü %", Server: wire.NewUUID()}
 	a := member("a")

@@ -6,7 +6,7 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-func TestWhichAnswersConfirmAClaim(t *testing.T) {
+func TestWhichAnswersConfirmARumor(t *testing.T) {
 	for name, c := range map[string]struct {
 		outcome                      Outcome
 		instance, cluster            wire.UUID
@@ -22,7 +22,7 @@ func TestWhichAnswersConfirmAClaim(t *testing.T) {
 	} {
 		a := Answer{Outcome: c.outcome, Welcome: wire.Welcome{Instance: c.instance, Cluster: c.cluster}, Leader: wire.LeaderReply{Leads: c.leads}}
 		for open, want := range map[bool]bool{true: c.confirmsOpen, false: c.confirmsLeader} {
-			if got := (Claim{Cluster: other, Open: open}).IsConfirmed(peer, a); got != want {
+			if got := (Rumor{Cluster: other, Open: open}).IsConfirmed(peer, a); got != want {
 				t.Errorf("%s, open is %t: got %t", name, open, got)
 			}
 		}

@@ -1,0 +1,68 @@
+package bootstrap
+
+import (
+	"maps"
+	"math/rand/v2"
+	"time"
+
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/bootstrap/rules"
+	"github.com/godistlock/distlock/internal/gossip"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// Gossip is only a hint, because a packet may be late. A founder gives up its unopened cluster for
+// another cluster that is open or has a leader. So such a rumor counts only after its sender has
+// confirmed it in a call. Other processes give up nothing: they wait, and ask the leader
+// (pollRaftStatus).
+
+const (
+	confirmEvery = base.PollInterval // minimum interval between two calls
+	// confirmedFor is how long a confirmation is valid. It is short, because the cluster may end.
+	confirmedFor = 3 * time.Second
+)
+
+// rumors records the confirmed rumors. Only the driver loop uses it.
+type rumors struct {
+	confirmed map[rules.Rumor]time.Time
+	asked     time.Time
+}
+
+// confirmedOnly returns a copy of members without the unconfirmed rumors about clusters other than
+// own. It begins to ask one of the processes that spread such rumors.
+func (dr *Driver) confirmedOnly(members []gossip.Member, own wire.UUID) (out []gossip.Member) {
+	r := &dr.rumors
+	maps.DeleteFunc(r.confirmed, func(_ rules.Rumor, at time.Time) bool { return time.Since(at) >= confirmedFor })
+	var sources []gossip.Member
+	for _, m := range members {
+		spreadsRumor := m.Open || m.Leader
+		if gossip.IsLive(m) && m.Cluster != own && spreadsRumor {
+			sources = append(sources, m)
+			if _, ok := r.confirmed[rumorOf(m)]; !ok {
+				m.Open, m.Leader = false, false
+			}
+		}
+		out = append(out, m)
+	}
+	if len(sources) > 0 && time.Since(r.asked) >= confirmEvery {
+		r.asked = time.Now()
+		m := sources[rand.IntN(len(sources))]
+		dr.host.Go(func() { dr.confirmRumor(m) }) // ends with the timeout of the call
+	}
+	return out
+}
+
+// confirmRumor records the rumor of m if m confirms it.
+func (dr *Driver) confirmRumor(m gossip.Member) {
+	answer := dr.prober.askAt(dr.ctx, dr.prober.whoLeads(), m.Addr)
+	if !rumorOf(m).IsConfirmed(m.Instance, answer) {
+		return
+	}
+	_ = dr.onLoop(dr.ctx, func() error { // fails only when the node ends
+		dr.rumors.confirmed[rumorOf(m)] = time.Now()
+		dr.step(dr.view())
+		return nil
+	})
+}
+
+func rumorOf(m gossip.Member) rules.Rumor { return rules.Rumor{Cluster: m.Cluster, Open: m.Open} }
