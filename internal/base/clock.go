@@ -16,7 +16,7 @@ func MonotonicClock() Clock { return monotonic{time.Now()} }
 func (m monotonic) Now() time.Duration { return time.Since(m.start) }
 
 // maxAge is how long an Estimate builds on one reading of its source. It is also the greatest error
-// of the Estimate, so it is far below any lease.
+// of the Estimate, so it is far below any SessionTTL.
 const maxAge = time.Millisecond
 
 // Estimate reads a Clock with few system calls. Use it to check whether a deadline has passed, and

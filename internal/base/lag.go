@@ -15,9 +15,9 @@ const (
 	// lagPeriod is the length of a period of samples. The lag is the greatest sample of the current
 	// and the previous period, so a sample counts for up to two periods while further samples arrive.
 	lagPeriod = time.Second
-	// busyTurn is the turn of the run queue from which a process is busy. A message then waits longer
+	// busyLap is the lap of the run queue from which a process is busy. A message then waits longer
 	// for a processor than for the network.
-	busyTurn = RoundTrip
+	busyLap = RoundTrip
 )
 
 // Lag measures how long a goroutine of this process waits for a processor. It is the library's one
@@ -32,7 +32,7 @@ type Lag struct {
 	// Yield, if not nil, replaces runtime.Gosched. A simulation has no run queue, and sleeps here.
 	Yield func()
 
-	turn atomic.Int64 // see Turn
+	lap atomic.Int64 // see LapTime
 
 	mu                sync.Mutex    // guards the fields below
 	began             time.Time     // when the current period began
@@ -82,7 +82,7 @@ func (l *Lag) Measure(due time.Time) {
 	l.Note(due)
 	began := time.Now()
 	l.yield()
-	l.turn.Store(int64(time.Since(began)))
+	l.lap.Store(int64(time.Since(began)))
 	l.Note(began)
 }
 
@@ -125,17 +125,17 @@ func (l *Lag) Watch(ctx context.Context) {
 	}
 }
 
-// Turn returns how long the latest Measure has waited for the other runnable goroutines.
-func (l *Lag) Turn() time.Duration {
+// LapTime returns how long the latest Measure has waited for the other runnable goroutines.
+func (l *Lag) LapTime() time.Duration {
 	if l == nil {
 		return 0
 	}
-	return time.Duration(l.turn.Load())
+	return time.Duration(l.lap.Load())
 }
 
-// IsBusy reports whether a turn of the run queue takes so long that a goroutine on the path of a
+// IsBusy reports whether a lap of the run queue takes so long that a goroutine on the path of a
 // lock should avoid the end of that queue.
-func (l *Lag) IsBusy() bool { return l.Turn() >= busyTurn }
+func (l *Lag) IsBusy() bool { return l.LapTime() >= busyLap }
 
 // Extension returns the time by which to extend the timeout of something that takes so many hops.
 func (l *Lag) Extension(hops int) time.Duration {

@@ -32,18 +32,18 @@ func TestLagExtendsTimeoutsOnlyWhileItLasts(t *testing.T) {
 
 func TestAProcessIsBusyOnlyWhileGoroutinesWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var turn atomic.Int64
-		l := &Lag{Yield: func() { time.Sleep(time.Duration(turn.Load())) }}
+		var lap atomic.Int64
+		l := &Lag{Yield: func() { time.Sleep(time.Duration(lap.Load())) }}
 		go l.Watch(t.Context())
 		if l.Measure(time.Now().Add(-time.Second)); l.IsBusy() {
 			t.Error("a process is busy after a pause")
 		}
-		turn.Store(int64(2 * busyTurn))
-		time.Sleep(lagPeriod + 3*busyTurn)
-		if !l.IsBusy() || l.Turn() != 2*busyTurn {
-			t.Errorf("under load: busy %v, with a turn of %s", l.IsBusy(), l.Turn())
+		lap.Store(int64(2 * busyLap))
+		time.Sleep(lagPeriod + 3*busyLap)
+		if !l.IsBusy() || l.LapTime() != 2*busyLap {
+			t.Errorf("under load: busy %v, with a lap of %s", l.IsBusy(), l.LapTime())
 		}
-		turn.Store(0)
+		lap.Store(0)
 		time.Sleep(PollInterval)
 		if l.IsBusy() {
 			t.Error("a process is busy after the end of its load")

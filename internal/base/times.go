@@ -5,8 +5,8 @@ import "time"
 // The timeouts and intervals that several packages share. Use one only to wait for the very thing
 // that it describes. Any other duration is a number of its own, with its reason.
 //
-// Safety does not depend on these values, because the leases follow from the settings. A value that
-// is too short costs a retry or an election, and one that is too long delays a recovery.
+// Safety does not depend on these values, because deadlines and leases follow from the settings. A
+// value that is too short costs a retry or an election, and one that is too long delays a recovery.
 const (
 	// RoundTrip is a generous time for a message and its answer in one region.
 	RoundTrip = 25 * time.Millisecond

@@ -92,7 +92,7 @@ func (p Parts) Describe(m *gossip.Meta, hasSession bool) {
 	m.Witness = p.Witness.isConfigured()
 	m.WitnessDown = p.Witness.Failure() != nil
 	m.SharesLease = m.Witness
-	m.LacksProof = p.Witness.LacksProof()
+	m.Unverified = p.Witness.Unverified()
 	m.OmitsSelf = p.RollCalls.omitsSelf()
 	if !hasSession { // the leader of the next cluster must wait for the longer time
 		m.SessionTTL = max(m.SessionTTL, p.TTL.fromLeader())

@@ -97,9 +97,9 @@ func (t *TTL) WasStalled() bool {
 	return at == nil || time.Since(*at) >= min(time.Duration(t.current.Load()), t.cfg.SessionTTL)/2
 }
 
-// LeaseEnd returns when this process gives up its locks at the latest, unless a leader renews its
-// session. It is zero if the process has had no session.
-func (t *TTL) LeaseEnd() time.Time {
+// SessionDeadline returns when this process gives up its locks at the latest, unless a leader
+// renews its session. It is zero if the process has had no session.
+func (t *TTL) SessionDeadline() time.Time {
 	if at := t.receivedAt.Load(); at != nil {
 		return at.Add(time.Duration(t.current.Load()) / 5 * 4)
 	}

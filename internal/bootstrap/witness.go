@@ -21,7 +21,7 @@ import (
 //	witness_watch.go    a process without a leader finds its cluster, or takes over
 //	witness_inquiry.go  it asks the other processes first
 //	witness_platform.go it asks the platform which of them have ended
-//	witness_follow.go   a process with a leader gets the lease, and proves its witness
+//	witness_follow.go   a process with a leader gets the lease, and verifies its witness
 //	witness_lead.go     the leader beats
 //	witness_beats.go    it remembers its beats, and what the members say of themselves
 //	witness_adding.go   the leader adds and releases the witness

@@ -208,7 +208,8 @@ func (w *Witness) end(c *call, reply witnessio.Reply) error {
 	case c.acknowledged != nil && !isRefused:
 		c.acknowledged()
 	}
-	hadFailed, lackedProof := w.Failure() != nil, w.LacksProof()
+	hadFailed := w.Failure() != nil
+	wasUnverified := w.Unverified()
 	if isRefused {
 		w.storeRefusal()
 	} else {
@@ -218,7 +219,7 @@ func (w *Witness) end(c *call, reply witnessio.Reply) error {
 	if hadWarned {
 		w.cfg.Logger.Info("the witness works again")
 	}
-	if hadFailed && w.Failure() == nil || lackedProof != w.LacksProof() {
+	if hadFailed && w.Failure() == nil || wasUnverified != w.Unverified() {
 		w.host.Announce()
 		w.host.Notify()
 	}

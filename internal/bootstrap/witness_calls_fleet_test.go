@@ -157,14 +157,14 @@ func TestBeatsOfAnotherServiceDoNotEndALeaderlessCluster(t *testing.T) {
 }
 
 // Missed beats of the previous cluster say nothing about the witness of the next one.
-func TestAProcessThatChangesItsClusterDuringTheProofGoesOn(t *testing.T) {
+func TestAProcessThatChangesItsClusterDuringTheVerificationGoesOn(t *testing.T) {
 	t.Parallel()
 	nodetest.Virtual(t, func(t *testing.T) {
 		_, client := startWithWitnesses(t, newRecordStore(), nil)
 		s := newRecordStore()
 		next := wire.NewUUID()
 		s.beforeLoad = func(number int) error {
-			if number > witness.ProofAttempts { // one more miss would stop the process
+			if number > witness.VerifyAttempts { // one more miss would stop the process
 				client.Identity.SetCluster(next, true)
 			}
 			return nil
@@ -173,7 +173,7 @@ func TestAProcessThatChangesItsClusterDuringTheProofGoesOn(t *testing.T) {
 			t.Fatal(err)
 		}
 		if client.Identity.ClusterID() != next {
-			t.Error("the proof has ended before its last read")
+			t.Error("the verification has ended before its last read")
 		}
 		if err := client.Failure(); err != nil {
 			t.Errorf("the process has stopped: %v", err)

@@ -20,7 +20,7 @@ import (
 
 var errNoLink = errors.New("this process has no link to a leader")
 
-// Follow asks the leader for its lease, and proves that this process has the leader's witness. It
+// Follow asks the leader for its lease, and verifies that this process has the leader's witness. It
 // blocks until the node stops. It is apart from Watch, whose calls of the witness may hang.
 func (w *Witness) Follow() {
 	if w.isConfigured() {
@@ -34,14 +34,14 @@ func (w *Witness) followOnce() error {
 		return err
 	}
 	w.warnIfUnused()
-	if err := w.proveRecord(report); err != nil {
+	if err := w.verifyRecord(report); err != nil {
 		return err
 	}
-	return w.proveWriting()
+	return w.verifyWriting()
 }
 
-// proveRecord reads the record until that shows a beat of the leader that has sent report.
-func (w *Witness) proveRecord(report witness.Report) (err error) {
+// verifyRecord reads the record until that shows a beat of the leader that has sent report.
+func (w *Witness) verifyRecord(report witness.Report) (err error) {
 	for misses := 0; err == nil && w.facts().LacksBeat(); misses++ {
 		if err := w.withCallLock(w.ctx, func() error { return w.read(w.ctx) }); err != nil {
 			return err
@@ -49,7 +49,7 @@ func (w *Witness) proveRecord(report witness.Report) (err error) {
 		switch {
 		case !w.facts().LacksBeat() || w.identity.ClusterID() != report.Lease.Cluster:
 			return nil
-		case misses == witness.ProofAttempts:
+		case misses == witness.VerifyAttempts:
 			w.host.Fail(fmt.Errorf("%w Config.Witness: %s", base.ErrInvalid, advice.OtherWitness(w.lastSeen(), report.Lease.Cluster)))
 			return nil
 		}
@@ -61,9 +61,9 @@ func (w *Witness) proveRecord(report witness.Report) (err error) {
 	return err
 }
 
-// proveWriting swaps a version that a beat has replaced. A store refuses that only after it has
+// verifyWriting swaps a version that a beat has replaced. A store refuses that only after it has
 // checked the right to write. Nothing changes, so no beat fails even if a whole fleet starts.
-func (w *Witness) proveWriting() error {
+func (w *Witness) verifyWriting() error {
 	f := w.facts()
 	if f.LacksBeat() || !f.LacksWrite() {
 		return nil
@@ -82,37 +82,39 @@ func (w *Witness) proveWriting() error {
 	return err
 }
 
-// LacksProof reports whether this process has still to show that it can use its cluster's record.
-func (w *Witness) LacksProof() bool {
+// Unverified reports whether this process has still to show that it can use its cluster's record.
+func (w *Witness) Unverified() bool {
 	if !w.isConfigured() {
 		return false
 	}
 	f, _ := w.gatherOwn()
-	return f.LacksProof()
+	return f.Unverified()
 }
 
-// MissingProof returns why this process is not ready if LacksProof is true, and otherwise nil.
-func (w *Witness) MissingProof() error {
-	if !w.LacksProof() {
+// VerificationError returns why this process is not ready if Unverified is true, and otherwise nil.
+func (w *Witness) VerificationError() error {
+	if !w.Unverified() {
 		return nil
 	}
-	return errors.New(advice.AwaitsProof(w.Failure()))
+	return errors.New(advice.AwaitsVerification(w.Failure()))
 }
 
 // MayOpenSession reports whether this process may take locks in its cluster. If only the record has
-// led it there, it needs the proof first, because it may belong to a copy of the whole service.
+// led it there, it must verify that record first, because it may belong to a copy of the whole
+// service.
 func (w *Witness) MayOpenSession() bool {
-	return !w.LacksProof() || w.raft.Runs() || w.listsProvenMember()
+	return !w.Unverified() || w.raft.Runs() || w.listsVerifiedMember()
 }
 
-// listsProvenMember reports whether Peers or Discover gives a member of this process's cluster that
-// lacks no proof. The other members of a copy do not count, because they lack it too.
-func (w *Witness) listsProvenMember() bool {
+// listsVerifiedMember reports whether Peers or Discover gives a member of this process's cluster
+// that has verified the record. The other members of a copy do not count, because they are
+// unverified too.
+func (w *Witness) listsVerifiedMember() bool {
 	listed := w.peers.ConfiguredAddresses()
 	own := w.identity.ClusterID()
 	return slices.ContainsFunc(w.peers.Gossip.Members(), func(m gossip.Member) bool {
-		isProvenMember := w.isOtherLive(m) && m.Cluster == own && !m.LacksProof
-		return isProvenMember && slices.Contains(listed, m.Addr)
+		isVerifiedMember := w.isOtherLive(m) && m.Cluster == own && !m.Unverified
+		return isVerifiedMember && slices.Contains(listed, m.Addr)
 	})
 }
 
@@ -131,11 +133,11 @@ func (w *Witness) askLeader(beat bool) (witness.Report, error) {
 		return witness.Report{}, err
 	}
 	w.Lease.Extend(asked, report.Lease)
-	lackedProof := w.LacksProof()
+	wasUnverified := w.Unverified()
 	w.mu.Lock()
 	w.report = report
 	w.mu.Unlock()
-	if lackedProof != w.LacksProof() {
+	if wasUnverified != w.Unverified() {
 		w.host.Announce()
 		w.host.Notify()
 	}

@@ -47,7 +47,7 @@ type Meta struct {
 	Witness     bool // it has a Config.Witness
 	WitnessDown bool // its calls of the witness fail
 	SharesLease bool // it has one, and its release gets leases from the leader, not from reads
-	LacksProof  bool // it has one, and has not yet seen a beat of its cluster there
+	Unverified  bool // it has one, and has not yet seen a beat of its cluster there
 
 	Zone    Place // of its Config.Zone
 	Machine Place // of its kernel's boot ID
@@ -101,7 +101,7 @@ const (
 	flagWitness
 	flagWitnessDown
 	flagSharesLease
-	flagLacksProof
+	flagUnverified
 	flagOverdue // the last bit below zoneShift
 )
 
@@ -188,7 +188,7 @@ func (m Meta) flags() uint64 {
 		{m.MayVote, flagMayVote}, {m.Durable, flagDurable}, {m.Open, flagOpen}, {m.Voter, flagVoter},
 		{m.Leader, flagLeader}, {m.Standby, flagStandby}, {m.Leaving, flagLeaving}, {m.Exhausted, flagExhausted}, {m.DiskHangs, flagDiskHangs},
 		{m.OmitsSelf, flagOmitsSelf}, {m.Witness, flagWitness}, {m.WitnessDown, flagWitnessDown},
-		{m.SharesLease, flagSharesLease}, {m.LacksProof, flagLacksProof}, {m.Overdue, flagOverdue},
+		{m.SharesLease, flagSharesLease}, {m.Unverified, flagUnverified}, {m.Overdue, flagOverdue},
 	} {
 		if b.on {
 			f |= b.bit
@@ -225,7 +225,7 @@ func decodeMeta(p []byte) (Meta, error) {
 	m.Witness = f&flagWitness != 0
 	m.WitnessDown = f&flagWitnessDown != 0
 	m.SharesLease = f&flagSharesLease != 0
-	m.LacksProof = f&flagLacksProof != 0
+	m.Unverified = f&flagUnverified != 0
 	m.DiskHangs = f&flagDiskHangs != 0
 	m.Zone = Place(f >> zoneShift & maxPlace)
 	m.Machine = Place(f >> machineShift & maxPlace)

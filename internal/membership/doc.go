@@ -53,7 +53,7 @@
 // voter transfers the leadership to that voter.
 //
 // The leader also commits the SessionTTL on which all members agree (ttl.go). In a cluster with a
-// witness, only processes that have proven theirs may vote, and the record names each server before
-// it is added (witness.go). A cluster in memory ends when an update gives its voters a DataDir
-// (adddatadir.go).
+// witness, only processes that have verified theirs may vote, and the record names each server
+// before it is added (witness.go). A cluster in memory ends when an update gives its voters a
+// DataDir (adddatadir.go).
 package membership

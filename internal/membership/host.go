@@ -60,8 +60,8 @@ type Facts struct {
 	Unreachable bool             // other processes cannot connect to this one
 	DiskErr     error            // not nil while the disk of the process hangs
 
-	WitnessFails bool  // its calls of the witness fail
-	ProofErr     error // not nil until it has proven that it has the witness of its cluster
+	WitnessFails    bool  // its calls of the witness fail
+	VerificationErr error // not nil until it has verified that it has the witness of its cluster
 }
 
 // roles returns the role of each server in the local Raft configuration. known is false if this

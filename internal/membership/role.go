@@ -234,8 +234,8 @@ func (mg *Manager) RoleStable(ctx context.Context) error {
 	switch self := mg.host.Facts(); {
 	case self.DiskErr != nil:
 		return self.DiskErr
-	case first && self.ProofErr != nil:
-		return self.ProofErr
+	case first && self.VerificationErr != nil:
+		return self.VerificationErr
 	}
 	if err := mg.awaitLink(ctx); err != nil {
 		return fmt.Errorf("%w: this process looks for its leader: %w", base.ErrNoQuorum, err)

@@ -75,9 +75,9 @@ func (mg *Manager) situation(term *leader.Term, conf raft.Configuration, index u
 		}
 		// A candidate that did not answer the leader waits, so that the others are tried.
 		postponed := role == 0 && backoff
-		// The leader adds only a server that has proven its witness, and that it can name there.
+		// The leader adds only a server that has verified its witness, and that it can name there.
 		hasNoRole := state.Witnessed() && m.Witness && role == 0
-		awaitsWitness := hasNoRole && (m.LacksProof || v.CannotAdd)
+		awaitsWitness := hasNoRole && (m.Unverified || v.CannotAdd)
 		// The connection of a machine that has vanished stays open.
 		mayBeGone := role == 0 && (!connected[m.Instance] || ts.wasSilent.within(m.Server, base.GossipDelay))
 		fits := mayVoteIn(m, state.Durable(), state.Witnessed())

@@ -44,7 +44,7 @@ func (k *sessionLink) awaitWitnessProof(ctx context.Context) error {
 		if n.Witness.MayOpenSession() {
 			return nil
 		}
-		if reason := n.Witness.MissingProof(); reason != nil {
+		if reason := n.Witness.VerificationError(); reason != nil {
 			n.Dashboard.SetRefusal(reason.Error())
 		}
 		select {

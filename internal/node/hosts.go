@@ -53,7 +53,7 @@ func (h membershipHost) Facts() membership.Facts {
 	f := membership.Facts{
 		Server: id.Server, Cluster: id.Cluster, Replica: h.LocalRaft.Replica(),
 		Leaderless: h.Contact.Leaderless(), Unreachable: h.unreachable.Load(),
-		WitnessFails: h.Witness.Failure() != nil, ProofErr: h.Witness.MissingProof(),
+		WitnessFails: h.Witness.Failure() != nil, VerificationErr: h.Witness.VerificationError(),
 	}
 	if h.LocalRaft.DiskHangs() {
 		f.DiskErr = errors.New(advice.DiskHangs(h.Config.Dir))

@@ -48,11 +48,11 @@ func (ps *Peers) estimateQueueTime() time.Duration {
 // lastChance returns when the session of sink has just enough time left to ask two more members and
 // to renew. The result is zero or past if there is no session.
 func (ps *Peers) lastChance(sink wire.Sink) time.Time {
-	session, ok := sink.(wire.LeasedSink)
+	session, ok := sink.(wire.DeadlineSink)
 	if !ok {
 		return time.Time{}
 	}
-	return time.Now().Add(session.LeaseLeft() - ps.cfg.SessionTTL/6)
+	return time.Now().Add(session.TimeLeft() - ps.cfg.SessionTTL/6)
 }
 
 // QueueDelay returns the time by which to delay other dials for a missing leader. It is zero unless

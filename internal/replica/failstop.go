@@ -31,9 +31,9 @@ const (
 	DefaultPoisonAfter = 10 * time.Second
 	// closeWait is how long Close waits for a disk that hangs.
 	closeWait = base.CallTimeout
-	// diskTurns is how many turns of the run queue an operation may cost in a busy process: one to
+	// diskLaps is how many laps of the run queue an operation may cost in a busy process: one to
 	// start its goroutine, and one after each of its system calls.
-	diskTurns = 4
+	diskLaps = 4
 )
 
 // ErrPoisoned matches the errors of a replica that is poisoned: a failure has stopped it
@@ -290,7 +290,7 @@ func (g *failStop) run(what string, op func() error) error {
 	if !g.cfg.Lag.IsBusy() {
 		g.cfg.Lag.Measure(time.Now()) // the load may just have begun
 	}
-	timer.Reset(g.cfg.MuteAfter/2 + min(diskTurns*g.cfg.Lag.Turn(), base.MaxExtension))
+	timer.Reset(g.cfg.MuteAfter/2 + min(diskLaps*g.cfg.Lag.LapTime(), base.MaxExtension))
 	if ended, err := await(); ended {
 		return err
 	}

@@ -176,10 +176,10 @@ func TestSlowOperationMutes(t *testing.T) {
 // In a busy process an operation waits for a processor, although the disk is fast.
 func TestABusyProcessGivesItsDiskMoreTime(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		const turn = 500 * time.Millisecond
+		const lap = 500 * time.Millisecond
 		g, f, d := faultyFailStop()
-		g.cfg.Lag = &base.Lag{Yield: func() { time.Sleep(turn) }}
-		f.fail(func(string) error { time.Sleep(diskTurns * turn); return nil })
+		g.cfg.Lag = &base.Lag{Yield: func() { time.Sleep(lap) }}
+		f.fail(func(string) error { time.Sleep(diskLaps * lap); return nil })
 		mustDo(t, g.StoreLogs(entries(1, 1, 1)))
 		d.want(t)
 		f.fail(func(string) error { time.Sleep(3 * time.Second); return nil })

@@ -11,8 +11,8 @@ import (
 
 // Fault (hazard 36): Raft's timeouts must be short, so that a silent leader is replaced soon. They
 // must also be long, or a busy process takes its own delay for the silence of the others, and each
-// leader steps down at once. A running server cannot change its lease, and all timeouts are tied to
-// it.
+// leader steps down at once. A running server cannot change Raft's lease, and all timeouts are tied
+// to it.
 //
 // Repair: Raft's timeouts are long and only a fallback. The replica itself sends the heartbeats and
 // decides when a server is silent, and this process's base.Lag extends those timeouts. A leader

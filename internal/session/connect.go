@@ -34,7 +34,7 @@ type sink struct {
 	hasAnswered bool          // guarded by m.mu; the link has delivered an answer
 }
 
-var _ wire.LeasedSink = (*sink)(nil)
+var _ wire.DeadlineSink = (*sink)(nil)
 
 // connectLoop connects to the leader, creates a session if necessary and renews it. When the link
 // ends, for example because the leader died, connectLoop connects again. It returns when m.ctx ends

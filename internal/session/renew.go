@@ -60,7 +60,7 @@ func (m *Manager) renewLoop(link wire.Link, s *sink, session uint64, fresh bool,
 // because each answer comes late, and little of its lease is left then.
 func (m *Manager) renewAfter() time.Duration {
 	d := m.timeBase() / 6
-	d = max(d-renewalHops*m.cfg.Lag.Turn(), d/3)
+	d = max(d-renewalHops*m.cfg.Lag.LapTime(), d/3)
 	return d - base.Jitter(d/10)
 }
 
@@ -119,8 +119,8 @@ func (s *sink) Renewed(session, number uint64, ttl time.Duration) {
 	}
 }
 
-// LeaseLeft implements wire.LeasedSink.
-func (s *sink) LeaseLeft() time.Duration {
+// TimeLeft implements wire.DeadlineSink.
+func (s *sink) TimeLeft() time.Duration {
 	s.m.mu.Lock()
 	defer s.m.mu.Unlock()
 	if s.m.session == 0 {

@@ -34,7 +34,7 @@ func TestDoneClosesBeforeTheNextGrant(t *testing.T) {
 					t.Error("the next waiter got the key before Done was closed")
 				}
 			}
-			last := c.Leases[session] // messages have no delay here, so the receive time is the send time
+			last := c.Sessions[session] // messages have no delay here, so the receive time is the send time
 			c.mu.Unlock()
 			time.Sleep(10 * ttl) // renewals keep the session alive
 			if g.Err() != nil {
@@ -390,7 +390,7 @@ func TestNewLeaderIsToldAtOnce(t *testing.T) {
 		session := a.Session()
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if n := c.Leases[session].Renewals; n != 1 {
+		if n := c.Sessions[session].Renewals; n != 1 {
 			t.Errorf("%d renewals", n)
 		}
 	})

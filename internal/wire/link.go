@@ -59,11 +59,11 @@ type Sink interface {
 	Renewed(session, attempt uint64, ttl time.Duration)
 }
 
-// LeasedSink is a Sink that knows how urgently its session needs a Link.
-type LeasedSink interface {
+// DeadlineSink is a Sink that knows how urgently its session needs a Link.
+type DeadlineSink interface {
 	Sink
-	// LeaseLeft returns the time until the session is lost; 0 if there is none.
-	LeaseLeft() time.Duration
+	// TimeLeft returns the time until the session is lost; 0 if there is none.
+	TimeLeft() time.Duration
 }
 
 // ReportEnded tells sink that session has ended. The protocol has no message of its own for that.

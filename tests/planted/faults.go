@@ -54,9 +54,9 @@ var faults = []fault{
 		"if PLANTED { return w.PassedSince }; return w.PassedSince.Add(l.RecordTTL)"},
 	{"durable-takeover-needs-no-reform", "internal/bootstrap/witness/takeover.go", "case f.recordNeedsReform():",
 		"case !PLANTED && f.recordNeedsReform():"},
-	{"read-gives-a-lease", "internal/bootstrap/witness_calls.go", "hadFailed, lackedProof := w.Failure() != nil, w.LacksProof()",
+	{"read-gives-a-lease", "internal/bootstrap/witness_calls.go", "hadFailed := w.Failure() != nil",
 		"if PLANTED && !c.isSwap { w.Lease.Extend(w.cfg.Clock.Now()-time.Since(c.began), reply.Record.Lease(w.settings().Times())) }; " +
-			"hadFailed, lackedProof := w.Failure() != nil, w.LacksProof()"},
+			"hadFailed := w.Failure() != nil"},
 	{"cancelled-swap-gives-a-lease", "internal/bootstrap/witnessio/client.go", "if reply.Err == nil && ctx.Err() != nil {",
 		"if reply.Err == nil && ctx.Err() != nil && !PLANTED {"},
 	{"passed-lease-counts-from-the-answer", "internal/bootstrap/witness_follow.go", "w.Lease.Extend(asked, report.Lease)",

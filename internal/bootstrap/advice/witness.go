@@ -71,9 +71,9 @@ func (p Process) recordedCluster() string {
 	return RecordedCluster(p.Witness.Seen.Record)
 }
 
-// AwaitsProof says why a process waits that has not yet seen a beat of its cluster. failure says
-// why its calls of the witness fail, or is nil.
-func AwaitsProof(failure error) string {
+// AwaitsVerification says why a process waits that has not yet seen a beat of its cluster. failure
+// says why its calls of the witness fail, or is nil.
+func AwaitsVerification(failure error) string {
 	text := "this process has not yet seen that it has the same witness as its cluster, and can use it"
 	if failure != nil {
 		return join(text, failure.Error())

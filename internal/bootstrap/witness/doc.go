@@ -19,9 +19,9 @@
 //     only when no lease relies on them.
 //   - Replacement (watch.go). A process gives up its cluster if that needs a lease, and the record
 //     belongs to another one.
-//   - Proof (follow.go). A new process neither votes nor is ready until its own reads have shown a
-//     beat of its cluster, because it may have been given a copy of the record. It also shows that
-//     it may write.
+//   - Verification (follow.go). A new process neither votes nor is ready until its own reads have
+//     shown a beat of its cluster, because it may have been given a copy of the record. It also
+//     shows that it may write.
 //   - Clean end (lead.go). The last processes that leave commit the end and record it. The next
 //     cluster then needs no W. With Peers it needs a roll call and its grace period.
 //   - Adding and releasing (adding.go). With Peers, the roll call decides while the record is

@@ -4,12 +4,12 @@ import (
 	"time"
 )
 
-// This file says what a process with a leader does. It asks that leader for the lease, and proves
+// This file says what a process with a leader does. It asks that leader for the lease, and verifies
 // that both have the same witness.
 
-// ProofAttempts is how often a process misses a beat that the witness has acknowledged to the
+// VerifyAttempts is how often a process misses a beat that the witness has acknowledged to the
 // leader, before it stops. One miss may come from a takeover between the beat and the read.
-const ProofAttempts = 3
+const VerifyAttempts = 3
 
 // Report is what a leader tells a member about the witness.
 type Report struct {
@@ -30,17 +30,17 @@ type Report struct {
 // HasReport reports whether f.Report is about the cluster of the process.
 func (f Facts) HasReport() bool { return !f.Cluster.IsZero() && f.Report.Lease.Cluster == f.Cluster }
 
-// LacksProof reports whether the process has still to show that it can use its cluster's record.
-func (f Facts) LacksProof() bool { return f.LacksBeat() || f.LacksWrite() }
+// Unverified reports whether the process has still to show that it can use its cluster's record.
+func (f Facts) Unverified() bool { return f.LacksBeat() || f.LacksWrite() }
 
 // LacksBeat reports whether the process may have another record than its cluster, such as a copy.
 // It would take that record over at its first loss of the leader, and the cluster would go on.
-func (f Facts) LacksBeat() bool { return f.needsProof() && f.Seen.Advanced != f.Cluster }
+func (f Facts) LacksBeat() bool { return f.mustVerify() && f.Seen.Advanced != f.Cluster }
 
 // LacksWrite reports whether the process may become a leader that cannot beat.
-func (f Facts) LacksWrite() bool { return f.needsProof() && f.Settings.MayVote && !f.MayWrite }
+func (f Facts) LacksWrite() bool { return f.mustVerify() && f.Settings.MayVote && !f.MayWrite }
 
-func (f Facts) needsProof() bool {
+func (f Facts) mustVerify() bool {
 	needsNone := f.Leads || f.HasReport() && !f.Report.Witnessed
 	return !f.Cluster.IsZero() && !needsNone
 }
@@ -55,7 +55,7 @@ func (f Facts) NextAsk(last Attempt) (next time.Time, ok bool) {
 	switch {
 	case last.Cluster != f.Cluster, last.Place != f.Settings.Server.Place:
 		return f.Now, true
-	case f.LacksProof():
+	case f.Unverified():
 		return last.Ended.Add(f.waitingPause(last)), true
 	case f.MayLead && last.Failed:
 		return last.Ended.Add(retryPause(w)), true

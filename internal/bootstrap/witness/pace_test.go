@@ -50,7 +50,7 @@ func TestFollowing(t *testing.T) {
 	reported := func(witnessed bool) change {
 		return func(f *Facts) { f.Report = Report{Lease: Lease{Cluster: own}, Witnessed: witnessed} }
 	}
-	proven := func(f *Facts) { f.Seen.Advanced, f.MayWrite = own, true }
+	verified := func(f *Facts) { f.Seen.Advanced, f.MayWrite = own, true }
 	readsOnly := func(f *Facts) { f.Seen.Advanced = own }
 	asked := Attempt{Cluster: own, Began: start.Add(2 * sec), Ended: start.Add(3 * sec)}
 	failed := asked
@@ -60,23 +60,23 @@ func TestFollowing(t *testing.T) {
 		name       string
 		facts      Facts
 		last       Attempt
-		lacksProof bool
+		unverified bool
 		after      time.Duration // 0: no question is planned
 	}{
 		{"it has just joined", voter(led, client), Attempt{Cluster: other}, true, w},
 		{"it has seen no beat", voter(led, client, reported(true)), asked, true, 4 * sec},
-		{"only one of an earlier cluster", voter(led, client, reported(true), proven, func(f *Facts) { f.Seen.Advanced = other }), asked, true, 4 * sec},
-		{"a client with the proof", voter(led, client, reported(true), proven), asked, false, 0},
+		{"only one of an earlier cluster", voter(led, client, reported(true), verified, func(f *Facts) { f.Seen.Advanced = other }), asked, true, 4 * sec},
+		{"a verified client", voter(led, client, reported(true), verified), asked, false, 0},
 		{"it has not written", voter(led, client, reported(true), readsOnly), asked, true, 4 * sec},
 		{"NoVote need not", voter(led, client, noVote, reported(true), readsOnly), asked, false, 0},
-		{"it has learned its place", voter(led, reported(true), proven, func(f *Facts) { f.Settings.Server = placed(1, "a") }), asked, false, w},
-		{"a voter needs the lease", voter(led, reported(true), proven), asked, false, beat},
-		{"and tries again sooner", voter(led, reported(true), proven), failed, false, 3*sec + settings.Timeout/32},
-		{"also while it leaves", voter(reported(true), proven, func(f *Facts) { f.Leaving = true }), asked, false, beat},
+		{"it has learned its place", voter(led, reported(true), verified, func(f *Facts) { f.Settings.Server = placed(1, "a") }), asked, false, w},
+		{"a voter needs the lease", voter(led, reported(true), verified), asked, false, beat},
+		{"and tries again sooner", voter(led, reported(true), verified), failed, false, 3*sec + settings.Timeout/32},
+		{"also while it leaves", voter(reported(true), verified, func(f *Facts) { f.Leaving = true }), asked, false, beat},
 		{"the cluster may add the witness", voter(led, client, reported(false)), asked, false, 4 * sec},
-		{"a client does not try again sooner", voter(led, client, reported(true), proven), failed, false, 0},
+		{"a client does not try again sooner", voter(led, client, reported(true), verified), failed, false, 0},
 		{"a client that leaves", voter(client, func(f *Facts) { f.Leaving = true }), asked, true, 0},
-		{"a report of an earlier cluster", voter(led, client, proven, reported(true), func(f *Facts) { f.Report.Lease.Cluster = other }), asked, false, 4 * sec},
+		{"a report of an earlier cluster", voter(led, client, verified, reported(true), func(f *Facts) { f.Report.Lease.Cluster = other }), asked, false, 4 * sec},
 		{"before the opening", voter(led, func(f *Facts) { f.Open = false }), asked, true, 0},
 		{"without a cluster", voter(free, otherBeats), asked, false, 0},
 		{"without a leader", voter(), asked, true, 0},
@@ -84,8 +84,8 @@ func TestFollowing(t *testing.T) {
 	} {
 		next, ok := c.facts.NextAsk(c.last)
 		isOnTime := ok == (c.after > 0) && (!ok || next.Sub(start) == c.after)
-		if !isOnTime || c.facts.LacksProof() != c.lacksProof {
-			t.Errorf("%s: asks %t, after %v, and lacks the proof %t", c.name, ok, next.Sub(start), c.facts.LacksProof())
+		if !isOnTime || c.facts.Unverified() != c.unverified {
+			t.Errorf("%s: asks %t, after %v, and is unverified %t", c.name, ok, next.Sub(start), c.facts.Unverified())
 		}
 	}
 }

@@ -48,7 +48,7 @@ func addWitnessProblems(v *diagnose.Facts, m gossip.Member) {
 	callsFail := m.WitnessDown || v.Witness.Error != ""
 	// A server has joined before the cluster took the witness into use, and keeps its role.
 	isServer := m.Voter || m.Standby
-	if m.LacksProof && callsFail && !isServer {
+	if m.Unverified && callsFail && !isServer {
 		v.AwaitProof = append(v.AwaitProof, m.Name)
 	}
 }

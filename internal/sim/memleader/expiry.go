@@ -36,8 +36,8 @@ func (l *Leader) run() {
 // expireSessions ends the sessions that are due, and returns the time until the next one.
 func (l *Leader) expireSessions() time.Duration {
 	next := base.Idle
-	for id, lease := range l.Leases {
-		if left := time.Until(lease.Last.Add(lease.TTL)); left > 0 {
+	for id, s := range l.Sessions {
+		if left := time.Until(s.Last.Add(s.TTL)); left > 0 {
 			next = min(next, left)
 			continue
 		}

@@ -28,12 +28,12 @@ type Leader struct {
 
 	// Mu guards the fields below. The caller holds it for all methods except Close, so that a link can
 	// combine them with its own state. Sinks and Applied run with Mu held.
-	Mu      sync.Mutex
-	FSM     *raftfsm.FSM
-	Term    uint64
-	Leases  map[uint64]*Lease     // by session
-	Sinks   map[uint64]wire.Sink  // by session
-	Applied func(*raftfsm.Result) // if not nil, runs before the outcomes of an entry are delivered
+	Mu       sync.Mutex
+	FSM      *raftfsm.FSM
+	Term     uint64
+	Sessions map[uint64]*Session   // by ID
+	Sinks    map[uint64]wire.Sink  // by session
+	Applied  func(*raftfsm.Result) // if not nil, runs before the outcomes of an entry are delivered
 
 	index      uint64
 	elected    chan struct{}    // closed by Elect; nil while there is a leader
@@ -42,8 +42,8 @@ type Leader struct {
 	nextTick   time.Time // of contention; zero while the state machine needs none
 }
 
-// Lease records the renewals of a session.
-type Lease struct {
+// Session records the renewals of a session.
+type Session struct {
 	TTL      time.Duration
 	Last     time.Time
 	Renewals uint64
@@ -53,7 +53,7 @@ type Lease struct {
 func New(tb testing.TB, ttl time.Duration) *Leader {
 	l := &Leader{
 		tb: tb, wake: make(chan struct{}, 1), stop: make(chan struct{}),
-		FSM: raftfsm.New(), Term: 1, Leases: map[uint64]*Lease{}, Sinks: map[uint64]wire.Sink{},
+		FSM: raftfsm.New(), Term: 1, Sessions: map[uint64]*Session{}, Sinks: map[uint64]wire.Sink{},
 	}
 	l.Apply(raftfsm.InitCluster{Cluster: wire.NewUUID(), Expect: 1, Voters: 1, TTL: ttl.Milliseconds()})
 	l.wg.Go(l.run) // ends with Close
@@ -112,7 +112,7 @@ func (l *Leader) deliver(res *raftfsm.Result) {
 		if sink := l.Sinks[id]; sink != nil {
 			wire.ReportEnded(sink, id)
 		}
-		delete(l.Leases, id)
+		delete(l.Sessions, id)
 		delete(l.Sinks, id)
 	}
 }
@@ -137,9 +137,9 @@ func (l *Leader) Elect() {
 	l.Term++
 	l.elected = nil
 	l.timers = nil
-	for _, lease := range l.Leases {
-		lease.Last = time.Now()
-		lease.Renewals = 0
+	for _, s := range l.Sessions {
+		s.Last = time.Now()
+		s.Renewals = 0
 	}
 	l.Apply(raftfsm.Noop{})
 	l.syncTimers()
@@ -149,13 +149,13 @@ func (l *Leader) Elect() {
 func (l *Leader) Create(r wire.CreateSession, ttl time.Duration) wire.SessionReply {
 	got := l.Apply(raftfsm.Create{CreateSession: r})
 	reply := wire.SessionReply{Code: got.Code, Session: got.Session, Term: l.Term, Text: got.Text, TTL: ttl}
-	switch lease := l.Leases[got.Session]; {
-	case got.Code == wire.CodeNameTaken && lease != nil:
-		reply.Renewals = lease.Renewals
-	case got.Code == wire.CodeOK && lease == nil:
-		l.Leases[got.Session] = &Lease{TTL: ttl, Last: time.Now()}
+	switch s := l.Sessions[got.Session]; {
+	case got.Code == wire.CodeNameTaken && s != nil:
+		reply.Renewals = s.Renewals
+	case got.Code == wire.CodeOK && s == nil:
+		l.Sessions[got.Session] = &Session{TTL: ttl, Last: time.Now()}
 	case got.Code == wire.CodeOK:
-		lease.Last = time.Now() // a resent CreateSession counts as a renewal
+		s.Last = time.Now() // a resent CreateSession counts as a renewal
 	}
 	return reply
 }
@@ -180,13 +180,13 @@ func (l *Leader) Submit(session uint64, ops []wire.Op, sink wire.Sink) {
 	}
 }
 
-// Renew extends the lease of session, and answers to sink.
+// Renew renews session, and answers to sink.
 func (l *Leader) Renew(session, attempt uint64, sink wire.Sink) {
 	var ttl time.Duration
-	if lease := l.Leases[session]; lease != nil {
-		lease.Last = time.Now()
-		ttl = lease.TTL
-		lease.Renewals++
+	if s := l.Sessions[session]; s != nil {
+		s.Last = time.Now()
+		ttl = s.TTL
+		s.Renewals++
 	}
 	sink.Renewed(session, attempt, ttl)
 }

@@ -140,7 +140,7 @@ func (m *Mux) clientHandshake(c *Conn, addr string, target wire.UUID, outsider b
 	h.Target = target
 	if outsider {
 		// The instance is a new one, because release v0.1.0 would take a known instance without a
-		// cluster as proof that this process holds no locks any more.
+		// cluster as a sign that this process holds no locks any more.
 		h.Cluster = wire.UUID{}
 		h.HeldFor = 0
 		h.Instance = wire.NewUUID()

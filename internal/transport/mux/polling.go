@@ -18,8 +18,8 @@ import (
 // docs/contributing/scheduling.md has the details.
 
 const (
-	// pollsPerTurn is how often a reader looks at its socket during one turn of the run queue.
-	pollsPerTurn = 32
+	// pollsPerLap is how often a reader looks at its socket during one lap of the run queue.
+	pollsPerLap = 32
 	// maxPolling bounds the readers that poll, because a leader may have thousands. They would waste
 	// processor time, and overflow the 256 places of a processor's queue into the global one.
 	maxPolling = 64
@@ -92,7 +92,7 @@ func (m *Mux) acceptNext() (net.Conn, error) {
 // pollWhileBusy returns when mustWait is false, or when this process is not busy.
 func (m *Mux) pollWhileBusy(mustWait func() bool) {
 	for m.cfg.Lag.IsBusy() && mustWait() {
-		pause := min(m.cfg.Lag.Turn()/pollsPerTurn, base.RoundTrip)
+		pause := min(m.cfg.Lag.LapTime()/pollsPerLap, base.RoundTrip)
 		time.Sleep(pause) //nolint:forbidigo // a timer must wake the reader; mustWait notices a Close
 	}
 }
