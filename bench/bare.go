@@ -155,7 +155,8 @@ func callBare(ctx context.Context, addr string, l *load) (*rate, error) {
 	defer c.Close()
 	defer context.AfterFunc(ctx, func() { c.Close() })()
 	var commits []time.Duration
-	message, from := make([]byte, bareMessage), time.Now().Add(l.Warm)
+	message := make([]byte, bareMessage)
+	from := time.Now().Add(l.Warm)
 	for asked := time.Now(); len(commits) == 0 || asked.Before(from.Add(l.Measure)); asked = time.Now() {
 		if _, err := c.Write(message); err != nil {
 			return nil, err

@@ -41,8 +41,11 @@ func (f *fleet) killWaiter(ctx context.Context, from string) (time.Duration, err
 		return 0, err
 	}
 	const key = "held" // doHold and doPair both append "-0"
-	at, one := callerIndex(from, leader), &load{Callers: 1, Pairs: 1}
-	waiter, holder, next := f.procs[at], f.procs[(at+1)%members], f.procs[(at+2)%members]
+	at := callerIndex(from, leader)
+	one := &load{Callers: 1, Pairs: 1}
+	waiter := f.procs[at]
+	holder := f.procs[(at+1)%members]
+	next := f.procs[(at+2)%members]
 	if _, err := holder.call(ctx, command{Do: doHold, Load: one}); err != nil {
 		return 0, err
 	}

@@ -246,7 +246,8 @@ func (b *bench) measureIdle(ctx context.Context, f *sizedFleet) (*idleCost, erro
 		u := a.Usage
 		s := processCost{(u.CPU - before[i].CPU).Seconds() / took, u.Resident, float64(u.Streamed-before[i].Streamed) / took}
 		if i == 0 {
-			out.leader, out.goroutines = s, u.Goroutines
+			out.leader = s
+			out.goroutines = u.Goroutines
 		} else {
 			out.other = s
 		}

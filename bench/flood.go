@@ -84,12 +84,14 @@ func (b *bench) floodOf(ctx context.Context, f *fleet, from string) (rows [][]st
 				row[7] = fmt.Sprintf("%.1f", quotient(r, alone[i]))
 			case besideFlood:
 				q := quotient(r, alone[i])
-				row[2], row[7] = grouped(int64(rates[at].PerSecond)), fmt.Sprintf("%.1f", q)
+				row[2] = grouped(int64(rates[at].PerSecond))
+				row[7] = fmt.Sprintf("%.1f", q)
 				row[8] = fmt.Sprintf("%.1f", quotient(r, spun[i]))
 				flooded[i] = r
 			case besideManyKeys:
 				q := quotient(r, flooded[i])
-				row[2], row[7] = grouped(int64(rates[at].PerSecond)), fmt.Sprintf("%.1f", quotient(r, alone[i]))
+				row[2] = grouped(int64(rates[at].PerSecond))
+				row[7] = fmt.Sprintf("%.1f", quotient(r, alone[i]))
 				row[8] = fmt.Sprintf("%.1f", quotient(r, spun[i]))
 				row[9] = fmt.Sprintf("%.1f", q)
 			}
@@ -126,7 +128,8 @@ func (b *bench) besideThird(ctx context.Context, f *fleet, at int, third string)
 	case besideFlood:
 		ask(at, doLoad, long)
 	case besideManyKeys:
-		long.Callers, long.Keys = max(1, long.Callers/wire.MaxKeys), wire.MaxKeys
+		long.Callers = max(1, long.Callers/wire.MaxKeys)
+		long.Keys = wire.MaxKeys
 		ask(at, doLoad, long)
 	}
 	if err := wait(ctx, margin); err != nil {

@@ -45,7 +45,8 @@ func (m *member) load(ctx context.Context, l *load) (*rate, error) {
 	}
 	wg.Wait()
 	r := &rate{}
-	pairs, locks := 0, []time.Duration(nil)
+	pairs := 0
+	var locks []time.Duration
 	for _, c := range callers {
 		if c.err != nil {
 			return nil, c.err
@@ -61,7 +62,9 @@ func (m *member) load(ctx context.Context, l *load) (*rate, error) {
 		return nil, errors.New("no lock was granted in the measured time")
 	}
 	slices.Sort(locks)
-	r.PerSecond, r.P50, r.P99 = float64(pairs)/l.Measure.Seconds(), quantile(locks, 0.5), quantile(locks, 0.99)
+	r.PerSecond = float64(pairs) / l.Measure.Seconds()
+	r.P50 = quantile(locks, 0.5)
+	r.P99 = quantile(locks, 0.99)
 	return r, nil
 }
 

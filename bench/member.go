@@ -32,7 +32,8 @@ type member struct {
 // runMember executes commands until the parent is gone. Process exit does all cleanup.
 func runMember(in io.Reader, out io.Writer) {
 	ignoreInterrupt()
-	m, p := &member{}, subprocess.NewPipe[answer, command](in, out)
+	m := &member{}
+	p := subprocess.NewPipe[answer, command](in, out)
 	for {
 		c, err := p.Receive()
 		if err != nil {

@@ -39,7 +39,8 @@ func (b *bench) oneCaller(ctx context.Context) (err error) {
 			if err != nil {
 				return err
 			}
-			perSecond[i], p50[i] = append(perSecond[i], a.Load.PerSecond), append(p50[i], float64(a.Load.P50))
+			perSecond[i] = append(perSecond[i], a.Load.PerSecond)
+			p50[i] = append(p50[i], float64(a.Load.P50))
 		}
 	}
 	rows := [][]string{{"caller", "Lock p50", "ratio to the bare program", "pairs/s", "ratio to Lock and Unlock"}}

@@ -90,7 +90,8 @@ type endurance struct {
 func (e endurance) cells() []string {
 	delay, inDelays, first := "-", "-", "-"
 	if e.delay > 0 {
-		delay, inDelays = short(e.delay), fmt.Sprintf("%.1f", float64(e.median)/float64(e.delay))
+		delay = short(e.delay)
+		inDelays = fmt.Sprintf("%.1f", float64(e.median)/float64(e.delay))
 	}
 	if len(e.elections) > 0 {
 		first = short(slices.Min(e.elections))
@@ -111,7 +112,8 @@ func (b *bench) endure(ctx context.Context, f *fleet, s strain) (e endurance, er
 	}); err != nil {
 		return e, err
 	}
-	leader, measured := f.procs[index], f.procs
+	leader := f.procs[index]
+	measured := f.procs
 	if s.leaderOnly || s.failure != nil {
 		measured = slices.Delete(slices.Clone(f.procs), index, index+1)
 	}
@@ -132,7 +134,8 @@ func (b *bench) endure(ctx context.Context, f *fleet, s strain) (e endurance, er
 	began, delay, strainErr := s.applyTo(ctx, f, leader, e.lasted)
 	ended := time.Now()
 	_, err = askAll(ctx, measured, func(p *process) command { return command{Do: doPair, Key: "after-" + p.name} })
-	e.delay, e.again = delay, time.Since(ended)
+	e.delay = delay
+	e.again = time.Since(ended)
 	if err := errors.Join(strainErr, err, loaded.Wait()); err != nil {
 		return e, err
 	}
@@ -141,8 +144,10 @@ func (b *bench) endure(ctx context.Context, f *fleet, s strain) (e endurance, er
 		return e, err
 	}
 	for i, a := range loads {
-		e.grants, e.lost = e.grants+int(a.Index), e.lost+holders[i].Lost
-		e.median, e.longest = max(e.median, a.Load.P50), max(e.longest, a.Load.Longest)
+		e.grants += int(a.Index)
+		e.lost += holders[i].Lost
+		e.median = max(e.median, a.Load.P50)
+		e.longest = max(e.longest, a.Load.Longest)
 	}
 	e.elections, err = f.electionsSince(began)
 	return e, err
@@ -193,7 +198,8 @@ func (s strain) apply(ctx context.Context, p *process, lasts time.Duration) (tim
 		a, err := p.call(ctx, command{Do: doSpin, Load: &load{Callers: s.goroutines, Measure: lasts}})
 		return a.Took, err
 	}
-	end, err := time.Now().Add(lasts), error(nil)
+	end := time.Now().Add(lasts)
+	var err error
 	if s.run > 0 {
 		err = wait(ctx, rand.N(s.run+s.stop)) // the periods of the processes begin at different times
 	}

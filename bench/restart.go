@@ -19,7 +19,8 @@ func (b *bench) restart(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	holder, began := callerIndex(fromFollower, leader), time.Now()
+	holder := callerIndex(fromFollower, leader)
+	began := time.Now()
 	hold := command{Do: doHold, Load: &load{Callers: memoryCallers, Pairs: b.keys}, Timeout: 10 * time.Minute}
 	if _, err := f.procs[holder].call(ctx, hold); err != nil {
 		return err

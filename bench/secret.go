@@ -59,7 +59,8 @@ func (b *bench) compareLoads(ctx context.Context, part, store string, fleets [2]
 					if err != nil {
 						return nil, err
 					}
-					perSecond[i], p50[i] = append(perSecond[i], r.PerSecond), append(p50[i], float64(r.P50))
+					perSecond[i] = append(perSecond[i], r.PerSecond)
+					p50[i] = append(p50[i], float64(r.P50))
 				}
 			}
 			plain, other := middle(perSecond[0]), middle(perSecond[1])

@@ -90,7 +90,8 @@ func (f *sizedFleet) roles(ctx context.Context) (leader, other int, err error) {
 		case a.State.Leader == p.name:
 			leader = i
 		case other < 0 || !client && a.State.Client:
-			other, client = i, a.State.Client
+			other = i
+			client = a.State.Client
 		}
 	}
 	if leader < 0 {

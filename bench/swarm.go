@@ -40,8 +40,10 @@ func simulate(ctx context.Context, j *join) (*simulated, error) {
 		return nil, err
 	}
 	proof := node.MachineProof()
-	proof.Bound, proof.Started = j.Bind, base.BootClock().Now().Microseconds()
-	instance, logger := wire.NewUUID(), slog.New(slog.DiscardHandler)
+	proof.Bound = j.Bind
+	proof.Started = base.BootClock().Now().Microseconds()
+	instance := wire.NewUUID()
+	logger := slog.New(slog.DiscardHandler)
 	n, err := node.Start(node.Config{
 		Config: bootstrap.Config{
 			Name: j.Name, Group: "distlock", Instance: instance, Addr: j.Bind, SelfAddr: j.Bind, Loopback: true,

@@ -41,7 +41,8 @@ func (b *bench) witnesses(ctx context.Context) error {
 				return errors.New("the cluster does not use its witness")
 			}
 			plain, witnessed := median(took[0]), median(took[1])
-			loads, kills = append(loads, rows...), append(kills, []string{
+			loads = append(loads, rows...)
+			kills = append(kills, []string{
 				store, fmt.Sprint(b.kills), short(plain), short(witnessed), fmt.Sprintf("%.2f", float64(witnessed)/float64(plain)),
 				short(slices.Max(took[0])), short(slices.Max(took[1])), fmt.Sprintf("%.1f/s", float64(w.store.Calls())/time.Since(began).Seconds()),
 			})
@@ -96,7 +97,8 @@ type WitnessCall struct {
 }
 
 func serveWitness(ctx context.Context) (w *witnessServer, err error) {
-	w, server := &witnessServer{ctx: ctx, store: distlocktest.NewWitness()}, rpc.NewServer()
+	w = &witnessServer{ctx: ctx, store: distlocktest.NewWitness()}
+	server := rpc.NewServer()
 	if err := server.RegisterName("Witness", w); err != nil {
 		return nil, err
 	}

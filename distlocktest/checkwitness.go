@@ -68,7 +68,8 @@ func (c witnessCheck) holds(group, version, record string) {
 
 func (c witnessCheck) versions(group string) {
 	c.holds(group, "", "")
-	seen, version := map[string]bool{"": true}, ""
+	seen := map[string]bool{"": true}
+	version := ""
 	for _, record := range []string{`{"beat":1}`, `{"beat":2}`, `{"beat":2}`, `{"beat":1}`} {
 		version = c.store(group, version, record)
 		if seen[version] {

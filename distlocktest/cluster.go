@@ -67,10 +67,17 @@ func (c *Cluster) add(cfg distlock.Config) *process {
 	defer c.mu.Unlock()
 	i := len(c.processes)
 	p := &process{checkForPanic: c.checkForPanic, host: simhost.Host{Net: c.net, IP: simhost.IP(i), Clock: simhost.NewClock()}}
-	cfg.Bind, cfg.Peers, cfg.Insecure, cfg.Logger = p.host.IP+port, slices.Clone(c.peers), true, c.log.Logger(i)
-	node.Reveal(&cfg).Join, node.Reveal(&cfg).Start = p.join, p.start
-	p.config, p.hooks.NoSetupWarnings = cfg, true
-	p.hooks.Wall, p.hooks.FenceFloor, p.hooks.Applied = c.Now, fenceFloor, noteFences
+	cfg.Bind = p.host.IP + port
+	cfg.Peers = slices.Clone(c.peers)
+	cfg.Insecure = true
+	cfg.Logger = c.log.Logger(i)
+	node.Reveal(&cfg).Join = p.join
+	node.Reveal(&cfg).Start = p.start
+	p.config = cfg
+	p.hooks.NoSetupWarnings = true
+	p.hooks.Wall = c.Now
+	p.hooks.FenceFloor = fenceFloor
+	p.hooks.Applied = noteFences
 	c.processes = append(c.processes, p)
 	c.net.Host(p.host.IP) // a partition affects only the hosts that the network knows
 	for _, ip := range c.cut {

@@ -119,7 +119,11 @@ func TestCutLeaderIsReplaced(t *testing.T) {
 
 func TestConfigJoinsTheCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := distlocktest.New(t, 1, func(_ int, c *distlock.Config) { c.Group, c.Secret, c.Logger = "shop", strings.Repeat("s", 32), nil })
+		c := distlocktest.New(t, 1, func(_ int, c *distlock.Config) {
+			c.Group = "shop"
+			c.Secret = strings.Repeat("s", 32)
+			c.Logger = nil
+		})
 		c.Cut(0)
 		cfg := c.Config("app")
 		_, err := distlock.JoinContext(within(t, time.Second), cfg)

@@ -30,7 +30,8 @@ func TestAnExtendedLockOutlivesAllItsProcesses(t *testing.T) {
 func TestAShortenedLockClosesDoneBeforeTheNextGrant(t *testing.T) {
 	for reason, isCutOff := range map[error]bool{distlock.ErrExpired: false, distlock.ErrSessionLost: true} {
 		withThree(t, func(t *testing.T, c *distlocktest.Cluster) {
-			i, other := (c.Leader()+1)%3, c.Member(c.Leader())
+			i := (c.Leader() + 1) % 3
+			other := c.Member(c.Leader())
 			taken := lock(t, c.Member(i), "k", distlock.Detached(time.Hour))
 			done := taken.Done()
 			if isCutOff {

@@ -42,7 +42,8 @@ func TestDoReturnsTheResultOfFinishedWork(t *testing.T) {
 	withThree(t, func(t *testing.T, c *distlocktest.Cluster) {
 		for _, limit := range []time.Duration{time.Second, time.Minute} { // the session ends in between
 			for _, result := range []error{nil, errors.New("sold out")} {
-				i, began := (c.Leader()+1)%3, time.Now()
+				i := (c.Leader() + 1) % 3
+				began := time.Now()
 				err := c.Member(i).Do(within(t, limit), "k", func(context.Context, distlock.Fence) error {
 					c.Cut(i)
 					return result
@@ -112,7 +113,8 @@ func TestErrBusyMeansThatOthersHadTheKey(t *testing.T) {
 func TestAnErrorNamesTheHolderAtTheEndOfTheWait(t *testing.T) {
 	withThree(t, func(t *testing.T, c *distlocktest.Cluster) {
 		const own = "the holder is this process"
-		first, m := lock(t, c.Member(0), "k"), c.Member(1)
+		first := lock(t, c.Member(0), "k")
+		m := c.Member(1)
 		_, err := m.Lock(within(t, time.Second), "k")
 		wantPhrase(t, err, own, false)
 		go func() { _, _ = m.Lock(t.Context(), "k") }()
@@ -186,7 +188,9 @@ func TestDefaultsApplyWhereTheyFit(t *testing.T) {
 	}
 	withThree(t, func(t *testing.T, c *distlocktest.Cluster) {
 		m := c.Member(0)
-		plain, longer, detached := lock(t, m, "plain"), lock(t, m, "longer", distlock.TTL(time.Hour)), lock(t, m, "detached", distlock.Detached(time.Hour))
+		plain := lock(t, m, "plain")
+		longer := lock(t, m, "longer", distlock.TTL(time.Hour))
+		detached := lock(t, m, "detached", distlock.Detached(time.Hour))
 		job := make(chan context.Context, 2)
 		go func() {
 			_ = m.RunSingleton(t.Context(), "plain", func(ctx context.Context) error {

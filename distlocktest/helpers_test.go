@@ -45,7 +45,8 @@ func wantEnded(t testing.TB, done <-chan struct{}, l *distlock.Lock, reason erro
 // checkPause pauses the holder of a lock until another process has the key.
 func checkPause(t *testing.T, holder, other distlock.Locker, pause, resume func()) {
 	t.Helper()
-	first, began := lock(t, holder, "k"), time.Now()
+	first := lock(t, holder, "k")
+	began := time.Now()
 	done := first.Done()
 	pause()
 	second := lock(t, other, "k")

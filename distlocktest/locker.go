@@ -57,7 +57,9 @@ func NewLocker(t testing.TB) *Locker {
 func (l *Locker) newClient(i int) *client {
 	l.t.Helper()
 	c := &client{conn: memleader.Client{Leader: l.leader}, clock: simhost.NewClock()}
-	name, server, instance := fmt.Sprint("m", i), wire.NewUUID(), wire.NewUUID()
+	name := fmt.Sprint("m", i)
+	server := wire.NewUUID()
+	instance := wire.NewUUID()
 	sessions, err := session.Open(context.Background(), session.Config{
 		Connect: c.conn.Connect, Clock: c.clock, TTL: l.ttl, Name: name, Logger: l.log.Logger(i),
 		Create: func(nonce wire.UUID, previous uint64) wire.CreateSession {
@@ -68,7 +70,8 @@ func (l *Locker) newClient(i int) *client {
 		l.t.Fatalf("distlocktest: %v", err)
 	}
 	l.t.Cleanup(sessions.Close)
-	c.sessions, c.locker = sessions, node.Reveal(new(distlock.Config)).NewLocker(sessions)
+	c.sessions = sessions
+	c.locker = node.Reveal(new(distlock.Config)).NewLocker(sessions)
 	return c
 }
 

@@ -35,7 +35,8 @@ func TestLockerBehavesLikeACluster(t *testing.T) {
 }
 
 func checkOrder(t *testing.T, a, b distlock.Locker) {
-	first, served := lock(t, a, "queue"), make(chan int)
+	first := lock(t, a, "queue")
+	served := make(chan int)
 	for i, l := range []distlock.Locker{b, a, b} {
 		go l.Do(t.Context(), "queue", func(context.Context, distlock.Fence) error { served <- i; return nil })
 		time.Sleep(10 * time.Millisecond)
@@ -61,7 +62,9 @@ func checkKinds(t *testing.T, a, b distlock.Locker) {
 }
 
 func checkDeadlock(t *testing.T, a, b distlock.Locker) {
-	x, y, older := lock(t, a, "x"), lock(t, b, "y"), make(chan error, 1)
+	x := lock(t, a, "x")
+	y := lock(t, b, "y")
+	older := make(chan error, 1)
 	go func() {
 		_, err := a.Lock(x.Context(t.Context()), "y")
 		older <- err

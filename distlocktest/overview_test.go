@@ -132,7 +132,9 @@ func TestAnExpiredSessionCountsNoRecordsOfJobs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log fixture.Log
 		c := distlocktest.New(t, 2, func(i int, cfg *distlock.Config) {
-			cfg.NoVote, cfg.Expect, cfg.Logger = i == 1, 1, slog.New(slog.NewTextHandler(&log, nil))
+			cfg.NoVote = i == 1
+			cfg.Expect = 1
+			cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
 		})
 		for i := range 2 {
 			go c.Member(i).RunSingleton(t.Context(), "mailer", func(ctx context.Context) error { <-ctx.Done(); return nil })

@@ -27,7 +27,8 @@ func timeOfCalls(t *testing.T, n int, call func() error) time.Duration {
 func TestFenceChecksAtTheLeaderShareCommits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := distlocktest.New(t, 3)
-		leader, ctx := c.Member(c.Leader()), within(t, time.Minute)
+		leader := c.Member(c.Leader())
+		ctx := within(t, time.Minute)
 		fence := lock(t, leader, "k").Fence()
 		check := func() error { return leader.CheckFence(ctx, "k", fence) }
 		if few, many := timeOfCalls(t, 30, check), timeOfCalls(t, 3000, check); many > 15*few {

@@ -47,7 +47,9 @@ func TestRevokeEndsOnlyItsGrant(t *testing.T) {
 		revoke(t, caller, "k", second)
 
 		for _, kind := range []distlock.LockOption{distlock.Shared(), distlock.Limit(3)} {
-			older, middle, younger := lock(t, other, "k", kind), lock(t, other, "k", kind), lock(t, other, "k", kind)
+			older := lock(t, other, "k", kind)
+			middle := lock(t, other, "k", kind)
+			younger := lock(t, other, "k", kind)
 			revoke(t, caller, "k", middle)
 			wantErr(t, older.Unlock(ctx), nil)
 			wantErr(t, younger.Unlock(ctx), nil)
@@ -77,7 +79,8 @@ func TestRevokeWaitsForHolderThatIsCutOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := distlocktest.New(t, 3)
 		leader := c.Leader()
-		caller, held := c.Member((leader+1)%3), lock(t, c.Member(leader), "k")
+		caller := c.Member((leader + 1) % 3)
+		held := lock(t, c.Member(leader), "k")
 		done := held.Done()
 		c.Cut(leader)
 		wantErr(t, caller.Revoke(within(t, ttl/2), "k", held.Fence()), context.DeadlineExceeded)
@@ -91,8 +94,10 @@ func TestRevokeFailsIfTheClusterEndsMeanwhile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := distlocktest.New(t, 3)
 		leader := c.Leader()
-		holder, caller := (leader+1)%3, c.Member((leader+2)%3)
-		held, ctx := lock(t, c.Member(holder), "k"), within(t, 5*time.Minute)
+		holder := (leader + 1) % 3
+		caller := c.Member((leader + 2) % 3)
+		held := lock(t, c.Member(holder), "k")
+		ctx := within(t, 5*time.Minute)
 		c.Kill(holder)
 		result := make(chan error, 1)
 		go func() { result <- caller.Revoke(ctx, "k", held.Fence()) }()

@@ -16,7 +16,8 @@ func TestSkipRunsANightlyJob(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const day = 24 * time.Hour
 		c := distlocktest.New(t, 3)
-		held, began := lock(t, c.Member(1), "k", distlock.TTL(time.Hour)), time.Now()
+		held := lock(t, c.Member(1), "k", distlock.TTL(time.Hour))
+		began := time.Now()
 		var mu sync.Mutex // guards days
 		var days []int
 		for i := range 3 {
@@ -47,7 +48,8 @@ func TestSkipRunsANightlyJob(t *testing.T) {
 
 func TestNowTellsAJobHowLateItRuns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, late := distlocktest.New(t, 1), make(chan time.Duration, 1)
+		c := distlocktest.New(t, 1)
+		late := make(chan time.Duration, 1)
 		go c.Member(0).RunCron(t.Context(), "wake-up", distlock.Daily(7, 0, time.UTC), func(_ context.Context, tick time.Time) error {
 			late <- c.Now().Sub(tick).Round(time.Minute)
 			return nil

@@ -63,7 +63,8 @@ func (w *Witness) set(f witnessFault) {
 	if w.changed != nil {
 		close(w.changed)
 	}
-	w.fault, w.changed = f, nil
+	w.fault = f
+	w.changed = nil
 }
 
 // Calls returns how many calls of Load and Swap have begun.

@@ -13,7 +13,8 @@ import (
 
 // A short outage of the witness does not stop lock calls.
 func ExampleNewWitness() {
-	ctx, witness := context.Background(), distlocktest.NewWitness()
+	ctx := context.Background()
+	witness := distlocktest.NewWitness()
 	cluster, err := distlock.Join(distlock.Config{Bind: "127.0.0.1:0", Witness: witness})
 	if err != nil {
 		panic(err)
@@ -32,7 +33,8 @@ func ExampleNewWitness() {
 
 // After an error of Swap, only a Load shows whether the record was stored.
 func ExampleWitness_LoseReplies() {
-	ctx, witness := context.Background(), distlocktest.NewWitness()
+	ctx := context.Background()
+	witness := distlocktest.NewWitness()
 	witness.LoseReplies()
 	_, _, err := witness.Swap(ctx, "orders", "", []byte(`{"beat":1}`))
 	fmt.Println(err)
@@ -98,7 +100,8 @@ func TestHangingWitnessWaitsForTheContextOrAnotherFault(t *testing.T) {
 			fails bool
 		}{{w.Fail, true}, {w.Heal, false}} {
 			w.Hang()
-			calls, errs := w.Calls(), make(chan error, 2)
+			calls := w.Calls()
+			errs := make(chan error, 2)
 			for range cap(errs) {
 				go func() { // ends with the fault
 					_, _, err := w.Swap(t.Context(), "g", "", []byte("healed"))
@@ -123,7 +126,8 @@ func TestHangingWitnessWaitsForTheContextOrAnotherFault(t *testing.T) {
 }
 
 func TestWitnessCopiesRecords(t *testing.T) {
-	w, record := distlocktest.NewWitness(), []byte("a")
+	w := distlocktest.NewWitness()
+	record := []byte("a")
 	_, _, err := w.Swap(t.Context(), "g", "", record)
 	wantErr(t, err, nil)
 	loaded, _, err := w.Load(t.Context(), "g")

@@ -8,7 +8,9 @@ import (
 
 // apply applies a decoded entry of the log.
 func (m *machine) apply(index, term uint64, e Entry) *Result {
-	m.index, m.term, m.wall = index, term, e.Wall
+	m.index = index
+	m.term = term
+	m.wall = e.Wall
 	m.format = max(m.format, e.Version)
 	ops := 0
 	for _, c := range e.Commands {
@@ -20,7 +22,9 @@ func (m *machine) apply(index, term uint64, e Entry) *Result {
 	if ops > 0 {
 		res.Outcomes = make([]Routed, 0, ops+min(ops, m.waiting)) // a release may also grant a waiter
 	}
-	m.res, m.served, m.cleaned = res, 0, 0
+	m.res = res
+	m.served = 0
+	m.cleaned = 0
 	m.cleanUpEnded()
 	m.revokeForced()
 	for i, c := range e.Commands {

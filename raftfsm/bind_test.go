@@ -38,7 +38,8 @@ func TestServerKeepsItsNameUntilUnbound(t *testing.T) {
 		{"the last go", Unbind{Server: a, Term: 1}, wire.CodeOK, ""},
 		{"and one comes", Bind{Server: c, Name: "web-3"}, wire.CodeOK, "c=web-3"},
 	} {
-		before, was := f.View(), showBindings(f.View().Bindings())
+		before := f.View()
+		was := showBindings(f.View().Bindings())
 		index++
 		r := submit(f, index, step.cmd).Replies[0]
 		if r.Code != step.want || (r.Text == "") != (r.Code == wire.CodeOK || r.Code == wire.CodeStale) {

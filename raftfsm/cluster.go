@@ -17,7 +17,11 @@ func (m *machine) initCluster(c InitCluster) Reply {
 	case c.Cluster.IsZero() || !c.hasValidSettings():
 		return Reply{Code: wire.CodeInvalid, Text: fmt.Sprintf("invalid settings: cluster %v, Expect %d, Voters %d, SessionTTL %d ms", c.Cluster, c.Expect, c.Voters, c.TTL)}
 	}
-	m.cluster, m.expect, m.voters, m.gracePeriod, m.durable = c.Cluster, c.Expect, c.Voters, c.GracePeriod, c.Durable
+	m.cluster = c.Cluster
+	m.expect = c.Expect
+	m.voters = c.Voters
+	m.gracePeriod = c.GracePeriod
+	m.durable = c.Durable
 	m.ttl, m.previousTTL = c.TTL, c.TTL
 	return Reply{}
 }
@@ -77,7 +81,8 @@ func (m *machine) confirmFounder(c ConfirmFounder) Reply {
 	m.founders = append(m.founders[:len(m.founders):len(m.founders)], c.Server)
 	m.addPredecessors(c.Predecessors)
 	if len(m.founders) >= m.expect {
-		m.open, m.founders = true, nil
+		m.open = true
+		m.founders = nil
 		m.fence = max(m.fence, uint64(m.clock))
 		m.res.Opened = true
 	}
@@ -121,7 +126,8 @@ func (m *machine) raiseFences(c RaiseFences) Reply {
 	}
 	if to := uint64(max(0, min(m.wall, maxClock))); to > m.fence {
 		all := append(slices.Clone(m.skipped), skippedRange{m.fence, to})
-		m.skipped, m.fence = all[max(0, len(all)-MaxSkippedRanges):], to
+		m.skipped = all[max(0, len(all)-MaxSkippedRanges):]
+		m.fence = to
 	}
 	return Reply{}
 }

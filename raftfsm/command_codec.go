@@ -332,7 +332,8 @@ func decodeEdges(r *wire.Reader) (edges []Edge) {
 			r.Fail("edge with %d fields", f)
 		}
 		l := Edge{Session: r.Uint(), Seq: r.Uint(), Key: r.String(wire.MaxKey)}
-		l.Holder, l.Fence = wire.Origin{Session: r.Uint(), Seq: r.Uint()}, r.Uint()
+		l.Holder = wire.Origin{Session: r.Uint(), Seq: r.Uint()}
+		l.Fence = r.Uint()
 		edges = append(edges, l)
 		if r.Err() != nil {
 			return nil

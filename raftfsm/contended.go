@@ -123,7 +123,8 @@ func longestQueues(ascend func(btree.ItemIteratorG[place]), limit, look int) (to
 		i, _ := slices.BinarySearchFunc(top, run, byCount)
 		top = slices.Insert(top, i, run)
 		if len(top) > limit {
-			top, shortest = top[:limit], top[limit].n
+			shortest = top[limit].n
+			top = top[:limit]
 		}
 	}
 	ascend(func(p place) bool {

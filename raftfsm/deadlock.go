@@ -57,7 +57,8 @@ func (s *state) claimAt(l *lock, w *request) uint32 {
 	if !w.isMultiKey() {
 		return claim
 	}
-	older, least := 0, uint32(math.MaxUint32)
+	older := 0
+	least := uint32(math.MaxUint32)
 	l.eachInLane(w.ticket, func(ahead waiter) bool {
 		older++
 		least = min(least, s.at(ahead.place(l.key)).claim())
@@ -217,7 +218,8 @@ func (s *search) followHolders(w *request, key string, at int) (found bool) {
 	s.s.eachHolder(l, func(h *request) bool {
 		s.steps--
 		if h.blocks() && l.needs(claim, h) {
-			s.path[at].Holder, s.path[at].Fence = wire.Origin{Session: h.session, Seq: h.seq}, h.fence
+			s.path[at].Holder = wire.Origin{Session: h.session, Seq: h.seq}
+			s.path[at].Fence = h.fence
 			found = s.visitUnder(h, 0)
 		}
 		return !found && s.steps > 0

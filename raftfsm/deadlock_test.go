@@ -93,7 +93,8 @@ func (w *threads) granted(o Routed) {
 	w.grants++
 	r := w.waiter(o)
 	w.waiting = slices.DeleteFunc(w.waiting, func(x *threadRequest) bool { return x == r })
-	r.thread.wants, r.thread.has = nil, append(r.thread.has, r)
+	r.thread.wants = nil
+	r.thread.has = append(r.thread.has, r)
 	r.thread.step++
 }
 
@@ -155,7 +156,8 @@ func (w *threads) isEventuallyGranted(r *threadRequest) bool {
 				return stuck[p.thread] && len(p.options.Keys) == 1 && !bothShared(p.options, x.options) && keysOverlap(p.options, x.options)
 			})
 			if !behind {
-				stuck[x.thread], changed = false, true
+				stuck[x.thread] = false
+				changed = true
 			}
 		}
 	}
@@ -165,7 +167,8 @@ func (w *threads) isEventuallyGranted(r *threadRequest) bool {
 // releaseAll releases all locks of x and restarts its script.
 func (w *threads) releaseAll(x *thread) {
 	has := x.has
-	x.has, x.step = nil, 0
+	x.has = nil
+	x.step = 0
 	w.rng.Shuffle(len(has), func(i, j int) { has[i], has[j] = has[j], has[i] })
 	for _, h := range has {
 		w.op(x.session, finish(h.seq))

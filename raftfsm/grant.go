@@ -19,7 +19,10 @@ const (
 func (m *machine) nextFence(r *request) {
 	m.fence++
 	m.grants++
-	r.state, r.fence, r.since, r.ticket = granted, m.fence, m.wall, 0
+	r.state = granted
+	r.fence = m.fence
+	r.since = m.wall
+	r.ticket = 0
 }
 
 // addHolder records that r holds l. l must be mutable.
@@ -136,7 +139,9 @@ func (m *machine) startCooldown(r *request) {
 		}
 	}
 	c := *r
-	c.state, c.revoked, c.code = cooling, false, wire.CodeOK
+	c.state = cooling
+	c.revoked = false
+	c.code = wire.CodeOK
 	n := m.reassign(&c, noSession, m.ticket(), x)
 	m.reportArmed(n)
 	for _, key := range n.keys() {
@@ -158,7 +163,8 @@ func (m *machine) downgrade(ses *session, seq uint64) {
 		r = m.mutableRequest(r)
 		for _, key := range r.keys() {
 			l := m.mutableLock(m.lock(key))
-			l.session, l.seq, l.mode = 0, 0, wire.Shared
+			l.session, l.seq = 0, 0
+			l.mode = wire.Shared
 			m.holds.ReplaceOrInsert(place{key, r.rank(), r.session, r.seq})
 			m.dirty = append(m.dirty, key)
 		}
@@ -175,7 +181,9 @@ func (m *machine) reassign(r *request, session, seq uint64, x *extras) *request 
 		m.unlinkFromParent(r)
 	}
 	c := *r
-	c.gen, c.session, c.seq, c.extras = m.gen, session, seq, x
+	c.gen = m.gen
+	c.session, c.seq = session, seq
+	c.extras = x
 	m.putRequest(&c)
 	for _, key := range c.keys() {
 		if c.mode == wire.Exclusive {

@@ -181,7 +181,8 @@ func (m *machine) mutableLock(l *lock) *lock {
 		return l
 	}
 	c := *l
-	c.gen, c.lane = m.gen, l.cloneLane()
+	c.gen = m.gen
+	c.lane = l.cloneLane()
 	m.putLock(&c)
 	return &c
 }

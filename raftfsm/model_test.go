@@ -70,7 +70,10 @@ func newModel(gracePeriod bool, fence uint64) *model {
 
 // apply returns the model's result for e. got is the machine's result.
 func (m *model) apply(index, term uint64, e Entry, got *Result) *Result {
-	m.index, m.term, m.wall, m.got = index, term, e.Wall, got
+	m.index = index
+	m.term = term
+	m.wall = e.Wall
+	m.got = got
 	m.version = max(m.version, e.Version)
 	m.res = &Result{Index: index, Term: term}
 	for _, c := range e.Commands {
@@ -274,7 +277,8 @@ func (m *model) ask(r *modelRequest, a wire.RequestOptions, try bool) {
 			}
 		}
 	}
-	r.state, r.at = "waiting", blocked
+	r.state = "waiting"
+	r.at = blocked
 	m.queue = append(m.queue, r)
 	m.emit(r.session, m.queued(r, ""))
 }
@@ -282,7 +286,9 @@ func (m *model) ask(r *modelRequest, a wire.RequestOptions, try bool) {
 func (m *model) grant(r *modelRequest) {
 	m.fence++
 	m.grants++
-	r.state, r.fence, r.since = "granted", m.fence, m.wall
+	r.state = "granted"
+	r.fence = m.fence
+	r.since = m.wall
 	m.held = append(m.held, r)
 	m.emitState(r)
 }
@@ -320,7 +326,8 @@ func (m *model) force(r *modelRequest, key string, only *wire.RequestOptions) {
 		m.emitState(r)
 		return
 	}
-	r.state, r.options.Keys = "forcing", []string{key}
+	r.state = "forcing"
+	r.options.Keys = []string{key}
 	m.revokers = append(m.revokers, r)
 	for _, g := range r.ends {
 		m.revoke(g, wire.CodeForced)
@@ -334,7 +341,8 @@ func (m *model) byHandle(r *modelRequest, o wire.Op) {
 		m.fail(r, wire.CodeNotHeld, handleGone)
 		return
 	}
-	r.ends, r.options.Keys = []*modelRequest{g}, g.options.Keys[:1]
+	r.ends = []*modelRequest{g}
+	r.options.Keys = g.options.Keys[:1]
 	m.revokers = append(m.revokers, r)
 	if adopt {
 		r.state = "adopting"
@@ -412,7 +420,10 @@ func (m *model) detach(g *modelRequest) {
 		g.origin, g.nonce = g.from(), ses.owner.Nonce
 	}
 	delete(ses.requests, g.seq)
-	g.session, g.options.Under, g.revoked, g.code = 0, 0, false, 0
+	g.session = 0
+	g.options.Under = 0
+	g.revoked = false
+	g.code = 0
 }
 
 func (m *model) move(g, w *modelRequest) {
@@ -424,7 +435,13 @@ func (m *model) move(g, w *modelRequest) {
 	}
 	m.disarm(g)
 	m.remove(w)
-	g.session, g.seq, g.adopted, g.revoked, g.code, g.options.Under, g.revision = w.session, w.seq, true, false, 0, 0, 0
+	g.session = w.session
+	g.seq = w.seq
+	g.adopted = true
+	g.revoked = false
+	g.code = 0
+	g.options.Under = 0
+	g.revision = 0
 	m.sessions[g.session].requests[g.seq] = g
 	m.emitState(g)
 	if slices.ContainsFunc(m.revokers, func(w *modelRequest) bool { return w.state == "adopting" && w.ends[0] == g }) {
@@ -433,7 +450,8 @@ func (m *model) move(g, w *modelRequest) {
 }
 
 func (m *model) fail(r *modelRequest, code wire.Code, text string) {
-	r.state, r.failure = "failed", wire.Outcome{Kind: wire.OutFailed, Seq: r.seq, Code: code, Text: text}
+	r.state = "failed"
+	r.failure = wire.Outcome{Kind: wire.OutFailed, Seq: r.seq, Code: code, Text: text}
 	m.emitState(r)
 }
 
@@ -860,7 +878,8 @@ func (m *model) queued(r *modelRequest, bound string) wire.Outcome {
 	if len(r.options.Keys) > 1 {
 		text = fmt.Sprintf("%q: %s", key, text)
 	}
-	o.Text, o.Holder = text, m.holderName(key)
+	o.Text = text
+	o.Holder = m.holderName(key)
 	return o
 }
 
@@ -949,7 +968,8 @@ func (m *model) dump() string {
 	}
 	slices.Sort(ids)
 	for _, id := range ids {
-		ses, revoked := m.sessions[id], 0
+		ses := m.sessions[id]
+		revoked := 0
 		for _, r := range ses.requests {
 			if r.revoked && r.state == "granted" {
 				revoked++

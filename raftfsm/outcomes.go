@@ -21,7 +21,8 @@ func (m *machine) emitState(r *request) {
 	case granted:
 		o := wire.Outcome{Kind: wire.OutGranted, Seq: r.seq, Fence: r.fence, Since: r.since}
 		if r.extras != nil && r.extras.adopted {
-			o.Kind, o.Grant = wire.OutAdopted, r.grant()
+			o.Kind = wire.OutAdopted
+			o.Grant = r.grant()
 		}
 		m.emit(r.session, o)
 		if r.revoked {

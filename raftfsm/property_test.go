@@ -104,18 +104,23 @@ func drawOptions(t *rapid.T) *wire.RequestOptions {
 		a.TTL = 5
 	}
 	if few("value", 4) {
-		a.Value, a.Where = []byte("v"), "main.go:7"
+		a.Value = []byte("v")
+		a.Where = "main.go:7"
 	}
 	return a
 }
 
 // drawHandle draws a valid, outdated or forged handle.
 func drawHandle(t *rapid.T, m *model) wire.Handle {
-	nonce, o, fence := id("nobody"), wire.Origin{Session: 1, Seq: 1}, uint64(1001)
+	nonce := id("nobody")
+	o := wire.Origin{Session: 1, Seq: 1}
+	fence := uint64(1001)
 	if n := len(m.held); n > 0 {
 		g := m.held[rapid.IntRange(0, n-1).Draw(t, "grant")]
 		if g.state == "granted" {
-			nonce, o, fence = g.nonce, g.from(), g.fence
+			nonce = g.nonce
+			o = g.from()
+			fence = g.fence
 			if g.origin.IsZero() {
 				nonce = m.sessions[g.session].owner.Nonce
 			}
@@ -183,7 +188,8 @@ func drawCommand(m *model) func(t *rapid.T) Command {
 		case 6:
 			return Noop{}
 		case 2:
-			server, name := drawServer(t), fmt.Sprintf("web-%d", rapid.IntRange(1, 2).Draw(t, "name"))
+			server := drawServer(t)
+			name := fmt.Sprintf("web-%d", rapid.IntRange(1, 2).Draw(t, "name"))
 			if rapid.IntRange(0, 2).Draw(t, "leaves") == 0 {
 				return Unbind{Server: server, Term: rapid.Uint64Range(1, 2).Draw(t, "term")}
 			}
@@ -232,7 +238,9 @@ func againstModel(t *rapid.T) {
 	}}
 	leader, follower := New(), New()
 	leader.m.movesToDue, follower.m.movesToDue = modelMovesToDue, modelMovesToDue
-	m, checker, watcher := newModel(gracePeriod, 1000), newChecker(), watcher{}
+	m := newModel(gracePeriod, 1000)
+	checker := newChecker()
+	watcher := watcher{}
 	leader.Watch(true)      // the follower does not watch; the states must still be equal
 	var waiting []*raft.Log // entries that the follower has not applied yet
 	kept := map[*View]string{}
@@ -376,7 +384,8 @@ func dumpAll(t rapid.TB, v *View) string {
 // checkEmpty ends all sessions, expires all timers, and checks that the state is empty.
 func checkEmpty(t rapid.TB, f *FSM, index, term uint64) {
 	apply := func(e Entry) {
-		e.Version, e.Term = Version, term
+		e.Version = Version
+		e.Term = term
 		f.Apply(&raft.Log{Type: raft.LogCommand, Index: index, Term: term, Data: e.Encode()})
 		index++
 	}
@@ -408,7 +417,8 @@ func expireTimers(f *FSM, index, term uint64) {
 	e := Entry{Version: Version, Term: term}
 	for len(timers) > 0 {
 		n := min(len(timers), MaxTimers)
-		e.Commands, timers = append(e.Commands, UpdateTimers{Term: term, Timers: timers[:n]}), timers[n:]
+		e.Commands = append(e.Commands, UpdateTimers{Term: term, Timers: timers[:n]})
+		timers = timers[n:]
 	}
 	f.Apply(&raft.Log{Type: raft.LogCommand, Index: index, Term: term, Data: e.Encode()})
 }
@@ -482,11 +492,15 @@ func (p *checker) check(t rapid.TB, e Entry, res *Result, after *View) {
 			case wire.OpRelease, wire.OpAdopt:
 				handled[o.Options.Handle.Fence] = true
 			case wire.OpReturn:
-				words[r], finished[r], returned[o.Options.Handle.Fence] = true, true, true
+				words[r] = true
+				finished[r] = true
+				returned[o.Options.Handle.Fence] = true
 			case wire.OpSetTimeLimit:
 				asked[r] = true
 			case wire.OpDowngrade:
-				asked[r], p.shares[r], downgrades[r] = true, true, true
+				asked[r] = true
+				p.shares[r] = true
+				downgrades[r] = true
 			}
 		}
 	}

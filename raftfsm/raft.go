@@ -172,7 +172,8 @@ func (f *FSM) applyOne(l *raft.Log) (res *Result) {
 		if p := recover(); p != nil {
 			f.broken = fmt.Errorf("%w: entry %d of term %d: %v\n%s", ErrBroken, l.Index, l.Term, p, debug.Stack())
 			// A View of inconsistent trees could be wrong, or panic too.
-			f.m.trees, f.m.holders = newState().trees, 0
+			f.m.trees = newState().trees
+			f.m.holders = 0
 			f.m.tally = tally{}
 			clear(f.m.recent[:])
 			clear(f.m.recentRequests[:])
@@ -187,7 +188,8 @@ func (f *FSM) applyOne(l *raft.Log) (res *Result) {
 // Snapshot returns the current state in constant time. Persist can run concurrently with Apply.
 func (f *FSM) Snapshot() (raft.FSMSnapshot, error) {
 	f.mu.Lock()
-	broken, logged := f.broken, f.logged.Load()
+	broken := f.broken
+	logged := f.logged.Load()
 	f.mu.Unlock()
 	if broken != nil {
 		return nil, broken
@@ -215,7 +217,9 @@ func (f *FSM) Restore(rc io.ReadCloser) error {
 func (f *FSM) replace(s state, size int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.m, f.view, f.broken = &machine{state: s}, nil, nil
+	f.m = &machine{state: s}
+	f.view = nil
+	f.broken = nil
 	f.bindings.Store(s.bindings)
 	f.noteSize()
 	f.noteSnapshot(&f.m.state, size, f.logged.Load())

@@ -156,7 +156,9 @@ func TestStateSurvivesRaftRestart(t *testing.T) {
 	conf := raft.DefaultConfig()
 	conf.LocalID = "one"
 	conf.Logger = hclog.NewNullLogger()
-	conf.HeartbeatTimeout, conf.ElectionTimeout, conf.LeaderLeaseTimeout = 50*time.Millisecond, 50*time.Millisecond, 50*time.Millisecond
+	conf.HeartbeatTimeout = 50 * time.Millisecond
+	conf.ElectionTimeout = 50 * time.Millisecond
+	conf.LeaderLeaseTimeout = 50 * time.Millisecond
 	conf.BatchApplyCh = true
 	conf.TrailingLogs = 1
 	store, snaps := raft.NewInmemStore(), raft.NewInmemSnapshotStore()

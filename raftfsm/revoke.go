@@ -191,7 +191,8 @@ func (m *machine) returnDetached(h wire.Handle) {
 
 // await makes the new request r wait for the end of revoked grants up to fence.
 func (m *machine) await(r *request, fence uint64) {
-	r.ticket, r.fence = m.ticket(), fence
+	r.ticket = m.ticket()
+	r.fence = fence
 	m.forces.ReplaceOrInsert(r.force())
 	m.mutableLock(m.lock(r.key)).forces++
 }
@@ -263,7 +264,8 @@ func (m *machine) moveTo(ses *session, r, a *request) {
 	if x.origin.IsZero() {
 		x.origin, x.nonce = r.origin(), ses.owner.Nonce
 	}
-	x.adopted, x.timer = true, timer{}
+	x.adopted = true
+	x.timer = timer{}
 	x.leaveParent()
 	n := m.reassign(r, a.session, a.seq, x)
 	n.revoked, n.code = false, wire.CodeOK
@@ -306,7 +308,10 @@ func (m *machine) settleForces(l *lock, ended uint64) {
 			m.fail(r, wire.CodeNotHeld, handleGone)
 			continue
 		}
-		r.state, r.since, r.ticket, r.fence = settled, m.wall, 0, 0
+		r.state = settled
+		r.since = m.wall
+		r.ticket = 0
+		r.fence = 0
 		m.emitState(r)
 	}
 }

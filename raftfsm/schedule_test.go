@@ -21,7 +21,8 @@ func TestCancelAgainstGrant(t *testing.T) {
 
 func cancelAgainstGrant(t *testing.T, seed uint64) {
 	t.Logf("seed %d", seed)
-	m, index := newMachine(), uint64(1)
+	m := newMachine()
+	index := uint64(1)
 	m.apply(1, 1, Entry{Commands: []Command{InitCluster{Cluster: id("C"), Expect: 1, Voters: 1, TTL: 10_000}, ConfirmFounder{Cluster: id("C"), Server: id("s")}}})
 	const sessions = 3
 	for s := range sessions {
@@ -47,7 +48,8 @@ func cancelAgainstGrant(t *testing.T, seed uint64) {
 				case o.Seq != seq:
 					t.Fatalf("schedule %d: an outcome of request %d", schedule, o.Seq)
 				case o.Kind == wire.OutEnded:
-					over[o.Session], holder[o.Session] = true, false
+					over[o.Session] = true
+					holder[o.Session] = false
 				case o.Kind == wire.OutGranted && over[o.Session]:
 					t.Fatalf("schedule %d: session %d was granted after its cancel", schedule, o.Session)
 				case o.Kind == wire.OutGranted:

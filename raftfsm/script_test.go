@@ -303,7 +303,9 @@ func parseOptions(a arguments) *wire.RequestOptions {
 		ask.Mode = wire.Shared
 	}
 	if a["limit"] != "" {
-		ask.Mode, ask.Limit, ask.Weight = wire.Units, uint32(a.uint("limit")), 1
+		ask.Mode = wire.Units
+		ask.Limit = uint32(a.uint("limit"))
+		ask.Weight = 1
 	}
 	if a["weight"] != "" {
 		ask.Weight = uint32(a.uint("weight"))

@@ -73,7 +73,8 @@ func (m *machine) endSession(ses *session, how endReason, kind NoticeKind) {
 	m.sessions.Delete(ses)
 	m.names.Delete(ses)
 	c := *ses
-	c.gen, c.end = m.gen, how
+	c.gen = m.gen
+	c.end = how
 	m.ended.ReplaceOrInsert(&c)
 	m.res.Ended = append(m.res.Ended, ses.id)
 	m.cleanUpEnded()
@@ -130,7 +131,8 @@ func (m *machine) cleanUpSome(ses *session) {
 
 // cleanUpGrant ends the grant r of the ended session ses. The caller has removed r from m.requests.
 func (m *machine) cleanUpGrant(ses *session, r *request) {
-	why, count := byExpiry, &m.releases
+	why := byExpiry
+	count := &m.releases
 	switch ses.end {
 	case closed:
 		why = byOthers

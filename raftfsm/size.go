@@ -51,7 +51,8 @@ func (s *savedSize) estimate(items, logged int64) int64 {
 
 // Size returns the size after the last batch. It is safe for concurrent use and does not block.
 func (f *FSM) Size() Size {
-	saved, n := f.saved.Load(), f.requests.Load()
+	saved := f.saved.Load()
+	n := f.requests.Load()
 	return Size{
 		Waiting: int(f.waiting.Load()), Requests: int(n),
 		Bytes: saved.estimate(n+f.sessions.Load(), f.logged.Load()), Saved: saved.bytes,

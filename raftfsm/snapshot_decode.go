@@ -21,7 +21,8 @@ func decodeSkippedRanges(r *wire.Reader, fence uint64) []skippedRange {
 		if l.from < last || l.from >= l.to || l.to > fence {
 			r.Fail("invalid range of skipped fences, %d to %d", l.from, l.to)
 		}
-		ranges, last = append(ranges, l), l.to
+		ranges = append(ranges, l)
+		last = l.to
 	}
 	return ranges
 }
@@ -39,11 +40,16 @@ func decodeExtras(r *wire.Reader, version uint64) *extras {
 	for range r.Array(wire.MaxKeys) {
 		x.keys = append(x.keys, r.String(wire.MaxKey))
 	}
-	x.limit, x.under = uint32(number(r, wire.MaxUnits)), r.Uint()
-	x.ttl, x.cooldown = duration(r), duration(r)
-	x.value, x.where, x.adopted = r.Blob(wire.MaxValue), r.Text(wire.MaxWhere), r.Bool()
+	x.limit = uint32(number(r, wire.MaxUnits))
+	x.under = r.Uint()
+	x.ttl = duration(r)
+	x.cooldown = duration(r)
+	x.value = r.Blob(wire.MaxValue)
+	x.where = r.Text(wire.MaxWhere)
+	x.adopted = r.Bool()
 	x.timer = timer{ends: duration(r), armed: r.Uint(), revision: r.Uint(), byHandle: byHandle}
-	x.origin, x.nonce = wire.Origin{Session: r.Uint(), Seq: r.Uint()}, r.UUID()
+	x.origin = wire.Origin{Session: r.Uint(), Seq: r.Uint()}
+	x.nonce = r.UUID()
 	if byHandle && !r.Bool() {
 		r.Fail("request extras with a needless field")
 	}
@@ -108,7 +114,8 @@ func (l *loader) header(r *wire.Reader, maxVersion uint64) (header, error) {
 	l.clusterEnded = r.Bool()
 	l.durable = r.Bool()
 	l.predecessors = decodeUUIDs(r, MaxPredecessors)
-	l.ttl, l.previousTTL = r.Int(), r.Int()
+	l.ttl = r.Int()
+	l.previousTTL = r.Int()
 	l.clock = r.Int()
 	l.founders = decodeUUIDs(r, MaxExpect)
 	l.fence = r.Uint()
@@ -119,8 +126,14 @@ func (l *loader) header(r *wire.Reader, maxVersion uint64) (header, error) {
 	l.grants = r.Uint()
 	l.releases = r.Uint()
 	l.expirations = r.Uint()
-	h := header{sessions: number(r, MaxSessions), ended: number(r, math.MaxInt32), gaps: number(r, math.MaxInt32), requests: number(r, math.MaxInt32)}
-	h.due, h.backlog, h.revoking = number(r, math.MaxInt32), number(r, math.MaxInt32), number(r, math.MaxInt32)
+	var h header
+	h.sessions = number(r, MaxSessions)
+	h.ended = number(r, math.MaxInt32)
+	h.gaps = number(r, math.MaxInt32)
+	h.requests = number(r, math.MaxInt32)
+	h.due = number(r, math.MaxInt32)
+	h.backlog = number(r, math.MaxInt32)
+	h.revoking = number(r, math.MaxInt32)
 	l.backlogCursor = r.String(wire.MaxKey)
 	l.bindings = decodeBindings(r)
 	if version >= WitnessVersion {
@@ -217,7 +230,9 @@ func (l *loader) request(in *wire.Reader) error {
 		state: requestState(number(in, int(cooling))), revoked: in.Bool(), code: wire.Code(number(in, math.MaxUint8)),
 	}
 	text := in.String(wire.MaxText)
-	r.mode, r.weight, r.extras = wire.Mode(number(in, int(wire.Units))), uint32(number(in, wire.MaxUnits)), l.extrasCache.intern(decodeExtras(in, l.format))
+	r.mode = wire.Mode(number(in, int(wire.Units)))
+	r.weight = uint32(number(in, wire.MaxUnits))
+	r.extras = l.extrasCache.intern(decodeExtras(in, l.format))
 	switch {
 	case r.state == failed && r.extras == nil:
 		r.extras = newExtras(details{text: text})

@@ -34,7 +34,10 @@ func plainLocks(t testing.TB) *FSM {
 	}
 	create := wire.CreateSession{Nonce: id("n4"), Name: "p4", Server: id("p4"), Instance: id("i4"), Proof: wire.Proof{Boot: "b", Dir: "d", Started: 1}}
 	next := create
-	next.Nonce, next.Server, next.Instance, next.Proof.Started = id("n5"), id("p5"), id("i5"), 2
+	next.Nonce = id("n5")
+	next.Server = id("p5")
+	next.Instance = id("i5")
+	next.Proof.Started = 2
 	if res := submit(f, index+2, Create{create}, Create{next}); len(f.View().Dead()) != 1 {
 		t.Fatalf("%+v", res)
 	}
@@ -171,8 +174,11 @@ func everyCommand() Entry {
 // The encoding of entries and snapshots must not change by accident.
 func TestFormatStays(t *testing.T) {
 	for version, suffix := range map[uint64]string{1: ".hex", WitnessVersion: "2.hex", LimitsVersion: "3.hex"} {
-		e, f := everyCommand(), fullState(t)
-		e.Version, f.m.format, f.view = version, version, nil
+		e := everyCommand()
+		f := fullState(t)
+		e.Version = version
+		f.m.format = version
+		f.view = nil
 		if version == LimitsVersion {
 			added := []Command{
 				PassTime{Term: 1, Elapsed: 2000},
@@ -184,9 +190,11 @@ func TestFormatStays(t *testing.T) {
 			f.m.format = version
 		}
 		if version >= WitnessVersion {
-			e.Commands, f.m.witnessed = append(e.Commands, SetWitness{Term: 7, On: true}), true
+			e.Commands = append(e.Commands, SetWitness{Term: 7, On: true})
+			f.m.witnessed = true
 		}
-		entry, snapshot := e.Encode(), snapshotOf(t, f.View())
+		entry := e.Encode()
+		snapshot := snapshotOf(t, f.View())
 		golden(t, "entry"+suffix, entry)
 		if e, err := DecodeEntry(entry); err != nil || !bytes.Equal(e.Encode(), entry) {
 			t.Errorf("%+v, %v", e, err)
@@ -451,7 +459,8 @@ func TestInconsistentSnapshotsAreRejected(t *testing.T) {
 	changeSession := func(id uint64, change func(*session)) func(*state) {
 		return func(s *state) {
 			ses, _ := s.sessions.Get(&session{id: id})
-			c, owner := *ses, *ses.owner
+			c := *ses
+			owner := *ses.owner
 			c.owner = &owner
 			change(&c)
 			s.sessions.Delete(ses)
@@ -463,7 +472,11 @@ func TestInconsistentSnapshotsAreRejected(t *testing.T) {
 		change func(*state)
 		text   string
 	}{
-		{"two holders", changeRequest(2, 1, func(r *request) { r.state, r.ticket, r.fence = granted, 0, 1 }), "two holders"},
+		{"two holders", changeRequest(2, 1, func(r *request) {
+			r.state = granted
+			r.ticket = 0
+			r.fence = 1
+		}), "two holders"},
 		{"a force of a grant that is not revoked", changeRequest(1, 2, func(r *request) { r.revoked, r.code = false, 0 }), "no revoked grant"},
 		{"a fence from the future", changeRequest(1, 1, func(r *request) { r.fence = fenceEnd - 1 }), "contradict"},
 		{"a holder without a fence", changeRequest(1, 1, func(r *request) { r.fence = 0 }), "contradict"},

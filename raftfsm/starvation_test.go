@@ -63,7 +63,9 @@ func (s *starvation) ask(c *starvingCaller) wire.Op {
 	first, keys := 0, 6
 	if s.rng.IntN(4) == 0 {
 		first, keys = 6, 2
-		a.Mode, a.Limit, a.Weight = wire.Units, 3, 1+s.rng.Uint32N(3)
+		a.Mode = wire.Units
+		a.Limit = 3
+		a.Weight = 1 + s.rng.Uint32N(3)
 	} else if s.rng.IntN(10) < s.readers {
 		a.Mode = wire.Shared
 	}
@@ -83,7 +85,8 @@ func (s *starvation) ask(c *starvingCaller) wire.Op {
 		c.timeout = 1 + s.rng.IntN(maxTimeout)
 	}
 	s.seqs[c.session]++
-	c.waits, c.asked = s.seqs[c.session], s.round
+	c.waits = s.seqs[c.session]
+	c.asked = s.round
 	return wire.Op{Kind: wire.OpRequest, Seq: c.waits, Options: a}
 }
 
@@ -102,7 +105,8 @@ func (s *starvation) next(c *starvingCaller) (ops []wire.Op) {
 	for _, seq := range c.held {
 		ops = append(ops, finish(seq))
 	}
-	c.held, c.waits = nil, 0
+	c.held = nil
+	c.waits = 0
 	return ops
 }
 
@@ -142,7 +146,9 @@ func (s *starvation) handle(t *testing.T, o Routed) {
 		}
 		switch o.Kind {
 		case wire.OutGranted:
-			c.held, c.waits, c.until = append(c.held, o.Seq), 0, s.round+1+s.rng.IntN(3)
+			c.held = append(c.held, o.Seq)
+			c.waits = 0
+			c.until = s.round + 1 + s.rng.IntN(3)
 		case wire.OutFailed:
 			if o.Code != wire.CodeDeadlock {
 				t.Fatalf("%+v", o)

@@ -55,7 +55,9 @@ func TestLongManyWaitersDoNotSlowOperations(t *testing.T) {
 		{"beside several", wire.RequestOptions{Keys: []string{"a"}}, []wire.RequestOptions{{Keys: []string{"a", "z"}}}, wire.RequestOptions{Keys: []string{"a"}}, false},
 	} {
 		cost := func(waiters int) time.Duration {
-			m, index, seq := openMachine(3), uint64(1), uint64(0)
+			m := openMachine(3)
+			index := uint64(1)
+			seq := uint64(0)
 			apply := func(session uint64, ops ...wire.Op) {
 				index++
 				m.apply(index, 1, Entry{Version: Version, Commands: []Command{Ops{Session: session, Ops: ops}}})
@@ -75,7 +77,8 @@ func TestLongManyWaitersDoNotSlowOperations(t *testing.T) {
 			if n := m.waiting; n < waiters {
 				t.Fatalf("%s: %d wait, not %d", c.name, n, waiters)
 			}
-			holder, best := uint64(1), time.Hour
+			holder := uint64(1)
+			best := time.Hour
 			for range 5 { // take the best run, because other processes share the computer
 				began := time.Now()
 				for range uint64(40) {
@@ -231,7 +234,8 @@ func floodBeside(t *testing.T, most int, locks ...string) {
 		flood = flood[n:]
 		if holder.Session != 0 {
 			e.Commands = append(e.Commands, Ops{Session: holder.Session, Ops: []wire.Op{finish(holder.Seq), acquire(holder.Seq + 1)}})
-			holder, since = Routed{}, i
+			holder = Routed{}
+			since = i
 		}
 		for _, o := range m.apply(uint64(i+3), 1, e).Outcomes {
 			switch {

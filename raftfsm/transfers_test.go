@@ -18,7 +18,8 @@ import (
 func transfers(t testing.TB, callers int, grants uint64, each func(*FSM, *raft.Log, *Result)) {
 	const accounts, opsPerEntry = 700, 256
 	f, index := opened(t, 1)
-	random, seq := rand.NewPCG(1, 2), uint64(0)
+	random := rand.NewPCG(1, 2)
+	seq := uint64(0)
 	request := func() wire.Op {
 		from := random.Uint64() % accounts
 		to := (from + 1 + random.Uint64()%(accounts-1)) % accounts

@@ -212,7 +212,9 @@ func (v *View) grant(key string, h *request) GrantInfo {
 		g.Session = 0
 	}
 	if h.extras != nil {
-		g.Detached, g.Value, g.Where = h.isDetached(), h.extras.value, h.extras.where
+		g.Detached = h.isDetached()
+		g.Value = h.extras.value
+		g.Where = h.extras.where
 		if g.Detached {
 			g.Member = ""
 		}

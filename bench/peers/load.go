@@ -132,7 +132,8 @@ func (c client) measure(ctx context.Context, r request) (result, error) {
 	if err := callers.Wait(); err != nil {
 		return result{}, err
 	}
-	all, seconds := slices.Concat(latencies...), r.Measured.Seconds()
+	all := slices.Concat(latencies...)
+	seconds := r.Measured.Seconds()
 	if len(all) == 0 {
 		return result{}, errors.New("no grant during the measurement: raise -measure")
 	}

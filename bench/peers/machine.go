@@ -38,7 +38,8 @@ func fsyncTime(dir string) (float64, error) {
 		return 0, err
 	}
 	defer f.Close()
-	page, times := make([]byte, 4096), make([]float64, 50)
+	page := make([]byte, 4096)
+	times := make([]float64, 50)
 	for i := range times {
 		began := time.Now()
 		_, err := f.WriteAt(page, 0)

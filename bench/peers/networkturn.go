@@ -65,7 +65,8 @@ func startTogether(ctx context.Context, systems ...*system) error {
 	awaitLast := starting.Wait
 	for _, s := range systems {
 		started := sync.OnceFunc(starting.Done)
-		awaitPrevious, ended := awaitLast, make(chan struct{})
+		awaitPrevious := awaitLast
+		ended := make(chan struct{})
 		awaitLast = func() { <-ended }
 		turns.Go(func() error {
 			defer close(ended)

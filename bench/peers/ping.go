@@ -66,7 +66,8 @@ func echo(conn *net.IPConn) (time.Duration, error) {
 		return 0, err
 	}
 	var arrived unix.Timespec
-	reply, control := make([]byte, maxPacket), make([]byte, unix.CmsgSpace(binary.Size(arrived)))
+	reply := make([]byte, maxPacket)
+	control := make([]byte, unix.CmsgSpace(binary.Size(arrived)))
 	for {
 		if _, _, _, _, err := conn.ReadMsgIP(reply, control); err != nil {
 			return 0, err

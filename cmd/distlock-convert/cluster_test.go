@@ -95,13 +95,16 @@ func checkCrashedLocks(t *testing.T, c *distlock.Cluster) {
 func TestConvertedClusterHasTheOldLocks(t *testing.T) {
 	t.Parallel()
 	names := []string{"c", "a", "b", "client"} // the log of c lacks the tail
-	out, addrs := converted(t, copyOf(t, "crashed", names...)...), ports.Pick(t, 4)
+	out := converted(t, copyOf(t, "crashed", names...)...)
+	addrs := ports.Pick(t, 4)
 	all := start(t, out, addrs, names...)
 	checkCrashedLocks(t, all[3])
 	for _, c := range all {
 		check(t, c.Close())
 	}
-	c, ctx, grants := start(t, out, addrs, names...)[0], within(t), grantsOf(t, "crashed")
+	c := start(t, out, addrs, names...)[0]
+	ctx := within(t)
+	grants := grantsOf(t, "crashed")
 	checkCrashedLocks(t, c)
 
 	if h := must(c.Holders(ctx, "snapshot"))[0]; !strings.Contains(h.Caller, "main.go") || h.Since.Before(time.UnixMicro(int64(h.Fence)).Add(-time.Minute)) {
@@ -166,7 +169,8 @@ func TestTimersKeepTheirRemainingTime(t *testing.T) {
 
 func TestVoterWithoutADirectoryJoinsAsANewMember(t *testing.T) {
 	t.Parallel()
-	out, addrs := converted(t, copyOf(t, "crashed", "c", "b")...), ports.Pick(t, 3)
+	out := converted(t, copyOf(t, "crashed", "c", "b")...)
+	addrs := ports.Pick(t, 3)
 	checkCrashedLocks(t, start(t, out, addrs, "c", "b")[0])
 	a := must(distlock.Join(config("a", filepath.Join(out, "empty"), addrs[2], addrs)))
 	defer a.Close()
@@ -191,7 +195,9 @@ func TestConvertedProcessAloneBootstrapsNoCluster(t *testing.T) {
 	out := converted(t, copyOf(t, "replaced", "a", "b", "c")...)
 	for dir, name := range map[string]string{"1": "a", "3": "c"} {
 		cfg := config(name, filepath.Join(out, dir), ports.Pick(t, 1)[0], make([]string, 3))
-		cfg.Peers, cfg.Expect, cfg.JoinTimeout = nil, 1, 2*time.Second
+		cfg.Peers = nil
+		cfg.Expect = 1
+		cfg.JoinTimeout = 2 * time.Second
 		if c, err := distlock.Join(cfg); !errors.Is(err, distlock.ErrNoQuorum) {
 			t.Errorf("Join of %q: %v, want ErrNoQuorum", name, err)
 			if err == nil {

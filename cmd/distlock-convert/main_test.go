@@ -38,7 +38,8 @@ func TestMain(m *testing.M) {
 func TestInterruptedRunLeavesNothingThatOpensEmpty(t *testing.T) {
 	t.Parallel()
 	dirs := copyOf(t, "replaced", "a", "b", "client")
-	before, steps := describe(t, dirs...), 1
+	before := describe(t, dirs...)
+	steps := 1
 	for ; ; steps++ {
 		parent := t.TempDir()
 		out := filepath.Join(parent, "new")
@@ -105,7 +106,8 @@ func TestReadOnlyDirectoriesStayUnchanged(t *testing.T) {
 }
 
 func TestSecondRunKeepsTheOutput(t *testing.T) {
-	dirs, out := copyOf(t, "replaced", "a", "b", "d"), t.TempDir()
+	dirs := copyOf(t, "replaced", "a", "b", "d")
+	out := t.TempDir()
 	status, report := command(out, dirs...)
 	if status != 0 || !strings.Contains(report, "detached locks: 2, cooldowns: 0") || !strings.Contains(report, `3: voter "d"`) {
 		t.Fatalf("exit status %d: %s", status, report)

@@ -145,7 +145,8 @@ func (d *oldDir) addTail(entries []raft.Log) error {
 		if l.Type == raft.LogConfiguration {
 			d.conf = raft.DecodeConfiguration(l.Data) // ReadLog has checked that it does not panic
 		}
-		d.tail, d.last = append(d.tail, l), position{l.Term, l.Index}
+		d.tail = append(d.tail, l)
+		d.last = position{l.Term, l.Index}
 	}
 	return nil
 }

@@ -41,7 +41,8 @@ var scheme = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9+.-]*://`)
 func parseURL(address string) (*url.URL, error) {
 	prefix := scheme.FindString(address)
 	if prefix == "" {
-		prefix, address = "http://", "http://"+address
+		prefix = "http://"
+		address = prefix + address
 	}
 	// A parser ends the host at the first of these characters. It would dial "anna:12" for
 	// anna:12/x@shop, and send the rest of the password there.

@@ -17,7 +17,8 @@ import (
 // test, and is not sent.
 func serveOnly(t *testing.T, h http.Handler) string {
 	server := httptest.NewServer(h)
-	host, before := server.Listener.Addr().String(), http.DefaultTransport
+	host := server.Listener.Addr().String()
+	before := http.DefaultTransport
 	http.DefaultTransport = &http.Transport{DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
 		if addr != host {
 			t.Errorf("the command dials %s", addr)

@@ -40,7 +40,8 @@ func TestLongAtLeastCountsFromTheStart(t *testing.T) {
 		"a long --kill-after": {[]string{"--at-least", "2", "--kill-after", "30", "k", "echo", "ready"}, 2 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m, before := newMachine(t), time.Now()
+			m := newMachine(t)
+			before := time.Now()
 			p := m.run(c.args...).says("ready")
 			m.checkKept(before, c.kept, time.Since(before)+c.kept+slack)
 			p.ends(0, "ready")

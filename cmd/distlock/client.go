@@ -143,7 +143,8 @@ func (a answer) failure(otherwise int) error {
 
 // send follows no redirect, because a login page would look like a success.
 func (c *client) send(method, name string, params, form url.Values) (answer, error) {
-	address, query := *c.base, c.base.Query()
+	address := *c.base
+	query := c.base.Query()
 	maps.Copy(query, params)
 	if c.byParameter {
 		query.Set("endpoint", name)

@@ -28,7 +28,8 @@ func try(args, host string) (out string, err error) {
 
 // fakeDashboard has one key, k, with the fence 7. Forcing it returns forced.
 func fakeDashboard(facts diagnose.Facts, forced error) *dashboard.Handler {
-	facts.From, facts.At = "shop-2", time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
+	facts.From = "shop-2"
+	facts.At = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	key := diagnose.Key{Key: "k", Holders: []diagnose.Holder{{Member: "shop-1", Fence: 7, Since: facts.At}}}
 	facts.Waiting = []diagnose.Key{key}
 	return &dashboard.Handler{
@@ -55,7 +56,8 @@ func fakeDashboard(facts diagnose.Facts, forced error) *dashboard.Handler {
 var proven = diagnose.Facts{Overview: diagnose.Overview{Proven: true}}
 
 func TestExitCodes(t *testing.T) {
-	mux, good := http.NewServeMux(), fakeDashboard(proven, nil)
+	mux := http.NewServeMux()
+	good := fakeDashboard(proven, nil)
 	mux.Handle("/good/", good)
 	mux.Handle("/exact", good)
 	mux.Handle("/old/overview", good)
@@ -114,7 +116,8 @@ func TestTextIsThatOfTheEndpoints(t *testing.T) {
 	}))
 	defer server.Close()
 	for args, path := range map[string]string{"top HOST": "/", "ls HOST": "/keys"} {
-		r, want := httptest.NewRequest(http.MethodGet, path, nil), httptest.NewRecorder()
+		r := httptest.NewRequest(http.MethodGet, path, nil)
+		want := httptest.NewRecorder()
 		r.Header.Set("Accept", "text/plain")
 		h.ServeHTTP(want, r)
 		if got, err := try(args, server.URL); err != nil || got != want.Body.String() {
@@ -125,7 +128,8 @@ func TestTextIsThatOfTheEndpoints(t *testing.T) {
 
 func TestMembersBeyondTheOverview(t *testing.T) {
 	facts := proven
-	facts.Leader.Name, facts.Clients.All = "a", 2
+	facts.Leader.Name = "a"
+	facts.Clients.All = 2
 	facts.Members = []diagnose.Member{{Name: "a", Role: diagnose.Voter}, {Name: "b", Role: diagnose.Client}}
 	h := fakeDashboard(facts, nil)
 	h.Status = func() any {

@@ -89,7 +89,8 @@ func (t *task) serve(process *exec.Cmd, link *os.File) (result *outcome, group i
 	// If the supervisor is gone, reports closes.
 	send := func(message any) { _ = encoder.Encode(message) }
 	send(terms{KillAfter: t.killAfter, Poll: t.member.margin() / 2, Owner: unix.Getpgrp(), Interactive: interactive()})
-	reports, lost := receive[report](json.NewDecoder(link)), t.lock.Done()
+	reports := receive[report](json.NewDecoder(link))
+	lost := t.lock.Done()
 	var overdue <-chan time.Time
 	for {
 		select {
@@ -97,7 +98,8 @@ func (t *task) serve(process *exec.Cmd, link *os.File) (result *outcome, group i
 			if !ok {
 				return result, group
 			}
-			result, group = r.Outcome, r.Group
+			result = r.Outcome
+			group = r.Group
 			if group != 0 && t.started.IsZero() {
 				t.started = time.Now()
 			}
@@ -111,7 +113,8 @@ func (t *task) serve(process *exec.Cmd, link *os.File) (result *outcome, group i
 			}
 		case <-lost:
 			send(order{Stop: true})
-			lost, overdue = nil, time.After(t.killAfter+t.member.margin()/2)
+			lost = nil
+			overdue = time.After(t.killAfter + t.member.margin()/2)
 		case <-overdue: // the supervisor is paused
 			_ = process.Process.Kill() // it may have ended just now
 		}

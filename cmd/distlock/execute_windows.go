@@ -55,7 +55,8 @@ func (t *task) execute() (outcome, error) {
 		}
 	}
 	if err != nil {
-		_, _ = process.Process.Kill(), process.Wait() // it has never run
+		_ = process.Process.Kill() // it has never run
+		_ = process.Wait()
 		return outcome{}, fail(exitCannotRun, "cannot start %q: %w", t.path, err)
 	}
 	t.started = time.Now()

@@ -51,7 +51,8 @@ func descendants() (all []descendant) {
 	}
 	for queue := []int{os.Getpid()}; len(queue) > 0; queue = queue[1:] {
 		for _, child := range children[queue[0]] {
-			queue, all = append(queue, child.pid), append(all, child)
+			queue = append(queue, child.pid)
+			all = append(all, child)
 		}
 		delete(children, queue[0]) // a reused number must not make a cycle
 	}

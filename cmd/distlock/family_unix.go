@@ -97,7 +97,8 @@ func (f *family) passOn(stop *stopRequest) {
 		isOrphan := p.parent == os.Getpid() && p.group > 1
 		if isOrphan && !reached && !stop.passed[target] {
 			stop.passed[target] = true
-			_, _ = unix.Kill(target, unix.SIGTERM), unix.Kill(target, unix.SIGCONT) // it may have ended
+			_ = unix.Kill(target, unix.SIGTERM) // it may have ended
+			_ = unix.Kill(target, unix.SIGCONT)
 		}
 	}
 }

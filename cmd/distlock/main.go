@@ -178,7 +178,9 @@ func (c *call) dispatch(words []string) (err error) {
 	address := defaultURL()
 	c.args = words
 	if cmd.hasURL(words) {
-		address, c.url, c.args = words[0], words[0], words[1:]
+		address = words[0]
+		c.url = words[0]
+		c.args = words[1:]
 	}
 	tooMany := cmd.most >= 0 && len(c.args) > cmd.most
 	switch {

@@ -83,7 +83,9 @@ func startMember(o runOptions) (*member, error) {
 // asClient changes cfg, which may be that of a service on this machine, into that of a short-lived
 // client. The client must take nothing from the service, not even while the service restarts.
 func asClient(cfg distlock.Config, port int) distlock.Config {
-	cfg.NoVote, cfg.DataDir, cfg.WitnessTimeout = true, "", 0
+	cfg.NoVote = true
+	cfg.DataDir = ""
+	cfg.WitnessTimeout = 0
 	if cfg.Name == "" {
 		cfg.Name, _ = os.Hostname() // the rest of the name is unique without it
 	}

@@ -105,7 +105,9 @@ func (o *runOptions) read(args []string) (rest []string, ended bool, err error) 
 		name, value, attached := strings.Cut(word, "=")
 		long := word[1] == '-' || word == "-help"
 		if !long {
-			name, value, attached = word[:2], word[2:], len(word) > 2
+			name = word[:2]
+			value = word[2:]
+			attached = len(word) > 2
 		}
 		set, takesValue := o.option(name)
 		switch {

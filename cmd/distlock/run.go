@@ -205,7 +205,8 @@ func (t *task) cooldown() time.Duration { return t.killAfter + t.member.margin()
 // acquire waits for the cluster and then for the key. It tries the key once even if joining has
 // used up the time of -w, because flock never fails for a free lock.
 func (t *task) acquire(ctx context.Context, o runOptions) (err error) {
-	began, cluster := time.Now(), t.member.cluster
+	began := time.Now()
+	cluster := t.member.cluster
 	joining, cancel := context.WithTimeout(ctx, t.member.joinTimeout)
 	defer cancel()
 	if err := t.member.awaitCluster(joining); err != nil {

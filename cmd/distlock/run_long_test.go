@@ -53,7 +53,8 @@ func newMachine(t *testing.T) *machine {
 	must(t, service.WaitReady(t.Context()))
 	self, err := os.Executable()
 	must(t, err)
-	m, addr := &machine{T: t, service: service, dir: t.TempDir()}, service.Status().Addr
+	m := &machine{T: t, service: service, dir: t.TempDir()}
+	addr := service.Status().Addr
 	must(t, os.Symlink(self, filepath.Join(m.dir, "distlock")))
 	m.env = []string{ // that of the service
 		"PATH=" + m.dir + ":" + os.Getenv("PATH"), "DISTLOCK_NAME=shop", "DISTLOCK_BIND=" + addr, "DISTLOCK_PEERS=" + addr,
@@ -93,7 +94,11 @@ func (m *machine) command(program string, args ...string) *process {
 	ctx, cancel := context.WithTimeout(m.Context(), 2*patience)
 	m.Cleanup(cancel)
 	p := &process{exec.CommandContext(ctx, program, args...), m, log.Name()}
-	p.Dir, p.Env, p.Stdout, p.Stderr, p.SysProcAttr = m.dir, m.env, log, log, &syscall.SysProcAttr{Setsid: true}
+	p.Dir = m.dir
+	p.Env = m.env
+	p.Stdout = log
+	p.Stderr = log
+	p.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	return p
 }
 
@@ -338,7 +343,10 @@ func (m *machine) shell() (*process, func(string)) {
 	log := p.Stdout
 	copying.Go(func() { io.Copy(log, master) }) // ends with the last process of the terminal
 	m.Cleanup(func() { copying.Wait(); master.Close() })
-	p.Stdin, p.Stdout, p.Stderr, p.SysProcAttr.Setctty = tty, tty, tty, true
+	p.Stdin = tty
+	p.Stdout = tty
+	p.Stderr = tty
+	p.SysProcAttr.Setctty = true
 	p.Env = append(p.Env, "HISTFILE=", "PS1=[$?]")
 	return p.start().says("[0]"), func(keys string) { master.WriteString(keys) }
 }

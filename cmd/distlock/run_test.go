@@ -12,15 +12,19 @@ import (
 
 func TestParseRun(t *testing.T) {
 	for args, change := range map[string]func(*runOptions){
-		"k -- c":                         func(*runOptions) {},
-		"k c":                            func(*runOptions) {},
-		"-s -x k c":                      func(*runOptions) {},
-		"k c -n -- -s":                   func(o *runOptions) { o.command = []string{"c", "-n", "--", "-s"} },
-		"k -- -n":                        func(o *runOptions) { o.command = []string{"-n"} },
-		"-- -n -- c":                     func(o *runOptions) { o.key = "-n" },
-		"k -n -- c":                      func(o *runOptions) { o.try = true },
-		"-w 0 k c":                       func(o *runOptions) { o.try = true },
-		"-snE0 k c":                      func(o *runOptions) { o.shared, o.try, o.heldCode = true, true, 0 },
+		"k -- c":       func(*runOptions) {},
+		"k c":          func(*runOptions) {},
+		"-s -x k c":    func(*runOptions) {},
+		"k c -n -- -s": func(o *runOptions) { o.command = []string{"c", "-n", "--", "-s"} },
+		"k -- -n":      func(o *runOptions) { o.command = []string{"-n"} },
+		"-- -n -- c":   func(o *runOptions) { o.key = "-n" },
+		"k -n -- c":    func(o *runOptions) { o.try = true },
+		"-w 0 k c":     func(o *runOptions) { o.try = true },
+		"-snE0 k c": func(o *runOptions) {
+			o.shared = true
+			o.try = true
+			o.heldCode = 0
+		},
 		"-w .007 k c":                    func(o *runOptions) { o.wait = 7 * time.Millisecond },
 		"--at-least 1m k c":              func(o *runOptions) { o.atLeast = time.Minute },
 		"--timeout=2m k c":               func(o *runOptions) { o.wait = 2 * time.Minute },

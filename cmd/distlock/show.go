@@ -140,7 +140,9 @@ func (c *call) members() error {
 
 // allMembers adds the clients for which the overview has no room.
 func (c *call) allMembers(o overview) ([]diagnose.Member, error) {
-	all, listed, clients := append([]diagnose.Member{}, o.Members...), map[string]bool{}, 0
+	all := append([]diagnose.Member{}, o.Members...)
+	listed := map[string]bool{}
+	clients := 0
 	for _, m := range all {
 		if listed[m.Name] = true; m.Role == diagnose.Client {
 			clients++

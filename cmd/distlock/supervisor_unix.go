@@ -83,7 +83,8 @@ func supervise(args []string) error {
 	if decoder.Decode(&s.terms) != nil || s.Poll <= 0 {
 		return misuse
 	}
-	s.orders, s.terminal = receive[order](decoder), openTerminal(s.Owner)
+	s.orders = receive[order](decoder)
+	s.terminal = openTerminal(s.Owner)
 	keepIgnored()
 	// A service manager signals all processes. Catch them: the command would inherit Ignore.
 	catch(s.signals, slices.Concat(endingSignals, otherSignals, []os.Signal{unix.SIGTSTP, unix.SIGPIPE}))

@@ -36,7 +36,8 @@ func registerCallback(meter metric.Meter, cluster *distlock.Cluster) (metric.Reg
 			if err != nil {
 				return nil, err
 			}
-			byName[name], all = instrument, append(all, instrument)
+			byName[name] = instrument
+			all = append(all, instrument)
 		}
 	}
 	return meter.RegisterCallback(func(_ context.Context, o metric.Observer) error {
@@ -77,7 +78,8 @@ func seriesNames(m catalog.Entry) []string {
 // to the name. For the same reason the series of a histogram are gauges: a counter's name gets
 // "_total".
 func newInstrument(meter metric.Meter, series string, m catalog.Entry) (metric.Float64Observable, error) {
-	name, help := instrumentName(series), metric.WithDescription(m.Help)
+	name := instrumentName(series)
+	help := metric.WithDescription(m.Help)
 	switch {
 	case m.Type == "counter":
 		return meter.Float64ObservableCounter(name, help)

@@ -32,7 +32,8 @@ func newObserver(tracer trace.Tracer, meter metric.Meter, all []distlock.Metric)
 		var err error
 		switch m.Name {
 		case waitSeconds:
-			o.group, o.process = m.Labels["group"], attributes(m)
+			o.group = m.Labels["group"]
+			o.process = attributes(m)
 			o.waits, err = newHistogram(meter, m)
 		case holdSeconds:
 			o.holds, err = newHistogram(meter, m)

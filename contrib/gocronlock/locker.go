@@ -66,7 +66,8 @@ type job struct {
 func (l *locker) job(ctx context.Context, key string) *job {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	n, id := l.names[key], jobOf(ctx)
+	n := l.names[key]
+	id := jobOf(ctx)
 	if n == nil {
 		n = &name{key: key, jobs: map[jobID]*job{}, gate: make(chan struct{}, 1)}
 		l.names[key] = n
@@ -104,7 +105,8 @@ func (l *locker) Lock(ctx context.Context, key string) (gocron.Lock, error) {
 	if l.minGap <= 0 {
 		return nil, fmt.Errorf("gocronlock: %w minGap %v: it must be more than zero", distlock.ErrInvalid, l.minGap)
 	}
-	j, asked := l.job(ctx, key), time.Now()
+	j := l.job(ctx, key)
+	asked := time.Now()
 	// After a longer wait, the gap of a process that has run this tick may be over.
 	ctx, cancel := context.WithTimeout(ctx, l.minGap/2)
 	defer cancel()
@@ -145,7 +147,8 @@ func (l *locker) beginGap(ctx context.Context, j *job, asked time.Time) error {
 		if len(holders) > 0 {
 			gap := holders[0].Fence
 			if gap != j.refusedBy {
-				j.refusedBy, j.refusals = gap, 0
+				j.refusedBy = gap
+				j.refusals = 0
 			}
 			if newTick := asked.After(j.refusedAt); gap != j.started && (!newTick || j.refusals < l.patience(j)) {
 				if j.refusedAt = time.Now(); newTick || j.refusals == 0 {
@@ -178,7 +181,8 @@ func (r *jobRun) Unlock(ctx context.Context) error {
 	if r.ended {
 		return nil
 	}
-	r.ended, r.busy = true, false
+	r.ended = true
+	r.busy = false
 	if r.running--; r.running > 0 {
 		return nil
 	}

@@ -94,7 +94,9 @@ func TestAnswers(t *testing.T) {
 func TestInvalidArgumentsAreNotSent(t *testing.T) {
 	f := &client{}
 	r := New(f)
-	one, three, none := NewScript(1, ""), NewScript(3, ""), NewScript(0, "")
+	one := NewScript(1, "")
+	three := NewScript(3, "")
+	none := NewScript(0, "")
 	for i, call := range []func() error{
 		func() error { _, err := r.Run(t.Context(), one, 0, []string{"a"}); return err },
 		func() error { _, err := r.Run(t.Context(), one, 1<<53, []string{"a"}); return err },

@@ -74,7 +74,8 @@ func TestRetriesWithoutProgressEnd(t *testing.T) {
 // The store accepts each creation, but loses the object.
 func TestVerifyEndsIfTheObjectNeverAppears(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, reads := newBucket(), 0
+		b := newBucket()
+		reads := 0
 		err := Verify(t.Context(), misread{b, func([]byte, string) ([]byte, string) {
 			if reads++; reads > 1000 {
 				t.Fatal("Verify does not end")
@@ -105,7 +106,8 @@ func TestAStoreThatRefusesQuotesWorksWithoutThem(t *testing.T) {
 // Each write of another holder causes several conflicts before it changes the object.
 func TestRetriesGoOnWhileOthersWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, puts := newBucket(), 0
+		b := newBucket()
+		puts := 0
 		appendText(t, intercepted{b, func(body []byte, etag string) error {
 			if puts++; puts > 100 {
 				return b.Put(t.Context(), "k", body, etag)

@@ -38,12 +38,14 @@ func TestAResendAfterAnotherUpdateIsAppliedOnce(t *testing.T) {
 
 // The client's resend gets a conflict, and the first copy arrives during the next attempt.
 func TestALateFirstCopyIsAppliedOnce(t *testing.T) {
-	b, first := newBucket(), true
+	b := newBucket()
+	first := true
 	appendText(t, intercepted{b, func(body []byte, etag string) error {
 		if !first {
 			return b.Put(t.Context(), "k", body, etag)
 		}
-		first, b.before = false, func() { _ = b.Put(t.Context(), "k", body, etag) }
+		first = false
+		b.before = func() { _ = b.Put(t.Context(), "k", body, etag) }
 		return ErrChanged
 	}}, "A")
 	want(t, b, "k", "A", 7)

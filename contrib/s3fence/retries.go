@@ -30,7 +30,8 @@ func (r *retries) wait(ctx context.Context, body []byte, etag string) error {
 		r.seen = map[[sha256.Size]byte]bool{}
 	}
 	if sum := sha256.Sum256(body); !r.seen[sum] {
-		r.seen[sum], r.stalls = true, 0
+		r.seen[sum] = true
+		r.stalls = 0
 	}
 	if r.stalls++; r.stalls == maxStalls {
 		return fmt.Errorf("%w bucket: %d attempts failed although the object did not change: %s", distlock.ErrInvalid, maxStalls, stallCause(etag))

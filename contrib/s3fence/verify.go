@@ -102,7 +102,8 @@ func (p probe) race(ctx context.Context, etag string) error {
 	}
 	writes.Wait()
 
-	accepted, failure := 0, ErrChanged
+	accepted := 0
+	failure := ErrChanged
 	for _, err := range results {
 		if err == nil {
 			accepted++

@@ -70,7 +70,8 @@ func TestManyProcessesVerifyAtOnce(t *testing.T) {
 
 func TestVerifyRacesLessOnASlowStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, began := newBucket(), time.Now()
+		b := newBucket()
+		began := time.Now()
 		err := Verify(t.Context(), intercepted{b, func(body []byte, etag string) error {
 			time.Sleep(time.Second)
 			return b.Put(t.Context(), "k", body, etag)

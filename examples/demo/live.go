@@ -93,7 +93,8 @@ type meter struct {
 }
 
 func (m *meter) per(now time.Time, count int) int {
-	m.at, m.count = append(m.at, now), append(m.count, count)
+	m.at = append(m.at, now)
+	m.count = append(m.count, count)
 	for len(m.at) > 2 && now.Sub(m.at[1]) >= time.Second {
 		m.at, m.count = m.at[1:], m.count[1:]
 	}

@@ -53,7 +53,8 @@ func join(ctx context.Context, s start, w distlock.Witness) (locks, error) {
 		Logger:     slog.New(slog.NewTextHandler(os.Stderr, nil)), // a file in the demo's folder
 	}
 	if w != nil {
-		cfg.Witness, cfg.WitnessTimeout = w, witnessTimeout
+		cfg.Witness = w
+		cfg.WitnessTimeout = witnessTimeout
 	}
 	c, err := distlock.JoinContext(ctx, cfg)
 	if err != nil {

@@ -111,7 +111,8 @@ func (s *show) newMembers(n int, witness bool) (fresh []*member, err error) {
 // replace starts fresh in place of all members but those in stay. The others must have exited.
 func (s *show) replace(stay, fresh []*member) error {
 	s.mu.Lock()
-	s.members, s.closing = slices.Concat(stay, fresh), false
+	s.members = slices.Concat(stay, fresh)
+	s.closing = false
 	s.mu.Unlock()
 	for _, m := range fresh {
 		if err := s.start(m); err != nil {
@@ -130,14 +131,21 @@ func (s *show) start(m *member) error {
 	l := &instance{proc: proc, line: newLine(proc, proc), dead: make(chan struct{})}
 	s.mu.Lock()
 	m.instance = l
-	m.alive, m.killed, m.paused, m.joined, m.selling = true, false, false, false, false
-	m.leader, m.probed, m.hesitating = "", 0, nil
+	m.alive = true
+	m.killed = false
+	m.paused = false
+	m.joined = false
+	m.selling = false
+	m.leader = ""
+	m.probed = 0
+	m.hesitating = nil
 	s.mu.Unlock()
 	s.listeners.Go(func() { s.listen(m, l) })
 
 	order := &start{Name: m.name, Bind: m.addr, Seed: s.opts.seed + m.number, Witness: m.witness}
 	if !m.witness {
-		order.Peers, order.Expect = s.peers(m), s.opts.n
+		order.Peers = s.peers(m)
+		order.Expect = s.opts.n
 		if !s.opts.memory {
 			order.Dir = filepath.Join(s.folder, m.name)
 		}
@@ -184,7 +192,11 @@ func (s *show) listen(m *member, l *instance) {
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	m.alive, m.joined, m.selling, m.exit, m.leader = false, false, false, exit, ""
+	m.alive = false
+	m.joined = false
+	m.selling = false
+	m.exit = exit
+	m.leader = ""
 	if fault == nil && !m.killed && !s.closing {
 		fault = fmt.Errorf("exited unexpectedly: %s", exitText(exit))
 	}
@@ -202,17 +214,24 @@ func (s *show) handle(m *member, l *instance, msg message) error {
 	answer := message{Call: msg.Call}
 	switch msg.Verb {
 	case verbJoined:
-		m.joined, m.leader, m.dashboard = true, msg.Leader, msg.HTTP
+		m.joined = true
+		m.leader = msg.Leader
+		m.dashboard = msg.HTTP
 	case verbStatus:
 		m.leader = msg.Leader
 	case verbRead:
-		answer.Verb, answer.Units = verbStock, s.stock.units
+		answer.Verb = verbStock
+		answer.Units = s.stock.units
 	case verbWrite:
-		answer.Verb, answer.Stale = verbWritten, !s.write(m, l, msg)
+		answer.Verb = verbWritten
+		answer.Stale = !s.write(m, l, msg)
 	case verbLoad:
-		answer.Verb, answer.Record, answer.Version = verbRecord, s.record.data, s.record.version()
+		answer.Verb = verbRecord
+		answer.Record = s.record.data
+		answer.Version = s.record.version()
 	case verbSwap:
-		answer.Verb, answer.Version = verbRecord, s.record.swap(msg.Version, msg.Record)
+		answer.Verb = verbRecord
+		answer.Version = s.record.swap(msg.Version, msg.Record)
 	case verbProbed:
 		m.probed = msg.Fence
 	case verbHesitating:
@@ -258,7 +277,8 @@ func (s *show) write(m *member, l *instance, msg message) (accepted bool) {
 // fail records err if it is the first failure. The caller holds mu.
 func (s *show) fail(p process, err error) {
 	if s.failure == nil {
-		s.failure, s.logTail = err, p.log()
+		s.failure = err
+		s.logTail = p.log()
 	}
 }
 
@@ -278,7 +298,9 @@ func (s *show) until(ctx context.Context, limit time.Duration, what string, cond
 	defer timer.Stop()
 	for {
 		s.mu.Lock()
-		err, met, changed := s.failure, cond(), s.changed
+		err := s.failure
+		met := cond()
+		changed := s.changed
 		s.mu.Unlock()
 		if err != nil || met {
 			return err

@@ -89,7 +89,9 @@ func (s *show) withoutLocks(ctx context.Context) error {
 		return err
 	}
 	s.mu.Lock()
-	sold, left, oversold := s.stock.sold, s.stock.units, s.stock.oversold()
+	sold := s.stock.sold
+	left := s.stock.units
+	oversold := s.stock.oversold()
 	s.mu.Unlock()
 	if oversold <= 0 {
 		return fmt.Errorf("%s sold of %d without locks, %d left: it should have oversold", plural(sold, "unit"), delivery, left)
@@ -239,7 +241,8 @@ func (s *show) pauseHolder(ctx context.Context) error {
 	var next writer
 	var fence uint64
 	if err := s.until(ctx, grantTime, "another shop gets the paused shop's lock", func() bool {
-		next, fence = s.stock.writer, s.stock.greatest
+		next = s.stock.writer
+		fence = s.stock.greatest
 		return fence > held.Fence && next.shop != victim.name
 	}); err != nil {
 		return err
@@ -307,7 +310,8 @@ func (s *show) killMajority(ctx context.Context) error {
 		return err
 	}
 	s.mu.Lock()
-	survivor, takeovers := s.follower(), s.record.takeovers()
+	survivor := s.follower()
+	takeovers := s.record.takeovers()
 	victims := slices.DeleteFunc(slices.Clone(s.members), func(m *member) bool { return m == survivor })
 	for _, m := range victims {
 		m.killed = true

@@ -52,7 +52,8 @@ func (s *stock) write(w writer, units, change int, fence uint64) (accepted bool)
 		}
 		s.greatest = fence
 	}
-	s.units, s.writer = units, w
+	s.units = units
+	s.writer = w
 	if change > 0 {
 		s.delivered += change
 	} else {

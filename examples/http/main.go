@@ -88,7 +88,8 @@ func run(order func(distlock.Locker) http.Handler) {
 	for _, probe := range []string{"/startupz", "/livez", "/readyz"} {
 		mux.Handle("GET "+probe, withoutReason(locker.Handler()))
 	}
-	health, shop := &http.Server{Handler: locker.Handler()}, &http.Server{Addr: *web, Handler: mux}
+	health := &http.Server{Handler: locker.Handler()}
+	shop := &http.Server{Addr: *web, Handler: mux}
 	ctx, fail := context.WithCancelCause(signalled) // a part that ends stops the shop
 	go func() { fail(health.Serve(listener)) }()
 	go func() { fail(shop.ListenAndServe()) }()

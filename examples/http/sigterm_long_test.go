@@ -213,7 +213,8 @@ func inUse(t *testing.T, ctx context.Context, c *distlock.Cluster) (holders, wai
 		t.Fatal(err)
 	}
 	for _, l := range locks {
-		holders, waiters = holders+len(l.Holders), waiters+len(l.Waiters)
+		holders += len(l.Holders)
+		waiters += len(l.Waiters)
 	}
 	return holders, waiters
 }

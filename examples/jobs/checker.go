@@ -70,7 +70,8 @@ func (c *checker) stop(e event) error {
 
 // tick only counts missed ticks. RunCron may skip ticks while a dead process holds the key.
 func (c *checker) tick(e event) error {
-	last, name := c.lastTick, e.Tick.Format(time.RFC3339Nano)
+	last := c.lastTick
+	name := e.Tick.Format(time.RFC3339Nano)
 	switch {
 	case !e.Tick.Truncate(cronPeriod).Equal(e.Tick):
 		return fmt.Errorf("tick %s is not in the schedule", name)

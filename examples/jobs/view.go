@@ -29,12 +29,14 @@ func (v *view) update(c *checker, elapsed time.Duration) {
 		shards[shard] = cmp.Or(c.runs[shardKey(shard)].process, ".")
 	}
 	up := strings.Join(slices.Sorted(maps.Keys(c.up)), " ")
-	row, tick := fmt.Sprintf("%-5s  %-9s  %s", up, cmp.Or(c.singleton(), "."), strings.Join(shards, " ")), ""
+	row := fmt.Sprintf("%-5s  %-9s  %s", up, cmp.Or(c.singleton(), "."), strings.Join(shards, " "))
+	tick := ""
 	if c.ticks > v.ticks {
 		tick = fmt.Sprintf("  %s in %s", c.lastTick.Tick.Format(time.TimeOnly), c.lastTick.Process)
 	}
 	if row != v.shown || tick != "" {
 		fmt.Printf("%6.1f s  %s%s\n", elapsed.Seconds(), row, tick)
 	}
-	v.shown, v.ticks = row, c.ticks
+	v.shown = row
+	v.ticks = c.ticks
 }

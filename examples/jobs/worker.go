@@ -46,7 +46,8 @@ func (w worker) serve(stop context.Context, bind string, peers []string) error {
 	// Every process makes the same three calls. Leave ends them, and a call that fails ends stop.
 	stop, fail := context.WithCancel(stop)
 	defer fail()
-	ctx, results := context.Background(), make(chan error, 3)
+	ctx := context.Background()
+	results := make(chan error, 3)
 	ended := func(err error) { results <- err; fail() }
 	go func() { ended(cluster.RunSingleton(ctx, singletonKey, w.sendMail)) }()
 	go func() { ended(cluster.RunCron(ctx, cronKey, distlock.Every(cronPeriod), w.writeReport)) }()

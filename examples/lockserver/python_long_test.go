@@ -49,7 +49,8 @@ func startServers(t *testing.T) (all []process) {
 		})
 		check(t, err)
 		t.Cleanup(func() {
-			_, _ = child.Kill(), child.Wait() // the test may have killed it
+			_ = child.Kill() // the test may have killed it
+			_ = child.Wait()
 			if t.Failed() {
 				t.Log(child.LogTail(2000))
 			}

@@ -134,7 +134,8 @@ func run(ctx context.Context, o options, out io.Writer) (err error) {
 	}
 	fmt.Fprintf(out, "\n%-6s %7s %9s %23s %22s\n", "mode", "orders", "oversold", "stale writes attempted", "stale writes rejected")
 	for i, r := range results {
-		m, pauses := o.modes[i], o.pauses
+		m := o.modes[i]
+		pauses := o.pauses
 		if m == none {
 			pauses = 0 // there is no holder to pause
 		}

@@ -198,7 +198,8 @@ func TestLongShopsReplaceALostMajority(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			ctx, o := t.Context(), options{database: d.kind, dsn: d.dsn}
+			ctx := t.Context()
+			o := options{database: d.kind, dsn: d.dsn}
 			b := newLedger(o, t.TempDir(), fences)
 			db, err := b.open()
 			must(err)

@@ -38,7 +38,8 @@ type shop struct {
 // writes rare but not impossible: a paused process may write before it notices the loss. This
 // example omits lock.Context to show how the fence rejects such a write.
 func (s *shop) order(w http.ResponseWriter, r *http.Request) {
-	ctx, sku := r.Context(), r.PathValue("sku")
+	ctx := r.Context()
+	sku := r.PathValue("sku")
 	var fence distlock.Fence
 	if s.mode != none {
 		lock, err := s.locks.Lock(ctx, sku)

@@ -35,7 +35,9 @@ func TestSurvivorsAreReadyAtTheFirstRequest(t *testing.T) {
 func TestMembersShowTheirZones(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := distlocktest.New(t, 5, func(i int, cfg *distlock.Config) {
-			cfg.Name, cfg.Zone, cfg.NoVote = fmt.Sprint("m", i), []string{"a", "b", "", "b", "c"}[i], i > 2
+			cfg.Name = fmt.Sprint("m", i)
+			cfg.Zone = []string{"a", "b", "", "b", "c"}[i]
+			cfg.NoVote = i > 2
 		})
 		time.Sleep(time.Second)
 		got := make(map[string]string)
@@ -58,7 +60,8 @@ func untilCancelled(ctx context.Context) error {
 // singleton. Everyone is an operator.
 func shopWithJobs(t *testing.T, cron func(context.Context, time.Time) error) *distlocktest.Cluster {
 	c := distlocktest.New(t, 4, func(i int, cfg *distlock.Config) {
-		cfg.NoVote, cfg.Operator = i == 3, func(*http.Request) (string, error) { return "anna", nil }
+		cfg.NoVote = i == 3
+		cfg.Operator = func(*http.Request) (string, error) { return "anna", nil }
 	})
 	for i := range 4 {
 		if i < 3 {

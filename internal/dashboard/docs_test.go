@@ -98,7 +98,9 @@ func stuckCluster(t *testing.T, log *slog.Logger) (*distlocktest.Cluster, distlo
 // curl returns what that program would print. The request must not take more than a second.
 func curl(t *testing.T, h http.Handler, command string) string {
 	args := strings.Fields(command)
-	method, form, headers := "GET", "", []string{"Accept: */*"}
+	method := "GET"
+	form := ""
+	headers := []string{"Accept: */*"}
 	for i, arg := range args {
 		switch arg {
 		case "-d":

@@ -29,7 +29,8 @@ type document struct {
 
 // page builds the document at the first request for it.
 var page = sync.OnceValue(func() document {
-	style, script := unixLines(pageCSS), unixLines(pageJS)
+	style := unixLines(pageCSS)
+	script := unixLines(pageJS)
 	html := strings.NewReplacer("</style>", style+"</style>", "</script>", script+"</script>").Replace(unixLines(pageHTML))
 	var gzipped bytes.Buffer
 	z, _ := gzip.NewWriterLevel(&gzipped, gzip.BestCompression) // the level is valid
@@ -53,7 +54,8 @@ func hash(s string) string {
 }
 
 func servePage(w http.ResponseWriter, r *http.Request) {
-	doc, header := page(), w.Header()
+	doc := page()
+	header := w.Header()
 	header.Set("Content-Security-Policy", doc.policy)
 	header.Set("Cache-Control", "no-cache")
 	header.Set("ETag", doc.etag)

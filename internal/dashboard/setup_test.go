@@ -16,7 +16,8 @@ import (
 func TestMistypedSettingsAreFindings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := distlocktest.New(t, 4, func(i int, cfg *distlock.Config) {
-			cfg.Zone, cfg.NoVote = []string{"a", "${ZONE}", "${ZONE}", "d # far"}[i], i == 3
+			cfg.Zone = []string{"a", "${ZONE}", "${ZONE}", "d # far"}[i]
+			cfg.NoVote = i == 3
 			cfg.Secret = "# fill in the output of: openssl rand -base64 32"
 		})
 		time.Sleep(time.Second)

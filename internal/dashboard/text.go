@@ -106,7 +106,8 @@ func commandLine(words ...string) string {
 }
 
 func votersText(o diagnose.Overview) string {
-	v, margin := o.Voters, ""
+	v := o.Voters
+	margin := ""
 	if v.All == 0 {
 		return "Voters unknown."
 	}
@@ -117,7 +118,8 @@ func votersText(o diagnose.Overview) string {
 }
 
 func witnessText(o diagnose.Overview) string {
-	w, last := o.Witness, "no success yet"
+	w := o.Witness
+	last := "no success yet"
 	if !w.LastSuccess.IsZero() {
 		last = "last success " + diagnose.Age(o.At.Sub(w.LastSuccess)) + " ago"
 	}

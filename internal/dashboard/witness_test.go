@@ -22,7 +22,9 @@ import (
 func witnessed(t *testing.T, witnessTimeout time.Duration) (c *distlocktest.Cluster, w *rudeWitness, client *distlock.Cluster) {
 	w = &rudeWitness{Witness: distlocktest.NewWitness()}
 	c = distlocktest.New(t, 4, func(i int, cfg *distlock.Config) {
-		cfg.Witness, cfg.WitnessTimeout, cfg.NoVote = w, witnessTimeout, i == 3
+		cfg.Witness = w
+		cfg.WitnessTimeout = witnessTimeout
+		cfg.NoVote = i == 3
 	})
 	time.Sleep(witnessTimeout / 4)
 	return c, w, c.Member(3)
@@ -217,7 +219,8 @@ func TestAnotherServiceInTheRecordIsNamed(t *testing.T) {
 		// The only voter that lacks the witness leaves, as in the update that adds it.
 		c := distlocktest.New(t, 1)
 		cfg := c.Config("updated")
-		cfg.NoVote, cfg.Witness = false, w
+		cfg.NoVote = false
+		cfg.Witness = w
 		updated, err := distlock.Join(cfg)
 		if err != nil {
 			t.Fatal(err)
@@ -230,7 +233,9 @@ func TestAnotherServiceInTheRecordIsNamed(t *testing.T) {
 			"its own Group", "Witness not in use")
 
 		cfg = c.Config("stranger")
-		cfg.NoVote, cfg.Witness, cfg.Peers = false, w, nil
+		cfg.NoVote = false
+		cfg.Witness = w
+		cfg.Peers = nil
 		c.Cut(2)
 		stranger, err := distlock.Start(cfg)
 		if err != nil {
@@ -248,7 +253,8 @@ func TestAProcessThatWaitsForItsProofIsNamed(t *testing.T) {
 		own := &cutWitness{Witness: w}
 		own.cut.Store(true)
 		cfg := c.Config("new")
-		cfg.NoVote, cfg.Witness = false, own
+		cfg.NoVote = false
+		cfg.Witness = own
 		joining, err := distlock.Start(cfg)
 		if err != nil {
 			t.Fatal(err)

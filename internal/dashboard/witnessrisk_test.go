@@ -39,9 +39,11 @@ func (m *mentions) Write(line []byte) (int, error) {
 
 func TestARiskOfTheWitnessIsShownWhileItLasts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w, log := &riskyWitness{Witness: distlocktest.NewWitness()}, &mentions{text: "some_setting"}
+		w := &riskyWitness{Witness: distlocktest.NewWitness()}
+		log := &mentions{text: "some_setting"}
 		c := distlocktest.New(t, 4, func(i int, cfg *distlock.Config) {
-			cfg.Witness, cfg.NoVote = w, i == 3
+			cfg.Witness = w
+			cfg.NoVote = i == 3
 			cfg.Logger = slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelWarn}))
 		})
 		w.risk.Store("raise some_setting")

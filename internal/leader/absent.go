@@ -52,7 +52,8 @@ func (t *Term) noteUnsentLocked(outs []raftfsm.Routed) {
 		if t.sinks[o.Session] != nil || !t.IsReady() {
 			continue
 		}
-		if l, id := t.leases[o.Session], o.Session; l != nil {
+		id := o.Session
+		if l := t.leases[id]; l != nil {
 			l.unsent = append(l.unsent, o.Seq)
 			if len(l.unsent) == 1 {
 				// The proposal does nothing once the term has ended.

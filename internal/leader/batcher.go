@@ -130,7 +130,8 @@ func (b *batcher) tryToAdd(it item) bool {
 // flushDelayed makes the waiting items due after maxRenewalDelay.
 func (b *batcher) flushDelayed() {
 	b.mu.Lock()
-	b.timed, b.due = false, len(b.barriers)+len(b.waiting)+len(b.turns) > 0
+	b.timed = false
+	b.due = len(b.barriers)+len(b.waiting)+len(b.turns) > 0
 	due := b.due
 	b.mu.Unlock()
 	if due {
@@ -192,7 +193,8 @@ func (b *batcher) take() []item {
 	if !b.due {
 		return nil
 	}
-	items, room := b.barriers, wire.MaxBatchOps
+	items := b.barriers
+	room := wire.MaxBatchOps
 	b.barriers = nil
 	most := room          // room for commands
 	if len(b.turns) > 0 { // the client queues get at least half of the entry
@@ -287,6 +289,9 @@ func (b *batcher) takeRest() []item {
 		rest = append(rest, q.parts...)
 		q.end()
 	}
-	b.barriers, b.waiting, b.turns, b.queued = nil, nil, nil, wire.Cost{}
+	b.barriers = nil
+	b.waiting = nil
+	b.turns = nil
+	b.queued = wire.Cost{}
 	return rest
 }

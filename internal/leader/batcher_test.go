@@ -50,7 +50,8 @@ func TestEntriesOfLargeRequestsAreBounded(t *testing.T) {
 	for range wire.MaxOps {
 		long = append(long, wire.Op{Kind: wire.OpAcquire, Seq: uint64(len(large) + len(long) + 1), Key: keys[0]})
 	}
-	last, entries := uint64(0), 0
+	last := uint64(0)
+	entries := 0
 	for _, ops := range [][]wire.Op{large, long} {
 		submitOps(term, 1, ops, &sink)
 		for items := term.batch.take(); len(items) > 0; items = term.batch.take() {

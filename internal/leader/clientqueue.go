@@ -86,7 +86,8 @@ func (b *batcher) tryToSubmit(q *clientQueue, p item) (progress <-chan struct{},
 	}
 	q.parts = append(q.parts, p)
 	b.incoming.Add(p.memory())
-	q.queued, b.queued = q.queued.Plus(p.size), b.queued.Plus(p.size)
+	q.queued = q.queued.Plus(p.size)
+	b.queued = b.queued.Plus(p.size)
 	if !q.scheduled {
 		q.scheduled = true
 		b.turns = append(b.turns, q)
@@ -144,7 +145,8 @@ func (b *batcher) takeTurns(items []item, room int) []item {
 		if len(q.parts) > 0 {
 			b.turns = append(b.turns, q)
 		} else {
-			q.scheduled, q.credit = false, 0
+			q.scheduled = false
+			q.credit = 0
 		}
 	}
 	b.turns = append(b.turns[:0:0], b.turns[turn:]...)
@@ -162,7 +164,8 @@ func (q *clientQueue) take(items []item, turn int) (_ []item, took int) {
 		q.credit -= c.Total()
 		took += c.Total()
 		q.taken += uint64(c.Ops)
-		q.queued, q.batch.queued = q.queued.Minus(c), q.batch.queued.Minus(c)
+		q.queued = q.queued.Minus(c)
+		q.batch.queued = q.batch.queued.Minus(c)
 	}
 	if len(q.parts) == 0 {
 		q.parts = nil
@@ -204,7 +207,9 @@ func (q *clientQueue) signalProgress() {
 
 // end drops the queued operations when the term ends.
 func (q *clientQueue) end() {
-	q.parts, q.queued, q.scheduled = nil, wire.Cost{}, false
+	q.parts = nil
+	q.queued = wire.Cost{}
+	q.scheduled = false
 	q.signalProgress()
 }
 
@@ -256,7 +261,8 @@ func (a *activity) advance() {
 	default:
 		a.before = 0
 	}
-	a.period, a.now = period, 0
+	a.period = period
+	a.now = 0
 }
 
 // note counts q as active in the current period.

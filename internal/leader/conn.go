@@ -108,7 +108,9 @@ func (p *Conn) bindOnce(c *rpc.Conn, term *Term) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.term == nil {
-		p.conn, p.term, p.opsQueue = c, term, term.batch.newQueue(c.Done())
+		p.conn = c
+		p.term = term
+		p.opsQueue = term.batch.newQueue(c.Done())
 	}
 	return p.term == term
 }
@@ -129,14 +131,16 @@ func (p *Conn) Message(c *rpc.Conn, kind uint8, body []byte) {
 	r := wire.NewReader(body)
 	switch kind {
 	case wire.MsgOps:
-		id, ops := r.Uint(), wire.DecodeOps(r)
+		id := r.Uint()
+		ops := wire.DecodeOps(r)
 		if r.End() == nil {
 			// While submit blocks, the connection is not read, so TCP slows down a peer that sends too much.
 			term.submit(id, ops, p, q)
 			return
 		}
 	case wire.MsgRenew:
-		id, attempt := r.Uint(), r.Uint()
+		id := r.Uint()
+		attempt := r.Uint()
 		if r.End() == nil {
 			term.renew(id, attempt, p)
 			return
@@ -224,7 +228,9 @@ func (p *Conn) superseded() {
 // Closed detaches the connection's sessions and ends its watches.
 func (p *Conn) Closed(*rpc.Conn) {
 	p.mu.Lock()
-	term, ids, w := p.term, p.sessions, p.watching
+	term := p.term
+	ids := p.sessions
+	w := p.watching
 	p.mu.Unlock()
 	if w != nil {
 		w.close()

@@ -34,7 +34,8 @@ func TestLeaderLimitsOperationsInFlight(t *testing.T) {
 		serving := rpc.New(there, served, nil)
 		defer serving.Close()
 		served.mu.Lock()
-		served.conn, served.opsQueue = serving, term.batch.newQueue(serving.Done())
+		served.conn = serving
+		served.opsQueue = term.batch.newQueue(serving.Done())
 		served.mu.Unlock()
 		k := peers.NewRemoteLink(&sink, nil)
 		k.Use(rpc.New(here, k, nil))
@@ -81,7 +82,8 @@ func TestAHostileFloodIsReadNoFurther(t *testing.T) {
 		serving := rpc.New(there, served, nil)
 		defer serving.Close()
 		served.mu.Lock()
-		served.conn, served.opsQueue = serving, term.batch.newQueue(serving.Done())
+		served.conn = serving
+		served.opsQueue = term.batch.newQueue(serving.Done())
 		served.mu.Unlock()
 		hostile := rpc.New(here, peers.NoHandler{}, nil)
 		defer hostile.Close()
@@ -180,7 +182,8 @@ func (s *countingSink) Renewed(uint64, uint64, time.Duration) { close(s.renewed)
 // connPair returns both ends of a connection and the session's sink. The connection ends with the
 // test.
 func connPair(t *testing.T) (*Conn, *peers.RemoteLink, *countingSink) {
-	p, sink := &Conn{}, &countingSink{renewed: make(chan struct{})}
+	p := &Conn{}
+	sink := &countingSink{renewed: make(chan struct{})}
 	near, far := net.Pipe()
 	p.conn = rpc.New(near, p, nil)
 	k := peers.NewRemoteLink(sink, nil)

@@ -70,7 +70,8 @@ func (c *Contention) Tick(view *raftfsm.View, propose func(raftfsm.Command)) {
 
 // endPrivileges ends the privileges of requests that have been due for long enough.
 func (c *Contention) endPrivileges(due []raftfsm.Due, propose func(raftfsm.Command)) {
-	now, known := time.Now(), c.due
+	now := time.Now()
+	known := c.due
 	c.due = make(map[raftfsm.Due]time.Time, len(due))
 	for _, d := range due {
 		since, ok := known[d]

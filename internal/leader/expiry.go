@@ -155,7 +155,8 @@ func (t *Term) Answering() (all, voters, standbys int) {
 		answers := err == nil && (server == t.Replica.Server() || t.Answers(server, now))
 		switch {
 		case s.Suffrage == raft.Voter && answers:
-			all, voters = all+1, voters+1
+			all++
+			voters++
 		case s.Suffrage == raft.Voter:
 			all++
 		case answers:

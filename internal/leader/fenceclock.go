@@ -42,7 +42,8 @@ func NewFenceClock(wall func() time.Time) *FenceClock {
 func (c *FenceClock) Now() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	wall, elapsed := c.wall().Round(0), time.Since(c.start)
+	wall := c.wall().Round(0)
+	elapsed := time.Since(c.start)
 	origin := wall.Add(-elapsed)
 	if origin.Sub(c.latest).Abs() > maxDrift {
 		c.stepped = elapsed

@@ -45,7 +45,9 @@ func FuzzMessages(f *testing.F) {
 			p := &Conn{}
 			near, far := net.Pipe()
 			conn := rpc.New(near, p, nil)
-			p.conn, p.term, p.opsQueue = conn, term, term.batch.newQueue(conn.Done())
+			p.conn = conn
+			p.term = term
+			p.opsQueue = term.batch.newQueue(conn.Done())
 			if id := newSession(t, term, "fuzz", &other); id != session {
 				t.Fatalf("the session is %d", id)
 			}

@@ -24,7 +24,8 @@ func (l *ceilingLease) Covers(_ wire.UUID, fence uint64, _ time.Duration) bool {
 func witnessedTerm(t *testing.T, sink *fakelog.Sink) (*fakelog.Log, *Term, *ceilingLease, uint64) {
 	t.Helper()
 	f, term := newFakeCluster(t)
-	id, lease := newSession(t, term, "m", sink), new(ceilingLease)
+	id := newSession(t, term, "m", sink)
+	lease := new(ceilingLease)
 	synctest.Wait()
 	lease.Store(term.View().Counters().LastFence + 2)
 	term.Lease = lease
@@ -76,7 +77,8 @@ func TestATermWaitsForItsLease(t *testing.T) {
 		first.End()
 		ceiling := lease.Swap(0)
 		term := startWith(first.Replica, nil, fakelog.Term, f.Propose, slog.New(slog.DiscardHandler))
-		f.Term, term.Lease = term, lease
+		f.Term = term
+		term.Lease = lease
 		term.Go(func() { _ = term.Begin() }) // IsReady shows the result
 		if time.Sleep(time.Minute); term.IsReady() {
 			t.Fatal("the term is ready without a lease")

@@ -27,7 +27,9 @@ func TestListingsHaveTurns(t *testing.T) {
 		submitOps(term, newSession(t, term, "m", &sink), acquires("k", 1, 1), &sink)
 		synctest.Wait()
 		const all = 5 * MaxListings
-		reading, next, ended := make(chan int, all), make(chan struct{}), make(chan error, all)
+		reading := make(chan int, all)
+		next := make(chan struct{})
+		ended := make(chan error, all)
 		for i := range all {
 			go func() {
 				ended <- term.List(t.Context(), wire.Selection{Prefix: true}, func(context.Context, []raftfsm.LockInfo) error { reading <- i; <-next; return nil })

@@ -35,7 +35,8 @@ func grantedBy(t *testing.T, term *Term) uint64 {
 func TestLeaderThatLacksGrants(t *testing.T) {
 	_, term := newFakeCluster(t)
 	given := grantedBy(t, term)
-	own, earlier := term.Leadership(), wire.Leadership{Cluster: term.Leadership().Cluster, ID: wire.UUID{9}}
+	own := term.Leadership()
+	earlier := wire.Leadership{Cluster: term.Leadership().Cluster, ID: wire.UUID{9}}
 	for what, c := range map[string]struct {
 		seen       wire.SeenFence
 		lacksFence bool

@@ -24,7 +24,8 @@ func (t *Term) pushLocked(outs []raftfsm.Routed) {
 	bySession := make(map[uint64][]wire.Outcome, 4)
 	order := make([]uint64, 0, 4)
 	for len(outs) > 0 {
-		id, n := outs[0].Session, 1
+		id := outs[0].Session
+		n := 1
 		for n < len(outs) && outs[n].Session == id { // most outcomes of a session are adjacent
 			n++
 		}
@@ -85,8 +86,10 @@ func (t *Term) detach(id uint64, sink wire.Sink) {
 // handles only the reply to the proposal, and Deliver sends the outcomes. See "Why an operation has
 // two answers" at wire.Link.
 func (t *Term) submit(id uint64, ops []wire.Op, sink wire.Sink, q *clientQueue) {
-	size, wanted := t.Replica.FSM.Size(), raftfsm.MemoryOf(ops)
-	full, room := t.bounds.full(size), t.leastRoom(size, wanted)
+	size := t.Replica.FSM.Size()
+	wanted := raftfsm.MemoryOf(ops)
+	full := t.bounds.full(size)
+	room := t.leastRoom(size, wanted)
 	if full != (fullness{}) || room.free < wanted {
 		all := len(ops)
 		ops = t.withinBounds(id, ops, sink, full, room)

@@ -124,7 +124,8 @@ func startWith(rep *replica.Replica, spawner *base.Spawner, number uint64, propo
 		listings: make(Semaphore, MaxListings), contended: make(chan struct{}, 1), leaseChanged: make(chan struct{}, 1),
 	}
 	term.batch = newBatcher(number, propose, rep.Wall, term.EndAsync)
-	term.batch.leaseLost, term.batch.spawner = term.hasLostLease, spawner
+	term.batch.leaseLost = term.hasLostLease
+	term.batch.spawner = spawner
 	term.batch.prepare = term.prepareLimits
 	term.ServersRead = func(uint64) bool { return false }
 	term.IsOfJob = func(*raftfsm.View, *wire.Op) bool { return false }
@@ -330,7 +331,8 @@ func (t *Term) Deliver(r *raftfsm.Result) {
 	for _, id := range r.Created {
 		if _, ok := t.Replica.FSM.Session(id); ok {
 			if old := t.leases[id]; old != nil {
-				old.last, old.seen = now, r.Index
+				old.last = now
+				old.seen = r.Index
 			} else {
 				t.leases[id] = &lease{last: now, seen: r.Index, graceEnds: now.Add(reconnectGrace)}
 			}

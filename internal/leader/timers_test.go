@@ -117,7 +117,8 @@ func TestNewLeaderResumesTimers(t *testing.T) {
 			f, term := newFakeCluster(t)
 			var sink fakelog.Sink
 			detached(t, term, newSession(t, term, "m", &sink), 1, "k", d, &sink)
-			end, late := time.Now().Add(d), resumeMargin
+			end := time.Now().Add(d)
+			late := resumeMargin
 			for range changes {
 				time.Sleep(2*time.Hour - time.Second)
 				if graceful {

@@ -31,7 +31,8 @@ func (h *Histogram) Add(d time.Duration) {
 
 // export fills in the value of m, with the buckets whose bounds are from first to last.
 func (h *Histogram) export(m *Metric, first, last time.Duration) {
-	m.Value, m.Buckets = h.sum/float64(time.Second), make(map[float64]uint64, len(bounds))
+	m.Value = h.sum / float64(time.Second)
+	m.Buckets = make(map[float64]uint64, len(bounds))
 	for i, n := range h.counts {
 		m.Count += n
 		if i < len(bounds) && first <= bounds[i] && bounds[i] <= last {

@@ -37,11 +37,13 @@ func (j Job) needsAttention() bool {
 }
 
 func (l *list) jobTotals(j Jobs) {
-	kinds, results := []string{"singleton", "cron", "shards"}, []string{"ok", "failed"}
+	kinds := []string{"singleton", "cron", "shards"}
+	results := []string{"ok", "failed"}
 	for i, runs := range []Runs{j.Singleton, j.Cron, j.Shards} {
 		for k, n := range []uint64{runs.OK, runs.Failed} {
 			m := l.add("counter", "job_runs_total", "Runs of jobs whose end this process has recorded.", float64(n))
-			m.Labels["kind"], m.Labels["result"] = kinds[i], results[k]
+			m.Labels["kind"] = kinds[i]
+			m.Labels["result"] = results[k]
 		}
 	}
 	l.counter("job_ticks_missed_total", "Times that this process skipped one or more ticks of a cron job.", j.Missed)
@@ -74,7 +76,8 @@ func (l *list) jobs(all []Job) {
 		for _, j := range shown {
 			if !g.cronOnly || j.Kind == "cron" {
 				m := l.add("gauge", "cluster_job_"+g.name, g.help, g.value(j))
-				m.Labels["key"], m.Labels["kind"] = keyLabel(j.Key), j.Kind
+				m.Labels["key"] = keyLabel(j.Key)
+				m.Labels["kind"] = j.Kind
 			}
 		}
 	}

@@ -86,7 +86,8 @@ type Cluster struct {
 func (p *Process) List() []Metric {
 	l := list{group: p.Group, member: p.Member}
 	info := l.add("gauge", "info", "Always 1.", 1)
-	info.Labels["version"], info.Labels["role"] = version(), p.Role
+	info.Labels["version"] = version()
+	info.Labels["role"] = p.Role
 	l.flag("ready", "1 if this process can take locks now.", p.Ready)
 	l.flag("leader", "1 if this process is the leader.", p.Cluster != nil)
 	l.counter("leader_changes_total", "Leader changes seen by this process.", p.LeaderChanges)

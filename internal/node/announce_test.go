@@ -14,11 +14,14 @@ import (
 func TestLastAnnouncementIsTheNewest(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		var mu sync.Mutex // guards the variables below
-		term, told, looks := uint64(1), uint64(0), 0
+		term := uint64(1)
+		told := uint64(0)
+		looks := 0
 		goOn := make(chan struct{})
 		a := newAnnouncer(func() gossip.Meta {
 			mu.Lock()
-			m, first := gossip.Meta{Term: term}, looks == 0
+			m := gossip.Meta{Term: term}
+			first := looks == 0
 			looks++
 			mu.Unlock()
 			if first {

@@ -29,7 +29,8 @@ func (k *sessionLink) Create(ctx context.Context, c wire.CreateSession) (wire.Se
 	reply, err := k.Link.Create(ctx, c)
 	refusal := ""
 	if reply.Code == wire.CodeNotOpen {
-		refusal, reply.Text = reply.Text, "the leader creates no sessions yet" // an error has both
+		refusal = reply.Text
+		reply.Text = "the leader creates no sessions yet" // an error has both
 	}
 	k.node.Dashboard.SetRefusal(refusal)
 	return reply, err
@@ -76,7 +77,8 @@ func (k *sessionLink) Attach(id uint64) error {
 func (n *Node) ConnectLeader(ctx context.Context, sink wire.Sink) (wire.Link, error) {
 	n.Contact.SetLeaderLost(time.Now())
 	for round := 0; ; round++ {
-		was, cluster := n.Peers.LeaderState(), n.Identity.ClusterID()
+		was := n.Peers.LeaderState()
+		cluster := n.Identity.ClusterID()
 		if k := n.tryLink(ctx, was, sink); k != nil {
 			n.Contact.SetLeaderLost(time.Time{})
 			n.Peers.NoteConnected()

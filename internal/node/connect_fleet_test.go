@@ -25,7 +25,8 @@ func (s *goneSink) Renewed(session, _ uint64, ttl time.Duration) {
 
 func TestSessionOfAGivenUpClusterEnds(t *testing.T) {
 	t.Parallel()
-	n, sink := nodetest.StartFleetWith(t, 1, func(_ int, c *node.Config) { c.Alone = true })[0], &goneSink{}
+	n := nodetest.StartFleetWith(t, 1, func(_ int, c *node.Config) { c.Alone = true })[0]
+	sink := &goneSink{}
 	link, err := n.ConnectLeader(t.Context(), sink)
 	if err != nil {
 		t.Fatal(err)

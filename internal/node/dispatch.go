@@ -139,10 +139,16 @@ func (n *Node) leaderReply(ctx context.Context) wire.LeaderReply {
 	if rep := n.LocalRaft.Replica(); rep != nil {
 		view := rep.FSM.View()
 		a.Applied = rep.Raft.AppliedIndex()
-		a.Cluster, a.Open, a.Ended, a.Durable = view.Cluster(), view.Open(), view.Dissolved(), view.Durable()
+		a.Cluster = view.Cluster()
+		a.Open = view.Open()
+		a.Ended = view.Dissolved()
+		a.Durable = view.Durable()
 	}
 	if term := n.term.Load(); term != nil && term.IsReady() {
-		a.Leads, a.Leader, a.Addr, a.Term = true, n.Identity.ServerID(), n.Config.Addr, term.Number
+		a.Leads = true
+		a.Leader = n.Identity.ServerID()
+		a.Addr = n.Config.Addr
+		a.Term = term.Number
 		return a
 	}
 	a.Leader, a.Addr = n.Peers.LeaderHint()

@@ -37,17 +37,20 @@ func TestAdmit(t *testing.T) {
 		{"a call of another cluster to a process without an open cluster", newcomer, wire.Hello{Kind: wire.KindCall, Cluster: theirs}, 0},
 		{"gossip", bound, wire.Hello{Kind: wire.KindGossip}, 0},
 	} {
-		c.h.Version, c.h.Group = wire.ProtocolVersion, "g"
+		c.h.Version = wire.ProtocolVersion
+		c.h.Group = "g"
 		if got := c.n.admit(c.h); got.Refusal != c.want {
 			t.Errorf("%s: refusal %d (%s); want %d", c.name, got.Refusal, got.Text, c.want)
 		}
 		for _, kind := range []wire.Kind{wire.KindRaft, wire.KindCall, wire.KindGossip} {
 			h := c.h
-			h.Kind, h.Group = kind, "another"
+			h.Kind = kind
+			h.Group = "another"
 			if got := c.n.admit(h); got.Refusal != wire.RefusedGroup {
 				t.Errorf("%s of another group: refusal %d", c.name, got.Refusal)
 			}
-			h.Group, h.Version = "g", wire.ProtocolVersion+1
+			h.Group = "g"
+			h.Version = wire.ProtocolVersion + 1
 			if got := c.n.admit(h); got.Refusal != wire.RefusedVersion {
 				t.Errorf("%s of another version: refusal %d", c.name, got.Refusal)
 			}

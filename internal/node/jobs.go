@@ -85,7 +85,8 @@ func (n *Node) watchJobState() {
 	var last *raftfsm.FSM // of the latest replica that has had a cluster
 	for {
 		changed := n.Changed()
-		cluster, rep := n.Identity.ClusterID(), n.LocalRaft.Replica()
+		cluster := n.Identity.ClusterID()
+		rep := n.LocalRaft.Replica()
 		if last != nil && last.View().Cluster() != cluster {
 			n.warnOfGivenUpJobs(last.View())
 			last = nil

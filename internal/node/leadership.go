@@ -33,7 +33,8 @@ func (n *Node) leadershipLoop() {
 		n.endTerm()
 	}()
 	var lastLeader wire.UUID
-	lastRole, diskHung := planner.Suffrage(0), false
+	var lastRole planner.Suffrage
+	diskHung := false
 	for pause, changed := firstPoll, n.Changed(); ; {
 		var news, ended <-chan struct{}
 		if rep := n.LocalRaft.Replica(); rep != nil {
@@ -67,9 +68,12 @@ func (n *Node) leadershipLoop() {
 		}
 		n.Dashboard.LogLeader()
 		roles, _ := n.LocalRaft.Roles() // Raft sends no notification of a promotion or demotion
-		role, diskHangs := roles[n.Identity.ServerID()], n.LocalRaft.DiskHangs()
+		role := roles[n.Identity.ServerID()]
+		diskHangs := n.LocalRaft.DiskHangs()
 		if leader != lastLeader || role != lastRole || diskHangs != diskHung {
-			lastLeader, lastRole, diskHung = leader, role, diskHangs
+			lastLeader = leader
+			lastRole = role
+			diskHung = diskHangs
 			n.Announce()
 			n.Notify()
 		}
@@ -129,7 +133,8 @@ func (n *Node) endTerm() {
 func (n *Node) beginTerm(rep *replica.Replica) {
 	term := leader.Start(rep, n.Config.Spawner, &n.commits, n.Config.Logger)
 	term.Resumes = n.Config.Dir != "" && n.TTL.WasStalled()
-	term.Predecessor, term.Clock = rep.LastFollowed(), n.fenceClock.Now
+	term.Predecessor = rep.LastFollowed()
+	term.Clock = n.fenceClock.Now
 	term.ServersRead = func(format uint64) bool { return n.Membership.ServersRead(term, format) }
 	term.MemoryLimits = func() []leader.MemoryLimit { return n.Membership.MemoryLimits(term) }
 	term.IsOfJob = jobs.IsOwnRequest

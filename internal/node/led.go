@@ -22,7 +22,9 @@ type ledCounters struct {
 func (l *ledCounters) begin(term *leader.Term) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.hasLed, l.term, l.seen = true, term, term.View().Counters()
+	l.hasLed = true
+	l.term = term
+	l.seen = term.View().Counters()
 }
 
 // end counts the rest of the current term.

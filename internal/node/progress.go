@@ -14,7 +14,8 @@ func (n *Node) JoinProgress() string {
 	for _, incoming := range []bool{false, true} {
 		for _, x := range rejected {
 			if x.Incoming == incoming && !slices.Contains(reasons, x.Reason) {
-				parts, reasons = append(parts, x.Describe()), append(reasons, x.Reason)
+				parts = append(parts, x.Describe())
+				reasons = append(reasons, x.Reason)
 			}
 		}
 	}

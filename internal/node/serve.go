@@ -131,7 +131,8 @@ func (n *Node) awaitNextLeader(ctx context.Context, lastLeader wire.UUID, lastTe
 		}
 		var told <-chan time.Time // nil until the next leader is known
 		if known {
-			changed, told = nil, time.After(base.Jitter(time.Duration(n.delayed.Load())*replySpacing))
+			changed = nil
+			told = time.After(base.Jitter(time.Duration(n.delayed.Load()) * replySpacing))
 		}
 		select {
 		case <-changed:

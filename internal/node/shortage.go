@@ -31,7 +31,8 @@ type shortage struct {
 
 // checkShortage updates unreachable and exhausted.
 func (n *Node) checkShortage() {
-	s, now := &n.shortage, time.Now()
+	s := &n.shortage
+	now := time.Now()
 	if now.Sub(s.checked) < shortageCheck {
 		return
 	}

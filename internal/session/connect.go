@@ -42,7 +42,8 @@ var _ wire.DeadlineSink = (*sink)(nil)
 func (m *Manager) connectLoop() {
 	failedAttempts := 0 // consecutive links that delivered no answer
 	for m.ctx.Err() == nil && m.needsLink() {
-		s, began := &sink{m: m}, time.Now()
+		s := &sink{m: m}
+		began := time.Now()
 		link, err := m.cfg.Connect(m.ctx, s)
 		if err != nil {
 			if m.ctx.Err() == nil {

@@ -22,7 +22,8 @@ type (
 func TestContextsOfALongLockCostNothing(t *testing.T) {
 	m, _ := openInstant(t, time.Minute)
 	g := mustLock(t, m, "k")
-	goroutines, heap := runtime.NumGoroutine(), heapInUse()
+	goroutines := runtime.NumGoroutine()
+	heap := heapInUse()
 	for range 20_000 {
 		parent, cancel := context.WithCancel(context.WithValue(bg, valueKey{}, make([]byte, 4096)))
 		g.Context(parent)
@@ -196,7 +197,8 @@ func TestEndContexts(t *testing.T) {
 		if g.Err() != nil {
 			t.Error("the lock ended too:", g.Err())
 		}
-		after, later := g.Context(bg), mustLock(t, a, "later").Context(bg)
+		after := g.Context(bg)
+		later := mustLock(t, a, "later").Context(bg)
 		_ = g.Release(bg)
 		for name, c := range map[string]struct {
 			ctx  context.Context

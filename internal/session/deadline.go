@@ -118,7 +118,8 @@ func (m *Manager) loseLocked(why string) {
 			}
 		}
 	}
-	lost, again := m.session, make([]*Grant, 0, len(m.reqs))
+	lost := m.session
+	again := make([]*Grant, 0, len(m.reqs))
 	for _, g := range m.inOrderLocked() {
 		noCallerHoldsIt := g.err == nil || g.release // Lock has not returned, or Unlock was called
 		if g.isDetached() && noCallerHoldsIt {
@@ -135,7 +136,8 @@ func (m *Manager) loseLocked(why string) {
 	}
 	m.losses++
 	m.dropSessionLocked()
-	m.previous, m.nonce = lost, wire.NewUUID()
+	m.previous = lost
+	m.nonce = wire.NewUUID()
 	m.renumberLocked(again)
 	level := slog.LevelWarn
 	if locks == 0 {
@@ -147,15 +149,21 @@ func (m *Manager) loseLocked(why string) {
 
 // dropSessionLocked forgets the session and its link.
 func (m *Manager) dropSessionLocked() {
-	m.session, m.deadline, m.attempts = 0, 0, nil
+	m.session = 0
+	m.deadline = 0
+	m.attempts = nil
 	m.unlinkLocked()
 	base.Wake(m.lost)
 }
 
 // clearLocked forgets all requests. The caller must finish them or add them again.
 func (m *Manager) clearLocked() {
-	m.reqs, m.peak, m.next = map[uint64]*Grant{}, 0, 1
-	m.queue, m.forgets, m.sentForgets = nil, nil, nil
+	m.reqs = map[uint64]*Grant{}
+	m.peak = 0
+	m.next = 1
+	m.queue = nil
+	m.forgets = nil
+	m.sentForgets = nil
 }
 
 // renumberLocked replaces all requests by those in again, in that order. They become waiting
@@ -177,7 +185,10 @@ func (m *Manager) establish(session uint64, sent, ttl time.Duration) bool {
 	if m.cfg.Clock.Now() >= sent+m.lease() {
 		return false
 	}
-	m.session, m.renewedAt, m.deadline, m.creating = session, sent, sent+m.lease(), false
+	m.session = session
+	m.renewedAt = sent
+	m.deadline = sent + m.lease()
+	m.creating = false
 	m.owner = &owner{session, m.nonce}
 	m.renumberLocked(m.inOrderLocked()) // closes the gaps that withdrawn requests left
 	base.Wake(m.rearm)
@@ -195,7 +206,8 @@ func (m *Manager) linkLocked(link wire.Link) {
 // unlinkLocked removes the link and drops the send queue. linkLocked rebuilds the queue from the
 // states of the requests.
 func (m *Manager) unlinkLocked() {
-	m.link, m.queue = nil, nil
+	m.link = nil
+	m.queue = nil
 	m.notifyLocked()
 }
 

@@ -37,7 +37,8 @@ func (d *detached) op(seq uint64) wire.Op {
 // session ends. It returns the Revision of the OpSetTimeLimit.
 func (m *Manager) sendTimeLimitLocked(g *Grant, ttl time.Duration) uint64 {
 	d := g.extras.detached
-	d.limit, d.sent = ttl, m.cfg.Clock.Now()
+	d.limit = ttl
+	d.sent = m.cfg.Clock.Now()
 	d.revision++
 	m.queueLocked(d.op(g.seq))
 	return d.revision
@@ -83,7 +84,10 @@ func (m *Manager) retryLocked(g *Grant) {
 
 // resetLocked makes g an unsent, waiting request with the next sequence number.
 func (m *Manager) resetLocked(g *Grant) {
-	g.state, g.fence, g.origin, g.sent = waiting, 0, nil, false
+	g.state = waiting
+	g.fence = 0
+	g.origin = nil
+	g.sent = false
 	if g.extras != nil {
 		g.extras.detached = nil
 	}

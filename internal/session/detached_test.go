@@ -61,7 +61,8 @@ func TestDetachedGrantEndsAtItsTimeLimit(t *testing.T) {
 			t.Error(err)
 		}
 		// An Unlock after Done has closed frees the key before the time limit.
-		g, began = mustRequest(t, a, r), time.Now()
+		g = mustRequest(t, a, r)
+		began = time.Now()
 		<-g.Done()
 		wantErr(t, g.Release(bg), base.ErrNotHeld, base.ErrExpired)
 		mustLock(t, b, "k").Release(bg)
@@ -514,7 +515,8 @@ func loseMessagesOfDetached(t *testing.T, seconds ...int) {
 						b := c.member("b", 100*ttl)
 						defer b.Close()
 						c.mu.Lock()
-						c.breakAt, c.outage = []int{first, second}, outage
+						c.breakAt = []int{first, second}
+						c.outage = outage
 						c.mu.Unlock()
 						back := c.partition(b) // only the links of a should break
 						a := c.member("a", ttl)

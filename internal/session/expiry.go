@@ -27,7 +27,8 @@ func (h *byDeadline) Pop() any {
 	last := len(*h) - 1
 	g := (*h)[last]
 	(*h)[last] = nil
-	*h, g.extras.index = (*h)[:last], 0
+	*h = (*h)[:last]
+	g.extras.index = 0
 	return g
 }
 

@@ -277,7 +277,8 @@ func chaos(t *testing.T, seed uint64) {
 						t.Errorf("seed %d: fence %d of %s after %d", seed, g.Fence(), key, fences[key])
 					}
 					if g.Fence() > fences[key] {
-						fences[key], holders[key] = g.Fence(), g
+						fences[key] = g.Fence()
+						holders[key] = g
 					}
 					mu.Unlock()
 					select {
@@ -315,7 +316,9 @@ func chaos(t *testing.T, seed uint64) {
 	}
 	wg.Wait()
 	c.mu.Lock()
-	c.delay, c.duplicateRate, c.breakWithin = 0, 0, 0
+	c.delay = 0
+	c.duplicateRate = 0
+	c.breakWithin = 0
 	for l := range c.links {
 		l.endLocked()
 	}

@@ -45,7 +45,8 @@ func openWithTurnAndTTL(t *testing.T, turn, ttl time.Duration) (*Manager, *count
 	t.Helper()
 	link := &countingLink{instant: &instant{done: make(chan struct{})}, ttl: ttl}
 	cfg := instantConfig(link, link.instant, ttl)
-	cfg.Clock, cfg.Lag = virtualClock{time.Now()}, &base.Lag{Yield: func() { time.Sleep(turn) }}
+	cfg.Clock = virtualClock{time.Now()}
+	cfg.Lag = &base.Lag{Yield: func() { time.Sleep(turn) }}
 	cfg.Lag.Measure(time.Now())
 	m, err := Open(t.Context(), cfg)
 	if err != nil {

@@ -170,7 +170,9 @@ func chaosOfKinds(t *testing.T, seed uint64) (losses uint64) {
 	}
 	wg.Wait()
 	c.mu.Lock()
-	c.delay, c.duplicateRate, c.breakWithin = 0, 0, 0
+	c.delay = 0
+	c.duplicateRate = 0
+	c.breakWithin = 0
 	for l := range c.links {
 		l.endLocked()
 	}

@@ -104,7 +104,8 @@ func TestEveryKindOfLockExcludesConflicts(t *testing.T) {
 		release(g)
 
 		valued := of("v")
-		valued.Value, valued.Where = []byte("hello"), "main.go:7"
+		valued.Value = []byte("hello")
+		valued.Where = "main.go:7"
 		g = mustRequest(t, a, valued)
 		if i, ok := c.FSM.View().Grant("v", 0); !ok || string(i.Value) != "hello" || i.Where != "main.go:7" {
 			t.Errorf("value: %+v", i)

@@ -69,7 +69,8 @@ func newCluster(tb testing.TB, seed uint64) *cluster {
 		Leader: memleader.New(tb, ttl), tb: tb, rng: rand.New(rand.NewPCG(seed, seed)), stop: make(chan struct{}),
 		links: map[*fakeLink]bool{}, requests: map[[2]uint64]*wire.RequestOptions{}, fences: map[uint64]bool{}, ttls: map[wire.UUID]time.Duration{},
 	}
-	c.mu, c.Applied = &c.Mu, c.observe
+	c.mu = &c.Mu
+	c.Applied = c.observe
 	return c
 }
 
@@ -433,7 +434,8 @@ func (c *cluster) config(name string, ttl time.Duration) Config {
 // memberWithJumpClock opens a Manager whose clock the test can set forward.
 func (c *cluster) memberWithJumpClock(name string, ttl time.Duration) (*Manager, *simhost.Clock) {
 	c.tb.Helper()
-	cfg, jump := c.config(name, ttl), simhost.NewClock()
+	cfg := c.config(name, ttl)
+	jump := simhost.NewClock()
 	cfg.Clock = jump
 	m, err := Open(context.Background(), cfg)
 	if err != nil {

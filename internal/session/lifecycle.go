@@ -117,7 +117,11 @@ func (m *Manager) CloseSession(ctx context.Context) error {
 	_ = m.Drain(ctx) // the session is ended in any case
 	for first := m.Session(); ; {
 		m.mu.Lock()
-		link, session, changed, creating, gone := m.link, m.session, m.linkChanged, m.creating, m.gone
+		link := m.link
+		session := m.session
+		changed := m.linkChanged
+		creating := m.creating
+		gone := m.gone
 		m.mu.Unlock()
 		switch {
 		case gone, session != first && first != 0: // the session has already ended

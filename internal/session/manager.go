@@ -171,6 +171,7 @@ func (m *Manager) Metrics() metrics.Locks {
 	defer m.mu.Unlock()
 	m.checkLocked(now)
 	values := m.measured
-	values.Lost, values.SessionsLost = m.lostLocks.counts(), m.losses
+	values.Lost = m.lostLocks.counts()
+	values.SessionsLost = m.losses
 	return values
 }

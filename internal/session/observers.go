@@ -105,7 +105,8 @@ func (o *Observers) End(c *Call, err *error) {
 	if c == nil || *err == nil && c.Fence == 0 { // a call without a result has panicked
 		return
 	}
-	c.Waited, c.Err = time.Since(c.Began), *err
+	c.Waited = time.Since(c.Began)
+	c.Err = *err
 	c.report(Observer.Waited)
 	if !c.state.CompareAndSwap(callWaiting, callReturned) { // the lock is already lost
 		c.report(Observer.Held)
@@ -202,7 +203,8 @@ const (
 // ended records that Done is closed. It does not block. If byUnlock is true, the caller must call
 // afterUnlock when it holds no mutex.
 func (c *Call) ended(held time.Duration, reason error, byUnlock bool) {
-	c.Held, c.Reason = held, reason
+	c.Held = held
+	c.Reason = reason
 	if byUnlock {
 		c.state.Store(callUnlocked)
 		return

@@ -134,7 +134,8 @@ func FuzzHolderInText(f *testing.F) {
 func TestPanicOfAnObserverIsLoggedAndSparesTheOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
-		r, got := Observers{Logger: slog.New(slog.NewTextHandler(&log, nil))}, ""
+		r := Observers{Logger: slog.New(slog.NewTextHandler(&log, nil))}
+		got := ""
 		r.Add(onReport(func(string) { panic("broken") }))
 		r.Add(onReport(func(e string) { got += e }))
 		grantedCall(&r).ended(0, base.ErrForced, false)

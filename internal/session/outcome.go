@@ -76,9 +76,12 @@ func (m *Manager) outcomeLocked(o *wire.Outcome) {
 }
 
 func (m *Manager) grantedLocked(g *Grant, o *wire.Outcome) {
-	g.state, g.fence, g.origin = granted, o.Fence, m.owner
+	g.state = granted
+	g.fence = o.Fence
+	g.origin = m.owner
 	if life := g.lifetime(); life > 0 {
-		g.state, g.extras.detached = detaching, &detached{}
+		g.state = detaching
+		g.extras.detached = &detached{}
 		m.sendTimeLimitLocked(g, life)
 		return
 	}
@@ -86,9 +89,13 @@ func (m *Manager) grantedLocked(g *Grant, o *wire.Outcome) {
 }
 
 func (m *Manager) adoptedLocked(g *Grant, o *wire.Outcome) {
-	g.state, g.fence, g.key = granted, o.Fence, o.Grant.Keys[0]
+	g.state = granted
+	g.fence = o.Fence
+	g.key = o.Grant.Keys[0]
 	x := g.extras
-	x.keys, x.mode, x.ttl = o.Grant.Keys, o.Grant.Mode, time.Duration(o.Grant.TTL)*time.Millisecond
+	x.keys = o.Grant.Keys
+	x.mode = o.Grant.Mode
+	x.ttl = time.Duration(o.Grant.TTL) * time.Millisecond
 	m.wakeLocked(g)
 }
 

@@ -112,9 +112,11 @@ func (s *sink) Renewed(session, number uint64, ttl time.Duration) {
 		}
 		m.attempts = m.attempts[i+1:] // earlier renewals cannot extend the deadline further
 		m.setTTLLocked(ttl)
-		m.renewedAt, m.deadline = a.sent, max(m.deadline, a.sent+m.lease())
+		m.renewedAt = a.sent
+		m.deadline = max(m.deadline, a.sent+m.lease())
 		m.dropCommittedForgetsLocked(number)
-		s.lastHeard, s.hasAnswered = now, true
+		s.lastHeard = now
+		s.hasAnswered = true
 		return
 	}
 }
@@ -133,7 +135,8 @@ func (s *sink) TimeLeft() time.Duration {
 func (s *sink) answered() {
 	s.m.mu.Lock()
 	defer s.m.mu.Unlock()
-	s.lastHeard, s.hasAnswered = s.m.cfg.Clock.Now(), true
+	s.lastHeard = s.m.cfg.Clock.Now()
+	s.hasAnswered = true
 }
 
 // untilLinkTimeout returns how much longer the Manager waits for an answer on the link of s. The
@@ -144,13 +147,15 @@ func (s *sink) answered() {
 func (m *Manager) untilLinkTimeout(s *sink, failedAttempts int) time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	now, timesOut := m.cfg.Clock.Now(), s.lastHeard+m.linkTimeout(s, failedAttempts)
+	now := m.cfg.Clock.Now()
+	timesOut := s.lastHeard + m.linkTimeout(s, failedAttempts)
 	if now < timesOut {
 		return timesOut - now
 	}
 	lagCountsFrom := timesOut
 	if len(m.attempts) > 0 {
-		awaitedSince, room := max(s.lastHeard, m.attempts[0].sent), m.ttl()-m.timeBase()
+		awaitedSince := max(s.lastHeard, m.attempts[0].sent)
+		room := m.ttl() - m.timeBase()
 		lagCountsFrom = min(timesOut, awaitedSince+room)
 	}
 	return min(lagCountsFrom+m.cfg.Lag.Extension(renewalHops)-now, maxBackoff)

@@ -62,7 +62,8 @@ func (m *Manager) begin(g *Grant, woken chan struct{}, ended error) error {
 	g.wake = woken
 	if m.link == nil { // waitEndedLocked uses this to decide whether to report ErrNoQuorum
 		x := g.extrasLocked()
-		x.beganUnlinked, x.began = true, m.cfg.Clock.Now()
+		x.beganUnlinked = true
+		x.began = m.cfg.Clock.Now()
 	}
 	if g.unlocks() {
 		m.unlocking++
@@ -97,7 +98,8 @@ func (m *Manager) take(g *Grant, waited time.Duration) (bool, error) {
 	m.resumeLocked(g)
 	switch g.state {
 	case granted:
-		g.state, g.wake = held, nil
+		g.state = held
+		g.wake = nil
 		m.held++
 		m.measureGrantLocked(g, waited)
 		if g.extras != nil {
@@ -131,7 +133,8 @@ func (m *Manager) measureGrantLocked(g *Grant, waited time.Duration) {
 	if c := g.call; c != nil {
 		c.Fence = g.fence
 		if g.kind == kindAdopt {
-			c.Keys, c.Mode = slices.Clone(g.extras.keys), g.extras.mode
+			c.Keys = slices.Clone(g.extras.keys)
+			c.Mode = g.extras.mode
 		}
 	}
 }
@@ -155,7 +158,8 @@ func (m *Manager) measureHoldLocked(g *Grant) {
 // grant.
 func (m *Manager) takenLocked(g *Grant) {
 	x := g.extras
-	x.beganUnlinked, x.blocker = false, blocker{}
+	x.beganUnlinked = false
+	x.blocker = blocker{}
 	m.clearDeadlineLocked(g) // of queuedLocked
 	switch {
 	case x.req == nil && x.under == nil && x.handle == nil: // the extras only described the wait
@@ -237,7 +241,8 @@ const smallPeak = 1 << 12
 // memory.
 func (m *Manager) shrinkLocked() {
 	if len(m.reqs) == 0 && m.peak > smallPeak {
-		m.reqs, m.peak = map[uint64]*Grant{}, 0
+		m.reqs = map[uint64]*Grant{}
+		m.peak = 0
 	}
 }
 

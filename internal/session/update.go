@@ -137,7 +137,8 @@ func (m *Manager) updateAckedLocked(g *Grant, o *wire.Outcome) {
 		return
 	case o.Fence == 0:
 		if g.extras.downgrading {
-			g.extras.downgrading, g.extras.mode = false, wire.Shared
+			g.extras.downgrading = false
+			g.extras.mode = wire.Shared
 		}
 	case g.extras.detached != nil && o.Fence == g.extras.detached.revision:
 		m.timeLimitAckedLocked(g)

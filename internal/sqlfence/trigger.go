@@ -32,7 +32,8 @@ func (t Table) requireTrigger(ctx context.Context, db *sql.DB) (recorded bool, e
 	if usedByOldRelease, err := t.hasRow(ctx, db, "admitted_at = 0 AND (admissions > 1 OR NOT "+isFloor+")"); !usedByOldRelease {
 		return false, err
 	}
-	statements, record := t.triggerSQL(), "UPDATE "+t.name+" SET admitted_at = 1 WHERE "+isFloor
+	statements := t.triggerSQL()
+	record := "UPDATE " + t.name + " SET admitted_at = 1 WHERE " + isFloor
 	for _, statement := range statements {
 		if err := t.alter(ctx, db, statement); t.isRefusal(err) {
 			return false, fmt.Errorf("processes of an earlier release need a trigger to reject pruned fences: %w; "+

@@ -26,9 +26,13 @@ func NewWitness(dialect, name string) (Witness, error) {
 
 // CreateSQL returns the statement that creates the table if it is missing.
 func (w Witness) CreateSQL() string {
-	short, long, options := "TEXT", "TEXT", ""
+	short := "TEXT"
+	long := "TEXT"
+	options := ""
 	if w.table.dialect == MySQL { // its text types may ignore case, accents and trailing spaces
-		short, long, options = "VARBINARY("+strconv.Itoa(wire.MaxGroup)+")", "MEDIUMBLOB", " ENGINE=InnoDB"
+		short = "VARBINARY(" + strconv.Itoa(wire.MaxGroup) + ")"
+		long = "MEDIUMBLOB"
+		options = " ENGINE=InnoDB"
 	}
 	return "CREATE TABLE IF NOT EXISTS " + w.table.name + " (group_name " + short + " NOT NULL PRIMARY KEY, " +
 		"version " + short + " NOT NULL, record " + long + " NOT NULL)" + options

@@ -21,7 +21,9 @@ import (
 
 // stateWith returns a state in which each of keys keys has perKey requests with these options.
 func stateWith(t *testing.T, keys, perKey int, options wire.RequestOptions) *raftfsm.View {
-	fsm, id, seq := raftfsm.New(), wire.NewUUID(), uint64(0)
+	fsm := raftfsm.New()
+	id := wire.NewUUID()
+	seq := uint64(0)
 	apply := func(commands ...raftfsm.Command) {
 		e := raftfsm.Entry{Version: raftfsm.Version, Term: 1, Commands: commands}
 		if res := fsm.Apply(&raft.Log{Index: seq + 1, Term: 1, Data: e.Encode()}).(*raftfsm.Result); res.Err != nil {
@@ -49,7 +51,9 @@ func TestPagesAreBoundedAndListEveryKeyOnce(t *testing.T) {
 		{45, 101, wire.RequestOptions{Mode: wire.Units, Limit: 200, Weight: 1, Where: "x", Value: []byte{0xff}}},
 		{2, 101, wire.RequestOptions{Mode: wire.Shared, Value: bytes.Repeat([]byte("a"), wire.MaxValue)}},
 	} {
-		state, keys, pages := stateWith(t, c.keys, c.perKey, c.options), 0, 0
+		state := stateWith(t, c.keys, c.perKey, c.options)
+		keys := 0
+		pages := 0
 		q, _ := decodeQuery(encodeQuery(diagnose.KeyQuery{Limit: 1 << 20, Values: true}))
 		for ; pages == 0 || q.After != ""; pages++ {
 			body, _ := json.Marshal(pageOf(state, q, time.Now()))
@@ -86,9 +90,12 @@ func TestAViewIsBounded(t *testing.T) {
 
 	members := make([]membership.Member, 3000)
 	for i := range members {
-		members[i].Name, members[i].State = fmt.Sprintf("%04d", i), gossip.Alive
+		members[i].Name = fmt.Sprintf("%04d", i)
+		members[i].State = gossip.Alive
 	}
-	members[2999].Voter, members[2998].Standby, members[2997].State = true, true, gossip.Failed
+	members[2999].Voter = true
+	members[2998].Standby = true
+	members[2997].State = gossip.Failed
 	addMembers(&v, members)
 	if m := v.Members; len(m) != 2+maxClients || m[0].Name != "2999" || m[2].Name != "2997" || v.Clients != (diagnose.Clients{All: 2998, Alive: 2997}) {
 		t.Errorf("%d rows, %+v, %+v", len(m), m[:3], v.Clients)

@@ -31,7 +31,8 @@ func (c *cache[T]) get(ctx context.Context, compute func() (T, error)) (none T, 
 		if err != nil {
 			return none, err
 		}
-		c.value, c.until = value, time.Now().Add(c.keep)
+		c.value = value
+		c.until = time.Now().Add(c.keep)
 	}
 	return c.value, nil
 }

@@ -42,7 +42,8 @@ func (b *Backend) leaderFacts(ctx context.Context, term *leader.Term, committed 
 	}
 	memory := term.Memory()
 	v.Memory = diagnose.Memory{Member: memory.Member, Used: memory.Used, Limit: memory.Limit}
-	v.At, v.Proven = time.Now(), true
+	v.At = time.Now()
+	v.Proven = true
 	v.Leader = diagnose.Leader{Name: b.cfg.Name, Since: term.Began, Term: term.Number}
 	_, expiry := term.Replica.FSM.SessionTTL()
 	v.SessionTTL = expiry.Seconds()
@@ -51,7 +52,9 @@ func (b *Backend) leaderFacts(ctx context.Context, term *leader.Term, committed 
 		v.Grace, v.GraceEnd = true, d.End
 		b.bootstrap.addObstacle(&v)
 	}
-	v.Setup, v.Witness, v.WitnessOutage = b.setup.Load(), b.bootstrap.witness(), b.witnessOutage.Load()
+	v.Setup = b.setup.Load()
+	v.Witness = b.bootstrap.witness()
+	v.WitnessOutage = b.witnessOutage.Load()
 	addLocks(&v, state)
 	v.Reports = b.ledger.sum(state, b.cfg.Hooks.Now())
 	addJobs(&v, state, b.cfg.Hooks.Now())
@@ -74,7 +77,8 @@ func (b *Backend) addServers(v *diagnose.Facts, term *leader.Term, committed uin
 	v.Members = append(v.Members, diagnose.Member{Name: v.Leader.Name, Addr: b.cfg.Addr, Role: diagnose.Voter, State: diagnose.Alive})
 	all, answering := 1, 1
 	for _, m := range b.bootstrap.latestInstances(slices.Collect(maps.Keys(roles))) {
-		m.Voter, m.Standby = roles[m.Server] == planner.Voter, roles[m.Server] == planner.Nonvoter
+		m.Voter = roles[m.Server] == planner.Voter
+		m.Standby = roles[m.Server] == planner.Nonvoter
 		if m.Voter {
 			all++
 		}
@@ -91,7 +95,8 @@ func (b *Backend) addServers(v *diagnose.Facts, term *leader.Term, committed uin
 				v.Members = append(v.Members, row)
 				continue
 			}
-			followers, v.Members = append(followers, m), append(v.Members, row)
+			followers = append(followers, m)
+			v.Members = append(v.Members, row)
 			if m.Voter {
 				answering++
 			} else {
@@ -99,7 +104,8 @@ func (b *Backend) addServers(v *diagnose.Facts, term *leader.Term, committed uin
 			}
 			continue
 		}
-		row.State, row.Since = diagnose.Failed, v.At.Add(-silent)
+		row.State = diagnose.Failed
+		row.Since = v.At.Add(-silent)
 		if !gossip.IsLive(m) && !m.Since.IsZero() && m.Since.Before(row.Since) { // before this term
 			row.Since = m.Since
 		}
@@ -192,16 +198,23 @@ func (b *Backend) localFacts(probed advice.Outage) diagnose.Facts {
 		LeaderLost: b.leaderLost(), LocksEnd: b.bootstrap.leaseEnd(), Durable: probed.Durable,
 		Missing: probed.Missing, Advice: probed.Advice, Alone: probed.Alone, ShutOut: probed.Rejected, Unaccounted: probed.Unaccounted,
 	}
-	v.At, v.Voters, v.Witness = time.Now(), votersOf(probed.Voters, probed.Answering), b.bootstrap.witness()
+	v.At = time.Now()
+	v.Voters = votersOf(probed.Voters, probed.Answering)
+	v.Witness = b.bootstrap.witness()
 	if rep := b.bootstrap.replica(); rep != nil {
 		state := rep.FSM.View()
 		addLocks(&v, state)
 		b.history.addTo(&v)
-		v.Stale, v.LastGrants = b.onWall(cmp.Or(v.LeaderLost, v.At)), nil // stale data shows no stuck key
+		v.Stale = b.onWall(cmp.Or(v.LeaderLost, v.At))
+		v.LastGrants = nil // stale data shows no stuck key
 		addJobs(&v, state, v.Stale)
 	} else {
 		last := b.lastFromLeader
-		v.Stale, v.Now, v.History, v.Waiting, v.Events = last.At, last.Now, last.History, last.Waiting, last.Events
+		v.Stale = last.At
+		v.Now = last.Now
+		v.History = last.History
+		v.Waiting = last.Waiting
+		v.Events = last.Events
 		v.Jobs, v.MoreJobs = last.Jobs, last.MoreJobs
 	}
 	for _, m := range probed.Missing { // gossip takes seconds to detect a death
@@ -230,7 +243,8 @@ func addLocks(v *diagnose.Facts, state *raftfsm.View) {
 		}
 		key := keyOf(k, false)
 		key.Queue = nil
-		v.Waiting, v.LastGrants = append(v.Waiting, key), append(v.LastGrants, time.UnixMicro(k.BlockedSince))
+		v.Waiting = append(v.Waiting, key)
+		v.LastGrants = append(v.LastGrants, time.UnixMicro(k.BlockedSince))
 	}
 	if len(keys) > 0 {
 		k := slices.MaxFunc(keys, func(a, b raftfsm.Summary) int { return a.AllWaiters - b.AllWaiters })
@@ -247,7 +261,8 @@ func addMembers(v *diagnose.Facts, members []membership.Member) {
 	var anyWitness bool
 	for _, m := range members {
 		if gossip.IsLive(m.Member) {
-			newest, anyWitness = max(newest, m.Format), anyWitness || m.Witness
+			newest = max(newest, m.Format)
+			anyWitness = anyWitness || m.Witness
 		}
 	}
 	servers := v.Members

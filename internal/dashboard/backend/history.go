@@ -33,7 +33,8 @@ func (r *ring[T]) add(item T, limit int) {
 		r.items = append(r.items, item)
 		return
 	}
-	r.items[r.oldest], r.oldest = item, (r.oldest+1)%limit
+	r.items[r.oldest] = item
+	r.oldest = (r.oldest + 1) % limit
 }
 
 // list returns a copy of the items, the oldest first.
@@ -99,12 +100,15 @@ func (r *history) addTo(v *diagnose.Facts) {
 	defer r.mu.Unlock()
 	samples := r.samples.list()
 	v.Events = append(r.events.list(), r.routine.list()...)
-	v.Expired, v.VotersSince = r.expired.list(), cmp.Or(r.votersSince, v.At)
+	v.Expired = r.expired.list()
+	v.VotersSince = cmp.Or(r.votersSince, v.At)
 	slices.SortStableFunc(v.Events, func(a, b diagnose.Note) int { return a.At.Compare(b.At) })
 	slices.Reverse(v.Events)
 	h := &v.History
 	for _, s := range samples {
-		h.Grants, h.Waiters, h.GaveUp = append(h.Grants, s.grants), append(h.Waiters, s.waiters), append(h.GaveUp, s.gaveUp)
+		h.Grants = append(h.Grants, s.grants)
+		h.Waiters = append(h.Waiters, s.waiters)
+		h.GaveUp = append(h.GaveUp, s.gaveUp)
 	}
 }
 
@@ -119,7 +123,8 @@ func (r *history) addResult(cluster wire.UUID, res *raftfsm.Result) {
 	if cluster == r.cluster && res.Index <= r.index { // a restarted replica applies its log again
 		return
 	}
-	r.cluster, r.index = cluster, res.Index
+	r.cluster = cluster
+	r.index = res.Index
 	at := time.UnixMicro(res.Wall)
 	if res.Opened {
 		r.opened = at

@@ -100,7 +100,8 @@ func (b *Backend) answerKeys(ctx context.Context, term *leader.Term, body []byte
 
 func pageOf(state *raftfsm.View, q diagnose.KeyQuery, now time.Time) diagnose.KeyPage {
 	page := diagnose.KeyPage{At: now, Keys: []diagnose.Key{}}
-	size, last := 0, ""
+	size := 0
+	last := ""
 	_, ofSingletons := jobs.Waiting(state)
 	helpers := jobs.HelperKeys(state)
 	state.EachKey(q.Prefix, q.After, func(k raftfsm.KeyCounts) bool {
@@ -114,7 +115,9 @@ func pageOf(state *raftfsm.View, q diagnose.KeyQuery, now time.Time) diagnose.Ke
 		summary := summaryOf(state, k.Key)
 		key := keyOf(withoutJobs(summary, ofSingletons[k.Key]), q.Values)
 		key.MarkStuck(page.At.Sub(time.UnixMicro(summary.BlockedSince)))
-		page.Keys, size, last = append(page.Keys, key), size+sizeOf(key), k.Key
+		page.Keys = append(page.Keys, key)
+		size += sizeOf(key)
+		last = k.Key
 		return true
 	})
 	return page

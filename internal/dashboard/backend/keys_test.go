@@ -13,7 +13,8 @@ import (
 // The Backend has no host and no term, so a request that got a slot would panic.
 func TestRequestsForKeysWaitForASlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, began := New(t.Context(), nil, Config{}, Sources{}), time.Now()
+		b := New(t.Context(), nil, Config{}, Sources{})
+		began := time.Now()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		for range maxPages {

@@ -25,11 +25,14 @@ func (b *Backend) LastKeys(ctx context.Context, q diagnose.KeyQuery) (known diag
 	}
 	defer b.fetching.release()
 	if state, at := b.ownCopy(); state != nil {
-		known.KeyPage, known.Stale = pageOf(state, q, at), at
+		known.KeyPage = pageOf(state, q, at)
+		known.Stale = at
 		return known, nil
 	}
 	o, at, err := b.lastOverview(ctx)
-	known.At, known.Stale, known.Partial = at, at, true
+	known.At = at
+	known.Stale = at
+	known.Partial = true
 	known.Keys = slices.DeleteFunc(slices.Clone(o.Waiting), func(k diagnose.Key) bool {
 		key := cmp.Or(string(k.KeyBase64), k.Key)
 		return !strings.HasPrefix(key, q.Prefix) || key <= q.After
@@ -48,11 +51,15 @@ func (b *Backend) LastJobs(ctx context.Context) (known diagnose.KnownJobs, _ err
 	}
 	defer b.fetching.release()
 	if state, at := b.ownCopy(); state != nil {
-		known.At, known.Stale, known.Jobs = at, at, jobsOf(jobs.ListView(state, at))
+		known.At = at
+		known.Stale = at
+		known.Jobs = jobsOf(jobs.ListView(state, at))
 		return known, nil
 	}
 	o, at, err := b.lastOverview(ctx)
-	known.At, known.Stale, known.Partial = at, at, o.MoreJobs > 0
+	known.At = at
+	known.Stale = at
+	known.Partial = o.MoreJobs > 0
 	known.Jobs = slices.Clone(o.Jobs)
 	slices.SortFunc(known.Jobs, func(a, b diagnose.Job) int { return cmp.Compare(a.Key, b.Key) })
 	return known, err

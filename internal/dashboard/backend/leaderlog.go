@@ -28,7 +28,8 @@ type leaderLog struct {
 func (l *leaderLog) note(now time.Time, leader, emptied bool) (took time.Duration, log bool) {
 	switch {
 	case leader && l.logged:
-		took, log = now.Sub(l.lost), true
+		took = now.Sub(l.lost)
+		log = true
 		*l = leaderLog{known: true}
 	case leader:
 		*l = leaderLog{known: true}
@@ -37,7 +38,8 @@ func (l *leaderLog) note(now time.Time, leader, emptied bool) (took time.Duratio
 		l.lost = now
 	case now.Sub(l.lost) >= diagnose.NoLeaderAfter:
 		if due := l.repeats.Due(now); due || emptied && !l.emptied {
-			l.logged, l.emptied = true, emptied
+			l.logged = true
+			l.emptied = emptied
 			return now.Sub(l.lost), true
 		}
 	}
@@ -47,7 +49,8 @@ func (l *leaderLog) note(now time.Time, leader, emptied bool) (took time.Duratio
 // LogLeader logs that the cluster has no leader, or has a leader again, if such a line is due. It
 // must not be called concurrently.
 func (b *Backend) LogLeader() {
-	leader, isOpen := b.peers.ConnectedLeader(), b.bootstrap.isOpen()
+	leader := b.peers.ConnectedLeader()
+	isOpen := b.bootstrap.isOpen()
 	if leader.IsZero() && time.Since(b.leaderLog.lost) < b.peers.QueueDelay() {
 		return // the warning probes the voters, and a whole fleet would do that at once
 	}

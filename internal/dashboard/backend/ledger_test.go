@@ -12,7 +12,8 @@ import (
 
 func TestTheLedgerIsBoundedAndForgetsAfterAnHour(t *testing.T) {
 	var l ledger
-	state, now := stateWith(t, 1, 1, wire.RequestOptions{}), time.Now()
+	state := stateWith(t, 1, 1, wire.RequestOptions{})
+	now := time.Now()
 	for i := range 2000 {
 		now = now.Add(3 * time.Second)
 		keys := wire.WorstKeys{{Key: fmt.Appendf(nil, "%-*d", wire.MaxKey, i), GaveUp: 1}}

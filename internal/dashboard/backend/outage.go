@@ -109,7 +109,8 @@ func (b *Backend) outageOf(voters []gossip.Member, all int, answers func(gossip.
 	o := advice.Outage{Voters: all, Durable: b.bootstrap.Durability.ExpectsLogs()}
 	add := func(m gossip.Member, missing advice.Missing) {
 		missing.Since = b.absences.since(m, cmp.Or(b.bootstrap.leaderLostAt(), time.Now()))
-		o.Missing, o.Durable = append(o.Missing, missing), o.Durable || m.Voter && m.Durable
+		o.Missing = append(o.Missing, missing)
+		o.Durable = o.Durable || m.Voter && m.Durable
 	}
 	for _, m := range voters {
 		if missing := b.describeMissing(m, false); missing.Restarted || missing.DiskHangs || !answers(m) {
@@ -137,7 +138,8 @@ func (b *Backend) describeMissing(m gossip.Member, candidate bool) advice.Missin
 	if !candidate {
 		for _, later := range b.peers.Gossip.Members() {
 			if isRestartOf(later, m) {
-				d.Restarted, hasStopped = true, hasStopped || later.Addr == m.Addr && !d.Mapped
+				d.Restarted = true
+				hasStopped = hasStopped || later.Addr == m.Addr && !d.Mapped
 			}
 		}
 		d.DiskHangs = !d.Restarted && gossip.IsLive(m) && m.DiskHangs

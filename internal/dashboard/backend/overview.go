@@ -78,7 +78,9 @@ func (b *Backend) facts() diagnose.Facts {
 
 // diagnose adds the facts of the serving process to v, and the findings.
 func (b *Backend) diagnose(v diagnose.Facts) diagnose.Overview {
-	v.At, v.From, v.Group = v.At.Local(), b.cfg.Name, b.cfg.Group
+	v.At = v.At.Local()
+	v.From = b.cfg.Name
+	v.Group = b.cfg.Group
 	v.Stopped = b.ctx.Err() != nil
 	if err := b.host.Failure(); err != nil {
 		v.Failure = err.Error()
@@ -87,9 +89,15 @@ func (b *Backend) diagnose(v diagnose.Facts) diagnose.Overview {
 	b.addOutsiders(&v)
 	addMistakes(&v, b.cfg.Name, b.cfg.Setup.Mistakes)
 	v.AddCertificate(b.cfg.Name, b.host.CertificateWarning())
-	v.Waiting, v.Jobs, v.Members, v.Events = notNull(v.Waiting), notNull(v.Jobs), notNull(v.Members), notNull(v.Events)
+	v.Waiting = notNull(v.Waiting)
+	v.Jobs = notNull(v.Jobs)
+	v.Members = notNull(v.Members)
+	v.Events = notNull(v.Events)
 	h := &v.History
-	h.Step, h.Grants, h.Waiters, h.GaveUp = int(step/time.Second), notNull(h.Grants), notNull(h.Waiters), notNull(h.GaveUp)
+	h.Step = int(step / time.Second)
+	h.Grants = notNull(h.Grants)
+	h.Waiters = notNull(h.Waiters)
+	h.GaveUp = notNull(h.GaveUp)
 	return diagnose.Diagnose(v)
 }
 

@@ -96,11 +96,14 @@ func (r *recorder) sample(fsm *raftfsm.FSM, now time.Time) {
 			r.grants, r.gaveUp = 0, 0
 		}
 		perStep := func(now, before uint64) uint32 { return uint32((now - min(now, before)) / uint64(steps)) }
-		s.grants, s.gaveUp = perStep(n.Grants, r.grants), perStep(state.GaveUp(), r.gaveUp)
+		s.grants = perStep(n.Grants, r.grants)
+		s.gaveUp = perStep(state.GaveUp(), r.gaveUp)
 	}
 	r.history.addSamples(s, steps)
 	if state.Open() {
-		r.fsm, r.grants, r.gaveUp = fsm, n.Grants, state.GaveUp()
+		r.fsm = fsm
+		r.grants = n.Grants
+		r.gaveUp = state.GaveUp()
 	}
 }
 
@@ -132,7 +135,9 @@ func (r *recorder) recordLeader(rep *replica.Replica, now time.Time) {
 		text += " (" + diagnose.Age(without) + " without leader)"
 	}
 	r.history.add(diagnose.Note{At: r.onWall(now), Level: diagnose.Info, Text: text, Member: name})
-	r.leader, r.term, r.lost = leader, term, time.Time{}
+	r.leader = leader
+	r.term = term
+	r.lost = time.Time{}
 }
 
 // recordMembers records the changes of the members. Equal changes of clients become one event.
@@ -146,7 +151,8 @@ func (r *recorder) recordMembers(now time.Time) {
 		return // gossip replaces its list at every change
 	}
 	before := r.members
-	r.gossiped, r.members = gossiped, onePerName(r.membership.Members())
+	r.gossiped = gossiped
+	r.members = onePerName(r.membership.Members())
 	if before == nil {
 		return
 	}
@@ -190,7 +196,8 @@ type change struct {
 
 // changeOf describes how a member has changed, if it has. old is zero for a new name.
 func changeOf(old, m gossip.Member) (_ change, changed bool) {
-	lived, lives := old.Name != "" && gossip.IsLive(old), gossip.IsLive(m)
+	lived := old.Name != "" && gossip.IsLive(old)
+	lives := gossip.IsLive(m)
 	switch {
 	case !lived && !lives:
 	case !lives:

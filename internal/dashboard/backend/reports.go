@@ -79,7 +79,8 @@ func (b *Backend) Report(s Session) {
 
 func (r *reporter) gather(s Session) {
 	if r.next.Calls.All == 0 || time.Since(r.began) >= recentFor { // the leader takes calls for recent
-		r.next.Calls, r.began = wire.Tally{}, time.Now()
+		r.next.Calls = wire.Tally{}
+		r.began = time.Now()
 	}
 	calls := s.TakeCalls()
 	r.next.Calls.Add(&calls)
@@ -91,7 +92,8 @@ func (r *reporter) gather(s Session) {
 func (r *reporter) send() {
 	to := route{r.host.Term(), r.peers.LeaderConn()}
 	if to != r.route {
-		r.route, r.told = to, wire.Holdings{}
+		r.route = to
+		r.told = wire.Holdings{}
 	}
 	hasNews := r.next.Calls.All > 0 || !reflect.DeepEqual(r.next.Holdings, r.told)
 	if !hasNews || to == (route{}) {
@@ -104,7 +106,8 @@ func (r *reporter) send() {
 		defer cancel()
 		_, _ = to.conn.Call(ctx, wire.CallReport, body) // see the top of this file
 	}
-	r.next.Calls, r.told = wire.Tally{}, r.next.Holdings
+	r.next.Calls = wire.Tally{}
+	r.told = r.next.Holdings
 }
 
 // copyWorstKeys sends the worst keys to the followers that lack their latest version.

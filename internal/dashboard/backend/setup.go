@@ -77,7 +77,9 @@ func (r *recorder) setupOf(term *leader.Term, now time.Time) diagnose.Setup {
 	if r.isOnLoopback() {
 		return diagnose.Setup{Loopback: true, NoPeers: true}
 	}
-	voters, state, w := r.bootstrap.voters(), term.View(), r.bootstrap.witness()
+	voters := r.bootstrap.voters()
+	state := term.View()
+	w := r.bootstrap.witness()
 	s := diagnose.Setup{
 		Voters: len(voters), Expect: r.cfg.Expect, NoPeers: r.hasNoPeers(), Durable: state.Durable(),
 		// The witness counts during the grace period too, because a new cluster grants only after it has
@@ -86,7 +88,8 @@ func (r *recorder) setupOf(term *leader.Term, now time.Time) diagnose.Setup {
 	}
 	s.UDPBlocked = r.peers.Gossip.UDPBlocked()
 	s.Fixed, s.Misdirected = r.bootstrap.listedAddresses()
-	unlisted, machines := make(map[wire.UUID]time.Time), make(map[string][]string)
+	unlisted := make(map[wire.UUID]time.Time)
+	machines := make(map[string][]string)
 	for server := range voters {
 		name := r.peers.NameOf(server)
 		if server == r.bootstrap.serverID() {

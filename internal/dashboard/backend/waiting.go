@@ -67,13 +67,16 @@ func (b *Backend) gatherProcess() advice.Process {
 	}
 	if b.cfg.HasWitness {
 		facts, failure := parts.Witness.Gather()
-		p.Witness, p.WitnessError = &facts, failure
+		p.Witness = &facts
+		p.WitnessError = failure
 	}
 	if p.Open {
 		return p
 	}
-	p.Founding, p.Roll = parts.Driver.Wait(), parts.RollCalls.Latest()
-	p.GossipSize, p.LiveAddrs = b.peers.Gossip.Size(), make(map[string]bool)
+	p.Founding = parts.Driver.Wait()
+	p.Roll = parts.RollCalls.Latest()
+	p.GossipSize = b.peers.Gossip.Size()
+	p.LiveAddrs = make(map[string]bool)
 	for addr, m := range gossip.LatestByAddr(b.peers.Gossip.Members()) {
 		p.LiveAddrs[addr] = gossip.IsLive(m)
 	}

@@ -19,8 +19,10 @@ type witnessWatch struct {
 
 // recordWitness records the start and the end of a pause.
 func (r *recorder) recordWitness(now time.Time) {
-	w, was := r.bootstrap.witness(), r.witness
-	hasLease, fails := w.LeaseLeft > 0, w.Error != ""
+	w := r.bootstrap.witness()
+	was := r.witness
+	hasLease := w.LeaseLeft > 0
+	fails := w.Error != ""
 	r.witness.hadLease, r.witness.failed = hasLease, fails
 
 	// Without Raft's leader the lease ends too, but then the witness is not the cause.

@@ -191,9 +191,11 @@ func (v *Facts) failing(c *wire.Tally) {
 			most, f.Help = n, help
 		}
 	}
-	headline, help := fmt.Sprintf("%d%% of lock calls failed in the last minute", percent), hotKeyHelp
+	headline := fmt.Sprintf("%d%% of lock calls failed in the last minute", percent)
+	help := hotKeyHelp
 	if n := v.countStuck(); n > 0 { // those findings have the help
-		headline, help = headline+", and "+stuckText(n), ""
+		headline += ", and " + stuckText(n)
+		help = ""
 	}
 	cause(c.GaveUp, "gave up in a queue"+worstOf(c.Keys, func(k wire.KeyCalls) float64 { return float64(k.GaveUp) }), help)
 	cause(c.NoAnswer, "got no answer in time", "The cluster had no leader, or was slower than the callers' timeouts.")
@@ -203,7 +205,8 @@ func (v *Facts) failing(c *wire.Tally) {
 		v.add(f)
 		return
 	}
-	v.Verdict, v.Findings = Verdict{f.Level, headline + "."}, slices.Insert(v.Findings, 0, f)
+	v.Verdict = Verdict{f.Level, headline + "."}
+	v.Findings = slices.Insert(v.Findings, 0, f)
 }
 
 const hotKeyHelp = "A holder took long, or callers came faster than the holders finished. Shorten the work under the lock, or split the key."
@@ -220,7 +223,8 @@ func worstOf(keys wire.WorstKeys, measure func(wire.KeyCalls) float64) (text str
 }
 
 func (v *Facts) slowCluster(c *wire.Tally) {
-	median, usual := c.Cluster.Quantile(0.5), v.Reports.Usual
+	median := c.Cluster.Quantile(0.5)
+	usual := v.Reports.Usual
 	hasSlowed := usual > 0 && median >= max(slowCluster, slowFactor*usual)
 	if c.Cluster.Count() < MinCalls || !hasSlowed && median < verySlowCluster {
 		return

@@ -33,7 +33,9 @@ var severity = map[Level]int{Info: 1, Warn: 2, Bad: 3}
 
 // Diagnose returns the overview of v with its findings and its verdict.
 func Diagnose(v Facts) Overview {
-	v.Verdict, v.Findings, v.Gone = Verdict{}, []Finding{}, nil
+	v.Verdict = Verdict{}
+	v.Findings = []Finding{}
+	v.Gone = nil
 	if v.Stopped {
 		v.Verdict = Verdict{Bad, v.From + " has left the cluster. Ask another process."}
 		if v.Failure != "" {
@@ -111,7 +113,8 @@ func (v *Facts) noMajority() {
 	case v.takesOver():
 		gone = nil
 	case alone && v.Voters.Answering == 0:
-		f.Help, gone = f.Help+" "+v.reformRisk(), nil
+		f.Help += " " + v.reformRisk()
+		gone = nil
 	case v.Voters.Answering >= v.Voters.Needed:
 		gone = nil
 	}
@@ -165,7 +168,9 @@ func (v *Facts) gracePeriod() {
 	f := Finding{ID: "grace-period", Level: Warn, Since: v.Leader.Since, Text: verdict + " The leader asks the listed addresses for another cluster."}
 	switch {
 	case v.Obstacle != "":
-		f.Level, f.Text, f.Help = Bad, verdict, sentence(v.Obstacle)
+		f.Level = Bad
+		f.Text = verdict
+		f.Help = sentence(v.Obstacle)
 	case !v.GraceEnd.IsZero():
 		f.Text = kind + "locks are granted from " + v.clock(v.GraceEnd) + ", when all locks of an earlier cluster have expired."
 	}
@@ -203,10 +208,13 @@ func (v *Facts) countStuck() (n int) {
 
 func (v *Facts) stuckKey(k Key) Finding {
 	h := k.Holders[0]
-	holder, help, fence := h.Member, "Check "+h.Member+", or force the lock.", h.Fence
+	holder := h.Member
+	help := "Check " + h.Member + ", or force the lock."
+	fence := h.Fence
 	switch {
 	case h.Revoked:
-		help, fence = "The lock is revoked. It ends when the holder confirms that, or its session expires.", 0
+		help = "The lock is revoked. It ends when the holder confirms that, or its session expires."
+		fence = 0
 	case h.Member == "":
 		help = "Wait until the lock expires, or force it."
 	case h.Where != "":

@@ -15,7 +15,9 @@ func TestFindings(t *testing.T) {
 	two := advice.Missing{Name: "shop-2", Addr: "10.0.0.2:7950"}
 	three := advice.Missing{Name: "shop-3", Addr: "10.0.0.3:7950", Since: ago(10), ReplacedAt: ago(-10)}
 	outage := func(v *Facts, seconds time.Duration) {
-		v.Proven, v.Voters.Answering, v.Missing = false, 1, []advice.Missing{two, three}
+		v.Proven = false
+		v.Voters.Answering = 1
+		v.Missing = []advice.Missing{two, three}
 		v.LeaderLost, v.LocksEnd = ago(seconds), ago(seconds-8)
 		v.Advice = "start them"
 	}
@@ -27,7 +29,8 @@ func TestFindings(t *testing.T) {
 		v.Expired = []Note{{At: ago(seconds), Text: "session of shop-3 expired; 4 locks released"}}
 	}
 	witness := func(v *Facts, left float64, err string) {
-		v.Durable, v.Witness = false, Witness{InUse: true, Timeout: 20, LastSuccess: ago(3), LeaseLeft: left, Error: err}
+		v.Durable = false
+		v.Witness = Witness{InUse: true, Timeout: 20, LastSuccess: ago(3), LeaseLeft: left, Error: err}
 	}
 	const (
 		takeover = "all locks are lost, and a new cluster takes over by itself."
@@ -69,7 +72,10 @@ func TestFindings(t *testing.T) {
 		"a voter has restarted": {func(v *Facts) { outage(v, 29); v.Missing[0].Restarted = true },
 			none + "14:01:42: shop-3 (10.0.0.3:7950). shop-2 runs again, but without the old data. Held locks ended by 14:01:50." + nextStep},
 		"no cluster yet": {func(v *Facts) {
-			v.Proven, v.LeaderLost, v.Advice, v.Unaccounted = false, ago(30), "start them", []string{"b:1", "a:1"}
+			v.Proven = false
+			v.LeaderLost = ago(30)
+			v.Advice = "start them"
+			v.Unaccounted = []string{"b:1", "a:1"}
 		},
 			"bad No locks can be granted.\nno-majority bad No locks can be granted." + nextStep +
 				"\ngone bad Missing since 14:01:41, but possibly still running: a:1, b:1." + gone},
@@ -79,7 +85,10 @@ func TestFindings(t *testing.T) {
 		"grace period": {func(v *Facts) { v.Grace, v.GraceEnd = true, ago(-9) }, "warn New cluster: no locks are granted yet.\n" +
 			"grace-period warn New cluster: locks are granted from 14:02:20, when all locks of an earlier cluster have expired."},
 		"a blocked grace period": {func(v *Facts) {
-			v.Grace, v.Obstacle, v.Unaccounted, v.Leader.Since = true, "start them", []string{"a:1"}, ago(30)
+			v.Grace = true
+			v.Obstacle = "start them"
+			v.Unaccounted = []string{"a:1"}
+			v.Leader.Since = ago(30)
 		},
 			"bad New cluster: no locks are granted yet.\ngrace-period bad New cluster: no locks are granted yet." + nextStep +
 				"\ngone bad Missing since 14:01:41, but possibly still running: a:1." + gone},
@@ -91,20 +100,33 @@ func TestFindings(t *testing.T) {
 		"most voters are unlisted": {func(v *Facts) { v.Setup = &Setup{Voters: 3, Unlisted: []string{"a", "b"}} },
 			split + "unlisted warn Most voters are not listed: a and b. The cluster could split as soon as new processes miss it." + list},
 		"two voters": {func(v *Facts) {
-			v.Voters, v.VotersSince, v.Setup = Voters{2, 2, 2}, now, &Setup{Voters: 2, Together: []string{"a", "b"}}
+			v.Voters = Voters{2, 2, 2}
+			v.VotersSince = now
+			v.Setup = &Setup{Voters: 2, Together: []string{"a", "b"}}
 		},
 			fragile + "2 of 3 voters. If one fails, no locks can be granted. | Start another process that can vote."},
 		"Voters is 1": {func(v *Facts) {
-			v.Voters, v.WantedVoters, v.VotersSince, v.Candidate, v.Setup = Voters{1, 1, 1}, 1, now, "b", &Setup{}
+			v.Voters = Voters{1, 1, 1}
+			v.WantedVoters = 1
+			v.VotersSince = now
+			v.Candidate = "b"
+			v.Setup = &Setup{}
 		},
 			fragile + "1 of 1 voters. If one fails, no locks can be granted. | Start all processes anew with Voters 3, and run at least three."},
-		"the third voter is on its way": {func(v *Facts) { v.Voters, v.VotersSince, v.Candidate, v.Setup = Voters{2, 2, 2}, now, "c", &Setup{} }, ok},
+		"the third voter is on its way": {func(v *Facts) {
+			v.Voters = Voters{2, 2, 2}
+			v.VotersSince = now
+			v.Candidate = "c"
+			v.Setup = &Setup{}
+		}, ok},
 		"one left": {func(v *Facts) { v.Voters.Answering, v.Missing = 2, []advice.Missing{three} },
 			oneLeft + "shop-3 (10.0.0.3:7950) failed at 14:02:01. Start shop-3 again, or another process that may vote. Or check its network."},
 		"a voter has left": {func(v *Facts) { v.Voters.Answering, v.Missing = 2, []advice.Missing{three}; v.Missing[0].Left = true },
 			oneLeft + "shop-3 (10.0.0.3:7950) left at 14:02:01. Start shop-3 again, or another process that may vote."},
 		"one left and a standby": {func(v *Facts) {
-			v.Voters.Answering, v.Missing, v.Standbys = 2, []advice.Missing{three}, []string{"shop-4"}
+			v.Voters.Answering = 2
+			v.Missing = []advice.Missing{three}
+			v.Standbys = []string{"shop-4"}
 		},
 			oneLeft + "shop-3 (10.0.0.3:7950) failed at 14:02:01. shop-4 replaces it in 10 s."},
 		"a witness works": {func(v *Facts) { witness(v, 15, "") }, ok},
@@ -117,19 +139,33 @@ func TestFindings(t *testing.T) {
 				"Such a voter can lead only until the lease ends. The log of the process has the error."},
 		"the lease has ended": {func(v *Facts) {
 			witness(v, 0, "down")
-			v.Proven, v.LeaderLost, v.Advice = false, ago(40), "start them"
+			v.Proven = false
+			v.LeaderLost = ago(40)
+			v.Advice = "start them"
 		},
 			"bad No locks can be granted.\nno-majority bad No locks can be granted." + nextStep + "\nwitness bad The witness fails on shop-1. A leader needs it. | Down."},
-		"the error appears once": {func(v *Facts) { witness(v, 0, "down"); v.Proven, v.LeaderLost, v.Advice = false, ago(40), "down" },
+		"the error appears once": {func(v *Facts) {
+			witness(v, 0, "down")
+			v.Proven = false
+			v.LeaderLost = ago(40)
+			v.Advice = "down"
+		},
 			"bad No locks can be granted.\nno-majority bad No locks can be granted. | Down.\nwitness bad The witness fails on shop-1. A leader needs it."},
 		"a takeover is overdue": {func(v *Facts) {
 			witness(v, 0, "")
-			v.Proven, v.LeaderLost, v.Advice, v.Witness.TakeoverAt = false, ago(40), "start them", ago(5)
+			v.Proven = false
+			v.LeaderLost = ago(40)
+			v.Advice = "start them"
+			v.Witness.TakeoverAt = ago(5)
 		},
 			"bad No locks can be granted.\nno-majority bad No locks can be granted." + nextStep + "\ntakeover info A takeover has been due since 14:02:06. | " +
 				"It needs a process that may vote and can write to the witness. It waits while a cluster of this group answers."},
 		"an outage of the witness long ago": {func(v *Facts) { witness(v, 15, ""); v.WitnessOutage = &WitnessOutage{ago(700), ago(600)} }, ok},
-		"a new process sees a cluster beat": {func(v *Facts) { v.Proven, v.LeaderLost, v.Witness.OtherCluster = false, ago(1), []string{"a"} },
+		"a new process sees a cluster beat": {func(v *Facts) {
+			v.Proven = false
+			v.LeaderLost = ago(1)
+			v.Witness.OtherCluster = []string{"a"}
+		},
 			"warn No leader answers right now."},
 		"a witness is being added": {func(v *Facts) { v.NoWitness = []string{"a", "b"} }, but + "the witness is not in use yet.\n" +
 			"no-witness warn a and b have no Witness. The cluster uses the witness once all processes that may vote have it." + lacks},

@@ -136,10 +136,12 @@ func (j *Job) MarkProblem() {
 // reorders all.
 func (v *Facts) SetJobs(all []Job) {
 	slices.SortStableFunc(all, func(a, b Job) int { return cmp.Compare(a.worst(), b.worst()) })
-	v.Jobs, v.MoreJobs = slices.Clone(all[:min(len(all), maxJobs)]), max(len(all)-maxJobs, 0)
+	v.Jobs = slices.Clone(all[:min(len(all), maxJobs)])
+	v.MoreJobs = max(len(all)-maxJobs, 0)
 	for i, j := range v.Jobs {
 		if more := len(j.Running) - maxRunning; more > 0 {
-			v.Jobs[i].Running, v.Jobs[i].MoreRunning = j.Running[:maxRunning], more
+			v.Jobs[i].Running = j.Running[:maxRunning]
+			v.Jobs[i].MoreRunning = more
 		}
 	}
 }
@@ -156,7 +158,9 @@ func (v *Facts) jobs() {
 		}
 		for _, j := range found[:min(len(found), maxJobFindings)] {
 			f := c.describe(v, j)
-			f.ID, f.Key, f.Text = c.id, j.Key, "Job "+KeyText(j.Key)+" "+f.Text
+			f.ID = c.id
+			f.Key = j.Key
+			f.Text = "Job " + KeyText(j.Key) + " " + f.Text
 			if f.Level == Info {
 				v.add(f)
 			} else {

@@ -82,7 +82,8 @@ func (v *Facts) noVoterReachesWitness() bool {
 }
 
 func (v *Facts) witnessFails() {
-	w, lacksLeader := v.Witness, v.lacksLeaderFor(NoLeaderAfter)
+	w := v.Witness
+	lacksLeader := v.lacksLeaderFor(NoLeaderAfter)
 	f := Finding{ID: "witness", Since: w.LastSuccess, Help: sentence(w.Error)}
 	if lacksLeader && strings.Contains(v.Advice, w.Error) { // noMajority has shown it
 		f.Help = ""
@@ -96,14 +97,17 @@ func (v *Facts) witnessFails() {
 			Text: "The witness fails on " + advice.Names(v.WitnessDown) + ". A leader needs it.",
 		})
 	case w.Error == "":
-		f.Since, f.Help = time.Time{}, "Such a voter can lead only until the lease ends. The log of the process has the error."
+		f.Since = time.Time{}
+		f.Help = "Such a voter can lead only until the lease ends. The log of the process has the error."
 		f.Text = "The witness fails on " + advice.Names(v.WitnessDown) + "."
 		v.warn("a voter does not reach the witness", f)
 	case !v.Proven && left <= 0:
-		f.Level, f.Text = Bad, "The witness fails on "+v.From+". A leader needs it."
+		f.Level = Bad
+		f.Text = "The witness fails on " + v.From + ". A leader needs it."
 		v.add(f)
 	case lacksLeader:
-		f.Level, f.Text = Bad, "The witness fails on "+v.From+". Without it, no cluster grants locks after "+v.clock(v.At.Add(left))+"."
+		f.Level = Bad
+		f.Text = "The witness fails on " + v.From + ". Without it, no cluster grants locks after " + v.clock(v.At.Add(left)) + "."
 		v.add(f)
 	case !w.InUse:
 		f.Text = "The witness fails, so the cluster does not use it yet."
@@ -163,7 +167,8 @@ func (v *Facts) witnessShared() {
 		f.Text = "Another cluster uses the record of the witness, so this one goes on without it." + names
 		v.warn("another service uses the witness", f)
 	case v.lacksLeaderFor(advice.GoneAfter): // a new process sees beats before it has joined
-		f.Level, f.Text = Bad, "A cluster uses the record of the witness, and "+v.From+" cannot join it."+names
+		f.Level = Bad
+		f.Text = "A cluster uses the record of the witness, and " + v.From + " cannot join it." + names
 		f.Help += " If these processes belong to this service, check the secret and the network."
 		v.add(f)
 	}
