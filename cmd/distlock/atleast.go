@@ -11,6 +11,10 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 )
 
+// leastFinalLimit is the shortest time limit that a keeper leaves behind. The cooldown alone may
+// cover the rest of --at-least, but Extend needs a limit that outlasts its own answer.
+const leastFinalLimit = 500 * time.Millisecond
+
 // A keeper implements --at-least. Only a Detached lock outlives run, also if run is killed. But
 // such a lock has a time limit, and the command has none. So the keeper extends the limit while the
 // command runs, and cuts it to the rest of --at-least at the end.
@@ -85,6 +89,6 @@ func (k *keeper) finish(started time.Time, signals <-chan os.Signal) (kept bool)
 	ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 	defer cancel()
 	// After an error the earlier limit stays, which also covers the rest.
-	_ = k.lock.Extend(ctx, max(rest-k.cooldown, base.ProbeTimeout))
+	_ = k.lock.Extend(ctx, max(rest-k.cooldown, leastFinalLimit))
 	return true
 }

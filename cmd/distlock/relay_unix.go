@@ -12,7 +12,7 @@ import (
 
 // spreadTime is how long a service manager needs to signal all processes of a unit, also on a busy
 // machine. Each signal reaches the command that much later.
-const spreadTime = base.ProbeTimeout / 2
+const spreadTime = 250 * time.Millisecond
 
 // A relay decides which signals of the holder the command still needs.
 //

@@ -21,7 +21,7 @@ const (
 	// maxRunDelay is how long the goroutine that calls Run may need to start on a busy machine.
 	maxRunDelay = time.Second
 	// electionPoll delays the first run of a job by little, and each poll costs a commit.
-	electionPoll = maxRunDelay / 20
+	electionPoll = 50 * time.Millisecond
 
 	maxSessionTTL = time.Minute // the bound of Config.SessionTTL
 	// maxElection outlasts the grace period of a new cluster, which answers reads but grants no key.

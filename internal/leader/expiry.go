@@ -14,7 +14,8 @@ import (
 
 const (
 	// expiryTick is the longest sleep of the expiry loop while sessions exist. It bounds how late a
-	// session expires, and lets the loop notice a pause of this process.
+	// session expires, and lets the loop notice a pause of this process. It equals the interval of the
+	// heartbeats, so that an idle leader wakes once for both.
 	expiryTick = replica.HeartbeatInterval
 	// timerTick is the shortest interval between two checks of the timers. Timers that become due
 	// within it are proposed together, because each commit takes a round trip anyway.

@@ -3,15 +3,14 @@ package leader
 import (
 	"sync"
 	"time"
-
-	"github.com/godistlock/distlock/internal/base"
 )
 
 const (
 	// StepLasts is how long a step of the wall clock must last before the fences follow it.
 	StepLasts = 10 * time.Minute
 	// maxDrift is the greatest change of the wall clock between two readings that is no step.
-	maxDrift = base.RefreshInterval
+	// A gradual correction of the clock stays far below it.
+	maxDrift = time.Second
 )
 
 // FenceClock is the clock that fences follow. It is the wall clock, except that a step forward

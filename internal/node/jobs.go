@@ -21,6 +21,10 @@ func (n *Node) Jobs() *jobs.Runner { return n.jobs.Load() }
 // later still arrives, but its job may have started by then.
 const restoreTimeout = base.CallTimeout
 
+// restorePoll is the pause between two checks of RestoreJobs. It is short, because the first grant
+// waits for them.
+const restorePoll = 25 * time.Millisecond
+
 // RestoreJobs requests the entries that the previous cluster has saved, and waits until the
 // requests are committed. term is about to end its grace period, which grants them. someUnsaved
 // says that the previous cluster had a state that it has not saved.
@@ -59,7 +63,7 @@ func (n *Node) RestoreJobs(ctx context.Context, term *leader.Term, saved []byte,
 func pollUntil(ctx context.Context, isDone func() bool) bool {
 	for !isDone() {
 		select {
-		case <-time.After(base.RoundTrip):
+		case <-time.After(restorePoll):
 		case <-ctx.Done():
 			return false
 		}

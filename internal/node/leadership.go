@@ -15,7 +15,7 @@ import (
 )
 
 // After a notification, leadershipLoop polls Raft soon, because the change may come later. The
-// pause doubles up to idlePoll.
+// pause doubles up to idlePoll. Each pause divides idlePoll, so it shares that wake-up.
 const (
 	idlePoll  = base.RefreshInterval
 	firstPoll = idlePoll / 64

@@ -12,12 +12,13 @@ import (
 
 const (
 	// minRetry is the shortest pause after the leader has rejected a session; see rejectionPause.
-	minRetry = 2 * base.PollInterval
+	// Each attempt may cost the leader a commit.
+	minRetry = 200 * time.Millisecond
 
 	// The pause after a link that delivered no answer doubles from minBackoff to maxBackoff. It begins
 	// short, because every lock call of this process waits for the next link.
 	minBackoff = 20 * time.Millisecond
-	maxBackoff = minBackoff << 4
+	maxBackoff = 320 * time.Millisecond
 )
 
 // These errors say what a Manager without a session waits for; see Pending.

@@ -7,8 +7,7 @@ import (
 	"database/sql/driver"
 	"errors"
 	"fmt"
-
-	"github.com/godistlock/distlock/internal/base"
+	"time"
 )
 
 // RunTx runs fn in a transaction with a limit on idle time, and commits. It retries like RetryTx.
@@ -81,9 +80,9 @@ func (t Table) attemptMySQL(ctx context.Context, db *sql.DB, fn func(tx *sql.Tx)
 	return err
 }
 
-// cleanupTimeout limits cleanUp. It is shorter than the time for a call, because the caller's
-// context may have ended, and a failure costs only the connection.
-const cleanupTimeout = base.CallTimeout / 2
+// cleanupTimeout limits cleanUp. It is short, because the caller's context may have ended, and a
+// failure costs only the connection.
+const cleanupTimeout = time.Second
 
 // cleanUp runs statements before conn returns to its pool. If one fails, the pool discards conn.
 func cleanUp(ctx context.Context, conn *sql.Conn, statements []string) {

@@ -16,7 +16,10 @@ import (
 
 // poolWait is how long a call waits for another one to end. It is short, because the call needs its
 // own time to connect. The cluster repeats a call that has failed.
-const poolWait = base.RefreshInterval
+const poolWait = time.Second
+
+// poolPoll is the pause between two looks at the pool, which does not announce a free connection.
+const poolPoll = 25 * time.Millisecond
 
 // awaitRoom returns when the earlier calls leave a connection of db for this one.
 func awaitRoom(ctx context.Context, db *sql.DB) error {
@@ -27,7 +30,7 @@ func awaitRoom(ctx context.Context, db *sql.DB) error {
 				"without SetMaxOpenConns this call would try a new one", limit)
 		}
 		select {
-		case <-time.After(base.RoundTrip):
+		case <-time.After(poolPoll):
 		case <-ctx.Done():
 		}
 	}

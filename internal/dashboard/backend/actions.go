@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/bootstrap/advice"
@@ -49,7 +50,7 @@ func (b *Backend) Force(ctx context.Context, revoke func(context.Context, string
 }
 
 // shownFor is how long ConfirmGone relies on the last overview. The page polls more often.
-const shownFor = 3 * cacheFor
+const shownFor = 3 * time.Second
 
 // ConfirmGone reforms the cluster if gone has exactly the names of the finding "gone", and logs
 // that. Otherwise the error matches diagnose.ErrConflict. After 900 ms, or when ctx ends, the error

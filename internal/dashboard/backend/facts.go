@@ -27,7 +27,7 @@ const (
 	maxClients     = 100
 
 	// serverFactsFor is longer than cacheFor, because each question to a server costs a connection.
-	serverFactsFor = 5 * cacheFor
+	serverFactsFor = 5 * time.Second
 	// serverFactsTimeout covers a connection, its handshake and one call.
 	serverFactsTimeout = 8 * base.RoundTrip
 )

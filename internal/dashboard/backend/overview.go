@@ -14,8 +14,9 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// cacheFor is how long all callers share one overview.
-const cacheFor = base.RefreshInterval
+// cacheFor is how long all callers share one overview. A person hardly notices that age, and the
+// work does not grow with the number of open pages.
+const cacheFor = time.Second
 
 // An HTTP handler must answer within a second, and needs a part of it to encode the answer.
 const (
