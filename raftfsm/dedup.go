@@ -4,11 +4,11 @@ package raftfsm
 // the session's gaps. A seen number without a live request is finished, so finished requests need
 // no record.
 
-// markSeen marks seq as seen. It returns false and changes nothing if that would exceed MaxGaps.
-func (m *machine) markSeen(ses *session, seq uint64) bool {
+// tryMarkSeen marks seq as seen. It returns false and changes nothing if that would exceed MaxGaps.
+func (m *machine) tryMarkSeen(ses *session, seq uint64) bool {
 	if seq >= ses.next {
 		if seq > ses.next {
-			if added := m.addGap(ses, gap{ses.id, ses.next, seq - 1}); !added {
+			if !m.tryAddGap(ses, gap{ses.id, ses.next, seq - 1}) {
 				return false
 			}
 		}
@@ -21,7 +21,7 @@ func (m *machine) markSeen(ses *session, seq uint64) bool {
 	}
 	left, right := gap{ses.id, g.from, seq - 1}, gap{ses.id, seq + 1, g.to}
 	if left.from <= left.to && right.from <= right.to {
-		if !m.addGap(ses, right) {
+		if !m.tryAddGap(ses, right) {
 			return false
 		}
 		m.gaps.ReplaceOrInsert(left) // replaces g
@@ -30,10 +30,10 @@ func (m *machine) markSeen(ses *session, seq uint64) bool {
 	m.gaps.Delete(g)
 	ses.gaps--
 	if left.from <= left.to {
-		m.addGap(ses, left)
+		m.tryAddGap(ses, left)
 	}
 	if right.from <= right.to {
-		m.addGap(ses, right)
+		m.tryAddGap(ses, right)
 	}
 	return true
 }
@@ -55,8 +55,8 @@ func (s *state) gapOf(ses *session, seq uint64) (found gap, ok bool) {
 	return found, ok
 }
 
-// addGap stores g. It returns false and changes nothing if ses has MaxGaps gaps.
-func (m *machine) addGap(ses *session, g gap) bool {
+// tryAddGap stores g. It returns false and changes nothing if ses has MaxGaps gaps.
+func (m *machine) tryAddGap(ses *session, g gap) bool {
 	if ses.gaps >= MaxGaps {
 		return false
 	}
@@ -65,8 +65,8 @@ func (m *machine) addGap(ses *session, g gap) bool {
 	return true
 }
 
-// dropGaps forgets gaps of a session that has ended, and reports whether none is left.
-func (m *machine) dropGaps(ses *session) bool {
+// dropGaps forgets gaps of a session that has ended, as many as maxCleanup allows.
+func (m *machine) dropGaps(ses *session) {
 	for ; ses.gaps > 0 && m.cleaned < maxCleanup; ses.gaps-- {
 		var g gap
 		m.gaps.AscendGreaterOrEqual(gap{session: ses.id}, func(found gap) bool {
@@ -76,5 +76,4 @@ func (m *machine) dropGaps(ses *session) bool {
 		m.gaps.Delete(g)
 		m.cleaned++
 	}
-	return ses.gaps == 0
 }

@@ -70,7 +70,7 @@ func (m *machine) begin(ses *session, o *wire.Op) bool {
 		m.emit(ses.id, tooManyRequests(o.Seq))
 		return false
 	}
-	if !m.markSeen(ses, o.Seq) {
+	if !m.tryMarkSeen(ses, o.Seq) {
 		m.emit(ses.id, tooManyGaps(o.Seq))
 		return false
 	}
@@ -220,7 +220,7 @@ func (m *machine) finish(ses *session, seq uint64, why cause) {
 		r = m.takeRequest(ses.id, seq)
 	}
 	if r == nil {
-		if marked := m.markSeen(ses, seq); !marked {
+		if !m.tryMarkSeen(ses, seq) {
 			// OutEnded would be wrong, because the request may still arrive and be granted.
 			m.emit(ses.id, tooManyGaps(seq))
 			return
@@ -260,7 +260,7 @@ func (m *machine) forget(ses *session, seq uint64) {
 			return
 		}
 	}
-	m.markSeen(ses, seq) // if this fails, the request itself has already reported MaxGaps
+	m.tryMarkSeen(ses, seq) // if this fails, the request itself has already reported MaxGaps
 }
 
 // end releases the keys of r or cancels its wait. The caller has removed r from m.requests.

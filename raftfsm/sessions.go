@@ -124,7 +124,8 @@ func (m *machine) cleanUpSome(ses *session) {
 	if len(some) > 0 {
 		return
 	}
-	if noneLeft := m.dropGaps(ses); noneLeft {
+	m.dropGaps(ses)
+	if ses.gaps == 0 {
 		m.ended.Delete(ses)
 	}
 }

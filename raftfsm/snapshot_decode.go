@@ -440,7 +440,8 @@ func (l *loader) waiter(r *request) error {
 			continue
 		}
 		k.waiters++
-		if twice := l.addWaiter(k, r); twice {
+		twice := l.addWaiter(k, r)
+		if twice {
 			return errors.New("its position in the queue is used twice")
 		}
 	}

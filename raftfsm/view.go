@@ -342,7 +342,7 @@ func (v *View) EachInLine(grant wire.Origin, f func(r wire.Origin, keys int) boo
 	if g == nil || g.state != granted {
 		return
 	}
-	if more := f(grant, len(g.keys())); !more {
+	if !f(grant, len(g.keys())) {
 		return
 	}
 	for _, key := range g.keys() {

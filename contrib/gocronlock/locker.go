@@ -150,8 +150,10 @@ func (l *locker) beginGap(ctx context.Context, j *job, asked time.Time) error {
 				j.refusedBy = gap
 				j.refusals = 0
 			}
-			if newTick := asked.After(j.refusedAt); gap != j.started && (!newTick || j.refusals < l.patience(j)) {
-				if j.refusedAt = time.Now(); newTick || j.refusals == 0 {
+			newTick := asked.After(j.refusedAt)
+			if gap != j.started && (!newTick || j.refusals < l.patience(j)) {
+				j.refusedAt = time.Now()
+				if newTick || j.refusals == 0 {
 					j.refusals++
 				}
 				return fmt.Errorf("gocronlock: another process has started job %q within %v: %w", j.key, l.minGap, distlock.ErrHeld)

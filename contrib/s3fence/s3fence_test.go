@@ -48,7 +48,8 @@ func (b *bucket) Put(_ context.Context, key string, body []byte, tag string) err
 	defer b.mu.Unlock()
 	b.puts++
 	now, ok := b.objects[key]
-	if matches := !ok && tag == "" || ok && tag == etag(now); !matches && !b.unconditional {
+	matches := !ok && tag == "" || ok && tag == etag(now)
+	if !matches && !b.unconditional {
 		return ErrChanged
 	}
 	b.objects[key] = string(body)

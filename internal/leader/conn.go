@@ -41,7 +41,7 @@ func (p *Conn) Bind(c *rpc.Conn, term *Term) error {
 		return fmt.Errorf("%w: this connection belongs to a term that has ended", ErrNotLeader)
 	}
 	// Closed runs only after this call. If Send fails, the peer sees the connection end instead.
-	if !term.onEndCall(p, func() { _ = c.Send(wire.MsgTermEnded, term.endMessage()) }) {
+	if !term.tryCallOnEnd(p, func() { _ = c.Send(wire.MsgTermEnded, term.endMessage()) }) {
 		return ErrNotLeader
 	}
 	return nil
@@ -150,7 +150,7 @@ func (p *Conn) Message(c *rpc.Conn, kind uint8, body []byte) {
 		if r.End() != nil {
 			break
 		}
-		if added := p.addSession(id); added {
+		if p.tryAddSession(id) {
 			term.attach(id, p)
 			return
 		}
@@ -158,8 +158,8 @@ func (p *Conn) Message(c *rpc.Conn, kind uint8, body []byte) {
 	c.Fail(ErrUnknownMessage)
 }
 
-// addSession records session id for Closed. It returns false if the connection has too many.
-func (p *Conn) addSession(id uint64) bool {
+// tryAddSession records session id for Closed. It returns false if the connection has too many.
+func (p *Conn) tryAddSession(id uint64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.sessions) == maxSessionsPerConn {

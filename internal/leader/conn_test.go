@@ -138,7 +138,7 @@ func TestRepeatedBindDoesNotDeadlock(t *testing.T) {
 	var again sync.WaitGroup
 	again.Go(bind)
 	// Wait until Bind blocks on Term.mu.
-	for ctx.Err() == nil && !anyStack("(*Conn).Bind(", "(*Term).onEndCall(", "(*Mutex).lockSlow(") {
+	for ctx.Err() == nil && !anyStack("(*Conn).Bind(", "(*Term).tryCallOnEnd(", "(*Mutex).lockSlow(") {
 		time.Sleep(time.Millisecond)
 	}
 	free := p.mu.TryLock()
@@ -160,7 +160,7 @@ func TestRepeatedBindDoesNotDeadlock(t *testing.T) {
 	if err := p.Bind(conn, term); !errors.Is(err, ErrNotLeader) {
 		t.Errorf("Bind after the end of the term: %v", err)
 	}
-	if term.onEndCall(p, func() {}) {
+	if term.tryCallOnEnd(p, func() {}) {
 		t.Error("the term has not ended")
 	}
 }

@@ -39,7 +39,7 @@ func NewLocalLink(term *Term, sink wire.Sink, record func([]wire.Outcome, *wire.
 	if !term.IsReady() {
 		return nil, false
 	}
-	if registered := term.onEndCall(k, k.finish); !registered {
+	if !term.tryCallOnEnd(k, k.finish) {
 		return nil, false
 	}
 	k.opsQueue = term.batch.newQueue(k.done)

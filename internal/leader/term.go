@@ -223,9 +223,9 @@ func (t *Term) endMessage() []byte {
 	return nil
 }
 
-// onEndCall registers notify to run once when the term ends. notify must not block. onEndCall
+// tryCallOnEnd registers notify to run once when the term ends. notify must not block. tryCallOnEnd
 // returns false if the term has already ended. cancelOnEnd(owner) removes the callback.
-func (t *Term) onEndCall(owner any, notify func()) bool {
+func (t *Term) tryCallOnEnd(owner any, notify func()) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.onEnd == nil {
@@ -338,7 +338,8 @@ func (t *Term) Deliver(r *raftfsm.Result) {
 			}
 		}
 	}
-	if sooner := t.timers.apply(r, now); sooner || len(r.Created) > 0 {
+	dueSooner := t.timers.apply(r, now)
+	if dueSooner || len(r.Created) > 0 {
 		base.Wake(t.wake)
 	}
 	t.batch.stopwatch.setRunning(t.timers.run())
@@ -386,7 +387,7 @@ func (t *Term) HasEnded() bool {
 // caller must call end.
 func (t *Term) Context(parent context.Context) (ctx context.Context, end func(), ok bool) {
 	ctx, cancel := context.WithCancel(parent)
-	ok = t.onEndCall(&cancel, cancel)
+	ok = t.tryCallOnEnd(&cancel, cancel)
 	return ctx, func() { t.cancelOnEnd(&cancel); cancel() }, ok
 }
 

@@ -19,7 +19,7 @@ var errTooManyWatches = fmt.Errorf("%w: %d watches in the whole cluster (maxLead
 // Only the watches of prefixes have a bound here, because each event is compared with all of them.
 // The watch of a roster belongs to a job, and jobs have their own bounds.
 func (t *Term) Subscribe(ctx context.Context, sink EventSink, keys wire.Selection, notify func()) error {
-	if !t.onEndCall(sink, notify) {
+	if !t.tryCallOnEnd(sink, notify) {
 		return ErrNotLeader
 	}
 	if err := t.addWatch(sink, keys); err != nil {

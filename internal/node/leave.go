@@ -10,7 +10,8 @@ import (
 // BeginStop tells the leader that this process will leave soon, so that it gives its vote to a
 // process that stays. Locks keep working. BeginStop does not block, and may be called repeatedly.
 func (n *Node) BeginStop() {
-	if first := n.Membership.BeginStop(); first {
+	isFirstCall := n.Membership.BeginStop()
+	if isFirstCall {
 		n.Go(func() { n.Membership.AnnounceStop(n.ctx) }) // ends with the node
 	}
 }
@@ -25,7 +26,8 @@ func (n *Node) Leave(ctx context.Context) error { return n.LeaveBy(ctx, time.Tim
 // LeaveBy is Leave with a deadline for the goodbyes, which are sent even if ctx has ended. The zero
 // time gives them their usual time.
 func (n *Node) LeaveBy(ctx context.Context, goodbyeBy time.Time) error {
-	if first := n.Membership.BeginLeave(); !first {
+	isFirstCall := n.Membership.BeginLeave()
+	if !isFirstCall {
 		return nil
 	}
 	hadLeader := !n.Contact.Leaderless()

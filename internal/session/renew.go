@@ -18,7 +18,7 @@ func (m *Manager) renewLoop(link wire.Link, s *sink, session uint64, fresh bool,
 		m.mu.Lock()
 		first -= now - m.renewedAt
 		m.mu.Unlock()
-	} else if linkWorks := m.renew(link, session); !linkWorks {
+	} else if !m.trySendRenewal(link, session) {
 		return false
 	}
 	renew := time.NewTimer(first)
@@ -37,7 +37,7 @@ func (m *Manager) renewLoop(link wire.Link, s *sink, session uint64, fresh bool,
 			}
 		case <-renew.C:
 			renew.Reset(m.renewAfter())
-			if !m.renew(link, session) {
+			if !m.trySendRenewal(link, session) {
 				return false
 			}
 		case due := <-timeout.C:
@@ -64,9 +64,9 @@ func (m *Manager) renewAfter() time.Duration {
 	return d - base.Jitter(d/10)
 }
 
-// renew sends a renewal and reports whether the link still works. Several renewals may be in
+// trySendRenewal sends a renewal and reports whether the link still works. Several renewals may be in
 // flight.
-func (m *Manager) renew(link wire.Link, session uint64) bool {
+func (m *Manager) trySendRenewal(link wire.Link, session uint64) bool {
 	number, alive := m.beginRenewal(session)
 	if !alive {
 		return true // renewLoop learns of the loss from m.lost

@@ -87,7 +87,7 @@ func TestAnswersCountBySendTime(t *testing.T) {
 		began := m.cfg.Clock.Now()
 		for range 2 {
 			time.Sleep(ttl / 10)
-			m.renew(link, 1)
+			m.trySendRenewal(link, 1)
 		}
 		m.mu.Lock()
 		sent := append([]attempt(nil), m.attempts...)

@@ -72,7 +72,7 @@ func (b *Backend) ConfirmGone(ctx context.Context, operator string, gone []strin
 	case !slices.Equal(gone, o.Gone):
 		return fmt.Errorf("%w: confirm exactly these names: %s", diagnose.ErrConflict, strings.Join(o.Gone, ", "))
 	}
-	if alreadyRuns := b.reforming.Swap(true); alreadyRuns {
+	if !b.reforming.CompareAndSwap(false, true) {
 		return fmt.Errorf("%w: an earlier reform continues", diagnose.ErrPending)
 	}
 	return b.runInBackground(ctx, "reform", func() error { return b.reformFor(operator, gone) }, func() { b.reforming.Store(false) })

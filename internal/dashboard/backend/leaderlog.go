@@ -37,7 +37,7 @@ func (l *leaderLog) note(now time.Time, leader, emptied bool) (took time.Duratio
 	case l.lost.IsZero():
 		l.lost = now
 	case now.Sub(l.lost) >= diagnose.NoLeaderAfter:
-		if due := l.repeats.Due(now); due || emptied && !l.emptied {
+		if l.repeats.Due(now) || emptied && !l.emptied {
 			l.logged = true
 			l.emptied = emptied
 			return now.Sub(l.lost), true
