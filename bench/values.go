@@ -37,9 +37,11 @@ func (b *bench) valueOf(ctx context.Context, f *fleet, store string) (rows [][]s
 		return nil, err
 	}
 	holder := callerIndex(fromFollower, leader)
-	usages := func(collect bool) (all []*usage, err error) {
+	asItIs := command{Do: doUsage}
+	collected := command{Do: doUsage, Collect: true}
+	usages := func(ask command) (all []*usage, err error) {
 		for _, p := range f.procs {
-			a, err := p.call(ctx, command{Do: doUsage, Collect: collect})
+			a, err := p.call(ctx, ask)
 			if err != nil {
 				return nil, err
 			}
@@ -47,7 +49,7 @@ func (b *bench) valueOf(ctx context.Context, f *fleet, store string) (rows [][]s
 		}
 		return all, nil
 	}
-	before, err := usages(true)
+	before, err := usages(collected)
 	if err != nil {
 		return nil, err
 	}
@@ -56,11 +58,11 @@ func (b *bench) valueOf(ctx context.Context, f *fleet, store string) (rows [][]s
 	if _, err := f.procs[holder].call(ctx, command{Do: doLoad, Load: l, Timeout: time.Hour}); err != nil {
 		return nil, err
 	}
-	loaded, err := usages(false)
+	loaded, err := usages(asItIs)
 	if err != nil {
 		return nil, err
 	}
-	after, err := usages(true)
+	after, err := usages(collected)
 	if err != nil {
 		return nil, err
 	}

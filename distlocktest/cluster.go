@@ -57,7 +57,7 @@ func New(t testing.TB, n int, change ...func(i int, c *distlock.Config)) *Cluste
 			f(i, &p.config)
 		}
 	}
-	c.start(false, c.all()...)
+	c.start(firstStart, c.all()...)
 	return c
 }
 
@@ -86,9 +86,17 @@ func (c *Cluster) add(cfg distlock.Config) *process {
 	return p
 }
 
+// startKind says whether processes found the cluster or return to it.
+type startKind int
+
+const (
+	firstStart startKind = iota
+	restart
+)
+
 // start joins the processes concurrently and waits for their roles. The first error fails the test.
 // After a restart it also waits until another process may fail.
-func (c *Cluster) start(restart bool, processes ...*process) {
+func (c *Cluster) start(kind startKind, processes ...*process) {
 	c.t.Helper()
 	ctx, fail := context.WithCancelCause(context.Background())
 	defer fail(nil)
@@ -109,7 +117,7 @@ func (c *Cluster) start(restart bool, processes ...*process) {
 		c.await(func() error { return p.lists(len(processes)) })
 	}
 	for _, p := range processes {
-		c.await(func() error { return p.settled(restart && c.intact()) })
+		c.await(func() error { return p.settled(kind == restart && c.intact()) })
 	}
 }
 
@@ -200,7 +208,7 @@ func (c *Cluster) Start(i int) *distlock.Cluster {
 	c.note("Start(%d)", i)
 	p := c.process(i)
 	p.kill()
-	c.start(true, p)
+	c.start(restart, p)
 	return p.cluster.Load()
 }
 

@@ -131,7 +131,7 @@ func (s *supervisor) run(path string, args []string) outcome {
 		result.Typed = s.status.Signal() == unix.SIGINT && !s.forwarded && s.terminal.foreground() == s.group
 	}
 	if result.Typed {
-		s.noteStop(unix.SIGINT, false)
+		s.noteStop(stopRequest{signal: unix.SIGINT})
 	}
 	return s.awaitFamily(result)
 }
@@ -243,7 +243,7 @@ func (s *supervisor) forwardDue() {
 		send := s.signalCommand
 		if slices.Contains(stopSignals, os.Signal(r.signal)) {
 			send = s.signalGroup
-			s.noteStop(r.signal, r.toAll)
+			s.noteStop(stopRequest{signal: r.signal, toAll: r.toAll})
 		}
 		if !r.toAll {
 			send(r.signal)
@@ -254,8 +254,9 @@ func (s *supervisor) forwardDue() {
 	}
 }
 
-func (s *supervisor) noteStop(sig syscall.Signal, toAll bool) {
-	s.stopping = &stopRequest{signal: sig, toAll: toAll, passed: make(map[int]bool)}
+func (s *supervisor) noteStop(stop stopRequest) {
+	stop.passed = make(map[int]bool)
+	s.stopping = &stop
 }
 
 // resume continues a command that job control has stopped with cause. A suspended command would

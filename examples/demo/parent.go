@@ -89,21 +89,29 @@ func newShow(opts options, s *screen, folder string, launch func(folder, name st
 
 // open picks the addresses and starts a process for each shop.
 func (s *show) open() error {
-	fresh, err := s.newMembers(s.opts.n, false)
+	fresh, err := s.newMembers(s.opts.n, byPeers)
 	if err != nil {
 		return err
 	}
 	return s.replace(nil, fresh)
 }
 
+// discovery says how members find each other.
+type discovery int
+
+const (
+	byPeers discovery = iota
+	byWitness
+)
+
 // newMembers returns n members with new names and with addresses that are free now.
-func (s *show) newMembers(n int, witness bool) (fresh []*member, err error) {
+func (s *show) newMembers(n int, how discovery) (fresh []*member, err error) {
 	addrs, err := subprocess.FreeAddrs(n, 11_000, 13_000)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, addr := range addrs {
 		s.named++
-		fresh = append(fresh, &member{name: fmt.Sprintf("shop-%d", s.named), addr: addr, number: s.named, witness: witness})
+		fresh = append(fresh, &member{name: fmt.Sprintf("shop-%d", s.named), addr: addr, number: s.named, witness: how == byWitness})
 	}
 	return fresh, err
 }

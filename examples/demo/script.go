@@ -81,7 +81,7 @@ func (s *show) withoutLocks(ctx context.Context) error {
 	s.mu.Lock()
 	s.stock.restart(delivery)
 	s.mu.Unlock()
-	s.sellAll(false)
+	s.sellAll(noLocks)
 	if err := s.until(ctx, unlockedTime, "", s.idle); err != nil && !errors.Is(err, errTimeout) {
 		return err
 	}
@@ -134,7 +134,7 @@ func (s *show) withLocks(ctx context.Context, end time.Time) error {
 		m.orders = 0
 	}
 	s.mu.Unlock()
-	s.sellAll(true)
+	s.sellAll(useLocks)
 	if err := s.until(ctx, grantTime, "every shop sells", func() bool {
 		return s.all(func(m *member) bool { return m.orders > 0 })
 	}); err != nil {
@@ -199,7 +199,7 @@ func (s *show) killLeader(ctx context.Context) (failover time.Duration, err erro
 	}
 	s.screen.say("   %s leads now. %s was started again (pid %d) and back in %d ms.", leads, victim.name, victim.proc.Pid(),
 		time.Since(back).Milliseconds())
-	s.sell(victim, true)
+	s.sell(victim, useLocks)
 	served := s.served(victim)
 	if err := s.until(ctx, grantTime, victim.name+" sells again", func() bool { return victim.orders > served }); err != nil {
 		return 0, err
@@ -279,7 +279,7 @@ func (s *show) pauseHolder(ctx context.Context) error {
 func (s *show) deploy(ctx context.Context) error {
 	s.heading("5. New shops as in a Deployment: no disks, no list of peers, but a witness")
 	s.screen.say("   The witness is one small record beside the stock. Lock calls never use it.")
-	fresh, err := s.newMembers(s.opts.n, true)
+	fresh, err := s.newMembers(s.opts.n, byWitness)
 	if err != nil {
 		return err
 	}
@@ -302,7 +302,7 @@ func (s *show) deploy(ctx context.Context) error {
 // killMajority kills all shops but one follower, and starts others under new names and addresses.
 // It expects a takeover, and sales by every shop.
 func (s *show) killMajority(ctx context.Context) error {
-	fresh, err := s.newMembers(s.opts.n-1, true) // before the kill, so that all ports are new
+	fresh, err := s.newMembers(s.opts.n-1, byWitness) // before the kill, so that all ports are new
 	if err != nil {
 		return err
 	}
@@ -356,7 +356,7 @@ func (s *show) joinAndSell(ctx context.Context, fresh []*member) error {
 		return err
 	}
 	for _, m := range fresh {
-		s.sell(m, true)
+		s.sell(m, useLocks)
 	}
 	return s.until(ctx, grantTime, "the new shops sell", func() bool {
 		return s.all(func(m *member) bool { return m.orders > 0 })
@@ -386,18 +386,26 @@ func (s *show) closeShops(ctx context.Context, ticking func()) error {
 	return nil
 }
 
+// locking says whether a shop locks the product for each sale.
+type locking int
+
+const (
+	noLocks locking = iota
+	useLocks
+)
+
 // sellAll lets all shops sell.
-func (s *show) sellAll(locked bool) {
+func (s *show) sellAll(how locking) {
 	for _, m := range s.members {
-		s.sell(m, locked)
+		s.sell(m, how)
 	}
 }
 
-func (s *show) sell(m *member, locked bool) {
+func (s *show) sell(m *member, how locking) {
 	s.mu.Lock()
 	m.selling = true
 	s.mu.Unlock()
-	s.tell(m, message{Verb: verbSell, Locked: locked})
+	s.tell(m, message{Verb: verbSell, Locked: how == useLocks})
 }
 
 // stopAll ends the selling and waits until the orders under way are done.

@@ -52,11 +52,12 @@ func (n *Node) WatchRoster(ctx context.Context, key string) (<-chan wire.Event, 
 // startWatch starts a watch. ended runs when the watch has ended or has failed to start.
 func (n *Node) startWatch(ctx context.Context, keys wire.Selection, ended func()) (<-chan wire.Event, error) {
 	w := &watch{node: n, keys: keys, queue: leader.NewEventQueue(), ended: ended}
-	s, err := w.subscribe(ctx, true)
+	s, err := w.subscribe(ctx, base.ErrLimit)
 	if err != nil {
 		ended()
 		return nil, err
 	}
+	s.open()
 	out := make(chan wire.Event)
 	started := n.Go(func() { w.run(ctx, s, out) }) // ends with ctx or the node
 	if !started {
@@ -135,27 +136,25 @@ func (w *watch) keepSubscribed(ctx context.Context, s *subscription) {
 			return
 		}
 		var err error
-		s, err = w.subscribe(ctx, false)
+		s, err = w.subscribe(ctx, nil)
 		if err != nil {
 			return // ctx has ended
 		}
+		// Only now does a listing include the effects of all missed events.
+		s.open(wire.Event{Type: wire.EventMissed, Index: w.queue.LastIndex(), Time: w.node.Config.Hooks.Now()})
 	}
 }
 
-// subscribe retries until it succeeds or ctx ends. If first is set, it also fails on ErrLimit.
-func (w *watch) subscribe(ctx context.Context, first bool) (*subscription, error) {
+// subscribe retries until it succeeds, ctx ends, or an attempt fails with giveUpOn, which may be
+// nil. The caller opens the subscription.
+func (w *watch) subscribe(ctx context.Context, giveUpOn error) (*subscription, error) {
 	for round := 0; ; round++ {
 		was := w.node.Peers.LeaderState()
 		s, err := w.trySubscribe(ctx)
 		if err == nil {
-			if first {
-				s.open()
-			} else { // only now does a listing include the effects of all missed events
-				s.open(wire.Event{Type: wire.EventMissed, Index: w.queue.LastIndex(), Time: w.node.Config.Hooks.Now()})
-			}
 			return s, nil
 		}
-		if first && errors.Is(err, base.ErrLimit) {
+		if errors.Is(err, giveUpOn) {
 			return nil, err
 		}
 		if werr := w.node.Peers.WaitRetry(ctx, was, peers.RetryPause(round)); werr != nil {

@@ -113,7 +113,7 @@ func (m *Manager) AwaitReady(ctx context.Context) error {
 // may have granted one of them by now. Although no caller had the lock, that grant would start a
 // cooldown, or stay until its time limit if it is detached.
 func (m *Manager) CloseSession(ctx context.Context) error {
-	m.closeForCallers(base.ErrClosed, true)
+	m.closeForCallers(base.ErrClosed, withdrawUnheld)
 	_ = m.Drain(ctx) // the session is ended in any case
 	for first := m.Session(); ; {
 		m.mu.Lock()
@@ -161,7 +161,7 @@ func (m *Manager) noteClosed(session uint64) {
 // reason. It returns when all goroutines have ended. Stop does not tell the leader; see
 // CloseSession. Only the reason of the first call counts.
 func (m *Manager) Stop(reason error) {
-	m.closeForCallers(reason, false)
+	m.closeForCallers(reason, sendNothing)
 	m.cancel()
 	m.wg.Wait()
 	m.mu.Lock()
@@ -173,10 +173,18 @@ func (m *Manager) Stop(reason error) {
 // Close calls Stop with ErrClosed. To the leader this looks like a crash.
 func (m *Manager) Close() { m.Stop(base.ErrClosed) }
 
-// closeForCallers ends all grants and calls, but keeps the session and the link. If withdraw is
-// true, it asks the leader to end the requests for which no caller holds a lock. Drain waits for
-// the answers.
-func (m *Manager) closeForCallers(reason error, withdraw bool) {
+// closeMode says what closeForCallers tells the leader.
+type closeMode int
+
+const (
+	sendNothing closeMode = iota
+	// withdrawUnheld asks the leader to end the requests for which no caller holds a lock. Drain waits
+	// for the answers.
+	withdrawUnheld
+)
+
+// closeForCallers ends all grants and calls, but keeps the session and the link.
+func (m *Manager) closeForCallers(reason error, mode closeMode) {
 	if reason == nil {
 		reason = base.ErrClosed
 	}
@@ -194,7 +202,7 @@ func (m *Manager) closeForCallers(reason error, withdraw bool) {
 	m.closed = reason
 	step(func() { m.now = max(m.now, m.cfg.Clock.Now()) })
 	var withdrawn []*Grant
-	if withdraw && m.session != 0 && m.maySend() {
+	if mode == withdrawUnheld && m.session != 0 && m.maySend() {
 		for _, g := range m.inOrderLocked() {
 			if w := g.withdrawal(); w != nil {
 				withdrawn = append(withdrawn, w)

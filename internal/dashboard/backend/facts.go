@@ -241,7 +241,7 @@ func addLocks(v *diagnose.Facts, state *raftfsm.View) {
 		if isRecord(k.Key) || k.AllWaiters+k.GaveUp == 0 || len(v.Waiting) == maxWaitingKeys {
 			continue
 		}
-		key := keyOf(k, false)
+		key := keyOf(k)
 		key.Queue = nil
 		v.Waiting = append(v.Waiting, key)
 		v.LastGrants = append(v.LastGrants, time.UnixMicro(k.BlockedSince))

@@ -113,7 +113,14 @@ func pageOf(state *raftfsm.View, q diagnose.KeyQuery, now time.Time) diagnose.Ke
 			return false
 		}
 		summary := summaryOf(state, k.Key)
-		key := keyOf(withoutJobs(summary, ofSingletons[k.Key]), q.Values)
+		shown := withoutJobs(summary, ofSingletons[k.Key])
+		key := keyOf(shown)
+		if q.Values {
+			for i, g := range shown.Holders {
+				h := &key.Holders[i]
+				h.Value, h.ValueBase64 = diagnose.Readable(string(g.Value))
+			}
+		}
 		key.MarkStuck(page.At.Sub(time.UnixMicro(summary.BlockedSince)))
 		page.Keys = append(page.Keys, key)
 		size += sizeOf(key)
@@ -150,18 +157,14 @@ func holderOf(g raftfsm.GrantInfo) diagnose.Holder {
 	}
 }
 
-func keyOf(k raftfsm.Summary, values bool) diagnose.Key {
+func keyOf(k raftfsm.Summary) diagnose.Key {
 	key := diagnose.Key{
 		Mode: modes[k.Mode], Limit: int(k.Limit), Waiters: k.AllWaiters, GaveUp: k.GaveUp, MoreHolders: k.MoreHolders,
 		Next: []string{}, Holders: []diagnose.Holder{},
 	}
 	key.Key, key.KeyBase64 = diagnose.Readable(k.Key)
 	for _, g := range k.Holders {
-		h := holderOf(g)
-		if values {
-			h.Value, h.ValueBase64 = diagnose.Readable(string(g.Value))
-		}
-		key.Holders = append(key.Holders, h)
+		key.Holders = append(key.Holders, holderOf(g))
 	}
 	for i, w := range k.Waiters {
 		key.Queue = append(key.Queue, diagnose.Waiter{Member: w.Member, Since: time.UnixMicro(w.Since)})

@@ -55,7 +55,7 @@ func (b *Backend) probeOutage(ctx context.Context) advice.Outage {
 		if i := slices.IndexFunc(o.Missing, func(o advice.Missing) bool { return o.Name == m.Name }); i >= 0 {
 			o.Missing[i].Dead = false
 		} else {
-			o.Missing = append(o.Missing, b.describeMissing(m, true))
+			o.Missing = append(o.Missing, b.describeCandidate(m))
 		}
 	}
 	return o
@@ -113,7 +113,7 @@ func (b *Backend) outageOf(voters []gossip.Member, all int, answers func(gossip.
 		o.Durable = o.Durable || m.Voter && m.Durable
 	}
 	for _, m := range voters {
-		if missing := b.describeMissing(m, false); missing.Restarted || missing.DiskHangs || !answers(m) {
+		if missing := b.describeVoter(m); missing.Restarted || missing.DiskHangs || !answers(m) {
 			add(m, missing)
 		}
 		o.WitnessDown = o.WitnessDown || m.WitnessDown && answers(m)
@@ -121,31 +121,41 @@ func (b *Backend) outageOf(voters []gossip.Member, all int, answers func(gossip.
 	o.Answering = all - len(o.Missing)
 	if len(o.Missing) > 0 {
 		for _, m := range b.bootstrap.Prober.SilentCandidates() {
-			add(m, b.describeMissing(m, true))
+			add(m, b.describeCandidate(m))
 		}
 	}
 	slices.SortFunc(o.Missing, func(a, b advice.Missing) int { return cmp.Compare(a.Name, b.Name) })
 	return o
 }
 
-// describeMissing describes m, a voter or a silent candidate, as far as gossip and earlier probes
-// know it.
-func (b *Backend) describeMissing(m gossip.Member, candidate bool) advice.Missing {
-	d := advice.Missing{Name: m.Name, Addr: m.Addr, Candidate: candidate}
-	inMemory := !m.Durable && !b.bootstrap.Durability.ExpectsLogs() // a DataDir can return
-	hasStopped := b.bootstrap.Goodbyes.Has(m.Server)
-	d.Mapped = inMemory && !hasStopped && b.bootstrap.Prober.IsMapped(m.Server)
-	if !candidate {
-		for _, later := range b.peers.Gossip.Members() {
-			if isRestartOf(later, m) {
-				d.Restarted = true
-				hasStopped = hasStopped || later.Addr == m.Addr && !d.Mapped
-			}
-		}
-		d.DiskHangs = !d.Restarted && gossip.IsLive(m) && m.DiskHangs
-	}
-	d.Dead = hasStopped && inMemory
+// describeCandidate describes the silent candidate m.
+func (b *Backend) describeCandidate(m gossip.Member) advice.Missing {
+	d, _ := b.describeMissing(m)
+	d.Candidate = true
 	return d
+}
+
+// describeVoter describes the voter m, which may have restarted or have a disk that hangs.
+func (b *Backend) describeVoter(m gossip.Member) advice.Missing {
+	d, inMemory := b.describeMissing(m)
+	for _, later := range b.peers.Gossip.Members() {
+		if isRestartOf(later, m) {
+			d.Restarted = true
+			d.Dead = d.Dead || inMemory && later.Addr == m.Addr && !d.Mapped
+		}
+	}
+	d.DiskHangs = !d.Restarted && gossip.IsLive(m) && m.DiskHangs
+	return d
+}
+
+// describeMissing describes m as far as goodbyes and earlier probes know it. Only a server in
+// memory can be dead, because a DataDir can return.
+func (b *Backend) describeMissing(m gossip.Member) (d advice.Missing, inMemory bool) {
+	inMemory = !m.Durable && !b.bootstrap.Durability.ExpectsLogs()
+	hasStopped := b.bootstrap.Goodbyes.Has(m.Server)
+	d = advice.Missing{Name: m.Name, Addr: m.Addr, Dead: inMemory && hasStopped}
+	d.Mapped = inMemory && !hasStopped && b.bootstrap.Prober.IsMapped(m.Server)
+	return d, inMemory
 }
 
 // absences remembers which instances were missing at the start of an outage.
