@@ -119,7 +119,8 @@ func (c *call) reform() error {
 	}
 	names := c.args
 	if len(names) == 0 {
-		if names = o.Gone; !c.confirmed("Have all of them stopped for good?") {
+		names = o.Gone
+		if !c.confirmed("Have all of them stopped for good?") {
 			return errors.New("not confirmed; nothing was changed. In a script, give the names as arguments, or --yes")
 		}
 	}

@@ -73,7 +73,8 @@ func parseRun(args []string) (runOptions, error) {
 	o := runOptions{killAfter: -1, heldCode: exitFailure}
 	args, ended, err := o.read(args)
 	if err == nil && len(args) > 0 {
-		switch o.key, args = args[0], args[1:]; {
+		o.key, args = args[0], args[1:]
+		switch {
 		case !ended:
 			args, _, err = o.read(args)
 		case len(args) > 0 && args[0] == "--":
@@ -99,7 +100,8 @@ func parseRun(args []string) (runOptions, error) {
 func (o *runOptions) read(args []string) (rest []string, ended bool, err error) {
 	for len(args) > 0 && isOption(args[0]) {
 		word := args[0]
-		if args = args[1:]; word == "--" {
+		args = args[1:]
+		if word == "--" {
 			return args, true, nil
 		}
 		name, value, attached := strings.Cut(word, "=")

@@ -212,7 +212,8 @@ func (t *task) acquire(ctx context.Context, o runOptions) (err error) {
 	if err := t.member.awaitCluster(joining); err != nil {
 		return err
 	}
-	if t.killAfter = o.killAfter; t.killAfter < 0 {
+	t.killAfter = o.killAfter
+	if t.killAfter < 0 {
 		// A cooldown ends with its cluster, so the default also fits before the end of the session.
 		t.killAfter = t.member.margin()
 	}

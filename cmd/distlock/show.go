@@ -144,7 +144,8 @@ func (c *call) allMembers(o overview) ([]diagnose.Member, error) {
 	listed := map[string]bool{}
 	clients := 0
 	for _, m := range all {
-		if listed[m.Name] = true; m.Role == diagnose.Client {
+		listed[m.Name] = true
+		if m.Role == diagnose.Client {
 			clients++
 		}
 	}

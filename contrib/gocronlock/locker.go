@@ -185,7 +185,8 @@ func (r *jobRun) Unlock(ctx context.Context) error {
 	}
 	r.ended = true
 	r.busy = false
-	if r.running--; r.running > 0 {
+	r.running--
+	if r.running > 0 {
 		return nil
 	}
 	return r.lock.Unlock(ctx)

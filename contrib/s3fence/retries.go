@@ -33,7 +33,8 @@ func (r *retries) wait(ctx context.Context, body []byte, etag string) error {
 		r.seen[sum] = true
 		r.stalls = 0
 	}
-	if r.stalls++; r.stalls == maxStalls {
+	r.stalls++
+	if r.stalls == maxStalls {
 		return fmt.Errorf("%w bucket: %d attempts failed although the object did not change: %s", distlock.ErrInvalid, maxStalls, stallCause(etag))
 	}
 	backoff := time.NewTimer(rand.N(min(time.Second, 5*time.Millisecond<<min(r.attempts, 8))))

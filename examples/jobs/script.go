@@ -85,7 +85,9 @@ func (s *script) change(ctx context.Context, name string, n int, action func(nam
 	if err := s.settle(ctx, n); err != nil {
 		return err
 	}
-	if moved, share := s.state.moves-before, shardCount/len(names); moved != share {
+	moved := s.state.moves - before
+	share := shardCount / len(names)
+	if moved != share {
 		return fmt.Errorf("%d shards moved, but the share of %s is %d", moved, name, share)
 	}
 	return nil

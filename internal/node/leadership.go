@@ -35,7 +35,9 @@ func (n *Node) leadershipLoop() {
 	var lastLeader wire.UUID
 	var lastRole planner.Suffrage
 	diskHung := false
-	for pause, changed := firstPoll, n.Changed(); ; {
+	pause := firstPoll
+	changed := n.Changed()
+	for {
 		var news, ended <-chan struct{}
 		if rep := n.LocalRaft.Replica(); rep != nil {
 			news = rep.Changes

@@ -12,7 +12,9 @@ func (n *Node) Metrics() metrics.Process {
 		Group: n.Config.Group, Member: n.Config.Name, Role: "client",
 		LeaderChanges: n.leaderChanges.Load(), RejectedPeers: len(n.mux.RejectedPeers()), Led: n.led.read(),
 	}
-	if rep, self := n.LocalRaft.Replica(), n.Meta(); rep != nil && (self.Voter || self.Standby) {
+	rep := n.LocalRaft.Replica()
+	self := n.Meta()
+	if rep != nil && (self.Voter || self.Standby) {
 		p.Role = "standby"
 		if self.Voter {
 			p.Role = "voter"
