@@ -20,8 +20,8 @@ func (b *bench) note(format string, args ...any) {
 	fmt.Fprintf(b.progress, format+"\n", args...)
 }
 
-// wait blocks for d or until ctx ends.
-func wait(ctx context.Context, d time.Duration) error {
+// sleep blocks for d or until ctx ends.
+func sleep(ctx context.Context, d time.Duration) error {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {

@@ -53,7 +53,7 @@ func (b *bench) stopVoters(ctx context.Context, f *fleet) ([]string, error) {
 		_, delay, err = strain{goroutines: blueGreenLoad}.applyTo(ctx, f, nil, b.strainFor)
 		return err
 	})
-	_ = wait(ctx, b.strainFor/10) // the calls below report the end of ctx
+	_ = sleep(ctx, b.strainFor/10) // the calls below report the end of ctx
 	began := time.Now()
 	stops, stopErr := askAll(ctx, blue, func(*process) command { return command{Do: doLeave} })
 	if stopErr != nil { // a result, and no fault of the measurement

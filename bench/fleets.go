@@ -125,7 +125,7 @@ func (b *bench) forms(ctx context.Context, f *sizedFleet, r *fleetReport) error 
 			return err
 		}
 	}
-	if err := wait(ctx, b.settle); err != nil {
+	if err := sleep(ctx, b.settle); err != nil {
 		return err
 	}
 	more, err := launch(nameOf(f.real), filepath.Join(f.folder, "more.log"))
@@ -192,7 +192,7 @@ type processCost struct {
 
 // measureIdle waits for the fleet to settle, then measures its idle cost.
 func (b *bench) measureIdle(ctx context.Context, f *sizedFleet) (*idleCost, error) {
-	if err := wait(ctx, b.settle); err != nil {
+	if err := sleep(ctx, b.settle); err != nil {
 		return nil, err
 	}
 	b.note("fleet: %s members idle for %s", f, b.idle)
@@ -226,7 +226,7 @@ func (b *bench) measureIdle(ctx context.Context, f *sizedFleet) (*idleCost, erro
 		return nil, err
 	}
 	began := time.Now()
-	if err := wait(ctx, b.idle); err != nil {
+	if err := sleep(ctx, b.idle); err != nil {
 		return nil, err
 	}
 	took := time.Since(began).Seconds()

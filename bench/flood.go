@@ -132,7 +132,7 @@ func (b *bench) besideThird(ctx context.Context, f *fleet, at int, third string)
 		long.Keys = wire.MaxKeys
 		ask(at, doLoad, long)
 	}
-	if err := wait(ctx, margin); err != nil {
+	if err := sleep(ctx, margin); err != nil {
 		return nil, err
 	}
 	for i := range f.procs {

@@ -130,7 +130,7 @@ func (b *bench) endure(ctx context.Context, f *fleet, s strain) (e endurance, er
 		return err
 	})
 	// A busy process would read that command late. The calls below report the end of ctx.
-	_ = wait(ctx, persistPause/2)
+	_ = sleep(ctx, persistPause/2)
 	began, delay, strainErr := s.applyTo(ctx, f, leader, e.lasted)
 	ended := time.Now()
 	_, err = askAll(ctx, measured, func(p *process) command { return command{Do: doPair, Key: "after-" + p.name} })
@@ -201,10 +201,10 @@ func (s strain) apply(ctx context.Context, p *process, lasts time.Duration) (tim
 	end := time.Now().Add(lasts)
 	var err error
 	if s.run > 0 {
-		err = wait(ctx, rand.N(s.run+s.stop)) // the periods of the processes begin at different times
+		err = sleep(ctx, rand.N(s.run+s.stop)) // the periods of the processes begin at different times
 	}
 	for err == nil && time.Now().Before(end) {
-		err = errors.Join(p.child.Pause(), wait(ctx, s.stop), p.child.Resume(), wait(ctx, s.run))
+		err = errors.Join(p.child.Pause(), sleep(ctx, s.stop), p.child.Resume(), sleep(ctx, s.run))
 		if s.run == 0 {
 			break
 		}
@@ -237,7 +237,7 @@ func (m *member) persist(ctx context.Context, key string, lasts time.Duration) (
 	var took []time.Duration
 	ctx, cancel := context.WithTimeout(ctx, lasts)
 	defer cancel()
-	for wait(ctx, persistPause) == nil {
+	for sleep(ctx, persistPause) == nil {
 		began := time.Now()
 		lock, err := m.cluster.Lock(ctx, key)
 		took = append(took, time.Since(began))

@@ -130,7 +130,7 @@ func (b *bench) killLeader(ctx context.Context, f *fleet, key string) (took [2]t
 		return took, err
 	}
 	// The random delay keeps the kills out of phase with the heartbeats.
-	if err := wait(ctx, rand.N(500*time.Millisecond)); err != nil {
+	if err := sleep(ctx, rand.N(500*time.Millisecond)); err != nil {
 		return took, err
 	}
 	type grant struct {
@@ -224,7 +224,7 @@ func idle(ctx context.Context, p *process, d time.Duration) (cpu float64, reside
 		return 0, 0, err
 	}
 	began := time.Now()
-	if err := wait(ctx, d); err != nil {
+	if err := sleep(ctx, d); err != nil {
 		return 0, 0, err
 	}
 	after, err := p.call(ctx, command{Do: doUsage})

@@ -61,7 +61,7 @@ func (b *bench) witnesses(ctx context.Context) error {
 func (b *bench) compareKills(ctx context.Context, store string, fleets [2]*fleet) (took [2][]time.Duration, err error) {
 	for round := range b.kills {
 		// A voter that has just restarted could lead only once the leader has told it the lease.
-		if err := wait(ctx, b.settle); err != nil {
+		if err := sleep(ctx, b.settle); err != nil {
 			return took, err
 		}
 		for turn := range fleets {
@@ -124,7 +124,7 @@ func (w *witnessServer) close() error {
 }
 
 func (w *witnessServer) Load(in WitnessCall, out *WitnessCall) (err error) {
-	if err = wait(w.ctx, witnessDelay); err == nil {
+	if err = sleep(w.ctx, witnessDelay); err == nil {
 		out.Record, out.Version, err = w.store.Load(w.ctx, in.Group)
 	}
 	return err
@@ -132,7 +132,7 @@ func (w *witnessServer) Load(in WitnessCall, out *WitnessCall) (err error) {
 
 func (w *witnessServer) Swap(in WitnessCall, out *WitnessCall) (err error) {
 	w.swaps.Add(1)
-	if err = wait(w.ctx, witnessDelay); err == nil {
+	if err = sleep(w.ctx, witnessDelay); err == nil {
 		out.Version, out.Swapped, err = w.store.Swap(w.ctx, in.Group, in.Version, in.Record)
 	}
 	return err

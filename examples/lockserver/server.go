@@ -66,7 +66,7 @@ func (s *server) await(ctx context.Context, w http.ResponseWriter, key string) (
 	defer stop()
 	beating.Go(func() {
 		defer stop()
-		for send(w, "waiting") == nil && sleep(ctx, heartbeat) {
+		for send(w, "waiting") == nil && sleep(ctx, heartbeat) == nil {
 		}
 	})
 	return s.locks.Lock(ctx, key, distlock.Cooldown(s.delay))
@@ -83,11 +83,11 @@ func (s *server) hold(request context.Context, w http.ResponseWriter, lock *dist
 
 	open := lock.Context(request)
 	// Err reads the clock, so the server sends no heartbeat for a lock that it lost in a pause.
-	for lock.Err() == nil && send(w, "held "+name.fence) == nil && sleep(open, heartbeat) {
+	for lock.Err() == nil && send(w, "held "+name.fence) == nil && sleep(open, heartbeat) == nil {
 	}
 
 	held := lock.Context(context.WithoutCancel(request))
-	if !sleep(held, s.delay) {
+	if sleep(held, s.delay) != nil {
 		return context.Cause(held) // an Unlock would skip the Cooldown
 	}
 	log.Printf("releasing %q, because its client has gone", name.key)
@@ -120,11 +120,11 @@ func send(w http.ResponseWriter, line string) error {
 	return response.Flush()
 }
 
-// sleep waits for d, and reports whether ctx has lasted that long.
-func sleep(ctx context.Context, d time.Duration) bool {
+// sleep waits for d. It fails if ctx has ended.
+func sleep(ctx context.Context, d time.Duration) error {
 	select {
 	case <-time.After(d):
 	case <-ctx.Done():
 	}
-	return ctx.Err() == nil
+	return ctx.Err()
 }

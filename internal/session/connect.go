@@ -58,10 +58,10 @@ func (m *Manager) connectLoop() {
 		m.mu.Unlock()
 		switch {
 		case !answered:
-			m.sleep(min(minBackoff<<min(failedAttempts, 10), maxBackoff), nil)
+			_ = m.sleep(min(minBackoff<<min(failedAttempts, 10), maxBackoff), nil) // the loop checks m.ctx
 			failedAttempts++
 		case time.Since(began) < maxBackoff: // the link worked, but ended quickly
-			m.sleep(minBackoff, nil)
+			_ = m.sleep(minBackoff, nil)
 			fallthrough
 		default:
 			failedAttempts = 0
@@ -77,9 +77,8 @@ func (m *Manager) needsLink() bool {
 	return m.fatal == nil && (m.closed == nil || m.session != 0)
 }
 
-// sleep waits for d and returns true. It returns false as soon as m.ctx or link ends; link may be
-// nil.
-func (m *Manager) sleep(d time.Duration, link wire.Link) bool {
+// sleep waits for d. It fails as soon as m.ctx or link ends; link may be nil.
+func (m *Manager) sleep(d time.Duration, link wire.Link) error {
 	var ended <-chan struct{}
 	if link != nil {
 		ended = link.Done()
@@ -88,11 +87,11 @@ func (m *Manager) sleep(d time.Duration, link wire.Link) bool {
 	defer timer.Stop()
 	select {
 	case <-timer.C:
-		return true
+		return nil
 	case <-m.ctx.Done():
 	case <-ended:
 	}
-	return false
+	return base.ErrClosed
 }
 
 // useLink keeps a session alive over link, until the link fails or the Manager stops. Then it
@@ -126,7 +125,7 @@ func (m *Manager) useLink(link wire.Link, s *sink, failedAttempts int) {
 	}
 	// A process that leaves makes its last calls to the leader over this connection.
 	m.unlink()
-	m.sleep(base.Idle, link)
+	_ = m.sleep(base.Idle, link)
 }
 
 // isOpen reports whether the first session has been attached.
@@ -242,7 +241,7 @@ func (m *Manager) create(link wire.Link, s *sink, failedAttempts int) (fresh, ok
 			m.endCreate()
 			m.setPending(fmt.Errorf("%w: the leader answers code %d: %s", base.ErrNoQuorum, reply.Code, reply.Text))
 		}
-		if !m.sleep(pause, link) {
+		if m.sleep(pause, link) != nil {
 			return false, false
 		}
 	}
