@@ -54,7 +54,7 @@ func transfers(t testing.TB, callers int, grants uint64, each func(*FSM, *raft.L
 }
 
 // Replicas of different releases apply the same log, so a faster queue must still decide as release
-// 4798e0a does, from which the digests come. Crowds reach the bounds of an entry's work.
+// v0.2.0 does, from which the digests come. Crowds reach the bounds of an entry's work.
 func TestCrowdsAreServedAsInTheRelease(t *testing.T) {
 	for callers, want := range map[int]string{3000: "b0681b21e21dab9e", 12_000: "4d7aeda128312b60"} {
 		digest := sha256.New()

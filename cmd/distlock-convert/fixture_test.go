@@ -20,7 +20,7 @@ import (
 	"github.com/godistlock/distlock"
 )
 
-// fixtures returns the directories that testdata/generate wrote with a build of efbe60c.
+// fixtures returns the directories that testdata/generate wrote with a build of v0.0.1.
 var fixtures = sync.OnceValue(func() fs.FS {
 	files := fstest.MapFS{}
 	archive := tar.NewReader(bzip2.NewReader(bytes.NewReader(must(os.ReadFile("testdata/efbe60c.tar.bz2")))))

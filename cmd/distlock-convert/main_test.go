@@ -158,7 +158,7 @@ func TestWrongDirectoriesAreRefused(t *testing.T) {
 
 func TestDirectoryInUseIsRefused(t *testing.T) {
 	dirs := copyOf(t, "replaced", "a", "b", "client")
-	// The library locks the file as efbe60c did, but it refuses an old directory.
+	// The library locks the file as v0.0.1 did, but it refuses an old directory.
 	running := t.TempDir()
 	defer must(store.LockDir(running)).Release()
 	lock := filepath.Join(dirs[2], "distlock.lock")

@@ -20,7 +20,7 @@ import (
 	"github.com/godistlock/distlock/internal/replica/store"
 )
 
-// oldDir holds the contents of a DataDir of efbe60c.
+// oldDir holds the contents of a DataDir of v0.0.1.
 type oldDir struct {
 	path     string
 	id       raftlog.Identity

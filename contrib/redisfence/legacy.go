@@ -9,7 +9,7 @@ import (
 	"github.com/godistlock/distlock"
 )
 
-// legacyName returns the name of the string in which release efbe60c stores the fence of key. It is
+// legacyName returns the name of the string in which release v0.0.1 stores the fence of key. It is
 // in the slot of key, unless key has a "}" and no hash tag.
 func legacyName(key string) string {
 	if strings.Contains(key, "}") {
@@ -18,7 +18,7 @@ func legacyName(key string) string {
 	return "fence:{" + key + "}"
 }
 
-// legacyKey says how a script finds the fence that release efbe60c stored for a guarded key.
+// legacyKey says how a script finds the fence that release v0.0.1 stored for a guarded key.
 type legacyKey struct {
 	name      string // "" if the script must not touch the key
 	declared  bool   // name is in KEYS, so Redis refuses the call unless the script can reach it
@@ -50,7 +50,7 @@ func refusesKeys(err error) bool {
 //   - A key that is missing or forbidden is not declared. The script still tries to read it: an
 //     ACL may allow that much, and an old process may create the key before the script runs.
 //   - A key in another slot of a Redis Cluster is read and raised here. That need not be atomic:
-//     release efbe60c could use such a key only in Raise, which writes no data.
+//     release v0.0.1 could use such a key only in Raise, which writes no data.
 func (r *Redis) probeLegacyKeys(ctx context.Context, c *call, refusal error) error {
 	for i := range c.legacy {
 		key := &c.legacy[i]
@@ -84,10 +84,10 @@ var probeScript = compile(1, luaLegacy+`
 	return stored or '0'`)
 
 // luaLegacy reads and raises legacy keys. A user's own key can have such a name, so readLegacy
-// accepts only a fence in the form that efbe60c wrote. It fails if it sees a string that it may not
+// accepts only a fence in the form that v0.0.1 wrote. It fails if it sees a string that it may not
 // read, because the string can be a greater fence.
 //
-// raiseLegacy also spares two kinds of numbers. Release efbe60c sets no TTL. And the fences of
+// raiseLegacy also spares two kinds of numbers. Release v0.0.1 sets no TTL. And the fences of
 // grants start at the microseconds since 1970, so a number below 10^14 does not come from the same
 // source as a fence above it. If an ACL forbids the write, the call goes on.
 const luaLegacy = `

@@ -65,7 +65,7 @@ const (
 //  6. Run the body, and add its result to the receipt. If the body fails, the receipt has none.
 //
 // The times of receipts are shifted below zero, where the expiry of fences does not look, in this
-// release and in 0dc3aab. Keys of their own would need new ACL rules.
+// release and in v0.1.0. Keys of their own would need new ACL rules.
 //
 // Fences are stored as text: Lua compares them exactly, but loses digits when it formats them.
 const luaCheck = `

@@ -37,7 +37,7 @@ const (
 const maxWithdrawals = 64
 
 // KeepUnsentGrants sets whether the term leaves all grants to absent sessions. It must do so while
-// a server of release 0dc3aab may become the leader. That server would not answer the resend.
+// a server of release v0.1.0 may become the leader. That server would not answer the resend.
 func (t *Term) KeepUnsentGrants(keep bool) { t.keepsUnsent.Store(keep) }
 
 // noteUnsentLocked records the new grants of absent sessions. Fences rise in the order of outcomes,

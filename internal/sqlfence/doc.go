@@ -12,7 +12,7 @@
 // The row with the empty key holds the floor: no row that Prune has removed had a greater fence. A
 // key without a row rejects fences below the floor.
 //
-// Release efbe60c knows only key and fence. Its rows have admitted_at = 0 until Prune sets it.
+// Release v0.0.1 knows only key and fence. Its rows have admitted_at = 0 until Prune sets it.
 //
 // [Witness] has the statements of distlock.SQLWitness, for another table. It shares the names, the
 // error codes and the retries.

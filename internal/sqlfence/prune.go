@@ -42,7 +42,7 @@ func (p *pruning) run(ctx context.Context, olderThan time.Duration) error {
 		return p.db.QueryRowContext(ctx, "SELECT "+p.now()).Scan(&now)
 	})
 	// Without the trigger, a row without a time must stay as it is, because requireTrigger recognizes
-	// release efbe60c by such rows.
+	// release v0.0.1 by such rows.
 	if err == nil && hasTrigger {
 		_, err = p.change(ctx, fmt.Sprintf("UPDATE %s SET admitted_at = %d", p.byKey(), now), "admitted_at = 0")
 	}

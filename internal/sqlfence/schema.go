@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// addedColumns are the columns that a table of release efbe60c lacks. The default of admissions is
+// addedColumns are the columns that a table of release v0.0.1 lacks. The default of admissions is
 // 1 in CreateSQL, so the floor's row shows whether that release has made the table.
 var addedColumns = []struct{ name, definition string }{
 	{"admissions", "BIGINT NOT NULL DEFAULT 2"},

@@ -9,14 +9,14 @@ import (
 	"strings"
 )
 
-// A process of release efbe60c does not read the floor. After Prune has removed a row, it would
+// A process of release v0.0.1 does not read the floor. After Prune has removed a row, it would
 // insert any fence for that key. So the database checks the floor for it, in a trigger. The trigger
 // runs after the insert for the same reason as checkFloor, and only for rows with admitted_at = 0.
 //
 // admitted_at = 1 in the floor's row records that the trigger exists or is not needed. The catalog
 // cannot tell, because MySQL hides triggers from an account that may not create them.
 
-// requireTrigger adds the trigger if release efbe60c has created the table or one of its rows. It
+// requireTrigger adds the trigger if release v0.0.1 has created the table or one of its rows. It
 // reports whether the floor's row records the trigger. Other tables get none, because a trigger has
 // a cost: it waits for all open transactions, and in MySQL it fails once its creator's account is
 // gone.

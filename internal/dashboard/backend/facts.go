@@ -151,7 +151,7 @@ func (b *Backend) askServers(ctx context.Context, followers []gossip.Member) []s
 	var mu sync.Mutex // guards all
 	all := []serverFacts{b.ownFacts()}
 	b.peers.ForEach(followers, func(m gossip.Member) {
-		// Any body asks for serverFacts. Release 0dc3aab ignores it, and answers with a duration.
+		// Any body asks for serverFacts. Release v0.1.0 ignores it, and answers with a duration.
 		reply, err := b.peers.CallAddr(ctx, m.Addr, m.Server, wire.CallLogWrite, []byte{1})
 		if err != nil { // other findings report a follower that is silent
 			return

@@ -150,7 +150,7 @@ func (b *Backend) Answer(ctx context.Context, kind uint8, body []byte) ([]byte, 
 	if kind == wire.CallLogWrite && len(body) > 0 {
 		return json.Marshal(b.ownFacts())
 	}
-	if kind == wire.CallLogWrite { // release 0dc3aab sends no body, and expects only a duration
+	if kind == wire.CallLogWrite { // release v0.1.0 sends no body, and expects only a duration
 		return json.Marshal(b.bootstrap.slowestLogWrite())
 	}
 	term := b.host.AwaitTerm(ctx)

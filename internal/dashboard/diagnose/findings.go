@@ -318,7 +318,7 @@ func (v *Facts) disk() {
 func (v *Facts) rejectedPeers() {
 	if v.Rejected != "" {
 		f := Finding{ID: "rejected-peers", Text: v.Rejected}
-		if !v.RejectedAt.IsZero() { // a leader of release 0dc3aab does not send it
+		if !v.RejectedAt.IsZero() { // a leader of release v0.1.0 does not send it
 			f.Help = "Last seen at " + v.clock(v.RejectedAt) + ". This finding ends five minutes later."
 		}
 		v.warn("a peer was rejected", f)

@@ -15,7 +15,7 @@ type Witness struct {
 	Timeout     float64   `json:"timeout_s"`
 	LastSuccess time.Time `json:"last_success,omitzero"`
 	LeaseLeft   float64   `json:"lease_left_s"`
-	Lease       float64   `json:"lease_s,omitzero"` // its whole length; release 4798e0a sends none
+	Lease       float64   `json:"lease_s,omitzero"` // its whole length; release v0.2.0 sends none
 	Takeovers   uint64    `json:"takeovers"`
 	Error       string    `json:"error,omitempty"` // has text of the user's Witness
 

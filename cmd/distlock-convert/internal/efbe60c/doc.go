@@ -1,4 +1,5 @@
-// Package efbe60c holds, in its subdirectories, the code with which that commit read a DataDir.
+// Package efbe60c holds, in its subdirectories, the code with which v0.0.1 read a DataDir. It has
+// the name of that release's commit.
 //
 // A log has requests, not their results, and today's state machine serves queues and ends sessions
 // in another order. It would give the same log other holders and fences. So the converter replays

@@ -1,4 +1,4 @@
-// Command generate writes the fixtures of the converter. It must be built with commit efbe60c:
+// Command generate writes the fixtures of the converter. It must be built with v0.0.1:
 //
 //	git worktree add ../old efbe60c
 //	cp -r cmd/distlock-convert/testdata/generate ../old

@@ -1,4 +1,4 @@
-// Package raftfsm is the state machine of commit efbe60c. It replays a log, and writes the locks
+// Package raftfsm is the state machine of v0.0.1. It replays a log, and writes the locks
 // that outlive their processes as a snapshot for today's state machine.
 package raftfsm
 
@@ -75,7 +75,7 @@ func (s *State) Summary() string {
 	return fmt.Sprintf("detached locks: %d, cooldowns: %d, last fence: %d", count[granted], count[cooling], s.m.fence)
 }
 
-// Snapshot returns s in the snapshot format 1 of commit 0dc3aab, which every later release reads.
+// Snapshot returns s in the snapshot format 1 of v0.1.0, which every later release reads.
 // The snapshot belongs to cluster, and keeps the names of the servers in conf.
 func (s *State) Snapshot(cluster [16]byte, conf raft.Configuration) []byte {
 	var out bytes.Buffer // never fails, so w.err stays nil

@@ -1,4 +1,4 @@
-// Package raftlog reads the identity and the log in a DataDir of commit efbe60c. It reads the pages
+// Package raftlog reads the identity and the log in a DataDir of v0.0.1. It reads the pages
 // of the bbolt file itself, because bbolt panics on a damaged page and ignores a damaged meta page.
 package raftlog
 

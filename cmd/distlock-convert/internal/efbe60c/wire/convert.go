@@ -1,2 +1,2 @@
-// Package wire decodes the operations in a log of commit efbe60c.
+// Package wire decodes the operations in a log of v0.0.1.
 package wire
