@@ -234,11 +234,11 @@ func idle(ctx context.Context, p *process, d time.Duration) (cpu float64, reside
 	return float64(after.Usage.CPU-before.Usage.CPU) / float64(time.Since(began)), after.Usage.Resident, nil
 }
 
-// In the memory part, memoryCallers callers hold and free the keys. memoryTurn pairs write more
+// In the memory part, memoryCallers callers hold and free the keys. flushPairs pairs write more
 // small entries than the log retains, and so replace its contents.
 const (
 	memoryCallers = 256
-	memoryTurn    = 5000
+	flushPairs    = 5000
 )
 
 // memory measures the heap that remains after many keys were held together and then freed. It
@@ -264,10 +264,10 @@ func (b *bench) memoryOf(ctx context.Context, f *fleet) ([][]string, error) {
 	}
 	holder := callerIndex(fromFollower, leader)
 	const long = 10 * time.Minute
-	turn := command{Do: doLoad, Load: &load{Callers: 1, Pairs: min(memoryTurn, b.keys)}, Timeout: long}
+	flush := command{Do: doLoad, Load: &load{Callers: 1, Pairs: min(flushPairs, b.keys)}, Timeout: long}
 	all := &load{Callers: memoryCallers, Pairs: b.keys}
 	var heaps [3][]int64
-	for i, steps := range [][]command{{turn}, {{Do: doHold, Load: all, Timeout: long}}, {{Do: doFree, Load: all, Timeout: long}, turn}} {
+	for i, steps := range [][]command{{flush}, {{Do: doHold, Load: all, Timeout: long}}, {{Do: doFree, Load: all, Timeout: long}, flush}} {
 		for _, c := range steps {
 			b.note("memory: %s", c.Do)
 			if _, err := f.procs[holder].call(ctx, c); err != nil {

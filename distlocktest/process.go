@@ -110,14 +110,14 @@ func (p *process) checkDeadlines() {
 // also requires a commit.
 func (p *process) leads() bool {
 	c := p.running()
-	claims := func() bool { s := c.Status(); return s.Leader == s.Name }
-	if c == nil || p.host.Clock.Stopped() || !claims() {
+	namesItself := func() bool { s := c.Status(); return s.Leader == s.Name }
+	if c == nil || p.host.Clock.Stopped() || !namesItself() {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 	defer cancel()
 	_, err := c.Stats(ctx)
-	return err == nil && claims()
+	return err == nil && namesItself()
 }
 
 // lists returns an error if p is a voter and its Status has fewer than n members. A client of a

@@ -12,7 +12,7 @@ import (
 const MaxBindings = 64
 
 // Binding ties a server to a name while the server is in the Raft configuration. A certificate
-// proves only a name, so without the binding a process could claim the UUID of another server.
+// proves only a name, so without the binding a process could use the UUID of another server.
 type Binding struct {
 	Server wire.UUID
 	Name   string

@@ -19,10 +19,10 @@ import (
 // the older request. A lock is released when the requests made under it have finished. A cycle
 // through a semaphore is found only if one holder alone leaves too few units.
 
-// claim returns how much of a key r needs: 1 for an exclusive lock, and 0 for a shared lock. Of a
-// semaphore it needs its weight, and all units above its limit must stay free. So claims with
+// demand returns how much of a key r needs: 1 for an exclusive lock, and 0 for a shared lock. Of a
+// semaphore it needs its weight, and all units above its limit must stay free. So demands with
 // different limits can be compared.
-func (r *request) claim() uint32 {
+func (r *request) demand() uint32 {
 	switch r.mode {
 	case wire.Units:
 		return r.weight + (wire.MaxUnits - r.limit())
@@ -32,42 +32,42 @@ func (r *request) claim() uint32 {
 	return 1
 }
 
-// needs reports whether the holder h must release l before claim can fit.
-func (l *lock) needs(claim uint32, h *request) bool {
+// needs reports whether the holder h must release l before demand can fit.
+func (l *lock) needs(demand uint32, h *request) bool {
 	if l.limit > 0 {
-		return uint64(h.weight)+uint64(claim) > wire.MaxUnits
+		return uint64(h.weight)+uint64(demand) > wire.MaxUnits
 	}
-	return claim+h.claim() > 0
+	return demand+h.demand() > 0
 }
 
 // waitsFor reports whether w cannot be granted before h, which holds l, has ended.
-func (s *state) waitsFor(w, h *request, l *lock) bool { return l.needs(s.claimAt(l, w), h) }
+func (s *state) waitsFor(w, h *request, l *lock) bool { return l.needs(s.demandAt(l, w), h) }
 
-// claimAt returns the greatest claim that must fit into l before the waiter w can be granted. The
-// candidates are the claim of w and two claims of older requests in the queue: that of the first
+// demandAt returns the greatest demand that must fit into l before the waiter w can be granted. The
+// candidates are the demand of w and two demands of older requests in the queue: that of the first
 // single-key request, and the smallest among the first maxOvertaken multi-key requests.
-func (s *state) claimAt(l *lock, w *request) uint32 {
-	claim := w.claim()
+func (s *state) demandAt(l *lock, w *request) uint32 {
+	demand := w.demand()
 	if w.key != l.key {
-		return claim
+		return demand
 	}
 	if p, ok := next(s.queue, l.key, 0); ok && p.at < w.ticket {
-		claim = max(claim, s.at(p).claim())
+		demand = max(demand, s.at(p).demand())
 	}
 	if !w.isMultiKey() {
-		return claim
+		return demand
 	}
 	older := 0
 	least := uint32(math.MaxUint32)
 	l.eachInLane(w.ticket, func(ahead waiter) bool {
 		older++
-		least = min(least, s.at(ahead.place(l.key)).claim())
+		least = min(least, s.at(ahead.place(l.key)).demand())
 		return older < maxOvertaken
 	})
 	if older == maxOvertaken {
-		claim = max(claim, least)
+		demand = max(demand, least)
 	}
-	return claim
+	return demand
 }
 
 // rejectDeadlock rejects the first request of a cycle. It does nothing while ended sessions still
@@ -174,10 +174,10 @@ type search struct {
 	cycle    []Edge
 }
 
-// A searchedKey records that no cycle is reachable from the holders of key that block claim.
+// A searchedKey records that no cycle is reachable from the holders of key that block demand.
 type searchedKey struct {
-	key   string
-	claim uint32 // the greatest claim searched so far
+	key    string
+	demand uint32 // the greatest demand searched so far
 }
 
 // visit searches from the waiter w and reports whether it found a cycle.
@@ -211,13 +211,13 @@ func (s *search) followHolders(w *request, key string, at int) (found bool) {
 	if l.holders == 0 {
 		return false
 	}
-	claim := s.s.claimAt(l, w)
-	if k, ok := s.searched.Get(searchedKey{key: key}); ok && claim <= k.claim {
+	demand := s.s.demandAt(l, w)
+	if k, ok := s.searched.Get(searchedKey{key: key}); ok && demand <= k.demand {
 		return false
 	}
 	s.s.eachHolder(l, func(h *request) bool {
 		s.steps--
-		if h.blocks() && l.needs(claim, h) {
+		if h.blocks() && l.needs(demand, h) {
 			s.path[at].Holder = wire.Origin{Session: h.session, Seq: h.seq}
 			s.path[at].Fence = h.fence
 			found = s.visitUnder(h, 0)
@@ -225,7 +225,7 @@ func (s *search) followHolders(w *request, key string, at int) (found bool) {
 		return !found && s.steps > 0
 	})
 	if !found && s.steps > 0 {
-		s.searched.ReplaceOrInsert(searchedKey{key, claim})
+		s.searched.ReplaceOrInsert(searchedKey{key, demand})
 	}
 	return found
 }

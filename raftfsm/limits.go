@@ -40,7 +40,7 @@ const maxForces = 1000
 const (
 	movesToDue   = 32   // moves after which a multi-key request is due
 	maxServed    = 1500 // keys of requests that one entry takes out of queues
-	maxTurn      = 16   // the share of maxServed that one key of the backlog gets at a time
+	maxShare     = 16   // the share of maxServed that one key of the backlog gets at a time
 	maxNesting   = 64   // levels of parents that are followed from a nested request
 	maxOvertaken = 16   // multi-key requests that another multi-key request overtakes at a time
 )

@@ -101,7 +101,7 @@ func (m *machine) serveAll() {
 	for keys := 0; keys < maxServed && m.canServeBacklog(); keys++ {
 		m.backlogCursor = m.nextInBacklog()
 		m.backlog.Delete(m.backlogCursor)
-		m.serve(m.backlogCursor, min(maxServed, m.served+maxTurn))
+		m.serve(m.backlogCursor, min(maxServed, m.served+maxShare))
 	}
 	for i := 0; i < len(m.dirty); i++ {
 		m.serve(m.dirty[i], maxServed)

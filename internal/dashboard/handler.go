@@ -177,7 +177,7 @@ func (h *Handler) keys(w http.ResponseWriter, r *http.Request) error {
 		writeKeyPage(w, keys)
 		return nil
 	}
-	// Keys bounds its own concurrency, so it needs no turn. Only a broken connection fails here.
+	// Keys bounds its own concurrency, so it needs no slot. Only a broken connection fails here.
 	_ = asJSON(w, "", struct {
 		diagnose.KeyPage
 		CanForce bool `json:"can_force,omitempty"`

@@ -22,7 +22,7 @@ func (h *Handler) jobs(w http.ResponseWriter, r *http.Request) error {
 		writeJobs(w, page.At, page.Jobs)
 		return nil
 	}
-	// Jobs bounds its own concurrency, so it needs no turn. Only a broken connection fails here.
+	// Jobs bounds its own concurrency, so it needs no slot. Only a broken connection fails here.
 	_ = asJSON(w, "", struct {
 		diagnose.JobPage
 		CanOperate bool `json:"can_operate,omitempty"`

@@ -153,10 +153,10 @@ func (b *batcher) takeTurns(items []item, room int) []item {
 	return items
 }
 
-// take adds turn to the credit, and removes operations while the credit is positive. Any excess
+// take adds share to the credit, and removes operations while the credit is positive. Any excess
 // counts against later turns.
-func (q *clientQueue) take(items []item, turn int) (_ []item, took int) {
-	q.credit += turn
+func (q *clientQueue) take(items []item, share int) (_ []item, took int) {
+	q.credit += share
 	for len(q.parts) > 0 && q.credit > 0 {
 		it := q.pop(q.credit)
 		items = append(items, it)

@@ -109,7 +109,7 @@ func EncodePage(page []raftfsm.LockInfo) []byte {
 func DecodePage(body []byte) (page []raftfsm.LockInfo, err error) {
 	r := wire.NewReader(body)
 	keys := r.Array(wire.MaxFrame)
-	page = slices.Grow(page, min(keys, r.Len()/keyOverhead)) // the peer may claim any number
+	page = slices.Grow(page, min(keys, r.Len()/keyOverhead)) // the peer may declare any number
 	for range keys {
 		k := decodeLock(r)
 		if r.Err() != nil {

@@ -23,7 +23,7 @@ var errClusterLeft = errors.New("this process has left the cluster of that leade
 
 // Create keeps the reason if the leader creates no sessions yet, so that this process can name it.
 func (k *sessionLink) Create(ctx context.Context, c wire.CreateSession) (wire.SessionReply, error) {
-	if err := k.awaitWitnessProof(ctx); err != nil {
+	if err := k.awaitVerification(ctx); err != nil {
 		return wire.SessionReply{}, err
 	}
 	reply, err := k.Link.Create(ctx, c)
@@ -36,9 +36,9 @@ func (k *sessionLink) Create(ctx context.Context, c wire.CreateSession) (wire.Se
 	return reply, err
 }
 
-// awaitWitnessProof blocks until the witness lets this process open a session, or until ctx or the
+// awaitVerification blocks until the witness lets this process open a session, or until ctx or the
 // link ends. The session then tries another link, as after a request without an answer.
-func (k *sessionLink) awaitWitnessProof(ctx context.Context) error {
+func (k *sessionLink) awaitVerification(ctx context.Context) error {
 	n := k.node
 	for {
 		changed := n.Changed()

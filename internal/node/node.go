@@ -275,7 +275,7 @@ func (n *Node) Close() error {
 }
 
 // Abort closes the node of a process that has failed or never had a session. If other processes may
-// count it as a member, it says goodbye first, because they need that proof if they later lose
+// count it as a member, it says goodbye first, because they need the goodbye if they later lose
 // their majority. The Done channels of all locks must already be closed.
 func (n *Node) Abort() error {
 	if n.LocalRaft.Runs() || n.Identity.Open() {

@@ -9,20 +9,20 @@ import (
 type cache[T any] struct {
 	keep time.Duration
 
-	turn  chan struct{} // guards the fields below; a mutex would stop virtual time
+	slot  chan struct{} // guards the fields below; a mutex would stop virtual time
 	value T
 	until time.Time
 }
 
 func newCache[T any](keep time.Duration) *cache[T] {
-	return &cache[T]{keep: keep, turn: make(chan struct{}, 1)}
+	return &cache[T]{keep: keep, slot: make(chan struct{}, 1)}
 }
 
 // get returns the cached value, or else the result of compute. It does not keep an error.
 func (c *cache[T]) get(ctx context.Context, compute func() (T, error)) (none T, _ error) {
 	select {
-	case c.turn <- struct{}{}:
-		defer func() { <-c.turn }()
+	case c.slot <- struct{}{}:
+		defer func() { <-c.slot }()
 	case <-ctx.Done():
 		return none, ctx.Err()
 	}

@@ -46,7 +46,7 @@ func addWitnessProblems(v *diagnose.Facts, m gossip.Member) {
 	if m.Voter && m.WitnessDown {
 		v.WitnessDown = append(v.WitnessDown, m.Name)
 	}
-	// Each new process lacks its proof for a moment. That lasts only while calls of the witness fail.
+	// Each new process is unverified for a moment. That lasts only while calls of the witness fail.
 	callsFail := m.WitnessDown || v.Witness.Error != ""
 	// A server has joined before the cluster took the witness into use, and keeps its role.
 	isServer := m.Voter || m.Standby

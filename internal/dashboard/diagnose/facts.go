@@ -29,7 +29,7 @@ type Facts struct {
 
 	NoWitness   []string // processes that may vote and lack the witness that others have
 	WitnessDown []string // voters whose calls of the witness fail
-	AwaitProof  []string // processes that cannot prove yet that they have the cluster's witness
+	AwaitProof  []string // processes that cannot verify yet that they have the cluster's witness
 
 	WitnessOutage *WitnessOutage `json:",omitempty"` // the last one that has paused the cluster
 

@@ -66,7 +66,7 @@ func (v *Facts) witness() {
 	v.takeover()
 	v.witnessOutage()
 	v.witnessShared()
-	v.witnessProof()
+	v.unverified()
 	v.witnessRisk()
 }
 
@@ -174,7 +174,7 @@ func (v *Facts) witnessShared() {
 	}
 }
 
-func (v *Facts) witnessProof() {
+func (v *Facts) unverified() {
 	n := len(v.AwaitProof)
 	if n == 0 {
 		return
