@@ -30,8 +30,8 @@
 //
 // # Time
 //
-// The leader measures leases and timers. It commits each decision with its term and the state that
-// it saw. If either has changed, the command has no effect. It also commits how much time has
+// The leader measures sessions and timers. It commits each decision with its term and the state
+// that it saw. If either has changed, the command has no effect. It also commits how much time has
 // passed ([PassTime]), so that the next leader can continue the timers.
 //
 // # Formats

@@ -292,7 +292,7 @@ type endReason uint8
 const (
 	closed  endReason = 1 // the process closed the session
 	lost    endReason = 2 // the process reported the session as lost
-	expired endReason = 3 // the lease expired, or the process is proven dead
+	expired endReason = 3 // its TTL ran out, or the process is proven dead
 )
 
 // A gap is a range of unseen sequence numbers below session.next. Their requests may still arrive.

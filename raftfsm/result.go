@@ -34,7 +34,7 @@ type NoticeKind uint8
 
 const (
 	SessionClosed  NoticeKind = iota + 1 // the process closed its session
-	SessionExpired                       // the lease expired, at the leader or in the process
+	SessionExpired                       // its time ran out, at the leader or in the process
 	SessionDead                          // a later instance proved that the process is dead
 	LockForced
 )

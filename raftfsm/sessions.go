@@ -15,7 +15,7 @@ func (m *machine) create(c *wire.CreateSession) Reply {
 	if old := m.named(c.Name); old != nil && old.owner.Nonce == c.Nonce { // a resend
 		old = m.mutableSession(old)
 		old.renewed = m.index
-		// The process counts its lease from this resend, so the leader must do the same.
+		// The process counts its deadline from this resend, so the leader must do the same.
 		m.res.Created = append(m.res.Created, old.id)
 		return Reply{Session: old.id}
 	}
@@ -57,7 +57,7 @@ func (m *machine) close(c Close) Reply {
 	return Reply{}
 }
 
-// expire ends a session whose lease has expired, unless the leader's measurement is stale.
+// expire ends a session whose TTL has run out, unless the leader's measurement is stale.
 func (m *machine) expire(c Expire) Reply {
 	ses := m.session(c.Session)
 	if ses == nil || c.Term != m.term || c.Seen != ses.renewed {

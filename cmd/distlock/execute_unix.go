@@ -103,7 +103,7 @@ func (t *task) serve(process *exec.Cmd, link *os.File) (result *outcome, group i
 			if group != 0 && t.started.IsZero() {
 				t.started = time.Now()
 			}
-			// The order matters: a lease that is read first cannot be that of a later session.
+			// The order matters: a deadline that is read first cannot be that of a later session.
 			if left := t.safeFor(); result == nil && t.lock.Err() == nil {
 				send(order{Until: r.Now + left})
 			}
@@ -123,7 +123,7 @@ func (t *task) serve(process *exec.Cmd, link *os.File) (result *outcome, group i
 
 // safeFor returns for how long the lock lasts even if this process does nothing more.
 func (t *task) safeFor() time.Duration {
-	left, _ := t.member.sessions.Lease()
+	left, _ := t.member.sessions.TimeLeft()
 	if t.keeper != nil {
 		return min(left, t.keeper.safeFor())
 	}

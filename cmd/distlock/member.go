@@ -41,7 +41,7 @@ const (
 // A member is the client through which run holds its lock.
 type member struct {
 	cluster     *distlock.Cluster
-	sessions    *session.Manager // knows the end of the lease, which a Lock does not tell
+	sessions    *session.Manager // knows the session's deadline, which a Lock does not tell
 	joinTimeout time.Duration
 }
 
@@ -164,13 +164,14 @@ func joinFailure(err error, s distlock.Status) error {
 // leastLimit is the shortest time limit of a Detached lock under which a command runs. With a
 // quarter of it between two extensions, the lock survives each outage that the session survives.
 func (m *member) leastLimit() time.Duration {
-	_, ttl := m.sessions.Lease()
+	_, ttl := m.sessions.TimeLeft()
 	return 2 * ttl
 }
 
-// margin is a tenth of the cluster's SessionTTL. A lease ends two such margins before its session.
+// margin is a tenth of the cluster's SessionTTL. A session's deadline is two such margins before
+// the leader may expire it.
 func (m *member) margin() time.Duration {
-	_, ttl := m.sessions.Lease()
+	_, ttl := m.sessions.TimeLeft()
 	return ttl / 10
 }
 

@@ -258,7 +258,7 @@ func TestLongRunForwardsSignals(t *testing.T) {
 		p.says("got " + unix.SignalName(s))
 	}
 	p.Process.Signal(unix.SIGTERM)
-	if m.lock(); !strings.Contains(p.output(), "cleaned") { // the command takes longer than a lease
+	if m.lock(); !strings.Contains(p.output(), "cleaned") { // the command outlasts one deadline
 		t.Error("the lock ended before the command")
 	}
 	p.ends(3, "cleaned")

@@ -22,8 +22,8 @@ import (
 // if the other one fails.
 //
 // The supervisor reports the time of its own clock, and the holder answers with that time plus the
-// rest of its lease. A delay on either side can only shorten the result. The supervisor stops the
-// command when that time has passed, when the holder says so, or when their socket closes.
+// time until its deadline. A delay on either side can only shorten the result. The supervisor stops
+// the command when that time has passed, when the holder says so, or when their socket closes.
 
 // terms is the first message of the holder.
 type terms struct {
@@ -34,7 +34,7 @@ type terms struct {
 
 // An order is each further message of the holder. One field is set.
 type order struct {
-	Until  time.Duration // the end of the lease, on the clock of the supervisor
+	Until  time.Duration // the holder's deadline, on the clock of the supervisor
 	Signal syscall.Signal
 	Stop   bool
 }
@@ -57,7 +57,7 @@ type supervisor struct {
 	signals  chan os.Signal // the others that this process gets
 	relay    relay
 
-	until         time.Duration // the end of the lease
+	until         time.Duration // the holder's deadline
 	forwarded     bool          // the holder has forwarded SIGINT
 	stopping      *stopRequest  // the latest one; nil if there was none
 	wantsTerminal bool          // the command is stopped until it gets the terminal

@@ -53,11 +53,11 @@ func (t *Term) noteUnsentLocked(outs []raftfsm.Routed) {
 			continue
 		}
 		id := o.Session
-		if l := t.leases[id]; l != nil {
-			l.unsent = append(l.unsent, o.Seq)
-			if len(l.unsent) == 1 {
+		if s := t.sessions[id]; s != nil {
+			s.unsent = append(s.unsent, o.Seq)
+			if len(s.unsent) == 1 {
 				// The proposal does nothing once the term has ended.
-				t.spawner.AfterFunc(time.Until(l.graceEnds), func() { t.takeBack(id) })
+				t.spawner.AfterFunc(time.Until(s.graceEnds), func() { t.takeBack(id) })
 			}
 		}
 	}
@@ -65,8 +65,8 @@ func (t *Term) noteUnsentLocked(outs []raftfsm.Routed) {
 
 // isGoneLocked reports whether session id is absent, and its grace has ended.
 func (t *Term) isGoneLocked(id uint64) bool {
-	l := t.leases[id]
-	return l != nil && t.sinks[id] == nil && time.Until(l.graceEnds) <= 0
+	s := t.sessions[id]
+	return s != nil && t.sinks[id] == nil && time.Until(s.graceEnds) <= 0
 }
 
 // takeBack proposes the end of the unsent grants of session id, unless the session has returned.
@@ -96,8 +96,8 @@ func (t *Term) withdraw(id uint64) map[uint64][]wire.Op {
 	if !t.isGoneLocked(id) {
 		return nil
 	}
-	unsent := t.leases[id].unsent
-	t.leases[id].unsent = nil
+	unsent := t.sessions[id].unsent
+	t.sessions[id].unsent = nil
 	if t.keepsUnsent.Load() {
 		return nil
 	}

@@ -18,7 +18,7 @@ const (
 
 	// maxRenewalDelay is how long a renewal waits to share an entry. A thousand idle processes renew
 	// 600 times per second, and all voters write each entry to disk. The delay does not shorten a
-	// lease: the session counts from when it sent the renewal, and the leader from when the renewal
+	// session: its process counts from when it sent the renewal, and the leader from when the renewal
 	// arrived. It makes the answer one round trip later.
 	maxRenewalDelay = base.RoundTrip
 )

@@ -44,9 +44,9 @@ func (t *Term) expireLoop() {
 			fired = true
 			now := time.Now()
 			// If the loop wakes late, this process was paused or starved, and renewals may be unread in the
-			// sockets. So all leases are extended by the delay.
+			// sockets. So all sessions are extended by the delay.
 			if late := now.Sub(due); late > expiryTick {
-				t.extendLeases(late)
+				t.extendSessions(late)
 			}
 			if !now.Before(sessions) {
 				t.expire()
@@ -62,11 +62,11 @@ func (t *Term) expireLoop() {
 	}
 }
 
-// extendLeases makes every session expire d later.
-func (t *Term) extendLeases(d time.Duration) {
+// extendSessions makes every session expire d later.
+func (t *Term) extendSessions(d time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, s := range t.leases {
+	for _, s := range t.sessions {
 		s.last = s.last.Add(d)
 	}
 }
@@ -78,7 +78,7 @@ func (t *Term) nextCheck(sessions time.Time) time.Time {
 	next := now.Add(base.Idle)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if len(t.leases) > 0 {
+	if len(t.sessions) > 0 {
 		if sessions.Before(now) { // no sessions existed until now
 			sessions = now.Add(expiryTick)
 		}
@@ -95,15 +95,15 @@ func (t *Term) nextCheck(sessions time.Time) time.Time {
 	return next
 }
 
-// expire proposes an Expire for each lease that has run out. The command names the last renewing
-// entry that this term knows. If the state machine has applied a later renewal, the session
-// survives.
+// expire proposes an Expire for each session whose TTL has run out. The command names the last
+// renewing entry that this term knows. If the state machine has applied a later renewal, the
+// session survives.
 func (t *Term) expire() {
 	now := time.Now()
 	due := make(map[uint64]uint64) // session ID to the last known entry that renewed the session
 	_, ttl := t.Replica.FSM.SessionTTL()
 	t.mu.Lock()
-	for id, s := range t.leases {
+	for id, s := range t.sessions {
 		if now.Sub(s.last) >= ttl {
 			due[id] = s.seen
 			s.last = now // retry only if the session still exists after another TTL

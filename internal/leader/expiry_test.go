@@ -12,8 +12,8 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// A resent creation renews a session when it is applied, even if the term checks the leases before
-// that entry is delivered.
+// A resent creation renews a session when it is applied, even if the term checks the sessions
+// before that entry is delivered.
 func TestResentCreationRenewsTheSession(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		const ttl = 2 * time.Second
@@ -49,7 +49,7 @@ func TestResentCreationRenewsTheSession(t *testing.T) {
 	})
 }
 
-// If the expiry loop wakes late, it extends the leases by the delay. The test runs in real time,
+// If the expiry loop wakes late, it extends the sessions by the delay. The test runs in real time,
 // because no timer is late in virtual time.
 func TestLateWakeUpExtendsTheLeases(t *testing.T) {
 	const pause = 3 * expiryTick
@@ -58,7 +58,7 @@ func TestLateWakeUpExtendsTheLeases(t *testing.T) {
 	renewed := func() time.Time {
 		term.mu.Lock()
 		defer term.mu.Unlock()
-		return term.leases[id].last
+		return term.sessions[id].last
 	}
 	// stall blocks the loop for the pause, if it finds the loop just before its sleep.
 	stall := func() bool {
@@ -84,8 +84,8 @@ func TestLateWakeUpExtendsTheLeases(t *testing.T) {
 	before := renewed()
 	await("the loop is blocked", stall)
 	// The loop would have slept for up to one tick of the pause anyway.
-	await("the lease is extended", func() bool { return renewed().Sub(before) >= pause-expiryTick })
+	await("the session is extended", func() bool { return renewed().Sub(before) >= pause-expiryTick })
 	if ahead := time.Until(renewed()); ahead > 0 {
-		t.Errorf("the lease is extended by %s more than the time that has passed", ahead)
+		t.Errorf("the session is extended by %s more than the time that has passed", ahead)
 	}
 }

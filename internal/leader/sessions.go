@@ -61,8 +61,8 @@ func (t *Term) attach(id uint64, sink wire.Sink) {
 		old.superseded()
 	}
 	t.sinks[id] = sink
-	if l := t.leases[id]; l != nil {
-		l.unsent = nil
+	if s := t.sessions[id]; s != nil {
+		s.unsent = nil
 	}
 	if outs := t.View().Revoked(id); len(outs) > 0 {
 		sink.Outcomes(id, outs)
@@ -77,8 +77,8 @@ func (t *Term) detach(id uint64, sink wire.Sink) {
 		return
 	}
 	delete(t.sinks, id)
-	if l := t.leases[id]; l != nil {
-		l.graceEnds = time.Now().Add(reconnectGrace)
+	if s := t.sessions[id]; s != nil {
+		s.graceEnds = time.Now().Add(reconnectGrace)
 	}
 }
 
@@ -104,11 +104,11 @@ func (t *Term) submit(id uint64, ops []wire.Op, sink wire.Sink, q *clientQueue) 
 	t.batch.submit(q, it)
 }
 
-// renew extends the lease at once, and answers after a barrier. The answer has a TTL of 0 if the
+// renew extends the session at once, and answers after a barrier. The answer has a TTL of 0 if the
 // session no longer exists then.
 func (t *Term) renew(id, attempt uint64, sink wire.Sink) {
 	t.mu.Lock()
-	if s := t.leases[id]; s != nil {
+	if s := t.sessions[id]; s != nil {
 		s.last = time.Now()
 		s.renewals++
 	}
@@ -143,7 +143,7 @@ func (t *Term) Create(ctx context.Context, c wire.CreateSession) (wire.SessionRe
 	reply.TTL, _ = t.Replica.FSM.SessionTTL()
 	if r.Code == wire.CodeNameTaken {
 		t.mu.Lock()
-		if s := t.leases[r.Session]; s != nil {
+		if s := t.sessions[r.Session]; s != nil {
 			reply.Renewals = s.renewals
 		}
 		t.mu.Unlock()

@@ -25,8 +25,8 @@ const (
 	endTimeout = base.CallTimeout
 )
 
-// Term is one leadership term of this process. It owns the batcher, the leases of the sessions and
-// their sinks. A Term starts when this process wins an election. It ends permanently when the
+// Term is one leadership term of this process. It owns the batcher, the liveness of the sessions
+// and their sinks. A Term starts when this process wins an election. It ends permanently when the
 // process steps down or a later term begins.
 type Term struct {
 	Replica *replica.Replica
@@ -75,13 +75,13 @@ type Term struct {
 	successor   atomic.Pointer[wire.Successor] // see EndFor
 	keepsUnsent atomic.Bool                    // see KeepUnsentGrants
 
-	mu      sync.Mutex // guards the fields below
-	leases  map[uint64]*lease
-	sinks   map[uint64]wire.Sink // by session; sinks never block
-	onEnd   map[any]func()       // callbacks for the end of the term, by owner
-	watches map[EventSink]string // the prefix of each watch
-	timers  timers               // timers of detached grants and cooldowns
-	wake    chan struct{}        // signals a new lease or timer; cap 1
+	mu       sync.Mutex // guards the fields below
+	sessions map[uint64]*liveness
+	sinks    map[uint64]wire.Sink // by session; sinks never block
+	onEnd    map[any]func()       // callbacks for the end of the term, by owner
+	watches  map[EventSink]string // the prefix of each watch
+	timers   timers               // timers of detached grants and cooldowns
+	wake     chan struct{}        // signals a new session or timer; cap 1
 
 	rosters       map[string]*watchedRoster // by key
 	rosterWatches map[EventSink]string      // the key of each watch of a roster
@@ -92,8 +92,8 @@ type Term struct {
 	endSinks map[uint64]map[EndSink]bool // by the fence of a revoked grant
 }
 
-// lease records a session's renewals. It is not replicated: a new leader starts with a full TTL.
-type lease struct {
+// liveness records a session's renewals. It is not replicated: a new leader starts with a full TTL.
+type liveness struct {
 	last     time.Time // when the last renewal came in, on Go's monotonic clock
 	seen     uint64    // index of the last entry known here that created the session or renewed it
 	renewals uint64
@@ -118,7 +118,7 @@ func startWith(rep *replica.Replica, spawner *base.Spawner, number uint64, propo
 	term := &Term{
 		Replica: rep, Clock: rep.Wall, Number: number, id: wire.NewUUID(), spawner: spawner, logger: logger, bounds: defaultBounds,
 		ready: make(chan struct{}), done: make(chan struct{}), sessionsAllowed: make(chan struct{}),
-		leases: make(map[uint64]*lease), sinks: make(map[uint64]wire.Sink), onEnd: make(map[any]func()),
+		sessions: make(map[uint64]*liveness), sinks: make(map[uint64]wire.Sink), onEnd: make(map[any]func()),
 		watches: make(map[EventSink]string), wake: make(chan struct{}, 1), withdrawn: make(map[wire.Origin]bool),
 		rosters: make(map[string]*watchedRoster), rosterWatches: make(map[EventSink]string),
 		listings: make(Semaphore, MaxListings), contended: make(chan struct{}, 1), leaseChanged: make(chan struct{}, 1),
@@ -167,12 +167,12 @@ func (t *Term) inherit(sessions []raftfsm.SessionInfo, now time.Time) {
 	defer t.mu.Unlock()
 	t.lastFence = max(t.lastFence, t.inherited)
 	for _, s := range sessions {
-		if t.leases[s.ID] == nil {
+		if t.sessions[s.ID] == nil {
 			grace := failoverGrace
 			if !s.Server.IsZero() && s.Server == t.Predecessor {
 				grace = reconnectGrace
 			}
-			t.leases[s.ID] = &lease{last: now, seen: s.Renewed, graceEnds: now.Add(grace)}
+			t.sessions[s.ID] = &liveness{last: now, seen: s.Renewed, graceEnds: now.Add(grace)}
 		}
 	}
 }
@@ -312,7 +312,7 @@ func (t *Term) Barrier(ctx context.Context) error {
 	}
 }
 
-// Deliver handles the result of each entry, in commit order. It updates leases and timers, and
+// Deliver handles the result of each entry, in commit order. It updates sessions and timers, and
 // pushes events to watches and outcomes to sessions. See "Why an operation has two answers" at
 // wire.Link.
 func (t *Term) Deliver(r *raftfsm.Result) {
@@ -323,18 +323,18 @@ func (t *Term) Deliver(r *raftfsm.Result) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, id := range r.Ended {
-		delete(t.leases, id)
+		delete(t.sessions, id)
 	}
 	now := time.Now()
-	// A resent creation also renews the lease, because the process counts from the copy that was
+	// A resent creation also renews the session, because the process counts from the copy that was
 	// answered.
 	for _, id := range r.Created {
 		if _, ok := t.Replica.FSM.Session(id); ok {
-			if old := t.leases[id]; old != nil {
+			if old := t.sessions[id]; old != nil {
 				old.last = now
 				old.seen = r.Index
 			} else {
-				t.leases[id] = &lease{last: now, seen: r.Index, graceEnds: now.Add(reconnectGrace)}
+				t.sessions[id] = &liveness{last: now, seen: r.Index, graceEnds: now.Add(reconnectGrace)}
 			}
 		}
 	}

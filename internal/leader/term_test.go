@@ -295,7 +295,7 @@ func TestExpiryAfterAPause(t *testing.T) {
 		const ttl = 2 * time.Second
 		setTTL(t, term, ttl)
 		id := newSession(t, term, "m", &sink)
-		term.extendLeases(time.Minute) // as if the expiry loop woke a minute late
+		term.extendSessions(time.Minute) // as if the expiry loop woke a minute late
 		time.Sleep(30 * time.Second)
 		synctest.Wait()
 		if _, exists := term.Replica.FSM.Session(id); !exists {

@@ -13,7 +13,7 @@ import (
 )
 
 // revocationTime lets the connections send the revocations, because a member that stops drops all
-// that it has queued. A revocation only shortens the harm: without it, a lock ends with its lease.
+// that it has queued. A revocation only shortens the harm: without it, a lock ends at its deadline.
 const revocationTime = 4 * base.RoundTrip
 
 // checkSeenFence stops this member and returns an error if the state of term lacks a grant with the

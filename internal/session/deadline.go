@@ -58,7 +58,7 @@ func (m *Manager) checkLocked(now time.Duration) {
 		m.expireLocked(now)
 	}
 	if m.session != 0 && now >= m.deadline {
-		m.loseLocked(fmt.Sprintf("no answer from the leader for %s", m.lease()))
+		m.loseLocked(fmt.Sprintf("no answer from the leader for %s", m.validFor()))
 	}
 }
 
@@ -70,9 +70,9 @@ func (m *Manager) checkNowLocked() { m.checkLocked(m.estimate.UpperBound()) }
 // this long after it received a renewal.
 func (m *Manager) ttl() time.Duration { return time.Duration(m.sessionTTL.Load()) }
 
-// lease returns how long the session is valid, counted from the send time of an answered renewal.
-// It is a fifth shorter than the TTL, because the leader's clock may be faster.
-func (m *Manager) lease() time.Duration { return m.ttl() / 5 * 4 }
+// validFor returns how long the session is valid, counted from the send time of an answered
+// renewal. It is a fifth shorter than the TTL, because the leader's clock may be faster.
+func (m *Manager) validFor() time.Duration { return m.ttl() / 5 * 4 }
 
 // setTTLLocked stores the SessionTTL from an answer of the leader.
 func (m *Manager) setTTLLocked(ttl time.Duration) {
@@ -176,18 +176,18 @@ func (m *Manager) renumberLocked(again []*Grant) {
 }
 
 // establish makes session the current session; sent is the send time of the CreateSession. It
-// returns false if the lease has already expired. The caller then resends the same CreateSession,
+// returns false if the deadline has already passed. The caller then resends the same CreateSession,
 // which counts as a renewal.
 func (m *Manager) establish(session uint64, sent, ttl time.Duration) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.setTTLLocked(ttl)
-	if m.cfg.Clock.Now() >= sent+m.lease() {
+	if m.cfg.Clock.Now() >= sent+m.validFor() {
 		return false
 	}
 	m.session = session
 	m.renewedAt = sent
-	m.deadline = sent + m.lease()
+	m.deadline = sent + m.validFor()
 	m.creating = false
 	m.owner = &owner{session, m.nonce}
 	m.renumberLocked(m.inOrderLocked()) // closes the gaps that withdrawn requests left
@@ -215,4 +215,13 @@ func (m *Manager) unlinkLocked() {
 func (m *Manager) notifyLocked() {
 	close(m.linkChanged)
 	m.linkChanged = make(chan struct{})
+}
+
+// TimeLeft returns for how long the grants of the session stay valid without another renewal, and
+// the cluster's SessionTTL. left is 0 without a session. "distlock run" passes it to a second
+// process, which stops the work in time if this process is paused.
+func (m *Manager) TimeLeft() (left, ttl time.Duration) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return max(0, m.deadline-m.cfg.Clock.Now()), m.ttl()
 }

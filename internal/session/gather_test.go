@@ -35,18 +35,18 @@ type virtualClock struct{ began time.Time }
 
 func (c virtualClock) Now() time.Duration { return time.Since(c.began) }
 
-// openWithTurn opens a Manager in virtual time, in a process whose run queue takes so long.
-func openWithTurn(t *testing.T, turn time.Duration) (*Manager, *countingLink) {
+// openWithLap opens a Manager in virtual time, in a process whose run queue takes so long.
+func openWithLap(t *testing.T, lap time.Duration) (*Manager, *countingLink) {
 	t.Helper()
-	return openWithTurnAndTTL(t, turn, ttl)
+	return openWithLapAndTTL(t, lap, ttl)
 }
 
-func openWithTurnAndTTL(t *testing.T, turn, ttl time.Duration) (*Manager, *countingLink) {
+func openWithLapAndTTL(t *testing.T, lap, ttl time.Duration) (*Manager, *countingLink) {
 	t.Helper()
 	link := &countingLink{instant: &instant{done: make(chan struct{})}, ttl: ttl}
 	cfg := instantConfig(link, link.instant, ttl)
 	cfg.Clock = virtualClock{time.Now()}
-	cfg.Lag = &base.Lag{Yield: func() { time.Sleep(turn) }}
+	cfg.Lag = &base.Lag{Yield: func() { time.Sleep(lap) }}
 	cfg.Lag.Measure(time.Now())
 	m, err := Open(t.Context(), cfg)
 	if err != nil {
@@ -74,7 +74,7 @@ func TestABatchWaitsForTheCallersThatWereWoken(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				m, link := openWithTurn(t, 0)
+				m, link := openWithLap(t, 0)
 				woken := beginOnly(t, m, "a")
 				beginOnly(t, m, "b")
 				beginOnly(t, m, "c")
@@ -90,7 +90,7 @@ func TestABatchWaitsForTheCallersThatWereWoken(t *testing.T) {
 
 func TestABusyProcessSendsAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m, link := openWithTurn(t, time.Second)
+		m, link := openWithLap(t, time.Second)
 		beginOnly(t, m, "a")
 		beginOnly(t, m, "b")
 		if link.fence != 2 {
@@ -100,12 +100,12 @@ func TestABusyProcessSendsAtOnce(t *testing.T) {
 }
 
 func TestABusyProcessRenewsMoreOften(t *testing.T) {
-	for turn, want := range map[time.Duration]int64{0: 6, ttl / 10: 18} {
+	for lap, want := range map[time.Duration]int64{0: 6, ttl / 10: 18} {
 		synctest.Test(t, func(t *testing.T) {
-			_, link := openWithTurn(t, turn)
+			_, link := openWithLap(t, lap)
 			time.Sleep(ttl)
 			if got := link.renewals.Load(); got < want || got > want*10/9 {
-				t.Errorf("a turn of %s: %d renewals in one TTL, want about %d", turn, got, want)
+				t.Errorf("a lap of %s: %d renewals in one TTL, want about %d", lap, got, want)
 			}
 		})
 	}
@@ -114,21 +114,21 @@ func TestABusyProcessRenewsMoreOften(t *testing.T) {
 // The session must have time left to find another leader.
 func TestABusyProcessGivesUpASilentLeaderAfterTheTurnsOfOneRenewal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const turn = ttl / 20
-		_, link := openWithTurn(t, turn)
+		const lap = ttl / 20
+		_, link := openWithLap(t, lap)
 		link.silent.Store(true)
 		began := time.Now()
 		<-link.Done()
-		// The renewal is sent after about one turn, and the last look at the lag costs another one.
-		if turns := time.Since(began) / turn; turns < renewalHops || turns > renewalHops+3 {
-			t.Errorf("the link was closed after %d turns", turns)
+		// The renewal is sent after about one lap, and the last look at the lag costs another one.
+		if laps := time.Since(began) / lap; laps < renewalHops || laps > renewalHops+3 {
+			t.Errorf("the link was closed after %d laps", laps)
 		}
 	})
 }
 
 func TestALongTTLGivesABusyLeaderMoreTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, link := openWithTurnAndTTL(t, time.Second, time.Minute)
+		_, link := openWithLapAndTTL(t, time.Second, time.Minute)
 		link.silent.Store(true)
 		began := time.Now()
 		<-link.Done()

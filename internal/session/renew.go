@@ -57,15 +57,15 @@ func (m *Manager) renewLoop(link wire.Link, s *sink, session uint64, fresh bool,
 
 // renewAfter returns a sixth of the time base, minus up to 10% of jitter. The jitter spreads the
 // renewals of processes that started together. A busy process renews up to three times as often,
-// because each answer comes late, and little of its lease is left then.
+// because each answer comes late, and the deadline is near by then.
 func (m *Manager) renewAfter() time.Duration {
 	d := m.timeBase() / 6
 	d = max(d-renewalHops*m.cfg.Lag.LapTime(), d/3)
 	return d - base.Jitter(d/10)
 }
 
-// trySendRenewal sends a renewal and reports whether the link still works. Several renewals may be in
-// flight.
+// trySendRenewal sends a renewal and reports whether the link still works. Several renewals may be
+// in flight.
 func (m *Manager) trySendRenewal(link wire.Link, session uint64) bool {
 	number, alive := m.beginRenewal(session)
 	if !alive {
@@ -78,7 +78,7 @@ func (m *Manager) trySendRenewal(link wire.Link, session uint64) bool {
 func (m *Manager) beginRenewal(session uint64) (number uint64, alive bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	now := m.cfg.Clock.Now() // read before the send, because the lease starts here
+	now := m.cfg.Clock.Now() // read before the send, because the deadline counts from here
 	m.checkLocked(now)
 	if m.session != session {
 		return 0, false
@@ -89,7 +89,7 @@ func (m *Manager) beginRenewal(session uint64) (number uint64, alive bool) {
 	return m.attempt, true
 }
 
-// Renewed implements wire.Sink. It moves the session's deadline to one lease after the send time of
+// Renewed implements wire.Sink. It moves the session's deadline to validFor after the send time of
 // the renewal, unless the deadline is already later.
 func (s *sink) Renewed(session, number uint64, ttl time.Duration) {
 	m := s.m
@@ -113,7 +113,7 @@ func (s *sink) Renewed(session, number uint64, ttl time.Duration) {
 		m.attempts = m.attempts[i+1:] // earlier renewals cannot extend the deadline further
 		m.setTTLLocked(ttl)
 		m.renewedAt = a.sent
-		m.deadline = max(m.deadline, a.sent+m.lease())
+		m.deadline = max(m.deadline, a.sent+m.validFor())
 		m.dropCommittedForgetsLocked(number)
 		s.lastHeard = now
 		s.hasAnswered = true
@@ -141,7 +141,7 @@ func (s *sink) answered() {
 
 // untilLinkTimeout returns how much longer the Manager waits for an answer on the link of s. The
 // link fails when its timeout has passed, and the lag cannot explain the missing answer either. The
-// two times overlap, because their sum would leave too little of the lease to find another leader.
+// two times overlap, because their sum would leave too little time to find another leader.
 // Only a TTL above the time base has room for the sum. The lag adds at most maxBackoff at a time,
 // because it may end meanwhile.
 func (m *Manager) untilLinkTimeout(s *sink, failedAttempts int) time.Duration {

@@ -100,18 +100,18 @@ func TestAnswersCountBySendTime(t *testing.T) {
 			defer m.mu.Unlock()
 			return m.deadline
 		}
-		if deadline()-began > m.lease() {
+		if deadline()-began > m.validFor() {
 			t.Error("the deadline moved without an answer")
 		}
 		for _, i := range []int{1, 0, 1} { // the later one first, then the earlier one, then a copy
 			link.sink.Renewed(1, sent[i].number, ttl)
-			if deadline() != sent[1].sent+m.lease() {
-				t.Errorf("after answer %d the deadline is %s, want %s", i, deadline(), sent[1].sent+m.lease())
+			if deadline() != sent[1].sent+m.validFor() {
+				t.Errorf("after answer %d the deadline is %s, want %s", i, deadline(), sent[1].sent+m.validFor())
 			}
 		}
 		link.sink.Renewed(1, sent[1].number+1000, ttl) // never sent
 		link.sink.Renewed(2, sent[1].number, 0)        // wrong session
-		if deadline() != sent[1].sent+m.lease() || m.Session() != 1 {
+		if deadline() != sent[1].sent+m.validFor() || m.Session() != 1 {
 			t.Error("an answer that means nothing changed the deadline")
 		}
 	})
@@ -164,8 +164,8 @@ func TestALostSessionCountsNoRecordsOfJobs(t *testing.T) {
 	}
 }
 
-// The lease of a new session starts when CreateSession is sent. If the reply arrives after the
-// lease has expired, the Manager resends the request with the same nonce.
+// The deadline of a new session counts from when CreateSession is sent. If the reply arrives after
+// the deadline, the Manager resends the request with the same nonce.
 func TestLateSessionReplyIsRetried(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		link := &slowCreation{instant: instant{done: make(chan struct{})}, answers: make(chan time.Duration, 8)}
@@ -185,8 +185,8 @@ func TestLateSessionReplyIsRetried(t *testing.T) {
 		}
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		if left := m.deadline - jump.Now(); left != m.lease()-ttl/10 {
-			t.Error("left of the lease:", left)
+		if left := m.deadline - jump.Now(); left != m.validFor()-ttl/10 {
+			t.Error("left until the deadline:", left)
 		}
 	})
 }
@@ -291,7 +291,7 @@ func TestPause(t *testing.T) {
 				synctest.Wait()
 				m.mu.Lock()
 				n := m.attempt
-				revived := m.attempts[0].sent + m.lease()
+				revived := m.attempts[0].sent + m.validFor()
 				m.mu.Unlock()
 				jump.Jump(ttl * 65 / 100)
 				if n != 1 || jump.Now() >= revived {

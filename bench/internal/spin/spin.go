@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// timeSlice is how long a goroutine computes before it yields. Go's own preemption takes between 10 and
-// 20 ms, so the scheduling delay would differ between machines.
+// timeSlice is how long a goroutine computes before it yields. Go's own preemption takes between 10
+// and 20 ms, so the scheduling delay would differ between machines.
 const timeSlice = 10 * time.Millisecond
 
 // Until computes in so many goroutines for each processor, and returns at end. The result is the
