@@ -112,7 +112,8 @@ func TestIncompleteCAFileKeepsTheLastCA(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s, m := serveWith(t, old)
-			w, file := m.witness(t), filepath.Join(m.dir, "ca.crt")
+			w := m.witness(t)
+			file := filepath.Join(m.dir, "ca.crt")
 			m.write(t, "ca.crt", text)
 			if name == "missing" {
 				os.Remove(file)

@@ -302,7 +302,8 @@ func noBackup(t *testing.T, n namespace) {
 
 // Release 4798e0a writes only annotations. It takes turns with this one during a rolling update.
 func earlierRelease(t *testing.T, n namespace) {
-	w, team := n.mount().witness(t), map[string]string{"team": "a"}
+	w := n.mount().witness(t)
+	team := map[string]string{"team": "a"}
 	n.do(http.MethodPost, leasePath, `{"metadata": {"name": "shop", "labels": {"team": "a"}, "annotations": {"distlock/record": "one"}}}`, nil)
 	version := store(t, w, holds(t, w, "one"), "two")
 	hasLabels(t, n, team)

@@ -185,7 +185,8 @@ func (n namespace) mountBehind(handle func(w http.ResponseWriter, r *http.Reques
 	forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "https", Host: n.addr})
 	forward.Transport = n.transport
 	proxy := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { handle(w, r, forward) }))
-	proxy.EnableHTTP2, proxy.TLS = true, &tls.Config{NextProtos: []string{"h2", "http/1.1"}}
+	proxy.EnableHTTP2 = true
+	proxy.TLS = &tls.Config{NextProtos: []string{"h2", "http/1.1"}}
 	proxy.StartTLS()
 	n.t.Cleanup(proxy.Close)
 	m := n.mount()

@@ -36,7 +36,8 @@ func FindCgroup(root fs.FS) (_ Cgroup, found bool) {
 		if len(mount) < 5 || !isMemoryHierarchy(strings.Fields(back), isV1) {
 			continue
 		}
-		top, point := strings.TrimSuffix(unescape(mount[3]), "/"), unescape(mount[4])
+		top := strings.TrimSuffix(unescape(mount[3]), "/")
+		point := unescape(mount[4])
 		if below, isVisible := strings.CutPrefix(name+"/", top+"/"); isVisible {
 			return Cgroup{Dir: path.Join(point, below), LimitFile: limitFile, mount: point}, true
 		}

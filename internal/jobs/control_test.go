@@ -36,7 +36,8 @@ func TestForcingAHungRunLetsTheOthersRunLaterTicks(t *testing.T) {
 
 func TestProcessWhoseForcedRunReturnsTakesTurnsAgain(t *testing.T) {
 	withFleet(t, 1, func(f *fleet) {
-		m, unblock := f.Member(0), make(chan struct{})
+		m := f.Member(0)
+		unblock := make(chan struct{})
 		f.job = func(context.Context, int) error { <-unblock; return nil }
 		f.runCron(0, distlock.Every(time.Hour))
 		f.Skip(time.Hour)
@@ -88,7 +89,8 @@ func TestTriggerOutlastsOnlyAShortTimeWithoutAProcess(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFleet(t, 1, func(f *fleet) {
-				m, s := f.Member(0), distlock.Every(1000*day)
+				m := f.Member(0)
+				s := distlock.Every(1000 * day)
 				byHand, err := m.Lock(f.t.Context(), key)
 				f.must(err)
 				stop := f.runCron(0, s)
@@ -112,7 +114,8 @@ func TestTriggerOutlastsOnlyAShortTimeWithoutAProcess(t *testing.T) {
 
 func TestActionsWaitForAJobThatHasJustBeenStarted(t *testing.T) {
 	withFleet(t, 1, func(f *fleet) {
-		m, ctx := f.Member(0), f.t.Context()
+		m := f.Member(0)
+		ctx := f.t.Context()
 		var runs atomic.Int32
 		for i := range 10 {
 			key := fmt.Sprint("rates-", i)
@@ -133,7 +136,8 @@ func TestTriggerWaitsForAJobThatStartsWithItsCluster(t *testing.T) {
 	withFleet(t, 1, func(f *fleet) {
 		f.Kill(0)
 		cfg := f.Config("new")
-		cfg.NoVote, cfg.Peers = false, nil
+		cfg.NoVote = false
+		cfg.Peers = nil
 		m, err := distlock.Start(cfg)
 		f.must(err)
 		ran := make(chan struct{})

@@ -16,7 +16,9 @@ func Counters(v *raftfsm.View) raftfsm.Counters {
 	c := v.Counters()
 	waiting, _ := Waiting(v)
 	keys, holders, _ := RecordLocks(v)
-	c.Keys, c.Holders, c.Waiters = c.Keys-keys, c.Holders-holders, c.Waiters-waiting
+	c.Keys -= keys
+	c.Holders -= holders
+	c.Waiters -= waiting
 	return c
 }
 
@@ -24,10 +26,12 @@ func Counters(v *raftfsm.View) raftfsm.Counters {
 // of the records.
 func RecordLocks(v *raftfsm.View) (keys, holders, contended int) {
 	for _, helper := range HelperKeys(v) {
-		keys, holders = keys+1, holders+helper.holders
+		keys++
+		holders += helper.holders
 	}
 	v.EachKey(Prefix, "", func(k raftfsm.KeyCounts) bool {
-		keys, holders = keys+1, holders+k.Holders
+		keys++
+		holders += k.Holders
 		if k.Waiters+k.GaveUp > 0 {
 			contended++
 		}

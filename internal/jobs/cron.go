@@ -130,7 +130,8 @@ func (c *cron) handleNextRun(ctx context.Context) error {
 		if c.triggered() {
 			break
 		}
-		subscription, unfinished := c.listener.subscription, c.last.After(c.From)
+		subscription := c.listener.subscription
+		unfinished := c.last.After(c.From)
 		tick, err := c.awaitTick(subscription.Context(ctx), c.last, unfinished)
 		if subscription.Err() != nil { // the record may have changed
 			continue
@@ -215,7 +216,8 @@ func (c *cron) beginRun(ctx context.Context) (tick time.Time, marker Lock, err e
 		c.Next, _ = nextAfter(c.next, tick) // the next plan reports the error
 		c.Retry = retry{}
 	case c.isDue(c.Retry.At):
-		tick, c.Retry = c.Retry.Tick, retry{}
+		tick = c.Retry.Tick
+		c.Retry = retry{}
 	}
 	c.Triggered = max(c.Triggered, c.control.latest(triggerPart).grant.Fence)
 	return tick, marker, nil
@@ -266,7 +268,9 @@ func (c *cron) runDue(ctx context.Context, l Lock) error {
 	if marker != nil {
 		unlock(ctx, marker) // first, because Leave may close the session at any moment
 	}
-	c.Next, c.Triggered, c.Retry = before.Next, before.Triggered, before.Retry
+	c.Next = before.Next
+	c.Triggered = before.Triggered
+	c.Retry = before.Retry
 	c.Heir = c.findHeir(ctx)
 	c.saveUnder(ctx, c.turn)
 	return err
@@ -286,7 +290,8 @@ func (c *cron) warnIfOverdue(tick time.Time) (end func()) {
 // complete records that the run of tick is over, and is not to be repeated at once.
 func (c *cron) complete(ctx context.Context, tick time.Time, marker Lock) {
 	if marker != nil {
-		c.From, c.Planned = tick, c.Next
+		c.From = tick
+		c.Planned = c.Next
 	}
 	c.saveUnder(ctx, c.turn)
 	c.discard(ctx, c.control.all(triggerPart)...)

@@ -54,7 +54,8 @@ func TestCronRunsTheLatestMissedTickOrWaitsForTheNext(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
-				began, calls := time.Now(), 0
+				began := time.Now()
+				calls := 0
 				c := cron{
 					unit: unitAt(func() time.Time { return midnight.Add(tc.now + time.Since(began)) }),
 					next: func(after time.Time) time.Time {
@@ -81,7 +82,8 @@ func TestCronRunsTheLatestMissedTickOrWaitsForTheNext(t *testing.T) {
 
 func TestCronStopsWaitingWhenAWrongClockIsCorrected(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		began, nextYear := time.Now(), midnight.AddDate(1, 0, 0)
+		began := time.Now()
+		nextYear := midnight.AddDate(1, 0, 0)
 		c := cron{next: multiplesOf(time.Hour), unit: unitAt(func() time.Time {
 			if time.Since(began) < time.Second {
 				return nextYear

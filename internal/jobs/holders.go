@@ -33,9 +33,12 @@ func FollowHolders[T any](ctx context.Context, reader Reader, key string, events
 			if err != nil {
 				return // ctx has ended, or the node has closed
 			}
-			stale, paused, receiver = false, time.After(holdersInterval), nil
+			stale = false
+			paused = time.After(holdersInterval)
+			receiver = nil
 			if !sentAny || !slices.EqualFunc(sent, latest, sameHolder) {
-				value, receiver = convert(latest), out
+				value = convert(latest)
+				receiver = out
 			}
 		}
 		select {
@@ -45,7 +48,9 @@ func FollowHolders[T any](ctx context.Context, reader Reader, key string, events
 			}
 			stale = stale || e.ChangesHolders(key)
 		case receiver <- value:
-			sent, sentAny, receiver = latest, true, nil
+			sent = latest
+			sentAny = true
+			receiver = nil
 		case <-paused:
 			paused = nil
 		}

@@ -33,7 +33,9 @@ func TestFollowHoldersReadsOnlyAfterChangesAndTenTimesPerSecond(t *testing.T) {
 		{wire.Event{Type: "cancelled", Key: "job-1"}, 1},
 	} {
 		virtualtime.Test(t, func(t *testing.T) {
-			reader, events, states := new(countingReader), make(chan wire.Event), make(chan int, 1000)
+			reader := new(countingReader)
+			events := make(chan wire.Event)
+			states := make(chan int, 1000)
 			go func() { // ends before FollowHolders
 				defer close(events)
 				for range 1000 {

@@ -77,7 +77,8 @@ func recordGrants(v *raftfsm.View) (grants []raftfsm.GrantInfo) {
 func (r record) info(key string, now time.Time) Info {
 	newest := r[len(r)-1]
 	info := Info{Key: key, Kind: newest.Kind, Shards: newest.Shards, Paused: r.paused()}
-	seen, liveOwners := map[string]bool{}, r.liveOwners()
+	seen := map[string]bool{}
+	liveOwners := r.liveOwners()
 	info.HasProcess = len(liveOwners) > 0
 	for _, e := range slices.Backward(r) {
 		unit, _, _ := strings.Cut(strings.TrimPrefix(e.part, statePart), "/")
@@ -100,9 +101,13 @@ func (r record) info(key string, now time.Time) Info {
 	}
 	s := r.latest(statePart)
 	info.Triggered = r.isTriggered(now)
-	info.NeverDue, info.Manual, info.Schedules = s.Never, s.Manual, r.scheduleGroups()
+	info.NeverDue = s.Never
+	info.Manual = s.Manual
+	info.Schedules = r.scheduleGroups()
 	if !info.Paused {
-		info.Next, info.Missed, info.Retry = s.Next, s.Missed, s.Retry.At
+		info.Next = s.Next
+		info.Missed = s.Missed
+		info.Retry = s.Retry.At
 		if resumed := r.latest(resumedPart).written(); !s.Next.IsZero() && now.Sub(latest(s.Next, resumed)) > lateAfter {
 			info.Missed = s.Next
 		}
@@ -112,13 +117,15 @@ func (r record) info(key string, now time.Time) Info {
 
 // add includes the state of one unit.
 func (info *Info) add(e entry, now time.Time, alive bool) {
-	s, hasFailedOver := e.state, false
+	s := e.state
+	hasFailedOver := false
 	switch run := s.Current; {
 	case run.Process == "":
 	case !alive || !e.Panicked.IsZero():
 		s, _ = e.stateForNextHolder(now, alive)
 	default:
-		info.Running, info.Runs = append(info.Running, run.Process), info.Runs+1
+		info.Running = append(info.Running, run.Process)
+		info.Runs++
 		if info.Since.IsZero() || run.Started.Before(info.Since) {
 			info.Since = run.Started
 		}
@@ -128,12 +135,14 @@ func (info *Info) add(e entry, now time.Time, alive bool) {
 		hasFailedOver = e.Kind != Cron && s.TakenOver && s.Failures == 1
 	}
 	// A failing unit comes before one that works. Among equal ones, the run that ended last counts.
-	thisFails, otherFails := s.Failures > 0 && !hasFailedOver, info.Failing
+	thisFails := s.Failures > 0 && !hasFailedOver
+	otherFails := info.Failing
 	isFirstFailure := thisFails && !otherFails
 	isLater := thisFails == otherFails && s.Last.Ended.After(info.Last.Ended)
 	if isFirstFailure || isLater {
 		info.Last = s.Last
 	}
 	info.Failing = thisFails || otherFails
-	info.Failures, info.LastOK = max(info.Failures, s.Failures), latest(info.LastOK, s.LastOK)
+	info.Failures = max(info.Failures, s.Failures)
+	info.LastOK = latest(info.LastOK, s.LastOK)
 }

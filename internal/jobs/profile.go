@@ -144,7 +144,8 @@ func (c *cron) attend(ctx context.Context) error {
 	if time.Since(c.profiledAt) >= reviewInterval/2 {
 		c.profiledAt = time.Now()
 		if current := profileOf(c.next, c.wall()); !c.profile.standsFor(current) {
-			c.profile, c.agreed = current, false
+			c.profile = current
+			c.agreed = false
 			c.presence.describe(entry{Rank: c.rank(), Schedule: current})
 			if current.Random {
 				c.Logger.Warn("cron schedules differ: Next is random, so a tick may run twice or not at all", "key", c.key)

@@ -266,8 +266,13 @@ func (s *state) end(kind Kind, now time.Time, failure string) {
 	if kind != Cron && now.Sub(s.Current.Started) >= steadyAfter {
 		s.Failures = 0
 	}
-	s.Last, s.Current, s.Stopping, s.Panicked = s.Current, Run{}, false, time.Time{}
-	s.Last.Ended, s.Last.Err, s.TakenOver = now, failure, false
+	s.Last = s.Current
+	s.Current = Run{}
+	s.Stopping = false
+	s.Panicked = time.Time{}
+	s.Last.Ended = now
+	s.Last.Err = failure
+	s.TakenOver = false
 	s.Failures++
 	if failure == "" {
 		s.Failures = 0
@@ -288,7 +293,8 @@ func (e entry) stateForNextHolder(now time.Time, alive bool) (s state, died bool
 		if now.Sub(s.Current.Started) >= steadyAfter {
 			s.Deaths = 1
 		}
-		text, s.NotBefore = diedText, now.Add(deathPause(s.Deaths))
+		text = diedText
+		s.NotBefore = now.Add(deathPause(s.Deaths))
 	}
 	if !s.Panicked.IsZero() {
 		text = panickedText

@@ -30,7 +30,8 @@ func TestLargestEntryFitsALockAndKeepsItsKey(t *testing.T) {
 	run := Run{Process: strings.Repeat("n", wire.MaxName), Tick: now, Started: now}
 	s := state{Current: run, LastOK: now, NotBefore: now, From: now, Planned: now, Next: now, Missed: now, Triggered: wire.MaxFence}
 	s.end(Cron, now, strings.Repeat("\x00", 1<<20))
-	s.Current, s.Panicked = run, now
+	s.Current = run
+	s.Panicked = now
 	for _, key := range []string{"a/b%", "\xff", strings.Repeat("\xfe", wire.MaxKey)} {
 		st := new(Runner).store(key, Cron, 0)
 		request, err := st.describe(entry{state: s}, session.Request{})

@@ -296,7 +296,8 @@ func (r *Runner) runOnce(ctx context.Context, l Lock, run runFunc) error {
 
 // call runs job. It ends the job's context afterwards, so that the job's goroutines stop too.
 func (r *Runner) call(ctx context.Context, key string, job func(context.Context) error) error {
-	returned, logged := make(chan struct{}), make(chan struct{})
+	returned := make(chan struct{})
+	logged := make(chan struct{})
 	stop := r.Spawner.AfterDone(ctx, func() { // ends with job
 		defer close(logged)
 		r.logSlowStop(key, context.Cause(ctx), returned)

@@ -160,17 +160,22 @@ func (r record) saved(key string, marked, now time.Time) (_ savedJob, has bool) 
 	newest := r[len(r)-1]
 	j := savedJob{Key: url.PathEscape(key), Kind: newest.Kind, Shards: newest.Shards}
 	if pause, paused := r.pause(); paused { // its ticks do not matter, because none is made up
-		j.Paused, j.Written = true, pause.written().Unix()
+		j.Paused = true
+		j.Written = pause.written().Unix()
 		return j, true
 	}
 	s := r.latest(statePart)
 	if newest.Kind != Cron || s.Kind != Cron || s.From.IsZero() {
 		return j, false
 	}
-	j.Written, j.Trigger = s.written().Unix(), r.isTriggered(now)
-	j.From, j.Next, j.Retry = latest(s.From, marked), s.Next, s.Retry
+	j.Written = s.written().Unix()
+	j.Trigger = r.isTriggered(now)
+	j.From = latest(s.From, marked)
+	j.Next = s.Next
+	j.Retry = s.Retry
 	if resume := r.latest(resumedPart); resume.grant.Fence > s.Resumed { // no process has applied it
-		j.From, j.Retry = latest(j.From, resume.written()), retry{}
+		j.From = latest(j.From, resume.written())
+		j.Retry = retry{}
 	}
 	// A job that never had a tick begins anew, so that the next cluster reports a wrong schedule too.
 	hasNoTicks := (s.Never || s.Manual) && s.Next.IsZero()
@@ -206,7 +211,8 @@ func (r *Runner) Restore(ctx context.Context, data []byte, spawn func(func()) bo
 		if err != nil || key == "" || lifetime <= 0 {
 			continue
 		}
-		s, entries := r.store(key, j.Kind, j.Shards), j.entries()
+		s := r.store(key, j.Kind, j.Shards)
+		entries := j.entries()
 		for _, part := range slices.Sorted(maps.Keys(entries)) {
 			e := entries[part]
 			e.part = part + token()

@@ -159,7 +159,8 @@ func (b *balancer) join(ctx context.Context) error {
 		unlock(ctx, b.member)
 	}
 	held := member.Context(ctx)
-	b.member, b.unfollow = member, b.Spawner.AfterDone(held, func() { b.lost(context.Cause(held)) })
+	b.member = member
+	b.unfollow = b.Spawner.AfterDone(held, func() { b.lost(context.Cause(held)) })
 	return nil
 }
 
@@ -203,7 +204,8 @@ func (b *balancer) run(ctx context.Context, events <-chan wire.Event) error {
 	updates := make(chan []string)
 	// Ends with ctx.
 	b.Spawner.GoIn(&b.wg, func() { followMembers(ctx, b.Reader, b.key, events, updates) })
-	settling, rejoin := time.After(settleTime), make(chan struct{}, 1)
+	settling := time.After(settleTime)
+	rejoin := make(chan struct{}, 1)
 	defer b.spreader.update(b.Spawner, b.Name, b.key, memberList{})
 	check := time.NewTimer(base.RefreshInterval)
 	defer check.Stop()
@@ -347,7 +349,8 @@ func (b *balancer) apply(ctx context.Context, plan []int) {
 
 func (b *balancer) start(ctx context.Context, shard int) *worker {
 	ctx, cancel := context.WithCancelCause(ctx)
-	w, key := &worker{cancel: cancel}, b.shardKey(shard)
+	w := &worker{cancel: cancel}
+	key := b.shardKey(shard)
 	u := b.unit(key, shard, nil)
 	// The goroutine ends when ctx has ended and the job has returned.
 	b.Spawner.GoForApplication(&b.wg, func(own func(func())) {

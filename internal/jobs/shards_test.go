@@ -25,7 +25,9 @@ func TestShardsAreListedOnlyBelowQuota(t *testing.T) {
 		{[]string{"b", "a", "c"}, []int{1}, 0},
 		{[]string{"a"}, []int{0, 1, 2, 3}, 1},
 	} {
-		reader, running, l := new(countingReader), new(worker), Lock(new(stubLock))
+		reader := new(countingReader)
+		running := new(worker)
+		l := Lock(new(stubLock))
 		running.lock.Store(&l)
 		b := &balancer{
 			sharding: &sharding{store: store{Runner: &Runner{Name: "a", Reader: reader}}, n: 4},

@@ -72,7 +72,8 @@ func (s store) read(ctx context.Context, part string) (record, error) {
 
 // describe returns request with e as its value.
 func (s store) describe(e entry, request session.Request) (_ session.Request, err error) {
-	e.header, request.Unmeasured = s.header, true
+	e.header = s.header
+	request.Unmeasured = true
 	request.Value, err = json.Marshal(e)
 	if err != nil { // only a time can fail, if its year has more than four digits
 		err = fmt.Errorf("%w time in the record of job %q: %w", base.ErrInvalid, s.key, err)
@@ -102,7 +103,10 @@ type presence struct {
 }
 
 // describe sets the value that the next keep publishes.
-func (p *presence) describe(value entry) { p.value, p.outdated = value, true }
+func (p *presence) describe(value entry) {
+	p.value = value
+	p.outdated = true
+}
 
 // keep takes the lock, unless it is held and up to date.
 func (p *presence) keep(ctx context.Context, s store) error {
@@ -114,7 +118,8 @@ func (p *presence) keep(ctx context.Context, s store) error {
 		return err
 	}
 	p.end(ctx) // only now, so that the call is never absent
-	p.lock, p.outdated = l, false
+	p.lock = l
+	p.outdated = false
 	return nil
 }
 

@@ -59,7 +59,8 @@ func (c *cron) findLast(now, latestValid time.Time) (isNewSchedule bool) {
 	case c.last.IsZero():
 		isNewSchedule = true
 		c.last = firstBase(c.next, now)
-		c.From, c.Next = c.last, time.Time{}
+		c.From = c.last
+		c.Next = time.Time{}
 	case c.From.IsZero(): // the last of several markers may belong to a run that is interrupted later
 		c.From = c.marked[max(len(c.marked)-2, 0)]
 	case !c.keepsPlan():
@@ -91,7 +92,8 @@ func (c *cron) keepsPlan() bool {
 // skipTicksBeforeCall begins a new schedule. None of its ticks from before this call is due,
 // because nobody waited for them. c.Next is still that of the old schedule.
 func (c *cron) skipTicksBeforeCall() {
-	old, first := c.Next, c.next(c.last)
+	old := c.Next
+	first := c.next(c.last)
 	// If the first tick is still to come, c.last stays. A schedule that adds a delay to 03:00 would
 	// answer a question from 03:01 with the next day.
 	isSkipped := !first.After(c.began)
@@ -121,7 +123,8 @@ func (c *cron) tickAfter(last time.Time) (time.Time, error) {
 // the ticks, or the zero time if no pause has to be applied.
 func (c *cron) applyPauses(now time.Time) (pausedUntil time.Time) {
 	if resume := c.control.latest(resumedPart); resume.grant.Fence > c.Resumed {
-		pausedUntil, c.Resumed = resume.written(), resume.grant.Fence
+		pausedUntil = resume.written()
+		c.Resumed = resume.grant.Fence
 	}
 	if c.control.paused() || pausedUntil.After(now) { // the leader's clock may be ahead
 		pausedUntil = now
@@ -181,7 +184,9 @@ func (c *cron) readClock() (now, latestValid time.Time) {
 	now = c.wall()
 	unstepped := c.peak.Add(time.Since(c.peakAt))
 	if step := unstepped.Sub(now); step < 0 || step > maxClockStep {
-		c.peak, c.peakAt, unstepped = now, time.Now(), now
+		c.peak = now
+		c.peakAt = time.Now()
+		unstepped = now
 	}
 	return now, unstepped.Add(maxClockSkew)
 }

@@ -51,7 +51,9 @@ func (u *unit) readState(ctx context.Context) (record, error) {
 // load takes over the state from the previous holder, and ends a run that it has left open.
 func (u *unit) load(rec record) {
 	e := rec.latest(u.part)
-	u.entries, u.saved, u.savedAt = rec.all(u.part), e.state, e.written()
+	u.entries = rec.all(u.part)
+	u.saved = e.state
+	u.savedAt = e.written()
 	if e.Kind != u.header.Kind || e.Shards != u.header.Shards {
 		e = entry{}
 	}
@@ -78,7 +80,9 @@ func (u *unit) save(ctx context.Context) error {
 		return err
 	}
 	u.discard(ctx, u.entries...)
-	u.entries, u.saved, u.savedAt = record{e}, u.state, now
+	u.entries = record{e}
+	u.saved = u.state
+	u.savedAt = now
 	return nil
 }
 
@@ -133,7 +137,8 @@ func (o outcome) failure() error {
 func (u *unit) run(ctx context.Context, l Lock, tick time.Time, job func(context.Context) error, abandon func()) (o outcome, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	u.Current, u.cancelledByCaller = Run{Process: u.Name, Tick: tick, Started: u.wall()}, false
+	u.Current = Run{Process: u.Name, Tick: tick, Started: u.wall()}
+	u.cancelledByCaller = false
 	u.triggerWaits = false
 	err = u.save(ctx)
 	if err == nil && u.wasNotified() { // a pause may have begun since the record was read
@@ -236,7 +241,8 @@ func (u *unit) cancelIfPaused(ctx context.Context, cancel context.CancelCauseFun
 
 // finish ends the current run. failure is nil if it has succeeded.
 func (u *unit) finish(failure error) {
-	now, text := u.wall(), ""
+	now := u.wall()
+	text := ""
 	if failure == nil {
 		u.LastOK = now
 	} else {

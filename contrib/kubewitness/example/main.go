@@ -55,7 +55,8 @@ func main() {
 		log.Fatal(err)
 	}
 
-	shop.Handler, admin.Handler = routes(cluster), cluster.Handler()
+	shop.Handler = routes(cluster)
+	admin.Handler = cluster.Handler()
 	ctx, fail := context.WithCancelCause(signalled) // a part that ends stops the service
 	go func() { fail(shop.ListenAndServe()) }()
 	go func() { fail(admin.ListenAndServe()) }()

@@ -84,7 +84,8 @@ func (c *caTransport) reload() error {
 		return fmt.Errorf("%s: %w", c.file, err)
 	}
 	c.transport.CloseIdleConnections()
-	c.ca, c.transport = ca, transport
+	c.ca = ca
+	c.transport = transport
 	return nil
 }
 
