@@ -300,7 +300,7 @@ func noBackup(t *testing.T, n namespace) {
 	hasLabels(t, n, nil)
 }
 
-// Release 4798e0a writes only annotations. It takes turns with this one during a rolling update.
+// Release v0.2.0 writes only annotations. It takes turns with this one during a rolling update.
 func earlierRelease(t *testing.T, n namespace) {
 	w := n.mount().witness(t)
 	team := map[string]string{"team": "a"}

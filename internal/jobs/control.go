@@ -12,8 +12,10 @@ import (
 
 const (
 	// startPatience is how long an action waits for its job to appear. The goroutine of "go RunCron"
-	// may not have run yet, and a process of release 4798e0a shows itself only while it has the turn.
-	startPatience = 3 * base.PollInterval
+	// may not have run yet, and a process of release v0.2.0 shows itself only while it has the turn.
+	startPatience = 300 * time.Millisecond
+	// minStartPoll is the shortest pause between two reads of that wait. Each read costs a commit.
+	minStartPoll = 25 * time.Millisecond
 
 	// triggerPatience is how long a trigger outlasts the last process of its job. That is enough for
 	// a restart, and keeps a later release from running a request that everybody has forgotten.
@@ -40,7 +42,7 @@ func (s store) awaitJob(ctx context.Context, isReady func(record) bool) (record,
 		if err != nil || isReady(rec) || !mayAppear {
 			return rec, err
 		}
-		sleep(ctx, max(base.RoundTrip, time.Since(began)/10))
+		sleep(ctx, max(minStartPoll, time.Since(began)/10))
 		if ctx.Err() != nil {
 			return nil, fmt.Errorf("no process of the job has started yet: %w", ctx.Err())
 		}

@@ -14,7 +14,7 @@ import (
 // The processes of a cron job queue for its turn. The holder handles one run and passes it on:
 //
 //  1. It reads the record and the markers, and waits until the next run is due (ticks.go).
-//  2. It locks key, and reads the markers again. Release 0dc3aab knows only key and the markers.
+//  2. It locks key, and reads the markers again. Release v0.1.0 knows only key and the markers.
 //  3. It takes the marker of the tick (markers.go), and runs the job.
 //  4. It removes the older markers. If the job was interrupted, it removes the new one instead.
 
@@ -124,7 +124,15 @@ func (c *cron) useTurn(ctx context.Context, turn Lock) (time.Duration, error) {
 // handleNextRun waits until a run is due, and handles it.
 func (c *cron) handleNextRun(ctx context.Context) error {
 	for first := true; ; first = false {
-		if err := c.refresh(ctx, first); err != nil {
+		if err := c.readControl(ctx); err != nil {
+			return err
+		}
+		if first && c.triggered() {
+			if err := c.dropStaleTrigger(ctx); err != nil {
+				return err
+			}
+		}
+		if err := c.plan(ctx); err != nil {
 			return err
 		}
 		if c.triggered() {
@@ -146,12 +154,15 @@ func (c *cron) handleNextRun(ctx context.Context) error {
 	if err := c.awaitRecovery(ctx); err != nil {
 		return err
 	}
-	// The wait needs a regular check, because a holder of release 0dc3aab runs ticks and notifies
+	// The wait needs a regular check, because a holder of release v0.1.0 runs ticks and notifies
 	// nobody.
 	check := time.NewTicker(clockCheck)
 	defer check.Stop()
 	l, err := c.lockWhile(ctx, c.key, c.request, &c.listener.subscription, check.C, func() (bool, error) {
-		err := c.refresh(ctx, false)
+		err := c.readControl(ctx)
+		if err == nil {
+			err = c.plan(ctx)
+		}
 		return c.due(), err
 	})
 	if l == nil {
@@ -165,9 +176,8 @@ func (c *cron) handleNextRun(ctx context.Context) error {
 	})
 }
 
-// refresh reads what operators have written, and plans the next tick. first says that the turn has
-// just begun.
-func (c *cron) refresh(ctx context.Context, first bool) (err error) {
+// readControl reads what operators have written. The caller then plans the next tick.
+func (c *cron) readControl(ctx context.Context) (err error) {
 	if err := c.attend(ctx); err != nil {
 		return err
 	}
@@ -176,12 +186,7 @@ func (c *cron) refresh(ctx context.Context, first bool) (err error) {
 		return err
 	}
 	c.resumed = c.control.resumed()
-	if first && c.triggered() {
-		if err := c.dropStaleTrigger(ctx); err != nil {
-			return err
-		}
-	}
-	return c.plan(ctx)
+	return nil
 }
 
 // dropStaleTrigger drops a trigger that has waited for too long while the job had no process.

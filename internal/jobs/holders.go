@@ -5,14 +5,13 @@ import (
 	"slices"
 	"time"
 
-	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 )
 
 // holdersInterval is the least time between two reads of one watch, because each read costs a
 // commit.
-const holdersInterval = base.PollInterval
+const holdersInterval = 100 * time.Millisecond
 
 // FollowHolders sends convert(holders of key) to out, at once and after each change, and closes out
 // at the end. events is a watch of key that ends with ctx. The caller opens it first, so that no

@@ -27,9 +27,9 @@ const (
 
 	// firstReview is when a call that waits for the turn compares its schedule with the holder's.
 	// Of processes that start together, one has the turn by then.
-	firstReview = base.RefreshInterval
+	firstReview = time.Second
 	// reviewInterval is how often a call checks its profile, because a schedule may read settings.
-	reviewInterval = 10 * base.ReminderInterval
+	reviewInterval = 10 * time.Minute
 
 	maxScheduleGroups = 4 // in an Info
 )

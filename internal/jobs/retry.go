@@ -5,13 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"time"
-
-	"github.com/godistlock/distlock/internal/base"
 )
 
 // minRetryDelay keeps a job that always fails from using up the cluster's commits.
 // distlock.RetryAfter promises this value.
-const minRetryDelay = base.PollInterval
+const minRetryDelay = 100 * time.Millisecond
 
 // RetryError is the error with which a cron job asks for another run of its tick.
 type RetryError struct {

@@ -21,16 +21,17 @@ const (
 	// distlock.Cluster.RunSingleton promises this value.
 	panicPause = 10 * time.Second
 
-	// retryPause is the pause before a job repeats a request that was refused for now.
-	retryPause = base.RefreshInterval
+	// retryPause is the pause before a job repeats a request that was refused for now. A
+	// shorter one would add to the load of a cluster that is at a limit.
+	retryPause = time.Second
 
-	// cleanupTimeout limits the removal of an entry. It is shorter than the time for a call, because
-	// the job's caller waits for it, and a later holder can remove the entry too.
-	cleanupTimeout = base.CallTimeout / 2
+	// cleanupTimeout limits the removal of an entry. It is short, because the job's caller waits for
+	// it, and a later holder can remove the entry too.
+	cleanupTimeout = time.Second
 
 	// slowStop is how long a cancelled job may run on before the log warns. That leaves it the time to
 	// finish one task and to clean up.
-	slowStop = 2 * base.TaskTimeout
+	slowStop = 10 * time.Second
 )
 
 // MaxCalls bounds the running calls of Singleton, Cron and Shards in one process. So many calls

@@ -69,7 +69,7 @@ func (r *Runner) Singleton(ctx context.Context, key string, request session.Requ
 		defer s.presence.end(ctx)
 		defer s.close(ctx)
 		for !r.cancelled(ctx) {
-			l, err := s.awaitTurn(ctx)
+			l, err := s.awaitKey(ctx)
 			if l != nil {
 				err = r.runOnce(ctx, l, run)
 				s.rank = 0 // a job that has failed here tries the other processes first
@@ -82,9 +82,9 @@ func (r *Runner) Singleton(ctx context.Context, key string, request session.Requ
 	})
 }
 
-// awaitTurn waits as a candidate until it has the job's key. It returns neither a lock nor an error
+// awaitKey waits as a candidate until it has the job's key. It returns neither a lock nor an error
 // if the candidate's lock is lost.
-func (s *singleton) awaitTurn(ctx context.Context) (l Lock, err error) {
+func (s *singleton) awaitKey(ctx context.Context) (l Lock, err error) {
 	self := candidatePart + token()
 	candidate, err := s.take(ctx, self, entry{Rank: s.rank}, session.Request{Async: true})
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 // They say nearly the same, so a reader decodes only a few of them.
 
 var (
-	// The turn is first, because release 4798e0a has no other sign that the process of a tick lives.
+	// The turn is first, because release v0.2.0 has no other sign that the process of a tick lives.
 	crowdParts = []string{turnPart, alivePart, candidatePart, subscriptionPart}
 	coreParts  = []string{controlPart, statePart}
 )
