@@ -67,7 +67,8 @@ func (s *settings) awaitAddress(ctx context.Context, m discovery.Machine, joinin
 	var repeats base.Repeats
 	for {
 		ip, doubt := s.findAddress(ctx, m)
-		if mustGuess := ip.IsValid() && time.Now().After(guessAt); doubt == nil || mustGuess {
+		mustGuess := ip.IsValid() && time.Now().After(guessAt)
+		if doubt == nil || mustGuess {
 			s.ip = ip
 			return nil
 		}

@@ -17,7 +17,7 @@ import (
 
 func TestProofsCompareTheAdvertisedAddress(t *testing.T) {
 	const a, b, wildcard = "10.0.0.1:7950", "10.0.0.2:7950", "[::]:7950"
-	plain := func(bound, dir string) wire.Proof { // as release 0dc3aab sends it
+	plain := func(bound, dir string) wire.Proof { // as v0.1.0 sends it
 		return wire.Proof{Boot: "boot", NetNS: "net", Bound: bound, Dir: dir}
 	}
 	at := func(addr, bound, dir string) wire.Proof { return provenAt(plain(bound, dir), addr) }

@@ -332,7 +332,8 @@ func read[T any](ctx context.Context, c *Cluster, what string, ask func() (T, er
 	if err := c.usable(); err != nil {
 		return none, err
 	}
-	v, err := none, c.awaitJoined(ctx)
+	var v T
+	err := c.awaitJoined(ctx)
 	if err == nil {
 		err = c.sessions.AwaitReleases(ctx)
 	}

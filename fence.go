@@ -290,7 +290,8 @@ func (b *fencedBody) Read(p []byte) (int, error) {
 		if b.err != nil {
 			return 0, b.err
 		}
-		b.checked, b.ended = time.Now(), b.ended || atEnd
+		b.checked = time.Now()
+		b.ended = b.ended || atEnd
 	}
 	return n, err
 }

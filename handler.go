@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/dashboard"
 	"github.com/godistlock/distlock/internal/metrics"
 )
@@ -121,8 +120,12 @@ func (c *Cluster) checkStarted(ctx context.Context) error {
 	return nil
 }
 
-// Pauses between the questions of settleRole.
-const minSettlePause, maxSettlePause = base.PollInterval, 5 * base.RefreshInterval
+// Pauses between the questions of settleRole. They grow, because each question may cost the leader
+// a commit.
+const (
+	minSettlePause = 100 * time.Millisecond
+	maxSettlePause = 5 * time.Second
+)
 
 // settleRole runs the check of readyz until its first success, or until the process leaves. Only a
 // process that has never passed the check is unready while a voter is missing. Without settleRole,

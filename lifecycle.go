@@ -113,7 +113,8 @@ func (s *settings) open(ctx context.Context, env environment, joining bool) (_ *
 		settings: s, transport: t,
 		joined: make(chan struct{}), stopping: make(chan struct{}), done: make(chan struct{}), failed: make(chan error, 1),
 	}
-	c.observers, c.cancels = &session.Observers{Spawner: s.spawner, Logger: s.Logger}, new(cancels)
+	c.observers = &session.Observers{Spawner: s.spawner, Logger: s.Logger}
+	c.cancels = new(cancels)
 	c.leaving, c.leave = context.WithCancelCause(context.Background())
 	c.cancelLookups = cancelLookups
 	defer func() {
@@ -145,7 +146,9 @@ func (s *settings) open(ctx context.Context, env environment, joining bool) (_ *
 	if err != nil {
 		return nil, err
 	}
-	c.jobs.Reader, c.jobs.Acquire, c.jobs.Force = c.node, c.lockForJob, c.sessions.Force
+	c.jobs.Reader = c.node
+	c.jobs.Acquire = c.lockForJob
+	c.jobs.Force = c.sessions.Force
 	c.node.AttachJobs(c.jobs)
 	c.watch(func() { // ends when the process has joined or begins to stop
 		// Join gets the same error and returns it, so it needs no line in the log.
@@ -182,7 +185,7 @@ func (c *Cluster) followJoin(began time.Time) error {
 			return err
 		}
 		reason := c.joinProgress()
-		if due := repeats.Due(time.Now()); due || reason != last {
+		if repeats.Due(time.Now()) || reason != last {
 			s.Logger.Info("still joining", "reason", reason)
 			last = reason
 		}
@@ -321,8 +324,8 @@ func isClosed(c <-chan struct{}) bool {
 // A process first logs why it waits after slowJoin, which is longer than a normal start. After each
 // stillJoining it logs the reason again if that has changed, and otherwise at growing intervals.
 const (
-	slowJoin     = base.RefreshInterval
-	stillJoining = base.GossipDelay
+	slowJoin     = time.Second
+	stillJoining = 10 * time.Second
 )
 
 // watchFailure stops the Cluster when its node fails, or when one of its goroutines panics.
@@ -390,7 +393,7 @@ type stopPlan struct {
 const (
 	// stopReserve is the part of a timeout that jobs and locks do not get. The steps after them take
 	// milliseconds in a healthy cluster. In any other, failure detection does their work later.
-	stopReserve = base.CallTimeout
+	stopReserve = 2 * time.Second
 	// maxLeaveShare is the most time that the functions before Leave must leave to it.
 	maxLeaveShare = 15 * time.Second
 )
@@ -398,7 +401,8 @@ const (
 // planStop divides timeout among the steps of a stop that begins now.
 func planStop(now time.Time, timeout time.Duration) stopPlan {
 	end := now.Add(timeout)
-	share, reserve := min(timeout/2, maxLeaveShare), min(timeout/3, stopReserve)
+	share := min(timeout/2, maxLeaveShare)
+	reserve := min(timeout/3, stopReserve)
 	return stopPlan{
 		calls: end.Add(-share), returns: end.Add(-share + share/12),
 		locks: end.Add(-reserve), handover: end.Add(-reserve / 2), goodbye: end.Add(-reserve / 5), end: end,
@@ -532,21 +536,22 @@ func (c *Cluster) extend(ctx, limit context.Context) (context.Context, context.C
 const maxLeaveWait = 45 * time.Second
 
 // leaveRest limits the last steps of Leave: closing the session, transferring leadership and
-// leaving the Raft configuration.
-const leaveRest = 2 * base.TaskTimeout
+// leaving the Raft configuration. The documentation of Leave promises this value.
+const leaveRest = 10 * time.Second
 
 // stop closes Done of every lock. Then it stops Raft, closes the port and unlocks the directory.
 // The next process that gets the port or the directory relies on this order. failure is nil for
 // Close and Leave.
 func (c *Cluster) stop(failure error) {
 	// No sync.Once: a second caller that waits for its mutex would stop the time in a synctest bubble.
-	if hasBegun := c.stopBegun.Swap(true); !hasBegun {
+	if c.stopBegun.CompareAndSwap(false, true) {
 		reason := ErrClosed
 		if failure != nil {
 			reason = fmt.Errorf("%w: %w", ErrClosed, failure)
 		}
 		c.leave(reason)
-		c.reason, c.failure = reason, failure
+		c.reason = reason
+		c.failure = failure
 		close(c.stopping)
 		err := c.awaitStopOfParts()
 		c.settings.endLog()
@@ -563,7 +568,8 @@ func (c *Cluster) stop(failure error) {
 // awaitStopOfParts calls stopParts. After a panic it waits only for stopAfterPanic, because a part
 // may wait for the goroutine that has panicked.
 func (c *Cluster) awaitStopOfParts() error {
-	spawner, stopped := c.settings.spawner, make(chan error, 1)
+	spawner := c.settings.spawner
+	stopped := make(chan error, 1)
 	spawner.Go(func() { stopped <- c.stopParts() })
 	select {
 	case err := <-stopped:

@@ -186,7 +186,9 @@ func (c *Cluster) acquire(ctx context.Context, key string, try bool, opts []Lock
 	if err != nil {
 		return nil, fmt.Errorf("lock %q: %w", key, err)
 	}
-	r.Keys, r.Try, r.Call = []string{key}, try, call
+	r.Keys = []string{key}
+	r.Try = try
+	r.Call = call
 	outer := c.nest(ctx, &r)
 	grant, err := c.take(ctx, r, wait)
 	if err != nil {
@@ -270,7 +272,9 @@ func (c *Cluster) acquireAll(ctx context.Context, keys []string, try bool, opts 
 	if err != nil {
 		return nil, fmt.Errorf("lock all %q and so on: %w", named[0], err)
 	}
-	r.Keys, r.Try, r.Call = sorted, try, call
+	r.Keys = sorted
+	r.Try = try
+	r.Call = call
 	outer := c.nest(ctx, &r)
 	if call != nil {
 		call.Keys = append(call.Keys[:0], named...)

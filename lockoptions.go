@@ -225,7 +225,9 @@ func (o *lockOptions) request() session.Request {
 	case o.shared:
 		r.Mode = wire.Shared
 	case o.limit > 0:
-		r.Mode, r.Limit, r.Weight = wire.Units, uint32(o.limit), uint32(max(o.weight, 1))
+		r.Mode = wire.Units
+		r.Limit = uint32(o.limit)
+		r.Weight = uint32(max(o.weight, 1))
 	}
 	if o.caller {
 		r.Where = session.CallSite()

@@ -130,7 +130,8 @@ func (s *keySpace) add(name string, fence uint64, isSpace bool) *spaceEntry {
 	s.entries[e.name] = e
 	heap.Push(&s.least, e)
 	bytes, keys := e.size()
-	s.bytes, s.keys = s.bytes+bytes, s.keys+keys
+	s.bytes += bytes
+	s.keys += keys
 	return e
 }
 
@@ -139,7 +140,8 @@ func (s *keySpace) update(inner *keySpace, change func()) {
 	bytes, keys := inner.bytes, inner.keys
 	change()
 	if inner.bytes != bytes {
-		s.bytes, s.keys = s.bytes+inner.bytes-bytes, s.keys+inner.keys-keys
+		s.bytes += inner.bytes - bytes
+		s.keys += inner.keys - keys
 		heap.Fix(&s.largest, inner.at)
 	}
 }
@@ -162,7 +164,8 @@ func (s *keySpace) evict() {
 	}
 	s.floor = max(s.floor, e.fence)
 	bytes, keys := e.size()
-	s.bytes, s.keys = s.bytes-bytes, s.keys-keys
+	s.bytes -= bytes
+	s.keys -= keys
 	s.removed++
 	if s.removed > len(s.entries)/4 {
 		s.compact()
@@ -173,8 +176,10 @@ func (s *keySpace) evict() {
 func (s *keySpace) compact() {
 	entries := make(map[string]*spaceEntry, len(s.entries))
 	maps.Copy(entries, s.entries)
-	s.entries, s.removed = entries, 0
-	s.least, s.largest = slices.Clone(s.least), slices.Clone(s.largest)
+	s.entries = entries
+	s.removed = 0
+	s.least = slices.Clone(s.least)
+	s.largest = slices.Clone(s.largest)
 }
 
 // size returns the memory and the number of keys of e.

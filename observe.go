@@ -87,7 +87,8 @@ func (c *Cluster) Metrics() []Metric {
 func (c *Cluster) listMetrics() []metrics.Metric {
 	p := c.node.Metrics()
 	p.Ready = c.unready() == nil && c.node.Grace.Status().Grants
-	p.Locks, p.Failures = c.sessions.Metrics(), c.observers.Failures()
+	p.Locks = c.sessions.Metrics()
+	p.Failures = c.observers.Failures()
 	return p.List()
 }
 

@@ -246,7 +246,7 @@ func TestInvalidLockOptionsAreRejected(t *testing.T) {
 	beyond := maxLimit
 	beyond++
 	errBeyond, bound := ErrLimit, "2147483647"
-	if hasWrapped := beyond < 0; hasWrapped { // an int has 32 bits
+	if beyond < 0 { // an int of 32 bits has wrapped around
 		errBeyond, bound = ErrInvalid, "at least 1"
 	}
 	for _, c := range []struct {

@@ -42,7 +42,7 @@ const (
 	maxSecrets    = 8  // entries in Config.Secrets
 	maxZone       = 64 // bytes
 
-	lookupTimeout = base.TaskTimeout // for resolving the host in Bind, which may take several queries
+	lookupTimeout = 5 * time.Second // for resolving the host in Bind, which may take several queries
 )
 
 // settings is a validated Config with its defaults. The host in Bind is the IP address that was
@@ -68,14 +68,16 @@ type settings struct {
 // warn notes a value that works but looks mistyped, for the log and the dashboard.
 func (s *settings) warn(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
-	s.warnings, s.setup.Mistakes = append(s.warnings, text), append(s.setup.Mistakes, text)
+	s.warnings = append(s.warnings, text)
+	s.setup.Mistakes = append(s.setup.Mistakes, text)
 }
 
 // warnOfSecret is warn for a secret. Only the log gets mistake, because it would help a reader of
 // the dashboard to guess the secret.
 func (s *settings) warnOfSecret(field, mistake string) {
 	text := field + " " + mistake
-	s.warnings, s.secretWarning = append(s.warnings, text), cmp.Or(s.secretWarning, text)
+	s.warnings = append(s.warnings, text)
+	s.secretWarning = cmp.Or(s.secretWarning, text)
 	s.setup.Mistakes = append(s.setup.Mistakes, field+" looks wrong; the log says why")
 }
 
@@ -85,7 +87,8 @@ func (c Config) resolve(ctx context.Context, m discovery.Machine) (*settings, er
 	var f faultList
 	s := &settings{Config: c.tidy(&f).withDefaults()}
 	s.setup.MeantAlone = c.Expect == 1
-	s.hasDefaultWitnessTimeout, s.hasDefaultJoinTimeout = c.WitnessTimeout == 0, c.JoinTimeout == 0
+	s.hasDefaultWitnessTimeout = c.WitnessTimeout == 0
+	s.hasDefaultJoinTimeout = c.JoinTimeout == 0
 	field := func(name string) string { return "Config." + name }
 	s.check(&f, field)
 	c.checkPeers(&f, field) // with the user's indexes
@@ -134,7 +137,9 @@ func setDefault[T comparable](field *T, value T) {
 // tidy returns c without the spaces, quotes and empty entries in its addresses.
 func (c Config) tidy(f *faultList) Config {
 	given := c.Peers
-	c.Bind, c.Advertise, c.Peers = discovery.Trim(c.Bind), discovery.Trim(c.Advertise), discovery.SplitLists(given)
+	c.Bind = discovery.Trim(c.Bind)
+	c.Advertise = discovery.Trim(c.Advertise)
+	c.Peers = discovery.SplitLists(given)
 	allEntriesEmpty := len(given) > 0 && len(c.Peers) == 0
 	needsPeers := c.Discover == nil && c.Witness == nil && c.Expect == 0
 	if allEntriesEmpty && needsPeers {
@@ -368,7 +373,9 @@ func (s *settings) checkSecrets(f *faultList, field func(string) string) {
 
 func (s *settings) checkSecret(f *faultList, field, secret string) {
 	const generate = "make one with: openssl rand -base64 32"
-	n, mistake, stray := utf8.RuneCountInString(secret), mistakeInSecret(secret), strayCharacter(secret)
+	n := utf8.RuneCountInString(secret)
+	mistake := mistakeInSecret(secret)
+	stray := strayCharacter(secret)
 	length := fmt.Sprintf("of %d characters", n)
 	switch {
 	case n < minSecret && mistake != "":

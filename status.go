@@ -30,7 +30,8 @@ func (c *Cluster) Status() Status {
 		s.Reason = err.Error()
 	} else {
 		grace := c.node.Grace.Status()
-		s.Ready, s.Reason = grace.Grants, grace.Reason
+		s.Ready = grace.Grants
+		s.Reason = grace.Reason
 	}
 	return s
 }

@@ -158,7 +158,7 @@ func (t *transport) nodeConfig(s *settings, env environment, failed func(error))
 }
 
 // namesProven reports whether a PKI authenticates the members' names. With a Secret, each process
-// issues its own certificate and can claim any name.
+// issues its own certificate and can choose any name.
 func (s *settings) namesProven() bool { return s.TLS != nil }
 
 // provenAt returns p for a process that advertises addr. The result matches only proofs for the
