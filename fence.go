@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/godistlock/distlock/internal/memoryguard"
 )
 
 // Fence is a fencing token: each grant has a greater fence than all earlier grants of its cluster.
@@ -105,9 +107,21 @@ type Guard interface {
 // A restart forgets everything: an old fence of a key is then admitted until a newer one has come.
 // If several processes serve the same resource, each knows only the fences that it has seen itself.
 // Where either matters, use StoredGuard or SQLGuard.
-func NewGuard() Guard { return newMemoryGuard(guardMemory) }
+func NewGuard() Guard { return &memoryGuard{fences: memoryguard.New(guardMemory)} }
 
 const guardMemory = 64 << 20 // bytes
+
+type memoryGuard struct{ fences *memoryguard.Guard }
+
+func (g *memoryGuard) Admit(ctx context.Context, key string, fence Fence) error {
+	if err := checkAdmit(ctx, key, fence); err != nil {
+		return err
+	}
+	if !g.fences.Admit(key, uint64(fence)) {
+		return fmt.Errorf("key %q: %w: fence %d is older than an admitted or evicted fence", key, ErrStaleFence, fence)
+	}
+	return nil
+}
 
 // maxFence is the greatest fence that is exact as a JSON number.
 const maxFence = 1<<53 - 1

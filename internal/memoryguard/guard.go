@@ -1,9 +1,17 @@
-package distlock
+// Package memoryguard keeps the greatest fence of each key in bounded memory.
+//
+// When the memory is full, the guard evicts keys. It must then reject old fences of all keys that
+// could be among the evicted ones. A client that may use only some keys must not cause that for
+// the keys of other clients. So the guard keeps keys in spaces, as files are in folders:
+// "u:alice:cart" is in the space "u:alice:", which is in "u:".
+//
+// A space evicts the entry with the least fence, and never its only entry. All keys of one client
+// are in one entry of each space that the client shares with others. So the floor of a shared space
+// never exceeds the greatest fence of the other clients.
+package memoryguard
 
 import (
 	"container/heap"
-	"context"
-	"fmt"
 	"hash/maphash"
 	"maps"
 	"slices"
@@ -19,18 +27,8 @@ const (
 	spaceSeparators = "/:"
 )
 
-// memoryGuard keeps the greatest fence of each key in bounded memory. It is safe for concurrent
-// use.
-//
-// When the memory is full, the guard evicts keys. It must then reject old fences of all keys that
-// could be among the evicted ones. A client that may use only some keys must not cause that for
-// the keys of other clients. So the guard keeps keys in spaces, as files are in folders:
-// "u:alice:cart" is in the space "u:alice:", which is in "u:".
-//
-// A space evicts the entry with the least fence, and never its only entry. All keys of one client
-// are in one entry of each space that the client shares with others. So the floor of a shared space
-// never exceeds the greatest fence of the other clients.
-type memoryGuard struct {
+// Guard remembers the fences. It is safe for concurrent use.
+type Guard struct {
 	seed   maphash.Seed
 	limit  int // bytes of each shard
 	shards [guardShards]guardShard
@@ -62,24 +60,14 @@ type spaceEntry struct {
 	at    int       // the index in the heap least
 }
 
-// newMemoryGuard returns a guard that uses at most limit bytes. The limit must be at least 1 MiB.
-func newMemoryGuard(limit int) *memoryGuard {
-	return &memoryGuard{seed: maphash.MakeSeed(), limit: limit / guardShards}
+// New returns a guard that uses at most limit bytes. The limit must be at least 1 MiB.
+func New(limit int) *Guard {
+	return &Guard{seed: maphash.MakeSeed(), limit: limit / guardShards}
 }
 
-func (g *memoryGuard) Admit(ctx context.Context, key string, fence Fence) error {
-	if err := checkAdmit(ctx, key, fence); err != nil {
-		return err
-	}
-	if !g.admit(key, uint64(fence)) {
-		return fmt.Errorf("key %q: %w: fence %d is older than an admitted or evicted fence", key, ErrStaleFence, fence)
-	}
-	return nil
-}
-
-// admit reports whether no greater fence of key was admitted, and remembers fence. It also returns
+// Admit reports whether no greater fence of key was admitted, and remembers fence. It also returns
 // false if that is no longer known.
-func (g *memoryGuard) admit(key string, fence uint64) bool {
+func (g *Guard) Admit(key string, fence uint64) bool {
 	s := &g.shards[maphash.String(g.seed, key)%guardShards]
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -92,7 +80,7 @@ func (g *memoryGuard) admit(key string, fence uint64) bool {
 	return true
 }
 
-// admit is memoryGuard.admit for the rest of a key. depth is the number of spaces around s.
+// admit is Guard.Admit for the rest of a key. depth is the number of spaces around s.
 func (s *keySpace) admit(rest string, fence uint64, depth int) bool {
 	name, isSpace := rest, false
 	if end := strings.IndexAny(rest, spaceSeparators) + 1; end > 0 && depth < maxSpaceDepth {

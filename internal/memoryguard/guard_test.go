@@ -1,4 +1,4 @@
-package distlock
+package memoryguard
 
 import (
 	"encoding/binary"
@@ -13,7 +13,7 @@ import (
 )
 
 func TestMemoryGuardAdmits(t *testing.T) {
-	g := newMemoryGuard(1 << 20)
+	g := New(1 << 20)
 	for _, c := range []struct {
 		key   string
 		fence uint64
@@ -21,7 +21,7 @@ func TestMemoryGuardAdmits(t *testing.T) {
 	}{
 		{"a", 5, true}, {"a", 5, true}, {"a", 4, false}, {"b", 1, true}, {"a", 7, true}, {"a", 6, false}, {"b", 1, true}, {"", 3, true}, {"", 2, false},
 	} {
-		if got := g.admit(c.key, c.fence); got != c.want {
+		if got := g.Admit(c.key, c.fence); got != c.want {
 			t.Errorf("%q with %d: %v", c.key, c.fence, got)
 		}
 	}
@@ -30,14 +30,14 @@ func TestMemoryGuardAdmits(t *testing.T) {
 // Even after evictions, the guard rejects every stale fence and admits the newest fence.
 func TestMemoryGuardNeverAdmitsAnOlderFence(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		g := newMemoryGuard(guardShards * entryOverhead * rapid.IntRange(3, 100).Draw(t, "keys of a shard"))
+		g := New(guardShards * entryOverhead * rapid.IntRange(3, 100).Draw(t, "keys of a shard"))
 		greatest := map[string]uint64{}
 		newest := uint64(0)
 		for range rapid.IntRange(1, 600).Draw(t, "steps") {
 			key := strings.Repeat(rapid.SampledFrom([]string{"", "a/", "b:c/"}).Draw(t, "space"), rapid.IntRange(1, 9).Draw(t, "depth")) +
 				fmt.Sprint(rapid.IntRange(0, 100).Draw(t, "key"))
 			fence := rapid.Uint64Range(1, 1000).Draw(t, "fence")
-			got := g.admit(key, fence)
+			got := g.Admit(key, fence)
 			if got && fence < greatest[key] {
 				t.Fatalf("%s: %d after %d", key, fence, greatest[key])
 			}
@@ -55,22 +55,22 @@ func TestMemoryGuardNeverAdmitsAnOlderFence(t *testing.T) {
 // clients are not affected.
 func TestAClientCannotShutOutOthers(t *testing.T) {
 	for name, form := range map[string]string{"flat": "u:mallory:%d", "deep": "u:mallory:%d/x"} {
-		g := newMemoryGuard(guardShards * entryOverhead * 100)
+		g := New(guardShards * entryOverhead * 100)
 		for i := range 100 {
-			g.admit(fmt.Sprintf("u:alice:%d", i), 7)
+			g.Admit(fmt.Sprintf("u:alice:%d", i), 7)
 		}
 		for i := range 20_000 {
-			g.admit(fmt.Sprintf(form, i), 1<<53-1)
+			g.Admit(fmt.Sprintf(form, i), 1<<53-1)
 		}
 		for i := range 200 { // half of them are new
-			if !g.admit(fmt.Sprintf("u:alice:%d", i), 7) {
+			if !g.Admit(fmt.Sprintf("u:alice:%d", i), 7) {
 				t.Fatalf("%s: alice's key %d is rejected", name, i)
 			}
 		}
-		if g.admit("u:alice:1", 6) {
+		if g.Admit("u:alice:1", 6) {
 			t.Errorf("%s: an old fence of alice's is admitted", name)
 		}
-		if g.admit(fmt.Sprintf(form, 1), 6) {
+		if g.Admit(fmt.Sprintf(form, 1), 6) {
 			t.Errorf("%s: an old fence of mallory's is admitted", name)
 		}
 	}
@@ -84,20 +84,20 @@ func TestAGreatFenceStaysInItsSpace(t *testing.T) {
 		"deep keys":           {"u:%d:cart", "u:mallory:%d" + strings.Repeat("/", 100)},
 		"keys beside a space": {"u:%d", "u:mallory:%d/x"},
 	} {
-		g, fence := newMemoryGuard(1<<20), uint64(0)
+		g, fence := New(1<<20), uint64(0)
 		for range 2 {
 			for i := range 1000 {
-				g.admit(fmt.Sprintf(c.mallory, i), 1<<53-1)
+				g.Admit(fmt.Sprintf(c.mallory, i), 1<<53-1)
 			}
 			for range 3000 {
 				fence++
-				if key := fmt.Sprintf(c.others, fence); !g.admit(key, fence) {
+				if key := fmt.Sprintf(c.others, fence); !g.Admit(key, fence) {
 					t.Fatalf("%s: %s is rejected", name, key)
 				}
 			}
 		}
 		for i := range 1000 {
-			if key := fmt.Sprintf(c.mallory, i); g.admit(key, fence) {
+			if key := fmt.Sprintf(c.mallory, i); g.Admit(key, fence) {
 				t.Fatalf("%s: an old fence of %s is admitted", name, key)
 			}
 		}
@@ -110,10 +110,10 @@ func TestMemoryOfSpacesIsBounded(t *testing.T) {
 		var before, after runtime.MemStats
 		runtime.GC()
 		runtime.ReadMemStats(&before)
-		g := newMemoryGuard(limit)
+		g := New(limit)
 		for s := range spaces {
 			for i := range limit / entryOverhead / (s + 1) {
-				g.admit(fmt.Sprintf(form, s, i), 7)
+				g.Admit(fmt.Sprintf(form, s, i), 7)
 			}
 		}
 		runtime.GC()
@@ -127,9 +127,9 @@ func TestMemoryOfSpacesIsBounded(t *testing.T) {
 
 // A remembered key is compared only with its own fences.
 func TestMemoryGuardKeepsKeysApart(t *testing.T) {
-	g := newMemoryGuard(64 << 20)
-	g.admit("new", 1000)
-	if !g.admit("old", 1) {
+	g := New(64 << 20)
+	g.Admit("new", 1000)
+	if !g.Admit("old", 1) {
 		t.Error("refused for the fence of another key")
 	}
 }
@@ -144,14 +144,14 @@ func checkGuardMemory(t *testing.T, limit int) {
 		var before, after runtime.MemStats
 		runtime.GC()
 		runtime.ReadMemStats(&before)
-		g := newMemoryGuard(limit)
+		g := New(limit)
 		key := func(i int) string {
 			text := make([]byte, c.of)
 			binary.BigEndian.PutUint32(text[c.of-4:], uint32(i))
 			return string(text)[c.of-c.length:]
 		}
 		for i := range n {
-			g.admit(key(i), uint64(i)+1)
+			g.Admit(key(i), uint64(i)+1)
 		}
 		runtime.GC()
 		runtime.ReadMemStats(&after)
@@ -159,7 +159,7 @@ func checkGuardMemory(t *testing.T, limit int) {
 		if t.Logf("%s: %d keys, %.1f MiB", name, n, float64(took)/(1<<20)); took > int64(limit) {
 			t.Errorf("%s keys take %d KiB of the %d allowed", name, took>>10, limit>>10)
 		}
-		if last := key(n - 1); !g.admit(last, uint64(n)) || g.admit(last, uint64(n)-1) || c.of == c.length && g.admit(key(0), 1) {
+		if last := key(n - 1); !g.Admit(last, uint64(n)) || g.Admit(last, uint64(n)-1) || c.of == c.length && g.Admit(key(0), 1) {
 			t.Errorf("%s: it has forgotten the wrong ones", name)
 		}
 		runtime.KeepAlive(g)
@@ -168,7 +168,7 @@ func checkGuardMemory(t *testing.T, limit int) {
 
 // Under concurrent calls, the admitted fences of a key never decrease.
 func TestMemoryGuardUnderConcurrentCalls(t *testing.T) {
-	g := newMemoryGuard(1 << 20)
+	g := New(1 << 20)
 	var all sync.WaitGroup
 	var mu [8]sync.Mutex
 	var last [8]uint64
@@ -178,7 +178,7 @@ func TestMemoryGuardUnderConcurrentCalls(t *testing.T) {
 				k := rand.IntN(len(mu))
 				fence := rand.Uint64N(1 << 40)
 				mu[k].Lock()
-				if got := g.admit(fmt.Sprint(k), fence); got != (fence >= last[k]) {
+				if got := g.Admit(fmt.Sprint(k), fence); got != (fence >= last[k]) {
 					t.Errorf("key %d: %d after %d: %v", k, fence, last[k], got)
 				} else if got {
 					last[k] = fence
@@ -191,7 +191,7 @@ func TestMemoryGuardUnderConcurrentCalls(t *testing.T) {
 }
 
 func BenchmarkMemoryGuard(b *testing.B) {
-	g := newMemoryGuard(64 << 20)
+	g := New(64 << 20)
 	keys := make([]string, 1000)
 	for i := range keys {
 		keys[i] = fmt.Sprintf("key %d", i)
@@ -199,7 +199,7 @@ func BenchmarkMemoryGuard(b *testing.B) {
 	b.ReportAllocs()
 	b.RunParallel(func(pb *testing.PB) {
 		for i := uint64(0); pb.Next(); i++ {
-			g.admit(keys[i%1000], i)
+			g.Admit(keys[i%1000], i)
 		}
 	})
 }
