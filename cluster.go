@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/input"
 	"github.com/godistlock/distlock/internal/jobs"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/node"
@@ -234,16 +235,16 @@ func LeaveOnSignal(ctx context.Context, c *Cluster, timeout time.Duration, sig .
 // Cluster had stopped already, and the errors of the functions and of Leave. If timeout is not
 // positive or a function is nil, it returns ErrInvalid at once, and the Cluster continues.
 func (c *Cluster) LeaveWhenDone(ctx context.Context, timeout time.Duration, before ...func(context.Context) error) error {
-	var f faultList
+	var errs input.Errors
 	if timeout <= 0 {
-		f.invalid("timeout", timeout, "it must be positive; allow as long as a request or a job needs to stop")
+		errs.Invalid("timeout", timeout, "it must be positive; allow as long as a request or a job needs to stop")
 	}
 	for i, fn := range before {
 		if fn == nil {
-			f.invalid("function", i+1, "it is nil")
+			errs.Invalid("function", i+1, "it is nil")
 		}
 	}
-	if err := f.err(); err != nil {
+	if err := errs.Err(); err != nil {
 		return fmt.Errorf("distlock: leave when done: %w", err)
 	}
 	select {
@@ -474,10 +475,10 @@ func (c *Cluster) Release(ctx context.Context, h Handle) error {
 // a voter or standby runs a release without Extend, the error matches errors.ErrUnsupported. If ctx
 // ends first, the outcome is unknown: call Extend again.
 func (c *Cluster) Extend(ctx context.Context, h Handle, d time.Duration) error {
-	var f faultList
-	checkTime(&f, "Extend", d, 1)
+	var errs input.Errors
+	checkTime(&errs, "Extend", d, 1)
 	w, err := h.parse()
-	if err := errors.Join(err, f.err()); err != nil {
+	if err := errors.Join(err, errs.Err()); err != nil {
 		return fmt.Errorf("extend: %w", err)
 	}
 	_, err = read(ctx, c, fmt.Sprintf("extend the grant with fence %d", w.Fence), func() (struct{}, error) {

@@ -16,6 +16,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/godistlock/distlock/internal/hostmemory"
+	"github.com/godistlock/distlock/internal/input"
+	"github.com/godistlock/distlock/internal/mistyped"
 	"github.com/godistlock/distlock/internal/transport/discovery"
 )
 
@@ -63,7 +65,7 @@ func ConfigFromEnv() (Config, error) {
 
 func configFromEnv(logger *slog.Logger) (Config, error) {
 	c := Config{Logger: logger}
-	var f faultList
+	var errs input.Errors
 	variables := c.variables()
 	known := slices.Sorted(maps.Keys(variables))
 	for _, name := range known {
@@ -71,24 +73,24 @@ func configFromEnv(logger *slog.Logger) (Config, error) {
 		if value == "" {
 			continue
 		}
-		switch mistake := mistakeIn(value); {
+		switch mistake := mistyped.Value(value); {
 		case name == secretsVariable:
-			c.parseSecrets(&f, value)
+			c.parseSecrets(&errs, value)
 		case name != secretVariable && mistake != "" && !isValidAlone(name, value):
-			f.invalid(name, strconv.Quote(value), "it %s", mistake)
+			errs.Invalid(name, strconv.Quote(value), "it %s", mistake)
 		default:
 			if err := parseVariable(variables[name], value); err != nil {
-				f.invalid(name, strconv.Quote(value), "%w", err)
+				errs.Invalid(name, strconv.Quote(value), "%w", err)
 			}
 		}
 	}
-	c.readSecretFile(&f)
+	c.readSecretFile(&errs)
 	if given := os.Getenv("DISTLOCK_DATA_DIR"); c.DataDir != "" && given != c.DataDir {
 		if _, err := os.Stat(given); err == nil {
 			c.DataDir = given // not trimmed, because this directory may have a log; Start warns
 		}
 	}
-	c.checkVariables(&f)
+	c.checkVariables(&errs)
 	if given := os.Getenv(secretVariable); c.Secret != "" && given != c.Secret && discovery.Trim(given) == c.Secret {
 		c.Logger.Warn("ConfigFromEnv removes white space or quotes around DISTLOCK_SECRET",
 			"reason", "a process that passes the variable to Config.Secret unchanged has another secret")
@@ -99,7 +101,7 @@ func configFromEnv(logger *slog.Logger) (Config, error) {
 			c.Logger.Warn("an unknown environment variable is ignored", "reason", name+" is none of "+strings.Join(known, ", "))
 		}
 	}
-	if err := f.err(); err != nil {
+	if err := errs.Err(); err != nil {
 		return Config{}, fmt.Errorf("distlock: environment: %w", err)
 	}
 	return c, nil
@@ -108,16 +110,16 @@ func configFromEnv(logger *slog.Logger) (Config, error) {
 // isValidAlone reports whether the variable name may have value, whatever the others have.
 func isValidAlone(name, value string) bool {
 	var c Config
-	var f faultList
+	var errs input.Errors
 	if parseVariable(c.variables()[name], value) != nil {
 		return false
 	}
-	c.checkVariables(&f)
-	return len(f) == 0
+	c.checkVariables(&errs)
+	return len(errs) == 0
 }
 
-// checkVariables finds the faults that no further field of c can repair.
-func (c Config) checkVariables(f *faultList) {
+// checkVariables finds the errors that no further field of c can repair.
+func (c Config) checkVariables(errs *input.Errors) {
 	variable := func(field string) string {
 		if field == "Secret" && discovery.Trim(os.Getenv(secretVariable)) == "" {
 			return "the secret in " + secretFileVariable
@@ -126,8 +128,8 @@ func (c Config) checkVariables(f *faultList) {
 	}
 	// The caller may add a witness for WitnessTimeout. A real one here would be in every binary.
 	c.Witness = struct{ Witness }{}
-	(&settings{Config: c.withDefaults()}).check(f, variable)
-	c.checkPeers(f, variable)
+	(&settings{Config: c.withDefaults()}).check(errs, variable)
+	c.checkPeers(errs, variable)
 }
 
 // variables returns a pointer to the field of each environment variable.
@@ -216,7 +218,7 @@ var (
 )
 
 // parseSecrets sets Secrets from value. Its errors contain no secret.
-func (c *Config) parseSecrets(f *faultList, value string) {
+func (c *Config) parseSecrets(errs *input.Errors, value string) {
 	if quotedEntries.MatchString(value) {
 		for _, entry := range quotedEntry.FindAllString(value, -1) {
 			if secret := discovery.Trim(entry); secret != "" {
@@ -228,7 +230,7 @@ func (c *Config) parseSecrets(f *faultList, value string) {
 		return
 	}
 	if err := parseVariable(&c.Secrets, value); err != nil {
-		f.invalid(secretsVariable, strconv.Quote(value), "%w", err)
+		errs.Invalid(secretsVariable, strconv.Quote(value), "%w", err)
 		return
 	}
 	entries := strings.Join(c.Secrets, ",")
@@ -238,9 +240,9 @@ func (c *Config) parseSecrets(f *faultList, value string) {
 		return
 	}
 	// An error about each piece would hide the cause.
-	mistake := cmp.Or(mistakeInSecrets(value), mistakeInSecret(value), "may have a secret with a comma or a space; "+quoteEachSecret)
+	mistake := cmp.Or(mistyped.SecretList(value), mistyped.Secret(value), "may have a secret with a comma or a space; "+quoteEachSecret)
 	short := fmt.Sprintf("%s[%d]", secretsVariable, slices.IndexFunc(c.Secrets, isShort))
-	f.invalid(short, fmt.Sprintf("of fewer than %d characters", minSecret), "the variable %s", mistake)
+	errs.Invalid(short, fmt.Sprintf("of fewer than %d characters", minSecret), "the variable %s", mistake)
 	c.Secrets = nil
 }
 
@@ -250,13 +252,13 @@ func mayBeSecret(text string) bool {
 }
 
 // readSecretFile sets Secret from the file that the environment names, if it names one.
-func (c *Config) readSecretFile(f *faultList) {
+func (c *Config) readSecretFile(errs *input.Errors) {
 	path := discovery.Trim(os.Getenv(secretFileVariable))
 	if path == "" {
 		return
 	}
 	if c.Secret != "" {
-		f.invalid(secretFileVariable, "beside DISTLOCK_SECRET", "set only one of them; for a rotation, add DISTLOCK_SECRETS")
+		errs.Invalid(secretFileVariable, "beside DISTLOCK_SECRET", "set only one of them; for a rotation, add DISTLOCK_SECRETS")
 		return
 	}
 	file, err := os.Open(path)
@@ -266,16 +268,16 @@ func (c *Config) readSecretFile(f *faultList) {
 			shown = fmt.Sprintf("of %d bytes", len(path)) // it may be the secret, in the wrong variable
 		}
 		remedy := "name a file that contains the secret"
-		if mistake := mistakeIn(path); mistake != "" {
+		if mistake := mistyped.Value(path); mistake != "" {
 			remedy = "the path " + mistake
 		}
-		f.invalid(secretFileVariable, shown, "%w; %s", errors.Unwrap(err), remedy)
+		errs.Invalid(secretFileVariable, shown, "%w; %s", errors.Unwrap(err), remedy)
 		return
 	}
 	defer func() { _ = file.Close() }()
 	c.Secret, err = readSecret(file)
 	if err != nil {
-		f.invalid(secretFileVariable, strconv.Quote(path), "%w", err)
+		errs.Invalid(secretFileVariable, strconv.Quote(path), "%w", err)
 	}
 }
 

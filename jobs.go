@@ -6,6 +6,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/godistlock/distlock/internal/input"
 	"github.com/godistlock/distlock/internal/jobs"
 	"github.com/godistlock/distlock/internal/session"
 	"github.com/godistlock/distlock/internal/wire"
@@ -79,7 +80,7 @@ func (c *Cluster) RunSingleton(ctx context.Context, key string, job func(ctx con
 // have caused it. So job should process everything since its last success, not only the work of one
 // tick. If a run hangs, ForceUnlock of key lets the other processes run the later ticks.
 func (c *Cluster) RunCron(ctx context.Context, key string, s Schedule, job func(ctx context.Context, tick time.Time) error, opts ...LockOption) error {
-	request, err := c.jobRequest(scheduleFaults(s), key, jobs.MarkerSuffix, job != nil, opts)
+	request, err := c.jobRequest(checkSchedule(s), key, jobs.MarkerSuffix, job != nil, opts)
 	if err != nil {
 		return err
 	}
@@ -119,13 +120,13 @@ func RetryAfter(d time.Duration, err error) error {
 // most 1024 and the same in all processes. A process with another n waits until those with the old
 // n have stopped.
 func (c *Cluster) RunShards(ctx context.Context, key string, n int, job func(ctx context.Context, shard int) error, opts ...LockOption) error {
-	var f faultList
+	var errs input.Errors
 	if n < 1 {
-		f.invalid("number of shards", n, "it must be at least 1")
+		errs.Invalid("number of shards", n, "it must be at least 1")
 	} else if n > jobs.MaxShards {
-		f.limit("%d shards; at most %d", n, jobs.MaxShards)
+		errs.Limit("%d shards; at most %d", n, jobs.MaxShards)
 	}
-	request, err := c.jobRequest(f, key, jobs.ShardSuffix, job != nil, opts)
+	request, err := c.jobRequest(errs, key, jobs.ShardSuffix, job != nil, opts)
 	if err != nil {
 		return err
 	}
@@ -220,27 +221,27 @@ func (c *Cluster) controlJob(ctx context.Context, key string, do func(*jobs.Runn
 	return c.explainJoin(do(c.jobs, ctx, key))
 }
 
-// jobRequest checks the arguments of a Run method, and returns the options for the job's lock. f
-// has the faults that the caller found. key must leave room for suffix more bytes.
-func (c *Cluster) jobRequest(f faultList, key string, suffix int, hasJob bool, opts []LockOption) (session.Request, error) {
+// jobRequest checks the arguments of a Run method, and returns the options for the job's lock. errs
+// has the errors that the caller found. key must leave room for suffix more bytes.
+func (c *Cluster) jobRequest(errs input.Errors, key string, suffix int, hasJob bool, opts []LockOption) (session.Request, error) {
 	if err := checkKey(key); err != nil {
-		f = append(f, err)
+		errs = append(errs, err)
 	} else if most := wire.MaxKey - suffix; len(key) > most {
-		f.limit("a key of %d bytes; at most %d for this kind of job", len(key), most)
+		errs.Limit("a key of %d bytes; at most %d for this kind of job", len(key), most)
 	}
 	if !hasJob {
-		f.invalid("job", "nil", "pass the function to run")
+		errs.Invalid("job", "nil", "pass the function to run")
 	}
 	o, err := buildLockOptions(opts)
-	o.checkForJob(&f)
-	return o.request(), errors.Join(c.usable(), f.err(), err)
+	o.checkForJob(&errs)
+	return o.request(), errors.Join(c.usable(), errs.Err(), err)
 }
 
-func (o *lockOptions) checkForJob(f *faultList) {
+func (o *lockOptions) checkForJob(errs *input.Errors) {
 	names := []string{"Shared", "Limit", "Weight", "TTL", "Detached", "Wait", "AsyncUnlock"}
 	for i, set := range []bool{o.shared, o.limit != 0, o.weight != 0, o.ttl != 0, o.detached != 0, o.wait != 0, o.async} {
 		if set {
-			f.invalid("LockOption", names[i], "a job accepts only Value, Caller and Cooldown")
+			errs.Invalid("LockOption", names[i], "a job accepts only Value, Caller and Cooldown")
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/godistlock/distlock/internal/input"
 	"github.com/godistlock/distlock/internal/session"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -92,9 +93,9 @@ func (l *Lock) Unlock(ctx context.Context) error { return l.grant.Release(ctx) }
 // Done follows the earlier of the two times. Other locks have a local timer, so Extend returns at
 // once.
 func (l *Lock) Extend(ctx context.Context, ttl time.Duration) error {
-	var f faultList
-	checkTime(&f, "Extend", ttl, 1)
-	if err := f.err(); err != nil {
+	var errs input.Errors
+	checkTime(&errs, "Extend", ttl, 1)
+	if err := errs.Err(); err != nil {
 		return err
 	}
 	return l.grant.Extend(ctx, ttl)

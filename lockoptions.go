@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/godistlock/distlock/internal/input"
 	"github.com/godistlock/distlock/internal/session"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -26,7 +27,7 @@ type lockOptions struct {
 	value    []byte
 	caller   bool
 	async    bool
-	faults   faultList
+	errs     input.Errors
 }
 
 // Upper bounds of a request.
@@ -49,7 +50,7 @@ func Shared() LockOption { return func(o *lockOptions) { o.shared = true } }
 func Limit(n int) LockOption {
 	return func(o *lockOptions) {
 		o.limit = n
-		checkUnits(&o.faults, "Limit", n)
+		checkUnits(&o.errs, "Limit", n)
 	}
 }
 
@@ -58,7 +59,7 @@ func Limit(n int) LockOption {
 func Weight(n int) LockOption {
 	return func(o *lockOptions) {
 		o.weight = n
-		checkUnits(&o.faults, "Weight", n)
+		checkUnits(&o.errs, "Weight", n)
 	}
 }
 
@@ -67,7 +68,7 @@ func Weight(n int) LockOption {
 func TTL(d time.Duration) LockOption {
 	return func(o *lockOptions) {
 		o.ttl = d
-		checkTime(&o.faults, "TTL", d, 1)
+		checkTime(&o.errs, "TTL", d, 1)
 	}
 }
 
@@ -82,7 +83,7 @@ func TTL(d time.Duration) LockOption {
 func Detached(d time.Duration) LockOption {
 	return func(o *lockOptions) {
 		o.detached = d
-		checkTime(&o.faults, "Detached", d, 1)
+		checkTime(&o.errs, "Detached", d, 1)
 	}
 }
 
@@ -94,7 +95,7 @@ func Detached(d time.Duration) LockOption {
 func Cooldown(d time.Duration) LockOption {
 	return func(o *lockOptions) {
 		o.cooldown = d
-		checkTime(&o.faults, "Cooldown", d, 0)
+		checkTime(&o.errs, "Cooldown", d, 0)
 	}
 }
 
@@ -106,10 +107,10 @@ func Wait(d time.Duration) LockOption {
 	return func(o *lockOptions) {
 		o.wait = d
 		if d <= 0 {
-			o.faults.invalid("Wait", d, "it must be more than zero; use TryLock to avoid waiting")
+			o.errs.Invalid("Wait", d, "it must be more than zero; use TryLock to avoid waiting")
 			return
 		}
-		checkTime(&o.faults, "Wait", d, 1)
+		checkTime(&o.errs, "Wait", d, 1)
 	}
 }
 
@@ -121,7 +122,7 @@ func Value(b []byte) LockOption {
 	return func(o *lockOptions) {
 		o.value = b
 		if n > maxValue {
-			o.faults.limit("Value of %d bytes; at most %d", n, maxValue)
+			o.errs.Limit("Value of %d bytes; at most %d", n, maxValue)
 		}
 	}
 }
@@ -141,23 +142,23 @@ func Caller() LockOption { return func(o *lockOptions) { o.caller = true } }
 // The key is then free when the session ends, and its Cooldown runs.
 func AsyncUnlock() LockOption { return func(o *lockOptions) { o.async = true } }
 
-func checkUnits(f *faultList, option string, n int) {
+func checkUnits(errs *input.Errors, option string, n int) {
 	switch {
 	case n < 1:
-		f.invalid(option, n, "it must be at least 1")
+		errs.Invalid(option, n, "it must be at least 1")
 	case n > maxLimit:
-		f.limit("%s of %d; at most %d", option, n, maxLimit)
+		errs.Limit("%s of %d; at most %d", option, n, maxLimit)
 	}
 }
 
-func checkTime(f *faultList, option string, d, least time.Duration) {
+func checkTime(errs *input.Errors, option string, d, least time.Duration) {
 	switch {
 	case d < 0 && least == 0:
-		f.invalid(option, d, "it must not be negative")
+		errs.Invalid(option, d, "it must not be negative")
 	case d < least:
-		f.invalid(option, d, "it must be more than zero; leave the option out for none")
+		errs.Invalid(option, d, "it must be more than zero; leave the option out for none")
 	case d > maxLockTime:
-		f.limit("%s of %v; at most 30 days", option, d)
+		errs.Limit("%s of %v; at most 30 days", option, d)
 	}
 }
 
@@ -166,28 +167,28 @@ func buildLockOptions(opts []LockOption) (lockOptions, error) {
 	var o lockOptions
 	for i, opt := range opts {
 		if opt == nil {
-			o.faults.invalid("LockOption", "nil", "it is number %d of %d; leave it out", i+1, len(opts))
+			o.errs.Invalid("LockOption", "nil", "it is number %d of %d; leave it out", i+1, len(opts))
 			continue
 		}
 		opt(&o)
 	}
 	o.checkConflicts()
-	return o, o.faults.err()
+	return o, o.errs.Err()
 }
 
-// buildDefaults applies Config.Defaults, and adds their faults to f.
-func buildDefaults(f *faultList, defaults []LockOption) *lockOptions {
+// buildDefaults applies Config.Defaults, and adds their errors to errs.
+func buildDefaults(errs *input.Errors, defaults []LockOption) *lockOptions {
 	if len(defaults) == 0 {
 		return nil
 	}
 	o, err := buildLockOptions(defaults)
 	if err != nil {
-		f.invalid("Config.Defaults", "option", "%w", err)
+		errs.Invalid("Config.Defaults", "option", "%w", err)
 	}
 	names := []string{"Shared", "Limit", "Weight", "Detached", "Cooldown", "Value"}
 	for i, set := range []bool{o.shared, o.limit != 0, o.weight != 0, o.detached != 0, o.cooldown != 0, len(o.value) > 0} {
 		if set {
-			f.invalid("Config.Defaults", names[i], "only Wait, TTL, Caller and AsyncUnlock fit every key; pass it to the call")
+			errs.Invalid("Config.Defaults", names[i], "only Wait, TTL, Caller and AsyncUnlock fit every key; pass it to the call")
 		}
 	}
 	return &o
@@ -205,16 +206,16 @@ func (o *lockOptions) fillFrom(defaults *lockOptions) {
 
 func (o *lockOptions) checkConflicts() {
 	if o.shared && o.limit != 0 {
-		o.faults.invalid("Shared", "with Limit", "a semaphore has no shared holders; use one of them")
+		o.errs.Invalid("Shared", "with Limit", "a semaphore has no shared holders; use one of them")
 	}
 	if o.weight > 0 && o.limit == 0 {
-		o.faults.invalid("Weight", o.weight, "it counts units of a Limit, and there is none; add Limit")
+		o.errs.Invalid("Weight", o.weight, "it counts units of a Limit, and there is none; add Limit")
 	}
 	if o.detached > 0 && o.ttl > 0 {
-		o.faults.invalid("TTL", o.ttl, "a Detached lock already has a duration; use one of them")
+		o.errs.Invalid("TTL", o.ttl, "a Detached lock already has a duration; use one of them")
 	}
 	if o.limit > 0 && o.weight > o.limit {
-		o.faults.invalid("Weight", o.weight, "it could never be granted under Limit %d; use at most that", o.limit)
+		o.errs.Invalid("Weight", o.weight, "it could never be granted under Limit %d; use at most that", o.limit)
 	}
 }
 

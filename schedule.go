@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/godistlock/distlock/internal/input"
 	"github.com/godistlock/distlock/internal/jobs"
 )
 
@@ -41,23 +42,23 @@ type daily struct {
 }
 
 func (d daily) Next(t time.Time) time.Time {
-	if len(d.faults()) > 0 {
+	if len(d.check()) > 0 {
 		return time.Time{}
 	}
 	return jobs.NextDaily(t, d.hour, d.minute, d.loc)
 }
 
-func (d daily) faults() (f faultList) {
+func (d daily) check() (errs input.Errors) {
 	if d.hour < 0 || d.hour > 23 {
-		f.invalid("hour of Daily", d.hour, "it must be 0 to 23")
+		errs.Invalid("hour of Daily", d.hour, "it must be 0 to 23")
 	}
 	if d.minute < 0 || d.minute > 59 {
-		f.invalid("minute of Daily", d.minute, "it must be 0 to 59")
+		errs.Invalid("minute of Daily", d.minute, "it must be 0 to 59")
 	}
 	if d.loc == nil {
-		f.invalid("location of Daily", "nil", "use time.UTC or the result of time.LoadLocation")
+		errs.Invalid("location of Daily", "nil", "use time.UTC or the result of time.LoadLocation")
 	}
-	return f
+	return errs
 }
 
 // Manual returns a Schedule that is never due. RunCron keeps running with it, and the job runs when
@@ -91,26 +92,26 @@ func (a *anyOf) Next(t time.Time) (first time.Time) {
 	return first
 }
 
-// scheduleFaults returns what is wrong with s.
-func scheduleFaults(s Schedule) (f faultList) {
+// checkSchedule returns what is wrong with s.
+func checkSchedule(s Schedule) (errs input.Errors) {
 	switch s := s.(type) {
 	case nil:
-		f.invalid("Schedule", "nil", "use Every, Daily, Manual or a cron parser")
+		errs.Invalid("Schedule", "nil", "use Every, Daily, Manual or a cron parser")
 	case every:
 		if time.Duration(s) < minEvery {
-			f.invalid("Every", time.Duration(s), "it must be at least %v", minEvery)
+			errs.Invalid("Every", time.Duration(s), "it must be at least %v", minEvery)
 		}
 	case daily:
-		f = s.faults()
+		errs = s.check()
 	case *anyOf:
 		if len(s.schedules) == 0 {
-			f.invalid("AnyOf", "without schedules", "pass at least one, or use Manual")
+			errs.Invalid("AnyOf", "without schedules", "pass at least one, or use Manual")
 		}
 		for _, part := range s.schedules {
-			f = append(f, scheduleFaults(part)...)
+			errs = append(errs, checkSchedule(part)...)
 		}
 	}
-	return f
+	return errs
 }
 
 // isManual reports whether s is Manual or includes it.

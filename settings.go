@@ -19,6 +19,8 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
 	"github.com/godistlock/distlock/internal/dashboard/backend"
 	"github.com/godistlock/distlock/internal/hostmemory"
+	"github.com/godistlock/distlock/internal/input"
+	"github.com/godistlock/distlock/internal/mistyped"
 	"github.com/godistlock/distlock/internal/session"
 	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/internal/transport/tls"
@@ -84,20 +86,20 @@ func (s *settings) warnOfSecret(field, mistake string) {
 // resolve applies the defaults and validates the result. Its error lists all problems, and matches
 // ErrInvalid. Looking up the host in Bind takes at most lookupTimeout.
 func (c Config) resolve(ctx context.Context, m discovery.Machine) (*settings, error) {
-	var f faultList
-	s := &settings{Config: c.tidy(&f).withDefaults()}
+	var errs input.Errors
+	s := &settings{Config: c.tidy(&errs).withDefaults()}
 	s.setup.MeantAlone = c.Expect == 1
 	s.hasDefaultWitnessTimeout = c.WitnessTimeout == 0
 	s.hasDefaultJoinTimeout = c.JoinTimeout == 0
 	field := func(name string) string { return "Config." + name }
-	s.check(&f, field)
-	c.checkPeers(&f, field) // with the user's indexes
-	s.resolveName(&f)
-	s.resolveBind(ctx, &f, m)
-	s.resolveAdvertise(&f, m)
-	s.resolveSecrets(&f)
-	s.defaults = buildDefaults(&f, c.Defaults)
-	if err := f.err(); err != nil {
+	s.check(&errs, field)
+	c.checkPeers(&errs, field) // with the user's indexes
+	s.resolveName(&errs)
+	s.resolveBind(ctx, &errs, m)
+	s.resolveAdvertise(&errs, m)
+	s.resolveSecrets(&errs)
+	s.defaults = buildDefaults(&errs, c.Defaults)
+	if err := errs.Err(); err != nil {
 		return nil, err
 	}
 	return s, nil
@@ -135,7 +137,7 @@ func setDefault[T comparable](field *T, value T) {
 }
 
 // tidy returns c without the spaces, quotes and empty entries in its addresses.
-func (c Config) tidy(f *faultList) Config {
+func (c Config) tidy(errs *input.Errors) Config {
 	given := c.Peers
 	c.Bind = discovery.Trim(c.Bind)
 	c.Advertise = discovery.Trim(c.Advertise)
@@ -143,46 +145,46 @@ func (c Config) tidy(f *faultList) Config {
 	allEntriesEmpty := len(given) > 0 && len(c.Peers) == 0
 	needsPeers := c.Discover == nil && c.Witness == nil && c.Expect == 0
 	if allEntriesEmpty && needsPeers {
-		f.invalid("Config.Peers[0]", strconv.Quote(given[0]), "all entries are empty, as from an unset variable, so each process "+
+		errs.Invalid("Config.Peers[0]", strconv.Quote(given[0]), "all entries are empty, as from an unset variable, so each process "+
 			"would be a cluster of its own; list the processes, or set Expect to 1 to run alone")
 	}
 	return c
 }
 
-// check finds the faults of single values, except for Peers. It does not use the network. field
+// check finds the errors of single values, except for Peers. It does not use the network. field
 // returns the name under which the user knows a field of Config.
-func (s *settings) check(f *faultList, field func(string) string) {
-	f.label(field("Group"), s.Group, wire.MaxGroup)
+func (s *settings) check(errs *input.Errors, field func(string) string) {
+	errs.CheckLabel(field("Group"), s.Group, wire.MaxGroup)
 	if s.Zone != "" {
-		f.label(field("Zone"), s.Zone, maxZone)
+		errs.CheckLabel(field("Zone"), s.Zone, maxZone)
 	}
 	if s.Name != "" {
-		f.label(field("Name"), s.Name, wire.MaxName)
+		errs.CheckLabel(field("Name"), s.Name, wire.MaxName)
 	}
-	if mistake := strayCharacter(s.Group); mistake != "" {
+	if mistake := mistyped.StrayCharacter(s.Group); mistake != "" {
 		s.warn("%s %q %s; processes without that are another group", field("Group"), s.Group, mistake)
 	}
 	for _, label := range []struct{ field, value string }{{"Group", s.Group}, {"Zone", s.Zone}, {"Name", s.Name}} {
-		if mistake := mistakeIn(label.value); mistake != "" {
+		if mistake := mistyped.Value(label.value); mistake != "" {
 			s.warn("%s %q %s", field(label.field), label.value, mistake)
 		}
 	}
 	if _, _, _, err := splitOwn(s.Bind); err != nil {
-		f.invalid(field("Bind"), strconv.Quote(s.Bind), "%w", err)
+		errs.Invalid(field("Bind"), strconv.Quote(s.Bind), "%w", err)
 	}
 	if err := checkAdvertise(s.Advertise); err != nil {
-		f.invalid(field("Advertise"), strconv.Quote(s.Advertise), "%w; name the address and port that other processes dial", err)
+		errs.Invalid(field("Advertise"), strconv.Quote(s.Advertise), "%w; name the address and port that other processes dial", err)
 	}
-	s.checkNumbers(f, field)
-	s.checkDataDir(f, field("DataDir"))
-	s.checkSecrets(f, field)
+	s.checkNumbers(errs, field)
+	s.checkDataDir(errs, field("DataDir"))
+	s.checkSecrets(errs, field)
 }
 
-func (c Config) checkPeers(f *faultList, field func(string) string) {
+func (c Config) checkPeers(errs *input.Errors, field func(string) string) {
 	for i, list := range c.Peers {
 		for _, peer := range discovery.SplitList(list) {
 			if err := discovery.CheckPeer(peer); err != nil {
-				f.invalid(fmt.Sprintf("%s[%d]", field("Peers"), i), strconv.Quote(peer), "%w; use the address or DNS name that other processes dial", err)
+				errs.Invalid(fmt.Sprintf("%s[%d]", field("Peers"), i), strconv.Quote(peer), "%w; use the address or DNS name that other processes dial", err)
 			}
 		}
 	}
@@ -212,20 +214,20 @@ func checkAdvertise(addr string) error {
 	return discovery.Dialable(addr)
 }
 
-func (s *settings) resolveName(f *faultList) {
+func (s *settings) resolveName(errs *input.Errors) {
 	if s.Name != "" {
 		return
 	}
 	var err error
 	s.hostname, err = os.Hostname()
 	if err != nil {
-		f.invalid("Config.Name", `""`, "the host has no name to use instead: %w; set Name", err)
+		errs.Invalid("Config.Name", `""`, "the host has no name to use instead: %w; set Name", err)
 		return
 	}
-	f.label("Config.Name from the host's name:", s.hostname, wire.MaxName-len("[]:65535"))
+	errs.CheckLabel("Config.Name from the host's name:", s.hostname, wire.MaxName-len("[]:65535"))
 }
 
-func (s *settings) resolveBind(ctx context.Context, f *faultList, m discovery.Machine) {
+func (s *settings) resolveBind(ctx context.Context, errs *input.Errors, m discovery.Machine) {
 	given := strconv.Quote(s.Bind)
 	host, network, port, err := splitOwn(s.Bind)
 	if err != nil {
@@ -240,7 +242,7 @@ func (s *settings) resolveBind(ctx context.Context, f *faultList, m discovery.Ma
 		ip, err = m.BindAddr(ctx, host)
 	}
 	if err != nil {
-		f.invalid("Config.Bind", given, "%w; use an IP address of this machine, or a network with one of them", err)
+		errs.Invalid("Config.Bind", given, "%w; use an IP address of this machine, or a network with one of them", err)
 		return
 	}
 	if host != "" || network.IsValid() { // an empty host stays: it works with IPv4, IPv6 or both
@@ -248,7 +250,7 @@ func (s *settings) resolveBind(ctx context.Context, f *faultList, m discovery.Ma
 	}
 	authenticates := s.Secret != "" || len(s.Secrets) > 0 || s.TLS != nil
 	if !discovery.Loopback(ip) && !authenticates && !s.Insecure {
-		f.invalid("Config.Bind", given, "other machines can reach it and connections are not authenticated; bind to 127.0.0.1, "+
+		errs.Invalid("Config.Bind", given, "other machines can reach it and connections are not authenticated; bind to 127.0.0.1, "+
 			"set Secret or TLS, or, if every program in the network may take every lock, set Insecure")
 	}
 	if s.Advertise != "" && (discovery.Loopback(ip) || !s.isLoopbackHere(ctx, m)) {
@@ -260,7 +262,7 @@ func (s *settings) resolveBind(ctx context.Context, f *faultList, m discovery.Ma
 	}
 	s.ip, err = m.Advertised(ip)
 	if err != nil && s.Advertise == "" {
-		f.invalid("Config.Bind", given, "%w; set Advertise", err)
+		errs.Invalid("Config.Bind", given, "%w; set Advertise", err)
 	}
 	if discovery.Loopback(s.ip) && !s.setup.MeantAlone { // other machines may list this one
 		s.ip = ip
@@ -268,14 +270,14 @@ func (s *settings) resolveBind(ctx context.Context, f *faultList, m discovery.Ma
 }
 
 // resolveAdvertise replaces a network in Advertise with the machine's address in it.
-func (s *settings) resolveAdvertise(f *faultList, m discovery.Machine) {
+func (s *settings) resolveAdvertise(errs *input.Errors, m discovery.Machine) {
 	_, network, port, err := splitOwn(s.Advertise)
 	if err != nil || !network.IsValid() {
 		return
 	}
 	ip, err := m.AddrIn(network)
 	if err != nil {
-		f.invalid("Config.Advertise", strconv.Quote(s.Advertise), "%w; use the address that other processes dial, or a network with only that one", err)
+		errs.Invalid("Config.Advertise", strconv.Quote(s.Advertise), "%w; use the address that other processes dial, or a network with only that one", err)
 		return
 	}
 	s.Advertise = netip.AddrPortFrom(ip, uint16(port)).String()
@@ -283,105 +285,90 @@ func (s *settings) resolveAdvertise(f *faultList, m discovery.Machine) {
 
 // checkDataDir rejects a path that would make a new directory beside the intended one, where the
 // log would be lost with the container. A directory that exists stays in use.
-func (s *settings) checkDataDir(f *faultList, field string) {
+func (s *settings) checkDataDir(errs *input.Errors, field string) {
 	const checkVolume = "check that this directory is on the intended volume"
 	for dir := filepath.Clean(s.DataDir); dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		name := filepath.Base(dir)
-		isFirst := dir == name // the first element of a relative path
-		mistake := strayCharacter(name)
-		switch {
-		case mistake != "":
-		case isFirst && name[0] == '~':
-			mistake = "begins with '~', which only a shell expands"
-		case unexpanded.MatchString(name):
-			mistake = fmt.Sprintf("has a variable with %q that was not expanded", unexpanded.FindString(name)[0])
-		case isFirst && isURLScheme(name, s.DataDir):
-			mistake = "is the scheme of a URL"
-		default:
+		mistake := mistyped.Directory(dir, s.DataDir)
+		if mistake == "" {
 			continue
 		}
 		if _, err := os.Stat(dir); err != nil {
-			f.invalid(field, strconv.Quote(s.DataDir), "%q %s; correct the path, or create that directory if you mean it", name, mistake)
+			errs.Invalid(field, strconv.Quote(s.DataDir), "%q %s; correct the path, or create that directory if you mean it", name, mistake)
 			return
 		}
 		s.warn("%s %q: %q %s; %s", field, s.DataDir, name, mistake, checkVolume)
 	}
-	isReported := unexpanded.MatchString(s.DataDir)
-	if mistake := mistakeIn(s.DataDir); mistake != "" && !isReported {
+	isReported := mistyped.HasVariable(s.DataDir)
+	if mistake := mistyped.Value(s.DataDir); mistake != "" && !isReported {
 		s.warn("%s %q %s; %s", field, s.DataDir, mistake, checkVolume)
 	}
 }
 
-// isURLScheme reports whether name is the scheme of path, as "file:" is of "file:///data". A single
-// letter is no scheme, because it names a drive of Windows.
-func isURLScheme(name, path string) bool {
-	return strings.HasSuffix(name, ":") && len(name) > len("C:") && strings.HasPrefix(path, name+"//")
-}
-
-func (s *settings) checkNumbers(f *faultList, field func(string) string) {
+func (s *settings) checkNumbers(errs *input.Errors, field func(string) string) {
 	if s.Expect < 1 || s.Expect > maxExpect {
-		f.invalid(field("Expect"), s.Expect, "it must be from 1 to %d; leave it out for 1, or with Peers or Discover for %d", maxExpect, defaultExpect)
+		errs.Invalid(field("Expect"), s.Expect, "it must be from 1 to %d; leave it out for 1, or with Peers or Discover for %d", maxExpect, defaultExpect)
 	}
 	if s.Voters < 1 || s.Voters > 7 || s.Voters%2 == 0 {
-		f.invalid(field("Voters"), s.Voters, "it must be 1, 3, 5 or 7, because an even number tolerates no more failures; leave it out for %d", defaultVoters)
+		errs.Invalid(field("Voters"), s.Voters, "it must be 1, 3, 5 or 7, because an even number tolerates no more failures; leave it out for %d", defaultVoters)
 	}
 	if s.SessionTTL < minSessionTTL || s.SessionTTL > maxSessionTTL {
-		f.invalid(field("SessionTTL"), s.SessionTTL, "it must be from %v to %v; leave it out for %v", minSessionTTL, maxSessionTTL, defaultSessionTTL)
+		errs.Invalid(field("SessionTTL"), s.SessionTTL, "it must be from %v to %v; leave it out for %v", minSessionTTL, maxSessionTTL, defaultSessionTTL)
 	}
 	switch w := s.WitnessTimeout; {
 	case w != 0 && s.Witness == nil:
-		f.invalid(field("WitnessTimeout"), w, "it has no effect without a Witness; set Witness, or leave it out")
+		errs.Invalid(field("WitnessTimeout"), w, "it has no effect without a Witness; set Witness, or leave it out")
 	case w != 0 && (w < witness.MinTimeout || w > witness.MaxTimeout):
-		f.invalid(field("WitnessTimeout"), w, "it must be from %v to %v; leave it out for 2 SessionTTL", witness.MinTimeout, witness.MaxTimeout)
+		errs.Invalid(field("WitnessTimeout"), w, "it must be from %v to %v; leave it out for 2 SessionTTL", witness.MinTimeout, witness.MaxTimeout)
 	}
 	if s.Platform != nil && s.Witness == nil {
-		f.invalid(field("Platform"), "set", "it has no effect without a Witness; set Witness, or leave it out")
+		errs.Invalid(field("Platform"), "set", "it has no effect without a Witness; set Witness, or leave it out")
 	}
 	if s.JoinTimeout < 0 {
-		f.invalid(field("JoinTimeout"), s.JoinTimeout, "a timeout cannot be negative; leave it out for %v", defaultJoinTimeout)
+		errs.Invalid(field("JoinTimeout"), s.JoinTimeout, "a timeout cannot be negative; leave it out for %v", defaultJoinTimeout)
 	}
 	if s.MaxState != 0 && s.MaxState < hostmemory.MinState {
-		f.invalid(field("MaxState"), s.MaxState, "it counts bytes, and must be at least 1MiB; leave it out to follow the memory limit of the process")
+		errs.Invalid(field("MaxState"), s.MaxState, "it counts bytes, and must be at least 1MiB; leave it out to follow the memory limit of the process")
 	}
 	if s.MaxPending < 1 || s.MaxPending > defaultMaxPending {
-		f.invalid(field("MaxPending"), s.MaxPending, "it must be from 1 to %d; leave it out for %d", defaultMaxPending, defaultMaxPending)
+		errs.Invalid(field("MaxPending"), s.MaxPending, "it must be from 1 to %d; leave it out for %d", defaultMaxPending, defaultMaxPending)
 	}
 }
 
 // checkSecrets checks Secret and Secrets. Its errors contain no secret. A secret keeps its exact
 // bytes, because the other processes may have the same odd one.
-func (s *settings) checkSecrets(f *faultList, field func(string) string) {
+func (s *settings) checkSecrets(errs *input.Errors, field func(string) string) {
 	if s.Secret != "" {
-		s.checkSecret(f, field("Secret"), s.Secret)
+		s.checkSecret(errs, field("Secret"), s.Secret)
 	}
 	for i, secret := range s.Secrets {
 		entry := fmt.Sprintf("%s[%d]", field("Secrets"), i)
-		s.checkSecret(f, entry, secret)
+		s.checkSecret(errs, entry, secret)
 		if parts := discovery.SplitList(secret); len(parts) > 1 && len(parts[0]) >= minSecret {
 			s.warnOfSecret(entry, "looks like a list, but is one secret; give each secret an entry")
 		}
 	}
-	if mistake := mistakeInSecrets(strings.Join(s.Secrets, ",")); mistake != "" {
+	if mistake := mistyped.SecretList(strings.Join(s.Secrets, ",")); mistake != "" {
 		s.warnOfSecret(field("Secrets"), mistake)
 	} else if s.secretsMayBeSplit && len(s.Secrets) > 1 {
 		s.warnOfSecret(field("Secrets"), "may have the pieces of a secret with a comma; "+quoteEachSecret)
 	}
 	if len(s.Secrets) > maxSecrets {
-		f.invalid(field("Secrets"), fmt.Sprintf("with %d", len(s.Secrets)), "there may be at most %d; leave out those that no process uses any more", maxSecrets)
+		errs.Invalid(field("Secrets"), fmt.Sprintf("with %d", len(s.Secrets)), "there may be at most %d; leave out those that no process uses any more", maxSecrets)
 	}
 }
 
-func (s *settings) checkSecret(f *faultList, field, secret string) {
+func (s *settings) checkSecret(errs *input.Errors, field, secret string) {
 	const generate = "make one with: openssl rand -base64 32"
 	n := utf8.RuneCountInString(secret)
-	mistake := mistakeInSecret(secret)
-	stray := strayCharacter(secret)
+	mistake := mistyped.Secret(secret)
+	stray := mistyped.StrayCharacter(secret)
 	length := fmt.Sprintf("of %d characters", n)
 	switch {
 	case n < minSecret && mistake != "":
-		f.invalid(field, length, "it %s; a secret is random and has at least %d; "+generate, mistake, minSecret)
+		errs.Invalid(field, length, "it %s; a secret is random and has at least %d; "+generate, mistake, minSecret)
 	case n < minSecret:
-		f.invalid(field, length, "it must be random and have at least %d; "+generate, minSecret)
+		errs.Invalid(field, length, "it must be random and have at least %d; "+generate, minSecret)
 	case mistake != "":
 		s.warnOfSecret(field, mistake+"; the whole text is the secret, and may be easy to guess")
 	case stray != "":
@@ -389,9 +376,9 @@ func (s *settings) checkSecret(f *faultList, field, secret string) {
 	}
 }
 
-// resolveSecrets builds the credentials from Secret, Secrets and TLS, unless there is a fault.
-func (s *settings) resolveSecrets(f *faultList) {
-	if len(*f) > 0 {
+// resolveSecrets builds the credentials from Secret, Secrets and TLS, unless there is an error.
+func (s *settings) resolveSecrets(errs *input.Errors) {
+	if len(*errs) > 0 {
 		return
 	}
 	var secrets []string
@@ -404,12 +391,12 @@ func (s *settings) resolveSecrets(f *faultList) {
 	case s.TLS != nil:
 		s.Credentials, err = tls.FromTLS(s.TLS, secrets)
 		if err != nil {
-			f.invalid("Config.TLS", "is incomplete", "%w", err)
+			errs.Invalid("Config.TLS", "is incomplete", "%w", err)
 		}
 	case len(secrets) > 0:
 		s.Credentials, err = tls.FromSecrets(secrets)
 		if err != nil {
-			f.invalid("Config.Secret", "gives no keys", "%w", err)
+			errs.Invalid("Config.Secret", "gives no keys", "%w", err)
 		}
 	}
 }

@@ -13,7 +13,7 @@ import (
 //	…
 //	config.Witness = distlock.SQLWitness{DB: pool, Dialect: distlock.Postgres}
 //
-// An invalid field stops the Cluster just after Start. Other faults, such as a Dialect that does
+// An invalid field stops the Cluster just after Start. Other mistakes, such as a Dialect that does
 // not fit the driver, let the process wait, and its log says why.
 //
 // The first use creates the table if it is missing. If the account may not do that, put TableSQL

@@ -1,16 +1,19 @@
-package distlock
+// Package mistyped recognizes text that is plainly not the value that its author meant. Files of
+// variables have no common syntax: systemd and Docker keep a comment after a value, and expand no
+// variable.
+//
+// A description is the words that follow the setting's name in a message, or "" if the text looks
+// right. It shows no part of a secret.
+package mistyped
 
 import (
 	"fmt"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"unicode"
 	"unicode/utf8"
 )
-
-// This file recognizes text that is plainly no value. Files of variables have no common syntax:
-// systemd and Docker keep a comment after a value, and expand no variable. Each function returns
-// the words that follow the setting's name in a message, or "". They show no part of a secret.
 
 const (
 	hasComment  = "has a comment, which needs a line of its own"
@@ -34,8 +37,8 @@ var (
 	secretPath = regexp.MustCompile(`^(/[a-z]{3,}/|[.~]/|\.\./|file:|[A-Z]:\\)[\w./\\ -]+$|^/?[a-z0-9_.-]+(/[a-z0-9_.-]+)+$`)
 )
 
-// mistakeIn describes why value, which is no secret, is not what its author meant.
-func mistakeIn(value string) string {
+// Value describes why value, which is no secret, is not what its author meant.
+func Value(value string) string {
 	switch {
 	case comment.MatchString(value):
 		return hasComment
@@ -47,8 +50,8 @@ func mistakeIn(value string) string {
 	return ""
 }
 
-// mistakeInSecret is mistakeIn for a secret.
-func mistakeInSecret(secret string) string {
+// Secret is Value for a secret.
+func Secret(secret string) string {
 	switch {
 	case comment.MatchString(secret):
 		return hasComment
@@ -57,13 +60,13 @@ func mistakeInSecret(secret string) string {
 	case placeholder.MatchString(secret):
 		return "is a placeholder"
 	case secretPath.MatchString(secret):
-		return "looks like a path, but only " + secretFileVariable + " reads a file"
+		return "looks like a path, but only DISTLOCK_SECRET_FILE reads a file"
 	}
 	return ""
 }
 
-// mistakeInSecrets describes brackets around a list of secrets, as in Go, JSON or YAML.
-func mistakeInSecrets(list string) string {
+// SecretList describes brackets around a list of secrets, as in Go, JSON or YAML.
+func SecretList(list string) string {
 	for _, pair := range []string{"{}", "[]", "()"} {
 		if strings.HasPrefix(list, pair[:1]) && strings.HasSuffix(list, pair[1:]) {
 			return "has brackets around the list, which become part of its first and its last secret"
@@ -72,9 +75,9 @@ func mistakeInSecrets(list string) string {
 	return ""
 }
 
-// strayCharacter describes a character at an end of value that a file or a variable has probably
+// StrayCharacter describes a character at an end of value that a file or a variable has probably
 // added.
-func strayCharacter(value string) string {
+func StrayCharacter(value string) string {
 	first, _ := utf8.DecodeRuneInString(value)
 	last, _ := utf8.DecodeLastRuneInString(value)
 	describe := func(r rune) string {
@@ -97,4 +100,30 @@ func strayCharacter(value string) string {
 		return "begins with " + text
 	}
 	return ""
+}
+
+// Directory describes a mistake in the last element of dir, which is path or one of its parents.
+func Directory(dir, path string) string {
+	name := filepath.Base(dir)
+	isFirst := dir == name // the first element of a relative path
+	switch stray := StrayCharacter(name); {
+	case stray != "":
+		return stray
+	case isFirst && name[0] == '~':
+		return "begins with '~', which only a shell expands"
+	case HasVariable(name):
+		return fmt.Sprintf("has a variable with %q that was not expanded", unexpanded.FindString(name)[0])
+	case isFirst && isURLScheme(name, path):
+		return "is the scheme of a URL"
+	}
+	return ""
+}
+
+// HasVariable reports whether text has a variable of a shell, of Kubernetes or of Windows.
+func HasVariable(text string) bool { return unexpanded.MatchString(text) }
+
+// isURLScheme reports whether name is the scheme of path, as "file:" is of "file:///data". A single
+// letter is no scheme, because it names a drive of Windows.
+func isURLScheme(name, path string) bool {
+	return strings.HasSuffix(name, ":") && len(name) > len("C:") && strings.HasPrefix(path, name+"//")
 }
