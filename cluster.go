@@ -18,6 +18,7 @@ import (
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/session"
+	"github.com/godistlock/distlock/internal/settings"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 )
@@ -93,7 +94,10 @@ func (c *Cluster) WaitReady(ctx context.Context) error {
 // concurrent use. After Close or Leave, all methods except Status, Metrics, Done, Err and Close
 // return ErrClosed at once.
 type Cluster struct {
-	settings  *settings
+	settings  *settings.Settings
+	defaults  *lockOptions // nil without Config.Defaults
+	spawner   *base.Spawner
+	log       *base.LogQueue // nil if nothing is logged
 	transport *transport
 	node      *node.Node
 	sessions  *session.Manager
@@ -568,7 +572,7 @@ func (c *Cluster) Reform(ctx context.Context, gone ...string) (err error) {
 	if err := c.usable(); err != nil {
 		return err
 	}
-	defer c.settings.spawner.Catch(&err) // Peers.ForEach passes the panics of its goroutines on
+	defer c.spawner.Catch(&err) // Peers.ForEach passes the panics of its goroutines on
 	if err := c.node.Dashboard.Reform(ctx, gone); err != nil {
 		return fmt.Errorf("distlock: reform: %w", err)
 	}

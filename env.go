@@ -18,6 +18,7 @@ import (
 	"github.com/godistlock/distlock/internal/hostmemory"
 	"github.com/godistlock/distlock/internal/input"
 	"github.com/godistlock/distlock/internal/mistyped"
+	"github.com/godistlock/distlock/internal/settings"
 	"github.com/godistlock/distlock/internal/transport/discovery"
 )
 
@@ -128,8 +129,7 @@ func (c Config) checkVariables(errs *input.Errors) {
 	}
 	// The caller may add a witness for WitnessTimeout. A real one here would be in every binary.
 	c.Witness = struct{ Witness }{}
-	(&settings{Config: c.withDefaults()}).check(errs, variable)
-	c.checkPeers(errs, variable)
+	settings.Check(errs, c.internal(), variable)
 }
 
 // variables returns a pointer to the field of each environment variable.
@@ -207,8 +207,6 @@ const (
 	maxSecretFile      = 4096 // bytes
 )
 
-const quoteEachSecret = "in " + secretsVariable + `, put quotes around each secret and a comma after it: "new","old,one",`
-
 var (
 	quotedEntry   = regexp.MustCompile(`"[^"]*"|'[^']*'`)
 	quotedEntries = regexp.MustCompile(`^((` + quotedEntry.String() + `)([,\s]+|$))+$`)
@@ -234,21 +232,21 @@ func (c *Config) parseSecrets(errs *input.Errors, value string) {
 		return
 	}
 	entries := strings.Join(c.Secrets, ",")
-	isShort := func(secret string) bool { return utf8.RuneCountInString(secret) < minSecret }
+	isShort := func(secret string) bool { return utf8.RuneCountInString(secret) < settings.MinSecret }
 	if len(c.Secrets) == 1 || !slices.ContainsFunc(c.Secrets, isShort) {
 		c.secretsMayBeSplit = strings.Contains(value, ",") && punctuation.MatchString(entries)
 		return
 	}
 	// An error about each piece would hide the cause.
-	mistake := cmp.Or(mistyped.SecretList(value), mistyped.Secret(value), "may have a secret with a comma or a space; "+quoteEachSecret)
+	mistake := cmp.Or(mistyped.SecretList(value), mistyped.Secret(value), "may have a secret with a comma or a space; "+settings.QuoteEachSecret)
 	short := fmt.Sprintf("%s[%d]", secretsVariable, slices.IndexFunc(c.Secrets, isShort))
-	errs.Invalid(short, fmt.Sprintf("of fewer than %d characters", minSecret), "the variable %s", mistake)
+	errs.Invalid(short, fmt.Sprintf("of fewer than %d characters", settings.MinSecret), "the variable %s", mistake)
 	c.Secrets = nil
 }
 
 // mayBeSecret reports whether text looks more like a secret than like a path.
 func mayBeSecret(text string) bool {
-	return len(text) >= minSecret && (strings.HasSuffix(text, "=") || !strings.ContainsAny(text, `/\.`))
+	return len(text) >= settings.MinSecret && (strings.HasSuffix(text, "=") || !strings.ContainsAny(text, `/\.`))
 }
 
 // readSecretFile sets Secret from the file that the environment names, if it names one.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"runtime/pprof"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/godistlock/distlock/internal/membership"
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/session"
+	"github.com/godistlock/distlock/internal/settings"
 	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -64,36 +66,48 @@ func (c *Cluster) awaitJoin(ctx context.Context, began time.Time) error {
 // joinTimeout returns JoinTimeout. Its default covers a takeover of each record that this process
 // has read, because the record's times count then.
 func (c *Cluster) joinTimeout() time.Duration {
-	if !c.settings.hasDefaultJoinTimeout {
+	if !c.settings.HasDefaultJoinTimeout {
 		return c.settings.JoinTimeout
 	}
-	return max(c.settings.JoinTimeout, defaultJoinTimeout+c.node.Witness.LongestTakeover())
+	return max(c.settings.JoinTimeout, settings.DefaultJoinTimeout+c.node.Witness.LongestTakeover())
 }
 
 // open returns a Cluster that joins in the background. joining says that the caller is Join.
 func open(ctx context.Context, cfg Config, env environment, joining bool) (*Cluster, error) {
-	s, err := cfg.resolve(ctx, env.Machine)
+	c, err := newCluster(ctx, cfg, env.Machine)
 	if err != nil {
 		return nil, err
 	}
-	var c *Cluster
 	var opening base.WaitGroup
-	s.spawner = base.NewSpawner()
-	s.spawner.GoIn(&opening, func() { // labels the Cluster's goroutines without changing the caller's
-		defer s.spawner.Catch(&err)
-		pprof.Do(ctx, pprof.Labels("distlock", s.Group), func(context.Context) {
-			s.startLog()
-			c, err = s.open(ctx, env, joining)
+	c.spawner.GoIn(&opening, func() { // labels the Cluster's goroutines without changing the caller's
+		defer c.spawner.Catch(&err)
+		pprof.Do(ctx, pprof.Labels("distlock", c.settings.Group), func(context.Context) {
+			c.startLog()
+			err = c.startParts(ctx, env, joining)
 		})
 	})
 	opening.Wait()
 	if err != nil {
-		s.endLog()
+		c.endLog()
+		return nil, base.WithStack(err)
 	}
-	return c, base.WithStack(err)
+	return c, nil
 }
 
-func (s *settings) open(ctx context.Context, env environment, joining bool) (_ *Cluster, err error) {
+// newCluster validates cfg, and returns a Cluster whose parts have not started. Its error lists all
+// invalid fields, and matches ErrInvalid.
+func newCluster(ctx context.Context, cfg Config, m discovery.Machine) (*Cluster, error) {
+	s, errs := settings.Resolve(ctx, cfg.internal(), m)
+	defaults := buildDefaults(&errs, cfg.Defaults)
+	if err := errs.Err(); err != nil {
+		return nil, err
+	}
+	return &Cluster{settings: s, defaults: defaults, spawner: base.NewSpawner()}, nil
+}
+
+// startParts opens the port and the directory, and starts the node and the session.
+func (c *Cluster) startParts(ctx context.Context, env environment, joining bool) (err error) {
+	s := c.settings
 	began := time.Now()
 	lifetime, cancelLookups := context.WithCancel(context.Background())
 	defer func() {
@@ -101,19 +115,19 @@ func (s *settings) open(ctx context.Context, env environment, joining bool) (_ *
 			cancelLookups()
 		}
 	}()
-	s.seeds = discovery.Seeds(lifetime, s.spawner, s.Peers, s.Discover, env.Names)
-	if err := s.awaitAddress(ctx, env.Machine, joining); err != nil {
-		return nil, err
+	seeds := discovery.Seeds(lifetime, c.spawner, s.Peers, s.Discover, env.Names)
+	if err := s.AwaitAddress(ctx, settings.Search{Machine: env.Machine, Seeds: seeds, Spawner: c.spawner}, joining); err != nil {
+		return err
 	}
-	t, err := openTransport(s, env)
+	c.transport, err = openTransport(s, env)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	c := &Cluster{
-		settings: s, transport: t,
-		joined: make(chan struct{}), stopping: make(chan struct{}), done: make(chan struct{}), failed: make(chan error, 1),
-	}
-	c.observers = &session.Observers{Spawner: s.spawner, Logger: s.Logger}
+	c.joined = make(chan struct{})
+	c.stopping = make(chan struct{})
+	c.done = make(chan struct{})
+	c.failed = make(chan error, 1)
+	c.observers = &session.Observers{Spawner: c.spawner, Logger: s.Logger}
 	c.cancels = new(cancels)
 	c.leaving, c.leave = context.WithCancelCause(context.Background())
 	c.cancelLookups = cancelLookups
@@ -124,18 +138,18 @@ func (s *settings) open(ctx context.Context, env environment, joining bool) (_ *
 		if c.node != nil {
 			_ = c.node.Abort()
 		}
-		t.close()
+		c.transport.close()
 	}()
-	defer s.spawner.Catch(&err)
-	nc := t.nodeConfig(s, env, func(err error) { c.failed <- err })
-	c.jobs = &jobs.Runner{Name: s.Name, Started: env.Hooks.Now(), Spawner: s.spawner, Logger: s.Logger, Now: env.Hooks.Now, Leaving: c.leaving}
+	defer c.spawner.Catch(&err)
+	nc := c.nodeConfig(env, seeds)
+	c.jobs = &jobs.Runner{Name: s.Name, Started: env.Hooks.Now(), Spawner: c.spawner, Logger: s.Logger, Now: env.Hooks.Now, Leaving: c.leaving}
 	c.node, err = node.Start(nc)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	c.sessions, err = session.Start(session.Config{
 		Connect: c.node.ConnectLeader, Clock: env.Clock, TTL: s.SessionTTL, OnTTL: c.node.TTL.Set, Name: s.Name, Logger: s.Logger,
-		MaxPending: s.MaxPending, Lag: &c.node.Peers.Lag, Failed: c.node.Fail, SendAfter: c.joined, Spawner: s.spawner,
+		MaxPending: s.MaxPending, Lag: &c.node.Peers.Lag, Failed: c.node.Fail, SendAfter: c.joined, Spawner: c.spawner,
 		Create: func(nonce wire.UUID, previous uint64) wire.CreateSession {
 			return wire.CreateSession{
 				Nonce: nonce, Name: s.Name, Server: c.node.Identity.ServerID(), Instance: nc.Instance,
@@ -144,7 +158,7 @@ func (s *settings) open(ctx context.Context, env environment, joining bool) (_ *
 		},
 	})
 	if err != nil {
-		return nil, err
+		return err
 	}
 	c.jobs.Reader = c.node
 	c.jobs.Acquire = c.lockForJob
@@ -158,9 +172,31 @@ func (s *settings) open(ctx context.Context, env environment, joining bool) (_ *
 	})
 	c.node.Go(func() { c.node.Dashboard.Report(c.sessions) }) // ends with the node
 	c.watch(c.settleRole)
-	c.settings.spawner.GoIn(&c.owner, c.watchFailure) // ends with the Cluster
-	return c, nil
+	c.spawner.GoIn(&c.owner, c.watchFailure) // ends with the Cluster
+	return nil
 }
+
+// startLog moves the log handler to its own goroutine, so that the handler may block and call the
+// Cluster. It adds the group to each record, and logs the warnings. The caller must call endLog
+// later.
+func (c *Cluster) startLog() {
+	if h := c.settings.Logger.Handler(); h != slog.DiscardHandler {
+		c.log = base.NewLogQueue(c.spawner, h.WithAttrs([]slog.Attr{slog.String("distlock", c.settings.Group)}))
+		c.settings.Logger = c.log.Logger()
+	}
+	c.settings.LogWarnings()
+}
+
+// endLog waits up to logFlushTimeout until the handler has received the remaining records.
+func (c *Cluster) endLog() {
+	if c.log != nil {
+		c.log.Close(logFlushTimeout)
+	}
+}
+
+// logFlushTimeout limits how long a stopping Cluster waits for its logger. Config.Logger promises
+// this value.
+const logFlushTimeout = time.Second
 
 // followJoin logs what the process waits for, and closes c.joined when the wait is over. It returns
 // an error if the process can never get a session.
@@ -214,10 +250,10 @@ func (c *Cluster) awaitSessionAndLog(ctx context.Context) error {
 // joinProgress says what the process waits for. The node does not know how a secret was written.
 func (c *Cluster) joinProgress() string {
 	progress := c.node.JoinProgress()
-	if c.settings.secretWarning != "" {
+	if c.settings.SecretWarning != "" {
 		for _, peer := range c.node.Mux().RejectedPeers() {
 			if peer.Reason == "secret" {
-				return progress + "; " + c.settings.secretWarning
+				return progress + "; " + c.settings.SecretWarning
 			}
 		}
 	}
@@ -263,7 +299,7 @@ func (c *Cluster) awaitJoined(ctx context.Context) error {
 func (c *Cluster) awaitReady(ctx context.Context, joining bool) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer c.settings.spawner.AfterDone(c.leaving, cancel)()
+	defer c.spawner.AfterDone(c.leaving, cancel)()
 	if err := c.awaitSessionAndLog(ctx); err != nil {
 		if !joining && ctx.Err() == nil { // the error is permanent, so followJoin stops the Cluster
 			<-c.leaving.Done()
@@ -330,11 +366,10 @@ const (
 
 // watchFailure stops the Cluster when its node fails, or when one of its goroutines panics.
 func (c *Cluster) watchFailure() {
-	spawner := c.settings.spawner
 	select {
-	case <-spawner.Panicked():
-		spawner.Run(func() { c.node.Fail(spawner.Err()) })
-		c.stop(cmp.Or(c.node.Failure(), spawner.Err()))
+	case <-c.spawner.Panicked():
+		c.spawner.Run(func() { c.node.Fail(c.spawner.Err()) })
+		c.stop(cmp.Or(c.node.Failure(), c.spawner.Err()))
 	case err := <-c.failed:
 		c.stop(err)
 	case <-c.done:
@@ -356,7 +391,7 @@ func (c *Cluster) shutDown(ctx context.Context, timeout time.Duration, before []
 	err := c.callInOrder(calls, wait.Done(), before)
 
 	left := make(chan error, 1)
-	c.settings.spawner.Go(func() { // ends with the Cluster
+	c.spawner.Go(func() { // ends with the Cluster
 		if c.usable() != nil {
 			<-c.done
 			left <- c.Err()
@@ -414,7 +449,7 @@ func planStop(now time.Time, timeout time.Duration) stopPlan {
 func (c *Cluster) callInOrder(ctx context.Context, timedOut <-chan struct{}, functions []func(context.Context) error) (all error) {
 	results := make(chan error, len(functions))
 	// The goroutine ends when the user's functions return, which the Cluster cannot force.
-	c.settings.spawner.GoForApplication(new(base.WaitGroup), func(own func(func())) {
+	c.spawner.GoForApplication(new(base.WaitGroup), func(own func(func())) {
 		for _, fn := range functions {
 			own(func() { results <- fn(ctx) })
 		}
@@ -438,7 +473,7 @@ func (c *Cluster) leaveBy(ctx context.Context, plan stopPlan) (err error) {
 	if err := c.usable(); err != nil {
 		return err
 	}
-	defer c.settings.spawner.Catch(&err)            // as in Reform
+	defer c.spawner.Catch(&err)                     // as in Reform
 	cause := fmt.Errorf("distlock: %w", ErrLeaving) // a new value in each call
 	c.leave(cause)
 	if !errors.Is(context.Cause(c.leaving), cause) { // another call of Leave or Close came first
@@ -485,7 +520,7 @@ func (c *Cluster) leaveBy(ctx context.Context, plan stopPlan) (err error) {
 // leaveBriefly is Leave for a process that has never been ready. It has no locks. Without a session
 // it may have no leader that could agree either, so it then asks only briefly before its goodbye.
 func (c *Cluster) leaveBriefly(ctx context.Context, goodbyeBy time.Time) {
-	defer c.settings.spawner.Catch(nil) // as in Reform
+	defer c.spawner.Catch(nil) // as in Reform
 	select {
 	case <-c.node.Driver.Resumed(): // only the stored log says whether this process votes
 	case <-time.After(base.CallTimeout):
@@ -527,7 +562,7 @@ const maxLeaveNotice = 5 * time.Second
 // and with limit.
 func (c *Cluster) extend(ctx, limit context.Context) (context.Context, context.CancelFunc) {
 	later, cancel := context.WithTimeout(limit, maxLeaveWait)
-	stop := c.settings.spawner.AfterDone(ctx, func() { c.settings.spawner.AfterFunc(leaveRest, cancel) })
+	stop := c.spawner.AfterDone(ctx, func() { c.spawner.AfterFunc(leaveRest, cancel) })
 	return later, func() { stop(); cancel() }
 }
 
@@ -554,9 +589,9 @@ func (c *Cluster) stop(failure error) {
 		c.failure = failure
 		close(c.stopping)
 		err := c.awaitStopOfParts()
-		c.settings.endLog()
+		c.endLog()
 		c.err = errors.Join(reason, err)
-		if panicked := c.settings.spawner.Err(); panicked != nil && !errors.Is(c.err, panicked) {
+		if panicked := c.spawner.Err(); panicked != nil && !errors.Is(c.err, panicked) {
 			c.err = errors.Join(c.err, panicked)
 		}
 		close(c.done)
@@ -568,13 +603,12 @@ func (c *Cluster) stop(failure error) {
 // awaitStopOfParts calls stopParts. After a panic it waits only for stopAfterPanic, because a part
 // may wait for the goroutine that has panicked.
 func (c *Cluster) awaitStopOfParts() error {
-	spawner := c.settings.spawner
 	stopped := make(chan error, 1)
-	spawner.Go(func() { stopped <- c.stopParts() })
+	c.spawner.Go(func() { stopped <- c.stopParts() })
 	select {
 	case err := <-stopped:
 		return err
-	case <-spawner.Panicked():
+	case <-c.spawner.Panicked():
 	}
 	select {
 	case err := <-stopped:
@@ -590,7 +624,7 @@ const stopAfterPanic = 2 * leaveRest
 // stopParts stops the parts in the order that stop describes. Each step runs also if an earlier one
 // has panicked.
 func (c *Cluster) stopParts() (err error) {
-	step := c.settings.spawner.Run
+	step := c.spawner.Run
 	step(func() { c.sessions.Stop(c.reason) })
 	joined := isClosed(c.joined)
 	step(func() {
@@ -625,5 +659,5 @@ func (c *Cluster) watch(f func()) {
 		f()
 		return
 	}
-	c.settings.spawner.GoIn(&c.watchers, f)
+	c.spawner.GoIn(&c.watchers, f)
 }

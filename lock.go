@@ -175,7 +175,7 @@ func (c *Cluster) acquire(ctx context.Context, key string, try bool, opts []Lock
 	if err := checkKey(key); err != nil {
 		return nil, fmt.Errorf("lock: %w", err)
 	}
-	hasOptions := len(opts) > 0 || c.settings.defaults != nil
+	hasOptions := len(opts) > 0 || c.defaults != nil
 	if !hasOptions && LockFrom(ctx) == nil {
 		grant, err := c.sessions.AcquireObserved(ctx, key, try, call)
 		if err != nil {
@@ -219,8 +219,8 @@ func (c *Cluster) request(opts []LockOption) (r session.Request, wait time.Durat
 	if err != nil {
 		return session.Request{}, 0, err
 	}
-	if c.settings.defaults != nil {
-		o.fillFrom(c.settings.defaults)
+	if c.defaults != nil {
+		o.fillFrom(c.defaults)
 	}
 	return o.request(), o.wait, nil
 }

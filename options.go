@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/settings"
 	"github.com/godistlock/distlock/internal/transport/discovery"
 )
 
@@ -258,6 +259,37 @@ type Config struct {
 	secretsMayBeSplit bool // ConfigFromEnv has split Secrets at a comma that may belong to a secret
 
 	hiddenSimulator //nolint:unused // see simulator
+}
+
+// internal returns c for package settings. It omits Defaults, which only this package can read.
+func (c Config) internal() settings.Config {
+	return settings.Config{
+		Name:              c.Name,
+		Bind:              c.Bind,
+		Advertise:         c.Advertise,
+		Peers:             c.Peers,
+		Discover:          c.Discover,
+		Group:             c.Group,
+		Expect:            c.Expect,
+		Voters:            c.Voters,
+		NoVote:            c.NoVote,
+		Zone:              c.Zone,
+		Witness:           c.Witness,
+		WitnessTimeout:    c.WitnessTimeout,
+		Platform:          c.Platform,
+		DataDir:           c.DataDir,
+		Secret:            c.Secret,
+		Secrets:           c.Secrets,
+		TLS:               c.TLS,
+		Insecure:          c.Insecure,
+		SessionTTL:        c.SessionTTL,
+		JoinTimeout:       c.JoinTimeout,
+		MaxPending:        c.MaxPending,
+		MaxState:          c.MaxState,
+		Logger:            c.Logger,
+		Operator:          c.Operator,
+		SecretsMayBeSplit: c.secretsMayBeSplit,
+	}
 }
 
 // PeersFile returns a function for Config.Discover that reads peers from the file at path. Each

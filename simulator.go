@@ -6,6 +6,7 @@ import (
 
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/session"
+	"github.com/godistlock/distlock/internal/settings"
 )
 
 // simulator is all that distlocktest and the tests of this module can reach beyond the public API.
@@ -35,7 +36,7 @@ func (simulator) StartIn(ctx context.Context, cfg Config, env environment) (*Clu
 
 // NewLocker returns a Locker that has only a session, and no node.
 func (simulator) NewLocker(sessions *session.Manager) Locker {
-	return &Cluster{settings: new(settings), sessions: sessions, observers: new(session.Observers)}
+	return &Cluster{settings: new(settings.Settings), sessions: sessions, observers: new(session.Observers)}
 }
 
 // Inspect returns the internals of c.

@@ -2,6 +2,7 @@ package distlock
 
 import (
 	"cmp"
+	"context"
 	"crypto/sha256"
 	"fmt"
 	"net"
@@ -12,6 +13,7 @@ import (
 	"github.com/godistlock/distlock/internal/hostmemory"
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/replica/store"
+	"github.com/godistlock/distlock/internal/settings"
 	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/internal/transport/mux"
 	"github.com/godistlock/distlock/internal/transport/tls"
@@ -38,7 +40,7 @@ type transport struct {
 
 // openTransport opens one TCP listener and one UDP socket, then locks DataDir. On an error nothing
 // stays open.
-func openTransport(s *settings, env environment) (*transport, error) {
+func openTransport(s *settings.Settings, env environment) (*transport, error) {
 	t := &transport{}
 	if err := t.open(s, env); err != nil {
 		t.close()
@@ -47,7 +49,7 @@ func openTransport(s *settings, env environment) (*transport, error) {
 	return t, nil
 }
 
-func (t *transport) open(s *settings, env environment) (err error) {
+func (t *transport) open(s *settings.Settings, env environment) (err error) {
 	t.listener, t.packets, err = env.Network.Listen(s.Bind)
 	if err != nil {
 		return fmt.Errorf("Config.Bind: %w", err)
@@ -56,7 +58,7 @@ func (t *transport) open(s *settings, env environment) (err error) {
 	if err != nil {
 		return fmt.Errorf("Config.Bind: bound to %s: %w", t.listener.Addr(), err)
 	}
-	s.setPort(port)
+	s.SetPort(port)
 	if s.Credentials != nil {
 		// Without a key, gossip runs over streams, because its packets could not be encrypted.
 		if len(s.Credentials.GossipKeys()) == 0 {
@@ -79,7 +81,7 @@ func (t *transport) open(s *settings, env environment) (err error) {
 
 // openDir locks and checks DataDir. It runs after the port is bound, so a second process with the
 // same Config fails before it creates a directory.
-func (t *transport) openDir(s *settings) (err error) {
+func (t *transport) openDir(s *settings.Settings) (err error) {
 	t.dir, err = store.LockDir(s.DataDir)
 	if err != nil {
 		return fmt.Errorf("Config.DataDir: %w", err)
@@ -95,7 +97,7 @@ func (t *transport) openDir(s *settings) (err error) {
 		return fmt.Errorf("%w Config.DataDir %q: it belongs to group %q and Config.Group is %q; use another directory or that group",
 			ErrInvalid, s.DataDir, t.identity.Group, s.Group)
 	}
-	if s.namesProven() {
+	if s.NamesProven() {
 		if err := t.identity.CheckName(s.DataDir, s.Name); err != nil {
 			return fmt.Errorf("%w Config.DataDir: %w", ErrInvalid, err)
 		}
@@ -132,7 +134,10 @@ func (t *transport) release() {
 }
 
 // nodeConfig builds the node's configuration from the settings and the open port.
-func (t *transport) nodeConfig(s *settings, env environment, failed func(error)) node.Config {
+func (c *Cluster) nodeConfig(env environment, seeds func(context.Context) (discovery.Listing, error)) node.Config {
+	s := c.settings
+	t := c.transport
+	failed := func(err error) { c.failed <- err }
 	proof := env.Proof
 	proof.Bound = t.listener.Addr().String()
 	proof.Started = env.Clock.Now().Microseconds() // after binding the port and locking the directory
@@ -147,19 +152,15 @@ func (t *transport) nodeConfig(s *settings, env environment, failed func(error))
 			Name: s.Name, Group: s.Group, Instance: wire.NewUUID(), Addr: s.Advertise, SelfAddr: discovery.LocalAddr(t.listener.Addr()),
 			Dir: s.DataDir, Identity: id, Expect: s.Expect, Voters: s.Voters, MayVote: !s.NoVote, SessionTTL: s.SessionTTL,
 			Alone: len(s.Peers) == 0 && s.Discover == nil, Loopback: discovery.ListensOnLoopback(t.listener.Addr()),
-			OnlyLocal: s.onlyLocal(), Witness: s.Witness, WitnessTimeout: s.WitnessTimeout, Proof: provenAt(proof, s.Advertise), Clock: env.Clock,
-			Platform: s.Platform, ChoosesTimeout: s.Platform != nil && s.hasDefaultWitnessTimeout,
-			Spawner: s.spawner, Logger: s.Logger, Hooks: env.Hooks,
+			OnlyLocal: s.OnlyLocal(), Witness: s.Witness, WitnessTimeout: s.WitnessTimeout, Proof: provenAt(proof, s.Advertise), Clock: env.Clock,
+			Platform: s.Platform, ChoosesTimeout: s.Platform != nil && s.HasDefaultWitnessTimeout,
+			Spawner: c.spawner, Logger: s.Logger, Hooks: env.Hooks,
 		},
-		Zone: s.Zone, Setup: s.setup, Failed: failed, MaxState: cmp.Or(s.MaxState, env.Memory.MaxState()),
+		Zone: s.Zone, Setup: s.Setup, Failed: failed, MaxState: cmp.Or(s.MaxState, env.Memory.MaxState()),
 		Listener: t.listener, Packets: t.packets, Dial: env.Network.Dial, Hold: env.Network.Hold, Credentials: s.Credentials,
-		Seeds: s.seeds, Resolver: env.Names, PacketAddr: s.packetAddr(),
+		Seeds: seeds, Resolver: env.Names, PacketAddr: s.PacketAddr(),
 	}
 }
-
-// namesProven reports whether a PKI authenticates the members' names. With a Secret, each process
-// issues its own certificate and can choose any name.
-func (s *settings) namesProven() bool { return s.TLS != nil }
 
 // provenAt returns p for a process that advertises addr. The result matches only proofs for the
 // same address, because machines that were cloned from one memory snapshot agree in everything

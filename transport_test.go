@@ -14,6 +14,7 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/harness/fixture"
 	"github.com/godistlock/distlock/internal/replica/store"
+	"github.com/godistlock/distlock/internal/settings"
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/internal/wire"
@@ -27,12 +28,12 @@ func TestDiscoverAnswersNames(t *testing.T) {
 	names.Set("_lock._tcp.shop", "a.shop:7951")
 	names.Set("a.shop", "10.0.0.3")
 	errTool := errors.New("the tool is out of order")
-	s := &settings{Config: Config{
+	s := Config{
 		Peers: []string{"10.0.0.9:1", "gone.internal:1"},
 		Discover: func(context.Context) ([]string, error) {
 			return []string{"shop.internal:7950", "_lock._tcp.shop", "10.0.0.4:1", "nonsense"}, errTool
 		},
-	}}
+	}
 	got, err := discovery.Seeds(t.Context(), nil, s.Peers, s.Discover, names)(t.Context())
 	want := []string{"10.0.0.9:1", "10.0.0.1:7950", "10.0.0.2:7950", "10.0.0.3:7951", "10.0.0.4:1"}
 	if !slices.Equal(got.Addrs, want) {
@@ -54,10 +55,10 @@ func TestDiscoverThatHangs(t *testing.T) {
 		names.Set("shop.internal", "10.0.0.1")
 		release := make(chan struct{})
 		defer close(release)
-		s := &settings{Config: Config{
+		s := Config{
 			Peers:    []string{"shop.internal:7950"},
 			Discover: func(context.Context) ([]string, error) { <-release; return nil, nil },
-		}}
+		}
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 		defer cancel()
 		got, err := discovery.Seeds(t.Context(), nil, s.Peers, s.Discover, contextResolver{names})(ctx)
@@ -88,7 +89,7 @@ func TestDataDirOfAnotherName(t *testing.T) {
 	open := func(name string, pki *tls.Config) error {
 		tr := &transport{}
 		defer tr.release()
-		return tr.openDir(&settings{Config: Config{Name: name, Group: "g", DataDir: dir, TLS: pki}})
+		return tr.openDir(&settings.Settings{Config: settings.Config{Name: name, Group: "g", DataDir: dir, TLS: pki}})
 	}
 	pki := &tls.Config{MinVersion: tls.VersionTLS13}
 	for range 2 {

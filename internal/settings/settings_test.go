@@ -1,6 +1,10 @@
-package distlock
+package settings
 
 import (
+	"context"
+	"crypto/rand"
+	"encoding/base64"
+	"fmt"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -9,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/harness/fixture"
 )
 
@@ -25,15 +30,16 @@ func TestPeersAsPeopleTypeThem(t *testing.T) {
 		}
 	}
 	_, err := Config{Peers: []string{"", "a:1,tcp://b:2"}}.resolve(t.Context(), office)
-	fixture.WantError(t, "a scheme", err, ErrInvalid, `Config.Peers[1] "tcp://b:2"`, "remove the scheme")
+	fixture.WantError(t, "a scheme", err, base.ErrInvalid, `Config.Peers[1] "tcp://b:2"`, "remove the scheme")
 }
 
 // An unset variable must not turn each process into a cluster of its own.
 func TestOnlyEmptyPeers(t *testing.T) {
 	unset := strings.Split("", ",")
 	_, err := Config{Peers: unset}.resolve(t.Context(), office)
-	fixture.WantError(t, "alone", err, ErrInvalid, "Config.Peers", "empty", "Expect")
-	for _, c := range []Config{{Peers: unset, Expect: 1}, {Peers: unset, Witness: anyWitness{}}, {Peers: unset, Discover: PeersFile("peers")}} {
+	fixture.WantError(t, "alone", err, base.ErrInvalid, "Config.Peers", "empty", "Expect")
+	discover := func(context.Context) ([]string, error) { return nil, nil }
+	for _, c := range []Config{{Peers: unset, Expect: 1}, {Peers: unset, Witness: anyWitness{}}, {Peers: unset, Discover: discover}} {
 		if s, err := c.resolve(t.Context(), office); err != nil || len(s.Peers) > 0 {
 			t.Errorf("%v: %v", c, err)
 		}
@@ -61,7 +67,7 @@ func TestNetworkInPlaceOfAHost(t *testing.T) {
 			t.Errorf("%v: %v", c, err)
 			continue
 		}
-		if s.setPort(7950); s.Bind != c.listens || s.Advertise != c.announces {
+		if s.SetPort(7950); s.Bind != c.listens || s.Advertise != c.announces {
 			t.Errorf("%v: listens on %s and announces %s", c, s.Bind, s.Advertise)
 		}
 	}
@@ -79,12 +85,12 @@ func TestNetworkInPlaceOfAHost(t *testing.T) {
 		{Config{Bind: "10.77.0.0/24:x"}, []string{"Config.Bind", `port "x"`}},
 	} {
 		_, err := c.cfg.resolve(t.Context(), m)
-		fixture.WantError(t, c.cfg.String(), err, ErrInvalid, c.phrases...)
+		fixture.WantError(t, fmt.Sprint(c.cfg), err, base.ErrInvalid, c.phrases...)
 	}
 }
 
 // warnings returns the settings of c, and what a process logs about them.
-func warnings(t *testing.T, c Config) (*settings, string) {
+func warnings(t *testing.T, c Config) (*Settings, string) {
 	t.Helper()
 	var log fixture.Log
 	c.Logger = log.Logger()
@@ -92,8 +98,7 @@ func warnings(t *testing.T, c Config) (*settings, string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.startLog()
-	s.endLog()
+	s.LogWarnings()
 	return s, log.String()
 }
 
@@ -107,7 +112,7 @@ func TestMistypedDataDir(t *testing.T) {
 		"$HOME/locks": "'$'", "volume/$(POD_NAME)": "'$'", "%APPDATA%/locks": "'%'", "file:///data": "URL",
 	} {
 		_, err := Config{DataDir: dir}.resolve(t.Context(), office)
-		fixture.WantError(t, dir, err, ErrInvalid, "Config.DataDir", cause)
+		fixture.WantError(t, dir, err, base.ErrInvalid, "Config.DataDir", cause)
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			t.Fatal(err)
 		}
@@ -139,5 +144,27 @@ func TestOddSecretKeepsItsBytes(t *testing.T) {
 	}
 	if _, log := warnings(t, Config{Group: "shop "}); !strings.Contains(log, "another group") {
 		t.Errorf("a space after the Group: %q", log)
+	}
+}
+
+func TestOrdinaryValuesCauseNoWarning(t *testing.T) {
+	const (
+		otherSecret = "q7Zb0m1V4kXr9sT2uY6wA3dF8gH5jLcEnP/iO+xKzRs="
+		commaSecret = "test-only-Zq8!vT3,kP0#xW7&nB2^mL5*rD9(hF4"
+	)
+	configs := []Config{
+		{Name: "worker #3", Group: "#ops", Zone: "100% cloud"}, {Name: `SHOP\host$`}, {Name: "[fe80::1%eth0]:7950"}, {Secret: commaSecret},
+		{Secret: "#Zq8$vT3%kP0%xW7&nB2{mL5}rD9$(hF4-test"}, {Secret: "$Zq8vT3kP0xW7nB2mL5rD9hF4testOnly0"},
+		{Secret: "/7Zb0m1V4kXr9sT2/Y6wA3dF8gH5jLcE"}, {Secret: "correct horse battery staple and more"},
+	}
+	for range 20 {
+		random := make([]byte, 32)
+		rand.Read(random)
+		configs = append(configs, Config{Secrets: []string{base64.StdEncoding.EncodeToString(random), otherSecret}})
+	}
+	for _, c := range configs {
+		if _, log := warnings(t, c); log != "" {
+			t.Errorf("%q %q %q: %s", c.Name, c.Secret, c.Secrets, log)
+		}
 	}
 }

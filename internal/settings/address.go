@@ -1,0 +1,123 @@
+package settings
+
+import (
+	"context"
+	"net"
+	"net/netip"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/godistlock/distlock/internal/input"
+	"github.com/godistlock/distlock/internal/transport/discovery"
+)
+
+// lookupTimeout limits the lookup of the host in Bind, which may take several queries.
+const lookupTimeout = 5 * time.Second
+
+// splitOwn parses Bind or Advertise. If network is valid, it stands in place of host.
+func splitOwn(addr string) (host string, network netip.Prefix, port int, err error) {
+	if discovery.IsNetwork(addr) {
+		network, port, err = discovery.SplitNetwork(addr)
+	} else {
+		host, port, err = discovery.SplitAddr(addr)
+	}
+	return host, network, port, err
+}
+
+func (s *Settings) resolveBind(ctx context.Context, errs *input.Errors, m discovery.Machine) {
+	given := strconv.Quote(s.Bind)
+	host, network, port, err := splitOwn(s.Bind)
+	if err != nil {
+		return // check has reported it
+	}
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	var ip netip.Addr
+	if network.IsValid() {
+		ip, err = m.AddrIn(network)
+	} else {
+		ip, err = m.BindAddr(ctx, host)
+	}
+	if err != nil {
+		errs.Invalid("Config.Bind", given, "%w; use an IP address of this machine, or a network with one of them", err)
+		return
+	}
+	if host != "" || network.IsValid() { // an empty host stays: it works with IPv4, IPv6 or both
+		s.Bind = netip.AddrPortFrom(ip, uint16(port)).String()
+	}
+	authenticates := s.Secret != "" || len(s.Secrets) > 0 || s.TLS != nil
+	if !discovery.Loopback(ip) && !authenticates && !s.Insecure {
+		errs.Invalid("Config.Bind", given, "other machines can reach it and connections are not authenticated; bind to 127.0.0.1, "+
+			"set Secret or TLS, or, if every program in the network may take every lock, set Insecure")
+	}
+	if s.Advertise != "" && (discovery.Loopback(ip) || !s.isLoopbackHere(ctx, m)) {
+		return
+	}
+	if s.seeksOthers() {
+		s.ip = ip
+		return
+	}
+	s.ip, err = m.Advertised(ip)
+	if err != nil && s.Advertise == "" {
+		errs.Invalid("Config.Bind", given, "%w; set Advertise", err)
+	}
+	if discovery.Loopback(s.ip) && !s.Setup.MeantAlone { // other machines may list this one
+		s.ip = ip
+	}
+}
+
+// resolveAdvertise replaces a network in Advertise with the machine's address in it.
+func (s *Settings) resolveAdvertise(errs *input.Errors, m discovery.Machine) {
+	_, network, port, err := splitOwn(s.Advertise)
+	if err != nil || !network.IsValid() {
+		return
+	}
+	ip, err := m.AddrIn(network)
+	if err != nil {
+		errs.Invalid("Config.Advertise", strconv.Quote(s.Advertise), "%w; use the address that other processes dial, or a network with only that one", err)
+		return
+	}
+	s.Advertise = netip.AddrPortFrom(ip, uint16(port)).String()
+}
+
+func (s *Settings) hasList() bool { return len(s.Peers) > 0 || s.Discover != nil }
+
+// seeksOthers reports whether the process looks for other processes.
+func (s *Settings) seeksOthers() bool { return s.hasList() || s.Witness != nil }
+
+// isLoopbackHere reports whether the host in Advertise is a name that this machine resolves only to
+// loopback. Debian and Ubuntu give a machine's own name the address 127.0.1.1.
+func (s *Settings) isLoopbackHere(ctx context.Context, m discovery.Machine) bool {
+	host, _, err := discovery.SplitAddr(s.Advertise)
+	if _, notIP := netip.ParseAddr(host); err != nil || notIP == nil || host == "localhost" {
+		return false
+	}
+	ips, err := m.Lookup(ctx, host)
+	return err == nil && !slices.ContainsFunc(ips, func(ip netip.Addr) bool { return !discovery.Loopback(ip) })
+}
+
+// PacketAddr returns the IP:port to which the others send gossip, or "" if Advertise gives it.
+func (s *Settings) PacketAddr() string {
+	_, port, err := discovery.SplitAddr(s.Advertise)
+	if err != nil || !s.ip.IsValid() {
+		return ""
+	}
+	return netip.AddrPortFrom(s.ip, uint16(port)).String()
+}
+
+// OnlyLocal reports whether Peers names other machines although they cannot reach this process.
+func (s *Settings) OnlyLocal() bool {
+	if own, err := netip.ParseAddrPort(s.Advertise); err != nil || !discovery.Loopback(own.Addr()) {
+		return false
+	}
+	return slices.ContainsFunc(s.Peers, func(peer string) bool {
+		host, _, err := net.SplitHostPort(peer)
+		if err != nil {
+			return false
+		}
+		ip, err := netip.ParseAddr(host)
+		isLoopback := host == "localhost" || err == nil && discovery.Loopback(ip)
+		return !isLoopback
+	})
+}

@@ -1,0 +1,123 @@
+package settings
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/godistlock/distlock/internal/bootstrap/witnessio"
+	"github.com/godistlock/distlock/internal/input"
+	"github.com/godistlock/distlock/internal/session"
+	"github.com/godistlock/distlock/internal/transport/discovery"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// Defaults and bounds of a Config. They are part of the public API.
+const (
+	defaultBind        = "127.0.0.1:7950"
+	defaultGroup       = "distlock"
+	defaultExpect      = 3 // with Peers or Discover
+	defaultVoters      = 3
+	defaultSessionTTL  = 10 * time.Second
+	DefaultJoinTimeout = 30 * time.Second
+	defaultMaxPending  = session.MaxOutstanding // also the maximum
+
+	minSessionTTL = 2 * time.Second
+	maxSessionTTL = wire.MaxHeldFor
+	maxExpect     = 1000
+	MinSecret     = 32 // characters
+	maxSecrets    = 8  // entries in Config.Secrets
+	maxZone       = 64 // bytes
+)
+
+// Config has the fields of distlock.Config, which documents them. That type is no alias of this
+// one, because users would not see its fields in its documentation.
+type Config struct {
+	Name           string
+	Bind           string
+	Advertise      string
+	Peers          []string
+	Discover       func(context.Context) ([]string, error)
+	Group          string
+	Expect         int
+	Voters         int
+	NoVote         bool
+	Zone           string
+	Witness        witnessio.Store
+	WitnessTimeout time.Duration
+	Platform       witnessio.Platform
+	DataDir        string
+	Secret         string
+	Secrets        []string
+	TLS            *tls.Config
+	Insecure       bool
+	SessionTTL     time.Duration
+	JoinTimeout    time.Duration
+	MaxPending     int
+	MaxState       int64
+	Logger         *slog.Logger
+	Operator       func(*http.Request) (name string, err error)
+
+	SecretsMayBeSplit bool // ConfigFromEnv has split Secrets at a comma that may belong to a secret
+}
+
+// Format prints c for every verb, without the fields that may have secrets.
+func (c Config) Format(f fmt.State, _ rune) {
+	c.Secret = ""
+	c.Secrets = nil
+	c.TLS = nil
+	c.Witness = nil
+	c.Platform = nil
+	type withoutFormat Config
+	_, _ = fmt.Fprintf(f, "%+v", withoutFormat(c)) // package fmt ignores this error too
+}
+
+// withDefaults returns c with defaults in its empty fields. Name and Advertise stay empty, because
+// their defaults depend on the bound port.
+func (c Config) withDefaults() Config {
+	setDefault(&c.Bind, defaultBind)
+	setDefault(&c.Group, defaultGroup)
+	setDefault(&c.Voters, defaultVoters)
+	setDefault(&c.SessionTTL, defaultSessionTTL)
+	if c.Witness != nil {
+		setDefault(&c.WitnessTimeout, 2*min(max(c.SessionTTL, minSessionTTL), maxSessionTTL))
+		setDefault(&c.JoinTimeout, DefaultJoinTimeout+max(0, c.WitnessTimeout+c.SessionTTL))
+	}
+	setDefault(&c.JoinTimeout, DefaultJoinTimeout)
+	setDefault(&c.MaxPending, defaultMaxPending)
+	hasPeers := len(c.Peers) > 0 || c.Discover != nil
+	if !hasPeers || c.Witness != nil {
+		setDefault(&c.Expect, 1)
+	}
+	setDefault(&c.Expect, defaultExpect)
+	if c.Logger == nil {
+		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	return c
+}
+
+func setDefault[T comparable](field *T, value T) {
+	var zero T
+	if *field == zero {
+		*field = value
+	}
+}
+
+// tidy returns c without the spaces, quotes and empty entries in its addresses.
+func (c Config) tidy(errs *input.Errors) Config {
+	given := c.Peers
+	c.Bind = discovery.Trim(c.Bind)
+	c.Advertise = discovery.Trim(c.Advertise)
+	c.Peers = discovery.SplitLists(given)
+	allEntriesEmpty := len(given) > 0 && len(c.Peers) == 0
+	needsPeers := c.Discover == nil && c.Witness == nil && c.Expect == 0
+	if allEntriesEmpty && needsPeers {
+		errs.Invalid("Config.Peers[0]", strconv.Quote(given[0]), "all entries are empty, as from an unset variable, so each process "+
+			"would be a cluster of its own; list the processes, or set Expect to 1 to run alone")
+	}
+	return c
+}

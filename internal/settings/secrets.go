@@ -1,0 +1,95 @@
+package settings
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/godistlock/distlock/internal/input"
+	"github.com/godistlock/distlock/internal/mistyped"
+	"github.com/godistlock/distlock/internal/transport/discovery"
+	"github.com/godistlock/distlock/internal/transport/tls"
+)
+
+// QuoteEachSecret is the advice for a list that may have been split inside a secret.
+const QuoteEachSecret = `in DISTLOCK_SECRETS, put quotes around each secret and a comma after it: "new","old,one",`
+
+// checkSecrets checks Secret and Secrets. Its errors contain no secret. A secret keeps its exact
+// bytes, because the other processes may have the same odd one.
+func (s *Settings) checkSecrets(errs *input.Errors, field func(string) string) {
+	if s.Secret != "" {
+		s.checkSecret(errs, field("Secret"), s.Secret)
+	}
+	for i, secret := range s.Secrets {
+		entry := fmt.Sprintf("%s[%d]", field("Secrets"), i)
+		s.checkSecret(errs, entry, secret)
+		if parts := discovery.SplitList(secret); len(parts) > 1 && len(parts[0]) >= MinSecret {
+			s.warnOfSecret(entry, "looks like a list, but is one secret; give each secret an entry")
+		}
+	}
+	if mistake := mistyped.SecretList(strings.Join(s.Secrets, ",")); mistake != "" {
+		s.warnOfSecret(field("Secrets"), mistake)
+	} else if s.SecretsMayBeSplit && len(s.Secrets) > 1 {
+		s.warnOfSecret(field("Secrets"), "may have the pieces of a secret with a comma; "+QuoteEachSecret)
+	}
+	if len(s.Secrets) > maxSecrets {
+		errs.Invalid(field("Secrets"), fmt.Sprintf("with %d", len(s.Secrets)), "there may be at most %d; leave out those that no process uses any more", maxSecrets)
+	}
+}
+
+func (s *Settings) checkSecret(errs *input.Errors, field, secret string) {
+	const generate = "make one with: openssl rand -base64 32"
+	n := utf8.RuneCountInString(secret)
+	mistake := mistyped.Secret(secret)
+	stray := mistyped.StrayCharacter(secret)
+	length := fmt.Sprintf("of %d characters", n)
+	switch {
+	case n < MinSecret && mistake != "":
+		errs.Invalid(field, length, "it %s; a secret is random and has at least %d; "+generate, mistake, MinSecret)
+	case n < MinSecret:
+		errs.Invalid(field, length, "it must be random and have at least %d; "+generate, MinSecret)
+	case mistake != "":
+		s.warnOfSecret(field, mistake+"; the whole text is the secret, and may be easy to guess")
+	case stray != "":
+		s.warnOfSecret(field, stray+", which is part of the secret; processes without that reject this one")
+	}
+}
+
+// warnOfSecret is warn for a secret. Only the log gets mistake, because it would help a reader of
+// the dashboard to guess the secret.
+func (s *Settings) warnOfSecret(field, mistake string) {
+	text := field + " " + mistake
+	s.warnings = append(s.warnings, text)
+	s.SecretWarning = cmp.Or(s.SecretWarning, text)
+	s.Setup.Mistakes = append(s.Setup.Mistakes, field+" looks wrong; the log says why")
+}
+
+// resolveSecrets builds the credentials from Secret, Secrets and TLS, unless there is an error.
+func (s *Settings) resolveSecrets(errs *input.Errors) {
+	if len(*errs) > 0 {
+		return
+	}
+	var secrets []string
+	if s.Secret != "" {
+		secrets = append(secrets, s.Secret)
+	}
+	secrets = append(secrets, s.Secrets...)
+	var err error
+	switch {
+	case s.TLS != nil:
+		s.Credentials, err = tls.FromTLS(s.TLS, secrets)
+		if err != nil {
+			errs.Invalid("Config.TLS", "is incomplete", "%w", err)
+		}
+	case len(secrets) > 0:
+		s.Credentials, err = tls.FromSecrets(secrets)
+		if err != nil {
+			errs.Invalid("Config.Secret", "gives no keys", "%w", err)
+		}
+	}
+}
+
+// NamesProven reports whether a PKI authenticates the members' names. With a Secret, each process
+// issues its own certificate and can choose any name.
+func (s *Settings) NamesProven() bool { return s.TLS != nil }

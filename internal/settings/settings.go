@@ -1,0 +1,89 @@
+// Package settings turns the Config of a user into the values with which a process runs.
+//
+// That takes three steps, because some defaults depend on the machine. Resolve applies the other
+// defaults and validates the result, before anything is opened. AwaitAddress finds the address of a
+// process that listens on all addresses. SetPort completes Name and Advertise once the port is
+// bound.
+package settings
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"strconv"
+
+	"github.com/godistlock/distlock/internal/dashboard/backend"
+	"github.com/godistlock/distlock/internal/input"
+	"github.com/godistlock/distlock/internal/transport/discovery"
+	"github.com/godistlock/distlock/internal/transport/tls"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// Settings is a validated Config with its defaults. The host in Bind is the IP address that was
+// validated. Name and Advertise are complete only after SetPort.
+type Settings struct {
+	Config
+	Credentials   *tls.Credentials // nil without a secret and TLS
+	Setup         backend.OwnSetup // for the dashboard
+	SecretWarning string           // the first warning that is about a secret
+
+	// These say that the Config has left the field empty, so its value may follow the cluster.
+	HasDefaultWitnessTimeout, HasDefaultJoinTimeout bool
+
+	hostname string     // for the default Name
+	ip       netip.Addr // for the default Advertise; may be a wildcard until AwaitAddress
+	warnings []string   // about values that work but look mistyped
+}
+
+// Resolve applies the defaults and validates the result, which is usable only if there are no
+// errors. Looking up the host in Bind takes at most lookupTimeout.
+func Resolve(ctx context.Context, c Config, m discovery.Machine) (*Settings, input.Errors) {
+	var errs input.Errors
+	s := &Settings{Config: c.tidy(&errs).withDefaults()}
+	s.Setup.MeantAlone = c.Expect == 1
+	s.HasDefaultWitnessTimeout = c.WitnessTimeout == 0
+	s.HasDefaultJoinTimeout = c.JoinTimeout == 0
+	field := func(name string) string { return "Config." + name }
+	s.check(&errs, field)
+	c.checkPeers(&errs, field) // with the user's indexes
+	s.resolveName(&errs)
+	s.resolveBind(ctx, &errs, m)
+	s.resolveAdvertise(&errs, m)
+	s.resolveSecrets(&errs)
+	return s, errs
+}
+
+func (s *Settings) resolveName(errs *input.Errors) {
+	if s.Name != "" {
+		return
+	}
+	var err error
+	s.hostname, err = os.Hostname()
+	if err != nil {
+		errs.Invalid("Config.Name", `""`, "the host has no name to use instead: %w; set Name", err)
+		return
+	}
+	errs.CheckLabel("Config.Name from the host's name:", s.hostname, wire.MaxName-len("[]:65535"))
+}
+
+// SetPort sets the defaults that depend on the bound port.
+func (s *Settings) SetPort(port int) {
+	setDefault(&s.Name, net.JoinHostPort(s.hostname, strconv.Itoa(port)))
+	setDefault(&s.Advertise, netip.AddrPortFrom(s.ip, uint16(port)).String())
+}
+
+// warn notes a value that works but looks mistyped, for the log and the dashboard.
+func (s *Settings) warn(format string, args ...any) {
+	text := fmt.Sprintf(format, args...)
+	s.warnings = append(s.warnings, text)
+	s.Setup.Mistakes = append(s.Setup.Mistakes, text)
+}
+
+// LogWarnings logs the values that work but look mistyped.
+func (s *Settings) LogWarnings() {
+	for _, mistake := range s.warnings {
+		s.Logger.Warn("a setting is probably mistyped", "reason", mistake)
+	}
+}
