@@ -4,23 +4,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
-	"os"
-	"os/signal"
+	"runtime/pprof"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
-	"github.com/godistlock/distlock/internal/input"
 	"github.com/godistlock/distlock/internal/jobs"
-	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/session"
 	"github.com/godistlock/distlock/internal/settings"
+	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/godistlock/distlock/raftfsm"
 )
 
 // Join finds the other processes by gossip, and joins their cluster or bootstraps a new one. It
@@ -132,37 +129,6 @@ type cancels struct {
 	leave         context.CancelCauseFunc // cancels Cluster.leaving
 }
 
-// Leave stops the Cluster in an orderly way. It cancels the jobs of RunSingleton, RunCron and
-// RunShards, refuses new locks with ErrLeaving, waits until the held locks are unlocked or expire,
-// and leaves the cluster. Meanwhile it hands its vote and the leadership to processes that stay. It
-// does not wait for held Detached locks. A function that holds a lock can still take others with
-// the context that Do or Lock.Context gave it.
-//
-// [Cluster.LeaveWhenDone] is the usual choice. Leave suits a program that ends by itself.
-//
-// ctx limits the wait for locks. Shortly before its deadline (a quarter of the time, at most five
-// seconds), the contexts of Do and Lock.Context end with the cause ErrLeaving. Functions can then
-// stop while they still hold their locks. When ctx ends, Leave releases the remaining locks and
-// returns an error that names some of them. Give ctx a deadline: without a majority, the Unlock of
-// a Detached lock and an interrupted tick of RunCron delay Leave until ctx ends.
-//
-// A voter also waits until the other voters have a quorum without it, or else until its Witness
-// knows that it has left, for at most 45 seconds. After ctx has ended, all remaining steps take at
-// most ten seconds. The Cluster has stopped when Leave returns, even with an error. A process that
-// has not joined yet leaves within about three seconds, or five if it is still opening its DataDir.
-func (c *Cluster) Leave(ctx context.Context) error { return c.leaveBy(ctx, stopPlan{}) }
-
-// Close stops the Cluster at once, without telling the other processes. They can lock the keys of
-// its locks when its session has expired. Before Close returns, Done of every lock is closed and
-// every context of Do and Lock.Context has ended, with ErrClosed as the reason.
-//
-// [Cluster.LeaveWhenDone] is the usual choice, because the others take Close for a crash.
-func (c *Cluster) Close() error {
-	c.stop(nil)
-	c.owner.Wait()
-	return nil
-}
-
 // Done returns a channel that is closed when the Cluster has stopped, for any reason.
 func (c *Cluster) Done() <-chan struct{} { return c.done }
 
@@ -196,362 +162,6 @@ func (c *Cluster) usable() error {
 
 func (c *Cluster) isLeaving() bool { return c.leaving.Err() != nil }
 
-// LeaveOnSignal waits for one of the signals sig (by default SIGINT and SIGTERM) or the end of ctx.
-// Then it calls Leave, which takes at most timeout, and returns Leave's error. Jobs and held locks
-// have all of timeout but two seconds, and at least two thirds of it; the rest is for the steps
-// after that. The contexts of Do and Lock.Context end earlier, with a short timeout after half of
-// it: see Leave.
-//
-// A second signal is not caught, so by default it ends the program. If c stops before a signal
-// comes, LeaveOnSignal returns c.Err().
-//
-// [Cluster.LeaveWhenDone] is the usual choice, because it also lets running requests finish.
-func LeaveOnSignal(ctx context.Context, c *Cluster, timeout time.Duration, sig ...os.Signal) error {
-	if len(sig) == 0 {
-		sig = []os.Signal{os.Interrupt, syscall.SIGTERM}
-	}
-	//nolint:forbidigo // the application asks for these signals
-	wait, stop := signal.NotifyContext(ctx, sig...)
-	defer stop()
-	select {
-	case <-wait.Done():
-	case <-c.Done():
-		return c.Err()
-	}
-	stop()
-	return c.shutDown(ctx, timeout, nil)
-}
-
-// LeaveWhenDone blocks until ctx ends or the Cluster stops. It then calls each function of before,
-// such as http.Server.Shutdown, and then Leave, all within timeout. Requests that still run can
-// take locks until these functions have returned, and jobs continue until then. The endpoint readyz
-// fails from the beginning, so a function that waits gives a load balancer the time to notice. The
-// vote and the leadership also move at the beginning, if a process that stays can take them.
-//
-// LeaveWhenDone is the usual way to stop. Give it a context from signal.NotifyContext.
-//
-// The functions are called in order, also after an error. Their context ends after half of timeout,
-// or 15 seconds before its end if that is later. Leave has the rest, and begins even if a function
-// ignores its context. Jobs and held locks have until two seconds before the end of timeout, or two
-// thirds of it if that is later. Then other processes get their keys, even if a job still runs.
-//
-// LeaveWhenDone returns nil after an orderly stop. Otherwise it returns the result of Err if the
-// Cluster had stopped already, and the errors of the functions and of Leave. If timeout is not
-// positive or a function is nil, it returns ErrInvalid at once, and the Cluster continues.
-func (c *Cluster) LeaveWhenDone(ctx context.Context, timeout time.Duration, before ...func(context.Context) error) error {
-	var errs input.Errors
-	if timeout <= 0 {
-		errs.Invalid("timeout", timeout, "it must be positive; allow as long as a request or a job needs to stop")
-	}
-	for i, fn := range before {
-		if fn == nil {
-			errs.Invalid("function", i+1, "it is nil")
-		}
-	}
-	if err := errs.Err(); err != nil {
-		return fmt.Errorf("distlock: leave when done: %w", err)
-	}
-	select {
-	case <-ctx.Done():
-	case <-c.done:
-	}
-	return c.shutDown(ctx, timeout, before)
-}
-
-// Locks lists the keys in use that begin with prefix, in key order. The result is linearizable: the
-// leader commits a log entry before it reads. Locks blocks until the leader has answered or ctx
-// ends. A list of more than 64 KiB, which is several hundred keys, needs a connection of its own.
-// The leader sends only two such lists at a time, so a call may wait for others.
-func (c *Cluster) Locks(ctx context.Context, prefix string) ([]LockInfo, error) {
-	all, err := read(ctx, c, "locks", func() ([]raftfsm.LockInfo, error) { return c.node.Locks(ctx, prefix) })
-	if err != nil {
-		return nil, err
-	}
-	out := make([]LockInfo, 0, len(all))
-	for _, k := range all {
-		if !jobs.Hidden(k.Key, prefix) {
-			out = append(out, lockInfo(k))
-		}
-	}
-	return out, nil
-}
-
-// Holders returns the current holders of key, the oldest grant first. The result is empty if key is
-// free or in its Cooldown, and it is never older than the call. Holders blocks until the leader
-// answers; if ctx ends first, the error matches ErrNoQuorum.
-func (c *Cluster) Holders(ctx context.Context, key string) ([]Holder, error) {
-	if err := checkKey(key); err != nil {
-		return nil, err
-	}
-	grants, err := read(ctx, c, "holders", func() ([]raftfsm.GrantInfo, error) { return c.node.Holders(ctx, key) })
-	return holdersOf(grants), err
-}
-
-// Inspect returns the holders and waiters of one key. It is linearizable, and as cheap as Holders.
-// A free key has neither, and an empty Mode. A request of LockAll waits at one of its unavailable
-// keys at a time, and only that key shows it.
-//
-// Inspect blocks until the leader answers; if ctx ends first, the error matches ErrNoQuorum.
-func (c *Cluster) Inspect(ctx context.Context, key string) (LockInfo, error) {
-	if err := c.usable(); err != nil {
-		return LockInfo{}, err
-	}
-	if err := checkKey(key); err != nil {
-		return LockInfo{}, err
-	}
-	found, err := read(ctx, c, "inspect", func() ([]raftfsm.LockInfo, error) { return c.node.Inspect(ctx, key) })
-	switch {
-	case err != nil:
-		return LockInfo{}, err
-	case len(found) == 0:
-		return LockInfo{Key: key}, nil
-	}
-	return lockInfo(found[0]), nil
-}
-
-// WatchHolders returns a channel that receives the holders of key, at once and after each change.
-// An empty slice means that there is none. A slow reader gets the latest state, not every state in
-// between. Without a majority nothing is sent, and the last state may be out of date. The channel
-// is closed when ctx ends or the Cluster stops. Each call counts as one Watch; beyond the limit it
-// returns ErrLimit.
-func (c *Cluster) WatchHolders(ctx context.Context, key string) (<-chan []Holder, error) {
-	if err := checkKey(key); err != nil {
-		return nil, err
-	}
-	events, err := read(ctx, c, "watch holders", func() (<-chan wire.Event, error) { return c.node.Watch(ctx, key) })
-	if err != nil {
-		return nil, err
-	}
-	out := make(chan []Holder)
-	c.watch(func() { jobs.FollowHolders(ctx, c.node, key, events, out, holdersOf) })
-	return out, nil
-}
-
-func (c *Cluster) query(ctx context.Context, what string, q wire.Query) (leader.Answer, error) {
-	return read(ctx, c, what, func() (leader.Answer, error) { return c.node.Query(ctx, q) })
-}
-
-// read calls ask once the process has joined, and wraps its error. If the Cluster stops, read
-// returns that reason instead.
-func read[T any](ctx context.Context, c *Cluster, what string, ask func() (T, error)) (none T, _ error) {
-	if err := c.usable(); err != nil {
-		return none, err
-	}
-	var v T
-	err := c.awaitJoined(ctx)
-	if err == nil {
-		err = c.sessions.AwaitReleases(ctx)
-	}
-	if err == nil {
-		v, err = ask()
-	}
-	if err != nil {
-		if uerr := c.usable(); uerr != nil {
-			return none, uerr
-		}
-		return none, fmt.Errorf("distlock: %s: %w", what, err)
-	}
-	return v, nil
-}
-
-// Stats returns the cluster's counters. The result is linearizable: the leader commits a log entry
-// before it reads. Stats blocks until the leader has answered or ctx ends.
-func (c *Cluster) Stats(ctx context.Context) (Stats, error) {
-	a, err := c.query(ctx, "stats", wire.Query{Kind: wire.QueryStats})
-	if err != nil {
-		return Stats{}, err
-	}
-	n := a.Stats
-	return Stats{
-		Keys: n.Keys, Holders: n.Holders, Waiters: n.Waiters, Sessions: n.Sessions,
-		Grants: n.Grants, Releases: n.Releases, Expirations: n.Expirations, LastFence: Fence(n.LastFence),
-	}, nil
-}
-
-// CheckFence returns nil if the grant with this fence holds key now, and an error that matches
-// ErrStaleFence if it does not. The check is linearizable. CheckFence blocks until the leader has
-// answered or ctx ends. A fence of 0 is ErrInvalid.
-func (c *Cluster) CheckFence(ctx context.Context, key string, fence Fence) error {
-	if err := c.usable(); err != nil {
-		return err
-	}
-	if err := checkKey(key); err != nil {
-		return err
-	}
-	if fence == 0 {
-		return fmt.Errorf("%w fence 0 of %q: no grant has it", ErrInvalid, key)
-	}
-	a, err := c.query(ctx, "check fence", wire.Query{Kind: wire.QueryGrant, Key: key, Fence: uint64(fence)})
-	switch {
-	case err != nil:
-		return err
-	case a.Found && a.Fence == uint64(fence):
-	case a.Fence == 0 || a.Fence == uint64(fence):
-		return fmt.Errorf("fence %d of %q: %w: the grant is not held any more", fence, key, ErrStaleFence)
-	default:
-		return fmt.Errorf("fence %d of %q: %w: the grant held now has fence %d", fence, key, ErrStaleFence, a.Fence)
-	}
-	return nil
-}
-
-// ForceUnlock ends all grants of key. Waiters stay in the queue. ForceUnlock blocks until each
-// holder has closed Done or lost its session. If ctx ends first, the outcome is unknown. If key is
-// free, the error matches ErrNotHeld. A repeated call can end the lock of the next holder, so use
-// Revoke in code that retries.
-func (c *Cluster) ForceUnlock(ctx context.Context, key string) error {
-	if err := c.usable(); err != nil {
-		return err
-	}
-	if err := checkKey(key); err != nil {
-		return err
-	}
-	return c.explainJoin(c.sessions.Force(ctx, key))
-}
-
-// Revoke ends the grant of key that has this fence, as ForceUnlock ends all of them. It never
-// touches another grant, so it is safe to repeat. If that grant has ended, the error matches
-// ErrNotHeld. A grant of LockAll ends with all its keys. A fence of 0 is ErrInvalid.
-//
-// Revoke blocks until the holder has closed Done, with ErrForced, or has lost its session. The
-// grant's Cooldown begins then. If ctx ends first, or the error matches ErrSessionLost, the outcome
-// is unknown: call Revoke again. A new cluster knows no earlier grant, and answers ErrNotHeld also
-// in its grace period, while a holder that is cut off may still rely on that grant.
-func (c *Cluster) Revoke(ctx context.Context, key string, fence Fence) error {
-	if err := c.usable(); err != nil {
-		return err
-	}
-	if err := checkKey(key); err != nil {
-		return err
-	}
-	if fence == 0 {
-		return fmt.Errorf("%w fence 0 of %q: no grant has it", ErrInvalid, key)
-	}
-	_, err := read(ctx, c, fmt.Sprintf("revoke fence %d", fence), func() (struct{}, error) {
-		return struct{}{}, c.revoke(ctx, key, uint64(fence))
-	})
-	return err
-}
-
-// revoke commits the revocation of a grant, and then waits for the end of the grant.
-func (c *Cluster) revoke(ctx context.Context, key string, fence uint64) error {
-	cluster := c.node.Identity.ClusterID()
-	switch err := c.sessions.Revoke(ctx, key, fence); {
-	case errors.Is(err, ErrHeld):
-		return fmt.Errorf("%w: only other grants hold %q", ErrNotHeld, key)
-	case err != nil:
-		return err
-	}
-	if err := c.node.AwaitGrantEnd(ctx, key, fence); err != nil {
-		return fmt.Errorf("wait for the holder of %q: %w", key, err)
-	}
-	// A new cluster knows no earlier grant, although its holder may still rely on it.
-	if c.node.Identity.ClusterID() != cluster {
-		return fmt.Errorf("%w: the cluster ended before the holder of %q answered", ErrSessionLost, key)
-	}
-	return nil
-}
-
-// Release ends the lock that h names, also if another process took it. It returns once the holder
-// has closed Done, with ErrUnlocked, or the holder's session has ended. If the holder was killed,
-// that takes up to the holder's SessionTTL. If the lock is not held any more, the error matches
-// ErrNotHeld. If ctx ends first, or this process loses its session, the outcome is unknown.
-func (c *Cluster) Release(ctx context.Context, h Handle) error {
-	if err := c.usable(); err != nil {
-		return err
-	}
-	w, err := h.parse()
-	if err != nil {
-		return fmt.Errorf("release: %w", err)
-	}
-	return c.explainJoin(c.sessions.Release(ctx, w))
-}
-
-// Extend lets the Detached lock that h names end d from now, which may be earlier than before. It
-// blocks until that is committed, and does not tie the lock to this process. d is more than zero
-// and at most 30 days. Rely on four fifths of d, counted from the call, because clocks differ in
-// rate.
-//
-// Done of the Lock that gave h does not close later for this call, but always before the next
-// holder is granted the key. So if that process has died, the lock lasts at least as long as its
-// session.
-//
-// If the lock has ended, the error matches ErrNotHeld, and if it is not detached, ErrInvalid. While
-// a voter or standby runs a release without Extend, the error matches errors.ErrUnsupported. If ctx
-// ends first, the outcome is unknown: call Extend again.
-func (c *Cluster) Extend(ctx context.Context, h Handle, d time.Duration) error {
-	var errs input.Errors
-	checkTime(&errs, "Extend", d, 1)
-	w, err := h.parse()
-	if err := errors.Join(err, errs.Err()); err != nil {
-		return fmt.Errorf("extend: %w", err)
-	}
-	_, err = read(ctx, c, fmt.Sprintf("extend the grant with fence %d", w.Fence), func() (struct{}, error) {
-		return struct{}{}, c.node.Extend(ctx, w, d)
-	})
-	return err
-}
-
-// Adopt moves the lock that h names to this process, with the same fence and handle. Its TTL
-// restarts, and a Detached lock becomes an ordinary lock. Adopt blocks until the old holder has
-// closed Done, with ErrMoved, or has lost its session. If the lock is not held any more, the error
-// matches ErrNotHeld.
-//
-// If ctx ends first, a lock that has already moved here is released. A Detached lock that has not
-// moved yet stays locked until it expires.
-func (c *Cluster) Adopt(ctx context.Context, h Handle) (_ *Lock, err error) {
-	call := c.observers.Begin(ctx)
-	defer c.observers.End(call, &err)
-	if err := c.usable(); err != nil {
-		return nil, err
-	}
-	w, err := h.parse()
-	if err != nil {
-		return nil, fmt.Errorf("adopt: %w", err)
-	}
-	grant, err := c.sessions.Adopt(ctx, w, call)
-	if err != nil {
-		return nil, c.explainJoin(err)
-	}
-	return tracked(ctx, &Lock{cluster: c, grant: grant}), nil
-}
-
-// Watch returns a channel of events about the keys that begin with prefix, in commit order. Events
-// that are committed after Watch has returned are in the channel. It is closed when ctx ends or the
-// Cluster stops; events that were not received by then may be dropped.
-//
-// A slow receiver does not delay the cluster. It loses events, and receives one EventMissed in
-// their place. It also receives EventMissed after a change of leader, which can hide events. To
-// follow the state of all keys, call Watch, then Locks, and Locks again after each EventMissed.
-func (c *Cluster) Watch(ctx context.Context, prefix string) (<-chan Event, error) {
-	if err := c.usable(); err != nil {
-		return nil, err
-	}
-	if len(prefix) > wire.MaxKey {
-		return nil, fmt.Errorf("watch: %w: a prefix of %d bytes; at most %d", ErrLimit, len(prefix), wire.MaxKey)
-	}
-	in, err := read(ctx, c, "watch", func() (<-chan wire.Event, error) { return c.node.Watch(ctx, prefix) })
-	if err != nil {
-		return nil, err
-	}
-	out := make(chan Event)
-	c.watch(func() { // ends when in is closed: with ctx or with the Cluster
-		defer close(out)
-		for e := range in {
-			if e.Type == wire.EventDetached || jobs.Hidden(e.Key, prefix) {
-				continue
-			}
-			select {
-			case out <- Event{
-				Type: EventType(e.Type), Index: e.Index, Key: e.Key, Member: e.Member, Fence: Fence(e.Fence), Time: e.Time,
-			}:
-			case <-ctx.Done():
-			case <-c.stopping:
-			}
-		}
-	})
-	return out, nil
-}
-
 // Reform lets the running processes start a new cluster without the missing ones. The caller
 // guarantees that the members named in gone have stopped, and that they stay stopped or reachable
 // until the first grant. An empty list means all members that do not answer. If one of them still
@@ -578,3 +188,360 @@ func (c *Cluster) Reform(ctx context.Context, gone ...string) (err error) {
 	}
 	return nil
 }
+
+// watch runs f, which ends with the Cluster, on a goroutine that stop waits for. When stop waits
+// already, f ends at once, so watch calls it directly.
+func (c *Cluster) watch(f func()) {
+	c.watchMu.Lock()
+	defer c.watchMu.Unlock()
+	if c.watched {
+		f()
+		return
+	}
+	c.spawner.GoIn(&c.watchers, f)
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// start implements Start. ctx limits only the search for the own address.
+func start(ctx context.Context, cfg Config, env environment) (*Cluster, error) {
+	c, err := open(ctx, cfg, env, false)
+	if err != nil {
+		return nil, fmt.Errorf("distlock: start: %w", err)
+	}
+	return c, nil
+}
+
+// join implements JoinContext.
+func join(ctx context.Context, cfg Config, env environment) (*Cluster, error) {
+	began := time.Now()
+	c, err := open(ctx, cfg, env, true)
+	if err != nil {
+		return nil, fmt.Errorf("distlock: join: %w", err)
+	}
+	if err := c.awaitJoin(ctx, began); err != nil {
+		hasSession := isClosed(c.joined) && c.sessions.Ready()
+		isCancelledMember := errors.Is(ctx.Err(), context.Canceled) && !c.node.Identity.ClusterID().IsZero()
+		if hasSession || isCancelledMember { // it may be a voter that the others need
+			c.leaveBriefly(context.WithoutCancel(ctx), time.Time{})
+		}
+		c.stop(err)
+		c.owner.Wait()
+		// c.failure is err, unless a failure of the node has ended the wait.
+		return nil, fmt.Errorf("distlock: join group %q as %q: %w", c.settings.Group, c.settings.Name, base.WithStack(c.failure))
+	}
+	return c, nil
+}
+
+// awaitJoin is awaitReady within JoinTimeout, which counts from began.
+func (c *Cluster) awaitJoin(ctx context.Context, began time.Time) error {
+	for {
+		timeout := c.joinTimeout()
+		limited, cancel := context.WithDeadline(ctx, began.Add(timeout))
+		err := c.awaitReady(limited, true)
+		hasTimedOut := err != nil && limited.Err() != nil && ctx.Err() == nil
+		cancel()
+		if !hasTimedOut || c.joinTimeout() == timeout {
+			return err
+		}
+	}
+}
+
+// joinTimeout returns JoinTimeout. Its default covers a takeover of each record that this process
+// has read, because the record's times count then.
+func (c *Cluster) joinTimeout() time.Duration {
+	if !c.settings.HasDefaultJoinTimeout {
+		return c.settings.JoinTimeout
+	}
+	return max(c.settings.JoinTimeout, settings.DefaultJoinTimeout+c.node.Witness.LongestTakeover())
+}
+
+// open returns a Cluster that joins in the background. joining says that the caller is Join.
+func open(ctx context.Context, cfg Config, env environment, joining bool) (*Cluster, error) {
+	c, err := newCluster(ctx, cfg, env.Machine)
+	if err != nil {
+		return nil, err
+	}
+	var opening base.WaitGroup
+	c.spawner.GoIn(&opening, func() { // labels the Cluster's goroutines without changing the caller's
+		defer c.spawner.Catch(&err)
+		pprof.Do(ctx, pprof.Labels("distlock", c.settings.Group), func(context.Context) {
+			c.startLog()
+			err = c.startParts(ctx, env, joining)
+		})
+	})
+	opening.Wait()
+	if err != nil {
+		c.endLog()
+		return nil, base.WithStack(err)
+	}
+	return c, nil
+}
+
+// newCluster validates cfg, and returns a Cluster whose parts have not started. Its error lists all
+// invalid fields, and matches ErrInvalid.
+func newCluster(ctx context.Context, cfg Config, m discovery.Machine) (*Cluster, error) {
+	s, errs := settings.Resolve(ctx, cfg.internal(), m)
+	defaults := buildDefaults(&errs, cfg.Defaults)
+	if err := errs.Err(); err != nil {
+		return nil, err
+	}
+	return &Cluster{settings: s, defaults: defaults, spawner: base.NewSpawner()}, nil
+}
+
+// startParts opens the port and the directory, and starts the node and the session.
+func (c *Cluster) startParts(ctx context.Context, env environment, joining bool) (err error) {
+	s := c.settings
+	began := time.Now()
+	lifetime, cancelLookups := context.WithCancel(context.Background())
+	defer func() {
+		if err != nil {
+			cancelLookups()
+		}
+	}()
+	seeds := discovery.Seeds(lifetime, c.spawner, s.Peers, s.Discover, env.Names)
+	if err := s.AwaitAddress(ctx, settings.Search{Machine: env.Machine, Seeds: seeds, Spawner: c.spawner}, joining); err != nil {
+		return err
+	}
+	c.transport, err = openTransport(s, env)
+	if err != nil {
+		return err
+	}
+	c.joined = make(chan struct{})
+	c.stopping = make(chan struct{})
+	c.done = make(chan struct{})
+	c.failed = make(chan error, 1)
+	c.observers = &session.Observers{Spawner: c.spawner, Logger: s.Logger}
+	c.cancels = new(cancels)
+	c.leaving, c.leave = context.WithCancelCause(context.Background())
+	c.cancelLookups = cancelLookups
+	defer func() {
+		if err == nil {
+			return
+		}
+		if c.node != nil {
+			_ = c.node.Abort()
+		}
+		c.transport.close()
+	}()
+	defer c.spawner.Catch(&err)
+	nc := c.nodeConfig(env, seeds)
+	c.jobs = &jobs.Runner{Name: s.Name, Started: env.Hooks.Now(), Spawner: c.spawner, Logger: s.Logger, Now: env.Hooks.Now, Leaving: c.leaving}
+	c.node, err = node.Start(nc)
+	if err != nil {
+		return err
+	}
+	c.sessions, err = session.Start(session.Config{
+		Connect: c.node.ConnectLeader, Clock: env.Clock, TTL: s.SessionTTL, OnTTL: c.node.TTL.Set, Name: s.Name, Logger: s.Logger,
+		MaxPending: s.MaxPending, Lag: &c.node.Peers.Lag, Failed: c.node.Fail, SendAfter: c.joined, Spawner: c.spawner,
+		Create: func(nonce wire.UUID, previous uint64) wire.CreateSession {
+			return wire.CreateSession{
+				Nonce: nonce, Name: s.Name, Server: c.node.Identity.ServerID(), Instance: nc.Instance,
+				Proof: nc.Proof, Previous: previous,
+			}
+		},
+	})
+	if err != nil {
+		return err
+	}
+	c.jobs.Reader = c.node
+	c.jobs.Acquire = c.lockForJob
+	c.jobs.Force = c.sessions.Force
+	c.node.AttachJobs(c.jobs)
+	c.watch(func() { // ends when the process has joined or begins to stop
+		// Join gets the same error and returns it, so it needs no line in the log.
+		if err := c.followJoin(began); err != nil && !joining {
+			c.node.Fail(err)
+		}
+	})
+	c.node.Go(func() { c.node.Dashboard.Report(c.sessions) }) // ends with the node
+	c.watch(c.settleRole)
+	c.spawner.GoIn(&c.owner, c.watchFailure) // ends with the Cluster
+	return nil
+}
+
+// startLog moves the log handler to its own goroutine, so that the handler may block and call the
+// Cluster. It adds the group to each record, and logs the warnings. The caller must call endLog
+// later.
+func (c *Cluster) startLog() {
+	if h := c.settings.Logger.Handler(); h != slog.DiscardHandler {
+		c.log = base.NewLogQueue(c.spawner, h.WithAttrs([]slog.Attr{slog.String("distlock", c.settings.Group)}))
+		c.settings.Logger = c.log.Logger()
+	}
+	c.settings.LogWarnings()
+}
+
+// endLog waits up to logFlushTimeout until the handler has received the remaining records.
+func (c *Cluster) endLog() {
+	if c.log != nil {
+		c.log.Close(logFlushTimeout)
+	}
+}
+
+// logFlushTimeout limits how long a stopping Cluster waits for its logger. Config.Logger promises
+// this value.
+const logFlushTimeout = time.Second
+
+// followJoin logs what the process waits for, and closes c.joined when the wait is over. It returns
+// an error if the process can never get a session.
+func (c *Cluster) followJoin(began time.Time) error {
+	s := c.settings
+	var last string
+	var repeats base.Repeats
+	for wait := slowJoin; ; wait = stillJoining {
+		ctx, cancel := context.WithTimeout(c.leaving, wait)
+		err := c.awaitSessionAndLog(ctx)
+		cancel()
+		switch {
+		case c.isLeaving():
+			return nil
+		case err == nil:
+			members := c.node.Membership.LocalMembers() // Status would fetch the whole fleet
+			s.Logger.Info("joined", "member", s.Name, "addr", s.Advertise, "leader", c.node.Peers.Leader(), "members", len(members),
+				"took", time.Since(began).Round(time.Millisecond))
+			close(c.joined)
+			return nil
+		case !errors.Is(err, context.DeadlineExceeded):
+			return err
+		}
+		reason := c.joinProgress()
+		if repeats.Due(time.Now()) || reason != last {
+			s.Logger.Info("still joining", "reason", reason)
+			last = reason
+		}
+	}
+}
+
+// awaitSessionAndLog waits for the first session, and until the node has opened its stored log. A
+// session needs no log, but a process with a damaged one must fail before it takes a lock.
+func (c *Cluster) awaitSessionAndLog(ctx context.Context) error {
+	switch err := c.sessions.AwaitFirstSession(ctx); {
+	case errors.Is(err, ErrNoQuorum):
+		return fmt.Errorf("%w; %s", err, c.joinProgress())
+	case err != nil:
+		return err
+	case c.settings.DataDir == "" || isClosed(c.node.Driver.Resumed()):
+		return nil
+	}
+	select {
+	case <-c.node.Driver.Resumed():
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("%s; allow more time for Join: %w", c.logNotOpen(), ctx.Err())
+	}
+}
+
+// joinProgress says what the process waits for. The node does not know how a secret was written.
+func (c *Cluster) joinProgress() string {
+	progress := c.node.JoinProgress()
+	if c.settings.SecretWarning != "" {
+		for _, peer := range c.node.Mux().RejectedPeers() {
+			if peer.Reason == "secret" {
+				return progress + "; " + c.settings.SecretWarning
+			}
+		}
+	}
+	return progress
+}
+
+func (c *Cluster) logNotOpen() string {
+	return fmt.Sprintf("the log in DataDir %q is not open yet", c.settings.DataDir)
+}
+
+// explainJoin adds what the process waits for to an error that matches ErrNoQuorum, until the
+// process has joined.
+func (c *Cluster) explainJoin(err error) error {
+	if !errors.Is(err, ErrNoQuorum) || isClosed(c.joined) {
+		return err
+	}
+	switch pending := c.sessions.Pending(); {
+	case pending == nil && c.settings.DataDir != "":
+		return fmt.Errorf("%w; %s", err, c.logNotOpen())
+	case pending != nil && !errors.Is(pending, ErrNoQuorum):
+		return fmt.Errorf("%w; %v", err, pending)
+	}
+	return fmt.Errorf("%w; %s", err, c.joinProgress())
+}
+
+// awaitJoined blocks until the process has joined. It fails if ctx ends or the Cluster stops.
+func (c *Cluster) awaitJoined(ctx context.Context) error {
+	if isClosed(c.joined) {
+		return nil
+	}
+	select {
+	case <-c.joined:
+		return nil
+	case <-c.stopping:
+		return ErrClosed
+	case <-ctx.Done():
+		return c.explainJoin(fmt.Errorf("%w: this process has not joined yet: %w", ErrNoQuorum, ctx.Err()))
+	}
+}
+
+// awaitReady is the wait of WaitReady, or of Join if joining is true. It also fails when the
+// Cluster begins to leave or stop; the caller then reports that instead of the error.
+func (c *Cluster) awaitReady(ctx context.Context, joining bool) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer c.spawner.AfterDone(c.leaving, cancel)()
+	if err := c.awaitSessionAndLog(ctx); err != nil {
+		if !joining && ctx.Err() == nil { // the error is permanent, so followJoin stops the Cluster
+			<-c.leaving.Done()
+		}
+		return err
+	}
+	select {
+	case <-c.joined: // followJoin needs no more than a moment
+	case <-c.leaving.Done():
+		return context.Cause(c.leaving)
+	}
+	for {
+		if err := c.awaitGrants(ctx, joining); err != nil || joining || c.sessions.Ready() {
+			return err
+		}
+		// The next leader may belong to a new cluster, which has a grace period of its own.
+		if err := c.sessions.AwaitReady(ctx); err != nil {
+			return c.explain(err)
+		}
+	}
+}
+
+// awaitGrants blocks until the grace period has ended. The process has had a session. If joining is
+// true, the caller is Join, which does not wait for a grace period that outlasts its deadline.
+func (c *Cluster) awaitGrants(ctx context.Context, joining bool) error {
+	deadline, _ := ctx.Deadline()
+	for {
+		changed := c.node.Changed()
+		grace := c.node.Grace.Status()
+		expired := errors.Is(ctx.Err(), context.DeadlineExceeded)
+		outlastsDeadline := !grace.End.IsZero() && (expired || grace.End.After(deadline))
+		switch {
+		case grace.Grants:
+			return nil
+		case joining && outlastsDeadline && c.sessions.Ready():
+			return nil
+		case ctx.Err() != nil && !c.sessions.Ready():
+			return fmt.Errorf("%w: %w; %s", ErrNoQuorum, ctx.Err(), c.joinProgress())
+		case ctx.Err() != nil:
+			return fmt.Errorf("%w: %w; %s", ErrNoQuorum, ctx.Err(), grace.Reason)
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// A process first logs why it waits after slowJoin, which is longer than a normal start. After each
+// stillJoining it logs the reason again if that has changed, and otherwise at growing intervals.
+const (
+	slowJoin     = time.Second
+	stillJoining = 10 * time.Second
+)

@@ -1,0 +1,395 @@
+package distlock
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/input"
+	"github.com/godistlock/distlock/internal/membership"
+)
+
+// LeaveWhenDone blocks until ctx ends or the Cluster stops. It then calls each function of before,
+// such as http.Server.Shutdown, and then Leave, all within timeout. Requests that still run can
+// take locks until these functions have returned, and jobs continue until then. The endpoint readyz
+// fails from the beginning, so a function that waits gives a load balancer the time to notice. The
+// vote and the leadership also move at the beginning, if a process that stays can take them.
+//
+// LeaveWhenDone is the usual way to stop. Give it a context from signal.NotifyContext.
+//
+// The functions are called in order, also after an error. Their context ends after half of timeout,
+// or 15 seconds before its end if that is later. Leave has the rest, and begins even if a function
+// ignores its context. Jobs and held locks have until two seconds before the end of timeout, or two
+// thirds of it if that is later. Then other processes get their keys, even if a job still runs.
+//
+// LeaveWhenDone returns nil after an orderly stop. Otherwise it returns the result of Err if the
+// Cluster had stopped already, and the errors of the functions and of Leave. If timeout is not
+// positive or a function is nil, it returns ErrInvalid at once, and the Cluster continues.
+func (c *Cluster) LeaveWhenDone(ctx context.Context, timeout time.Duration, before ...func(context.Context) error) error {
+	var errs input.Errors
+	if timeout <= 0 {
+		errs.Invalid("timeout", timeout, "it must be positive; allow as long as a request or a job needs to stop")
+	}
+	for i, fn := range before {
+		if fn == nil {
+			errs.Invalid("function", i+1, "it is nil")
+		}
+	}
+	if err := errs.Err(); err != nil {
+		return fmt.Errorf("distlock: leave when done: %w", err)
+	}
+	select {
+	case <-ctx.Done():
+	case <-c.done:
+	}
+	return c.shutDown(ctx, timeout, before)
+}
+
+// Leave stops the Cluster in an orderly way. It cancels the jobs of RunSingleton, RunCron and
+// RunShards, refuses new locks with ErrLeaving, waits until the held locks are unlocked or expire,
+// and leaves the cluster. Meanwhile it hands its vote and the leadership to processes that stay. It
+// does not wait for held Detached locks. A function that holds a lock can still take others with
+// the context that Do or Lock.Context gave it.
+//
+// [Cluster.LeaveWhenDone] is the usual choice. Leave suits a program that ends by itself.
+//
+// ctx limits the wait for locks. Shortly before its deadline (a quarter of the time, at most five
+// seconds), the contexts of Do and Lock.Context end with the cause ErrLeaving. Functions can then
+// stop while they still hold their locks. When ctx ends, Leave releases the remaining locks and
+// returns an error that names some of them. Give ctx a deadline: without a majority, the Unlock of
+// a Detached lock and an interrupted tick of RunCron delay Leave until ctx ends.
+//
+// A voter also waits until the other voters have a quorum without it, or else until its Witness
+// knows that it has left, for at most 45 seconds. After ctx has ended, all remaining steps take at
+// most ten seconds. The Cluster has stopped when Leave returns, even with an error. A process that
+// has not joined yet leaves within about three seconds, or five if it is still opening its DataDir.
+func (c *Cluster) Leave(ctx context.Context) error { return c.leaveBy(ctx, stopPlan{}) }
+
+// LeaveOnSignal waits for one of the signals sig (by default SIGINT and SIGTERM) or the end of ctx.
+// Then it calls Leave, which takes at most timeout, and returns Leave's error. Jobs and held locks
+// have all of timeout but two seconds, and at least two thirds of it; the rest is for the steps
+// after that. The contexts of Do and Lock.Context end earlier, with a short timeout after half of
+// it: see Leave.
+//
+// A second signal is not caught, so by default it ends the program. If c stops before a signal
+// comes, LeaveOnSignal returns c.Err().
+//
+// [Cluster.LeaveWhenDone] is the usual choice, because it also lets running requests finish.
+func LeaveOnSignal(ctx context.Context, c *Cluster, timeout time.Duration, sig ...os.Signal) error {
+	if len(sig) == 0 {
+		sig = []os.Signal{os.Interrupt, syscall.SIGTERM}
+	}
+	//nolint:forbidigo // the application asks for these signals
+	wait, stop := signal.NotifyContext(ctx, sig...)
+	defer stop()
+	select {
+	case <-wait.Done():
+	case <-c.Done():
+		return c.Err()
+	}
+	stop()
+	return c.shutDown(ctx, timeout, nil)
+}
+
+// Close stops the Cluster at once, without telling the other processes. They can lock the keys of
+// its locks when its session has expired. Before Close returns, Done of every lock is closed and
+// every context of Do and Lock.Context has ended, with ErrClosed as the reason.
+//
+// [Cluster.LeaveWhenDone] is the usual choice, because the others take Close for a crash.
+func (c *Cluster) Close() error {
+	c.stop(nil)
+	c.owner.Wait()
+	return nil
+}
+
+// watchFailure stops the Cluster when its node fails, or when one of its goroutines panics.
+func (c *Cluster) watchFailure() {
+	select {
+	case <-c.spawner.Panicked():
+		c.spawner.Run(func() { c.node.Fail(c.spawner.Err()) })
+		c.stop(cmp.Or(c.node.Failure(), c.spawner.Err()))
+	case err := <-c.failed:
+		c.stop(err)
+	case <-c.done:
+	}
+}
+
+// shutDown calls the functions of before and then Leave, all within timeout. Only the values of ctx
+// count.
+func (c *Cluster) shutDown(ctx context.Context, timeout time.Duration, before []func(context.Context) error) error {
+	c.draining.Store(true)
+	c.node.BeginStop()
+	plan := planStop(time.Now(), timeout)
+	locks, cancel := context.WithDeadline(context.WithoutCancel(ctx), plan.locks)
+	defer cancel()
+	calls, cancelCalls := context.WithDeadline(locks, plan.calls)
+	defer cancelCalls()
+	wait, cancelWait := context.WithDeadline(locks, plan.returns)
+	defer cancelWait()
+	err := c.callInOrder(calls, wait.Done(), before)
+
+	left := make(chan error, 1)
+	c.spawner.Go(func() { // ends with the Cluster
+		if c.usable() != nil {
+			<-c.done
+			left <- c.Err()
+			return
+		}
+		left <- c.leaveBy(locks, plan)
+	})
+	// LeaveOnSignal accepts a timeout of 0. That skips all waits, but the Cluster must still stop.
+	var timedOut <-chan time.Time
+	if timeout > 0 {
+		timedOut = time.After(time.Until(plan.end))
+	}
+	select {
+	case leaveErr := <-left:
+		return errors.Join(err, leaveErr)
+	case <-timedOut:
+		// The plan bounds each wait for another process, but not one for this process's own parts.
+		return errors.Join(err, fmt.Errorf("distlock: leave: this process has not stopped within %s; its disk, its logger or an observer may hang: %w",
+			timeout, context.DeadlineExceeded))
+	}
+}
+
+// stopPlan has the latest end of each step of a stop. The zero value sets no limits.
+type stopPlan struct {
+	calls    time.Time // the context of the functions before Leave
+	returns  time.Time // the wait for these functions, which need a moment to return
+	locks    time.Time // the wait for jobs and held locks
+	handover time.Time // closing the session, and leaving the Raft configuration
+	goodbye  time.Time // telling the other processes
+	end      time.Time
+}
+
+// The documentation of LeaveWhenDone promises these values.
+const (
+	// stopReserve is the part of a timeout that jobs and locks do not get. The steps after them take
+	// milliseconds in a healthy cluster. In any other, failure detection does their work later.
+	stopReserve = 2 * time.Second
+	// maxLeaveShare is the most time that the functions before Leave must leave to it.
+	maxLeaveShare = 15 * time.Second
+)
+
+// planStop divides timeout among the steps of a stop that begins now.
+func planStop(now time.Time, timeout time.Duration) stopPlan {
+	end := now.Add(timeout)
+	share := min(timeout/2, maxLeaveShare)
+	reserve := min(timeout/3, stopReserve)
+	return stopPlan{
+		calls: end.Add(-share), returns: end.Add(-share + share/12),
+		locks: end.Add(-reserve), handover: end.Add(-reserve / 2), goodbye: end.Add(-reserve / 5), end: end,
+	}
+}
+
+// callInOrder calls each function with ctx and returns their errors. It stops waiting when
+// timedOut is closed, and the calls then continue in the background.
+func (c *Cluster) callInOrder(ctx context.Context, timedOut <-chan struct{}, functions []func(context.Context) error) (all error) {
+	results := make(chan error, len(functions))
+	// The goroutine ends when the user's functions return, which the Cluster cannot force.
+	c.spawner.GoForApplication(new(base.WaitGroup), func(own func(func())) {
+		for _, fn := range functions {
+			own(func() { results <- fn(ctx) })
+		}
+	})
+	for i := range functions {
+		select {
+		case err := <-results:
+			if err != nil {
+				all = errors.Join(all, fmt.Errorf("distlock: function %d before Leave: %w", i+1, err))
+			}
+		case <-timedOut:
+			return errors.Join(all, fmt.Errorf("distlock: function %d before Leave has not returned: %w", i+1, context.DeadlineExceeded))
+		}
+	}
+	return all
+}
+
+// leaveBy implements Leave. After ctx has ended, it takes at most leaveRest, or what plan allows.
+// Before that, a voter may wait up to maxLeaveWait for permission to leave.
+func (c *Cluster) leaveBy(ctx context.Context, plan stopPlan) (err error) {
+	if err := c.usable(); err != nil {
+		return err
+	}
+	defer c.spawner.Catch(&err)                     // as in Reform
+	cause := fmt.Errorf("distlock: %w", ErrLeaving) // a new value in each call
+	c.leave(cause)
+	if !errors.Is(context.Cause(c.leaving), cause) { // another call of Leave or Close came first
+		select {
+		case <-c.done:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	c.node.BeginStop()
+	c.sessions.Refuse()
+	// The steps after the wait for locks run even if ctx has ended. Otherwise the other processes
+	// would have to wait until this session expires.
+	handover := context.WithoutCancel(ctx)
+	if !plan.handover.IsZero() {
+		var cancel context.CancelFunc
+		handover, cancel = context.WithDeadline(handover, plan.handover)
+		defer cancel()
+	}
+	if !isClosed(c.joined) {
+		c.leaveBriefly(handover, plan.goodbye)
+		c.stop(nil)
+		return nil
+	}
+	err = c.drain(ctx)
+	after, cancel := context.WithTimeout(handover, leaveRest)
+	defer cancel()
+	if cerr := c.sessions.CloseSession(after); cerr != nil {
+		err = errors.Join(err, cerr)
+	}
+	if ctx.Err() == nil {
+		after, cancel = c.extend(ctx, handover)
+		defer cancel()
+	}
+	err = errors.Join(err, c.node.LeaveBy(after, plan.goodbye))
+	c.stop(nil)
+	if err != nil {
+		return fmt.Errorf("distlock: leave: %w", err)
+	}
+	return nil
+}
+
+// leaveBriefly is Leave for a process that has never been ready. It has no locks. Without a session
+// it may have no leader that could agree either, so it then asks only briefly before its goodbye.
+func (c *Cluster) leaveBriefly(ctx context.Context, goodbyeBy time.Time) {
+	defer c.spawner.Catch(nil) // as in Reform
+	select {
+	case <-c.node.Driver.Resumed(): // only the stored log says whether this process votes
+	case <-time.After(base.CallTimeout):
+	case <-ctx.Done():
+	}
+	limit := membership.GoodbyeTimeout
+	if isClosed(c.joined) && c.sessions.Ready() {
+		limit = base.TaskTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	_ = c.sessions.CloseSession(ctx)   // otherwise the session, if there is one, expires
+	_ = c.node.LeaveBy(ctx, goodbyeBy) // otherwise the leader removes a voter that is gone
+}
+
+// drain waits until the locks are unlocked. Before ctx's deadline it cancels the functions that
+// still hold locks.
+func (c *Cluster) drain(ctx context.Context) error {
+	deadline, ok := ctx.Deadline()
+	if !ok {
+		return c.sessions.Drain(ctx)
+	}
+	early := min(time.Until(deadline)/4, maxLeaveNotice)
+	untilNotice, cancel := context.WithDeadline(ctx, deadline.Add(-early))
+	defer cancel()
+	err := c.sessions.Drain(untilNotice)
+	if err == nil || ctx.Err() != nil {
+		return err
+	}
+	c.sessions.EndContexts(context.Cause(c.leaving))
+	return c.sessions.Drain(ctx)
+}
+
+// maxLeaveNotice is how long before the end of Leave's context the contexts of locks end, at most.
+// It is also at most a quarter of the time. The documentation of Leave promises this value.
+const maxLeaveNotice = 5 * time.Second
+
+// extend returns a context that ends later than ctx by leaveRest, but at most after maxLeaveWait,
+// and with limit.
+func (c *Cluster) extend(ctx, limit context.Context) (context.Context, context.CancelFunc) {
+	later, cancel := context.WithTimeout(limit, maxLeaveWait)
+	stop := c.spawner.AfterDone(ctx, func() { c.spawner.AfterFunc(leaveRest, cancel) })
+	return later, func() { stop(); cancel() }
+}
+
+// maxLeaveWait limits how long a voter waits for permission to leave, even without a deadline.
+// The documentation of Leave promises this value.
+const maxLeaveWait = 45 * time.Second
+
+// leaveRest limits the last steps of Leave: closing the session, transferring leadership and
+// leaving the Raft configuration. The documentation of Leave promises this value.
+const leaveRest = 10 * time.Second
+
+// stop closes Done of every lock. Then it stops Raft, closes the port and unlocks the directory.
+// The next process that gets the port or the directory relies on this order. failure is nil for
+// Close and Leave.
+func (c *Cluster) stop(failure error) {
+	// No sync.Once: a second caller that waits for its mutex would stop the time in a synctest bubble.
+	if c.stopBegun.CompareAndSwap(false, true) {
+		reason := ErrClosed
+		if failure != nil {
+			reason = fmt.Errorf("%w: %w", ErrClosed, failure)
+		}
+		c.leave(reason)
+		c.reason = reason
+		c.failure = failure
+		close(c.stopping)
+		err := c.awaitStopOfParts()
+		c.endLog()
+		c.err = errors.Join(reason, err)
+		if panicked := c.spawner.Err(); panicked != nil && !errors.Is(c.err, panicked) {
+			c.err = errors.Join(c.err, panicked)
+		}
+		close(c.done)
+	}
+	<-c.done
+	c.observers.Flush() // after done is closed, because an observer may call Close
+}
+
+// awaitStopOfParts calls stopParts. After a panic it waits only for stopAfterPanic, because a part
+// may wait for the goroutine that has panicked.
+func (c *Cluster) awaitStopOfParts() error {
+	stopped := make(chan error, 1)
+	c.spawner.Go(func() { stopped <- c.stopParts() })
+	select {
+	case err := <-stopped:
+		return err
+	case <-c.spawner.Panicked():
+	}
+	select {
+	case err := <-stopped:
+		return err
+	case <-time.After(stopAfterPanic):
+		return fmt.Errorf("some parts have not stopped within %s of the panic, so the port may stay open", stopAfterPanic)
+	}
+}
+
+// stopAfterPanic outlasts the waits with which the parts themselves bound their stop.
+const stopAfterPanic = 2 * leaveRest
+
+// stopParts stops the parts in the order that stop describes. Each step runs also if an earlier one
+// has panicked.
+func (c *Cluster) stopParts() (err error) {
+	step := c.spawner.Run
+	step(func() { c.sessions.Stop(c.reason) })
+	joined := isClosed(c.joined)
+	step(func() {
+		if c.failure != nil { // it has been logged, or Join returns it
+			err = c.node.Abort()
+			return
+		}
+		err = c.node.Close()
+		if err == nil && joined {
+			c.settings.Logger.Info("left", "member", c.settings.Name)
+		}
+	})
+	c.cancelLookups()
+	if joined {
+		step(c.transport.release)
+	} else {
+		step(c.transport.abandon)
+	}
+	c.watchMu.Lock()
+	c.watched = true
+	c.watchMu.Unlock()
+	c.watchers.Wait()
+	return err
+}
