@@ -391,7 +391,7 @@ func TestVirtualIntervalSurvivesRestartsThatLoseTheRecord(t *testing.T) {
 	})
 }
 
-// Release 0dc3aab holds the key while it waits for a tick, and writes only the marker.
+// Release v0.1.0 holds the key while it waits for a tick, and writes only the marker.
 func TestVirtualCronRepeatsNoTickOfAProcessWithoutRecords(t *testing.T) {
 	virtual(t, 1, func(w *world) {
 		c, m := newCronWorld(w, 1), w.members[0]
@@ -407,7 +407,7 @@ func TestVirtualCronRepeatsNoTickOfAProcessWithoutRecords(t *testing.T) {
 	})
 }
 
-// Release 0dc3aab removes the previous marker after a run, and the new one after an interruption.
+// Release v0.1.0 removes the previous marker after a run, and the new one after an interruption.
 func TestVirtualCronFinishesATickThatAProcessWithoutRecordsGivesBack(t *testing.T) {
 	for removed, want := range [][]int{nil, {1}} {
 		t.Run(fmt.Sprint("without marker ", removed), func(t *testing.T) {

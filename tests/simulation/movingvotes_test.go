@@ -16,7 +16,7 @@ import (
 // deployRecommended starts n pods with the settings that the manual recommends for Kubernetes.
 func (w witnessed) deployRecommended(n int, more ...func(*podSet, *member)) *podSet {
 	w.t.Helper()
-	return w.deploy(n, append(more, withPeers, withStore(w.store), withTimeout(recommendedTimeout))...)
+	return w.deploy(n, append(more, withPeers, withStore(w.store), withTimeout(longTimeout))...)
 }
 
 // kill ends a pod without Leave. Its address refuses connections for a moment, and is then silent.

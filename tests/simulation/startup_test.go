@@ -51,7 +51,7 @@ func withWrongAccount(s *podSet, m *member) {
 // The first probe after the start passes, so an update is as fast as without the library.
 func TestVirtualStartupDoesNotDelayAnUpdate(t *testing.T) {
 	withWitnessSeeds(t, 3, func(w witnessed) {
-		s := w.deploy(4, withPeers, withStore(w.store), withTimeout(recommendedTimeout))
+		s := w.deploy(4, withPeers, withStore(w.store), withTimeout(longTimeout))
 		for _, old := range s.all() {
 			w.wantStartup(s.startPod(), 0, http.StatusOK)
 			s.stopPods(old)
@@ -78,7 +78,7 @@ func TestVirtualANewProcessWaitsForNoRoundOfGossip(t *testing.T) {
 
 func TestVirtualStartupPassesWhenTheBeatsHaveStopped(t *testing.T) {
 	withWitness(t, func(w witnessed) {
-		s := w.deploy(3, withPeers, withStore(w.store), withTimeout(recommendedTimeout))
+		s := w.deploy(3, withPeers, withStore(w.store), withTimeout(longTimeout))
 		for _, m := range s.all() {
 			w.net.Isolate(m.ip)
 			m.crash()
@@ -144,7 +144,7 @@ func TestVirtualStartupHoldsAnUpdateBackWhileTheLeaseLasts(t *testing.T) {
 func TestVirtualStartupCountsNoBeatsThatItCouldNotRead(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		line := &witnessLine{Witness: w.store}
-		s := w.deploy(3, withPeers, withStore(line), withTimeout(recommendedTimeout), withOwnSecret("a"))
+		s := w.deploy(3, withPeers, withStore(line), withTimeout(longTimeout), withOwnSecret("a"))
 		s.change(withPeers, withStore(line), withOwnSecret("b"))
 		line.readOnly.Store(true)
 		pod := s.startPod()
@@ -168,7 +168,7 @@ func TestVirtualStartupWhileTheWitnessIsDown(t *testing.T) {
 	})
 	t.Run("a survivor has a lease and no majority", func(t *testing.T) {
 		withWitness(t, func(w witnessed) {
-			s := w.deploy(3, withPeers, withStore(w.store), withTimeout(recommendedTimeout))
+			s := w.deploy(3, withPeers, withStore(w.store), withTimeout(longTimeout))
 			w.store.Fail()
 			for _, m := range w.leaderFirst()[:2] {
 				m.crash()

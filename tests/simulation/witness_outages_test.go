@@ -18,7 +18,7 @@ import (
 // back whose processes have crashed.
 
 func TestVirtualAnOutageOfTheWitnessGoesUnnoticed(t *testing.T) {
-	for timeout, outage := range map[time.Duration]time.Duration{defaultTimeout: 7 * time.Second, recommendedTimeout: 2 * time.Minute} {
+	for timeout, outage := range map[time.Duration]time.Duration{defaultTimeout: 7 * time.Second, longTimeout: 2 * time.Minute} {
 		for _, hangs := range []bool{false, true} {
 			t.Run(fmt.Sprint(timeout, " hangs ", hangs), func(t *testing.T) {
 				withWitnessSeeds(t, 10, func(w witnessed) {
@@ -47,7 +47,7 @@ func TestVirtualAnUpdateEndsDuringAnOutageOfTheWitness(t *testing.T) {
 	for _, replicas := range []int{1, 3} {
 		t.Run(fmt.Sprint(replicas, " replicas"), func(t *testing.T) {
 			withWitness(t, func(w witnessed) {
-				s := w.deploy(replicas, withStore(w.store), withTimeout(recommendedTimeout))
+				s := w.deploy(replicas, withStore(w.store), withTimeout(longTimeout))
 				old, next := w.leader(), s.startPod()
 				if !s.becomesReady(next, time.Minute) {
 					w.fatalf("the new pod is not ready")
@@ -174,7 +174,7 @@ func TestVirtualARestartInPlaceSavesTheWitnessTimeout(t *testing.T) {
 	for _, c := range []struct{ size, crashed int }{{1, 1}, {2, 1}, {3, 2}, {3, 3}, {7, 2}} {
 		t.Run(fmt.Sprintf("%d of %d", c.crashed, c.size), func(t *testing.T) {
 			withWitnessSeeds(t, 10, func(w witnessed) {
-				s := w.deploy(c.size, withStore(w.store), withTimeout(recommendedTimeout))
+				s := w.deploy(c.size, withStore(w.store), withTimeout(longTimeout))
 				for crashes := range uint64(3) {
 					time.Sleep(5 * time.Second)
 					voters := w.withRole(distlock.Voter)
@@ -192,7 +192,7 @@ func TestVirtualARestartInPlaceSavesTheWitnessTimeout(t *testing.T) {
 					least, greatest := w.run(defaultTTL+2*time.Second, s.all()...)
 					// Each takeover may add a SessionTTL to the lead of the fences, but not another W.
 					lead := time.Until(time.UnixMicro(int64(greatest)))
-					if least <= old || lead > recommendedTimeout {
+					if least <= old || lead > longTimeout {
 						w.errorf("fence %d follows %d, and is %v ahead of the clock", least, old, lead)
 					}
 					w.wantTakeovers(crashes + 1)
@@ -222,7 +222,7 @@ func TestVirtualOneSilentServerPreventsTheProofOfDeath(t *testing.T) {
 // A client holds a lock, so the voters cannot record a clean end. They record that they have left.
 func TestVirtualServersThatLeaveSaveTheWitnessTimeout(t *testing.T) {
 	withWitnessSeeds(t, 10, func(w witnessed) {
-		template := []func(*podSet, *member){withStore(w.store), withTimeout(recommendedTimeout)}
+		template := []func(*podSet, *member){withStore(w.store), withTimeout(longTimeout)}
 		s := w.deploy(3, template...)
 		voters := s.all()
 		s.change(append(template, func(_ *podSet, m *member) { m.cfg.NoVote = true })...)
@@ -317,7 +317,7 @@ func TestVirtualOnlyServersCountForAProofOfDeath(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withWitness(t, func(w witnessed) {
-				s := w.deploy(6, withStore(w.store), withTimeout(recommendedTimeout))
+				s := w.deploy(6, withStore(w.store), withTimeout(longTimeout))
 				before(s)
 				time.Sleep(time.Second / 2)
 				voters := w.withRole(distlock.Voter)[:2]
@@ -336,7 +336,7 @@ func TestVirtualOnlyServersCountForAProofOfDeath(t *testing.T) {
 // The leader wants to name a new standby when the witness fails.
 func TestVirtualALeaderLeavesAtTheStartOfAnOutage(t *testing.T) {
 	withWitness(t, func(w witnessed) {
-		s := w.deploy(7, withStore(w.store), withTimeout(recommendedTimeout))
+		s := w.deploy(7, withStore(w.store), withTimeout(longTimeout))
 		w.store.Fail()
 		began := time.Now()
 		s.stopPods(w.leader())

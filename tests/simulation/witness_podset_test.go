@@ -10,11 +10,11 @@ import (
 	"github.com/godistlock/distlock"
 )
 
-// The default times, and the WitnessTimeout that the manual recommends.
+// The default times, and a WitnessTimeout that covers an outage of two minutes.
 const (
-	defaultTTL         = 10 * time.Second
-	defaultTimeout     = 2 * defaultTTL
-	recommendedTimeout = 3 * time.Minute
+	defaultTTL     = 10 * time.Second
+	defaultTimeout = 2 * defaultTTL
+	longTimeout    = 3 * time.Minute
 )
 
 // podSet is a Deployment with the default times, and with a name that lists all its pods.
