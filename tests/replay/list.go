@@ -64,22 +64,7 @@ func (b *binary) matching(ctx context.Context, expression string) ([]simulation,
 	if len(found) == 0 {
 		return nil, fmt.Errorf("no simulation matches %q", expression)
 	}
-	return withoutShortForms(found), nil
-}
-
-// withoutShortForms removes each test of the short tier that the long tier runs at its full size,
-// as a subtest of the same name.
-func withoutShortForms(all []simulation) []simulation {
-	repeated := map[string]bool{}
-	for _, s := range all {
-		if levels := strings.Split(s.name, "/"); len(levels) > 1 {
-			repeated[levels[1]] = true
-		}
-	}
-	return slices.DeleteFunc(all, func(s simulation) bool {
-		test, _, _ := strings.Cut(s.name, "/")
-		return repeated[test]
-	})
+	return found, nil
 }
 
 // named returns the one simulation that has this name, or lies below the test of this name.

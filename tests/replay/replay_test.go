@@ -25,11 +25,11 @@ func TestMinimizeKeepsWhatTheFailureNeeds(t *testing.T) {
 }
 
 func TestListingGroupsSeeds(t *testing.T) {
-	got := withoutShortForms(simulationsOf([]string{
+	got := simulationsOf([]string{
 		"TestA/seed=1099511627776", "TestFixed/seed=2", "TestPlain",
 		"TestLong/TestA/seed=1099511627776", "TestLong/TestA/seed=1099511627777",
-	}))
-	want := []simulation{{"TestFixed/seed=2", false, 1}, {"TestLong/TestA", true, 2}, {"TestPlain", false, 1}}
+	})
+	want := []simulation{{"TestA", true, 1}, {"TestFixed/seed=2", false, 1}, {"TestLong/TestA", true, 2}, {"TestPlain", false, 1}}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %v; want %v", got, want)
 	}

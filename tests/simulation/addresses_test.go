@@ -57,7 +57,8 @@ func (w *world) clusterID() wire.UUID {
 
 // A partition lasts so long that gossip on each side forgets the other side. Afterwards the members
 // find each other through Peers and replace their lost sessions.
-func testLongPartitionLongerThanGossipRemembers(t *testing.T) {
+func TestLongPartitionLongerThanGossipRemembers(t *testing.T) {
+	onlyInLongTier(t)
 	virtual(t, 2, func(w *world) { // each seed takes seconds of CPU time
 		voters := 3 + 2*(int(w.seed)%2)
 		w.add(5, func(m *member) { m.cfg.Voters, m.cfg.SessionTTL = voters, 10*time.Second })
@@ -304,7 +305,8 @@ func TestVirtualAllVotersMove(t *testing.T) {
 
 // Voters with outdated Peers find each other through stored addresses. This includes a voter that
 // was down while all others moved, so that its own stored addresses are outdated too.
-func testLongVotersFindEachOtherByWhatIsStored(t *testing.T) {
+func TestLongVotersFindEachOtherByWhatIsStored(t *testing.T) {
+	onlyInLongTier(t)
 	virtual(t, 2, func(w *world) {
 		w.add(3, onDisk, restarts)
 		w.startVoters(3)

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"testing"
 	"time"
-
-	"github.com/godistlock/distlock/internal/harness/testseed"
 )
 
 // activeFault is an injected fault that is repaired later.
@@ -261,7 +259,7 @@ func TestVirtualChaos(t *testing.T) {
 		{3, 3, true, []func(*member){restarts}},
 		{5, 5, false, []func(*member){func(m *member) { m.cfg.Voters = 5 }}},
 	}
-	for _, size := range testseed.ByTier(t, sizes[:1], sizes) {
+	for _, size := range byTier(sizes[:1], sizes) {
 		t.Run(fmt.Sprintf("%d members, %d voters, crashes %v", size.members, size.voters, size.crashes), func(t *testing.T) {
 			virtual(t, 2, func(w *world) {
 				w.add(size.members, size.opts...)
@@ -271,7 +269,7 @@ func TestVirtualChaos(t *testing.T) {
 				stopSnapshots := s.takeSnapshots()
 				defer stopSnapshots()
 				c := &chaos{w: w, crashes: size.crashes, servers: s}
-				c.run(testseed.ByTier(t, 30*time.Second, time.Minute))
+				c.run(byTier(30*time.Second, time.Minute))
 				l.end()
 				took := w.recovers(recoverWithin)
 				s.report()

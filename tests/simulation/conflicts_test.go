@@ -133,7 +133,8 @@ func TestVirtualSlowPortsHideNoCluster(t *testing.T) {
 
 // A new durable cluster meets an older one and ends. Its processes are killed when only some have
 // given it up. After their restart all join the first cluster.
-func testLongKilledWhileGivingUpACluster(t *testing.T) {
+func TestLongKilledWhileGivingUpACluster(t *testing.T) {
+	onlyInLongTier(t)
 	virtual(t, 1, func(w *world) {
 		w.net.SetDelays(2*time.Millisecond, 2*time.Millisecond)
 		w.add(7, restarts, onDisk, func(m *member) { m.cfg.SessionTTL, m.cfg.Expect = fixture.DefaultSessionTTL, 3 })

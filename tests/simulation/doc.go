@@ -7,10 +7,11 @@
 // exactly: see docs/contributing/testing.md. Under "go test", the seed decides only the test's
 // own random choices. Go's scheduler, Raft and memberlist add theirs, so each run differs.
 //
-// The short tier runs each TestVirtual function with one seed. The long tier (build tag long) is
-// listed in tier_long_test.go. It repeats those tests with all their seeds, and runs the testLong
-// functions: the scenarios that need more than about half a second of processor time. CI starts
-// the long tier from another seed for each commit, so its tests must pass with any seed.
+// The short tier runs each TestVirtual function with one seed. The long tier (build tag long) runs
+// it with all the seeds that it passes to virtual, and at the larger size that it passes to byTier.
+// A scenario that needs more than about half a second of processor time is a TestLong function, and
+// begins with onlyInLongTier. CI starts the long tier from another seed for each commit, so its
+// tests must pass with any seed.
 //
 // Environment variables for "go test":
 //

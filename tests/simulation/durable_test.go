@@ -196,7 +196,8 @@ func TestVirtualDeathDuringALongRestart(t *testing.T) {
 
 // A durable cluster shrinks to one process and grows again. The second process leaves when the
 // first is lost, or just after a restart of the others, which then know nothing about the first.
-func testLongSlowScalingWithDirectories(t *testing.T) {
+func TestLongSlowScalingWithDirectories(t *testing.T) {
+	onlyInLongTier(t)
 	for _, c := range []struct {
 		name             string
 		restart, follows bool

@@ -109,7 +109,8 @@ func TestVirtualOldDirectoriesWaitForAListedHolder(t *testing.T) {
 }
 
 // One voter is isolated during the same mistake, and so never restarts. It waits like the others.
-func testLongASurvivingVoterWaitsForALivingCluster(t *testing.T) {
+func TestLongASurvivingVoterWaitsForALivingCluster(t *testing.T) {
+	onlyInLongTier(t)
 	virtual(t, 2, func(w *world) {
 		w.add(5, onDisk, restarts)
 		w.startVoters(3)

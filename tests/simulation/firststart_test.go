@@ -342,7 +342,8 @@ func TestVirtualFirstStartCrashAtEveryStep(t *testing.T) {
 
 // A first start in memory has more crashes than it can tolerate. No key has two holders, and each
 // process that still waits reports the reason.
-func testLongFirstStartManyCrashes(t *testing.T) {
+func TestLongFirstStartManyCrashes(t *testing.T) {
+	onlyInLongTier(t)
 	t.Parallel()
 	for _, n := range []int{3, 5} {
 		t.Run(fmt.Sprintf("%d members", n), func(t *testing.T) {

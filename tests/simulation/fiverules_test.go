@@ -14,7 +14,6 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/harness/fixture"
-	"github.com/godistlock/distlock/internal/harness/testseed"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -398,7 +397,8 @@ func TestVirtualAnUnlistedLeaderHandsOver(t *testing.T) {
 }
 
 // The list changes to three other processes. An address counts as listed for 30 s more.
-func testLongVotesFollowTheList(t *testing.T) {
+func TestLongVotesFollowTheList(t *testing.T) {
+	onlyInLongTier(t)
 	virtual(t, 2, func(w *world) {
 		w.add(6, restarts, defaultSessionTTL)
 		old, next, listed := w.members[:3], w.members[3:], discover(w.members)
@@ -421,7 +421,7 @@ func TestVirtualListsWithoutTheirOwnerMoveNoVote(t *testing.T) {
 		}
 		w.startVoters(3)
 		leader, voters := w.leader(), w.withRole(distlock.Voter)
-		for range testseed.ByTier(t, 60, 400) {
+		for range byTier(60, 400) {
 			time.Sleep(100 * time.Millisecond)
 			if w.leader() != leader || !slices.Equal(w.withRole(distlock.Voter), voters) {
 				w.fatalf("the leadership or a vote has moved")
@@ -540,7 +540,8 @@ func TestVirtualTwoClustersMeet(t *testing.T) {
 
 // An operator calls Reform on a voter that is only partitioned. Both clusters grant locks. The new
 // one names the old one as its predecessor, and so wins although it is younger.
-func testLongAReformedClusterBeatsItsPredecessor(t *testing.T) {
+func TestLongAReformedClusterBeatsItsPredecessor(t *testing.T) {
+	onlyInLongTier(t)
 	virtual(t, 2, func(w *world) {
 		w.add(5, restarts, defaultSessionTTL, func(m *member) {
 			m.cfg.NoVote = m.i == 1 || m.i == 4
@@ -684,7 +685,7 @@ func TestVirtualRaisedFencesHideNoRestoredDirectory(t *testing.T) {
 		voter.crash()
 		w.isolate(first)
 		voter.startOn(backup)
-		passMinutes(testseed.ByTier(t, 10, 30))
+		passMinutes(byTier(10, 30))
 		again := second.lock("k")
 		w.succeeds(held.Err())
 		w.net.HealAll()

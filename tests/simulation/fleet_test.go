@@ -37,7 +37,8 @@ func fleetSize(t *testing.T, n int) int {
 // The leader of a fleet is killed, isolated or paused, and no other member loses a lock. CPU work
 // takes no virtual time, so the figures show only protocol delays. DISTLOCK_FLEET sets the number
 // of members.
-func testLongFleetOutlivesItsLeader(t *testing.T) {
+func TestLongFleetOutlivesItsLeader(t *testing.T) {
+	onlyInLongTier(t)
 	t.Parallel()
 	n := fleetSize(t, 24)
 	for _, fault := range []struct {
@@ -78,7 +79,8 @@ func testLongFleetOutlivesItsLeader(t *testing.T) {
 
 // After the leader's death, each client connects only to the next leader, and its Status names that
 // leader at once. With a Secret, the handshakes are most of the work of a failover.
-func testLongFleetNeedsOneHandshakeEach(t *testing.T) {
+func TestLongFleetNeedsOneHandshakeEach(t *testing.T) {
+	onlyInLongTier(t)
 	t.Parallel()
 	n := fleetSize(t, 40)
 	inBubbleFor(t, testseed.First(t), stuckAfter+time.Duration(n)*3*time.Second, func(w *world) {
@@ -131,7 +133,8 @@ func TestVirtualFleetWaitsForASlowLeader(t *testing.T) {
 // Clients in a fleet know few other clients. When all in-memory voters and standbys restart at
 // once, the clients still learn that their cluster has ended, and help to bootstrap the next one.
 // Status then lists all members everywhere.
-func testLongFleetOutlivesAllVoters(t *testing.T) {
+func TestLongFleetOutlivesAllVoters(t *testing.T) {
+	onlyInLongTier(t)
 	t.Parallel()
 	inBubble(t, testseed.First(t), func(w *world) {
 		const n = 20
@@ -160,7 +163,7 @@ func testLongFleetOutlivesAllVoters(t *testing.T) {
 func TestVirtualFleetStartsAtOnce(t *testing.T) {
 	t.Parallel()
 	inBubble(t, testseed.First(t), func(w *world) {
-		n := testseed.ByTier(t, minFleet, 24)
+		n := byTier(minFleet, 24)
 		w.add(n)
 		began := time.Now()
 		w.start()
@@ -295,7 +298,7 @@ func TestVirtualFirstStartAmongManyAddresses(t *testing.T) {
 func TestVirtualFleetRecovers(t *testing.T) {
 	virtual(t, 2, func(w *world) {
 		const voters = 3
-		clients := testseed.ByTier(t, minFleet, 20)
+		clients := byTier(minFleet, 20)
 		// The bootstrap usually takes 1.5 s. It takes 3.5 s if a new voter is slow to leave a cluster
 		// that it bootstrapped before it learned of the old one.
 		const limit = 5*time.Second + fixture.DefaultSessionTTL

@@ -237,7 +237,8 @@ func TestVirtualShorterSessionTTL(t *testing.T) {
 
 // Two rolling updates within a minute change the SessionTTL of the voters. A client that is
 // isolated still relies on the first value.
-func testLongSessionTTLChangesTwice(t *testing.T) {
+func TestLongSessionTTLChangesTwice(t *testing.T) {
+	onlyInLongTier(t)
 	virtual(t, 2, func(w *world) {
 		w.add(4, restarts, func(m *member) { m.cfg.SessionTTL = 60 * time.Second })
 		voters, client := w.members[:3], w.members[3]
@@ -266,7 +267,8 @@ func testLongSessionTTLChangesTwice(t *testing.T) {
 // A client that is not in Peers holds a lock and is isolated. Gossip marks it as failed. Then two
 // of three voters are killed and restart in place. The new cluster waits until the client's session
 // has expired.
-func testLongSilentClientHolds(t *testing.T) {
+func TestLongSilentClientHolds(t *testing.T) {
+	onlyInLongTier(t)
 	virtual(t, 2, func(w *world) {
 		w.add(4, func(m *member) { m.cfg.SessionTTL = 60 * time.Second })
 		voters, client := w.members[:3], w.members[3]
@@ -346,7 +348,8 @@ func (w *world) peersAtRandom() {
 
 // Random in-memory processes are killed and restarted, with random Peers and SessionTTLs. No key
 // ever has two holders.
-func testLongRestartsInMemory(t *testing.T) {
+func TestLongRestartsInMemory(t *testing.T) {
+	onlyInLongTier(t)
 	virtual(t, 4, func(w *world) {
 		n := 3 + w.rng.IntN(5)
 		w.add(n, func(m *member) {

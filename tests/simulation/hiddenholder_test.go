@@ -57,7 +57,8 @@ func TestVirtualReformWaitsForAnUnnamedHolder(t *testing.T) {
 }
 
 // Behind a partition the standbys have replaced two voters. The third voter restarts.
-func testLongReformAfterARestartRequiresTheStandbys(t *testing.T) {
+func TestLongReformAfterARestartRequiresTheStandbys(t *testing.T) {
+	onlyInLongTier(t)
 	virtual(t, 1, func(w *world) {
 		w.add(5, restarts, onDisk)
 		w.startVoters(3)
@@ -105,7 +106,8 @@ func (w *world) grantDuringGrace(old, next []*member) *distlock.Lock {
 }
 
 // An earlier cluster resumes during the grace period of a new one, grants a lock and stops again.
-func testLongFencesRiseAboveGrantsDuringTheGracePeriod(t *testing.T) {
+func TestLongFencesRiseAboveGrantsDuringTheGracePeriod(t *testing.T) {
+	onlyInLongTier(t)
 	virtual(t, 1, func(w *world) {
 		w.add(6, likeProduction, onDisk, func(m *member) { m.cfg.Expect = 3 })
 		old, next := w.members[:3], w.members[3:]

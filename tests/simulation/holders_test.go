@@ -12,7 +12,6 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/harness/fixture"
-	"github.com/godistlock/distlock/internal/harness/testseed"
 )
 
 func holdersMatch(holders []distlock.Holder, locks []*distlock.Lock) bool {
@@ -154,7 +153,7 @@ func TestVirtualHoldersAnswersManyConcurrentCalls(t *testing.T) {
 	virtual(t, 1, func(w *world) {
 		w.startForJobs(3)
 		m, ctx := w.others(w.leader())[0], w.until(10*time.Second)
-		held, calls := []*distlock.Lock{m.lock("k")}, testseed.ByTier(t, 1000, 10_000)
+		held, calls := []*distlock.Lock{m.lock("k")}, byTier(1000, 10_000)
 		var failed atomic.Int64
 		var wg sync.WaitGroup
 		for range calls {

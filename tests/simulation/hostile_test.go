@@ -220,7 +220,8 @@ func (w *world) startSlowPeers(ip string) (stop func() map[string]time.Duration,
 // Slow peers send one byte per second or nothing, before or after the handshake. Members drop them
 // within seconds and enforce the limit per address. Meanwhile locks work, the leader stays, and a
 // new member joins.
-func testLongSlowPeers(t *testing.T) {
+func TestLongSlowPeers(t *testing.T) {
+	onlyInLongTier(t)
 	virtual(t, 1, func(w *world) {
 		w.add(3)
 		w.startVoters(3)

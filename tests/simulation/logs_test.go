@@ -104,7 +104,8 @@ func (w *world) leaderFirst() []*member {
 	return append([]*member{leader}, w.others(leader)...)
 }
 
-func testLongLogs(t *testing.T) {
+func TestLongLogs(t *testing.T) {
+	onlyInLongTier(t)
 	idle := 10 * time.Minute
 	if *update { // an idle hour is too slow for every run
 		idle = time.Hour
@@ -191,7 +192,8 @@ func TestVirtualLogsOfTen(t *testing.T) {
 }
 
 // Durable voters that have lost their directories are new servers.
-func testLongLogsOfLostDirectories(t *testing.T) {
+func TestLongLogsOfLostDirectories(t *testing.T) {
+	onlyInLongTier(t)
 	virtualSeeds(t, []uint64{1}, func(w *world) {
 		d := &goldenLog{w: w}
 		w.add(3, restarts, onDisk, func(m *member) { m.cfg.Group, m.cfg.SessionTTL = "shop", 10*time.Second })

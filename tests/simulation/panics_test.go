@@ -23,7 +23,7 @@ import (
 // the test binary.
 func TestVirtualAPanicAtEverySite(t *testing.T) {
 	t.Parallel()
-	sites := &panicSites{seen: map[panicSite]bool{}, every: testseed.ByTier(t, 16, 1)}
+	sites := &panicSites{seen: map[panicSite]bool{}, every: byTier(16, 1)}
 	for planted := true; planted && !t.Failed(); {
 		inBubble(t, testseed.First(t), func(w *world) { planted = runUntilPanic(w, sites) })
 	}

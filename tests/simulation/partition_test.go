@@ -99,7 +99,8 @@ func (w *world) restartBySYN(m *member) {
 // A partition splits seven machines, with all three voters on one side. A rolling update restarts
 // those voters in place. When the partition heals, the other side finds new servers at the
 // addresses of all voters that it knows. It must not bootstrap a second cluster.
-func testLongUpdateDuringAPartition(t *testing.T) {
+func TestLongUpdateDuringAPartition(t *testing.T) {
+	onlyInLongTier(t)
 	virtual(t, 1, func(w *world) {
 		w.add(7, restarts)
 		w.startBySYN(w.members)
@@ -144,7 +145,8 @@ func testLongUpdateDuringAPartition(t *testing.T) {
 
 // One voter of four machines is isolated and replaced. Then the others restart in place. When the
 // partition heals, the isolated process joins them at once.
-func testLongUpdateWithoutOneVoter(t *testing.T) {
+func TestLongUpdateWithoutOneVoter(t *testing.T) {
+	onlyInLongTier(t)
 	virtual(t, 2, func(w *world) {
 		w.add(4, restarts)
 		w.startBySYN(w.members)

@@ -10,7 +10,6 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/harness/fixture"
-	"github.com/godistlock/distlock/internal/harness/testseed"
 )
 
 // Two of three in-memory voters are killed and restart in place. They are new servers, so the
@@ -63,7 +62,7 @@ func TestVirtualMajorityRestartedAgainAndAgain(t *testing.T) {
 	virtual(t, 2, func(w *world) {
 		w.add(3, restarts, func(m *member) { m.cfg.SessionTTL = fixture.DefaultSessionTTL })
 		w.startVoters(3)
-		for round := range testseed.ByTier(t, 2, 5) {
+		for round := range byTier(2, 5) {
 			survivor := w.members[round%3]
 			lost := w.others(survivor)
 			for _, m := range lost {
@@ -325,7 +324,8 @@ func TestVirtualKilledOften(t *testing.T) {
 
 // Gossip lists killed processes as alive for seconds. With a Secret, their successors drop the
 // packets that are addressed to them. The recovery must not depend on those packets.
-func testLongMajorityKilledRepeatedly(t *testing.T) {
+func TestLongMajorityKilledRepeatedly(t *testing.T) {
+	onlyInLongTier(t)
 	virtual(t, 1, func(w *world) {
 		w.add(3, restarts, func(m *member) { m.cfg.Secret = fixture.Secret })
 		w.startVoters(3)

@@ -198,7 +198,8 @@ func TestVirtualReformAfterLostDirectories(t *testing.T) {
 // All voters and standbys of a durable cluster are lost permanently. The clients that are left have
 // been restarted, so the operator writes the file "reform" for one of them, with the names of the
 // lost.
-func testLongReformByAFileOfAClient(t *testing.T) {
+func TestLongReformByAFileOfAClient(t *testing.T) {
+	onlyInLongTier(t)
 	virtual(t, 2, func(w *world) {
 		w.add(9, onDisk, func(m *member) { m.cfg.Expect = 3 })
 		w.startVoters(3)
@@ -356,7 +357,8 @@ func TestVirtualALatecomerAsksUnknownSuccessors(t *testing.T) {
 // All voters and standbys of a durable cluster lose their directories, and all processes restart.
 // The client keeps its directory but does not know the voters. Its log gives the remedy. An empty
 // file "reform" repairs the cluster, because no process is missing.
-func testLongReformWithoutAnyVoter(t *testing.T) {
+func TestLongReformWithoutAnyVoter(t *testing.T) {
+	onlyInLongTier(t)
 	virtual(t, 3, func(w *world) {
 		w.add(6, onDisk)
 		w.startVoters(3)

@@ -277,7 +277,8 @@ func TestVirtualFarFromTheLeader(t *testing.T) {
 // Without UDP, members probe each other and periodically exchange their state over streams. No
 // member is marked as failed, and no voter is removed. Gossip then takes up to a minute, but locks
 // do not wait for it: members query each other for the leader.
-func testLongNoUDP(t *testing.T) {
+func TestLongNoUDP(t *testing.T) {
+	onlyInLongTier(t)
 	t.Parallel()
 	for _, c := range []struct {
 		name  string

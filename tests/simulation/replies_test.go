@@ -101,7 +101,7 @@ func TestVirtualRepliesLostAtEveryStep(t *testing.T) {
 					w.add(1, restarts)
 					client, leader := w.members[3], w.leader()
 					var grants uint64
-					steps, next := int64(0), testseed.ByTier[int64](t, 10, 1) // the long tier tries every write
+					steps, next := int64(0), byTier[int64](10, 1) // the long tier tries every write
 					for at, disrupted := int64(0), true; disrupted; at += next {
 						b := &breaker{ip: client.ip, at: at, count: count, disrupt: disrupt}
 						w.net.Tap(b.tap)

@@ -145,7 +145,8 @@ func (h stopWatcher) WithAttrs(attrs []slog.Attr) slog.Handler {
 }
 
 // Restarts, partitions and elections under load never make a leader report a rollback.
-func testLongRestartsAreNoRollback(t *testing.T) {
+func TestLongRestartsAreNoRollback(t *testing.T) {
+	onlyInLongTier(t)
 	virtual(t, 2, func(w *world) {
 		watched := func(m *member) { m.cfg.Logger = slog.New(stopWatcher{m.cfg.Logger.Handler(), w}) }
 		w.add(3, onDisk, restarts, watched)

@@ -334,7 +334,8 @@ func TestVirtualCooldownDelaysAnotherNumberOfShards(t *testing.T) {
 
 // A process joins a fleet with ten shards each, and only its own share moves. The test logs the
 // leader's load. DISTLOCK_FLEET sets the number of processes.
-func testLongShardsInFleet(t *testing.T) {
+func TestLongShardsInFleet(t *testing.T) {
+	onlyInLongTier(t)
 	processes := fleetSize(t, 12)
 	virtual(t, 1, func(w *world) {
 		const window = 5 * time.Second

@@ -46,7 +46,8 @@ func TestVirtualAddDirectoriesByKill(t *testing.T) {
 // The same update runs on pods. Each new process has a new address, so nothing proves that the old
 // one is dead. An in-memory cluster then cannot recover from losing its quorum, so the processes
 // bootstrap the durable cluster earlier.
-func testLongAddDirectoriesToPodsByKill(t *testing.T) {
+func TestLongAddDirectoriesToPodsByKill(t *testing.T) {
+	onlyInLongTier(t)
 	t.Parallel()
 	for _, processes := range []int{3, 5} {
 		t.Run(fmt.Sprintf("%d processes", processes), func(t *testing.T) {

@@ -40,7 +40,8 @@ func (w *world) withRole(r distlock.Role) (out []*member) {
 }
 
 // A lost voter is replaced in time by the next standby if the first one does not answer.
-func testLongAnUnresponsiveStandbyIsPassedOver(t *testing.T) {
+func TestLongAnUnresponsiveStandbyIsPassedOver(t *testing.T) {
+	onlyInLongTier(t)
 	t.Parallel()
 	for name, fault := range map[string]func(*member, *fixture.Disk) (end func()){
 		"answers no calls": func(m *member, _ *fixture.Disk) func() {
@@ -92,7 +93,8 @@ func testLongAnUnresponsiveStandbyIsPassedOver(t *testing.T) {
 
 // Candidates that do not answer do not keep the next one from becoming a standby, however many they
 // are.
-func testLongUnresponsiveCandidatesArePassedOver(t *testing.T) {
+func TestLongUnresponsiveCandidatesArePassedOver(t *testing.T) {
+	onlyInLongTier(t)
 	virtual(t, 1, func(w *world) {
 		w.add(11)
 		w.start()
@@ -187,7 +189,8 @@ func TestVirtualALeaderStaysIfNoOtherCanLead(t *testing.T) {
 
 // A fleet can need more connections than the leader may open. The next leader would have the same
 // problem, so leadership must not keep moving.
-func testLongAFleetTooLargeForItsLeaderKeepsIt(t *testing.T) {
+func TestLongAFleetTooLargeForItsLeaderKeepsIt(t *testing.T) {
+	onlyInLongTier(t)
 	virtual(t, 1, func(w *world) {
 		w.add(11, func(m *member) { m.cfg.NoVote, m.cfg.Expect = m.i >= 3, 3 })
 		w.start()
@@ -208,7 +211,8 @@ func testLongAFleetTooLargeForItsLeaderKeepsIt(t *testing.T) {
 // A standby of an in-memory cluster dies. A moment later two of three voters are killed and
 // restart. No new cluster is bootstrapped, because the standby may have become a voter. Status and
 // the log say so, and Reform repairs the cluster.
-func testLongSilentStandbyIsNamed(t *testing.T) {
+func TestLongSilentStandbyIsNamed(t *testing.T) {
+	onlyInLongTier(t)
 	virtual(t, 2, func(w *world) {
 		w.add(4, restarts)
 		w.start()

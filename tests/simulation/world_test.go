@@ -19,7 +19,6 @@ import (
 	"github.com/godistlock/distlock/internal/harness/fixture"
 	"github.com/godistlock/distlock/internal/harness/replay"
 	"github.com/godistlock/distlock/internal/harness/testhook"
-	"github.com/godistlock/distlock/internal/harness/testseed"
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/sim/simhost"
 	"github.com/godistlock/distlock/internal/sim/simnet"
@@ -74,11 +73,10 @@ type joining struct {
 
 type instance = simhost.Instance
 
-// virtual runs f with one seed. Under TestLongSweeps, and in any other test of the long tier, it
-// runs f with n consecutive seeds.
+// virtual runs f with one seed in the short tier, and with n consecutive seeds in the long tier.
 func virtual(t *testing.T, n int, f func(w *world)) {
 	t.Helper()
-	virtualSeeds(t, testseed.Sweep(t, n), f)
+	virtualSeeds(t, seedsOfTier(t, n), f)
 }
 
 // virtualSeeds runs f once per seed, each in its own bubble, in parallel with other tests.
@@ -132,7 +130,7 @@ func inBubbleFor(t *testing.T, seed uint64, limit time.Duration, f func(w *world
 
 func panicWithStacks(t *testing.T, seed uint64) {
 	buf := make([]byte, 16<<20)
-	panic(fmt.Sprintf("seed %d is stuck; rerun: %s\n%s", seed, testseed.Command(t, seed, "./tests/simulation"), buf[:runtime.Stack(buf, true)]))
+	panic(fmt.Sprintf("seed %d is stuck; rerun: %s\n%s", seed, commandFor(t, seed), buf[:runtime.Stack(buf, true)]))
 }
 
 func newWorld(t *testing.T, seed uint64, run *replay.Run) *world {
@@ -502,7 +500,7 @@ func (w *world) end() {
 }
 
 // rerun returns the command that runs this simulation again on the normal runtime.
-func (w *world) rerun() string { return testseed.Command(w.t, w.seed, "./tests/simulation") }
+func (w *world) rerun() string { return commandFor(w.t, w.seed) }
 
 // whenApplied calls f with each entry that a member applies. It must be set before the member
 // joins.

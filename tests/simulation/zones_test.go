@@ -9,7 +9,6 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
-	"github.com/godistlock/distlock/internal/harness/testseed"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -38,7 +37,7 @@ func TestVirtualZoneDies(t *testing.T) {
 		}
 		w.startInRandomOrder(w.members)
 		w.awaitSpread(zones)
-		for _, z := range w.rng.Perm(len(zones))[:testseed.ByTier(t, 1, len(zones))] {
+		for _, z := range w.rng.Perm(len(zones))[:byTier(1, len(zones))] {
 			var held []*distlock.Lock
 			for _, m := range slices.Concat(zones[(z+1)%3], zones[(z+2)%3]) {
 				held = append(held, m.lock("held by "+m.cfg.Name))
