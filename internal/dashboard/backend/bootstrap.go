@@ -25,7 +25,7 @@ func (a bootstrapParts) raftClusterID() wire.UUID        { return a.Identity.Raf
 func (a bootstrapParts) replica() *replica.Replica       { return a.LocalRaft.Replica() }
 func (a bootstrapParts) raftLeader() (wire.UUID, uint64) { return a.LocalRaft.Leader() }
 func (a bootstrapParts) leaderLostAt() time.Time         { return a.Contact.LeaderLostAt() }
-func (a bootstrapParts) leaseEnd() time.Time             { return a.TTL.SessionDeadline() }
+func (a bootstrapParts) sessionDeadline() time.Time      { return a.TTL.SessionDeadline() }
 func (a bootstrapParts) clusterTTL() time.Duration       { return a.TTL.OfCluster() }
 func (a bootstrapParts) slowestLogWrite() time.Duration  { return a.LocalRaft.LogWrites.Slowest() }
 

@@ -195,7 +195,7 @@ func addServerFacts(v *diagnose.Facts, servers []serverFacts, members []membersh
 // localFacts builds the facts of a process to which no leader answers.
 func (b *Backend) localFacts(probed advice.Outage) diagnose.Facts {
 	v := diagnose.Facts{
-		LeaderLost: b.leaderLost(), LocksEnd: b.bootstrap.leaseEnd(), Durable: probed.Durable,
+		LeaderLost: b.leaderLost(), LocksEnd: b.bootstrap.sessionDeadline(), Durable: probed.Durable,
 		Missing: probed.Missing, Advice: probed.Advice, Alone: probed.Alone, ShutOut: probed.Rejected, Unaccounted: probed.Unaccounted,
 	}
 	v.At = time.Now()
