@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/harness/overload"
 	"github.com/godistlock/distlock/internal/harness/testhook"
 	"github.com/godistlock/distlock/internal/sim/subprocess"
 )
@@ -112,6 +113,8 @@ func (p *process) execute(c command) answer {
 		a.Stats = &st
 	case "exhaust":
 		p.tasks.Go(p.takeAllFiles)
+	case "overload":
+		overload.Run(ctx, 200) // a scheduling delay of 2 s
 	case "summary":
 		page := httptest.NewRecorder()
 		p.cluster.Handler().ServeHTTP(page, httptest.NewRequestWithContext(ctx, http.MethodGet, "/", nil))
@@ -172,11 +175,16 @@ func (p *process) join(ctx context.Context, cfg config) error {
 	if cfg.Brief {
 		level = slog.LevelInfo
 	}
-	c, err := testhook.Join(ctx, distlock.Config{
+	settings := distlock.Config{
 		Name: cfg.Name, Bind: cfg.Bind, Peers: cfg.Peers, Expect: cfg.Expect, DataDir: cfg.Dir, SessionTTL: cfg.TTL, JoinTimeout: waitTimeout,
 		NoVote: cfg.NoVote, Secret: cfg.Secret, TLS: own,
 		Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: level})),
-	}, testhook.Machine())
+	}
+	if cfg.Witness != "" {
+		settings.Witness = cfg.Witness
+		settings.WitnessTimeout = 3 * waitTimeout // so a test fails if a takeover waits for it
+	}
+	c, err := testhook.Join(ctx, settings, testhook.Machine())
 	if err != nil {
 		return err
 	}

@@ -101,9 +101,6 @@ const (
 	lockPort    = 7950
 	webPort     = 8080
 	dnsPort     = 53
-
-	// staleName is how long DNS still returns the address of a pod that is gone.
-	staleName = time.Second
 )
 
 // network is a bridge with a name server in the tests' namespace. Every process on it is a pod with
@@ -115,8 +112,9 @@ type network struct {
 	onlyTCP bool // drop all UDP packets except DNS
 	inPlace bool // a member that restarts keeps its address
 
-	mu   sync.Mutex // guards pods
-	pods []*pod
+	mu    sync.Mutex // guards the fields below
+	pods  []*pod
+	stale time.Duration // how long DNS still returns the address of a pod that is gone
 }
 
 // pod is the network's view of one instance of a member.
@@ -132,7 +130,7 @@ var networks atomic.Uint32
 func newNetwork(t *testing.T) *network {
 	t.Helper()
 	number := networks.Add(1)
-	n := &network{t: t, number: number, bridge: fmt.Sprintf("distlock%d", number)}
+	n := &network{t: t, number: number, bridge: fmt.Sprintf("distlock%d", number), stale: time.Second}
 	for _, args := range []string{
 		// Without a fixed address a bridge takes that of a port, and loses it when the pod ends.
 		"link add name %s address 02:00:00:00:00:01 type bridge", "addr add " + n.gateway() + "/16 dev %s", "link set dev %s up",
@@ -158,11 +156,18 @@ func (n *network) published() (addrs []netip.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, p := range n.pods {
-		if p.instance.aliveWithin(staleName) {
+		if p.instance.aliveWithin(n.stale) {
 			addrs = append(addrs, p.ip)
 		}
 	}
 	return addrs
+}
+
+// keepNamesFor makes DNS return the address of each pod for d after its end.
+func (n *network) keepNamesFor(d time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.stale = d
 }
 
 // start gives m's next process a pod.

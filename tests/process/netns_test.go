@@ -37,6 +37,10 @@ func TestNetworkNamespaces(t *testing.T) {
 		{"partitions", partitions},
 		{"majority and minority", halves},
 		{"relay", relayed},
+		{"scale up beside paused pods", func(t *testing.T) { scaleUp(t, pauseAll) }},
+		{"scale up beside pods that are cut off", func(t *testing.T) { scaleUp(t, cutOffAll) }},
+		{"scale up beside overloaded pods", func(t *testing.T) { scaleUp(t, overloadAll) }},
+		{"stale DNS", staleDNS},
 	} {
 		t.Run(scenario.name, func(t *testing.T) {
 			t.Parallel()

@@ -34,6 +34,7 @@ type config struct {
 	PKI     *pki          `json:"pki,omitempty"`   // instead of Secret
 	Files   uint64        `json:"files,omitempty"` // limit of open files; 0 keeps the default
 	Brief   bool          `json:"brief,omitempty"` // omit debug logs
+	Witness fileWitness   `json:"witness,omitempty"`
 }
 
 // load describes background workers that repeatedly take locks and hold them for a while.
@@ -89,9 +90,9 @@ func (a lockOptions) mode() mode {
 // command is a request from the test to a process.
 type command struct {
 	ID uint64 `json:"id"`
-	// Do is one of join, lock, trylock, unlock, held, status, locks, load, rest, leave, used,
-	// stats, exhaust, summary, take, keep, adopt and release. "take" locks and unlocks, and records
-	// the grant as a load does. "keep" does the same but never unlocks. "adopt" adopts, then unlocks.
+	// Do is a case of process.execute. "take" locks and unlocks, and records the grant as a load
+	// does. "keep" does the same but never unlocks. "adopt" adopts, then unlocks. "overload" lasts
+	// for Timeout.
 	Do      string        `json:"do"`
 	Key     string        `json:"key,omitempty"`
 	Timeout time.Duration `json:"timeout,omitempty"`

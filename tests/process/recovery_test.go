@@ -3,6 +3,7 @@
 package process
 
 import (
+	"runtime"
 	"slices"
 	"sync"
 	"syscall"
@@ -35,6 +36,41 @@ func TestMajorityKilled(t *testing.T) {
 	f.stopLoad()
 	f.verify()
 	f.reportRecovery("two of three killed", served)
+}
+
+// Two voters with a witness are killed and restart in place, and then all three. The kernel proves
+// their deaths, so the takeover does not wait for WitnessTimeout. Under kubelets, the Platform
+// would hide a proof that fails.
+func TestRestartInPlaceSavesTheWitnessTimeout(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("only Linux gives a proof of death")
+	}
+	parallelIfShort(t)
+	witness := fileWitness(t.TempDir())
+	f := newFleet(t, 3, false, sessionTTL)
+	f.environment = customLoopback{func(_ *member, cfg *config) {
+		cfg.Witness = witness
+		cfg.Peers = nil
+		cfg.Expect = 0
+	}}
+	f.start(f.members...)
+	f.load(updateLoad)
+	var served []time.Duration
+	for round := range rounds(2, 10) {
+		f.voters(3)
+		f.progress(20)
+		lost := f.members[:2+round%2]
+		f.excuse(f.members...)
+		killAll(lost)
+		began := now()
+		f.start(lost...)
+		served = append(served, time.Duration(f.nextGrant(f.members, round)-began))
+		f.load(updateLoad, lost...)
+	}
+	f.progress(20)
+	f.stopLoad()
+	f.verify()
+	f.reportRecovery("most voters killed", served)
 }
 
 // TestAllRestartGracefully sends SIGTERM to all processes at once, and starts them again as they

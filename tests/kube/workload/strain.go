@@ -4,11 +4,9 @@ package workload
 
 import (
 	"context"
-	"runtime"
 	"sync"
-	"syscall"
-	"time"
-	"unsafe"
+
+	"github.com/godistlock/distlock/internal/harness/overload"
 )
 
 // strain keeps the process as busy as the options say, until ctx ends.
@@ -21,21 +19,7 @@ func strain(ctx context.Context) {
 		})
 	}
 	if options.Occupying > 0 {
-		runtime.GOMAXPROCS(1)
-	}
-	for range options.Occupying {
-		busy.Go(func() {
-			for ctx.Err() == nil {
-				occupy(10 * time.Millisecond)
-			}
-		})
+		overload.Run(ctx, options.Occupying)
 	}
 	busy.Wait()
-}
-
-// occupy sleeps in a raw system call, during which Go's processor runs no other goroutine.
-func occupy(d time.Duration) {
-	slice := syscall.NsecToTimespec(int64(d))
-	_, _, _ = syscall.RawSyscall(syscall.SYS_NANOSLEEP, uintptr(unsafe.Pointer(&slice)), 0, 0)
-	runtime.Gosched()
 }
