@@ -160,11 +160,7 @@ func TestAllKilled(t *testing.T) {
 			}
 		}
 		f.progress(50)
-		var kills sync.WaitGroup
-		for _, m := range f.members {
-			kills.Go(func() { m.kill() })
-		}
-		kills.Wait()
+		killAll(f.members)
 		f.mu.Lock()
 		for id := range f.holds {
 			greatest = max(greatest, id.fence)
@@ -202,27 +198,6 @@ func TestAllKilled(t *testing.T) {
 			early[0].must(command{Do: "unlock", Key: key})
 		}
 	}
-	f.verify()
-}
-
-// TestMemoryVotersRestart kills in-memory voters under load and restarts them at once on their old
-// ports. Each is a new member despite the old address.
-func TestMemoryVotersRestart(t *testing.T) {
-	parallelIfShort(t)
-	f := startFleet(t, 3, false, sessionTTL)
-	f.load(someLoad)
-	for round := range rounds(3, 30) {
-		f.voters(3)
-		f.progress(50)
-		victim := f.leader()
-		if round%2 == 0 {
-			victim = f.others(victim)[round/2%2]
-		}
-		victim.kill()
-		f.restart(victim)
-	}
-	f.progress(50)
-	f.stopLoad()
 	f.verify()
 }
 

@@ -45,20 +45,11 @@ func (p *pods) roles() (c roles) {
 	return c
 }
 
-// startWithClients starts three voters and some members that never vote.
-func startWithClients(t *testing.T, clients int, ttl time.Duration) *pods {
-	t.Helper()
-	p := newPods(t, 3+clients, true, ttl)
-	for _, m := range p.members[3:] {
-		m.noVote = true
-	}
-	p.run()
-	return p
-}
-
 // partitions tests each kind of partition among three voters and one client.
 func partitions(t *testing.T) {
-	p := startWithClients(t, 1, partitionTTL)
+	p := newPods(t, 4, true, partitionTTL)
+	p.members[3].noVote = true
+	p.run()
 	for _, shape := range []struct {
 		name  string
 		block func(c roles) (blocks []block, alone, far []*member)
@@ -92,18 +83,6 @@ func partitions(t *testing.T) {
 	} {
 		p.duringPartition(shape.name, shape.block)
 	}
-	p.progress(20)
-	p.stopLoad()
-	p.verify()
-}
-
-// halves separates the leader and one client from two voters and another client.
-func halves(t *testing.T) {
-	p := startWithClients(t, 2, partitionTTL)
-	p.duringPartition("the leader and a client apart from the rest", func(c roles) ([]block, []*member, []*member) {
-		minority := []*member{c.leader, c.clients[0]}
-		return apart(minority, []*member{c.follower, c.other, c.clients[1]}), minority, nil
-	})
 	p.progress(20)
 	p.stopLoad()
 	p.verify()

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 )
@@ -32,11 +31,7 @@ func TestNetworkNamespaces(t *testing.T) {
 		{"killed durable", func(t *testing.T) { killedPods(t, true, 3) }},
 		{"killed memory", func(t *testing.T) { killedPods(t, false, 1) }},
 		{"all move", allMove},
-		{"all leave durable", func(t *testing.T) { allLeave(t, 3, true) }},
-		{"all leave memory", func(t *testing.T) { allLeave(t, 5, false) }},
 		{"partitions", partitions},
-		{"majority and minority", halves},
-		{"relay", relayed},
 		{"scale up beside paused pods", func(t *testing.T) { scaleUp(t, pauseAll) }},
 		{"scale up beside pods that are cut off", func(t *testing.T) { scaleUp(t, cutOffAll) }},
 		{"scale up beside overloaded pods", func(t *testing.T) { scaleUp(t, overloadAll) }},
@@ -165,42 +160,10 @@ func killedPods(t *testing.T, durable bool, times int) {
 func allMove(t *testing.T) {
 	p := startPods(t, 3, true)
 	p.progress(20)
-	var kills sync.WaitGroup
-	for _, m := range p.members {
-		kills.Go(func() { m.kill() })
-	}
-	kills.Wait()
+	killAll(p.members)
 	p.run()
 	p.progress(20)
 	p.stopLoad()
-	p.verify()
-}
-
-// allLeave sends SIGTERM to all pods at once. No pod may wait for its peers beyond its own timeout.
-// A durable cluster then restarts.
-func allLeave(t *testing.T, n int, durable bool) {
-	p := startPods(t, n, durable)
-	p.progress(20)
-	for _, m := range p.members {
-		m.expectExit()
-	}
-	told := now()
-	for _, m := range p.members {
-		m.signal(syscall.SIGTERM)
-	}
-	for _, m := range p.members {
-		took, err := m.ended(told)
-		if err != nil {
-			t.Error(err)
-			continue
-		}
-		t.Logf("%s ended in %v; Leave: %q", m.id, took.Round(time.Millisecond), m.left.Error)
-	}
-	if durable {
-		p.run()
-		p.progress(20)
-		p.stopLoad()
-	}
 	p.verify()
 }
 

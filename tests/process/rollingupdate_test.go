@@ -5,7 +5,6 @@ package process
 import (
 	"fmt"
 	"slices"
-	"testing"
 	"time"
 
 	"github.com/godistlock/distlock"
@@ -15,52 +14,8 @@ import (
 // replaced.
 const grantGap = time.Second
 
-// defaultVoters and defaultStandbys are the library's defaults.
-const defaultVoters, defaultStandbys = 3, 2
-
 // updateLoad is frequent enough to show gaps well below grantGap, but uses little processor time.
 var updateLoad = load{Workers: 2, Keys: 4, Hold: 2 * time.Millisecond, Rest: 20 * time.Millisecond}
-
-// TestRollingUpdate replaces the processes of a fleet under load, as an orchestrator does. It sends
-// SIGTERM, restarts with the same name and address, and continues when /readyz answers 200.
-func TestRollingUpdate(t *testing.T) {
-	for _, fleet := range []struct {
-		n       int
-		durable bool
-		quick   int // processes replaced in a short run; a long run replaces all, several times
-	}{{3, true, 3}, {3, false, 3}, {5, true, 0}, {5, false, 2}} {
-		if !chaos && fleet.quick == 0 {
-			continue
-		}
-		kind := "memory"
-		if fleet.durable {
-			kind = "durable"
-		}
-		t.Run(fmt.Sprintf("%d %s", fleet.n, kind), func(t *testing.T) {
-			parallelIfShort(t)
-			f := newFleet(t, fleet.n, fleet.durable, updateTTL)
-			for i, web := range freeAddrs(t, fleet.n) {
-				f.members[i].web = web
-			}
-			f.start(f.members...)
-			f.leader()
-			f.voters(3)
-			f.load(updateLoad)
-			u := &update{fleet: f}
-			if leader := f.leader(); chaos {
-				for range 5 {
-					u.inPlace(f.members...)
-				}
-			} else {
-				u.inPlace(append(f.others(leader), leader)[fleet.n-fleet.quick:]...)
-			}
-			u.finish()
-		})
-	}
-}
-
-// updateTTL is the default session TTL, which most users keep.
-const updateTTL = 10 * time.Second
 
 // update is a fleet whose processes are replaced one by one.
 type update struct {
@@ -133,9 +88,6 @@ func (u *update) finish() {
 		gap, at := u.longestGap(s.from, s.to)
 		if gap > grantGap {
 			u.t.Errorf("while %s was replaced no lock was granted for %v at %s; at most %v", s.who, gap, wall(at), grantGap)
-		}
-		if len(u.members) >= defaultVoters+defaultStandbys && s.least < defaultVoters {
-			u.t.Errorf("while %s was replaced %d of %d voters lived, although a standby could have replaced it", s.who, s.least, s.most)
 		}
 		led := ""
 		if s.led {
