@@ -10,13 +10,10 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"math/big"
 	"net"
-	"os"
-	"os/exec"
 	"slices"
 	"sync"
 	"testing"
@@ -201,27 +198,16 @@ func handshake(creds *clustertls.Credentials, from net.IP, to string) error {
 // connections and its processor time.
 func (f *fleet) startFlood(a *attack) func() (opened float64, used time.Duration) {
 	f.t.Helper()
-	exe, err := os.Executable()
-	if err != nil {
-		f.t.Fatal(err)
-	}
-	cmd := exec.Command(exe)
-	cmd.Env, cmd.Stderr = append(os.Environ(), floodEnv+"=1"), os.Stderr
-	in, errIn := cmd.StdinPipe()
-	out, errOut := cmd.StdoutPipe()
-	if err := errors.Join(errIn, errOut, cmd.Start()); err != nil {
-		f.t.Fatal(err)
-	}
-	if err := json.NewEncoder(in).Encode(a); err != nil {
+	flooder := startOutsider(f.t, floodEnv)
+	if err := json.NewEncoder(flooder.in).Encode(a); err != nil {
 		f.t.Fatal(err)
 	}
 	return func() (opened float64, used time.Duration) {
-		in.Close()
-		_, errScan := fmt.Fscan(out, &opened)
-		if err := errors.Join(errScan, cmd.Wait()); err != nil {
+		state := flooder.end(f.t)
+		if _, err := fmt.Sscan(flooder.out.String(), &opened); err != nil {
 			f.t.Errorf("the flood: %v", err)
 		}
-		return opened, cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
+		return opened, state.UserTime() + state.SystemTime()
 	}
 }
 

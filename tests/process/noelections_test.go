@@ -5,7 +5,6 @@ package process
 import (
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"runtime"
@@ -30,9 +29,9 @@ func TestBusyProcessorsCauseNoElection(t *testing.T) {
 	}
 
 	began, cores := now(), runtime.NumCPU()
-	var burners []*burner
+	var burners []*outsider
 	for range cores {
-		burners = append(burners, burn(t))
+		burners = append(burners, startOutsider(t, burnEnv))
 	}
 	for left := duration; left > 0; left = duration - time.Duration(now()-began) {
 		time.Sleep(min(left, 5*time.Second))
@@ -44,7 +43,7 @@ func TestBusyProcessorsCauseNoElection(t *testing.T) {
 	took := time.Duration(now() - began)
 	var burnt time.Duration
 	for _, b := range burners {
-		burnt += b.end(t)
+		burnt += b.end(t).UserTime()
 	}
 	if busy := burnt.Seconds() / took.Seconds(); busy < float64(cores)/4 {
 		t.Errorf("the processes that compute had %.2f of %d processors: these were not busy with them", busy, cores)
@@ -148,39 +147,4 @@ func burnUntil(in io.Reader) {
 			}
 		}
 	}
-}
-
-type burner struct {
-	cmd *exec.Cmd
-	in  io.Closer
-}
-
-func burn(t *testing.T) *burner {
-	t.Helper()
-	exe, err := os.Executable()
-	if err != nil {
-		t.Fatal(err)
-	}
-	b := &burner{cmd: exec.Command(exe)}
-	b.cmd.Env = append(os.Environ(), burnEnv+"=1")
-	if b.in, err = b.cmd.StdinPipe(); err != nil {
-		t.Fatal(err)
-	}
-	if err := b.cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = b.cmd.Process.Kill() }) // fails only if it has already exited
-	return b
-}
-
-// end stops the process and returns its processor time.
-func (b *burner) end(t *testing.T) time.Duration {
-	t.Helper()
-	if err := b.in.Close(); err != nil {
-		t.Error(err)
-	}
-	if err := b.cmd.Wait(); err != nil {
-		t.Errorf("a process that computes: %v", err)
-	}
-	return b.cmd.ProcessState.UserTime()
 }
