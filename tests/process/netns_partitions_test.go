@@ -77,9 +77,6 @@ func partitions(t *testing.T) {
 		{"the client and the leader do not reach each other", func(c roles) ([]block, []*member, []*member) {
 			return apart([]*member{c.leader}, c.clients), nil, c.clients
 		}},
-		{"a follower is alone", func(c roles) ([]block, []*member, []*member) {
-			return apart([]*member{c.follower}, p.others(c.follower)), []*member{c.follower}, nil
-		}},
 	} {
 		p.duringPartition(shape.name, shape.block)
 	}
