@@ -1,6 +1,6 @@
 # Commands for contributors. The CI steps are defined in .ci/run.
 # "make help" prints the comments that start with "##".
-.PHONY: help test race long lint external compat model ci fuzz sweep sweep-packages planted mutants chaos kube baddays flood faults fleet recipes bench bench-costs bench-fleet bench-scale bench-overload bench-peers bench-waiter bench-lockall bench-reads bench-one bench-size fencing-cost screenshots tidy release
+.PHONY: help test race long lint external compat model ci fuzz sweep sweep-packages planted mutants chaos kube flood faults fleet recipes bench bench-costs bench-fleet bench-scale bench-overload bench-peers bench-waiter bench-lockall bench-reads bench-one bench-size fencing-cost screenshots tidy release
 .DEFAULT_GOAL := help
 
 LONG = go test -count=1 -timeout 12h -tags long
@@ -83,18 +83,6 @@ chaos:
 ## selects scenarios by an expression. LOGS names a directory that keeps the logs.
 kube:
 	DISTLOCK_KUBE_LOGS='$(LOGS)' tests/kube/run '$(value RUN)'
-
-## Play the bad days of a Kubernetes cluster against real processes (Linux, root,
-## iproute2, nftables). DAYS chooses scenarios or groups, as in DAYS='d g-scale-up'.
-## PARALLEL of them run at a time. LOGS names a directory that keeps the logs.
-## WITNESS=postgres gives the pods a witness. WITNESS_TIMEOUT=3m PEERS=true then
-## gives them a long timeout, and Discover.
-baddays:
-	go $(if $(WITNESS),-C tests/external test -overlay ../baddays/testdata/overlay.json,test) \
-		-c -tags long -o '$(CURDIR)/bin/baddays' github.com/godistlock/distlock/tests/baddays
-	$(if $(WITNESS),.ci/databases postgres --) bin/baddays -test.run '^TestBadDays$$' -witness '$(WITNESS)' \
-		$(if $(WITNESS_TIMEOUT),-witness-timeout '$(WITNESS_TIMEOUT)') $(if $(PEERS),-peers='$(PEERS)') \
-		-days '$(DAYS)' -together $(or $(PARALLEL),5) -logs '$(abspath $(LOGS))'
 
 ## Send malformed payloads to a cluster under load. Then measure what floods of
 ## connections cost three real members (Linux). Needs an idle machine.

@@ -24,7 +24,6 @@ func TestTrustPageHasTheTrueSizes(t *testing.T) {
 		fmt.Sprintf("Each of %d others", cases-holding-ofTheScript),
 		fmt.Sprintf("| %d faults |", lines(`^tests/planted/faults\.go$`, `\t\{"`)),
 		fmt.Sprintf("| %d scenarios | `make kube`", lines(`^tests/kube/\w+_test\.go$`, `func Test`)),
-		fmt.Sprintf("| %d scenarios |", lines(`^tests/baddays/scenarios_test\.go$`, `\t\{"`)),
 		fmt.Sprintf("| %d releases |", lines(`^tests/compat/releases\.txt$`, `\w`)),
 	} {
 		if !strings.Contains(page, want) {

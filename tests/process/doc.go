@@ -4,6 +4,10 @@
 // shared or semaphore), fences rise, and detached locks and cooldowns block their keys for the full
 // duration.
 //
+// A scenario belongs here only if it needs a real kernel, scheduler or resolver, because
+// tests/simulation tries far more orders of events in the same time. One that needs Kubernetes
+// belongs in tests/kube, and one that needs a database in tests/external.
+//
 // The package contains only tests, all behind the build tag long:
 //
 //	go test -tags long ./tests/process

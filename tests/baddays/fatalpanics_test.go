@@ -1,3 +1,0 @@
-package baddays
-
-import _ "github.com/godistlock/distlock/internal/harness/fatalpanics"
