@@ -21,8 +21,9 @@ import (
 //
 // The duration of a pre-vote shows how slow the network and the other voters are. The winner waits
 // twice that time, and campaigns only if the leader is still silent. So no election starts if all
-// answers are slow, but a leader that alone is slow is replaced. The winner skips this wait if the
-// leader's process is gone, because no late heartbeat can arrive then.
+// answers are slow, but a leader that alone is slow is replaced. The winner's own lag does not
+// count for that time, because it has already delayed the suspicion. The winner skips the wait if
+// the leader's process is gone, because no late heartbeat can arrive then.
 
 const (
 	// firstPreVotePause is the pause after the first pre-vote. It is short, because another voter may
@@ -211,7 +212,7 @@ func (r *Replica) campaign(voters []raft.Server, last contactID) {
 	oneTurn := max(electionStagger, 2*voteOnDisk) + 2*roundTrip
 	wait := time.Duration(earlier) * oneTurn
 	if _, gone := r.suspects(); !gone {
-		wait += 2 * roundTrip
+		wait += 2 * max(0, roundTrip-r.extension(last, 1))
 	}
 	if r.sleep(wait) != nil {
 		return
