@@ -3,6 +3,7 @@ package distlocktest_test
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
 	"runtime"
@@ -48,11 +49,16 @@ func (f *jobFleet) start(jobs int, run func(ctx context.Context, process int, ke
 	}
 }
 
-func (f *jobFleet) startDaily(jobs int) {
+func (f *jobFleet) startDaily(jobs int) { f.startDailyWithin(jobs, time.Nanosecond) }
+
+// startDailyWithin starts each job in each process at a random moment of a period.
+func (f *jobFleet) startDailyWithin(jobs int, period time.Duration) {
 	schedule := distlock.Daily((time.Now().UTC().Hour()+12)%24, 0, time.UTC)
 	f.start(jobs, func(ctx context.Context, process int, key string) error {
+		time.Sleep(rand.N(period))
 		return f.Member(process).RunCron(ctx, key, schedule, func(context.Context, time.Time) error { return nil })
 	})
+	time.Sleep(period)
 	f.awaitRest()
 }
 
@@ -132,6 +138,19 @@ func TestIdleJobsCostLessThanTheirCluster(t *testing.T) {
 		f.startDaily(200)
 		// These are a fifth of the jobs that may double the cost.
 		if with := f.idleMinute(); with > 1.2*without {
+			t.Errorf("an idle minute allocates %.1f MiB, and %.1f MiB without jobs", with, without)
+		}
+	})
+}
+
+// The ten minutes include the updates of the jobs' timers, and a renewal of each subscription.
+func TestIdleJobsThatStartedApartShareTheirUpkeep(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newJobFleet(t, 2)
+		without := f.idleMinute()
+		f.startDailyWithin(200, 20*time.Second)
+		with := f.mebibytes(func() { time.Sleep(10 * time.Minute) }) / 10
+		if with > 1.4*without {
 			t.Errorf("an idle minute allocates %.1f MiB, and %.1f MiB without jobs", with, without)
 		}
 	})

@@ -12,7 +12,10 @@ import (
 // subscriptionLifetime bounds how long a listener overlooks a change whose writer died before it
 // notified the listeners. It is long, because that is rare, and each new subscription costs
 // commits.
-const subscriptionLifetime = 10 * time.Minute
+const subscriptionLifetime = 8 * time.Minute
+
+// subscriptionGrid aligns the ends of all subscriptions, so that their successors share commits.
+const subscriptionGrid = 10 * time.Second
 
 // errPaused is the cause with which PauseJob cancels a job.
 var errPaused = errors.New("the job is paused")
@@ -35,7 +38,9 @@ type listener struct {
 func (l *listener) subscribeAndRead(ctx context.Context, part string) (rec record, err error) {
 	if l.subscription == nil || l.subscription.Err() != nil {
 		l.close(ctx)
-		request := session.Request{Mode: wire.Shared, Detached: subscriptionLifetime, Async: true}
+		now := l.Now()
+		lifetime := now.Add(subscriptionLifetime).Truncate(subscriptionGrid).Sub(now)
+		request := session.Request{Mode: wire.Shared, Detached: session.LimitToHoldFor(lifetime), Async: true}
 		l.subscription, err = l.take(ctx, subscriptionPart, entry{}, request)
 		if err != nil {
 			return nil, err

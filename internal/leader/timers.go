@@ -22,6 +22,8 @@ const (
 	// minUpdateGap is the least time between two updates of a timer. More updates would gain nothing,
 	// because an election delays the timer for longer.
 	minUpdateGap = 100 * time.Millisecond
+	// updateGrid is the time between two commits with updates of long timers.
+	updateGrid = 5 * time.Second
 )
 
 // timersPerOp is how many timer updates cost as much as one operation.
@@ -81,9 +83,15 @@ func (t *runningTimer) left(now time.Duration) int64 {
 	return int64(max(0, t.deadline()-now+time.Millisecond-1) / time.Millisecond)
 }
 
-// plan schedules the next update.
+// plan schedules the next update. It rounds the time down, so that timers that began at different
+// times share their commits.
 func (t *runningTimer) plan(now time.Duration) {
-	t.next = min(t.deadline(), now+max(ms(t.Left)/timerUpdates, minUpdateGap))
+	gap := max(ms(t.Left)/timerUpdates, minUpdateGap)
+	next := now + gap
+	if gap > updateGrid {
+		next = next.Truncate(updateGrid)
+	}
+	t.next = min(t.deadline(), next)
 }
 
 func ms(n int64) time.Duration { return time.Duration(n) * time.Millisecond }

@@ -28,6 +28,9 @@ func (g *Grant) lifetime() time.Duration {
 // clock may be faster.
 func (d *detached) deadline() time.Duration { return d.sent + d.limit/5*4 }
 
+// LimitToHoldFor returns the time limit with which a process relies on a detached lock for d.
+func LimitToHoldFor(d time.Duration) time.Duration { return d / 4 * 5 }
+
 // op returns the last OpSetTimeLimit.
 func (d *detached) op(seq uint64) wire.Op {
 	return wire.Op{Kind: wire.OpSetTimeLimit, Seq: seq, Options: &wire.RequestOptions{Time: millis(d.limit), Revision: d.revision}}
