@@ -9,8 +9,8 @@ import (
 // Extend needs a format of the log at which a server of the release would stop.
 func TestExtendWaitsForTheLastServer(t *testing.T) {
 	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
-		if release.has("internal/node/extend.go") {
-			return // it reads that format
+		if release.hasExtend() {
+			t.Skip("the release reads that format")
 		}
 		members := newMembers(t, "member-", 5, setup{})
 		voters, caller, holder := members[:3], members[3], members[4]

@@ -9,8 +9,8 @@ import (
 // A second limit needs a format of the log at which a server of the release would stop.
 func TestSecondLimitWaitsForTheLastServer(t *testing.T) {
 	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
-		if release.has("raftfsm/semaphore.go") {
-			return // it reads that format
+		if release.hasExtend() {
+			t.Skip("the release reads that format")
 		}
 		u := &update{t: t, members: startCluster(t, working, 3, setup{}), history: newHistory(t)}
 		u.load(u.members...)

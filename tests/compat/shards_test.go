@@ -19,8 +19,8 @@ func TestShardsMoveBetweenBuilds(t *testing.T) {
 
 func TestShardsMoveUnderAReleaseThatHasNoRoomForWatches(t *testing.T) {
 	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
-		if !release.newest {
-			t.Skip("all releases refuse a watch in the same way, and a thousand connections are slow")
+		if release.name != "e7b3aaa7" {
+			t.Skip("earlier releases refuse a watch in the same way, and later ones do not count jobs")
 		}
 		voters, client := startWithClient(t, release, working)
 		voters[0].call("shards", "key=a&key=b", nil)

@@ -21,7 +21,7 @@ import (
 //	datadirs.tar.gz      the DataDirs of three killed voters, each with a snapshot and a log tail
 //	record-durable.json  the witness's record of that cluster
 //	record-memory.json   the witness's record of a killed cluster in memory
-//	record-ended.json    the record after a clean end, with saved jobs; 4798e0a has none
+//	record-ended.json    the record after a clean end, with saved jobs; v0.2.0 has none
 //	told.json            what the release has told its callers
 //
 // Never change these files. Only a new release adds a directory:
@@ -40,9 +40,11 @@ type told struct {
 	JobsInSnapshot, JobsInTail *pausedJobs
 	LastFence                  fence // only the counter remembers it
 
-	Retries    []pendingRetry // in the snapshot and in the tail; 4798e0a has none
+	Retries    []pendingRetry // in the snapshot and in the tail; v0.2.0 has none
 	SavedJobs  *pausedJobs    // in record-ended.json
 	SavedRetry pendingRetry   // likewise
+
+	Ended []string // keys whose locks Extend has ended; from v0.4.0 on
 }
 
 // The subtests of one kind run one at a time, because they have the same addresses.
@@ -52,7 +54,7 @@ func TestStoredData(t *testing.T) {
 		writeStoredData(t, *storeRelease)
 	}
 	dirs := slices.DeleteFunc(must(filepath.Glob("testdata/*")), func(dir string) bool { return dir == recordsDir })
-	for _, name := range []string{"4798e0a", "e7b3aaa7"} {
+	for _, name := range []string{"4798e0a", "e7b3aaa7", "dcdfb27b"} {
 		if !slices.Contains(dirs, filepath.Join("testdata", name)) {
 			t.Fatalf("the data of %s is not among %q", name, dirs)
 		}
@@ -91,6 +93,9 @@ func openDataDirs(t *testing.T, dir string) {
 	want.JobsInTail.use(m)
 	for _, retry := range want.Retries {
 		retry.use(m)
+	}
+	for _, key := range want.Ended {
+		m.lock("key=" + key)
 	}
 	m.await("two beats", func() bool { return w.record().Beat >= was.Beat+2 })
 	if r := w.record(); r.Cluster != was.Cluster || r.Takeovers != was.Takeovers || r.Ceiling < was.Ceiling || !r.Durable {
@@ -178,8 +183,8 @@ func wantSnapshotAndTail(t *testing.T, members []*member) {
 
 func writeStoredData(t *testing.T, name string) {
 	index := slices.IndexFunc(releases, func(release *tree) bool { return release.name == name })
-	if index < 0 || !releases[index].hasRetries() {
-		t.Fatalf("%s is not a release with a witness and retries in releases.txt", name)
+	if index < 0 || !releases[index].hasExtend() {
+		t.Fatalf("%s is not a release with Extend in releases.txt", name)
 	}
 	dir := filepath.Join("testdata", name)
 	if exists(dir) {
@@ -206,7 +211,9 @@ func writeDurableCluster(t *testing.T, release *tree, dir string) told {
 	m := leaderFirst(members)[0]
 	all := told{InSnapshot: newStock(m, "snapshot/"), JobsInSnapshot: newPausedJobs(m, "snapshot-")}
 	all.Retries = append(all.Retries, newPendingRetry(m, "retry-in-snapshot"))
+	all.Ended = append(all.Ended, endByExtend(m, "extended-in-snapshot"))
 	fillUntilSnapshots(members)
+	all.Ended = append(all.Ended, endByExtend(m, "extended-in-tail"))
 	all.Retries = append(all.Retries, newPendingRetry(m, "retry-in-tail"))
 	all.InTail, all.JobsInTail = newStock(m, "tail/"), newPausedJobs(m, "tail-")
 	last := m.lock("key=last")
@@ -222,6 +229,13 @@ func writeDurableCluster(t *testing.T, release *tree, dir string) told {
 	run(t, pack...)
 	write(t, filepath.Join(dir, "record-durable.json"), string(w.load()))
 	return all
+}
+
+// endByExtend takes a long lock on key, and lets it end in a millisecond. That raises the format of
+// the log to 3.
+func endByExtend(m *member, key string) string {
+	m.call("extend", m.lock("detached=1h&key="+key).query(), nil)
+	return key
 }
 
 func writeMemoryCluster(t *testing.T, release *tree, dir string) {

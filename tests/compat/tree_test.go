@@ -134,6 +134,9 @@ func (tr *tree) hasJobRecords() bool { return tr.has("internal/jobs/record.go") 
 // hasRetries reports whether the tree has RetryAfter.
 func (tr *tree) hasRetries() bool { return tr.has("internal/jobs/retry.go") }
 
+// hasExtend reports whether the tree has Cluster.Extend, and so reads format 3 of the log.
+func (tr *tree) hasExtend() bool { return tr.has("internal/node/extend.go") }
+
 // dirsWith returns the directories of the files that match pattern, relative to the tree.
 func (tr *tree) dirsWith(pattern string) (dirs []string) {
 	for _, file := range must(filepath.Glob(filepath.Join(tr.dir, pattern))) {
