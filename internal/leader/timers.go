@@ -24,6 +24,9 @@ const (
 	minUpdateGap = 100 * time.Millisecond
 	// updateGrid is the time between two commits with updates of long timers.
 	updateGrid = 5 * time.Second
+	// minGridGap is the least gap between updates for which a timer counts as long. Rounding down to
+	// updateGrid then costs the timer at most one more update.
+	minGridGap = (timerUpdates + 1) * updateGrid
 )
 
 // timersPerOp is how many timer updates cost as much as one operation.
@@ -83,12 +86,12 @@ func (t *runningTimer) left(now time.Duration) int64 {
 	return int64(max(0, t.deadline()-now+time.Millisecond-1) / time.Millisecond)
 }
 
-// plan schedules the next update. It rounds the time down, so that timers that began at different
-// times share their commits.
+// plan schedules the next update. For a long timer it rounds the time down, so that timers that
+// began at different times share their commits.
 func (t *runningTimer) plan(now time.Duration) {
 	gap := max(ms(t.Left)/timerUpdates, minUpdateGap)
 	next := now + gap
-	if gap > updateGrid {
+	if gap >= minGridGap {
 		next = next.Truncate(updateGrid)
 	}
 	t.next = min(t.deadline(), next)
