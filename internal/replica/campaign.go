@@ -35,7 +35,7 @@ const (
 	// voteWrites is the number of writes that Raft needs for a vote, with one to spare. The candidate
 	// makes them first, and then each voter.
 	voteWrites = 4
-	// campaignHops is the lag until a follower campaigns: its pre-vote, and twice that time.
+	// campaignHops bounds the lag until a follower campaigns: its pre-vote, and twice that time.
 	campaignHops = 3 * 2
 )
 

@@ -27,8 +27,8 @@ func TestNoticeFollowsTheLifetime(t *testing.T) {
 }
 
 func TestAuthorityEndsItsCertificates(t *testing.T) {
-	ca := testpki.New(t)
-	now := time.Now() // it lasts for an hour
+	ca := testpki.New(t) // it lasts for an hour
+	now := time.Now()
 	leaf := ca.Issue(t, now.Add(24*time.Hour), both, "m")
 	leaf.Certificate = append(leaf.Certificate, ca.Issue(t, now.Add(-time.Minute), both, "unrelated").Certificate...)
 	creds := fromTLS(t, &tls.Config{Certificates: []tls.Certificate{leaf}, RootCAs: ca.Pool, Time: func() time.Time { return now }})
