@@ -46,7 +46,9 @@ var operatorActions = []stepKind{
 	{name: "add the witness", fits: func(p swarmPlan) bool { return !p.hasWitness() }, do: func(s *swarm, step swarmStep) {
 		s.update(step, func(next *swarmSettings) { next.witness = true })
 	}},
-	{name: "add the witness, and roll back", fits: func(p swarmPlan) bool { return !p.hasWitness() }, do: func(s *swarm, step swarmStep) {
+	// A rollback must wait until the leader's clock has passed the fences. With clocks that are days
+	// apart, this operator would stop the last voter long before that.
+	{name: "add the witness, and roll back", fits: func(p swarmPlan) bool { return !p.hasWitness() && !p.wallsDiffer }, do: func(s *swarm, step swarmStep) {
 		s.update(step, func(next *swarmSettings) { next.witness = true })
 		s.later(2*step.lasts, func() { s.removeWitness(step) })
 	}},
