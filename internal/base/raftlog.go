@@ -52,8 +52,7 @@ func (s *raftSink) Accept(_ string, level hclog.Level, msg string, args ...any) 
 		warns = s.repeats.Due(r.Time, msg)
 	}
 	if warns {
-		r.Level = slog.LevelWarn
-		r.Message = "raft: " + msg
+		r.Level, r.Message = slog.LevelWarn, "raft: "+msg
 	} else if !debug {
 		return
 	}
