@@ -138,7 +138,7 @@ bench:
 ## Measure what the library costs its host, at a usual size and at ten times that.
 bench-costs:
 	$(LONG) -p 1 -run '^$$' -bench '^BenchmarkCost' -benchtime 1x ./distlocktest ./tests/cluster
-	$(LONG) -p 1 -v -run '^TestVirtualCostOf|^TestLeaderWithoutDescriptors' ./tests/simulation ./tests/process
+	$(LONG) -p 1 -v -run '^TestVirtualCostOf|^TestLeaderWithoutDescriptors' ./distlocktest ./tests/simulation ./tests/process
 
 ## Compare this library with etcd, Redis and PostgreSQL (Linux; root for the delayed
 ## links). REF adds the library of other commits. BENCH passes flags: see BENCH=-help.

@@ -183,18 +183,6 @@ func TestManyShardedJobsRun(t *testing.T) {
 	})
 }
 
-func BenchmarkCostOfIdleJobs(b *testing.B) {
-	for _, jobs := range []int{0, 1000, 10_000} {
-		b.Run(fmt.Sprint("jobs=", jobs), func(b *testing.B) {
-			f := newJobFleet(b, 5)
-			f.startDaily(jobs)
-			for b.Loop() {
-				b.ReportMetric(f.idleMinute(), "MiB/minute")
-			}
-		})
-	}
-}
-
 func BenchmarkCostOfAScrape(b *testing.B) {
 	for _, size := range []struct{ jobs, processes int }{{200, 3}, {200, 30}, {2000, 3}} {
 		b.Run(fmt.Sprintf("jobs=%d/processes=%d", size.jobs, size.processes), func(b *testing.B) {
@@ -205,23 +193,6 @@ func BenchmarkCostOfAScrape(b *testing.B) {
 			for b.Loop() {
 				f.get(leader, "/metrics")
 			}
-		})
-	}
-}
-
-// The larger fleet needs several cores, because one machine does the work of all its processes.
-func BenchmarkCostOfShardedJobs(b *testing.B) {
-	const jobs, shards = 100, 4
-	for _, processes := range []int{30, 300} {
-		b.Run(fmt.Sprint("processes=", processes), func(b *testing.B) {
-			f := newJobFleet(b, processes)
-			start := f.mebibytes(func() { f.startShards(jobs, shards) })
-			f.wantShards(jobs * shards)
-			for b.Loop() {
-				b.ReportMetric(f.mebibytes(f.loseLeader)/float64(processes), "MiB/process/handover")
-				f.wantShards(jobs * shards)
-			}
-			b.ReportMetric(start/float64(processes), "MiB/process/start")
 		})
 	}
 }
