@@ -72,7 +72,7 @@ func New(ctx context.Context, cfg Config, n Node) Parts {
 	}
 	p.Driver = newDriver(e, n, p)
 	p.Witness.driver = p.Driver
-	p.Startup = &Startup{env: e, contact: p.Contact, prober: p.Prober, witness: p.Witness}
+	p.Startup = &Startup{env: e, contact: p.Contact, grace: p.Grace, prober: p.Prober, witness: p.Witness}
 	return p
 }
 

@@ -19,6 +19,7 @@ import (
 type Startup struct {
 	env
 	contact *Contact
+	grace   *Grace
 	prober  *Prober
 	witness *Witness
 
@@ -60,6 +61,7 @@ func (s *Startup) decide(facts rules.Startup) rules.StartupVerdict {
 // gather returns the facts without LeaderlessFor, which only watch knows.
 func (s *Startup) gather() rules.Startup {
 	facts := rules.Startup{HasLeader: s.peers.EverConnected() && s.contact.LeaderLostAt().IsZero()}
+	facts.AwaitsGraceEnd = s.grace.Status().End.After(time.Now())
 	if !s.witness.isConfigured() {
 		return facts
 	}

@@ -224,3 +224,11 @@ func TestVirtualStartupWaitsForTheGracePeriod(t *testing.T) {
 		})
 	}
 }
+
+// An update that adds the library starts one pod first, so no other address shows its leader.
+func TestVirtualStartupWaitsForTheGracePeriodOfALonePod(t *testing.T) {
+	withWitness(t, func(w witnessed) {
+		pod := w.deploy(0, withPeers, withStore(w.store)).startPod()
+		w.wantStartup(pod, 2*defaultTTL, http.StatusOK)
+	})
+}

@@ -56,7 +56,8 @@ func Sightings(answers, statements []Answer) (all []Sighting) {
 
 // Startup is a snapshot of a process that has never been ready.
 type Startup struct {
-	HasLeader bool
+	HasLeader      bool
+	AwaitsGraceEnd bool // the leader has said when its grace period ends, and that is still to come
 
 	Record    RecordState
 	BeatEvery time.Duration
@@ -82,6 +83,8 @@ func (s Startup) Verdict() StartupVerdict {
 	missesTwoBeats := s.NoBeatFor >= 2*s.BeatEvery
 	switch {
 	case s.HasLeader && s.Record != RecordVacant: // also without beats, because its lease still lasts
+		return AwaitReadiness
+	case s.HasLeader && s.AwaitsGraceEnd: // a first cluster writes the record only then
 		return AwaitReadiness
 	case s.Record == RecordAwaited, isReadable && !missesTwoBeats:
 		return AwaitRecord
