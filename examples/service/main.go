@@ -15,8 +15,8 @@
 //	SHOP_ADMIN_PASSWORD=…
 //
 // SHOP_ADMIN serves /startupz, /livez, /readyz, /metrics and the dashboard. Customers must not
-// reach it. distlock.ConfigFromEnv lists the other variables. For Kubernetes, copy
-// contrib/kubewitness/example instead, which is this program with a witness.
+// reach it. distlock.ConfigFromEnv lists the other variables. On Kubernetes, add the one call that
+// docs/kubernetes.md shows. contrib/kubewitness/example is this program with that call.
 package main
 
 import (
