@@ -37,7 +37,7 @@ func (l Limits) MaxState() int64 {
 	switch {
 	case l.Cgroup == 0:
 		return usable(l.Runtime)
-	case l.Runtime == 0 || l.Runtime > l.Cgroup:
+	case l.CollectorOverlooksCgroup():
 		// The collector knows nothing of a cgroup, and lets the heap grow to twice its live size.
 		return usable(l.Cgroup) / 2
 	}

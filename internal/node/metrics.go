@@ -51,3 +51,12 @@ func (n *Node) clusterMetrics(term *leader.Term) *metrics.Cluster {
 		Alone: n.Dashboard.RunsAlone(), Jobs: jobs.Metrics(view, n.Config.Hooks.Now()),
 	}
 }
+
+// StateBytes estimates the most memory that the locks take in the local replica, if there is one.
+func (n *Node) StateBytes() int64 {
+	r := n.LocalRaft.Replica()
+	if r == nil {
+		return 0
+	}
+	return r.FSM.Size().Memory
+}

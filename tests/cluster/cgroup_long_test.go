@@ -3,12 +3,16 @@
 package cluster_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
+	"runtime/debug"
 	"testing"
+	"time"
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/hostmemory"
@@ -62,9 +66,20 @@ func fillCgroup() error {
 	if err := snapshotTwice(c); err != nil {
 		return err
 	}
+	workBesideTheLocks()
 	_, peak, err := ownMemory()
 	fmt.Printf("%d locks, and a peak of %d MiB", held, peak>>20)
 	return errors.Join(err, first.Unlock(ctx))
+}
+
+// workBesideTheLocks makes more garbage than the cgroup allows. A high GOGC stands for all reasons
+// for which Go's own collection comes too late.
+func workBesideTheLocks() {
+	debug.SetGCPercent(400)
+	for range 200 {
+		runtime.KeepAlive(bytes.Repeat([]byte{1}, 512<<10))
+		time.Sleep(30 * time.Millisecond)
+	}
 }
 
 func TestLongLocksAreRefusedBeforeTheCgroupKills(t *testing.T) {
