@@ -163,6 +163,8 @@ func TestLongLogs(t *testing.T) {
 			return w.members
 		})
 		d.during("m0 and m1 start again.", func() []*member {
+			// A start that takes a second logs more, so this one must not just miss a regular check of m2.
+			time.Sleep(400 * time.Millisecond)
 			restart()
 			return w.members // the process with the lowest name bootstraps the next cluster
 		})
