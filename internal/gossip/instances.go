@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/godistlock/distlock/internal/wire"
@@ -100,11 +101,14 @@ func rankOf(s State) int {
 }
 
 // LatestByAddr returns the last process that was started at each address. Gossip lists a dead
-// process as alive for seconds, also when its successor has its address.
+// process as alive for seconds, also when its successor has its address. The start times decide only
+// between equal ranks, because a wall clock can go back.
 func LatestByAddr(all []Member) map[string]Member {
 	latest := make(map[string]Member, len(all))
 	for _, m := range all {
-		if old, ok := latest[m.Addr]; IsLive(m) && (!ok || m.Started > old.Started) {
+		old := latest[m.Addr] // a missing one has the lowest rank
+		isLater := cmp.Or(cmp.Compare(rankOf(m.State), rankOf(old.State)), cmp.Compare(m.Started, old.Started)) > 0
+		if IsLive(m) && isLater {
 			latest[m.Addr] = m
 		}
 	}

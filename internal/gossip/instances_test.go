@@ -48,6 +48,29 @@ func TestInstanceWithAnEarlierClockCounts(t *testing.T) {
 	}
 }
 
+// A wall clock can stand or go back across a restart. The dead instance must not hide its successor
+// until gossip calls it Failed, because the others would not join the successor's cluster meanwhile.
+func TestLatestByAddr(t *testing.T) {
+	instance := func(state State, started uint64) Member {
+		m := Member{Meta: meta("db-0"), State: state}
+		m.Started = started
+		return m
+	}
+	for name, c := range map[string]struct{ earlier, latest Member }{
+		"both seem alive":         {instance(Alive, 1000), instance(Alive, 2000)},
+		"neither answers":         {instance(Suspect, 1000), instance(Suspect, 2000)},
+		"the clock has stood":     {instance(Suspect, 1), instance(Alive, 1)},
+		"the clock has gone back": {instance(Suspect, 2000), instance(Alive, 1000)},
+		"one has failed":          {instance(Failed, 2000), instance(Suspect, 1000)},
+	} {
+		for _, list := range [][]Member{{c.earlier, c.latest}, {c.latest, c.earlier}} {
+			if got := LatestByAddr(list)[c.latest.Addr]; got != c.latest {
+				t.Errorf("%s: the latest is %s and has started at %d", name, got.State, got.Started)
+			}
+		}
+	}
+}
+
 // A process that has just failed gets two exchanges over TCP. Without UDP it could not otherwise
 // learn of the failure report and refute it.
 func TestFailedPeerIsRecheckedTwice(t *testing.T) {
