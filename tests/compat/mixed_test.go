@@ -21,13 +21,12 @@ const firstThatMixes = "0dc3aab"
 // while a process of the other build holds a lock.
 func TestRecoveryDuringUpdate(t *testing.T) {
 	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
-		var cases sync.WaitGroup // they mostly wait, so together they count as one parallel test
-		defer cases.Wait()
 		for _, builds := range [][2]*tree{{release, working}, {working, release}} {
 			// The lowest name bootstraps the next cluster, so each build does that in some case.
 			for role, index := range map[string]int{"first voter": 0, "last voter": 2, "client": 3} {
-				cases.Go(func() {
-					t.Run(role+" of "+builds[0].name+" holds", func(t *testing.T) { recoverAround(t, index, builds[0], builds[1]) })
+				t.Run(role+" of "+builds[0].name+" holds", func(t *testing.T) {
+					t.Parallel() // each case starts two clusters, and all at once would starve their handshakes
+					recoverAround(t, index, builds[0], builds[1])
 				})
 			}
 		}
