@@ -1,7 +1,6 @@
 package gossip
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/godistlock/distlock/internal/wire"
@@ -101,18 +100,27 @@ func rankOf(s State) int {
 }
 
 // LatestByAddr returns the last process that was started at each address. Gossip lists a dead
-// process as alive for seconds, also when its successor has its address. The start times decide only
-// between equal ranks, because a wall clock can go back.
+// process as alive for seconds, also when its successor has its address.
 func LatestByAddr(all []Member) map[string]Member {
 	latest := make(map[string]Member, len(all))
 	for _, m := range all {
-		old := latest[m.Addr] // a missing one has the lowest rank
-		isLater := cmp.Or(cmp.Compare(rankOf(m.State), rankOf(old.State)), cmp.Compare(m.Started, old.Started)) > 0
-		if IsLive(m) && isLater {
+		if old, ok := latest[m.Addr]; IsLive(m) && (!ok || startedLater(m, old)) {
 			latest[m.Addr] = m
 		}
 	}
 	return latest
+}
+
+// startedLater reports whether m was started after old, at the same address. A wall clock can go
+// back, so the start times count only if neither has visibly taken the place of the other.
+func startedLater(m, old Member) bool {
+	return answersInPlaceOf(m, old) || m.Started > old.Started && !answersInPlaceOf(old, m)
+}
+
+// answersInPlaceOf reports whether m was discovered after old, and only m answers. The answers alone
+// say too little, because a dead instance is Alive until it is probed.
+func answersInPlaceOf(m, old Member) bool {
+	return m.State == Alive && old.State == Suspect && m.Since.After(old.Since)
 }
 
 // sameExchange is the interval within which two instances count as discovered by one gossip

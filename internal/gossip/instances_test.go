@@ -3,6 +3,7 @@ package gossip
 import (
 	"fmt"
 	"testing"
+	"time"
 )
 
 // Gossip lists the earlier instances of a process as alive for some seconds. Three processes that
@@ -48,8 +49,9 @@ func TestInstanceWithAnEarlierClockCounts(t *testing.T) {
 	}
 }
 
-// A wall clock can stand or go back across a restart. The dead instance must not hide its successor
-// until gossip calls it Failed, because the others would not join the successor's cluster meanwhile.
+// A wall clock can stand or go back across a restart. The dead instance must not hide its
+// successor, because the others would not join the successor's cluster. Nor may it hide a silent
+// successor, because the roll call would not dial that address.
 func TestLatestByAddr(t *testing.T) {
 	instance := func(state State, started uint64) Member {
 		m := Member{Meta: meta("db-0"), State: state}
@@ -57,12 +59,14 @@ func TestLatestByAddr(t *testing.T) {
 		return m
 	}
 	for name, c := range map[string]struct{ earlier, latest Member }{
-		"both seem alive":         {instance(Alive, 1000), instance(Alive, 2000)},
-		"neither answers":         {instance(Suspect, 1000), instance(Suspect, 2000)},
-		"the clock has stood":     {instance(Suspect, 1), instance(Alive, 1)},
-		"the clock has gone back": {instance(Suspect, 2000), instance(Alive, 1000)},
-		"one has failed":          {instance(Failed, 2000), instance(Suspect, 1000)},
+		"both seem alive":          {instance(Alive, 1000), instance(Alive, 2000)},
+		"neither answers":          {instance(Suspect, 1000), instance(Suspect, 2000)},
+		"the dead one is unprobed": {instance(Alive, 1000), instance(Suspect, 2000)},
+		"the clock has stood":      {instance(Suspect, 1), instance(Alive, 1)},
+		"the clock has gone back":  {instance(Suspect, 2000), instance(Alive, 1000)},
+		"one has failed":           {instance(Failed, 2000), instance(Suspect, 1000)},
 	} {
+		c.latest.Since = c.earlier.Since.Add(time.Minute)
 		for _, list := range [][]Member{{c.earlier, c.latest}, {c.latest, c.earlier}} {
 			if got := LatestByAddr(list)[c.latest.Addr]; got != c.latest {
 				t.Errorf("%s: the latest is %s and has started at %d", name, got.State, got.Started)
