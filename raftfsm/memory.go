@@ -95,20 +95,27 @@ func (f *FSM) MemoryIn(member string) int64 {
 	return n
 }
 
+// MemoryOf is Size.MemoryOf for a cluster in memory, where requests take the most.
+func MemoryOf(ops []wire.Op) int64 { return Size{}.MemoryOf(ops) }
+
 // MemoryOf estimates by how much ops raise FSM.MemoryIn, if all their requests are new.
-func MemoryOf(ops []wire.Op) (n int64) {
+func (s Size) MemoryOf(ops []wire.Op) (n int64) {
 	for i := range ops {
 		switch o := &ops[i]; o.Kind {
 		case wire.OpAcquire:
-			n += newRequestMemory(1, int64(len(o.Key)))
+			n += s.newRequestMemory(1, int64(len(o.Key)))
 		case wire.OpRequest:
 			a := o.Options
-			n += extrasBytes + newRequestMemory(len(a.Keys), keyBytes(a.Keys)+int64(len(a.Value)+len(a.Where)))
+			n += extrasBytes + s.newRequestMemory(len(a.Keys), keyBytes(a.Keys)+int64(len(a.Value)+len(a.Where)))
 		}
 	}
 	return n
 }
 
-func newRequestMemory(keys int, payload int64) int64 {
-	return requestBytes + int64(keys)*lockBytes + payload + savedCopies*(savedRequestBytes+payload)
+func (s Size) newRequestMemory(keys int, payload int64) int64 {
+	n := requestBytes + int64(keys)*lockBytes + payload
+	if !s.Durable {
+		n += savedCopies * (savedRequestBytes + payload)
+	}
+	return n
 }

@@ -37,6 +37,7 @@ type FSM struct {
 
 	waiting, requests, sessions atomic.Int64 // see Size
 	memory                      atomic.Int64 // see Size
+	durable                     atomic.Bool  // see Size
 	logged                      atomic.Int64 // bytes of all entries that were applied
 	saved                       atomic.Pointer[savedSize]
 	needsLeader                 atomic.Bool // see NeedsLeader

@@ -13,6 +13,7 @@ type Size struct {
 	Bytes    int64 // size of a snapshot taken now, estimated from the last snapshot
 	Saved    int64 // size of the last snapshot in bytes
 	Memory   int64 // the most that FSM.MemoryIn can return for any member
+	Durable  bool  // the replicas keep their snapshots on disk
 }
 
 // noteSize publishes the values for Size and NeedsLeader after a batch. The caller holds f.mu.
@@ -21,6 +22,7 @@ func (f *FSM) noteSize() {
 	f.requests.Store(int64(f.m.requests.Len()))
 	f.sessions.Store(int64(f.m.sessions.Len()))
 	f.memory.Store(f.m.replicaMemory() + f.m.holderMemory())
+	f.durable.Store(f.m.durable)
 	f.needsLeader.Store(f.m.nested.Len() > 0 || f.m.due.Len() > 0)
 }
 
@@ -56,7 +58,7 @@ func (f *FSM) Size() Size {
 	return Size{
 		Waiting: int(f.waiting.Load()), Requests: int(n),
 		Bytes: saved.estimate(n+f.sessions.Load(), f.logged.Load()), Saved: saved.bytes,
-		Memory: f.memory.Load(),
+		Memory: f.memory.Load(), Durable: f.durable.Load(),
 	}
 }
 

@@ -36,6 +36,7 @@ type item struct {
 	canWait bool  // the item may wait up to maxRenewalDelay to share an entry
 
 	lastResent uint64 // see Term.lastResent
+	isDurable  bool   // see raftfsm.Size
 
 	// done is called once, on a goroutine of the batcher, with the command's reply or the reason why
 	// its outcome is unknown. It must not block.

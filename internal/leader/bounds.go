@@ -35,7 +35,8 @@ func (b bounds) full(s raftfsm.Size) fullness {
 // withinBounds returns ops without the requests that would exceed a limit. It rejects those through
 // sink, and they never reach the log. Resent requests always pass, and so do operations that end,
 // shorten or adopt a grant. The requests of jobs need no room, because jobs must go on.
-func (t *Term) withinBounds(id uint64, ops []wire.Op, sink wire.Sink, full fullness, room memoryRoom) []wire.Op {
+func (t *Term) withinBounds(id uint64, ops []wire.Op, sink wire.Sink, size raftfsm.Size, room memoryRoom) []wire.Op {
+	full := t.bounds.full(size)
 	var outs []wire.Outcome
 	kept := make([]wire.Op, 0, len(ops)) // a copy, because the sender may resend ops
 	for i := range ops {
@@ -52,7 +53,7 @@ func (t *Term) withinBounds(id uint64, ops []wire.Op, sink wire.Sink, full fulln
 			outs = append(outs, refusal(ops[i].Seq, room.refusalText()))
 		default:
 			if request {
-				room.free -= raftfsm.MemoryOf(ops[i : i+1])
+				room.free -= size.MemoryOf(ops[i : i+1])
 			}
 			kept = append(kept, ops[i])
 		}

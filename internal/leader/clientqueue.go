@@ -194,6 +194,7 @@ func (q *clientQueue) pop(credit int) item {
 	q.parts[0].size = first.size.Minus(c)
 	part := opsItem(cmd.Session, cmd.Ops[:c.Ops:c.Ops], first.done)
 	part.lastResent = first.lastResent
+	part.isDurable = first.isDurable
 	return part
 }
 

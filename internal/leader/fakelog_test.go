@@ -27,12 +27,17 @@ func newFakeTerm(t *testing.T) (*fakelog.Log, *Term) {
 // newFakeCluster returns a ready term of an open cluster. Its entries commit at once.
 func newFakeCluster(t *testing.T) (*fakelog.Log, *Term) {
 	t.Helper()
+	return openFakeCluster(t, raftfsm.InitCluster{Cluster: wire.UUID{1}, Expect: 1, Voters: 1, TTL: 60_000})
+}
+
+// openFakeCluster is newFakeCluster with the given first command.
+func openFakeCluster(t *testing.T, first raftfsm.InitCluster) (*fakelog.Log, *Term) {
+	t.Helper()
 	f, term := newFakeTerm(t)
 	f.CommitAll(true)
-	cluster, server := wire.UUID{1}, wire.UUID{2}
 	for _, c := range []raftfsm.Command{
-		raftfsm.InitCluster{Cluster: cluster, Expect: 1, Voters: 1, TTL: 60_000},
-		raftfsm.ConfirmFounder{Cluster: cluster, Server: server, Name: "m", Clock: 1},
+		first,
+		raftfsm.ConfirmFounder{Cluster: first.Cluster, Server: wire.UUID{2}, Name: "m", Clock: 1},
 	} {
 		if _, err := term.Propose(t.Context(), c); err != nil {
 			t.Fatal(err)

@@ -119,7 +119,7 @@ func (it item) memory() (bytes int64) {
 	c, _ := it.cmd.(raftfsm.Ops)
 	for i := range c.Ops {
 		if c.Ops[i].Seq > it.lastResent {
-			bytes += raftfsm.MemoryOf(c.Ops[i : i+1])
+			bytes += raftfsm.Size{Durable: it.isDurable}.MemoryOf(c.Ops[i : i+1])
 		}
 	}
 	return bytes

@@ -1,11 +1,13 @@
 package leader
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/raftfsm"
 )
 
 func limitTo(term *Term, limits ...MemoryLimit) {
@@ -64,6 +66,28 @@ func TestResentRequestsTakeNoRoom(t *testing.T) {
 		a.ask(requests...)
 		if refused := b.ask(acquires("new", 1, 1)...); len(refused) > 0 {
 			t.Errorf("a new request of another process: %+v", refused)
+		}
+	})
+}
+
+// A durable replica keeps its snapshots on disk, so their copies of a value take no room.
+func TestDurableClusterAdmitsABurstThatFits(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		_, term := openFakeCluster(t, raftfsm.InitCluster{Cluster: wire.UUID{1}, Expect: 1, Voters: 1, TTL: 60_000, Durable: true})
+		limitTo(term, MemoryLimit{"small", 1 << 20})
+		a := newTestClient(t, term, "a")
+		var burst []wire.Op
+		for seq := uint64(1); seq <= 120; seq++ { // half of the limit
+			burst = append(burst, request(seq, wire.RequestOptions{Keys: []string{fmt.Sprint("k", seq)}, Value: make([]byte, 4096)}))
+		}
+		granted := 0
+		for _, o := range a.ask(burst...) {
+			if o.Kind == wire.OutGranted {
+				granted++
+			}
+		}
+		if use := term.Memory(); granted != len(burst) {
+			t.Errorf("%d of %d requests were granted, and take %d of %d bytes", granted, len(burst), use.Used, use.Limit)
 		}
 	})
 }

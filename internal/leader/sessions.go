@@ -87,12 +87,11 @@ func (t *Term) detach(id uint64, sink wire.Sink) {
 // two answers" at wire.Link.
 func (t *Term) submit(id uint64, ops []wire.Op, sink wire.Sink, q *clientQueue) {
 	size := t.Replica.FSM.Size()
-	wanted := raftfsm.MemoryOf(ops)
-	full := t.bounds.full(size)
+	wanted := size.MemoryOf(ops)
 	room := t.leastRoom(size, wanted)
-	if full != (fullness{}) || room.free < wanted {
+	if t.bounds.full(size) != (fullness{}) || room.free < wanted {
 		all := len(ops)
-		ops = t.withinBounds(id, ops, sink, full, room)
+		ops = t.withinBounds(id, ops, sink, size, room)
 		t.batch.skip(q, all-len(ops))
 	}
 	it := opsItem(id, ops, func(r raftfsm.Reply, err error) {
@@ -101,6 +100,7 @@ func (t *Term) submit(id uint64, ops []wire.Op, sink wire.Sink, q *clientQueue) 
 		}
 	})
 	it.lastResent = t.lastResent(id, ops, q)
+	it.isDurable = size.Durable
 	t.batch.submit(q, it)
 }
 
