@@ -143,7 +143,8 @@ func killedPods(t *testing.T, durable bool, times int) {
 			p.net.unplug(victim)
 		}
 		at := victim.kill()
-		if next := time.Duration(p.nextGrant(p.others(victim), round) - at); led {
+		next := time.Duration(p.nextGrant(p.others(victim), round) - at)
+		if led {
 			failovers = append(failovers, next)
 		}
 		p.start(victim)

@@ -453,7 +453,7 @@ func TestVirtualOperators(t *testing.T) {
 		for _, s := range steps {
 			// The first step starts the fleet, so a run cannot leave it out.
 			if s.number > 0 {
-				if happens := w.inject("%s", s.name); !happens {
+				if !w.inject("%s", s.name) {
 					continue
 				}
 			}

@@ -69,7 +69,7 @@ func (s *swarm) awaitService() (unserved []*replica) {
 		s.allow(need)
 		if need == deadAreListed {
 			s.unlistDead()
-		} else if repaired := s.repair(unserved, attempt > 1); !repaired {
+		} else if !s.tryRepair(unserved, attempt > 1) {
 			s.allow(reformMustWait)
 		}
 		_, unserved = s.served(s.recoveryLimit())
@@ -100,9 +100,9 @@ func (s *swarm) awaitRecovery() {
 	}
 }
 
-// repair does what the errors of the waiting processes advise, and reports whether it did anything.
+// tryRepair does what the errors of the waiting processes advise, and reports whether it did anything.
 // A process that does not know the voters refuses Reform, unless the call names the lost ones.
-func (s *swarm) repair(waiting []*replica, namesGone bool) bool {
+func (s *swarm) tryRepair(waiting []*replica, namesGone bool) bool {
 	stuck, _ := split(waiting, advises("restart this process with an empty DataDir"))
 	for _, r := range stuck {
 		s.restartEmpty(r)

@@ -127,7 +127,8 @@ func (s *swarm) cutOffBriefly(rng *rand.Rand, next *replica) {
 	// Its wait has begun with its start, which is less than four polls ago.
 	margin := 4*poll + randomDuration(rng, 200*time.Millisecond)
 	// On a machine, the old process must be able to leave first.
-	if fromTheStart := s.platform != machines && !oneIn(rng, 3); fromTheStart {
+	fromTheStart := s.platform != machines && !oneIn(rng, 3)
+	if fromTheStart {
 		for next.present.Load() == nil {
 			s.isolate(cutOff, 2*poll)
 			s.wait(poll)

@@ -166,7 +166,7 @@ func (k *swarmWorker) keep(ctx context.Context) {
 			continue
 		}
 		k.host.holding.Store(true)
-		stillHeld := k.hold(ctx, h, randomDuration(k.rng, oneOf(k.rng, 2*time.Second, time.Minute, time.Minute)))
+		stillHeld := k.tryHold(ctx, h, randomDuration(k.rng, oneOf(k.rng, 2*time.Second, time.Minute, time.Minute)))
 		k.host.holding.Store(false)
 		if stillHeld {
 			k.unlock(h)
@@ -209,8 +209,8 @@ func (k *swarmWorker) lockAndHold(ctx context.Context, key string, c claim, opts
 	k.holdBriefly(k.lock(ctx, key, c, opts...))
 }
 
-// hold keeps h for d, or until ctx ends. It reports whether the lock is still held.
-func (k *swarmWorker) hold(ctx context.Context, h *swarmHold, d time.Duration) bool {
+// tryHold keeps h for d, or until ctx ends. It reports whether the lock is still held.
+func (k *swarmWorker) tryHold(ctx context.Context, h *swarmHold, d time.Duration) bool {
 	if h.hold == nil {
 		d = 0 // the history does not know it
 	}
@@ -242,7 +242,7 @@ func (k *swarmWorker) holdBriefly(h *swarmHold) {
 	if h == nil {
 		return
 	}
-	if stillHeld := k.hold(k.ctx, h, k.briefly()); stillHeld {
+	if k.tryHold(k.ctx, h, k.briefly()) {
 		k.unlock(h)
 	}
 }
@@ -267,7 +267,7 @@ func (k *swarmWorker) unlockAsync() {
 	if h == nil {
 		return
 	}
-	if stillHeld := k.hold(k.ctx, h, k.briefly()); stillHeld {
+	if k.tryHold(k.ctx, h, k.briefly()) {
 		h.releasing()
 		k.expect("unlock", h.lock.Unlock(k.ctx), distlock.ErrNotHeld)
 	}
@@ -287,7 +287,7 @@ func (k *swarmWorker) nest() {
 	if outer == nil {
 		return
 	}
-	if k.hold(k.ctx, outer, randomDuration(k.rng, 300*time.Millisecond)) {
+	if k.tryHold(k.ctx, outer, randomDuration(k.rng, 300*time.Millisecond)) {
 		asked := k.swarm.w.history.beginCall()
 		inner, err := k.c.Lock(outer.lock.Context(k.ctx), k.key())
 		if err == nil {
@@ -437,7 +437,7 @@ func (k *swarmWorker) do() {
 	asked := k.swarm.w.history.beginCall()
 	err := k.c.Do(k.ctx, k.key(), func(ctx context.Context, _ distlock.Fence) error {
 		h := k.swarm.checker.granted(k.swarmProcess, claim{}, asked, distlock.LockFrom(ctx))
-		k.hold(ctx, h, k.briefly())
+		k.tryHold(ctx, h, k.briefly())
 		h.releasing()
 		return nil
 	})
@@ -448,7 +448,8 @@ func (k *swarmWorker) do() {
 func (k *swarmWorker) inspect() {
 	path, answer := oneOf(k.rng, "/", "/metrics", "/readyz"), httptest.NewRecorder()
 	k.c.Handler().ServeHTTP(answer, httptest.NewRequestWithContext(k.ctx, http.MethodGet, path, nil))
-	if isAnswer := answer.Code == http.StatusOK || answer.Code == http.StatusServiceUnavailable; !isAnswer {
+	isAnswer := answer.Code == http.StatusOK || answer.Code == http.StatusServiceUnavailable
+	if !isAnswer {
 		k.swarm.w.errorf("%s: %d %s", path, answer.Code, answer.Body)
 	}
 	_, err := k.c.Jobs(k.ctx)

@@ -73,7 +73,8 @@ func (k *link) serve(client net.Conn) {
 	}
 	defer server.Close()
 	go k.pass(number, client, server) // ends with server
-	if isSilent := k.pass(number, server, client); isSilent {
+	isSilent := k.pass(number, server, client)
+	if isSilent {
 		k.change(func() { k.hanging++ })
 	}
 }
