@@ -51,7 +51,7 @@ func (w *logWriter) Write(p []byte) (_ int, err error) {
 // because a single probe can also fail when a partition or a pause ends.
 const (
 	udpFailures   = 5
-	udpFailureGap = 60 * probeInterval
+	udpFailureGap = time.Minute
 )
 
 // countUDPFailure counts a failed probe, and reports whether to warn.

@@ -44,7 +44,7 @@ const (
 	deadFor      = 5 * time.Minute // a dead member stays listed, so that an operator finds it
 	conflictFor  = 5 * time.Minute // and so does a conflict
 
-	conflictLogDelay = base.GossipDelay / 2 // how long a conflict must last before it is logged
+	conflictLogDelay = 5 * time.Second // how long a conflict must last before it is logged
 
 	suspectAfter = probeInterval / 2  // time for the indirect probes and the probe over a stream
 	suspectFor   = 20 * probeInterval // a peer that is not Failed by then has answered another process

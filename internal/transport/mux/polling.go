@@ -10,7 +10,7 @@ import (
 )
 
 // A goroutine that the network wakes goes to the end of Go's global run queue. In a busy process,
-// each message then waits until all of the application's goroutines have had a turn. A goroutine
+// each message then waits until all of the application's goroutines have run once. A goroutine
 // that a timer wakes runs next, or at worst after those that already wait for the same processor.
 //
 // So while this process is busy, a reader does not wait for the network. It sleeps for a moment and
