@@ -27,7 +27,8 @@ import (
 //     for all processes. In a rolling update, wait for it before you stop the next process. So a
 //     process that cannot join holds the update back, but an outage of the locks does not keep the
 //     application down. After that, it fails only when the process stops.
-//   - unlock, reform, trigger, pause and resume, which need Config.Operator.
+//   - unlock, reform, trigger, pause and resume, which need Config.Operator, and login, with which
+//     the page asks for its credentials.
 //
 // If the router passes on only the path itself, name the endpoint in a parameter, as the page does:
 // /debug/locks?endpoint=metrics.

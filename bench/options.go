@@ -74,7 +74,7 @@ func parse(args []string, usage io.Writer) (options, error) {
 	o := options{args: args}
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
 	flags.SetOutput(usage)
-	parts := flags.String("parts", "throughput,failover,alone,memory,kinds,transfers,fleet,flood,secret,witness,values,restart,onecaller,deadwaiter", "what to measure")
+	parts := flags.String("parts", "throughput,failover,alone,memory,kinds,transfers,fleet,flood,secret,witness,values,restart,onecaller,deadwaiter", "what to measure; overload and bluegreen run only if they are named")
 	stores := flags.String("stores", "durable,memory", "where clusters keep their log in throughput, failover, secret, witness, values, overload and bluegreen")
 	from := flags.String("from", "leader,follower", "which member takes the locks of throughput, floods, or is the dead waiter")
 	callers := flags.String("callers", "1,64,256", "concurrent callers of throughput and kinds")
