@@ -117,8 +117,8 @@ func startedLater(m, old Member) bool {
 	return answersInPlaceOf(m, old) || m.Started > old.Started && !answersInPlaceOf(old, m)
 }
 
-// answersInPlaceOf reports whether m was discovered after old, and only m answers. The answers alone
-// say too little, because a dead instance is Alive until it is probed.
+// answersInPlaceOf reports whether m was discovered after old, and only m answers. The answers
+// alone say too little, because a dead instance is Alive until it is probed.
 func answersInPlaceOf(m, old Member) bool {
 	return m.State == Alive && old.State == Suspect && m.Since.After(old.Since)
 }

@@ -100,7 +100,7 @@ func (s *swarm) awaitRecovery() {
 	}
 }
 
-// tryRepair does what the errors of the waiting processes advise, and reports whether it did anything.
+// tryRepair does what the errors of the waiting processes advise, and reports whether it acted.
 // A process that does not know the voters refuses Reform, unless the call names the lost ones.
 func (s *swarm) tryRepair(waiting []*replica, namesGone bool) bool {
 	stuck, _ := split(waiting, advises("restart this process with an empty DataDir"))
