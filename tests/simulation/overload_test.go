@@ -300,6 +300,9 @@ func TestVirtualThrottlingBeginsDuringAnElection(t *testing.T) {
 			w.errorf("the followers do not suspect the leader")
 		}
 		for _, m := range w.others(leader) {
+			// The delay of throttle falls in steps, so a later message can overtake an earlier one by up
+			// to a step. Entries that overtake a request for a vote cost a term without any split.
+			w.net.SetDelay(leader.ip, m.ip, stop/9, 0)
 			phase := randomDuration(w.rng, 5*time.Millisecond)
 			throttled.Go(func() { m.throttle(phase, stop) })
 		}
