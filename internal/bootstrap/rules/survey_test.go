@@ -163,6 +163,25 @@ func TestWhichSilentMembersMayHaveAVote(t *testing.T) {
 	}
 }
 
+// During an update that adds DataDir, a process with one may stop for good. It sends no goodbye,
+// but no leader of a memory cluster can have given it a vote.
+func TestNoCandidateOfAMemoryClusterHasADataDir(t *testing.T) {
+	silent := Probed{Server{ID: peer, MayVote: true, Alive: true, Durable: true}, Answer{Outcome: TimedOut}}
+	for name, c := range map[string]struct {
+		survey Survey
+		want   int
+	}{
+		"in memory":         {Survey{RunsRaft: true, Votes: true}, 0},
+		"durable":           {Survey{RunsRaft: true, Votes: true, HasDataDir: true}, 1},
+		"no voter is known": {Survey{HasDataDir: true}, 1},
+	} {
+		c.survey.Others = []Probed{silent}
+		if got := c.survey.Candidates(); len(got) != c.want {
+			t.Errorf("%s: %d candidates; want %d", name, len(got), c.want)
+		}
+	}
+}
+
 func TestWhatRestartedVotersShow(t *testing.T) {
 	for name, c := range map[string]struct {
 		cluster   wire.UUID
