@@ -33,8 +33,13 @@ type observedServer struct {
 	c    *distlock.Cluster
 }
 
+// runs reports whether the server can still answer. One that leaves has ceased to do so before its
+// goodbyes, which can take most of a short SessionTTL.
 func (o observedServer) runs() bool {
-	return o.host != nil && o.host.cluster() == o.c && !o.host.present.Load().Stopped()
+	if o.host == nil || o.host.cluster() != o.c || o.host.present.Load().Stopped() {
+		return false
+	}
+	return !testhook.Inspect(o.c).Node.Membership.MayGo()
 }
 
 // observedCluster is a cluster as its latest leader has seen it.
