@@ -199,7 +199,6 @@ func TestPlatformOnTheServer(t *testing.T) {
 
 // newPod creates the pod shop-1 on node1, and returns its mount.
 func (n namespace) newPod() mount {
-	n.do(http.MethodPatch, "/api/v1/namespaces/%s", `{"metadata": {"labels": {"pod-security.kubernetes.io/warn": null}}}`, nil)
 	n.do(http.MethodPost, "/api/v1/namespaces/%s/pods", `{"metadata": {"name": "shop-1"},
 		"spec": {"nodeName": "node1", "serviceAccountName": "shop", "containers": [{"name": "shop", "image": "shop"}]}}`, nil)
 	var bound struct{ Status struct{ Token string } }

@@ -97,10 +97,21 @@ type namespace struct {
 	name string
 }
 
-func (s *server) newNamespace(t *testing.T) namespace {
+// securityLevel names a Pod Security Standard. The API server warns of a pod that breaks it.
+type securityLevel string
+
+const (
+	restricted securityLevel = "restricted"
+	privileged securityLevel = "privileged"
+)
+
+// newNamespace sets the level for good. The API server reads it from a cache, so it would apply a
+// later change only after a delay.
+func (s *server) newNamespace(t *testing.T, level securityLevel) namespace {
 	t.Helper()
 	n := namespace{s, t, "test-" + strings.ToLower(rand.Text())}
-	n.do(http.MethodPost, "/api/v1/namespaces", `{"metadata": {"name": "`+n.name+`", "labels": {"pod-security.kubernetes.io/warn": "restricted"}}}`, nil)
+	n.do(http.MethodPost, "/api/v1/namespaces",
+		fmt.Sprintf(`{"metadata": {"name": %q, "labels": {"pod-security.kubernetes.io/warn": %q}}}`, n.name, level), nil)
 	return n
 }
 
@@ -141,7 +152,7 @@ func (n namespace) apply(text string) error {
 // Role is in force.
 func (s *server) deploy(t *testing.T, oldNew ...string) namespace {
 	t.Helper()
-	n := s.newNamespace(t)
+	n := s.newNamespace(t, privileged)
 	if err := n.apply(strings.NewReplacer(oldNew...).Replace(read(t, manifests, "locks.yaml"))); err != nil {
 		t.Fatal(err)
 	}
@@ -251,7 +262,7 @@ func TestServerAcceptsTheManifests(t *testing.T) {
 		if strings.HasSuffix(file, ".patch.yaml") {
 			continue // no complete object; tests/kube applies it
 		}
-		if err := s.newNamespace(t).apply(read(t, file)); err != nil {
+		if err := s.newNamespace(t, restricted).apply(read(t, file)); err != nil {
 			t.Errorf("%s: %v", file, err)
 		}
 	}
@@ -261,6 +272,7 @@ func TestServerAcceptsTheManifests(t *testing.T) {
 		{"port: 8090}", "port: 80900}", "between 1 and 65535"},
 		{"runAsNonRoot: true", "runAsNonRoot: false", "PodSecurity"},
 	} {
-		wantError(t, s.newNamespace(t).apply(strings.Replace(read(t, manifests, "deployment.yaml"), c.old, c.broken, 1)), c.fault)
+		broken := strings.Replace(read(t, manifests, "deployment.yaml"), c.old, c.broken, 1)
+		wantError(t, s.newNamespace(t, restricted).apply(broken), c.fault)
 	}
 }
