@@ -98,7 +98,7 @@ func (f *FSM) MemoryIn(member string) int64 {
 // MemoryOf is Size.MemoryOf for a cluster in memory, where requests take the most.
 func MemoryOf(ops []wire.Op) int64 { return Size{}.MemoryOf(ops) }
 
-// MemoryOf estimates by how much ops raise FSM.MemoryIn, if all their requests are new.
+// MemoryOf returns the most by which ops raise s.Memory, if all their requests are new.
 func (s Size) MemoryOf(ops []wire.Op) (n int64) {
 	for i := range ops {
 		switch o := &ops[i]; o.Kind {
@@ -106,16 +106,27 @@ func (s Size) MemoryOf(ops []wire.Op) (n int64) {
 			n += s.newRequestMemory(1, int64(len(o.Key)))
 		case wire.OpRequest:
 			a := o.Options
-			n += extrasBytes + s.newRequestMemory(len(a.Keys), keyBytes(a.Keys)+int64(len(a.Value)+len(a.Where)))
+			n += s.newRequestMemory(len(a.Keys), keyBytes(a.Keys)+int64(len(a.Value)+len(a.Where)))
+			n += s.newExtrasMemory(len(a.Keys))
 		}
 	}
 	return n
 }
 
 func (s Size) newRequestMemory(keys int, payload int64) int64 {
-	n := requestBytes + int64(keys)*lockBytes + payload
+	n := requestBytes + heldRequestBytes + int64(keys)*lockBytes + payload
 	if !s.Durable {
 		n += savedCopies * (savedRequestBytes + payload)
+	}
+	return n
+}
+
+// newExtrasMemory returns what the options of a request can add. The indexes have an item for each
+// key that it shares, and one for its parent.
+func (s Size) newExtrasMemory(keys int) int64 {
+	n := extrasBytes + detailsBytes + heldExtrasBytes + int64(keys+1)*indexBytes
+	if !s.Durable {
+		n += savedCopies * savedExtrasBytes
 	}
 	return n
 }

@@ -138,3 +138,27 @@ func TestMemoryEstimateMatchesTheHeap(t *testing.T) {
 		}
 	}
 }
+
+// The leader admits a burst by MemoryOf, so a low estimate would let it pass the limit.
+func TestRequestTakesAtMostItsEstimate(t *testing.T) {
+	withOptions := func(a wire.RequestOptions) wire.Op { return wire.Op{Kind: wire.OpRequest, Seq: 2, Options: &a} }
+	for name, op := range map[string]wire.Op{
+		"plain":        acquire(2, "free"),
+		"waiting":      acquire(2, "held"),
+		"shared":       withOptions(wire.RequestOptions{Keys: []string{"free"}, Mode: wire.Shared}),
+		"units":        withOptions(wire.RequestOptions{Keys: []string{"free"}, Mode: wire.Units, Limit: 5, Weight: 2}),
+		"with a value": withOptions(wire.RequestOptions{Keys: []string{"free"}, Value: make([]byte, 1024), Where: "main.go:1"}),
+		"with all":     withOptions(wire.RequestOptions{Keys: []string{"a", "b", "c"}, Mode: wire.Shared, TTL: 1000, Under: 1}),
+	} {
+		for _, durable := range []bool{false, true} {
+			f, index := opened(t, 2)
+			f.m.durable = durable
+			submit(f, index+1, Ops{Session: 1, Ops: []wire.Op{acquire(1, "parent")}}, Ops{Session: 2, Ops: []wire.Op{acquire(1, "held")}})
+			before, ops := f.Size(), []wire.Op{op}
+			submit(f, index+2, Ops{Session: 1, Ops: ops})
+			if taken, estimate := f.Size().Memory-before.Memory, before.MemoryOf(ops); taken > estimate || 3*taken < estimate {
+				t.Errorf("%s, durable %v: takes %d bytes, and is estimated as %d", name, durable, taken, estimate)
+			}
+		}
+	}
+}

@@ -45,8 +45,8 @@ func TestRequestsCountBeforeTheyCommit(t *testing.T) {
 		for i := range uint64(10) {
 			admitted -= len(a.ask(acquires(strings.Repeat("k", 100), i*1000+1, i*1000+1000)...))
 		}
-		if admitted < 1200 || admitted > 1800 {
-			t.Errorf("%d requests of about 700 bytes were admitted to 1 MiB", admitted)
+		if admitted < 1000 || admitted > 1200 {
+			t.Errorf("%d requests of about 900 bytes were admitted to 1 MiB", admitted)
 		}
 	})
 }
