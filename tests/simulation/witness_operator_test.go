@@ -137,8 +137,13 @@ func TestVirtualAddingAWitnessWithAnEmptyListStalls(t *testing.T) {
 		s.locked(func() { s.hidden = true })
 		s.change(withPeers, withStore(w.store))
 		next := s.startPod()
-		_, err := next.cluster().Lock(w.until(time.Minute), "key")
+		_, err := next.cluster().Lock(w.until(10*time.Second), "key")
 		w.wantFailure("Lock", err, "Peers and Discover list no process", distlock.ErrNoQuorum)
+		if strings.Contains(err.Error(), "Reform") {
+			w.t.Errorf("DNS may only be late, and the advice is already: %v", err)
+		}
+		_, err = next.cluster().Lock(w.until(50*time.Second), "key")
+		w.wantFailure("Lock", err, "confirm with Reform that none does", distlock.ErrNoQuorum)
 		s.locked(func() { s.hidden = false })
 		w.run(5*time.Second, next)
 	})

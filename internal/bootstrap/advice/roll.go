@@ -52,6 +52,8 @@ func entries(all []rules.Entry) string {
 	return strings.Join(texts, ", ")
 }
 
+const nothingListed = "Peers and Discover list no process, not even this one, so a cluster may run that this process cannot find"
+
 // Obstacle explains o, an obstacle of r, and says what an operator can do. It returns "" for
 // rules.NoObstacle.
 func Obstacle(o rules.Obstacle, r rules.Roll) string {
@@ -65,8 +67,7 @@ func Obstacle(o rules.Obstacle, r rules.Roll) string {
 		}
 		return "another cluster may run at addresses that are unaccounted for; " + remedy + ": " + entries(r.Failed())
 	case rules.NothingListed:
-		return "Peers and Discover list no process, not even this one, so a cluster may run that this process cannot find; " +
-			"correct them, remove them if no cluster runs without the witness, or confirm with Reform that none does"
+		return nothingListed + "; correct them, remove them if no cluster runs without the witness, or confirm with Reform that none does"
 	}
 	return ""
 }
