@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -128,6 +129,30 @@ func TestVirtualKillWhileDirectoriesAreAdded(t *testing.T) {
 			})
 		})
 	}
+}
+
+// An update adds DataDir. One updated process dies while the last voters in memory leave. It sends
+// no goodbye, but it cannot have had a vote, so the other updated processes need no Reform.
+func TestVirtualAnUpdatedProcessDiesWithTheLastVoters(t *testing.T) {
+	virtual(t, 2, func(w *world) {
+		w.add(3)
+		w.startVoters(3)
+		w.add(4, onDisk) // Expect of them survive
+		w.start()
+		voters, updated := w.members[:3], w.members[3:]
+		time.Sleep(2 * time.Second) // gossip lists all processes
+		oneOf(w.rng, updated...).crash()
+		var leaving sync.WaitGroup
+		for _, m := range voters {
+			leaving.Go(func() {
+				if err := m.leave(w.until(20 * time.Second)); err != nil {
+					w.note("%s: %v", m.cfg.Name, err)
+				}
+			})
+		}
+		leaving.Wait()
+		w.recovers(10 * time.Second)
+	})
 }
 
 // The operator forgets the DataDir of one process, or of all but one. The cluster uses the storage

@@ -14,6 +14,8 @@ import (
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
+	"github.com/godistlock/distlock/internal/gossip"
+	"github.com/godistlock/distlock/internal/harness/testhook"
 )
 
 // The times of these tests, and the promised time until a takeover grants locks.
@@ -152,6 +154,33 @@ func (w witnessed) wantDetached(m *member, key string, want bool) {
 
 func dayBehind(m *member) {
 	m.hooks.Wall = func() time.Time { return time.Now().Add(-24 * time.Hour) }
+}
+
+// The only voter restarts in place after its wall clock has gone back, and takes over. Its dead
+// instance has the later start time. Once that instance has missed a probe, it must not hide the
+// new cluster from the client. The test has several rounds, because in about half of them the
+// client joins at once even if only the start times decide.
+func TestVirtualAClientFollowsAVoterWhoseClockWentBack(t *testing.T) {
+	withWitnessSeeds(t, 2, func(w witnessed) {
+		voter := w.pods(1, restarts)[0]
+		client := w.pods(1, func(m *member) { m.cfg.NoVote = true })[0]
+		w.run(5*time.Second, voter, client)
+		view := testhook.Inspect(client.cluster()).Node.Peers.Gossip
+		for round := range 8 {
+			time.Sleep(10 * time.Second) // gossip reports the failure of the previous instance
+			dead := testhook.Inspect(voter.cluster()).Node.Config.Instance
+			voter.crash()
+			behind := time.Duration(round+1) * time.Hour
+			voter.hooks.Wall = func() time.Time { return time.Now().Add(-behind) }
+			w.run(witnessedTakeover, voter)
+			w.within(20*time.Second, "the dead instance has missed a probe", func() bool {
+				return !slices.ContainsFunc(view.Members(), func(m gossip.Member) bool {
+					return m.Instance == dead && m.State == gossip.Alive
+				})
+			})
+			w.run(2*time.Second, client)
+		}
+	})
 }
 
 // Any number of voters dies, and new processes with late clocks replace them.
