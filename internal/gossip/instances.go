@@ -100,27 +100,28 @@ func rankOf(s State) int {
 }
 
 // LatestByAddr returns the last process that was started at each address. Gossip lists a dead
-// process as alive for seconds, also when its successor has its address.
+// process as alive for seconds, also when its successor has its address. A wall clock can go back,
+// so the start times decide only among those that no other one has visibly replaced.
 func LatestByAddr(all []Member) map[string]Member {
 	latest := make(map[string]Member, len(all))
 	for _, m := range all {
-		if old, ok := latest[m.Addr]; IsLive(m) && (!ok || startedLater(m, old)) {
+		if !IsLive(m) || isReplaced(m, all) {
+			continue
+		}
+		if old, ok := latest[m.Addr]; !ok || m.Started > old.Started {
 			latest[m.Addr] = m
 		}
 	}
 	return latest
 }
 
-// startedLater reports whether m was started after old, at the same address. A wall clock can go
-// back, so the start times count only if neither has visibly taken the place of the other.
-func startedLater(m, old Member) bool {
-	return answersInPlaceOf(m, old) || m.Started > old.Started && !answersInPlaceOf(old, m)
-}
-
-// answersInPlaceOf reports whether m was discovered after old, and only m answers. The answers
-// alone say too little, because a dead instance is Alive until it is probed.
-func answersInPlaceOf(m, old Member) bool {
-	return m.State == Alive && old.State == Suspect && m.Since.After(old.Since)
+// isReplaced reports whether old is silent, and a later exchange has brought a process that answers
+// at its address. The answers alone say too little, because a dead instance is Alive until it is
+// probed.
+func isReplaced(old Member, all []Member) bool {
+	return old.State == Suspect && slices.ContainsFunc(all, func(m Member) bool {
+		return m.State == Alive && m.Addr == old.Addr && m.Since.Sub(old.Since) >= sameExchange
+	})
 }
 
 // sameExchange is the interval within which two instances count as discovered by one gossip

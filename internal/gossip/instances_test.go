@@ -75,6 +75,37 @@ func TestLatestByAddr(t *testing.T) {
 	}
 }
 
+// instanceAt returns an instance of db-0 that was discovered at the given time after a fixed one.
+func instanceAt(state State, started uint64, discovered time.Duration) Member {
+	m := Member{Meta: meta("db-0"), State: state, Since: time.Unix(0, 0).Add(discovered)}
+	m.Started = started
+	return m
+}
+
+// A process restarts twice, the second time after its wall clock has gone back. The first instance
+// has not been probed yet. The list is sorted by random instance IDs, so its order must not count.
+func TestLatestOfThreeInstancesInAnyOrder(t *testing.T) {
+	a := instanceAt(Alive, 2000, 0)
+	b := instanceAt(Suspect, 3000, time.Second)
+	c := instanceAt(Alive, 1000, 2*time.Second)
+	want := LatestByAddr([]Member{a, b, c})[c.Addr]
+	for _, list := range [][]Member{{a, c, b}, {b, a, c}, {b, c, a}, {c, a, b}, {c, b, a}} {
+		if got := LatestByAddr(list)[c.Addr]; got != want {
+			t.Errorf("the latest has started at %d, but in another order at %d", got.Started, want.Started)
+		}
+	}
+}
+
+// One exchange brings a dead instance and its successor, in any order. The wall clock is right. If
+// the successor misses a probe first, the dead instance must not hide it.
+func TestOneExchangeDoesNotOrderInstances(t *testing.T) {
+	successor := instanceAt(Suspect, 2000, 0)
+	dead := instanceAt(Alive, 1000, time.Microsecond)
+	if got := LatestByAddr([]Member{dead, successor})[dead.Addr]; got != successor {
+		t.Errorf("the dead instance hides its successor")
+	}
+}
+
 // A process that has just failed gets two exchanges over TCP. Without UDP it could not otherwise
 // learn of the failure report and refute it.
 func TestFailedPeerIsRecheckedTwice(t *testing.T) {
