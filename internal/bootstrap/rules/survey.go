@@ -78,13 +78,13 @@ func (s Survey) Running() []Probed { return Having(Running, s.Voters, s.Others) 
 // Candidates returns the silent members that may have got a vote behind a partition. The others
 // can only hold locks, and the next grace period outlasts those. With a witness none counts,
 // because the record keeps a next cluster from granting beside this one. A memory cluster gives no
-// vote to a process with a DataDir.
+// role to a process with a DataDir.
 func (s Survey) Candidates() []Probed {
 	count := s.Count()
 	isInMemory := count.All > 0 && !count.Durable
 	return slices.DeleteFunc(Having(Unproven, s.Others), func(p Probed) bool {
 		isUnfit := isInMemory && p.Durable
-		mayHaveVote := p.MayVote && !isUnfit && (p.Alive || p.Standby)
+		mayHaveVote := p.MayVote && (p.Standby || p.Alive && !isUnfit)
 		return s.Witnessed || !mayHaveVote
 	})
 }

@@ -182,6 +182,18 @@ func TestNoCandidateOfAMemoryClusterHasADataDir(t *testing.T) {
 	}
 }
 
+// A client may remember a voter without its storage mode. A standby with a DataDir shows that the
+// cluster is durable all the same.
+func TestStandbyIsAlwaysACandidate(t *testing.T) {
+	s := Survey{
+		Voters: []Probed{{Server{ID: wire.UUID{9}}, Answer{Outcome: TimedOut}}},
+		Others: []Probed{{Server{ID: peer, MayVote: true, Standby: true, Durable: true}, Answer{Outcome: TimedOut}}},
+	}
+	if got := s.Candidates(); len(got) != 1 {
+		t.Errorf("%d candidates; want 1", len(got))
+	}
+}
+
 func TestWhatRestartedVotersShow(t *testing.T) {
 	for name, c := range map[string]struct {
 		cluster   wire.UUID
