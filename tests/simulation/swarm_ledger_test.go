@@ -33,13 +33,14 @@ type observedServer struct {
 	c    *distlock.Cluster
 }
 
-// runs reports whether the server can still answer. One that leaves has ceased to do so before its
+// runs reports whether the server can still answer. It stops its Raft traffic before it sends its
 // goodbyes, which can take most of a short SessionTTL.
 func (o observedServer) runs() bool {
 	if o.host == nil || o.host.cluster() != o.c || o.host.present.Load().Stopped() {
 		return false
 	}
-	return !testhook.Inspect(o.c).Node.Membership.MayGo()
+	n := testhook.Inspect(o.c).Node
+	return !n.Goodbyes.Has(n.Identity.ServerID())
 }
 
 // observedCluster is a cluster as its latest leader has seen it.
