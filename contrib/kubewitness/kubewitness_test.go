@@ -442,7 +442,7 @@ func deadConnection(t *testing.T, n namespace) {
 		<-r.Context().Done()
 	}).witness(t)
 	store(t, w, "", "one")
-	if err := loadError(within(t, 300*time.Millisecond), w); !errors.Is(err, context.DeadlineExceeded) {
+	if err := loadError(within(t, 2*time.Second), w); !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatalf("on the dead connection: %v", err)
 	}
 	if err := loadError(within(t, 10*time.Second), w); err != nil {

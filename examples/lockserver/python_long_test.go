@@ -180,7 +180,7 @@ func raiseInBlock(t *testing.T, servers []process) {
 	first.begins()
 	first.says("stopped")
 	first.says("raised")
-	second := startWorker(t, servers[0], 0, -endless)
+	second := startWorker(t, servers[0], 60, -endless)
 	second.begins()
 	check(t, servers[0].Kill())
 	second.says("stopped")

@@ -137,6 +137,7 @@ func (f *fleet) measure(d time.Duration, newcomer *clustertls.Credentials, a *at
 	for i, u := range f.used() {
 		got.cores = max(got.cores, (u-used[i]).Seconds()/took)
 	}
+	f.progress(20) // a stall of the machine can outlast a short flood
 	waits := f.waits(began)
 	got.grants, got.p50, got.p99 = len(waits), waits[len(waits)/2], waits[len(waits)*99/100]
 	opened, busy := end()

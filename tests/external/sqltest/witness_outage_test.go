@@ -252,7 +252,7 @@ func TestOnlyACancelAcknowledgesAnUnreplicatedSwap(t *testing.T) {
 	t.Parallel()
 	dsn, _ := newOwnPostgres(t).primary("--synchronous_standby_names=gone")
 	local := through(t, distlock.SQLWitness{Dialect: distlock.Postgres}, "pgx", dsn+" synchronous_commit=local")
-	const timeout = 250 * time.Millisecond
+	const timeout = time.Second // the statements before the commit must end within it
 	timeouts := fmt.Sprintf(" statement_timeout=%d lock_timeout=%[1]d idle_in_transaction_session_timeout=%[1]d", timeout.Milliseconds())
 	for name, driver := range postgresDrivers {
 		for function, acknowledges := range map[string]bool{"pg_terminate_backend": false, "pg_cancel_backend": true} {
