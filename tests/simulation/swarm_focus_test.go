@@ -44,6 +44,10 @@ var (
 			p.size, p.voters, p.troubledStart = max(p.size, 3), max(p.voters, 3), false
 			p.snapshots, p.plainMemory, p.settings.witness = oneIn(rng, 2), false, false
 			p.callEvery = oneOf(rng, 100*time.Millisecond, 300*time.Millisecond)
+			// A deposed leader has an old state for less than a second, so only frequent reads see it.
+			if oneIn(rng, 4) {
+				p.calls, p.callEvery = callsNamed("Lock", "CheckFence", "CheckFence"), 100*time.Millisecond
+			}
 		},
 		steps: func(p *swarmPlan, rng *rand.Rand) {
 			kinds := slices.Concat(
