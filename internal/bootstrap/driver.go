@@ -138,8 +138,16 @@ func (dr *Driver) Run() {
 	}
 	t := time.NewTimer(protocol.TickEvery)
 	defer t.Stop()
+	leads := false
 	for {
 		changed := dr.host.Changed()
+		// A leader that resigns has already waited twice as long as a follower does. An idle tick would
+		// delay its recovery by as much again.
+		hasLed := leads
+		leads = dr.host.Term() != nil
+		if hasLed && !leads {
+			t.Reset(recoverEvery)
+		}
 		var answered chan struct{}
 		if dr.rollCall != nil && dr.awaitsRoll() {
 			answered = dr.rollCall.changed

@@ -85,6 +85,32 @@ func TestVirtualMajorityRestartedAgainAndAgain(t *testing.T) {
 	})
 }
 
+// A leader needs a second to notice that its followers have restarted. It must not then wait for
+// the tick of an idle process too, whenever in the second the crash comes.
+func TestVirtualLeaderRecoversSoonAfterItResigns(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		w.add(3, restarts)
+		w.startVoters(3)
+		for phase := time.Duration(0); phase < time.Second; phase += 300 * time.Millisecond {
+			time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(2*time.Second + phase)))
+			survivor := w.leader()
+			lost := w.others(survivor)
+			ended := clusterOf(survivor.cluster())
+			for _, m := range lost {
+				m.crash()
+				m.begin()
+			}
+			w.within(2*time.Second, "the leader has given up its cluster", func() bool { return clusterOf(survivor.cluster()) != ended })
+			for _, m := range lost {
+				<-m.joining.done
+				m.joining = nil
+			}
+			w.unlock(survivor.lock("k"))
+			w.within(10*time.Second, "the cluster has all its voters", func() bool { return w.voterCount() == 3 })
+		}
+	})
+}
+
 // All three voters in memory leave and start again within a second.
 func TestVirtualGracefulRestartOfAll(t *testing.T) {
 	virtual(t, 6, func(w *world) {
