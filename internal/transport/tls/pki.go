@@ -94,7 +94,13 @@ type remoteKey struct {
 	wait func() (end func())
 }
 
-// SignMessage makes remoteKey a crypto.MessageSigner, which package tls prefers to Sign.
+// Sign is what package tls calls in Go 1.25.
+func (k remoteKey) Sign(rand io.Reader, digest []byte, opts crypto.SignerOpts) ([]byte, error) {
+	defer k.wait()()
+	return k.Signer.Sign(rand, digest, opts)
+}
+
+// SignMessage makes remoteKey a crypto.MessageSigner, which package tls prefers from Go 1.26 on.
 func (k remoteKey) SignMessage(rand io.Reader, message []byte, opts crypto.SignerOpts) ([]byte, error) {
 	defer k.wait()()
 	return crypto.SignMessage(k.Signer, rand, message, opts)
