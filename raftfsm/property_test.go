@@ -2,7 +2,6 @@ package raftfsm
 
 import (
 	"bytes"
-	"flag"
 	"fmt"
 	"io"
 	"reflect"
@@ -13,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 	"pgregory.net/rapid"
 
-	"github.com/godistlock/distlock/internal/harness/testseed"
+	"github.com/godistlock/distlock/internal/harness/property"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -214,19 +213,7 @@ func drawCommand(m *model) func(t *rapid.T) Command {
 // sizes, that old Views do not change, and that the outcomes keep the guarantees.
 func TestMachineMatchesModel(t *testing.T) {
 	oneGoroutine(t)
-	rapidSeed := flag.Lookup("rapid.seed").Value
-	if rapidSeed.String() != "0" { // repeats a failure
-		rapid.Check(t, againstModel)
-		return
-	}
-	defer rapidSeed.Set("0")
-	for _, seed := range testseed.Sweep(t, 3) { // each has rapid's 100 cases
-		// The cases of one check use the seeds that follow its first, and 0 means a random seed.
-		if err := rapidSeed.Set(fmt.Sprint(seed<<16 | 1)); err != nil {
-			t.Fatal(err)
-		}
-		rapid.Check(t, againstModel)
-	}
+	property.Check(t, againstModel)
 }
 
 func againstModel(t *rapid.T) {

@@ -97,12 +97,12 @@ func (h *holder) send() error {
 	}
 }
 
-// pauseRand returns the source of the random pauses. DISTLOCK_SEED repeats a run.
+// pauseRand returns the source of the random pauses. DISTLOCK_SEED chooses others.
 func pauseRand(t *testing.T) *rand.Rand {
 	t.Helper()
 	seed, err := strconv.ParseUint(os.Getenv("DISTLOCK_SEED"), 10, 64)
 	if err != nil {
-		seed = rand.Uint64()
+		seed = 1
 	}
 	t.Logf("DISTLOCK_SEED=%d", seed)
 	return rand.New(rand.NewPCG(seed, 0))

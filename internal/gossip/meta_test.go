@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/harness/alloctest"
+	"github.com/godistlock/distlock/internal/harness/property"
 	"github.com/godistlock/distlock/internal/wire"
 	"pgregory.net/rapid"
 )
@@ -43,7 +44,7 @@ func anyMeta() *rapid.Generator[Meta] {
 
 // Hazard 23: memberlist panics on more than 512 bytes.
 func TestMetaFitsWhateverIsInIt(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		m := anyMeta().Draw(t, "meta")
 		p := m.encode()
 		if len(p) > MaxMeta {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
+	"github.com/godistlock/distlock/internal/harness/testseed"
 	"github.com/godistlock/distlock/internal/jobs"
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/session"
@@ -35,7 +36,7 @@ func startTogether(t *testing.T, n int) (each int) {
 		shared := node.Reveal(new(distlock.Config)).Inspect(distlocktest.New(t, 1).Member(0)).Node.Jobs()
 		reads := &readCounter{Reader: shared.Reader}
 		running, stop := make(chan int, n), make([]context.CancelFunc, n)
-		for _, age := range rand.Perm(n) {
+		for _, age := range rand.New(rand.NewPCG(testseed.First(t), 0)).Perm(n) {
 			r := &jobs.Runner{
 				Name: shared.Name, Started: time.Now().Add(-time.Duration(age) * time.Second), Logger: shared.Logger, Now: shared.Now,
 				Leaving: shared.Leaving, Reader: reads, Acquire: shared.Acquire, Force: shared.Force,

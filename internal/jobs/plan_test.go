@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/godistlock/distlock/internal/harness/property"
 )
 
 // assign returns the holders after all members have carried out their plans. It checks that each
@@ -76,7 +78,7 @@ func drawState(t *rapid.T) (members, holders []string) {
 }
 
 func TestPlanMovesOnlyNecessaryShards(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		members, holders := drawState(t)
 		before := assign(t, members, holders)
 		i := rapid.IntRange(0, len(members)-1).Draw(t, "leaves")
@@ -94,7 +96,7 @@ func TestPlanMovesOnlyNecessaryShards(t *testing.T) {
 }
 
 func TestPlanIsStableWhileShardsMove(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		members, holders := drawState(t)
 		want := assign(t, members, holders)
 		for shard, old := range holders {

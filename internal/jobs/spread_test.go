@@ -7,12 +7,14 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/godistlock/distlock/internal/harness/property"
 )
 
 // In each round, the members plan from the same state, and some of their rejoins happen in any
 // order.
 func TestRejoinsEndWithAnEvenSpread(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		members := letters("abcdefg")[:rapid.IntRange(1, 7).Draw(t, "members")]
 		lists := map[string]memberList{}
 		for key := range rapid.IntRange(1, 12).Draw(t, "keys") {

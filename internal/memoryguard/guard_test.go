@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/godistlock/distlock/internal/harness/property"
 )
 
 func TestMemoryGuardAdmits(t *testing.T) {
@@ -29,7 +31,7 @@ func TestMemoryGuardAdmits(t *testing.T) {
 
 // Even after evictions, the guard rejects every stale fence and admits the newest fence.
 func TestMemoryGuardNeverAdmitsAnOlderFence(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		g := New(guardShards * entryOverhead * rapid.IntRange(3, 100).Draw(t, "keys of a shard"))
 		greatest := map[string]uint64{}
 		newest := uint64(0)

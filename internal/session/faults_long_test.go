@@ -2,7 +2,11 @@
 
 package session
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/godistlock/distlock/internal/harness/testseed"
+)
 
 // sweep returns the number of seeds of a sweep. DISTLOCK_SEEDS raises it.
 func sweep(t *testing.T) uint64 {
@@ -10,7 +14,7 @@ func sweep(t *testing.T) uint64 {
 	if raceEnabled {
 		least = 6
 	}
-	return max(least, fromEnv(t, "DISTLOCK_SEEDS", 0))
+	return max(least, uint64(len(testseed.Sweep(t, 1))))
 }
 
 func TestLongChaos(t *testing.T) { eachSeed(t, sweep(t), chaos) }

@@ -5,15 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"runtime"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/harness/testseed"
 	"github.com/godistlock/distlock/internal/sim/simhost"
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
 )
@@ -109,7 +108,7 @@ func useEveryOperation(t *testing.T, c *cluster, a, b *Manager) {
 func TestCancelAgainstGrant(t *testing.T) { cancelAgainstGrant(t, 10_000) }
 
 func cancelAgainstGrant(t *testing.T, rounds int) {
-	seed := firstSeed(t)
+	seed := testseed.First(t)
 	t.Log("seed", seed)
 	c := newCluster(t, seed).open()
 	defer c.close()
@@ -188,24 +187,9 @@ func cancelAgainstGrant(t *testing.T, rounds int) {
 // Fences must rise, and no state may remain at the end.
 func TestChaos(t *testing.T) { eachSeed(t, 1, chaos) }
 
-// fromEnv returns the decimal number in the environment variable name, or else unset.
-func fromEnv(t *testing.T, name string, unset uint64) uint64 {
-	text := os.Getenv(name)
-	if text == "" {
-		return unset
-	}
-	n, err := strconv.ParseUint(text, 10, 64)
-	if err != nil {
-		t.Fatal(name, err)
-	}
-	return n
-}
-
-func firstSeed(t *testing.T) uint64 { return fromEnv(t, "DISTLOCK_SEED", rand.Uint64()) }
-
 // eachSeed runs test in virtual time for n consecutive seeds. Each subtest is named after its seed.
 func eachSeed(t *testing.T, n uint64, test func(t *testing.T, seed uint64)) {
-	first := firstSeed(t)
+	first := testseed.First(t)
 	for i := range n {
 		t.Run(fmt.Sprint("seed=", first+i), func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) { test(t, first+i) })

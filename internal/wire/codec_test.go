@@ -12,10 +12,11 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/godistlock/distlock/internal/harness/alloctest"
+	"github.com/godistlock/distlock/internal/harness/property"
 )
 
 func TestValuesRoundTrip(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		u, i := rapid.Uint64().Draw(t, "u"), rapid.Int64().Draw(t, "i")
 		b := rapid.Bool().Draw(t, "b")
 		s := string(rapid.SliceOf(rapid.Byte()).Draw(t, "s"))

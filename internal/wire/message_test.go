@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/godistlock/distlock/internal/harness/property"
 )
 
 func drawUUID(t *rapid.T, label string) UUID {
@@ -137,27 +139,27 @@ func checkRoundTrip[T any](t *rapid.T, v T, encode func(*Writer), decode func(*R
 }
 
 func TestMessagesRoundTrip(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		ops := rapid.SliceOfN(rapid.Custom(drawOp), 0, 20).Draw(t, "ops")
 		checkRoundTrip(t, ops, func(w *Writer) { EncodeOps(w, ops) }, DecodeOps)
 	})
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		outs := rapid.SliceOfN(rapid.Custom(drawOutcome), 0, 20).Draw(t, "outcomes")
 		checkRoundTrip(t, outs, func(w *Writer) { EncodeOutcomes(w, outs) }, DecodeOutcomes)
 	})
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		v := drawCreate(t)
 		checkRoundTrip(t, v, v.Encode, DecodeCreateSession)
 	})
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		v := drawHello(t)
 		checkRoundTrip(t, v, v.Encode, DecodeHello)
 	})
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		v := drawWelcome(t)
 		checkRoundTrip(t, v, v.Encode, DecodeWelcome)
 	})
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		v := drawReply(t)
 		checkRoundTrip(t, v, v.Encode, DecodeSessionReply)
 	})
@@ -257,7 +259,7 @@ func TestInvalidRequestsAreRejected(t *testing.T) {
 }
 
 func TestHandle(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		h := drawHandle(t)
 		checkRoundTrip(t, h, h.Encode, DecodeHandle)
 		text := h.String()

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/godistlock/distlock/internal/harness/property"
 )
 
 // No message is larger than a frame.
@@ -60,7 +62,7 @@ func TestPartsOfOutcomesAreBounded(t *testing.T) {
 }
 
 func TestMaxSizeBoundsAnOp(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		o := drawOp(t)
 		w := NewWriter()
 		o.Encode(w)

@@ -1,5 +1,5 @@
-// Package testseed gives random tests their seeds, so that a failure can be repeated and CI can
-// try new sequences with each commit.
+// Package testseed gives random tests their seeds, so that a failure can be repeated and
+// ".ci/run all" can try new sequences.
 //
 //	DISTLOCK_SEED      the first seed, in decimal; the default is 1
 //	DISTLOCK_SEEDS     the number of seeds of each test

@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/godistlock/distlock/internal/harness/property"
 )
 
 func TestSilentAndStoppingServers(t *testing.T) {
@@ -58,7 +60,7 @@ func TestALostServerStaysWhileNoneCanBeAdded(t *testing.T) {
 
 // Silence and stops move votes only to listed processes that stay, and never lower their number.
 func TestDoubtCostsNoVote(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		w := newWorld(t)
 		clear(w.dead)
 		for _, p := range w.procs {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/godistlock/distlock/internal/harness/property"
 	"github.com/godistlock/distlock/internal/wire"
 	"pgregory.net/rapid"
 )
@@ -196,7 +197,7 @@ func (w *world) settle(t *rapid.T) {
 }
 
 func TestFollowingThePlannerIsSafeAndEnds(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		w := newWorld(t)
 		if !w.majority() {
 			t.Fatal("the promise begins with a living majority")
@@ -233,7 +234,7 @@ func (w *world) checkListed(t *rapid.T) {
 
 // FinalConfig ends because no change is due, and not because it has reached maxLookahead.
 func TestFinalConfigNeedsNoChange(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		w := newWorld(t)
 		for range rapid.IntRange(0, 7).Draw(t, "more") { // enough to displace all voters
 			w.arrive(t)
@@ -304,7 +305,7 @@ func (w *world) checkSettled(t *rapid.T) {
 // If all processes are reachable, the group ends with the wanted number of voters, or with all
 // eligible processes as voters.
 func TestHealthyGroupsReachTheWantedVoters(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		w := newWorld(t)
 		fit := 0
 		for _, p := range w.procs {
@@ -325,7 +326,7 @@ func TestHealthyGroupsReachTheWantedVoters(t *testing.T) {
 }
 
 func TestEqualViewsGiveEqualPlans(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		w := newWorld(t)
 		v := w.view()
 		c, ok := Next(v)

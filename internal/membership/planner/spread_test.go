@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/godistlock/distlock/internal/harness/property"
 )
 
 // steps returns all changes and leadership transfers that follow from v, in short words: "+a" adds
@@ -178,7 +180,7 @@ func (w *world) checkSpread(t *rapid.T) {
 // A rolling update replaces processes of a release that knows no places, one at a time. The updated
 // voters never give a vote to an old process, and no old voter loses its vote before it leaves.
 func TestRollingUpdateMovesNoVoteOfOldProcesses(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		w := newWorld(t)
 		clear(w.dead)
 		for _, p := range w.procs {

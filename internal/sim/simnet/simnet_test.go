@@ -17,6 +17,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/godistlock/distlock/internal/harness/testseed"
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -156,7 +157,7 @@ func TestInputDelaySparesTheHandshakeOfTCP(t *testing.T) {
 }
 
 func TestStreamsStayInOrder(t *testing.T) {
-	seed := rand.Uint64()
+	seed := testseed.First(t)
 	t.Logf("seed %d", seed)
 	virtual(t, func(t *testing.T, n *Net) {
 		n.SetDelays(time.Millisecond, 50*time.Millisecond)
