@@ -22,13 +22,13 @@ func init() { children["cgroup"] = fillCgroup }
 
 const cgroupEnv = "DISTLOCK_TEST_CGROUP"
 
-// newCgroup makes a cgroup with a memory limit below that of this process, or skips the test.
+// newCgroup makes a cgroup with a memory limit, or skips the test.
 func newCgroup(t *testing.T, limit int) string {
 	own, found := hostmemory.FindCgroup(os.DirFS("/"))
 	if !found {
 		t.Skip("this process has no visible cgroup")
 	}
-	dir, err := os.MkdirTemp(own.Dir, "distlock-test-")
+	dir, err := os.MkdirTemp(nearestParent(own.Dir), "distlock-test-")
 	if err != nil {
 		t.Skipf("this process cannot make a cgroup: %v", err)
 	}
@@ -41,6 +41,21 @@ func newCgroup(t *testing.T, limit int) string {
 		t.Skipf("the memory controller is not delegated to a new cgroup: %v", err)
 	}
 	return dir
+}
+
+// nearestParent returns the nearest cgroup whose children can have a memory limit. Under v1 that is
+// dir itself. Under v2 it is usually an ancestor, because a cgroup with processes cannot pass on
+// the memory controller.
+func nearestParent(dir string) string {
+	for ancestor := dir; ; ancestor = filepath.Dir(ancestor) {
+		controllers, err := os.ReadFile(filepath.Join(ancestor, "cgroup.subtree_control"))
+		if err != nil {
+			return dir
+		}
+		if bytes.Contains(controllers, []byte("memory")) {
+			return ancestor
+		}
+	}
 }
 
 // fillCgroup enters a cgroup, and takes locks until they are refused. It is both leader and holder,

@@ -192,7 +192,7 @@ func endlessCronJob(ctx context.Context, _ cronRun) error {
 	return ctx.Err()
 }
 
-func TestVirtualCronRunsEachTickOnceInTurnAlthoughClocksDiffer(t *testing.T) {
+func TestFeatureCronRunsEachTickOnceInTurnAlthoughClocksDiffer(t *testing.T) {
 	virtual(t, 1, func(w *world) {
 		c := newCronWorld(w, 5, cronSkews(0, 5*time.Minute, -5*time.Minute, 2*time.Minute, -time.Minute))
 		c.fastForwardTo(cronHour(100))

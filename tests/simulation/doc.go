@@ -7,11 +7,16 @@
 // exactly: see docs/contributing/testing.md. Under "go test", the seed decides only the test's
 // own random choices. Go's scheduler, Raft and memberlist add theirs, so each run differs.
 //
-// The short tier runs each TestVirtual function with one seed. The long tier (build tag long) runs
-// it with all the seeds that it passes to virtual, and at the larger size that it passes to byTier.
-// A scenario that needs more than about half a second of processor time is a TestLong function, and
-// begins with onlyInLongTier. CI starts the long tier from another seed for each commit, so its
-// tests must pass with any seed.
+// The name of a simulation says when "go test" runs it:
+//
+//	TestFeature…  always; each main feature has one cheap scenario
+//	TestVirtual…  if -run selects it, or in the long tier (build tag long)
+//	TestLong…     only in the long tier; it begins with onlyInLongTier
+//
+// A scenario that needs more than about half a second of processor time is a TestLong function.
+// The short tier gives a simulation one seed. The long tier gives it all the seeds that it passes
+// to virtual, and the larger size that it passes to byTier. ".ci/run" replays each simulation of
+// the long tier once. ".ci/run all" draws new seeds, so a simulation must pass with any seed.
 //
 // Environment variables for "go test":
 //

@@ -393,7 +393,7 @@ func (c *halfOpenConn) Close() error {
 
 // All voters lose power and return after some seconds while a client holds a lock. The client's
 // connection stays half-open, so it notices the failure only at its next renewal.
-func TestVirtualPowerFailureOfAllVoters(t *testing.T) {
+func TestFeaturePowerFailureOfAllVoters(t *testing.T) {
 	virtual(t, 8, func(w *world) {
 		w.add(4, func(m *member) { m.cfg.SessionTTL = 60 * time.Second })
 		voters, client := w.members[:3], w.members[3]

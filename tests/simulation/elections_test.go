@@ -17,7 +17,7 @@ import (
 
 // An isolated leader grants nothing, steps down and loses its own locks. Those keys are granted
 // again only after their Done has closed. All other sessions move to the next leader.
-func TestVirtualLeaderCutOff(t *testing.T) {
+func TestFeatureLeaderCutOff(t *testing.T) {
 	t.Parallel()
 	for _, shape := range []struct {
 		name string

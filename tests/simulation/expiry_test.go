@@ -181,7 +181,7 @@ func TestVirtualWaitingLockOutlivesItsSession(t *testing.T) {
 
 // A process resumes from a pause after its deadline. Its first check shows that the lock is lost,
 // even if its sockets still hold a renewal reply, a grant or a ForceUnlock.
-func TestVirtualPausedHolder(t *testing.T) {
+func TestFeaturePausedHolder(t *testing.T) {
 	virtual(t, 10, func(w *world) {
 		w.add(3)
 		w.startVoters(3)

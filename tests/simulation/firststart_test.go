@@ -108,7 +108,7 @@ func (w *world) badNetwork() {
 
 // Three or five members start at random times on a bad network, which may have a temporary
 // partition. One member may crash and restart. Exactly one cluster opens, and all members join it.
-func TestVirtualFirstStart(t *testing.T) {
+func TestFeatureFirstStart(t *testing.T) {
 	t.Parallel()
 	for _, n := range []int{3, 5} {
 		t.Run(fmt.Sprintf("%d members", n), func(t *testing.T) {

@@ -129,7 +129,7 @@ func TestVirtualNewDirectories(t *testing.T) {
 
 // In an ordinary first start every address answers. The grace period begins within half a second of
 // the last process. Join waits for its end, so TryLock does not meet it.
-func TestVirtualFirstLockOfANewCluster(t *testing.T) {
+func TestFeatureFirstLockOfANewCluster(t *testing.T) {
 	virtual(t, 5, func(w *world) {
 		w.add(3 + w.rng.IntN(3))
 		for _, m := range w.members {

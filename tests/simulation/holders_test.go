@@ -81,7 +81,7 @@ func (h holdersWatch) wantClosed() {
 	})
 }
 
-func TestVirtualHoldersOfEachKindOfLock(t *testing.T) {
+func TestFeatureHoldersOfEachKindOfLock(t *testing.T) {
 	virtual(t, 2, func(w *world) {
 		w.startForJobs(3)
 		ms := w.leaderFirstOrLast()
@@ -276,7 +276,7 @@ func TestVirtualHoldersWatchGivesSlowReaderLatestState(t *testing.T) {
 	})
 }
 
-func TestVirtualHoldersWatchSurvivesLeaderCrash(t *testing.T) {
+func TestFeatureHoldersWatchSurvivesLeaderCrash(t *testing.T) {
 	virtual(t, 2, func(w *world) {
 		w.startForJobs(3)
 		leader := w.leader()

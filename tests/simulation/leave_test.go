@@ -15,7 +15,7 @@ import (
 // Leave cancels functions under Do before it takes their locks away: 2.5 s before a deadline of 10
 // s, 5 s before one of a minute. It does not cancel functions that return earlier, nor any if it
 // has no deadline.
-func TestVirtualLeaveCancelsFunctionsFirst(t *testing.T) {
+func TestFeatureLeaveCancelsFunctionsFirst(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 1, func(w *world) {
 		w.add(3)

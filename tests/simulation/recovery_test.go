@@ -15,7 +15,7 @@ import (
 // Two of three in-memory voters are killed and restart in place. They are new servers, so the
 // survivor cannot elect a leader with them. It gives up the cluster, and all three bootstrap a new
 // one.
-func TestVirtualMajorityRestartedInPlace(t *testing.T) {
+func TestFeatureMajorityRestartedInPlace(t *testing.T) {
 	virtual(t, 4, func(w *world) {
 		w.add(3)
 		w.startVoters(3)
@@ -140,7 +140,7 @@ func TestVirtualGracefulRestartOfAll(t *testing.T) {
 
 // Two of three voters are lost, and nothing proves their death. The survivor names them and waits.
 // After Reform it serves alone. A lost voter that returns gives up its locks and joins.
-func TestVirtualReform(t *testing.T) {
+func TestFeatureReform(t *testing.T) {
 	virtual(t, 4, func(w *world) {
 		w.add(3)
 		w.startVoters(3)

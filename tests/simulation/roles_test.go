@@ -87,7 +87,7 @@ func TestVirtualRoles(t *testing.T) {
 
 // A standby replaces a silent voter in seconds, even without proof of its death. This works twice
 // in a row. The returning process is no longer a voter and causes no election.
-func TestVirtualALostVoterIsReplaced(t *testing.T) {
+func TestFeatureALostVoterIsReplaced(t *testing.T) {
 	virtual(t, 3, func(w *world) {
 		w.add(6)
 		w.start()
@@ -152,7 +152,7 @@ func TestVirtualALostVoterIsReplaced(t *testing.T) {
 
 // A leaving in-memory voter is replaced first, even if it is the leader. The number of voters never
 // drops.
-func TestVirtualLeavingVotersAreReplacedFirst(t *testing.T) {
+func TestFeatureLeavingVotersAreReplacedFirst(t *testing.T) {
 	virtual(t, 4, func(w *world) {
 		w.add(6)
 		w.start()

@@ -175,7 +175,7 @@ func TestVirtualShardsStayEvenWithFewestMoves(t *testing.T) {
 	})
 }
 
-func TestVirtualShardsUseIdleProcessAfterKill(t *testing.T) {
+func TestFeatureShardsUseIdleProcessAfterKill(t *testing.T) {
 	virtualSeeds(t, []uint64{2}, func(w *world) {
 		w.startForJobs(3)
 		r, ms := w.recordJobs(), w.leaderFirstOrLast()

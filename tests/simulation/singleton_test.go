@@ -100,7 +100,7 @@ func TestVirtualSingletonMovesAfterItsJobReturns(t *testing.T) {
 	})
 }
 
-func TestVirtualSingletonMovesAfterKill(t *testing.T) {
+func TestFeatureSingletonMovesAfterKill(t *testing.T) {
 	virtual(t, 2, func(w *world) {
 		w.startForJobs(3)
 		r, ms := w.recordJobs(), w.leaderFirstOrLast()

@@ -153,7 +153,7 @@ func TestVirtualStartSaysWhatItWaitsFor(t *testing.T) {
 	})
 }
 
-func TestVirtualCallsWaitForTheJoin(t *testing.T) {
+func TestFeatureCallsWaitForTheJoin(t *testing.T) {
 	virtual(t, 1, func(w *world) {
 		const calls = 10_000
 		w.add(3)

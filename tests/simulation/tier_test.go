@@ -1,6 +1,7 @@
 package simulation_test
 
 import (
+	"flag"
 	"os"
 	"testing"
 
@@ -9,6 +10,20 @@ import (
 
 // In this package the build tag alone selects the tier, because most tests belong to both. Package
 // testseed goes by a test's name, so it would need a second function for each of them.
+
+// TestMain leaves the TestVirtual functions out of the short tier, unless -run selects the tests.
+// Together they take minutes, and only tests/replay gives each of them the same run every time.
+func TestMain(m *testing.M) {
+	flag.Parse()
+	if !longTier && flag.Lookup("test.run").Value.String() == "" {
+		skip := "^TestVirtual"
+		if given := flag.Lookup("test.skip").Value.String(); given != "" {
+			skip += "|" + given
+		}
+		flag.Set("test.skip", skip)
+	}
+	m.Run()
+}
 
 // onlyInLongTier begins a test that is too expensive for the short tier.
 func onlyInLongTier(t *testing.T) {

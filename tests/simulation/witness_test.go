@@ -184,7 +184,7 @@ func TestVirtualAClientFollowsAVoterWhoseClockWentBack(t *testing.T) {
 }
 
 // Any number of voters dies, and new processes with late clocks replace them.
-func TestVirtualAWitnessHealsAnyLoss(t *testing.T) {
+func TestFeatureAWitnessHealsAnyLoss(t *testing.T) {
 	for _, c := range []struct{ size, killed, replaced int }{{1, 1, 1}, {2, 1, 0}, {3, 2, 2}, {3, 3, 1}, {7, 5, 0}} {
 		t.Run(fmt.Sprintf("%d of %d", c.killed, c.size), func(t *testing.T) {
 			withWitness(t, func(w witnessed) {
@@ -250,7 +250,7 @@ func TestVirtualAWitnessRecordsNoEndDuringAGracePeriod(t *testing.T) {
 }
 
 // A majority that is cut off from the witness ends its locks before a newcomer grants them.
-func TestVirtualAWitnessEndsAClusterThatIsCutOff(t *testing.T) {
+func TestFeatureAWitnessEndsAClusterThatIsCutOff(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		old := w.three()
 		held := old[1].lock("probe")
