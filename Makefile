@@ -10,15 +10,15 @@ help:
 	@awk -F : '/^## / { text[n++] = substr($$0, 4) } /^### / { print "\n" substr($$0, 5) } \
 		/^[a-z-]+:/ { for (i = 0; i < n; i++) printf "  %-14s %s\n", (i ? "" : $$1), text[i]; n = 0 }' $(MAKEFILE_LIST)
 
-### The tiers of CI (".ci/run --list" names the single steps)
+### The tiers of CI (".ci/run --list all" names the single steps)
 
 ## Run the short tier: go test ./...
 test:
 	.ci/run tests
 
-## Run the short tier with the race detector.
+## Run the short tier and the simulations with the race detector.
 race:
-	PARTS=1 .ci/run race race-simulation
+	.ci/run race race-simulation
 
 ## Run the long tier: more seeds, large sizes, real processes, network namespaces.
 long:
@@ -26,23 +26,23 @@ long:
 
 ## Run gofmt, the linter, and go vet for Linux, macOS and Windows.
 lint:
-	.ci/run format vet lint
+	.ci/run format vet vet-systems lint
 
 ## Test the adapters, the alert rules, the manifests, and fences on real servers.
 ## Then run what is too slow for CI: MySQL, S3, systemd (root), 386 and arm64.
 external:
-	.ci/run adapters external
+	.ci/run apiserver external
 	.ci/external mysql s3 systemd 386 arm64
 
 ## Check that the programs and the data of each release work with this code.
 compat:
-	.ci/run compat
+	.ci/run api compat
 
 ## Verify the rules that keep one cluster, with the model checker spin.
 model:
 	.ci/run model
 
-## Run all steps.
+## Run the steps that each change must pass. ".ci/run all" adds the slow ones.
 ci:
 	.ci/run
 
@@ -50,7 +50,7 @@ ci:
 
 ## Run each fuzz target for FUZZTIME, a duration or a number of inputs (4000x).
 fuzz:
-	PARTS=1 STEP_LIMIT=0 FUZZTIME=$${FUZZTIME:-10m} .ci/run fuzz
+	STEP_LIMIT=0 FUZZTIME=$${FUZZTIME:-10m} .ci/run fuzz
 
 ## Run the simulations with one seed after the other, on all cores, for TIME (10m).
 ## RUN selects them by an expression, SEED is the first seed, and SEEDS limits the
@@ -192,7 +192,7 @@ screenshots:
 tidy:
 	.ci/release tidy $(VERSION)
 
-## Check that this commit can be released as VERSION (runs all of CI), and print
+## Check that this commit can be released as VERSION (runs .ci/run all), and print
 ## the tags in their order. Never tags or pushes.
 release:
-	@PARTS=1 .ci/release check "$(VERSION)"
+	@.ci/release check "$(VERSION)"

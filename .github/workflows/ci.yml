@@ -3,14 +3,17 @@ on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
 permissions:
   contents: read
 concurrency:
-  group: ci-${{ github.ref }}
+  group: ci-${{ github.event_name }}-${{ github.ref }} # a push must not cancel the nightly run
   cancel-in-progress: true
 # The runner is pinned, because the steps take servers from its distribution.
 jobs:
-  list: # .ci/run has the only list of steps
+  list: # a change gets the steps of ".ci/run", and each night those of ".ci/run all"
     runs-on: ubuntu-24.04
     outputs:
       steps: ${{ steps.list.outputs.steps }}
@@ -18,7 +21,9 @@ jobs:
       - uses: actions/checkout@v4
       - id: list
         shell: bash
-        run: .ci/run --list | jq -Rnr '"steps=\([inputs])"' >>"$GITHUB_OUTPUT"
+        run: .ci/run --list ${ALL:+all} | jq -Rnr '"steps=\([inputs])"' >>"$GITHUB_OUTPUT"
+        env:
+          ALL: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && 'yes' || '' }}
   step:
     name: ${{ matrix.step }}
     needs: list
@@ -27,11 +32,11 @@ jobs:
       matrix:
         step: ${{ fromJSON(needs.list.outputs.steps) }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 50
+    timeout-minutes: 130
     steps:
       - uses: actions/checkout@v4
         with:
-          fetch-depth: 0 # the steps compat and release need earlier commits
+          fetch-depth: 0 # the steps api, compat and release need earlier commits
       - uses: actions/setup-go@v5
         with:
           go-version: "1.26.x"
@@ -43,14 +48,13 @@ jobs:
             ~/.cache/go-build
           key: go-${{ matrix.step }}-${{ hashFiles('**/go.sum') }}
           restore-keys: go-${{ matrix.step }}-
-      - name: Install micromamba, which provides the Kubernetes API server and Valkey
-        if: matrix.step == 'adapters' || matrix.step == 'external'
+      - name: Install micromamba, which provides the Kubernetes API server, Valkey and the oldest Go
+        if: matrix.step == 'apiserver' || matrix.step == 'external' || matrix.step == 'oldest-go'
         uses: mamba-org/setup-micromamba@v3.0.0
         with:
           init-shell: none
       - run: .ci/run ${{ matrix.step }}
         env:
-          PARTS: 1 # each step has a machine of its own, so there is time for all parts
           # Nobody reads the log of a job that passes. But kube needs cgroup v1, which this runner lacks.
           SKIPS: ${{ matrix.step == 'kube' && 'report' || 'fail' }}
   passed: # the one check that a protected branch must require

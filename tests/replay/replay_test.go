@@ -75,18 +75,16 @@ func TestBadArgumentsAreExplained(t *testing.T) {
 	}
 }
 
-func TestEachPartRunsAllSeedsAndRepeatsItsOwn(t *testing.T) {
+func TestCheckRunsAllSeedsAndRepeatsTheFirst(t *testing.T) {
 	all := []simulation{{name: "a", seeds: 2}, {name: "b", seeds: 1}, {name: "c", seeds: 3}}
-	for first, want := range []string{"ac", "b"} {
-		runs, repeated := 0, ""
-		for j := range checkJobs(all, uint64(first), 2) {
-			runs++
-			if j.twice {
-				repeated += j.name
-			}
+	runs, repeated := 0, ""
+	for j := range checkJobs(all, 7) {
+		runs++
+		if j.twice {
+			repeated += j.name
 		}
-		if runs != 6 || repeated != want {
-			t.Errorf("seed %d: %d runs, and %q twice; want 6 and %q", first, runs, repeated, want)
-		}
+	}
+	if runs != 6 || repeated != "abc" {
+		t.Errorf("%d runs, and %q twice; want 6, and each simulation twice", runs, repeated)
 	}
 }

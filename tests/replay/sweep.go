@@ -65,25 +65,19 @@ func checkCommand(flags *flag.FlagSet) action {
 	chosen.define(flags)
 	var settings batchSettings
 	settings.define(flags)
-	parts := flags.Uint64("parts", 1, "verify the repetition for one of so many parts of the simulations, which the seed chooses")
 	return func(ctx context.Context, options buildOptions, args []string, out io.Writer) error {
-		if *parts == 0 {
-			return errors.New("-parts must be at least 1")
-		}
 		return runBatch(ctx, options, args, chosen.pattern, settings, out, func(all []simulation) iter.Seq[job] {
-			return checkJobs(all, chosen.first, *parts)
+			return checkJobs(all, chosen.first)
 		})
 	}
 }
 
-// checkJobs gives each simulation the seeds that its test asks for. Those in the chosen part run
-// their first seed twice.
-func checkJobs(all []simulation, first, parts uint64) iter.Seq[job] {
+// checkJobs gives each simulation the seeds that its test asks for. The first seed runs twice.
+func checkJobs(all []simulation, first uint64) iter.Seq[job] {
 	return func(yield func(job) bool) {
-		for n, s := range all {
-			isChosen := uint64(n)%parts == first%parts
+		for _, s := range all {
 			for i := range s.seeds {
-				if !yield(job{run{simulation: s, seed: first + uint64(i)}, isChosen && i == 0}) {
+				if !yield(job{run{simulation: s, seed: first + uint64(i)}, i == 0}) {
 					return
 				}
 			}

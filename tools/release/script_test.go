@@ -24,7 +24,7 @@ func TestReleasePrintsTagsOnlyIfAllChecksPass(t *testing.T) {
 				return run(t, dir, []string{"GIT_CONFIG_GLOBAL=/dev/null"}, "sh", "-ec", script)
 			}
 			write(t, read(root, ".ci/release"), dir, ".ci/release")
-			write(t, "#!/bin/sh\ntest $DISTLOCK_RELEASE\n", dir, ".ci/run")
+			write(t, "#!/bin/sh\ntest $DISTLOCK_RELEASE && test $1 = all\n", dir, ".ci/run")
 			write(t, "## v0.2.0\n## v0.1.0\n", dir, "CHANGELOG.md")
 			write(t, "require "+library+" v0.2.0\n", dir, "contrib/a/go.mod")
 			write(t, "require (\n\t"+library+" v0.2.0\n)\n", dir, "cmd/b/go.mod")
