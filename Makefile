@@ -26,7 +26,7 @@ long:
 
 ## Run gofmt, the linter, and go vet for Linux, macOS and Windows.
 lint:
-	.ci/run format vet vet-systems lint
+	.ci/run format vet-all lint
 
 ## Test the adapters, the alert rules, the manifests, and fences on real servers.
 ## Then run what is too slow for CI: MySQL, S3, systemd (root), 386 and arm64.
