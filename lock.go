@@ -16,7 +16,7 @@ import (
 type Locker interface {
 	// Lock waits until key is granted or ctx ends. See [Cluster.Lock].
 	Lock(ctx context.Context, key string, opts ...LockOption) (*Lock, error)
-	// TryLock returns ErrHeld where Lock would wait. See [Cluster.TryLock].
+	// TryLock returns ErrHeld where Lock would wait for others. See [Cluster.TryLock].
 	TryLock(ctx context.Context, key string, opts ...LockOption) (*Lock, error)
 	// LockAll takes all keys with one fence, or none. See [Cluster.LockAll].
 	LockAll(ctx context.Context, keys []string, opts ...LockOption) (*Lock, error)
@@ -146,9 +146,12 @@ func (c *Cluster) Lock(ctx context.Context, key string, opts ...LockOption) (*Lo
 	return tracked(ctx, l), err
 }
 
-// TryLock takes key if that is possible at once. It returns ErrHeld whenever Lock would have to
-// wait, also for a key that ctx itself holds. TryLock blocks for one commit. Without a leader it
-// waits until ctx ends, and the error then matches the context's error and ErrNoQuorum.
+// TryLock takes key without waiting for others. It returns ErrHeld if others have or await the key,
+// if its Cooldown runs, or if ctx itself holds it. No other error says that the key is in use.
+//
+// TryLock usually blocks for one commit. It also waits for a leader, and for the end of a new
+// cluster's grace period, but never in the key's queue. If ctx ends or the time of Wait is up, the
+// error matches the context's error and never ErrBusy. Without a leader it matches ErrNoQuorum too.
 //
 // To run something once per interval, use RunCron: after Unlock, the next caller gets the key at
 // once.
@@ -253,7 +256,7 @@ func (c *Cluster) LockAll(ctx context.Context, keys []string, opts ...LockOption
 }
 
 // TryLockAll takes all keys at once, or none. It returns ErrHeld whenever LockAll would have to
-// wait, and otherwise behaves like TryLock.
+// wait for others, and otherwise behaves like TryLock.
 func (c *Cluster) TryLockAll(ctx context.Context, keys []string, opts ...LockOption) (*Lock, error) {
 	l, err := c.acquireAll(ctx, keys, true, opts)
 	return tracked(ctx, l), err

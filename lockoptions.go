@@ -102,7 +102,7 @@ func Cooldown(d time.Duration) LockOption {
 // Wait limits how long Lock, LockAll and Do wait for the key, to d. ctx limits the waiting as well,
 // and in Do also the work under the lock. When d has passed, the error matches
 // context.DeadlineExceeded, and ErrBusy if others had the key. For TryLock, d limits the wait for
-// a leader. d is more than zero and at most 30 days.
+// a cluster that grants locks. d is more than zero and at most 30 days.
 func Wait(d time.Duration) LockOption {
 	return func(o *lockOptions) {
 		o.wait = d

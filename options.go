@@ -17,10 +17,11 @@ import (
 
 // Test for these errors with errors.Is. The returned errors wrap them and add the details.
 var (
-	// ErrBusy means that a call did not get its key because others had it. ErrHeld matches it, and so
-	// does a wait that ended in the key's queue, which also matches the context's error.
+	// ErrBusy means that a call did not get its key because others had or awaited it, or because its
+	// Cooldown ran. It never describes the state of the cluster. ErrHeld matches it, and so does a
+	// wait that ended behind others, which also matches the context's error.
 	ErrBusy = base.ErrBusy
-	// ErrHeld means that TryLock could not take the key at once.
+	// ErrHeld is the ErrBusy of TryLock and TryLockAll.
 	ErrHeld = base.ErrHeld
 	// ErrUnlocked means that the lock was ended by Unlock or Release.
 	ErrUnlocked = base.ErrUnlocked

@@ -47,8 +47,8 @@ func (r *request) grant() *wire.Grant {
 }
 
 // GracePeriodText is the outcome text for requests that wait or fail because of the grace period.
-// The leader replaces the text, because only the leader knows when the period ends.
-const GracePeriodText = "this cluster is new and grants no locks yet"
+// The leader adds to the text, because only the leader knows when the period ends.
+const GracePeriodText = wire.GracePeriodText
 
 // whyNotFree returns a human-readable reason why r cannot have l now. l is nil for an idle key. A
 // nil r stands for an exclusive request.

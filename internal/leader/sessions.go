@@ -178,7 +178,7 @@ func (t *Term) closeSession(ctx context.Context, id uint64) error {
 // Delay says why a cluster that has a leader grants no locks yet. The zero Delay means that the
 // cluster grants locks.
 type Delay struct {
-	Reason string    // for people; no decision reads it
+	Reason string    // for people, but wire.Outcome.ClusterWaits reads its beginning
 	End    time.Time // zero while the end is not known
 }
 

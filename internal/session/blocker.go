@@ -36,7 +36,7 @@ func (m *Manager) queuedLocked(g *Grant, o *wire.Outcome) {
 	if o.Fence != 0 && o.Fence == x.blocker.fence {
 		return // only the first report has the exact place in the queue
 	}
-	x.blocker = blocker{text: o.Text, fence: o.Fence, since: o.Since, isOwn: m.isOwnHolder(o), isKey: o.Code != wire.CodeNotOpen}
+	x.blocker = blocker{text: o.Text, fence: o.Fence, since: o.Since, isOwn: m.isOwnHolder(o), isKey: !o.ClusterWaits()}
 }
 
 // askAgainLocked sends a copy of g, if it still waits.

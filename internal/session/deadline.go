@@ -40,12 +40,16 @@ func (m *Manager) checkDeadlines() (left time.Duration, due bool) {
 	now := m.cfg.Clock.Now()
 	m.checkLocked(now)
 	m.searchForgottenLocked(now)
+	m.pollPostponedLocked(now)
 	left = time.Until(base.NextTick(m.ttl() / 20))
 	if m.session != 0 {
 		left = min(left, m.deadline-now)
 	}
 	if len(m.timers) > 0 {
 		left = min(left, m.timers[0].extras.deadline-now)
+	}
+	if len(m.postponed.tries) > 0 {
+		left = min(left, m.postponed.pollAt-now)
 	}
 	return left, m.session != 0 || len(m.timers) > 0
 }
@@ -161,6 +165,7 @@ func (m *Manager) clearLocked() {
 	m.reqs = map[uint64]*Grant{}
 	m.peak = 0
 	m.next = 1
+	m.postponed.tries = nil
 	m.queue = nil
 	m.forgets = nil
 	m.sentForgets = nil

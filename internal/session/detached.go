@@ -93,6 +93,10 @@ func (m *Manager) resetLocked(g *Grant) {
 	g.sent = false
 	if g.extras != nil {
 		g.extras.detached = nil
+		g.extras.postponed = false
+		// The key may be free by now, for example in a new cluster. Only the next answer tells.
+		g.extras.blocker.isKey = false
+		g.extras.blocker.fence = 0
 	}
 	m.addLocked(g)
 }

@@ -38,6 +38,7 @@
 //
 //   - manager.go and grant.go: the state of the session and of one request
 //   - lock.go, request.go, gather.go, send.go and outcome.go: the path of a request, in this order
+//   - grace.go: tries that wait for the end of a grace period
 //   - update.go, handle.go, detached.go, expiry.go and contexts.go: features of a grant
 //   - blocker.go, callsite.go and forgotten.go: explanations for a key that stays locked
 //   - connect.go, renew.go and deadline.go: leader changes, renewals and the loss of the session

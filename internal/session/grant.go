@@ -90,9 +90,10 @@ type extras struct {
 
 	beganUnlinked bool          // the request began while there was no link
 	orderlyCancel bool          // see isOrderlyCancel
+	postponed     bool          // see grace.go
 	unawaited     bool          // see newReturnLocked
 	began         time.Duration // when the request began; set only with beganUnlinked
-	blocker       blocker       // set while the request waits in a queue
+	blocker       blocker       // set while the request waits in a queue, or is postponed
 	blockage      blockage      // see tally.go
 
 	ttl      time.Duration // starts when Lock returns; 0 means none

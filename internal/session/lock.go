@@ -33,8 +33,8 @@ type Request struct {
 
 // Acquire waits until key is granted, ctx ends or the Manager closes. Requests are granted in the
 // order of arrival. With try, Acquire returns ErrHeld instead of waiting for the key, but still
-// waits for a leader. If the session is lost, the request joins the end of the queue again under
-// the next session.
+// waits for a leader and for the end of a grace period. If the session is lost, the request joins
+// the end of the queue again under the next session.
 //
 // When ctx ends, Acquire returns at once. The error wraps ctx.Err(), and also ErrNoQuorum if there
 // was no leader. Acquire withdraws the request, and releases a grant that won the race.

@@ -93,6 +93,7 @@ type Manager struct {
 	idle      chan struct{}       // closed when Drain may return; nil if no Drain waits
 	queue     []wire.Op           // operations to send on link, in order
 	wakeups   wakeups
+	postponed postponedTries
 	forgotten forgottenSearch
 
 	forgets []uint64 // answered requests that hold nothing; the next batch has their OpForgets

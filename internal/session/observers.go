@@ -256,11 +256,9 @@ func blockingHolder(o *wire.Outcome) string {
 	return holderInText(o.Text)
 }
 
-// holderInText returns the process that the text of an outcome names, or "". For several keys, the
-// text begins with a quoted key.
+// holderInText returns the process that the text of an outcome names, or "".
 func holderInText(text string) string {
-	key, _ := strconv.QuotedPrefix(text)
-	rest, ok := strings.CutPrefix(strings.TrimPrefix(text[len(key):], ": "), "held by ")
+	rest, ok := strings.CutPrefix(wire.WithoutKey(text), "held by ")
 	if !ok {
 		return ""
 	}

@@ -34,7 +34,8 @@ func (m *Manager) outcomeLocked(o *wire.Outcome) {
 	if g.call != nil && g.state == waiting && isBlocked {
 		g.call.Behind = blockingHolder(o)
 	}
-	if isBlocked {
+	isBehindOthers := isBlocked && !o.ClusterWaits()
+	if isBehindOthers {
 		m.tallyBlockedLocked(g, o)
 	}
 	switch o.Kind {
@@ -61,6 +62,8 @@ func (m *Manager) outcomeLocked(o *wire.Outcome) {
 			// an entry, and an earlier copy may still get into the log.
 			m.finishLocked(g, failure(g, o))
 			m.endUnknownLocked(o.Seq, g.kind == kindAdopt)
+		case g.state == waiting && o.ClusterWaits():
+			m.postponeLocked(g, o)
 		case g.state == waiting:
 			m.settledLocked(g, failure(g, o))
 		}
@@ -72,6 +75,9 @@ func (m *Manager) outcomeLocked(o *wire.Outcome) {
 		m.endedLocked(g)
 	case wire.OutRevoked:
 		m.revokedLocked(g, revocation(o.Code))
+	}
+	if o.Kind == wire.OutGranted || isBehindOthers { // the cluster grants locks
+		m.repeatPostponedLocked()
 	}
 }
 

@@ -57,9 +57,6 @@ func (g *Grant) blockageLocked() (b blockage, blocked bool) {
 
 // tallyBlockedLocked records the outcome o, which says that a key of g is held.
 func (m *Manager) tallyBlockedLocked(g *Grant, o *wire.Outcome) {
-	if o.Code == wire.CodeNotOpen { // g waits for the cluster, and not for its key
-		return
-	}
 	if _, known := g.blockageLocked(); known || g.state != waiting || !g.isTallied() {
 		return
 	}

@@ -202,7 +202,7 @@ type Code uint8
 
 const (
 	CodeOK           Code = 0
-	CodeHeld         Code = 1 // ErrHeld: TryLock of a key that is not free
+	CodeHeld         Code = 1 // a try was refused: ErrHeld, unless Outcome.ClusterWaits
 	CodeNotHeld      Code = 2 // ErrNotHeld
 	CodeForced       Code = 3 // ErrForced
 	CodeLimit        Code = 4 // ErrLimit; Text names the bound

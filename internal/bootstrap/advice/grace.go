@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/godistlock/distlock/internal/bootstrap/rules"
-	"github.com/godistlock/distlock/raftfsm"
+	"github.com/godistlock/distlock/internal/wire"
 )
 
 // GraceUnknown is the state of a process whose leader has not said yet whether it grants locks.
@@ -13,9 +13,9 @@ const GraceUnknown = "this process asks the leader whether the cluster grants lo
 
 // Delay says why the leader l grants no locks yet. witnessFailure may be nil.
 func Delay(l rules.Leader, d rules.Delay, c Clock, witnessFailure error) string {
-	text := raftfsm.GracePeriodText
+	text := wire.GracePeriodText
 	if !l.IsNew {
-		text = "the cluster in DataDir does not resume yet"
+		text = wire.NotResumedText
 	}
 	switch {
 	case d.State == rules.AwaitingExpiry:
@@ -30,7 +30,7 @@ func Delay(l rules.Leader, d rules.Delay, c Clock, witnessFailure error) string 
 
 // DelayByWitness says that the grace period goes on, because err keeps the leader from writing the
 // record of the witness.
-func DelayByWitness(err error) string { return raftfsm.GracePeriodText + ": " + err.Error() }
+func DelayByWitness(err error) string { return wire.GracePeriodText + ": " + err.Error() }
 
 // Meeting says what follows from a meeting of the own cluster with another one.
 func Meeting(own, other rules.Summary) string {
