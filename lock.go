@@ -186,12 +186,11 @@ func (c *Cluster) acquire(ctx context.Context, key string, try bool, opts []Lock
 		}
 		return &Lock{cluster: c, grant: grant}, nil
 	}
-	r, wait, err := c.request(opts)
+	r, wait, err := c.request(try, opts)
 	if err != nil {
 		return nil, fmt.Errorf("lock %q: %w", key, err)
 	}
 	r.Keys = []string{key}
-	r.Try = try
 	r.Call = call
 	outer := c.nest(ctx, &r)
 	grant, err := c.take(ctx, r, wait)
@@ -217,11 +216,12 @@ func (c *Cluster) explain(err error) error {
 
 // request builds a request from opts and Config.Defaults. wait is the value of the option Wait, or
 // 0.
-func (c *Cluster) request(opts []LockOption) (r session.Request, wait time.Duration, err error) {
+func (c *Cluster) request(try bool, opts []LockOption) (r session.Request, wait time.Duration, err error) {
 	o, err := buildLockOptions(opts)
 	if err != nil {
 		return session.Request{}, 0, err
 	}
+	o.try = try
 	if c.defaults != nil {
 		o.fillFrom(c.defaults)
 	}
@@ -272,12 +272,11 @@ func (c *Cluster) acquireAll(ctx context.Context, keys []string, try bool, opts 
 	if err != nil {
 		return nil, fmt.Errorf("lock all: %w", err)
 	}
-	r, wait, err := c.request(opts)
+	r, wait, err := c.request(try, opts)
 	if err != nil {
 		return nil, fmt.Errorf("lock all %q and so on: %w", named[0], err)
 	}
 	r.Keys = sorted
-	r.Try = try
 	r.Call = call
 	outer := c.nest(ctx, &r)
 	if call != nil {

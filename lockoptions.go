@@ -17,6 +17,7 @@ type LockOption func(*lockOptions)
 
 // lockOptions collects the LockOptions of a request. A zero field was not set.
 type lockOptions struct {
+	try      bool // the call is TryLock or TryLockAll
 	shared   bool
 	limit    int
 	weight   int
@@ -137,9 +138,12 @@ func Caller() LockOption { return func(o *lockOptions) { o.caller = true } }
 // queued. The caller then waits for one commit, that of Lock, instead of two.
 //
 // Later calls of this process see the release. Other processes may see the key held for one more
-// commit, so do not tell them that it is free. Leave waits for such releases. Unlock still fails
-// for a lock that was lost, but not if the session is lost or Close is called before the commit.
-// The key is then free when the session ends, and its Cooldown runs.
+// commit. So do not use it for a key that others take with TryLock: a client's next request can
+// reach another process before the release, and get ErrHeld there.
+//
+// Leave waits for such releases. Unlock still fails for a lock that was lost, but not if the
+// session is lost or the process ends before the commit. The key may then stay locked until the
+// session or the time of Detached ends, and its Cooldown runs.
 func AsyncUnlock() LockOption { return func(o *lockOptions) { o.async = true } }
 
 func checkUnits(errs *input.Errors, option string, n int) {
@@ -198,7 +202,11 @@ func buildDefaults(errs *input.Errors, defaults []LockOption) *lockOptions {
 func (o *lockOptions) fillFrom(defaults *lockOptions) {
 	o.wait = cmp.Or(o.wait, defaults.wait)
 	o.caller = o.caller || defaults.caller
-	o.async = o.async || defaults.async
+	// An exit can lose a queued release, and a try of another process can overtake it.
+	needsCommittedRelease := o.detached > 0 || o.cooldown > 0 || o.try
+	if !needsCommittedRelease {
+		o.async = o.async || defaults.async
+	}
 	if o.detached == 0 {
 		o.ttl = cmp.Or(o.ttl, defaults.ttl)
 	}
@@ -221,7 +229,7 @@ func (o *lockOptions) checkConflicts() {
 
 // request converts o to a request without keys.
 func (o *lockOptions) request() session.Request {
-	r := session.Request{TTL: o.ttl, Cooldown: o.cooldown, Detached: o.detached, Value: o.value, Async: o.async}
+	r := session.Request{Try: o.try, TTL: o.ttl, Cooldown: o.cooldown, Detached: o.detached, Value: o.value, Async: o.async}
 	switch {
 	case o.shared:
 		r.Mode = wire.Shared

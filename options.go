@@ -237,7 +237,14 @@ type Config struct {
 	MaxState int64
 	// Defaults are options for each Lock, TryLock, LockAll, TryLockAll and Do of this process, but not
 	// for jobs. Only Wait, TTL, Caller and AsyncUnlock are allowed, because the others change what a
-	// key means. A call's own options win, and a Detached lock gets no TTL.
+	// key means. A call's own options win.
+	//
+	// Only Caller suits every call. Pass the others to the calls that need them: a Wait that suits a
+	// handler would also end the wait for a migration, whatever its deadline.
+	//
+	// A default TTL does not apply to a Detached lock. A default AsyncUnlock does not apply to a lock
+	// with Detached or Cooldown, whose key would stay locked if the process exits after Unlock. Nor
+	// does it apply to TryLock and TryLockAll, because the next try could overtake the release.
 	Defaults []LockOption
 	// Logger receives the log messages. Each process has its own. By default nothing is logged, also
 	// not while Join waits for other processes.
