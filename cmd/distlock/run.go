@@ -57,7 +57,7 @@ to a DNS name of its processes with their port, or to some addresses from "distl
 
 The exit code is that of COMMAND, or 128 plus the signal that ended it, or:
    1  KEY is held (see -E)       74  the lock was lost
-  64  wrong arguments            75  no majority was reached
+  64  wrong arguments            75  no majority, or a grace period
   69  COMMAND cannot start       78  wrong settings
 `
 
@@ -234,7 +234,7 @@ func (t *task) acquire(ctx context.Context, o runOptions) (err error) {
 			opts = append(opts, distlock.Wait(left))
 		}
 		t.lock, err = cluster.Lock(ctx, o.key, opts...)
-		held = errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, distlock.ErrNoQuorum)
+		held = isStillHeld(err, left)
 	}
 	switch {
 	case held && o.verbose:
@@ -247,6 +247,14 @@ func (t *task) acquire(ctx context.Context, o runOptions) (err error) {
 		say("locked %q with fence %d after %v", o.key, t.lock.Fence(), time.Since(began).Round(time.Millisecond))
 	}
 	return nil
+}
+
+// isStillHeld reports whether a wait for a key that was held has ended with err because of others.
+// A deadline alone does not say so: a new cluster, in which the key is free, may be in its grace
+// period. But a short wait can end before the leader answers, and the try's answer then counts.
+func isStillHeld(err error, wait time.Duration) bool {
+	timedOut := errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, distlock.ErrNoQuorum)
+	return errors.Is(err, distlock.ErrBusy) || timedOut && wait < base.ProbeTimeout
 }
 
 // lockFailure gives err an exit code. That is never 1, which a script reads as "the key is held".

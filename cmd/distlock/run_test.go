@@ -1,6 +1,8 @@
 package main
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"reflect"
 	"strings"
@@ -44,6 +46,25 @@ func TestParseRun(t *testing.T) {
 	} {
 		if _, err := parseRun(strings.Fields(args)); exitCode(err) != exitUsage || !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: %v; want %q", args, err, want)
+		}
+	}
+}
+
+func TestOnlyOthersMakeAKeyHeld(t *testing.T) {
+	timeout := context.DeadlineExceeded
+	for name, c := range map[string]struct {
+		err  error
+		wait time.Duration
+		want bool
+	}{
+		"granted":               {nil, time.Millisecond, false},
+		"behind others":         {errors.Join(timeout, distlock.ErrBusy), time.Minute, true},
+		"grace period":          {timeout, time.Minute, false},
+		"no leader":             {errors.Join(timeout, distlock.ErrNoQuorum), time.Millisecond, false},
+		"no time for an answer": {timeout, time.Millisecond, true},
+	} {
+		if got := isStillHeld(c.err, c.wait); got != c.want {
+			t.Errorf("%s: got %v", name, got)
 		}
 	}
 }
