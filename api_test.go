@@ -146,7 +146,7 @@ var (
 	_ = distlock.Status{Name: "", Addr: "", Role: distlock.Voter, Leader: "", Ready: false, Members: []distlock.Member(nil)}
 	_ = distlock.Member{Name: "", Addr: "", Role: distlock.Client, Leader: false, State: distlock.Alive}
 	_ = distlock.LockInfo{Key: "", Mode: distlock.Exclusive, Limit: int(0), Holders: []distlock.Holder(nil), Waiters: []distlock.Waiter(nil)}
-	_ = distlock.Holder{Member: "", Fence: distlock.Fence(0), Weight: int(0), Since: time.Time{}, Detached: false, Value: []byte(nil)}
+	_ = distlock.Holder{Member: "", Fence: distlock.Fence(0), Weight: int(0), Since: time.Time{}, Detached: false, Value: []byte(nil), ExpiresIn: time.Duration(0)}
 	_ = distlock.Waiter{Member: "", Since: time.Time{}}
 	_ = distlock.Stats{
 		Keys: int(0), Holders: int(0), Waiters: int(0), Sessions: int(0), Grants: uint64(0), Releases: uint64(0), Expirations: uint64(0),

@@ -142,7 +142,7 @@ func (c *Cluster) Watch(ctx context.Context, prefix string) (<-chan Event, error
 // An empty slice means that there is none. A slow reader gets the latest state, not every state in
 // between. Without a majority nothing is sent, and the last state may be out of date. The channel
 // is closed when ctx ends or the Cluster stops. Each call counts as one Watch; beyond the limit it
-// returns ErrLimit.
+// returns ErrLimit. A new value of Holder.ExpiresIn alone is no change.
 func (c *Cluster) WatchHolders(ctx context.Context, key string) (<-chan []Holder, error) {
 	if err := checkKey(key); err != nil {
 		return nil, err

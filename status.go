@@ -168,6 +168,14 @@ type Holder struct {
 	Detached bool
 	Value    []byte
 	Caller   string // file and line of the lock call, if it had the option Caller
+
+	// ExpiresIn is about how long a grant with TTL or Detached still lasts, for display and for a
+	// Retry-After header. It is at least 1 ms, or zero for other grants and if the leader is too old
+	// to tell.
+	//
+	// It does not include the Cooldown. A TTL counts from Since, because only the holder's process
+	// knows that Lock.Extend or Adopt has restarted it. For a Detached lock, each Extend counts.
+	ExpiresIn time.Duration
 }
 
 // Waiter describes a request that waits for a key.
@@ -221,7 +229,7 @@ func holdersOf(grants []raftfsm.GrantInfo) (holders []Holder) {
 	for _, g := range grants {
 		holders = append(holders, Holder{
 			Member: g.Member, Fence: Fence(g.Fence), Weight: int(max(g.Weight, 1)), Since: time.UnixMicro(g.Since),
-			Detached: g.Detached, Value: g.Value, Caller: g.Where,
+			Detached: g.Detached, Value: g.Value, Caller: g.Where, ExpiresIn: time.Duration(g.Left) * time.Millisecond,
 		})
 	}
 	return holders

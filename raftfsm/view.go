@@ -38,6 +38,19 @@ type GrantInfo struct {
 	Detached bool
 	Value    []byte
 	Where    string // location of the call in the holder's code
+	TTL      int64  // ms, as requested; 0 for none
+	// Left is about how many ms the grant still lasts; 0 if that is not known. A View has no clock, so
+	// it sets Left only for a detached grant. See LeftAt.
+	Left int64
+}
+
+// LeftAt is Left, also for a grant with a TTL. wall is the leader's clock, in µs since 1970.
+func (g GrantInfo) LeftAt(wall int64) int64 {
+	if g.Detached || g.TTL == 0 {
+		return g.Left
+	}
+	age := max(0, wall-g.Since) / 1000 // the clock of an earlier leader may have been ahead
+	return max(1, g.TTL-age)
 }
 
 // WaiterInfo is a request in a key's queue.
@@ -215,8 +228,10 @@ func (v *View) grant(key string, h *request) GrantInfo {
 		g.Detached = h.isDetached()
 		g.Value = h.extras.value
 		g.Where = h.extras.where
+		g.TTL = h.extras.ttl
 		if g.Detached {
 			g.Member = ""
+			g.Left = max(1, h.extras.timer.left(v.s.elapsed))
 		}
 	}
 	return g

@@ -41,8 +41,10 @@ func (t *Term) List(ctx context.Context, s wire.Selection, take func(context.Con
 		return err
 	}
 	p := pager{take: func(page []raftfsm.LockInfo) error { return take(ctx, page) }}
+	now := t.Replica.Wall()
 	var err error
 	t.View().EachLock(s.Key, s.Prefix, math.MaxInt, func(k raftfsm.LockInfo) bool {
+		setTimeLeft(k.Holders, now)
 		err = p.add(k)
 		return err == nil
 	})
@@ -50,6 +52,13 @@ func (t *Term) List(ctx context.Context, s wire.Selection, take func(context.Con
 		return err
 	}
 	return p.flush()
+}
+
+// setTimeLeft sets Left also for the grants with a TTL. now is the leader's wall clock.
+func setTimeLeft(grants []raftfsm.GrantInfo, now time.Time) {
+	for i := range grants {
+		grants[i].Left = grants[i].LeftAt(now.UnixMicro())
+	}
 }
 
 // pager splits a listing into pages of about pageBytes. One key may span several pages.
@@ -95,12 +104,12 @@ func (p *pager) flush() error {
 	return p.take(page)
 }
 
-// EncodePage encodes the body of a MsgLocks.
-func EncodePage(page []raftfsm.LockInfo) []byte {
+// EncodePage encodes the body of a MsgLocks, for a reader with this wire.Revision.
+func EncodePage(page []raftfsm.LockInfo, revision uint8) []byte {
 	w := wire.NewWriter()
 	w.Array(len(page))
 	for _, k := range page {
-		encodeLock(w, k)
+		encodeLock(w, k, revision)
 	}
 	return w.Bytes()
 }
@@ -120,14 +129,19 @@ func DecodePage(body []byte) (page []raftfsm.LockInfo, err error) {
 	return page, r.End()
 }
 
-func encodeLock(w *wire.Writer, k raftfsm.LockInfo) {
+func encodeLock(w *wire.Writer, k raftfsm.LockInfo, revision uint8) {
 	w.Array(5)
 	w.String(k.Key)
 	w.Uint(uint64(k.Mode))
 	w.Uint(uint64(k.Limit))
 	w.Array(len(k.Holders))
 	for _, h := range k.Holders {
-		w.Array(7)
+		withTimeLeft := revision >= wire.TimeLeftRevision
+		if withTimeLeft {
+			w.Array(8)
+		} else {
+			w.Array(7)
+		}
 		w.String(h.Member)
 		w.Uint(h.Fence)
 		w.Int(h.Since)
@@ -135,6 +149,9 @@ func encodeLock(w *wire.Writer, k raftfsm.LockInfo) {
 		w.Bool(h.Detached)
 		w.Blob(h.Value)
 		w.String(h.Where)
+		if withTimeLeft {
+			w.Uint(uint64(h.Left))
+		}
 	}
 	encodeWaiters(w, k.Waiters)
 }
@@ -147,6 +164,9 @@ func decodeLock(r *wire.Reader) raftfsm.LockInfo {
 		h := raftfsm.GrantInfo{
 			Key: k.Key, Mode: k.Mode, Member: r.Text(wire.MaxName), Fence: r.Uint(), Since: r.Int(), Weight: uint32(wire.DecodeAtMost(r, wire.MaxUnits)),
 			Detached: r.Bool(), Value: r.Blob(wire.MaxValue), Where: r.Text(wire.MaxWhere),
+		}
+		if holder.More() {
+			h.Left = int64(wire.DecodeAtMost(r, wire.MaxTime))
 		}
 		holder.End()
 		if r.Err() != nil {
@@ -197,8 +217,8 @@ func AppendPage(all, page []raftfsm.LockInfo) []raftfsm.LockInfo {
 const maxShortReply = 64 << 10
 
 // Holders answers a CallHolders. The page has one element for each grant. See shortReply.
-func (t *Term) Holders(ctx context.Context, body []byte) ([]byte, error) {
-	return t.shortReply(ctx, body, func(s wire.Selection, add func(raftfsm.LockInfo) bool) {
+func (t *Term) Holders(ctx context.Context, revision uint8, body []byte) ([]byte, error) {
+	return t.shortReply(ctx, revision, body, func(s wire.Selection, add func(raftfsm.LockInfo) bool) {
 		t.View().EachHolder(s.Key, s.Prefix, func(h raftfsm.GrantInfo) bool {
 			return add(raftfsm.LockInfo{Key: h.Key, Mode: h.Mode, Holders: []raftfsm.GrantInfo{h}})
 		})
@@ -206,16 +226,17 @@ func (t *Term) Holders(ctx context.Context, body []byte) ([]byte, error) {
 }
 
 // Inspect answers a CallInspect. The page has one element for each key. See shortReply.
-func (t *Term) Inspect(ctx context.Context, body []byte) ([]byte, error) {
+func (t *Term) Inspect(ctx context.Context, revision uint8, body []byte) ([]byte, error) {
 	const tooMany = maxShortReply/waiterOverhead + 1 // so a key that EachLock cuts off never fits
-	return t.shortReply(ctx, body, func(s wire.Selection, add func(raftfsm.LockInfo) bool) {
+	return t.shortReply(ctx, revision, body, func(s wire.Selection, add func(raftfsm.LockInfo) bool) {
 		t.View().EachLock(s.Key, s.Prefix, tooMany, add)
 	})
 }
 
 // shortReply passes a Barrier, and returns one page with all that collect adds for the Selection in
 // body. If that exceeds maxShortReply, the reply has no bytes, and the caller asks for a listing.
-func (t *Term) shortReply(ctx context.Context, body []byte, collect func(s wire.Selection, add func(raftfsm.LockInfo) bool)) ([]byte, error) {
+// revision is the wire.Revision of the caller.
+func (t *Term) shortReply(ctx context.Context, revision uint8, body []byte, collect func(s wire.Selection, add func(raftfsm.LockInfo) bool)) ([]byte, error) {
 	selection, err := wire.DecodeSelection(body)
 	if err != nil {
 		return nil, err
@@ -225,7 +246,9 @@ func (t *Term) shortReply(ctx context.Context, body []byte, collect func(s wire.
 	}
 	var page []raftfsm.LockInfo
 	size := 0
+	now := t.Replica.Wall()
 	collect(selection, func(k raftfsm.LockInfo) bool {
+		setTimeLeft(k.Holders, now)
 		page = append(page, k)
 		size += lockSize(&k)
 		return size <= maxShortReply
@@ -233,7 +256,7 @@ func (t *Term) shortReply(ctx context.Context, body []byte, collect func(s wire.
 	if size > maxShortReply {
 		return nil, nil
 	}
-	return EncodePage(page), nil
+	return EncodePage(page, revision), nil
 }
 
 // These constants estimate the bytes that an element of a page needs beside its texts.

@@ -12,8 +12,9 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// answer serves the calls that concern the cluster rather than a session.
-func (n *Node) answer(ctx context.Context, from wire.Hello, kind uint8, body []byte) ([]byte, error) {
+// answer serves the calls that concern the cluster rather than a session. revision is the
+// wire.Revision of the caller.
+func (n *Node) answer(ctx context.Context, from wire.Hello, revision, kind uint8, body []byte) ([]byte, error) {
 	switch kind {
 	case wire.CallFindLeader:
 		return wire.EncodeLeaderReply(n.leaderReply(ctx)), nil
@@ -74,9 +75,9 @@ func (n *Node) answer(ctx context.Context, from wire.Hello, kind uint8, body []b
 	case wire.CallEnd:
 		return nil, n.Witness.AnswerEnd(ctx, term)
 	case wire.CallHolders:
-		return term.Holders(ctx, body)
+		return term.Holders(ctx, revision, body)
 	case wire.CallInspect:
-		return term.Inspect(ctx, body)
+		return term.Inspect(ctx, revision, body)
 	case wire.CallRoster:
 		return term.Roster(ctx, body)
 	case wire.CallJobs:
@@ -158,7 +159,8 @@ func (n *Node) leaderReply(ctx context.Context) wire.LeaderReply {
 // AskLeader makes one call to the leader, which may be this process.
 func (n *Node) AskLeader(ctx context.Context, kind uint8, body []byte) ([]byte, error) {
 	if n.IsLeader() {
-		return n.answer(ctx, wire.Hello{}, kind, body) // the calls of a leader do not read the Hello
+		// The calls of a leader do not read the Hello.
+		return n.answer(ctx, wire.Hello{}, wire.Revision, kind, body)
 	}
 	return n.Peers.CallLeader(ctx, kind, body)
 }

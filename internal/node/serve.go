@@ -76,7 +76,7 @@ func (p *peerConn) Call(ctx context.Context, c *rpc.Conn, kind uint8, body []byt
 	case wire.CallRelay:
 		return p.relay(ctx, c, body)
 	default:
-		return p.node.answer(ctx, p.hello, kind, body)
+		return p.node.answer(ctx, p.hello, c.PeerRevision(), kind, body)
 	}
 }
 
@@ -160,7 +160,7 @@ func (n *Node) sendLocks(ctx context.Context, c *rpc.Conn, kind uint8, body []by
 		return leader.ErrNotLeader
 	}
 	return term.List(ctx, selection, func(ctx context.Context, page []raftfsm.LockInfo) error {
-		return c.SendWait(ctx, wire.MsgLocks, leader.EncodePage(page))
+		return c.SendWait(ctx, wire.MsgLocks, leader.EncodePage(page, c.PeerRevision()))
 	})
 }
 

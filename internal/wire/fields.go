@@ -9,7 +9,11 @@ package wire
 //	3  answers CallGrace, CallConfirmReform and CallMeet
 //	4  answers CallLease, CallInquire and CallTryWitness
 //	5  answers CallExtend, CallSubscribe, CallRoster, CallJobs, CallListKey and CallFollowGrant
-const Revision = 5
+//	6  reads the time that is left of a grant, in a page of locks
+const Revision = 6
+
+// TimeLeftRevision is the first Revision that reads the time that is left of a grant.
+const TimeLeftRevision = 6
 
 // ExtendRevision is the first Revision that answers CallExtend.
 const ExtendRevision = 5
