@@ -51,6 +51,33 @@ func TestMembersShowTheirZones(t *testing.T) {
 	})
 }
 
+// "distlock ls" prints the same table.
+func TestKeysShowWhenTheyExpire(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := distlocktest.New(t, 1).Member(0)
+		lock := func(key string, opts ...distlock.LockOption) *distlock.Lock {
+			l, err := m.Lock(t.Context(), key, opts...)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return l
+		}
+		lock("plain")
+		lock("ttl", distlock.TTL(time.Minute))
+		lock("detached", distlock.Detached(time.Hour))
+		if err := lock("extended", distlock.TTL(time.Second)).Extend(t.Context(), time.Hour); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(10500 * time.Millisecond)
+		for key, want := range map[string]string{"plain": "-", "ttl": "50s", "detached": "59m50s", "extended": "-"} {
+			got := dashboard.Send(m.Handler(), "GET /keys?prefix="+key, "Accept: text/plain").Body.String()
+			if !strings.HasSuffix(got, " "+want+"\n") {
+				t.Errorf("want %s in the last column:\n%s", want, got)
+			}
+		}
+	})
+}
+
 func untilCancelled(ctx context.Context) error {
 	<-ctx.Done()
 	return nil
@@ -84,7 +111,7 @@ func TestJobsAreShownAndDoNotWait(t *testing.T) {
 		wantAnswer(t, client, "", `one job fails`, `Job invoices failed 2 times in a row, last on m\d, \d s ago: the bank refused`,
 			`waiting 0\.`, `!KEY`, `(?m)^invoices +cron +- +failed \d s ago +- +in \d s +the bank refused$`)
 		wantAnswer(t, client, "overview", `"waiters":\[0(,0)*\]`, `!distlock\.job`)
-		wantAnswer(t, client, "keys", `(?m)^mailer .* 0 +0 +-$`, `!distlock\.job`)
+		wantAnswer(t, client, "keys", `(?m)^mailer .* 0 +0 +- +-$`, `!distlock\.job`)
 		wantAnswer(t, client, "keys?prefix=distlock.job/", `distlock\.job/mailer/`)
 
 		go client.Lock(t.Context(), "mailer")

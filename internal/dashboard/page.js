@@ -242,6 +242,7 @@ function keyDetail({ key: k, canForce, error }) {
     el('p', {}, el('b', {}, member(holderName(h))), ' ', small(`since ${clock(h.since)}`, h.weight && `, ${count(h.weight, 'unit')}`), ' ',
       h.revoked && state('warn', 'revoked, not confirmed yet')),
     el('dl', {}, field('Fence', code(`${h.fence}`)),
+      h.expires_in_s && field('Expires', `in ${duration(h.expires_in_s)}`),
       field('Where', code(h.where) || small('Pass distlock.Caller() to Lock to see the line of code.')),
       h.value && field('Value', code(printable(h.value, h.value_base64))))),
     canForce && button('action bad', 'Force…', () => askForce(k, h)));

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"math"
 	"net/url"
 	"slices"
 	"strconv"
@@ -141,24 +142,33 @@ func writeKeyPage(w io.Writer, p diagnose.KeyPage) {
 
 // writeKeys writes a table with one row for each holder.
 func writeKeys(w io.Writer, now time.Time, keys []diagnose.Key) {
-	rows := [][]string{{"KEY", "HELD BY", "FOR", "FENCE", "WHERE", "WAITING", "GAVE UP", "NEXT"}}
+	rows := [][]string{{"KEY", "HELD BY", "FOR", "FENCE", "WHERE", "WAITING", "GAVE UP", "NEXT", "EXPIRES IN"}}
 	for _, k := range keys {
-		row := func(holder, age, fence, where string) {
+		row := func(holder, age, fence, where, expiry string) {
 			rows = append(rows, []string{
 				quoteKey(k.Key, k.KeyBase64), holder, age, fence, where, strconv.Itoa(k.Waiters), strconv.Itoa(k.GaveUp), strings.Join(k.Next, ","),
+				expiry,
 			})
 		}
 		for _, h := range k.Holders {
 			age := max(now.Sub(h.Since), 0).Truncate(time.Second)
-			row(cmp.Or(h.Member, "(detached)"), age.String(), strconv.FormatUint(h.Fence, 10), h.Where)
+			row(cmp.Or(h.Member, "(detached)"), age.String(), strconv.FormatUint(h.Fence, 10), h.Where, expiryText(h))
 		}
 		if k.MoreHolders > 0 {
-			row(fmt.Sprintf("(%d more)", k.MoreHolders), "", "", "")
+			row(fmt.Sprintf("(%d more)", k.MoreHolders), "", "", "", "")
 		} else if len(k.Holders) == 0 {
-			row("", "", "", "")
+			row("", "", "", "", "")
 		}
 	}
 	writeTable(w, rows)
+}
+
+// expiryText returns the time that is left of h, rounded up to seconds, or "" if no end is known.
+func expiryText(h diagnose.Holder) string {
+	if h.ExpiresIn == 0 {
+		return ""
+	}
+	return (time.Duration(math.Ceil(h.ExpiresIn)) * time.Second).String()
 }
 
 func writeWorstKeys(w io.Writer, now time.Time, keys []diagnose.WorstKey) {

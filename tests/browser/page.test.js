@@ -263,6 +263,7 @@ scene('stuck', 'the page names the key, the holder and the line of code', async 
   await checkFirstScreen(page);
   await button(page, 'sku-42').click();
   await button(page, 'Force…').waitFor();
+  await see(page, '.holder', /Expires\s*in 2 h/);
   await inspect(page, 'stuck');
 });
 

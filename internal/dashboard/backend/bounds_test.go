@@ -83,7 +83,7 @@ func TestPagesAreBoundedAndListEveryKeyOnce(t *testing.T) {
 
 func TestAViewIsBounded(t *testing.T) {
 	var v diagnose.Facts
-	addLocks(&v, stateWith(t, maxWaitingKeys+1, 5, wire.RequestOptions{Value: []byte("secret")}))
+	addLocks(&v, stateWith(t, maxWaitingKeys+1, 5, wire.RequestOptions{Value: []byte("secret")}), time.Now())
 	if k := v.Waiting[0]; len(v.Waiting) != maxWaitingKeys || k.Queue != nil || k.Holders[0].Value != "" || len(k.Next) != maxNext {
 		t.Errorf("%d keys, the first: %+v", len(v.Waiting), k)
 	}

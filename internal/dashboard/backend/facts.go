@@ -55,7 +55,7 @@ func (b *Backend) leaderFacts(ctx context.Context, term *leader.Term, committed 
 	v.Setup = b.setup.Load()
 	v.Witness = b.bootstrap.witness()
 	v.WitnessOutage = b.witnessOutage.Load()
-	addLocks(&v, state)
+	addLocks(&v, state, b.cfg.Hooks.Now())
 	v.Reports = b.ledger.sum(state, b.cfg.Hooks.Now())
 	addJobs(&v, state, b.cfg.Hooks.Now())
 	b.history.addTo(&v)
@@ -203,9 +203,9 @@ func (b *Backend) localFacts(probed advice.Outage) diagnose.Facts {
 	v.Witness = b.bootstrap.witness()
 	if rep := b.bootstrap.replica(); rep != nil {
 		state := rep.FSM.View()
-		addLocks(&v, state)
-		b.history.addTo(&v)
 		v.Stale = b.onWall(cmp.Or(v.LeaderLost, v.At))
+		addLocks(&v, state, v.Stale)
+		b.history.addTo(&v)
 		v.LastGrants = nil // stale data shows no stuck key
 		addJobs(&v, state, v.Stale)
 	} else {
@@ -229,7 +229,7 @@ func (b *Backend) localFacts(probed advice.Outage) diagnose.Facts {
 
 // addLocks adds the totals and the waiting keys. It leaves out the records of jobs, and the jobs
 // that wait for their turn.
-func addLocks(v *diagnose.Facts, state *raftfsm.View) {
+func addLocks(v *diagnose.Facts, state *raftfsm.View, now time.Time) {
 	n := state.Counters()
 	waiting, ofSingletons := jobs.Waiting(state)
 	records, holders, contended := jobs.RecordLocks(state)
@@ -241,7 +241,7 @@ func addLocks(v *diagnose.Facts, state *raftfsm.View) {
 		if isRecord(k.Key) || k.AllWaiters+k.GaveUp == 0 || len(v.Waiting) == maxWaitingKeys {
 			continue
 		}
-		key := keyOf(k)
+		key := keyOf(k, now)
 		key.Queue = nil
 		v.Waiting = append(v.Waiting, key)
 		v.LastGrants = append(v.LastGrants, time.UnixMicro(k.BlockedSince))

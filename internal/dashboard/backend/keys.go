@@ -114,7 +114,7 @@ func pageOf(state *raftfsm.View, q diagnose.KeyQuery, now time.Time) diagnose.Ke
 		}
 		summary := summaryOf(state, k.Key)
 		shown := withoutJobs(summary, ofSingletons[k.Key])
-		key := keyOf(shown)
+		key := keyOf(shown, now)
 		if q.Values {
 			for i, g := range shown.Holders {
 				h := &key.Holders[i]
@@ -157,14 +157,26 @@ func holderOf(g raftfsm.GrantInfo) diagnose.Holder {
 	}
 }
 
-func keyOf(k raftfsm.Summary) diagnose.Key {
+// secondsLeft returns how long g still lasts, or 0 if no end is known. A grant that has outlived
+// its TTL was extended, or its process hangs. An operator must not expect it to end in a moment.
+func secondsLeft(g raftfsm.GrantInfo, now time.Time) float64 {
+	left := g.LeftAt(now.UnixMicro())
+	if left == 1 && !g.Detached {
+		return 0
+	}
+	return float64(left) / 1000
+}
+
+func keyOf(k raftfsm.Summary, now time.Time) diagnose.Key {
 	key := diagnose.Key{
 		Mode: modes[k.Mode], Limit: int(k.Limit), Waiters: k.AllWaiters, GaveUp: k.GaveUp, MoreHolders: k.MoreHolders,
 		Next: []string{}, Holders: []diagnose.Holder{},
 	}
 	key.Key, key.KeyBase64 = diagnose.Readable(k.Key)
 	for _, g := range k.Holders {
-		key.Holders = append(key.Holders, holderOf(g))
+		h := holderOf(g)
+		h.ExpiresIn = secondsLeft(g, now)
+		key.Holders = append(key.Holders, h)
 	}
 	for i, w := range k.Waiters {
 		key.Queue = append(key.Queue, diagnose.Waiter{Member: w.Member, Since: time.UnixMicro(w.Since)})

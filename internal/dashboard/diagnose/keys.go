@@ -74,7 +74,8 @@ type Holder struct {
 	Where       string    `json:"where,omitempty"`
 	Weight      int       `json:"weight,omitempty"` // units of a semaphore
 	Detached    bool      `json:"detached,omitempty"`
-	Revoked     bool      `json:"revoked,omitempty"` // the holder has not confirmed the revocation yet
+	ExpiresIn   float64   `json:"expires_in_s,omitempty"` // 0 if no end is known
+	Revoked     bool      `json:"revoked,omitempty"`      // the holder has not confirmed that yet
 	Value       string    `json:"value,omitempty"`
 	ValueBase64 []byte    `json:"value_base64,omitempty"` // only if the value is not valid UTF-8
 }

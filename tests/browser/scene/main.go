@@ -78,7 +78,8 @@ func name(number int) string { return fmt.Sprint("shop-", number) }
 
 // hold locks key for process 1, and queues requests of the processes 0 and 2 for it.
 func (s *scenes) hold(c *distlocktest.Cluster, key string, waiters int) *distlock.Lock {
-	lock, err := c.Member(1).Lock(s.t.Context(), key, distlock.Caller(), distlock.Value([]byte("value of "+key[:min(len(key), 40)])))
+	value := distlock.Value([]byte("value of " + key[:min(len(key), 40)]))
+	lock, err := c.Member(1).Lock(s.t.Context(), key, distlock.Caller(), value, distlock.TTL(3*time.Hour))
 	if err != nil {
 		s.t.Fatal(err)
 	}
