@@ -34,7 +34,12 @@ type Program func(ctx context.Context, p *Pod)
 
 // Fleet is a set of pods. Only the test's goroutine may call its methods.
 type Fleet struct {
-	Group string // of the pods that start from now on
+	// These settings apply to the pods that start from now on.
+	Group    string
+	Defaults []distlock.LockOption
+	MaxState int64
+
+	ProgramLeaves bool // the Program calls Leave itself
 
 	t       *testing.T
 	network *distlocktest.Cluster
@@ -74,9 +79,15 @@ func New(t *testing.T, program Program, steps ...Step) *Fleet {
 
 // Add starts a pod, and waits until it is ready.
 func (f *Fleet) Add(step Step) *Pod {
-	f.started++
-	name := fmt.Sprintf("pod%d-step%d", f.started, step)
-	cfg := f.network.Config(name)
+	p := f.Start(step)
+	f.Await(p.Name+" is ready", p.IsReady)
+	return p
+}
+
+// Start starts a pod, and does not wait for it.
+func (f *Fleet) Start(step Step) *Pod {
+	name := fmt.Sprintf("pod%d-step%d", f.started+1, step)
+	cfg := f.Config(name)
 	ctx, terminate := context.WithCancel(f.t.Context())
 	p := &Pod{Name: name, Step: step, fleet: f, index: f.started, addr: cfg.Bind, terminate: terminate}
 	f.mu.Lock()
@@ -87,12 +98,16 @@ func (f *Fleet) Add(step Step) *Pod {
 	}
 	p.running.Go(func() { f.program(ctx, p) }) // ends with ctx
 	f.t.Cleanup(p.running.Wait)
-	f.Await(name+" is ready", p.isReady)
 	return p
 }
 
-func (f *Fleet) startMember(cfg distlock.Config) *distlock.Cluster {
+// Config returns the settings of the service for a process on a new host.
+func (f *Fleet) Config(name string) distlock.Config {
+	f.started++
+	cfg := f.network.Config(name)
 	cfg.Group = f.Group
+	cfg.Defaults = f.Defaults
+	cfg.MaxState = f.MaxState
 	cfg.NoVote = false
 	cfg.Witness = f.witness
 	cfg.Peers = nil
@@ -104,6 +119,10 @@ func (f *Fleet) startMember(cfg distlock.Config) *distlock.Cluster {
 		}
 		return addrs, nil
 	}
+	return cfg
+}
+
+func (f *Fleet) startMember(cfg distlock.Config) *distlock.Cluster {
 	cluster, err := distlock.Start(cfg)
 	if err != nil {
 		f.t.Fatal(err)
@@ -127,13 +146,17 @@ func (f *Fleet) Stop(pods ...*Pod) {
 	stopping.Wait()
 }
 
-// Crash kills p, which releases nothing.
-func (f *Fleet) Crash(p *Pod) {
-	p.crashed.Store(true)
-	f.network.Kill(p.index) // before the work ends, or its release could still be sent
-	p.terminate()
-	p.running.Wait()
-	f.remove(p)
+// Crash kills all of pods at once. They release nothing.
+func (f *Fleet) Crash(pods ...*Pod) {
+	for _, p := range pods {
+		p.crashed.Store(true)
+		f.network.Kill(p.index) // before the work ends, or its release could still be sent
+		p.terminate()
+	}
+	for _, p := range pods {
+		p.running.Wait()
+		f.remove(p)
+	}
 }
 
 func (f *Fleet) remove(p *Pod) {
@@ -141,6 +164,9 @@ func (f *Fleet) remove(p *Pod) {
 	defer f.mu.Unlock()
 	f.pods = slices.DeleteFunc(f.pods, func(other *Pod) bool { return other == p })
 }
+
+// Skip moves the wall clock of the jobs forward by d.
+func (f *Fleet) Skip(d time.Duration) { f.network.Skip(d) }
 
 // Leader waits for the leader of the cluster.
 func (f *Fleet) Leader() *Pod {
@@ -249,7 +275,8 @@ func (p *Pod) Work(ctx context.Context) error {
 // HasCrashed reports whether p is dead. The store of the old lock must then ignore its calls.
 func (p *Pod) HasCrashed() bool { return p.crashed.Load() }
 
-func (p *Pod) isReady() bool {
+// IsReady reports whether p passes its readiness probe.
+func (p *Pod) IsReady() bool {
 	if p.Step == Before {
 		return true
 	}
@@ -262,7 +289,7 @@ func (p *Pod) stop() {
 	defer p.fleet.remove(p)
 	p.terminate()
 	p.running.Wait()
-	if p.Step == Before {
+	if p.Step == Before || p.fleet.ProgramLeaves {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 25*time.Second)

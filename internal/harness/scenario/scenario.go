@@ -1,0 +1,148 @@
+// Package scenario runs the code that users copy through the events of production, in virtual time.
+//
+// A recipe that works on a quiet, ready cluster can still lose work at a first start, or under the
+// Config.Defaults of its user. So Run plays each Event with each set of defaults, in a service of
+// three pods with a witness. Handler, Once, Singleton and Cron check what the user of such code
+// wants. tests/manual fails if the manual or an example shows a lock call that no scenario runs.
+package scenario
+
+import (
+	"context"
+	"runtime"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/harness/rollout"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
+)
+
+// Pod is one process of the service.
+type Pod = rollout.Pod
+
+// setups are the values of Config.Defaults, with the events for each.
+var setups = []struct {
+	name     string
+	defaults []distlock.LockOption
+	events   []Event
+}{
+	{"no defaults", nil, events},
+	// Many programs set the options of their handlers for all calls.
+	{"handler defaults", []distlock.LockOption{distlock.Wait(2 * time.Second), distlock.Caller(), distlock.AsyncUnlock()}, events},
+	// These break any call without its own Wait, and any long work without its own TTL.
+	{"tight defaults", []distlock.LockOption{distlock.Wait(time.Microsecond), distlock.TTL(time.Second)}, []Event{FirstStart, Rollout}},
+}
+
+// Scenario is one run of a service through one event.
+type Scenario struct {
+	*rollout.Fleet
+	Event Event
+
+	// Key is the key that other callers want in the event HotKey. Set it before Play.
+	Key string
+	// Tick is a time in the middle of the event. To let a job be due then, set a later time before
+	// Play. Virtual time begins on 1 January 2000.
+	Tick time.Time
+
+	t        *testing.T
+	program  rollout.Program
+	begun    chan struct{} // closed when the programs may begin
+	returned chan *Pod     // from Returned to the event AbruptExit
+
+	mu      sync.Mutex      // guards workers
+	workers map[string]*Pod // the pod that is in Work, by resource
+}
+
+// Run calls test in a subtest for each event and each set of defaults. test calls Play once, and
+// then checks the outcome. The pods stop gracefully when test returns.
+func Run(t *testing.T, test func(*testing.T, *Scenario)) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // in virtual time, further processors mostly spin
+	for _, setup := range setups {
+		for _, event := range setup.events {
+			t.Run(setup.name+"/"+string(event), func(t *testing.T) {
+				virtualtime.Test(t, func(t *testing.T) {
+					s := newScenario(t, event)
+					s.Defaults = setup.defaults
+					test(t, s)
+					s.Stop(s.Pods()...)
+				})
+			})
+		}
+	}
+}
+
+func newScenario(t *testing.T, event Event) *Scenario {
+	s := &Scenario{
+		Event: event, Key: "bestseller", Tick: time.Now().Add(time.Hour),
+		t: t, begun: make(chan struct{}), returned: make(chan *Pod), workers: map[string]*Pod{},
+	}
+	s.Fleet = rollout.New(t, func(ctx context.Context, p *Pod) {
+		select {
+		case <-s.begun:
+			s.program(ctx, p)
+		case <-ctx.Done():
+		}
+	})
+	return s
+}
+
+// Within fails the test unless happened returns true within limit.
+func (s *Scenario) Within(limit time.Duration, what string, happened func() bool) {
+	s.t.Helper()
+	for end := time.Now().Add(limit); !happened(); <-time.After(100 * time.Millisecond) {
+		if time.Now().After(end) {
+			s.t.Fatalf("waited %v in vain until %s", limit, what)
+		}
+	}
+}
+
+// Forever is the duration of work that ends only with its context.
+const Forever = 1000 * time.Hour
+
+// Work stands for what a lock protects. It takes d, or returns the error of ctx. The test fails if
+// two calls for one resource overlap.
+func (s *Scenario) Work(ctx context.Context, p *Pod, resource string, d time.Duration) error {
+	if other := s.swapWorker(resource, p); other != nil {
+		s.t.Errorf("%s works on %q beside %s", p.Name, resource, other.Name)
+	}
+	defer s.swapWorker(resource, nil)
+	return Sleep(ctx, d)
+}
+
+func (s *Scenario) swapWorker(resource string, p *Pod) (previous *Pod) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	previous, s.workers[resource] = s.workers[resource], p
+	return previous
+}
+
+// Workers returns the pod of each running call of Work.
+func (s *Scenario) Workers() (pods []*Pod) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, p := range s.workers {
+		if p != nil {
+			pods = append(pods, p)
+		}
+	}
+	return pods
+}
+
+// Returned says that p has finished a call under test. The event AbruptExit ends p then.
+func (s *Scenario) Returned(p *Pod) {
+	select {
+	case s.returned <- p:
+	default:
+	}
+}
+
+// Sleep waits for d, or returns the error of ctx.
+func Sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
