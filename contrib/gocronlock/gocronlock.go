@@ -32,6 +32,10 @@ const (
 // Elector lets the schedulers of one process run their jobs. If that process leaves or crashes,
 // another one takes over. Pass it to gocron.WithDistributedElector. Call the scheduler's Shutdown
 // before Cluster.Leave, because running jobs are not cancelled.
+//
+// An Elector does not record the runs. So a tick is missed if it is due between a crash of the
+// leader and the next election, and a process that starts during a takeover can repeat its first
+// tick. If that matters, use NewLocker.
 type Elector struct {
 	cluster *distlock.Cluster
 	key     string

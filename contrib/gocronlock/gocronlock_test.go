@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -258,5 +259,45 @@ func TestElectorRunsAJobThatIsDueBeforeTheFirstElection(t *testing.T) {
 		}
 		time.Sleep(2 * time.Second)
 		c.want(t, map[string]int{"warm": 1})
+	})
+}
+
+func TestLockerDoesNotRetryAnArgumentAboveItsLimit(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		cluster := distlocktest.New(t, 1).Member(0)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		longestName := strings.Repeat("n", 1012)
+		for name, gap := range map[string]time.Duration{"report": 31 * 24 * time.Hour, longestName + "n": time.Hour} {
+			if _, err := gocronlock.NewLocker(cluster, gap).Lock(ctx, name); !errors.Is(err, distlock.ErrLimit) || ctx.Err() != nil {
+				t.Errorf("got %v, want ErrLimit at once", err)
+			}
+		}
+		_, err := gocronlock.NewLocker(cluster, 30*24*time.Hour).Lock(ctx, longestName)
+		check(t, err)
+	})
+}
+
+// The cuts fall between all commits of a start. The process has the only scheduler, so it must run
+// the job when it is back.
+func TestLockerOutlastsALostSession(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c := distlocktest.New(t, 3, func(_ int, cfg *distlock.Config) { cfg.SessionTTL = 2 * time.Second })
+		for delay := time.Duration(0); delay < 5*time.Millisecond; delay += 300 * time.Microsecond {
+			follower := (c.Leader() + 1) % 3
+			result := make(chan error, 1)
+			go func() {
+				_, err := gocronlock.NewLocker(c.Member(follower), time.Hour).Lock(t.Context(), delay.String())
+				result <- err
+			}()
+			time.Sleep(delay)
+			c.Cut(follower)
+			time.Sleep(3 * time.Second)
+			c.Heal()
+			if err := <-result; err != nil {
+				t.Errorf("after a cut at %v: %v", delay, err)
+			}
+			check(t, c.Member(follower).WaitReady(t.Context()))
+		}
 	})
 }

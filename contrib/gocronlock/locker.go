@@ -26,10 +26,14 @@ import (
 // or two if it shares its name.
 //
 // The keys are the job's name (see gocron.WithName), and that name followed by "@gocron" or
-// "@gocron/edit". minGap is more than zero and at most 30 days; otherwise no job starts. Without a
-// leader, a run waits for half of minGap and is then skipped. gocron reports the reason for a
-// skipped run only to the listener gocron.AfterLockError. An attempt that is refused because the
-// job still runs also counts as a start.
+// "@gocron/edit". minGap is more than zero and at most 30 days; otherwise no job starts. A Wait or
+// TTL in Config.Defaults does not apply.
+//
+// While the cluster grants no locks, because it has no leader, is new or is full, a run waits for
+// half of minGap and is then skipped. gocron reports the reason for a skipped run only to the
+// listener gocron.AfterLockError. The reason matches distlock.ErrHeld if the job has been started
+// or still runs; report any other. An attempt that is refused because the job still runs also
+// counts as a start.
 func NewLocker(c *distlock.Cluster, minGap time.Duration) gocron.Locker {
 	return &locker{cluster: c, minGap: minGap, names: map[string]*name{}}
 }
@@ -97,33 +101,69 @@ func (l *locker) patience(j *job) int {
 	return 1
 }
 
-// longestRun is the greatest TTL. It replaces one from Config.Defaults, which is meant for
-// requests, and would let a long run overlap the next.
-const longestRun = 30 * 24 * time.Hour
+const (
+	// longest is the greatest Wait and TTL. It replaces those of Config.Defaults, which are meant for
+	// requests: a short Wait would skip a run, and a short TTL would let a run overlap the next.
+	longest = 30 * 24 * time.Hour
+
+	gapSuffix  = "@gocron"
+	editSuffix = gapSuffix + "/edit"
+	maxName    = 1024 - len(editSuffix) // a key has at most 1,024 bytes
+
+	retryPause = time.Second // adds little load to a cluster that is at a limit
+)
 
 func (l *locker) Lock(ctx context.Context, key string) (gocron.Lock, error) {
 	if l.minGap <= 0 {
 		return nil, fmt.Errorf("gocronlock: %w minGap %v: it must be more than zero", distlock.ErrInvalid, l.minGap)
+	}
+	if l.minGap > longest || len(key) > maxName { // no retry would help
+		return nil, fmt.Errorf("gocronlock: %w: minGap %v and a name of %d bytes; at most 30 days and %d bytes",
+			distlock.ErrLimit, l.minGap, len(key), maxName)
 	}
 	j := l.job(ctx, key)
 	asked := time.Now()
 	// After a longer wait, the gap of a process that has run this tick may be over.
 	ctx, cancel := context.WithTimeout(ctx, l.minGap/2)
 	defer cancel()
+	for {
+		run, err := l.start(ctx, j, asked)
+		if !isTransient(err) {
+			return run, err
+		}
+		select {
+		case <-time.After(retryPause):
+		case <-ctx.Done():
+			return nil, errors.Join(err, ctx.Err())
+		}
+	}
+}
+
+// isTransient reports whether err describes a passing state of the cluster. gocron would skip the
+// run, although no other process may have started it.
+func isTransient(err error) bool {
+	if errors.Is(err, distlock.ErrHeld) {
+		return false
+	}
+	return errors.Is(err, distlock.ErrLimit) || errors.Is(err, distlock.ErrSessionLost)
+}
+
+// start makes one attempt to start the run for which gocron has asked at the given time.
+func (l *locker) start(ctx context.Context, j *job, asked time.Time) (gocron.Lock, error) {
 	select {
 	case j.gate <- struct{}{}:
 		defer func() { <-j.gate }()
 	case <-ctx.Done():
-		return nil, fmt.Errorf("gocronlock: job %q: %w", key, ctx.Err())
+		return nil, fmt.Errorf("gocronlock: job %q: %w", j.key, ctx.Err())
 	}
 	if err := l.beginGap(ctx, j, asked); err != nil {
 		return nil, err
 	}
 	if j.busy {
-		return nil, fmt.Errorf("gocronlock: job %q still runs: %w", key, distlock.ErrHeld)
+		return nil, fmt.Errorf("gocronlock: job %q still runs: %w", j.key, distlock.ErrHeld)
 	}
 	if j.lock == nil || j.lock.Err() != nil {
-		lock, err := l.cluster.TryLock(ctx, key, distlock.TTL(longestRun))
+		lock, err := l.cluster.TryLock(ctx, j.key, distlock.Wait(longest), distlock.TTL(longest))
 		if err != nil {
 			return nil, err
 		}
@@ -138,8 +178,8 @@ func (l *locker) Lock(ctx context.Context, key string) (gocron.Lock, error) {
 // processes reach the same tick. It replaces the gap of this process, and a gap that has refused
 // earlier runs of j too, because its process has then started nothing for a whole interval.
 func (l *locker) beginGap(ctx context.Context, j *job, asked time.Time) error {
-	key := j.key + "@gocron"
-	return l.cluster.Do(ctx, key+"/edit", func(ctx context.Context, _ distlock.Fence) error {
+	key := j.key + gapSuffix
+	return l.cluster.Do(ctx, j.key+editSuffix, func(ctx context.Context, _ distlock.Fence) error {
 		holders, err := l.cluster.Holders(ctx, key)
 		if err != nil {
 			return err
@@ -162,12 +202,12 @@ func (l *locker) beginGap(ctx context.Context, j *job, asked time.Time) error {
 				return err
 			}
 		}
-		gap, err := l.cluster.TryLock(ctx, key, distlock.Detached(l.minGap))
+		gap, err := l.cluster.TryLock(ctx, key, distlock.Detached(l.minGap), distlock.Wait(longest))
 		if err == nil {
 			j.started = gap.Fence()
 		}
 		return err
-	}, distlock.AsyncUnlock(), distlock.TTL(longestRun))
+	}, distlock.AsyncUnlock(), distlock.Wait(longest), distlock.TTL(longest))
 }
 
 // jobRun is one run of a job.
