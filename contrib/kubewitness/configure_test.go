@@ -77,3 +77,37 @@ func TestConfigureChangesNothingOutsideAPodOrOnAnError(t *testing.T) {
 		t.Errorf("got %v", cfg)
 	}
 }
+
+func TestConfigureLeavesOneTestProcessAlone(t *testing.T) {
+	_, m := newFakeAPI(t)
+	for bind, loopback := range map[string]bool{
+		"127.0.0.1:0": true, "localhost:7950": true, "[::1]:0": true, "127.0.0.0/8:7950": true,
+		"": false, ":7950": false, "0.0.0.0:0": false, "10.0.0.1:7950": false, "127.0.0.1/0:7950": false,
+	} {
+		for _, expect := range []int{0, 1, 3} {
+			cfg := distlock.Config{Bind: bind, Expect: expect}
+			if unchanged := reflect.DeepEqual(m.configure(t, cfg), cfg); unchanged != (loopback && expect == 1) {
+				t.Errorf("Bind %q with Expect %d stays unchanged: %t", bind, expect, unchanged)
+			}
+		}
+	}
+}
+
+// The pod of a CI job has no secret, and often no token.
+func TestAdviceOfConfigureLetsATestProcessLock(t *testing.T) {
+	pod := kube.Environment{Host: "127.0.0.1", Port: "1", Dir: t.TempDir()}
+	wantError(t, kube.Configure(new(distlock.Config), pod), "Bind to 127.0.0.1:0 and Expect to 1", "each grant the same locks")
+
+	cfg := distlock.Config{Bind: "127.0.0.1:0", Expect: 1}
+	if err := kube.Configure(&cfg, pod); err != nil {
+		t.Fatal(err)
+	}
+	cluster, err := distlock.Join(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cluster.Close()
+	if _, err := cluster.TryLock(t.Context(), "sku-42"); err != nil {
+		t.Error(err)
+	}
+}

@@ -31,6 +31,10 @@ import (
 // never falls back silently, because each pod would then be a cluster of its own: it returns an
 // error, and leaves cfg unchanged. It calls no server, so the cluster logs a missing right later.
 //
+// Configure also changes nothing if cfg has both a Bind on loopback and Expect 1. That is for one
+// test process in a pod, as in a CI job. Replicas with these settings would each grant the same
+// locks.
+//
 // The Platform takes a pod that does not exist for ended. So never delete a pod by force, or its
 // Node, while the pod may be running and is unreachable.
 func Configure(cfg *distlock.Config) error { return kube.Configure(cfg, kube.OwnEnvironment()) }

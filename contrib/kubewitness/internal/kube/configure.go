@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"net"
+	"net/netip"
 	"strings"
 
 	"github.com/godistlock/distlock"
@@ -19,9 +20,28 @@ const (
 
 // Configure is incluster.Configure in the given environment.
 func Configure(cfg *distlock.Config, e Environment) error {
-	if !e.isPod() {
+	meantAlone := cfg.Expect == 1 && isLoopback(cfg.Bind)
+	if meantAlone || !e.isPod() {
 		return nil
 	}
+	if err := configurePod(cfg, e); err != nil {
+		return fmt.Errorf("%w; for one test process, set Bind to 127.0.0.1:0 and Expect to 1 (DISTLOCK_BIND, DISTLOCK_EXPECT), "+
+			"but replicas would then each grant the same locks", err)
+	}
+	return nil
+}
+
+// isLoopback reports whether bind is on loopback. It looks no name up.
+func isLoopback(bind string) bool {
+	host, _, _ := net.SplitHostPort(strings.TrimSpace(bind))
+	if network, err := netip.ParsePrefix(host); err == nil {
+		return network.Masked().Addr().IsLoopback()
+	}
+	return strings.EqualFold(host, "localhost") || net.ParseIP(host).IsLoopback()
+}
+
+// configurePod fills the empty fields of cfg. It changes nothing if it fails.
+func configurePod(cfg *distlock.Config, e Environment) error {
 	a, err := OpenAccount(e)
 	if err != nil {
 		return err
