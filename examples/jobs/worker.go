@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"errors"
+	"io"
 	"log/slog"
 	"os"
 	"os/signal"
@@ -31,9 +32,12 @@ const (
 func shardKey(shard int) string { return shardsKey + "/" + strconv.Itoa(shard) }
 
 // worker is one process of the service.
-type worker struct{ name string }
+type worker struct {
+	name   string
+	events io.Writer
+}
 
-// serve runs the jobs until stop ends, and then leaves the cluster.
+// serve joins the cluster, and runs the jobs.
 func (w worker) serve(stop context.Context, bind string, peers []string) error {
 	cluster, err := distlock.JoinContext(stop, distlock.Config{
 		Name: w.name, Bind: bind, Peers: peers, SessionTTL: sessionTTL, Logger: slog.Default(),
@@ -42,7 +46,11 @@ func (w worker) serve(stop context.Context, bind string, peers []string) error {
 		return err
 	}
 	defer cluster.Close()
+	return w.runJobs(stop, cluster)
+}
 
+// runJobs runs the jobs until stop ends, and then leaves the cluster.
+func (w worker) runJobs(stop context.Context, cluster *distlock.Cluster) error {
 	// Every process makes the same three calls. Leave ends them, and a call that fails ends stop.
 	stop, fail := context.WithCancel(stop)
 	defer fail()
@@ -54,7 +62,7 @@ func (w worker) serve(stop context.Context, bind string, peers []string) error {
 	go func() { ended(cluster.RunShards(ctx, shardsKey, shardCount, w.consume)) }()
 
 	w.reportReady(stop, cluster)
-	err = cluster.LeaveWhenDone(stop, leaveTime)
+	err := cluster.LeaveWhenDone(stop, leaveTime)
 	return errors.Join(err, <-results, <-results, <-results)
 }
 
@@ -92,7 +100,7 @@ func (w worker) reportReady(ctx context.Context, cluster *distlock.Cluster) {
 
 func (w worker) report(e event) {
 	e.Process = w.name
-	e.send(os.Stdout)
+	e.send(w.events)
 }
 
 // runWorker is the main function of a child process. A line on standard input replaces SIGTERM,
@@ -107,7 +115,7 @@ func runWorker(name, bind string, peers []string) (exitCode int) {
 		}
 		os.Exit(1)
 	}()
-	w := worker{name}
+	w := worker{name, os.Stdout}
 	if err := w.serve(stop, bind, peers); err != nil {
 		w.report(event{Kind: failed, Error: err.Error()})
 		return 1

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"database/sql"
 	"log"
 	"net/http"
 	"net/http/httptest"
@@ -11,17 +12,22 @@ import (
 	"github.com/godistlock/distlock/distlocktest"
 )
 
-func TestCauseOfAFailedOrderGoesOnlyToTheLog(t *testing.T) {
-	defer log.SetOutput(log.Writer())
+func newSQLiteLedger(t *testing.T) (ledger, *sql.DB) {
 	b := newLedger(options{database: distlock.SQLite}, t.TempDir(), fences)
 	db, err := b.open()
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer db.Close()
+	t.Cleanup(func() { db.Close() })
 	if err := b.create(t.Context(), db); err != nil {
 		t.Fatal(err)
 	}
+	return b, db
+}
+
+func TestCauseOfAFailedOrderGoesOnlyToTheLog(t *testing.T) {
+	defer log.SetOutput(log.Writer())
+	b, db := newSQLiteLedger(t)
 	s := &shop{mode: fences, locks: distlocktest.NewLocker(t), db: db, guard: b.guard(), fault: &fault{out: t.Output()}}
 	wantFailure := func(sku string, status int, cause string) {
 		t.Helper()

@@ -42,7 +42,7 @@ func (s *shop) order(w http.ResponseWriter, r *http.Request) {
 	sku := r.PathValue("sku")
 	var fence distlock.Fence
 	if s.mode != none {
-		lock, err := s.locks.Lock(ctx, sku)
+		lock, err := s.locks.Lock(ctx, sku, distlock.Wait(20*time.Second)) // outlasts a paused holder
 		if err != nil {
 			s.fail(w, err, http.StatusServiceUnavailable)
 			return

@@ -83,19 +83,18 @@ func operator(r *http.Request) (string, error) {
 }
 
 // routes returns what customers reach. The pod stays in its Service while the cluster has no
-// leader, so each order has a deadline.
+// leader, so each order limits its wait. A deadline in place of Wait would interrupt the sales of a
+// hot key, because each would get the lock when its time is almost up.
 func routes(locks distlock.Locker) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /order", func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(r.Context(), 5*time.Second)
-		defer cancel()
 		var sold distlock.Fence
-		err := locks.Do(ctx, "sku-42", func(_ context.Context, fence distlock.Fence) error {
+		err := locks.Do(r.Context(), "sku-42", func(_ context.Context, fence distlock.Fence) error {
 			sold = fence // check the stock and deduct here, in distlock.SQLGuard.Tx
 			return nil
-		})
+		}, distlock.Wait(5*time.Second))
 		if err != nil {
-			log.Print(err) // it names other pods, which customers must not see
+			log.Print(err) // it names other processes, which customers must not see
 			http.Error(w, "try again later", http.StatusServiceUnavailable)
 			return
 		}

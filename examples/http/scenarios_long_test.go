@@ -1,0 +1,13 @@
+//go:build long
+
+package main
+
+import (
+	"testing"
+
+	"github.com/godistlock/distlock/internal/harness/scenario"
+)
+
+func TestLongScenariosOfOrder(t *testing.T) {
+	scenario.Run(t, func(_ *testing.T, s *scenario.Scenario) { s.Handler(order) })
+}

@@ -1,0 +1,46 @@
+//go:build long
+
+package main
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/harness/scenario"
+)
+
+// These tests also stand for contrib/kubewitness/example. tests/manual checks that its handler
+// equals this one, and that the two go statements below equal those of both programs.
+
+func TestLongScenariosOfRoutes(t *testing.T) {
+	scenario.Run(t, func(_ *testing.T, s *scenario.Scenario) { s.Handler(routes) })
+}
+
+func TestLongScenariosOfJobs(t *testing.T) {
+	scenario.Run(t, func(t *testing.T, s *scenario.Scenario) {
+		s.Tick = time.Date(2000, 1, 1, 3, 0, 0, 0, time.UTC)
+		var reports atomic.Int32
+		writeReport := func(ctx context.Context, tick time.Time) error {
+			reports.Add(1)
+			return writeReport(ctx, tick)
+		}
+		s.Singleton(func(ctx context.Context, p *scenario.Pod, job scenario.Func) error {
+			sendMail := func(ctx context.Context) error { return errors.Join(job(ctx), sendMail(ctx)) }
+			cluster, results := p.Cluster, make(chan error)
+			fail := func(err error) { results <- err }
+			go func() { fail(cluster.RunSingleton(ctx, "mailer", sendMail)) }()
+			go func() { fail(cluster.RunCron(ctx, "report", distlock.Daily(3, 0, time.UTC), writeReport)) }()
+			return errors.Join(<-results, <-results)
+		})
+		if s.Event.Is(scenario.NewCluster...) {
+			s.Skip(24 * time.Hour) // to the first tick of that cluster
+		}
+		if n := reports.Load(); n != 1 {
+			t.Errorf("the report was written %d times", n)
+		}
+	})
+}
