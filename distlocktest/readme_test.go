@@ -40,6 +40,22 @@ func TestWorkStopsWhenTheLockIsLost(t *testing.T) {
 	}
 }
 
+func TestNoWorkIsSkippedInATakeover(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		witness := distlocktest.NewWitness()
+		c := distlocktest.New(t, 3, func(_ int, cfg *distlock.Config) { cfg.Witness = witness })
+		c.Kill(0)
+		c.Kill(1) // process 2 has no leader, takes over, and waits for the grace period
+		for began, done := time.Now(), false; !done; time.Sleep(time.Second) {
+			_, err := c.Member(2).TryLock(t.Context(), "import", distlock.Wait(time.Second)) // your code
+			if errors.Is(err, distlock.ErrBusy) || time.Since(began) > time.Minute {
+				t.Fatal("the import is skipped, or never runs:", err)
+			}
+			done = err == nil
+		}
+	})
+}
+
 func TestReportRunsEachNight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, ticks := distlocktest.New(t, 1), make(chan time.Time, 10)
