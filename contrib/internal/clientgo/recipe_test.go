@@ -16,6 +16,8 @@ import (
 	"github.com/godistlock/distlock"
 )
 
+const longest = 30 * 24 * time.Hour // the greatest Wait and TTL
+
 type record = resourcelock.LeaderElectionRecord
 
 type electionLock struct {
@@ -39,9 +41,10 @@ func (e *electionLock) Update(ctx context.Context, r record) error {
 	case r.HolderIdentity == "": // the leader steps down
 		return e.lock.Unlock(ctx)
 	case e.lock != nil && e.lock.Err() == nil:
-		return nil
+		return e.lock.Extend(ctx, longest)
 	}
-	lock, err := e.cluster.TryLock(ctx, e.key, distlock.Value([]byte(e.identity)), distlock.Cooldown(e.cooldown))
+	lock, err := e.cluster.TryLock(ctx, e.key, distlock.Value([]byte(e.identity)),
+		distlock.Cooldown(e.cooldown), distlock.Wait(longest), distlock.TTL(longest))
 	if err == nil {
 		e.lock = lock
 	}

@@ -20,7 +20,23 @@ import (
 // leadFunc is the type of leadWithBoth.
 type leadFunc func(context.Context, leaderelection.LeaderElectionConfig, *distlock.Cluster, func(context.Context) error)
 
-// controller is a service that elects a leader, with the default times of Kubernetes.
+// newElection returns an election with the default times of Kubernetes.
+func newElection(lock resourcelock.Interface, job func(context.Context) error) leaderelection.LeaderElectionConfig {
+	return leaderelection.LeaderElectionConfig{
+		Lock:          lock,
+		LeaseDuration: 15 * time.Second, RenewDeadline: 10 * time.Second, RetryPeriod: 2 * time.Second,
+		Callbacks: leaderelection.LeaderCallbacks{
+			OnStartedLeading: func(ctx context.Context) { job(ctx) },
+			OnStoppedLeading: func() {},
+		},
+	}
+}
+
+func (a *apiServer) leaseLock(p *rollout.Pod) resourcelock.Interface {
+	return &resourcelock.LeaseLock{Client: leases{apiServer: a, pod: p}, LockConfig: resourcelock.ResourceLockConfig{Identity: p.Name}}
+}
+
+// controller is a service that elects a leader.
 type controller struct {
 	api  apiServer
 	both leadFunc
@@ -30,16 +46,7 @@ func (c *controller) run(ctx context.Context, p *rollout.Pod) {
 	ctx = klog.NewContext(ctx, klog.Logger{}) // logs nothing
 
 	for ctx.Err() == nil { // like a restart after a lost Lease
-		election := leaderelection.LeaderElectionConfig{
-			Lock: &resourcelock.LeaseLock{
-				Client: leases{apiServer: &c.api, pod: p}, LockConfig: resourcelock.ResourceLockConfig{Identity: p.Name},
-			},
-			LeaseDuration: 15 * time.Second, RenewDeadline: 10 * time.Second, RetryPeriod: 2 * time.Second,
-			Callbacks: leaderelection.LeaderCallbacks{
-				OnStartedLeading: func(ctx context.Context) { p.Work(ctx) },
-				OnStoppedLeading: func() {},
-			},
-		}
+		election := newElection(c.api.leaseLock(p), p.Work)
 		switch p.Step {
 		case rollout.Before, rollout.Joined:
 			leaderelection.RunOrDie(ctx, election)

@@ -63,15 +63,6 @@ func TestExportIsRetriedForSixHours(t *testing.T) {
 	}
 }
 
-func TestMessageIsRetriedOnlyAfterAFailure(t *testing.T) {
-	ctx, cluster := join(t)
-	fail := func(context.Context) error { return io.EOF }
-	wantErr(t, sendOnce(ctx, cluster, "7", fail), io.EOF)
-	wantErr(t, sendOnce(ctx, cluster, "7", fail), io.EOF)
-	wantErr(t, sendOnce(ctx, cluster, "7", func(context.Context) error { return nil }), nil)
-	wantErr(t, sendOnce(ctx, cluster, "7", fail), nil)
-}
-
 func TestLockOutlivesTheCommand(t *testing.T) {
 	ctx, cluster := join(t)
 	handle, err := lockDeployment(ctx, distlock.Config{Bind: "127.0.0.1:0", Peers: []string{cluster.Status().Addr}})

@@ -15,8 +15,7 @@ import (
 	"github.com/godistlock/distlock/contrib/gocronlock"
 )
 
-// These recipes are only compiled. The tests of the library cover their calls.
-var _ = []any{runReport, runOrders, shardOf, migrate, newScheduler, runScheduler}
+var _ = shardOf // shardOf takes no lock, so it is only compiled
 
 // The rest of this file equals the functions in docs/jobs.md and docs/locks.md.
 
@@ -96,7 +95,7 @@ func order(w http.ResponseWriter, r *http.Request, locks distlock.Locker, sell f
 	err := locks.Do(r.Context(), r.PathValue("sku"), func(ctx context.Context, _ distlock.Fence) error {
 		began = true
 		return sell(ctx)
-	}, distlock.Wait(2*time.Second))
+	}, distlock.Wait(2*time.Second), distlock.AsyncUnlock())
 	if err != nil {
 		log.Print(err) // it names other processes, which customers must not see
 		w.WriteHeader(statusOf(err, began))
@@ -121,7 +120,7 @@ func lockDeployment(ctx context.Context, config distlock.Config) (distlock.Handl
 	if err != nil {
 		return "", err
 	}
-	lock, err := cluster.Lock(ctx, "deploy", distlock.Detached(time.Hour))
+	lock, err := cluster.Lock(ctx, "deploy", distlock.Detached(time.Hour), distlock.Wait(time.Minute))
 	if err != nil {
 		return "", errors.Join(err, cluster.Leave(ctx))
 	}
@@ -131,24 +130,11 @@ func lockDeployment(ctx context.Context, config distlock.Config) (distlock.Handl
 func migrate(ctx context.Context, cluster *distlock.Cluster, up func(context.Context) error) error {
 	return cluster.Do(ctx, "migrations", func(ctx context.Context, _ distlock.Fence) error {
 		return up(ctx) // ctx ends if the lock is lost
-	})
-}
-
-func sendOnce(ctx context.Context, cluster *distlock.Cluster, id string, send func(context.Context) error) error {
-	lock, err := cluster.TryLock(ctx, "mail-"+id, distlock.Detached(24*time.Hour))
-	if errors.Is(err, distlock.ErrHeld) {
-		return nil // done, or in progress
-	} else if err != nil {
-		return err
-	}
-	if err := send(ctx); err != nil {
-		return errors.Join(err, lock.Unlock(ctx)) // allows a retry, also after a lost session
-	}
-	return nil
+	}, distlock.Wait(24*time.Hour), distlock.TTL(24*time.Hour)) // more than your longest migration
 }
 
 func awaitDeployment(ctx context.Context, cluster *distlock.Cluster) error {
-	lock, err := cluster.Lock(ctx, "deploy", distlock.Shared())
+	lock, err := cluster.Lock(ctx, "deploy", distlock.Shared(), distlock.Wait(24*time.Hour))
 	if err != nil {
 		return err
 	}

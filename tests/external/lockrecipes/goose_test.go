@@ -24,13 +24,17 @@ func newProviders(t *testing.T, c *distlocktest.Cluster, migrate func(context.Co
 		db, err := sql.Open("sqlite", file+"?_pragma=busy_timeout(10000)")
 		wantErr(t, err, nil)
 		t.Cleanup(func() { db.Close() })
-		provider, err := goose.NewProvider(goose.DialectSQLite3, db, nil,
-			goose.WithLocker(&migrationLocker{cluster: c.Member(i)}),
-			goose.WithGoMigrations(goose.NewGoMigration(1, &goose.GoFunc{RunDB: migrate}, nil)))
+		provider, err := newProvider(c.Member(i), db, migrate)
 		wantErr(t, err, nil)
 		all = append(all, provider)
 	}
 	return all
+}
+
+func newProvider(cluster *distlock.Cluster, db *sql.DB, migrate func(context.Context, *sql.DB) error) (*goose.Provider, error) {
+	return goose.NewProvider(goose.DialectSQLite3, db, nil,
+		goose.WithLocker(&migrationLocker{cluster: cluster}),
+		goose.WithGoMigrations(goose.NewGoMigration(1, &goose.GoFunc{RunDB: migrate}, nil)))
 }
 
 func TestMigrationRunsOnce(t *testing.T) {

@@ -17,6 +17,8 @@ import (
 	"github.com/godistlock/distlock"
 )
 
+const longest = 30 * 24 * time.Hour // the greatest Wait and TTL
+
 type uploadLocker struct{ cluster *distlock.Cluster }
 
 func (u uploadLocker) NewLock(id string) (tusd.Lock, error) {
@@ -30,7 +32,7 @@ type uploadLock struct {
 }
 
 func (u *uploadLock) Lock(ctx context.Context, requestUnlock func()) (err error) {
-	u.lock, err = u.cluster.Lock(ctx, u.key, distlock.Cooldown(10*time.Second))
+	u.lock, err = u.cluster.Lock(ctx, u.key, distlock.Cooldown(10*time.Second), distlock.Wait(longest), distlock.TTL(longest))
 	if err != nil {
 		slog.Default().Warn("cannot lock an upload", "error", err)
 		return tusd.ErrLockTimeout // tusd would send the text of err to its client
@@ -67,7 +69,7 @@ type migrationLocker struct {
 }
 
 func (m *migrationLocker) Lock(ctx context.Context, _ *sql.DB) error {
-	lock, err := m.cluster.Lock(ctx, "goose", distlock.Cooldown(5*time.Minute))
+	lock, err := m.cluster.Lock(ctx, "goose", distlock.Cooldown(5*time.Minute), distlock.Wait(longest), distlock.TTL(longest))
 	if err == nil {
 		m.lock = lock
 	}
@@ -86,7 +88,7 @@ type certStorage struct {
 }
 
 func (s *certStorage) Lock(ctx context.Context, name string) error {
-	lock, err := s.cluster.Lock(ctx, "certmagic/"+name, distlock.Cooldown(time.Minute))
+	lock, err := s.cluster.Lock(ctx, "certmagic/"+name, distlock.Cooldown(time.Minute), distlock.Wait(longest), distlock.TTL(longest))
 	if err != nil {
 		return err
 	}
@@ -94,7 +96,7 @@ func (s *certStorage) Lock(ctx context.Context, name string) error {
 }
 
 func (s *certStorage) TryLock(ctx context.Context, name string) (bool, error) {
-	lock, err := s.cluster.TryLock(ctx, "certmagic/"+name, distlock.Cooldown(time.Minute))
+	lock, err := s.cluster.TryLock(ctx, "certmagic/"+name, distlock.Cooldown(time.Minute), distlock.Wait(longest), distlock.TTL(longest))
 	if err == nil {
 		err = s.keep(ctx, name, lock)
 	}

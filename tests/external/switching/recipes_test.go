@@ -23,7 +23,7 @@ func doWithBoth(ctx context.Context, old *redsync.Mutex, cluster distlock.Locker
 			return fmt.Errorf("the lock in Redis may have expired: %w", err)
 		}
 		return work(ctx)
-	})
+	}, distlock.Wait(15*time.Second)) // outlasts a crashed holder
 }
 
 type cronJob = func(ctx context.Context, tick time.Time) error
