@@ -6,4 +6,6 @@
 // knownPackages, and statements may use the names in ambient (code_test.go). Code for other
 // libraries must be a part of a file recipe_test.go or recipes_test.go below tests/external or
 // contrib/internal.
+//
+// Code of a page or an example that takes a lock must also run in internal/harness/scenario.
 package manual
