@@ -14,9 +14,8 @@ import (
 
 // withoutScenario has the reasons for which some pages and examples need no scenario.
 var withoutScenario = map[string]string{
-	"docs/testing.md":               "it shows tests, which distlocktest runs",
-	"examples/demo/locks.go":        "it is a show with faults of its own, and no code to copy",
-	"examples/lockserver/server.go": "users run this program as it is, and its tests have real clients",
+	"docs/testing.md":        "it shows tests, which distlocktest runs",
+	"examples/demo/locks.go": "it is a show with faults of its own, and no code to copy",
 }
 
 // lockCall matches the functions and methods that make a piece of code a recipe.
@@ -79,7 +78,7 @@ func playedCode(t *testing.T, dir string) (played string) {
 			}
 			code[name] += s.textOf(f)
 			uses[name] = append(uses[name], namesIn(f)...)
-			if strings.HasPrefix(name, "Test") && strings.Contains(code[name], "scenario.Run(") {
+			if strings.HasPrefix(name, "Test") && strings.Contains(code[name], "scenario.Run") {
 				reached = append(reached, name)
 			}
 		}

@@ -21,13 +21,17 @@ import (
 // Pod is one process of the service.
 type Pod = rollout.Pod
 
-// setups are the values of Config.Defaults, with the events for each.
-var setups = []struct {
+// setup is a value of Config.Defaults, with the events for it.
+type setup struct {
 	name     string
 	defaults []distlock.LockOption
 	events   []Event
-}{
-	{"no defaults", nil, events},
+}
+
+var noDefaults = setup{"no defaults", nil, events}
+
+var setups = []setup{
+	noDefaults,
 	// Many programs set the options of their handlers for all calls.
 	{"handler defaults", []distlock.LockOption{distlock.Wait(2 * time.Second), distlock.Caller(), distlock.AsyncUnlock()}, events},
 	// These break any call without its own Wait, and any long work without its own TTL.
@@ -56,7 +60,12 @@ type Scenario struct {
 
 // Run calls test in a subtest for each event and each set of defaults. test calls Play once, and
 // then checks the outcome. The pods stop gracefully when test returns.
-func Run(t *testing.T, test func(*testing.T, *Scenario)) {
+func Run(t *testing.T, test func(*testing.T, *Scenario)) { run(t, test, setups...) }
+
+// RunWithoutDefaults is Run for a whole program whose user cannot set Config.Defaults.
+func RunWithoutDefaults(t *testing.T, test func(*testing.T, *Scenario)) { run(t, test, noDefaults) }
+
+func run(t *testing.T, test func(*testing.T, *Scenario), setups ...setup) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // in virtual time, further processors mostly spin
 	for _, setup := range setups {
 		for _, event := range setup.events {
