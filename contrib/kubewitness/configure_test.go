@@ -111,3 +111,10 @@ func TestAdviceOfConfigureLetsATestProcessLock(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// With a token, only Start can fail, because a program may set its Secret after Configure.
+func TestPodWithoutASecretGetsTheSameAdvice(t *testing.T) {
+	_, m := newFakeAPI(t)
+	_, err := distlock.Start(m.configure(t, distlock.Config{}))
+	wantError(t, err, "set Secret", "Bind to 127.0.0.1:0 and Expect to 1", "each grant the same locks")
+}

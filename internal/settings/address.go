@@ -48,8 +48,9 @@ func (s *Settings) resolveBind(ctx context.Context, errs *input.Errors, m discov
 	}
 	authenticates := s.Secret != "" || len(s.Secrets) > 0 || s.TLS != nil
 	if !discovery.Loopback(ip) && !authenticates && !s.Insecure {
-		errs.Invalid("Config.Bind", given, "other machines can reach it and connections are not authenticated; bind to 127.0.0.1, "+
-			"set Secret or TLS, or, if every program in the network may take every lock, set Insecure")
+		errs.Invalid("Config.Bind", given, "other machines can reach it and connections are not authenticated; "+
+			"set Secret or TLS, or, if every program in the network may take every lock, set Insecure; "+
+			"for one test process, set Bind to 127.0.0.1:0 and Expect to 1, but replicas would then each grant the same locks")
 	}
 	if s.Advertise != "" && (discovery.Loopback(ip) || !s.isLoopbackHere(ctx, m)) {
 		return
