@@ -34,6 +34,7 @@ func (m *Manager) postponeLocked(g *Grant, o *wire.Outcome) {
 		return
 	}
 	x.postponed = true
+	m.forgetLocked(g.seq) // a stored refusal counts towards MaxState
 	p := &m.postponed
 	if len(p.tries) == 0 {
 		p.pollAt = m.now + base.PollInterval
@@ -50,7 +51,7 @@ func (m *Manager) pollPostponedLocked(now time.Duration) {
 	}
 	p.tries = slices.DeleteFunc(p.tries, func(g *Grant) bool { return !g.isPostponed() })
 	if len(p.tries) > 0 {
-		m.repeatTryLocked(p.tries[0])
+		m.retryLocked(p.tries[0])
 		p.tries = slices.Delete(p.tries, 0, 1)
 		p.pollAt = now + base.PollInterval
 	}
@@ -60,15 +61,8 @@ func (m *Manager) pollPostponedLocked(now time.Duration) {
 func (m *Manager) repeatPostponedLocked() {
 	for _, g := range m.postponed.tries {
 		if g.isPostponed() {
-			m.repeatTryLocked(g)
+			m.retryLocked(g)
 		}
 	}
 	m.postponed.tries = nil
-}
-
-// repeatTryLocked gives g a new sequence number, because the leader answers a copy of a request
-// with the stored refusal.
-func (m *Manager) repeatTryLocked(g *Grant) {
-	m.forgetLocked(g.seq)
-	m.retryLocked(g)
 }

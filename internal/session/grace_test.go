@@ -105,3 +105,26 @@ func TestTriesOutlastAGracePeriod(t *testing.T) {
 		})
 	}
 }
+
+// Stored refusals count towards MaxState, and would take the room that their tries need later.
+func TestPostponedTriesLeaveNothingAtTheLeader(t *testing.T) {
+	inGracePeriod(t, func(t *testing.T, c *cluster, m *Manager) {
+		var wg sync.WaitGroup
+		for i := range 100 {
+			wg.Go(func() {
+				if _, err := m.Acquire(bg, fmt.Sprint(i), true); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		time.Sleep(time.Second)
+		c.mu.Lock()
+		stored := c.FSM.View().Sessions()[0].Requests
+		c.mu.Unlock()
+		if stored > 1 {
+			t.Errorf("the leader stores %d refusals; want only that of the last poll", stored)
+		}
+		c.endGracePeriod()
+		wg.Wait()
+	})
+}

@@ -462,7 +462,9 @@ func (g *Grant) isOrderlyCancel() bool {
 func (g *Grant) appendOps(ops []wire.Op) []wire.Op {
 	switch g.state {
 	case waiting:
-		return append(ops, g.firstOp())
+		if !g.isPostponed() {
+			return append(ops, g.firstOp())
+		}
 	case detaching, granted, held:
 		if g.extras != nil {
 			return g.appendUpdates(ops)
