@@ -128,3 +128,28 @@ func TestPostponedTriesLeaveNothingAtTheLeader(t *testing.T) {
 		wg.Wait()
 	})
 }
+
+// The key is taken in another mode meanwhile, so no try gets a grant or ErrHeld.
+func TestInvalidTriesEndTogether(t *testing.T) {
+	inGracePeriod(t, func(t *testing.T, c *cluster, m *Manager) {
+		other := c.member("b", ttl)
+		defer other.Close()
+		var wg sync.WaitGroup
+		for range 100 {
+			wg.Go(func() {
+				_, err := m.Lock(bg, Request{Keys: []string{"k"}, Try: true, Mode: wire.Units, Limit: 2, Weight: 1})
+				wantErr(t, err, base.ErrInvalid)
+			})
+		}
+		time.Sleep(time.Second + base.PollInterval/2)
+		c.endGracePeriod()
+		if _, err := other.Acquire(bg, "k", false); err != nil {
+			t.Error(err)
+		}
+		ended := time.Now()
+		wg.Wait()
+		if took := time.Since(ended); took > 2*base.PollInterval {
+			t.Errorf("the last try has failed %v after the grace period", took)
+		}
+	})
+}

@@ -76,7 +76,9 @@ func (m *Manager) outcomeLocked(o *wire.Outcome) {
 	case wire.OutRevoked:
 		m.revokedLocked(g, revocation(o.Code))
 	}
-	if o.Kind == wire.OutGranted || isBehindOthers { // the cluster grants locks
+	clusterGrants := o.Kind == wire.OutGranted || isBehindOthers
+	// An invalid try says nothing about the grace period, and each later poll may be invalid too.
+	if clusterGrants || g.try && o.Code == wire.CodeInvalid {
 		m.repeatPostponedLocked()
 	}
 }
