@@ -81,7 +81,8 @@ func TestFirstStartUnderLeaderOfRelease(t *testing.T) {
 		launch(t, working, founder)
 		founder.awaitJoin()
 		founder.call("waitready", "", nil)
-		first, took := founder.try("trylock", "key=k"), time.Since(began)
+		took := time.Since(began) // before the try, which would itself wait for the grace period
+		first := founder.try("trylock", "key=k")
 		if strings.Contains(read(founder.log), "entering leader state") {
 			t.Skip("a stall of the machine has made today's build the leader")
 		}
@@ -89,7 +90,7 @@ func TestFirstStartUnderLeaderOfRelease(t *testing.T) {
 			t.Fatalf("TryLock fails after WaitReady: %s", first.body)
 		}
 		if release.name == firstThatMixes && took < ttl {
-			t.Errorf("the cluster grants a lock %s after its start", took)
+			t.Errorf("WaitReady returns %s after the start", took)
 		}
 
 		late := newMembers(t, "late-", 1, setup{ttl: ttl})[0]

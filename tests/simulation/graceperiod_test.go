@@ -8,6 +8,7 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/harness/fixture"
+	"github.com/godistlock/distlock/internal/harness/testhook"
 )
 
 // All voters are killed and restarted in memory while a client holds a lock. The new cluster grants
@@ -139,6 +140,7 @@ func TestFeatureFirstLockOfANewCluster(t *testing.T) {
 		last := time.Now()
 		for _, m := range w.members {
 			<-m.joining.done
+			w.wantGracePeriodOver(m.cluster(), "Join")
 			l, err := m.cluster().TryLock(w.until(time.Second), m.cfg.Name)
 			if err != nil {
 				w.fatalf("%s: the first TryLock: %v", m.cfg.Name, err)
@@ -412,4 +414,19 @@ func (w *world) killAndRestart(which []int) {
 		})
 	}
 	restarted.Wait()
+}
+
+// wantGracePeriodOver checks that the end of the grace period of c's cluster is committed, now that
+// call has returned. A successful TryLock does not show that, because it waits for the end itself.
+func (w *world) wantGracePeriodOver(c *distlock.Cluster, call string) {
+	w.t.Helper()
+	cluster, _ := openCluster(testhook.Inspect(c).Node)
+	for _, m := range w.running() {
+		if rep := m.ownNode().LocalRaft.Replica(); rep != nil {
+			if v := rep.FSM.View(); v.Cluster() == cluster && v.Open() && !v.InGracePeriod() {
+				return
+			}
+		}
+	}
+	w.errorf("%s has returned before the end of the grace period", call)
 }

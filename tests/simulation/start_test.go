@@ -52,6 +52,7 @@ func (w *world) waitReady(c *distlock.Cluster) {
 	if s := c.Status(); !s.Ready {
 		w.errorf("not ready after WaitReady: %s", s.Reason)
 	}
+	w.wantGracePeriodOver(c, "WaitReady")
 }
 
 // wantFailure checks that err contains text and matches all targets.
