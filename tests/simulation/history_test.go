@@ -132,19 +132,30 @@ func (h *history) grantedAs(c claim, member int, a callStart, l *distlock.Lock) 
 
 // checkHoldersLocked checks that n can hold key beside the present holders, and adds n to them.
 func (h *history) checkHoldersLocked(key string, n *hold) {
-	living, units := h.holds[key][:0], n.weight
+	living := h.holds[key][:0]
 	for _, o := range h.holds[key] {
 		if o.ended() {
 			continue
 		}
-		living, units = append(living, o), units+o.weight
+		living = append(living, o)
 		if o.isExclusive() || n.isExclusive() {
 			h.w.t.Errorf("a key has two holders at %s: %v and %v", n.at, o, n)
 		}
 	}
 	h.holds[key] = append(living, n)
-	if units > n.limit {
-		h.w.t.Errorf("a semaphore is over its limit at %s: %d of %d units in %v", n.at, units, n.limit, h.holds[key])
+	h.checkUnits(n.at, h.holds[key])
+}
+
+// checkUnits checks that each of holders fits into its own limit, beside the older ones. Grants may
+// be recorded in any order, so the fences give their age.
+func (h *history) checkUnits(at time.Duration, holders []*hold) {
+	byAge := func(a, b *hold) int { return cmp.Compare(a.lock.Fence(), b.lock.Fence()) }
+	units := 0
+	for _, n := range slices.SortedFunc(slices.Values(holders), byAge) {
+		units += n.weight
+		if units > n.limit {
+			h.w.t.Errorf("a semaphore is over its limit at %s: %d of %d units in %v", at, units, n.limit, holders)
+		}
 	}
 }
 
