@@ -36,6 +36,7 @@ type keyOfCluster struct {
 type swarmHold struct {
 	history *history
 	lock    *distlock.Lock
+	call    *lockCall // nil for a job
 	hold    *hold     // nil if no check applies
 	cluster wire.UUID // zero if the lock was lost before its cluster was known
 }
@@ -288,7 +289,7 @@ type swarmAnchor struct {
 // takeAnchor takes the lock that shows at the end whether the cluster has kept its state.
 func (s *swarm) takeAnchor() {
 	c := s.replicas[0].cluster()
-	lock, err := c.Lock(s.w.until(servedWithin), anchorKey, distlock.Detached(24*time.Hour))
+	lock, err := c.Lock(s.w.until(servedWithin), anchorKey, distlock.Detached(24*time.Hour), distlock.Wait(servedWithin))
 	if err != nil {
 		s.w.fatalf("the anchor: %v", err)
 	}

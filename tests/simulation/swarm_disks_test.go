@@ -102,6 +102,7 @@ type swarmLog struct {
 	disk    *swarmDisk
 	process *instance
 	server  atomic.Pointer[server] // nil until the cluster of the log is known
+	term    atomic.Uint64          // of the last applied entry
 }
 
 // write does op when the disk is ready. A write that is pending when its process dies is lost.
@@ -157,6 +158,9 @@ func (l *swarmLog) GetLog(index uint64, entry *raft.Log) error {
 
 // applied compares the entries up to r with those of the other servers of the same cluster.
 func (l *swarmLog) applied(r *raftfsm.Result) {
+	if l.term.Swap(r.Term) != r.Term {
+		l.disk.swarm.ledger.noteNewTerm()
+	}
 	if l.server.Load() == nil {
 		rep := l.disk.host.raftServer()
 		if rep == nil || rep.FSM.View().Cluster().IsZero() {

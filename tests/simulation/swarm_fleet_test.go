@@ -44,6 +44,7 @@ type swarmHost struct {
 	// sawOtherRecord says that it has had a copy of the record, or the old primary of the store.
 	sawOtherRecord atomic.Bool
 
+	application   atomic.Pointer[swarmProcess] // nil while none runs
 	hasHadDataDir atomic.Bool
 	off           atomic.Int32             // the number of faults that keep its machine off
 	exited        atomic.Pointer[instance] // the last process that the orchestrator has stopped
@@ -79,6 +80,7 @@ func (s *swarm) createIn(service swarmService, rng *rand.Rand, name, dir string,
 	machine := s.place(rng, r)
 	s.reuseAddress(r, service)
 	r.cfg.NoVote, r.cfg.JoinTimeout = noVote, 0
+	r.cfg.MaxState, r.cfg.Defaults = p.maxState, p.defaults.options()
 	if p.zones {
 		r.cfg.Zone = oneOf(rng, "east", "west", "north")
 	}

@@ -153,7 +153,7 @@ var (
 	}
 )
 
-func drawFocus(rng *rand.Rand) swarmFocus {
+func drawFocus(rng, extra *rand.Rand) swarmFocus {
 	if oneIn(rng, 5) {
 		return oneOf(rng, onKubernetes, onKubernetes, onKubernetes, onKubernetes,
 			onALongTimeout, onADatabase, onFixedMachines, onFixedMachines)
@@ -163,6 +163,9 @@ func drawFocus(rng *rand.Rand) swarmFocus {
 			onAddingTheWitness, onAddingTheWitness, onAddingTheWitness, onClockSteps, onRemovingDirectories)
 	}
 	if oneIn(rng, 3) {
+		if oneIn(extra, 4) {
+			return oneOf(extra, onBursts, onBursts, onTimers, onMovingVotes, onALowerTimeout, onOneVoter)
+		}
 		return onAnything
 	}
 	return oneOf(rng, onLeases, onLogs, onRollCall, onSuccessors, onTakeovers, onFirstStart, onReform, onUpdates)

@@ -39,6 +39,9 @@ func (p *swarmProcess) runJob(ctx context.Context) error {
 	p.runningJobs.Add(1)
 	defer p.runningJobs.Add(-1)
 	<-ctx.Done()
+	if errors.Is(lock.Err(), distlock.ErrExpired) {
+		p.swarm.w.errorf("the lock of a job has got the default TTL: %v", lock.Err())
+	}
 	h.releasing()
 	return ctx.Err()
 }

@@ -21,6 +21,7 @@ type faultLedger struct {
 	troubleEnds   map[*replica]time.Time // of faults inside a process or its machine
 	witnessHeals  time.Time
 	lastFaultEnds time.Time
+	lastNewTerm   time.Time
 
 	servers  map[wire.UUID]observedServer
 	clusters map[wire.UUID]observedCluster
@@ -97,6 +98,20 @@ func (l *faultLedger) calmSince() time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.lastFaultEnds
+}
+
+// noteNewTerm records that a server has applied its first entry of some term.
+func (l *faultLedger) noteNewTerm() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.lastNewTerm = time.Now()
+}
+
+// steadySince is calmSince, but also counts each new leader, which gives the sessions more time.
+func (l *faultLedger) steadySince() time.Time {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return latest(l.lastFaultEnds, l.lastNewTerm)
 }
 
 func (l *faultLedger) isTroubled(r *replica) bool {

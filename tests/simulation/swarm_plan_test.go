@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/godistlock/distlock/internal/harness/fixture"
 	"github.com/godistlock/distlock/internal/sim/simnet"
 )
 
@@ -53,6 +54,9 @@ type swarmPlan struct {
 	keepsLocks     bool // the rules promise that its steps cost no lock, and keep the first cluster
 
 	calls     []swarmCall
+	sideCalls []swarmCall
+	defaults  lockRequest
+	maxState  int64
 	jobs      []swarmJob
 	callEvery time.Duration // the longest pause of a worker
 	steps     []swarmStep
@@ -119,9 +123,11 @@ const (
 func (s swarmStep) String() string { return fmt.Sprintf("%s (%s, %s)", s.kind.name, s.whom, s.lasts) }
 
 func (p swarmPlan) String() string {
-	return fmt.Sprintf("focus on %s: %d processes and %d clients on %s %+v, listed by %q; Voters %d, Expect %d, %+v; latency %s, slowest clock %.2f%s%s; calls %v, jobs %v",
+	return fmt.Sprintf("focus on %s: %d processes and %d clients on %s %+v, listed by %q; Voters %d, Expect %d, %+v; latency %s, slowest clock %.2f%s%s; "+
+		"calls %v and %v, jobs %v, Defaults %s, MaxState %d",
 		p.focus, p.size, p.clients, p.platform, p.swarmSite, p.discovery, p.voters, p.expect, p.settings, p.latency, p.slowestClock,
-		ifTrue(p.wallsDiffer, ", wall clocks days apart"), ifTrue(p.snapshots, ", snapshots"), p.calls, p.jobs)
+		ifTrue(p.wallsDiffer, ", wall clocks days apart"), ifTrue(p.snapshots, ", snapshots"),
+		p.calls, p.sideCalls, p.jobs, p.defaults.describeDefaults(), p.maxState)
 }
 
 func oneIn(rng *rand.Rand, n int) bool { return rng.IntN(n) == 0 }
@@ -137,7 +143,9 @@ func someOf[T any](rng *rand.Rand, least, most int, choices []T) (some []T) {
 
 func drawSwarmPlan(seed uint64) swarmPlan {
 	rng := rand.New(rand.NewPCG(seed, 1))
-	focus := drawFocus(rng)
+	// A change to what extra draws leaves the rest of each plan as it is.
+	extra := rand.New(rand.NewPCG(seed, 2))
+	focus := drawFocus(rng, extra)
 	p := swarmPlan{focus: focus.name}
 	p.drawFleet(rng)
 	p.drawApplication(rng)
@@ -147,6 +155,7 @@ func drawSwarmPlan(seed uint64) swarmPlan {
 	}
 	p.drawSite(rng)
 	focus.steps(&p, rng)
+	p.drawExtras(extra)
 	return p
 }
 
@@ -268,6 +277,14 @@ func (p *swarmPlan) addStep(rng *rand.Rand, kind stepKind) {
 func (p *swarmPlan) keepLocks() {
 	// A cluster releases the witness only when the leader's clock has passed the fences.
 	p.keepsLocks, p.troubledStart, p.wallsDiffer = true, false, false
+}
+
+// useSturdyFleet gives p three voters that keep their roles while nothing fails, and their locks
+// through an election.
+func (p *swarmPlan) useSturdyFleet() {
+	p.size, p.voters, p.clients = 3, 3, 0
+	p.zones, p.troubledStart = false, false
+	p.settings.ttl, p.settings.witnessTimeout = fixture.DefaultSessionTTL, defaultTimeout
 }
 
 func (p swarmPlan) fitting(kinds []stepKind) []stepKind {

@@ -87,3 +87,21 @@ func (p swarmPlan) longestTimeout(s swarmSettings) time.Duration {
 	}
 	return s.witnessTimeout
 }
+
+// Standbys on other machines do not keep a majority, so they must not lead to the long W.
+var onOneVoter = swarmFocus{
+	name: "one voter with standbys",
+	fleet: func(p *swarmPlan, _ *rand.Rand) {
+		p.useKubernetesSetup()
+		p.size, p.voters = 3, 1
+		p.settings.secret = false // TLS is expensive
+	},
+	steps: func(p *swarmPlan, rng *rand.Rand) {
+		p.addStep(rng, stepKind{name: "the node of the only voter dies", do: (*swarm).killOnlyVoter})
+	},
+}
+
+func (s *swarm) killOnlyVoter(step swarmStep) {
+	s.killMachines(step.rng, s.beginEvent(step))
+	s.keepsPromise(s.replicas, defaultTimeout+s.settings.ttl+takeoverSlack)
+}

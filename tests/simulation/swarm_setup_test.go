@@ -46,6 +46,19 @@ var (
 		steps: func(p *swarmPlan, rng *rand.Rand) { p.addStep(rng, oneOf(rng, p.fitting(waysToAddTheWitness)...)) },
 	}
 
+	// W falls only after a calm time, and no longer lease may be left by then.
+	onALowerTimeout = swarmFocus{
+		name: "a lower WitnessTimeout",
+		fleet: func(p *swarmPlan, _ *rand.Rand) {
+			p.keepLocks()
+			p.allowCarefulUpdates()
+			p.settings.witness, p.settings.witnessTimeout = true, 8*time.Second
+		},
+		steps: func(p *swarmPlan, rng *rand.Rand) {
+			p.addStep(rng, stepKind{name: "an update lowers WitnessTimeout", do: (*swarm).lowerTimeout})
+		},
+	}
+
 	// The record of a durable cluster needs Reform, unless that cluster has stopped in order.
 	onRemovingDirectories = swarmFocus{
 		name: "removing DataDir",
@@ -295,6 +308,16 @@ func (s *swarm) troubleRollout(step swarmStep) {
 	s.wait(step.lasts)
 	s.awaitRecovery()
 	s.awaitReady(s.replicas...)
+}
+
+// lowerTimeout halves WitnessTimeout, and waits until the record has the new time.
+func (s *swarm) lowerTimeout(step swarmStep) {
+	s.awaitCalm()
+	s.change(func(next *swarmSettings) { next.witnessTimeout /= 2 })
+	s.rollOut(step.rng, s.replicas, func() {})
+	if !s.waitFor(servedWithin, func() bool { return s.storedRecord().Timeout == s.settings.witnessTimeout }) {
+		s.w.fatalf("W does not fall: %+v", s.storedRecord())
+	}
 }
 
 // removeDirectories follows docs/upgrading.md: all processes stop, and start without a DataDir.

@@ -30,14 +30,20 @@ import (
 //	swarm_outages_test.go     the failures that must cost nothing, or little time
 //	swarm_promises_test.go    the events of the recommended setups, each with its limit
 //	swarm_losses_test.go      those of them in which a cluster with a witness ends
+//	swarm_bursts_test.go      a full state, and a flood of events
+//	swarm_votes_test.go       a fault while a vote moves
 //	swarm_events_test.go      one run of each event that few seeds draw
 //	swarm_workload_test.go    the locks of the application
+//	swarm_sidecalls_test.go   the calls that it makes beside those, and its Defaults
+//	swarm_requests_test.go    how it makes a request, and which errors it accepts
 //	swarm_jobs_test.go        its jobs
+//	swarm_api_test.go         the calls, options and settings that no plan has
 //	swarm_checks_test.go      the checks of safety
 //	swarm_record_test.go      those of the witness's record
 //	swarm_transitions_test.go those of its transitions
 //	swarm_recovery_test.go    the checks of the recovery
 //	swarm_timers_test.go      those of the timers
+//	swarm_refusals_test.go    which request explains ErrHeld or ErrBusy
 //	swarm_ledger_test.go      which fault explains a lost lock
 //	swarm_allowances_test.go  all that the checks let pass
 
@@ -48,14 +54,15 @@ func TestVirtualSwarm(t *testing.T) {
 // swarm is one run. Only the test's goroutine uses its fields, except as noted.
 type swarm struct {
 	*fleet
-	plan    swarmPlan       // does not change
-	ctx     context.Context // ends with the run
-	workers sync.WaitGroup
-	witness *faultyWitness
-	checker *swarmChecker
-	records *recordChecker
-	ledger  *faultLedger
-	work    *swarmWorkload
+	plan     swarmPlan       // does not change
+	ctx      context.Context // ends with the run
+	workers  sync.WaitGroup
+	witness  *faultyWitness
+	checker  *swarmChecker
+	records  *recordChecker
+	refusals *refusalChecker
+	ledger   *faultLedger
+	work     *swarmWorkload
 
 	schedule  []timedAction // the actions that are due later, by time
 	affected  []*replica    // the targets of the latest fault
@@ -74,6 +81,7 @@ type swarm struct {
 
 	// Other goroutines use these too.
 	listsNothing atomic.Bool  // discovery gives no address
+	isFilled     atomic.Bool  // a step fills MaxState
 	longestTTL   atomic.Int64 // longest.ttl
 	processes    sync.Map     // each placedProcess, by its ID
 	allowed      sync.Map     // the allowances that have applied
@@ -121,6 +129,7 @@ func newSwarm(ctx context.Context, w *world, p swarmPlan) *swarm {
 	s.records, s.ledger = newRecordChecker(s), newFaultLedger(s)
 	s.witness = &faultyWitness{ctx: ctx, store: distlocktest.NewWitness(), swapped: s.noteSwap, replaced: s.records.check, rng: w.rngFor(0, -2)}
 	s.checker, s.work = newSwarmChecker(s), newSwarmWorkload(s)
+	s.refusals = &refusalChecker{swarm: s}
 	s.use(p.settings)
 	s.previous = p.settings
 	for i := range p.size + p.clients {

@@ -38,23 +38,18 @@ type swarmCall struct {
 func (c swarmCall) String() string { return c.name }
 
 var swarmCalls = []swarmCall{
-	{"Lock", func(k *swarmWorker) { k.lockAndHold(k.ctx, k.key(), claim{}) }},
-	{"TryLock", func(k *swarmWorker) {
-		k.holdBriefly(k.take(claim{}, func() (*distlock.Lock, error) { return k.c.TryLock(k.ctx, k.key()) }))
-	}},
-	{"LockAll", func(k *swarmWorker) {
-		k.holdBriefly(k.take(claim{}, func() (*distlock.Lock, error) { return k.c.LockAll(k.ctx, []string{k.key(), k.key(), k.key()}) }))
-	}},
+	{"Lock", func(k *swarmWorker) { k.lockAndHold(lockRequest{keys: only(k.key())}) }},
+	{"TryLock", func(k *swarmWorker) { k.lockAndHold(lockRequest{keys: only(k.key()), try: true}) }},
+	{"LockAll", func(k *swarmWorker) { k.lockAndHold(lockRequest{keys: []string{k.key(), k.key(), k.key()}}) }},
 	{"cancel", func(k *swarmWorker) { // at about the time of the grant
-		k.lockAndHold(k.ctx, k.key(), claim{}, distlock.Wait(1+time.Duration(k.rng.Int64N(int64(8*k.swarm.plan.latency)))))
+		k.lockAndHold(lockRequest{keys: only(k.key()), wait: 1 + time.Duration(k.rng.Int64N(int64(8*k.swarm.plan.latency)))})
 	}},
-	{"AsyncUnlock", (*swarmWorker).unlockAsync},
+	{"AsyncUnlock", func(k *swarmWorker) { k.lockAndHold(lockRequest{keys: only(k.key()), async: true}) }},
 	{"TTL", (*swarmWorker).expire},
 	{"nested", (*swarmWorker).nest},
 	{"Shared", (*swarmWorker).share},
 	{"Limit", func(k *swarmWorker) {
-		weight := 1 + k.rng.IntN(2)
-		k.lockAndHold(k.ctx, semaphoreKey, claim{weight: weight, limit: swarmUnits}, distlock.Limit(swarmUnits), distlock.Weight(weight))
+		k.lockAndHold(lockRequest{keys: only(semaphoreKey), claim: claim{weight: 1 + k.rng.IntN(2), limit: swarmUnits}})
 	}},
 	{"Detached", (*swarmWorker).detach},
 	{"Adopt", (*swarmWorker).move},
@@ -76,6 +71,7 @@ type swarmWorkload struct {
 	handle      atomic.Pointer[distlock.Handle] // of the latest lock of movingKey
 	runningJobs atomic.Int32                    // singletons and shards
 	ticks       atomic.Int32                    // runs of the cron job
+	freshKeys   atomic.Int32                    // how many freshKey has returned
 }
 
 func newSwarmWorkload(s *swarm) *swarmWorkload {
@@ -122,9 +118,15 @@ func (p *swarmProcess) run(rng *rand.Rand) {
 	ctx, cancel := context.WithCancel(p.ctx)
 	defer cancel()
 	defer context.AfterFunc(p.wanted, cancel)()
-	for _, work := range []func(*swarmWorker, context.Context){(*swarmWorker).keep, (*swarmWorker).call} {
-		k := &swarmWorker{swarmProcess: p, rng: rand.New(rand.NewPCG(rng.Uint64(), 0))}
-		wg.Go(func() { work(k, ctx) })
+	p.host.application.Store(p)
+	defer p.host.application.Store(nil)
+	newWorker := func() *swarmWorker { return &swarmWorker{swarmProcess: p, rng: rand.New(rand.NewPCG(rng.Uint64(), 0))} }
+	keeper, caller := newWorker(), newWorker()
+	wg.Go(func() { keeper.keep(ctx) })
+	wg.Go(func() { caller.call(ctx, plan.calls, plan.callEvery) })
+	if len(plan.sideCalls) > 0 {
+		side := newWorker()
+		wg.Go(func() { side.call(ctx, plan.sideCalls, max(plan.callEvery, time.Second)) })
 	}
 	for _, job := range plan.jobs {
 		wg.Go(func() { p.expect(job.name, job.run(p, p.ctx)) }) // not ctx, because Leave must end the job
@@ -160,8 +162,12 @@ type swarmWorker struct {
 // keep competes for keptKey until ctx ends. It keeps the lock for long, so a holder relies on each
 // cluster until the last moment.
 func (k *swarmWorker) keep(ctx context.Context) {
+	request := lockRequest{keys: only(keptKey)}
+	if defaults := k.swarm.plan.defaults; defaults.wait > 0 || defaults.ttl > 0 {
+		request = lastingRequest(keptKey)
+	}
 	for k.ctx = ctx; sleepWithin(ctx, 20*time.Millisecond); {
-		h := k.take(claim{}, func() (*distlock.Lock, error) { return k.c.Lock(ctx, keptKey) })
+		h := k.lock(request)
 		if h == nil {
 			continue
 		}
@@ -174,13 +180,12 @@ func (k *swarmWorker) keep(ctx context.Context) {
 	}
 }
 
-// call makes the calls of the plan until ctx ends.
-func (k *swarmWorker) call(ctx context.Context) {
-	plan := k.swarm.plan
-	for sleepWithin(ctx, time.Millisecond+randomDuration(k.rng, plan.callEvery)) {
+// call makes some of calls until ctx ends.
+func (k *swarmWorker) call(ctx context.Context, calls []swarmCall, longestPause time.Duration) {
+	for sleepWithin(ctx, time.Millisecond+randomDuration(k.rng, longestPause)) {
 		var cancel context.CancelFunc
 		k.ctx, cancel = context.WithTimeout(ctx, randomDuration(k.rng, 3*k.swarm.plan.settings.ttl))
-		oneOf(k.rng, plan.calls...).do(k)
+		oneOf(k.rng, calls...).do(k)
 		cancel()
 	}
 }
@@ -190,24 +195,7 @@ func (k *swarmWorker) key() string { return fmt.Sprint("k", k.rng.IntN(3)/2+k.rn
 
 func (k *swarmWorker) keyToInspect() string { return oneOf(k.rng, keptKey, k.key()) }
 
-// take passes the lock of request to the checker. It returns nil if request fails.
-func (k *swarmWorker) take(c claim, request func() (*distlock.Lock, error)) *swarmHold {
-	asked := k.swarm.w.history.beginCall()
-	lock, err := request()
-	if err != nil {
-		k.expect("lock", err, distlock.ErrHeld, distlock.ErrDeadlock)
-		return nil
-	}
-	return k.swarm.checker.granted(k.swarmProcess, c, asked, lock)
-}
-
-func (k *swarmWorker) lock(ctx context.Context, key string, c claim, opts ...distlock.LockOption) *swarmHold {
-	return k.take(c, func() (*distlock.Lock, error) { return k.c.Lock(ctx, key, opts...) })
-}
-
-func (k *swarmWorker) lockAndHold(ctx context.Context, key string, c claim, opts ...distlock.LockOption) {
-	k.holdBriefly(k.lock(ctx, key, c, opts...))
-}
+func (k *swarmWorker) lockAndHold(r lockRequest) { k.holdBriefly(k.lock(r)) }
 
 // tryHold keeps h for d, or until ctx ends. It reports whether the lock is still held.
 func (k *swarmWorker) tryHold(ctx context.Context, h *swarmHold, d time.Duration) bool {
@@ -253,28 +241,18 @@ func (k *swarmWorker) unlock(h *swarmHold) {
 	h.releasing()
 	err := h.lock.Unlock(ctx)
 	k.expect("unlock", err, distlock.ErrNotHeld)
-	if h.hold != nil && k.wouldRun() {
-		k.swarm.w.history.released(h.hold, err)
+	// After an asynchronous Unlock, the key may still be held.
+	if err == nil && !h.call.async && h.hold != nil && k.wouldRun() {
+		k.swarm.w.history.released(h.hold, nil)
+		k.swarm.refusals.forget(h.call)
 	}
 	if h.lock.Err() == nil {
 		k.swarm.w.errorf("Unlock of %q returned (%v) and Done is open", h.lock.Key(), err)
 	}
 }
 
-// unlockAsync does not tell the history when Unlock returns, because the key may still be held.
-func (k *swarmWorker) unlockAsync() {
-	h := k.lock(k.ctx, k.key(), claim{}, distlock.AsyncUnlock())
-	if h == nil {
-		return
-	}
-	if k.tryHold(k.ctx, h, k.briefly()) {
-		h.releasing()
-		k.expect("unlock", h.lock.Unlock(k.ctx), distlock.ErrNotHeld)
-	}
-}
-
 func (k *swarmWorker) expire() {
-	h := k.lock(k.ctx, k.key(), claim{}, distlock.TTL(time.Millisecond+k.briefly()))
+	h := k.lock(lockRequest{keys: only(k.key()), ttl: time.Millisecond + k.briefly()})
 	if h != nil && oneIn(k.rng, 2) {
 		k.expect("extend", h.lock.Extend(k.ctx, time.Millisecond+k.briefly()), distlock.ErrNotHeld)
 	}
@@ -283,28 +261,22 @@ func (k *swarmWorker) expire() {
 
 // nest takes two keys in any order, so that the cluster must break cycles.
 func (k *swarmWorker) nest() {
-	outer := k.lock(k.ctx, k.key(), claim{})
+	outer := k.lock(lockRequest{keys: only(k.key())})
 	if outer == nil {
 		return
 	}
 	if k.tryHold(k.ctx, outer, randomDuration(k.rng, 300*time.Millisecond)) {
-		asked := k.swarm.w.history.beginCall()
-		inner, err := k.c.Lock(outer.lock.Context(k.ctx), k.key())
-		if err == nil {
-			k.holdBriefly(k.swarm.checker.granted(k.swarmProcess, claim{}, asked, inner))
-		} else if outer.lock.Err() == nil {
-			k.expect("nested lock", err, distlock.ErrDeadlock)
-		}
+		k.holdBriefly(k.lockIn(outer.lock.Context(k.ctx), lockRequest{keys: only(k.key())}))
 		k.unlock(outer)
 	}
 }
 
 func (k *swarmWorker) share() {
 	if oneIn(k.rng, 2) {
-		k.lockAndHold(k.ctx, readersKey, claim{shared: true}, distlock.Shared())
+		k.lockAndHold(lockRequest{keys: only(readersKey), claim: claim{shared: true}})
 		return
 	}
-	h := k.lock(k.ctx, readersKey, claim{})
+	h := k.lock(lockRequest{keys: only(readersKey)})
 	if h != nil && h.hold != nil && oneIn(k.rng, 2) {
 		k.swarm.w.history.downgrading(h.hold)
 		k.expect("downgrade", h.lock.Downgrade(k.ctx), distlock.ErrNotHeld)
@@ -315,7 +287,7 @@ func (k *swarmWorker) share() {
 // detach takes a detached lock, and never unlocks it.
 func (k *swarmWorker) detach() {
 	asked, lasts := time.Now(), 100*time.Millisecond+randomDuration(k.rng, oneOf(k.rng, time.Second, longestReservation))
-	if h := k.lock(k.ctx, detachedKey, claim{}, distlock.Detached(lasts)); h != nil {
+	if h := k.lock(lockRequest{keys: only(detachedKey), detached: lasts}); h != nil {
 		k.swarm.checker.reserve(h, asked.Add(lasts))
 	}
 }
@@ -328,11 +300,11 @@ func (k *swarmWorker) move() {
 	handle := k.handle.Load()
 	switch action := k.rng.IntN(4); {
 	case handle == nil || action < 2:
-		var opts []distlock.LockOption
+		request := lockRequest{keys: only(movingKey)}
 		if action == 0 {
-			opts = append(opts, distlock.Detached(time.Second))
+			request.detached = time.Second
 		}
-		if h := k.lock(k.ctx, movingKey, claim{}, opts...); h != nil {
+		if h := k.lock(request); h != nil {
 			handle := h.lock.Handle()
 			k.handle.Store(&handle)
 			k.holdBriefly(h)
@@ -340,18 +312,26 @@ func (k *swarmWorker) move() {
 	case action == 2:
 		k.expect("release", k.c.Release(k.ctx, *handle), distlock.ErrNotHeld, distlock.ErrSessionLost)
 	default:
-		lock, err := k.c.Adopt(k.ctx, *handle)
-		k.expect("adopt", err, distlock.ErrNotHeld, distlock.ErrSessionLost)
-		if err == nil {
-			k.holdBriefly(k.swarm.checker.granted(k.swarmProcess, claim{adopted: true}, callStart{}, lock))
-		}
+		k.adopt(*handle)
 	}
+}
+
+func (k *swarmWorker) adopt(handle distlock.Handle) {
+	// Config.Defaults do not apply to Adopt.
+	call := k.swarm.refusals.begin(k.swarmProcess, lockRequest{keys: only(movingKey), claim: claim{adopted: true}})
+	lock, err := k.c.Adopt(k.ctx, handle)
+	k.expect("adopt", err, distlock.ErrNotHeld, distlock.ErrSessionLost)
+	if err != nil {
+		k.swarm.refusals.failed(call, err)
+		return
+	}
+	k.holdBriefly(k.granted(call, lock))
 }
 
 // coolDown takes a lock that ends without Unlock.
 func (k *swarmWorker) coolDown() {
 	cooldown := randomDuration(k.rng, longestReservation/3)
-	h := k.lock(k.ctx, cooldownKey, claim{}, distlock.Cooldown(cooldown), distlock.TTL(time.Millisecond+k.briefly()))
+	h := k.lock(lockRequest{keys: only(cooldownKey), cooldown: cooldown, ttl: time.Millisecond + k.briefly()})
 	if h != nil {
 		k.swarm.checker.reserve(h, time.Now().Add(cooldown))
 	}
@@ -434,14 +414,19 @@ func (k *swarmWorker) watch() {
 
 // do runs a function under a lock.
 func (k *swarmWorker) do() {
-	asked := k.swarm.w.history.beginCall()
-	err := k.c.Do(k.ctx, k.key(), func(ctx context.Context, _ distlock.Fence) error {
-		h := k.swarm.checker.granted(k.swarmProcess, claim{}, asked, distlock.LockFrom(ctx))
+	var h *swarmHold
+	call := k.begin(lockRequest{keys: only(k.key())})
+	err := k.c.Do(k.ctx, call.keys[0], func(ctx context.Context, _ distlock.Fence) error {
+		h = k.granted(call, distlock.LockFrom(ctx))
 		k.tryHold(ctx, h, k.briefly())
 		h.releasing()
 		return nil
 	})
-	k.expect("do", err, distlock.ErrDeadlock, distlock.ErrNotHeld, distlock.ErrSessionLost, distlock.ErrForced)
+	if h == nil {
+		k.failed(k.ctx, call, err)
+		return
+	}
+	k.expect("do", err, distlock.ErrNotHeld)
 }
 
 // inspect reads what an operator's tools read. They must answer in any state of the cluster.

@@ -1,0 +1,121 @@
+package simulation_test
+
+import (
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/godistlock/distlock"
+)
+
+// refusalChecker checks that other requests explain each ErrHeld and ErrBusy, because a caller
+// skips its work for these errors. All goroutines may use it.
+//
+// It knows only what the application sees, so a request that the library leaks explains nothing.
+// A request counts from its call until it is surely gone. That is so when Unlock has confirmed the
+// release, or a try was refused. For a request that was cancelled or lost, see provesGone.
+type refusalChecker struct {
+	swarm *swarm
+
+	mu   sync.Mutex  // guards live, and the changing fields of each lockCall
+	live []*lockCall // the cluster may still have their requests
+}
+
+// lockCall is one lockRequest of a process, with the defaults applied.
+type lockCall struct {
+	lockRequest
+	process *swarmProcess
+	asked   callStart
+	began   time.Time
+
+	// Only these change.
+	rivals    []*lockCall    // those that were live for one of its keys since it began
+	lock      *distlock.Lock // nil without a grant
+	abandoned time.Time      // when the call or its lock was first seen to have ended
+}
+
+func (ch *refusalChecker) begin(p *swarmProcess, r lockRequest) *lockCall {
+	call := &lockCall{lockRequest: r, process: p, asked: ch.swarm.w.history.beginCall(), began: time.Now()}
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	for _, other := range ch.live {
+		if other.abandoned.IsZero() && other.lock != nil && other.lock.Err() != nil {
+			other.abandoned = time.Now()
+		}
+		if slices.ContainsFunc(other.keys, func(key string) bool { return slices.Contains(r.keys, key) }) {
+			call.rivals = append(call.rivals, other)
+			other.rivals = append(other.rivals, call)
+		}
+	}
+	ch.live = append(ch.live, call)
+	return call
+}
+
+func (ch *refusalChecker) granted(call *lockCall, lock *distlock.Lock) {
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	call.lock = lock
+	ch.live = slices.DeleteFunc(ch.live, call.provesGone)
+}
+
+// forget records that the cluster has confirmed the end of call.
+func (ch *refusalChecker) forget(call *lockCall) {
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	ch.live = slices.DeleteFunc(ch.live, func(other *lockCall) bool { return other == call })
+}
+
+func (ch *refusalChecker) failed(call *lockCall, err error) {
+	if errors.Is(err, distlock.ErrHeld) && !call.mayHaveLeftATimer() {
+		ch.forget(call)
+	}
+	isChecked := errors.Is(err, distlock.ErrBusy) && call.process.wouldRun() && !ch.swarm.checker.hasEndedChecks()
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	call.abandoned = time.Now()
+	switch {
+	case !isChecked:
+	case call.conflictsWith(slices.DeleteFunc(slices.Clone(call.rivals), call.provesGone)):
+	case call.mayHaveLeftATimer():
+		ch.swarm.w.note("m%d is refused: %v", call.process.host.i, err)
+		ch.swarm.allow(ownTimerMayRun)
+	default:
+		ch.swarm.w.errorf("no other request explains a refusal: m%d, after %s: %v", call.process.host.i, time.Since(call.began), err)
+	}
+}
+
+// mayHaveLeftATimer reports whether a fault may have cost c a grant before the caller got it. The
+// request then queues again, behind the cooldown or the detached lock of that grant.
+func (c *lockCall) mayHaveLeftATimer() bool {
+	return c.hasTimer() && !c.process.swarm.ledger.steadySince().Before(c.began)
+}
+
+// provesGone reports whether earlier was gone when the leader answered c. The leader applies the
+// operations of one process in order. And in a steady cluster, sessions and timers end in time.
+func (c *lockCall) provesGone(earlier *lockCall) bool {
+	if earlier.abandoned.IsZero() || !earlier.abandoned.Before(c.began) || !c.process.wouldRun() {
+		return false
+	}
+	s := c.process.swarm
+	lingers := time.Duration(s.longestTTL.Load()) + timerSlack
+	if earlier.hasTimer() {
+		lingers += longestReservation
+	} else if earlier.process == c.process {
+		return true
+	}
+	return c.began.Sub(latest(earlier.abandoned, s.ledger.steadySince())) > lingers
+}
+
+// conflictsWith reports whether rivals can keep a request with the claim c waiting. In a semaphore,
+// it may also wait behind a request with a smaller limit.
+func (c claim) conflictsWith(rivals []*lockCall) bool {
+	units, limit := c.weight, c.limit
+	for _, rival := range rivals {
+		if c.isExclusive() || rival.isExclusive() {
+			return true
+		}
+		units, limit = units+rival.weight, min(limit, rival.limit)
+	}
+	return units > limit
+}
