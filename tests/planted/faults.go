@@ -31,8 +31,24 @@ var faults = []fault{
 		"return uint64(l.used)+uint64(r.weight) <= uint64(r.limit()) || PLANTED && l.used < r.limit()"},
 	{"revoke-ignores-the-fence", "raftfsm/revoke.go", "|| g.fence != o.Options.Fence {", "|| g.fence != o.Options.Fence && !PLANTED {"},
 	{"handover-restarts-the-timers", "raftfsm/timers.go", "m.elapsed += c.Elapsed", "if !PLANTED { m.elapsed += c.Elapsed }"},
+	{"resume-has-no-margin", "internal/leader/timers.go", "from := time.Now().Add(resumeMargin)",
+		"from := time.Now().Add(resumeMargin); if PLANTED { from = time.Now() }"},
+	{"extend-keeps-armed", "raftfsm/timers.go", "m.elapsed + c.Time, armed: m.index,",
+		"m.elapsed + c.Time, armed: func() uint64 { if PLANTED { return r.extras.timer.armed }; return m.index }(),"},
+
+	// Refusals
+	{"grace-period-refuses-a-try", "internal/session/outcome.go", "case g.state == waiting && o.ClusterWaits():",
+		"case g.state == waiting && o.ClusterWaits() && !PLANTED:"},
+	{"default-async-fits-each-lock", "lockoptions.go", "if !needsCommittedRelease {", "if !needsCommittedRelease || PLANTED {"},
+
+	// Bursts
+	{"split-forgets-resent", "internal/leader/clientqueue.go", "part.lastResent = first.lastResent",
+		"if !PLANTED { part.lastResent = first.lastResent }"},
+	{"stream-drops-rest", "internal/leader/stream.go", "w.isDue = room == 0", "w.isDue = room == 0 && !PLANTED"},
 
 	// Recovery
+	{"demote-asks-nobody", "internal/membership/reconcile.go", "if !mg.othersAnswer(",
+		"if !(PLANTED && change.Kind == planner.Demote) && !mg.othersAnswer("},
 	{"durable-cluster-ends-on-silence", "internal/bootstrap/rules/survey.go", "case s.Count().Durable:",
 		"case PLANTED && s.Count().Durable && !s.VotersRun(): return EndWithAllOthers; case s.Count().Durable:"},
 	{"silent-leader-noticed-late", "internal/replica/campaign.go", "timeout := SuspectAfter + r.extension(last, heartbeatHops)",
@@ -82,6 +98,11 @@ var faults = []fault{
 		"var err error; if !PLANTED { err = term.Barrier(ctx) }\n"},
 	{"saved-jobs-are-dropped", "internal/bootstrap/witness_adding.go", "w.host.RestoreJobs(",
 		"if PLANTED { seen.Jobs = nil }; w.host.RestoreJobs("},
+	{"mark-keeps-lease", "internal/bootstrap/witness_end.go", "w.Lease.Close()", "if !PLANTED { w.Lease.Close() }"},
+	{"lease-has-recorded-w", "internal/bootstrap/witness_lead.go", "next.times = times",
+		"next.times = times; if PLANTED { next.times.Timeout = next.Record.Timeout }"},
+	{"standbys-count-for-w", "internal/bootstrap/witness_lead.go", "Votes: roles[server] == planner.Voter",
+		"Votes: roles[server] == planner.Voter || PLANTED"},
 
 	// Fences
 	{"fences-follow-a-short-step", "internal/leader/fenceclock.go", "if c.trusted.Before(origin) {", "if c.trusted.Before(origin) && !PLANTED {"},

@@ -69,6 +69,8 @@ var breach = regexp.MustCompile(strings.Join([]string{
 	"a cluster that needs no lease", "a copy of the record is in use", "a wrong transition of the record",
 	"a beat has come without a commit", "Revoke has ended another grant", "Revoke has returned before", "a saved job is lost",
 	"a timer ends late", "no fault explains that", "although docs/guarantees.md promises that",
+	"a mark has come during a lease", "no other request explains a refusal", "the locks exceed MaxState",
+	"a watch has lost events silently", "a vote is taken although most voters do not answer",
 }, "|"))
 
 // Breach returns the first breach that the output of a run reports, or "". A crash or a fleet that
