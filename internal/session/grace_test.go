@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
@@ -52,6 +53,7 @@ func TestTryThatEndsInAGracePeriodIsNotBusy(t *testing.T) {
 				t.Errorf("the error must name the grace period, and not match ErrBusy: %v", err)
 			}
 		}
+		synctest.Wait() // a poll at the deadline may be on its way, and would be granted and released
 		c.endGracePeriod()
 		time.Sleep(ttl)
 		if left := c.leftovers(); left != "" || c.granted() > 0 {
