@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -51,7 +52,9 @@ func start(t *testing.T, play, web string, args ...string) *shop {
 		t.Fatal(err)
 	}
 	cmd := exec.Command(exe, append([]string{"-http", web}, args...)...)
-	cmd.Env = append(os.Environ(), playShop+"="+play)
+	// The shop would warn that it does not know the variables of package testseed.
+	isSeed := func(variable string) bool { return strings.HasPrefix(variable, "DISTLOCK_SEED") }
+	cmd.Env = append(slices.DeleteFunc(os.Environ(), isSeed), playShop+"="+play)
 	out, err := cmd.StderrPipe()
 	if err != nil {
 		t.Fatal(err)
