@@ -19,7 +19,7 @@ func (c *Cluster) Status() Status {
 		}
 		s.Members = append(s.Members, member)
 	}
-	for _, m := range c.node.Gossip.ConflictsSinceOpening() {
+	for _, m := range c.node.Gossip.ForeignMembersSinceOpening() {
 		s.Conflicts = append(s.Conflicts, Member{Name: m.Name, Addr: m.Addr, Role: roleOf(m), Leader: m.Leader, State: State(m.State)})
 	}
 	for _, x := range c.node.Mux().RejectedPeers() {

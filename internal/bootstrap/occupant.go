@@ -80,7 +80,7 @@ func (dr *Driver) gatherOccupant(addr string, p wire.Welcome) rules.Occupant {
 		Listed:         slices.Contains(listing.Addrs, addr),
 		KnownCluster:   !p.Cluster.IsZero() && (isCurrent || dr.ended.HasEnded(p.Cluster)),
 		KnownProcess:   dr.peers.Remembers(p.Server) || hasInstance(dr.peers.Gossip.Members(), p.Instance),
-		InConflict:     slices.ContainsFunc(dr.peers.Gossip.Conflicts(), func(m gossip.Member) bool { return m.Cluster == p.Cluster }),
+		InConflict:     slices.ContainsFunc(dr.peers.Gossip.ForeignMembers(), func(m gossip.Member) bool { return m.Cluster == p.Cluster }),
 		HasCluster:     !p.Cluster.IsZero(),
 		RememberedName: dr.peers.RemembersPeer(wire.Peer{Name: p.Name, Addr: addr}),
 		RecordedName:   slices.ContainsFunc(record.Servers, func(s witness.Server) bool { return s.Name == p.Name && s.Addr == addr }),

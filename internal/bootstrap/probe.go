@@ -31,7 +31,7 @@ type Prober struct {
 // foreignMembers returns some processes that gossip has seen in another open cluster.
 func (pr *Prober) foreignMembers() []gossip.Member {
 	own := pr.identity.ClusterID()
-	all := pr.peers.Gossip.Conflicts()
+	all := pr.peers.Gossip.ForeignMembers()
 	for _, m := range pr.peers.Gossip.Members() {
 		inOtherCluster := gossip.IsLive(m) && m.Open && m.Cluster != own
 		if inOtherCluster && !pr.ended.HasEnded(m.Cluster) {

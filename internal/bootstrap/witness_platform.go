@@ -68,13 +68,13 @@ func (w *Witness) locate() {
 
 // platformZone returns gossip.Meta.PlatformZone for a process with this Config.Zone. A Zone that
 // says more than the name of the machine is the user's choice, and overrules the platform.
-func (w *Witness) platformZone(configured gossip.Place) gossip.Place {
+func (w *Witness) platformZone(configured gossip.FailureDomain) gossip.FailureDomain {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if configured != 0 && configured != gossip.PlaceOf(w.place.Machine) {
+	if configured != 0 && configured != gossip.FailureDomainOf(w.place.Machine) {
 		return 0
 	}
-	return gossip.PlaceOf(w.place.Zone)
+	return gossip.FailureDomainOf(w.place.Zone)
 }
 
 // awaitPlace waits briefly for the first call of Self. A process that restarts in place takes over

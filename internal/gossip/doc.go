@@ -11,7 +11,7 @@
 //
 // Each process publishes a Meta of at most 512 bytes. It describes one Raft server, so a second
 // Raft group would need another source for its roles. Processes of two open clusters do not list
-// each other. Conflicts reports them, so that their leaders can meet and one cluster can end.
+// each other. ForeignMembers reports them, so that their leaders can meet and one cluster can end.
 //
 // # Finding processes
 //

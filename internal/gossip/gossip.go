@@ -212,13 +212,13 @@ func (g *Gossip) settings() *memberlist.Config {
 // filter it in place.
 func (g *Gossip) Members() []Member { return g.members.list() }
 
-// Conflicts returns the processes of another open cluster of this group that were seen in the last
+// ForeignMembers returns the processes of another open cluster of this group that were seen in the last
 // minutes.
-func (g *Gossip) Conflicts() []Member { return g.members.conflicting() }
+func (g *Gossip) ForeignMembers() []Member { return g.members.conflicting() }
 
-// ConflictsSinceOpening returns those Conflicts that were seen after the own cluster had opened.
+// ForeignMembersSinceOpening returns those ForeignMembers that were seen after the own cluster had opened.
 // The others are worth a probe, but no report.
-func (g *Gossip) ConflictsSinceOpening() []Member { return g.members.conflictingSinceOpening() }
+func (g *Gossip) ForeignMembersSinceOpening() []Member { return g.members.conflictingSinceOpening() }
 
 // Changed returns a channel that receives a value when Members may have changed. At a hub of a
 // crowd, it does not report the changes of clients.

@@ -50,10 +50,10 @@ type Meta struct {
 	SharesLease bool // it has one, and its release gets leases from the leader, not from reads
 	Unverified  bool // it has one, and has not yet seen a beat of its cluster there
 
-	Zone    Place // of its Config.Zone
-	Machine Place // of its kernel's boot ID
+	Zone    FailureDomain // of its Config.Zone
+	Machine FailureDomain // of its kernel's boot ID
 	// PlatformZone is the zone that its Platform reports. If it is set, Zone stands for its node.
-	PlatformZone Place
+	PlatformZone FailureDomain
 
 	SessionTTL time.Duration // at most wire.MaxHeldFor; sent in milliseconds, rounded up
 
@@ -63,17 +63,17 @@ type Meta struct {
 	Started uint64 // its join time by its own wall clock (see Millis); used only for ordering
 }
 
-// Place is a short hash of the name of a zone or machine. Zero is an unknown place. Two names have
-// the same Place once in 16 million, and then count as one.
-type Place uint32
+// FailureDomain is a short hash of the name of a zone or machine. Zero is an unknown place. Two names have
+// the same FailureDomain once in 16 million, and then count as one.
+type FailureDomain uint32
 
-// PlaceOf returns the Place of name, or zero for "". The result must be the same in all releases.
-func PlaceOf(name string) Place {
+// FailureDomainOf returns the FailureDomain of name, or zero for "". The result must be the same in all releases.
+func FailureDomainOf(name string) FailureDomain {
 	if name == "" {
 		return 0
 	}
 	sum := sha256.Sum256([]byte(name))
-	return max(Place(binary.BigEndian.Uint32(sum[:]))&maxPlace, 1)
+	return max(FailureDomain(binary.BigEndian.Uint32(sum[:]))&maxPlace, 1)
 }
 
 // The places travel in bits 16 to 63 of the flags. Release v0.1.0 ignores unknown flags, but
@@ -165,7 +165,7 @@ func (m *Meta) readFiller(filler []byte) {
 	if capacity := next(); m.MaxState > 0 {
 		m.Capacity = max(capacity, m.MaxState)
 	}
-	m.PlatformZone = Place(next() & maxPlace)
+	m.PlatformZone = FailureDomain(next() & maxPlace)
 }
 
 // encodeFilled encodes m with a filler of random length. memberlist loses one of two queued
@@ -244,8 +244,8 @@ func decodeMeta(p []byte) (Meta, error) {
 	m.SharesLease = f&flagSharesLease != 0
 	m.Unverified = f&flagUnverified != 0
 	m.DiskHangs = f&flagDiskHangs != 0
-	m.Zone = Place(f >> zoneShift & maxPlace)
-	m.Machine = Place(f >> machineShift & maxPlace)
+	m.Zone = FailureDomain(f >> zoneShift & maxPlace)
+	m.Machine = FailureDomain(f >> machineShift & maxPlace)
 	m.Format = r.Uint()
 	m.Started = r.Uint()
 	ttl := r.Uint()

@@ -33,7 +33,7 @@ func anyMeta() *rapid.Generator[Meta] {
 			Format: uint64(rapid.Uint8().Draw(t, "format")), Started: rapid.Uint64().Draw(t, "started"),
 			SessionTTL: time.Duration(rapid.Int64Range(0, wire.MaxHeldFor.Milliseconds()).Draw(t, "ttl")) * time.Millisecond,
 		}
-		m.Zone, m.Machine = PlaceOf(rapid.String().Draw(t, "zone")), PlaceOf(rapid.String().Draw(t, "machine"))
+		m.Zone, m.Machine = FailureDomainOf(rapid.String().Draw(t, "zone")), FailureDomainOf(rapid.String().Draw(t, "machine"))
 		m.Instance[0] = 1 // not zero
 		for _, b := range []*bool{&m.MayVote, &m.Durable, &m.Open, &m.Voter, &m.Leader, &m.Standby, &m.Leaving, &m.Overdue, &m.Exhausted, &m.DiskHangs, &m.OmitsSelf, &m.Witness, &m.WitnessDown} {
 			*b = rapid.Bool().Draw(t, "flag")
@@ -65,10 +65,10 @@ func TestOmitsSelfHasItsOwnFlag(t *testing.T) {
 
 // Processes of different releases compare their places, and must not read them as flags.
 func TestPlacesKeepTheirValuesAndBits(t *testing.T) {
-	if got := PlaceOf("abc"); got != 0x7816bf { // SHA-256 of "abc" begins with ba7816bf
+	if got := FailureDomainOf("abc"); got != 0x7816bf { // SHA-256 of "abc" begins with ba7816bf
 		t.Errorf("the place of abc is %x", got)
 	}
-	if got := PlaceOf(""); got != 0 {
+	if got := FailureDomainOf(""); got != 0 {
 		t.Errorf("the place without a name is %x", got)
 	}
 	if got := (Meta{Zone: 0xabcdef, Machine: 0xfedcba}).flags() ^ (Meta{}).flags(); got != 0xfedcba_abcdef_0000 {

@@ -196,10 +196,10 @@ func TestTwoOpenClustersNeverMerge(t *testing.T) {
 		untilSees(t, c, "a alive, b alive, c alive")
 		untilSees(t, a, "a alive, c alive")
 		untilSees(t, b, "b alive, c alive")
-		until(t, a, "a's conflict", func() bool { return names(a.Conflicts()) == "b alive" })
-		until(t, b, "b's conflict", func() bool { return names(b.Conflicts()) == "a alive" })
-		if len(c.Conflicts()) != 0 {
-			t.Errorf("c reports a conflict with %s", names(c.Conflicts()))
+		until(t, a, "a's conflict", func() bool { return names(a.ForeignMembers()) == "b alive" })
+		until(t, b, "b's conflict", func() bool { return names(b.ForeignMembers()) == "a alive" })
+		if len(c.ForeignMembers()) != 0 {
+			t.Errorf("c reports a conflict with %s", names(c.ForeignMembers()))
 		}
 	})
 }

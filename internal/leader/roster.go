@@ -104,7 +104,7 @@ func (t *Term) shareEncoding(key string, roster *watchedRoster, encode func() en
 func encodeRoster(v *raftfsm.View, key string) encodedRoster {
 	var roster wire.Roster
 	v.EachHolder(key, false, func(g raftfsm.GrantInfo) bool {
-		roster = append(roster, wire.Seat{Fence: g.Fence, Member: g.Member})
+		roster = append(roster, wire.RosterEntry{Fence: g.Fence, Member: g.Member})
 		return true
 	})
 	body := roster.Encode()

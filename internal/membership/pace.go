@@ -77,8 +77,8 @@ func (m *paceMeter) read() (pace planner.Pace, known bool) {
 	return planner.Pace{Best: slices.Min(means), Worst: slices.Max(means), Declines: time.Now().Before(m.restsUntil)}, true
 }
 
-// MeasurePace samples the delay of this process while it runs Raft. It returns when ctx ends.
-func (mg *Manager) MeasurePace(ctx context.Context) {
+// MeasureSchedulingDelay samples the delay of this process while it runs Raft. It returns when ctx ends.
+func (mg *Manager) MeasureSchedulingDelay(ctx context.Context) {
 	for {
 		isServer := mg.host.Facts().Replica != nil
 		due := base.NextTick(sampleInterval)
@@ -97,8 +97,8 @@ func (mg *Manager) MeasurePace(ctx context.Context) {
 	}
 }
 
-// AnswerPace answers wire.CallPace.
-func (mg *Manager) AnswerPace() ([]byte, error) {
+// AnswerSchedulingDelay answers wire.CallSchedulingDelay.
+func (mg *Manager) AnswerSchedulingDelay() ([]byte, error) {
 	pace, known := mg.pace.read()
 	if !known {
 		return nil, errNoPace
@@ -132,13 +132,13 @@ func (mg *Manager) gatherPaces(ctx context.Context, term *leader.Term, out chan<
 	}
 }
 
-// askForPaces returns the pace of each other voter that tells it. A release without wire.CallPace
+// askForPaces returns the pace of each other voter that tells it. A release without wire.CallSchedulingDelay
 // answers with an error.
 func (mg *Manager) askForPaces(ctx context.Context, term *leader.Term) map[wire.UUID]planner.Pace {
 	var mu sync.Mutex // guards paces
 	paces := make(map[wire.UUID]planner.Pace)
 	mg.peers.ForEach(mg.fitVoters(term, gossip.IsLive), func(m gossip.Member) {
-		reply, err := mg.peers.CallAddr(ctx, m.Addr, m.Server, wire.CallPace, nil)
+		reply, err := mg.peers.CallAddr(ctx, m.Addr, m.Server, wire.CallSchedulingDelay, nil)
 		if err != nil {
 			return
 		}

@@ -15,7 +15,7 @@ func (n *Node) Meta() gossip.Meta {
 		Instance: cfg.Instance, Name: cfg.Name, Addr: cfg.Addr, Started: n.started, SessionTTL: cfg.SessionTTL,
 		Expect: uint8(min(cfg.Expect, 255)), Voters: uint8(cfg.Voters), Format: wire.Format,
 		MayVote: cfg.MayVote, Durable: cfg.Dir != "",
-		Zone: gossip.PlaceOf(cfg.Zone), Machine: gossip.PlaceOf(cfg.Proof.Boot),
+		Zone: gossip.FailureDomainOf(cfg.Zone), Machine: gossip.FailureDomainOf(cfg.Proof.Boot),
 		MaxState: n.maxState.Load(), Capacity: cfg.capacity(),
 		Leader: n.IsLeader(), Leaving: n.Membership.Leaving(), Overdue: n.Membership.Overdue(), Exhausted: n.exhausted.Load(),
 	}

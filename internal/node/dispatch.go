@@ -47,8 +47,8 @@ func (n *Node) answer(ctx context.Context, from wire.Hello, revision, kind uint8
 		return n.Witness.AnswerInquiry(ctx)
 	case wire.CallTryWitness:
 		return nil, n.Witness.AnswerTry(ctx)
-	case wire.CallPace:
-		return n.Membership.AnswerPace()
+	case wire.CallSchedulingDelay:
+		return n.Membership.AnswerSchedulingDelay()
 	case wire.CallStartRaft:
 		call, err := wire.DecodeStartRaftCall(body)
 		if err != nil {

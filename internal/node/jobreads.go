@@ -81,7 +81,7 @@ func (n *Node) Roster(ctx context.Context, key string, known wire.Roster) (wire.
 func (n *Node) rosterFromHolders(ctx context.Context, key string) (roster wire.Roster, _ error) {
 	holders, err := n.Holders(ctx, key)
 	for _, h := range holders {
-		roster = append(roster, wire.Seat{Fence: h.Fence, Member: h.Member})
+		roster = append(roster, wire.RosterEntry{Fence: h.Fence, Member: h.Member})
 	}
 	return roster, err
 }

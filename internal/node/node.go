@@ -159,7 +159,7 @@ func Start(cfg Config) (_ *Node, err error) {
 	n.Go(n.Witness.Follow)
 	n.Go(n.leadershipLoop)
 	n.Go(func() { n.Peers.Lag.Watch(n.ctx) })
-	n.Go(func() { n.Membership.MeasurePace(n.ctx) })
+	n.Go(func() { n.Membership.MeasureSchedulingDelay(n.ctx) })
 	n.Go(n.Dashboard.Run)
 	n.Go(n.watchJobState)
 	if cfg.hasMemoryLimit() {

@@ -6,10 +6,10 @@ import (
 )
 
 // Roster lists who holds a key, the oldest grant first.
-type Roster []Seat
+type Roster []RosterEntry
 
-// Seat is one grant of a Roster.
-type Seat struct {
+// RosterEntry is one grant of a Roster.
+type RosterEntry struct {
 	Fence  uint64
 	Member string // "" if the grant is detached
 }
@@ -20,10 +20,10 @@ func (r *Roster) Apply(e Event) (applied bool) {
 	switch e.Type {
 	case EventGranted:
 		if len(*r) == 0 || e.Fence > (*r)[len(*r)-1].Fence {
-			*r = append(*r, Seat{Fence: e.Fence, Member: e.Member})
+			*r = append(*r, RosterEntry{Fence: e.Fence, Member: e.Member})
 		}
 	case EventReleased, EventExpired:
-		*r = slices.DeleteFunc(*r, func(s Seat) bool { return s.Fence == e.Fence })
+		*r = slices.DeleteFunc(*r, func(s RosterEntry) bool { return s.Fence == e.Fence })
 	default:
 		return false
 	}
@@ -49,7 +49,7 @@ func DecodeRoster(body []byte) (Roster, error) {
 	roster := make(Roster, 0, min(n, r.Len()/3)) // a seat takes at least three bytes
 	for range n {
 		f := r.Fields("seat", 2)
-		s := Seat{Fence: r.Uint(), Member: r.Text(MaxName)}
+		s := RosterEntry{Fence: r.Uint(), Member: r.Text(MaxName)}
 		f.End()
 		if r.Err() != nil {
 			return nil, r.Err()

@@ -18,7 +18,7 @@ import (
 func (b *Backend) probeConflicts(ctx context.Context, limit time.Duration) (wait func() []string) {
 	var names []string
 	var probes base.WaitGroup
-	if seen := b.peers.Gossip.ConflictsSinceOpening(); len(seen) > 0 {
+	if seen := b.peers.Gossip.ForeignMembersSinceOpening(); len(seen) > 0 {
 		slices.SortStableFunc(seen, func(a, b gossip.Member) int { return b.Since.Compare(a.Since) })
 		b.cfg.Spawner.GoIn(&probes, func() { // ends with limit
 			names = b.bootstrap.stillInTheirClusters(ctx, limit, seen[:min(len(seen), maxSampled)])

@@ -187,12 +187,12 @@ func (b *Backend) askServers(ctx context.Context, followers []gossip.Member) []s
 // addServerFacts adds the disks and mistakes of servers, and names the zone of each member that
 // shares one with a server.
 func addServerFacts(v *diagnose.Facts, servers []serverFacts, members []membership.Member) {
-	names := make(map[gossip.Place]string)
+	names := make(map[gossip.FailureDomain]string)
 	for _, f := range servers {
 		v.Disks = append(v.Disks, diagnose.Disk{Member: f.Member, Slowest: f.Slowest})
 		addMistakes(v, f.Member, f.Mistakes)
 		v.AddCertificate(f.Member, f.Certificate)
-		names[gossip.PlaceOf(f.Zone)] = f.Zone
+		names[gossip.FailureDomainOf(f.Zone)] = f.Zone
 	}
 	zones := make(map[string]string)
 	for _, m := range members {
