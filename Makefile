@@ -188,11 +188,11 @@ screenshots:
 	pngquant --force --strip --nofs --speed 1 --ext .png docs/dashboard-healthy.png docs/dashboard-stuck.png
 
 ## Pin the published modules to the library of the last commit, and run go mod tidy
-## in them. For a release, VERSION names that library by its future tag.
+## in them.
 tidy:
-	.ci/release tidy $(VERSION)
+	.ci/release tidy
 
-## Check that this commit can be released as VERSION (runs .ci/run all), and print
-## the tags in their order. Never tags or pushes.
+## Pin the modules to VERSION, run .ci/run all or only its STEPS, and tag all versions
+## and modules. Never pushes.
 release:
-	@.ci/release check "$(VERSION)"
+	@.ci/release tag "$(VERSION)" $(STEPS)

@@ -6,45 +6,101 @@ import (
 	"testing"
 )
 
-// The script runs in a small repository with a fake CI.
-func TestReleasePrintsTagsOnlyIfAllChecksPass(t *testing.T) {
-	for name, c := range map[string]struct{ before, version, want string }{
-		"ready":            {"", "v0.2.0", `:\ngit tag v0.2.0 .*\ngit tag contrib/a/v0.2.0 .*\ngit tag cmd/b/v0.2.0 .*$`},
-		"no version":       {"", "", `CHANGELOG.md is v0.2.0\nfailed$`},
-		"old version":      {"", "v0.1.0", `CHANGELOG.md is v0.2.0\nfailed$`},
-		"untracked file":   {"touch new", "v0.2.0", `new\nfailed$`},
-		"tag exists":       {"git tag contrib/a/v0.2.0", "v0.2.0", `exists.*\nfailed$`},
-		"old pin":          {"sed -i s/v0.2.0/v0.1.0/ cmd/b/go.mod; git commit -am x", "v0.2.0", `cmd/b does not require v0.2.0.*\nfailed$`},
-		"CI fails":         {"echo false >>.ci/run; git commit -am x", "v0.2.0", `CI fails\nfailed$`},
-		"CI writes a file": {"echo touch new >>.ci/run; git commit -am x", "v0.2.0", `new\nfailed$`},
+// A smallRepository has the script, a CI that passes, a library, and three modules that require it.
+// Its newest version is v0.2.0.
+type smallRepository struct {
+	t                *testing.T
+	dir, moduleCache string
+}
+
+func newSmallRepository(t *testing.T) smallRepository {
+	r := smallRepository{t, t.TempDir(), t.TempDir()}
+	write(t, read(root, ".ci/release"), r.dir, ".ci/release")
+	write(t, "#!/bin/sh -e\ntest $DISTLOCK_RELEASE\necho CI runs $*\n", r.dir, ".ci/run")
+	write(t, "## v0.2.0\n## v0.1.0\n", r.dir, "CHANGELOG.md")
+	write(t, "module "+library+"\ngo 1.25.0\n", r.dir, "go.mod")
+	write(t, "package distlock\n", r.dir, "library.go")
+	for _, module := range []string{"contrib/a", "cmd/b", "tests/c"} {
+		write(t, "module "+library+"/"+module+"\ngo 1.25.0\nrequire "+library+" v0.1.0\n", r.dir, module, "go.mod")
+		write(t, "", r.dir, module, "go.sum")
+		write(t, "package p\nimport _ \""+library+"\"\n", r.dir, module, "p.go")
+	}
+	r.shell("go mod edit -replace " + library + "=../.. tests/c/go.mod")
+	r.shell("git init; git add .; git commit -m first")
+	return r
+}
+
+func (r smallRepository) shell(script string) string {
+	r.t.Helper()
+	env := append([]string{"GOMODCACHE=" + r.moduleCache, "GOPROXY=off"}, gitEnv...)
+	return run(r.t, r.dir, env, "sh", "-ec", script)
+}
+
+// listRelease is a script that enters HEAD as v0.1.0 in the changelog's table.
+const listRelease = "printf '| v0.1.0 | `%s` |\\n' $(git rev-parse --short HEAD) >>CHANGELOG.md; git commit -am list; "
+
+func TestReleaseTagsAllVersionsAndModules(t *testing.T) {
+	for name, c := range map[string]struct{ before, steps, wantSteps string }{
+		"no tags":            {"", "", "all"},
+		"one tag exists":     {"git tag -m x v0.1.0 earlier; git push origin v0.1.0", "", "all"},
+		"only the last step": {"", "release", "release"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			dir := t.TempDir()
-			shell := func(script string) string {
-				return run(t, dir, []string{"GIT_CONFIG_GLOBAL=/dev/null"}, "sh", "-ec", script)
-			}
-			write(t, read(root, ".ci/release"), dir, ".ci/release")
-			write(t, "#!/bin/sh\ntest $DISTLOCK_RELEASE && test $1 = all\n", dir, ".ci/run")
-			write(t, "## v0.2.0\n## v0.1.0\n", dir, "CHANGELOG.md")
-			write(t, "require "+library+" v0.2.0\n", dir, "contrib/a/go.mod")
-			write(t, "require (\n\t"+library+" v0.2.0\n)\n", dir, "cmd/b/go.mod")
-			write(t, "", dir, "tests/external/go.mod")
-			shell("git init; git config user.name test; git config user.email test@example.com")
-			shell("git add .; git commit -m first; " + c.before)
+			r, remote := newSmallRepository(t), t.TempDir()
+			r.shell("git init --bare " + remote + "; git remote add origin " + remote)
+			// The earlier release has not published cmd/b.
+			r.shell("go mod edit -replace " + library + "=../.. cmd/b/go.mod; git commit -am x; git branch earlier")
+			r.shell("git checkout HEAD^ cmd/b; " + listRelease + c.before)
 
-			tags := shell("git tag")
-			got := shell(".ci/release check " + c.version + " 2>&1 || echo failed")
-			if !regexp.MustCompile(c.want).MatchString(got) {
-				t.Errorf("the output does not match %s:\n%s", c.want, got)
+			output := r.shell(".ci/release tag v0.2.0 " + c.steps)
+			if !strings.Contains(output, "CI runs "+c.wantSteps+"\n") {
+				t.Errorf("CI has not run %s:\n%s", c.wantSteps, output)
 			}
-			if shell("git tag") != tags {
-				t.Error("the script created a tag")
+			r.shell(output[strings.LastIndex(output, "\n"):])
+			for revision, want := range map[string]string{
+				"earlier": "contrib/a/v0.1.0\nv0.1.0",
+				"HEAD":    "cmd/b/v0.2.0\ncontrib/a/v0.2.0\nv0.2.0",
+			} {
+				if got := git(t, remote, "tag", "--points-at", r.shell("git rev-parse "+revision)); got != want {
+					t.Errorf("%s has the tags %q, want %q", revision, got, want)
+				}
+			}
+			if mod := git(t, remote, "show", "contrib/a/v0.2.0:contrib/a/go.mod"); !strings.Contains(mod, library+" v0.2.0") {
+				t.Errorf("the adapter does not require the new library:\n%s", mod)
 			}
 		})
 	}
 }
 
-// The script runs in a small repository with a library and three modules that require it.
+func TestFailedReleaseChangesNothing(t *testing.T) {
+	for name, c := range map[string]struct{ before, version, want string }{
+		"no version":        {"", "", `CHANGELOG.md is v0.2.0`},
+		"old version":       {"", "v0.1.0", `CHANGELOG.md is v0.2.0`},
+		"untracked file":    {"touch new", "v0.2.0", `new`},
+		"edited go.mod":     {"echo // mine >>go.mod", "v0.2.0", `go.mod`},
+		"tag exists":        {"git tag contrib/a/v0.2.0", "v0.2.0", `exists; choose a new version`},
+		"wrong earlier tag": {listRelease + "git tag v0.1.0", "v0.2.0", `v0.1.0 exists at another commit.*`},
+		"missing commit":    {"echo '| v0.0.1 | `abcdef12` |' >>CHANGELOG.md; " + listRelease, "v0.2.0", `whole history`},
+		"tidy fails":        {`echo 'import _ "` + library + `/x"' >>cmd/b/p.go; git commit -am x`, "v0.2.0", `cannot be tidied.*`},
+		"CI fails":          {"echo false >>.ci/run; " + listRelease, "v0.2.0", `CI fails`},
+		"CI writes a file":  {"echo touch new >>.ci/run; git commit -am x", "v0.2.0", `new`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			const state = "git show-ref; git diff HEAD"
+			r := newSmallRepository(t)
+			r.shell(c.before)
+			before := r.shell(state)
+			got := r.shell(".ci/release tag " + c.version + " 2>&1 || echo failed")
+			if !regexp.MustCompile(c.want + `\nfailed$`).MatchString(got) {
+				t.Errorf("the script has not failed with %s:\n%s", c.want, got)
+			}
+			if after := r.shell(state); after != before {
+				t.Errorf("the repository was:\n%s\nand is:\n%s", before, after)
+			}
+		})
+	}
+}
+
 func TestTidyPinsTheLibrary(t *testing.T) {
 	for name, c := range map[string]struct{ before, version, want, wantInTests string }{
 		"no tags":          {"", "", `^v0.0.0-\d{14}-COMMIT$`, `^v0.1.0$`},
@@ -54,35 +110,24 @@ func TestTidyPinsTheLibrary(t *testing.T) {
 		"for a release":    {"", "v0.2.0", `^v0.2.0$`, `^v0.2.0$`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			dir, cache := t.TempDir(), t.TempDir()
-			env := append([]string{"GOMODCACHE=" + cache, "GOPROXY=off"}, gitEnv...)
-			shell := func(script string) string { return run(t, dir, env, "sh", "-ec", script) }
-			write(t, read(root, ".ci/release"), dir, ".ci/release")
-			write(t, "## v0.2.0\n", dir, "CHANGELOG.md")
-			write(t, "module "+library+"\ngo 1.25.0\n", dir, "go.mod")
-			write(t, "package distlock\n", dir, "library.go")
-			for _, module := range []string{"contrib/a", "cmd/b", "tests/c"} {
-				write(t, "module "+library+"/"+module+"\ngo 1.25.0\nrequire "+library+" v0.1.0\n", dir, module, "go.mod")
-				write(t, "package p\nimport _ \""+library+"\"\n", dir, module, "p.go")
-			}
-			shell("go mod edit -replace " + library + "=../.. tests/c/go.mod")
-			shell("git init; git add .; git commit -m first; " + c.before)
+			r := newSmallRepository(t)
+			r.shell(c.before)
 
-			tags := shell("git tag")
-			shell(".ci/release tidy " + c.version)
-			want := strings.Replace(c.want, "COMMIT", shell("git rev-parse HEAD")[:12], 1)
+			tags := r.shell("git tag")
+			r.shell(".ci/release tidy " + c.version)
+			want := strings.Replace(c.want, "COMMIT", r.shell("git rev-parse HEAD")[:12], 1)
 			for module, want := range map[string]string{"contrib/a": want, "cmd/b": want, "tests/c": c.wantInTests} {
-				if got := requirements(dir, module)[library]; !regexp.MustCompile(want).MatchString(got) {
+				if got := requirements(r.dir, module)[library]; !regexp.MustCompile(want).MatchString(got) {
 					t.Errorf("%s requires %s, want %s", module, got, want)
 				}
 			}
-			if sums := read(dir, "contrib/a/go.sum"); strings.Count(sums, library+" ") != 2 {
+			if sums := read(r.dir, "contrib/a/go.sum"); strings.Count(sums, library+" ") != 2 {
 				t.Errorf("go.sum lacks the library:\n%s", sums)
 			}
-			if shell("git tag") != tags {
+			if r.shell("git tag") != tags {
 				t.Error("the script created a tag")
 			}
-			if files := shell("find " + cache + " -type f -size +0"); files != "" {
+			if files := r.shell("find " + r.moduleCache + " -type f -size +0"); files != "" {
 				t.Errorf("the script wrote to the module cache: %s", files)
 			}
 		})
