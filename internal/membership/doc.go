@@ -14,7 +14,8 @@
 // Zones and machines (planner/spread.go). Of equally listed servers, those vote that share a zone,
 // and then a machine, with the fewest voters. The standbys are spread likewise. Such a move begins
 // only while all voters live and stay and, without a witness, after the leader's first roll call.
-// No vote moves to a process whose place is unknown. A Platform may report the zone (zones.go).
+// No vote moves to a process whose failure domain is unknown. A Platform may report the zone
+// (zones.go).
 //
 // Silent voters (silence.go). The leader judges servers by their replies to Raft, so the loss of
 // all UDP costs no vote. A voter in memory never returns with its log once it has died, so waiting
@@ -29,7 +30,7 @@
 // removes a voter at once.
 //
 // Shrinking (planner/shrink.go). A memory cluster with a witness removes each lost voter, so that
-// the record does not name it. It demotes a silent voter after absentAfter already, if another
+// the record does not name it. It demotes a silent voter after leaveWait already, if another
 // voter could otherwise not leave.
 //
 // Stopping (stopping.go). A process that begins to stop gives its vote and its leadership to
@@ -54,8 +55,8 @@
 // if a majority of the voters has accepted connections for ten minutes. Without this condition,
 // the leadership would rotate in a fleet that is too large for any process.
 //
-// Slow leaders (pace.go). A leader that keeps waiting much longer for a processor than another
-// voter transfers the leadership to that voter.
+// Slow leaders (schedulingdelay.go). A leader that keeps waiting much longer for a processor than
+// another voter transfers the leadership to that voter.
 //
 // The leader also commits the SessionTTL on which all members agree (ttl.go). In a cluster with a
 // witness, only processes that have verified theirs may vote, and the record names each server

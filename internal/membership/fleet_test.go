@@ -25,7 +25,7 @@ func TestPromotedVoterGossipsItsRole(t *testing.T) {
 		voters, _ := leader.LocalRaft.VoterSet()
 		leaves := f.Others(leader)
 		leaves = slices.DeleteFunc(leaves, func(n *nodetest.Node) bool { return !voters[n.Identity.ServerID()] })[:1]
-		newcomer := slices.DeleteFunc(f.Others(leader), func(n *nodetest.Node) bool { return voters[n.Identity.ServerID()] })[0]
+		promoted := slices.DeleteFunc(f.Others(leader), func(n *nodetest.Node) bool { return voters[n.Identity.ServerID()] })[0]
 		if err := leaves[0].Leave(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -33,8 +33,8 @@ func TestPromotedVoterGossipsItsRole(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, n := range f.Others(leaves[0]) {
-			nodetest.Await(t, n, "the newcomer gossips that it votes", func() bool {
-				return slices.ContainsFunc(n.Gossip.Members(), func(m gossip.Member) bool { return m.Server == newcomer.Identity.ServerID() && m.Voter })
+			nodetest.Await(t, n, "the new voter gossips that it votes", func() bool {
+				return slices.ContainsFunc(n.Gossip.Members(), func(m gossip.Member) bool { return m.Server == promoted.Identity.ServerID() && m.Voter })
 			})
 		}
 	})

@@ -9,6 +9,9 @@ import (
 	"github.com/godistlock/distlock/internal/leader"
 )
 
+// During a rolling update, some servers run an earlier release, and would stop at a log entry in a
+// newer format. So the leader checks all servers before it uses a feature that needs such a format.
+
 // ServersRead reports whether the voters, the standbys and a server that is about to be added are
 // all known to read this format of the log. Otherwise it logs the server, because the state machine
 // cannot name that in its refusal of a second Limit.

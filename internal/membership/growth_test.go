@@ -11,5 +11,5 @@ import (
 func TestMessagesCanGrow(t *testing.T) {
 	wiretest.CheckGrows(t, RoleCall{Server: wire.UUID{1}, First: true}.Encode(), "", DecodeRoleCall)
 	wiretest.CheckGrows(t, RaftRole{Suffrage: planner.Nonvoter, Pending: "a", Risk: "b"}.Encode(), "r", DecodeRaftRole)
-	wiretest.CheckGrows(t, encodePace(planner.Pace{Best: 1, Worst: 2, Declines: true}), "", decodePace)
+	wiretest.CheckGrows(t, encodeSchedulingDelay(planner.SchedulingDelay{Best: 1, Worst: 2, Declines: true}), "", decodeSchedulingDelay)
 }

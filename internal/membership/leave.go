@@ -17,12 +17,17 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// A voter that simply exits still counts for the quorum, so a few graceful stops could cost the
+// majority. A leaving server therefore asks the leader first, and keeps running Raft until the
+// leader agrees or waiting is of no use. LeaveRaft is the side of that server, and AwaitRemoval is
+// the side of the leader.
+
 const (
 	// leaderTimeout is how long a process that leaves waits for a leader. Several elections fit in it.
 	leaderTimeout = 10 * time.Second
-	// futilityInterval is the pause between two checks whether that wait is still of use. Each check
-	// reads the list of members.
-	futilityInterval = 500 * time.Millisecond
+	// giveUpCheckInterval is the pause between two checks whether that wait is still of use. Each
+	// check reads the list of members.
+	giveUpCheckInterval = 500 * time.Millisecond
 	// maxReplacementWait is the longest time until a voter is overdue. With a deadline it is at most
 	// half of the time that is left, because the removal needs the rest among busy processes.
 	maxReplacementWait = 10 * time.Second
@@ -179,13 +184,13 @@ func (mg *Manager) OthersStay() bool {
 			return true
 		}
 	}
-	return mg.newcomers(self) > 0
+	return mg.countJoining(self) > 0
 }
 
-// newcomers counts the processes that have a session, but that gossip does not list in this cluster
-// yet. Each could be a successor, because its Join may have returned. Gossip soon tells, or the
-// session ends. Without a leader no session ends, and nothing can be handed over.
-func (mg *Manager) newcomers(self Facts) (count int) {
+// countJoining counts the processes that have a session, but that gossip does not list in this
+// cluster yet. Each could be a successor, because its Join may have returned. Gossip soon tells, or
+// the session ends. Without a leader no session ends, and nothing can be handed over.
+func (mg *Manager) countJoining(self Facts) (count int) {
 	if self.Replica == nil || self.Leaderless {
 		return 0
 	}
@@ -211,7 +216,7 @@ func (mg *Manager) RequestLeave(ctx context.Context, server wire.UUID) error {
 	defer watcher.Wait()
 	defer stop(nil)
 	// A call waits for the leader's consent, because each further call would cost a handshake.
-	mg.cfg.Spawner.GoIn(&watcher, func() { stop(mg.awaitFutility(asking)) }) // ends with asking
+	mg.cfg.Spawner.GoIn(&watcher, func() { stop(mg.awaitReasonToGiveUp(asking)) }) // ends with asking
 	for round := 0; ; round++ {
 		was := mg.peers.LeaderState()
 		_, err := mg.askLeader(asking, wire.CallLeave, wire.EncodeUUID(server))
@@ -230,7 +235,7 @@ func (mg *Manager) RequestLeave(ctx context.Context, server wire.UUID) error {
 	}
 }
 
-// The results of awaitFutility.
+// The results of awaitReasonToGiveUp.
 var (
 	errNoSuccessor = errors.New("no other process can take the vote")
 	errNoLeader    = fmt.Errorf("%w: there is no leader", base.ErrNoQuorum)
@@ -238,13 +243,13 @@ var (
 
 func (mg *Manager) hasNoSuccessor() bool { return !mg.OthersStay() || mg.LeavesAlone() }
 
-// awaitFutility blocks until waiting for the leader's consent is of no use, or until ctx ends. It
-// returns the reason.
-func (mg *Manager) awaitFutility(ctx context.Context) error {
+// awaitReasonToGiveUp blocks until waiting for the leader's consent is of no use, or until ctx
+// ends. It returns the reason.
+func (mg *Manager) awaitReasonToGiveUp(ctx context.Context) error {
 	led := time.Now() // when a leader was last known
 	for {
 		select {
-		case <-time.After(futilityInterval):
+		case <-time.After(giveUpCheckInterval):
 		case <-ctx.Done():
 			return ctx.Err()
 		}

@@ -7,6 +7,11 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// Before processes without a witness form a cluster, they dial the addresses of Peers and Discover
+// to look for an existing one: the roll call. They would miss a cluster whose voters are all
+// elsewhere. So the leader makes roll calls too, and this file records which servers they have
+// found. The planner moves the votes to these listed servers.
+
 // ListedFor is how long a process counts as listed after a lookup has given its address. Caches
 // give different answers for that long, and votes must not move back and forth.
 const ListedFor = 30 * time.Second

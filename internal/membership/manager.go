@@ -22,7 +22,7 @@ type Config struct {
 	Name       string
 	Instance   wire.UUID
 	Durable    bool // this process has a DataDir
-	HasPeers   bool // it has Peers or Discover
+	HasPeers   bool // this process has Peers or Discover
 	Expect     int
 	SessionTTL time.Duration
 	Spawner    *base.Spawner
@@ -35,7 +35,8 @@ type Manager struct {
 	cfg   Config
 	host  Host
 	peers *peers.Peers
-	pace  paceMeter
+
+	delayMeter delayMeter
 
 	obstacleLog base.KeyedRepeats // see ServersRead
 
@@ -85,8 +86,8 @@ type termState struct {
 	// Servers that asked to leave, with the instance if it is known.
 	leaving   map[wire.UUID]gossip.Meta
 	backoff   map[wire.UUID]backoffState // candidates that did not answer
-	listed    events                     // see NoteListed
-	listKnown bool                       // see NoteRollCallEnded
+	listed    events                     // when the roll call last found each server
+	listKnown bool                       // a roll call has ended, so listed is complete
 	assumed   wire.UUID                  // the leader, while it only assumes that it is listed
 	shrunkAt  time.Time                  // see ShrunkAt
 

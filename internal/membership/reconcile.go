@@ -16,6 +16,10 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// The planner decides from facts that may be out of date when its change is made. The leader's loop
+// in this file therefore makes one change at a time, checks first that the servers on which it
+// relies answer, and lets Raft reject the change if the configuration is no longer the same.
+
 const (
 	// reconcileInterval is the interval between two rounds of Run.
 	reconcileInterval = replica.HeartbeatInterval
@@ -48,15 +52,15 @@ func (mg *Manager) Run(term *leader.Term) {
 		return
 	}
 	term.Go(func() { mg.keepReplicasRunning(ctx, term) }) // ends with ctx
-	paces := make(chan map[wire.UUID]planner.Pace)
-	term.Go(func() { mg.gatherPaces(ctx, term, paces) }) // ends with ctx
+	delays := make(chan map[wire.UUID]planner.SchedulingDelay)
+	term.Go(func() { mg.gatherDelays(ctx, term, delays) }) // ends with ctx
 	t := time.NewTimer(reconcileInterval)
 	defer t.Stop()
 	for {
 		select {
 		case <-term.Done():
 			return
-		case gathered := <-paces:
+		case gathered := <-delays:
 			mg.stepDownIfSlow(term, gathered)
 			continue
 		case <-t.C:

@@ -16,6 +16,11 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// A rolling update stops the next process as soon as the new one is ready. If votes are still
+// moving then, that stop can cost the majority. So the readiness check (RoleStable) asks the leader
+// (RoleOf) whether the role of this process, as voter, standby or client, is about to change, and
+// whether the cluster can lose another voter.
+
 const (
 	// stableFor is how long RoleStable caches a positive answer.
 	stableFor = base.RefreshInterval

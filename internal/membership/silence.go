@@ -14,11 +14,13 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// This file tells which servers answer the leader.
+// Gossip needs seconds to notice a death, and a change that relies on a dead voter can cost the
+// majority. So the leader judges servers by their answers to Raft. Just before a vote is given or
+// taken, it checks again that the servers on which the change relies still answer.
 
-// absentAfter is how long a voter that leaves waits for a silent one, in a memory cluster with a
+// leaveWait is how long a voter that leaves waits for a silent one, in a memory cluster with a
 // witness. It outlasts a usual stall, and leaves most of the time that a stop has.
-const absentAfter = 5 * time.Second
+const leaveWait = 5 * time.Second
 
 // ReplacedAfter returns how long a voter must be silent before a listed standby gets its vote.
 func ReplacedAfter(term *leader.Term, voter wire.UUID) time.Duration {
@@ -28,22 +30,23 @@ func ReplacedAfter(term *leader.Term, voter wire.UUID) time.Duration {
 	return term.Replica.Patience(voter)
 }
 
-// hearing is what the leader has heard of a server in its Raft configuration.
-type hearing struct {
-	silent     bool // it has not answered for about a second, or longer among busy processes
-	absent     bool // it is silent, and has not answered for absentAfter
-	longSilent bool // it has not answered for LostAfter
+// responsiveness grades how long a server in the Raft configuration has not answered the leader.
+type responsiveness struct {
+	silent           bool // a closed port, or no answer for about a second (longer under load)
+	leaveWaitExpired bool // silent, and no answer for leaveWait
+	longSilent       bool // no answer for LostAfter
 }
 
-// hearLocked judges the answers of a server in the Raft configuration. ts.mu must be held.
-func (ts *termState) hearLocked(term *leader.Term, server wire.UUID, now time.Time) hearing {
+// responsivenessLocked judges the answers of a server in the Raft configuration. ts.mu must be
+// held.
+func (ts *termState) responsivenessLocked(term *leader.Term, server wire.UUID, now time.Time) responsiveness {
 	silence := term.SilentFor(server, now)
 	if added, ok := ts.added[server]; ok { // it could not answer before
 		silence = min(silence, now.Sub(added))
 	}
 	// A closed port needs no patience. An update may end the next voter within a second.
 	silent := silence > term.Replica.Patience(server) || term.Replica.HasRefused(server, term.Number)
-	return hearing{silent: silent, absent: silent && silence >= absentAfter, longSilent: silence >= LostAfter}
+	return responsiveness{silent: silent, leaveWaitExpired: silent && silence >= leaveWait, longSilent: silence >= LostAfter}
 }
 
 // noteAdded records that server enters the Raft configuration now.
@@ -61,14 +64,14 @@ func (ts *termState) addedWithin(server wire.UUID, d time.Duration) bool {
 	return ts.added.within(server, d)
 }
 
-// othersAnswer reports whether the voters other than server that answer now are a majority of so
-// many seats. A dead voter counts as alive for a while. Without this check, a voter that leaves
-// just after another has died could cost the majority.
+// othersAnswer reports whether the voters other than server that answer now are a majority of
+// groupSize voters. A dead voter counts as alive for a while. Without this check, a voter that
+// leaves just after another has died could cost the majority.
 //
 // A voter that stays shows that it lives by storing an entry, which costs no handshake. Before the
 // quorum changes, a voter that leaves is asked, because its Raft still answers when it has given up
 // waiting.
-func (mg *Manager) othersAnswer(ctx context.Context, term *leader.Term, v planner.Situation, server wire.UUID, seats int) bool {
+func (mg *Manager) othersAnswer(ctx context.Context, term *leader.Term, v planner.Situation, server wire.UUID, groupSize int) bool {
 	losesVote := planner.SuffrageOf(v.Config, server) == planner.Voter
 	var staying []wire.UUID
 	var leaving []gossip.Member
@@ -81,7 +84,7 @@ func (mg *Manager) othersAnswer(ctx context.Context, term *leader.Term, v planne
 			staying = append(staying, voter)
 		}
 	}
-	needed := seats / 2 // besides the leader
+	needed := groupSize / 2 // besides the leader
 	needed -= mg.awaitAnswers(ctx, term, staying, needed)
 	if needed <= 0 {
 		return true

@@ -54,12 +54,12 @@ func (mg *Manager) situation(term *leader.Term, conf raft.Configuration, index u
 	v.Witnessed = state.Witnessed()
 	v.HasShrunk = !ts.shrunkAt.IsZero()
 	v.CannotAdd = state.Witnessed() && self.WitnessFails
-	hearings := make(map[wire.UUID]hearing, len(roles))
+	responses := make(map[wire.UUID]responsiveness, len(roles))
 	for id := range roles {
 		if id != self.Server {
-			hearings[id] = ts.hearLocked(term, id, now)
+			responses[id] = ts.responsivenessLocked(term, id, now)
 		}
-		if hearings[id].silent && !v.Durable {
+		if responses[id].silent && !v.Durable {
 			ts.wasSilent.note(id, base.GossipDelay)
 		}
 	}
@@ -68,7 +68,7 @@ func (mg *Manager) situation(term *leader.Term, conf raft.Configuration, index u
 			continue
 		}
 		role := roles[m.Server]
-		heard := hearings[m.Server]
+		heard := responses[m.Server]
 		backoff := now.Before(ts.backoff[m.Server].until)
 		// Gossip lists a process as alive even if it accepts no connections.
 		alive := gossip.IsLive(m) && !(m.Exhausted && heard.longSilent)
@@ -83,29 +83,29 @@ func (mg *Manager) situation(term *leader.Term, conf raft.Configuration, index u
 		hasNoRole := state.Witnessed() && m.Witness && role == 0
 		awaitsWitness := hasNoRole && (m.Unverified || v.CannotAdd)
 		// The connection of a machine that has vanished stays open.
-		mayBeGone := role == 0 && (!connected[m.Instance] || ts.wasSilent.within(m.Server, base.GossipDelay))
+		livenessUnknown := role == 0 && (!connected[m.Instance] || ts.wasSilent.within(m.Server, base.GossipDelay))
 		fits := mayVoteIn(m, state.Durable(), state.Witnessed())
 		v.Members = append(v.Members, planner.Candidate{
 			Server: m.Server, Name: m.Name,
-			Alive:         alive && !lost,
-			MayVote:       fits && !postponed,
-			AwaitsWitness: fits && awaitsWitness,
-			LacksWitness:  !fits && mayVoteIn(m, state.Durable(), false),
-			Stopping:      ts.stopping.has(m.Instance) || m.Instance == mg.cfg.Instance && mg.stopping.Load(),
-			Leaving:       m.Leaving || ts.isLeavingLocked(m),
-			Overdue:       m.Overdue,
-			Silent:        heard.silent && !v.Durable,
-			Absent:        heard.absent && !v.Durable,
-			MayBeGone:     mayBeGone,
-			Lost:          lost,
-			CaughtUp:      role != 0 && !backoff && keepsUp(term, m.Server, now),
-			Unlisted:      ts.isUnlistedLocked(m.Server),
-			Findable:      state.Witnessed() || ts.listed.has(m.Server),
-			Format:        m.Format,
-			Since:         m.Started,
-			Zone:          uint32(zones.zoneOf(m)),
-			Node:          uint32(m.Zone),
-			Machine:       uint32(m.Machine),
+			Alive:            alive && !lost,
+			MayVote:          fits && !postponed,
+			AwaitsWitness:    fits && awaitsWitness,
+			LacksWitness:     !fits && mayVoteIn(m, state.Durable(), false),
+			Stopping:         ts.stopping.has(m.Instance) || m.Instance == mg.cfg.Instance && mg.stopping.Load(),
+			Leaving:          m.Leaving || ts.isLeavingLocked(m),
+			Overdue:          m.Overdue,
+			Silent:           heard.silent && !v.Durable,
+			LeaveWaitExpired: heard.leaveWaitExpired && !v.Durable,
+			LivenessUnknown:  livenessUnknown,
+			Lost:             lost,
+			CaughtUp:         role != 0 && !backoff && keepsUp(term, m.Server, now),
+			Unlisted:         ts.isUnlistedLocked(m.Server),
+			Findable:         state.Witnessed() || ts.listed.has(m.Server),
+			Format:           m.Format,
+			Since:            m.Started,
+			Zone:             uint32(zones.zoneOf(m)),
+			PlatformNode:     uint32(m.Zone),
+			Kernel:           uint32(m.Machine),
 		})
 		memory = append(memory, memoryOf(term, m))
 	}
@@ -113,10 +113,10 @@ func (mg *Manager) situation(term *leader.Term, conf raft.Configuration, index u
 	for _, s := range v.Config { // add the servers that gossip does not list
 		if !hasCandidate(v.Members, s.ID) {
 			_, leaving := ts.leaving[s.ID]
-			heard := hearings[s.ID]
+			heard := responses[s.ID]
 			v.Members = append(v.Members, planner.Candidate{
-				Server: s.ID, Leaving: leaving, Silent: heard.silent && !v.Durable, Absent: heard.absent && !v.Durable,
-				Lost: heard.longSilent, Unseen: heard.silent,
+				Server: s.ID, Leaving: leaving, Silent: heard.silent && !v.Durable, LeaveWaitExpired: heard.leaveWaitExpired && !v.Durable,
+				Lost: heard.longSilent, UnknownToGossip: heard.silent,
 			})
 		}
 	}

@@ -13,6 +13,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// A leader that leaves or cannot serve passes the leadership on, so that the cluster need not wait
+// for a timeout. Raft accepts no entry during a transfer, and a transfer can hang. So this file
+// spaces the attempts, waits until the successor has the whole log, and resigns if time runs out.
+
 const (
 	// transferTimeout bounds a leadership transfer, which can hang (raft #696). After the timeout an
 	// ordinary election chooses the next leader.

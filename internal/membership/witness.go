@@ -13,6 +13,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// The witness is an outside store, such as a database, whose record names the current cluster and
+// its servers. A leader needs a lease from it to serve. This file tells which members have a
+// witness and which servers the record must name, and moves the leadership away from a process that
+// cannot write the record.
+
 // WithoutWitness reports whether a member that may vote has no witness. It counts all servers in
 // the Raft configuration, even absent ones, and the live processes that could be added. unknown is
 // true if gossip does not list one of the servers.

@@ -18,7 +18,7 @@ const Unlimited = math.MaxInt64
 
 // Memory describes the room for locks in a process, in bytes.
 type Memory struct {
-	Needed   int64 // by the locks, if the process has a role
+	Needed   int64 // what the locks would take if the process were a voter or standby
 	Limit    int64 // its MaxState
 	Capacity int64 // its MaxState without the application's heap, so it is equal for equal pods
 }
@@ -53,7 +53,8 @@ func (v *Situation) ExcludeTooSmall(memory []Memory) {
 			voterCapacities = append(voterCapacities, memory[i].Capacity)
 		}
 	}
-	var bestLimit int64 // of the cluster, if the processes with the most room had the votes
+	// bestLimit is the limit that the cluster would have if its largest processes had the votes.
+	var bestLimit int64
 	if len(limits) >= p.Voters {
 		slices.Sort(limits)
 		bestLimit = limits[len(limits)-p.Voters]

@@ -16,7 +16,7 @@ type world struct {
 	durable          bool
 	witnessed        bool
 	zones, machines  int  // machines is for each zone; 0 means that no process knows its own
-	mixed            bool // places may be unknown, and zones may share a machine
+	mixed            bool // failure domains may be unknown, and zones may share a machine
 	config           []Server
 	leader           wire.UUID
 	procs            map[wire.UUID]*Candidate
@@ -63,7 +63,7 @@ func (w *world) arrive(t *rapid.T) wire.UUID {
 		MayVote:  rapid.IntRange(0, 4).Draw(t, "may vote") > 0,
 		Unlisted: rapid.Bool().Draw(t, "unlisted"),
 	}
-	w.place(t, w.procs[u])
+	w.assignDomains(t, w.procs[u])
 	return u
 }
 

@@ -14,7 +14,7 @@
 //
 // A memory cluster with a witness does not wait for a replacement (see shrink.go).
 //
-// A silent or stopping voter is doubtful: it may be gone, or will be soon. It opens a vacancy at
+// A silent or stopping voter may be gone, or will be soon. It opens a vacancy at
 // once, but loses its vote only as a surplus voter, so the number of voters does not shrink. Only a
 // listed server that stays may fill that vacancy. A surplus voter that may still be of use is
 // demoted, and not removed, because adding a server needs the witness.
@@ -53,27 +53,50 @@ type Server struct {
 type Candidate struct {
 	Server   wire.UUID
 	Name     string
-	Alive    bool   // it is not Silent, if it is a server in memory; otherwise gossip decides
-	MayVote  bool   // false if the user has configured the process never to vote
-	Stopping bool   // the process will ask to leave when its requests have ended
-	Leaving  bool   // the process itself has asked to leave; it may already be gone
-	Overdue  bool   // it is Leaving, and cannot wait for a replacement any longer
-	Silent   bool   // it is a server in memory, and has not answered the leader for a moment
-	Absent   bool   // it has been Silent for as long as a voter that leaves can wait
-	Lost     bool   // the leader has not heard from it for a long time; if it votes, nor has gossip
-	Unseen   bool   // gossip does not list the process, and it does not answer the leader now
-	Unlisted bool   // Peers and Discover do not give its address, so a roll call would miss it
-	Findable bool   // a roll call has found it, or a witness makes that needless
-	CaughtUp bool   // its log is close to the leader's
-	Format   uint64 // the highest log format that the process can read
 	Since    uint64 // join time in any ordered unit; the oldest member is preferred
-	Zone     uint32 // equal for the processes of one zone; 0 is unknown
-	Machine  uint32 // equal for the processes of one kernel; 0 is unknown
-	Node     uint32 // equal for the processes of one node, which need not share a kernel; 0 is unknown
+	Format   uint64 // the highest log format that the process can read
+	CaughtUp bool   // the server answers, and its log is close to the leader's
 
-	MayBeGone     bool // it is a client without a connection, or was Silent a moment ago
-	AwaitsWitness bool // it may vote, but cannot be added until the witness lets it
-	LacksWitness  bool // it may not vote, only because the cluster uses a witness and it has none
+	// Alive means that the process is believed to run. For a voter or standby in memory, its answers
+	// to the leader decide that. For other processes, gossip does.
+	Alive bool
+	// Silent means that a voter or standby in memory has not answered the leader for about a second,
+	// or that its port is closed. Its replacement begins. A durable server is never Silent.
+	Silent bool
+	// LeaveWaitExpired means that the server has been Silent for several seconds, so that another
+	// voter that wants to leave should wait for it no longer (see shrink.go).
+	LeaveWaitExpired bool
+	// Lost means that the server has not answered for membership.LostAfter, and is not expected back.
+	// For a voter, gossip must agree.
+	Lost bool
+	// UnknownToGossip means that only the Raft configuration names the server, and that it does not
+	// answer now. It may have left before this leader was elected.
+	UnknownToGossip bool
+	// LivenessUnknown means that a process outside the configuration has no direct connection to the
+	// leader, or was Silent a moment ago. Alive may be out of date, so others are preferred.
+	LivenessUnknown bool
+
+	Stopping bool // the process will ask to leave when its requests have ended
+	Leaving  bool // the process itself has asked to leave; it may already be gone
+	Overdue  bool // the process is Leaving, and cannot wait for a replacement any longer
+
+	// MayVote is false if the settings of the process bar it from voting in this cluster, if it has
+	// too little memory (see memory.go), or while the leader backs off from adding it.
+	MayVote bool
+	// AwaitsWitness means that the process cannot be added yet: it has not verified its witness, or
+	// the leader cannot record it there.
+	AwaitsWitness bool
+	// LacksWitness means that the settings bar the process from voting only because the cluster uses
+	// a witness and the process has none.
+	LacksWitness bool
+
+	Unlisted bool // Peers and Discover do not give its address, so a roll call would miss it
+	Findable bool // a roll call has found the process, or a witness makes that needless
+
+	// The failure domains. Processes with an equal value may fail together; 0 means unknown.
+	Zone         uint32 // the zone that the Platform reports, or else Config.Zone
+	Kernel       uint32 // the machine, as told by the boot ID of its kernel
+	PlatformNode uint32 // Config.Zone: on Kubernetes the node, whose pods need not share a kernel
 }
 
 // Situation is the complete input of a decision.
@@ -217,7 +240,7 @@ func NeedsProcessWithoutWitness(v Situation) bool {
 // HasSpare reports whether more processes could vote now than the cluster wants voters.
 func HasSpare(v Situation) bool {
 	p := newPlan(v)
-	fit := filter(slices.Concat(p.voters, p.nonvoters, p.outside), func(s wire.UUID) bool { return p.eligible(s) && !p.members[s].MayBeGone })
+	fit := filter(slices.Concat(p.voters, p.nonvoters, p.outside), func(s wire.UUID) bool { return p.eligible(s) && !p.members[s].LivenessUnknown })
 	return len(fit) > p.Voters
 }
 
@@ -324,7 +347,7 @@ func (p *plan) putYoungestFirst(servers []wire.UUID) {
 
 // reliableFirst puts listed servers first, and then those that surely run.
 func reliableFirst(x, y Candidate) int {
-	return cmp.Or(falseFirst(x.Unlisted, y.Unlisted), falseFirst(x.MayBeGone, y.MayBeGone))
+	return cmp.Or(falseFirst(x.Unlisted, y.Unlisted), falseFirst(x.LivenessUnknown, y.LivenessUnknown))
 }
 
 func (p *plan) living(s wire.UUID) bool {
@@ -359,7 +382,7 @@ func (p *plan) replaced(s wire.UUID) bool { return s == p.displaced && p.vacanci
 // lost reports whether voter s should be replaced because it has been unreachable for a long time.
 func (p *plan) lost(s wire.UUID) bool { return p.members[s].Lost && !p.living(s) }
 
-// mayReturn reports whether s is silent, and worth a place as a nonvoter until it answers again.
+// mayReturn reports whether s is silent, and worth keeping as a nonvoter until it answers again.
 func (p *plan) mayReturn(s wire.UUID) bool {
 	c := p.members[s]
 	ends := c.Stopping || c.Leaving || p.Dead[s]
@@ -370,14 +393,16 @@ func (p *plan) mayReturn(s wire.UUID) bool {
 // isPresent reports whether voter s is neither departing nor lost.
 func (p *plan) isPresent(s wire.UUID) bool { return !p.departing(s) && !p.lost(s) }
 
-// doubtful reports whether voter s should be replaced, but keeps its vote until then.
-func (p *plan) doubtful(s wire.UUID) bool { return p.members[s].Silent || p.members[s].Stopping }
+// isSilentOrStopping reports whether voter s should be replaced, but keeps its vote until then.
+func (p *plan) isSilentOrStopping(s wire.UUID) bool {
+	return p.members[s].Silent || p.members[s].Stopping
+}
 
-// isSound reports whether voter s needs no replacement.
-func (p *plan) isSound(s wire.UUID) bool { return p.isPresent(s) && !p.doubtful(s) }
+// isHealthy reports whether voter s needs no replacement.
+func (p *plan) isHealthy(s wire.UUID) bool { return p.isPresent(s) && !p.isSilentOrStopping(s) }
 
 // vacancies returns how many new voters are needed, including all replacements.
-func (p *plan) vacancies() int { return max(p.Voters-len(filter(p.voters, p.isSound)), 0) }
+func (p *plan) vacancies() int { return max(p.Voters-len(filter(p.voters, p.isHealthy)), 0) }
 
 // staying counts the voters that are not departing.
 func (p *plan) staying() int {
@@ -478,7 +503,8 @@ func (p *plan) promotable() []wire.UUID {
 	if p.present() < p.Voters {
 		return ready
 	}
-	// Only doubtful voters are to be replaced. That must not hide the cluster from a roll call.
+	// Only silent or stopping voters are to be replaced. That must not hide the cluster from a roll
+	// call.
 	return filter(ready, func(s wire.UUID) bool { return p.members[s].Findable })
 }
 
@@ -520,11 +546,11 @@ func (p *plan) removeLost() (Change, bool) {
 }
 
 // blocksDeparture reports whether the missing durable voter s must be removed, so that another
-// voter can leave. An unseen voter need not be lost: it may have left long ago, and a new leader
-// would need more time to find it lost than the departing voter can wait.
+// voter can leave. A voter that is unknown to gossip need not be lost: it may have left long ago,
+// and a new leader would need more time to find it lost than the departing voter can wait.
 func (p *plan) blocksDeparture(s wire.UUID) bool {
 	another := func(o wire.UUID) bool { return o != s && p.mustGo(o) }
-	missing := p.lost(s) || p.members[s].Unseen
+	missing := p.lost(s) || p.members[s].UnknownToGossip
 	return p.Durable && missing && slices.ContainsFunc(p.voters, another)
 }
 
@@ -598,10 +624,10 @@ func (p *plan) removeSurplus() (Change, bool) {
 			g.compare(y, x), falseFirst(x.CaughtUp, y.CaughtUp),
 		)
 	})
-	// A stopping leader cannot remove itself, and no sound voter must go in its place.
-	hasSoundToSpare := len(filter(p.voters, p.isSound)) > p.Voters
+	// A stopping leader cannot remove itself, and no healthy voter must go in its place.
+	hasHealthyToSpare := len(filter(p.voters, p.isHealthy)) > p.Voters
 	for _, s := range worst {
-		if p.safeToRemove(s) && (hasSoundToSpare || !p.isSound(s)) {
+		if p.safeToRemove(s) && (hasHealthyToSpare || !p.isHealthy(s)) {
 			return p.takeVote(s, "there are more voters than wanted"), true
 		}
 	}

@@ -20,10 +20,10 @@ func label(u wire.UUID) string { return strings.TrimRight(string(u[:]), "\x00") 
 // view parses a group. Each word is a server's name, optionally with a colon and flags:
 //
 //	L leader  V voter  N nonvoter  (neither: outside)
-//	- unreachable  ! lost  ? unseen  + proven dead  c behind with the log
+//	- unreachable  ! lost  ? unknown to gossip  + proven dead  c behind with the log
 //	x may not vote  l leaving  d overdue  o reads only an older log format  u unlisted
-//	q silent  A absent  f may be gone  s stopping  p not found by the roll call yet
-//	w lacks the witness  a awaits the witness
+//	q silent  A leave wait expired  f liveness unknown  s stopping
+//	p not found by the roll call yet  w lacks the witness  a awaits the witness
 //	1 to 4 its zone  W, X, Y or Z its machine  P, Q or R its node  (none: unknown)
 //
 // Servers are listed from the oldest to the youngest.
@@ -34,19 +34,19 @@ func view(voters, standbys int, text string) Situation {
 		has := func(f string) bool { return strings.Contains(flags, f) }
 		c := Candidate{
 			Server: id(name), Name: name, Since: uint64(i + 1),
-			Alive: !has("-") && !has("+") && !has("!") && !has("?") && !has("q"), Lost: has("!"), Unseen: has("?"),
+			Alive: !has("-") && !has("+") && !has("!") && !has("?") && !has("q"), Lost: has("!"), UnknownToGossip: has("?"),
 			MayVote: !has("x") && !has("w"), LacksWitness: has("w"), AwaitsWitness: has("a"),
 			Leaving: has("l"), Overdue: has("d"), CaughtUp: !has("c"), Unlisted: has("u"), Format: 2,
-			Silent: has("q"), Absent: has("A"), MayBeGone: has("f"), Stopping: has("s"), Findable: !has("u") && !has("p"),
+			Silent: has("q"), LeaveWaitExpired: has("A"), LivenessUnknown: has("f"), Stopping: has("s"), Findable: !has("u") && !has("p"),
 		}
 		if at := strings.IndexAny(flags, "1234"); at >= 0 {
 			c.Zone = uint32(flags[at])
 		}
 		if at := strings.IndexAny(flags, "WXYZ"); at >= 0 {
-			c.Machine = uint32(flags[at])
+			c.Kernel = uint32(flags[at])
 		}
 		if at := strings.IndexAny(flags, "PQR"); at >= 0 {
-			c.Node = uint32(flags[at])
+			c.PlatformNode = uint32(flags[at])
 		}
 		if has("o") {
 			c.Format = 1

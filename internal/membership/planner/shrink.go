@@ -15,8 +15,9 @@ import (
 // Without a witness the silent voter stays, because the cluster could shrink to a single voter,
 // which a roll call may overlook. A durable voter stays because it may return with its log.
 
-// shrink takes the vote of a server that is lost, or that is absent and keeps another voter from
-// leaving. The latter stays a nonvoter until it is lost, because adding it again needs the witness.
+// shrink takes the vote of a server that is lost, or whose LeaveWaitExpired is set and that keeps
+// another voter from leaving. The latter stays a nonvoter until it is lost, because adding it again
+// needs the witness.
 func (p *plan) shrink() (Change, bool) {
 	if !p.Witnessed || p.Durable || !p.hasMajority() {
 		return Change{}, false
@@ -26,7 +27,7 @@ func (p *plan) shrink() (Change, bool) {
 		switch {
 		case p.lost(s):
 			c = p.takeVote(s, "it is lost, and would delay a takeover")
-		case p.members[s].Absent && slices.ContainsFunc(p.VotersWithout(s), p.cannotLeave):
+		case p.members[s].LeaveWaitExpired && slices.ContainsFunc(p.VotersWithout(s), p.cannotLeave):
 			c = p.takeVote(s, "it is silent, and another voter leaves")
 		default:
 			continue

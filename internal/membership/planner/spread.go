@@ -7,9 +7,11 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// This file decides which servers are the better voters and standbys.
+// The failure of one zone or machine should not take the majority with it. And a starting process
+// must find the voters, so they should be listed: at addresses that Peers or Discover give. This
+// file decides which servers are the better voters and standbys in both respects.
 //
-// One measure, the cost, ranks all servers. A vote or a standby's place moves only if the move
+// One measure, the cost, ranks all servers. A vote or a standby's role moves only if the move
 // lowers the cost of the whole group. So the moves end, and none is undone while the processes stay
 // the same.
 
@@ -19,8 +21,8 @@ type cost [4]int
 const (
 	listingCost = iota // 1 if the server is unlisted
 	zoneCost           // how many others are in its zone
-	machineCost        // how many others are on its machine
-	nodeCost           // how many others are on its node
+	kernelCost         // how many others share its kernel
+	nodeCost           // how many others are on its Kubernetes node
 )
 
 func (c cost) compare(d cost) int { return slices.Compare(c[:], d[:]) }
@@ -39,7 +41,7 @@ func (p *plan) groupOf(servers []wire.UUID) group {
 
 // voterGroup returns the voters that need no replacement.
 func (p *plan) voterGroup() group {
-	return p.groupOf(filter(p.voters, func(s wire.UUID) bool { return !p.mustGo(s) && !p.lost(s) && !p.doubtful(s) }))
+	return p.groupOf(filter(p.voters, func(s wire.UUID) bool { return !p.mustGo(s) && !p.lost(s) && !p.isSilentOrStopping(s) }))
 }
 
 // standbyGroup returns the group that a nonvoter should fit into. Another nonvoter weighs more than
@@ -53,7 +55,8 @@ func (g group) without(s wire.UUID) group {
 	return slices.DeleteFunc(slices.Clone(g), func(c Candidate) bool { return c.Server == s })
 }
 
-// cost returns the cost of c, which need not be in g. An unknown place is shared with no server.
+// cost returns the cost of c, which need not be in g. An unknown failure domain is shared with no
+// server.
 func (g group) cost(c Candidate) (k cost) {
 	if c.Unlisted {
 		k[listingCost] = 1
@@ -63,10 +66,10 @@ func (g group) cost(c Candidate) (k cost) {
 			if c.Zone != 0 && c.Zone == o.Zone {
 				k[zoneCost]++
 			}
-			if c.Machine != 0 && c.Machine == o.Machine {
-				k[machineCost]++
+			if c.Kernel != 0 && c.Kernel == o.Kernel {
+				k[kernelCost]++
 			}
-			if c.Node != 0 && c.Node == o.Node {
+			if c.PlatformNode != 0 && c.PlatformNode == o.PlatformNode {
 				k[nodeCost]++
 			}
 		}
@@ -78,7 +81,7 @@ func (g group) cost(c Candidate) (k cost) {
 func (g group) compare(a, b Candidate) int { return g.cost(a).compare(g.cost(b)) }
 
 // gain returns how much the cost falls if in takes the place of out. g must not contain out. The
-// exchange of a known place for an unknown one is a loss, because it may gain nothing.
+// exchange of a known failure domain for an unknown one is a loss, because it may gain nothing.
 func (g group) gain(out, in Candidate) cost {
 	gain := g.cost(out)
 	for i, k := range g.cost(in) {
@@ -87,10 +90,10 @@ func (g group) gain(out, in Candidate) cost {
 	if out.Zone != 0 && in.Zone == 0 {
 		gain[zoneCost] = -1
 	}
-	if out.Machine != 0 && in.Machine == 0 {
-		gain[machineCost] = -1
+	if out.Kernel != 0 && in.Kernel == 0 {
+		gain[kernelCost] = -1
 	}
-	if out.Node != 0 && in.Node == 0 {
+	if out.PlatformNode != 0 && in.PlatformNode == 0 {
 		gain[nodeCost] = -1
 	}
 	return gain
@@ -113,7 +116,7 @@ func (p *plan) replacements(g group, holders, candidates []wire.UUID, allowed fu
 		}
 		for _, s := range candidates {
 			gain := rest.gain(out, p.members[s])
-			if p.members[s].MayBeGone && gain[listingCost] == 0 {
+			if p.members[s].LivenessUnknown && gain[listingCost] == 0 {
 				continue // a call to a dead process would delay other changes
 			}
 			if gain == (cost{}) || gain.compare(most) < 0 || !allowed(gain) {

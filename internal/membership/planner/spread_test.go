@@ -74,7 +74,7 @@ func TestSpread(t *testing.T) {
 
 		{"no vote moves to an unknown zone", 3, 0, "a:L1 b:V1 c:V2 d", ""},
 		{"or to an unknown machine", 3, 0, "a:LX b:VX c:VY d", ""},
-		{"or from an unknown place", 3, 0, "a:L b:V c:V d:1X e:2Y", ""},
+		{"or from an unknown failure domain", 3, 0, "a:L b:V c:V d:1X e:2Y", ""},
 		{"a known zone is not given up for a machine", 3, 0, "a:L1X b:V2X c:V3Y d:Z", ""},
 		{"an unknown machine in a free zone", 3, 0, "a:L1X b:V1Y c:V2Z d:3", "+d ~ ^d _b -b"},
 
@@ -123,16 +123,16 @@ func TestFinalConfigIsSpread(t *testing.T) {
 	}
 }
 
-// place gives c a zone and a machine.
-func (w *world) place(t *rapid.T, c *Candidate) {
+// assignDomains gives c a zone and a machine.
+func (w *world) assignDomains(t *rapid.T, c *Candidate) {
 	draw := func(n int, what string) uint32 {
 		if w.mixed {
 			return uint32(rapid.IntRange(0, n).Draw(t, what))
 		}
 		return uint32(rapid.IntRange(min(n, 1), n).Draw(t, what))
 	}
-	if c.Zone, c.Machine = draw(w.zones, "zone"), draw(w.machines, "machine"); c.Machine != 0 && !w.mixed {
-		c.Machine += 10 * c.Zone
+	if c.Zone, c.Kernel = draw(w.zones, "zone"), draw(w.machines, "machine"); c.Kernel != 0 && !w.mixed {
+		c.Kernel += 10 * c.Zone
 	}
 }
 
@@ -164,7 +164,7 @@ func (w *world) checkSpread(t *rapid.T) {
 			if w.zones > 0 {
 				counts[p.Zone]++
 			} else {
-				counts[p.Machine]++
+				counts[p.Kernel]++
 			}
 		}
 		return unlisted, slices.Max(counts[:])
@@ -175,13 +175,14 @@ func (w *world) checkSpread(t *rapid.T) {
 			continue
 		}
 		if u, l := measure(set); u == unlisted && l < largest {
-			t.Fatalf("%d voters share a place, and %d are possible\n%+v", largest, l, w.view())
+			t.Fatalf("%d voters share a failure domain, and %d are possible\n%+v", largest, l, w.view())
 		}
 	}
 }
 
-// A rolling update replaces processes of a release that knows no places, one at a time. The updated
-// voters never give a vote to an old process, and no old voter loses its vote before it leaves.
+// A rolling update replaces processes of a release that knows no failure domains, one at a time.
+// The updated voters never give a vote to an old process, and no old voter loses its vote before it
+// leaves.
 func TestRollingUpdateMovesNoVoteOfOldProcesses(t *testing.T) {
 	property.Check(t, func(t *rapid.T) {
 		w := newWorld(t)

@@ -23,41 +23,41 @@ const (
 	delaysPerElection = 33
 )
 
-// Pace says how long a process has lately waited for a processor.
-type Pace struct {
+// SchedulingDelay says how long a process has lately waited for a processor.
+type SchedulingDelay struct {
 	Best, Worst time.Duration // the least and the greatest mean delay of several periods
 	// Declines means that the process takes part in no handover for speed now, in either direction.
 	Declines bool
 }
 
-// SeeksFasterVoter reports whether a leader with this pace would hand over to a voter without
-// delay.
-func (p Pace) SeeksFasterVoter(sessionTTL time.Duration) bool {
-	return p.Best >= slowDelay && !p.Declines && p.survivesElection(sessionTTL)
+// SeeksFasterVoter reports whether a leader with this delay would hand over, given a voter that
+// never waits for a processor.
+func (d SchedulingDelay) SeeksFasterVoter(sessionTTL time.Duration) bool {
+	return d.Best >= slowDelay && !d.Declines && d.survivesElection(sessionTTL)
 }
 
-func (p Pace) survivesElection(sessionTTL time.Duration) bool {
-	return p.Worst <= sessionTTL/delaysPerElection
+func (d SchedulingDelay) survivesElection(sessionTTL time.Duration) bool {
+	return d.Worst <= sessionTTL/delaysPerElection
 }
 
 // FasterVoter returns the voter to which a slow leader should transfer the leadership, if any.
-// Speed is worth no risk: the leader stays while a change is due, and unless paces shows that
+// Speed is worth no risk: the leader stays while a change is due, and unless delays shows that
 // each living voter would keep its locks.
-func FasterVoter(v Situation, paces map[wire.UUID]Pace, sessionTTL time.Duration) (wire.UUID, bool) {
-	leader := paces[v.Leader]
+func FasterVoter(v Situation, delays map[wire.UUID]SchedulingDelay, sessionTTL time.Duration) (wire.UUID, bool) {
+	leader := delays[v.Leader]
 	if !leader.SeeksFasterVoter(sessionTTL) || !IsSettled(v) {
 		return wire.UUID{}, false
 	}
 	p := newPlan(v)
 	var fastest wire.UUID
 	for _, s := range filter(v.VotersWithout(v.Leader), p.living) {
-		pace, known := paces[s]
-		if !known || !pace.survivesElection(sessionTTL) {
+		delay, known := delays[s]
+		if !known || !delay.survivesElection(sessionTTL) {
 			return wire.UUID{}, false
 		}
-		couldLead := p.eligible(s) && p.members[s].CaughtUp && !pace.Declines
-		muchFaster := pace.Worst <= leader.Best/slowFactor
-		isFastest := fastest.IsZero() || pace.Worst < paces[fastest].Worst
+		couldLead := p.eligible(s) && p.members[s].CaughtUp && !delay.Declines
+		muchFaster := delay.Worst <= leader.Best/slowFactor
+		isFastest := fastest.IsZero() || delay.Worst < delays[fastest].Worst
 		if couldLead && muchFaster && isFastest {
 			fastest = s
 		}

@@ -58,12 +58,12 @@ func TestALostServerStaysWhileNoneCanBeAdded(t *testing.T) {
 }
 
 // Silence and stops move votes only to listed processes that stay, and never lower their number.
-func TestDoubtCostsNoVote(t *testing.T) {
+func TestSilenceAndStopsCostNoVote(t *testing.T) {
 	property.Check(t, func(t *rapid.T) {
 		w := newWorld(t)
 		clear(w.dead)
 		for _, p := range w.procs {
-			*p = Candidate{Server: p.Server, Since: p.Since, Zone: p.Zone, Machine: p.Machine, Unlisted: p.Unlisted, Findable: !p.Unlisted, Alive: true, MayVote: true}
+			*p = Candidate{Server: p.Server, Since: p.Since, Zone: p.Zone, Kernel: p.Kernel, Unlisted: p.Unlisted, Findable: !p.Unlisted, Alive: true, MayVote: true}
 		}
 		w.settle(t)
 		before, _ := w.counts()
@@ -81,14 +81,14 @@ func TestDoubtCostsNoVote(t *testing.T) {
 		if after, _ := w.counts(); after != before {
 			t.Errorf("%d voters have become %d: %+v", before, after, w.view())
 		}
-		var doubtful, spare bool
+		var needsReplacement, spare bool
 		for u, p := range w.procs {
-			isDoubtful := p.Silent || p.Stopping
-			doubtful = doubtful || w.votes(u) && isDoubtful
-			spare = spare || !w.votes(u) && !isDoubtful && p.Findable
+			isSilentOrStopping := p.Silent || p.Stopping
+			needsReplacement = needsReplacement || w.votes(u) && isSilentOrStopping
+			spare = spare || !w.votes(u) && !isSilentOrStopping && p.Findable
 		}
-		if doubtful && spare {
-			t.Errorf("a doubtful voter is not replaced: %+v", w.view())
+		if needsReplacement && spare {
+			t.Errorf("a silent or stopping voter is not replaced: %+v", w.view())
 		}
 	})
 }
