@@ -11,7 +11,8 @@ import (
 	"github.com/godistlock/distlock/internal/session"
 )
 
-// The processes of a cron job queue for its turn. The holder handles one run and passes it on:
+// The processes of a cron job must not each run the same tick. So they queue for a lock, the turn.
+// Its holder handles one run and passes the turn on:
 //
 //  1. It reads the record and the markers, and waits until the next run is due (ticks.go).
 //  2. It locks key, and reads the markers again. Release v0.1.0 knows only key and the markers.
@@ -34,14 +35,14 @@ type cron struct {
 	next    func(time.Time) time.Time
 	manual  bool
 	job     func(context.Context, time.Time) error
-	began   time.Time // of this call, on the wall clock
+	began   time.Time // when this call began, on the wall clock
 
 	// peak is the wall clock's latest reading before any step back. peakAt is its monotonic time.
 	peak, peakAt time.Time
 	skipped      base.Repeats
 
-	presence    presence // shows the age of this process and the profile to the others
-	passedState uint64   // the fence of the last state whose run this call has left to its heir
+	registration registration // shows the age of this process and the profile to the others
+	passedState  uint64       // the fence of the last state whose run this call has left to its heir
 	comparison
 
 	// The turn, and what its holder has read last.
@@ -63,7 +64,7 @@ func (r *Runner) Cron(ctx context.Context, key string, request session.Request, 
 	c.review = time.NewTicker(firstReview)
 	defer c.review.Stop()
 	err = r.untilLeaving(ctx, func(ctx context.Context) error {
-		defer c.presence.end(ctx)
+		defer c.registration.end(ctx)
 		for !r.cancelled(ctx) {
 			turn, err := c.awaitTurn(ctx)
 			if err == nil {
@@ -84,18 +85,18 @@ func (r *Runner) Cron(ctx context.Context, key string, request session.Request, 
 	return err
 }
 
-// awaitTurn waits for the turn, and keeps the presence of this call up to date meanwhile.
+// awaitTurn waits for the turn, and keeps the registration of this call up to date meanwhile.
 func (c *cron) awaitTurn(ctx context.Context) (Lock, error) {
-	if err := c.attend(ctx); err != nil {
+	if err := c.register(ctx); err != nil {
 		return nil, err
 	}
 	request, err := c.describe(entry{}, session.Request{Async: true})
 	if err != nil {
 		return nil, err
 	}
-	return c.lockWhile(ctx, c.prefix+turnPart, request, &c.presence.lock, c.review.C, func() (bool, error) {
+	return c.lockWhile(ctx, c.prefix+turnPart, request, &c.registration.lock, c.review.C, func() (bool, error) {
 		c.review.Reset(reviewInterval)
-		if err := c.attend(ctx); err != nil {
+		if err := c.register(ctx); err != nil {
 			return false, err
 		}
 		return true, c.compareWithHolder(ctx)
@@ -178,7 +179,7 @@ func (c *cron) handleNextRun(ctx context.Context) error {
 
 // readControl reads what operators have written. The caller then plans the next tick.
 func (c *cron) readControl(ctx context.Context) (err error) {
-	if err := c.attend(ctx); err != nil {
+	if err := c.register(ctx); err != nil {
 		return err
 	}
 	c.control, err = c.listener.subscribeAndRead(ctx, controlPart)
@@ -191,11 +192,11 @@ func (c *cron) readControl(ctx context.Context) (err error) {
 
 // dropStaleTrigger drops a trigger that has waited for too long while the job had no process.
 func (c *cron) dropStaleTrigger(ctx context.Context) error {
-	present, err := c.read(ctx, alivePart)
+	registered, err := c.read(ctx, alivePart)
 	if err != nil {
 		return err
 	}
-	if rec := slices.Concat(c.entries, c.control, present); rec.isTriggerStale(c.wall()) {
+	if rec := slices.Concat(c.entries, c.control, registered); rec.isTriggerStale(c.wall()) {
 		trigger := rec.latest(triggerPart)
 		c.Triggered = trigger.grant.Fence
 		c.discard(ctx, rec.all(triggerPart)...)
@@ -245,7 +246,7 @@ func (c *cron) runDue(ctx context.Context, l Lock) error {
 		c.finish(errors.New(lostText))
 		c.complete(ctx, tick, marker)
 		c.listener.close(ctx)
-		c.presence.end(ctx)
+		c.registration.end(ctx)
 		unlock(ctx, c.turn)
 	}
 	o, err := c.run(ctx, l, tick, func(ctx context.Context) error { return c.job(ctx, tick) }, abandon)
@@ -310,8 +311,8 @@ func (c *cron) complete(ctx context.Context, tick time.Time, marker Lock) {
 func (c *cron) findHeir(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
-	present, _ := c.read(ctx, alivePart) // without an answer, any process may repeat the run
-	others := slices.DeleteFunc(present, func(e entry) bool { return e.Owner == c.header.Owner })
+	registered, _ := c.read(ctx, alivePart) // without an answer, any process may repeat the run
+	others := slices.DeleteFunc(registered, func(e entry) bool { return e.Owner == c.header.Owner })
 	if len(others) == 0 {
 		return ""
 	}

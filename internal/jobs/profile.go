@@ -13,9 +13,10 @@ import (
 )
 
 // Processes with different schedules run some ticks twice and drop others. A schedule is code, so
-// the processes cannot compare it directly. Each call publishes a profile in its presence instead:
-// digests of the ticks that follow certain times, the probes. All processes use the same probes.
-// A profile covers the year after its call has begun, and so both kinds of daylight saving time.
+// the processes cannot compare it directly. Each call publishes a profile in its registration
+// instead: digests of the ticks that follow certain times, the probes. All processes use the same
+// probes. A profile covers the year after its call has begun, and so both kinds of daylight saving
+// time.
 
 const (
 	// probeStride is the time between two probes. It is no multiple of a day or an hour, so that the
@@ -101,13 +102,13 @@ type ScheduleGroup struct {
 // scheduleGroups returns the first groups of the calls in r, if their ticks may differ. That is so
 // if they have different schedules, or if several have a random one.
 func (r record) scheduleGroups() (groups []ScheduleGroup) {
-	var profiles []profile // of groups
+	var profiles []profile // profiles[i] is the profile of groups[i]
 	seen := map[string]bool{}
 	for _, e := range r {
 		if e.Kind != Cron || !strings.HasPrefix(e.part, alivePart) {
 			continue
 		}
-		if seen[e.Owner] { // the call is about to release an earlier presence
+		if seen[e.Owner] { // the call is about to release an earlier registration
 			continue
 		}
 		seen[e.Owner] = true
@@ -138,21 +139,21 @@ type comparison struct {
 	differed   base.Repeats
 }
 
-// attend takes the presence of this call unless it is held, and replaces it if its profile is out
-// of date.
-func (c *cron) attend(ctx context.Context) error {
+// register takes the registration lock of this call unless it is held, and replaces it if its
+// profile is out of date.
+func (c *cron) register(ctx context.Context) error {
 	if time.Since(c.profiledAt) >= reviewInterval/2 {
 		c.profiledAt = time.Now()
 		if current := profileOf(c.next, c.wall()); !c.profile.standsFor(current) {
 			c.profile = current
 			c.agreed = false
-			c.presence.describe(entry{Rank: c.rank(), Schedule: current})
+			c.registration.describe(entry{Rank: c.rank(), Schedule: current})
 			if current.Random {
 				c.Logger.Warn("cron schedules differ: Next is random, so a tick may run twice or not at all", "key", c.key)
 			}
 		}
 	}
-	return c.presence.keep(ctx, c.store)
+	return c.registration.keep(ctx, c.store)
 }
 
 // compareWithHolder warns if the holder of the turn has another profile. One agreement is enough,
@@ -165,7 +166,7 @@ func (c *cron) compareWithHolder(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	holder, err := c.presenceOf(ctx, turn.latest(turnPart).Owner)
+	holder, err := c.registrationOf(ctx, turn.latest(turnPart).Owner)
 	if holder != nil {
 		c.agreed = c.profile.agrees(holder.Schedule)
 		if !c.agreed {
@@ -181,23 +182,23 @@ func (c *cron) compareWithPlanner(ctx context.Context, owner string) error {
 	if c.From.IsZero() || c.keepsPlan() {
 		return nil
 	}
-	planner, err := c.presenceOf(ctx, owner)
+	planner, err := c.registrationOf(ctx, owner)
 	if planner != nil {
 		c.warnOfOtherSchedule(*planner)
 	}
 	return err
 }
 
-// presenceOf returns the presence of another call, or nil if it has none.
-func (c *cron) presenceOf(ctx context.Context, owner string) (*entry, error) {
+// registrationOf returns the registration of another call, or nil if it has none.
+func (c *cron) registrationOf(ctx context.Context, owner string) (*entry, error) {
 	if owner == "" || owner == c.header.Owner {
 		return nil, nil
 	}
-	present, err := c.read(ctx, alivePart+owner)
-	if len(present) == 0 {
+	registered, err := c.read(ctx, alivePart+owner)
+	if len(registered) == 0 {
 		return nil, err
 	}
-	return &present[len(present)-1], nil
+	return &registered[len(registered)-1], nil
 }
 
 func (c *cron) warnOfOtherSchedule(other entry) {

@@ -23,7 +23,7 @@ import (
 //	control/resumed/TOKEN  ends earlier pauses; ticks before it are not made up
 //	control/trigger/TOKEN  asks for one run of a cron job
 //	bell                   shared by the listeners, as their subscription to changes
-//	alive/OWNER            the presence of a call, which ends with its session
+//	alive/OWNER            the registration of a call, which ends with its session
 //	turn                   its holder waits for the next tick of a cron job
 //	candidate/TOKEN        a process that waits to run a singleton
 
@@ -117,10 +117,14 @@ type state struct {
 type entry struct {
 	header
 	state
-	Rank   int64  `json:"rank,omitempty"`   // of a candidate, or the presence of a cron job
-	Origin uint64 `json:"origin,omitempty"` // of a pause that was written again: its first fence
+	// Rank is set in a singleton's candidate and in a cron job's registration. The call with the
+	// greatest one is preferred for the next run of the singleton, or for a repeated tick.
+	Rank int64 `json:"rank,omitempty"`
+	// Origin is set in a pause that was written again. It is the fence of the first copy, which tells
+	// whether a resume came later.
+	Origin uint64 `json:"origin,omitempty"`
 
-	Schedule profile `json:"schedule,omitzero"` // of the presence of a cron job
+	Schedule profile `json:"schedule,omitzero"` // set only in the registration of a cron job
 	// Written is set in an entry that was restored in a new cluster. It is the time of the original.
 	Written time.Time `json:"written,omitzero"`
 

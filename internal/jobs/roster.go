@@ -60,10 +60,10 @@ func followMembers(ctx context.Context, reader Reader, key string, events <-chan
 func memberNames(roster wire.Roster) []string {
 	names := make([]string, 0, len(roster))
 	seen := make(map[string]struct{}, len(roster))
-	for _, seat := range roster {
-		if _, has := seen[seat.Member]; !has && seat.Member != "" {
-			seen[seat.Member] = struct{}{}
-			names = append(names, seat.Member)
+	for _, holder := range roster {
+		if _, has := seen[holder.Member]; !has && holder.Member != "" {
+			seen[holder.Member] = struct{}{}
+			names = append(names, holder.Member)
 		}
 	}
 	return names

@@ -59,8 +59,8 @@ type Reader interface {
 
 // Runner runs the jobs of one process. It is safe for concurrent use.
 type Runner struct {
-	Name    string    // of this process
-	Started time.Time // of this process, on the wall clock
+	Name    string    // the member name of this process
+	Started time.Time // when this process started, on the wall clock
 	Logger  *slog.Logger
 	Spawner *base.Spawner
 	Now     func() time.Time // reads the wall clock

@@ -31,10 +31,12 @@ const (
 // savedJob is what outlasts the cluster of one job. Later releases read it, so a field keeps its
 // meaning.
 type savedJob struct {
-	Key     string    `json:"key"` // escaped as in a URL, because it may have any bytes
-	Kind    Kind      `json:"kind"`
-	Shards  int       `json:"shards,omitempty"`
-	Written int64     `json:"written"` // of its entry, in Unix seconds; it keeps its lifetime
+	Key    string `json:"key"` // escaped as in a URL, because it may have any bytes
+	Kind   Kind   `json:"kind"`
+	Shards int    `json:"shards,omitempty"`
+	// Written is when the job's entry was written, in Unix seconds. A restored entry keeps its
+	// lifetime.
+	Written int64     `json:"written"`
 	Paused  bool      `json:"paused,omitempty"`
 	From    time.Time `json:"from,omitzero"`
 	Next    time.Time `json:"next,omitzero"`
@@ -47,8 +49,8 @@ func (j savedJob) interval() time.Duration { return max(j.Next.Sub(j.From), 0) }
 
 // Loss names the jobs whose state does not outlast their cluster.
 type Loss struct {
-	Paused []string // they start again
-	Cron   []string // they do not make up a tick that is due before their next start
+	Paused []string // paused jobs that will run again
+	Cron   []string // cron jobs that will not make up a tick that is due before their next start
 }
 
 func (l *Loss) add(j savedJob) {

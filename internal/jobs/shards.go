@@ -15,7 +15,8 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Shards use three kinds of locks:
+// The processes of a sharded job must divide its shards evenly, without a coordinator. Each
+// computes its own share from the same list of members (planShards). They use three kinds of locks:
 //
 //   - "key/shards" is a semaphore whose limit encodes the number of shards. It keeps out processes
 //     with another number. A process holds it until its last job has returned.
@@ -42,11 +43,11 @@ const (
 // sharding is one call of Shards.
 type sharding struct {
 	store
-	n        int
-	request  session.Request
-	job      func(context.Context, int) error
-	presence presence
-	wg       base.WaitGroup // the workers and watches of all memberships
+	n            int
+	request      session.Request
+	job          func(context.Context, int) error
+	registration registration
+	wg           base.WaitGroup // the workers and watches of all memberships
 }
 
 // Shards implements distlock.Cluster.RunShards. request holds the options of the shards' locks.
@@ -62,7 +63,7 @@ func (r *Runner) Shards(ctx context.Context, key string, n int, request session.
 	s := &sharding{store: st, n: n, request: request, job: job}
 	defer s.endCall()
 	return r.untilLeaving(ctx, func(ctx context.Context) error {
-		defer s.presence.end(ctx)
+		defer s.registration.end(ctx)
 		defer s.wg.Wait()
 		for !r.cancelled(ctx) {
 			count, err := s.lockCount(ctx)
@@ -114,7 +115,7 @@ func (s *sharding) participate(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := s.presence.keep(ctx, s.store); err != nil {
+	if err := s.registration.keep(ctx, s.store); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -185,7 +186,7 @@ func (b *balancer) cancelIfPaused(ctx context.Context) error {
 type worker struct {
 	cancel context.CancelCauseFunc
 	lock   atomic.Pointer[Lock] // its latest lock; nil before the first
-	inRun  atomic.Bool          // it has not come back from the run under that lock
+	inRun  atomic.Bool          // the run under that lock has not returned yet
 	exited atomic.Bool
 	moveAt time.Time // when the shard moves away; zero while the plan keeps it here
 }

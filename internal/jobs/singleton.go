@@ -51,9 +51,9 @@ func deathPause(deaths int) time.Duration {
 // singleton is one call of Singleton.
 type singleton struct {
 	listener
-	presence presence
-	request  session.Request
-	rank     int64 // a greater one goes first; equal ones go in the order of their arrival
+	registration registration
+	request      session.Request
+	rank         int64 // a greater one goes first; equal ones go in the order of their arrival
 }
 
 // Singleton implements distlock.Cluster.RunSingleton. request holds the options of the lock.
@@ -66,7 +66,7 @@ func (r *Runner) Singleton(ctx context.Context, key string, request session.Requ
 	defer s.endCall()
 	run := s.unit(key, 0, &s.listener).restarting(job)
 	return r.untilLeaving(ctx, func(ctx context.Context) error {
-		defer s.presence.end(ctx)
+		defer s.registration.end(ctx)
 		defer s.close(ctx)
 		for !r.cancelled(ctx) {
 			l, err := s.awaitKey(ctx)
@@ -125,7 +125,7 @@ func (s *singleton) advance(ctx context.Context, self string, arriving bool) (Lo
 		// Notify the listeners, because the best candidate so far must leave the key's queue.
 		s.discard(ctx, entry{part: subscriptionPart})
 	}
-	if err := s.presence.keep(ctx, s.store); err != nil {
+	if err := s.registration.keep(ctx, s.store); err != nil {
 		return nil, err
 	}
 	best := func() (bool, error) {

@@ -14,6 +14,10 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// The state of a job must outlive its processes, but the cluster stores only locks. This file uses
+// them as a small key-value store: a write takes a lock with a value, a read lists a prefix, and a
+// delete forces the lock. record.go has the layout of the keys.
+
 const (
 	// entryLifetime is how long an entry lasts: as long as a detached lock can.
 	entryLifetime = wire.MaxTime * time.Millisecond
@@ -30,7 +34,7 @@ const (
 type store struct {
 	*Runner
 	key    string
-	prefix string // of all keys of the record
+	prefix string // all keys of the record begin with it
 	header header
 
 	cleanups *base.WaitGroup // the goroutines of discard
@@ -94,22 +98,22 @@ func (s store) take(ctx context.Context, part string, e entry, request session.R
 	return l, err
 }
 
-// presence is the lock by which other processes see that the session of a call lives. The job's own
-// lock cannot show that, because it also ends if an operator forces it.
-type presence struct {
+// registration is the lock by which other processes see that the session of a call lives. The job's
+// own lock cannot show that, because it also ends if an operator forces it.
+type registration struct {
 	lock     Lock
 	value    entry
 	outdated bool // lock has an earlier value
 }
 
 // describe sets the value that the next keep publishes.
-func (p *presence) describe(value entry) {
+func (p *registration) describe(value entry) {
 	p.value = value
 	p.outdated = true
 }
 
 // keep takes the lock, unless it is held and up to date.
-func (p *presence) keep(ctx context.Context, s store) error {
+func (p *registration) keep(ctx context.Context, s store) error {
 	if p.lock != nil && p.lock.Err() == nil && !p.outdated {
 		return nil
 	}
@@ -123,7 +127,7 @@ func (p *presence) keep(ctx context.Context, s store) error {
 	return nil
 }
 
-func (p *presence) end(ctx context.Context) {
+func (p *registration) end(ctx context.Context) {
 	if p.lock != nil {
 		unlock(ctx, p.lock)
 	}

@@ -11,6 +11,10 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 )
 
+// A job that crashes its process would move on and crash the next one, until the cluster has no
+// majority. So the holder records the start and the end of each run. If the next holder finds a run
+// without an end, whose process is gone, it waits before it runs the job.
+
 // stoppingDelay is how long a cancelled job runs on before its state says Stopping. The delay saves
 // that write for most jobs, because they return sooner.
 const stoppingDelay = 100 * time.Millisecond
@@ -21,7 +25,7 @@ type unit struct {
 	store
 	state
 	lockKey  string    // the lock under which the job runs
-	part     string    // of the entries with the state
+	part     string    // where the record has the state: "state/UNIT/"
 	listener *listener // cancels a run when the job is paused; nil for a shard
 
 	entries record    // the next save replaces them
@@ -29,7 +33,7 @@ type unit struct {
 	savedAt time.Time // on the wall clock
 	resumed uint64    // the fence of the last resume that a new run has seen
 
-	triggerWaits bool // for the end of the current run
+	triggerWaits bool // a triggered run waits for the end of the current one
 }
 
 func (s store) unit(lockKey string, number int, l *listener) *unit {
@@ -38,7 +42,7 @@ func (s store) unit(lockKey string, number int, l *listener) *unit {
 
 func unitPart(number int) string { return statePart + strconv.Itoa(number) + "/" }
 
-// readState reads the state of u and, if that has an open run, the presence of its writer.
+// readState reads the state of u and, if that has an open run, the registration of its writer.
 func (u *unit) readState(ctx context.Context) (record, error) {
 	rec, err := u.read(ctx, u.part)
 	if e := rec.latest(u.part); err == nil && e.Current.Process != "" {

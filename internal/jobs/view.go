@@ -11,14 +11,15 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// This file reads records from the state of a replica. Most locks of a record belong to the crowd:
-// the turn, presences, candidates and subscriptions, which show only that a process takes part.
-// They say nearly the same, so a reader decodes only a few of them.
+// The dashboard and the metrics read the records of all jobs from the state of a replica, and a
+// record grows with the fleet. Most of its locks are participant locks: the turn, registrations,
+// candidates and subscriptions, which show only that a process takes part. They say nearly the
+// same, so a reader decodes only a few of them.
 
 var (
 	// The turn is first, because release v0.2.0 has no other sign that the process of a tick lives.
-	crowdParts = []string{turnPart, alivePart, candidatePart, subscriptionPart}
-	coreParts  = []string{controlPart, statePart}
+	participantParts = []string{turnPart, alivePart, candidatePart, subscriptionPart}
+	coreParts        = []string{controlPart, statePart}
 )
 
 // afterParts sorts after all parts of a record, because those are ASCII.
@@ -63,7 +64,7 @@ func splitKey(key string) (prefix, part string) {
 type excerpt struct {
 	view    *raftfsm.View
 	prefix  string
-	key     string // of the job
+	key     string // the job's key, as the application names it
 	entries record
 }
 
@@ -88,7 +89,8 @@ func (x *excerpt) decode(g raftfsm.GrantInfo) {
 	x.key = key
 }
 
-// eachOfOutline calls f for the locks of a record without its crowd, and for one lock of the crowd.
+// eachOfOutline calls f for the outline of a record: its control and state entries, and one
+// participant lock.
 func eachOfOutline(v *raftfsm.View, prefix string, f func(raftfsm.GrantInfo)) {
 	for _, part := range coreParts {
 		v.EachHolder(prefix+part, true, func(g raftfsm.GrantInfo) bool {
@@ -96,7 +98,7 @@ func eachOfOutline(v *raftfsm.View, prefix string, f func(raftfsm.GrantInfo)) {
 			return true
 		})
 	}
-	for _, part := range crowdParts {
+	for _, part := range participantParts {
 		if g, found := firstGrant(v, prefix+part); found {
 			f(g)
 			return
@@ -113,7 +115,8 @@ func firstGrant(v *raftfsm.View, prefix string) (first raftfsm.GrantInfo, found 
 	return first, found
 }
 
-// readOutline replaces x by the outline of a record, with the presence of each call that has a run.
+// readOutline replaces x by the outline of a record, with the registration of each call that has a
+// run.
 func (x *excerpt) readOutline(prefix string) {
 	x.prefix = prefix
 	x.entries = x.entries[:0]
@@ -122,17 +125,17 @@ func (x *excerpt) readOutline(prefix string) {
 		if e.Current.Process == "" {
 			continue
 		}
-		if presence, found := firstGrant(x.view, prefix+alivePart+e.Owner); found {
-			x.add(presence)
+		if registration, found := firstGrant(x.view, prefix+alivePart+e.Owner); found {
+			x.add(registration)
 		}
 	}
 }
 
-// addCrowd adds the locks that stand for the whole crowd: the oldest and the newest of each part,
-// and one for each profile of a schedule.
-func (x *excerpt) addCrowd() {
+// sampleParticipants adds the locks that stand for all participants: the oldest and the newest of
+// each part, and one for each profile of a schedule.
+func (x *excerpt) sampleParticipants() {
 	profiles := map[string]bool{}
-	for _, part := range crowdParts {
+	for _, part := range participantParts {
 		var oldest, newest raftfsm.GrantInfo
 		x.view.EachHolder(x.prefix+part, true, func(g raftfsm.GrantInfo) bool {
 			if oldest.Fence == 0 || g.Fence < oldest.Fence {
@@ -173,7 +176,7 @@ func infos(v *raftfsm.View, after string, now time.Time) iter.Seq2[string, Info]
 		x := excerpt{view: v}
 		for prefix := range recordPrefixes(v, after) {
 			x.readOutline(prefix)
-			x.addCrowd()
+			x.sampleParticipants()
 			if !x.entries.exists() {
 				continue
 			}
@@ -200,8 +203,8 @@ func ListView(v *raftfsm.View, now time.Time) (all []Info) {
 
 func byKey(a, b Info) int { return strings.Compare(a.Key, b.Key) }
 
-// Metrics returns the jobs of v in the order of their keys. No metric describes the crowd, so the
-// cost does not depend on the number of processes.
+// Metrics returns the jobs of v in the order of their keys. No metric describes the participants,
+// so the cost does not depend on the number of processes.
 func Metrics(v *raftfsm.View, now time.Time) (all []metrics.Job) {
 	x := excerpt{view: v}
 	for prefix := range recordPrefixes(v, "") {
