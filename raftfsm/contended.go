@@ -67,7 +67,7 @@ func (v *View) summary(l *lock, listed int) Summary {
 
 // youngestSince returns when the youngest holder of l got its grant.
 func (v *View) youngestSince(l *lock) (since int64) {
-	v.s.holds.DescendLessOrEqual(place{key: l.key, at: fenceEnd}, func(p place) bool {
+	v.s.holds.DescendLessOrEqual(indexEntry{key: l.key, at: fenceEnd}, func(p indexEntry) bool {
 		if p.key == l.key {
 			since = v.s.at(p).since
 		}
@@ -95,7 +95,7 @@ func (v *View) Contended(limit, look int) (keys []Summary, partial bool) {
 		return len(candidates) < limit
 	})
 	candidates = append(candidates, longestQueues(v.s.queue.Ascend, limit, look)...)
-	lanes := func(f btree.ItemIteratorG[place]) { v.s.ascendLanes(look, f) }
+	lanes := func(f btree.ItemIteratorG[indexEntry]) { v.s.ascendLanes(look, f) }
 	candidates = append(candidates, longestQueues(lanes, limit, look-v.s.queue.Len())...)
 	locks := make([]*lock, len(candidates))
 	for i, k := range candidates {
@@ -112,8 +112,8 @@ func (v *View) Contended(limit, look int) (keys []Summary, partial bool) {
 	return keys, max(v.s.waiting, v.s.laneKeys.Len()) > look
 }
 
-// longestQueues returns the limit keys that occur most often in the first look places of ascend.
-func longestQueues(ascend func(btree.ItemIteratorG[place]), limit, look int) (top []keyCount) {
+// longestQueues returns the limit keys that occur most often in the first look entries of ascend.
+func longestQueues(ascend func(btree.ItemIteratorG[indexEntry]), limit, look int) (top []keyCount) {
 	var run keyCount
 	shortest := 0 // a run must be longer to get into top
 	endRun := func() {
@@ -127,7 +127,7 @@ func longestQueues(ascend func(btree.ItemIteratorG[place]), limit, look int) (to
 			top = top[:limit]
 		}
 	}
-	ascend(func(p place) bool {
+	ascend(func(p indexEntry) bool {
 		look--
 		if look < 0 {
 			return false

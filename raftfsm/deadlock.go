@@ -61,7 +61,7 @@ func (s *state) demandAt(l *lock, w *request) uint32 {
 	least := uint32(math.MaxUint32)
 	l.eachInLane(w.ticket, func(ahead waiter) bool {
 		older++
-		least = min(least, s.at(ahead.place(l.key)).demand())
+		least = min(least, s.at(ahead.indexEntry(l.key)).demand())
 		return older < maxOvertaken
 	})
 	if older == maxOvertaken {

@@ -37,7 +37,7 @@ func (m *machine) addHolder(l *lock, r *request) {
 		l.session, l.seq = r.session, r.seq
 	} else {
 		l.used += r.weight
-		m.holds.ReplaceOrInsert(place{l.key, r.rank(), r.session, r.seq})
+		m.holds.ReplaceOrInsert(indexEntry{l.key, r.rank(), r.session, r.seq})
 	}
 	if m.watched {
 		m.eventAt(evGranted, l.key, r)
@@ -51,7 +51,7 @@ func (m *machine) removeHolder(l *lock, r *request) {
 		l.session, l.seq = 0, 0
 	} else {
 		l.used -= r.weight
-		m.holds.Delete(place{key: l.key, at: r.rank()})
+		m.holds.Delete(indexEntry{key: l.key, at: r.rank()})
 	}
 }
 
@@ -116,7 +116,7 @@ func (m *machine) vacate(key string, r *request) {
 	l := m.lock(key)
 	if l.holders == 1 && !l.isAwaited() {
 		if r.mode != wire.Exclusive {
-			m.holds.Delete(place{key: key, at: r.rank()})
+			m.holds.Delete(indexEntry{key: key, at: r.rank()})
 		}
 		m.deleteLock(l)
 		return
@@ -135,7 +135,7 @@ func (m *machine) startCooldown(r *request) {
 	m.holders -= len(r.keys())
 	if r.mode != wire.Exclusive {
 		for _, key := range r.keys() {
-			m.holds.Delete(place{key: key, at: r.rank()})
+			m.holds.Delete(indexEntry{key: key, at: r.rank()})
 		}
 	}
 	c := *r
@@ -165,7 +165,7 @@ func (m *machine) downgrade(ses *session, seq uint64) {
 			l := m.mutableLock(m.lock(key))
 			l.session, l.seq = 0, 0
 			l.mode = wire.Shared
-			m.holds.ReplaceOrInsert(place{key, r.rank(), r.session, r.seq})
+			m.holds.ReplaceOrInsert(indexEntry{key, r.rank(), r.session, r.seq})
 			m.dirty = append(m.dirty, key)
 		}
 		r.mode = wire.Shared
@@ -190,7 +190,7 @@ func (m *machine) reassign(r *request, session, seq uint64, x *extras) *request 
 			l := m.mutableLock(m.lock(key))
 			l.session, l.seq = session, seq
 		} else {
-			m.holds.ReplaceOrInsert(place{key, c.rank(), session, seq})
+			m.holds.ReplaceOrInsert(indexEntry{key, c.rank(), session, seq})
 		}
 	}
 	if !x.origin.IsZero() {

@@ -8,7 +8,7 @@ type KeyCounts struct {
 	Holders int    // includes cooldowns
 	Waiters int    // as Summary.AllWaiters
 	GaveUp  int    // as Summary.GaveUp
-	Session uint64 // of an exclusive holder; otherwise the ID of no session
+	Session uint64 // the exclusive holder's session; otherwise the ID of no session
 }
 
 // EachKey calls f for the keys that Locks selects, until f returns false.

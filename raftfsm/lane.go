@@ -26,7 +26,7 @@ func laneMaker(compared func()) func() *btree.BTreeG[waiter] {
 // mutable.
 func (s *state) addWaiter(l *lock, r *request) (twice bool) {
 	if !r.isMultiKey() {
-		_, twice = s.queue.ReplaceOrInsert(place{l.key, r.ticket, r.session, r.seq})
+		_, twice = s.queue.ReplaceOrInsert(indexEntry{l.key, r.ticket, r.session, r.seq})
 		return twice
 	}
 	if l.lane == nil {
@@ -42,7 +42,7 @@ func (s *state) removeWaiter(l *lock, r *request) {
 	if r.isMultiKey() {
 		l.lane.Delete(waiter{ticket: r.ticket})
 	} else {
-		s.queue.Delete(place{key: l.key, at: r.ticket})
+		s.queue.Delete(indexEntry{key: l.key, at: r.ticket})
 	}
 }
 
@@ -81,12 +81,12 @@ func (l *lock) eachInLane(before uint64, f func(waiter) bool) {
 
 // ascendLanes calls f for all multi-key waiters, by key and age, until f returns false. It visits
 // at most maxKeys keys, because many lanes may be empty.
-func (s *state) ascendLanes(maxKeys int, f func(place) bool) {
+func (s *state) ascendLanes(maxKeys int, f func(indexEntry) bool) {
 	more := true
 	s.laneKeys.Ascend(func(key string) bool {
 		l, _ := s.locks.Get(&lock{key: key})
 		l.eachInLane(youngest, func(w waiter) bool {
-			more = f(w.place(key))
+			more = f(w.indexEntry(key))
 			return more
 		})
 		maxKeys--
@@ -94,4 +94,4 @@ func (s *state) ascendLanes(maxKeys int, f func(place) bool) {
 	})
 }
 
-func (w waiter) place(key string) place { return place{key, w.ticket, w.session, w.seq} }
+func (w waiter) indexEntry(key string) indexEntry { return indexEntry{key, w.ticket, w.session, w.seq} }

@@ -7,6 +7,10 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// Snapshots and listings read the state while further entries are applied, and copying all locks
+// for them would stall the log. So the state is copy-on-write. This file has the accessors that
+// keep it so: get an item through a method such as mutableLock before you change it.
+
 // A machine applies entries to its state. It is not safe for concurrent use.
 type machine struct {
 	state
@@ -79,7 +83,7 @@ func (m *machine) request(session, seq uint64) *request {
 	return r
 }
 
-// requestSlot returns the place of a request in m.recentRequests. Consecutive requests of one
+// requestSlot returns the slot of a request in m.recentRequests. Consecutive requests of one
 // session never collide.
 func (m *machine) requestSlot(session, seq uint64) **request {
 	return &m.recentRequests[(session*fibonacci>>32+seq)%uint64(len(m.recentRequests))]
@@ -138,7 +142,7 @@ const (
 	fibonacci  = 0x9e3779b97f4a7c15 // 2^64 divided by the golden ratio
 )
 
-// recentSlot returns the place of key in m.recent, by Fibonacci hashing. A collision only costs a
+// recentSlot returns the slot of key in m.recent, by Fibonacci hashing. A collision only costs a
 // search of the tree.
 func (m *machine) recentSlot(key string) **lock {
 	var h uint64
@@ -198,7 +202,7 @@ func (m *machine) lockFor(key string, limit uint32) *lock {
 }
 
 // at is like state.at, but does not allocate.
-func (m *machine) at(p place) *request { return m.request(p.session, p.seq) }
+func (m *machine) at(p indexEntry) *request { return m.request(p.session, p.seq) }
 
 // member is like state.member, but does not allocate.
 func (m *machine) member(id uint64) string {

@@ -35,7 +35,7 @@ type tally struct {
 	details int64 // requests with options or a text
 	timers  int64 // requests with a timer
 
-	attached footprint // of the requests that are no detached grants
+	attached footprint // the footprint of all requests except detached grants
 }
 
 func (t *tally) add(r *request)    { t.count(r, +1) }

@@ -640,11 +640,11 @@ func share(a, b *modelRequest) bool {
 	return a.options.Mode == wire.Shared && b.options.Mode == wire.Shared
 }
 
-// blockedAt returns the first key that is unavailable to r. place is the index of r in m.queue.
-func (m *model) blockedAt(r *modelRequest, place int) string {
+// blockedAt returns the first key that is unavailable to r. position is the index of r in m.queue.
+func (m *model) blockedAt(r *modelRequest, position int) string {
 	for _, key := range r.options.Keys {
-		older := slices.ContainsFunc(m.queue[:place], func(w *modelRequest) bool { return w.at == key && len(w.options.Keys) == 1 })
-		if older || !m.fitsAt(key, r) || m.isReserved(key, r, place) {
+		older := slices.ContainsFunc(m.queue[:position], func(w *modelRequest) bool { return w.at == key && len(w.options.Keys) == 1 })
+		if older || !m.fitsAt(key, r) || m.isReserved(key, r, position) {
 			return key
 		}
 	}
@@ -652,8 +652,8 @@ func (m *model) blockedAt(r *modelRequest, place int) string {
 }
 
 // isReserved reports whether an older due request names key and does not wait for a parent of r.
-func (m *model) isReserved(key string, r *modelRequest, place int) bool {
-	for _, d := range m.queue[:place] {
+func (m *model) isReserved(key string, r *modelRequest, position int) bool {
+	for _, d := range m.queue[:position] {
 		if d.due && slices.Contains(d.options.Keys, key) {
 			return !slices.ContainsFunc(m.parents(r), func(g *modelRequest) bool {
 				return slices.ContainsFunc(g.options.Keys, func(key string) bool { return slices.Contains(d.options.Keys, key) })
@@ -683,11 +683,11 @@ func (m *model) endPrivilege(r *modelRequest) {
 	}
 }
 
-// countOvertakes counts a move for the oldest multi-key waiter that r overtakes at each key. place
-// is the index of r in m.queue.
-func (m *model) countOvertakes(r *modelRequest, place int) {
+// countOvertakes counts a move for the oldest multi-key waiter that r overtakes at each key.
+// position is the index of r in m.queue.
+func (m *model) countOvertakes(r *modelRequest, position int) {
 	for _, key := range r.options.Keys {
-		for _, w := range m.queue[:place] {
+		for _, w := range m.queue[:position] {
 			if w.at == key && len(w.options.Keys) > 1 {
 				m.countMove(w)
 				break
@@ -707,13 +707,13 @@ func (m *model) serveDirty() {
 func (m *model) serve(key string) {
 	for !m.gracePeriod {
 		var r *modelRequest
-		place := 0
+		position := 0
 		for i, w := range m.queue {
 			if w.at != key {
 				continue
 			}
 			if m.fitsAt(key, w) && !m.isReserved(key, w, i) {
-				r, place = w, i
+				r, position = w, i
 				break
 			}
 			if len(w.options.Keys) == 1 {
@@ -724,12 +724,12 @@ func (m *model) serve(key string) {
 			return
 		}
 		r.at = ""
-		if r.at = m.blockedAt(r, place); r.at != "" {
+		if r.at = m.blockedAt(r, position); r.at != "" {
 			m.countMove(r)
 			continue
 		}
 		m.endPrivilege(r)
-		m.countOvertakes(r, place)
+		m.countOvertakes(r, position)
 		m.queue = slices.DeleteFunc(m.queue, func(o *modelRequest) bool { return o == r })
 		m.grant(r)
 	}

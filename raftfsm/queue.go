@@ -266,7 +266,7 @@ func (m *machine) countMove(r *request) {
 	r.fence++
 	if r.fence%m.movesToDue == 0 {
 		for _, k := range r.extras.keys {
-			m.due.ReplaceOrInsert(place{k, r.ticket, r.session, r.seq})
+			m.due.ReplaceOrInsert(indexEntry{k, r.ticket, r.session, r.seq})
 			m.dirty = append(m.dirty, k) // r may replace another due request that had reserved k
 		}
 	}
@@ -302,12 +302,12 @@ const youngest = ^uint64(0)
 
 // isDue reports whether r has the privilege of a due request.
 func (s *state) isDue(r *request) bool {
-	return r.isMultiKey() && s.due.Len() > 0 && s.due.Has(place{key: r.extras.keys[0], at: r.ticket})
+	return r.isMultiKey() && s.due.Len() > 0 && s.due.Has(indexEntry{key: r.extras.keys[0], at: r.ticket})
 }
 
 // dueRequests returns each due request once.
 func (s *state) dueRequests() (all []*request) {
-	s.due.Ascend(func(p place) bool {
+	s.due.Ascend(func(p indexEntry) bool {
 		if r := s.at(p); r.extras.keys[0] == p.key {
 			all = append(all, r)
 		}
@@ -322,7 +322,7 @@ func (m *machine) endPrivilege(r *request) {
 		return
 	}
 	for _, key := range r.extras.keys {
-		m.due.Delete(place{key: key, at: r.ticket})
+		m.due.Delete(indexEntry{key: key, at: r.ticket})
 		m.dirty = append(m.dirty, key)
 	}
 }

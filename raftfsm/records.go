@@ -241,16 +241,18 @@ type timer struct {
 type lock struct {
 	gen     uint64 // see machine.gen
 	key     string
-	session uint64    // the exclusive holder's session, or 0; other holders are in trees.holds
-	seq     uint64    // the exclusive holder's sequence number
-	waiters uint32    // requests in its queue
-	wanted  uint32    // multi-key waiters that name the key, in any queue
-	forces  uint16    // requests that have revoked grants of the key and wait for their end
-	gaveUp  uint16    // volatile: see contended.go
-	holders uint32    // includes the exclusive holder and cooldowns
-	used    uint32    // semaphore units in use
-	limit   uint32    // of any request so far; replicas agree only on its kind: see isSameKind
-	mode    wire.Mode // mode of the holders, if there are any
+	session uint64 // the exclusive holder's session, or 0; other holders are in trees.holds
+	seq     uint64 // the exclusive holder's sequence number
+	waiters uint32 // requests in its queue
+	wanted  uint32 // multi-key waiters that name the key, in any queue
+	forces  uint16 // requests that have revoked grants of the key and wait for their end
+	gaveUp  uint16 // volatile: see contended.go
+	holders uint32 // includes the exclusive holder and cooldowns
+	used    uint32 // semaphore units in use
+	// limit is the semaphore limit of some request so far, or 0 for a lock. Replicas agree only on its
+	// kind; see isSameKind.
+	limit uint32
+	mode  wire.Mode // mode of the holders, if there are any
 
 	lane *btree.BTreeG[waiter] // the multi-key waiters in its queue, or nil; see lane.go
 }
@@ -298,9 +300,9 @@ const (
 // A gap is a range of unseen sequence numbers below session.next. Their requests may still arrive.
 type gap struct{ session, from, to uint64 }
 
-// A place is an index entry for a request at one of its keys. The field at is a ticket in the
+// An indexEntry refers to a request at one of its keys. The field at is a ticket in the
 // queues, and a rank among the holders.
-type place struct {
+type indexEntry struct {
 	key          string
 	at           uint64
 	session, seq uint64

@@ -6,6 +6,10 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// A process resends its unanswered operations on each new connection. So the log may have an
+// operation twice, or a cancellation before its request. Each request therefore has a sequence
+// number within its session, and only the first use of a number starts a request (see begin).
+
 // ops applies a session's operations in order.
 func (m *machine) ops(c Ops) Reply {
 	ses := m.session(c.Session)

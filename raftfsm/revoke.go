@@ -321,7 +321,7 @@ func (m *machine) youngestGrant(l *lock) (fence uint64) {
 	if l.session != 0 {
 		return m.request(l.session, l.seq).fence
 	}
-	m.holds.DescendLessOrEqual(place{key: l.key, at: fenceEnd}, func(p place) bool {
+	m.holds.DescendLessOrEqual(indexEntry{key: l.key, at: fenceEnd}, func(p indexEntry) bool {
 		fence = p.at
 		return false
 	})

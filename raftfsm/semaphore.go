@@ -42,7 +42,7 @@ func (s *state) shownLimit(l *lock) (limit uint32) {
 		limit = r.limit()
 		return false
 	}
-	s.holds.DescendLessOrEqual(place{key: l.key, at: MaxFence}, func(p place) bool {
+	s.holds.DescendLessOrEqual(indexEntry{key: l.key, at: MaxFence}, func(p indexEntry) bool {
 		return p.key == l.key && take(s.at(p))
 	})
 	if limit == 0 {

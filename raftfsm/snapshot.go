@@ -212,7 +212,7 @@ func readSnapshot(in io.Reader, maxVersion uint64) (state, error) {
 	if err := b.items(h.requests, l.request); err != nil {
 		return state{}, err
 	}
-	if err := l.placeAll(); err != nil {
+	if err := l.indexAll(); err != nil {
 		return state{}, fmt.Errorf("%w: %w", ErrSnapshot, err)
 	}
 	if err := b.items(h.due, l.dueRequest); err != nil {

@@ -352,9 +352,9 @@ func (x *extras) consistent(r *request) error {
 	return nil
 }
 
-// placeAll places the requests in the order of their keys. In any other order, each search in a
+// indexAll indexes the requests in the order of their keys. In any other order, each search in a
 // large tree of locks would miss the processor's cache many times.
-func (l *loader) placeAll() error {
+func (l *loader) indexAll() error {
 	unplaced := make([]keyedRequest, 0, l.requests.Len())
 	l.requests.Ascend(func(r *request) bool {
 		unplaced = append(unplaced, keyedRequest{r.key, r})
@@ -362,15 +362,15 @@ func (l *loader) placeAll() error {
 	})
 	slices.SortFunc(unplaced, func(a, b keyedRequest) int { return strings.Compare(a.key, b.key) })
 	for _, k := range unplaced {
-		if err := l.place(k.request); err != nil {
+		if err := l.addToIndexes(k.request); err != nil {
 			return fmt.Errorf("request %d of session %d: %w", k.request.seq, k.request.session, err)
 		}
 	}
 	return nil
 }
 
-// place adds r to the indexes that its state requires.
-func (l *loader) place(r *request) error {
+// addToIndexes adds r to the indexes that its state requires.
+func (l *loader) addToIndexes(r *request) error {
 	switch {
 	case r.state == waiting:
 		return l.waiter(r)
@@ -400,7 +400,7 @@ func (l *loader) dueRequest(in *wire.Reader) error {
 		return fmt.Errorf("request %d of session %d cannot be due", probe.seq, probe.session)
 	}
 	for _, key := range r.extras.keys {
-		l.due.ReplaceOrInsert(place{key, r.ticket, r.session, r.seq})
+		l.due.ReplaceOrInsert(indexEntry{key, r.ticket, r.session, r.seq})
 	}
 	return nil
 }
@@ -480,10 +480,10 @@ func (l *loader) holder(r *request) error {
 			}
 			k.used += r.weight
 			k.limit = max(k.limit, r.limit())
-			if l.holds.Has(place{key: key, at: r.fence}) || l.holds.Has(place{key: key, at: fenceEnd + r.fence}) {
+			if l.holds.Has(indexEntry{key: key, at: r.fence}) || l.holds.Has(indexEntry{key: key, at: fenceEnd + r.fence}) {
 				return errors.New("its fence is used twice")
 			}
-			l.holds.ReplaceOrInsert(place{key, r.rank(), r.session, r.seq})
+			l.holds.ReplaceOrInsert(indexEntry{key, r.rank(), r.session, r.seq})
 		}
 		if r.state == granted {
 			l.holders++

@@ -306,12 +306,12 @@ func derivedState(f *FSM) string {
 		fmt.Fprintf(&out, "%+v\n", c)
 		return true
 	})
-	s.ascendLanes(s.locks.Len(), func(p place) bool {
+	s.ascendLanes(s.locks.Len(), func(p indexEntry) bool {
 		fmt.Fprintf(&out, "%+v\n", p)
 		return true
 	})
-	for _, tree := range []*btree.BTreeG[place]{s.queue, s.holds, s.due} {
-		tree.Ascend(func(p place) bool {
+	for _, tree := range []*btree.BTreeG[indexEntry]{s.queue, s.holds, s.due} {
+		tree.Ascend(func(p indexEntry) bool {
 			fmt.Fprintf(&out, "%+v\n", p)
 			return true
 		})

@@ -20,12 +20,12 @@ type trees struct {
 	gaps       *btree.BTreeG[gap]        // by session and first number
 	requests   *btree.BTreeG[*request]   // by session and seq
 	locks      *btree.BTreeG[*lock]      // by key
-	queue      *btree.BTreeG[place]      // single-key waiters, by key and ticket
+	queue      *btree.BTreeG[indexEntry] // single-key waiters, by key and ticket
 	laneKeys   *btree.BTreeG[string]     // keys whose lock has a lane
 	forces     *btree.BTreeG[force]      // revoking requests, by key, fence and ticket
 	revoking   *btree.BTreeG[fenceRange] // grants that an OpForce has yet to revoke, by key
-	holds      *btree.BTreeG[place]      // non-exclusive holders, by key and rank
-	due        *btree.BTreeG[place]      // due requests at each of their keys, by ticket
+	holds      *btree.BTreeG[indexEntry] // non-exclusive holders, by key and rank
+	due        *btree.BTreeG[indexEntry] // due requests at each of their keys, by ticket
 	nested     *btree.BTreeG[child]      // nested requests, by parent
 	backlog    *btree.BTreeG[string]     // keys that are still to be served
 	moves      *btree.BTreeG[move]       // by origin
@@ -72,7 +72,7 @@ type state struct {
 	format  uint64 // the greatest version of the entries so far, and the version of snapshots
 	holders int    // current grants, counted once per key, without cooldowns
 	waiting int    // requests that wait
-	tally   tally  // of all requests; see memory.go
+	tally   tally  // counts what all requests need in memory; see memory.go
 
 	backlogCursor string // the last key that was served from the backlog
 
@@ -90,7 +90,7 @@ func newState() state { return state{format: 1, movesToDue: movesToDue, trees: n
 // newTrees returns empty trees. If compared is not nil, the trees call it for each comparison of
 // two items. Tests use it to measure the cost of an operation.
 func newTrees(compared func()) trees {
-	places := func() *btree.BTreeG[place] { return newTree(compared, byPlace) }
+	newIndex := func() *btree.BTreeG[indexEntry] { return newTree(compared, byKeyAndPosition) }
 	sessions := func() *btree.BTreeG[*session] {
 		return newTree(compared, func(a, b *session) bool { return a.id < b.id })
 	}
@@ -104,7 +104,7 @@ func newTrees(compared func()) trees {
 			return a.session < b.session || a.session == b.session && a.seq < b.seq
 		}),
 		locks: newTree(compared, func(a, b *lock) bool { return a.key < b.key }),
-		queue: places(), holds: places(), due: places(),
+		queue: newIndex(), holds: newIndex(), due: newIndex(),
 		forces: newTree(compared, func(a, b force) bool {
 			return cmp.Or(strings.Compare(a.key, b.key), cmp.Compare(a.fence, b.fence), cmp.Compare(a.ticket, b.ticket)) < 0
 		}),
@@ -137,7 +137,7 @@ func counted[T any](compared func(), less btree.LessFunc[T]) btree.LessFunc[T] {
 	}
 }
 
-func byPlace(a, b place) bool {
+func byKeyAndPosition(a, b indexEntry) bool {
 	order := strings.Compare(a.key, b.key)
 	return order < 0 || order == 0 && a.at < b.at
 }
@@ -167,9 +167,9 @@ func (s *state) member(id uint64) string {
 // granting reports whether grants are possible now.
 func (s *state) granting() bool { return s.open && !s.gracePeriod && !s.clusterEnded }
 
-// next returns the first place of key in tree whose position is at least at.
-func next(tree *btree.BTreeG[place], key string, at uint64) (found place, ok bool) {
-	tree.AscendGreaterOrEqual(place{key: key, at: at}, func(p place) bool {
+// next returns the first entry of key in tree whose position is at least at.
+func next(tree *btree.BTreeG[indexEntry], key string, at uint64) (found indexEntry, ok bool) {
+	tree.AscendGreaterOrEqual(indexEntry{key: key, at: at}, func(p indexEntry) bool {
 		found, ok = p, p.key == key
 		return false
 	})
@@ -177,7 +177,7 @@ func next(tree *btree.BTreeG[place], key string, at uint64) (found place, ok boo
 }
 
 // at returns the request at p.
-func (s *state) at(p place) *request {
+func (s *state) at(p indexEntry) *request {
 	r, _ := s.requests.Get(&request{session: p.session, seq: p.seq})
 	return r
 }
@@ -195,7 +195,7 @@ func (s *state) eachHolderFrom(l *lock, from uint64, f func(*request) bool) {
 	if l.holders == 0 {
 		return
 	}
-	s.holds.AscendGreaterOrEqual(place{key: l.key, at: from}, func(p place) bool {
+	s.holds.AscendGreaterOrEqual(indexEntry{key: l.key, at: from}, func(p indexEntry) bool {
 		return p.key == l.key && f(s.at(p))
 	})
 }

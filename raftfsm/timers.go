@@ -65,7 +65,7 @@ func (m *machine) holderAt(key string, rank uint64) *request {
 	if l := m.lock(key); l != nil && l.session != 0 {
 		return m.request(l.session, l.seq)
 	}
-	if p, ok := m.holds.Get(place{key: key, at: rank}); ok {
+	if p, ok := m.holds.Get(indexEntry{key: key, at: rank}); ok {
 		return m.at(p)
 	}
 	return nil

@@ -344,7 +344,7 @@ func (s *state) eachWaiter(key string, f func(*request) bool) {
 	l, _ := s.locks.Get(&lock{key: key})
 	l.eachInLane(youngest, func(w waiter) bool {
 		visitSinglesBefore(w.ticket)
-		more = more && f(s.at(w.place(key)))
+		more = more && f(s.at(w.indexEntry(key)))
 		return more
 	})
 	visitSinglesBefore(youngest)
@@ -353,7 +353,7 @@ func (s *state) eachWaiter(key string, f func(*request) bool) {
 // EachInLine calls f for a grant with its number of keys, unless the grant has ended. If f returns
 // true, EachInLine continues with the waiters of each key, by age, until f returns false for one.
 func (v *View) EachInLine(grant wire.Origin, f func(r wire.Origin, keys int) bool) {
-	g := v.s.at(place{session: grant.Session, seq: grant.Seq})
+	g := v.s.at(indexEntry{session: grant.Session, seq: grant.Seq})
 	if g == nil || g.state != granted {
 		return
 	}
