@@ -238,17 +238,17 @@ func TestAnotherServiceInTheRecordIsNamed(t *testing.T) {
 		wantAnswer(t, updated, "", "^▲ Locks are granted, but another service uses the witness", `goes on without it\. The record names billing \(`,
 			"its own Group", "Witness not in use")
 
-		cfg = c.Config("stranger")
+		cfg = c.Config("foreign")
 		cfg.NoVote = false
 		cfg.Witness = w
 		cfg.Peers = nil
 		c.Cut(2)
-		stranger, err := distlock.Start(cfg)
+		foreign, err := distlock.Start(cfg)
 		if err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(advice.GoneAfter + 5*time.Second)
-		wantAnswer(t, stranger, "", `stranger cannot join it\. The record names billing \(`, "its own Group", "!is due")
+		wantAnswer(t, foreign, "", `foreign cannot join it\. The record names billing \(`, "its own Group", "!is due")
 		wantAnswer(t, owner.Member(0), "", `^● Locks are granted\.`)
 	})
 }

@@ -34,7 +34,7 @@ type Budget struct {
 
 	// A collection may see the locks of any moment since the end of the previous one.
 	collections uint64
-	lastLocks   Locks // of the last Update
+	lastLocks   Locks // as given to the last Update
 	mostLocks   Locks // since the Update before the last collection ended
 
 	peak, earlierPeak int64 // of the rest, since periodBegan and in the period before

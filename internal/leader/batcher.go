@@ -10,6 +10,9 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
+// Each log entry costs a round trip to the followers, and with a DataDir a disk write. One entry
+// for each operation would limit the throughput, so concurrent operations share an entry.
+
 const (
 	// entriesInFlight bounds the entries that are proposed and not applied. Raft sends a follower all
 	// new entries as soon as that has answered the previous request. An item that still waits here

@@ -10,6 +10,10 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
+// In a single queue, a process that sends thousands of operations would delay all other processes.
+// So each connection has a bounded queue of its own, and the batcher fills an entry from them in
+// turn.
+
 const (
 	// maxShare bounds one queue's part of an entry while other queues are active. Their operations
 	// wait for the entries in flight, and larger entries take longer. So a process gets full entries

@@ -12,6 +12,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// The locks of a dead process must become free, but the state machine has no clock. So the leader
+// measures the time since each session's last renewal, and proposes the session's end. A late end
+// only delays the waiters, while an early one could give a key two holders.
+
 const (
 	// expiryTick is the longest sleep of the expiry loop while sessions exist. It bounds how late a
 	// session expires, and lets the loop notice a pause of this process. It equals the interval of the

@@ -6,6 +6,9 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// A revoked grant lasts until its holder confirms the revocation or loses its session. This file
+// tells a waiting caller of that moment, so that the caller need not poll.
+
 // An EndSink learns that revoked grants have ended. It does not block.
 type EndSink interface {
 	GrantEnded(fence uint64)

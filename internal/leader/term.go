@@ -38,7 +38,7 @@ type Term struct {
 	ready   chan struct{} // closed by Begin, when the state holds all earlier commits
 	done    chan struct{} // closed by EndAsync
 
-	Clock        func() time.Time // that the fences follow; may be replaced before Begin
+	Clock        func() time.Time // the fences follow this clock; may be replaced before Begin
 	Lease        Lease            // set before Begin; nil if this process has no witness
 	leaseChanged chan struct{}    // wakes awaitLease; cap 1
 

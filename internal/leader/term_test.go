@@ -128,7 +128,7 @@ func TestRenewalWaitsForACommit(t *testing.T) {
 func TestRenewalsGoTogether(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		f, term := newFakeCluster(t)
-		const sessions, pace = 100, maxRenewalDelay / 10
+		const sessions, interval = 100, maxRenewalDelay / 10
 		sinks := make([]fakelog.Sink, sessions)
 		ids := make([]uint64, sessions)
 		for i := range ids {
@@ -137,12 +137,12 @@ func TestRenewalsGoTogether(t *testing.T) {
 		began := f.LastIndex()
 		for i, id := range ids {
 			term.renew(id, 1, &sinks[i])
-			time.Sleep(pace)
+			time.Sleep(interval)
 		}
 		time.Sleep(maxRenewalDelay)
 		synctest.Wait()
 		if n := f.LastIndex() - began; n > sessions/10+1 {
-			t.Errorf("%d entries for %d renewals within %s", n, sessions, sessions*pace)
+			t.Errorf("%d entries for %d renewals within %s", n, sessions, sessions*interval)
 		}
 		for i := range sinks {
 			if got, _ := sinks[i].Got(); !slices.Equal(got, []bool{true}) {

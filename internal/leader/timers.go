@@ -10,6 +10,11 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
+// Detached grants, which outlive their session, and cooldowns end after a set time. The state
+// machine has no clock, and the clocks of two leaders cannot be compared. So the leader counts each
+// timer down and commits what is left, and the next leader continues from there. A timer may thus
+// end late, but not early.
+
 const (
 	// saveInterval is the longest time without an entry while timers run, and so the most that the
 	// crash of a leader takes from the stopwatch. Renewals usually cause entries more often.

@@ -18,7 +18,7 @@ type addressBook struct {
 type addressEntry struct {
 	wire.Peer
 	at    uint64 // the value of addressBook.updates at the last update
-	taken bool   // see Peers.NoteTaken
+	taken bool   // another service has the address now; see Peers.NoteTaken
 }
 
 // learn records the address of server. It keeps the known name if p has none.

@@ -21,7 +21,7 @@ func (ps *Peers) FindLeader(ctx context.Context) (wire.UUID, error) {
 // CallLeader makes one call to a remote leader. It uses the connection on which it has found the
 // leader, because a handshake costs a busy process several times more than a call.
 func (ps *Peers) CallLeader(ctx context.Context, kind uint8, body []byte) ([]byte, error) {
-	found, err := ps.findInformant(ctx, leads)
+	found, err := ps.findResponder(ctx, leads)
 	if err != nil {
 		return nil, err
 	}
@@ -34,7 +34,7 @@ func (ps *Peers) CallLeader(ctx context.Context, kind uint8, body []byte) ([]byt
 // AskForLeader asks one member after the other about the leader, and returns the first reply for
 // which enough(reply) is true. The search has the time of one call, and of one wait in a queue.
 func (ps *Peers) AskForLeader(ctx context.Context, enough func(wire.LeaderReply) bool) (wire.LeaderReply, error) {
-	found, err := ps.findInformant(ctx, enough)
+	found, err := ps.findResponder(ctx, enough)
 	if err != nil {
 		return wire.LeaderReply{}, err
 	}
@@ -44,18 +44,18 @@ func (ps *Peers) AskForLeader(ctx context.Context, enough func(wire.LeaderReply)
 
 func leads(r wire.LeaderReply) bool { return r.Leads }
 
-// informant is a member that has said who leads, with the open connection to it.
-type informant struct {
+// responder is a member that has said who leads, with the open connection to it.
+type responder struct {
 	reply wire.LeaderReply
 	conn  *rpc.Conn
 }
 
-// findInformant is AskForLeader, but the caller closes the connection.
-func (ps *Peers) findInformant(ctx context.Context, enough func(wire.LeaderReply) bool) (*informant, error) {
+// findResponder is AskForLeader, but the caller closes the connection.
+func (ps *Peers) findResponder(ctx context.Context, enough func(wire.LeaderReply) bool) (*responder, error) {
 	ctx, cancel := context.WithTimeout(ctx, ps.callTimeout()+ps.queueTime())
 	defer cancel()
 	successor := ps.currentHandover().next
-	found, ok := search(ctx, ps, time.Time{}, func(ctx context.Context, server wire.UUID) (*informant, wire.UUID) {
+	found, ok := search(ctx, ps, time.Time{}, func(ctx context.Context, server wire.UUID) (*responder, wire.UUID) {
 		conn, _, err := ps.Reach(ctx, server, NoHandler{})
 		if err != nil {
 			return nil, wire.UUID{}
@@ -72,8 +72,8 @@ func (ps *Peers) findInformant(ctx context.Context, enough func(wire.LeaderReply
 			conn.Close()
 			return nil, reply.Leader
 		}
-		return &informant{reply: reply, conn: conn}, reply.Leader
-	}, func(late *informant) { late.conn.Close() })
+		return &responder{reply: reply, conn: conn}, reply.Leader
+	}, func(late *responder) { late.conn.Close() })
 	if !ok {
 		return nil, errors.New("no process answered as the leader")
 	}

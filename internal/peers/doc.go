@@ -18,7 +18,7 @@
 // never displace the configured ones.
 //
 // Listed addresses (seeds.go). Gossip and the roll call look Peers and Discover up through
-// LookUpSeeds, and Listing has the latest result. Visit finds out what runs at one address.
+// LookUpSeeds, and Listing has the latest result.
 //
 // The package knows Raft only through Host. The session's connection to a leader in another process
 // is a RemoteLink (link.go).

@@ -6,6 +6,10 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// A leader can be behind the fences that were already granted, as in a new cluster or after a voter
+// was restored from a backup. Its own log cannot show that. So each process remembers the greatest
+// fence that it has received, and reports it when it connects to a leader.
+
 // fenceRecord keeps this process's SeenFence.
 type fenceRecord struct {
 	mu      sync.Mutex // guards the fields below

@@ -57,7 +57,7 @@ type Config struct {
 // Peers connects this process to the members of one Raft group. It is safe for concurrent use.
 type Peers struct {
 	Gossip *gossip.Gossip // set by the caller of New, before any search or dial
-	Lag    base.Lag       // of this process; all its parts share it
+	Lag    base.Lag       // how overloaded this process is; all its parts share it
 	Fences fenceRecord
 
 	GrantEnds GrantEnds
@@ -94,7 +94,7 @@ func New(ctx context.Context, host Host, cfg Config) *Peers {
 // overload permanent. It is nearly zero while processors are free, and always leaves the session
 // time for several retries.
 func (ps *Peers) Backoff() time.Duration {
-	const hops = 8 // of a connection, its handshake and one call
+	const hops = 8 // the messages of a connection, its handshake and one call
 	return min(ps.Lag.Extension(hops), ps.cfg.SessionTTL/4)
 }
 

@@ -18,6 +18,11 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// A partial network fault can cut a process off from the leader while both still reach other
+// members. No election repairs that, and the process would lose its locks. So a dial that fails or
+// is slow is raced against dials through other members, the relays. A server that is only busy gets
+// no such dials, because they would add to its load.
+
 const (
 	// relayAfter is how long Reach waits for a dial before it also tries the next relay. In a large
 	// cluster it waits longer; see Peers.askInterval.

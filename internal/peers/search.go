@@ -244,7 +244,7 @@ func search[T any](ctx context.Context, ps *Peers, lastChance time.Time, ask fun
 // leaderProbe tracks the calls of one search to one member.
 type leaderProbe struct {
 	times, pending int       // all calls, and unanswered calls
-	began          time.Time // of the last call
+	began          time.Time // when the last call began
 	again          time.Time // when the member may be asked again
 	last           *attempt  // nil before the first call
 }

@@ -79,8 +79,8 @@ func awaitApplied(t *testing.T, f nodetest.Fleet, index uint64) {
 // sameLogs fails the test where two members have different entries at the same index and term.
 func sameLogs(t *testing.T, f nodetest.Fleet) {
 	t.Helper()
-	type place struct{ index, term uint64 }
-	seen := make(map[place]raft.Log)
+	type position struct{ index, term uint64 }
+	seen := make(map[position]raft.Log)
 	for _, n := range f {
 		log := n.LocalRaft.Replica().Store()
 		last, err := log.LastIndex()
@@ -92,7 +92,7 @@ func sameLogs(t *testing.T, f nodetest.Fleet) {
 			if err := log.GetLog(i, &l); err != nil {
 				t.Fatal(err)
 			}
-			at := place{l.Index, l.Term}
+			at := position{l.Index, l.Term}
 			if first, ok := seen[at]; ok && (first.Type != l.Type || !bytes.Equal(first.Data, l.Data)) {
 				t.Errorf("entry %d of term %d is %s %q in one log and %s %q in that of %s", l.Index, l.Term, first.Type, first.Data, l.Type, l.Data, n.Config.Name)
 			}

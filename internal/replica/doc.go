@@ -4,7 +4,7 @@
 //
 // A [Replica] is one server of one Raft group. [Start] puts these layers around Raft:
 //
-//	network:   pacedTransport, transport, currentTermOnly, validator, durableTransport,
+//	network:   throttledTransport, transport, currentTermOnly, validator, durableTransport,
 //	           pools, Streams
 //	log:       lateEntryFilter, configurations, store.CacheRecent, parallelLog, failStop, store.Store
 //	snapshots: configurations, failStop, the snapshots of package store

@@ -27,8 +27,9 @@ const (
 	hurryTime = 250 * time.Millisecond
 )
 
-// standbyPacer decides when the pauses of all standbys end early. The zero value is ready for use.
-type standbyPacer struct {
+// standbyThrottle decides when the pauses of all standbys end early. The zero value is ready for
+// use.
+type standbyThrottle struct {
 	mu         sync.Mutex    // guards the fields below
 	due        chan struct{} // closed to end the pauses; nil if nobody has asked for it
 	grown      int64         // since due was last closed
@@ -45,7 +46,7 @@ func (r *Replica) HurryStandbys() {
 }
 
 // count records entries that this server has applied.
-func (p *standbyPacer) count(logs []*raft.Log) {
+func (p *standbyThrottle) count(logs []*raft.Log) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, l := range logs {
@@ -56,7 +57,7 @@ func (p *standbyPacer) count(logs []*raft.Log) {
 	}
 }
 
-func (p *standbyPacer) endPausesLocked() {
+func (p *standbyThrottle) endPausesLocked() {
 	p.grown = 0
 	if p.due != nil {
 		close(p.due)
@@ -65,7 +66,7 @@ func (p *standbyPacer) endPausesLocked() {
 }
 
 // nextDue returns a channel that is closed when a pause must end, or nil if none may begin.
-func (p *standbyPacer) nextDue() <-chan struct{} {
+func (p *standbyThrottle) nextDue() <-chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if time.Now().Before(p.hurryUntil) {
@@ -77,14 +78,14 @@ func (p *standbyPacer) nextDue() <-chan struct{} {
 	return p.due
 }
 
-// pacedTransport makes the pauses. It is above transport, so that LastContact reports an answer
+// throttledTransport makes the pauses. It is above transport, so that LastContact reports an answer
 // before the pause.
-type pacedTransport struct {
+type throttledTransport struct {
 	*transport
 	replica *Replica
 }
 
-func (t pacedTransport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (t throttledTransport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if len(req.Entries) == 0 || !t.replica.isStandby(id) {
 		return t.transport.AppendEntries(id, addr, req, resp)
 	}

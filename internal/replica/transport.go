@@ -12,6 +12,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// Raft does not tell its user when each follower last answered, or how much of the log it has.
+// Timeouts and membership changes need both, so this layer reads them from the passing requests.
+
 // maxAppendBytes is the approximate size limit of one request. Without it, a lagging follower would
 // have to receive maxAppendEntries of 1 MiB each within raftCallTimeout, all in memory.
 const maxAppendBytes = 2 << 20
@@ -44,7 +47,7 @@ type contact struct {
 	roundTrip        atomic.Int64  // how long the last heartbeat or vote took
 	refusedIn        atomic.Uint64 // the term in which its port was closed; 0 after an answer
 	warming          atomic.Bool   // Replica.warm is at work
-	warmed           time.Time     // when it last began; only Replica.watch uses it
+	warmed           time.Time     // when Replica.warm last began; only for Replica.watch
 
 	mu      sync.Mutex // guards the fields below
 	term    uint64     // the leadership term of the last answer

@@ -20,7 +20,7 @@ const askAhead = 100 * time.Millisecond
 // blocker is what a request waits for, as the leader has reported it.
 type blocker struct {
 	text  string // "" before the first report
-	fence uint64 // of the first holder; 0 if there is none
+	fence uint64 // the first holder's fence; 0 if there is none
 	since int64  // when that holder got its grant, in µs since 1970
 	isOwn bool   // that holder is this process
 	isKey bool   // others keep the key; otherwise the cluster grants no locks at all

@@ -10,6 +10,10 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// A session must outlive its link, which is the connection to one leader. A paused leader does not
+// even close that link. So the Manager drops a link that stays silent, finds the leader again, and
+// attaches the same session. It creates a session only if it has none.
+
 const (
 	// minRetry is the shortest pause after the leader has rejected a session; see rejectionPause.
 	// Each attempt may cost the leader a commit.

@@ -10,6 +10,10 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// A process that is cut off cannot be told that its session has expired. So it gives up its locks
+// by its own clock, before the leader can grant them again. A timer is not enough, because after a
+// pause other goroutines may run first. Each use of the session therefore checks the deadline too.
+
 // deadlineLoop gives up the session when its deadline passes, and ends expired grants. It wakes at
 // the next deadline and also every twentieth of the TTL, because Go's timers stop while the machine
 // is suspended and cfg.Clock does not. It returns when m.ctx ends.

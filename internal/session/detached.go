@@ -6,6 +6,11 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// A detached grant outlives its session, and ends at a time limit instead. It is made in two steps:
+// the Manager gets an ordinary grant, and then sets the limit. Lock returns after both. If the
+// session is lost in between, the limit may be set although no caller has the lock, so the next
+// session releases the grant (newReturnLocked).
+
 // detached describes the time limit of a detached grant. The leader measures it; an OpSetTimeLimit
 // sets it.
 type detached struct {

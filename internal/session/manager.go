@@ -101,7 +101,7 @@ type Manager struct {
 	// Sent OpForgets, kept until a later renewal shows that they are committed.
 	sentForgets []sentForget
 
-	estimate  *base.Estimate // of cfg.Clock
+	estimate  *base.Estimate // bounds cfg.Clock, mostly without a system call
 	now       time.Duration  // the latest reading or estimate of cfg.Clock
 	measured  metrics.Locks  // without Lost and SessionsLost
 	lostLocks lossCounts

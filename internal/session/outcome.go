@@ -8,6 +8,10 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// An outcome is the leader's report on one request, such as granted, queued or revoked. Requests
+// are resent, so an outcome may come twice, or after the caller has given up. The state of the
+// request therefore decides what an outcome means, and a grant that no caller wants is ended.
+
 // Outcomes implements wire.Sink. It is idempotent: an outcome affects a request only in the state
 // that expects this outcome.
 func (s *sink) Outcomes(session uint64, outs []wire.Outcome) {

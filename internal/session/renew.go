@@ -7,6 +7,10 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// The leader ends a session that is not renewed within its TTL. An answer can be delayed for any
+// time, so it proves only that the leader got the renewal after it was sent. The deadline therefore
+// counts from the send time. Missing answers also show that a link has failed.
+
 // renewLoop renews session over link, at once unless fresh is true. Each renewal follows the
 // previous request after renewAfter, whenever the answer comes. It returns true when the session is
 // lost, because the link may still serve the next session. It returns false when the link fails or

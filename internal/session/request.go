@@ -11,6 +11,11 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// This file is the caller's side of a request. The answer races with the end of the caller's
+// context and with the loss of the session. So a grant counts as held only once the caller has
+// taken it under the mutex (take). A caller that gives up ends the request at the leader too
+// (withdraw), because it may have been granted meanwhile.
+
 // Force revokes the grant of key, in any process. It returns once the holder has closed Done or the
 // holder's session has ended. If key has no holder, the error matches ErrNotHeld. If the error
 // matches ctx.Err(), ErrSessionLost or ErrClosed, the outcome is unknown.
@@ -160,7 +165,7 @@ func (m *Manager) takenLocked(g *Grant) {
 	x := g.extras
 	x.beganUnlinked = false
 	x.blocker = blocker{}
-	m.clearDeadlineLocked(g) // of queuedLocked
+	m.clearDeadlineLocked(g) // the deadline that queuedLocked has set
 	switch {
 	case x.req == nil && x.under == nil && x.handle == nil: // the extras only described the wait
 		g.extras = nil

@@ -7,6 +7,11 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// When a link ends, the Manager cannot know which operations have arrived. So it rebuilds the send
+// queue for each new link from the states of the requests, and the state machine recognizes the
+// duplicates. For that, the state machine keeps even the answer to a failed request, until an
+// OpForget says that it was received.
+
 // maxSentForgets bounds the OpForgets that are resent on a new link. Older ones are almost
 // certainly committed. A lost OpForget costs the leader a few bytes until the session ends.
 const maxSentForgets = 1 << 16

@@ -47,20 +47,20 @@ func (s *Settings) AwaitAddress(ctx context.Context, search Search, joining bool
 	guessAt := time.Now().Add(min(guessAddressAfter, time.Until(deadline)/3))
 	var repeats base.Repeats
 	for {
-		ip, doubt := s.findAddress(ctx, search)
+		ip, err := s.findAddress(ctx, search)
 		mustGuess := ip.IsValid() && time.Now().After(guessAt)
-		if doubt == nil || mustGuess {
+		if err == nil || mustGuess {
 			s.ip = ip
 			return nil
 		}
 		if repeats.Due(time.Now()) {
-			s.Logger.Info("waiting for the network", "reason", doubt.Error())
+			s.Logger.Info("waiting for the network", "reason", err.Error())
 		}
 		select {
 		case <-time.After(min(addressRetry, max(time.Until(deadline)/2, base.RoundTrip))):
 		case <-ctx.Done():
 			return fmt.Errorf("%w Config.Bind %q: %v; bring the network up, set Advertise, or bind to 127.0.0.1 if all processes run here: %w",
-				base.ErrInvalid, s.Bind, doubt, ctx.Err())
+				base.ErrInvalid, s.Bind, err, ctx.Err())
 		}
 	}
 }
@@ -78,7 +78,7 @@ func (s *Settings) findAddress(ctx context.Context, search Search) (netip.Addr, 
 		known.Answered = len(known.Unknown) == 0
 		return search.Machine.AddrToward(s.ip, known)
 	}
-	if ip, doubt := search.Machine.AddrToward(s.ip, known); doubt == nil {
+	if ip, err := search.Machine.AddrToward(s.ip, known); err == nil {
 		return ip, nil
 	}
 	known.Answered = s.Witness == nil || s.witnessAnswers(ctx, search.Spawner)

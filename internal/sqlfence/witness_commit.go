@@ -28,7 +28,7 @@ type write struct {
 	args  []any
 
 	stored      bool // the statement has changed the row
-	hasSetLevel bool // it has run with awaitStandbys
+	hasSetLevel bool // the statement has run with awaitStandbys
 }
 
 // run stores the row, and checks that it will last. After an error it may be called again.

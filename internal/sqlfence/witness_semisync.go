@@ -29,7 +29,7 @@ const safeSemisyncTimeout = 24 * time.Hour
 
 // semisync is the state of semisynchronous replication on a primary. It is zero if that is off.
 type semisync struct {
-	prefix string            // of the names on this server
+	prefix string            // how the names in values begin on this server
 	values map[string]string // the settings and the status, by their names in lower case
 }
 

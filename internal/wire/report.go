@@ -110,7 +110,7 @@ type WorstKeys []KeyCalls
 // that has more than 1/MaxReported of all harm. Counts are not inherited, so none is too high.
 func (ks *WorstKeys) Add(calls ...KeyCalls) {
 	for _, c := range calls {
-		k := ks.place(c.Key)
+		k := ks.slotFor(c.Key)
 		k.rank += c.Harm()
 		k.GaveUp += c.GaveUp
 		k.Refused += c.Refused
@@ -128,7 +128,7 @@ func (ks *WorstKeys) Add(calls ...KeyCalls) {
 	}
 }
 
-func (ks *WorstKeys) place(key []byte) *KeyCalls {
+func (ks *WorstKeys) slotFor(key []byte) *KeyCalls {
 	var lowest *KeyCalls
 	for i := range *ks {
 		k := &(*ks)[i]

@@ -46,7 +46,7 @@ func (r Roster) Encode() []byte {
 func DecodeRoster(body []byte) (Roster, error) {
 	r := NewReader(body)
 	n := r.Array(MaxFrame)
-	roster := make(Roster, 0, min(n, r.Len()/3)) // a seat takes at least three bytes
+	roster := make(Roster, 0, min(n, r.Len()/3)) // an entry takes at least three bytes
 	for range n {
 		f := r.Fields("seat", 2)
 		s := RosterEntry{Fence: r.Uint(), Member: r.Text(MaxName)}

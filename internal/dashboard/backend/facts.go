@@ -38,11 +38,11 @@ func (b *Backend) leaderFacts(ctx context.Context, term *leader.Term, committed 
 	members := b.membership.Members()
 	v, followers := b.termFacts(term, committed, members)
 	b.addPrefixes(ctx, term, &v.Memory)
-	conflicts := b.probeConflicts(ctx, serverFactsTimeout)
+	awaitForeign := b.probeForeignMembers(ctx, serverFactsTimeout)
 	if servers, err := b.servers.get(ctx, func() ([]serverFacts, error) { return b.askServers(ctx, followers), ctx.Err() }); err == nil {
 		addServerFacts(&v, servers, members)
 	}
-	v.Conflicts = conflicts()
+	v.Conflicts = awaitForeign()
 	return v
 }
 

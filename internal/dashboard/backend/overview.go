@@ -33,9 +33,9 @@ const (
 // has no data.
 func (b *Backend) Overview(ctx context.Context) diagnose.Overview {
 	o, err := b.served.get(ctx, func() (diagnose.Overview, error) {
-		conflicts := b.probeConflicts(b.ctx, probeTimeout)
+		awaitForeign := b.probeForeignMembers(b.ctx, probeTimeout)
 		v := b.facts()
-		v.Conflicts = slices.Compact(slices.Sorted(slices.Values(append(v.Conflicts, conflicts()...))))
+		v.Conflicts = slices.Compact(slices.Sorted(slices.Values(append(v.Conflicts, awaitForeign()...))))
 		o := b.diagnose(v)
 		b.shown.Store(&o)
 		return o, nil

@@ -33,7 +33,7 @@ type recorder struct {
 	grants, gaveUp uint64
 
 	term      uint64
-	leader    wire.UUID // of term
+	leader    wire.UUID // the leader of term
 	lost      time.Time // the last contact with leader, while no leader is known
 	deposed   wire.UUID // the last leader that was lost
 	deposedAt time.Time

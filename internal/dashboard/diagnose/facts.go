@@ -24,7 +24,7 @@ type Facts struct {
 	Standbys   []string  // standbys that answer
 	Conflicts  []string  // processes of another cluster that answer
 	Rejected   string    // the text of the first rejected peer
-	RejectedAt time.Time `json:",omitzero"` // when it was last rejected
+	RejectedAt time.Time `json:",omitzero"` // when that peer was last rejected
 	Old        []string  // processes with an older version
 
 	NoWitness   []string // processes that may vote and lack the witness that others have

@@ -44,19 +44,20 @@ type Job struct {
 	Runs        int       `json:"runs,omitempty"`         // in progress: at most 1, or Shards
 	Since       time.Time `json:"since,omitzero"`         // the start of the oldest of them
 	Unattended  bool      `json:"unattended,omitempty"`   // no process runs it or waits to run it
-	Blocked     bool      `json:"blocked,omitempty"`      // it has waited two minutes for its key
+	Blocked     bool      `json:"blocked,omitempty"`      // the job has waited 2 min for its key
 	Paused      bool      `json:"paused,omitempty"`
 	Triggered   bool      `json:"triggered,omitempty"` // a requested run has not started yet
 	Next        time.Time `json:"next,omitzero"`       // the next tick of a cron job
 	Retry       time.Time `json:"retry,omitzero"`      // when its failed tick runs again
-	Manual      bool      `json:"manual,omitempty"`    // it waits for triggers if it has no next tick
-	Last        JobRun    `json:"last,omitzero"`       // absent until a run has ended
-	LastOK      time.Time `json:"last_ok,omitzero"`
-	Failures    int       `json:"failures,omitempty"`    // consecutive runs
-	FailedOver  bool      `json:"failed_over,omitempty"` // the only failure was a takeover
-	Missed      time.Time `json:"missed,omitzero"`       // a tick that was skipped or is overdue
-	NeverDue    bool      `json:"never_due,omitempty"`
-	Problem     string    `json:"problem,omitempty"` // the ID of its worst finding
+	// Manual means that a cron job without a next tick waits for triggers, and does not end.
+	Manual     bool      `json:"manual,omitempty"`
+	Last       JobRun    `json:"last,omitzero"` // absent until a run has ended
+	LastOK     time.Time `json:"last_ok,omitzero"`
+	Failures   int       `json:"failures,omitempty"`    // consecutive runs
+	FailedOver bool      `json:"failed_over,omitempty"` // the only failure was a takeover
+	Missed     time.Time `json:"missed,omitzero"`       // a tick that was skipped or is overdue
+	NeverDue   bool      `json:"never_due,omitempty"`
+	Problem    string    `json:"problem,omitempty"` // the ID of its worst finding
 
 	Schedules []Schedule `json:"schedules,omitempty"` // only if the processes may have different ticks
 }

@@ -278,19 +278,19 @@ func TestNewServerInheritsNothing(t *testing.T) {
 			mustDo(t, SaveIdentity(dir, young))
 			wipe(dir)
 			if HasLog(dir) {
-				t.Fatal("the newcomer has a log")
+				t.Fatal("the new server has a log")
 			}
 			for range 2 {
 				b = openTest(t, dir)
 				snaps, err = FileSnapshots(dir, nil)
 				mustDo(t, err)
 				if has, err := raft.HasExistingState(b, b, snaps); has || err != nil {
-					t.Fatalf("the newcomer inherits: %v, %v", has, err)
+					t.Fatalf("the new server inherits: %v, %v", has, err)
 				}
 				mustDo(t, b.Close())
 				mustDo(t, SaveIdentity(dir, young))
 				if !HasLog(dir) {
-					t.Fatal("the newcomer's log is not seen")
+					t.Fatal("the new server's log is not seen")
 				}
 			}
 			mustDo(t, os.Remove(filepath.Join(dir, logFile)))

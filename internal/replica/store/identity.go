@@ -56,7 +56,7 @@ func (id Identity) CheckGroup(dir, group string) error {
 // CheckName returns an error if the directory belongs to a process with another name. With a PKI,
 // members of release v0.1.0 would reject the server under a new name.
 func (id Identity) CheckName(dir, name string) error {
-	if id.Name == "" || id.Name == name { // a newcomer has none
+	if id.Name == "" || id.Name == name { // a new identity has no name
 		return nil
 	}
 	return fmt.Errorf("DataDir %q belongs to server %s, which is bound to the name %q, and this process is %q: set Name to %q, or give it an empty directory",

@@ -18,7 +18,7 @@ import (
 // Surroundings is what a process has learned of the other processes before it opens its port.
 type Surroundings struct {
 	Listing
-	LookupError error // of the lookup that has given Listing
+	LookupError error // why the lookup of Listing has failed, or nil
 	// Answered says that the lookup or the witness has worked. So the network that the process needs
 	// is up, even if the machine has no default route.
 	Answered bool

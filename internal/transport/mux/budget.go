@@ -51,7 +51,9 @@ type attempt struct {
 	host             string
 	preauthenticated bool
 	spent            time.Duration // the processor time of its steps so far
-	limit            time.Duration // it is refused if outsiders have spent this; 0 until set
+	// limit is the level of budget.outsiders from which this handshake is refused. It is 0 until
+	// allows sets it, and lower for a host that has failed more often.
+	limit time.Duration
 }
 
 // allows reports whether a may compute its next step. Each step asks, because an attacker can begin

@@ -103,8 +103,8 @@ func TestAFloodDoesNotUseUpTheTimeOfOthers(t *testing.T) {
 		if i < 10_000 || i%100 != 0 {
 			continue
 		}
-		if !b.try(now, fmt.Sprint("newcomer", i), false, cost, true) {
-			t.Fatalf("a newcomer is rejected after %d handshakes", i)
+		if !b.try(now, fmt.Sprint("new-host", i), false, cost, true) {
+			t.Fatalf("a new host is rejected after %d handshakes", i)
 		}
 		if !b.try(now, host, true, cost, true) {
 			t.Fatalf("a member at the address of an attacker is rejected after %d handshakes", i)
@@ -115,15 +115,15 @@ func TestAFloodDoesNotUseUpTheTimeOfOthers(t *testing.T) {
 	}
 }
 
-// At the start of a flood, none of its handshakes has failed yet. They keep no newcomer out.
-func TestPendingHandshakesKeepNoNewcomerOut(t *testing.T) {
+// At the start of a flood, none of its handshakes has failed yet. They keep no new host out.
+func TestPendingHandshakesKeepNoNewHostOut(t *testing.T) {
 	var b budget
 	now := time.Now()
 	for i := range 2000 {
 		b.step(now, &attempt{host: fmt.Sprint(i % 200)}, time.Millisecond)
 	}
-	if !b.try(now, "newcomer", false, usualCost, true) {
-		t.Error("the newcomer is rejected")
+	if !b.try(now, "new-host", false, usualCost, true) {
+		t.Error("the new host is rejected")
 	}
 }
 
@@ -226,7 +226,7 @@ func TestRepeatedMessagesKeepNoMemberOut(t *testing.T) {
 		if !b.try(now, fmt.Sprint("member", i), true, usualCost, true) {
 			t.Fatalf("a member is rejected after %d repeated messages of one attacker", i+1)
 		}
-		if !b.try(now, fmt.Sprint("newcomer", i), false, usualCost, true) {
+		if !b.try(now, fmt.Sprint("new-host", i), false, usualCost, true) {
 			t.Fatalf("a new process is rejected after %d repeated messages of one attacker", i+1)
 		}
 	}
@@ -319,7 +319,7 @@ func TestDebtKeepsOnlyFailingHostsOut(t *testing.T) {
 		if !b.try(now, "member", true, usualCost, true) {
 			t.Errorf("preauthenticated %t: a member is rejected", preauthenticated)
 		}
-		if !b.try(now.Add(100*time.Millisecond), "newcomer", false, usualCost, true) {
+		if !b.try(now.Add(100*time.Millisecond), "new-host", false, usualCost, true) {
 			t.Errorf("preauthenticated %t: a new process is rejected after the flood", preauthenticated)
 		}
 		if !b.allows(now.Add(2*time.Second+time.Millisecond), &attempt{host: "outsider", preauthenticated: true}) {

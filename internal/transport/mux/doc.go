@@ -1,5 +1,6 @@
 // Package mux shares one TCP port among Raft, calls and gossip. Any program can dial that port, so
-// the Mux bounds the file descriptors, memory and processor time that a stranger can use.
+// the Mux bounds the file descriptors, memory and processor time that an unauthenticated caller can
+// use.
 //
 // # The handshake
 //

@@ -81,7 +81,7 @@ type Mux struct {
 	accept  map[wire.Kind]chan *Conn
 	load    load               // counts the incoming streams
 	pending map[*Conn]struct{} // the incoming streams that are in their handshake
-	refused bucket             // paces the accept loop
+	refused bucket             // rate-limits the accept loop
 
 	rejectedPeers rejectedPeers
 	reserve       reserve

@@ -96,7 +96,7 @@ type secrets struct {
 	key ed25519.PrivateKey // this process's key, generated at its start
 
 	mu      sync.Mutex // guards the fields below
-	subject Subject    // of leaf
+	subject Subject    // the subject for which leaf was issued
 	leaf    *tls.Certificate
 }
 

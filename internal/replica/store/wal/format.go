@@ -99,8 +99,8 @@ func decodeHeader(sector []byte) (header, error) {
 type label struct {
 	record Position
 	part   uint32 // counts the sectors of the record from 0
-	length uint32 // of the whole record, in bytes
-	sum    uint32 // of the whole record
+	length uint32 // the size of the whole record, in bytes
+	sum    uint32 // the checksum of the whole record
 }
 
 func (l label) position() Position { return l.record + Position(l.part) }

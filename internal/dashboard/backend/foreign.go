@@ -13,9 +13,9 @@ import (
 // the dead voters as members of another cluster. The dashboard reports a second cluster only if one
 // of its processes answers now.
 
-// probeConflicts begins to probe some processes that gossip has seen in another cluster, for at
-// most limit. The caller must call wait, which returns the names of those that are still in it.
-func (b *Backend) probeConflicts(ctx context.Context, limit time.Duration) (wait func() []string) {
+// probeForeignMembers begins to probe some processes that gossip has seen in another cluster, for
+// at most limit. The caller must call wait, which returns the names of those that are still in it.
+func (b *Backend) probeForeignMembers(ctx context.Context, limit time.Duration) (wait func() []string) {
 	var names []string
 	var probes base.WaitGroup
 	if seen := b.peers.Gossip.ForeignMembersSinceOpening(); len(seen) > 0 {
