@@ -39,10 +39,10 @@ const (
 	CallMeet            uint8 = 45 // facts about another cluster -> those about the receiver's cluster
 	CallEnd             uint8 = 46 // the last processes leave: end the cluster, and tell the witness
 	CallLease           uint8 = 47 // whether to beat first -> the rest of the leader's lease
-	CallInquire         uint8 = 48 // before a takeover -> where the receiver runs, and in which cluster
+	CallInquire         uint8 = 48 // before a takeover -> where the receiver runs, and its cluster
 	CallTryWitness      uint8 = 49 // the leader asks a voter whether it can write to the witness
 	CallStopping        uint8 = 50 // an instance that will leave soon, so its vote should move now
-	CallStranger        uint8 = 51 // a member has found a process of another cluster at a listed address
+	CallStranger        uint8 = 51 // a member has found a foreign process at a listed address
 	CallSchedulingDelay uint8 = 52 // a slow leader asks how long a voter waits for a processor
 	CallReport          uint8 = 53 // the lock calls of the sender, for the dashboard
 	CallWorstKeys       uint8 = 54 // the leader's worst keys of the last hour, for its successor
