@@ -1,6 +1,6 @@
 # Commands for contributors. The CI steps are defined in .ci/run.
 # "make help" prints the comments that start with "##".
-.PHONY: help test race long lint external compat model ci fuzz sweep sweep-packages planted mutants chaos kube flood faults fleet recipes bench bench-costs bench-fleet bench-scale bench-overload bench-peers bench-waiter bench-lockall bench-reads bench-one bench-size fencing-cost screenshots tidy release
+.PHONY: help test race long lint external compat model ci fuzz sweep sweep-packages planted mutants chaos kube flood faults fleet recipes bench bench-costs bench-fleet bench-scale bench-overload bench-peers bench-lockall bench-reads bench-size fencing-cost screenshots tidy release
 .DEFAULT_GOAL := help
 
 LONG = go test -count=1 -timeout 12h -tags long
@@ -149,24 +149,15 @@ bench-peers:
 bench-overload:
 	go -C bench run . -parts overload $(BENCH)
 
-## Measure how long a key stands still after SIGKILL of a process that waits for it.
-bench-waiter:
-	go -C bench run . -parts deadwaiter $(BENCH)
-
 ## Compare LockAll of 2 of 700 keys with 3,000 callers and with 100: on three
 ## processes, on three members in one process, and in the state machine alone.
 bench-lockall:
-	go -C bench run . -parts transfers -crowds 100,3000 $(BENCH)
+	go -C bench run . -parts transfers $(BENCH)
 	go test -p 1 -run '^$$' -bench '^Benchmark(LockAll|Transfers)$$' -benchtime 2s ./tests/cluster ./raftfsm
 
 ## Compare Holders, Inspect, CheckFence and a short list of Locks.
 bench-reads:
 	go test -run '^$$' -bench '^BenchmarkReads$$' -count 3 ./tests/cluster
-
-## Compare one durable caller with a bare program that has the same messages and
-## syncs, and with a caller that uses AsyncUnlock.
-bench-one:
-	go -C bench run . -parts onecaller -rounds 15 -warm 100ms -measure 400ms $(BENCH)
 
 ## Measure what the library and its setup for Kubernetes add to a binary.
 bench-size:

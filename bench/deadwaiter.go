@@ -20,7 +20,7 @@ func (b *bench) deadWaiter(ctx context.Context) (err error) {
 	}
 	defer func() { err = errors.Join(err, f.end()) }()
 	rows := [][]string{{"the waiter is", "kills", "next grant, median", "worst"}}
-	for _, from := range b.from {
+	for _, from := range []string{fromLeader, fromFollower} {
 		took := make([]time.Duration, b.kills)
 		for i := range took {
 			if took[i], err = f.killWaiter(ctx, from); err != nil {
@@ -40,7 +40,7 @@ func (f *fleet) killWaiter(ctx context.Context, from string) (time.Duration, err
 	if err != nil {
 		return 0, err
 	}
-	const key = "held" // doHold and doPair both append "-0"
+	const key = "held-0" // the first key of doHold
 	at := callerIndex(from, leader)
 	one := &load{Callers: 1, Pairs: 1}
 	waiter := f.procs[at]
@@ -49,7 +49,7 @@ func (f *fleet) killWaiter(ctx context.Context, from string) (time.Duration, err
 	if _, err := holder.call(ctx, command{Do: doHold, Load: one}); err != nil {
 		return 0, err
 	}
-	if _, err := waiter.call(ctx, command{Do: doQueue, Key: key + "-0"}); err != nil {
+	if _, err := waiter.call(ctx, command{Do: doQueue, Key: key}); err != nil {
 		return 0, err
 	}
 	killed := time.Now()

@@ -18,17 +18,13 @@ type fleet struct {
 	folder  string
 	durable bool
 	addrs   []string
-	seeds   []string // each member's Config.Peers
-	expect  int
 	procs   []*process // nil for a member that is not running
 }
 
 // variant has the settings in which a cluster differs from the plain one.
 type variant struct {
 	secret  string
-	witness string // the address of a witnessServer
-	spares  int    // further members that may vote
-	clients int    // further members with NoVote; they come last
+	clients int // further members with NoVote; they come last
 }
 
 // startFleet starts a cluster in its own folder and waits until the cluster is healthy.
@@ -38,13 +34,13 @@ func (b *bench) startFleet(ctx context.Context, store, part string) (*fleet, err
 
 // startVariant is startFleet with other settings.
 func (b *bench) startVariant(ctx context.Context, store, part string, v variant) (*fleet, error) {
-	addrs, err := freePorts(members + v.spares + v.clients)
+	addrs, err := freePorts(members + v.clients)
 	if err != nil {
 		return nil, err
 	}
 	f := &fleet{
 		variant: v, folder: filepath.Join(b.folder, part+"-"+store), durable: store == storeDurable,
-		addrs: addrs, seeds: addrs[:members+v.spares], expect: members + v.spares, procs: make([]*process, len(addrs)),
+		addrs: addrs, procs: make([]*process, len(addrs)),
 	}
 	if err := mkdir(f.folder); err != nil {
 		return nil, err
@@ -61,7 +57,7 @@ func (b *bench) startVariant(ctx context.Context, store, part string, v variant)
 // startAll starts all members at once, and waits until they have joined.
 func (f *fleet) startAll(ctx context.Context) error {
 	var joins sync.WaitGroup
-	errs := make([]error, members+f.spares+f.clients)
+	errs := make([]error, len(f.procs))
 	for i := range errs {
 		joins.Go(func() { errs[i] = f.start(ctx, i) })
 	}
@@ -71,25 +67,18 @@ func (f *fleet) startAll(ctx context.Context) error {
 
 // start launches the process of member i and lets it join.
 func (f *fleet) start(ctx context.Context, i int) error {
-	if err := f.launch(i); err != nil {
+	name := nameOf(i)
+	p, err := launch(name, filepath.Join(f.folder, name+".log"))
+	if err != nil {
 		return err
 	}
-	return f.join(ctx, i)
-}
-
-func (f *fleet) launch(i int) (err error) {
-	name := nameOf(i)
-	f.procs[i], err = launch(name, filepath.Join(f.folder, name+".log"))
-	return err
-}
-
-func (f *fleet) join(ctx context.Context, i int) error {
-	j := &join{Name: nameOf(i), Bind: f.addrs[i], Peers: f.seeds, Expect: f.expect, Secret: f.secret, Witness: f.witness}
-	j.NoVote = i >= len(f.procs)-f.clients
+	f.procs[i] = p
+	j := &join{Name: name, Bind: f.addrs[i], Peers: f.addrs[:members], Secret: f.secret}
+	j.NoVote = i >= members
 	if f.durable && !j.NoVote {
 		j.Dir = filepath.Join(f.folder, j.Name)
 	}
-	_, err := f.procs[i].call(ctx, command{Do: doJoin, Join: j})
+	_, err = p.call(ctx, command{Do: doJoin, Join: j})
 	return err
 }
 
@@ -142,6 +131,12 @@ func (f *fleet) poll(ctx context.Context) (leader int, seen []state, err error) 
 	}
 	return slices.IndexFunc(f.procs, func(p *process) bool { return p.name == seen[0].Leader }), seen, nil
 }
+
+// The roles of the member that takes the locks.
+const (
+	fromLeader   = "leader"
+	fromFollower = "follower"
+)
 
 // callerIndex returns the index of the member that takes the locks.
 func callerIndex(from string, leader int) int {

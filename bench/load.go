@@ -35,7 +35,7 @@ func (m *member) load(ctx context.Context, l *load) (*rate, error) {
 	callers := make([]*caller, l.Callers)
 	var wg sync.WaitGroup
 	for i := range callers {
-		c := &caller{cluster: m.cluster, prefix: l.Prefix + "order-" + strconv.Itoa(i) + "-", load: l, from: from, until: until}
+		c := &caller{cluster: m.cluster, prefix: "order-" + strconv.Itoa(i) + "-", load: l, from: from, until: until}
 		callers[i] = c
 		if l.Pairs > 0 {
 			wg.Go(func() { c.err = c.makePairs(ctx, l.Pairs/l.Callers, l.Value) })
@@ -118,10 +118,9 @@ func (c *caller) makePairs(ctx context.Context, n, value int) error {
 
 // hold locks l.Pairs keys and keeps them.
 func (m *member) hold(ctx context.Context, l *load) error {
-	m.held = make([]held, l.Pairs)
+	m.held = make([]*distlock.Lock, l.Pairs)
 	return share(l, func(i int) (err error) {
-		all := m.participants()
-		m.held[i], err = all[i%len(all)].lock(ctx, l.Prefix+"held-"+strconv.Itoa(i))
+		m.held[i], err = m.cluster.Lock(ctx, l.Prefix+"held-"+strconv.Itoa(i))
 		return err
 	})
 }
@@ -130,6 +129,18 @@ func (m *member) hold(ctx context.Context, l *load) error {
 func (m *member) free(ctx context.Context, l *load) error {
 	defer func() { m.held = nil }()
 	return share(l, func(i int) error { return m.held[i].Unlock(ctx) })
+}
+
+// lost counts the locks of hold that have ended.
+func (m *member) lost() (n int) {
+	for _, l := range m.held {
+		select {
+		case <-l.Done():
+			n++
+		default:
+		}
+	}
+	return n
 }
 
 // share distributes l.Pairs calls of do among l.Callers goroutines.

@@ -3,15 +3,12 @@ package main
 import (
 	"bufio"
 	"bytes"
-	"errors"
 	"fmt"
 	"os"
 	"os/signal"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"syscall"
-	"time"
 )
 
 func thisMachine(folder string) machine {
@@ -69,46 +66,18 @@ func fileSystem(folder string) (kind string) {
 	return kind
 }
 
-// read fills u with the resource usage of this process.
-func (u *usage) read() error {
-	var r syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &r); err != nil {
-		return err
-	}
-	u.CPU = time.Duration(r.Utime.Nano() + r.Stime.Nano())
+// residentBytes returns the resident memory of this process.
+func residentBytes() (int64, error) {
 	b, err := os.ReadFile("/proc/self/statm")
 	if err != nil {
-		return err
+		return 0, err
 	}
 	var size, resident int64
 	if _, err := fmt.Sscan(string(b), &size, &resident); err != nil {
-		return fmt.Errorf("/proc/self/statm: %w", err)
+		return 0, fmt.Errorf("/proc/self/statm: %w", err)
 	}
-	u.Resident = resident * int64(os.Getpagesize())
-	// These counters cover read and write. UDP packets use other system calls.
-	for _, name := range []string{"rchar", "wchar"} {
-		n, err := strconv.ParseInt(lineOf("/proc/self/io", name), 10, 64)
-		if err != nil {
-			return fmt.Errorf("/proc/self/io: %w", err)
-		}
-		u.Streamed += n
-	}
-	return nil
-}
-
-// read fills t with this machine's loopback counters.
-func (t *traffic) read() error {
-	// The first fields are received bytes and packets. Loopback receives everything it sends.
-	fields := strings.Fields(lineOf("/proc/net/dev", "lo"))
-	if len(fields) < 2 {
-		return errors.New("/proc/net/dev: no lo")
-	}
-	_, err := fmt.Sscan(fields[0]+" "+fields[1], &t.bytes, &t.packets)
-	return err
+	return resident * int64(os.Getpagesize()), nil
 }
 
 // ignoreInterrupt ignores Ctrl-C, because the parent ends its members.
 func ignoreInterrupt() { signal.Ignore(syscall.SIGINT, syscall.SIGPIPE) }
-
-// syncData syncs f as the library syncs its log.
-func syncData(f *os.File) error { return syscall.Fdatasync(int(f.Fd())) }

@@ -1,6 +1,5 @@
-// Bench measures a cluster of three real processes on loopback, and larger fleets. The same run
-// measures the machine's own disk and network latency. The output is Markdown for
-// docs/performance.md:
+// Bench measures a cluster of three real processes on loopback. Each part prints, as Markdown,
+// figures that docs/performance.md publishes:
 //
 //	go -C bench run .
 //
@@ -47,17 +46,17 @@ func run(ctx context.Context, o options, out, progress io.Writer) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(folder)) }()
-	if o.profile != "" {
-		if err := os.MkdirAll(o.profile, 0o755); err != nil {
-			return err
-		}
-	}
 	b := &bench{options: o, folder: folder, out: out, progress: progress}
 	writeMachine(out, folder, o.args)
 	measure := map[string]func(context.Context) error{
-		partThroughput: b.throughput, partFailover: b.failover, partAlone: b.alone, partMemory: b.memory, partKinds: b.kinds, partFleet: b.fleets,
-		partFlood: b.flood, partSecret: b.secrets, partValues: b.value, partTransfers: b.transfers, partRestart: b.restart, partWitness: b.witnesses,
-		partOneCaller: b.oneCaller, partDeadWaiter: b.deadWaiter, partOverload: b.overload, partBlueGreen: b.blueGreen,
+		partKinds:      b.kinds,
+		partTransfers:  b.transfers,
+		partFailover:   b.failover,
+		partDeadWaiter: b.deadWaiter,
+		partRestart:    b.restart,
+		partMemory:     b.memory,
+		partValues:     b.value,
+		partOverload:   b.overload,
 	}
 	for _, part := range o.parts {
 		if err := measure[part](ctx); err != nil {

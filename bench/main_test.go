@@ -21,25 +21,21 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// throughputProfiles is the number of profiles that the part throughput writes.
-const throughputProfiles = 3 * 3 * 2 * 2
-
 func TestRunPrintsFullTablesAndLeavesNoFiles(t *testing.T) {
-	want := map[string]int{
-		"Lock and Unlock": 1 + 2*2, "From SIGKILL of the leader to the next grant": 1 + 2, "One process alone": 1 + 1,
-	}
-	checkRun(t, "throughput,failover,alone", want, throughputProfiles)
+	checkRun(t, "transfers,failover", map[string]int{
+		"Locks of random keys out of 700, in memory, taken by a follower": 1 + 2,
+		"From SIGKILL of the leader to the next grant":                    1 + 2,
+	})
 }
 
 // checkRun checks that a short run of the parts prints the wanted number of rows under each title,
-// with a figure in every cell, and leaves no files but the profiles.
-func checkRun(t *testing.T, parts string, want map[string]int, wantProfiles int) {
+// with a figure in every cell, and leaves no files.
+func checkRun(t *testing.T, parts string, want map[string]int) {
 	t.Helper()
-	dir, profiles := t.TempDir(), t.TempDir()
+	dir := t.TempDir()
 	o, err := parse([]string{
-		"-callers", "16", "-measure", "200ms", "-warm", "50ms", "-kills", "1", "-starts", "2", "-idle", "100ms", "-keys", "2000", "-values", "2000",
-		"-sizes", "3", "-swarm", "10", "-held", "30", "-settle", "10ms", "-flooders", "64", "-rounds", "1", "-crowds", "16",
-		"-parts", parts, "-dir", dir, "-profile", profiles,
+		"-callers", "16", "-measure", "200ms", "-warm", "50ms", "-kills", "1", "-keys", "2000", "-values", "2000",
+		"-parts", parts, "-dir", dir, "-crowds", "16",
 	}, t.Output())
 	if err != nil {
 		t.Fatal(err)
@@ -62,7 +58,7 @@ func checkRun(t *testing.T, parts string, want map[string]int, wantProfiles int)
 			continue
 		}
 		tables[title]++
-		if regexp.MustCompile(`\|\s*\||\| 0 \||NaN|not measured`).MatchString(line) {
+		if regexp.MustCompile(`\|\s*\||\| 0 \||NaN`).MatchString(line) {
 			t.Errorf("a cell without a figure: %s", line)
 		}
 	}
@@ -73,9 +69,6 @@ func checkRun(t *testing.T, parts string, want map[string]int, wantProfiles int)
 	}
 	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
 		t.Errorf("left behind: %v, %v", left, err)
-	}
-	if left, err := os.ReadDir(profiles); err != nil || len(left) != wantProfiles {
-		t.Errorf("%d profiles, %v", len(left), err)
 	}
 }
 
@@ -88,7 +81,7 @@ func TestSeveralCallers(t *testing.T) {
 
 func TestBadFlagsAreRejected(t *testing.T) {
 	for _, flags := range []string{
-		"-parts speed", "-stores disk", "-from anywhere", "-callers 0", "-callers 1,x", "-kills 0", "-measure 0s", "-warm -1s", "now", "-sizes 2", "-swarm 3", "-held 0", "-flooders 0", "-rounds 0",
+		"-parts speed", "-stores disk", "-strains none", "-callers 0", "-callers 1,x", "-kills 0", "-measure 0s", "-warm -1s", "now", "-keys 0", "-values 0",
 	} {
 		if _, err := parse(strings.Fields(flags), io.Discard); err == nil {
 			t.Errorf("%q was accepted", flags)
@@ -99,7 +92,7 @@ func TestBadFlagsAreRejected(t *testing.T) {
 // An interrupted run ends soon, and so do its members.
 func TestInterruptedRunLeavesNoFiles(t *testing.T) {
 	dir := t.TempDir()
-	o, err := parse([]string{"-parts", "throughput", "-stores", "memory", "-measure", "10m", "-dir", dir}, t.Output())
+	o, err := parse([]string{"-parts", "kinds", "-measure", "10m", "-dir", dir}, t.Output())
 	if err != nil {
 		t.Fatal(err)
 	}

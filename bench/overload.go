@@ -15,11 +15,13 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
+// benchSecret is a dummy secret.
+var benchSecret = strings.Repeat("measured", 4)
+
 // strain is one way in which the processes of a cluster lack processor time.
 type strain struct {
 	name       string
 	goroutines int // that compute, for each processor
-	spares     int // members to which votes can move
 	leaderOnly bool
 	failure    func(*process) error // ends the leader during the strain; may be nil
 	run, stop  time.Duration        // the period of a process that is throttled
@@ -28,14 +30,9 @@ type strain struct {
 var strains = []strain{
 	{name: "all-50", goroutines: 50},
 	{name: "all-100", goroutines: 100},
-	{name: "all-200", goroutines: 200},
 	{name: "kill-30", goroutines: 30, failure: (*process).kill},
-	{name: "kill-50", goroutines: 50, failure: (*process).kill},
 	{name: "vanish-30", goroutines: 30, failure: vanish},
-	{name: "standbys-50", goroutines: 50, spares: 2},
-	{name: "standbys-kill-20", goroutines: 20, spares: 2, failure: (*process).kill},
 	{name: "leader-50", goroutines: 50, leaderOnly: true},
-	{name: "leader-200", goroutines: 200, leaderOnly: true},
 	{name: "stop-450ms", run: 50 * time.Millisecond, stop: 450 * time.Millisecond},
 	{name: "stop-900ms", run: 100 * time.Millisecond, stop: 900 * time.Millisecond},
 	{name: "leader-stopped", leaderOnly: true, stop: 3 * time.Second},
@@ -51,7 +48,7 @@ func strainNames() (names []string) {
 	return names
 }
 
-// overload measures three voters, any spares and a client with a secret under each strain. Each
+// overload measures three voters and a client with a secret under each strain. Each
 // member holds one lock, and takes others one after the other.
 func (b *bench) overload(ctx context.Context) error {
 	rows := [][]string{{
@@ -61,7 +58,7 @@ func (b *bench) overload(ctx context.Context) error {
 	for i, name := range b.strains {
 		s := strains[slices.Index(strainNames(), name)]
 		for _, store := range b.stores {
-			f, err := b.startVariant(ctx, store, fmt.Sprint(i, "-", name), variant{secret: benchSecret, spares: s.spares, clients: 1})
+			f, err := b.startVariant(ctx, store, fmt.Sprint(i, "-", name), variant{secret: benchSecret, clients: 1})
 			if err != nil {
 				return err
 			}
@@ -144,7 +141,7 @@ func (b *bench) endure(ctx context.Context, f *fleet, s strain) (e endurance, er
 		return e, err
 	}
 	for i, a := range loads {
-		e.grants += int(a.Index)
+		e.grants += int(a.Grants)
 		e.lost += holders[i].Lost
 		e.median = max(e.median, a.Load.P50)
 		e.longest = max(e.longest, a.Load.Longest)
@@ -196,7 +193,7 @@ func askAll(ctx context.Context, procs []*process, of func(*process) command) ([
 func (s strain) apply(ctx context.Context, p *process, lasts time.Duration) (time.Duration, error) {
 	if s.goroutines > 0 {
 		a, err := p.call(ctx, command{Do: doSpin, Load: &load{Callers: s.goroutines, Measure: lasts}})
-		return a.Took, err
+		return a.Delay, err
 	}
 	end := time.Now().Add(lasts)
 	var err error

@@ -65,6 +65,3 @@ func grouped(n int64) string {
 func mebi(bytes int64) string { return fmt.Sprintf("%.1f MiB", float64(bytes)/(1<<20)) }
 
 func mkdir(path string) error { return os.MkdirAll(path, 0o700) }
-
-// traffic counts the loopback traffic of all processes since the machine booted.
-type traffic struct{ bytes, packets int64 }

@@ -41,16 +41,9 @@ func (b *bench) transfersOf(ctx context.Context, f *fleet, callers int, first ma
 			return nil, err
 		}
 		b.note("transfers: %d callers, %d keys per lock", callers, keys)
-		name := fmt.Sprintf("%s-%d-%d", partTransfers, callers, keys)
-		if err := b.profileAll(ctx, f, doProfile, name, leader); err != nil {
-			return nil, err
-		}
 		l := &load{Callers: callers, Warm: b.warm, Measure: b.measure, Accounts: accounts, Keys: keys}
 		a, err := f.procs[callerIndex(fromFollower, leader)].call(ctx, command{Do: doLoad, Load: l, Timeout: callTimeout + l.Warm + l.Measure})
 		if err != nil {
-			return nil, err
-		}
-		if err := b.profileAll(ctx, f, doWrite, name, leader); err != nil {
 			return nil, err
 		}
 		r := a.Load

@@ -35,14 +35,7 @@ func (c *caller) lock(ctx context.Context, i int) (*distlock.Lock, error) {
 	if c.load.Accounts > 0 {
 		return c.transfer(ctx)
 	}
-	if c.load.Async {
-		return c.cluster.Lock(ctx, c.key(i), distlock.AsyncUnlock())
-	}
-	if c.load.Kind == 0 && c.load.Keys == 0 {
-		return c.cluster.Lock(ctx, c.key(i))
-	}
 	k := kinds[c.load.Kind]
-	k.keys = max(k.keys, c.load.Keys)
 	key := c.key(i)
 	if k.one {
 		key = "one"

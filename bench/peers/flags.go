@@ -16,11 +16,9 @@ import (
 var (
 	part        = flag.String("part", "", "loopback or network (default both; the network part needs root)")
 	systemNames = flag.String("systems", "", "measure only the systems whose names match this regular `expression`")
-	onlyEtcd    = flag.Bool("only-etcd", false, "measure only the durable library and etcd")
 	rounds      = flag.Int("rounds", 4, "number of rounds")
 	warmUp      = flag.Duration("warm", 300*time.Millisecond, "duration of the load before each measurement")
 	dataDir     = flag.String("dir", "/var/tmp", "directory for the servers' data; it should be on a disk")
-	noSecret    = flag.Bool("no-secret", false, "run the library without encryption, like the other systems")
 	refNames    = listFlag("ref", nil, "names of other builds of the library", func(s string) (string, error) { return s, nil })
 	refBinaries = listFlag("ref-binary", nil, "this program, built with each of those libraries", exec.LookPath)
 
@@ -34,7 +32,6 @@ var (
 	arriveFor     = flag.Duration("arrivals", 1500*time.Millisecond, "network: least duration of each measurement")
 	leastRequests = flag.Int("requests", requestsForP99, "network: least number of requests for each figure, in all rounds together")
 	keys          = flag.String("keys", "", "network: new for a key for each request, or hot for one key at the lowest rate (default both)")
-	idleFor       = flag.Duration("idle", 0, "network: also measure the idle processor time, for so long")
 )
 
 // maxRate bounds the goroutines that pile up in front of an overloaded system.
@@ -69,12 +66,10 @@ func checkFlags() error {
 		return fmt.Errorf("-part is %q, but must be loopback or network", *part)
 	case !slices.Contains([]string{"", "new", "hot"}, *keys):
 		return fmt.Errorf("-keys is %q, but must be new or hot", *keys)
-	case *onlyEtcd && *systemNames != "":
-		return errors.New("-only-etcd and -systems exclude each other")
 	case min(*rounds, *leastRequests) < 1 || min(*measured, *busyFor, *arriveFor) <= 0:
 		return errors.New("-rounds, -requests, -measure, -busy and -arrivals must be positive")
-	case min(*warmUp, *idleFor, slices.Min(*roundTrips)) < 0:
-		return errors.New("-warm, -idle and -round-trips must not be negative")
+	case min(*warmUp, slices.Min(*roundTrips)) < 0:
+		return errors.New("-warm and -round-trips must not be negative")
 	case slices.Min(*rates) < 1 || slices.Max(*rates) > maxRate:
 		return fmt.Errorf("-rates must be from 1 to %d", maxRate)
 	case scenarios()[0].measured().Count < minArrivals:

@@ -68,9 +68,6 @@ func run() error {
 
 // compare runs the parts that the flags select.
 func compare(ctx context.Context) error {
-	if *onlyEtcd {
-		*systemNames = "^(distlock, durable.*|etcd)$"
-	}
 	names, err := regexp.Compile(*systemNames)
 	if err != nil {
 		return fmt.Errorf("-systems: %w", err)

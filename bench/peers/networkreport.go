@@ -12,7 +12,7 @@ import (
 const networkConditions = `Each server and the load process has a network namespace on this machine. Requests arrive at a fixed
 rate, and each locks and unlocks a key. Both times are in ms, and count from the planned arrival:
 "granted" until the work can begin, and "released" until the release is acknowledged. distlock
-uses %s, and calls Do with Wait and Caller. The other systems do not encrypt.
+uses a Secret (TLS), and calls Do with Wait and Caller. The other systems do not encrypt.
 
 Percentiles cover the requests of all rounds. Parentheses hold the lowest and the highest round.
 CPU is processor time in ms per second. The delay line's includes the kernel's work to receive.
@@ -21,15 +21,13 @@ CPU is processor time in ms per second. The delay line's includes the kernel's w
 // printNetworkReport prints the results of the network part as Markdown.
 func printNetworkReport(out io.Writer, setup string, systems []*system, comparisons []comparison) {
 	fmt.Fprintf(out, "\nMeasured on %s, in %d rounds.\n\n", setup, *rounds)
-	fmt.Fprintf(out, networkConditions, encryption())
+	fmt.Fprint(out, networkConditions)
 	for _, sc := range scenarios() {
 		sc.print(out, systems, comparisons)
 	}
-	printHead(out, "Without load", "system", "fsync of 4 KiB before the start, µs", "CPU: idle servers", "CPU: idle client")
+	printHead(out, "Without load", "system", "fsync of 4 KiB before the start, µs")
 	for _, s := range systems {
-		printRow(out, s.name, number(s.median(func(t turn) float64 { return t.fsync })),
-			idleCell(s, func(t turn) float64 { return t.idle }),
-			idleCell(s, func(t turn) float64 { return t.client }))
+		printRow(out, s.name, number(s.median(func(t turn) float64 { return t.fsync })))
 	}
 }
 
@@ -50,13 +48,6 @@ func (sc scenario) print(out io.Writer, systems []*system, comparisons []compari
 			printRow(out, c.String(), sc.ratio(c, series.medianGranted), sc.ratio(c, series.medianReleased), sc.ratio(c, series.cpu))
 		}
 	}
-}
-
-func idleCell(s *system, figure func(turn) float64) string {
-	if *idleFor == 0 {
-		return "needs -idle"
-	}
-	return withRange(s.median(figure), each(s.turns, figure))
 }
 
 func (sc scenario) row(s *system) []string {

@@ -84,7 +84,7 @@ func playNetworkRound(ctx context.Context, systems []*system) error {
 
 // startTogether starts the systems. When all are ready, it puts load on one after the other.
 func startTogether(ctx context.Context, systems ...*system) error {
-	planned := *idleFor
+	var planned time.Duration
 	for _, sc := range scenarios() {
 		planned += time.Duration(len(systems)) * (*warmUp + sc.measured().duration() + 2*drainTime)
 	}
@@ -121,11 +121,6 @@ func (s *system) takeNetworkTurn(ctx context.Context, planned time.Duration, awa
 		return err
 	}
 	return s.takeTurn(ctx, &n, planned, func(ctx context.Context, c *cluster, t *turn) error {
-		if *idleFor > 0 {
-			if err := c.measureIdle(ctx, t, *idleFor); err != nil {
-				return err
-			}
-		}
 		awaitTurn()
 		return n.measure(ctx, s, c, t)
 	})

@@ -17,7 +17,7 @@ import (
 	"go.etcd.io/etcd/api/v3/version"
 )
 
-const conditions = `Each system has three servers and one load process, all on this machine. distlock uses %s;
+const conditions = `Each system has three servers and one load process, all on this machine. distlock uses a Secret (TLS);
 etcd and Redis do not encrypt. The etcd client (concurrency.Mutex) talks to the leader. The
 Redis client (redsync) has a connection for each caller, and the servers use "appendfsync always".
 `
@@ -51,17 +51,10 @@ func versionOf(name string, command []string) (string, error) {
 	return fmt.Sprintf("%s %s", name, regexp.MustCompile(`[0-9.]+`).Find(out)), nil
 }
 
-func encryption() string {
-	if *noSecret {
-		return "no Secret"
-	}
-	return "a Secret (TLS)"
-}
-
 // printReport prints the results of the loopback part as Markdown.
 func printReport(out io.Writer, setup string, systems []*system, comparisons []comparison) {
 	fmt.Fprintf(out, "\nMeasured on %s.\nFigures are medians of %d rounds of %v.\n\n", setup, *rounds, *measured)
-	fmt.Fprintf(out, conditions, encryption())
+	fmt.Fprint(out, conditions)
 
 	printHead(out, "Pairs of Lock and Unlock per second, and median latency of Lock", cells("system", workloadName)...)
 	for _, s := range systems {

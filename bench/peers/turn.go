@@ -75,10 +75,7 @@ func (s *system) takeTurn(ctx context.Context, at site, planned time.Duration, m
 		return err
 	}
 	defer log.Close()
-	c := &cluster{site: at, dir: dir, log: log}
-	if !*noSecret {
-		c.secret = rand.Text() + rand.Text()
-	}
+	c := &cluster{site: at, dir: dir, log: log, secret: rand.Text() + rand.Text()}
 	defer c.kill()
 	t, err := c.run(ctx, s, measure)
 	if err != nil {
