@@ -28,8 +28,21 @@ type caller struct {
 	err     error
 }
 
-// load runs the callers of l and returns their rate.
-func (m *member) load(ctx context.Context, l *load) (*rate, error) {
+var errNoSample = errors.New("no Lock or no Unlock ended in the measured interval")
+
+// load runs the callers of l and returns their rate. A busy machine can stall them for all of a
+// short interval. load then measures again for twice as long, until ctx ends.
+func (m *member) load(ctx context.Context, l load) (*rate, error) {
+	for {
+		r, err := m.loadOnce(ctx, &l)
+		if !errors.Is(err, errNoSample) || ctx.Err() != nil {
+			return r, err
+		}
+		l.Measure *= 2
+	}
+}
+
+func (m *member) loadOnce(ctx context.Context, l *load) (*rate, error) {
 	from := time.Now().Add(l.Warm)
 	until := from.Add(l.Measure)
 	callers := make([]*caller, l.Callers)
@@ -58,8 +71,8 @@ func (m *member) load(ctx context.Context, l *load) (*rate, error) {
 	if l.Pairs > 0 {
 		return nil, nil
 	}
-	if len(locks) == 0 {
-		return nil, errors.New("no lock was granted in the measured time")
+	if len(locks) == 0 || pairs == 0 {
+		return nil, errNoSample
 	}
 	slices.Sort(locks)
 	r.PerSecond = float64(pairs) / l.Measure.Seconds()

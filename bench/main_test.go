@@ -21,22 +21,29 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
+const transfersTitle = "Locks of random keys out of 700, in memory, taken by a follower"
+
 func TestRunPrintsFullTablesAndLeavesNoFiles(t *testing.T) {
 	checkRun(t, "transfers,failover", map[string]int{
-		"Locks of random keys out of 700, in memory, taken by a follower": 1 + 2,
-		"From SIGKILL of the leader to the next grant":                    1 + 2,
+		transfersTitle: 1 + 2,
+		"From SIGKILL of the leader to the next grant": 1 + 2,
 	})
+}
+
+// No call can end within a nanosecond, as in a longer interval on a machine that stalls.
+func TestIntervalWithoutSampleIsRepeated(t *testing.T) {
+	checkRun(t, "transfers", map[string]int{transfersTitle: 1 + 2}, "-warm", "0", "-measure", "1ns")
 }
 
 // checkRun checks that a short run of the parts prints the wanted number of rows under each title,
 // with a figure in every cell, and leaves no files.
-func checkRun(t *testing.T, parts string, want map[string]int) {
+func checkRun(t *testing.T, parts string, want map[string]int, flags ...string) {
 	t.Helper()
 	dir := t.TempDir()
-	o, err := parse([]string{
+	o, err := parse(append([]string{
 		"-callers", "16", "-measure", "200ms", "-warm", "50ms", "-kills", "1", "-keys", "2000", "-values", "2000",
 		"-parts", parts, "-dir", dir, "-crowds", "16",
-	}, t.Output())
+	}, flags...), t.Output())
 	if err != nil {
 		t.Fatal(err)
 	}

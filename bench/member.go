@@ -55,7 +55,7 @@ func (m *member) execute(c command) answer {
 	case doPair:
 		err = m.pair(ctx, c.Key)
 	case doLoad:
-		a.Load, err = m.load(ctx, c.Load)
+		a.Load, err = m.load(ctx, *c.Load)
 	case doQueue:
 		err = m.queue(ctx, c.Key)
 	case doSpin:
