@@ -18,9 +18,8 @@
 // A process exchanges member lists with the seeds and with addresses that it remembers (join.go).
 // It never stops, because memberlist removes failed nodes from its list, and the two halves of a
 // partitioned group must find each other again. Voters and standbys are hubs: they list every
-// process. A client lists only the hubs and a few other clients
-// (partial.go). So a client's cost does not grow with the fleet, and a false suspicion reaches few
-// processes.
+// process. A client lists only the hubs and a few other clients (partial.go). So a client's cost
+// does not grow with the fleet, and a false suspicion reaches few processes.
 //
 // # Packets and streams
 //

@@ -212,16 +212,17 @@ func (g *Gossip) settings() *memberlist.Config {
 // filter it in place.
 func (g *Gossip) Members() []Member { return g.members.list() }
 
-// ForeignMembers returns the processes of another open cluster of this group that were seen in the last
-// minutes.
-func (g *Gossip) ForeignMembers() []Member { return g.members.conflicting() }
+// ForeignMembers returns the processes of this group that belong to another open cluster, and were
+// seen in the last five minutes.
+func (g *Gossip) ForeignMembers() []Member { return g.members.listForeign() }
 
-// ForeignMembersSinceOpening returns those ForeignMembers that were seen after the own cluster had opened.
-// The others are worth a probe, but no report.
-func (g *Gossip) ForeignMembersSinceOpening() []Member { return g.members.conflictingSinceOpening() }
+// ForeignMembersSinceOpening returns the foreign members that were seen after this process's
+// cluster had opened. The others may have died with an earlier cluster, so they are worth a probe,
+// but no report.
+func (g *Gossip) ForeignMembersSinceOpening() []Member { return g.members.listForeignSinceOpening() }
 
-// Changed returns a channel that receives a value when Members may have changed. At a hub of a
-// crowd, it does not report the changes of clients.
+// Changed returns a channel that receives a value when Members may have changed. In a voter or
+// standby that lists many processes (see crowd), it does not report the changes of clients.
 func (g *Gossip) Changed() <-chan struct{} { return g.changed }
 
 // Rediscover starts the next search for peers early, even if enough peers are listed. Call it when

@@ -16,6 +16,11 @@ import (
 	"github.com/godistlock/distlock/internal/transport/discovery"
 )
 
+// memberlist joins only the addresses that it is given, and only once. But peers start in any
+// order, the result of discovery changes, and the halves of a partitioned group forget each other.
+// So a process searches for peers for as long as it runs. Many addresses may have no process, so
+// attempts run concurrently.
+
 // Timing of the search for peers. While this process is alone or lists fewer peers than it expects,
 // the search is fast: the pause doubles from firstRetry up to fastRetry. Otherwise the pause is
 // slowRetry, so that two halves of a group that have lost each other join again. Rediscover

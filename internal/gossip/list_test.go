@@ -15,7 +15,7 @@ import (
 // uncachedList computes the expected result of list without the cache.
 func (t *table) uncachedList(now time.Time) []Member {
 	rows := slices.SortedFunc(maps.Values(t.rows), func(a, b *row) int { return order(a.Member, b.Member) })
-	gone := func(r *row) bool { return r.inConflict || r.State != Alive && now.Sub(r.Since) > deadFor }
+	gone := func(r *row) bool { return r.foreign || r.State != Alive && now.Sub(r.Since) > deadFor }
 	all := []Member{{Meta: t.self, State: Alive, Since: t.since}}
 	for _, r := range rows {
 		if gone(r) {

@@ -94,9 +94,9 @@ func (t *transport) reject(what inputKind, from net.Addr, err error) {
 		addr = host
 	}
 	if t.rejected != nil {
-		t.rejected(addr, why.Word(), "its gossip "+why.String())
+		t.rejected(addr, why.Code(), "its gossip "+why.String())
 	}
-	if t.repeats.Due(time.Now(), host+" "+why.Word()) {
+	if t.repeats.Due(time.Now(), host+" "+why.Code()) {
 		t.log.Warn(fmt.Sprintf("peer rejected: a gossip %s from %s %s", what, addr, why), "addr", addr)
 	}
 }

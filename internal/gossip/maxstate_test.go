@@ -14,7 +14,7 @@ func TestMaxStateFitsIntoTheFiller(t *testing.T) {
 	largest := Meta{
 		Instance: wire.UUID{1}, Server: wire.UUID{2}, Cluster: wire.UUID{3},
 		Name: strings.Repeat("n", wire.MaxName), Addr: strings.Repeat("a", wire.MaxAddr),
-		Term: math.MaxUint64, Expect: 255, Voters: 255, Format: MaxFormat, Machine: maxPlace, PlatformZone: maxPlace,
+		Term: math.MaxUint64, Expect: 255, Voters: 255, Format: MaxFormat, Machine: maxFailureDomain, PlatformZone: maxFailureDomain,
 		SessionTTL: wire.MaxHeldFor, Started: math.MaxUint64,
 	}
 	for _, m := range []Meta{small, largest} {

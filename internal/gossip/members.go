@@ -18,6 +18,14 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
+// memberlist's own list is not enough for the callers of this package. It omits dead processes,
+// which an operator wants to see, and it knows nothing of clusters. So a table follows memberlist's
+// events, and decides which processes memberlist may add.
+//
+// A process is foreign if it belongs to another open cluster than this process. The table keeps
+// foreign processes apart from the members, so that nobody takes them for peers, but the leaders of
+// the two clusters can still find each other.
+
 // State is the liveness of a process, as this process sees it.
 type State string
 
@@ -37,14 +45,14 @@ type Member struct {
 
 // Bounds and timeouts of the member table.
 const (
-	maxMembers   = filter.MaxMembers // live members; more are rejected
-	maxDead      = 1024
-	extraDead    = maxDead / 8 // are kept but not listed, so that not every death needs a sort
-	maxConflicts = 64
-	deadFor      = 5 * time.Minute // a dead member stays listed, so that an operator finds it
-	conflictFor  = 5 * time.Minute // and so does a conflict
+	maxMembers = filter.MaxMembers // live members; more are rejected
+	maxDead    = 1024
+	extraDead  = maxDead / 8 // are kept but not listed, so that not every death needs a sort
+	maxForeign = 64
+	deadFor    = 5 * time.Minute // a dead member stays listed, so that an operator finds it
+	foreignFor = 5 * time.Minute // and so does a foreign member
 
-	conflictLogDelay = 5 * time.Second // how long a conflict must last before it is logged
+	foreignLogDelay = 5 * time.Second // how long two clusters coexist before that is logged
 
 	suspectAfter = probeInterval / 2  // time for the indirect probes and the probe over a stream
 	suspectFor   = 20 * probeInterval // a peer that is not Failed by then has answered another process
@@ -65,23 +73,23 @@ type table struct {
 	stored  wire.UUID // Config.Stored
 	probes  probeCounts
 
-	mu            sync.Mutex // guards the fields below
-	self          Meta
-	since         time.Time
-	closed        bool
-	rows          map[string]*row // by node name
-	sorted        []*row          // the same rows, sorted by name and instance
-	inRaft        map[*row]bool   // the Alive rows that announce a role in Raft
-	living        int             // rows that are Alive
-	superseded    int             // Alive rows whose process has restarted since
-	servers       int             // other Alive rows for which isServer is true
-	givenUp       wire.UUID       // the cluster that this process gave up most recently
-	reportedSize  int             // the number of live processes, according to greetings
-	conflicts     map[wire.UUID]conflict
-	otherCluster  wire.UUID // the other open cluster of the last conflict
-	conflictSince time.Time // when the conflict with otherCluster began
-	listed        []Member  // the cached result of list, never modified; nil if stale
-	listedUntil   time.Time // when listed expires: a suspicion or a dead row times out
+	mu             sync.Mutex // guards the fields below
+	self           Meta
+	since          time.Time
+	closed         bool
+	rows           map[string]*row             // by node name
+	sorted         []*row                      // the same rows, sorted by name and instance
+	inRaft         map[*row]bool               // the Alive rows that announce a role in Raft
+	living         int                         // rows that are Alive
+	superseded     int                         // Alive rows whose process has restarted since
+	servers        int                         // other Alive rows for which isServer is true
+	givenUp        wire.UUID                   // the cluster that this process gave up last
+	reportedSize   int                         // live processes, according to greetings
+	foreign        map[wire.UUID]foreignMember // by instance
+	foreignCluster wire.UUID                   // the cluster of the latest foreign member
+	foreignSince   time.Time                   // when foreignCluster was first seen
+	listed         []Member                    // caches list, never modified; nil if stale
+	listedUntil    time.Time                   // when a suspicion or a dead row in listed times out
 }
 
 type row struct {
@@ -90,12 +98,12 @@ type row struct {
 	missedAt   time.Time      // the first unanswered probe since the last reply; zero if none
 	rechecks   int            // exchanges that are still to be tried after its failure
 	superseded bool           // a later instance of the same process is known
-	inConflict bool           // its open cluster conflicts with this process's, so it is hidden
+	foreign    bool           // the process belongs to another open cluster, so list omits it
 	displaced  bool           // see Gossip.NoteDisplaced
 }
 
-// conflict is a process of another open cluster.
-type conflict struct {
+// foreignMember is a process of another open cluster.
+type foreignMember struct {
 	Member
 	// sinceOpening says that a message has named the process since the own cluster opened. Otherwise
 	// it is only left over in the list, and may have died with the cluster that this one replaces.
@@ -108,7 +116,7 @@ func (t *table) init(self Meta, log *slog.Logger) {
 	t.since = time.Now()
 	t.rows = map[string]*row{}
 	t.inRaft = map[*row]bool{}
-	t.conflicts = map[wire.UUID]conflict{}
+	t.foreign = map[wire.UUID]foreignMember{}
 }
 
 func (t *table) close() {
@@ -136,24 +144,24 @@ func (t *table) setSelf(m Meta) bool {
 	t.switchCluster(m.Cluster)
 	t.self = m
 	t.listed = nil
-	for _, r := range t.rows { // after the own cluster opens, listed processes may conflict with it
-		r.inConflict = t.conflictsWith(r.Meta)
-		if r.inConflict && r.State == Alive {
-			t.keepConflict(r.Meta, t.conflicts[r.Instance].sinceOpening)
+	for _, r := range t.rows { // after the own cluster opens, listed processes may be foreign
+		r.foreign = t.isForeign(r.Meta)
+		if r.foreign && r.State == Alive {
+			t.keepForeign(r.Meta, t.foreign[r.Instance].sinceOpening)
 		}
 	}
 	return true
 }
 
-// conflictsWith reports whether m and this process belong to different open clusters. While one
+// isForeign reports whether m and this process belong to different open clusters. While one
 // cluster is not open, the two must see each other, so that the unopened one ends.
-func (t *table) conflictsWith(m Meta) bool {
+func (t *table) isForeign(m Meta) bool {
 	return m.inOpenCluster() && t.self.inOpenCluster() && m.Cluster != t.self.Cluster
 }
 
 func (m Meta) inOpenCluster() bool { return m.Open && !m.Cluster.IsZero() }
 
-// forged reports whether conflicting metadata for node must be forged. That is the case if node is
+// forged reports whether foreign metadata for node must be forged. That is the case if node is
 // a known member of this process's open cluster, because an instance never changes its open
 // cluster. Accepting such a message would hide the member until its next update. t.mu must be held.
 func (t *table) forged(node string) bool {
@@ -180,28 +188,28 @@ func parseNode(n *memberlist.Node) (Meta, error) {
 	return m, nil
 }
 
-// noteIfForeignNode is noteIfForeign for a node of memberlist. It also warns of the conflict.
+// noteIfForeignNode is noteIfForeign for a node of memberlist. It also logs the foreign cluster.
 func (t *table) noteIfForeignNode(n *memberlist.Node) bool {
 	m, err := parseNode(n)
 	if err != nil {
 		return false
 	}
-	other := t.noteIfForeign(n.Name, m)
-	if other {
-		t.warnOfConflict(m)
+	foreign := t.noteIfForeign(n.Name, m)
+	if foreign {
+		t.warnOfForeign(m)
 	}
-	return other
+	return foreign
 }
 
-// noteIfForeign records the conflict with m if m belongs to another open cluster, and reports that.
+// noteIfForeign records m if it belongs to another open cluster, and reports that.
 func (t *table) noteIfForeign(node string, m Meta) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	other := t.conflictsWith(m) && !t.forged(node)
-	if other {
-		t.recordConflict(m)
+	foreign := t.isForeign(m) && !t.forged(node)
+	if foreign {
+		t.recordForeign(m)
 	}
-	return other
+	return foreign
 }
 
 // admit checks an alive message. An error keeps the node out of memberlist.
@@ -216,7 +224,7 @@ func (t *table) admit(n *memberlist.Node) error {
 	err = t.checkAlive(n.Name, m)
 	switch {
 	case errors.Is(err, errForeign):
-		t.warnOfConflict(m)
+		t.warnOfForeign(m)
 	case errors.Is(err, errFull):
 		if t.repeats.Due(time.Now(), "full") {
 			t.log.Warn("peer rejected: the cluster has too many members", "member", m.Name, "addr", m.Addr)
@@ -231,15 +239,15 @@ func (t *table) checkAlive(node string, m Meta) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	r := t.rows[node]
-	if t.conflictsWith(m) && t.forged(node) {
+	if t.isForeign(m) && t.forged(node) {
 		return errForged
 	}
-	if t.conflictsWith(m) {
+	if t.isForeign(m) {
 		if r != nil {
-			r.inConflict = true
+			r.foreign = true
 			t.listed = nil
 		}
-		t.recordConflict(m)
+		t.recordForeign(m)
 		return errForeign
 	}
 	if r == nil || r.State != Alive {
@@ -292,9 +300,9 @@ func (t *table) put(n *memberlist.Node, s State) bool {
 	r.Meta = m
 	r.State = s
 	r.addr = netip.AddrPortFrom(a.Unmap(), n.Port)
-	r.inConflict = t.conflictsWith(m)
-	if s == Alive && !r.inConflict {
-		t.resolveConflicts(m)
+	r.foreign = t.isForeign(m)
+	if s == Alive && !r.foreign {
+		t.forgetForeignAt(m)
 	}
 	if !canWait {
 		t.listed = nil
@@ -428,74 +436,76 @@ func (t *table) hasEnoughPeers() bool {
 	return t.present() > 0 && t.present()+1 >= expect
 }
 
-// recordConflict records a message that m belongs to another open cluster. t.mu must be held.
-func (t *table) recordConflict(m Meta) {
+// recordForeign records a message that m belongs to another open cluster. t.mu must be held.
+func (t *table) recordForeign(m Meta) {
 	now := time.Now()
-	if t.otherCluster != m.Cluster || now.Sub(t.conflictSince) > conflictFor {
-		t.otherCluster = m.Cluster
-		t.conflictSince = now
+	if t.foreignCluster != m.Cluster || now.Sub(t.foreignSince) > foreignFor {
+		t.foreignCluster = m.Cluster
+		t.foreignSince = now
 	}
-	t.keepConflict(m, true)
+	t.keepForeign(m, true)
 }
 
-// keepConflict adds m to t.conflicts, if there is room. t.mu must be held.
-func (t *table) keepConflict(m Meta, sinceOpening bool) {
+// keepForeign adds m to t.foreign, if there is room. t.mu must be held.
+func (t *table) keepForeign(m Meta, sinceOpening bool) {
 	now := time.Now()
-	for id, c := range t.conflicts {
-		if now.Sub(c.Since) > conflictFor {
-			delete(t.conflicts, id)
+	for id, c := range t.foreign {
+		if now.Sub(c.Since) > foreignFor {
+			delete(t.foreign, id)
 		}
 	}
-	if _, ok := t.conflicts[m.Instance]; ok || len(t.conflicts) < maxConflicts {
-		t.conflicts[m.Instance] = conflict{Member{Meta: m, State: Alive, Since: now}, sinceOpening}
+	if _, ok := t.foreign[m.Instance]; ok || len(t.foreign) < maxForeign {
+		t.foreign[m.Instance] = foreignMember{Member{Meta: m, State: Alive, Since: now}, sinceOpening}
 	}
 }
 
-// resolveConflicts removes the conflicts with the live process m, and with earlier processes at its
-// address. They would otherwise be listed again when m stops. t.mu must be held.
-func (t *table) resolveConflicts(m Meta) {
-	maps.DeleteFunc(t.conflicts, func(_ wire.UUID, c conflict) bool { return c.Addr == m.Addr && c.Started <= m.Started })
+// forgetForeignAt removes the live process m from t.foreign, and the earlier processes at its
+// address. They would otherwise be listed as foreign again when m stops. t.mu must be held.
+func (t *table) forgetForeignAt(m Meta) {
+	maps.DeleteFunc(t.foreign, func(_ wire.UUID, c foreignMember) bool { return c.Addr == m.Addr && c.Started <= m.Started })
 }
 
-// warnOfConflict logs a conflict if it persists. A short conflict is normal: when a new cluster
-// replaces one that has lost its majority, the last member of the old one joins within a second.
-// t.mu must not be held, because the logger is user code.
-func (t *table) warnOfConflict(m Meta) {
+// warnOfForeign logs the cluster of m if it persists. Two clusters are normal for a moment: when a
+// new cluster replaces one that has lost its majority, the last member of the old one joins within
+// a second. t.mu must not be held, because the logger is user code.
+func (t *table) warnOfForeign(m Meta) {
 	t.mu.Lock()
-	lasts := t.otherCluster == m.Cluster && time.Since(t.conflictSince) >= conflictLogDelay
+	lasts := t.foreignCluster == m.Cluster && time.Since(t.foreignSince) >= foreignLogDelay
 	t.mu.Unlock()
 	if !lasts {
 		return
 	}
-	if t.repeats.Due(time.Now(), "conflict") {
+	if t.repeats.Due(time.Now(), "foreign") {
 		t.log.Error("two clusters of one group: a lock can have two holders; one cluster ends when the leaders reach each other; if the other cluster has no leader, stop its processes and move their DataDirs away",
 			"member", m.Name, "addr", m.Addr)
 	}
 }
 
-func (t *table) conflicting() []Member { return t.conflictsWhere(func(conflict) bool { return true }) }
-
-func (t *table) conflictingSinceOpening() []Member {
-	return t.conflictsWhere(func(c conflict) bool { return c.sinceOpening })
+func (t *table) listForeign() []Member {
+	return t.listForeignWhere(func(foreignMember) bool { return true })
 }
 
-func (t *table) conflictsWhere(matches func(conflict) bool) []Member {
+func (t *table) listForeignSinceOpening() []Member {
+	return t.listForeignWhere(func(c foreignMember) bool { return c.sinceOpening })
+}
+
+func (t *table) listForeignWhere(matches func(foreignMember) bool) []Member {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if len(t.conflicts) == 0 {
+	if len(t.foreign) == 0 {
 		return nil
 	}
-	// If a process of this cluster is alive at an address, the conflicting process at that address has
+	// If a process of this cluster is alive at an address, the foreign process at that address has
 	// ended or has joined this cluster.
 	ours := map[string]bool{t.self.Addr: true}
 	for _, r := range t.rows {
-		if r.State == Alive && !r.inConflict {
+		if r.State == Alive && !r.foreign {
 			ours[r.Addr] = true
 		}
 	}
 	var all []Member
-	for _, c := range t.conflicts {
-		if time.Since(c.Since) <= conflictFor && t.conflictsWith(c.Meta) && !ours[c.Addr] && matches(c) {
+	for _, c := range t.foreign {
+		if time.Since(c.Since) <= foreignFor && t.isForeign(c.Meta) && !ours[c.Addr] && matches(c) {
 			all = append(all, c.Member)
 		}
 	}
@@ -543,7 +553,7 @@ func (t *table) relist(now time.Time) {
 				until(r.Since.Add(deadFor + 1))
 			}
 			isHiddenDead := r.State != Alive && r != listedDead
-			if r.inConflict || isHiddenDead {
+			if r.foreign || isHiddenDead {
 				continue
 			}
 			all = append(all, r.Member)
@@ -572,7 +582,7 @@ func (t *table) deadToList(instances []*row) (last *row) {
 	}
 	for _, r := range instances {
 		switch {
-		case r.inConflict:
+		case r.foreign:
 		case r.State == Alive:
 			return nil
 		case last == nil || r.Since.After(last.Since):

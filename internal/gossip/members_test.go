@@ -177,7 +177,7 @@ func TestUnansweredProbesMakeAPeerSuspect(t *testing.T) {
 }
 
 // Hazard 24: gossip keeps two open clusters apart, and lets an unopened one hear of an open one.
-func TestOnlyTwoOpenClustersConflict(t *testing.T) {
+func TestForeignNeedsTwoOpenClusters(t *testing.T) {
 	x, y := wire.NewUUID(), wire.NewUUID()
 	for _, c := range []struct {
 		name          string
@@ -205,8 +205,8 @@ func TestOnlyTwoOpenClustersConflict(t *testing.T) {
 			if foreign := tab.noteIfForeignNode(node(b)); foreign == c.letIn {
 				t.Errorf("foreign: %v", foreign)
 			}
-			if got := len(tab.conflicting()); (got == 0) != c.letIn {
-				t.Errorf("%d conflicts", got)
+			if got := len(tab.listForeign()); (got == 0) != c.letIn {
+				t.Errorf("%d foreign members", got)
 			}
 			if got := len(tab.list()); (got == 2) != c.letIn {
 				t.Errorf("%d are listed", got)
@@ -215,7 +215,7 @@ func TestOnlyTwoOpenClustersConflict(t *testing.T) {
 	}
 }
 
-func TestAConflictThatComesLaterHidesAMember(t *testing.T) {
+func TestAMemberThatBecomesForeignIsHidden(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		self, b := meta("me"), meta("b")
 		var log strings.Builder
@@ -226,33 +226,33 @@ func TestAConflictThatComesLaterHidesAMember(t *testing.T) {
 		if !tab.setSelf(self) || tab.setSelf(self) {
 			t.Error("setSelf must report a change exactly once")
 		}
-		if names(tab.list()) != "me alive" || names(tab.conflicting()) != "b alive" {
-			t.Errorf("list: %s; conflicts: %s", names(tab.list()), names(tab.conflicting()))
+		if names(tab.list()) != "me alive" || names(tab.listForeign()) != "b alive" {
+			t.Errorf("list: %s; foreign: %s", names(tab.list()), names(tab.listForeign()))
 		}
-		time.Sleep(conflictLogDelay)
+		time.Sleep(foreignLogDelay)
 		self.Term++
 		tab.setSelf(self)
-		if got := names(tab.conflictingSinceOpening()); got != "" || log.Len() > 0 {
+		if got := names(tab.listForeignSinceOpening()); got != "" || log.Len() > 0 {
 			t.Errorf("b may be dead, but is reported as %q, and in the log as %q", got, &log)
 		}
 		_ = tab.note(b, Alive)
-		if got := names(tab.conflictingSinceOpening()); got != "b alive" {
+		if got := names(tab.listForeignSinceOpening()); got != "b alive" {
 			t.Errorf("after a message of b: %q", got)
 		}
 		if log.Len() > 0 {
 			t.Errorf("logged at once: %s", log.String())
 		}
-		time.Sleep(conflictLogDelay)
+		time.Sleep(foreignLogDelay)
 		for range 100 {
 			_ = tab.note(b, Alive)
 		}
 		if n := strings.Count(log.String(), "two clusters of one group"); n != 1 {
-			t.Errorf("the conflict is logged %d times", n)
+			t.Errorf("the foreign cluster is logged %d times", n)
 		}
 		self.Cluster, self.Open = wire.UUID{}, false // the own cluster has ended
 		tab.setSelf(self)
-		if names(tab.list()) != "b alive, me alive" || len(tab.conflicting()) != 0 {
-			t.Errorf("after the local cluster is gone: %s; conflicts: %s", names(tab.list()), names(tab.conflicting()))
+		if names(tab.list()) != "b alive, me alive" || len(tab.listForeign()) != 0 {
+			t.Errorf("after the local cluster is gone: %s; foreign: %s", names(tab.list()), names(tab.listForeign()))
 		}
 	})
 }
@@ -274,13 +274,13 @@ func TestForgedMetadataDoesNotHideAMember(t *testing.T) {
 	if tab.noteIfForeignNode(node(lie)) {
 		t.Error("the peer's member list is rejected")
 	}
-	if names(tab.list()) != "b alive, me alive" || len(tab.conflicting()) != 0 {
-		t.Errorf("list: %s; conflicts: %s", names(tab.list()), names(tab.conflicting()))
+	if names(tab.list()) != "b alive, me alive" || len(tab.listForeign()) != 0 {
+		t.Errorf("list: %s; foreign: %s", names(tab.list()), names(tab.listForeign()))
 	}
 }
 
-// An operator ends a conflict: a process of the other cluster restarts, and joins ours.
-func TestConflictEndsWithTheProcess(t *testing.T) {
+// An operator restarts a process of the other cluster, and it joins ours.
+func TestForeignMemberIsForgottenAfterItsRestart(t *testing.T) {
 	self, b := meta("me"), meta("b")
 	self.Cluster, self.Open = wire.NewUUID(), true
 	tab := newTable(self, nil)
@@ -293,26 +293,26 @@ func TestConflictEndsWithTheProcess(t *testing.T) {
 	next.Started = 2
 	next.Cluster = self.Cluster
 	_ = tab.note(next, Alive)
-	if names(tab.list()) != "b alive, me alive" || len(tab.conflicting()) != 0 {
-		t.Errorf("list: %s; conflicts: %s", names(tab.list()), names(tab.conflicting()))
+	if names(tab.list()) != "b alive, me alive" || len(tab.listForeign()) != 0 {
+		t.Errorf("list: %s; foreign: %s", names(tab.list()), names(tab.listForeign()))
 	}
 }
 
-func TestConflictsAreBoundedAndExpire(t *testing.T) {
+func TestForeignMembersAreBoundedAndExpire(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		self := meta("me")
 		self.Cluster, self.Open = wire.NewUUID(), true
 		tab := newTable(self, nil)
-		for i := range maxConflicts + 10 {
+		for i := range maxForeign + 10 {
 			b := meta(fmt.Sprint(i))
 			b.Cluster, b.Open = wire.NewUUID(), true
 			_ = tab.note(b, Alive)
 		}
-		if got := len(tab.conflicting()); got != maxConflicts {
+		if got := len(tab.listForeign()); got != maxForeign {
 			t.Errorf("%d are remembered", got)
 		}
-		time.Sleep(conflictFor + time.Second)
-		if got := len(tab.conflicting()); got != 0 {
+		time.Sleep(foreignFor + time.Second)
+		if got := len(tab.listForeign()); got != 0 {
 			t.Errorf("%d never expire", got)
 		}
 	})

@@ -47,8 +47,8 @@ type Meta struct {
 
 	Witness     bool // it has a Config.Witness
 	WitnessDown bool // its calls of the witness fail
-	SharesLease bool // it has one, and its release gets leases from the leader, not from reads
-	Unverified  bool // it has one, and has not yet seen a beat of its cluster there
+	SharesLease bool // it has a witness, and its build gets the lease from the leader
+	Unverified  bool // it has a witness, and has not yet seen a beat of its cluster there
 
 	Zone    FailureDomain // of its Config.Zone
 	Machine FailureDomain // of its kernel's boot ID
@@ -63,26 +63,28 @@ type Meta struct {
 	Started uint64 // its join time by its own wall clock (see Millis); used only for ordering
 }
 
-// FailureDomain is a short hash of the name of a zone or machine. Zero is an unknown place. Two names have
-// the same FailureDomain once in 16 million, and then count as one.
+// FailureDomain identifies a zone or a machine, whose processes may fail together. It is a short
+// hash of the name, or zero if the name is unknown. Two names have the same hash once in 16
+// million, and then count as one domain.
 type FailureDomain uint32
 
-// FailureDomainOf returns the FailureDomain of name, or zero for "". The result must be the same in all releases.
+// FailureDomainOf returns the hash of name, or zero for "". All releases must return the same
+// value, because their processes compare it.
 func FailureDomainOf(name string) FailureDomain {
 	if name == "" {
 		return 0
 	}
 	sum := sha256.Sum256([]byte(name))
-	return max(FailureDomain(binary.BigEndian.Uint32(sum[:]))&maxPlace, 1)
+	return max(FailureDomain(binary.BigEndian.Uint32(sum[:]))&maxFailureDomain, 1)
 }
 
-// The places travel in bits 16 to 63 of the flags. Release v0.1.0 ignores unknown flags, but
-// refuses another field.
+// Meta.Zone and Meta.Machine travel in bits 16 to 63 of the flags. Release v0.1.0 ignores unknown
+// flags, but refuses another field.
 const (
-	placeBits    = 24
-	maxPlace     = 1<<placeBits - 1
-	zoneShift    = 16
-	machineShift = zoneShift + placeBits
+	failureDomainBits = 24
+	maxFailureDomain  = 1<<failureDomainBits - 1
+	zoneShift         = 16
+	machineShift      = zoneShift + failureDomainBits
 )
 
 // MaxFormat bounds Meta.Format.
@@ -150,7 +152,7 @@ func (m Meta) fillerStart() []byte {
 	}
 	start := binary.AppendVarint(nil, max(m.MaxState, 0))
 	start = binary.AppendVarint(start, capacity)
-	start = binary.AppendVarint(start, int64(m.PlatformZone&maxPlace))
+	start = binary.AppendVarint(start, int64(m.PlatformZone&maxFailureDomain))
 	return bytes.TrimRight(start, "\x00")
 }
 
@@ -165,7 +167,7 @@ func (m *Meta) readFiller(filler []byte) {
 	if capacity := next(); m.MaxState > 0 {
 		m.Capacity = max(capacity, m.MaxState)
 	}
-	m.PlatformZone = FailureDomain(next() & maxPlace)
+	m.PlatformZone = FailureDomain(next() & maxFailureDomain)
 }
 
 // encodeFilled encodes m with a filler of random length. memberlist loses one of two queued
@@ -197,7 +199,7 @@ func (m Meta) encodeWith(filler int) []byte {
 }
 
 func (m Meta) flags() uint64 {
-	f := flagDashboard | uint64(m.Zone&maxPlace)<<zoneShift | uint64(m.Machine&maxPlace)<<machineShift
+	f := flagDashboard | uint64(m.Zone&maxFailureDomain)<<zoneShift | uint64(m.Machine&maxFailureDomain)<<machineShift
 	for _, b := range []struct {
 		on  bool
 		bit uint64
@@ -244,8 +246,8 @@ func decodeMeta(p []byte) (Meta, error) {
 	m.SharesLease = f&flagSharesLease != 0
 	m.Unverified = f&flagUnverified != 0
 	m.DiskHangs = f&flagDiskHangs != 0
-	m.Zone = FailureDomain(f >> zoneShift & maxPlace)
-	m.Machine = FailureDomain(f >> machineShift & maxPlace)
+	m.Zone = FailureDomain(f >> zoneShift & maxFailureDomain)
+	m.Machine = FailureDomain(f >> machineShift & maxFailureDomain)
 	m.Format = r.Uint()
 	m.Started = r.Uint()
 	ttl := r.Uint()

@@ -63,16 +63,16 @@ func TestOmitsSelfHasItsOwnFlag(t *testing.T) {
 	}
 }
 
-// Processes of different releases compare their places, and must not read them as flags.
-func TestPlacesKeepTheirValuesAndBits(t *testing.T) {
+// Processes of different releases compare failure domains, and must not read them as flags.
+func TestFailureDomainsKeepTheirValuesAndBits(t *testing.T) {
 	if got := FailureDomainOf("abc"); got != 0x7816bf { // SHA-256 of "abc" begins with ba7816bf
-		t.Errorf("the place of abc is %x", got)
+		t.Errorf("the failure domain of abc is %x", got)
 	}
 	if got := FailureDomainOf(""); got != 0 {
-		t.Errorf("the place without a name is %x", got)
+		t.Errorf("the failure domain without a name is %x", got)
 	}
 	if got := (Meta{Zone: 0xabcdef, Machine: 0xfedcba}).flags() ^ (Meta{}).flags(); got != 0xfedcba_abcdef_0000 {
-		t.Errorf("the places change the bits %x", got)
+		t.Errorf("the failure domains change the bits %x", got)
 	}
 }
 

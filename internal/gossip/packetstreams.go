@@ -15,6 +15,10 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 )
 
+// A process with certificates and no secret has no key to encrypt UDP packets, so it sends them
+// over TLS streams. memberlist still expects the behavior of UDP: a packet may be lost, but sending
+// never blocks. So each destination has a queue and its own goroutine.
+
 // PacketStreams provides the streams that carry packets in place of UDP. The caller dials, accepts
 // and secures them.
 //

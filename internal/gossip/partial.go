@@ -11,20 +11,21 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A hub lists every process, and every process lists it. Voters and standbys are hubs. While there
-// is no cluster, the processes with the lowest names are the hubs, because one of them will
-// bootstrap the cluster.
+// In plain memberlist every process lists every other one, so its cost grows with the fleet. Such a
+// full mesh fails on busy machines: late replies to probes become suspicions that every process
+// repeats, and then no cluster forms.
 //
-// A client lists the hubs and a few other clients, so that its cost does not grow with the fleet. A
-// full mesh fails on busy machines, because late replies to probes become suspicions that every
-// process repeats, and then no cluster forms.
+// So only a few processes, the hubs, list every process and are listed by every process. Voters and
+// standbys are hubs. While there is no cluster, the processes with the lowest names are the hubs,
+// because one of them will bootstrap the cluster. A client lists the hubs and a few other clients.
 const (
 	maxFounders = 8 // processes with the lowest names
 	maxOthers   = 8 // other clients that a client lists
 )
 
-// In a crowd, clients come and go all the time. Each reader of a hub's list visits all members, so
-// the list shows the changes of clients in batches. Only the changes of servers are urgent.
+// A crowd is a fleet of so many processes that clients come and go all the time. Each reader of a
+// hub's list visits all members, so the list shows the changes of clients in batches. Only the
+// changes of servers are urgent.
 const (
 	crowd      = 64                     // processes
 	crowdDelay = 500 * time.Millisecond // gathers many changes, and adds little to the delay of gossip
@@ -108,8 +109,9 @@ func decodeGreeting(p []byte) (greeting, error) {
 	return greeting{m, int(min(size, maxMembers))}, err
 }
 
-// Size estimates the number of live processes, including those that a client does not list. Pace
-// periodic work by Size: by the length of Members, the clients of a large fleet would be too fast.
+// Size estimates the number of live processes, including those that a client does not list. Derive
+// the interval of periodic work from Size. With the length of Members, the clients of a large fleet
+// would do that work too often.
 func (g *Gossip) Size() int {
 	t := &g.members
 	t.mu.Lock()

@@ -196,10 +196,10 @@ func TestTwoOpenClustersNeverMerge(t *testing.T) {
 		untilSees(t, c, "a alive, b alive, c alive")
 		untilSees(t, a, "a alive, c alive")
 		untilSees(t, b, "b alive, c alive")
-		until(t, a, "a's conflict", func() bool { return names(a.ForeignMembers()) == "b alive" })
-		until(t, b, "b's conflict", func() bool { return names(b.ForeignMembers()) == "a alive" })
+		until(t, a, "a's foreign member", func() bool { return names(a.ForeignMembers()) == "b alive" })
+		until(t, b, "b's foreign member", func() bool { return names(b.ForeignMembers()) == "a alive" })
 		if len(c.ForeignMembers()) != 0 {
-			t.Errorf("c reports a conflict with %s", names(c.ForeignMembers()))
+			t.Errorf("c reports %s as foreign", names(c.ForeignMembers()))
 		}
 	})
 }

@@ -18,6 +18,11 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
+// memberlist's own transport opens its own sockets, and passes on all input unchecked. But gossip
+// shares one port with Raft and the lock calls, and bad input must not crash the application. So
+// this transport takes its packets and streams from Config, and passes all input through package
+// filter.
+
 // Bounds of the transport. Traffic beyond them is dropped: gossip tolerates losses, and must never
 // block.
 const (

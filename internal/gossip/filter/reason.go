@@ -21,8 +21,8 @@ func (r Reason) String() string {
 	}[r]
 }
 
-// Word returns the reason in one word.
-func (r Reason) Word() string { return [...]string{"secret", "secret", "group", "noise"}[r] }
+// Code returns the short name of the reason, for programs to compare.
+func (r Reason) Code() string { return [...]string{"secret", "secret", "group", "noise"}[r] }
 
 // Rejection is the error for a packet or stream whose sender is at fault.
 type Rejection struct{ Reason Reason }
