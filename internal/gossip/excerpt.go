@@ -13,6 +13,10 @@ import (
 // fleet. A hub of a crowd therefore keeps the list that memberlist has written last, and answers
 // clients from it. memberlist then gets the client's news as packets.
 //
+// This keeps the leader's work for each member constant. Without it, a rolling update of the
+// clients costs the leader about 60 % more at 1,000 members, and the gap grows with the fleet.
+// "make bench-scale" measures that work.
+//
 // An excerpt has only entries that are still current, because a new client would believe an old
 // one. If the list lacks such an entry that the client needs, memberlist writes a new list.
 
