@@ -18,9 +18,9 @@ func TestLongGoBlocksCompile(t *testing.T) {
 }
 
 func TestLongBrokenBlocksDoNotCompile(t *testing.T) {
-	program := blocksOf(t, "go", "README.md")[0].code
+	program := firstProgram(t).code
 	for what, code := range map[string]string{
-		"an unknown method":   strings.Replace(program, ".Lock(", ".Lok(", 1),
+		"an unknown method":   strings.Replace(program, ".Do(", ".Doo(", 1),
 		"a wrong type":        strings.Replace(program, "Start(cfg)", "Start(&cfg)", 1),
 		"an unused value":     strings.Replace(program, "func main() {", "func main() {\nunused := 1", 1),
 		"a missing import":    strings.Replace(program, `"net/http"`, "", 1),

@@ -43,7 +43,8 @@ var (
 	mux                *http.ServeMux
 	getStock, putStock http.Handler
 	admins             interface{ Verify(name, password string) bool }
-	work               func(context.Context) error
+	work, sendMail     func(context.Context) error
+	deductStock        func(context.Context, distlock.Fence) error
 	report             func(context.Context, time.Time) error
 	sell               func(*sql.Tx, string) error
 	change             func([]byte) []byte
@@ -158,15 +159,26 @@ func must(t *testing.T, err error) {
 func TestReadmeCompiles(t *testing.T) {
 	t.Parallel()
 	blocks := blocksOf(t, "go", "README.md")
-	if len(blocks) == 0 {
-		t.Fatal("the README has no Go")
+	calls := []string{".Do(", ".RunSingleton(", ".RunCron("}
+	if len(blocks) != len(calls) {
+		t.Fatalf("the README has %d blocks of Go; want one for each of %q", len(blocks), calls)
 	}
-	for _, part := range []string{"package main\n", "distlock.Start(", ".Lock(", ".Unlock(", ".Fence()"} {
-		if !strings.Contains(blocks[0].code, part) {
-			t.Errorf("the first program has no %q", part)
+	for i, b := range blocks {
+		if !strings.Contains(b.code, calls[i]) || strings.Count(b.code, "\n") > 10 {
+			t.Errorf("%s:%d does not show %q in at most ten lines", b.page, b.line, calls[i])
 		}
 	}
-	must(t, compile(t, ".", blocks...))
+	must(t, compile(t, ".", append(blocks, firstProgram(t))...))
+}
+
+// firstProgram returns the whole program to which the README sends a newcomer.
+func firstProgram(t *testing.T) block {
+	t.Helper()
+	blocks := blocksOf(t, "go", "docs/getting-started.md")
+	if len(blocks) == 0 || !strings.HasPrefix(blocks[0].code, "package main\n") {
+		t.Fatal("docs/getting-started.md does not begin with a whole program")
+	}
+	return blocks[0]
 }
 
 func TestGoBlocksAreFormatted(t *testing.T) {

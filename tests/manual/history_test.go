@@ -66,13 +66,16 @@ func TestDocCommentsTellNoHistory(t *testing.T) {
 	}
 }
 
-// historyPattern matches the name of each release in the changelog's headings and in the list of
-// the compatibility tests, and phrases that mean an old release.
+// historyPattern matches the name of each earlier release in the changelog's headings and in the
+// list of the compatibility tests, and phrases that mean an old release.
 func historyPattern(t *testing.T) *regexp.Regexp {
+	current := currentVersion(t)
 	patterns := []string{`(earlier|older|old|previous|former|first)\s+(releases?|builds?)`, `formerly`}
 	for file, name := range map[string]string{"CHANGELOG.md": `(?m)^## (v\S+)`, "tests/compat/releases.txt": `(?m)^(\w\S*)`} {
 		for _, m := range regexp.MustCompile(name).FindAllStringSubmatch(read(t, file), -1) {
-			patterns = append(patterns, regexp.QuoteMeta(m[1]))
+			if m[1] != current {
+				patterns = append(patterns, regexp.QuoteMeta(m[1]))
+			}
 		}
 	}
 	return regexp.MustCompile(`(?i)\b(` + strings.Join(patterns, "|") + `)\b`)

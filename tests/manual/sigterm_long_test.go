@@ -19,49 +19,45 @@ import (
 )
 
 // People deploy the first program that they copy. The test is the other member of its cluster.
-func TestLongFirstProgramsAreSafeToDeploy(t *testing.T) {
-	for _, page := range []string{"README.md", "docs/getting-started.md"} {
-		t.Run(page, func(t *testing.T) {
-			addrs := strings.Fields(withFreePorts(t, "127.0.0.1:1 127.0.0.1:2 127.0.0.1:3"))
-			web, peers := addrs[0], addrs[1:]
-			exe := buildProgram(t, strings.Replace(blocksOf(t, "go", page)[0].code, `":8080"`, `"`+web+`"`, 1))
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-			defer cancel()
-			shop := exec.CommandContext(ctx, exe, web)
-			shop.Env = []string{"DISTLOCK_BIND=" + peers[0], "DISTLOCK_PEERS=" + strings.Join(peers, ","), "DISTLOCK_EXPECT=2"}
-			shop.Stderr = t.Output()
-			must(t, shop.Start())
-			t.Cleanup(func() { shop.Wait() }) // after a failure, the end of ctx has killed it
-			other, err := distlock.JoinContext(ctx, distlock.Config{Bind: peers[1], Peers: peers, Expect: 2})
-			must(t, err)
-			defer other.Close()
-			await(ctx, t, "the program listens", func() bool { return listens(web) })
+func TestLongFirstProgramIsSafeToDeploy(t *testing.T) {
+	addrs := strings.Fields(withFreePorts(t, "127.0.0.1:1 127.0.0.1:2 127.0.0.1:3"))
+	web, peers := addrs[0], addrs[1:]
+	exe := buildProgram(t, firstProgram(t).code)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	shop := exec.CommandContext(ctx, exe, web)
+	shop.Env = []string{"DISTLOCK_BIND=" + peers[0], "DISTLOCK_PEERS=" + strings.Join(peers, ","), "DISTLOCK_EXPECT=2"}
+	shop.Stderr = t.Output()
+	must(t, shop.Start())
+	t.Cleanup(func() { shop.Wait() }) // after a failure, the end of ctx has killed it
+	other, err := distlock.JoinContext(ctx, distlock.Config{Bind: peers[1], Peers: peers, Expect: 2})
+	must(t, err)
+	defer other.Close()
+	await(ctx, t, "the program listens", func() bool { return listens(web) })
 
-			_, err = other.Lock(ctx, "stuck")
-			must(t, err)
-			if status := order(ctx, web, "stuck"); status != "503 Service Unavailable" {
-				t.Fatalf("an order behind a stuck holder: %s", status)
-			}
+	_, err = other.Lock(ctx, "stuck")
+	must(t, err)
+	if status := order(ctx, web, "stuck"); status != "503 Service Unavailable" {
+		t.Fatalf("an order behind a stuck holder: %s", status)
+	}
 
-			held, err := other.Lock(ctx, "busy")
-			must(t, err)
-			running := make(chan string, 1)
-			go func() { running <- order(ctx, web, "busy") }()
-			await(ctx, t, "the order waits", func() bool {
-				keys, _ := other.Locks(ctx, "busy")
-				return len(keys) == 1 && len(keys[0].Waiters) == 1
-			})
-			must(t, shop.Process.Signal(syscall.SIGTERM))
-			await(ctx, t, "the program takes no more orders", func() bool { return !listens(web) })
-			must(t, held.Unlock(ctx))
-			if status := <-running; status != "200 OK" {
-				t.Errorf("the order that ran at SIGTERM: %s", status)
-			}
-			must(t, shop.Wait())
-			if _, err := other.TryLock(ctx, "busy"); err != nil {
-				t.Errorf("the program has taken its vote or its lock with it: %v", err)
-			}
-		})
+	held, err := other.Lock(ctx, "busy")
+	must(t, err)
+	running := make(chan string, 1)
+	go func() { running <- order(ctx, web, "busy") }()
+	await(ctx, t, "the order waits", func() bool {
+		keys, _ := other.Locks(ctx, "busy")
+		return len(keys) == 1 && len(keys[0].Waiters) == 1
+	})
+	must(t, shop.Process.Signal(syscall.SIGTERM))
+	await(ctx, t, "the program takes no more orders", func() bool { return !listens(web) })
+	must(t, held.Unlock(ctx))
+	if status := <-running; status != "200 OK" {
+		t.Errorf("the order that ran at SIGTERM: %s", status)
+	}
+	must(t, shop.Wait())
+	if _, err := other.TryLock(ctx, "busy"); err != nil {
+		t.Errorf("the program has taken its vote or its lock with it: %v", err)
 	}
 }
 

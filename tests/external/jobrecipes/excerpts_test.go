@@ -2,6 +2,7 @@ package jobrecipes
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log" //nolint:depguard // a recipe is code of the application
 	"net/http"
@@ -13,18 +14,23 @@ import (
 // The manual shows the code of this file outside any function that a test could call. tests/manual
 // checks that the copies are exact.
 
-func handlerOfReadme(cluster distlock.Locker) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		// The key has one holder in all processes.
-		lock, err := cluster.Lock(r.Context(), r.PathValue("sku"), distlock.Wait(5*time.Second))
-		if err != nil {
-			log.Print(err) // it names other processes, which customers must not see
-			http.Error(w, "try again later", http.StatusServiceUnavailable)
-			return
-		}
-		defer lock.Unlock(r.Context())
-		fmt.Fprintln(w, "sold with fence", lock.Fence())
+func orderOfReadme(ctx context.Context, cluster distlock.Locker, deductStock func(context.Context, distlock.Fence) error) error {
+	err := cluster.Do(ctx, "sku-42", func(ctx context.Context, fence distlock.Fence) error {
+		// No other caller, in any process, holds this key now. ctx ends if the lock is lost.
+		return deductStock(ctx, fence)
+	}, distlock.Wait(5*time.Second))
+	if errors.Is(err, distlock.ErrBusy) {
+		return errors.New("too many orders for this product; try again")
 	}
+	return err
+}
+
+func singletonOfReadme(ctx context.Context, cluster *distlock.Cluster, sendMail func(context.Context) error) error {
+	return cluster.RunSingleton(ctx, "mailer", sendMail) // moves if its process stops or dies
+}
+
+func cronOfReadme(ctx context.Context, cluster *distlock.Cluster, report func(context.Context, time.Time) error) error {
+	return cluster.RunCron(ctx, "report", distlock.Daily(3, 0, time.UTC), report)
 }
 
 func handlerOfGettingStarted(cluster distlock.Locker) http.HandlerFunc {

@@ -19,6 +19,26 @@ import (
 	"github.com/godistlock/distlock/internal/harness/scenario"
 )
 
+func TestScenariosOfReadmeSingleton(t *testing.T) {
+	scenario.Run(t, func(_ *testing.T, s *scenario.Scenario) {
+		s.Singleton(func(ctx context.Context, p *scenario.Pod, job scenario.Func) error {
+			return singletonOfReadme(ctx, p.Cluster, job)
+		})
+	})
+}
+
+func TestScenariosOfReadmeCron(t *testing.T) {
+	scenario.Run(t, func(_ *testing.T, s *scenario.Scenario) {
+		s.Tick = time.Date(2000, 1, 1, 3, 0, 0, 0, time.UTC)
+		s.Cron(func(ctx context.Context, p *scenario.Pod, job func()) error {
+			return cronOfReadme(ctx, p.Cluster, func(context.Context, time.Time) error {
+				job()
+				return nil
+			})
+		}, scenario.NewCluster...)
+	})
+}
+
 func TestScenariosOfMailer(t *testing.T) {
 	scenario.Run(t, func(t *testing.T, s *scenario.Scenario) {
 		var urls sync.Map // what each pod knows
