@@ -32,6 +32,7 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/name: shop
+        shop-locks: member # locks: the headless Service selects this label
     spec:
       serviceAccountName: shop # locks
       enableServiceLinks: false
@@ -49,8 +50,7 @@ spec:
             - name: DISTLOCK_GROUP # locks: names the Lease and the headless Service
               value: shop # locks
             - name: DISTLOCK_SECRET # locks
-              valueFrom: # locks
-                secretKeyRef: {name: shop-locks, key: secret} # locks
+              valueFrom: {secretKeyRef: {name: shop-locks, key: secret}} # locks
             - name: DISTLOCK_PEERS # locks: only for "distlock run" in this pod
               value: shop-locks:7950 # locks
             - name: SHOP_ADMIN # locks: where main serves cluster.Handler(); no Service exposes it

@@ -7,7 +7,7 @@ spec:
   template:
     metadata:
       labels:
-        # networkpolicy.yaml admits this label. The shops' own label would put the pod into their
+        # networkpolicy.yaml admits this label. The shops' own labels would put the pod into their
         # Services.
         shop-locks: client
       annotations: # a mesh's proxy must not carry the locks, which have their own mutual TLS

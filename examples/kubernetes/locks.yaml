@@ -1,5 +1,8 @@
-# All objects that incluster.Configure needs. Replace "shop" by your DISTLOCK_GROUP, and give the
-# Service the selector of your pods. The first pod creates the Lease.
+# All objects that incluster.Configure needs. Replace "shop" by your DISTLOCK_GROUP. The first pod
+# creates the Lease.
+#
+# If your pods already run the library, give them the label that the Service selects before you apply
+# this file. Otherwise the Service hides them from new pods, which could start a second cluster.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -48,8 +51,8 @@ metadata:
 spec:
   clusterIP: None # headless: the name resolves to the addresses of all pods
   publishNotReadyAddresses: true # pods become ready only after they have found each other
-  selector:
-    app.kubernetes.io/name: shop
+  selector: # not the application's label: a first start could wait for its pods without the library
+    shop-locks: member
   ports:
     - name: locks
       port: 7950

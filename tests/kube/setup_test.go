@@ -81,6 +81,7 @@ func TestAddingThePlatform(t *testing.T) {
 		}
 		return nil
 	})
+	s.kubectl("label pods -l app.kubernetes.io/name=shop shop-locks=member") // as locks.yaml demands
 	f := s.measure(func() { s.update() })
 	f.wantNo(history.Lost, history.Failed)
 	f.wantEvery(anElection, history.Granted)

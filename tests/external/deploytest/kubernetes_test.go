@@ -159,6 +159,7 @@ var breakagesOfStatefulSet = []breakage{
 var breakagesOfDeployment = []breakage{
 	{"  replicas: 3", "  strategy: {rollingUpdate: {maxSurge: 1}}\n  replicas: 3", "not the default"},
 	{"env: # locks\n", "env:\n            - {name: DISTLOCK_WITNESS_TIMEOUT, value: 3m}\n", "leader cannot choose"},
+	{"shop-locks: member #", "shop-locks: guest #", "does not select"},
 	{"name: DISTLOCK_GROUP", "name: DISTLOCK_GRUOP", "does not read"},
 	{"secretKeyRef: {", "configMapKeyRef: {", "DISTLOCK_SECRET"},
 	{"port: 8090}", "port: 8080}", "startup"},

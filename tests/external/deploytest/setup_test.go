@@ -8,7 +8,7 @@ import (
 
 // deployment.yaml marks the lines that a user adds to their own Deployment.
 func TestSetupAddsAtMost15Lines(t *testing.T) {
-	ofLibrary := regexp.MustCompile(`DISTLOCK_|7950|startupz|[sS]erviceAccount`)
+	ofLibrary := regexp.MustCompile(`DISTLOCK_|7950|startupz|shop-locks: member|[sS]erviceAccount`)
 	manual := read(t, "docs/kubernetes.md")
 	var added int
 	var own strings.Builder
