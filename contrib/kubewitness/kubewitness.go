@@ -33,8 +33,9 @@
 // kinds of backup yourself. Other annotations and labels stay as they are. The package logs
 // nothing.
 //
-// The directory example has a complete program, and examples/kubernetes of the library has its
-// manifests.
+// [On Kubernetes] has the steps of the setup, the program to copy and the manifests.
+//
+// [On Kubernetes]: https://github.com/godistlock/distlock/blob/main/docs/kubernetes.md
 package kubewitness
 
 import (

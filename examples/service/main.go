@@ -15,8 +15,9 @@
 //	SHOP_ADMIN_PASSWORD=…
 //
 // SHOP_ADMIN serves /startupz, /livez, /readyz, /metrics and the dashboard. Customers must not
-// reach it. distlock.ConfigFromEnv lists the other variables. On Kubernetes, add the one call that
-// docs/kubernetes.md shows. contrib/kubewitness/example is this program with that call.
+// reach it. [distlock.ConfigFromEnv] lists the other variables. [On Kubernetes], add one call.
+//
+// [On Kubernetes]: https://github.com/godistlock/distlock/blob/main/docs/kubernetes.md
 package main
 
 import (
@@ -72,6 +73,8 @@ func operator(r *http.Request) (string, error) {
 }
 
 // routes returns what customers reach. The lock keeps all other orders from selling at that time.
+// Wait limits only the wait for the key. A deadline in its place would interrupt the sales of a hot
+// key, because each would get the lock when its time is almost up.
 func routes(locks distlock.Locker) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /order", func(w http.ResponseWriter, r *http.Request) {

@@ -13,7 +13,7 @@ import (
 )
 
 // applyFlags lets flags override the environment, for manifests that pass flags. The manifests in
-// examples/kubernetes pass none to this program, so a copy of main.go does not need this file.
+// examples/kubernetes pass none to this program.
 func applyFlags(cfg *distlock.Config, shop, admin *http.Server, grace *time.Duration) {
 	// The secret is not a flag, because the process list shows flags to every user. It keeps a final
 	// line end, because the shops of examples/http do that.

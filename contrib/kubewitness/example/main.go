@@ -1,9 +1,8 @@
-// This example is the whole main function of a service on Kubernetes: an HTTP server, probes, the
-// dashboard, two jobs and a graceful stop. It is examples/service of the library, with a call of
-// incluster.Configure, and it also runs on a laptop. Copy this file, drop the two calls of
-// flags.go, and replace the functions below main.
+// This program is the shop that the manifests for Kubernetes run. It is [examples/service] with a
+// call of [incluster.Configure], and with flags. For your own service, copy examples/service and
+// add that call, because the recommended setup needs no flags.
 //
-// All settings come from the environment: those of distlock.ConfigFromEnv, and these:
+// The settings come from the environment: those of [distlock.ConfigFromEnv], and these:
 //
 //	SHOP_HTTP=:8080
 //	SHOP_ADMIN=:8090
@@ -11,6 +10,8 @@
 //
 // SHOP_ADMIN serves /startupz, /livez, /readyz, /metrics and the dashboard. Customers must not
 // reach it.
+//
+// [examples/service]: https://github.com/godistlock/distlock/tree/main/examples/service
 package main
 
 import (
