@@ -1,7 +1,7 @@
 // Package distlock provides distributed locks without a lock server. The processes of an
 // application form the lock cluster themselves: they find each other by gossip, and some of them
-// run Raft. These voters store each lock, and a majority of them, the quorum, must be running.
-// docs/how-it-works.md explains the design.
+// run Raft. These voters store each lock, and a majority of them, the quorum, must be running. [How
+// it works] explains the design.
 //
 // # The first lock
 //
@@ -18,9 +18,10 @@
 //
 // [Cluster.Do] waits for the key, runs the function and unlocks. [Cluster.Lock], [Cluster.TryLock]
 // and [Cluster.LockAll] return a [Lock] instead. Options limit the wait ([Wait]) or the lock
-// ([TTL]), or let several holders in ([Shared], [Limit]). Let your code depend on [Locker], and
-// test it with package distlocktest. [Cluster.Inspect] shows the holders and waiters of a key, and
-// [Cluster.Revoke] ends one grant from any process.
+// ([TTL]), or let several holders in ([Shared], [Limit]). If others have the key, the error matches
+// [ErrBusy]. Let your code depend on [Locker], and test it with
+// [github.com/godistlock/distlock/distlocktest]. [Cluster.Inspect] shows the holders and waiters of
+// a key, and [Cluster.Revoke] ends one grant from any process.
 //
 // # Several machines
 //
@@ -40,18 +41,19 @@
 //
 // Where processes get new names and addresses at each start, as in a Kubernetes Deployment, set a
 // [Witness] too: one record outside the cluster, which says whether the old cluster has stopped.
-// The cluster then recovers by itself from any loss of processes, without split brain. In return,
-// it pauses during a long outage of the witness.
+// The cluster then recovers by itself from any loss of processes, without split brain, but a
+// recovery loses all locks. So does an outage of the witness that lasts more than 8s, or usually
+// two minutes on Kubernetes.
 //
 // # Guarantees
 //
-// A majority of the voters has stored a grant before Lock returns. Lock.Done closes before the next
-// holder is granted the key. docs/guarantees.md has the conditions of this promise for each setup.
+// A majority of the voters has stored a grant before Lock returns. [Lock.Done] closes before the
+// next holder is granted the key. This promise has [conditions] for each setup.
 //
 // The first condition is that the holder's process runs. While the operating system or the garbage
 // collector stops it, its lock can expire, and another process can get the key. When the paused
 // process wakes, it may still write. Only the resource can reject that write: pass it the fencing
-// token, Lock.Fence, and let it reject a fence that is smaller than one it has seen. [SQLGuard]
+// token, [Lock.Fence], and let it reject a fence that is smaller than one it has seen. [SQLGuard]
 // does that in a database, and [RequireFence] in an HTTP service. [Cluster.CheckFence] asks the
 // cluster.
 //
@@ -82,6 +84,10 @@
 //	go cluster.RunSingleton(ctx, "mailer", mailer.Run)
 //	err = cluster.LeaveWhenDone(ctx, 25*time.Second, server.Shutdown)
 //
-// The program examples/service is complete, and meant to be copied. In a rolling update, wait for
+// The program [examples/service] is complete, and meant to be copied. In a rolling update, wait for
 // /startupz of each new process before you stop the next one.
+//
+// [How it works]: https://github.com/godistlock/distlock/blob/main/docs/how-it-works.md
+// [conditions]: https://github.com/godistlock/distlock/blob/main/docs/guarantees.md
+// [examples/service]: https://github.com/godistlock/distlock/tree/main/examples/service
 package distlock

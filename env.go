@@ -47,7 +47,8 @@ import (
 // White space, line ends and a pair of quotes around a value are removed, also in the secret's
 // file. Commas or white space separate the entries of a list. A switch is true, yes, on or 1, or
 // the opposite. A size counts bytes, or has a unit: MiB and Mi are 1024² bytes, MB and M are 1000².
-// Another variable that begins with DISTLOCK_ causes a warning in the log.
+// Case does not matter, so 64m is 64 MB. Another variable that begins with DISTLOCK_ causes a
+// warning in the log.
 //
 // A secret with a comma or a space needs quotes of its own in DISTLOCK_SECRETS, and so do the other
 // entries: "new","old,one". A single such entry needs a comma after its quotes.

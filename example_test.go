@@ -161,7 +161,7 @@ func ExampleWitness() {
 	ctx := context.Background()
 	defer must(shops[0].Lock(ctx, "sku-42")).Unlock(ctx)
 	_, err := shops[1].TryLock(ctx, "sku-42")
-	fmt.Println(errors.Is(err, distlock.ErrHeld))
+	fmt.Println(errors.Is(err, distlock.ErrBusy))
 	// Output: true
 }
 
@@ -182,7 +182,7 @@ func ExampleCluster_TryLock() {
 	defer cluster.Close()
 	defer must(cluster.Lock(ctx, "sku-42")).Unlock(ctx)
 	_, err := cluster.TryLock(ctx, "sku-42")
-	fmt.Println(errors.Is(err, distlock.ErrHeld))
+	fmt.Println(errors.Is(err, distlock.ErrBusy))
 	// Output: true
 }
 
@@ -217,7 +217,7 @@ func ExampleShared() {
 	defer must(cluster.Lock(ctx, "catalogue", distlock.Shared())).Unlock(ctx) // readers share the key
 	// A writer needs it alone.
 	_, err := cluster.TryLock(ctx, "catalogue")
-	fmt.Println(errors.Is(err, distlock.ErrHeld))
+	fmt.Println(errors.Is(err, distlock.ErrBusy))
 	// Output: true
 }
 
@@ -227,7 +227,7 @@ func ExampleLimit() {
 	defer must(cluster.Lock(ctx, "gpu", distlock.Limit(4))).Unlock(ctx)
 	defer must(cluster.Lock(ctx, "gpu", distlock.Limit(4), distlock.Weight(3))).Unlock(ctx)
 	_, err := cluster.TryLock(ctx, "gpu", distlock.Limit(4)) // all four are taken
-	fmt.Println(errors.Is(err, distlock.ErrHeld))
+	fmt.Println(errors.Is(err, distlock.ErrBusy))
 	// Output: true
 }
 
@@ -280,7 +280,7 @@ func ExampleCooldown() {
 	must(cluster.Lock(ctx, "printer", distlock.Cooldown(time.Minute))) // printers check no fences
 	fmt.Println(cluster.ForceUnlock(ctx, "printer"))
 	_, err := cluster.TryLock(ctx, "printer") // the old holder may still be printing
-	fmt.Println(errors.Is(err, distlock.ErrHeld))
+	fmt.Println(errors.Is(err, distlock.ErrBusy))
 	// Output:
 	// <nil>
 	// true

@@ -94,7 +94,11 @@ func (c *Cluster) Release(ctx context.Context, h Handle) error {
 //
 // If the lock has ended, the error matches ErrNotHeld, and if it is not detached, ErrInvalid. While
 // a voter or standby may run a release without Extend, the error names it, and matches
-// errors.ErrUnsupported. If ctx ends first, the outcome is unknown: call Extend again.
+// errors.ErrUnsupported.
+//
+// If ctx ends first, the outcome is unknown: call Extend again. The call that timed out may still
+// take effect later, even after a newer one, and then shortens the lock if its d is smaller. So use
+// the same d in all calls for one lock.
 func (c *Cluster) Extend(ctx context.Context, h Handle, d time.Duration) error {
 	var errs input.Errors
 	checkTime(&errs, "Extend", d, 1)

@@ -33,8 +33,10 @@ import (
 // If the router passes on only the path itself, name the endpoint in a parameter, as the page does:
 // /debug/locks?endpoint=metrics.
 //
-// No request blocks for more than a second. docs/http.md describes them all. The handler shows
-// keys, addresses and lines of code to every client, so restrict it with your own middleware.
+// No request blocks for more than a second. The [HTTP reference] describes them all. The handler
+// shows keys, addresses and lines of code to every client, so restrict it with your own middleware.
+//
+// [HTTP reference]: https://github.com/godistlock/distlock/blob/main/docs/http.md
 func (c *Cluster) Handler() http.Handler {
 	c.makeHandler.Do(func() { c.handler = c.newHandler() })
 	return c.handler

@@ -15,18 +15,21 @@ import (
 	"github.com/godistlock/distlock/internal/membership"
 )
 
-// LeaveWhenDone blocks until ctx ends or the Cluster stops. It then calls each function of before,
-// such as http.Server.Shutdown, and then Leave, all within timeout. Requests that still run can
-// take locks until these functions have returned, and jobs continue until then. The endpoint readyz
-// fails from the beginning, so a function that waits gives a load balancer the time to notice. The
-// vote and the leadership also move at the beginning, if a process that stays can take them.
+// LeaveWhenDone is the usual way to stop. It blocks until ctx, usually from [signal.NotifyContext],
+// ends or the Cluster stops. It then calls each function of before, such as http.Server.Shutdown,
+// and then [Cluster.Leave], all within timeout. The functions run in order, also after an error.
 //
-// LeaveWhenDone is the usual way to stop. Give it a context from signal.NotifyContext.
+// The stop ends as soon as all work is done. If work goes on, a timeout of 25s gives this timeline:
 //
-// The functions are called in order, also after an error. Their context ends after half of timeout,
-// or 15 seconds before its end if that is later. Leave has the rest, and begins even if a function
-// ignores its context. Jobs and held locks have until two seconds before the end of timeout, or two
-// thirds of it if that is later. Then other processes get their keys, even if a job still runs.
+//	0s      readyz fails, so that load balancers drop the process. The vote and the leadership
+//	        move, if another process can take them. The functions run; locks and jobs still work.
+//	12.5s   The context of the functions ends. Leave follows, even if a function ignores that:
+//	        it cancels the jobs, refuses new locks, and waits for the held ones.
+//	18-21s  The contexts of Do and Lock.Context end, so that work can stop under its lock.
+//	23s     Other processes get the remaining keys, even if a job still runs.
+//	25s     LeaveWhenDone has returned.
+//
+// A shorter timeout shortens the steps. Of a longer one, Leave reserves at most 15s.
 //
 // LeaveWhenDone returns nil after an orderly stop. Otherwise it returns the result of Err if the
 // Cluster had stopped already, and the errors of the functions and of Leave. If timeout is not
@@ -57,25 +60,22 @@ func (c *Cluster) LeaveWhenDone(ctx context.Context, timeout time.Duration, befo
 // does not wait for held Detached locks. A function that holds a lock can still take others with
 // the context that Do or Lock.Context gave it.
 //
-// [Cluster.LeaveWhenDone] is the usual choice. Leave suits a program that ends by itself.
+// [Cluster.LeaveWhenDone] is the usual choice, and shows the timeline. Leave suits a program that
+// ends by itself. The Cluster has stopped when Leave returns, even with an error.
 //
-// ctx limits the wait for locks. Shortly before its deadline (a quarter of the time, at most five
-// seconds), the contexts of Do and Lock.Context end with the cause ErrLeaving. Functions can then
-// stop while they still hold their locks. When ctx ends, Leave releases the remaining locks and
-// returns an error that names some of them. Give ctx a deadline: without a majority, the Unlock of
-// a Detached lock and an interrupted tick of RunCron delay Leave until ctx ends.
+// ctx limits the wait for locks. Shortly before its deadline, the contexts of Do and Lock.Context
+// end with the cause ErrLeaving. When ctx ends, Leave releases the remaining locks, and within ten
+// seconds returns an error that names some of them. Give ctx a deadline: without a majority, the
+// Unlock of a Detached lock and an interrupted tick of RunCron delay Leave until ctx ends.
 //
 // A voter also waits until the other voters have a quorum without it, or else until its Witness
-// knows that it has left, for at most 45 seconds. After ctx has ended, all remaining steps take at
-// most ten seconds. The Cluster has stopped when Leave returns, even with an error. A process that
-// has not joined yet leaves within about three seconds, or five if it is still opening its DataDir.
+// knows that it has left, for at most 45 seconds. A process that has not joined yet leaves within
+// seconds.
 func (c *Cluster) Leave(ctx context.Context) error { return c.leaveBy(ctx, stopPlan{}) }
 
 // LeaveOnSignal waits for one of the signals sig (by default SIGINT and SIGTERM) or the end of ctx.
-// Then it calls Leave, which takes at most timeout, and returns Leave's error. Jobs and held locks
-// have all of timeout but two seconds, and at least two thirds of it; the rest is for the steps
-// after that. The contexts of Do and Lock.Context end earlier, with a short timeout after half of
-// it: see Leave.
+// Then it stops c within timeout, on the timeline of [Cluster.LeaveWhenDone] without functions, and
+// returns the error of Leave.
 //
 // A second signal is not caught, so by default it ends the program. If c stops before a signal
 // comes, LeaveOnSignal returns c.Err().
@@ -168,7 +168,7 @@ type stopPlan struct {
 	end      time.Time
 }
 
-// The documentation of LeaveWhenDone promises these values.
+// The timeline in the documentation of LeaveWhenDone follows from these values.
 const (
 	// stopReserve is the part of a timeout that jobs and locks do not get. The steps after them take
 	// milliseconds in a healthy cluster. In any other, failure detection does their work later.
@@ -299,7 +299,7 @@ func (c *Cluster) drain(ctx context.Context) error {
 }
 
 // maxLeaveNotice is how long before the end of Leave's context the contexts of locks end, at most.
-// It is also at most a quarter of the time. The documentation of Leave promises this value.
+// It is also at most a quarter of the time. The timeline of LeaveWhenDone follows from it.
 const maxLeaveNotice = 5 * time.Second
 
 // extend returns a context that ends later than ctx by leaveRest, but at most after maxLeaveWait,

@@ -16,7 +16,7 @@ import (
 type Locker interface {
 	// Lock waits until key is granted or ctx ends. See [Cluster.Lock].
 	Lock(ctx context.Context, key string, opts ...LockOption) (*Lock, error)
-	// TryLock returns ErrHeld where Lock would wait for others. See [Cluster.TryLock].
+	// TryLock fails with ErrBusy where Lock would wait for others. See [Cluster.TryLock].
 	TryLock(ctx context.Context, key string, opts ...LockOption) (*Lock, error)
 	// LockAll takes all keys with one fence, or none. See [Cluster.LockAll].
 	LockAll(ctx context.Context, keys []string, opts ...LockOption) (*Lock, error)
@@ -89,9 +89,9 @@ func (l *Lock) Unlock(ctx context.Context) error { return l.grant.Release(ctx) }
 // Extend makes the lock expire ttl from now, even if it had no TTL. ttl is more than zero and at
 // most 30 days. If the lock was lost, the error matches ErrNotHeld and the reason that Err returns.
 //
-// For a Detached lock, Extend blocks until the new time is committed or ctx ends. Until the commit,
-// Done follows the earlier of the two times. Other locks have a local timer, so Extend returns at
-// once.
+// For a Detached lock, Extend blocks until the new time is committed or ctx ends. A call that timed
+// out may still be committed later, and so shorten the lock. Until the commit, Done follows the
+// earlier of the two times. Other locks have a local timer, so Extend returns at once.
 func (l *Lock) Extend(ctx context.Context, ttl time.Duration) error {
 	var errs input.Errors
 	checkTime(&errs, "Extend", ttl, 1)
@@ -146,8 +146,9 @@ func (c *Cluster) Lock(ctx context.Context, key string, opts ...LockOption) (*Lo
 	return tracked(ctx, l), err
 }
 
-// TryLock takes key without waiting for others. It returns ErrHeld if others have or await the key,
-// if its Cooldown runs, or if ctx itself holds it. No other error says that the key is in use.
+// TryLock takes key without waiting for others. The error matches [ErrBusy] if others have or await
+// the key, if its Cooldown runs, or if ctx itself holds it. No other error says that the key is in
+// use.
 //
 // TryLock usually blocks for one commit. It also waits for a leader, and for the end of a new
 // cluster's grace period, but never in the key's queue. If ctx ends or the time of Wait is up, the
@@ -255,8 +256,8 @@ func (c *Cluster) LockAll(ctx context.Context, keys []string, opts ...LockOption
 	return tracked(ctx, l), err
 }
 
-// TryLockAll takes all keys at once, or none. It returns ErrHeld whenever LockAll would have to
-// wait for others, and otherwise behaves like TryLock.
+// TryLockAll takes all keys at once, or none. It fails with [ErrBusy] whenever LockAll would have
+// to wait for others, and otherwise behaves like TryLock.
 func (c *Cluster) TryLockAll(ctx context.Context, keys []string, opts ...LockOption) (*Lock, error) {
 	l, err := c.acquireAll(ctx, keys, true, opts)
 	return tracked(ctx, l), err

@@ -140,7 +140,7 @@ func Caller() LockOption { return func(o *lockOptions) { o.caller = true } }
 //
 // Later calls of this process see the release. Other processes may see the key held for one more
 // commit. So do not use it for a key that others take with TryLock: a client's next request can
-// reach another process before the release, and get ErrHeld there.
+// reach another process before the release, and get ErrBusy there.
 //
 // Leave waits for such releases. Unlock still fails for a lock that was lost, but not if the
 // session is lost or the process ends before the commit. The key may then stay locked until the

@@ -18,10 +18,10 @@ import (
 // Test for these errors with errors.Is. The returned errors wrap them and add the details.
 var (
 	// ErrBusy means that a call did not get its key because others had or awaited it, or because its
-	// Cooldown ran. It never describes the state of the cluster. ErrHeld matches it, and so does a
-	// wait that ended behind others, which also matches the context's error.
+	// Cooldown ran. It never describes the state of the cluster. Test for it after any lock call.
+	// After a wait, the error also matches the context's error.
 	ErrBusy = base.ErrBusy
-	// ErrHeld is the ErrBusy of TryLock and TryLockAll.
+	// ErrHeld is the form of ErrBusy that TryLock and TryLockAll return. Prefer to test for ErrBusy.
 	ErrHeld = base.ErrHeld
 	// ErrUnlocked means that the lock was ended by Unlock or Release.
 	ErrUnlocked = base.ErrUnlocked
@@ -56,13 +56,15 @@ var (
 
 // Config configures a process of a cluster. The zero Config makes a cluster of one process, which
 // only processes on the same machine can join. The log and the dashboard warn that such a process
-// runs alone, unless you set Expect to 1. Join reports all invalid fields at once; its error
-// matches ErrInvalid.
+// runs alone, unless you set Expect to 1. [Start] reports all invalid fields at once; its error
+// matches [ErrInvalid]. [Security] says what Secret, TLS and Operator protect, and how to set them.
+//
+// [Security]: https://github.com/godistlock/distlock/blob/main/SECURITY.md
 type Config struct {
 	// Name identifies this process in logs, errors and Status. Each process has its own: it must be
 	// unique in the cluster, and should stay the same after a restart. It has 1 to 128 bytes of
 	// printable UTF-8. The default is the host name and the port. If a running process has the name,
-	// Join returns ErrNameTaken.
+	// the Cluster stops after Start, and Err matches ErrNameTaken.
 	Name string
 	// Bind is the host:port on which this process listens, for TCP and UDP. Processes may have
 	// different values. The default is 127.0.0.1:7950, which other machines cannot reach: set ":7950"
@@ -79,9 +81,9 @@ type Config struct {
 	// route to the processes that Peers and Discover list, or else of the default route. If the
 	// processes meet in another network, name that network, as in Bind.
 	//
-	// While a machine boots, it may have no route yet. Join then waits within JoinTimeout, and Start
-	// for at most 30s. They fail rather than announce a loopback address to other machines. If nothing
-	// points to another machine, they take the loopback address after 10s.
+	// While a machine boots, it may have no route yet. Start then waits for at most 30s, and Join
+	// within JoinTimeout. They fail rather than announce a loopback address to other machines. If
+	// nothing points to another machine, they take the loopback address after 10s.
 	Advertise string
 	// Peers lists processes through which this process finds the others. Processes may have different
 	// lists. The list may contain this process and processes that do not run. Processes that Peers or
@@ -97,9 +99,9 @@ type Config struct {
 	// empty, as from an unset variable, the process needs Discover, Witness or Expect.
 	Peers []string
 	// Discover returns more peers, written as in Peers. Processes may have different functions.
-	// Discover is called during Join and then periodically, and should return when its context ends.
-	// If it returns both peers and an error, the peers are used. If it panics, the Cluster stops. See
-	// PeersFile for an example.
+	// Discover is called while the process joins and then periodically, and should return when its
+	// context ends. If it returns both peers and an error, the peers are used. If it panics, the
+	// Cluster stops. See PeersFile for an example.
 	Discover func(context.Context) ([]string, error)
 	// Group names the cluster. All processes must have the same Group, because different groups reject
 	// each other. It has 1 to 64 bytes of printable UTF-8. The default is "distlock".
@@ -159,13 +161,13 @@ type Config struct {
 	// lost. A rolling update can add directories to a cluster in memory. It cannot remove them: stop
 	// all processes for that.
 	//
-	// If most voters are permanently lost, Join does not return a Cluster. Use Start and call Reform,
-	// or write a file named "reform" into a DataDir, with the names of the lost members, one per line.
-	// The process of that directory then acts as if Reform was called.
+	// If most voters are permanently lost, the process cannot join. Call Reform after Start, or write
+	// a file named "reform" into a DataDir, with the names of the lost members, one per line. The
+	// process of that directory then acts as if Reform was called.
 	//
-	// Join creates the directory if it does not exist, with access for this user only. An existing
+	// Start creates the directory if it does not exist, with access for this user only. An existing
 	// one must belong to this user or to root, and must not be writable for everybody. Its group may
-	// have access, as in a Kubernetes volume. Join creates no directory whose name looks mistyped:
+	// have access, as in a Kubernetes volume. Start creates no directory whose name looks mistyped:
 	// with white space or a quote at an end, with a leading ~, or with a variable such as $HOME.
 	//
 	// Never copy a DataDir, and never restore one from a backup or a VM snapshot: the cluster could
@@ -177,8 +179,8 @@ type Config struct {
 	// files.
 	//
 	// Generate it with "openssl rand -base64 32". Do not invent one: an attacker who reaches the port
-	// can test guesses offline. A process that knows the secret is fully trusted; see SECURITY.md. Set
-	// it also on a loopback address if the machine has other users, or each of them can join.
+	// can test guesses offline. A process that knows the secret is fully trusted. Set it also on a
+	// loopback address if the machine has other users, or each of them can join.
 	//
 	// Every byte counts. White space or a quote at an end, as from a file, causes a warning. So does a
 	// secret that is plainly a comment, a variable or a path.
@@ -195,8 +197,8 @@ type Config struct {
 	//
 	// The library always uses mutual TLS 1.3. RootCAs verifies servers and ClientCAs verifies clients.
 	// If only one is set, it verifies both. VerifyPeerCertificate, VerifyConnection, ServerName and
-	// GetConfigForClient can then exclude a peer, as SECURITY.md describes. Time, Rand,
-	// CurvePreferences and KeyLogWriter apply too.
+	// GetConfigForClient can then exclude a peer. Time, Rand, CurvePreferences and KeyLogWriter apply
+	// too.
 	//
 	// A process loses its streams within a minute after its certificate expires, and warns before. To
 	// renew certificates while it runs, set GetCertificate and GetClientCertificate in place of
@@ -226,16 +228,18 @@ type Config struct {
 	// bytes in this process. While it waits for its key, it uses about as much on every voter and
 	// standby.
 	MaxPending int
-	// MaxState limits the bytes of live heap that the locks of the whole cluster take in this
-	// process while it is a voter or standby. Go's garbage collector needs as much again, unless
-	// GOMEMLIMIT is set. Processes may have different values, of at least 1 MiB. The log and the
-	// dashboard warn when one of them reaches 80%. New Detached locks of all processes return ErrLimit
-	// from 90%, and other new locks at the limit, while held locks, waiting requests and jobs go on. A
-	// process that the locks outgrow gives its role to a larger one, if there is one.
+	// MaxState limits the bytes of live heap that the locks of the whole cluster take in this process
+	// while it is a voter or standby. Processes may have different values, of at least 1 MiB. The log
+	// and the dashboard warn when one of them reaches 80%. New Detached locks of all processes return
+	// ErrLimit from 90%, and other new locks at the limit, while held locks, waiting requests and jobs
+	// go on. A process that the locks outgrow gives its role to a larger one, if there is one.
 	//
 	// The default follows what the application's live heap leaves free of the cgroup's memory limit or
 	// of GOMEMLIMIT, as they are when the Cluster starts. It is at most about half of that limit.
-	// Without either there is no limit.
+	// Without either there is no limit. Garbage comes on top of the live heap, so while the locks take
+	// much memory, the library starts a collection before the heap reaches the cgroup's limit. For
+	// when to set GOMEMLIMIT too, see
+	// https://github.com/godistlock/distlock/blob/main/docs/reference.md#memory.
 	MaxState int64
 	// Defaults are options for each Lock, TryLock, LockAll, TryLockAll and Do of this process, but not
 	// for jobs. Only Wait, TTL, Caller and AsyncUnlock are allowed, because the others change what a
@@ -249,7 +253,7 @@ type Config struct {
 	// does it apply to TryLock and TryLockAll, because the next try could overtake the release.
 	Defaults []LockOption
 	// Logger receives the log messages. Each process has its own. By default nothing is logged, also
-	// not while Join waits for other processes.
+	// not while the process waits for others.
 	//
 	// The Cluster does not wait for the handler of Logger: a goroutine of its own calls Handle with
 	// one record at a time. Handle may block, and it may call the Cluster. While it blocks, 1,024
@@ -263,7 +267,7 @@ type Config struct {
 	// nil, nobody is authorized. Members may have different Operators.
 	//
 	// Cluster.Handler calls Operator concurrently, also for each listing of keys. Check credentials,
-	// not only the client's address: see SECURITY.md.
+	// not only the client's address.
 	Operator func(*http.Request) (name string, err error)
 
 	secretsMayBeSplit bool // ConfigFromEnv has split Secrets at a comma that may belong to a secret

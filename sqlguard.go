@@ -135,7 +135,7 @@ func (g SQLGuard) AdmitAll(ctx context.Context, tx SQLTx, keys []string, fence F
 //
 // If the table was created without the column admitted_at, or has rows without that time, its
 // writers may not read the floor. Prune then first adds a trigger that checks it for them. See
-// "SQL fences" in cmd/distlock-convert/README.md.
+// https://github.com/godistlock/distlock/blob/main/cmd/distlock-convert/README.md#sql-fences.
 func (g SQLGuard) Prune(ctx context.Context, db *sql.DB, olderThan time.Duration) (int64, error) {
 	table, err := g.table()
 	switch {

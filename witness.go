@@ -4,7 +4,8 @@ import "context"
 
 // Witness stores one record of a few KiB for each group, outside the cluster. With it, a cluster in
 // memory recovers by itself from any loss of processes. Lock calls never use it. [SQLWitness] keeps
-// the record in a database, and the module contrib/kubewitness in a Kubernetes Lease.
+// the record in a database, and [github.com/godistlock/distlock/contrib/kubewitness] in a
+// Kubernetes Lease.
 //
 // Both calls must be linearizable, so they must not read a cache or a replica. They must be safe
 // for concurrent use, should return when ctx ends, and must fail if it has ended before.
@@ -28,12 +29,12 @@ type Witness interface {
 }
 
 // Platform tells whether a process has ended, so that a takeover need not wait for WitnessTimeout.
-// The package contrib/kubewitness/incluster sets one for Kubernetes.
+// [github.com/godistlock/distlock/contrib/kubewitness/incluster] sets one for Kubernetes.
 //
 // The cluster believes Gone only about a process that does not answer, after the leader has missed
-// two beats. If that process still runs and leads, a lock can have two holders, and only the fences
-// tell them apart. A wrong answer does no harm once the process has been cut off from the Witness
-// for WitnessTimeout, which is up to three minutes unless you set it.
+// two heartbeats. If that process still runs and leads, a lock can have two holders, and only the
+// fences tell them apart. A wrong answer does no harm once the process has been cut off from the
+// Witness for WitnessTimeout, which is up to three minutes unless you set it.
 //
 // On Kubernetes, a pod that does not exist counts as ended. So no person or controller may delete a
 // pod that may still run by force, or delete its Node, until the node has been cut off for that
@@ -50,6 +51,6 @@ type Platform interface {
 	// Self returns an ID that no other process ever has, and the name of this process's machine. Both
 	// are UTF-8 and not empty. The ID has at most 512 bytes, and the name at most 253.
 	Self(ctx context.Context) (id, machine string, err error)
-	// Gone reports whether that process has ended. In doubt it returns false.
+	// Gone reports whether that process has ended. It returns false if it cannot tell.
 	Gone(ctx context.Context, id string) (bool, error)
 }

@@ -5,8 +5,8 @@
 //
 // It writes one new DataDir for each old one, and changes no old one; read-only copies are enough.
 // NEW_DIR must be absent or empty, and no mount point. It also gets the report, as converted.txt.
-// The steps are in README.md. In a checkout, run "go -C cmd/distlock-convert run ." with
-// absolute paths.
+// The [README] has the steps. In a checkout, run "go -C cmd/distlock-convert run ." with absolute
+// paths.
 //
 // # What is carried
 //
@@ -40,6 +40,8 @@
 // The converter holds a Raft election on paper. If a log is at least as new as those of a majority
 // of its voters, it has every committed entry. The converter replays that log and lets all sessions
 // expire. Each server's new directory gets the result as a snapshot.
+//
+// [README]: https://github.com/godistlock/distlock/blob/main/cmd/distlock-convert/README.md
 package main
 
 import (

@@ -61,7 +61,8 @@
 //
 // A legacy key is a string that holds one fence: "fence:{"+key+"}", or key+":fence" if the key has
 // a "}". Every call checks and raises that string if it exists, but never creates or deletes it. If
-// your server has such keys, see "Redis fences" in cmd/distlock-convert/README.md.
+// your server has such keys, see
+// https://github.com/godistlock/distlock/blob/main/cmd/distlock-convert/README.md#redis-fences.
 //
 // A key of your own with such a name is ignored if it is not a plain number from 1 to 2^53-1, if it
 // has a fence of its own, or if the call names it among its keys. A number is never overwritten if

@@ -1,11 +1,13 @@
 // This example gives locks to programs in other languages. It holds a lock for as long as an HTTP
-// request stays open. lockclient.py is a client, and docs/other-languages.md has the protocol.
+// request stays open. lockclient.py is a client, and [Other languages] has the protocol.
 //
 //	go run ./examples/lockserver
 //	curl -N -X POST '127.0.0.1:7960/lock?key=report'
 //
 // Run one server beside each program, on loopback, because the server does not authenticate its
 // clients. The servers form a cluster with the variables of distlock.ConfigFromEnv.
+//
+// [Other languages]: https://github.com/godistlock/distlock/blob/main/docs/other-languages.md
 package main
 
 import (

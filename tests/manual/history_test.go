@@ -52,8 +52,7 @@ func TestOnlyTheTableOfVersionsNamesCommits(t *testing.T) {
 func TestDocCommentsTellNoHistory(t *testing.T) {
 	t.Parallel()
 	history, count := historyPattern(t), 0
-	private := regexp.MustCompile(`_test\.go$|(^|/)(internal|testdata)/|^(tests|tools|bench)/`)
-	for _, file := range slices.DeleteFunc(files(t, `\.go$`), private.MatchString) {
+	for _, file := range publicFiles(t) {
 		for _, comment := range publicComments(t, read(t, file)) {
 			count++
 			for _, found := range history.FindAllString(comment, -1) {
@@ -79,6 +78,12 @@ func historyPattern(t *testing.T) *regexp.Regexp {
 		}
 	}
 	return regexp.MustCompile(`(?i)\b(` + strings.Join(patterns, "|") + `)\b`)
+}
+
+// publicFiles returns the Go files whose documentation users read.
+func publicFiles(t *testing.T) []string {
+	private := regexp.MustCompile(`_test\.go$|(^|/)(internal|testdata)/|^(tests|tools|bench)/`)
+	return slices.DeleteFunc(files(t, `\.go$`), private.MatchString)
 }
 
 // publicComments returns the comments of a file's package and of its exported names.

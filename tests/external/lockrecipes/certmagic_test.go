@@ -83,7 +83,7 @@ func TestLateUnlockCannotReleaseTheNextLock(t *testing.T) {
 		s := newStorage(cluster, t.TempDir())
 		wantTry(t, s, true)
 		wantErr(t, cluster.ForceUnlock(t.Context(), "certmagic/name"), nil)
-		wantErr(t, s.Lock(t.Context(), "name"), distlock.ErrHeld)
+		wantErr(t, s.Lock(t.Context(), "name"), distlock.ErrBusy)
 		wantErr(t, s.Unlock(t.Context(), "name"), distlock.ErrForced)
 		wantTry(t, s, true)
 	})

@@ -100,7 +100,7 @@ func (s *certStorage) TryLock(ctx context.Context, name string) (bool, error) {
 	if err == nil {
 		err = s.keep(ctx, name, lock)
 	}
-	if errors.Is(err, distlock.ErrHeld) {
+	if errors.Is(err, distlock.ErrBusy) {
 		return false, nil
 	}
 	return err == nil, err
@@ -110,7 +110,7 @@ func (s *certStorage) TryLock(ctx context.Context, name string) (bool, error) {
 // because that caller's Unlock would release the new one.
 func (s *certStorage) keep(ctx context.Context, name string, lock *distlock.Lock) error {
 	if _, busy := s.locks.LoadOrStore(name, lock); busy {
-		return errors.Join(fmt.Errorf("%q: %w", name, distlock.ErrHeld), lock.Unlock(ctx))
+		return errors.Join(fmt.Errorf("%q: %w", name, distlock.ErrBusy), lock.Unlock(ctx))
 	}
 	return nil
 }
