@@ -91,18 +91,18 @@ func (c *Cluster) WaitReady(ctx context.Context) error {
 // concurrent use. After Close or Leave, all methods except Status, Metrics, Done, Err and Close
 // return ErrClosed at once.
 type Cluster struct {
-	settings  *settings.Settings
-	defaults  *lockOptions // nil without Config.Defaults
-	spawner   *base.Spawner
-	log       *base.LogQueue // nil if nothing is logged
-	transport *transport
-	node      *node.Node
-	sessions  *session.Manager
-	jobs      *jobs.Runner
-	observers *session.Observers
-	watchMu   sync.Mutex     // guards watched, and orders watchers.Go before watchers.Wait
-	watched   bool           // stop waits for watchers, so no more may be added
-	watchers  base.WaitGroup // the goroutines of Watch, and followJoin
+	settings    *settings.Settings
+	defaults    *lockOptions // nil without Config.Defaults
+	spawner     *base.Spawner
+	log         *base.LogQueue // nil if nothing is logged
+	transport   *transport
+	node        *node.Node
+	sessions    *session.Manager
+	jobs        *jobs.Runner
+	observers   *session.Observers
+	watchMu     sync.Mutex     // guards watchClosed, and orders watchers.Go before watchers.Wait
+	watchClosed bool           // stop waits for watchers, so no more may be added
+	watchers    base.WaitGroup // the goroutines of Watch, and followJoin
 
 	makeHandler sync.Once
 	handler     http.Handler // one for all mounts, because it bounds concurrent requests
@@ -194,7 +194,7 @@ func (c *Cluster) Reform(ctx context.Context, gone ...string) (err error) {
 func (c *Cluster) watch(f func()) {
 	c.watchMu.Lock()
 	defer c.watchMu.Unlock()
-	if c.watched {
+	if c.watchClosed {
 		f()
 		return
 	}
@@ -229,7 +229,7 @@ func join(ctx context.Context, cfg Config, env environment) (*Cluster, error) {
 	if err := c.awaitJoin(ctx, began); err != nil {
 		hasSession := isClosed(c.joined) && c.sessions.Ready()
 		isCancelledMember := errors.Is(ctx.Err(), context.Canceled) && !c.node.Identity.ClusterID().IsZero()
-		if hasSession || isCancelledMember { // it may be a voter that the others need
+		if hasSession || isCancelledMember { // this process may be a voter that the others need
 			c.leaveBriefly(context.WithoutCancel(ctx), time.Time{})
 		}
 		c.stop(err)

@@ -264,7 +264,7 @@ func (c *Config) readSecretFile(errs *input.Errors) {
 	if err != nil {
 		shown := strconv.Quote(path)
 		if mayBeSecret(path) || slices.ContainsFunc(discovery.SplitList(path), mayBeSecret) {
-			shown = fmt.Sprintf("of %d bytes", len(path)) // it may be the secret, in the wrong variable
+			shown = fmt.Sprintf("of %d bytes", len(path)) // the "path" may be the secret itself
 		}
 		remedy := "name a file that contains the secret"
 		if mistake := mistyped.Value(path); mistake != "" {

@@ -236,16 +236,16 @@ func (g guardFunc) Admit(context.Context, string, Fence) error { return g() }
 func TestRequireFenceSpacesItsChecks(t *testing.T) {
 	const ms = time.Millisecond
 	for name, c := range map[string]struct {
-		length, reads  int64
-		pace, guarding time.Duration
-		want           []int64 // the number of bytes that the handler has at each check
+		length, reads      int64
+		interval, guarding time.Duration
+		want               []int64 // the number of bytes that the handler has at each check
 	}{
 		"fast":                   {length: 100, reads: 102, want: []int64{0, 99}},
 		"fast, chunked":          {length: -1, reads: 102, want: []int64{0, 100}},
 		"without reading io.EOF": {length: 100, reads: 100, want: []int64{0, 99}},
 		"longer than announced":  {length: 10, reads: 102, want: []int64{0, 9, 100}},
-		"slow":                   {length: 100, reads: 102, pace: 25 * ms, want: []int64{0, 39, 79, 99}},
-		"paused":                 {length: -1, reads: 2, pace: time.Second, want: []int64{0, 0, 1}},
+		"slow":                   {length: 100, reads: 102, interval: 25 * ms, want: []int64{0, 39, 79, 99}},
+		"paused":                 {length: -1, reads: 2, interval: time.Second, want: []int64{0, 0, 1}},
 		"a slow guard":           {length: 100, reads: 102, guarding: 2 * time.Second, want: []int64{0, 99}},
 	} {
 		// Each check in turn finds the fence stale, and at last none.
@@ -266,7 +266,7 @@ func TestRequireFenceSpacesItsChecks(t *testing.T) {
 				r.ContentLength = c.length
 				RequireFence(g, nil, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 					for range c.reads {
-						time.Sleep(c.pace)
+						time.Sleep(c.interval)
 						n, err := r.Body.Read(make([]byte, 1))
 						read, last = read+int64(n), err
 					}

@@ -211,8 +211,8 @@ func (c *Cluster) callInOrder(ctx context.Context, timedOut <-chan struct{}, fun
 	return all
 }
 
-// leaveBy implements Leave. After ctx has ended, it takes at most leaveRest, or what plan allows.
-// Before that, a voter may wait up to maxLeaveWait for permission to leave.
+// leaveBy implements Leave. After ctx has ended, it takes at most leaveStepsTimeout, or what plan
+// allows. Before that, a voter may wait up to maxLeaveWait for permission to leave.
 func (c *Cluster) leaveBy(ctx context.Context, plan stopPlan) (err error) {
 	if err := c.usable(); err != nil {
 		return err
@@ -244,13 +244,13 @@ func (c *Cluster) leaveBy(ctx context.Context, plan stopPlan) (err error) {
 		return nil
 	}
 	err = c.drain(ctx)
-	after, cancel := context.WithTimeout(handover, leaveRest)
+	after, cancel := context.WithTimeout(handover, leaveStepsTimeout)
 	defer cancel()
 	if cerr := c.sessions.CloseSession(after); cerr != nil {
 		err = errors.Join(err, cerr)
 	}
 	if ctx.Err() == nil {
-		after, cancel = c.extend(ctx, handover)
+		after, cancel = c.leaveStepsContext(ctx, handover)
 		defer cancel()
 	}
 	err = errors.Join(err, c.node.LeaveBy(after, plan.goodbye))
@@ -302,11 +302,11 @@ func (c *Cluster) drain(ctx context.Context) error {
 // It is also at most a quarter of the time. The timeline of LeaveWhenDone follows from it.
 const maxLeaveNotice = 5 * time.Second
 
-// extend returns a context that ends later than ctx by leaveRest, but at most after maxLeaveWait,
-// and with limit.
-func (c *Cluster) extend(ctx, limit context.Context) (context.Context, context.CancelFunc) {
+// leaveStepsContext returns the context for the last steps of Leave. It ends leaveStepsTimeout
+// after ctx, after maxLeaveWait, or with limit, whichever comes first.
+func (c *Cluster) leaveStepsContext(ctx, limit context.Context) (context.Context, context.CancelFunc) {
 	later, cancel := context.WithTimeout(limit, maxLeaveWait)
-	stop := c.spawner.AfterDone(ctx, func() { c.spawner.AfterFunc(leaveRest, cancel) })
+	stop := c.spawner.AfterDone(ctx, func() { c.spawner.AfterFunc(leaveStepsTimeout, cancel) })
 	return later, func() { stop(); cancel() }
 }
 
@@ -314,9 +314,9 @@ func (c *Cluster) extend(ctx, limit context.Context) (context.Context, context.C
 // The documentation of Leave promises this value.
 const maxLeaveWait = 45 * time.Second
 
-// leaveRest limits the last steps of Leave: closing the session, transferring leadership and
-// leaving the Raft configuration. The documentation of Leave promises this value.
-const leaveRest = 10 * time.Second
+// leaveStepsTimeout limits the last steps of Leave: closing the session, transferring leadership
+// and leaving the Raft configuration. The documentation of Leave promises this value.
+const leaveStepsTimeout = 10 * time.Second
 
 // stop closes Done of every lock. Then it stops Raft, closes the port and unlocks the directory.
 // The next process that gets the port or the directory relies on this order. failure is nil for
@@ -363,7 +363,7 @@ func (c *Cluster) awaitStopOfParts() error {
 }
 
 // stopAfterPanic outlasts the waits with which the parts themselves bound their stop.
-const stopAfterPanic = 2 * leaveRest
+const stopAfterPanic = 2 * leaveStepsTimeout
 
 // stopParts stops the parts in the order that stop describes. Each step runs also if an earlier one
 // has panicked.
@@ -372,7 +372,7 @@ func (c *Cluster) stopParts() (err error) {
 	step(func() { c.sessions.Stop(c.reason) })
 	joined := isClosed(c.joined)
 	step(func() {
-		if c.failure != nil { // it has been logged, or Join returns it
+		if c.failure != nil { // the failure has been logged, or Join returns it
 			err = c.node.Abort()
 			return
 		}
@@ -388,7 +388,7 @@ func (c *Cluster) stopParts() (err error) {
 		step(c.transport.abandon)
 	}
 	c.watchMu.Lock()
-	c.watched = true
+	c.watchClosed = true
 	c.watchMu.Unlock()
 	c.watchers.Wait()
 	return err

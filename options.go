@@ -339,13 +339,13 @@ func (c Config) attrs() []slog.Attr {
 	add(c.Voters != 0, "Voters", c.Voters)
 	add(c.NoVote, "NoVote", c.NoVote)
 	add(c.Zone != "", "Zone", c.Zone)
-	add(c.Witness != nil, "Witness", "set") // it may have credentials
+	add(c.Witness != nil, "Witness", "set") // a Witness may contain credentials
 	add(c.WitnessTimeout != 0, "WitnessTimeout", c.WitnessTimeout)
 	add(c.Platform != nil, "Platform", "set")
 	add(c.DataDir != "", "DataDir", c.DataDir)
 	add(c.Secret != "", "Secret", hidden)
 	add(len(c.Secrets) > 0, "Secrets", fmt.Sprintf("%d %s", len(c.Secrets), hidden))
-	add(c.TLS != nil, "TLS", "set") // it has private keys
+	add(c.TLS != nil, "TLS", "set") // a tls.Config contains private keys
 	add(c.Insecure, "Insecure", c.Insecure)
 	add(c.SessionTTL != 0, "SessionTTL", c.SessionTTL)
 	add(c.MaxPending != 0, "MaxPending", c.MaxPending)

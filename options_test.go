@@ -135,7 +135,7 @@ func TestKeys(t *testing.T) {
 func TestFixtureHasTheSameConstants(t *testing.T) {
 	for name, same := range map[string]bool{
 		"MaxLockTime":       fixture.MaxLockTime == maxLockTime,
-		"LeaveStepsTimeout": fixture.LeaveStepsTimeout == leaveRest,
+		"LeaveStepsTimeout": fixture.LeaveStepsTimeout == leaveStepsTimeout,
 		"JoinLogInterval":   fixture.JoinLogInterval == stillJoining,
 	} {
 		if !same {

@@ -61,7 +61,7 @@ func parseURL(address string) (*url.URL, error) {
 // argumentURL returns what an advised command needs as its argument URL, for a user who has typed
 // address as that argument.
 func argumentURL(address string) string {
-	if strings.ContainsAny(address, "@?") { // it may have credentials
+	if strings.ContainsAny(address, "@?") { // the address may contain credentials
 		return dashboard.AnyURL
 	}
 	return dashboard.ShellWord(address)

@@ -42,7 +42,7 @@ func (k *keeper) start(ctx context.Context) error {
 		for {
 			select {
 			case <-time.After(k.leastLimit / 4):
-				if k.extend(ctx, end) != nil { // it waits through an outage, so the lock has ended
+				if k.extend(ctx, end) != nil { // extend waits through an outage, so the lock has ended
 					return
 				}
 			case <-ctx.Done():

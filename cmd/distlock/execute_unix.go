@@ -116,7 +116,7 @@ func (t *task) serve(process *exec.Cmd, link *os.File) (result *outcome, group i
 			lost = nil
 			overdue = time.After(t.killAfter + t.member.margin()/2)
 		case <-overdue: // the supervisor is paused
-			_ = process.Process.Kill() // it may have ended just now
+			_ = process.Process.Kill() // fails only if the supervisor has just ended
 		}
 	}
 }

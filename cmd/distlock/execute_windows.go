@@ -55,7 +55,7 @@ func (t *task) execute() (outcome, error) {
 		}
 	}
 	if err != nil {
-		_ = process.Process.Kill() // it has never run
+		_ = process.Process.Kill() // the command has not begun to run
 		_ = process.Wait()
 		return outcome{}, fail(exitCannotRun, "cannot start %q: %w", t.path, err)
 	}

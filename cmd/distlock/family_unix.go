@@ -80,7 +80,7 @@ func (f *family) signalCommand(sig syscall.Signal) {
 // A stopRequest is a signal with which somebody has asked the family to end.
 type stopRequest struct {
 	signal syscall.Signal
-	toAll  bool         // it went to all processes, and not only to the command's group
+	toAll  bool         // the signal went to all processes, not only to the command's group
 	passed map[int]bool // the targets of passOn, as arguments of kill
 }
 
@@ -97,7 +97,7 @@ func (f *family) passOn(stop *stopRequest) {
 		isOrphan := p.parent == os.Getpid() && p.group > 1
 		if isOrphan && !reached && !stop.passed[target] {
 			stop.passed[target] = true
-			_ = unix.Kill(target, unix.SIGTERM) // it may have ended
+			_ = unix.Kill(target, unix.SIGTERM) // the target may have ended
 			_ = unix.Kill(target, unix.SIGCONT)
 		}
 	}

@@ -30,7 +30,7 @@ type relay struct {
 type relayed struct {
 	signal syscall.Signal
 	due    time.Duration
-	toAll  bool // the supervisor has got it too
+	toAll  bool // the supervisor has received the signal too
 }
 
 // fromHolder notes a signal that the holder reports at the time now.

@@ -48,7 +48,7 @@ func granting(o overview) error {
 	}
 	err := errors.New("the dashboard reports: " + wire.Printable(o.Verdict.Text))
 	switch {
-	case stopped(o): // the cluster may be well
+	case stopped(o): // only this process has stopped; the cluster may be healthy
 		return &exitError{exitWrongURL, err}
 	case !o.Proven:
 		return &exitError{exitNoMajority, err}

@@ -54,12 +54,12 @@ type supervisor struct {
 	reports  *json.Encoder
 	orders   <-chan order
 	changes  chan os.Signal // SIGCHLD
-	signals  chan os.Signal // the others that this process gets
+	signals  chan os.Signal // all other signals that this process gets
 	relay    relay
 
 	until         time.Duration // the holder's deadline
 	forwarded     bool          // the holder has forwarded SIGINT
-	stopping      *stopRequest  // the latest one; nil if there was none
+	stopping      *stopRequest  // the latest request to stop; nil if there was none
 	wantsTerminal bool          // the command is stopped until it gets the terminal
 }
 
@@ -236,7 +236,7 @@ func (s *supervisor) noteOwn(sig os.Signal) {
 // because a script does not pass it on. Any other signal, such as a reload, would kill the workers
 // of a server, so it goes to the command alone.
 func (s *supervisor) forwardDue() {
-	for len(s.signals) > 0 { // they may have waited while this process did not run
+	for len(s.signals) > 0 { // signals may have queued while this process did not run
 		s.noteOwn(<-s.signals)
 	}
 	for _, r := range s.relay.take(s.clock.Now()) {

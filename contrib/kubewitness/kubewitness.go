@@ -82,7 +82,7 @@ func inCluster(e kube.Environment) (distlock.Witness, error) {
 		Host:      a.URL,
 		Transport: a.Transport,
 		UserAgent: kube.UserAgent,
-		QPS:       -1, // no rate limiter, because the cluster paces its calls
+		QPS:       -1, // no rate limiter, because the cluster limits the rate of its own calls
 	})
 	if err != nil {
 		return nil, fmt.Errorf("kubewitness: %w", err)

@@ -15,9 +15,9 @@ import (
 // a store can report a conflict before the other write is visible.
 const maxStalls = 16
 
-// retries paces the attempts of one call, and ends them if nobody makes progress. Progress is a
-// body that the call has not read before: every write has a new nonce. The ETag cannot show
-// progress, because a wrong ETag is the usual fault.
+// retries backs off between the attempts of one call, and ends them if nobody makes progress.
+// Progress is a body that the call has not read before: every write has a new nonce. The ETag
+// cannot show progress, because a wrong ETag is the usual fault.
 type retries struct {
 	seen             map[[sha256.Size]byte]bool
 	attempts, stalls int

@@ -27,7 +27,7 @@ type options struct {
 type member struct {
 	name, addr string // never change
 	number     uint64 // never changes
-	witness    bool   // it has a witness, and neither peers nor a disk; never changes
+	witness    bool   // the shop has a witness, and neither peers nor a disk; never changes
 
 	*instance
 	alive   bool

@@ -161,7 +161,7 @@ func order(locker distlock.Locker) http.Handler {
 		ctx := r.Context()
 		lock, err := locker.Lock(ctx, "sku-42", distlock.Wait(15*time.Second)) // outlasts a dead holder
 		if err != nil {
-			log.Print(err) // it names other processes, which customers must not see
+			log.Print(err) // The error has host names, so do not send it to the client.
 			http.Error(w, "try again later", http.StatusServiceUnavailable)
 			return
 		}

@@ -25,7 +25,7 @@ func checkHost(names []string, next http.Handler) http.Handler {
 	})
 }
 
-// isOwnHost reports whether host is one of names, or does not depend on a stranger's DNS server.
+// isOwnHost reports whether host is one of names, or does not depend on an untrusted DNS server.
 func isOwnHost(host string, names []string) bool {
 	if _, err := netip.ParseAddr(host); err == nil {
 		return true

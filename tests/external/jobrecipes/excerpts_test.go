@@ -41,7 +41,7 @@ func handlerOfGettingStarted(cluster distlock.Locker) http.HandlerFunc {
 			return nil
 		}, distlock.Wait(5*time.Second))
 		if err != nil {
-			log.Print(err) // it names other processes, which customers must not see
+			log.Print(err) // The error has host names, so do not send it to the client.
 			http.Error(w, "try again later", http.StatusServiceUnavailable)
 			return
 		}

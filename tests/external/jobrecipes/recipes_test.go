@@ -97,7 +97,7 @@ func order(w http.ResponseWriter, r *http.Request, locks distlock.Locker, sell f
 		return sell(ctx)
 	}, distlock.Wait(2*time.Second), distlock.AsyncUnlock())
 	if err != nil {
-		log.Print(err) // it names other processes, which customers must not see
+		log.Print(err) // The error has host names, so do not send it to the client.
 		w.WriteHeader(statusOf(err, began))
 	}
 }

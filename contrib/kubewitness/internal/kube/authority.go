@@ -42,7 +42,7 @@ func trusting(ca string) (*http.Transport, error) {
 	// another API server. HTTP/2 would keep a dead connection for longer than the lease.
 	var protocols http.Protocols
 	protocols.SetHTTP1(true)
-	//nolint:forbidigo // it reaches the API server, and no member
+	//nolint:forbidigo // this dialer reaches the API server, and no member
 	dialer := net.Dialer{Timeout: 30 * time.Second, KeepAlive: 30 * time.Second}
 	return &http.Transport{
 		Protocols:           &protocols,

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// idFormat begins each ID. Other releases read the IDs, so another meaning needs another word.
+// idFormat begins each ID. Other releases read the IDs, so another meaning needs another prefix.
 const idFormat = "pod"
 
 // process is the content of a platform's ID.
