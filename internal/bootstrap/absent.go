@@ -36,7 +36,7 @@ func (dr *Driver) askUnlisted() {
 	a := &dr.absentees
 	listing, _ := dr.peers.Listing()
 	listFollowsProcesses := len(listing.Addrs) > len(listing.Fixed)
-	isWaiting := dr.rollCall != nil && time.Since(dr.rollCall.began) >= callEvery && !dr.witness.decides()
+	isWaiting := dr.rollCall != nil && time.Since(dr.rollCall.began) >= callEvery && !dr.witness.Decides()
 	isDue := !a.asking && time.Since(a.askedAt) >= callEvery
 	if !listFollowsProcesses || !isWaiting {
 		clear(a.answers) // nothing would correct them

@@ -53,17 +53,8 @@ type Config struct {
 // Host is the node that runs the bootstrap. Package node documents the methods of the interfaces in
 // this file.
 type Host interface {
-	Go(func()) bool
-	Fail(error)
+	witnessio.Node
 	Failure() error
-
-	Changed() <-chan struct{}
-	Notify()
-	Announce()
-
-	Term() *leader.Term
-	AskLeader(ctx context.Context, kind uint8, body []byte) ([]byte, error)
-	RestoreJobs(ctx context.Context, term *leader.Term, saved []byte, someUnsaved bool)
 }
 
 // RaftHost connects the local replica with the port and with the leadership terms.

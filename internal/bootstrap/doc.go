@@ -17,14 +17,14 @@
 //	Which of two clusters ends?                rules/meeting.go      meeting.go
 //	Which cluster does a new process join?     rules/newcomer.go     newcomer.go
 //	Does a process belong to this service?     rules/occupant.go     occupant.go, ties.go
-//	When does a process take over?             witness/takeover.go   witness_watch.go
-//	Does a process have the right witness?     witness/follow.go     witness_follow.go
-//	When does a cluster use its witness?       witness/adding.go     witness_adding.go
-//	What does a leader write to the witness?   witness/lead.go       witness_lead.go
+//	When does a process take over?             witness/takeover.go   witnessio/watch.go
+//	Does a process have the right witness?     witness/follow.go     witnessio/follow.go
+//	When does a cluster use its witness?       witness/adding.go     witnessio/adding.go
+//	What does a leader write to the witness?   witness/lead.go       witnessio/lead.go
 //	May the application start without locks?   rules/startup.go      startup.go
 //
 // Prober.Ask (ask.go) is the one way to ask who is at an address. Witness.replace
-// (witness_write.go) is the one writer of the record. rules.Wait.Next has every condition of a
+// (witnessio/write.go) is the one writer of the record. rules.Wait.Next has every condition of a
 // first grant. Parts (parts.go) lists the types that hold the state. The sentences for an operator
 // are in package advice.
 //

@@ -12,6 +12,7 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/protocol"
 	"github.com/godistlock/distlock/internal/bootstrap/rules"
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
+	"github.com/godistlock/distlock/internal/bootstrap/witnessio"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership"
@@ -48,7 +49,7 @@ type Driver struct {
 	prober     *Prober
 	rollCalls  *RollCalls
 	ties       *Ties
-	witness    *Witness
+	witness    *witnessio.Witness
 	grace      *Grace
 
 	// Other goroutines use these.
@@ -241,7 +242,7 @@ func (dr *Driver) publishWait() {
 }
 
 // awaitsRoll reports whether this process would found a cluster if its roll call passed.
-func (dr *Driver) awaitsRoll() bool { return dr.machine.HasTurn() && dr.witness.heedsRollCall() }
+func (dr *Driver) awaitsRoll() bool { return dr.machine.HasTurn() && dr.witness.HeedsRollCall() }
 
 // callRoll returns the roll call of a process without a cluster, and otherwise a zero Roll. Only a
 // process that awaits the result hurries. The others call the roll to tell an operator what is
@@ -277,7 +278,7 @@ func (dr *Driver) callRoll() rules.Roll {
 	}
 	hadPassed := dr.roll.Passed()
 	dr.roll = dr.rollCall.call(dr.ctx, p, nil)
-	if !hadPassed && dr.roll.Passed() && dr.witness.decides() {
+	if !hadPassed && dr.roll.Passed() && dr.witness.Decides() {
 		dr.host.Notify() // Witness.Watch may wait for this
 	}
 	return dr.roll
@@ -301,7 +302,7 @@ func (dr *Driver) view() protocol.View {
 	members, doubts := dr.withoutDoubted(members, roll)
 	v := protocol.View{
 		Members: make([]protocol.Member, 0, len(members)), Unanswered: !roll.AllPresent(),
-		Blocked: !roll.Passed() || dr.witness.decides() || doubts, EndedCleanly: dr.witness.lastSeen().HasEnded(),
+		Blocked: !roll.Passed() || dr.witness.Decides() || doubts, EndedCleanly: dr.witness.LastSeen().HasEnded(),
 	}
 	for _, m := range members {
 		leavesWithoutCluster := m.Leaving && m.Cluster.IsZero()
@@ -403,7 +404,7 @@ func (dr *Driver) do(a protocol.Action) error {
 func (dr *Driver) initCluster(ctx context.Context, term *leader.Term, spec wire.ClusterSpec) error {
 	// After a takeover the witness is committed first, because the record names the cluster already.
 	if _, tookOver := dr.witness.BootstrappedClaim(spec.Cluster); tookOver {
-		if err := setWitness(ctx, term, true); err != nil {
+		if err := witnessio.SetWitness(ctx, term, true); err != nil {
 			return err
 		}
 	}

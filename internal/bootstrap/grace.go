@@ -10,6 +10,7 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/advice"
 	"github.com/godistlock/distlock/internal/bootstrap/rules"
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
+	"github.com/godistlock/distlock/internal/bootstrap/witnessio"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
@@ -37,7 +38,7 @@ type Grace struct {
 	prober    *Prober
 	rollCalls *RollCalls
 	ties      *Ties
-	witness   *Witness
+	witness   *witnessio.Witness
 	grants    *grantsReport
 
 	meeting    atomic.Bool       // a call of meet is in progress
@@ -72,7 +73,7 @@ func (gr *Grace) Lead(term *leader.Term, connected func() map[wire.UUID]bool) {
 	}
 	defer gr.rollCalls.discard()
 	l := &leadership{Grace: gr, term: term, connected: connected}
-	l.granting = !l.gather(rules.Roll{}, gr.witness.lastSeen()).MustWait()
+	l.granting = !l.gather(rules.Roll{}, gr.witness.LastSeen()).MustWait()
 	if l.granting {
 		term.AllowSessions()
 		if sleep(ctx, callEvery, nil) != nil { // members connect meanwhile, and then need no dial
@@ -122,7 +123,7 @@ func (l *leadership) round(ctx context.Context) (pause time.Duration, wake <-cha
 		l.term.AllowSessions() // the state machine of a new cluster withholds the grants itself
 		l.ttl.updateLongest()
 	}
-	record := l.witness.lastSeen()
+	record := l.witness.LastSeen()
 	facts := l.gather(roll, record)
 	var delay rules.Delay
 	l.wait, delay = l.wait.Next(facts)
@@ -139,7 +140,7 @@ func (l *leadership) round(ctx context.Context) (pause time.Duration, wake <-cha
 		}
 		return pause, l.rollCall.changed, nil
 	}
-	if refusal := l.witness.prepareFirstGrant(ctx, l.term, delay.Preparation, record); refusal != nil {
+	if refusal := l.witness.PrepareFirstGrant(ctx, l.term, delay.Preparation, record); refusal != nil {
 		l.publish(advice.DelayByWitness(refusal), time.Time{}, true)
 		return callEvery / 2, nil, nil
 	}
@@ -210,7 +211,7 @@ func (l *leadership) gather(roll rules.Roll, record witness.Seen) rules.Leader {
 		IsNew: view.InGracePeriod(), Resumes: l.term.Resumes, HasPredecessors: len(view.Predecessors()) > 0,
 		OnLoopback: l.cfg.Loopback && l.peers.Gossip.Advertised().Addr().IsLoopback(),
 		LongestTTL: l.ttl.longest(), HeldUntil: l.heldLocks.elsewhere(),
-		HasWitness: l.witness.isConfigured(), SomeLackWitness: someLack, Witnessed: view.Witnessed(),
+		HasWitness: l.witness.IsConfigured(), SomeLackWitness: someLack, Witnessed: view.Witnessed(),
 		CleanStart: isClaimed && claim.Clean, Alone: l.cfg.Alone,
 		RecordInUse: !record.Vacant(), RecordIsOwn: record.User() == view.Cluster(), RecordTTL: record.SessionTTL,
 	}

@@ -81,6 +81,14 @@ func (r *LocalRaft) VoterSet() (map[wire.UUID]bool, bool) {
 	return out, known
 }
 
+// View returns the state of the local replica, or nil while this process runs no Raft.
+func (r *LocalRaft) View() *raftfsm.View {
+	if fsm := r.fsm.Load(); fsm != nil {
+		return fsm.View()
+	}
+	return nil
+}
+
 // Witnessed reports whether the local replica knows that its cluster has committed the witness.
 func (r *LocalRaft) Witnessed() bool {
 	fsm := r.fsm.Load()

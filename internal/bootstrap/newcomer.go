@@ -32,7 +32,7 @@ func (dr *Driver) withoutDoubted(members []gossip.Member, roll rules.Roll) (_ []
 func (dr *Driver) gatherNewcomer(roll rules.Roll) rules.Newcomer {
 	listed := slices.DeleteFunc(inFamily(dr.peers.ConfiguredAddresses(), dr.peers.Gossip.Advertised()), dr.isOwnAddr)
 	n := rules.Newcomer{
-		Age: time.Since(dr.rollCall.began), Recorded: dr.witness.lastSeen().User(), Listed: len(listed), Found: make(map[wire.UUID]int),
+		Age: time.Since(dr.rollCall.began), Recorded: dr.witness.LastSeen().User(), Listed: len(listed), Found: make(map[wire.UUID]int),
 		TriedAll: roll.Fresh && !roll.IsPending() && !slices.ContainsFunc(roll.Entries, rules.Entry.IsFailedLookup),
 	}
 	clusterAt := dr.peers.Gossip.ClustersByAddr()

@@ -73,7 +73,7 @@ func (dr *Driver) gatherOccupant(addr string, p wire.Welcome) rules.Occupant {
 	var record witness.Record
 	seeksLeader := !dr.peers.EverConnected() || !dr.contact.LeaderLostAt().IsZero()
 	if seeksLeader { // otherwise the last read may be days old
-		record = dr.witness.lastSeen().Record
+		record = dr.witness.LastSeen().Record
 	}
 	isCurrent := p.Cluster == dr.identity.ClusterID() || p.Cluster == record.User()
 	return rules.Occupant{

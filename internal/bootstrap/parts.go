@@ -13,22 +13,22 @@ import (
 
 // Parts names the parts of the bootstrap. Each part is one idea, owns its state, and is safe for
 // concurrent use. A part points only to the parts that it needs, which are listed before it. The
-// exception is the Witness, which asks the Driver to give up a cluster.
+// exception is the Witness, which calls back into the Driver through witnessHost.
 type Parts struct {
-	LocalRaft     *LocalRaft     // the replica that this process runs
-	EndedClusters *EndedClusters // the clusters that are known to have ended
-	Identity      *Identity      // which server of which cluster this process is
-	Durability    *Durability    // whether this process and its cluster both use disks
-	Goodbyes      *IDSet         // the servers that will never vote again
-	TTL           *TTL           // the SessionTTL of the cluster
-	Contact       *Contact       // since when this process has had no leader
-	HeldLocks     *HeldLocks     // until when the locks of each cluster may be held
-	Voters        *Voters        // the voters, also after gossip has dropped them
+	LocalRaft     *LocalRaft         // the replica that this process runs
+	Witness       *witnessio.Witness // reads and writes the record of the witness
+	EndedClusters *EndedClusters     // the clusters that are known to have ended
+	Identity      *Identity          // which server of which cluster this process is
+	Durability    *Durability        // whether this process and its cluster both use disks
+	Goodbyes      *IDSet             // the servers that will never vote again
+	TTL           *TTL               // the SessionTTL of the cluster
+	Contact       *Contact           // since when this process has had no leader
+	HeldLocks     *HeldLocks         // until when the locks of each cluster may be held
+	Voters        *Voters            // the voters, also after gossip has dropped them
 
 	Prober    *Prober    // asks other processes
 	RollCalls *RollCalls // asks the listed addresses
 	Ties      *Ties      // knows the other clusters at listed addresses
-	Witness   *Witness   // reads and writes the record of the witness
 	Grace     *Grace     // decides when a leader begins to grant
 	Driver    *Driver    // founds, joins and gives up clusters
 	Startup   *Startup   // says whether the application may start
@@ -38,40 +38,36 @@ type Parts struct {
 // The background work of the parts ends with ctx.
 func New(ctx context.Context, cfg Config, n Node) Parts {
 	e := env{ctx: ctx, cfg: cfg, host: n.Host, peers: n.Peers, membership: n.Membership, fenceClock: n.FenceClock}
-	lease := &witnessio.Lease{Clock: cfg.Clock}
+	host := &witnessHost{introductions: newIntroductions()}
 
 	var p Parts
 	p.LocalRaft = &LocalRaft{env: e, raftHost: n.RaftHost}
+	p.Witness = witnessio.New(ctx, witnessConfig(cfg), witnessio.Deps{
+		Host: host, Node: n.Host, Replica: p.LocalRaft, Peers: n.Peers, Membership: n.Membership, FenceClock: n.FenceClock,
+	})
 	p.EndedClusters = &EndedClusters{raft: p.LocalRaft}
 	p.Identity = &Identity{host: n.Host, ended: p.EndedClusters}
 	p.Durability = &Durability{env: e, identity: p.Identity}
 	p.Goodbyes = new(IDSet)
 	p.TTL = &TTL{env: e}
-	p.Contact = &Contact{host: n.Host, identity: p.Identity, raft: p.LocalRaft, lease: lease}
+	p.Contact = &Contact{host: n.Host, identity: p.Identity, raft: p.LocalRaft, lease: p.Witness.Lease}
 	p.HeldLocks = &HeldLocks{
 		host: n.Host, session: n.Session, identity: p.Identity, contact: p.Contact, ttl: p.TTL, until: make(map[wire.UUID]time.Time),
 	}
 	p.Voters = &Voters{env: e, identity: p.Identity, raft: p.LocalRaft, contact: p.Contact}
 	p.Prober = &Prober{
 		env: e, identity: p.Identity, raft: p.LocalRaft, ended: p.EndedClusters, goodbyes: p.Goodbyes, heldLocks: p.HeldLocks, voters: p.Voters,
+		witness: p.Witness,
 	}
-	p.RollCalls = &RollCalls{env: e, identity: p.Identity, ended: p.EndedClusters, prober: p.Prober}
+	p.RollCalls = &RollCalls{env: e, identity: p.Identity, ended: p.EndedClusters, prober: p.Prober, witness: p.Witness}
 	p.Ties = &Ties{env: e, identity: p.Identity, found: make(rules.Ties)}
 	grants := &grantsReport{host: n.Host, identity: p.Identity}
-	p.Witness = &Witness{
-		env: e, identity: p.Identity, raft: p.LocalRaft, ended: p.EndedClusters, goodbyes: p.Goodbyes, durability: p.Durability,
-		contact: p.Contact, prober: p.Prober, rollCalls: p.RollCalls, grants: grants, client: newClient(cfg), platform: newPlatform(cfg),
-		Lease: lease, began: time.Now(), callLock: make(chan struct{}, 1),
-		beats: beats{urgent: make(chan struct{}, 1), requested: make(chan struct{}, 1), onAck: make(chan struct{})},
-	}
-	p.Prober.presumedGone = p.Witness.presumedGone
-	p.RollCalls.recordEnded = func() bool { return p.Witness.lastSeen().HasEnded() }
 	p.Grace = &Grace{
 		env: e, identity: p.Identity, raft: p.LocalRaft, ttl: p.TTL, heldLocks: p.HeldLocks, prober: p.Prober, rollCalls: p.RollCalls,
 		ties: p.Ties, witness: p.Witness, grants: grants,
 	}
 	p.Driver = newDriver(e, n, p)
-	p.Witness.driver = p.Driver
+	host.Driver = p.Driver
 	p.Startup = &Startup{env: e, contact: p.Contact, grace: p.Grace, prober: p.Prober, witness: p.Witness}
 	return p
 }
@@ -89,11 +85,11 @@ func (p Parts) Describe(m *gossip.Meta, hasSession bool) {
 	m.Cluster = id.Cluster
 	m.Open = id.Open
 	m.DiskHangs = p.LocalRaft.DiskHangs()
-	m.Witness = p.Witness.isConfigured()
+	m.Witness = p.Witness.IsConfigured()
 	m.WitnessDown = p.Witness.Failure() != nil
 	m.SharesLease = m.Witness
 	m.Unverified = p.Witness.Unverified()
-	m.PlatformZone = p.Witness.platformZone(m.Zone)
+	m.PlatformZone = p.Witness.PlatformZone(m.Zone)
 	m.OmitsSelf = p.RollCalls.omitsSelf()
 	if !hasSession { // the leader of the next cluster must wait for the longer time
 		m.SessionTTL = max(m.SessionTTL, p.TTL.fromLeader())

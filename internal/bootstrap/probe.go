@@ -3,8 +3,8 @@ package bootstrap
 import (
 	"sync/atomic"
 
+	"github.com/godistlock/distlock/internal/bootstrap/witnessio"
 	"github.com/godistlock/distlock/internal/gossip"
-	"github.com/godistlock/distlock/internal/wire"
 )
 
 // maxForeign bounds the members of other clusters that are asked at a time.
@@ -19,8 +19,7 @@ type Prober struct {
 	goodbyes  *IDSet
 	heldLocks *HeldLocks
 	voters    *Voters
-	// presumedGone returns the servers that have ended according to the record or the platform.
-	presumedGone func() []wire.UUID
+	witness   *witnessio.Witness
 
 	// The last survey leaves these for the operator. No decision reads them.
 	candidates atomic.Pointer[[]gossip.Member] // see SilentCandidates

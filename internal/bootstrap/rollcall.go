@@ -10,6 +10,7 @@ import (
 
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/bootstrap/rules"
+	"github.com/godistlock/distlock/internal/bootstrap/witnessio"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -43,8 +44,7 @@ type RollCalls struct {
 	identity *Identity
 	ended    *EndedClusters
 	prober   *Prober
-	// recordEnded reports whether the record of the witness shows a clean end.
-	recordEnded func() bool
+	witness  *witnessio.Witness
 
 	latest atomic.Pointer[rules.Roll]
 }
@@ -135,7 +135,7 @@ func (rc *rollCall) gatherAddresses() (rules.RollCall, map[string]gossip.Member)
 	facts := rules.RollCall{
 		Cluster: rc.identity.ClusterID(), Instance: rc.cfg.Instance, Expect: rc.cfg.Expect, Voters: rc.cfg.Voters,
 		HasWitness: rc.cfg.Witness != nil, ReformConfirmed: rc.identity.isReformConfirmed(),
-		IsFirstStart: rc.cfg.Witness != nil && !rc.cfg.Alone && !rc.recordEnded(),
+		IsFirstStart: rc.cfg.Witness != nil && !rc.cfg.Alone && !rc.witness.LastSeen().HasEnded(),
 		Fresh:        rc.cfg.Alone || !listedAt.Before(rc.began), FixedAddrs: len(listing.Fixed), FailedLookups: listing.Unknown,
 	}
 	members := gossip.LatestByAddr(rc.peers.Gossip.Members())

@@ -10,6 +10,7 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/bootstrap/advice"
 	"github.com/godistlock/distlock/internal/bootstrap/rules"
+	"github.com/godistlock/distlock/internal/bootstrap/witnessio"
 )
 
 // This file looks for evidence that the locks are down. rules/startup.go decides.
@@ -21,7 +22,7 @@ type Startup struct {
 	contact *Contact
 	grace   *Grace
 	prober  *Prober
-	witness *Witness
+	witness *witnessio.Witness
 
 	passed   atomic.Bool
 	watching atomic.Bool
@@ -62,10 +63,10 @@ func (s *Startup) decide(facts rules.Startup) rules.StartupVerdict {
 func (s *Startup) gather() rules.Startup {
 	facts := rules.Startup{HasLeader: s.peers.EverConnected() && s.contact.LeaderLostAt().IsZero()}
 	facts.AwaitsGraceEnd = s.grace.Status().End.After(time.Now())
-	if !s.witness.isConfigured() {
+	if !s.witness.IsConfigured() {
 		return facts
 	}
-	f := s.witness.facts()
+	f := s.witness.Facts()
 	facts.BeatEvery = f.Seen.WritersBeatEvery(f.Timeout())
 	// No leader can beat during an outage of the witness, so the time before a failure does not count.
 	facts.NoBeatFor = min(f.Seen.UnchangedFor(), f.Seen.At.Sub(f.Seen.WorksSince))
@@ -126,7 +127,10 @@ func (s *Startup) findObstacle(facts rules.Startup) (_ rules.Sighting, found boo
 	_, err := s.peers.LookUpSeeds(s.ctx)
 	listing, _ := s.peers.Listing()
 	if len(listing.Addrs) == 0 || len(listing.Unknown) > 0 {
-		unknown := rules.Sighting{Answer: rules.Answer{Outcome: rules.LookupFailed, Detail: textOf(err)}}
+		unknown := rules.Sighting{Answer: rules.Answer{Outcome: rules.LookupFailed}}
+		if err != nil {
+			unknown.Answer.Detail = err.Error()
+		}
 		if facts.MayHideLeader(unknown) {
 			return unknown, true
 		}

@@ -191,7 +191,7 @@ func membersOf(cluster wire.UUID, before, now []gossip.Member) []gossip.Member {
 // probeMembers probes the servers of members.
 func (pr *Prober) probeMembers(members []gossip.Member) (all []rules.Probed) {
 	answers := pr.Ask(pr.ctx, whoIsThere(), TargetsOf(members...)...)
-	presumedGone := pr.presumedGone()
+	presumedGone := pr.witness.PresumedGone()
 	for i, m := range members {
 		server := rules.Server{
 			ID: m.Server, Name: m.Name, SaidGoodbye: pr.goodbyes.Has(m.Server) || slices.Contains(presumedGone, m.Server),

@@ -44,7 +44,7 @@ func (n *Node) answer(ctx context.Context, from wire.Hello, revision, kind uint8
 	case wire.CallReport, wire.CallWorstKeys:
 		return nil, n.Dashboard.Receive(kind, body)
 	case wire.CallInquire:
-		return n.Witness.AnswerInquiry(ctx)
+		return n.Driver.AnswerInquiry(ctx)
 	case wire.CallTryWitness:
 		return nil, n.Witness.AnswerTry(ctx)
 	case wire.CallSchedulingDelay:

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"sync"
 	"time"
 
@@ -27,10 +26,10 @@ type Client struct {
 	Spawner *base.Spawner
 	Logger  *slog.Logger // may be nil
 
-	mu    sync.Mutex // guards the fields below
-	begun uint64     // numbers the calls
-	open  []uint64   // the calls that run, in ascending order
-	risk  string
+	calls callList
+
+	mu   sync.Mutex // guards risk
+	risk string
 }
 
 // Reply is the end of one call.
@@ -44,7 +43,11 @@ type Reply struct {
 // Load begins to read the record. The Store's context ends after lifetime. done gets the Reply on
 // another goroutine, unless the Store never returns.
 func (c *Client) Load(ctx context.Context, lifetime time.Duration, done func(Reply)) {
-	c.begin(ctx, "Load", lifetime, done, func(ctx context.Context) Reply {
+	c.load(&call{ctx: ctx, limits: witness.Limits{Lifetime: lifetime}}, done)
+}
+
+func (c *Client) load(cl *call, done func(Reply)) {
+	c.begin(cl, "Load", done, func(ctx context.Context) Reply {
 		data, version, err := c.Store.Load(ctx, c.Group)
 		switch {
 		case err != nil:
@@ -61,7 +64,11 @@ func (c *Client) Load(ctx context.Context, lifetime time.Duration, done func(Rep
 
 // Swap begins to store r if the stored version is still version. It is like Load otherwise.
 func (c *Client) Swap(ctx context.Context, lifetime time.Duration, version string, r witness.Record, done func(Reply)) {
-	c.begin(ctx, "Swap", lifetime, done, func(ctx context.Context) Reply {
+	c.swap(&call{isSwap: true, ctx: ctx, limits: witness.Limits{Lifetime: lifetime}}, version, r, done)
+}
+
+func (c *Client) swap(cl *call, version string, r witness.Record, done func(Reply)) {
+	c.begin(cl, "Swap", done, func(ctx context.Context) Reply {
 		data, err := r.Encode()
 		if err != nil {
 			return Reply{Err: err}
@@ -84,21 +91,22 @@ func (c *Client) Swap(ctx context.Context, lifetime time.Duration, version strin
 	})
 }
 
-// begin runs call on a goroutine of its own. Close does not wait for it, because it may never
+// begin runs invoke on a goroutine of its own. Close does not wait for it, because it may never
 // return.
-func (c *Client) begin(ctx context.Context, name string, lifetime time.Duration, done func(Reply), call func(context.Context) Reply) {
-	number, ok := c.enter()
+func (c *Client) begin(cl *call, name string, done func(Reply), invoke func(context.Context) Reply) {
+	ok := c.calls.enter(cl)
 	if !ok {
 		c.Spawner.Go(func() { // ends at once
 			done(Reply{Err: errTooManyHang})
 		})
 		return
 	}
-	ctx, cancel := context.WithTimeout(base.WithEarlierCalls(ctx, func() int { return c.earlier(number) }), lifetime)
+	lifetime := cl.limits.Lifetime
+	ctx, cancel := context.WithTimeout(base.WithEarlierCalls(cl.ctx, func() int { return c.calls.earlier(cl) }), lifetime)
 	c.Spawner.Go(func() { // ends with ctx, if the Store keeps its contract
 		var reply Reply
 		guard(name, func() error {
-			reply = call(ctx)
+			reply = invoke(ctx)
 			// PostgreSQL answers a commit that is cancelled while it waits for the replicas as a success.
 			if reply.Err == nil && ctx.Err() != nil {
 				return fmt.Errorf("its %s has not returned within %v", name, lifetime)
@@ -109,34 +117,8 @@ func (c *Client) begin(ctx context.Context, name string, lifetime time.Duration,
 				reply = Reply{Err: err}
 			}
 			cancel()
-			c.leave(number)
+			c.calls.leave(cl)
 			done(reply)
 		})
 	})
-}
-
-// enter numbers a call, unless too many run.
-func (c *Client) enter() (number uint64, ok bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if len(c.open) >= maxHanging {
-		return 0, false
-	}
-	c.begun++
-	c.open = append(c.open, c.begun)
-	return c.begun, true
-}
-
-func (c *Client) leave(number uint64) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.open = slices.DeleteFunc(c.open, func(n uint64) bool { return n == number })
-}
-
-// earlier counts the calls that run, and have begun before the call number.
-func (c *Client) earlier(number uint64) int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	count, _ := slices.BinarySearch(c.open, number)
-	return count
 }

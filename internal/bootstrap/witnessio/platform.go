@@ -1,88 +1,144 @@
 package witnessio
 
 import (
-	"context"
-	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
+	"github.com/godistlock/distlock/internal/gossip"
+	"github.com/godistlock/distlock/internal/wire"
 )
 
-// platformTimeout bounds one call of a Platform, which may make several requests.
-const platformTimeout = 10 * time.Second
+// This file asks the platform where this process is, and which servers have ended.
+// witness/platform.go says what the answers mean.
 
-// Platform is distlock.Platform.
-type Platform interface {
-	Self(ctx context.Context) (id, machine string, err error)
-	Gone(ctx context.Context, id string) (bool, error)
+// maxLocatePause bounds the pause after a failed call of Self, which doubles. So a process soon
+// learns its place when the platform works again.
+const maxLocatePause = 30 * time.Second
+
+// platform is the state of the calls of Config.Platform.
+type platform struct {
+	PlatformClient
+	locating sync.Once
+	tried    chan struct{} // closed when the first call of Self has ended
+	asking   atomic.Bool   // a call of collectWords is in progress
+	askLog   base.Repeats  // belongs to that call
 }
 
-// PlatformClient calls a Platform, which is the user's code. A Platform that hangs or panics only
-// causes an error. PlatformClient is safe for concurrent use.
-type PlatformClient struct {
-	Platform Platform
-	Spawner  *base.Spawner
-
-	open atomic.Int32 // the calls that run
-}
-
-// Location is what a Platform says of this process.
-type Location struct {
-	witness.Place
-	Zone string // "" if it is not known
-}
-
-// Self returns the Location of this process.
-func (c *PlatformClient) Self(ctx context.Context) (Location, error) {
-	return callPlatform(ctx, c, "Self", func(ctx context.Context) (Location, error) {
-		id, machine, err := c.Platform.Self(ctx)
-		if err != nil {
-			return Location{}, err
-		}
-		found := Location{Place: witness.Place{ID: id, Machine: machine}}
-		if p, ok := c.Platform.(interface{ Zone() string }); ok {
-			found.Zone = p.Zone()
-		}
-		return found, found.Check()
-	})
-}
-
-// Gone reports whether the process at place has ended. It is false after an error.
-func (c *PlatformClient) Gone(ctx context.Context, place witness.Place) (bool, error) {
-	return callPlatform(ctx, c, "Gone", func(ctx context.Context) (bool, error) { return c.Platform.Gone(ctx, place.ID) })
-}
-
-// callPlatform runs call on a goroutine of its own, because it may never return.
-func callPlatform[T any](ctx context.Context, c *PlatformClient, name string, call func(context.Context) (T, error)) (none T, _ error) {
-	if c.open.Load() >= maxHanging {
-		return none, errTooManyHang
+func newPlatform(cfg Config) *platform {
+	if cfg.Platform == nil || !cfg.MayVote {
+		return nil
 	}
-	c.open.Add(1)
-	ctx, cancel := context.WithTimeout(ctx, platformTimeout)
-	defer cancel()
-	var result T
-	ended := make(chan error, 1)
-	c.Spawner.Go(func() { // ends with ctx, if the Platform keeps its contract
-		guard(name, func() (err error) {
-			result, err = call(ctx)
-			if err != nil {
-				return fmt.Errorf("its %s has failed: %w", name, err)
-			}
-			return nil
-		}, func(err error) {
-			c.open.Add(-1)
-			ended <- err
-		})
-	})
-	select {
-	case err := <-ended:
-		if err != nil {
-			return none, err
-		}
-		return result, nil
-	case <-ctx.Done():
-		return none, fmt.Errorf("its %s has not returned within %v", name, platformTimeout)
+	return &platform{PlatformClient: PlatformClient{Platform: cfg.Platform, Spawner: cfg.Spawner}, tried: make(chan struct{})}
+}
+
+// beginLocating starts locate once. The record must exist, because an ID may refer to it.
+func (w *Witness) beginLocating() {
+	if w.platform != nil {
+		w.platform.locating.Do(func() { w.node.Go(w.locate) }) // ends with the node
 	}
+}
+
+// locate asks for the Place of this process until it has one, and then passes that on.
+func (w *Witness) locate() {
+	var log base.Repeats
+	hasTried := sync.OnceFunc(func() { close(w.platform.tried) })
+	defer hasTried()
+	for pause := base.RefreshInterval; ; pause = min(2*pause, maxLocatePause) {
+		place, err := w.platform.Self(w.ctx)
+		if err == nil {
+			w.mu.Lock()
+			w.place = place
+			w.mu.Unlock()
+			w.BeatSoon()
+			w.node.Announce() // the zone
+			w.node.Notify()
+			return
+		}
+		hasTried()
+		w.warnOfPlatform(&log, err)
+		if sleep(w.ctx, pause, nil) != nil {
+			return
+		}
+	}
+}
+
+// PlatformZone returns gossip.Meta.PlatformZone for a process with this Config.Zone. A Zone that
+// says more than the name of the machine is the user's choice, and overrules the platform.
+func (w *Witness) PlatformZone(configured gossip.FailureDomain) gossip.FailureDomain {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if configured != 0 && configured != gossip.FailureDomainOf(w.place.Machine) {
+		return 0
+	}
+	return gossip.FailureDomainOf(w.place.Zone)
+}
+
+// awaitPlace waits briefly for the first call of Self. A process that restarts in place takes over
+// at once, and if it then dies without a Place in the record, the next takeover needs W.
+func (w *Witness) awaitPlace() {
+	if w.platform != nil && !w.LastSeen().Vacant() {
+		_ = sleep(w.ctx, base.ProbeTimeout, w.platform.tried)
+	}
+}
+
+func (w *Witness) warnOfPlatform(log *base.Repeats, err error) {
+	if w.ctx.Err() != nil {
+		return
+	}
+	if log.Due(time.Now()) {
+		w.cfg.Logger.Warn("a call of the platform has failed; until it works, a takeover may wait for WitnessTimeout", "error", printableText(err))
+	}
+}
+
+// askPlatform asks the questions that are due. It waits only briefly, so that a slow platform
+// delays no takeover. Later answers count in the next round.
+func (w *Witness) askPlatform() {
+	f := w.Facts()
+	servers, needsEach := f.Questions()
+	if len(servers) == 0 {
+		return
+	}
+	if !w.platform.asking.CompareAndSwap(false, true) {
+		return
+	}
+	done := make(chan struct{})
+	w.node.Go(func() { // ends with the timeouts of its calls
+		defer close(done)
+		defer w.platform.asking.Store(false)
+		w.collectWords(f.Seen.Record, servers, needsEach)
+	})
+	_ = sleep(w.ctx, base.ProbeTimeout, done)
+}
+
+// collectWords asks about these servers of r. See witness.Facts.Questions.
+func (w *Witness) collectWords(r witness.Record, servers []witness.Server, needsEach bool) {
+	for _, s := range servers {
+		isGone, err := w.platform.Gone(w.ctx, s.Place)
+		if err != nil {
+			w.warnOfPlatform(&w.platform.askLog, err)
+		}
+		switch {
+		case isGone:
+			w.addWord(r, s.ID)
+		case !needsEach:
+			return
+		}
+	}
+}
+
+func (w *Witness) addWord(r witness.Record, server wire.UUID) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.words = w.words.With(r, server)
+}
+
+// PresumedGone returns the servers that have ended according to the record or the platform.
+func (w *Witness) PresumedGone() []wire.UUID {
+	if !w.IsConfigured() {
+		return nil
+	}
+	return w.Facts().PresumedGone()
 }

@@ -105,8 +105,9 @@ func TestHangingCallsAreBounded(t *testing.T) {
 		for range 2 * maxHanging {
 			load()
 		}
-		if err := (<-replies).Err; c.earlier(math.MaxUint64) != maxHanging || err == nil || !strings.Contains(err.Error(), "calls hang") {
-			t.Errorf("%d calls run, and the last error is %v", c.earlier(math.MaxUint64), err)
+		hanging := c.calls.earlier(&call{number: math.MaxUint64})
+		if err := (<-replies).Err; hanging != maxHanging || err == nil || !strings.Contains(err.Error(), "calls hang") {
+			t.Errorf("%d calls run, and the last error is %v", hanging, err)
 		}
 		close(d.release)
 		synctest.Wait()
@@ -117,5 +118,31 @@ func TestHangingCallsAreBounded(t *testing.T) {
 		if err := (<-replies).Err; err != nil {
 			t.Errorf("after the calls have returned: %v", err)
 		}
+	})
+}
+
+// A Witness stops waiting for a call when its context ends, but the call still holds a connection.
+func TestACallStaysListedUntilItHasReturnedAndItsContextHasEnded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		var l callList
+		hangs, returns := &call{ctx: ctx, pending: true}, &call{ctx: ctx, pending: true}
+		check := func(when string, wantRunning, wantExpired, wantListed int) {
+			t.Helper()
+			running, expired := l.collectPending()
+			if len(running) != wantRunning || expired != wantExpired || len(l.calls) != wantListed {
+				t.Errorf("%s: %d calls run, %d have expired, and %d are listed", when, len(running), expired, len(l.calls))
+			}
+		}
+		l.enter(hangs)
+		l.enter(returns)
+		l.leave(returns)
+		check("before the deadline", 2, 0, 2)
+		<-ctx.Done()
+		check("at the deadline", 0, 2, 1)
+		check("later", 0, 0, 1)
+		l.leave(hangs)
+		check("after the last return", 0, 0, 0)
 	})
 }

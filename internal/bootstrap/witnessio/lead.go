@@ -1,4 +1,4 @@
-package bootstrap
+package witnessio
 
 import (
 	"cmp"
@@ -47,7 +47,7 @@ func (w *Witness) Lead(term *leader.Term) {
 	if err := term.Barrier(ctx); err != nil {
 		return
 	}
-	if !w.isConfigured() {
+	if !w.IsConfigured() {
 		w.leadWithoutWitness(ctx, term)
 		return
 	}
@@ -72,7 +72,7 @@ func (w *Witness) Lead(term *leader.Term) {
 		}
 		if next.HandOver && !handingOver.Load() {
 			handingOver.Store(true)
-			w.host.Go(func() { // ends with the term, or with the timeouts of its calls
+			w.node.Go(func() { // ends with the term, or with the timeouts of its calls
 				defer handingOver.Store(false)
 				w.membership.HandOverToWitness(ctx, term, func() bool { return w.Failure() != nil })
 			})
@@ -238,13 +238,13 @@ func (w *Witness) hasOldMember() bool {
 // AnswerTry answers wire.CallTryWitness. It writes the record again as it is, which shows that this
 // voter could beat if it led.
 func (w *Witness) AnswerTry(ctx context.Context) error {
-	if !w.isConfigured() {
+	if !w.IsConfigured() {
 		return errors.New("this process has no witness")
 	}
 	return w.withCallLock(ctx, func() error {
 		w.distrustSeen()
 		return w.update(ctx, beatAttempts, func(was witness.Seen) (write, error) {
-			return writeOf(witness.Trying, witness.Cluster{ID: w.identity.ClusterID()}, was.Record), nil
+			return writeOf(witness.Trying, witness.Cluster{ID: w.host.Identity().Cluster}, was.Record), nil
 		})
 	})
 }

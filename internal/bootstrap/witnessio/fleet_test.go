@@ -1,4 +1,4 @@
-package bootstrap_test
+package witnessio_test
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 	"github.com/godistlock/distlock/distlocktest"
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
+	"github.com/godistlock/distlock/internal/bootstrap/witnessio"
 	"github.com/godistlock/distlock/internal/harness/fakelog"
 	"github.com/godistlock/distlock/internal/harness/nodetest"
 	"github.com/godistlock/distlock/internal/leader"
@@ -128,4 +129,13 @@ func killOnlyVoter(t *testing.T, voter, client *nodetest.Node) {
 		t.Fatal(err)
 	}
 	client.Contact.SetLeaderLost(time.Now())
+}
+
+// idleWitness returns a Witness that uses s and runs no loops. Its node never gets a cluster.
+func idleWitness(t *testing.T, s *recordStore) *witnessio.Witness {
+	t.Helper()
+	c := nodetest.Config(t, "m", nil)
+	c.Expect = 2
+	c.MayVote = false
+	return nodetest.Start(t, c).Witness.IdleWith(s)
 }

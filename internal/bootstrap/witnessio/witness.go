@@ -1,51 +1,36 @@
-package bootstrap
+package witnessio
 
 import (
-	"maps"
+	"context"
 	"math/rand/v2"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
-	"github.com/godistlock/distlock/internal/bootstrap/witnessio"
+	"github.com/godistlock/distlock/internal/leader"
+	"github.com/godistlock/distlock/internal/membership"
+	"github.com/godistlock/distlock/internal/peers"
 )
 
-// This file has the state of the witness. Package witness has the rules, and these files act:
-//
-//	witness_calls.go    calls the store, and remembers the results
-//	witness_overlap.go  limits the calls that run at once
-//	witness_write.go    makes each change of the record
-//	witness_watch.go    a process without a leader finds its cluster, or takes over
-//	witness_inquiry.go  it asks the other processes first
-//	witness_platform.go it asks the platform which of them have ended
-//	witness_follow.go   a process with a leader gets the lease, and verifies its witness
-//	witness_lead.go     the leader beats
-//	witness_beats.go    it remembers its beats, and what the members say of themselves
-//	witness_adding.go   the leader adds and releases the witness
-//	witness_end.go      a process that leaves shortens the wait of the next cluster
-
-// Witness reads and writes the record of the witness. Without Config.Witness it makes no calls.
+// Witness reads and writes the record of the witness. Without Config.Store it makes no calls.
 type Witness struct {
-	env
-	identity   *Identity
-	raft       *LocalRaft
-	ended      *EndedClusters
-	goodbyes   *IDSet
-	durability *Durability
-	contact    *Contact
-	prober     *Prober
-	rollCalls  *RollCalls
-	grants     *grantsReport
-	driver     *Driver
-	client     *witnessio.Client // nil without a witness
-	platform   *platform         // nil without a platform
-	began      time.Time         // the start of this process
+	ctx        context.Context // ends when the node closes
+	cfg        Config
+	host       Host
+	node       Node
+	raft       Replica
+	peers      *peers.Peers
+	membership *membership.Manager
+	fenceClock *leader.FenceClock
+
+	client   *Client   // nil without a witness
+	platform *platform // nil without a platform
+	began    time.Time // the start of this process
 
 	// Lease belongs to the cluster of the last beat or report.
-	Lease *witnessio.Lease
+	Lease *Lease
 
 	// callLock is held while a goroutine waits for calls of the witness. Unlike a mutex, a channel
 	// lets virtual time advance.
@@ -58,28 +43,40 @@ type Witness struct {
 	calls  callState
 	claim  witness.Claim
 	report witness.Report
-	place  witnessio.Location
+	place  Location
 	words  witness.Words
 	unused unusedLog
 }
 
-func newClient(cfg Config) *witnessio.Client {
-	if cfg.Witness == nil {
-		return nil
+// New returns the Witness of a process. It starts nothing: the node runs Watch, Follow and Lead.
+// The background work ends with ctx.
+func New(ctx context.Context, cfg Config, d Deps) *Witness {
+	return &Witness{
+		ctx: ctx, cfg: cfg, host: d.Host, node: d.Node, raft: d.Replica, peers: d.Peers, membership: d.Membership, fenceClock: d.FenceClock,
+		client: newClient(cfg), platform: newPlatform(cfg), began: time.Now(),
+		Lease: &Lease{Clock: cfg.Clock}, callLock: make(chan struct{}, 1),
+		beats: beats{urgent: make(chan struct{}, 1), requested: make(chan struct{}, 1), onAck: make(chan struct{})},
 	}
-	return &witnessio.Client{Store: cfg.Witness, Group: cfg.Group, Spawner: cfg.Spawner, Logger: cfg.Logger}
 }
 
-func (w *Witness) isConfigured() bool { return w.client != nil }
+func newClient(cfg Config) *Client {
+	if cfg.Store == nil {
+		return nil
+	}
+	return &Client{Store: cfg.Store, Group: cfg.Group, Spawner: cfg.Spawner, Logger: cfg.Logger}
+}
+
+// IsConfigured reports whether this process has a witness.
+func (w *Witness) IsConfigured() bool { return w.client != nil }
 
 func (w *Witness) settings() witness.Settings {
-	server := witness.Server{Name: w.cfg.Name, Addr: w.cfg.Addr, ID: w.identity.ServerID(), Proof: w.cfg.Proof}
+	server := witness.Server{Name: w.cfg.Name, Addr: w.cfg.Addr, ID: w.host.Identity().Server, Proof: w.cfg.Proof}
 	w.mu.Lock()
 	server.Place = w.place.Place
 	w.mu.Unlock()
 	return witness.Settings{
 		Server: server, Timeout: w.cfg.WitnessTimeout, SessionTTL: w.cfg.SessionTTL,
-		MayVote: w.cfg.MayVote, Alone: w.cfg.Alone, HasDataDir: w.cfg.Dir != "",
+		MayVote: w.cfg.MayVote, Alone: w.cfg.Alone, HasDataDir: w.cfg.HasDataDir,
 		HasPlatform: w.platform != nil, ChoosesTimeout: w.cfg.ChoosesTimeout,
 	}
 }
@@ -88,19 +85,7 @@ func (w *Witness) settings() witness.Settings {
 // first, so that a pause of this process cannot make a takeover seem due too early.
 func (w *Witness) Gather() (f witness.Facts, failure error) {
 	f, failure = w.gatherOwn()
-	f.ReformConfirmed = w.identity.isReformConfirmed()
-	f.GivenUp = w.identity.givenUp.Latest(witness.MaxServers)
-	f.RollPassed = f.NeedsRollCall() && w.rollCalls.Latest().Passed()
-	f.HasGranted = w.grants.status().Grants
-	f.ExpectsLogs = w.durability.ExpectsLogs()
-
-	roles, _ := w.raft.Roles()
-	f.MayLead = roles[f.Settings.Server.ID] != 0
-	f.Leaving = w.membership.Leaving()
-	f.Configuration = slices.Collect(maps.Keys(roles))
-	f.LeaderSilent = w.contact.leaderSilentSince()
-	f.LeaderLost = w.contact.LeaderLostAt()
-	f.FleetSize = w.peers.Gossip.Size()
+	w.host.AddFacts(&f)
 	if f.LeaderLost.IsZero() && !w.peers.EverConnected() { // the session has not begun to search yet
 		f.LeaderLost = w.began
 	}
@@ -113,11 +98,11 @@ func (w *Witness) gatherOwn() (f witness.Facts, failure error) {
 	f.Now = time.Now()
 	f.Settings = w.settings()
 	failure = w.addState(&f)
-	id := w.identity.IDs()
+	id := w.host.Identity()
 	f.Failing = failure != nil
 	f.Cluster = id.Cluster
 	f.Open = id.Open
-	f.Leads = w.host.Term() != nil
+	f.Leads = w.node.Term() != nil
 	f.Witnessed = w.raft.Witnessed() || f.HasReport() && f.Report.Witnessed
 	return f, failure
 }
@@ -134,12 +119,14 @@ func (w *Witness) addState(f *witness.Facts) (failure error) {
 	return w.calls.failure()
 }
 
-func (w *Witness) facts() witness.Facts {
+// Facts is Gather without the failure.
+func (w *Witness) Facts() witness.Facts {
 	f, _ := w.Gather()
 	return f
 }
 
-func (w *Witness) lastSeen() witness.Seen {
+// LastSeen returns the record as the latest successful call has shown it.
+func (w *Witness) LastSeen() witness.Seen {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.calls.seen
@@ -152,11 +139,11 @@ func (w *Witness) Failure() error {
 	return w.calls.failure()
 }
 
-// decides reports whether only the witness lets this process found a cluster.
-func (w *Witness) decides() bool { return w.isConfigured() && w.facts().Decides() }
+// Decides reports whether only the witness lets this process found a cluster.
+func (w *Witness) Decides() bool { return w.IsConfigured() && w.Facts().Decides() }
 
-// heedsRollCall reports whether a passed roll call lets this process found a cluster.
-func (w *Witness) heedsRollCall() bool { return !w.decides() || w.facts().NeedsRollCall() }
+// HeedsRollCall reports whether a passed roll call lets this process found a cluster.
+func (w *Witness) HeedsRollCall() bool { return !w.Decides() || w.Facts().NeedsRollCall() }
 
 // LongestTakeover returns the longest time that a takeover of a record needs, among those that this
 // process has read.
@@ -168,7 +155,7 @@ func (w *Witness) LongestTakeover() time.Duration {
 
 // Status returns what this process knows of its witness. It does not block.
 func (w *Witness) Status() witness.Status {
-	if !w.isConfigured() {
+	if !w.IsConfigured() {
 		return witness.Status{}
 	}
 	f, failure := w.Gather()
@@ -178,7 +165,7 @@ func (w *Witness) Status() witness.Status {
 // Risk returns the setting with which the store can lose writes, or "". Only the leader knows,
 // because the others rarely write.
 func (w *Witness) Risk() string {
-	if !w.isConfigured() || w.host.Term() == nil {
+	if !w.IsConfigured() || w.node.Term() == nil {
 		return ""
 	}
 	return w.client.Risk()
@@ -194,8 +181,8 @@ func textOf(err error) string {
 // repeat calls round, and again whenever due says so, until the node stops.
 func (w *Witness) repeat(round func() error, due func(witness.Facts, witness.Attempt) (time.Time, bool), last witness.Attempt) {
 	for {
-		changed := w.host.Changed()
-		f := w.facts()
+		changed := w.node.Changed()
+		f := w.Facts()
 		wait := base.RefreshInterval // at most, because Changed does not report the loss of the leader
 		if next, ok := due(f, last); ok {
 			wait = min(wait, time.Until(next))
@@ -216,4 +203,14 @@ func attempt(f witness.Facts, round func() error) witness.Attempt {
 		Cluster: f.Cluster, Place: f.Settings.Server.Place, RollPassed: f.RollPassed,
 		Began: f.Now, Ended: time.Now(), Failed: err != nil, Jitter: rand.Float64(),
 	}
+}
+
+// sleep waits for d or for changed. It fails if ctx has ended.
+func sleep(ctx context.Context, d time.Duration, changed <-chan struct{}) error {
+	select {
+	case <-time.After(d):
+	case <-changed:
+	case <-ctx.Done():
+	}
+	return ctx.Err()
 }

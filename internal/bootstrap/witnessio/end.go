@@ -1,4 +1,4 @@
-package bootstrap
+package witnessio
 
 import (
 	"context"
@@ -27,17 +27,17 @@ func (w *Witness) EndCleanly(ctx context.Context) {
 	defer cancel()
 	for round := 0; ; round++ {
 		was := w.peers.LeaderState()
-		fsm := w.raft.fsm.Load()
-		if fsm == nil {
+		view := w.raft.View()
+		if view == nil {
 			return
 		}
-		c := clusterOf(fsm.View())
-		leaderRecordsIt := c.Ended && w.host.Term() == nil
+		c := clusterOf(view)
+		leaderRecordsIt := c.Ended && w.node.Term() == nil
 		hasNews := c.MayEndCleanly() || c.MayRecordStop()
 		if !hasNews || leaderRecordsIt {
 			return
 		}
-		if _, err := w.host.AskLeader(ctx, wire.CallEnd, nil); err == nil {
+		if _, err := w.node.AskLeader(ctx, wire.CallEnd, nil); err == nil {
 			return
 		}
 		if err := w.peers.WaitRetry(ctx, was, peers.RetryPause(round)); err != nil {
@@ -69,7 +69,7 @@ func (w *Witness) AnswerEnd(ctx context.Context, term *leader.Term) error {
 	if err := term.Barrier(ctx); err != nil {
 		return err
 	}
-	if !w.isConfigured() || !w.membership.Leaving() {
+	if !w.IsConfigured() || !w.membership.Leaving() {
 		return nil
 	}
 	switch c := endingCluster(term.View()); {
@@ -81,7 +81,7 @@ func (w *Witness) AnswerEnd(ctx context.Context, term *leader.Term) error {
 	if _, err := term.Propose(ctx, raftfsm.Retire{Term: term.Number}); err != nil {
 		return err
 	}
-	saved, lost := jobs.Save(term.View(), w.cfg.Hooks.Now())
+	saved, lost := jobs.Save(term.View(), w.cfg.WallClock())
 	lost.Log(w.cfg.Logger, "the record of the witness is full")
 	w.cleanEnd.Store(&cleanEnd{cluster: endingCluster(term.View()), jobs: saved})
 	return w.withCallLock(ctx, func() error { return w.recordEnd(ctx) })
@@ -90,7 +90,7 @@ func (w *Witness) AnswerEnd(ctx context.Context, term *leader.Term) error {
 // recordEnd writes the clean end, if there is one that the record can take.
 func (w *Witness) recordEnd(ctx context.Context) error {
 	end := w.cleanEnd.Load()
-	if end == nil || w.lastSeen().HasEnded() {
+	if end == nil || w.LastSeen().HasEnded() {
 		return nil
 	}
 	err := w.update(ctx, lastAttempts, func(was witness.Seen) (write, error) {
@@ -108,10 +108,10 @@ func (w *Witness) recordEnd(ctx context.Context) error {
 // not wait for its lease. It records the clean end, or else its marks. It waits for a slow witness
 // until ctx ends, and at least for the time least. An error of the store ends it at once.
 func (w *Witness) WriteLast(ctx context.Context, least time.Duration) {
-	if !w.isConfigured() || w.cfg.Dir != "" {
+	if !w.IsConfigured() || w.cfg.HasDataDir {
 		return
 	}
-	if !w.raft.Witnessed() && !w.facts().MayBeNamed() {
+	if !w.raft.Witnessed() && !w.Facts().MayBeNamed() {
 		return
 	}
 	brief, cancel := context.WithTimeout(context.WithoutCancel(ctx), least)
@@ -148,7 +148,7 @@ func (w *Witness) writeLastBy(ctx context.Context) error {
 // beatLast drops the servers from the record that this leader has just removed. It waits only
 // briefly, because the other voters may have gone.
 func (w *Witness) beatLast(ctx context.Context) {
-	if term := w.host.Term(); term != nil && term.IsReady() && w.cleanEnd.Load() == nil {
+	if term := w.node.Term(); term != nil && term.IsReady() && w.cleanEnd.Load() == nil {
 		ctx, cancel := context.WithTimeout(ctx, base.ProbeTimeout)
 		defer cancel()
 		_ = w.beat(ctx, term) // the mark helps without it
@@ -157,11 +157,11 @@ func (w *Witness) beatLast(ctx context.Context) {
 
 // markAsLeft marks this server, and those whose end this process knows. The lease must be closed.
 func (w *Witness) markAsLeft(ctx context.Context) error {
-	if end := w.cleanEnd.Load(); end != nil && w.lastSeen().HasEnded() {
+	if end := w.cleanEnd.Load(); end != nil && w.LastSeen().HasEnded() {
 		return nil
 	}
 	w.distrustSeen() // the last read may not name this server yet
 	return w.update(ctx, lastAttempts, func(was witness.Seen) (write, error) {
-		return write{Change: was.MarkAsLeft(w.facts().GoneAfterLeaving()...)}, nil
+		return write{Change: was.MarkAsLeft(w.Facts().GoneAfterLeaving()...)}, nil
 	})
 }

@@ -1,4 +1,4 @@
-package bootstrap
+package witnessio
 
 import (
 	"cmp"
@@ -34,7 +34,7 @@ func (w *Witness) replace(ctx context.Context, was witness.Seen, next write) err
 		return nil
 	}
 	if !next.IsLegal(was) {
-		w.distrustSeen() // the next round must read, because only a read gives up a replaced cluster
+		w.distrustSeen() // the next round must read, so that the Host learns of the other cluster
 		return errOtherCluster
 	}
 	if err := w.makeRoom(ctx); err != nil {
@@ -56,7 +56,7 @@ func (w *Witness) replace(ctx context.Context, was witness.Seen, next write) err
 			next.acknowledged()
 		}
 	}
-	w.client.Swap(c.ctx, c.limits.Lifetime, was.Version, r, w.ending(c))
+	w.client.swap(c, was.Version, r, w.ending(c))
 	return w.await(ctx, c, nil)
 }
 
@@ -67,17 +67,18 @@ func (w *Witness) newStamp() uint32 {
 	return w.calls.ownStamp
 }
 
-// update makes the change that plan returns for the stored record, which it reads first unless it
-// is known. If another process writes meanwhile, update tries again, at most attempts times in all.
+// update makes the change that plan returns for the stored record. Unless that is known, update
+// first calls readAndReconcile. If another process writes meanwhile, update tries again, at most
+// attempts times in all.
 func (w *Witness) update(ctx context.Context, attempts int, plan func(was witness.Seen) (write, error)) error {
 	var refused []string // versions
 	for {
 		if !w.isUpToDate() {
-			if err := w.read(ctx); err != nil {
+			if err := w.readAndReconcile(ctx); err != nil {
 				return err
 			}
 		}
-		was := w.lastSeen()
+		was := w.LastSeen()
 		switch {
 		case slices.Contains(refused, was.Version):
 			return w.fail(&call{isSwap: true, results: w.results()}, errors.New("its Swap refuses the version that its Load returns"), callHasEnded)

@@ -1,4 +1,4 @@
-package bootstrap_test
+package witnessio_test
 
 import (
 	"errors"
@@ -36,7 +36,7 @@ func TestOnlyTheBeatOfARunningClusterGivesALease(t *testing.T) {
 			nodetest.Virtual(t, func(t *testing.T) {
 				s := newRecordStore()
 				s.put(t, r)
-				w := idleNode(t).Witness.IdleWith(s)
+				w := idleWitness(t, s)
 				if err := w.WriteRecord(tc.change); err != nil {
 					t.Fatal(err)
 				}
@@ -55,7 +55,7 @@ func TestReadingAnOwnUnacknowledgedBeatEndsNoFailure(t *testing.T) {
 		s := newRecordStore()
 		r := runningRecord()
 		s.put(t, r)
-		w := idleNode(t).Witness.IdleWith(s)
+		w := idleWitness(t, s)
 		s.LoseReplies()
 		if err := w.WriteRecord(beatIn(r)); err == nil {
 			t.Fatal("a swap has succeeded without a reply")
@@ -93,7 +93,7 @@ func TestALateErrorOfTheWitnessDoesNotUndoANewerSuccess(t *testing.T) {
 			<-reset
 			return errors.New("connection reset")
 		}
-		w := idleNode(t).Witness.IdleWith(s)
+		w := idleWitness(t, s)
 		if err := w.ReadRecord(); err == nil {
 			t.Error("a read that hangs has succeeded")
 		}

@@ -12,41 +12,41 @@ import (
 
 // This file asks the other processes before a takeover. witness/inquiry.go judges the answers.
 
-// inquire returns the answers of this process, and of those at the addresses in r, in Peers and in
+// Inquire returns the answers of this process, and of those at the addresses in r, in Peers and in
 // gossip. It introduces the processes of a running cluster to gossip.
-func (w *Witness) inquire(r witness.Record, in introductions) (answers []rules.Statement) {
-	if !w.cfg.Alone {
-		w.peers.RefreshSeeds(w.ctx, base.ProbeTimeout)
+func (h *witnessHost) Inquire(r witness.Record) (answers []rules.Statement) {
+	if !h.cfg.Alone {
+		h.peers.RefreshSeeds(h.ctx, base.ProbeTimeout)
 	}
-	addrs := w.peers.FounderAddresses()
+	addrs := h.peers.FounderAddresses()
 	for _, s := range r.Servers {
 		addrs = append(addrs, s.Addr)
 	}
 	slices.Sort(addrs)
-	addrs = slices.DeleteFunc(slices.Compact(addrs), func(addr string) bool { return addr == "" || w.isOwnAddr(addr) })
+	addrs = slices.DeleteFunc(slices.Compact(addrs), func(addr string) bool { return addr == "" || h.isOwnAddr(addr) })
 
-	all := w.prober.Ask(w.ctx, w.prober.whoRuns(), anyoneAt(addrs)...)
-	for _, a := range w.driver.recognizeAll(all).Relevant(all) {
+	all := h.prober.Ask(h.ctx, h.prober.whoRuns(), anyoneAt(addrs)...)
+	for _, a := range h.recognizeAll(all).Relevant(all) {
 		answers = append(answers, a.Statement)
 		if a.Statement.Runs {
-			in.begin(&w.env, a.Addr)
+			h.introductions.begin(&h.env, a.Addr)
 		}
 	}
-	if own, err := w.ownStatement(w.ctx); err == nil {
+	if own, err := h.ownStatement(h.ctx); err == nil {
 		answers = append(answers, own)
 	}
 	// The recovery uses the proof too, so that the survivors give up their cluster sooner.
-	w.goodbyes.Add(r.Disproved(answers)...)
+	h.prober.goodbyes.Add(r.Disproved(answers)...)
 	return answers
 }
 
 // ownStatement returns what this process says to a candidate. It runs on the driver loop, because a
 // process takes its next server ID shortly before its Raft has stopped.
-func (w *Witness) ownStatement(ctx context.Context) (rules.Statement, error) {
+func (dr *Driver) ownStatement(ctx context.Context) (rules.Statement, error) {
 	answer := make(chan rules.Statement, 1)
-	err := w.driver.onLoop(ctx, func() error {
-		f := w.facts()
-		answer <- f.Statement(w.Lease.Left(f.Cluster) > 0)
+	err := dr.onLoop(ctx, func() error {
+		f := dr.witness.Facts()
+		answer <- f.Statement(dr.witness.Lease.Left(f.Cluster) > 0)
 		return nil
 	})
 	if err != nil {
@@ -56,17 +56,18 @@ func (w *Witness) ownStatement(ctx context.Context) (rules.Statement, error) {
 }
 
 // AnswerInquiry answers wire.CallInquire. A process without a witness does so too.
-func (w *Witness) AnswerInquiry(ctx context.Context) ([]byte, error) {
+func (dr *Driver) AnswerInquiry(ctx context.Context) ([]byte, error) {
 	// The candidate waits for this process to give up its cluster.
-	if err := w.hurryRecovery(ctx); err != nil {
+	if err := dr.requestRecovery(ctx); err != nil {
 		return nil, err
 	}
-	a, err := w.ownStatement(ctx)
+	a, err := dr.ownStatement(ctx)
 	return encodeStatement(a), err
 }
 
-func (w *Witness) hurryRecovery(ctx context.Context) error {
-	return w.driver.onLoop(ctx, func() error { w.driver.hurryRecovery(); return nil })
+// requestRecovery calls hurryRecovery from another goroutine, and waits for it.
+func (dr *Driver) requestRecovery(ctx context.Context) error {
+	return dr.onLoop(ctx, func() error { dr.hurryRecovery(); return nil })
 }
 
 // statementFields counts the fields of release v0.3.0. IsLed follows them.

@@ -1,4 +1,4 @@
-package bootstrap
+package witnessio
 
 import (
 	"cmp"
@@ -18,11 +18,11 @@ import (
 
 // addIfReady is the round of a leader whose cluster does not use the witness yet.
 func (w *Witness) addIfReady(ctx context.Context, term *leader.Term, clashLog *base.Repeats) (added bool, err error) {
-	if err := w.read(ctx); err != nil {
+	if err := w.readAndReconcile(ctx); err != nil {
 		return false, err
 	}
 	c := clusterOf(term.View())
-	seen := w.lastSeen()
+	seen := w.LastSeen()
 	if c.Clashes(seen) && !seen.HasEnded() && !c.InGracePeriod {
 		if clashLog.Due(time.Now()) {
 			w.cfg.Logger.Warn("another cluster uses the record of the witness, so this one goes on without it; give each service its own Group",
@@ -48,7 +48,7 @@ type unusedLog struct {
 
 // warnIfUnused warns if the cluster of this process has been running without the witness.
 func (w *Witness) warnIfUnused() {
-	f := w.facts()
+	f := w.Facts()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !f.RunsWithout() {
@@ -73,7 +73,7 @@ func (w *Witness) add(ctx context.Context, term *leader.Term, seen witness.Seen)
 	case witness.AwaitOtherCluster:
 		return errOtherCluster
 	case witness.JoinOtherCluster:
-		return errors.Join(errOtherCluster, setWitness(ctx, term, true))
+		return errors.Join(errOtherCluster, SetWitness(ctx, term, true))
 	case witness.WriteBlank:
 		if err := w.replace(ctx, seen, writeOf(witness.Reserving, c, c.Blank(seen.Record, w.settings()))); err != nil {
 			return err
@@ -86,28 +86,29 @@ func (w *Witness) add(ctx context.Context, term *leader.Term, seen witness.Seen)
 		ttl, _ := term.Replica.FSM.SessionTTL()
 		w.Lease.Extend(began, clusterOf(term.View()).Provisional(w.cfg.WitnessTimeout, ttl))
 	}
-	if err := setWitness(ctx, term, true); err != nil {
+	if err := SetWitness(ctx, term, true); err != nil {
 		return err
 	}
 	w.cfg.Logger.Info("this cluster uses its witness from now on")
 	return nil
 }
 
-// setWitness commits whether the leader needs a lease.
-func setWitness(ctx context.Context, term *leader.Term, on bool) error {
+// SetWitness commits whether the leader needs a lease.
+func SetWitness(ctx context.Context, term *leader.Term, on bool) error {
 	term.RaiseFormat(raftfsm.WitnessVersion)
 	_, err := term.Propose(ctx, raftfsm.SetWitness{Term: term.Number, On: on})
 	return err
 }
 
-// prepareFirstGrant carries out p. judged is the record from which p has followed.
-func (w *Witness) prepareFirstGrant(ctx context.Context, term *leader.Term, p rules.Preparation, judged witness.Seen) error {
+// PrepareFirstGrant carries out p. judged is the record from which p has followed.
+func (w *Witness) PrepareFirstGrant(ctx context.Context, term *leader.Term, p rules.Preparation, judged witness.Seen) error {
 	if p == rules.NoPreparation {
 		return nil
 	}
 	return w.withCallLock(ctx, func() error {
 		if p == rules.AddWitness {
-			if err := w.read(ctx); err != nil { // if the record has changed, the next check judges that
+			// If the record has changed, the next check judges that.
+			if err := w.readAndReconcile(ctx); err != nil {
 				return err
 			}
 			if err := w.add(ctx, term, judged); err != nil {
@@ -122,11 +123,11 @@ func (w *Witness) prepareFirstGrant(ctx context.Context, term *leader.Term, p ru
 // their jobs, and beats.
 func (w *Witness) coverFences(ctx context.Context, term *leader.Term) error {
 	if !w.beats.isAboutToGrant(term.Leadership()) {
-		if err := term.RaiseFences(ctx, w.lastSeen().Ceiling); err != nil {
+		if err := term.RaiseFences(ctx, w.LastSeen().Ceiling); err != nil {
 			return err
 		}
-		seen := w.lastSeen()
-		w.host.RestoreJobs(ctx, term, seen.Jobs, seen.UnsavedJobs)
+		seen := w.LastSeen()
+		w.node.RestoreJobs(ctx, term, seen.Jobs, seen.UnsavedJobs)
 		w.beats.setAboutToGrant(term.Leadership())
 	}
 	return w.beat(ctx, term)
@@ -157,7 +158,7 @@ func (w *Witness) Release(ctx context.Context, term *leader.Term) error {
 		if err != nil {
 			return err
 		}
-		if err := setWitness(ctx, term, false); err != nil {
+		if err := SetWitness(ctx, term, false); err != nil {
 			return err
 		}
 		w.cfg.Logger.Warn("only a process without a Config.Witness can replace a voter, so this cluster no longer uses the witness")
@@ -173,7 +174,7 @@ const handOverPause = 250 * time.Millisecond
 func (w *Witness) leadWithoutWitness(ctx context.Context, term *leader.Term) {
 	for term.View().Witnessed() {
 		if clusterOf(term.View()).MayRemove(w.membership.NoVoterHasWitness()) {
-			if err := setWitness(ctx, term, false); err == nil {
+			if err := SetWitness(ctx, term, false); err == nil {
 				w.cfg.Logger.Warn("no voter has a Config.Witness, so this cluster no longer uses one; delete the record")
 				term.CheckLease()
 			}

@@ -1,4 +1,4 @@
-package bootstrap
+package witnessio
 
 import (
 	"context"
@@ -23,7 +23,7 @@ var errNoLink = errors.New("this process has no link to a leader")
 // Follow asks the leader for its lease, and verifies that this process has the leader's witness. It
 // blocks until the node stops. It is apart from Watch, whose calls of the witness may hang.
 func (w *Witness) Follow() {
-	if w.isConfigured() {
+	if w.IsConfigured() {
 		w.repeat(w.followOnce, witness.Facts.NextAsk, witness.Attempt{})
 	}
 }
@@ -42,15 +42,15 @@ func (w *Witness) followOnce() error {
 
 // verifyRecord reads the record until that shows a beat of the leader that has sent report.
 func (w *Witness) verifyRecord(report witness.Report) (err error) {
-	for misses := 0; err == nil && w.facts().LacksBeat(); misses++ {
-		if err := w.withCallLock(w.ctx, func() error { return w.read(w.ctx) }); err != nil {
+	for misses := 0; err == nil && w.Facts().LacksBeat(); misses++ {
+		if err := w.withCallLock(w.ctx, func() error { return w.readAndReconcile(w.ctx) }); err != nil {
 			return err
 		}
 		switch {
-		case !w.facts().LacksBeat() || w.identity.ClusterID() != report.Lease.Cluster:
+		case !w.Facts().LacksBeat() || w.host.Identity().Cluster != report.Lease.Cluster:
 			return nil
 		case misses == witness.VerifyAttempts:
-			w.host.Fail(fmt.Errorf("%w Config.Witness: %s", base.ErrInvalid, advice.OtherWitness(w.lastSeen(), report.Lease.Cluster)))
+			w.node.Fail(fmt.Errorf("%w Config.Witness: %s", base.ErrInvalid, advice.OtherWitness(w.LastSeen(), report.Lease.Cluster)))
 			return nil
 		}
 		report, err = w.askLeader(afterNewBeat)
@@ -64,14 +64,14 @@ func (w *Witness) verifyRecord(report witness.Report) (err error) {
 // verifyWriting swaps a version that a beat has replaced. A store refuses that only after it has
 // checked the right to write. Nothing changes, so no beat fails even if a whole fleet starts.
 func (w *Witness) verifyWriting() error {
-	f := w.facts()
+	f := w.Facts()
 	if f.LacksBeat() || !f.LacksWrite() {
 		return nil
 	}
 	outdated := f.Seen
 	outdated.Version = f.Seen.Outdated
 	err := w.withCallLock(w.ctx, func() error {
-		if err := w.makeRoom(w.ctx); err != nil || !w.facts().LacksWrite() { // a slow swap has ended
+		if err := w.makeRoom(w.ctx); err != nil || !w.Facts().LacksWrite() { // a slow swap has ended
 			return err
 		}
 		return w.replace(w.ctx, outdated, writeOf(witness.Trying, witness.Cluster{ID: f.Cluster}, outdated.Record))
@@ -84,7 +84,7 @@ func (w *Witness) verifyWriting() error {
 
 // Unverified reports whether this process has still to show that it can use its cluster's record.
 func (w *Witness) Unverified() bool {
-	if !w.isConfigured() {
+	if !w.IsConfigured() {
 		return false
 	}
 	f, _ := w.gatherOwn()
@@ -111,24 +111,27 @@ func (w *Witness) MayOpenSession() bool {
 // unverified too.
 func (w *Witness) listsVerifiedMember() bool {
 	listed := w.peers.ConfiguredAddresses()
-	own := w.identity.ClusterID()
+	own := w.host.Identity().Cluster
 	return slices.ContainsFunc(w.peers.Gossip.Members(), func(m gossip.Member) bool {
-		isVerifiedMember := w.isOtherLive(m) && m.Cluster == own && !m.Unverified
+		isOtherLive := gossip.IsLive(m) && m.Instance != w.cfg.Instance
+		isVerifiedMember := isOtherLive && m.Cluster == own && !m.Unverified
 		return isVerifiedMember && slices.Contains(listed, m.Addr)
 	})
 }
 
-// These say when the leader answers.
+// replyTime says when the leader answers a request for its lease.
+type replyTime uint8
+
 const (
-	afterNewBeat = true
-	atOnce       = false
+	atOnce replyTime = iota
+	afterNewBeat
 )
 
 // askLeader asks the leader for a report, and takes the lease in it. That counts from before the
-// question, because the answer may take any time. With beat, the leader beats first.
-func (w *Witness) askLeader(beat bool) (witness.Report, error) {
+// question, because the answer may take any time.
+func (w *Witness) askLeader(when replyTime) (witness.Report, error) {
 	asked := w.cfg.Clock.Now()
-	report, err := w.callForReport(beat)
+	report, err := w.callForReport(when)
 	if err != nil {
 		return witness.Report{}, err
 	}
@@ -138,25 +141,25 @@ func (w *Witness) askLeader(beat bool) (witness.Report, error) {
 	w.report = report
 	w.mu.Unlock()
 	if wasUnverified != w.Unverified() {
-		w.host.Announce()
-		w.host.Notify()
+		w.node.Announce()
+		w.node.Notify()
 	}
 	return report, nil
 }
 
-func (w *Witness) callForReport(beat bool) (witness.Report, error) {
+func (w *Witness) callForReport(when replyTime) (witness.Report, error) {
 	limit := base.CallTimeout + w.peers.Backoff()
-	if beat {
+	if when == afterNewBeat {
 		limit += maxBeatWait
 	}
 	ctx, cancel := context.WithTimeout(w.ctx, limit)
 	defer cancel()
-	request := encodeLeaseRequest(beat, w.settings().Server)
+	request := encodeLeaseRequest(when == afterNewBeat, w.settings().Server)
 	var body []byte
 	var err error
 	switch conn := w.peers.LeaderConn(); {
 	case conn == nil && w.membership.Leaving():
-		body, err = w.host.AskLeader(ctx, wire.CallLease, request)
+		body, err = w.node.AskLeader(ctx, wire.CallLease, request)
 	case conn == nil:
 		err = errNoLink
 	case conn.PeerRevision() < wire.LeaseRevision:
@@ -173,13 +176,13 @@ func (w *Witness) callForReport(beat bool) (witness.Report, error) {
 // guessReport stands in for the report of a leader of an earlier release. Its cluster has committed
 // the witness if the record names it.
 func (w *Witness) guessReport(ctx context.Context) (witness.Report, error) {
-	if !w.lastSeen().IsRead() {
-		if err := w.withCallLock(ctx, func() error { return w.read(ctx) }); err != nil {
+	if !w.LastSeen().IsRead() {
+		if err := w.withCallLock(ctx, func() error { return w.readAndReconcile(ctx) }); err != nil {
 			return witness.Report{}, err
 		}
 	}
-	own := w.identity.ClusterID()
-	return witness.Report{Lease: witness.Lease{Cluster: own}, Witnessed: w.lastSeen().Cluster == own, OldLeader: true}, nil
+	own := w.host.Identity().Cluster
+	return witness.Report{Lease: witness.Lease{Cluster: own}, Witnessed: w.LastSeen().Cluster == own, OldLeader: true}, nil
 }
 
 // AnswerLease answers wire.CallLease of the server from.
@@ -189,10 +192,10 @@ func (w *Witness) AnswerLease(ctx context.Context, term *leader.Term, from wire.
 		return nil, err
 	}
 	caller.ID = from
-	if w.isConfigured() {
+	if w.IsConfigured() {
 		w.descriptions.add(caller)
 	}
-	if w.lastSeen().Lacks(caller) {
+	if w.LastSeen().Lacks(caller) {
 		base.Wake(w.beats.requested)
 	}
 	c := clusterOf(term.View())

@@ -1,20 +1,15 @@
-package bootstrap
+package witnessio
 
 import (
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
-	"github.com/godistlock/distlock/internal/bootstrap/giveup"
-	"github.com/godistlock/distlock/internal/bootstrap/protocol"
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
-	"github.com/godistlock/distlock/internal/bootstrap/witnessio"
-	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -32,8 +27,7 @@ type callState struct {
 	late               chan struct{} // closed by the next result, or nil if no read waits for that
 	ownStamp           uint32        // of the last beat that this process has tried to write
 
-	running []*call // the oldest first; see runningCalls
-	expired int     // the calls that have outlived their context since the witness last worked
+	expired int // the calls that have outlived their context since the witness last worked
 
 	mayWrite        bool          // see witness.Facts
 	longestTakeover time.Duration // see Witness.LongestTakeover
@@ -68,6 +62,11 @@ type call struct {
 	// acknowledged is called if the store acknowledges the swap, also if nobody waits any more.
 	acknowledged func()
 	ended        chan error // gets the result; it has room for that
+
+	// callList.mu guards these once the call is listed. The call stays listed while a flag is set.
+	number  uint64 // a later call has a greater one
+	inStore bool   // the method of the store has not returned, whether or not ctx has ended
+	pending bool   // a Witness has made the call, and has not yet noticed the end of ctx
 }
 
 // withCallLock runs calls while no other goroutine waits for the witness.
@@ -81,15 +80,18 @@ func (w *Witness) withCallLock(ctx context.Context, calls func() error) error {
 	}
 }
 
-// The kinds of calls.
+// callKind says which method of the store a call uses.
+type callKind uint8
+
 const (
-	swapCall = true
-	loadCall = false
+	loadCall callKind = iota
+	swapCall
 )
 
 // newCall returns a call that begins now, and a channel that the next result closes.
-func (w *Witness) newCall(isSwap bool) (_ *call, nextResult <-chan struct{}) {
-	f := w.facts()
+func (w *Witness) newCall(kind callKind) (_ *call, nextResult <-chan struct{}) {
+	isSwap := kind == swapCall
+	f := w.Facts()
 	leaseLeft := w.Lease.Left(f.Cluster)
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -102,47 +104,34 @@ func (w *Witness) newCall(isSwap bool) (_ *call, nextResult <-chan struct{}) {
 	}
 	c := &call{
 		isSwap: isSwap, began: time.Now(), results: w.calls.results, before: f.Membership, ended: make(chan error, 1),
-		limits: witness.CallLimits(w.cfg.WitnessTimeout, took, leaseLeft),
+		limits: witness.CallLimits(w.cfg.WitnessTimeout, took, leaseLeft), pending: true,
 	}
 	if !f.MayOverlap() {
 		c.limits = c.limits.Single(w.calls.expired)
 	}
 	c.ctx, c.cancel = context.WithTimeout(w.ctx, c.limits.Lifetime)
-	w.calls.running = append(w.calls.running, c)
 	return c, w.calls.late
 }
 
-// read loads the record. If that shows that another cluster has replaced the one of this process,
-// read gives that one up.
-func (w *Witness) read(ctx context.Context) error {
-	if err := w.load(ctx); err != nil {
+// readAndReconcile reads the record, and passes it to the Host, which gives up the cluster of this
+// process if another one has replaced it. A process must not act on a record before that check.
+func (w *Witness) readAndReconcile(ctx context.Context) error {
+	if err := w.read(ctx); err != nil {
 		return err
 	}
-	f := w.facts()
-	if f.HasJustSeenBeat() { // an operator or a probe was wrong if it has declared that cluster dead
-		w.ended.Drop(f.Seen.Cluster)
-		w.identity.setReformConfirmed(false)
-	}
-	if !f.IsReplaced(f.IsStranger() && w.gossipShows(f.Seen.Cluster)) {
-		return nil
-	}
-	return w.driver.requestGiveUp(ctx, protocol.ClusterEnded{Cluster: f.Seen.Before.Cluster, Reason: giveup.ReplacedInWitness})
+	return w.host.Reconcile(ctx, w.Facts())
 }
 
-// load returns nil when a call has shown the record. That may be an earlier one that ends late.
-func (w *Witness) load(ctx context.Context) error {
+// read loads the record into LastSeen. It returns nil when a call has shown the record. That may be
+// an earlier one that ends late.
+func (w *Witness) read(ctx context.Context) error {
 	results := w.results()
 	if err := w.makeRoom(ctx); err != nil || w.results() != results {
 		return err
 	}
 	c, nextResult := w.newCall(loadCall)
-	w.client.Load(c.ctx, c.limits.Lifetime, w.ending(c))
+	w.client.load(c, w.ending(c))
 	return w.await(ctx, c, nextResult)
-}
-
-// gossipShows reports whether gossip knows a process of cluster, which is not that of this process.
-func (w *Witness) gossipShows(cluster wire.UUID) bool {
-	return slices.ContainsFunc(w.prober.foreignMembers(), func(m gossip.Member) bool { return m.Cluster == cluster })
 }
 
 func (w *Witness) results() uint64 {
@@ -202,10 +191,10 @@ func (w *Witness) forgetDurations(waited time.Duration) {
 }
 
 // ending returns the function that takes the reply of c.
-func (w *Witness) ending(c *call) func(witnessio.Reply) {
-	return func(reply witnessio.Reply) {
+func (w *Witness) ending(c *call) func(Reply) {
+	return func(reply Reply) {
 		// Host.Go does nothing once the node stops, and the caller's context has ended then.
-		w.host.Go(func() { // ends at once
+		w.node.Go(func() { // ends at once
 			err := w.end(c, reply)
 			c.cancel()
 			c.ended <- err
@@ -214,7 +203,7 @@ func (w *Witness) ending(c *call) func(witnessio.Reply) {
 }
 
 // end records the reply of c.
-func (w *Witness) end(c *call, reply witnessio.Reply) error {
+func (w *Witness) end(c *call, reply Reply) error {
 	isRefused := c.isSwap && reply.Version == ""
 	switch {
 	case w.ctx.Err() != nil, errors.Is(c.ctx.Err(), context.Canceled): // by this process
@@ -236,8 +225,8 @@ func (w *Witness) end(c *call, reply witnessio.Reply) error {
 		w.cfg.Logger.Info("the witness works again")
 	}
 	if hadFailed && w.Failure() == nil || wasUnverified != w.Unverified() {
-		w.host.Announce()
-		w.host.Notify()
+		w.node.Announce()
+		w.node.Notify()
 	}
 	if isRefused {
 		return errRecordChanged
@@ -262,7 +251,7 @@ func (w *Witness) storeRefusal() {
 }
 
 // storeSuccess stores the record that c has shown.
-func (w *Witness) storeSuccess(c *call, reply witnessio.Reply) {
+func (w *Witness) storeSuccess(c *call, reply Reply) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	s := &w.calls
@@ -308,29 +297,31 @@ func (w *Witness) endFailure() (hadWarned bool) {
 	return hadWarned
 }
 
-// foreignText returns the text of err, which comes from the user's code, for messages and pages.
-func foreignText(err error) string {
+// printableText returns the text of err, which comes from the user's code, for messages and pages.
+func printableText(err error) string {
 	text := err.Error()
 	return wire.Printable(strings.ToValidUTF8(text[:min(len(text), 2*wire.MaxReason)], "?"))
 }
 
-// The states of a call that counts as failed.
+// failureKind says why a call counts as failed.
+type failureKind uint8
+
 const (
-	callHasEnded  = true
-	callStillRuns = false
+	callHasEnded  failureKind = iota // the call has returned an error
+	callStillRuns                    // only the wait for the call is over
 )
 
-// fail records the error of c, and returns it. hasEnded is false if only the wait for c is over.
-func (w *Witness) fail(c *call, err error, hasEnded bool) error {
-	if errors.Is(err, base.ErrInvalid) && !w.lastSeen().IsRead() { // no retry helps
-		w.host.Fail(fmt.Errorf("Config.Witness: %w", err))
+// fail records the error of c, and returns it.
+func (w *Witness) fail(c *call, err error, kind failureKind) error {
+	if errors.Is(err, base.ErrInvalid) && !w.LastSeen().IsRead() { // no retry helps
+		w.node.Fail(fmt.Errorf("Config.Witness: %w", err))
 		return err
 	}
-	err = errors.New("the witness does not work: " + foreignText(err))
+	err = errors.New("the witness does not work: " + printableText(err))
 	hadWorked := w.Failure() == nil
-	warningDue := w.storeFailure(c, err, hasEnded)
+	warningDue := w.storeFailure(c, err, kind == callHasEnded)
 	if hadWorked && w.Failure() != nil {
-		w.host.Announce()
+		w.node.Announce()
 	}
 	if warningDue {
 		w.cfg.Logger.Warn("a call of the witness has failed; this process tries again", "error", err)

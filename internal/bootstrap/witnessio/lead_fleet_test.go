@@ -1,4 +1,4 @@
-package bootstrap_test
+package witnessio_test
 
 import (
 	"sync/atomic"

@@ -1,0 +1,30 @@
+package witnessio
+
+import (
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/bootstrap/witness"
+)
+
+// This file lets package witnessio_test take single steps of a Witness.
+
+// IdleWith returns a second Witness for the same node, which uses store. Its loops do not run.
+func (w *Witness) IdleWith(store Store) *Witness {
+	cfg := w.cfg
+	cfg.Platform = nil
+	cfg.Store = store
+	cfg.WitnessTimeout = witness.MinTimeout
+	cfg.Clock = base.MonotonicClock()
+	idle := New(w.ctx, cfg, Deps{Host: w.host, Node: w.node, Replica: w.raft, Peers: w.peers, Membership: w.membership, FenceClock: w.fenceClock})
+	idle.began = w.began
+	return idle
+}
+
+func (w *Witness) ReadRecord() error {
+	return w.withCallLock(w.ctx, func() error { return w.readAndReconcile(w.ctx) })
+}
+
+func (w *Witness) WriteRecord(c witness.Change) error {
+	return w.update(w.ctx, 1, func(witness.Seen) (write, error) { return write{Change: c}, nil })
+}
+
+func (w *Witness) FollowOnce() error { return w.followOnce() }

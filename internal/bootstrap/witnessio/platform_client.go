@@ -1,0 +1,88 @@
+package witnessio
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/bootstrap/witness"
+)
+
+// platformTimeout bounds one call of a Platform, which may make several requests.
+const platformTimeout = 10 * time.Second
+
+// Platform is distlock.Platform.
+type Platform interface {
+	Self(ctx context.Context) (id, machine string, err error)
+	Gone(ctx context.Context, id string) (bool, error)
+}
+
+// PlatformClient calls a Platform, which is the user's code. A Platform that hangs or panics only
+// causes an error. PlatformClient is safe for concurrent use.
+type PlatformClient struct {
+	Platform Platform
+	Spawner  *base.Spawner
+
+	open atomic.Int32 // the calls that run
+}
+
+// Location is what a Platform says of this process.
+type Location struct {
+	witness.Place
+	Zone string // "" if it is not known
+}
+
+// Self returns the Location of this process.
+func (c *PlatformClient) Self(ctx context.Context) (Location, error) {
+	return callPlatform(ctx, c, "Self", func(ctx context.Context) (Location, error) {
+		id, machine, err := c.Platform.Self(ctx)
+		if err != nil {
+			return Location{}, err
+		}
+		found := Location{Place: witness.Place{ID: id, Machine: machine}}
+		if p, ok := c.Platform.(interface{ Zone() string }); ok {
+			found.Zone = p.Zone()
+		}
+		return found, found.Check()
+	})
+}
+
+// Gone reports whether the process at place has ended. It is false after an error.
+func (c *PlatformClient) Gone(ctx context.Context, place witness.Place) (bool, error) {
+	return callPlatform(ctx, c, "Gone", func(ctx context.Context) (bool, error) { return c.Platform.Gone(ctx, place.ID) })
+}
+
+// callPlatform runs call on a goroutine of its own, because it may never return.
+func callPlatform[T any](ctx context.Context, c *PlatformClient, name string, call func(context.Context) (T, error)) (none T, _ error) {
+	if c.open.Load() >= maxHanging {
+		return none, errTooManyHang
+	}
+	c.open.Add(1)
+	ctx, cancel := context.WithTimeout(ctx, platformTimeout)
+	defer cancel()
+	var result T
+	ended := make(chan error, 1)
+	c.Spawner.Go(func() { // ends with ctx, if the Platform keeps its contract
+		guard(name, func() (err error) {
+			result, err = call(ctx)
+			if err != nil {
+				return fmt.Errorf("its %s has failed: %w", name, err)
+			}
+			return nil
+		}, func(err error) {
+			c.open.Add(-1)
+			ended <- err
+		})
+	})
+	select {
+	case err := <-ended:
+		if err != nil {
+			return none, err
+		}
+		return result, nil
+	case <-ctx.Done():
+		return none, fmt.Errorf("its %s has not returned within %v", name, platformTimeout)
+	}
+}

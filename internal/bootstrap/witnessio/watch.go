@@ -1,0 +1,106 @@
+package witnessio
+
+import (
+	"errors"
+
+	"github.com/godistlock/distlock/internal/bootstrap/witness"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// This file is the loop of a process without a leader. It watches the record, finds the cluster
+// through it, and takes it over. witness/takeover.go and witness/watch.go decide.
+
+// Watch reads the record at the start, and whenever witness.Facts.NextRead says so. It blocks until
+// the node stops.
+func (w *Witness) Watch() {
+	if !w.IsConfigured() {
+		return
+	}
+	round := func() error { return w.withCallLock(w.ctx, w.watchOnce) }
+	w.repeat(round, witness.Facts.NextRead, attempt(w.Facts(), round))
+}
+
+// watchOnce reads the record and acts on it.
+func (w *Witness) watchOnce() error {
+	if err := w.readAndReconcile(w.ctx); err != nil {
+		return err
+	}
+	w.askPlatform()
+	if f := w.Facts(); f.MayLead && len(f.PresumedGone()) > 0 { // a takeover waits for each survivor
+		if err := w.host.HurryRecovery(w.ctx); err != nil {
+			return err
+		}
+	}
+	err := w.update(w.ctx, beatAttempts, func(was witness.Seen) (write, error) { return write{Change: w.planTakeover(was)}, nil })
+	if err != nil && !errors.Is(err, errRecordChanged) {
+		return err
+	}
+	switch f := w.Facts(); f.AfterRead() {
+	case witness.Bootstrap:
+		return w.host.Bootstrap(w.useClaim)
+	case witness.FindServers:
+		w.host.FindServers(f.Seen.Record)
+	case witness.StartAgain:
+		return w.host.GiveUpUnrecorded(f.Cluster)
+	}
+	return nil
+}
+
+// planTakeover returns the takeover of was, or else the marks or the challenge that are due.
+func (w *Witness) planTakeover(was witness.Seen) witness.Change {
+	// The rules judge the version that the swap replaces, even if a late result changes Seen.
+	facts := func() witness.Facts {
+		f := w.Facts()
+		f.Seen = was
+		return f
+	}
+	if facts().MustInquire() {
+		answers := w.host.Inquire(was.Record)
+		if facts().MayTakeOver(answers) {
+			w.awaitPlace()
+			return witness.Change{Transition: witness.TakingOver, Record: w.claimOver(was).Record(was.Record, w.settings())}
+		}
+		if marks := facts().Marks(answers); marks.Transition != witness.NoTransition {
+			return marks
+		}
+	}
+	if facts().MustChallenge() {
+		return was.Challenge()
+	}
+	return witness.Change{}
+}
+
+// claimOver returns the attempt to replace was. It is stored before the swap, because the swap may
+// succeed although its reply is lost.
+func (w *Witness) claimOver(was witness.Seen) witness.Claim {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !w.claim.Fits(was) {
+		w.claim = witness.NewClaim(wire.NewUUID(), wire.NewStampedUUID(), was)
+	}
+	return w.claim
+}
+
+// useClaim returns the claim that this process has swapped in, and marks it as bootstrapped.
+func (w *Witness) useClaim() witness.Claim {
+	w.mu.Lock()
+	w.claim.Bootstrapped = true
+	claim := w.claim
+	w.mu.Unlock()
+	if !claim.Clean {
+		w.cfg.Logger.Warn("takeover: the cluster in the record of the witness has stopped, and this process bootstraps the next one")
+	}
+	return claim
+}
+
+// SawTakeoverBy reports whether this process has seen cluster replace a failed one in the record.
+func (w *Witness) SawTakeoverBy(cluster wire.UUID) bool {
+	return w.IsConfigured() && !cluster.IsZero() && w.Facts().Seen.TookOver == cluster
+}
+
+// BootstrappedClaim returns the Claim with which this process has founded cluster, if it has.
+func (w *Witness) BootstrappedClaim(cluster wire.UUID) (_ witness.Claim, ok bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.claim, w.claim.Bootstrapped && w.claim.Cluster == cluster
+}
