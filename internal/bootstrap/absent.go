@@ -14,18 +14,18 @@ import (
 // founder would wait for their invitations, and invite them. So it asks those that its list has
 // dropped. A mistake costs nothing, because a process that was left out joins afterwards.
 
-// maxDoubted bounds the processes that a founder asks in one round.
-const maxDoubted = 32
+// maxUnlistedProbes bounds the processes that a founder asks in one round.
+const maxUnlistedProbes = 32
 
 // absentees are the processes that gossip lists as alive, and that have not answered.
 // Only the driver loop uses it.
 type absentees struct {
-	answers map[wire.UUID]presence // by instance
+	answers map[wire.UUID]probeResult // by instance
 	asking  bool
 	askedAt time.Time
 }
 
-type presence struct {
+type probeResult struct {
 	isAbsent bool
 	at       time.Time
 }
@@ -46,24 +46,24 @@ func (dr *Driver) askUnlisted() {
 		return
 	}
 	members := dr.peers.Gossip.Members()
-	maps.DeleteFunc(a.answers, func(instance wire.UUID, _ presence) bool { return !hasInstance(members, instance) })
+	maps.DeleteFunc(a.answers, func(instance wire.UUID, _ probeResult) bool { return !hasInstance(members, instance) })
 	listed := slices.Sorted(slices.Values(listing.Addrs))
-	var doubted []gossip.Member
+	var unlisted []gossip.Member
 	for _, m := range members {
 		_, isListed := slices.BinarySearch(listed, m.Addr)
 		switch {
 		case isListed, m.Open, !dr.isOtherLive(m):
 			delete(a.answers, m.Instance)
-		case time.Since(a.answers[m.Instance].at) >= base.GossipDelay && len(doubted) < maxDoubted:
-			doubted = append(doubted, m)
+		case time.Since(a.answers[m.Instance].at) >= base.GossipDelay && len(unlisted) < maxUnlistedProbes:
+			unlisted = append(unlisted, m)
 		}
 	}
 	a.asking, a.askedAt = true, time.Now()
 	dr.host.Go(func() { // ends with the timeout of the probes
-		answers := dr.prober.Ask(dr.ctx, Question{Limit: dr.prober.callLimit()}, anyoneAt(addrsOf(doubted))...)
+		answers := dr.prober.Ask(dr.ctx, Question{Limit: dr.prober.callLimit()}, anyoneAt(addrsOf(unlisted))...)
 		_ = dr.onLoop(dr.ctx, func() error { // fails only with the node
-			for i, m := range doubted {
-				a.answers[m.Instance] = presence{isAbsent: !answers[i].IsFrom(m.Instance), at: time.Now()}
+			for i, m := range unlisted {
+				a.answers[m.Instance] = probeResult{isAbsent: !answers[i].IsFrom(m.Instance), at: time.Now()}
 			}
 			a.asking = false
 			return nil

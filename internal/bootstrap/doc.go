@@ -15,8 +15,7 @@
 //	Can another cluster be granting locks?     rules/roll.go         rollcall.go
 //	When does a new cluster begin to grant?    rules/grace.go        grace.go
 //	Which of two clusters ends?                rules/meeting.go      meeting.go
-//	Which cluster does a new process join?     rules/newcomer.go     newcomer.go
-//	Does a process belong to this service?     rules/occupant.go     occupant.go, ties.go
+//	Does a process belong to this service?     rules/service.go      service.go
 //	When does a process take over?             witness/takeover.go   witnessio/watch.go
 //	Does a process have the right witness?     witness/follow.go     witnessio/follow.go
 //	When does a cluster use its witness?       witness/adding.go     witnessio/adding.go
@@ -55,7 +54,7 @@
 //  3. Voters are listed (membership/listed.go and membership/planner). The leader's roll call tells
 //     the planner which processes are listed, and these get the votes first.
 //  4. When two clusters of one service meet, one ends. Their lists show whether they are of one
-//     service (rules/ties.go). Both leaders compare the same two summaries, and the loser
+//     service (rules/service.go). Both leaders compare the same two summaries, and the loser
 //     commits its end. A process in memory that has had no leader for a SessionTTL joins a cluster
 //     that has one. A durable cluster that resumes waits while a process of another one answers.
 //  5. Fences follow the clock (leader.Term.RaiseFences). The leader raises them when its term

@@ -38,19 +38,19 @@ type Driver struct {
 	session  Session
 	started  uint64 // see Node.Started
 
-	identity   *Identity
-	raft       *LocalRaft
-	ended      *EndedClusters
-	durability *Durability
-	ttl        *TTL
-	contact    *Contact
-	heldLocks  *HeldLocks
-	voters     *Voters
-	prober     *Prober
-	rollCalls  *RollCalls
-	ties       *Ties
-	witness    *witnessio.Witness
-	grace      *Grace
+	identity     *Identity
+	raft         *LocalRaft
+	ended        *EndedClusters
+	durability   *Durability
+	ttl          *TTL
+	contact      *Contact
+	heldLocks    *HeldLocks
+	voters       *Voters
+	prober       *Prober
+	rollCalls    *RollCalls
+	foreignPeers *ForeignPeers
+	witness      *witnessio.Witness
+	grace        *Grace
 
 	// Other goroutines use these.
 	resumed chan struct{}                 // see Resumed
@@ -69,7 +69,7 @@ type Driver struct {
 
 	rollCall *rollCall  // nil while this process has a cluster
 	roll     rules.Roll // the latest result of rollCall
-	calledAt time.Time  // when the roll was last called at a slow pace
+	calledAt time.Time  // when the roll was last called with slowDials
 
 	// See identity.go and duplicates.go.
 	stored            store.Identity // the content of the identity file
@@ -97,11 +97,11 @@ func newDriver(e env, n Node, p Parts) *Driver {
 	return &Driver{
 		env: e, raftHost: n.RaftHost, session: n.Session, started: n.Started,
 		identity: p.Identity, raft: p.LocalRaft, ended: p.EndedClusters, durability: p.Durability, ttl: p.TTL, contact: p.Contact,
-		heldLocks: p.HeldLocks, voters: p.Voters, prober: p.Prober, rollCalls: p.RollCalls, ties: p.Ties, witness: p.Witness, grace: p.Grace,
+		heldLocks: p.HeldLocks, voters: p.Voters, prober: p.Prober, rollCalls: p.RollCalls, foreignPeers: p.ForeignPeers, witness: p.Witness, grace: p.Grace,
 
 		resumed: make(chan struct{}), events: make(chan protocol.Input, maxQueuedEvents), calls: make(chan func()),
 		pollResults: make(chan protocol.RaftStatus, 1), roleReplies: make(chan roleReply, 1),
-		absentees: absentees{answers: make(map[wire.UUID]presence)},
+		absentees: absentees{answers: make(map[wire.UUID]probeResult)},
 		clock:     base.MonotonicClock(), rumors: rumors{confirmed: make(map[rules.Rumor]time.Time)}, stored: e.cfg.Identity, memory: replica.NewMemory(),
 	}
 }
@@ -264,20 +264,20 @@ func (dr *Driver) callRoll() rules.Roll {
 	}
 	listing, _ := dr.peers.Listing()
 	slowEvery := callEvery * time.Duration(1+max(dr.peers.Gossip.Size(), len(listing.Addrs))/slowDials)
-	p := hurried
+	limit := hurried
 	switch {
 	case dr.awaitsRoll() || dr.cfg.Alone:
 	case time.Since(dr.calledAt) >= slowEvery:
-		p.dials = slowDials
+		limit.dials = slowDials
 		dr.calledAt = time.Now()
 	case len(dr.rollCall.changed) > 0: // only this loop receives
 		<-dr.rollCall.changed
-		p = collectOnly
+		limit = collectOnly
 	default:
 		return dr.roll
 	}
 	hadPassed := dr.roll.Passed()
-	dr.roll = dr.rollCall.call(dr.ctx, p, nil)
+	dr.roll = dr.rollCall.call(dr.ctx, limit, nil)
 	if !hadPassed && dr.roll.Passed() && dr.witness.Decides() {
 		dr.host.Notify() // Witness.Watch may wait for this
 	}
@@ -299,10 +299,10 @@ func (dr *Driver) view() protocol.View {
 	if _, tookOver := dr.witness.BootstrappedClaim(dr.machine.Cluster()); tookOver {
 		members = nil // gossip still lists the clusters that this one replaces
 	}
-	members, doubts := dr.withoutDoubted(members, roll)
+	members, awaitsList := dr.withoutUnrecognized(members, roll)
 	v := protocol.View{
 		Members: make([]protocol.Member, 0, len(members)), Unanswered: !roll.AllPresent(),
-		Blocked: !roll.Passed() || dr.witness.Decides() || doubts, EndedCleanly: dr.witness.LastSeen().HasEnded(),
+		Blocked: !roll.Passed() || dr.witness.Decides() || awaitsList, EndedCleanly: dr.witness.LastSeen().HasEnded(),
 	}
 	for _, m := range members {
 		leavesWithoutCluster := m.Leaving && m.Cluster.IsZero()

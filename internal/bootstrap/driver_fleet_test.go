@@ -38,7 +38,7 @@ func TestProcessDoesNotJoinAnEndedClusterThatGossipStillLists(t *testing.T) {
 }
 
 // One pending address lets the roll call pass, but leaves open which cluster the list leads to.
-func TestNewcomerFoundsNothingWhileItDoubtsAnOpenCluster(t *testing.T) {
+func TestNewcomerFoundsNothingBesideAClusterThatMayBeItsOwn(t *testing.T) {
 	nodetest.Virtual(t, func(t *testing.T) {
 		c := configListing(t, vacantAddrs(t)[0])
 		c.Voters = 3

@@ -22,17 +22,22 @@ const (
 	minAsked    = 2   // minimum number of calls of one process in a round
 )
 
+// Departure says in which state a process leaves its cluster. That decides who needs its goodbye.
+type Departure uint8
+
+// The departures.
+const (
+	ClusterMayEnd Departure = iota // the founders of a next cluster may need the goodbye
+	ClusterGoesOn                  // the cluster has a leader, and does not need this process
+)
+
 // SayGoodbye stops this process's Raft traffic permanently. Then it sends its own goodbye, and the
 // goodbyes that it has received, to the members that run Raft and to the configured addresses. It
 // does nothing with a DataDir, because only an in-memory server never comes back.
-func (pr *Prober) SayGoodbye() {
-	const clusterGoesOn = false
-	pr.SayGoodbyeWithin(membership.GoodbyeTimeout, clusterGoesOn)
-}
+func (pr *Prober) SayGoodbye() { pr.SayGoodbyeWithin(membership.GoodbyeTimeout, ClusterMayEnd) }
 
-// SayGoodbyeWithin is SayGoodbye with another timeout. goesOn says that the cluster has a leader,
-// and does not need this process.
-func (pr *Prober) SayGoodbyeWithin(timeout time.Duration, goesOn bool) {
+// SayGoodbyeWithin is SayGoodbye with a timeout and a Departure that the caller chooses.
+func (pr *Prober) SayGoodbyeWithin(timeout time.Duration, departure Departure) {
 	if pr.cfg.Dir != "" {
 		return
 	}
@@ -50,7 +55,7 @@ func (pr *Prober) SayGoodbyeWithin(timeout time.Duration, goesOn bool) {
 	}
 	staying := slices.DeleteFunc(slices.Clone(to), func(m gossip.Member) bool { return m.Leaving })
 	// With a witness, no recovery depends on the goodbye of a process without a role.
-	if goesOn && pr.cfg.Witness != nil && len(staying) > 0 {
+	if departure == ClusterGoesOn && pr.cfg.Witness != nil && len(staying) > 0 {
 		to = staying
 	} else {
 		to = pr.addFounders(ctx, to, timeout/2) // a process that stops has little time

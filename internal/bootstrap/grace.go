@@ -31,15 +31,15 @@ const (
 // Grace keeps a cluster from granting locks that another cluster may have granted.
 type Grace struct {
 	env
-	identity  *Identity
-	raft      *LocalRaft
-	ttl       *TTL
-	heldLocks *HeldLocks
-	prober    *Prober
-	rollCalls *RollCalls
-	ties      *Ties
-	witness   *witnessio.Witness
-	grants    *grantsReport
+	identity     *Identity
+	raft         *LocalRaft
+	ttl          *TTL
+	heldLocks    *HeldLocks
+	prober       *Prober
+	rollCalls    *RollCalls
+	foreignPeers *ForeignPeers
+	witness      *witnessio.Witness
+	grants       *grantsReport
 
 	meeting    atomic.Bool       // a call of meet is in progress
 	meetingLog base.KeyedRepeats // by the other cluster
@@ -153,7 +153,7 @@ func (l *leadership) meetIfDue(ctx context.Context, others []rules.Entry) {
 	if time.Since(l.metAt) < callEvery {
 		return
 	}
-	addrs := l.ties.addrsSince(time.Now().Add(-meetReportedFor))
+	addrs := l.foreignPeers.addrsSince(time.Now().Add(-meetReportedFor))
 	for _, e := range others {
 		addrs = append(addrs, e.Addr)
 	}
@@ -169,16 +169,16 @@ func (l *leadership) callRoll(ctx context.Context) rules.Roll {
 		l.rollCalls.discard()
 		l.membership.ClearListed(l.term)
 		roll := l.rollCall.collect(ctx, steady, connected)
-		l.ties.noteRoll(roll, connected)
+		l.foreignPeers.noteRoll(roll, connected)
 		return roll
 	}
-	p := hurried
+	limit := hurried
 	if l.granting {
-		p = steady
+		limit = steady
 	}
-	roll := l.rollCall.call(ctx, p, connected)
+	roll := l.rollCall.call(ctx, limit, connected)
 	l.noteListed(roll)
-	l.ties.noteRoll(roll, connected)
+	l.foreignPeers.noteRoll(roll, connected)
 	return roll
 }
 

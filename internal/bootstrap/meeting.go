@@ -33,13 +33,13 @@ func (gr *Grace) summarize(ctx context.Context, term *leader.Term, other rules.S
 		Cluster: v.Cluster(), Granted: v.Counters().Grants > 0, Predecessors: v.Predecessors(), Durable: v.Durable(),
 		Bootstrapped: v.Bootstrapped(), LastFence: v.Counters().LastFence,
 		Leader: gr.identity.ServerID(), Peer: wire.Peer{Name: gr.cfg.Name, Addr: gr.cfg.Addr},
-		Leased: v.Witnessed() && gr.witness.Lease.Left(v.Cluster()) > 0,
-		Lone:   gr.cfg.Alone && gr.peers.Gossip.Size() == 1,
-		Tie:    gr.ties.to(other.Cluster),
+		Leased:   v.Witnessed() && gr.witness.Lease.Left(v.Cluster()) > 0,
+		Lone:     gr.cfg.Alone && gr.peers.Gossip.Size() == 1,
+		Evidence: gr.foreignPeers.evidenceFor(other.Cluster),
 	}
 	listing, _ := gr.peers.Listing()
 	if slices.Contains(listing.Addrs, other.Addr) { // even if no probe gets there
-		own.Tie = max(own.Tie, rules.NewlyListed)
+		own.Evidence = max(own.Evidence, rules.NewlyListed)
 	}
 	return own, nil
 }
@@ -162,7 +162,7 @@ func (pr *Prober) connectToOtherLeader(ctx context.Context, addr string) (*rpc.C
 
 const (
 	summaryFields         = 12
-	requiredSummaryFields = 9 // without Leased, Tie and Lone
+	requiredSummaryFields = 9 // without Leased, Evidence and Lone
 )
 
 func encodeSummary(s rules.Summary) []byte {
@@ -181,7 +181,7 @@ func encodeSummary(s rules.Summary) []byte {
 		w.UUID(id)
 	}
 	w.Bool(s.Leased)
-	w.Uint(uint64(s.Tie))
+	w.Uint(uint64(s.Evidence))
 	w.Bool(s.Lone)
 	return w.Bytes()
 }
@@ -200,7 +200,7 @@ func decodeSummary(body []byte) (rules.Summary, error) {
 		s.Leased = r.Bool()
 	}
 	if f.More() {
-		s.Tie = rules.Tie(min(r.Uint(), uint64(rules.LongListed)))
+		s.Evidence = rules.ListingEvidence(min(r.Uint(), uint64(rules.LongListed)))
 	}
 	if f.More() {
 		s.Lone = r.Bool()

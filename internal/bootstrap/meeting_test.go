@@ -11,7 +11,7 @@ import (
 )
 
 func TestSummarySurvivesEncoding(t *testing.T) {
-	longest := rules.Summary{Leased: true, Lone: true, Tie: rules.LongListed, Durable: true, Bootstrapped: -1, Predecessors: make([]wire.UUID, raftfsm.MaxPredecessors)}
+	longest := rules.Summary{Leased: true, Lone: true, Evidence: rules.LongListed, Durable: true, Bootstrapped: -1, Predecessors: make([]wire.UUID, raftfsm.MaxPredecessors)}
 	for _, want := range []rules.Summary{{}, someSummary, longest} {
 		if got, err := decodeSummary(encodeSummary(want)); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("got %+v, %v; want %+v", got, err, want)

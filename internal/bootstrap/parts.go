@@ -26,12 +26,12 @@ type Parts struct {
 	HeldLocks     *HeldLocks         // until when the locks of each cluster may be held
 	Voters        *Voters            // the voters, also after gossip has dropped them
 
-	Prober    *Prober    // asks other processes
-	RollCalls *RollCalls // asks the listed addresses
-	Ties      *Ties      // knows the other clusters at listed addresses
-	Grace     *Grace     // decides when a leader begins to grant
-	Driver    *Driver    // founds, joins and gives up clusters
-	Startup   *Startup   // says whether the application may start
+	Prober       *Prober       // asks other processes
+	RollCalls    *RollCalls    // asks the listed addresses
+	ForeignPeers *ForeignPeers // knows the other clusters at listed addresses
+	Grace        *Grace        // decides when a leader begins to grant
+	Driver       *Driver       // founds, joins and gives up clusters
+	Startup      *Startup      // says whether the application may start
 }
 
 // New returns the parts of a process that knows no cluster. It starts nothing and reads no file.
@@ -60,11 +60,11 @@ func New(ctx context.Context, cfg Config, n Node) Parts {
 		witness: p.Witness,
 	}
 	p.RollCalls = &RollCalls{env: e, identity: p.Identity, ended: p.EndedClusters, prober: p.Prober, witness: p.Witness}
-	p.Ties = &Ties{env: e, identity: p.Identity, found: make(rules.Ties)}
+	p.ForeignPeers = &ForeignPeers{env: e, identity: p.Identity, found: make(rules.ForeignPeers)}
 	grants := &grantsReport{host: n.Host, identity: p.Identity}
 	p.Grace = &Grace{
 		env: e, identity: p.Identity, raft: p.LocalRaft, ttl: p.TTL, heldLocks: p.HeldLocks, prober: p.Prober, rollCalls: p.RollCalls,
-		ties: p.Ties, witness: p.Witness, grants: grants,
+		foreignPeers: p.ForeignPeers, witness: p.Witness, grants: grants,
 	}
 	p.Driver = newDriver(e, n, p)
 	host.Driver = p.Driver

@@ -33,10 +33,10 @@ func startWaiting(t *testing.T, c node.Config, letter string) *nodetest.Node {
 	return nodetest.Start(t, c)
 }
 
-// An occupant starts something on the port of c.
-type occupant func(t *testing.T, c node.Config)
+// A responder starts something on the port of c.
+type responder func(t *testing.T, c node.Config)
 
-func process(group, letter string) occupant {
+func process(group, letter string) responder {
 	return func(t *testing.T, c node.Config) {
 		c.Group = group
 		startWaiting(t, c, letter)
@@ -44,7 +44,7 @@ func process(group, letter string) occupant {
 }
 
 // program serves one connection, and then closes it.
-func program(serve func(net.Conn)) occupant {
+func program(serve func(net.Conn)) responder {
 	return func(_ *testing.T, c node.Config) {
 		go func() { // ends with the listener or the connection
 			if conn, err := c.Listener.Accept(); err == nil {
@@ -62,9 +62,9 @@ func httpServer(t *testing.T, c node.Config) {
 }
 
 // classify returns what a roll call makes of a, and the words for an operator.
-func classify(a rules.Answer) (rules.Presence, string) {
+func classify(a rules.Answer) (rules.AddressState, string) {
 	roll, _ := rules.RollCall{Instance: wire.NewUUID(), Addresses: []rules.Address{{Addr: "there", Listed: true, Answer: a}}}.Evaluate()
-	return roll.Entries[0].Presence, advice.Answer(a)
+	return roll.Entries[0].State, advice.Answer(a)
 }
 
 // The errors come from real dials, so a change in mux or tls cannot go unnoticed.
@@ -82,8 +82,8 @@ func TestClassify(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		secrets []string // of the dialer
-		there   occupant
-		want    rules.Presence
+		there   responder
+		want    rules.AddressState
 		seen    string
 	}{
 		{"nothing listens", both, closed, rules.Closed, "refuses the connection"},
@@ -128,7 +128,7 @@ func TestClassify(t *testing.T) {
 func TestClassifyOtherErrors(t *testing.T) {
 	for _, c := range []struct {
 		err  error
-		want rules.Presence
+		want rules.AddressState
 		seen string
 	}{
 		{&net.OpError{Op: "dial", Err: syscall.EHOSTUNREACH}, rules.Off, "no route"},

@@ -20,19 +20,19 @@ import (
 // callEvery is the interval at which a roll call dials an address again.
 const callEvery = base.RefreshInterval
 
-// pace limits the work of a roll call.
-type pace struct {
+// rateLimit limits the work of a roll call.
+type rateLimit struct {
 	dials  int           // concurrent dials
 	lookUp time.Duration // interval between two lookups, and two dials of a member that leaves
 }
 
 var (
-	// hurried is the pace of a process that the cluster waits for.
-	hurried = pace{dials: 256, lookUp: callEvery}
-	// steady is the pace of a leader that grants locks.
-	steady = pace{dials: 32, lookUp: 5 * callEvery}
+	// hurried is the rate limit of a process that the cluster waits for.
+	hurried = rateLimit{dials: 256, lookUp: callEvery}
+	// steady is the rate limit of a leader that grants locks.
+	steady = rateLimit{dials: 32, lookUp: 5 * callEvery}
 	// collectOnly begins no dial and no further lookup.
-	collectOnly = pace{lookUp: base.Idle}
+	collectOnly = rateLimit{lookUp: base.Idle}
 )
 
 // slowDials bounds the dials of a process that waits for an invitation.
@@ -108,23 +108,23 @@ type visit struct {
 }
 
 // call is collect, and publishes the result.
-func (rc *rollCall) call(ctx context.Context, p pace, connected map[wire.UUID]bool) rules.Roll {
-	roll := rc.collect(ctx, p, connected)
+func (rc *rollCall) call(ctx context.Context, limit rateLimit, connected map[wire.UUID]bool) rules.Roll {
+	roll := rc.collect(ctx, limit, connected)
 	rc.latest.Store(&roll)
 	return roll
 }
 
 // collect starts the lookup and the dials that are due, and returns what is known now. It does not
 // block. connected has the instances that are connected to this leader.
-func (rc *rollCall) collect(ctx context.Context, p pace, connected map[wire.UUID]bool) rules.Roll {
+func (rc *rollCall) collect(ctx context.Context, limit rateLimit, connected map[wire.UUID]bool) rules.Roll {
 	facts, members := rc.gatherAddresses()
 	facts.Connected = connected
 	rc.mu.Lock()
 	defer rc.mu.Unlock()
 	rc.addAnswers(&facts, members)
 	roll, needProbe := facts.Evaluate()
-	rc.lookUpIfDue(p)
-	rc.dialIfDue(ctx, p, needProbe)
+	rc.lookUpIfDue(limit)
+	rc.dialIfDue(ctx, limit, needProbe)
 	return roll
 }
 
@@ -202,8 +202,8 @@ func inFamily(addrs []string, own netip.AddrPort) []string {
 }
 
 // lookUpIfDue begins a lookup if one is due. rc.mu must be held.
-func (rc *rollCall) lookUpIfDue(p pace) {
-	if rc.cfg.Alone || rc.looking || time.Since(rc.lookedUp) < p.lookUp {
+func (rc *rollCall) lookUpIfDue(limit rateLimit) {
+	if rc.cfg.Alone || rc.looking || time.Since(rc.lookedUp) < limit.lookUp {
 		return
 	}
 	rc.lookedUp, rc.looking = time.Now(), true
@@ -217,20 +217,20 @@ func (rc *rollCall) lookUpIfDue(p pace) {
 }
 
 // dialIfDue dials those of addrs that have waited longest. rc.mu must be held.
-func (rc *rollCall) dialIfDue(ctx context.Context, p pace, addrs []string) {
+func (rc *rollCall) dialIfDue(ctx context.Context, limit rateLimit, addrs []string) {
 	var due []*visit
 	for _, addr := range addrs {
 		v := rc.visits[addr]
 		pause := callEvery
 		if v.leaves {
-			pause = p.lookUp
+			pause = limit.lookUp
 		}
 		if !v.dialing && time.Since(v.at) >= pause {
 			due = append(due, v)
 		}
 	}
 	slices.SortStableFunc(due, func(a, b *visit) int { return a.at.Compare(b.at) })
-	for _, v := range due[:max(0, min(len(due), p.dials-rc.dialing))] {
+	for _, v := range due[:max(0, min(len(due), limit.dials-rc.dialing))] {
 		v.at, v.dialing = time.Now(), true
 		rc.dialing++
 		rc.host.Go(func() { // ends with the timeout of the dial

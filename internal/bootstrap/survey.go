@@ -194,7 +194,7 @@ func (pr *Prober) probeMembers(members []gossip.Member) (all []rules.Probed) {
 	presumedGone := pr.witness.PresumedGone()
 	for i, m := range members {
 		server := rules.Server{
-			ID: m.Server, Name: m.Name, SaidGoodbye: pr.goodbyes.Has(m.Server) || slices.Contains(presumedGone, m.Server),
+			ID: m.Server, Name: m.Name, ReportedGone: pr.goodbyes.Has(m.Server) || slices.Contains(presumedGone, m.Server),
 			Alive: gossip.IsLive(m), MayVote: m.MayVote, Standby: m.Standby, Durable: m.Durable,
 		}
 		switch liveness, mapped := server.Judge(answers[i]); {

@@ -61,7 +61,7 @@ func (h *witnessHost) Reconcile(ctx context.Context, f witness.Facts) error {
 		h.ended.Drop(f.Seen.Cluster)
 		h.identity.setReformConfirmed(false)
 	}
-	if !f.IsReplaced(f.IsStranger() && h.gossipShows(f.Seen.Cluster)) {
+	if !f.IsReplaced(f.SeesForeignCluster() && h.gossipShows(f.Seen.Cluster)) {
 		return nil
 	}
 	return h.requestGiveUp(ctx, protocol.ClusterEnded{Cluster: f.Seen.Before.Cluster, Reason: giveup.ReplacedInWitness})

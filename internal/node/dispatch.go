@@ -69,7 +69,7 @@ func (n *Node) answer(ctx context.Context, from wire.Hello, revision, kind uint8
 	case wire.CallMeet:
 		return n.Grace.AnswerMeeting(ctx, term, body)
 	case wire.CallStranger:
-		return nil, n.Ties.AnswerStranger(body)
+		return nil, n.ForeignPeers.AnswerForeignPeer(body)
 	case wire.CallLease:
 		return n.Witness.AnswerLease(ctx, term, from.Server, body)
 	case wire.CallEnd:

@@ -27,11 +27,11 @@ func (n *Node) dialingGossip(started <-chan struct{}) func(context.Context, stri
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
-		conn, occupant, err := n.Peers.DialGossip(ctx, addr)
+		conn, responder, err := n.Peers.DialGossip(ctx, addr)
 		if err != nil {
 			return nil, err
 		}
-		if err := n.Driver.CheckGossipPartner(addr, occupant); err != nil {
+		if err := n.Driver.CheckGossipPartner(addr, responder); err != nil {
 			conn.Close()
 			return nil, err
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/godistlock/distlock/internal/bootstrap"
 	"github.com/godistlock/distlock/internal/membership"
 )
 
@@ -46,7 +47,11 @@ func (n *Node) LeaveBy(ctx context.Context, goodbyeBy time.Time) error {
 		n.Witness.WriteLast(ctx, timeForStep(goodbyeBy, 3))
 	}
 	each := timeForStep(goodbyeBy, 2)
-	n.Prober.SayGoodbyeWithin(each, hadLeader && isRemoved)
+	departure := bootstrap.ClusterMayEnd
+	if hadLeader && isRemoved {
+		departure = bootstrap.ClusterGoesOn
+	}
+	n.Prober.SayGoodbyeWithin(each, departure)
 	if gerr := n.Gossip.Leave(each); gerr != nil {
 		n.Config.Logger.Debug("the other processes find out by themselves that this process left", "error", gerr)
 	}

@@ -257,7 +257,7 @@ func TestWatchesShareOneStream(t *testing.T) {
 			t.Helper()
 			known, err = follower.Roster(t.Context(), "k", known)
 			if err != nil || len(known) != n {
-				t.Fatalf("the roster is %v, want %d seats: %v", known, n, err)
+				t.Fatalf("the roster is %v, want %d entries: %v", known, n, err)
 			}
 		}
 		wantSeats(0)

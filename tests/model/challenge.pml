@@ -1,6 +1,6 @@
 /* The waits that serve availability. After an outage of the witness, a candidate must not replace a
    cluster whose leader can write whenever the candidate can. And when a cluster dies, its survivor
-   takes over before a stranger does: a process that has seen the cluster beat and could not join.
+   takes over before a non-member does: a process that has seen the cluster beat and could not join.
 
    A tick is the beat interval. In each tick the leader tries one beat, and the candidate has one
    turn, in any order. An outage fails all calls, or only swaps. */
@@ -8,7 +8,7 @@
 
 #define W      4
 #define NOTICE 2
-#define EXTRA  3 /* SessionTTL, which the stranger waits longer */
+#define EXTRA  3 /* SessionTTL, which the non-member waits longer */
 
 #define WORKS     0
 #define READ_ONLY 1
@@ -45,10 +45,10 @@ bit workingClusterStays = true, survivorFirst = true;
 #define challengeIsDue (waited >= W - NOTICE)
 #endif
 
-#ifdef STRANGER_WAITS_W
-#define strangerWait W
+#ifdef NONMEMBER_WAITS_W
+#define nonMemberWait W
 #else
-#define strangerWait (W + EXTRA)
+#define nonMemberWait (W + EXTRA)
 #endif
 
 inline fail() {
@@ -105,8 +105,8 @@ end:
           fi
        fi
      }
-  :: d_step { /* The stranger has read the last beat at once. */
-       quiet >= strangerWait && !alive && !hadOutage && !replaced -> require(survivorFirst, false)
+  :: d_step { /* The non-member has read the last beat at once. */
+       quiet >= nonMemberWait && !alive && !hadOutage && !replaced -> require(survivorFirst, false)
      }
   :: d_step { store == WORKS -> beginOutage(DOWN) }
 #ifdef SWAPS_FAIL_AGAIN

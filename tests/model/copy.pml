@@ -1,6 +1,6 @@
 /* A new process may have a copy of the record: a restored dump, or a cloned namespace. It must not
-   vote, and must not replace the cluster that it has found. A stranger, whose Peers lists only
-   other strangers, must take no lock either.
+   vote, and must not replace the cluster that it has found. A clone, whose Peers lists only
+   other clones, must take no lock either.
 
    A candidate with the true record reaches nobody. Only one successor is followed. SessionTTL is
    one tick. */
@@ -16,7 +16,7 @@
 #define VOTER    2
 #define STOPPED  3
 
-bit copied, stranger;
+bit copied, clone;
 bit restored;  /* the store of the process has a record */
 byte state;
 bit hasRead;   /* its last read has shown a record */
@@ -34,7 +34,7 @@ byte quiet;       /* the time since the last beat in the true record */
 bit replaced, copyReplaced;
 byte grace;
 
-bit strangerTakesNoLock = true, rightWitnessStays = true;
+bit cloneTakesNoLock = true, rightWitnessStays = true;
 
 #if defined(NAME_IS_PROOF)
 #define showsProof restored
@@ -52,11 +52,11 @@ bit strangerTakesNoLock = true, rightWitnessStays = true;
 #define mayVote (state == PROVEN)
 #endif
 
-/* The strangers list each other. They have all joined, and none of them has the proof. */
+/* The clones list each other. They have all joined, and none of them has the proof. */
 #ifdef ANY_PEER_VOUCHES
 #define peerVouches true
 #else
-#define peerVouches (!stranger)
+#define peerVouches (!clone)
 #endif
 
 #ifdef WAIT_FROM_READ
@@ -96,7 +96,7 @@ active proctype process() {
     if
     :: restored = true
     :: copied = true
-    :: copied = true; stranger = true
+    :: copied = true; clone = true
     fi
   };
 end:
@@ -133,7 +133,7 @@ end:
   :: atomic { /* It opens a session, and takes a lock. */
        state != STOPPED && (state != UNPROVEN || peerVouches) ->
        goal(state == UNPROVEN, "reached: a lock before the proof\n");
-       require(strangerTakesNoLock, !stranger)
+       require(cloneTakesNoLock, !clone)
      }
   :: d_step { leaderless = !leaderless; lost = 0 }
   :: d_step {

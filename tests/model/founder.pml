@@ -1,6 +1,6 @@
 /* The record of a takeover is complete, and names the server ID that its founder will take. Until
-   the founder bootstraps, it answers with its old ID, which seems to disprove the named one. A rival
-   may then take over, but only from a version that no beat has replaced.
+   the founder bootstraps, it answers with its old ID, which seems to disprove the named one. A
+   competitor may then take over, but only from a version that no beat has replaced.
 
    Each of two places has a process, which is the only server of the clusters that it founds. */
 #include "witness.h"
@@ -41,7 +41,7 @@ end:
   :: atomic {
        phase[me] == FREE && (marked || disproved[me] || quiet >= wait[record]) ->
        goal(cluster[record] == other && phase[other] == FOUNDED && quiet == 0,
-            "reached: a rival replaces a founder that runs\n");
+            "reached: a competitor replaces a founder that runs\n");
        goal(own < wait[record] && holds > 0, "reached: a takeover lowers the timeout\n");
        cluster[record] = me; wait[record] = own;
        ttl[record] = max(ttl[record], own);

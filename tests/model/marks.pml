@@ -1,4 +1,4 @@
-/* Marks and the platform's word: a survivor gives up its cluster, and a takeover needs no wait.
+/* Marks and the platform's report: a survivor gives up its cluster, and a takeover needs no wait.
 
    The record is complete, and names three voters; names.pml has changes of the configuration. One
    process asks about them, one at a time. It is server 0 until that has stopped. A tick is the beat
@@ -7,7 +7,7 @@
    With the switch WRONG, the platform may say of any server that it has ended. These limit the harm:
      ANSWERS    each server that runs answers the inquiry
      BEATS      a cluster with a majority beats within less than two intervals
-     CORRECTED  the words are wrong only in inquiries on which nobody acts
+     CORRECTED  the reports are wrong only in inquiries on which nobody acts
    With FENCES, only the fences are checked. NO_SURVIVOR and NO_TAKEOVER each leave out one of the
    two decisions, so that a mutant shows the harm of the other. */
 #include "witness.h"
@@ -30,7 +30,7 @@ byte marks[2];
 bit marking;        /* the swap of a mark is under way */
 
 byte quiet;   /* the time since the last beat; the asker may have read the record ever since */
-byte excused; /* the servers for which the inquiry has a proof or a word */
+byte excused; /* the servers for which the inquiry has a proof or a report */
 bit replaced;
 byte grace;
 
@@ -57,9 +57,9 @@ bit marksAddUp = true, majorityStays = true, fencesStayBelow = true;
 #define isSilent(i) true
 #endif
 #ifdef ONE_INTERVAL
-#define wordCounts(i) (saysEnded(i) && isSilent(i) && quiet >= 1)
+#define reportCounts(i) (saysEnded(i) && isSilent(i) && quiet >= 1)
 #else
-#define wordCounts(i) (saysEnded(i) && isSilent(i) && quiet >= 2)
+#define reportCounts(i) (saysEnded(i) && isSilent(i) && quiet >= 2)
 #endif
 
 #ifdef CORRECTED
@@ -120,7 +120,7 @@ end:
 #ifdef LEASE_REOPENS /* A late acknowledgement or a passed lease arrives. */
   :: d_step { has(running, i) -> open = open | only(i) }
 #endif
-#ifdef STORES_WORD
+#ifdef STORES_REPORT
   :: d_step { !replaced && has(excused, i) -> mark(i) }
 #endif
   :: d_step { /* It rejoins. A beat names its new ID in place of the old one. */
@@ -133,8 +133,8 @@ end:
 #endif
        running = running | only(i); open = open | only(i)
      }
-  :: d_step { /* The inquiry gets the kernel's proof, or a word. */
-       !replaced && (!has(running, i) || wordCounts(i)) -> excused = excused | only(i)
+  :: d_step { /* The inquiry gets the kernel's proof, or a report. */
+       !replaced && (!has(running, i) || reportCounts(i)) -> excused = excused | only(i)
      }
   od
 }

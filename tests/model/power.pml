@@ -1,7 +1,7 @@
 /* The record has no power over a cluster that has not committed the witness.
 
    A cluster runs and grants, and the model follows one of its members. At first the record names
-   another cluster. That is a rival of the same group, which gossip may show, or the cluster of
+   another cluster. That is one of the same service, which gossip may show, or the cluster of
    another service with the same Group, which gossip never shows. If it stops, the own cluster adds
    the witness, and may be replaced later. */
 #include "witness.h"
@@ -9,7 +9,7 @@
 #define OWN   0
 #define OTHER 1
 
-bit isRival, otherRuns = true;
+bit sameService, otherRuns = true;
 bit flag, knowsFlag; /* the cluster has committed the witness, and the member has learned that */
 bit replaced;        /* a takeover has followed */
 bit hasLeader = true;
@@ -19,7 +19,8 @@ bit flagBefore;      /* knowsFlag at the start of the read */
 bit showsOther, showsBeat;
 bit beaten;          /* the other cluster has beaten since the last read */
 
-/* A member gives up its cluster only if that is replaced, or for a rival if it has no leader. */
+/* A member gives up its cluster only if that is replaced, or if it has no leader and finds
+   a foreign cluster of its service. */
 bit clusterStays = true;
 
 #if defined(YIELDS_WITHOUT_FLAG)
@@ -33,7 +34,7 @@ bit clusterStays = true;
 #ifdef YIELDS_WITHOUT_GOSSIP
 #define gossipShowsOther true
 #else
-#define gossipShowsOther isRival
+#define gossipShowsOther sameService
 #endif
 
 #ifdef FOLLOWER_YIELDS
@@ -51,7 +52,7 @@ bit clusterStays = true;
 active proctype member() {
   atomic {
     cluster[record] = OTHER;
-    if :: isRival = true :: skip fi
+    if :: sameService = true :: skip fi
   };
 end:
   do
@@ -73,8 +74,8 @@ end:
        if
        :: showsOther && mayYield && (isBound || showsBeat && gossipShowsOther) ->
           goal(replaced, "reached: a member of a replaced cluster yields\n");
-          goal(!flag, "reached: a member without a leader yields to a rival\n");
-          require(clusterStays, replaced || isRival && !hasLeader)
+          goal(!flag, "reached: a member without a leader yields to a foreign cluster\n");
+          require(clusterStays, replaced || sameService && !hasLeader)
        :: else
        fi;
        reading = false; flagBefore = false; showsOther = false; showsBeat = false

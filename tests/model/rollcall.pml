@@ -64,7 +64,7 @@ byte holder;      /* on loopback: the set of the holder's address */
 #define ALL        (only(N) - 1)
 #define members(c) (voters[c] | standbys[c])
 #define free       (ALL & ~members(0) & ~members(1))
-#define seats(c)   (size(voters[c]) + dead[c])
+#define allVoters(c)   (size(voters[c]) + dead[c])
 #define commits(c) (size(voters[c]) > dead[c])
 
 #if defined(UNLISTED_VOTES)
@@ -140,11 +140,11 @@ inline call(c, i) {
   fi
 }
 
-/* The leader of cluster c changes the vote of process i. A replacement needs one more seat. */
+/* The leader of cluster c changes the vote of process i. A replacement needs one more voter. */
 #define mayChange(c) (phase[c] >= OPEN && commits(c))
 #define mayPromote(c, i) \
-  (has(free & eligible(c), i) && !passed(c, i) && mayChange(c) && seats(c) <= VOTERS)
-#define mayDemote(c, i) (has(voters[c], i) && mayChange(c) && seats(c) > FEWEST)
+  (has(free & eligible(c), i) && !passed(c, i) && mayChange(c) && allVoters(c) <= VOTERS)
+#define mayDemote(c, i) (has(voters[c], i) && mayChange(c) && allVoters(c) > FEWEST)
 
 inline remove(c, i) {
   voters[c] = voters[c] & ~only(i);
@@ -154,7 +154,7 @@ inline remove(c, i) {
 
 /* Only cluster 0 has room for standbys. */
 #define mayAdd(i)  (has(free & eligible(0), i) && !passed(0, i) && mayChange(0))
-#define mayMove(i) (has(standbys[0], i) && mayChange(0) && seats(0) <= VOTERS)
+#define mayMove(i) (has(standbys[0], i) && mayChange(0) && allVoters(0) <= VOTERS)
 
 inline kill(c, i) {
   dead[c] = dead[c] + has(voters[c], i);
@@ -294,7 +294,7 @@ end:
        phase[c] = GRANTING; reformed[c] = false; unaware[c] = 0
      }
   :: d_step { /* The leader removes a dead voter. */
-       dead[c] > 0 && commits(c) && seats(c) > FEWEST -> dead[c]--
+       dead[c] > 0 && commits(c) && allVoters(c) > FEWEST -> dead[c]--
      }
   :: d_step { /* The survivors forget the cluster: by proof of death, by Reform or by rule 4. */
        phase[c] != NONE && (!commits(c) || phase[1 - c] >= OPEN) ->

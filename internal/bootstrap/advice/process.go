@@ -84,8 +84,8 @@ func (p Process) missingAddresses(rejected bool) string {
 	rejected = rejected || roll.HasOtherSecret()
 	blocked := obstacle != rules.NoObstacle
 	missing := slices.DeleteFunc(roll.Missing(), func(e rules.Entry) bool {
-		namedInObstacle := blocked && e.Presence != rules.Closed
-		mayAnswerSoon := e.Presence == rules.Pending && (!tooFew || p.LiveAddrs[e.Addr])
+		namedInObstacle := blocked && e.State != rules.Closed
+		mayAnswerSoon := e.State == rules.Pending && (!tooFew || p.LiveAddrs[e.Addr])
 		return namedInObstacle || mayAnswerSoon
 	})
 

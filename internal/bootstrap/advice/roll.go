@@ -35,7 +35,7 @@ func entry(e rules.Entry) string {
 	switch {
 	case e.IsFailedLookup():
 		return Answer(e.Answer)
-	case e.Presence == rules.Foreign:
+	case e.State == rules.Foreign:
 		return e.Addr + " (" + strconv.Quote(e.Answer.Welcome.Name) + ")"
 	}
 	return e.Addr + " (" + Answer(e.Answer) + ")"

@@ -51,7 +51,7 @@ func (p Process) witnessText() string {
 		at, _ := p.Witness.TakeoverAt()
 		text := p.recordedCluster() + ", which seems to have stopped; no action is needed: a new cluster takes over, and grants locks by about " +
 			p.Clock.text(at.Add(p.Witness.Seen.SessionTTL))
-		if p.Witness.IsStranger() {
+		if p.Witness.SeesForeignCluster() {
 			text += "; that is one SessionTTL later than usual, because this process could not join it, and it may be another service's"
 		}
 		return text

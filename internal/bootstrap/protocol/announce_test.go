@@ -53,9 +53,9 @@ func TestAnnouncementOfAClusterThatWasNotAccepted(t *testing.T) {
 	asClient := newSpec(8, "a", "a", "c", "d")
 	otherExpect := asVoter
 	otherExpect.Expect = 2
-	rival := newSpec(9, "e", "b", "e", "f")
+	competitor := newSpec(9, "e", "b", "e", "f")
 	led := view(peer("a").in(asVoter.Cluster, false, true))
-	rivalLed := view(peer("e").in(rival.Cluster, false, true))
+	competitorLed := view(peer("e").in(competitor.Cluster, false, true))
 	for name, c := range map[string]struct {
 		refusals  int
 		before    []Input
@@ -66,7 +66,7 @@ func TestAnnouncementOfAClusterThatWasNotAccepted(t *testing.T) {
 		"a voter refuses a leaderless cluster":  {spec: asVoter, want: wire.VerdictRefused},
 		"a client ignores a leaderless cluster": {spec: asClient},
 		"only another cluster has a leader": {
-			before: []Input{rivalLed}, spec: asClient,
+			before: []Input{competitorLed}, spec: asClient,
 		},
 		"a client joins a led cluster": {
 			before: []Input{led}, spec: asClient, want: wire.VerdictAccepted,
@@ -81,19 +81,19 @@ func TestAnnouncementOfAClusterThatWasNotAccepted(t *testing.T) {
 			before: []Input{led}, spec: otherExpect, want: wire.VerdictRefused,
 		},
 		"another invitation is held": {
-			refusals: MaxRefused - 1, before: []Input{invitedTo(rival), led}, spec: asVoter, want: wire.VerdictRefused,
+			refusals: MaxRefused - 1, before: []Input{invitedTo(competitor), led}, spec: asVoter, want: wire.VerdictRefused,
 		},
 		"bound elsewhere": {
-			before: []Input{invitedTo(rival), announced(rival), led}, spec: asVoter, want: wire.VerdictRefused,
+			before: []Input{invitedTo(competitor), announced(competitor), led}, spec: asVoter, want: wire.VerdictRefused,
 		},
 		"free, with a full list of refusals": {
 			refusals: MaxRefused, spec: asVoter, want: wire.VerdictRefused, newServer: true,
 		},
 		"invited elsewhere, with a full list of refusals": {
-			refusals: MaxRefused, before: []Input{invitedTo(rival)}, spec: asVoter,
+			refusals: MaxRefused, before: []Input{invitedTo(competitor)}, spec: asVoter,
 		},
 		"bound elsewhere, with a full list of refusals": {
-			refusals: MaxRefused, before: []Input{invitedTo(rival), announced(rival)}, spec: asVoter,
+			refusals: MaxRefused, before: []Input{invitedTo(competitor), announced(competitor)}, spec: asVoter,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -23,12 +23,12 @@ type bound struct {
 
 	announce, confirm, initCluster, commitEnd time.Duration // earliest time to repeat each action
 
-	tie     time.Duration // since when a cluster with a leader and a lower UUID is seen, or -1
-	endedAt time.Duration // since when the end of the cluster is known to be committed, or -1
+	losingSince time.Duration // since when a cluster with a leader and a lower UUID is seen, or -1
+	endedAt     time.Duration // since when the end of the cluster is known to be committed, or -1
 }
 
 func newBound(now time.Duration) bound {
-	return bound{at: now, leaderAt: now, openAt: now, tie: -1, endedAt: -1}
+	return bound{at: now, leaderAt: now, openAt: now, losingSince: -1, endedAt: -1}
 }
 
 // onRaftStatus records the status of the Raft group.
@@ -194,13 +194,13 @@ func (m *Machine) breakTie() {
 	other, ok := m.lowestClusterLeader()
 	losesTie := ok && other.Cluster.Less(m.s.Cluster)
 	if !losesTie || !b.status.Leading || !b.status.Initialized {
-		b.tie = -1
+		b.losingSince = -1
 		return
 	}
-	if b.tie < 0 {
-		b.tie = m.now
+	if b.losingSince < 0 {
+		b.losingSince = m.now
 	}
-	if m.now-b.tie >= m.t.Tie && m.now >= b.commitEnd {
+	if m.now-b.losingSince >= m.t.TieBreak && m.now >= b.commitEnd {
 		b.commitEnd = m.now + m.t.Retry
 		m.log("cluster %v has not opened and ends in favour of %v", m.s.Cluster, other.Cluster)
 		m.act(CommitEnd{Cluster: m.s.Cluster})

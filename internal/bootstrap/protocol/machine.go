@@ -24,7 +24,7 @@ type Timeouts struct {
 	Leaderless   time.Duration // time without a leader until a bound process queries its peers
 	GiveUp       time.Duration // time without a leader until a bound process tries to give up
 	Joining      time.Duration // a joining process gives up after this if it sees no member
-	Tie          time.Duration // wait before the greater UUID of two competing clusters ends
+	TieBreak     time.Duration // wait before the greater UUID of two competing clusters ends
 	BackOff      time.Duration // how long an unresponsive process is omitted, if others suffice
 }
 
@@ -33,7 +33,7 @@ func DefaultTimeouts() Timeouts {
 	return Timeouts{
 		Retry: 250 * time.Millisecond, Settle: time.Second, NextInviter: 3 * time.Second, Invite: 3 * time.Second, WithdrawDead: 5 * time.Second,
 		Withdraw: 10 * time.Second, Leaderless: 3 * time.Second, GiveUp: 15 * time.Second, Joining: 10 * time.Second,
-		Tie: 5 * time.Second, BackOff: 5 * time.Second,
+		TieBreak: 5 * time.Second, BackOff: 5 * time.Second,
 	}
 }
 

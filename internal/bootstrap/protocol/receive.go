@@ -133,10 +133,10 @@ func (m *Machine) onAnswer(from Process, msg wire.Bootstrap) {
 			}
 		case wire.VerdictBusy:
 			// Two inviters may not see each other, and each may hold a process that the other needs. The
-			// higher name releases its processes, and leaves the rest of its round's time to the rival.
-			if rival := msg.Text; rival != "" && rival < m.cfg.Self.Name {
+			// higher name releases its processes, and leaves the rest of its round's time to the competitor.
+			if competitor := msg.Text; competitor != "" && competitor < m.cfg.Self.Name {
 				deadline := m.round.deadline
-				m.abort(fmt.Sprintf("the lower name %q invites", rival), &p)
+				m.abort(fmt.Sprintf("the lower name %q invites", competitor), &p)
 				m.nextTry = max(m.nextTry, deadline)
 			}
 		case wire.VerdictRefused, wire.VerdictKnown:

@@ -85,7 +85,7 @@ func TestInvitationsAreRepeatedUntilTheDeadline(t *testing.T) {
 func TestWhoIsInvitedToTheNextRound(t *testing.T) {
 	timeouts := DefaultTimeouts()
 	unreachable := SendFailed{process("c").Instance}
-	rival := view(peer("c"), peer("d"), peer("e").in(wire.UUID{7}, false, true))
+	competitor := view(peer("c"), peer("d"), peer("e").in(wire.UUID{7}, false, true))
 	enough := view(peers("cdef")...)
 	tooFew := view(peer("c"), peer("d"), peer("e").in(wire.UUID{7}, false, false))
 	for name, c := range map[string]struct {
@@ -100,7 +100,7 @@ func TestWhoIsInvitedToTheNextRound(t *testing.T) {
 		"too few others are free":            {unreachable, 0, timeouts.NextInviter, tooFew, "cd"},
 		"silent processes are omitted":       {Tick{}, timeouts.Invite, timeouts.Retry, enough, "ef"},
 		"only one is blamed at the deadline": {unreachable, timeouts.Invite, timeouts.Retry, enough, "def"},
-		"nobody is blamed for a rival":       {rival, timeouts.Invite - 1, timeouts.Retry, enough, "cdef"},
+		"nobody is blamed for a competitor":  {competitor, timeouts.Invite - 1, timeouts.Retry, enough, "cdef"},
 	} {
 		m, _ := inviting(t)
 		m.Step(c.abortedAt, c.cause)

@@ -88,20 +88,20 @@ func TestLowestEligibleNameInvites(t *testing.T) {
 		after time.Duration
 		want  bool
 	}{
-		"the lowest name":                      {machine("a"), view(peer("b"), peer("c")), 0, true},
-		"a higher name waits":                  {machine("b"), view(peer("a"), peer("c")), 2 * time.Second, false},
-		"a higher name takes over":             {machine("b"), view(peer("a"), peer("c")), 3 * time.Second, true},
-		"two lower names are waited for":       {machine("c"), view(peer("a"), peer("b")), 5 * time.Second, false},
-		"one that may not vote":                {machine("a", noVote), view(peer("b"), peer("c")), time.Minute, false},
-		"below one that may not vote":          {machine("b"), view(nonvoter, peer("c"), peer("d")), 0, true},
-		"too few":                              {machine("a"), view(peer("b")), time.Minute, false},
-		"too few alive":                        {machine("a"), view(peer("b"), dead), time.Minute, false},
-		"too few that know no cluster":         {machine("a"), view(peer("b"), peer("c").in(wire.UUID{7}, false, false)), time.Minute, false},
-		"itself in the view counts once":       {machine("a"), view(peer("a"), peer("b")), time.Minute, false},
-		"more voters may come":                 {machine("a", func(c *Config) { c.Expect = 2 }), view(peer("b")), 0, false},
-		"more voters may come, but not now":    {machine("a", func(c *Config) { c.Expect = 2 }), view(peer("b")), time.Second, true},
-		"alone among Peers, before gossip":     {machine("a", func(c *Config) { c.Expect = 1 }), View{}, 0, true},
-		"a led cluster is joined, not rivaled": {machine("a"), view(peer("b"), peer("c"), peer("d").in(wire.UUID{7}, false, true)), time.Minute, false},
+		"the lowest name":                            {machine("a"), view(peer("b"), peer("c")), 0, true},
+		"a higher name waits":                        {machine("b"), view(peer("a"), peer("c")), 2 * time.Second, false},
+		"a higher name takes over":                   {machine("b"), view(peer("a"), peer("c")), 3 * time.Second, true},
+		"two lower names are waited for":             {machine("c"), view(peer("a"), peer("b")), 5 * time.Second, false},
+		"one that may not vote":                      {machine("a", noVote), view(peer("b"), peer("c")), time.Minute, false},
+		"below one that may not vote":                {machine("b"), view(nonvoter, peer("c"), peer("d")), 0, true},
+		"too few":                                    {machine("a"), view(peer("b")), time.Minute, false},
+		"too few alive":                              {machine("a"), view(peer("b"), dead), time.Minute, false},
+		"too few that know no cluster":               {machine("a"), view(peer("b"), peer("c").in(wire.UUID{7}, false, false)), time.Minute, false},
+		"itself in the view counts once":             {machine("a"), view(peer("a"), peer("b")), time.Minute, false},
+		"more voters may come":                       {machine("a", func(c *Config) { c.Expect = 2 }), view(peer("b")), 0, false},
+		"more voters may come, but not now":          {machine("a", func(c *Config) { c.Expect = 2 }), view(peer("b")), time.Second, true},
+		"alone among Peers, before gossip":           {machine("a", func(c *Config) { c.Expect = 1 }), View{}, 0, true},
+		"a led cluster is joined, not competed with": {machine("a"), view(peer("b"), peer("c"), peer("d").in(wire.UUID{7}, false, true)), time.Minute, false},
 	} {
 		acts := c.m.Step(time.Second, c.view)
 		if c.after > 0 {

@@ -192,8 +192,8 @@ func TestJoiningProcessNamesOnlyMembersOfItsCluster(t *testing.T) {
 	cluster := wire.UUID{7}
 	member := peer("a").in(cluster, true, false)
 	joining := peer("c").in(cluster, false, false)
-	stranger := peer("d").in(wire.UUID{9}, true, true)
-	m.Step(0, view(member, joining, stranger))
+	foreign := peer("d").in(wire.UUID{9}, true, true)
+	m.Step(0, view(member, joining, foreign))
 	if w := m.Wait(); w.Cause != NoLeaderOfOpen || !slices.Equal(w.Names, []string{"a"}) {
 		t.Errorf("with a member: %+v", w)
 	}
@@ -205,13 +205,13 @@ func TestJoiningProcessNamesOnlyMembersOfItsCluster(t *testing.T) {
 
 func TestAFounderCountsOnlyTheVotersThatItSees(t *testing.T) {
 	self := process("a")
-	fellow := peer("b")
+	member := peer("b")
 	cluster := wire.UUID{7}
-	fellow.Cluster = cluster
-	voters := []wire.UUID{self.Server, fellow.Server, process("c").Server, process("d").Server, process("e").Server}
+	member.Cluster = cluster
+	voters := []wire.UUID{self.Server, member.Server, process("c").Server, process("d").Server, process("e").Server}
 	spec := wire.ClusterSpec{Cluster: cluster, Inviter: self.Server, Name: self.Name, Expect: 5, Size: 5, Voters: voters}
 	m := New(Config{Self: self, Expect: 5, Voters: 5, NewID: sequentialIDs(9)}, Saved{Server: self.Server, Cluster: cluster, Spec: spec})
-	m.Step(time.Second, View{Members: []Member{fellow}})
+	m.Step(time.Second, View{Members: []Member{member}})
 	if w := m.Wait(); w.Cause != MissingVoters || w.Count != 2 {
 		t.Errorf("got %+v, want 2 of 5 voters", w)
 	}

@@ -14,15 +14,15 @@ var start = time.Unix(1000, 0)
 
 func TestWait(t *testing.T) {
 	type change = func(*Leader)
-	at := func(presences ...Presence) change {
+	at := func(states ...AddressState) change {
 		return func(l *Leader) {
-			for _, p := range presences {
-				l.Roll.Entries = append(l.Roll.Entries, Entry{Addr: "host", Presence: p})
+			for _, p := range states {
+				l.Roll.Entries = append(l.Roll.Entries, Entry{Addr: "host", State: p})
 			}
 		}
 	}
 	same := func(*Leader) {}
-	foreign := func(l *Leader) { l.Roll.Others = []Entry{{Addr: "host", Presence: Foreign}} }
+	foreign := func(l *Leader) { l.Roll.Others = []Entry{{Addr: "host", State: Foreign}} }
 	stale := func(l *Leader) { l.Roll.Fresh = false }
 	held := func(l *Leader) { l.HeldUntil = start.Add(25 * sec) }
 	resumes := func(l *Leader) { l.IsNew = false }
@@ -112,7 +112,7 @@ func TestAPauseRestartsTheWait(t *testing.T) {
 func TestFirstGrantWithAWitness(t *testing.T) {
 	grants := func(p Preparation) Delay { return Delay{State: Granting, Preparation: p} }
 	waits := Delay{State: AwaitingExpiry, End: start.Add(10 * sec)}
-	silent := Entry{Addr: "host", Presence: Off}
+	silent := Entry{Addr: "host", State: Off}
 	for name, c := range map[string]struct {
 		change func(*Leader)
 		after  time.Duration
@@ -142,7 +142,7 @@ func TestFirstGrantWithAWitness(t *testing.T) {
 }
 
 func TestOnlyAnotherClusterIsAnObstacleToResuming(t *testing.T) {
-	l := Leader{Now: start, TermBegan: start, Roll: Roll{Expect: 3, Voters: 3, Entries: []Entry{{Presence: Off}, {Presence: Off}}}}
+	l := Leader{Now: start, TermBegan: start, Roll: Roll{Expect: 3, Voters: 3, Entries: []Entry{{State: Off}, {State: Off}}}}
 	for isNew, want := range map[bool]Obstacle{true: UnaccountedAddresses, false: NoObstacle} {
 		l.IsNew = isNew
 		if _, d := (Wait{}).Next(l); d.State != CallingRoll || d.Obstacle != want {

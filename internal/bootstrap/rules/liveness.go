@@ -15,9 +15,9 @@ const (
 
 // Server is a server of a cluster that is probed.
 type Server struct {
-	ID          wire.UUID
-	Name        string
-	SaidGoodbye bool // or the record or the platform says that it has ended
+	ID           wire.UUID
+	Name         string
+	ReportedGone bool // or the record or the platform says that it has ended
 
 	// Gossip says these.
 	Alive, MayVote, Standby, Durable bool
@@ -39,7 +39,7 @@ func (s Server) Judge(a Answer) (l Liveness, mapped bool) {
 		return Gone, false
 	case sameName && a.Direct:
 		return Replaced, false
-	case s.SaidGoodbye:
+	case s.ReportedGone:
 		return Gone, sameName
 	}
 	return Unproven, sameName

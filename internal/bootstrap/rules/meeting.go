@@ -16,8 +16,8 @@ type Summary struct {
 	Durable      bool
 	Bootstrapped int64 // µs since 1970
 	LastFence    uint64
-	Leased       bool // it has a live lease of its witness
-	Tie          Tie  // to the other cluster
+	Leased       bool            // it has a live lease of its witness
+	Evidence     ListingEvidence // to the other cluster
 	// Lone says that it is one process without Peers and Discover. It gets no protection, because
 	// otherwise one new process with a wrong witness would end the cluster of its whole service.
 	Lone bool
@@ -41,21 +41,21 @@ func (s Summary) EndsFor(o Summary) bool {
 	case s.Beats(o):
 		// The loser may stay, and then the winner ends in its place. The wait gives the loser time to
 		// look its own list up again.
-		return o.ignoresOther() && s.Tie == LongListed
-	case s.Tie == UnknownTie, o.Tie == UnknownTie, s.succeeds(o), o.succeeds(s):
+		return o.ignoresOther() && s.Evidence == LongListed
+	case s.Evidence == UnknownListing, o.Evidence == UnknownListing, s.succeeds(o), o.succeeds(s):
 		return true
 	}
-	listEachOther := min(s.Tie, o.Tie) >= NewlyListed
+	listEachOther := min(s.Evidence, o.Evidence) >= NewlyListed
 	hasMuchToLose := s.Granted || s.Leased
 	if hasMuchToLose && !s.Lone {
-		return listEachOther || max(s.Tie, o.Tie) >= ListedAsFixed
+		return listEachOther || max(s.Evidence, o.Evidence) >= ListedAsFixed
 	}
-	return max(s.Tie, o.Tie) >= NewlyListed
+	return max(s.Evidence, o.Evidence) >= NewlyListed
 }
 
 // ignoresOther reports whether the witness of s calls it the only cluster of its deployment, and
 // its list does not contradict that.
-func (s Summary) ignoresOther() bool { return s.Leased && s.Tie == Unlisted && !s.Lone }
+func (s Summary) ignoresOther() bool { return s.Leased && s.Evidence == Unlisted && !s.Lone }
 
 func (s Summary) succeeds(o Summary) bool { return slices.Contains(s.Predecessors, o.Cluster) }
 

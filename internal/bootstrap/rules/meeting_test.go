@@ -8,14 +8,14 @@ import (
 )
 
 // advantages are the differences between two clusters, from the strongest to the weakest. Each
-// function gives s its advantage over the cluster rival.
+// function gives s its advantage over the cluster foreign.
 var advantages = []struct {
 	name string
-	give func(s *Summary, rival wire.UUID)
+	give func(s *Summary, foreign wire.UUID)
 }{
 	{"cannot end", func(s *Summary, _ wire.UUID) { s.CannotEnd = true }},
 	{"has granted", func(s *Summary, _ wire.UUID) { s.Granted = true }},
-	{"is the successor", func(s *Summary, rival wire.UUID) { s.Predecessors = append(s.Predecessors, rival) }},
+	{"is the successor", func(s *Summary, foreign wire.UUID) { s.Predecessors = append(s.Predecessors, foreign) }},
 	{"is durable", func(s *Summary, _ wire.UUID) { s.Durable = true }},
 	{"is older", func(s *Summary, _ wire.UUID) { s.Bootstrapped-- }},
 }
@@ -24,11 +24,11 @@ var advantages = []struct {
 // mutants NO_YIELD and NO_TIE_BREAK of tests/model fail it.
 func TestFirstDifferenceDecidesAMeeting(t *testing.T) {
 	// The bits of has select advantages. The highest bit is the strongest, so the greater has wins.
-	with := func(has int, cluster, rival wire.UUID) (s Summary, names []string) {
+	with := func(has int, cluster, foreign wire.UUID) (s Summary, names []string) {
 		s = Summary{Cluster: cluster, Bootstrapped: 10, Predecessors: []wire.UUID{{9}}}
 		for i, a := range advantages {
 			if has>>(len(advantages)-1-i)&1 != 0 {
-				a.give(&s, rival)
+				a.give(&s, foreign)
 				names = append(names, a.name)
 			}
 		}
@@ -48,14 +48,14 @@ func TestFirstDifferenceDecidesAMeeting(t *testing.T) {
 
 func TestListsAndLeasesDecideWhetherAClusterEnds(t *testing.T) {
 	var kinds []Summary
-	for tie := Unlisted; tie <= LongListed; tie++ {
-		kinds = append(kinds, Summary{Granted: true, Tie: tie}, Summary{Granted: true, Tie: tie, Leased: true})
+	for evidence := Unlisted; evidence <= LongListed; evidence++ {
+		kinds = append(kinds, Summary{Granted: true, Evidence: evidence}, Summary{Granted: true, Evidence: evidence, Leased: true})
 	}
 	for _, older := range kinds {
 		for _, younger := range kinds {
 			younger.Bootstrapped = 1
 			olderEnds, youngerEnds := older.EndsFor(younger), younger.EndsFor(older)
-			weak, strong := min(older.Tie, younger.Tie), max(older.Tie, younger.Tie)
+			weak, strong := min(older.Evidence, younger.Evidence), max(older.Evidence, younger.Evidence)
 			staleList := weak == Unlisted && strong <= NewlyListed
 			for fault, found := range map[string]bool{
 				"both end":                    olderEnds && youngerEnds,
@@ -84,13 +84,13 @@ func TestWhenTheLoserOfAMeetingEnds(t *testing.T) {
 		loser, winner Summary
 		want          bool
 	}{
-		"neither lists the other":          {Summary{Tie: Unlisted}, Summary{Tie: Unlisted}, false},
-		"but the winner has replaced it":   {Summary{Tie: Unlisted}, Summary{Tie: Unlisted, Predecessors: []wire.UUID{own}}, true},
-		"or it has replaced the winner":    {Summary{Tie: Unlisted, Predecessors: []wire.UUID{other}}, Summary{Tie: Unlisted}, true},
-		"it has nothing to lose":           {Summary{Tie: NewlyListed}, Summary{Tie: Unlisted}, true},
-		"it has a lease":                   {Summary{Tie: NewlyListed, Leased: true}, Summary{Tie: Unlisted}, false},
-		"an IP address in Peers lists it":  {Summary{Tie: Unlisted, Granted: true}, Summary{Tie: ListedAsFixed}, true},
-		"one process with a wrong witness": {Summary{Tie: Unlisted, Granted: true, Leased: true, Lone: true}, Summary{Tie: NewlyListed}, true},
+		"neither lists the other":          {Summary{Evidence: Unlisted}, Summary{Evidence: Unlisted}, false},
+		"but the winner has replaced it":   {Summary{Evidence: Unlisted}, Summary{Evidence: Unlisted, Predecessors: []wire.UUID{own}}, true},
+		"or it has replaced the winner":    {Summary{Evidence: Unlisted, Predecessors: []wire.UUID{other}}, Summary{Evidence: Unlisted}, true},
+		"it has nothing to lose":           {Summary{Evidence: NewlyListed}, Summary{Evidence: Unlisted}, true},
+		"it has a lease":                   {Summary{Evidence: NewlyListed, Leased: true}, Summary{Evidence: Unlisted}, false},
+		"an IP address in Peers lists it":  {Summary{Evidence: Unlisted, Granted: true}, Summary{Evidence: ListedAsFixed}, true},
+		"one process with a wrong witness": {Summary{Evidence: Unlisted, Granted: true, Leased: true, Lone: true}, Summary{Evidence: NewlyListed}, true},
 	} {
 		c.loser.Cluster, c.winner.Cluster = own, other
 		c.winner.Granted, c.winner.Durable = true, true

@@ -73,7 +73,7 @@ func TestJudge(t *testing.T) {
 		{"silence", Answer{Outcome: TimedOut}, Unproven, Gone, false},
 	} {
 		got, mapped := Server{ID: peer, Name: "a"}.Judge(c.answer)
-		withGoodbye, _ := Server{ID: peer, Name: "a", SaidGoodbye: true}.Judge(c.answer)
+		withGoodbye, _ := Server{ID: peer, Name: "a", ReportedGone: true}.Judge(c.answer)
 		if got != c.want || withGoodbye != c.withGoodbye || mapped != c.mapped {
 			t.Errorf("%s: got %d, with a goodbye %d, mapped %t", c.name, got, withGoodbye, mapped)
 		}

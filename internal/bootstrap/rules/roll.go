@@ -6,25 +6,25 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Presence is what a roll call has found at an address.
-type Presence uint8
+// AddressState is what a roll call has found at an address.
+type AddressState uint8
 
-// The presences. Those from Pending on leave the address unaccounted for.
+// The states. Those from Pending on leave the address unaccounted for.
 const (
-	Present Presence = iota // a process of no, this or an ended cluster, or of another group
-	Foreign                 // a process of another cluster of this group
-	Closed                  // the machine refuses the connection, so no process has the port
-	Pending                 // the first probe has not ended
-	Off                     // the machine accepts no connection
-	Unclear                 // the connection or the lookup has given no usable answer
+	Present AddressState = iota // a process of no, this or an ended cluster, or of another group
+	Foreign                     // a process of another cluster of this group
+	Closed                      // the machine refuses the connection, so no process has the port
+	Pending                     // the first probe has not ended
+	Off                         // the machine accepts no connection
+	Unclear                     // the connection or the lookup has given no usable answer
 )
 
 // Entry is the result of a roll call for one address.
 type Entry struct {
-	Addr     string // "" for a lookup that has failed
-	Fixed    bool   // an entry of Peers stands for this address alone
-	Presence Presence
-	Answer   Answer // the reason for Presence
+	Addr   string // "" for a lookup that has failed
+	Fixed  bool   // an entry of Peers stands for this address alone
+	State  AddressState
+	Answer Answer // the reason for State
 }
 
 // Server returns the server of this group that is at the address, or zero.
@@ -76,11 +76,11 @@ func (r Roll) mayHideCluster() bool {
 	}
 	// A fixed list may name machines that are off or unknown. If Expect of its processes are here,
 	// the rest is too few for another cluster, because Expect is nearly the whole list.
-	present := len(r.filter(func(e Entry) bool { return e.Fixed && e.Presence == Present }))
+	present := len(r.filter(func(e Entry) bool { return e.Fixed && e.State == Present }))
 	if r.AtFixed || r.Expect == 1 && !hasFailedLookup {
 		present++ // this process
 	}
-	mayRun := func(e Entry) bool { return !e.IsFailedLookup() && (!e.Fixed || e.Presence != Off) }
+	mayRun := func(e Entry) bool { return !e.IsFailedLookup() && (!e.Fixed || e.State != Off) }
 	return present < r.Expect || slices.ContainsFunc(unaccounted, mayRun)
 }
 
@@ -110,22 +110,22 @@ func (r Roll) Obstacle() Obstacle {
 
 // Unaccounted returns the addresses at which a voter of another cluster may run unseen.
 func (r Roll) Unaccounted() []Entry {
-	return r.filter(func(e Entry) bool { return e.Presence >= Pending })
+	return r.filter(func(e Entry) bool { return e.State >= Pending })
 }
 
 // Failed returns those of Unaccounted whose probe or lookup has ended.
 func (r Roll) Failed() []Entry {
-	return r.filter(func(e Entry) bool { return e.Presence > Pending })
+	return r.filter(func(e Entry) bool { return e.State > Pending })
 }
 
 // Foreign returns the processes of other clusters that have not ended.
 func (r Roll) Foreign() []Entry {
-	return slices.DeleteFunc(slices.Clone(r.Others), func(e Entry) bool { return e.Presence != Foreign })
+	return slices.DeleteFunc(slices.Clone(r.Others), func(e Entry) bool { return e.State != Foreign })
 }
 
 // Missing returns the addresses at which no process has answered, and the lookups that have failed.
 func (r Roll) Missing() []Entry {
-	return r.filter(func(e Entry) bool { return e.Presence >= Closed })
+	return r.filter(func(e Entry) bool { return e.State >= Closed })
 }
 
 // Misdirected returns the addresses at which another program answers.
@@ -153,7 +153,7 @@ func (r Roll) HasOtherSecret() bool {
 
 // AllPresent reports whether a process has answered at every listed address.
 func (r Roll) AllPresent() bool {
-	return r.Fresh && !slices.ContainsFunc(r.Entries, func(e Entry) bool { return e.Presence != Present })
+	return r.Fresh && !slices.ContainsFunc(r.Entries, func(e Entry) bool { return e.State != Present })
 }
 
 // Answering counts the other processes of this group at listed addresses.
@@ -169,11 +169,11 @@ func (r Roll) Answering() int {
 
 // IsPending reports whether the first probe of some listed address has not ended.
 func (r Roll) IsPending() bool {
-	return slices.ContainsFunc(r.Entries, func(e Entry) bool { return e.Presence == Pending })
+	return slices.ContainsFunc(r.Entries, func(e Entry) bool { return e.State == Pending })
 }
 
 func (r Roll) withoutPending() Roll {
-	r.Entries = r.filter(func(e Entry) bool { return e.Presence != Pending })
+	r.Entries = r.filter(func(e Entry) bool { return e.State != Pending })
 	return r
 }
 

@@ -12,21 +12,21 @@ import (
 )
 
 // rollOf returns a fresh roll call of a listed process with Expect 3 and Voters 3. Each word of
-// text is the presence at one address, and a star marks a fixed address. "unknown" is a lookup that
+// text is the state at one address, and a star marks a fixed address. "unknown" is a lookup that
 // has never worked.
 func rollOf(text string) rules.Roll {
-	presences := map[string]rules.Presence{
+	states := map[string]rules.AddressState{
 		"present": rules.Present, "foreign": rules.Foreign, "closed": rules.Closed, "pending": rules.Pending, "off": rules.Off, "unclear": rules.Unclear, "unknown": rules.Unclear,
 	}
 	r := rules.Roll{Fresh: true, Listed: true, AtFixed: true, Expect: 3, Voters: 3}
 	for i, word := range strings.Fields(text) {
 		word, fixed := strings.CutSuffix(word, "*")
-		e := rules.Entry{Fixed: fixed, Presence: presences[word], Answer: rules.Answer{Outcome: rules.LookupFailed, Detail: word}}
+		e := rules.Entry{Fixed: fixed, State: states[word], Answer: rules.Answer{Outcome: rules.LookupFailed, Detail: word}}
 		if word != "unknown" {
 			e.Addr = fmt.Sprint("host", i)
 			e.Answer = answerWith(word)
 		}
-		if r.Entries = append(r.Entries, e); e.Presence == rules.Foreign {
+		if r.Entries = append(r.Entries, e); e.State == rules.Foreign {
 			r.Others = append(r.Others, e)
 		}
 	}
@@ -57,9 +57,9 @@ func TestRollPassed(t *testing.T) {
 	confirmed := func(r *rules.Roll) { r.ReformConfirmed = true }
 	oneVoter := func(r *rules.Roll) { r.Voters = 1 }
 	unlisted := func(r *rules.Roll) { r.Listed, r.AtFixed = false, false }
-	other := func(p rules.Presence) func(*rules.Roll) {
+	other := func(p rules.AddressState) func(*rules.Roll) {
 		return func(r *rules.Roll) {
-			r.Others = []rules.Entry{{Addr: "elsewhere", Presence: p, Answer: answerWith("web-1")}}
+			r.Others = []rules.Entry{{Addr: "elsewhere", State: p, Answer: answerWith("web-1")}}
 		}
 	}
 	for _, c := range []struct {

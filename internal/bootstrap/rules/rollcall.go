@@ -51,7 +51,7 @@ func (c RollCall) Evaluate() (roll Roll, needProbe []string) {
 		roll.Expect = max(roll.Expect, leastExpect)
 	}
 	for _, text := range c.FailedLookups {
-		roll.Entries = append(roll.Entries, Entry{Presence: Unclear, Answer: Answer{Outcome: LookupFailed, Detail: text}})
+		roll.Entries = append(roll.Entries, Entry{State: Unclear, Answer: Answer{Outcome: LookupFailed, Detail: text}})
 	}
 	listsOmitOwners := false
 	for _, a := range c.Addresses {
@@ -86,23 +86,23 @@ func (c RollCall) Evaluate() (roll Roll, needProbe []string) {
 
 // entryOf judges the address of another process.
 func (c RollCall) entryOf(a Address) (e Entry, needsProbe bool) {
-	e = Entry{Addr: a.Addr, Fixed: a.Fixed, Presence: c.presenceAt(a), Answer: a.Answer}
-	fellow := Entry{Addr: a.Addr, Fixed: a.Fixed, Presence: Present, Answer: Answer{Outcome: Accepted, Welcome: wire.Welcome{Server: a.Gossip.Server}}}
-	isFellow := a.Gossip.Known && a.Gossip.Cluster == c.Cluster
+	e = Entry{Addr: a.Addr, Fixed: a.Fixed, State: c.stateAt(a), Answer: a.Answer}
+	ownMember := Entry{Addr: a.Addr, Fixed: a.Fixed, State: Present, Answer: Answer{Outcome: Accepted, Welcome: wire.Welcome{Server: a.Gossip.Server}}}
+	inOwnCluster := a.Gossip.Known && a.Gossip.Cluster == c.Cluster
 	switch {
-	case isFellow && (c.Cluster.IsZero() || c.Connected[a.Gossip.Instance]):
-		return fellow, false
+	case inOwnCluster && (c.Cluster.IsZero() || c.Connected[a.Gossip.Instance]):
+		return ownMember, false
 	case c.Connected[a.Answer.Process().Instance]: // it has joined this cluster since it answered
-		e.Presence = Present
+		e.State = Present
 		return e, false
-	case isFellow && e.Presence > Foreign: // it may be reachable only for other members
-		return fellow, true
+	case inOwnCluster && e.State > Foreign: // it may be reachable only for other members
+		return ownMember, true
 	}
 	return e, true
 }
 
-// presenceAt returns what the last probe of a has shown.
-func (c RollCall) presenceAt(a Address) Presence {
+// stateAt returns what the last probe of a has shown.
+func (c RollCall) stateAt(a Address) AddressState {
 	switch a.Answer.Outcome {
 	case Accepted, Declined:
 		if c.isForeign(a.Answer.Welcome, a.Gossip) {

@@ -22,7 +22,7 @@ func TestEvaluateAnAddress(t *testing.T) {
 		answer          Answer
 		gossip          Gossip
 		connected       bool
-		want            Presence
+		want            AddressState
 		isOther, probed bool
 	}{
 		{"no answer yet", own, Answer{}, Gossip{}, false, Pending, false, true},
@@ -50,8 +50,8 @@ func TestEvaluateAnAddress(t *testing.T) {
 			Cluster: c.cluster, Instance: self, Connected: map[wire.UUID]bool{peer: c.connected}, Ended: map[wire.UUID]bool{ended: true},
 			Addresses: []Address{{Addr: "host", Listed: true, Answer: c.answer, Gossip: c.gossip}},
 		}.Evaluate()
-		if got := roll.Entries[0].Presence; got != c.want || (len(roll.Others) > 0) != c.isOther || (len(needProbe) > 0) != c.probed {
-			t.Errorf("%s: presence %d, others %v, probes %v", c.name, got, roll.Others, needProbe)
+		if got := roll.Entries[0].State; got != c.want || (len(roll.Others) > 0) != c.isOther || (len(needProbe) > 0) != c.probed {
+			t.Errorf("%s: state %d, others %v, probes %v", c.name, got, roll.Others, needProbe)
 		}
 	}
 }

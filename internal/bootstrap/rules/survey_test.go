@@ -24,7 +24,7 @@ func replacedServer(name string) Probed {
 	return p
 }
 
-// lastVoter returns the survey of a voter in memory, whose two fellows have restarted in place.
+// lastVoter returns the survey of a voter in memory, whose two peers have restarted in place.
 func lastVoter(changes ...func(*Survey)) Survey {
 	s := Survey{Cluster: wire.UUID{7}, RunsRaft: true, Votes: true, Voters: []Probed{replacedServer("b"), replacedServer("c")}}
 	for _, change := range changes {

@@ -14,7 +14,7 @@
 //   - Takeover (takeover.go). A process that has had no leader and seen one beat for W swaps a new
 //     cluster in, and bootstraps it alone. The grace period follows, and then the fences rise above
 //     the ceiling. W is saved if all named servers are gone: by a proof (inquiry.go), a mark
-//     (marks.go) or the word of a platform (platform.go).
+//     (marks.go) or the termination report of a platform (platform.go).
 //   - Times (times.go). With a platform, the leader chooses W. The record's W and SessionTTL fall
 //     only when no lease relies on them.
 //   - Replacement (watch.go). A process gives up its cluster if that needs a lease, and the record
@@ -29,6 +29,6 @@
 //     that cluster has committed raftfsm.SetWitness.
 //
 // state.go has the states of the record and all legal writes. facts.go has the input of the rules,
-// and pace.go says when calls are due. The package is pure: bootstrap.Witness gathers the facts and
+// and schedule.go says when calls are due. The package is pure: bootstrap.Witness gathers the facts and
 // makes the calls.
 package witness

@@ -22,11 +22,11 @@ type Facts struct {
 	Now      time.Time
 	Settings Settings
 
-	Seen    Seen
-	Failing bool // its last read has failed, or its last swap, and no other process has written since
-	Claim   Claim
-	Report  Report // the last answer of a leader; it may be about an earlier cluster
-	Words   Words
+	Seen         Seen
+	Failing      bool // its last read has failed, or its last swap, and no other process has written since
+	Claim        Claim
+	Report       Report // the last answer of a leader; it may be about an earlier cluster
+	Terminations TerminationReports
 
 	MayWrite   bool        // the witness has answered one of its swaps without an error
 	GivenUp    []wire.UUID // its earlier server IDs; their Raft has stopped
@@ -79,7 +79,7 @@ func (f Facts) State() State {
 // Decides reports whether only the witness lets a process found a cluster. With Peers, the roll
 // call decides while the record names no cluster, because one may run that has no witness.
 func (f Facts) Decides() bool {
-	isInUse := f.Seen.namesCluster() || f.Now.Before(f.Seen.UnchangedSince.Add(f.strangersWait()))
+	isInUse := f.Seen.namesCluster() || f.Now.Before(f.Seen.UnchangedSince.Add(f.foreignRecordDelay()))
 	return f.Settings.Alone || !f.Seen.IsRead() || isInUse
 }
 
@@ -89,9 +89,9 @@ func (f Facts) NeedsRollCall() bool {
 	return f.Seen.ShowsCleanEnd() && !f.Settings.Alone && !f.namesOwnCluster()
 }
 
-// IsStranger reports whether the process has seen another cluster beat, and has not been able to
+// SeesForeignCluster reports whether the process has seen another cluster beat, and has not been able to
 // join it. The record may then belong to another service with the same Group.
-func (f Facts) IsStranger() bool {
+func (f Facts) SeesForeignCluster() bool {
 	return !f.hasLeader() && !f.Seen.ForeignRanAfter.Before(f.LeaderLost)
 }
 
@@ -101,10 +101,10 @@ func (f Facts) HasJustSeenBeat() bool {
 	return !f.Seen.RanAfter.IsZero() && !f.Seen.RanAfter.Before(f.LeaderLost)
 }
 
-// strangersWait returns how much longer than others the process waits for the record. So the
+// foreignRecordDelay returns how much longer than others the process waits for the record. So the
 // service that has used the record gets it back after a restart.
-func (f Facts) strangersWait() time.Duration {
-	if f.IsStranger() {
+func (f Facts) foreignRecordDelay() time.Duration {
+	if f.SeesForeignCluster() {
 		return f.Settings.SessionTTL
 	}
 	return 0

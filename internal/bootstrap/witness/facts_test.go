@@ -50,28 +50,28 @@ func free(f *Facts) {
 	f.HasGranted = false
 	f.MayLead = false
 }
-func led(f *Facts)        { f.LeaderLost = time.Time{} }
-func leads(f *Facts)      { f.Leads = true }
-func peers(f *Facts)      { f.Settings.Alone = false }
-func noVote(f *Facts)     { f.Settings.MayVote = false }
-func client(f *Facts)     { f.MayLead = false }
-func onDisk(f *Facts)     { f.ExpectsLogs, f.Settings.HasDataDir = true, true }
-func reformed(f *Facts)   { f.ReformConfirmed = true }
-func failing(f *Facts)    { f.Failing = true }
-func adding(f *Facts)     { f.Witnessed, f.Seen.Before.Witnessed = false, false }
-func inGrace(f *Facts)    { f.HasGranted = false }
-func noRecord(f *Facts)   { f.Seen.Record, f.Seen.Version = Record{}, "" }
-func blank(f *Facts)      { f.Seen.State, f.Seen.Cluster, f.Seen.Owner = Blank, none, own }
-func released(f *Facts)   { f.Seen.State, f.Seen.Cluster, f.Seen.Owner = Released, none, other }
-func ended(f *Facts)      { f.Seen.State = Ended }
-func durable(f *Facts)    { f.Seen.State = Durable }
-func stopped(f *Facts)    { f.Seen.State = Stopped }
-func namesOther(f *Facts) { f.Seen.Cluster = other }
-func unread(f *Facts)     { f.Seen = Seen{} }
-func claimed(f *Facts)    { f.Claim.Cluster, f.Seen.Cluster = other, other }
-func stranger(f *Facts)   { f.Seen.ForeignRanAfter = start }
-func otherBeats(f *Facts) { f.Seen.Cluster, f.Seen.Advanced = other, other }
-func deleted(f *Facts)    { f.Seen.Version = "" }
+func led(f *Facts)         { f.LeaderLost = time.Time{} }
+func leads(f *Facts)       { f.Leads = true }
+func peers(f *Facts)       { f.Settings.Alone = false }
+func noVote(f *Facts)      { f.Settings.MayVote = false }
+func client(f *Facts)      { f.MayLead = false }
+func onDisk(f *Facts)      { f.ExpectsLogs, f.Settings.HasDataDir = true, true }
+func reformed(f *Facts)    { f.ReformConfirmed = true }
+func failing(f *Facts)     { f.Failing = true }
+func adding(f *Facts)      { f.Witnessed, f.Seen.Before.Witnessed = false, false }
+func inGrace(f *Facts)     { f.HasGranted = false }
+func noRecord(f *Facts)    { f.Seen.Record, f.Seen.Version = Record{}, "" }
+func blank(f *Facts)       { f.Seen.State, f.Seen.Cluster, f.Seen.Owner = Blank, none, own }
+func released(f *Facts)    { f.Seen.State, f.Seen.Cluster, f.Seen.Owner = Released, none, other }
+func ended(f *Facts)       { f.Seen.State = Ended }
+func durable(f *Facts)     { f.Seen.State = Durable }
+func stopped(f *Facts)     { f.Seen.State = Stopped }
+func namesOther(f *Facts)  { f.Seen.Cluster = other }
+func unread(f *Facts)      { f.Seen = Seen{} }
+func claimed(f *Facts)     { f.Claim.Cluster, f.Seen.Cluster = other, other }
+func seesForeign(f *Facts) { f.Seen.ForeignRanAfter = start }
+func otherBeats(f *Facts)  { f.Seen.Cluster, f.Seen.Advanced = other, other }
+func deleted(f *Facts)     { f.Seen.Version = "" }
 
 func unchallenged(f *Facts) { f.Seen.Challenged, f.Seen.ChallengedSince = false, time.Time{} }
 
@@ -88,16 +88,16 @@ func after(d time.Duration) change {
 
 func TestWhoDecides(t *testing.T) {
 	for name, holds := range map[string]bool{
-		"the witness, without Peers":               voter(free, noRecord).Decides(),
-		"and while it names a cluster":             voter(free, peers).Decides() && voter(free, peers, unread).Decides(),
-		"or shows a clean end":                     voter(free, peers, ended).Decides(),
-		"the roll call, if it is missing or blank": !voter(free, peers, noRecord).Decides() && !voter(free, peers, blank).Decides(),
-		"or released":                              !voter(free, peers, released).Decides(),
-		"a crash needs no roll call":               !voter(free, peers).NeedsRollCall(),
-		"a stranger waits for the owner first":     voter(free, peers, blank, stranger, after(2*sec-1)).Decides(),
-		"for one SessionTTL":                       !voter(free, peers, blank, stranger, after(2*sec)).Decides(),
-		"nobody is a stranger after it has joined": !voter(stranger, func(f *Facts) { f.LeaderLost = start.Add(1) }).IsStranger(),
-		"or while it has a leader":                 !voter(stranger, led).IsStranger(),
+		"the witness, without Peers":                 voter(free, noRecord).Decides(),
+		"and while it names a cluster":               voter(free, peers).Decides() && voter(free, peers, unread).Decides(),
+		"or shows a clean end":                       voter(free, peers, ended).Decides(),
+		"the roll call, if it is missing or blank":   !voter(free, peers, noRecord).Decides() && !voter(free, peers, blank).Decides(),
+		"or released":                                !voter(free, peers, released).Decides(),
+		"a crash needs no roll call":                 !voter(free, peers).NeedsRollCall(),
+		"a non-member waits for the owner first":     voter(free, peers, blank, seesForeign, after(2*sec-1)).Decides(),
+		"for one SessionTTL":                         !voter(free, peers, blank, seesForeign, after(2*sec)).Decides(),
+		"nobody is a non-member after it has joined": !voter(seesForeign, func(f *Facts) { f.LeaderLost = start.Add(1) }).SeesForeignCluster(),
+		"or while it has a leader":                   !voter(seesForeign, led).SeesForeignCluster(),
 	} {
 		if !holds {
 			t.Errorf("does not hold: %s", name)

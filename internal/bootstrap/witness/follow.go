@@ -53,7 +53,7 @@ func (f Facts) NextAsk(last Attempt) (next time.Time, ok bool) {
 	}
 	w := f.Settings.Timeout
 	switch {
-	case last.Cluster != f.Cluster, last.Place != f.Settings.Server.Place:
+	case last.Cluster != f.Cluster, last.Platform != f.Settings.Server.Platform:
 		return f.Now, true
 	case f.Unverified():
 		return last.Ended.Add(f.waitingPause(last)), true

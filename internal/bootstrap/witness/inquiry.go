@@ -15,7 +15,7 @@ import (
 //
 // The wait of W protects the leases, and only the servers in a Complete record can lead with one.
 // So no wait is needed if all of these are gone. Only a mark or the kernel proves that: see "Proofs
-// of death" in docs/contributing/architecture.md. The word of a platform can stand in for a proof.
+// of death" in docs/contributing/architecture.md. The termination report of a platform can stand in for a proof.
 
 // disproves reports whether a shows that s can never lead again. Either the process of s has died,
 // or it has given up its cluster, and has taken another server ID. a must be younger than the read
@@ -79,15 +79,15 @@ func (f Facts) gone(answers []rules.Statement) []wire.UUID {
 	return append(f.KnownGone(), f.Seen.Disproved(answers)...)
 }
 
-// allGone reports whether no server of the recorded cluster can lead again. A stranger waits
+// allGone reports whether no server of the recorded cluster can lead again. A non-member waits
 // nevertheless.
 func (f Facts) allGone(answers []rules.Statement) bool {
 	gone := f.gone(answers)
 	mayLead := func(s Server) bool {
 		isProvenGone := s.Left || slices.Contains(gone, s.ID)
 		hasAnswered := slices.ContainsFunc(answers, func(a rules.Statement) bool { return a.Server == s.ID })
-		return !isProvenGone && (hasAnswered || !f.hasWord(s))
+		return !isProvenGone && (hasAnswered || !f.isReportedTerminated(s))
 	}
-	hasWaited := !f.Seen.UnchangedSince.Add(f.strangersWait()).After(f.Now)
+	hasWaited := !f.Seen.UnchangedSince.Add(f.foreignRecordDelay()).After(f.Now)
 	return f.Seen.namesAllServers() && hasWaited && !slices.ContainsFunc(f.Seen.Servers, mayLead)
 }

@@ -44,7 +44,7 @@ func TestInquiry(t *testing.T) {
 		{"a server without a proof", early(func(f *Facts) { f.Seen.Servers[1].Proof = wire.Proof{} }), append(both[:1:1], rules.Statement{}), true, false},
 		{"the list is not complete", early(func(f *Facts) { f.Seen.Complete = false }), both, false, false},
 		{"the record was deleted", early(func(f *Facts) { f.Seen.Version = "" }), both, true, false},
-		{"a stranger waits", early(stranger), both, true, false},
+		{"a non-member waits", early(seesForeign), both, true, false},
 		{"a process that proves nothing does not ask", early(func(f *Facts) { f.Settings.Server = server(3) }), nil, false, false},
 		{"a proof lifts no veto", early(noVote), both, false, false},
 		{"a process that leaves only writes its marks", early(func(f *Facts) { f.Leaving = true }), both, true, false},

@@ -150,7 +150,7 @@ func (l Leader) peers(was Record) (all []Peer) {
 	for _, p := range append([]Peer{{Server: l.Settings.Server, Votes: true, SharesLease: true}}, l.OtherServers...) {
 		earlier, wasNamed := was.server(p.ID)
 		p.Proof = cmp.Or(p.Proof, earlier.Proof)
-		p.Place = cmp.Or(p.Place, earlier.Place)
+		p.Platform = cmp.Or(p.Platform, earlier.Platform)
 		p.Left = earlier.Left
 		p.SharesLease = p.SharesLease || wasNamed
 		all = append(all, p)

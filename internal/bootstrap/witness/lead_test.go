@@ -99,7 +99,7 @@ func TestABeatNamesTheServers(t *testing.T) {
 	bare := server(2)
 	anonymous := Server{Name: server(2).Name, Addr: server(2).Addr}
 	gone.Left = true
-	gone.Place = Place{ID: "pod", Machine: "node"}
+	gone.Platform = PlatformIdentity{ID: "pod", Machine: "node"}
 	bare.Proof = wire.Proof{}
 	for _, c := range []struct {
 		name     string

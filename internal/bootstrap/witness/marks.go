@@ -62,7 +62,7 @@ func (f Facts) owesMarks() bool {
 	return f.Settings.MayVote && f.isLeaderless() && f.Marks(nil).Transition != NoTransition
 }
 
-// PresumedGone returns the servers with a mark or a word, and those whose removal the process has
+// PresumedGone returns the servers with a mark or a termination report, and those whose removal the process has
 // missed. A survivor gives its cluster up if these leave no majority, and do not answer.
 func (f Facts) PresumedGone() (gone []wire.UUID) {
 	for _, id := range f.Configuration {
@@ -71,7 +71,7 @@ func (f Facts) PresumedGone() (gone []wire.UUID) {
 		}
 	}
 	for _, s := range f.Seen.Servers {
-		if s.Left || f.hasWord(s) {
+		if s.Left || f.isReportedTerminated(s) {
 			gone = append(gone, s.ID)
 		}
 	}

@@ -23,7 +23,7 @@ func TestWhomAProcessMarks(t *testing.T) {
 		"not while the cluster has a leader":   {voter(restartedInPlace), rules.Statement{Cluster: own, IsLed: true}, false},
 		"the leader of another removes nobody": {voter(restartedInPlace), rules.Statement{Cluster: other, IsLed: true}, true},
 		"not in an incomplete record":          {voter(restartedInPlace, func(f *Facts) { f.Seen.Complete = false }), rules.Statement{}, false},
-		"not for a word":                       {voter(onPlatform, declaredGone(1, 2, 3)), rules.Statement{}, false},
+		"not for a termination report":         {voter(onPlatform, declaredGone(1, 2, 3)), rules.Statement{}, false},
 	} {
 		var want []Server
 		if c.marks {

@@ -13,7 +13,7 @@ const twoBeats = w / 4
 
 func placed(n byte, machine string) Server {
 	s := server(n)
-	s.Place = Place{ID: "pod " + s.Name, Machine: machine}
+	s.Platform = PlatformIdentity{ID: "pod " + s.Name, Machine: machine}
 	return s
 }
 
@@ -33,12 +33,12 @@ func newcomer(f *Facts) {
 func declaredGone(servers ...byte) change {
 	return func(f *Facts) {
 		for _, n := range servers {
-			f.Words = f.Words.With(f.Seen.Record, server(n).ID)
+			f.Terminations = f.Terminations.With(f.Seen.Record, server(n).ID)
 		}
 	}
 }
 
-func TestWhenWordsAllowATakeover(t *testing.T) {
+func TestWhenTerminationReportsAllowATakeover(t *testing.T) {
 	all := declaredGone(1, 2, 3)
 	nextBeat := func(f *Facts) { f.Seen.Beat++ }
 	for name, c := range map[string]struct {
@@ -46,15 +46,15 @@ func TestWhenWordsAllowATakeover(t *testing.T) {
 		answer  wire.UUID
 		want    bool
 	}{
-		"a word for each server":       {[]change{all}, server(4).ID, true},
-		"one is missing":               {[]change{declaredGone(2, 3)}, none, false},
-		"that server has a mark":       {[]change{declaredGone(2, 3), func(f *Facts) { f.Seen.Servers[0].Left = true }}, none, true},
-		"a server answers":             {[]change{all}, server(2).ID, false},
-		"one beat is missing":          {[]change{all, after(twoBeats - 1)}, none, false},
-		"the witness was down":         {[]change{all, func(f *Facts) { f.Seen.WorksSince = start.Add(1) }}, none, false},
-		"the process has had a leader": {[]change{all, func(f *Facts) { f.LeaderLost = start.Add(1) }}, none, false},
-		"a beat has followed":          {[]change{all, nextBeat}, none, false},
-		"and then only one word":       {[]change{all, nextBeat, declaredGone(1)}, none, false},
+		"a termination report for each server": {[]change{all}, server(4).ID, true},
+		"one is missing":                       {[]change{declaredGone(2, 3)}, none, false},
+		"that server has a mark":               {[]change{declaredGone(2, 3), func(f *Facts) { f.Seen.Servers[0].Left = true }}, none, true},
+		"a server answers":                     {[]change{all}, server(2).ID, false},
+		"one beat is missing":                  {[]change{all, after(twoBeats - 1)}, none, false},
+		"the witness was down":                 {[]change{all, func(f *Facts) { f.Seen.WorksSince = start.Add(1) }}, none, false},
+		"the process has had a leader":         {[]change{all, func(f *Facts) { f.LeaderLost = start.Add(1) }}, none, false},
+		"a beat has followed":                  {[]change{all, nextBeat}, none, false},
+		"and then only one termination report": {[]change{all, nextBeat, declaredGone(1)}, none, false},
 	} {
 		f := voter(append([]change{onPlatform, newcomer}, c.changes...)...)
 		if got := f.MustInquire() && f.MayTakeOver([]rules.Statement{{Server: c.answer}}); got != c.want {
@@ -71,7 +71,7 @@ func TestQuestionsToThePlatform(t *testing.T) {
 	}{
 		"a survivor":             {func(*Facts) {}, "cd", true},
 		"a newcomer":             {newcomer, "bcd", false},
-		"a word":                 {declaredGone(2), "d", true},
+		"a termination report":   {declaredGone(2), "d", true},
 		"a mark":                 {func(f *Facts) { f.Seen.Servers[2].Left = true }, "c", true},
 		"a server without an ID": {func(f *Facts) { f.Seen.Servers[2] = server(3) }, "c", true},
 		"no platform":            {func(f *Facts) { f.Settings.HasPlatform = false }, "", false},
@@ -80,7 +80,7 @@ func TestQuestionsToThePlatform(t *testing.T) {
 		"a leader":               {led, "", false},
 		"an incomplete record":   {func(f *Facts) { f.Seen.Complete = false }, "", false},
 	} {
-		servers, needsEach := voter(onPlatform, c.change).Questions()
+		servers, needsEach := voter(onPlatform, c.change).ServersToCheck()
 		names := ""
 		for _, s := range servers {
 			names += s.Name
@@ -91,16 +91,16 @@ func TestQuestionsToThePlatform(t *testing.T) {
 	}
 }
 
-func TestPlacesThatTheRecordCanHave(t *testing.T) {
-	longest := Place{ID: strings.Repeat("i", MaxPlaceID), Machine: strings.Repeat("m", MaxMachine)}
-	for _, p := range []Place{longest, {"", "m"}, {"i", ""}, {"\xff", "m"}, {longest.ID + "i", "m"}, {"i", longest.Machine + "m"}} {
+func TestPlatformIdentitiesThatTheRecordCanHave(t *testing.T) {
+	longest := PlatformIdentity{ID: strings.Repeat("i", MaxPlatformID), Machine: strings.Repeat("m", MaxMachine)}
+	for _, p := range []PlatformIdentity{longest, {"", "m"}, {"i", ""}, {"\xff", "m"}, {longest.ID + "i", "m"}, {"i", longest.Machine + "m"}} {
 		if err := p.Check(); (err == nil) != (p == longest) {
 			t.Errorf("%q: %v", p, err)
 		}
 	}
 	r := voter(onPlatform).Seen.Record
 	s := server(1)
-	s.Place = longest
+	s.Platform = longest
 	r.Servers = slices.Repeat([]Server{s}, MaxServers)
 	data, err := r.Encode()
 	if err != nil {
@@ -111,7 +111,7 @@ func TestPlacesThatTheRecordCanHave(t *testing.T) {
 	}
 }
 
-func TestOnlyANewPlaceOfAServerNeedsABeat(t *testing.T) {
+func TestOnlyANewPlatformIdentityOfAServerNeedsABeat(t *testing.T) {
 	r := voter(onPlatform).Seen.Record
 	r.Servers[2].ID = none
 	for s, want := range map[Server]bool{{}: false, placed(1, "a"): false, placed(1, "z"): true, placed(4, "z"): false} {

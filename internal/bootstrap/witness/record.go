@@ -62,10 +62,10 @@ type Record struct {
 // Server is a process that can lead the cluster, and through which others find it.
 type Server struct {
 	Name, Addr string
-	ID         wire.UUID  // zero if it may run an earlier release
-	Proof      wire.Proof // zero if it is not known
-	Place      Place      // zero if it is not known
-	Left       bool       // a mark: it will never lead again
+	ID         wire.UUID        // zero if it may run an earlier release
+	Proof      wire.Proof       // zero if it is not known
+	Platform   PlatformIdentity // zero if it is not known
+	Left       bool             // a mark: it will never lead again
 }
 
 // stored is the JSON form of a Record. Release v0.2.0 knows only the fields without omitzero. It
@@ -96,16 +96,16 @@ type stored struct {
 }
 
 type storedServer struct {
-	Name  string      `json:"name"`
-	Addr  string      `json:"addr"`
-	ID    string      `json:"id,omitzero"`
-	Proof storedProof `json:"proof,omitzero"`
-	Place storedPlace `json:"platform,omitzero"`
-	Left  bool        `json:"left,omitzero"`
+	Name     string         `json:"name"`
+	Addr     string         `json:"addr"`
+	ID       string         `json:"id,omitzero"`
+	Proof    storedProof    `json:"proof,omitzero"`
+	Platform storedPlatform `json:"platform,omitzero"`
+	Left     bool           `json:"left,omitzero"`
 }
 
-// storedPlace has the fields of Place. Release v0.3.0 drops it when it writes.
-type storedPlace struct {
+// storedPlatform has the fields of PlatformIdentity. Release v0.3.0 drops it when it writes.
+type storedPlatform struct {
 	ID      string `json:"id"`
 	Machine string `json:"machine"`
 }
@@ -153,7 +153,7 @@ func (r Record) Encode() ([]byte, error) {
 	}
 	for _, server := range r.Servers[:min(len(r.Servers), MaxServers)] {
 		s.Servers = append(s.Servers, storedServer{
-			Name: server.Name, Addr: server.Addr, ID: idText(server.ID), Proof: storedProof(server.Proof), Place: storedPlace(server.Place), Left: server.Left,
+			Name: server.Name, Addr: server.Addr, ID: idText(server.ID), Proof: storedProof(server.Proof), Platform: storedPlatform(server.Platform), Left: server.Left,
 		})
 	}
 	for {
@@ -278,7 +278,7 @@ func decodeServers(all []storedServer) (servers []Server, err error) {
 		if err != nil {
 			return nil, err
 		}
-		servers = append(servers, Server{Name: s.Name, Addr: s.Addr, ID: id, Proof: wire.Proof(s.Proof), Place: Place(s.Place), Left: s.Left})
+		servers = append(servers, Server{Name: s.Name, Addr: s.Addr, ID: id, Proof: wire.Proof(s.Proof), Platform: PlatformIdentity(s.Platform), Left: s.Left})
 	}
 	return servers, nil
 }

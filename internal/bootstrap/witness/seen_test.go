@@ -16,7 +16,7 @@ func TestWhatTheCallsHaveShown(t *testing.T) {
 		"not after its deletion":                 !voter(ended, deleted).Seen.ShowsCleanEnd(),
 		"not while the cluster runs":             !voter().Seen.ShowsCleanEnd(),
 		"a missing record, since the first read": Seen{}.Next(Result{At: start}).UnchangedSince.Equal(start),
-		"a takeover makes nobody a stranger":     voter().Seen.Next(takeover).ForeignRanAfter.IsZero(),
+		"a takeover makes nobody a non-member":   voter().Seen.Next(takeover).ForeignRanAfter.IsZero(),
 		"two clusters never have the same beat":  !takeover.Record.SameBeat(Record{Cluster: own, Beat: 8}),
 	} {
 		if !holds {

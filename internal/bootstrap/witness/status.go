@@ -83,5 +83,5 @@ func (f Facts) sharesRecord() bool {
 		goesOnWithout := f.HasGranted && !f.Witnessed
 		return goesOnWithout && !f.Seen.HasEnded() && Cluster{ID: f.Cluster}.Clashes(f.Seen)
 	}
-	return f.IsStranger() && f.Wait() == ForContact
+	return f.SeesForeignCluster() && f.Wait() == ForContact
 }

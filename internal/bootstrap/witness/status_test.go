@@ -69,9 +69,9 @@ func TestStatusNamesAClusterThatSharesTheRecord(t *testing.T) {
 		"the record is from an earlier use":    {voter(led, leads, adding, namesOther), false},
 		"the record is blank":                  {voter(led, leads, adding, blank), false},
 		"the beats were its own":               {voter(led, leads, adding, func(f *Facts) { f.Seen.Advanced = own }), false},
-		"a stranger cannot join":               {voter(free, fresh, stranger), true},
-		"it has joined since":                  {voter(fresh, stranger), false},
-		"the beats have stopped":               {voter(free, stranger), false},
+		"a non-member cannot join":             {voter(free, fresh, seesForeign), true},
+		"it has joined since":                  {voter(fresh, seesForeign), false},
+		"the beats have stopped":               {voter(free, seesForeign), false},
 		"a newcomer has seen no beat":          {voter(free, fresh), false},
 	} {
 		c.facts.Seen.Servers = []Server{server(2)}

@@ -11,7 +11,7 @@ import (
 //
 //  1. no Veto applies (Facts.veto),
 //  2. the record has stayed unchanged for long enough (Facts.TakeoverAt), or each of its servers
-//     has a proof of death, a mark or a word (inquiry.go),
+//     has a proof of death, a mark or a termination report (inquiry.go),
 //  3. no process of a running cluster answers (inquiry.go), and
 //  4. the witness still has the version that the process has read. The witness checks that.
 //
@@ -115,7 +115,9 @@ func (f Facts) needsChallenge() bool { return !f.Seen.Vacant() && f.Seen.Version
 func (f Facts) notice() time.Duration { return noticeBeats * BeatEvery(f.Timeout()) }
 
 // challengeTime returns when a challenge is due, so that it does not delay the takeover.
-func (f Facts) challengeTime() time.Time { return f.leaseEnd().Add(f.strangersWait() - f.notice()) }
+func (f Facts) challengeTime() time.Time {
+	return f.leaseEnd().Add(f.foreignRecordDelay() - f.notice())
+}
 
 // TakeoverAt returns when the process may take over if the record stays as it is, or the Veto. A
 // proof of death makes it earlier, and a challenge that is late makes it later.
@@ -123,7 +125,7 @@ func (f Facts) TakeoverAt() (time.Time, Veto) {
 	if veto := f.veto(); veto != NoVeto {
 		return time.Time{}, veto
 	}
-	at := f.leaseEnd().Add(f.strangersWait())
+	at := f.leaseEnd().Add(f.foreignRecordDelay())
 	if f.NeedsRollCall() && !f.RollPassed {
 		at = later(at, f.rollCallEnd())
 	}

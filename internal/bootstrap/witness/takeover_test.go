@@ -19,8 +19,8 @@ func TestTakeoverAt(t *testing.T) {
 		{"Raft notices that first", voter(func(f *Facts) { f.LeaderSilent, f.LeaderLost = start.Add(sec), start.Add(5*sec) }), NoVeto, w + sec},
 		{"a late challenge", voter(func(f *Facts) { f.Seen.ChallengedSince = start.Add(w) }), NoVeto, w + notice},
 		{"after a failed call, not another W", voter(func(f *Facts) { f.Seen.WorksSince = start.Add(w) }), NoVeto, w + notice},
-		{"a stranger", voter(free, stranger), NoVeto, w + settings.SessionTTL},
-		{"a stranger after a clean end", voter(free, stranger, ended), NoVeto, settings.SessionTTL},
+		{"a non-member", voter(free, seesForeign), NoVeto, w + settings.SessionTTL},
+		{"a non-member after a clean end", voter(free, seesForeign, ended), NoVeto, settings.SessionTTL},
 		{"NoVote", voter(noVote), MayNotVote, 0},
 		{"leaving", voter(func(f *Facts) { f.Leaving = true }), Leaving, 0},
 		{"a link to a leader", voter(led), HasLeader, 0},
@@ -104,7 +104,7 @@ func TestStateAndSteps(t *testing.T) {
 		{"a newcomer", voter(free, fresh), Watching, nothing, FindServers, ForContact},
 		{"a durable record", voter(free, durable), Watching, nothing, FindServers, ForReform},
 		{"a released record", voter(free, released), Watching, nothing, Stay, ForReform},
-		{"a stranger", voter(free, ended, stranger, after(sec)), Watching, nothing, Stay, ForOwner},
+		{"a non-member", voter(free, ended, seesForeign, after(sec)), Watching, nothing, Stay, ForOwner},
 		{"the first start", voter(noRecord, free), Watching, takesOver, Stay, ForFounder},
 		{"with NoVote", voter(noRecord, free, noVote), Watching, nothing, Stay, ForVoter},
 		{"with Peers", voter(noRecord, free, peers), Watching, nothing, Stay, NoWait},
@@ -133,8 +133,8 @@ func TestStateAndSteps(t *testing.T) {
 		{"a record that was just released", voter(free, released, fresh), Watching, nothing, Stay, ForReform},
 		{"a released record after Reform", voter(free, released, reformed), Watching, takesOver, Stay, ForFounder},
 		{"a member beside a released record", voter(released), Watching, nothing, Stay, NoWait},
-		{"a member does not wait for an owner", voter(namesOther, ended, stranger), Watching, nothing, Stay, NoWait},
-		{"a stranger beside a running cluster", voter(free, fresh, stranger), Watching, nothing, FindServers, ForContact},
+		{"a member does not wait for an owner", voter(namesOther, ended, seesForeign), Watching, nothing, Stay, NoWait},
+		{"a non-member beside a running cluster", voter(free, fresh, seesForeign), Watching, nothing, FindServers, ForContact},
 	} {
 		f := c.facts
 		if got, want := []any{f.State(), actOf(f), f.AfterRead(), f.Wait()}, []any{c.state, c.act, c.step, c.wait}; !slices.Equal(got, want) {
@@ -152,17 +152,17 @@ func TestIsReplaced(t *testing.T) {
 		{"its own record", voter(), false, false},
 		{"its own blank record", voter(blank), false, false},
 		{"no record", voter(noRecord), false, false},
-		{"a stranger has nothing to give up", voter(free, stranger), false, false},
+		{"a non-member has nothing to give up", voter(free, seesForeign), false, false},
 		{"no cluster", voter(free), false, false},
 		{"it has joined since the read began", voter(namesOther, func(f *Facts) { f.Seen.Before = Membership{} }), false, false},
 		{"another cluster", voter(namesOther, onDisk), true, true},
 		{"another cluster has released it", voter(released, leads), true, true},
 		{"the leader reads that", voter(namesOther, led, leads), true, true},
 		{"a follower with a leader does", voter(namesOther, led), false, false},
-		{"before the commit, with a leader", voter(namesOther, adding, stranger, led), false, false},
-		{"as the leader", voter(namesOther, adding, stranger, leads), false, false},
+		{"before the commit, with a leader", voter(namesOther, adding, seesForeign, led), false, false},
+		{"as the leader", voter(namesOther, adding, seesForeign, leads), false, false},
 		{"without a leader, and without beats", voter(namesOther, adding), false, false},
-		{"with beats", voter(namesOther, adding, stranger), false, true},
+		{"with beats", voter(namesOther, adding, seesForeign), false, true},
 	} {
 		if f := c.facts; f.IsReplaced(false) != c.unseen || f.IsReplaced(true) != c.inGossip {
 			t.Errorf("%s: got %t, and with a member in gossip %t", c.name, f.IsReplaced(false), f.IsReplaced(true))

@@ -36,12 +36,12 @@ func (l Leader) affordsLongTimeout(was Record) bool {
 	mostOnOne := 0
 	byMachine := make(map[string]int)
 	for _, p := range l.peers(was) {
-		if p.Place.ID == "" {
+		if p.Platform.ID == "" {
 			return false
 		}
 		if p.Votes {
-			byMachine[p.Place.Machine]++
-			mostOnOne = max(mostOnOne, byMachine[p.Place.Machine])
+			byMachine[p.Platform.Machine]++
+			mostOnOne = max(mostOnOne, byMachine[p.Platform.Machine])
 		}
 	}
 	voters := l.voters()

@@ -19,7 +19,7 @@ func (f Facts) IsReplaced(gossipShowsOther bool) bool {
 	}
 	// A process that has restarted with a log may not know that its cluster needs a lease. But the
 	// record may also be left from an earlier use, or belong to another service with another secret.
-	return f.IsStranger() && !f.Leads && gossipShowsOther
+	return f.SeesForeignCluster() && !f.Leads && gossipShowsOther
 }
 
 // Step says what a process does after a read and a possible swap.
@@ -76,7 +76,7 @@ const (
 	ForReform                    // see NeedsReform
 	ForOwnTakeover               // the beats have stopped, and this process will take over
 	ForOtherTakeover             // the beats have stopped, and this process has a Veto
-	ForOwner                     // see IsStranger; the record is vacant, and its last user may return
+	ForOwner                     // see SeesForeignCluster; the record is vacant, and its last user may return
 	ForContact                   // the recorded cluster may run, and this process has not reached it
 )
 
@@ -95,7 +95,7 @@ func (f Facts) Wait() Wait {
 		return ForVoter
 	case f.Cluster.IsZero() && f.NeedsReform():
 		return ForReform
-	case s.Vacant() && f.Cluster.IsZero() && f.IsStranger():
+	case s.Vacant() && f.Cluster.IsZero() && f.SeesForeignCluster():
 		return ForOwner
 	case f.NeedsRollCall() && f.veto() == NoVeto:
 		return ForRollCall

@@ -96,7 +96,7 @@ func (b *beats) setAboutToGrant(term wire.Leadership) {
 // for the lease, and the record keeps it.
 const describedFor = time.Minute
 
-// descriptions has the Proof and the Place that members have lately sent. So the first beat that
+// descriptions has the Proof and the PlatformIdentity that members have lately sent. So the first beat that
 // names a new server can say how its end shows.
 type descriptions struct {
 	mu       sync.Mutex // guards byServer

@@ -147,7 +147,7 @@ func TestBeatsOfAnotherServiceDoNotEndALeaderlessCluster(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if f, _ := w.Gather(); !f.IsStranger() {
+		if f, _ := w.Gather(); !f.SeesForeignCluster() {
 			t.Error("the client has not seen the other cluster beat")
 		}
 		if client.Identity.ClusterID() != own {

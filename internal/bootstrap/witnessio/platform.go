@@ -15,7 +15,7 @@ import (
 // witness/platform.go says what the answers mean.
 
 // maxLocatePause bounds the pause after a failed call of Self, which doubles. So a process soon
-// learns its place when the platform works again.
+// learns its location when the platform works again.
 const maxLocatePause = 30 * time.Second
 
 // platform is the state of the calls of Config.Platform.
@@ -23,7 +23,7 @@ type platform struct {
 	PlatformClient
 	locating sync.Once
 	tried    chan struct{} // closed when the first call of Self has ended
-	asking   atomic.Bool   // a call of collectWords is in progress
+	asking   atomic.Bool   // a call of collectTerminations is in progress
 	askLog   base.Repeats  // belongs to that call
 }
 
@@ -41,16 +41,16 @@ func (w *Witness) beginLocating() {
 	}
 }
 
-// locate asks for the Place of this process until it has one, and then passes that on.
+// locate asks for the PlatformIdentity of this process until it has one, and then passes that on.
 func (w *Witness) locate() {
 	var log base.Repeats
 	hasTried := sync.OnceFunc(func() { close(w.platform.tried) })
 	defer hasTried()
 	for pause := base.RefreshInterval; ; pause = min(2*pause, maxLocatePause) {
-		place, err := w.platform.Self(w.ctx)
+		location, err := w.platform.Self(w.ctx)
 		if err == nil {
 			w.mu.Lock()
-			w.place = place
+			w.location = location
 			w.mu.Unlock()
 			w.BeatSoon()
 			w.node.Announce() // the zone
@@ -70,15 +70,15 @@ func (w *Witness) locate() {
 func (w *Witness) PlatformZone(configured gossip.FailureDomain) gossip.FailureDomain {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if configured != 0 && configured != gossip.FailureDomainOf(w.place.Machine) {
+	if configured != 0 && configured != gossip.FailureDomainOf(w.location.Machine) {
 		return 0
 	}
-	return gossip.FailureDomainOf(w.place.Zone)
+	return gossip.FailureDomainOf(w.location.Zone)
 }
 
-// awaitPlace waits briefly for the first call of Self. A process that restarts in place takes over
-// at once, and if it then dies without a Place in the record, the next takeover needs W.
-func (w *Witness) awaitPlace() {
+// awaitLocation waits briefly for the first call of Self. A process that restarts in place takes over
+// at once, and if it then dies without a PlatformIdentity in the record, the next takeover needs W.
+func (w *Witness) awaitLocation() {
 	if w.platform != nil && !w.LastSeen().Vacant() {
 		_ = sleep(w.ctx, base.ProbeTimeout, w.platform.tried)
 	}
@@ -97,7 +97,7 @@ func (w *Witness) warnOfPlatform(log *base.Repeats, err error) {
 // delays no takeover. Later answers count in the next round.
 func (w *Witness) askPlatform() {
 	f := w.Facts()
-	servers, needsEach := f.Questions()
+	servers, needsEach := f.ServersToCheck()
 	if len(servers) == 0 {
 		return
 	}
@@ -108,31 +108,31 @@ func (w *Witness) askPlatform() {
 	w.node.Go(func() { // ends with the timeouts of its calls
 		defer close(done)
 		defer w.platform.asking.Store(false)
-		w.collectWords(f.Seen.Record, servers, needsEach)
+		w.collectTerminations(f.Seen.Record, servers, needsEach)
 	})
 	_ = sleep(w.ctx, base.ProbeTimeout, done)
 }
 
-// collectWords asks about these servers of r. See witness.Facts.Questions.
-func (w *Witness) collectWords(r witness.Record, servers []witness.Server, needsEach bool) {
+// collectTerminations asks about these servers of r. See witness.Facts.ServersToCheck.
+func (w *Witness) collectTerminations(r witness.Record, servers []witness.Server, needsEach bool) {
 	for _, s := range servers {
-		isGone, err := w.platform.Gone(w.ctx, s.Place)
+		isGone, err := w.platform.Gone(w.ctx, s.Platform)
 		if err != nil {
 			w.warnOfPlatform(&w.platform.askLog, err)
 		}
 		switch {
 		case isGone:
-			w.addWord(r, s.ID)
+			w.addTermination(r, s.ID)
 		case !needsEach:
 			return
 		}
 	}
 }
 
-func (w *Witness) addWord(r witness.Record, server wire.UUID) {
+func (w *Witness) addTermination(r witness.Record, server wire.UUID) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.words = w.words.With(r, server)
+	w.terminations = w.terminations.With(r, server)
 }
 
 // PresumedGone returns the servers that have ended according to the record or the platform.

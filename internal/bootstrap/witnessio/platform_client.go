@@ -30,7 +30,7 @@ type PlatformClient struct {
 
 // Location is what a Platform says of this process.
 type Location struct {
-	witness.Place
+	witness.PlatformIdentity
 	Zone string // "" if it is not known
 }
 
@@ -41,7 +41,7 @@ func (c *PlatformClient) Self(ctx context.Context) (Location, error) {
 		if err != nil {
 			return Location{}, err
 		}
-		found := Location{Place: witness.Place{ID: id, Machine: machine}}
+		found := Location{PlatformIdentity: witness.PlatformIdentity{ID: id, Machine: machine}}
 		if p, ok := c.Platform.(interface{ Zone() string }); ok {
 			found.Zone = p.Zone()
 		}
@@ -49,9 +49,9 @@ func (c *PlatformClient) Self(ctx context.Context) (Location, error) {
 	})
 }
 
-// Gone reports whether the process at place has ended. It is false after an error.
-func (c *PlatformClient) Gone(ctx context.Context, place witness.Place) (bool, error) {
-	return callPlatform(ctx, c, "Gone", func(ctx context.Context) (bool, error) { return c.Platform.Gone(ctx, place.ID) })
+// Gone reports whether the process p has ended. It is false after an error.
+func (c *PlatformClient) Gone(ctx context.Context, p witness.PlatformIdentity) (bool, error) {
+	return callPlatform(ctx, c, "Gone", func(ctx context.Context) (bool, error) { return c.Platform.Gone(ctx, p.ID) })
 }
 
 // callPlatform runs call on a goroutine of its own, because it may never return.

@@ -14,18 +14,18 @@ func encodeLeaseRequest(wantsBeat bool, caller witness.Server) []byte {
 	w := wire.NewWriter()
 	w.Bool(wantsBeat)
 	caller.Proof.Encode(w)
-	w.String(caller.Place.ID)
-	w.String(caller.Place.Machine)
+	w.String(caller.Platform.ID)
+	w.String(caller.Platform.Machine)
 	return w.Bytes()
 }
 
-// decodeLeaseRequest returns the Proof and the Place of the caller. Release v0.3.0 sends neither.
+// decodeLeaseRequest returns the Proof and the PlatformIdentity of the caller. Release v0.3.0 sends neither.
 func decodeLeaseRequest(body []byte) (wantsBeat bool, caller witness.Server, _ error) {
 	r := wire.NewReader(body)
 	wantsBeat = r.Bool()
 	if r.More() {
 		caller.Proof = wire.DecodeProof(r)
-		caller.Place = witness.Place{ID: r.String(witness.MaxPlaceID), Machine: r.String(witness.MaxMachine)}
+		caller.Platform = witness.PlatformIdentity{ID: r.String(witness.MaxPlatformID), Machine: r.String(witness.MaxMachine)}
 	}
 	return wantsBeat, caller, r.End()
 }

@@ -57,7 +57,7 @@ func (w *Witness) planTakeover(was witness.Seen) witness.Change {
 	if facts().MustInquire() {
 		answers := w.host.Inquire(was.Record)
 		if facts().MayTakeOver(answers) {
-			w.awaitPlace()
+			w.awaitLocation()
 			return witness.Change{Transition: witness.TakingOver, Record: w.claimOver(was).Record(was.Record, w.settings())}
 		}
 		if marks := facts().Marks(answers); marks.Transition != witness.NoTransition {

@@ -39,13 +39,13 @@ type Witness struct {
 	descriptions descriptions
 	cleanEnd     atomic.Pointer[cleanEnd] // nil until this process has committed one
 
-	mu     sync.Mutex // guards the fields below
-	calls  callState
-	claim  witness.Claim
-	report witness.Report
-	place  Location
-	words  witness.Words
-	unused unusedLog
+	mu           sync.Mutex // guards the fields below
+	calls        callState
+	claim        witness.Claim
+	report       witness.Report
+	location     Location
+	terminations witness.TerminationReports
+	unused       unusedLog
 }
 
 // New returns the Witness of a process. It starts nothing: the node runs Watch, Follow and Lead.
@@ -72,7 +72,7 @@ func (w *Witness) IsConfigured() bool { return w.client != nil }
 func (w *Witness) settings() witness.Settings {
 	server := witness.Server{Name: w.cfg.Name, Addr: w.cfg.Addr, ID: w.host.Identity().Server, Proof: w.cfg.Proof}
 	w.mu.Lock()
-	server.Place = w.place.Place
+	server.Platform = w.location.PlatformIdentity
 	w.mu.Unlock()
 	return witness.Settings{
 		Server: server, Timeout: w.cfg.WitnessTimeout, SessionTTL: w.cfg.SessionTTL,
@@ -115,7 +115,7 @@ func (w *Witness) addState(f *witness.Facts) (failure error) {
 	f.MayWrite = w.calls.mayWrite
 	f.Claim = w.claim
 	f.Report = w.report
-	f.Words = w.words
+	f.Terminations = w.terminations
 	return w.calls.failure()
 }
 
@@ -200,7 +200,7 @@ func (w *Witness) repeat(round func() error, due func(witness.Facts, witness.Att
 func attempt(f witness.Facts, round func() error) witness.Attempt {
 	err := round()
 	return witness.Attempt{
-		Cluster: f.Cluster, Place: f.Settings.Server.Place, RollPassed: f.RollPassed,
+		Cluster: f.Cluster, Platform: f.Settings.Server.Platform, RollPassed: f.RollPassed,
 		Began: f.Now, Ended: time.Now(), Failed: err != nil, Jitter: rand.Float64(),
 	}
 }

@@ -104,9 +104,9 @@ func (f Facts) Watches() bool { return f.MayLead || !f.hasLeader() }
 
 // Attempt describes the last round of a process that does not lead.
 type Attempt struct {
-	Cluster      wire.UUID // of the process, when the round began
-	Place        Place     // likewise
-	RollPassed   bool      // likewise
+	Cluster      wire.UUID        // of the process, when the round began
+	Platform     PlatformIdentity // likewise
+	RollPassed   bool             // likewise
 	Began, Ended time.Time
 	Failed       bool
 	Jitter       float64 // random, from 0 to 1
@@ -146,7 +146,7 @@ func (f Facts) NextRead(last Attempt) (next time.Time, ok bool) {
 	if at, veto := f.TakeoverAt(); veto == NoVeto {
 		steps := []time.Time{f.challengeTime(), at}
 		if f.Settings.HasPlatform && f.MayLead {
-			steps = append(steps, f.wordsCountAt())
+			steps = append(steps, f.terminationsCountAt())
 		}
 		due = append(due, slices.DeleteFunc(steps, func(t time.Time) bool { return !t.After(last.Began) })...)
 	}

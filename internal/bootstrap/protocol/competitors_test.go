@@ -8,7 +8,7 @@ import (
 )
 
 // Two inviters never see each other, and each holds a process that the other has invited.
-func TestRivalInvitersDoNotWaitForEachOther(t *testing.T) {
+func TestCompetingInvitersDoNotWaitForEachOther(t *testing.T) {
 	names := []string{"a", "b", "c", "d"}
 	machines := make(map[wire.UUID]*Machine)
 	for _, name := range names {
@@ -49,23 +49,23 @@ func TestRivalInvitersDoNotWaitForEachOther(t *testing.T) {
 	}
 }
 
-// A process of release v0.1.0 names no rival.
-func TestInviterAbortsOnlyForTheLowerRivalOfABusyProcess(t *testing.T) {
-	for rival, aborts := range map[string]bool{"a": true, "b": false, "e": false, "": false} {
+// A process of release v0.1.0 names no competitor.
+func TestInviterAbortsOnlyForTheLowerCompetitorOfABusyProcess(t *testing.T) {
+	for competitor, aborts := range map[string]bool{"a": true, "b": false, "e": false, "": false} {
 		m, mine := inviting(t)
 		busy := answer(mine, wire.VerdictBusy)
-		busy.Text = rival
+		busy.Text = competitor
 		if acts := m.Step(ms, Received{process("c"), busy}); (len(sent(acts, wire.BootstrapRelease)) == 2) != aborts {
-			t.Errorf("rival %q: %+v", rival, acts)
+			t.Errorf("competitor %q: %+v", competitor, acts)
 		}
 		if !aborts {
 			continue
 		}
 		if acts := m.Step(m.t.Invite-ms, Tick{}); has[Send](acts) {
-			t.Errorf("the rival has no time: %+v", acts)
+			t.Errorf("the competitor has no time: %+v", acts)
 		}
 		if acts := m.Step(m.t.Invite, Tick{}); len(sent(acts, wire.BootstrapInvite)) != 2 {
-			t.Errorf("a rival that has died blocks the next round: %+v", acts)
+			t.Errorf("a competitor that has died blocks the next round: %+v", acts)
 		}
 	}
 }

@@ -32,7 +32,7 @@ func TestNextRead(t *testing.T) {
 		{"a failure without a leader", voter(noVote, failing), read, 4 * sec},
 		{"it has given up its cluster since", voter(restartedInPlace, free), read, 3*sec + proofPause},
 		{"its roll call has passed since", voter(ended, free, peers, func(f *Facts) { f.RollPassed = true }), read, 3 * sec},
-		{"a survivor, when words count", voter(onPlatform), justBefore(twoBeats), twoBeats},
+		{"a survivor, when termination reports count", voter(onPlatform), justBefore(twoBeats), twoBeats},
 		{"a whole fleet must not read then", voter(onPlatform, client), justBefore(twoBeats), twoBeats - 1 + sec},
 		{"without a platform", voter(), justBefore(twoBeats), twoBeats - 1 + sec},
 		{"its roll call had passed before", voter(ended, free, peers, func(f *Facts) { f.RollPassed = true }), Attempt{RollPassed: true, Began: start}, sec},
@@ -90,7 +90,7 @@ func TestFollowing(t *testing.T) {
 	}
 }
 
-func TestPaceOfALeader(t *testing.T) {
+func TestBeatIntervalOfALeader(t *testing.T) {
 	c := granting(nil)
 	for r, want := range map[Round]AfterRound{
 		{Cluster: c, Took: sec / 2}:                                          {Pause: w/8 - sec/2},

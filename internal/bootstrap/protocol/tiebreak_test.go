@@ -7,30 +7,30 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-func TestTieIsTimedFromTheFirstSightOfTheRival(t *testing.T) {
+func TestTieBreakIsTimedFromTheFirstSightOfTheCompetitor(t *testing.T) {
 	for _, seen := range []time.Duration{0, 2 * time.Second} {
 		m, x := bound3(t)
 		m.Step(0, RaftStatus{Cluster: x.Cluster, Leader: true, Leading: true, Initialized: true})
 		m.Step(seen, view(peer("d").in(wire.UUID{7}, false, true)))
-		dueAt[CommitEnd](t, m, seen+m.t.Tie)
-		dueAt[CommitEnd](t, m, seen+m.t.Tie+m.t.Retry)
+		dueAt[CommitEnd](t, m, seen+m.t.TieBreak)
+		dueAt[CommitEnd](t, m, seen+m.t.TieBreak+m.t.Retry)
 	}
 }
 
 func TestWhoProposesNoEnd(t *testing.T) {
-	rival := view(peer("d").in(wire.UUID{7}, false, true))
+	competitor := view(peer("d").in(wire.UUID{7}, false, true))
 	for name, c := range map[string]struct {
 		status RaftStatus
 		view   View
 	}{
-		"a leader without a rival":        {RaftStatus{Leader: true, Leading: true, Initialized: true}, view()},
-		"a leader before its first entry": {RaftStatus{Leader: true, Leading: true}, rival},
-		"a follower":                      {RaftStatus{Leader: true, Initialized: true}, rival},
+		"a leader without a competitor":   {RaftStatus{Leader: true, Leading: true, Initialized: true}, view()},
+		"a leader before its first entry": {RaftStatus{Leader: true, Leading: true}, competitor},
+		"a follower":                      {RaftStatus{Leader: true, Initialized: true}, competitor},
 	} {
 		m, x := bound3(t)
 		c.status.Cluster = x.Cluster
 		play(m, 0, c.status, c.view)
-		if has[CommitEnd](pass(m, 0, 2*m.t.Tie)) {
+		if has[CommitEnd](pass(m, 0, 2*m.t.TieBreak)) {
 			t.Errorf("%s proposes the end", name)
 		}
 	}
@@ -61,9 +61,9 @@ func TestFounderStaysIfItsOwnClusterHasOpenedToo(t *testing.T) {
 	}
 }
 
-func TestLeaderThatHasLeftItsClusterDoesNotHideTheRival(t *testing.T) {
+func TestLeaderThatHasLeftItsClusterDoesNotHideTheCompetitor(t *testing.T) {
 	m, x := bound3(t)
 	m.Step(0, RaftStatus{Cluster: x.Cluster, Leader: true, Leading: true, Initialized: true})
 	m.Step(0, view(peer("d").in(wire.UUID{7}, false, true), peer("e").in(wire.UUID{}, false, true)))
-	dueAt[CommitEnd](t, m, m.t.Tie)
+	dueAt[CommitEnd](t, m, m.t.TieBreak)
 }

@@ -1,0 +1,229 @@
+package bootstrap
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/bootstrap/rules"
+	"github.com/godistlock/distlock/internal/bootstrap/witness"
+	"github.com/godistlock/distlock/internal/gossip"
+	"github.com/godistlock/distlock/internal/transport/discovery"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// This file gathers what is known of the process at an address. rules/responder.go judges it.
+
+var errUnknownService = errors.New("the process at this address is neither listed nor known")
+
+// CheckGossipPartner returns an error if this process must not exchange members with p, which has
+// answered at addr. Gossip must have started.
+func (dr *Driver) CheckGossipPartner(addr string, p wire.Welcome) error {
+	inOwnCluster := !p.Cluster.IsZero() && p.Cluster == dr.identity.ClusterID()
+	if inOwnCluster {
+		return nil // the usual case needs no search through a fleet
+	}
+	if relation := dr.recognize(addr, p); relation != rules.SameService {
+		return errUnknownService
+	}
+	listing, listedAt := dr.peers.Listing()
+	isListed := time.Since(listedAt) < rules.EvidenceTTL && slices.Contains(listing.Addrs, addr)
+	if isListed && !p.Cluster.IsZero() && dr.identity.IDs().Open {
+		dr.foreignPeers.report(foreignPeerAt(addr, p, listing))
+	}
+	return nil
+}
+
+// mayFollow reports whether this process, which has lost its leader, may join the cluster of m.
+// Without a list and a witness, it has nothing to tell its service from another.
+func (dr *Driver) mayFollow(m gossip.Member) bool {
+	r := dr.gatherResponder(m.Addr, wire.Welcome{Cluster: m.Cluster, Server: m.Server, Instance: m.Instance, Name: m.Name})
+	r.Listed = r.Listed || dr.foreignPeers.evidenceFor(m.Cluster) != rules.Unlisted
+	return r.Relation() == rules.SameService || dr.cfg.Alone && !r.HasWitness
+}
+
+// recognize judges p, which has answered at addr. If an unrelated cluster has the address, this
+// process stops looking there, because each handshake extends the grace period of a new cluster.
+func (dr *Driver) recognize(addr string, p wire.Welcome) rules.Relation {
+	r := dr.gatherResponder(addr, p)
+	relation := r.Relation()
+	if relation != rules.OtherService || !r.HasCluster {
+		return relation
+	}
+	isNews := dr.peers.NoteTaken(addr)
+	if isNews {
+		dr.cfg.Logger.Warn("another cluster with this Group has the address of an earlier member: it is not listed, so this process ignores it; "+
+			"give each service its own Group and Secret", "member", p.Name, "addr", addr)
+	}
+	return relation
+}
+
+// recognizeAll is recognize for each process that has identified itself in answers.
+func (dr *Driver) recognizeAll(answers []rules.Answer) rules.Relations {
+	relations := make(rules.Relations)
+	for _, a := range answers {
+		if a.Identified() {
+			relations[a.Addr] = dr.recognize(a.Addr, a.Welcome)
+		}
+	}
+	return relations
+}
+
+func (dr *Driver) gatherResponder(addr string, p wire.Welcome) rules.Responder {
+	listing, listedAt := dr.peers.Listing()
+	var record witness.Record
+	seeksLeader := !dr.peers.EverConnected() || !dr.contact.LeaderLostAt().IsZero()
+	if seeksLeader { // otherwise the last read may be days old
+		record = dr.witness.LastSeen().Record
+	}
+	isCurrent := p.Cluster == dr.identity.ClusterID() || p.Cluster == record.User()
+	return rules.Responder{
+		Listed:         slices.Contains(listing.Addrs, addr),
+		KnownCluster:   !p.Cluster.IsZero() && (isCurrent || dr.ended.HasEnded(p.Cluster)),
+		KnownProcess:   dr.peers.Remembers(p.Server) || hasInstance(dr.peers.Gossip.Members(), p.Instance),
+		SeenAsForeign:  slices.ContainsFunc(dr.peers.Gossip.ForeignMembers(), func(m gossip.Member) bool { return m.Cluster == p.Cluster }),
+		HasCluster:     !p.Cluster.IsZero(),
+		RememberedName: dr.peers.RemembersPeer(wire.Peer{Name: p.Name, Addr: addr}),
+		RecordedName:   slices.ContainsFunc(record.Servers, func(s witness.Server) bool { return s.Name == p.Name && s.Addr == addr }),
+		HasWitness:     dr.cfg.Witness != nil,
+		UnknownList:    !dr.cfg.Alone && (listedAt.IsZero() || len(listing.Unknown) > 0),
+		FixedList:      dr.cfg.Alone || len(listing.Addrs) > 0 && len(listing.Fixed) == len(listing.Addrs),
+	}
+}
+
+// ForeignPeers knows which other clusters have processes at listed addresses. Members can have different
+// lists, so each tells its leader what it finds. rules/foreignPeers.go weighs the sightings.
+type ForeignPeers struct {
+	env
+	identity *Identity
+
+	mu    sync.Mutex // guards found
+	found rules.ForeignPeers
+}
+
+func (fp *ForeignPeers) note(found ...rules.ForeignPeer) {
+	fp.mu.Lock()
+	defer fp.mu.Unlock()
+	fp.found.Note(time.Now(), found...)
+}
+
+func (fp *ForeignPeers) evidenceFor(cluster wire.UUID) rules.ListingEvidence {
+	fp.mu.Lock()
+	defer fp.mu.Unlock()
+	return fp.found.EvidenceFor(cluster, time.Now())
+}
+
+// addrsSince returns the addresses of the foreign peers that were found after since.
+func (fp *ForeignPeers) addrsSince(since time.Time) []string {
+	fp.mu.Lock()
+	defer fp.mu.Unlock()
+	return fp.found.AddrsSince(since)
+}
+
+// noteRoll records the foreign peers in a leader's roll call. The instances in connected have joined
+// its cluster since they answered.
+func (fp *ForeignPeers) noteRoll(roll rules.Roll, connected map[wire.UUID]bool) {
+	own := fp.identity.ClusterID()
+	listing, _ := fp.peers.Listing()
+	var found []rules.ForeignPeer
+	for _, e := range roll.Entries {
+		p := e.Answer.Process()
+		if !p.Cluster.IsZero() && p.Cluster != own && !connected[p.Instance] {
+			found = append(found, foreignPeerAt(e.Addr, p, listing))
+		}
+	}
+	fp.note(found...)
+}
+
+func foreignPeerAt(addr string, p wire.Welcome, l discovery.Listing) rules.ForeignPeer {
+	return rules.ForeignPeer{Cluster: p.Cluster, Instance: p.Instance, Addr: addr, Literal: l.Literal[addr], FromFailedLookup: l.Kept[addr]}
+}
+
+// report records a foreign peer that gossip has dialed, and tells the leader. It does not block.
+func (fp *ForeignPeers) report(s rules.ForeignPeer) {
+	fp.note(s)
+	conn := fp.peers.LeaderConn()
+	if conn == nil {
+		return
+	}
+	fp.host.Go(func() { // ends with the timeout
+		ctx, cancel := context.WithTimeout(fp.ctx, base.CallTimeout)
+		defer cancel()
+		// Gossip's next dial repeats the call. A leader whose release does not know it needs no report.
+		_, _ = conn.Call(ctx, wire.CallStranger, encodeForeignPeer(s))
+	})
+}
+
+// AnswerForeignPeer answers wire.CallStranger.
+func (fp *ForeignPeers) AnswerForeignPeer(body []byte) error {
+	s, err := decodeForeignPeer(body)
+	if err != nil {
+		return err
+	}
+	fp.note(s)
+	return nil
+}
+
+const foreignPeerFields = 5
+
+func encodeForeignPeer(s rules.ForeignPeer) []byte {
+	w := wire.NewWriter()
+	w.Array(foreignPeerFields)
+	w.UUID(s.Cluster)
+	w.UUID(s.Instance)
+	w.String(s.Addr)
+	w.Bool(s.Literal)
+	w.Bool(s.FromFailedLookup)
+	return w.Bytes()
+}
+
+func decodeForeignPeer(body []byte) (rules.ForeignPeer, error) {
+	r := wire.NewReader(body)
+	f := r.Fields("stranger", foreignPeerFields)
+	s := rules.ForeignPeer{Cluster: r.UUID(), Instance: r.UUID(), Addr: r.Text(wire.MaxAddr), Literal: r.Bool(), FromFailedLookup: r.Bool()}
+	f.End()
+	return s, r.End()
+}
+
+// This file gathers what the list of a new process leads to. rules/newcomer.go decides.
+
+// withoutUnrecognized returns members except those of the open clusters that this process may not join
+// yet. It reports whether there are any.
+func (dr *Driver) withoutUnrecognized(members []gossip.Member, roll rules.Roll) (_ []gossip.Member, awaitsList bool) {
+	isNewcomer := dr.machine.Cluster().IsZero() && !dr.peers.EverConnected() && !dr.cfg.Alone
+	isOpen := func(m gossip.Member) bool { return m.Open && gossip.IsLive(m) }
+	if !isNewcomer || !slices.ContainsFunc(members, isOpen) {
+		return members, false
+	}
+	n := dr.gatherNewcomer(roll)
+	unrecognized := make(map[wire.UUID]bool)
+	for _, m := range members {
+		if isOpen(m) && !n.MayJoin(m.Cluster) {
+			unrecognized[m.Cluster] = true
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(members), func(m gossip.Member) bool { return unrecognized[m.Cluster] }), len(unrecognized) > 0
+}
+
+func (dr *Driver) gatherNewcomer(roll rules.Roll) rules.Newcomer {
+	listed := slices.DeleteFunc(inFamily(dr.peers.ConfiguredAddresses(), dr.peers.Gossip.Advertised()), dr.isOwnAddr)
+	n := rules.Newcomer{
+		Age: time.Since(dr.rollCall.began), Recorded: dr.witness.LastSeen().User(), Listed: len(listed), Found: make(map[wire.UUID]int),
+		TriedAll: roll.Fresh && !roll.IsPending() && !slices.ContainsFunc(roll.Entries, rules.Entry.IsFailedLookup),
+	}
+	clusterAt := dr.peers.Gossip.ClustersByAddr()
+	for _, e := range roll.Entries {
+		if e.State == rules.Foreign {
+			clusterAt[e.Addr] = e.Answer.Welcome.Cluster
+		}
+	}
+	for _, addr := range listed {
+		if cluster := clusterAt[addr]; !cluster.IsZero() && !dr.ended.HasEnded(cluster) {
+			n.Found[cluster]++
+		}
+	}
+	return n
+}
