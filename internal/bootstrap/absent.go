@@ -10,9 +10,10 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Gossip needs seconds for each dead process, and a deployment that fails leaves many behind. A
-// founder would wait for their invitations, and invite them. So it asks those that its list has
-// dropped. A mistake costs nothing, because a process that was left out joins afterwards.
+// Gossip lists a dead process as alive for seconds, and a deployment that fails leaves many behind.
+// A process that founds a cluster would wait for their invitations, and invite them. So it probes
+// the processes that discovery no longer lists, and leaves out those that do not answer. A mistake
+// costs nothing, because a process that was left out joins afterwards.
 
 // maxUnlistedProbes bounds the processes that a founder asks in one round.
 const maxUnlistedProbes = 32

@@ -15,6 +15,10 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// Gossip can be seconds out of date, so a decision about a cluster needs direct answers. A probe is
+// a short connection that asks who is at an address. How it fails matters too: a refused connection
+// shows that no process has the port, while a timeout shows nothing.
+//
 // This file is the one way to ask who is at an address. It returns all answers, and judges none.
 
 // Question says what a probe asks.

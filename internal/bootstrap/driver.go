@@ -22,6 +22,9 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
+// Gossip, messages, timers and Raft all affect which cluster this process is in, and they arrive
+// concurrently. One event loop puts them in order for the pure state machine of package protocol.
+
 const (
 	idleTick = base.RefreshInterval // tick of the loop in an open cluster with a leader
 

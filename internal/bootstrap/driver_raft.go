@@ -16,6 +16,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// Only some members run Raft, and the leader changes which ones. This file starts and stops the
+// local replica. A server keeps its log for as long as it keeps its ID, or it could vote twice.
+
 const (
 	// awaitRaftTimeout is how long the first election waits for the other voters to start Raft. It is
 	// longer than their start, and shorter than an election that fails without them.

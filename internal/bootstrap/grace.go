@@ -16,6 +16,10 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
+// A new cluster does not know the locks of an earlier one, whose holders may still be working. So
+// its leader grants nothing during a grace period: until it has found no other cluster at the
+// listed addresses for so long that all old locks have expired.
+//
 // This file is the leader's loop around rules/grace.go.
 
 const (

@@ -14,6 +14,9 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
+// A member is not ready while its new cluster waits for old locks to expire. Only the leader knows
+// when that grace period ends, so the member long-polls it.
+//
 // This file tells each member whether its leader grants locks yet.
 
 // GraceStatus says whether a cluster has begun to grant locks.

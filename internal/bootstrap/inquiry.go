@@ -10,6 +10,9 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// A record of the witness that does not change may be a copy, while its cluster still runs. So the
+// record alone never allows a takeover, the start of a new cluster in place of the recorded one.
+//
 // This file asks the other processes before a takeover. witness/inquiry.go judges the answers.
 
 // Inquire returns the answers of this process, and of those at the addresses in r, in Peers and in

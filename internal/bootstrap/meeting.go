@@ -16,6 +16,9 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
+// A partition or a wrong list can leave one service with two clusters: split brain. To heal it, the
+// two leaders exchange summaries of their clusters in a meeting, and the loser ends its own.
+//
 // This file brings the leaders of two clusters together. rules/meeting.go says which cluster ends.
 
 var errNoCluster = errors.New("no leader of another open cluster answers")

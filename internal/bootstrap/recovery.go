@@ -166,7 +166,7 @@ func (dr *Driver) attemptRecovery(m rules.Member, cluster wire.UUID, before []go
 	}
 }
 
-// tryJoinOtherCluster gives up cluster if the leader of another one of this deployment answers. It
+// tryJoinOtherCluster gives up cluster if the leader of another one of this service answers. It
 // reports whether it has done so.
 func (dr *Driver) tryJoinOtherCluster(cluster wire.UUID) bool {
 	foreign := slices.DeleteFunc(dr.prober.foreignMembers(), func(m gossip.Member) bool { return !dr.mayFollow(m) })

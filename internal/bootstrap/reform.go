@@ -19,6 +19,9 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// A cluster can lose its majority without any proof, as when machines vanish. An operator then
+// confirms with Reform that the silent members have stopped, and the others found a new cluster.
+//
 // Reform is a sequence of calls, because an operator waits for its result. rules/reform.go has
 // its checks.
 
@@ -221,8 +224,8 @@ func (dr *Driver) foundWithReachable(ctx context.Context, cluster wire.UUID, s s
 
 // reachable holds processes that answer, and that a survey has not counted.
 type reachable struct {
-	members []gossip.Member // they belong to the cluster that ends
-	free    []gossip.Member // they belong to no cluster
+	members []gossip.Member // the processes of the cluster that ends
+	free    []gossip.Member // the processes of no cluster
 	// all also counts the founders of the next cluster. Those need no message, but the others must not
 	// found a second cluster without them.
 	all int

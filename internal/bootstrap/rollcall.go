@@ -15,6 +15,9 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// A new cluster must not grant locks while another one does. A roll call looks for that other
+// cluster: it probes every listed address, which is one that Peers or Discover gives.
+//
 // This file dials the listed addresses. rules/rollcall.go and rules/roll.go judge the answers.
 
 // callEvery is the interval at which a roll call dials an address again.

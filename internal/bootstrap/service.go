@@ -15,7 +15,10 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// This file gathers what is known of the process at an address. rules/responder.go judges it.
+// Another service can have the same Group and secret, and can get an address that ours has used. So
+// before this process gossips with another one, merges with its cluster or joins it, it must know
+// whether both belong to the same service. This file gathers the evidence, and rules/service.go
+// explains and makes the decisions.
 
 var errUnknownService = errors.New("the process at this address is neither listed nor known")
 
@@ -94,8 +97,8 @@ func (dr *Driver) gatherResponder(addr string, p wire.Welcome) rules.Responder {
 	}
 }
 
-// ForeignPeers knows which other clusters have processes at listed addresses. Members can have different
-// lists, so each tells its leader what it finds. rules/foreignPeers.go weighs the sightings.
+// ForeignPeers knows which other clusters have processes at listed addresses. Members can have
+// different lists, so each tells its leader what it finds.
 type ForeignPeers struct {
 	env
 	identity *Identity
@@ -123,8 +126,8 @@ func (fp *ForeignPeers) addrsSince(since time.Time) []string {
 	return fp.found.AddrsSince(since)
 }
 
-// noteRoll records the foreign peers in a leader's roll call. The instances in connected have joined
-// its cluster since they answered.
+// noteRoll records the foreign peers in a leader's roll call. The instances in connected have
+// joined its cluster since they answered.
 func (fp *ForeignPeers) noteRoll(roll rules.Roll, connected map[wire.UUID]bool) {
 	own := fp.identity.ClusterID()
 	listing, _ := fp.peers.Listing()
@@ -188,10 +191,9 @@ func decodeForeignPeer(body []byte) (rules.ForeignPeer, error) {
 	return s, r.End()
 }
 
-// This file gathers what the list of a new process leads to. rules/newcomer.go decides.
-
-// withoutUnrecognized returns members except those of the open clusters that this process may not join
-// yet. It reports whether there are any.
+// withoutUnrecognized hides from a new process the open clusters to which its list does not lead
+// yet. awaitsList reports that there are any. The process must not found a cluster then, because
+// one of them may belong to its service.
 func (dr *Driver) withoutUnrecognized(members []gossip.Member, roll rules.Roll) (_ []gossip.Member, awaitsList bool) {
 	isNewcomer := dr.machine.Cluster().IsZero() && !dr.peers.EverConnected() && !dr.cfg.Alone
 	isOpen := func(m gossip.Member) bool { return m.Open && gossip.IsLive(m) }

@@ -13,6 +13,9 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/witnessio"
 )
 
+// A startup probe that waits for the locks would keep the application down during their outage. One
+// that always passes would let a broken update replace a working cluster.
+//
 // This file looks for evidence that the locks are down. rules/startup.go decides.
 
 // Startup knows whether the application of this process may start. The result is final once it is

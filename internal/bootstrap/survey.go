@@ -12,6 +12,9 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// A member without a leader cannot tell an election or a partition from the permanent loss of its
+// majority, and may give up its cluster only in the last case. A survey finds out.
+//
 // This file probes the members of a cluster that has no leader. rules/survey.go judges the answers.
 
 // survey is a rules.Survey, with what gossip knows of its servers.

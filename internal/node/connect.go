@@ -10,6 +10,9 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// A session needs a link to the leader, but both the leader and the cluster can change while it
+// connects. Session IDs repeat between clusters, so a session must never attach in the wrong one.
+
 // sessionLink is a wire.Link that records which session this process has attached.
 type sessionLink struct {
 	wire.Link

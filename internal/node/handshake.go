@@ -10,6 +10,9 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// An address can pass to another server, cluster or service at any time. So each stream begins with
+// a handshake in which both sides say who they are, and the receiver may refuse it.
+
 // dialing returns a function that opens a stream of the given kind to any server at an address.
 func (n *Node) dialing(kind wire.Kind) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, addr string) (net.Conn, error) {
@@ -18,7 +21,7 @@ func (n *Node) dialing(kind wire.Kind) func(context.Context, string) (net.Conn, 
 	}
 }
 
-// dialingGossip is dialing for gossip, but only to processes of this deployment. Gossip dials while
+// dialingGossip is dialing for gossip, but only to processes of this service. Gossip dials while
 // it starts, and the check reads its members. So the function waits until started is closed.
 func (n *Node) dialingGossip(started <-chan struct{}) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, addr string) (net.Conn, error) {

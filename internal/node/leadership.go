@@ -14,6 +14,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// Raft does not report every change of its state, and a process can lose and regain the leadership
+// between two reports. So one loop compares Raft's state with the running leader.Term.
+
 // After a notification, leadershipLoop polls Raft soon, because the change may come later. The
 // pause doubles up to idlePoll. Each pause divides idlePoll, so it shares that wake-up.
 const (

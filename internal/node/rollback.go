@@ -12,6 +12,10 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// Raft assumes that a disk keeps what it has confirmed. A DataDir that was restored from a backup
+// breaks that, and its leader could grant a held lock again. So each process that connects reports
+// the latest fence that it has seen, and a leader whose log lacks that grant stops.
+
 // revocationTime lets the connections send the revocations, because a member that stops drops all
 // that it has queued. A revocation only shortens the harm: without it, a lock ends at its deadline.
 const revocationTime = 4 * base.RoundTrip

@@ -13,6 +13,9 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// A watch outlives leaders and connections, but the events between two of them are lost. So a watch
+// is a series of subscriptions, and an EventMissed tells the reader of each gap.
+
 // maxWatches bounds the open calls of Watch in one process.
 const maxWatches = 256
 

@@ -14,9 +14,9 @@ type Missing struct {
 	Name, Addr string
 	Since      time.Time
 	ReplacedAt time.Time // when a standby may take its place
-	Restarted  bool      // its process runs again, without the old data
+	Restarted  bool      // the process runs again, without the old data
 	DiskHangs  bool
-	Rejects    bool // its process runs, but has another secret or group
+	Rejects    bool // the process runs, but has another secret or group
 	Left       bool // the process has called Leave
 	Dead       bool // the death of the server is proven
 	Mapped     bool // a NAT or proxy keeps its restart from proving its death

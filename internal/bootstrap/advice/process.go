@@ -17,14 +17,14 @@ const stuckAfter = 5 * time.Second
 type Process struct {
 	Clock Clock
 
-	Addr      string // the address that it announces
-	Dir       string // its DataDir, or ""
+	Addr      string // the address that the process announces
+	Dir       string // the DataDir, or ""
 	Expect    int
-	Alone     bool // it has no Peers and no Discover
+	Alone     bool // the process has no Peers and no Discover
 	OnlyLocal bool // Peers names other machines, but they cannot reach Addr
-	Unreached bool // it reaches others, but no packet has ever arrived at Addr
-	NoFiles   bool // it has no free file descriptor
-	Stalls    bool // it waits for a leader, and its connections open but get no answer
+	Unreached bool // the process reaches others, but no packet has ever arrived at Addr
+	NoFiles   bool // the process has no free file descriptor
+	Stalls    bool // there is no leader, and connections open but get no answer
 
 	LeaderAddr string // the address of the leader, if this process has never reached a leader
 

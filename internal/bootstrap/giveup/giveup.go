@@ -143,9 +143,9 @@ func (r Reason) LogText() string { return table[r].text }
 
 // Process is the state of a process at the moment at which it would give up a cluster.
 type Process struct {
-	Belongs   bool // it belongs to the cluster that the Reason is about
-	Open      bool // it knows that its own cluster has opened
-	HasLeader bool // it knows a leader of its own cluster
+	Belongs   bool // the process is in the cluster that the Reason is about
+	Open      bool // the process knows that its own cluster has opened
+	HasLeader bool // the process knows a leader of its own cluster
 }
 
 // Verdict is the result of Check.

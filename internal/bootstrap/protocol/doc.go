@@ -52,8 +52,10 @@
 //     memory, it may also give up a cluster without other members. A process that has confirmed
 //     gives up only a cluster that is proven dead. Package giveup lists all reasons.
 //
-// With a witness, the caller blocks all invitations. The process that has won the record skips the
-// first two steps, and is the only founder (ClusterEnded.Founds).
+// While a witness decides (witness.Facts.Decides), the caller blocks all invitations. The process
+// that has won the record then skips the first two steps, and is the only founder
+// (ClusterEnded.Founds). But processes with Peers or Discover invite as usual while the record
+// names no cluster, as at their first start, and their cluster adds the witness afterwards.
 //
 // # Guarantees
 //

@@ -24,28 +24,28 @@ const (
 
 	// The process belongs to no cluster.
 
-	Starting        // it has no View yet
-	TooFewProcesses // it sees the free processes Names, and needs Needed
+	Starting        // the process has no View yet
+	TooFewProcesses // the process sees the free processes Names, and needs Needed
 	DuplicateName   // two free processes have Name
 	NoneMayVote     // the free processes Names all have NoVote
 	RollCall        // the caller's roll call has not passed
 	Invitation      // Name is to invite it
-	SilentAddress   // it waits at most Limit for a listed address
-	OwnTurn         // it is about to invite the others
-	Acceptances     // it has invited Count processes, and waits at most Limit for Names
-	Inviter         // it has accepted the invitation of Name, and waits at most Limit
-	Admission       // it asks Name, the leader of an unopened Cluster, to let it join
+	SilentAddress   // the process waits at most Limit for a listed address
+	OwnTurn         // the process is about to invite the others
+	Acceptances     // the process has invited Count processes, and waits at most Limit for Names
+	Inviter         // the process has accepted the invitation of Name, and waits at most Limit
+	Admission       // the process asks Name, the leader of an unopened Cluster, to let it join
 
 	// The process joins an open Cluster.
 
-	LeaderOfOpen   // it waits for the leader Name
-	NoLeaderOfOpen // it sees the members Names, but no leader
-	NoMemberOfOpen // it sees no member, and gives up after Limit
+	LeaderOfOpen   // the process waits for the leader Name
+	NoLeaderOfOpen // the process sees the members Names, but no leader
+	NoMemberOfOpen // the process sees no member, and gives up after Limit
 
 	// The process belongs to an unopened Cluster.
 
-	EndIsCommitted     // it is about to give the cluster up
-	CheckingLog        // it stops Raft, to see whether it may give the cluster up
+	EndIsCommitted     // the process is about to give the cluster up
+	CheckingLog        // the process stops Raft, to see whether it may give the cluster up
 	Election           // Count of Voters are alive, which is a majority
 	MissingVoters      // Count of Voters are alive; Names and Unnamed others are missing
 	FirstEntry         // InitCluster is not committed

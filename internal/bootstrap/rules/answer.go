@@ -25,9 +25,9 @@ type Answer struct {
 type Statement struct {
 	Server  wire.UUID
 	Cluster wire.UUID
-	Proof   wire.Proof // zero if it runs an earlier release
-	Runs    bool       // its cluster has a leader, or it could lead that cluster with a lease
-	IsLed   bool       // its cluster has a leader
+	Proof   wire.Proof // where the process runs; zero from an earlier release
+	Runs    bool       // Cluster has a leader, or the process could lead it with a lease
+	IsLed   bool       // the process has a link to a leader of Cluster
 }
 
 // Outcome says how a probe has ended.
@@ -39,11 +39,11 @@ const (
 
 	// A process of this library has replied.
 
-	Accepted    // it has accepted the stream
-	Declined    // it is not the wanted server, or is not in the cluster of this process
-	OtherGroup  // it has another Group
+	Accepted    // the responder has accepted the stream
+	Declined    // the responder is not the wanted server, or is not in the caller's cluster
+	OtherGroup  // the responder has another Group
 	OneSidedTLS // only one of the two processes has a Secret or TLS
-	Refused     // it has another reason, such as its protocol version or too many connections
+	Refused     // any other refusal, as for the protocol version or too many connections
 
 	// The machine has accepted the connection, but nothing has identified itself.
 

@@ -15,6 +15,8 @@
 //   - grace.go has its states, and says how long it waits before the first grant.
 //   - meeting.go says which of two clusters ends.
 //
+// Every process decides in service.go whether another one belongs to its service.
+//
 // A process that is not ready decides in startup.go whether its application may start.
 //
 // All learn about other processes from one kind of result, the Answer in answer.go.

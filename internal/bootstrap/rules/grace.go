@@ -34,7 +34,7 @@ type LeaderState uint8
 const (
 	CallingRoll    LeaderState = iota // another cluster may be granting locks
 	AwaitingExpiry                    // no other cluster grants, but earlier locks may be held
-	AwaitingRecord                    // it has not yet read how long those locks may last
+	AwaitingRecord                    // the leader has yet to read how long those locks may last
 	Granting
 )
 
@@ -57,22 +57,24 @@ type Leader struct {
 	Now, TermBegan time.Time
 
 	IsNew           bool // the cluster has never granted
-	Resumes         bool // it is durable, and may have had no leader for any time
-	HasPredecessors bool // its founders have belonged to an earlier cluster
+	Resumes         bool // the cluster is durable, and may have had no leader for any time
+	HasPredecessors bool // the founders have belonged to an earlier cluster
 	OnLoopback      bool // only this machine can reach this process
-	Alone           bool // it has no Peers and no Discover
+	Alone           bool // this process has no Peers and no Discover
 	Roll            Roll
 
 	LongestTTL time.Duration // the longest SessionTTL that a member announces
 	HeldUntil  time.Time     // when the locks end that other clusters have reported, or zero
 
-	HasWitness      bool          // this process has one
-	SomeLackWitness bool          // a member that may vote has none
-	Witnessed       bool          // the cluster has committed the witness
-	CleanStart      bool          // the record that it has replaced allowed no lock to be held
-	RecordInUse     bool          // the record names a cluster that has not ended
-	RecordIsOwn     bool          // the record belongs to this cluster
-	RecordTTL       time.Duration // the SessionTTL in the record, or 0
+	HasWitness      bool // this process has a Config.Witness
+	SomeLackWitness bool // a member that may vote has no Config.Witness
+	Witnessed       bool // the cluster has committed the witness
+	// CleanStart means that this process has founded the cluster over a missing record or a clean
+	// end, so no recorded cluster has left a lock behind.
+	CleanStart  bool
+	RecordInUse bool          // the record names a cluster that has not ended
+	RecordIsOwn bool          // the record belongs to this cluster
+	RecordTTL   time.Duration // the SessionTTL in the record, or 0
 }
 
 // MustWait reports whether the term of l begins with a Wait. A witness has kept other clusters from

@@ -2,22 +2,26 @@ package rules
 
 import "github.com/godistlock/distlock/internal/wire"
 
+// Silence does not prove that a server has stopped, because a partition looks the same. This file
+// says which answers do, and whether the voters that are left can be a majority.
+
 // Liveness is what a probe proves about a server of a cluster.
 type Liveness uint8
 
 // The kinds of liveness.
 const (
-	Unproven Liveness = iota // it does not answer, so it may be dead or behind a partition
-	Running                  // it runs, and still belongs to the cluster
-	Gone                     // it has stopped, or has given up the cluster
-	Replaced                 // it is gone, and another server with its name answers at its address
+	Unproven Liveness = iota // the server is silent, so it may be dead or behind a partition
+	Running                  // the server answers, and still belongs to the cluster
+	Gone                     // the server has stopped, or has given up the cluster
+	Replaced                 // a new server with the same name answers at the address
 )
 
 // Server is a server of a cluster that is probed.
 type Server struct {
-	ID           wire.UUID
-	Name         string
-	ReportedGone bool // or the record or the platform says that it has ended
+	ID   wire.UUID
+	Name string
+	// ReportedGone means that a goodbye, the record or the platform says that the server has ended.
+	ReportedGone bool
 
 	// Gossip says these.
 	Alive, MayVote, Standby, Durable bool

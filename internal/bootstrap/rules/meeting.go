@@ -6,20 +6,26 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// When the leaders of two clusters of one service reach each other, one cluster must end, or a lock
+// could have two holders. There is no arbiter, so each leader computes the same result alone.
+
 // Summary describes a cluster to the leader of another one. Both leaders compare the same two
 // summaries, so they agree on the cluster that ends.
 type Summary struct {
-	Cluster      wire.UUID
-	CannotEnd    bool // its leader runs release v0.1.0, which knows no meetings; never sent
-	Granted      bool // it has granted a lock
-	Predecessors []wire.UUID
+	Cluster wire.UUID
+	// CannotEnd means that the leader runs release v0.1.0, which knows no meetings. It is never
+	// sent.
+	CannotEnd    bool
+	Granted      bool        // the cluster has granted a lock
+	Predecessors []wire.UUID // the ended clusters to which the founders have belonged
 	Durable      bool
 	Bootstrapped int64 // µs since 1970
 	LastFence    uint64
-	Leased       bool            // it has a live lease of its witness
-	Evidence     ListingEvidence // to the other cluster
-	// Lone says that it is one process without Peers and Discover. It gets no protection, because
-	// otherwise one new process with a wrong witness would end the cluster of its whole service.
+	Leased       bool            // the cluster has a live lease of its witness
+	Evidence     ListingEvidence // how reliably this cluster lists the other one
+	// Lone says that the cluster is one process without Peers and Discover. It gets no protection,
+	// because otherwise one new process with a wrong witness would end the cluster of its whole
+	// service.
 	Lone bool
 
 	Leader wire.UUID
@@ -53,7 +59,7 @@ func (s Summary) EndsFor(o Summary) bool {
 	return max(s.Evidence, o.Evidence) >= NewlyListed
 }
 
-// ignoresOther reports whether the witness of s calls it the only cluster of its deployment, and
+// ignoresOther reports whether the witness of s calls it the only cluster of its service, and
 // its list does not contradict that.
 func (s Summary) ignoresOther() bool { return s.Leased && s.Evidence == Unlisted && !s.Lone }
 

@@ -13,18 +13,18 @@ const firstProbeAfter = 2 * time.Second
 type Member struct {
 	Now time.Time
 
-	HasCluster   bool // it belongs to a cluster
-	Joined       bool // that cluster has opened, as far as it knows
+	HasCluster   bool // the process belongs to a cluster
+	Joined       bool // that cluster has opened, as far as the process knows
 	EndCommitted bool // the cluster was open, and the local log holds its end
 	HasDataDir   bool
 	ExpectsLogs  bool // missing voters can return with their logs
 
-	LeaderlessFor time.Duration // 0 if it knows a leader
-	EverConnected bool          // its session has had a leader
+	LeaderlessFor time.Duration // 0 if the process knows a leader
+	EverConnected bool          // the session of the process has had a leader
 	SessionTTL    time.Duration // of the cluster
 
-	Probing    bool          // its last probes of the voters have not ended
-	NextProbe  time.Time     // the earliest time of the next ones
+	Probing    bool          // the last probes of the voters have not ended
+	NextProbe  time.Time     // the earliest time of the next probes
 	FleetDelay time.Duration // spreads the probes of a large or busy fleet
 }
 
@@ -33,11 +33,11 @@ type MemberState uint8
 
 // The states of a member.
 const (
-	Free       MemberState = iota // it belongs to no cluster
-	Founding                      // its cluster has not opened
-	Joined                        // its cluster is open, and it knows a leader
-	Leaderless                    // its cluster is open, and it knows no leader
-	Ending                        // its cluster has committed its end: giveup.EndCommitted
+	Free       MemberState = iota // the process belongs to no cluster
+	Founding                      // the cluster has not opened
+	Joined                        // the cluster is open, and a leader is known
+	Leaderless                    // the cluster is open, and no leader is known
+	Ending                        // the cluster has committed its end: giveup.EndCommitted
 )
 
 // State returns the state of m.

@@ -6,6 +6,10 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// Before a new cluster grants, it must rule out that another one does. A roll call probes every
+// address that Peers or Discover lists. Some may be silent, so this file decides whether those are
+// enough to hide a quorum.
+
 // AddressState is what a roll call has found at an address.
 type AddressState uint8
 
@@ -40,8 +44,8 @@ type Roll struct {
 
 	Fresh           bool   // the addresses were looked up for this roll call
 	Listed          bool   // this process is listed itself
-	Assumed         bool   // it is not, but the lists seem to omit their owners
-	AtFixed         bool   // it is listed with a fixed address
+	Assumed         bool   // this process is not Listed, but each list seems to omit its owner
+	AtFixed         bool   // this process is listed with a fixed address
 	Alias           string // a listed address of this process other than the one it announces, or ""
 	ReformConfirmed bool   // an operator has confirmed that no process runs at silent addresses
 	// EmptyList says that Peers lists nothing, and the process has a witness that knows no earlier

@@ -2,6 +2,10 @@ package rules
 
 import "github.com/godistlock/distlock/internal/wire"
 
+// A roll call must account for every listed address, but a large fleet cannot dial them all each
+// second. This file combines probes with gossip and the leader's connections, and says which
+// addresses still need a probe. roll.go judges the result.
+
 // leastExpect is the default of Config.Expect for a process with Peers and without a witness.
 const leastExpect = 3
 
@@ -10,7 +14,7 @@ type RollCall struct {
 	Cluster, Instance wire.UUID // of this process; Cluster may be zero
 	Expect, Voters    int
 	HasWitness        bool
-	IsFirstStart      bool // it has a witness and Peers, and the record shows no clean end
+	IsFirstStart      bool // there are a witness and Peers, and the record shows no clean end
 	ReformConfirmed   bool
 
 	Fresh         bool     // the addresses were looked up for this roll call
@@ -27,7 +31,7 @@ type RollCall struct {
 type Address struct {
 	Addr          string
 	Listed, Fixed bool
-	Own           bool   // it leads to this process
+	Own           bool   // Addr leads to this process
 	Announced     bool   // this process tells the others to reach it there
 	Answer        Answer // of the last probe that has ended
 	Gossip        Gossip

@@ -8,35 +8,48 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A process dials addresses at which its group has run: from its memory, its DataDir and the record
-// of the witness. But a platform gives a free address to any service, also to a copy of this one
-// with the same Group and secret. So an old address says where to look, and never who belongs.
+// Does another process belong to our service? Its Group and secret do not tell, because a copy of
+// the service, such as staging, can have the same. Its address does not tell either, because a
+// platform gives a free IP address to any service. A wrong yes merges two services, and one loses
+// its locks. A wrong no leaves one service with two clusters, so a lock can have two holders.
+//
+// The best evidence is that our own discovery, Peers or Discover, lists the process. This file
+// weighs that evidence at three moments:
+//
+//   - Responder: a process has answered at an address from our memory, our DataDir or the record of
+//     the witness. Such an address says where to look, and never who belongs.
+//   - ListingEvidence: two running clusters have met, and must decide whether to merge.
+//   - Newcomer: a new process sees open clusters, and must choose one.
 
 // Responder is what a process knows of another one, which has answered a dial with the same Group.
 type Responder struct {
-	Listed        bool // Peers or Discover gives its address now
-	KnownCluster  bool // its cluster is this process's, an earlier one, or the one in the record
-	KnownProcess  bool // gossip lists its instance, or its server is remembered
-	SeenAsForeign bool // gossip has seen its cluster beside this one
-	HasCluster    bool
+	Listed        bool // Peers or Discover gives the responder's address now
+	KnownCluster  bool // the responder is in our cluster, an earlier one, or the recorded one
+	KnownProcess  bool // gossip lists the responder, or its server ID is remembered
+	SeenAsForeign bool // gossip has seen the responder's cluster beside ours
+	HasCluster    bool // the responder belongs to some cluster
 
-	RememberedName bool // it has the name of the server that is remembered at its address
-	RecordedName   bool // it has the name that the record gives for its address
+	RememberedName bool // the responder has the name that is remembered for its address
+	RecordedName   bool // the responder has the name that the record gives for its address
 
 	// These describe the process that has dialed.
 	HasWitness  bool
-	UnknownList bool // one of its lookups has never worked, so any address may be listed
-	FixedList   bool // it lists only fixed addresses, or has neither Peers nor Discover
+	UnknownList bool // a lookup has never worked, so any address may be listed
+	FixedList   bool // all listed addresses are fixed, or there is neither Peers nor Discover
 }
 
-// Relation says how a process treats the responder of an address.
+// Relation says whether a responder belongs to the service of this process.
 type Relation uint8
 
 // The relations.
 const (
-	OtherService     Relation = iota // only the address connects the two, so the responder is ignored
-	MaybeSameService                 // it forbids a takeover and Reform, but gossip does not seek it
-	SameService                      // it belongs to this deployment
+	// OtherService means that only the address connects the two, so the responder is ignored.
+	OtherService Relation = iota
+	// MaybeSameService means that the evidence is incomplete. The responder can forbid a takeover
+	// and Reform, but this process does not gossip with it.
+	MaybeSameService
+	// SameService means that this process may gossip with the responder, and join its cluster.
+	SameService
 )
 
 // Relation judges r.
@@ -90,23 +103,26 @@ func (r Relations) Successor(answers []Answer, ended wire.UUID) (name string, fo
 // the DNS records of Kubernetes for 30 s.
 const StaleFor = time.Minute
 
-// ListingEvidence says how surely the Peers and Discover of a cluster list a process of another one. Its
-// values are sent in a Summary.
+// ListingEvidence says how long our discovery has returned a member of a foreign cluster. Two
+// clusters may be halves of one service, or two services that have reused an IP address. Only
+// halves may merge, and stale DNS lists another service only briefly. The values are sent in a
+// Summary, so they must not change.
 type ListingEvidence uint8
 
-// The foreignPeers, from the weakest to the strongest.
+// The levels of evidence, from the weakest to the strongest.
 const (
-	UnknownListing ListingEvidence = iota // the leader runs a release that decides by Summary.Beats alone
+	UnknownListing ListingEvidence = iota // the leader's release decides by Summary.Beats alone
 	Unlisted                              // no listed address has a process of that cluster
-	NewlyListed                           // one has, but the list may be out of date
-	ListedAsFixed                         // an IP address in Peers has
-	LongListed                            // one process of that cluster has been listed for StaleFor
+	NewlyListed                           // a process is listed, but the list may be out of date
+	ListedAsFixed                         // a process is at an IP address that Peers names
+	LongListed                            // one process has been listed for StaleFor
 )
 
 const (
 	// EvidenceTTL is how long a lookup or a sighting says what is listed now.
 	EvidenceTTL = 10 * time.Second
-	// foreignPeerKeptFor spans the pauses of gossip, which looks at a listed address only now and then.
+	// foreignPeerKeptFor spans the pauses of gossip, which looks at a listed address only now and
+	// then.
 	foreignPeerKeptFor = 10 * time.Minute
 )
 
@@ -115,11 +131,12 @@ type ForeignPeer struct {
 	Cluster, Instance wire.UUID
 	Addr              string
 	Literal           bool // Peers gives Addr without a lookup
-	FromFailedLookup  bool // the lookup fails, so the list stays out of date for any time
+	FromFailedLookup  bool // Addr is a cached result, and may be arbitrarily old
 }
 
-// ForeignPeers has the times at which foreign peers were found. Each has its own times, because the lists are
-// out of date again and again during a long update, but never long for one process.
+// ForeignPeers records when each foreign peer was first and last found. The times are per process,
+// because during a long update the list is out of date again and again, but never long for one
+// process.
 type ForeignPeers map[ForeignPeer]sightings
 
 type sightings struct{ first, last time.Time }
@@ -137,7 +154,7 @@ func (fp ForeignPeers) Note(now time.Time, found ...ForeignPeer) {
 	}
 }
 
-// To returns the evidence to cluster.
+// EvidenceFor returns the strongest current evidence that cluster belongs to this service.
 func (fp ForeignPeers) EvidenceFor(cluster wire.UUID, now time.Time) ListingEvidence {
 	evidence := Unlisted
 	for s, seen := range fp {
@@ -177,7 +194,7 @@ const enoughAddresses = 2
 
 // Newcomer is a snapshot of a process that has a list, and has never been in a cluster.
 type Newcomer struct {
-	Age      time.Duration
+	Age      time.Duration     // how long the process has looked for a cluster
 	Recorded wire.UUID         // the cluster that its witness names, or zero
 	Listed   int               // the addresses of other processes
 	Found    map[wire.UUID]int // at how many of those each cluster has a process

@@ -60,7 +60,7 @@ type Startup struct {
 	AwaitsGraceEnd bool // the leader has said when its grace period ends, and that is still to come
 
 	Record    RecordState
-	BeatEvery time.Duration
+	BeatEvery time.Duration // the interval at which a working leader writes the record
 	NoBeatFor time.Duration // for so long, all reads have succeeded and shown the same beat
 
 	LeaderlessFor time.Duration // for so long, MayHideLeader has been false for each listed address

@@ -6,6 +6,10 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// A cluster in memory that has lost most of its voters never elects a leader again, so its
+// survivors must end it. But silent voters may be granting locks behind a partition. This file
+// decides from the probes of the members whether the end is certain.
+
 // Probed is a server, and the answer at its address.
 type Probed struct {
 	Server

@@ -11,10 +11,10 @@ type Settings struct {
 	Server              Server
 	Timeout, SessionTTL time.Duration
 	MayVote             bool
-	Alone               bool // it has no Peers and no Discover
+	Alone               bool // the process has no Peers and no Discover
 	HasDataDir          bool
 	HasPlatform         bool
-	ChoosesTimeout      bool // it has a platform, and Timeout is only the default
+	ChoosesTimeout      bool // Timeout is only the default, and a platform allows a longer one
 }
 
 // Facts is a snapshot of a process that has a witness.
@@ -22,18 +22,20 @@ type Facts struct {
 	Now      time.Time
 	Settings Settings
 
-	Seen         Seen
-	Failing      bool // its last read has failed, or its last swap, and no other process has written since
-	Claim        Claim
-	Report       Report // the last answer of a leader; it may be about an earlier cluster
+	Seen Seen // the record, as the process has seen it last
+	// Failing means that the last read has failed, or that the last swap has failed and no other
+	// process has written since.
+	Failing      bool
+	Claim        Claim  // the last attempt of the process to take over
+	Report       Report // the last answer of a leader, maybe of an earlier cluster
 	Terminations TerminationReports
 
 	MayWrite   bool        // the witness has answered one of its swaps without an error
-	GivenUp    []wire.UUID // its earlier server IDs; their Raft has stopped
+	GivenUp    []wire.UUID // earlier server IDs of the process, whose Raft has stopped
 	RollPassed bool        // NeedsRollCall is true, and its latest roll call has passed
 
 	Membership
-	Open            bool // its cluster has opened
+	Open            bool // the cluster of the process has opened
 	HasGranted      bool // a leader has said that the grace period is over
 	ExpectsLogs     bool // missing voters can return with their logs
 	ReformConfirmed bool // an operator has confirmed that the recorded cluster has stopped
@@ -41,7 +43,7 @@ type Facts struct {
 	Configuration []wire.UUID // the servers that its own Raft knows
 
 	Leads   bool
-	MayLead bool // it is a voter or a standby
+	MayLead bool // the process is a voter or a standby, so it can become the leader
 	Leaving bool
 	// LeaderLost says since when its session has had no link to a leader, or is zero. Raft's leader
 	// does not count, because that one may have no lease.
@@ -59,8 +61,8 @@ type State uint8
 const (
 	Unread   State = iota // no call has succeeded yet
 	Watching              // the record names no cluster, another one, or one that has ended
-	Claiming              // it names a cluster that this process has swapped in, and must bootstrap
-	Holding               // it names the cluster of this process
+	Claiming              // the record names a cluster that this process has yet to bootstrap
+	Holding               // the record names the cluster of this process
 )
 
 // State returns the state of the process.
@@ -89,8 +91,8 @@ func (f Facts) NeedsRollCall() bool {
 	return f.Seen.ShowsCleanEnd() && !f.Settings.Alone && !f.namesOwnCluster()
 }
 
-// SeesForeignCluster reports whether the process has seen another cluster beat, and has not been able to
-// join it. The record may then belong to another service with the same Group.
+// SeesForeignCluster reports whether the process has seen another cluster beat, and has not been
+// able to join it. The record may then belong to another service with the same Group.
 func (f Facts) SeesForeignCluster() bool {
 	return !f.hasLeader() && !f.Seen.ForeignRanAfter.Before(f.LeaderLost)
 }

@@ -4,6 +4,9 @@ import (
 	"time"
 )
 
+// A follower may be elected while the witness is down, and then needs a lease at once. It may also
+// have been configured with another witness than its cluster.
+//
 // This file says what a process with a leader does. It asks that leader for the lease, and verifies
 // that both have the same witness.
 
@@ -13,7 +16,7 @@ const VerifyAttempts = 3
 
 // Report is what a leader tells a member about the witness.
 type Report struct {
-	Lease     Lease // the rest of it; Cluster is set also without a lease
+	Lease     Lease // what is left of the leader's lease; Cluster is set also without one
 	Witnessed bool  // the cluster has committed the witness
 	Beaten    bool  // the witness has acknowledged a beat that began after the request
 

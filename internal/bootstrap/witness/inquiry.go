@@ -15,7 +15,8 @@ import (
 //
 // The wait of W protects the leases, and only the servers in a Complete record can lead with one.
 // So no wait is needed if all of these are gone. Only a mark or the kernel proves that: see "Proofs
-// of death" in docs/contributing/architecture.md. The termination report of a platform can stand in for a proof.
+// of death" in docs/contributing/architecture.md. The termination report of a platform can stand in
+// for a proof.
 
 // disproves reports whether a shows that s can never lead again. Either the process of s has died,
 // or it has given up its cluster, and has taken another server ID. a must be younger than the read
@@ -79,8 +80,8 @@ func (f Facts) gone(answers []rules.Statement) []wire.UUID {
 	return append(f.KnownGone(), f.Seen.Disproved(answers)...)
 }
 
-// allGone reports whether no server of the recorded cluster can lead again. A non-member waits
-// nevertheless.
+// allGone reports whether no server of the recorded cluster can lead again. It stays false during
+// the foreignRecordDelay.
 func (f Facts) allGone(answers []rules.Statement) bool {
 	gone := f.gone(answers)
 	mayLead := func(s Server) bool {

@@ -7,13 +7,17 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// Other processes take a record over when it stops changing. So the leader rewrites it
+// periodically: each such heartbeat, a beat, renews its lease. A beat also has what a next cluster
+// needs: a bound for the fences, the longest lock time, and the servers that could lead.
+//
 // This file says what a leader writes: its beats, and the clean end.
 
 // Cluster is the committed state of a cluster, as its leader sees it.
 type Cluster struct {
 	ID            wire.UUID // zero before the first entry
 	Open, Ended   bool
-	Witnessed     bool // it has committed that its leaders need a lease
+	Witnessed     bool // the cluster has committed that its leaders need a lease
 	InGracePeriod bool
 	Durable       bool
 
@@ -78,9 +82,9 @@ type Leader struct {
 	Clock        time.Time     // the clock that its fences follow
 	SessionTTL   time.Duration // the longest that a session of its cluster may have
 	OtherServers []Peer        // the Raft configuration, and a server that is about to enter it
-	AboutToGrant bool          // its grace period is over, and its fences are above the ceiling
+	AboutToGrant bool          // the grace period is over, and the fences are above the ceiling
 	HasJobs      bool          // see Record.UnsavedJobs
-	IsLast       bool          // it leaves, and no process stays that may vote
+	IsLast       bool          // the leader leaves, and no process stays that may vote
 
 	WantedVoters int       // the cluster's Config.Voters
 	ShrunkAt     time.Time // Record.ShrunkAt by Clock, if its own term has taken that vote

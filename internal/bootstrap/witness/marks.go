@@ -7,6 +7,9 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// A takeover need not wait for the lease if all servers of the old cluster are gone. But often no
+// single process knows that of all of them.
+//
 // A mark says that a server will never lead again. Each process marks the servers of which it knows
 // that itself. The marks add up in the record, so these processes need not run at the same time.
 
@@ -62,8 +65,9 @@ func (f Facts) owesMarks() bool {
 	return f.Settings.MayVote && f.isLeaderless() && f.Marks(nil).Transition != NoTransition
 }
 
-// PresumedGone returns the servers with a mark or a termination report, and those whose removal the process has
-// missed. A survivor gives its cluster up if these leave no majority, and do not answer.
+// PresumedGone returns the servers with a mark or a termination report, and those whose removal the
+// process has missed. A survivor gives its cluster up if these leave no majority, and do not
+// answer.
 func (f Facts) PresumedGone() (gone []wire.UUID) {
 	for _, id := range f.Configuration {
 		if _, isNamed := f.Seen.server(id); !isNamed && f.namesOwnCluster() && f.hasMissedTwoBeats() {

@@ -9,8 +9,10 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A platform can say that the process of a server has ended. That is a termination report and no proof, so the
-// record never has it, and a beat or an answer of that server overrules it.
+// A takeover normally waits for the whole WitnessTimeout, because a silent server may still lead. A
+// platform such as Kubernetes can shorten that wait: it reports that the process of a server has
+// terminated. The platform can be wrong, as after a forced deletion. So a report is never stored in
+// the record, and a beat or an answer of that server overrules it.
 
 // Bounds of a PlatformIdentity, in bytes.
 const (
@@ -42,7 +44,8 @@ func (r Record) Lacks(s Server) bool {
 	return isNamed && named.Platform != s.Platform
 }
 
-// TerminationReports has the servers that the platform has declared as ended since one beat.
+// TerminationReports has the servers that the platform has reported as terminated. The reports
+// count only while the record still shows Beat.
 type TerminationReports struct {
 	Beat  Record
 	Ended []wire.UUID
@@ -57,14 +60,14 @@ func (t TerminationReports) With(r Record, server wire.UUID) TerminationReports 
 	return t
 }
 
-// terminationsCountAt returns when the leader has missed two beats. A time in which the calls of the
-// process have failed does not count, because those of the leader may have failed too.
+// terminationsCountAt returns when the leader has missed two beats. A time in which the calls of
+// the process have failed does not count, because those of the leader may have failed too.
 func (f Facts) terminationsCountAt() time.Time {
 	return later(f.silentSince(), f.Seen.WorksSince).Add(2 * BeatEvery(f.Timeout()))
 }
 
-// hasMissedTwoBeats reports whether the process has no leader, and has read at terminationsCountAt or
-// later that a complete record is unchanged.
+// hasMissedTwoBeats reports whether the process has no leader, and has read at terminationsCountAt
+// or later that a complete record is unchanged.
 func (f Facts) hasMissedTwoBeats() bool {
 	return f.isLeaderless() && f.Seen.namesAllServers() && !f.Seen.At.Before(f.terminationsCountAt())
 }
@@ -75,9 +78,9 @@ func (f Facts) isReportedTerminated(s Server) bool {
 	return f.terminationsCount() && f.Terminations.Beat.SameBeat(f.Seen.Record) && slices.Contains(f.Terminations.Ended, s.ID)
 }
 
-// ServersToCheck returns the servers about which the process asks the platform now. A survivor needs
-// each answer. Any other process needs a yes for all, so it stops at the first no, which spares the
-// platform in a large fleet.
+// ServersToCheck returns the servers about which the process asks the platform now. A survivor
+// needs each answer. Any other process needs a yes for all, so it stops at the first no, which
+// spares the platform in a large fleet.
 func (f Facts) ServersToCheck() (servers []Server, needsEach bool) {
 	if !f.terminationsCount() {
 		return nil, false

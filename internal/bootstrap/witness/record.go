@@ -65,7 +65,7 @@ type Server struct {
 	ID         wire.UUID        // zero if it may run an earlier release
 	Proof      wire.Proof       // zero if it is not known
 	Platform   PlatformIdentity // zero if it is not known
-	Left       bool             // a mark: it will never lead again
+	Left       bool             // a mark: the server will never lead again
 }
 
 // stored is the JSON form of a Record. Release v0.2.0 knows only the fields without omitzero. It

@@ -7,6 +7,9 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// A leader must call the witness often enough to keep its lease, and a large fleet must not
+// overload it. This file has the intervals and the timeouts of all calls.
+
 // The times of the witness are parts of its timeout, W, but they do not grow without a bound. So a
 // longer W adds all its time to the outage that goes unnoticed. That is the lease of 0.8 W, less
 // one beat, one request of the voter that leads next, and one call that hangs.

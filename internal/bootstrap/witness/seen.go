@@ -7,10 +7,13 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// Clocks of different machines need not agree, so the record has no time at which its lease ends.
+// Each process instead measures with its own clock how long the record has stayed unchanged.
+
 // Membership says which cluster a process belongs to.
 type Membership struct {
-	Cluster   wire.UUID // zero if it has none
-	Witnessed bool      // it knows that this cluster has committed the witness
+	Cluster   wire.UUID // zero if the process has no cluster
+	Witnessed bool      // the process knows that Cluster has committed the witness
 }
 
 // Result is what a call that has succeeded shows of the record.

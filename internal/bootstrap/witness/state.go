@@ -9,10 +9,10 @@ type RecordState uint8
 
 // The states of a record.
 const (
-	Blank    RecordState = iota // it names no cluster; its Owner, if any, is adding the witness
-	Released                    // it names no cluster, and its Owner goes on without the witness
-	InMemory                    // its cluster has granted no lock that is on a disk
-	Durable                     // its cluster has granted locks that are on disks
+	Blank    RecordState = iota // no cluster is named; the Owner, if any, is adding the witness
+	Released                    // no cluster is named, and the Owner goes on without the witness
+	InMemory                    // the named cluster has granted no lock that is on a disk
+	Durable                     // the named cluster has granted locks that are on disks
 	Stopped                     // like Durable, and all processes of its cluster are leaving
 	Ended                       // all processes of its cluster have left, and no lock is held
 )

@@ -7,6 +7,9 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// If the recorded cluster has died, a new one must take its place: a takeover. But the old one may
+// only be cut off, and then grants until its lease ends. W, the WitnessTimeout, outlasts that.
+//
 // This file has the conditions of a takeover. A process swaps a new cluster into the record if
 //
 //  1. no Veto applies (Facts.veto),

@@ -4,6 +4,10 @@ import (
 	"time"
 )
 
+// The record tells a next cluster how long to wait: for the WitnessTimeout, W, until the lease has
+// ended, and for the SessionTTL until the locks have. If one of them fell too early, the next
+// cluster would grant a lock that is still held.
+//
 // This file says how the two times of the record rise and fall.
 
 // LongTimeout is the W that bridges an outage of the witness of two minutes.

@@ -1,5 +1,8 @@
 package witness
 
+// A process that was cut off may find that the record names another cluster, and a new process may
+// know no address except those in the record.
+//
 // This file says what a read of the record means for the process, apart from a takeover.
 
 // IsReplaced reports whether the process must give up Seen.Before.Cluster, the cluster that it had
@@ -68,7 +71,7 @@ type Wait uint8
 // The waits.
 const (
 	NoWait           Wait = iota // the witness is not the cause
-	ForRepair                    // its calls fail
+	ForRepair                    // the calls of the witness fail
 	ForFirstRead                 // no call has ended yet
 	ForVoter                     // the record is vacant, and this process has NoVote
 	ForFounder                   // the record is vacant, and some process founds the next cluster
@@ -76,7 +79,7 @@ const (
 	ForReform                    // see NeedsReform
 	ForOwnTakeover               // the beats have stopped, and this process will take over
 	ForOtherTakeover             // the beats have stopped, and this process has a Veto
-	ForOwner                     // see SeesForeignCluster; the record is vacant, and its last user may return
+	ForOwner                     // the record is vacant, but a foreign cluster may return to it
 	ForContact                   // the recorded cluster may run, and this process has not reached it
 )
 

@@ -14,6 +14,9 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
+// A rolling update can add a witness to a running cluster, or remove it. The record and the Raft
+// log cannot change atomically, so the order of the two writes is what keeps that safe.
+//
 // This file commits whether a cluster uses its witness. witness/adding.go decides.
 
 // addIfReady is the round of a leader whose cluster does not use the witness yet.

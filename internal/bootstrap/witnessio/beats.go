@@ -96,8 +96,8 @@ func (b *beats) setAboutToGrant(term wire.Leadership) {
 // for the lease, and the record keeps it.
 const describedFor = time.Minute
 
-// descriptions has the Proof and the PlatformIdentity that members have lately sent. So the first beat that
-// names a new server can say how its end shows.
+// descriptions has the Proof and the PlatformIdentity that members have lately sent. So the first
+// beat that names a new server can say how its end shows.
 type descriptions struct {
 	mu       sync.Mutex // guards byServer
 	byServer map[wire.UUID]description

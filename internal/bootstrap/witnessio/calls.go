@@ -13,6 +13,9 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// A process cannot tell a slow store from a dead connection. If it waits too long, the lease runs
+// out. If it abandons each call early, a slow store never works.
+//
 // This file calls the store of the witness. One goroutine at a time waits for a call, and only for
 // witness.Limits.Wait. The call lives on after that, and its result still counts, unless a newer
 // one has come in. So a slow witness works, and a connection that hangs is replaced in time.

@@ -15,6 +15,9 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
+// After a crash, the next cluster must wait until the lease and the locks of the old one have
+// expired. An orderly stop can spare it that wait.
+//
 // This file has what the last processes of a cluster write, so that the next cluster waits less.
 
 // lastAttempts allows all servers to write at once, because each round has one winner.

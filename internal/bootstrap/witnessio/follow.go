@@ -15,6 +15,9 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// A follower may be elected while the witness is down, so it keeps a copy of the leader's lease.
+// And a process with the wrong witness could found a second cluster, so it first checks its own.
+//
 // This file is the loop of a process with a leader, and the leader's answer to it.
 // witness/follow.go decides.
 

@@ -18,6 +18,9 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
+// A leader may answer only while it has the lease of the witness. It renews the lease with a
+// periodic write of the record: a heartbeat, or beat.
+//
 // This file is the leader's loop of beats. witness/lead.go decides what it writes.
 
 const (

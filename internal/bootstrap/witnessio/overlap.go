@@ -10,6 +10,8 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
 )
 
+// Each call that hangs holds a connection of a store that is already in trouble.
+//
 // This file limits the calls of the store that run at once. witness.Facts.MayOverlap decides.
 
 // makeRoom returns nil when the next call may begin. It fails if an earlier one still hangs.

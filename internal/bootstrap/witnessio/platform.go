@@ -11,6 +11,9 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// A takeover need not wait for the lease if a platform, such as Kubernetes, reports that all old
+// servers have terminated. For that, the record must have each server's ID on the platform.
+//
 // This file asks the platform where this process is, and which servers have ended.
 // witness/platform.go says what the answers mean.
 
@@ -76,8 +79,9 @@ func (w *Witness) PlatformZone(configured gossip.FailureDomain) gossip.FailureDo
 	return gossip.FailureDomainOf(w.location.Zone)
 }
 
-// awaitLocation waits briefly for the first call of Self. A process that restarts in place takes over
-// at once, and if it then dies without a PlatformIdentity in the record, the next takeover needs W.
+// awaitLocation waits briefly for the first call of Self. A process that restarts in place takes
+// over at once, and if it then dies without a PlatformIdentity in the record, the next takeover
+// needs W.
 func (w *Witness) awaitLocation() {
 	if w.platform != nil && !w.LastSeen().Vacant() {
 		_ = sleep(w.ctx, base.ProbeTimeout, w.platform.tried)
@@ -93,8 +97,8 @@ func (w *Witness) warnOfPlatform(log *base.Repeats, err error) {
 	}
 }
 
-// askPlatform asks the questions that are due. It waits only briefly, so that a slow platform
-// delays no takeover. Later answers count in the next round.
+// askPlatform asks whether the ServersToCheck have terminated. It waits only briefly, so that a
+// slow platform delays no takeover. Later answers count in the next round.
 func (w *Witness) askPlatform() {
 	f := w.Facts()
 	servers, needsEach := f.ServersToCheck()

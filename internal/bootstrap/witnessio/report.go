@@ -19,7 +19,8 @@ func encodeLeaseRequest(wantsBeat bool, caller witness.Server) []byte {
 	return w.Bytes()
 }
 
-// decodeLeaseRequest returns the Proof and the PlatformIdentity of the caller. Release v0.3.0 sends neither.
+// decodeLeaseRequest returns the Proof and the PlatformIdentity of the caller. Release v0.3.0 sends
+// neither.
 func decodeLeaseRequest(body []byte) (wantsBeat bool, caller witness.Server, _ error) {
 	r := wire.NewReader(body)
 	wantsBeat = r.Bool()

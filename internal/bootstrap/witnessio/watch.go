@@ -7,6 +7,9 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// A process without a leader does not know whether a cluster runs where it cannot see it. The
+// record tells: it keeps changing for as long as a leader renews its lease.
+//
 // This file is the loop of a process without a leader. It watches the record, finds the cluster
 // through it, and takes it over. witness/takeover.go and witness/watch.go decide.
 

@@ -39,11 +39,11 @@ type Witness struct {
 	descriptions descriptions
 	cleanEnd     atomic.Pointer[cleanEnd] // nil until this process has committed one
 
-	mu           sync.Mutex // guards the fields below
-	calls        callState
-	claim        witness.Claim
-	report       witness.Report
-	location     Location
+	mu           sync.Mutex     // guards the fields below
+	calls        callState      // what the calls of the store have shown
+	claim        witness.Claim  // the last attempt to take over
+	report       witness.Report // the last answer of a leader
+	location     Location       // zero until the platform has answered
 	terminations witness.TerminationReports
 	unused       unusedLog
 }

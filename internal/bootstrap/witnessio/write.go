@@ -10,6 +10,9 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
 )
 
+// Several processes write the record, and a write can give a lease. So each write is a
+// compare-and-swap of the version that its writer has judged.
+//
 // This file is the only writer of the record. witness/state.go says which changes are legal.
 
 var (
