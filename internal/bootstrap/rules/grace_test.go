@@ -56,6 +56,7 @@ func TestWait(t *testing.T) {
 		{"a takeover waits for the record's SessionTTL (NO_GRACE, OWN_TTL)", takeover, []check{{0, same, 30 * sec}}},
 		{"and not for reported locks", takeover, []check{{0, func(l *Leader) { l.HeldUntil = start.Add(time.Hour) }, 30 * sec}}},
 		{"a clean start does not wait", takeover, []check{{0, func(l *Leader) { held(l); l.CleanStart, l.Alone = true, true }, granting}}},
+		{"a takeover without Peers does", takeover, []check{{0, func(l *Leader) { l.Alone = true }, 30 * sec}}},
 		{"a blank record is not clean (BLANK_IS_CLEAN)", takeover, []check{{0, func(l *Leader) { l.RecordInUse = false }, 30 * sec}}},
 		{"and does not bound reported locks", held, []check{{0, func(l *Leader) { l.Witnessed = true }, 25 * sec}}},
 

@@ -26,6 +26,7 @@ func TestStartupVerdict(t *testing.T) {
 		"the first read hangs":       {Startup{Record: RecordAwaited, NoBeatFor: time.Hour, LeaderlessFor: time.Hour}, AwaitRecord},
 		"its leader is not recorded": {Startup{Record: RecordVacant, NoBeatFor: 2 * beat, HasLeader: true}, AwaitAddresses},
 		"its leader will grant soon": {Startup{Record: RecordVacant, NoBeatFor: 2 * beat, HasLeader: true, AwaitsGraceEnd: true}, AwaitReadiness},
+		"but that leader is lost":    {Startup{Record: RecordVacant, NoBeatFor: 2 * beat, AwaitsGraceEnd: true}, AwaitAddresses},
 		"no witness, and a leader":   {Startup{HasLeader: true, LeaderlessFor: time.Hour}, AwaitReadiness},
 		"no witness, an election":    {Startup{LeaderlessFor: LeaderlessAfter - 1}, AwaitAddresses},
 		"no witness, and no leader":  {Startup{LeaderlessFor: LeaderlessAfter}, LocksAreDown},
