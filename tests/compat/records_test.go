@@ -38,7 +38,7 @@ func TestRecordsKeepTheirFormat(t *testing.T) {
 		for _, s := range r.Servers {
 			noteFields(isSet, s)
 			noteFields(isSet, s.Proof)
-			noteFields(isSet, s.Place)
+			noteFields(isSet, s.Platform)
 		}
 	}
 	if !isSet["Proof.Boot"] {

@@ -175,7 +175,7 @@ func TestVirtualAnOldAddressCapturesNoStartingProcess(t *testing.T) {
 		staging.listed.list(staging.members...)
 		w.succeeds(heir.cluster().WaitReady(w.until(20 * time.Second)))
 		production.listed.list(production.members[1:]...)
-		time.Sleep(rules.StaleFor + rules.TieLasts)
+		time.Sleep(rules.StaleFor + rules.EvidenceTTL)
 		w.wantUndisturbed(staging, production)
 	})
 }
@@ -192,7 +192,7 @@ func TestVirtualAnOutdatedListMisleadsNoStartingProcess(t *testing.T) {
 		production.listed.list(append(production.members, staging.members[0])...)
 		w.succeeds(m.join(w.until(20 * time.Second)))
 		production.listed.list(production.members...)
-		time.Sleep(rules.StaleFor + rules.TieLasts)
+		time.Sleep(rules.StaleFor + rules.EvidenceTTL)
 		w.wantUndisturbed(staging, production)
 	})
 }
@@ -204,7 +204,7 @@ func TestVirtualAFailingLookupJoinsNoServices(t *testing.T) {
 		w.succeeds(old.cluster().Leave(w.until(time.Minute)))
 		old.crash()
 		staging.inherit(old)
-		time.Sleep(rules.StaleFor + 2*rules.TieLasts)
+		time.Sleep(rules.StaleFor + 2*rules.EvidenceTTL)
 		w.wantUndisturbed(staging, production)
 	})
 }
