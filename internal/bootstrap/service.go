@@ -156,11 +156,11 @@ func (fp *ForeignPeers) report(s rules.ForeignPeer) {
 		ctx, cancel := context.WithTimeout(fp.ctx, base.CallTimeout)
 		defer cancel()
 		// Gossip's next dial repeats the call. A leader whose release does not know it needs no report.
-		_, _ = conn.Call(ctx, wire.CallStranger, encodeForeignPeer(s))
+		_, _ = conn.Call(ctx, wire.CallForeignPeer, encodeForeignPeer(s))
 	})
 }
 
-// AnswerForeignPeer answers wire.CallStranger.
+// AnswerForeignPeer answers wire.CallForeignPeer.
 func (fp *ForeignPeers) AnswerForeignPeer(body []byte) error {
 	s, err := decodeForeignPeer(body)
 	if err != nil {

@@ -68,7 +68,7 @@ func (n *Node) answer(ctx context.Context, from wire.Hello, revision, kind uint8
 		return nil, n.Grace.ConfirmGone(term)
 	case wire.CallMeet:
 		return n.Grace.AnswerMeeting(ctx, term, body)
-	case wire.CallStranger:
+	case wire.CallForeignPeer:
 		return nil, n.ForeignPeers.AnswerForeignPeer(body)
 	case wire.CallLease:
 		return n.Witness.AnswerLease(ctx, term, from.Server, body)

@@ -42,7 +42,7 @@ const (
 	CallInquire         uint8 = 48 // before a takeover -> where the receiver runs, and its cluster
 	CallTryWitness      uint8 = 49 // the leader asks a voter whether it can write to the witness
 	CallStopping        uint8 = 50 // an instance that will leave soon, so its vote should move now
-	CallStranger        uint8 = 51 // a member has found a foreign process at a listed address
+	CallForeignPeer     uint8 = 51 // a member has found a foreign process at a listed address
 	CallSchedulingDelay uint8 = 52 // a slow leader asks how long a voter waits for a processor
 	CallReport          uint8 = 53 // the lock calls of the sender, for the dashboard
 	CallWorstKeys       uint8 = 54 // the leader's worst keys of the last hour, for its successor

@@ -16,7 +16,7 @@ import (
 )
 
 // Released locks with the largest value leave little memory behind, because the log and its cache
-// are bounded in bytes. This test writes more than maxHeap to the log. `go run ./bench
+// are bounded in bytes. This test writes more than maxHeap to the log. `go -C bench run .
 // -parts values` measures a million locks.
 func TestLongReleasedLocksLeaveLittleMemory(t *testing.T) {
 	const (
