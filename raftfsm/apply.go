@@ -56,7 +56,7 @@ func (m *machine) command(c Command) Reply {
 	case Noop:
 		return Reply{}
 	case Dissolve:
-		return m.endUnopened(c)
+		return m.dissolve(c)
 	case UpdateTimers:
 		return m.updateTimers(c)
 	case PassTime:
@@ -74,7 +74,7 @@ func (m *machine) command(c Command) Reply {
 	case SetTTL:
 		return m.setTTL(c)
 	case Retire:
-		return m.endOpened(c)
+		return m.retire(c)
 	case RaiseFences:
 		return m.raiseFences(c)
 	case SetWitness:

@@ -101,8 +101,8 @@ func (m *machine) addPredecessors(clusters []wire.UUID) {
 	m.predecessors = slices.Clone(all[max(0, len(all)-MaxPredecessors):])
 }
 
-// endUnopened ends a cluster that never opened.
-func (m *machine) endUnopened(c Dissolve) Reply {
+// dissolve ends a cluster that never opened.
+func (m *machine) dissolve(c Dissolve) Reply {
 	if m.open || m.cluster.IsZero() || c.Cluster != m.cluster {
 		return Reply{Code: wire.CodeStale}
 	}
@@ -110,8 +110,8 @@ func (m *machine) endUnopened(c Dissolve) Reply {
 	return Reply{}
 }
 
-// endOpened ends an open cluster. Its locks stay held.
-func (m *machine) endOpened(c Retire) Reply {
+// retire ends an open cluster. Its locks stay held.
+func (m *machine) retire(c Retire) Reply {
 	if !m.open || c.Term != m.term {
 		return Reply{Code: wire.CodeStale}
 	}
