@@ -130,7 +130,7 @@ func (h handler) measure(ctx context.Context, a arrivals) (outcome, error) {
 	errs := make([]error, a.Count)
 	var requests sync.WaitGroup
 	began := time.Now()
-	err := a.schedule(func(i int, planned time.Time) {
+	err := a.play(func(i int, planned time.Time) {
 		requests.Go(func() {
 			errs[i] = h(ctx, a.key(), func() { o.Granted[i] = time.Since(planned).Seconds() * 1000 })
 			o.Released[i] = time.Since(planned).Seconds() * 1000
@@ -148,9 +148,9 @@ func (h handler) measure(ctx context.Context, a arrivals) (outcome, error) {
 	return o, err
 }
 
-// schedule calls arrive at the time of each request. It reads a timerfd, because Go's timers have steps
+// play calls arrive at the time of each request. It reads a timerfd, because Go's timers have steps
 // of 1 ms. The timerfd wakes the process through the network poller, as a real request would.
-func (a arrivals) schedule(arrive func(i int, planned time.Time)) error {
+func (a arrivals) play(arrive func(i int, planned time.Time)) error {
 	fd, err := unix.TimerfdCreate(unix.CLOCK_MONOTONIC, unix.TFD_NONBLOCK|unix.TFD_CLOEXEC)
 	if err != nil {
 		return fmt.Errorf("create a timerfd: %w", err)
