@@ -9,11 +9,15 @@ import (
 	"github.com/google/btree"
 )
 
-// A request gives up if its session finishes it while it waits. An OpForget directly before marks
-// an orderly cancel, which does not count: a job stops, or the process leaves. The state counts
-// these requests in total and for each key. The count of a key restarts when its oldest grant ends;
-// that of a semaphore restarts when any grant ends. The counters are volatile: no snapshot has
-// them, so they may differ between members, and no decision may read them.
+// This file finds the most contended keys, for diagnosis. The length of a queue is not enough,
+// because callers with short timeouts leave it quickly.
+//
+// A request gives up if its session cancels it (OpFinish) while it waits. An OpForget directly
+// before the OpFinish marks an orderly cancel, which does not count: a job stops, or the process
+// leaves. The state counts these requests in total and for each key. The count of a key restarts
+// when its oldest grant ends; that of a semaphore restarts when any grant ends. The counters are
+// volatile: no snapshot has them, so they may differ between members, and no decision may read
+// them.
 
 // minNotable is the smallest count that sorts a key before those with longer queues.
 const minNotable = 3

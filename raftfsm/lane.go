@@ -5,14 +5,16 @@ import "github.com/google/btree"
 // The multi-key waiters in the queue of a key are its lane. They are apart from the single-key
 // waiters, because other requests can overtake them.
 //
-// Each lane is a tree of its own, in the record of its key. Under contention a request moves many
-// times before its grant. A move between two small trees compares a few numbers, where one tree for
-// all keys would compare dozens of strings.
+// Each lane is a tree of its own, in the record of its key. A multi-key request waits at one
+// unavailable key at a time (see queue.go), so under contention it moves between lanes many times
+// before its grant. A move between two small trees compares a few numbers, where one tree for all
+// keys would compare dozens of strings.
 //
-// A lane is mutable if its lock is. It stays while any multi-key waiter names the key, even if it
-// is empty, because that waiter may move here at any time.
+// A lane may be changed in place only if its lock is mutable, which means that no View shares it
+// (see mutableLock). The lane stays while any multi-key waiter names the key, even if it is empty,
+// because that waiter may move here at any time.
 
-// A waiter is an item of a lane.
+// A waiter is an item of a lane. An older request has a smaller ticket.
 type waiter struct{ ticket, session, seq uint64 }
 
 // laneMaker returns a function that makes empty lanes. compared is as in newTrees.

@@ -7,10 +7,10 @@ import "github.com/godistlock/distlock/internal/wire"
 // zero.
 //
 // The remaining time decides nothing here. It is an upper bound from which the next leader
-// continues, and a timer ends only when a leader says so. A replica of a release that skips
-// PassTime therefore makes the same decisions, and only has greater bounds. That is why PassTime
-// needs no new version, which would keep each cluster with a timer from going back to such a
-// release. No outcome may ever depend on the remaining time.
+// continues, and a timer ends only when a leader says so. A replica of an old library version that
+// skips PassTime therefore makes the same decisions, and only has greater bounds. That is why
+// PassTime needs no new version, which would keep each cluster with a timer from going back to such
+// a release. No outcome may ever depend on the remaining time.
 
 // left returns the remaining ms of t. The elapsed time never takes the last one.
 func (t timer) left(elapsed int64) int64 {

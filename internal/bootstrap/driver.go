@@ -248,7 +248,7 @@ func (dr *Driver) publishWait() {
 func (dr *Driver) awaitsRoll() bool { return dr.machine.HasTurn() && dr.witness.HeedsRollCall() }
 
 // callRoll returns the roll call of a process without a cluster, and otherwise a zero Roll. Only a
-// process that awaits the result hurries. The others call the roll to tell an operator what is
+// process that awaits the result hurries. The others make roll calls to tell an operator what is
 // wrong, and so slowly that all of them together make few dials.
 func (dr *Driver) callRoll() rules.Roll {
 	if !dr.machine.Cluster().IsZero() {
@@ -343,7 +343,7 @@ func (dr *Driver) step(ev protocol.Input) (acted bool) {
 		dr.identity.givenUp.Add(server)
 	}
 	if !hadTurn && dr.machine.HasTurn() && dr.rollCall != nil {
-		base.Wake(dr.rollCall.changed) // the loop then calls the roll
+		base.Wake(dr.rollCall.changed) // the loop then makes a roll call
 	}
 	dr.publishWait()
 	if dr.machine.Cluster() != was || dr.machine.Open() != wasOpen {

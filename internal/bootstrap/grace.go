@@ -20,6 +20,9 @@ import (
 // its leader grants nothing during a grace period: until it has found no other cluster at the
 // listed addresses for so long that all old locks have expired.
 //
+// An address is listed if Peers or Discover gives it, and a roll call dials all of these. If it
+// finds another cluster, the two leaders meet to decide which cluster ends; see meeting.go.
+//
 // This file is the leader's loop around rules/grace.go.
 
 const (
@@ -62,10 +65,10 @@ type leadership struct {
 	log      waitLog
 }
 
-// Lead calls the roll for as long as term lasts. It ends the grace period of a new cluster and the
-// wait of a resumed one. It also meets other clusters, tells the planner which processes are
-// listed, and keeps the fences near the clock. connected returns
-// the instances that have a connection to term.
+// Lead repeats roll calls for as long as term lasts. It ends the grace period of a new cluster and
+// the wait of one that resumes from its disks. It also meets other clusters, tells the planner
+// which processes are listed, and keeps the fences near the clock. connected returns the instances
+// that have a connection to term.
 func (gr *Grace) Lead(term *leader.Term, connected func() map[wire.UUID]bool) {
 	ctx, end, ok := term.Context(gr.ctx)
 	defer end()
@@ -112,12 +115,12 @@ func (gr *Grace) awaitOpen(ctx context.Context, term *leader.Term) bool {
 	}
 }
 
-// round calls the roll once, and acts on it. The next round is due after pause, or at wake.
+// round makes one roll call, and acts on it. The next round is due after pause, or at wake.
 func (l *leadership) round(ctx context.Context) (pause time.Duration, wake <-chan struct{}, err error) {
 	roll := l.callRoll(ctx)
 	l.meetIfDue(ctx, roll.Others)
 	if l.granting {
-		if !roll.Fresh { // the vote of the previous leader waits for the first lookup
+		if !roll.Fresh { // the planner waits to learn which servers are listed
 			wake = l.rollCall.changed
 		}
 		return callEvery, wake, l.followClock(ctx)
@@ -204,7 +207,7 @@ func (l *leadership) noteListed(roll rules.Roll) {
 	}
 }
 
-// gather takes the snapshot of a leader that grants no locks yet.
+// gather collects the facts about a leader that grants no locks yet.
 func (l *leadership) gather(roll rules.Roll, record witness.Seen) rules.Leader {
 	now := time.Now()
 	view := l.term.View()

@@ -60,7 +60,7 @@ func (rs *RollCalls) Latest() rules.Roll {
 	return rules.Roll{}
 }
 
-// discard removes the latest result, because nobody calls the roll any more.
+// discard removes the latest result, because nobody makes roll calls any more.
 func (rs *RollCalls) discard() { rs.latest.Store(nil) }
 
 // ListsSelf reports whether Peers or Discover gives an address that this process announces.

@@ -2,8 +2,10 @@ package hostmemory
 
 import "time"
 
-// The default MaxState is what the rest of the live heap leaves free. Each garbage collection
-// measures that rest, so it includes the application, and all that the estimate of the locks omits.
+// MaxState limits the bytes that the locks take, so that they cannot exhaust the memory which they
+// share with the application. Its default follows from the memory limit of the process, less "the
+// rest": the live heap without the locks. Each garbage collection measures that rest, so it
+// includes the application, and all that the estimate of the locks omits.
 //
 // A lower MaxState frees no memory, but only stops the locks from growing. So it never falls below
 // what the locks take at that moment, plus some headroom. The application's own peak then stops no

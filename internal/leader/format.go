@@ -8,9 +8,10 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// The format of the log never falls, and a release that does not read it can no longer vote. So a
-// term raises the format as late as it can: for raftfsm.LimitsVersion, in the first entry that
-// would give one semaphore two limits, and for raftfsm.ExtendVersion, at the first Extend.
+// The format of the log never falls, and a library version that does not read it can no longer
+// vote. So a term raises the format as late as it can: for raftfsm.LimitsVersion, in the first
+// entry that would give one semaphore two limits, and for raftfsm.ExtendVersion, at the first
+// Extend.
 
 // Format returns the version of the entries that the term writes.
 func (t *Term) Format() uint64 { return t.batch.format.Load() }

@@ -10,19 +10,22 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// Detached grants, which outlive their session, and cooldowns end after a set time. The state
-// machine has no clock, and the clocks of two leaders cannot be compared. So the leader counts each
-// timer down and commits what is left, and the next leader continues from there. A timer may thus
-// end late, but not early.
+// Detached grants, which outlive their session, and cooldowns, which keep a released key
+// unavailable, end after a set time. The state machine has no clock, and the clocks of two leaders
+// cannot be compared. So the leader counts each timer down and commits what is left, and the next
+// leader continues from there. A timer may thus end late, but not early.
+//
+// The leader commits time in two ways. Each entry carries the time since the previous one, which
+// shortens all timers (see stopwatch). And raftfsm.UpdateTimers sets or ends single timers.
 
 const (
 	// saveInterval is the longest time without an entry while timers run, and so the most that the
 	// crash of a leader takes from the stopwatch. Renewals usually cause entries more often.
 	saveInterval = 15 * time.Second
 
-	// timerUpdates is how often the leader commits the remaining time of each single timer. A release
-	// that skips raftfsm.PassTime continues from this value. It also makes up for the time in which
-	// the stopwatch stood still.
+	// timerUpdates is how often the leader commits the remaining time of each single timer. An old
+	// version of the library, which ignores raftfsm.PassTime, continues from this value. The update
+	// also makes up for the time in which the stopwatch stood still.
 	timerUpdates = 8
 	// minUpdateGap is the least time between two updates of a timer. More updates would gain nothing,
 	// because an election delays the timer for longer.

@@ -134,8 +134,8 @@ func (mg *Manager) gatherDelays(ctx context.Context, term *leader.Term, out chan
 	}
 }
 
-// askForDelays returns the scheduling delay of each other voter that tells it. A release without
-// wire.CallSchedulingDelay answers with an error.
+// askForDelays returns the scheduling delay of each other voter that tells it. A library version
+// without wire.CallSchedulingDelay answers with an error.
 func (mg *Manager) askForDelays(ctx context.Context, term *leader.Term) map[wire.UUID]planner.SchedulingDelay {
 	var mu sync.Mutex // guards delays
 	delays := make(map[wire.UUID]planner.SchedulingDelay)

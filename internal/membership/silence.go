@@ -22,7 +22,8 @@ import (
 // witness. It outlasts a usual stall, and leaves most of the time that a stop has.
 const leaveWait = 5 * time.Second
 
-// ReplacedAfter returns how long a voter must be silent before a listed standby gets its vote.
+// ReplacedAfter returns how long a voter must be silent before a listed standby gets its vote. A
+// standby is listed if Peers or Discover gives its address.
 func ReplacedAfter(term *leader.Term, voter wire.UUID) time.Duration {
 	if term.View().Durable() {
 		return LostAfter
@@ -44,7 +45,7 @@ func (ts *termState) responsivenessLocked(term *leader.Term, server wire.UUID, n
 	if added, ok := ts.added[server]; ok { // it could not answer before
 		silence = min(silence, now.Sub(added))
 	}
-	// A closed port needs no patience. An update may end the next voter within a second.
+	// A closed port needs no patience. A rolling update may stop the next voter within a second.
 	silent := silence > term.Replica.Patience(server) || term.Replica.HasRefused(server, term.Number)
 	return responsiveness{silent: silent, leaveWaitExpired: silent && silence >= leaveWait, longSilent: silence >= LostAfter}
 }

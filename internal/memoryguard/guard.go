@@ -1,9 +1,9 @@
 // Package memoryguard keeps the greatest fence of each key in bounded memory.
 //
 // When the memory is full, the guard evicts keys. It must then reject old fences of all keys that
-// could be among the evicted ones. A client that may use only some keys must not cause that for
-// the keys of other clients. So the guard keeps keys in spaces, as files are in folders:
-// "u:alice:cart" is in the space "u:alice:", which is in "u:".
+// could be among the evicted ones: those below the greatest evicted fence, the floor. A client that
+// may use only some keys must not cause that for the keys of other clients. So the guard keeps keys
+// in spaces, as files are in folders: "u:alice:cart" is in the space "u:alice:", which is in "u:".
 //
 // A space evicts the entry with the least fence, and never its only entry. All keys of one client
 // are in one entry of each space that the client shares with others. So the floor of a shared space

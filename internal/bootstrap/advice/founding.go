@@ -6,7 +6,8 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/protocol"
 )
 
-// Founding says why a process belongs to no open cluster yet. It returns "" if it does.
+// Founding says why a process belongs to no open cluster yet. It returns "" if it does. A new
+// cluster is open once enough processes, its founders, have confirmed it.
 func Founding(w protocol.Wait) string {
 	var stranded, failure string
 	if len(w.Stranded) > 0 {

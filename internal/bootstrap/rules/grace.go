@@ -2,11 +2,12 @@ package rules
 
 import "time"
 
-// Wait.Next has every condition of a first grant.
+// This file decides when a new cluster, or one that resumes from its disks, may begin to grant
+// locks. Wait.Next has every condition.
 //
-// A roll call that passes shows that no other cluster grants locks now. The holders of an earlier
-// cluster may still rely on theirs, for one SessionTTL. So a leader grants only after its roll
-// calls have passed for that long.
+// A roll call dials all addresses of Peers and Discover. It passes if the results show that no
+// other cluster grants locks now. The holders of an earlier cluster may still rely on theirs, for
+// one SessionTTL. So a leader grants only after its roll calls have passed for that long.
 
 const (
 	// LoopbackGrace replaces the SessionTTL on loopback if all listed addresses answer. Every process
@@ -22,7 +23,7 @@ const (
 
 // HasGracePeriod reports whether a new cluster begins with a grace period. A process on loopback
 // without Peers needs none, because it can have no predecessor with other members. With a witness
-// there is always one, because its end prepares the record.
+// there is always one, because its end prepares the witness's record.
 func HasGracePeriod(alone, loopback, hasWitness bool) bool {
 	return !alone || !loopback || hasWitness
 }
@@ -45,14 +46,15 @@ type Preparation uint8
 // The preparations.
 const (
 	NoPreparation Preparation = iota
-	// CoverFences raises the fences above the ceiling, and then the ceiling above the fences.
+	// CoverFences raises the fences above the ceiling, the record's bound for all granted fences, and
+	// then the ceiling above the fences.
 	CoverFences
-	// AddWitness first replaces the very version of the record that was judged. Another version may
-	// show a cluster that has run since.
+	// AddWitness first replaces the very version of the record from which the wait was computed.
+	// Another version may show a cluster that has run since.
 	AddWitness
 )
 
-// Leader is a snapshot of a leader that grants no locks yet.
+// Leader has the facts about a leader that grants no locks yet.
 type Leader struct {
 	Now, TermBegan time.Time
 

@@ -29,6 +29,6 @@
 //     that cluster has committed raftfsm.SetWitness.
 //
 // state.go has the states of the record and all legal writes. facts.go has the input of the rules,
-// and schedule.go says when calls are due. The package is pure: bootstrap.Witness gathers the facts
+// and schedule.go says when calls are due. The package is pure: witnessio.Witness gathers the facts
 // and makes the calls.
 package witness

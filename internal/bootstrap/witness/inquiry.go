@@ -13,10 +13,10 @@ import (
 // A process of a running cluster forbids it, because the record may be a copy, or may be left from
 // an earlier use.
 //
-// The wait of W protects the leases, and only the servers in a Complete record can lead with one.
-// So no wait is needed if all of these are gone. Only a mark or the kernel proves that: see "Proofs
-// of death" in docs/contributing/architecture.md. The termination report of a platform can stand in
-// for a proof.
+// Waiting for the WitnessTimeout protects the leases, and only the servers in a Complete record can
+// lead with one. So no wait is needed if all of these are gone. Only a mark or the kernel proves
+// that: see "Proofs of death" in docs/contributing/architecture.md. The termination report of a
+// platform can stand in for a proof.
 
 // disproves reports whether a shows that s can never lead again. Either the process of s has died,
 // or it has given up its cluster, and has taken another server ID. a must be younger than the read

@@ -9,9 +9,11 @@ import (
 
 // Other processes take a record over when it stops changing. So the leader rewrites it
 // periodically: each such heartbeat, a beat, renews its lease. A beat also has what a next cluster
-// needs: a bound for the fences, the longest lock time, and the servers that could lead.
+// needs: a bound for the fences (the ceiling), the longest lock time, and the servers that could
+// lead.
 //
-// This file says what a leader writes: its beats, and the clean end.
+// This file says what a leader writes: its beats, and the clean end, which tells the next cluster
+// that this one has shut down with no lock held.
 
 // Cluster is the committed state of a cluster, as its leader sees it.
 type Cluster struct {
@@ -48,7 +50,8 @@ func (c Cluster) Duty() Duty {
 }
 
 // successor returns the record that follows r, without a cluster. It keeps the ceiling. It lowers
-// the two times only after a clean end, because until then a lease or a lock may rely on them.
+// Timeout and SessionTTL only after a clean end, because until then a lease or a lock may rely on
+// them.
 func (r Record) successor(own Settings) Record {
 	next := Record{
 		Ceiling: r.Ceiling, Timeout: own.Timeout, SessionTTL: own.SessionTTL,
@@ -87,7 +90,7 @@ type Leader struct {
 	IsLast       bool          // the leader leaves, and no process stays that may vote
 
 	WantedVoters int       // the cluster's Config.Voters
-	ShrunkAt     time.Time // Record.ShrunkAt by Clock, if its own term has taken that vote
+	ShrunkAt     time.Time // when this term took the vote of a silent voter, by Clock; or zero
 
 	// SteadyFor says for how long its term has wanted the same Times. It counts from the first
 	// acknowledgement of such a beat.
@@ -101,7 +104,8 @@ type Leader struct {
 type Peer struct {
 	Server
 	Votes bool
-	// SharesLease says that gossip shows a release that names a server before it adds it.
+	// SharesLease says that the server's version of the library gets the lease from the leader. As a
+	// leader, such a version writes a new server into the record before it adds that server to Raft.
 	SharesLease bool
 }
 
@@ -129,7 +133,8 @@ func (c Cluster) NextBeat(was Record, l Leader) Record {
 	case c.Durable:
 		r.State = Durable
 	}
-	// The saved state goes before any job runs, because a second restore could repeat a tick.
+	// The saved state of the jobs is deleted before any job runs, because a second restore could
+	// repeat a scheduled run.
 	isRestoring := c.InGracePeriod && (was.Jobs != nil || was.UnsavedJobs)
 	r.Jobs = nil
 	r.UnsavedJobs = l.HasJobs || isRestoring
@@ -140,7 +145,8 @@ func (c Cluster) NextBeat(was Record, l Leader) Record {
 // and no cluster grants one each µs.
 //
 // After a takeover the fences are ahead of the clock. They get less room then, about the time that
-// a takeover needs. Otherwise each crash of a crash loop would add W to their lead.
+// a takeover needs. Otherwise each crash of a crash loop would put them further ahead by w, the
+// WitnessTimeout.
 func (l Leader) ceiling(lastFence uint64, w time.Duration) uint64 {
 	clock := uint64(max(0, l.Clock.UnixMicro()))
 	return max(clock+micros(w), lastFence+micros(max(l.SessionTTL, BeatEvery(w))))

@@ -33,19 +33,22 @@ type Record struct {
 	Owner   wire.UUID
 	Ceiling uint64 // no greater fence has been granted
 
-	// Beat grows with each swap, except one that only adds a mark. Stamp is random, because a failover
-	// that loses an unacknowledged write lets two swaps have the same Beat.
+	// Beat grows with each compare-and-swap of the record, unless Transition.KeepsBeat. Stamp is
+	// random, because a failover of the witness that loses an unacknowledged write lets two swaps have
+	// the same Beat.
 	Beat  uint64
 	Stamp uint32
 
-	// No lease and no renewal is longer than these two.
+	// Timeout, the WitnessTimeout, bounds each lease of a leader. SessionTTL bounds how long a session
+	// keeps its locks after a renewal.
 	Timeout, SessionTTL time.Duration
 
-	// ShrunkAt is when a silent voter lost its vote, while the long W awaits its replacement. It is
-	// stored in seconds of a wall clock, and no safety depends on it.
+	// ShrunkAt is when a silent voter lost its vote. For up to maxVacancy, the leader counts on a
+	// replacement, so that it can keep LongTimeout. ShrunkAt is zero otherwise. It is stored in
+	// seconds of a wall clock, and no safety depends on it.
 	ShrunkAt time.Time
 
-	Challenged bool // a mark: a candidate has written the record since the beat
+	Challenged bool // a mark: a process has announced a takeover since the last beat
 
 	Takeovers uint64
 	Processes int      // about how many processes the cluster has
@@ -63,7 +66,7 @@ type Record struct {
 type Server struct {
 	Name, Addr string
 	ID         wire.UUID        // zero if it may run an earlier release
-	Proof      wire.Proof       // zero if it is not known
+	Proof      wire.Proof       // where it runs, so that a successor can prove it dead; or zero
 	Platform   PlatformIdentity // zero if it is not known
 	Left       bool             // a mark: the server will never lead again
 }

@@ -2,6 +2,10 @@ package witness
 
 import "slices"
 
+// The witness stores one record outside the cluster, which names the cluster that may grant locks.
+// The leader of that cluster renews its lease by rewriting the record: a beat. Other processes may
+// set a flag in the record without renewing the lease: a mark.
+//
 // This file has the states of the record, and all transitions between them.
 
 // RecordState says what a record allows to the next cluster.
@@ -29,7 +33,7 @@ func (r Record) Vacant() bool { return r.State.IsOneOf(Blank, Released, Ended) }
 // IsDurable reports whether the cluster of r can bring its locks back from disks.
 func (r Record) IsDurable() bool { return r.State.IsOneOf(Durable, Stopped) }
 
-// HasEnded reports whether r shows a clean end.
+// HasEnded reports whether r shows a clean end: its cluster has shut down with no lock held.
 func (r Record) HasEnded() bool { return r.State == Ended }
 
 // Transition is a reason to write the record.
@@ -45,9 +49,9 @@ const (
 	Ending     // Cluster.EndRecord
 	TakingOver // Claim.Record
 
-	Challenging   // a candidate marks the beat
-	MarkingAsLeft // see marks.go
-	Trying        // a process writes the record as it is, to show that it could beat
+	Challenging   // a process announces a takeover, which the next beat cancels
+	MarkingAsLeft // a process notes that a server will never lead again; see marks.go
+	Trying        // a process writes the record unchanged, to test its write access
 )
 
 // KeepsBeat reports whether t changes at most a mark. It then gives no lease, and restarts no wait.
@@ -56,7 +60,7 @@ func (t Transition) KeepsBeat() bool { return t == Challenging || t == MarkingAs
 // Change is one write of the record.
 type Change struct {
 	Transition Transition
-	By         Cluster // of the writer; a candidate and a server that leaves need none
+	By         Cluster // of the writer; unused by TakingOver, Challenging and MarkingAsLeft
 	Record     Record  // the writer sets Beat and Stamp, unless the Transition keeps them
 }
 

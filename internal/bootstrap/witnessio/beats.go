@@ -66,7 +66,7 @@ func (b *beats) acknowledge(number uint64) {
 	b.onAck = make(chan struct{})
 }
 
-// timeout returns the W of the last beat, or 0.
+// timeout returns the WitnessTimeout of the last beat, or 0.
 func (b *beats) timeout() time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -81,7 +81,7 @@ func (w *Witness) PlatformZone(configured gossip.FailureDomain) gossip.FailureDo
 
 // awaitLocation waits briefly for the first call of Self. A process that restarts in place takes
 // over at once, and if it then dies without a PlatformIdentity in the record, the next takeover
-// needs W.
+// must wait for the WitnessTimeout.
 func (w *Witness) awaitLocation() {
 	if w.platform != nil && !w.LastSeen().Vacant() {
 		_ = sleep(w.ctx, base.ProbeTimeout, w.platform.tried)

@@ -80,6 +80,8 @@ func (v *Facts) noMajority() {
 }
 
 // offerReform adds the finding "gone", if the processes in gone have been missing for long enough.
+// An operator can then confirm that they have stopped, so that the others found a new cluster: a
+// reform.
 func (v *Facts) offerReform(since time.Time, gone []string) {
 	if len(gone) == 0 || v.At.Sub(since) < advice.GoneAfter {
 		return

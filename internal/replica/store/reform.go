@@ -10,6 +10,10 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
+// A reform is the manual recovery from a lost majority: an operator confirms that the missing
+// members have stopped, and the others found a new cluster. This file has the backup of the old
+// data, and reads the file by which an operator can request a reform.
+
 // KeepCopy backs up the log and the snapshots of a cluster that this process is about to give up.
 // It returns the new folder in dir that holds them. The copies are hard links, so they need no
 // extra space until the originals are wiped.
@@ -48,8 +52,8 @@ const reformFile = "reform"
 
 const maxReform = 64 << 10 // bytes
 
-// TakeReform removes the file "reform" from dir and returns the names in it, one per line. ok is
-// false if the file does not exist.
+// TakeReform removes the file "reform" from dir and returns the names in it, one per line: the
+// members that have stopped. ok is false if the file does not exist.
 func TakeReform(dir string) (names []string, ok bool, err error) {
 	path := filepath.Join(dir, reformFile)
 	info, err := os.Lstat(path)

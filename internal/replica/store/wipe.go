@@ -7,6 +7,10 @@ import (
 	"path/filepath"
 )
 
+// A log belongs to one Raft server ID, because a server must never forget its votes. So a process
+// that discards its log first saves a new ID, the current server, and then calls Wipe. A crash
+// between these steps leaves the log of the previous server behind.
+
 // HasLog reports whether dir contains a log of its current server.
 func HasLog(dir string) bool {
 	id, ok, err := LoadIdentity(dir)

@@ -20,7 +20,9 @@ const MaxLookup = 6 * time.Second
 // Listing says where other processes may run. Its users must not modify it.
 type Listing struct {
 	Addrs []string // the addresses of Peers, and then those of Discover
-	// Fixed has the addresses for which an entry of Peers stands alone in its address family.
+	// Fixed has the addresses that are the only IPv4 or the only IPv6 result of an entry of Peers,
+	// other than an SRV name. Such an entry is taken to name one machine, whether or not its process
+	// runs.
 	Fixed map[string]bool
 	// Literal has the addresses that Peers gives without a lookup, so that no cache can outdate them.
 	Literal map[string]bool
@@ -32,7 +34,7 @@ type Listing struct {
 
 // Seeds returns a function that looks up configured and calls discover, concurrently. A name that
 // does not exist lists nothing. Any other lookup that fails without a result keeps its last result,
-// and so does a service if the lookup of one of its targets fails in this way.
+// and so does an SRV name if the lookup of one of its targets fails in this way.
 // The function returns the Listing together with all errors, and is safe for concurrent use.
 // A call of discover may outlive its caller, until MaxLookup has passed or lifetime ends.
 func Seeds(lifetime context.Context, spawner *base.Spawner, configured []string, discover func(context.Context) ([]string, error), names Resolver) func(context.Context) (Listing, error) {
