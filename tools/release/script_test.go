@@ -48,9 +48,7 @@ func TestReleaseTagsAllVersionsAndModules(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r, remote := newSmallRepository(t), t.TempDir()
 			r.shell("git init --bare " + remote + "; git remote add origin " + remote)
-			// The earlier release has not published cmd/b.
-			r.shell("go mod edit -replace " + library + "=../.. cmd/b/go.mod; git commit -am x; git branch earlier")
-			r.shell("git checkout HEAD^ cmd/b; " + listRelease + c.before)
+			r.shell("git branch earlier; " + listRelease + c.before)
 
 			output := r.shell(".ci/release tag v0.2.0 " + c.steps)
 			if !strings.Contains(output, "CI runs "+c.wantSteps+"\n") {
@@ -58,7 +56,7 @@ func TestReleaseTagsAllVersionsAndModules(t *testing.T) {
 			}
 			r.shell(output[strings.LastIndex(output, "\n"):])
 			for revision, want := range map[string]string{
-				"earlier": "contrib/a/v0.1.0\nv0.1.0",
+				"earlier": "v0.1.0", // its modules may pin a library that is too old for them
 				"HEAD":    "cmd/b/v0.2.0\ncontrib/a/v0.2.0\nv0.2.0",
 			} {
 				if got := git(t, remote, "tag", "--points-at", r.shell("git rev-parse "+revision)); got != want {
@@ -83,6 +81,8 @@ func TestFailedReleaseChangesNothing(t *testing.T) {
 		"missing commit":    {"echo '| v0.0.1 | `abcdef12` |' >>CHANGELOG.md; " + listRelease, "v0.2.0", `whole history`},
 		"tidy fails":        {`echo 'import _ "` + library + `/x"' >>cmd/b/p.go; git commit -am x`, "v0.2.0", `cannot be tidied.*`},
 		"CI fails":          {"echo false >>.ci/run; " + listRelease, "v0.2.0", `CI fails`},
+		"CI changes a pin":  {"echo 'echo >>cmd/b/go.sum' >>.ci/run; git commit -am x", "v0.2.0", `go.sum`},
+		"detached":          {"git checkout --detach", "v0.2.0", `check out the branch.*`},
 		"CI writes a file":  {"echo touch new >>.ci/run; git commit -am x", "v0.2.0", `new`},
 	} {
 		t.Run(name, func(t *testing.T) {
