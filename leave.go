@@ -23,8 +23,9 @@ import (
 //
 //	0s      readyz fails, so that load balancers drop the process. The vote and the leadership
 //	        move, if another process can take them. The functions run; locks and jobs still work.
-//	12.5s   The context of the functions ends. Leave follows, even if a function ignores that:
-//	        it cancels the jobs, refuses new locks, and waits for the held ones.
+//	12.5s   The context of the functions ends.
+//	13.5s   Leave begins at the latest, and otherwise as soon as the functions have returned.
+//	        It cancels the jobs, refuses new locks, and waits for the held ones.
 //	18-21s  The contexts of Do and Lock.Context end, so that work can stop under its lock.
 //	23s     Other processes get the remaining keys, even if a job still runs.
 //	25s     LeaveWhenDone has returned.
