@@ -21,13 +21,13 @@ type Durability struct {
 }
 
 // Check returns an error if this process must not join cluster because it has no DataDir. A process
-// that has had a session (hadLeader) continues as a client, with a warning. So does a process with
+// that has had a session continues as a client, with a warning. So does a process with
 // a DataDir in a cluster that keeps its locks in memory.
-func (d *Durability) Check(cluster wire.UUID, durable, hadLeader bool) error {
+func (d *Durability) Check(cluster wire.UUID, durable, hadSession bool) error {
 	if !d.cfg.MayVote || durable == (d.cfg.Dir != "") {
 		return nil
 	}
-	if durable && !hadLeader {
+	if durable && !hadSession {
 		return errMemoryVoter
 	}
 	d.mu.Lock()

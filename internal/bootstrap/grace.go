@@ -220,7 +220,7 @@ func (l *leadership) gather(roll rules.Roll, record witness.Seen) rules.Leader {
 		LongestTTL: l.ttl.longest(), HeldUntil: l.heldLocks.elsewhere(),
 		HasWitness: l.witness.IsConfigured(), SomeLackWitness: someLack, Witnessed: view.Witnessed(),
 		CleanStart: isClaimed && claim.Clean, Alone: l.cfg.Alone,
-		RecordInUse: !record.Vacant(), RecordIsOwn: record.User() == view.Cluster(), RecordTTL: record.SessionTTL,
+		RecordInUse: !record.Vacant(), RecordIsOwn: record.OwningCluster() == view.Cluster(), RecordTTL: record.SessionTTL,
 	}
 }
 

@@ -280,7 +280,7 @@ func (dr *Driver) reformByFile() {
 	if dr.cfg.Dir == "" {
 		return
 	}
-	gone, ok, err := store.TakeReform(dr.cfg.Dir)
+	gone, ok, err := store.ConsumeReformFile(dr.cfg.Dir)
 	if err != nil {
 		if dr.reformFileLog.Due(time.Now(), err.Error()) {
 			dr.cfg.Logger.Warn("the file \"reform\" in DataDir is not read", "error", err)

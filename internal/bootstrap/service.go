@@ -82,7 +82,7 @@ func (dr *Driver) gatherResponder(addr string, p wire.Welcome) rules.Responder {
 	if seeksLeader { // otherwise the last read may be days old
 		record = dr.witness.LastSeen().Record
 	}
-	isCurrent := p.Cluster == dr.identity.ClusterID() || p.Cluster == record.User()
+	isCurrent := p.Cluster == dr.identity.ClusterID() || p.Cluster == record.OwningCluster()
 	return rules.Responder{
 		Listed:         slices.Contains(listing.Addrs, addr),
 		KnownCluster:   !p.Cluster.IsZero() && (isCurrent || dr.ended.HasEnded(p.Cluster)),
@@ -142,7 +142,7 @@ func (fp *ForeignPeers) noteRoll(roll rules.Roll, connected map[wire.UUID]bool) 
 }
 
 func foreignPeerAt(addr string, p wire.Welcome, l discovery.Listing) rules.ForeignPeer {
-	return rules.ForeignPeer{Cluster: p.Cluster, Instance: p.Instance, Addr: addr, Literal: l.Literal[addr], FromFailedLookup: l.Kept[addr]}
+	return rules.ForeignPeer{Cluster: p.Cluster, Instance: p.Instance, Addr: addr, Literal: l.Literal[addr], FromFailedLookup: l.FromFailedLookup[addr]}
 }
 
 // report records a foreign peer that gossip has dialed, and tells the leader. It does not block.
@@ -213,7 +213,7 @@ func (dr *Driver) withoutUnrecognized(members []gossip.Member, roll rules.Roll) 
 func (dr *Driver) gatherNewcomer(roll rules.Roll) rules.Newcomer {
 	listed := slices.DeleteFunc(inFamily(dr.peers.ConfiguredAddresses(), dr.peers.Gossip.Advertised()), dr.isOwnAddr)
 	n := rules.Newcomer{
-		Age: time.Since(dr.rollCall.began), Recorded: dr.witness.LastSeen().User(), Listed: len(listed), Found: make(map[wire.UUID]int),
+		Age: time.Since(dr.rollCall.began), Recorded: dr.witness.LastSeen().OwningCluster(), Listed: len(listed), Found: make(map[wire.UUID]int),
 		TriedAll: roll.Fresh && !roll.IsPending() && !slices.ContainsFunc(roll.Entries, rules.Entry.IsFailedLookup),
 	}
 	clusterAt := dr.peers.Gossip.ClustersByAddr()

@@ -343,7 +343,7 @@ func (t *Term) Deliver(r *raftfsm.Result) {
 	if dueSooner || len(r.Created) > 0 {
 		base.Wake(t.wake)
 	}
-	t.batch.stopwatch.setRunning(t.timers.run())
+	t.batch.stopwatch.setRunning(t.timers.anyRunning())
 	// This also finds the requests of earlier terms, because the entry of Begin comes through here.
 	if t.Replica.FSM.NeedsLeader() {
 		base.Wake(t.contended)

@@ -160,13 +160,13 @@ func (s *timers) resume(t raftfsm.Timer, now time.Time) {
 	s.start(t, now)
 }
 
-// run reports whether any timer runs.
-func (s *timers) run() bool { return len(s.heap) > 0 }
+// anyRunning reports whether any timer runs.
+func (s *timers) anyRunning() bool { return len(s.heap) > 0 }
 
 // takeSave returns true once in each saveInterval, while timers run.
 func (s *timers) takeSave(now time.Time) bool {
 	at := now.Sub(s.began)
-	if !s.run() || at < s.saved+saveInterval {
+	if !s.anyRunning() || at < s.saved+saveInterval {
 		return false
 	}
 	s.saved = at
@@ -175,7 +175,7 @@ func (s *timers) takeSave(now time.Time) bool {
 
 // next returns when the next update or save is due, or false if no timer runs.
 func (s *timers) next() (time.Time, bool) {
-	if !s.run() {
+	if !s.anyRunning() {
 		return time.Time{}, false
 	}
 	return s.began.Add(min(s.heap[0].next, s.saved+saveInterval)), true
@@ -241,7 +241,7 @@ func (t *Term) SaveTime(ctx context.Context) {
 func (t *Term) hasTimers() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.timers.run()
+	return t.timers.anyRunning()
 }
 
 func (t *Term) takeSave() bool {

@@ -50,7 +50,7 @@ func (ch *recordChecker) check(c recordChange) {
 	if c.was.Vacant() {
 		return
 	}
-	if c.now.User() != c.was.Cluster {
+	if c.now.OwningCluster() != c.was.Cluster {
 		ch.checkTakeover(c.was)
 		return
 	}
@@ -82,7 +82,7 @@ func (ch *recordChecker) checkCommit(term *leader.Term, now witness.Record) {
 func (ch *recordChecker) noteBeat(r witness.Record) {
 	ch.mu.Lock()
 	defer ch.mu.Unlock()
-	ch.waitEnds[r.User()] = time.Now().Add(r.Timeout)
+	ch.waitEnds[r.OwningCluster()] = time.Now().Add(r.Timeout)
 }
 
 // waitEnd returns when the wait for cluster ends. ok is false if that has never written the record.

@@ -33,8 +33,8 @@ func (c recordChange) takesOver() bool {
 }
 
 func (c recordChange) isInTheList() bool {
-	by := witness.Cluster{ID: c.now.User(), Witnessed: true, Ended: c.now.HasEnded()}
-	for t := witness.Reserving; t <= witness.Trying; t++ {
+	by := witness.Cluster{ID: c.now.OwningCluster(), Witnessed: true, Ended: c.now.HasEnded()}
+	for t := witness.Reserving; t <= witness.TestingAccess; t++ {
 		change := witness.Change{Transition: t, By: by, Record: c.now}
 		if t.KeepsBeat() == c.now.SameBeat(c.was) && change.IsLegal(witness.Seen{Record: c.was, Version: "stored"}) {
 			return true
@@ -48,7 +48,7 @@ func (ch *recordChecker) checkTransition(c recordChange) {
 	was, now := c.was, c.now
 	ch.forbid(c, !c.isInTheList(), "it is not in the list")
 	ch.forbid(c, now.Ceiling < was.Ceiling && !c.ends(), "the ceiling falls")
-	ch.forbid(c, now.User() != was.User() && !bytes.Equal(now.Jobs, was.Jobs), "the saved jobs change with the cluster")
+	ch.forbid(c, now.OwningCluster() != was.OwningCluster() && !bytes.Equal(now.Jobs, was.Jobs), "the saved jobs change with the cluster")
 	if holder := ch.swarm.w.history.holder(keptKey); c.ends() && holder != nil {
 		ch.forbid(c, ch.swarm.checker.latestCluster() == now.Cluster, "a clean end leaves a holder behind")
 	}
@@ -86,8 +86,8 @@ func (ch *recordChecker) checkTimes(c recordChange) {
 func (ch *recordChecker) continueSeries(c recordChange) time.Duration {
 	ch.mu.Lock()
 	defer ch.mu.Unlock()
-	if ch.series.writer != c.writer || ch.series.cluster != c.now.User() {
-		ch.series = beatSeries{c.writer, c.now.User(), time.Now()}
+	if ch.series.writer != c.writer || ch.series.cluster != c.now.OwningCluster() {
+		ch.series = beatSeries{c.writer, c.now.OwningCluster(), time.Now()}
 	}
 	return time.Since(ch.series.began)
 }

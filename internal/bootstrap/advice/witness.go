@@ -88,7 +88,7 @@ func OtherWitness(s witness.Seen, cluster wire.UUID) string {
 	switch {
 	case s.Version == "":
 		found = "it has no record for this Group"
-	case s.User() == cluster:
+	case s.OwningCluster() == cluster:
 		found = "its record does not change when the leader writes, so it is a copy or a replica"
 	}
 	return "it is not the witness of the cluster that this process has found: " + found +

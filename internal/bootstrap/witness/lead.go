@@ -74,7 +74,7 @@ func (c Cluster) MustRaiseFences(r Record) bool {
 // mayBeat reports whether the leader of c may replace r with a beat. It must not write over another
 // cluster, because that one may be granting locks.
 func (c Cluster) mayBeat(r Record) bool {
-	isOwnOrUnused := r.User() == c.ID || r.User().IsZero()
+	isOwnOrUnused := r.OwningCluster() == c.ID || r.OwningCluster().IsZero()
 	needsLease := c.Witnessed && !c.Ended
 	return isOwnOrUnused && !r.HasEnded() && needsLease
 }
@@ -116,7 +116,7 @@ func (c Cluster) NextBeat(was Record, l Leader) Record {
 	r.Processes = c.Sessions
 	times := c.recordedTimes(was, l)
 	r.Timeout, r.SessionTTL = times.Timeout, times.SessionTTL
-	r.ShrunkAt = l.vacantSince(was)
+	r.ShrunkAt = l.voterMissingSince(was)
 	r.Servers, r.Complete = l.servers(was)
 	r.Complete = r.Complete && !c.Durable // a server with a log can return in another process
 	if c.InGracePeriod && !l.AboutToGrant {

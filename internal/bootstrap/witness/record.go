@@ -122,8 +122,8 @@ type storedProof struct {
 	Started int64  `json:"started"`
 }
 
-// User returns the cluster that r belongs to, or zero.
-func (r Record) User() wire.UUID { return cmp.Or(r.Cluster, r.Owner) }
+// OwningCluster returns the cluster that r belongs to, or zero.
+func (r Record) OwningCluster() wire.UUID { return cmp.Or(r.Cluster, r.Owner) }
 
 // SameBeat reports whether r and o differ at most in their marks.
 func (r Record) SameBeat(o Record) bool {

@@ -51,11 +51,13 @@ const (
 
 	Challenging   // a process announces a takeover, which the next beat cancels
 	MarkingAsLeft // a process notes that a server will never lead again; see marks.go
-	Trying        // a process writes the record unchanged, to test its write access
+	TestingAccess // a process writes the record unchanged, to test its write access
 )
 
 // KeepsBeat reports whether t changes at most a mark. It then gives no lease, and restarts no wait.
-func (t Transition) KeepsBeat() bool { return t == Challenging || t == MarkingAsLeft || t == Trying }
+func (t Transition) KeepsBeat() bool {
+	return t == Challenging || t == MarkingAsLeft || t == TestingAccess
+}
 
 // Change is one write of the record.
 type Change struct {
@@ -80,13 +82,13 @@ func (c Change) IsLegal(was Seen) bool {
 		isOwnEnd := c.By.hasEndedCleanly() && was.Cluster == c.By.ID
 		return isOwnEnd && from == InMemory && to == Ended
 	case TakingOver:
-		return c.Record.Cluster != was.User() && to == InMemory
+		return c.Record.Cluster != was.OwningCluster() && to == InMemory
 	case Challenging:
 		return isMark && !was.Vacant()
 	case MarkingAsLeft:
 		return isMark
-	case Trying:
-		return isMark && was.User() == c.By.ID
+	case TestingAccess:
+		return isMark && was.OwningCluster() == c.By.ID
 	}
 	return false
 }

@@ -63,9 +63,9 @@ func TestOnlyTheseChangesAreLegal(t *testing.T) {
 		{"a challenge of a deleted record", Challenging, Cluster{}, own, "", nil},
 		{"a mark", MarkingAsLeft, Cluster{}, own, "7", staysIn(allStates...)},
 		{"a mark in a deleted record", MarkingAsLeft, Cluster{}, own, "", nil},
-		{"a try", Trying, runs, own, "7", staysIn(allStates...)},
-		{"a try in another record", Trying, runs, other, "7", nil},
-		{"a try in a deleted record", Trying, runs, own, "", nil},
+		{"a try", TestingAccess, runs, own, "7", staysIn(allStates...)},
+		{"a try in another record", TestingAccess, runs, other, "7", nil},
+		{"a try in a deleted record", TestingAccess, runs, own, "", nil},
 	} {
 		for _, from := range allStates {
 			for _, to := range allStates {
@@ -79,8 +79,8 @@ func TestOnlyTheseChangesAreLegal(t *testing.T) {
 }
 
 func TestOnlyMarksAndTriesKeepTheBeat(t *testing.T) {
-	for transition := Reserving; transition <= Trying; transition++ {
-		want := slices.Contains([]Transition{Challenging, MarkingAsLeft, Trying}, transition)
+	for transition := Reserving; transition <= TestingAccess; transition++ {
+		want := slices.Contains([]Transition{Challenging, MarkingAsLeft, TestingAccess}, transition)
 		if got := transition.KeepsBeat(); got != want {
 			t.Errorf("transition %d: got %t", transition, got)
 		}

@@ -49,7 +49,7 @@ func (l Leader) affordsLongTimeout(was Record) bool {
 		}
 	}
 	voters := l.voters()
-	if !l.vacantSince(was).IsZero() {
+	if !l.voterMissingSince(was).IsZero() {
 		voters = l.WantedVoters
 	}
 	return voters-mostOnOne > voters/2
@@ -66,9 +66,9 @@ func (l Leader) voters() int {
 	return count
 }
 
-// vacantSince returns Record.ShrunkAt for the beat that replaces was. A vacancy only keeps the long
+// voterMissingSince returns ShrunkAt for the beat that replaces was. A vacancy only keeps the long
 // W, and never causes it.
-func (l Leader) vacantSince(was Record) time.Time {
+func (l Leader) voterMissingSince(was Record) time.Time {
 	since := later(was.ShrunkAt, l.ShrunkAt)
 	isRecent := l.Clock.Sub(since).Abs() < maxVacancy // an earlier leader's clock may be ahead
 	if !isRecent || l.voters() >= l.WantedVoters || was.Timeout < LongTimeout {

@@ -10,7 +10,7 @@ package witness
 // member of the recorded cluster.
 func (f Facts) IsReplaced(gossipShowsOther bool) bool {
 	own := f.Seen.Before
-	user := f.Seen.User()
+	user := f.Seen.OwningCluster()
 	belongsToOther := !own.Cluster.IsZero() && !user.IsZero() && user != own.Cluster
 	switch {
 	case !belongsToOther:

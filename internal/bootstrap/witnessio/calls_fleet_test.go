@@ -29,7 +29,7 @@ func TestOnlyTheBeatOfARunningClusterGivesALease(t *testing.T) {
 		{"a beat", beatIn(r), true},
 		{"a challenge", witness.Seen{Record: r}.Challenge(), false},
 		{"the mark of a server that leaves", r.MarkAsLeft(r.Servers[0].ID), false},
-		{"the try of a voter", witness.Change{Transition: witness.Trying, By: witness.Cluster{ID: r.Cluster}, Record: r}, false},
+		{"the try of a voter", witness.Change{Transition: witness.TestingAccess, By: witness.Cluster{ID: r.Cluster}, Record: r}, false},
 		{"a clean end", witness.Change{Transition: witness.Ending, By: ended, Record: end}, false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

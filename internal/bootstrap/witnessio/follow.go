@@ -77,7 +77,7 @@ func (w *Witness) verifyWriting() error {
 		if err := w.makeRoom(w.ctx); err != nil || !w.Facts().LacksWrite() { // a slow swap has ended
 			return err
 		}
-		return w.replace(w.ctx, outdated, writeOf(witness.Trying, witness.Cluster{ID: f.Cluster}, outdated.Record))
+		return w.replace(w.ctx, outdated, writeOf(witness.TestingAccess, witness.Cluster{ID: f.Cluster}, outdated.Record))
 	})
 	if errors.Is(err, errRecordChanged) {
 		return nil

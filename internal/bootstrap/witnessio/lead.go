@@ -247,7 +247,7 @@ func (w *Witness) AnswerTry(ctx context.Context) error {
 	return w.withCallLock(ctx, func() error {
 		w.distrustSeen()
 		return w.update(ctx, beatAttempts, func(was witness.Seen) (write, error) {
-			return writeOf(witness.Trying, witness.Cluster{ID: w.host.Identity().Cluster}, was.Record), nil
+			return writeOf(witness.TestingAccess, witness.Cluster{ID: w.host.Identity().Cluster}, was.Record), nil
 		})
 	})
 }

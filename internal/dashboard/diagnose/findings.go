@@ -136,7 +136,7 @@ func (v *Facts) gracePeriod() {
 	v.offerReform(f.Since, v.Unaccounted)
 }
 
-func (v *Facts) oneLeft() {
+func (v *Facts) noSpareVoter() {
 	n := v.Voters
 	if !v.Proven || n.Answering > n.Needed || n.Answering == n.All {
 		return

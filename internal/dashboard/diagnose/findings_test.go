@@ -44,13 +44,13 @@ func TestFindings(t *testing.T) {
 		none  = "bad No locks can be granted.\nno-majority bad No locks can be granted. Voters missing since "
 		alone = "bad No locks can be granted.\nno-majority bad shop-1 reaches no other process. First check the dashboards of the others. No locks can be granted. " +
 			"Voters missing since 14:01:41: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks ended by 14:01:49."
-		risk     = " If they still run, a lock can have two holders after Reform."
-		oneLeft  = but + "no more voters may fail.\none-left warn 2 of 3 voters answer. If one more fails, no locks can be granted. | "
-		gone     = " | They may only be disconnected from shop-1, so check their dashboards first." + risk
-		nextStep = " | Start them."
-		split    = but + "the cluster could split.\n"
-		list     = " | List every process that may vote in Peers or Discover of all processes, or set NoVote on the others."
-		fragile  = but + "the cluster survives no failure.\nvoters warn The cluster has "
+		risk         = " If they still run, a lock can have two holders after Reform."
+		noSpareVoter = but + "no more voters may fail.\none-left warn 2 of 3 voters answer. If one more fails, no locks can be granted. | "
+		gone         = " | They may only be disconnected from shop-1, so check their dashboards first." + risk
+		nextStep     = " | Start them."
+		split        = but + "the cluster could split.\n"
+		list         = " | List every process that may vote in Peers or Discover of all processes, or set NoVote on the others."
+		fragile      = but + "the cluster survives no failure.\nvoters warn The cluster has "
 	)
 	for name, c := range map[string]struct {
 		change func(*Facts)
@@ -120,15 +120,15 @@ func TestFindings(t *testing.T) {
 			v.Setup = &Setup{}
 		}, ok},
 		"one left": {func(v *Facts) { v.Voters.Answering, v.Missing = 2, []advice.Missing{three} },
-			oneLeft + "shop-3 (10.0.0.3:7950) failed at 14:02:01. Start shop-3 again, or another process that may vote. Or check its network."},
+			noSpareVoter + "shop-3 (10.0.0.3:7950) failed at 14:02:01. Start shop-3 again, or another process that may vote. Or check its network."},
 		"a voter has left": {func(v *Facts) { v.Voters.Answering, v.Missing = 2, []advice.Missing{three}; v.Missing[0].Left = true },
-			oneLeft + "shop-3 (10.0.0.3:7950) left at 14:02:01. Start shop-3 again, or another process that may vote."},
+			noSpareVoter + "shop-3 (10.0.0.3:7950) left at 14:02:01. Start shop-3 again, or another process that may vote."},
 		"one left and a standby": {func(v *Facts) {
 			v.Voters.Answering = 2
 			v.Missing = []advice.Missing{three}
 			v.Standbys = []string{"shop-4"}
 		},
-			oneLeft + "shop-3 (10.0.0.3:7950) failed at 14:02:01. shop-4 replaces it in 10 s."},
+			noSpareVoter + "shop-3 (10.0.0.3:7950) failed at 14:02:01. shop-4 replaces it in 10 s."},
 		"a witness works": {func(v *Facts) { witness(v, 15, "") }, ok},
 		"the witness fails": {func(v *Facts) { witness(v, 12.5, "it is %s down"); v.WitnessDown = []string{"shop-2"} },
 			but + "the witness fails.\nwitness warn The witness fails. If no voter reaches it, the cluster pauses in 12 s, at 14:02:23. | It is %s down."},
@@ -181,7 +181,7 @@ func TestFindings(t *testing.T) {
 		"one voter and a witness": {func(v *Facts) { witness(v, 15, ""); v.Voters, v.Setup = Voters{1, 1, 1}, &Setup{Witness: true} },
 			but + "a single failure would end them.\nvoters warn The cluster has 1 of 3 voters. If one fails, " + takeover + " | Start another process that can vote."},
 		"one left and a witness": {func(v *Facts) { witness(v, 15, ""); v.Voters.Answering = 2 },
-			strings.Replace(oneLeft, "no locks can be granted.", takeover, 1) + "The leader is new and has not heard from all voters yet."},
+			strings.Replace(noSpareVoter, "no locks can be granted.", takeover, 1) + "The leader is new and has not heard from all voters yet."},
 		"one machine and a witness": {func(v *Facts) { v.Setup = &Setup{Witness: true, Voters: 3, Together: []string{"a", "b"}} }, together + takeover + spread},
 		"one machine and disks": {func(v *Facts) {
 			v.Setup = &Setup{Witness: true, Durable: true, Voters: 3, Together: []string{"a", "b"}}

@@ -10,7 +10,7 @@
 //	raft.db        the log and the stable values, in the format of package wal
 //	snapshots/     the last two snapshots, in the layout of raft.FileSnapshotStore
 //	condemned.txt  why the directory must not be used again (MarkUnusable)
-//	reform         an operator's request (TakeReform)
+//	reform         an operator's request (ConsumeReformFile)
 //	given-up-ID/   the data of a cluster that the process has given up (KeepCopy)
 //
 // The identity and the log name each other, so that the loss of either is noticed. The log also

@@ -47,14 +47,14 @@ func KeepCopy(dir string, cluster wire.UUID) (folder string, err error) {
 	return folder, nil
 }
 
-// reformFile is written by an operator; see TakeReform.
+// reformFile is written by an operator; see ConsumeReformFile.
 const reformFile = "reform"
 
 const maxReform = 64 << 10 // bytes
 
-// TakeReform removes the file "reform" from dir and returns the names in it, one per line: the
+// ConsumeReformFile removes the file "reform" from dir and returns its names, one per line: the
 // members that have stopped. ok is false if the file does not exist.
-func TakeReform(dir string) (names []string, ok bool, err error) {
+func ConsumeReformFile(dir string) (names []string, ok bool, err error) {
 	path := filepath.Join(dir, reformFile)
 	info, err := os.Lstat(path)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -18,17 +18,17 @@ func TestTakeReform(t *testing.T) {
 		"": nil, "a\nb\n": {"a", "b"}, "\n shop 1 \r\n\n": {"shop 1"}, strings.Repeat("x", maxReform+1): nil,
 	} {
 		mustDo(t, os.WriteFile(path, []byte(text), 0o600))
-		names, ok, err := TakeReform(dir)
+		names, ok, err := ConsumeReformFile(dir)
 		if tooLong := len(text) > maxReform; ok == tooLong || (err != nil) != tooLong || !slices.Equal(names, want) {
 			t.Errorf("%.20q: %q, %v, %v", text, names, ok, err)
 		}
 		if exists(path) {
-			if _, ok, _ := TakeReform(dir); ok {
+			if _, ok, _ := ConsumeReformFile(dir); ok {
 				t.Errorf("%.20q works twice", text)
 			}
 		}
 	}
-	if names, ok, err := TakeReform(dir); ok || err != nil {
+	if names, ok, err := ConsumeReformFile(dir); ok || err != nil {
 		t.Errorf("no file: %q, %v, %v", names, ok, err)
 	}
 }

@@ -26,8 +26,8 @@ type Listing struct {
 	Fixed map[string]bool
 	// Literal has the addresses that Peers gives without a lookup, so that no cache can outdate them.
 	Literal map[string]bool
-	// Kept has the addresses that are listed only because a failed lookup keeps its last result.
-	Kept map[string]bool
+	// FromFailedLookup has the addresses that only the cached result of a failed lookup lists.
+	FromFailedLookup map[string]bool
 	// Unknown has the error of each lookup that has failed and has no earlier result.
 	Unknown []string
 }
@@ -42,7 +42,7 @@ func Seeds(lifetime context.Context, spawner *base.Spawner, configured []string,
 	dynamic := &source{spawner: spawner, names: names}
 	peers := func(ctx context.Context) (l Listing, err error) {
 		r, err := static.resolve(ctx, configured)
-		l = Listing{Addrs: flatten(r.found), Fixed: fixedAmong(configured, r.found), Kept: setOf(r.kept), Unknown: r.unknown}
+		l = Listing{Addrs: flatten(r.found), Fixed: fixedAmong(configured, r.found), FromFailedLookup: setOf(r.kept), Unknown: r.unknown}
 		l.Literal = make(map[string]bool)
 		for i, addrs := range r.found {
 			if !isName(configured[i]) && len(addrs) > 0 {
@@ -81,8 +81,8 @@ func Seeds(lifetime context.Context, spawner *base.Spawner, configured []string,
 		l.Addrs = slices.Concat(l.Addrs, flatten(r.found))
 		l.Unknown = slices.Concat(l.Unknown, r.unknown)
 		kept := setOf(r.kept) // a new map, because that of l may be shared
-		maps.Copy(kept, l.Kept)
-		l.Kept = kept
+		maps.Copy(kept, l.FromFailedLookup)
+		l.FromFailedLookup = kept
 		return l, errors.Join(err, derr)
 	}
 }
@@ -129,7 +129,7 @@ type source struct {
 // resolved is the result of source.resolve.
 type resolved struct {
 	found   [][]netip.AddrPort // the addresses of each peer
-	kept    [][]netip.AddrPort // see Listing.Kept
+	kept    [][]netip.AddrPort // see Listing.FromFailedLookup
 	unknown []string           // see Listing.Unknown
 }
 
