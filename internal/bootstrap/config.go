@@ -105,13 +105,3 @@ func (e *env) announces(addr string) bool {
 func (e *env) isOtherLive(m gossip.Member) bool {
 	return gossip.IsLive(m) && m.Instance != e.cfg.Instance
 }
-
-// sleep waits for d or for changed. It fails if ctx has ended.
-func sleep(ctx context.Context, d time.Duration, changed <-chan struct{}) error {
-	select {
-	case <-time.After(d):
-	case <-changed:
-	case <-ctx.Done():
-	}
-	return ctx.Err()
-}

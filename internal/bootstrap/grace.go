@@ -83,7 +83,7 @@ func (gr *Grace) Lead(term *leader.Term, connected func() map[wire.UUID]bool) {
 	l.granting = !l.gather(rules.Roll{}, gr.witness.LastSeen()).MustWait()
 	if l.granting {
 		term.AllowSessions()
-		if sleep(ctx, callEvery, nil) != nil { // members connect meanwhile, and then need no dial
+		if base.Sleep(ctx, callEvery, nil) != nil { // members connect meanwhile, and then need no dial
 			return
 		}
 	}
@@ -93,7 +93,7 @@ func (gr *Grace) Lead(term *leader.Term, connected func() map[wire.UUID]bool) {
 		if err != nil {
 			return // the term has ended
 		}
-		if sleep(ctx, pause, wake) != nil {
+		if base.Sleep(ctx, pause, wake) != nil {
 			return
 		}
 	}

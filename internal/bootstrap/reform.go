@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/bootstrap/advice"
 	"github.com/godistlock/distlock/internal/bootstrap/giveup"
 	"github.com/godistlock/distlock/internal/bootstrap/protocol"
@@ -42,7 +43,7 @@ func (dr *Driver) despiteOldHeartbeat(ctx context.Context, errLed error, step fu
 	if !errors.Is(err, errLed) || dr.contact.LeaderLostAt().IsZero() {
 		return err
 	}
-	if sleep(ctx, 2*replica.SuspectAfter, nil) != nil {
+	if base.Sleep(ctx, 2*replica.SuspectAfter, nil) != nil {
 		return err
 	}
 	return step()

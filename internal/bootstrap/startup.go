@@ -103,7 +103,7 @@ func (s *Startup) watch() {
 			facts.LeaderlessFor = began.Sub(leaderlessSince)
 			s.decide(facts)
 		}
-		if sleep(s.ctx, base.RefreshInterval, nil) != nil {
+		if base.Sleep(s.ctx, base.RefreshInterval, nil) != nil {
 			return
 		}
 	}

@@ -184,7 +184,7 @@ func (w *Witness) leadWithoutWitness(ctx context.Context, term *leader.Term) {
 			return
 		}
 		w.membership.HandOverToWitness(ctx, term, func() bool { return true })
-		if sleep(ctx, handOverPause, nil) != nil {
+		if base.Sleep(ctx, handOverPause, nil) != nil {
 			return
 		}
 	}

@@ -141,7 +141,7 @@ func (w *Witness) writeLastBy(ctx context.Context) error {
 				err = w.markAsLeft(ctx)
 			}
 			isSlow := err != nil && len(w.runningCalls()) > 0
-			if !isSlow || sleep(ctx, base.PollInterval, nil) != nil {
+			if !isSlow || base.Sleep(ctx, base.PollInterval, nil) != nil {
 				return err
 			}
 		}

@@ -94,7 +94,7 @@ func (w *Witness) pauseBeats(ctx context.Context, began time.Time, pause time.Du
 	case <-time.After(pause):
 	case <-w.beats.urgent:
 	case <-w.beats.requested:
-		return sleep(ctx, min(time.Until(end), time.Until(began.Add(witness.RequestedBeatPause))), w.beats.urgent)
+		return base.Sleep(ctx, min(time.Until(end), time.Until(began.Add(witness.RequestedBeatPause))), w.beats.urgent)
 	case <-ctx.Done():
 	}
 	return ctx.Err()

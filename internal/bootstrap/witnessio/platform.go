@@ -62,7 +62,7 @@ func (w *Witness) locate() {
 		}
 		hasTried()
 		w.warnOfPlatform(&log, err)
-		if sleep(w.ctx, pause, nil) != nil {
+		if base.Sleep(w.ctx, pause, nil) != nil {
 			return
 		}
 	}
@@ -84,7 +84,7 @@ func (w *Witness) PlatformZone(configured gossip.FailureDomain) gossip.FailureDo
 // must wait for the WitnessTimeout.
 func (w *Witness) awaitLocation() {
 	if w.platform != nil && !w.LastSeen().Vacant() {
-		_ = sleep(w.ctx, base.ProbeTimeout, w.platform.tried)
+		_ = base.Sleep(w.ctx, base.ProbeTimeout, w.platform.tried)
 	}
 }
 
@@ -114,7 +114,7 @@ func (w *Witness) askPlatform() {
 		defer w.platform.asking.Store(false)
 		w.collectTerminations(f.Seen.Record, servers, needsEach)
 	})
-	_ = sleep(w.ctx, base.ProbeTimeout, done)
+	_ = base.Sleep(w.ctx, base.ProbeTimeout, done)
 }
 
 // collectTerminations asks about these servers of r. See witness.Facts.ServersToCheck.

@@ -190,7 +190,7 @@ func (w *Witness) repeat(round func() error, due func(witness.Facts, witness.Att
 		if wait <= 0 {
 			last = attempt(f, round)
 		}
-		if sleep(w.ctx, wait, changed) != nil {
+		if base.Sleep(w.ctx, wait, changed) != nil {
 			return
 		}
 	}
@@ -203,14 +203,4 @@ func attempt(f witness.Facts, round func() error) witness.Attempt {
 		Cluster: f.Cluster, Platform: f.Settings.Server.Platform, RollPassed: f.RollPassed,
 		Began: f.Now, Ended: time.Now(), Failed: err != nil, Jitter: rand.Float64(),
 	}
-}
-
-// sleep waits for d or for changed. It fails if ctx has ended.
-func sleep(ctx context.Context, d time.Duration, changed <-chan struct{}) error {
-	select {
-	case <-time.After(d):
-	case <-changed:
-	case <-ctx.Done():
-	}
-	return ctx.Err()
 }
