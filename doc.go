@@ -59,7 +59,7 @@
 //
 // # Leader election, cron jobs and shards
 //
-// Every process makes the same call, which blocks until Leave:
+// Every process makes the same call, which blocks until ctx ends or the process leaves:
 //
 //	cluster.RunSingleton(ctx, "mailer", mailer.Run)                   // singleton: leader election
 //	cluster.RunCron(ctx, "report", distlock.Every(time.Hour), report) // cron: once per tick
@@ -72,7 +72,7 @@
 // The usual way to start is [Start], and the usual way to stop is [Cluster.LeaveWhenDone]. Start
 // does not wait for the other processes, so a service can serve [Cluster.Handler] while it joins:
 // the probes, the metrics, and a dashboard that says what the process waits for. LeaveWhenDone lets
-// running requests finish, and then hands the jobs to other processes. With the settings from
+// running requests finish, and hands the jobs to other processes. With the settings from
 // [ConfigFromEnv], and without the checks of errors:
 //
 //	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)

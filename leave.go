@@ -21,16 +21,16 @@ import (
 //
 // The stop ends as soon as all work is done. If work goes on, a timeout of 25s gives this timeline:
 //
-//	0s      readyz fails, so that load balancers drop the process. The vote and the leadership
-//	        move, if another process can take them. The functions run; locks and jobs still work.
+//	0s      readyz fails. The vote and the leadership move, if another process can take them.
+//	        The functions run, and locks still work. Jobs that were given ctx are cancelled.
 //	12.5s   The context of the functions ends.
 //	13.5s   Leave begins at the latest, and otherwise as soon as the functions have returned.
-//	        It cancels the jobs, refuses new locks, and waits for the held ones.
+//	        It cancels the other jobs, refuses new locks, and waits for the held ones.
 //	18-21s  The contexts of Do and Lock.Context end, so that work can stop under its lock.
 //	23s     Other processes get the remaining keys, even if a job still runs.
 //	25s     LeaveWhenDone has returned.
 //
-// A shorter timeout shortens the steps. Of a longer one, Leave reserves at most 15s.
+// With another timeout, the functions get half of it, or all but 15s if that is more.
 //
 // LeaveWhenDone returns nil after an orderly stop. Otherwise it returns the result of Err if the
 // Cluster had stopped already, and the errors of the functions and of Leave. If timeout is not

@@ -110,9 +110,9 @@ type Config struct {
 	// the same value. It is at most 1,000. The default is 3 with Peers or Discover and without a
 	// Witness, and otherwise 1.
 	//
-	// Keep the default of 3 if a DNS name or Discover lists all processes. With a fixed list of n
-	// processes in Peers, use at least n - 1, or n if n is 2 or Voters is 1. Never use more than the
-	// number of processes that start.
+	// With a Witness, leave it unset. Otherwise keep the default if a DNS name or Discover lists all
+	// processes. With a fixed list of n processes in Peers, use at least n - 1, or n if n is 2 or
+	// Voters is 1. Never use more than the number of processes that start.
 	Expect int
 	// Voters is the number of Raft voters: 1, 3, 5 or 7. All processes must have the same value. The
 	// default is 3. The cluster keeps the value from its bootstrap, and a process with another value
@@ -245,8 +245,8 @@ type Config struct {
 	// for jobs. Only Wait, TTL, Caller and AsyncUnlock are allowed, because the others change what a
 	// key means. A call's own options win.
 	//
-	// Only Caller suits every call. Pass the others to the calls that need them: a Wait that suits a
-	// handler would also end the wait for a migration, whatever its deadline.
+	// Only Caller suits every call. Pass Wait, TTL and AsyncUnlock to the calls that need them: a Wait
+	// that suits a handler would also end the wait for a migration, whatever its deadline.
 	//
 	// A default TTL does not apply to a Detached lock. A default AsyncUnlock does not apply to a lock
 	// with Detached or Cooldown, whose key would stay locked if the process exits after Unlock. Nor
