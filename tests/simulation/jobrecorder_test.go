@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/sim/simnet"
 )
 
 // jobRecorder runs singletons and shards, records each run, and checks that runs are exclusive.
@@ -204,10 +206,9 @@ func (r *jobRecorder) injectFaults(n int, run func(*member) <-chan error) {
 		w.startVoters(3)
 		results[m] = run(m)
 	}
-	c := &chaos{w: w}
 	for range n {
 		sleepUpTo(w.rng, 2*time.Second)
-		m, wantsActive, which := c.target(), w.rng.IntN(3) > 0, w.rng.Int()
+		m, wantsActive, which := w.leaderOrAny(), w.rng.IntN(3) > 0, w.rng.Int()
 		if active := r.active(); len(active) > 0 && wantsActive {
 			m = active[which%len(active)].m
 		}
@@ -215,7 +216,7 @@ func (r *jobRecorder) injectFaults(n int, run func(*member) <-chan error) {
 		lasts := randomDuration(w.rng, 5*time.Second)
 		leaveLimit, down := randomDuration(w.rng, time.Second), randomDuration(w.rng, 3*time.Second)
 		if fault == "several" {
-			c.run(4 * time.Second) // it numbers its own faults
+			w.injectOverlappingFaults() // it numbers its own faults
 			continue
 		}
 		if !w.inject("%s %s", fault, m.cfg.Name) {
@@ -254,4 +255,47 @@ func (r *jobRecorder) injectFaults(n int, run func(*member) <-chan error) {
 			w.fatalf("the call of %s returned %v", m.cfg.Name, <-result)
 		}
 	}
+}
+
+// leaderOrAny returns the leader half of the time, and otherwise a random member.
+func (w *world) leaderOrAny() *member {
+	wantsLeader, other := oneIn(w.rng, 2), oneOf(w.rng, w.members...)
+	for _, m := range w.running() {
+		if wantsLeader && m.cluster().Status().Leader == m.cfg.Name {
+			return m
+		}
+	}
+	return other
+}
+
+// injectOverlappingFaults begins four faults one after the other, and then repairs them all.
+func (w *world) injectOverlappingFaults() {
+	for range 4 {
+		m := w.leaderOrAny()
+		other := w.members[(m.i+1+w.rng.IntN(len(w.members)-1))%len(w.members)]
+		lag, size := randomDuration(w.rng, time.Second), w.rng.IntN(2000)
+		faults := map[string]func(){
+			"isolate":        func() { w.net.Isolate(m.ip) },
+			"cut":            func() { w.net.Cut(m.ip, other.ip) },
+			"cut one way":    func() { w.net.CutOneWay(m.ip, other.ip) },
+			"overload":       func() { m.overload(lag) },
+			"freeze":         func() { w.net.Freeze(m.ip) },
+			"delay":          func() { w.net.SetDelays(lag/30, 40*time.Millisecond) },
+			"lose packets":   func() { w.net.SetLosses(0.5) },
+			"lose a reply":   func() { w.net.LoseReplies(m.ip, other.ip, 0, size) },
+			"lose a request": func() { w.net.LoseRequests(m.ip, other.ip, 0, size) },
+		}
+		name := oneOf(w.rng, slices.Sorted(maps.Keys(faults))...)
+		if w.inject("%s (%s, %s)", name, m.cfg.Name, other.cfg.Name) {
+			faults[name]()
+		}
+		sleepUpTo(w.rng, 2*time.Second)
+	}
+	for _, m := range w.members {
+		m.overload(0)
+		w.net.Thaw(m.ip)
+	}
+	w.net.HealAll()
+	w.net.SetLosses(0)
+	w.net.SetDelays(simnet.DefaultDelay, 0)
 }

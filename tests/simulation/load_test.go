@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
-	"github.com/godistlock/distlock/internal/harness/testhook"
 )
 
 // load runs workers on every member until it is stopped. The history checks all their results.
@@ -66,7 +65,7 @@ func (l *load) stopped() bool {
 func (l *load) work(m *member, rng *rand.Rand) {
 	for !l.stopped() {
 		c := m.cluster()
-		if c == nil || testhook.Inspect(c).Group == wrongGroup { // the keys of two groups are independent
+		if c == nil {
 			time.Sleep(20 * time.Millisecond)
 			continue
 		}

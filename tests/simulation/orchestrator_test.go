@@ -1,9 +1,7 @@
 package simulation_test
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
@@ -19,13 +17,9 @@ import (
 )
 
 // This file has a fleet of processes, and the orchestrator that starts, stops and replaces them as
-// systemd or Kubernetes would. The tests of the operators, the bad days and the swarm build on it.
+// systemd or Kubernetes would. The swarm builds on it.
 
-const (
-	stopTimeout = 30 * time.Second // between SIGTERM and SIGKILL
-	readyFor    = 10 * time.Second // minReadySeconds
-	readyWithin = 2 * time.Minute  // after that a rolling update stops
-)
+const stopTimeout = 30 * time.Second // between SIGTERM and SIGKILL
 
 // platform determines which state survives the replacement of a process.
 type platform string
@@ -49,14 +43,7 @@ type fleet struct {
 	load     *load
 	names    *fixture.Resolver
 	actions  sync.WaitGroup // background actions in progress
-	repairs  []timedAction  // each ends a fault of the network or a pause
 	sequence []string       // the steps so far, for the failure report
-}
-
-// timedAction is something that the test's goroutine does later, such as the repair of a fault.
-type timedAction struct {
-	at time.Time
-	do func()
 }
 
 // replica is a process with its host: a machine or a pod.
@@ -69,29 +56,16 @@ type replica struct {
 	stop    context.CancelFunc              // ends the supervisor; nil while nothing should run
 	ended   chan struct{}
 	problem atomic.Value // string: see lastProblem
-
-	leaderlessJoin atomic.Pointer[time.Time] // when a Join last timed out because voters were missing
-
-	// lost means that a process of this host has stopped without a goodbye and without a proof of
-	// death. The next process on the host gives that proof if it runs for provenAfter.
-	lost  bool
-	began time.Time // when the last process started
 }
 
-// emptyFleet returns a fleet under a light load, without replicas.
-func emptyFleet(w *world) *fleet {
-	f := &fleet{w: w, names: &fixture.Resolver{}, voters: 3}
+// newStatefulSet returns a fleet in memory under a light load, whose processes do not run yet.
+func newStatefulSet(w *world, size int) *fleet {
+	f := &fleet{w: w, names: &fixture.Resolver{}, platform: statefulSet, voters: 3, expect: size/2 + 1}
 	w.names = f.names
 	f.load = (&load{workers: 1, keys: 2, hold: 100 * time.Millisecond, onlyLocks: true, pause: 2 * time.Second}).begin(w)
-	return f
-}
-
-// newFleetOf returns a fleet in memory, whose processes do not run yet.
-func newFleetOf(w *world, on platform, size int) *fleet {
-	f := emptyFleet(w)
-	f.platform, f.expect = on, size/2+1
-	f.replicas = f.newReplicas(size)
-	f.configure(f.replicas...)
+	for i := range size {
+		f.replicas = append(f.replicas, f.newPod(fmt.Sprintf("shop-%d", i)))
+	}
 	return f
 }
 
@@ -145,49 +119,12 @@ func (f *fleet) pick(rng *rand.Rand, n int) []*replica {
 	return some
 }
 
-// maxSize returns the greatest size of the fleet. It is limited, because Expect must stay more than
-// half of it.
-func (f *fleet) maxSize() int { return 2*f.expect - 1 }
-
-// outnumbersExpect reports whether a stalled update has left more processes than maxSize. A step
-// must not divide them, because each side could then start a cluster.
-func (f *fleet) outnumbersExpect() bool { return len(f.replicas) > f.maxSize() }
-
-// newReplicas returns n replicas with names that are free. A machine or volume of an earlier
-// replica with that name is used again.
-func (f *fleet) newReplicas(n int) []*replica {
-	var all []*replica
-	for f.platform == deployment && len(all) < n {
-		all = append(all, f.newReplica(fmt.Sprintf("shop-%d", len(f.created)), ""))
+// directory returns a new DataDir, or "" if the fleet is in memory.
+func (f *fleet) directory() string {
+	if !f.durable {
+		return ""
 	}
-	for i := 0; len(all) < n; i++ {
-		name := fmt.Sprintf("shop-%d", i)
-		named := func(r *replica) bool { return r.name == name }
-		if slices.ContainsFunc(f.replicas, named) {
-			continue
-		}
-		earlier := slices.IndexFunc(f.created, named)
-		switch {
-		case earlier < 0:
-			all = append(all, f.newReplica(name, f.directory("")))
-		case f.platform == machines:
-			r := f.created[earlier]
-			r.cfg.DataDir = f.directory(r.cfg.DataDir)
-			all = append(all, r)
-		default:
-			all = append(all, f.newReplica(name, f.directory(f.created[earlier].cfg.DataDir)))
-		}
-	}
-	return all
-}
-
-// directory returns the previous DataDir of a replica, or a new one if it had none and the fleet is
-// durable.
-func (f *fleet) directory(before string) string {
-	if before == "" && f.durable {
-		return f.w.t.TempDir()
-	}
-	return before
+	return f.w.t.TempDir()
 }
 
 func (f *fleet) newReplica(name, dir string) *replica {
@@ -199,25 +136,11 @@ func (f *fleet) newReplica(name, dir string) *replica {
 	return r
 }
 
-// configure writes the present addresses of the fleet into the configuration of replicas that do
-// not run.
-func (f *fleet) configure(some ...*replica) {
-	change := f.configuration()
-	for _, r := range some {
-		change(&r.cfg)
-	}
-}
-
-// configuration returns a function that sets Peers for the present fleet.
-func (f *fleet) configuration() func(*distlock.Config) {
-	peers := []string{"shop.test:7950"}
-	if f.platform == machines {
-		peers = nil
-		for _, r := range f.replicas {
-			peers = append(peers, r.cfg.Bind)
-		}
-	}
-	return func(cfg *distlock.Config) { cfg.Peers = peers }
+// newPod returns a replica in memory that finds the others by the fleet's DNS name.
+func (f *fleet) newPod(name string) *replica {
+	r := f.newReplica(name, "")
+	r.cfg.Peers = rightPeers
+	return r
 }
 
 // publish updates the DNS name of the fleet.
@@ -246,97 +169,16 @@ func (f *fleet) start(r *replica, after time.Duration) {
 	})
 }
 
-// restart stops r and starts it again on its host, with changes to its configuration.
-func (f *fleet) restart(r *replica, graceful bool, after, down time.Duration, changes ...func(*distlock.Config)) {
-	changes = append([]func(*distlock.Config){f.configuration()}, changes...)
-	f.background(r, func() {
-		time.Sleep(after)
-		r.end(graceful)
-		time.Sleep(down)
-		for _, change := range changes {
-			change(&r.cfg)
-		}
-		r.run()
-	})
-}
-
-// replace stops r permanently and starts its successor: on the rebooted machine, or in a new pod.
-func (f *fleet) replace(r *replica, graceful bool, after, down time.Duration) *replica {
-	if f.platform == machines {
-		boot := wire.Proof{Boot: fmt.Sprintf("boot of %s at %s", r.ip, time.Since(f.w.began)), NetNS: r.proof.NetNS}
-		dir := f.directory("")
-		f.restart(r, graceful, after, down, func(cfg *distlock.Config) { r.proof, cfg.DataDir = boot, cmp.Or(cfg.DataDir, dir) })
-		return r
-	}
-	var next *replica
-	if f.platform == statefulSet {
-		next = f.newReplica(r.name, f.directory(r.cfg.DataDir))
-	} else {
-		next = f.newReplicas(1)[0]
-	}
+// replacePod kills r, and starts a pod with its name at another address.
+func (f *fleet) replacePod(r *replica) {
+	next := f.newPod(r.name)
 	f.replicas[slices.Index(f.replicas, r)] = next
-	f.configure(next)
 	next.busy <- struct{}{} // later actions on next wait for its start
 	f.background(r, func() {
 		defer func() { <-next.busy }()
-		time.Sleep(after)
-		r.end(graceful)
-		time.Sleep(down)
+		r.end(false)
 		next.run()
 	})
-	return next
-}
-
-// remove stops a replica that is no longer part of the fleet. During a fault the replica counts as
-// lost, because a paused or partitioned process misses its goodbye.
-func (f *fleet) remove(r *replica, graceful bool) {
-	duringFault := len(f.repairs) > 0
-	f.background(r, func() {
-		r.end(graceful)
-		r.lost = r.lost || duringFault
-	})
-}
-
-// update is a rolling update. A Deployment starts each new pod before it stops an old one.
-func (f *fleet) update(rng *rand.Rand, graceful, waits bool) {
-	f.record("a rolling update begins; it %s and %s", map[bool]string{true: "stops processes gracefully", false: "kills processes"}[graceful],
-		map[bool]string{true: "waits until each new one is ready", false: "does not wait for readiness"}[waits])
-	for _, r := range slices.Clone(f.replicas) {
-		var next *replica
-		if f.platform == deployment {
-			next = f.newReplicas(1)[0]
-			f.replicas = append(f.replicas, next)
-			f.configure(next)
-			f.start(next, 0)
-		} else {
-			next = f.replace(r, graceful, 0, randomDuration(rng, 2*time.Second))
-			f.settle()
-		}
-		if !waits {
-			f.sleep(randomDuration(rng, 3*time.Second))
-		} else if !f.becomesReady(next) {
-			f.record("%s is not ready after %s: the update stops", next.name, readyWithin)
-			return
-		}
-		if f.platform == deployment {
-			f.replicas = without(f.replicas, r)
-			f.remove(r, graceful)
-		}
-	}
-	f.record("the rolling update is over")
-}
-
-// becomesReady waits until r has been ready for readyFor. It returns false after readyWithin.
-func (f *fleet) becomesReady(r *replica) bool {
-	since := time.Now()
-	for began := since; time.Since(began) < readyWithin; f.sleep(time.Second) {
-		if !r.isReady() {
-			since = time.Now()
-		} else if time.Since(since) >= readyFor {
-			return true
-		}
-	}
-	return false
 }
 
 func (r *replica) isReady() bool {
@@ -345,34 +187,6 @@ func (r *replica) isReady() bool {
 	}
 	code, _ := r.ready()
 	return code == http.StatusOK
-}
-
-// later runs do after d, while the test's own goroutine is in sleep.
-func (f *fleet) later(d time.Duration, do func()) {
-	f.repairs = append(f.repairs, timedAction{time.Now().Add(d), do})
-}
-
-// sleep waits for d and ends the faults whose time is up.
-func (f *fleet) sleep(d time.Duration) {
-	for end := time.Now().Add(d); ; {
-		f.repairs = slices.DeleteFunc(f.repairs, func(u timedAction) bool {
-			if u.at.After(time.Now()) {
-				return false
-			}
-			u.do()
-			return true
-		})
-		next := end
-		for _, u := range f.repairs {
-			if u.at.Before(next) {
-				next = u.at
-			}
-		}
-		if !next.After(time.Now()) {
-			return
-		}
-		time.Sleep(time.Until(next))
-	}
 }
 
 // settle waits until no process is being started or stopped.
@@ -387,7 +201,7 @@ func (f *fleet) settle() {
 		case <-stopped:
 			return
 		default:
-			f.sleep(50 * time.Millisecond)
+			time.Sleep(50 * time.Millisecond)
 		}
 	}
 }
@@ -401,7 +215,6 @@ func (r *replica) run() {
 	ctx, r.stop = context.WithCancel(context.Background())
 	r.wanted.Store(&ctx)
 	r.ended = make(chan struct{})
-	r.began = time.Now()
 	go func() { // ends with stop
 		defer close(r.ended)
 		for ctx.Err() == nil {
@@ -409,10 +222,6 @@ func (r *replica) run() {
 			r.present.Store(process)
 			if err := r.joinAs(ctx, process); err != nil {
 				r.noteProblem("join", err)
-				if errors.Is(err, context.DeadlineExceeded) && strings.Contains(err.Error(), "missing voters") {
-					now := time.Now()
-					r.leaderlessJoin.Store(&now)
-				}
 			} else {
 				c := r.cluster()
 				select {
@@ -450,20 +259,11 @@ func (r *replica) clearCluster() {
 	r.c = nil
 }
 
-// provenAfter is how long a process must run to prove the death of the one before it on its host.
-const provenAfter = 10 * time.Second
-
-// isLost reports whether nothing proves yet that an earlier process of r is dead.
-func (r *replica) isLost() bool {
-	return r.lost && (r.stop == nil || time.Since(r.began) < provenAfter)
-}
-
 // end stops the process: gracefully, or as SIGKILL does.
 func (r *replica) end(graceful bool) {
 	if r.stop == nil {
 		return
 	}
-	r.lost = r.isLost() || !graceful
 	if !graceful {
 		r.w.history.crashed(r.i)
 		if process := r.present.Load(); process != nil {
@@ -476,8 +276,6 @@ func (r *replica) end(graceful bool) {
 	r.stop = nil
 	c := r.cluster()
 	if c == nil {
-		// A Join that ends without a session may find no leader that takes its stored vote.
-		r.lost = r.lost || r.cfg.DataDir != ""
 		return
 	}
 	if graceful {

@@ -37,7 +37,7 @@ func (p *stubPlatform) Gone(context.Context, string) (gone bool, err error) {
 
 func (m *member) stubPlatform() *stubPlatform { return m.cfg.Platform.(*stubPlatform) }
 
-// onOwnMachine gives m a Platform that is always in doubt. m must start only once.
+// onOwnMachine gives m a Platform that calls no process gone. m must start only once.
 func onOwnMachine(m *member) { m.cfg.Platform = &stubPlatform{id: m.cfg.Name, machine: m.ip} }
 
 // hearsThatAllAreGone is onOwnMachine with a Platform that calls each process gone.
@@ -68,7 +68,7 @@ func TestVirtualAWrongPlatformEndsNoClusterThatBeats(t *testing.T) {
 		w.net.Isolate(all[2].ip)
 		w.net.Isolate(newcomer.ip)
 		newcomer.callStart()
-		time.Sleep(afterWords)
+		time.Sleep(afterTerminationReports)
 		w.wantHeld(held)
 		w.net.HealAll()
 		w.run(10*time.Second, w.running()...)
@@ -88,13 +88,13 @@ func TestVirtualAWrongPlatformEndsNoClusterThatAnswers(t *testing.T) {
 			m.witnessLine().cut.Store(true)
 		}
 		w.pods(1, hearsThatAllAreGone)[0].callStart()
-		time.Sleep(afterWords)
+		time.Sleep(afterTerminationReports)
 		w.wantHeld(held)
 
 		for i, m := range all {
 			w.net.Cut(m.ip, all[(i+1)%len(all)].ip)
 		}
-		time.Sleep(afterWords)
+		time.Sleep(afterTerminationReports)
 		w.net.HealAll()
 		for _, m := range all {
 			m.witnessLine().cut.Store(false)
@@ -117,7 +117,7 @@ func TestVirtualAWrongPlatformKeepsTheFencesInOrder(t *testing.T) {
 			m.witnessLine().cut.Store(true)
 		}
 		leaseEnd := time.Now().Add(longWitnessTimeout)
-		first, _ := w.run(afterWords, newcomer)
+		first, _ := w.run(afterTerminationReports, newcomer)
 		w.run(time.Second, old...)
 		for ; ; time.Sleep(time.Second) {
 			l, err := old[0].cluster().Lock(w.until(aMoment), "probe")
@@ -174,7 +174,7 @@ func TestVirtualABrokenSelfDelaysNoStart(t *testing.T) {
 	})
 }
 
-// An answer that comes with an error is no word.
+// An answer that comes with an error is no termination report.
 func TestVirtualABrokenGoneLeavesTheTakeoverToTheTimeout(t *testing.T) {
 	withBrokenCalls(t, func(w witnessed, call func() error, warning string) {
 		pods := w.pods(2, hearsThatAllAreGone, func(m *member) { m.cfg.SessionTTL, m.stubPlatform().inGone = defaultTTL, call })

@@ -375,18 +375,18 @@ func TestLongMajorityKilledRepeatedly(t *testing.T) {
 // death, and nobody can call Reform during Join. So the next cluster starts when that Join ends.
 func TestVirtualJoinTimeoutFreesAPodFromALostCluster(t *testing.T) {
 	virtual(t, 2, func(w *world) {
-		f := newFleetOf(w, statefulSet, 3)
+		f := newStatefulSet(w, 3)
 		defer f.load.end()
 		defer f.close()
 		for _, r := range f.replicas {
 			f.start(r, 0)
 		}
-		f.sleep(30 * time.Second)
+		time.Sleep(30 * time.Second)
 		first := f.replicas[0]
-		f.replace(first, false, 0, 0)
-		f.sleep(3*time.Second + randomDuration(w.rng, 3*time.Second))
+		f.replacePod(first)
+		time.Sleep(3*time.Second + randomDuration(w.rng, 3*time.Second))
 		for _, r := range slices.Clone(f.replicas[1:]) {
-			f.replace(r, false, 0, 0)
+			f.replacePod(r)
 		}
 		f.settle()
 		if _, unserved := f.served(fixture.DefaultJoinTimeout / 2); len(unserved) != 3 {
@@ -402,7 +402,7 @@ func TestVirtualJoinTimeoutFreesAPodFromALostCluster(t *testing.T) {
 // more dead pods than live ones.
 func TestVirtualAClusterStartsAmongManyDeadPods(t *testing.T) {
 	virtual(t, 2, func(w *world) {
-		f := newFleetOf(w, statefulSet, 4)
+		f := newStatefulSet(w, 4)
 		defer f.load.end()
 		defer f.close()
 		for _, r := range f.replicas {
@@ -414,8 +414,8 @@ func TestVirtualAClusterStartsAmongManyDeadPods(t *testing.T) {
 			if kill == 20 {
 				f.expect = 3
 			}
-			f.sleep(500 * time.Millisecond)
-			f.replace(f.replicas[kill%4], false, 0, 0)
+			time.Sleep(500 * time.Millisecond)
+			f.replacePod(f.replicas[kill%4])
 		}
 		f.settle()
 		took, unserved := f.served(fixture.DefaultSessionTTL + 10*time.Second)

@@ -128,17 +128,17 @@ func TestVirtualAFollowersListEndsASecondCluster(t *testing.T) {
 	})
 }
 
-// listBriefly makes the list of s give the address of stranger for as long as a cache of DNS would.
-func (s *listedService) listBriefly(stranger *member) {
-	s.listed.list(append(s.members, stranger)...)
+// listBriefly makes the list of s give the address of foreign for as long as a cache of DNS would.
+func (s *listedService) listBriefly(foreign *member) {
+	s.listed.list(append(s.members, foreign)...)
 	time.Sleep(rules.StaleFor / 2)
 	s.listed.list(s.members...)
 }
 
 func TestVirtualAnOutdatedListJoinsNoServices(t *testing.T) {
 	withTwoServices(t, func(w *world, staging, production *listedService) {
-		for _, stranger := range staging.members { // together, these last longer than StaleFor
-			production.listBriefly(stranger)
+		for _, foreign := range staging.members { // together, these last longer than StaleFor
+			production.listBriefly(foreign)
 		}
 		time.Sleep(rules.StaleFor)
 		w.wantUndisturbed(staging, production)
@@ -245,15 +245,15 @@ func TestVirtualAProcessWithoutALeaderJoinsNoUnlistedCluster(t *testing.T) {
 func TestVirtualAListBetweenFollowersEndsOneCluster(t *testing.T) {
 	virtual(t, 1, func(w *world) {
 		older, younger := w.startService(false), w.startService(false)
-		stranger := w.newMember()
-		older.admit(stranger)
+		foreign := w.newMember()
+		older.admit(foreign)
 		follower := w.newMember()
 		listed := discover([]*member{follower})
 		listed.list(younger.members...)
 		w.succeeds(follower.join(w.until(time.Minute)))
-		listed.list(append(younger.members, stranger)...)
+		listed.list(append(younger.members, foreign)...)
 		w.within(3*rules.StaleFor, "one cluster ends", func() bool { return younger.held.Err() != nil })
-		w.awaitCluster(time.Minute, stranger.clusterID())
+		w.awaitCluster(time.Minute, foreign.clusterID())
 		w.wantUndisturbed(older)
 	})
 }

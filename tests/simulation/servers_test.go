@@ -1,7 +1,6 @@
 package simulation_test
 
 import (
-	"context"
 	"hash/crc32"
 	"math/rand/v2"
 	"strconv"
@@ -18,11 +17,9 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// servers watches the Raft servers of a world that has one cluster. It compares their logs entry
-// by entry, makes their disks slow, and has them take snapshots at any moment.
+// servers compares the logs of the Raft servers of one cluster, entry by entry.
 type servers struct {
-	w  *world
-	of map[*member]*server
+	w *world
 
 	mu        sync.Mutex // guards the fields below, and server.log and server.compared
 	stored    map[entryPlace]entryContent
@@ -52,27 +49,6 @@ type server struct {
 
 	log      store.Store // of the current Raft, without delays
 	compared uint64      // the entries up to this index were compared with the committed ones
-}
-
-// watchServers must be called before the members start.
-func watchServers(w *world) *servers {
-	all := &servers{
-		w: w, of: map[*member]*server{},
-		stored: map[entryPlace]entryContent{}, before: map[entryPlace]uint64{}, committed: map[uint64]entryContent{},
-	}
-	for _, m := range w.members {
-		s := &server{all: all, name: m.cfg.Name}
-		all.of[m] = s
-		m.hooks.Applied = s.compareApplied
-		m.hooks.Snapshots = func(snaps raft.SnapshotStore) raft.SnapshotStore { return slowSnapshots{snaps, s} }
-		m.hooks.Store = func(log store.Store) store.Store {
-			all.mu.Lock()
-			defer all.mu.Unlock()
-			s.log, s.compared = skipSync(log), 0
-			return watchedLog{log, s}
-		}
-	}
-	return all
 }
 
 // agrees records value under key if it is the first, and reports whether it equals the first.
@@ -132,21 +108,6 @@ func (s *server) compareApplied(r *raftfsm.Result) {
 	s.compared = r.Index
 }
 
-type watchedLog struct {
-	store.Store
-	server *server
-}
-
-func (w watchedLog) StoreLogs(logs []*raft.Log) error {
-	w.server.compareStored(w.Store, logs)
-	return w.Store.StoreLogs(logs)
-}
-
-func (w watchedLog) GetLog(index uint64, l *raft.Log) error {
-	delay(&w.server.slowReads, 100*time.Millisecond)
-	return w.Store.GetLog(index, l)
-}
-
 // delay sleeps for up to most while a fault is in effect.
 func delay(faults *atomic.Int32, most time.Duration) {
 	if faults.Load() > 0 {
@@ -188,31 +149,6 @@ func (m *member) raftServer() *raftserver.Replica {
 func (m *member) campaign() {
 	if c, r := m.cluster(), m.raftServer(); c != nil && r != nil && c.Status().Role == distlock.Voter {
 		_ = r.CampaignNow() // a fault may lose the request
-	}
-}
-
-// takeSnapshots makes each server take snapshots at random moments, until stop is called. Few
-// entries stay in the log, so a server that falls behind must install a snapshot.
-func (all *servers) takeSnapshots() (stop func()) {
-	ctx, cancel := context.WithCancel(context.Background())
-	var wg sync.WaitGroup
-	for m, s := range all.of {
-		rng := all.w.rngFor(m.i, -1)
-		wg.Go(func() {
-			for ; ctx.Err() == nil; sleepUpTo(rng, time.Second) {
-				r := m.raftServer()
-				if r == nil {
-					continue
-				}
-				if err := r.Snapshot(rng.Uint64N(100)); err == nil {
-					s.checkLogFollowsSnapshot(r)
-				}
-			}
-		})
-	}
-	return func() {
-		cancel()
-		wg.Wait()
 	}
 }
 

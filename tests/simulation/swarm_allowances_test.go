@@ -6,11 +6,11 @@ type allowance string
 
 // These explain a lost lock. See faultLedger.
 const (
-	holderWasHit    allowance = "lost lock: a fault has hit the holder's own process"
-	majorityWasHit  allowance = "lost lock: most voters were dead, troubled or cut off from the holder"
-	leaderWasHit    allowance = "lost lock: a fault has hit the leader, and SessionTTL is below its default"
-	witnessWasHit   allowance = "lost lock: the witness was in trouble"
-	clusterWasRival allowance = "lost lock: a broken condition has allowed another cluster"
+	holderWasHit     allowance = "lost lock: a fault has hit the holder's own process"
+	majorityWasHit   allowance = "lost lock: most voters were dead, troubled or cut off from the holder"
+	leaderWasHit     allowance = "lost lock: a fault has hit the leader, and SessionTTL is below its default"
+	witnessWasHit    allowance = "lost lock: the witness was in trouble"
+	secondClusterRan allowance = "lost lock: a broken condition has allowed another cluster"
 )
 
 // These call the operator. See swarm.needForOperator.

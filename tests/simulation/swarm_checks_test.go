@@ -25,6 +25,7 @@ type swarmChecker struct {
 	ticks    map[keyOfCluster]bool
 	servers  map[wire.UUID]*servers
 	revoked  []distlock.Fence // Revoke was called for them
+	greatest distlock.Fence   // of all grants, also after the checks have ended
 }
 
 type keyOfCluster struct {
@@ -81,6 +82,23 @@ func (ch *swarmChecker) hasEndedChecks() bool {
 	return ch.endedBy != ""
 }
 
+func (ch *swarmChecker) hasGranted(cluster wire.UUID) bool {
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	return slices.Contains(ch.granting, cluster)
+}
+
+// hasGrantedAfter reports whether another cluster has begun to grant after old.
+func (ch *swarmChecker) hasGrantedAfter(old wire.UUID) bool {
+	return ch.hasGranted(old) && ch.latestCluster() != old
+}
+
+func (ch *swarmChecker) greatestFence() distlock.Fence {
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	return ch.greatest
+}
+
 // latestCluster returns the last cluster that has begun to grant. One must have.
 func (ch *swarmChecker) latestCluster() wire.UUID {
 	ch.mu.Lock()
@@ -108,6 +126,7 @@ func (ch *swarmChecker) granted(p *swarmProcess, c claim, asked callStart, lock 
 	if !p.wouldRun() {
 		return h
 	}
+	ch.greatest = max(ch.greatest, lock.Fence())
 	if p.host.service == copiedService {
 		w.errorf("a copy of the record is in use: m%d has taken %q", p.host.i, lock.Key())
 	}
@@ -156,7 +175,7 @@ func (ch *swarmChecker) hasResumedBlindlyLocked(p *swarmProcess, cluster wire.UU
 // excuseLocked ends the checks that depend on broken, unless a witness replaces those conditions.
 func (ch *swarmChecker) excuseLocked(broken ...condition) {
 	s := ch.swarm
-	if s.plan.hasWitness() || s.plan.keepsLocks {
+	if s.reliesOnWitness() || s.plan.keepsLocks {
 		return
 	}
 	for _, c := range broken {
@@ -257,7 +276,7 @@ func (ch *swarmChecker) lostSession(p *swarmProcess, h *swarmHold) {
 	case cause != "":
 		s.allow(cause)
 	case ch.hasEndedChecks():
-		s.allow(clusterWasRival)
+		s.allow(secondClusterRan)
 	default:
 		s.w.errorf("a lock is lost, and no fault explains that: %v", h.hold)
 	}
@@ -300,7 +319,7 @@ func (s *swarm) takeAnchor() {
 // DataDir ends a durable cluster, or without a witness the loss of its directories.
 func (s *swarm) checkAnchor() {
 	c := s.replicas[0].cluster()
-	mayBeReplaced := !s.plan.hasWitness() && (s.shrunk || s.checker.hasEndedChecks())
+	mayBeReplaced := !s.reliesOnWitness() && (s.shrunk || s.checker.hasEndedChecks())
 	staysDurable := s.plan.isDurable() && s.durable
 	resumes := staysDurable && !s.reformed && !mayBeReplaced
 	mustLast := resumes || s.plan.keepsLocks

@@ -27,6 +27,8 @@ var otherFaults = []stepKind{
 	{name: "lose packets", do: (*swarm).losePackets},
 	{name: "break streams", do: (*swarm).breakStreams},
 	{name: "limit sockets", do: (*swarm).limitSockets},
+	{name: "cut one link in one direction", do: (*swarm).cutLinkOneWay},
+	{name: "freeze the network", do: (*swarm).freezeNetwork},
 	{name: "pause", do: (*swarm).pause},
 	{name: "overload", do: (*swarm).overload},
 	{name: "switch machines off", do: (*swarm).switchOff},
@@ -163,6 +165,11 @@ func (s *swarm) cutLinks(step swarmStep) {
 	})
 }
 
+func (s *swarm) cutLinkOneWay(step swarmStep) {
+	sender, receiver := s.beginFault(step)[0], s.pick(step.rng, 1)[0]
+	s.cutWhere(step.lasts, func(from, to *replica) bool { return from == sender && to == receiver })
+}
+
 // missElection starts an election while a process is cut off. Its links return one by one, so it
 // may hear the old leader before the new one.
 func (s *swarm) missElection(step swarmStep) {
@@ -284,6 +291,18 @@ func (s *swarm) pause(step swarmStep) {
 			r.pause()
 			s.later(step.lasts, r.thaw)
 		}
+	}
+}
+
+// freezeNetwork stops the sockets of the targets. Unlike in a pause, their clocks run on.
+func (s *swarm) freezeNetwork(step swarmStep) {
+	for _, r := range s.beginTrouble(step) {
+		s.w.net.Freeze(r.ip)
+		s.later(step.lasts, func() {
+			if !r.clock.Stopped() { // otherwise the end of that pause thaws them
+				s.w.net.Thaw(r.ip)
+			}
+		})
 	}
 }
 

@@ -29,6 +29,7 @@ type swarmHost struct {
 	*replica
 	service     swarmService
 	noVote      bool
+	unlisted    bool // discovery never gives its address
 	machine     string
 	clockRate   float64
 	disk        *swarmDisk
@@ -78,14 +79,15 @@ func (s *swarm) createIn(service swarmService, rng *rand.Rand, name, dir string,
 		name = fmt.Sprintf("%c-%d", 'a'+rng.IntN(26), len(s.created))
 	}
 	r := s.newReplica(name, dir)
-	machine := s.place(rng, r)
+	machine := s.assignMachine(rng, r)
 	s.reuseAddress(r, service)
-	r.cfg.NoVote, r.cfg.JoinTimeout = noVote, 0
+	r.cfg.NoVote, r.cfg.JoinTimeout = noVote, p.joinTimeout
 	r.cfg.MaxState, r.cfg.Defaults = p.maxState, p.defaults.options()
 	if p.zones {
 		r.cfg.Zone = oneOf(rng, "east", "west", "north")
 	}
 	h := &swarmHost{replica: r, service: service, noVote: noVote, machine: machine, clockRate: 1, createdAt: time.Now()}
+	h.unlisted = p.hidesClients && noVote || p.discovery == bySeeds && r.i >= p.size
 	h.disk = newSwarmDisk(s, h)
 	if p.slowestClock != 0 { // Go's timers have the rate 1, which is in each range
 		h.clockRate = p.slowestClock * oneOf(rng, 1, 1, 1.1, 1.2)
@@ -93,7 +95,7 @@ func (s *swarm) createIn(service swarmService, rng *rand.Rand, name, dir string,
 	}
 	if p.wallsDiffer {
 		// No clock is behind, because virtual time begins in 2000, as gossip.Millis does. All starts
-		// before that would get the same time, so gossip could not tell which instance is the latest.
+		// before that would get the same time. onClocksThatGoBack plays that.
 		h.skew.Store(int64(oneOf[time.Duration](rng, 48, 24, 0) * time.Hour))
 	}
 	r.hooks.Wall = func() time.Time { return time.Now().Add(time.Duration(h.skew.Load())) }
@@ -122,18 +124,20 @@ func (s *swarm) use(next swarmSettings) {
 // configuration returns a function that gives r the present settings of the fleet. It also undoes
 // each mistake of the operator.
 func (s *swarm) configuration(r *replica) func(*distlock.Config) {
-	settings, dir := s.settings, s.directory("")
+	settings, dir := s.settings, s.directory()
 	var peers []string
 	var discover func(context.Context) ([]string, error)
 	switch s.plan.discovery {
-	case byList:
+	case byList, bySeeds:
 		for _, o := range s.created[:s.plan.size] {
 			peers = append(peers, o.cfg.Bind)
 		}
 	case byName:
 		peers = rightPeers
 	case byDiscover:
-		discover = s.discover
+		discover = s.discoverFor(r)
+	case byWrongPeers:
+		peers = wrongPeers
 	}
 	return func(cfg *distlock.Config) {
 		cfg.Name, cfg.Group, cfg.Peers, cfg.Discover, cfg.SessionTTL = r.name, "", peers, discover, settings.ttl

@@ -54,9 +54,30 @@ var (
 				someOf(rng, 1, 2, p.fitting(kindsNamed("miss an election", "miss an election", "fall behind with slow snapshots"))),
 				someOf(rng, 0, 2, p.fitting(kindsNamed("campaign", "isolate each", "cut in one direction", "kill", "slow writes", "cut the power during a write"))),
 			)
-			p.addSteps(rng, kinds, []targets{theLeader, anyOne, anyOne}, stepPace{
+			p.addSteps(rng, kinds, []targets{theLeader, anyOne, anyOne}, stepTiming{
 				count: 6 + rng.IntN(10), gaps: []time.Duration{500 * time.Millisecond}, lengths: []time.Duration{time.Second, 3 * time.Second}, inTurn: !oneIn(rng, 3),
 			})
+		},
+	}
+
+	// While most voters live, the cluster must recover soon from any number of faults.
+	onOverlappingFaults = swarmFocus{
+		name: "overlapping faults",
+		fleet: func(p *swarmPlan, rng *rand.Rand) {
+			p.size, p.clients, p.voters, p.troubledStart = oneOf(rng, 3, 5), 0, oneOf(rng, 3, 5), false
+			p.settings.witness, p.settings.durable, p.settings.ttl = false, false, shortestSessionTTL
+			p.snapshots, p.plainMemory = true, false
+			p.callEvery = 200 * time.Millisecond
+			p.demands.servedWithin, p.demands.comparesLogs = recoverWithin, true
+		},
+		steps: func(p *swarmPlan, rng *rand.Rand) {
+			kinds := kindsNamed("isolate each", "cut single links", "cut one link in one direction", "cut in one direction", "miss an election",
+				"delay", "lose packets", "break streams", "overload", "freeze the network", "pause", "slow reads", "slow snapshots")
+			whom := []targets{theLeader, anyOne}
+			timing := stepTiming{count: 4 + rng.IntN(8), gaps: []time.Duration{1500 * time.Millisecond}, lengths: []time.Duration{5 * time.Second}}
+			p.addSteps(rng, kinds, whom, timing)
+			p.addSteps(rng, kindsNamed("kill"), whom, oneAtATime(rng.IntN(2), time.Second))
+			p.addSteps(rng, kinds, whom, timing)
 		},
 	}
 
@@ -114,7 +135,7 @@ var (
 		},
 		steps: func(p *swarmPlan, rng *rand.Rand) {
 			kinds := p.fitting(kindsNamed("kill", "restart gracefully", "pause", "isolate each", "cut in one direction", "cut single links", "delay", "break streams"))
-			p.addSteps(rng, someOf(rng, 1, 3, kinds), []targets{theLeader, anyOne, anySome}, stepPace{
+			p.addSteps(rng, someOf(rng, 1, 3, kinds), []targets{theLeader, anyOne, anySome}, stepTiming{
 				count: 2 + rng.IntN(5), gaps: []time.Duration{20 * time.Millisecond, 300 * time.Millisecond}, lengths: []time.Duration{time.Second, 8 * time.Second},
 			})
 		},
@@ -146,14 +167,19 @@ var (
 			updates := p.fitting(kindsNamed("add directories", "add the witness", "add the witness, and roll back", "update the timeouts, and roll back"))
 			p.addSteps(rng, updates, []targets{anyOne}, oneAtATime(1, 2*time.Second))
 			meanwhile := p.fitting(kindsNamed("kill", "partition", "pause", "scale up", "scale down", "pause a job", "trigger a job"))
-			p.addSteps(rng, meanwhile, []targets{theLeader, anyOne}, stepPace{
+			p.addSteps(rng, meanwhile, []targets{theLeader, anyOne}, stepTiming{
 				count: rng.IntN(4), gaps: []time.Duration{2 * time.Second}, lengths: []time.Duration{4 * time.Second},
 			})
 		},
 	}
 )
 
-func drawFocus(rng, extra *rand.Rand) swarmFocus {
+func drawFocus(seed uint64, rng, extra *rand.Rand) swarmFocus {
+	// With a stream of its own, a change to this list leaves the plans of the other seeds as they are.
+	if own := rand.New(rand.NewPCG(seed, 3)); oneIn(own, 9) {
+		return oneOf(own, onIncidents, onIncidents, onIncidents, onIncidentsWithAWitness, onIncidentsWithAWitness,
+			onOperations, onOperations, onOverlappingFaults, onClocksThatGoBack)
+	}
 	if oneIn(rng, 5) {
 		return oneOf(rng, onKubernetes, onKubernetes, onKubernetes, onKubernetes,
 			onALongTimeout, onADatabase, onFixedMachines, onFixedMachines)
@@ -171,9 +197,9 @@ func drawFocus(rng, extra *rand.Rand) swarmFocus {
 	return oneOf(rng, onLeases, onLogs, onRollCall, onSuccessors, onTakeovers, onFirstStart, onReform, onUpdates)
 }
 
-// oneAtATime is the pace of steps that do not overlap, and each last at least for least.
-func oneAtATime(count int, least time.Duration) stepPace {
-	return stepPace{count: count, gaps: []time.Duration{2 * time.Second}, lengths: []time.Duration{least / 2}, least: least, inTurn: true}
+// oneAtATime is the timing of steps that do not overlap, and each last at least for least.
+func oneAtATime(count int, least time.Duration) stepTiming {
+	return stepTiming{count: count, gaps: []time.Duration{2 * time.Second}, lengths: []time.Duration{least / 2}, least: least, inTurn: true}
 }
 
 func kindsNamed(names ...string) (kinds []stepKind) {

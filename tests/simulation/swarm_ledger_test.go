@@ -144,7 +144,10 @@ func (l *faultLedger) observeRoles(h *swarmHost) {
 	n := testhook.Inspect(c).Node
 	id, term := n.Identity.IDs(), n.Term()
 	voters, _ := n.LocalRaft.VoterSet()
-	if voters[id.Server] && l.swarm.plan.listsWhatRuns() && !h.isListed(l.swarm.plan.dnsLag) {
+	isMissed := l.swarm.plan.listsWhatRuns() && !h.isListed(l.swarm.plan.dnsLag)
+	// A new cluster of unlisted processes must not excuse its own first grant.
+	isBeyondSeeds := h.unlisted && l.swarm.checker.hasGranted(id.Cluster)
+	if voters[id.Server] && (isMissed || isBeyondSeeds) {
 		l.swarm.checker.breaks(votersAreListed)
 	}
 	l.mu.Lock()

@@ -22,7 +22,7 @@ func (s *swarm) afterSilence() time.Duration {
 // afterUnprovenEnd returns the limit of a takeover that only a Platform can hasten.
 func (s *swarm) afterUnprovenEnd() time.Duration {
 	if s.plan.hasPlatform() {
-		return afterWords
+		return afterTerminationReports
 	}
 	return s.afterSilence()
 }

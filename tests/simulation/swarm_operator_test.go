@@ -14,6 +14,7 @@ import (
 
 const (
 	mostSwarmProcesses = 8
+	wrongGroup         = "other"
 	// An operator goes on with a rolling update after this time, even if a process is not ready.
 	updateReadyTimeout = 6 * time.Second
 )
@@ -63,7 +64,7 @@ var operatorMistakes = []stepKind{
 		}
 	}},
 	{name: "use another Secret", do: func(s *swarm, step swarmStep) {
-		s.misconfigure(s.choose(step)[0], step, func(cfg *distlock.Config) { cfg.Secret, cfg.Insecure = strings.Repeat("wrong", 8), false })
+		s.misconfigure(s.choose(step)[0], step, useWrongSecret)
 	}},
 	// Another service could take the record of a durable cluster that has stopped.
 	{name: "give another service the same Group", fits: func(p swarmPlan) bool { return p.hasWitness() && !p.isDurable() }, do: (*swarm).runOtherService},
@@ -207,35 +208,43 @@ func (s *swarm) stopForGood(r *replica, graceful bool, next func()) {
 	}
 }
 
-// scaleUp usually starts enough processes for a cluster of their own.
-func (s *swarm) scaleUp(step swarmStep) {
-	var added []*replica
-	for range min(max(1, s.expect-step.rng.IntN(4)/3), mostSwarmProcesses-len(s.replicas)) {
-		added = append(added, s.addProcess(step.rng))
+func (s *swarm) scaleUp(step swarmStep) { s.addEnoughForACluster(step.rng) }
+
+// addEnoughForACluster starts Expect processes, or sometimes one less.
+func (s *swarm) addEnoughForACluster(rng *rand.Rand, changes ...func(*distlock.Config)) (added []*replica) {
+	for range min(max(1, s.expect-rng.IntN(4)/3), mostSwarmProcesses-len(s.replicas)) {
+		added = append(added, s.addProcess(rng, changes...))
 	}
 	s.record("added: %s", names(added))
+	return added
 }
 
 // addProcess starts one more process that may vote.
-func (s *swarm) addProcess(rng *rand.Rand) *replica {
+func (s *swarm) addProcess(rng *rand.Rand, changes ...func(*distlock.Config)) *replica {
 	r := s.create(rng, "", "", false)
 	s.configuration(r)(&r.cfg)
+	for _, change := range changes {
+		change(&r.cfg)
+	}
 	s.start(r, randomDuration(rng, 300*time.Millisecond))
 	s.replicas = append(s.replicas, r)
 	return r
 }
 
-// scaleDown keeps as many processes that may vote as a new cluster needs.
 func (s *swarm) scaleDown(step swarmStep) {
-	s.stopEach(step, !oneIn(step.rng, 3), func(r *replica, graceful bool, _ time.Duration) {
-		_, mayVote := split(without(s.replicas, r), func(o *replica) bool { return s.host(o).noVote })
-		if len(mayVote) < max(1, s.expect) {
-			s.record("%s stays", r.name)
-			return
-		}
-		s.replicas, s.shrunk = without(s.replicas, r), true
-		s.stopForGood(r, graceful, func() {})
-	})
+	s.stopEach(step, !oneIn(step.rng, 3), func(r *replica, graceful bool, _ time.Duration) { s.removeUnlessNeeded(r, graceful) })
+}
+
+// removeUnlessNeeded stops r for good, but keeps as many processes that may vote as a new cluster
+// needs.
+func (s *swarm) removeUnlessNeeded(r *replica, graceful bool) {
+	_, mayVote := split(without(s.replicas, r), func(o *replica) bool { return s.host(o).noVote })
+	if len(mayVote) < max(1, s.expect) {
+		s.record("%s stays", r.name)
+		return
+	}
+	s.replicas, s.shrunk = without(s.replicas, r), true
+	s.stopForGood(r, graceful, func() {})
 }
 
 func (s *swarm) updateTimeouts(step swarmStep) {
@@ -295,12 +304,21 @@ func (u *swarmUpdate) renewNext() {
 
 // misconfigure restarts r with a wrong configuration, and later with the right one.
 func (s *swarm) misconfigure(r *replica, step swarmStep, mistake func(*distlock.Config)) {
-	s.ledger.noteFault(step.lasts, r)
+	s.correctLater(r, step.lasts)
 	s.restartWith(r, !oneIn(step.rng, 4), 0, mistake)
-	s.later(step.lasts, func() {
+}
+
+// correctLater counts the configuration of r as a fault for d, and then restarts r without it.
+func (s *swarm) correctLater(r *replica, d time.Duration) {
+	s.ledger.noteFault(d, r)
+	s.later(d, func() {
 		s.record("the mistake of %s is corrected", r.name)
 		s.restartWith(r, true, 0, s.configuration(r))
 	})
+}
+
+func useWrongSecret(cfg *distlock.Config) {
+	cfg.Secret, cfg.Insecure = strings.Repeat("wrong", 8), false
 }
 
 func (s *swarm) useWrongName(step swarmStep) {

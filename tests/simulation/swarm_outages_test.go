@@ -2,9 +2,14 @@ package simulation_test
 
 import (
 	"math/rand/v2"
+	"slices"
 	"time"
 
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/harness/fixture"
+	"github.com/godistlock/distlock/internal/harness/testhook"
+	"github.com/godistlock/distlock/internal/wire"
 )
 
 // This file has the failures for which docs/guarantees.md promises more than a recovery: that
@@ -56,6 +61,22 @@ var (
 		},
 	}
 
+	// After a restart, gossip lists two instances at one address. If the wall clock has gone back,
+	// the dead one seems to be the later one, and could hide the next cluster from a survivor.
+	onClocksThatGoBack = swarmFocus{
+		name: "clocks that go back",
+		fleet: func(p *swarmPlan, rng *rand.Rand) {
+			p.size, p.clients, p.troubledStart = oneOf(rng, 1, 1, 2), 1, false
+			p.settings.witness, p.settings.durable = true, false
+			p.settings.ttl = shortestSessionTTL // a long grace period would hide the delay
+			p.wallsDiffer = true
+		},
+		steps: func(p *swarmPlan, rng *rand.Rand) {
+			kind := stepKind{name: "restart the voters with earlier clocks", do: (*swarm).restartWithEarlierClocks}
+			p.addSteps(rng, []stepKind{kind}, []targets{everyOne}, oneAtATime(3, 10*time.Second))
+		},
+	}
+
 	// A clock that was wrong for a moment matters if its fences outlive the cluster.
 	onClockSteps = swarmFocus{
 		name: "a short step of the clocks",
@@ -92,7 +113,7 @@ var harmlessOutages = []stepKind{
 
 func everyReplica(*replica) bool { return true }
 
-// beatEvery returns the interval of the beats. It does not ask the library, so that a slower pace
+// beatEvery returns the interval of the beats. It does not ask the library, so that a longer one
 // does not shorten the outages.
 func (s *swarm) beatEvery() time.Duration { return min(s.settings.witnessTimeout/8, 5*time.Second) }
 
@@ -174,6 +195,28 @@ func (s *swarm) restartWithProof(step swarmStep) {
 	const roundTrips = 20 // to end the cluster, to found the next one, and for one lock each
 	limit += roundTrips * 2 * s.plan.latency
 	s.mustServe(s.replicas, limit, "the restarts prove the deaths")
+}
+
+// restartWithEarlierClocks checks the manual's limit for a restart in place. The client must not
+// need all of it: a missed probe tells it which instance is dead.
+func (s *swarm) restartWithEarlierClocks(step swarmStep) {
+	s.awaitReady(s.replicas...)
+	// Gossip orders two instances by their clocks if it has discovered both within a second.
+	s.wait(2 * time.Second)
+	clients, servers := split(s.choose(step), func(r *replica) bool { return s.host(r).noVote })
+	old, dead := clusterOf(clients[0].cluster()), map[wire.UUID]bool{}
+	for _, r := range servers {
+		dead[testhook.Inspect(r.cluster()).Node.Config.Instance] = true
+		s.restartWith(r, false, 0, func(*distlock.Config) { s.host(r).skew.Add(-int64(time.Hour)) })
+	}
+	deadline := time.Now().Add(afterARestart)
+	view := testhook.Inspect(clients[0].cluster()).Node.Peers.Gossip
+	seemsAlive := func(m gossip.Member) bool { return dead[m.Instance] && m.State == gossip.Alive }
+	mayFollow := func() bool { return s.checker.hasGrantedAfter(old) && !slices.ContainsFunc(view.Members(), seemsAlive) }
+	if s.waitFor(afterARestart-2*restartSlack, mayFollow) {
+		s.mustServe(clients, restartSlack, "the dead instances have missed a probe")
+	}
+	s.keepsPromise(s.replicas, time.Until(deadline))
 }
 
 // stepClocksBriefly sets all clocks a day ahead, and right again. That breaks no condition, because

@@ -34,6 +34,17 @@ const (
 
 const shortestSessionTTL = 2 * time.Second
 
+// discoveryMethod is how the processes of a fleet find each other.
+type discoveryMethod string
+
+const (
+	byList       discoveryMethod = "a fixed list of all"
+	bySeeds      discoveryMethod = "a fixed list of the first processes"
+	byName       discoveryMethod = "a DNS name"
+	byDiscover   discoveryMethod = "Discover"
+	byWrongPeers discoveryMethod = "Peers where nothing runs"
+)
+
 // swarmPlan is all that a seed decides before the run begins.
 type swarmPlan struct {
 	swarmSite
@@ -53,6 +64,10 @@ type swarmPlan struct {
 	isWholeSetup   bool // the focus has chosen all settings, and the discovery
 	troubledStart  bool // the steps do not wait for the first cluster
 	keepsLocks     bool // the rules promise that its steps cost no lock, and keep the first cluster
+
+	joinTimeout time.Duration // 0: the default
+	firstStart  func(*swarm)  // nil: swarm.startAll
+	demands     recoveryDemands
 
 	calls     []swarmCall
 	sideCalls []swarmCall
@@ -134,6 +149,8 @@ func (p swarmPlan) String() string {
 
 func oneIn(rng *rand.Rand, n int) bool { return rng.IntN(n) == 0 }
 
+func oneOf[T any](rng *rand.Rand, choices ...T) T { return choices[rng.IntN(len(choices))] }
+
 // someOf returns from least to most of the choices, in a random order.
 func someOf[T any](rng *rand.Rand, least, most int, choices []T) (some []T) {
 	n := min(least+rng.IntN(most-least+1), len(choices))
@@ -147,7 +164,7 @@ func drawSwarmPlan(seed uint64) swarmPlan {
 	rng := rand.New(rand.NewPCG(seed, 1))
 	// A change to what extra draws leaves the rest of each plan as it is.
 	extra := rand.New(rand.NewPCG(seed, 2))
-	focus := drawFocus(rng, extra)
+	focus := drawFocus(seed, rng, extra)
 	p := swarmPlan{focus: focus.name}
 	p.drawFleet(rng)
 	p.drawApplication(rng)
@@ -234,36 +251,36 @@ func (p *swarmPlan) drawAnySteps(rng *rand.Rand) {
 	if p.settings.witness {
 		outlasts += p.settings.witnessTimeout
 	}
-	pace := stepPace{
+	timing := stepTiming{
 		count: 3 + rng.IntN(6), gaps: []time.Duration{50 * time.Millisecond, time.Second, outlasts}, lengths: []time.Duration{outlasts, 2 * outlasts, 3 * outlasts},
 	}
 	switch rng.IntN(16) {
 	case 0, 1, 2, 3, 4:
-		pace = stepPace{
+		timing = stepTiming{
 			count: 10 + rng.IntN(15), gaps: []time.Duration{100 * time.Millisecond, 1500 * time.Millisecond}, lengths: []time.Duration{time.Second, 3 * time.Second},
 		}
 	case 5: // long enough for a standby to replace a voter
-		pace.lengths = append(pace.lengths, 40*time.Second)
+		timing.lengths = append(timing.lengths, 40*time.Second)
 	}
-	p.addSteps(rng, kinds, whom, pace)
+	p.addSteps(rng, kinds, whom, timing)
 }
 
-// stepPace says how many steps a plan has, and how they follow each other.
-type stepPace struct {
+// stepTiming says how many steps a plan has, and how they follow each other.
+type stepTiming struct {
 	count         int
 	gaps, lengths []time.Duration // each step picks one as the limit of its own
 	least         time.Duration   // is added to each length
 	inTurn        bool            // the gap begins when the previous step is over
 }
 
-func (p *swarmPlan) addSteps(rng *rand.Rand, kinds []stepKind, whom []targets, pace stepPace) {
-	for range pace.count {
-		most := oneOf(rng, pace.lengths...)
+func (p *swarmPlan) addSteps(rng *rand.Rand, kinds []stepKind, whom []targets, timing stepTiming) {
+	for range timing.count {
+		most := oneOf(rng, timing.lengths...)
 		step := swarmStep{
 			kind: oneOf(rng, kinds...), whom: oneOf(rng, whom...), rng: rand.New(rand.NewPCG(rng.Uint64(), 0)),
-			after: randomDuration(rng, oneOf(rng, pace.gaps...)), lasts: pace.least + most/4 + randomDuration(rng, most-most/4),
+			after: randomDuration(rng, oneOf(rng, timing.gaps...)), lasts: timing.least + most/4 + randomDuration(rng, most-most/4),
 		}
-		if pace.inTurn && len(p.steps) > 0 {
+		if timing.inTurn && len(p.steps) > 0 {
 			step.after += p.steps[len(p.steps)-1].lasts
 		}
 		p.steps = append(p.steps, step)

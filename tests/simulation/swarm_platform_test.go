@@ -18,15 +18,15 @@ type swarmPlatform struct {
 	api   faultyAccess
 }
 
-// placedProcess is a process that has got an ID.
-type placedProcess struct {
+// platformProcess is a process that has got an ID.
+type platformProcess struct {
 	host     *swarmHost
 	instance *instance
 }
 
 func (p swarmPlatform) Self(ctx context.Context) (id, machine string, err error) {
 	h := p.swarm.host(p.api.r)
-	self := placedProcess{h, h.present.Load()}
+	self := platformProcess{h, h.present.Load()}
 	if err := p.call(ctx, func() {}); err != nil {
 		return "", "", err
 	}
@@ -42,7 +42,7 @@ func (p swarmPlatform) Gone(ctx context.Context, id string) (bool, error) {
 	var isGone bool
 	err := p.call(ctx, func() {
 		process, isKnown := p.swarm.processes.Load(id)
-		isGone = isKnown && process.(placedProcess).isSeenToHaveEnded()
+		isGone = isKnown && process.(platformProcess).isSeenToHaveEnded()
 	})
 	return isGone && err == nil, err
 }
@@ -54,7 +54,7 @@ func (p swarmPlatform) call(ctx context.Context, arrive func()) error {
 	return p.api.call(ctx, false, arrive)
 }
 
-func (p placedProcess) isSeenToHaveEnded() bool {
+func (p platformProcess) isSeenToHaveEnded() bool {
 	h := p.host
 	hasEnded := p.instance.Stopped() || h.exited.Load() == p.instance || h.present.Load() != p.instance
 	runsOrIsDeleted := h.off.Load() == 0 || h.gone.Load()

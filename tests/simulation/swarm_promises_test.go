@@ -16,15 +16,15 @@ import (
 
 // The limits of the manual. A time that it gives as "about" gets 2 s more.
 const (
-	anElection       = 3 * time.Second
-	aMoment          = 5 * time.Second // "a few seconds"
-	afterARestart    = 14 * time.Second
-	afterAnOutage    = 15 * time.Second
-	withOldPodsInDNS = 22 * time.Second
-	afterProofs      = fixture.DefaultSessionTTL + 3*time.Second
-	afterWords       = 25 * time.Second // the Platform knows that the servers have ended
-	bridgedOutage    = 2 * time.Minute
-	afterReform      = 12 * time.Second
+	anElection              = 3 * time.Second
+	aMoment                 = 5 * time.Second // "a few seconds"
+	afterARestart           = 14 * time.Second
+	afterAnOutage           = 15 * time.Second
+	withOldPodsInDNS        = 22 * time.Second
+	afterProofs             = fixture.DefaultSessionTTL + 3*time.Second
+	afterTerminationReports = 25 * time.Second // the Platform knows that the servers have ended
+	bridgedOutage           = 2 * time.Minute
+	afterReform             = 12 * time.Second
 )
 
 var (

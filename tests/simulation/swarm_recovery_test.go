@@ -1,6 +1,7 @@
 package simulation_test
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -14,6 +15,23 @@ const (
 	longestJobPause = time.Minute // after runs that have lost their sessions
 )
 
+// These limits count from the end of the last fault.
+const (
+	servedWithin     = 40 * time.Second // 20 s to replace a lost voter, 10 s to end a session
+	recoverWithin    = 20 * time.Second // the same with a short SessionTTL, if no majority was lost
+	oneClusterWithin = 15 * time.Second
+	fencesRiseWithin = time.Minute     // above those of another cluster
+	takeoverSlack    = 5 * time.Second // what a takeover may take beyond WitnessTimeout and SessionTTL
+)
+
+// recoveryDemands are further checks for a focus that draws only some kinds of faults.
+type recoveryDemands struct {
+	servedWithin time.Duration // replaces the constant unless it is zero
+	mergesInTime bool          // oneClusterWithin does not wait until all processes are served
+	reformsOnce  bool          // the processes name a lost voter, and one Reform is enough
+	comparesLogs bool          // the run proves nothing unless it has compared entries and snapshots
+}
+
 // checkEnd checks the recovery, once the last fault is over. The fleet must recover even if the run
 // has broken a condition.
 func (s *swarm) checkEnd() {
@@ -23,7 +41,16 @@ func (s *swarm) checkEnd() {
 	s.witness.heal()
 	s.settle()
 	s.record("the last fault is over")
+	calmSince := time.Now()
+	if s.plan.demands.mergesInTime && s.needForOperator() == "" {
+		defer time.AfterFunc(oneClusterWithin+s.plan.dnsLag, s.checkOneCluster).Stop()
+	}
 	s.awaitRecovery()
+	s.awaitOneLeader()
+	s.awaitRisingFences(calmSince.Add(fencesRiseWithin))
+	if s.plan.demands.comparesLogs {
+		s.checker.serversOf(s.anchor.cluster).report()
+	}
 	s.checkAnchor()
 	s.resumeJobs()
 	s.awaitJobs()
@@ -31,10 +58,50 @@ func (s *swarm) checkEnd() {
 	s.awaitFreeKeys()
 }
 
+func (s *swarm) checkOneCluster() {
+	if clusters := s.w.clusters(); len(clusters) > 1 {
+		s.w.errorf("several clusters %s after the last fault: %v", oneClusterWithin, clusters)
+	}
+}
+
+// awaitOneLeader waits until the Status of each process is ready, and names the same leader.
+func (s *swarm) awaitOneLeader() {
+	if !s.eventually(servedWithin, func() bool {
+		leaders := map[string]bool{}
+		for _, r := range s.replicas {
+			c := r.cluster()
+			if c == nil || !c.Status().Ready {
+				return false
+			}
+			leaders[c.Status().Leader] = true
+		}
+		return len(leaders) == 1 && !leaders[""]
+	}) {
+		s.explain(s.replicas)
+		s.w.fatalf("the processes do not report one leader within %s", servedWithin)
+	}
+}
+
+// awaitRisingFences checks that the last cluster overtakes the fences of all others, also of those
+// that it has never met. While the history gets the grants, it checks more than that.
+func (s *swarm) awaitRisingFences(deadline time.Time) {
+	if !s.checker.hasEndedChecks() || s.checker.hasBroken(wallClocksAgree) {
+		return
+	}
+	greatest := s.checker.greatestFence()
+	if !s.eventually(time.Until(deadline), func() bool {
+		lock := s.mustLock(s.replicas[0], lastingRequest(s.work.freshKey()))
+		s.w.unlock(lock)
+		return lock.Fence() > greatest
+	}) {
+		s.w.fatalf("the fences stay below %d for %s", greatest, fencesRiseWithin)
+	}
+}
+
 // recoveryLimit returns the time within which all processes can lock, after any mix of faults.
 func (s *swarm) recoveryLimit() time.Duration {
-	if !s.plan.hasWitness() || s.durable {
-		return servedWithin + s.plan.dnsLag
+	if !s.reliesOnWitness() || s.durable {
+		return cmp.Or(s.plan.demands.servedWithin, servedWithin) + s.plan.dnsLag
 	}
 	return s.longest.witnessTimeout + s.longest.ttl + takeoverSlack + s.plan.dnsLag
 }
@@ -46,7 +113,7 @@ func (s *swarm) needForOperator() allowance {
 	switch {
 	case s.deadBlockTheRollCall() && record.Vacant() && !record.HasEnded():
 		return deadAreListed
-	case s.plan.hasWitness() && !s.durable:
+	case s.reliesOnWitness() && !s.durable:
 		return ""
 	case hasVanished && s.ledger.hasLostMajority(s.plan.isDurable()):
 		return votersAreLost
@@ -67,6 +134,9 @@ func (s *swarm) awaitService() (unserved []*replica) {
 			break
 		}
 		s.allow(need)
+		if s.plan.demands.reformsOnce {
+			s.checkNeedForReform(unserved)
+		}
 		if need == deadAreListed {
 			s.unlistDead()
 		} else if !s.tryRepair(unserved, attempt > 1) {
@@ -75,12 +145,41 @@ func (s *swarm) awaitService() (unserved []*replica) {
 		_, unserved = s.served(s.recoveryLimit())
 	}
 	switch {
-	case len(unserved) == 0, !s.plan.hasWitness(), s.durable:
+	case len(unserved) == 0, !s.reliesOnWitness(), s.durable:
 	case record.Cluster.IsZero():
 		s.allow(founderMayBeDead)
 		_, unserved = s.served(2 * protocol.DefaultTimeouts().GiveUp)
 	}
 	return unserved
+}
+
+// checkNeedForReform checks that no Reform has been in vain, and that the operator can see which
+// process is lost. A process in Join says nothing before its timeout.
+func (s *swarm) checkNeedForReform(waiting []*replica) {
+	joined, _ := split(waiting, func(r *replica) bool { return r.cluster() != nil })
+	switch {
+	case s.reformAccepted:
+		s.explain(waiting)
+		s.w.fatalf("not served after Reform: %s", names(waiting))
+	case len(joined) > 0 && !slices.ContainsFunc(waiting, s.namesLostVoter):
+		s.explain(waiting)
+		s.w.fatalf("no process names a lost voter")
+	}
+}
+
+// namesLostVoter reports whether the Status or the last error of r has a voter that has vanished.
+func (s *swarm) namesLostVoter(r *replica) bool {
+	said := []string{r.lastProblem()}
+	if c := r.cluster(); c != nil {
+		for _, m := range c.Status().Members {
+			if m.Role == distlock.Voter && m.State != distlock.Alive {
+				said = append(said, m.Addr)
+			}
+		}
+	}
+	return slices.ContainsFunc(s.allHosts(), func(h *swarmHost) bool {
+		return h.vanished.Load() && strings.Contains(strings.Join(said, " "), h.cfg.Bind)
+	})
 }
 
 // awaitRecovery waits until one cluster serves all processes. It follows the runbook meanwhile.
@@ -117,6 +216,7 @@ func (s *swarm) tryRepair(waiting []*replica, namesGone bool) bool {
 	advised, others := split(waiting, advises("Reform"))
 	for _, r := range append(advised, others...) {
 		if s.reform(r, gone...) {
+			s.reformAccepted = true
 			return true
 		}
 	}

@@ -30,9 +30,9 @@ type lockCall struct {
 	began   time.Time
 
 	// Only these change.
-	rivals    []*lockCall    // those that were live for one of its keys since it began
-	lock      *distlock.Lock // nil without a grant
-	abandoned time.Time      // when the call or its lock was first seen to have ended
+	contenders []*lockCall    // those that were live for one of its keys since it began
+	lock       *distlock.Lock // nil without a grant
+	abandoned  time.Time      // when the call or its lock was first seen to have ended
 }
 
 func (ch *refusalChecker) begin(p *swarmProcess, r lockRequest) *lockCall {
@@ -44,8 +44,8 @@ func (ch *refusalChecker) begin(p *swarmProcess, r lockRequest) *lockCall {
 			other.abandoned = time.Now()
 		}
 		if slices.ContainsFunc(other.keys, func(key string) bool { return slices.Contains(r.keys, key) }) {
-			call.rivals = append(call.rivals, other)
-			other.rivals = append(other.rivals, call)
+			call.contenders = append(call.contenders, other)
+			other.contenders = append(other.contenders, call)
 		}
 	}
 	ch.live = append(ch.live, call)
@@ -76,7 +76,7 @@ func (ch *refusalChecker) failed(call *lockCall, err error) {
 	call.abandoned = time.Now()
 	switch {
 	case !isChecked:
-	case call.conflictsWith(slices.DeleteFunc(slices.Clone(call.rivals), call.provesGone)):
+	case call.conflictsWith(slices.DeleteFunc(slices.Clone(call.contenders), call.provesGone)):
 	case call.mayHaveLeftATimer():
 		ch.swarm.w.note("m%d is refused: %v", call.process.host.i, err)
 		ch.swarm.allow(ownTimerMayRun)
@@ -107,15 +107,15 @@ func (c *lockCall) provesGone(earlier *lockCall) bool {
 	return c.began.Sub(latest(earlier.abandoned, s.ledger.steadySince())) > lingers
 }
 
-// conflictsWith reports whether rivals can keep a request with the claim c waiting. In a semaphore,
-// it may also wait behind a request with a smaller limit.
-func (c claim) conflictsWith(rivals []*lockCall) bool {
+// conflictsWith reports whether contenders can keep a request with the claim c waiting. In a
+// semaphore, it may also wait behind a request with a smaller limit.
+func (c claim) conflictsWith(contenders []*lockCall) bool {
 	units, limit := c.weight, c.limit
-	for _, rival := range rivals {
-		if c.isExclusive() || rival.isExclusive() {
+	for _, contender := range contenders {
+		if c.isExclusive() || contender.isExclusive() {
 			return true
 		}
-		units, limit = units+rival.weight, min(limit, rival.limit)
+		units, limit = units+contender.weight, min(limit, contender.limit)
 	}
 	return units > limit
 }

@@ -2,6 +2,7 @@ package simulation_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
@@ -13,6 +14,11 @@ import (
 
 // This file has the place in which a fleet runs: its machines, its addresses and its DNS.
 
+var (
+	rightPeers = []string{"shop.test:7950"}
+	wrongPeers = []string{"10.9.9.9:7950"}
+)
+
 // swarmSite is the part of a plan that describes that place.
 type swarmSite struct {
 	nodes           int           // the pods share so many kernels; 0: each has its own
@@ -20,6 +26,9 @@ type swarmSite struct {
 	dnsLag          time.Duration // discovery is so far behind
 	silencesPods    bool          // the address of a deleted pod is silent; otherwise it refuses
 	reusesAddresses bool          // a new pod gets such an address
+
+	hidesClients      bool // discovery does not list processes with NoVote
+	unreliableLookups bool // see discoverFor
 }
 
 func (p *swarmPlan) drawSite(rng *rand.Rand) {
@@ -35,8 +44,8 @@ func (p *swarmPlan) drawSite(rng *rand.Rand) {
 	}
 }
 
-// place gives a new replica its kernel, and returns the name of its machine.
-func (s *swarm) place(rng *rand.Rand, r *replica) (machine string) {
+// assignMachine gives a new replica its kernel, and returns the name of its machine.
+func (s *swarm) assignMachine(rng *rand.Rand, r *replica) (machine string) {
 	if s.plan.nodes == 0 {
 		return fmt.Sprint("machine ", r.i)
 	}
@@ -135,30 +144,52 @@ func (s *swarm) unlistDead() {
 
 // isListed reports whether discovery gives the address of h, if it is lag behind.
 func (h *swarmHost) isListed(lag time.Duration) bool {
-	if h.service != ownService || h.unready.Load() > 0 || time.Since(h.createdAt) < lag {
+	if h.service != ownService || h.unlisted || h.unready.Load() > 0 || time.Since(h.createdAt) < lag {
 		return false
 	}
 	return !h.gone.Load() || h.staysListed.Load() || time.Since(h.goneAt) < lag
 }
 
 // listed returns the addresses that DNS and Discover give now.
-func (s *swarm) listed() (ips []netip.Addr) {
+func (s *swarm) listed() []netip.Addr { return s.listedWithLag(s.plan.dnsLag) }
+
+func (s *swarm) listedWithLag(lag time.Duration) (ips []netip.Addr) {
 	if s.listsNothing.Load() {
 		return nil
 	}
 	for _, h := range s.allHosts() {
-		if ip := netip.MustParseAddr(h.ip); h.isListed(s.plan.dnsLag) && !slices.Contains(ips, ip) {
+		if ip := netip.MustParseAddr(h.ip); h.isListed(lag) && !slices.Contains(ips, ip) {
 			ips = append(ips, ip)
 		}
 	}
 	return ips
 }
 
-func (s *swarm) discover(context.Context) (peers []string, _ error) {
-	for _, ip := range s.listed() {
-		peers = append(peers, ip.String()+":7950")
+// discoverFor returns Config.Discover for r. With unreliableLookups, each process has a lag of its
+// own, and its lookups may be slow, or fail at first.
+func (s *swarm) discoverFor(r *replica) func(context.Context) ([]string, error) {
+	lag, takes, worksFrom := s.plan.dnsLag, time.Duration(0), time.Now()
+	if s.plan.unreliableLookups {
+		rng := s.w.rngFor(r.i, -4)
+		lag, takes = oneOf(rng, lag, lag/2, 0), oneOf(rng, 0, 0, 0, 400*time.Millisecond)
+		if oneIn(rng, 8) {
+			worksFrom = worksFrom.Add(randomDuration(rng, 6*time.Second))
+			s.record("the lookups of %s fail for %s", r.name, time.Until(worksFrom))
+			s.postponeRecovery(time.Until(worksFrom))
+		}
 	}
-	return peers, nil
+	return func(ctx context.Context) (peers []string, _ error) {
+		if takes > 0 && !sleepWithin(ctx, takes) {
+			return nil, ctx.Err()
+		}
+		if time.Now().Before(worksFrom) {
+			return nil, errors.New("the registry does not answer")
+		}
+		for _, ip := range s.listedWithLag(lag) {
+			peers = append(peers, ip.String()+":7950")
+		}
+		return peers, nil
+	}
 }
 
 // swarmResolver resolves every name to the fleet.

@@ -25,6 +25,8 @@ import (
 //	swarm_faults_test.go      the faults of networks, machines, clocks and the witness
 //	swarm_disks_test.go       the faults of disks, and the comparison of the logs
 //	swarm_operator_test.go    restarts, scaling, updates and mistakes
+//	swarm_operations_test.go  those of whole fleets, with the default timeouts
+//	swarm_incidents_test.go   processes that start while others are in trouble
 //	swarm_rollout_test.go     the rolling update of a careful orchestrator
 //	swarm_setup_test.go       adding, removing and copying a witness
 //	swarm_outages_test.go     the failures that must cost nothing, or little time
@@ -74,17 +76,19 @@ type swarm struct {
 	updates            int           // a rolling update goes on only while it is the latest
 	longest            swarmSettings // has the longest timeouts of the run
 
-	shrunk   bool // a process has gone for good, with its name and its DataDir
-	reformed bool // Reform was called
+	shrunk         bool // a process has gone for good, with its name and its DataDir
+	reformed       bool // Reform was called
+	reformAccepted bool // tryRepair has called it without an error
 
 	pausedJobs []swarmJob // PauseJob was called for them
 
 	// Other goroutines use these too.
-	listsNothing atomic.Bool  // discovery gives no address
-	isFilled     atomic.Bool  // a step fills MaxState
-	longestTTL   atomic.Int64 // longest.ttl
-	processes    sync.Map     // each placedProcess, by its ID
-	allowed      sync.Map     // the allowances that have applied
+	listsNothing      atomic.Bool  // discovery gives no address
+	hasAdoptedWitness atomic.Bool  // see adoptWitness
+	isFilled          atomic.Bool  // a step fills MaxState
+	longestTTL        atomic.Int64 // longest.ttl
+	processes         sync.Map     // each platformProcess, by its ID
+	allowed           sync.Map     // the allowances that have applied
 
 	mu    sync.Mutex   // guards hosts, which other goroutines read too
 	hosts []*swarmHost // by the number of the member
@@ -96,8 +100,10 @@ func playSwarm(w *world, p swarmPlan) {
 	defer s.end(cancel)
 	s.record("%s", p)
 	s.workers.Go(s.ledger.follow)
-	for _, r := range s.replicas {
-		s.start(r, randomDuration(w.rng, p.startsWithin))
+	if p.firstStart != nil {
+		p.firstStart(s)
+	} else {
+		s.startAll()
 	}
 	if !p.troubledStart {
 		s.awaitRecovery()
@@ -133,12 +139,24 @@ func newSwarm(ctx context.Context, w *world, p swarmPlan) *swarm {
 	s.use(p.settings)
 	s.previous = p.settings
 	for i := range p.size + p.clients {
-		s.replicas = append(s.replicas, s.create(w.rng, "", s.directory(""), i >= p.size))
+		s.replicas = append(s.replicas, s.create(w.rng, "", s.directory(), i >= p.size))
 	}
 	for _, r := range s.replicas {
 		s.configuration(r)(&r.cfg)
 	}
 	return s
+}
+
+func (s *swarm) startAll() {
+	for _, r := range s.replicas {
+		s.start(r, randomDuration(s.w.rng, s.plan.startsWithin))
+	}
+}
+
+// timedAction is something that the test's goroutine does later, such as the repair of a fault.
+type timedAction struct {
+	at time.Time
+	do func()
 }
 
 // later runs do after d, on the test's goroutine. do may call later.

@@ -73,7 +73,7 @@ func TestVirtualAWorkerWithoutTheWitnessStaysTheOnlyHolder(t *testing.T) {
 					worker.callStart()
 				}
 				pods := []*member{s.startPod(), s.startPod(), s.startPod()}
-				w.run(afterWords, w.running()...)
+				w.run(afterTerminationReports, w.running()...)
 				s.locked(func() { s.pods = pods })
 				time.Sleep(2 * defaultTimeout)
 				if r := w.record(); r.HasEnded() != founds {

@@ -190,7 +190,7 @@ func TestVirtualAClusterGoesOnBesideAnotherServicesRecord(t *testing.T) {
 	})
 }
 
-func TestVirtualAStrangerLetsTheOwnerOfTheRecordRestart(t *testing.T) {
+func TestVirtualAnotherServiceLetsTheOwnerOfTheRecordRestart(t *testing.T) {
 	for _, listed := range []bool{false, true} {
 		t.Run(fmt.Sprint("Peers ", listed), func(t *testing.T) {
 			withWitness(t, func(w witnessed) {
@@ -200,11 +200,11 @@ func TestVirtualAStrangerLetsTheOwnerOfTheRecordRestart(t *testing.T) {
 					}
 					return w.deploy(n, withStore(w.store), withOwnSecret(word))
 				}
-				s, stranger := deploy(3, "a"), deploy(0, "b").startPod()
+				s, foreign := deploy(3, "a"), deploy(0, "b").startPod()
 				time.Sleep(time.Minute)
 				s.stopPods(s.all()...)
 				time.Sleep(3 * time.Second)
-				stranger.explains("may belong to another service")
+				foreign.explains("may belong to another service")
 				owner := s.startPod()
 				if listed {
 					time.Sleep(defaultTTL) // its grace period
