@@ -152,28 +152,6 @@ func TestVirtualPowerFailureWhileDirectoriesAreAdded(t *testing.T) {
 	})
 }
 
-// One of three durable processes restarts, and another dies permanently before the first is back.
-// Two of three then run with their directories, so locks are granted.
-func TestVirtualDeathDuringARestart(t *testing.T) {
-	virtual(t, 8, func(w *world) {
-		w.add(3, onDisk)
-		w.startVoters(3)
-		restarted := w.members[w.rng.IntN(3)]
-		if err := restarted.cluster().Leave(w.until(20 * time.Second)); err != nil {
-			w.fatalf("Leave: %v", err)
-		}
-		others := w.others(restarted)
-		sleepUpTo(w.rng, 5*time.Second)
-		others[0].crash()
-		sleepUpTo(w.rng, 5*time.Second)
-		restarted.crash() // cleans up after Leave
-		restarted.begin()
-		w.unlock(others[1].lock("k"))
-		<-restarted.joining.done
-		w.unlock(restarted.lock("k"))
-	})
-}
-
 // One of three durable processes leaves and stays away for longer than membership.LostAfter. Then
 // another dies, and the first returns. Two of three run with their directories, so locks are
 // granted.

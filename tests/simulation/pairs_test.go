@@ -51,6 +51,7 @@ var sampleOfPairs = []string{
 	"database/6/2s/cut-off/scale-down",
 	"machines/3/2s/scale-up/restart",
 	"machines/3/2s/crash/stop",
+	"machines/3/2s/stop/dead-node",
 }
 
 // pairSetup is a recommended setup of docs/deploying.md.
