@@ -54,6 +54,7 @@ var faults = []fault{
 	{"silent-leader-noticed-late", "internal/replica/campaign.go", "timeout := SuspectAfter + r.extension(last, heartbeatHops)",
 		`timeout := SuspectAfter + r.extension(last, heartbeatHops); if PLANTED && last.from != "" { timeout += base.MaxExtension }`},
 	{"restart-proves-nothing", "internal/bootstrap/witness/inquiry.go", "&& hasWaited &&", "&& hasWaited && !PLANTED &&"},
+	{"dead-instance-hides-its-successor", "internal/gossip/instances.go", "|| isReplaced(m, all) {", "|| isReplaced(m, all) && !PLANTED {"},
 
 	// The grace period and the roll call
 	{"no-grace-period", "internal/bootstrap/rules/grace.go", "length = max(w.LongestTTL, l.RecordTTL)",
