@@ -12,14 +12,13 @@ import (
 
 // These variables change what a simulation does, so a command without them gives another run.
 func TestAdviceNamesTheVariablesOfTheScenario(t *testing.T) {
-	t.Setenv("DISTLOCK_FLEET", "300")
-	t.Setenv("DISTLOCK_FLEETS", "")
-	t.Setenv("DISTLOCK_OPERATORS", "kill one")
+	t.Setenv("DISTLOCK_FLEET", "")
+	t.Setenv("DISTLOCK_PAIRS", "two words")
 	r := run{simulation: simulation{name: "TestA"}, seed: 7}
 
 	got := buildOptions{pkg: simulations}.advice(r, result{})
 
-	want := "  repeat: DISTLOCK_FLEET=300 DISTLOCK_OPERATORS='kill one' go run ./tests/replay run -seed 7 TestA\n"
+	want := "  repeat: DISTLOCK_PAIRS='two words' go run ./tests/replay run -seed 7 TestA\n"
 	if got != want {
 		t.Errorf("got %q; want %q", got, want)
 	}
