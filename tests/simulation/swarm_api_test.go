@@ -73,6 +73,38 @@ func TestFewSeedsDrawEachCall(t *testing.T) {
 	}
 }
 
+// A wrong weight or stepKind.fits could keep a part of the swarm out of every sweep.
+func TestASweepDrawsEachFocusAndStep(t *testing.T) {
+	t.Parallel()
+	focuses, kinds := map[string]bool{}, map[string]bool{}
+	for seed := range uint64(20_000) {
+		p := drawSwarmPlan(seed)
+		focuses[p.focus] = true
+		for _, step := range p.steps {
+			kinds[step.kind.name] = true
+		}
+	}
+	for _, focus := range []swarmFocus{
+		onAnything, onLeases, onLogs, onRollCall, onSuccessors, onTakeovers, onFirstStart, onReform, onUpdates,
+		onIncidents, onIncidentsWithAWitness, onOperations, onOverlappingFaults, onClocksThatGoBack,
+		onKubernetes, onALongTimeout, onADatabase, onFixedMachines,
+		onOutages, onRestartsInPlace, onCopies, onAddingTheWitness, onClockSteps, onRemovingDirectories,
+		onBursts, onTimers, onMovingVotes, onALowerTimeout, onOneVoter,
+	} {
+		if !focuses[focus.name] {
+			t.Errorf("no plan has the focus on %s", focus.name)
+		}
+	}
+	for _, kind := range slices.Concat(
+		partitionFaults, otherFaults, diskFaults, witnessFaults, operatorActions, operatorMistakes, fleetOperations,
+		scalingInIncidents, harmlessOutages, waysToAddTheWitness, shortWitnessEvents, longWitnessEvents, machineEvents,
+	) {
+		if !kinds[kind.name] {
+			t.Errorf("no plan has the step %q", kind.name)
+		}
+	}
+}
+
 // lockAPI returns the methods of Cluster and Lock, the fields of Config, and the lock options.
 func lockAPI(t *testing.T) (names []string) {
 	for _, typ := range []reflect.Type{reflect.TypeFor[*distlock.Cluster](), reflect.TypeFor[*distlock.Lock]()} {

@@ -321,6 +321,16 @@ func (s *swarm) overload(step swarmStep) {
 	s.postponeRecovery(step.lasts + 2*lag)
 }
 
+// crashIfSpare kills a process and restarts it in place. A voter in memory is then lost, so nothing
+// happens until the last one has been replaced.
+func (s *swarm) crashIfSpare(step swarmStep) {
+	isRestarting := func(r *replica) bool { return len(r.busy) > 0 || r.cluster() == nil }
+	if slices.ContainsFunc(s.replicas, isRestarting) || s.w.voterCount() < min(s.plan.size, s.plan.voters) {
+		return
+	}
+	s.restartInPlace(s.choose(step)[0], false, oneOf(step.rng, 0, step.lasts, step.lasts))
+}
+
 // switchOff kills processes with their machines, which are silent until they have booted again.
 func (s *swarm) switchOff(step swarmStep) {
 	some := s.beginFault(step)

@@ -132,6 +132,10 @@ func (s *swarm) configuration(r *replica) func(*distlock.Config) {
 		for _, o := range s.created[:s.plan.size] {
 			peers = append(peers, o.cfg.Bind)
 		}
+	case byEditedList:
+		for _, o := range append(without(s.replicas, r), r) {
+			peers = append(peers, o.cfg.Bind)
+		}
 	case byName:
 		peers = rightPeers
 	case byDiscover:

@@ -68,16 +68,24 @@ var (
 			p.settings.witness, p.settings.durable, p.settings.ttl = false, false, shortestSessionTTL
 			p.snapshots, p.plainMemory = true, false
 			p.callEvery = 200 * time.Millisecond
+			p.calls = append(p.calls, swarmCall{"Locks", (*swarmWorker).readLocks})
+			if oneIn(rng, 3) {
+				p.alongside = callHeavily
+			}
 			p.demands.servedWithin, p.demands.comparesLogs = recoverWithin, true
 		},
 		steps: func(p *swarmPlan, rng *rand.Rand) {
+			p.expect = max(p.expect, p.size/2+1) // a second cluster would end the checks
 			kinds := kindsNamed("isolate each", "cut single links", "cut one link in one direction", "cut in one direction", "miss an election",
 				"delay", "lose packets", "break streams", "overload", "freeze the network", "pause", "slow reads", "slow snapshots")
 			whom := []targets{theLeader, anyOne}
-			timing := stepTiming{count: 4 + rng.IntN(8), gaps: []time.Duration{1500 * time.Millisecond}, lengths: []time.Duration{5 * time.Second}}
+			timing := stepTiming{count: 3 + rng.IntN(4), gaps: []time.Duration{1500 * time.Millisecond}, lengths: []time.Duration{5 * time.Second}}
 			p.addSteps(rng, kinds, whom, timing)
-			p.addSteps(rng, kindsNamed("kill"), whom, oneAtATime(rng.IntN(2), time.Second))
-			p.addSteps(rng, kinds, whom, timing)
+			crash := []stepKind{{name: "crash, if the cluster can spare a voter", do: (*swarm).crashIfSpare}}
+			for range 1 + rng.IntN(4) {
+				p.addSteps(rng, crash, whom, stepTiming{count: 1, gaps: timing.lengths, lengths: []time.Duration{2 * time.Second}})
+				p.addSteps(rng, kinds, whom, timing)
+			}
 		},
 	}
 

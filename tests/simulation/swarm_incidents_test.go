@@ -39,7 +39,7 @@ var (
 				p.troubledStart, p.wallsDiffer = false, false
 				p.allowCarefulUpdates()
 			}
-			p.demands.mergesInTime = true
+			p.demands.mergesInTime, p.demands.mergesFirst = true, true
 			p.demands.servedWithin = p.settings.witnessTimeout + p.settings.ttl + takeoverSlack + oneClusterWithin
 		},
 		steps: func(p *swarmPlan, rng *rand.Rand) {

@@ -24,11 +24,17 @@ var onOperations = swarmFocus{
 	},
 	steps: func(p *swarmPlan, rng *rand.Rand) {
 		p.expect, p.dnsLag = max(p.expect, p.size/2+1), 0
+		if p.platform == machines && !oneIn(rng, 3) {
+			p.discovery, p.expect = byEditedList, p.size/2+1
+		}
 		timing := stepTiming{count: 1, gaps: []time.Duration{5 * time.Second}, lengths: []time.Duration{5 * time.Second}, inTurn: true}
 		if oneIn(rng, 2) {
 			p.addSteps(rng, p.fitting(fleetOperations), []targets{everyOne}, timing)
 		} else {
 			timing.count += rng.IntN(3)
+		}
+		if p.discovery == byEditedList {
+			p.addSteps(rng, kindsNamed("scale up", "scale down"), []targets{anyOne, anySome}, oneAtATime(1, 5*time.Second))
 		}
 		timing.lengths = append(timing.lengths, oneOf(rng, 10*time.Second, 30*time.Second, time.Minute))
 		kinds := kindsNamed("restart gracefully", "kill", "reboot", "replace", "scale up", "scale down", "add directories", "pause", "partition",

@@ -74,6 +74,13 @@ var (
 		steps: func(p *swarmPlan, rng *rand.Rand) {
 			kind := stepKind{name: "restart the voters with earlier clocks", do: (*swarm).restartWithEarlierClocks}
 			p.addSteps(rng, []stepKind{kind}, []targets{everyOne}, oneAtATime(3, 10*time.Second))
+			if oneIn(rng, 2) {
+				p.settings.ttl = oneOf(rng, shortestSessionTTL, fixture.DefaultSessionTTL)
+				p.startsWithin, p.steps = 10*time.Millisecond, p.steps[:1]
+				p.steps[0].kind = stepKind{name: "restart new voters with earlier clocks", do: (*swarm).restartSoonWithEarlierClocks}
+				p.steps[0].after = 0
+				p.discovery, p.dnsLag = "", 0 // with Peers, the first cluster begins with a grace period
+			}
 		},
 	}
 
@@ -207,7 +214,7 @@ func (s *swarm) restartWithEarlierClocks(step swarmStep) {
 	old, dead := clusterOf(clients[0].cluster()), map[wire.UUID]bool{}
 	for _, r := range servers {
 		dead[testhook.Inspect(r.cluster()).Node.Config.Instance] = true
-		s.restartWith(r, false, 0, func(*distlock.Config) { s.host(r).skew.Add(-int64(time.Hour)) })
+		s.restartAnHourEarlier(r)
 	}
 	deadline := time.Now().Add(afterARestart)
 	view := testhook.Inspect(clients[0].cluster()).Node.Peers.Gossip
@@ -217,6 +224,21 @@ func (s *swarm) restartWithEarlierClocks(step swarmStep) {
 		s.mustServe(clients, restartSlack, "the dead instances have missed a probe")
 	}
 	s.keepsPromise(s.replicas, time.Until(deadline))
+}
+
+// restartSoonWithEarlierClocks restarts voters that the client has only just discovered. A missed
+// probe then does not tell it which instance is dead.
+func (s *swarm) restartSoonWithEarlierClocks(step swarmStep) {
+	_, servers := split(s.choose(step), func(r *replica) bool { return s.host(r).noVote })
+	for _, r := range servers {
+		s.restartAnHourEarlier(r)
+	}
+	const promised = 15 * time.Second
+	s.keepsPromise(s.replicas, promised)
+}
+
+func (s *swarm) restartAnHourEarlier(r *replica) {
+	s.restartWith(r, false, 0, func(*distlock.Config) { s.host(r).skew.Add(-int64(time.Hour)) })
 }
 
 // stepClocksBriefly sets all clocks a day ahead, and right again. That breaks no condition, because

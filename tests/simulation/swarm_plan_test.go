@@ -40,6 +40,7 @@ type discoveryMethod string
 const (
 	byList       discoveryMethod = "a fixed list of all"
 	bySeeds      discoveryMethod = "a fixed list of the first processes"
+	byEditedList discoveryMethod = "a list of all that ran when the process was configured"
 	byName       discoveryMethod = "a DNS name"
 	byDiscover   discoveryMethod = "Discover"
 	byWrongPeers discoveryMethod = "Peers where nothing runs"

@@ -28,6 +28,7 @@ const (
 type recoveryDemands struct {
 	servedWithin time.Duration // replaces the constant unless it is zero
 	mergesInTime bool          // oneClusterWithin does not wait until all processes are served
+	mergesFirst  bool          // with a witness, one cluster is left when all are served
 	reformsOnce  bool          // the processes name a lost voter, and one Reform is enough
 	comparesLogs bool          // the run proves nothing unless it has compared entries and snapshots
 }
@@ -192,6 +193,9 @@ func (s *swarm) awaitRecovery() {
 		}
 		s.explain(still)
 		s.w.fatalf("not served within %s: %s", limit+servedWithin, names(still))
+	}
+	if s.plan.demands.mergesFirst && s.reliesOnWitness() && len(s.w.clusters()) > 1 {
+		s.w.fatalf("several clusters, although all processes are served: %v", s.w.clusters())
 	}
 	if !s.eventually(oneClusterWithin, func() bool { return len(s.w.clusters()) == 1 && len(s.w.running()) == len(s.replicas) }) {
 		s.explain(s.replicas)

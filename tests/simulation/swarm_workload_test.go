@@ -194,6 +194,17 @@ func (k *swarmWorker) call(ctx context.Context, calls []swarmCall, longestPause 
 	}
 }
 
+// callHeavily runs two more workers that hardly pause, so that each fault hits calls in flight.
+func callHeavily(ctx context.Context, k *swarmWorker) {
+	calls := append(callsNamed("Lock", "TryLock", "cancel", "CheckFence"), k.swarm.plan.calls...)
+	var wg sync.WaitGroup
+	for range 2 {
+		worker := &swarmWorker{swarmProcess: k.swarmProcess, rng: rand.New(rand.NewPCG(k.rng.Uint64(), 0))}
+		wg.Go(func() { worker.call(ctx, calls, 30*time.Millisecond) })
+	}
+	wg.Wait()
+}
+
 // key returns k0, k1 or k2. The lower ones are more likely, so that workers compete for them.
 func (k *swarmWorker) key() string { return fmt.Sprint("k", k.rng.IntN(3)/2+k.rng.IntN(4)/3) }
 
@@ -391,6 +402,23 @@ func (k *swarmWorker) readHolders() {
 	var fence distlock.Fence
 	if len(holders) > 0 {
 		fence = holders[0].Fence
+	}
+	history.read(asked, key, fence)
+}
+
+func (k *swarmWorker) readLocks() {
+	history, key := k.swarm.w.history, k.keyToInspect()
+	asked := history.beginCall()
+	locks, err := k.c.Locks(k.ctx, key)
+	k.expect("locks", err)
+	if err != nil || !k.swarm.checker.countsAnswer(k.swarmProcess) {
+		return
+	}
+	var fence distlock.Fence
+	for _, l := range locks {
+		if l.Key == key && len(l.Holders) > 0 {
+			fence = l.Holders[0].Fence
+		}
 	}
 	history.read(asked, key, fence)
 }
