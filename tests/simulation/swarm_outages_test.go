@@ -210,35 +210,34 @@ func (s *swarm) restartWithEarlierClocks(step swarmStep) {
 	s.awaitReady(s.replicas...)
 	// Gossip orders two instances by their clocks if it has discovered both within a second.
 	s.wait(2 * time.Second)
+	isUnprobed := func(m gossip.Member) bool { return m.State == gossip.Alive }
+	s.restartAnHourEarlier(step, afterARestart, isUnprobed, "the dead instances have missed a probe")
+}
+
+// restartSoonWithEarlierClocks restarts voters that the client has only just discovered. A missed
+// probe then does not tell it which instance is dead, so it waits until gossip declares the death.
+func (s *swarm) restartSoonWithEarlierClocks(step swarmStep) {
+	const afterFailureDetection = 35 * time.Second
+	s.restartAnHourEarlier(step, afterFailureDetection, gossip.IsLive, "gossip has declared the deaths")
+}
+
+// restartAnHourEarlier restarts all voters, and checks that all processes are served within limit.
+// The client must follow the next cluster as soon as no dead instance may hide its successor.
+func (s *swarm) restartAnHourEarlier(step swarmStep, limit time.Duration, mayHide func(gossip.Member) bool, why string) {
 	clients, servers := split(s.choose(step), func(r *replica) bool { return s.host(r).noVote })
 	old, dead := clusterOf(clients[0].cluster()), map[wire.UUID]bool{}
 	for _, r := range servers {
 		dead[testhook.Inspect(r.cluster()).Node.Config.Instance] = true
-		s.restartAnHourEarlier(r)
+		s.restartWith(r, false, 0, func(*distlock.Config) { s.host(r).skew.Add(-int64(time.Hour)) })
 	}
-	deadline := time.Now().Add(afterARestart)
+	deadline := time.Now().Add(limit)
 	view := testhook.Inspect(clients[0].cluster()).Node.Peers.Gossip
-	seemsAlive := func(m gossip.Member) bool { return dead[m.Instance] && m.State == gossip.Alive }
-	mayFollow := func() bool { return s.checker.hasGrantedAfter(old) && !slices.ContainsFunc(view.Members(), seemsAlive) }
-	if s.waitFor(afterARestart-2*restartSlack, mayFollow) {
-		s.mustServe(clients, restartSlack, "the dead instances have missed a probe")
+	hides := func(m gossip.Member) bool { return dead[m.Instance] && mayHide(m) }
+	mayFollow := func() bool { return s.checker.hasGrantedAfter(old) && !slices.ContainsFunc(view.Members(), hides) }
+	if s.waitFor(limit-2*restartSlack, mayFollow) {
+		s.mustServe(clients, restartSlack, why)
 	}
 	s.keepsPromise(s.replicas, time.Until(deadline))
-}
-
-// restartSoonWithEarlierClocks restarts voters that the client has only just discovered. A missed
-// probe then does not tell it which instance is dead.
-func (s *swarm) restartSoonWithEarlierClocks(step swarmStep) {
-	_, servers := split(s.choose(step), func(r *replica) bool { return s.host(r).noVote })
-	for _, r := range servers {
-		s.restartAnHourEarlier(r)
-	}
-	const promised = 15 * time.Second
-	s.keepsPromise(s.replicas, promised)
-}
-
-func (s *swarm) restartAnHourEarlier(r *replica) {
-	s.restartWith(r, false, 0, func(*distlock.Config) { s.host(r).skew.Add(-int64(time.Hour)) })
 }
 
 // stepClocksBriefly sets all clocks a day ahead, and right again. That breaks no condition, because
