@@ -58,6 +58,8 @@ type call struct {
 	results uint64 // callState.results when it began
 	before  witness.Membership
 	limits  witness.Limits
+	// mayOverlap means that the call has the long lifetime of one that others may overlap.
+	mayOverlap bool
 
 	ctx    context.Context // of the store; it also ends when the result has been recorded
 	cancel context.CancelFunc
@@ -107,9 +109,9 @@ func (w *Witness) newCall(kind callKind) (_ *call, nextResult <-chan struct{}) {
 	}
 	c := &call{
 		isSwap: isSwap, began: time.Now(), results: w.calls.results, before: f.Membership, ended: make(chan error, 1),
-		limits: witness.CallLimits(w.cfg.WitnessTimeout, took, leaseLeft), pending: true,
+		limits: witness.CallLimits(w.cfg.WitnessTimeout, took, leaseLeft), mayOverlap: f.MayOverlap(), pending: true,
 	}
-	if !f.MayOverlap() {
+	if !c.mayOverlap {
 		c.limits = c.limits.Single(w.calls.expired)
 	}
 	c.ctx, c.cancel = context.WithTimeout(w.ctx, c.limits.Lifetime)

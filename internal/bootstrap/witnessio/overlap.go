@@ -26,10 +26,21 @@ func (w *Witness) makeRoom(ctx context.Context) error {
 	for ; len(running) > 0; running = w.runningCalls() {
 		c := running[0]
 		if err := w.await(ctx, c, c.ctx.Done()); c.ctx.Err() == nil {
+			cancelOverlapping(running)
 			return err
 		}
 	}
 	return nil
+}
+
+// cancelOverlapping ends the calls that are left from a leadership. Their lifetime is too long for
+// a process that can begin no other call meanwhile.
+func cancelOverlapping(calls []*call) {
+	for _, c := range calls {
+		if c.mayOverlap {
+			c.cancel()
+		}
+	}
 }
 
 // runningCalls returns the calls that have neither ended nor outlived their context.

@@ -3,6 +3,7 @@ package witnessio_test
 import (
 	"context"
 	"fmt"
+	"math"
 	"sync"
 	"testing"
 	"time"
@@ -123,4 +124,28 @@ func TestLocksOutlastTheDeathOfASlowServer(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The calls of a leader may hang for long, because it can begin others meanwhile. After it has lost
+// its cluster it cannot, so those calls must not keep it from a witness that works again.
+func TestHangingCallsOfAFormerLeaderDelayNoTakeover(t *testing.T) {
+	t.Parallel()
+	nodetest.Virtual(t, func(t *testing.T) {
+		s := newRecordStore()
+		p := &pooledStore{store: s}
+		cluster := distlocktest.New(t, 1, func(_ int, c *distlock.Config) { c.Witness, c.Group, c.SessionTTL = p, recordGroup, recordedTTL })
+		if _, err := cluster.Member(0).Lock(t.Context(), "before"); err != nil {
+			t.Fatal(err)
+		}
+		p.change(func() { p.deadUpTo = math.MaxInt })
+		time.Sleep(2 * s.get(t).Timeout)
+		successor := runningRecord() // has taken over meanwhile, and has died too
+		s.put(t, successor)
+		p.change(func() { p.deadUpTo = p.dialed })
+
+		promised := successor.Timeout + successor.SessionTTL + 5*time.Second
+		if _, err := cluster.Member(0).Lock(t.Context(), "after", distlock.Wait(promised)); err != nil {
+			t.Error(err)
+		}
+	})
 }
