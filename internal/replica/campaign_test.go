@@ -2,6 +2,7 @@ package replica
 
 import (
 	"log/slog"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -17,17 +18,7 @@ import (
 // in mid-call.
 func TestANewReplicaHasHadNoPreVote(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		server := wire.NewUUID()
-		r, err := Start(Config{
-			Server: server, Memory: NewMemory(), FSM: raftfsm.New(), Logger: base.NewRaftLog(slog.New(slog.DiscardHandler)),
-			OnResult: func(*raftfsm.Result) {},
-			Streams: NewStreams(server, Network{
-				CloseAll: func() {}, Resolve: func(wire.UUID) (string, bool) { return "", false }, Changed: func() <-chan struct{} { return nil },
-			}),
-		}, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
+		r := startUnconnected(t, nil)
 		defer r.Shutdown()
 		if silent, gone := r.suspects(); silent || gone {
 			t.Errorf("a new replica suspects its leader: silent %v, gone %v", silent, gone)
@@ -40,4 +31,47 @@ func TestANewReplicaHasHadNoPreVote(t *testing.T) {
 			t.Errorf("after a silence, the pause before the second pre-vote is %v; want %v", f.pause, firstPreVotePause)
 		}
 	})
+}
+
+// The first contact after a long silence may arrive while follow runs, which then wants to be called
+// again at a time long past. If that counted as lag, it would extend the timeouts of the recovery.
+func TestTheSilenceOfALeaderIsNoLag(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		var awaitsContact atomic.Pointer[Replica]
+		lag := &base.Lag{Yield: func() {
+			if r := awaitsContact.Swap(nil); r != nil {
+				r.validator.lastHeartbeat.Store(&contactID{term: 2, at: time.Now()})
+			}
+		}}
+		r := startUnconnected(t, lag)
+		defer r.Shutdown()
+		longAgo := time.Now()
+		time.Sleep(10 * time.Second)
+		awaitsContact.Store(r)
+		r.validator.lastHeartbeat.Store(&contactID{term: 1, at: longAgo})
+		time.Sleep(HeartbeatInterval)
+		if awaitsContact.Load() != nil {
+			t.Fatal("the replica has not looked for a contact")
+		}
+		if got := lag.Extension(1); got != 0 {
+			t.Errorf("an idle process has a lag of %v", got)
+		}
+	})
+}
+
+// startUnconnected starts a replica that has no configuration, and reaches no other server.
+func startUnconnected(t *testing.T, lag *base.Lag) *Replica {
+	t.Helper()
+	server := wire.NewUUID()
+	r, err := Start(Config{
+		Server: server, Memory: NewMemory(), FSM: raftfsm.New(), Logger: base.NewRaftLog(slog.New(slog.DiscardHandler)),
+		Lag: lag, OnResult: func(*raftfsm.Result) {},
+		Streams: NewStreams(server, Network{
+			CloseAll: func() {}, Resolve: func(wire.UUID) (string, bool) { return "", false }, Changed: func() <-chan struct{} { return nil },
+		}),
+	}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return r
 }

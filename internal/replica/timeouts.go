@@ -63,6 +63,10 @@ func (r *Replica) watch() {
 		} else {
 			due = r.follow(&f)
 		}
+		// A time that has passed means "at once". The lag counts only from the start of the wait.
+		if now := time.Now(); due.Before(now) {
+			due = now
+		}
 	}
 }
 
