@@ -33,6 +33,11 @@ const transferRetry = transferTimeout + time.Second
 // leader never removes itself. The successor must be a voter that stays. Otherwise leaving voters
 // would pass the leadership among themselves.
 func (mg *Manager) stepDownIfLeaving(term *leader.Term, v planner.Situation) {
+	// Each voter must find a new leader and connect to it before it can say that it stops too. Among
+	// busy processes, that takes longer than the first rounds of Run.
+	if time.Since(term.Began) < 2*mg.peers.Backoff() {
+		return
+	}
 	successor, ok := planner.Successor(v)
 	if !ok {
 		return

@@ -176,3 +176,33 @@ func TestVirtualStarvedVotersDoNotStopWithTheirVotes(t *testing.T) {
 		}
 	})
 }
+
+// A new leader does not know who has told the previous one of a stop. Each change of the leader
+// costs busy processes seconds of their grace period.
+func TestVirtualBusyVotersThatStopDoNotPassTheLeadershipAround(t *testing.T) {
+	withWitnessSeeds(t, 20, func(w witnessed) {
+		s := w.deployRecommended(5, withOwnSecret("s"))
+		blue := s.all()
+		s.addGreen(3)
+		time.Sleep(10 * time.Second)
+		first := w.leader()
+		for _, m := range s.all() {
+			m.overload(200 * time.Millisecond)
+		}
+		time.Sleep(3 * time.Second)
+		elections := w.elections()
+		var stops sync.WaitGroup
+		for _, m := range blue {
+			stops.Go(func() {
+				if m != first && m.cluster().Status().Role == distlock.Voter {
+					time.Sleep(time.Second) // in some runs, the leader has chosen it as its successor by then
+				}
+				m.terminate(0)
+			})
+		}
+		stops.Wait()
+		if more := w.elections() - elections; more > 2 {
+			w.errorf("the leader has changed %d times; want once to an old voter, and once to a new one", more)
+		}
+	})
+}
