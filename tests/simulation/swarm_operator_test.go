@@ -195,8 +195,8 @@ func (s *swarm) replaceWith(r, next *replica, graceful bool, down time.Duration,
 func (s *swarm) stopForGood(r *replica, graceful bool, next func()) {
 	keepsDisk := s.plan.isDurable() && slices.ContainsFunc(s.replicas, func(o *replica) bool { return o.name == r.name })
 	h := s.host(r)
+	began := time.Now() // the goodbye that matters may be that of a restart which is still under way
 	s.background(r, func() {
-		began := time.Now()
 		s.stop(r, graceful, 0)
 		h.vanished.Store(!keepsDisk && s.ledger.calmSince().After(began))
 		h.goneAt = time.Now()
