@@ -28,6 +28,10 @@ var (
 		"no grants until 15 s after the witness or most voters are back",
 		func(c pairCost) bool { return c.afterCause <= 15*time.Second },
 	}
+	takeoverAfterCause = pairResult{
+		"no grants until 35 s after the witness is back",
+		func(c pairCost) bool { return c.afterCause <= 35*time.Second },
+	}
 	afterLongTimeout = pairResult{
 		"up to 3 min 15 s without grants, because the majority is lost with a silent server",
 		upTo(longWitnessTimeout + 15*time.Second),
@@ -57,9 +61,13 @@ var costlyPairs = []struct {
 	{"kubernetes/6/(2s/cut-off|.*/dead-node)/dead-node", afterLongTimeout},
 
 	// An outage of the witness outlasts the lease. Long leases end while no machine can be spared.
-	{"database/.*outage-90s.*", whileCauseLasts},
+	{"database/((3/.*|6/[24].*)/outage-90s.*|6/1m0s/.*/outage-90s)", whileCauseLasts},
+	{"database/6/1m0s/outage-90s/(crash|restart|stop|stall|rollout|rollback|scale-up|dead-node|cut-off|outage-5s)", whileCauseLasts},
 	{"kubernetes/(./1m0s/outage-90s|3/1m0s/scale-down|6/1m0s/dead-node)/outage-90s", upTo15},
 	{"kubernetes/6/4m0s/dead-node/outage-90s", whileCauseLasts},
+
+	// A leader without a lease moves no vote, so two voters stop with theirs.
+	{"database/6/1m0s/outage-90s/scale-down", takeoverAfterCause},
 
 	// Two of three voters with a DataDir are away, until the first one returns.
 	{"machines/(./2s/crash|3/2s/stop)/(crash|dead-node|cut-off)", upTo15},
