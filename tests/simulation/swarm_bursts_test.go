@@ -51,7 +51,8 @@ func (s *swarm) mustLock(r *replica, request lockRequest) *distlock.Lock {
 }
 
 // fillState checks that a full state refuses new requests, and keeps the held and the waiting ones.
-// The leader may change first. It then gets the waiting requests again, and must count them once.
+// A new leader gets the waiting requests again, and must count them once. An election while there
+// is room shows a count that is too high, and one in the full state shows a count that is too low.
 func (s *swarm) fillState(step swarmStep) {
 	_, followers := split(s.beginEvent(step), leads)
 	gate := s.mustLock(followers[0], lastingRequest(s.work.freshKey()))
@@ -72,13 +73,20 @@ func (s *swarm) fillState(step swarmStep) {
 		})
 	}
 	s.wait(time.Second)
-	if !oneIn(step.rng, 4) {
+	electsWhenFull := oneIn(step.rng, 2)
+	if !electsWhenFull {
 		s.startElection(followers[0])
 		s.wait(anElection)
 	}
 
 	s.isFilled.Store(true)
-	held := s.lockUntilRefused(s.choose(step)[0])
+	holder := s.choose(step)[0]
+	held := s.lockUntilRefused(holder)
+	if electsWhenFull {
+		s.startElection(followers[0])
+		s.wait(anElection)
+		held = append(held, s.lockUntilRefused(holder)...)
+	}
 	s.wait(step.lasts)
 	s.awaitJobs()
 	s.w.unlock(gate)
