@@ -6,7 +6,7 @@ toolchain go1.25.14
 
 require (
 	github.com/go-co-op/gocron/v2 v2.23.2
-	github.com/godistlock/distlock v0.0.0-20261230092954-af1e990ed1d8
+	github.com/godistlock/distlock v0.0.0-20261230103013-db91cc86fd04
 	github.com/robfig/cron/v3 v3.0.1
 )
 
