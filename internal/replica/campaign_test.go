@@ -33,7 +33,7 @@ func TestANewReplicaHasHadNoPreVote(t *testing.T) {
 	})
 }
 
-// The first contact after a long silence may arrive while follow runs, which then wants to be called
+// The first contact after a long silence may arrive while follow runs, which then asks to be called
 // again at a time long past. If that counted as lag, it would extend the timeouts of the recovery.
 func TestTheSilenceOfALeaderIsNoLag(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
