@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -79,6 +80,7 @@ type batcher struct {
 	barriers []item         // items without a command
 	turns    []*clientQueue // non-empty queues, in round-robin order
 	queued   wire.Cost      // total of all client queues
+	proposed []int64        // the share of incoming of each entry in flight, in order
 	activity activity
 	due      bool // the waiting items must be proposed now
 	timed    bool // a running timer will set due
@@ -187,7 +189,30 @@ func (b *batcher) proposeNext(inOrder chan struct{}) ([]item, proposal) {
 	for i := range items {
 		b.prepare(&items[i])
 	}
+	b.noteProposed(items)
 	return items, b.propose(b.encode(items))
+}
+
+// noteProposed remembers the memory of the next entry, for noteApplied.
+func (b *batcher) noteProposed(items []item) {
+	var bytes int64
+	for _, it := range items {
+		bytes += it.memory()
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.proposed = append(b.proposed, bytes)
+}
+
+// noteApplied takes the oldest entry in flight out of incoming, because the state counts it now.
+// That cannot wait for finish: a caller may have its grant, and ask again, before finish runs.
+func (b *batcher) noteApplied() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if len(b.proposed) > 0 {
+		b.incoming.Add(-b.proposed[0])
+		b.proposed = slices.Delete(b.proposed, 0, 1)
+	}
 }
 
 // take removes the items of the next entry: as many as fit.
@@ -263,7 +288,6 @@ func (b *batcher) finish(items []item, p proposal) {
 			reply = r.Replies[next]
 			next++
 		}
-		b.incoming.Add(-it.memory())
 		it.done(reply, nil)
 	}
 }

@@ -51,6 +51,28 @@ func TestRequestsCountBeforeTheyCommit(t *testing.T) {
 	})
 }
 
+// lateProposal is an entry whose proposer gets no processor until resume is closed.
+type lateProposal struct {
+	proposal
+	resume <-chan struct{}
+}
+
+func (p lateProposal) Wait() (*raftfsm.Result, error) {
+	<-p.resume
+	return p.proposal.Wait()
+}
+
+func TestGrantedRequestsCountOnlyOnce(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		f, term := newFakeCluster(t)
+		limitTo(term, MemoryLimit{"small", 1 << 20})
+		a := newTestClient(t, term, "a")
+		term.batch.propose = func(data []byte) proposal { return lateProposal{f.Propose(data), t.Context().Done()} }
+		a.ask(acquires(strings.Repeat("k", 100), 1, 1000)...) // two thirds of the limit
+		wantOutcomes(t, "the next request", a.ask(acquires("new", 1001, 1001)...), 1, wire.OutGranted, 0)
+	})
+}
+
 func TestResentRequestsTakeNoRoom(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		f, term := newFakeCluster(t)

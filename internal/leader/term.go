@@ -321,6 +321,9 @@ func (t *Term) Deliver(r *raftfsm.Result) {
 		t.EndAsync()
 		return
 	}
+	if r.Term == t.Number {
+		t.batch.noteApplied()
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, id := range r.Ended {
