@@ -8,6 +8,7 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/bootstrap/witnessio"
 	"github.com/godistlock/distlock/internal/gossip"
+	"github.com/godistlock/distlock/internal/hostmemory"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership"
 	"github.com/godistlock/distlock/internal/peers"
@@ -62,6 +63,7 @@ type RaftHost interface {
 	Mux() *mux.Mux
 	PauseTerms() (resume func())
 	RouteResult(*raftfsm.Result)
+	Throttle(hostmemory.Locks)
 	FreeOldState(raftfsm.Size)
 }
 

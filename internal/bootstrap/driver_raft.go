@@ -223,6 +223,7 @@ func (dr *Driver) replicaConfig(memory *replica.Memory) replica.Config {
 		}),
 		OnResult: dr.raftHost.RouteResult, OnFailure: dr.host.Fail, Hooks: dr.cfg.Hooks, Stopping: dr.membership.Stopping,
 		OnDiskHang: dr.raft.setDiskHangs, LogWrites: &dr.raft.LogWrites, Lag: &dr.peers.Lag, Spawner: dr.cfg.Spawner,
+		Throttle: dr.raftHost.Throttle,
 	}
 }
 

@@ -1,7 +1,7 @@
 package hostmemory
 
 import (
-	"sync/atomic"
+	"sync"
 	"time"
 )
 
@@ -12,23 +12,35 @@ import (
 // Go sees no reason to hurry with such a collection, so heavy traffic can outrun it. The replica
 // then stands still for a moment, which stops most allocations and frees the processor.
 
-// maxThrottle bounds the wait for one collection, because it delays grants and renewals.
-const maxThrottle = 250 * time.Millisecond
+const (
+	// maxThrottle bounds the wait for one collection, because it delays grants and renewals. It is
+	// half of the time after which a read of the log counts as hanging.
+	maxThrottle = 250 * time.Millisecond
 
-// A Collector starts garbage collections before Heap reaches the limit of the cgroup.
+	// minPause is the least time between two collections. If the application fills the room again at
+	// once, each entry of the log would otherwise wait for a collection of its own.
+	minPause = 25 * time.Millisecond
+)
+
+// A Collector starts garbage collections before Heap reaches the limit of the cgroup. It is safe
+// for concurrent use.
 type Collector struct {
 	Heap   Heap
-	Cgroup int64 // as in Limits
+	Cgroup int64        // as in Limits
+	Go     func(func()) // starts a goroutine
 
+	mu sync.Mutex // guards the fields below
 	// floating is how many bytes were allocated during the last collection. Go counts them as live,
-	// but most are garbage. Only CollectIfDue uses the field.
-	floating int64
-	running  atomic.Pointer[collection] // nil if none runs, or if Throttle has waited for it
+	// but most are garbage.
+	floating  int64
+	running   *collection // nil if none runs
+	lastEnded time.Time
 }
 
 type collection struct {
-	throttleAt int64 // bytes of HeapSize.Used
-	done       chan struct{}
+	throttleAt   int64            // bytes of HeapSize.Used
+	throttleEnds func() time.Time // maxThrottle after the first call
+	done         chan struct{}
 }
 
 // Applies reports whether a process with these locks collects early.
@@ -36,35 +48,47 @@ func (c *Collector) Applies(locks Locks) bool {
 	return c.Cgroup != 0 && (locks.State >= c.Cgroup/64 || locks.Restoring)
 }
 
-// CollectIfDue collects if new objects have filled a quarter of the room above the live heap. The
-// rest is for the runtime, for gaps, and for all that is allocated during the collection.
+// Throttle starts a collection if new objects have filled a quarter of the room above the live
+// heap, and waits for it if they have filled half. The rest is for the runtime and for gaps.
+func (c *Collector) Throttle() {
+	running, used := c.startIfDue()
+	if running == nil || used < running.throttleAt {
+		return
+	}
+	select {
+	case <-running.done:
+	case <-time.After(time.Until(running.throttleEnds())):
+	}
+}
+
+// startIfDue returns the collection that runs, or nil, and the used bytes of the heap.
 //
 // Pages that the application never touches count for the heap, but not for the cgroup. So the live
 // heap can be larger than the limit, and then shows nothing.
-func (c *Collector) CollectIfDue(h HeapSize) {
+func (c *Collector) startIfDue() (running *collection, used int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	h := c.Heap.Read()
 	live := max(h.Live-c.floating, 0)
 	room := c.Cgroup - live
-	if room <= 0 || h.Used-live <= room/4 {
-		return
+	mayStart := c.running == nil && time.Since(c.lastEnded) >= minPause
+	if mayStart && room > 0 && h.Used-live > room/4 {
+		c.running = &collection{
+			throttleAt:   live + room/2,
+			throttleEnds: sync.OnceValue(func() time.Time { return time.Now().Add(maxThrottle) }),
+			done:         make(chan struct{}),
+		}
+		c.Go(func() { c.collect(h) }) // ends with the collection
 	}
-	running := &collection{throttleAt: live + room/2, done: make(chan struct{})}
-	defer close(running.done)
-	c.running.Store(running)
-	defer c.running.Store(nil)
-	c.Heap.Collect()
-	c.floating = c.Heap.Read().Allocated - h.Allocated
+	return c.running, h.Used
 }
 
-// Throttle waits for a running collection if new objects have filled half of the room. It waits at
-// most once for each collection, and may run concurrently with CollectIfDue.
-func (c *Collector) Throttle() {
-	running := c.running.Load()
-	if running == nil || c.Heap.Read().Used < running.throttleAt {
-		return
-	}
-	c.running.CompareAndSwap(running, nil)
-	select {
-	case <-running.done:
-	case <-time.After(maxThrottle):
-	}
+func (c *Collector) collect(before HeapSize) {
+	c.Heap.Collect()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.floating = c.Heap.Read().Allocated - before.Allocated
+	close(c.running.done)
+	c.running = nil
+	c.lastEnded = time.Now()
 }

@@ -1,19 +1,32 @@
 package hostmemory
 
 import (
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 )
 
-// A fixedHeap has one size, and calls a function to collect.
-type fixedHeap struct {
-	size    HeapSize
-	collect func()
+// A fakeHeap has one size before its first collection, and another after it.
+type fakeHeap struct {
+	before, after HeapSize
+	takes         time.Duration // for each collection
+	collections   atomic.Int32
 }
 
-func (h fixedHeap) Read() HeapSize { return h.size }
-func (h fixedHeap) Collect()       { h.collect() }
+func (h *fakeHeap) Read() HeapSize {
+	if h.collections.Load() == 0 {
+		return h.before
+	}
+	return h.after
+}
+
+func (h *fakeHeap) Collect() {
+	time.Sleep(h.takes)
+	h.collections.Add(1)
+}
+
+func spawn(f func()) { go f() }
 
 func TestWhenACollectionIsDue(t *testing.T) {
 	for _, c := range []struct {
@@ -28,13 +41,17 @@ func TestWhenACollectionIsDue(t *testing.T) {
 		{240, 0, 250, true},
 		{999, 0, 999, false},
 	} {
-		collections := 0
-		collector := Collector{Cgroup: 256, Heap: fixedHeap{HeapSize{Allocated: c.floating}, func() { collections++ }}}
-		collector.CollectIfDue(HeapSize{Used: 200})
-		collector.CollectIfDue(HeapSize{Live: c.live, Used: c.used})
-		if (collections == 2) != c.want {
-			t.Errorf("%+v: %d collections", c, collections)
-		}
+		synctest.Test(t, func(t *testing.T) {
+			heap := &fakeHeap{before: HeapSize{Used: 200}, after: HeapSize{Live: c.live, Used: c.used, Allocated: c.floating}}
+			collector := Collector{Cgroup: 256, Heap: heap, Go: spawn}
+			for range 2 {
+				collector.Throttle()
+				time.Sleep(minPause)
+			}
+			if collections := heap.collections.Load(); (collections == 2) != c.want {
+				t.Errorf("%+v: %d collections", c, collections)
+			}
+		})
 	}
 }
 
@@ -59,17 +76,23 @@ func TestThrottleWaitsOnceAndOnlyNearTheLimit(t *testing.T) {
 		{90, time.Second, maxThrottle},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			heap := fixedHeap{HeapSize{Live: 50, Used: c.used}, func() { time.Sleep(c.takes) }}
-			collector := Collector{Cgroup: 100, Heap: heap}
-			go collector.CollectIfDue(heap.size)
-			synctest.Wait()
-			began := time.Now()
-			collector.Throttle()
-			collector.Throttle()
-			if took := time.Since(began); took != c.want {
-				t.Errorf("%+v: waited for %v", c, took)
+			size := HeapSize{Live: 50, Used: c.used} // the application fills the room again at once
+			heap := &fakeHeap{before: size, after: size, takes: c.takes}
+			collector := Collector{Cgroup: 100, Heap: heap, Go: spawn}
+			for range 3 {
+				go func() {
+					began := time.Now()
+					collector.Throttle()
+					collector.Throttle()
+					if took := time.Since(began); took != c.want {
+						t.Errorf("%+v: waited for %v", c, took)
+					}
+				}()
 			}
 			time.Sleep(2 * c.takes)
+			if n := heap.collections.Load(); n != 1 {
+				t.Errorf("%+v: %d collections", c, n)
+			}
 		})
 	}
 }

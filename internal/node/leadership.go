@@ -206,7 +206,6 @@ func (n *Node) AwaitTerm(ctx context.Context) *leader.Term {
 
 // RouteResult passes the result of an applied entry to the leadership term, if there is one.
 func (n *Node) RouteResult(r *raftfsm.Result) {
-	n.collector.Throttle()
 	if term := n.term.Load(); term != nil {
 		term.Deliver(r)
 	}

@@ -43,7 +43,7 @@ func (n *Node) watchMemory() {
 		}
 		pause := time.Until(base.NextTick(idleHeapCheck))
 		if n.collector.Applies(locks) {
-			n.collector.CollectIfDue(size)
+			n.collector.Throttle()
 			pause = busyHeapCheck
 		}
 		select {
@@ -51,6 +51,13 @@ func (n *Node) watchMemory() {
 		case <-n.ctx.Done():
 			return
 		}
+	}
+}
+
+// Throttle is replica.Config.Throttle.
+func (n *Node) Throttle(locks hostmemory.Locks) {
+	if n.collector.Applies(locks) {
+		n.collector.Throttle()
 	}
 }
 

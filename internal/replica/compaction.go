@@ -88,16 +88,21 @@ func (g *logGrowth) done(err error) (mustStop bool) {
 	return g.unsaved > g.limit
 }
 
-// measuredFSM reports the entries that it has applied.
+// measuredFSM calls throttle before each entry, and reports the entries that it has applied.
 type measuredFSM struct {
 	*raftfsm.FSM
-	applied func([]*raft.Log)
+	throttle func()
+	applied  func([]*raft.Log)
 }
 
 var _ raft.BatchingFSM = (*measuredFSM)(nil)
 
 func (f *measuredFSM) ApplyBatch(logs []*raft.Log) []any {
-	out := f.FSM.ApplyBatch(logs)
+	out := make([]any, len(logs))
+	for i, l := range logs {
+		f.throttle()
+		out[i] = f.Apply(l)
+	}
 	f.applied(logs)
 	return out
 }

@@ -11,3 +11,12 @@ func (r *Replica) Locks(member string) hostmemory.Locks {
 	}
 	return locks
 }
+
+// throttle lets the garbage collector keep up with the log. A replica that starts or catches up
+// handles many MiB of entries in one go, and their garbage can fill a container before a timer
+// would notice it.
+func (r *Replica) throttle() {
+	if r.cfg.Throttle != nil {
+		r.cfg.Throttle(hostmemory.Locks{State: r.FSM.Size().Memory, Restoring: r.running.Load() == nil})
+	}
+}

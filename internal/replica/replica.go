@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/hostmemory"
 	"github.com/godistlock/distlock/internal/metrics"
 	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/wire"
@@ -46,6 +47,9 @@ type Config struct {
 	Streams  *Streams
 	Logger   hclog.Logger
 	OnResult func(*raftfsm.Result)
+	// Throttle runs before an entry is read from the disk or applied, and may wait for a garbage
+	// collection. It may be nil.
+	Throttle func(hostmemory.Locks)
 	// OnFailure runs at most once, when a store fails or an entry cannot be applied. It must stop
 	// Raft's traffic before it returns.
 	OnFailure  func(error)
@@ -96,16 +100,17 @@ type Replica struct {
 // Start opens the stores and starts Raft. If the stores are empty and bootstrap is not nil, it
 // becomes the first configuration. NewRaft panics on data that it cannot decode; Start returns that
 // as an error.
-func Start(cfg Config, bootstrap *raft.Configuration) (r *Replica, err error) {
-	logs, snaps, err := openStores(cfg)
-	if err != nil {
-		return nil, err
-	}
-	r = &Replica{
-		cfg: cfg, started: time.Now(), FSM: cfg.FSM, growth: logGrowth{limit: maxLog},
+func Start(cfg Config, bootstrap *raft.Configuration) (*Replica, error) {
+	r := &Replica{
+		cfg: cfg, FSM: cfg.FSM, growth: logGrowth{limit: maxLog},
 		Changes: make(chan struct{}, 1), wake: make(chan struct{}, 1), stateChanges: make(chan raft.Observation, 1),
 		stopped: make(chan struct{}),
 	}
+	logs, snaps, err := openStores(cfg, r.throttle)
+	if err != nil {
+		return nil, err
+	}
+	r.started = time.Now()
 	logs, snaps = cfg.Hooks.wrap(logs, snaps)
 	r.store = newFailStop(logs, failStopConfig{
 		Name: storeName(cfg.Dir), OnPoison: cfg.OnFailure, OnMute: cfg.OnDiskHang, LogWrites: cfg.LogWrites,
@@ -136,7 +141,7 @@ func Start(cfg Config, bootstrap *raft.Configuration) (r *Replica, err error) {
 			return err
 		}
 		r.confs.changed = r.Changes
-		fsm := r.store.FSM(&measuredFSM{FSM: r.FSM, applied: r.noteApplied})
+		fsm := r.store.FSM(&measuredFSM{FSM: r.FSM, throttle: r.throttle, applied: r.noteApplied})
 		filtered := lateEntryFilter{r.confs.Log(), &r.proposer}
 		r.Raft, err = raft.NewRaft(conf, fsm, caughtLog{filtered, cfg.Spawner}, r.parallel, r.confs.Snapshots(), caughtTransport{throttledTransport{r.transport, r}, cfg.Spawner})
 		r.running.Store(r.Raft)
@@ -169,11 +174,11 @@ func NewMemory() *Memory {
 	return &Memory{log: store.Memory(), snapshots: store.MemorySnapshots()}
 }
 
-func openStores(cfg Config) (store.Store, raft.SnapshotStore, error) {
+func openStores(cfg Config, throttle func()) (store.Store, raft.SnapshotStore, error) {
 	if cfg.Dir == "" {
 		return cfg.Memory.log, cfg.Memory.snapshots, nil
 	}
-	logs, err := store.OpenDisk(cfg.Dir)
+	logs, err := store.OpenThrottled(cfg.Dir, throttle)
 	if err != nil {
 		return nil, nil, err
 	}

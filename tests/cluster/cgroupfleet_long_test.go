@@ -228,7 +228,8 @@ func (f *limitedFleet) pauseFollower() {
 	f.logUse("a pause")
 }
 
-// killLeader also shows that the paused follower has caught up, because the traffic needs it.
+// killLeader also shows that both followers have caught up, because the traffic needs them. With a
+// DataDir, the new process replays its log while it receives the entries that it has missed.
 func (f *limitedFleet) killLeader() {
 	i := f.leader()
 	old := f.pods[i]
@@ -236,6 +237,8 @@ func (f *limitedFleet) killLeader() {
 	old.Wait()
 	f.traffic(10_000)
 	f.pods[i] = f.start(old.addr, old.dir)
+	f.use(f.pods[i])
+	f.traffic(9000)
 	f.logUse("a failover")
 }
 
@@ -263,11 +266,12 @@ func TestLongFullVotersStayWithinTheirCgroups(t *testing.T) {
 		name, env string
 		opts      []distlock.LockOption
 		least     int64
+		failovers int // each finds a log of another length
 	}{
-		{"plain", "GOMEMLIMIT=off", nil, 300_000},
-		{"detached", "GOMEMLIMIT=off", detached, 155_000},
-		{"GOMEMLIMIT", "GOMEMLIMIT=230MiB", detached, 155_000},
-		{"application", applicationEnv + "=140", detached, 25_000},
+		{"plain", "GOMEMLIMIT=off", nil, 300_000, 1},
+		{"detached", "GOMEMLIMIT=off", detached, 155_000, 1},
+		{"GOMEMLIMIT", "GOMEMLIMIT=230MiB", detached, 155_000, 1},
+		{"application", applicationEnv + "=140", detached, 25_000, 5},
 	} {
 		for _, store := range []string{"memory", "durable"} {
 			t.Run(c.name+"/"+store, func(t *testing.T) {
@@ -289,7 +293,9 @@ func TestLongFullVotersStayWithinTheirCgroups(t *testing.T) {
 
 				f.fill(c.least, c.opts...)
 				f.pauseFollower()
-				f.killLeader()
+				for range c.failovers {
+					f.killLeader()
+				}
 				f.rollOut(addrs[3:6])
 				mustUnlock(t, f.ctx, first)
 			})

@@ -25,7 +25,7 @@ func use(t *testing.T, dir string, look func()) {
 	look()
 	mustDo(t, SaveIdentity(dir, Identity{Server: wire.NewUUID(), Group: "g"}))
 	look()
-	b, err := openDisk(dir)
+	b, err := openDisk(dir, nil)
 	mustDo(t, err)
 	look()
 	snaps, err := FileSnapshots(dir, nil)

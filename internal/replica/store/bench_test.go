@@ -15,7 +15,7 @@ func BenchmarkStoreLogs(b *testing.B) {
 	data := make([]byte, size)
 	for _, n := range []int{1, 64} {
 		b.Run(fmt.Sprintf("disk/%dx10KiB", n), func(b *testing.B) {
-			s, err := openDisk(b.TempDir())
+			s, err := openDisk(b.TempDir(), nil)
 			if err != nil {
 				b.Fatal(err)
 			}
@@ -66,7 +66,7 @@ func benchStore(b *testing.B, s Store, n int, data []byte) {
 }
 
 func BenchmarkGetLog(b *testing.B) {
-	s, err := openDisk(b.TempDir())
+	s, err := openDisk(b.TempDir(), nil)
 	if err != nil {
 		b.Fatal(err)
 	}

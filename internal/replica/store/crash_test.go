@@ -15,7 +15,7 @@ import (
 // crashChild appends, compacts and truncates for ever. It prints "last N" after an acknowledged
 // append, and "cut N" before it truncates to N.
 func crashChild(dir string) {
-	b, err := openDisk(dir)
+	b, err := openDisk(dir, nil)
 	if err != nil {
 		fmt.Println("error", err)
 		return

@@ -35,7 +35,7 @@ func entries(first, last, term uint64) []*raft.Log {
 // openTest opens the log in dir and closes it when the test ends.
 func openTest(t *testing.T, dir string) *disk {
 	t.Helper()
-	b, err := openDisk(dir)
+	b, err := openDisk(dir, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

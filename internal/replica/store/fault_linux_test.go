@@ -190,11 +190,11 @@ func TestOpenLeavesNothing(t *testing.T) {
 	dir, file := sample(t)
 	before := openFiles(t)
 	for range 10 {
-		b, err := openDisk(dir)
+		b, err := openDisk(dir, nil)
 		mustDo(t, err)
 		mustDo(t, b.Close())
 		mustDo(t, os.WriteFile(filepath.Join(dir, logFile), file[:5000], 0o600))
-		if _, err := openDisk(dir); err == nil {
+		if _, err := openDisk(dir, nil); err == nil {
 			t.Fatal("opened")
 		}
 		mustDo(t, os.WriteFile(filepath.Join(dir, logFile), file, 0o600))

@@ -23,8 +23,12 @@ const lockTimeout = time.Second
 // a newer version, or does not match the identity in dir. It also returns an error if the identity
 // records a log and the file is missing. OpenDisk never repairs these cases, because a server that
 // continues without its log could vote twice in one term.
-func OpenDisk(dir string) (Store, error) {
-	d, err := openDisk(dir)
+func OpenDisk(dir string) (Store, error) { return OpenThrottled(dir, nil) }
+
+// OpenThrottled is OpenDisk for a process with little memory. The store calls throttle before each
+// read of its file, because a read leaves garbage.
+func OpenThrottled(dir string, throttle func()) (Store, error) {
+	d, err := openDisk(dir, throttle)
 	if err != nil {
 		return nil, err
 	}
@@ -39,8 +43,16 @@ func (d *disk) SkipSync() { d.file.(*syncedFile).skipSync = true }
 // syncedFile is a file whose Sync calls syncData.
 type syncedFile struct {
 	*os.File
+	throttle func() // see OpenThrottled; may be nil
 	skipSync bool
 	size     int64 // at the previous Sync
+}
+
+func (f *syncedFile) ReadAt(p []byte, offset int64) (int, error) {
+	if f.throttle != nil {
+		f.throttle()
+	}
+	return f.File.ReadAt(p, offset)
 }
 
 // Sync also fails if the file has shrunk. A write to a truncated file would succeed.
@@ -59,12 +71,12 @@ func (f *syncedFile) Sync() error {
 	return syncData(f.File)
 }
 
-func openDisk(dir string) (*disk, error) {
+func openDisk(dir string, throttle func()) (*disk, error) {
 	id, known, err := LoadIdentity(dir)
 	if err != nil {
 		return nil, err
 	}
-	d, err := openOrCreate(dir, id, known)
+	d, err := openOrCreate(dir, id, known, throttle)
 	if err != nil {
 		return nil, err
 	}
@@ -73,7 +85,7 @@ func openDisk(dir string) (*disk, error) {
 		if err := errors.Join(d.Close(), Wipe(dir)); err != nil {
 			return nil, err
 		}
-		d, err = openOrCreate(dir, id, known)
+		d, err = openOrCreate(dir, id, known, throttle)
 		if err != nil {
 			return nil, err
 		}
@@ -95,7 +107,7 @@ func (id Identity) hasReplaced(server wire.UUID) bool {
 }
 
 // openOrCreate opens the log. It creates a log only if dir shows no sign of an earlier one.
-func openOrCreate(dir string, id Identity, known bool) (*disk, error) {
+func openOrCreate(dir string, id Identity, known bool, throttle func()) (*disk, error) {
 	path := filepath.Join(dir, logFile)
 	switch _, err := os.Lstat(path); {
 	case err == nil:
@@ -111,7 +123,7 @@ func openOrCreate(dir string, id Identity, known bool) (*disk, error) {
 			return nil, dirError(dir, err)
 		}
 	}
-	d, err := openLocked(path)
+	d, err := openLocked(path, throttle)
 	if err != nil {
 		return nil, openError(dir, err)
 	}
@@ -163,14 +175,14 @@ func createDisk(path string, server wire.UUID) error {
 }
 
 // openLocked locks the file against other processes, and loads it.
-func openLocked(path string) (d *disk, err error) {
+func openLocked(path string, throttle func()) (d *disk, err error) {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
 		return nil, err
 	}
 	err = lockFile(f, lockTimeout)
 	if err == nil {
-		d, err = loadDisk(path, &syncedFile{File: f})
+		d, err = loadDisk(path, &syncedFile{File: f, throttle: throttle})
 	}
 	if err != nil {
 		f.Close()

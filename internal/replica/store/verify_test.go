@@ -20,7 +20,7 @@ import (
 func sample(t testing.TB) (dir string, file []byte) {
 	t.Helper()
 	dir = t.TempDir()
-	b, err := openDisk(dir)
+	b, err := openDisk(dir, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,7 +85,7 @@ func TestFlippedBytes(t *testing.T) {
 		}
 		damaged[at] ^= byte(1 + rnd.IntN(255))
 		mustDo(t, os.WriteFile(path, damaged, 0o600))
-		b, err := openDisk(dir)
+		b, err := openDisk(dir, nil)
 		if err != nil {
 			refused++
 			if !strings.Contains(err.Error(), moveAway) && !strings.Contains(err.Error(), "upgrade") {
