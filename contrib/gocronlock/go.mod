@@ -6,7 +6,7 @@ toolchain go1.25.14
 
 require (
 	github.com/go-co-op/gocron/v2 v2.23.2
-	github.com/godistlock/distlock v0.0.0-20261230103013-db91cc86fd04
+	github.com/godistlock/distlock v0.0.0-20261230122049-520199a6267f
 	github.com/robfig/cron/v3 v3.0.1
 )
 
