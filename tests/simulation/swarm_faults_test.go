@@ -194,14 +194,22 @@ func (s *swarm) missElection(step swarmStep) {
 func (s *swarm) slowDownThenPartition(step swarmStep) {
 	some, delay := s.beginFault(step), randomDuration(step.rng, s.settings.ttl/2)
 	slowFor := s.settings.ttl/4 + randomDuration(step.rng, s.settings.ttl/2)
-	s.disturbLinks(slowFor+delay, func(from, to *replica, state *linkState) {
+	s.delayTo(some, delay, slowFor+delay)
+	s.later(slowFor, func() { s.cutFrom(some, step.lasts) })
+}
+
+// delayTo delays the messages of the other processes to some.
+func (s *swarm) delayTo(some []*replica, delay, lasts time.Duration) {
+	s.disturbLinks(lasts, func(from, to *replica, state *linkState) {
 		if !slices.Contains(some, from) && slices.Contains(some, to) {
 			state.delay += delay
 		}
 	})
-	s.later(slowFor, func() {
-		s.cutWhere(step.lasts, func(from, to *replica) bool { return slices.Contains(some, from) && !slices.Contains(some, to) })
-	})
+}
+
+// cutFrom stops the messages of some to the other processes.
+func (s *swarm) cutFrom(some []*replica, lasts time.Duration) {
+	s.cutWhere(lasts, func(from, to *replica) bool { return slices.Contains(some, from) && !slices.Contains(some, to) })
 }
 
 // beginIsland cuts the targets from all other processes and from the witness. On the island, a

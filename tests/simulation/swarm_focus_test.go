@@ -44,10 +44,6 @@ var (
 			p.size, p.voters, p.troubledStart = max(p.size, 3), max(p.voters, 3), false
 			p.snapshots, p.plainMemory, p.settings.witness = oneIn(rng, 2), false, false
 			p.callEvery = oneOf(rng, 100*time.Millisecond, 300*time.Millisecond)
-			// A deposed leader has an old state for less than a second, so only frequent reads see it.
-			if oneIn(rng, 4) {
-				p.calls, p.callEvery = callsNamed("Lock", "CheckFence", "CheckFence"), 100*time.Millisecond
-			}
 		},
 		steps: func(p *swarmPlan, rng *rand.Rand) {
 			kinds := slices.Concat(
@@ -183,7 +179,10 @@ var (
 )
 
 func drawFocus(seed uint64, rng, extra *rand.Rand) swarmFocus {
-	// With a stream of its own, a change to this list leaves the plans of the other seeds as they are.
+	// With a stream of its own, a change to a list leaves the plans of the other seeds as they are.
+	if own := rand.New(rand.NewPCG(seed, 4)); oneIn(own, 10) {
+		return oneOf(own, onSingleRules...)
+	}
 	if own := rand.New(rand.NewPCG(seed, 3)); oneIn(own, 9) {
 		return oneOf(own, onIncidents, onIncidents, onIncidents, onIncidentsWithAWitness, onIncidentsWithAWitness,
 			onOperations, onOperations, onOverlappingFaults, onClocksThatGoBack)
@@ -198,7 +197,7 @@ func drawFocus(seed uint64, rng, extra *rand.Rand) swarmFocus {
 	}
 	if oneIn(rng, 3) {
 		if oneIn(extra, 4) {
-			return oneOf(extra, onBursts, onBursts, onTimers, onMovingVotes, onALowerTimeout, onOneVoter)
+			return oneOf(extra, onBursts, onBursts, onTimers, onMovingVotes, onALowerTimeout)
 		}
 		return onAnything
 	}

@@ -72,11 +72,14 @@ var (
 	}
 )
 
+var addingTheWitnessWithoutPeers = stepKind{
+	name: "add the witness, while Peers lists nothing", do: (*swarm).addWitnessWithoutPeers,
+	fits: func(p swarmPlan) bool { return p.keepsLocks && p.listsWhatRuns() },
+}
+
 var waysToAddTheWitness = []stepKind{
 	{name: "add the witness, roll back, and add it again", do: (*swarm).addWitnessTwice},
-	{name: "add the witness, while Peers lists nothing", do: (*swarm).addWitnessWithoutPeers, fits: func(p swarmPlan) bool {
-		return p.keepsLocks && p.listsWhatRuns()
-	}},
+	addingTheWitnessWithoutPeers,
 	{name: "add a witness that another service uses", do: (*swarm).addUsedWitness, fits: func(p swarmPlan) bool { return p.keepsLocks }},
 }
 

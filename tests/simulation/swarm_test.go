@@ -19,6 +19,7 @@ import (
 //
 //	swarm_plan_test.go        what a seed draws, and the conditions that a plan can break
 //	swarm_focus_test.go       how most plans are steered to rare states
+//	swarm_singlerules_test.go the states in which a promise rests on a single rule
 //	swarm_fleet_test.go       the processes and their settings
 //	swarm_site_test.go        the machines, the addresses and the DNS
 //	swarm_platform_test.go    the Platform, which knows the processes that have ended
