@@ -13,8 +13,7 @@ import (
 // then stands still for a moment, which stops most allocations and frees the processor.
 
 const (
-	// maxThrottle bounds the wait for one collection, because it delays grants and renewals. It is
-	// half of the time after which a read of the log counts as hanging.
+	// maxThrottle bounds the wait for one collection, because it delays grants and renewals.
 	maxThrottle = 250 * time.Millisecond
 
 	// minPause is the least time between two collections. If the application fills the room again at

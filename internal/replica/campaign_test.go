@@ -62,16 +62,20 @@ func TestTheSilenceOfALeaderIsNoLag(t *testing.T) {
 // startUnconnected starts a replica that has no configuration, and reaches no other server.
 func startUnconnected(t *testing.T, lag *base.Lag) *Replica {
 	t.Helper()
+	cfg := unconnectedConfig()
+	cfg.Lag = lag
+	r, err := Start(cfg, nil)
+	mustDo(t, err)
+	return r
+}
+
+func unconnectedConfig() Config {
 	server := wire.NewUUID()
-	r, err := Start(Config{
+	return Config{
 		Server: server, Memory: NewMemory(), FSM: raftfsm.New(), Logger: base.NewRaftLog(slog.New(slog.DiscardHandler)),
-		Lag: lag, OnResult: func(*raftfsm.Result) {},
+		OnResult: func(*raftfsm.Result) {},
 		Streams: NewStreams(server, Network{
 			CloseAll: func() {}, Resolve: func(wire.UUID) (string, bool) { return "", false }, Changed: func() <-chan struct{} { return nil },
 		}),
-	}, nil)
-	if err != nil {
-		t.Fatal(err)
 	}
-	return r
 }

@@ -149,6 +149,7 @@ func (r *Replica) lastEntries(size int64) (n uint64) {
 		return 0
 	}
 	for ; size > 0 && n < last; n++ {
+		r.throttle()
 		var l raft.Log
 		if err := r.store.GetLog(last-n, &l); err != nil {
 			break // the log begins here

@@ -6,7 +6,8 @@
 //
 //	network:   throttledTransport, transport, currentTermOnly, validator, durableTransport,
 //	           pools, Streams
-//	log:       lateEntryFilter, configurations, store.CacheRecent, parallelLog, failStop, store.Store
+//	log:       lateEntryFilter, configurations, store.CacheRecent, throttledLog, parallelLog,
+//	           failStop, store.Store
 //	snapshots: configurations, failStop, the snapshots of package store
 //	state:     failStop, measuredFSM, raftfsm.FSM
 //

@@ -1,6 +1,9 @@
 package replica
 
-import "github.com/godistlock/distlock/internal/hostmemory"
+import (
+	"github.com/godistlock/distlock/internal/hostmemory"
+	"github.com/hashicorp/raft"
+)
 
 // Locks estimates the memory of the locks in this process, which has the given name.
 func (r *Replica) Locks(member string) hostmemory.Locks {
@@ -19,4 +22,16 @@ func (r *Replica) throttle() {
 	if r.cfg.Throttle != nil {
 		r.cfg.Throttle(hostmemory.Locks{State: r.FSM.Size().Memory, Restoring: r.running.Load() == nil})
 	}
+}
+
+// throttledLog calls throttle before it reads an entry. It is above failStop, which would take the
+// wait for a disk that hangs.
+type throttledLog struct {
+	*parallelLog
+	throttle func()
+}
+
+func (l throttledLog) GetLog(index uint64, entry *raft.Log) error {
+	l.throttle()
+	return l.parallelLog.GetLog(index, entry)
 }

@@ -3,9 +3,11 @@ package replica
 import (
 	"slices"
 	"testing"
+	"time"
 
+	"github.com/godistlock/distlock/internal/hostmemory"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/raftfsm"
-	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 )
 
@@ -25,21 +27,42 @@ func TestEachEntryOfABatchIsThrottled(t *testing.T) {
 	}
 }
 
-func TestEachReadOfTheDiskIsThrottled(t *testing.T) {
-	const count = 100
-	dir := t.TempDir()
-	log := openTest(t, dir)
+// configWithLog returns the Config of a replica whose directory has count entries.
+func configWithLog(t *testing.T, count uint64) Config {
+	t.Helper()
+	cfg := unconnectedConfig()
+	cfg.Dir = t.TempDir()
+	log := openTest(t, cfg.Dir)
 	mustDo(t, log.SetUint64([]byte("CurrentTerm"), 1))
 	mustDo(t, log.StoreLogs(entries(1, count, 1)))
 	mustDo(t, log.Close())
+	return cfg
+}
 
+func TestOpeningTheLogIsThrottled(t *testing.T) {
+	const count = 100
 	calls := 0
-	log, _, err := openStores(Config{Dir: dir, Logger: hclog.NewNullLogger()}, func() { calls++ })
+	log, _, err := openStores(configWithLog(t, count), func() { calls++ })
 	mustDo(t, err)
 	defer log.Close()
-	whileOpening := calls
-	wantLog(t, log, 1, count, 1)
-	if whileReading := calls - whileOpening; whileOpening < count || whileReading < count {
-		t.Errorf("%d calls while opening and %d while reading; want at least %d each", whileOpening, whileReading, count)
+	if calls < count {
+		t.Errorf("%d calls for %d entries", calls, count)
 	}
+}
+
+func TestAThrottledReadIsNoHangingDisk(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		const wait = 2 * defaultMuteAfter
+		cfg := configWithLog(t, 1)
+		cfg.Throttle = func(hostmemory.Locks) { time.Sleep(wait) }
+		cfg.OnDiskHang = func(bool) { t.Error("the disk counts as hanging") }
+		r, err := Start(cfg, nil)
+		mustDo(t, err)
+		defer r.Shutdown()
+		began := time.Now()
+		mustDo(t, r.confs.Log().GetLog(1, new(raft.Log)))
+		if took := time.Since(began); took != wait {
+			t.Errorf("the read took %v, want %v", took, wait)
+		}
+	})
 }

@@ -47,7 +47,7 @@ type Config struct {
 	Streams  *Streams
 	Logger   hclog.Logger
 	OnResult func(*raftfsm.Result)
-	// Throttle runs before an entry is read from the disk or applied, and may wait for a garbage
+	// Throttle runs before an entry is read from the store or applied, and may wait for a garbage
 	// collection. It may be nil.
 	Throttle func(hostmemory.Locks)
 	// OnFailure runs at most once, when a store fails or an entry cannot be applied. It must stop
@@ -119,7 +119,7 @@ func Start(cfg Config, bootstrap *raft.Configuration) (*Replica, error) {
 	r.FSM.OnResult(r.checkResult)
 	conf := raftConfig(cfg)
 	r.parallel = writeInParallel(r.store, conf.LocalID, r.running.Load)
-	log := store.CacheRecent(r.parallel, cachedLog)
+	log := store.CacheRecent(throttledLog{r.parallel, r.throttle}, cachedLog)
 	held := localLog{Log: log, Applied: r.applied}
 	network := r.parallel.Transport(newPools(cfg, r.isServer))
 	r.validator = newValidator(cfg.Spawner, network, held, r.editVoteRequest, r.follows)

@@ -25,8 +25,8 @@ const lockTimeout = time.Second
 // continues without its log could vote twice in one term.
 func OpenDisk(dir string) (Store, error) { return OpenThrottled(dir, nil) }
 
-// OpenThrottled is OpenDisk for a process with little memory. The store calls throttle before each
-// read of its file, because a read leaves garbage.
+// OpenThrottled is OpenDisk for a process with little memory. It calls throttle before each of its
+// own reads, because a read leaves garbage. Later reads do not, because writes wait for them.
 func OpenThrottled(dir string, throttle func()) (Store, error) {
 	d, err := openDisk(dir, throttle)
 	if err != nil {
@@ -182,7 +182,9 @@ func openLocked(path string, throttle func()) (d *disk, err error) {
 	}
 	err = lockFile(f, lockTimeout)
 	if err == nil {
-		d, err = loadDisk(path, &syncedFile{File: f, throttle: throttle})
+		file := &syncedFile{File: f, throttle: throttle}
+		d, err = loadDisk(path, file)
+		file.throttle = nil
 	}
 	if err != nil {
 		f.Close()
