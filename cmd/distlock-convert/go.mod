@@ -5,7 +5,7 @@ go 1.25.0
 toolchain go1.25.14
 
 require (
-	github.com/godistlock/distlock v0.0.0-20261230122049-520199a6267f
+	github.com/godistlock/distlock v0.0.0-20261230123447-2146d5f99912
 	github.com/google/btree v1.1.3
 	github.com/vmihailenco/msgpack/v5 v5.4.1
 	golang.org/x/sys v0.47.0

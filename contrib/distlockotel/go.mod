@@ -5,7 +5,7 @@ go 1.25.0
 toolchain go1.25.14
 
 require (
-	github.com/godistlock/distlock v0.0.0-20261230122049-520199a6267f
+	github.com/godistlock/distlock v0.0.0-20261230123447-2146d5f99912
 	go.opentelemetry.io/otel/metric v1.45.0
 	go.opentelemetry.io/otel/sdk v1.45.0
 	go.opentelemetry.io/otel/sdk/metric v1.45.0

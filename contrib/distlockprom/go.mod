@@ -4,7 +4,7 @@ go 1.25.0
 
 toolchain go1.25.14
 
-require github.com/godistlock/distlock v0.0.0-20261230122049-520199a6267f
+require github.com/godistlock/distlock v0.0.0-20261230123447-2146d5f99912
 
 require (
 	github.com/armon/go-metrics v0.4.1 // indirect

@@ -6,7 +6,7 @@ toolchain go1.25.14
 
 require (
 	github.com/go-co-op/gocron/v2 v2.23.2
-	github.com/godistlock/distlock v0.0.0-20261230122049-520199a6267f
+	github.com/godistlock/distlock v0.0.0-20261230123447-2146d5f99912
 	github.com/robfig/cron/v3 v3.0.1
 )
 

@@ -5,7 +5,7 @@ go 1.25.0
 toolchain go1.25.14
 
 require (
-	github.com/godistlock/distlock v0.0.0-20261230122049-520199a6267f
+	github.com/godistlock/distlock v0.0.0-20261230123447-2146d5f99912
 	k8s.io/api v0.35.12
 	k8s.io/apimachinery v0.35.12
 	k8s.io/client-go v0.35.12
