@@ -34,7 +34,7 @@ func (s *shop) signal(signal syscall.Signal, pods ...pod) {
 	s.t.Helper()
 	for _, p := range pods {
 		container := filepath.Base(p.Status.ContainerStatuses[0].ContainerID)
-		s.signalAll(fmt.Sprintf("/sys/fs/cgroup/pids/%s/kubepods/burstable/pod%s/%s/cgroup.procs", p.Spec.NodeName, p.UID, container), signal)
+		s.signalAll(filepath.Join(p.cgroup(), container, "cgroup.procs"), signal)
 	}
 }
 
@@ -48,7 +48,7 @@ const (
 // which lags behind a restart. It ignores errors, because processes and cgroups come and go.
 func killProgram(program string, pods ...pod) {
 	for _, p := range pods {
-		files, _ := filepath.Glob(fmt.Sprintf("/sys/fs/cgroup/pids/%s/kubepods/burstable/pod%s/*/cgroup.procs", p.Spec.NodeName, p.UID))
+		files, _ := filepath.Glob(filepath.Join(p.cgroup(), "*", "cgroup.procs"))
 		for _, file := range files {
 			text, _ := os.ReadFile(file)
 			for word := range strings.FieldsSeq(string(text)) {
@@ -83,11 +83,24 @@ func (s *shop) boot(node string) {
 // destroy kills pods at once and for good. Their successors have other addresses.
 func (s *shop) destroy(pods ...pod) {
 	s.t.Helper()
-	s.signal(syscall.SIGSTOP, pods...) // so they neither handle SIGTERM nor restart
+	s.signal(syscall.SIGSTOP, pods...) // so they do not handle SIGTERM
 	for _, p := range pods {
+		s.preventRestart(p)
 		s.must(s.api.CoreV1().Pods(s.namespace).Delete(s.ctx, p.Name, *metav1.NewDeleteOptions(1)))
 		s.signal(syscall.SIGKILL, p)
 	}
+}
+
+// preventRestart lets no further process start in p. A kubelet may see the end of a container
+// before the deletion of its pod, and a restart in place would prove the death of the old process.
+func (s *shop) preventRestart(p pod) {
+	s.t.Helper()
+	s.must(os.WriteFile(filepath.Join(p.cgroup(), "pids.max"), []byte("0"), 0))
+}
+
+// cgroup returns the directory of p in the hierarchy that counts processes.
+func (p pod) cgroup() string {
+	return fmt.Sprintf("/sys/fs/cgroup/pids/%s/kubepods/burstable/pod%s", p.Spec.NodeName, p.UID)
 }
 
 // starveNodes lets the pods of each node share a percentage of one core, until the test ends.
