@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -44,9 +45,21 @@ const (
 	sandboxProgram = "sleep"
 )
 
-// killProgram kills a program in those of pods in which it runs now. It does not use their status,
-// which lags behind a restart. It ignores errors, because processes and cgroups come and go.
-func killProgram(program string, pods ...pod) {
+// killProgram kills a program in those of pods in which it runs now.
+func killProgram(program string, pods ...pod) { killProgramAfter(0, program, pods...) }
+
+// killProgramAfter is killProgram with a delay. It spares the processes that start meanwhile.
+func killProgramAfter(delay time.Duration, program string, pods ...pod) {
+	pids := findProgram(program, pods)
+	time.Sleep(delay)
+	for _, pid := range pids {
+		_ = syscall.Kill(pid, syscall.SIGKILL) // it may have ended
+	}
+}
+
+// findProgram does not use the status of the pods, which lags behind a restart. It ignores errors,
+// because processes and cgroups come and go.
+func findProgram(program string, pods []pod) (pids []int) {
 	for _, p := range pods {
 		files, _ := filepath.Glob(filepath.Join(p.cgroup(), "*", "cgroup.procs"))
 		for _, file := range files {
@@ -54,11 +67,12 @@ func killProgram(program string, pods ...pod) {
 			for word := range strings.FieldsSeq(string(text)) {
 				name, _ := os.ReadFile("/proc/" + word + "/comm")
 				if pid, _ := strconv.Atoi(word); pid > 0 && string(name) == program+"\n" {
-					_ = syscall.Kill(pid, syscall.SIGKILL)
+					pids = append(pids, pid)
 				}
 			}
 		}
 	}
+	return pids
 }
 
 // withoutNode cuts a node's power, and boots it again after f.

@@ -54,24 +54,31 @@ func TestAllPodsDeletedByForce(t *testing.T) {
 	}
 }
 
-func TestCrashLoopIsRepaired(t *testing.T) {
+func TestCrashLoopIsRepaired(t *testing.T) { repairCrashLoop(t, 1500*time.Millisecond, goalIfEnded) }
+
+// Kubernetes gives its times in whole seconds. So it cannot show the end of a process that dies in
+// the second of its start.
+func TestFastCrashLoopIsRepaired(t *testing.T) { repairCrashLoop(t, 0, goalIfSilent) }
+
+// repairCrashLoop updates pods whose processes each crash soon after lifetime.
+func repairCrashLoop(t *testing.T, lifetime, goal time.Duration) {
 	const untilRepair = 45 * time.Second // three crashes, with the kubelet's backoff
 	s := installOnAllNodes(t, 3)
 	old := s.pods()
 	f := s.measure(func() {
 		for began := time.Now(); time.Since(began) < untilRepair; time.Sleep(500 * time.Millisecond) {
-			killProgram(shopProgram, old...)
+			killProgramAfter(lifetime, shopProgram, old...)
 		}
 		s.kubectl("set resources deployment/shop --limits=memory=512Mi")
 		s.await(witnessTimeout+patience, func() error {
-			killProgram(shopProgram, old...)
+			killProgramAfter(lifetime, shopProgram, old...)
 			if slices.ContainsFunc(s.pods(), func(p pod) bool { return hasPod(old, p.Name) }) {
 				return errors.New("the update has not replaced all crashing pods")
 			}
 			return nil
 		})
 	})
-	f.wantRecovery(goalIfEnded, f.firstStart(old))
+	f.wantRecovery(goal, f.firstStart(old))
 }
 
 // A new sandbox has another network namespace, so the kernel cannot prove the old process's end.
