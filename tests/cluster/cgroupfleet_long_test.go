@@ -39,8 +39,8 @@ const (
 	applicationEnv = "DISTLOCK_TEST_APPLICATION" // MiB of live heap
 )
 
-// serveInCgroup runs a member, and answers each line of its input with its use of resources. It
-// leaves when the input ends.
+// serveInCgroup runs a member, and answers each line of its input with its use of resources, as
+// soon as it is ready. It leaves when the input ends.
 func serveInCgroup() error {
 	if err := enterCgroup(); err != nil {
 		return err
@@ -64,10 +64,10 @@ func serveInCgroup() error {
 		return err
 	}
 	ctx := context.Background()
-	for testhook.Inspect(c).RoleStable(ctx) != nil { // as a readiness probe
-		time.Sleep(200 * time.Millisecond)
-	}
 	for in := bufio.NewScanner(os.Stdin); in.Scan(); {
+		for testhook.Inspect(c).RoleStable(ctx) != nil { // as a readiness probe
+			time.Sleep(200 * time.Millisecond)
+		}
 		if err := printUse(); err != nil {
 			return err
 		}
@@ -147,6 +147,8 @@ func (f *limitedFleet) use(p *limitedPod) string {
 	return strings.TrimSpace(line)
 }
 
+// logUse also waits until all voters have caught up. One that still reads a snapshot does not count
+// for the majority, so the next failure could cost the client its session.
 func (f *limitedFleet) logUse(after string) {
 	f.Helper()
 	var all []string
