@@ -61,7 +61,7 @@ func (dr *Driver) askUnlisted() {
 	}
 	a.asking, a.askedAt = true, time.Now()
 	dr.host.Go(func() { // ends with the timeout of the probes
-		answers := dr.prober.Ask(dr.ctx, Question{Limit: dr.prober.callLimit()}, anyoneAt(addrsOf(unlisted))...)
+		answers := dr.prober.Ask(dr.ctx, Question{Limit: base.CallTimeout}, anyoneAt(addrsOf(unlisted))...)
 		_ = dr.onLoop(dr.ctx, func() error { // fails only with the node
 			for i, m := range unlisted {
 				a.answers[m.Instance] = probeResult{isAbsent: !answers[i].IsFrom(m.Instance), at: time.Now()}

@@ -24,7 +24,8 @@ import (
 // Question says what a probe asks.
 type Question struct {
 	Topic Topic
-	Limit time.Duration // of the dial and the handshake
+	// Limit bounds the dial and the handshake in a healthy network. Peers.DialDelay extends it.
+	Limit time.Duration
 	// AsOutsider names no cluster and no server, so the members of another cluster accept the probe.
 	AsOutsider bool
 }
@@ -43,14 +44,12 @@ const (
 func whoIsThere() Question { return Question{Limit: base.ProbeTimeout} }
 
 // whoLeads is the question for a process that may be busy.
-func (pr *Prober) whoLeads() Question { return Question{Topic: ItsLeader, Limit: pr.callLimit()} }
+func whoLeads() Question { return Question{Topic: ItsLeader, Limit: base.CallTimeout} }
 
 // whoRuns is the question before a takeover. Its limit is short, so dead addresses cost little.
-func (pr *Prober) whoRuns() Question {
-	return Question{Topic: ItsStatement, Limit: base.ProbeTimeout + pr.peers.Backoff(), AsOutsider: true}
+func whoRuns() Question {
+	return Question{Topic: ItsStatement, Limit: base.ProbeTimeout, AsOutsider: true}
 }
-
-func (pr *Prober) callLimit() time.Duration { return base.CallTimeout + pr.peers.Backoff() }
 
 // Ask probes all targets concurrently. It returns one answer for each, in their order.
 func (pr *Prober) Ask(ctx context.Context, q Question, targets ...rules.Target) []rules.Answer {
@@ -105,7 +104,7 @@ func (pr *Prober) probe(ctx context.Context, q Question, t rules.Target) (rules.
 		return answer, nil
 	}
 	// A process that has answered gets more time, because its silence may allow a takeover.
-	ctx, cancel := context.WithTimeout(ctx, pr.callLimit())
+	ctx, cancel := context.WithTimeout(ctx, base.CallTimeout+pr.peers.Backoff())
 	defer cancel()
 	conn := rpc.New(stream, peers.NoHandler{}, pr.cfg.Spawner)
 	var err error
@@ -127,7 +126,7 @@ func (pr *Prober) handshake(ctx context.Context, q Question, t rules.Target) (_ 
 	if t.Addr == "" {
 		return rules.Answer{Outcome: rules.LookupFailed}, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, q.Limit)
+	ctx, cancel := context.WithTimeout(ctx, q.Limit+pr.peers.DialDelay())
 	defer cancel()
 	ctx, connected := peers.WatchConnect(ctx)
 	var welcome wire.Welcome

@@ -83,7 +83,7 @@ func (pr *Prober) addFounders(ctx context.Context, members []gossip.Member, limi
 // missed a goodbye while it was partitioned or paused.
 func (pr *Prober) askForGoodbyes() {
 	live := slices.DeleteFunc(slices.Clone(pr.peers.Gossip.Members()), func(m gossip.Member) bool { return !pr.isOtherLive(m) })
-	ctx, cancel := context.WithTimeout(pr.ctx, base.ProbeTimeout)
+	ctx, cancel := context.WithTimeout(pr.ctx, base.ProbeTimeout+pr.peers.DialDelay())
 	defer cancel()
 	pr.peers.ForEach(pr.sample(live), func(m gossip.Member) {
 		body, err := pr.peers.CallAddr(ctx, m.Addr, wire.UUID{}, wire.CallGoodbye, pr.goodbyes.Encode())

@@ -28,7 +28,7 @@ func (h *witnessHost) Inquire(r witness.Record) (answers []rules.Statement) {
 	slices.Sort(addrs)
 	addrs = slices.DeleteFunc(slices.Compact(addrs), func(addr string) bool { return addr == "" || h.isOwnAddr(addr) })
 
-	all := h.prober.Ask(h.ctx, h.prober.whoRuns(), anyoneAt(addrs)...)
+	all := h.prober.Ask(h.ctx, whoRuns(), anyoneAt(addrs)...)
 	for _, a := range h.recognizeAll(all).Relevant(all) {
 		answers = append(answers, a.Statement)
 		if a.Statement.Runs {

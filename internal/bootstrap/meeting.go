@@ -146,7 +146,7 @@ func (pr *Prober) findOtherLeader(addr string) (_ rules.Summary, found bool) {
 // connectToOtherLeader connects to the leader of the process at addr, if that leads another open
 // cluster. Of the Summary, only the cluster, the leader and CannotEnd are set.
 func (pr *Prober) connectToOtherLeader(ctx context.Context, addr string) (*rpc.Conn, rules.Summary, error) {
-	q := pr.whoLeads()
+	q := whoLeads()
 	q.AsOutsider = true
 	for range 2 { // a member, and the leader that it names
 		a, conn := pr.probe(ctx, q, rules.Target{Addr: addr})

@@ -32,9 +32,12 @@ func (pr *Prober) notifyMembers(ev protocol.ClusterEnded, s survey, more ...goss
 			live = append(live, m)
 		}
 	}
+	// Before a member answers, it probes the voters and then asks them for their logs. With the call
+	// itself, that is three new connections in a row.
+	limit := base.CallTimeout + 3*pr.peers.DialDelay()
 	var objects atomic.Bool
 	pr.peers.ForEach(live, func(m gossip.Member) {
-		_, err := pr.peers.CallAddr(pr.ctx, m.Addr, m.Server, wire.CallClusterEnded, EncodeClusterEnded(ev))
+		_, err := pr.peers.CallAddrWithin(pr.ctx, limit, m.Addr, m.Server, wire.CallClusterEnded, EncodeClusterEnded(ev))
 		if err != nil && !peers.HasGivenUpCluster(err) && m.MayVote {
 			pr.cfg.Logger.Debug("a member does not forget the cluster", "member", m.Name, "error", err)
 			objects.Store(true)

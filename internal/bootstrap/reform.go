@@ -152,7 +152,7 @@ func (dr *Driver) reformAfterEnd(ctx context.Context, cluster wire.UUID, gone []
 func (dr *Driver) findSuccessor(ctx context.Context, ended wire.UUID) (name string, found bool) {
 	dr.peers.RefreshSeeds(ctx, roundTimeout)
 	addrs := append(addrsOf(dr.prober.foreignMembers()), dr.peers.FounderAddresses()...)
-	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
+	ctx, cancel := context.WithTimeout(ctx, roundTimeout+dr.peers.DialDelay())
 	defer cancel()
 	answers := dr.prober.Ask(ctx, Question{Limit: roundTimeout}, anyoneAt(addrs)...)
 	return dr.recognizeAll(answers).Successor(answers, ended)

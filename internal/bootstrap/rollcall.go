@@ -270,7 +270,7 @@ func (rc *rollCall) wake() {
 // dial probes addr. It introduces a process outside this cluster to gossip, which then leads the
 // process without a cluster to the one with a cluster.
 func (rc *rollCall) dial(ctx context.Context, addr string) rules.Answer {
-	a := rc.prober.askAt(ctx, Question{Limit: rc.prober.callLimit()}, addr)
+	a := rc.prober.askAt(ctx, Question{Limit: base.CallTimeout}, addr)
 	isKnown := func(m gossip.Member) bool {
 		return m.Instance == a.Welcome.Instance && m.Cluster == a.Welcome.Cluster && gossip.IsLive(m)
 	}

@@ -54,7 +54,7 @@ func (dr *Driver) confirmedOnly(members []gossip.Member, own wire.UUID) (out []g
 
 // confirmRumor records the rumor of m if m confirms it.
 func (dr *Driver) confirmRumor(m gossip.Member) {
-	answer := dr.prober.askAt(dr.ctx, dr.prober.whoLeads(), m.Addr)
+	answer := dr.prober.askAt(dr.ctx, whoLeads(), m.Addr)
 	if !rumorOf(m).IsConfirmed(m.Instance, answer) {
 		return
 	}

@@ -144,8 +144,8 @@ func (s *Startup) findObstacle(facts rules.Startup) (_ rules.Sighting, found boo
 		batches = slices.Insert(batches, 0, []string{last})
 	}
 	for _, batch := range batches {
-		answers := s.prober.Ask(s.ctx, s.prober.whoLeads(), anyoneAt(batch)...)
-		statements := s.prober.Ask(s.ctx, s.prober.whoRuns(), anyoneAt(rules.KnowALeader(answers))...)
+		answers := s.prober.Ask(s.ctx, whoLeads(), anyoneAt(batch)...)
+		statements := s.prober.Ask(s.ctx, whoRuns(), anyoneAt(rules.KnowALeader(answers))...)
 		sightings := rules.Sightings(answers, statements)
 		if i := slices.IndexFunc(sightings, facts.MayHideLeader); i >= 0 {
 			return sightings[i], true

@@ -70,8 +70,8 @@ func (pr *Prober) completeSurvey(s survey, others []gossip.Member) survey {
 	}
 	if s.NeedsReplacements() {
 		replaced := s.membersFor(rules.Having(rules.Replaced, s.Voters))
-		s.Replacements = pr.Ask(pr.ctx, pr.whoLeads(), anyoneAt(addrsOf(replaced))...)
-		s.Replacements = append(s.Replacements, pr.Ask(pr.ctx, pr.whoLeads(), anyoneAt(s.Referrals())...)...)
+		s.Replacements = pr.Ask(pr.ctx, whoLeads(), anyoneAt(addrsOf(replaced))...)
+		s.Replacements = append(s.Replacements, pr.Ask(pr.ctx, whoLeads(), anyoneAt(s.Referrals())...)...)
 	}
 	pr.keepForOperator(s)
 	return s

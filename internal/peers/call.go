@@ -50,7 +50,12 @@ func (ps *Peers) Call(ctx context.Context, server wire.UUID, kind uint8, body []
 
 // CallAddr makes one call to an address. A zero target accepts any server at that address.
 func (ps *Peers) CallAddr(ctx context.Context, addr string, target wire.UUID, kind uint8, body []byte) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, ps.callTimeout())
+	return ps.CallAddrWithin(ctx, ps.callTimeout(), addr, target, kind, body)
+}
+
+// CallAddrWithin is CallAddr with a time limit that the caller chooses.
+func (ps *Peers) CallAddrWithin(ctx context.Context, limit time.Duration, addr string, target wire.UUID, kind uint8, body []byte) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	conn, _, err := ps.Dial(ctx, addr, wire.KindCall, target)
 	if err != nil {
@@ -63,7 +68,9 @@ func (ps *Peers) CallAddr(ctx context.Context, addr string, target wire.UUID, ki
 
 // Dial opens a stream and records the server's name.
 func (ps *Peers) Dial(ctx context.Context, addr string, kind wire.Kind, target wire.UUID) (net.Conn, wire.Welcome, error) {
+	began := time.Now()
 	conn, w, err := ps.host.Dial(ctx, addr, kind, target)
+	ps.slowestDial.note(began, err)
 	if err != nil {
 		return nil, w, err
 	}
@@ -116,5 +123,8 @@ func HasGivenUpCluster(err error) bool {
 // DialAsOutsider opens a stream for calls to addr, like a process without a cluster. So the members
 // of another cluster accept it.
 func (ps *Peers) DialAsOutsider(ctx context.Context, addr string) (net.Conn, wire.Welcome, error) {
-	return ps.host.DialAsOutsider(ctx, addr)
+	began := time.Now()
+	conn, w, err := ps.host.DialAsOutsider(ctx, addr)
+	ps.slowestDial.note(began, err)
+	return conn, w, err
 }

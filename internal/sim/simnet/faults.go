@@ -34,6 +34,14 @@ func (n *Net) SetAcceptTime(ip string, d time.Duration) {
 	n.host(ip).acceptTime = d
 }
 
+// SetDialTime makes each Dial of the host ip take d longer, as a proxy does that needs time to
+// connect. Open streams stay fast.
+func (n *Net) SetDialTime(ip string, d time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.host(ip).dialTime = d
+}
+
 // SetDelays is SetDelay for all pairs of different hosts, present and future.
 func (n *Net) SetDelays(base, jitter time.Duration) {
 	n.mu.Lock()

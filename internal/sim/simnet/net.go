@@ -167,6 +167,7 @@ type host struct {
 
 	inputDelay time.Duration // see SetInputDelay
 	acceptTime time.Duration // see SetAcceptTime
+	dialTime   time.Duration // see SetDialTime
 }
 
 // Listen takes ":0", ":port" or "ip:port" with the host's own ip or the unspecified one.
@@ -242,7 +243,7 @@ func (h *host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 			wait = n.changed.wait()
 			arrived = false
 		case !arrived:
-			trip = n.link(h.ip, target.ip).sample() + n.link(target.ip, h.ip).sampleInput(h)
+			trip = h.dialTime + n.link(h.ip, target.ip).sample() + n.link(target.ip, h.ip).sampleInput(h)
 			arrived = true
 		default:
 			l := target.listeners[int(to.Port())]
