@@ -8,9 +8,13 @@ import (
 
 // A memory cluster with a witness takes the vote of a silent server also without a replacement.
 //
-// Two living voters tolerate as many failures as two of three: none. But one of two can leave. And
-// if one of them crashes, they can prove that their cluster has ended, while a silent server in the
-// record would make the takeover wait for WitnessTimeout.
+// That is a trade. While the third voter is silent, the other two tolerate no failure either way.
+// But it may only be cut off. If one of the two then fails, it could restore the majority by its
+// return, and once it is dropped it cannot: the cluster ends, with its detached locks.
+//
+// Dropping it is still better, because a voter that has been silent for LostAfter is usually dead.
+// One of two voters can leave. And if one of them crashes, they can prove that their cluster has
+// ended, while a silent server in the record would make the takeover wait for WitnessTimeout.
 //
 // Without a witness the silent voter stays, because the cluster could shrink to a single voter,
 // which a roll call may overlook. A durable voter stays because it may return with its log.
