@@ -151,7 +151,8 @@ type Config struct {
 	// need not wait for WitnessTimeout. Set it for all processes that may vote. It needs a Witness.
 	//
 	// Without a WitnessTimeout, the leader then chooses that time: 3m while the voters would keep
-	// their majority without any one machine, and otherwise the default.
+	// their majority without any one machine, and otherwise the default. It raises the time only when
+	// all voters have run for a minute.
 	Platform Platform
 	// DataDir is the directory of the Raft log and its snapshots. Each process has its own, because
 	// only one process may use a directory at a time.

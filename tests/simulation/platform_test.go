@@ -81,7 +81,7 @@ func TestVirtualAWrongPlatformEndsNoClusterThatBeats(t *testing.T) {
 func TestVirtualAWrongPlatformEndsNoClusterThatAnswers(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		all := w.three(onOwnMachine)
-		w.awaitRecordedTimeout(longWitnessTimeout, aMoment)
+		w.awaitLongTimeout()
 		all[0].lockWith("detached", distlock.Detached(time.Hour))
 		held := all[1].lock("held")
 		for _, m := range all {
@@ -110,7 +110,7 @@ func TestVirtualAWrongPlatformEndsNoClusterThatAnswers(t *testing.T) {
 func TestVirtualAWrongPlatformKeepsTheFencesInOrder(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		old := w.three(onOwnMachine)
-		w.awaitRecordedTimeout(longWitnessTimeout, aMoment)
+		w.awaitLongTimeout()
 		newcomer := w.pods(1, hearsThatAllAreGone, dayBehind)[0]
 		w.net.Isolate(newcomer.ip)
 		for _, m := range old {

@@ -15,7 +15,7 @@ import (
 func (w witnessed) threeOnOwnMachines() []*member {
 	w.t.Helper()
 	all := w.three(onOwnMachine, restarts, defaultSessionTTL)
-	w.awaitRecordedTimeout(longWitnessTimeout, 2*aMoment)
+	w.awaitLongTimeout()
 	return all
 }
 
@@ -23,17 +23,6 @@ func (w witnessed) threeOnOwnMachines() []*member {
 func (m *member) dieWithMachine() {
 	m.w.net.Isolate(m.ip)
 	m.crash()
-}
-
-func TestVirtualARestartBesideADeadMachine(t *testing.T) {
-	withWitnessSeeds(t, 3, func(w witnessed) {
-		all := w.threeOnOwnMachines()
-		all[w.seed%3].dieWithMachine()
-		time.Sleep(30 * time.Second)
-		survivors := w.running()
-		survivors[0].crash()
-		w.run(12*time.Second, survivors...)
-	})
 }
 
 func TestVirtualAStopBesideADeadMachine(t *testing.T) {

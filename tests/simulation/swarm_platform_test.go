@@ -80,6 +80,14 @@ func (p *swarmPlan) expectChosenTimeout() {
 	}
 }
 
+// awaitLongTimeout waits until the voters are old enough for the long W.
+func (s *swarm) awaitLongTimeout() {
+	const limit = longTimeoutAfter + 2*aMoment
+	if !s.waitFor(limit, func() bool { return s.storedRecord().Timeout == longWitnessTimeout }) {
+		s.w.fatalf("W is not long within %s, although docs/guarantees.md promises that", limit)
+	}
+}
+
 // longestTimeout returns the longest W that a leader with these settings may write.
 func (p swarmPlan) longestTimeout(s swarmSettings) time.Duration {
 	if s.letsTheLeaderChoose() && !p.crowdsVoters() {

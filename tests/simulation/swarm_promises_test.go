@@ -10,14 +10,14 @@ import (
 	"github.com/godistlock/distlock/internal/harness/fixture"
 )
 
-// This file plays the rows of the tables "On Kubernetes" and "On fixed machines" in
-// docs/guarantees.md, with exactly the recommended settings. Each event has the limit of its row,
-// so a needless wait for WitnessTimeout shows. faultLedger checks the column "held locks".
+// This file plays single failures with exactly the recommended settings. Each event has the limit
+// of docs/guarantees.md or a tighter one, so a needless wait for WitnessTimeout shows. faultLedger
+// checks the lost locks.
 
-// The limits of the manual. A time that it gives as "about" gets 2 s more.
+// The limits of the events. A time that the manual gives as "about" gets 2 s more.
 const (
 	anElection              = 3 * time.Second
-	aMoment                 = 5 * time.Second // "a few seconds"
+	aMoment                 = 5 * time.Second
 	afterARestart           = 14 * time.Second
 	afterAnOutage           = 15 * time.Second
 	withOldPodsInDNS        = 22 * time.Second
@@ -148,10 +148,15 @@ func (s *swarm) beginEvent(step swarmStep) (voters []*replica) {
 		voters, _ = split(s.pick(step.rng, len(s.replicas)), hasRole(distlock.Voter))
 		clients, _ := split(s.replicas, hasRole(distlock.Client))
 		namesDeadServers := len(s.storedRecord().Servers) > len(s.replicas)
-		return len(voters) == s.plan.voters && len(clients) == 0 && !namesDeadServers
+		const standbys = 2
+		wantedClients := max(0, len(s.replicas)-s.plan.voters-standbys)
+		return len(voters) == s.plan.voters && len(clients) == wantedClients && !namesDeadServers
 	}) {
 		s.explain(s.replicas)
 		s.w.fatalf("the processes have not got their roles")
+	}
+	if s.settings.letsTheLeaderChoose() && s.plan.hasLongTimeout() {
+		s.awaitLongTimeout()
 	}
 	s.awaitCalm()
 	s.record("the event begins: %s", step.kind.name)

@@ -11,6 +11,15 @@ import (
 
 // This file is about the two times in the record: W and SessionTTL.
 
+// longTimeoutAfter is how old the voters must be before a leader chooses the long W.
+const longTimeoutAfter = time.Minute
+
+// awaitLongTimeout waits until voters that have just started on three machines have the long W.
+func (w witnessed) awaitLongTimeout() {
+	w.t.Helper()
+	w.awaitRecordedTimeout(longWitnessTimeout, longTimeoutAfter+2*aMoment)
+}
+
 func (w witnessed) awaitRecordedTimeout(want, limit time.Duration) time.Duration {
 	w.t.Helper()
 	began := time.Now()
@@ -28,7 +37,7 @@ func TestVirtualAPlatformKeepsAnExplicitTimeout(t *testing.T) {
 		t.Run(fmt.Sprint(size, " machines"), func(t *testing.T) {
 			withWitness(t, func(w witnessed) {
 				w.run(time.Second, w.pods(size, onOwnMachine, witnessTimeoutOf(timeout))...)
-				time.Sleep(3 * timeout)
+				time.Sleep(longTimeoutAfter + 3*timeout)
 				w.awaitRecordedTimeout(timeout, 0)
 			})
 		})
@@ -44,6 +53,8 @@ func TestVirtualTheTimeoutFollowsTheMachines(t *testing.T) {
 		time.Sleep(aMoment)
 		w.awaitRecordedTimeout(defaultTimeout, 0)
 		w.run(time.Second, pods[2])
+		time.Sleep(longTimeoutAfter - aMoment)
+		w.awaitRecordedTimeout(defaultTimeout, 0)
 		w.awaitRecordedTimeout(longWitnessTimeout, 2*aMoment)
 
 		w.run(time.Second, pods[3])
@@ -103,5 +114,44 @@ func TestVirtualJoinWaitsForTheRecordedTimeout(t *testing.T) {
 		w.succeeds(w.pods(1)[0].join(context.Background()))
 		w.wantBetween("Join", time.Since(began), longWitnessTimeout, longWitnessTimeout+witnessedTTL+takeoverSlack)
 		w.awaitRecordedTimeout(witnessedTimeout, 0)
+	})
+}
+
+// Two replicas have the short W. The third pod of their rollout must not raise it, because a dead
+// machine would then cost minutes.
+func TestVirtualARolloutOfTwoReplicasKeepsTheShortTimeout(t *testing.T) {
+	withWitness(t, func(w witnessed) {
+		pods := w.pods(4, onOwnMachine, defaultSessionTTL)
+		w.run(time.Second, pods[:2]...)
+		time.Sleep(longTimeoutAfter)
+		for i, old := range pods[:2] {
+			w.run(time.Second, pods[2+i])
+			w.within(aMoment, "three voters", func() bool { return w.voterCount() == 3 })
+			time.Sleep(aMoment)
+			w.succeeds(old.leave(w.until(aMoment)))
+		}
+		time.Sleep(2 * time.Minute)
+		pods[2].dieWithMachine()
+		w.run(defaultTimeout+defaultTTL+takeoverSlack, pods[3])
+	})
+}
+
+// Three pods restart together, and die within that second. Kubernetes gives its times in whole
+// seconds, so it cannot show that they have ended, and the next takeover must wait for W.
+func TestVirtualAFastCrashLoopKeepsTheShortTimeout(t *testing.T) {
+	withWitness(t, func(w witnessed) {
+		all := w.threeOnOwnMachines()
+		for _, m := range all {
+			m.crash()
+		}
+		for _, m := range all {
+			m.callStart()
+		}
+		w.within(aMoment, "three new voters", func() bool { return w.record().Takeovers == 1 && w.voterCount() == 3 })
+		time.Sleep(time.Second)
+		for _, m := range all {
+			m.crash()
+		}
+		w.run(defaultTimeout+defaultTTL+takeoverSlack, w.pods(1, onOwnMachine, defaultSessionTTL)...)
 	})
 }

@@ -153,7 +153,7 @@ func TestVirtualVotersSpreadWithinAZone(t *testing.T) {
 				if voters := w.withRole(distlock.Voter); !slices.Contains(voters, pods[3]) {
 					w.errorf("the voters are %s", addressesOf(voters))
 				}
-				w.awaitRecordedTimeout(longWitnessTimeout, 0)
+				w.awaitLongTimeout()
 			})
 		})
 	}

@@ -91,6 +91,8 @@ type Leader struct {
 
 	WantedVoters int       // the cluster's Config.Voters
 	ShrunkAt     time.Time // when this term took the vote of a silent voter, by Clock; or zero
+	// YoungestVoterAge is the time for which the leader has known all voters, and itself, to be alive.
+	YoungestVoterAge time.Duration
 
 	// SteadyFor says for how long its term has wanted the same Times. It counts from the first
 	// acknowledgement of such a beat.

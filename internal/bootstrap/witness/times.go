@@ -13,6 +13,12 @@ import (
 // LongTimeout is the W that bridges an outage of the witness of two minutes.
 const LongTimeout = 3 * time.Minute
 
+// minVoterAge is how long all voters must have run before W rises to LongTimeout. W takes minutes
+// to fall again, so it must not rise for voters that are about to go: the extra pod in a rollout of
+// two replicas, or the pods of a crash loop. A long W stays beside new voters, because otherwise
+// each rollout would end the bridge over an outage of the witness.
+const minVoterAge = time.Minute
+
 // maxVacancy is how long a voter that was dropped for its silence still counts for LongTimeout.
 // Kubernetes replaces the pod of a dead node after five minutes, and the locks must outlast an
 // outage of the witness meanwhile.
@@ -27,7 +33,8 @@ func (s Settings) Times() Times { return Times{Timeout: s.Timeout, SessionTTL: s
 // Times returns the bounds that l wants for the beat that replaces was.
 func (l Leader) Times(was Record) Times {
 	t := Times{Timeout: l.Settings.Timeout, SessionTTL: max(l.Settings.SessionTTL, l.SessionTTL)}
-	if l.Settings.ChoosesTimeout && l.affordsLongTimeout(was) {
+	mayBeLong := was.Timeout >= LongTimeout || l.YoungestVoterAge >= minVoterAge
+	if l.Settings.ChoosesTimeout && mayBeLong && l.affordsLongTimeout(was) {
 		t.Timeout = max(t.Timeout, LongTimeout)
 	}
 	return t

@@ -44,9 +44,23 @@ func TestTheLeaderChoosesTheTimeout(t *testing.T) {
 		"a longer default":                          {[]Peer{b, c}, true, time.Hour, time.Hour},
 	} {
 		l := Leader{Settings: Settings{Server: placed(1, "a"), Timeout: tc.own, ChoosesTimeout: tc.chooses}, OtherServers: tc.others, Clock: start}
+		l.YoungestVoterAge = minVoterAge
 		r := granting(nil).NextBeat(Record{}, l)
 		if r.Timeout != tc.want || r.Ceiling != uint64(start.Add(tc.want).UnixMicro()) {
 			t.Errorf("%s: the timeout is %v, want %v; the ceiling is %d", name, r.Timeout, tc.want, r.Ceiling)
+		}
+	}
+}
+
+func TestANewVoterKeepsTheTimeoutAsItIs(t *testing.T) {
+	l := Leader{
+		Settings:         Settings{Server: placed(1, "a"), Timeout: w, ChoosesTimeout: true},
+		OtherServers:     []Peer{{Server: placed(2, "b"), Votes: true}, {Server: placed(3, "c"), Votes: true}},
+		YoungestVoterAge: minVoterAge - 1,
+	}
+	for _, was := range []time.Duration{w, LongTimeout} {
+		if got := l.Times(Record{Timeout: was}).Timeout; got != was {
+			t.Errorf("the timeout goes from %v to %v", was, got)
 		}
 	}
 }

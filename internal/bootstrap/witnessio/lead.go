@@ -206,6 +206,7 @@ func (w *Witness) gatherLeader(term *leader.Term) (witness.Leader, error) {
 	l.HasJobs = jobs.HasState(term.View())
 	roles, _ := w.raft.Roles()
 	l.WantedVoters = view.Voters()
+	l.YoungestVoterAge = youngestVoterAge(roles, members)
 	if at := w.membership.ShrunkAt(term); !at.IsZero() { // after the roles, which change later
 		l.ShrunkAt = l.Clock.Add(-time.Since(at))
 	}
@@ -224,6 +225,26 @@ func (w *Witness) gatherLeader(term *leader.Term) (witness.Leader, error) {
 		l.OtherServers = append(l.OtherServers, witness.Peer{Server: s, Votes: roles[server] == planner.Voter, SharesLease: m.SharesLease})
 	}
 	return l, nil
+}
+
+// youngestVoterAge returns witness.Leader.YoungestVoterAge. It uses the times at which gossip has
+// told this process of the voters, because their own clocks may be wrong.
+func youngestVoterAge(roles map[wire.UUID]planner.Suffrage, members []gossip.Member) time.Duration {
+	var ages []time.Duration
+	for server, role := range roles {
+		if role != planner.Voter {
+			continue
+		}
+		m, isListed := gossip.LatestInstance(server, members)
+		if !isListed || !gossip.IsLive(m) {
+			return 0
+		}
+		ages = append(ages, time.Since(m.Since))
+	}
+	if len(ages) == 0 { // Raft has stopped
+		return 0
+	}
+	return slices.Min(ages)
 }
 
 // keepsLongerTimes reports whether m could lead with release v0.3.0 or an earlier one, which its
