@@ -64,8 +64,8 @@ sweep:
 sweep-packages:
 	DISTLOCK_SEEDS=$${DISTLOCK_SEEDS:-100} $(LONG) -run '^TestLong' $$(go list -tags long ./... | grep -v /tests/simulation$$)
 
-## Plant faults in the safety rules, and check that the swarm finds each within SEEDS
-## seeds. FAULTS is a regular expression that chooses some by name.
+## Plant faults in the library, and check that the swarm or the table of pairs finds each
+## within SEEDS seeds. FAULTS is a regular expression that chooses some by name.
 planted:
 	go run ./tests/replay planted -run '$(value FAULTS)' -seeds $(or $(SEEDS),2500)
 

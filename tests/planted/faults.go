@@ -120,4 +120,17 @@ var faults = []fault{
 		"if err := func() error { if PLANTED { return nil }; return t.Barrier(ctx) }(); err != nil {"},
 	{"snapshots-overlap", "internal/replica/snapshotrace.go", "func (v *validator) betweenInstallations(take func() error) error {",
 		"func (v *validator) betweenInstallations(take func() error) error { if PLANTED { return take() };"},
+
+	// What a failure costs
+	{"dead-voter-is-never-dropped", "internal/membership/planner/shrink.go", "case p.lost(s):", "case p.lost(s) && !PLANTED:"},
+	{"standby-waits-for-a-lost-voter", "internal/membership/planner/planner.go", "return p.members[s].Silent || p.members[s].Stopping",
+		"return p.members[s].Silent && !PLANTED || p.members[s].Stopping"},
+	{"w-rises-at-once", "internal/bootstrap/witness/times.go", "l.YoungestVoterAge >= minVoterAge", "l.YoungestVoterAge >= minVoterAge || PLANTED"},
+}
+
+// cellOf has the faults that the table of pairs must find, each with a cell of its sample.
+var cellOf = map[string]string{
+	"dead-voter-is-never-dropped":    "kubernetes/3/1m0s/dead-node/restart",
+	"standby-waits-for-a-lost-voter": "database/6/2s/cut-off/scale-down",
+	"w-rises-at-once":                "kubernetes/3/1m0s/stop-all/outage-5s",
 }

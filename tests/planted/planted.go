@@ -1,6 +1,6 @@
-// Package planted shows that the swarm simulation can fail. It has faults for the library's safety
-// rules, which "go run ./tests/replay planted" plants through a build overlay. A check of safety
-// must find each of them. docs/contributing/testing.md is the manual.
+// Package planted shows that the swarm and the table of pairs can fail. It has faults for the
+// library's rules, which "go run ./tests/replay planted" plants through a build overlay. A check of
+// safety or of a promised limit must find each of them. docs/contributing/testing.md is the manual.
 package planted
 
 import (
@@ -31,6 +31,14 @@ func Names() []string {
 		names = append(names, f.name)
 	}
 	return names
+}
+
+// Finder returns the name of the simulation that must find a fault.
+func Finder(fault string) string {
+	if cell, isOfTheTable := cellOf[fault]; isOfTheTable {
+		return "TestVirtualPairs/" + cell
+	}
+	return "TestVirtualSwarm"
 }
 
 // Sources returns the changed and the added files of the library, by their paths below root. They
@@ -68,6 +76,7 @@ var breach = regexp.MustCompile(strings.Join([]string{
 	"a lease outlasts the wait", "a takeover has come during a lease", "a complete record has lacked a server",
 	"a cluster that needs no lease", "a copy of the record is in use", "a wrong transition of the record",
 	"a beat has come without a commit", "Revoke has ended another grant", "Revoke has returned before", "a saved job is lost",
+	"the rule of docs/guarantees.md is broken",
 	"a timer ends late", "no fault explains that", "although docs/guarantees.md promises that",
 	"a mark has come during a lease", "no other request explains a refusal", "the locks exceed MaxState",
 	"a watch has lost events silently", "a vote is taken although most voters do not answer", "the dead instances have missed a probe",

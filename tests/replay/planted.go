@@ -14,14 +14,11 @@ import (
 	"github.com/godistlock/distlock/tests/planted"
 )
 
-// swarm is the simulation that must find the planted faults.
-const swarm = "TestVirtualSwarm"
-
 func plantedCommand(flags *flag.FlagSet) action {
 	var s faultSearch
 	pattern := flags.String("run", "", "only the faults whose names contain a match of this `expression`")
 	flags.Uint64Var(&s.first, "seed", 1, "the first seed")
-	flags.Uint64Var(&s.seeds, "seeds", 2500, "the number of seeds within which the swarm must find each fault")
+	flags.Uint64Var(&s.seeds, "seeds", 2500, "the number of seeds within which each fault must be found")
 	return func(ctx context.Context, options buildOptions, args []string, out io.Writer) error {
 		if len(args) > 0 {
 			return fmt.Errorf("unexpected argument %q; select faults with -run", args[0])
@@ -31,11 +28,7 @@ func plantedCommand(flags *flag.FlagSet) action {
 			return err
 		}
 		options.fault = faults[0] // with any fault, the binary contains all of them
-		return withBinary(ctx, options, func(b *binary) (err error) {
-			s.simulation, err = b.named(ctx, swarm)
-			if err != nil {
-				return err
-			}
+		return withBinary(ctx, options, func(b *binary) error {
 			s.binary, s.out = b, out
 			return s.findAll(ctx, faults)
 		})
@@ -57,7 +50,6 @@ func matchingFaults(expression string) ([]string, error) {
 // faultSearch looks for the first seed that finds each planted fault.
 type faultSearch struct {
 	binary       *binary
-	simulation   simulation
 	first, seeds uint64
 
 	mu  sync.Mutex // guards out
@@ -81,16 +73,20 @@ func (s *faultSearch) findAll(ctx context.Context, faults []string) error {
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
-	fmt.Fprintf(s.out, "the swarm has found all %d faults\n", len(faults))
+	fmt.Fprintf(s.out, "the simulations have found all %d faults\n", len(faults))
 	return nil
 }
 
 // find runs seeds until one shows a breach of safety. That seed must pass without the fault,
 // because its failure could otherwise have another cause.
 func (s *faultSearch) find(ctx context.Context, fault string) error {
+	finder, err := s.binary.named(ctx, planted.Finder(fault))
+	if err != nil {
+		return err
+	}
 	faulty := s.binary.withFault(fault)
 	for seed := s.first; seed < s.first+s.seeds; seed++ {
-		r := run{simulation: s.simulation, seed: seed}
+		r := run{simulation: finder, seed: seed}
 		outcome, err := faulty.play(ctx, r, "")
 		if err != nil {
 			return err

@@ -16,7 +16,8 @@ const (
 	replacedAfter = 10 * time.Second // by a new pod, or by the reboot of a machine
 	stallsFor     = 3 * time.Second
 	cutOffFor     = 30 * time.Second
-	staysDeadFor  = 5 * time.Minute // until Kubernetes evicts the pods of a dead node
+	linkBreaksFor = 90 * time.Second // longer than each distance between two events
+	staysDeadFor  = 5 * time.Minute  // until Kubernetes evicts the pods of a dead node
 	shortOutage   = 5 * time.Second
 	longOutage    = 90 * time.Second
 )
@@ -26,23 +27,26 @@ type ordinaryEvent struct {
 	name         string
 	begin        func(*pairRun, *rand.Rand)
 	needsWitness bool
+	isFailure    bool // of a process, a node or a link
 }
 
 var (
-	nodeDeath         = ordinaryEvent{name: "dead-node", begin: (*pairRun).killNode}
+	nodeDeath         = ordinaryEvent{name: "dead-node", begin: (*pairRun).killNode, isFailure: true}
 	longWitnessOutage = witnessOutage("outage-90s", longOutage)
 
 	ordinaryEvents = []ordinaryEvent{
-		{name: "crash", begin: func(p *pairRun, rng *rand.Rand) { p.replaceVoter(rng, false) }},
-		{name: "restart", begin: (*pairRun).restartVoter},
+		{name: "crash", begin: func(p *pairRun, rng *rand.Rand) { p.replaceVoter(rng, false) }, isFailure: true},
+		{name: "restart", begin: (*pairRun).restartVoter, isFailure: true},
 		{name: "stop", begin: func(p *pairRun, rng *rand.Rand) { p.replaceVoter(rng, true) }},
-		{name: "stall", begin: (*pairRun).stallVoter},
+		{name: "stall", begin: (*pairRun).stallVoter, isFailure: true},
 		{name: "rollout", begin: (*pairRun).beginRollout},
 		{name: "rollback", begin: (*pairRun).beginRollback},
+		{name: "stop-all", begin: (*pairRun).stopAndStartAll},
 		{name: "scale-up", begin: (*pairRun).addAThird},
 		{name: "scale-down", begin: (*pairRun).removeAThird},
 		nodeDeath,
-		{name: "cut-off", begin: (*pairRun).cutOffNode},
+		{name: "cut-off", begin: (*pairRun).cutOffNode, isFailure: true},
+		{name: "broken-link", begin: (*pairRun).breakLink, isFailure: true},
 		witnessOutage("outage-5s", shortOutage),
 		longWitnessOutage,
 	}
@@ -53,20 +57,25 @@ var (
 func (p *pairRun) victim(rng *rand.Rand) *replica {
 	wantsLeader := oneIn(rng, 2)
 	candidates, _ := split(p.replicas, p.isReachable)
-	for _, preferred := range []func(*replica) bool{
+	r := preferring(candidates,
 		func(r *replica) bool { return len(r.busy) == 0 },
 		func(r *replica) bool { return !slices.Contains(p.affected, r) },
 		hasRole(distlock.Voter),
 		func(r *replica) bool { return leads(r) == wantsLeader },
-	} {
-		if some, _ := split(candidates, preferred); len(some) > 0 {
-			candidates = some
-		}
-	}
-	r := candidates[0]
+	)
 	p.record("it hits %s (m%d)%s", r.name, r.i, ifTrue(leads(r), ", the leader"))
 	p.affected = append(p.affected, r)
 	return r
+}
+
+// preferring returns the first of the candidates that fit best. An earlier wish counts for more.
+func preferring(candidates []*replica, wishes ...func(*replica) bool) *replica {
+	for _, wish := range wishes {
+		if some, _ := split(candidates, wish); len(some) > 0 {
+			candidates = some
+		}
+	}
+	return candidates[0]
 }
 
 // isReachable reports whether the orchestrator can act on the machine of r.
@@ -138,6 +147,33 @@ func (p *pairRun) loseNode(rng *rand.Rand, d time.Duration) []*replica {
 func (p *pairRun) cutOffNode(rng *rand.Rand) {
 	p.loseNode(rng, cutOffFor)
 	p.lastFor(cutOffFor, func() {})
+}
+
+// breakLink parts the node of the leader from that of another voter. Both still reach the other
+// nodes and the witness.
+func (p *pairRun) breakLink(rng *rand.Rand) {
+	candidates, _ := split(p.pick(rng, len(p.replicas)), p.isReachable)
+	one := p.host(preferring(candidates, leads, hasRole(distlock.Voter))).machine
+	other := p.host(preferring(candidates,
+		func(r *replica) bool { return p.host(r).machine != one },
+		func(r *replica) bool { return !slices.Contains(p.affected, r) },
+		hasRole(distlock.Voter),
+	))
+	p.record("it parts %s from %s", one, other.machine)
+	p.affected = append(p.affected, other.replica)
+	link := [2]string{one, other.machine}
+	p.brokenLinks = append(p.brokenLinks, link)
+	p.cutWhere(linkBreaksFor, func(from, to *replica) bool { return joins(link, p.host(from), p.host(to)) })
+	p.lastFor(linkBreaksFor, func() { p.brokenLinks = p.brokenLinks[1:] })
+}
+
+// joins reports whether link is the way between the machines of a and b.
+func joins(link [2]string, a, b *swarmHost) bool {
+	return a.machine != b.machine && slices.Contains(link[:], a.machine) && slices.Contains(link[:], b.machine)
+}
+
+func (p *pairRun) areLinked(a, b *swarmHost) bool {
+	return !slices.ContainsFunc(p.brokenLinks, func(link [2]string) bool { return joins(link, a, b) })
 }
 
 // killNode kills a node, whose processes stay listed. The run waits for their replacements only if

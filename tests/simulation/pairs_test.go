@@ -21,9 +21,13 @@ import (
 // the swarm's fleet, with all checks of safety. Its files are:
 //
 //	pairs_events_test.go     the events
-//	pairs_updates_test.go    two of them: the rollout and the rollback
-//	pairs_meter_test.go      how a run measures lost locks and the time without grants
-//	pairs_results_test.go    the worst result that each cell may have
+//	pairs_updates_test.go    those of a deployment pipeline
+//	pairs_meter_test.go      the application, which measures lost locks and waits
+//	pairs_rule_test.go       what a failure may cost
+//	pairs_observer_test.go   the state of the fleet, from which the facts for that rule come
+//	pairs_majority_test.go   whether most voters have stayed together
+//	pairs_checks_test.go     the comparison of the measured and the allowed cost
+//	pairs_votes_test.go      who must vote, and which W the record must have
 //	pairs_dashboard_test.go  what the dashboard must show
 
 // TestVirtualPairs plays a fixed sample of the cells, and all of them with DISTLOCK_PAIRS=all.
@@ -52,6 +56,20 @@ var sampleOfPairs = []string{
 	"machines/3/2s/scale-up/restart",
 	"machines/3/2s/crash/stop",
 	"machines/3/2s/stop/dead-node",
+	"kubernetes/3/25s/cut-off/dead-node",
+	"kubernetes/3/1m0s/broken-link/restart",
+	"kubernetes/3/1m0s/stop-all/outage-5s",
+	"machines/3/25s/stop-all/crash",
+}
+
+// A misspelt name would silently leave the sample.
+func TestTheSampleOfPairsNamesCells(t *testing.T) {
+	all := allPairs()
+	for _, name := range sampleOfPairs {
+		if !slices.ContainsFunc(all, func(c pairCell) bool { return c.String() == name }) {
+			t.Errorf("the sample has %s, which is no cell", name)
+		}
+	}
 }
 
 // pairSetup is a recommended setup of docs/deploying.md.
@@ -87,10 +105,14 @@ func (c pairCell) String() string {
 	return fmt.Sprintf("%s/%d/%s/%s/%s", c.setup.name, c.size, c.apart, c.first.name, c.second.name)
 }
 
+// pairDistances are the times between two events. The first event has just begun; a silent voter is
+// dropped, and a node that is cut off has not yet returned; the fleet has settled.
+var pairDistances = []time.Duration{2 * time.Second, 25 * time.Second, time.Minute}
+
 func allPairs() (cells []pairCell) {
 	for _, setup := range pairSetups {
 		for _, size := range []int{3, 6} {
-			for _, apart := range []time.Duration{2 * time.Second, time.Minute} {
+			for _, apart := range pairDistances {
 				for _, first := range ordinaryEvents {
 					for _, second := range ordinaryEvents {
 						cells = append(cells, pairCell{setup, size, apart, first, second})
@@ -124,37 +146,54 @@ func (c pairCell) rng(seed uint64, purpose string) *rand.Rand {
 // pairRun is one run of a cell. Only the test's goroutine uses its fields.
 type pairRun struct {
 	*swarm
-	meter      *pairMeter
-	unfinished int // the events that still go on, except dead nodes
-	isUpdating bool
+	meter       *pairMeter
+	checks      *pairChecker
+	unfinished  int // the events that still go on, except dead nodes
+	isUpdating  bool
+	lastFailure time.Time
+	brokenLinks [][2]string // between machines, the oldest first
 }
 
 func (c pairCell) play(w *world) {
-	plan, meter := c.plan(), &pairMeter{cutEnds: map[*replica]time.Time{}}
+	plan, meter := c.plan(), newPairMeter()
 	plan.calls, plan.alongside = []swarmCall{{"probe", meter.probe}}, meter.holdAndWatch
 	ctx, cancel := context.WithCancel(context.Background())
 	p := &pairRun{swarm: newSwarm(ctx, w, plan), meter: meter}
 	defer p.end(cancel)
 
 	p.startFleet(c.rng(w.seed, "start"))
-	p.record("the first event: %s", c.first.name)
-	c.first.begin(p, c.rng(w.seed, "first"))
+	p.checks = p.beginChecks()
+	p.begin(c.first, c.rng(w.seed, "first"))
 	p.wait(c.apart)
-	p.record("the second event: %s", c.second.name)
-	c.second.begin(p, c.rng(w.seed, "second"))
+	p.begin(c.second, c.rng(w.seed, "second"))
 	p.awaitEnd()
+	p.checks.end()
 
 	cost := meter.read()
 	cost.lostLocks = cost.lostLocks || p.checker.latestCluster() != p.anchor.cluster
-	if worst := c.worstResult(); !worst.covers(cost) {
-		w.errorf("%s; want %s", cost, worst.name)
-	}
 	w.t.Logf("the cost of %s: %s", c, cost)
 	p.checkEnd()
 	p.awaitGreen()
 }
 
-// startFleet returns when all processes have their roles, at any moment between two beats.
+// begin starts e as soon as a process runs that it can hit.
+func (p *pairRun) begin(e ordinaryEvent, rng *rand.Rand) {
+	for len(p.checks.reachable()) == 0 && !p.w.t.Failed() {
+		p.wait(checkEvery)
+	}
+	if p.w.t.Failed() {
+		p.w.t.FailNow()
+	}
+	p.checks.beforeEvent()
+	p.record("an event begins: %s", e.name)
+	if e.isFailure {
+		p.lastFailure = time.Now()
+	}
+	e.begin(p, rng)
+}
+
+// startFleet returns when all processes have their roles and W is as it stays, at any moment
+// between two beats.
 func (p *pairRun) startFleet(rng *rand.Rand) {
 	p.workers.Go(p.ledger.follow)
 	p.witness.set(oneOf(rng, witnessIsDown, witnessHangs), 0, p.meter.lacksWitness)
@@ -164,6 +203,9 @@ func (p *pairRun) startFleet(rng *rand.Rand) {
 	p.awaitRecovery()
 	p.takeAnchor()
 	p.awaitReady(p.replicas...)
+	if p.settings.letsTheLeaderChoose() {
+		p.awaitLongTimeout()
+	}
 	p.wait(aMoment + randomDuration(rng, aMoment))
 	if voters, _ := split(p.replicas, hasRole(distlock.Voter)); len(voters) != p.plan.voters {
 		p.w.fatalf("the voters before the first event: %s", names(voters))
@@ -179,16 +221,16 @@ func (p *pairRun) lastFor(d time.Duration, end func()) {
 	})
 }
 
-// awaitEnd waits until the events are over, and the cluster has granted for a whole SessionTTL
+// awaitEnd waits until the events are over, and each process has got locks for a whole SessionTTL
 // since. By then each lock that they have cost is lost.
 func (p *pairRun) awaitEnd() {
 	calmSince := time.Now()
 	if !p.waitFor(2*staysDeadFor, func() bool {
 		isStopping := slices.ContainsFunc(p.created, func(r *replica) bool { return len(r.busy) > 0 })
-		if p.unfinished > 0 || isStopping || !p.meter.grants() {
+		if p.unfinished > 0 || isStopping || !p.checks.allAreServedSince(time.Now().Add(-aMoment)) {
 			calmSince = time.Now()
 		}
-		return time.Since(calmSince) > p.settings.ttl
+		return time.Since(calmSince) > p.settings.ttl || p.w.t.Failed()
 	}) {
 		p.explain(p.replicas)
 		p.w.fatalf("the fleet does not recover; unfinished events: %d", p.unfinished)

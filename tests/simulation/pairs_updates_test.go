@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// This file has the rollout and the rollback of the table of pairs. They follow docs/deploying.md.
+// This file has the updates of the table of pairs. They follow docs/deploying.md.
 // Both builds are the present one; tests/compat rolls back to the releases.
 
 // probeEvery is how often the orchestrator asks whether a new process has started.
@@ -41,6 +41,62 @@ func (p *pairRun) beginRollback(rng *rand.Rand) {
 			})
 		})
 	})
+}
+
+// stopAndStartAll stops all reachable processes gracefully, and then starts them or new pods.
+func (p *pairRun) stopAndStartAll(rng *rand.Rand) {
+	p.inTurn(func(done func()) {
+		all, _ := split(p.pick(rng, len(p.replicas)), p.isReachable)
+		if p.platform == deployment {
+			p.recreate(rng, all, done)
+			return
+		}
+		// An operator stops the machines together, or one after the other.
+		p.stopMachines(all, oneOf(rng, 1, len(all)), func() {
+			for _, r := range all {
+				p.startMachine(r)
+			}
+			done()
+		})
+	})
+}
+
+// recreate deletes the pods together, as the strategy Recreate of a Deployment does.
+func (p *pairRun) recreate(rng *rand.Rand, pods []*replica, done func()) {
+	for _, r := range pods {
+		p.deletePod(r, true)
+	}
+	p.whenStopped(pods, func() {
+		for range pods {
+			p.addProcess(rng)
+		}
+		done()
+	})
+}
+
+// stopMachines stops the processes of all, so many at a time.
+func (p *pairRun) stopMachines(all []*replica, atATime int, done func()) {
+	if len(all) == 0 {
+		done()
+		return
+	}
+	some, _ := split(all[:atATime], p.isReachable)
+	for _, r := range some {
+		p.background(r, func() { p.stop(r, true, restartsAfter) })
+	}
+	p.whenStopped(some, func() { p.stopMachines(all[atATime:], atATime, done) })
+}
+
+// startMachine starts the process of r, unless another event has removed it or killed its machine.
+func (p *pairRun) startMachine(r *replica) {
+	if slices.Contains(p.replicas, r) {
+		p.start(r, 0)
+	}
+}
+
+func (p *pairRun) whenStopped(some []*replica, then func()) {
+	isStopping := func(r *replica) bool { return len(r.busy) > 0 }
+	p.later(probeEvery, func() { p.when(func() bool { return !slices.ContainsFunc(some, isStopping) }, then) })
 }
 
 // inTurn runs update when no other one runs, as a deployment pipeline does.

@@ -1,0 +1,150 @@
+package simulation_test
+
+import (
+	"fmt"
+	"slices"
+	"time"
+)
+
+// The cost of an event depends on the voters and on the record, which the library chooses. A
+// library that never replaced a voter would thus excuse each outage that follows. So this file
+// checks those choices against the rule, apart from any cost.
+
+// recordedWithin is what a leader may need to write a change: two beats.
+const recordedWithin = 10 * time.Second
+
+// voteChecker checks who votes, and the W of the record. Only the test's goroutine uses it.
+type voteChecker struct {
+	*pairObserver
+	since      map[string]time.Time // when each passing state has begun
+	wasLong    bool                 // the record had the long W at the last check
+	outlivedAt time.Time            // the latest moment at which outliveAnyMachine was true
+	hasStopped map[*pairServer]bool
+}
+
+func newVoteChecker(o *pairObserver) *voteChecker {
+	return &voteChecker{pairObserver: o, since: map[string]time.Time{}, wasLong: true, hasStopped: map[*pairServer]bool{}}
+}
+
+const vacancy = "a voter is missing, and a free process has no vote"
+
+// beforeEvent gives the cluster its whole time for the vote that the next event may cost.
+func (ch *voteChecker) beforeEvent() { delete(ch.since, vacancy) }
+
+// check runs all checks. Votes move only while the cluster works.
+func (ch *voteChecker) check(clusterWorks bool) {
+	before := ch.since
+	ch.since = map[string]time.Time{}
+	mustEnd := func(limit time.Duration, state string) {
+		began, isKnown := before[state]
+		if !isKnown {
+			began = time.Now()
+		}
+		if ch.since[state] = began; time.Since(began) > limit {
+			ch.run.breaksRule("for more than %s, %s", limit, state)
+		}
+	}
+	ch.checkStops(clusterWorks)
+	if clusterWorks {
+		ch.checkVacancy(mustEnd)
+	}
+	mayWrite := clusterWorks && ch.run.plan.hasWitness() && ch.hasWitnessNow()
+	if mayWrite {
+		ch.checkDeadServers(mustEnd)
+		ch.checkTimeout(mustEnd)
+	}
+	ch.checkRiseOfTimeout()
+}
+
+// hasFreeProcess reports whether a process without a vote could take one. It must have had a lock
+// since its last trouble. Unless it is a standby, the leader must add it first, and for that needs
+// the witness and a link to it.
+func (ch *voteChecker) hasFreeProcess() bool {
+	return slices.ContainsFunc(ch.reachable(), func(p *pairProcess) bool {
+		isIt := func(s *pairServer) bool { return s.host == p.host && !s.hasEnded() }
+		lacksLink := func(v *pairServer) bool { return !ch.run.areLinked(p.host, v.host) }
+		if slices.ContainsFunc(ch.voters, isIt) || slices.ContainsFunc(ch.voters, lacksLink) || !p.host.answers() {
+			return false
+		}
+		canBeAdded := time.Since(latest(ch.witnessAway, ch.linkBroken)) > afterReturn
+		isServed := ch.hasJoined(p.host) && ch.run.meter.grantedAt(p.host).After(p.cutOffAt)
+		return isServed && (canBeAdded || slices.ContainsFunc(ch.standbys, isIt))
+	})
+}
+
+// checkStops checks that a graceful stop hands its vote over first.
+func (ch *voteChecker) checkStops(clusterWorks bool) {
+	for _, v := range ch.voters {
+		hasStopped := v.hasEnded() && !v.wasKilled()
+		if hasStopped && !ch.hasStopped[v] && clusterWorks && ch.leader != nil && ch.hasFreeProcess() {
+			ch.run.breaksRule("m%d has stopped with its vote, beside a free process", v.host.i)
+		}
+		ch.hasStopped[v] = hasStopped
+	}
+}
+
+func (ch *voteChecker) checkVacancy(mustEnd func(time.Duration, string)) {
+	working := slices.DeleteFunc(slices.Clone(ch.voters), func(v *pairServer) bool { return !v.answers() })
+	switch {
+	case len(working) >= ch.run.plan.voters || !ch.hasFreeProcess():
+	case ch.run.durable:
+		mustEnd(deadVoterGoesWithin, vacancy)
+	default:
+		mustEnd(voteMovesWithin, vacancy)
+	}
+}
+
+func (ch *voteChecker) checkDeadServers(mustEnd func(time.Duration, string)) {
+	for _, s := range slices.Concat(ch.voters, ch.recordedServers()) {
+		if !s.answers() {
+			mustEnd(deadVoterGoesWithin, fmt.Sprintf("m%d is dead, and votes or is in the record", s.host.i))
+		}
+	}
+}
+
+// outliveAnyMachine reports whether most voters would outlive any one machine. A voter that was
+// dropped for its silence still counts, because no run lasts for the ten minutes that end this.
+func (ch *voteChecker) outliveAnyMachine() bool {
+	voters, mostOnOne, byMachine := len(ch.voters), 0, map[string]int{}
+	for _, v := range ch.voters {
+		byMachine[v.host.machine]++
+		mostOnOne = max(mostOnOne, byMachine[v.host.machine])
+	}
+	if len(ch.run.deadNodes) > 0 && ch.stored.Timeout == longWitnessTimeout {
+		voters = max(voters, ch.run.plan.voters)
+	}
+	return voters-mostOnOne > voters/2
+}
+
+// haveRunFor reports whether each voter has been running for d, since the time that from gives.
+func (ch *voteChecker) haveRunFor(d time.Duration, from func(*pairProcess) time.Time) bool {
+	return !slices.ContainsFunc(ch.voters, func(v *pairServer) bool {
+		p := ch.processes[v.host]
+		return p == nil || v.hasEnded() || time.Since(from(p)) < d
+	})
+}
+
+func (ch *voteChecker) checkTimeout(mustEnd func(time.Duration, string)) {
+	isLong, mayBeLong := ch.stored.Timeout == longWitnessTimeout, ch.run.plan.hasPlatform() && ch.outliveAnyMachine()
+	switch {
+	case !isLong && ch.stored.Timeout != defaultTimeout:
+		ch.run.breaksRule("W is %s", ch.stored.Timeout)
+	case !isLong && mayBeLong && ch.haveRunFor(longTimeoutAfter, (*pairProcess).troubledAt):
+		mustEnd(recordedWithin, "W is short, although the voters would outlive any machine")
+	case isLong && !mayBeLong && ch.leader != nil: // each leader waits anew
+		mustEnd(longWitnessTimeout+recordedWithin, fmt.Sprintf("m%d keeps the long W, although one machine has most voters", ch.leader.i))
+	}
+}
+
+func (ch *voteChecker) checkRiseOfTimeout() {
+	if ch.outliveAnyMachine() {
+		ch.outlivedAt = time.Now()
+	}
+	isLong := ch.stored.Timeout == longWitnessTimeout
+	started := func(p *pairProcess) time.Time { return p.startedAt }
+	mayRise := ch.run.plan.hasPlatform() && time.Since(ch.outlivedAt) <= checkEvery && ch.haveRunFor(longTimeoutAfter-checkEvery, started)
+	if isLong && !ch.wasLong && !mayRise {
+		ch.run.breaksRule("W has risen too early")
+	}
+	ch.wasLong = isLong
+}
