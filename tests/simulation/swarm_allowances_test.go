@@ -31,7 +31,7 @@ const (
 	diskHasFailed     allowance = "stopped Cluster: its disk has failed or hung"
 	nameWasTaken      allowance = "stopped Cluster: two processes had its name"
 	recordWasWrong    allowance = "stopped Cluster: it has seen another record"
-	ownTimerMayRun    allowance = "refusal: during a fault, the call may have lost a grant with Detached or Cooldown"
+	ownTimerMayRun    allowance = "refusal: during a fault, the call may have lost a grant with Cooldown"
 	memoryClusterEnds allowance = "lost anchor: a cluster in memory has ended"
 	disksWereGivenUp  allowance = "lost anchor: Reform or the loss of directories has ended a durable cluster"
 )

@@ -7,10 +7,16 @@ import (
 	"github.com/godistlock/distlock/internal/sim/simnet"
 )
 
-// Few seeds of the swarm draw any one of these events, so each also has a run of its own.
+// Few or no seeds of the swarm draw one of these events, so each has a run of its own.
 func TestVirtualPromisedEvents(t *testing.T) {
 	t.Parallel()
-	kubernetes := (*swarmPlan).useKubernetesSetup
+	kubernetes, database := (*swarmPlan).useKubernetesSetup, (*swarmPlan).useDatabaseSetup
+	withoutLosses := func(setup func(*swarmPlan)) func(*swarmPlan) {
+		return func(p *swarmPlan) {
+			setup(p)
+			p.keepLocks()
+		}
+	}
 	withoutPlatform := func(timeout time.Duration) func(*swarmPlan) {
 		return func(p *swarmPlan) {
 			p.useLongTimeoutSetup()
@@ -35,7 +41,12 @@ func TestVirtualPromisedEvents(t *testing.T) {
 		{"a crash loop", (*swarm).crashInALoop, withoutPlatform(longWitnessTimeout), 4, 0},
 		{"a standby leaves", (*swarm).leaveWhileVotersRestart, withoutPlatform(longWitnessTimeout), 5, 0},
 		{"a failed takeover", (*swarm).failATakeover, withoutPlatform(4 * time.Second), 5, 0},
-		{"a read-only account", (*swarm).updateToReadOnlyAccount, (*swarmPlan).useDatabaseSetup, 3, 0},
+		{"the leader dies in an outage", (*swarm).killLeaderInOutage, withoutLosses(database), 3, 0},
+		{"the leader dies in a long outage", (*swarm).killLeaderInOutage, withoutLosses(withoutPlatform(longWitnessTimeout)), 3, 0},
+		{"a slow witness", (*swarm).slowDownWitness, withoutLosses(database), 3, 0},
+		{"two of seven restart", (*swarm).restartTwoVoters, withoutPlatform(longWitnessTimeout), 7, 0},
+		{"a restart beside a dead machine", (*swarm).restartBesideDeadMachine, kubernetes, 3, 0},
+		{"a read-only account", (*swarm).updateToReadOnlyAccount, database, 3, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			virtual(t, 1, func(w *world) {

@@ -45,6 +45,25 @@ func (s *swarm) crashMostVoters(step swarmStep) {
 	s.keepsPromise(s.replicas, afterARestart)
 }
 
+// restartTwoVoters is crashMostVoters with no time between the crash and the restart.
+func (s *swarm) restartTwoVoters(step swarmStep) {
+	s.crash(s.beginEvent(step)[:2], 0)
+	s.keepsPromise(s.replicas, s.settings.ttl+restartSlack)
+}
+
+// restartBesideDeadMachine restarts one of two voters, when the record no longer names the third.
+func (s *swarm) restartBesideDeadMachine(step swarmStep) {
+	voters := s.beginEvent(step)
+	dead := s.host(voters[0])
+	dead.dead = true
+	dead.staysListed.Store(true)
+	s.rewire()
+	s.deletePods(voters[:1], false)
+	s.wait(deadVoterGoesWithin)
+	s.crash(voters[1:2], 0)
+	s.keepsPromise(s.replicas, s.settings.ttl+restartSlack)
+}
+
 func (s *swarm) crashMostVotersInOutage(step swarmStep) {
 	voters, rest := s.beginEvent(step), randomDuration(step.rng, 10*time.Second)
 	s.setWitness(everyReplica, time.Second+rest, witnessIsDown, 0)
@@ -94,6 +113,12 @@ func (s *swarm) crashInALoop(step swarmStep) {
 	}
 	s.crashAll()
 	s.keepsPromise(s.replicas, afterProofs)
+	// Each takeover may add a SessionTTL to the lead of the fences, but not another W.
+	const takeovers = 4
+	lead := time.Until(time.UnixMicro(int64(s.checker.greatestFence())))
+	if s.plan.hasLongTimeout() && lead > longWitnessTimeout+takeovers*s.settings.ttl {
+		s.w.errorf("the fences are %s ahead of the clock", lead)
+	}
 }
 
 // repairCrashLoop starts one new pod while the old ones wait for their next restart. The Deployment

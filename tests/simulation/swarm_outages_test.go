@@ -18,7 +18,6 @@ import (
 const (
 	longWitnessTimeout  = 3 * time.Minute
 	slowestHarmlessCall = 4 * time.Second // with the default timeouts
-	electionWithin      = 5 * time.Second
 	// restartSlack is what the first grant after a restart in place may take beyond SessionTTL.
 	restartSlack = 2 * time.Second
 )
@@ -104,12 +103,7 @@ var harmlessOutages = []stepKind{
 	}},
 	{name: "an outage, in which the leader dies", fits: func(p swarmPlan) bool { return p.size >= 3 }, do: (*swarm).killLeaderInOutage},
 	{name: "an outage during a rolling update", do: (*swarm).updateInOutage},
-	{name: "each call of the witness is slow", do: func(s *swarm, step swarmStep) {
-		s.awaitCalm()
-		step.lasts = 5*slowestHarmlessCall + randomDuration(step.rng, 5*slowestHarmlessCall)
-		s.setWitness(everyReplica, step.lasts, witnessCrawls, slowestHarmlessCall)
-		s.keepServing(s.replicas, time.Now().Add(step.lasts))
-	}},
+	{name: "each call of the witness is slow", do: (*swarm).slowDownWitness},
 	{name: "the connections to the witness die", do: func(s *swarm, step swarmStep) {
 		s.awaitCalm()
 		lasts := (deadConnections + 3) * s.beatEvery()
@@ -165,10 +159,32 @@ func (s *swarm) killLeaderInOutage(step swarmStep) {
 	step.whom = theLeader
 	leader := s.choose(step)[0]
 	survivors := without(s.replicas, leader)
-	s.renew(step.rng, leader, false, randomDuration(step.rng, electionWithin))
+	s.renew(step.rng, leader, false, randomDuration(step.rng, aMoment))
 	s.wait(time.Millisecond)
-	s.mustServe(survivors, electionWithin, "the next leader should have a lease")
+	s.mustServe(survivors, time.Second+s.someRoundTrips(), "the next leader should have a lease")
 	s.keepServing(survivors, over)
+	s.mustServe(survivors, 50*time.Millisecond+s.someRoundTrips(), "the outage is over")
+}
+
+// someRoundTrips returns the time for the messages that give a cluster its leader, and each process
+// a lock.
+func (s *swarm) someRoundTrips() time.Duration { return 20 * 2 * s.plan.latency }
+
+// slowDownWitness checks that slow calls cost neither a grant nor the leader, and that a new
+// process can prove its witness meanwhile.
+func (s *swarm) slowDownWitness(step swarmStep) {
+	s.awaitCalm()
+	lasts := 5*slowestHarmlessCall + randomDuration(step.rng, 5*slowestHarmlessCall)
+	leaders, _ := split(s.replicas, leads)
+	s.setWitness(everyReplica, lasts+servedWithin, witnessCrawls, slowestHarmlessCall)
+	s.keepServing(s.replicas, time.Now().Add(lasts))
+	if !leads(leaders[0]) {
+		s.w.errorf("%s has handed the leadership over, although its witness is only slow", leaders[0].name)
+	}
+	if s.platform == deployment {
+		s.finishRenewal(s.beginRenewal(step.rng, leaders[0]))
+		s.keepServing(s.replicas, time.Now().Add(2*slowestHarmlessCall))
+	}
 }
 
 // updateInOutage begins an update, which stalls until its first process can prove its witness.
@@ -199,9 +215,7 @@ func (s *swarm) restartWithProof(step swarmStep) {
 	if s.plan.size > 3 { // the standbys must give the cluster up too
 		limit = s.settings.ttl + takeoverSlack
 	}
-	const roundTrips = 20 // to end the cluster, to found the next one, and for one lock each
-	limit += roundTrips * 2 * s.plan.latency
-	s.mustServe(s.replicas, limit, "the restarts prove the deaths")
+	s.mustServe(s.replicas, limit+s.someRoundTrips(), "the restarts prove the deaths")
 }
 
 // restartWithEarlierClocks checks the manual's limit for a restart in place. The client must not

@@ -67,7 +67,7 @@ func (ch *refusalChecker) forget(call *lockCall) {
 }
 
 func (ch *refusalChecker) failed(call *lockCall, err error) {
-	if errors.Is(err, distlock.ErrHeld) && !call.mayHaveLeftATimer() {
+	if errors.Is(err, distlock.ErrHeld) && !call.mayHaveLeftACooldown() {
 		ch.forget(call)
 	}
 	isChecked := errors.Is(err, distlock.ErrBusy) && call.process.wouldRun() && !ch.swarm.checker.hasEndedChecks()
@@ -77,7 +77,7 @@ func (ch *refusalChecker) failed(call *lockCall, err error) {
 	switch {
 	case !isChecked:
 	case call.conflictsWith(slices.DeleteFunc(slices.Clone(call.contenders), call.provesGone)):
-	case call.mayHaveLeftATimer():
+	case call.mayHaveLeftACooldown():
 		ch.swarm.w.note("m%d is refused: %v", call.process.host.i, err)
 		ch.swarm.allow(ownTimerMayRun)
 	default:
@@ -85,10 +85,10 @@ func (ch *refusalChecker) failed(call *lockCall, err error) {
 	}
 }
 
-// mayHaveLeftATimer reports whether a fault may have cost c a grant before the caller got it. The
-// request then queues again, behind the cooldown or the detached lock of that grant.
-func (c *lockCall) mayHaveLeftATimer() bool {
-	return c.hasTimer() && !c.process.swarm.ledger.steadySince().Before(c.began)
+// mayHaveLeftACooldown reports whether a fault may have cost c a grant before the caller got it.
+// The request then queues again, behind the cooldown of that grant.
+func (c *lockCall) mayHaveLeftACooldown() bool {
+	return c.cooldown > 0 && !c.process.swarm.ledger.steadySince().Before(c.began)
 }
 
 // provesGone reports whether earlier was gone when the leader answered c. The leader applies the

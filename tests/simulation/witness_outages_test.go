@@ -17,31 +17,6 @@ import (
 // This file tests what a witness in trouble costs a healthy cluster, and how soon a cluster comes
 // back whose processes have crashed.
 
-func TestVirtualAnOutageOfTheWitnessGoesUnnoticed(t *testing.T) {
-	for timeout, outage := range map[time.Duration]time.Duration{defaultTimeout: 7 * time.Second, longTimeout: 2 * time.Minute} {
-		for _, hangs := range []bool{false, true} {
-			t.Run(fmt.Sprint(timeout, " hangs ", hangs), func(t *testing.T) {
-				withWitnessSeeds(t, 10, func(w witnessed) {
-					s := w.deploy(3, withStore(w.store), withTimeout(timeout))
-					time.Sleep(10*time.Second + randomDuration(w.rng, 10*time.Second))
-					all := w.leaderFirst()
-					held := all[1].lock("held")
-					if hangs {
-						w.store.Hang()
-					} else {
-						w.store.Fail()
-					}
-					time.AfterFunc(outage, w.store.Heal)
-					s.keepsGranting(all[1], randomDuration(w.rng, outage-time.Second))
-					all[0].crash()
-					s.keepsGranting(all[1], outage+10*time.Second)
-					w.wantHeld(held)
-				})
-			})
-		}
-	}
-}
-
 // The new pod has its lease from the old one, and leads while the witness is down.
 func TestVirtualAnUpdateEndsDuringAnOutageOfTheWitness(t *testing.T) {
 	for _, replicas := range []int{1, 3} {
@@ -80,28 +55,6 @@ func (d delayedWitness) Swap(ctx context.Context, group, version string, record 
 		return "", false, err
 	}
 	return d.Witness.Swap(ctx, group, version, record)
-}
-
-func TestVirtualASlowWitnessGoesUnnoticed(t *testing.T) {
-	withWitnessSeeds(t, 10, func(w witnessed) {
-		var isSlow atomic.Bool
-		var calls atomic.Int64
-		s := w.deploy(3, withStore(delayedWitness{w.store, func(ctx context.Context, _ bool) error {
-			if isSlow.Load() {
-				sleepWithin(ctx, 3*time.Second+time.Duration(calls.Add(1)%3)*time.Second/2)
-			}
-			return ctx.Err()
-		}}))
-		time.Sleep(randomDuration(w.rng, 10*time.Second))
-		all := w.leaderFirst()
-		held := all[1].lock("held")
-		isSlow.Store(true)
-		s.keepsGranting(all[1], time.Minute)
-		s.update(all[0]) // a new pod can prove its witness too
-		s.keepsGranting(all[1], time.Minute)
-		w.wantHeld(held)
-		s.wantNotLogged("it hands over the leadership")
-	})
 }
 
 // The store explains a call only when its context ends, long after the leader has stopped waiting.
@@ -168,38 +121,6 @@ func TestVirtualALockedTableCostsNoDetachedLock(t *testing.T) {
 		w.wantDetached(s.all()[1], "detached", true)
 		w.wantTakeovers(0)
 	})
-}
-
-func TestVirtualARestartInPlaceSavesTheWitnessTimeout(t *testing.T) {
-	for _, c := range []struct{ size, crashed int }{{1, 1}, {2, 1}, {3, 2}, {3, 3}, {7, 2}} {
-		t.Run(fmt.Sprintf("%d of %d", c.crashed, c.size), func(t *testing.T) {
-			withWitnessSeeds(t, 10, func(w witnessed) {
-				s := w.deploy(c.size, withStore(w.store), withTimeout(longTimeout))
-				for crashes := range uint64(3) {
-					time.Sleep(5 * time.Second)
-					voters := w.withRole(distlock.Voter)
-					w.rng.Shuffle(len(voters), func(i, j int) { voters[i], voters[j] = voters[j], voters[i] })
-					old := voters[0].lock("held").Fence()
-					for _, m := range voters[:c.crashed] {
-						m.unplug()
-					}
-					for _, m := range voters[:c.crashed] {
-						m.crash()
-					}
-					for _, m := range voters[:c.crashed] {
-						m.callStart()
-					}
-					least, greatest := w.run(defaultTTL+2*time.Second, s.all()...)
-					// Each takeover may add a SessionTTL to the lead of the fences, but not another W.
-					lead := time.Until(time.UnixMicro(int64(greatest)))
-					if least <= old || lead > longTimeout {
-						w.errorf("fence %d follows %d, and is %v ahead of the clock", least, old, lead)
-					}
-					w.wantTakeovers(crashes + 1)
-				}
-			})
-		})
-	}
 }
 
 // Two voters restart, but the third is only cut off, and may have the other two in another network.

@@ -271,32 +271,6 @@ func TestFeatureAWitnessEndsAClusterThatIsCutOff(t *testing.T) {
 	})
 }
 
-// An outage of a third of the timeout goes unnoticed in each phase of the beat, also with an
-// election and with calls that hang.
-func TestVirtualAWitnessMayFailBriefly(t *testing.T) {
-	const timeout = 12 * time.Second // long enough for an election within the outage
-	for phase := range 3 {
-		t.Run(fmt.Sprint("phase ", phase), func(t *testing.T) {
-			withWitness(t, func(w witnessed) {
-				all := w.three(func(m *member) { m.cfg.WitnessTimeout, m.cfg.SessionTTL = timeout, timeout/2 })
-				time.Sleep(timeout/2 + time.Duration(phase)*timeout/21)
-				held := all[1].lock("held")
-				w.store.Hang()
-				healed := time.Now().Add(timeout / 3)
-				all[0].crash()
-				w.run(timeout/3, all[1:]...)
-				time.Sleep(time.Until(healed))
-				w.store.Heal()
-				for range 24 {
-					w.run(50*time.Millisecond, all[1:]...)
-					time.Sleep(timeout / 24)
-				}
-				w.wantHeld(held)
-			})
-		})
-	}
-}
-
 func TestVirtualAClusterResumesWithItsWitness(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		all := w.three()
