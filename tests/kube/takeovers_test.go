@@ -13,7 +13,7 @@ import (
 	"github.com/godistlock/distlock/tests/kube/history"
 )
 
-// These scenarios lose the majority. With TestAPIServerOutage, they are the table of failures in
+// These scenarios lose the majority. With TestAPIServerOutage, they show the costs of a failure in
 // docs/guarantees.md.
 
 const (
