@@ -121,7 +121,7 @@ func (ch *pairChecker) checkWaits() {
 // end stops the checks, and checks that a detached lock has survived unless the rule lets it go.
 func (ch *pairChecker) end() {
 	ch.hasEnded = true
-	if p := ch.run; !ch.allowed.detachedLocks {
+	if p := ch.run; !ch.allowed.detachedLocks && !p.w.t.Failed() {
 		if err := p.replicas[0].cluster().CheckFence(p.w.until(servedWithin), anchorKey, p.anchor.fence); err != nil {
 			p.breaksRule("a detached lock is lost: %v", err)
 		}

@@ -108,7 +108,6 @@ func (p *pairRun) restartVoter(rng *rand.Rand) { p.restartInPlace(p.victim(rng),
 
 func (p *pairRun) stallVoter(rng *rand.Rand) {
 	r := p.victim(rng)
-	p.ledger.noteFault(stallsFor, r)
 	r.pause()
 	p.lastFor(stallsFor, r.thaw)
 }
@@ -200,7 +199,6 @@ func (p *pairRun) killNode(rng *rand.Rand) {
 
 func witnessOutage(name string, d time.Duration) ordinaryEvent {
 	return ordinaryEvent{name: name, needsWitness: true, begin: func(p *pairRun, _ *rand.Rand) {
-		p.ledger.noteWitnessFault(d)
 		p.meter.noteOutage(d)
 		p.lastFor(d, func() {})
 	}}

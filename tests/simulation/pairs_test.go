@@ -132,6 +132,7 @@ func (c pairCell) plan() swarmPlan {
 	p := swarmPlan{focus: "a pair of events", size: c.size, latency: simnet.DefaultDelay, plainMemory: true}
 	c.setup.use(&p)
 	p.settings.secret = false // TLS is expensive
+	p.checksLossesItself = true
 	p.callEvery = time.Duration(c.size) * time.Second / 2
 	return p
 }
@@ -195,7 +196,6 @@ func (p *pairRun) begin(e ordinaryEvent, rng *rand.Rand) {
 // startFleet returns when all processes have their roles and W is as it stays, at any moment
 // between two beats.
 func (p *pairRun) startFleet(rng *rand.Rand) {
-	p.workers.Go(p.ledger.follow)
 	p.witness.set(oneOf(rng, witnessIsDown, witnessHangs), 0, p.meter.lacksWitness)
 	for _, r := range p.replicas {
 		p.start(r, randomDuration(rng, time.Second))

@@ -265,7 +265,7 @@ func (ch *swarmChecker) stoppedByItself(h *swarmHost, err error) {
 // lostSession checks that a fault explains why p has lost its session, and with it the lock of h.
 func (ch *swarmChecker) lostSession(p *swarmProcess, h *swarmHold) {
 	s := ch.swarm
-	if !p.wouldRun() || p.wanted.Err() != nil {
+	if !p.wouldRun() || p.wanted.Err() != nil || s.plan.checksLossesItself {
 		return
 	}
 	switch cause := s.ledger.explainLoss(p.host, h.cluster); {

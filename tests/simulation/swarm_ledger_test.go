@@ -175,7 +175,7 @@ func (l *faultLedger) causeLocked(h *swarmHost, cluster wire.UUID) allowance {
 	switch {
 	case l.lastFaultEnds.IsZero(): // a graceful stop is no fault, so it must not cost the majority
 		return ""
-	case l.isTroubledLocked(h.replica), l.hasLostItsRelayLocked(h, l.servers[c.leader].host):
+	case l.isTroubledLocked(h.replica):
 		return holderWasHit
 	case !l.hasMajorityLocked(c, h):
 		return majorityWasHit
@@ -193,24 +193,7 @@ func (l *faultLedger) servesLocked(server wire.UUID, h *swarmHost) bool {
 	if !o.runs() || l.isTroubledLocked(o.host.replica) {
 		return false
 	}
-	return l.areLinkedLocked(h, o.host)
-}
-
-func (l *faultLedger) areLinkedLocked(a, b *swarmHost) bool {
-	return !l.badLinks[[2]*replica{a.replica, b.replica}] && !l.badLinks[[2]*replica{b.replica, a.replica}]
-}
-
-// hasLostItsRelayLocked reports whether h could reach leader only through processes that stop.
-// Those relay nothing, so h is cut off. leader may be nil.
-func (l *faultLedger) hasLostItsRelayLocked(h, leader *swarmHost) bool {
-	if leader == nil || l.areLinkedLocked(h, leader) {
-		return false
-	}
-	relays := slices.DeleteFunc(slices.Clone(l.swarm.allHosts()), func(via *swarmHost) bool {
-		return via.cluster() == nil || !l.areLinkedLocked(h, via) || !l.areLinkedLocked(via, leader)
-	})
-	stays := func(via *swarmHost) bool { return (*via.wanted.Load()).Err() == nil }
-	return len(relays) > 0 && !slices.ContainsFunc(relays, stays)
+	return !l.badLinks[[2]*replica{h.replica, o.host.replica}] && !l.badLinks[[2]*replica{o.host.replica, h.replica}]
 }
 
 func (l *faultLedger) hasMajorityLocked(c observedCluster, h *swarmHost) bool {

@@ -66,6 +66,8 @@ type swarmPlan struct {
 	troubledStart  bool // the steps do not wait for the first cluster
 	keepsLocks     bool // the rules promise that its steps cost no lock, and keep the first cluster
 
+	checksLossesItself bool // the test judges each lost lock, in place of the faultLedger
+
 	joinTimeout time.Duration // 0: the default
 	firstStart  func(*swarm)  // nil: swarm.startAll
 	demands     recoveryDemands
