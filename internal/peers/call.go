@@ -70,7 +70,7 @@ func (ps *Peers) CallAddrWithin(ctx context.Context, limit time.Duration, addr s
 func (ps *Peers) Dial(ctx context.Context, addr string, kind wire.Kind, target wire.UUID) (net.Conn, wire.Welcome, error) {
 	began := time.Now()
 	conn, w, err := ps.host.Dial(ctx, addr, kind, target)
-	ps.slowestDial.note(began, err)
+	ps.dialTimes.note(began, err)
 	if err != nil {
 		return nil, w, err
 	}
@@ -125,6 +125,6 @@ func HasGivenUpCluster(err error) bool {
 func (ps *Peers) DialAsOutsider(ctx context.Context, addr string) (net.Conn, wire.Welcome, error) {
 	began := time.Now()
 	conn, w, err := ps.host.DialAsOutsider(ctx, addr)
-	ps.slowestDial.note(began, err)
+	ps.dialTimes.note(began, err)
 	return conn, w, err
 }

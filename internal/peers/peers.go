@@ -62,17 +62,17 @@ type Peers struct {
 
 	GrantEnds GrantEnds
 
-	ctx         context.Context // ends when the node closes
-	cfg         Config
-	logger      *slog.Logger
-	host        Host
-	listing     atomic.Pointer[datedListing] // nil before the first lookup
-	stalledAt   atomic.Pointer[time.Time]    // see StreamsStall
-	handover    atomic.Pointer[handover]     // nil if no next leader is expected
-	list        leaderList
-	slowestDial slowestDial
-	linkedOnce  atomic.Bool                // the session has been connected to a leader
-	linked      atomic.Pointer[RemoteLink] // the session's link, if the leader is another process
+	ctx        context.Context // ends when the node closes
+	cfg        Config
+	logger     *slog.Logger
+	host       Host
+	listing    atomic.Pointer[datedListing] // nil before the first lookup
+	stalledAt  atomic.Pointer[time.Time]    // see StreamsStall
+	handover   atomic.Pointer[handover]     // nil if no next leader is expected
+	list       leaderList
+	dialTimes  dialTimes
+	linkedOnce atomic.Bool                // the session has been connected to a leader
+	linked     atomic.Pointer[RemoteLink] // the session's link, if the leader is another process
 
 	mu          sync.Mutex // guards the fields below
 	addrs       addressBook

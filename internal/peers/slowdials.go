@@ -2,6 +2,7 @@ package peers
 
 import (
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -11,48 +12,41 @@ import (
 
 // A probe waits only briefly, so that a dead address costs little. But behind a proxy, or on
 // starved processors, each new connection can take longer than that, and a living process would
-// never be heard. So a probe also waits as long as the other dials have lately needed. The search
-// for the leader provides such dials, because it has more patience.
+// never be heard. So a probe also waits as long as a dial usually takes. The search for the leader
+// shows that time, because it has more patience.
+//
+// The usual time is the median, because one slow member must not make each dead address expensive.
 
-// slowDialCounts is how long a slow dial extends the probes. It outlasts the pause between two
-// searches for the leader.
-const slowDialCounts = 10 * time.Second
-
-// slowestDial is the slowest recent dial that got an answer. It is safe for concurrent use.
-type slowestDial struct {
-	mu    sync.Mutex // guards the fields below
-	took  time.Duration
-	ended time.Time
+// dialTimes has the durations of the latest dials that got an answer. It is safe for concurrent
+// use, and its zero value stands for fast dials.
+type dialTimes struct {
+	mu     sync.Mutex // guards the fields below
+	latest [5]time.Duration
+	next   int // the index of the oldest one
 }
 
 // note records a dial that has just returned err. A refusal by a process is an answer too.
-func (s *slowestDial) note(began time.Time, err error) {
+func (d *dialTimes) note(began time.Time, err error) {
 	var refused *mux.RefusedError
 	if err != nil && !errors.As(err, &refused) {
 		return
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if took := time.Since(began); took >= s.recentLocked() {
-		s.took, s.ended = took, time.Now()
-	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.latest[d.next] = time.Since(began)
+	d.next = (d.next + 1) % len(d.latest)
 }
 
-func (s *slowestDial) recent() time.Duration {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.recentLocked()
-}
-
-func (s *slowestDial) recentLocked() time.Duration {
-	if time.Since(s.ended) > slowDialCounts {
-		return 0
-	}
-	return s.took
+func (d *dialTimes) median() time.Duration {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	sorted := d.latest
+	slices.Sort(sorted[:])
+	return sorted[len(sorted)/2]
 }
 
 // DialDelay returns how much longer than in a healthy network a new connection may take now. It is
 // nearly zero while processors are free and dials are fast.
 func (ps *Peers) DialDelay() time.Duration {
-	return max(ps.Backoff(), min(ps.slowestDial.recent(), base.CallTimeout))
+	return max(ps.Backoff(), min(ps.dialTimes.median(), base.CallTimeout))
 }

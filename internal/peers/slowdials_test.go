@@ -10,25 +10,27 @@ import (
 	"github.com/godistlock/distlock/internal/transport/mux"
 )
 
-func TestOnlyAnsweredDialsDelayAProbe(t *testing.T) {
+func TestOnlyTheUsualTimeOfAnsweredDialsDelaysAProbe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ps := &Peers{}
-		for _, dial := range []struct {
-			name        string
-			after, took time.Duration
-			err         error
-			want        time.Duration
+		for _, dials := range []struct {
+			name  string
+			count int
+			took  time.Duration
+			err   error
+			want  time.Duration
 		}{
-			{"a dead address", 0, time.Second, context.DeadlineExceeded, 0},
-			{"a slow refusal", 0, time.Second, &mux.RefusedError{}, time.Second},
-			{"a fast answer soon after it", 0, time.Millisecond, nil, time.Second},
-			{"a fast answer much later", slowDialCounts + 1, time.Millisecond, nil, time.Millisecond},
-			{"an answer after a partition", 0, time.Minute, nil, base.CallTimeout},
+			{"dead addresses", 5, time.Second, context.DeadlineExceeded, 0},
+			{"one slow member", 1, time.Second, nil, 0},
+			{"more slow answers, which refuse", 2, time.Second, &mux.RefusedError{}, time.Second},
+			{"fast answers", 3, time.Millisecond, nil, time.Millisecond},
+			{"answers after a partition", 3, time.Minute, nil, base.CallTimeout},
 		} {
-			time.Sleep(dial.after)
-			ps.slowestDial.note(time.Now().Add(-dial.took), dial.err)
-			if got := ps.DialDelay(); got != dial.want {
-				t.Errorf("after %s the delay is %s, want %s", dial.name, got, dial.want)
+			for range dials.count {
+				ps.dialTimes.note(time.Now().Add(-dials.took), dials.err)
+			}
+			if got := ps.DialDelay(); got != dials.want {
+				t.Errorf("after %s the delay is %s, want %s", dials.name, got, dials.want)
 			}
 		}
 	})

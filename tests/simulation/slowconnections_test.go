@@ -8,15 +8,14 @@ import (
 // Two of three voters restart in place, and only their answers to a probe prove that. Each new
 // connection takes longer than a probe waits in a fast network.
 func TestVirtualARestartBehindSlowConnections(t *testing.T) {
-	const (
-		slow = 600 * time.Millisecond
-		// Without the answers, a takeover needs three minutes, and a cluster without a witness waits
-		// for ever. Starved processes retry slowly on purpose, so the usual limits do not apply.
-		limit = time.Minute
-	)
-	for cause, slowDown := range map[string]func(*member){
-		"a proxy":           func(m *member) { m.w.net.SetDialTime(m.ip, slow) },
-		"starved processes": func(m *member) { m.overload(slow / 3) },
+	const slow = 600 * time.Millisecond
+	// The 15 s of the rule need fast connections. Starved processes also retry slowly, on purpose.
+	for cause, c := range map[string]struct {
+		slowDown func(*member)
+		limit    time.Duration
+	}{
+		"a proxy":           {func(m *member) { m.w.net.SetDialTime(m.ip, slow) }, 25 * time.Second},
+		"starved processes": {func(m *member) { m.overload(slow / 3) }, time.Minute},
 	} {
 		for setup, start := range map[string]func(witnessed){
 			"a witness": func(w witnessed) { w.three(restarts, defaultSessionTTL, witnessTimeoutOf(longWitnessTimeout)) },
@@ -30,16 +29,39 @@ func TestVirtualARestartBehindSlowConnections(t *testing.T) {
 					start(w)
 					time.Sleep(aMoment)
 					for _, m := range w.members {
-						slowDown(m)
+						c.slowDown(m)
 					}
 					for _, m := range w.others(w.members[w.seed%3]) {
 						m.crash()
 					}
-					began := time.Now()
-					w.run(limit, w.members...)
-					w.t.Logf("all are served after %s", time.Since(began))
+					w.run(c.limit, w.members...)
 				})
 			})
 		}
 	}
+}
+
+// The survivor probes a dead address and a client that is far away. Only dials to that client are
+// slow, so the probes of the dead address must stay short.
+func TestVirtualOneSlowMemberDelaysNoRestart(t *testing.T) {
+	withWitnessSeeds(t, 3, func(w witnessed) {
+		all := w.pods(5, restarts, defaultSessionTTL, witnessTimeoutOf(longWitnessTimeout))
+		voters, client, dead := all[:3], all[3], all[4]
+		client.cfg.NoVote = true
+		w.net.Isolate(dead.ip)
+		for _, m := range all {
+			for _, listed := range all {
+				m.cfg.Peers = append(m.cfg.Peers, listed.cfg.Bind)
+			}
+		}
+		w.run(time.Minute, all[:4]...)
+		for _, m := range voters {
+			w.net.SetDelay(client.ip, m.ip, 400*time.Millisecond, 0)
+			w.net.SetDelay(m.ip, client.ip, 400*time.Millisecond, 0)
+		}
+		time.Sleep(20 * time.Second)
+		voters[0].crash()
+		voters[1].crash()
+		w.run(afterReturn, voters...)
+	})
 }
