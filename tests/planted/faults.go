@@ -123,6 +123,9 @@ var faults = []fault{
 
 	// What a failure costs
 	{"dead-voter-is-never-dropped", "internal/membership/planner/shrink.go", "case p.lost(s):", "case p.lost(s) && !PLANTED:"},
+	{"silent-voter-is-dropped-at-once", "internal/membership/planner/shrink.go", "slices.ContainsFunc(p.VotersWithout(s), p.cannotLeave):",
+		"(PLANTED || slices.ContainsFunc(p.VotersWithout(s), p.cannotLeave)):"},
+	{"votes-never-spread-again", "internal/membership/planner/spread.go", "settled := p.settled()", "settled := p.settled() && !PLANTED"},
 	{"standby-waits-for-a-lost-voter", "internal/membership/planner/planner.go", "return p.members[s].Silent || p.members[s].Stopping",
 		"return p.members[s].Silent && !PLANTED || p.members[s].Stopping"},
 	{"w-rises-at-once", "internal/bootstrap/witness/times.go", "l.YoungestVoterAge >= minVoterAge", "l.YoungestVoterAge >= minVoterAge || PLANTED"},
@@ -130,7 +133,9 @@ var faults = []fault{
 
 // cellOf has the faults that the table of pairs must find, each with a cell of its sample.
 var cellOf = map[string]string{
-	"dead-voter-is-never-dropped":    "kubernetes/3/1m0s/dead-node/restart",
-	"standby-waits-for-a-lost-voter": "database/6/2s/cut-off/scale-down",
-	"w-rises-at-once":                "kubernetes/3/1m0s/stop-all/outage-5s",
+	"dead-voter-is-never-dropped":     "kubernetes/3/1m0s/dead-node/restart",
+	"silent-voter-is-dropped-at-once": "kubernetes/3/1m0s/broken-link/restart",
+	"votes-never-spread-again":        "kubernetes/6/1m0s/cut-off/dead-node",
+	"standby-waits-for-a-lost-voter":  "database/6/2s/cut-off/scale-down",
+	"w-rises-at-once":                 "kubernetes/3/1m0s/stop-all/outage-5s",
 }

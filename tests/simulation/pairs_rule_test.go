@@ -18,6 +18,8 @@ const (
 	afterLoss    = 35 * time.Second // until a new cluster grants
 
 	voteMovesWithin     = 2 * time.Second  // to a free process, in memory
+	votesSpreadWithin   = 15 * time.Second // to a node that has none
+	keepsItsVoteFor     = 20 * time.Second // a silent voter that no process replaces
 	deadVoterGoesWithin = 30 * time.Second // with a witness, or with a DataDir and a free process
 )
 

@@ -59,6 +59,7 @@ var sampleOfPairs = []string{
 	"kubernetes/3/25s/cut-off/dead-node",
 	"kubernetes/3/1m0s/broken-link/restart",
 	"kubernetes/3/1m0s/stop-all/outage-5s",
+	"kubernetes/6/1m0s/cut-off/dead-node",
 	"machines/3/25s/stop-all/crash",
 }
 

@@ -20,10 +20,18 @@ type voteChecker struct {
 	wasLong    bool                 // the record had the long W at the last check
 	outlivedAt time.Time            // the latest moment at which outliveAnyMachine was true
 	hasStopped map[*pairServer]bool
+
+	lastVoters []*pairServer             // of the last check at which the cluster worked
+	heardAt    map[*pairServer]time.Time // the latest moment at which a voter answered the others
+	lostAt     map[*pairServer]time.Time // and at which it had been silent for keepsItsVoteFor
+	someStopAt time.Time                 // and at which any process was stopping gracefully
 }
 
 func newVoteChecker(o *pairObserver) *voteChecker {
-	return &voteChecker{pairObserver: o, since: map[string]time.Time{}, wasLong: true, hasStopped: map[*pairServer]bool{}}
+	return &voteChecker{
+		pairObserver: o, since: map[string]time.Time{}, wasLong: true, hasStopped: map[*pairServer]bool{},
+		heardAt: map[*pairServer]time.Time{}, lostAt: map[*pairServer]time.Time{},
+	}
 }
 
 const vacancy = "a voter is missing, and a free process has no vote"
@@ -45,8 +53,10 @@ func (ch *voteChecker) check(clusterWorks bool) {
 		}
 	}
 	ch.checkStops(clusterWorks)
+	ch.checkDrops(clusterWorks)
 	if clusterWorks {
 		ch.checkVacancy(mustEnd)
+		ch.checkSpread(mustEnd)
 	}
 	mayWrite := clusterWorks && ch.run.plan.hasWitness() && ch.hasWitnessNow()
 	if mayWrite {
@@ -56,20 +66,20 @@ func (ch *voteChecker) check(clusterWorks bool) {
 	ch.checkRiseOfTimeout()
 }
 
-// hasFreeProcess reports whether a process without a vote could take one. It must have had a lock
-// since its last trouble. Unless it is a standby, the leader must add it first, and for that needs
-// the witness and a link to it.
-func (ch *voteChecker) hasFreeProcess() bool {
-	return slices.ContainsFunc(ch.reachable(), func(p *pairProcess) bool {
-		isIt := func(s *pairServer) bool { return s.host == p.host && !s.hasEnded() }
-		lacksLink := func(v *pairServer) bool { return !ch.run.areLinked(p.host, v.host) }
-		if slices.ContainsFunc(ch.voters, isIt) || slices.ContainsFunc(ch.voters, lacksLink) || !p.host.answers() {
-			return false
-		}
-		canBeAdded := time.Since(latest(ch.witnessAway, ch.linkBroken)) > afterReturn
-		isServed := ch.hasJoined(p.host) && ch.run.meter.grantedAt(p.host).After(p.cutOffAt)
-		return isServed && (canBeAdded || slices.ContainsFunc(ch.standbys, isIt))
-	})
+func (ch *voteChecker) hasFreeProcess() bool { return slices.ContainsFunc(ch.reachable(), ch.isFree) }
+
+// isFree reports whether p has no vote, and could take one. It must have had a lock since its last
+// trouble. Unless it is a standby, the leader must add it first, and for that needs the witness and
+// a link to it.
+func (ch *voteChecker) isFree(p *pairProcess) bool {
+	isIt := func(s *pairServer) bool { return s.host == p.host && !s.hasEnded() }
+	lacksLink := func(v *pairServer) bool { return !ch.run.areLinked(p.host, v.host) }
+	if slices.ContainsFunc(ch.voters, isIt) || slices.ContainsFunc(ch.voters, lacksLink) || !p.host.answers() {
+		return false
+	}
+	canBeAdded := time.Since(latest(ch.witnessAway, ch.linkBroken)) > afterReturn
+	isServed := ch.hasJoined(p.host) && ch.run.meter.grantedAt(p.host).After(p.cutOffAt)
+	return isServed && (canBeAdded || slices.ContainsFunc(ch.standbys, isIt))
 }
 
 // checkStops checks that a graceful stop hands its vote over first.
@@ -80,6 +90,57 @@ func (ch *voteChecker) checkStops(clusterWorks bool) {
 			ch.run.breaksRule("m%d has stopped with its vote, beside a free process", v.host.i)
 		}
 		ch.hasStopped[v] = hasStopped
+	}
+}
+
+// checkDrops checks that the cluster shrinks only for a graceful stop, or by a voter that has ended
+// in memory or has long been silent. So a voter behind a broken link keeps its vote.
+func (ch *voteChecker) checkDrops(clusterWorks bool) {
+	ch.noteSilenceAndStops()
+	hasShrunk := clusterWorks && len(ch.voters) < min(len(ch.lastVoters), ch.run.plan.voters)
+	for _, v := range ch.lastVoters {
+		if !hasShrunk || slices.Contains(ch.voters, v) || time.Since(ch.someStopAt) <= time.Second {
+			continue
+		}
+		// The leader needs some time to notice the return of a lost voter.
+		mayGo := !ch.run.durable && (v.hasEnded() || time.Since(ch.lostAt[v]) < afterReturn)
+		if !mayGo {
+			ch.run.breaksRule("m%d has lost its vote, and no process has taken it", v.host.i)
+		}
+	}
+	if ch.lastVoters = ch.voters; !clusterWorks {
+		ch.lastVoters = nil
+	}
+}
+
+func (ch *voteChecker) noteSilenceAndStops() {
+	for _, v := range ch.voters {
+		p := ch.processes[v.host]
+		if ch.heardAt[v].IsZero() || v.answers() && p != nil && p.cutOffAt.Before(time.Now()) {
+			ch.heardAt[v] = time.Now()
+		}
+		if time.Since(ch.heardAt[v]) >= keepsItsVoteFor-2*checkEvery {
+			ch.lostAt[v] = time.Now()
+		}
+	}
+	for _, h := range ch.run.allHosts() {
+		if h.cluster() != nil && ch.processes[h] == nil && !h.present.Load().Stopped() {
+			ch.someStopAt = time.Now()
+		}
+	}
+}
+
+// checkSpread checks that no node keeps two voters while another one has a free process and none.
+// The leader spreads the votes only while it reaches all voters, and none stops.
+func (ch *voteChecker) checkSpread(mustEnd func(time.Duration, string)) {
+	hasVoter := map[string]bool{}
+	for _, v := range ch.voters {
+		hasVoter[v.host.machine] = true
+	}
+	isSettled := len(ch.run.brokenLinks) == 0 && ch.someStopAt.Before(time.Now())
+	spreadsBetter := func(p *pairProcess) bool { return !hasVoter[p.host.machine] && ch.isFree(p) }
+	if isSettled && len(hasVoter) < len(ch.voters) && slices.ContainsFunc(ch.reachable(), spreadsBetter) {
+		mustEnd(votesSpreadWithin, "one node has two voters, and a free process runs on a node without one")
 	}
 }
 

@@ -47,8 +47,12 @@ func (s *swarm) crashMostVoters(step swarmStep) {
 
 // restartTwoVoters is crashMostVoters with no time between the crash and the restart.
 func (s *swarm) restartTwoVoters(step swarmStep) {
-	s.crash(s.beginEvent(step)[:2], 0)
+	voters, before := s.beginEvent(step), s.storedRecord().Takeovers
+	s.crash(voters[:2], 0)
 	s.keepsPromise(s.replicas, s.settings.ttl+restartSlack)
+	if takeovers := s.storedRecord().Takeovers - before; takeovers != 1 {
+		s.w.errorf("the restart has caused %d takeovers, want 1", takeovers)
+	}
 }
 
 // restartBesideDeadMachine restarts one of two voters, when the record no longer names the third.
@@ -113,10 +117,9 @@ func (s *swarm) crashInALoop(step swarmStep) {
 	}
 	s.crashAll()
 	s.keepsPromise(s.replicas, afterProofs)
-	// Each takeover may add a SessionTTL to the lead of the fences, but not another W.
-	const takeovers = 4
+	// The first takeover puts the fences up to W ahead, and the others must not add to that.
 	lead := time.Until(time.UnixMicro(int64(s.checker.greatestFence())))
-	if s.plan.hasLongTimeout() && lead > longWitnessTimeout+takeovers*s.settings.ttl {
+	if s.plan.hasLongTimeout() && lead > longWitnessTimeout {
 		s.w.errorf("the fences are %s ahead of the clock", lead)
 	}
 }

@@ -163,7 +163,10 @@ func (s *swarm) killLeaderInOutage(step swarmStep) {
 	s.wait(time.Millisecond)
 	s.mustServe(survivors, time.Second+s.someRoundTrips(), "the next leader should have a lease")
 	s.keepServing(survivors, over)
-	s.mustServe(survivors, 50*time.Millisecond+s.someRoundTrips(), "the outage is over")
+	for range 24 {
+		s.mustServe(survivors, 50*time.Millisecond+s.someRoundTrips(), "the outage is over")
+		s.wait(s.beatEvery() / 4)
+	}
 }
 
 // someRoundTrips returns the time for the messages that give a cluster its leader, and each process
