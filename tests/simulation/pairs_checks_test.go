@@ -26,7 +26,7 @@ type pairChecker struct {
 func (p *pairRun) beginChecks() *pairChecker {
 	o := newPairObserver(p)
 	ch := &pairChecker{pairObserver: o, votes: newVoteChecker(o)}
-	o.refresh()
+	o.refreshProcesses()
 	for _, process := range o.processes {
 		process.startedAt = process.host.createdAt
 	}

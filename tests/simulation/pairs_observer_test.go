@@ -42,6 +42,9 @@ func (p *pairProcess) troubledAt() time.Time { return latest(p.startedAt, p.cutO
 type pairServer struct {
 	host     *swarmHost
 	instance *instance // nil with a DataDir, because each process of the host is then this server
+	// startedAt is when its first process was started. Gossip notices a death only after seconds, so
+	// the age of a voter goes on meanwhile.
+	startedAt time.Time
 }
 
 func (s *pairServer) process() *instance {
@@ -74,8 +77,9 @@ func (o *pairObserver) refresh() {
 	if len(o.run.brokenLinks) > 0 {
 		o.linkBroken = time.Now()
 	}
-	o.refreshRoles()
 	o.refreshProcesses()
+	o.refreshRoles()
+	o.refreshCuts()
 }
 
 func (o *pairObserver) hasWitnessNow() bool { return o.witnessAway.Before(time.Now()) }
@@ -128,7 +132,10 @@ func (o *pairObserver) serverAt(id wire.UUID, addr string) *pairServer {
 	if i < 0 {
 		o.run.w.fatalf("no host has the address %q of the server %v", addr, id)
 	}
-	server := &pairServer{host: hosts[i]}
+	server := &pairServer{host: hosts[i], startedAt: time.Now()}
+	if p := o.processes[hosts[i]]; p != nil {
+		server.startedAt = p.startedAt
+	}
 	if !o.run.durable {
 		server.instance = hosts[i].present.Load()
 	}
@@ -153,6 +160,9 @@ func (o *pairObserver) refreshProcesses() {
 			o.processes[h] = &pairProcess{host: h, stopped: (*wanted).Done(), startedAt: time.Now()}
 		}
 	}
+}
+
+func (o *pairObserver) refreshCuts() {
 	for h, p := range o.processes {
 		if h.off.Load() > 0 || o.leader != nil && !o.hasRoute(h, o.leader) {
 			p.cutOffAt = time.Now()

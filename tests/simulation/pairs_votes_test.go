@@ -177,12 +177,10 @@ func (ch *voteChecker) outliveAnyMachine() bool {
 	return voters-mostOnOne > voters/2
 }
 
-// haveRunFor reports whether each voter has been running for d, since the time that from gives.
-func (ch *voteChecker) haveRunFor(d time.Duration, from func(*pairProcess) time.Time) bool {
-	return !slices.ContainsFunc(ch.voters, func(v *pairServer) bool {
-		p := ch.processes[v.host]
-		return p == nil || v.hasEnded() || time.Since(from(p)) < d
-	})
+// isNewOrTroubled reports whether v has not yet run for a minute without trouble.
+func (ch *voteChecker) isNewOrTroubled(v *pairServer) bool {
+	p := ch.processes[v.host]
+	return p == nil || v.hasEnded() || time.Since(p.troubledAt()) < longTimeoutAfter
 }
 
 func (ch *voteChecker) checkTimeout(mustEnd func(time.Duration, string)) {
@@ -190,7 +188,7 @@ func (ch *voteChecker) checkTimeout(mustEnd func(time.Duration, string)) {
 	switch {
 	case !isLong && ch.stored.Timeout != defaultTimeout:
 		ch.run.breaksRule("W is %s", ch.stored.Timeout)
-	case !isLong && mayBeLong && ch.haveRunFor(longTimeoutAfter, (*pairProcess).troubledAt):
+	case !isLong && mayBeLong && !slices.ContainsFunc(ch.voters, ch.isNewOrTroubled):
 		mustEnd(recordedWithin, "W is short, although the voters would outlive any machine")
 	case isLong && !mayBeLong && ch.leader != nil: // each leader waits anew
 		mustEnd(longWitnessTimeout+recordedWithin, fmt.Sprintf("m%d keeps the long W, although one machine has most voters", ch.leader.i))
@@ -202,8 +200,8 @@ func (ch *voteChecker) checkRiseOfTimeout() {
 		ch.outlivedAt = time.Now()
 	}
 	isLong := ch.stored.Timeout == longWitnessTimeout
-	started := func(p *pairProcess) time.Time { return p.startedAt }
-	mayRise := ch.run.plan.hasPlatform() && time.Since(ch.outlivedAt) <= checkEvery && ch.haveRunFor(longTimeoutAfter-checkEvery, started)
+	isYoung := func(v *pairServer) bool { return time.Since(v.startedAt) < longTimeoutAfter-checkEvery }
+	mayRise := ch.run.plan.hasPlatform() && time.Since(ch.outlivedAt) <= checkEvery && !slices.ContainsFunc(ch.voters, isYoung)
 	if isLong && !ch.wasLong && !mayRise {
 		ch.run.breaksRule("W has risen too early")
 	}
