@@ -17,7 +17,8 @@ import (
 	"github.com/godistlock/distlock/distlocktest"
 )
 
-// jobFleet is a cluster in which each process runs the same jobs.
+// jobFleet is a cluster in which each process runs the same jobs. It has a witness, because each
+// beat carries the state of the jobs.
 type jobFleet struct {
 	*distlocktest.Cluster
 	t         testing.TB
@@ -26,8 +27,10 @@ type jobFleet struct {
 }
 
 func newJobFleet(t testing.TB, processes int) *jobFleet {
+	witness := distlocktest.NewWitness()
 	c := distlocktest.New(t, processes, func(_ int, cfg *distlock.Config) {
 		cfg.Logger = nil
+		cfg.Witness = witness
 		cfg.SessionTTL = 10 * time.Second
 	})
 	return &jobFleet{Cluster: c, t: t, processes: processes, shards: make([]atomic.Int64, processes)}
