@@ -283,6 +283,7 @@ function jobs() {
 function lastResult(j) {
   if (!j.last.error) return state('ok', 'ok');
   if (j.failures && !j.failed_over) return state('bad', 'failed');
+  if (!j.last.process) return state('warn', 'missed');
   return state('info', j.kind === 'cron' ? 'cancelled' : 'recovered');
 }
 
@@ -315,7 +316,7 @@ function jobDetail(j) {
   return [
     el('p', {}, code(keyName(j)), small(' · ', j.shards ? `${j.runs ?? 0} of ${count(j.shards, 'shard')} run` : j.kind)),
     el('dl', {}, j.running.length && field('Runs on', prose(`${j.running.join(', ')}${j.more_running ? ', …' : ''} since ${clock(j.since)}`)),
-      last && field('Last run', prose(`${moment(last.started)} on ${last.process}, for ${duration((new Date(last.ended) - new Date(last.started)) / 1000)}`)),
+      last?.process && field('Last run', prose(`${moment(last.started)} on ${last.process}, for ${duration((new Date(last.ended) - new Date(last.started)) / 1000)}`)),
       last?.error && field('Error', code(printable(last.error))),
       j.retry && field('Retry', moment(j.retry)), j.next && field('Next tick', moment(j.next))),
     view.asked && offer(view.can_operate, j.paused ? action('Resume', 'resume', 'The job may start again. Paused ticks are not made up.') : [

@@ -43,6 +43,7 @@ type cron struct {
 
 	registration registration // shows the age of this process and the profile to the others
 	passedState  uint64       // the fence of the last state whose run this call has left to its heir
+	lateRetry    *entry       // a request that this call has yet to write; see lateretry.go
 	comparison
 
 	// The turn, and what its holder has read last.
@@ -69,6 +70,9 @@ func (r *Runner) Cron(ctx context.Context, key string, request session.Request, 
 			turn, err := c.awaitTurn(ctx)
 			if err == nil {
 				err = r.runOnce(ctx, turn, c.useTurn)
+			}
+			if err == nil {
+				err = c.requestLateRetry(ctx)
 			}
 			if err != nil {
 				return err
@@ -251,13 +255,15 @@ func (c *cron) runDue(ctx context.Context, l Lock) error {
 	}
 	o, err := c.run(ctx, l, tick, func(ctx context.Context) error { return c.job(ctx, tick) }, abandon)
 	c.logFailure(c.key, o)
+	wanted := c.wantedRetry(tick, o)
 	switch {
 	case abandoned:
+		c.noteLateRetry(wanted)
 		return nil
 	case !o.called:
 	case o.err == nil || o.failure() != nil:
 		c.finish(o.err)
-		c.planRetry(tick, o)
+		c.planRetry(wanted)
 	case l.Err() != nil:
 		c.finish(errors.New(lostText))
 	default:
@@ -269,6 +275,7 @@ func (c *cron) runDue(ctx context.Context, l Lock) error {
 	repeat := (!o.called || interrupted) && !errors.Is(o.cause, errPaused)
 	if !repeat {
 		c.complete(ctx, tick, marker)
+		c.noteLateRetry(wanted)
 		return nil
 	}
 	if marker != nil {

@@ -15,7 +15,11 @@
 // Each job has a record, which is made of locks too (record.go). The holder writes the start and
 // the end of each run (unit.go). So the next holder sees whether the last one died in a run, and
 // waits. Operators write pauses and triggers (control.go), and then notify the processes that have
-// subscribed to the record (listener.go). saved.go carries the records over to the next cluster.
+// subscribed to the record (listener.go). A process that has lost its session asks for the retry of
+// its run in the same way (lateretry.go).
+//
+// The witness carries the records over to the next cluster (saved.go, restore.go). After a failure
+// they may be out of date, so the next cluster reports what it cannot know (takeover.go).
 //
 // The processes of a sharded job find each other in the roster of its key (roster.go). view.go
 // reads the records for the dashboard and the metrics. FollowHolders (holders.go) implements

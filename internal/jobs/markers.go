@@ -17,6 +17,9 @@ const MarkerSuffix = len("@2006-01-02T15:04:05.999999999Z")
 
 const markerLifetime = entryLifetime
 
+// unrecordedText is the Run.Err of a tick that has only a marker.
+const unrecordedText = "a process has claimed this tick and recorded no run, so it may not have run"
+
 func markerKey(job string, tick time.Time) string {
 	return job + "@" + tick.UTC().Format(time.RFC3339Nano)
 }
@@ -71,6 +74,28 @@ func (c *cron) markDue(ctx context.Context) (tick time.Time, marker Lock, err er
 		}
 	}
 	return tick, marker, nil
+}
+
+// missUnrecorded records a miss if the state has no run for marked, the latest tick with a marker.
+// A process takes the marker before it records the start of the run. If it dies in between, the
+// marker keeps the tick from running, and nothing else would show that.
+func (s *state) missUnrecorded(marked, now time.Time) (isMissed bool) {
+	if s.Next.IsZero() || s.Next.After(marked) || !marked.After(s.From) {
+		return false
+	}
+	s.Missed = s.Next
+	if s.Failures == 0 { // the error of a failure is worth more
+		s.Last = unknownRun(s.Next, now, unrecordedText)
+	}
+	return true
+}
+
+// reportUnrecorded is missUnrecorded for the holder of the turn, before it plans.
+func (c *cron) reportUnrecorded(now time.Time) {
+	if len(c.marked) > 0 && c.missUnrecorded(c.marked[len(c.marked)-1], now) {
+		c.countMissed()
+		c.Logger.Warn("cron ticks missed: a process has claimed one, and has recorded no run", "key", c.key, "missing", c.Missed)
+	}
 }
 
 // removeMarkers removes the markers before tick. That fails while their process is cut off, and the

@@ -22,6 +22,7 @@ import (
 //	control/paused/TOKEN   pauses the job
 //	control/resumed/TOKEN  ends earlier pauses; ticks before it are not made up
 //	control/trigger/TOKEN  asks for one run of a cron job
+//	control/retry/TOKEN    asks for a retry that its process could not write into the state
 //	bell                   shared by the listeners, as their subscription to changes
 //	alive/OWNER            the registration of a call, which ends with its session
 //	turn                   its holder waits for the next tick of a cron job
@@ -42,6 +43,7 @@ const (
 	pausedPart       = controlPart + "paused/"
 	resumedPart      = controlPart + "resumed/"
 	triggerPart      = controlPart + "trigger/"
+	retryPart        = controlPart + "retry/"
 	subscriptionPart = "bell" // the processes of all releases must use the same key
 	alivePart        = "alive/"
 	turnPart         = "turn"
@@ -78,6 +80,11 @@ const (
 	panickedText = "the job panicked"
 )
 
+// unknownRun stands for a tick of which nobody knows whether it has run. It has no process.
+func unknownRun(tick, now time.Time, reason string) Run {
+	return Run{Tick: tick, Started: now, Ended: now, Err: reason}
+}
+
 // header is the part of an entry that every lock of a record has.
 type header struct {
 	Kind   Kind   `json:"kind"`
@@ -111,6 +118,7 @@ type state struct {
 	Heir      string    `json:"heir,omitempty"`      // the call that should repeat an interrupted run
 	Triggered uint64    `json:"triggered,omitempty"` // fence of the last trigger that has run
 	Resumed   uint64    `json:"resumed,omitempty"`   // fence of the last resume that From includes
+	Inherited inherited `json:"inherited,omitzero"`
 }
 
 // entry is one lock of a record.

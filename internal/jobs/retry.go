@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/godistlock/distlock/internal/base"
 )
 
 // minRetryDelay keeps a job that always fails from using up the cluster's commits.
@@ -35,15 +37,23 @@ func asRetry(err error) (request *RetryError) {
 	return request
 }
 
-// planRetry notes the retry that the failed run of tick has asked for, if any. The wish of a
-// cancelled run does not count, because the cause of the cancellation decides about its tick.
-func (c *cron) planRetry(tick time.Time, o outcome) {
-	if request := asRetry(o.err); request != nil && o.cause == nil {
-		pending := c.Retry // of an earlier tick, if this run was triggered
-		c.Retry = retry{Tick: tick, At: c.wall().Add(max(request.Delay, minRetryDelay))}
-		c.pruneRetry(time.Time{})
-		c.Retry = cmp.Or(c.Retry, pending)
+// wantedRetry returns the retry that the run of tick has asked for, or zero. The wish of a
+// cancelled run does not count, because the cause of the cancellation decides about its tick. A
+// lost session is the exception: nobody has ordered it, and it is an outage like any other.
+func (c *cron) wantedRetry(tick time.Time, o outcome) retry {
+	request := asRetry(o.err)
+	if request == nil || o.cause != nil && !errors.Is(o.cause, base.ErrSessionLost) {
+		return retry{}
 	}
+	return retry{Tick: tick, At: c.wall().Add(max(request.Delay, minRetryDelay))}
+}
+
+// planRetry puts wanted into the state, unless it is zero or a later tick comes first.
+func (c *cron) planRetry(wanted retry) {
+	pending := c.Retry // of an earlier tick, if the run was triggered
+	c.Retry = wanted
+	c.pruneRetry(time.Time{})
+	c.Retry = cmp.Or(c.Retry, pending)
 }
 
 // pruneRetry drops the retry if a later tick comes first, or if it was due up to pausedUntil.

@@ -2,7 +2,6 @@ package jobs
 
 import (
 	"cmp"
-	"context"
 	"encoding/json"
 	"fmt"
 	"log/slog"
@@ -10,26 +9,29 @@ import (
 	"math"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
-	"github.com/godistlock/distlock/internal/session"
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// The records of jobs end with a cluster in memory. So its last leader saves what matters of them
-// in the record of the witness: the pauses, and where each cron job continues. The first leader of
-// the next cluster requests these entries again while that cluster still grants nothing. They are
-// then granted together with the first locks of the jobs, so no job starts without them.
+// The records of jobs end with a cluster in memory. So its leader saves what matters of them in the
+// record of the witness: the pauses, where each cron job continues, and whether that job needs
+// attention. It does so at a clean end (Save), and with each beat (tracker.go). The next cluster
+// restores the state (restore.go).
 
 const (
 	// MaxSaved is the most bytes that Save returns, which is half of a witness's record.
 	MaxSaved = 8 << 10
+	// nearlyFull is the room below which the first job that does not fit ends the search for smaller
+	// ones. Otherwise each beat could encode thousands of jobs for the last few bytes.
+	nearlyFull = 256
 
 	maxLogged = 20 // keys in one list of a warning
 )
 
 // savedJob is what outlasts the cluster of one job. Later releases read it, so a field keeps its
-// meaning.
+// meaning. Earlier ones ignore the fields from Inherited on.
 type savedJob struct {
 	Key    string `json:"key"` // escaped as in a URL, because it may have any bytes
 	Kind   Kind   `json:"kind"`
@@ -42,10 +44,29 @@ type savedJob struct {
 	Next    time.Time `json:"next,omitzero"`
 	Retry   retry     `json:"retry,omitzero"`
 	Trigger bool      `json:"trigger,omitempty"` // a requested run has not ended
+
+	Inherited inherited `json:"inherited,omitzero"`
+	Failures  int       `json:"failures,omitempty"`
+	Missed    time.Time `json:"missed,omitzero"`
+	Running   time.Time `json:"running,omitzero"` // the tick of a run that has no end
+	// Last has the details of that run, or else those of a last run with an error. It is left out if
+	// the room is needed for other jobs.
+	Last Run `json:"last,omitzero"`
 }
 
-// interval returns how long the job would have to wait after a lost tick.
-func (j savedJob) interval() time.Duration { return max(j.Next.Sub(j.From), 0) }
+func (j *savedJob) written() time.Time { return time.Unix(j.Written, 0).UTC() }
+
+// from returns the time up to which no tick is due any more, or zero if that is not known.
+func (j *savedJob) from() time.Time { return latest(j.From, j.Inherited.From) }
+
+// importance orders the jobs for pack. A pause is an operator's order. Of the ticks, the rare ones
+// matter most, because no other run follows soon.
+func (j *savedJob) importance() time.Duration {
+	if j.Paused {
+		return math.MaxInt64
+	}
+	return min(max(j.Next.Sub(j.from()), 0), math.MaxInt64-1)
+}
 
 // Loss names the jobs whose state does not outlast their cluster.
 type Loss struct {
@@ -53,14 +74,20 @@ type Loss struct {
 	Cron   []string // cron jobs that will not make up a tick that is due before their next start
 }
 
-func (l *Loss) add(j savedJob) {
-	key, _ := url.PathUnescape(j.Key) // saved has escaped it, or Restore has checked it
-	if j.Paused {
-		l.Paused = append(l.Paused, key)
-	} else {
-		l.Cron = append(l.Cron, key)
+func lossOf(jobs ...*savedJob) (l Loss) {
+	for _, j := range jobs {
+		key, _ := url.PathUnescape(j.Key) // saved has escaped it, or Restore has checked it
+		if j.Paused {
+			l.Paused = append(l.Paused, key)
+		} else {
+			l.Cron = append(l.Cron, key)
+		}
 	}
+	return l
 }
+
+// RecordFull is the reason for the Loss that Save returns.
+const RecordFull = "the record of the witness is full"
 
 // Log warns of l, unless it is empty.
 func (l Loss) Log(logger *slog.Logger, reason string) {
@@ -79,67 +106,62 @@ func shortened(keys []string) []string {
 	return append(keys[:maxLogged:maxLogged], fmt.Sprintf("and %d more", len(keys)-maxLogged))
 }
 
-// AtRisk returns what is lost if the cluster of v ends without Save.
-func AtRisk(v *raftfsm.View, now time.Time) (all Loss) {
-	for _, j := range worthSaving(v, now) {
-		all.add(j)
-	}
-	return all
-}
-
-// HasState reports whether v has a paused job or a cron job. It is cheap enough for each beat,
-// because it decodes only the first unit of each job, and stops at the first find.
-func HasState(v *raftfsm.View) (found bool) {
-	for prefix := range recordPrefixes(v, "") {
-		_, found = firstGrant(v, prefix+pausedPart)
-		v.EachHolder(prefix+unitPart(0), true, func(g raftfsm.GrantInfo) bool {
-			var h header
-			found = found || json.Unmarshal(g.Value, &h) == nil && h.Kind == Cron
-			return !found
-		})
-		if found {
-			return true
-		}
-	}
-	return false
-}
+// AtRisk returns what is lost if the cluster of v ends without a witness.
+func AtRisk(v *raftfsm.View, now time.Time) Loss { return lossOf(worthSaving(v, now)...) }
 
 // Save returns the state of the jobs in v as JSON, or nil if they have none. lost is what does not
 // fit into MaxSaved bytes. Save is pure.
 func Save(v *raftfsm.View, now time.Time) (data []byte, lost Loss) {
-	return pack(worthSaving(v, now))
+	data, omitted := pack(worthSaving(v, now))
+	return data, lossOf(omitted...)
 }
 
-// pack encodes as many of the jobs as fit, the most important first. A pause is an operator's
-// order. Of the ticks, the rare ones matter most, because no other run follows soon.
-func pack(all []savedJob) (data []byte, lost Loss) {
-	importance := func(j savedJob) time.Duration {
-		if j.Paused {
-			return math.MaxInt64
+// pack encodes as many of the jobs as fit, the most important first. It reorders all.
+func pack(all []*savedJob) (data []byte, omitted []*savedJob) {
+	slices.SortFunc(all, func(a, b *savedJob) int {
+		if order := cmp.Compare(b.importance(), a.importance()); order != 0 {
+			return order
 		}
-		return min(j.interval(), math.MaxInt64-1)
+		return strings.Compare(a.Key, b.Key)
+	})
+	data, omitted = fill(all, func(j savedJob) savedJob { return j })
+	if len(omitted) == 0 {
+		return data, nil
 	}
-	slices.SortStableFunc(all, func(a, b savedJob) int { return cmp.Compare(importance(b), importance(a)) })
-	for _, j := range all {
-		item, err := json.Marshal(j)
-		if err != nil || len(data)+len(item)+len("[]") > MaxSaved {
-			lost.add(j)
+	// One outage can make all jobs fail, and their errors must not displace them just then.
+	return fill(all, func(j savedJob) savedJob {
+		j.Last = Run{}
+		return j
+	})
+}
+
+// fill encodes the form of each job that fits, in the order of all.
+func fill(all []*savedJob, form func(savedJob) savedJob) (data []byte, omitted []*savedJob) {
+	for i, j := range all {
+		room := MaxSaved - len(data) - len("[]")
+		item, err := json.Marshal(form(*j))
+		if err == nil && len(item) <= room {
+			data = append(append(data, ','), item...)
 			continue
 		}
-		data = append(append(data, ','), item...)
+		if room < nearlyFull {
+			omitted = append(omitted, all[i:]...)
+			break
+		}
+		omitted = append(omitted, j)
 	}
 	if data == nil {
-		return nil, lost
+		return nil, omitted
 	}
 	data[0] = '['
-	return append(data, ']'), lost
+	return append(data, ']'), omitted
 }
 
 // worthSaving returns the jobs of v that have a state to save, in the order of their keys.
-func worthSaving(v *raftfsm.View, now time.Time) (all []savedJob) {
+func worthSaving(v *raftfsm.View, now time.Time) (all []*savedJob) {
 	records := parseRecords(recordGrants(v))
 	for _, key := range slices.Sorted(maps.Keys(records)) {
-		if j, has := records[key].saved(key, lastMarked(v, key, now), now); has {
+		if j := records[key].saved(key, lastMarked(v, key, now), now); j != nil {
 			all = append(all, j)
 		}
 	}
@@ -157,81 +179,53 @@ func lastMarked(v *raftfsm.View, job string, now time.Time) (last time.Time) {
 	return last
 }
 
-// saved returns what must outlast the cluster of r. marked is the result of lastMarked.
-func (r record) saved(key string, marked, now time.Time) (_ savedJob, has bool) {
+// saved returns what must outlast the cluster of r, or nil. marked is the result of lastMarked.
+func (r record) saved(key string, marked, now time.Time) *savedJob {
 	newest := r[len(r)-1]
-	j := savedJob{Key: url.PathEscape(key), Kind: newest.Kind, Shards: newest.Shards}
+	j := &savedJob{Key: url.PathEscape(key), Kind: newest.Kind, Shards: newest.Shards}
 	if pause, paused := r.pause(); paused { // its ticks do not matter, because none is made up
 		j.Paused = true
 		j.Written = pause.written().Unix()
-		return j, true
+		return j
 	}
 	s := r.latest(statePart)
-	if newest.Kind != Cron || s.Kind != Cron || s.From.IsZero() {
-		return j, false
+	if newest.Kind != Cron || s.Kind != Cron {
+		return nil
 	}
+	s.missUnrecorded(marked, now)
 	j.Written = s.written().Unix()
 	j.Trigger = r.isTriggered(now)
 	j.From = latest(s.From, marked)
+	j.Inherited = s.Inherited
 	j.Next = s.Next
 	j.Retry = s.Retry
+	j.setResults(s.state)
 	if resume := r.latest(resumedPart); resume.grant.Fence > s.Resumed { // no process has applied it
 		j.From = latest(j.From, resume.written())
 		j.Retry = retry{}
 	}
-	// A job that never had a tick begins anew, so that the next cluster reports a wrong schedule too.
-	hasNoTicks := (s.Never || s.Manual) && s.Next.IsZero()
-	return j, !hasNoTicks || j.Trigger || !j.Retry.At.IsZero()
+	if s.Never { // the job begins anew, so that the next cluster reports its wrong schedule too
+		j.From = time.Time{}
+	}
+	hasTicks := !j.from().IsZero() && (!s.Manual || !s.Next.IsZero())
+	hasOpenRun := j.Trigger || !j.Retry.At.IsZero() || !j.Running.IsZero()
+	needsAttention := j.Failures > 0 || !j.Missed.IsZero()
+	if !hasTicks && !hasOpenRun && !needsAttention {
+		return nil
+	}
+	return j
 }
 
-// entries returns the entries that restore j, by their parts.
-func (j savedJob) entries() map[string]entry {
-	written := time.Unix(j.Written, 0).UTC()
-	if j.Paused {
-		return map[string]entry{pausedPart: {Written: written}}
+// setResults copies from s what a restart must not turn green. It leaves a success out, to save
+// room.
+func (j *savedJob) setResults(s state) {
+	j.Failures = s.Failures
+	j.Missed = s.Missed
+	switch {
+	case s.Current.Process != "":
+		j.Running = s.Current.Tick
+		j.Last = s.Current
+	case s.Last.Err != "" && (s.Failures > 0 || !s.Missed.IsZero()):
+		j.Last = s.Last
 	}
-	s := state{From: j.From, Planned: j.Next, Next: j.Next, Retry: j.Retry}
-	entries := map[string]entry{unitPart(0): {Written: written, state: s}}
-	if j.Trigger {
-		entries[triggerPart] = entry{Written: written}
-	}
-	return entries
-}
-
-// Restore writes the result of Save into the records of a new cluster. It returns the keys of the
-// entries at once, and requests them in the background until ctx ends. spawn starts a goroutine.
-// Restore logs what it cannot restore.
-func (r *Runner) Restore(ctx context.Context, data []byte, spawn func(func()) bool) (keys []string, err error) {
-	var all []savedJob
-	if err := json.Unmarshal(data, &all); err != nil {
-		return nil, fmt.Errorf("the saved state is not valid: %w", err)
-	}
-	now := r.wall()
-	for _, j := range all {
-		key, err := url.PathUnescape(j.Key)
-		lifetime := min(entryLifetime-now.Sub(time.Unix(j.Written, 0)), entryLifetime)
-		if err != nil || key == "" || lifetime <= 0 {
-			continue
-		}
-		s := r.store(key, j.Kind, j.Shards)
-		entries := j.entries()
-		for _, part := range slices.Sorted(maps.Keys(entries)) {
-			e := entries[part]
-			e.part = part + token()
-			keys = append(keys, s.prefix+e.part)
-			spawn(func() { s.restore(ctx, j, e, lifetime) })
-		}
-	}
-	return keys, nil
-}
-
-// restore adds the entry e of j.
-func (s store) restore(ctx context.Context, j savedJob, e entry, lifetime time.Duration) {
-	if _, err := s.take(ctx, e.part, e, session.Request{Detached: lifetime}); err != nil {
-		var lost Loss
-		lost.add(j)
-		lost.Log(s.Logger, "it could not be restored: "+err.Error())
-		return
-	}
-	_ = s.notifyListeners(ctx) // needed only if the entry is late; a listener also reads by itself
 }

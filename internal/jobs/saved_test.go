@@ -15,12 +15,13 @@ import (
 )
 
 func TestPackPrefersPausesAndThenRareTicks(t *testing.T) {
-	var all []savedJob
+	var all []*savedJob
 	for i := range 200 {
-		all = append(all, savedJob{Key: fmt.Sprint("cron-", i), Kind: Cron, From: midnight, Next: midnight.Add(time.Duration(i) * time.Hour)})
+		all = append(all, &savedJob{Key: fmt.Sprint("cron-", i), Kind: Cron, From: midnight, Next: midnight.Add(time.Duration(i) * time.Hour)})
 	}
-	all = append(all, savedJob{Key: strings.Repeat("&", 2000), Paused: true}, savedJob{Key: "mailer", Kind: Singleton, Paused: true})
-	data, lost := pack(all)
+	all = append(all, &savedJob{Key: strings.Repeat("&", 2000), Paused: true}, &savedJob{Key: "mailer", Kind: Singleton, Paused: true})
+	data, omitted := pack(all)
+	lost := lossOf(omitted...)
 	var kept []savedJob
 	if err := json.Unmarshal(data, &kept); err != nil || len(data) > MaxSaved || len(kept) < 70 {
 		t.Fatalf("%d jobs in %d bytes: %v", len(kept), len(data), err)

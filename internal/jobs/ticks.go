@@ -27,9 +27,11 @@ func (c *cron) plan(ctx context.Context) (err error) {
 		return err
 	}
 	now, latestValid := c.readClock()
+	c.reportUnrecorded(now)
+	takenOverAt := c.applyTakeover(now, latestValid)
 	isNewSchedule := c.findLast(now, latestValid)
 	pausedUntil := c.applyPauses(now)
-	if err := c.findNext(pausedUntil); err != nil {
+	if err := c.findNext(latest(pausedUntil, takenOverAt)); err != nil {
 		return err
 	}
 	c.Planned = c.Next
@@ -38,11 +40,16 @@ func (c *cron) plan(ctx context.Context) (err error) {
 	}
 	c.Manual = c.manual
 	c.Never = c.Next.IsZero() && !c.manual && (isNewSchedule || c.Never)
+	c.acceptLateRetries()
 	c.pruneRetry(pausedUntil)
 	if c.triggered() && now.Sub(c.savedAt) > triggerRefresh {
 		c.savedAt = time.Time{}
 	}
-	return c.save(ctx)
+	if err := c.save(ctx); err != nil {
+		return err
+	}
+	c.discardLateRetries(ctx)
+	return nil
 }
 
 // findLast sets c.last and c.From from the record and the markers. It reports whether the schedule
@@ -132,17 +139,17 @@ func (c *cron) applyPauses(now time.Time) (pausedUntil time.Time) {
 	return pausedUntil
 }
 
-// findNext sets c.Next to the first tick after c.last. It skips the ticks up to pausedUntil, and
+// findNext sets c.Next to the first tick after c.last. It skips the ticks up to skipUntil, and
 // then moves c.last and c.From to the last of them.
-func (c *cron) findNext(pausedUntil time.Time) (err error) {
+func (c *cron) findNext(skipUntil time.Time) (err error) {
 	c.Next, err = c.tickAfter(c.last)
 	if err != nil {
 		return err
 	}
-	if c.Next.IsZero() || c.Next.After(pausedUntil) {
+	if c.Next.IsZero() || c.Next.After(skipUntil) {
 		return nil
 	}
-	c.last, err = latestDue(c.next, c.Next, pausedUntil)
+	c.last, err = latestDue(c.next, c.Next, skipUntil)
 	if err != nil {
 		return err
 	}

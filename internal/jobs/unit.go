@@ -58,6 +58,11 @@ func (u *unit) load(rec record) {
 	u.entries = rec.all(u.part)
 	u.saved = e.state
 	u.savedAt = e.written()
+	if len(u.entries) > 1 {
+		// The writer has not removed the older entries, so it may have lost its session before it got
+		// the answer. Its next session then takes e back. So the next save must write in any case.
+		u.savedAt = time.Time{}
+	}
 	if e.Kind != u.header.Kind || e.Shards != u.header.Shards {
 		e = entry{}
 	}

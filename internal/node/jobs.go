@@ -2,10 +2,12 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/bootstrap/witness"
 	"github.com/godistlock/distlock/internal/jobs"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/raftfsm"
@@ -25,15 +27,13 @@ const restoreTimeout = base.CallTimeout
 // waits for them.
 const restorePoll = 25 * time.Millisecond
 
-// RestoreJobs requests the entries that the previous cluster has saved, and waits until the
-// requests are committed. term is about to end its grace period, which grants them. someUnsaved
-// says that the previous cluster had a state that it has not saved.
-func (n *Node) RestoreJobs(ctx context.Context, term *leader.Term, saved []byte, someUnsaved bool) {
-	warn := func(reason string) {
-		n.Config.Logger.Warn("job state lost: paused jobs start again, and missed ticks are not made up", "reason", reason)
-	}
-	if someUnsaved {
-		warn("the previous cluster has not ended cleanly")
+// RestoreJobs requests the entries that the previous cluster has saved in r, and waits until the
+// requests are committed. term is about to end its grace period, which grants them.
+func (n *Node) RestoreJobs(ctx context.Context, term *leader.Term, r witness.Record) {
+	n.warnOfLostJobs(r)
+	saved, restore := r.Jobs, (*jobs.Runner).Restore
+	if saved == nil {
+		saved, restore = r.RecentJobs, (*jobs.Runner).RestoreRecent
 	}
 	if saved == nil {
 		return
@@ -41,12 +41,12 @@ func (n *Node) RestoreJobs(ctx context.Context, term *leader.Term, saved []byte,
 	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
 	defer cancel()
 	if !pollUntil(ctx, func() bool { return n.Jobs() != nil }) {
-		warn("this process has not started in time")
+		n.warnOfAllJobs("this process has not started in time")
 		return
 	}
-	keys, err := n.Jobs().Restore(n.ctx, saved, n.Go)
+	keys, err := restore(n.Jobs(), n.ctx, saved, n.Go)
 	if err != nil {
-		warn(err.Error())
+		n.warnOfAllJobs(err.Error())
 		return
 	}
 	areRequested := func() bool {
@@ -57,6 +57,25 @@ func (n *Node) RestoreJobs(ctx context.Context, term *leader.Term, saved []byte,
 	if !pollUntil(ctx, areRequested) {
 		n.Config.Logger.Warn("job state delayed: paused jobs may run until it is restored", "took", restoreTimeout)
 	}
+}
+
+// warnOfLostJobs logs what the previous cluster has not saved in r.
+func (n *Node) warnOfLostJobs(r witness.Record) {
+	const unclean = "the previous cluster has not ended cleanly"
+	switch {
+	case r.RecentJobs != nil:
+		n.Config.Logger.Warn("job state lost: a pause or a trigger since the last beat of the witness has no effect", "reason", unclean)
+	case r.UnsavedJobs:
+		n.warnOfAllJobs(unclean)
+	}
+	if r.OmittedJobs > 0 {
+		reason := fmt.Sprintf("%s, and has left out %d of them", jobs.RecordFull, r.OmittedJobs)
+		n.Config.Logger.Warn("job state lost: some jobs begin anew, and report no missed tick", "reason", reason)
+	}
+}
+
+func (n *Node) warnOfAllJobs(reason string) {
+	n.Config.Logger.Warn("job state lost: paused jobs start again, and missed ticks are not made up", "reason", reason)
 }
 
 // pollUntil waits until isDone returns true. It returns false if ctx ends first.
@@ -72,7 +91,7 @@ func pollUntil(ctx context.Context, isDone func() bool) bool {
 }
 
 // warnOfUnsavedJobs logs what the jobs lose because the last server of a cluster in memory leaves.
-// With a witness, a clean end saves their state, and otherwise the next cluster logs the loss.
+// With a witness, the record has their state, and the next cluster logs what it lacks.
 func (n *Node) warnOfUnsavedJobs() {
 	rep := n.LocalRaft.Replica()
 	if rep == nil {
@@ -112,8 +131,12 @@ func (n *Node) watchJobState() {
 }
 
 func (n *Node) warnOfGivenUpJobs(view *raftfsm.View) {
-	hasEndedCleanly := view.Witnessed() && view.Dissolved()
-	if !hasEndedCleanly && !n.Membership.Leaving() {
+	switch {
+	case n.Membership.Leaving():
+	case !view.Witnessed():
 		jobs.AtRisk(view, n.Config.Hooks.Now()).Log(n.Config.Logger, "this process has given up its cluster")
+	case !view.Dissolved(): // the next cluster knows only how many jobs the beats have left out
+		_, lost := jobs.Save(view, n.Config.Hooks.Now())
+		lost.Log(n.Config.Logger, jobs.RecordFull)
 	}
 }

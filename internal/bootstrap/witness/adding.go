@@ -89,6 +89,7 @@ func (c Cluster) MayRelease(clock time.Time) bool {
 func (c Cluster) Released(was Record, own Settings) Record {
 	r := c.Blank(was, own)
 	r.State = Released
+	r.RecentJobs, r.OmittedJobs = nil, 0 // no beat keeps them up to date any more
 	return r
 }
 

@@ -24,7 +24,7 @@ func TestSavedJobsStayUntilTheFirstGrant(t *testing.T) {
 		{name: "a first grant with nothing to restore", inGracePeriod: true, aboutToGrant: true},
 	} {
 		c := Cluster{ID: wire.UUID{2}, InGracePeriod: step.inGracePeriod}
-		data, err := c.NextBeat(r, Leader{Settings: own, AboutToGrant: step.aboutToGrant, HasJobs: step.hasJobs}).Encode()
+		data, err := c.NextBeat(r, Leader{Settings: own, AboutToGrant: step.aboutToGrant, Jobs: Jobs{HasState: step.hasJobs}}).Encode()
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -9,8 +9,8 @@ import (
 
 // Other processes take a record over when it stops changing. So the leader rewrites it
 // periodically: each such heartbeat, a beat, renews its lease. A beat also has what a next cluster
-// needs: a bound for the fences (the ceiling), the longest lock time, and the servers that could
-// lead.
+// needs: a bound for the fences (the ceiling), the longest lock time, the servers that could lead,
+// and the state of the jobs.
 //
 // This file says what a leader writes: its beats, and the clean end, which tells the next cluster
 // that this one has shut down with no lock held.
@@ -56,7 +56,7 @@ func (r Record) successor(own Settings) Record {
 	next := Record{
 		Ceiling: r.Ceiling, Timeout: own.Timeout, SessionTTL: own.SessionTTL,
 		Takeovers: r.Takeovers, Processes: r.Processes, Servers: []Server{own.Server},
-		Jobs: r.Jobs, UnsavedJobs: r.UnsavedJobs,
+		Jobs: r.Jobs, UnsavedJobs: r.UnsavedJobs, RecentJobs: r.RecentJobs, OmittedJobs: r.OmittedJobs,
 	}
 	if !r.HasEnded() {
 		next.Timeout = max(next.Timeout, r.Timeout)
@@ -86,7 +86,7 @@ type Leader struct {
 	SessionTTL   time.Duration // the longest that a session of its cluster may have
 	OtherServers []Peer        // the Raft configuration, and a server that is about to enter it
 	AboutToGrant bool          // the grace period is over, and the fences are above the ceiling
-	HasJobs      bool          // see Record.UnsavedJobs
+	Jobs         Jobs          // does not count in a grace period
 	IsLast       bool          // the leader leaves, and no process stays that may vote
 
 	WantedVoters int       // the cluster's Config.Voters
@@ -100,6 +100,14 @@ type Leader struct {
 	// HasOldMember says that a member runs a release that may keep a lease with longer Times: v0.2.0
 	// takes one from each read, and v0.3.0 never lowers its SessionTTL.
 	HasOldMember bool
+}
+
+// Jobs is what a leader has read of the jobs of its cluster.
+type Jobs struct {
+	IsPending bool   // the leader is still reading them, so the other fields are zero
+	HasState  bool   // see Record.UnsavedJobs
+	Data      []byte // see Record.RecentJobs
+	Omitted   int    // see Record.OmittedJobs
 }
 
 // Peer is a server, as the leader knows it.
@@ -135,11 +143,26 @@ func (c Cluster) NextBeat(was Record, l Leader) Record {
 	case c.Durable:
 		r.State = Durable
 	}
-	// The saved state of the jobs is deleted before any job runs, because a second restore could
-	// repeat a scheduled run.
-	isRestoring := c.InGracePeriod && (was.Jobs != nil || was.UnsavedJobs)
+	return c.withJobs(r, l.Jobs)
+}
+
+// withJobs returns the beat r of a cluster that grants or is about to, with the state of its jobs.
+// The state of a clean end is deleted before any job runs, because a second restore could repeat a
+// scheduled run.
+func (c Cluster) withJobs(r Record, jobs Jobs) Record {
+	switch {
+	case c.InGracePeriod && r.Jobs != nil:
+		// The restored state is not granted yet, and must survive if this cluster fails too.
+		r.RecentJobs, r.OmittedJobs = r.Jobs, 0
+		r.UnsavedJobs = true
+	case c.InGracePeriod: // likewise, so RecentJobs stays
+	case jobs.IsPending:
+		r.UnsavedJobs = true
+	default:
+		r.RecentJobs, r.OmittedJobs = jobs.Data, jobs.Omitted
+		r.UnsavedJobs = jobs.HasState
+	}
 	r.Jobs = nil
-	r.UnsavedJobs = l.HasJobs || isRestoring
 	return r
 }
 
@@ -206,5 +229,6 @@ func (c Cluster) EndRecord(was Record, own Settings) Record {
 	r.State, r.Cluster = Ended, c.ID
 	r.Processes, r.Servers = 0, nil
 	r.Ceiling = c.LastFence
+	r.RecentJobs, r.OmittedJobs = nil, 0
 	return r
 }

@@ -58,7 +58,13 @@ type Record struct {
 	// Jobs is the state of the jobs at a clean end, as JSON of package jobs. It stays until the next
 	// cluster has restored it.
 	Jobs []byte
-	// UnsavedJobs says that the jobs have a state which is only in the cluster.
+	// RecentJobs is the state of the jobs at the last beat, in the same form. The cluster may have
+	// run jobs since. It is not stored in Jobs, because an earlier release would repeat those runs.
+	RecentJobs []byte
+	// OmittedJobs counts the jobs that RecentJobs has no room for.
+	OmittedJobs int
+	// UnsavedJobs says that the jobs have a state which is not in Jobs. It lets an earlier release
+	// warn of the loss.
 	UnsavedJobs bool
 }
 
@@ -96,6 +102,8 @@ type stored struct {
 
 	Jobs        json.RawMessage `json:"jobs,omitzero"`
 	UnsavedJobs bool            `json:"unsavedJobs,omitzero"`
+	RecentJobs  json.RawMessage `json:"recentJobs,omitzero"`
+	OmittedJobs int             `json:"omittedJobs,omitzero"`
 }
 
 type storedServer struct {
@@ -140,7 +148,8 @@ func (r Record) server(id wire.UUID) (_ Server, found bool) {
 	return Server{}, false
 }
 
-// Encode returns r as JSON of at most MaxRecord bytes. It leaves out the servers that do not fit.
+// Encode returns r as JSON of at most MaxRecord bytes. If r does not fit, it leaves out RecentJobs,
+// and then servers. A missing server can make a takeover wait for W.
 func (r Record) Encode() ([]byte, error) {
 	if r.Ceiling > maxCeiling {
 		return nil, fmt.Errorf("the ceiling of the fences would be %d, above the limit of %d: check the clock", r.Ceiling, uint64(maxCeiling))
@@ -149,7 +158,8 @@ func (r Record) Encode() ([]byte, error) {
 		Format: Format, Cluster: idText(r.Cluster), Owner: idText(r.Owner), Beat: r.Beat, Stamp: r.Stamp, Ceiling: r.Ceiling,
 		Timeout: r.Timeout.String(), SessionTTL: r.SessionTTL.String(),
 		Durable: r.IsDurable(), Stopped: r.State == Stopped, Ended: r.State == Ended, Released: r.State == Released, Challenged: r.Challenged,
-		Takeovers: r.Takeovers, Processes: r.Processes, Jobs: r.Jobs, UnsavedJobs: r.UnsavedJobs,
+		Takeovers: r.Takeovers, Processes: r.Processes,
+		Jobs: r.Jobs, UnsavedJobs: r.UnsavedJobs, RecentJobs: r.RecentJobs, OmittedJobs: r.OmittedJobs,
 	}
 	if !r.ShrunkAt.IsZero() {
 		s.ShrunkAt = r.ShrunkAt.Unix()
@@ -168,12 +178,25 @@ func (r Record) Encode() ([]byte, error) {
 		if len(data) <= MaxRecord {
 			return data, nil
 		}
+		if s.RecentJobs != nil {
+			s.RecentJobs, s.OmittedJobs = nil, s.OmittedJobs+countItems(s.RecentJobs)
+			continue
+		}
 		if len(s.Servers) <= 1 && s.Jobs != nil { // only another writer can have made them so large
 			s.Jobs, s.UnsavedJobs = nil, true
 			continue
 		}
 		s.Servers = s.Servers[:len(s.Servers)-1] // JSON can need six bytes for one character
 	}
+}
+
+// countItems returns the length of a JSON array, or 0 for any other value.
+func countItems(array json.RawMessage) int {
+	var items []json.RawMessage
+	if json.Unmarshal(array, &items) != nil {
+		return 0
+	}
+	return len(items)
 }
 
 // idText returns "" for a zero ID.
@@ -229,7 +252,7 @@ func decode(data []byte) (r Record, err error) {
 		Beat: s.Beat, Stamp: s.Stamp, Ceiling: s.Ceiling, Takeovers: s.Takeovers, Processes: max(0, s.Processes),
 		Challenged: s.Challenged,
 		Complete:   s.Complete && len(s.Servers) > 0 && len(s.Servers) <= MaxServers,
-		Jobs:       s.Jobs, UnsavedJobs: s.UnsavedJobs,
+		Jobs:       s.Jobs, UnsavedJobs: s.UnsavedJobs, RecentJobs: s.RecentJobs, OmittedJobs: max(0, s.OmittedJobs),
 	}
 	if s.ShrunkAt > 0 {
 		r.ShrunkAt = time.Unix(s.ShrunkAt, 0)

@@ -130,7 +130,7 @@ func (w *Witness) coverFences(ctx context.Context, term *leader.Term) error {
 			return err
 		}
 		seen := w.LastSeen()
-		w.node.RestoreJobs(ctx, term, seen.Jobs, seen.UnsavedJobs)
+		w.node.RestoreJobs(ctx, term, seen.Record)
 		w.beats.setAboutToGrant(term.Leadership())
 	}
 	return w.beat(ctx, term)

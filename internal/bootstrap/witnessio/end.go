@@ -85,7 +85,7 @@ func (w *Witness) AnswerEnd(ctx context.Context, term *leader.Term) error {
 		return err
 	}
 	saved, lost := jobs.Save(term.View(), w.cfg.WallClock())
-	lost.Log(w.cfg.Logger, "the record of the witness is full")
+	lost.Log(w.cfg.Logger, jobs.RecordFull)
 	w.cleanEnd.Store(&cleanEnd{cluster: endingCluster(term.View()), jobs: saved})
 	return w.withCallLock(ctx, func() error { return w.recordEnd(ctx) })
 }

@@ -92,7 +92,7 @@ type Node interface {
 
 	Term() *leader.Term
 	AskLeader(ctx context.Context, kind uint8, body []byte) ([]byte, error)
-	RestoreJobs(ctx context.Context, term *leader.Term, saved []byte, someUnsaved bool)
+	RestoreJobs(ctx context.Context, term *leader.Term, r witness.Record)
 }
 
 // Replica reads the local Raft server, if one runs. bootstrap.LocalRaft documents the methods.

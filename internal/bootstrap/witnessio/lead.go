@@ -11,7 +11,6 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
 	"github.com/godistlock/distlock/internal/gossip"
-	"github.com/godistlock/distlock/internal/jobs"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership/planner"
 	"github.com/godistlock/distlock/internal/wire"
@@ -55,6 +54,7 @@ func (w *Witness) Lead(term *leader.Term) {
 		return
 	}
 	w.distrustSeen() // another leader has written since
+	defer w.forgetJobs(term)
 	var handingOver atomic.Bool
 	var clashLog base.Repeats
 	for warned := false; ; {
@@ -164,6 +164,7 @@ func (w *Witness) beat(ctx context.Context, term *leader.Term) error {
 				return write{}, err
 			}
 		}
+		jobs := w.jobsForBeat(term)
 		number := w.beats.begin()
 		began := time.Now()
 		l, err := w.gatherLeader(term)
@@ -175,6 +176,7 @@ func (w *Witness) beat(ctx context.Context, term *leader.Term) error {
 		if err != nil {
 			return write{}, err
 		}
+		l.Jobs = jobs
 		_, l.SessionTTL = term.Replica.FSM.SessionTTL()
 		times := l.Times(was.Record)
 		l.SteadyFor = w.beats.choose(number, began, term.Leadership(), times)
@@ -192,7 +194,7 @@ func confirmedCluster(ctx context.Context, term *leader.Term) (witness.Cluster, 
 	return clusterOf(term.View()), err
 }
 
-// gatherLeader takes the snapshot for a beat, without SessionTTL and SteadyFor.
+// gatherLeader takes the snapshot for a beat, without Jobs, SessionTTL and SteadyFor.
 func (w *Witness) gatherLeader(term *leader.Term) (witness.Leader, error) {
 	l := witness.Leader{Settings: w.settings(), Clock: w.fenceClock.Now(), IsLast: w.membership.Leaving() && !w.membership.OthersStay()}
 	l.AboutToGrant = w.beats.isAboutToGrant(term.Leadership())
@@ -203,7 +205,6 @@ func (w *Witness) gatherLeader(term *leader.Term) (witness.Leader, error) {
 	members := w.peers.Gossip.Members()
 	view := term.View()
 	l.HasOldMember = slices.ContainsFunc(members, keepsLongerTimes)
-	l.HasJobs = jobs.HasState(term.View())
 	roles, _ := w.raft.Roles()
 	l.WantedVoters = view.Voters()
 	l.YoungestVoterAge = youngestVoterAge(roles, members)

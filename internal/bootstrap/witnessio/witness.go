@@ -37,7 +37,8 @@ type Witness struct {
 	callLock     chan struct{}
 	beats        beats
 	descriptions descriptions
-	cleanEnd     atomic.Pointer[cleanEnd] // nil until this process has committed one
+	cleanEnd     atomic.Pointer[cleanEnd]  // nil until this process has committed one
+	jobReader    atomic.Pointer[jobReader] // of the term that has beaten last, or nil
 
 	mu           sync.Mutex     // guards the fields below
 	calls        callState      // what the calls of the store have shown

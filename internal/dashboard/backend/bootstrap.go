@@ -80,6 +80,9 @@ func (a bootstrapParts) witness() diagnose.Witness {
 	}
 }
 
+// omittedJobs returns how many jobs the last beat had no room for. Only the leader knows that.
+func (a bootstrapParts) omittedJobs() int { return a.Witness.LastSeen().OmittedJobs }
+
 // lacksWitnessLease reports whether the cluster uses a witness, and this process knows of no lease.
 func (a bootstrapParts) lacksWitnessLease() bool {
 	w := a.Witness.Status()

@@ -71,6 +71,7 @@ func (b *Backend) termFacts(term *leader.Term, committed uint64, members []membe
 	addLocks(&v, state, b.cfg.Hooks.Now())
 	v.Reports = b.ledger.sum(state, b.cfg.Hooks.Now())
 	addJobs(&v, state, b.cfg.Hooks.Now())
+	v.OmittedJobs = b.bootstrap.omittedJobs()
 	b.history.addTo(&v)
 	b.addRejected(&v)
 	followers = b.addServers(&v, term, committed, members)

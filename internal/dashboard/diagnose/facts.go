@@ -32,6 +32,7 @@ type Facts struct {
 	AwaitProof  []string // processes that cannot verify yet that they have the cluster's witness
 
 	WitnessOutage *WitnessOutage `json:",omitempty"` // the last one that has paused the cluster
+	OmittedJobs   int            `json:",omitempty"` // the jobs that the record of the witness lacks
 
 	Replaced time.Time `json:",omitzero"` // when the cluster opened in place of one that had failed
 

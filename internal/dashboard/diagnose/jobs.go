@@ -85,13 +85,21 @@ func (j Job) Result() string {
 		return "ok"
 	case j.IsFailing():
 		return "failed"
+	case j.Last.Process == "":
+		return "missed"
 	case j.Kind == "cron":
 		return "cancelled"
 	}
 	return "recovered"
 }
 
-// JobRun is a run that has ended.
+// hasRunSince reports whether a run of j is in progress, or has started after t.
+func (j Job) hasRunSince(t time.Time) bool {
+	return j.Runs > 0 || j.Last.Process != "" && j.Last.Started.After(t)
+}
+
+// JobRun is a run that has ended. Process is empty if the run may never have started, or if a
+// restart has lost its details.
 type JobRun struct {
 	Process string    `json:"process"`
 	Tick    time.Time `json:"tick,omitzero"`
@@ -171,6 +179,19 @@ func (v *Facts) jobs() {
 	}
 }
 
+// omittedJobs is information, because the jobs work, and a service may well have so many.
+func (v *Facts) omittedJobs() {
+	if v.OmittedJobs == 0 || !v.takesOver() {
+		return
+	}
+	v.inform(Finding{
+		ID:   "jobs-omitted",
+		Text: "The record of the witness has no room for " + plural(v.OmittedJobs, "one job", Number(v.OmittedJobs)+" jobs") + ".",
+		Help: "After a restart of all processes or a takeover, such a job begins anew, and reports no missed tick. " +
+			"Pauses and rare ticks get the room first. To keep all jobs, use a DataDir.",
+	})
+}
+
 const startOrPause = "Start a process that runs it, or pause the job if it is retired."
 
 func (v *Facts) failingJob(j Job) Finding {
@@ -178,7 +199,10 @@ func (v *Facts) failingJob(j Job) Finding {
 	if j.Failures > 1 {
 		times = " " + Number(j.Failures) + " times in a row, last"
 	}
-	help := "Check the log of " + j.Last.Process + "."
+	place, help := "", "Check the logs from before the restart of the cluster."
+	if j.Last.Process != "" {
+		place, help = " on "+j.Last.Process+",", "Check the log of "+j.Last.Process+"."
+	}
 	if !j.LastOK.IsZero() {
 		help += " The last success was " + Age(v.At.Sub(j.LastOK)) + " ago."
 	}
@@ -190,7 +214,7 @@ func (v *Facts) failingJob(j Job) Finding {
 	case j.Kind == "cron" && j.Runs == 0 && !j.Triggered:
 		help += " To run it before its next tick, trigger it."
 	}
-	return Finding{Help: help, Text: fmt.Sprintf("failed%s on %s, %s ago: %s", times, j.Last.Process, Age(v.At.Sub(j.Last.Ended)), j.Last.Error)}
+	return Finding{Help: help, Text: fmt.Sprintf("failed%s%s %s ago: %s", times, place, Age(v.At.Sub(j.Last.Ended)), j.Last.Error)}
 }
 
 func (v *Facts) schedulesDiffer(j Job) Finding {
@@ -222,12 +246,14 @@ func (v *Facts) missedTick(j Job) Finding {
 	switch {
 	case j.Unattended:
 		f.Help = startOrPause
-	case !j.Missed.Equal(j.Next):
-		f.Help = "A later tick has run. An earlier run took too long, or no process could run the job."
-	case j.Runs > 0:
+	case j.Missed.Equal(j.Next) && j.Runs > 0:
 		f.Help = "A run on " + advice.Names(j.Running) + " has lasted " + Age(v.At.Sub(j.Since)) + "."
-	default:
+	case j.Missed.Equal(j.Next):
 		f.Help = "Check the logs and the clocks of the processes, and whether a lock holds the job's key."
+	case j.hasRunSince(j.Missed):
+		f.Help = "A later tick has run. An earlier run took too long, or no process could run the job."
+	default:
+		f.Help = "The cluster or a process has failed at that time, or the schedule has changed. If the work is not done, trigger the job."
 	}
 	return f
 }

@@ -10,7 +10,8 @@ import (
 func TestFindingsAboutJobs(t *testing.T) {
 	at := time.Date(2026, 12, 17, 14, 0, 0, 0, time.FixedZone("CET", 3600))
 	ago := func(minutes time.Duration) time.Time { return at.Add(-minutes * time.Minute).UTC() }
-	failed := JobRun{Process: "shop-1", Ended: ago(2), Error: "the bank refused"}
+	failed := JobRun{Process: "shop-1", Started: ago(3), Ended: ago(2), Error: "the bank refused"}
+	unknown := JobRun{Tick: ago(5), Started: ago(2), Ended: ago(2), Error: "it may not have run"}
 	for _, c := range []struct {
 		job           Job
 		problem, want string
@@ -25,6 +26,12 @@ func TestFindingsAboutJobs(t *testing.T) {
 			"Locks are granted, but one job fails. Job k failed 3 times in a row, last on shop-1, 2 min ago: the bank refused " +
 				"Check the log of shop-1. The last success was 3 h ago. Job k missed its tick of 17 Dec 13:55:00. " +
 				"A later tick has run. An earlier run took too long, or no process could run the job."},
+		{Job{Failures: 2, Last: unknown}, JobFailing,
+			"Locks are granted, but one job fails. Job k failed 2 times in a row, last 2 min ago: it may not have run " +
+				"Check the logs from before the restart of the cluster."},
+		{Job{Missed: ago(5), Next: ago(-55), Last: unknown}, JobMissed,
+			"Locks are granted, but one job missed a tick. Job k missed its tick of 17 Dec 13:55:00. " +
+				"The cluster or a process has failed at that time, or the schedule has changed. If the work is not done, trigger the job."},
 		{Job{Missed: ago(5), Next: ago(5), Runs: 1, Running: []string{"shop-2"}, Since: ago(9)}, JobMissed,
 			"Locks are granted, but one job missed a tick. Job k missed its tick of 17 Dec 13:55:00. A run on shop-2 has lasted 9 min."},
 		{Job{Kind: "cron", Missed: ago(5), Next: ago(5), Unattended: true}, JobMissed,

@@ -41,7 +41,7 @@ func Diagnose(v Facts) Overview {
 		v.noMajority, v.twoClusters, v.unproven, v.gracePeriod, v.memoryFull, v.witness,
 		v.descriptors, v.callers, v.stuck, v.noSpareVoter, v.memoryNearlyFull, v.full, v.certificates,
 		v.jobs, v.witnessOutage, v.replaced, v.lost, v.longHolders, v.disk, v.rejectedPeers,
-		v.witnessLacks, v.setup, v.fewVoters, v.mistyped, v.old,
+		v.witnessLacks, v.omittedJobs, v.setup, v.fewVoters, v.mistyped, v.old,
 	} {
 		check()
 	}

@@ -1,0 +1,123 @@
+package jobs
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/godistlock/distlock/raftfsm"
+)
+
+// Each beat of the witness carries the state of the jobs, and a cluster can have tens of thousands.
+// To decode them all for each beat would cost more than the rest of an idle cluster. But the value
+// of an entry never changes, and each write has a new key. So a job whose keys are the same as at
+// the last beat has the same state, and a comparison of the keys allocates nothing.
+//
+// Markers are not compared. A marker shows that a tick has started, and a takeover treats each tick
+// that is due as if it might have.
+
+// Summary is what a beat saves of the jobs.
+type Summary struct {
+	HasState bool   // some job is paused or is a cron job
+	Data     []byte // as from Save; never modified
+	Omitted  int    // the jobs that do not fit into Data
+}
+
+// Tracker follows the jobs from one beat to the next. The zero value is ready to use. It is not
+// safe for concurrent use.
+type Tracker struct {
+	jobs    map[string]*trackedJob // by the prefix of the record
+	round   uint64                 // counts the calls of Update
+	summary Summary
+}
+
+// trackedJob is what a Tracker has decoded of one job.
+type trackedJob struct {
+	keys     []string  // of the entries that it has decoded; see eachRecordKeys
+	saved    *savedJob // nil if the job has nothing to save
+	hasState bool
+	round    uint64 // the last one in which the job existed
+}
+
+// Update returns the summary of the jobs in v. It decodes only those that have changed since the
+// last call.
+func (t *Tracker) Update(v *raftfsm.View, now time.Time) Summary {
+	if t.jobs == nil {
+		t.jobs = map[string]*trackedJob{}
+	}
+	t.round++
+	x := excerpt{view: v}
+	existing, hasChanged := 0, false
+	eachRecordKeys(v, func(prefix string, keys []string) {
+		j := t.jobs[prefix]
+		if j == nil || !slices.Equal(j.keys, keys) {
+			j = x.track(prefix, keys, now)
+			t.jobs[prefix] = j
+			hasChanged = true
+		}
+		j.round = t.round
+		existing++
+	})
+	if existing < len(t.jobs) {
+		maps.DeleteFunc(t.jobs, func(_ string, j *trackedJob) bool { return j.round != t.round })
+		hasChanged = true
+	}
+	if hasChanged {
+		t.summary = t.summarize()
+	}
+	return t.summary
+}
+
+// eachRecordKeys calls f for each record in v, with the keys of the entries that decide what is
+// saved: those of operators, and the state of the first unit. f must not keep keys.
+func eachRecordKeys(v *raftfsm.View, f func(prefix string, keys []string)) {
+	firstUnit := unitPart(0)
+	var (
+		current string
+		keys    []string
+	)
+	v.EachKey(Prefix, "", func(k raftfsm.KeyCounts) bool {
+		prefix, part := splitKey(k.Key)
+		decides := strings.HasPrefix(part, controlPart) || strings.HasPrefix(part, firstUnit)
+		if !decides || k.Holders == 0 {
+			return true
+		}
+		if prefix != current && len(keys) > 0 {
+			f(current, keys)
+			keys = keys[:0]
+		}
+		current = prefix
+		keys = append(keys, k.Key)
+		return true
+	})
+	if len(keys) > 0 {
+		f(current, keys)
+	}
+}
+
+// track decodes the record with this prefix.
+func (x *excerpt) track(prefix string, keys []string, now time.Time) *trackedJob {
+	tracked := &trackedJob{keys: slices.Clone(keys)}
+	x.readOutline(prefix)
+	if len(x.entries) == 0 {
+		return tracked
+	}
+	x.entries.sort()
+	tracked.saved = x.entries.saved(x.key, lastMarked(x.view, x.key, now), now)
+	tracked.hasState = tracked.saved != nil || x.entries.latest(statePart).Kind == Cron
+	return tracked
+}
+
+func (t *Tracker) summarize() (s Summary) {
+	all := make([]*savedJob, 0, len(t.jobs))
+	for _, j := range t.jobs {
+		s.HasState = s.HasState || j.hasState
+		if j.saved != nil {
+			all = append(all, j.saved)
+		}
+	}
+	data, omitted := pack(all)
+	s.Data, s.Omitted = data, len(omitted)
+	return s
+}
