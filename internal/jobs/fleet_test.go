@@ -38,6 +38,7 @@ type fleet struct {
 	*distlocktest.Cluster
 	t        *testing.T
 	size     int
+	witness  *distlocktest.Witness // nil unless it is from withWitness
 	warnings fixture.Log
 	job      func(ctx context.Context, run int) error // returns nil at once by default
 

@@ -15,8 +15,11 @@ const stateLost = "job state lost"
 
 // withWitness is withFleet for processes that have a witness.
 func withWitness(t *testing.T, n int, test func(*fleet)) {
-	var witness distlock.Witness
-	withFleet(t, n, test, func(i int, c *distlock.Config) {
+	var witness *distlocktest.Witness
+	withFleet(t, n, func(f *fleet) {
+		f.witness = witness
+		test(f)
+	}, func(i int, c *distlock.Config) {
 		if i == 0 { // in the bubble
 			witness = distlocktest.NewWitness()
 		}

@@ -58,6 +58,7 @@ func (r *Runner) restoreAll(
 			e := entries[part]
 			e.part = part + token()
 			keys = append(keys, s.prefix+e.part)
+			r.restoring.Add(1)
 			spawn(func() { s.restore(ctx, &j, e, lifetime) })
 		}
 	}
@@ -104,9 +105,18 @@ func (j *savedJob) entries() map[string]entry {
 
 // restore adds the entry e of j.
 func (s store) restore(ctx context.Context, j *savedJob, e entry, lifetime time.Duration) {
-	if _, err := s.take(ctx, e.part, e, session.Request{Detached: lifetime}); err != nil {
-		lossOf(j).Log(s.Logger, "it could not be restored: "+err.Error())
-		return
+	_, err := s.take(ctx, e.part, e, session.Request{Detached: lifetime})
+	if err == nil || s.Leaving.Err() == nil { // see IsRestoring
+		s.restoring.Add(-1)
 	}
-	_ = s.notifyListeners(ctx) // needed only if the entry is late; a listener also reads by itself
+	switch {
+	case err == nil:
+		_ = s.notifyListeners(ctx) // needed only if the entry is late; a listener also reads by itself
+	case ctx.Err() == nil:
+		lossOf(j).Log(s.Logger, "it could not be restored: "+err.Error())
+	}
 }
+
+// IsRestoring reports whether the cluster lacks entries that this process has begun to restore. The
+// witness must keep their state meanwhile. If Leave interrupts the restore, that stays so.
+func (r *Runner) IsRestoring() bool { return r.restoring.Load() > 0 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
@@ -69,8 +70,9 @@ type Runner struct {
 	Acquire func(context.Context, session.Request) (Lock, error)
 	Force   func(ctx context.Context, key string) error
 
-	sharded  sync.Map // the keys of the running calls of Shards
-	spreader spreader
+	sharded   sync.Map // the keys of the running calls of Shards
+	spreader  spreader
+	restoring atomic.Int64 // entries; see IsRestoring
 
 	mu       sync.Mutex    // guards the fields below
 	stepped  chan struct{} // closed by ClockChanged; nil while no job waits

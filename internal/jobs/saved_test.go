@@ -37,6 +37,67 @@ func TestPackPrefersPausesAndThenRareTicks(t *testing.T) {
 	}
 }
 
+func TestErrorsMakeRoomForJobs(t *testing.T) {
+	for jobs, wantError := range map[int]bool{5: true, 60: false} {
+		var all []*savedJob
+		for i := range jobs {
+			failed := Run{Process: "shop-1", Err: strings.Repeat("e", maxError)}
+			all = append(all, &savedJob{Key: fmt.Sprint("cron-", i), Kind: Cron, From: midnight, Next: midnight, Failures: 1, Last: failed})
+		}
+		data, omitted := pack(all)
+		var kept []savedJob
+		if err := json.Unmarshal(data, &kept); err != nil || len(omitted) > 0 {
+			t.Fatalf("%d of %d jobs are omitted: %v", len(omitted), jobs, err)
+		}
+		restored := kept[0].entries()[unitPart(0)]
+		if restored.Failures != 1 || restored.Last.Err == "" || (restored.Last.Err != noDetailsText) != wantError {
+			t.Errorf("one of %d jobs is restored as %+v", jobs, restored.state)
+		}
+	}
+}
+
+// An earlier release knows only From, and runs the latest tick after it.
+func TestTakeoverLeavesNothingThatAnEarlierReleaseWouldRun(t *testing.T) {
+	r, _ := stubRunner()
+	due := midnight.Add(time.Hour)
+	j := savedJob{From: midnight, Next: due, Retry: retry{Tick: midnight, At: midnight.Add(time.Minute)}, Trigger: true}
+	r.store("report", Cron, 0).takeOver(&j, due)
+	entries := j.entries()
+	if s := entries[unitPart(0)]; len(entries) != 1 || !s.From.IsZero() || !s.Retry.At.IsZero() || !s.Missed.Equal(due) {
+		t.Errorf("the entries are %+v", entries)
+	}
+}
+
+// The text is that of the first release whose beats have saved jobs. Every later one must read it.
+func TestRestoreRecentReadsTheStoredForm(t *testing.T) {
+	const stored = `[{"key":"export","kind":"cron","written":1797552000,"from":"2026-12-17T23:00:00Z","next":"2026-12-18T03:00:00Z",
+		 "failures":2,"running":"2026-12-17T23:00:00Z","last":{"process":"shop-1","started":"2026-12-17T23:00:01Z"}},
+		{"key":"report","kind":"cron","written":1797552000,"next":"2026-12-18T03:00:00Z","missed":"2026-12-16T03:00:00Z",
+		 "inherited":{"from":"2026-12-17T03:00:00Z","until":"2026-12-17T04:00:00Z"}}]`
+	var grants []raftfsm.GrantInfo
+	r, _ := stubRunner()
+	r.Now = func() time.Time { return midnight }
+	r.Acquire = func(_ context.Context, request session.Request) (Lock, error) {
+		grants = append(grants, raftfsm.GrantInfo{Key: request.Keys[0], Value: request.Value, Detached: true, Fence: uint64(len(grants) + 1)})
+		return new(stubLock), nil
+	}
+	if _, err := r.RestoreRecent(t.Context(), []byte(stored), func(f func()) bool { f(); return true }); err != nil {
+		t.Fatal(err)
+	}
+	tick, next := midnight.Add(-time.Hour), midnight.Add(3*time.Hour)
+	unfinished := Run{Process: "shop-1", Tick: tick, Started: tick.Add(time.Second), Ended: midnight, Err: unfinishedText}
+	want := []Info{
+		{Key: "export", Kind: Cron, Next: next, Failures: 3, Failing: true, Last: unfinished},
+		{Key: "report", Kind: Cron, Next: next, Missed: next.AddDate(0, 0, -2)},
+	}
+	if got := List(grants, midnight); !reflect.DeepEqual(got, want) {
+		t.Errorf("the jobs are\n%+v, want\n%+v", got, want)
+	}
+	if got := parseRecords(grants)["report"][0].Inherited; got != (inherited{From: next.AddDate(0, 0, -1), Until: midnight}) {
+		t.Errorf("the job continues with %+v", got)
+	}
+}
+
 // The text is that of the first release that has saved jobs. Every later one must read it.
 func TestRestoreReadsTheStoredForm(t *testing.T) {
 	const stored = `[{"key":"a%2F%FF","kind":"shards","shards":8,"written":1797552000,"paused":true,"unknown":1},

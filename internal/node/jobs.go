@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
 	"github.com/godistlock/distlock/internal/jobs"
 	"github.com/godistlock/distlock/internal/leader"
+	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 )
 
@@ -26,6 +28,16 @@ const restoreTimeout = base.CallTimeout
 // restorePoll is the pause between two checks of RestoreJobs. It is short, because the first grant
 // waits for them.
 const restorePoll = 25 * time.Millisecond
+
+// CheckRestoreJobs returns an error if r has jobs that this process can no longer restore. Its
+// cluster must then stay in its grace period, so that the next leader finds them in the record.
+func (n *Node) CheckRestoreJobs(r witness.Record) error {
+	hasJobs := r.Jobs != nil || r.RecentJobs != nil
+	if runner := n.Jobs(); hasJobs && runner != nil && runner.Leaving.Err() != nil {
+		return errors.New("the leader is leaving, so it cannot restore the state of the jobs")
+	}
+	return nil
+}
 
 // RestoreJobs requests the entries that the previous cluster has saved in r, and waits until the
 // requests are committed. term is about to end its grace period, which grants them.
@@ -44,7 +56,7 @@ func (n *Node) RestoreJobs(ctx context.Context, term *leader.Term, r witness.Rec
 		n.warnOfAllJobs("this process has not started in time")
 		return
 	}
-	keys, err := restore(n.Jobs(), n.ctx, saved, n.Go)
+	keys, err := restore(n.Jobs(), n.whileIn(term.View().Cluster()), saved, n.Go)
 	if err != nil {
 		n.warnOfAllJobs(err.Error())
 		return
@@ -57,6 +69,29 @@ func (n *Node) RestoreJobs(ctx context.Context, term *leader.Term, r witness.Rec
 	if !pollUntil(ctx, areRequested) {
 		n.Config.Logger.Warn("job state delayed: paused jobs may run until it is restored", "took", restoreTimeout)
 	}
+}
+
+// IsRestoringJobs reports whether the cluster still lacks entries that RestoreJobs has requested.
+func (n *Node) IsRestoringJobs() bool {
+	runner := n.Jobs()
+	return runner != nil && runner.IsRestoring()
+}
+
+// whileIn returns a context that ends when this process is no longer in cluster. A session repeats
+// its unanswered requests in the next cluster, where a restored entry would be out of date.
+func (n *Node) whileIn(cluster wire.UUID) context.Context {
+	ctx, cancel := context.WithCancel(n.ctx)
+	n.Go(func() { // ends with the cluster or the node
+		defer cancel()
+		for changed := n.Changed(); n.Identity.ClusterID() == cluster; changed = n.Changed() {
+			select {
+			case <-changed:
+			case <-ctx.Done():
+				return
+			}
+		}
+	})
+	return ctx
 }
 
 // warnOfLostJobs logs what the previous cluster has not saved in r.

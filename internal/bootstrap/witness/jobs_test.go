@@ -35,6 +35,49 @@ func TestSavedJobsStayUntilTheFirstGrant(t *testing.T) {
 	}
 }
 
+func TestBeatsCarryTheStateOfTheJobs(t *testing.T) {
+	const clean, earlier, current = `["clean"]`, `["earlier"]`, `["current"]`
+	ended := Record{Jobs: []byte(clean)}
+	failed := Record{RecentJobs: []byte(earlier), OmittedJobs: 1, UnsavedJobs: true}
+	read := Leader{Jobs: Jobs{HasState: true, Data: []byte(current), Omitted: 2}}
+	granting, inGrace := Cluster{ID: wire.UUID{2}}, Cluster{ID: wire.UUID{2}, InGracePeriod: true}
+	for name, c := range map[string]struct {
+		got          Record
+		jobs, recent string
+		omitted      int
+	}{
+		"a beat":                          {granting.NextBeat(failed, read), "", current, 2},
+		"the last job has gone":           {granting.NextBeat(failed, Leader{}), "", "", 0},
+		"the leader still reads":          {granting.NextBeat(failed, Leader{Jobs: Jobs{IsPending: true}}), "", earlier, 1},
+		"a takeover":                      {Claim{}.Record(failed, Settings{}), "", earlier, 1},
+		"its grace period":                {inGrace.NextBeat(failed, Leader{}), "", earlier, 1},
+		"its first grant":                 {inGrace.NextBeat(failed, Leader{AboutToGrant: true}), "", earlier, 1},
+		"a grace period after an end":     {inGrace.NextBeat(ended, read), clean, "", 0},
+		"the first grant after an end":    {inGrace.NextBeat(ended, Leader{AboutToGrant: true}), "", clean, 0},
+		"a clean end":                     {granting.EndRecord(failed, Settings{}), "", "", 0},
+		"the cluster releases its record": {granting.Released(failed, Settings{}), "", "", 0},
+	} {
+		r := c.got
+		if string(r.Jobs) != c.jobs || string(r.RecentJobs) != c.recent || r.OmittedJobs != c.omitted {
+			t.Errorf("%s: the jobs are %q, the recent ones %q, and %d are omitted", name, r.Jobs, r.RecentJobs, r.OmittedJobs)
+		}
+		if r.RecentJobs != nil && !r.UnsavedJobs {
+			t.Errorf("%s: an earlier release would not warn of the loss", name)
+		}
+	}
+}
+
+func TestRecentJobsDisplaceNothing(t *testing.T) {
+	r := example()
+	r.Jobs = []byte(`["` + strings.Repeat("j", MaxRecord/2) + `"]`)
+	r.RecentJobs = []byte(`["a","` + strings.Repeat("j", MaxRecord/2) + `"]`)
+	r.OmittedJobs = 3
+	got := roundTrip(t, r)
+	if len(got.Servers) != len(r.Servers) || got.Jobs == nil || got.RecentJobs != nil || got.OmittedJobs != 5 {
+		t.Errorf("%d servers, %d bytes of jobs, %d of recent ones, %d omitted", len(got.Servers), len(got.Jobs), len(got.RecentJobs), got.OmittedJobs)
+	}
+}
+
 func TestJobsThatAreTooLargeCountAsUnsaved(t *testing.T) {
 	large := Record{Timeout: MinTimeout, SessionTTL: time.Second, Jobs: []byte(`"` + strings.Repeat("<", MaxRecord/2) + `"`)}
 	data, err := large.Encode()

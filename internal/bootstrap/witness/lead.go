@@ -104,7 +104,7 @@ type Leader struct {
 
 // Jobs is what a leader has read of the jobs of its cluster.
 type Jobs struct {
-	IsPending bool   // the leader is still reading them, so the other fields are zero
+	IsPending bool   // the leader still restores or reads them; the other fields are zero
 	HasState  bool   // see Record.UnsavedJobs
 	Data      []byte // see Record.RecentJobs
 	Omitted   int    // see Record.OmittedJobs

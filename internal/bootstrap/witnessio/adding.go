@@ -130,6 +130,9 @@ func (w *Witness) coverFences(ctx context.Context, term *leader.Term) error {
 			return err
 		}
 		seen := w.LastSeen()
+		if err := w.node.CheckRestoreJobs(seen.Record); err != nil {
+			return err
+		}
 		w.node.RestoreJobs(ctx, term, seen.Record)
 		w.beats.setAboutToGrant(term.Leadership())
 	}

@@ -80,6 +80,8 @@ func (w *Witness) AnswerEnd(ctx context.Context, term *leader.Term) error {
 		return w.withCallLock(ctx, func() error { return w.beat(ctx, term) })
 	case !c.MayEndCleanly() || c.HoldsLocks:
 		return nil
+	case w.node.IsRestoringJobs(): // the end would replace the saved jobs with a part of them
+		return nil
 	}
 	if _, err := term.Propose(ctx, raftfsm.Retire{Term: term.Number}); err != nil {
 		return err

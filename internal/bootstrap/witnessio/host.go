@@ -92,7 +92,10 @@ type Node interface {
 
 	Term() *leader.Term
 	AskLeader(ctx context.Context, kind uint8, body []byte) ([]byte, error)
+
+	CheckRestoreJobs(r witness.Record) error
 	RestoreJobs(ctx context.Context, term *leader.Term, r witness.Record)
+	IsRestoringJobs() bool
 }
 
 // Replica reads the local Raft server, if one runs. bootstrap.LocalRaft documents the methods.

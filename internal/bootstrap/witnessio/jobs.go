@@ -30,8 +30,9 @@ type jobReader struct {
 // jobsForBeat returns the latest state of the jobs that the leader has read in term. The caller
 // holds the call lock.
 func (w *Witness) jobsForBeat(term *leader.Term) witness.Jobs {
+	isRestoring := w.node.IsRestoringJobs() // first, because a later view has what is restored
 	view := term.View()
-	if view.InGracePeriod() { // it may end before the beat, and view lacks the restored jobs
+	if isRestoring || view.InGracePeriod() {
 		return witness.Jobs{IsPending: true}
 	}
 	r := w.jobReader.Load()

@@ -1,0 +1,42 @@
+package witnessio
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/godistlock/distlock/internal/bootstrap/witness"
+	"github.com/godistlock/distlock/internal/jobs"
+)
+
+func TestABeatDoesNotWaitForASlowReadOfTheJobs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := jobReader{last: witness.Jobs{IsPending: true}}
+		reads := 0
+		spawn := func(f func()) bool {
+			reads++
+			go f()
+			return true
+		}
+		beat := func(when string, read time.Duration, omitted int, want witness.Jobs) {
+			t.Helper()
+			began := time.Now()
+			got := r.read(spawn, func() jobs.Summary {
+				time.Sleep(read)
+				return jobs.Summary{Omitted: omitted}
+			})
+			if took := time.Since(began); got.IsPending != want.IsPending || got.Omitted != want.Omitted || took > maxJobsWait {
+				t.Errorf("%s: got %+v after %v, want %+v", when, got, took, want)
+			}
+			time.Sleep(time.Second)
+		}
+		beat("a slow first read", 1500*time.Millisecond, 1, witness.Jobs{IsPending: true})
+		beat("it still runs", 0, 2, witness.Jobs{IsPending: true})
+		beat("it has ended", 0, 3, witness.Jobs{Omitted: 1})
+		beat("a fast read", 0, 4, witness.Jobs{Omitted: 4})
+		beat("a slow one again", time.Second/2, 5, witness.Jobs{Omitted: 4})
+		if reads != 3 {
+			t.Errorf("%d reads have begun, want 3", reads)
+		}
+	})
+}
