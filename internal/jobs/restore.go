@@ -85,22 +85,29 @@ func (s store) failSaved(j *savedJob, run Run) {
 
 // entries returns the entries that restore j, by their parts.
 func (j *savedJob) entries() map[string]entry {
-	written := j.written()
+	entries := map[string]entry{}
 	if j.Paused {
-		return map[string]entry{pausedPart: {Written: written}}
+		entries[pausedPart] = entry{Written: j.written()}
 	}
+	if !j.Paused || j.needsAttention() {
+		entries[unitPart(0)] = entry{Written: j.written(), state: j.state()}
+	}
+	if j.Trigger {
+		entries[triggerPart] = entry{Written: j.written()}
+	}
+	return entries
+}
+
+// state returns the state with which the cron job j continues.
+func (j *savedJob) state() state {
 	s := state{
 		From: j.From, Inherited: j.Inherited, Planned: j.Next, Next: j.Next, Retry: j.Retry,
 		Failures: j.Failures, Missed: j.Missed, Last: j.Last,
 	}
 	if s.Failures > 0 && s.Last.Err == "" {
-		s.Last = Run{Started: written, Ended: written, Err: noDetailsText}
+		s.Last = Run{Started: j.written(), Ended: j.written(), Err: noDetailsText}
 	}
-	entries := map[string]entry{unitPart(0): {Written: written, state: s}}
-	if j.Trigger {
-		entries[triggerPart] = entry{Written: written}
-	}
-	return entries
+	return s
 }
 
 // restore adds the entry e of j.

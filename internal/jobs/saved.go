@@ -23,8 +23,8 @@ import (
 const (
 	// MaxSaved is the most bytes that Save returns, which is half of a witness's record.
 	MaxSaved = 8 << 10
-	// nearlyFull is the room below which the first job that does not fit ends the search for smaller
-	// ones. Otherwise each beat could encode thousands of jobs for the last few bytes.
+	// nearlyFull is the room below which the first job that does not fit ends the search for
+	// smaller ones. Otherwise each beat could encode thousands of jobs for the last few bytes.
 	nearlyFull = 256
 
 	maxLogged = 20 // keys in one list of a warning
@@ -49,8 +49,8 @@ type savedJob struct {
 	Failures  int       `json:"failures,omitempty"`
 	Missed    time.Time `json:"missed,omitzero"`
 	Running   time.Time `json:"running,omitzero"` // the tick of a run that has no end
-	// Last has the details of that run, or else those of a last run with an error. It is left out if
-	// the room is needed for other jobs.
+	// Last has the details of that run, or else those of a last run with an error. It is left
+	// out if the room is needed for other jobs.
 	Last Run `json:"last,omitzero"`
 }
 
@@ -58,6 +58,8 @@ func (j *savedJob) written() time.Time { return time.Unix(j.Written, 0).UTC() }
 
 // from returns the time up to which no tick is due any more, or zero if that is not known.
 func (j *savedJob) from() time.Time { return latest(j.From, j.Inherited.From) }
+
+func (j *savedJob) needsAttention() bool { return j.Failures > 0 || !j.Missed.IsZero() }
 
 // importance orders the jobs for pack. A pause is an operator's order. Of the ticks, the rare ones
 // matter most, because no other run follows soon.
@@ -183,13 +185,17 @@ func lastMarked(v *raftfsm.View, job string, now time.Time) (last time.Time) {
 func (r record) saved(key string, marked, now time.Time) *savedJob {
 	newest := r[len(r)-1]
 	j := &savedJob{Key: url.PathEscape(key), Kind: newest.Kind, Shards: newest.Shards}
+	s := r.latest(statePart)
+	isCron := newest.Kind == Cron && s.Kind == Cron
 	if pause, paused := r.pause(); paused { // its ticks do not matter, because none is made up
 		j.Paused = true
 		j.Written = pause.written().Unix()
+		if isCron { // the resume shows them again
+			j.setResults(s.state)
+		}
 		return j
 	}
-	s := r.latest(statePart)
-	if newest.Kind != Cron || s.Kind != Cron {
+	if !isCron {
 		return nil
 	}
 	s.missUnrecorded(marked, now)
@@ -209,8 +215,7 @@ func (r record) saved(key string, marked, now time.Time) *savedJob {
 	}
 	hasTicks := !j.from().IsZero() && (!s.Manual || !s.Next.IsZero())
 	hasOpenRun := j.Trigger || !j.Retry.At.IsZero() || !j.Running.IsZero()
-	needsAttention := j.Failures > 0 || !j.Missed.IsZero()
-	if !hasTicks && !hasOpenRun && !needsAttention {
+	if !hasTicks && !hasOpenRun && !j.needsAttention() {
 		return nil
 	}
 	return j
@@ -225,7 +230,7 @@ func (j *savedJob) setResults(s state) {
 	case s.Current.Process != "":
 		j.Running = s.Current.Tick
 		j.Last = s.Current
-	case s.Last.Err != "" && (s.Failures > 0 || !s.Missed.IsZero()):
+	case s.Last.Err != "" && j.needsAttention():
 		j.Last = s.Last
 	}
 }

@@ -233,6 +233,21 @@ func TestRestartDoesNotTurnAJobGreen(t *testing.T) {
 	}
 }
 
+func TestFailureOfAPausedJobOutlastsARestart(t *testing.T) {
+	withWitness(t, 1, func(f *fleet) {
+		f.job = func(context.Context, int) error { return io.EOF }
+		f.runCron(0, atThree)
+		f.Skip(3 * time.Hour)
+		f.must(f.Member(0).PauseJob(f.t.Context(), key))
+		f.restartCleanly(day)
+		f.runCron(0, atThree)
+		f.wantNoFinding("job-failing")
+		f.must(f.Member(0).ResumeJob(f.t.Context(), key))
+		f.wantFinding("job-failing", "EOF")
+		f.wantRuns(1)
+	})
+}
+
 func TestFailureOfAManualJobOutlastsARestart(t *testing.T) {
 	withWitness(t, 1, func(f *fleet) {
 		f.job = func(context.Context, int) error { return io.EOF }

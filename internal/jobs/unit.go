@@ -59,8 +59,8 @@ func (u *unit) load(rec record) {
 	u.saved = e.state
 	u.savedAt = e.written()
 	if len(u.entries) > 1 {
-		// The writer has not removed the older entries, so it may have lost its session before it got
-		// the answer. Its next session then takes e back. So the next save must write in any case.
+		// The writer has not removed the older entries, so it may have lost its session before it
+		// got the answer. Its next session then takes e back, so the next save must write.
 		u.savedAt = time.Time{}
 	}
 	if e.Kind != u.header.Kind || e.Shards != u.header.Shards {

@@ -73,7 +73,7 @@ func TestVirtualCronReportsATickWhoseProcessDiesWithItsMarker(t *testing.T) {
 		if last := followers[1].job().Last; !last.Tick.Equal(cronHour(1)) || !strings.Contains(last.Err, "may not have run") {
 			w.errorf("the last run is %+v", last)
 		}
-		w.wantSum("distlock_job_ticks_missed_total", 1)
+		w.wantSum("job_ticks_missed_total", 1)
 		c.wantLog("cron ticks missed")
 		c.setClocks(cronHour(2))
 		c.wantHours(cronClockCheck, 2)

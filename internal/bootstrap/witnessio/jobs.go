@@ -12,8 +12,8 @@ import (
 // must any leader when they all run at midnight. With thousands of jobs in a busy process that
 // takes seconds, and the lease cannot wait so long.
 //
-// So another goroutine reads the jobs. If it is slow, the beat carries an older state. That is safe,
-// because the next cluster treats each such state as out of date.
+// So another goroutine reads the jobs. If it is slow, the beat carries an older state. That is
+// safe, because the next cluster treats each such state as out of date.
 
 // maxJobsWait is how long a beat waits for the jobs. It is a tenth of the shortest interval between
 // two beats, and enough to compare the keys of thousands of jobs.
