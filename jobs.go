@@ -73,6 +73,10 @@ func (c *Cluster) RunSingleton(ctx context.Context, key string, job func(ctx con
 // call runs. If s is an interval that counts from its argument, the first tick is a multiple of it,
 // as with Every.
 //
+// If the cluster cannot know whether a tick has run, it does not run the tick, and Jobs shows an
+// error for it. That applies after a takeover to each tick, retry and trigger that was running at
+// the last beat of the Witness, or has come due since.
+//
 // job is cancelled as in RunSingleton. If it then returns an error and still has its lock, the
 // process that started last runs the same tick again at once. So a run starts over at most twice in
 // a rolling update. In all other cases the tick is finished: errors are logged, shown by Jobs and
@@ -93,8 +97,15 @@ func (c *Cluster) RunCron(ctx context.Context, key string, s Schedule, job func(
 //
 // A d of less than 100 ms counts as 100 ms. The number of retries has no limit, so a job without
 // later ticks should compare tick with the clock, and give up. A retry that is due during a pause
-// is dropped. RetryAfter has no effect if the run was cancelled, or on a job of RunSingleton or
-// RunShards.
+// is dropped. RetryAfter has no effect on a job of RunSingleton or RunShards.
+//
+// RetryAfter also counts if the process has lost its session, as in an outage of the Witness. The
+// process then stores the retry when it has a session again. The tick stays failed if a later run
+// has begun by then, the job was paused, RunCron has returned, or a new cluster has taken over.
+//
+// RetryAfter has no effect on a run that was cancelled for another reason, such as PauseJob or
+// ForceUnlock. A process that is cut off never learns of a ForceUnlock, so only PauseJob stops its
+// retry.
 func RetryAfter(d time.Duration, err error) error {
 	if err == nil {
 		return nil
@@ -148,6 +159,9 @@ type JobInfo struct {
 }
 
 // JobRun describes a call of a job that has ended. Its times are in UTC.
+//
+// A JobRun with an Err and without a Process stands for a run that may never have started, or for a
+// failure whose details a restart has lost. Started and Ended then say when that was recorded.
 type JobRun struct {
 	Process string
 	// Tick is zero unless the job is a cron job. If Process died, Ended is when that was noticed.
@@ -197,10 +211,10 @@ func (c *Cluster) TriggerJob(ctx context.Context, key string) error {
 // shows that. The pause lasts as long as the cluster keeps its state, and ends if no process has
 // called the job's Run method for 30 days.
 //
-// A cluster keeps pauses and last ticks through a restart of all processes if it has a DataDir, or
-// if it has a Witness and they all call Leave while that works. Stop processes with NoVote first,
-// because the last voter saves nothing while a job or a lock is held. Otherwise, and after Reform
-// or a takeover, the log warns that pauses and ticks are lost.
+// A cluster keeps pauses and last ticks through a restart of all processes if it has a DataDir or a
+// Witness. The Witness gets them with each beat, and when the last process calls Leave. So after a
+// takeover, a PauseJob or ResumeJob since the last beat is undone, and the log warns of each pause
+// that is restored. Without either, the log warns that pauses and ticks are lost.
 //
 // The error matches ErrInvalid if Jobs does not list key. If ctx ends first, the outcome is
 // unknown; call PauseJob again.
