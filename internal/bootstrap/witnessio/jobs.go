@@ -46,6 +46,9 @@ func (w *Witness) jobsForBeat(term *leader.Term) witness.Jobs {
 // read runs update with spawn, unless an earlier call still runs. It returns the latest result
 // after at most maxJobsWait.
 func (r *jobReader) read(spawn func(func()) bool, update func() jobs.Summary) witness.Jobs {
+	if len(r.result) > 0 { // a slow read has ended since the last beat
+		r.keep(<-r.result)
+	}
 	if r.result == nil {
 		result := make(chan jobs.Summary, 1)
 		r.result = result
@@ -53,11 +56,16 @@ func (r *jobReader) read(spawn func(func()) bool, update func() jobs.Summary) wi
 	}
 	select {
 	case s := <-r.result:
-		r.result = nil
-		r.last = witness.Jobs{HasState: s.HasState, Data: s.Data, Omitted: s.Omitted}
+		r.keep(s)
 	case <-time.After(maxJobsWait):
 	}
 	return r.last
+}
+
+// keep ends a read with its result.
+func (r *jobReader) keep(s jobs.Summary) {
+	r.result = nil
+	r.last = witness.Jobs{HasState: s.HasState, Data: s.Data, Omitted: s.Omitted}
 }
 
 // forgetJobs frees what the leader has read in term, which has ended.

@@ -32,11 +32,11 @@ func TestABeatDoesNotWaitForASlowReadOfTheJobs(t *testing.T) {
 		}
 		beat("a slow first read", 1500*time.Millisecond, 1, witness.Jobs{IsPending: true})
 		beat("it still runs", 0, 2, witness.Jobs{IsPending: true})
-		beat("it has ended", 0, 3, witness.Jobs{Omitted: 1})
-		beat("a fast read", 0, 4, witness.Jobs{Omitted: 4})
-		beat("a slow one again", time.Second/2, 5, witness.Jobs{Omitted: 4})
-		if reads != 3 {
-			t.Errorf("%d reads have begun, want 3", reads)
+		beat("it has ended", time.Second/2, 3, witness.Jobs{Omitted: 1})
+		beat("the next one has ended", time.Second/2, 4, witness.Jobs{Omitted: 3})
+		beat("a fast read", 0, 5, witness.Jobs{Omitted: 5})
+		if reads != 4 {
+			t.Errorf("%d reads have begun, want 4", reads)
 		}
 	})
 }
