@@ -60,6 +60,18 @@ func noteFields(isSet map[string]bool, value any) {
 	}
 }
 
+func TestRecentJobsOfAStoredRecordAreRestored(t *testing.T) {
+	t.Parallel()
+	w := serveWitness(t)
+	w.put(withYoungJobs(storedRecords()["running-with-recent-jobs"]))
+	m := newMembers(t, "member-", 1, setup{ttl: shortTTL, witness: w})[0]
+	m.args = append(m.args, "-peers", "", "-expect", "0")
+	start(t, working, m)
+	if got := m.jobs(""); len(got) != 2 || got[0].Last.Err != "out of ink" || !got[1].Paused {
+		t.Errorf("the jobs are %+v, want a failed one and a paused one", got)
+	}
+}
+
 // After a rollback, a process of the release may be the first to find any record.
 func TestReleaseReadsTodaysRecords(t *testing.T) {
 	eachReleaseWithWitness(t, func(t *testing.T, release *tree) {

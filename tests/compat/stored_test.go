@@ -54,7 +54,7 @@ func TestStoredData(t *testing.T) {
 		writeStoredData(t, *storeRelease)
 	}
 	dirs := slices.DeleteFunc(must(filepath.Glob("testdata/*")), func(dir string) bool { return dir == recordsDir })
-	for _, name := range []string{"4798e0a", "e7b3aaa7", "dcdfb27b", "5c2c4a1c"} {
+	for _, name := range []string{"4798e0a", "e7b3aaa7", "dcdfb27b", "5c2c4a1c", "dc2db6e0"} {
 		if !slices.Contains(dirs, filepath.Join("testdata", name)) {
 			t.Fatalf("the data of %s is not among %q", name, dirs)
 		}
@@ -123,10 +123,8 @@ func restoreSavedJobs(t *testing.T, dir string) {
 	if want.SavedJobs == nil {
 		t.Skip("the release saves no jobs")
 	}
-	// A saved job expires after 30 days, so the test makes it young again.
-	now := fmt.Sprint(`"written":`, time.Now().Unix())
 	w := serveWitness(t)
-	w.put(regexp.MustCompile(`"written":\d+`).ReplaceAllString(read(dir, "record-ended.json"), now))
+	w.put(withYoungJobs(read(dir, "record-ended.json")))
 	m := startCluster(t, working, 1, setup{ttl: updateTTL, witness: w})[0]
 	want.SavedRetry.use(m)
 	for _, job := range want.SavedJobs.Listed { // the results of their runs are not saved
@@ -134,6 +132,11 @@ func restoreSavedJobs(t *testing.T, dir string) {
 			t.Errorf("%+v is restored as %+v", job, got)
 		}
 	}
+}
+
+// withYoungJobs dates the jobs in a record to now, because a saved job expires after 30 days.
+func withYoungJobs(record string) string {
+	return regexp.MustCompile(`"written":\d+`).ReplaceAllString(record, fmt.Sprint(`"written":`, time.Now().Unix()))
 }
 
 // decodeRecords checks that the decoder, which skips unknown fields, loses no field of a record.
