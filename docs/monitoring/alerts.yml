@@ -168,6 +168,7 @@ groups:
           description: Find out why most voters failed together. Set Config.Zone, and run processes on more machines.
 
       # max drops the label member, so that a change of leader does not restart the time of an alert.
+      # The rules read the state of a job, because increase() would miss a count in a new process.
       - alert: DistlockJobFails
         expr: max by (namespace, group, key) (distlock_cluster_job_failures) > 0 unless on (namespace, group, key) distlock_cluster_job_paused == 1
         for: 5m

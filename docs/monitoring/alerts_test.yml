@@ -342,6 +342,96 @@ tests:
               summary: The job report in shop misses ticks.
               description: A run takes too long, the cluster had no leader, or no process calls RunCron. If the job was removed, pause it.
 
+  # shop-1 leads until all pods stop. shop-2 leads the next cluster, which has restored the jobs.
+  - name: A failed and a missed tick cause alerts again after a restart of all pods.
+    interval: 1m
+    input_series:
+      - series: distlock_cluster_job_failures{group="shop", member="shop-1", key="report", kind="cron"}
+        values: 0 1x6 stale
+      - series: distlock_cluster_job_failures{group="shop", member="shop-2", key="report", kind="cron"}
+        values: _x10 1x10
+      - series: distlock_cluster_job_tick_missed{group="shop", member="shop-1", key="export", kind="cron"}
+        values: 0 1x6 stale
+      - series: distlock_cluster_job_tick_missed{group="shop", member="shop-2", key="export", kind="cron"}
+        values: _x10 1x10
+    promql_expr_test:
+      - expr: &firingJobAlerts count by (alertname, key) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples: &reportFailsAndExportMisses
+          - {labels: '{alertname="DistlockJobFails", key="report"}', value: 1}
+          - {labels: '{alertname="DistlockJobMissesTicks", key="export"}', value: 1}
+      - {expr: *firingJobAlerts, eval_time: 15m, exp_samples: *reportFailsAndExportMisses}
+
+  # No series rises here: the old leader has seen no fault, and the new one begins above zero.
+  - name: Ticks that get lost with their cluster cause alerts, although no counter increases.
+    interval: 1m
+    input_series:
+      - series: distlock_cluster_job_failures{group="shop", member="shop-1", key="report", kind="cron"}
+        values: 0x2 stale
+      - series: distlock_cluster_job_tick_missed{group="shop", member="shop-1", key="export", kind="cron"}
+        values: 0x2 stale
+      - series: distlock_cluster_job_failures{group="shop", member="shop-2", key="report", kind="cron"}
+        values: _x5 1x6
+      - series: distlock_cluster_job_tick_missed{group="shop", member="shop-2", key="export", kind="cron"}
+        values: _x5 1x6
+      - series: distlock_job_runs_total{group="shop", member="shop-2", kind="cron", result="failed"}
+        values: _x5 1x6
+      - series: distlock_job_ticks_missed_total{group="shop", member="shop-2"}
+        values: _x5 1x6
+    promql_expr_test:
+      - {expr: *firingJobAlerts, eval_time: 9m, exp_samples: []}
+      - {expr: *firingJobAlerts, eval_time: 10m, exp_samples: *reportFailsAndExportMisses}
+
+  - name: A failed or missed tick causes no alert if a later run succeeds within five minutes.
+    interval: 1m
+    input_series:
+      - series: distlock_cluster_job_failures{group="shop", member="shop-1", key="report", kind="cron"}
+        values: 1x4 0x2
+      - series: distlock_cluster_job_tick_missed{group="shop", member="shop-1", key="export", kind="cron"}
+        values: 1x4 0x2
+    promql_expr_test:
+      - {expr: *firingJobAlerts, eval_time: 4m45s, exp_samples: []}
+      - {expr: *firingJobAlerts, eval_time: 5m, exp_samples: []}
+
+  # Each group plays one story of a job that is due at 1:00, which is 3600 on the first day and 90000
+  # on the second. Where the member changes, all pods have restarted.
+  - name: The manual's query for a stale job finds only a lost night, also across a restart of all pods.
+    interval: 1h
+    input_series:
+      - series: distlock_cluster_job_last_success_timestamp_seconds{group="never-due", member="a", key="report", kind="cron"}
+        values: 0x28
+
+      - series: distlock_cluster_job_last_success_timestamp_seconds{group="healthy", member="a", key="report", kind="cron"}
+        values: 0 3600x23 90000x3
+
+      - series: distlock_cluster_job_last_success_timestamp_seconds{group="healthy-restarted", member="a", key="report", kind="cron"}
+        values: 0 3600 stale
+      - series: distlock_cluster_job_last_success_timestamp_seconds{group="healthy-restarted", member="b", key="report", kind="cron"}
+        values: _x2 0x22 90000x3
+
+      - series: distlock_cluster_job_last_success_timestamp_seconds{group="just-restarted", member="a", key="report", kind="cron"}
+        values: 0 3600x23 90000 stale
+      - series: distlock_cluster_job_last_success_timestamp_seconds{group="just-restarted", member="b", key="report", kind="cron"}
+        values: _x26 0x2
+
+      - series: distlock_cluster_job_last_success_timestamp_seconds{group="lost", member="a", key="report", kind="cron"}
+        values: 0 3600x27
+
+      - series: distlock_cluster_job_last_success_timestamp_seconds{group="lost-restarted", member="a", key="report", kind="cron"}
+        values: 0 3600x22 stale
+      - series: distlock_cluster_job_last_success_timestamp_seconds{group="lost-restarted", member="b", key="report", kind="cron"}
+        values: _x25 0x3
+    promql_expr_test:
+      - expr: &staleJob >-
+          time() - max by (namespace, group, key) (max_over_time(distlock_cluster_job_last_success_timestamp_seconds{key="report"}[7d]) > 0) > 26 * 3600
+        eval_time: 27h
+        exp_samples: []
+      - expr: *staleJob
+        eval_time: 28h
+        exp_samples:
+          - {labels: '{group="lost", key="report"}', value: 97200}
+          - {labels: '{group="lost-restarted", key="report"}', value: 97200}
+
   - name: A job that is never due causes an alert, also if the leader changes. A paused one does not.
     interval: 1m
     input_series:

@@ -6,6 +6,20 @@ import (
 	"testing"
 )
 
+// promtool runs the cases of alerts_test.yml, so a query in the manual is right only if it is there.
+func TestQueriesHaveCases(t *testing.T) {
+	cases := read(t, "docs/monitoring/alerts_test.yml")
+	queries := regexp.MustCompile("(?s)```promql\n(.*?)```").FindAllStringSubmatch(read(t, "docs/monitoring/README.md"), -1)
+	if len(queries) == 0 {
+		t.Error("found no query")
+	}
+	for _, query := range queries {
+		if !strings.Contains(cases, query[1]) {
+			t.Errorf("alerts_test.yml has no case for %s", query[1])
+		}
+	}
+}
+
 // The manual copies these lists from the code, because users look their entries up.
 func TestCopiedListsAreComplete(t *testing.T) {
 	for _, list := range []struct{ page, sources, entry string }{
