@@ -4,14 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"regexp"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/godistlock/distlock"
-	"github.com/godistlock/distlock/internal/sim/simnet"
 )
 
 // jobRecorder runs singletons and shards, records each run, and checks that runs are exclusive.
@@ -190,112 +187,4 @@ func (w *world) succeeds(err error) {
 	if err != nil {
 		w.fatalf("%v", err)
 	}
-}
-
-// injectFaults injects n random faults, mostly into members that run a job, and repairs each one.
-// It calls run for each process that starts.
-func (r *jobRecorder) injectFaults(n int, run func(*member) <-chan error) {
-	w := r.w
-	results := map[*member]<-chan error{}
-	for _, m := range w.members {
-		results[m] = run(m)
-	}
-	restart := func(m *member, result error, down time.Duration) {
-		r.wantResult(results[m], result)
-		time.Sleep(down)
-		w.startVoters(3)
-		results[m] = run(m)
-	}
-	for range n {
-		sleepUpTo(w.rng, 2*time.Second)
-		m, wantsActive, which := w.leaderOrAny(), w.rng.IntN(3) > 0, w.rng.Int()
-		if active := r.active(); len(active) > 0 && wantsActive {
-			m = active[which%len(active)].m
-		}
-		fault := []string{"leave", "kill", "isolate", "pause", "several"}[w.rng.IntN(5)]
-		lasts := randomDuration(w.rng, 5*time.Second)
-		leaveLimit, down := randomDuration(w.rng, time.Second), randomDuration(w.rng, 3*time.Second)
-		if fault == "several" {
-			w.injectOverlappingFaults() // it numbers its own faults
-			continue
-		}
-		if !w.inject("%s %s", fault, m.cfg.Name) {
-			continue
-		}
-		switch fault {
-		case "leave":
-			// The job may need longer than this, and Leave then returns an error.
-			_ = m.leave(w.until(leaveLimit))
-			restart(m, nil, down)
-		case "kill":
-			m.crash()
-			restart(m, distlock.ErrClosed, down)
-		case "isolate":
-			w.net.Isolate(m.ip)
-			time.Sleep(lasts)
-			w.net.HealAll()
-		case "pause":
-			m.pause()
-			time.Sleep(lasts)
-			m.thaw()
-		}
-	}
-	// The test waits for the longest pause in the log, because a job pauses after a fault has ended
-	// its session during a run, and for longer each time.
-	time.Sleep(2 * w.members[0].cfg.SessionTTL)
-	var longest time.Duration
-	for _, found := range regexp.MustCompile(`process died.* pause=(\w+)`).FindAllStringSubmatch(w.logs.String(), -1) {
-		pause, err := time.ParseDuration(found[1])
-		w.succeeds(err)
-		longest = max(longest, pause)
-	}
-	time.Sleep(longest)
-	for m, result := range results {
-		if len(result) > 0 {
-			w.fatalf("the call of %s returned %v", m.cfg.Name, <-result)
-		}
-	}
-}
-
-// leaderOrAny returns the leader half of the time, and otherwise a random member.
-func (w *world) leaderOrAny() *member {
-	wantsLeader, other := oneIn(w.rng, 2), oneOf(w.rng, w.members...)
-	for _, m := range w.running() {
-		if wantsLeader && m.cluster().Status().Leader == m.cfg.Name {
-			return m
-		}
-	}
-	return other
-}
-
-// injectOverlappingFaults begins four faults one after the other, and then repairs them all.
-func (w *world) injectOverlappingFaults() {
-	for range 4 {
-		m := w.leaderOrAny()
-		other := w.members[(m.i+1+w.rng.IntN(len(w.members)-1))%len(w.members)]
-		lag, size := randomDuration(w.rng, time.Second), w.rng.IntN(2000)
-		faults := map[string]func(){
-			"isolate":        func() { w.net.Isolate(m.ip) },
-			"cut":            func() { w.net.Cut(m.ip, other.ip) },
-			"cut one way":    func() { w.net.CutOneWay(m.ip, other.ip) },
-			"overload":       func() { m.overload(lag) },
-			"freeze":         func() { w.net.Freeze(m.ip) },
-			"delay":          func() { w.net.SetDelays(lag/30, 40*time.Millisecond) },
-			"lose packets":   func() { w.net.SetLosses(0.5) },
-			"lose a reply":   func() { w.net.LoseReplies(m.ip, other.ip, 0, size) },
-			"lose a request": func() { w.net.LoseRequests(m.ip, other.ip, 0, size) },
-		}
-		name := oneOf(w.rng, slices.Sorted(maps.Keys(faults))...)
-		if w.inject("%s (%s, %s)", name, m.cfg.Name, other.cfg.Name) {
-			faults[name]()
-		}
-		sleepUpTo(w.rng, 2*time.Second)
-	}
-	for _, m := range w.members {
-		m.overload(0)
-		w.net.Thaw(m.ip)
-	}
-	w.net.HealAll()
-	w.net.SetLosses(0)
-	w.net.SetDelays(simnet.DefaultDelay, 0)
 }

@@ -95,23 +95,6 @@ func (r *jobRecorder) wantHandOvers(first int, cause error) {
 	}
 }
 
-func TestVirtualShardsSurviveRandomFaults(t *testing.T) {
-	virtual(t, 3, func(w *world) {
-		w.startForJobs(3, restarts)
-		r, n := w.recordJobs(), 2+w.rng.IntN(15)
-		r.injectFaults(5, func(m *member) <-chan error {
-			return r.shards(context.Background(), m, n, stopsAfter(randomDuration(w.rng, 500*time.Millisecond)))
-		})
-		// A session can still expire after the last repair, so the first even spread may not be final.
-		w.within(recoverWithin, "the shards stop moving", func() bool {
-			r.awaitEven(recoverWithin, n, w.members...)
-			starts := len(r.all())
-			time.Sleep(evenWithin)
-			return len(r.all()) == starts && len(r.active()) == n
-		})
-	})
-}
-
 func TestVirtualShardsMoveOneByOneAfterTheirJobsReturn(t *testing.T) {
 	virtual(t, 1, func(w *world) {
 		w.startForJobs(4)

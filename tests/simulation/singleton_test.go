@@ -70,21 +70,6 @@ func (w *world) forbiddenJob(context.Context) error {
 	return nil
 }
 
-func TestVirtualSingletonSurvivesRandomFaults(t *testing.T) {
-	virtual(t, 4, func(w *world) {
-		w.startForJobs(3, restarts)
-		r := w.recordJobs()
-		r.injectFaults(6, func(m *member) <-chan error {
-			return r.singleton(context.Background(), m, stopsAfter(randomDuration(w.rng, 500*time.Millisecond)))
-		})
-		w.within(recoverWithin, "exactly one job runs", func() bool {
-			active := r.active()
-			return len(active) == 1 && active[0].holds()
-		})
-		w.t.Logf("%d runs, %d late writes rejected", len(r.all()), r.lateWrites())
-	})
-}
-
 func TestVirtualSingletonMovesAfterItsJobReturns(t *testing.T) {
 	virtual(t, 2, func(w *world) {
 		w.startForJobs(3)

@@ -26,6 +26,20 @@ const (
 	founderMayBeDead allowance = "more time: a first start with a witness waits for a dead founder"
 )
 
+// These let a new cluster forget the ticks of a cron job. See tickChecker.
+const (
+	jobHadNoWitness allowance = "forgotten ticks: a cluster without a witness has ended"
+	jobWasNew       allowance = "forgotten ticks: the cluster has ended before a beat could carry the new job"
+	recordWasTaken  allowance = "forgotten ticks: another service has taken the record"
+)
+
+// These explain a retry that does not run. Its job must still show the failure.
+const (
+	retryHadNoKeeper  allowance = "no retry: its process or its cluster has ended, and the last cluster has not stored it"
+	retryMayHaveRun   allowance = "no retry: the cluster has recorded its start, and so cannot know that it has not run"
+	retryWasOverruled allowance = "no retry: an operator has paused, triggered or forced the job"
+)
+
 // These concern the other checks.
 const (
 	diskHasFailed     allowance = "stopped Cluster: its disk has failed or hung"

@@ -22,7 +22,6 @@ type swarmChecker struct {
 	granting []wire.UUID // the clusters that have granted, in the order of their first grants
 	endedBy  condition   // the broken condition that has ended the checks, or ""
 	reserved map[keyOfCluster]time.Time
-	ticks    map[keyOfCluster]bool
 	servers  map[wire.UUID]*servers
 	revoked  []distlock.Fence // Revoke was called for them
 	greatest distlock.Fence   // of all grants, also after the checks have ended
@@ -50,7 +49,7 @@ func (h *swarmHold) releasing() {
 }
 
 func newSwarmChecker(s *swarm) *swarmChecker {
-	ch := &swarmChecker{swarm: s, reserved: map[keyOfCluster]time.Time{}, ticks: map[keyOfCluster]bool{}, servers: map[wire.UUID]*servers{}}
+	ch := &swarmChecker{swarm: s, reserved: map[keyOfCluster]time.Time{}, servers: map[wire.UUID]*servers{}}
 	if s.plan.expect == 1 {
 		ch.breaks(expectIsLargeEnough)
 	}
@@ -216,20 +215,6 @@ func (ch *swarmChecker) reserve(h *swarmHold, until time.Time) {
 	if h.hold != nil {
 		ch.reserved[keyOfCluster{h.cluster, h.lock.Key()}] = until
 	}
-}
-
-// ticked checks that the cluster of h runs tick for the first time.
-func (ch *swarmChecker) ticked(h *swarmHold, tick time.Time) {
-	ch.mu.Lock()
-	defer ch.mu.Unlock()
-	if h.hold == nil || h.cluster.IsZero() || slices.Contains(ch.broken, wallClocksAgree) {
-		return
-	}
-	run := keyOfCluster{h.cluster, tick.String()}
-	if ch.ticks[run] {
-		ch.swarm.w.errorf("a tick ran twice: %s, under %v", tick, h.hold)
-	}
-	ch.ticks[run] = true
 }
 
 // serversOf returns the comparison of the logs of one cluster. The logs must agree even if the run

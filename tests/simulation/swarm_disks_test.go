@@ -58,7 +58,10 @@ func newSwarmDisk(s *swarm, h *swarmHost) *swarmDisk {
 		return log
 	}
 	h.hooks.Snapshots = func(snaps raft.SnapshotStore) raft.SnapshotStore { return slowSnapshots{snaps, &d.server} }
-	h.hooks.Applied = func(r *raftfsm.Result) { d.log.Load().applied(r) }
+	h.hooks.Applied = func(r *raftfsm.Result) {
+		d.log.Load().applied(r)
+		s.ticks.observe(h)
+	}
 	return d
 }
 

@@ -361,6 +361,7 @@ func (s *swarm) stepWallClock(step swarmStep) {
 	}
 	size *= oneOf[time.Duration](step.rng, -1, 1)
 	s.record("the step of the clock is %s", size)
+	s.ticks.noteClockStep(size)
 	for _, r := range s.choose(step) {
 		skew := &s.host(r).skew
 		skew.Add(int64(size))

@@ -195,6 +195,10 @@ func (s *swarm) choose(step swarmStep) []*replica {
 	all := s.pick(step.rng, len(s.replicas))
 	count := 1 + step.rng.IntN(len(all))
 	holds := func(r *replica) bool { return s.host(r).holding.Load() }
+	runsJob := func(r *replica) bool {
+		p := s.host(r).application.Load()
+		return p != nil && p.ownRuns.Load() > 0
+	}
 	isAffected := func(r *replica) bool { return slices.Contains(s.affected, r) }
 	var some []*replica
 	switch step.whom {
@@ -202,6 +206,9 @@ func (s *swarm) choose(step swarmStep) []*replica {
 		some, _ = split(all, leads)
 	case aHolder:
 		some, _ = split(all, holds)
+	case aRunner:
+		some, _ = split(all, runsJob)
+		some = some[:min(len(some), 1)]
 	case anySome:
 		some = all[:count]
 	case allButOne:

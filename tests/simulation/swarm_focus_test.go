@@ -183,6 +183,9 @@ func drawFocus(seed uint64, rng, extra *rand.Rand) swarmFocus {
 	if own := rand.New(rand.NewPCG(seed, 4)); oneIn(own, 10) {
 		return oneOf(own, onSingleRules...)
 	}
+	if own := rand.New(rand.NewPCG(seed, 5)); oneIn(own, 12) {
+		return oneOf(own, onTicks, onTicks, onTicks, onMovingJobs)
+	}
 	if own := rand.New(rand.NewPCG(seed, 3)); oneIn(own, 9) {
 		return oneOf(own, onIncidents, onIncidents, onIncidents, onIncidentsWithAWitness, onIncidentsWithAWitness,
 			onOperations, onOperations, onOverlappingFaults, onClocksThatGoBack)

@@ -3,57 +3,127 @@ package simulation_test
 import (
 	"context"
 	"errors"
+	"fmt"
+	"math/rand/v2"
 	"slices"
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/jobs"
 )
 
 // swarmJob is a job that every process runs. Its name is its key.
 type swarmJob struct {
-	name string
-	keys int // how many of its locks are held while all is well
-	run  func(*swarmProcess, context.Context) error
+	name    string
+	kind    jobs.Kind
+	keys    int           // how many of its locks are held while all is well
+	stopsIn time.Duration // how long it runs on after its cancellation
+	cronHabits
 }
 
-func (j swarmJob) String() string { return j.name }
-
-const swarmShards = 3
-
-var swarmJobs = []swarmJob{
-	{"singleton", 1, func(p *swarmProcess, ctx context.Context) error { return p.c.RunSingleton(ctx, "singleton", p.runJob) }},
-	{"shards", swarmShards, func(p *swarmProcess, ctx context.Context) error {
-		return p.c.RunShards(ctx, "shards", swarmShards, func(ctx context.Context, _ int) error { return p.runJob(ctx) })
-	}},
-	{"cron", 0, func(p *swarmProcess, ctx context.Context) error {
-		return p.c.RunCron(ctx, "cron", distlock.Every(2*time.Second), p.runTick)
-	}},
+func (j swarmJob) String() string {
+	if j.kind == jobs.Cron {
+		return fmt.Sprintf("%s (%s, stops in %s)", j.name, j.cronHabits, j.stopsIn)
+	}
+	return fmt.Sprintf("%s (%d keys, stops in %s)", j.name, j.keys, j.stopsIn)
 }
 
-// runJob is the body of a singleton or a shard.
-func (p *swarmProcess) runJob(ctx context.Context) error {
+var (
+	singletonJob = swarmJob{name: "singleton", kind: jobs.Singleton, keys: 1}
+	shardedJob   = swarmJob{name: "shards", kind: jobs.Shards}
+	frequentJob  = swarmJob{name: "cron", kind: jobs.Cron, cronHabits: cronHabits{schedule: distlock.Every(2 * time.Second)}}
+
+	// swarmJobs lack the details that drawJobDetails adds.
+	swarmJobs = []swarmJob{singletonJob, shardedJob, frequentJob}
+)
+
+// Singletons and shards move if a fault hits the process that runs them.
+var onMovingJobs = swarmFocus{
+	name: "jobs that move",
+	fleet: func(p *swarmPlan, rng *rand.Rand) {
+		p.size, p.voters, p.troubledStart = max(p.size, 3), max(p.voters, 3), false
+		p.jobs = someOf(rng, 1, 2, []swarmJob{singletonJob, shardedJob})
+	},
+	steps: func(p *swarmPlan, rng *rand.Rand) {
+		kinds := p.fitting(kindsNamed("restart gracefully", "kill", "scale up", "scale down", "isolate each", "pause", "pause a job",
+			"cut single links", "cut in one direction", "overload", "freeze the network", "delay", "lose packets", "break streams"))
+		p.addSteps(rng, someOf(rng, 3, 6, kinds), []targets{aRunner, aRunner, theLeader, anyOne}, stepTiming{
+			count: 4 + rng.IntN(6), gaps: []time.Duration{2 * time.Second}, lengths: []time.Duration{5 * time.Second}, inTurn: !oneIn(rng, 3),
+		})
+	},
+}
+
+// drawJobDetails decides how the jobs of p behave. It needs the steps of p.
+func (p *swarmPlan) drawJobDetails(rng *rand.Rand) {
+	if slices.ContainsFunc(p.jobs, swarmJob.isCron) {
+		p.jobs = append(p.jobs, p.drawNightlyJobs(rng)...)
+	}
+	for i := range p.jobs {
+		job := &p.jobs[i]
+		job.stopsIn = oneOf(rng, 0, 0, 50*time.Millisecond, 500*time.Millisecond)
+		switch job.kind {
+		case jobs.Shards:
+			job.keys = 2 + rng.IntN(oneOf(rng, 3, 15))
+		case jobs.Cron:
+			job.drawRuns(rng, p.settings.ttl)
+		}
+	}
+}
+
+func (j swarmJob) isCron() bool { return j.kind == jobs.Cron }
+
+// offer runs job whenever the cluster gives it to p. It returns when p or the run ends.
+func (p *swarmProcess) offer(job swarmJob) {
+	var err error
+	// The context is not that of the process, because Leave must end the job.
+	switch job.kind {
+	case jobs.Singleton:
+		err = p.c.RunSingleton(p.ctx, job.name, func(ctx context.Context) error { return p.runUntilCancelled(ctx, job) })
+	case jobs.Shards:
+		err = p.c.RunShards(p.ctx, job.name, job.keys, func(ctx context.Context, _ int) error {
+			p.shardStarts.Add(1)
+			p.ownShards.Add(1)
+			defer p.ownShards.Add(-1)
+			return p.runUntilCancelled(ctx, job)
+		})
+	case jobs.Cron:
+		err = p.c.RunCron(p.ctx, job.name, job.schedule, func(ctx context.Context, tick time.Time) error { return p.runTick(ctx, job, tick) })
+	}
+	p.expect(job.name, err)
+	if isStopping := p.ctx.Err() != nil || p.wanted.Err() != nil; err == nil && !isStopping {
+		p.swarm.w.errorf("the call of the job %s has returned in m%d, which runs on", job.name, p.host.i)
+	}
+}
+
+// runUntilCancelled is the body of a singleton or a shard.
+func (p *swarmProcess) runUntilCancelled(ctx context.Context, job swarmJob) error {
 	lock := distlock.LockFrom(ctx)
 	// A job keeps its lock through a short pause.
 	_, again := p.jobFences.LoadOrStore(lock.Fence(), true)
 	h := p.swarm.checker.granted(p, claim{adopted: again}, callStart{}, lock)
 	p.runningJobs.Add(1)
 	defer p.runningJobs.Add(-1)
-	<-ctx.Done()
+	err := p.work(ctx, job, longerThanAnyRun)
 	if errors.Is(lock.Err(), distlock.ErrExpired) {
 		p.swarm.w.errorf("the lock of a job has got the default TTL: %v", lock.Err())
 	}
 	h.releasing()
-	return ctx.Err()
+	return err
 }
 
-// runTick is the body of the cron job. It never fails, so no tick may run again.
-func (p *swarmProcess) runTick(ctx context.Context, tick time.Time) error {
-	h := p.swarm.checker.granted(p, claim{}, callStart{}, distlock.LockFrom(ctx))
-	p.swarm.checker.ticked(h, tick)
-	p.ticks.Add(1)
-	sleepWithin(ctx, 300*time.Millisecond)
-	h.releasing()
-	return nil
+const longerThanAnyRun = 1000 * time.Hour
+
+// work takes d, or returns the error of ctx when job has stopped.
+func (p *swarmProcess) work(ctx context.Context, job swarmJob, d time.Duration) error {
+	p.ownRuns.Add(1)
+	defer p.ownRuns.Add(-1)
+	if sleepWithin(ctx, d) {
+		return nil
+	}
+	if !p.instance.Stopped() { // a killed process needs no time
+		time.Sleep(job.stopsIn)
+	}
+	return ctx.Err()
 }
 
 // jobControl is a method of Cluster with which an operator controls a job.
@@ -64,27 +134,45 @@ func (s *swarm) controlJob(r *replica, control jobControl, job swarmJob) {
 	const limit = 2 * time.Second
 	if c := r.cluster(); c != nil {
 		ctx := s.w.until(limit)
-		s.workers.Go(func() { s.w.note("m%d controls %s: %v", r.i, job, control(c, ctx, job.name)) })
+		s.ticks.noteControl(job)
+		s.workers.Go(func() { s.w.note("m%d controls %s: %v", r.i, job.name, control(c, ctx, job.name)) })
 		s.postponeRecovery(limit)
 	}
 }
 
+// chooseJob returns the job that step is about. A cron job is mostly one that runs now.
+func (s *swarm) chooseJob(step swarmStep) swarmJob {
+	running := slices.DeleteFunc(slices.Clone(s.plan.jobs), func(job swarmJob) bool { return !s.ticks.isRunning(job) })
+	if len(running) > 0 && oneIn(step.rng, 2) {
+		return oneOf(step.rng, running...)
+	}
+	return oneOf(step.rng, s.plan.jobs...)
+}
+
 func (s *swarm) pauseJob(step swarmStep) {
-	job := oneOf(step.rng, s.plan.jobs...)
+	job := s.chooseJob(step)
 	s.pausedJobs = append(s.pausedJobs, job)
 	s.controlJob(s.choose(step)[0], (*distlock.Cluster).PauseJob, job)
 	s.later(step.lasts, func() { s.controlJob(s.pick(step.rng, 1)[0], (*distlock.Cluster).ResumeJob, job) })
 }
 
 func (s *swarm) triggerJob(step swarmStep) {
-	s.controlJob(s.choose(step)[0], (*distlock.Cluster).TriggerJob, oneOf(step.rng, s.plan.jobs...))
+	s.controlJob(s.choose(step)[0], (*distlock.Cluster).TriggerJob, s.chooseJob(step))
+}
+
+// forceJob ends a run as an operator ends one that hangs.
+func (s *swarm) forceJob(step swarmStep) {
+	s.controlJob(s.choose(step)[0], func(c *distlock.Cluster, ctx context.Context, key string) error {
+		(&load{w: s.w}).force(ctx, c, key)
+		return ctx.Err()
+	}, s.chooseJob(step))
 }
 
 // resumeJobs repeats each ResumeJob after the recovery. A new cluster may not list the job yet.
 func (s *swarm) resumeJobs() {
 	for _, job := range s.pausedJobs {
 		if err := s.replicas[0].cluster().ResumeJob(s.w.until(servedWithin), job.name); err != nil && !errors.Is(err, distlock.ErrInvalid) {
-			s.w.fatalf("resume %s: %v", job, err)
+			s.w.fatalf("resume %s: %v", job.name, err)
 		}
 	}
 }
@@ -93,8 +181,9 @@ func (s *swarm) resumeJobs() {
 func (s *swarm) pauseAllJobs() {
 	for _, job := range s.plan.jobs {
 		s.pausedJobs = append(s.pausedJobs, job)
+		s.ticks.noteControl(job)
 		if err := s.replicas[0].cluster().PauseJob(s.w.until(servedWithin), job.name); err != nil {
-			s.w.fatalf("pause %s: %v", job, err)
+			s.w.fatalf("pause %s: %v", job.name, err)
 		}
 	}
 }
@@ -107,4 +196,46 @@ func (s *swarm) checkJobsArePaused() {
 	if err != nil || len(all) != len(s.plan.jobs) || slices.ContainsFunc(all, runs) {
 		s.w.errorf("a saved job is lost: %+v, %v", all, err)
 	}
+}
+
+// awaitJobs waits until all jobs run, and the shards have come to rest in even shares.
+func (s *swarm) awaitJobs() {
+	keys, ticks, wantsTick := 0, s.work.ticks.Load(), false
+	for _, job := range s.plan.jobs {
+		keys += job.keys
+		// A process whose clock was ahead has run the ticks of the future already.
+		wantsTick = wantsTick || job.isCron() && !s.checker.hasBroken(wallClocksAgree)
+	}
+	limit := longestJobPause + s.longest.ttl + evenWithin
+	if !s.eventually(limit, func() bool {
+		return int(s.work.runningJobs.Load()) == keys && (!wantsTick || s.work.ticks.Load() > ticks) && s.shardsStayEven()
+	}) {
+		s.w.fatalf("the jobs do not run within %s: %d of %d keys, %d ticks, and the shards are spread as %v",
+			limit, s.work.runningJobs.Load(), keys, s.work.ticks.Load()-ticks, s.sharesOfShards())
+	}
+}
+
+// shardsStayEven reports whether the shares differ by at most one, and no shard moves for a while.
+// The first even spread may not be final, because a session can expire after the last fault.
+func (s *swarm) shardsStayEven() bool {
+	shares, starts := s.sharesOfShards(), s.work.shardStarts.Load()
+	switch most := slices.Max(shares); {
+	case most == 0: // the plan has no shards
+		return true
+	case most-slices.Min(shares) > 1:
+		return false
+	}
+	time.Sleep(evenWithin)
+	return s.work.shardStarts.Load() == starts && slices.Equal(s.sharesOfShards(), shares)
+}
+
+// sharesOfShards returns how many shards each process runs.
+func (s *swarm) sharesOfShards() []int32 {
+	shares := make([]int32, len(s.replicas))
+	for i, r := range s.replicas {
+		if p := s.host(r).application.Load(); p != nil {
+			shares[i] = p.ownShards.Load()
+		}
+	}
+	return shares
 }

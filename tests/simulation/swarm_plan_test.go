@@ -131,6 +131,7 @@ type targets string
 const (
 	theLeader    targets = "the leader"
 	aHolder      targets = "a holder"
+	aRunner      targets = "a process that runs a job"
 	anyOne       targets = "one process"
 	anySome      targets = "some processes"
 	allButOne    targets = "all processes but one"
@@ -167,7 +168,15 @@ func drawSwarmPlan(seed uint64) swarmPlan {
 	rng := rand.New(rand.NewPCG(seed, 1))
 	// A change to what extra draws leaves the rest of each plan as it is.
 	extra := rand.New(rand.NewPCG(seed, 2))
-	focus := drawFocus(seed, rng, extra)
+	return drawPlan(drawFocus(seed, rng, extra), rng, extra)
+}
+
+// drawPlanWith is drawSwarmPlan for a given focus.
+func drawPlanWith(focus swarmFocus, seed uint64) swarmPlan {
+	return drawPlan(focus, rand.New(rand.NewPCG(seed, 1)), rand.New(rand.NewPCG(seed, 2)))
+}
+
+func drawPlan(focus swarmFocus, rng, extra *rand.Rand) swarmPlan {
 	p := swarmPlan{focus: focus.name}
 	p.drawFleet(rng)
 	p.drawApplication(rng)
@@ -178,6 +187,7 @@ func drawSwarmPlan(seed uint64) swarmPlan {
 	p.drawSite(rng)
 	focus.steps(&p, rng)
 	p.drawExtras(extra)
+	p.drawJobDetails(extra)
 	return p
 }
 

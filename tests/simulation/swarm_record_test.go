@@ -41,6 +41,7 @@ func newRecordChecker(s *swarm) *recordChecker {
 func (ch *recordChecker) check(c recordChange) {
 	ch.checkTransition(c)
 	ch.checkMarks(c)
+	ch.swarm.ticks.noteSwap(c)
 	for _, h := range ch.swarm.allHosts() {
 		ch.checkLease(h)
 	}

@@ -55,6 +55,7 @@ func (s *swarm) checkEnd() {
 	s.checkAnchor()
 	s.resumeJobs()
 	s.awaitJobs()
+	s.awaitTicks()
 	s.work.stop()
 	s.awaitFreeKeys()
 }
@@ -254,22 +255,6 @@ func (s *swarm) eventually(limit time.Duration, holds func() bool) bool {
 	return true
 }
 
-// awaitJobs waits until all jobs run.
-func (s *swarm) awaitJobs() {
-	keys, ticks, wantsTick := 0, s.work.ticks.Load(), false
-	for _, job := range s.plan.jobs {
-		keys += job.keys
-		// A process whose clock was ahead has run the ticks of the future already.
-		wantsTick = wantsTick || job.keys == 0 && !s.checker.hasBroken(wallClocksAgree)
-	}
-	limit := longestJobPause + s.longest.ttl + evenWithin
-	if !s.eventually(limit, func() bool {
-		return int(s.work.runningJobs.Load()) == keys && (!wantsTick || s.work.ticks.Load() > ticks)
-	}) {
-		s.w.fatalf("the jobs do not run within %s: %d of %d keys, %d ticks", limit, s.work.runningJobs.Load(), keys, s.work.ticks.Load()-ticks)
-	}
-}
-
 // awaitFreeKeys checks that no request is left behind when the application has stopped.
 func (s *swarm) awaitFreeKeys() {
 	var left []distlock.LockInfo
@@ -279,7 +264,7 @@ func (s *swarm) awaitFreeKeys() {
 			s.w.fatalf("locks: %v", err)
 		}
 		left = slices.DeleteFunc(locks, func(l distlock.LockInfo) bool {
-			return l.Key == anchorKey || l.Key == timerKey || strings.HasPrefix(l.Key, "cron@")
+			return l.Key == anchorKey || l.Key == timerKey || strings.Contains(l.Key, "@") // the marker of a tick
 		})
 		return len(left) == 0
 	})

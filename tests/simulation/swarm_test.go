@@ -39,19 +39,32 @@ import (
 //	swarm_workload_test.go    the locks of the application
 //	swarm_sidecalls_test.go   the calls that it makes beside those, and its Defaults
 //	swarm_requests_test.go    how it makes a request, and which errors it accepts
-//	swarm_jobs_test.go        its jobs
+//	swarm_jobs_test.go        its jobs, and the check of even shards
+//	swarm_cron_test.go        its cron jobs, and the faults that aim at their ticks
 //	swarm_api_test.go         the calls, options and settings that no plan has
 //	swarm_checks_test.go      the checks of safety
 //	swarm_record_test.go      those of the witness's record
 //	swarm_transitions_test.go those of its transitions
 //	swarm_recovery_test.go    the checks of the recovery
 //	swarm_timers_test.go      those of the timers
+//	swarm_ticks_test.go       those of the ticks and retries of cron jobs
+//	swarm_surfaces_test.go    what Jobs, the dashboard and the metrics show of a job
 //	swarm_refusals_test.go    which request explains ErrHeld or ErrBusy
 //	swarm_ledger_test.go      which fault explains a lost lock
 //	swarm_allowances_test.go  all that the checks let pass
 
 func TestVirtualSwarm(t *testing.T) {
 	virtual(t, 100, func(w *world) { playSwarm(w, drawSwarmPlan(w.seed)) })
+}
+
+// Few seeds of the swarm have one of these focuses, so each also has runs of its own.
+func TestVirtualJobsUnderFaults(t *testing.T) {
+	t.Parallel()
+	for name, focus := range map[string]swarmFocus{"ticks": onTicks, "moves": onMovingJobs} {
+		t.Run(name, func(t *testing.T) {
+			virtual(t, 4, func(w *world) { playSwarm(w, drawPlanWith(focus, w.seed)) })
+		})
+	}
 }
 
 // swarm is one run. Only the test's goroutine uses its fields, except as noted.
@@ -64,6 +77,7 @@ type swarm struct {
 	checker  *swarmChecker
 	records  *recordChecker
 	refusals *refusalChecker
+	ticks    *tickChecker
 	ledger   *faultLedger
 	work     *swarmWorkload
 
@@ -136,7 +150,7 @@ func newSwarm(ctx context.Context, w *world, p swarmPlan) *swarm {
 	s.records, s.ledger = newRecordChecker(s), newFaultLedger(s)
 	s.witness = &faultyWitness{ctx: ctx, store: distlocktest.NewWitness(), swapped: s.noteSwap, replaced: s.records.check, rng: w.rngFor(0, -2)}
 	s.checker, s.work = newSwarmChecker(s), newSwarmWorkload(s)
-	s.refusals = &refusalChecker{swarm: s}
+	s.refusals, s.ticks = &refusalChecker{swarm: s}, newTickChecker(s)
 	s.use(p.settings)
 	s.previous = p.settings
 	for i := range p.size + p.clients {

@@ -70,7 +70,8 @@ type swarmWorkload struct {
 	stop        context.CancelFunc
 	handle      atomic.Pointer[distlock.Handle] // of the latest lock of movingKey
 	runningJobs atomic.Int32                    // singletons and shards
-	ticks       atomic.Int32                    // runs of the cron job
+	shardStarts atomic.Int32                    // calls of the job with shards
+	ticks       atomic.Int32                    // calls of the frequent cron job
 	freshKeys   atomic.Int32                    // how many freshKey has returned
 }
 
@@ -88,7 +89,9 @@ type swarmProcess struct {
 	c        *distlock.Cluster
 	wanted   context.Context // ends when the process is to stop
 
-	jobFences sync.Map // of the singletons and shards that it has run
+	jobFences sync.Map     // of the singletons and shards that it has run
+	ownRuns   atomic.Int32 // its runs in progress, of all jobs
+	ownShards atomic.Int32 // those of them that are shards
 }
 
 // follow runs the application in each process of h, until h is gone or the run ends.
@@ -133,7 +136,7 @@ func (p *swarmProcess) run(rng *rand.Rand) {
 		wg.Go(func() { plan.alongside(ctx, worker) })
 	}
 	for _, job := range plan.jobs {
-		wg.Go(func() { p.expect(job.name, job.run(p, p.ctx)) }) // not ctx, because Leave must end the job
+		wg.Go(func() { p.offer(job) })
 	}
 	if plan.snapshots {
 		wg.Go(func() { p.host.disk.takeSnapshots(ctx, rng) })

@@ -1,0 +1,156 @@
+package simulation_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/jobs"
+)
+
+// A plan with cron jobs has two kinds of them. One is due every two seconds, so each fault hits one
+// of its ticks. But its next run soon hides what has become of that tick. The others are nightly
+// jobs, which have a single tick in a run of the swarm. They must still show a lost tick at the
+// end, and no later tick replaces their retries.
+
+const nightlyJobs = 4
+
+// nightly is a schedule that is due each day at this time after midnight in UTC. Virtual time
+// begins at midnight.
+type nightly time.Duration
+
+func (n nightly) Next(t time.Time) time.Time {
+	const day = 24 * time.Hour
+	return t.Add(-time.Duration(n)).Truncate(day).Add(day + time.Duration(n))
+}
+
+// cronHabits say when a cron job is due, and how its runs go.
+type cronHabits struct {
+	schedule   distlock.Schedule
+	lasts      time.Duration // each run, unless it is cancelled
+	failures   int           // so many runs fail before each one that succeeds
+	retryAfter time.Duration // wraps each error in RetryAfter, unless it is zero
+}
+
+func (h cronHabits) String() string {
+	text := fmt.Sprintf("lasts %s, %d failures, RetryAfter %s", h.lasts, h.failures, h.retryAfter)
+	if at, isNightly := h.schedule.(nightly); isNightly {
+		return fmt.Sprintf("due at %s, %s", time.Duration(at), text)
+	}
+	return text
+}
+
+func (h cronHabits) isNightly() bool {
+	_, isNightly := h.schedule.(nightly)
+	return isNightly
+}
+
+// succeedsWithin bounds the time from a tick to its success, if no fault disturbs the retries.
+func (h cronHabits) succeedsWithin() time.Duration {
+	return time.Duration(h.failures+1) * (h.lasts + h.retryAfter)
+}
+
+// drawRuns decides how the runs go. A long one outlasts a session that a fault ends.
+func (h *cronHabits) drawRuns(rng *rand.Rand, ttl time.Duration) {
+	const short = 300 * time.Millisecond
+	if h.isNightly() {
+		h.lasts, h.failures = oneOf(rng, short, ttl, 3*ttl), oneOf(rng, 0, 0, 1, 2)
+		h.retryAfter = oneOf(rng, 0, 100*time.Millisecond, time.Second, 2*ttl)
+		return
+	}
+	// Most runs are short and succeed, because a job that always shows a fault can hide nothing.
+	h.lasts, h.failures = oneOf(rng, short, short, short, short, 3*time.Second), oneOf(rng, 0, 0, 0, 1)
+	h.retryAfter = oneOf(rng, 0, 100*time.Millisecond, 3*time.Second)
+}
+
+// drawNightlyJobs returns jobs whose ticks lie between the first grants and the recovery of p.
+func (p *swarmPlan) drawNightlyJobs(rng *rand.Rand) (all []swarmJob) {
+	var lastStep, lastRepair time.Duration
+	for _, step := range p.steps {
+		lastStep += step.after
+		lastRepair = max(lastRepair, lastStep+step.lasts)
+	}
+	for i := range nightlyJobs {
+		at := p.startsWithin + p.settings.ttl + randomDuration(rng, lastRepair+3*p.settings.ttl)
+		schedule := nightly(at.Truncate(time.Millisecond))
+		all = append(all, swarmJob{name: fmt.Sprint("nightly", i), kind: jobs.Cron, cronHabits: cronHabits{schedule: schedule}})
+	}
+	return all
+}
+
+var errRunFails = errors.New("the run fails")
+
+// runTick is the body of a cron job.
+func (p *swarmProcess) runTick(ctx context.Context, job swarmJob, tick time.Time) error {
+	h := p.swarm.checker.granted(p, claim{}, callStart{}, distlock.LockFrom(ctx))
+	defer h.releasing()
+	run := p.swarm.ticks.begin(p, job, tick, h)
+	if !job.isNightly() {
+		p.ticks.Add(1)
+	}
+	err := p.work(ctx, job, job.lasts)
+	if err == nil && run.number%(job.failures+1) < job.failures {
+		err = errRunFails
+	}
+	p.swarm.ticks.end(run, outcomeOf(job, err, context.Cause(ctx)))
+	if job.retryAfter > 0 {
+		return distlock.RetryAfter(job.retryAfter, err)
+	}
+	return err
+}
+
+// A tick gets lost if its process or its cluster ends shortly before it, or during its run. Small
+// fleets have that most often, because each stop can end their cluster.
+var onTicks = swarmFocus{
+	name: "the ticks of cron jobs",
+	fleet: func(p *swarmPlan, rng *rand.Rand) {
+		p.size, p.troubledStart, p.wallsDiffer = oneOf(rng, 1, 1, 2, 2, 3, 3, 3, 4), false, false
+		p.settings.durable = oneIn(rng, 3)
+		p.settings.witness = !p.settings.durable || oneIn(rng, 2)
+		if p.settings.durable {
+			p.platform = oneOf(rng, machines, statefulSet)
+		}
+		p.jobs, p.callEvery = []swarmJob{frequentJob}, 2*time.Second
+	},
+	steps: func(p *swarmPlan, rng *rand.Rand) {
+		kinds := slices.Concat(
+			someOf(rng, 1, 2, kindsNamed("kill", "restart gracefully", "replace", "switch machines off")),
+			someOf(rng, 1, 2, p.fitting(kindsNamed("isolate each", "pause", "break streams", "trouble the witness", "partition from the witness too"))),
+			someOf(rng, 0, 1, append(kindsNamed("pause a job", "trigger a job"), forcingAJob)),
+		)
+		outlasts := p.settings.ttl + p.settings.witnessTimeout
+		for range 2 + rng.IntN(3) {
+			p.addSteps(rng, []stepKind{approachingATick}, []targets{everyOne}, stepTiming{
+				count: 1, gaps: []time.Duration{2 * outlasts}, lengths: []time.Duration{outlasts},
+			})
+			p.addSteps(rng, kinds, []targets{aRunner, aRunner, theLeader, allButOne, everyOne, everyOne}, stepTiming{
+				count: 1 + rng.IntN(2), gaps: []time.Duration{time.Millisecond}, lengths: []time.Duration{time.Second, 2 * outlasts},
+			})
+		}
+	},
+}
+
+var (
+	approachingATick = stepKind{name: "wait until a tick is near", do: (*swarm).approachTick}
+	forcingAJob      = stepKind{name: "force the key of a job", do: (*swarm).forceJob}
+)
+
+// approachTick waits until the next step comes just before a tick, between the commits that begin
+// or end its run, or in that run. It prefers a nightly tick that is due within the length of step.
+func (s *swarm) approachTick(step swarmStep) {
+	now := time.Now()
+	due := slices.DeleteFunc(slices.Clone(s.plan.jobs), func(job swarmJob) bool {
+		return !job.isNightly() || job.schedule.Next(now).Sub(now) > step.lasts
+	})
+	job := s.plan.jobs[0]
+	if len(due) > 0 {
+		job = oneOf(step.rng, due...)
+	}
+	someCommits := time.Duration(step.rng.Int64N(int64(30 * s.plan.latency)))
+	offset := oneOf(step.rng, -randomDuration(step.rng, s.settings.ttl), someCommits, randomDuration(step.rng, job.lasts), job.lasts+someCommits)
+	s.wait(time.Until(job.schedule.Next(now).Add(offset)))
+}
