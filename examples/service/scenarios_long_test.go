@@ -36,9 +36,7 @@ func TestLongScenariosOfJobs(t *testing.T) {
 			go func() { fail(cluster.RunCron(ctx, "report", distlock.Daily(3, 0, time.UTC), writeReport)) }()
 			return errors.Join(<-results, <-results)
 		})
-		if s.Event.Is(scenario.NewCluster...) {
-			s.Skip(24 * time.Hour) // to the first tick of that cluster
-		}
+		s.PassLostTick()
 		if n := reports.Load(); n != 1 {
 			t.Errorf("the report was written %d times", n)
 		}

@@ -15,6 +15,9 @@ const (
 	// judgingTime outlasts the minute after which the dashboard judges a holder, and for which it
 	// remembers a failed call.
 	judgingTime = 75 * time.Second
+
+	// lostTick is the ID of the finding about a tick that may not have run.
+	lostTick = "job-missed"
 )
 
 func (s *Scenario) dashboard() verdict.Shown { return verdict.Of(s.Pods()[0].Cluster) }
@@ -58,6 +61,9 @@ func (s *Scenario) awaitGreen() {
 	}
 	if s.Event == AbruptExit { // a tick that has died with its pod stays failed until the next one
 		remembered = append(remembered, "job-failing")
+	}
+	if s.hasLostTick {
+		remembered = append(remembered, lostTick)
 	}
 	for end := time.Now().Add(clientTimeout + judgingTime); !s.dashboard().IsGreenBut(remembered...); <-time.After(lookEvery) {
 		if time.Now().After(end) {

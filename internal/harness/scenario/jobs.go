@@ -2,6 +2,7 @@ package scenario
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -35,9 +36,14 @@ func (s *Scenario) Singleton(run func(ctx context.Context, p *Pod, job Func) err
 }
 
 // Cron plays the event while each pod calls run, whose schedule must be due at Tick. It checks that
-// job runs once. mayMiss lists the events in which the manual says that a tick can be missed.
+// job runs once, or that its tick is reported after a takeover. mayMiss lists the events in which
+// the manual says that a tick can be missed without a report.
 func (s *Scenario) Cron(run func(ctx context.Context, p *Pod, job func()) error, mayMiss ...Event) {
-	if n := s.CountRuns(run); n > 1 || n == 0 && !s.Event.Is(mayMiss...) {
+	switch n := s.CountRuns(run); {
+	case n == 1, n == 0 && s.Event.Is(mayMiss...):
+	case n == 0 && s.Event == Takeover:
+		s.wantReportedTick()
+	default:
 		s.t.Errorf("the tick has run %d times", n)
 	}
 }
@@ -55,6 +61,20 @@ func (s *Scenario) CountRuns(run func(ctx context.Context, p *Pod, job func()) e
 	return runs.Load()
 }
 
-// NewCluster lists the events in which a new cluster begins to grant only after Tick. RunCron skips
-// that tick, because an earlier cluster may have run it.
-var NewCluster = []Event{FirstStart, Takeover}
+// PassLostTick is for a daily job of RunCron, after Play. If the event has kept the job from
+// running at Tick, it lets a day pass, so that the next tick is due.
+func (s *Scenario) PassLostTick() {
+	if s.Event == Takeover {
+		s.wantReportedTick()
+	}
+	if s.Event.Is(FirstStart, Takeover) {
+		s.Skip(24 * time.Hour)
+	}
+}
+
+// wantReportedTick fails the test unless a job reports that it has not run at Tick. A cluster that
+// has taken over must not run that tick, because it cannot know whether the old one has.
+func (s *Scenario) wantReportedTick() {
+	s.Within(taskTime, "the dashboard reports the tick", func() bool { return slices.Contains(s.dashboard().Causes, lostTick) })
+	s.hasLostTick = true
+}

@@ -54,6 +54,8 @@ type Scenario struct {
 	begun    chan struct{} // closed when the programs may begin
 	returned chan *Pod     // from Returned to the event AbruptExit
 
+	hasLostTick bool // see wantReportedTick
+
 	mu      sync.Mutex      // guards workers
 	workers map[string]*Pod // the pod that is in Work, by resource
 }

@@ -35,7 +35,7 @@ func TestScenariosOfReadmeCron(t *testing.T) {
 				job()
 				return nil
 			})
-		}, scenario.NewCluster...)
+		}, scenario.FirstStart)
 	})
 }
 
@@ -77,7 +77,7 @@ func TestScenariosOfReport(t *testing.T) {
 				job()
 				return nil
 			})
-		}, scenario.NewCluster...)
+		}, scenario.FirstStart)
 	})
 }
 
@@ -93,9 +93,7 @@ func TestScenariosOfExport(t *testing.T) {
 			return nil
 		})
 		s.Serve(func(ctx context.Context, p *scenario.Pod) error { return runReport(ctx, p.Cluster, export) })
-		if s.Event.Is(scenario.NewCluster...) {
-			s.Skip(24 * time.Hour) // to the first tick of that cluster
-		}
+		s.PassLostTick()
 		s.Within(15*time.Second, "the export has run", func() bool { return attempts.Load() == 1 })
 		if s.Event == scenario.GoodDay {
 			return

@@ -38,7 +38,7 @@ func TestScenariosOfOnceWithBoth(t *testing.T) {
 				return nil
 			})
 			return p.Cluster.RunCron(ctx, "report", distlock.Every(time.Hour), report)
-		}, scenario.NewCluster...)
+		}, scenario.FirstStart)
 	})
 }
 
