@@ -35,9 +35,9 @@ const (
 
 // These explain a retry that does not run. Its job must still show the failure.
 const (
-	retryHadNoKeeper  allowance = "no retry: its process or its cluster has ended, and the last cluster has not stored it"
-	retryMayHaveRun   allowance = "no retry: the cluster has recorded its start, and so cannot know that it has not run"
-	retryWasOverruled allowance = "no retry: an operator has paused, triggered or forced the job"
+	retryHadNoKeeper allowance = "no retry: its process or its cluster has ended, and the last cluster has not stored it"
+	retryMayHaveRun  allowance = "no retry: the cluster has recorded its start, and so cannot know that it has not run"
+	retryWasPaused   allowance = "no retry: the job was paused"
 )
 
 // These concern the other checks.

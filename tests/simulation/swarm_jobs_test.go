@@ -134,7 +134,6 @@ func (s *swarm) controlJob(r *replica, control jobControl, job swarmJob) {
 	const limit = 2 * time.Second
 	if c := r.cluster(); c != nil {
 		ctx := s.w.until(limit)
-		s.ticks.noteControl(job)
 		s.workers.Go(func() { s.w.note("m%d controls %s: %v", r.i, job.name, control(c, ctx, job.name)) })
 		s.postponeRecovery(limit)
 	}
@@ -157,7 +156,9 @@ func (s *swarm) pauseJob(step swarmStep) {
 }
 
 func (s *swarm) triggerJob(step swarmStep) {
-	s.controlJob(s.choose(step)[0], (*distlock.Cluster).TriggerJob, s.chooseJob(step))
+	job := s.chooseJob(step)
+	s.ticks.noteTrigger(job)
+	s.controlJob(s.choose(step)[0], (*distlock.Cluster).TriggerJob, job)
 }
 
 // forceJob ends a run as an operator ends one that hangs.
@@ -181,7 +182,6 @@ func (s *swarm) resumeJobs() {
 func (s *swarm) pauseAllJobs() {
 	for _, job := range s.plan.jobs {
 		s.pausedJobs = append(s.pausedJobs, job)
-		s.ticks.noteControl(job)
 		if err := s.replicas[0].cluster().PauseJob(s.w.until(servedWithin), job.name); err != nil {
 			s.w.fatalf("pause %s: %v", job.name, err)
 		}

@@ -71,9 +71,9 @@ type tickRun struct {
 // cronLedger is all that tickChecker knows of one job.
 type cronLedger struct {
 	swarmJob
-	calls      int
-	runs       []*tickRun // in the order of their starts
-	controlled bool       // an operator has tried to pause, trigger or force the job
+	calls     int
+	runs      []*tickRun // in the order of their starts
+	triggered bool       // an operator has tried to trigger the job
 
 	since time.Time // the ticks after it are checked; zero until the job has started
 	// unsaved is why the next cluster need not know the job, or "" if it must.
@@ -125,12 +125,12 @@ func (ch *tickChecker) ledgerOf(job swarmJob) *cronLedger {
 	return nil
 }
 
-// noteControl records that an operator is about to pause, trigger or force job.
-func (ch *tickChecker) noteControl(job swarmJob) {
+// noteTrigger records that an operator is about to trigger job.
+func (ch *tickChecker) noteTrigger(job swarmJob) {
 	ch.mu.Lock()
 	defer ch.mu.Unlock()
 	if l := ch.ledgerOf(job); l != nil {
-		l.controlled = true
+		l.triggered = true
 	}
 }
 
@@ -334,7 +334,7 @@ func (ch *tickChecker) check(l *cronLedger, seen jobSurfaces, recovered, until t
 		return nil
 	}
 	wasNeverDue := l.schedule.Next(ch.swarm.w.began).After(time.Now().Add(ch.skew))
-	if wasNeverDue && !l.controlled && seen.anyShowsFault() {
+	if wasNeverDue && !l.triggered && seen.anyShowsFault() {
 		return fmt.Errorf("a job shows a fault before its first tick: %v", seen)
 	}
 	return ch.checkRetryLocked(l, seen.cluster)
@@ -379,11 +379,12 @@ func (ch *tickChecker) checkRetryLocked(l *cronLedger, cluster wire.UUID) error 
 	wasStored := record.lastRetry.After(run.began)
 	canBeStored := run.cluster == cluster && run.process.host.application.Load() == run.process
 	switch {
-	case run.outcome == stillRuns:
+	case run.outcome == stillRuns, record.info.Runs > 0:
 		return fmt.Errorf("a run does not end: that of %s", run.tick.Sub(ch.swarm.w.began))
 	case run.outcome != wantsRetry:
-	case l.controlled:
-		ch.swarm.allow(retryWasOverruled)
+	case l.schedule.Next(run.tick).Before(time.Now()): // it has replaced the retry of a triggered run
+	case l.lastPause.After(run.began):
+		ch.swarm.allow(retryWasPaused)
 	case !wasStored && !canBeStored:
 		ch.swarm.allow(retryHadNoKeeper)
 	case record.lastStart.After(run.ended):
