@@ -105,6 +105,13 @@ var faults = []fault{
 	{"standbys-count-for-w", "internal/bootstrap/witnessio/lead.go", "Votes: roles[server] == planner.Voter",
 		"Votes: roles[server] == planner.Voter || PLANTED"},
 
+	// Cron jobs
+	{"lost-session-drops-the-retry", "internal/jobs/lateretry.go", "func (c *cron) acceptLateRetries() {",
+		"func (c *cron) acceptLateRetries() { if PLANTED { return };"},
+	{"takeover-hides-the-miss", "internal/jobs/takeover.go", "if isDue(j.Next) {", "if isDue(j.Next) && !PLANTED {"},
+	{"takeover-runs-the-stale-tick", "internal/jobs/takeover.go", "if from := j.from(); !from.IsZero() {",
+		"if from := j.from(); !from.IsZero() && !PLANTED {"},
+
 	// Fences
 	{"fences-follow-a-short-step", "internal/leader/fenceclock.go", "if c.trusted.Before(origin) {", "if c.trusted.Before(origin) && !PLANTED {"},
 	{"fences-ignore-the-ceiling", "internal/bootstrap/witnessio/adding.go", "if err := term.RaiseFences(ctx, w.LastSeen().Ceiling); err != nil {",
