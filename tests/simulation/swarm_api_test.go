@@ -89,7 +89,7 @@ func TestASweepDrawsEachFocusAndStep(t *testing.T) {
 		onIncidents, onIncidentsWithAWitness, onOperations, onOverlappingFaults, onClocksThatGoBack,
 		onKubernetes, onALongTimeout, onADatabase, onFixedMachines,
 		onOutages, onRestartsInPlace, onCopies, onAddingTheWitness, onClockSteps, onRemovingDirectories,
-		onBursts, onTimers, onMovingVotes, onALowerTimeout, onOneVoter, onTicks, onMovingJobs,
+		onBursts, onTimers, onMovingVotes, onALowerTimeout, onOneVoter, onTicks, onRetries, onMovingJobs,
 	} {
 		if !focuses[focus.name] {
 			t.Errorf("no plan has the focus on %s", focus.name)
@@ -98,7 +98,7 @@ func TestASweepDrawsEachFocusAndStep(t *testing.T) {
 	for _, kind := range slices.Concat(
 		partitionFaults, otherFaults, diskFaults, witnessFaults, operatorActions, operatorMistakes, fleetOperations,
 		scalingInIncidents, harmlessOutages, waysToAddTheWitness, shortWitnessEvents, longWitnessEvents, machineEvents,
-		[]stepKind{approachingATick, forcingAJob},
+		jobActions, []stepKind{approachingATick, enteringARun},
 	) {
 		if !kinds[kind.name] {
 			t.Errorf("no plan has the step %q", kind.name)

@@ -106,21 +106,13 @@ func (p *swarmProcess) runTick(ctx context.Context, job swarmJob, tick time.Time
 // A tick gets lost if its process or its cluster ends shortly before it, or during its run. Small
 // fleets have that most often, because each stop can end their cluster.
 var onTicks = swarmFocus{
-	name: "the ticks of cron jobs",
-	fleet: func(p *swarmPlan, rng *rand.Rand) {
-		p.size, p.troubledStart, p.wallsDiffer = oneOf(rng, 1, 1, 2, 2, 3, 3, 3, 4), false, false
-		p.settings.durable = oneIn(rng, 3)
-		p.settings.witness = !p.settings.durable || oneIn(rng, 2)
-		if p.settings.durable {
-			p.platform = oneOf(rng, machines, statefulSet)
-		}
-		p.jobs, p.callEvery = []swarmJob{frequentJob}, 2*time.Second
-	},
+	name:  "the ticks of cron jobs",
+	fleet: (*swarmPlan).useFleetForCron,
 	steps: func(p *swarmPlan, rng *rand.Rand) {
 		kinds := slices.Concat(
 			someOf(rng, 1, 2, kindsNamed("kill", "restart gracefully", "replace", "switch machines off")),
 			someOf(rng, 1, 2, p.fitting(kindsNamed("isolate each", "pause", "break streams", "trouble the witness", "partition from the witness too"))),
-			someOf(rng, 0, 1, append(kindsNamed("pause a job", "trigger a job"), forcingAJob)),
+			someOf(rng, 0, 1, jobActions),
 		)
 		outlasts := p.settings.ttl + p.settings.witnessTimeout
 		for range 2 + rng.IntN(3) {
@@ -134,23 +126,79 @@ var onTicks = swarmFocus{
 	},
 }
 
+// A retry gets lost if the session ends during the run, and only that process knows of the retry.
+var onRetries = swarmFocus{
+	name:  "the retries of cron jobs",
+	fleet: (*swarmPlan).useFleetForCron,
+	steps: func(p *swarmPlan, rng *rand.Rand) {
+		outlasts := p.settings.ttl + p.settings.witnessTimeout
+		brief := stepTiming{count: 1, gaps: []time.Duration{time.Millisecond}, lengths: []time.Duration{time.Second}}
+		long := brief
+		long.least = outlasts
+		for range 1 + rng.IntN(3) {
+			p.addSteps(rng, []stepKind{enteringARun}, []targets{everyOne}, oneAtATime(1, time.Second))
+			if p.hasWitness() && (p.size == 1 || oneIn(rng, 3)) {
+				p.addSteps(rng, kindsNamed("trouble the witness"), []targets{everyOne}, long)
+			} else {
+				p.addSteps(rng, kindsNamed("isolate each", "cut in one direction", "freeze the network", "pause"), []targets{aRunner}, long)
+			}
+			if oneIn(rng, 4) {
+				p.addSteps(rng, jobActions, []targets{theOthers}, brief)
+			}
+		}
+	},
+}
+
+// useFleetForCron gives p cron jobs, and a small fleet with a witness or a DataDir.
+func (p *swarmPlan) useFleetForCron(rng *rand.Rand) {
+	p.size, p.troubledStart, p.wallsDiffer = oneOf(rng, 1, 1, 2, 2, 3, 3, 3, 4), false, false
+	p.settings.durable = oneIn(rng, 3)
+	p.settings.witness = !p.settings.durable || oneIn(rng, 2)
+	if p.settings.durable {
+		p.platform = oneOf(rng, machines, statefulSet)
+	}
+	p.jobs, p.callEvery = []swarmJob{frequentJob}, 2*time.Second
+}
+
 var (
 	approachingATick = stepKind{name: "wait until a tick is near", do: (*swarm).approachTick}
-	forcingAJob      = stepKind{name: "force the key of a job", do: (*swarm).forceJob}
+	enteringARun     = stepKind{name: "wait until a nightly job runs", do: (*swarm).enterRun}
+
+	jobActions = append(kindsNamed("pause a job", "trigger a job"), stepKind{name: "force the key of a job", do: (*swarm).forceJob})
 )
+
+// enterRun waits for the next nightly tick, if one is left. The next step then comes early in its
+// run, or between the commits that end that run.
+func (s *swarm) enterRun(step swarmStep) {
+	due := s.nightlyJobsDueWithin(time.Hour)
+	if len(due) == 0 {
+		return
+	}
+	now := time.Now()
+	job := slices.MinFunc(due, func(a, b swarmJob) int { return a.schedule.Next(now).Compare(b.schedule.Next(now)) })
+	early := job.lasts/4 + randomDuration(step.rng, job.lasts/4)
+	s.wait(job.schedule.Next(now).Sub(now) + oneOf(step.rng, early, early, job.lasts+s.someCommits(step.rng)))
+}
+
+func (s *swarm) nightlyJobsDueWithin(d time.Duration) []swarmJob {
+	return slices.DeleteFunc(slices.Clone(s.plan.jobs), func(job swarmJob) bool {
+		return !job.isNightly() || time.Until(job.schedule.Next(time.Now())) > d
+	})
+}
+
+// someCommits returns a part of the time that the commits at the start and the end of a run take.
+func (s *swarm) someCommits(rng *rand.Rand) time.Duration {
+	return time.Duration(rng.Int64N(int64(30 * s.plan.latency)))
+}
 
 // approachTick waits until the next step comes just before a tick, between the commits that begin
 // or end its run, or in that run. It prefers a nightly tick that is due within the length of step.
 func (s *swarm) approachTick(step swarmStep) {
-	now := time.Now()
-	due := slices.DeleteFunc(slices.Clone(s.plan.jobs), func(job swarmJob) bool {
-		return !job.isNightly() || job.schedule.Next(now).Sub(now) > step.lasts
-	})
 	job := s.plan.jobs[0]
-	if len(due) > 0 {
+	if due := s.nightlyJobsDueWithin(step.lasts); len(due) > 0 {
 		job = oneOf(step.rng, due...)
 	}
-	someCommits := time.Duration(step.rng.Int64N(int64(30 * s.plan.latency)))
-	offset := oneOf(step.rng, -randomDuration(step.rng, s.settings.ttl), someCommits, randomDuration(step.rng, job.lasts), job.lasts+someCommits)
-	s.wait(time.Until(job.schedule.Next(now).Add(offset)))
+	commits := s.someCommits(step.rng)
+	offset := oneOf(step.rng, -randomDuration(step.rng, s.settings.ttl), commits, randomDuration(step.rng, job.lasts), job.lasts+commits)
+	s.wait(time.Until(job.schedule.Next(time.Now()).Add(offset)))
 }

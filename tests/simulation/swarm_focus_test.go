@@ -184,7 +184,7 @@ func drawFocus(seed uint64, rng, extra *rand.Rand) swarmFocus {
 		return oneOf(own, onSingleRules...)
 	}
 	if own := rand.New(rand.NewPCG(seed, 5)); oneIn(own, 12) {
-		return oneOf(own, onTicks, onTicks, onTicks, onMovingJobs)
+		return oneOf(own, onTicks, onTicks, onRetries, onMovingJobs)
 	}
 	if own := rand.New(rand.NewPCG(seed, 3)); oneIn(own, 9) {
 		return oneOf(own, onIncidents, onIncidents, onIncidents, onIncidentsWithAWitness, onIncidentsWithAWitness,

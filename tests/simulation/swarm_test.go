@@ -60,7 +60,7 @@ func TestVirtualSwarm(t *testing.T) {
 // Few seeds of the swarm have one of these focuses, so each also has runs of its own.
 func TestVirtualJobsUnderFaults(t *testing.T) {
 	t.Parallel()
-	for name, focus := range map[string]swarmFocus{"ticks": onTicks, "moves": onMovingJobs} {
+	for name, focus := range map[string]swarmFocus{"ticks": onTicks, "retries": onRetries, "moves": onMovingJobs} {
 		t.Run(name, func(t *testing.T) {
 			virtual(t, 4, func(w *world) { playSwarm(w, drawPlanWith(focus, w.seed)) })
 		})
