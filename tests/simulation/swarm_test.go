@@ -48,7 +48,7 @@ import (
 //	swarm_recovery_test.go    the checks of the recovery
 //	swarm_timers_test.go      those of the timers
 //	swarm_ticks_test.go       those of the ticks and retries of cron jobs
-//	swarm_surfaces_test.go    what Jobs, the dashboard and the metrics show of a job
+//	swarm_reports_test.go     what the clusters report of those jobs
 //	swarm_refusals_test.go    which request explains ErrHeld or ErrBusy
 //	swarm_ledger_test.go      which fault explains a lost lock
 //	swarm_allowances_test.go  all that the checks let pass

@@ -9,9 +9,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
-	"github.com/godistlock/distlock/internal/jobs"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/godistlock/distlock/raftfsm"
 )
 
 // The checks of cron jobs compare the calls of a job with what its cluster shows:
@@ -84,15 +82,6 @@ type cronLedger struct {
 	newest    wire.UUID   // the last cluster that has begun to list the job
 	reported  []time.Time // when a cluster has shown a failure, a miss or a pause
 	lastPause time.Time   // when a cluster has last shown a pause
-}
-
-// shownRecord is what one cluster shows of a job.
-type shownRecord struct {
-	fences    []uint64 // of the locks of the record, which info describes
-	info      jobs.Info
-	lastRun   time.Time // the start of the last run that it has shown, on the clock of that run
-	lastStart time.Time // when it has begun to show that run
-	lastRetry time.Time // when it has last shown a stored retry
 }
 
 // tickChecker has the checks of cron jobs. All goroutines may use it.
@@ -215,69 +204,6 @@ func (ch *tickChecker) end(run *tickRun, outcome runOutcome) {
 	run.ended, run.outcome = time.Now(), outcome
 }
 
-// observe reads the jobs after the server of h has applied an entry. Polling would not do, because
-// the next run of a frequent job can end a report at once.
-func (ch *tickChecker) observe(h *swarmHost) {
-	if len(ch.ledgers) == 0 {
-		return
-	}
-	server := h.raftServer()
-	if server == nil || h.present.Load().Stopped() {
-		return
-	}
-	view := server.FSM.View()
-	ch.mu.Lock()
-	defer ch.mu.Unlock()
-	if view.Index() <= ch.applied[view.Cluster()] { // another server was faster
-		return
-	}
-	ch.applied[view.Cluster()] = view.Index()
-	for _, l := range ch.ledgers {
-		ch.observeJobLocked(l, view)
-	}
-}
-
-func (ch *tickChecker) observeJobLocked(l *cronLedger, view *raftfsm.View) {
-	var grants []raftfsm.GrantInfo
-	var fences []uint64
-	view.EachHolder(jobs.Prefix+l.name+"/", true, func(g raftfsm.GrantInfo) bool {
-		grants, fences = append(grants, g), append(fences, g.Fence)
-		return true
-	})
-	record := l.records[view.Cluster()]
-	if record != nil && slices.Equal(fences, record.fences) { // decoding is expensive
-		return
-	}
-	now := time.Now()
-	listed := jobs.List(grants, now)
-	if len(listed) == 0 {
-		return
-	}
-	if record == nil {
-		record = ch.beginClusterLocked(l, view.Cluster())
-	}
-	was, is := record.info, listed[0]
-	record.info, record.fences = is, fences
-	if l.since.IsZero() && view.Cluster() == l.newest && !is.Next.IsZero() {
-		l.since = now
-	}
-	// The old state counts too, because the job has shown it until now.
-	if reportsTick(was) || reportsTick(is) {
-		l.reported = append(l.reported, now)
-	}
-	if was.Paused || is.Paused {
-		l.lastPause = now
-	}
-	if is.Runs > 0 && !is.Since.Equal(record.lastRun) {
-		record.lastRun, record.lastStart = is.Since, now
-	}
-	if !is.Retry.IsZero() {
-		record.lastRetry = now
-	}
-}
-
-func reportsTick(job jobs.Info) bool { return job.Failing || !job.Missed.IsZero() || job.Paused }
-
 // beginClusterLocked records that cluster lists the job of l for the first time.
 func (ch *tickChecker) beginClusterLocked(l *cronLedger, cluster wire.UUID) *shownRecord {
 	isFirst := len(l.records) == 0
@@ -315,7 +241,7 @@ func (s *swarm) awaitTicks() {
 }
 
 // check returns the first fault of a job in the ticks up to until. seen is what the job shows now.
-func (ch *tickChecker) check(l *cronLedger, seen jobSurfaces, recovered, until time.Time) error {
+func (ch *tickChecker) check(l *cronLedger, seen userView, recovered, until time.Time) error {
 	ch.mu.Lock()
 	defer ch.mu.Unlock()
 	if l.since.IsZero() {
@@ -341,7 +267,7 @@ func (ch *tickChecker) check(l *cronLedger, seen jobSurfaces, recovered, until t
 }
 
 // checkTickLocked checks that tick has succeeded, or that its job has reported it.
-func (ch *tickChecker) checkTickLocked(l *cronLedger, tick time.Time, seen jobSurfaces) error {
+func (ch *tickChecker) checkTickLocked(l *cronLedger, tick time.Time, seen userView) error {
 	var nextSuccess time.Time
 	for _, run := range l.runs {
 		switch {
