@@ -15,6 +15,8 @@ type Hooks struct {
 	Store func(store.Store) store.Store
 	// Snapshots wraps the snapshot store in the same way.
 	Snapshots func(raft.SnapshotStore) raft.SnapshotStore
+	// Opened receives the state machine of each new server, before that applies an entry.
+	Opened func(*raftfsm.FSM)
 	// Applied runs for each entry on the applying goroutine, before the result is delivered.
 	Applied func(*raftfsm.Result)
 	Wall    func() time.Time // the wall clock; default time.Now

@@ -117,6 +117,9 @@ func Start(cfg Config, bootstrap *raft.Configuration) (*Replica, error) {
 		Lag: cfg.Lag, Spawner: cfg.Spawner,
 	})
 	r.FSM.OnResult(r.checkResult)
+	if cfg.Hooks.Opened != nil {
+		cfg.Hooks.Opened(r.FSM)
+	}
 	conf := raftConfig(cfg)
 	r.parallel = writeInParallel(r.store, conf.LocalID, r.running.Load)
 	log := store.CacheRecent(throttledLog{r.parallel, r.throttle}, cachedLog)

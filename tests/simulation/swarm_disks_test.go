@@ -58,6 +58,7 @@ func newSwarmDisk(s *swarm, h *swarmHost) *swarmDisk {
 		return log
 	}
 	h.hooks.Snapshots = func(snaps raft.SnapshotStore) raft.SnapshotStore { return slowSnapshots{snaps, &d.server} }
+	h.hooks.Opened = h.state.Store
 	h.hooks.Applied = func(r *raftfsm.Result) {
 		d.log.Load().applied(r)
 		s.ticks.observe(h)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
+	"github.com/godistlock/distlock/raftfsm"
 )
 
 // swarmService says to which service a process belongs.
@@ -46,6 +47,7 @@ type swarmHost struct {
 	sawOtherRecord atomic.Bool
 
 	application   atomic.Pointer[swarmProcess] // nil while none runs
+	state         atomic.Pointer[raftfsm.FSM]  // of its latest server, also while that is still in Join
 	hasHadDataDir atomic.Bool
 	off           atomic.Int32             // the number of faults that keep its machine off
 	exited        atomic.Pointer[instance] // the last process that the orchestrator has stopped

@@ -31,14 +31,10 @@ type shownRecord struct {
 // observe reads the jobs after the server of h has applied an entry. Polling would not do, because
 // the next run of a frequent job can end a report at once.
 func (ch *tickChecker) observe(h *swarmHost) {
-	if len(ch.ledgers) == 0 {
+	if len(ch.ledgers) == 0 || h.present.Load().Stopped() {
 		return
 	}
-	server := h.raftServer()
-	if server == nil || h.present.Load().Stopped() {
-		return
-	}
-	view := server.FSM.View()
+	view := h.state.Load().View()
 	ch.mu.Lock()
 	defer ch.mu.Unlock()
 	if view.Index() <= ch.applied[view.Cluster()] { // another server was faster
