@@ -207,7 +207,7 @@ func (r record) saved(key string, marked, now time.Time) *savedJob {
 	j.Retry = s.Retry
 	j.setResults(s.state)
 	if resume := r.latest(resumedPart); resume.grant.Fence > s.Resumed { // no process has applied it
-		j.From = latest(j.From, resume.written())
+		j.skipPausedTicks(resume.written())
 		j.Retry = retry{}
 	}
 	if s.Never { // the job begins anew, so that the next cluster reports its wrong schedule too
@@ -219,6 +219,18 @@ func (r record) saved(key string, marked, now time.Time) *savedJob {
 		return nil
 	}
 	return j
+}
+
+// skipPausedTicks makes j continue after resumedAt. If the planned tick lies before that, only a
+// process with the schedule can find the next one. A later From would look like a new schedule to
+// it, whose due tick it skips without a report.
+func (j *savedJob) skipPausedTicks(resumedAt time.Time) {
+	if j.Next.IsZero() || j.Next.After(resumedAt) {
+		j.From = latest(j.From, resumedAt)
+		return
+	}
+	j.Inherited = inherited{From: j.from(), Until: latest(j.Inherited.Until, resumedAt)}
+	j.From = time.Time{}
 }
 
 // setResults copies from s what a restart must not turn green. It leaves a success out, to save

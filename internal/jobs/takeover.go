@@ -14,14 +14,14 @@ const (
 	unknownTriggerText = "the previous cluster has failed, so a triggered run may not have started"
 )
 
-// inherited stands in for From after a takeover, until a process of the job skips the ticks up to
-// Until. Only that process has the schedule.
+// inherited stands in for From after a takeover or a resume, until a process of the job skips the
+// ticks up to Until. Only that process has the schedule.
 //
 // From itself is zero meanwhile. An earlier release ignores inherited, and would run the latest
 // tick after From. Without From, it begins with its next tick.
 type inherited struct {
 	From  time.Time `json:"from"`
-	Until time.Time `json:"until"` // the time of the takeover
+	Until time.Time `json:"until"` // the time of the takeover or the resume
 }
 
 // takeOver reports the runs of j that were due before now, and removes them from j.

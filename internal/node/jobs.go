@@ -11,7 +11,6 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
 	"github.com/godistlock/distlock/internal/jobs"
 	"github.com/godistlock/distlock/internal/leader"
-	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 )
 
@@ -56,7 +55,7 @@ func (n *Node) RestoreJobs(ctx context.Context, term *leader.Term, r witness.Rec
 		n.warnOfAllJobs("this process has not started in time")
 		return
 	}
-	keys, err := restore(n.Jobs(), n.whileIn(term.View().Cluster()), saved, n.Go)
+	keys, err := restore(n.Jobs(), n.whileRestoreCounts(term), saved, n.Go)
 	if err != nil {
 		n.warnOfAllJobs(err.Error())
 		return
@@ -77,15 +76,23 @@ func (n *Node) IsRestoringJobs() bool {
 	return runner != nil && runner.IsRestoring()
 }
 
-// whileIn returns a context that ends when this process is no longer in cluster. A session repeats
-// its unanswered requests in the next cluster, where a restored entry would be out of date.
-func (n *Node) whileIn(cluster wire.UUID) context.Context {
+// whileRestoreCounts returns the context for the entries that term restores. A session repeats its
+// unanswered requests, and an entry that is granted late would bring back a retry that has run. So
+// the context ends when this process leaves the cluster, or when term ends during the grace period.
+// The next leader then finds the state in the record, and restores it again.
+func (n *Node) whileRestoreCounts(term *leader.Term) context.Context {
 	ctx, cancel := context.WithCancel(n.ctx)
+	cluster, termEnded := term.View().Cluster(), term.Done()
 	n.Go(func() { // ends with the cluster or the node
 		defer cancel()
 		for changed := n.Changed(); n.Identity.ClusterID() == cluster; changed = n.Changed() {
 			select {
 			case <-changed:
+			case <-termEnded:
+				if term.View().InGracePeriod() {
+					return
+				}
+				termEnded = nil
 			case <-ctx.Done():
 				return
 			}

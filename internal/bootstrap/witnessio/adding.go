@@ -136,7 +136,10 @@ func (w *Witness) coverFences(ctx context.Context, term *leader.Term) error {
 		w.node.RestoreJobs(ctx, term, seen.Record)
 		w.beats.setAboutToGrant(term.Leadership())
 	}
-	return w.beat(ctx, term)
+	if err := w.beat(ctx, term); err != nil {
+		return err
+	}
+	return w.node.CheckRestoreJobs(w.LastSeen().Record) // Leave may have cancelled the requests since
 }
 
 // CheckRelease returns why Release would fail now, or nil.
