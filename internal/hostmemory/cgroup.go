@@ -14,7 +14,7 @@ const unlimited = 1 << 62
 // A Cgroup is the place of a process in the hierarchy that has the memory controller.
 type Cgroup struct {
 	Dir       string // an absolute path
-	LimitFile string // the name of the file with the limit
+	LimitFile string // the name of the file with the limit at which the kernel kills
 	mount     string // Dir, or its highest visible ancestor
 }
 
@@ -74,7 +74,8 @@ func isMemoryHierarchy(fields []string, isV1 bool) bool {
 
 func listsMemory(list string) bool { return slices.Contains(strings.Split(list, ","), "memory") }
 
-// cgroupLimit returns the smallest limit of this process's cgroup and its ancestors, or 0.
+// cgroupLimit returns the smallest limit of this process's cgroup and its ancestors, or 0. That
+// includes memory.high, which only v2 has. The kernel kills no process above it, but stalls it.
 func cgroupLimit(root fs.FS) int64 {
 	group, found := FindCgroup(root)
 	if !found {
@@ -84,7 +85,9 @@ func cgroupLimit(root fs.FS) int64 {
 	_, inherited, _ := strings.Cut(readText(root, group.Dir+"/memory.stat"), "hierarchical_memory_limit ")
 	least := parseLimit(inherited)
 	for dir := group.Dir; ; dir = path.Dir(dir) {
-		least = min(least, parseLimit(readText(root, path.Join(dir, group.LimitFile))))
+		for _, file := range []string{group.LimitFile, "memory.high"} {
+			least = min(least, parseLimit(readText(root, path.Join(dir, file))))
+		}
 		if len(dir) <= len(group.mount) {
 			break
 		}
