@@ -237,9 +237,9 @@ type Config struct {
 	//
 	// The default follows what the application's live heap leaves free of the cgroup's memory limit or
 	// of GOMEMLIMIT, as they are when the Cluster starts. It is at most about half of that limit.
-	// Without either there is no limit. Garbage comes on top of the live heap, so while the locks take
-	// much memory, the library starts a collection before the heap reaches the cgroup's limit. For
-	// when to set GOMEMLIMIT too, see
+	// Without either there is no limit. Garbage comes on top of the live heap, so set GOMEMLIMIT to
+	// 90% of the cgroup's limit. Otherwise the library forces garbage collections while the locks take
+	// much memory, which costs processor time and can delay grants. See
 	// https://github.com/godistlock/distlock/blob/main/docs/reference.md#memory.
 	MaxState int64
 	// Defaults are options for each Lock, TryLock, LockAll, TryLockAll and Do of this process, but not

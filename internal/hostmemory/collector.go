@@ -11,6 +11,9 @@ import (
 //
 // Go sees no reason to hurry with such a collection, so heavy traffic can outrun it. The replica
 // then stands still for a moment, which stops most allocations and frees the processor.
+//
+// None of this happens if GOMEMLIMIT is far enough below the limit. Go then collects in time by
+// itself, so further collections would only take the application's processor time and delay grants.
 
 const (
 	// maxThrottle bounds the wait for one collection, because it delays grants and renewals.
@@ -25,7 +28,7 @@ const (
 // for concurrent use.
 type Collector struct {
 	Heap   Heap
-	Cgroup int64        // as in Limits
+	Limits Limits
 	Go     func(func()) // starts a goroutine
 
 	mu sync.Mutex // guards the fields below
@@ -44,7 +47,10 @@ type collection struct {
 
 // Applies reports whether a process with these locks collects early.
 func (c *Collector) Applies(locks Locks) bool {
-	return c.Cgroup != 0 && (locks.State >= c.Cgroup/64 || locks.Restoring)
+	if c.Limits.Cgroup == 0 || c.Limits.runtimeGuardsCgroup() {
+		return false
+	}
+	return locks.State >= c.Limits.Cgroup/64 || locks.Restoring
 }
 
 // Throttle starts a collection if new objects have filled a quarter of the room above the live
@@ -69,7 +75,7 @@ func (c *Collector) startIfDue() (running *collection, used int64) {
 	defer c.mu.Unlock()
 	h := c.Heap.Read()
 	live := max(h.Live-c.floating, 0)
-	room := c.Cgroup - live
+	room := c.Limits.Cgroup - live
 	mayStart := c.running == nil && time.Since(c.lastEnded) >= minPause
 	if mayStart && room > 0 && h.Used-live > room/4 {
 		c.running = &collection{

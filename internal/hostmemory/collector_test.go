@@ -43,7 +43,7 @@ func TestWhenACollectionIsDue(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			heap := &fakeHeap{before: HeapSize{Used: 200}, after: HeapSize{Live: c.live, Used: c.used, Allocated: c.floating}}
-			collector := Collector{Cgroup: 256, Heap: heap, Go: spawn}
+			collector := Collector{Limits: Limits{Cgroup: 256}, Heap: heap, Go: spawn}
 			for range 2 {
 				collector.Throttle()
 				time.Sleep(minPause)
@@ -57,11 +57,30 @@ func TestWhenACollectionIsDue(t *testing.T) {
 
 func TestOnlyAProcessWithManyLocksCollectsEarly(t *testing.T) {
 	for locks, want := range map[Locks]bool{{State: 3}: false, {State: 4}: true, {Restoring: true}: true} {
-		if got := (&Collector{Cgroup: 256}).Applies(locks); got != want {
+		if got := (&Collector{Limits: Limits{Cgroup: 256}}).Applies(locks); got != want {
 			t.Errorf("%+v: got %t", locks, got)
 		}
 		if new(Collector).Applies(locks) {
 			t.Errorf("%+v: it collects without a cgroup", locks)
+		}
+	}
+}
+
+func TestGOMEMLIMITBelowTheLimitReplacesEarlyCollections(t *testing.T) {
+	for limits, want := range map[Limits]bool{
+		{Cgroup: 256 << 20}:                       true,
+		{Cgroup: 256 << 20, Runtime: 1 << 40}:     true,
+		{Cgroup: 256 << 20, Runtime: 256 << 20}:   true,
+		{Cgroup: 256 << 20, Runtime: 231 << 20}:   true,
+		{Cgroup: 256 << 20, Runtime: 241_591_911}: false, // 90%, rounded up
+		{Cgroup: 256 << 20, Runtime: 230 << 20}:   false,
+		{Cgroup: 499_998_720, Runtime: 450e6}:     false, // the kernel has rounded 500 MB to pages
+		{Runtime: 230 << 20}:                      false,
+	} {
+		for _, locks := range []Locks{{State: 100 << 20}, {Restoring: true}} {
+			if got := (&Collector{Limits: limits}).Applies(locks); got != want {
+				t.Errorf("%+v, %+v: got %t", limits, locks, got)
+			}
 		}
 	}
 }
@@ -78,7 +97,7 @@ func TestThrottleWaitsOnceAndOnlyNearTheLimit(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			size := HeapSize{Live: 50, Used: c.used} // the application fills the room again at once
 			heap := &fakeHeap{before: size, after: size, takes: c.takes}
-			collector := Collector{Cgroup: 100, Heap: heap, Go: spawn}
+			collector := Collector{Limits: Limits{Cgroup: 100}, Heap: heap, Go: spawn}
 			for range 3 {
 				go func() {
 					began := time.Now()

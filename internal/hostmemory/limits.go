@@ -14,7 +14,7 @@ const MinState = 1 << 20
 
 // Limits holds the memory limits of a process, in bytes. 0 means that there is none.
 type Limits struct {
-	Cgroup  int64 // beyond it, the kernel kills the process
+	Cgroup  int64 // beyond it, the kernel kills or stalls the process
 	Runtime int64 // GOMEMLIMIT; the garbage collector works harder to stay below it
 }
 
@@ -25,6 +25,14 @@ func Read() Limits {
 		l.Runtime = limit
 	}
 	return l
+}
+
+// runtimeGuardsCgroup reports whether GOMEMLIMIT is at most 90% of the cgroup's limit. Go's own
+// collections then keep the process within the cgroup. The last tenth is for what GOMEMLIMIT does
+// not count, such as the program's code and the buffers of its sockets.
+func (l Limits) runtimeGuardsCgroup() bool {
+	const largestPage = 64 << 10 // the kernel rounds the limit that the user has set down to pages
+	return l.Runtime != 0 && l.Runtime <= (l.Cgroup+largestPage)/10*9
 }
 
 // maxLive returns the greatest live heap that leaves room for the garbage and for the runtime, or 0

@@ -182,7 +182,7 @@ func compose(cfg Config) *Node {
 		leaveBegun:   make(chan struct{}), fenceClock: leader.NewFenceClock(cfg.Hooks.Now),
 	}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
-	n.collector = &hostmemory.Collector{Heap: cfg.Heap, Cgroup: cfg.Memory.Cgroup, Go: cfg.Spawner.Go}
+	n.collector = &hostmemory.Collector{Heap: cfg.Heap, Limits: cfg.Memory, Go: cfg.Spawner.Go}
 	n.maxState.Store(cfg.capacity())
 	n.streams = newStreams(n)
 	n.rosterReads = make(chan struct{}, maxRosterReads)

@@ -265,22 +265,27 @@ func (f *limitedFleet) rollOut(addrs []string) {
 func TestLongFullVotersStayWithinTheirCgroups(t *testing.T) {
 	detached := []distlock.LockOption{distlock.Detached(24 * time.Hour)}
 	for _, c := range []struct {
-		name, env string
-		opts      []distlock.LockOption
-		least     int64
-		failovers int // each finds a log of another length
+		name        string
+		goMemLimit  string
+		application int // MiB
+		opts        []distlock.LockOption
+		least       int64
+		failovers   int // each finds a log of another length
 	}{
-		{"plain", "GOMEMLIMIT=off", nil, 300_000, 1},
-		{"detached", "GOMEMLIMIT=off", detached, 155_000, 1},
-		{"GOMEMLIMIT", "GOMEMLIMIT=230MiB", detached, 155_000, 1},
-		{"application", applicationEnv + "=140", detached, 25_000, 5},
+		{"plain", "off", 0, nil, 300_000, 1},
+		{"detached", "off", 0, detached, 155_000, 1},
+		{"application", "off", 140, detached, 25_000, 5},
+		// With this GOMEMLIMIT, the library forces no collection.
+		{"plain,GOMEMLIMIT", "230MiB", 0, nil, 300_000, 1},
+		{"detached,GOMEMLIMIT", "230MiB", 0, detached, 155_000, 1},
+		{"application,GOMEMLIMIT", "230MiB", 140, detached, 25_000, 5},
 	} {
 		for _, store := range []string{"memory", "durable"} {
 			t.Run(c.name+"/"+store, func(t *testing.T) {
 				addrs := freePorts(t, 7)
 				f := &limitedFleet{T: t, ctx: testContext(t, 3*time.Minute), durable: store == "durable", env: []string{
 					"DISTLOCK_PEERS=" + strings.Join(addrs, ","), "DISTLOCK_EXPECT=3", "DISTLOCK_SECRET=" + podSecret,
-					"GOGC=100", "GOMEMLIMIT=off", applicationEnv + "=0", c.env,
+					"GOGC=100", "GOMEMLIMIT=" + c.goMemLimit, fmt.Sprint(applicationEnv, "=", c.application),
 				}}
 				for _, addr := range addrs[:3] {
 					f.pods = append(f.pods, f.start(addr, t.TempDir()))

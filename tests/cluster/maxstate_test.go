@@ -17,13 +17,16 @@ import (
 type inventedHeap struct {
 	live        atomic.Int64
 	collections atomic.Uint64
+	forced      atomic.Int64 // calls of Collect
+	garbage     int64        // bytes that no collection frees
 }
 
 func (h *inventedHeap) Read() hostmemory.HeapSize {
-	return hostmemory.HeapSize{Collections: h.collections.Add(1), Live: h.live.Load(), Used: h.live.Load()}
+	live := h.live.Load()
+	return hostmemory.HeapSize{Collections: h.collections.Add(1), Live: live, Used: live + h.garbage}
 }
 
-func (*inventedHeap) Collect() {}
+func (h *inventedHeap) Collect() { h.forced.Add(1) }
 
 // inSmallPod returns an environment whose default MaxState is between 1.6 and 6.4 MiB.
 func inSmallPod(heap *inventedHeap) testhook.Environment {
@@ -104,6 +107,28 @@ func TestSwingingHeapsMoveNoVote(t *testing.T) {
 			wantOwnRoles(t, ms.all, before...)
 		}
 	})
+}
+
+func TestAProcessWithGOMEMLIMITForcesNoCollection(t *testing.T) {
+	for _, c := range []struct {
+		name       string
+		goMemLimit int64
+		forces     bool
+	}{{"none", 0, true}, {"whole limit", 32 << 20, true}, {"below the limit", 28 << 20, false}} {
+		runVirtual(t, c.name, func(t *testing.T) {
+			heap := &inventedHeap{garbage: 24 << 20}
+			ms := newMembersIn(t, 3, func(int) testhook.Environment {
+				env := inSmallPod(heap)
+				env.Memory.Runtime = c.goMemLimit
+				return env
+			})
+			remember(t, ms.all[0], "mail/", 80)
+			orderFor(t, ms.add("next"), 2*time.Second) // a replica that starts has its own reason to collect
+			if forced := heap.forced.Load(); (forced > 0) != c.forces {
+				t.Errorf("the library has forced %d collections", forced)
+			}
+		})
+	}
 }
 
 func TestOrdersGoOnWhenTheApplicationGrows(t *testing.T) {
