@@ -63,6 +63,8 @@ spec:
                   name: shop-locks
                   key: admin-password
                   optional: true
+            - name: GOMEMLIMIT # 90% of the memory limit; change both together
+              value: 230MiB
           ports:
             - name: http
               containerPort: 8080

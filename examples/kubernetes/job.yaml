@@ -31,6 +31,8 @@ spec:
           command: [/distlock, run, --port=7950, migration, --]
           args: [/distlock, version] # replace this by your command
           env:
+            - name: GOMEMLIMIT # 90% of the memory limit; change both together
+              value: 230MiB
             - name: DISTLOCK_GROUP
               value: shop
             - name: DISTLOCK_BIND

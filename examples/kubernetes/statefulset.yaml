@@ -131,6 +131,8 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.labels['topology.kubernetes.io/zone']
+            - name: GOMEMLIMIT # 90% of the memory limit; change both together
+              value: 230MiB
           ports:
             - name: locks
               containerPort: 7950

@@ -15,6 +15,7 @@ var breakagesOfJob = []breakage{
 	{"--port=7950", "--port=7951", "does not listen"},
 	{`excludeInboundPorts: "7950"`, `excludeInboundPorts: ""`, "proxy"},
 	{"DISTLOCK_GROUP\n              value: shop", "DISTLOCK_GROUP\n              value: stop", "another DISTLOCK_GROUP"},
+	{"memory: 256Mi\n", "memory: 128Mi\n", "container migrate has GOMEMLIMIT"},
 	{"key: secret\n          resources", "key: other\n          resources", "another DISTLOCK_SECRET"},
 }
 
@@ -33,6 +34,7 @@ func (j *checker) job(img *image) {
 		j.fault("the Job does not listen on the port that bypasses a mesh")
 	}
 	j.mesh(pod)
+	j.goMemLimit(c)
 
 	env, shops := j.environment(c), j.environment(j.container)
 	for _, name := range []string{"DISTLOCK_GROUP", "DISTLOCK_PEERS", secretName} {

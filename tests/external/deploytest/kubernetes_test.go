@@ -98,6 +98,10 @@ var breakagesOfBoth = []breakage{
 	{"path: /startupz", "path: /livez", "startup"},
 	{"path: /livez\n              port: status", "path: /livez\n              port: http", "readiness"},
 	{"              memory: 256Mi #", "              cpu: 100m\n              memory: 256Mi #", "CPU"},
+	{"value: 230MiB", "value: 231MiB", "GOMEMLIMIT"},
+	{"value: 230MiB", "value: 230Mi", "GOMEMLIMIT"},
+	{"name: GOMEMLIMIT", "name: POD_MEMORY", "GOMEMLIMIT"},
+	{"memory: 256Mi #", "memory: 512Mi #", "GOMEMLIMIT"},
 	{"memory: 64Mi", "memory: 64 Mi", "quantities"},
 	{"readOnlyRootFilesystem: true", "readOnlyRootFilesystem: false", "file system"},
 	{"runAsUser: 65532", "runAsUser: 1000", "user"},
@@ -212,6 +216,7 @@ func (m *manifests) check(img *image) []string {
 	j.times()
 	j.volumes()
 	j.security(img)
+	j.goMemLimit(j.container)
 	j.spread()
 	return j.faults
 }
@@ -251,7 +256,7 @@ func (j *checker) settings(img *image) command {
 	for name, value := range env {
 		if flag, known := flagOf[name]; known {
 			c[flag] = value
-		} else if !strings.HasPrefix(name, "POD_") {
+		} else if !strings.HasPrefix(name, "POD_") && name != "GOMEMLIMIT" {
 			j.fault("the program does not read %s", name)
 		}
 	}
@@ -568,6 +573,15 @@ func (j *checker) security(img *image) {
 	}
 	if j.container.Resources.Limits.Memory().IsZero() || j.container.Resources.Requests.Cpu().IsZero() {
 		j.fault("no limit of memory, or no request for CPU")
+	}
+}
+
+// goMemLimit checks that Go's garbage collector knows the memory limit of a container. With a
+// higher GOMEMLIMIT the library would force collections, and a lower one would waste memory.
+func (j *checker) goMemLimit(c corev1.Container) {
+	want := fmt.Sprint(c.Resources.Limits.Memory().Value()*9/10>>20, "MiB")
+	if got := j.environment(c)["GOMEMLIMIT"]; got != want {
+		j.fault("container %s has GOMEMLIMIT=%s; want %s, which is 90%% of its memory limit", c.Name, got, want)
 	}
 }
 
