@@ -4,11 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net"
 	"os"
-	"syscall"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
@@ -239,8 +237,7 @@ func relayHelps(err error) bool {
 // closes the connection without replying.
 func isFull(err error) bool {
 	var refused *mux.RefusedError
-	closed := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)
-	return closed || errors.As(err, &refused) && refused.Welcome.Refusal == wire.RefusedBusy
+	return mux.ClosedByPeer(err) || errors.As(err, &refused) && refused.Welcome.Refusal == wire.RefusedBusy
 }
 
 // isGone reports whether a relay has found that the server is gone.
@@ -364,7 +361,7 @@ func (ps *Peers) directPause(server wire.UUID) time.Duration {
 // provesGone reports whether the dialed machine itself answered that the server is not there: the
 // port is closed, or another server uses it.
 func provesGone(err error) bool {
-	return errors.Is(err, syscall.ECONNREFUSED) || isAnotherServer(err)
+	return mux.NothingListens(err) || isAnotherServer(err)
 }
 
 // isAnotherServer reports whether a dial has reached another server than the wanted one.

@@ -1,14 +1,13 @@
 package replica
 
 import (
-	"errors"
 	"io"
 	"slices"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
+	"github.com/godistlock/distlock/internal/transport/mux"
 	"github.com/hashicorp/raft"
 )
 
@@ -85,7 +84,7 @@ func isHeartbeat(req *raft.AppendEntriesRequest) bool {
 // heartbeat sends a heartbeat of Replica.lead, also to a server that is down.
 func (t *transport) heartbeat(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	err := t.measure(id, func() error { return t.raftTransport.AppendEntries(id, addr, req, resp) })
-	if errors.Is(err, syscall.ECONNREFUSED) {
+	if mux.NothingListens(err) {
 		t.contact(id).refusedIn.Store(req.Term)
 	}
 	if err == nil {

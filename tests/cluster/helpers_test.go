@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/godistlock/distlock/internal/harness/testhook"
 	"github.com/godistlock/distlock/internal/harness/testport"
 	"github.com/godistlock/distlock/internal/node"
+	"github.com/godistlock/distlock/internal/transport/mux"
 )
 
 // freePorts returns n addresses for members.
@@ -221,7 +221,7 @@ func join(ctx context.Context, cfg distlock.Config, env testhook.Environment) (*
 	c, err := testhook.Join(ctx, cfg, env)
 	// A child that another test starts has a copy of each socket until its exec. So the port of a
 	// member that has just stopped may be in use for a moment.
-	for began := time.Now(); errors.Is(err, syscall.EADDRINUSE) && time.Since(began) < time.Second; {
+	for began := time.Now(); mux.AddressInUse(err) && time.Since(began) < time.Second; {
 		time.Sleep(10 * time.Millisecond)
 		c, err = testhook.Join(ctx, cfg, env)
 	}

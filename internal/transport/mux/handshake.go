@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/godistlock/distlock/internal/wire"
@@ -425,7 +424,7 @@ func (m *Mux) logRefusal(c *Conn, h wire.Hello, a wire.Welcome, err error) {
 			m.rejectedPeers.note(RejectedPeer{Addr: c.host, Name: h.Name, Reason: reason, Text: err.Error(), Incoming: true})
 		}
 		switch {
-		case errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || errors.Is(err, syscall.ECONNRESET):
+		case ClosedByPeer(err) || errors.Is(err, net.ErrClosed):
 			// A health check, or a process that stops.
 			m.log.Debug("connection closed before its handshake", "addr", c.RemoteAddr().String(), "member", h.Name, "error", err)
 		case m.logDue(c.host, reason):

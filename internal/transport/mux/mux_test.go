@@ -704,7 +704,7 @@ func TestInterruptedHandshakesAreNotWarnings(t *testing.T) {
 		near, far := net.Pipe()
 		defer near.Close()
 		defer far.Close()
-		for _, err := range []error{io.EOF, net.ErrClosed, syscall.ECONNRESET} {
+		for _, err := range []error{io.EOF, net.ErrClosed, syscall.ECONNRESET, wsaConnReset} {
 			m.logRefusal(&Conn{Conn: near}, wire.Hello{}, wire.Welcome{}, &net.OpError{Op: "read", Net: "tcp", Err: err})
 		}
 		if log.Len() > 0 {

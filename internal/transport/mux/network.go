@@ -2,14 +2,11 @@ package mux
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net"
 	"os"
-	"runtime"
 	"strconv"
-	"syscall"
 	"time"
 )
 
@@ -24,8 +21,10 @@ type Network interface {
 	Hold() (io.Closer, error)
 }
 
-// portTries limits how many ports Listen tries until one is free for both TCP and UDP.
-const portTries = 32
+// portTries limits how many ports Listen tries until one is free for both TCP and UDP. Hyper-V
+// reserves ranges of 100 ports for UDP alone, often several in a row. Windows hands out the ports
+// for TCP in ascending order, so the tries must outlast all these ranges.
+const portTries = 2000
 
 // keepAlive detects a dead peer on streams without a deadline, such as those of Raft's handlers:
 // docs/contributing/hazards.md, row 19. The kernel counts these times in whole seconds.
@@ -57,33 +56,23 @@ func (s system) Listen(bind string) (net.Listener, net.PacketConn, error) {
 	if anyPort {
 		tries = portTries
 	}
-	for range tries {
-		var l net.Listener
-		var p net.PacketConn
-		l, p, err = s.listenOnce(host, port)
+	// TCP comes first, because a TCP port is more often in use.
+	for try := 1; ; try++ {
+		l, err := s.listen(net.JoinHostPort(host, port))
+		if err != nil {
+			return nil, nil, explainListen(bind, err)
+		}
+		got := strconv.Itoa(l.Addr().(*net.TCPAddr).Port)
+		p, err := s.listenPacket(net.JoinHostPort(host, got))
 		if err == nil {
 			return l, p, nil
 		}
-		if !inUse(err) {
-			break
+		l.Close()
+		anotherPortHelps := AddressInUse(err) || portForbidden(err)
+		if !anotherPortHelps || try == tries {
+			return nil, nil, explainListen(bind, err)
 		}
 	}
-	return nil, nil, explainListen(bind, err)
-}
-
-// listenOnce binds TCP and then UDP, because a TCP port is more often in use.
-func (s system) listenOnce(host, port string) (net.Listener, net.PacketConn, error) {
-	l, err := s.listen(net.JoinHostPort(host, port))
-	if err != nil {
-		return nil, nil, err
-	}
-	got := strconv.Itoa(l.Addr().(*net.TCPAddr).Port)
-	p, err := s.listenPacket(net.JoinHostPort(host, got))
-	if err != nil {
-		l.Close()
-		return nil, nil, err
-	}
-	return l, p, nil
 }
 
 func (system) Dial(ctx context.Context, addr string) (net.Conn, error) {
@@ -93,33 +82,15 @@ func (system) Dial(ctx context.Context, addr string) (net.Conn, error) {
 
 func (system) Hold() (io.Closer, error) { return os.Open(os.DevNull) }
 
-// OutOfFiles reports whether err says that no file descriptor is left.
-func OutOfFiles(err error) bool {
-	const windows = 4 // ERROR_TOO_MANY_OPEN_FILES
-	return isErrno(err, syscall.EMFILE, windows) || isErrno(err, syscall.ENFILE, windows)
-}
-
 // explainListen adds advice for the user to err.
 func explainListen(bind string, err error) error {
 	switch {
-	case inUse(err):
+	case AddressInUse(err):
 		return fmt.Errorf("listen on %s: %w: perhaps another process of this service already runs here; set another Bind, or port 0 to have a free one picked, and name that process in Peers to be in a cluster with it", bind, err)
-	case isErrno(err, syscall.EADDRNOTAVAIL, 10049):
+	case addressNotLocal(err):
 		return fmt.Errorf("listen on %s: %w: no interface of this machine has that address; set Bind to one that it has (and Advertise to what peers use)", bind, err)
-	case isErrno(err, syscall.EACCES, 10013):
-		return fmt.Errorf("listen on %s: %w: this user may not use that port; set a Bind with a port above 1023, or port 0", bind, err)
+	case portForbidden(err):
+		return fmt.Errorf("listen on %s: %w: this user may not use that port, or the system has reserved it; set a Bind with another port above 1023, or port 0", bind, err)
 	}
 	return fmt.Errorf("listen on %s: %w", bind, err)
-}
-
-func inUse(err error) bool { return isErrno(err, syscall.EADDRINUSE, 10048) }
-
-// isErrno reports whether err has the given error number. Windows needs its own numbers, because
-// its system calls never return constants such as syscall.EADDRINUSE.
-func isErrno(err error, unix, windows syscall.Errno) bool {
-	var errno syscall.Errno
-	if !errors.As(err, &errno) {
-		return false
-	}
-	return errno == unix || runtime.GOOS == "windows" && errno == windows
 }

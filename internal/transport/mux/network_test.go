@@ -3,6 +3,7 @@ package mux
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"os"
 	"strings"
@@ -31,38 +32,67 @@ func TestListenPicksOnePortForBoth(t *testing.T) {
 // port is a fake TCP listener. Other processes could take a real port at any time.
 type port struct {
 	net.Listener
-	open *int
+	number int
+	open   *int
 }
 
-func (port) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 7950} }
-func (p port) Close() error { *p.open--; return nil }
+func (p port) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: p.number} }
+func (p port) Close() error   { *p.open--; return nil }
+
+func bindError(errno syscall.Errno) error {
+	return &net.OpError{Op: "listen", Err: os.NewSyscallError("bind", errno)}
+}
 
 func TestListenTriesAnotherPort(t *testing.T) {
-	for bind, want := range map[string]int{"127.0.0.1:0": portTries, "127.0.0.1:": portTries, "127.0.0.1:7950": 1} {
-		// The first attempt with a free UDP port.
-		for _, free := range []int{1, 4, portTries, portTries + 1} {
-			open, tries := 0, 0
-			s := system{
-				listen: func(string) (net.Listener, error) { open++; return port{open: &open}, nil },
-				listenPacket: func(addr string) (net.PacketConn, error) {
-					if tries++; tries < free {
-						return nil, &net.OpError{Op: "listen", Err: os.NewSyscallError("bind", syscall.EADDRINUSE)}
-					}
-					if addr != "127.0.0.1:7950" {
-						t.Errorf("%s: UDP on %s", bind, addr)
-					}
-					return nil, nil
-				},
-			}
-			_, _, err := s.Listen(bind)
-			if free <= want {
-				if err != nil || tries != free || open != 1 {
-					t.Errorf("%s: %v after %d tries, %d ports open", bind, err, tries, open)
+	const firstPort = 50000
+	for _, c := range []struct {
+		bind      string
+		errno     syscall.Errno
+		refused   int // UDP ports, from firstPort on
+		wantTries int
+	}{
+		{"127.0.0.1:0", syscall.EADDRINUSE, 0, 1},
+		{"127.0.0.1:0", syscall.EADDRINUSE, 3, 4},
+		{"127.0.0.1:", syscall.EADDRINUSE, 3, 4},
+		{"127.0.0.1:0", syscall.EACCES, 3, 4},
+		{"127.0.0.1:0", 10013, 1000, 1001}, // Hyper-V has reserved ten ranges in a row
+		{"127.0.0.1:0", syscall.EADDRINUSE, portTries, portTries},
+		{"127.0.0.1:0", syscall.EMFILE, 3, 1},
+		{"127.0.0.1:50000", syscall.EADDRINUSE, 3, 1},
+		{"127.0.0.1:50000", syscall.EACCES, 3, 1},
+	} {
+		open, tries := 0, 0
+		s := system{
+			listen: func(string) (net.Listener, error) {
+				open++
+				return port{number: firstPort + tries, open: &open}, nil
+			},
+			listenPacket: func(addr string) (net.PacketConn, error) {
+				if addr != fmt.Sprint("127.0.0.1:", firstPort+tries) {
+					t.Errorf("%+v: UDP on %s", c, addr)
 				}
-			} else if !errors.Is(err, syscall.EADDRINUSE) || tries != want || open != 0 {
-				t.Errorf("%s: %v after %d tries, %d ports open", bind, err, tries, open)
-			}
+				if tries++; tries <= c.refused {
+					return nil, bindError(c.errno)
+				}
+				return nil, nil
+			},
 		}
+		wantOpen, wantErr := 1, error(nil)
+		if c.wantTries <= c.refused {
+			wantOpen, wantErr = 0, c.errno
+		}
+		if _, _, err := s.Listen(c.bind); !errors.Is(err, wantErr) || tries != c.wantTries || open != wantOpen {
+			t.Errorf("%+v: %v after %d tries, %d ports open", c, err, tries, open)
+		}
+	}
+}
+
+// The system has searched all its ports for TCP, so another try would only take time.
+func TestListenGivesUpWithoutAPortForTCP(t *testing.T) {
+	tries := 0
+	s := system{listen: func(string) (net.Listener, error) { tries++; return nil, bindError(syscall.EADDRINUSE) }}
+	if _, _, err := s.Listen("127.0.0.1:0"); !errors.Is(err, syscall.EADDRINUSE) || tries != 1 {
+		t.Errorf("%v after %d tries", err, tries)
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"syscall"
 
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -116,9 +115,6 @@ func refusalName(r wire.Refusal) string {
 	}
 	return fmt.Sprintf("reason %d", r)
 }
-
-// NothingListens reports whether the error of a Dial shows that no program has the port.
-func NothingListens(err error) bool { return isErrno(err, syscall.ECONNREFUSED, 10061) }
 
 // IsAnotherProgram reports whether the error of a Dial shows that the port speaks another protocol.
 func IsAnotherProgram(err error) bool {
