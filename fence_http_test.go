@@ -340,12 +340,12 @@ func dialRawHTTP(t *testing.T, server *httptest.Server) rawHTTP {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { conn.Close() })
-	conn.SetDeadline(time.Now().Add(time.Minute)) // fails the test if a holder is blocked
 	return rawHTTP{t, conn, bufio.NewReader(conn)}
 }
 
 func (c rawHTTP) send(text string) {
 	c.t.Helper()
+	c.conn.SetDeadline(time.Now().Add(time.Minute)) // fails the test if a holder is blocked
 	if _, err := io.WriteString(c.conn, text); err != nil {
 		c.t.Fatal(err)
 	}

@@ -36,14 +36,18 @@ func lastLine(output string) string {
 func TestShowSucceedsWithCorrectCluster(t *testing.T) {
 	c := newFakeCluster()
 	out, code, folder := play(t, c, c.launch)
+	rejected, pause := " rejected=1 ", []string{"SIGSTOP to a holder, shop-", "Rejected"}
+	if !subprocess.CanPause {
+		rejected, pause = " rejected=0 ", []string{"skipped, this system can't pause a process"}
+	}
 	last := lastLine(out)
 	if code != 0 || !strings.HasPrefix(last, "OK served=") || !strings.Contains(last, " oversold=0 ") ||
-		!strings.Contains(last, " rejected=1 ") || !strings.HasSuffix(last, " seed=7") {
+		!strings.Contains(last, rejected) || !strings.HasSuffix(last, " seed=7") {
 		t.Fatalf("code %d, output:\n%s", code, out)
 	}
-	for _, want := range []string{"OVERSOLD by", "leads", "SIGKILL to the leader, shop-1", "Next grant after", "SIGSTOP to a holder, shop-", "Rejected",
-		"SIGKILL to 2 of 3 shops, all but shop-5", "shop-8 is process", "Sales went on by themselves", "0 too many"} {
-		if subprocess.CanPause && !strings.Contains(out, want) {
+	for _, want := range append(pause, "OVERSOLD by", "leads", "SIGKILL to the leader, shop-1", "Next grant after",
+		"SIGKILL to 2 of 3 shops, all but shop-5", "shop-8 is process", "Sales went on by themselves", "0 too many") {
+		if !strings.Contains(out, want) {
 			t.Errorf("no %q in the output:\n%s", want, out)
 		}
 	}
@@ -80,6 +84,9 @@ func TestShowDetectsFaultyCluster(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			c := newFakeCluster()
 			test.fault(c)
+			if c.neverExpire && !subprocess.CanPause {
+				t.Skip("this system cannot pause a process")
+			}
 			out, code, _ := play(t, c, c.launch)
 			if code == 0 || !strings.HasPrefix(lastLine(out), "BROKEN ") || !strings.Contains(out, test.want) {
 				t.Errorf("code %d, want %q in the output:\n%s", code, test.want, out)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -275,6 +276,9 @@ func testLateProcessBecomesVoter(t *testing.T) {
 // A process that restarts in place gets its name back at once, and the locks of its previous
 // instance are released.
 func TestRestartProvesDeath(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("this system has no boot ID, so nothing proves that a predecessor has ended")
+	}
 	t.Parallel()
 	inBothModes(t, func(t *testing.T, ms *members) {
 		ctx := testContext(t, 30*time.Second)

@@ -12,6 +12,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -100,7 +101,7 @@ func TestFailedJoin(t *testing.T) {
 				}
 				t.Cleanup(func() { l.Close() })
 			},
-			phrases: []string{"Config.Bind", "$bind", "in use", "port 0", "Peers"},
+			phrases: []string{"Config.Bind", "$bind", "another process", "port 0", "Peers"},
 			held:    true,
 		},
 		{
@@ -112,7 +113,7 @@ func TestFailedJoin(t *testing.T) {
 				}
 				t.Cleanup(func() { p.Close() })
 			},
-			phrases: []string{"Config.Bind", "$bind", "in use", "port 0", "Peers"},
+			phrases: []string{"Config.Bind", "$bind", "another process", "port 0", "Peers"},
 			held:    true,
 		},
 		{
@@ -313,8 +314,8 @@ func TestFailedJoin(t *testing.T) {
 			about := filepath.Dir(cfg.DataDir)
 			if strings.HasPrefix(cfg.DataDir, top) {
 				about = top
-			} else if i := strings.LastIndex(about, "/file"); i > 0 {
-				about = about[:i]
+			} else if filepath.Base(about) == "file" {
+				about = filepath.Dir(about)
 			}
 			before := tree(t, about)
 			bind := cfg.Bind
@@ -340,7 +341,7 @@ func TestFailedJoin(t *testing.T) {
 					t.Fatal("Join succeeded")
 				}
 				t.Log(err)
-				r := strings.NewReplacer("$bind", bind, "$dir", cfg.DataDir, "$peer", ports[1])
+				r := strings.NewReplacer("$bind", bind, "$dir", strconv.Quote(cfg.DataDir), "$peer", ports[1])
 				for _, is := range c.is {
 					fixture.WantError(t, "Join", err, is)
 				}
@@ -479,7 +480,7 @@ func TestPeersFile(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "peers")
 	read := distlock.PeersFile(file)
-	if _, err := read(t.Context()); !errors.Is(err, os.ErrNotExist) || !strings.Contains(err.Error(), file) {
+	if _, err := read(t.Context()); !errors.Is(err, os.ErrNotExist) || !strings.Contains(err.Error(), strconv.Quote(file)) {
 		t.Errorf("a file that is not there: %v", err)
 	}
 	write := func(text string) { // atomically, like a deployment tool

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -29,7 +30,7 @@ func TestDirLockKeepsOthersOut(t *testing.T) {
 		t.Fatalf("ID %q", l.ID())
 	}
 	_, err = LockDir(dir)
-	if !errors.Is(err, ErrLocked) || !strings.Contains(err.Error(), fmt.Sprint("process ", os.Getpid())) || !strings.Contains(err.Error(), dir) {
+	if !errors.Is(err, ErrLocked) || !strings.Contains(err.Error(), fmt.Sprint("process ", os.Getpid())) || !strings.Contains(err.Error(), strconv.Quote(dir)) {
 		t.Fatal(err)
 	}
 	mustDo(t, l.Release())
@@ -102,7 +103,7 @@ func TestForeignDirectories(t *testing.T) {
 				mustDo(t, l.Release())
 				return
 			}
-			if err == nil || !strings.Contains(err.Error(), dir) || !strings.Contains(err.Error(), "empty directory") {
+			if err == nil || !strings.Contains(err.Error(), strconv.Quote(dir)) || !strings.Contains(err.Error(), "empty directory") {
 				t.Fatal(err)
 			}
 			if left, _ := os.ReadDir(dir); len(left) != len(c.files) {
@@ -115,11 +116,10 @@ func TestForeignDirectories(t *testing.T) {
 func TestUnusableDirectories(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "file")
 	mustDo(t, os.WriteFile(file, nil, 0o600))
-	if _, err := LockDir(file); err == nil || !strings.Contains(err.Error(), file) {
-		t.Fatal(err)
-	}
-	if _, err := LockDir(filepath.Join(file, "below")); err == nil || !strings.Contains(err.Error(), file) {
-		t.Fatal(err)
+	for _, dir := range []string{file, filepath.Join(file, "below")} {
+		if _, err := LockDir(dir); err == nil || !strings.Contains(err.Error(), strconv.Quote(dir)) {
+			t.Fatal(err)
+		}
 	}
 }
 
@@ -131,7 +131,7 @@ func TestUnwritableDirectory(t *testing.T) {
 		defer os.Chmod(dir, 0o700)
 		_, err = LockDir(dir)
 	}
-	if err == nil || !strings.Contains(err.Error(), dir) || !strings.Contains(err.Error(), "can't be written") ||
+	if err == nil || !strings.Contains(err.Error(), strconv.Quote(dir)) || !strings.Contains(err.Error(), "can't be written") ||
 		!strings.Contains(err.Error(), "another directory") || !errors.Is(err, os.ErrPermission) {
 		t.Fatal(err)
 	}
@@ -155,12 +155,12 @@ func TestIdentity(t *testing.T) {
 		t.Fatal(info.Mode(), err)
 	}
 	mustDo(t, got.CheckGroup(dir, "shop"))
-	if err := got.CheckGroup(dir, "bank"); err == nil || !strings.Contains(err.Error(), dir) || !strings.Contains(err.Error(), "shop") {
+	if err := got.CheckGroup(dir, "bank"); err == nil || !strings.Contains(err.Error(), strconv.Quote(dir)) || !strings.Contains(err.Error(), "shop") {
 		t.Fatal(err)
 	}
 	mustDo(t, got.CheckName(dir, "web-1"))
 	mustDo(t, Identity{}.CheckName(dir, "web-1"))
-	if err := got.CheckName(dir, "web-2"); err == nil || !strings.Contains(err.Error(), dir) || !strings.Contains(err.Error(), `"web-1"`) ||
+	if err := got.CheckName(dir, "web-2"); err == nil || !strings.Contains(err.Error(), strconv.Quote(dir)) || !strings.Contains(err.Error(), `"web-1"`) ||
 		!strings.Contains(err.Error(), `"web-2"`) || !strings.Contains(err.Error(), "empty directory") {
 		t.Fatal(err)
 	}
@@ -191,7 +191,7 @@ func TestDamagedIdentity(t *testing.T) {
 		t.Helper()
 		mustDo(t, os.WriteFile(path, p, 0o600))
 		_, ok, err := LoadIdentity(dir)
-		if ok || err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), dir) {
+		if ok || err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), strconv.Quote(dir)) {
 			t.Fatal(ok, err)
 		}
 		if err := SaveIdentity(dir, Identity{Server: wire.NewUUID()}); err == nil {

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -193,7 +194,7 @@ func TestOpenTwiceIsLocked(t *testing.T) {
 	dir := t.TempDir()
 	openTest(t, dir)
 	virtualtime.Test(t, func(t *testing.T) { // OpenDisk waits for lockTimeout
-		if _, err := OpenDisk(dir); !errors.Is(err, ErrLocked) || !strings.Contains(err.Error(), dir) {
+		if _, err := OpenDisk(dir); !errors.Is(err, ErrLocked) || !strings.Contains(err.Error(), strconv.Quote(dir)) {
 			t.Fatal(err)
 		}
 	})
@@ -210,7 +211,7 @@ func TestLogAndIdentityBelongTogether(t *testing.T) {
 	fails := func(t *testing.T, dir, text string) {
 		t.Helper()
 		_, err := OpenDisk(dir)
-		if err == nil || !strings.Contains(err.Error(), text) || !strings.Contains(err.Error(), moveAway) || !strings.Contains(err.Error(), dir) {
+		if err == nil || !strings.Contains(err.Error(), text) || !strings.Contains(err.Error(), moveAway) || !strings.Contains(err.Error(), strconv.Quote(dir)) {
 			t.Fatal(err)
 		}
 	}

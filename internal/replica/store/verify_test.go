@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -126,7 +127,7 @@ func TestDamagedFiles(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			mustDo(t, os.WriteFile(path, content, 0o600))
 			_, err := OpenDisk(dir)
-			if err == nil || !strings.Contains(err.Error(), "corrupt") || !strings.Contains(err.Error(), moveAway) || !strings.Contains(err.Error(), dir) {
+			if err == nil || !strings.Contains(err.Error(), "corrupt") || !strings.Contains(err.Error(), moveAway) || !strings.Contains(err.Error(), strconv.Quote(dir)) {
 				t.Fatal(err)
 			}
 			if after, err := os.ReadFile(path); err != nil || !bytes.Equal(after, content) {

@@ -129,8 +129,8 @@ func TestPausedChildAnswersAfterResume(t *testing.T) {
 
 // The shared output ends only when the parent and its paused child have both exited.
 func TestPausedChildEndsWithAKilledParent(t *testing.T) {
-	if !CanPause {
-		t.Skip("this system cannot pause a process")
+	if runtime.GOOS != "linux" { // elsewhere it depends on who adopts the child, and on when it stops
+		t.Skip("this system has no signal for the death of a parent")
 	}
 	parent, p := start(t, as("parent"))
 	if err := parent.Kill(); err != nil {

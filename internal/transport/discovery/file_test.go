@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -47,7 +48,7 @@ func TestReadFile(t *testing.T) {
 					t.Errorf("the error doesn't say %q: %v", part, err)
 				}
 			}
-			if err != nil && (!strings.Contains(err.Error(), path) || len(err.Error()) > 8192) {
+			if err != nil && (!strings.Contains(err.Error(), strconv.Quote(path)) || len(err.Error()) > 8192) {
 				t.Errorf("an error of %d bytes, which must name %s", len(err.Error()), path)
 			}
 		})
@@ -55,12 +56,13 @@ func TestReadFile(t *testing.T) {
 }
 
 func TestReadFileThatCannotBeRead(t *testing.T) {
-	missing := filepath.Join(t.TempDir(), "peers")
-	if got, err := ReadPeersFile(missing); got != nil || !errors.Is(err, fs.ErrNotExist) || strings.Count(err.Error(), missing) != 1 {
+	missing := filepath.Join(t.TempDir(), "absent")
+	if got, err := ReadPeersFile(missing); got != nil || !errors.Is(err, fs.ErrNotExist) ||
+		!strings.Contains(err.Error(), strconv.Quote(missing)) || strings.Count(err.Error(), "absent") != 1 {
 		t.Errorf("missing: %q, %v", got, err)
 	}
 	dir := t.TempDir()
-	if got, err := ReadPeersFile(dir); got != nil || err == nil || !strings.Contains(err.Error(), dir) || !strings.Contains(err.Error(), "not a file") {
+	if got, err := ReadPeersFile(dir); got != nil || err == nil || !strings.Contains(err.Error(), strconv.Quote(dir)) || !strings.Contains(err.Error(), "not a file") {
 		t.Errorf("a directory: %q, %v", got, err)
 	}
 }
