@@ -18,7 +18,7 @@ jobs:
     outputs:
       steps: ${{ steps.list.outputs.steps }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - id: list
         shell: bash
         run: .ci/run --list ${ALL:+all} | jq -Rnr '"steps=\([inputs])"' >>"$GITHUB_OUTPUT"
@@ -34,14 +34,14 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 130
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # the steps api, compat and release need earlier commits
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v7
         with:
           go-version: "1.26.x"
           cache: false # its key would be the same for all steps
-      - uses: actions/cache@v4
+      - uses: actions/cache@v6
         with:
           path: |
             ~/go/pkg/mod
@@ -50,13 +50,29 @@ jobs:
           restore-keys: go-${{ matrix.step }}-
       - name: Install micromamba, which provides the Kubernetes API server, Valkey and the oldest Go
         if: matrix.step == 'apiserver' || matrix.step == 'external' || matrix.step == 'oldest-go'
-        uses: mamba-org/setup-micromamba@v3.0.0
+        uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - run: .ci/run ${{ matrix.step }}
         env:
           # Nobody reads the log of a job that passes. But kube needs cgroup v1, which this runner lacks.
           SKIPS: ${{ matrix.step == 'kube' && 'report' || 'fail' }}
+  # This job runs the command of the README, because .ci/run needs Linux. "passed" does not require it,
+  # because these tests have never run on a real Mac or on Windows.
+  laptop:
+    name: go test on ${{ matrix.system }}
+    strategy:
+      fail-fast: false
+      matrix:
+        system: [macos-26, windows-2025]
+    runs-on: ${{ matrix.system }}
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v7
+      - uses: actions/setup-go@v7
+        with:
+          go-version: "1.26.x"
+      - run: go test ./...
   passed: # the one check that a protected branch must require
     needs: step
     if: always()
