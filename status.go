@@ -170,11 +170,12 @@ type Holder struct {
 	Caller   string // file and line of the lock call, if it had the option Caller
 
 	// ExpiresIn is about how long a grant with TTL or Detached still lasts, for display and for a
-	// Retry-After header. It is at least 1 ms, or zero for other grants and if the leader is too old
-	// to tell.
+	// Retry-After header. It does not include the Cooldown. Zero means unknown, as for other grants
+	// and if the leader is too old to tell.
 	//
-	// It does not include the Cooldown. A TTL counts from Since, because only the holder's process
-	// knows that Lock.Extend or Adopt has restarted it. For a Detached lock, each Extend counts.
+	// For a Detached lock, each Extend counts. A TTL counts from Since, because only the holder's
+	// process knows that Lock.Extend or Adopt has restarted it. So ExpiresIn is zero once that first
+	// TTL has passed.
 	ExpiresIn time.Duration
 }
 

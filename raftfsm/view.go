@@ -44,13 +44,14 @@ type GrantInfo struct {
 	Left int64
 }
 
-// LeftAt is Left, also for a grant with a TTL. wall is the leader's clock, in µs since 1970.
+// LeftAt is Left, also for a grant with a TTL. wall is the leader's clock, in µs since 1970. The
+// result is 0 once that TTL has passed, because only the holder knows how far it has extended it.
 func (g GrantInfo) LeftAt(wall int64) int64 {
 	if g.Detached || g.TTL == 0 {
 		return g.Left
 	}
 	age := max(0, wall-g.Since) / 1000 // the clock of an earlier leader may have been ahead
-	return max(1, g.TTL-age)
+	return max(0, g.TTL-age)
 }
 
 // WaiterInfo is a request in a key's queue.

@@ -37,7 +37,7 @@ func TestVirtualExpiresIn(t *testing.T) {
 		m.lockWith("plain", distlock.Cooldown(time.Hour))
 		m.lockWith("ttl", distlock.TTL(time.Minute))
 		detached := m.lockWith("detached", distlock.Detached(time.Minute), distlock.Cooldown(time.Hour))
-		w.succeeds(m.lockWith("overdue", distlock.TTL(time.Second)).Extend(ctx, time.Hour))
+		w.succeeds(m.lockWith("extended", distlock.TTL(time.Second)).Extend(ctx, time.Hour))
 		changes, err := m.cluster().WatchHolders(ctx, "detached")
 		w.succeeds(err)
 		<-changes
@@ -46,7 +46,7 @@ func TestVirtualExpiresIn(t *testing.T) {
 		w.wantExpiresIn("ttl", 49*time.Second, 50*time.Second)
 		w.wantExpiresIn("detached", 49*time.Second, 50*time.Second)
 		w.wantExpiresIn("plain", 0, 0)
-		w.wantExpiresIn("overdue", time.Millisecond, time.Hour)
+		w.wantExpiresIn("extended", 0, 0) // only its holder knows the new end
 
 		all[0].crash()
 		time.Sleep(10 * time.Second)

@@ -170,16 +170,6 @@ func holderOf(g raftfsm.GrantInfo) diagnose.Holder {
 	}
 }
 
-// secondsLeft returns how long g still lasts, or 0 if no end is known. A grant that has outlived
-// its TTL was extended, or its process hangs. An operator must not expect it to end in a moment.
-func secondsLeft(g raftfsm.GrantInfo, now time.Time) float64 {
-	left := g.LeftAt(now.UnixMicro())
-	if left == 1 && !g.Detached {
-		return 0
-	}
-	return float64(left) / 1000
-}
-
 func keyOf(k raftfsm.Summary, now time.Time) diagnose.Key {
 	key := diagnose.Key{
 		Mode: modes[k.Mode], Limit: int(k.Limit), Waiters: k.AllWaiters, GaveUp: k.GaveUp, MoreHolders: k.MoreHolders,
@@ -188,7 +178,7 @@ func keyOf(k raftfsm.Summary, now time.Time) diagnose.Key {
 	key.Key, key.KeyBase64 = diagnose.Readable(k.Key)
 	for _, g := range k.Holders {
 		h := holderOf(g)
-		h.ExpiresIn = secondsLeft(g, now)
+		h.ExpiresIn = float64(g.LeftAt(now.UnixMicro())) / 1000
 		key.Holders = append(key.Holders, h)
 	}
 	for i, w := range k.Waiters {
