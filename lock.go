@@ -13,6 +13,8 @@ import (
 )
 
 // Locker has the methods of *Cluster that take locks. Adding a method is a breaking change.
+//
+// In a unit test, use distlocktest.NewLocker. A mock cannot make a working [Lock].
 type Locker interface {
 	// Lock waits until key is granted or ctx ends. See [Cluster.Lock].
 	Lock(ctx context.Context, key string, opts ...LockOption) (*Lock, error)
@@ -27,6 +29,9 @@ type Locker interface {
 var _ Locker = (*Cluster)(nil)
 
 // Lock is one grant. It is safe for concurrent use.
+//
+// Only a lock call makes a Lock, and the methods of a nil or empty one panic. A test gets real ones
+// without a cluster from distlocktest.NewLocker.
 type Lock struct {
 	cluster *Cluster
 	grant   *session.Grant
@@ -35,45 +40,57 @@ type Lock struct {
 	taker   session.Taker
 }
 
+// granted returns the grant of l. It panics if no lock call has made l, because methods such as
+// Fence have no error, and an invented result would let a test pass that takes no lock.
+func (l *Lock) granted() *session.Grant {
+	if l == nil || l.grant == nil {
+		panic("distlock: this Lock is nil or empty: check the error of the lock call; " +
+			"in a test, use distlocktest.NewLocker instead of a mock")
+	}
+	return l.grant
+}
+
 // Key returns the locked key. For a lock from LockAll, it returns the first key.
 func (l *Lock) Key() string {
+	grant := l.granted()
 	if l.keys != nil {
 		return (*l.keys)[0]
 	}
-	return l.grant.Key()
+	return grant.Key()
 }
 
 // Keys returns all locked keys, without duplicates.
 func (l *Lock) Keys() []string {
+	grant := l.granted()
 	if l.keys != nil {
 		return slices.Clone(*l.keys)
 	}
-	return l.grant.Keys()
+	return grant.Keys()
 }
 
 // Mode returns the kind of the lock. It is SharedMode after Downgrade.
-func (l *Lock) Mode() Mode { return modes[l.grant.Mode()] }
+func (l *Lock) Mode() Mode { return modes[l.granted().Mode()] }
 
 // Fence returns the lock's fencing token, which is greater than those of all earlier grants in the
 // cluster. Pass it to the protected resource, and let the resource reject smaller fences (see
 // Guard). Nothing else protects against a holder that was paused until its lock expired.
-func (l *Lock) Fence() Fence { return Fence(l.grant.Fence()) }
+func (l *Lock) Fence() Fence { return Fence(l.granted().Fence()) }
 
 // Done returns a channel that is closed when the caller can no longer rely on the lock. It is
 // closed before the next holder is granted the key, if this process is not paused and the rates of
 // the clocks differ by less than a fifth.
-func (l *Lock) Done() <-chan struct{} { return l.grant.Done() }
+func (l *Lock) Done() <-chan struct{} { return l.granted().Done() }
 
 // Err returns nil until Done is closed. Then it returns an error that matches ErrUnlocked,
 // ErrExpired, ErrForced, ErrMoved, ErrSessionLost or ErrClosed.
-func (l *Lock) Err() error { return l.grant.Err() }
+func (l *Lock) Err() error { return l.granted().Err() }
 
 // Context returns a context that ends with parent, and with l before the next holder is granted the
 // key. Its cause is then l.Err(), or ErrLeaving if Leave is about to take l away. Locks that are
 // taken with it count as nested (see Cluster.Lock), and FenceFrom returns l's fence. It costs no
 // goroutine, and memory until it ends. The methods of parent must not call this package.
 func (l *Lock) Context(parent context.Context) context.Context {
-	return withLock(l.grant.Context(parent), l)
+	return withLock(l.granted().Context(parent), l)
 }
 
 // Unlock closes Done, sends the release, and blocks until the release is committed. ctx limits only
@@ -84,7 +101,7 @@ func (l *Lock) Context(parent context.Context) context.Context {
 // If the lock was lost, the error matches ErrNotHeld and the reason that Err returns. A Detached
 // lock may stay locked in the cluster after ErrExpired or ErrSessionLost. Unlock then releases it
 // in the background, unless another process has adopted it.
-func (l *Lock) Unlock(ctx context.Context) error { return l.grant.Release(ctx) }
+func (l *Lock) Unlock(ctx context.Context) error { return l.granted().Release(ctx) }
 
 // Extend makes the lock expire ttl from now, even if it had no TTL. ttl is more than zero and at
 // most 30 days. If the lock was lost, the error matches ErrNotHeld and the reason that Err returns.
@@ -93,12 +110,13 @@ func (l *Lock) Unlock(ctx context.Context) error { return l.grant.Release(ctx) }
 // out may still be committed later, and so shorten the lock. Until the commit, Done follows the
 // earlier of the two times. Other locks have a local timer, so Extend returns at once.
 func (l *Lock) Extend(ctx context.Context, ttl time.Duration) error {
+	grant := l.granted()
 	var errs input.Errors
 	checkTime(&errs, "Extend", ttl, 1)
 	if err := errs.Err(); err != nil {
 		return err
 	}
-	return l.grant.Extend(ctx, ttl)
+	return grant.Extend(ctx, ttl)
 }
 
 // Downgrade turns an exclusive lock into a shared one, atomically and with the same fence. Waiting
@@ -107,11 +125,11 @@ func (l *Lock) Extend(ctx context.Context, ttl time.Duration) error {
 //
 // Downgrade returns nil for a shared lock and ErrInvalid for a semaphore. If the lock was lost, the
 // error matches ErrNotHeld and the reason that Err returns.
-func (l *Lock) Downgrade(ctx context.Context) error { return l.grant.Downgrade(ctx) }
+func (l *Lock) Downgrade(ctx context.Context) error { return l.granted().Downgrade(ctx) }
 
 // Handle returns the lock's handle. The handle cannot be derived from the fence. It stays the same
 // after Adopt, and is valid until the grant ends.
-func (l *Lock) Handle() Handle { return Handle(l.grant.Handle().String()) }
+func (l *Lock) Handle() Handle { return Handle(l.granted().Handle().String()) }
 
 // Handle is opaque text that identifies a grant. Any process of the cluster that has the handle can
 // pass it to Cluster.Release, Cluster.Extend or Cluster.Adopt.
