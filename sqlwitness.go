@@ -9,9 +9,11 @@ import (
 
 // SQLWitness is a [Witness] that keeps one row for each group in a table of your database:
 //
-//	pool, err := sql.Open("pgx", dsn) // only for the witness
-//	…
-//	config.Witness = distlock.SQLWitness{DB: pool, Dialect: distlock.Postgres}
+//	if config.Bind != "" { // a laptop must not take the record of a deployed service
+//		pool, err := sql.Open("pgx", dsn) // only for the witness
+//		…
+//		config.Witness = distlock.SQLWitness{DB: pool, Dialect: distlock.Postgres}
+//	}
 //
 // An invalid field stops the Cluster just after Start. Other mistakes, such as a Dialect that does
 // not fit the driver, let the process wait, and its log says why.

@@ -127,6 +127,7 @@ func (s start) config(pool *sql.DB) distlock.Config {
 	c := distlock.Config{
 		Name: s.Name, Bind: "127.0.0.1:0", SessionTTL: sessionTTL, JoinTimeout: stepTimeout,
 		Witness: distlock.SQLWitness{DB: pool, Dialect: s.Ledger.Database},
+		Expect:  1, // the first shop runs alone on loopback for a moment, which needs no warning
 	}
 	if s.Logged {
 		c.Logger = slog.New(slog.NewTextHandler(os.Stderr, nil)).With("shop", s.Name)

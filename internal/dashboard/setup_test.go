@@ -32,29 +32,36 @@ func TestMistypedSettingsAreFindings(t *testing.T) {
 // The processes of distlocktest have no findings about their setup, so these are real ones.
 func TestProcessThatRunsAloneSaysSo(t *testing.T) {
 	for name, c := range map[string]struct {
-		expect int
-		alone  bool
-	}{"by default": {0, true}, "on purpose": {1, false}} {
+		expect  int
+		witness distlock.Witness
+		help    string // "" if the process is green
+	}{
+		"by default":                 {0, nil, "Set Peers or Discover"},
+		"on purpose":                 {1, nil, ""},
+		"with a witness":             {0, distlocktest.NewWitness(), "Set Bind, Group and Secret"},
+		"on purpose, with a witness": {1, distlocktest.NewWitness(), ""},
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+			alone := c.help != ""
 			var log fixture.Log
-			m, err := distlock.Join(distlock.Config{Bind: "127.0.0.1:0", Expect: c.expect, Logger: log.Logger()})
+			m, err := distlock.Join(distlock.Config{Bind: "127.0.0.1:0", Expect: c.expect, Witness: c.witness, Logger: log.Logger()})
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer m.Close()
 			logged := func() bool { return strings.Contains(log.String(), "cause=no-peers") }
-			for began := time.Now(); c.alone && !logged() && time.Since(began) < 10*time.Second; {
+			for began := time.Now(); alone && !logged() && time.Since(began) < 10*time.Second; {
 				time.Sleep(10 * time.Millisecond)
 			}
-			if c.alone {
-				wantAnswer(t, m, "", "▲ Locks are granted, but this process .*runs alone", "set Expect to 1", "!If one fails")
+			if alone {
+				wantAnswer(t, m, "", "▲ Locks are granted, but this process .*runs alone", c.help, "set Expect to 1", "!If one fails")
 				wantAnswer(t, m, "metrics", `(?m)^distlock_cluster_alone\{.*\} 1$`)
 			} else {
 				wantAnswer(t, m, "", `● Locks are granted\.`)
 				wantAnswer(t, m, "metrics", `(?m)^distlock_cluster_alone\{.*\} 0$`)
 			}
-			if logged() != c.alone {
+			if logged() != alone {
 				t.Errorf("the log is:\n%s", &log)
 			}
 		})

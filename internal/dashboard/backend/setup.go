@@ -51,8 +51,10 @@ func (r *recorder) watchSetup(now time.Time) {
 
 // mayHaveRisks reports whether the setup deserves a look. That of a test does not. On loopback the
 // only risk is a process that runs alone by mistake: an empty environment gives just that.
+// A witness does not help there, because such a process also has the default Group, and so another
+// record than its service.
 func (r *recorder) mayHaveRisks() bool {
-	aloneByMistake := r.hasNoPeers() && !r.cfg.HasWitness && !r.cfg.Setup.MeantAlone
+	aloneByMistake := r.hasNoPeers() && !r.cfg.Setup.MeantAlone
 	return !r.cfg.Hooks.NoSetupWarnings && (!r.isOnLoopback() || aloneByMistake)
 }
 
@@ -75,7 +77,7 @@ func addMistakes(v *diagnose.Facts, member string, texts []string) {
 // setupOf describes the deployment as the leader of term sees it. It updates r.unlisted.
 func (r *recorder) setupOf(term *leader.Term, now time.Time) diagnose.Setup {
 	if r.isOnLoopback() {
-		return diagnose.Setup{Loopback: true, NoPeers: true}
+		return diagnose.Setup{Loopback: true, NoPeers: true, Witness: r.cfg.HasWitness}
 	}
 	voters := r.bootstrap.voters()
 	state := term.View()

@@ -16,10 +16,10 @@ type Setup struct {
 	NoPeers     bool     // the only process has neither Peers nor Discover
 	Together    []string // the largest group of voters on one machine
 	Misdirected []string // listed addresses at which another program answers
-	Witness     bool     // the witness keeps the cluster from splitting
+	Witness     bool     // the witness keeps the cluster from splitting; on loopback, it is configured
 	UDPBlocked  bool     // probes of the leader fail over UDP, and work over TCP
 	Durable     bool
-	Loopback    bool // other machines cannot reach the process, so only NoPeers is set
+	Loopback    bool // other machines cannot reach the process, so only NoPeers and Witness are set
 }
 
 // riskHeadlines continues the headline, for those IDs of Risks that leave the cluster one fault
@@ -29,8 +29,9 @@ var riskHeadlines = map[string]string{
 	"one-machine": "most voters share a machine",
 }
 
-// RunsAlone reports whether the cluster is one process that cannot find others. s may be nil.
-func (s *Setup) RunsAlone() bool { return s != nil && s.NoPeers && !s.Witness }
+// RunsAlone reports whether the cluster is one process that cannot find others. A witness leads to
+// those of other machines only if they can reach the process. s may be nil.
+func (s *Setup) RunsAlone() bool { return s != nil && s.NoPeers && (s.Loopback || !s.Witness) }
 
 // Risks returns the findings about s, for the dashboard and the log. s may be nil.
 func (s *Setup) Risks() (all []Finding) {
@@ -53,6 +54,10 @@ func (s *Setup) Risks() (all []Finding) {
 	const ownCluster = " Each such process is a cluster of its own, so two of them can hold the same key."
 	switch {
 	case !s.RunsAlone():
+	case s.Witness:
+		add("no-peers", "This process has a witness, but listens on loopback, and runs alone. "+
+			"If it lacks the settings of its service, it can hold the same key as a process of that service.",
+			"Set Bind, Group and Secret as in the other processes. For a single process, set Expect to 1.")
 	case s.Loopback:
 		add("no-peers", "This process has no peers, and runs alone."+ownCluster,
 			"Set Peers or Discover, and Bind if there are several machines. For a single process, set Expect to 1.")
