@@ -121,7 +121,7 @@ func (gr *Grace) endOrOvertake(ctx context.Context, term *leader.Term, own, othe
 		return nil
 	}
 	if gr.meetingLog.Due(time.Now(), other.Cluster.String()) || !wins {
-		gr.cfg.Logger.Error(advice.Meeting(own, other), "member", other.Name, "addr", other.Addr)
+		gr.logMeeting(own, other)
 	}
 	if wins {
 		return term.RaiseFences(ctx, other.LastFence)
@@ -129,6 +129,16 @@ func (gr *Grace) endOrOvertake(ctx context.Context, term *leader.Term, own, othe
 	gr.peers.Remember(other.Leader, other.Addr) // gossip finds the winner there
 	_, err := term.Propose(ctx, raftfsm.Retire{Term: term.Number})
 	return err
+}
+
+// logMeeting logs which cluster ends. That is an error only if the cluster has granted a lock:
+// processes that start at the same moment can found two clusters, which merge without harm.
+func (gr *Grace) logMeeting(own, other rules.Summary) {
+	if own.LoserHasGranted(other) {
+		gr.cfg.Logger.Error(advice.Meeting(own, other), "member", other.Name, "addr", other.Addr)
+		return
+	}
+	gr.cfg.Logger.Info(advice.Meeting(own, other), "member", other.Name, "addr", other.Addr)
 }
 
 // findOtherLeader is connectToOtherLeader for a caller that needs no connection.

@@ -486,13 +486,17 @@ func (w *world) wantWinner(winner, loser *side) {
 			w.errorf("%s keeps no copy of its log", m.cfg.Name)
 		}
 	}
+	level := slog.LevelError
+	if len(loser.held) == 0 { // no lock is lost, and none had two holders
+		level = slog.LevelInfo
+	}
 	lines := w.logs.take()
 	for outcome, s := range map[string]*side{"the other cluster ends": winner, "this cluster ends": loser} {
 		if !slices.ContainsFunc(lines, func(l logLine) bool {
-			return l.record != nil && l.record.Level == slog.LevelError && slices.Contains(s.members, w.members[l.member]) &&
+			return l.record != nil && l.record.Level == level && slices.Contains(s.members, w.members[l.member]) &&
 				strings.Contains(l.record.Message, clustersMet+": "+outcome)
 		}) {
-			w.errorf("none of %s logs the error %q", addressesOf(s.members), outcome)
+			w.errorf("none of %s logs %q at the level %s", addressesOf(s.members), outcome, level)
 		}
 	}
 }
@@ -535,6 +539,24 @@ func TestVirtualTwoClustersMeet(t *testing.T) {
 		winner.listed.list(w.members...)
 		loser.listed.list(w.members...)
 		w.wantWinner(winner, loser)
+	})
+}
+
+// Processes that start at the same moment can found two clusters, which meet before any grant.
+func TestVirtualTwoUnusedClustersMeetWithoutAnError(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		winner, loser := w.addSide(false), w.addSide(false, wallAhead(time.Hour))
+		startAll(w.members)
+		w.within(5*time.Second, "both clusters are in their grace periods", func() bool {
+			return !slices.ContainsFunc(w.members, func(m *member) bool { return !m.ownNode().HasSession() })
+		})
+		winner.cluster = winner.members[0].clusterID()
+		winner.listed.list(w.members...)
+		loser.listed.list(w.members...)
+		w.wantWinner(winner, loser)
+		if log := w.logs.String(); strings.Contains(log, "ERROR") || strings.Contains(log, "locks are lost") {
+			w.errorf("the log reports harm")
+		}
 	})
 }
 

@@ -34,12 +34,18 @@ func DelayByWitness(err error) string { return wire.GracePeriodText + ": " + err
 
 // Meeting says what follows from a meeting of the own cluster with another one.
 func Meeting(own, other rules.Summary) string {
-	outcome := "this cluster ends, all its locks are lost, and its processes join the other one"
-	if other.EndsFor(own) {
+	outcome := "this cluster ends, and its processes join the other one"
+	switch {
+	case other.EndsFor(own):
 		outcome = "the other cluster ends, and its processes join this one"
+	case own.Granted:
+		outcome = "this cluster ends, all its locks are lost, and its processes join the other one"
 	}
-	if own.BothMayHaveGranted(other) {
+	switch {
+	case own.BothMayHaveGranted(other):
 		outcome += "; a lock may have had two holders"
+	case !own.LoserHasGranted(other):
+		outcome += "; no action is needed, because the cluster that ends has granted no lock"
 	}
 	return "two clusters of one group have met: " + outcome
 }

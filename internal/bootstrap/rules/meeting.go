@@ -83,6 +83,11 @@ func (s Summary) Beats(o Summary) bool {
 	return s.Cluster.Less(o.Cluster)
 }
 
+// LoserHasGranted reports whether the one of the two clusters that ends has granted a lock.
+func (s Summary) LoserHasGranted(o Summary) bool {
+	return s.EndsFor(o) && s.Granted || o.EndsFor(s) && o.Granted
+}
+
 // BothMayHaveGranted reports whether a lock may have had a holder in each cluster. s is the own
 // cluster. A leader that cannot end does not say whether it has granted.
 func (s Summary) BothMayHaveGranted(o Summary) bool { return s.Granted && (o.Granted || o.CannotEnd) }

@@ -134,3 +134,24 @@ func TestBothMayHaveGranted(t *testing.T) {
 		}
 	}
 }
+
+func TestLoserHasGranted(t *testing.T) {
+	older, younger := Summary{Bootstrapped: 1}, Summary{Bootstrapped: 2}
+	granted := func(s Summary) Summary {
+		s.Granted = true
+		return s
+	}
+	for name, c := range map[string]struct {
+		a, b Summary
+		want bool
+	}{
+		"neither has":                    {older, younger, false},
+		"only the winner":                {granted(younger), older, false},
+		"both have":                      {granted(older), granted(younger), true},
+		"it loses to an earlier release": {granted(older), Summary{CannotEnd: true}, true},
+	} {
+		if c.a.LoserHasGranted(c.b) != c.want || c.b.LoserHasGranted(c.a) != c.want {
+			t.Errorf("%s: want %t for both leaders", name, c.want)
+		}
+	}
+}
