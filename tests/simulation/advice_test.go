@@ -18,6 +18,7 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/advice"
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/harness/testhook"
+	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/transport/mux"
 )
 
@@ -39,6 +40,18 @@ func (w *world) wantLogged(text string) {
 	w.t.Helper()
 	if !strings.Contains(w.logs.String(), text) {
 		w.errorf("the log lacks %q", text)
+	}
+}
+
+// wantNoReformAdvised checks the log so far, and what each process says now.
+func (w *world) wantNoReformAdvised() {
+	w.t.Helper()
+	texts := w.logs.String()
+	for _, m := range w.running() {
+		texts += fmt.Sprintln(m.cluster().Status().Reason, m.overview().Findings)
+	}
+	if advised := regexp.MustCompile(`.*with Reform.*`).FindString(texts); advised != "" {
+		w.fatalf("Reform is advised early: %s", advised)
 	}
 }
 
@@ -102,15 +115,55 @@ func TestVirtualAdviceForUnaccountedAddresses(t *testing.T) {
 		time.Sleep(12 * time.Second)
 		seen := "10.0.0.4:7950 (no answer), 10.0.0.5:7950 (another program answers on this port)"
 		for _, m := range w.running() {
-			m.explains(seen, "confirm with Reform")
+			m.explains(seen, "make them answer")
 		}
 		w.wantLogged(seen)
+		w.wantNoReformAdvised() // the machines may still boot
 		if gone := w.members[2].overview().Gone; gone != nil {
 			w.errorf("Reform is offered early: %q", gone)
+		}
+		time.Sleep(advice.GoneAfter - time.Since(w.began))
+		for _, m := range w.running() {
+			m.explains(seen, "confirm with Reform")
 		}
 		w.members[2].confirmsGone("10.0.0.4:7950", "10.0.0.5:7950")
 		w.waitReady(w.members[0].cluster())
 		w.members[1].awaitOverview(5*time.Second, "other-program: Another program answers at 10.0.0.5:7950")
+	})
+}
+
+// A process with a slow disk belongs to its cluster before it has opened the log that names the
+// voters.
+func TestVirtualASlowStartAdvisesNoReform(t *testing.T) {
+	virtual(t, 2, func(w *world) {
+		w.add(3, onDisk, func(m *member) {
+			m.hooks.Store = func(s store.Store) store.Store {
+				time.Sleep(1500 * time.Millisecond)
+				return skipSync(s)
+			}
+		})
+		for range 2 { // the first start, and one from the disks
+			callStartOn(w.members...)
+			for range 20 {
+				time.Sleep(500 * time.Millisecond)
+				w.wantNoReformAdvised()
+			}
+			for _, m := range w.members {
+				w.waitReady(m.cluster())
+			}
+			for _, m := range w.members {
+				m.crash()
+			}
+		}
+	})
+}
+
+// A program that exits after a failed Join never waits for longer than that.
+func TestVirtualJoinAdvisesReformAtItsDefaultTimeout(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		w.add(3, func(m *member) { m.cfg.JoinTimeout = 0 })
+		w.net.Isolate(w.members[0].ip)
+		w.wantFailure("Join", w.members[0].join(context.Background()), "confirm with Reform", distlock.ErrNoQuorum)
 	})
 }
 
@@ -127,6 +180,9 @@ func TestVirtualAdviceInABlockedGracePeriod(t *testing.T) {
 		dns.set(append(slices.Clone(w.peers), "10.0.0.8:7950", "10.0.0.9:7950")...)
 		time.Sleep(12 * time.Second)
 		follower.explains("10.0.0.8:7950 (no answer), 10.0.0.9:7950 (no answer)")
+		w.wantNoReformAdvised()
+		time.Sleep(advice.GoneAfter)
+		follower.explains("confirm with Reform")
 		follower.confirmsGone("10.0.0.8:7950", "10.0.0.9:7950")
 		w.waitReady(follower.cluster())
 	})

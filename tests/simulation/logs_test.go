@@ -394,7 +394,7 @@ func TestVirtualLogsOfAGracePeriod(t *testing.T) {
 			w.net.Isolate("10.0.0.8")
 			w.net.Isolate("10.0.0.9")
 			dns.set(append(slices.Clone(w.peers), "10.0.0.8:7950", "10.0.0.9:7950")...)
-			time.Sleep(15 * time.Second)
+			time.Sleep(40 * time.Second)
 			d.shows(w.leader())
 			return w.leaderFirst()
 		})

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/bootstrap/advice"
 	"github.com/godistlock/distlock/internal/harness/fixture"
 	"github.com/godistlock/distlock/internal/harness/testhook"
 	"github.com/godistlock/distlock/internal/sim/simnet"
@@ -377,7 +378,7 @@ func TestLongReformWithoutAnyVoter(t *testing.T) {
 		}
 		wait := time.Duration(w.rng.IntN(60)) * time.Second
 		time.Sleep(wait)
-		if wait > fixture.JoinLogInterval && !strings.Contains(w.logs.String(), "file named reform") {
+		if wait > advice.GoneAfter+time.Second && !strings.Contains(w.logs.String(), "file named reform") {
 			w.errorf("the log does not say what to do")
 		}
 		if err := os.WriteFile(filepath.Join(client.cfg.DataDir, "reform"), nil, 0o600); err != nil {

@@ -25,7 +25,7 @@ func Delay(l rules.Leader, d rules.Delay, c Clock, witnessFailure error) string 
 	case d.Obstacle == rules.NoObstacle:
 		return text + ": its leader asks the listed addresses for another cluster"
 	}
-	return text + ": " + Obstacle(d.Obstacle, l.Roll)
+	return text + ": " + Obstacle(d.Obstacle, l.Roll, l.Now.Sub(l.TermBegan))
 }
 
 // DelayByWitness says that the grace period goes on, because err keeps the leader from writing the

@@ -6,8 +6,21 @@ import (
 	"time"
 )
 
-// GoneAfter is how long a cluster is without a leader before the advice names Reform.
+// GoneAfter is how long a cluster is without a leader before the dashboard offers Reform.
 const GoneAfter = 30 * time.Second
+
+// namesReformAfter is how long a process waits for silent processes before its advice names Reform.
+// They are silent in a normal start too, and Reform could then give a lock two holders. It is less
+// than GoneAfter, so that the error of a Join with the default timeout has the advice.
+const namesReformAfter = GoneAfter - 5*time.Second
+
+// lastResort returns reform, an advice that names Reform, or "" if the wait is too short for that.
+func lastResort(waited time.Duration, reform string) string {
+	if waited < namesReformAfter {
+		return ""
+	}
+	return reform
+}
 
 // Missing is a voter that takes no part in elections.
 type Missing struct {

@@ -120,9 +120,12 @@ func (p Process) nextStep(o Outage) string {
 	all := func(is func(Missing) bool) bool {
 		return !slices.ContainsFunc(missing, func(m Missing) bool { return !is(m) })
 	}
+	ifGone := lastResort(p.WaitedFor, "if they are gone for good, "+reform)
 	switch {
+	case o.Voters == 0 && p.WaitedFor < namesReformAfter: // it may still open its log
+		return "this process does not know yet who the voters are"
 	case o.Voters == 0:
-		return "this process does not know who the voters are: start or reconnect them; if they are gone for good, " + reform
+		return join("this process does not know who the voters are: start or reconnect them", ifGone)
 	case len(missing) == 0:
 		return "the voters answer this process, but do not elect a leader: check the network between them"
 	case all(func(m Missing) bool { return m.DiskHangs }):
@@ -132,12 +135,11 @@ func (p Process) nextStep(o Outage) string {
 	case slices.ContainsFunc(missing, func(m Missing) bool { return m.Mapped }):
 		return "ports are mapped, so a restart does not prove that the old process has stopped; if the missing voters have stopped, " + reform
 	case p.witnessDecides() && p.Alone: // the record has only the old addresses
-		return "start or reconnect the missing voters, with their data directories; if they all have new addresses, set Peers or Discover; " +
-			"if they are gone for good, " + reform
-	case p.WaitedFor < GoneAfter:
+		return join("start or reconnect the missing voters, with their data directories; if they all have new addresses, set Peers or Discover", ifGone)
+	case p.WaitedFor < namesReformAfter:
 		return "start or reconnect the missing voters"
 	case o.Durable:
-		return "start or reconnect the missing voters, with their data directories; if they are gone for good, " + reform
+		return join("start or reconnect the missing voters, with their data directories", ifGone)
 	}
 	return "start or reconnect the missing voters; if they are gone for good, or were replaced under new names or addresses, " + reform
 }

@@ -104,18 +104,10 @@ func (p Process) missingAddresses(rejected bool) string {
 	case tooFew && roll.AllPresent() && len(roll.Entries)+1 < p.Expect:
 		remedy = "Peers and Discover list no more processes: check them, start more, or lower Expect"
 	}
-	if !hasOtherRemedy && tooFew && p.WaitedFor >= GoneAfter {
-		reform = "to start without the missing processes, confirm with Reform that they have stopped"
+	if !hasOtherRemedy && tooFew {
+		reform = lastResort(p.WaitedFor, "to start without the missing processes, confirm with Reform that they have stopped")
 	}
-	return join(named, lookup, p.obstacleText(obstacle), remedy, reform)
-}
-
-// obstacleText is Obstacle, but it asks for no repair of a list that may only be late.
-func (p Process) obstacleText(o rules.Obstacle) string {
-	if o == rules.NothingListed && p.WaitedFor < GoneAfter {
-		return nothingListed + "; DNS can take some seconds to list a new process"
-	}
-	return Obstacle(o, p.Roll)
+	return join(named, lookup, Obstacle(obstacle, roll, p.WaitedFor), remedy, reform)
 }
 
 // DiskHangs explains why a process neither votes nor leads while a write to dir takes too long.

@@ -38,7 +38,7 @@ func SuccessorExists(name string) error {
 
 // OtherClusterAnswers refuses Reform, because the roll call r has found another cluster.
 func OtherClusterAnswers(r rules.Roll) error {
-	return fmt.Errorf("a process that answers has not stopped: %s", Obstacle(rules.OtherCluster, r))
+	return fmt.Errorf("a process that answers has not stopped: %s", Obstacle(rules.OtherCluster, r, 0))
 }
 
 // UnnamedAddresses refuses Reform, because the operator has not named the silent addresses.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/godistlock/distlock/internal/bootstrap/rules"
 )
@@ -54,19 +55,25 @@ func entries(all []rules.Entry) string {
 
 const nothingListed = "Peers and Discover list no process, not even this one, so a cluster may run that this process cannot find"
 
-// Obstacle explains o, an obstacle of r, and says what an operator can do. It returns "" for
-// rules.NoObstacle.
-func Obstacle(o rules.Obstacle, r rules.Roll) string {
+// Obstacle explains o, an obstacle of r, and says what an operator can do. waited is how long the
+// process has been waiting. It returns "" for rules.NoObstacle.
+func Obstacle(o rules.Obstacle, r rules.Roll, waited time.Duration) string {
 	switch o {
 	case rules.OtherCluster:
 		return "another cluster of this group runs; if it has no leader, start or reconnect its voters, or stop these processes: " + entries(r.Foreign())
 	case rules.UnaccountedAddresses:
 		remedy := "make them answer, remove them from Peers or Discover, or confirm with Reform that their processes have stopped"
-		if r.HasOtherSecret() {
+		switch {
+		case r.HasOtherSecret():
 			remedy = "give all processes the same Secret, or remove the addresses from Peers or Discover"
+		case waited < namesReformAfter:
+			remedy = "make them answer, or remove them from Peers or Discover"
 		}
 		return "another cluster may run at addresses that are unaccounted for; " + remedy + ": " + entries(r.Failed())
 	case rules.NothingListed:
+		if waited < namesReformAfter {
+			return nothingListed + "; DNS can take some seconds to list a new process"
+		}
 		return nothingListed + "; correct them, remove them if no cluster runs without the witness, or confirm with Reform that none does"
 	}
 	return ""

@@ -45,8 +45,8 @@ func (p Process) witnessText() string {
 		if p.Witness.Seen.State == witness.Released {
 			return "a cluster has released the witness, and may run without it: set Peers; if it has stopped, confirm that with Reform"
 		}
-		return p.recordedCluster() + ", which keeps its locks on disk and has no leader: start its voters; " +
-			"if they are gone for good, confirm that with Reform"
+		return join(p.recordedCluster()+", which keeps its locks on disk and has no leader: start its voters",
+			lastResort(p.WaitedFor, "if they are gone for good, confirm that with Reform"))
 	case witness.ForOwnTakeover:
 		at, _ := p.Witness.TakeoverAt()
 		text := p.recordedCluster() + ", which seems to have stopped; no action is needed: a new cluster takes over, and grants locks by about " +

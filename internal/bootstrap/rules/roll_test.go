@@ -106,7 +106,7 @@ func TestRollPassed(t *testing.T) {
 			if c.change != nil {
 				c.change(&r)
 			}
-			obstacle := advice.Obstacle(r.Obstacle(), r)
+			obstacle := advice.Obstacle(r.Obstacle(), r, advice.GoneAfter)
 			if r.Passed() != (c.want == passes) {
 				t.Errorf("%s: Passed is %t", c.entries, r.Passed())
 			}
@@ -116,6 +116,9 @@ func TestRollPassed(t *testing.T) {
 			if obstacle != "" && strings.Contains(obstacle, "Reform") != (len(r.Foreign()) == 0) {
 				t.Errorf("%s: %q must offer Reform exactly if it helps", c.entries, obstacle)
 			}
+			if early := advice.Obstacle(r.Obstacle(), r, 0); strings.Contains(early, "Reform") {
+				t.Errorf("%s: %q offers Reform in a normal start", c.entries, early)
+			}
 		})
 	}
 }
@@ -123,7 +126,7 @@ func TestRollPassed(t *testing.T) {
 func TestObstacleNamesFewAddresses(t *testing.T) {
 	const maxNamed = 8
 	r := rollOf(strings.Repeat("off ", maxNamed+5))
-	got := advice.Obstacle(r.Obstacle(), r)
+	got := advice.Obstacle(r.Obstacle(), r, advice.GoneAfter)
 	if strings.Count(got, "(off)") != maxNamed || !strings.HasSuffix(got, "and 5 more") {
 		t.Error(got)
 	}

@@ -45,7 +45,8 @@ func (a bootstrapParts) latestInstances(servers []wire.UUID) []gossip.Member {
 // isRestartOf reports whether later is the process of earlier, restarted as another server.
 func isRestartOf(later, earlier gossip.Member) bool { return bootstrap.IsRestartOf(later, earlier) }
 
-// addObstacle adds why the roll call keeps the grace period from ending. v.Resumes must be set.
+// addObstacle adds why the roll call keeps the grace period from ending. v.At, v.Leader and
+// v.Resumes must be set.
 func (a bootstrapParts) addObstacle(v *diagnose.Facts) {
 	roll := a.RollCalls.Latest()
 	if !v.Resumes {
@@ -53,7 +54,7 @@ func (a bootstrapParts) addObstacle(v *diagnose.Facts) {
 	}
 	// Silent addresses do not stop a cluster that resumes.
 	if obstacle := roll.Obstacle(); !v.Resumes || obstacle == rules.OtherCluster {
-		v.Obstacle = advice.Obstacle(obstacle, roll)
+		v.Obstacle = advice.Obstacle(obstacle, roll, v.At.Sub(v.Leader.Since))
 	}
 }
 
