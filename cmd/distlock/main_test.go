@@ -81,6 +81,7 @@ func TestTopFailsUnlessLocksAreGranted(t *testing.T) {
 		"granted, with a warning": {Overview: proven, Rejected: "a peer"},
 		"no leader":               {Rejected: "Locks are granted"},
 		"grace period":            {Overview: proven, Grace: true},
+		"no session":              {Overview: proven, NoSession: true},
 		"two clusters":            {Overview: proven, Conflicts: []string{"a"}},
 	} {
 		server := httptest.NewServer(&dashboard.Handler{Overview: func(context.Context) diagnose.Overview { return diagnose.Diagnose(v) }})

@@ -288,3 +288,23 @@ func TestVirtualRepairedConflictDoesNotReturnWhenTheProcessLeaves(t *testing.T) 
 		kept.awaitOverview(0, "verdict: Locks are granted")
 	})
 }
+
+// After a reboot nothing proves the death of the earlier processes, so their sessions keep the
+// names for one SessionTTL, although the cluster has a leader.
+func TestVirtualOverviewAfterAPowerCut(t *testing.T) {
+	virtual(t, 2, func(w *world) {
+		w.add(3, onDisk, defaultSessionTTL)
+		w.startVoters(3)
+		for _, m := range w.members {
+			m.crash()
+		}
+		callStartOn(w.members...)
+		w.members[0].awaitOverview(5*time.Second, "no-session: m0 has no session yet")
+		for _, m := range w.members {
+			m.awaitOverview(15*time.Second, "verdict: Locks are granted")
+			if _, err := m.cluster().TryLock(w.until(100*time.Millisecond), m.cfg.Name); err != nil {
+				w.errorf("%s says that locks are granted, but: %v", m.cfg.Name, err)
+			}
+		}
+	})
+}

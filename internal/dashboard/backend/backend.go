@@ -47,6 +47,7 @@ type Host interface {
 	CertificateWarning() string
 	CertificateHasExpired() bool
 	LacksDescriptors() bool
+	HasSession() bool
 
 	Term() *leader.Term
 	AwaitTerm(context.Context) *leader.Term

@@ -97,6 +97,7 @@ func (b *Backend) diagnose(v diagnose.Facts) diagnose.Overview {
 	v.From = b.cfg.Name
 	v.Group = b.cfg.Group
 	v.Stopped = b.ctx.Err() != nil
+	v.NoSession = !b.host.HasSession()
 	if err := b.host.Failure(); err != nil {
 		v.Failure = err.Error()
 	}

@@ -136,6 +136,18 @@ func (v *Facts) gracePeriod() {
 	v.offerReform(f.Since, v.Unaccounted)
 }
 
+// noSession keeps the headline from saying that locks are granted while the serving process cannot
+// ask for one. After a power cut, that holds for all processes although they have a leader.
+func (v *Facts) noSession() {
+	if v.NoSession && v.Proven && !v.Grace {
+		v.add(Warn, v.From+" cannot take locks yet.", Finding{
+			ID: "no-session", Text: v.From + " has no session yet.",
+			Help: "After a crash or a reboot, wait for one SessionTTL, until the earlier session with this name has expired. " +
+				"If it takes longer, readyz says why.",
+		})
+	}
+}
+
 func (v *Facts) noSpareVoter() {
 	n := v.Voters
 	if !v.Proven || n.Answering > n.Needed || n.Answering == n.All {

@@ -94,6 +94,8 @@ func TestFindings(t *testing.T) {
 				"\ngone bad Missing since 14:01:41, but possibly still running: a:1." + gone},
 		"a cluster resumes": {func(v *Facts) { v.Grace, v.Resumes = true, true }, "warn The cluster resumes: no locks are granted yet.\n" +
 			"grace-period warn The cluster resumes: no locks are granted yet. The leader asks the listed addresses for another cluster."},
+		"no session yet": {func(v *Facts) { v.NoSession = true }, "warn shop-1 cannot take locks yet.\nno-session warn shop-1 has no session yet. | " +
+			"After a crash or a reboot, wait for one SessionTTL, until the earlier session with this name has expired. If it takes longer, readyz says why."},
 		"a sound setup": {func(v *Facts) { v.Setup = &Setup{Voters: 5, Expect: 4, Fixed: 5, Together: []string{"a", "b"}} }, ok},
 		"two of five voters are unlisted": {func(v *Facts) { v.Setup = &Setup{Voters: 5, Unlisted: []string{"a", "b"}} },
 			split + "unlisted warn Voters are not listed: a and b. The cluster could split in a partition." + list},

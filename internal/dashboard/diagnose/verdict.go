@@ -38,7 +38,7 @@ func Diagnose(v Facts) Overview {
 	}
 	v.markStuck()
 	for _, check := range []func(){ // the most urgent first
-		v.noMajority, v.twoClusters, v.unproven, v.gracePeriod, v.memoryFull, v.witness,
+		v.noMajority, v.twoClusters, v.unproven, v.gracePeriod, v.noSession, v.memoryFull, v.witness,
 		v.descriptors, v.callers, v.stuck, v.noSpareVoter, v.memoryNearlyFull, v.full, v.certificates,
 		v.jobs, v.witnessOutage, v.replaced, v.lost, v.longHolders, v.disk, v.rejectedPeers,
 		v.witnessLacks, v.omittedJobs, v.setup, v.fewVoters, v.mistyped, v.old,
