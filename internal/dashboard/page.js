@@ -158,7 +158,7 @@ function facts() {
     : spare < 0 ? state('bad', 'no majority') : state(voters.all > 1 ? 'warn' : 'info', 'tolerates no failure');
   return [
     fact('Leader', leader ? member(leader.name) : 'none', leader?.since && `since ${clock(leader.since, 5)}`),
-    voters.all ? fact('Voters', `${voters.answering} of ${voters.all}`, `quorum ${voters.needed}`, el('p', {}, margin)) : fact('Voters', 'unknown'),
+    voters.all ? fact('Voters', `${voters.answering} of ${Math.max(voters.all, voters.wanted ?? 0)}`, `quorum ${voters.needed}`, el('p', {}, margin)) : fact('Voters', 'unknown'),
     w && fact('Witness', w.in_use ? `lease ${w.lease_left_s ? lease() : 'ended'}` : 'not in use', count(w.takeovers, 'takeover').replace(' ', '\u00a0'),
       el('p', {}, state(w.error ? 'warn' : w.in_use ? 'ok' : 'info',
         `${w.error ? 'fails, ' : ''}${w.last_success ? `last success ${duration(seconds(w.last_success))} ago` : 'no success yet'}`))),

@@ -115,7 +115,7 @@ func votersText(o diagnose.Overview) string {
 	if v.Answering == v.Needed {
 		margin = ", tolerates no failure"
 	}
-	return fmt.Sprintf("Voters %d of %d, quorum %d%s.", v.Answering, v.All, v.Needed, margin)
+	return fmt.Sprintf("Voters %d of %d, quorum %d%s.", v.Answering, max(v.All, v.Wanted), v.Needed, margin)
 }
 
 func witnessText(o diagnose.Overview) string {

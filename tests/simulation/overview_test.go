@@ -3,6 +3,7 @@ package simulation_test
 import (
 	"context"
 	"errors"
+	"net/http"
 	"regexp"
 	"slices"
 	"strings"
@@ -306,5 +307,26 @@ func TestVirtualOverviewAfterAPowerCut(t *testing.T) {
 				w.errorf("%s says that locks are granted, but: %v", m.cfg.Name, err)
 			}
 		}
+	})
+}
+
+// With a witness the leader drops a dead voter, so all voters that are left answer.
+func TestVirtualOverviewOfADroppedVoter(t *testing.T) {
+	withWitness(t, func(w witnessed) {
+		all := w.three()
+		dead, survivor := all[0], all[1]
+		dead.lock("k")
+		dead.crash()
+		time.Sleep(time.Minute)
+		name := dead.cfg.Name
+		first := "^verdict: .*a single failure.*\nvoters: The cluster has 2 of 3 voters. " + name + " is missing.* Start " + name + " again"
+		survivor.awaitOverview(0, first, "\nlost: ")
+		w.wantPage(survivor.cluster(), "", nil, "Voters 2 of 3, quorum 2", http.StatusOK)
+
+		dead.callStart()
+		w.within(20*time.Second, "three voters", func() bool { return w.voterCount() == 3 })
+		survivor.awaitOverview(5*time.Second, "^verdict: .*has lost its locks")
+		all[2].crash()
+		survivor.awaitOverview(time.Minute, "voters: The cluster has 2 of 3 voters. "+all[2].cfg.Name+" is missing")
 	})
 }

@@ -78,6 +78,7 @@ func (b *Backend) termFacts(term *leader.Term, committed uint64, members []membe
 	addMembers(&v, members)
 	if v.Voters.All < v.WantedVoters {
 		v.Candidate = b.membership.NextVoter(term)
+		v.FormerVoters = withoutRunning(b.history.formerVoters(), members)
 	}
 	b.moveToWall(&v)
 	return v, followers
@@ -135,6 +136,13 @@ func (b *Backend) addServers(v *diagnose.Facts, term *leader.Term, committed uin
 	}
 	v.Voters = votersOf(all, answering)
 	return followers
+}
+
+// withoutRunning removes the names of live members from names.
+func withoutRunning(names []string, members []membership.Member) []string {
+	return slices.DeleteFunc(names, func(name string) bool {
+		return slices.ContainsFunc(members, func(m membership.Member) bool { return m.Name == name && gossip.IsLive(m.Member) })
+	})
 }
 
 func votersOf(all, answering int) diagnose.Voters {

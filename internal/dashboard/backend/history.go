@@ -20,6 +20,8 @@ const (
 	maxEvents  = 256
 	maxExpired = 16
 	maxRoutine = 2 // the latest start and end
+
+	maxFormerVoters = 16
 )
 
 // A ring keeps the latest items. It takes no memory until it is used.
@@ -52,8 +54,9 @@ type history struct {
 	expired     ring[diagnose.Note] // for the finding "lost", which other events must not displace
 	opened      time.Time           // when the cluster opened
 	replaced    time.Time           // the last opening that has ended the locks of an earlier cluster
-	voters      int
-	votersSince time.Time
+	voters      map[wire.UUID]bool
+	votersSince time.Time // when the number of voters last changed
+	former      []string  // the names of those that have lost their vote, the latest first
 
 	cluster wire.UUID // with index, the last entry that was recorded
 	index   uint64
@@ -81,12 +84,35 @@ func (r *history) addSamples(s sample, steps int) {
 	}
 }
 
-func (r *history) setVoters(n int, now time.Time) {
+// setVoters records the current voters. It returns the servers that have lost their vote since the
+// last call.
+func (r *history) setVoters(voters map[wire.UUID]bool, now time.Time) (dropped []wire.UUID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if n != r.voters {
-		r.voters, r.votersSince = n, now
+	if len(voters) != len(r.voters) {
+		r.votersSince = now
 	}
+	for server := range r.voters {
+		if !voters[server] {
+			dropped = append(dropped, server)
+		}
+	}
+	r.voters = voters
+	return dropped
+}
+
+// addFormerVoter remembers a name for longer than gossip does, which forgets the dead in minutes.
+func (r *history) addFormerVoter(name string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	others := slices.DeleteFunc(r.former, func(other string) bool { return other == name })
+	r.former = slices.Insert(others[:min(len(others), maxFormerVoters-1)], 0, name)
+}
+
+func (r *history) formerVoters() []string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Clone(r.former)
 }
 
 func (r *history) openedAt() time.Time {

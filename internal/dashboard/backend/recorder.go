@@ -64,8 +64,7 @@ func (b *Backend) Run() {
 			r.recordWitness(now)
 			r.recordMembers(now)
 			r.watchSetup(now)
-			voters := b.bootstrap.voters()
-			b.history.setVoters(len(voters), now)
+			r.recordVoters(now)
 			tick = time.After(now.Truncate(recordEvery).Add(recordEvery).Sub(now))
 		} else {
 			r = recorder{Backend: b, sampled: r.sampled}
@@ -106,6 +105,15 @@ func (r *recorder) sample(fsm *raftfsm.FSM, now time.Time) {
 		r.fsm = fsm
 		r.grants = n.Grants
 		r.gaveUp = state.GaveUp()
+	}
+}
+
+// recordVoters records the voters, and the names of those that have lost their vote.
+func (r *recorder) recordVoters(now time.Time) {
+	for _, server := range r.history.setVoters(r.bootstrap.voters(), now) {
+		if r.peers.Remembers(server) { // a replica that catches up also sees voters from before its time
+			r.history.addFormerVoter(r.peers.NameOf(server))
+		}
 	}
 }
 

@@ -61,6 +61,7 @@ type Facts struct {
 	WantedVoters int
 	VotersSince  time.Time // when the number of voters last changed
 	Candidate    string    // a process that can become a voter
+	FormerVoters []string  `json:",omitempty"` // those that no longer run, the latest first
 }
 
 // Disk describes the disk of a voter or standby.

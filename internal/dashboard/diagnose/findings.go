@@ -277,11 +277,17 @@ func (v *Facts) fewVoters() {
 	n := v.Voters.All
 	lasts := v.At.Sub(v.VotersSince) >= fewVotersAfter
 	f := Finding{ID: "voters", Since: v.VotersSince, Text: fmt.Sprintf("The cluster has %d of %d voters.", n, v.WantedVoters)}
+	missing := v.FormerVoters[:min(len(v.FormerVoters), max(v.WantedVoters-n, 0))]
+	if len(missing) > 0 {
+		f.Text += " " + advice.Names(missing) + plural(len(missing), " is", " are") + " missing."
+	}
 	switch {
 	case n >= v.WantedVoters:
 		f.Help = "Start all processes anew with Voters 3, and run at least three."
 	case v.Candidate != "":
 		f.Help = v.Candidate + " can become a voter."
+	case len(missing) > 0:
+		f.Help = "Start " + advice.Names(missing) + " again, or another process that can vote."
 	default:
 		f.Help = "Start another process that can vote."
 	}

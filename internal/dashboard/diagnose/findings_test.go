@@ -102,13 +102,21 @@ func TestFindings(t *testing.T) {
 		"most voters are unlisted": {func(v *Facts) { v.Setup = &Setup{Voters: 3, Unlisted: []string{"a", "b"}} },
 			split + "unlisted warn Most voters are not listed: a and b. The cluster could split as soon as new processes miss it." + list},
 		"two voters": {func(v *Facts) {
-			v.Voters = Voters{2, 2, 2}
+			v.Voters = Voters{All: 2, Answering: 2, Needed: 2}
 			v.VotersSince = now
 			v.Setup = &Setup{Voters: 2, Together: []string{"a", "b"}}
 		},
 			fragile + "2 of 3 voters. If one fails, no locks can be granted. | Start another process that can vote."},
+		"a dropped voter comes before the locks that it has lost": {func(v *Facts) {
+			expired(v, 60)
+			v.Voters = Voters{All: 2, Answering: 2, Needed: 2}
+			v.FormerVoters = []string{"shop-3", "shop-0"}
+			v.Setup = &Setup{}
+		},
+			fragile + "2 of 3 voters. shop-3 is missing. If one fails, no locks can be granted. | Start shop-3 again, or another process that can vote.\n" +
+				"lost warn Session of shop-3 expired; 4 locks released. | The process was killed, disconnected, or paused for longer than SessionTTL."},
 		"Voters is 1": {func(v *Facts) {
-			v.Voters = Voters{1, 1, 1}
+			v.Voters = Voters{All: 1, Answering: 1, Needed: 1}
 			v.WantedVoters = 1
 			v.VotersSince = now
 			v.Candidate = "b"
@@ -116,7 +124,7 @@ func TestFindings(t *testing.T) {
 		},
 			fragile + "1 of 1 voters. If one fails, no locks can be granted. | Start all processes anew with Voters 3, and run at least three."},
 		"the third voter is on its way": {func(v *Facts) {
-			v.Voters = Voters{2, 2, 2}
+			v.Voters = Voters{All: 2, Answering: 2, Needed: 2}
 			v.VotersSince = now
 			v.Candidate = "c"
 			v.Setup = &Setup{}
@@ -180,7 +188,10 @@ func TestFindings(t *testing.T) {
 		"a witness prevents a split": {func(v *Facts) {
 			v.Setup = &Setup{Witness: true, Voters: 3, Unlisted: []string{"a"}, Expect: 1, Fixed: 3, NoPeers: true}
 		}, ok},
-		"one voter and a witness": {func(v *Facts) { witness(v, 15, ""); v.Voters, v.Setup = Voters{1, 1, 1}, &Setup{Witness: true} },
+		"one voter and a witness": {func(v *Facts) {
+			witness(v, 15, "")
+			v.Voters, v.Setup = Voters{All: 1, Answering: 1, Needed: 1}, &Setup{Witness: true}
+		},
 			but + "a single failure would end them.\nvoters warn The cluster has 1 of 3 voters. If one fails, " + takeover + " | Start another process that can vote."},
 		"one left and a witness": {func(v *Facts) { witness(v, 15, ""); v.Voters.Answering = 2 },
 			strings.Replace(noSpareVoter, "no locks can be granted.", takeover, 1) + "The leader is new and has not heard from all voters yet."},
@@ -189,7 +200,7 @@ func TestFindings(t *testing.T) {
 			v.Setup = &Setup{Witness: true, Durable: true, Voters: 3, Together: []string{"a", "b"}}
 		},
 			together + "no locks can be granted." + spread},
-		"four of five": {func(v *Facts) { v.Voters = Voters{5, 4, 3} }, ok},
+		"four of five": {func(v *Facts) { v.Voters = Voters{All: 5, Answering: 4, Needed: 3} }, ok},
 		"stuck": {func(v *Facts) { waiting(v, 3, 11) }, but + "one key is stuck.\n" +
 			"stuck warn sku-42: held by shop-7 for 4 min. 3 requests gave up, 37 wait. | Check orders/sell.go:88 on shop-7, or force the lock."},
 		"a long wait":    {func(v *Facts) { waiting(v, 2, 250) }, ok},
@@ -207,14 +218,14 @@ func TestFindings(t *testing.T) {
 			v.Usage = []Usage{{80_000, 100_000, "sessions", "MaxSessions"}, {79, 100, "watches", "other"}}
 		},
 			but + "the cluster is near a limit.\nfull warn 80,000 of 100,000 sessions are in use (MaxSessions)."},
-		"few voters": {func(v *Facts) { v.Voters, v.VotersSince = Voters{2, 2, 2}, ago(60) },
+		"few voters": {func(v *Facts) { v.Voters, v.VotersSince = Voters{All: 2, Answering: 2, Needed: 2}, ago(60) },
 			ok + "\nvoters info The cluster has 2 of 3 voters. | Start another process that can vote."},
-		"few voters and a candidate": {func(v *Facts) { v.Voters, v.Candidate = Voters{2, 2, 2}, "shop-5" },
+		"few voters and a candidate": {func(v *Facts) { v.Voters, v.Candidate = Voters{All: 2, Answering: 2, Needed: 2}, "shop-5" },
 			ok + "\nvoters info The cluster has 2 of 3 voters. | shop-5 can become a voter."},
-		"few voters for a moment": {func(v *Facts) { v.Voters, v.VotersSince = Voters{2, 2, 2}, ago(59) }, ok},
+		"few voters for a moment": {func(v *Facts) { v.Voters, v.VotersSince = Voters{All: 2, Answering: 2, Needed: 2}, ago(59) }, ok},
 		"old":                     {func(v *Facts) { v.Old = []string{"shop-5"} }, ok + "\nold info shop-5 runs an older version. | Update it."},
 	} {
-		v := Facts{Overview: Overview{At: now, From: "shop-1", Proven: true, Voters: Voters{3, 3, 2}}, WantedVoters: 3, Durable: true}
+		v := Facts{Overview: Overview{At: now, From: "shop-1", Proven: true, Voters: Voters{All: 3, Answering: 3, Needed: 2}}, WantedVoters: 3, Durable: true}
 		c.change(&v)
 		o := Diagnose(v)
 		got := string(o.Verdict.Level) + " " + o.Verdict.Text

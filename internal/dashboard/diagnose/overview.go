@@ -74,11 +74,13 @@ type Leader struct {
 	Term  uint64    `json:"term"`
 }
 
-// Voters counts the voters. Needed is the quorum.
+// Voters counts the voters. Needed is the quorum. All is less than Wanted if the cluster has
+// dropped a dead voter, or has too few processes.
 type Voters struct {
 	All       int `json:"all"`
 	Answering int `json:"answering"`
 	Needed    int `json:"needed"`
+	Wanted    int `json:"wanted,omitempty"` // absent without a leader
 }
 
 // Totals holds the current numbers of the cluster.

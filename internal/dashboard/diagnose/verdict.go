@@ -29,6 +29,7 @@ func Diagnose(v Facts) Overview {
 	v.Verdict = Verdict{OK, "Locks are granted."}
 	v.Findings = []Finding{}
 	v.Gone = nil
+	v.Voters.Wanted = v.WantedVoters
 	if v.Stopped {
 		v.Verdict = Verdict{Bad, v.From + " has left the cluster. Ask another process."}
 		if v.Failure != "" {
@@ -40,8 +41,9 @@ func Diagnose(v Facts) Overview {
 	for _, check := range []func(){ // the most urgent first
 		v.noMajority, v.twoClusters, v.unproven, v.gracePeriod, v.noSession, v.memoryFull, v.witness,
 		v.descriptors, v.callers, v.stuck, v.noSpareVoter, v.memoryNearlyFull, v.full, v.certificates,
-		v.jobs, v.witnessOutage, v.replaced, v.lost, v.longHolders, v.disk, v.rejectedPeers,
-		v.witnessLacks, v.omittedJobs, v.setup, v.fewVoters, v.mistyped, v.old,
+		v.jobs, v.longHolders, v.disk, v.rejectedPeers, v.witnessLacks, v.setup, v.fewVoters,
+		v.mistyped, v.old,
+		v.witnessOutage, v.replaced, v.lost, // these are over, and must not hide what needs action
 	} {
 		check()
 	}
