@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/memoryguard"
 )
 
@@ -117,10 +118,13 @@ func (g *memoryGuard) Admit(ctx context.Context, key string, fence Fence) error 
 	if err := checkAdmit(ctx, key, fence); err != nil {
 		return err
 	}
-	if !g.fences.Admit(key, uint64(fence)) {
-		return fmt.Errorf("key %q: %w: fence %d is older than an admitted or evicted fence", key, ErrStaleFence, fence)
+	if g.fences.Admit(key, uint64(fence)) {
+		return nil
 	}
-	return nil
+	if admitted := g.fences.Admitted(key); admitted > uint64(fence) {
+		return &base.OvertakenError{Key: key, Fence: uint64(fence), Admitted: admitted}
+	}
+	return fmt.Errorf("key %q: %w: fence %d is older than an admitted or evicted fence", key, ErrStaleFence, fence)
 }
 
 // maxFence is the greatest fence that is exact as a JSON number.
@@ -158,7 +162,7 @@ func (g storedGuard) Admit(ctx context.Context, key string, fence Fence) error {
 	case err != nil:
 		return fmt.Errorf("key %q: its fence could not be stored: %w", key, err)
 	case stored > fence:
-		return fmt.Errorf("key %q: %w: fence %d, and %d was admitted", key, ErrStaleFence, fence, stored)
+		return &base.OvertakenError{Key: key, Fence: uint64(fence), Admitted: uint64(stored)}
 	case stored < fence:
 		return fmt.Errorf("key %q: its store is broken: it has fence %d after it was given %d", key, stored, fence)
 	}

@@ -355,6 +355,10 @@ func distinctKeys(keys []string) (named, sorted []string, err error) {
 // still held when fn returned, Do returns the result of fn, whatever becomes of the release.
 // Otherwise the error also matches ErrNotHeld and the reason.
 //
+// Let fn return the error of its guard. If NewGuard, StoredGuard or SQLGuard has admitted a greater
+// fence of key although the exclusive lock is still held, another cluster probably uses the
+// resource. Config.Logger then gets a warning, and the dashboard counts the call as failed.
+//
 // Do waits for the release until ctx ends or the session expires, and for 100 ms if ctx has ended
 // before. After that, the release goes on in the background, as with AsyncUnlock.
 //
@@ -368,6 +372,7 @@ func (c *Cluster) Do(ctx context.Context, key string, fn func(ctx context.Contex
 		if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 			l.grant.NoteTimeout()
 		}
+		l.grant.NoteError(err)
 		if lost := l.grant.Finish(ctx); lost != nil {
 			err = errors.Join(err, lost)
 		}

@@ -192,7 +192,8 @@ func StaleIfNone(res sql.Result, err error) error {
 // It must not commit, roll back, or call Tx for the same key. Inside Do, LockFrom returns the lock.
 //
 // The error matches ErrStaleFence if a newer holder of one of the keys has used the guard. Nothing
-// is written then. If the connection breaks or ctx ends during the commit, the outcome is unknown.
+// is written then. If lock is still held, the log and the dashboard report that, as for Cluster.Do.
+// If the connection breaks or ctx ends during the commit, the outcome is unknown.
 //
 // The database ends a transaction that is idle for 10 s, so that a paused holder does not block
 // newer ones. So fn must not wait that long for another service. This needs PostgreSQL, MariaDB
@@ -217,6 +218,7 @@ func (g SQLGuard) Tx(ctx context.Context, db *sql.DB, lock *Lock, fn func(tx *sq
 	}
 	return table.RunTx(ctx, db, func(tx *sql.Tx) error {
 		if err := g.AdmitAll(ctx, tx, lock.Keys(), lock.Fence()); err != nil {
+			lock.grant.NoteError(err)
 			return err
 		}
 		return fn(tx)

@@ -1,6 +1,9 @@
 package base
 
-import "errors"
+import (
+	"errors"
+	"fmt"
+)
 
 // The sentinel errors of the public API. Package distlock documents them.
 var (
@@ -21,6 +24,20 @@ var (
 	ErrLimit       = errors.New("limit reached")
 	ErrNameTaken   = errors.New("name taken by a living process")
 )
+
+// OvertakenError is an ErrStaleFence of a guard that has admitted a greater fence of that very key.
+// Other causes of ErrStaleFence, such as the floor of evicted keys, say nothing about its holders.
+type OvertakenError struct {
+	Key             string
+	Fence, Admitted uint64
+}
+
+func (e *OvertakenError) Error() string {
+	return fmt.Sprintf("key %q: %v: fence %d, and %d was admitted", e.Key, ErrStaleFence, e.Fence, e.Admitted)
+}
+
+// Unwrap returns ErrStaleFence.
+func (*OvertakenError) Unwrap() error { return ErrStaleFence }
 
 // heldError is ErrHeld, which matches ErrBusy without repeating its text.
 type heldError struct{}

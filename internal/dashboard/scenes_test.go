@@ -31,6 +31,7 @@ var scenes = []scene{
 	{"long work refuses TryLock", (*stage).refusals, verdict.Green, "", []string{`sku-1: held by m0 for 1 min\. 30 TryLock calls`, "!WORST"}},
 	{"work outlasts its deadline without a wait", (*stage).slowWork, verdict.Green, "", nil},
 	{"a process without locks dies", death(0), verdict.Green, "", nil},
+	{"the store refuses old tokens", (*stage).oldTokens, verdict.Green, "", []string{"0 failed"}},
 	{"calls outlast an election", (*stage).election, verdict.Green, "", []string{"!processor"}},
 
 	{"a process with locks dies", death(2), verdict.Amber, "lost", []string{"2 locks released"}},
@@ -42,7 +43,9 @@ var scenes = []scene{
 	{"the leader is throttled", (*stage).throttledLeader, verdict.Amber, "slow-cluster", []string{`cluster [12]\d\d ms`, `queue 0 ms`, `!disk`}},
 	{"the leader is paused", (*stage).pausedLeader, verdict.Amber, "one-left", nil},
 	{"a key was hot a moment ago", hotKey(30*time.Second, distlock.Wait(time.Second)), verdict.Amber, "failing", []string{"sku-1"}},
+	{"a guard refused one held lock", foreignFence(1, 30*time.Second), verdict.Amber, "failing", []string{"1 of 2 calls", "another cluster"}},
 
+	{"another cluster has written to the store", foreignFence(20, reported), verdict.Red, "failing", []string{"20 of 21 calls", "another cluster"}},
 	{"a key is hot", hotKey(reported, distlock.Wait(time.Second)), verdict.Red, "failing", []string{"gave up in a queue, above all for sku-1"}},
 	{"sales run out of time inside Do", hotKey(reported), verdict.Red, "failing", []string{`^■ [5-9]\d%`, "inside Do.* sku-1", "option Wait"}},
 	// The holder watches its lock like the winner of an election, but the callers do not poll.
@@ -275,6 +278,32 @@ func hangingWork(calls int, every time.Duration) func(*stage) {
 		s.hold()
 		requests(calls, every, func(int) { s.client.Lock(s.ctx, "sku-1", distlock.Wait(2*time.Second)) })
 	}
+}
+
+// foreignFence makes calls whose guard has admitted the fence of a cluster that is an hour ahead,
+// and then waits.
+func foreignFence(calls int, wait time.Duration) func(*stage) {
+	return func(s *stage) {
+		guard := distlock.NewGuard()
+		s.client.Do(s.ctx, "sku-1", func(ctx context.Context, f distlock.Fence) error {
+			return guard.Admit(ctx, "sku-1", f+distlock.Fence(time.Hour.Microseconds()))
+		})
+		requests(calls, 100*time.Millisecond, func(i int) {
+			s.Member(i%4).Do(s.ctx, "sku-1", func(ctx context.Context, f distlock.Fence) error { return guard.Admit(ctx, "sku-1", f) })
+		})
+		time.Sleep(wait)
+	}
+}
+
+func (s *stage) oldTokens() {
+	guard := distlock.NewGuard()
+	requests(20, 100*time.Millisecond, func(int) {
+		s.client.Do(s.ctx, "sku-1", func(ctx context.Context, f distlock.Fence) error {
+			guard.Admit(ctx, "sku-1", f)
+			return guard.Admit(ctx, "sku-1", f-1)
+		})
+	})
+	time.Sleep(reported)
 }
 
 func (s *stage) lostMajority() {

@@ -68,7 +68,7 @@ func New(limit int) *Guard {
 // Admit reports whether no greater fence of key was admitted, and remembers fence. It also returns
 // false if that is no longer known.
 func (g *Guard) Admit(key string, fence uint64) bool {
-	s := &g.shards[maphash.String(g.seed, key)%guardShards]
+	s := g.shardOf(key)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.all.admit(key, fence, 0) {
@@ -80,12 +80,40 @@ func (g *Guard) Admit(key string, fence uint64) bool {
 	return true
 }
 
+// Admitted returns the greatest admitted fence of key, or 0 if the guard does not remember key.
+func (g *Guard) Admitted(key string) uint64 {
+	s := g.shardOf(key)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	space := &s.all
+	for depth := 0; ; depth++ {
+		name, isSpace := firstName(key, depth)
+		switch e := space.entries[name]; {
+		case e == nil:
+			return 0
+		case !isSpace:
+			return e.fence
+		default:
+			space, key = e.inner, key[len(name):]
+		}
+	}
+}
+
+func (g *Guard) shardOf(key string) *guardShard {
+	return &g.shards[maphash.String(g.seed, key)%guardShards]
+}
+
+// firstName returns the name of the entry for the rest of a key, in a space at the given depth.
+func firstName(rest string, depth int) (name string, isSpace bool) {
+	if end := strings.IndexAny(rest, spaceSeparators) + 1; end > 0 && depth < maxSpaceDepth {
+		return rest[:end], true
+	}
+	return rest, false
+}
+
 // admit is Guard.Admit for the rest of a key. depth is the number of spaces around s.
 func (s *keySpace) admit(rest string, fence uint64, depth int) bool {
-	name, isSpace := rest, false
-	if end := strings.IndexAny(rest, spaceSeparators) + 1; end > 0 && depth < maxSpaceDepth {
-		name, isSpace = rest[:end], true
-	}
+	name, isSpace := firstName(rest, depth)
 	e := s.entries[name]
 	if e == nil {
 		if fence < s.floor {

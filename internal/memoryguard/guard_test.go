@@ -23,7 +23,7 @@ func TestMemoryGuardAdmits(t *testing.T) {
 	}{
 		{"a", 5, true}, {"a", 5, true}, {"a", 4, false}, {"b", 1, true}, {"a", 7, true}, {"a", 6, false}, {"b", 1, true}, {"", 3, true}, {"", 2, false},
 	} {
-		if got := g.Admit(c.key, c.fence); got != c.want {
+		if got := g.Admit(c.key, c.fence); got != c.want || got != (g.Admitted(c.key) == c.fence) {
 			t.Errorf("%q with %d: %v", c.key, c.fence, got)
 		}
 	}

@@ -94,6 +94,7 @@ type extras struct {
 	orderlyCancel bool          // see isOrderlyCancel
 	postponed     bool          // see grace.go
 	unreachable   bool          // see forgotten.go
+	overtaken     bool          // see overtaken.go
 	unawaited     bool          // see newReturnLocked
 	began         time.Duration // when the request began; set only with beganUnlinked
 	blocker       blocker       // set while the request waits in a queue, or is postponed

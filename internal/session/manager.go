@@ -107,6 +107,8 @@ type Manager struct {
 	lostLocks lossCounts
 	tally     tally
 
+	overtakenLog base.Repeats // see overtaken.go
+
 	refused error // why new requests are refused; nil while they are accepted
 	gone    bool  // the Manager is closed, and the end of its session is committed
 	closed  error // matches ErrClosed once the manager is closed

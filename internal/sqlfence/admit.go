@@ -149,15 +149,15 @@ func refreshFloor(table string) string {
 
 // stale returns the error for a key with the greater fence newer. It names that key if it can.
 func (a admission) stale(ctx context.Context, newer int64) error {
-	names := a.names()
+	const remedy = "for a newer holder; take the lock again"
+	key, _ := a.keys[0].([]byte)
 	if len(a.keys) > 1 {
-		var key []byte
 		query := a.selectRows("SELECT "+a.key(), " ORDER BY fence DESC LIMIT 1")
-		if err := a.tx.Scan(ctx, query, a.keys, &key); err == nil {
-			names = fmt.Sprintf("key %q", key)
+		if err := a.tx.Scan(ctx, query, a.keys, &key); err != nil {
+			return fmt.Errorf("%s: %w: fence %d, and %d was admitted %s", a.names(), base.ErrStaleFence, a.fence, newer, remedy)
 		}
 	}
-	return fmt.Errorf("%s: %w: fence %d, and %d was admitted for a newer holder; take the lock again", names, base.ErrStaleFence, a.fence, newer)
+	return fmt.Errorf("%w %s", &base.OvertakenError{Key: string(key), Fence: uint64(a.fence), Admitted: uint64(newer)}, remedy)
 }
 
 func (a admission) names() string {

@@ -21,6 +21,8 @@ type Tally struct {
 	// Interrupted calls of Do were granted, but spent most of their deadline in the queue, and the
 	// rest was too short for their work.
 	Interrupted int `json:",omitempty"`
+	// Overtaken calls were granted, but a guard had admitted a greater fence of the held key.
+	Overtaken int `json:",omitempty"`
 
 	Cluster Spread // from the call to the leader's first answer, unless it waited for a leader
 	Queue   Spread // from that answer to the grant; of granted calls only
@@ -28,7 +30,7 @@ type Tally struct {
 }
 
 // Failed returns the number of calls that have failed.
-func (c *Tally) Failed() int { return c.GaveUp + c.NoAnswer + c.Rejected + c.Interrupted }
+func (c *Tally) Failed() int { return c.GaveUp + c.NoAnswer + c.Rejected + c.Interrupted + c.Overtaken }
 
 // Add adds o to c.
 func (c *Tally) Add(o *Tally) {
@@ -37,6 +39,7 @@ func (c *Tally) Add(o *Tally) {
 	c.NoAnswer += o.NoAnswer
 	c.Rejected += o.Rejected
 	c.Interrupted += o.Interrupted
+	c.Overtaken += o.Overtaken
 	for i := range c.Cluster {
 		c.Cluster[i] += o.Cluster[i]
 		c.Queue[i] += o.Queue[i]

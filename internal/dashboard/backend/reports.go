@@ -77,7 +77,7 @@ func (b *Backend) Report(s Session) {
 	}
 }
 
-func (r *reporter) hasCalls() bool { return r.next.Calls.All+r.next.Calls.Interrupted > 0 }
+func (r *reporter) hasCalls() bool { return r.next.Calls.All+r.next.Calls.Failed() > 0 }
 
 func (r *reporter) gather(s Session) {
 	if !r.hasCalls() || time.Since(r.began) >= recentFor { // the leader takes calls for recent

@@ -121,7 +121,7 @@ func (r *Reports) withoutPolls(calls *wire.Tally) wire.Tally {
 			c.Keys = append(c.Keys, k)
 		}
 	}
-	c.All = max(c.All, c.Failed()) // an interrupted call may have counted in an earlier period
+	c.All = max(c.All, c.Failed()) // a call that fails after its grant may have counted earlier
 	return c
 }
 
@@ -177,7 +177,8 @@ func failedPercent(c *wire.Tally) int { return 100 * c.Failed() / max(c.All, 1) 
 // failing judges c, the calls of the last minute. It is red while the failures go on.
 func (v *Facts) failing(c *wire.Tally) {
 	failed, percent := c.Failed(), failedPercent(c)
-	if failed < minFailed || percent < minPercent {
+	isBadLuck := failed < minFailed || percent < minPercent
+	if isBadLuck && c.Overtaken == 0 { // a foreign fence is never bad luck
 		return
 	}
 	level := Warn
@@ -197,6 +198,9 @@ func (v *Facts) failing(c *wire.Tally) {
 		}
 	}
 	headline := fmt.Sprintf("%d%% of lock calls failed in the last minute", percent)
+	if percent == 0 {
+		headline = "Some lock calls failed in the last minute"
+	}
 	help := hotKeyHelp
 	if n := len(v.stuckKeys()); n > 0 { // those findings have the help
 		headline += ", and " + stuckText(n)
@@ -206,6 +210,10 @@ func (v *Facts) failing(c *wire.Tally) {
 	cause(c.Interrupted, "ran out of time inside Do after a long wait"+worstOf(c.Keys, func(k wire.KeyCalls) float64 { return float64(k.Interrupted) }), interruptedHelp)
 	cause(c.NoAnswer, "got no answer in time", "The cluster had no leader, or was slower than the callers' timeouts.")
 	cause(c.Rejected, "met a limit or a deadlock", "The callers' errors name the limit or the keys.")
+	if c.Overtaken > 0 { // its help comes first, because a lock may have two holders
+		causes = append(causes, Number(c.Overtaken)+" held the lock, but a guard had admitted a higher fence")
+		f.Help = overtakenHelp
+	}
 	f.Text = fmt.Sprintf("%s of %s calls failed: %s.", Number(failed), Number(c.All), strings.Join(causes, "; "))
 	if v.Grace {
 		headline += ", and no locks are granted yet"
@@ -215,6 +223,7 @@ func (v *Facts) failing(c *wire.Tally) {
 
 const (
 	hotKeyHelp      = "A holder took long, or callers came faster than the holders finished. Shorten the work under the lock, or split the key."
+	overtakenHelp   = "Probably another cluster has written to the same store. Look for a process with another Group or witness, and stop it. The callers' logs name the key."
 	interruptedHelp = "The wait left too little of the deadline for the work. Limit it with the option Wait, so that the callers who get the key can finish."
 )
 
