@@ -84,6 +84,9 @@ type Config struct {
 	// While a machine boots, it may have no route yet. Start then waits for at most 30s, and Join
 	// within JoinTimeout. They fail rather than announce a loopback address to other machines. If
 	// nothing points to another machine, they take the loopback address after 10s.
+	//
+	// If a public network comes up before the private one, the route to the peers leads through it,
+	// and the process announces its public address. So name the private network on such a machine.
 	Advertise string
 	// Peers lists processes through which this process finds the others. Processes may have different
 	// lists. The list may contain this process and processes that do not run. Processes that Peers or

@@ -36,3 +36,17 @@ func (t *Term) CaughtUp(server wire.UUID) bool {
 	heard, matched := t.Replica.LastContact(server, t.Number)
 	return !heard.IsZero() && matched > 0 && matched+caughtUpLag >= t.Replica.Raft.LastIndex()
 }
+
+// LastHeard returns when the process of server last answered Raft or renewed its session, in this
+// term. It is zero if there was neither. A renewal also comes from a process that the leader cannot
+// dial.
+func (t *Term) LastHeard(server wire.UUID, name string) time.Time {
+	heard, _ := t.Replica.LastContact(server, t.Number)
+	session, _ := t.View().SessionNamed(name)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if s := t.sessions[session.ID]; s != nil && session.Server == server && s.renewedAt.After(heard) {
+		return s.renewedAt
+	}
+	return heard
+}

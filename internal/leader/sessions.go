@@ -110,6 +110,7 @@ func (t *Term) renew(id, attempt uint64, sink wire.Sink) {
 	t.mu.Lock()
 	if s := t.sessions[id]; s != nil {
 		s.last = time.Now()
+		s.renewedAt = s.last
 		s.renewals++
 	}
 	t.mu.Unlock()

@@ -94,9 +94,10 @@ type Term struct {
 
 // liveness records a session's renewals. It is not replicated: a new leader starts with a full TTL.
 type liveness struct {
-	last     time.Time // when the last renewal came in, on Go's monotonic clock
-	seen     uint64    // index of the last entry known here that created the session or renewed it
-	renewals uint64
+	last      time.Time // when the last renewal came in, on Go's monotonic clock
+	seen      uint64    // index of the last entry known here that created the session or renewed it
+	renewals  uint64
+	renewedAt time.Time // when the last of them arrived; last also moves without one
 
 	graceEnds time.Time // until when the session may be without a link; see absent.go
 	unsent    []uint64  // the requests that were granted since it lost its link

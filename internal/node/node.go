@@ -161,6 +161,7 @@ func Start(cfg Config) (_ *Node, err error) {
 	n.Go(func() { n.Peers.Lag.Watch(n.ctx) })
 	n.Go(func() { n.Membership.MeasureSchedulingDelay(n.ctx) })
 	n.Go(n.Dashboard.Run)
+	n.Go(n.Dashboard.WatchDials)
 	n.Go(n.watchJobState)
 	if cfg.hasMemoryLimit() {
 		n.Go(n.watchMemory)

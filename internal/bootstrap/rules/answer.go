@@ -67,6 +67,16 @@ func (a Answer) Replied() bool { return a.Outcome >= Accepted && a.Outcome <= Re
 // Identified reports whether a process of this group has said which cluster it belongs to.
 func (a Answer) Identified() bool { return a.Outcome == Accepted || a.Outcome == Declined }
 
+// MissesTarget reports whether the address leads nowhere, or to something else than the wanted
+// server. A connection that hangs or ends does not count, because the server may only be busy.
+func (a Answer) MissesTarget() bool {
+	switch a.Outcome {
+	case Declined, OtherGroup, OtherProgram, NothingListens, TimedOut, NoRoute:
+		return true
+	}
+	return false
+}
+
 // Process returns the Welcome if the process has identified itself, and otherwise zero.
 func (a Answer) Process() wire.Welcome {
 	if !a.Identified() {

@@ -17,6 +17,15 @@ func TestWhoHasAnswered(t *testing.T) {
 	}
 }
 
+func TestABusyServerIsNotMissed(t *testing.T) {
+	for outcome := NotYet; outcome <= LookupFailed; outcome++ {
+		mayBeThere := slices.Contains([]Outcome{NotYet, Accepted, OneSidedTLS, Refused, OtherSecret, Hangs, Disconnects, NoFiles, LookupFailed}, outcome)
+		if (Answer{Outcome: outcome}).MissesTarget() == mayBeThere {
+			t.Errorf("outcome %d: want %t", outcome, !mayBeThere)
+		}
+	}
+}
+
 func TestWhatAnAnswerSaysOfTheLeader(t *testing.T) {
 	for name, c := range map[string]struct {
 		reply     wire.LeaderReply

@@ -97,14 +97,15 @@ type Backend struct {
 	lastFromLeader diagnose.Overview                 // guarded by served
 	shown          atomic.Pointer[diagnose.Overview] // the last value of served
 	reforming      atomic.Bool
-	setup          atomic.Pointer[diagnose.Setup] // the last result of watchSetup
+	setup          atomic.Pointer[diagnose.Setup]        // the last result of watchSetup
+	undialable     atomic.Pointer[[]diagnose.Undialable] // the last result of WatchDials
 
 	// Calls counts the calls that this process has answered, and Builds how often it has collected the
 	// facts as the leader. Tests read them.
 	Calls, Builds atomic.Int64
 }
 
-// New returns a Backend whose work ends with ctx. The caller starts Run.
+// New returns a Backend whose work ends with ctx. The caller starts Run and WatchDials.
 func New(ctx context.Context, host Host, cfg Config, from Sources) *Backend {
 	return &Backend{
 		ctx: ctx, cfg: cfg, host: host,

@@ -99,6 +99,11 @@ func (a bootstrapParts) replacesFailedCluster(state *raftfsm.View) bool {
 	return len(state.Predecessors()) > 0 || a.Witness.SawTakeoverBy(state.Cluster())
 }
 
+// dial opens a new connection to each of members, at the address that it announces.
+func (a bootstrapParts) dial(ctx context.Context, limit time.Duration, members []gossip.Member) []rules.Answer {
+	return a.Prober.Ask(ctx, bootstrap.Question{Limit: limit}, bootstrap.TargetsOf(members...)...)
+}
+
 // stillInTheirClusters returns the names of those members that answer within limit, from the
 // cluster in which gossip has seen them.
 func (a bootstrapParts) stillInTheirClusters(ctx context.Context, limit time.Duration, members []gossip.Member) (names []string) {

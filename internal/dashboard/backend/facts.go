@@ -157,12 +157,14 @@ type serverFacts struct {
 
 	Mistakes    []string `json:",omitempty"` // as in OwnSetup
 	Certificate string   `json:",omitempty"` // from Host.CertificateWarning
+
+	Undialable []diagnose.Undialable `json:",omitempty"`
 }
 
 func (b *Backend) ownFacts() serverFacts {
 	return serverFacts{
 		Member: b.cfg.Name, Zone: b.cfg.Zone, Slowest: b.bootstrap.slowestLogWrite(), Mistakes: b.cfg.Setup.Mistakes,
-		Certificate: b.host.CertificateWarning(),
+		Certificate: b.host.CertificateWarning(), Undialable: b.undialableVoters(),
 	}
 }
 
@@ -193,14 +195,15 @@ func (b *Backend) askServers(ctx context.Context, followers []gossip.Member) []s
 	return all
 }
 
-// addServerFacts adds the disks and mistakes of servers, and names the zone of each member that
-// shares one with a server.
+// addServerFacts adds what servers have reported, and names the zone of each member that shares one
+// with a server.
 func addServerFacts(v *diagnose.Facts, servers []serverFacts, members []membership.Member) {
 	names := make(map[gossip.FailureDomain]string)
 	for _, f := range servers {
 		v.Disks = append(v.Disks, diagnose.Disk{Member: f.Member, Slowest: f.Slowest})
 		addMistakes(v, f.Member, f.Mistakes)
 		v.AddCertificate(f.Member, f.Certificate)
+		v.Undialable = append(v.Undialable, f.Undialable...)
 		names[gossip.FailureDomainOf(f.Zone)] = f.Zone
 	}
 	zones := make(map[string]string)

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
-	"github.com/godistlock/distlock/internal/bootstrap"
 	"github.com/godistlock/distlock/internal/bootstrap/advice"
 	"github.com/godistlock/distlock/internal/bootstrap/rules"
 	"github.com/godistlock/distlock/internal/gossip"
@@ -196,7 +195,7 @@ func targetOf(m gossip.Member) target { return target{m.Addr, m.Server} }
 func (b *Backend) probe(ctx context.Context, members []gossip.Member) map[target]bool {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	answers := b.bootstrap.Prober.Ask(ctx, bootstrap.Question{Limit: probeTimeout}, bootstrap.TargetsOf(members...)...)
+	answers := b.bootstrap.dial(ctx, probeTimeout, members)
 	answering := make(map[target]bool)
 	for i, m := range members {
 		if outcome := answers[i].Outcome; outcome == rules.Accepted || outcome == rules.NoFiles && gossip.IsLive(m) {

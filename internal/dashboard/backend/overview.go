@@ -47,7 +47,7 @@ func (b *Backend) Overview(ctx context.Context) diagnose.Overview {
 }
 
 // Severity returns the diagnose.Level.Severity of the verdict for the leader of term. It asks no
-// other process, so it misses a second cluster and the certificates of the followers.
+// other process, so it misses a second cluster, and the certificates and failed dials of followers.
 func (b *Backend) Severity(term *leader.Term) int {
 	severity, _ := b.judged.get(context.WithoutCancel(b.ctx), func() (int, error) { // cannot fail
 		v, _ := b.termFacts(term, 0, b.membership.Members())
@@ -105,6 +105,7 @@ func (b *Backend) diagnose(v diagnose.Facts) diagnose.Overview {
 	b.addRejected(&v)
 	addMistakes(&v, b.cfg.Name, b.cfg.Setup.Mistakes)
 	v.AddCertificate(b.cfg.Name, b.host.CertificateWarning())
+	v.Undialable = append(v.Undialable, b.undialableVoters()...)
 	v.Waiting = notNull(v.Waiting)
 	v.Jobs = notNull(v.Jobs)
 	v.Members = notNull(v.Members)

@@ -48,6 +48,7 @@ type Facts struct {
 	Mistakes []Mistake // of the voters, the standbys and the serving process
 
 	Certificates map[string]string `json:",omitempty"` // see AddCertificate; of the same processes
+	Undialable   []Undialable      `json:",omitempty"` // from the same processes; may have duplicates
 
 	LastGrants []time.Time // raftfsm.Summary.BlockedSince, for each key in Waiting
 	Expired    []Note      // the latest sessions that expired with locks, the oldest first

@@ -1,0 +1,35 @@
+package diagnose
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/godistlock/distlock/internal/bootstrap/advice"
+)
+
+// Undialable is a voter that runs, but that one process cannot dial.
+type Undialable struct {
+	Name string
+	Addr string // the address that the voter announces
+	From string // the process that has dialed
+}
+
+// undialable adds one finding for each such voter.
+func (v *Facts) undialable() {
+	addrs := make(map[string]string)
+	dialers := make(map[string][]string)
+	for _, u := range v.Undialable {
+		addrs[u.Name] = u.Addr
+		dialers[u.Name] = append(dialers[u.Name], u.From)
+	}
+	for _, name := range slices.Sorted(maps.Keys(addrs)) {
+		from := advice.Names(slices.Compact(slices.Sorted(slices.Values(dialers[name]))))
+		v.warn("a voter cannot be dialed", Finding{
+			ID:   "undialable",
+			Text: fmt.Sprintf("%s runs, but %s cannot dial it at %s. If another voter fails, locks may be lost.", name, from, addrs[name]),
+			Help: "Set Advertise of " + name + " to an address or network that the others reach, and restart it. " +
+				"If the address is right, check the network and the firewall.",
+		})
+	}
+}
