@@ -109,8 +109,6 @@ var faults = []fault{
 	{"lost-session-drops-the-retry", "internal/jobs/lateretry.go", "func (c *cron) acceptLateRetries() {",
 		"func (c *cron) acceptLateRetries() { if PLANTED { return };"},
 	{"takeover-hides-the-miss", "internal/jobs/takeover.go", "if isDue(j.Next) {", "if isDue(j.Next) && !PLANTED {"},
-	{"takeover-runs-the-stale-tick", "internal/jobs/takeover.go", "if from := j.from(); !from.IsZero() {",
-		"if from := j.from(); !from.IsZero() && !PLANTED {"},
 
 	// Fences
 	{"fences-follow-a-short-step", "internal/leader/fenceclock.go", "if c.trusted.Before(origin) {", "if c.trusted.Before(origin) && !PLANTED {"},
