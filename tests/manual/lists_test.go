@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// promtool runs the cases of alerts_test.yml, so a query in the manual is right only if it is there.
+// promtool runs the cases of alerts_test.yml, so each query of the manual must be one.
 func TestQueriesHaveCases(t *testing.T) {
 	cases := read(t, "docs/monitoring/alerts_test.yml")
 	queries := regexp.MustCompile("(?s)```promql\n(.*?)```").FindAllStringSubmatch(read(t, "docs/monitoring/README.md"), -1)

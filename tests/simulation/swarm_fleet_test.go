@@ -47,7 +47,7 @@ type swarmHost struct {
 	sawOtherRecord atomic.Bool
 
 	application   atomic.Pointer[swarmProcess] // nil while none runs
-	state         atomic.Pointer[raftfsm.FSM]  // of its latest server, also while that is still in Join
+	state         atomic.Pointer[raftfsm.FSM]  // of its latest server, also during Join
 	hasHadDataDir atomic.Bool
 	off           atomic.Int32             // the number of faults that keep its machine off
 	exited        atomic.Pointer[instance] // the last process that the orchestrator has stopped

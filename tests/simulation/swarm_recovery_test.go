@@ -264,7 +264,7 @@ func (s *swarm) awaitFreeKeys() {
 			s.w.fatalf("locks: %v", err)
 		}
 		left = slices.DeleteFunc(locks, func(l distlock.LockInfo) bool {
-			return l.Key == anchorKey || l.Key == timerKey || strings.Contains(l.Key, "@") // the marker of a tick
+			return l.Key == anchorKey || l.Key == timerKey || strings.Contains(l.Key, "@") // a tick's marker
 		})
 		return len(left) == 0
 	})
