@@ -45,6 +45,7 @@ type pairServer struct {
 	// startedAt is when its first process was started. Gossip notices a death only after seconds, so
 	// the age of a voter goes on meanwhile.
 	startedAt time.Time
+	addedAt   time.Time // when it was first seen as a server
 }
 
 func (s *pairServer) process() *instance {
@@ -132,7 +133,7 @@ func (o *pairObserver) serverAt(id wire.UUID, addr string) *pairServer {
 	if i < 0 {
 		o.run.w.fatalf("no host has the address %q of the server %v", addr, id)
 	}
-	server := &pairServer{host: hosts[i], startedAt: time.Now()}
+	server := &pairServer{host: hosts[i], startedAt: time.Now(), addedAt: time.Now()}
 	if p := o.processes[hosts[i]]; p != nil {
 		server.startedAt = p.startedAt
 	}
