@@ -142,10 +142,3 @@ func (s *podSet) keepsGranting(m *member, d time.Duration) {
 		s.run(time.Second, m)
 	}
 }
-
-func (s *podSet) wantNotLogged(text string) {
-	s.t.Helper()
-	if strings.Contains(s.logs.String(), text) {
-		s.errorf("the log has %q", text)
-	}
-}
