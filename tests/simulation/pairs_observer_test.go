@@ -30,6 +30,7 @@ type pairObserver struct {
 // pairProcess is one start of a process by the orchestrator.
 type pairProcess struct {
 	host      *swarmHost
+	instance  *instance
 	stopped   <-chan struct{} // closed when the orchestrator begins to stop it
 	startedAt time.Time
 	cutOffAt  time.Time // the latest moment at which it could not reach the leader
@@ -45,7 +46,6 @@ type pairServer struct {
 	// startedAt is when its first process was started. Gossip notices a death only after seconds, so
 	// the age of a voter goes on meanwhile.
 	startedAt time.Time
-	addedAt   time.Time // when it was first seen as a server
 }
 
 func (s *pairServer) process() *instance {
@@ -133,7 +133,7 @@ func (o *pairObserver) serverAt(id wire.UUID, addr string) *pairServer {
 	if i < 0 {
 		o.run.w.fatalf("no host has the address %q of the server %v", addr, id)
 	}
-	server := &pairServer{host: hosts[i], startedAt: time.Now(), addedAt: time.Now()}
+	server := &pairServer{host: hosts[i], startedAt: time.Now()}
 	if p := o.processes[hosts[i]]; p != nil {
 		server.startedAt = p.startedAt
 	}
@@ -157,10 +157,18 @@ func (o *pairObserver) refreshProcesses() {
 		switch wanted := h.wanted.Load(); {
 		case wanted == nil || (*wanted).Err() != nil:
 			delete(o.processes, h)
-		case o.processes[h] == nil || o.processes[h].stopped != (*wanted).Done():
-			o.processes[h] = &pairProcess{host: h, stopped: (*wanted).Done(), startedAt: time.Now()}
+		case o.processes[h] == nil || o.processes[h].stopped != (*wanted).Done(), o.hasRestartedInOutage(h):
+			o.processes[h] = &pairProcess{host: h, instance: h.present.Load(), stopped: (*wanted).Done(), startedAt: time.Now()}
 		}
 	}
+}
+
+// hasRestartedInOutage reports whether the process of h has ended and started again, because an
+// outage of the witness has let its Join time out. No other failure of Join counts as a new start,
+// because the library could then prolong its own time.
+func (o *pairObserver) hasRestartedInOutage(h *swarmHost) bool {
+	p := o.processes[h]
+	return p.instance != h.present.Load() && o.witnessAway.After(p.startedAt)
 }
 
 func (o *pairObserver) refreshCuts() {

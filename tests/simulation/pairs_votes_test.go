@@ -177,11 +177,10 @@ func (ch *voteChecker) outliveAnyMachine() bool {
 	return voters-mostOnOne > voters/2
 }
 
-// isNewOrTroubled reports whether v has not yet run for a minute without trouble. A process may be
-// younger than its start by the orchestrator, because it restarts when its Join has timed out.
+// isNewOrTroubled reports whether v has not yet run for a minute without trouble.
 func (ch *voteChecker) isNewOrTroubled(v *pairServer) bool {
 	p := ch.processes[v.host]
-	return p == nil || v.hasEnded() || time.Since(latest(v.addedAt, p.troubledAt())) < longTimeoutAfter
+	return p == nil || v.hasEnded() || time.Since(p.troubledAt()) < longTimeoutAfter
 }
 
 func (ch *voteChecker) checkTimeout(mustEnd func(time.Duration, string)) {
