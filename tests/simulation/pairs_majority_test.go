@@ -102,8 +102,9 @@ func (m *majorityWatch) followTakeover() {
 	if slices.ContainsFunc(m.named, m.isSilent) {
 		m.loss.silentAt = time.Now()
 	}
-	hostRuns := func(s *pairServer) bool { return m.processes[s.host] != nil }
-	m.loss.restartedInPlace = m.loss.isFinal && !slices.ContainsFunc(m.named, func(s *pairServer) bool { return !hostRuns(s) })
+	hostIsEmpty := func(s *pairServer) bool { return m.processes[s.host] == nil }
+	hasEndedCleanly := len(m.named) == 0
+	m.loss.restartedInPlace = m.loss.isFinal && !hasEndedCleanly && !slices.ContainsFunc(m.named, hostIsEmpty)
 }
 
 // isOver reports whether the fleet has recovered from the loss. A grant in its first second may
