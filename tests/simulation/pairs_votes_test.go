@@ -201,7 +201,11 @@ func (ch *voteChecker) checkRiseOfTimeout() {
 	}
 	isLong := ch.stored.Timeout == longWitnessTimeout
 	isYoung := func(v *pairServer) bool { return time.Since(v.startedAt) < longTimeoutAfter-checkEvery }
-	mayRise := ch.run.plan.hasPlatform() && time.Since(ch.outlivedAt) <= checkEvery && !slices.ContainsFunc(ch.voters, isYoung)
+	voters, areSpread := ch.voters, time.Since(ch.outlivedAt) <= checkEvery
+	if ch.leader == nil { // a new leader is still in Join, so only its record is visible
+		voters, areSpread = ch.recordedServers(), len(ch.stored.Servers) >= ch.run.plan.voters
+	}
+	mayRise := ch.run.plan.hasPlatform() && areSpread && !slices.ContainsFunc(voters, isYoung)
 	if isLong && !ch.wasLong && !mayRise {
 		ch.run.breaksRule("W has risen too early")
 	}
