@@ -82,11 +82,13 @@ func (ch *voteChecker) isFree(p *pairProcess) bool {
 	return isServed && (canBeAdded || slices.ContainsFunc(ch.standbys, isIt))
 }
 
-// checkStops checks that a graceful stop hands its vote over first.
+// checkStops checks that a graceful stop hands its vote over first, if a free process has had the
+// time to take it.
 func (ch *voteChecker) checkStops(clusterWorks bool) {
+	couldTakeIt := func(p *pairProcess) bool { return time.Since(p.startedAt) > voteMovesWithin && ch.isFree(p) }
 	for _, v := range ch.voters {
 		hasStopped := v.hasEnded() && !v.wasKilled()
-		if hasStopped && !ch.hasStopped[v] && clusterWorks && ch.leader != nil && ch.hasFreeProcess() {
+		if hasStopped && !ch.hasStopped[v] && clusterWorks && ch.leader != nil && slices.ContainsFunc(ch.reachable(), couldTakeIt) {
 			ch.run.breaksRule("m%d has stopped with its vote, beside a free process", v.host.i)
 		}
 		ch.hasStopped[v] = hasStopped
