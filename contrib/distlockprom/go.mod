@@ -4,7 +4,7 @@ go 1.25.0
 
 toolchain go1.25.14
 
-require github.com/godistlock/distlock v0.0.0-20261230123447-2146d5f99912
+require github.com/godistlock/distlock v0.0.0-20261231020807-a2c3aa3f3649
 
 require (
 	github.com/armon/go-metrics v0.4.1 // indirect
@@ -23,10 +23,10 @@ require (
 	github.com/prometheus/client_model v0.6.3 // indirect
 	github.com/prometheus/common v0.71.0 // indirect
 	github.com/prometheus/procfs v0.21.1 // indirect
-	golang.org/x/mod v0.31.0 // indirect
+	golang.org/x/mod v0.40.0 // indirect
 	golang.org/x/net v0.58.0 // indirect
-	golang.org/x/sync v0.21.0 // indirect
-	golang.org/x/tools v0.40.0 // indirect
+	golang.org/x/sync v0.22.0 // indirect
+	golang.org/x/tools v0.49.0 // indirect
 	google.golang.org/protobuf v1.36.12 // indirect
 )
 

@@ -6,7 +6,7 @@ toolchain go1.25.14
 
 require (
 	github.com/go-co-op/gocron/v2 v2.23.2
-	github.com/godistlock/distlock v0.0.0-20261230123447-2146d5f99912
+	github.com/godistlock/distlock v0.0.0-20261231020807-a2c3aa3f3649
 	github.com/robfig/cron/v3 v3.0.1
 )
 
@@ -32,9 +32,9 @@ require (
 	github.com/sean-/seed v0.0.0-20170313163322-e2103e2c3529 // indirect
 	github.com/vmihailenco/msgpack/v5 v5.4.1 // indirect
 	github.com/vmihailenco/tagparser/v2 v2.0.0 // indirect
-	golang.org/x/mod v0.31.0 // indirect
-	golang.org/x/net v0.55.0 // indirect
-	golang.org/x/sync v0.19.0 // indirect
+	golang.org/x/mod v0.40.0 // indirect
+	golang.org/x/net v0.58.0 // indirect
+	golang.org/x/sync v0.22.0 // indirect
 	golang.org/x/sys v0.47.0 // indirect
-	golang.org/x/tools v0.40.0 // indirect
+	golang.org/x/tools v0.49.0 // indirect
 )

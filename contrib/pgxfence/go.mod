@@ -4,7 +4,7 @@ go 1.25.0
 
 toolchain go1.25.14
 
-require github.com/godistlock/distlock v0.0.0-20261230123447-2146d5f99912
+require github.com/godistlock/distlock v0.0.0-20261231020807-a2c3aa3f3649
 
 require (
 	github.com/armon/go-metrics v0.4.1 // indirect
@@ -19,11 +19,11 @@ require (
 	github.com/mattn/go-colorable v0.1.12 // indirect
 	github.com/mattn/go-isatty v0.0.14 // indirect
 	github.com/miekg/dns v1.1.72 // indirect
-	golang.org/x/mod v0.38.0 // indirect
-	golang.org/x/net v0.57.0 // indirect
+	golang.org/x/mod v0.40.0 // indirect
+	golang.org/x/net v0.58.0 // indirect
 	golang.org/x/sync v0.22.0 // indirect
 	golang.org/x/text v0.41.0 // indirect
-	golang.org/x/tools v0.48.0 // indirect
+	golang.org/x/tools v0.49.0 // indirect
 )
 
 require (
