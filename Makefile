@@ -1,6 +1,6 @@
 # Commands for contributors. The CI steps are defined in .ci/run.
 # "make help" prints the comments that start with "##".
-.PHONY: help test race long lint external compat model ci fuzz sweep sweep-packages planted mutants chaos kube flood faults fleet recipes bench bench-costs bench-fleet bench-scale bench-overload bench-peers bench-lockall bench-reads bench-size fencing-cost screenshots tidy release
+.PHONY: help test race long lint external compat model ci fuzz sweep sweep-packages planted mutants chaos kube flood faults fleet recipes bench bench-costs bench-fleet bench-scale bench-overload bench-peers bench-size fencing-cost screenshots tidy release
 .DEFAULT_GOAL := help
 
 LONG = go test -count=1 -timeout 12h -tags long
@@ -120,7 +120,7 @@ bench-scale:
 			$(LONG) -v -run '^TestLongFleetScales$$' ./tests/simulation; \
 	done
 
-## Test the recipes in docs/fencing-stores.md for sqlc, GORM, ent, MongoDB, DynamoDB,
+## Test the recipes in tests/external/recipes for sqlc, GORM, ent, MongoDB, DynamoDB,
 ## Spanner and Kafka. CI does not build them.
 recipes:
 	go -C tests/external/recipes/ent run generate.go
@@ -129,7 +129,7 @@ recipes:
 
 ### Measurements
 
-## Measure throughput, latency, failover and memory, then run the Go benchmarks.
+## Measure the failover and the memory of a held lock, then run the Go benchmarks.
 ## BENCH passes flags, for example BENCH='-parts failover'.
 bench:
 	go -C bench run . $(BENCH)
@@ -148,16 +148,6 @@ bench-peers:
 ## Measure clusters whose processes are busy, throttled or stopped.
 bench-overload:
 	go -C bench run . -parts overload $(BENCH)
-
-## Compare LockAll of 2 of 700 keys with 3,000 callers and with 100: on three
-## processes, on three members in one process, and in the state machine alone.
-bench-lockall:
-	go -C bench run . -parts transfers $(BENCH)
-	go test -p 1 -run '^$$' -bench '^Benchmark(LockAll|Transfers)$$' -benchtime 2s ./tests/cluster ./raftfsm
-
-## Compare Holders, Inspect, CheckFence and a short list of Locks.
-bench-reads:
-	go test -run '^$$' -bench '^BenchmarkReads$$' -count 3 ./tests/cluster
 
 ## Measure what the library and its setup for Kubernetes add to a binary.
 bench-size:

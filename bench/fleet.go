@@ -132,19 +132,5 @@ func (f *fleet) poll(ctx context.Context) (leader int, seen []state, err error) 
 	return slices.IndexFunc(f.procs, func(p *process) bool { return p.name == seen[0].Leader }), seen, nil
 }
 
-// The roles of the member that takes the locks.
-const (
-	fromLeader   = "leader"
-	fromFollower = "follower"
-)
-
-// callerIndex returns the index of the member that takes the locks.
-func callerIndex(from string, leader int) int {
-	if from == fromLeader {
-		return leader
-	}
-	return (leader + 1) % members
-}
-
 // freePorts picks n loopback addresses for members.
 func freePorts(n int) ([]string, error) { return subprocess.FreeAddrs(n, 6_000, 10_000) }

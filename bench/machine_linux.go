@@ -3,7 +3,6 @@ package main
 import (
 	"bufio"
 	"bytes"
-	"fmt"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -64,19 +63,6 @@ func fileSystem(folder string) (kind string) {
 		}
 	}
 	return kind
-}
-
-// residentBytes returns the resident memory of this process.
-func residentBytes() (int64, error) {
-	b, err := os.ReadFile("/proc/self/statm")
-	if err != nil {
-		return 0, err
-	}
-	var size, resident int64
-	if _, err := fmt.Sscan(string(b), &size, &resident); err != nil {
-		return 0, fmt.Errorf("/proc/self/statm: %w", err)
-	}
-	return resident * int64(os.Getpagesize()), nil
 }
 
 // ignoreInterrupt ignores Ctrl-C, because the parent ends its members.

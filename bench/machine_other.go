@@ -12,8 +12,5 @@ func thisMachine(string) machine {
 	return machine{cpu: "a processor of type " + runtime.GOARCH, system: runtime.GOOS, files: "a file system of unknown type"}
 }
 
-// residentBytes returns zero, which means "not measured".
-func residentBytes() (int64, error) { return 0, nil }
-
 // ignoreInterrupt ignores Ctrl-C, because the parent ends its members.
 func ignoreInterrupt() { signal.Ignore(os.Interrupt) }

@@ -49,14 +49,9 @@ func run(ctx context.Context, o options, out, progress io.Writer) (err error) {
 	b := &bench{options: o, folder: folder, out: out, progress: progress}
 	writeMachine(out, folder, o.args)
 	measure := map[string]func(context.Context) error{
-		partKinds:      b.kinds,
-		partTransfers:  b.transfers,
-		partFailover:   b.failover,
-		partDeadWaiter: b.deadWaiter,
-		partRestart:    b.restart,
-		partMemory:     b.memory,
-		partValues:     b.value,
-		partOverload:   b.overload,
+		partFailover: b.failover,
+		partRestart:  b.restart,
+		partOverload: b.overload,
 	}
 	for _, part := range o.parts {
 		if err := measure[part](ctx); err != nil {

@@ -6,7 +6,6 @@ import (
 	"io"
 	"os"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -21,29 +20,14 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-const transfersTitle = "Locks of random keys out of 700, in memory, taken by a follower"
-
+// A short run prints the wanted number of rows under each title, with a figure in every cell.
 func TestRunPrintsFullTablesAndLeavesNoFiles(t *testing.T) {
-	checkRun(t, "transfers,failover", map[string]int{
-		transfersTitle: 1 + 2,
-		"From SIGKILL of the leader to the next grant": 1 + 2,
-	})
-}
-
-// No call can end within a nanosecond, as in a longer interval on a machine that stalls.
-func TestIntervalWithoutSampleIsRepeated(t *testing.T) {
-	checkRun(t, "transfers", map[string]int{transfersTitle: 1 + 2}, "-warm", "0", "-measure", "1ns")
-}
-
-// checkRun checks that a short run of the parts prints the wanted number of rows under each title,
-// with a figure in every cell, and leaves no files.
-func checkRun(t *testing.T, parts string, want map[string]int, flags ...string) {
-	t.Helper()
+	want := map[string]int{
+		"From SIGKILL of the leader to the next grant":     1 + 2,
+		"A durable cluster restarts with 2,000 held locks": 1 + 1,
+	}
 	dir := t.TempDir()
-	o, err := parse(append([]string{
-		"-callers", "16", "-measure", "200ms", "-warm", "50ms", "-kills", "1", "-keys", "2000", "-values", "2000",
-		"-parts", parts, "-dir", dir, "-crowds", "16",
-	}, flags...), t.Output())
+	o, err := parse([]string{"-kills", "1", "-keys", "2000", "-dir", dir}, t.Output())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -79,16 +63,9 @@ func checkRun(t *testing.T, parts string, want map[string]int, flags ...string) 
 	}
 }
 
-func TestSeveralCallers(t *testing.T) {
-	o, err := parse([]string{"-callers", "4,256"}, t.Output())
-	if err != nil || !slices.Equal(o.callers, []int{4, 256}) {
-		t.Errorf("%v, %v", o.callers, err)
-	}
-}
-
 func TestBadFlagsAreRejected(t *testing.T) {
 	for _, flags := range []string{
-		"-parts speed", "-stores disk", "-strains none", "-callers 0", "-callers 1,x", "-kills 0", "-measure 0s", "-warm -1s", "now", "-keys 0", "-values 0",
+		"-parts speed", "-stores disk", "-strains none", "-kills 0", "now", "-keys 0",
 	} {
 		if _, err := parse(strings.Fields(flags), io.Discard); err == nil {
 			t.Errorf("%q was accepted", flags)
@@ -99,12 +76,12 @@ func TestBadFlagsAreRejected(t *testing.T) {
 // An interrupted run ends soon, and so do its members.
 func TestInterruptedRunLeavesNoFiles(t *testing.T) {
 	dir := t.TempDir()
-	o, err := parse([]string{"-parts", "kinds", "-measure", "10m", "-dir", dir}, t.Output())
+	o, err := parse([]string{"-parts", "failover", "-kills", "1000", "-dir", dir}, t.Output())
 	if err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	progress := writerFunc(func(p []byte) (int, error) { // the first note comes with the first load
+	progress := writerFunc(func(p []byte) (int, error) { // the first note comes after the first kill
 		cancel()
 		return len(p), nil
 	})
@@ -127,13 +104,12 @@ func TestFigures(t *testing.T) {
 	}
 	for _, c := range []struct{ got, want string }{
 		{short(median(all)), "51 ms"},
-		{short(quantile([]time.Duration{1, 2, 3}, 0.99)), "0.003 µs"},
+		{short(3), "0.003 µs"},
 		{short(1234 * time.Millisecond), "1.23 s"},
 		{short(45678 * time.Millisecond), "45.7 s"},
 		{short(123456 * time.Nanosecond), "123 µs"},
 		{grouped(7), "7"},
 		{grouped(1234567), "1,234,567"},
-		{mebi(3 << 19), "1.5 MiB"},
 	} {
 		if c.got != c.want {
 			t.Errorf("%q, want %q", c.got, c.want)

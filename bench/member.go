@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"os"
 	"runtime"
-	"runtime/debug"
 	"time"
 
 	"github.com/godistlock/distlock"
@@ -21,7 +20,7 @@ const memberMode = "member"
 // member is the state of a measured child process.
 type member struct {
 	cluster *distlock.Cluster // set by the first command, which the parent awaits
-	held    []*distlock.Lock  // set by doHold, which the parent awaits before doFree
+	held    []*distlock.Lock  // set by doHold, which the parent awaits before doLost
 }
 
 // runMember executes commands until the parent is gone. Process exit does all cleanup.
@@ -54,20 +53,14 @@ func (m *member) execute(c command) answer {
 		a.State = m.state()
 	case doPair:
 		err = m.pair(ctx, c.Key)
-	case doLoad:
-		a.Load, err = m.load(ctx, *c.Load)
-	case doQueue:
-		err = m.queue(ctx, c.Key)
 	case doSpin:
 		a.Delay = spin.Until(time.Now().Add(c.Load.Measure), c.Load.Callers)
 	case doPersist:
-		a.Grants, a.Load = m.persist(ctx, c.Key, c.Load.Measure)
+		a.Grants, a.Waits = m.persist(ctx, c.Key, c.Load.Measure)
 	case doHold:
 		err = m.hold(ctx, c.Load)
-	case doFree:
-		err = m.free(ctx, c.Load)
-	case doUsage:
-		a.Usage, err = ownUsage(c.Collect)
+	case doHeap:
+		a.Heap = liveHeap()
 	default:
 		err = fmt.Errorf("unknown command %q", c.Do)
 	}
@@ -108,17 +101,11 @@ func (m *member) state() *state {
 	return s
 }
 
-// ownUsage returns the usage of this process. If collect is set, it first frees all garbage.
-func ownUsage(collect bool) (*usage, error) {
-	if collect {
-		runtime.GC() // finalizers and pools need two collections; FreeOSMemory is the second
-		debug.FreeOSMemory()
-	}
-	resident, err := residentBytes()
-	if err != nil {
-		return nil, err
-	}
+// liveHeap returns the bytes of heap that this process uses, without its garbage.
+func liveHeap() int64 {
+	runtime.GC() // finalizers and pools need two collections
+	runtime.GC()
 	var mem runtime.MemStats
 	runtime.ReadMemStats(&mem)
-	return &usage{Resident: resident, Heap: int64(mem.HeapAlloc)}, nil
+	return int64(mem.HeapAlloc)
 }

@@ -105,7 +105,7 @@ func (b *bench) endure(ctx context.Context, f *fleet, s strain) (e endurance, er
 		return e, err
 	}
 	if _, err := askAll(ctx, f.procs, func(p *process) command {
-		return command{Do: doHold, Load: &load{Callers: 1, Pairs: 1, Prefix: p.name}}
+		return command{Do: doHold, Load: &load{Callers: 1, Keys: 1, Prefix: p.name}}
 	}); err != nil {
 		return e, err
 	}
@@ -143,8 +143,8 @@ func (b *bench) endure(ctx context.Context, f *fleet, s strain) (e endurance, er
 	for i, a := range loads {
 		e.grants += int(a.Grants)
 		e.lost += holders[i].Lost
-		e.median = max(e.median, a.Load.P50)
-		e.longest = max(e.longest, a.Load.Longest)
+		e.median = max(e.median, a.Waits.Median)
+		e.longest = max(e.longest, a.Waits.Longest)
 	}
 	e.elections, err = f.electionsSince(began)
 	return e, err
@@ -230,7 +230,8 @@ const persistPause = 100 * time.Millisecond
 
 // persist locks and unlocks key ten times a second for so long, whatever fails. It returns the
 // number of grants and the waits for them.
-func (m *member) persist(ctx context.Context, key string, lasts time.Duration) (grants uint64, waits *rate) {
+func (m *member) persist(ctx context.Context, key string, lasts time.Duration) (uint64, *waits) {
+	var grants uint64
 	var took []time.Duration
 	ctx, cancel := context.WithTimeout(ctx, lasts)
 	defer cancel()
@@ -244,8 +245,8 @@ func (m *member) persist(ctx context.Context, key string, lasts time.Duration) (
 		}
 	}
 	if len(took) == 0 {
-		return 0, &rate{}
+		return 0, &waits{}
 	}
 	slices.Sort(took)
-	return grants, &rate{P50: took[len(took)/2], Longest: took[len(took)-1]}
+	return grants, &waits{Median: took[len(took)/2], Longest: took[len(took)-1]}
 }
