@@ -42,8 +42,7 @@
 // Where processes get new names and addresses at each start, as in a Kubernetes Deployment, set a
 // [Witness] too: one record outside the cluster, which says whether the old cluster has stopped.
 // The cluster then recovers by itself from any loss of processes, without split brain, but a
-// recovery loses all locks. So does an outage of the witness that lasts more than 8s, or usually
-// two minutes on Kubernetes.
+// recovery loses all locks. So does a long outage of the witness.
 //
 // # Guarantees
 //

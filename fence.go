@@ -19,7 +19,11 @@ import (
 //
 // Fences also increase after a cluster has lost all its state, because a new cluster starts at the
 // current time in microseconds since 1970. For that, the clocks at bootstrap must not be behind the
-// earlier fences, so a cluster must average fewer than a million grants per second.
+// earlier fences, so a cluster must average fewer than a million grants per second. With a Witness,
+// its record ensures the order instead.
+//
+// A process trusts its clock at its start. If it starts with a fast clock and then leads, it puts
+// the fences ahead by as much, and correcting the clock does not lower them.
 type Fence uint64
 
 // grantKey is the context key of the grant that a context of Lock.Context or Do carries.

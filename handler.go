@@ -13,7 +13,9 @@ import (
 
 // Handler returns the dashboard and its HTTP endpoints. Mount it at any path, in any router:
 //
-//	mux.Handle("/debug/locks/", cluster.Handler())
+//	mux.Handle("/debug/locks/", cluster.Handler())           // ServeMux
+//	r.Mount("/debug/locks", cluster.Handler())               // chi
+//	r.Any("/debug/locks/*any", gin.WrapH(cluster.Handler())) // gin
 //
 // That path shows the whole cluster: as a page in a browser, and as text in curl. Below it are:
 //
@@ -26,7 +28,8 @@ import (
 //   - startupz, which is 200 once this process has been ready, or has found that the locks are down
 //     for all processes. In a rolling update, wait for it before you stop the next process. So a
 //     process that cannot join holds the update back, but an outage of the locks does not keep the
-//     application down. After that, it fails only when the process stops.
+//     application down. After that, it fails only when the process stops. A wrong port in Peers
+//     looks like such an outage, so check readyz when you change it.
 //   - unlock, reform, trigger, pause and resume, which need Config.Operator, and login, with which
 //     the page asks for its credentials.
 //
@@ -36,7 +39,7 @@ import (
 // No request blocks for more than a second. The [HTTP reference] describes them all. The handler
 // shows keys, addresses and lines of code to every client, so restrict it with your own middleware.
 //
-// [HTTP reference]: https://github.com/godistlock/distlock/blob/main/docs/http.md
+// [HTTP reference]: https://github.com/godistlock/distlock/blob/main/internal/dashboard/README.md
 func (c *Cluster) Handler() http.Handler {
 	c.makeHandler.Do(func() { c.handler = c.newHandler() })
 	return c.handler

@@ -55,7 +55,8 @@ func (c *Cluster) RunSingleton(ctx context.Context, key string, job func(ctx con
 // RunCron runs job in one process of the cluster each time s is due. All processes call RunCron
 // with the same key and schedule, and take turns. RunCron blocks, returns, handles panics and
 // accepts options like RunSingleton. It also returns nil when s has no next time, unless s is
-// Manual. key is locked only during a run, so Do with the same key never overlaps one.
+// Manual. key is locked only during a run, so Do with the same key never overlaps one. The crash of
+// an idle process whose turn it is can delay a tick by SessionTTL.
 //
 // Call RunCron once for each key; AnyOf combines schedules. If the calls have different schedules,
 // for example because of time.Local, ticks can run twice or not at all. The log and the dashboard
@@ -215,6 +216,9 @@ func (c *Cluster) TriggerJob(ctx context.Context, key string) error {
 // Witness. The Witness gets them with each beat, and when the last process calls Leave. So after a
 // takeover, a PauseJob or ResumeJob since the last beat is undone, and the log warns of each pause
 // that is restored. Without either, the log warns that pauses and ticks are lost.
+//
+// The Witness does not keep the time of the last success. In a stop of all processes, stop those
+// with Config.NoVote first if they run jobs or hold locks. Otherwise the stop counts as a crash.
 //
 // The error matches ErrInvalid if Jobs does not list key. If ctx ends first, the outcome is
 // unknown; call PauseJob again.

@@ -150,13 +150,17 @@ func (h Handle) parse() (wire.Handle, error) {
 // If ctx ends or the time of Wait is up, Lock returns at once and leaves nothing behind. The error
 // matches the context's error, and also ErrNoQuorum if no leader was known, or else ErrBusy if
 // others had the key. It names the holder shortly before the deadline, or after a cancel, the
-// holder when the wait began. If the process loses its session, the request queues again.
+// holder when the wait began. If the process loses its session, the request queues again. So it
+// does if its turn comes while its connection has been closed for 250 ms. One call gives at most one
+// grant, even if a reply is lost or the leader changes.
 //
 // A context from Lock.Context or Do makes the request nested. If that context already holds key
 // exclusively, Lock returns ErrDeadlock at once. If nested requests wait for each other in a
 // cycle, the youngest gets ErrDeadlock within a second. Cycles through a semaphore (see Limit)
 // are not found, so give such requests a deadline. A context that does not end with the lock, such
-// as that of context.WithoutCancel, is not nested.
+// as that of context.WithoutCancel, is not nested. Use it for a goroutine that outlives the holder
+// and needs the same key. The holder must not wait for that goroutine, because no error would end
+// that deadlock.
 //
 // A key has 1 to 1,024 bytes. Other errors match ErrInvalid, ErrLimit, ErrLeaving or ErrClosed.
 func (c *Cluster) Lock(ctx context.Context, key string, opts ...LockOption) (*Lock, error) {
@@ -266,8 +270,10 @@ func (c *Cluster) enclosing(l *Lock) *session.Grant {
 }
 
 // LockAll takes all keys at once, with one fence. It blocks until they are granted or ctx ends, and
-// holds none of them while it waits. Requests in opposite orders do not deadlock, and no request
-// waits forever. The options apply to all keys. A key named twice counts once, and more than 64
+// holds none of them while it waits. Requests in opposite orders do not deadlock. Others may take
+// the free keys meanwhile, but after 32 such grants the request gets priority.
+//
+// The options apply to all keys. A key named twice counts once, and more than 64
 // keys are ErrLimit. The other errors are those of Lock.
 func (c *Cluster) LockAll(ctx context.Context, keys []string, opts ...LockOption) (*Lock, error) {
 	l, err := c.acquireAll(ctx, keys, false, opts)

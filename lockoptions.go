@@ -46,7 +46,9 @@ func Shared() LockOption { return func(o *lockOptions) { o.shared = true } }
 // Limit uses the key as a semaphore: up to n units are granted at once, n from 1 to 2^31-1. As
 // long as the key is in use, a request of another kind returns ErrInvalid.
 //
-// Each request is judged by its own n, in the order of arrival, so a rolling update can change n.
+// Each request is judged by its own n, in the order of arrival, so a rolling update can change n. A
+// lower n holds only when the last process with the old one has stopped.
+//
 // While a voter or standby runs a release without this rule, another n returns ErrInvalid too.
 func Limit(n int) LockOption {
 	return func(o *lockOptions) {
@@ -81,7 +83,12 @@ func TTL(d time.Duration) LockOption {
 // Lock.Done closes when four fifths of d have passed, and when the process loses its session. The
 // key stays locked then. Unlock still releases it, but returns an error that matches ErrNotHeld. d
 // is more than zero and at most 30 days. When memory runs short, detached locks get ErrLimit before
-// other locks do: see Config.MaxState.
+// other locks do: see Config.MaxState. A cluster without DataDir forgets them when it starts afresh.
+//
+// The leader measures d without the wall clock, so the lock never ends early. It ends half a second
+// late if the leader has changed meanwhile, and up to 15s later for each crash of a leader. Time
+// without a leader may not count. The same holds for a Cooldown. A second commit starts d, so Lock
+// takes twice as long as for other locks.
 func Detached(d time.Duration) LockOption {
 	return func(o *lockOptions) {
 		o.detached = d
@@ -94,6 +101,9 @@ func Detached(d time.Duration) LockOption {
 // Revoke and Release, and if the process leaves while it holds the lock. An Unlock that never
 // reached the cluster counts as a lost session. Adopt does not end a lock, so no cooldown runs. d
 // is at most 30 days; zero means no cooldown.
+//
+// If a process loses its session just when its TryLock is granted, the cooldown of that grant runs,
+// although the caller never had the lock. The call can then return ErrBusy for its own lost grant.
 func Cooldown(d time.Duration) LockOption {
 	return func(o *lockOptions) {
 		o.cooldown = d

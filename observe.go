@@ -74,9 +74,9 @@ func (o observer) Held(ctx context.Context, c *session.Call) {
 
 // Metrics returns the metrics of this process and, on the leader, of the cluster. It never blocks.
 // It reads only local values, and also works after the Cluster has stopped. The caller owns the
-// result. [Monitoring] lists the metrics.
+// result. [The list] has them all.
 //
-// [Monitoring]: https://github.com/godistlock/distlock/blob/main/docs/monitoring/README.md
+// [The list]: https://github.com/godistlock/distlock/blob/main/internal/metrics/README.md
 func (c *Cluster) Metrics() []Metric {
 	all := c.listMetrics()
 	out := make([]Metric, len(all))

@@ -138,7 +138,8 @@ type Config struct {
 	// another record may start a second cluster.
 	//
 	// A rolling update that keeps Peers adds or removes a witness. To change its store, stop all
-	// processes. Never delete or restore the record while processes run.
+	// processes. Never delete or restore the record while processes run. A voter that restarts with
+	// its DataDir votes without a check of its record, so check its Witness before you call Reform.
 	Witness Witness
 	// WitnessTimeout is how long the record must stay unchanged before a new cluster takes it over.
 	// All processes must have the same value, except during the rolling update that changes it. It
@@ -148,7 +149,7 @@ type Config struct {
 	// 3m. During a longer one the cluster pauses, and its holders lose their locks. The price is this
 	// time without grants if most voters vanish, as when their machines die. Voters that crash and
 	// restart in place do not wait for it. Keep the default, unless the witness is down more often
-	// than most voters vanish.
+	// than most voters vanish, and your locked work can go on without the witness's store.
 	WitnessTimeout time.Duration
 	// Platform tells the processes that have ended from those that are only silent, so that a takeover
 	// need not wait for WitnessTimeout. Set it for all processes that may vote. It needs a Witness.
@@ -216,7 +217,9 @@ type Config struct {
 	// SessionTTL is the time after which a dead or disconnected process loses its locks. All processes
 	// must have the same value. It is from 2s to 60s; the default is 10s. A process that cannot reach
 	// the cluster gives up its locks after 0.8 SessionTTL. A new cluster grants nothing for one
-	// SessionTTL, its grace period.
+	// SessionTTL, its grace period. It skips that on loopback if it is alone, or if all listed
+	// addresses answer and none knows of an earlier cluster. Use at least 5s on machines that may be
+	// paused.
 	//
 	// The cluster keeps the value from its bootstrap, and a process with another value logs a warning.
 	// Change it with a rolling update. Never shorten it by restarting all processes at once: a
@@ -224,7 +227,8 @@ type Config struct {
 	SessionTTL time.Duration
 	// JoinTimeout limits how long Join blocks. Processes may have different values. The default is
 	// 30s, and with a Witness also WitnessTimeout and SessionTTL, the time of a takeover. If the
-	// record has longer times than this Config, those count. Start ignores JoinTimeout.
+	// record has longer times than this Config, those count. Start ignores JoinTimeout. Under a
+	// supervisor, allow minutes, because processes that keep restarting may never meet.
 	JoinTimeout time.Duration
 	// MaxPending limits the unfinished lock and unlock requests of this process. Processes may have
 	// different values. It is from 1 to 262,144, which is the default. Held locks do not count. At the
@@ -238,12 +242,15 @@ type Config struct {
 	// ErrLimit from 90%, and other new locks at the limit, while held locks, waiting requests and jobs
 	// go on. A process that the locks outgrow gives its role to a larger one, if there is one.
 	//
-	// The default follows what the application's live heap leaves free of the cgroup's memory limit or
-	// of GOMEMLIMIT, as they are when the Cluster starts. It is at most about half of that limit.
-	// Without either there is no limit. Garbage comes on top of the live heap, so set GOMEMLIMIT to
-	// 90% of the cgroup's limit. Otherwise the library forces garbage collections while the locks take
-	// much memory, which costs processor time and can delay grants. See
-	// https://github.com/godistlock/distlock/blob/main/docs/reference.md#memory.
+	// The default follows what the application's live heap leaves free of the cgroup's memory limit
+	// (the lower of memory.max and memory.high) or of GOMEMLIMIT. It is at most about half of that
+	// limit, and without either there is none. The limits are read once, when the Cluster starts, so a
+	// limit that is lowered while the process runs is not seen.
+	//
+	// Garbage comes on top of the live heap, so set GOMEMLIMIT to 90% of the cgroup's limit. Otherwise
+	// the library forces garbage collections while the locks take much memory. That costs processor
+	// time, can delay grants, and is not enough if the application's live heap exceeds a third of the
+	// limit. See https://github.com/godistlock/distlock/blob/main/docs/reference.md#memory.
 	MaxState int64
 	// Defaults are options for each Lock, TryLock, LockAll, TryLockAll and Do of this process, but not
 	// for jobs. Only Wait, TTL, Caller and AsyncUnlock are allowed, because the others change what a

@@ -9,7 +9,11 @@ import (
 )
 
 // Schedule tells RunCron when a job is due. Every, Daily, AnyOf and Manual return a Schedule, and
-// so do the parsers of github.com/robfig/cron/v3 and github.com/hashicorp/cronexpr.
+// so do the parsers of github.com/robfig/cron/v3 and github.com/hashicorp/cronexpr. With CRON_TZ,
+// the former skips or repeats a time when clocks change.
+//
+// For a random delay, keep the ticks fixed and let the job wait. Otherwise all processes follow the
+// first delay that one of them has drawn.
 type Schedule interface {
 	// Next returns the first time after t at which the job is due, or the zero time if there is
 	// none. t is in UTC, so a schedule without a time zone means UTC in every process. One call of

@@ -202,6 +202,11 @@ func StaleIfNone(res sql.Result, err error) error {
 // PostgreSQL limits a pause within a large result only from version 12, over TCP, on Linux. A pause
 // while the client sends (COPY FROM, a batch, a large argument) has no limit there; from version
 // 17, set transaction_timeout.
+//
+// Tx works behind PgBouncer in any mode but statement pooling. With pgx, set
+// default_query_exec_mode=exec there, unless PgBouncer tracks prepared statements. In MySQL and
+// MariaDB, Tx sets session variables before the transaction and restores them afterwards, so a proxy
+// must keep one server connection for that time.
 func (g SQLGuard) Tx(ctx context.Context, db *sql.DB, lock *Lock, fn func(tx *sql.Tx) error) error {
 	table, err := g.table()
 	switch {

@@ -40,6 +40,7 @@ import (
 // (MariaDB: rpl_semi_sync_master_timeout). Swap fails on a primary that has lost its replicas in
 // this way. It cannot tell an old primary that has restarted from a new one. So the log and the
 // dashboard warn while the timeout is below a day, or rpl_semi_sync_source_wait_no_replica is off.
+// Set that timeout to 4294967295. All commits then wait for a replica, also your application's.
 // Asynchronous replicas cause no warning, because no server reports whether they may be promoted.
 //
 // A server that is promoted for the second time without a restart looks like a primary that has

@@ -38,6 +38,7 @@ URL is the address of the dashboard, for example http://shop-2:8080/debug/locks/
 With DISTLOCK_URL set, leave URL out. Then quote a PREFIX that looks like an address.
 KEY and PREFIX may be in double quotes with escapes, as ls prints them.
 DISTLOCK_AUTHORIZATION sets the Authorization header. URL may also contain user:password@
+In a password, write %2F, %3F, %23 and %25 for /, ?, # and %.
 Without a leader, ls and jobs show what the process last knew, and fail.
 
 Exit codes:

@@ -25,7 +25,8 @@ const runUsage = `usage:
   distlock run [OPTION...] KEY -- COMMAND [ARG...]
 
 Joins a cluster as a client, locks KEY, runs COMMAND without a shell, and unlocks KEY.
-COMMAND finds the key in DISTLOCK_KEY and the fence in DISTLOCK_FENCE, and receives the signals.
+COMMAND finds the key in DISTLOCK_KEY and the fence in DISTLOCK_FENCE, and receives the signals. It
+gets the whole environment, including DISTLOCK_SECRET.
 
 Options:
   -n, --nonblock                 fail if KEY is held
@@ -39,11 +40,13 @@ Options:
   --verbose                      report joining, waiting and giving up
 
 With -n and --at-least, the same crontab line on several machines runs COMMAND once. Choose a time
-above the difference of their clocks, and below the interval.
+above the difference of their clocks, and some seconds below the interval: KEY may stay locked 2 s
+longer, and 20 s longer if run is killed.
 
 SIGTERM, SIGINT and SIGQUIT go to COMMAND and its children, and the lock lasts until all of them
 have ended. SIGHUP, SIGUSR1, SIGUSR2 and SIGWINCH go to COMMAND alone. A signal that the second
-process of run gets too, as from systemd, counts as sent to all processes and is not repeated.
+process of run gets too, as from systemd, counts as sent to all processes and is not repeated. So
+in a systemd unit, stop run with systemctl, and set SuccessExitStatus=143.
 
 If the lock is lost, or distlock is killed or paused, COMMAND and its children get SIGTERM and
 then SIGKILL. So do processes that COMMAND leaves behind. Ctrl-Z does not suspend COMMAND.

@@ -4,7 +4,8 @@
 # labels. The rules also work for series without a namespace.
 #
 # Prometheus keeps the last pushed value of a process that has exited for five minutes. So the rules
-# for which that value would mislead count only series with a sample in the last 90 s.
+# for which that value would mislead count only series with a sample in the last 90 s. Scrape every
+# process that may vote, because any of them can be the leader.
 groups:
   - name: distlock
     rules:
@@ -139,6 +140,8 @@ groups:
           summary: 'The witness of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} fails on {{ $labels.member }}.'
           description: The calls of this process or of its leader fail. The lock dashboard says which, and how long the lease lasts.
 
+      # This comes before the cluster pauses only if Prometheus scrapes and evaluates more often than
+      # every 0.15 WitnessTimeout.
       - alert: DistlockWitnessLeaseEnds
         expr: >-
           max by (namespace, group) (distlock_witness_lease_left_seconds / distlock_witness_timeout_seconds) < 0.3

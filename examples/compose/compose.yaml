@@ -19,7 +19,7 @@ x-shop: &shop
   command:
     - -bind=:7950
     - -peers=shop-1:7950,shop-2:7950,shop-3:7950
-    - -expect=3 # with a fixed list of n shops, at least n - 1: docs/guarantees.md#expect
+    - -expect=3 # with a fixed list of n shops, at least n - 1: see Config.Expect
     - -data=/data/locks
     - -join=10m
     - -http=:8080

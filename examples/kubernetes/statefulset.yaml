@@ -105,7 +105,7 @@ spec:
             - -zone=$(POD_ZONE)
             - -bind=:7950
             - -peers=shop-locks.$(POD_NAMESPACE).svc:7950
-            - -expect=3 # the default, because -peers lists all pods: docs/guarantees.md#expect
+            - -expect=3 # the default, because -peers lists all pods: see Config.Expect
             - -data=/data/locks
             # The shop exits after this time without a cluster. A running process serves, and finds
             # the other pods when they start; a process in restart backoff does neither.

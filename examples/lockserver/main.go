@@ -7,7 +7,7 @@
 // Run one server beside each program, on loopback, because the server does not authenticate its
 // clients. The servers form a cluster with the variables of distlock.ConfigFromEnv.
 //
-// [Other languages]: https://github.com/godistlock/distlock/blob/main/docs/other-languages.md
+// [Other languages]: https://github.com/godistlock/distlock/blob/main/examples/lockserver/README.md
 package main
 
 import (

@@ -84,7 +84,7 @@ func TestPageShowsTheTestedPython(t *testing.T) {
 		check(t, err)
 		return strings.ReplaceAll(string(text), "\r\n", "\n") // Git on Windows may write CRLF
 	}
-	block := regexp.MustCompile("(?s)```python\n(.*?)```").FindStringSubmatch(read("../../docs/other-languages.md"))
+	block := regexp.MustCompile("(?s)```python\n(.*?)```").FindStringSubmatch(read("README.md"))
 	tested := strings.ReplaceAll(read("testdata/worker.py"), "\n    ", "\n")
 	if block == nil || !strings.Contains(tested, block[1]) {
 		t.Errorf("testdata/worker.py lacks the code of the page: %q", block)

@@ -1,5 +1,5 @@
 // Package dashboard is the page that shows a cluster to an engineer on call, and the HTTP routes of
-// a process. docs/http.md describes them.
+// a process. README.md describes them.
 //
 // The package knows no cluster and starts no goroutine. Package backend collects the facts, package
 // diagnose turns them into an Overview, and Handler sends that as JSON or as text. The page is one

@@ -4,10 +4,10 @@
 //   - sqltest and storetest check fences on real servers, which .ci/databases starts.
 //   - deploytest decodes the example manifests into their real types.
 //   - routertest mounts the dashboard in chi, gin and echo.
-//   - jobrecipes compiles and runs the code of docs/jobs.md and docs/locks.md.
-//   - lockrecipes runs the code of docs/recipes.md with tusd, goose and certmagic.
-//   - switching runs the code of docs/switching.md with redsync and Redis.
-//   - recipes checks that docs/fencing-stores.md shows the code of its subdirectories.
+//   - jobrecipes compiles and runs the code of docs/jobs.md, docs/locks.md and its README.
+//   - lockrecipes runs the code of its README with tusd, goose and certmagic.
+//   - switching runs the code of docs/migrating.md with redsync and Redis.
+//   - recipes checks that its README shows the code of its subdirectories.
 //
 // The subdirectories of recipes need large SDKs, and two need generated code. Only "make recipes"
 // builds them. Therefore name the packages as ./*/ and not as ./..., and run "make recipes" before

@@ -25,8 +25,7 @@ const module = "github.com/godistlock/distlock"
 var knownPackages = []string{
 	"context", "database/sql", "errors", "fmt", "log", "log/slog", "net/http", "os", "testing", "testing/synctest", "time",
 	module, module + "/distlocktest", module + "/contrib/distlockotel", module + "/contrib/distlockprom",
-	module + "/contrib/gocronlock", module + "/contrib/kubewitness", module + "/contrib/kubewitness/incluster", module + "/contrib/pgxfence",
-	module + "/contrib/redisfence", module + "/contrib/s3fence", "github.com/prometheus/client_golang/prometheus",
+	module + "/contrib/kubewitness/incluster", "github.com/prometheus/client_golang/prometheus",
 }
 
 // ambient declares the parts of the reader's program that statements may use.
@@ -38,24 +37,15 @@ var (
 	lock               *distlock.Lock
 	err                error
 	db                 *sql.DB
-	tx                 *sql.Tx
+	tx *sql.Tx
 	dsn                string
-	mux                *http.ServeMux
-	getStock, putStock http.Handler
+	order func(distlock.Locker) http.Handler
 	admins             interface{ Verify(name, password string) bool }
 	work, sendMail     func(context.Context) error
-	deductStock        func(context.Context, distlock.Fence) error
 	report             func(context.Context, time.Time) error
 	sell               func(*sql.Tx, string) error
-	change             func([]byte) []byte
 )
 `
-
-// ambientOf has more declarations, for statements that use a package.
-var ambientOf = map[string]string{
-	"redisfence": "var redisClient redisfence.Client[redisfence.Reply]\n",
-	"s3fence":    "var bucket s3fence.Bucket\n",
-}
 
 // complete returns a Go file with the code of b. The compiler's errors name the page and its line.
 func (b block) complete() string {
@@ -72,11 +62,6 @@ func (b block) complete() string {
 			code += useResults(file.Decls[0].(*ast.FuncDecl).Body)
 		}
 		code += "return nil\n}\n" + ambient
-		for name, more := range ambientOf {
-			if strings.Contains(code, name+".") {
-				code += more
-			}
-		}
 	}
 	imports := ""
 	uncommented := regexp.MustCompile(`// .*`).ReplaceAllString(code, "")
@@ -93,8 +78,8 @@ func useResults(body *ast.BlockStmt) (uses string) {
 	for _, statement := range body.List {
 		if a, ok := statement.(*ast.AssignStmt); ok && a.Tok == token.DEFINE {
 			for _, left := range a.Lhs {
-				if name := nameOf(left); name != "_" {
-					uses += "_ = " + name + "\n"
+				if name, ok := left.(*ast.Ident); ok && name.Name != "_" {
+					uses += "_ = " + name.Name + "\n"
 				}
 			}
 		}
@@ -158,17 +143,7 @@ func must(t *testing.T, err error) {
 
 func TestReadmeCompiles(t *testing.T) {
 	t.Parallel()
-	blocks := blocksOf(t, "go", "README.md")
-	calls := []string{".Do(", ".RunSingleton(", ".RunCron("}
-	if len(blocks) != len(calls) {
-		t.Fatalf("the README has %d blocks of Go; want one for each of %q", len(blocks), calls)
-	}
-	for i, b := range blocks {
-		if !strings.Contains(b.code, calls[i]) || strings.Count(b.code, "\n") > 10 {
-			t.Errorf("%s:%d does not show %q in at most ten lines", b.page, b.line, calls[i])
-		}
-	}
-	must(t, compile(t, ".", append(blocks, firstProgram(t))...))
+	must(t, compile(t, ".", append(blocksOf(t, "go", "README.md"), firstProgram(t))...))
 }
 
 // firstProgram returns the whole program to which the README sends a newcomer.

@@ -1,6 +1,6 @@
 // Package manual has the tests that keep the README and the pages true: their links resolve, their
-// Go code compiles, their first commands run, and the runbook has each warning of the library.
-// The sizes of the evidence are right, and neither pages nor doc comments tell of old releases.
+// Go code compiles, their first commands run, and the names and messages that they quote exist.
+// Neither pages nor doc comments tell of old releases. The tests do not pin the prose.
 //
 // A block of Go is a program, declarations or statements. It needs no imports of the packages in
 // knownPackages, and statements may use the names in ambient (code_test.go). Code for other

@@ -14,11 +14,9 @@ import (
 // upgrade steps.
 func TestPagesTellNoHistory(t *testing.T) {
 	history := historyPattern(t)
-	exempt := regexp.MustCompile(`(CHANGELOG|CONTRIBUTING|upgrading)\.md$|^(docs/contributing|tests|cmd/distlock-convert)/`)
+	exempt := regexp.MustCompile(`(CHANGELOG|CONTRIBUTING|upgrading(-from-v0)?)\.md$|^(docs/contributing|tests|cmd/distlock-convert)/`)
 	for _, page := range slices.DeleteFunc(files(t, `\.md$`), exempt.MatchString) {
-		// Users look this error up by its text.
-		text := strings.ReplaceAll(read(t, page), "`was written by an earlier release`", "")
-		for _, found := range history.FindAllString(text, -1) {
+		for _, found := range history.FindAllString(read(t, page), -1) {
 			t.Errorf("%s says %q; move that to docs/upgrading.md", page, found)
 		}
 	}

@@ -2,7 +2,6 @@ package manual
 
 import (
 	"regexp"
-	"strings"
 	"testing"
 )
 
@@ -16,23 +15,13 @@ func currentVersion(t *testing.T) string {
 	return m[1]
 }
 
-// Without a version, the go command and pkg.go.dev prefer any release to a release candidate.
-func TestInstallCommandsNameTheVersion(t *testing.T) {
+// A command that names a version fails until that version is tagged, and is out of date afterwards.
+func TestInstallCommandsNameNoVersion(t *testing.T) {
 	t.Parallel()
-	command := regexp.MustCompile("go (get|install|run) [^`\n]*|pkg\\.go\\.dev/[^)\\s]*")
-	ours := regexp.MustCompile(regexp.QuoteMeta(module) + `[\w/@.-]*`)
-	version, count := currentVersion(t), 0
+	pinned := regexp.MustCompile(regexp.QuoteMeta(module) + `[\w/-]*@v\S*`)
 	for _, page := range files(t, `README\.md$|^docs/[^/]*\.md$`) {
-		for _, found := range command.FindAllString(read(t, page), -1) {
-			for _, target := range ours.FindAllString(found, -1) {
-				count++
-				if !strings.HasSuffix(target, "@"+version) {
-					t.Errorf("%s names %s; want the version %s", page, target, version)
-				}
-			}
+		for _, found := range pinned.FindAllString(read(t, page), -1) {
+			t.Errorf("%s names %s; leave the version out", page, found)
 		}
-	}
-	if count < 8 {
-		t.Errorf("found only %d commands", count)
 	}
 }

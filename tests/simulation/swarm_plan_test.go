@@ -11,7 +11,7 @@ import (
 	"github.com/godistlock/distlock/internal/sim/simnet"
 )
 
-// A condition is a rule of a setup or of "Fences" in docs/guarantees.md that a run can break. No
+// A condition is a rule of "What you must ensure" in docs/guarantees.md that a run can break. No
 // run breaks the others.
 //
 // A run has all checks, unless it began without a witness, a step has broken a condition, and

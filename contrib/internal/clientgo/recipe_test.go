@@ -1,5 +1,5 @@
-// Package clientgo tests the recipes for client-go's leader election in docs/recipes.md and
-// docs/switching.md. tests/manual checks that the pages show the code of this file.
+// Package clientgo tests the recipes for client-go's leader election in README.md and
+// docs/migrating.md. tests/manual checks that the pages show the code of this file.
 //
 // The module is not published. It is in the workspace of contrib because client-go takes minutes to
 // compile, and here it shares that build with kubewitness.

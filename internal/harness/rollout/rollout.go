@@ -1,4 +1,4 @@
-// Package rollout plays the updates of docs/switching.md in virtual time. A Fleet is a Deployment
+// Package rollout plays the updates of docs/migrating.md in virtual time. A Fleet is a Deployment
 // whose pods run different steps of that page. Its cluster has a witness, and a list of the pods.
 package rollout
 

@@ -2,7 +2,6 @@ package jobrecipes
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log" //nolint:depguard // a recipe is code of the application
 	"net/http"
@@ -14,18 +13,7 @@ import (
 // The manual shows the code of this file outside any function that a test could call. tests/manual
 // checks that the copies are exact.
 
-func orderOfReadme(ctx context.Context, cluster distlock.Locker, deductStock func(context.Context, distlock.Fence) error) error {
-	err := cluster.Do(ctx, "sku-42", func(ctx context.Context, fence distlock.Fence) error {
-		// No other caller, in any process, holds this key now. ctx ends if the lock is lost.
-		return deductStock(ctx, fence)
-	}, distlock.Wait(5*time.Second))
-	if errors.Is(err, distlock.ErrBusy) {
-		return errors.New("too many orders for this product; try again")
-	}
-	return err
-}
-
-func singletonOfReadme(ctx context.Context, cluster *distlock.Cluster, sendMail func(context.Context) error) error {
+func singletonOfJobs(ctx context.Context, cluster *distlock.Cluster, sendMail func(context.Context) error) error {
 	return cluster.RunSingleton(ctx, "mailer", sendMail) // moves if its process stops or dies
 }
 

@@ -22,7 +22,7 @@ import (
 func TestScenariosOfReadmeSingleton(t *testing.T) {
 	scenario.Run(t, func(_ *testing.T, s *scenario.Scenario) {
 		s.Singleton(func(ctx context.Context, p *scenario.Pod, job scenario.Func) error {
-			return singletonOfReadme(ctx, p.Cluster, job)
+			return singletonOfJobs(ctx, p.Cluster, job)
 		})
 	})
 }

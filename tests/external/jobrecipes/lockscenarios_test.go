@@ -19,14 +19,6 @@ import (
 func TestScenariosOfHandlers(t *testing.T) {
 	sell := func(ctx context.Context) error { return ctx.Err() } // the scenario adds the work
 	for name, newHandler := range map[string]func(distlock.Locker) http.HandlerFunc{
-		"readme": func(locks distlock.Locker) http.HandlerFunc {
-			deductStock := func(ctx context.Context, _ distlock.Fence) error { return sell(ctx) }
-			return func(w http.ResponseWriter, r *http.Request) {
-				if orderOfReadme(r.Context(), locks, deductStock) != nil {
-					w.WriteHeader(http.StatusServiceUnavailable)
-				}
-			}
-		},
 		"getting started": handlerOfGettingStarted,
 		"order": func(locks distlock.Locker) http.HandlerFunc {
 			return func(w http.ResponseWriter, r *http.Request) { order(w, r, locks, sell) }

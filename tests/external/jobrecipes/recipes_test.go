@@ -1,3 +1,5 @@
+// Package jobrecipes tests the code of docs/jobs.md, docs/locks.md and README.md. tests/manual checks
+// that the pages show exactly this code.
 package jobrecipes
 
 import (
@@ -17,7 +19,7 @@ import (
 
 var _ = shardOf // shardOf takes no lock, so it is only compiled
 
-// The rest of this file equals the functions in docs/jobs.md and docs/locks.md.
+// The pages show the rest of this file.
 
 func runMailer(ctx context.Context, cluster *distlock.Cluster, myURL string, job func(context.Context) error) error {
 	return cluster.RunSingleton(ctx, "mailer", job, distlock.Value([]byte(myURL))) // Value is optional

@@ -1,4 +1,4 @@
-// Package lockrecipes tests the code of docs/recipes.md against tusd, goose and certmagic.
+// Package lockrecipes tests the code of README.md against tusd, goose and certmagic.
 // tests/manual checks that the page shows the code of this file.
 package lockrecipes
 

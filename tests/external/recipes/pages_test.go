@@ -17,12 +17,12 @@ func TestPagesShowTheTestedCode(t *testing.T) {
 	}
 	goBlock := regexp.MustCompile("(?s)```go\n(.*?)```")
 	sections := map[string]string{} // by the heading in lower case, which names the recipe's directory
-	for _, section := range strings.Split(unindented(t, "../../../docs/fencing-stores.md"), "\n## ") {
+	for _, section := range strings.Split(unindented(t, "README.md"), "\n## ") {
 		title, text, _ := strings.Cut(section, "\n")
 		sections[strings.ToLower(title)] = text
 	}
 	for _, file := range files {
-		page := "docs/fencing-stores.md#" + filepath.Dir(file)
+		page := "README.md#" + filepath.Dir(file)
 		blocks := goBlock.FindAllStringSubmatch(sections[filepath.Dir(file)], -1)
 		if len(blocks) == 0 {
 			t.Errorf("%s shows no code", page)

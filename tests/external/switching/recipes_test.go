@@ -1,4 +1,4 @@
-// Package switching tests the way from redsync in docs/switching.md, and the updates with overlap
+// Package switching tests the way from redsync in docs/migrating.md, and the updates with overlap
 // in docs/deploying.md. tests/manual checks that the page shows the code of this file.
 package switching
 

@@ -1,4 +1,4 @@
-// Package proof tests the recipes of docs/fencing-stores.md with holders that pause at a random
+// Package proof tests the recipes for fences with holders that pause at a random
 // moment.
 package proof
 
