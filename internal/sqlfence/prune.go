@@ -32,18 +32,18 @@ type pruning struct {
 }
 
 func (p *pruning) run(ctx context.Context, olderThan time.Duration) error {
-	var hasTrigger bool
+	var isProtected bool
 	var now, floor int64
 	err := p.Retry(ctx, func() (err error) {
-		hasTrigger, err = p.requireTrigger(ctx, p.db)
+		isProtected, err = p.ensureTrigger(ctx, p.db)
 		if err != nil {
 			return err
 		}
 		return p.db.QueryRowContext(ctx, "SELECT "+p.now()).Scan(&now)
 	})
-	// Without the trigger, a row without a time must stay as it is, because requireTrigger recognizes
-	// release v0.0.1 by such rows.
-	if err == nil && hasTrigger {
+	// Until the table is protected, a row without a time must stay as it is, because ensureTrigger
+	// recognizes release v0.0.1 by such rows.
+	if err == nil && isProtected {
 		_, err = p.change(ctx, fmt.Sprintf("UPDATE %s SET admitted_at = %d", p.byKey(), now), "admitted_at = 0")
 	}
 	if err != nil {
