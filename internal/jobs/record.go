@@ -238,7 +238,7 @@ func (r record) isTriggered(now time.Time) bool {
 	return r.latest(triggerPart).grant.Fence > r.latest(statePart).Triggered && !r.isTriggerStale(now)
 }
 
-// isTriggerStale reports whether the job has been without a process for more than triggerPatience
+// isTriggerStale reports whether the job has been without a process for more than triggerTTL
 // since its trigger. The time of the state shows that a process was there.
 func (r record) isTriggerStale(now time.Time) bool {
 	attendedSince := now
@@ -247,7 +247,7 @@ func (r record) isTriggerStale(now time.Time) bool {
 			attendedSince = e.written()
 		}
 	}
-	return attendedSince.Sub(latest(r.latest(triggerPart).written(), r.latest(statePart).written())) > triggerPatience
+	return attendedSince.Sub(latest(r.latest(triggerPart).written(), r.latest(statePart).written())) > triggerTTL
 }
 
 func (e entry) origin() uint64 { return cmp.Or(e.Origin, e.grant.Fence) }
