@@ -420,7 +420,7 @@ func (dr *Driver) initCluster(ctx context.Context, term *leader.Term, spec wire.
 
 // foundAlone bootstraps the cluster that this process has swapped into the record of the witness.
 func (dr *Driver) foundAlone(claim witness.Claim) error {
-	ev := protocol.ClusterEnded{Cluster: dr.machine.Cluster(), Reason: giveup.TakesOver, Founds: claim.Cluster, As: claim.Server}
+	ev := protocol.ClusterEnded{Cluster: dr.machine.Cluster(), Reason: giveup.TakesOver, NextCluster: claim.Cluster, NextServer: claim.Server}
 	if ev.Cluster.IsZero() { // there is nothing to give up
 		dr.step(ev)
 		return nil

@@ -54,8 +54,8 @@
 //
 // While a witness decides (witness.Facts.Decides), the caller blocks all invitations. The process
 // that has won the record then skips the first two steps, and is the only founder
-// (ClusterEnded.Founds). But processes with Peers or Discover invite as usual while the record
-// names no cluster, as at their first start, and their cluster adds the witness afterwards.
+// (found.go). But processes with Peers or Discover invite as usual while the record names no
+// cluster, as at their first start, and their cluster adds the witness afterwards.
 //
 // # Guarantees
 //

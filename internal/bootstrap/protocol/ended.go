@@ -6,15 +6,19 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/giveup"
 )
 
-// onClusterEnded gives up the cluster of ev if this process belongs to it. The first start then
-// runs again. The caller leaves the members of that cluster out of each later View.
+// onClusterEnded forgets the cluster that has ended, and then founds the next one if ev names it.
 func (m *Machine) onClusterEnded(ev ClusterEnded) {
-	if !ev.Founds.IsZero() {
-		defer m.found(ev.Founds, ev.As)
+	if !ev.Cluster.IsZero() {
+		m.forgetEnded(ev)
 	}
-	if ev.Cluster.IsZero() {
-		return
+	if !ev.NextCluster.IsZero() {
+		m.foundAlone(ev.NextCluster, ev.NextServer)
 	}
+}
+
+// forgetEnded gives up the cluster of ev if this process belongs to it. The first start then runs
+// again. The caller leaves the members of that cluster out of each later View.
+func (m *Machine) forgetEnded(ev ClusterEnded) {
 	m.peers = slices.DeleteFunc(slices.Clone(m.peers), func(p Member) bool { return p.Cluster == ev.Cluster })
 	if ev.Expect > 0 && (m.s.Cluster == ev.Cluster || m.s.Cluster.IsZero()) {
 		m.expect(ev.Expect) // stored with the new server ID

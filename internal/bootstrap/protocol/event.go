@@ -87,11 +87,11 @@ type (
 		Expect int
 		// Durable means that processes with a DataDir bootstrap the next cluster, even if they are fewer.
 		Durable bool
-		// Founds, if not zero, is the next cluster, which this process has swapped into the witness and
-		// bootstraps alone. Cluster is then zero if the process belongs to none.
-		Founds wire.UUID
-		// As is the new server ID with which the process founds that cluster. The record has it already.
-		As wire.UUID
+		// NextCluster, if not zero, is the cluster that this process has swapped into the witness, and
+		// now founds alone (found.go). Cluster is then zero if the process belongs to none.
+		NextCluster wire.UUID
+		// NextServer is the new Raft ID of this process in NextCluster. The record has it already.
+		NextServer wire.UUID
 	}
 
 	// Stopped answers a StopRaft without Wipe, after the local Raft has stopped. Empty means that

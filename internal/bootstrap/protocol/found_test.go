@@ -26,7 +26,7 @@ func TestWinnerOfTheWitnessFoundsAlone(t *testing.T) {
 			play(m, 0, c.before...)
 			held := m.Saved().Spec
 			server := wire.UUID{21}
-			acts := m.Step(ms, ClusterEnded{Cluster: c.ended, Reason: giveup.TakesOver, Founds: next, As: server})
+			acts := m.Step(ms, ClusterEnded{Cluster: c.ended, Reason: giveup.TakesOver, NextCluster: next, NextServer: server})
 			savedBefore[StartRaft](t, acts, func(s Saved) bool { return s.Cluster == next && s.Server == server && s.Spec.Expect == 1 })
 			want := StartRaft{Cluster: next, Voters: []wire.UUID{server}, Bootstrap: true}
 			if got := find[StartRaft](t, acts); !reflect.DeepEqual(got, want) {
@@ -47,7 +47,7 @@ func TestWinnerOfTheWitnessFoundsAlone(t *testing.T) {
 
 func TestMemberOfAnotherClusterFoundsNothing(t *testing.T) {
 	m, x := bound3(t)
-	if acts := m.Step(ms, ClusterEnded{Founds: wire.UUID{20}}); len(acts) > 0 || m.Cluster() != x.Cluster {
+	if acts := m.Step(ms, ClusterEnded{NextCluster: wire.UUID{20}}); len(acts) > 0 || m.Cluster() != x.Cluster {
 		t.Errorf("the process belongs to %v: %+v", m.Cluster(), acts)
 	}
 }
