@@ -100,8 +100,8 @@ func (m *Manager) resetLocked(g *Grant) {
 		g.extras.detached = nil
 		g.extras.postponed = false
 		// The key may be free by now, for example in a new cluster. Only the next answer tells.
-		g.extras.blocker.isKey = false
-		g.extras.blocker.fence = 0
+		g.extras.blocker.keyIsBusy = false
+		g.extras.blocker.holderFence = 0
 	}
 	m.addLocked(g)
 }

@@ -58,7 +58,7 @@ func (m *Manager) expireLocked(now time.Duration) {
 	for len(m.timers) > 0 && m.timers[0].extras.deadline <= now {
 		g := m.timers[0]
 		if !g.isHeld() {
-			m.askAgainLocked(g)
+			m.refreshBlockerLocked(g)
 			continue
 		}
 		m.closeDoneLocked(g, base.ErrExpired) // removes g from m.timers

@@ -29,7 +29,7 @@ func (g *Grant) isPostponed() bool {
 // postponeLocked handles the outcome o, which refuses the try g because of a grace period.
 func (m *Manager) postponeLocked(g *Grant, o *wire.Outcome) {
 	x := g.extrasLocked()
-	x.blocker = blocker{text: o.Text}
+	x.blocker = blocker{description: o.Text}
 	if x.postponed { // o answers a copy
 		return
 	}

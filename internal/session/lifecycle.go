@@ -215,7 +215,7 @@ func (m *Manager) closeForCallers(reason error, mode closeMode) {
 		}
 	}
 	for _, g := range m.reqs {
-		step(func() { m.failLocked(g, fmt.Errorf("%s: %w%s", g.describe(), reason, g.waitedFor())) })
+		step(func() { m.failLocked(g, fmt.Errorf("%s: %w%s", g.describe(), reason, g.blockerSuffix())) })
 	}
 	m.clearLocked()
 	for _, w := range withdrawn {

@@ -238,8 +238,8 @@ func failure(g *Grant, o *wire.Outcome) error {
 		return fmt.Errorf("%s: %w", g.describe(), why)
 	}
 	text := o.Text
-	if g.m.isOwnHolder(o) {
-		text += ownHolderText
+	if g.m.holderIsSelf(o) {
+		text += selfHolderSuffix
 	}
 	return fmt.Errorf("%s: %w: %s", g.describe(), why, text)
 }

@@ -319,10 +319,10 @@ func (m *Manager) waitEndedLocked(g *Grant, ended error, now time.Duration) erro
 		noLeader = m.linkedAt-x.began > (now-x.began)/2
 	}
 	if noLeader {
-		return fmt.Errorf("%s: %w: no leader answers: %w%s", g.describe(), base.ErrNoQuorum, ended, g.waitedFor())
+		return fmt.Errorf("%s: %w: no leader answers: %w%s", g.describe(), base.ErrNoQuorum, ended, g.blockerSuffix())
 	}
-	if g.isBehindOthers() {
-		return &busyError{fmt.Sprintf("%s: %v: %v%s", g.describe(), base.ErrBusy, ended, g.waitedFor()), ended}
+	if g.waitsForBusyKey() {
+		return &busyError{fmt.Sprintf("%s: %v: %v%s", g.describe(), base.ErrBusy, ended, g.blockerSuffix()), ended}
 	}
-	return fmt.Errorf("%s: %w%s", g.describe(), ended, g.waitedFor())
+	return fmt.Errorf("%s: %w%s", g.describe(), ended, g.blockerSuffix())
 }
