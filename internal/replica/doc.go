@@ -4,7 +4,7 @@
 //
 // A [Replica] is one server of one Raft group. [Start] puts these layers around Raft:
 //
-//	network:   throttledTransport, transport, currentTermOnly, validator, durableTransport,
+//	network:   pacedTransport, transport, currentTermOnly, validator, durableTransport,
 //	           pools, Streams
 //	log:       lateEntryFilter, configurations, store.CacheRecent, throttledLog, parallelLog,
 //	           failStop, store.Store
@@ -49,7 +49,8 @@
 // ([Replica.SuspectGone]).
 //
 // Three files only save time: rank.go orders the campaigns, warmstreams.go opens their streams
-// beforehand, and standbys.go lets the entries for a standby share requests.
+// beforehand, and standbys.go paces the requests to a standby, so that many entries share one.
+// memory.go throttles the reading and applying of entries, so that the garbage collector keeps up.
 //
 // # Several groups
 //

@@ -72,7 +72,7 @@ type Replica struct {
 	confs     *configurations
 	validator *validator // the receiving side of transport
 	transport *transport
-	standbys  standbyThrottle
+	standbys  standbyPacer
 	// Changes receives a value when the leader or the configuration may be about to change.
 	Changes chan struct{}
 
@@ -146,7 +146,7 @@ func Start(cfg Config, bootstrap *raft.Configuration) (*Replica, error) {
 		r.confs.changed = r.Changes
 		fsm := r.store.FSM(&measuredFSM{FSM: r.FSM, throttle: r.throttle, applied: r.noteApplied})
 		filtered := lateEntryFilter{r.confs.Log(), &r.proposer}
-		r.Raft, err = raft.NewRaft(conf, fsm, caughtLog{filtered, cfg.Spawner}, r.parallel, r.confs.Snapshots(), caughtTransport{throttledTransport{r.transport, r}, cfg.Spawner})
+		r.Raft, err = raft.NewRaft(conf, fsm, caughtLog{filtered, cfg.Spawner}, r.parallel, r.confs.Snapshots(), caughtTransport{pacedTransport{r.transport, r}, cfg.Spawner})
 		r.running.Store(r.Raft)
 		return err
 	})

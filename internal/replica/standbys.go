@@ -11,7 +11,7 @@ import (
 // Raft sends each entry to a standby at once, so a standby costs as much processor time as a
 // follower. Most of that cost is for the request, whatever its size, and no commit waits for a
 // standby. So the leader pauses between two requests, and the next one has all entries of the
-// meantime.
+// meantime. This is called pacing.
 //
 // Safety is not affected, because a pause only delays an answer, as the network may. Whoever waits
 // for a standby calls HurryStandbys first.
@@ -27,9 +27,8 @@ const (
 	hurryTime = 250 * time.Millisecond
 )
 
-// standbyThrottle decides when the pauses of all standbys end early. The zero value is ready for
-// use.
-type standbyThrottle struct {
+// standbyPacer decides when the pauses of all standbys end early. The zero value is ready for use.
+type standbyPacer struct {
 	mu         sync.Mutex    // guards the fields below
 	due        chan struct{} // closed to end the pauses; nil if nobody has asked for it
 	grown      int64         // since due was last closed
@@ -46,7 +45,7 @@ func (r *Replica) HurryStandbys() {
 }
 
 // count records entries that this server has applied.
-func (p *standbyThrottle) count(logs []*raft.Log) {
+func (p *standbyPacer) count(logs []*raft.Log) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, l := range logs {
@@ -57,7 +56,7 @@ func (p *standbyThrottle) count(logs []*raft.Log) {
 	}
 }
 
-func (p *standbyThrottle) endPausesLocked() {
+func (p *standbyPacer) endPausesLocked() {
 	p.grown = 0
 	if p.due != nil {
 		close(p.due)
@@ -66,7 +65,7 @@ func (p *standbyThrottle) endPausesLocked() {
 }
 
 // nextDue returns a channel that is closed when a pause must end, or nil if none may begin.
-func (p *standbyThrottle) nextDue() <-chan struct{} {
+func (p *standbyPacer) nextDue() <-chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if time.Now().Before(p.hurryUntil) {
@@ -78,14 +77,14 @@ func (p *standbyThrottle) nextDue() <-chan struct{} {
 	return p.due
 }
 
-// throttledTransport makes the pauses. It is above transport, so that LastContact reports an answer
+// pacedTransport makes the pauses. It is above transport, so that LastContact reports an answer
 // before the pause.
-type throttledTransport struct {
+type pacedTransport struct {
 	*transport
 	replica *Replica
 }
 
-func (t throttledTransport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (t pacedTransport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if len(req.Entries) == 0 || !t.replica.isStandby(id) {
 		return t.transport.AppendEntries(id, addr, req, resp)
 	}
