@@ -4,7 +4,19 @@
 
    Place 0 may start with a cluster that grants without a witness. Until the record names that
    cluster, only the roll call protects it, and rollcall.pml checks that. All other roll calls may
-   be wrong here. WitnessTimeout and SessionTTL are one tick each. */
+   be wrong here. WitnessTimeout and SessionTTL are one tick each.
+
+   The search is bounded: two clusters at a time, and any number in a row; three fences.
+
+   The library differs from this model:
+   - A process can be only joining a cluster. Here it counts as free, and that cluster goes on
+     without it.
+   - The provisional lease lasts 0.8 W, and at most 16 s, so that it covers the calls of a slow
+     witness.
+   - A process of a durable cluster without the flag gives it up if it has no leader, sees
+     another cluster beat, and finds that cluster in gossip. power.pml has this rule, without
+     disks.
+   - A roll call has steps, which rollcall.pml checks. Here it is right or wrong as a whole. */
 #include "witness.h"
 
 #ifdef FENCES
@@ -28,6 +40,8 @@ bit unnamed;     /* the first cluster runs, and the record has never named it */
 bit onDisk;      /* the first cluster is durable */
 bit leftOver;    /* the record had ended before the first cluster began */
 
+/* durableStays: A durable cluster that has granted is replaced only after Reform, or by a
+   process without a DataDir after all its processes have left. */
 bit durableStays = true;
 
 #define blank     (cluster[record] == BLANK && wait[record] > 0)

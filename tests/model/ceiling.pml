@@ -1,12 +1,15 @@
 /* A crash loop does not drive the fences ahead of the clock. Each takeover raises them to the
    ceiling, and a proof of death lets the next one follow after only a grace period.
 
-   Fences and the ceiling are distances from the clock. */
+   Fences and the ceiling are distances from the clock.
+
+   The search is bounded: W is three SessionTTL; the beat interval is at most one. */
 #include "witness.h"
 
 #define W 6
 
 byte fence, grace;
+/* fencesStayNear: After any number of takeovers, the fences are at most W ahead of the clock. */
 bit fencesStayNear = true;
 
 #ifdef STACKS_MARGIN

@@ -3,7 +3,9 @@
    takes over before a non-member does: a process that has seen the cluster beat and could not join.
 
    A tick is the beat interval. In each tick the leader tries one beat, and the candidate has one
-   turn, in any order. An outage fails all calls, or only swaps. */
+   turn, in any order. An outage fails all calls, or only swaps.
+
+   The search is bounded: one candidate and one non-member; W is four beats. */
 #include "witness.h"
 
 #define W      4
@@ -29,6 +31,9 @@ bit sawFlag;    /* it has read the flag since its last failed call */
 byte notice;    /* the time since then */
 bit replaced;
 
+/* workingClusterStays: A cluster whose leader can write whenever the candidate can is not
+   replaced.
+   survivorFirst: A survivor of a dead cluster takes over before a non-member does. */
 bit workingClusterStays = true, survivorFirst = true;
 
 #if defined(NO_CHALLENGE)

@@ -21,7 +21,8 @@
 byte holds;            /* the time for which the holder still relies on its lock */
 byte grantor = NOBODY; /* the cluster that granted this lock */
 
-/* An assertion tests a variable, so that the verifier's message names the property. */
+/* An assertion tests a variable, so that the verifier's message names the property.
+   oneHolder: No cluster grants while the holder of another cluster relies on its lock. */
 bit oneHolder = true;
 
 /* Cluster c grants the key, or renews the lease of its holder. */

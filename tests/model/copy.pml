@@ -3,7 +3,14 @@
    other clones, must take no lock either.
 
    A candidate with the true record reaches nobody. Only one successor is followed. SessionTTL is
-   one tick. */
+   one tick.
+
+   The search is bounded: one new process; one takeover.
+
+   The library differs from this model:
+   - Three kinds of server can lead without having verified their witness: one that has voted
+     before the cluster added the witness, one that returns with its DataDir, and one that an old
+     build has added. */
 #include "witness.h"
 
 #define OLD 0
@@ -34,6 +41,8 @@ byte quiet;       /* the time since the last beat in the true record */
 bit replaced, copyReplaced;
 byte grace;
 
+/* cloneTakesNoLock: A process of a cloned service takes no lock in the original's cluster.
+   rightWitnessStays: A process with the cluster's witness does not stop with ErrInvalid. */
 bit cloneTakesNoLock = true, rightWitnessStays = true;
 
 #if defined(NAME_IS_PROOF)

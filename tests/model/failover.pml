@@ -5,7 +5,9 @@
    acknowledges nothing. If the caller ends the wait for the standby, the primary reports success.
 
    The writes are numbered. That number stands for the version and for the stamp, which are both
-   random. WitnessTimeout and SessionTTL are one tick each. */
+   random. WitnessTimeout and SessionTTL are one tick each.
+
+   The search is bounded: one failover; four writes; one takeover. */
 #include "witness.h"
 
 #define OLD 0

@@ -1,6 +1,8 @@
 /* Rule 5, and the fences of rule 4. Cluster 0 runs from the start, and cluster 1 starts at any
    time. Under the conditions, its roll call passes only after cluster 0 has stopped. Outside them
-   both grant, and they may never meet. */
+   both grant, and they may never meet.
+
+   The search is bounded: six ticks; two grants for each cluster. */
 
 #define TTL    2 /* SessionTTL, in ticks */
 #define BEHIND 2 /* the leader raises fences that are this far behind its clock */

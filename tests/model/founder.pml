@@ -2,7 +2,9 @@
    the founder bootstraps, it answers with its old ID, which seems to disprove the named one. A
    competitor may then take over, but only from a version that no beat has replaced.
 
-   Each of two places has a process, which is the only server of the clusters that it founds. */
+   Each of two places has a process, which is the only server of the clusters that it founds.
+
+   The search is bounded: two processes; any number of takeovers. */
 #include "witness.h"
 
 #define me    _pid

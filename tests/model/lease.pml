@@ -3,7 +3,10 @@
 
    The model follows one voter. That voter may lead at any time, and may beat although it leads no
    more. The beats of all other voters, and swaps that are applied after their call has failed, can
-   change the record at any time. */
+   change the record at any time.
+
+   The search is bounded: one voter in detail, and any beats of the others; one takeover; two
+   fences. */
 #include "candidate.h"
 
 #define CEILING  2 /* bounds the fences of the old cluster */

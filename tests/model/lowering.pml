@@ -4,7 +4,9 @@
    Server 0 always chooses the long timeout, and server 1 either one. Leases pass between servers, so
    one counter has the longest lease of them all. Each swap gives its whole lease when it is applied,
    which is the longest of all the cases in lease.pml. A process of an old build takes a lease of the
-   record's timeout from each beat that it reads, also while it is no server. */
+   record's timeout from each beat that it reads, also while it is no server.
+
+   The search is bounded: two servers and one old build; one takeover. */
 #include "candidate.h"
 
 #define own(i) (i == 0 -> LONG : choice)

@@ -9,7 +9,17 @@
      BEATS      a cluster with a majority beats within less than two intervals
      CORRECTED  the reports are wrong only in inquiries on which nobody acts
    With FENCES, only the fences are checked. NO_SURVIVOR and NO_TAKEOVER each leave out one of the
-   two decisions, so that a mutant shows the harm of the other. */
+   two decisions, so that a mutant shows the harm of the other.
+
+   The search is bounded: three voters; one asker; one takeover; W is three beats.
+
+   If none of the three limits applies, a survivor may give up a cluster that has a majority, and
+   a candidate may cause two holders while the old lease and its renewals last. Even then, the
+   old cluster's fences stay below the new ones.
+
+   The library differs from this model:
+   - Only voters count towards a survivor's majority, and a beat may have followed its read. Here
+     all servers vote, and a survivor decides on the present record. */
 #include "witness.h"
 
 #define OLD 0
@@ -35,6 +45,11 @@ bit replaced;
 byte grace;
 
 byte written; /* for a property: all marks that the witness has acknowledged */
+/* marksAddUp: No mark erases another one.
+   majorityStays: A survivor does not give up a cluster in which a majority of the voters runs
+   and is not leaving.
+   fencesStayBelow: All fences of a replaced cluster are below those of its successor, also while
+   both grant. */
 bit marksAddUp = true, majorityStays = true, fencesStayBelow = true;
 
 #define leads (size(running) >= 2 && open != 0)

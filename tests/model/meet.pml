@@ -5,7 +5,17 @@
    its claim until it has arrived. So every run is finite, and init checks its last state.
 
    With LISTS, a leader may not list the other cluster, and may have a lease of its own witness.
-   Each list has stayed the same for so long that it is not out of date. */
+   Each list has stayed the same for so long that it is not out of date.
+
+   The search is bounded: two clusters of two members; one lost majority.
+
+   The library differs from this model:
+   - A leader can commit its first grant between its decision to end the cluster and the commit
+     of that end. Both clusters may then end, and their processes bootstrap a new one.
+     GRANTS_WHILE_YIELDING shows it.
+   - Lists and leases can change. If one does between two meetings that overlap, both clusters
+     may end too. A single process with a lease and no list counts as listing each cluster that
+     lists it. */
 
 bit oldBuild[2]; /* the leader cannot yield */
 bit granted[2];
@@ -53,6 +63,10 @@ bit failed;             /* a cluster has lost its majority */
 #define yields(c) (heard[c] > rank(c) && oneService && !ignores(c) || heard[c] && ignores(1 - c) && lists[c])
 #endif
 
+/* oneRemains: In the end, one cluster has all members.
+   notBothYield: The two clusters do not both end.
+   servicesStayApart: Two clusters that do not list each other both stay.
+   leasedStays: A cluster with a lease does not end for one that it does not list. */
 bit oneRemains = true, notBothYield = true, servicesStayApart = true, leasedStays = true;
 
 proctype cluster(bit c) {

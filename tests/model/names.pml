@@ -6,7 +6,16 @@
 
    The named servers die in the step of the takeover, because a server that dies earlier only takes
    fewer steps. Server 0 has founded the cluster by a takeover, whose record names it, and may leave.
-   With the switch OLD_BUILD, server 2 has an old build. */
+   With the switch OLD_BUILD, server 2 has an old build.
+
+   The search is bounded: three servers; one takeover.
+
+   The library differs from this model:
+   - The call of Raft that adds a server follows a check of the term, so the process could lose
+     and win an election in between. Its next beat names the server then. Here a leader adds a
+     server only in the term in which it has named it.
+   - A server that leaves marks its name, and later beats keep the mark. Here it strikes its
+     name. */
 #include "witness.h"
 
 #define OLD 0

@@ -2,7 +2,9 @@
 
    Each of two servers may lead at any time, and may ask the other one. So a lease can also come
    back to the server that has earned it. A beat is one step, because that gives the longest lease
-   of all the cases in lease.pml. */
+   of all the cases in lease.pml.
+
+   The search is bounded: two servers; one request at a time; one takeover. */
 #include "candidate.h"
 
 #define IDLE     0

@@ -3,7 +3,9 @@
    A cluster runs and grants, and the model follows one of its members. At first the record names
    another cluster. That is one of the same service, which gossip may show, or the cluster of
    another service with the same Group, which gossip never shows. If it stops, the own cluster adds
-   the witness, and may be replaced later. */
+   the witness, and may be replaced later.
+
+   The search is bounded: one member. */
 #include "witness.h"
 
 #define OWN   0

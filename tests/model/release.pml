@@ -3,7 +3,13 @@
 
    The cluster has begun with a takeover. So its fences are ahead of the clock, and the cluster that
    it has replaced may still have a majority, and may reach the witness again at any time. A roll
-   call passes only when the cluster has died. WitnessTimeout and SessionTTL are one tick each. */
+   call passes only when the cluster has died. WitnessTimeout and SessionTTL are one tick each.
+
+   The search is bounded: one earlier and one later cluster.
+
+   The library differs from this model:
+   - A roll call has steps, which rollcall.pml checks, and its conditions apply from the release
+     on. Here it is right or wrong as a whole. */
 #include "witness.h"
 
 #define OWN    0

@@ -2,7 +2,9 @@
 
    The cluster has just taken over from one with the long SessionTTL. Its own may change at any time.
    Server 1 beats in detail. All servers may die at any time, and a takeover then follows at once.
-   lowering.pml has the rules of the count that WitnessTimeout and SessionTTL share. */
+   lowering.pml has the rules of the count that WitnessTimeout and SessionTTL share.
+
+   The search is bounded: two servers; a constant W; SessionTTL is one or four ticks. */
 #include "witness.h"
 
 #define OLD 0

@@ -3,7 +3,15 @@
 
    The durable cluster has three voters, which stop and return with their logs. Clusters in memory
    come and go at other addresses, by rules 1 and 2. rollcall.pml checks those against each other,
-   so one at a time is enough here. */
+   so one at a time is enough here.
+
+   The search is bounded: three durable voters; one other cluster at a time.
+
+   The library differs from this model:
+   - Only a leader that has met a cluster knows its HeldFor after it has ended. Here every leader
+     does. The conditions exclude the other case.
+   - A new leader skips its dials if its session was renewed within half a SessionTTL, which is
+     too short for another cluster's grace period. */
 #include "common.h"
 
 #define DURABLE 0

@@ -2,7 +2,9 @@
    gets a role only after the witness has answered one of its swaps without an error. That swap has a
    version which a beat has replaced, so it changes nothing.
 
-   The update stops an old server after each new one has got its role. */
+   The update stops an old server after each new one has got its role.
+
+   The search is bounded: three servers. */
 #include "witness.h"
 
 #define SERVERS 3
@@ -14,6 +16,8 @@ bit outdated;  /* a beat has replaced the version that the new process has read 
 bit proven;
 bit disturbed; /* the record has another version than the leader knows */
 
+/* writerStays: A rolling update leaves a server that can write the record.
+   beatSucceeds: The trial swap of a new process makes no beat fail. */
 bit writerStays = true, beatSucceeds = true;
 
 #ifdef SWAPS_CURRENT

@@ -7,7 +7,10 @@
    finds it, except on loopback.
 
    STANDBYS adds the listed members without a vote. A vote moves between them and the voters at any
-   time, also in the middle of a roll call. */
+   time, also in the middle of a roll call.
+
+   The search is bounded: 3 to 6 addresses; Voters 1 or 3; two clusters at a time, and any number
+   in a row. */
 #include "common.h"
 
 #ifndef N

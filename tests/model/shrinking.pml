@@ -3,7 +3,9 @@
    There are three servers. Server 2 may fall silent and return, server 1 may stop gracefully, and
    the witness may fail. A change and a beat are one step each; names.pml has their parts. No lease
    ends here, so only the names protect the old cluster. The leader may be slow, so the properties
-   of progress are checked when it has nothing left to do. */
+   of progress are checked when it has nothing left to do.
+
+   The search is bounded: three servers, of which one falls silent and one stops; one takeover. */
 #include "witness.h"
 
 #define OLD 0
@@ -26,6 +28,12 @@ bit leaving, witnessFails;
 bit wasLost; /* since WEAK was last added */
 bit replaced;
 
+/* majorityAnswers: After the leader has taken a vote, most of the remaining voters answer.
+   stopEnds: A graceful stop waits only briefly for a silent voter.
+   restartSuffices: The record does not keep the name of a lost server, whose end nobody could
+   prove.
+   voteReturns: A silent voter that returns before it is lost gets its vote back, also while the
+   witness fails. */
 bit majorityAnswers = true, stopEnds = true, restartSuffices = true, voteReturns = true;
 
 #define answering       (running & (silence == ANSWERS -> ALL : ALL & ~only(WEAK)))

@@ -5,7 +5,12 @@
 
    Each of two places has a process that reads the record, or the cluster that it has founded. A
    cluster pauses whenever it takes no step. A beat is one step here, because that gives the longest
-   lease of all the cases in lease.pml. */
+   lease of all the cases in lease.pml.
+
+   The search is bounded: two clusters at a time, and any number in a row; four fences.
+
+   The library differs from this model:
+   - There are many keys, so a clean end must consider all grants of sessions. */
 #include "witness.h"
 
 /* The switches TIMES, FENCES and DURABLE take no rule out. Each adds to what can happen. */
@@ -45,6 +50,8 @@ bit isStopped;  /* the flag "stopped" in the record */
 bit promised;   /* the recorded cluster is durable, and has granted */
 bit left;       /* its processes have left, and it has not beaten since */
 bit vouched;    /* since the last change of the record, an operator has given that cluster up */
+/* durableStays: A durable cluster that has granted is replaced only after Reform, or by a
+   process without a DataDir after all its processes have left. */
 bit durableStays = true;
 byte takeovers; /* since the last grant, up to 2 */
 

@@ -37,7 +37,7 @@ inline clear(r) {
 #define goal(condition, text) if :: condition -> printf(text) :: else fi
 
 byte greatest; /* the greatest fence that any holder has got */
-bit fencesRise = true;
+bit fencesRise = true; /* each fence is greater than all earlier ones */
 
 /* A holder gets the fence that follows last. */
 inline deliver(last) {
