@@ -2,7 +2,9 @@ package raftfsm
 
 import "github.com/godistlock/distlock/internal/wire"
 
-// Bounds on the size of the state.
+// Bounds on the size of the state. They are part of applying an entry, so they must be the same on
+// every member. A new session or request beyond one of them gets wire.CodeLimit. Only a multi-key
+// request that moves over from the queue of another key may exceed MaxWaiters.
 const (
 	MaxSessions = 100_000 // live sessions
 	MaxRequests = 1 << 20 // requests in use per session; the same number of failures is stored on top
@@ -36,7 +38,8 @@ const maxCleanup = 1000
 // visit all of them.
 const maxForces = 1000
 
-// Bounds on the work in queues. queue.go explains the terms.
+// Bounds on the work in queues. queue.go explains the terms. Once an entry has reached maxServed, a
+// free key goes to the next single-key request, and later entries serve the multi-key ones.
 const (
 	movesToDue   = 32   // moves after which a multi-key request is due
 	maxServed    = 1500 // keys of requests that one entry takes out of queues

@@ -66,8 +66,8 @@
 //
 // # The end of a cluster
 //
-// The survivors of a memory cluster end it when most voters are provably gone. "Proofs of death" in
-// docs/contributing/architecture.md says what counts, and why.
+// The survivors of a memory cluster end it when most voters are provably gone. rules/liveness.go
+// says what counts as a proof of death, and why.
 //
 // Reform skips the proof, because the operator confirms that the silent members have stopped.
 // Addresses that do not answer then block no roll call until the first grant. Without a witness, a

@@ -30,7 +30,8 @@ type rateLimit struct {
 }
 
 var (
-	// hurried is the rate limit of a process that the cluster waits for.
+	// hurried is the rate limit of a process that the cluster waits for. The address that has waited
+	// longest is dialed next, so each 256 silent addresses delay a new or resumed cluster by 2 s.
 	hurried = rateLimit{dials: 256, lookUp: callEvery}
 	// steady is the rate limit of a leader that grants locks.
 	steady = rateLimit{dials: 32, lookUp: 5 * callEvery}

@@ -46,8 +46,8 @@ type Member struct {
 // Bounds and timeouts of the member table.
 const (
 	maxMembers = filter.MaxMembers // live members; more are rejected
-	maxDead    = 1024
-	extraDead  = maxDead / 8 // are kept but not listed, so that not every death needs a sort
+	maxDead    = 1024              // dead members; the oldest are forgotten
+	extraDead  = maxDead / 8       // are kept but not listed, so that not every death needs a sort
 	maxForeign = 64
 	deadFor    = 5 * time.Minute // a dead member stays listed, so that an operator finds it
 	foreignFor = 5 * time.Minute // and so does a foreign member

@@ -28,7 +28,8 @@ type packet struct {
 	from net.Addr
 }
 
-// packetsWaiting bounds the outgoing packets of a udpCarrier. Incoming ones wait in the socket.
+// packetsWaiting bounds the outgoing packets of a udpCarrier, which drops further ones. Incoming
+// packets wait in the socket.
 const packetsWaiting = 512
 
 // readErrorPause keeps a socket whose reads keep failing from using a whole processor. It is short,

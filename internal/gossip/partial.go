@@ -20,7 +20,7 @@ import (
 // because one of them will bootstrap the cluster. A client lists the hubs and a few other clients.
 const (
 	maxFounders = 8 // processes with the lowest names
-	maxOthers   = 8 // other clients that a client lists
+	maxOthers   = 8 // other clients that a client lists; Status asks the leader for the rest
 )
 
 // A crowd is a fleet of so many processes that clients come and go all the time. Each reader of a

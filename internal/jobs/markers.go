@@ -15,6 +15,8 @@ import (
 // MarkerSuffix is the most bytes that a marker adds to its key.
 const MarkerSuffix = len("@2006-01-02T15:04:05.999999999Z")
 
+// markerLifetime is how long the cluster remembers that a tick has started. If a job has no process
+// for longer, its last tick is forgotten, and a missed tick is not made up.
 const markerLifetime = entryLifetime
 
 // unrecordedText is the Run.Err of a tick that has only a marker.

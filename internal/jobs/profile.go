@@ -22,9 +22,11 @@ const (
 	// probeStride is the time between two probes. It is no multiple of a day or an hour, so that the
 	// probes fall on all days of the week and on all parts of the day.
 	probeStride = 15*24*time.Hour + 7*time.Hour + 11*time.Minute
-	probes      = 24 // in one profile
-	probeTicks  = 2  // after each probe; the second one shows the interval
-	digestSize  = crc32.Size
+	// probes is the number of probes in one profile. A difference that none of them shows is no
+	// finding of the dashboard. It is only logged, when another process takes the turn.
+	probes     = 24
+	probeTicks = 2 // after each probe; the second one shows the interval
+	digestSize = crc32.Size
 
 	// firstReview is when a call that waits for the turn compares its schedule with the holder's.
 	// Of processes that start together, one has the turn by then.

@@ -21,7 +21,8 @@ import (
 // restores the state (restore.go).
 
 const (
-	// MaxSaved is the most bytes that Save returns, which is half of a witness's record.
+	// MaxSaved is the most bytes that Save returns, which is half of a witness's record. If the jobs
+	// need more, the texts of their errors are left out first, and pauses last (see pack).
 	MaxSaved = 8 << 10
 	// nearlyFull is the room below which the first job that does not fit ends the search for
 	// smaller ones. Otherwise each beat could encode thousands of jobs for the last few bytes.

@@ -11,6 +11,7 @@ import (
 const (
 	// maxClockSkew is the difference between clocks that distlock.Cluster.RunCron tolerates. Markers
 	// that are further ahead do not count, because one wrong clock would stop the job until that time.
+	// The tick of such a marker can therefore run twice.
 	maxClockSkew = 10 * time.Minute
 	// maxClockStep is how far a clock may be set back without repeating a tick. It covers a clock that
 	// is wrong by the hour of daylight saving time.

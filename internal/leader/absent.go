@@ -22,6 +22,9 @@ import (
 //
 // A process that returns resends the request, and the state machine ignores it. The leader answers
 // with a revocation, and the process joins the end of the queue with a new request.
+//
+// The process never had the lock, so no cooldown runs. But watchers see the grant and its release,
+// and its fence is used up.
 
 const (
 	// reconnectGrace is how long a session must be absent before the leader takes a grant back. A live

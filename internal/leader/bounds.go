@@ -11,9 +11,11 @@ import (
 // replica. Without a DataDir, snapshots are in memory too. The leader checks the limits before it
 // proposes, so requests in flight can exceed them. The effect of an entry never depends on them.
 const (
-	maxWaiting = 1_000_000 // requests that wait
+	// maxWaiting bounds the requests that wait. A further one that would wait gets ErrLimit, but free
+	// keys are still granted.
+	maxWaiting = 1_000_000
 	// MaxState bounds the bytes of all requests in a snapshot. It is half the limit of a snapshot in
-	// memory.
+	// memory. The size is estimated from the last snapshot, so the state can exceed the bound.
 	MaxState = 512 << 20
 )
 
@@ -67,7 +69,7 @@ func refusal(seq uint64, text string) wire.Outcome {
 	return wire.Outcome{Kind: wire.OutFailed, Seq: seq, Code: wire.CodeLimit, Text: text}
 }
 
-// Usage says how much of a limit is in use. Name is the constant in docs/contributing/bounds.md.
+// Usage says how much of a limit is in use. Name is the name of the constant that sets the limit.
 type Usage struct {
 	Used, Limit int
 	What, Name  string

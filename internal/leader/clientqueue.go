@@ -12,7 +12,8 @@ import (
 
 // In a single queue, a process that sends thousands of operations would delay all other processes.
 // So each connection has a bounded queue of its own, and the batcher fills an entry from them in
-// turn.
+// turn. A request of a quiet process is thus in one of the next two entries. Renewals and reads
+// need only a commit, so they bypass the queues.
 
 const (
 	// maxShare bounds one queue's part of an entry while other queues are active. Their operations

@@ -24,7 +24,8 @@
 // youngest request if all edges still exist.
 //
 // Reads (query.go, listing.go) follow a barrier. A listing has its own connection, and the leader
-// sends pages only as fast as the reader takes them.
+// sends pages only as fast as the reader takes them. No follower serves a read, because followers
+// apply entries up to 500 ms late (hazard 18).
 //
 // Fences (term.go). Another cluster of the group may have granted greater fences, and guards would
 // then reject this cluster's writes. So each Term begins by raising the fences to its FenceClock.

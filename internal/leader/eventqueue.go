@@ -12,9 +12,10 @@ import (
 
 const (
 	// MaxEvents bounds the events queued for a watcher. The watcher misses further events.
-	MaxEvents        = 4096
-	maxUnacked       = 4    // unacknowledged messages of events per stream
-	maxLeaderWatches = 1024 // watches of prefixes at one leader
+	MaxEvents  = 4096
+	maxUnacked = 4 // unacknowledged messages of events per stream
+	// maxLeaderWatches bounds the watches of prefixes at one leader. A further one gets ErrLimit.
+	maxLeaderWatches = 1024
 
 	// maxRosterEvents is MaxEvents for the watch of a roster. It is small, because a leader has such a
 	// watch for each job in each process, and one read replaces any number of events.

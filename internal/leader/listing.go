@@ -18,7 +18,8 @@ const (
 	MaxListings = 2
 
 	// listingTime is how long one listing may take at the leader, after it has its turn. It is limited
-	// because a reader on a slow network would keep the others waiting.
+	// because a reader on a slow network would keep the others waiting. That reader then loses its
+	// turn, and tries again until its context ends.
 	listingTime = time.Minute
 
 	// pageBytes is the size at which a page of a listing is full. It is well below the limit of a
@@ -213,7 +214,8 @@ func AppendPage(all, page []raftfsm.LockInfo) []raftfsm.LockInfo {
 }
 
 // maxShortReply bounds the bytes of the reply to a CallHolders or CallInspect. These replies share
-// the connection of a session, and a long one would delay its grants and renewals.
+// the connection of a session, and a long one would delay its grants and renewals. For a longer
+// reply, the reader asks for a listing, which has its own connection.
 const maxShortReply = 64 << 10
 
 // Holders answers a CallHolders. The page has one element for each grant. See shortReply.

@@ -274,6 +274,9 @@ func (t *Term) RaiseFences(ctx context.Context, above uint64) error {
 	return err
 }
 
+// propose queues an item, and waits for its reply. The wait also ends with ctx and with the term,
+// because Raft's future has no timeout (hazard 7). After an error the entry may still be committed,
+// because most errors of Raft leave that open (hazard 6).
 func (t *Term) propose(ctx context.Context, it item) (raftfsm.Reply, error) {
 	type answer struct {
 		reply raftfsm.Reply

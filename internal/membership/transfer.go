@@ -156,7 +156,8 @@ func awaitWholeLog(ctx context.Context, term *leader.Term, server wire.UUID, lim
 	return false
 }
 
-// handOver runs transfer and waits for at most limit.
+// handOver runs transfer and waits for at most limit. The limit is needed because Raft's transfer
+// can hang (hazard 11). Its nil error means only that this server no longer leads.
 func (mg *Manager) handOver(limit time.Duration, transfer func() error) (inTime bool) {
 	done := make(chan error, 1)
 	// The goroutine ends with the transfer's own time-out, or with Raft.

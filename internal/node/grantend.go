@@ -25,7 +25,8 @@ const (
 )
 
 // maxEndQuestions bounds these reads on the session's connection. Thousands of calls may wait for a
-// dead holder, and other reads must not queue behind them.
+// dead holder, and other reads must not queue behind them. Further questions wait until their
+// context ends.
 const maxEndQuestions = rpc.MaxCalls / 2
 
 var errNoLink = errors.New("this process has no link to a leader")

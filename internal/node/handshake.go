@@ -94,6 +94,11 @@ func (n *Node) hello(kind wire.Kind, target wire.UUID) wire.Hello {
 
 // admit accepts or refuses an incoming stream. A Raft stream must come from this cluster and name
 // this server as its target.
+//
+// Raft's own messages name only their sender. Without the target, a voter that has lost its log, or
+// another process at its address, could vote a second time, and an acknowledged grant could be lost
+// (hazard 4). A process that is only invited to a cluster accepts no Raft stream, because a server
+// without a configuration votes for any candidate (hazard 28).
 func (n *Node) admit(h wire.Hello) wire.Welcome {
 	heldFor := n.HeldLocks.HeldFor()
 	id := n.Identity.IDs()

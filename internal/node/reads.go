@@ -87,7 +87,7 @@ func (n *Node) readKeys(ctx context.Context, kind uint8, s wire.Selection) ([]ra
 }
 
 // maxShortReads bounds the concurrent calls of askShort to another process, since they share the
-// session's connection.
+// session's connection. Further calls wait until their context ends.
 const maxShortReads = 32
 
 // askShort makes one call with a short reply to the leader. It uses the session's connection if

@@ -16,7 +16,7 @@ import (
 // A watch outlives leaders and connections, but the events between two of them are lost. So a watch
 // is a series of subscriptions, and an EventMissed tells the reader of each gap.
 
-// maxWatches bounds the open calls of Watch in one process.
+// maxWatches bounds the open calls of Watch in one process. A further call gets ErrLimit.
 const maxWatches = 256
 
 // rosterPollPause is the least time between two reads of a roster whose watch the leader refuses.

@@ -17,6 +17,10 @@ const (
 	// followers. For a large state both are half of the state's size. Snapshots then cost at most
 	// twice as many writes as the log, and a follower that installs a snapshot still finds the next
 	// entries in the leader's log.
+	//
+	// So the log of a member takes about twice minLog, or the size of the last snapshot if that is
+	// more, plus the entries that arrive during a snapshot. A follower that lacks older entries gets
+	// the snapshot.
 	minLog = 8 << 20
 
 	// maxLog bounds the bytes of log that accumulate while snapshots fail. Beyond it the member

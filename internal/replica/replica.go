@@ -211,7 +211,9 @@ func raftConfig(cfg Config) *raft.Config {
 func transportConfig(cfg Config, streams raft.StreamLayer) *raft.NetworkTransportConfig {
 	return &raft.NetworkTransportConfig{
 		Stream: streams, MaxPool: 3, Timeout: raftCallTimeout, Logger: cfg.Logger,
-		MaxRPCsInFlight: 1, // no pipeline: it can leave a follower behind (raft #612)
+		// A pipeline can leave a follower behind (raft #612, hazard 10). failStop also relies on having
+		// only one request in flight.
+		MaxRPCsInFlight: 1,
 	}
 }
 

@@ -13,7 +13,8 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// MaxOutstanding bounds Config.MaxPending, and is its default.
+// MaxOutstanding bounds Config.MaxPending, and is its default. A call beyond the bound gets
+// base.ErrLimit at once. An unlock is never rejected.
 const MaxOutstanding = 1 << 18
 
 // Config configures a Manager. Connect, Clock, TTL and Create are required.

@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// maxLost bounds the lost locks that wait for a slow observer; further ones are not reported. It
-	// is the number of locks that one session can hold.
+	// maxLost bounds the lost locks that wait for a slow observer. It is the number of locks that one
+	// session can hold. The observer misses further ones, but the metrics still count them.
 	maxLost = 1 << 20
 
 	// flushTimeout limits how long a stopping Cluster waits for a slow observer. The documentation of

@@ -31,8 +31,12 @@ const (
 	// forgottenAfter spares the operator a short program that keeps its lock until it exits.
 	forgottenAfter = time.Minute
 
-	maxPolled  = 256    // keys in tally.turnedAway
-	maxScanned = 10_000 // requests that Holdings visits while it blocks all lock calls
+	// maxPolled bounds the keys in tally.turnedAway. A full map is emptied, so an election that polls
+	// its key may then count as a stuck key.
+	maxPolled = 256
+	// maxScanned bounds the requests that Holdings visits, because it blocks all lock calls meanwhile.
+	// With more requests, the last result of the search for forgotten locks stays.
+	maxScanned = 10_000
 )
 
 // A tally counts lock calls. Its times are durations since Manager.started.

@@ -9,7 +9,8 @@ import (
 // This file has what a process reports about its lock calls, so that the dashboard can add up all
 // processes. The types travel as JSON, so fields may be added, but not renamed.
 
-// MaxReported bounds the length of WorstKeys, and of Holdings.Watched.
+// MaxReported bounds the length of WorstKeys, and of Holdings.Watched. The lock of an election that
+// is not reported may count as a stuck key.
 const MaxReported = 64
 
 // Tally describes the lock calls that have ended in some period. The zero value is empty.

@@ -6,6 +6,10 @@
 //	go run ./tests/replay check   [flags]        runs all simulations, and verifies that runs repeat
 //	go run ./tests/replay planted [flags]        verifies that the swarm finds each planted fault
 //
+// A run ends with its fingerprint: a hash of the schedule, and one of all messages with their
+// times. check runs the first seed of each simulation twice, the second time with the debug log,
+// and both fingerprints must agree.
+//
 // The flag -help after a command lists its flags. docs/contributing/testing.md is the manual.
 package main
 

@@ -28,7 +28,9 @@ func shrinkCommand(flags *flag.FlagSet) action {
 	}
 }
 
-// shrinker looks for the fewest faults with which a run fails.
+// shrinker looks for the fewest faults with which a run fails. world.inject gives each random fault
+// a number. The shrinker leaves out ever smaller groups of numbers for as long as the run fails in
+// the same way.
 type shrinker struct {
 	*binary
 	schedules int

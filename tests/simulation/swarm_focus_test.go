@@ -9,6 +9,12 @@ import (
 // swarmFocus steers a plan to the states in which one family of safety rules matters. Such a state
 // needs several choices to coincide, which an even draw makes too rare. All that a focus does not
 // decide stays random.
+//
+// Some focuses test more than safety and recovery. A promise such as "an outage of the witness
+// costs no lock" holds only if nothing else fails, so its plans have no other faults. And most
+// plans have short timeouts, with which a needless wait for the WitnessTimeout cannot show. So some
+// have exactly a recommended setup, and play single failures, each with the time that the manual
+// promises.
 type swarmFocus struct {
 	name string
 	// fleet changes the fleet that the seed has drawn.

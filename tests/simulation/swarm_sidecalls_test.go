@@ -11,7 +11,8 @@ import (
 )
 
 // sideCalls run in a worker of their own. So they take no turns from the calls that a focus has
-// chosen, and two calls of one process overlap.
+// chosen, and two calls of one process overlap. They are drawn from a second random stream, so a
+// new side call leaves the rest of each plan as it is.
 var sideCalls = []swarmCall{
 	{"TryLockAll", func(k *swarmWorker) { k.lockAndHold(lockRequest{keys: []string{k.key(), k.key()}, try: true}) }},
 	{"several limits", func(k *swarmWorker) {

@@ -2,8 +2,27 @@ package rules
 
 import "github.com/godistlock/distlock/internal/wire"
 
-// Silence does not prove that a server has stopped, because a partition looks the same. This file
-// says which answers do, and whether the voters that are left can be a majority.
+// Silence does not prove that a server has stopped, and neither does a closed port, because a
+// firewall can cause both. This file says which answers do, and whether the voters that are left
+// can be a majority. There are two kinds of proof of death, and the weaker one allows less.
+//
+// By the address (Server.Judge): another server with the same name answers at the old address. Only
+// a member of the same cluster may use this, because for others the name and the address may belong
+// to another network. It allows only giving up the cluster. A mistake then costs locks, but gives
+// no second holder, because the next cluster still needs the roll call or the witness. The goodbye
+// of a server that leaves counts like this kind.
+//
+// By the kernel (wire.Proof): in the same boot, a later process has the same port in the same
+// network namespace, or the same DataDir. Any process may use this, also from the record of the
+// witness. It also allows skipping the wait for a session or for a lease, where a mistake would
+// give a lock two holders. The mark that a leaving server writes into the record counts like this
+// kind.
+//
+// For example, systemd and a container of a pod keep the network namespace in a restart, so both
+// proofs work. Docker and ECS make a new one, unless they use the host's network. If most voters
+// restart there with their names and addresses, their memory cluster ends. Without a witness, the
+// roll call then passes at once. With one, the takeover waits for the WitnessTimeout, or for the
+// termination reports of a platform.
 
 // Liveness is what a probe proves about a server of a cluster.
 type Liveness uint8

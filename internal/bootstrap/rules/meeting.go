@@ -8,6 +8,19 @@ import (
 
 // When the leaders of two clusters of one service reach each other, one cluster must end, or a lock
 // could have two holders. There is no arbiter, so each leader computes the same result alone.
+//
+// Summary.Beats ranks the two clusters. But they may also be two services with the same Group and
+// secret, which have met at a reused address. So the loser ends only if the lists of their members,
+// Peers and Discover, show one service (Summary.EndsFor):
+//
+//   - If each cluster lists a process of the other, the loser ends at once.
+//   - If only one does, its list may be an outdated DNS record. So the loser ends when that process
+//     has been listed for StaleFor. There is no wait for an IP address in Peers, or if the loser
+//     has granted nothing and has no lease.
+//   - If neither does, both stay, unless one has replaced the other.
+//
+// A cluster with a lease of its witness never ends for one that it does not list. The other one
+// then ends in its place, after StaleFor.
 
 // Summary describes a cluster to the leader of another one. Both leaders compare the same two
 // summaries, so they agree on the cluster that ends.

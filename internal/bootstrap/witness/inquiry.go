@@ -11,12 +11,14 @@ import (
 // takeover, or allow it early.
 //
 // A process of a running cluster forbids it, because the record may be a copy, or may be left from
-// an earlier use.
+// an earlier use. That check needs an answer. So a process with the wrong record can still found a
+// second cluster, if it knows no address of the running one, or if that one is cut off or paused.
+// The same holds for a deleted record: the leader writes it again, but a process without Peers that
+// starts before that founds a second cluster.
 //
 // Waiting for the WitnessTimeout protects the leases, and only the servers in a Complete record can
 // lead with one. So no wait is needed if all of these are gone. Only a mark or the kernel proves
-// that: see "Proofs of death" in docs/contributing/architecture.md. The termination report of a
-// platform can stand in for a proof.
+// that (see rules/liveness.go). The termination report of a platform can stand in for a proof.
 
 // disproves reports whether a shows that s can never lead again. Either the process of s has died,
 // or it has given up its cluster, and has taken another server ID. a must be younger than the read

@@ -12,6 +12,9 @@ import (
 // needs: a bound for the fences (the ceiling), the longest lock time, the servers that could lead,
 // and the state of the jobs.
 //
+// The leader first reads the record, then commits an entry, and only then writes the beat. In this
+// order, a deposed leader cannot write over its successor.
+//
 // This file says what a leader writes: its beats, and the clean end, which tells the next cluster
 // that this one has shut down with no lock held.
 

@@ -8,6 +8,10 @@ import (
 
 // Lease allows the leaders of one cluster to answer, because no other cluster can take the record
 // over meanwhile.
+//
+// If the witness is down until the lease ends, the cluster pauses. Its leader answers no renewal,
+// so holders lose their locks within 0.8 SessionTTL. The cluster resumes, with its detached locks,
+// when the witness returns. A lease is not stored, so a voter that restarts meanwhile has none.
 type Lease struct {
 	Cluster    wire.UUID
 	Length     time.Duration

@@ -14,7 +14,8 @@ import (
 // terminated. The platform can be wrong, as after a forced deletion. So a report is never stored in
 // the record, and a beat or an answer of that server overrules it.
 
-// Bounds of a PlatformIdentity, in bytes.
+// Bounds of a PlatformIdentity, in bytes. A process with a longer one logs a warning, and counts as
+// unknown to its platform.
 const (
 	MaxPlatformID = 512
 	MaxMachine    = 253

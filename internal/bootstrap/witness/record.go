@@ -11,10 +11,13 @@ import (
 )
 
 // Format is the version of the record's JSON. A reader ignores fields that it does not know, so
-// only a change of meaning needs a new version.
+// only a change of meaning needs a new version. A process that finds a later version waits. An
+// earlier release drops the fields that it does not know when it writes, so each new field must be
+// safe if it is missing.
 const Format = 1
 
-// Bounds of a record.
+// Bounds of a record. A witness that returns a larger one counts as failing. Servers beyond
+// MaxServers are left out, so the record is not Complete, and a takeover always waits for W.
 const (
 	MaxRecord  = 16 << 10 // bytes
 	MinTimeout = 2 * time.Second

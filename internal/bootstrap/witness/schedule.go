@@ -12,7 +12,8 @@ import (
 
 // The times of the witness are parts of its timeout, W, but they do not grow without a bound. So a
 // longer W adds all its time to the outage that goes unnoticed. That is the lease of 0.8 W, less
-// one beat, one request of the voter that leads next, and one call that hangs.
+// one beat, one request of the voter that leads next, and one call that hangs. Each of the three
+// takes up to one interval between beats. With W = 20 s, that leaves 16 s − 3 × 2.5 s = 8.5 s.
 const (
 	beatPart  = 8  // interval between two beats
 	retryPart = 32 // pause after a failed call
@@ -62,7 +63,8 @@ func (f Facts) Timeout() time.Duration {
 	return f.Seen.Timeout
 }
 
-// MaxCalls bounds the calls of a process that may overlap them.
+// MaxCalls bounds the calls of a process that may overlap them. A further call replaces the newest
+// one.
 const MaxCalls = 4
 
 // MayOverlap reports whether the process begins a call while an earlier one runs. Most do not,
@@ -79,6 +81,11 @@ type Limits struct{ Wait, Lifetime time.Duration }
 //
 // A slow server may die, so the wait keeps half of leaseLeft for further attempts, unless the
 // witness needs that time for one call. leaseLeft is 0 without a lease.
+//
+// A call may outlive its wait, and a late acknowledgement still counts. So with W = 20 s, a witness
+// whose calls take 3 to 4 s costs nothing. A dead idle connection costs the leader one wait, which
+// is about one beat. But if calls took over 6 s just before, the wait is so long that grants may
+// pause for a few seconds.
 func CallLimits(w, lastTook, leaseLeft time.Duration) Limits {
 	lifetime := min(2*w, maxLifetime)
 	patience := 2 * lastTook

@@ -21,6 +21,10 @@ import (
 // The process then gives up its own cluster (giveup.TakesOver), and bootstraps the new one alone.
 // That one grants after its grace period (rules.Wait), with fences above the ceiling.
 //
+// So grants resume within W + SessionTTL + 5 s. If all servers have a proof of death, W is saved,
+// and they resume after the SessionTTL and about 2 s. With termination reports, that time counts
+// from the second missing beat. A candidate that restarts begins its wait again.
+//
 // A leader may have missed its beats only because the witness took no writes. So a candidate first
 // challenges it: it writes the same beat again, with a mark. If the leader stays silent for a few
 // more beats, the fault is not that of the witness.
@@ -107,7 +111,8 @@ func (f Facts) silentSince() time.Time {
 }
 
 // rollCallEnd returns when the process stops waiting for silent addresses, which would not stop it
-// after a crash either. A long W does not count, because no lease is left.
+// after a crash either. A long W does not count, because no lease is left. So after a clean end,
+// silent addresses cost at most one more SessionTTL.
 func (f Facts) rollCallEnd() time.Time {
 	return f.silentSince().Add(min(f.Settings.Timeout, f.Settings.SessionTTL))
 }

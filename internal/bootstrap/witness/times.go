@@ -42,7 +42,7 @@ func (l Leader) Times(was Record) Times {
 
 // affordsLongTimeout reports whether no single failure makes a takeover wait for W. The platform
 // must know each server. It cannot speak for a dead machine, so the majority must outlive any one.
-// A replacement that is awaited counts as a voter on a machine of its own.
+// A replacement that is awaited counts as a voter on a machine of its own. Zones play no part.
 func (l Leader) affordsLongTimeout(was Record) bool {
 	mostOnOne := 0
 	byMachine := make(map[string]int)

@@ -65,7 +65,9 @@ func (w *Witness) verifyRecord(report witness.Report) (err error) {
 }
 
 // verifyWriting swaps a version that a beat has replaced. A store refuses that only after it has
-// checked the right to write. Nothing changes, so no beat fails even if a whole fleet starts.
+// checked the right to write. Nothing changes, so no beat fails even if a whole fleet starts. The
+// price is that a rule which applies only to real changes, such as row-level security, goes
+// unnoticed.
 func (w *Witness) verifyWriting() error {
 	f := w.Facts()
 	if f.LacksBeat() || !f.LacksWrite() {

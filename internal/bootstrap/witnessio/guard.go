@@ -2,7 +2,8 @@ package witnessio
 
 import "fmt"
 
-// maxHanging bounds the calls that have ignored the end of their context, and still run.
+// maxHanging bounds the calls that have ignored the end of their context, and still run. Further
+// calls fail at once.
 const maxHanging = 64
 
 var errTooManyHang = fmt.Errorf("%d of its calls hang although their contexts have ended", maxHanging)

@@ -22,9 +22,11 @@ import (
 )
 
 const (
+	// An overview lists only this many contended keys and clients. Those with problems come first.
 	maxWaitingKeys = 50
-	maxLook        = 200_000 // waiters that one overview visits
 	maxClients     = 100
+	// maxLook bounds the waiters that one overview visits. If there are more, it sets WaitingPartial.
+	maxLook = 200_000
 
 	// serverFactsFor is longer than cacheFor, because each question to a server costs a connection.
 	serverFactsFor = 5 * time.Second

@@ -22,7 +22,8 @@ const (
 	queueSample = 1000
 
 	// maxPages bounds the pages that a process fetches at once, and those that a leader builds at
-	// once. Without it, a flood of requests would leave no CPU time for Raft.
+	// once. Without it, a flood of requests would leave no CPU time for Raft. Further requests wait,
+	// and fail within a second.
 	maxPages = 2
 )
 

@@ -72,7 +72,7 @@ type Disk struct {
 	Hangs   bool
 }
 
-// Usage says how much of a limit is in use. Name is the constant in docs/contributing/bounds.md.
+// Usage says how much of a limit is in use. Name is the name of the constant that sets the limit.
 type Usage struct {
 	Used, Limit int
 	What, Name  string

@@ -3,6 +3,10 @@
 // lose an acknowledged grant. So the package refuses a damaged directory, and never repairs it.
 // [Memory] and [MemorySnapshots] serve a process without a DataDir.
 //
+// The log is our own (hazard 21). raft-boltdb syncs twice for each write, and raft-wal brings in a
+// part of etcd. The existing stores would also keep an application from raising raft to v1.8.0,
+// because they do not build with its go-metrics.
+//
 // # A DataDir
 //
 //	distlock.lock  locked while a process uses the directory; holds its process ID
@@ -30,6 +34,9 @@
 // directory of release v0.0.1 is recognized and refused; cmd/distlock-convert converts it.
 //
 // # Limits
+//
+// A member keeps one snapshot in memory, or two in a DataDir, plus the one that it is writing. If
+// the log must grow on a full disk, the member stops.
 //
 // If another program changes an open file, the change may be detected late: a read then fails and
 // the member stops. The package does not detect that copies of one directory are in use on two

@@ -13,6 +13,7 @@ import (
 )
 
 // Bounds of Resolve. The peers come from user code, and a name may have any number of records.
+// Resolve ignores the peers and addresses beyond the bounds, and says so in its error.
 const (
 	MaxPeers   = 4096 // peers in the input
 	MaxAddrs   = 8192 // addresses in the result

@@ -14,7 +14,8 @@ import (
 )
 
 // MaxLookup is the longest time for a lookup of the seeds. It outlasts the five seconds after which
-// most resolvers try their second name server.
+// most resolvers try their second name server. If a lookup takes longer, its last result counts.
+// Without one, the roll call fails.
 const MaxLookup = 6 * time.Second
 
 // Listing says where other processes may run. Its users must not modify it.

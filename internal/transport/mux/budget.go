@@ -17,8 +17,10 @@ const (
 	maxStep      = 50 * time.Millisecond  // a step that took longer has waited for a processor
 	wakeCost     = 20 * time.Microsecond  // the system call and the wake-up before a step
 
-	manyFailures  = 8
-	maxHosts      = 4096        // in each map of a budget
+	manyFailures = 8
+	// maxHosts bounds each map of a budget. Further hosts count as hosts without failures, and a full
+	// map of the hosts that have completed a handshake is emptied.
+	maxHosts      = 4096
 	failureWindow = time.Minute // the failures of all hosts are reset after this time
 )
 

@@ -3,7 +3,10 @@ package mux
 import "github.com/godistlock/distlock/internal/base"
 
 // Limits on the resources of incoming streams. The limits per host are high, because a thousand
-// processes may share one address.
+// processes may share one address. A stream beyond a limit is closed, and a member dials again.
+//
+// A leader that reaches these limits stays the leader. The same peers would connect to its
+// successor, and an attacker could force changes of leadership.
 const (
 	HandshakeTimeout = base.TaskTimeout  // for the whole handshake, on both sides
 	FirstByteTimeout = base.CallTimeout  // for the first message of a handshake

@@ -9,13 +9,26 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A goroutine that the network wakes goes to the end of Go's global run queue. In a busy process,
-// each message then waits until all of the application's goroutines have run once. A goroutine
-// that a timer wakes runs next, or at worst after those that already wait for the same processor.
+// The library shares Go's scheduler with its application. If that computes in many goroutines, it
+// takes long until all runnable goroutines have run once. That time is a lap of the run queue. How
+// many laps a goroutine waits for a processor depends on what has woken it:
 //
-// So while this process is busy, a reader does not wait for the network. It sleeps for a moment and
-// looks at its socket, until there is input. A read then follows, with its usual deadline.
-// docs/contributing/scheduling.md has the details.
+//   - After the network, a yield or a slow system call, it goes to the end of the global queue.
+//     That costs one lap.
+//   - After a channel or a timer, it runs next on its processor. If another goroutine is woken
+//     there first, it goes to the end of that processor's queue, which costs at most one lap.
+//
+// This is how runtime/proc.go of Go 1.26 works, and only speed depends on it. A lock or a renewal
+// waits for the network four times: at the leader, at a follower, at the leader again, and at the
+// caller. Up to two more waits come first, because Raft has only one request in flight for each
+// follower. After a leader is killed, 17 such waits pass until the first renewal. So count the laps
+// before you add a goroutine, a yield or a round trip to one of these paths.
+//
+// While this process is busy (base.Lag.IsBusy), a reader therefore does not wait for the network.
+// It sleeps for a moment and looks at its socket, until there is input. A read then follows, with
+// its usual deadline. Windows lacks this.
+//
+// A simulation has no run queue, so only "make bench-overload" shows what polling gains.
 
 const (
 	// pollsPerLap is how often a reader looks at its socket during one lap of the run queue.

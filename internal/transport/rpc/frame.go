@@ -30,7 +30,7 @@ const (
 	MaxBody = wire.MaxFrame - 1 - idSize - 1
 
 	readBuffer  = 16 << 10 // per connection; a frame that fits is not copied
-	firstChunk  = 64 << 10 // the first allocation for a longer frame
+	firstChunk  = 64 << 10 // the first allocation for a longer frame; it grows as bytes arrive
 	keepScratch = 1 << 20  // larger buffers are freed after use
 )
 

@@ -2,7 +2,31 @@
 // for "go build -overlay". With it, a seed decides everything inside a testing/synctest bubble.
 //
 // The directory _goroot holds the files that are added to Go's packages, and edits.go lists the
-// places where Go's own code calls them. docs/contributing/testing.md explains each part.
+// places where Go's own code calls them. The library and its dependencies are compiled unchanged.
+// Each source of chance has its cure:
+//
+//   - The bubble has its own run queue, from which the seed picks the next goroutine.
+//   - Real time preempts no goroutine. The seed does, before an operation on a mutex or a channel.
+//   - math/rand, crypto/rand, select and the timers of one instant draw from the seed.
+//   - Maps hash with constant keys. Pointers and the channels of a select are ordered by their
+//     first use, and not by their addresses.
+//   - The garbage collector runs only while the whole bubble is blocked. It empties no sync.Pool,
+//     and clears no weak pointer.
+//   - A mutex measures the starvation of a waiter in virtual time.
+//   - Each run has a process of its own, so no earlier run has filled a cache.
+//   - The members always write debug records, and printing them draws nothing from the seed.
+//
+// The seed also chooses how often it preempts: never, or on average after 2, 8, 32 or 256
+// operations. Half of the preempted goroutines are held back for many steps, so that others get far
+// ahead. That finds a race between two sections of one mutex. Virtual time stands still meanwhile,
+// so both sides of the race must happen in one instant. Nothing preempts between two atomic
+// operations.
+//
+// To move to a new release of Go, change knownVersion in edits.go, and adapt the edits and the
+// files in _goroot. Then run:
+//
+//	go test -tags long ./tests/replay/...
+//	go run ./tests/replay sweep -twice -time 10m
 //
 // The overlay makes crypto/rand predictable. Use it only for test binaries.
 package overlay
