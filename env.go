@@ -94,13 +94,16 @@ func configFromEnv(logger *slog.Logger) (Config, error) {
 	}
 	c.checkVariables(&errs)
 	if given := os.Getenv(secretVariable); c.Secret != "" && given != c.Secret && discovery.Trim(given) == c.Secret {
-		c.Logger.Warn("ConfigFromEnv removes white space or quotes around DISTLOCK_SECRET",
+		c.Logger.Warn("ConfigFromEnv removes white space or quotes around DISTLOCK_SECRET: "+
+			"if peers reject this process, they use the untrimmed secret, so set Config.Secret to that; "+
+			"otherwise remove these characters from the variable",
 			"reason", "a process that passes the variable to Config.Secret unchanged has another secret")
 	}
 	for _, entry := range os.Environ() {
 		name, _, _ := strings.Cut(entry, "=")
 		if strings.HasPrefix(strings.ToUpper(name), "DISTLOCK_") && variables[name] == nil && !isOtherVariable(name) {
-			c.Logger.Warn("an unknown environment variable is ignored", "reason", name+" is none of "+strings.Join(known, ", "))
+			c.Logger.Warn("an unknown environment variable is ignored: correct its name, or remove it",
+				"reason", name+" is none of "+strings.Join(known, ", "))
 		}
 	}
 	if err := errs.Err(); err != nil {

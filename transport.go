@@ -69,7 +69,9 @@ func (t *transport) open(s *settings.Settings, env environment) (err error) {
 			return fmt.Errorf("%w Config.TLS: %w", ErrInvalid, err)
 		}
 		if reason := s.Credentials.DropUnfitServerName(self); reason != "" {
-			s.Logger.Warn("Config.TLS.ServerName is ignored: it must be a name that the certificates of all processes have", "reason", reason)
+			s.Logger.Warn("Config.TLS.ServerName is ignored: it must be a name that the certificates of all processes have; "+
+				"remove it, or put one common name into all certificates; as it is, it keeps no other service out",
+				"reason", reason)
 		}
 	}
 	if s.DataDir == "" {
@@ -86,7 +88,8 @@ func (t *transport) openDir(s *settings.Settings) (err error) {
 		return fmt.Errorf("Config.DataDir: %w", err)
 	}
 	for _, remark := range t.dir.Remarks() {
-		s.Logger.Warn("the permissions of DataDir are too wide", "reason", s.DataDir+": "+remark)
+		s.Logger.Warn("the permissions of DataDir are too wide: run chmod 700 on it, so that no other user can read or change the locks",
+			"reason", s.DataDir+": "+remark)
 	}
 	t.identity, _, err = store.LoadIdentity(s.DataDir)
 	if err != nil {

@@ -28,6 +28,11 @@ func NewRaftLog(l *slog.Logger, known ...error) hclog.Logger {
 	return intercept
 }
 
+// raftAdvice ends each warning of Raft. Errors about other servers stay at debug level, so the usual
+// cause is the local disk. The repair is urgent: while snapshots fail, the log grows until the disk
+// is full and the process stops.
+const raftAdvice = "; if this repeats, repair the cause soon: usually the disk of DataDir is full or not writable"
+
 // raftSink passes Raft's messages to a handler.
 type raftSink struct {
 	to      slog.Handler
@@ -52,7 +57,7 @@ func (s *raftSink) Accept(_ string, level hclog.Level, msg string, args ...any) 
 		warns = s.repeats.Due(r.Time, msg)
 	}
 	if warns {
-		r.Level, r.Message = slog.LevelWarn, "raft: "+msg
+		r.Level, r.Message = slog.LevelWarn, "raft: "+msg+raftAdvice
 	} else if !debug {
 		return
 	}

@@ -33,7 +33,7 @@ func TestRaftLevels(t *testing.T) {
 			l.With("a", 1).Error("failed to take snapshot", "error", "no space")
 			time.Sleep(time.Second)
 		}
-		if got, want := out(), strings.Repeat("level=WARN msg=\"raft: failed to take snapshot\" a=1 error=\"no space\"\n", 2); got != want {
+		if got, want := out(), strings.Repeat("level=WARN msg=\"raft: failed to take snapshot"+raftAdvice+"\" a=1 error=\"no space\"\n", 2); got != want {
 			t.Errorf("logged %q, want %q", got, want)
 		}
 		sl, out = capture(slog.LevelDebug)

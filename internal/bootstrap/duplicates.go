@@ -153,7 +153,8 @@ func (dr *Driver) checkDuplicate() {
 			dr.host.Fail(duplicateError(dr.cfg.Dir, m))
 			return
 		}
-		dr.cfg.Logger.Error("another process uses a copy of DataDir: it should stop by itself; if it does not, stop it",
+		dr.cfg.Logger.Error("another process uses a copy of DataDir: it should stop by itself; if it does not, stop it; "+
+			"start that process again only with an empty directory",
 			"member", m.Name, "addr", m.Addr)
 	})
 }

@@ -284,7 +284,8 @@ func (dr *Driver) reformByFile() {
 	gone, ok, err := store.ConsumeReformFile(dr.cfg.Dir)
 	if err != nil {
 		if dr.reformFileLog.Due(time.Now(), err.Error()) {
-			dr.cfg.Logger.Warn("the file \"reform\" in DataDir is not read", "error", err)
+			dr.cfg.Logger.Warn("the file \"reform\" in DataDir is not read: repair the cause in the error, and write the file again",
+				"error", err)
 		}
 	}
 	if !ok {

@@ -217,7 +217,8 @@ func (t *table) admit(n *memberlist.Node) error {
 	m, err := parseNode(n)
 	if err != nil {
 		if t.repeats.Due(time.Now(), "malformed") {
-			t.log.Warn("peer rejected: its gossip cannot be read", "addr", n.Address(), "error", err)
+			t.log.Warn("peer rejected: its gossip cannot be read; "+
+				"check that it runs a compatible release of distlock, or close the port to it", "addr", n.Address(), "error", err)
 		}
 		return err
 	}
@@ -227,7 +228,8 @@ func (t *table) admit(n *memberlist.Node) error {
 		t.warnOfForeign(m)
 	case errors.Is(err, errFull):
 		if t.repeats.Due(time.Now(), "full") {
-			t.log.Warn("peer rejected: the cluster has too many members", "member", m.Name, "addr", m.Addr)
+			t.log.Warn("peer rejected: the cluster has too many members; stop the processes that need no locks",
+				"member", m.Name, "addr", m.Addr)
 		}
 	}
 	return err

@@ -82,7 +82,8 @@ func (r *Runner) Cron(ctx context.Context, key string, request session.Request, 
 	})
 	if errors.Is(err, errNoNextTick) {
 		if c.Never {
-			r.Logger.Warn("cron job stopped: its schedule is never due", "key", key)
+			r.Logger.Warn("cron job stopped: its schedule is never due; correct the schedule, or use Manual if the job only runs by hand",
+				"key", key)
 		}
 		return nil
 	}
@@ -204,7 +205,8 @@ func (c *cron) dropStaleTrigger(ctx context.Context) error {
 		trigger := rec.latest(triggerPart)
 		c.Triggered = trigger.grant.Fence
 		c.discard(ctx, rec.all(triggerPart)...)
-		c.Logger.Warn("job trigger dropped: no process could run it in time", "key", c.key, "took", c.wall().Sub(trigger.written()).Round(time.Second))
+		c.Logger.Warn("job trigger dropped: no process could run it in time; trigger the job again if the run is still needed",
+			"key", c.key, "took", c.wall().Sub(trigger.written()).Round(time.Second))
 	}
 	return nil
 }
@@ -295,7 +297,8 @@ func (c *cron) warnIfOverdue(tick time.Time) (end func()) {
 		return func() {}
 	}
 	overdue := c.Spawner.AfterFunc(max(c.Next.Sub(tick), slowStop), func() {
-		c.Logger.Warn("cron job still running: later ticks wait for it", "key", c.key, "tick", tick)
+		c.Logger.Warn("cron job still running: later ticks wait for it; "+
+			"if the run hangs, restart this process, and give the job a timeout", "key", c.key, "tick", tick)
 	})
 	return func() { overdue.Stop() }
 }

@@ -49,7 +49,8 @@ func (c *cron) markers(ctx context.Context) (ticks []time.Time, err error) {
 		case !tick.After(latestValid):
 			ticks = append(ticks, tick)
 		case c.skipped.Due(time.Now()):
-			c.Logger.Warn("cron tick from the future ignored: check the clocks of all processes", "key", l.Key)
+			c.Logger.Warn("cron tick from the future ignored: check the clocks of all processes, because ticks can run twice; "+
+				"if a clock was ahead, force this key, or its tick will count as done", "key", l.Key)
 		}
 	}
 	slices.SortFunc(ticks, time.Time.Compare)
@@ -96,7 +97,8 @@ func (s *state) missUnrecorded(marked, now time.Time) (isMissed bool) {
 func (c *cron) reportUnrecorded(now time.Time) {
 	if len(c.marked) > 0 && c.missUnrecorded(c.marked[len(c.marked)-1], now) {
 		c.countMissed()
-		c.Logger.Warn("cron ticks missed: a process has claimed one, and has recorded no run", "key", c.key, "missing", c.Missed)
+		c.Logger.Warn("cron ticks missed: a process has claimed one, and has recorded no run; "+
+			"check its work, and trigger the job if that is not done", "key", c.key, "missing", c.Missed)
 	}
 }
 

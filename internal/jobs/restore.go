@@ -80,7 +80,8 @@ func (s store) failSaved(j *savedJob, run Run) {
 	j.Last = run
 	j.Failures++
 	s.count(Cron, true)
-	s.Logger.Warn("job failed", "key", s.key, "tick", run.Tick, "error", run.Err)
+	s.Logger.Warn("job failed: the outcome of a run is unknown; check its work, and trigger the job if that is not done",
+		"key", s.key, "tick", run.Tick, "error", run.Err)
 }
 
 // entries returns the entries that restore j, by their parts.

@@ -214,7 +214,8 @@ func (r *Runner) lock(ctx context.Context, key string, request session.Request) 
 			return l, err
 		}
 		if repeats.Due(time.Now()) {
-			r.Logger.Warn("job delayed: its lock request is retried", "key", key, "error", err)
+			r.Logger.Warn("job delayed: its lock request is retried; if this repeats, make room below the limit that the error names",
+				"key", key, "error", err)
 		}
 		sleep(ctx, retryPause)
 	}
@@ -323,7 +324,9 @@ func (r *Runner) logSlowStop(key string, cause error, returned <-chan struct{}) 
 		case <-returned:
 			return
 		case <-time.After(wait):
-			r.Logger.Warn("job still running after cancellation", "key", key, "cause", cause)
+			r.Logger.Warn("job still running after cancellation: the next process waits for it, or runs it too if the lock was lost; "+
+				"restart this process if the job hangs, and pass the job's context to each call that blocks",
+				"key", key, "cause", cause)
 		}
 	}
 }
@@ -331,7 +334,8 @@ func (r *Runner) logSlowStop(key string, cause error, returned <-chan struct{}) 
 // logFailure logs the error of a job, unless that error only reports its cancellation.
 func (r *Runner) logFailure(key string, o outcome) {
 	if err := o.failure(); err != nil {
-		r.Logger.Warn("job failed", "key", key, "error", err)
+		r.Logger.Warn("job failed: repair the cause in the error; a failed cron tick is retried only with RetryAfter",
+			"key", key, "error", err)
 	}
 }
 

@@ -95,10 +95,12 @@ const RecordFull = "the record of the witness is full"
 // Log warns of l, unless it is empty.
 func (l Loss) Log(logger *slog.Logger, reason string) {
 	if len(l.Paused) > 0 {
-		logger.Warn("job state lost: these paused jobs start again", "key", shortened(l.Paused), "reason", reason)
+		logger.Warn("job state lost: these paused jobs start again; pause them again as soon as a cluster runs",
+			"key", shortened(l.Paused), "reason", reason)
 	}
 	if len(l.Cron) > 0 {
-		logger.Warn("job state lost: these cron jobs make up no missed tick", "key", shortened(l.Cron), "reason", reason)
+		logger.Warn("job state lost: these cron jobs make up no missed tick; trigger those that were due while no process ran",
+			"key", shortened(l.Cron), "reason", reason)
 	}
 }
 

@@ -89,7 +89,8 @@ func (s *sharding) lockCount(ctx context.Context) (Lock, error) {
 			return l, err
 		}
 		if repeats.Due(time.Now()) {
-			s.Logger.Warn("shards wait: other processes use another number of shards", "key", s.key,
+			s.Logger.Warn("shards wait: other processes use another number of shards; "+
+				"finish or roll back the update that changes that number", "key", s.key,
 				"reason", fmt.Sprintf("this process uses %d, and starts when the others have stopped", s.n))
 		}
 	}

@@ -162,7 +162,8 @@ func (u *unit) restarting(job func(context.Context) error) runFunc {
 			pause = firstPause
 		}
 		failed = time.Now()
-		u.Logger.Warn("job returned early, restarting", "key", u.lockKey, "error", o.err, "pause", pause)
+		u.Logger.Warn("job returned early, restarting: repair the cause in the error; if that is nil, make the job wait for its context",
+			"key", u.lockKey, "error", o.err, "pause", pause)
 		return pause, nil
 	}
 }

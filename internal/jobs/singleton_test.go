@@ -64,7 +64,8 @@ func TestSingletonPauseDoublesAndResets(t *testing.T) {
 		if err != nil || !slices.Equal(pauses, want) {
 			t.Errorf("got %v and pauses of %v seconds, want %v", err, pauses, want)
 		}
-		const line = `level=WARN msg="job returned early, restarting" key=k`
+		const line = `level=WARN msg="job returned early, restarting: repair the cause in the error; ` +
+			`if that is nil, make the job wait for its context" key=k`
 		if strings.Count(log.String(), line) != len(want) || !strings.Contains(log.String(), line+" error=EOF pause=4s") {
 			t.Errorf("the log is:\n%s", log)
 		}
@@ -99,7 +100,8 @@ func TestSingletonWarnsAboutSlowStop(t *testing.T) {
 				return ctx.Err()
 			})
 			time.Sleep(time.Hour)
-			const line = `level=WARN msg="job still running after cancellation" key=k cause=EOF`
+			const line = `level=WARN msg="job still running after cancellation: the next process waits for it, or runs it too if the lock was lost; ` +
+				`restart this process if the job hangs, and pass the job's context to each call that blocks" key=k cause=EOF`
 			if err != nil || strings.Count(log.String(), line) != want || strings.Count(log.String(), "\n") != want {
 				t.Errorf("a stop of %d s returned %v; want %d warnings in the log:\n%s", seconds, err, want, log)
 			}

@@ -27,7 +27,8 @@ type inherited struct {
 // takeOver reports the runs of j that were due before now, and removes them from j.
 func (s store) takeOver(j *savedJob, now time.Time) {
 	if j.Paused {
-		s.Logger.Warn("job pause restored: it may have been lifted just before the previous cluster failed", "key", s.key)
+		s.Logger.Warn("job pause restored: it may have been lifted just before the previous cluster failed; if so, resume the job again",
+			"key", s.key)
 		return
 	}
 	isDue := func(t time.Time) bool { return !t.IsZero() && !t.After(now) }
@@ -45,7 +46,8 @@ func (s store) takeOver(j *savedJob, now time.Time) {
 			j.Last = unknownRun(j.Next, now, unknownTickText)
 		}
 		s.countMissed()
-		s.Logger.Warn("cron ticks missed: the previous cluster has failed, so they may not have run", "key", s.key, "missing", j.Next)
+		s.Logger.Warn("cron ticks missed: the previous cluster has failed, so they may not have run; "+
+			"check their work, and trigger the job if that is not done", "key", s.key, "missing", j.Next)
 	}
 	if from := j.from(); !from.IsZero() {
 		j.Inherited = inherited{From: from, Until: now}

@@ -179,9 +179,11 @@ func (c *cron) miss(first, tick time.Time) {
 	c.Missed = first
 	c.countMissed()
 	if tick.IsZero() {
-		c.Logger.Warn("cron ticks missed: the schedule has changed since", "key", c.key, "missing", first)
+		c.Logger.Warn("cron ticks missed: the schedule has changed since; trigger the job if their work is still needed",
+			"key", c.key, "missing", first)
 	} else {
-		c.Logger.Warn("cron ticks missed: only the latest one runs", "key", c.key, "missing", first, "tick", tick)
+		c.Logger.Warn("cron ticks missed: only the latest one runs; if this repeats, look for long runs, crashes or a wrong clock",
+			"key", c.key, "missing", first, "tick", tick)
 	}
 }
 

@@ -72,7 +72,8 @@ func (u *unit) load(rec record) {
 		u.count(u.header.Kind, true)
 	}
 	if died && !u.NotBefore.IsZero() {
-		u.Logger.Warn("job delayed: its process died during the last run", "key", u.lockKey,
+		u.Logger.Warn("job delayed: its process died during the last run; "+
+			"look there for a panic or an out-of-memory kill, and pause the job if it is the cause", "key", u.lockKey,
 			"member", u.Last.Process, "pause", deathPause(u.Deaths))
 	}
 }

@@ -132,7 +132,9 @@ func (t *Term) Refuses() (detached, all bool) {
 
 func (t *Term) warnIfNear(u MemoryUse) {
 	if u.Used >= u.percent(warningPercent) && t.memoryWarnings.Due(time.Now(), "near") {
-		t.logger.Warn("the locks are near their memory limit", "member", u.Member,
+		t.logger.Warn("the locks are near their memory limit: from 90%, new detached locks fail; "+
+			"release keys that pile up, which the dashboard names, or raise the memory limit or MaxState of this member",
+			"member", u.Member,
 			"reason", fmt.Sprintf("they take %.0f%% of %d MiB (Config.MaxState)", 100*u.share(), mebibytes(u.Limit)))
 	}
 }

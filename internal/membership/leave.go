@@ -142,7 +142,8 @@ func (mg *Manager) reportWait(ctx context.Context) {
 			return
 		}
 		if missing := mg.missingNames(); missing != "" {
-			mg.cfg.Logger.Warn("the stop waits for a missing voter, or for a process that takes its vote: the others need a majority",
+			mg.cfg.Logger.Warn("the stop waits for a missing voter, or for a process that takes its vote: the others need a majority; "+
+				"start the missing voter or another process that may vote, and stop no further one",
 				"member", mg.cfg.Name, "missing", missing)
 			return
 		}

@@ -62,7 +62,8 @@ func (mg *Manager) stepDownIfUnreachable(term *leader.Term) {
 	if !mg.tryBeginTransfer() {
 		return
 	}
-	mg.cfg.Logger.Warn("other processes cannot connect to this leader; it hands over the leadership", "member", mg.cfg.Name)
+	mg.cfg.Logger.Warn("other processes cannot connect to this leader; it hands over the leadership; "+
+		"look for a leak of file descriptors in this process, or raise their limit", "member", mg.cfg.Name)
 	mg.transferLeadership(term, successor)
 	// This process needs their file descriptors to accept the streams of the next leader.
 	mg.host.CloseRaftStreams()

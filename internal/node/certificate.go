@@ -27,11 +27,13 @@ func (n *Node) watchCertificate() {
 		switch {
 		case e.Expired:
 			if expired.Due(time.Now()) {
-				n.Config.Logger.Warn("certificate expired: the other processes reject this one; renew it", "reason", expiryText(&e))
+				n.Config.Logger.Warn("certificate expired: the other processes reject this one; renew it, "+
+					"and restart this process unless it reloads its certificate", "reason", expiryText(&e))
 			}
 		case e.Due != nil:
 			if soon.Due(time.Now()) {
-				n.Config.Logger.Warn("certificate expires soon: this process will then lose its locks; renew it", "reason", expiryText(&e))
+				n.Config.Logger.Warn("certificate expires soon: this process will then lose its locks; renew it, "+
+					"and restart this process unless it reloads its certificate", "reason", expiryText(&e))
 			}
 		}
 		select {

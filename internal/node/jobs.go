@@ -66,7 +66,8 @@ func (n *Node) RestoreJobs(ctx context.Context, term *leader.Term, r witness.Rec
 		return len(keys) == 0
 	}
 	if !pollUntil(ctx, areRequested) {
-		n.Config.Logger.Warn("job state delayed: paused jobs may run until it is restored", "took", restoreTimeout)
+		n.Config.Logger.Warn("job state delayed: paused jobs may run until it is restored; "+
+			"the restore goes on by itself, but check whether such a job has run", "took", restoreTimeout)
 	}
 }
 
@@ -106,18 +107,21 @@ func (n *Node) warnOfLostJobs(r witness.Record) {
 	const unclean = "the previous cluster has not ended cleanly"
 	switch {
 	case r.RecentJobs != nil:
-		n.Config.Logger.Warn("job state lost: a pause or a trigger since the last beat of the witness has no effect", "reason", unclean)
+		n.Config.Logger.Warn("job state lost: a pause or a trigger since the last beat of the witness has no effect; "+
+			"repeat those from just before the failure", "reason", unclean)
 	case r.UnsavedJobs:
 		n.warnOfAllJobs(unclean)
 	}
 	if r.OmittedJobs > 0 {
 		reason := fmt.Sprintf("%s, and has left out %d of them", jobs.RecordFull, r.OmittedJobs)
-		n.Config.Logger.Warn("job state lost: some jobs begin anew, and report no missed tick", "reason", reason)
+		n.Config.Logger.Warn("job state lost: some jobs begin anew, and report no missed tick; "+
+			"trigger those that were due while no process ran; a DataDir keeps all jobs", "reason", reason)
 	}
 }
 
 func (n *Node) warnOfAllJobs(reason string) {
-	n.Config.Logger.Warn("job state lost: paused jobs start again, and missed ticks are not made up", "reason", reason)
+	n.Config.Logger.Warn("job state lost: paused jobs start again, and missed ticks are not made up; "+
+		"pause those jobs again, and trigger those that were due while no process ran", "reason", reason)
 }
 
 // pollUntil waits until isDone returns true. It returns false if ctx ends first.

@@ -70,7 +70,8 @@ func (n *Node) Fail(err error) {
 		err = n.advise(err)
 		n.failure.Store(&err)
 		n.mux.Mute(wire.KindRaft, true)
-		n.Config.Logger.Error("cluster member stopped", "error", base.WithStack(err))
+		n.Config.Logger.Error("cluster member stopped: it takes no more locks; repair the cause in the error, and then restart this process",
+			"error", base.WithStack(err))
 		n.Config.Failed(err)
 	})
 }

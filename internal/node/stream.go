@@ -67,7 +67,8 @@ func (ss *streams) openUnlessRefused(ctx context.Context, s *subscription) error
 		ss.refusal = err
 		ss.refusedAt = time.Now()
 		if ss.warned.Due(ss.refusedAt) {
-			ss.node.Config.Logger.Warn("job delayed: its watch is retried", "key", s.keys.Key, "error", err)
+			ss.node.Config.Logger.Warn("job delayed: its watch is retried; if this repeats, make room below the limit that the error names",
+				"key", s.keys.Key, "error", err)
 		}
 	}
 	return err

@@ -151,7 +151,8 @@ func (m *Manager) loseLocked(why string) {
 	if locks == 0 {
 		level = slog.LevelDebug
 	}
-	m.cfg.Logger.Log(context.Background(), level, "session lost: this process was paused or could not reach the leader, and has lost all its locks",
+	m.cfg.Logger.Log(context.Background(), level, "session lost: this process was paused or could not reach the leader, and has lost all its locks; "+
+		"it reconnects by itself; look for overload or a partition, and check the data that it writes without a fence",
 		"locks", locks, "reason", why)
 }
 

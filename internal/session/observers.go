@@ -237,7 +237,8 @@ func (c *Call) report(to func(Observer, context.Context, *Call)) {
 func (c *Call) reportTo(o Observer, to func(Observer, context.Context, *Call)) {
 	defer func() {
 		if p := recover(); p != nil && c.observers.Logger != nil {
-			c.observers.Logger.Error("an observer panicked", "error", fmt.Sprintf("%v\n%s", p, debug.Stack()))
+			c.observers.Logger.Error("an observer panicked: locks are not affected; repair the Observer, whose stack is in the error",
+				"error", fmt.Sprintf("%v\n%s", p, debug.Stack()))
 		}
 	}()
 	to(o, c.ctx, c)

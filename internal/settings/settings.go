@@ -84,6 +84,8 @@ func (s *Settings) warn(format string, args ...any) {
 // LogWarnings logs the values that work but look mistyped.
 func (s *Settings) LogWarnings() {
 	for _, mistake := range s.warnings {
-		s.Logger.Warn("a setting is probably mistyped", "reason", mistake)
+		s.Logger.Warn("a setting is probably mistyped: its value is used as it is; correct it, and restart this process; "+
+			"if all processes have that value, stop them all to change Group, and rotate a secret through Secrets; "+
+			"to rename a DataDir, move it while its process is stopped", "reason", mistake)
 	}
 }

@@ -115,5 +115,6 @@ func (s semisync) risk() string {
 	if len(changes) == 0 {
 		return ""
 	}
-	return "semisynchronous replication falls back to commits without a replica; " + strings.Join(changes, ", and ")
+	return "semisynchronous replication falls back to commits without a replica, " +
+		"and the repair makes all commits wait for one, also those of your application; " + strings.Join(changes, ", and ")
 }

@@ -73,7 +73,7 @@ func whyNotOpen(w protocol.Wait) string {
 	case protocol.CheckingLog:
 		return "it has had no leader for a while, and this process checks whether it can leave the cluster"
 	case protocol.Election:
-		return fmt.Sprintf("%d of its %d voters are alive and have to elect a leader", w.Count, w.Voters)
+		return fmt.Sprintf("%d of its %d voters are alive and have to elect a leader; if this lasts, check the network between them", w.Count, w.Voters)
 	case protocol.MissingVoters:
 		return missingFirstVoters(w)
 	case protocol.FirstEntry:

@@ -32,6 +32,8 @@ func Delay(l rules.Leader, d rules.Delay, c Clock, witnessFailure error) string 
 // record of the witness.
 func DelayByWitness(err error) string { return wire.GracePeriodText + ": " + err.Error() }
 
+const preventSplit = "; to prevent another split, check Peers, Expect and Witness, and that no other service has this Group"
+
 // Meeting says what follows from a meeting of the own cluster with another one.
 func Meeting(own, other rules.Summary) string {
 	outcome := "this cluster ends, and its processes join the other one"
@@ -43,8 +45,10 @@ func Meeting(own, other rules.Summary) string {
 	}
 	switch {
 	case own.BothMayHaveGranted(other):
-		outcome += "; a lock may have had two holders"
-	case !own.LoserHasGranted(other):
+		outcome += "; a lock may have had two holders, so check the data that no fence protects" + preventSplit
+	case own.LoserHasGranted(other):
+		outcome += preventSplit
+	default:
 		outcome += "; no action is needed, because the cluster that ends has granted no lock"
 	}
 	return "two clusters of one group have met: " + outcome

@@ -28,7 +28,8 @@ func (w *Witness) addIfReady(ctx context.Context, term *leader.Term, clashLog *b
 	seen := w.LastSeen()
 	if c.Clashes(seen) && !seen.HasEnded() && !c.InGracePeriod {
 		if clashLog.Due(time.Now()) {
-			w.cfg.Logger.Warn("another cluster uses the record of the witness, so this one goes on without it; give each service its own Group",
+			w.cfg.Logger.Warn("another cluster uses the record of the witness, so this one goes on without it; give each service its own Group, "+
+				"and do not delete the record, which the other cluster needs",
 				"reason", advice.RecordedCluster(seen.Record))
 		}
 	}
@@ -170,7 +171,8 @@ func (w *Witness) Release(ctx context.Context, term *leader.Term) error {
 		if err := SetWitness(ctx, term, false); err != nil {
 			return err
 		}
-		w.cfg.Logger.Warn("only a process without a Config.Witness can replace a voter, so this cluster no longer uses the witness")
+		w.cfg.Logger.Warn("only a process without a Config.Witness can replace a voter, so this cluster no longer uses the witness; " +
+			"unless you are removing the witness, give each process the Witness, or NoVote")
 		return nil
 	})
 }
@@ -184,7 +186,8 @@ func (w *Witness) leadWithoutWitness(ctx context.Context, term *leader.Term) {
 	for term.View().Witnessed() {
 		if clusterOf(term.View()).MayRemove(w.membership.NoVoterHasWitness()) {
 			if err := SetWitness(ctx, term, false); err == nil {
-				w.cfg.Logger.Warn("no voter has a Config.Witness, so this cluster no longer uses one; delete the record")
+				w.cfg.Logger.Warn("no voter has a Config.Witness, so this cluster no longer uses one; " +
+					"set it again on all processes, or delete its record if you have removed the witness on purpose")
 				term.CheckLease()
 			}
 			return

@@ -329,7 +329,9 @@ func (w *Witness) fail(c *call, err error, kind failureKind) error {
 		w.node.Announce()
 	}
 	if warningDue {
-		w.cfg.Logger.Warn("a call of the witness has failed; this process tries again", "error", err)
+		w.cfg.Logger.Warn("a call of the witness has failed; this process tries again; "+
+			"if this repeats, repair the cause in the error, because locks work only until the cluster's lease ends",
+			"error", err)
 	}
 	return err
 }

@@ -35,7 +35,9 @@ func (b *Backend) Force(ctx context.Context, revoke func(context.Context, string
 	}
 	switch err := revoke(ctx, key, fence); {
 	case err == nil:
-		b.cfg.Logger.Warn("lock forced", "operator", operator, "key", key, "member", holder, "fence", fence)
+		b.cfg.Logger.Warn("lock forced: an operator has revoked it; "+
+			"the holder's code may still run, so check the data that it writes without a fence",
+			"operator", operator, "key", key, "member", holder, "fence", fence)
 		return nil
 	case errors.Is(err, base.ErrHeld):
 		return fmt.Errorf("%w: another grant holds %s now", diagnose.ErrConflict, diagnose.KeyText(key))
@@ -44,7 +46,8 @@ func (b *Backend) Force(ctx context.Context, revoke func(context.Context, string
 	case errors.Is(err, base.ErrLimit):
 		return err
 	default:
-		b.cfg.Logger.Warn("lock forced: the outcome is unknown", "operator", operator, "key", key, "member", holder, "fence", fence)
+		b.cfg.Logger.Warn("lock forced: the outcome is unknown; check the key; forcing it again with the same fence is safe",
+			"operator", operator, "key", key, "member", holder, "fence", fence)
 		return fmt.Errorf("%w: %w", diagnose.ErrPending, err)
 	}
 }
@@ -104,10 +107,13 @@ func (b *Backend) runInBackground(ctx context.Context, what string, act func() e
 // reformFor calls Reform and logs the result, because the operator may no longer wait for it.
 func (b *Backend) reformFor(operator string, gone []string) error {
 	if err := b.Reform(b.ctx, gone); err != nil {
-		b.cfg.Logger.Warn("reform failed", "operator", operator, "missing", strings.Join(gone, ", "), "error", err)
+		b.cfg.Logger.Warn("reform failed: repair the cause in the error, and repeat it if the cluster still grants no locks",
+			"operator", operator, "missing", strings.Join(gone, ", "), "error", err)
 		return reformError{err}
 	}
-	b.cfg.Logger.Warn("cluster reformed", "operator", operator, "missing", strings.Join(gone, ", "))
+	b.cfg.Logger.Warn("cluster reformed: an operator has confirmed that the missing processes have stopped, and all locks are lost; "+
+		"if they have a DataDir, start them only with an empty one, or they may resume the old cluster",
+		"operator", operator, "missing", strings.Join(gone, ", "))
 	return nil
 }
 

@@ -58,14 +58,16 @@ func (b *Backend) controlJobFor(operator, action, key string) error {
 	log := b.cfg.Logger
 	switch err := jobActions[action](b.host.Jobs(), ctx, key); {
 	case err == nil:
-		log.Warn("job changed", "operator", operator, "key", key, "cause", action)
+		log.Warn("job changed: an operator has asked for that, so no action is needed",
+			"operator", operator, "key", key, "cause", action)
 		return nil
 	case errors.Is(err, jobs.ErrUnknown):
 		return diagnose.ErrNoJob
 	case errors.Is(err, base.ErrInvalid):
 		return fmt.Errorf("%w: %w", diagnose.ErrConflict, err)
 	default:
-		log.Warn("job changed: the outcome is unknown", "operator", operator, "key", key, "cause", action, "error", err)
+		log.Warn("job changed: the outcome is unknown; check the job before you repeat the request",
+			"operator", operator, "key", key, "cause", action, "error", err)
 		return fmt.Errorf("%w: %w", diagnose.ErrPending, err)
 	}
 }

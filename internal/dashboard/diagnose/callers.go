@@ -208,7 +208,8 @@ func (v *Facts) failing(c *wire.Tally) {
 	}
 	cause(c.GaveUp, "gave up in a queue"+worstOf(c.Keys, func(k wire.KeyCalls) float64 { return float64(k.GaveUp) }), help)
 	cause(c.Interrupted, "ran out of time inside Do after a long wait"+worstOf(c.Keys, func(k wire.KeyCalls) float64 { return float64(k.Interrupted) }), interruptedHelp)
-	cause(c.NoAnswer, "got no answer in time", "The cluster had no leader, or was slower than the callers' timeouts.")
+	cause(c.NoAnswer, "got no answer in time", "The cluster had no leader, or was slower than the callers' timeouts. "+
+		`Search the logs for "no leader", and otherwise check the processor limit and the network of the leader.`)
 	cause(c.Rejected, "met a limit or a deadlock", "The callers' errors name the limit or the keys.")
 	if c.Overtaken > 0 { // its help comes first, because a lock may have two holders
 		causes = append(causes, Number(c.Overtaken)+" held the lock, but a guard had admitted a higher fence")
@@ -260,6 +261,7 @@ func (v *Facts) slowQueue(c *wire.Tally) {
 	key := worstOf(c.Keys, func(k wire.KeyCalls) float64 { return k.Waited })
 	if c.Queue.Count() >= MinCalls && wait >= slowQueue && key != "" {
 		text := "A tenth of the granted calls waited " + Millis(millis(wait)) + " or more in a queue" + key + "."
+		// This finding has no help, because the key may be meant to slow its callers down.
 		v.inform(Finding{ID: "slow-queue", Text: text})
 	}
 }

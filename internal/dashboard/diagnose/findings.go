@@ -212,7 +212,11 @@ func (v *Facts) lost() {
 	if last.Text == "" {
 		return
 	}
-	f := Finding{ID: "lost", Since: last.At, Text: sentence(last.Text), Help: "The process was killed, disconnected, or paused for longer than SessionTTL."}
+	f := Finding{
+		ID: "lost", Since: last.At, Text: sentence(last.Text),
+		Help: "The process was killed, disconnected, or paused for longer than SessionTTL. " +
+			"Start it if it is dead, and otherwise look for overload or a partition.",
+	}
 	if v.expiredForWitness(last) {
 		f.Help = "The outage of the witness kept the process from renewing its session."
 	}
@@ -236,19 +240,24 @@ func (v *Facts) disk() {
 	for _, d := range v.Disks {
 		switch {
 		case d.Hangs:
-			v.warn("a disk does not respond", Finding{ID: "disk", Text: "The disk of " + d.Member + " does not respond."})
+			v.warn("a disk does not respond", Finding{
+				ID: "disk", Text: "The disk of " + d.Member + " does not respond.",
+				Help: "Check the disk of its DataDir. The process stops unless the disk responds soon.",
+			})
 		case d.Slowest > slowWrite && v.Durable: // a write to memory waits only for the processor
 			text := fmt.Sprintf("The disk of %s is slow: %s ms for a log write.", d.Member, Number(int(d.Slowest.Milliseconds())))
-			v.inform(Finding{ID: "disk", Text: text})
+			v.inform(Finding{ID: "disk", Text: text, Help: "If lock calls are slow, give its DataDir a faster or less busy disk."})
 		}
 	}
 }
 
+const rejectedHelp = "If the peer belongs to this service, correct the process that is not ready. Otherwise keep the peer away from this port."
+
 func (v *Facts) rejectedPeers() {
 	if v.Rejected != "" {
-		f := Finding{ID: "rejected-peers", Text: v.Rejected}
+		f := Finding{ID: "rejected-peers", Text: v.Rejected, Help: rejectedHelp}
 		if !v.RejectedAt.IsZero() { // a leader of release v0.1.0 does not send it
-			f.Help = "Last seen at " + v.clock(v.RejectedAt) + ". This finding ends five minutes later."
+			f.Help += " Last seen at " + v.clock(v.RejectedAt) + ". This finding ends five minutes later."
 		}
 		v.warn("a peer was rejected", f)
 	}
@@ -258,7 +267,10 @@ func (v *Facts) full() {
 	for _, u := range v.Usage {
 		if u.Used*100 >= u.Limit*fullPercent {
 			text := fmt.Sprintf("%s of %s %s are in use (%s).", Number(u.Used), Number(u.Limit), u.What, u.Name)
-			v.warn("the cluster is near a limit", Finding{ID: "full", Text: text})
+			v.warn("the cluster is near a limit", Finding{
+				ID: "full", Text: text,
+				Help: "At the limit, new ones are refused. Find out what piles up, such as calls without a deadline, or locks that are never released.",
+			})
 		}
 	}
 }

@@ -81,7 +81,7 @@ func TestFindings(t *testing.T) {
 				"\ngone bad Missing since 14:01:41, but possibly still running: a:1, b:1." + gone},
 		"the worst finding is the headline": {func(v *Facts) { v.Conflicts, v.Rejected = []string{"shop-8", "shop-9"}, "Fix it." },
 			"bad Two clusters may grant the same locks.\ntwo-clusters bad shop-8 and shop-9 form another cluster of the same group. | " +
-				"One cluster ends by itself once both have a leader and reach each other. If that does not happen, stop one.\nrejected-peers warn Fix it."},
+				"One cluster ends by itself once both have a leader and reach each other. If that does not happen, stop one.\nrejected-peers warn Fix it. | " + rejectedHelp},
 		"grace period": {func(v *Facts) { v.Grace, v.GraceEnd = true, ago(-9) }, "warn New cluster: no locks are granted yet.\n" +
 			"grace-period warn New cluster: locks are granted from 14:02:20, when all locks of an earlier cluster have expired."},
 		"a blocked grace period": {func(v *Facts) {
@@ -114,7 +114,8 @@ func TestFindings(t *testing.T) {
 			v.Setup = &Setup{}
 		},
 			fragile + "2 of 3 voters. shop-3 is missing. If one fails, no locks can be granted. | Start shop-3 again, or another process that can vote.\n" +
-				"lost warn Session of shop-3 expired; 4 locks released. | The process was killed, disconnected, or paused for longer than SessionTTL."},
+				"lost warn Session of shop-3 expired; 4 locks released. | The process was killed, disconnected, or paused for longer than SessionTTL. " +
+				"Start it if it is dead, and otherwise look for overload or a partition."},
 		"Voters is 1": {func(v *Facts) {
 			v.Voters = Voters{All: 1, Answering: 1, Needed: 1}
 			v.WantedVoters = 1
@@ -141,7 +142,8 @@ func TestFindings(t *testing.T) {
 			noSpareVoter + "shop-3 (10.0.0.3:7950) failed at 14:02:01. shop-4 replaces it in 10 s."},
 		"a witness works": {func(v *Facts) { witness(v, 15, "") }, ok},
 		"the witness fails": {func(v *Facts) { witness(v, 12.5, "it is %s down"); v.WitnessDown = []string{"shop-2"} },
-			but + "the witness fails.\nwitness warn The witness fails. If no voter reaches it, the cluster pauses in 12 s, at 14:02:23. | It is %s down."},
+			but + "the witness fails.\nwitness warn The witness fails. If no voter reaches it, the cluster pauses in 12 s, at 14:02:23. | It is %s down. " +
+				"Repair the witness, and do not delete or restore its record, which could allow a second cluster."},
 		"the witness fails before it is in use": {func(v *Facts) { witness(v, 0, "down"); v.Witness.InUse = false },
 			but + "the witness fails.\nwitness warn The witness fails, so the cluster does not use it yet. | Down."},
 		"the witness fails on a follower": {func(v *Facts) { witness(v, 15, ""); v.WitnessDown = []string{"shop-2"} },
@@ -206,18 +208,21 @@ func TestFindings(t *testing.T) {
 		"a long wait":    {func(v *Facts) { waiting(v, 2, 250) }, ok},
 		"a recent grant": {func(v *Facts) { waiting(v, 12, 10) }, ok},
 		"lost": {func(v *Facts) { expired(v, 599) }, but + "a process has lost its locks.\n" +
-			"lost warn Session of shop-3 expired; 4 locks released. | The process was killed, disconnected, or paused for longer than SessionTTL."},
+			"lost warn Session of shop-3 expired; 4 locks released. | The process was killed, disconnected, or paused for longer than SessionTTL. " +
+			"Start it if it is dead, and otherwise look for overload or a partition."},
 		"a takeover long ago": {func(v *Facts) { v.Replaced = ago(600) }, ok},
 		"lost long ago":       {func(v *Facts) { expired(v, 600) }, ok},
 		"disks": {func(v *Facts) {
 			v.Disks = []Disk{{"shop-1", slowWrite, false}, {"shop-2", 340 * time.Millisecond, false}, {"shop-3", 0, true}}
 		},
-			but + "a disk does not respond.\ndisk warn The disk of shop-3 does not respond.\ndisk info The disk of shop-2 is slow: 340 ms for a log write."},
+			but + "a disk does not respond.\ndisk warn The disk of shop-3 does not respond. | Check the disk of its DataDir. The process stops unless the disk responds soon.\n" +
+				"disk info The disk of shop-2 is slow: 340 ms for a log write. | If lock calls are slow, give its DataDir a faster or less busy disk."},
 		"no disks": {func(v *Facts) { v.Durable, v.Disks = false, []Disk{{"shop-2", time.Second, false}} }, ok},
 		"full": {func(v *Facts) {
 			v.Usage = []Usage{{80_000, 100_000, "sessions", "MaxSessions"}, {79, 100, "watches", "other"}}
 		},
-			but + "the cluster is near a limit.\nfull warn 80,000 of 100,000 sessions are in use (MaxSessions)."},
+			but + "the cluster is near a limit.\nfull warn 80,000 of 100,000 sessions are in use (MaxSessions). | " +
+				"At the limit, new ones are refused. Find out what piles up, such as calls without a deadline, or locks that are never released."},
 		"few voters": {func(v *Facts) { v.Voters, v.VotersSince = Voters{All: 2, Answering: 2, Needed: 2}, ago(60) },
 			ok + "\nvoters info The cluster has 2 of 3 voters. | Start another process that can vote."},
 		"few voters and a candidate": {func(v *Facts) { v.Voters, v.Candidate = Voters{All: 2, Answering: 2, Needed: 2}, "shop-5" },

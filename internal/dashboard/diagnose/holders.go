@@ -124,7 +124,7 @@ func (v *Facts) forgotten() {
 	short := Count(n, "lock is", "locks are") + " forgotten"
 	v.warn(short, Finding{
 		ID: "forgotten", Text: short + ": " + strings.Join(examples, ", ") + ".",
-		Help: "The program can no longer reach " + plural(n, "it", "them") + ". Look for a missing Unlock.",
+		Help: "The program can no longer reach " + plural(n, "it", "them") + ". Look for a missing Unlock. A restart of the holder frees its keys.",
 	})
 }
 

@@ -247,11 +247,11 @@ func (v *Facts) missedTick(j Job) Finding {
 	case j.Unattended:
 		f.Help = startOrPause
 	case j.Missed.Equal(j.Next) && j.Runs > 0:
-		f.Help = "A run on " + advice.Names(j.Running) + " has lasted " + Age(v.At.Sub(j.Since)) + "."
+		f.Help = "A run on " + advice.Names(j.Running) + " has lasted " + Age(v.At.Sub(j.Since)) + ". If it hangs, restart that process."
 	case j.Missed.Equal(j.Next):
 		f.Help = "Check the logs and the clocks of the processes, and whether a lock holds the job's key."
 	case j.hasRunSince(j.Missed):
-		f.Help = "A later tick has run. An earlier run took too long, or no process could run the job."
+		f.Help = "A later tick has run. An earlier run took too long, or no process could run the job. If the missed work is still needed, trigger the job."
 	default:
 		f.Help = "The cluster or a process has failed at that time, or the schedule has changed. If the work is not done, trigger the job."
 	}

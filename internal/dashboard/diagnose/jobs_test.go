@@ -25,7 +25,7 @@ func TestFindingsAboutJobs(t *testing.T) {
 		{Job{Failures: 3, Last: failed, LastOK: ago(180), Missed: ago(5)}, JobFailing,
 			"Locks are granted, but one job fails. Job k failed 3 times in a row, last on shop-1, 2 min ago: the bank refused " +
 				"Check the log of shop-1. The last success was 3 h ago. Job k missed its tick of 17 Dec 13:55:00. " +
-				"A later tick has run. An earlier run took too long, or no process could run the job."},
+				"A later tick has run. An earlier run took too long, or no process could run the job. If the missed work is still needed, trigger the job."},
 		{Job{Failures: 2, Last: unknown}, JobFailing,
 			"Locks are granted, but one job fails. Job k failed 2 times in a row, last 2 min ago: it may not have run " +
 				"Check the logs from before the restart of the cluster."},
@@ -33,7 +33,7 @@ func TestFindingsAboutJobs(t *testing.T) {
 			"Locks are granted, but one job missed a tick. Job k missed its tick of 17 Dec 13:55:00. " +
 				"The cluster or a process has failed at that time, or the schedule has changed. If the work is not done, trigger the job."},
 		{Job{Missed: ago(5), Next: ago(5), Runs: 1, Running: []string{"shop-2"}, Since: ago(9)}, JobMissed,
-			"Locks are granted, but one job missed a tick. Job k missed its tick of 17 Dec 13:55:00. A run on shop-2 has lasted 9 min."},
+			"Locks are granted, but one job missed a tick. Job k missed its tick of 17 Dec 13:55:00. A run on shop-2 has lasted 9 min. If it hangs, restart that process."},
 		{Job{Kind: "cron", Missed: ago(5), Next: ago(5), Unattended: true}, JobMissed,
 			"Locks are granted, but one job missed a tick. Job k missed its tick of 17 Dec 13:55:00. " + startOrPause},
 		{Job{NeverDue: true}, JobNeverDue,

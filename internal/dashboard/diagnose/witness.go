@@ -111,6 +111,7 @@ func (v *Facts) witnessFails() {
 		v.warn("the witness fails", f)
 	default:
 		f.Text = fmt.Sprintf("The witness fails. If no voter reaches it, the cluster pauses in %s, at %s.", Age(left), v.clock(v.At.Add(left)))
+		f.Help += " Repair the witness, and do not delete or restore its record, which could allow a second cluster."
 		v.warn("the witness fails", f)
 	}
 }
@@ -158,7 +159,7 @@ func (v *Facts) witnessShared() {
 		return
 	}
 	names := " The record names " + advice.Names(v.Witness.OtherCluster) + "."
-	f := Finding{ID: "witness-shared", Help: "Give each service its own Group."}
+	f := Finding{ID: "witness-shared", Help: "Give each service its own Group, and do not delete the record, which the other cluster needs."}
 	switch {
 	case v.Proven:
 		f.Text = "Another cluster uses the record of the witness, so this one goes on without it." + names

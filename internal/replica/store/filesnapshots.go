@@ -35,7 +35,7 @@ func FileSnapshots(dir string, logger hclog.Logger) (raft.SnapshotStore, error) 
 	}
 	files := &fileSnapshots{FileSnapshotStore: s, folder: folder, writing: map[string]bool{}}
 	if err := files.removeUnfinished(); err != nil {
-		logger.Warn("unfinished snapshot not removed; it takes up disk space", "error", err)
+		logger.Warn("unfinished snapshot not removed; it takes up disk space; check that DataDir is writable", "error", err)
 	}
 	return files, nil
 }

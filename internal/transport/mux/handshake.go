@@ -418,9 +418,9 @@ func (m *Mux) logRefusal(c *Conn, h wire.Hello, a wire.Welcome, err error) {
 		return
 	}
 	if err != nil {
-		reason := "handshake"
+		reason, advice := "handshake", handshakeAdvice
 		if s, ok := rejectionReason(err); ok {
-			reason = s
+			reason, advice = s, credentialsAdvice
 			m.rejectedPeers.note(RejectedPeer{Addr: c.host, Name: h.Name, Reason: reason, Text: err.Error(), Incoming: true})
 		}
 		switch {
@@ -428,7 +428,7 @@ func (m *Mux) logRefusal(c *Conn, h wire.Hello, a wire.Welcome, err error) {
 			// A health check, or a process that stops.
 			m.log.Debug("connection closed before its handshake", "addr", c.RemoteAddr().String(), "member", h.Name, "error", err)
 		case m.logDue(c.host, reason):
-			m.log.Warn("peer rejected", "addr", c.RemoteAddr().String(), "member", h.Name, "reason", reason, "error", err)
+			m.log.Warn("peer rejected: "+advice, "addr", c.RemoteAddr().String(), "member", h.Name, "reason", reason, "error", err)
 		}
 		return
 	}
@@ -439,7 +439,7 @@ func (m *Mux) logRefusal(c *Conn, h wire.Hello, a wire.Welcome, err error) {
 	}
 	m.rejectedPeers.note(RejectedPeer{Addr: c.host, Name: h.Name, Reason: reason, Text: rejectionText(a), Incoming: true})
 	if m.logDue(c.host, reason) {
-		m.log.Warn("peer rejected", "addr", c.RemoteAddr().String(), "member", h.Name, "reason", reason, "error", a.Text)
+		m.log.Warn("peer rejected: "+refusalAdvice(a.Refusal), "addr", c.RemoteAddr().String(), "member", h.Name, "reason", reason, "error", a.Text)
 	}
 }
 

@@ -296,7 +296,9 @@ func (m *Mux) acceptLoop() {
 		}
 		m.acceptError.Store(&err)
 		if m.logDue("", "accept") {
-			m.log.Warn("other processes cannot connect to this process; it retries", "addr", m.Addr().String(), "error", err)
+			m.log.Warn("other processes cannot connect to this process; it retries; "+
+				"if this repeats, look for a leak of file descriptors, or raise their limit",
+				"addr", m.Addr().String(), "error", err)
 		}
 		m.pause(backoff)
 		backoff = min(2*backoff, acceptBackoffMax)
@@ -349,7 +351,7 @@ func (m *Mux) incoming(raw net.Conn) {
 			return
 		}
 		if m.logDue(c.host, "pending") {
-			m.log.Warn("stream closed: too many handshakes are pending", "addr", c.host)
+			m.log.Warn("stream closed: too many handshakes are pending; "+floodAdvice, "addr", c.host)
 		}
 		return
 	}

@@ -733,11 +733,11 @@ func TestRefusalsAreLoggedOnceAMinute(t *testing.T) {
 				}
 			}
 		}
-		counts(map[string]int{"peer rejected\"": 1, "peer rejected this process\"": 1})
+		counts(map[string]int{"peer rejected: ": 1, "peer rejected this process: ": 1})
 		time.Sleep(time.Minute)
 		m.Dial(t.Context(), "peer:1", wire.KindCall, wire.UUID{})
 		synctest.Wait()
-		counts(map[string]int{"peer rejected\"": 2, "peer rejected this process\"": 2})
+		counts(map[string]int{"peer rejected: ": 2, "peer rejected this process: ": 2})
 		if s := m.RejectedPeers(); len(s) != 2 || s[0].Addr != "peer:1" || s[0].Incoming || s[0].Reason != "group" || !s[1].Incoming {
 			t.Errorf("rejected peers: %+v", s)
 		}

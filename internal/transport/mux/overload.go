@@ -2,6 +2,9 @@ package mux
 
 import "time"
 
+// floodAdvice ends the warnings about too many handshakes.
+const floodAdvice = "a short burst is normal when many processes start; if this lasts, close the port to that address"
+
 // makeRoom evicts one pending handshake if there is no slot for another handshake of host.
 func (m *Mux) makeRoom(host string) {
 	victim := m.chooseVictim(host)
@@ -10,7 +13,7 @@ func (m *Mux) makeRoom(host string) {
 	}
 	victim.abort()
 	if m.logDue(victim.host, "crowd") {
-		m.log.Warn("a stream in its handshake was closed to make room: this address has too many", "addr", victim.host)
+		m.log.Warn("a stream in its handshake was closed to make room: this address has too many; "+floodAdvice, "addr", victim.host)
 	}
 }
 

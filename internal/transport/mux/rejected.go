@@ -108,6 +108,28 @@ func isPermanent(r wire.Refusal) bool {
 	return false
 }
 
+// Both sides log a rejection, and neither knows whose settings are the right ones. So the advice
+// points to the process that is not ready, because the other one has found its cluster.
+const (
+	credentialsAdvice = "if both processes belong to one service, correct the Secret or certificate of the one that is not ready; " +
+		"otherwise keep them apart, in Peers or with a firewall"
+	handshakeAdvice = "the handshake has failed; if the address is one of your processes, look for overload or a wrong MTU; " +
+		"otherwise keep that client, such as an HTTP probe, away from this port"
+)
+
+// refusalAdvice says what an operator can do about the permanent refusal r.
+func refusalAdvice(r wire.Refusal) string {
+	switch r {
+	case wire.RefusedVersion:
+		return "run compatible releases of distlock in all processes"
+	case wire.RefusedGroup:
+		return "if both processes belong to one service, correct the Group of the one that is not ready; otherwise correct Peers"
+	case wire.RefusedCluster:
+		return "that is normal for some seconds after a recovery; if it lasts, two clusters run, and the dashboard says what to do"
+	}
+	return credentialsAdvice
+}
+
 // refusedBy records and logs a permanent refusal by the process at addr.
 func (m *Mux) refusedBy(addr string, a wire.Welcome, err error) {
 	if !isPermanent(a.Refusal) || m.ctx.Err() != nil {
@@ -116,7 +138,7 @@ func (m *Mux) refusedBy(addr string, a wire.Welcome, err error) {
 	reason := refusalName(a.Refusal)
 	m.rejectedPeers.note(RejectedPeer{Addr: addr, Name: a.Name, Reason: reason, Text: err.Error()})
 	if m.logDue(hostIn(addr), reason) { // shares its limit with the "peer rejected" line
-		m.log.Warn("peer rejected this process", "addr", addr, "member", a.Name, "reason", reason, "error", err)
+		m.log.Warn("peer rejected this process: "+refusalAdvice(a.Refusal), "addr", addr, "member", a.Name, "reason", reason, "error", err)
 	}
 }
 
@@ -127,7 +149,7 @@ func (m *Mux) noteRejection(err *RejectedPeerError) {
 	}
 	m.rejectedPeers.note(RejectedPeer{Addr: err.Addr, Name: err.Name, Reason: err.Reason, Text: err.Err.Error()})
 	if m.logDue(hostIn(err.Addr), err.Reason) {
-		m.log.Warn("peer rejected", "addr", err.Addr, "member", err.Name, "reason", err.Reason, "error", err.Err)
+		m.log.Warn("peer rejected: "+credentialsAdvice, "addr", err.Addr, "member", err.Name, "reason", err.Reason, "error", err.Err)
 	}
 }
 
