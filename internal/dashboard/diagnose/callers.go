@@ -209,7 +209,7 @@ func (v *Facts) failing(c *wire.Tally) {
 	cause(c.GaveUp, "gave up in a queue"+worstOf(c.Keys, func(k wire.KeyCalls) float64 { return float64(k.GaveUp) }), help)
 	cause(c.Interrupted, "ran out of time inside Do after a long wait"+worstOf(c.Keys, func(k wire.KeyCalls) float64 { return float64(k.Interrupted) }), interruptedHelp)
 	cause(c.NoAnswer, "got no answer in time", "The cluster had no leader, or was slower than the callers' timeouts. "+
-		`Search the logs for "no leader", and otherwise check the processor limit and the network of the leader.`)
+		`If this goes on, follow the other findings, or search the logs for "no leader".`)
 	cause(c.Rejected, "met a limit or a deadlock", "The callers' errors name the limit or the keys.")
 	if c.Overtaken > 0 { // its help comes first, because a lock may have two holders
 		causes = append(causes, Number(c.Overtaken)+" held the lock, but a guard had admitted a higher fence")
