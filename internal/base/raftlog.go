@@ -28,9 +28,9 @@ func NewRaftLog(l *slog.Logger, known ...error) hclog.Logger {
 	return intercept
 }
 
-// raftAdvice ends each warning of Raft. Errors about other servers stay at debug level, so the usual
-// cause is the local disk. The repair is urgent: while snapshots fail, the log grows until the disk
-// is full and the process stops.
+// raftAdvice ends each warning of Raft. Errors about other servers stay at debug level, so the
+// usual cause is the local disk. The repair is urgent: while snapshots fail, the log grows until
+// the disk is full and the process stops.
 const raftAdvice = "; if this repeats, repair the cause soon: usually the disk of DataDir is full or not writable"
 
 // raftSink passes Raft's messages to a handler.
