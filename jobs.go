@@ -76,7 +76,8 @@ func (c *Cluster) RunSingleton(ctx context.Context, key string, job func(ctx con
 //
 // If the cluster cannot know whether a tick has run, it does not run the tick, and Jobs shows an
 // error for it. That applies after a takeover to each tick, retry and trigger that was running at
-// the last beat of the Witness, or has come due since.
+// the last beat of the Witness, or has come due since. For that, the clocks must differ by less
+// than the takeover lasts, which is at least SessionTTL.
 //
 // job is cancelled as in RunSingleton. If it then returns an error and still has its lock, the
 // process that started last runs the same tick again at once. So a run starts over at most twice in

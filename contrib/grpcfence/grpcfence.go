@@ -19,8 +19,11 @@
 // A stream can outlive its lock. The server checks each received message and the end of the stream,
 // but does not undo earlier messages, and does not check those that it sends. With StoredGuard,
 // each check costs a call to the store. Hold no mutex or transaction during Recv, or a paused
-// client blocks newer holders. If you call Admit yourself, do not return its Unavailable after a
-// first write: a client may replay the stream.
+// client blocks newer holders. To write all messages or none, receive until io.EOF, and only then
+// write.
+//
+// If you call Admit yourself, do not return its Unavailable after a first write: a client may
+// replay the stream.
 //
 // A handler can be paused too, between the check and its write. So pass FenceOf on to the database.
 package grpcfence

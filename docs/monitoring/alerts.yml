@@ -199,6 +199,7 @@ groups:
           summary: 'The job {{ $labels.key }} in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} is never due.'
           description: Its schedule has no next time, as on 30 February. Correct the schedule.
 
+      # A job may have been removed on purpose. Raise the severity if your jobs must always run.
       - alert: DistlockJobStopped
         expr: max by (namespace, group, key) (distlock_cluster_job_running{kind!="cron"}) == 0 unless on (namespace, group, key) distlock_cluster_job_paused == 1
         for: 5m
