@@ -75,6 +75,30 @@ func TestVirtualAnUndialableVoterIsKnownByItsRenewals(t *testing.T) {
 	})
 }
 
+// Without a DataDir the voter restarts as a new server, which gets no vote because the leader
+// cannot dial it. Gossip calls it failed for most of the time.
+func TestVirtualAnUndialableProcessIsNamedIfItsVoteIsMissing(t *testing.T) {
+	wantNamed := func(all []*member) {
+		late := all[2]
+		late.restartWithPublicAddress()
+		all[0].awaitOverview(undialableWithin, undialableFinding(late))
+		for range 8 { // for longer than gossip remembers the dead
+			time.Sleep(time.Minute)
+			all[0].awaitOverview(0, "verdict: .*a voter cannot be dialed", undialableFinding(late))
+		}
+	}
+	t.Run("with a witness", func(t *testing.T) {
+		withWitness(t, func(w witnessed) { wantNamed(w.three(restarts, defaultSessionTTL)) })
+	})
+	t.Run("without", func(t *testing.T) {
+		virtual(t, 1, func(w *world) {
+			w.add(3, restarts, defaultSessionTTL)
+			w.startVoters(3)
+			wantNamed(w.leaderFirst())
+		})
+	})
+}
+
 // The last voter cannot dial the other one, so only that can win the election.
 func TestVirtualAnUndialableLeaderIsNamedByItsFollower(t *testing.T) {
 	virtual(t, 2, func(w *world) {

@@ -8,6 +8,7 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/gossip"
+	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -19,6 +20,9 @@ import (
 //
 // Only a new dial shows that. So the leader dials each voter at the address that it announces, and
 // each follower dials the leader. The result only informs the operator.
+//
+// Without a DataDir, such a voter restarts as a new server, and never gets its vote back. So while
+// voters are missing, the leader also dials the processes that could replace them.
 
 const (
 	// dialCheckEvery is the least pause between two checks. It is longer than the time between two
@@ -78,21 +82,36 @@ func (c *dialCheck) check() (undialable []diagnose.Undialable) {
 	return undialable
 }
 
-// votersHeardSince returns the other voters from which this process has heard after since. A
-// follower hears only from its leader, and a client checks nobody.
+// votersHeardSince returns the other voters from which this process has heard after since, with a
+// candidate for each missing one. A follower hears only from its leader, and a client from nobody.
 func (b *Backend) votersHeardSince(since time.Time) []gossip.Member {
 	if term := b.host.Term(); term != nil {
 		voters := b.bootstrap.latestInstances(slices.Collect(maps.Keys(b.bootstrap.voters())))
-		return slices.DeleteFunc(voters, func(m gossip.Member) bool { return !term.LastHeard(m.Server, m.Name).After(since) })
+		voters = slices.DeleteFunc(voters, func(m gossip.Member) bool { return !term.LastHeard(m.Server, m.Name).After(since) })
+		return append(voters, b.candidatesHeardSince(term, since, term.View().Voters()-1-len(voters))...)
 	}
 	rep := b.bootstrap.replica()
 	if rep == nil {
 		return nil
 	}
-	if leader := rep.Leader(); !leader.IsZero() && rep.Raft.LastContact().After(since) {
-		return b.bootstrap.latestInstances([]wire.UUID{leader})
+	if server := rep.Leader(); !server.IsZero() && rep.Raft.LastContact().After(since) {
+		return b.bootstrap.latestInstances([]wire.UUID{server})
 	}
 	return nil
+}
+
+// candidatesHeardSince returns up to n processes that may vote but do not, and that the leader of
+// term has heard after since. Their state in gossip does not count, because it needs dials too.
+func (b *Backend) candidatesHeardSince(term *leader.Term, since time.Time, n int) (candidates []gossip.Member) {
+	if n <= 0 { // the list of members is expensive in a large fleet
+		return nil
+	}
+	for _, m := range b.membership.Members() {
+		if len(candidates) < n && m.MayVote && !m.Voter && !m.Self && term.LastHeard(m.Server, m.Name).After(since) {
+			candidates = append(candidates, m.Member)
+		}
+	}
+	return candidates
 }
 
 // undialableVoters returns the last result of WatchDials. The caller must not modify it.
