@@ -10,6 +10,7 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
+	"github.com/godistlock/distlock/internal/bootstrap/advice"
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
 )
 
@@ -129,6 +130,27 @@ func TestVirtualARollbackOfTheWitnessLosesNoLock(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The record is released, but its cluster runs, and only finds the new pod late.
+func TestVirtualAddingTheWitnessAgainAdvisesNoReform(t *testing.T) {
+	withWitness(t, func(w witnessed) {
+		s := w.deploy(3, withPeers, withStore(w.store))
+		s.change(withPeers)
+		s.update(s.all()...)
+		w.within(time.Minute, "the record is released", func() bool { return w.record().State == witness.Released })
+
+		s.change(withStore(w.store))
+		next := s.startPod()
+		w.net.Isolate(next.ip)
+		time.Sleep(12 * time.Second)
+		next.explains("has released the witness")
+		w.wantNoReformAdvised()
+		time.Sleep(advice.GoneAfter)
+		next.explains("confirm that with Reform")
+		w.net.HealAll()
+		w.run(time.Minute, next)
+	})
 }
 
 func TestVirtualAddingAWitnessWithAnEmptyListStalls(t *testing.T) {

@@ -43,7 +43,8 @@ func (p Process) witnessText() string {
 			"so this process waits one SessionTTL for it to return"
 	case witness.ForReform:
 		if p.Witness.Seen.State == witness.Released {
-			return "a cluster has released the witness, and may run without it: set Peers; if it has stopped, confirm that with Reform"
+			return join("a cluster has released the witness, and may run without it: set Peers",
+				lastResort(p.WaitedFor, "if it has stopped, confirm that with Reform"))
 		}
 		return join(p.recordedCluster()+", which keeps its locks on disk and has no leader: start its voters",
 			lastResort(p.WaitedFor, "if they are gone for good, confirm that with Reform"))
