@@ -554,8 +554,10 @@ func TestVirtualTwoUnusedClustersMeetWithoutAnError(t *testing.T) {
 		winner.listed.list(w.members...)
 		loser.listed.list(w.members...)
 		w.wantWinner(winner, loser)
-		if log := w.logs.String(); strings.Contains(log, "ERROR") || strings.Contains(log, "locks are lost") {
-			w.errorf("the log reports harm")
+		for _, harm := range []string{"ERROR", "locks are lost", "peer rejected"} {
+			if strings.Contains(w.logs.String(), harm) {
+				w.errorf("the log has %q", harm)
+			}
 		}
 	})
 }

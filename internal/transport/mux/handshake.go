@@ -438,7 +438,7 @@ func (m *Mux) logRefusal(c *Conn, h wire.Hello, a wire.Welcome, err error) {
 		return
 	}
 	m.rejectedPeers.note(RejectedPeer{Addr: c.host, Name: h.Name, Reason: reason, Text: rejectionText(a), Incoming: true})
-	if m.logDue(c.host, reason) {
+	if needsWarning(a.Refusal) && m.logDue(c.host, reason) {
 		m.log.Warn("peer rejected: "+refusalAdvice(a.Refusal), "addr", c.RemoteAddr().String(), "member", h.Name, "reason", reason, "error", a.Text)
 	}
 }

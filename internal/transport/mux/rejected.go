@@ -117,18 +117,20 @@ const (
 		"otherwise keep that client, such as an HTTP probe, away from this port"
 )
 
-// refusalAdvice says what an operator can do about the permanent refusal r.
+// refusalAdvice says what an operator can do about the refusal r, which needs a warning.
 func refusalAdvice(r wire.Refusal) string {
 	switch r {
 	case wire.RefusedVersion:
 		return "run compatible releases of distlock in all processes"
 	case wire.RefusedGroup:
 		return "if both processes belong to one service, correct the Group of the one that is not ready; otherwise correct Peers"
-	case wire.RefusedCluster:
-		return "that is normal for some seconds after a recovery; if it lasts, two clusters run, and the dashboard says what to do"
 	}
 	return credentialsAdvice
 }
+
+// needsWarning reports whether the log warns of the permanent refusal r. Two clusters also meet in
+// a normal start, and then merge by themselves. Their leaders and gossip log any harm.
+func needsWarning(r wire.Refusal) bool { return r != wire.RefusedCluster }
 
 // refusedBy records and logs a permanent refusal by the process at addr.
 func (m *Mux) refusedBy(addr string, a wire.Welcome, err error) {
@@ -137,7 +139,8 @@ func (m *Mux) refusedBy(addr string, a wire.Welcome, err error) {
 	}
 	reason := refusalName(a.Refusal)
 	m.rejectedPeers.note(RejectedPeer{Addr: addr, Name: a.Name, Reason: reason, Text: err.Error()})
-	if m.logDue(hostIn(addr), reason) { // shares its limit with the "peer rejected" line
+	// This line shares its limit with the "peer rejected" line.
+	if needsWarning(a.Refusal) && m.logDue(hostIn(addr), reason) {
 		m.log.Warn("peer rejected this process: "+refusalAdvice(a.Refusal), "addr", addr, "member", a.Name, "reason", reason, "error", err)
 	}
 }
