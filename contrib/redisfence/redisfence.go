@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/base"
 )
 
 // Client is the part of a Redis client that this package uses. The clients of go-redis v9 implement
@@ -121,7 +122,7 @@ func (r *Redis) admit(ctx context.Context, c *call) (any, error) {
 		var i int
 		var least distlock.Fence
 		if n, _ := fmt.Sscan(text, &i, &least); n == 2 && 1 <= i && i <= c.script.guarded && least > c.fence {
-			return nil, staleError{c.keys[i-1], c.fence, least, strings.HasSuffix(text, inLegacyKey)}
+			return nil, staleError{c.keys[i-1], c.fence, least, strings.HasSuffix(text, inLegacyKey), strings.HasSuffix(text, inFloor)}
 		}
 	}
 	return nil, err
@@ -146,13 +147,24 @@ type staleError struct {
 	key          string
 	fence, least distlock.Fence
 	legacy       bool // least is in the legacy key
+	floor        bool // least is the floor of the slot
 }
 
-func (staleError) Unwrap() error { return distlock.ErrStaleFence }
+// Unwrap lets Do report a foreign fence. The floor is no sign of one, because it has the fences of
+// other keys.
+func (e staleError) Unwrap() error {
+	if e.floor {
+		return distlock.ErrStaleFence
+	}
+	return &base.OvertakenError{Fence: uint64(e.fence), Admitted: uint64(e.least)}
+}
 
 func (e staleError) Error() string {
-	source := "the key's fence or the floor of its slot"
-	if e.legacy {
+	source := "the key's fence"
+	switch {
+	case e.floor:
+		source = "the floor of its slot"
+	case e.legacy:
 		source = fmt.Sprintf("the fence in the legacy key %q", legacyName(e.key))
 	}
 	return fmt.Sprintf("key %q: %v: fence %d is below %d, %s", e.key, distlock.ErrStaleFence, e.fence, e.least, source)

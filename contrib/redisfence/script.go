@@ -43,10 +43,11 @@ var (
 
 // These words begin the error replies of luaCheck.
 const (
-	// stale is followed by the key's index (from 1) and the required fence, and by inLegacyKey if
-	// that fence is in the legacy key.
+	// stale is followed by the key's index (from 1) and the required fence, and by inLegacyKey or
+	// inFloor if that fence is not the key's own.
 	stale       = "STALEFENCE "
 	inLegacyKey = " legacy"
+	inFloor     = " floor"
 	// overtaken answers a call whose lane already has the receipt of a later call.
 	overtaken = "OVERTAKEN "
 )
@@ -96,11 +97,11 @@ const luaCheck = `
 
 	local legacyFences = {}
 	for i = 1, n do
-		local least = redis.call('HGET', fences[i], ':' .. KEYS[i])
-			or redis.call('HGET', fences[i], 'floor') or '0'
+		local least, where = redis.call('HGET', fences[i], ':' .. KEYS[i]), ''
+		if not least then least, where = redis.call('HGET', fences[i], 'floor') or '0', '` + inFloor + `' end
 		legacyFences[i] = legacy[i] ~= '' and not redis.call('HGET', fences[i], ':' .. legacy[i])
 			and readLegacy(legacy[i])
-		local other, where = legacyFences[i] or elsewhere[i], ''
+		local other = legacyFences[i] or elsewhere[i]
 		if tonumber(other) > tonumber(least) then least, where = other, '` + inLegacyKey + `' end
 		if tonumber(least) > tonumber(fence) then
 			return {err = '` + stale + `' .. i .. ' ' .. least .. where}

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/base"
 )
 
 // Bucket is the part of an object store that this package uses. The package documentation shows an
@@ -46,8 +47,8 @@ func Update(ctx context.Context, b Bucket, key string, fence distlock.Fence, cha
 		return fmt.Errorf("%w fence %d: it must be from 1 to %d", distlock.ErrInvalid, fence, uint64(most))
 	}
 	nonce := rand.Text()
-	var content []byte // the result of change for the object with the ETag base
-	var base string
+	var content []byte // the result of change for the object with the ETag source
+	var source string
 	var retry retries
 	for try := 0; ; try++ {
 		body, etag, err := b.Get(ctx, key)
@@ -64,13 +65,14 @@ func Update(ctx context.Context, b Bucket, key string, fence distlock.Fence, cha
 		case slices.Contains(old.nonces, nonce):
 			return nil // an earlier copy of this write was stored
 		case old.fence > fence:
-			return fmt.Errorf("object %q: %w: fence %d, and it was written with %d", key, distlock.ErrStaleFence, fence, old.fence)
+			return fmt.Errorf("object %q: %w", key, &base.OvertakenError{Fence: uint64(fence), Admitted: uint64(old.fence)})
 		}
-		if try == 0 || etag != base { // otherwise an earlier copy may still arrive, so both must be equal
+		// For the same ETag an earlier copy may still arrive, so both must have the same content.
+		if try == 0 || etag != source {
 			if content, err = change(old.content); err != nil {
 				return err
 			}
-			base = etag
+			source = etag
 		}
 		nonces := append([]string{nonce}, old.nonces[:min(len(old.nonces), keptNonces-1)]...)
 		err = b.Put(ctx, key, object{fence, nonces, content}.encode(), etag)

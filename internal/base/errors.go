@@ -28,12 +28,18 @@ var (
 // OvertakenError is an ErrStaleFence of a guard that has admitted a greater fence of that very key.
 // Other causes of ErrStaleFence, such as the floor of evicted keys, say nothing about its holders.
 type OvertakenError struct {
+	// Key is the key of the lock. It is "" for a store that knows only its own names, such as those
+	// of objects. The fence alone then identifies the lock.
 	Key             string
 	Fence, Admitted uint64
 }
 
 func (e *OvertakenError) Error() string {
-	return fmt.Sprintf("key %q: %v: fence %d, and %d was admitted", e.Key, ErrStaleFence, e.Fence, e.Admitted)
+	text := fmt.Sprintf("%v: fence %d, and %d was admitted", ErrStaleFence, e.Fence, e.Admitted)
+	if e.Key == "" {
+		return text
+	}
+	return fmt.Sprintf("key %q: %s", e.Key, text)
 }
 
 // Unwrap returns ErrStaleFence.

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"time"
@@ -27,7 +28,8 @@ func (g *Grant) NoteError(err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.checkNowLocked()
-	isSoleHolder := g.isHeld() && g.modeLocked() == wire.Exclusive && slices.Contains(g.keysLocked(), refusal.Key)
+	key := cmp.Or(refusal.Key, g.key)
+	isSoleHolder := g.isHeld() && g.modeLocked() == wire.Exclusive && slices.Contains(g.keysLocked(), key)
 	if !isSoleHolder || g.extrasLocked().overtaken {
 		return
 	}
@@ -37,6 +39,6 @@ func (g *Grant) NoteError(err error) {
 	}
 	if m.overtakenLog.Due(time.Now()) {
 		m.cfg.Logger.Warn("a guard refuses the fence of a lock that is still held: another cluster has probably written to the same store; "+
-			"look for a process with another Group or witness, and stop it", "key", refusal.Key, "fence", g.fence, "error", refusal)
+			"look for a process with another Group or witness, and stop it", "key", key, "fence", g.fence, "error", refusal)
 	}
 }

@@ -3,6 +3,7 @@ package storetest
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -76,6 +77,20 @@ func TestRedisFloorAdmitsLivingHolders(t *testing.T) {
 	wantSet(t, r, "{a}new", 20, nil)
 	wantSet(t, r, "floor", 30, nil) // a key with this name does not set the floor
 	wantSet(t, r, "{floor}new", 1, nil)
+}
+
+// Only a fence of the key itself shows that another holder has written.
+func TestRedisSaysWhetherTheFloorRejects(t *testing.T) {
+	c := dial(t)
+	r := redisfence.New(c, redisfence.Retention(time.Hour))
+	wantSet(t, r, "{a}idle", 10, nil)
+	age(t, c, "a", 2*time.Hour)
+	wantSet(t, r, "{a}used", 11, nil)
+	for key, want := range map[string]string{"{a}new": "below 10, the floor of its slot", "{a}used": "below 11, the key's fence"} {
+		if err := r.Set(t.Context(), key, 9, "x"); err == nil || !strings.HasSuffix(err.Error(), want) {
+			t.Errorf("Set of %q: %v, want %q", key, err, want)
+		}
+	}
 }
 
 func TestRedisRetentionDecidesWhenTheFloorRises(t *testing.T) {
