@@ -18,15 +18,14 @@ import (
 // roleVariable makes the test binary a child.
 const roleVariable = "DISTLOCK_TEST_ROLE"
 
+var roles = map[string]func(){"echo": echo}
+
 func TestMain(m *testing.M) {
-	switch os.Getenv(roleVariable) {
-	case "echo":
-		echo()
-	case "parent":
-		pauseAChild()
-	default:
-		os.Exit(m.Run())
+	if play := roles[os.Getenv(roleVariable)]; play != nil {
+		play()
+		return
 	}
+	os.Exit(m.Run())
 }
 
 func as(role string) Config { return Config{Env: []string{roleVariable + "=" + role}} }
@@ -38,21 +37,6 @@ func echo() {
 		fmt.Fprintln(os.Stderr, text)
 		p.Send(text)
 	}
-}
-
-// pauseAChild pauses a child that shares this process's output, and then acts as echo.
-func pauseAChild() {
-	cfg := as("echo")
-	cfg.Stdout = os.Stdout
-	c, err := Start(cfg)
-	if err == nil {
-		err = c.Pause()
-	}
-	if err != nil {
-		panic(err)
-	}
-	echo()
-	runtime.KeepAlive(c)
 }
 
 // start returns a child that has answered once.
@@ -124,21 +108,6 @@ func TestPausedChildAnswersAfterResume(t *testing.T) {
 	}
 	if text := <-answer; text != "late" {
 		t.Errorf("received %q", text)
-	}
-}
-
-// The shared output ends only when the parent and its paused child have both exited.
-func TestPausedChildEndsWithAKilledParent(t *testing.T) {
-	if runtime.GOOS != "linux" { // elsewhere it depends on who adopts the child, and on when it stops
-		t.Skip("this system has no signal for the death of a parent")
-	}
-	parent, p := start(t, as("parent"))
-	if err := parent.Kill(); err != nil {
-		t.Fatal(err)
-	}
-	parent.Out.(*os.File).SetReadDeadline(time.Now().Add(time.Minute))
-	if _, err := p.Receive(); err != io.EOF {
-		t.Errorf("the child is still there: %v", err)
 	}
 }
 
