@@ -361,9 +361,10 @@ func distinctKeys(keys []string) (named, sorted []string, err error) {
 // still held when fn returned, Do returns the result of fn, whatever becomes of the release.
 // Otherwise the error also matches ErrNotHeld and the reason.
 //
-// Let fn return the error of its guard. If NewGuard, StoredGuard or SQLGuard has admitted a greater
-// fence of key although the exclusive lock is still held, another cluster probably uses the
-// resource. Config.Logger then gets a warning, and the dashboard counts the call as failed.
+// Let fn return the error of its guard. If that has admitted a greater fence although the exclusive
+// lock is still held, another cluster probably uses the resource. Config.Logger then gets a warning,
+// and the dashboard counts the call as failed. That works with the guards of this package and of
+// contrib, but not across HTTP or gRPC.
 //
 // Do waits for the release until ctx ends or the session expires, and for 100 ms if ctx has ended
 // before. After that, the release goes on in the background, as with AsyncUnlock.
