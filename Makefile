@@ -173,7 +173,7 @@ screenshots:
 tidy:
 	.ci/release tidy
 
-## Pin the modules to VERSION, run .ci/run all or only its STEPS, and tag all versions
-## and modules. Never pushes.
+## Pin the modules to VERSION, run .ci/run all or only its STEPS, and tag the modules
+## with that version. Never pushes.
 release:
 	@.ci/release tag "$(VERSION)" $(STEPS)

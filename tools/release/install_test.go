@@ -1,6 +1,7 @@
 package release
 
 import (
+	"cmp"
 	"path"
 	"path/filepath"
 	"strings"
@@ -21,8 +22,9 @@ func TestModulesInstall(t *testing.T) {
 	}
 	overGit := o.overGit(t)
 
-	t.Run("from git", func(t *testing.T) { installAll(t, overGit, "main") })
-	t.Run("from a proxy", func(t *testing.T) { installAll(t, o.overProxy(t, packedVersion), "latest") })
+	t.Run("from git", func(t *testing.T) { installAll(t, overGit, "") })
+	t.Run("main from git", func(t *testing.T) { installAll(t, overGit, "@main") })
+	t.Run("from a proxy", func(t *testing.T) { installAll(t, o.overProxy(t, packedVersion), "") })
 	// In a module's own directory, the go command also compares the library with go.sum.
 	t.Run("without the workspace", func(t *testing.T) {
 		for _, dir := range dependents {
@@ -35,13 +37,13 @@ func TestModulesInstall(t *testing.T) {
 	})
 }
 
-// installAll installs each published module alone, with the given version query. Each version of
-// the library and each set of dependencies needs a compilation of its own, so only a release runs
-// all programs.
+// installAll installs each published module alone, with a query such as "@main", or with none. Each
+// version of the library and each set of dependencies needs a compilation of its own, so only a
+// release runs all programs.
 func installAll(t *testing.T, env []string, query string) {
 	t.Run("library", func(t *testing.T) {
 		p := newProject(t, env, library+"/distlocktest")
-		p.goCommand("get", library+"@"+query)
+		p.goCommand("get", library+query)
 		p.goCommand("list", "-deps", ".", library+"/cmd/distlock")
 		if releasing {
 			p.takeLock()
@@ -51,7 +53,7 @@ func installAll(t *testing.T, env []string, query string) {
 		t.Run(path.Base(dir), func(t *testing.T) {
 			name := path.Join(library, dir)
 			p := newProject(t, env, name)
-			p.goCommand("get", name+"@"+query)
+			p.goCommand("get", name+query)
 			p.goCommand("list", "-deps") // resolves the imports and the embedded files
 			if dir == smallAdapter || releasing {
 				p.takeLock()
@@ -61,7 +63,8 @@ func installAll(t *testing.T, env []string, query string) {
 	for _, dir := range commands {
 		t.Run(path.Base(dir), func(t *testing.T) {
 			bin := t.TempDir()
-			newProject(t, append([]string{"GOBIN=" + bin}, env...)).goCommand("install", path.Join(library, dir)+"@"+query)
+			target := path.Join(library, dir) + cmp.Or(query, "@latest") // go install needs a query
+			newProject(t, append([]string{"GOBIN=" + bin}, env...)).goCommand("install", target)
 			run(t, bin, nil, filepath.Join(bin, path.Base(dir)), "-h")
 		})
 	}

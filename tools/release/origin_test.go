@@ -48,6 +48,9 @@ func newOrigin(t *testing.T) origin {
 		git(t, o.dir, "fetch", "--no-tags", root, "tag", tag)
 	case pin() == newestVersion(): // this commit is about to be released
 		git(t, o.dir, "tag", tag)
+		for _, dir := range dependents {
+			git(t, o.dir, "tag", path.Join(dir, tag))
+		}
 	default:
 		t.Fatalf("the pin %s needs the tag %s: fetch the tags, or run make tidy", pin(), tag)
 	}

@@ -36,32 +36,23 @@ func (r smallRepository) shell(script string) string {
 	return run(r.t, r.dir, env, "sh", "-ec", script)
 }
 
-// listRelease is a script that enters HEAD as v0.1.0 in the changelog's table.
-const listRelease = "printf '| v0.1.0 | `%s` |\\n' $(git rev-parse --short HEAD) >>CHANGELOG.md; git commit -am list; "
-
-func TestReleaseTagsAllVersionsAndModules(t *testing.T) {
-	for name, c := range map[string]struct{ before, steps, wantSteps string }{
-		"no tags":            {"", "", "all"},
-		"one tag exists":     {"git tag -m x v0.1.0 earlier; git push origin v0.1.0", "", "all"},
-		"only the last step": {"", "release", "release"},
+func TestReleaseTagsAllModules(t *testing.T) {
+	for name, c := range map[string]struct{ steps, wantSteps string }{
+		"all steps":          {"", "all"},
+		"only the last step": {"release", "release"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r, remote := newSmallRepository(t), t.TempDir()
 			r.shell("git init --bare " + remote + "; git remote add origin " + remote)
-			r.shell("git branch earlier; " + listRelease + c.before)
 
 			output := r.shell(".ci/release tag v0.2.0 " + c.steps)
 			if !strings.Contains(output, "CI runs "+c.wantSteps+"\n") {
 				t.Errorf("CI has not run %s:\n%s", c.wantSteps, output)
 			}
 			r.shell(output[strings.LastIndex(output, "\n"):])
-			for revision, want := range map[string]string{
-				"earlier": "v0.1.0", // its modules may pin a library that is too old for them
-				"HEAD":    "cmd/b/v0.2.0\ncontrib/a/v0.2.0\nv0.2.0",
-			} {
-				if got := git(t, remote, "tag", "--points-at", r.shell("git rev-parse "+revision)); got != want {
-					t.Errorf("%s has the tags %q, want %q", revision, got, want)
-				}
+			const want = "cmd/b/v0.2.0\ncontrib/a/v0.2.0\nv0.2.0"
+			if got := git(t, remote, "tag", "--points-at", r.shell("git rev-parse HEAD")); got != want {
+				t.Errorf("HEAD has the tags %q, want %q", got, want)
 			}
 			if mod := git(t, remote, "show", "contrib/a/v0.2.0:contrib/a/go.mod"); !strings.Contains(mod, library+" v0.2.0") {
 				t.Errorf("the adapter does not require the new library:\n%s", mod)
@@ -72,18 +63,16 @@ func TestReleaseTagsAllVersionsAndModules(t *testing.T) {
 
 func TestFailedReleaseChangesNothing(t *testing.T) {
 	for name, c := range map[string]struct{ before, version, want string }{
-		"no version":        {"", "", `CHANGELOG.md is v0.2.0`},
-		"old version":       {"", "v0.1.0", `CHANGELOG.md is v0.2.0`},
-		"untracked file":    {"touch new", "v0.2.0", `new`},
-		"edited go.mod":     {"echo // mine >>go.mod", "v0.2.0", `go.mod`},
-		"tag exists":        {"git tag contrib/a/v0.2.0", "v0.2.0", `exists; choose a new version`},
-		"wrong earlier tag": {listRelease + "git tag v0.1.0", "v0.2.0", `v0.1.0 exists at another commit.*`},
-		"missing commit":    {"echo '| v0.0.1 | `abcdef12` |' >>CHANGELOG.md; " + listRelease, "v0.2.0", `whole history`},
-		"tidy fails":        {`echo 'import _ "` + library + `/x"' >>cmd/b/p.go; git commit -am x`, "v0.2.0", `cannot be tidied.*`},
-		"CI fails":          {"echo false >>.ci/run; " + listRelease, "v0.2.0", `CI fails`},
-		"CI changes a pin":  {"echo 'echo >>cmd/b/go.sum' >>.ci/run; git commit -am x", "v0.2.0", `go.sum`},
-		"detached":          {"git checkout --detach", "v0.2.0", `check out the branch.*`},
-		"CI writes a file":  {"echo touch new >>.ci/run; git commit -am x", "v0.2.0", `new`},
+		"no version":       {"", "", `CHANGELOG.md is v0.2.0`},
+		"old version":      {"", "v0.1.0", `CHANGELOG.md is v0.2.0`},
+		"untracked file":   {"touch new", "v0.2.0", `new`},
+		"edited go.mod":    {"echo // mine >>go.mod", "v0.2.0", `go.mod`},
+		"tag exists":       {"git tag contrib/a/v0.2.0", "v0.2.0", `exists; choose a new version`},
+		"tidy fails":       {`echo 'import _ "` + library + `/x"' >>cmd/b/p.go; git commit -am x`, "v0.2.0", `cannot be tidied.*`},
+		"CI fails":         {"echo false >>.ci/run; git commit -am x", "v0.2.0", `CI fails`},
+		"CI changes a pin": {"echo 'echo >>cmd/b/go.sum' >>.ci/run; git commit -am x", "v0.2.0", `go.sum`},
+		"detached":         {"git checkout --detach", "v0.2.0", `check out the branch.*`},
+		"CI writes a file": {"echo touch new >>.ci/run; git commit -am x", "v0.2.0", `new`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			const state = "git show-ref; git diff HEAD"
