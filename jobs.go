@@ -146,8 +146,14 @@ func (c *Cluster) RunShards(ctx context.Context, key string, n int, job func(ctx
 	return c.jobs.Shards(ctx, key, n, request, job)
 }
 
-// JobKind says which method runs a job: "singleton", "cron" or "shards".
+// JobKind says which method runs a job.
 type JobKind string
+
+const (
+	JobSingleton JobKind = "singleton" // RunSingleton
+	JobCron      JobKind = "cron"      // RunCron
+	JobShards    JobKind = "shards"    // RunShards
+)
 
 // JobInfo describes a job. For RunShards, it sums up all shards.
 type JobInfo struct {
