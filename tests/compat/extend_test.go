@@ -9,9 +9,6 @@ import (
 // Extend needs a format of the log at which a server of the release would stop.
 func TestExtendWaitsForTheLastServer(t *testing.T) {
 	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
-		if release.hasExtend() {
-			t.Skip("the release reads that format")
-		}
 		members := newMembers(t, "member-", 5, setup{})
 		voters, caller, holder := members[:3], members[3], members[4]
 		caller.args = append(caller.args, "-novote")
@@ -34,15 +31,12 @@ func TestExtendWaitsForTheLastServer(t *testing.T) {
 		if a := holder.try("unlock", held.query()); !strings.Contains(a.body, "not held") {
 			t.Errorf("the holder has not learned that its lock has ended: %d %s", a.status, a.body)
 		}
-	})
+	}, not((*tree).hasExtend))
 }
 
 // The leader has never met the voter, so it cannot know that its release reads the format.
 func TestExtendNamesAMissingServer(t *testing.T) {
 	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
-		if release.hasExtend() {
-			t.Skip("the release reads that format")
-		}
 		members := startCluster(t, release, 3, setup{durable: true})
 		held := members[0].lock("key=k&detached=1h")
 		for _, m := range members {
@@ -55,5 +49,5 @@ func TestExtendNamesAMissingServer(t *testing.T) {
 		}
 		start(t, working, members[2])
 		members[0].call("extend", held.query(), nil)
-	})
+	}, not((*tree).hasExtend))
 }

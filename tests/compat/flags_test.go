@@ -81,9 +81,6 @@ func (f facts) addUsage(t *testing.T, dir string, tr *tree) int {
 // Operators keep an installed command while the cluster is updated, or update the command first.
 func TestCommandWorksWithTheOtherVersion(t *testing.T) {
 	eachRelease(t, func(t *testing.T, release *tree) {
-		if !release.has("cmd/distlock") {
-			t.Skip("the release has no such command")
-		}
 		for command, server := range map[*tree]*tree{release: working, working: release} {
 			exe, m := command.command(t, "cmd/distlock"), startCluster(t, server, 1, setup{})[0]
 			held := m.lock("key=stock&detached=1h")
@@ -94,5 +91,5 @@ func TestCommandWorksWithTheOtherVersion(t *testing.T) {
 			run(t, "sh", "-c", `echo y | "$@"`, "sh", exe, "unlock", m.url(), "stock", held.Fence.String())
 			m.lock("key=stock")
 		}
-	})
+	}, having("cmd/distlock"))
 }

@@ -10,9 +10,6 @@ import (
 // A second limit needs a format of the log at which a server of the release would stop.
 func TestSecondLimitWaitsForTheLastServer(t *testing.T) {
 	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
-		if release.hasExtend() {
-			t.Skip("the release reads that format")
-		}
 		u := &update{t: t, members: startCluster(t, working, 3, setup{}), history: newHistory(t)}
 		u.load(u.members...)
 		order := leaderFirst(u.members)
@@ -37,15 +34,12 @@ func TestSecondLimitWaitsForTheLastServer(t *testing.T) {
 		for _, fault := range checkHistory(read(u.history)) {
 			t.Error(fault)
 		}
-	})
+	}, not((*tree).hasExtend))
 }
 
 // The release could not take the vote of the process that a rollback stops next.
 func TestRollbackStallsAfterASecondLimit(t *testing.T) {
 	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
-		if release.hasExtend() {
-			t.Skip("the release reads that format")
-		}
 		members := newMembers(t, "member-", 6, setup{})
 		voters, old, worker, spare := members[:3], members[3], members[4], members[5]
 		start(t, working, voters...)
@@ -66,5 +60,5 @@ func TestRollbackStallsAfterASecondLimit(t *testing.T) {
 		start(t, release, worker)
 		start(t, working, spare)
 		awaitReady(old)
-	})
+	}, not((*tree).hasExtend))
 }

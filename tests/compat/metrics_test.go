@@ -15,9 +15,6 @@ var (
 // The only process of a cluster is its leader, so it exports the metrics of all roles.
 func TestMetrics(t *testing.T) {
 	eachRelease(t, func(t *testing.T, release *tree) {
-		if !release.has("internal/metrics") {
-			t.Skip("the release has no metrics")
-		}
 		metrics := func(tr *tree) facts {
 			m := startCluster(t, tr, 1, setup{})[0]
 			m.lock("key=stock")
@@ -38,14 +35,11 @@ func TestMetrics(t *testing.T) {
 			return f
 		}
 		metrics(release).keptBy(t, metrics(working), `metric distlock_cluster_commit_seconds_bucket{le="+Inf"}`)
-	})
+	}, having("internal/metrics"))
 }
 
 func TestOpenTelemetryNames(t *testing.T) {
 	eachRelease(t, func(t *testing.T, release *tree) {
-		if !release.has("contrib/distlockotel") {
-			t.Skip("the release has no such adapter")
-		}
 		names := func(tr *tree) facts {
 			f := facts{}
 			for line := range strings.Lines(run(t, tr.program(t, "programs/telemetry"))) {
@@ -54,5 +48,5 @@ func TestOpenTelemetryNames(t *testing.T) {
 			return f
 		}
 		names(release).keptBy(t, names(working), `span "distlock wait" has distlock.behind`)
-	})
+	}, having("contrib/distlockotel"))
 }

@@ -74,33 +74,49 @@ func recoverAround(t *testing.T, index int, ofHolder, ofOthers *tree) {
 // know them, so that leader must wait until they have expired. Later ones barely wait here.
 func TestFirstStartUnderLeaderOfRelease(t *testing.T) {
 	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
-		const ttl = 5 * time.Second // 0dc3aab creates sessions after 3 s, and grants later
-		members, began := newMembers(t, "member-", 3, setup{ttl: ttl}), time.Now()
-		founder := members[1]
-		launch(t, release, members[0], members[2])
-		launch(t, working, founder)
-		founder.awaitJoin()
-		founder.call("waitready", "", nil)
-		took := time.Since(began) // before the try, which would itself wait for the grace period
-		first := founder.try("trylock", "key=k")
-		if strings.Contains(read(founder.log), "entering leader state") {
-			t.Skip("a stall of the machine has made today's build the leader")
+		const attempts = 5 // a stall of the machine can make today's build the leader
+		for range attempts {
+			if startUnderLeaderOf(t, release) {
+				return
+			}
 		}
-		if first.status != http.StatusOK {
-			t.Fatalf("TryLock fails after WaitReady: %s", first.body)
-		}
-		if release.name == firstThatMixes && took < ttl {
-			t.Errorf("WaitReady returns %s after the start", took)
-		}
-
-		late := newMembers(t, "late-", 1, setup{ttl: ttl})[0]
-		late.args = append(late.args, "-peers", members[0].bind, "-expect", "3")
-		launch(t, working, late)
-		late.awaitJoin()
-		late.call("waitready", "", nil)
-		late.call("trylock", "key=other", nil)
-		late.wantHeld("k")
+		t.Fatalf("today's build has become the leader in each of %d starts", attempts)
 	})
+}
+
+// startUnderLeaderOf checks a first start in which one founder has today's build. It checks
+// nothing, and returns false, if that founder becomes the leader.
+func startUnderLeaderOf(t *testing.T, release *tree) bool {
+	const ttl = 5 * time.Second // 0dc3aab creates sessions after 3 s, and grants later
+	members, began := newMembers(t, "member-", 3, setup{ttl: ttl}), time.Now()
+	founder := members[1]
+	launch(t, release, members[0], members[2])
+	launch(t, working, founder)
+	founder.awaitJoin()
+	founder.call("waitready", "", nil)
+	took := time.Since(began) // before the try, which would itself wait for the grace period
+	first := founder.try("trylock", "key=k")
+	if strings.Contains(read(founder.log), "entering leader state") {
+		for _, m := range members {
+			m.kill()
+		}
+		return false
+	}
+	if first.status != http.StatusOK {
+		t.Fatalf("TryLock fails after WaitReady: %s", first.body)
+	}
+	if release.name == firstThatMixes && took < ttl {
+		t.Errorf("WaitReady returns %s after the start", took)
+	}
+
+	late := newMembers(t, "late-", 1, setup{ttl: ttl})[0]
+	late.args = append(late.args, "-peers", members[0].bind, "-expect", "3")
+	launch(t, working, late)
+	late.awaitJoin()
+	late.call("waitready", "", nil)
+	late.call("trylock", "key=other", nil)
+	late.wantHeld("k")
+	return true
 }
 
 // Both clusters have granted a lock, so the older one wins. But the leader of 0dc3aab cannot end

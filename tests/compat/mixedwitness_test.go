@@ -9,12 +9,7 @@ import (
 
 // eachReleaseWithWitness is eachReleaseThatMixes for the releases that have Config.Witness.
 func eachReleaseWithWitness(t *testing.T, check func(t *testing.T, release *tree)) {
-	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
-		if !release.hasWitness() {
-			t.Skip("the release has no witnesses")
-		}
-		check(t, release)
-	})
+	eachReleaseThatMixes(t, check, (*tree).hasWitness)
 }
 
 // A memory cluster with a witness loses its majority in the middle of an update.

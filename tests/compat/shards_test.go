@@ -17,11 +17,10 @@ func TestShardsMoveBetweenBuilds(t *testing.T) {
 	})
 }
 
+// One release is enough: earlier ones refuse a watch in the same way, and later ones do not count
+// jobs.
 func TestShardsMoveUnderAReleaseThatHasNoRoomForWatches(t *testing.T) {
 	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
-		if release.name != "e7b3aaa7" {
-			t.Skip("earlier releases refuse a watch in the same way, and later ones do not count jobs")
-		}
 		voters, client := startWithClient(t, release, working)
 		voters[0].call("shards", "key=a&key=b", nil)
 		voters[0].awaitShards(4)
@@ -32,7 +31,7 @@ func TestShardsMoveUnderAReleaseThatHasNoRoomForWatches(t *testing.T) {
 		client.awaitShards(2)
 		voters[0].call("stopjobs", "", nil)
 		client.awaitShards(4)
-	})
+	}, func(release *tree) bool { return release.name == "e7b3aaa7" })
 }
 
 // startWithClient starts three voters, of which the first one leads, and a client.

@@ -59,10 +59,7 @@ func TestStoredData(t *testing.T) {
 			t.Fatalf("the data of %s is not among %q", name, dirs)
 		}
 	}
-	kinds := map[string]func(*testing.T, string){
-		"DataDirs": openDataDirs, "takeover": takeRecordOver, "saved jobs": restoreSavedJobs, "records": decodeRecords,
-	}
-	for kind, open := range kinds {
+	check := func(kind string, dirs []string, open func(*testing.T, string)) {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
 			for _, dir := range dirs {
@@ -70,6 +67,11 @@ func TestStoredData(t *testing.T) {
 			}
 		})
 	}
+	savesNoJobs := func(dir string) bool { return filepath.Base(dir) == "4798e0a" }
+	check("DataDirs", dirs, openDataDirs)
+	check("takeover", dirs, takeRecordOver)
+	check("saved jobs", slices.DeleteFunc(slices.Clone(dirs), savesNoJobs), restoreSavedJobs)
+	check("records", dirs, decodeRecords)
 }
 
 // openDataDirs resumes the durable cluster, which must keep its record.
@@ -121,7 +123,7 @@ func restoreSavedJobs(t *testing.T, dir string) {
 	var want told
 	decode(t, read(dir, "told.json"), &want)
 	if want.SavedJobs == nil {
-		t.Skip("the release saves no jobs")
+		t.Fatal("told.json has no saved jobs")
 	}
 	w := serveWitness(t)
 	w.put(withYoungJobs(read(dir, "record-ended.json")))

@@ -97,10 +97,22 @@ func extract(commit string) (string, error) {
 	return dir, nil
 }
 
-// eachRelease runs check for all releases in parallel.
-func eachRelease(t *testing.T, check func(t *testing.T, release *tree)) {
+// A condition says whether a check applies to a release. A check gets no subtest for the other
+// releases, because CI reads a skip as a check that should have run.
+type condition func(*tree) bool
+
+// eachRelease runs check in parallel for all releases that meet the conditions. Each subtest has
+// the name of its release, by which .ci/run divides the releases among its steps.
+func eachRelease(t *testing.T, check func(t *testing.T, release *tree), conditions ...condition) {
 	t.Parallel()
-	for _, release := range releases {
+	chosen := slices.Clone(releases)
+	for _, applies := range conditions {
+		chosen = slices.DeleteFunc(chosen, func(release *tree) bool { return !applies(release) })
+	}
+	if len(chosen) == 0 {
+		t.Fatal("no release meets the conditions of this test")
+	}
+	for _, release := range chosen {
 		t.Run(release.name, func(t *testing.T) {
 			t.Parallel()
 			check(t, release)
@@ -110,16 +122,21 @@ func eachRelease(t *testing.T, check func(t *testing.T, release *tree)) {
 
 // eachReleaseThatMixes is eachRelease for a check whose cluster has processes of the release and of
 // the working tree.
-func eachReleaseThatMixes(t *testing.T, check func(t *testing.T, release *tree)) {
+func eachReleaseThatMixes(t *testing.T, check func(t *testing.T, release *tree), conditions ...condition) {
 	eachRelease(t, func(t *testing.T, release *tree) {
-		if release.convert {
-			t.Skip("the processes of the release cannot talk to today's")
-		}
 		release.member(t) // a slow build must not run while the processes do
 		working.member(t)
 		check(t, release)
-	})
+	}, append(conditions, (*tree).mixes)...)
 }
+
+// having is the condition that a release has a file or a directory.
+func having(file string) condition { return func(tr *tree) bool { return tr.has(file) } }
+
+func not(c condition) condition { return func(tr *tree) bool { return !c(tr) } }
+
+// mixes reports whether the tree's processes can share a cluster with today's.
+func (tr *tree) mixes() bool { return !tr.convert }
 
 func (tr *tree) has(file string) bool { return exists(filepath.Join(tr.dir, file)) }
 

@@ -23,11 +23,9 @@ import (
 // updateTTL keeps a takeover short, and lets the sessions outlast the stalls of a busy machine.
 const updateTTL = 4 * time.Second
 
+// TestRollingUpdateAndBack covers the releases that have witnesses.
 func TestUpdateAddsWitness(t *testing.T) {
 	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
-		if release.hasWitness() {
-			t.Skip("the release has witnesses, so TestRollingUpdateAndBack covers them")
-		}
 		var cases sync.WaitGroup // they mostly wait, so together they count as one parallel test
 		defer cases.Wait()
 		cases.Go(func() {
@@ -53,7 +51,7 @@ func TestUpdateAddsWitness(t *testing.T) {
 				refuseDataDir(m, release, "entry")
 			})
 		})
-	})
+	}, not((*tree).hasWitness))
 }
 
 // addWitness replaces the processes of the release under load with today's, which have a witness.
