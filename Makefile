@@ -35,6 +35,7 @@ external:
 	.ci/external mysql s3 systemd 386 arm64
 
 ## Check that the programs and the data of each release work with this code.
+## The mixed clusters with v0.1.0 to v0.3.0 need ".ci/run compat-old".
 compat:
 	.ci/run api compat
 

@@ -36,7 +36,7 @@ jobs:
     steps:
       - uses: actions/checkout@v7
         with:
-          fetch-depth: 0 # the steps api, compat and release need earlier commits
+          fetch-depth: 0 # the steps api, compat, compat-old and release need earlier commits
       - uses: actions/setup-go@v7
         with:
           go-version: "1.26.x"

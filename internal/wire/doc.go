@@ -31,6 +31,6 @@
 //  4. If the type is also stored, write the field there only under a new version number.
 //
 // Hello, Welcome and the messages of gossip go to processes of unknown revision, so they cannot
-// grow while revision 0 is supported. The filler of gossip.Meta has free bytes, which all revisions
-// ignore. The layout of a frame changes only with ProtocolVersion.
+// grow: each release runs beside those of revision 0. The filler of gossip.Meta has free bytes,
+// which all revisions ignore. The layout of a frame changes only with ProtocolVersion.
 package wire

@@ -1,5 +1,6 @@
 // Package compat checks that the programs and the data of every release in releases.txt work with
-// the working tree. Run it with "make compat". docs/contributing/releasing.md lists the checks.
+// the working tree. Each release from v0.1.0 on must also run beside it, in one cluster. Run the
+// tests with ".ci/run api compat compat-old". docs/contributing/releasing.md lists the checks.
 //
 // The tests extract each release with git, and build it with today's versions of Raft and
 // memberlist. The directory programs has small applications that use only the public API. The tests
