@@ -2,6 +2,7 @@ package compat
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -39,11 +40,24 @@ func TestExtendNamesAMissingServer(t *testing.T) {
 	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
 		members := startCluster(t, release, 3, setup{durable: true})
 		held := members[0].lock("key=k&detached=1h")
+		for _, m := range members[:2] { // either may lead next, and a process stores names with a delay
+			m.await("the name of the third voter in the DataDir", func() bool {
+				return strings.Contains(read(m.data, "identity"), members[2].name)
+			})
+		}
 		for _, m := range members {
 			m.kill()
 		}
 		launch(t, working, members[:2]...)
-		members[0].awaitJoin()
+		for i, m := range members[:2] { // a voter counts as missing until gossip lists it
+			m.awaitJoin()
+			m.await("the other voter", func() bool {
+				type listed struct{ Name, Role, State string }
+				var status struct{ Members []listed }
+				m.call("status", "", &status)
+				return slices.Contains(status.Members, listed{members[1-i].name, "voter", "alive"})
+			})
+		}
 		if a := members[0].try("extend", held.query()); !strings.Contains(a.body, members[2].name+`" is missing`) {
 			t.Errorf("Extend gives %d %s", a.status, a.body)
 		}
