@@ -88,35 +88,6 @@ func TestRejectedHandshakesAreRateLimited(t *testing.T) {
 	})
 }
 
-// With a PKI, a handshake is rejected only after it has waited for the cryptography of another one.
-// The flood must not pile up meanwhile, because a Lock would then wait behind all of it.
-func TestAFloodIsAcceptedInSmallGroups(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		var waiting atomic.Int64
-		_, p, _ := start(t, func(c *Config) {
-			c.Secure = func(net.Conn, bool, func(bool) (func(), error)) (Secured, error) {
-				waiting.Add(1)
-				defer waiting.Add(-1)
-				time.Sleep(usualCost)
-				return nil, errBusy
-			}
-		})
-		flood := func(number int) (mostWaiting int64) {
-			for range number {
-				defer p.dialFrom(t, "10.9.9.9").Close()
-				synctest.Wait()
-				mostWaiting = max(mostWaiting, waiting.Load())
-			}
-			return mostWaiting
-		}
-		flood(20) // the process notices the flood by these rejections
-		time.Sleep(usualCost)
-		if most := flood(300); most > 16 {
-			t.Errorf("%d handshakes have waited at once", most)
-		}
-	})
-}
-
 // During a flood, the process still serves other hosts, and members at any address.
 func TestAFloodDoesNotUseUpTheTimeOfOthers(t *testing.T) {
 	const cost = time.Millisecond

@@ -255,18 +255,13 @@ const (
 	acceptPause     = 2 * time.Millisecond
 	// After a pause, the next connections are likely from the same flood.
 	floodWindow = 100 * time.Millisecond
-	// floodGroup is how many connections of a flood are accepted between two pauses, even if none has
-	// been rejected yet. Handshakes that wait for the cryptography of another one are rejected late,
-	// so hundreds would pile up, and then take the processor all at once.
-	floodGroup = 8
 )
 
 // acceptLoop accepts connections until the listener is closed. It retries with backoff after
 // temporary errors, such as a lack of file descriptors.
 func (m *Mux) acceptLoop() {
 	backoff := acceptBackoffMin
-	var resumed time.Time // after the last pause for rejections
-	group := 0            // connections of a flood since the last pause
+	var resumed time.Time // after the last pause
 	for {
 		raw, err := m.acceptNext()
 		if err == nil {
@@ -274,16 +269,12 @@ func (m *Mux) acceptLoop() {
 			m.acceptError.Store(nil)
 			m.incoming(raw)
 			if time.Since(resumed) < floodWindow {
-				group++
-				runtime.Gosched() // lets the handshake run first, so that a quick rejection counts at once
+				// Let the handshake run first. Otherwise hundreds are accepted before one is rejected.
+				runtime.Gosched()
 			}
-			switch {
-			case m.mustPause():
+			if m.mustPause() {
 				m.pause(acceptPause)
-				resumed, group = time.Now(), 0
-			case group >= floodGroup:
-				m.pause(acceptPause)
-				group = 0
+				resumed = time.Now()
 			}
 			continue
 		}
