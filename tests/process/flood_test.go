@@ -30,12 +30,18 @@ const (
 	// grants for a p99, and the members' first burst of handshakes decides its processor time.
 	floodMeasurable = 5 * time.Second
 
-	floodShare = 0.2 // of one core, for each member
-	floodP99   = 2   // p99 of Lock during a flood, divided by p99 without a flood
+	floodShare  = 0.2 // of one core, for each member
+	floodMedian = 2   // the median of Lock during a flood, divided by that without a flood
+
+	// floodBurst is how much a flood may add to the p99 of Lock. The budget of package mux lets hosts
+	// that keep failing use that much processor time in a row, and a Lock waits behind it if no core
+	// is free. A ratio would measure how many cores the machine has to spare.
+	floodBurst = 50 * time.Millisecond
 )
 
 // Three members keep granting locks and keep their sessions during floods of connections from
-// outside. A long flood also shows that it costs them little processor time and delays no lock.
+// outside. A long flood also shows that it costs them little processor time, and that it delays
+// only the slowest locks.
 func TestFlood(t *testing.T) {
 	each := scaledTime(t, "DISTLOCK_FLOOD", 500*time.Millisecond)
 	ca := testpki.New(t)
@@ -98,7 +104,10 @@ func flood(t *testing.T, each time.Duration, newcomer *clustertls.Credentials, s
 		if more := got.cores - base.cores; more > floodShare {
 			t.Errorf("%s: costs a member %.2f of one core, want at most %.2f", kind.name, more, floodShare)
 		}
-		if got.p99 > floodP99*base.p99 {
+		if got.p50 > floodMedian*base.p50 {
+			t.Errorf("%s: the median of Lock is %v, without a flood %v", kind.name, got.p50, base.p50)
+		}
+		if got.p99 > base.p99+floodBurst {
 			t.Errorf("%s: p99 of Lock is %v, without a flood %v", kind.name, got.p99, base.p99)
 		}
 	}

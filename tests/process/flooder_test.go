@@ -50,8 +50,9 @@ func runFlood(in io.Reader, out io.Writer) {
 	var a attack
 	err := decoder.Decode(&a)
 	if own, errNice := unix.Getpriority(unix.PRIO_PROCESS, 0); errNice == nil {
-		// Linux's getpriority returns 20 minus the nice value.
-		_ = unix.Setpriority(unix.PRIO_PROCESS, 0, 20-own+floodNice)
+		// Linux's getpriority returns 20 minus the nice value. PRIO_PROCESS would change only this
+		// thread there. The process has a group of its own, and PRIO_PGRP reaches all its threads.
+		_ = unix.Setpriority(unix.PRIO_PGRP, 0, 20-own+floodNice)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
