@@ -71,7 +71,7 @@ func (w *Witness) Lead(term *leader.Term) {
 		}.Next()
 		if next.Stalled && !warned && !term.HasEnded() {
 			warned = true
-			w.cfg.Logger.Warn("the cluster pauses until its leader reaches the witness: no locks are granted, and held ones will be lost; "+
+			w.cfg.Logger.Warn("the cluster pauses until its leader reaches the witness: no locks are granted, and held ones will be lost if that lasts; "+
 				"repair the witness, and the cluster resumes by itself; do not delete or restore its record, which could allow a second cluster",
 				"error", failure)
 		}
