@@ -30,10 +30,10 @@ import (
 //	23s     Other processes get the remaining keys, even if a job still runs.
 //	25s     LeaveWhenDone has returned.
 //
-// With another timeout, the functions get half of it, or all but 15s if that is more. Choose one that
-// covers the functions, your slowest job and two more seconds, because a job that has not returned
-// by then runs beside its successor. To let a load balancer notice readyz, let the first function
-// wait for a few of its probes.
+// With another timeout, the functions get half of it, or all but 15s if that is more. Choose one
+// that covers the functions, your slowest job and two more seconds, because a job that has not
+// returned by then runs beside its successor. To let a load balancer notice readyz, let the first
+// function wait for a few of its probes.
 //
 // LeaveWhenDone returns nil after an orderly stop. Otherwise it returns the result of Err if the
 // Cluster had stopped already, and the errors of the functions and of Leave. If timeout is not

@@ -151,8 +151,8 @@ func (h Handle) parse() (wire.Handle, error) {
 // matches the context's error, and also ErrNoQuorum if no leader was known, or else ErrBusy if
 // others had the key. It names the holder shortly before the deadline, or after a cancel, the
 // holder when the wait began. If the process loses its session, the request queues again. So it
-// does if its turn comes while its connection has been closed for 250 ms. One call gives at most one
-// grant, even if a reply is lost or the leader changes.
+// does if its turn comes while its connection has been closed for 250 ms. One call gives at most
+// one grant, even if a reply is lost or the leader changes.
 //
 // A context from Lock.Context or Do makes the request nested. If that context already holds key
 // exclusively, Lock returns ErrDeadlock at once. If nested requests wait for each other in a
@@ -362,9 +362,9 @@ func distinctKeys(keys []string) (named, sorted []string, err error) {
 // Otherwise the error also matches ErrNotHeld and the reason.
 //
 // Let fn return the error of its guard. If that has admitted a greater fence although the exclusive
-// lock is still held, another cluster probably uses the resource. Config.Logger then gets a warning,
-// and the dashboard counts the call as failed. That works with the guards of this package and of
-// contrib, but not across HTTP or gRPC.
+// lock is still held, another cluster probably uses the resource. Config.Logger then gets a
+// warning, and the dashboard counts the call as failed. That works with the guards of this package
+// and of contrib, but not across HTTP or gRPC.
 //
 // Do waits for the release until ctx ends or the session expires, and for 100 ms if ctx has ended
 // before. After that, the release goes on in the background, as with AsyncUnlock.

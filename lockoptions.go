@@ -83,7 +83,8 @@ func TTL(d time.Duration) LockOption {
 // Lock.Done closes when four fifths of d have passed, and when the process loses its session. The
 // key stays locked then. Unlock still releases it, but returns an error that matches ErrNotHeld. d
 // is more than zero and at most 30 days. When memory runs short, detached locks get ErrLimit before
-// other locks do: see Config.MaxState. A cluster without DataDir forgets them when it starts afresh.
+// other locks do: see Config.MaxState. A cluster without DataDir forgets them when it starts
+// afresh.
 //
 // The leader measures d without the wall clock, so the lock never ends early. It ends half a second
 // late if the leader has changed meanwhile, and up to 15s later for each crash of a leader. Time

@@ -205,8 +205,8 @@ func StaleIfNone(res sql.Result, err error) error {
 //
 // Tx works behind PgBouncer in any mode but statement pooling. With pgx, set
 // default_query_exec_mode=exec there, unless PgBouncer tracks prepared statements. In MySQL and
-// MariaDB, Tx sets session variables before the transaction and restores them afterwards, so a proxy
-// must keep one server connection for that time.
+// MariaDB, Tx sets session variables before the transaction and restores them afterwards, so a
+// proxy must keep one server connection for that time.
 func (g SQLGuard) Tx(ctx context.Context, db *sql.DB, lock *Lock, fn func(tx *sql.Tx) error) error {
 	table, err := g.table()
 	switch {

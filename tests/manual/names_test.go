@@ -9,8 +9,8 @@ import (
 var (
 	quotation = regexp.MustCompile("`([^`\\n]+)`")
 
-	// ownName matches the beginning of a Go name, a variable, an alert or a metric.
-	ownName = regexp.MustCompile(`^((?:(?:distlock|cluster|lock|Config)\.)?[A-Z]\w+|distlock_\w+)(?:$|[(=])`)
+	// ownName matches the beginning of a Go name, an alert, one of our variables or a metric.
+	ownName = regexp.MustCompile(`^((?:(?:distlock|cluster|lock|Config)\.)?[A-Z][a-z]\w*|(?:DISTLOCK|SHOP|distlock)_\w+)(?:$|[(=])`)
 	// logPhrase matches several words in lower case.
 	logPhrase = regexp.MustCompile(`^[a-z]+( [a-zU]+)+$`)
 )
@@ -27,7 +27,7 @@ func TestQuotedNamesAndMessagesExist(t *testing.T) {
 	}
 	words := map[string]bool{}
 	for _, word := range regexp.MustCompile(`\w+`).FindAllString(product.String(), -1) {
-		words[word], words[strings.TrimPrefix(word, "DISTLOCK_")] = true, true
+		words[word] = true
 	}
 	for _, metric := range quotation.FindAllStringSubmatch(read(t, "internal/metrics/README.md"), -1) {
 		words[metric[1]] = true // the code joins their parts, and its own test checks this list

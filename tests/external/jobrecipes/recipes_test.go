@@ -1,5 +1,5 @@
-// Package jobrecipes tests the code of docs/jobs.md, docs/locks.md and README.md. tests/manual checks
-// that the pages show exactly this code.
+// Package jobrecipes tests the code of docs/jobs.md, docs/locks.md and README.md. tests/manual
+// checks that the pages show exactly this code.
 package jobrecipes
 
 import (
