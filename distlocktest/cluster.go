@@ -44,7 +44,6 @@ func New(t testing.TB, n int, change ...func(i int, c *distlock.Config)) *Cluste
 		t.Fatalf("distlocktest: New needs at least one process, not %d", n)
 	}
 	c := &Cluster{harness: newHarness(t), net: simnet.New(1)}
-	t.Cleanup(c.stop)
 	if !c.virtual { // in a bubble, the delay lets time pass during a loop of lock calls
 		c.net.SetDelays(0, 0)
 	}
@@ -57,6 +56,9 @@ func New(t testing.TB, n int, change ...func(i int, c *distlock.Config)) *Cluste
 			f(i, &p.config)
 		}
 	}
+	// Cleanups run in reverse order. So the processes stop before the test removes a directory that
+	// change has made with t.TempDir, which Windows refuses while a file in it is open.
+	t.Cleanup(c.stop)
 	c.start(firstStart, c.all()...)
 	return c
 }

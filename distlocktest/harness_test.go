@@ -165,3 +165,12 @@ func TestCostOfABubble(t *testing.T) {
 		t.Logf("%s: %s", name, time.Since(began))
 	}
 }
+
+func TestProcessesStopBeforeTheCleanupsOfTheirConfigs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var member *distlock.Cluster
+		member = distlocktest.New(t, 1, func(int, *distlock.Config) {
+			t.Cleanup(func() { wantErr(t, member.Err(), distlock.ErrClosed) })
+		}).Member(0)
+	})
+}

@@ -110,7 +110,7 @@ func TestFailedRaftStartLeavesAClient(t *testing.T) {
 			t.Errorf("after request %d the process accepts Raft streams without running Raft", i+1)
 		}
 	}
-	if got := logged.with("level=WARN", "Raft", c.Dir); len(got) != 1 {
+	if got := logged.with("level=WARN", "Raft", filepath.Base(obstacle)); len(got) != 1 {
 		t.Errorf("got warnings %q; want one", got)
 	}
 	if err := os.RemoveAll(obstacle); err != nil {
