@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -154,7 +155,7 @@ func TestMemberWithoutItsSnapshotStops(t *testing.T) {
 	nodetest.Start(t, again)
 	select {
 	case err := <-failed:
-		if !strings.Contains(err.Error(), "the snapshot up to entry") || !strings.Contains(err.Error(), c.Dir) {
+		if !strings.Contains(err.Error(), "the snapshot up to entry") || !strings.Contains(err.Error(), strconv.Quote(c.Dir)) {
 			t.Error(err)
 		}
 	case <-time.After(10 * time.Second):
