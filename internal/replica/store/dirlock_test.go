@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/godistlock/distlock/internal/harness/alloctest"
 	"github.com/godistlock/distlock/internal/harness/testseed"
@@ -45,11 +46,13 @@ func TestDirLockKeepsOthersOut(t *testing.T) {
 // The lock of a process that was killed is free at once.
 func TestDirLockDiesWithItsProcess(t *testing.T) {
 	if dir := os.Getenv("DIRLOCK_CHILD"); dir != "" {
-		if _, err := LockDir(dir); err != nil {
-			fmt.Println(err)
-		}
+		l, err := LockDir(dir)
+		mustDo(t, err)
 		fmt.Println("locked")
-		select {}
+		// The runtime would take an empty select for a deadlock, and end the process too early.
+		time.Sleep(time.Minute)
+		mustDo(t, l.Release())
+		return
 	}
 	dir := t.TempDir()
 	child := exec.Command(os.Args[0], "-test.run=^TestDirLockDiesWithItsProcess$")
