@@ -487,7 +487,14 @@ func TestPeersFile(t *testing.T) {
 		if err := os.WriteFile(file+".new", []byte(text), 0o600); err != nil {
 			t.Error(err)
 		}
-		if err := os.Rename(file+".new", file); err != nil {
+		// Windows refuses to replace the file at a moment at which a process reads it.
+		ctx := testContext(t, 10*time.Second)
+		err := os.Rename(file+".new", file)
+		for err != nil && ctx.Err() == nil {
+			waitABit(ctx)
+			err = os.Rename(file+".new", file)
+		}
+		if err != nil {
 			t.Error(err)
 		}
 	}
