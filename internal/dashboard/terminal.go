@@ -8,8 +8,8 @@ import (
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 )
 
-// AnyURL stands for the address of the dashboard in an advised command, as in the runbook. The
-// handler cannot know the address, because a proxy may change it.
+// AnyURL stands for the address of the dashboard in an advised command. The handler cannot know
+// that address, because a proxy may change it.
 const AnyURL = "$URL"
 
 // Advised is an Overview for a reader whose commands need URL as their argument of that name.

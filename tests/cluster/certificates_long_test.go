@@ -42,7 +42,8 @@ func TestLongExpiredCertificateEndsTheMembership(t *testing.T) {
 	}
 }
 
-// The runbook gives these two ways out.
+// A process that reloads its certificate needs no restart. For the others, the runbook says to stop
+// all.
 func TestLongClusterReturnsAfterAllCertificatesHaveExpired(t *testing.T) {
 	for name, restarts := range map[string]bool{"by a reload": false, "by a restart": true} {
 		runVirtual(t, name, func(t *testing.T) {
