@@ -150,9 +150,9 @@ func (h Handle) parse() (wire.Handle, error) {
 // If ctx ends or the time of Wait is up, Lock returns at once and leaves nothing behind. The error
 // matches the context's error, and also ErrNoQuorum if no leader was known, or else ErrBusy if
 // others had the key. It names the holder shortly before the deadline, or after a cancel, the
-// holder when the wait began. If the process loses its session, the request queues again. So it
-// does if its turn comes while its connection has been closed for 250 ms. One call gives at most
-// one grant, even if a reply is lost or the leader changes.
+// holder when the wait began. If the process loses its session, the request queues again. The same
+// happens if its turn comes after its connection has been closed for 250 ms, because a dead waiter
+// must not block the key. One call gives at most one grant, even if a reply is lost.
 //
 // A context from Lock.Context or Do makes the request nested. If that context already holds key
 // exclusively, Lock returns ErrDeadlock at once. If nested requests wait for each other in a
@@ -273,8 +273,8 @@ func (c *Cluster) enclosing(l *Lock) *session.Grant {
 // holds none of them while it waits. Requests in opposite orders do not deadlock. Others may take
 // the free keys meanwhile, but after 32 such grants the request gets priority.
 //
-// The options apply to all keys. A key named twice counts once, and more than 64
-// keys are ErrLimit. The other errors are those of Lock.
+// The options apply to all keys. A key named twice counts once, and more than 64 keys are ErrLimit.
+// The other errors are those of Lock.
 func (c *Cluster) LockAll(ctx context.Context, keys []string, opts ...LockOption) (*Lock, error) {
 	l, err := c.acquireAll(ctx, keys, false, opts)
 	return tracked(ctx, l), err

@@ -217,9 +217,9 @@ type Config struct {
 	// SessionTTL is the time after which a dead or disconnected process loses its locks. All processes
 	// must have the same value. It is from 2s to 60s; the default is 10s. A process that cannot reach
 	// the cluster gives up its locks after 0.8 SessionTTL. A new cluster grants nothing for one
-	// SessionTTL, its grace period. It skips that on loopback if it is alone, or if all listed
-	// addresses answer and none knows of an earlier cluster. Use at least 5s on machines that may be
-	// paused.
+	// SessionTTL, its grace period. On loopback it usually skips that, because any holder would
+	// have answered there. Use at least 5s on machines that may be paused, so that a short pause costs
+	// no lock.
 	//
 	// The cluster keeps the value from its bootstrap, and a process with another value logs a warning.
 	// Change it with a rolling update. Never shorten it by restarting all processes at once: a

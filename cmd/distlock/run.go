@@ -40,8 +40,8 @@ Options:
   --verbose                      report joining, waiting and giving up
 
 With -n and --at-least, the same crontab line on several machines runs COMMAND once. Choose a time
-above the difference of their clocks, and some seconds below the interval: KEY may stay locked 2 s
-longer, and 20 s longer if run is killed.
+above the difference of their clocks, and some seconds below the interval: KEY may stay locked a
+fifth of SessionTTL longer, and twice SessionTTL longer if run is killed.
 
 SIGTERM, SIGINT and SIGQUIT go to COMMAND and its children, and the lock lasts until all of them
 have ended. SIGHUP, SIGUSR1, SIGUSR2 and SIGWINCH go to COMMAND alone. A signal that the second
