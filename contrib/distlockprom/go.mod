@@ -4,7 +4,7 @@ go 1.25.0
 
 toolchain go1.25.14
 
-require github.com/godistlock/distlock v0.0.0-20261231033854-1e62bee7db7f
+require github.com/godistlock/distlock v0.0.0-20261231053530-4558414ba985
 
 require (
 	github.com/armon/go-metrics v0.4.1 // indirect
