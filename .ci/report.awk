@@ -19,6 +19,9 @@
 	next
 }
 
+# A package whose tests a filter leaves out has checked nothing.
+/^ok .*\[no tests to run\]$/ { print "SKIPPED: no test of " $2 " has run"; next }
+
 $0 != "PASS" { print; fflush() }
 
 # A panic or a timeout has ended these tests.
