@@ -29,6 +29,6 @@ func TestLongAProcessThatIsTooSmallIsNoCandidate(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(65 * time.Second)
-		wantAnswer(t, c.Member(0), "", "2 of 3 voters", "Start another process", "!m3 can become")
+		wantAnswer(t, c.Member(0), "", "2 of 3 voters", "Start m2 again, or another process", "!m3 can become")
 	})
 }
