@@ -222,10 +222,29 @@ func (s *swarm) tryRepair(waiting []*replica, namesGone bool) bool {
 	for _, r := range append(advised, others...) {
 		if s.reform(r, gone...) {
 			s.reformAccepted = true
+			if len(gone) > 0 {
+				s.repeatRefusedFile(r, gone)
+			}
 			return true
 		}
 	}
 	return len(stuck) > 0
+}
+
+// repeatRefusedFile writes the file "reform" again if the log of r asks for that. Reform with names
+// refuses while another member is silent, and each member that restarts after a failed Join is
+// silent for a moment. Only the log has the answer to a file.
+func (s *swarm) repeatRefusedFile(r *replica, gone []string) {
+	const repeats, answersWithin = 3, 3 * time.Second
+	isRefusal := func(l logLine) bool { return strings.Contains(l.String(), "members that do not answer either") }
+	s.w.logs.take() // the answers to earlier files
+	for range repeats {
+		time.Sleep(answersWithin)
+		if !slices.ContainsFunc(s.w.logs.take(), isRefusal) {
+			return
+		}
+		s.reform(r, gone...)
+	}
 }
 
 // advises returns a function that reports whether the last error of a replica contains text. An
