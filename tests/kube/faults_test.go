@@ -48,13 +48,17 @@ const (
 // killProgram kills a program in those of pods in which it runs now.
 func killProgram(program string, pods ...pod) { killProgramAfter(0, program, pods...) }
 
-// killProgramAfter is killProgram with a delay. It spares the processes that start meanwhile.
-func killProgramAfter(delay time.Duration, program string, pods ...pod) {
+// killProgramAfter is killProgram with a delay. It spares the processes that start meanwhile, and
+// reports whether it has killed any.
+func killProgramAfter(delay time.Duration, program string, pods ...pod) (killed bool) {
 	pids := findProgram(program, pods)
 	time.Sleep(delay)
 	for _, pid := range pids {
-		_ = syscall.Kill(pid, syscall.SIGKILL) // it may have ended
+		if syscall.Kill(pid, syscall.SIGKILL) == nil { // it may have ended
+			killed = true
+		}
 	}
+	return killed
 }
 
 // findProgram does not use the status of the pods, which lags behind a restart. It ignores errors,

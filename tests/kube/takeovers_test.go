@@ -65,20 +65,37 @@ func repairCrashLoop(t *testing.T, lifetime, goal time.Duration) {
 	const untilRepair = 45 * time.Second // three crashes, with the kubelet's backoff
 	s := installOnAllNodes(t, 3)
 	old := s.pods()
+	lastCrash := map[int]time.Time{} // by the number of takeovers before it
+	crash := func() {
+		if killProgramAfter(lifetime, shopProgram, old...) {
+			lastCrash[s.record().Takeovers] = time.Now()
+		}
+	}
 	f := s.measure(func() {
 		for began := time.Now(); time.Since(began) < untilRepair; time.Sleep(500 * time.Millisecond) {
-			killProgramAfter(lifetime, shopProgram, old...)
+			crash()
 		}
 		s.kubectl("set resources deployment/shop --limits=memory=512Mi")
 		s.await(witnessTimeout+patience, func() error {
-			killProgramAfter(lifetime, shopProgram, old...)
+			crash()
 			if slices.ContainsFunc(s.pods(), func(p pod) bool { return hasPod(old, p.Name) }) {
 				return errors.New("the update has not replaced all crashing pods")
 			}
 			return nil
 		})
 	})
-	f.wantRecovery(goal, f.firstStart(old))
+	// An old pod that restarts can get a vote in the new cluster, and end that one with its next
+	// crash. The promised time counts from the last failure before a takeover.
+	since := f.firstStart(old)
+	for takeovers := range s.record().Takeovers {
+		if at := lastCrash[takeovers]; at.After(since) {
+			untilCrash := f
+			untilCrash.to = at
+			untilCrash.wantRecovery(goal, since)
+			since = at
+		}
+	}
+	f.wantRecovery(goal, since)
 }
 
 // A new sandbox has another network namespace, so the kernel cannot prove the old process's end.
