@@ -9,12 +9,13 @@ import (
 // connection takes longer than a probe waits in a fast network.
 func TestVirtualARestartBehindSlowConnections(t *testing.T) {
 	const slow = 600 * time.Millisecond
-	// The 15 s of the rule need fast connections. Starved processes also retry slowly, on purpose.
+	// The 15 s of the rule need fast connections. Here the first probes can time out, so the rule's
+	// general limit for a new cluster applies. Starved processes also retry slowly, on purpose.
 	for cause, c := range map[string]struct {
 		slowDown func(*member)
 		limit    time.Duration
 	}{
-		"a proxy":           {func(m *member) { m.w.net.SetDialTime(m.ip, slow) }, 25 * time.Second},
+		"a proxy":           {func(m *member) { m.w.net.SetDialTime(m.ip, slow) }, afterLoss},
 		"starved processes": {func(m *member) { m.overload(slow / 3) }, time.Minute},
 	} {
 		for setup, start := range map[string]func(witnessed){
