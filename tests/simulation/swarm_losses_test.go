@@ -65,7 +65,7 @@ func (s *swarm) restartBesideDeadMachine(step swarmStep) {
 	s.deletePods(voters[:1], false)
 	s.wait(deadVoterGoesWithin)
 	s.crash(voters[1:2], 0)
-	s.keepsPromise(s.replicas, s.settings.ttl+restartSlack)
+	s.keepsPromise(s.replicas, afterARestart)
 }
 
 func (s *swarm) crashMostVotersInOutage(step swarmStep) {
