@@ -44,6 +44,7 @@ func TestVirtualPromisedEvents(t *testing.T) {
 		{"the leader dies in an outage", (*swarm).killLeaderInOutage, withoutLosses(database), 3, 0},
 		{"the leader dies in a long outage", (*swarm).killLeaderInOutage, withoutLosses(withoutPlatform(longWitnessTimeout)), 3, 0},
 		{"a slow witness", (*swarm).slowDownWitness, withoutLosses(database), 3, 0},
+		{"the leader dies beside a slow witness", (*swarm).killLeaderBesideSlowWitness, withoutLosses(database), 3, 0},
 		{"two of seven restart", (*swarm).restartTwoVoters, withoutPlatform(longWitnessTimeout), 7, 0},
 		{"a restart beside a dead machine", (*swarm).restartBesideDeadMachine, kubernetes, 3, 0},
 		{"a read-only account", (*swarm).updateToReadOnlyAccount, database, 3, 0},

@@ -16,8 +16,12 @@ import (
 // nothing happens, or that the next cluster comes early. No other fault may overlap with them.
 
 const (
-	longWitnessTimeout  = 3 * time.Minute
-	slowestHarmlessCall = 4 * time.Second // with the default timeouts
+	longWitnessTimeout = 3 * time.Minute
+	// slowestHarmlessCall is a quarter of the 8 s for which the witness may be away by default. A new
+	// leader needs four calls if its predecessor's last swap lands between its own load and swap.
+	slowestHarmlessCall = 2 * time.Second
+	// slowestCallOfOneLeader applies while the leader stays, which needs only one call for a beat.
+	slowestCallOfOneLeader = 4 * time.Second
 	// restartSlack is what the first grant after a restart in place may take beyond SessionTTL.
 	restartSlack = 2 * time.Second
 )
@@ -156,6 +160,11 @@ func (s *swarm) mustServe(some []*replica, limit time.Duration, why string) {
 func (s *swarm) killLeaderInOutage(step swarmStep) {
 	over := s.beginOutage(step)
 	s.keepServing(s.replicas, time.Now().Add(randomDuration(step.rng, time.Until(over)/2)))
+	s.killLeaderAndServe(step, over)
+}
+
+// killLeaderAndServe checks until over that the survivors of the leader get their locks.
+func (s *swarm) killLeaderAndServe(step swarmStep, over time.Time) {
 	step.whom = theLeader
 	leader := s.choose(step)[0]
 	survivors := without(s.replicas, leader)
@@ -177,17 +186,36 @@ func (s *swarm) someRoundTrips() time.Duration { return 20 * 2 * s.plan.latency 
 // process can prove its witness meanwhile.
 func (s *swarm) slowDownWitness(step swarmStep) {
 	s.awaitCalm()
-	lasts := 5*slowestHarmlessCall + randomDuration(step.rng, 5*slowestHarmlessCall)
+	lasts := 5*slowestCallOfOneLeader + randomDuration(step.rng, 5*slowestCallOfOneLeader)
 	leaders, _ := split(s.replicas, leads)
-	s.setWitness(everyReplica, lasts+servedWithin, witnessCrawls, slowestHarmlessCall)
+	s.setWitness(everyReplica, lasts+servedWithin, witnessCrawls, slowestCallOfOneLeader)
 	s.keepServing(s.replicas, time.Now().Add(lasts))
 	if !leads(leaders[0]) {
 		s.w.errorf("%s has handed the leadership over, although its witness is only slow", leaders[0].name)
 	}
 	if s.platform == deployment {
-		s.finishRenewal(s.beginRenewal(step.rng, leaders[0]))
-		s.keepServing(s.replicas, time.Now().Add(2*slowestHarmlessCall))
+		renewal := s.beginRenewal(step.rng, leaders[0])
+		s.awaitReady(renewal.next)
+		over := s.beginHarmlessSlowness(step)
+		s.finishRenewal(renewal)
+		s.keepServing(s.replicas, over)
 	}
+}
+
+// beginHarmlessSlowness makes each call of the witness nearly as slow as a change of the leader
+// allows. It returns a time by which a lease that is inherited now has run out.
+func (s *swarm) beginHarmlessSlowness(step swarmStep) (over time.Time) {
+	// The lease must come from calls of this speed, and the change may come at any point of a beat.
+	settling := 2*slowestCallOfOneLeader + randomDuration(step.rng, s.beatEvery())
+	over = time.Now().Add(settling + defaultTimeout)
+	s.setWitness(everyReplica, time.Until(over), witnessCrawls, slowestHarmlessCall)
+	s.keepServing(s.replicas, time.Now().Add(settling))
+	return over
+}
+
+func (s *swarm) killLeaderBesideSlowWitness(step swarmStep) {
+	s.awaitCalm()
+	s.killLeaderAndServe(step, s.beginHarmlessSlowness(step))
 }
 
 // updateInOutage begins an update, which stalls until its first process can prove its witness.

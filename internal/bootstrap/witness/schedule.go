@@ -82,10 +82,11 @@ type Limits struct{ Wait, Lifetime time.Duration }
 // A slow server may die, so the wait keeps half of leaseLeft for further attempts, unless the
 // witness needs that time for one call. leaseLeft is 0 without a lease.
 //
-// A call may outlive its wait, and a late acknowledgement still counts. So with W = 20 s, a witness
-// whose calls take 3 to 4 s costs nothing. A dead idle connection costs the leader one wait, which
-// is about one beat. But if calls took over 6 s just before, the wait is so long that grants may
-// pause for a few seconds.
+// A call may outlive its wait, and a late acknowledgement still counts. So with W = 20 s, a leader
+// keeps its lease although calls take 4 s. Its successor may need four calls for its first beat, so
+// it can bear only 2 s. A dead idle connection costs the leader one wait, which is about one beat.
+// But if calls took over 6 s just before, the wait is so long that grants may pause for a few
+// seconds.
 func CallLimits(w, lastTook, leaseLeft time.Duration) Limits {
 	lifetime := min(2*w, maxLifetime)
 	patience := 2 * lastTook
