@@ -6,7 +6,7 @@ toolchain go1.25.14
 
 require (
 	github.com/go-co-op/gocron/v2 v2.23.2
-	github.com/godistlock/distlock v0.0.0-20261231053530-4558414ba985
+	github.com/godistlock/distlock v0.0.0-20261231084857-93f5200e13bf
 	github.com/robfig/cron/v3 v3.0.1
 )
 

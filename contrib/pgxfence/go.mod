@@ -4,7 +4,7 @@ go 1.25.0
 
 toolchain go1.25.14
 
-require github.com/godistlock/distlock v0.0.0-20261231053530-4558414ba985
+require github.com/godistlock/distlock v0.0.0-20261231084857-93f5200e13bf
 
 require (
 	github.com/armon/go-metrics v0.4.1 // indirect
