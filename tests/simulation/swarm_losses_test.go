@@ -83,6 +83,7 @@ func (s *swarm) killMostVoters(step swarmStep) {
 
 // killCrowdedNode kills the node that has most voters, with all its pods.
 func (s *swarm) killCrowdedNode(step swarmStep) {
+	s.ageVoters()
 	voters := s.beginEvent(step)
 	node := s.host(voters[0]).machine
 	if node != s.host(voters[1]).machine {

@@ -80,12 +80,19 @@ func (p *swarmPlan) expectChosenTimeout() {
 	}
 }
 
-// awaitLongTimeout waits until the voters are old enough for the long W.
+// awaitLongTimeout waits until the record has the long W.
 func (s *swarm) awaitLongTimeout() {
 	const limit = longTimeoutAfter + 2*aMoment
 	if !s.waitFor(limit, func() bool { return s.storedRecord().Timeout == longWitnessTimeout }) {
 		s.w.fatalf("W is not long within %s, although docs/guarantees.md promises that", limit)
 	}
+}
+
+// ageVoters waits until the voters are old enough for the long W. Before that, W is short on any
+// machines, so a short takeover would show nothing.
+func (s *swarm) ageVoters() {
+	s.awaitReady(s.replicas...)
+	s.wait(longTimeoutAfter + 2*aMoment)
 }
 
 // longestTimeout returns the longest W that a leader with these settings may write.
@@ -110,6 +117,7 @@ var onOneVoter = swarmFocus{
 }
 
 func (s *swarm) killOnlyVoter(step swarmStep) {
+	s.ageVoters()
 	s.killMachines(step.rng, s.beginEvent(step))
 	s.keepsPromise(s.replicas, defaultTimeout+s.settings.ttl+takeoverSlack)
 }
