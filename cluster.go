@@ -109,7 +109,8 @@ type Cluster struct {
 
 	*cancels // behind a pointer, because a Cluster is comparable
 
-	joined chan struct{} // closed when the process has had a session, and its stored log is open
+	joined   chan struct{} // closed when the process has had a session, and its stored log is open
+	wasReady atomic.Bool   // the process has been able to acquire locks at least once
 
 	draining  atomic.Bool // LeaveWhenDone or LeaveOnSignal has begun the stop
 	stopBegun atomic.Bool
@@ -524,6 +525,7 @@ func (c *Cluster) awaitGrants(ctx context.Context, joining bool) error {
 		outlastsDeadline := !grace.End.IsZero() && (expired || grace.End.After(deadline))
 		switch {
 		case grace.Grants:
+			c.wasReady.Store(true)
 			return nil
 		case joining && outlastsDeadline && c.sessions.Ready():
 			return nil

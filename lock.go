@@ -205,7 +205,7 @@ func (c *Cluster) acquire(ctx context.Context, key string, try bool, opts []Lock
 	if !hasOptions && LockFrom(ctx) == nil {
 		grant, err := c.sessions.AcquireObserved(ctx, key, try, call)
 		if err != nil {
-			return nil, c.explain(err)
+			return nil, c.explainLock(err)
 		}
 		return &Lock{cluster: c, grant: grant}, nil
 	}
@@ -221,6 +221,16 @@ func (c *Cluster) acquire(ctx context.Context, key string, try bool, opts []Lock
 		return nil, err
 	}
 	return &Lock{cluster: c, grant: grant, outer: outer}, nil
+}
+
+// explainLock is explain for a lock call. If the call timed out during startup, it also says how to
+// avoid that: a service that exits on this error restarts the grace period each time it comes back.
+func (c *Cluster) explainLock(err error) error {
+	isStarting := c.node != nil && !c.wasReady.Load()
+	if isStarting && errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, ErrBusy) {
+		return fmt.Errorf("%w; this process is still starting, so call WaitReady before the first lock", c.explain(err))
+	}
+	return c.explain(err)
 }
 
 // explain adds the current cause to an error that matches ErrNoQuorum.
@@ -323,7 +333,7 @@ func (c *Cluster) take(ctx context.Context, r session.Request, wait time.Duratio
 	}
 	grant, err := c.sessions.Lock(ctx, r)
 	if err != nil {
-		return nil, c.explain(err)
+		return nil, c.explainLock(err)
 	}
 	return grant, nil
 }
@@ -384,5 +394,5 @@ func (c *Cluster) Do(ctx context.Context, key string, fn func(ctx context.Contex
 			err = errors.Join(err, lost)
 		}
 	}()
-	return fn(l.Context(ctx), l.Fence())
+	return fn(withLock(l.grant.WorkContext(ctx), l), l.Fence())
 }

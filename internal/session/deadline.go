@@ -117,12 +117,12 @@ func (m *Manager) loseLocked(why string) {
 		m.removeAllLocked()
 	}
 	m.now = max(m.now, m.cfg.Clock.Now())
-	locks := 0
+	var locks []*Grant
 	for _, g := range m.reqs { // close every Done before anything else
 		if g.state == held {
 			m.closeDoneLocked(g, base.ErrSessionLost)
 			if !g.isRecord() {
-				locks++
+				locks = append(locks, g)
 			}
 		}
 	}
@@ -148,12 +148,12 @@ func (m *Manager) loseLocked(why string) {
 	m.nonce = wire.NewUUID()
 	m.renumberLocked(again)
 	level := slog.LevelWarn
-	if locks == 0 {
+	if len(locks) == 0 {
 		level = slog.LevelDebug
 	}
-	m.cfg.Logger.Log(context.Background(), level, "session lost: this process was paused or could not reach the leader, and has lost all its locks; "+
-		"it reconnects by itself; look for overload or a partition, and check the data that it writes without a fence",
-		"locks", locks, "reason", why)
+	m.cfg.Logger.Log(context.Background(), level, "session lost: this process was paused or could not reach the leader, so it can no longer rely on its locks; "+
+		"it reconnects automatically; look for overload or a partition, and check any data written without a fencing token",
+		"locks", len(locks), "keys", listKeysLocked(locks, maxLoggedKeys), "reason", why)
 }
 
 // dropSessionLocked forgets the session and its link.

@@ -95,6 +95,8 @@ type extras struct {
 	postponed     bool          // see grace.go
 	unreachable   bool          // see forgotten.go
 	overtaken     bool          // see overtaken.go
+	working       bool          // see WorkContext
+	overran       bool          // see lost.go
 	unawaited     bool          // see newReturnLocked
 	began         time.Duration // when the request began; set only with beganUnlinked
 	blocker       blocker       // set while the request waits in a queue, or is postponed
@@ -205,6 +207,10 @@ func (g *Grant) Context(parent context.Context) context.Context {
 func (g *Grant) derived() *contexts {
 	g.m.mu.Lock()
 	defer g.m.mu.Unlock()
+	return g.derivedLocked()
+}
+
+func (g *Grant) derivedLocked() *contexts {
 	g.m.checkNowLocked()
 	if g.contexts == nil {
 		g.contexts = &contexts{cause: g.err}
@@ -308,6 +314,7 @@ func (g *Grant) beginRelease() (wake chan struct{}, ended <-chan struct{}, resul
 	}
 	switch {
 	case !g.release: // the grant was lost
+		m.reportOverrunLocked(g)
 		err := g.notHeld("unlock", g.err)
 		if m.closed == nil && g.needsReturn() {
 			r := m.newReturnLocked(g)

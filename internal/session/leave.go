@@ -1,10 +1,8 @@
 package session
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -68,36 +66,23 @@ func (m *Manager) untilDrained(ended error) (idle <-chan struct{}, result error)
 	return m.idle, nil
 }
 
-// maxNamed is how many locks an error of Drain names.
+// maxNamed is how many keys an error of Drain names.
 const maxNamed = 3
 
 // undrainedLocked says what Drain waits for. It names the locks that were requested first, but none
 // of the unmeasured ones, with which jobs coordinate.
 func (m *Manager) undrainedLocked() string {
 	var parts []string
-	var oldest []*Grant
-	n := 0
+	var locks []*Grant
 	for _, g := range m.reqs {
 		if g.isHeld() && !g.isDetached() && g.measured {
-			n++
-			i, _ := slices.BinarySearchFunc(oldest, g.seq, func(o *Grant, seq uint64) int { return cmp.Compare(o.seq, seq) })
-			oldest = slices.Insert(oldest, i, g)
-			oldest = oldest[:min(len(oldest), maxNamed)]
+			locks = append(locks, g)
 		}
 	}
-	if n == 0 && m.held > m.detached {
+	if len(locks) > 0 {
+		parts = append(parts, count(len(locks), "lock was", "locks were")+" still held ("+listKeysLocked(locks, maxNamed)+")")
+	} else if m.held > m.detached {
 		parts = append(parts, "a job had not stopped")
-	}
-	if n > 0 {
-		keys := make([]string, len(oldest))
-		for i, g := range oldest {
-			keys[i] = strconv.Quote(g.key)
-		}
-		names := strings.Join(keys, ", ")
-		if n > len(oldest) {
-			names += fmt.Sprintf(" and %d more", n-len(oldest))
-		}
-		parts = append(parts, count(n, "lock was", "locks were")+" still held ("+names+")")
 	}
 	if m.unlocking > 0 {
 		parts = append(parts, count(m.unlocking, "unlock was", "unlocks were")+" not answered")

@@ -108,7 +108,8 @@ type Manager struct {
 	lostLocks lossCounts
 	tally     tally
 
-	overtakenLog base.Repeats // see overtaken.go
+	overtakenLog base.Repeats      // see overtaken.go
+	overrunLog   base.KeyedRepeats // see lost.go
 
 	refused error // why new requests are refused; nil while they are accepted
 	gone    bool  // the Manager is closed, and the end of its session is committed

@@ -264,6 +264,9 @@ func (m *Manager) closeDoneLocked(g *Grant, why error) {
 		close(g.done)
 	}
 	m.measureHoldLocked(g)
+	if g.extras != nil && g.extras.working {
+		m.reportOverrunLocked(g)
+	}
 	m.clearDeadlineLocked(g)
 	g.state = finishing
 	m.held--

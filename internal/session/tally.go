@@ -112,6 +112,9 @@ func (g *Grant) NoteTimeout() {
 	now := m.cfg.Clock.Now()
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if errors.Is(g.err, base.ErrExpired) { // the call counts as an overrun
+		return
+	}
 	if worked := max(now-g.takenAt, 0); time.Duration(g.queuedMs)*time.Millisecond > worked {
 		m.tally.calls.Interrupted++
 		m.tally.calls.Keys.Add(wire.KeyCalls{Key: []byte(g.key), Interrupted: 1})

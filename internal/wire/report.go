@@ -24,6 +24,8 @@ type Tally struct {
 	Interrupted int `json:",omitempty"`
 	// Overtaken calls were granted, but a guard had admitted a greater fence of the held key.
 	Overtaken int `json:",omitempty"`
+	// Expired calls were granted, but the lock expired before the work finished.
+	Expired int `json:",omitempty"`
 
 	Cluster Spread // from the call to the leader's first answer, unless it waited for a leader
 	Queue   Spread // from that answer to the grant; of granted calls only
@@ -31,7 +33,9 @@ type Tally struct {
 }
 
 // Failed returns the number of calls that have failed.
-func (c *Tally) Failed() int { return c.GaveUp + c.NoAnswer + c.Rejected + c.Interrupted + c.Overtaken }
+func (c *Tally) Failed() int {
+	return c.GaveUp + c.NoAnswer + c.Rejected + c.Interrupted + c.Overtaken + c.Expired
+}
 
 // Add adds o to c.
 func (c *Tally) Add(o *Tally) {
@@ -41,6 +45,7 @@ func (c *Tally) Add(o *Tally) {
 	c.Rejected += o.Rejected
 	c.Interrupted += o.Interrupted
 	c.Overtaken += o.Overtaken
+	c.Expired += o.Expired
 	for i := range c.Cluster {
 		c.Cluster[i] += o.Cluster[i]
 		c.Queue[i] += o.Queue[i]

@@ -211,6 +211,8 @@ func (v *Facts) failing(c *wire.Tally) {
 	cause(c.NoAnswer, "got no answer in time", "The cluster had no leader, or was slower than the callers' timeouts. "+
 		`If this goes on, follow the other findings, or search the logs for "no leader".`)
 	cause(c.Rejected, "met a limit or a deadlock", "The callers' errors name the limit or the keys.")
+	cause(c.Expired, "ran past their lock's expiry", `Search the logs for "lock expired", which names the keys. `+
+		"Raise the TTL or Detached expiry, or find out why the work is slow.")
 	if c.Overtaken > 0 { // its help comes first, because a lock may have two holders
 		causes = append(causes, Number(c.Overtaken)+" held the lock, but a guard had admitted a higher fence")
 		f.Help = overtakenHelp

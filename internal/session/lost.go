@@ -1,0 +1,75 @@
+package session
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/godistlock/distlock/internal/base"
+)
+
+// A critical section that outlives its lock may overlap with the next holder's, so the log has to
+// say which keys to check. Expiry alone is not a problem, because some programs let a lock expire
+// on purpose. It is an overrun only if the work was still going on: Do had not returned, or Unlock
+// came afterwards.
+
+// maxLoggedKeys bounds the keys in one warning.
+const maxLoggedKeys = 10
+
+// WorkContext is Context for work that runs until Finish. If g expires first, the overrun is
+// reported immediately, since hung work would never get to Finish.
+func (g *Grant) WorkContext(parent context.Context) context.Context {
+	return g.beginWork().derive(parent)
+}
+
+func (g *Grant) beginWork() *contexts {
+	g.m.mu.Lock()
+	defer g.m.mu.Unlock()
+	if g.extras != nil { // otherwise g has no expiry
+		g.extras.working = true
+	}
+	return g.derivedLocked()
+}
+
+// reportOverrunLocked is called when g has ended while still in use. If g expired, it logs the keys
+// and counts the call as failed, once.
+func (m *Manager) reportOverrunLocked(g *Grant) {
+	if !errors.Is(g.err, base.ErrExpired) || !g.measured || g.background || g.extrasLocked().overran {
+		return
+	}
+	g.extras.overran = true
+	if g.isTallied() && !g.extras.overtaken { // an overtaken call has already counted as failed
+		m.tally.calls.Expired++
+	}
+	if m.overrunLog.Due(time.Now(), g.key) {
+		m.cfg.Logger.Warn("lock expired: its holder was still working and may overlap with the next one; "+
+			"check any data written without a fencing token, and raise the TTL or Detached expiry",
+			"keys", listKeysLocked([]*Grant{g}, maxLoggedKeys), "fence", g.fence)
+	}
+}
+
+// listKeysLocked sorts grants oldest first, quotes their first limit keys, and counts the rest.
+func listKeysLocked(grants []*Grant, limit int) string {
+	slices.SortFunc(grants, func(a, b *Grant) int { return cmp.Compare(a.seq, b.seq) })
+	var quoted []string
+	omitted := 0
+	for _, g := range grants {
+		for _, key := range g.keysLocked() {
+			if len(quoted) < limit {
+				quoted = append(quoted, strconv.Quote(key))
+			} else {
+				omitted++
+			}
+		}
+	}
+	list := strings.Join(quoted, ", ")
+	if omitted > 0 {
+		list += fmt.Sprintf(" and %d more", omitted)
+	}
+	return list
+}
