@@ -4,7 +4,7 @@
 //   - sqltest and storetest check fences on real servers, which .ci/databases starts.
 //   - deploytest decodes the example manifests into their real types.
 //   - routertest mounts the dashboard in chi, gin and echo.
-//   - jobrecipes compiles and runs the code of docs/jobs.md, docs/locks.md and its README.
+//   - snippets compiles and runs the code of docs/jobs.md, docs/locks.md and its README.
 //   - lockrecipes runs the code of its README with tusd, goose and certmagic.
 //   - switching runs the code of docs/migrating.md with redsync and Redis.
 //   - recipes checks that its README shows the code of its subdirectories.

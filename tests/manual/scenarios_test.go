@@ -30,7 +30,7 @@ func TestEachShownRecipeRunsInAScenario(t *testing.T) {
 			}
 			shown[b.page] = append(shown[b.page], recipe)
 		}
-		if strings.Contains(b.code, ".Defaults =") && !strings.Contains(read(t, "tests/external/jobrecipes/excerpts_test.go"), b.code) {
+		if strings.Contains(b.code, ".Defaults =") && !strings.Contains(read(t, "tests/external/snippets/excerpts_test.go"), b.code) {
 			t.Errorf("%s:%d shows Defaults that no test uses", b.page, b.line)
 		}
 	}

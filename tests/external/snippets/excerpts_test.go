@@ -1,4 +1,4 @@
-package jobrecipes
+package snippets
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package jobrecipes
+package snippets
 
 import (
 	"context"
@@ -6,7 +6,6 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,7 +14,6 @@ import (
 	"github.com/robfig/cron/v3"
 
 	"github.com/godistlock/distlock"
-	"github.com/godistlock/distlock/contrib/gocronlock"
 	"github.com/godistlock/distlock/distlocktest"
 )
 
@@ -24,32 +22,6 @@ func wantErr(t *testing.T, got, want error) {
 	if !errors.Is(got, want) {
 		t.Fatalf("got the error %v; want %v", got, want)
 	}
-}
-
-func join(t *testing.T) (context.Context, *distlock.Cluster) {
-	t.Helper()
-	cluster, err := distlock.Join(distlock.Config{Bind: "127.0.0.1:0"})
-	wantErr(t, err, nil)
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-	t.Cleanup(func() { cancel(); cluster.Close() })
-	return ctx, cluster
-}
-
-func TestFollowerLearnsTheLeadersURL(t *testing.T) {
-	ctx, cluster := join(t)
-	ctx, stop := context.WithCancel(ctx)
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	defer stop()
-	wg.Go(func() {
-		runMailer(ctx, cluster, "http://a", func(ctx context.Context) error { <-ctx.Done(); return nil })
-	})
-	wantErr(t, followMailer(ctx, cluster, func(url string) {
-		if url == "http://a" {
-			stop()
-		}
-	}), nil)
-	wantErr(t, ctx.Err(), context.Canceled)
 }
 
 func TestExportIsRetriedForSixHours(t *testing.T) {
@@ -61,17 +33,6 @@ func TestExportIsRetriedForSixHours(t *testing.T) {
 			t.Errorf("a tick of %v ago asks for a retry: %t", age, isWrapped)
 		}
 	}
-}
-
-func TestLockOutlivesTheCommand(t *testing.T) {
-	ctx, cluster := join(t)
-	handle, err := lockDeployment(ctx, distlock.Config{Bind: "127.0.0.1:0", Peers: []string{cluster.Status().Addr}})
-	wantErr(t, err, nil)
-	short, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
-	defer cancel()
-	wantErr(t, awaitDeployment(short, cluster), context.DeadlineExceeded)
-	wantErr(t, cluster.Release(ctx, handle), nil)
-	wantErr(t, awaitDeployment(ctx, cluster), nil)
 }
 
 func TestParserSkipsOrRepeatsWhenClocksChange(t *testing.T) {
@@ -112,15 +73,5 @@ func TestOrderTellsWhatHasHappened(t *testing.T) {
 		wantStatus(http.StatusInternalServerError, "broken", func(context.Context) error { return io.EOF })
 		wantStatus(http.StatusOK, "finished", func(context.Context) error { c.Cut(0); return nil })
 		wantStatus(http.StatusServiceUnavailable, "cut off", nil)
-	})
-}
-
-func TestADefaultTTLEndsNoRunOfGocron(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := distlocktest.New(t, 1, func(_ int, cfg *distlock.Config) { cfg.Defaults = []distlock.LockOption{distlock.TTL(time.Second)} })
-		run, err := gocronlock.NewLocker(c.Member(0), time.Second).Lock(t.Context(), "report")
-		wantErr(t, err, nil)
-		time.Sleep(time.Minute)
-		wantErr(t, run.Unlock(t.Context()), nil)
 	})
 }

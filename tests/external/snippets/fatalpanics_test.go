@@ -1,3 +1,3 @@
-package jobrecipes
+package snippets
 
 import _ "github.com/godistlock/distlock/internal/harness/fatalpanics"

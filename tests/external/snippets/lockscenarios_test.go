@@ -1,11 +1,10 @@
-package jobrecipes
+package snippets
 
 import (
 	"context"
 	"errors"
 	"fmt"
 	"net/http"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -37,62 +36,6 @@ func TestScenariosOfHandlers(t *testing.T) {
 			})
 		})
 	}
-}
-
-func TestScenariosOfMigrate(t *testing.T) {
-	scenario.Run(t, func(_ *testing.T, s *scenario.Scenario) {
-		s.Key = "migrations"
-		s.Once(0, func(ctx context.Context, p *scenario.Pod, up scenario.Func) error { return migrate(ctx, p.Cluster, up) })
-	})
-}
-
-// The first pod locks the key for a deployment. Each pod must continue, but only after that.
-func TestScenariosOfAwaitDeployment(t *testing.T) {
-	const deployTime = 15 * time.Second
-	scenario.Run(t, func(t *testing.T, s *scenario.Scenario) {
-		s.Key = "deploy"
-		var deploys atomic.Bool
-		var end time.Time // set before locked is closed
-		locked := make(chan struct{})
-		s.Startup(0, func(ctx context.Context, p *scenario.Pod) error {
-			if !deploys.Swap(true) {
-				s.Retry(ctx, func() error {
-					_, err := p.Cluster.Lock(ctx, "deploy", distlock.Detached(deployTime), distlock.Wait(time.Minute))
-					return err
-				})
-				end = time.Now().Add(deployTime)
-				close(locked)
-			}
-			<-locked
-			err := awaitDeployment(ctx, p.Cluster)
-			if err == nil && time.Now().Before(end) {
-				t.Errorf("%s continues %v early", p.Name, time.Until(end))
-			}
-			return err
-		})
-	})
-}
-
-// The command runs in the middle of the event, and its lock must be there afterwards.
-func TestScenariosOfLockDeployment(t *testing.T) {
-	scenario.Run(t, func(t *testing.T, s *scenario.Scenario) {
-		s.Key = "deploy"
-		config := s.Config("command")
-		ctx, cancel := context.WithDeadline(t.Context(), s.Tick.Add(time.Minute))
-		defer cancel()
-		var handle distlock.Handle
-		var command sync.WaitGroup
-		command.Go(func() {
-			scenario.Sleep(ctx, time.Until(s.Tick))
-			s.Retry(ctx, func() (err error) {
-				handle, err = lockDeployment(ctx, config)
-				return err
-			})
-		})
-		s.Play(func(context.Context, *scenario.Pod) {})
-		command.Wait()
-		wantErr(t, s.Leader().Cluster.Release(ctx, handle), nil)
-	})
 }
 
 // Programs skip their work after ErrBusy, so no state of the cluster may cause it for a free key.
