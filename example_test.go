@@ -483,6 +483,10 @@ func ExampleSQLGuard() {
 			return err
 		}
 		defer tx.Rollback()
+		// Without an idle timeout, a hung holder would block its successor.
+		if _, err := tx.ExecContext(ctx, "SET LOCAL idle_in_transaction_session_timeout = '10s'"); err != nil {
+			return err
+		}
 		if err := guard.Admit(ctx, tx, sku, fence); err != nil { // before the first read
 			return err // matches distlock.ErrStaleFence if a newer holder was admitted
 		}

@@ -161,15 +161,23 @@ func order(locker distlock.Locker) http.Handler {
 		ctx := r.Context()
 		lock, err := locker.Lock(ctx, "sku-42", distlock.Wait(15*time.Second)) // outlasts a dead holder
 		if err != nil {
-			log.Print(err) // The error has host names, so do not send it to the client.
+			log.Print(err) // The error contains host names, so don't send it to the client.
 			http.Error(w, "try again later", http.StatusServiceUnavailable)
 			return
 		}
 		defer lock.Unlock(ctx)
-		// Check the stock and deduct here, in distlock.SQLGuard.Tx: see docs/fencing.md.
+		if err := sell(lock.Context(ctx)); err != nil {
+			log.Print(err)
+			http.Error(w, "the order was interrupted", http.StatusInternalServerError)
+			return
+		}
 		fmt.Fprintf(w, "sold under fence %d\n", lock.Fence())
 	})
 }
+
+// sell stands in for the real work, which would update the stock in distlock.SQLGuard.Tx (see
+// docs/fencing.md). ctx is cancelled if the lock is lost.
+func sell(ctx context.Context) error { return context.Cause(ctx) }
 
 func get(url string) error {
 	resp, err := http.Get(url)

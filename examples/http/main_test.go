@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"testing"
 
+	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
 )
 
@@ -30,5 +31,21 @@ func TestCustomersSeeNoReasonOfAFailedOrder(t *testing.T) {
 	order(distlocktest.NewLocker(t)).ServeHTTP(w, httptest.NewRequestWithContext(ended, http.MethodPost, "/order", nil))
 	if w.Code != http.StatusServiceUnavailable || w.Body.String() != "try again later\n" {
 		t.Errorf("%d %q", w.Code, w.Body)
+	}
+}
+
+// losingLocker loses each lock before the handler can use it.
+type losingLocker struct{ *distlocktest.Locker }
+
+func (l losingLocker) Lock(ctx context.Context, key string, opts ...distlock.LockOption) (*distlock.Lock, error) {
+	defer l.Lose()
+	return l.Locker.Lock(ctx, key, opts...)
+}
+
+func TestOrderFailsIfTheLockIsLost(t *testing.T) {
+	w := httptest.NewRecorder()
+	order(losingLocker{distlocktest.NewLocker(t)}).ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/order", nil))
+	if w.Code != http.StatusInternalServerError {
+		t.Errorf("got status %d, want %d", w.Code, http.StatusInternalServerError)
 	}
 }

@@ -39,6 +39,8 @@ type shop struct {
 // example omits lock.Context to show how the fence rejects such a write.
 func (s *shop) order(w http.ResponseWriter, r *http.Request) {
 	ctx := r.Context()
+	// The sku column compares byte for byte, so each row has exactly one key. With a collation that
+	// ignores case or trailing spaces, look up the canonical ID first and lock that.
 	sku := r.PathValue("sku")
 	var fence distlock.Fence
 	if s.mode != none {
@@ -142,6 +144,11 @@ func (s *shop) inTx(ctx context.Context, write func(*sql.Tx) error) error {
 			return err
 		}
 		defer func() { _ = tx.Rollback() }() // does nothing after a Commit
+		if s.guard.Dialect == distlock.Postgres { // a hung holder must not block its successor
+			if _, err := tx.ExecContext(ctx, `SET LOCAL idle_in_transaction_session_timeout = '10s'`); err != nil {
+				return err
+			}
+		}
 		if err := write(tx); err != nil {
 			return err
 		}

@@ -35,18 +35,18 @@ func TestLongFirstProgramIsSafeToDeploy(t *testing.T) {
 	defer other.Close()
 	await(ctx, t, "the program listens", func() bool { return listens(web) })
 
-	_, err = other.Lock(ctx, "stuck")
+	_, err = other.Lock(ctx, "sku-1")
 	must(t, err)
-	if status := order(ctx, web, "stuck"); status != "503 Service Unavailable" {
+	if status := order(ctx, web, "01"); status != "503 Service Unavailable" {
 		t.Fatalf("an order behind a stuck holder: %s", status)
 	}
 
-	held, err := other.Lock(ctx, "busy")
+	held, err := other.Lock(ctx, "sku-2")
 	must(t, err)
 	running := make(chan string, 1)
-	go func() { running <- order(ctx, web, "busy") }()
+	go func() { running <- order(ctx, web, "2") }()
 	await(ctx, t, "the order waits", func() bool {
-		keys, _ := other.Locks(ctx, "busy")
+		keys, _ := other.Locks(ctx, "sku-2")
 		return len(keys) == 1 && len(keys[0].Waiters) == 1
 	})
 	must(t, shop.Process.Signal(syscall.SIGTERM))
@@ -56,8 +56,16 @@ func TestLongFirstProgramIsSafeToDeploy(t *testing.T) {
 		t.Errorf("the order that ran at SIGTERM: %s", status)
 	}
 	must(t, shop.Wait())
-	if _, err := other.TryLock(ctx, "busy"); err != nil {
+	if _, err := other.TryLock(ctx, "sku-2"); err != nil {
 		t.Errorf("the program has taken its vote or its lock with it: %v", err)
+	}
+}
+
+func TestLongReadmeProgramRuns(t *testing.T) {
+	code := strings.Replace(blocksOf(t, "go", "README.md")[0].complete(), "package p", "package main", 1)
+	out, err := exec.CommandContext(t.Context(), buildProgram(t, withFreePorts(t, code))).CombinedOutput()
+	if want := "sold with fencing token"; err != nil || !strings.Contains(string(out), want) {
+		t.Errorf("got output %q and error %v, want %q and no error", out, err, want)
 	}
 }
 
@@ -73,8 +81,8 @@ func buildProgram(t *testing.T, code string) string {
 }
 
 // order returns the status of the answer, or the error.
-func order(ctx context.Context, addr, sku string) string {
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+addr+"/orders/"+sku, nil)
+func order(ctx context.Context, addr, id string) string {
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+addr+"/orders/"+id, nil)
 	if err != nil {
 		return err.Error()
 	}

@@ -15,9 +15,10 @@ import (
 // clientTimeout is how long a customer waits for an answer.
 const clientTimeout = 25 * time.Second
 
-// Handler plays the event while customers POST /order to each pod, with the path value "sku". It
-// checks that each order is sold or its customer is told in time, that no deadline interrupts a
-// sale, and that the service sells whenever it can. It returns the number of confirmed orders.
+// Handler plays the event while customers POST /order to each pod, with the path values "sku" and
+// "id". It checks that each order is sold or its customer is told in time, that no deadline
+// interrupts a sale, and that the service sells whenever it can. It returns the number of confirmed
+// orders.
 //
 // The handlers that we show have only a comment in place of their work, so the Locker that
 // newHandler gets adds a sale to each grant.
@@ -64,6 +65,7 @@ func (s *shop) order(p *Pod) {
 	defer cancel()
 	answer, request := httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, http.MethodPost, "/order", nil)
 	request.SetPathValue("sku", "sku-42")
+	request.SetPathValue("id", "42")
 	wasReady, begunBefore := p.Cluster.Status().Ready, s.begun.Load()
 	locker := &sellingLocker{Locker: p.Cluster, shop: s, pod: p}
 	s.newHandler(locker).ServeHTTP(answer, request)

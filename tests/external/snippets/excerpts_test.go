@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log" //nolint:depguard // a recipe is code of the application
 	"net/http"
+	"strconv"
 	"time"
 
 	"github.com/godistlock/distlock"
@@ -23,29 +24,46 @@ func cronOfReadme(ctx context.Context, cluster *distlock.Cluster, report func(co
 
 func handlerOfGettingStarted(cluster distlock.Locker) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
+		id, err := strconv.Atoi(r.PathValue("id"))
+		if err != nil {
+			http.NotFound(w, r)
+			return
+		}
+		key := fmt.Sprintf("sku-%d", id) // "42" and "042" must be the same lock
 		var sold distlock.Fence
-		err := cluster.Do(r.Context(), r.PathValue("sku"), func(ctx context.Context, fence distlock.Fence) error {
-			sold = fence // sell here: no other process holds this key now
+		err = cluster.Do(r.Context(), key, func(ctx context.Context, fence distlock.Fence) error {
+			sold = fence // Sell here, using ctx: it is cancelled if the lock is lost.
 			return nil
 		}, distlock.Wait(5*time.Second))
 		if err != nil {
-			log.Print(err) // The error has host names, so do not send it to the client.
+			log.Print(err) // The error contains host names, so don't send it to the client.
 			http.Error(w, "try again later", http.StatusServiceUnavailable)
 			return
 		}
-		fmt.Fprintln(w, "sold with fence", sold) // only now: Do also fails if the lock was lost
+		fmt.Fprintln(w, "sold with fence", sold) // not earlier: Do fails if the lock was lost
 	}
 }
 
 func firstLock(ctx context.Context, cluster distlock.Locker, work func(context.Context) error) error {
 	lock, err := cluster.Lock(ctx, "sku-42", distlock.Wait(5*time.Second))
 	if err != nil {
-		return err // names the holder, and says how many requests were ahead
+		return err // names the holder and your position in the queue
 	}
 	defer lock.Unlock(ctx)
-	return work(lock.Context(ctx)) // this context ends if the lock is lost
+	return work(lock.Context(ctx)) // cancelled if the lock is lost
 }
 
 func recommendedDefaults(_ int, cfg *distlock.Config) {
 	cfg.Defaults = []distlock.LockOption{distlock.Caller()}
 }
+
+func placeOrder(ctx context.Context, locker distlock.Locker) error {
+	lock, err := locker.Lock(ctx, "sku-42", distlock.Wait(15*time.Second))
+	if err != nil {
+		return err
+	}
+	defer lock.Unlock(ctx)
+	return sell(lock.Context(ctx), lock.Fence()) // the context is cancelled if the lock is lost
+}
+
+func sell(ctx context.Context, _ distlock.Fence) error { return ctx.Err() }

@@ -20,7 +20,16 @@ func TestScenariosOfHandlers(t *testing.T) {
 	for name, newHandler := range map[string]func(distlock.Locker) http.HandlerFunc{
 		"getting started": handlerOfGettingStarted,
 		"order": func(locks distlock.Locker) http.HandlerFunc {
-			return func(w http.ResponseWriter, r *http.Request) { order(w, r, locks, sell) }
+			return func(w http.ResponseWriter, r *http.Request) {
+				order(w, r, locks, func(ctx context.Context, _ int) error { return sell(ctx) })
+			}
+		},
+		"README": func(locks distlock.Locker) http.HandlerFunc {
+			return func(w http.ResponseWriter, r *http.Request) {
+				if placeOrder(r.Context(), locks) != nil {
+					w.WriteHeader(http.StatusServiceUnavailable)
+				}
+			}
 		},
 		"first lock": func(locks distlock.Locker) http.HandlerFunc {
 			return func(w http.ResponseWriter, r *http.Request) {

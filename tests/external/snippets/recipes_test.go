@@ -1,14 +1,21 @@
-// Package snippets tests the code of docs/jobs.md, docs/locks.md and README.md. tests/manual
-// checks that the pages show exactly this code.
+// Package snippets tests the code shown in the README and the manual. tests/manual checks that the
+// pages match it exactly.
 package snippets
 
 import (
 	"context"
 	"errors"
+	"fmt"
 	"hash/crc32"
 	"log" //nolint:depguard // a recipe is code of the application
+	"log/slog"
 	"net/http"
+	"strconv"
 	"time"
+
+	"github.com/rs/zerolog"
+	"go.uber.org/zap"
+	"go.uber.org/zap/exp/zapslog"
 
 	"github.com/godistlock/distlock"
 )
@@ -44,14 +51,20 @@ func runOrders(ctx context.Context, cluster *distlock.Cluster, consume func(ctx 
 // shardOf gives the same result in every process. hash/maphash would not.
 func shardOf(customer string) int { return int(crc32.ChecksumIEEE([]byte(customer)) % shards) }
 
-func order(w http.ResponseWriter, r *http.Request, locks distlock.Locker, sell func(context.Context) error) {
+func order(w http.ResponseWriter, r *http.Request, locks distlock.Locker, sell func(ctx context.Context, id int) error) {
+	id, err := strconv.Atoi(r.PathValue("id"))
+	if err != nil {
+		http.NotFound(w, r)
+		return
+	}
+	key := fmt.Sprintf("sku-%d", id) // "42" and "042" must be the same lock
 	began := false
-	err := locks.Do(r.Context(), r.PathValue("sku"), func(ctx context.Context, _ distlock.Fence) error {
+	err = locks.Do(r.Context(), key, func(ctx context.Context, _ distlock.Fence) error {
 		began = true
-		return sell(ctx)
+		return sell(ctx, id)
 	}, distlock.Wait(2*time.Second), distlock.AsyncUnlock())
 	if err != nil {
-		log.Print(err) // The error has host names, so do not send it to the client.
+		log.Print(err) // The error contains host names, so don't send it to the client.
 		w.WriteHeader(statusOf(err, began))
 	}
 }
@@ -59,11 +72,38 @@ func order(w http.ResponseWriter, r *http.Request, locks distlock.Locker, sell f
 func statusOf(err error, began bool) int {
 	switch {
 	case !began && errors.Is(err, distlock.ErrBusy):
-		return http.StatusConflict // 409: others had the key, and nothing was sold
+		return http.StatusConflict // 409: the key was busy; nothing was sold
 	case !began:
-		return http.StatusServiceUnavailable // 503: no lock was to be had, and nothing was sold
+		return http.StatusServiceUnavailable // 503: locks are unavailable; nothing was sold
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, distlock.ErrNotHeld):
-		return http.StatusGatewayTimeout // 504: the sale was interrupted, and may be half done
+		return http.StatusGatewayTimeout // 504: the sale was interrupted and may be half done
 	}
 	return http.StatusInternalServerError
+}
+
+func runService(ctx context.Context, cfg distlock.Config, serve func(context.Context, distlock.Locker) error) error {
+	cluster, err := distlock.JoinContext(ctx, cfg) // Join, but cancellable
+	if err != nil {
+		return err
+	}
+	ctx, shutDown := context.WithCancel(ctx)
+	defer shutDown()
+	go func() {
+		<-cluster.Done() // a stopped Cluster never restarts, so the process has to
+		shutDown()
+	}()
+
+	err = serve(ctx, cluster) // returns after ctx is cancelled and in-flight work has finished
+
+	leaveCtx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	defer cancel()
+	return errors.Join(err, cluster.Leave(leaveCtx))
+}
+
+func logToZap(cfg *distlock.Config, logger *zap.Logger) {
+	cfg.Logger = slog.New(zapslog.NewHandler(logger.Core()))
+}
+
+func logToZerolog(cfg *distlock.Config, logger zerolog.Logger) {
+	cfg.Logger = slog.New(zerolog.NewSlogHandler(logger))
 }

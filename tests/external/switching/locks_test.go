@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/go-redsync/redsync/v4"
@@ -18,10 +19,13 @@ import (
 	"github.com/godistlock/distlock/internal/harness/rollout"
 )
 
-// doFunc is the type of doWithBoth.
-type doFunc func(context.Context, *redsync.Mutex, distlock.Locker, func(context.Context) error) error
+// newExpiry is a quarter more than the default expiry of redsync.
+const newExpiry = 10 * time.Second
 
-func doWithOld(ctx context.Context, old *redsync.Mutex, _ distlock.Locker, work func(context.Context) error) error {
+// doFunc is the type of doWithBoth.
+type doFunc func(context.Context, *redsync.Mutex, distlock.Locker, time.Duration, func(context.Context) error) error
+
+func doWithOld(ctx context.Context, old *redsync.Mutex, _ distlock.Locker, _ time.Duration, work func(context.Context) error) error {
 	if err := old.LockContext(ctx); err != nil {
 		return err
 	}
@@ -29,13 +33,13 @@ func doWithOld(ctx context.Context, old *redsync.Mutex, _ distlock.Locker, work 
 	return work(ctx)
 }
 
-func doWithNew(ctx context.Context, old *redsync.Mutex, cluster distlock.Locker, work func(context.Context) error) error {
-	return cluster.Do(ctx, old.Name(), func(ctx context.Context, _ distlock.Fence) error { return work(ctx) })
+func doWithNew(ctx context.Context, old *redsync.Mutex, cluster distlock.Locker, expiry time.Duration, work func(context.Context) error) error {
+	return cluster.Do(ctx, old.Name(), func(ctx context.Context, _ distlock.Fence) error { return work(ctx) }, distlock.Detached(expiry))
 }
 
 // doUnchecked takes the new lock while it holds the old one, and does not check the old one again.
-func doUnchecked(ctx context.Context, old *redsync.Mutex, cluster distlock.Locker, work func(context.Context) error) error {
-	return doWithOld(ctx, old, cluster, func(ctx context.Context) error { return doWithNew(ctx, old, cluster, work) })
+func doUnchecked(ctx context.Context, old *redsync.Mutex, cluster distlock.Locker, expiry time.Duration, work func(context.Context) error) error {
+	return doWithOld(ctx, old, cluster, expiry, func(ctx context.Context) error { return doWithNew(ctx, old, cluster, expiry, work) })
 }
 
 func workFor(p *rollout.Pod, d time.Duration) func(context.Context) error {
@@ -50,7 +54,7 @@ func workFor(p *rollout.Pod, d time.Duration) func(context.Context) error {
 func (s *store) orders(ctx context.Context, p *rollout.Pod) {
 	do := [...]doFunc{rollout.Before: doWithOld, rollout.Joined: doWithOld, rollout.Both: doWithBoth, rollout.Dropped: doWithNew}[p.Step]
 	for ctx.Err() == nil {
-		do(ctx, s.redsync(p).NewMutex(s.key), p.Cluster, workFor(p, time.Second)) // may fail
+		do(ctx, s.redsync(p).NewMutex(s.key), p.Cluster, newExpiry, workFor(p, time.Second)) // may fail
 		time.Sleep(300 * time.Millisecond)
 	}
 }
@@ -91,7 +95,7 @@ func TestWaitOutlastsRedisAfterTheLeaderCrashes(t *testing.T) {
 				next, old, leader := f.Add(rollout.Both), f.Add(rollout.Joined), f.Leader()
 				request := func(p *rollout.Pod, do doFunc) <-chan error {
 					mutex, result := s.redsync(p).NewMutex(s.key, redsync.WithTries(math.MaxInt)), make(chan error, 1)
-					go func() { result <- do(t.Context(), mutex, p.Cluster, workFor(p, 7500*time.Millisecond)) }()
+					go func() { result <- do(t.Context(), mutex, p.Cluster, newExpiry, workFor(p, 7500*time.Millisecond)) }()
 					return result
 				}
 				first := request(leader, c.do)
@@ -108,6 +112,20 @@ func TestWaitOutlastsRedisAfterTheLeaderCrashes(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A process on update 3 ignores Redis, so only the new lock can keep it out.
+func TestUpdateTwoProtectsWorkThatIgnoresItsContext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := distlocktest.New(t, 3)
+		old := redsync.New(new(fakeRedis)).NewMutex("k", redsync.WithExpiry(time.Minute))
+		err := doWithBoth(t.Context(), old, c.Member(0), time.Minute, func(context.Context) error {
+			c.Cut(0)
+			_, err := c.Member(1).Lock(t.Context(), "k", distlock.Wait(30*time.Second))
+			return err
+		})
+		wantErr(t, err, distlock.ErrBusy)
+	})
 }
 
 // slowLocker calls wait before each Do.
@@ -134,7 +152,7 @@ func TestRealExpiryIsNoticed(t *testing.T) {
 		cfg.Peers = nil // so there is no grace period
 	}).Member(0)
 	locker := slowLocker{cluster, func() { wantErr(t, other.Lock(), nil) }}
-	err := doWithBoth(t.Context(), mutex(500*time.Millisecond), locker, func(context.Context) error {
+	err := doWithBoth(t.Context(), mutex(500*time.Millisecond), locker, time.Hour, func(context.Context) error {
 		return errors.New("the work runs beside the other holder")
 	})
 	if !errors.As(err, new(*redsync.ErrTaken)) {

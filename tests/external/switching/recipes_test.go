@@ -13,17 +13,17 @@ import (
 	"github.com/godistlock/distlock"
 )
 
-func doWithBoth(ctx context.Context, old *redsync.Mutex, cluster distlock.Locker, work func(context.Context) error) error {
+func doWithBoth(ctx context.Context, old *redsync.Mutex, cluster distlock.Locker, expiry time.Duration, work func(context.Context) error) error {
 	if err := old.LockContext(ctx); err != nil {
 		return err
 	}
 	defer old.UnlockContext(context.WithoutCancel(ctx))
 	return cluster.Do(ctx, old.Name(), func(ctx context.Context, _ distlock.Fence) error {
 		if ok, err := old.ExtendContext(ctx); !ok {
-			return fmt.Errorf("the lock in Redis may have expired: %w", err)
+			return fmt.Errorf("the Redis lock may have expired: %w", err)
 		}
 		return work(ctx)
-	}, distlock.Wait(15*time.Second)) // outlasts a crashed holder
+	}, distlock.Detached(expiry), distlock.Wait(15*time.Second))
 }
 
 type cronJob = func(ctx context.Context, tick time.Time) error

@@ -21,7 +21,7 @@ func TestScenariosOfDoWithBoth(t *testing.T) {
 			return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				// The scenario sells before the recipe checks the old lock, so that must outlast the wait.
 				old := rs.NewMutex("sku-42", redsync.WithExpiry(time.Minute))
-				if doWithBoth(r.Context(), old, locks, context.Context.Err) != nil {
+				if doWithBoth(r.Context(), old, locks, newExpiry, context.Context.Err) != nil {
 					w.WriteHeader(http.StatusServiceUnavailable)
 				}
 			})
