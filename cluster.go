@@ -20,25 +20,25 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Join finds the other processes by gossip, and joins their cluster or bootstraps a new one. It
-// blocks until this process can take locks: a leader is known, and the process has a session.
-// A new cluster first waits for one SessionTTL. If that grace period ends after cfg.JoinTimeout,
-// Join returns early without an error, and lock calls wait.
+// Join discovers the other processes by gossip and joins their cluster, or bootstraps a new one. It
+// blocks until this process can acquire locks, which requires a leader and a session. A new cluster
+// first waits out a grace period of one SessionTTL. If that would run past cfg.JoinTimeout, Join
+// returns early without an error and lock calls wait instead.
 //
-// [Start] is the usual choice. Join suits a short program that can do nothing without locks.
+// Use [Start] if the service must answer probes while it is joining.
 //
 // After cfg.JoinTimeout, Join returns an error that matches ErrNoQuorum and
-// context.DeadlineExceeded. The error lists the processes that were seen and that were missing.
-// Other errors match ErrInvalid if cfg is invalid, and ErrNameTaken if the name is in use. If the
-// process is a member when Join fails, it first leaves the cluster. That takes up to about three
-// seconds, or about eight if it has a vote to hand over.
+// context.DeadlineExceeded and lists the processes it did and did not find. It returns ErrInvalid
+// if cfg is invalid, and ErrNameTaken if the name is in use. If Join fails after becoming a member,
+// it leaves the cluster before returning, which takes up to about three seconds, or eight for a
+// voter.
 //
-// On a loopback address without Secret or TLS, every local user of the machine is a member, and can
-// take and force all locks. Set Config.Secret if the machine has other users.
+// On a loopback address without Secret or TLS, any local user can join and acquire or force-unlock
+// any lock. Set Config.Secret on shared machines.
 func Join(cfg Config) (*Cluster, error) { return JoinContext(context.Background(), cfg) }
 
-// JoinContext is like Join, but also fails when ctx ends. After JoinContext has returned, ctx has
-// no effect on the Cluster.
+// JoinContext is like Join, but gives up when ctx is done. Once it returns, ctx has no effect on
+// the Cluster.
 func JoinContext(ctx context.Context, cfg Config) (*Cluster, error) {
 	if simulated := node.Reveal(&cfg).Join; simulated != nil {
 		return simulated(ctx, cfg)
@@ -46,20 +46,20 @@ func JoinContext(ctx context.Context, cfg Config) (*Cluster, error) {
 	return join(ctx, cfg, machine())
 }
 
-// Start opens the port and the DataDir and returns. The process joins in the background, for as
-// long as that takes: JoinTimeout does not apply. Until then lock calls, reads and jobs wait, and
-// Status, Metrics, Handler, Reform, Leave and Close work. If the context of a waiting call ends,
-// its error matches ErrNoQuorum and says what the process waits for.
+// Start is like [Join], but returns once the port and DataDir are open, so that a service can
+// answer probes while joining. The process joins in the background, ignoring JoinTimeout. In the
+// meantime, lock calls, reads and jobs block, while Status, Metrics, Handler, Reform, Leave and
+// Close work normally. If a blocked call's context is done, its error matches ErrNoQuorum and
+// explains what the process is waiting for.
 //
-// Start is the usual way to start, and [Cluster.LeaveWhenDone] the usual way to stop.
+// Call [Cluster.WaitReady] before acquiring a lock during startup. A service that times out and
+// exits instead can restart the cluster's grace period indefinitely.
 //
-// Start fails if cfg is invalid (ErrInvalid), or if it cannot open the port or the DataDir. A later
-// permanent failure, such as ErrNameTaken or a damaged log, closes Done, and Err returns it.
+// Start fails if cfg is invalid (ErrInvalid) or the port or DataDir cannot be opened. A permanent
+// failure later on, such as ErrNameTaken or a corrupt log, closes Done and is returned by Err.
 //
-// Start waits for the network if it needs that to find its own address; see Config.Advertise.
-//
-// Join is Start and WaitReady within JoinTimeout, except that Join returns no error if only the
-// grace period remains. Its note on loopback addresses applies to Start too.
+// Start blocks if it needs the network to determine its own address; see Config.Advertise. Join's
+// warning about loopback addresses also applies.
 func Start(cfg Config) (*Cluster, error) {
 	if simulated := node.Reveal(&cfg).Start; simulated != nil {
 		return simulated(cfg)
@@ -67,11 +67,11 @@ func Start(cfg Config) (*Cluster, error) {
 	return start(context.Background(), cfg, machine())
 }
 
-// WaitReady blocks until this process can take locks. If ctx ends first, the error matches the
-// context's error and says what is missing, and joining continues. The error also matches
-// ErrNoQuorum if a leader is missing.
+// WaitReady blocks until this process can acquire locks. If ctx is done first, joining continues,
+// and the error matches the context's error and explains what is missing. It also matches
+// ErrNoQuorum if there is no leader.
 //
-// WaitReady may be called at any time, and blocks again while the process has lost its leader. It
+// WaitReady can be called at any time, and blocks again whenever the process has no leader. It
 // returns ErrLeaving during Leave, and the result of Err if the Cluster stops.
 func (c *Cluster) WaitReady(ctx context.Context) error {
 	err := c.awaitReady(ctx, false)
@@ -87,9 +87,9 @@ func (c *Cluster) WaitReady(ctx context.Context) error {
 	return nil
 }
 
-// Cluster is this process's membership in a lock cluster. It implements Locker and is safe for
-// concurrent use. After Close or Leave, all methods except Status, Metrics, Done, Err and Close
-// return ErrClosed at once.
+// Cluster represents this process's membership in a lock cluster. It implements Locker and is safe
+// for concurrent use. After Close or Leave, every method except Status, Metrics, Done, Err and
+// Close immediately returns ErrClosed.
 type Cluster struct {
 	settings    *settings.Settings
 	defaults    *lockOptions // nil without Config.Defaults
@@ -133,12 +133,13 @@ type cancels struct {
 // Done returns a channel that is closed when the Cluster has stopped, for any reason.
 func (c *Cluster) Done() <-chan struct{} { return c.done }
 
-// Err returns why the Cluster has stopped, or nil while it runs. The error matches ErrClosed.
+// Err returns nil while the Cluster is running, and afterwards an error that matches ErrClosed and
+// explains why it stopped.
 //
-// A panic on one of the Cluster's goroutines stops the Cluster, and not the program. The error then
-// has the panic and its stack. That includes a panic of Config.Discover or of the log handler, but
-// not one of a job, of a function of LeaveWhenDone, or inside Raft's or memberlist's own code. The
-// errors of other calls name the panic without the stack.
+// A panic in one of the Cluster's goroutines stops the Cluster rather than the program, and Err
+// includes the panic and its stack trace. This covers Config.Discover and the log handler, but not
+// jobs, functions passed to LeaveWhenDone, or Raft and memberlist themselves. Other calls report
+// the panic without the stack trace.
 func (c *Cluster) Err() error { return base.WithStack(c.stopped()) }
 
 // stopped is Err without the stack of a panic, for answers that may leave the process.
@@ -163,20 +164,21 @@ func (c *Cluster) usable() error {
 
 func (c *Cluster) isLeaving() bool { return c.leaving.Err() != nil }
 
-// Reform lets the running processes start a new cluster without the missing ones. The caller
-// guarantees that the members named in gone have stopped, and that they stay stopped or reachable
-// until the first grant. An empty list means all members that do not answer. If one of them still
-// runs, for example behind a partition, two processes can hold the same lock.
+// Reform lets the running processes start a new cluster without the missing ones. The caller must
+// ensure that the members named in gone have stopped, and that they remain stopped or reachable
+// until the first grant. An empty list means every unresponsive member. If one is still running,
+// for example behind a partition, two processes can hold the same lock.
 //
-// After a lost majority, the remaining members discard the cluster and its locks. They bootstrap a
-// new one, even if they are fewer than Config.Expect. Reform does the same before the first
-// cluster, and it frees a new cluster that waits for silent addresses. The new cluster waits for no
-// address that does not answer. It still waits for its grace period, and while a process of another
-// cluster answers. Reform returns an error if the cluster has a leader and waits for no address.
+// After quorum loss, the remaining members discard the cluster and its locks and bootstrap a new
+// one, even if there are fewer than Config.Expect. Reform also works before the first cluster has
+// formed, and unblocks a new cluster that is waiting on unreachable addresses. The new cluster
+// ignores such addresses, but still waits out its grace period, and waits as long as a process from
+// another cluster responds. Reform returns an error if the cluster has a leader and is not waiting
+// on any address.
 //
-// Processes with a DataDir keep a copy of the old log in it, in the folder "given-up-" and the ID
-// of the cluster. Empty the DataDirs of missing voters before you start them again. Otherwise they
-// resume the old cluster if they reach no process of the new one.
+// Processes with a DataDir keep a copy of the old log in a subdirectory named "given-up-" followed
+// by the cluster ID. Empty the missing voters' DataDirs before restarting them, or they will resume
+// the old cluster if they cannot reach the new one.
 //
 // To call Reform in a process that cannot join, use Start instead of Join, or see Config.DataDir.
 func (c *Cluster) Reform(ctx context.Context, gone ...string) (err error) {

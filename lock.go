@@ -12,25 +12,26 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Locker has the methods of *Cluster that take locks. Adding a method is a breaking change.
+// Locker is the subset of *Cluster's methods that acquire locks. Adding a method is a breaking
+// change.
 //
-// In a unit test, use distlocktest.NewLocker. A mock cannot make a working [Lock].
+// In unit tests, use distlocktest.NewLocker; a mock cannot create a working [Lock].
 type Locker interface {
-	// Lock waits until key is granted or ctx ends. See [Cluster.Lock].
+	// Lock blocks until key is acquired or ctx is done. See [Cluster.Lock].
 	Lock(ctx context.Context, key string, opts ...LockOption) (*Lock, error)
-	// TryLock fails with ErrBusy where Lock would wait for others. See [Cluster.TryLock].
+	// TryLock returns ErrBusy instead of waiting for a busy key. See [Cluster.TryLock].
 	TryLock(ctx context.Context, key string, opts ...LockOption) (*Lock, error)
-	// LockAll takes all keys with one fence, or none. See [Cluster.LockAll].
+	// LockAll acquires all keys atomically. See [Cluster.LockAll].
 	LockAll(ctx context.Context, keys []string, opts ...LockOption) (*Lock, error)
-	// Do calls fn while it holds key. See [Cluster.Do].
+	// Do calls fn while holding key. See [Cluster.Do].
 	Do(ctx context.Context, key string, fn func(ctx context.Context, fence Fence) error, opts ...LockOption) error
 }
 
 var _ Locker = (*Cluster)(nil)
 
-// Lock is one grant. It is safe for concurrent use.
+// Lock is an acquired lock. It is safe for concurrent use.
 //
-// Only a lock call makes a Lock, and the methods of a nil or empty one panic. A test gets real ones
+// A Lock must come from a lock call; methods on a nil or zero Lock panic. Tests can get real Locks
 // without a cluster from distlocktest.NewLocker.
 type Lock struct {
 	cluster *Cluster
@@ -68,47 +69,49 @@ func (l *Lock) Keys() []string {
 	return grant.Keys()
 }
 
-// Mode returns the kind of the lock. It is SharedMode after Downgrade.
+// Mode returns the lock's mode, which is SharedMode after Downgrade.
 func (l *Lock) Mode() Mode { return modes[l.granted().Mode()] }
 
-// Fence returns the lock's fencing token, which is greater than those of all earlier grants in the
-// cluster. Pass it to the protected resource, and let the resource reject smaller fences (see
-// Guard). Nothing else protects against a holder that was paused until its lock expired.
+// Fence returns the lock's fencing token, which is greater than any token the cluster issued before
+// it. Pass it to the protected resource and have the resource reject lower tokens (see Guard). This
+// is the only protection against a holder that is paused past its lock's expiry.
 func (l *Lock) Fence() Fence { return Fence(l.granted().Fence()) }
 
-// Done returns a channel that is closed when the caller can no longer rely on the lock. It is
-// closed before the next holder is granted the key, if this process is not paused and the rates of
-// the clocks differ by less than a fifth.
+// Done returns a channel that is closed when the caller can no longer rely on the lock. It closes
+// before the next holder acquires the key, provided that this process is not paused and clock rates
+// differ by less than 20%.
 func (l *Lock) Done() <-chan struct{} { return l.granted().Done() }
 
-// Err returns nil until Done is closed. Then it returns an error that matches ErrUnlocked,
-// ErrExpired, ErrForced, ErrMoved, ErrSessionLost or ErrClosed.
+// Err returns nil until Done is closed, and then an error matching ErrUnlocked, ErrExpired,
+// ErrForced, ErrMoved, ErrSessionLost or ErrClosed.
 func (l *Lock) Err() error { return l.granted().Err() }
 
-// Context returns a context that ends with parent, and with l before the next holder is granted the
-// key. Its cause is then l.Err(), or ErrLeaving if Leave is about to take l away. Locks that are
-// taken with it count as nested (see Cluster.Lock), and FenceFrom returns l's fence. It costs no
-// goroutine, and memory until it ends. The methods of parent must not call this package.
+// Context returns a child of parent that is cancelled when l is unlocked or lost, before the next
+// holder acquires the key. The cause is l.Err(), or ErrLeaving if Leave is about to release l.
+// Locks acquired with this context are nested (see Cluster.Lock), and FenceFrom returns l's token.
+//
+// Context starts no goroutine, but retains memory until cancellation. The methods of parent must
+// not call into this package.
 func (l *Lock) Context(parent context.Context) context.Context {
 	return withLock(l.granted().Context(parent), l)
 }
 
-// Unlock closes Done, sends the release, and blocks until the release is committed. ctx limits only
-// the wait: if ctx ends, Unlock returns its error and the release continues. A later Unlock waits
-// for the same release. After a successful Unlock, further calls return nil, so you can defer
-// Unlock and also call it early. With the option AsyncUnlock, it does not block.
+// Unlock closes Done, releases the lock, and blocks until the release is committed, unless
+// AsyncUnlock is set. If ctx is done first, Unlock returns its error and the release continues in
+// the background; calling Unlock again waits for the same release. Once Unlock has succeeded,
+// further calls return nil, so it is safe to both defer it and call it early.
 //
-// If the lock was lost, the error matches ErrNotHeld and the reason that Err returns. A Detached
-// lock may stay locked in the cluster after ErrExpired or ErrSessionLost. Unlock then releases it
-// in the background, unless another process has adopted it.
+// If the lock was lost, the error matches both ErrNotHeld and the result of Err. A Detached lock
+// may still be locked in the cluster after ErrExpired or ErrSessionLost, in which case Unlock
+// releases it in the background unless another process has adopted it.
 func (l *Lock) Unlock(ctx context.Context) error { return l.granted().Release(ctx) }
 
-// Extend makes the lock expire ttl from now, even if it had no TTL. ttl is more than zero and at
-// most 30 days. If the lock was lost, the error matches ErrNotHeld and the reason that Err returns.
+// Extend resets the lock's expiry to ttl from now, even if it had no TTL. ttl must be positive and
+// at most 30 days. If the lock was lost, the error matches both ErrNotHeld and the result of Err.
 //
-// For a Detached lock, Extend blocks until the new time is committed or ctx ends. A call that timed
-// out may still be committed later, and so shorten the lock. Until the commit, Done follows the
-// earlier of the two times. Other locks have a local timer, so Extend returns at once.
+// For a Detached lock, Extend blocks until the new expiry is committed or ctx is done. A call that
+// times out may still commit later and shorten the lock. Until it commits, Done uses the earlier of
+// the two expiries. Other locks use a local timer, so Extend returns immediately.
 func (l *Lock) Extend(ctx context.Context, ttl time.Duration) error {
 	grant := l.granted()
 	var errs input.Errors
@@ -119,20 +122,20 @@ func (l *Lock) Extend(ctx context.Context, ttl time.Duration) error {
 	return grant.Extend(ctx, ttl)
 }
 
-// Downgrade turns an exclusive lock into a shared one, atomically and with the same fence. Waiting
-// shared requests are granted in the same step. Downgrade blocks until the change is committed. If
-// ctx ends first, the change still happens.
+// Downgrade atomically converts an exclusive lock to a shared one with the same fencing token, and
+// grants waiting shared requests in the same step. It blocks until the change is committed. If ctx
+// is done first, the downgrade still takes effect.
 //
 // Downgrade returns nil for a shared lock and ErrInvalid for a semaphore. If the lock was lost, the
-// error matches ErrNotHeld and the reason that Err returns.
+// error matches both ErrNotHeld and the result of Err.
 func (l *Lock) Downgrade(ctx context.Context) error { return l.granted().Downgrade(ctx) }
 
-// Handle returns the lock's handle. The handle cannot be derived from the fence. It stays the same
-// after Adopt, and is valid until the grant ends.
+// Handle returns the lock's handle, which cannot be derived from the fencing token. It is unchanged
+// by Adopt and remains valid for the lifetime of the grant.
 func (l *Lock) Handle() Handle { return Handle(l.granted().Handle().String()) }
 
-// Handle is opaque text that identifies a grant. Any process of the cluster that has the handle can
-// pass it to Cluster.Release, Cluster.Extend or Cluster.Adopt.
+// Handle is an opaque string that identifies a grant. Any process in the cluster can pass it to
+// Cluster.Release, Cluster.Extend or Cluster.Adopt.
 type Handle string
 
 func (h Handle) parse() (wire.Handle, error) {
@@ -143,41 +146,44 @@ func (h Handle) parse() (wire.Handle, error) {
 	return w, nil
 }
 
-// Lock blocks until a majority has stored the grant of key, or until ctx ends. Requests for a key
-// are served first come, first served. The lock is held until Unlock, also after ctx has ended. If
-// the program drops the Lock without Unlock, Config.Logger gets a warning with the call site.
+// Lock acquires key, blocking until a majority has committed the grant or ctx is done. Requests for
+// a key are served in FIFO order. Cancelling ctx afterwards does not release the lock. If a Lock is
+// garbage collected without Unlock, Config.Logger receives a warning with the call site.
 //
-// If ctx ends or the time of Wait is up, Lock returns at once and leaves nothing behind. The error
-// matches the context's error, and also ErrNoQuorum if no leader was known, or else ErrBusy if
-// others had the key. It names the holder shortly before the deadline, or after a cancel, the
-// holder when the wait began. If the process loses its session, the request queues again. The same
-// happens if its turn comes after its connection has been closed for 250 ms, because a dead waiter
-// must not block the key. One call gives at most one grant, even if a reply is lost.
+// A lock can be lost while held. Run the work under [Lock.Context] or protect it with [Lock.Fence];
+// if it can use neither, pass [Detached].
 //
-// A context from Lock.Context or Do makes the request nested. If that context already holds key
-// exclusively, Lock returns ErrDeadlock at once. If nested requests wait for each other in a
-// cycle, the youngest gets ErrDeadlock within a second. Cycles through a semaphore (see Limit)
-// are not found, so give such requests a deadline. A context that does not end with the lock, such
-// as that of context.WithoutCancel, is not nested. Use it for a goroutine that outlives the holder
-// and needs the same key. The holder must not wait for that goroutine, because no error would end
-// that deadlock.
+// If ctx is done or Wait times out, Lock withdraws the request and returns immediately. The error
+// matches the context's error, plus ErrNoQuorum if no leader was known, or else ErrBusy if the key
+// was in use. It names the holder as of just before the deadline or, on cancellation, as of the
+// start of the wait. A request is requeued if the process loses its session, or if it has been
+// disconnected for 250 ms when its turn comes, so that a dead waiter cannot block the key. A call
+// yields at most one grant, even if a reply is lost.
 //
-// A key has 1 to 1,024 bytes. Other errors match ErrInvalid, ErrLimit, ErrLeaving or ErrClosed.
+// A request made with a context from Lock.Context or Do is nested. If that context already holds
+// key exclusively, Lock immediately returns ErrDeadlock. If nested requests form a cycle, the
+// newest gets ErrDeadlock within a second. Cycles through a semaphore (see Limit) are not detected,
+// so give those requests a deadline. A context that isn't cancelled with the lock, such as one from
+// context.WithoutCancel, is not nested. Use one for a goroutine that outlives the holder and needs
+// the same key. The holder must not wait for that goroutine, since the deadlock would go
+// undetected.
+//
+// Keys are 1 to 1,024 bytes long. Other errors match ErrInvalid, ErrLimit, ErrLeaving or ErrClosed.
 func (c *Cluster) Lock(ctx context.Context, key string, opts ...LockOption) (*Lock, error) {
 	l, err := c.acquire(ctx, key, false, opts)
 	return tracked(ctx, l), err
 }
 
-// TryLock takes key without waiting for others. The error matches [ErrBusy] if others have or await
-// the key, if its Cooldown runs, or if ctx itself holds it. No other error says that the key is in
-// use.
+// TryLock acquires key without queuing for it. The error matches [ErrBusy] if the key has other
+// holders or waiters, is in its Cooldown, or is held by ctx itself. No other error implies that the
+// key is in use.
 //
-// TryLock usually blocks for one commit. It also waits for a leader, and for the end of a new
-// cluster's grace period, but never in the key's queue. If ctx ends or the time of Wait is up, the
-// error matches the context's error and never ErrBusy. Without a leader it matches ErrNoQuorum too.
+// TryLock usually blocks for one commit, but it also waits for a leader and for a new cluster's
+// grace period. If ctx is done or Wait times out, the error matches the context's error, plus
+// ErrNoQuorum if there is no leader, but never ErrBusy.
 //
-// To run something once per interval, use RunCron: after Unlock, the next caller gets the key at
-// once.
+// To run something once per interval, use RunCron instead, because the key is available again
+// immediately after Unlock.
 func (c *Cluster) TryLock(ctx context.Context, key string, opts ...LockOption) (*Lock, error) {
 	l, err := c.acquire(ctx, key, true, opts)
 	return tracked(ctx, l), err
@@ -279,19 +285,20 @@ func (c *Cluster) enclosing(l *Lock) *session.Grant {
 	return nil
 }
 
-// LockAll takes all keys at once, with one fence. It blocks until they are granted or ctx ends, and
-// holds none of them while it waits. Requests in opposite orders do not deadlock. Others may take
-// the free keys meanwhile, but after 32 such grants the request gets priority.
+// LockAll acquires all keys atomically, under one fencing token. It blocks until they are granted
+// or ctx is done. It holds none of them while waiting, so key order cannot cause a deadlock. Other
+// callers may acquire the free keys in the meantime, but the request gets priority after 32 such
+// grants.
 //
-// The options apply to all keys. A key named twice counts once, and more than 64 keys are ErrLimit.
-// The other errors are those of Lock.
+// Options apply to every key. Duplicates are ignored, and more than 64 keys return ErrLimit. Other
+// errors are the same as for Lock.
 func (c *Cluster) LockAll(ctx context.Context, keys []string, opts ...LockOption) (*Lock, error) {
 	l, err := c.acquireAll(ctx, keys, false, opts)
 	return tracked(ctx, l), err
 }
 
-// TryLockAll takes all keys at once, or none. It fails with [ErrBusy] whenever LockAll would have
-// to wait for others, and otherwise behaves like TryLock.
+// TryLockAll acquires all keys or none. It returns [ErrBusy] whenever LockAll would have to queue,
+// and otherwise behaves like TryLock.
 func (c *Cluster) TryLockAll(ctx context.Context, keys []string, opts ...LockOption) (*Lock, error) {
 	l, err := c.acquireAll(ctx, keys, true, opts)
 	return tracked(ctx, l), err
@@ -363,23 +370,24 @@ func distinctKeys(keys []string) (named, sorted []string, err error) {
 	return named, sorted, nil
 }
 
-// Do locks key, calls fn, and unlocks key when fn returns or panics. ctx limits both the wait and
-// fn; use Wait to limit only the wait. The context of fn also ends when the lock is lost, and
-// shortly before Leave takes the lock away.
+// Do acquires key, calls fn, and unlocks when fn returns or panics. ctx bounds both the wait and
+// fn; use Wait to bound only the wait. The context passed to fn is also cancelled if the lock is
+// lost, and shortly before Leave releases it. If fn uses neither that context nor the fencing
+// token, pass [Detached].
 //
-// If Do does not get the key, it returns the error of Lock, and fn has not run. If the lock was
-// still held when fn returned, Do returns the result of fn, whatever becomes of the release.
-// Otherwise the error also matches ErrNotHeld and the reason.
+// If Do cannot acquire the key, it returns Lock's error without calling fn. If the lock is still
+// held when fn returns, Do returns fn's result even if the release fails. Otherwise the error also
+// matches ErrNotHeld and the reason for the loss.
 //
-// Let fn return the error of its guard. If that has admitted a greater fence although the exclusive
-// lock is still held, another cluster probably uses the resource. Config.Logger then gets a
-// warning, and the dashboard counts the call as failed. That works with the guards of this package
-// and of contrib, but not across HTTP or gRPC.
+// fn should return its guard's error. A guard that has admitted a higher token while the exclusive
+// lock is still held suggests that another cluster is using the resource, so Do logs a warning and
+// the dashboard counts the call as failed. This works with the guards in this package and in
+// contrib, but not across HTTP or gRPC.
 //
-// Do waits for the release until ctx ends or the session expires, and for 100 ms if ctx has ended
-// before. After that, the release goes on in the background, as with AsyncUnlock.
+// Do waits for the release until ctx is done or the session expires, or for 100 ms if ctx was
+// already done. The release then continues in the background, as with AsyncUnlock.
 //
-// For a job that runs as long as the process, use RunSingleton.
+// For work that runs for the life of the process, use RunSingleton.
 func (c *Cluster) Do(ctx context.Context, key string, fn func(ctx context.Context, fence Fence) error, opts ...LockOption) (err error) {
 	l, err := c.acquire(ctx, key, false, opts)
 	if err != nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// LockOption configures one lock request. The request returns ErrInvalid if an option is nil, has
-// an invalid value or conflicts with another option. A value above its bound is ErrLimit.
+// LockOption configures a lock request. The request fails with ErrInvalid if an option is nil,
+// invalid or conflicts with another, and with ErrLimit if a value exceeds its maximum.
 type LockOption func(*lockOptions)
 
 // lockOptions collects the LockOptions of a request. A zero field was not set.
@@ -39,17 +39,18 @@ const (
 	maxLockAll  = wire.MaxKeys                    // keys of one LockAll
 )
 
-// Shared requests a shared lock. A key has many shared holders or one exclusive holder. Shared
-// cannot be combined with Limit.
+// Shared requests a shared (read) lock. A key can have many shared holders or one exclusive holder.
+// Shared cannot be combined with Limit.
 func Shared() LockOption { return func(o *lockOptions) { o.shared = true } }
 
-// Limit uses the key as a semaphore: up to n units are granted at once, n from 1 to 2^31-1. As
-// long as the key is in use, a request of another kind returns ErrInvalid.
+// Limit treats the key as a semaphore with n units, from 1 to 2^31-1. While the key is in use,
+// requests for any other kind of lock return ErrInvalid.
 //
-// Each request is judged by its own n, in the order of arrival, so a rolling update can change n. A
-// lower n holds only when the last process with the old one has stopped.
+// Each request is checked against its own n, in FIFO order, so n can change in a rolling update. A
+// lower n is only enforced once every process using the old value has stopped.
 //
-// While a voter or standby runs a release without this rule, another n returns ErrInvalid too.
+// If a voter or standby runs a release that predates this rule, a different n also returns
+// ErrInvalid.
 func Limit(n int) LockOption {
 	return func(o *lockOptions) {
 		o.limit = n
@@ -57,7 +58,7 @@ func Limit(n int) LockOption {
 	}
 }
 
-// Weight sets how many units of a semaphore the grant takes, from 1 (the default) to the limit. It
+// Weight sets how many semaphore units to acquire, from 1 (the default) up to the limit. It
 // requires Limit.
 func Weight(n int) LockOption {
 	return func(o *lockOptions) {
@@ -66,8 +67,13 @@ func Weight(n int) LockOption {
 	}
 }
 
-// TTL makes the lock expire d after Lock has returned, even if the process still runs. Lock.Extend
-// restarts the timer. d is more than zero and at most 30 days.
+// TTL expires the lock d after Lock returns, even if the process is still running. Lock.Extend
+// resets the timer. d must be positive and at most 30 days. The lock can still be lost sooner; for
+// a minimum hold time, use [Detached].
+//
+// If the lock expires during Do, or Unlock is called after it expired, Config.Logger receives a
+// rate-limited warning and the dashboard counts the call as failed. To let a lock expire on
+// purpose, don't unlock it.
 func TTL(d time.Duration) LockOption {
 	return func(o *lockOptions) {
 		o.ttl = d
@@ -75,21 +81,21 @@ func TTL(d time.Duration) LockOption {
 	}
 }
 
-// Detached makes the lock outlive the process that took it. The key stays locked for d after Lock
-// has returned, unless the lock is unlocked, or released or adopted by its Handle. A process that
-// dies while Lock waits leaves no detached lock. If the process dies just before Lock returns, the
-// key may stay locked for d.
+// Detached keeps the key locked for d after Lock returns, even if the process is paused, is
+// partitioned or exits. Use it for work that cannot notice a lost lock, or for a lock that must
+// outlive its process. The lock can still be unlocked early, or released or adopted through its
+// Handle. A process that dies while waiting leaves no lock behind, but one that dies just before
+// Lock returns may leave the key locked for d. d must be positive and at most 30 days.
 //
-// Lock.Done closes when four fifths of d have passed, and when the process loses its session. The
-// key stays locked then. Unlock still releases it, but returns an error that matches ErrNotHeld. d
-// is more than zero and at most 30 days. When memory runs short, detached locks get ErrLimit before
-// other locks do: see Config.MaxState. A cluster without DataDir forgets them when it starts
-// afresh.
+// Lock.Done closes after four fifths of d, which counts as expiry (see TTL), or when the process
+// loses its session. In both cases the key stays locked; Unlock still releases it, but returns an
+// error matching ErrNotHeld. When memory is low, detached locks fail with ErrLimit before others do
+// (see Config.MaxState). A cluster without DataDir forgets them when it loses its state.
 //
-// The leader measures d without the wall clock, so the lock never ends early. It ends half a second
-// late if the leader has changed meanwhile, and up to 15s later for each crash of a leader. Time
-// without a leader may not count. The same holds for a Cooldown. A second commit starts d, so Lock
-// takes twice as long as for other locks.
+// The leader does not use the wall clock to measure d, so the key is never freed early. It is freed
+// half a second late after a leader change, and up to 15s later per leader crash. Time without a
+// leader may not count. The same applies to Cooldown. Starting the timer takes a second commit,
+// which doubles Lock's latency.
 func Detached(d time.Duration) LockOption {
 	return func(o *lockOptions) {
 		o.detached = d
@@ -97,14 +103,14 @@ func Detached(d time.Duration) LockOption {
 	}
 }
 
-// Cooldown keeps the key locked for d after the lock ended without its holder's Unlock, because the
-// holder's code may still be running. That is the case after expiry, a lost session, ForceUnlock,
-// Revoke and Release, and if the process leaves while it holds the lock. An Unlock that never
-// reached the cluster counts as a lost session. Adopt does not end a lock, so no cooldown runs. d
-// is at most 30 days; zero means no cooldown.
+// Cooldown keeps the key locked for d if the lock is released by anything other than its holder's
+// Unlock, since the holder's code may still be running. It applies after expiry, session loss,
+// ForceUnlock, Revoke and Release, and when the process leaves while holding the lock, but not
+// after Adopt. An Unlock that never reaches the cluster counts as session loss. d must be at most
+// 30 days; zero disables the cooldown.
 //
-// If a process loses its session just when its TryLock is granted, the cooldown of that grant runs,
-// although the caller never had the lock. The call can then return ErrBusy for its own lost grant.
+// If a process loses its session just as its TryLock is granted, the cooldown applies even though
+// the caller never received the lock, and that same call may return ErrBusy.
 func Cooldown(d time.Duration) LockOption {
 	return func(o *lockOptions) {
 		o.cooldown = d
@@ -112,10 +118,10 @@ func Cooldown(d time.Duration) LockOption {
 	}
 }
 
-// Wait limits how long Lock, LockAll and Do wait for the key, to d. ctx limits the waiting as well,
-// and in Do also the work under the lock. When d has passed, the error matches
-// context.DeadlineExceeded, and ErrBusy if others had the key. For TryLock, d limits the wait for
-// a cluster that grants locks. d is more than zero and at most 30 days.
+// Wait sets a timeout for acquiring the key in Lock, LockAll and Do. Unlike a deadline on ctx,
+// which also applies, it does not limit the work inside Do. On timeout, the error matches
+// context.DeadlineExceeded, plus ErrBusy if the key was in use. For TryLock, it bounds the wait for
+// the cluster to become available. d must be positive and at most 30 days.
 func Wait(d time.Duration) LockOption {
 	return func(o *lockOptions) {
 		o.wait = d
@@ -127,8 +133,7 @@ func Wait(d time.Duration) LockOption {
 	}
 }
 
-// Value attaches a copy of b to the grant. Cluster.Locks returns it in Holder.Value. b has at most
-// 4 KiB.
+// Value attaches a copy of b, up to 4 KiB, to the lock. Cluster.Locks returns it in Holder.Value.
 func Value(b []byte) LockOption {
 	n := len(b)
 	b = bytes.Clone(b[:min(n, maxValue)])
@@ -140,22 +145,22 @@ func Value(b []byte) LockOption {
 	}
 }
 
-// Caller records the file and line of the call that takes the lock, and of up to three calls that
-// led to it, as in "shop/locks.go:12 from shop/orders.go:40". They appear in Holder.Caller
-// and in the errors of requests that wait for the key. A direct go statement, as in
-// "go c.RunSingleton(...)", has no line; wrap the call in a function.
+// Caller records the file and line that acquired the lock and up to three of its callers, as in
+// "shop/locks.go:12 from shop/orders.go:40". They appear in Holder.Caller and in the errors
+// returned to waiters. A bare go statement such as "go c.RunSingleton(...)" has no call site; wrap
+// it in a function.
 func Caller() LockOption { return func(o *lockOptions) { o.caller = true } }
 
-// AsyncUnlock makes Unlock, and the end of Do, return as soon as Done is closed and the release is
-// queued. The caller then waits for one commit, that of Lock, instead of two.
+// AsyncUnlock makes Unlock and Do return as soon as Done is closed and the release is queued, so
+// the caller waits for one commit instead of two.
 //
-// Later calls of this process see the release. Other processes may see the key held for one more
-// commit. So do not use it for a key that others take with TryLock: a client's next request can
-// reach another process before the release, and get ErrBusy there.
+// Later calls from this process observe the release, but other processes may see the key as held
+// for one more commit. Avoid it for keys that are acquired with TryLock: a client's next request
+// could reach another process first and get ErrBusy.
 //
-// Leave waits for such releases. Unlock still fails for a lock that was lost, but not if the
-// session is lost or the process ends before the commit. The key may then stay locked until the
-// session or the time of Detached ends, and its Cooldown runs.
+// Leave waits for pending releases. Unlock still reports a lock that was already lost, but not a
+// session loss or exit before the release commits. In that case the key may stay locked until the
+// session or Detached lock expires, followed by any Cooldown.
 func AsyncUnlock() LockOption { return func(o *lockOptions) { o.async = true } }
 
 func checkUnits(errs *input.Errors, option string, n int) {
