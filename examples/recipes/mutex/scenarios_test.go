@@ -1,0 +1,23 @@
+package mutex
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock/internal/harness/scenario"
+)
+
+func TestScenarios(t *testing.T) {
+	const expiry = 30 * time.Second
+	scenario.Run(t, func(_ *testing.T, s *scenario.Scenario) {
+		s.Once(expiry, func(ctx context.Context, p *scenario.Pod, task scenario.Func) error {
+			m := New(p.Cluster, s.Key, expiry, 2*time.Minute)
+			if err := m.Lock(ctx); err != nil {
+				return err
+			}
+			return errors.Join(task(ctx), m.Unlock(ctx))
+		})
+	})
+}
