@@ -7,17 +7,17 @@ import (
 	"io"
 )
 
-// Backup writes nothing. Its error matches errors.ErrUnsupported, or ErrClosed if the Cluster has
-// stopped.
+// Backup does nothing. It returns an error matching errors.ErrUnsupported, or ErrClosed if the
+// Cluster has stopped.
 //
-// Deprecated: A cluster has no backup, because an older state would repeat fences. Locks lists the
-// keys in use.
+// Deprecated: Backups are not supported, because restoring one would reuse fencing tokens. Use
+// Locks to list the keys in use.
 func (c *Cluster) Backup(ctx context.Context, w io.Writer) error { return c.unsupported("Backup") }
 
-// Restore reads nothing. Its error matches errors.ErrUnsupported, or ErrClosed if the Cluster has
-// stopped.
+// Restore does nothing. It returns an error matching errors.ErrUnsupported, or ErrClosed if the
+// Cluster has stopped.
 //
-// Deprecated: A cluster has no backup; see Backup.
+// Deprecated: Backups are not supported; see Backup.
 func (c *Cluster) Restore(ctx context.Context, r io.Reader) error { return c.unsupported("Restore") }
 
 func (c *Cluster) unsupported(method string) error {

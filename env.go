@@ -22,8 +22,8 @@ import (
 	"github.com/godistlock/distlock/internal/transport/discovery"
 )
 
-// ConfigFromEnv returns a Config with the values of these environment variables, and with
-// slog.Default as its Logger. A variable that is unset or empty leaves its field at the default.
+// ConfigFromEnv builds a Config from the following environment variables and sets its Logger to
+// slog.Default. Unset or empty variables leave their fields at the default.
 //
 //	DISTLOCK_NAME             Name            shop-1
 //	DISTLOCK_BIND             Bind            :7950
@@ -44,23 +44,23 @@ import (
 //	DISTLOCK_WITNESS_TIMEOUT  WitnessTimeout  20s
 //	DISTLOCK_MAX_STATE        MaxState        64MiB
 //
-// White space, line ends and a pair of quotes around a value are removed, also in the secret's
-// file. Commas or white space separate the entries of a list. A switch is true, yes, on or 1, or
-// the opposite. A size counts bytes, or has a unit: MiB and Mi are 1024² bytes, MB and M are 1000².
-// Case does not matter, so 64m is 64 MB. Another variable that begins with DISTLOCK_ causes a
-// warning in the log.
+// Surrounding whitespace, newlines and one pair of quotes are trimmed from each value, and from the
+// secret file's contents. Lists are separated by commas or whitespace. Booleans are true, yes, on,
+// 1 or their opposites. Sizes are in bytes unless they have a unit: MiB and Mi mean 1024², MB and M
+// mean 1000². Units are case-insensitive, so 64m is 64 MB. Unknown DISTLOCK_ variables are logged
+// as warnings.
 //
-// A secret with a comma or a space needs quotes of its own in DISTLOCK_SECRETS, and so do the other
-// entries: "new","old,one". A single such entry needs a comma after its quotes.
+// If a secret in DISTLOCK_SECRETS contains a comma or space, quote every entry: "new","old,one". If
+// it is the only entry, add a trailing comma.
 //
-// Comments are not removed, and variables are not expanded. If such text makes a value invalid, the
-// error says so. Otherwise the value is used as it is, and Start or Join warns of it.
+// Comments are not stripped and variables are not expanded. If that makes a value invalid, the
+// error says so. Otherwise the value is used as is, and Join or Start logs a warning.
 //
-// Config.Secret itself is never trimmed. So if other processes of the cluster put a variable with a
-// final line end into that field, do the same in this one.
+// Config.Secret itself is never trimmed. If other processes in the cluster set that field directly
+// from a variable with a trailing newline, this one must do the same.
 //
-// The error names all invalid variables, contains no secret, and matches ErrInvalid. Set further
-// fields, such as Witness and Operator, before you pass the Config to Start or Join.
+// The error matches ErrInvalid, lists every invalid variable, and never contains a secret. Set any
+// other fields, such as Witness and Operator, before passing the Config to Join or Start.
 func ConfigFromEnv() (Config, error) {
 	return configFromEnv(slog.Default()) //nolint:forbidigo // the application asks for it
 }

@@ -14,16 +14,16 @@ import (
 	"github.com/godistlock/distlock/internal/memoryguard"
 )
 
-// Fence is a fencing token: each grant has a greater fence than all earlier grants of its cluster.
-// A fence is below 2^53, so it fits a signed 64-bit column and a JSON number. 0 is never a fence.
+// Fence is a fencing token. Tokens increase monotonically with every grant in a cluster. They are
+// below 2^53, so they fit in a signed 64-bit column or a JSON number. Zero is never a valid token.
 //
-// Fences also increase after a cluster has lost all its state, because a new cluster starts at the
-// current time in microseconds since 1970. For that, the clocks at bootstrap must not be behind the
-// earlier fences, so a cluster must average fewer than a million grants per second. With a Witness,
-// its record ensures the order instead.
+// Tokens keep increasing even if a cluster loses all its state, because a new cluster starts from
+// the current Unix time in microseconds. This requires that clocks at bootstrap not be behind
+// earlier tokens, so a cluster must average fewer than a million grants per second. With a Witness,
+// the record guarantees the order instead.
 //
-// A process trusts its clock at its start. If it starts with a fast clock and then leads, it puts
-// the fences ahead by as much, and correcting the clock does not lower them.
+// A process trusts its clock at startup. If that clock is ahead and the process becomes leader,
+// tokens jump ahead by the same amount, and correcting the clock does not bring them back.
 type Fence uint64
 
 // grantKey is the context key of the grant that a context of Lock.Context or Do carries.
@@ -44,74 +44,73 @@ func withGrant(parent context.Context, fence Fence, lock *Lock) context.Context 
 	return context.WithValue(parent, grantKey{}, contextGrant{fence, lock, parent})
 }
 
-// LockFrom returns the innermost lock whose Do or Lock.Context made ctx, or nil. Use it to call
-// SQLGuard.Tx inside Do.
+// LockFrom returns the innermost lock attached to ctx by Do or Lock.Context, or nil if there is
+// none. Use it to call SQLGuard.Tx inside Do.
 func LockFrom(ctx context.Context) *Lock {
 	c, _ := ctx.Value(grantKey{}).(contextGrant)
 	return c.lock
 }
 
-// FenceFrom returns the fence of the innermost lock whose Do or Lock.Context made ctx. It returns
-// false if there is no such lock.
+// FenceFrom returns the fencing token of the innermost lock attached to ctx by Do or Lock.Context.
+// It returns false if there is none.
 //
-// That fence does not protect the keys of outer locks. A process can lose an outer lock and then
-// take an inner one, and a guard of the outer key would admit the new fence. So write the data of
-// an outer lock with the context of that lock, or take both keys with LockAll.
+// That token does not protect the keys of outer locks: a process could lose the outer lock, acquire
+// the inner one, and pass the outer key's guard with the new token. Use the outer lock's context to
+// write the data it protects, or acquire both keys with LockAll.
 func FenceFrom(ctx context.Context) (Fence, bool) {
 	c, _ := ctx.Value(grantKey{}).(contextGrant)
 	return c.fence, c.fence != 0
 }
 
-// Guard protects a resource from holders that have lost their lock. It remembers the greatest
-// admitted fence of each key and rejects smaller ones.
+// Guard protects a resource from holders that have lost their lock. It tracks the highest fencing
+// token admitted for each key and rejects lower ones.
 //
-// A guard does not talk to the cluster, so it admits an old fence until it has seen a newer one.
-// For a read-modify-write, call Admit before the read and again with the write. Otherwise a paused
-// earlier holder could write between the two, and its update would be lost.
+// A guard never contacts the cluster, so it admits a stale token until it sees a newer one. In a
+// read-modify-write, call Admit before the read and again with the write. Otherwise a paused former
+// holder could write in between, and its update would be lost.
 //
-// Admit and the write are two steps, so a slow admitted write can arrive after the write of a newer
-// holder. To prevent that, do both under one mutex, or in one transaction as SQLGuard does. A guard
-// does not order the requests of one grant, because they have the same fence.
+// Admit and the write are not atomic, so a slow write can be admitted and then land after a newer
+// holder's. To prevent this, do both under one mutex, or in one transaction as SQLGuard does.
+// Requests made under the same grant share a token, so a guard does not order them.
 //
-// Authenticate clients before you call Admit: a client can lock out all others with a large fence.
+// Authenticate clients before calling Admit: one high token can lock everyone else out.
 //
-// Guards are for exclusive grants:
+// Guards are designed for exclusive locks:
 //
-//   - Shared holders must not call Admit. Each has its own fence, and the greatest would lock out
-//     the others. So a paused reader may still read after a newer writer was admitted. To prevent
-//     that, compare without storing, as in SELECT … WHERE fence <= the reader's fence. An earlier
-//     writer may also still write during a shared lock: only the next writer locks it out.
-//   - A guard cannot protect a semaphore, because the order of its holders' fences has no meaning.
-//     Give each slot its own key and lock that exclusively. Or use Cooldown, and call
-//     Cluster.CheckFence before the write: it shows that the grant was held a moment ago.
-//   - A lock from LockAll has one fence for all its keys. Call Admit for each key that you access.
-//   - Extend and Downgrade keep the fence. After Downgrade the holder must not write, although a
-//     guard would admit it.
-//   - Adopt keeps the fence, also of a Detached lock, so a guard admits both the old and the new
-//     holder. If the old holder may be paused, call Release or ForceUnlock and lock the key again.
-//   - Fences of different clusters or Groups are not comparable, so each cluster needs its own
-//     guards. If a key moves to another cluster, wait until its old holders have finished. Then
-//     use a new guard, because the new fences may be smaller.
+//   - Shared holders must not call Admit. Each has its own token, and the highest would lock out
+//     the rest. A paused reader can therefore still read after a newer writer is admitted. To
+//     prevent this, compare without storing, as in SELECT … WHERE fence <= the reader's token. A
+//     stale writer can also still write during a shared lock: only the next writer fences it off.
+//   - A guard cannot protect a semaphore, because the order of its holders' tokens is meaningless.
+//     Give each slot its own exclusively locked key instead. Alternatively, use Cooldown and call
+//     Cluster.CheckFence before writing, which confirms that the lock was held a moment ago.
+//   - LockAll issues one token for all its keys. Call Admit for each key you access.
+//   - Extend and Downgrade keep the token. The holder must not write after Downgrade, even though a
+//     guard would allow it.
+//   - Adopt keeps the token, even for a Detached lock, so a guard admits both the old and the new
+//     holder. If the old holder might be paused, call Release or ForceUnlock and reacquire the key.
+//   - Tokens from different clusters or Groups are not comparable, so each cluster needs its own
+//     guards. When moving a key to another cluster, wait for its old holders to finish, then switch
+//     to a fresh guard, because the new tokens may be lower.
 type Guard interface {
-	// Admit returns an error that matches ErrStaleFence if it has admitted a greater fence of key.
-	// Equal fences are admitted, so one grant may write many times.
+	// Admit returns an error matching ErrStaleFence if a higher token has been admitted for key. Equal
+	// tokens are admitted, so a holder can write more than once.
 	Admit(ctx context.Context, key string, fence Fence) error
 }
 
-// NewGuard returns a Guard that keeps fences in memory, in at most 64 MiB. It never admits a fence
-// that is older than one that it has admitted for that key. It does not block. Its errors match
-// ErrStaleFence, ErrInvalid (no fence or no key), ErrLimit (a key that is too long) or the
-// context's error.
+// NewGuard returns an in-memory Guard that uses at most 64 MiB. It does not block, and never admits
+// a token older than one it has already admitted for the same key. Its errors match ErrStaleFence,
+// ErrInvalid (missing token or key), ErrLimit (key too long) or the context's error.
 //
-// The guard remembers about 360,000 keys of 20 bytes. When it forgets a key, it rejects older
-// fences of unknown keys that have the same prefix, up to one of the first 16 "/" or ":". One
-// client that may use only keys such as "user:alice:…" cannot shut out the clients of other keys.
-// A holder whose key was forgotten may be rejected although no newer holder exists; it must then
-// take its lock again.
+// The guard has room for about 360,000 20-byte keys. After evicting a key, it rejects older tokens
+// for unknown keys with the same prefix, where a prefix ends at one of the first 16 "/" or ":"
+// separators. A single client restricted to keys such as "user:alice:…" therefore cannot lock out
+// users of other keys. A holder whose key was evicted may be rejected even though there is no newer
+// holder, and must then reacquire its lock.
 //
-// A restart forgets everything: an old fence of a key is then admitted until a newer one has come.
-// If several processes serve the same resource, each knows only the fences that it has seen itself.
-// Where either matters, use StoredGuard or SQLGuard.
+// All state is lost on restart, so a stale token is admitted until a newer one arrives. If several
+// processes serve the same resource, each only knows the tokens it has seen. Use StoredGuard or
+// SQLGuard if either limitation matters.
 func NewGuard() Guard { return &memoryGuard{fences: memoryguard.New(guardMemory)} }
 
 const guardMemory = 64 << 20 // bytes
@@ -144,15 +143,15 @@ func checkAdmit(ctx context.Context, key string, fence Fence) error {
 	return checkKey(key)
 }
 
-// FenceStore is the durable storage of a StoredGuard.
+// FenceStore provides durable storage for a StoredGuard.
 type FenceStore interface {
-	// Raise stores fence for key unless a greater fence is stored, and returns the fence that is
-	// stored afterwards. The update must be atomic, and durable when Raise returns.
+	// Raise stores fence for key unless a higher token is already stored, and returns the resulting
+	// value. The update must be atomic, and durable by the time Raise returns.
 	Raise(ctx context.Context, key string, fence Fence) (Fence, error)
 }
 
-// StoredGuard returns a Guard that keeps its fences in s. It is safe only if Raise is atomic across
-// all processes that use the store. Admit blocks as long as Raise does, and wraps its error.
+// StoredGuard returns a Guard backed by s. It is safe only if Raise is atomic across all processes
+// that share the store. Admit blocks on Raise and wraps its error.
 func StoredGuard(s FenceStore) Guard { return storedGuard{s} }
 
 type storedGuard struct{ store FenceStore }
@@ -173,10 +172,10 @@ func (g storedGuard) Admit(ctx context.Context, key string, fence Fence) error {
 	return nil
 }
 
-// FenceHeader carries a fence in an HTTP request, as a bare decimal number.
+// FenceHeader is the HTTP request header that carries a fencing token, as a plain decimal number.
 const FenceHeader = "Distlock-Fence"
 
-// FenceOf returns the fence in r's FenceHeader. ok reports whether the header is present. If the
+// FenceOf returns the fencing token in r's FenceHeader, and whether the header is present. If the
 // header is malformed or repeated, the error matches ErrInvalid.
 func FenceOf(r *http.Request) (fence Fence, ok bool, err error) {
 	values := r.Header[FenceHeader]
@@ -193,8 +192,8 @@ func FenceOf(r *http.Request) (fence Fence, ok bool, err error) {
 	return fence, true, err
 }
 
-// ParseFence parses a decimal number from 1 to 2^53-1 without a sign, spaces or leading zeros, as
-// strconv.FormatUint writes it. The error matches ErrInvalid.
+// ParseFence parses a decimal number between 1 and 2^53-1 as formatted by strconv.FormatUint, with
+// no sign, spaces or leading zeros. Any error matches ErrInvalid.
 func ParseFence(text string) (Fence, error) {
 	if len(text) == 0 || len(text) > len("9007199254740991") || text[0] == '0' {
 		return 0, errFenceText
@@ -215,29 +214,29 @@ func ParseFence(text string) (Fence, error) {
 
 var errFenceText = fmt.Errorf("%w fence: it must be a bare decimal number from 1 to %d", ErrInvalid, uint64(maxFence))
 
-// RequireFence returns a handler that calls next if g admits the fence in the request's
-// FenceHeader. Otherwise it answers 428 (no fence), 400 (malformed fence or invalid key), 412
-// (stale fence) or 503 with Retry-After (g failed).
+// RequireFence returns a handler that calls next if g admits the fencing token in the request's
+// FenceHeader. Otherwise it responds with 428 (missing token), 400 (malformed token or invalid
+// key), 412 (stale token) or 503 with Retry-After (g failed).
 //
-// The function key returns the key that the request touches, for example r.PathValue("sku"). It
-// must not trust other data from the client. If key is nil, the key is the decoded URL path, so
-// "/a%2Fb" and "/a/b" are the same key. If several paths lead to the same resource, you need a key
-// function: fences are only compared under the same key. If a request touches several keys, call
-// FenceOf and Guard.Admit in your own handler instead.
+// The key function returns the key a request accesses, such as r.PathValue("sku"), and must not
+// trust any other client data. If key is nil, the decoded URL path is used, so "/a%2Fb" and "/a/b"
+// are the same key. Tokens are only compared within a key, so you need a key function if several
+// paths lead to one resource. For requests that access multiple keys, call FenceOf and Guard.Admit
+// from your own handler instead.
 //
-// Put RequireFence around each handler that writes under an exclusive lock, and around each handler
-// from which a holder reads before it writes (see Guard). Authenticate the client first: a client
-// can lock out others with a large fence.
+// Wrap every handler that writes under an exclusive lock, and every handler that a holder reads
+// from before writing (see Guard). Authenticate clients first: one high token can lock everyone
+// else out.
 //
-// A client may be paused while it sends the body. RequireFence therefore calls g before next
-// begins, when next has read the end of the body, and at most once a second while it reads. If the
-// fence has become stale, Read returns an error that matches ErrStaleFence, and next must write
-// nothing. So read the body to its end before you write: a JSON decoder stops earlier. The last
-// check and the write of next are still two steps; see Guard.
+// Because a client can be paused mid-request, RequireFence checks g before calling next, at most
+// once a second while next reads the body, and again at the end of the body. If the token has gone
+// stale, Read returns an error matching ErrStaleFence, and next must not write anything. Always
+// read the entire body before writing; a JSON decoder stops short. The final check and the write
+// are still not atomic; see Guard.
 //
-// For JSON, use io.ReadAll and json.Unmarshal. FormValue hides errors, so first check the error of
-// ParseForm, and for uploads that of ParseMultipartForm too. For forms over 10 MiB, put
-// http.MaxBytesHandler inside RequireFence.
+// For JSON, use io.ReadAll and json.Unmarshal. FormValue swallows errors, so check ParseForm first,
+// as well as ParseMultipartForm for uploads. For forms over 10 MiB, put http.MaxBytesHandler inside
+// RequireFence.
 func RequireFence(g Guard, key func(*http.Request) string, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		fence, ok, err := FenceOf(r)
@@ -318,15 +317,14 @@ func (b *fencedBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// FenceTransport is an http.RoundTripper that adds FenceHeader from the request's context (see
-// FenceFrom). It sends a copy of the request with Base, by default http.DefaultTransport. It adds
-// nothing if the context has no fence, or if the request already has the header. To send no fence,
-// set the header to nil.
+// FenceTransport is an http.RoundTripper that sets FenceHeader from the request's context (see
+// FenceFrom). It sends a copy of the request through Base, or http.DefaultTransport if Base is nil.
+// Requests that already have the header, or whose context has no token, are left alone. To suppress
+// the token, set the header to nil.
 //
-// A retry has the same fence, so a guard admits it again. An http.Client also sends the fence when
-// it follows a redirect, even to another host, because the resource may have moved there. A fence
-// is not secret: it only reveals roughly when the lock was taken. Use http.Client.CheckRedirect to
-// forbid redirects.
+// Retries carry the same token, so a guard admits them. The token also follows redirects, even to
+// other hosts, because the resource may have moved. Tokens are not secret: they only reveal roughly
+// when the lock was acquired. Use http.Client.CheckRedirect to disallow redirects.
 type FenceTransport struct{ Base http.RoundTripper }
 
 var _ http.RoundTripper = FenceTransport{}
@@ -359,7 +357,7 @@ func hasFence(h http.Header) bool {
 	return false
 }
 
-// CloseIdleConnections closes the idle connections of Base, if Base supports that.
+// CloseIdleConnections calls Base's CloseIdleConnections method, if it has one.
 func (t FenceTransport) CloseIdleConnections() {
 	type closer interface{ CloseIdleConnections() }
 	base := t.Base

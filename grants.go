@@ -9,12 +9,12 @@ import (
 	"github.com/godistlock/distlock/internal/input"
 )
 
-// The calls in this file act on a grant of any process, by its key, its fence or its Handle.
+// The methods in this file act on any process's lock, identified by key, fencing token or Handle.
 
-// ForceUnlock ends all grants of key. Waiters stay in the queue. ForceUnlock blocks until each
-// holder has closed Done or lost its session. If ctx ends first, the outcome is unknown. If key is
-// free, the error matches ErrNotHeld. A repeated call can end the lock of the next holder, so use
-// Revoke in code that retries.
+// ForceUnlock revokes every lock on key, leaving waiters in the queue. It blocks until each holder
+// has closed Done or lost its session. If ctx is done first, the outcome is unknown. If key is
+// free, the error matches ErrNotHeld. ForceUnlock is not idempotent: a retry can revoke the next
+// holder's lock, so use Revoke in code that retries.
 func (c *Cluster) ForceUnlock(ctx context.Context, key string) error {
 	if err := c.usable(); err != nil {
 		return err
@@ -25,14 +25,14 @@ func (c *Cluster) ForceUnlock(ctx context.Context, key string) error {
 	return c.explainJoin(c.sessions.Force(ctx, key))
 }
 
-// Revoke ends the grant of key that has this fence, as ForceUnlock ends all of them. It never
-// touches another grant, so it is safe to repeat. If that grant has ended, the error matches
-// ErrNotHeld. A grant of LockAll ends with all its keys. A fence of 0 is ErrInvalid.
+// Revoke is like ForceUnlock, but only revokes the lock with the given fencing token, so it is safe
+// to retry. If that lock is no longer held, the error matches ErrNotHeld. Revoking a LockAll lock
+// releases all its keys. A zero token returns ErrInvalid.
 //
-// Revoke blocks until the holder has closed Done, with ErrForced, or has lost its session. The
-// grant's Cooldown begins then. If ctx ends first, or the error matches ErrSessionLost, the outcome
-// is unknown: call Revoke again. A new cluster knows no earlier grant, and answers ErrNotHeld also
-// in its grace period, while a holder that is cut off may still rely on that grant.
+// Revoke blocks until the holder has closed Done (with ErrForced) or lost its session, at which
+// point any Cooldown starts. If ctx is done first or the error matches ErrSessionLost, the outcome
+// is unknown and you should retry. A new cluster has no record of earlier locks and returns
+// ErrNotHeld even during its grace period, when a partitioned holder may still be relying on one.
 func (c *Cluster) Revoke(ctx context.Context, key string, fence Fence) error {
 	if err := c.usable(); err != nil {
 		return err
@@ -68,10 +68,10 @@ func (c *Cluster) revoke(ctx context.Context, key string, fence uint64) error {
 	return nil
 }
 
-// Release ends the lock that h names, also if another process took it. It returns once the holder
-// has closed Done, with ErrUnlocked, or the holder's session has ended. If the holder was killed,
-// that takes up to the holder's SessionTTL. If the lock is not held any more, the error matches
-// ErrNotHeld. If ctx ends first, or this process loses its session, the outcome is unknown.
+// Release unlocks the lock identified by h, even if another process acquired it. It blocks until
+// the holder has closed Done (with ErrUnlocked) or lost its session, which takes up to the holder's
+// SessionTTL if it was killed. If the lock is no longer held, the error matches ErrNotHeld. If ctx
+// is done first or this process loses its session, the outcome is unknown.
 func (c *Cluster) Release(ctx context.Context, h Handle) error {
 	if err := c.usable(); err != nil {
 		return err
@@ -83,22 +83,22 @@ func (c *Cluster) Release(ctx context.Context, h Handle) error {
 	return c.explainJoin(c.sessions.Release(ctx, w))
 }
 
-// Extend lets the Detached lock that h names end d from now, which may be earlier than before. It
-// blocks until that is committed, and does not tie the lock to this process. d is more than zero
-// and at most 30 days. Rely on four fifths of d, counted from the call, because clocks differ in
-// rate.
+// Extend resets the expiry of the Detached lock identified by h to d from now, which may shorten
+// it. It blocks until the change is committed, and does not tie the lock to this process. d must be
+// positive and at most 30 days. To allow for clock drift, rely on only 80% of d, measured from the
+// call.
 //
-// Done of the Lock that gave h does not close later for this call, but always before the next
-// holder is granted the key. So if that process has died, the lock lasts at least as long as its
+// Extend does not postpone Done on the Lock that h came from. That channel always closes before the
+// key is granted again, so if its process has crashed, the lock lasts at least as long as its
 // session.
 //
-// If the lock has ended, the error matches ErrNotHeld, and if it is not detached, ErrInvalid. While
-// a voter or standby may run a release without Extend, the error names it, and matches
+// The error matches ErrNotHeld if the lock is no longer held, and ErrInvalid if it is not detached.
+// If a voter or standby may be running a version without Extend, the error names it and matches
 // errors.ErrUnsupported.
 //
-// If ctx ends first, the outcome is unknown: call Extend again. The call that timed out may still
-// take effect later, even after a newer one, and then shortens the lock if its d is smaller. So use
-// the same d in all calls for one lock.
+// If ctx is done first, the outcome is unknown and you should retry. Use the same d every time you
+// extend a given lock: a timed-out call may still take effect, even after a newer one, and would
+// shorten the lock if its d were smaller.
 func (c *Cluster) Extend(ctx context.Context, h Handle, d time.Duration) error {
 	var errs input.Errors
 	checkTime(&errs, "Extend", d, 1)
@@ -112,13 +112,13 @@ func (c *Cluster) Extend(ctx context.Context, h Handle, d time.Duration) error {
 	return err
 }
 
-// Adopt moves the lock that h names to this process, with the same fence and handle. Its TTL
-// restarts, and a Detached lock becomes an ordinary lock. Adopt blocks until the old holder has
-// closed Done, with ErrMoved, or has lost its session. If the lock is not held any more, the error
-// matches ErrNotHeld.
+// Adopt transfers the lock identified by h to this process, keeping its fencing token and handle.
+// The TTL restarts, and a Detached lock becomes an ordinary one. Adopt blocks until the previous
+// holder has closed Done (with ErrMoved) or lost its session. If the lock is no longer held, the
+// error matches ErrNotHeld.
 //
-// If ctx ends first, a lock that has already moved here is released. A Detached lock that has not
-// moved yet stays locked until it expires.
+// If ctx is done first, a lock that was already transferred is released. A Detached lock that was
+// not stays locked until it expires.
 func (c *Cluster) Adopt(ctx context.Context, h Handle) (_ *Lock, err error) {
 	call := c.observers.Begin(ctx)
 	defer c.observers.End(call, &err)

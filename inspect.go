@@ -10,10 +10,10 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// Locks lists the keys in use that begin with prefix, in key order. The result is linearizable: the
-// leader commits a log entry before it reads. Locks blocks until the leader has answered or ctx
-// ends. A list of more than 64 KiB, which is several hundred keys, needs a connection of its own.
-// The leader sends only two such lists at a time, so a call may wait for others.
+// Locks lists the keys in use that start with prefix, sorted by key. The result is linearizable:
+// the leader commits a log entry before reading. Locks blocks until the leader responds or ctx is
+// done. Results over 64 KiB (several hundred keys) use a dedicated connection, and the leader sends
+// only two of those at a time, so calls may queue.
 func (c *Cluster) Locks(ctx context.Context, prefix string) ([]LockInfo, error) {
 	all, err := read(ctx, c, "locks", func() ([]raftfsm.LockInfo, error) { return c.node.Locks(ctx, prefix) })
 	if err != nil {
@@ -28,9 +28,9 @@ func (c *Cluster) Locks(ctx context.Context, prefix string) ([]LockInfo, error) 
 	return out, nil
 }
 
-// Holders returns the current holders of key, the oldest grant first. The result is empty if key is
-// free or in its Cooldown, and it is never older than the call. Holders blocks until the leader
-// answers; if ctx ends first, the error matches ErrNoQuorum.
+// Holders returns the current holders of key, oldest first, or none if key is free or in its
+// Cooldown. The result is at least as recent as the call. Holders blocks until the leader responds;
+// if ctx is done first, the error matches ErrNoQuorum.
 func (c *Cluster) Holders(ctx context.Context, key string) ([]Holder, error) {
 	if err := checkKey(key); err != nil {
 		return nil, err
@@ -39,11 +39,11 @@ func (c *Cluster) Holders(ctx context.Context, key string) ([]Holder, error) {
 	return holdersOf(grants), err
 }
 
-// Inspect returns the holders and waiters of one key. It is linearizable, and as cheap as Holders.
-// A free key has neither, and an empty Mode. A request of LockAll waits at one of its unavailable
-// keys at a time, and only that key shows it.
+// Inspect returns the holders and waiters of key. It is linearizable and as cheap as Holders. A
+// free key has no holders, waiters or Mode. A LockAll request waits on one unavailable key at a
+// time, and only appears under that key.
 //
-// Inspect blocks until the leader answers; if ctx ends first, the error matches ErrNoQuorum.
+// Inspect blocks until the leader responds; if ctx is done first, the error matches ErrNoQuorum.
 func (c *Cluster) Inspect(ctx context.Context, key string) (LockInfo, error) {
 	if err := c.usable(); err != nil {
 		return LockInfo{}, err
@@ -62,7 +62,7 @@ func (c *Cluster) Inspect(ctx context.Context, key string) (LockInfo, error) {
 }
 
 // Stats returns the cluster's counters. The result is linearizable: the leader commits a log entry
-// before it reads. Stats blocks until the leader has answered or ctx ends.
+// before reading. Stats blocks until the leader responds or ctx is done.
 func (c *Cluster) Stats(ctx context.Context) (Stats, error) {
 	a, err := c.query(ctx, "stats", wire.Query{Kind: wire.QueryStats})
 	if err != nil {
@@ -75,9 +75,9 @@ func (c *Cluster) Stats(ctx context.Context) (Stats, error) {
 	}, nil
 }
 
-// CheckFence returns nil if the grant with this fence holds key now, and an error that matches
-// ErrStaleFence if it does not. The check is linearizable. CheckFence blocks until the leader has
-// answered or ctx ends. A fence of 0 is ErrInvalid.
+// CheckFence returns nil if key is currently held with the given fencing token, and an error
+// matching ErrStaleFence if not. The check is linearizable, and blocks until the leader responds or
+// ctx is done. A zero token returns ErrInvalid.
 func (c *Cluster) CheckFence(ctx context.Context, key string, fence Fence) error {
 	if err := c.usable(); err != nil {
 		return err
@@ -101,13 +101,13 @@ func (c *Cluster) CheckFence(ctx context.Context, key string, fence Fence) error
 	return nil
 }
 
-// Watch returns a channel of events about the keys that begin with prefix, in commit order. Events
-// that are committed after Watch has returned are in the channel. It is closed when ctx ends or the
-// Cluster stops; events that were not received by then may be dropped.
+// Watch returns a channel of events for keys that start with prefix. Events committed after Watch
+// returns are delivered in commit order. The channel is closed when ctx is done or the Cluster
+// stops, and unread events may be dropped at that point.
 //
-// A slow receiver does not delay the cluster. It loses events, and receives one EventMissed in
-// their place. It also receives EventMissed after a change of leader, which can hide events. To
-// follow the state of all keys, call Watch, then Locks, and Locks again after each EventMissed.
+// A slow receiver never blocks the cluster: its events are dropped and replaced by a single
+// EventMissed. A leader change can hide events, so it also produces EventMissed. To track the state
+// of all keys, call Watch, then Locks, and call Locks again after each EventMissed.
 func (c *Cluster) Watch(ctx context.Context, prefix string) (<-chan Event, error) {
 	if err := c.usable(); err != nil {
 		return nil, err
@@ -138,11 +138,11 @@ func (c *Cluster) Watch(ctx context.Context, prefix string) (<-chan Event, error
 	return out, nil
 }
 
-// WatchHolders returns a channel that receives the holders of key, at once and after each change.
-// An empty slice means that there is none. A slow reader gets the latest state, not every state in
-// between. Without a majority nothing is sent, and the last state may be out of date. The channel
-// is closed when ctx ends or the Cluster stops. Each call counts as one Watch; beyond the limit it
-// returns ErrLimit. A new value of Holder.ExpiresIn alone is no change.
+// WatchHolders returns a channel that delivers the holders of key immediately and after every
+// change other than to Holder.ExpiresIn. An empty slice means there are none. A slow receiver skips
+// to the latest state. Without a quorum nothing is sent, so the last state may be stale. The
+// channel is closed when ctx is done or the Cluster stops. Each call counts toward the Watch limit,
+// and returns ErrLimit if that is exceeded.
 func (c *Cluster) WatchHolders(ctx context.Context, key string) (<-chan []Holder, error) {
 	if err := checkKey(key); err != nil {
 		return nil, err

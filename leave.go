@@ -15,29 +15,30 @@ import (
 	"github.com/godistlock/distlock/internal/membership"
 )
 
-// LeaveWhenDone is the usual way to stop. It blocks until ctx, usually from [signal.NotifyContext],
-// ends or the Cluster stops. It then calls each function of before, such as http.Server.Shutdown,
-// and then [Cluster.Leave], all within timeout. The functions run in order, also after an error.
+// LeaveWhenDone is the recommended way to shut down. It blocks until ctx (typically from
+// [signal.NotifyContext]) is done or the Cluster stops. It then calls the before functions, such as
+// http.Server.Shutdown, followed by [Cluster.Leave], all within timeout. The functions run in
+// order, even if one fails.
 //
-// The stop ends as soon as all work is done. If work goes on, a timeout of 25s gives this timeline:
+// Shutdown completes as soon as all work is done. Otherwise, a 25s timeout plays out as follows:
 //
-//	0s      readyz fails. The vote and the leadership move, if another process can take them.
+//	0s      readyz fails. The vote and leadership are handed off, if another process can take them.
 //	        The functions run, and locks still work. Jobs that were given ctx are cancelled.
-//	12.5s   The context of the functions ends.
-//	13.5s   Leave begins at the latest, and otherwise as soon as the functions have returned.
-//	        It cancels the other jobs, refuses new locks, and waits for the held ones.
-//	18-21s  The contexts of Do and Lock.Context end, so that work can stop under its lock.
-//	23s     Other processes get the remaining keys, even if a job still runs.
+//	12.5s   The functions' context expires.
+//	13.5s   Leave starts, or earlier if the functions have returned.
+//	        It cancels the other jobs, rejects new locks, and waits for held ones.
+//	18-21s  Contexts from Do and Lock.Context are cancelled, so work can stop under its lock.
+//	23s     The remaining locks are released, even if a job is still running.
 //	25s     LeaveWhenDone has returned.
 //
-// With another timeout, the functions get half of it, or all but 15s if that is more. Choose one
-// that covers the functions, your slowest job and two more seconds, because a job that has not
-// returned by then runs beside its successor. To let a load balancer notice readyz, let the first
-// function wait for a few of its probes.
+// In general, the functions get half the timeout or all but 15s of it, whichever is longer. Allow
+// enough time for the functions and your slowest job, plus two seconds: a job that hasn't returned
+// by then overlaps with its successor. To give a load balancer time to notice readyz, have the
+// first function sleep for a few probe intervals.
 //
-// LeaveWhenDone returns nil after an orderly stop. Otherwise it returns the result of Err if the
-// Cluster had stopped already, and the errors of the functions and of Leave. If timeout is not
-// positive or a function is nil, it returns ErrInvalid at once, and the Cluster continues.
+// LeaveWhenDone returns nil after a graceful shutdown. Otherwise it returns any errors from the
+// functions and Leave, along with Err if the Cluster had already stopped. If timeout is not
+// positive or a function is nil, it returns ErrInvalid immediately and the Cluster keeps running.
 func (c *Cluster) LeaveWhenDone(ctx context.Context, timeout time.Duration, before ...func(context.Context) error) error {
 	var errs input.Errors
 	if timeout <= 0 {
@@ -58,33 +59,33 @@ func (c *Cluster) LeaveWhenDone(ctx context.Context, timeout time.Duration, befo
 	return c.shutDown(ctx, timeout, before)
 }
 
-// Leave stops the Cluster in an orderly way. It cancels the jobs of RunSingleton, RunCron and
-// RunShards, refuses new locks with ErrLeaving, waits until the held locks are unlocked or expire,
-// and leaves the cluster. Meanwhile it hands its vote and the leadership to processes that stay. It
-// does not wait for held Detached locks. A function that holds a lock can still take others with
-// the context that Do or Lock.Context gave it.
+// Leave gracefully shuts down the Cluster. It cancels RunSingleton, RunCron and RunShards jobs,
+// rejects new locks with ErrLeaving, waits for held locks (except Detached ones) to be released or
+// expire, and leaves the cluster. Meanwhile, it hands off its vote and leadership to the remaining
+// processes. Code that holds a lock can still acquire nested locks using the context from Do or
+// Lock.Context.
 //
-// [Cluster.LeaveWhenDone] is the usual choice, and shows the timeline. Leave suits a program that
-// ends by itself. The Cluster has stopped when Leave returns, even with an error.
+// Use Leave in programs that run to completion. Most others should use [Cluster.LeaveWhenDone],
+// which documents the timeline. The Cluster is stopped when Leave returns, even on error.
 //
-// ctx limits the wait for locks. Shortly before its deadline, the contexts of Do and Lock.Context
-// end with the cause ErrLeaving. When ctx ends, Leave releases the remaining locks, and within ten
-// seconds returns an error that names some of them. Give ctx a deadline: without a majority, the
-// Unlock of a Detached lock and an interrupted tick of RunCron delay Leave until ctx ends.
+// ctx bounds the wait for locks. Shortly before its deadline, contexts from Do and Lock.Context are
+// cancelled with cause ErrLeaving. Once ctx is done, Leave releases the remaining locks and returns
+// within ten seconds, with an error naming some of them. Always set a deadline: without a quorum,
+// unlocking a Detached lock or interrupting a RunCron tick blocks Leave until ctx is done.
 //
-// A voter also waits until the other voters have a quorum without it, or else until its Witness
-// knows that it has left, for at most 45 seconds. A process that has not joined yet leaves within
+// A voter also waits up to 45 seconds for the other voters to have a quorum without it or, failing
+// that, for its Witness to record its departure. A process that hasn't joined yet leaves within
 // seconds.
 func (c *Cluster) Leave(ctx context.Context) error { return c.leaveBy(ctx, stopPlan{}) }
 
-// LeaveOnSignal waits for one of the signals sig (by default SIGINT and SIGTERM) or the end of ctx.
-// Then it stops c within timeout, on the timeline of [Cluster.LeaveWhenDone] without functions, and
-// returns the error of Leave.
+// LeaveOnSignal blocks until one of the given signals arrives (SIGINT or SIGTERM by default) or ctx
+// is done. It then shuts c down within timeout, like [Cluster.LeaveWhenDone] with no functions, and
+// returns Leave's error.
 //
-// A second signal is not caught, so by default it ends the program. If c stops before a signal
-// comes, LeaveOnSignal returns c.Err().
+// A second signal is not caught, so by default it terminates the program. If c stops before a
+// signal arrives, LeaveOnSignal returns c.Err().
 //
-// [Cluster.LeaveWhenDone] is the usual choice, because it also lets running requests finish.
+// Prefer [Cluster.LeaveWhenDone], which also lets in-flight requests finish.
 func LeaveOnSignal(ctx context.Context, c *Cluster, timeout time.Duration, sig ...os.Signal) error {
 	if len(sig) == 0 {
 		sig = []os.Signal{os.Interrupt, syscall.SIGTERM}
@@ -101,11 +102,11 @@ func LeaveOnSignal(ctx context.Context, c *Cluster, timeout time.Duration, sig .
 	return c.shutDown(ctx, timeout, nil)
 }
 
-// Close stops the Cluster at once, without telling the other processes. They can lock the keys of
-// its locks when its session has expired. Before Close returns, Done of every lock is closed and
-// every context of Do and Lock.Context has ended, with ErrClosed as the reason.
+// Close stops the Cluster immediately, without notifying other processes. Its keys become available
+// when its session expires. By the time Close returns, every lock's Done channel is closed and
+// every context from Do and Lock.Context is cancelled, with ErrClosed as the reason.
 //
-// [Cluster.LeaveWhenDone] is the usual choice, because the others take Close for a crash.
+// Prefer [Cluster.LeaveWhenDone]: to the other processes, Close looks like a crash.
 func (c *Cluster) Close() error {
 	c.stop(nil)
 	c.owner.Wait()

@@ -8,31 +8,30 @@ import (
 	"github.com/godistlock/distlock/internal/session"
 )
 
-// Observe calls the functions of o for all locks that this process requests until stop is called.
-// That includes the locks of jobs, but no lock that was requested before Observe. Several observers
-// run in the order in which they were added.
+// Observe registers o for every lock this process requests from now until stop is called, including
+// job locks. Multiple observers run in the order they were registered.
 //
-// stop also ends the reports for locks that are still held. It does not wait for reports in
-// progress, and may be called more than once.
+// Calling stop also suppresses callbacks for locks that are still held. It is idempotent and does
+// not wait for running callbacks.
 func (c *Cluster) Observe(o Observer) (stop func()) { return c.observers.Add(observer{o}) }
 
-// Observer has functions that receive the outcome of lock requests. Each may be nil. They run on
-// many goroutines and delay the caller of Lock or Unlock, so they must return quickly. They may use
-// the Cluster. Later versions may add functions.
+// Observer is a set of optional callbacks that report the outcome of lock requests. They run
+// concurrently and block the caller of Lock or Unlock, so they must return quickly. They may call
+// into the Cluster. Future versions may add callbacks.
 //
-// The Cluster recovers from a panic in a function, and logs it to Config.Logger. Waited must not
-// call runtime.Goexit, as t.Fatal does: the caller would never get its lock, which stays held.
+// A panic in a callback is recovered and logged to Config.Logger. Waited must not call
+// runtime.Goexit (as t.Fatal does): the lock would stay held without ever reaching the caller.
 type Observer struct {
-	// Waited is called with the context and result of a lock request, before the request returns.
+	// Waited is called with a lock request's context and result, before the request returns.
 	Waited func(ctx context.Context, w WaitInfo)
-	// Held is called after Done of a lock is closed. ctx is that of the request and may have ended.
+	// Held is called after a lock's Done channel closes, with the request's ctx, which may be done.
 	//
-	// Held runs once for each lock, after Waited. Unlock calls it before it returns. For lost locks a
-	// goroutine of the Cluster calls it; Close and Leave wait up to a second for that goroutine.
+	// It runs once per lock, after Waited. Unlock calls it before returning. For a lost lock it runs
+	// on a background goroutine, and Close and Leave wait up to a second for it.
 	Held func(ctx context.Context, h Hold)
 }
 
-// WaitInfo describes one Lock, TryLock, LockAll, Do or Adopt, from the call to its result.
+// WaitInfo describes one attempt to acquire a lock with Lock, TryLock, LockAll, Do or Adopt.
 type WaitInfo struct {
 	Keys   []string // must not be modified; empty if Adopt failed
 	Mode   Mode     // Exclusive if Adopt failed, the call was invalid, or the Cluster had stopped
@@ -43,10 +42,10 @@ type WaitInfo struct {
 	Behind string // process that blocked the request, as named in errors; "" if none
 }
 
-// Hold describes one grant, from the result of the request until Done is closed.
+// Hold describes a lock from the time it was acquired until its Done channel closed.
 type Hold struct {
 	Keys  []string // must not be modified
-	Mode  Mode     // as granted, also after Downgrade
+	Mode  Mode     // as granted, even after Downgrade
 	Fence Fence
 	Began time.Time
 	Took  time.Duration
@@ -72,11 +71,11 @@ func (o observer) Held(ctx context.Context, c *session.Call) {
 	}
 }
 
-// Metrics returns the metrics of this process and, on the leader, of the cluster. It never blocks.
-// It reads only local values, and also works after the Cluster has stopped. The caller owns the
-// result. [The list] has them all.
+// Metrics returns this process's metrics, plus cluster-wide ones on the leader. It reads only local
+// state, never blocks, and works even after the Cluster has stopped. The caller owns the result.
+// See the [metrics reference] for the full list.
 //
-// [The list]: https://github.com/godistlock/distlock/blob/main/internal/metrics/README.md
+// [metrics reference]: https://github.com/godistlock/distlock/blob/main/docs/monitoring/metrics.md
 func (c *Cluster) Metrics() []Metric {
 	all := c.listMetrics()
 	out := make([]Metric, len(all))
@@ -98,7 +97,7 @@ func (c *Cluster) listMetrics() []metrics.Metric {
 type Metric struct {
 	Name, Help string
 	Type       string             // "counter", "gauge" or "histogram"
-	Labels     map[string]string  // with group and member
+	Labels     map[string]string  // includes group and member
 	Value      float64            // histogram: the sum
 	Count      uint64             // histogram only
 	Buckets    map[float64]uint64 // histogram only: upper bound to cumulative count, without +Inf

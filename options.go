@@ -15,270 +15,268 @@ import (
 	"github.com/godistlock/distlock/internal/transport/discovery"
 )
 
-// Test for these errors with errors.Is. The returned errors wrap them and add the details.
+// Check for these errors with errors.Is. Returned errors wrap them with more detail.
 var (
-	// ErrBusy means that a call did not get its key because others had or awaited it, or because its
-	// Cooldown ran. It never describes the state of the cluster. Test for it after any lock call.
-	// After a wait, the error also matches the context's error.
+	// ErrBusy means that a key could not be acquired because of other holders, other waiters or a
+	// Cooldown. It never indicates a problem with the cluster. Check for it after any lock call. If
+	// the call waited, the error also matches the context's error.
 	ErrBusy = base.ErrBusy
-	// ErrHeld is the form of ErrBusy that TryLock and TryLockAll return. Prefer to test for ErrBusy.
+	// ErrHeld is the form of ErrBusy returned by TryLock and TryLockAll. Prefer checking for ErrBusy.
 	ErrHeld = base.ErrHeld
-	// ErrUnlocked means that the lock was ended by Unlock or Release.
+	// ErrUnlocked means that the lock was released by Unlock or Release.
 	ErrUnlocked = base.ErrUnlocked
-	// ErrExpired means that the lock's TTL or Detached time has passed.
+	// ErrExpired means that the lock's TTL or Detached duration has elapsed.
 	ErrExpired = base.ErrExpired
-	// ErrForced means that the lock was ended by ForceUnlock or Revoke.
+	// ErrForced means that the lock was revoked by ForceUnlock or Revoke.
 	ErrForced = base.ErrForced
 	// ErrMoved means that the lock was taken over by Adopt.
 	ErrMoved = base.ErrMoved
-	// ErrSessionLost means that this process did not reach the cluster for 0.8 SessionTTL.
+	// ErrSessionLost means that this process could not reach the cluster for 80% of SessionTTL.
 	ErrSessionLost = base.ErrSessionLost
-	// ErrNotHeld means that a call tried to change or end a lock that is not held any more.
+	// ErrNotHeld means that a call tried to modify or release a lock that is no longer held.
 	ErrNotHeld = base.ErrNotHeld
-	// ErrNoQuorum means that this process reached no leader before ctx or JoinTimeout ended.
+	// ErrNoQuorum means that no leader could be reached before ctx was done or JoinTimeout elapsed.
 	ErrNoQuorum = base.ErrNoQuorum
-	// ErrDeadlock means that nested requests wait for each other in a cycle, or that a request waits
-	// for a key that its own context holds.
+	// ErrDeadlock means that nested requests are waiting on each other in a cycle, or that a request
+	// is waiting for a key its own context already holds.
 	ErrDeadlock = base.ErrDeadlock
-	// ErrStaleFence means that a guard has seen a newer grant, or that the grant has ended.
+	// ErrStaleFence means that a guard has seen a newer token, or that the lock is no longer held.
 	ErrStaleFence = base.ErrStaleFence
-	// ErrLeaving means that this process is leaving and takes no new locks.
+	// ErrLeaving means that this process is shutting down and cannot acquire new locks.
 	ErrLeaving = base.ErrLeaving
 	// ErrClosed means that the Cluster has stopped.
 	ErrClosed = base.ErrClosed
 	// ErrInvalid means that an argument or a Config field is invalid. The message says how to fix it.
 	ErrInvalid = base.ErrInvalid
-	// ErrLimit means that a request exceeds a bound of the library. The message names the bound.
+	// ErrLimit means that a request exceeds one of the library's limits. The message says which.
 	ErrLimit = base.ErrLimit
-	// ErrNameTaken means that a running process has this Name, or the identity in this DataDir.
+	// ErrNameTaken means that a running process already uses this Name or this DataDir's identity.
 	ErrNameTaken = base.ErrNameTaken
 )
 
-// Config configures a process of a cluster. The zero Config makes a cluster of one process, which
-// only processes on the same machine can join. The log and the dashboard warn that such a process
-// runs alone, unless you set Expect to 1. [Start] reports all invalid fields at once; its error
-// matches [ErrInvalid]. [Security] says what Secret, TLS and Operator protect, and how to set them.
+// Config configures one process in a cluster. The zero value starts a single-process cluster that
+// can only be joined from the same machine; unless Expect is set to 1, the log and the dashboard
+// warn that the process is running alone. [Join] and [Start] report all invalid fields in one error
+// matching [ErrInvalid]. See [Security] for guidance on Secret, TLS and Operator.
 //
 // [Security]: https://github.com/godistlock/distlock/blob/main/SECURITY.md
 type Config struct {
-	// Name identifies this process in logs, errors and Status. Each process has its own: it must be
-	// unique in the cluster, and should stay the same after a restart. It has 1 to 128 bytes of
-	// printable UTF-8. The default is the host name and the port. If a running process has the name,
-	// the Cluster stops after Start, and Err matches ErrNameTaken.
+	// Name identifies this process in logs, errors and Status. It must be 1 to 128 bytes of printable
+	// UTF-8 and unique within the cluster, and should be stable across restarts. The default is the
+	// hostname and port. If a running process already uses the name, the Cluster stops after Start and
+	// Err matches ErrNameTaken.
 	Name string
-	// Bind is the host:port on which this process listens, for TCP and UDP. Processes may have
-	// different values. The default is 127.0.0.1:7950, which other machines cannot reach: set ":7950"
-	// if the cluster has several machines. Such a Bind needs Secret, TLS or Insecure. A loopback
-	// address does not, but without Secret or TLS every local user of the machine is a member. Port 0
-	// picks a free port, and Status returns it.
+	// Bind is the host:port to listen on, for both TCP and UDP. It may differ between processes. The
+	// default, 127.0.0.1:7950, is unreachable from other machines, so use ":7950" for a multi-host
+	// cluster. A non-loopback address requires Secret, TLS or Insecure. A loopback address does not,
+	// but without Secret or TLS any local user can join. Port 0 picks a free port, which Status
+	// reports.
 	//
-	// A network in place of the host, as in 10.0.0.0/8:7950 or [fd00::/8]:7950, means the machine's
-	// address in that network. So all machines can have the same value. It is an error if the machine
-	// has no such address, or several.
+	// The host may be a CIDR block, as in 10.0.0.0/8:7950 or [fd00::/8]:7950. This selects the
+	// machine's address in that network, so all machines can share one value. The machine must have
+	// exactly one such address.
 	Bind string
-	// Advertise is the host:port that the other processes dial. Each process has its own address. The
-	// default is Bind. If Bind is a wildcard such as 0.0.0.0, the default is the source address of the
-	// route to the processes that Peers and Discover list, or else of the default route. If the
-	// processes meet in another network, name that network, as in Bind.
+	// Advertise is the host:port that other processes dial to reach this one. The default is Bind. If
+	// Bind is a wildcard such as 0.0.0.0, the default is the source address of the route to the
+	// processes listed by Peers and Discover, falling back to the default route. If the processes
+	// communicate over a different network, specify it as a CIDR block, as in Bind.
 	//
-	// While a machine boots, it may have no route yet. Start then waits for at most 30s, and Join
-	// within JoinTimeout. They fail rather than announce a loopback address to other machines. If
-	// nothing points to another machine, they take the loopback address after 10s.
+	// A machine that is still booting may not have a route yet. Start waits up to 30s for one, and
+	// Join up to JoinTimeout. Both fail rather than advertise a loopback address to other machines. If
+	// nothing points to another machine, they fall back to loopback after 10s.
 	//
-	// If a public network comes up before the private one, the route to the peers leads through it,
-	// and the process announces its public address. So name the private network on such a machine.
+	// Specify the private network explicitly if a public one can come up first. Otherwise the route to
+	// the peers uses the public network, and the process advertises its public address.
 	Advertise string
-	// Peers lists processes through which this process finds the others. Processes may have different
-	// lists. The list may contain this process and processes that do not run. Processes that Peers or
-	// Discover list get the votes first, and a new cluster asks them for an earlier one. So list all
-	// processes where you can, and otherwise the same ones everywhere, at least Voters of them.
+	// Peers lists the seed addresses used to find the other processes. The list may differ between
+	// processes, and may include this process and ones that aren't running. Processes listed by Peers
+	// or Discover are preferred as voters, and a new cluster checks with them for an existing one, so
+	// list every process if you can. If you can't, list the same ones everywhere, at least Voters of
+	// them.
 	//
-	// An entry is host:port, where host may be a DNS name with many addresses. Or it is the name of
-	// SRV records, without a port. For example, _distlock._tcp.shop.default.svc.cluster.local means
-	// the port "distlock" of a headless Kubernetes service. Names are resolved again periodically, and
-	// when processes are missing.
+	// An entry is either host:port, where host may resolve to multiple addresses, or an SRV name
+	// without a port. For example, _distlock._tcp.shop.default.svc.cluster.local refers to the
+	// "distlock" port of a headless Kubernetes Service. Names are re-resolved periodically and
+	// whenever processes are missing.
 	//
-	// An entry may also be a list with commas or spaces, and empty entries are ignored. If all are
-	// empty, as from an unset variable, the process needs Discover, Witness or Expect.
+	// An entry may itself be a comma- or space-separated list. Empty entries are ignored, but if all
+	// are empty (from an unset variable, say), Discover, Witness or Expect must be set.
 	Peers []string
-	// Discover returns more peers, written as in Peers. Processes may have different functions.
-	// Discover is called while the process joins and then periodically, and should return when its
-	// context ends. If it returns both peers and an error, the peers are used. If it panics, the
-	// Cluster stops. See PeersFile for an example.
+	// Discover returns additional peers in the same format as Peers, and may differ between processes.
+	// It is called while joining and periodically afterwards, and should return when its context is
+	// done. Peers returned along with an error are still used. A panic in Discover stops the Cluster.
+	// See PeersFile for an example.
 	Discover func(context.Context) ([]string, error)
-	// Group names the cluster. All processes must have the same Group, because different groups reject
-	// each other. It has 1 to 64 bytes of printable UTF-8. The default is "distlock".
+	// Group is the cluster's name, 1 to 64 bytes of printable UTF-8. It must be the same on all
+	// processes, because different groups reject each other. The default is "distlock".
 	Group string
-	// Expect is how many processes must find each other to start a cluster. All processes must have
-	// the same value. It is at most 1,000. The default is 3 with Peers or Discover and without a
-	// Witness, and otherwise 1.
+	// Expect is the number of processes needed to bootstrap a cluster, up to 1,000. It must be the
+	// same on all processes. The default is 3 if Peers or Discover is set and Witness is not, and 1
+	// otherwise.
 	//
-	// With a Witness, leave it unset. Otherwise keep the default if a DNS name or Discover lists all
-	// processes. With a fixed list of n processes in Peers, use at least n - 1, or n if n is 2 or
-	// Voters is 1. Never use more than the number of processes that start.
+	// Leave it unset if you use a Witness, or if a DNS name or Discover lists every process. If Peers
+	// is a static list of n processes, use at least n - 1, or n if n is 2 or Voters is 1. Never set it
+	// higher than the number of processes you start.
 	Expect int
-	// Voters is the number of Raft voters: 1, 3, 5 or 7. All processes must have the same value. The
-	// default is 3. The cluster keeps the value from its bootstrap, and a process with another value
-	// logs that. Additional processes take locks without voting.
+	// Voters is the number of Raft voters: 1, 3, 5 or 7. The default is 3. It must be the same on all
+	// processes: the cluster keeps the value it was bootstrapped with, and mismatches are logged.
+	// Additional processes acquire locks without voting.
 	Voters int
-	// NoVote keeps this process from ever becoming a voter. Each process decides this for itself.
+	// NoVote prevents this process from ever becoming a voter. It may differ between processes.
 	NoVote bool
-	// Zone names the part of the infrastructure that fails together with this process, such as an
-	// availability zone. Processes may have different zones. Zone is empty, or has up to 64 bytes of
-	// printable UTF-8. The leader spreads the voters over zones, and then over machines. If Zone is
-	// empty or the name of the machine, a [Platform] may supply the zone.
+	// Zone optionally names this process's failure domain, such as an availability zone, in up to 64
+	// bytes of printable UTF-8. It may differ between processes. The leader spreads voters across
+	// zones first, then across machines. If Zone is empty or equal to the machine's name, a [Platform]
+	// may supply it.
 	Zone string
-	// Witness is one small record outside the cluster, which says whether the old cluster has stopped.
-	// With a witness, a cluster without DataDir never needs an operator: after any loss of processes,
-	// a new cluster grants locks after WitnessTimeout and SessionTTL. Lock calls never use it.
+	// Witness stores a small record outside the cluster that shows whether the previous cluster has
+	// stopped. It lets a cluster without a DataDir recover automatically: however many processes are
+	// lost, a new cluster grants locks after WitnessTimeout plus SessionTTL. Lock calls never use it.
 	//
-	// All processes must use the same record. A process that finds its cluster and has another record
-	// stops with ErrInvalid. The processes find each other through the record, so Expect and Peers are
-	// not needed. Still set Peers if a name lists all processes, because otherwise a process with
-	// another record may start a second cluster.
+	// All processes must use the same record. One that finds its cluster using a different record
+	// stops with ErrInvalid. Processes discover each other through the record, so Expect and Peers are
+	// optional. Set Peers anyway if a DNS name lists every process; otherwise one with the wrong
+	// record may start a second cluster.
 	//
-	// A rolling update that keeps Peers adds or removes a witness. To change its store, stop all
-	// processes. Never delete or restore the record while processes run. A voter that restarts with
-	// its DataDir votes without a check of its record, so check its Witness before you call Reform.
+	// You can add or remove a witness in a rolling update as long as you keep Peers. To switch stores,
+	// stop all processes. Never delete or restore the record while any are running. A voter that
+	// restarts from its DataDir votes without verifying its record, so check its Witness before
+	// calling Reform.
 	Witness Witness
-	// WitnessTimeout is how long the record must stay unchanged before a new cluster takes it over.
-	// All processes must have the same value, except during the rolling update that changes it. It
-	// needs a Witness. It is from 2s to 1h; the default is 2 SessionTTL, but see Platform.
+	// WitnessTimeout is how long the record must go unchanged before a new cluster can take over. It
+	// requires a Witness, and must be the same on all processes except during a rolling update that
+	// changes it. It must be between 2s and 1h. The default is twice SessionTTL, but see Platform.
 	//
-	// A longer time covers a longer outage of the witness: about 8s by default, and two minutes with
-	// 3m. During a longer one the cluster pauses, and its holders lose their locks. The price is this
-	// time without grants if most voters vanish, as when their machines die. Voters that crash and
-	// restart in place do not wait for it. Keep the default, unless the witness is down more often
-	// than most voters vanish, and your locked work can go on without the witness's store.
+	// Locks survive a witness outage of about 8s by default, or two minutes with a timeout of 3m.
+	// Beyond that, the cluster pauses and holders lose their locks. The trade-off is that no locks are
+	// granted for this long when a majority of voters disappears, for example because their machines
+	// fail. Voters that crash and restart in place skip the wait. Keep the default unless witness
+	// outages are the more common failure and your critical sections can run without the witness's
+	// store.
 	WitnessTimeout time.Duration
-	// Platform tells the processes that have ended from those that are only silent, so that a takeover
-	// need not wait for WitnessTimeout. Set it for all processes that may vote. It needs a Witness.
+	// Platform distinguishes processes that have exited from those that are merely unreachable, so a
+	// takeover can skip WitnessTimeout. Set it on every process that may vote. It requires a Witness.
 	//
-	// Without a WitnessTimeout, the leader then chooses that time: 3m while the voters would keep
-	// their majority without any one machine, and otherwise the default. It raises the time only when
-	// all voters have run for a minute.
+	// If Platform is set and WitnessTimeout is not, the leader picks the timeout: 3m as long as the
+	// quorum would survive the loss of any one machine, and the default otherwise. It only raises the
+	// timeout once every voter has been up for a minute.
 	Platform Platform
-	// DataDir is the directory of the Raft log and its snapshots. Each process has its own, because
-	// only one process may use a directory at a time.
+	// DataDir is the directory for the Raft log and snapshots. Only one process may use a directory at
+	// a time, so each needs its own.
 	//
-	// Set it for all processes that may vote, or for none. Without it everything stays in memory. If
-	// most voters then stop at the same time, the cluster bootstraps again, and all its locks are
-	// lost. A rolling update can add directories to a cluster in memory. It cannot remove them: stop
-	// all processes for that.
+	// Set it on all processes that may vote, or on none. Without it, state is kept in memory, and if a
+	// majority of voters stops simultaneously, the cluster bootstraps again and loses every lock. You
+	// can add DataDir in a rolling update, but removing it requires stopping all processes.
 	//
-	// If most voters are permanently lost, the process cannot join. Call Reform after Start, or write
-	// a file named "reform" into a DataDir, with the names of the lost members, one per line. The
-	// process of that directory then acts as if Reform was called.
+	// If a majority of voters is permanently lost, the process cannot join. To recover, call Reform
+	// after Start, or create a file named "reform" in a DataDir that lists the lost members, one name
+	// per line. The process using that directory then behaves as if Reform had been called.
 	//
-	// Start creates the directory if it does not exist, with access for this user only. An existing
-	// one must belong to this user or to root, and must not be writable for everybody. Its group may
-	// have access, as in a Kubernetes volume. Start creates no directory whose name looks mistyped:
-	// with white space or a quote at an end, with a leading ~, or with a variable such as $HOME.
+	// Start creates the directory if needed, accessible only to the current user. An existing
+	// directory must be owned by that user or root and must not be world-writable. Group access, as on
+	// a Kubernetes volume, is fine. Start won't create a directory whose name looks mistyped: one with
+	// whitespace or a quote at either end, a leading ~, or a variable such as $HOME.
 	//
-	// Never copy a DataDir, and never restore one from a backup or a VM snapshot: the cluster could
-	// then forget grants, and a key could have two holders. A leader that notices this stops its
-	// Cluster, and Err says what to do. Move the directory, or start the process on an empty one.
+	// Never copy a DataDir or restore one from a backup or VM snapshot: the cluster could forget
+	// grants and give a key two holders. A leader that detects this stops its Cluster, and Err says
+	// what to do. Move the directory instead, or start with an empty one.
 	DataDir string
-	// Secret is a random text of at least 32 characters. All processes must have the same one. With
-	// it, every stream uses mutual TLS 1.3 and every gossip packet is encrypted, without a PKI or
-	// files.
+	// Secret is a random string of at least 32 characters, shared by all processes. It enables mutual
+	// TLS 1.3 on every stream and encrypts every gossip packet, with no PKI or files to manage.
 	//
-	// Generate it with "openssl rand -base64 32". Do not invent one: an attacker who reaches the port
-	// can test guesses offline. A process that knows the secret is fully trusted. Set it also on a
-	// loopback address if the machine has other users, or each of them can join.
+	// Generate it with "openssl rand -base64 32". Don't make one up: an attacker who can reach the
+	// port can test guesses offline, and any process that knows the secret is fully trusted. On a
+	// multi-user machine, set it even on loopback, or any user can join.
 	//
-	// Every byte counts. White space or a quote at an end, as from a file, causes a warning. So does a
-	// secret that is plainly a comment, a variable or a path.
+	// The secret is used verbatim. A warning is logged if it has whitespace or a quote at either end,
+	// as is common with files, or if it is clearly a comment, variable or path.
 	Secret string
-	// Secrets holds up to 8 secrets for rotation, with or without Secret. All processes must have the
-	// same list, except during a rotation. A process accepts all of its secrets. It uses Secret if
-	// that is set, and otherwise the first entry. Three rolling updates change a secret without
-	// downtime: old and new, then new and old, then only new.
+	// Secrets holds up to 8 secrets for rotation, with or without Secret. The list must be the same on
+	// all processes except during a rotation. A process accepts any of its secrets, and uses Secret,
+	// if set, or else the first entry. Rotating without downtime takes three rolling updates: old and
+	// new, then new and old, then new only.
 	Secrets []string
-	// TLS authenticates the processes with your own PKI instead of a secret. If one process sets it,
-	// all must. Name must be one of the DNS names in this process's certificate. Processes can share
-	// a wildcard: "*.shop.svc" covers "pod-1.shop.svc", "pod-1" and the default "pod-1:7950". Without
-	// a secret, gossip also runs over TLS, and UDP is not used.
+	// TLS authenticates processes with your own PKI instead of a secret. Set it on all processes or on
+	// none. Name must be one of the DNS names in this process's certificate. Processes can share a
+	// wildcard: "*.shop.svc" covers "pod-1.shop.svc", "pod-1" and the default "pod-1:7950". Without a
+	// secret, gossip also runs over TLS, and UDP is not used.
 	//
-	// The library always uses mutual TLS 1.3. RootCAs verifies servers and ClientCAs verifies clients.
-	// If only one is set, it verifies both. VerifyPeerCertificate, VerifyConnection, ServerName and
-	// GetConfigForClient can then exclude a peer. Time, Rand, CurvePreferences and KeyLogWriter apply
-	// too.
+	// Connections always use mutual TLS 1.3. RootCAs verifies servers and ClientCAs verifies clients;
+	// if only one is set, it is used for both. VerifyPeerCertificate, VerifyConnection, ServerName and
+	// GetConfigForClient can further restrict peers. Time, Rand, CurvePreferences and KeyLogWriter are
+	// also honored.
 	//
-	// A process loses its streams within a minute after its certificate expires, and warns before. To
-	// renew certificates while it runs, set GetCertificate and GetClientCertificate in place of
-	// Certificates. They are called for every stream, and the latter also every 15 seconds.
+	// A process warns before its certificate expires, and is disconnected within a minute of expiry.
+	// To renew without a restart, set GetCertificate and GetClientCertificate instead of Certificates.
+	// They are called for every stream, and the latter is also polled every 15 seconds.
 	TLS *tls.Config
-	// Insecure allows a Bind that other machines can reach without Secret or TLS. Each process decides
-	// this for itself. Any program that reaches the port can then take every lock and stop the
-	// cluster. A loopback address does not need Insecure, although every local user can do the same
-	// there.
+	// Insecure allows this process to bind to a non-loopback address without Secret or TLS. It may
+	// differ between processes. Anything that can reach the port can then acquire any lock or stop the
+	// cluster. Loopback doesn't require Insecure, even though any local user can do the same there.
 	Insecure bool
-	// SessionTTL is the time after which a dead or disconnected process loses its locks. All processes
-	// must have the same value. It is from 2s to 60s; the default is 10s. A process that cannot reach
-	// the cluster gives up its locks after 0.8 SessionTTL. A new cluster grants nothing for one
-	// SessionTTL, its grace period. On loopback it usually skips that, because any holder would
-	// have answered there. Use at least 5s on machines that may be paused, so that a short pause costs
-	// no lock.
+	// SessionTTL bounds how long a crashed or partitioned process keeps its locks. It must be between
+	// 2s and 60s, and the same on all processes. The default is 10s. A process that cannot reach the
+	// cluster gives up its locks after 80% of SessionTTL. A new cluster waits out a grace period of
+	// one SessionTTL before granting locks, though it usually skips this on loopback, where any holder
+	// would have responded. Use at least 5s on machines that may be paused, so that locks survive a
+	// brief pause.
 	//
-	// The cluster keeps the value from its bootstrap, and a process with another value logs a warning.
-	// Change it with a rolling update. Never shorten it by restarting all processes at once: a
-	// partitioned process could still hold a lock that is granted again.
+	// The cluster keeps the value it was bootstrapped with, and a process that disagrees logs a
+	// warning. Change it with a rolling update. Never shorten it by restarting all processes
+	// simultaneously: a lock could be granted again while a partitioned process still holds it.
 	SessionTTL time.Duration
-	// JoinTimeout limits how long Join blocks. Processes may have different values. The default is
-	// 30s, and with a Witness also WitnessTimeout and SessionTTL, the time of a takeover. If the
-	// record has longer times than this Config, those count. Start ignores JoinTimeout. Under a
-	// supervisor, allow minutes, because processes that keep restarting may never meet.
+	// JoinTimeout limits how long Join blocks; Start ignores it. It may differ between processes. The
+	// default is 30s, plus time for a takeover if there is a Witness: WitnessTimeout and SessionTTL,
+	// or the record's values if they are longer. Under a supervisor, allow several minutes, because
+	// processes that keep restarting may never find each other.
 	JoinTimeout time.Duration
-	// MaxPending limits the unfinished lock and unlock requests of this process. Processes may have
-	// different values. It is from 1 to 262,144, which is the default. Held locks do not count. At the
-	// limit, a lock request returns ErrLimit at once, but Unlock still works. A request uses about 500
-	// bytes in this process. While it waits for its key, it uses about as much on every voter and
-	// standby.
+	// MaxPending limits this process's in-flight lock and unlock requests, not counting held locks. It
+	// must be between 1 and 262,144 (the default), and may differ between processes. At the limit,
+	// lock requests fail immediately with ErrLimit, but Unlock still works. Each request uses about
+	// 500 bytes locally, and about the same on every voter and standby while it is queued.
 	MaxPending int
-	// MaxState limits the bytes of live heap that the locks of the whole cluster take in this process
-	// while it is a voter or standby. Processes may have different values, of at least 1 MiB. The log
-	// and the dashboard warn when one of them reaches 80%. New Detached locks of all processes return
-	// ErrLimit from 90%, and other new locks at the limit, while held locks, waiting requests and jobs
-	// go on. A process that the locks outgrow gives its role to a larger one, if there is one.
+	// MaxState limits the live heap, in bytes, that this process uses for the whole cluster's locks
+	// while it is a voter or standby. It must be at least 1 MiB, and may differ between processes.
+	// When any of them reaches 80%, the log and the dashboard warn. At 90%, new Detached locks fail
+	// with ErrLimit cluster-wide, and at 100% so do other new locks. Held locks, queued requests and
+	// jobs are unaffected. A process that runs out of room hands its role to a larger one, if any.
 	//
-	// The default follows what the application's live heap leaves free of the cgroup's memory limit
-	// (the lower of memory.max and memory.high) or of GOMEMLIMIT. It is at most about half of that
-	// limit, and without either there is none. The limits are read once, when the Cluster starts, so a
-	// limit that is lowered while the process runs is not seen.
+	// The default tracks the headroom between the application's live heap and either the cgroup memory
+	// limit (the lower of memory.max and memory.high) or GOMEMLIMIT, up to about half of that limit.
+	// If neither is set, the default is unlimited. Both are read once, when the Cluster starts, so
+	// lowering them later goes unnoticed.
 	//
-	// Garbage comes on top of the live heap, so set GOMEMLIMIT to 90% of the cgroup's limit. Otherwise
-	// the library forces garbage collections while the locks take much memory. That costs processor
-	// time, can delay grants, and is not enough if the application's live heap exceeds a third of the
-	// limit. See https://github.com/godistlock/distlock/blob/main/docs/reference.md#memory.
+	// Garbage adds to the live heap, so set GOMEMLIMIT to 90% of the cgroup limit. Otherwise the
+	// library forces garbage collections when locks use a lot of memory, which costs CPU, can delay
+	// grants, and isn't enough if the application's live heap exceeds a third of the limit. See
+	// https://github.com/godistlock/distlock/blob/main/docs/reference.md#memory.
 	MaxState int64
-	// Defaults are options for each Lock, TryLock, LockAll, TryLockAll and Do of this process, but not
-	// for jobs. Only Wait, TTL, Caller and AsyncUnlock are allowed, because the others change what a
-	// key means. A call's own options win.
+	// Defaults apply to every Lock, TryLock, LockAll, TryLockAll and Do call in this process, but not
+	// to jobs. Only Wait, TTL, Caller and AsyncUnlock are allowed, because the others change a key's
+	// semantics. Per-call options take precedence.
 	//
-	// Only Caller suits every call. Pass Wait, TTL and AsyncUnlock to the calls that need them: a Wait
-	// that suits a handler would also end the wait for a migration, whatever its deadline.
+	// Only Caller is appropriate everywhere. Pass Wait, TTL and AsyncUnlock to the calls that need
+	// them: a Wait sized for a handler would also time out a migration, regardless of its deadline.
 	//
-	// A default TTL does not apply to a Detached lock. A default AsyncUnlock does not apply to a lock
-	// with Detached or Cooldown, whose key would stay locked if the process exits after Unlock. Nor
-	// does it apply to TryLock and TryLockAll, because the next try could overtake the release.
+	// A default TTL does not apply to Detached locks. A default AsyncUnlock does not apply with
+	// Detached or Cooldown, where the key would stay locked if the process exited after Unlock, or to
+	// TryLock and TryLockAll, where the next attempt could overtake the release.
 	Defaults []LockOption
-	// Logger receives the log messages. Each process has its own. By default nothing is logged, also
-	// not while the process waits for others.
+	// Logger receives this process's log output. If it is nil, nothing is logged, even while the
+	// process is waiting for its peers.
 	//
-	// The Cluster does not wait for the handler of Logger: a goroutine of its own calls Handle with
-	// one record at a time. Handle may block, and it may call the Cluster. While it blocks, 1,024
-	// records are kept, and further ones are only counted. Close and Leave wait up to a second for the
-	// remaining records. Enabled is called directly and must not block. If the handler panics, the
-	// Cluster stops.
+	// Logging is asynchronous: a dedicated goroutine passes records to Handle one at a time, so Handle
+	// may block or call into the Cluster. While it blocks, up to 1,024 records are buffered, and the
+	// rest are counted and dropped. Close and Leave wait up to a second for the buffer to drain.
+	// Enabled is called synchronously and must not block. A panic in the handler stops the Cluster.
 	Logger *slog.Logger
 
-	// Operator authorizes each action of Cluster.Handler, and a request to see lock values. It returns
-	// the operator's name for the log, or an error, whose text is sent with status 403. If Operator is
-	// nil, nobody is authorized. Members may have different Operators.
+	// Operator authorizes Cluster.Handler's actions and requests to view lock values. It returns
+	// either the operator's name, which is logged, or an error, whose text is sent with status 403. If
+	// Operator is nil, nobody is authorized. It may differ between processes.
 	//
-	// Cluster.Handler calls Operator concurrently, also for each listing of keys. Check credentials,
-	// not only the client's address.
+	// Operator must be safe for concurrent use, and is also called whenever keys are listed. Check
+	// credentials, not just the client's address.
 	Operator func(*http.Request) (name string, err error)
 
 	secretsMayBeSplit bool // ConfigFromEnv has split Secrets at a comma that may belong to a secret
@@ -317,14 +315,13 @@ func (c Config) internal() settings.Config {
 	}
 }
 
-// PeersFile returns a function for Config.Discover that reads peers from the file at path. Each
-// line is written like an entry of Config.Peers. A # starts a comment, and blank lines are ignored.
-// The file is in UTF-8, and may have the line ends of any system.
+// PeersFile returns a Config.Discover function that reads peers from the file at path, one
+// Config.Peers entry per line. A # starts a comment, and blank lines are ignored. The file must be
+// UTF-8 and may use any line endings.
 //
-// The file is read again at each call, so it can change while the process runs. Replace it by
-// renaming a new file, so that no half-written file is read. The function returns an error that
-// names the file if it cannot be read, is larger than 1 MiB, has more than 4,096 peers or has
-// invalid lines. The valid lines are used even then.
+// The file is reread on every call, so it can change at runtime. Replace it with an atomic rename
+// to avoid partial reads. The function returns an error naming the file if it is unreadable,
+// exceeds 1 MiB or 4,096 peers, or contains invalid lines. Valid lines are still used.
 func PeersFile(path string) func(context.Context) ([]string, error) {
 	return func(context.Context) ([]string, error) { return discovery.ReadPeersFile(path) }
 }
@@ -368,12 +365,12 @@ func (c Config) attrs() []slog.Attr {
 	return all
 }
 
-// LogValue returns the fields of c that are set, with secrets hidden. String, MarshalJSON and
-// Format hide them too. Package fmt prints the secrets in two cases: with %p, which go vet reports,
-// and if the Config is in an unexported field of a struct, where fmt cannot call its methods.
+// LogValue returns the fields of c that are set, with secrets redacted, as do String, MarshalJSON
+// and Format. Package fmt still prints secrets in two cases: with %p, which go vet reports, and
+// when the Config is in an unexported struct field, where fmt cannot call its methods.
 func (c Config) LogValue() slog.Value { return slog.GroupValue(c.attrs()...) }
 
-// String returns c on one line, with secrets hidden.
+// String formats c on one line, with secrets redacted.
 func (c Config) String() string {
 	var b strings.Builder
 	b.WriteString("distlock.Config{")
@@ -390,12 +387,12 @@ func (c Config) String() string {
 // GoString returns the same text as String.
 func (c Config) GoString() string { return c.String() }
 
-// Format writes String for every verb. Otherwise verbs such as %d would print the secrets.
+// Format writes c.String() for every verb, so that verbs such as %d cannot leak secrets.
 func (c Config) Format(f fmt.State, _ rune) {
 	_, _ = f.Write([]byte(c.String())) // package fmt ignores this error too
 }
 
-// MarshalJSON returns an object with the fields that are set, with secrets hidden.
+// MarshalJSON encodes the fields that are set as a JSON object, with secrets redacted.
 func (c Config) MarshalJSON() ([]byte, error) {
 	fields := map[string]any{}
 	for _, a := range c.attrs() {

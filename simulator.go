@@ -9,9 +9,8 @@ import (
 	"github.com/godistlock/distlock/internal/settings"
 )
 
-// simulator is all that distlocktest and the tests of this module can reach beyond the public API.
-// Each Config has one, because the code under test passes nothing else to Join. Other packages get
-// it with node.Reveal(&cfg).
+// simulator exposes internals to distlocktest and this module's tests. It lives in Config because
+// that is all the code under test passes to Join. Other packages obtain it with node.Reveal(&cfg).
 type simulator struct {
 	// Join, if not nil, replaces JoinContext for this Config.
 	Join func(context.Context, Config) (*Cluster, error)

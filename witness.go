@@ -2,55 +2,55 @@ package distlock
 
 import "context"
 
-// Witness stores one record of a few KiB for each group, outside the cluster. With it, a cluster in
-// memory recovers by itself from any loss of processes. Lock calls never use it. [SQLWitness] keeps
-// the record in a database, and [github.com/godistlock/distlock/contrib/kubewitness] in a
-// Kubernetes Lease.
+// Witness stores a record of a few KiB per group outside the cluster, which lets an in-memory
+// cluster recover automatically from losing any number of processes. Lock calls never use it.
+// [SQLWitness] keeps the record in a database, and
+// [github.com/godistlock/distlock/contrib/kubewitness] keeps it in a Kubernetes Lease.
 //
-// Both calls must be linearizable, so they must not read a cache or a replica. They must be safe
-// for concurrent use, should return when ctx ends, and must fail if it has ended before.
-// distlocktest.CheckWitness tests these rules.
+// Both methods must be linearizable, which rules out caches and read replicas, and safe for
+// concurrent use. They should return when ctx is done, and must fail if it already is.
+// distlocktest.CheckWitness verifies these requirements.
 //
-// The record is UTF-8 text of at most 16 KiB. Failed calls are repeated, but an error of the first
-// calls that matches ErrInvalid stops the Cluster. A slow call may still run when the next begins.
+// The record is at most 16 KiB of UTF-8. Failed calls are retried, except that an error matching
+// ErrInvalid from the initial calls stops the Cluster. A slow call may overlap with the next one.
 //
-// Swap may report success only for a write that no failover of the store can lose, because the
-// cluster grants locks on that answer. Load may show a write that is lost later.
+// Swap must not report success unless the write will survive any failover of the store, because the
+// cluster grants locks based on that result. Load may return a write that is later lost.
 //
-// If the process may not write, Swap should fail also for an outdated version. Each new process
-// tries such a swap, so that an update to an account that can only read stalls.
+// Without write permission, Swap should return an error even for a stale version. Every new process
+// attempts such a swap, so that a rollout with read-only credentials stalls.
 type Witness interface {
 	// Load returns the record and its version. The version is "" if there is no record.
 	Load(ctx context.Context, group string) (record []byte, version string, err error)
-	// Swap stores record if the stored version is still version, which is "" for the first record. A
-	// version never repeats, also after a record was deleted or a failover has lost a write. After an
-	// error the outcome is unknown.
+	// Swap stores record if the current version equals version, which is "" for the first write.
+	// Versions must never repeat, even after the record is deleted or a failover loses a write. If
+	// Swap returns an error, the outcome is unknown.
 	Swap(ctx context.Context, group, version string, record []byte) (next string, swapped bool, err error)
 }
 
-// Platform tells whether a process has ended, so that a takeover need not wait for WitnessTimeout.
-// [github.com/godistlock/distlock/contrib/kubewitness/incluster] sets one for Kubernetes.
+// Platform reports whether a process has exited, which lets a takeover skip WitnessTimeout.
+// [github.com/godistlock/distlock/contrib/kubewitness/incluster] configures one for Kubernetes.
 //
-// The cluster believes Gone only about a process that does not answer, after the leader has missed
-// two heartbeats. If that process still runs and leads, a lock can have two holders, and only the
-// fences tell them apart. A wrong answer does no harm once the process has been cut off from the
-// Witness for WitnessTimeout, which is up to three minutes unless you set it.
+// The cluster only trusts Gone for an unresponsive process, and only after the leader has missed
+// two heartbeats. If that process is in fact still leading, a lock can have two holders,
+// distinguished only by their fencing tokens. A wrong answer is harmless once the process has been
+// unable to reach the Witness for WitnessTimeout, which is up to three minutes unless you set it.
 //
-// On Kubernetes, a pod that does not exist counts as ended. So no person or controller may delete a
-// pod that may still run by force, or delete its Node, until the node has been cut off for that
-// time. Check for tools that set the taint node.kubernetes.io/out-of-service, and for storage
-// controllers that force pods off a node. Kubernetes' own eviction is safe, unless the pod's
-// terminationGracePeriodSeconds is 0.
+// On Kubernetes, a pod that no longer exists is considered gone. No person or controller may
+// force-delete a pod that might still be running, or delete its Node, until the node has been
+// partitioned for that long. Watch out for tools that set the node.kubernetes.io/out-of-service
+// taint, and for storage controllers that force pods off a node. Normal eviction is safe unless the
+// pod's terminationGracePeriodSeconds is 0.
 //
-// Both calls must be safe for concurrent use, and should return when ctx ends. Failed calls are
-// logged and repeated, and never delay a start. The first call comes when the record exists.
+// Both methods must be safe for concurrent use and should return when ctx is done. Failures are
+// logged and retried, and never delay startup. Neither is called until the record exists.
 //
-// A Platform may also have the method Zone() string, which is called after Self has succeeded. It
-// returns the zone of the machine, or "". See Config.Zone for its effect.
+// A Platform may also implement Zone() string, which is called after Self succeeds and returns the
+// machine's zone, or "". See Config.Zone.
 type Platform interface {
-	// Self returns an ID that no other process ever has, and the name of this process's machine. Both
-	// are UTF-8 and not empty. The ID has at most 512 bytes, and the name at most 253.
+	// Self returns an ID that no other process will ever share (up to 512 bytes) and the name of this
+	// machine (up to 253 bytes). Both must be non-empty UTF-8.
 	Self(ctx context.Context) (id, machine string, err error)
-	// Gone reports whether that process has ended. It returns false if it cannot tell.
+	// Gone reports whether the given process has exited. It returns false if it cannot tell.
 	Gone(ctx context.Context, id string) (bool, error)
 }
