@@ -1,0 +1,186 @@
+package distlock
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// FenceHeader is the HTTP request header that carries a fencing token, as a plain decimal number.
+const FenceHeader = "Distlock-Fence"
+
+// FenceOf returns the fencing token in r's FenceHeader, and whether the header is present. If the
+// header is malformed or repeated, the error matches ErrInvalid.
+func FenceOf(r *http.Request) (fence Fence, ok bool, err error) {
+	values := r.Header[FenceHeader]
+	switch {
+	case len(values) == 0:
+		return 0, false, nil
+	case len(values) > 1:
+		return 0, true, fmt.Errorf("%w %s: the header appears %d times", ErrInvalid, FenceHeader, len(values))
+	}
+	fence, err = ParseFence(values[0])
+	if err != nil {
+		err = fmt.Errorf("%s: %w", FenceHeader, err)
+	}
+	return fence, true, err
+}
+
+// RequireFence returns a handler that calls next if g admits the fencing token in the request's
+// FenceHeader. Otherwise it responds with 428 (missing token), 400 (malformed token or invalid
+// key), 412 (stale token) or 503 with Retry-After (g failed).
+//
+// The key function returns the key a request accesses, such as r.PathValue("sku"), and must not
+// trust any other client data. If key is nil, the decoded URL path is used, so "/a%2Fb" and "/a/b"
+// are the same key. Tokens are only compared within a key, so you need a key function if several
+// paths lead to one resource. For requests that access multiple keys, call FenceOf and Guard.Admit
+// from your own handler instead.
+//
+// Wrap every handler that writes under an exclusive lock, and every handler that a holder reads
+// from before writing (see Guard). Authenticate clients first: one high token can lock everyone
+// else out.
+//
+// Because a client can be paused mid-request, RequireFence checks g before calling next, at most
+// once a second while next reads the body, and again at the end of the body. If the token has gone
+// stale, Read returns an error matching ErrStaleFence, and next must not write anything. Always
+// read the entire body before writing; a JSON decoder stops short. The final check and the write
+// are still not atomic; see Guard.
+//
+// For JSON, use io.ReadAll and json.Unmarshal. FormValue swallows errors, so check ParseForm first,
+// as well as ParseMultipartForm for uploads. For forms over 10 MiB, put http.MaxBytesHandler inside
+// RequireFence.
+func RequireFence(g Guard, key func(*http.Request) string, next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		fence, ok, err := FenceOf(r)
+		switch {
+		case !ok:
+			http.Error(w, "a fence is required in "+FenceHeader, http.StatusPreconditionRequired)
+			return
+		case err != nil:
+			http.Error(w, err.Error(), http.StatusBadRequest)
+			return
+		}
+		touched := r.URL.Path
+		if key != nil {
+			touched = key(r)
+		}
+		switch err := g.Admit(r.Context(), touched, fence); {
+		case err == nil:
+			if r.Body != nil && r.Body != http.NoBody {
+				r = r.WithContext(r.Context()) // a copy
+				admit := func() error { return g.Admit(r.Context(), touched, fence) }
+				r.Body = &fencedBody{ReadCloser: r.Body, admit: admit, length: r.ContentLength, checked: time.Now()}
+				defer removeUploads(r)
+			}
+			next.ServeHTTP(w, r)
+		case errors.Is(err, ErrStaleFence):
+			http.Error(w, err.Error(), http.StatusPreconditionFailed)
+		case errors.Is(err, ErrInvalid), errors.Is(err, ErrLimit):
+			http.Error(w, err.Error(), http.StatusBadRequest)
+		default:
+			w.Header().Set("Retry-After", "1")
+			// The cause may contain internal details, so the client does not get it.
+			http.Error(w, "the fence could not be checked", http.StatusServiceUnavailable)
+		}
+	})
+}
+
+// removeUploads removes the temporary files of a form. The server does that only for its own
+// request.
+func removeUploads(r *http.Request) {
+	if r.MultipartForm != nil {
+		_ = r.MultipartForm.RemoveAll()
+	}
+}
+
+// recheckInterval is the least time between two checks inside a body, because a check may cost a
+// round trip. RequireFence promises this value.
+const recheckInterval = time.Second
+
+// fencedBody is a request body that checks the fence at its end, and after recheckInterval. Any
+// Read may be the last one before the handler writes, so the check comes before it gets the data.
+type fencedBody struct {
+	io.ReadCloser
+	admit   func() error
+	length  int64     // the announced number of bytes, or -1
+	read    int64     // the number of bytes so far
+	checked time.Time // when the last check ended
+	ended   bool      // the end was checked, and no byte has come since
+	err     error     // the error of the first check that failed
+}
+
+func (b *fencedBody) Read(p []byte) (int, error) {
+	if b.err != nil {
+		return 0, b.err
+	}
+	n, err := b.ReadCloser.Read(p)
+	b.read += int64(n)
+	b.ended = b.ended && n == 0
+	// A handler that has all announced bytes need not wait for io.EOF.
+	atEnd := errors.Is(err, io.EOF) || n > 0 && b.read == b.length
+	if atEnd && !b.ended || time.Since(b.checked) >= recheckInterval {
+		b.err = b.admit()
+		if b.err != nil {
+			return 0, b.err
+		}
+		b.checked = time.Now()
+		b.ended = b.ended || atEnd
+	}
+	return n, err
+}
+
+// FenceTransport is an http.RoundTripper that sets FenceHeader from the request's context (see
+// FenceFrom). It sends a copy of the request through Base, or http.DefaultTransport if Base is nil.
+// Requests that already have the header, or whose context has no token, are left alone. To suppress
+// the token, set the header to nil.
+//
+// Retries carry the same token, so a guard admits them. The token also follows redirects, even to
+// other hosts, because the resource may have moved. Tokens are not secret: they only reveal roughly
+// when the lock was acquired. Use http.Client.CheckRedirect to disallow redirects.
+type FenceTransport struct{ Base http.RoundTripper }
+
+var _ http.RoundTripper = FenceTransport{}
+
+// RoundTrip implements http.RoundTripper.
+func (t FenceTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	base := t.Base
+	if base == nil {
+		base = http.DefaultTransport
+	}
+	fence, ok := FenceFrom(r.Context())
+	if !ok || hasFence(r.Header) {
+		return base.RoundTrip(r)
+	}
+	r = r.Clone(r.Context())
+	if r.Header == nil {
+		r.Header = http.Header{}
+	}
+	r.Header[FenceHeader] = []string{strconv.FormatUint(uint64(fence), 10)}
+	return base.RoundTrip(r)
+}
+
+// hasFence reports whether h contains FenceHeader. Like a server, it ignores the case.
+func hasFence(h http.Header) bool {
+	for name := range h {
+		if strings.EqualFold(name, FenceHeader) {
+			return true
+		}
+	}
+	return false
+}
+
+// CloseIdleConnections calls Base's CloseIdleConnections method, if it has one.
+func (t FenceTransport) CloseIdleConnections() {
+	type closer interface{ CloseIdleConnections() }
+	base := t.Base
+	if base == nil {
+		base = http.DefaultTransport
+	}
+	if c, ok := base.(closer); ok {
+		c.CloseIdleConnections()
+	}
+}
