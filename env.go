@@ -95,15 +95,15 @@ func configFromEnv(logger *slog.Logger) (Config, error) {
 	c.checkVariables(&errs)
 	if given := os.Getenv(secretVariable); c.Secret != "" && given != c.Secret && discovery.Trim(given) == c.Secret {
 		c.Logger.Warn("ConfigFromEnv removes white space or quotes around DISTLOCK_SECRET: "+
-			"if peers reject this process, they use the untrimmed secret, so set Config.Secret to that; "+
+			"if peers reject this process, they are using the untrimmed secret, so set Config.Secret to that; "+
 			"otherwise remove these characters from the variable",
-			"reason", "a process that passes the variable to Config.Secret unchanged has another secret")
+			"reason", "processes that assign the variable directly to Config.Secret end up with a different secret")
 	}
 	for _, entry := range os.Environ() {
 		name, _, _ := strings.Cut(entry, "=")
 		if strings.HasPrefix(strings.ToUpper(name), "DISTLOCK_") && variables[name] == nil && !isOtherVariable(name) {
-			c.Logger.Warn("an unknown environment variable is ignored: correct its name, or remove it",
-				"reason", name+" is none of "+strings.Join(known, ", "))
+			c.Logger.Warn("an unknown environment variable is ignored: check its spelling or remove it",
+				"reason", name+" is not one of "+strings.Join(known, ", "))
 		}
 	}
 	if err := errs.Err(); err != nil {
@@ -176,13 +176,13 @@ func parseVariable(field any, value string) (err error) {
 	case *[]string:
 		*field = discovery.SplitList(value)
 		if len(*field) == 0 {
-			return errors.New("all its entries are empty, as from unset variables; fill them in, or leave it out")
+			return errors.New("all entries are empty, possibly from unset variables; fill them in or unset it")
 		}
 	case *int:
 		*field, err = strconv.Atoi(value)
 		if err != nil {
 			*field = 0
-			return errors.New("it is not a whole number, such as 3")
+			return errors.New("must be an integer, such as 3")
 		}
 	case *int64:
 		*field, err = hostmemory.ParseSize(value)
@@ -190,7 +190,7 @@ func parseVariable(field any, value string) (err error) {
 	case *time.Duration:
 		*field, err = time.ParseDuration(value)
 		if err != nil {
-			return errors.New("it is not a number with a unit, such as 10s or 2m")
+			return errors.New("must be a duration with a unit, such as 10s or 2m")
 		}
 	case *bool:
 		switch strings.ToLower(value) {
@@ -198,7 +198,7 @@ func parseVariable(field any, value string) (err error) {
 			*field = true
 		case "false", "f", "no", "n", "off", "0":
 		default:
-			return errors.New("it is neither true nor false")
+			return errors.New("must be true or false")
 		}
 	}
 	return nil
@@ -242,7 +242,7 @@ func (c *Config) parseSecrets(errs *input.Errors, value string) {
 		return
 	}
 	// An error about each piece would hide the cause.
-	mistake := cmp.Or(mistyped.SecretList(value), mistyped.Secret(value), "may have a secret with a comma or a space; "+settings.QuoteEachSecret)
+	mistake := cmp.Or(mistyped.SecretList(value), mistyped.Secret(value), "may contain a secret with a comma or space; "+settings.QuoteEachSecret)
 	short := fmt.Sprintf("%s[%d]", secretsVariable, slices.IndexFunc(c.Secrets, isShort))
 	errs.Invalid(short, fmt.Sprintf("of fewer than %d characters", settings.MinSecret), "the variable %s", mistake)
 	c.Secrets = nil
@@ -260,7 +260,7 @@ func (c *Config) readSecretFile(errs *input.Errors) {
 		return
 	}
 	if c.Secret != "" {
-		errs.Invalid(secretFileVariable, "beside DISTLOCK_SECRET", "set only one of them; for a rotation, add DISTLOCK_SECRETS")
+		errs.Invalid(secretFileVariable, "combined with DISTLOCK_SECRET", "set only one of them; to rotate secrets, add DISTLOCK_SECRETS")
 		return
 	}
 	file, err := os.Open(path)
@@ -269,7 +269,7 @@ func (c *Config) readSecretFile(errs *input.Errors) {
 		if mayBeSecret(path) || slices.ContainsFunc(discovery.SplitList(path), mayBeSecret) {
 			shown = fmt.Sprintf("of %d bytes", len(path)) // the "path" may be the secret itself
 		}
-		remedy := "name a file that contains the secret"
+		remedy := "set it to a file containing the secret"
 		if mistake := mistyped.Value(path); mistake != "" {
 			remedy = "the path " + mistake
 		}
@@ -291,18 +291,18 @@ func readSecret(r io.Reader) (string, error) {
 	}
 	text, err := discovery.Text(content)
 	text = discovery.Trim(text)
-	const remedy = "; write it with: openssl rand -base64 32"
+	const remedy = "; generate a secret with: openssl rand -base64 32"
 	switch {
 	case err != nil:
 		return "", err
 	case len(content) > maxSecretFile:
-		return "", fmt.Errorf("the file has more than %d bytes"+remedy, maxSecretFile)
+		return "", fmt.Errorf("the file is larger than %d bytes"+remedy, maxSecretFile)
 	case text == "":
 		return "", errors.New("the file is empty" + remedy)
 	case !utf8.ValidString(text) || strings.ContainsRune(text, 0):
-		return "", errors.New("the file is not text in UTF-8" + remedy)
+		return "", errors.New("the file is not UTF-8 text" + remedy)
 	case strings.Contains(text, "\n"):
-		return "", fmt.Errorf("the file has %d lines, and must have only the secret, on one line", strings.Count(text, "\n")+1)
+		return "", fmt.Errorf("the file has %d lines; it must contain only the secret, on one line", strings.Count(text, "\n")+1)
 	}
 	return text, nil
 }

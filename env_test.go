@@ -76,7 +76,7 @@ func TestConfigFromEnvReportsAllFaults(t *testing.T) {
 	})
 	fixture.WantError(t, "all wrong", err, ErrInvalid, `DISTLOCK_BIND "7950"`, `DISTLOCK_ADVERTISE "http://a:1": it is a URL`, `DISTLOCK_PEERS[1] "b"`,
 		`DISTLOCK_EXPECT "three"`, "DISTLOCK_VOTERS 2", `DISTLOCK_NO_VOTE "maybe"`, "DISTLOCK_DATA_DIR", "DISTLOCK_SECRET of 9 characters",
-		`DISTLOCK_SESSION_TTL "10": it is not a number with a unit`, "DISTLOCK_WITNESS_TIMEOUT 1s")
+		`DISTLOCK_SESSION_TTL "10": must be a duration with a unit`, "DISTLOCK_WITNESS_TIMEOUT 1s")
 	if text := err.Error(); strings.Count(text, "\n") != 9 || strings.Contains(text, "t0o") {
 		t.Errorf("want 10 lines without the secret:\n%v", err)
 	}
@@ -94,7 +94,7 @@ func TestUnknownVariable(t *testing.T) {
 		"AUTHORIZATION": "x", "FENCE": "1", "TEST_DB": "x", "SERVICE_HOST": "x", "SERVICE_PORT_LOCKS": "1", "LOCKS_PORT": "tcp://10.0.0.1:1", "PORT_7950_TCP": "x",
 	})
 	for _, name := range []string{"SECERT", "PORT"} {
-		if !strings.Contains(log, "DISTLOCK_"+name+" is none of") {
+		if !strings.Contains(log, "DISTLOCK_"+name+" is not one of") {
 			t.Errorf("no warning of %s", name)
 		}
 	}
@@ -110,7 +110,7 @@ func TestSecretFile(t *testing.T) {
 	for content, fault := range map[string]string{
 		secret: "", secret + "\n": "", "\ufeff" + secret + "\r\n\r\n": "", `"` + secret + "\"\n": "",
 		"": "empty", "\n": "empty", "short\n": "5 characters", secret + "\r" + secret: "2 lines", "\xff\xfeq\x007\x00": "UTF-16",
-		secret + "\xff": "not text", strings.Repeat(secret, 100): "more than 4096 bytes",
+		secret + "\xff": "not UTF-8 text", strings.Repeat(secret, 100): "larger than 4096 bytes",
 	} {
 		if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
 			t.Fatal(err)

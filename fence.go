@@ -132,7 +132,7 @@ func checkAdmit(ctx context.Context, key string, fence Fence) error {
 		return err
 	}
 	if fence == 0 || fence > maxFence {
-		return fmt.Errorf("%w fence %d: it must be from 1 to %d", ErrInvalid, fence, uint64(maxFence))
+		return fmt.Errorf("%w fence %d: must be between 1 and %d", ErrInvalid, fence, uint64(maxFence))
 	}
 	return checkKey(key)
 }
@@ -157,11 +157,11 @@ func (g storedGuard) Admit(ctx context.Context, key string, fence Fence) error {
 	stored, err := g.store.Raise(ctx, key, fence)
 	switch {
 	case err != nil:
-		return fmt.Errorf("key %q: its fence could not be stored: %w", key, err)
+		return fmt.Errorf("key %q: store fencing token: %w", key, err)
 	case stored > fence:
 		return &base.OvertakenError{Key: key, Fence: uint64(fence), Admitted: uint64(stored)}
 	case stored < fence:
-		return fmt.Errorf("key %q: its store is broken: it has fence %d after it was given %d", key, stored, fence)
+		return fmt.Errorf("key %q: broken FenceStore: Raise returned %d, want at least %d", key, stored, fence)
 	}
 	return nil
 }
@@ -186,4 +186,4 @@ func ParseFence(text string) (Fence, error) {
 	return fence, nil
 }
 
-var errFenceText = fmt.Errorf("%w fence: it must be a bare decimal number from 1 to %d", ErrInvalid, uint64(maxFence))
+var errFenceText = fmt.Errorf("%w fence: must be a plain decimal number between 1 and %d", ErrInvalid, uint64(maxFence))

@@ -41,7 +41,7 @@ func (c *Cluster) Revoke(ctx context.Context, key string, fence Fence) error {
 		return err
 	}
 	if fence == 0 {
-		return fmt.Errorf("%w fence 0 of %q: no grant has it", ErrInvalid, key)
+		return fmt.Errorf("%w fence 0 of %q: fencing tokens are never zero", ErrInvalid, key)
 	}
 	_, err := read(ctx, c, fmt.Sprintf("revoke fence %d", fence), func() (struct{}, error) {
 		return struct{}{}, c.revoke(ctx, key, uint64(fence))
@@ -54,7 +54,7 @@ func (c *Cluster) revoke(ctx context.Context, key string, fence uint64) error {
 	cluster := c.node.Identity.ClusterID()
 	switch err := c.sessions.Revoke(ctx, key, fence); {
 	case errors.Is(err, ErrHeld):
-		return fmt.Errorf("%w: only other grants hold %q", ErrNotHeld, key)
+		return fmt.Errorf("%w: %q is held with a different fencing token", ErrNotHeld, key)
 	case err != nil:
 		return err
 	}
@@ -63,7 +63,7 @@ func (c *Cluster) revoke(ctx context.Context, key string, fence uint64) error {
 	}
 	// A new cluster knows no earlier grant, although its holder may still rely on it.
 	if c.node.Identity.ClusterID() != cluster {
-		return fmt.Errorf("%w: the cluster ended before the holder of %q answered", ErrSessionLost, key)
+		return fmt.Errorf("%w: the cluster was lost before the holder of %q responded", ErrSessionLost, key)
 	}
 	return nil
 }

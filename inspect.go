@@ -86,7 +86,7 @@ func (c *Cluster) CheckFence(ctx context.Context, key string, fence Fence) error
 		return err
 	}
 	if fence == 0 {
-		return fmt.Errorf("%w fence 0 of %q: no grant has it", ErrInvalid, key)
+		return fmt.Errorf("%w fence 0 of %q: fencing tokens are never zero", ErrInvalid, key)
 	}
 	a, err := c.query(ctx, "check fence", wire.Query{Kind: wire.QueryGrant, Key: key, Fence: uint64(fence)})
 	switch {
@@ -94,9 +94,9 @@ func (c *Cluster) CheckFence(ctx context.Context, key string, fence Fence) error
 		return err
 	case a.Found && a.Fence == uint64(fence):
 	case a.Fence == 0 || a.Fence == uint64(fence):
-		return fmt.Errorf("fence %d of %q: %w: the grant is not held any more", fence, key, ErrStaleFence)
+		return fmt.Errorf("fence %d of %q: %w: the lock is no longer held", fence, key, ErrStaleFence)
 	default:
-		return fmt.Errorf("fence %d of %q: %w: the grant held now has fence %d", fence, key, ErrStaleFence, a.Fence)
+		return fmt.Errorf("fence %d of %q: %w: the current holder has fence %d", fence, key, ErrStaleFence, a.Fence)
 	}
 	return nil
 }
@@ -113,7 +113,7 @@ func (c *Cluster) Watch(ctx context.Context, prefix string) (<-chan Event, error
 		return nil, err
 	}
 	if len(prefix) > wire.MaxKey {
-		return nil, fmt.Errorf("watch: %w: a prefix of %d bytes; at most %d", ErrLimit, len(prefix), wire.MaxKey)
+		return nil, fmt.Errorf("watch: %w: prefix is %d bytes; the maximum is %d", ErrLimit, len(prefix), wire.MaxKey)
 	}
 	in, err := read(ctx, c, "watch", func() (<-chan wire.Event, error) { return c.node.Watch(ctx, prefix) })
 	if err != nil {

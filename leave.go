@@ -42,11 +42,11 @@ import (
 func (c *Cluster) LeaveWhenDone(ctx context.Context, timeout time.Duration, before ...func(context.Context) error) error {
 	var errs input.Errors
 	if timeout <= 0 {
-		errs.Invalid("timeout", timeout, "it must be positive; allow as long as a request or a job needs to stop")
+		errs.Invalid("timeout", timeout, "must be positive; allow enough time for requests and jobs to stop")
 	}
 	for i, fn := range before {
 		if fn == nil {
-			errs.Invalid("function", i+1, "it is nil")
+			errs.Invalid("function", i+1, "must not be nil")
 		}
 	}
 	if err := errs.Err(); err != nil {
@@ -158,7 +158,7 @@ func (c *Cluster) shutDown(ctx context.Context, timeout time.Duration, before []
 		return errors.Join(err, leaveErr)
 	case <-timedOut:
 		// The plan bounds each wait for another process, but not one for this process's own parts.
-		return errors.Join(err, fmt.Errorf("distlock: leave: this process has not stopped within %s; its disk, its logger or an observer may hang: %w",
+		return errors.Join(err, fmt.Errorf("distlock: leave: shutdown did not finish within %s; the disk, the logger or an observer may be stuck: %w",
 			timeout, context.DeadlineExceeded))
 	}
 }
@@ -363,7 +363,7 @@ func (c *Cluster) awaitStopOfParts() error {
 	case err := <-stopped:
 		return err
 	case <-time.After(stopAfterPanic):
-		return fmt.Errorf("some parts have not stopped within %s of the panic, so the port may stay open", stopAfterPanic)
+		return fmt.Errorf("some components did not stop within %s of the panic, so the port may still be open", stopAfterPanic)
 	}
 }
 

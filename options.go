@@ -236,10 +236,11 @@ type Config struct {
 	// 500 bytes locally, and about the same on every voter and standby while it is queued.
 	MaxPending int
 	// MaxState limits the live heap, in bytes, that this process uses for the whole cluster's locks
-	// while it is a voter or standby. It must be at least 1 MiB, and may differ between processes.
-	// When any of them reaches 80%, the log and the dashboard warn. At 90%, new Detached locks fail
-	// with ErrLimit cluster-wide, and at 100% so do other new locks. Held locks, queued requests and
-	// jobs are unaffected. A process that runs out of room hands its role to a larger one, if any.
+	// while it is a voter or standby. It must be at least 1 MiB, and may differ between processes. The
+	// log and the dashboard warn when any such process reaches 80% of its limit. At 90%, new Detached
+	// locks fail with ErrLimit cluster-wide, and at 100% so do other new locks. Held locks, queued
+	// requests and jobs are unaffected. A process that runs out of room hands its role to a larger
+	// one, if there is one.
 	//
 	// The default tracks the headroom between the application's live heap and either the cgroup memory
 	// limit (the lower of memory.max and memory.high) or GOMEMLIMIT, up to about half of that limit.

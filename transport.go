@@ -69,8 +69,8 @@ func (t *transport) open(s *settings.Settings, env environment) (err error) {
 			return fmt.Errorf("%w Config.TLS: %w", ErrInvalid, err)
 		}
 		if reason := s.Credentials.DropUnfitServerName(self); reason != "" {
-			s.Logger.Warn("Config.TLS.ServerName is ignored: it must be a name that the certificates of all processes have; "+
-				"remove it, or put one common name into all certificates; as it is, it keeps no other service out",
+			s.Logger.Warn("Config.TLS.ServerName is ignored: it must appear in every process's certificate; "+
+				"remove it or add a shared name to all certificates; it is not currently keeping other services out",
 				"reason", reason)
 		}
 	}
@@ -88,7 +88,7 @@ func (t *transport) openDir(s *settings.Settings) (err error) {
 		return fmt.Errorf("Config.DataDir: %w", err)
 	}
 	for _, remark := range t.dir.Remarks() {
-		s.Logger.Warn("the permissions of DataDir are too wide: run chmod 700 on it, so that no other user can read or change the locks",
+		s.Logger.Warn("the permissions of DataDir are too wide: run chmod 700 on it so that other users cannot read or modify lock data",
 			"reason", s.DataDir+": "+remark)
 	}
 	t.identity, _, err = store.LoadIdentity(s.DataDir)
@@ -96,7 +96,7 @@ func (t *transport) openDir(s *settings.Settings) (err error) {
 		return fmt.Errorf("Config.DataDir: %w", err)
 	}
 	if t.identity.Group != "" && t.identity.Group != s.Group {
-		return fmt.Errorf("%w Config.DataDir %q: it belongs to group %q and Config.Group is %q; use another directory or that group",
+		return fmt.Errorf("%w Config.DataDir %q: it belongs to group %q, but Config.Group is %q; use that group or another directory",
 			ErrInvalid, s.DataDir, t.identity.Group, s.Group)
 	}
 	if s.NamesProven() {

@@ -31,11 +31,11 @@ func (e *Errors) Limit(bound string, args ...any) {
 func (e *Errors) CheckLabel(field, text string, limit int) {
 	switch {
 	case text == "":
-		e.Invalid(field, `""`, "it is empty; use 1 to %d bytes", limit)
+		e.Invalid(field, `""`, "must not be empty; use 1 to %d bytes", limit)
 	case len(text) > limit:
 		e.Invalid(field, fmt.Sprintf("%q…", text[:limit]), "it has %d bytes; use at most %d", len(text), limit)
 	case strings.ContainsFunc(text, func(r rune) bool { return r == utf8.RuneError || !unicode.IsPrint(r) }):
-		e.Invalid(field, fmt.Sprintf("%q", text), "use printable UTF-8 only")
+		e.Invalid(field, fmt.Sprintf("%q", text), "must be printable UTF-8")
 	}
 }
 

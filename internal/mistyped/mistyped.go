@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	hasComment  = "has a comment, which needs a line of its own"
+	hasComment  = "has a comment, which must go on its own line"
 	hasVariable = "has a variable that was not expanded"
 )
 
@@ -69,7 +69,7 @@ func Secret(secret string) string {
 func SecretList(list string) string {
 	for _, pair := range []string{"{}", "[]", "()"} {
 		if strings.HasPrefix(list, pair[:1]) && strings.HasSuffix(list, pair[1:]) {
-			return "has brackets around the list, which become part of its first and its last secret"
+			return "has brackets around the list, which become part of the first and last secrets"
 		}
 	}
 	return ""
@@ -85,7 +85,7 @@ func StrayCharacter(value string) string {
 		case r == '\n' || r == '\r':
 			return fmt.Sprintf("a line break (%q)", r)
 		case unicode.IsSpace(r):
-			return fmt.Sprintf("white space (%q)", r)
+			return fmt.Sprintf("whitespace (%q)", r)
 		case r == '"' || r == '\'':
 			return fmt.Sprintf("a quote (%q)", r)
 		case r == '\ufeff':
@@ -112,9 +112,9 @@ func Directory(dir, path string) string {
 	case isFirst && name[0] == '~':
 		return "begins with '~', which only a shell expands"
 	case HasVariable(name):
-		return fmt.Sprintf("has a variable with %q that was not expanded", unexpanded.FindString(name)[0])
+		return fmt.Sprintf("contains an unexpanded %q variable", unexpanded.FindString(name)[0])
 	case isFirst && isURLScheme(name, path):
-		return "is the scheme of a URL"
+		return "is a URL scheme"
 	}
 	return ""
 }

@@ -40,7 +40,7 @@ func (s *Settings) resolveBind(ctx context.Context, errs *input.Errors, m discov
 		ip, err = m.BindAddr(ctx, host)
 	}
 	if err != nil {
-		errs.Invalid("Config.Bind", given, "%w; use an IP address of this machine, or a network with one of them", err)
+		errs.Invalid("Config.Bind", given, "%w; use one of this machine's IP addresses, or a CIDR block containing one", err)
 		return
 	}
 	if host != "" || network.IsValid() { // an empty host stays: it works with IPv4, IPv6 or both
@@ -49,8 +49,8 @@ func (s *Settings) resolveBind(ctx context.Context, errs *input.Errors, m discov
 	authenticates := s.Secret != "" || len(s.Secrets) > 0 || s.TLS != nil
 	if !discovery.Loopback(ip) && !authenticates && !s.Insecure {
 		errs.Invalid("Config.Bind", given, "other machines can reach it and connections are not authenticated; "+
-			"set Secret or TLS, or, if every program in the network may take every lock, set Insecure; "+
-			"for one test process, set Bind to 127.0.0.1:0 and Expect to 1, but replicas would then each grant the same locks")
+			"set Secret or TLS, or set Insecure if you trust everything on the network with every lock; "+
+			"for a single-process test, set Bind to 127.0.0.1:0 and Expect to 1, but replicas would then each grant the same locks")
 	}
 	if s.Advertise != "" && (discovery.Loopback(ip) || !s.isLoopbackHere(ctx, m)) {
 		return
@@ -76,7 +76,7 @@ func (s *Settings) resolveAdvertise(errs *input.Errors, m discovery.Machine) {
 	}
 	ip, err := m.AddrIn(network)
 	if err != nil {
-		errs.Invalid("Config.Advertise", strconv.Quote(s.Advertise), "%w; use the address that other processes dial, or a network with only that one", err)
+		errs.Invalid("Config.Advertise", strconv.Quote(s.Advertise), "%w; use the address that other processes dial, or a CIDR block that matches only that address", err)
 		return
 	}
 	s.Advertise = netip.AddrPortFrom(ip, uint16(port)).String()

@@ -33,7 +33,7 @@ func (s *Settings) check(errs *input.Errors, field func(string) string) {
 		errs.CheckLabel(field("Name"), s.Name, wire.MaxName)
 	}
 	if mistake := mistyped.StrayCharacter(s.Group); mistake != "" {
-		s.warn("%s %q %s; processes without that are another group", field("Group"), s.Group, mistake)
+		s.warn("%s %q %s; processes without it belong to another group", field("Group"), s.Group, mistake)
 	}
 	for _, label := range []struct{ field, value string }{{"Group", s.Group}, {"Zone", s.Zone}, {"Name", s.Name}} {
 		if mistake := mistyped.Value(label.value); mistake != "" {
@@ -44,7 +44,7 @@ func (s *Settings) check(errs *input.Errors, field func(string) string) {
 		errs.Invalid(field("Bind"), strconv.Quote(s.Bind), "%w", err)
 	}
 	if err := checkAdvertise(s.Advertise); err != nil {
-		errs.Invalid(field("Advertise"), strconv.Quote(s.Advertise), "%w; name the address and port that other processes dial", err)
+		errs.Invalid(field("Advertise"), strconv.Quote(s.Advertise), "%w; use the address and port that other processes dial", err)
 	}
 	s.checkNumbers(errs, field)
 	s.checkDataDir(errs, field("DataDir"))
@@ -68,7 +68,7 @@ func checkAdvertise(addr string) error {
 	case err != nil:
 		return err
 	case len(addr) > wire.MaxAddr:
-		return fmt.Errorf("it has more than %d bytes", wire.MaxAddr)
+		return fmt.Errorf("longer than %d bytes", wire.MaxAddr)
 	case network.IsValid(): // only the port is known yet
 		return discovery.Dialable(net.JoinHostPort("host", strconv.Itoa(port)))
 	}
@@ -86,7 +86,7 @@ func (s *Settings) checkDataDir(errs *input.Errors, field string) {
 			continue
 		}
 		if _, err := os.Stat(dir); err != nil {
-			errs.Invalid(field, strconv.Quote(s.DataDir), "%q %s; correct the path, or create that directory if you mean it", name, mistake)
+			errs.Invalid(field, strconv.Quote(s.DataDir), "%q %s; fix the path, or create the directory if this is intentional", name, mistake)
 			return
 		}
 		s.warn("%s %q: %q %s; %s", field, s.DataDir, name, mistake, checkVolume)
@@ -99,30 +99,30 @@ func (s *Settings) checkDataDir(errs *input.Errors, field string) {
 
 func (s *Settings) checkNumbers(errs *input.Errors, field func(string) string) {
 	if s.Expect < 1 || s.Expect > maxExpect {
-		errs.Invalid(field("Expect"), s.Expect, "it must be from 1 to %d; leave it out for 1, or with Peers or Discover for %d", maxExpect, defaultExpect)
+		errs.Invalid(field("Expect"), s.Expect, "must be between 1 and %d; the default is 1, or %d with Peers or Discover", maxExpect, defaultExpect)
 	}
 	if s.Voters < 1 || s.Voters > 7 || s.Voters%2 == 0 {
-		errs.Invalid(field("Voters"), s.Voters, "it must be 1, 3, 5 or 7, because an even number tolerates no more failures; leave it out for %d", defaultVoters)
+		errs.Invalid(field("Voters"), s.Voters, "must be 1, 3, 5 or 7, because an even number adds no fault tolerance; the default is %d", defaultVoters)
 	}
 	if s.SessionTTL < minSessionTTL || s.SessionTTL > maxSessionTTL {
-		errs.Invalid(field("SessionTTL"), s.SessionTTL, "it must be from %v to %v; leave it out for %v", minSessionTTL, maxSessionTTL, defaultSessionTTL)
+		errs.Invalid(field("SessionTTL"), s.SessionTTL, "must be between %v and %v; the default is %v", minSessionTTL, maxSessionTTL, defaultSessionTTL)
 	}
 	switch w := s.WitnessTimeout; {
 	case w != 0 && s.Witness == nil:
-		errs.Invalid(field("WitnessTimeout"), w, "it has no effect without a Witness; set Witness, or leave it out")
+		errs.Invalid(field("WitnessTimeout"), w, "has no effect without a Witness; remove it or set Witness")
 	case w != 0 && (w < witness.MinTimeout || w > witness.MaxTimeout):
-		errs.Invalid(field("WitnessTimeout"), w, "it must be from %v to %v; leave it out for 2 SessionTTL", witness.MinTimeout, witness.MaxTimeout)
+		errs.Invalid(field("WitnessTimeout"), w, "must be between %v and %v; the default is twice SessionTTL", witness.MinTimeout, witness.MaxTimeout)
 	}
 	if s.Platform != nil && s.Witness == nil {
-		errs.Invalid(field("Platform"), "set", "it has no effect without a Witness; set Witness, or leave it out")
+		errs.Invalid(field("Platform"), "set", "has no effect without a Witness; remove it or set Witness")
 	}
 	if s.JoinTimeout < 0 {
-		errs.Invalid(field("JoinTimeout"), s.JoinTimeout, "a timeout cannot be negative; leave it out for %v", DefaultJoinTimeout)
+		errs.Invalid(field("JoinTimeout"), s.JoinTimeout, "must not be negative; the default is %v", DefaultJoinTimeout)
 	}
 	if s.MaxState != 0 && s.MaxState < hostmemory.MinState {
-		errs.Invalid(field("MaxState"), s.MaxState, "it counts bytes, and must be at least 1MiB; leave it out to follow the memory limit of the process")
+		errs.Invalid(field("MaxState"), s.MaxState, "must be at least 1MiB (the unit is bytes); the default is derived from the process's memory limit")
 	}
 	if s.MaxPending < 1 || s.MaxPending > defaultMaxPending {
-		errs.Invalid(field("MaxPending"), s.MaxPending, "it must be from 1 to %d; leave it out for %d", defaultMaxPending, defaultMaxPending)
+		errs.Invalid(field("MaxPending"), s.MaxPending, "must be between 1 and %d; the default is %d", defaultMaxPending, defaultMaxPending)
 	}
 }

@@ -116,8 +116,8 @@ func (c Config) tidy(errs *input.Errors) Config {
 	allEntriesEmpty := len(given) > 0 && len(c.Peers) == 0
 	needsPeers := c.Discover == nil && c.Witness == nil && c.Expect == 0
 	if allEntriesEmpty && needsPeers {
-		errs.Invalid("Config.Peers[0]", strconv.Quote(given[0]), "all entries are empty, as from an unset variable, so each process "+
-			"would be a cluster of its own; list the processes, or set Expect to 1 to run alone")
+		errs.Invalid("Config.Peers[0]", strconv.Quote(given[0]), "all entries are empty, possibly from an unset variable, so each process "+
+			"would form its own cluster; list the peers, or set Expect to 1 to run alone")
 	}
 	return c
 }

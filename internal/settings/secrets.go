@@ -13,7 +13,7 @@ import (
 )
 
 // QuoteEachSecret is the advice for a list that may have been split inside a secret.
-const QuoteEachSecret = `in DISTLOCK_SECRETS, put quotes around each secret and a comma after it: "new","old,one",`
+const QuoteEachSecret = `in DISTLOCK_SECRETS, quote each secret and follow it with a comma: "new","old,one",`
 
 // checkSecrets checks Secret and Secrets. Its errors contain no secret. A secret keeps its exact
 // bytes, because the other processes may have the same odd one.
@@ -25,34 +25,34 @@ func (s *Settings) checkSecrets(errs *input.Errors, field func(string) string) {
 		entry := fmt.Sprintf("%s[%d]", field("Secrets"), i)
 		s.checkSecret(errs, entry, secret)
 		if parts := discovery.SplitList(secret); len(parts) > 1 && len(parts[0]) >= MinSecret {
-			s.warnOfSecret(entry, "looks like a list, but is one secret; give each secret an entry")
+			s.warnOfSecret(entry, "looks like a list, but is treated as one secret; use a separate entry for each")
 		}
 	}
 	if mistake := mistyped.SecretList(strings.Join(s.Secrets, ",")); mistake != "" {
 		s.warnOfSecret(field("Secrets"), mistake)
 	} else if s.SecretsMayBeSplit && len(s.Secrets) > 1 {
-		s.warnOfSecret(field("Secrets"), "may have the pieces of a secret with a comma; "+QuoteEachSecret)
+		s.warnOfSecret(field("Secrets"), "may have been split at a comma inside a secret; "+QuoteEachSecret)
 	}
 	if len(s.Secrets) > maxSecrets {
-		errs.Invalid(field("Secrets"), fmt.Sprintf("with %d", len(s.Secrets)), "there may be at most %d; leave out those that no process uses any more", maxSecrets)
+		errs.Invalid(field("Secrets"), fmt.Sprintf("with %d entries", len(s.Secrets)), "at most %d are allowed; remove any that are no longer in use", maxSecrets)
 	}
 }
 
 func (s *Settings) checkSecret(errs *input.Errors, field, secret string) {
-	const generate = "make one with: openssl rand -base64 32"
+	const generate = "generate one with: openssl rand -base64 32"
 	n := utf8.RuneCountInString(secret)
 	mistake := mistyped.Secret(secret)
 	stray := mistyped.StrayCharacter(secret)
 	length := fmt.Sprintf("of %d characters", n)
 	switch {
 	case n < MinSecret && mistake != "":
-		errs.Invalid(field, length, "it %s; a secret is random and has at least %d; "+generate, mistake, MinSecret)
+		errs.Invalid(field, length, "it %s; a secret must be at least %d random characters; "+generate, mistake, MinSecret)
 	case n < MinSecret:
-		errs.Invalid(field, length, "it must be random and have at least %d; "+generate, MinSecret)
+		errs.Invalid(field, length, "must be at least %d random characters; "+generate, MinSecret)
 	case mistake != "":
-		s.warnOfSecret(field, mistake+"; the whole text is the secret, and may be easy to guess")
+		s.warnOfSecret(field, mistake+"; it is used verbatim and may be easy to guess")
 	case stray != "":
-		s.warnOfSecret(field, stray+", which is part of the secret; processes without that reject this one")
+		s.warnOfSecret(field, stray+", which is part of the secret; processes without it will reject this one")
 	}
 }
 
@@ -85,7 +85,7 @@ func (s *Settings) resolveSecrets(errs *input.Errors) {
 	case len(secrets) > 0:
 		s.Credentials, err = tls.FromSecrets(secrets)
 		if err != nil {
-			errs.Invalid("Config.Secret", "gives no keys", "%w", err)
+			errs.Invalid("Config.Secret", "failed key derivation", "%w", err)
 		}
 	}
 }

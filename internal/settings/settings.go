@@ -62,10 +62,10 @@ func (s *Settings) resolveName(errs *input.Errors) {
 	var err error
 	s.hostname, err = os.Hostname()
 	if err != nil {
-		errs.Invalid("Config.Name", `""`, "the host has no name to use instead: %w; set Name", err)
+		errs.Invalid("Config.Name", `""`, "cannot default to the hostname: %w; set Name", err)
 		return
 	}
-	errs.CheckLabel("Config.Name from the host's name:", s.hostname, wire.MaxName-len("[]:65535"))
+	errs.CheckLabel("Config.Name from the hostname:", s.hostname, wire.MaxName-len("[]:65535"))
 }
 
 // SetPort sets the defaults that depend on the bound port.
@@ -84,8 +84,8 @@ func (s *Settings) warn(format string, args ...any) {
 // LogWarnings logs the values that work but look mistyped.
 func (s *Settings) LogWarnings() {
 	for _, mistake := range s.warnings {
-		s.Logger.Warn("a setting is probably mistyped: its value is used as it is; correct it, and restart this process; "+
-			"if all processes have that value, stop them all to change Group, and rotate a secret through Secrets; "+
+		s.Logger.Warn("a setting is probably mistyped: the value is being used as is; fix it and restart this process; "+
+			"if all processes share the value, stop them all to change Group, or use Secrets to rotate a secret; "+
 			"to rename a DataDir, move it while its process is stopped", "reason", mistake)
 	}
 }

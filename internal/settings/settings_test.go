@@ -133,7 +133,7 @@ func TestOddSecretKeepsItsBytes(t *testing.T) {
 		t.Errorf("a good secret: %s", log)
 	}
 	for secret, cause := range map[string]string{
-		fixture.Secret + "\n": "ends with a line break", " " + fixture.Secret: "begins with white space", `"` + fixture.Secret + `"`: "a quote",
+		fixture.Secret + "\n": "ends with a line break", " " + fixture.Secret: "begins with whitespace", `"` + fixture.Secret + `"`: "a quote",
 		fixture.Secret + "," + fixture.Secret: "looks like a list",
 	} {
 		s, log := warnings(t, Config{Secrets: []string{secret}})

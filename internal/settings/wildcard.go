@@ -59,7 +59,7 @@ func (s *Settings) AwaitAddress(ctx context.Context, search Search, joining bool
 		select {
 		case <-time.After(min(addressRetry, max(time.Until(deadline)/2, base.RoundTrip))):
 		case <-ctx.Done():
-			return fmt.Errorf("%w Config.Bind %q: %v; bring the network up, set Advertise, or bind to 127.0.0.1 if all processes run here: %w",
+			return fmt.Errorf("%w Config.Bind %q: %v; bring the network up, set Advertise, or bind to 127.0.0.1 if all processes run on this machine: %w",
 				base.ErrInvalid, s.Bind, err, ctx.Err())
 		}
 	}
