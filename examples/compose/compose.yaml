@@ -1,10 +1,10 @@
-# Three shops on one machine that keep their locks on disk:
+# Three shops on one machine, with on-disk locks:
 #
 #   export DISTLOCK_SECRET="$(openssl rand -base64 32)" # save it and reuse it on every start
 #   docker compose up --build --detach --wait
 #   curl -X POST 127.0.0.1:8081/order
 #
-# Update the shops one at a time, because compose would stop all three at once:
+# Update the shops one at a time, or Compose will stop all three simultaneously:
 #
 #   docker compose build
 #   for shop in shop-1 shop-2 shop-3; do
@@ -23,7 +23,7 @@ x-shop: &shop
     - -data=/data/locks
     - -join=10m
     - -http=:8080
-    - -status=127.0.0.1:8090 # only this container reaches it
+    - -status=127.0.0.1:8090 # only reachable from this container
     - -grace=20s
   environment:
     DISTLOCK_SECRET: "${DISTLOCK_SECRET:?make one with openssl rand -base64 32}"
@@ -40,7 +40,7 @@ x-shop: &shop
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
 
-services: # a shop's name in the cluster is its host name and port
+services: # each shop's member name is its hostname and port
   shop-1:
     <<: *shop
     hostname: shop-1

@@ -1,4 +1,4 @@
-# Optional. Without it, a drain may stop all pods at once, and the locks in their memory with them.
+# Optional. Without it, a drain may evict every pod simultaneously and lose all in-memory locks.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -1,8 +1,8 @@
-# An ordinary application. Only the lines marked "locks" are for the library: add them to your own
-# Deployment. Create the Secret and apply locks.yaml first, as README.md shows.
+# A typical application. The library only needs the lines marked "locks"; copy those into your own
+# Deployment. Create the Secret and apply locks.yaml first (see README.md).
 #
-# If your pods already run, keep their group, because pods of another group are another cluster.
-# If they have no witness yet, read "Adding the witness" in docs/upgrading.md.
+# If your pods are already running, keep their group: a different group forms a separate cluster. If
+# they don't have a witness yet, see "Adding the witness" in docs/upgrading.md.
 apiVersion: v1
 kind: Service
 metadata:
@@ -24,7 +24,7 @@ metadata:
   labels:
     app.kubernetes.io/name: shop
 spec:
-  replicas: 3 # remove the line if an autoscaler sets it
+  replicas: 3 # remove if you use an autoscaler
   selector:
     matchLabels:
       app.kubernetes.io/name: shop
@@ -57,7 +57,7 @@ spec:
               value: ":8090" # locks
             - name: SHOP_HTTP
               value: ":8080"
-            - name: SHOP_ADMIN_PASSWORD # without it, nobody can force a lock
+            - name: SHOP_ADMIN_PASSWORD # required to force-unlock
               valueFrom:
                 secretKeyRef:
                   name: shop-locks
@@ -70,18 +70,18 @@ spec:
               containerPort: 8080
             - name: status
               containerPort: 8090
-          startupProbe: # locks: a pod that cannot join holds back a rolling update
+          startupProbe: # locks: a pod that cannot join stalls the rollout
             httpGet: {path: /startupz, port: 8090} # locks
             periodSeconds: 1 # locks: a pod joins within a second
-            failureThreshold: 86400 # locks: a day, because a restart does not shorten the wait
-          readinessProbe: # not /readyz: a lost majority must not empty the Service
+            failureThreshold: 86400 # locks: one day, since restarting would not help
+          readinessProbe: # not /readyz: losing quorum must not empty the Service
             httpGet:
               path: /livez
               port: status
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 3
-          livenessProbe: # fails only on a permanent stop; a restart does not restore a quorum
+          livenessProbe: # only fails once stopped for good; restarts don't restore quorum
             httpGet:
               path: /livez
               port: status
@@ -91,13 +91,14 @@ spec:
           lifecycle:
             preStop: # lets load balancers drop the pod before SIGTERM
               sleep: # Kubernetes 1.30 or later; on older versions, exec a sleep binary
-                seconds: 3 # with the 25 s of LeaveWhenDone, within the default grace period of 30 s
+                seconds: 3 # plus 25 s for LeaveWhenDone fits the default 30 s grace period
           resources:
             requests:
               cpu: 100m
               memory: 64Mi
+            # No CPU limit: a throttled leader slows down every grant.
             limits:
-              memory: 256Mi # no CPU limit: a throttled leader slows all grants
+              memory: 256Mi # keep GOMEMLIMIT at 90% of this
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -7,7 +7,7 @@ metadata:
 spec:
   template:
     metadata:
-      annotations: # a mesh's proxy must not carry the locks, which have their own mutual TLS
+      annotations: # lock traffic has its own mTLS and must bypass the mesh proxy
         traffic.sidecar.istio.io/excludeInboundPorts: "7950,8090"
         traffic.sidecar.istio.io/excludeOutboundPorts: "7950"
         config.linkerd.io/skip-inbound-ports: "7950,8090"
@@ -31,7 +31,7 @@ spec:
       containers:
         - name: shop
           env:
-            - name: DISTLOCK_ZONE # Kubernetes 1.35 copies the node's label to the pod; else it is empty
+            - name: DISTLOCK_ZONE # copied from the node since Kubernetes 1.35; otherwise empty
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.labels['topology.kubernetes.io/zone']

@@ -1,4 +1,4 @@
-# Runs a command under a lock of the shops in deployment.yaml. The same template fits a CronJob.
+# Runs a command under a lock from the cluster in deployment.yaml. Also works as a CronJob template.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -7,17 +7,17 @@ spec:
   template:
     metadata:
       labels:
-        # networkpolicy.yaml admits this label. The shops' own labels would put the pod into their
+        # networkpolicy.yaml allows this label. Using the shops' labels would add this pod to their
         # Services.
         shop-locks: client
-      annotations: # a mesh's proxy must not carry the locks, which have their own mutual TLS
+      annotations: # lock traffic has its own mTLS and must bypass the mesh proxy
         traffic.sidecar.istio.io/excludeInboundPorts: "7950"
         traffic.sidecar.istio.io/excludeOutboundPorts: "7950"
         config.linkerd.io/skip-inbound-ports: "7950"
         config.linkerd.io/skip-outbound-ports: "7950"
     spec:
       restartPolicy: Never
-      automountServiceAccountToken: false # a client finds the shops without the Lease
+      automountServiceAccountToken: false # clients don't need the Lease to find the shops
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
@@ -29,7 +29,7 @@ spec:
         - name: migrate
           image: registry.example/shop:1
           command: [/distlock, run, --port=7950, migration, --]
-          args: [/distlock, version] # replace this by your command
+          args: [/distlock, version] # replace with your command
           env:
             - name: GOMEMLIMIT # 90% of the memory limit; change both together
               value: 230MiB
@@ -48,6 +48,7 @@ spec:
             requests:
               cpu: 100m
               memory: 64Mi
+            # Keep GOMEMLIMIT at 90% of the memory limit.
             limits:
               memory: 256Mi
           securityContext:

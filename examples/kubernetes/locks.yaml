@@ -1,8 +1,8 @@
-# All objects that incluster.Configure needs. Replace "shop" by your DISTLOCK_GROUP. The first pod
+# Everything incluster.Configure needs. Replace "shop" with your DISTLOCK_GROUP. The first pod
 # creates the Lease.
 #
-# If your pods already run the library, give them the label that the Service selects before you apply
-# this file. Otherwise the Service hides them from new pods, which could start a second cluster.
+# If your pods already run the library, add the Service's selector label to them before applying
+# this file. Otherwise new pods won't see them and could start a second cluster.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -26,7 +26,7 @@ rules:
     verbs: [get, patch]
   - apiGroups: [""]
     resources: [pods]
-    verbs: [get] # to see that a pod has ended
+    verbs: [get] # to check whether a pod has terminated
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -39,26 +39,26 @@ roleRef:
   kind: Role
   name: shop-witness
 subjects:
-  - kind: ServiceAccount # of the same namespace
+  - kind: ServiceAccount # in the same namespace
     name: shop
 ---
 apiVersion: v1
 kind: Service
 metadata:
-  name: shop-locks # DISTLOCK_GROUP and "-locks"; only for peer discovery
+  name: shop-locks # DISTLOCK_GROUP plus "-locks"; only for peer discovery
   labels:
     app.kubernetes.io/name: shop
 spec:
   clusterIP: None # headless: the name resolves to the addresses of all pods
   publishNotReadyAddresses: true # pods become ready only after they have found each other
-  selector: # not the application's label: a first start could wait for its pods without the library
+  selector: # not the app label, or the first rollout could wait on pods that don't run the library
     shop-locks: member
   ports:
     - name: locks
       port: 7950
       targetPort: 7950
       protocol: TCP
-      appProtocol: tcp # a mesh that carries the port must not look for HTTP in it
+      appProtocol: tcp # stops a mesh from sniffing this port for HTTP
     - name: locks-udp
       port: 7950
       targetPort: 7950

@@ -1,12 +1,11 @@
-# The secret already rejects unknown peers. This policy also keeps them from reaching the port and
-# using up processor time. It needs a network plugin that enforces policies; otherwise it is
-# silently ignored.
+# The secret already keeps unknown peers out. This policy also stops them from reaching the port and
+# wasting CPU. It is silently ignored unless your network plugin enforces policies.
 #
-# The probes need no rule. They come from the pod's own node, which is always allowed.
+# Probes don't need a rule: traffic from the pod's own node is always allowed.
 #
-# Egress stays open. If another policy restricts it, allow the DNS, all ports of the members, and
-# the API server for the witness: "kubectl get endpointslice kubernetes -n default" shows its
-# addresses and port.
+# Egress is unrestricted. If another policy limits it, allow DNS, all ports on the members, and the
+# API server for the witness. "kubectl get endpointslice kubernetes -n default" shows its addresses
+# and port.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -19,16 +18,16 @@ spec:
       app.kubernetes.io/name: shop
   policyTypes: [Ingress]
   ingress:
-    # The members of this namespace reach all ports, because "distlock run" in a shop's pod listens
-    # on a free one.
+    # Members in this namespace can reach every port, because "distlock run" inside a shop pod
+    # listens on an ephemeral one.
     - from:
         - podSelector:
             matchLabels:
               app.kubernetes.io/name: shop
-        - podSelector: # pods that only take locks, as in job.yaml
+        - podSelector: # client pods, as in job.yaml
             matchLabels:
               shop-locks: client
-    - from: # Prometheus, which also sees the dashboard; change both labels to those of yours
+    - from: # Prometheus, which can also see the dashboard; adjust both labels
         - namespaceSelector:
             matchLabels:
               kubernetes.io/metadata.name: monitoring

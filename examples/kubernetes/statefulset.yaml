@@ -1,5 +1,5 @@
-# Three shops that keep their locks on disk, for locks that must survive the loss of all pods.
-# Otherwise use deployment.yaml. README.md explains the unusual settings. Create the Secret first.
+# Three shops with on-disk locks. Use deployment.yaml unless locks must survive losing every pod.
+# README.md explains the unusual settings. Create the Secret first.
 apiVersion: v1
 kind: Service
 metadata:
@@ -16,7 +16,7 @@ spec:
       port: 7950
       targetPort: locks
       protocol: TCP
-      appProtocol: tcp # a mesh that carries the port must not look for HTTP in it
+      appProtocol: tcp # stops a mesh from sniffing this port for HTTP
     - name: locks-udp
       port: 7950
       targetPort: locks-udp
@@ -57,8 +57,8 @@ metadata:
 spec:
   replicas: 3
   serviceName: shop-locks
-  # The first pod is not ready until it has found the others. An update replaces one pod at a time,
-  # but it does not wait for a pod that was down before: see README.md.
+  # The first pod can't become ready until it finds the others. Rollouts replace one pod at a time,
+  # but don't wait for pods that were already down; see README.md.
   podManagementPolicy: Parallel
   selector:
     matchLabels:
@@ -67,7 +67,7 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/name: shop
-      annotations: # a mesh's proxy must not carry the locks, which have their own mutual TLS
+      annotations: # lock traffic has its own mTLS and must bypass the mesh proxy
         traffic.sidecar.istio.io/excludeInboundPorts: "7950,8090"
         traffic.sidecar.istio.io/excludeOutboundPorts: "7950"
         config.linkerd.io/skip-inbound-ports: "7950,8090"
@@ -101,14 +101,14 @@ spec:
           # docker build -t registry.example/shop-on-disk:1 -f examples/http/Dockerfile .
           image: registry.example/shop-on-disk:1
           args:
-            - -name=$(POD_NAME) # stays the same when the pod moves
+            - -name=$(POD_NAME) # stable across rescheduling
             - -zone=$(POD_ZONE)
             - -bind=:7950
             - -peers=shop-locks.$(POD_NAMESPACE).svc:7950
             - -expect=3 # the default, because -peers lists all pods: see Config.Expect
             - -data=/data/locks
-            # The shop exits after this time without a cluster. A running process serves, and finds
-            # the other pods when they start; a process in restart backoff does neither.
+            # The shop exits if it hasn't joined by then. Keep this long: a process in restart
+            # backoff can neither serve requests nor find the other pods when they start.
             - -join=12h
             - -http=:8080
             - -status=:8090 # for the probes and Prometheus; no Service exposes it
@@ -127,7 +127,7 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
-            - name: POD_ZONE # Kubernetes 1.35 copies the node's label to the pod; else it is empty
+            - name: POD_ZONE # copied from the node since Kubernetes 1.35; otherwise empty
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.labels['topology.kubernetes.io/zone']
@@ -144,23 +144,23 @@ spec:
               containerPort: 8080
             - name: status
               containerPort: 8090
-          # A new pod waits here until it can take locks, so a pod that cannot join holds back a
-          # rolling update. If the locks are down for all pods, it starts without them.
+          # Passes once the pod can acquire locks, so a pod that cannot join stalls the rollout. If
+          # locking is down for every pod, it starts anyway.
           startupProbe:
             httpGet:
               path: /startupz
               port: status
             periodSeconds: 1 # a pod joins within a second
             timeoutSeconds: 2
-            failureThreshold: 86400 # a day, because a restart does not shorten the wait
-          readinessProbe: # not /readyz: a lost majority must not empty the Service
+            failureThreshold: 86400 # one day, since restarting would not help
+          readinessProbe: # not /readyz: losing quorum must not empty the Service
             httpGet:
               path: /livez
               port: status
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 3
-          livenessProbe: # fails only on a permanent stop; a restart does not restore a quorum
+          livenessProbe: # only fails once stopped for good; restarts don't restore quorum
             httpGet:
               path: /livez
               port: status
@@ -170,13 +170,14 @@ spec:
           lifecycle:
             preStop: # lets load balancers drop the pod before SIGTERM
               sleep: # Kubernetes 1.30 or later; on older versions, exec a sleep binary
-                seconds: 3 # with the 25 s of LeaveWhenDone, within the default grace period of 30 s
+                seconds: 3 # plus 25 s for LeaveWhenDone fits the default 30 s grace period
           resources:
             requests:
               cpu: 100m
               memory: 64Mi
+            # No CPU limit: a throttled leader slows down every grant.
             limits:
-              memory: 256Mi # no CPU limit: a throttled leader slows all grants
+              memory: 256Mi # keep GOMEMLIMIT at 90% of this
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
