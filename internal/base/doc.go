@@ -1,55 +1,55 @@
-// Package base holds the small things that every layer needs, and that must work alike everywhere.
-// It imports no other package of this module.
+// Package base provides primitives that must behave the same in every layer. It imports nothing
+// else from this module.
 //
 // # Errors
 //
-// Internal packages return the sentinel errors of the public API, but cannot import it. So the
-// errors are defined here. Package distlock exports and documents them under the same names.
+// The public sentinel errors are defined here, because internal packages return them but cannot
+// import package distlock, which re-exports and documents them.
 //
 // # Time
 //
-// The deadline of a lock must count the time during which the machine was suspended. On Linux and
-// macOS, Go's monotonic clock does not count that time. So all such deadlines come from a Clock.
-// BootClock counts suspension, and an Estimate reads it with few system calls.
+// Lock deadlines must include time the machine spends suspended, which Go's monotonic clock omits
+// on Linux and macOS, so they all come from a Clock. BootClock includes suspended time, and an
+// Estimate reads it with fewer system calls.
 //
-// times.go has the few timeouts and intervals that several packages share.
+// times.go defines the few timeouts and intervals shared between packages.
 //
 // # Overload
 //
-// The application may use all processors. Lag measures that, and extends each timeout after which
-// this process would suspect a leader or a follower, or close a connection, by at most
-// MaxExtension. The SessionTTL is never extended, so no safety depends on the lag.
+// The application may saturate every CPU. Lag measures the resulting delay and adds up to
+// MaxExtension to the timeouts for suspecting a leader or follower and for closing a connection.
+// SessionTTL is never extended, so safety does not depend on lag.
 //
-// An election needs a majority of voters that suspect the leader. So the leader stays if all
-// processes are busy, and is replaced if it alone is so busy that it seems silent.
-// transport/mux/polling.go explains what a wake-up costs in a busy process.
+// An election requires a majority of voters to suspect the leader. The leader therefore survives
+// when every process is busy, but is replaced if it alone is too busy to respond. See
+// transport/mux/polling.go for the cost of a wake-up in a busy process.
 //
 // # Goroutines
 //
-// A panic must stop the Cluster, and not the application. So a Spawner starts every goroutine and
-// every timer callback, and catches their panics. tests/lint forbids the other ways. These further
-// rules have the same cause, and tests/lint checks the last three:
+// A panic must stop the Cluster without crashing the application, so every goroutine and timer
+// callback runs under a Spawner, which recovers panics. tests/lint enforces this, along with the
+// last three of these related rules:
 //
-//   - Raft and memberlist start their own goroutines, so each function that they call defers
+//   - Raft and memberlist start their own goroutines, so every callback they invoke defers
 //     Spawner.Catch.
-//   - A goroutine that panics leaves an error for its waiter, or the waiter panics too. Otherwise a
-//     missing result could count as proof that a voter is gone.
-//   - Code that calls a function while it holds a mutex defers the Unlock, because the stop needs
-//     the same mutexes to close the Done of each lock.
-//   - A random duration comes from Jitter, because rand.N panics at zero.
-//   - A test that starts a Cluster imports harness/fatalpanics. Many tests allow a stop, and would
-//     otherwise pass after a panic.
+//   - When a goroutine panics, its waiter must get an error or panic too. Otherwise a missing
+//     result could be mistaken for proof that a voter is gone.
+//   - Code that makes calls while holding a mutex defers the Unlock, because shutdown needs the
+//     same mutexes to close each lock's Done channel.
+//   - Random durations come from Jitter, because rand.N panics on zero.
+//   - Tests that start a Cluster import harness/fatalpanics. Many tolerate a stopped Cluster and
+//     would otherwise pass despite a panic.
 //
 // # Wake-ups
 //
-// Wake tells a goroutine that it has work, and never blocks the caller.
+// Wake notifies a goroutine of pending work without blocking.
 //
 // # Logs
 //
-// The log handler is user code: it may block on a full pipe, or call back into the library. A
-// LogQueue calls it on a separate goroutine. So it is safe to log while holding a lock, and the
-// main loops of Raft and memberlist never wait for the handler.
+// The log handler is user code that may block on a full pipe or call back into the library. A
+// LogQueue runs it on a separate goroutine, so logging under a mutex is safe and the Raft and
+// memberlist main loops never wait for it.
 //
-// A line above debug level is for an engineer on call. NewRaftLog decides which of Raft's lines
-// qualify. Repeats and KeyedRepeats keep a condition that lasts from filling the log.
+// Anything above debug level is meant for the on-call engineer. NewRaftLog decides which Raft
+// messages qualify. Repeats and KeyedRepeats keep persistent conditions from flooding the log.
 package base

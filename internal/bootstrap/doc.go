@@ -1,14 +1,14 @@
-// Package bootstrap decides which cluster this process is in. Two clusters of one group could give
-// a lock to two holders. So processes must agree on one cluster at their first start, and again
-// when their cluster has lost its majority for good.
+// Package bootstrap decides which cluster this process belongs to. Two clusters in one group would
+// break mutual exclusion, so processes must agree on a single cluster at first startup, and again
+// after a permanent loss of quorum.
 //
 // # Where to look
 //
-// The decisions are in pure packages. This package gathers their facts into a snapshot, calls them,
-// and carries out the result.
+// Decisions are made in pure subpackages. This package snapshots their inputs, calls them, and acts
+// on the result.
 //
 //	question                                   decided in            carried out in
-//	How do free processes found one cluster?   protocol              driver.go
+//	How do free processes form one cluster?    protocol              driver.go
 //	Why does a process give up its cluster?    giveup                giveup.go
 //	Has a cluster without a leader ended?      rules/survey.go       recovery.go, survey.go
 //	May an operator end it?                    rules/reform.go       reform.go
@@ -22,60 +22,61 @@
 //	What does a leader write to the witness?   witness/lead.go       witnessio/lead.go
 //	May the application start without locks?   rules/startup.go      startup.go
 //
-// Prober.Ask (ask.go) is the one way to ask who is at an address. Witness.replace
-// (witnessio/write.go) is the one writer of the record. rules.Wait.Next has every condition of a
-// first grant. Parts (parts.go) lists the types that hold the state. The sentences for an operator
-// are in package advice.
+// All probes go through Prober.Ask (ask.go), and all writes to the record through Witness.replace
+// (witnessio/write.go). rules.Wait.Next checks every precondition for the first grant. Parts
+// (parts.go) lists the stateful types. Operator-facing messages are in package advice.
 //
 // # A new cluster
 //
-// The process with the lowest name that may vote invites Expect processes without a cluster, and
-// alone bootstraps Raft. The cluster opens when these founders have committed their confirmation. A
-// member then rejects the streams of other clusters, with a DataDir also after a restart.
+// Of the processes that may vote, the one with the lowest name invites Expect processes that have
+// no cluster, and is the only one to bootstrap Raft. The cluster opens once these founders have
+// committed their confirmations. From then on members reject streams from other clusters, even
+// after a restart if they have a DataDir.
 //
-// Either all founders that may vote have a DataDir or none has (durability.go). If both kinds meet
-// after a lost majority, the larger set bootstraps, or the durable set in a tie. The others become
-// clients. So a rolling update can add directories, even if it kills the processes.
+// Founders that may vote either all have a DataDir or all lack one (durability.go). If both kinds
+// are present after a loss of quorum, the larger set bootstraps (the durable one in a tie) and the
+// rest become clients. This lets a rolling update add DataDir even if it kills processes.
 //
 // # The five rules
 //
-// These rules keep a new cluster from granting a lock that another one has granted. No rule depends
-// on a message that arrives in time, so silence only delays a new cluster. docs/guarantees.md has
-// the conditions, and tests/model checks the rules under them.
+// These rules stop a new cluster from granting a lock already granted by another. None relies on
+// timely delivery, so an unresponsive process can only delay a new cluster. docs/guarantees.md
+// lists the assumptions, and tests/model checks the rules under them.
 //
-//  1. Roll call. A cluster that grants has two voters at listed addresses, or one if Voters is 1.
-//     So a roll call passes if no process of another cluster answers, and fewer addresses than that
-//     are unaccounted for. A lookup that has never worked fails it. If Expect processes of a fixed
-//     list answer, its other machines may be off, and lookups may fail. The inviter calls the roll
-//     before it bootstraps, and the leader repeats it each second.
-//  2. Grace period. A new cluster grants nothing until the leader's roll calls have passed for one
-//     SessionTTL. Only a roll call that began after the opening counts, because two clusters may
-//     open at once. The leader also waits out the locks that other clusters have reported.
+//  1. Roll call. An active cluster has two voters at listed addresses, or one if Voters is 1. A
+//     roll call therefore passes if no member of another cluster responds and fewer than that many
+//     addresses are unaccounted for. It fails if a lookup has never succeeded. If Expect processes
+//     from a fixed list respond, the other machines may be down and lookups may fail. The inviter
+//     runs a roll call before bootstrapping, and the leader repeats it every second.
+//  2. Grace period. A new cluster grants no locks until the leader's roll calls have passed for one
+//     SessionTTL. Only those started after it opened count, because two clusters may open
+//     simultaneously. The leader also waits out any locks reported by other clusters.
 //  3. Voters are listed (membership/listed.go and membership/planner). The leader's roll call tells
-//     the planner which processes are listed, and these get the votes first.
-//  4. When two clusters of one service meet, one ends. Their lists show whether they are of one
-//     service (rules/service.go). Both leaders compare the same two summaries, and the loser
-//     commits its end. A process in memory that has had no leader for a SessionTTL joins a cluster
-//     that has one. A durable cluster that resumes waits while a process of another one answers.
-//  5. Fences follow the clock (leader.Term.RaiseFences). The leader raises them when its term
-//     begins, before the first grant after a wait, and when they lag by maxFenceLag. It also raises
-//     them above each fence of another cluster that it hears of. See leader.FenceClock for steps.
+//     the planner which processes are listed, and it prefers them as voters.
+//  4. When two clusters of the same service meet, one ends. Their peer lists show whether they are
+//     the same service (rules/service.go). Both leaders compare the same two summaries, and the
+//     loser commits its end. An in-memory process that has been leaderless for a SessionTTL joins a
+//     cluster with a leader. A resuming durable cluster waits while any foreign process responds.
+//  5. Fencing tokens track the clock (leader.Term.RaiseFences). The leader advances them at the
+//     start of its term, before the first grant after a wait, and when they fall maxFenceLag
+//     behind. It also advances them past any foreign token it learns of. See leader.FenceClock for
+//     clock steps.
 //
-// A witness is a record with compare-and-swap outside the cluster. While it names a cluster, it
-// decides in place of rules 1 and 3. Package witness has its rules.
+// A witness is an external record that supports compare-and-swap. While it names a cluster, it
+// replaces rules 1 and 3. See package witness.
 //
 // # The end of a cluster
 //
-// The survivors of a memory cluster end it when most voters are provably gone. rules/liveness.go
-// says what counts as a proof of death, and why.
+// The survivors of an in-memory cluster end it once a majority of voters is provably gone.
+// rules/liveness.go explains what counts as proof, and why.
 //
-// Reform skips the proof, because the operator confirms that the silent members have stopped.
-// Addresses that do not answer then block no roll call until the first grant. Without a witness, a
-// durable cluster ends only by rule 4 or by Reform. Its missing voters may return with a majority
-// of the old log, so the new cluster commits the IDs of its predecessors. A process that starts
-// with a log asks all known addresses whether its cluster has ended. If so, it keeps a copy of the
-// log and joins the new cluster.
+// Reform replaces that proof with the operator's word that the unreachable members have stopped.
+// Roll calls then ignore unresponsive addresses until the first grant. Without a witness, only rule
+// 4 or Reform can end a durable cluster. Its missing voters may come back with a quorum for the old
+// log, so the new cluster commits its predecessors' IDs. A process that starts with a log asks
+// every known address whether its cluster has ended, and if so, archives the log and joins the new
+// one.
 //
-// An operator may call Reform by mistake in a minority partition. So a durable member ignores the
-// report of another cluster while any member has had a leader within SessionTTL.
+// An operator might mistakenly call Reform in a minority partition, so a durable member ignores
+// another cluster's report if any member has seen a leader within SessionTTL.
 package bootstrap

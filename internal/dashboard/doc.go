@@ -1,10 +1,10 @@
-// Package dashboard is the page that shows a cluster to an engineer on call, and the HTTP routes of
-// a process. README.md describes them.
+// Package dashboard serves the cluster status page and a process's HTTP routes, which are
+// documented in docs/monitoring/http.md.
 //
-// The package knows no cluster and starts no goroutine. Package backend collects the facts, package
-// diagnose turns them into an Overview, and Handler sends that as JSON or as text. The page is one
-// document with its style and script inside, and polls the JSON.
+// It has no knowledge of the cluster and starts no goroutines. Package backend collects the data,
+// package diagnose turns it into an Overview, and Handler renders that as JSON or text. The page is
+// a single document with inline CSS and JavaScript that polls the JSON.
 //
-// The routes must work during an outage, and must not cause one. So no request blocks for more than
-// a second, and a flood of requests leaves processor time for Raft (see renderer).
+// The routes must work during an outage and never cause one, so requests block for at most a
+// second, and a flood of them cannot starve Raft of CPU (see renderer).
 package dashboard

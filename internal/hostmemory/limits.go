@@ -1,6 +1,5 @@
-// Package hostmemory finds out how much memory this process may use, and measures how much of it
-// the application leaves for the locks. It changes no setting of the runtime, because those belong
-// to the application.
+// Package hostmemory determines this process's memory limit and how much of it the application
+// leaves free for locks. It never changes runtime settings, which belong to the application.
 package hostmemory
 
 import (

@@ -1,5 +1,5 @@
-// Package input collects the errors in a user's settings or arguments, so that one call reports
-// all of them.
+// Package input collects validation errors for settings and arguments, so they can be reported
+// together.
 package input
 
 import (

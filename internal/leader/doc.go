@@ -1,41 +1,41 @@
-// Package leader serves one leadership term. Raft only orders entries. The leader must also batch
-// the operations of all sessions fairly, measure time for a state machine that has no clock, and
-// send each outcome to its caller. Start reading at Term.
+// Package leader serves one leadership term. Raft only orders entries; the leader also has to batch
+// operations fairly across sessions, keep time for a clockless state machine, and deliver each
+// outcome to its caller. Start reading at Term.
 //
-// A Term ends for good when Raft steps down, Raft's term changes or the disk hangs. The first call
-// binds a connection to one Term, so no message reaches another.
+// A Term ends permanently when Raft steps down, the Raft term changes or the disk hangs. A
+// connection is bound to a Term by its first call, so messages never cross terms.
 //
-// Operations (batcher.go). A few entries are in flight. Operations that arrive meanwhile form the
-// next entry, without a timer, and the client queues take turns. Outcomes come from applied entries
-// (Term.Deliver), not from the futures of proposals: a new leader has no futures for the entries of
-// earlier terms.
+// Operations (batcher.go). A few entries are in flight at a time. Operations that arrive meanwhile
+// are batched into the next one, round-robin across client queues and without a timer. Outcomes
+// come from applied entries (Term.Deliver) rather than proposal futures, because a new leader has
+// no futures for earlier terms.
 //
-// Time (expiry.go, timers.go). The leader measures with a monotonic clock, and commits its decision
-// with its term and the state that it saw. If either has changed, the entry has no effect. It
-// answers a renewal only after a barrier (Term.Barrier), and expires a session no earlier than one
-// SessionTTL after it received the last renewal. While detached grants or cooldowns exist, each
-// entry says how much time has passed, so the next leader continues their timers (stopwatch.go).
+// Time (expiry.go, timers.go). The leader uses a monotonic clock, and commits each decision along
+// with its term and the state it observed. If either has changed, the entry is a no-op. It only
+// acknowledges a renewal after a barrier (Term.Barrier), and expires a session no sooner than one
+// SessionTTL after receiving its last renewal. While there are detached grants or cooldowns,
+// entries record elapsed time so that the next leader can resume the timers (stopwatch.go).
 //
-// Dead waiters (absent.go). The leader takes back a grant that it could not send, because the
-// session has had no link for a moment. The key then goes to the next waiter.
+// Dead waiters (absent.go). If a grant could not be sent because its session has been disconnected
+// for a short while, the leader withdraws it and the key goes to the next waiter.
 //
-// Deadlocks (contention.go). As in PostgreSQL, the search is delayed, and runs outside the state
-// machine on an immutable view. The leader commits the cycle, and the state machine rejects its
-// youngest request if all edges still exist.
+// Deadlocks (contention.go). As in PostgreSQL, detection is deferred. It runs on an immutable view,
+// outside the state machine. The leader commits the cycle, and the state machine rejects its
+// youngest request if every edge still exists.
 //
-// Reads (query.go, listing.go) follow a barrier. A listing has its own connection, and the leader
-// sends pages only as fast as the reader takes them. No follower serves a read, because followers
-// apply entries up to 500 ms late (hazard 18).
+// Reads (query.go, listing.go) wait for a barrier. Listings are paged over a dedicated connection,
+// with backpressure. Followers never serve reads, because they apply entries up to 500 ms late
+// (hazard 18).
 //
-// Fences (term.go). Another cluster of the group may have granted greater fences, and guards would
-// then reject this cluster's writes. So each Term begins by raising the fences to its FenceClock.
-// Term.Overtake raises them above a fence that a member has received from another cluster. Package
-// bootstrap repeats Term.RaiseFences while the term lasts, and decides when a grace period ends.
+// Fencing tokens (term.go). If another cluster in the group had issued higher tokens, guards would
+// reject this cluster's writes, so each Term starts by advancing tokens to its FenceClock.
+// Term.Overtake advances them past a token that a member received from another cluster. Package
+// bootstrap calls Term.RaiseFences throughout the term, and decides when a grace period is over.
 //
-// Witness (lease.go). In a cluster with a witness, a Term answers only while it has a Lease.
+// Witness (lease.go). With a witness, a Term only serves requests while it holds a Lease.
 //
-// Restored voters (rollback.go). A voter with an old copy of its DataDir can help to elect a leader
-// that lacks committed grants, and Raft cannot detect this. So each process sends the greatest
-// fence that it has seen when it connects. A leader that inherited a smaller one ends all sessions
+// Restored voters (rollback.go). A voter with a stale copy of its DataDir can help elect a leader
+// that is missing committed grants. Raft cannot detect this, so each process sends the highest
+// token it has seen when it connects. A leader that inherited a lower one terminates all sessions
 // and stops.
 package leader

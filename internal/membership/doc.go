@@ -1,65 +1,65 @@
-// Package membership decides which servers vote. Processes come and go without an operator, and no
-// change may cost the majority.
+// Package membership decides which servers vote. Processes come and go without operator
+// involvement, and every change must preserve quorum.
 //
-// On the leader, Manager.Run asks package planner for one change four times a second, and applies
-// it (reconcile.go). The planner prefers listed processes, then those with a long uptime, and keeps
-// a living majority. A new process starts Raft only when the leader asks it to. Other members use
-// Manager to leave, and to ask for their role.
+// On the leader, Manager.Run asks package planner for one change four times a second and applies it
+// (reconcile.go). The planner maintains a live majority, preferring listed processes and then
+// long-running ones. A new process doesn't start Raft until the leader tells it to. Other members
+// use Manager to leave and to query their role.
 //
-// Listed voters (listed.go). The roll call of a new cluster dials only the addresses of Peers and
-// Discover, so it finds this cluster only if its voters are there. The leader's own roll call tells
-// Manager which servers are listed. A listed server without a vote is promoted, and an unlisted
-// voter is then demoted. An unlisted leader goes last, after it has transferred the leadership.
+// Listed voters (listed.go). A new cluster's roll call only dials addresses from Peers and
+// Discover, so this cluster's voters must be there to be found. The leader's own roll call tells
+// Manager which servers are listed. It promotes a listed non-voter, then demotes an unlisted voter.
+// An unlisted leader goes last, after transferring leadership.
 //
-// Zones and machines (planner/spread.go). Of equally listed servers, those vote that share a zone,
-// and then a machine, with the fewest voters. The standbys are spread likewise. Such a move begins
-// only while all voters live and stay and, without a witness, after the leader's first roll call.
-// No vote moves to a process whose failure domain is unknown. A Platform may report the zone
+// Zones and machines (planner/spread.go). Among equally listed servers, the planner prefers the
+// zone with the fewest voters, then the machine. Standbys are spread the same way. Rebalancing only
+// starts when all voters are alive and staying and, without a witness, after the leader's first
+// roll call. It never moves a vote to an unknown failure domain. A Platform may supply the zone
 // (zones.go).
 //
-// Silent voters (silence.go). The leader judges servers by their replies to Raft, so the loss of
-// all UDP costs no vote. A voter in memory never returns with its log once it has died, so waiting
-// for it gains nothing. After about a second of silence, or at once if its port is closed, the
-// leader promotes a listed standby that has just answered, and demotes the voter. A silent nonvoter
-// counts as no standby. It is removed when another has its place, or after LostAfter, but not while
-// the witness fails and it could not be added again.
+// Unresponsive voters (silence.go). The leader judges liveness by Raft replies, so losing UDP never
+// demotes a voter. A dead in-memory voter cannot come back with its log, so there is no point in
+// waiting: after about a second, or immediately if its port is closed, the leader promotes a listed
+// standby that has just responded and demotes the voter. An unresponsive non-voter doesn't count as
+// a standby. It is removed once replaced or after LostAfter, unless a witness outage would prevent
+// adding it back.
 //
-// Lost voters. A voter is lost after LostAfter of silence in both Raft and gossip. Only then is a
-// durable voter replaced, or any voter by an unlisted standby. The leader also removes a lost voter
-// if the number of voters is even or, with a DataDir, if another voter leaves. A proof of death
-// removes a voter at once.
+// Lost voters. A voter is lost once neither Raft nor gossip has heard from it for LostAfter. Only
+// then can a durable voter be replaced, or an unlisted standby replace any voter. The leader also
+// removes a lost voter if the voter count is even or, with a DataDir, if another voter leaves. A
+// provably dead voter is removed immediately.
 //
-// Shrinking (planner/shrink.go). A memory cluster with a witness removes each lost voter, so that
-// the record does not name it. It demotes a silent voter after leaveWait already, if another
-// voter could otherwise not leave.
+// Shrinking (planner/shrink.go). An in-memory cluster with a witness removes every lost voter to
+// keep it out of the record. It demotes an unresponsive voter after just leaveWait if that voter is
+// keeping another from leaving.
 //
-// Stopping (stopping.go). A process that begins to stop gives its vote and its leadership to
-// processes that stay. If there are none, it keeps both until it leaves.
+// Stopping (stopping.go). When shutdown begins, a process hands its vote and leadership to
+// processes that are staying. If there are none, it keeps both until it leaves.
 //
-// Leaving (leave.go). A leader first transfers the leadership to a voter that stays. The leader
-// removes a process once any available replacement votes and the rest is a responsive majority, so
-// voters leave one at a time. If all voters leave, all stay in the configuration and none waits.
-// A voter in memory whose time runs short is overdue, and goes before its replacement votes.
+// Leaving (leave.go). A leader first transfers leadership to a voter that is staying. A process is
+// removed once its replacement, if any, is voting and the rest form a responsive quorum, so voters
+// leave one at a time. If all voters are leaving, they stay in the configuration and none waits. An
+// in-memory voter that is running out of time is overdue, and leaves before being replaced.
 //
-// Durable restarts. A voter with a DataDir gets its vote back when it returns. If one of three
-// leaves without a replacement, it stays in the configuration however long it is away: after a
-// removal, the death of another voter would stop two processes that have their logs. If a second
-// voter leaves, the leader removes both, so a cluster can shrink to one process.
+// Durable restarts. A voter with a DataDir regains its vote when it returns. If one of three leaves
+// without a replacement, it stays in the configuration indefinitely: were it removed, another
+// voter's failure would stall two processes that both have their logs. If a second voter leaves,
+// the leader removes both, so a cluster can shrink to one process.
 //
-// Readiness (role.go). A role is stable if gossip lists the process, no change is planned for it,
-// and its log is nearly current. The first check also waits until the cluster can lose one more
-// voter, so an update that kills a voter pauses until that voter is replaced. A process that
-// cannot read the log passes it only while the others have a voter to spare, so a rollback stalls.
+// Readiness (role.go). A role is stable when gossip lists the process, no change is planned for it,
+// and its log is nearly caught up. The first check also waits until the cluster can tolerate losing
+// another voter, so a rollout that kills one pauses until it is replaced. A process that cannot
+// read the log only passes while there is a spare voter, which stalls a rollback.
 //
-// Exhausted hosts (transfer.go). A leader without free file descriptors transfers the leadership
-// if a majority of the voters has accepted connections for ten minutes. Without this condition,
-// the leadership would rotate in a fleet that is too large for any process.
+// Exhausted hosts (transfer.go). A leader that runs out of file descriptors transfers leadership,
+// provided a majority of voters has been accepting connections for ten minutes. Without that
+// condition, leadership would keep rotating in a fleet too large for any process.
 //
-// Slow leaders (schedulingdelay.go). A leader that keeps waiting much longer for a processor than
-// another voter transfers the leadership to that voter.
+// Slow leaders (schedulingdelay.go). A leader whose scheduling delay is consistently much worse
+// than another voter's transfers leadership to it.
 //
-// The leader also commits the SessionTTL on which all members agree (ttl.go). In a cluster with a
-// witness, only processes that have verified theirs may vote, and the record names each server
-// before it is added (witness.go). A cluster in memory ends when an update gives its voters a
-// DataDir (adddatadir.go).
+// The leader also commits the SessionTTL once all members agree on it (ttl.go). With a witness, a
+// process must verify it before voting, and each server is written to the record before being added
+// (witness.go). An in-memory cluster ends when a rollout gives its voters a DataDir
+// (adddatadir.go).
 package membership

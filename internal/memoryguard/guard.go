@@ -1,13 +1,13 @@
-// Package memoryguard keeps the greatest fence of each key in bounded memory.
+// Package memoryguard tracks the highest fencing token per key in bounded memory.
 //
-// When the memory is full, the guard evicts keys. It must then reject old fences of all keys that
-// could be among the evicted ones: those below the greatest evicted fence, the floor. A client that
-// may use only some keys must not cause that for the keys of other clients. So the guard keeps keys
-// in spaces, as files are in folders: "u:alice:cart" is in the space "u:alice:", which is in "u:".
+// When full, the guard evicts keys. For any key that might have been evicted, it must then reject
+// tokens below the floor, the highest token evicted. To stop a client restricted to certain keys
+// from affecting others this way, keys are nested in spaces like files in directories:
+// "u:alice:cart" is in the space "u:alice:", which is in "u:".
 //
-// A space evicts the entry with the least fence, and never its only entry. All keys of one client
-// are in one entry of each space that the client shares with others. So the floor of a shared space
-// never exceeds the greatest fence of the other clients.
+// A space evicts the entry with the lowest token, but never its only entry. A client's keys make up
+// a single entry in each space it shares, so the floor of a shared space never exceeds the other
+// clients' highest token.
 package memoryguard
 
 import (

@@ -1,15 +1,15 @@
-// Package metrics defines the metrics of a process, and writes them in Prometheus' text format.
+// Package metrics defines a process's metrics and writes them in the Prometheus text format.
 //
-// There is no registry. Each package keeps the values that it measures. A scrape copies them into a
-// Process, whose method List adds names, help texts and labels.
+// There is no registry. Each package keeps its own values, and a scrape copies them into a Process,
+// whose List method adds names, help text and labels.
 //
-// The package does not use go-metrics, to which Raft and memberlist report (hazard 44). Its global
-// sink belongs to the application, and the versions of those two modules decide which sink that is.
-// raft v1.7.3 and memberlist v0.6.0 use that of armon/go-metrics, or with the build tag
-// hashicorpmetrics that of hashicorp/go-metrics. Later versions use only the second. The library
-// imports neither module, so it compiles with all of them.
+// Raft and memberlist report to go-metrics, but this package does not (hazard 44). That global sink
+// belongs to the application, and which one it is depends on module versions: raft v1.7.3 and
+// memberlist v0.6.0 use armon/go-metrics, or hashicorp/go-metrics with the hashicorpmetrics build
+// tag, while later versions only use the latter. The library imports neither, so it compiles with
+// all of them.
 //
-// A new metric needs a field in Process or one of its parts, a line in List, and a row in
-// README.md. A value of one process, such as a latency, stays out of raftfsm. A
-// counter of the whole cluster is part of the snapshots, so it needs a new wire.Format.
+// To add a metric, add a field to Process or one of its parts, a line to List, and a row to
+// docs/monitoring/metrics.md. Keep per-process values such as latencies out of raftfsm.
+// Cluster-wide counters are stored in snapshots, so they need a new wire.Format.
 package metrics

@@ -1,9 +1,9 @@
-// Package mistyped recognizes text that is plainly not the value that its author meant. Files of
-// variables have no common syntax: systemd and Docker keep a comment after a value, and expand no
-// variable.
+// Package mistyped detects settings that clearly aren't what their author intended. Environment
+// files have no standard syntax: systemd and Docker keep trailing comments and don't expand
+// variables.
 //
-// A description is the words that follow the setting's name in a message, or "" if the text looks
-// right. It shows no part of a secret.
+// Its functions return a description to follow the setting's name in a message, or "" if the value
+// looks fine. Descriptions never reveal any part of a secret.
 package mistyped
 
 import (

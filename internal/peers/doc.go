@@ -1,25 +1,24 @@
-// Package peers finds and reaches the leader. Leaders change, addresses change, gossip is late, and
-// a process may reach every member except the leader.
+// Package peers finds and connects to the leader, even though leaders and addresses change, gossip
+// lags, and the leader may be the one member a process cannot reach.
 //
-// Search (search.go). A process asks the leader that Raft or gossip names, then the last leader,
-// then the other voters in the order of their IDs. If a reply is late, it asks the next
-// member in parallel; the larger the cluster, the longer it waits. A follower names the leader, or
-// delays its reply until it knows one, so that a large fleet does not poll. Only the presumed
-// leader is asked again while a call is open: a silently broken connection could otherwise outlast
-// a short SessionTTL.
+// Search (search.go). A process tries the leader reported by Raft or gossip, then the last known
+// leader, then the other voters in ID order. If a reply is slow, it asks the next member in
+// parallel, after a delay that grows with cluster size. Followers hold their reply until they know
+// the leader, so a large fleet doesn't poll. Only the presumed leader is retried while a call is
+// pending, because a silently broken connection could otherwise outlast a short SessionTTL.
 //
 // Relays (route.go, relay.go). If a direct dial fails or is slow, the process asks up to three
 // members to relay, voters first. A route has at most one relay, which forwards frames unchanged.
-// The process returns to the direct route when that works. Only a direct dial proves that a leader
-// is gone.
+// The process switches back once the direct route recovers. Only a direct dial can prove that a
+// leader is gone.
 //
-// Addresses (addresses.go). A server's address is that of its latest living instance in gossip, or
-// else the last known one, which the DataDir stores. Remembered addresses go out of date, so they
-// never displace the configured ones.
+// Addresses (addresses.go). A server's address comes from its latest live instance in gossip,
+// falling back to the last known address, which is stored in the DataDir. Remembered addresses go
+// stale, so they never displace configured ones.
 //
-// Listed addresses (seeds.go). Gossip and the roll call look Peers and Discover up through
-// LookUpSeeds, and Listing has the latest result.
+// Listed addresses (seeds.go). Gossip and the roll call resolve Peers and Discover through
+// LookUpSeeds, and Listing returns the latest result.
 //
-// The package knows Raft only through Host. The session's connection to a leader in another process
-// is a RemoteLink (link.go).
+// The package only accesses Raft through Host. A RemoteLink (link.go) connects the session to a
+// leader in another process.
 package peers

@@ -1,8 +1,8 @@
-// Package replica runs hashicorp/raft in this process. A lock is safe only if Raft never loses a
-// committed entry, and a library must not crash its application. Raft breaks both rules in rare
-// cases, and this package corrects it from the outside, without a fork.
+// Package replica runs hashicorp/raft in this process. Locks are only safe if Raft never loses a
+// committed entry, and a library must never crash its application. Raft violates both in rare
+// cases, and this package works around those bugs without forking it.
 //
-// A [Replica] is one server of one Raft group. [Start] puts these layers around Raft:
+// A [Replica] is one server in one Raft group. [Start] wraps Raft in these layers:
 //
 //	network:   pacedTransport, transport, currentTermOnly, validator, durableTransport,
 //	           pools, Streams
@@ -11,13 +11,13 @@
 //	snapshots: configurations, failStop, the snapshots of package store
 //	state:     failStop, measuredFSM, raftfsm.FSM
 //
-// # Faults of Raft
+// # Raft bugs
 //
-// Each file begins with the fault and its repair. A hazard is a row of
-// docs/contributing/hazards.md, which names the tests. Check each file against Raft's source before
-// an upgrade.
+// Each file starts by describing a bug ("Fault") and its workaround ("Repair"). Hazard numbers
+// refer to docs/contributing/hazards.md, which lists the tests. Review each file against Raft's
+// source before upgrading.
 //
-//	backoff.go        a follower that returns gets no entries for seconds
+//	backoff.go        a returning follower gets no entries for seconds
 //	badrequests.go    one invalid request panics the process
 //	compaction.go     the log is bounded in entries, not in bytes
 //	configindex.go    membership changes are not checked
@@ -28,29 +28,29 @@
 //	heartbeatrace.go  a heartbeat raises the term outside the main loop (raft #695)
 //	knownentries.go   a snapshot within the log deletes acknowledged entries (raft #697)
 //	lateentries.go    an entry is appended in a later term than it was proposed in
-//	lostfutures.go    a future is never answered after a shutdown
-//	panics.go         a panic on one of Raft's goroutines ends the process
+//	lostfutures.go    a future can hang forever after shutdown
+//	panics.go         a panic on one of Raft's goroutines crashes the process
 //	refusedvotes.go   voters refuse the only candidate that can win
 //	removedvoter.go   a removed voter blocks the election (raft #635)
 //	serialwrite.go    a commit waits for two disk writes in a row
 //	snapshotrace.go   two snapshots overlap, and the older one wins (raft #248)
-//	timeouts.go       fixed timeouts elect no leader on a busy machine
+//	timeouts.go       fixed timeouts fail to elect a leader on a busy machine
 //
-// One repair needs an atomic write, so it is in package store: a vote that is cut short (raft
-// #661).
+// The workaround for partially saved votes (raft #661) needs an atomic write, so it lives in
+// package store.
 //
 // # Time
 //
-// The replica keeps the time, and Raft's own timeouts are only a fallback (timeouts.go).
-// Heartbeats are 200 ms apart and carry no commit index; an idle leader repeats that index every
-// 250 to 500 ms. A follower suspects its leader after 500 ms of silence (campaign.go), and a leader
-// resigns after 1 s. Both times grow with the lag of the process. A founder or a sole voter does
-// not wait ([Replica.CampaignNow]), and neither does a follower whose leader's process is gone
+// The replica runs its own timers, with Raft's timeouts only as a fallback (timeouts.go).
+// Heartbeats go out every 200 ms without a commit index, which an idle leader resends every 250 to
+// 500 ms. After losing contact, a follower suspects the leader in 500 ms (campaign.go), and a
+// leader steps down in 1 s. Both timeouts grow with the process's lag. Founders and sole voters
+// skip the wait ([Replica.CampaignNow]), as do followers whose leader has exited
 // ([Replica.SuspectGone]).
 //
-// Three files only save time: rank.go orders the campaigns, warmstreams.go opens their streams
-// beforehand, and standbys.go paces the requests to a standby, so that many entries share one.
-// memory.go throttles the reading and applying of entries, so that the garbage collector keeps up.
+// Three files are purely optimizations: rank.go staggers campaigns, warmstreams.go opens their
+// streams in advance, and standbys.go paces requests to standbys so that entries are batched.
+// memory.go throttles reading and applying entries so that the garbage collector can keep up.
 //
 // # Several groups
 //

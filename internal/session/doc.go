@@ -1,53 +1,54 @@
-// Package session is the holder's side of locks, and its observers. A holder must stop relying on
-// a lock before the leader grants the key again, although messages get lost and leaders change. A
-// Manager keeps one session for all locks of this process. It renews the session, enforces the
-// local deadlines and resends unanswered operations. It sees the leader only through a wire.Link.
+// Package session implements the holder's side of locking, including observers. Despite lost
+// messages and leader changes, a holder must stop relying on a lock before the leader grants the
+// key again. A Manager maintains one session for all of a process's locks: it renews the session,
+// enforces local deadlines and resends outstanding operations. It only talks to the leader through
+// a wire.Link.
 //
 // # Requests
 //
-// A request has a sequence number and a state. The state determines the operation that the request
-// sends now, for example acquire or finish. The Manager resends all unanswered operations on every
-// new link, ordered by sequence number. The state machine recognizes duplicates, so the Manager
-// never checks whether an earlier copy arrived. The state of a request also determines how the
-// Manager handles an outcome. Outcomes that are late, duplicated or from an old link are therefore
-// harmless.
+// Each request has a sequence number and a state, which determines the operation it sends, such as
+// acquire or finish. On every new link, the Manager resends all outstanding operations in sequence
+// order. The state machine deduplicates them, so it doesn't matter whether an earlier copy arrived.
+// The state also determines how an outcome is handled, which makes it harmless for one to arrive
+// late, twice or over an old link.
 //
-// A Manager begins without a session. Requests then wait, as they do after the loss of a session.
+// A Manager starts without a session. Requests wait for one, just as they do after a session is
+// lost.
 //
-// The Manager reports nothing until it knows the outcome or the caller's context ends. In the
-// second case it cancels the request. Cancel and release are the same operation, which finishes a
-// request in any state.
+// A call doesn't return until its outcome is known or its context is done, in which case the
+// Manager cancels the request. Cancel and release are one operation, which finishes a request in
+// any state.
 //
 // # Time
 //
-// Each renewal has a number and a send time. The process gives up its locks 4/5 of the TTL after it
-// sent the last answered renewal. The leader expires the session at the earliest one full TTL after
-// it received a renewal. So Done closes first, as long as the rates of the two clocks differ by
-// less than a fifth. The Manager never renews a lost session. It creates a new session, and the
-// same log entry ends the old one.
+// Each renewal has a number and a send time. The process gives up its locks 4/5 of the TTL after
+// sending the last acknowledged renewal, while the leader waits at least a full TTL after receiving
+// one. Done therefore closes first, as long as the clock rates differ by less than 20%. A lost
+// session is never renewed: the Manager creates a new one, and the same log entry closes the old
+// one.
 //
-// The leader answers a renewal only after a commit, so a deposed leader extends no deadline. The
-// clock counts the time in which the machine is suspended. Reading it is a system call, so add no
-// reading, and no allocation, to the path of a lock.
+// The leader only acknowledges a renewal after a commit, so a deposed leader cannot extend a
+// deadline. The clock includes suspended time, and reading it costs a system call. Don't add clock
+// reads or allocations to the lock path.
 //
-// The Manager ends a grant with a TTL by the local clock. A detached grant outlives its session, so
-// the leader measures its time limit, starting some time after it received the limit. The Manager
-// relies on 4/5 of that limit, starting before it sent the limit.
+// The Manager expires TTL grants by the local clock. A detached grant outlives its session, so the
+// leader times it, starting some time after receiving the duration. The Manager relies on 4/5 of
+// that duration, measured from before it was sent.
 //
 // # Files
 //
 //   - manager.go and grant.go: the state of the session and of one request
 //   - lock.go, request.go, gather.go, send.go and outcome.go: the path of a request, in this order
-//   - grace.go: tries that wait for the end of a grace period
+//   - grace.go: try-locks that wait out a grace period
 //   - update.go, handle.go, detached.go, expiry.go and contexts.go: features of a grant
-//   - blocker.go, callsite.go and forgotten.go: explanations for a key that stays locked
+//   - blocker.go, callsite.go and forgotten.go: diagnostics for stuck keys
 //   - connect.go, renew.go and deadline.go: leader changes, renewals and the loss of the session
 //   - observers.go and reasons.go: reports of lock calls, and counts of failures and losses
 //   - lifecycle.go and leave.go: start and shutdown
 //
 // # Adding a lock option
 //
-// Cooldown is a complete example. An option that affects only the caller needs only step 1.
+// See Cooldown for a complete example. Caller-side options only need step 1.
 //
 //  1. In the root package, add it to lockoptions.go and its signature to api_test.go. Jobs accept
 //     the option unless checkForJob rejects it.

@@ -1,9 +1,8 @@
-// Package settings turns the Config of a user into the values with which a process runs.
+// Package settings turns a user's Config into the process's effective settings.
 //
-// That takes three steps, because some defaults depend on the machine. Resolve applies the other
-// defaults and validates the result, before anything is opened. AwaitAddress finds the address of a
-// process that listens on all addresses. SetPort completes Name and Advertise once the port is
-// bound.
+// Some defaults depend on the machine, so this takes three steps. Resolve applies the rest and
+// validates the result before anything is opened. AwaitAddress picks an address for a wildcard
+// listener. SetPort fills in Name and Advertise once the port is bound.
 package settings
 
 import (

@@ -1,36 +1,34 @@
-// Package wire defines the messages between processes, their msgpack encoding and their bounds. It
-// uses no I/O, clock or goroutine. Every decoder accepts hostile input: it reports an error instead
-// of panicking, and allocates at most a constant multiple of the input's length.
+// Package wire defines the messages that processes exchange, their msgpack encoding and their size
+// limits. It uses no I/O, clocks or goroutines. Every decoder is safe on hostile input: it returns
+// an error instead of panicking, and allocates at most a constant multiple of the input length.
 //
-// # Messages grow at their end
+// # Fields are append-only
 //
-// Processes of different releases share a cluster during an update. So a decoder skips the fields
-// after those that it knows, and accepts a message that ends before a field that was added later.
-// This holds for the values of a whole body (Reader.More, Reader.End), and for each record, which
-// is an array of fields (Reader.Fields). A list that is written without a record for each element,
-// such as that of EncodePeers, grows by a second list at the end of the body.
+// Different releases share a cluster during an upgrade, so decoders skip unknown trailing fields
+// and tolerate the absence of newer ones. This applies both to a message body (Reader.More,
+// Reader.End) and to each record, which is an array of fields (Reader.Fields). To extend a list
+// whose elements aren't records, as in EncodePeers, append a second list to the body.
 //
 // # Stored data is strict
 //
-// A state machine that skipped a field of a log entry or snapshot would diverge from the replicas
-// that know the field. A process that skipped a field of a file would lose it at the next write. So
-// stored data is read with NewStrictReader, which skips nothing, and changes only with its version
-// number: Format for entries and snapshots, and the number in its header for a file. Op, Handle,
-// CreateSession, Proof and ClusterSpec are both sent and stored, so both rules apply to them.
+// A state machine that skipped a field in a log entry or snapshot would diverge from replicas that
+// understand it, and a field skipped in a file would be lost on the next write. Stored data is
+// therefore read with NewStrictReader, which skips nothing, and any change needs a new version:
+// Format for entries and snapshots, or the header version for files. Op, Handle, CreateSession,
+// Proof and ClusterSpec are both sent and stored, so both rules apply.
 //
 // # Adding a field to a message
 //
-//  1. Raise Revision, and name the field in its comment.
-//  2. Write the field last, and only if rpc.Conn.PeerRevision is at least that revision. A process
-//     of revision 0 rejects a longer message. A later one drops a field that it does not know, so
-//     if the field changes the meaning of a request, fail the request instead of sending it.
-//     The same check precedes a new kind of message. An unknown kind ends the connection, and the
-//     resent message would end the next one too.
-//  3. Read the field under More. Without the field, the receiver must behave as it did before.
-//     Write nil for an absent field if another field follows it.
+//  1. Increment Revision and mention the field in its comment.
+//  2. Write the field last, and only if rpc.Conn.PeerRevision is at least that revision. Revision 0
+//     rejects longer messages. Later revisions drop unknown fields, so if the field changes a
+//     request's meaning, fail the request instead of sending it. Do the same check before sending a
+//     new message kind: an unknown kind closes the connection, and so would every resend.
+//  3. Read the field only if More is true, and keep the old behavior when it is absent. Write nil
+//     for an absent field that is followed by another.
 //  4. If the type is also stored, write the field there only under a new version number.
 //
-// Hello, Welcome and the messages of gossip go to processes of unknown revision, so they cannot
-// grow: each release runs beside those of revision 0. The filler of gossip.Meta has free bytes,
-// which all revisions ignore. The layout of a frame changes only with ProtocolVersion.
+// Hello, Welcome and gossip messages cannot grow: the receiver's revision is unknown, and every
+// release must interoperate with revision 0. The padding in gossip.Meta has spare bytes that all
+// revisions ignore. Changing the frame layout requires a new ProtocolVersion.
 package wire

@@ -1,6 +1,6 @@
-// Package advice tells an operator why a process has no cluster that grants locks, and what to do.
-// Errors, the log, /readyz and the dashboard all take these sentences from here, so they agree.
+// Package advice explains to an operator why a process has no working cluster and how to fix it.
+// Errors, logs, /readyz and the dashboard all use these messages, which keeps them consistent.
 //
-// The packages below bootstrap decide, and return typed reasons. This package only finds words for
-// them, and no decision reads those words. It is pure.
+// The package is pure. It only formats the typed reasons returned by bootstrap's other subpackages,
+// and no decision depends on its text.
 package advice

@@ -1,23 +1,23 @@
-// Package rules holds the decisions that keep a group at one cluster without a witness. It is pure:
-// package bootstrap gathers the facts, with the time, and carries the results out. Package
-// advice turns the results into sentences.
+// Package rules contains the logic that prevents split brain without a witness. It is pure: package
+// bootstrap supplies the inputs, including the time, and acts on the results, and package advice
+// turns them into messages.
 //
-// The member decides whether its cluster has ended:
+// Each member decides whether its cluster has ended:
 //
-//   - member.go has its states, and says when it probes the voters.
-//   - liveness.go judges the answer of one server, and survey.go those of all members.
+//   - member.go defines its states and when it probes the voters.
+//   - liveness.go evaluates one server's response, and survey.go those of all members.
 //   - reform.go checks an operator's assurance that members have stopped.
 //
 // The leader decides whether its cluster may grant locks:
 //
-//   - rollcall.go turns the answers of the listed addresses into a Roll, and roll.go says whether
-//     that passes. A process that founds a cluster uses them too.
-//   - grace.go has its states, and says how long it waits before the first grant.
-//   - meeting.go says which of two clusters ends.
+//   - rollcall.go collects responses from the listed addresses into a Roll, and roll.go decides
+//     whether it passes. Founders use both too.
+//   - grace.go defines its states and how long it waits before the first grant.
+//   - meeting.go decides which of two clusters ends.
 //
-// Every process decides in service.go whether another one belongs to its service.
+// service.go decides whether another process belongs to the same service.
 //
-// A process that is not ready decides in startup.go whether its application may start.
+// startup.go decides whether the application may start before the process is ready.
 //
-// All learn about other processes from one kind of result, the Answer in answer.go.
+// All of them learn about other processes through a single type, Answer (answer.go).
 package rules

@@ -1,34 +1,33 @@
-// Package witness holds the rules by which one record outside the cluster answers one question: has
-// the old cluster stopped? Processes with changing addresses need that, because they cannot tell a
-// dead majority from one that is cut off. The record has no other power: it never overrules a
-// cluster that grants and answers.
+// Package witness defines how an external record answers one question: has the old cluster stopped?
+// Processes with dynamic addresses need this because they cannot tell a dead majority from a
+// partitioned one. The record has no other authority, and never overrules a cluster that is
+// reachable and granting locks.
 //
 // The record is changed only by compare-and-swap. W is the WitnessTimeout.
 //
-//   - Beat (lead.go). Every W/8, and at least every 5 s, the leader commits an entry and then swaps
-//     the next beat in. A beat has a ceiling above the fences, and names all servers.
-//   - Lease (lease.go). A leader answers only for 0.8 W after the start of a swap that the witness
-//     has acknowledged. A read gives no lease, because it may show a write that a failover loses.
-//     Voters and standbys get the rest of the lease from the leader, so an election does not wait
-//     for the witness.
-//   - Takeover (takeover.go). A process that has had no leader and seen one beat for W swaps a new
-//     cluster in, and bootstraps it alone. The grace period follows, and then the fences rise above
-//     the ceiling. W is saved if all named servers are gone: by a proof (inquiry.go), a mark
-//     (marks.go) or the termination report of a platform (platform.go).
-//   - Times (times.go). With a platform, the leader chooses W. The record's W and SessionTTL fall
-//     only when no lease relies on them.
-//   - Replacement (watch.go). A process gives up its cluster if that needs a lease, and the record
-//     belongs to another one.
-//   - Verification (follow.go). A new process neither votes nor is ready until its own reads have
-//     shown a beat of its cluster, because it may have been given a copy of the record. It also
-//     shows that it may write.
-//   - Clean end (lead.go). The last processes that leave commit the end and record it. The next
-//     cluster then needs no W. With Peers it needs a roll call and its grace period.
-//   - Adding and releasing (adding.go). With Peers, the roll call decides while the record is
-//     blank, because a cluster may run without the witness. The record names a cluster only while
-//     that cluster has committed raftfsm.SetWitness.
+//   - Heartbeat (lead.go). Every W/8, and at least every 5 s, the leader commits an entry and then
+//     writes a heartbeat ("beat") with a fencing token ceiling and the list of servers.
+//   - Lease (lease.go). A leader serves requests for only 0.8 W from the start of an acknowledged
+//     swap. Reads never confer a lease, because they may return a write that a failover loses. The
+//     leader shares the remaining lease with voters and standbys, so elections don't wait for the
+//     witness.
+//   - Takeover (takeover.go). A process that has seen no leader and no new heartbeat for W swaps in
+//     a new cluster and bootstraps it alone. After the grace period, tokens jump above the ceiling.
+//     The wait for W is skipped if every named server is known to be gone, through a proof
+//     (inquiry.go), a mark (marks.go) or a platform's termination report (platform.go).
+//   - Timeouts (times.go). With a platform, the leader chooses W. The record's W and SessionTTL are
+//     only lowered when no lease depends on them.
+//   - Replacement (watch.go). A process abandons a cluster that needs a lease if the record belongs
+//     to a different one.
+//   - Verification (follow.go). A new process may be pointed at a copy of the record, so it cannot
+//     vote or become ready until it has read one of its cluster's heartbeats itself. It also proves
+//     that it has write access.
+//   - Clean shutdown (lead.go). The last processes to leave commit and record the cluster's end, so
+//     the next cluster can skip W. With Peers, it still needs a roll call and a grace period.
+//   - Adding and releasing (adding.go). With Peers, the roll call is authoritative while the record
+//     is blank, because a cluster may be running without the witness. The record only names a
+//     cluster while that cluster has raftfsm.SetWitness committed.
 //
-// state.go has the states of the record and all legal writes. facts.go has the input of the rules,
-// and schedule.go says when calls are due. The package is pure: witnessio.Witness gathers the facts
-// and makes the calls.
+// state.go defines the record's states and legal transitions, facts.go the inputs, and schedule.go
+// when calls are due. The package is pure: witnessio.Witness gathers the inputs and does the I/O.
 package witness

@@ -1,7 +1,6 @@
-// Package diagnose tells an engineer on call whether locks work, and what to do if they do not.
+// Package diagnose tells the on-call engineer whether locking works, and what to do if not.
 //
-// The package is pure: Diagnose takes Facts, which package backend collects, and returns an
-// Overview with findings and a headline. Overview and KeyPage are the JSON answers of package
-// dashboard, so their fields may be added, but not renamed or removed. verdict.go has the rule for
-// the colours.
+// It is pure: Diagnose turns the Facts collected by package backend into an Overview with findings
+// and a headline. Package dashboard serves Overview and KeyPage as JSON, so fields may be added but
+// never renamed or removed. verdict.go determines the status colour.
 package diagnose

@@ -1,14 +1,13 @@
-// Package filter checks memberlist's packets and streams before memberlist reads them, because
-// memberlist trusts its input. It decompresses messages recursively, allocates as many nodes as a
-// header declares, and uses a decoder that allocates as many bytes as an extension declares. A
-// panic on one of its goroutines would end the program. So the filter receives each message
-// completely, and accepts only the kind that memberlist itself produces: flat maps of a few fields,
-// each a number or a short text.
+// Package filter validates packets and streams before they reach memberlist, which trusts its
+// input: it decompresses recursively, and allocates as many nodes or bytes as a header or extension
+// declares. A panic on one of its goroutines would crash the program. The filter buffers each
+// message in full and only accepts what memberlist itself produces: small, flat maps of numbers and
+// short strings.
 //
-// The filter also checks the group's label, and does all encryption. Each encrypted packet names
-// its sender, its receiver and the time since the sender's start. The filter drops copies, late
-// packets and packets for an earlier instance.
+// It also checks the group label and handles all encryption. Each encrypted packet carries its
+// sender, its receiver and the sender's uptime, so the filter can drop duplicates, late packets and
+// packets meant for an earlier instance.
 //
-// No other package knows memberlist's wire format. So this one also removes nodes from outgoing
-// exchanges, and builds replies to probes. An exchange is memberlist's push/pull of member lists.
+// As the only package that knows memberlist's wire format, it also builds probe replies and strips
+// nodes from outgoing exchanges (memberlist's push/pull of member lists).
 package filter

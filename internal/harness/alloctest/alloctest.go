@@ -1,5 +1,5 @@
-// Package alloctest checks that a decoder of untrusted input allocates memory only in proportion to
-// the size of the input.
+// Package alloctest checks that a decoder's allocations are proportional to the size of its
+// untrusted input.
 package alloctest
 
 import (

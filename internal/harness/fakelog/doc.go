@@ -1,3 +1,2 @@
-// Package fakelog replaces Raft in tests of the leader. Entries commit or fail when the test says
-// so.
+// Package fakelog is a fake Raft for leader tests, which control when each entry commits or fails.
 package fakelog

@@ -1,7 +1,6 @@
-// Package fatalpanics makes a panic inside a Cluster end the test binary, with its stack. In a
-// program such a panic only stops the Cluster. Many tests allow that, because they inject other
-// failures, and would never notice the panic. So each package whose tests start a Cluster imports
-// this one.
+// Package fatalpanics makes a panic inside a Cluster crash the test binary with a stack trace.
+// Normally it only stops the Cluster, which many fault-injection tests tolerate, so the panic would
+// go unnoticed. Every package whose tests start a Cluster imports this one.
 package fatalpanics
 
 import "github.com/godistlock/distlock/internal/base"

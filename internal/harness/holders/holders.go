@@ -1,4 +1,4 @@
-// Package holders checks a history for a key that had two holders.
+// Package holders checks a history for mutual exclusion violations.
 package holders
 
 import (

@@ -1,4 +1,4 @@
-// Package overload gives a real process the scheduling delay of a busy application.
+// Package overload reproduces a busy application's scheduling delay in a real process.
 package overload
 
 import (

@@ -1,5 +1,5 @@
-// Package property runs property tests with the seeds of package testseed. By itself, rapid draws a
-// new seed for each run, so a change could fail for a fault that it did not bring.
+// Package property runs property tests with seeds from package testseed. By default rapid picks a
+// new seed on every run, so a change could fail because of an unrelated bug.
 package property
 
 import (

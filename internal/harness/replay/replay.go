@@ -1,8 +1,8 @@
-// Package replay is the part of exact replay that runs inside a test. The command tests/replay
-// builds the test with a deterministic runtime and the build tag replay, and starts one process for
-// each run. This package seeds that runtime, numbers the run's faults, and reports to the command.
+// Package replay is the in-test half of deterministic replay. The tests/replay command builds the
+// test with a deterministic runtime and the replay build tag, and starts one process per run. This
+// package seeds that runtime, numbers the injected faults, and reports back.
 //
-// On the normal runtime, a seed decides only what the test itself draws from it.
+// On the standard runtime, a seed only controls the test's own random choices.
 package replay
 
 import (

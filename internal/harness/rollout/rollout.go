@@ -1,5 +1,5 @@
-// Package rollout plays the updates of docs/migrating.md in virtual time. A Fleet is a Deployment
-// whose pods run different steps of that page. Its cluster has a witness, and a list of the pods.
+// Package rollout simulates the rollouts in docs/migrating.md in virtual time. A Fleet is a
+// Deployment whose pods are at different migration steps. Its cluster has a witness and a pod list.
 package rollout
 
 import (

@@ -1,9 +1,9 @@
-// Package scenario runs the code that users copy through the events of production, in virtual time.
+// Package scenario tests the code that users copy against production events, in virtual time.
 //
-// A recipe that works on a quiet, ready cluster can still lose work at a first start, or under the
-// Config.Defaults of its user. So Run plays each Event with each set of defaults, in a service of
-// three pods with a witness. Handler, Once, Singleton and Cron check what the user of such code
-// wants. tests/manual fails if the manual or an example shows a lock call that no scenario runs.
+// A recipe that works on an idle, healthy cluster can still lose work on first startup or under a
+// user's Config.Defaults, so Run tries every Event with every set of defaults on three pods with a
+// witness. Handler, Once, Singleton and Cron assert what users expect of such code. tests/manual
+// fails if the manual or an example shows a lock call that no scenario covers.
 package scenario
 
 import (

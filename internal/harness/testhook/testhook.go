@@ -1,5 +1,5 @@
-// Package testhook lets the tests of whole clusters replace the environment of a distlock.Cluster,
-// and look inside it. The library does not import this package.
+// Package testhook lets cluster-level tests replace a distlock.Cluster's environment and inspect
+// its internals. The library does not import it.
 package testhook
 
 import (

@@ -1,4 +1,4 @@
-// Package testpki issues certificates for tests, in place of a user's own PKI.
+// Package testpki issues test certificates, standing in for a user's PKI.
 package testpki
 
 import (

@@ -1,13 +1,13 @@
-// Package testseed gives random tests their seeds, so that a failure can be repeated and
-// ".ci/run all" can try new sequences.
+// Package testseed seeds randomized tests, so that failures are reproducible and ".ci/run all" can
+// explore new sequences.
 //
 //	DISTLOCK_SEED      the first seed, in decimal; the default is 1
-//	DISTLOCK_SEEDS     the number of seeds of each test
+//	DISTLOCK_SEEDS     the number of seeds per test
 //	DISTLOCK_OMIT      the numbered faults that a simulation leaves out, such as 1-4,7,9-
-//	DISTLOCK_SCHEDULE  selects another order of goroutines for the same seed, under exact replay
+//	DISTLOCK_SCHEDULE  selects a different goroutine order for the same seed, under exact replay
 //
-// The seeds of a sweep are consecutive. A test with n seeds can therefore select one of n cases by
-// the remainder of its seed, and all cases run from any first seed.
+// A sweep uses consecutive seeds, so a test with n seeds can pick its case by seed modulo n and
+// cover all n cases from any starting seed.
 package testseed
 
 import (

@@ -1,4 +1,4 @@
-// Package verdict reads a dashboard as an operator does: its colour, and the causes of that colour.
+// Package verdict reads a dashboard's status colour and its causes, as an operator would.
 package verdict
 
 import (

@@ -1,4 +1,4 @@
-// Package wiretest makes the longer messages that a later release may send.
+// Package wiretest builds messages with extra fields, as a future release might send.
 package wiretest
 
 import (

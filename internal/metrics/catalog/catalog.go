@@ -1,5 +1,5 @@
-// Package catalog lists all metrics that a process may export in any role. OpenTelemetry needs this
-// list in advance. The module contrib/distlockotel imports the package, so keep its API compatible.
+// Package catalog lists every metric a process can export in any role, which OpenTelemetry needs up
+// front. The contrib/distlockotel module imports it, so keep its API backward compatible.
 package catalog
 
 import "github.com/godistlock/distlock/internal/metrics"

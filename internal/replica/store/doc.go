@@ -1,11 +1,11 @@
-// Package store keeps what a Raft server must remember: its log, term, vote and snapshots, and the
-// [Identity] that they belong to. A server that loses any of them can vote twice in one term, and
-// lose an acknowledged grant. So the package refuses a damaged directory, and never repairs it.
-// [Memory] and [MemorySnapshots] serve a process without a DataDir.
+// Package store persists a Raft server's log, term, vote and snapshots, along with the [Identity]
+// they belong to. A server that loses any of these can vote twice in a term and lose an
+// acknowledged grant, so a damaged directory is rejected, never repaired. Processes without a
+// DataDir use [Memory] and [MemorySnapshots].
 //
-// The log is our own (hazard 21). raft-boltdb syncs twice for each write, and raft-wal brings in a
-// part of etcd. The existing stores would also keep an application from raising raft to v1.8.0,
-// because they do not build with its go-metrics.
+// We implement our own log (hazard 21) because raft-boltdb syncs twice per write and raft-wal pulls
+// in part of etcd. The existing stores would also stop applications from upgrading to raft v1.8.0,
+// since they don't build with its go-metrics.
 //
 // # A DataDir
 //
@@ -15,30 +15,29 @@
 //	snapshots/     the last two snapshots, in the layout of raft.FileSnapshotStore
 //	condemned.txt  why the directory must not be used again (MarkUnusable)
 //	reform         an operator's request (ConsumeReformFile)
-//	given-up-ID/   the data of a cluster that the process has given up (KeepCopy)
+//	given-up-ID/   data from an abandoned cluster (KeepCopy)
 //
-// The identity and the log name each other, so that the loss of either is noticed. The log also
-// records the index of the newest snapshot ([CheckSnapshots]). A new file is written under another
-// name, synced and then renamed.
+// The identity and the log reference each other, so losing either is detected. The log also records
+// the latest snapshot index ([CheckSnapshots]). New files are written under a temporary name,
+// synced and renamed.
 //
 // # Formats
 //
-// The identity is "DLKI", a version of four bytes, a msgpack array of nine fields, and a CRC-32C.
+// The identity consists of "DLKI", a four-byte version, a nine-field msgpack array and a CRC-32C.
 //
-// Each change of the log is one record of package wal, so it is atomic. A record is a sequence of
-// msgpack values: the first and the last index after the change, all stable values or none, and the
-// new entries. Memory holds the stable values and the location of each entry.
+// Each change to the log is a single wal record, which makes it atomic. A record is a sequence of
+// msgpack values: the resulting first and last index, either all stable values or none, and the new
+// entries. The stable values and each entry's location are kept in memory.
 //
 // All data is read with wire.NewStrictReader, because a replica that skipped a field would diverge.
-// So each change of a format needs a new version, and the data of each release must still open. A
-// directory of release v0.0.1 is recognized and refused; cmd/distlock-convert converts it.
+// Every format change therefore needs a new version, and data from every release must stay
+// readable. A v0.0.1 directory is detected and rejected; cmd/distlock-convert converts it.
 //
 // # Limits
 //
-// A member keeps one snapshot in memory, or two in a DataDir, plus the one that it is writing. If
-// the log must grow on a full disk, the member stops.
+// A member retains one snapshot in memory, or two in a DataDir, plus the one being written. It
+// stops if the log needs to grow and the disk is full.
 //
-// If another program changes an open file, the change may be detected late: a read then fails and
-// the member stops. The package does not detect that copies of one directory are in use on two
-// machines.
+// External changes to an open file may go unnoticed until a read fails, which stops the member. The
+// package cannot detect two machines using copies of the same directory.
 package store

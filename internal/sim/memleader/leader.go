@@ -1,9 +1,9 @@
-// Package memleader is a leader without network and Raft. It applies each command to the real state
-// machine at once, expires sessions and timers, and rejects deadlocks. Unlike a real leader, it
-// does not poll, so hours of virtual time are cheap.
+// Package memleader is an in-process leader with no network or Raft. It applies commands directly
+// to the real state machine, expires sessions and timers, and rejects deadlocks. Unlike a real
+// leader it doesn't poll, so hours of virtual time are cheap.
 //
-// distlocktest.NewLocker connects to it through a Client. The session tests bring links with
-// faults.
+// distlocktest.NewLocker connects through a Client. The session tests supply their own faulty
+// links.
 package memleader
 
 import (

@@ -1,5 +1,5 @@
-// Package simhost simulates the machines of a cluster: their clocks, their logs, and the pauses and
-// crashes of their processes. Package distlocktest and the simulations are built on it.
+// Package simhost simulates a cluster's machines, including clocks, logs, and process pauses and
+// crashes. Package distlocktest and the simulations build on it.
 package simhost
 
 import (

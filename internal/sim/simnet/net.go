@@ -1,9 +1,9 @@
-// Package simnet is an in-memory network with faults: delays, partitions, frozen and crashed hosts,
-// lost packets and lost replies. It blocks only on channels and timers, so it runs in the virtual
-// time of testing/synctest.
+// Package simnet is an in-memory network with fault injection: delays, partitions, frozen and
+// crashed hosts, and lost packets and replies. It only blocks on channels and timers, so it works
+// in testing/synctest's virtual time.
 //
-// A seed determines all random decisions, separately for each direction between two hosts. The seed
-// does not determine the order in which goroutines run; the command tests/replay adds that.
+// A seed drives all random decisions, independently for each direction between two hosts. It
+// doesn't control goroutine scheduling; the tests/replay command does that.
 package simnet
 
 import (

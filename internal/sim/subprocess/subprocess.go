@@ -1,16 +1,15 @@
 // Package subprocess runs copies of the current program as child processes.
 //
-// Only a real process can be killed or paused as in production. So the examples, the benchmarks
-// and the process tests each start their own binary several times, with an argument or a variable
-// that makes it a member of the cluster. This package has the parts that they share. It knows
-// nothing of locks, and the library does not import it.
+// Only a real process can be killed or paused the way it would be in production, so the examples,
+// benchmarks and process tests re-execute their own binary with an argument or variable that makes
+// it a cluster member. This package holds the shared code. It knows nothing about locks, and the
+// library does not import it.
 //
 // No child may outlive its parent, even if the parent is killed. Two rules ensure that:
 //
-//   - A child must exit at the end of its standard input. The system closes that pipe when the
-//     parent dies.
-//   - Each child has its own process group. Ctrl-C then reaches only the parent, which ends its
-//     children in order. When the parent dies, the system wakes or ends a paused child.
+//   - A child must exit at EOF on standard input. The OS closes that pipe when the parent dies.
+//   - Each child has its own process group, so Ctrl-C only reaches the parent, which stops its
+//     children in order. If the parent dies, the OS resumes or kills any paused child.
 package subprocess
 
 import (

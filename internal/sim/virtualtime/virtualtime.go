@@ -1,11 +1,11 @@
 // Package virtualtime runs tests in virtual time, as testing/synctest does.
 //
-// Under the race detector, GOMAXPROCS is 1 while such a test runs. Two processors that run timers
-// of one synctest bubble at once share a race detector context, which sometimes causes a
-// segmentation violation (seen in go1.26.8; golang/go issue 78156). The detector still finds races,
-// because it uses the happens-before order and needs no parallelism.
+// Under the race detector, these tests run with GOMAXPROCS=1. Two Ps running timers from the same
+// synctest bubble share a race detector context, which occasionally segfaults (seen in go1.26.8;
+// golang/go issue 78156). Races are still found, because detection relies on happens-before order
+// rather than parallelism.
 //
-// The garbage collector runs less often during these tests, so that they need less processor time.
+// Garbage collection also runs less often during these tests, to save CPU.
 package virtualtime
 
 import (

@@ -1,32 +1,30 @@
-// Package discovery turns the addresses that a user writes into addresses that work. A process must
-// know where to listen, which address to advertise, and where other processes may run. The user may
-// give names for these, or nothing. The package sends nothing but DNS queries.
+// Package discovery resolves user-supplied addresses. A process needs to know where to listen, what
+// to advertise and where to look for peers, any of which may be a name or be omitted. The package's
+// only network traffic is DNS queries.
 //
-// # The own address
+// # The local address
 //
-// SplitAddr and Dialable check the form of a host:port. A Machine resolves the host to bind to, and
-// chooses the address to advertise for a listener on all addresses. It also finds the machine's
-// address in a network, which may stand in place of a host (SplitNetwork).
+// SplitAddr and Dialable validate host:port syntax. A Machine resolves the bind host and picks the
+// address to advertise for a wildcard listener. It also finds the local address in a CIDR block
+// given instead of a host (SplitNetwork).
 //
 // # Text
 //
-// Settings come from variables and files that people write. Text, Trim and SplitList remove what
-// has only one meaning there: line ends, spaces, quotes and empty entries. Anything else that is
-// not an address is an error that names the character.
+// Settings come from hand-edited variables and files. Text, Trim and SplitList strip what is
+// unambiguous: line endings, spaces, quotes and empty entries. Any other stray character is
+// reported in an error.
 //
 // # Other processes
 //
-// A peer, here, is one entry of Config.Peers, of a peers file or of the result of Config.Discover.
-// It is an IP:port, a name with a port (A and AAAA records), or the name of a service (SRV
-// records). CheckPeer checks its form, and Resolve looks it up. Seeds combines all sources into one
-// function. Processes move, so each call of that function resolves the names and calls Discover
-// again.
+// A peer is one entry from Config.Peers, a peers file or Config.Discover: an IP:port, a name and
+// port (A and AAAA records), or a service name (SRV records). CheckPeer validates its syntax, and
+// Resolve looks it up. Seeds combines all sources into one function. Since processes move, it
+// re-resolves names and calls Discover every time.
 //
-// A roll call infers from the Listing that no other cluster runs, so a failed lookup must not
-// look like an empty one. A name that does not exist lists nothing. After any other failure the
-// last result stays, and without one the Listing says that the lookup is unknown.
+// A roll call uses the Listing to conclude that no other cluster is running, so a failed lookup
+// must not look like an empty one. A nonexistent name yields no addresses. Any other failure keeps
+// the previous result or, if there is none, marks the lookup as unknown.
 //
-// One bad entry must not hide the others. So a function that returns a list returns its valid part
-// together with the error. The entries come from user code and from the DNS, so every list is
-// bounded.
+// One bad entry must not hide the rest, so functions return the valid entries along with the error.
+// Entries come from user code and DNS, so every list is bounded.
 package discovery

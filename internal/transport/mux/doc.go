@@ -1,6 +1,5 @@
-// Package mux shares one TCP port among Raft, calls and gossip. Any program can dial that port, so
-// the Mux bounds the file descriptors, memory and processor time that an unauthenticated caller can
-// use.
+// Package mux multiplexes Raft, RPCs and gossip over one TCP port. Anyone can dial that port, so
+// the Mux limits the file descriptors, memory and CPU that an unauthenticated caller can consume.
 //
 // # The handshake
 //
@@ -8,26 +7,26 @@
 // target server. The acceptor replies with a wire.Welcome, which may be a refusal. An incoming
 // stream passes four checks:
 //
-//  1. The Mux counts it, per host and in total, and allows HandshakeTimeout for all checks.
-//  2. Config.Secure authenticates the dialer, within a budget of processor time.
-//  3. The Mux reads one Hello of at most MaxHello bytes. It refuses another protocol version, and a
-//     Raft stream for another server.
+//  1. The Mux applies per-host and total limits, and allows HandshakeTimeout for all checks.
+//  2. Config.Secure authenticates the dialer, within a CPU budget.
+//  3. The Mux reads a Hello of up to MaxHello bytes, and rejects mismatched protocol versions and
+//     Raft streams meant for a different server.
 //  4. Config.Admit checks the group and the cluster, and the Mux compares the Hello with the
 //     certificate.
 //
-// If an operator can fix the cause of a refusal, both sides log it once a minute and list it in
-// RejectedPeers. Gossip adds the senders of its rejected input to that list. If only one side uses
-// TLS, the refusal is sent in plain text.
+// Both sides log refusals that an operator can fix once a minute, and list them in RejectedPeers
+// along with the senders of rejected gossip. If only one side uses TLS, the refusal is sent in
+// plaintext.
 //
-// Both messages say for how long locks of the sender's cluster may still be held, and
-// Config.OnHandshake receives that also from a refused stream. Members refuse the calls of another
-// cluster, so a leader reaches one with DialAsOutsider. NothingListens and IsAnotherProgram tell
-// from the error of a dial what is at an address.
+// Both messages state how much longer locks from the sender's cluster may be held, and
+// Config.OnHandshake receives this even if the stream is refused. Members reject calls from other
+// clusters, so a leader contacts them with DialAsOutsider. NothingListens and IsAnotherProgram
+// classify an address from its dial error.
 //
 // # Open streams
 //
-// The Mux tracks and limits all open streams, and can close them by kind or all at once. That is
-// necessary because the transport of hashicorp/raft leaves accepted streams open.
+// The Mux tracks and limits open streams, and can close all of them or just one kind, because
+// hashicorp/raft's transport leaves accepted streams open.
 //
 // A handshake describes one server, and Accept and Mute work on a whole kind. Several Raft groups
 // on one port would have to share the server ID, and name the group at the start of each stream.

@@ -1,14 +1,13 @@
-// Package rpc carries concurrent calls and one-way messages in both directions over one stream. A
-// session and its leader exchange many small messages, whose order matters, and a slow or dead peer
-// must block neither of them.
+// Package rpc multiplexes concurrent calls and one-way messages over a bidirectional stream. A
+// session and its leader exchange many small, ordered messages, and neither may block on a slow or
+// dead peer.
 //
-// Send only queues a frame. Frames that are queued during a write are batched into the next write,
-// so many small messages need few system calls. Messages arrive in order and without gaps until the
-// connection breaks. It breaks if the peer is silent for BrokenAfter in spite of pings, or if
-// MaxQueued bytes wait for it. A Conn never reconnects or resends: the outcome of a pending call is
-// then unknown.
+// Send only queues a frame. Frames queued during a write are batched into the next one to save
+// system calls. Messages arrive in order and without gaps until the connection breaks, which
+// happens if the peer is unresponsive for BrokenAfter despite pings, or its backlog reaches
+// MaxQueued bytes. A Conn never reconnects or resends, so the outcome of pending calls is then
+// unknown.
 //
-// Splice joins two connections, so that a process can relay frames unchanged between two others.
-// frame.go has the layout of a frame, and revision.go explains how both ends learn which messages
-// the other one reads.
+// Splice joins two connections so that a process can relay frames unchanged. See frame.go for the
+// frame layout, and revision.go for how each end learns which messages the other supports.
 package rpc

@@ -1,19 +1,19 @@
-// Package wal is a write-ahead log: a sequence of records in one file that survives a power loss.
-// Each grant of a durable cluster waits for an append, so an append must cost only one sync.
+// Package wal implements a single-file write-ahead log that survives power loss. Every grant in a
+// durable cluster waits for an append, so an append must cost only one sync.
 //
-// The file consists of slots, each with room for one segment of the log. A slot is filled with
-// zeros before its first use, and is reused after Trim. So an append changes no metadata of the
-// file, and needs one write and one fdatasync. The model is hashicorp/raft-wal.
+// The file is divided into slots that each hold one log segment. Slots are zero-filled before first
+// use and reused after Trim, so an append never changes file metadata and needs just one write and
+// one fdatasync. The design follows hashicorp/raft-wal.
 //
-// A record takes whole sectors of 512 bytes. Each sector has a checksum and names its record. After
-// a power loss each sector has its old or its new content, and both have a valid checksum. So Open
-// can tell a torn last record, which it drops, from a flipped bit, which it reports.
+// Records occupy whole 512-byte sectors, each of which is checksummed and identifies its record.
+// After a power loss, a sector holds either its old or its new contents, with a valid checksum
+// either way. This lets Open distinguish a torn final record, which it drops, from a flipped bit,
+// which it reports.
 //
-// The first sector is the header: "DLKL", the version, the number of slots, the oldest record, and
-// a position up to which all records are durable. Slots of 64 KiB follow from byte 4,096 on. A
-// sector of a record has a label of 20 bytes, 488 bytes of data and a CRC-32C; see format.go.
+// The first sector is the header: "DLKL", the version, the slot count, the oldest record, and a
+// position up to which all records are durable. The 64 KiB slots start at offset 4,096. A record
+// sector contains a 20-byte label, 488 bytes of data and a CRC-32C; see format.go.
 //
-// The package has three limits. The disk must write a sector completely or not at all. The file
-// never shrinks. If a disk loses its last synced writes, the file looks like an older copy, and
-// Open does not detect that.
+// There are three limitations: sector writes must be atomic, the file never shrinks, and Open
+// cannot detect that a disk lost its last synced writes, because the file just looks older.
 package wal
