@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/sqlfence"
-	"github.com/godistlock/distlock/internal/wire"
 )
 
 // SQLGuard keeps the holder of a lost lock from writing to your database. It stores the greatest
@@ -75,42 +74,37 @@ func (g SQLGuard) CreateTable(ctx context.Context, tx SQLTx) error {
 	return table.Create(ctx, tx)
 }
 
-// Admit checks fence in a transaction that you manage yourself. Prefer Tx, which also retries and
-// limits how long a paused holder blocks others.
+// Admit checks a fencing token inside a transaction that you manage yourself. Prefer [SQLGuard.Tx],
+// which also retries and sets an idle timeout.
 //
-// Call Admit before tx reads or writes anything: earlier holders may write until then. The error
-// matches ErrStaleFence if a greater fence of key was admitted. Equal fences are admitted, so one
-// grant may write many times. Admit locks the key's row until tx ends, at every isolation level. It
-// blocks while another transaction has that row, or until ctx ends.
+// Call Admit before tx reads or writes any data, because earlier holders can still write until
+// then. The error matches ErrStaleFence if a higher token has been admitted for key. An equal token
+// is accepted, so a holder can write many times. Admit locks the key's row for the rest of tx, at
+// every isolation level. If another transaction has locked that row, Admit blocks until it is
+// released or ctx is done.
 //
-// Roll tx back after any error. Retry the whole transaction with the same fence after these wrapped
-// errors: 40001 and 40P01 in PostgreSQL; 1213, 1205 and 1020 in MySQL and MariaDB; SQLITE_BUSY.
+// Admit sets no idle timeout, so a hung holder can block its successors indefinitely. Set one
+// first: idle_in_transaction_session_timeout in PostgreSQL, idle_transaction_timeout in MariaDB, or
+// wait_timeout in MySQL.
 //
-// The error matches ErrInvalid if tx can begin transactions and has no Commit method, like *sql.DB,
-// *sql.Conn and GORM's pool. Admit cannot detect a pool in a wrapper that hides its BeginTx method.
-// A rollback to an earlier savepoint undoes Admit.
+// Roll back after any error. Retry the whole transaction with the same token if the error wraps
+// 40001 or 40P01 (PostgreSQL), 1213, 1205 or 1020 (MySQL and MariaDB), or SQLITE_BUSY. In MariaDB
+// even a single key can deadlock, if its first transaction rolls back while two others are waiting.
 //
-// Limit idle transactions yourself: with idle_in_transaction_session_timeout in PostgreSQL,
-// idle_transaction_timeout in MariaDB, and wait_timeout in MySQL. In the last two, a transaction
-// that has read before Admit keeps that old snapshot; read again with SELECT … FOR UPDATE. In
-// MariaDB even one key can deadlock, if its first transaction rolls back while two others wait.
+// The error matches ErrInvalid if tx can begin transactions but has no Commit method, like *sql.DB,
+// *sql.Conn and GORM's pool. Admit cannot detect a pool whose wrapper hides BeginTx.
+//
+// Rolling back to an earlier savepoint undoes Admit. In MySQL and MariaDB, a transaction that reads
+// before Admit keeps its old snapshot; reread with SELECT … FOR UPDATE.
 func (g SQLGuard) Admit(ctx context.Context, tx SQLTx, key string, fence Fence) error {
 	return g.AdmitAll(ctx, tx, []string{key}, fence)
 }
 
-// AdmitAll is Admit for 1 to 64 keys, with the same number of round trips. It locks their rows in a
-// fixed order. A key named twice counts once.
+// AdmitAll is like [SQLGuard.Admit] for 1 to 64 keys, with no extra round trips. It locks their
+// rows in a fixed order and ignores duplicates. As with Admit, set an idle timeout first.
 func (g SQLGuard) AdmitAll(ctx context.Context, tx SQLTx, keys []string, fence Fence) error {
-	switch {
-	case len(keys) == 0:
-		return fmt.Errorf("%w keys: there are none; name the keys of the lock", ErrInvalid)
-	case len(keys) > wire.MaxKeys:
-		return fmt.Errorf("%w: %d keys at once, at most %d", ErrLimit, len(keys), wire.MaxKeys)
-	}
-	for _, key := range keys {
-		if err := checkAdmit(ctx, key, fence); err != nil {
-			return err
-		}
+	if err := sqlfence.CheckArguments(ctx, keys, uint64(fence)); err != nil {
+		return err
 	}
 	table, err := g.table()
 	if err != nil {

@@ -87,6 +87,43 @@ func inTransaction(db DB) bool {
 	return ok && !conn.PgConn().IsClosed() && conn.PgConn().TxStatus() != idle
 }
 
+// Admit checks a fencing token inside a transaction that you manage yourself. Prefer [Guard.Tx],
+// which also retries and sets an idle timeout.
+//
+// Call Admit before tx reads or writes any data, because earlier holders can still write until
+// then. The error matches distlock.ErrStaleFence if a higher token has been admitted for key. An
+// equal token is accepted, so a holder can write many times. Admit locks the key's row for the rest
+// of tx. If another transaction has locked that row, Admit blocks until it is released or ctx is
+// done.
+//
+// Admit sets no idle timeout, so a hung holder can block its successors indefinitely. Set one
+// first:
+//
+//	SET LOCAL idle_in_transaction_session_timeout = '10s'
+//
+// Roll back after any error. If it wraps SQLSTATE 40001 or 40P01, retry the whole transaction with
+// the same token. Rolling back to an earlier savepoint undoes Admit, so pass the outermost
+// transaction.
+func (g Guard) Admit(ctx context.Context, tx pgx.Tx, key string, fence distlock.Fence) error {
+	return g.AdmitAll(ctx, tx, []string{key}, fence)
+}
+
+// AdmitAll is like [Guard.Admit] for 1 to 64 keys, with no extra round trips. It locks their rows
+// in a fixed order and ignores duplicates. As with Admit, set an idle timeout first.
+func (g Guard) AdmitAll(ctx context.Context, tx pgx.Tx, keys []string, fence distlock.Fence) error {
+	if err := sqlfence.CheckArguments(ctx, keys, uint64(fence)); err != nil {
+		return err
+	}
+	table, err := sqlfence.NewTable(sqlfence.Postgres, g.Table)
+	switch {
+	case err != nil:
+		return err
+	case tx == nil:
+		return fmt.Errorf("%w pgxfence: the transaction is nil", distlock.ErrInvalid)
+	}
+	return table.Admit(ctx, nativeTx{tx}, keys, int64(fence))
+}
+
 // TableSQL returns the statement that creates the table, without a semicolon, for your migrations.
 func (g Guard) TableSQL() (string, error) { return g.standard().TableSQL() }
 

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/wire"
 )
 
 // Tx is a running transaction of any driver.
@@ -19,6 +20,30 @@ type Tx interface {
 
 // ErrNotStored means that the table does not keep the fence that Admit writes.
 var ErrNotStored = errors.New("the table did not store the fence: remove your own triggers, and create it with CreateTable")
+
+// CheckArguments validates the arguments of Admit when they come from the application instead of
+// from a lock.
+func CheckArguments(ctx context.Context, keys []string, fence uint64) error {
+	switch {
+	case len(keys) == 0:
+		return fmt.Errorf("%w keys: the list is empty; pass the lock's keys", base.ErrInvalid)
+	case len(keys) > wire.MaxKeys:
+		return fmt.Errorf("%w: got %d keys, but the maximum is %d", base.ErrLimit, len(keys), wire.MaxKeys)
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case fence == 0 || fence > wire.MaxFence:
+		return fmt.Errorf("%w fence %d: it must be between 1 and %d", base.ErrInvalid, fence, uint64(wire.MaxFence))
+	}
+	for _, key := range keys {
+		switch {
+		case key == "": // reserved for the floor
+			return fmt.Errorf("%w key: it must not be empty", base.ErrInvalid)
+		case len(key) > wire.MaxKey: // MySQL could truncate it
+			return fmt.Errorf("%w: the key is %d bytes long, but the maximum is %d; hash it", base.ErrLimit, len(key), wire.MaxKey)
+		}
+	}
+	return nil
+}
 
 // Admit stores fence for keys and locks their rows until tx ends. The error matches ErrStaleFence
 // if a key has a greater fence, or if a key has no row and the floor is greater.

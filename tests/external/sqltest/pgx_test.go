@@ -1,6 +1,9 @@
 package sqltest
 
 import (
+	"context"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/godistlock/distlock"
@@ -52,5 +55,45 @@ func TestPgxfenceSharesItsTableWithSQLGuard(t *testing.T) {
 		wants(t, "Downgrade", next.Downgrade(ctx), nil)
 		wants(t, "a shared lock", run(next, nil), distlock.ErrInvalid)
 		wants(t, "no lock", run(nil, nil), distlock.ErrInvalid)
+	})
+}
+
+func TestPgxfenceAdmit(t *testing.T) {
+	only(t, distlock.Postgres, func(t *testing.T, d database) {
+		ctx, db, pool := t.Context(), d.open(t), d.pgxPool(t)
+		standard := d.guard(t, db)
+		native := pgxfence.Guard{Table: standard.Table}
+		for _, step := range []struct {
+			name  string
+			keys  []string
+			fence distlock.Fence
+			want  error
+		}{
+			{"new keys with a duplicate", []string{"b", "a", "b"}, 7, nil},
+			{"an equal token", []string{"a"}, 7, nil},
+			{"a lower token", []string{"a"}, 6, distlock.ErrStaleFence},
+			{"one stale key of two", []string{"c", "b"}, 6, distlock.ErrStaleFence},
+			{"a key that was rolled back", []string{"c"}, 5, nil},
+			{"no keys", nil, 7, distlock.ErrInvalid},
+			{"an empty key", []string{""}, 7, distlock.ErrInvalid},
+			{"a zero token", []string{"a"}, 0, distlock.ErrInvalid},
+			{"an oversized token", []string{"a"}, 1 << 53, distlock.ErrInvalid},
+			{"an oversized key", []string{strings.Repeat("k", 1025)}, 7, distlock.ErrLimit},
+			{"too many keys", slices.Repeat([]string{"a"}, 65), 7, distlock.ErrLimit},
+		} {
+			wants(t, step.name, pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
+				if len(step.keys) == 1 {
+					return native.Admit(ctx, tx, step.keys[0], step.fence)
+				}
+				return native.AdmitAll(ctx, tx, step.keys, step.fence)
+			}), step.want)
+		}
+		wants(t, "a lower token with SQLGuard", admitted(db, standard, d.levels[0], 6, "b"), distlock.ErrStaleFence)
+		wants(t, "a nil transaction", native.Admit(ctx, nil, "a", 7), distlock.ErrInvalid)
+		cancelled, cancel := context.WithCancel(ctx)
+		cancel()
+		wants(t, "a cancelled context", pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
+			return native.Admit(cancelled, tx, "a", 7)
+		}), context.Canceled)
 	})
 }
