@@ -216,7 +216,7 @@ func (g SQLGuard) Tx(ctx context.Context, db *sql.DB, lock *Lock, fn func(tx *sq
 		return fmt.Errorf("%w lock of %q: a guard rejects all holders but the newest; take an exclusive lock", ErrInvalid, lock.Key())
 	}
 	return table.RunTx(ctx, db, func(tx *sql.Tx) error {
-		if err := g.AdmitAll(ctx, tx, lock.Keys(), lock.Fence()); err != nil {
+		if err := table.AdmitManaged(ctx, sqlfence.Standard(tx), lock.Keys(), int64(lock.Fence())); err != nil {
 			lock.grant.NoteError(err)
 			return err
 		}

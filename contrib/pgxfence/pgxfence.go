@@ -65,10 +65,7 @@ func (g Guard) Tx(ctx context.Context, db DB, lock *distlock.Lock, fn func(tx pg
 	}
 	return table.RetryTx(ctx, func() error {
 		return pgx.BeginTxFunc(ctx, db, g.Options, func(tx pgx.Tx) error {
-			if _, err := tx.Exec(ctx, sqlfence.LimitPostgres); err != nil {
-				return fmt.Errorf("setting the limit for idle transactions: %w", err)
-			}
-			if err := table.Admit(ctx, nativeTx{tx}, lock.Keys(), int64(lock.Fence())); err != nil {
+			if err := table.AdmitManaged(ctx, nativeTx{tx}, lock.Keys(), int64(lock.Fence())); err != nil {
 				return err
 			}
 			return fn(tx)

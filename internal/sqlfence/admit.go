@@ -21,8 +21,7 @@ type Tx interface {
 // ErrNotStored means that the table does not keep the fence that Admit writes.
 var ErrNotStored = errors.New("the table did not store the fence: remove your own triggers, and create it with CreateTable")
 
-// CheckArguments validates the arguments of Admit when they come from the application instead of
-// from a lock.
+// CheckArguments returns an error if ctx is done, or if keys or fence must not be passed to Admit.
 func CheckArguments(ctx context.Context, keys []string, fence uint64) error {
 	switch {
 	case len(keys) == 0:
@@ -48,14 +47,34 @@ func CheckArguments(ctx context.Context, keys []string, fence uint64) error {
 // Admit stores fence for keys and locks their rows until tx ends. The error matches ErrStaleFence
 // if a key has a greater fence, or if a key has no row and the floor is greater.
 func (t Table) Admit(ctx context.Context, tx Tx, keys []string, fence int64) error {
-	a := admission{Table: t, tx: tx, fence: fence}
+	return admission{Table: t, tx: tx, fence: fence}.admit(ctx, keys)
+}
+
+// AdmitManaged is Admit for a transaction that the guard began itself, and must run before anything
+// else locks a row. It saves round trips in two ways that would harm an application's transaction:
+//
+//   - In PostgreSQL, the statement that locks the rows also sets the idle timeout. If it fails, the
+//     server releases the locks, so a client is never idle with a row lock and no timeout.
+//   - In MySQL, keys and tokens are sent as literals. An ORM that caches prepared statements by
+//     their text would keep a new one for every token.
+func (t Table) AdmitManaged(ctx context.Context, tx Tx, keys []string, fence int64) error {
+	if err := CheckArguments(ctx, keys, uint64(fence)); err != nil {
+		return err
+	}
+	if t.dialect == MySQL {
+		tx = literalTx{tx}
+	}
+	return admission{Table: t, tx: tx, fence: fence, setsTimeout: t.dialect == Postgres}.admit(ctx, keys)
+}
+
+func (a admission) admit(ctx context.Context, keys []string) error {
 	for _, key := range slices.Compact(slices.Sorted(slices.Values(keys))) {
 		a.keys = append(a.keys, []byte(key))
 	}
 	err := a.run(ctx)
 	if err != nil && !errors.Is(err, base.ErrStaleFence) {
 		return fmt.Errorf("%s: fence %d could not be checked in %s (Dialect %q; CreateTable creates that table): %w",
-			a.names(), fence, t.name, t.dialect, t.withMigration(ctx, tx, err))
+			a.names(), a.fence, a.name, a.dialect, a.withMigration(ctx, a.tx, err))
 	}
 	return err
 }
@@ -66,6 +85,8 @@ type admission struct {
 	tx    Tx
 	keys  []any // as bytes, each once, ascending: rows are locked in this order
 	fence int64
+
+	setsTimeout bool // raise also does the work of LimitPostgres
 }
 
 // summary describes the rows of an admission after its write.
@@ -91,7 +112,12 @@ func (a admission) run(ctx context.Context) error {
 
 // raise stores the fence in each row that has no greater one.
 func (a admission) raise(ctx context.Context) (s summary, err error) {
-	const summarize = "SELECT COUNT(*), COALESCE(MIN(fence), 0), COALESCE(MAX(fence), 0), COALESCE(MIN(admissions), 0)"
+	summarize := "SELECT COUNT(*), COALESCE(MIN(fence), 0), COALESCE(MAX(fence), 0), COALESCE(MIN(admissions), 0)"
+	dest := []any{&s.rows, &s.leastFence, &s.greatestFence, &s.leastAdmissions}
+	if a.setsTimeout { // an aggregate always yields one row, so these columns are always evaluated
+		summarize += ", " + limitPostgresColumns
+		dest = append(dest, new(any), new(any))
+	}
 	query, args := a.upsert()
 	if a.dialect == Postgres { // in one round trip
 		query = "WITH written AS (" + query + " RETURNING fence, admissions) " + summarize + " FROM written"
@@ -101,7 +127,7 @@ func (a admission) raise(ctx context.Context) (s summary, err error) {
 		}
 		query, args = a.selectRows(summarize, ""), a.keys
 	}
-	err = a.tx.Scan(ctx, query, args, &s.rows, &s.leastFence, &s.greatestFence, &s.leastAdmissions)
+	err = a.tx.Scan(ctx, query, args, dest...)
 	return s, err
 }
 

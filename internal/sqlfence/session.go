@@ -9,9 +9,12 @@ const idleLimit = 10 * time.Second
 // newer holders can go on. One setting covers an idle client. The other covers a client that stops
 // in the middle of a large result.
 const (
-	// LimitPostgres runs in the transaction and ends with it. Versions before 12 lack
-	// tcp_user_timeout.
-	LimitPostgres = "SELECT set_config('idle_in_transaction_session_timeout', '10000', true), " +
+	// LimitPostgres is for pgxfence up to v1.0.0-rc.2, which runs it before Admit.
+	LimitPostgres = "SELECT " + limitPostgresColumns
+
+	// limitPostgresColumns are two columns of a SELECT. Their settings last for the transaction.
+	// Versions before 12 lack tcp_user_timeout.
+	limitPostgresColumns = "set_config('idle_in_transaction_session_timeout', '10000', true), " +
 		"CASE WHEN current_setting('tcp_user_timeout', true) IS NOT NULL THEN set_config('tcp_user_timeout', '10000', true) END"
 
 	// limitMySQL runs before the transaction, and restoreMySQL after it. MySQL and MariaDB each run

@@ -59,6 +59,9 @@ func isPool(q Querier) bool {
 	return v.MethodByName("BeginTx").IsValid() || v.MethodByName("Begin").IsValid()
 }
 
+// Standard returns tx as a Tx.
+func Standard(tx *sql.Tx) Tx { return standardTx{tx} }
+
 // standardTx adapts database/sql to Tx.
 type standardTx struct{ Querier }
 

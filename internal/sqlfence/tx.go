@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// RunTx runs fn in a transaction with a limit on idle time, and commits. It retries like RetryTx.
+// RunTx runs fn in a transaction with an idle timeout, and commits. fn must call AdmitManaged
+// first, which sets that timeout in PostgreSQL. RunTx retries like RetryTx.
 func (t Table) RunTx(ctx context.Context, db *sql.DB, fn func(tx *sql.Tx) error) error {
 	return t.RetryTx(ctx, func() error {
 		if t.dialect == MySQL {
@@ -27,8 +28,8 @@ func (t Table) RunTx(ctx context.Context, db *sql.DB, fn func(tx *sql.Tx) error)
 // attempt prepares tx, runs fn, and ends tx.
 func (t Table) attempt(ctx context.Context, tx *sql.Tx, fn func(tx *sql.Tx) error) error {
 	defer func() { _ = tx.Rollback() }() // after a commit it does nothing
-	if statement := afterBegin[t.dialect]; statement != "" {
-		if _, err := tx.ExecContext(ctx, statement); err != nil {
+	if t.dialect == MySQL {
+		if _, err := tx.ExecContext(ctx, savepoint); err != nil {
 			return fmt.Errorf("SQLGuard: preparing a transaction for Dialect %q: %w", t.dialect, err)
 		}
 	}
@@ -53,8 +54,6 @@ func (t Table) attempt(ctx context.Context, tx *sql.Tx, fn func(tx *sql.Tx) erro
 
 // savepoint detects an early end of the transaction: MySQL drops it at every commit and rollback.
 const savepoint = "SAVEPOINT distlock_guard"
-
-var afterBegin = map[string]string{Postgres: LimitPostgres, MySQL: savepoint}
 
 // attemptMySQL calls attempt on a reserved connection, because MySQL's limits belong to a session.
 func (t Table) attemptMySQL(ctx context.Context, db *sql.DB, fn func(tx *sql.Tx) error) error {

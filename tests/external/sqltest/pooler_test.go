@@ -12,13 +12,12 @@ func TestTxBehindPgBouncer(t *testing.T) {
 	d := database{name: "pgbouncer", dialect: distlock.Postgres, driver: "pgx"}
 	db := d.openBy(t, server(t, "DISTLOCK_TEST_PGBOUNCER")+" default_query_exec_mode=exec")
 	g, c := d.guard(t, db), cluster(t)
-	const idleLimit = "SELECT setting::int FROM pg_settings WHERE name = 'idle_in_transaction_session_timeout'"
 
 	var earlier *distlock.Lock
 	for range 10 { // more transactions than PgBouncer has connections
 		lock := lockOf(t, c, "a")
 		wants(t, "Tx", g.Tx(t.Context(), db, lock, func(tx *sql.Tx) error {
-			if ms := number(t, tx, idleLimit); ms != 10000 {
+			if ms := number(t, tx, idleTimeoutSQL); ms != 10000 {
 				t.Errorf("the transaction may be idle for %d ms", ms)
 			}
 			return nil
@@ -29,7 +28,7 @@ func TestTxBehindPgBouncer(t *testing.T) {
 		wants(t, "Unlock", lock.Unlock(t.Context()), nil)
 		earlier = lock
 	}
-	if ms := number(t, db, idleLimit); ms != 0 {
+	if ms := number(t, db, idleTimeoutSQL); ms != 0 {
 		t.Errorf("other clients of the pool inherit a limit of %d ms", ms)
 	}
 }
