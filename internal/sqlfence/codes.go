@@ -74,28 +74,43 @@ func (t Table) hasCode(err error, codes ...string) bool {
 // is imported.
 func (t Table) code(err any) string {
 	switch t.dialect {
-	case Postgres: // pgx and lib/pq
-		if e, ok := err.(interface{ SQLState() string }); ok {
+	case Postgres:
+		switch e := err.(type) {
+		case interface{ SQLState() string }: // pgx and lib/pq
 			return e.SQLState()
+		case interface{ Field(byte) string }: // bun's pgdriver
+			return e.Field('C')
 		}
 	case MySQL: // go-sql-driver/mysql
 		if number := field(err, "MySQLError", "Number"); number.CanUint() {
 			return strconv.FormatUint(number.Uint(), 10)
 		}
 	case SQLite:
-		code := field(err, "Error", "code") // modernc.org/sqlite
-		if !code.IsValid() {
-			code = field(err, "Error", "ExtendedCode") // mattn/go-sqlite3
-		}
-		if !code.CanInt() {
+		code, ok := sqliteCode(err)
+		if !ok {
 			return ""
 		}
-		if code.Int()&0xff == 5 { // all kinds of SQLITE_BUSY count as one
+		if code&0xff == 5 { // all kinds of SQLITE_BUSY count as one
 			return "5"
 		}
-		return strconv.FormatInt(code.Int(), 10)
+		return strconv.FormatInt(code, 10)
 	}
 	return ""
+}
+
+// sqliteCode returns the extended result code of a SQLite driver's error.
+func sqliteCode(err any) (code int64, ok bool) {
+	if v := field(err, "Error", "code"); v.CanInt() { // modernc.org/sqlite and ncruces/go-sqlite3
+		return v.Int(), true
+	}
+	if v := field(err, "Error", "ExtendedCode"); v.CanInt() { // mattn/go-sqlite3
+		return v.Int(), true
+	}
+	// ncruces/go-sqlite3 returns the bare code if it has no message to add, as with SQLITE_BUSY.
+	if v := reflect.ValueOf(err); v.CanUint() && v.Type().Name() == "ExtendedErrorCode" {
+		return int64(v.Uint()), true
+	}
+	return 0, false
 }
 
 // field returns the field name of err if err is a struct of type typeName, or else the zero Value.

@@ -12,7 +12,7 @@ import (
 )
 
 // These types have the shapes of the drivers' errors. tests/external/sqltest has the real
-// modernc.org/sqlite.
+// drivers.
 type (
 	stateError  string                                      // pgx and lib/pq
 	codeError   int                                         // an application's error
@@ -20,6 +20,9 @@ type (
 	sqliteErrNo int                                         // mattn/go-sqlite3, like Error
 	Error       struct{ Code, ExtendedCode sqliteErrNo }    //nolint:errname // likewise
 	otherError  struct{ Number, Code, ExtendedCode uint16 } // an application's error
+
+	fieldError        map[byte]string // bun's pgdriver
+	ExtendedErrorCode uint16          // ncruces/go-sqlite3
 )
 
 func (e stateError) Error() string    { return "state " + string(e) }
@@ -30,11 +33,19 @@ func (e *MySQLError) Error() string   { return "mysql" }
 func (e Error) Error() string         { return "sqlite" }
 func (e otherError) Error() string    { return "other" }
 
+func (e fieldError) Error() string        { return "fields" }
+func (e fieldError) Field(id byte) string { return e[id] }
+func (e ExtendedErrorCode) Error() string { return "extended code" }
+
 func TestOnlyConflictsAreRetried(t *testing.T) {
 	for cause, retriedIn := range map[error]string{
 		stateError("40001"):              Postgres,
 		stateError("40P01"):              Postgres,
 		stateError("23505"):              "",
+		&fieldError{'C': "40P01"}:        Postgres,
+		&fieldError{'C': "23505"}:        "",
+		ExtendedErrorCode(517):           SQLite,
+		ExtendedErrorCode(19):            "",
 		codeError(5):                     "",
 		&MySQLError{1213}:                MySQL,
 		&MySQLError{1205}:                MySQL,

@@ -105,7 +105,7 @@ func each(t *testing.T, test func(t *testing.T, d database)) {
 	}
 }
 
-// pools caches a pool for each DSN, because connecting takes longer than a test.
+// pools caches a pool for each driver and DSN, because connecting takes longer than a test.
 var pools = make(map[string]*sql.DB)
 
 // open returns a pool. For SQLite it creates a new database with a busy timeout of 30 seconds.
@@ -115,15 +115,16 @@ func (d database) open(t testing.TB) *sql.DB {
 	if d.dialect == distlock.SQLite {
 		return d.openBy(t, dsn)
 	}
-	if pools[dsn] == nil {
+	key := d.driver + " " + dsn
+	if pools[key] == nil {
 		db, err := sql.Open(d.driver, dsn)
 		if err != nil {
 			t.Fatal(err)
 		}
 		db.SetMaxIdleConns(16)
-		pools[dsn] = db
+		pools[key] = db
 	}
-	return pools[dsn]
+	return pools[key]
 }
 
 func (d database) openBy(t testing.TB, dsn string) *sql.DB {

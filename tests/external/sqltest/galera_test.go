@@ -8,12 +8,26 @@ import (
 	"github.com/godistlock/distlock"
 )
 
-// A holder admits its fence a second time at one node, and is paused. The next holder commits at
-// the other node. The first node has not applied that yet when the paused holder commits.
-func TestGaleraRejectsALateWrite(t *testing.T) {
+func needGalera(t *testing.T) {
 	if os.Getenv("DISTLOCK_TEST_GALERA2") == "" {
 		t.Skip("the test needs two Galera nodes: run it under .ci/databases galera")
 	}
+}
+
+func TestGaleraTx(t *testing.T) {
+	needGalera(t)
+	const options = "?wsrep_sync_wait=7"
+	d := onServer(distlock.MySQL, "mysql", os.Getenv("DISTLOCK_TEST_GALERA1")+options)
+	checkDriver(t, d)
+	t.Run("across nodes", func(t *testing.T) {
+		checkKeysInTx(t, d, d.open(t), d.openBy(t, os.Getenv("DISTLOCK_TEST_GALERA2")+options))
+	})
+}
+
+// A holder admits its fence a second time at one node, and is paused. The next holder commits at
+// the other node. The first node has not applied that yet when the paused holder commits.
+func TestGaleraRejectsALateWrite(t *testing.T) {
+	needGalera(t)
 	d := database{dialect: distlock.MySQL, driver: "mysql"}
 	one, two := d.openBy(t, os.Getenv("DISTLOCK_TEST_GALERA1")), d.openBy(t, os.Getenv("DISTLOCK_TEST_GALERA2")+"?wsrep_sync_wait=7")
 	g, stock, large := d.guard(t, one), stockOf(t, d, one), d.unique(t, one, "large")

@@ -95,54 +95,52 @@ func TestTx(t *testing.T) {
 
 var errOwn = errors.New("the program's own error")
 
-// Two transactions of different locks write the same rows in opposite orders. The database ends one
-// of them, and Tx tries that again.
-func TestTxTriesAgain(t *testing.T) {
+// checkTxRetries has two transactions under different locks write the same rows in opposite order.
+// The database aborts one of them, and Tx must retry it.
+func checkTxRetries(t *testing.T, d database) {
 	c := cluster(t)
-	each(t, func(t *testing.T, d database) {
-		db := d.open(t)
-		g, stock := d.guard(t, db), stockOf(t, d, db)
-		if d.dialect == distlock.SQLite {
-			// It gives up after a millisecond.
-			db = d.openBy(t, strings.Replace(d.dsn(t, "1"), "test.db", "busy.db", 1))
-			g, stock = d.guard(t, db), stockOf(t, d, db)
-		}
-		var runs atomic.Int32
-		var both, all sync.WaitGroup
-		both.Add(2)
-		for _, skus := range [][]string{{"a", "b"}, {"b", "a"}} {
-			l := lockOf(t, c, "order "+skus[0])
-			all.Go(func() { // ends with its transaction
-				first := true
-				err := g.Tx(t.Context(), db, l, func(tx *sql.Tx) error {
-					runs.Add(1)
-					for i, sku := range skus {
-						if _, err := tx.Exec("UPDATE " + stock + " SET n = n + 1 WHERE sku = '" + sku + "'"); err != nil {
-							return err
-						}
-						if i == 0 && first && d.dialect != distlock.SQLite {
-							first = false
-							both.Done()
-							both.Wait() // each has one row now
-						}
+	db := d.open(t)
+	g, stock := d.guard(t, db), stockOf(t, d, db)
+	if d.dialect == distlock.SQLite {
+		// It gives up after a millisecond.
+		db = d.openBy(t, strings.Replace(d.dsn(t, "1"), "test.db", "busy.db", 1))
+		g, stock = d.guard(t, db), stockOf(t, d, db)
+	}
+	var runs atomic.Int32
+	var both, all sync.WaitGroup
+	both.Add(2)
+	for _, skus := range [][]string{{"a", "b"}, {"b", "a"}} {
+		l := lockOf(t, c, "order "+skus[0])
+		all.Go(func() { // ends with its transaction
+			first := true
+			err := g.Tx(t.Context(), db, l, func(tx *sql.Tx) error {
+				runs.Add(1)
+				for i, sku := range skus {
+					if _, err := tx.Exec("UPDATE " + stock + " SET n = n + 1 WHERE sku = '" + sku + "'"); err != nil {
+						return err
 					}
-					if d.dialect == distlock.SQLite {
-						time.Sleep(20 * time.Millisecond) // the other transaction finds the database busy meanwhile
+					if i == 0 && first && d.dialect != distlock.SQLite {
+						first = false
+						both.Done()
+						both.Wait() // each has one row now
 					}
-					return nil
-				})
-				wants(t, "a transaction", errors.Join(err, l.Unlock(t.Context())), nil)
+				}
+				if d.dialect == distlock.SQLite {
+					time.Sleep(20 * time.Millisecond) // the other transaction finds the database busy meanwhile
+				}
+				return nil
 			})
-		}
-		all.Wait()
-		var n int
-		if err := db.QueryRow("SELECT SUM(n) FROM " + stock).Scan(&n); err != nil || n != 4 {
-			t.Errorf("the rows have %d, %v; want 4", n, err)
-		}
-		if d.dialect != distlock.SQLite && runs.Load() < 3 {
-			t.Errorf("the functions ran %d times: no transaction was tried again", runs.Load())
-		}
-	})
+			wants(t, "a transaction", errors.Join(err, l.Unlock(t.Context())), nil)
+		})
+	}
+	all.Wait()
+	var n int
+	if err := db.QueryRow("SELECT SUM(n) FROM " + stock).Scan(&n); err != nil || n != 4 {
+		t.Errorf("the rows have %d, %v; want 4", n, err)
+	}
+	if d.dialect != distlock.SQLite && runs.Load() < 3 {
+		t.Errorf("the functions ran %d times: no transaction was tried again", runs.Load())
+	}
 }
 
 // In MariaDB the waiters for a new key deadlock when its first transaction rolls back.
