@@ -9,36 +9,36 @@ import (
 	"github.com/godistlock/distlock/internal/sqlfence"
 )
 
-// SQLGuard keeps the holder of a lost lock from writing to your database. It stores the greatest
-// fence of each key in a table there. Call CreateTable once, then Tx for each transaction:
+// SQLGuard stops a process that has lost its lock from writing to your database. It records each
+// key's highest fencing token in a table. Call CreateTable once, then Tx for each transaction:
 //
 //	err := guard.Tx(ctx, db, lock, func(tx *sql.Tx) error {
 //		… // read and write with tx
 //	})
 //
-// All code that writes the data of a key must use a guard with the same Table. Locks of different
-// Groups need different tables. A SQLGuard has no state and is safe for concurrent use.
+// All code that writes a key's data must use a guard with the same Table, and each Group needs its
+// own table. A SQLGuard is stateless and safe for concurrent use.
 type SQLGuard struct {
 	Dialect Dialect
 
-	// Table names the table, optionally with its schema ("app.fences"), in ASCII letters, digits and
-	// underscores. The database reads it like an unquoted name, but reserved words are allowed.
-	// The default is "distlock_fences". In PostgreSQL, name the schema: otherwise services with
-	// different search paths may use different tables, and accept each other's late writes.
+	// Table is the table's name, optionally schema-qualified ("app.fences"), made of ASCII letters,
+	// digits and underscores. It is treated as an unquoted identifier, except that reserved words are
+	// allowed. The default is "distlock_fences". In PostgreSQL, include the schema, or services with
+	// different search paths may use different tables and accept each other's stale writes.
 	Table string
 }
 
-// Dialect is a database's kind of SQL.
+// Dialect identifies a SQL dialect.
 type Dialect string
 
-// MySQL is MariaDB's dialect too. SQLite must be 3.24 or later.
+// Use MySQL for MariaDB too. SQLite must be 3.24 or later.
 const (
 	Postgres Dialect = "postgres"
 	MySQL    Dialect = "mysql"
 	SQLite   Dialect = "sqlite"
 )
 
-// SQLTx has the methods of *sql.Tx that SQLGuard calls.
+// SQLTx is the subset of *sql.Tx that SQLGuard uses.
 type SQLTx interface {
 	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
 	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
@@ -48,8 +48,8 @@ func (g SQLGuard) table() (sqlfence.Table, error) {
 	return sqlfence.NewTable(string(g.Dialect), g.Table)
 }
 
-// TableSQL returns the statement that creates the table, without a semicolon, for your migrations.
-// Call CreateTable at startup anyway: it adds the row for the floor (see Prune).
+// TableSQL returns the CREATE TABLE statement for your migrations, without a trailing semicolon.
+// You should still call CreateTable at startup, to insert the floor row (see [SQLGuard.Prune]).
 func (g SQLGuard) TableSQL() (string, error) {
 	table, err := g.table()
 	if err != nil {
@@ -58,14 +58,15 @@ func (g SQLGuard) TableSQL() (string, error) {
 	return table.CreateSQL(), nil
 }
 
-// CreateTable creates the table if it is missing, and adds the columns that an existing table
-// lacks. If nothing is missing, it needs no right to create or change a table. Many
-// processes may call it at once. It blocks until the table is complete or ctx ends. If it cannot
-// add a column, the error has the statements for your migrations, as have those of Admit and Prune.
+// CreateTable creates the table if it does not exist, and adds any missing columns. It needs no DDL
+// privileges if the table is up to date, and many processes may call it concurrently. It blocks
+// until the table is ready or ctx is done. If it cannot add a column, its error includes the
+// migration to run, as do the errors from Admit and Prune.
 //
-// tx may be a *sql.DB. Prefer that: MySQL and MariaDB commit a transaction when it changes a table.
-// Also, a new column waits for all open transactions of the table, and later ones wait behind it.
-// With a *sql.DB, CreateTable lets them pass after a second and tries again.
+// Prefer passing a *sql.DB as tx, because DDL implicitly commits a transaction in MySQL and
+// MariaDB. Adding a column also waits for all open transactions on the table, and blocks new ones
+// meanwhile. Given a *sql.DB, CreateTable backs off after a second to let them through, then
+// retries.
 func (g SQLGuard) CreateTable(ctx context.Context, tx SQLTx) error {
 	table, err := g.table()
 	if err != nil {
@@ -113,22 +114,21 @@ func (g SQLGuard) AdmitAll(ctx context.Context, tx SQLTx, keys []string, fence F
 	return table.AdmitStandard(ctx, tx, keys, int64(fence))
 }
 
-// Prune removes the rows of keys that have admitted no fence for olderThan, by the database's
-// clock, and returns their number. It keeps the greatest removed fence as a floor. A key without a
-// row rejects fences below the floor, so a late write is still rejected.
+// Prune deletes the rows of keys that have not admitted a token for olderThan, by the database's
+// clock, and returns how many it deleted. The highest deleted token becomes the floor. A key with
+// no row rejects tokens below the floor, so stale writes still fail.
 //
-// Choose olderThan longer than any lock is held, for example a day. Otherwise a rightful holder may
-// get ErrStaleFence and has to take its lock again. A negative olderThan is ErrInvalid.
+// Set olderThan to longer than any lock is held, such as a day. Otherwise a legitimate holder may
+// get ErrStaleFence and have to reacquire its lock. A negative olderThan returns ErrInvalid.
 //
-// Prune reads the whole table and removes rows in small transactions. It may run beside other
-// calls. It blocks until it is done or ctx ends. After an error, call it again. MariaDB must be
-// 10.6 or later.
+// Prune scans the whole table and deletes in small transactions. It can run concurrently with other
+// calls, and blocks until it finishes or ctx is done. If it fails, call it again.
 //
-// In MySQL and MariaDB, Prune waits for running transactions that have used a new key, and others
-// with new keys wait behind it. MySQL must be 8.0 or later.
+// MySQL must be at least 8.0, and MariaDB 10.6. On both, Prune waits for open transactions that
+// have used a new key, and other transactions with new keys queue behind it.
 //
-// If the table was created without the column admitted_at, or has rows without that time, its
-// writers may not read the floor. Prune then first adds a trigger that checks it for them. See
+// If the table was created without the admitted_at column, or has rows where it is unset, some
+// writers might ignore the floor. In that case Prune first adds a trigger to enforce it. See
 // https://github.com/godistlock/distlock/blob/main/cmd/distlock-convert/README.md#sql-fences.
 func (g SQLGuard) Prune(ctx context.Context, db *sql.DB, olderThan time.Duration) (int64, error) {
 	table, err := g.table()
@@ -143,10 +143,10 @@ func (g SQLGuard) Prune(ctx context.Context, db *sql.DB, olderThan time.Duration
 	return table.Prune(ctx, db, olderThan)
 }
 
-var errNoDB = fmt.Errorf("%w SQLGuard: there is no database (nil)", ErrInvalid)
+var errNoDB = fmt.Errorf("%w SQLGuard: the database is nil", ErrInvalid)
 
-// StaleIfNone checks a write to a table that has a fence column of its own. It returns err if that
-// is not nil, and ErrStaleFence if the statement affected no row.
+// StaleIfNone checks a write to a table that has its own fencing token column. It returns err if
+// err is non-nil, and ErrStaleFence if no rows were affected.
 //
 //	ALTER TABLE stock ADD COLUMN fence BIGINT NOT NULL DEFAULT 0
 //
@@ -154,14 +154,14 @@ var errNoDB = fmt.Errorf("%w SQLGuard: there is no database (nil)", ErrInvalid)
 //		"UPDATE stock SET count = $1, fence = $2 WHERE sku = $3 AND fence <= $2",
 //		count, lock.Fence(), sku))
 //
-// Use SQLGuard.Tx instead if the write depends on a read. These rules apply here:
-//   - Each statement writes one row. Of several rows, some may be stale without an error.
-//   - Each write of the row both sets and compares the fence, and the column is NOT NULL.
-//   - The row exists. A missing row looks stale, so insert it first with fence 0.
-//   - For MySQL and MariaDB the driver has clientFoundRows=true. Otherwise a write that changes
-//     nothing looks stale.
+// If the write depends on a read, use [SQLGuard.Tx] instead. Otherwise, follow these rules:
+//   - Write one row per statement. With several, a stale row can go unnoticed.
+//   - Set and compare the token in every write to the row, and make the column NOT NULL.
+//   - Insert the row first, with token 0, because a missing row looks stale.
+//   - On MySQL and MariaDB, set clientFoundRows=true in the DSN, or a write that changes nothing
+//     looks stale.
 //
-// At REPEATABLE READ and above the database may ask for a retry instead; see SQLGuard.Admit.
+// At REPEATABLE READ and above, you may get a retryable error instead; see [SQLGuard.Admit].
 func StaleIfNone(res sql.Result, err error) error {
 	if err != nil {
 		return err
@@ -176,31 +176,33 @@ func StaleIfNone(res sql.Result, err error) error {
 	return nil
 }
 
-// Tx begins a transaction of db, admits lock's fence for all its keys before anything else, runs
-// fn, and commits. Earlier holders cannot write after that, even if they were paused. Tx blocks
-// until the transaction or ctx ends. lock must be exclusive, or the error matches ErrInvalid.
+// Tx starts a transaction, admits the lock's fencing token for all of its keys, runs fn, and
+// commits. From then on, earlier holders cannot write, even if they were paused. Tx blocks until
+// the transaction finishes or ctx is done. The lock must be exclusive, or the error matches
+// ErrInvalid. Inside Do, get it from [LockFrom].
 //
-// Tx retries the whole transaction, with the same fence, after a serialization failure, a deadlock
-// and a busy database. So fn may run several times and should only use tx. If fn returns another
-// error or panics, Tx rolls back. fn must close its rows and return the error of each statement.
-// It must not commit, roll back, or call Tx for the same key. Inside Do, LockFrom returns the lock.
+// On a serialization failure, a deadlock or a busy database, Tx retries the whole transaction with
+// the same token, so fn may run more than once and should use only tx. If fn returns any other
+// error or panics, Tx rolls back. fn must close its rows and return every statement's error. It
+// must not commit, roll back, or call Tx for the same key.
 //
-// The error matches ErrStaleFence if a newer holder of one of the keys has used the guard. Nothing
-// is written then. If lock is still held, the log and the dashboard report that, as for Cluster.Do.
-// If the connection breaks or ctx ends during the commit, the outcome is unknown.
+// If a newer holder of any of the keys has used the guard, nothing is written and the error matches
+// ErrStaleFence. If that happens while the lock is still held, it shows in the log and on the
+// dashboard, as with [Cluster.Do]. If the connection breaks or ctx is done during the commit, the
+// outcome is unknown.
 //
-// The database ends a transaction that is idle for 10 s, so that a paused holder does not block
-// newer ones. So fn must not wait that long for another service. This needs PostgreSQL, MariaDB
-// 10.3 or MySQL 8.0. SQLite has no such limit: a paused writer blocks all others.
+// Tx sets a 10-second idle timeout so that a paused holder cannot block its successors; fn must not
+// wait that long on another service. The timeout requires PostgreSQL, MariaDB 10.3 or MySQL 8.0.
+// SQLite has none, so a paused writer blocks all others.
 //
-// PostgreSQL limits a pause within a large result only from version 12, over TCP, on Linux. A pause
-// while the client sends (COPY FROM, a batch, a large argument) has no limit there; from version
-// 17, set transaction_timeout.
+// A pause while reading a large result times out in PostgreSQL only on version 12 or later, over
+// TCP, on Linux. A pause while sending (COPY FROM, a batch, a large argument) never does; on
+// version 17 or later, set transaction_timeout.
 //
-// Tx works behind PgBouncer in any mode but statement pooling. With pgx, set
-// default_query_exec_mode=exec there, unless PgBouncer tracks prepared statements. In MySQL and
-// MariaDB, Tx sets session variables before the transaction and restores them afterwards, so a
-// proxy must keep one server connection for that time.
+// Tx works behind PgBouncer, except with statement pooling. Set pgx's default_query_exec_mode=exec
+// unless PgBouncer tracks prepared statements. On MySQL and MariaDB, Tx sets session variables
+// before the transaction and restores them afterwards, so a proxy must pin the server connection
+// throughout. It also sends keys as hexadecimal literals, which query logs will show.
 func (g SQLGuard) Tx(ctx context.Context, db *sql.DB, lock *Lock, fn func(tx *sql.Tx) error) error {
 	table, err := g.table()
 	switch {
@@ -209,11 +211,11 @@ func (g SQLGuard) Tx(ctx context.Context, db *sql.DB, lock *Lock, fn func(tx *sq
 	case db == nil:
 		return errNoDB
 	case lock == nil:
-		return fmt.Errorf("%w SQLGuard: there is no lock (nil)", ErrInvalid)
+		return fmt.Errorf("%w SQLGuard: the lock is nil", ErrInvalid)
 	case fn == nil:
-		return fmt.Errorf("%w SQLGuard: there is no function to run in the transaction (nil)", ErrInvalid)
+		return fmt.Errorf("%w SQLGuard: the function is nil", ErrInvalid)
 	case lock.Mode() != Exclusive:
-		return fmt.Errorf("%w lock of %q: a guard rejects all holders but the newest; take an exclusive lock", ErrInvalid, lock.Key())
+		return fmt.Errorf("%w lock on %q: a guard accepts only the newest holder; acquire an exclusive lock", ErrInvalid, lock.Key())
 	}
 	return table.RunTx(ctx, db, func(tx *sql.Tx) error {
 		if err := table.AdmitManaged(ctx, sqlfence.Standard(tx), lock.Keys(), int64(lock.Fence())); err != nil {

@@ -7,71 +7,73 @@ import (
 	"github.com/godistlock/distlock/internal/sqlfence"
 )
 
-// SQLWitness is a [Witness] that keeps one row for each group in a table of your database:
+// SQLWitness is a [Witness] backed by a table in your database, with one row per group:
 //
-//	if config.Bind != "" { // a laptop must not take the record of a deployed service
-//		pool, err := sql.Open("pgx", dsn) // only for the witness
+//	if config.Bind != "" { // keep a laptop from claiming a deployed service's record
+//		pool, err := sql.Open("pgx", dsn) // dedicated to the witness
 //		…
 //		config.Witness = distlock.SQLWitness{DB: pool, Dialect: distlock.Postgres}
 //	}
 //
-// An invalid field stops the Cluster just after Start. Other mistakes, such as a Dialect that does
-// not fit the driver, let the process wait, and its log says why.
+// An invalid field shuts the Cluster down right after Start. With other mistakes, such as a Dialect
+// that does not match the driver, the process waits and logs the reason.
 //
-// The first use creates the table if it is missing. If the account may not do that, put TableSQL
-// into a migration, and grant SELECT, INSERT and UPDATE.
+// The table is created on first use. If the database user lacks that privilege, add TableSQL to a
+// migration and grant SELECT, INSERT and UPDATE.
 //
-// All processes must reach the same writable database, and a failover of that database must not
-// lose commits. Otherwise two clusters can grant the same lock. SQLWitness refuses a standby of
-// PostgreSQL, a MySQL or MariaDB server with read_only or innodb_read_only (a reader of Aurora),
-// connections without autocommit, Galera without wsrep_sync_wait=7, and SQLite in memory. It cannot
-// detect a replica that allows writes, so use an account that may not override read_only.
-// With SQLite, all processes must open the same file on one machine, and a process that is paused
-// in a write blocks the witness until it resumes or dies.
+// All processes must connect to the same writable database, and a database failover must not lose
+// commits. Otherwise two clusters can grant the same lock (split brain). SQLWitness rejects
+// PostgreSQL standbys, MySQL or MariaDB servers with read_only or innodb_read_only (Aurora
+// readers), connections without autocommit, Galera without wsrep_sync_wait=7, and in-memory SQLite.
+// It cannot detect a writable replica, so connect as a user that cannot override read_only. With
+// SQLite, all processes must open the same file on one host, and a process paused mid-write blocks
+// the witness until it resumes or exits.
 //
-// With synchronous replication in PostgreSQL, an old primary that keeps running does no harm,
+// With PostgreSQL's synchronous replication, a former primary that keeps running is harmless,
 // because its commits wait for the standby. The witness raises synchronous_commit to "on" for its
-// own writes, and warns if it needs that and may not call set_config. statement_timeout and
-// pg_terminate_backend do no harm either. But pg_cancel_backend ends the wait with a success, and
-// so may KILL QUERY in MariaDB. So a program that cancels long statements must leave out those of
-// the witness, or terminate them.
+// own writes, and warns if it needs to but cannot call set_config. statement_timeout and
+// pg_terminate_backend are safe too. However, pg_cancel_backend makes a waiting commit report
+// success, and MariaDB's KILL QUERY may do the same. A tool that cancels slow queries must
+// therefore skip the witness's, or terminate them instead.
 //
-// A semisynchronous primary of MySQL or MariaDB commits alone after rpl_semi_sync_source_timeout
-// (MariaDB: rpl_semi_sync_master_timeout). Swap fails on a primary that has lost its replicas in
-// this way. It cannot tell an old primary that has restarted from a new one. So the log and the
-// dashboard warn while the timeout is below a day, or rpl_semi_sync_source_wait_no_replica is off.
-// Set that timeout to 4294967295. All commits then wait for a replica, also your application's.
-// Asynchronous replicas cause no warning, because no server reports whether they may be promoted.
+// A semisynchronous MySQL or MariaDB primary falls back to asynchronous commits after
+// rpl_semi_sync_source_timeout (rpl_semi_sync_master_timeout in MariaDB). Swap fails on a primary
+// that has lost its replicas this way, but it cannot tell a restarted former primary from a new
+// one. The log and the dashboard therefore warn if the timeout is under a day or
+// rpl_semi_sync_source_wait_no_replica is off. Set the timeout to 4294967295, which makes every
+// commit wait for a replica, including your application's. Asynchronous replicas trigger no
+// warning, because no server reports whether they might be promoted.
 //
-// A server that is promoted for the second time without a restart looks like a primary that has
-// lost its replicas. So Swap fails there too, until a replica attaches or you run the statement
-// FLUSH LOCAL STATUS (from MariaDB 11.5 on: FLUSH LOCAL GLOBAL STATUS). Add it to your promotion
-// script.
+// A server that is promoted twice without a restart looks like a primary that has lost its
+// replicas, so Swap fails until a replica attaches or you run FLUSH LOCAL STATUS (FLUSH LOCAL
+// GLOBAL STATUS on MariaDB 11.5 and later). Add that statement to your promotion script.
 //
-// A router that splits reads from writes must send the witness's reads to the primary, and must not
-// cache them. They end in FOR UPDATE for ProxySQL and MaxScale, and begin with /*NO LOAD BALANCE*/
-// for Pgpool. A read that still reaches a replica fails, because its statement has the checks.
+// A proxy with read/write splitting must route the witness's reads to the primary and must not
+// cache them. They end in FOR UPDATE for ProxySQL and MaxScale, and start with /*NO LOAD BALANCE*/
+// for Pgpool. A read that reaches a replica anyway fails, because the checks are part of the query.
 //
-// Behind PgBouncer in transaction mode, set default_query_exec_mode=exec for pgx, unless PgBouncer
-// keeps track of prepared statements, and binary_parameters=yes for lib/pq. If the DSN names
-// several hosts, set connect_timeout, because the driver tries the next host only after that time.
-// The waits for all silent hosts must fit into half of WitnessTimeout, and into 25 s.
+// Behind PgBouncer in transaction mode, set binary_parameters=yes for lib/pq. For pgx, set
+// default_query_exec_mode=exec unless PgBouncer tracks prepared statements. If the DSN lists
+// several hosts, set connect_timeout, which is how long the driver waits before trying the next
+// one. The total wait for unreachable hosts must not exceed half of WitnessTimeout or 25 seconds,
+// whichever is less.
 //
 // A SQLWitness is safe for concurrent use.
 type SQLWitness struct {
-	// DB must be a pool that only the witness uses. If the application takes all connections of a
-	// shared pool, the witness fails, and the cluster stops granting locks until a connection is free.
-	// The log then names the exhausted pool. Close DB after the Cluster.
+	// DB must be a pool dedicated to the witness. If the application exhausts a shared pool, the
+	// witness fails and logs why, and the cluster stops granting locks until a connection is free.
+	// Close DB after closing the Cluster.
 	//
-	// Do not limit its open connections. The witness needs one, and opens another only while a call
-	// is late. A limit delays that new attempt by up to 30 s. With lib/pq the delay is minutes,
-	// because that driver ignores the context while the server is silent.
+	// Do not limit its open connections. The witness needs one, and opens another only while a call is
+	// overdue. A limit delays that retry by up to 30 seconds, or by minutes with lib/pq, which ignores
+	// the context while the server is unresponsive.
 	DB *sql.DB
 
 	Dialect Dialect
 
-	// Table names the table, with the rules of SQLGuard.Table. The default is "distlock_witness". In
-	// PostgreSQL, name the schema if the processes may have different search paths.
+	// Table is the table's name, following the same rules as SQLGuard.Table. The default is
+	// "distlock_witness". In PostgreSQL, include the schema if search paths may differ between
+	// processes.
 	Table string
 }
 
@@ -81,8 +83,8 @@ func (w SQLWitness) table() (sqlfence.Witness, error) {
 	return sqlfence.NewWitness(string(w.Dialect), w.Table)
 }
 
-// TableSQL returns the statement that creates the table, without a semicolon, for your migrations.
-// It does not need DB.
+// TableSQL returns the CREATE TABLE statement for your migrations, without a trailing semicolon. It
+// does not use DB.
 func (w SQLWitness) TableSQL() (string, error) {
 	table, err := w.table()
 	if err != nil {
@@ -91,8 +93,8 @@ func (w SQLWitness) TableSQL() (string, error) {
 	return table.CreateSQL(), nil
 }
 
-// Load implements [Witness]. It blocks until the database answers, or the driver notices the end of
-// ctx. The error matches ErrInvalid if a field of w is not valid, or if group has more than 64
+// Load implements [Witness]. It blocks until the database responds or the driver notices that ctx
+// is done. The error matches ErrInvalid if a field of w is invalid or group is longer than 64
 // bytes.
 func (w SQLWitness) Load(ctx context.Context, group string) (record []byte, version string, err error) {
 	table, err := w.table()
@@ -102,7 +104,7 @@ func (w SQLWitness) Load(ctx context.Context, group string) (record []byte, vers
 	return table.Load(ctx, w.DB, group)
 }
 
-// Swap implements [Witness]. It blocks and fails like Load.
+// Swap implements [Witness]. It blocks and reports errors as Load does.
 func (w SQLWitness) Swap(ctx context.Context, group, version string, record []byte) (next string, swapped bool, err error) {
 	table, err := w.table()
 	if err != nil {

@@ -1,4 +1,4 @@
-// Package pgxfence is distlock.SQLGuard for programs that use pgx without database/sql:
+// Package pgxfence provides [distlock.SQLGuard] for programs that use pgx without database/sql:
 //
 //	var guard = pgxfence.Guard{Table: "public.distlock_fences"} // call CreateTable once
 //
@@ -6,7 +6,7 @@
 //		… // read and write with tx; for sqlc use queries.WithTx(tx)
 //	})
 //
-// Both guards use the same table and the same statements, so a service may mix them.
+// The two guards use the same table and statements, so a service can mix them.
 package pgxfence
 
 import (
@@ -22,34 +22,35 @@ import (
 	"github.com/jackc/pgx/v5/stdlib"
 )
 
-// Guard keeps the holder of a lost lock from writing to PostgreSQL. The zero value is ready to use.
-// A Guard has no state and is safe for concurrent use.
+// Guard stops a process that has lost its lock from writing to PostgreSQL. The zero value is ready
+// to use. A Guard is stateless and safe for concurrent use.
 type Guard struct {
-	// Table names the table of fences with its schema. The default is "distlock_fences" in the
-	// search path, which is safe only if all writers have the same search path.
+	// Table is the schema-qualified name of the fencing token table. The default is an unqualified
+	// "distlock_fences", which is safe only if all writers share a search path.
 	Table string
-	// Options apply to each transaction, for example its isolation level.
+	// Options configures the transactions that Tx starts, such as their isolation level.
 	Options pgx.TxOptions
 }
 
-// DB begins transactions. *pgxpool.Pool and *pgx.Conn implement it. pgx.Tx does not, because a
-// nested transaction could have read before the fence was admitted. For the same reason Tx rejects
-// a connection with an open transaction.
+// DB starts transactions. It is implemented by *pgxpool.Pool and *pgx.Conn, but not by pgx.Tx,
+// because an outer transaction could have read data before the token was admitted. For the same
+// reason, Tx rejects a connection with an open transaction.
 type DB interface {
 	BeginTx(ctx context.Context, options pgx.TxOptions) (pgx.Tx, error)
 }
 
-// Tx begins a transaction of db, admits lock's fence for all its keys before anything else, runs
-// fn, and commits. It blocks until the transaction or ctx ends. lock must be exclusive, or the
-// error matches distlock.ErrInvalid.
+// Tx starts a transaction, admits the lock's fencing token for all of its keys, runs fn, and
+// commits. It blocks until the transaction finishes or ctx is done. The lock must be exclusive, or
+// the error matches distlock.ErrInvalid.
 //
-// Tx retries the whole transaction after a serialization failure or a deadlock, so fn may run
-// several times. If fn returns another error or panics, Tx rolls back. The database ends a
-// transaction that is idle for 10 s, so that a paused holder does not block newer ones. fn must not
-// commit, roll back, or call Tx for the same key.
+// Tx retries the whole transaction on a serialization failure or a deadlock, so fn may run more
+// than once. If fn returns any other error or panics, Tx rolls back. A 10-second idle timeout keeps
+// a paused holder from blocking its successors. fn must not commit, roll back, or call Tx for the
+// same key.
 //
-// The error matches distlock.ErrStaleFence if a newer holder has used the guard. Nothing is written
-// then. If the connection breaks or ctx ends during the commit, the outcome is unknown.
+// If a newer holder has used the guard, nothing is written and the error matches
+// distlock.ErrStaleFence. If the connection breaks or ctx is done during the commit, the outcome is
+// unknown.
 func (g Guard) Tx(ctx context.Context, db DB, lock *distlock.Lock, fn func(tx pgx.Tx) error) error {
 	table, err := sqlfence.NewTable(sqlfence.Postgres, g.Table)
 	switch {
@@ -58,9 +59,9 @@ func (g Guard) Tx(ctx context.Context, db DB, lock *distlock.Lock, fn func(tx pg
 	case db == nil || lock == nil || fn == nil:
 		return fmt.Errorf("%w pgxfence: the database, the lock or the function is nil", distlock.ErrInvalid)
 	case inTransaction(db):
-		return fmt.Errorf("%w pgxfence: the connection is in a transaction already; use a pool, or LockAll and one Tx", distlock.ErrInvalid)
+		return fmt.Errorf("%w pgxfence: the connection is already in a transaction; use a pool, or LockAll with a single Tx", distlock.ErrInvalid)
 	case lock.Mode() != distlock.Exclusive:
-		return fmt.Errorf("%w lock of %q: a guard rejects all holders but the newest; take an exclusive lock",
+		return fmt.Errorf("%w lock on %q: a guard accepts only the newest holder; acquire an exclusive lock",
 			distlock.ErrInvalid, lock.Key())
 	}
 	return table.RetryTx(ctx, func() error {
@@ -121,21 +122,21 @@ func (g Guard) AdmitAll(ctx context.Context, tx pgx.Tx, keys []string, fence dis
 	return table.Admit(ctx, nativeTx{tx}, keys, int64(fence))
 }
 
-// TableSQL returns the statement that creates the table, without a semicolon, for your migrations.
+// TableSQL returns the CREATE TABLE statement for your migrations, without a trailing semicolon.
 func (g Guard) TableSQL() (string, error) { return g.standard().TableSQL() }
 
-// CreateTable creates the table or its columns if they are missing. Many processes may call it at
-// once. It blocks until the table is complete or ctx ends. [distlock.SQLGuard.CreateTable] has the
-// details.
+// CreateTable creates the table or adds any missing columns. Many processes may call it
+// concurrently. It blocks until the table is ready or ctx is done. See
+// [distlock.SQLGuard.CreateTable] for details.
 func (g Guard) CreateTable(ctx context.Context, pool *pgxpool.Pool) error {
 	db := stdlib.OpenDBFromPool(pool)
 	defer db.Close() // pool stays open
 	return g.standard().CreateTable(ctx, db)
 }
 
-// Prune removes the rows of keys that have admitted no fence for olderThan, and returns their
-// number. Late writes are still rejected. Choose olderThan longer than any lock is held. Prune
-// blocks until it is done or ctx ends. [distlock.SQLGuard.Prune] has the details.
+// Prune deletes the rows of keys that have not admitted a token for olderThan, and returns how many
+// it deleted. Stale writes still fail. Set olderThan to longer than any lock is held. Prune blocks
+// until it finishes or ctx is done. See [distlock.SQLGuard.Prune] for details.
 func (g Guard) Prune(ctx context.Context, pool *pgxpool.Pool, olderThan time.Duration) (int64, error) {
 	db := stdlib.OpenDBFromPool(pool)
 	defer db.Close() // pool stays open

@@ -19,7 +19,7 @@ type Tx interface {
 }
 
 // ErrNotStored means that the table does not keep the fence that Admit writes.
-var ErrNotStored = errors.New("the table did not store the fence: remove your own triggers, and create it with CreateTable")
+var ErrNotStored = errors.New("the table did not store the fence: remove any custom triggers, and create the table with CreateTable")
 
 // CheckArguments returns an error if ctx is done, or if keys or fence must not be passed to Admit.
 func CheckArguments(ctx context.Context, keys []string, fence uint64) error {
@@ -171,7 +171,7 @@ func (a admission) checkFloor(ctx context.Context) error {
 	if err := a.tx.Exec(ctx, update, a.keys...); err != nil {
 		return err
 	}
-	return fmt.Errorf("%s: %w: fence %d, and Prune has removed fences up to %d; take the lock again",
+	return fmt.Errorf("%s: %w: fence %d, but Prune has deleted tokens up to %d; reacquire the lock",
 		a.names(), base.ErrStaleFence, a.fence, floor)
 }
 
@@ -200,7 +200,7 @@ func refreshFloor(table string) string {
 
 // stale returns the error for a key with the greater fence newer. It names that key if it can.
 func (a admission) stale(ctx context.Context, newer int64) error {
-	const remedy = "for a newer holder; take the lock again"
+	const remedy = "for a newer holder; reacquire the lock"
 	key, _ := a.keys[0].([]byte)
 	if len(a.keys) > 1 {
 		query := a.selectRows("SELECT "+a.key(), " ORDER BY fence DESC LIMIT 1")

@@ -1,19 +1,19 @@
-// Package sqlfence lets a SQL database reject the writes of a holder that has lost its lock. It has
-// the statements that distlock.SQLGuard and contrib/pgxfence share. That module imports this
-// package, so keep its path and API compatible.
+// Package sqlfence lets a SQL database reject writes from a process that has lost its lock. It
+// contains the statements shared by distlock.SQLGuard and contrib/pgxfence. Released versions of
+// pgxfence import it, so keep its path and API compatible.
 //
-// A table has one row for each key:
+// The table has one row per key:
 //
-//	key          the key of the lock
-//	fence        the greatest fence that was admitted
-//	admissions   how often a fence was admitted; 1 marks a new row
-//	admitted_at  when a fence was last admitted, in milliseconds since 1970 by the database's clock
+//	key          the lock's key
+//	fence        the highest fencing token admitted
+//	admissions   the number of admissions; 1 marks a new row
+//	admitted_at  the time of the last admission, in Unix milliseconds by the database's clock
 //
-// The row with the empty key holds the floor: no row that Prune has removed had a greater fence. A
-// key without a row rejects fences below the floor.
+// The row with the empty key holds the floor, an upper bound on the tokens that Prune has deleted.
+// A key with no row rejects tokens below the floor.
 //
-// Release v0.0.1 knows only key and fence. Its rows have admitted_at = 0 until Prune sets it.
+// Release v0.0.1 uses only key and fence, so its rows have admitted_at = 0 until Prune sets it.
 //
-// [Witness] has the statements of distlock.SQLWitness, for another table. It shares the names, the
-// error codes and the retries.
+// [Witness] implements distlock.SQLWitness in a separate table, reusing the naming rules, error
+// codes and retries.
 package sqlfence

@@ -27,7 +27,7 @@ func (t Table) RetryTx(ctx context.Context, attempt func() error) error {
 		if err == nil || !mayHaveTimedOut || errors.Is(err, base.ErrStaleFence) {
 			return err
 		}
-		return fmt.Errorf("%w (after %s; the guard ends a transaction that is idle for %s, for example in a paused process)",
+		return fmt.Errorf("%w (after %s; the guard aborts a transaction that is idle for %s, as happens when a process is paused)",
 			err, took.Round(time.Second), idleLimit)
 	})
 }

@@ -41,7 +41,7 @@ func (t Table) Create(ctx context.Context, tx Querier) error {
 			return t.alter(ctx, tx, t.addColumnSQL(c.name, c.definition))
 		})
 		if err != nil && !t.hasColumn(ctx, standardTx{tx}, c.name) { // another caller may have added it
-			return fmt.Errorf("SQLGuard: adding the column %s to %s: %w; a migration can add it:%s",
+			return fmt.Errorf("SQLGuard: adding the column %s to %s: %w; add it with this migration:%s",
 				c.name, t.name, err, lines(t.migration(ctx, standardTx{tx})))
 		}
 	}
@@ -104,7 +104,7 @@ func (t Table) withMigration(ctx context.Context, tx Tx, err error) error {
 	if len(statements) == 0 {
 		return err
 	}
-	return fmt.Errorf("%w; the table lacks columns: call CreateTable, or run this migration:%s", err, lines(statements))
+	return fmt.Errorf("%w; the table is missing columns: call CreateTable or run this migration:%s", err, lines(statements))
 }
 
 // lines formats statements for the end of an error.

@@ -24,8 +24,8 @@ func (t Table) AdmitStandard(ctx context.Context, tx Querier, keys []string, fen
 }
 
 var (
-	errNoTx         = fmt.Errorf("%w SQLGuard: there is no transaction (nil)", base.ErrInvalid)
-	errNoAutocommit = fmt.Errorf("%w SQLGuard: CreateTable and Prune need connections with autocommit", base.ErrInvalid)
+	errNoTx         = fmt.Errorf("%w SQLGuard: the transaction is nil", base.ErrInvalid)
+	errNoAutocommit = fmt.Errorf("%w SQLGuard: CreateTable and Prune require autocommit to be enabled", base.ErrInvalid)
 )
 
 // lacksAutocommit reports whether a write to db would leave a transaction open in its pool.

@@ -39,8 +39,8 @@ func newTable(owner, dialect, name string) (Table, error) {
 		return Table{}, fmt.Errorf("%w %s.Dialect %q: it must be %q, %q or %q",
 			base.ErrInvalid, owner, dialect, Postgres, MySQL, SQLite)
 	case !tableName.MatchString(name):
-		return Table{}, fmt.Errorf("%w %s.Table %.200q: it must be a plain name, or schema.name, "+
-			"of up to 63 ASCII letters, digits and underscores, no digit first", base.ErrInvalid, owner, name)
+		return Table{}, fmt.Errorf("%w %s.Table %.200q: it must be a plain name or schema.name, "+
+			"each part up to 63 ASCII letters, digits or underscores and not starting with a digit", base.ErrInvalid, owner, name)
 	}
 	t := Table{dialect: dialect}
 	parts := strings.Split(name, ".")

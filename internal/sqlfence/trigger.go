@@ -64,8 +64,8 @@ func (t Table) createTrigger(ctx context.Context, db *sql.DB) error {
 		err := t.alter(ctx, db, statement)
 		if t.isRefusal(err) {
 			migration := lines(append(statements, t.setProtectedSQL()))
-			return fmt.Errorf("processes of an earlier release need a trigger to reject pruned fences: %w; "+
-				"run this migration, or only its last statement if no such process is left:%s", err, migration)
+			return fmt.Errorf("processes running an older release need a trigger to reject pruned tokens: %w; "+
+				"run this migration, or only its last statement if none are still running:%s", err, migration)
 		}
 		if err != nil {
 			return err

@@ -41,7 +41,7 @@ func (t Table) attempt(ctx context.Context, tx *sql.Tx, fn func(tx *sql.Tx) erro
 	}
 	if t.dialect == MySQL {
 		if _, err := tx.ExecContext(ctx, "RELEASE "+savepoint); err != nil {
-			return fmt.Errorf("SQLGuard: the transaction has ended early, and its later writes are rolled back "+
+			return fmt.Errorf("SQLGuard: the transaction ended early, so its later writes were rolled back "+
 				"(see \"Transactions that end early\" in docs/fencing.md): %w", err)
 		}
 	}

@@ -88,9 +88,9 @@ func (w Witness) call(ctx context.Context, db *sql.DB, group string, statement f
 	t := w.table
 	switch {
 	case db == nil:
-		return fmt.Errorf("%w SQLWitness.DB: there is no database (nil)", base.ErrInvalid)
+		return fmt.Errorf("%w SQLWitness.DB: the database is nil", base.ErrInvalid)
 	case len(group) > wire.MaxGroup: // MySQL could cut it off
-		return fmt.Errorf("%w group %.200q: it has %d bytes; use at most %d", base.ErrInvalid, group, len(group), wire.MaxGroup)
+		return fmt.Errorf("%w group %.200q: it is %d bytes long, but the maximum is %d", base.ErrInvalid, group, len(group), wire.MaxGroup)
 	}
 	if t.dialect != SQLite { // it has no connection that can hang
 		if err := awaitRoom(ctx, db); err != nil {
@@ -156,11 +156,11 @@ func (w Witness) advice(err error) string {
 	case t.isReadOnly(err):
 		return "; connect to the primary"
 	case t.hasCode(err, duplicateStatement, unknownStatement):
-		return "; behind PgBouncer, turn off the driver's prepared statements (pgx: default_query_exec_mode=exec)"
+		return "; behind PgBouncer, disable the driver's prepared statements (pgx: default_query_exec_mode=exec)"
 	case t.hasCode(err, unknownDatabase):
-		return "; create the database, and run the statement of SQLWitness.TableSQL in a migration"
+		return "; create the database, then run SQLWitness.TableSQL in a migration"
 	case errors.Is(err, errNoTable) || t.isRefusal(err): // MySQL hides whether the table exists
-		return "; run the statement of SQLWitness.TableSQL in a migration, and grant SELECT, INSERT and UPDATE on the table"
+		return "; run SQLWitness.TableSQL in a migration, and grant SELECT, INSERT and UPDATE on the table"
 	}
 	return ""
 }

@@ -78,7 +78,7 @@ func (w *write) checkCommit(ctx context.Context, s server) (risk string, err err
 	case s.hasSemisync:
 		state, err := readSemisync(ctx, s.conn)
 		if err != nil {
-			return "", fmt.Errorf("reading the state of the replication: %w", err)
+			return "", fmt.Errorf("reading the replication status: %w", err)
 		}
 		return state.risk(), state.refusal()
 	case s.dialect == Postgres && !w.hasSetLevel:
@@ -86,8 +86,8 @@ func (w *write) checkCommit(ctx context.Context, s server) (risk string, err err
 		if err := s.read(ctx, ", "+commitsEarly, nil, &isEarly); err != nil || !isEarly {
 			return "", err
 		}
-		return "commits do not wait until they are stored, and the account may not call set_config; " +
-			"set synchronous_commit=on for the witness's account", nil
+		return "commits are acknowledged before they are durable, and the database user cannot call set_config; " +
+			"set synchronous_commit=on for the witness's user", nil
 	}
 	return "", nil
 }

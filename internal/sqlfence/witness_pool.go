@@ -26,8 +26,8 @@ func awaitRoom(ctx context.Context, db *sql.DB) error {
 	limit := db.Stats().MaxOpenConnections // 0 means none
 	for began := time.Now(); limit > 0 && base.EarlierCalls(ctx) >= limit; {
 		if ctx.Err() != nil || time.Since(began) >= poolWait {
-			return fmt.Errorf("the database has not answered earlier calls, which use all %d connections of DB; "+
-				"without SetMaxOpenConns this call would try a new one", limit)
+			return fmt.Errorf("all %d of DB's connections are still waiting for the database to respond; "+
+				"remove SetMaxOpenConns so that the witness can open another", limit)
 		}
 		select {
 		case <-time.After(poolPoll):

@@ -84,9 +84,9 @@ func (s semisync) value(name string) string { return s.values[s.prefix+name] }
 func (s semisync) isAlone() bool { return s.value("status") == "OFF" || s.value("clients") == "0" }
 
 // errCommitsAlone advises LOCAL, because replicas would otherwise reset their counts too.
-var errCommitsAlone = errors.New("the server has lost its semisynchronous replica or was promoted again, and commits alone; " +
-	"if another server is the primary, connect to that; otherwise attach a replica, or make sure that no other server " +
-	"takes writes and run 'FLUSH LOCAL STATUS' on this one (from MariaDB 11.5 on: 'FLUSH LOCAL GLOBAL STATUS')")
+var errCommitsAlone = errors.New("the server has lost its semisynchronous replica or was promoted again, and is committing asynchronously; " +
+	"if another server is the primary, connect to it; otherwise attach a replica, or make sure that no other server " +
+	"accepts writes and run 'FLUSH LOCAL STATUS' on this one (MariaDB 11.5 and later: 'FLUSH LOCAL GLOBAL STATUS')")
 
 // refusal returns an error if a write that has ended before s was read must not count.
 func (s semisync) refusal() error {
@@ -116,5 +116,5 @@ func (s semisync) risk() string {
 		return ""
 	}
 	return "semisynchronous replication falls back to commits without a replica, " +
-		"and the repair makes all commits wait for one, also those of your application; " + strings.Join(changes, ", and ")
+		"and the fix makes every commit wait for one, including your application's; " + strings.Join(changes, ", and ")
 }

@@ -15,7 +15,7 @@ type flaw struct {
 }
 
 var (
-	errReplica = errors.New("the server is read-only, like a replica, so its record may be old; connect to the primary")
+	errReplica = errors.New("the server is read-only, like a replica, so its record may be stale; connect to the primary")
 
 	postgresStandby = flaw{"pg_is_in_recovery()", errReplica}
 
@@ -34,7 +34,7 @@ var (
 	// With these three bits, a node catches up before each SELECT, UPDATE and INSERT.
 	galeraMayLag = flaw{
 		"@@session.wsrep_on AND (@@session.wsrep_sync_wait & 7) <> 7",
-		errors.New("this node of Galera may have an old record; set wsrep_sync_wait=7 in the DSN"),
+		errors.New("this Galera node may return a stale record; set wsrep_sync_wait=7 in the DSN"),
 	}
 
 	sqliteInMemory = flaw{
