@@ -124,7 +124,7 @@ func wantRejected(t *testing.T, g SQLGuard, tx SQLTx, phrases ...string) {
 	_, err := g.TableSQL()
 	fixture.WantError(t, what, err, ErrInvalid, phrases...)
 	if err != nil && len(err.Error()) > 1000 {
-		t.Errorf("%s: an error of %d bytes", what, len(err.Error()))
+		t.Errorf("%s: got an error of %d bytes, want at most 1000", what, len(err.Error()))
 	}
 	fixture.WantError(t, what, g.CreateTable(t.Context(), tx), ErrInvalid, phrases...)
 	fixture.WantError(t, what, g.Admit(t.Context(), tx, "k", 1), ErrInvalid, phrases...)
@@ -181,12 +181,12 @@ func TestSQLGuardWantsATransaction(t *testing.T) {
 		fixture.WantError(t, "nil", g.CreateTable(t.Context(), nil), ErrInvalid, "nil")
 	}
 	if len(f.queries) != 0 {
-		t.Errorf("it reached the database: %q", f.queries)
+		t.Errorf("got queries %q, want none", f.queries)
 	}
 	tx := fakeTx(t, f)
 	for _, wrapped := range []SQLTx{struct{ *sql.Tx }{tx}, struct{ SQLTx }{tx}, nestingTx{ormPool{tx}}} {
 		if err := (SQLGuard{Dialect: SQLite}).Admit(t.Context(), wrapped, "k", 1); err != nil {
-			t.Errorf("a transaction in a %T: %v", wrapped, err)
+			t.Errorf("Admit(%T) = %v, want nil", wrapped, err)
 		}
 	}
 }
@@ -215,7 +215,7 @@ func TestSQLGuardValidatesArguments(t *testing.T) {
 		}
 	}
 	if len(f.queries) != 0 {
-		t.Errorf("it reached the database: %q", f.queries)
+		t.Errorf("got queries %q, want none", f.queries)
 	}
 }
 
@@ -226,17 +226,17 @@ func TestAdmitAllOrder(t *testing.T) {
 		f := &fakeDB{answer: summary(3, 7, 7)}
 		keys := []string{"b", "\xff", "a", "b"}
 		if err := (SQLGuard{Dialect: d}).AdmitAll(t.Context(), fakeTx(t, f), keys, 7); err != nil {
-			t.Errorf("%s: %v", d, err)
+			t.Errorf("%s: AdmitAll() = %v, want nil", d, err)
 		}
 		if !slices.Equal(keys, []string{"b", "\xff", "a", "b"}) {
-			t.Errorf("%s: the caller's keys are %q now", d, keys)
+			t.Errorf("%s: got keys %q after the call, want them unchanged", d, keys)
 		}
 		if got, want := fmt.Sprintf("%q", f.args[0]), fmt.Sprintf("%q", []driver.Value{[]byte("a"), int64(7), []byte("b"), int64(7), []byte("\xff"), int64(7)}); got != want {
 			t.Errorf("%s: arguments %s; want %s", d, got, want)
 		}
 		for i, query := range f.queries {
 			if n := len(regexp.MustCompile(`\?|\$\d+`).FindAllString(query, -1)); n != len(f.args[i]) {
-				t.Errorf("%s: %d places for %d arguments: %s", d, n, len(f.args[i]), query)
+				t.Errorf("%s: got %d placeholders, want %d: %s", d, n, len(f.args[i]), query)
 			}
 		}
 	}
@@ -282,7 +282,7 @@ func TestStaleIfNone(t *testing.T) {
 			t.Errorf("%d: %v; want %v", i, err, c.is)
 		}
 		if got := c.db.args[0]; len(got) != 2 || got[0] != int64(7) {
-			t.Errorf("the fence comes as %v, %T", got, got[0])
+			t.Errorf("got arguments %v of type %T, want int64(7) twice", got, got[0])
 		}
 	}
 }
@@ -312,6 +312,6 @@ func TestTxValidatesArguments(t *testing.T) {
 	fixture.WantError(t, "no dialect", SQLGuard{}.Tx(ctx, db, lock, fn), ErrInvalid)
 	fixture.WantError(t, "a shared lock", good.Tx(ctx, db, shared, fn), ErrInvalid)
 	if err := good.Tx(ctx, db, lock, fn); err == nil || errors.Is(err, ErrInvalid) {
-		t.Errorf("a good call: %v", err)
+		t.Errorf("Tx() with valid arguments = %v, want the database's error", err)
 	}
 }

@@ -60,7 +60,7 @@ func TestOnlyConflictsAreRetried(t *testing.T) {
 		for _, err := range []error{cause, fmt.Errorf("wrapped: %w", cause), errors.Join(io.EOF, cause)} {
 			for _, dialect := range []string{Postgres, MySQL, SQLite} {
 				if got := (Table{dialect: dialect}).isRetryable(err); got != (dialect == retriedIn) {
-					t.Errorf("%s, %T %v: %t", dialect, cause, err, got)
+					t.Errorf("%s: isRetryable(%T %v) = %t, want %t", dialect, cause, err, got, dialect == retriedIn)
 				}
 			}
 		}
@@ -76,7 +76,7 @@ func TestRetriesEnd(t *testing.T) {
 			err := Table{dialect: MySQL}.Retry(ctx, func() error { attempts++; return cause })
 			cancel()
 			if !errors.Is(err, cause) || errors.Is(err, context.DeadlineExceeded) != timesOut || attempts < 2 || attempts > 130 {
-				t.Errorf("%v: %v after %d attempts", cause, err, attempts)
+				t.Errorf("Retry() = %v after %d attempts, want %v after 2 to 130 (timeout: %t)", err, attempts, cause, timesOut)
 			}
 		}
 	})

@@ -27,10 +27,10 @@ func TestSemisyncIsJudged(t *testing.T) {
 			s.values[s.prefix+key] = value
 		}
 		if _, advice, _ := strings.Cut(s.risk(), "; "); advice != c.advice || (s.refusal() != nil) != c.refused {
-			t.Errorf("%s: the risk is %q, and the refusal %v", name, s.risk(), s.refusal())
+			t.Errorf("%s: got risk %q and refusal %v, want advice %q and refused = %t", name, s.risk(), s.refusal(), c.advice, c.refused)
 		}
 	}
 	if off := (semisync{}); off.risk() != "" || off.refusal() != nil {
-		t.Errorf("without replication, the risk is %q, and the refusal %v", off.risk(), off.refusal())
+		t.Errorf("without replication: got risk %q and refusal %v, want neither", off.risk(), off.refusal())
 	}
 }

@@ -149,7 +149,7 @@ func (d database) unique(t testing.TB, db *sql.DB, name string) string {
 	name = fmt.Sprintf("%s_%d", name, tables.Add(1))
 	drop := func() {
 		if _, err := db.ExecContext(context.Background(), "DROP TABLE IF EXISTS "+name); err != nil {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("dropping %s: got %v, want nil", name, err)
 		}
 	}
 	drop()
@@ -249,7 +249,7 @@ func (d database) stored(t testing.TB, db *sql.DB, g distlock.SQLGuard, key stri
 func exec(t testing.TB, tx distlock.SQLTx, query string, args ...any) {
 	t.Helper()
 	if _, err := tx.ExecContext(t.Context(), query, args...); err != nil {
-		t.Fatalf("%s: %v", query, err)
+		t.Fatalf("%s: got %v, want nil", query, err)
 	}
 }
 
@@ -257,6 +257,6 @@ func exec(t testing.TB, tx distlock.SQLTx, query string, args ...any) {
 func wants(t testing.TB, what string, err, is error) {
 	t.Helper()
 	if !errors.Is(err, is) || (err == nil) != (is == nil) {
-		t.Errorf("%s: %v; want %v", what, err, is)
+		t.Errorf("%s: got %v, want %v", what, err, is)
 	}
 }

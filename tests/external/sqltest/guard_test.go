@@ -74,7 +74,7 @@ func TestStaleAfterAWrite(t *testing.T) {
 		}
 		var rows int
 		if err := db.QueryRowContext(t.Context(), "SELECT COUNT(*) FROM "+stock).Scan(&rows); err != nil || rows != 0 {
-			t.Errorf("%d rows of stale transactions, %v", rows, err)
+			t.Errorf("rows written by stale transactions = %d, %v, want 0, nil", rows, err)
 		}
 	})
 }
@@ -93,7 +93,7 @@ func TestWithinOneTransaction(t *testing.T) {
 			wants(t, "6 after 7", g.Admit(t.Context(), tx, "a", 6), distlock.ErrStaleFence)
 			wants(t, "rollback", tx.Rollback(), nil)
 			if f := d.stored(t, db, g, "a"); f != 0 {
-				t.Errorf("%v: fence %d of a transaction that was rolled back", level, f)
+				t.Errorf("%v: got token %d after a rollback, want 0", level, f)
 			}
 		}
 		for _, level := range d.levels {
@@ -156,7 +156,7 @@ func laterWaits(t *testing.T, db *sql.DB, g distlock.SQLGuard, level sql.Isolati
 	// within this time.
 	select {
 	case err := <-answers:
-		t.Fatalf("it did not wait: %v", err)
+		t.Fatalf("Admit() = %v, want it to block", err)
 	case <-time.After(50 * time.Millisecond):
 	}
 	if commit {
@@ -195,7 +195,7 @@ func TestOtherKeysDontWait(t *testing.T) {
 				err := g.AdmitAll(ctx, tx, keys, 5)
 				cancel()
 				if err != nil {
-					t.Fatalf("%v, %v: %v", level, keys, err)
+					t.Fatalf("%v: AdmitAll(%q) = %v, want nil", level, keys, err)
 				}
 				wants(t, "rollback", tx.Rollback(), nil)
 			}
@@ -317,7 +317,7 @@ func TestFirstUseOfAKey(t *testing.T) {
 			all.Wait()
 			for fence, err := range answers[1:] {
 				if err != nil && !errors.Is(err, distlock.ErrStaleFence) {
-					t.Errorf("%v: %d: %v", level, fence+1, err)
+					t.Errorf("%v, token %d: got %v, want nil or ErrStaleFence", level, fence+1, err)
 				}
 			}
 			wants(t, "the newest", answers[writers], nil)
@@ -347,7 +347,7 @@ func TestAdmitAllDoesNotDeadlock(t *testing.T) {
 						for range 60 {
 							err := admitted(db, g, level, 1, mine...)
 							if deadlock(err) || err != nil && retryReason(err) == "" {
-								t.Errorf("%v: %v", level, err)
+								t.Errorf("%v: got %v, want nil or a retryable error other than a deadlock", level, err)
 								return
 							}
 						}
@@ -435,7 +435,7 @@ func TestNoTransaction(t *testing.T) {
 		wants(t, "rollback", ended.Rollback(), nil)
 		wants(t, "a transaction that has ended", g.Admit(t.Context(), ended, "a", 1), sql.ErrTxDone)
 		if f := d.stored(t, db, g, "a"); f != 0 {
-			t.Errorf("fence %d", f)
+			t.Errorf("got stored token %d, want 0", f)
 		}
 	})
 }

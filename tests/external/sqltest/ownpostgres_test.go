@@ -65,7 +65,7 @@ func (p *ownPostgres) command(args ...string) *osexec.Cmd {
 func (p *ownPostgres) run(cmd *osexec.Cmd) {
 	p.t.Helper()
 	if out, err := cmd.CombinedOutput(); err != nil {
-		p.t.Fatalf("%v: %v\n%s", cmd.Args, err, out)
+		p.t.Fatalf("%v: got %v, want success\n%s", cmd.Args, err, out)
 	}
 }
 

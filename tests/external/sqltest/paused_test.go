@@ -197,7 +197,7 @@ func (c counter) outwait(t *testing.T, late, next *distlock.Lock, query string) 
 	})
 	overtaking.Wait()
 	if n := number(t, c.db, "SELECT SUM(n) FROM "+c.table); !strings.Contains(fmt.Sprint(err), "idle for 10s") || n != 1 {
-		t.Errorf("%s: the late holder gets %v, and the sum is %d", late.Key(), err, n)
+		t.Errorf("%s: got %v and sum %d, want an idle timeout and sum 1", late.Key(), err, n)
 	}
 }
 
@@ -214,7 +214,7 @@ func TestTxRollsBackAfterAPanic(t *testing.T) {
 			t.Errorf("%s: Tx hides the panic and returns %v", c.name, err)
 		}()
 		if n, err := c.raise(l, func(int) {}); n != 1 || err != nil || c.db.Stats().InUse != 0 {
-			t.Errorf("%s: the next Tx wrote %d, %v; %d connections are in use", c.name, n, err, c.db.Stats().InUse)
+			t.Errorf("%s: next Tx = %d, %v with %d connections in use, want 1, nil with 0", c.name, n, err, c.db.Stats().InUse)
 		}
 	}
 }

@@ -38,7 +38,7 @@ func TestPgxfenceSharesItsTableWithSQLGuard(t *testing.T) {
 		wants(t, "the next holder", run(next, nil), nil)
 		wants(t, "the late holder with SQLGuard", standard.Tx(ctx, db, late, nothing), distlock.ErrStaleFence)
 		if n, err := native.Prune(ctx, pool, 0); n != 1 || err != nil {
-			t.Errorf("Prune removed %d rows, %v", n, err)
+			t.Errorf("Prune() = %d, %v, want 1, nil", n, err)
 		}
 		wants(t, "the late holder after Prune", run(late, nil), distlock.ErrStaleFence)
 		conn, err := pool.Acquire(ctx)

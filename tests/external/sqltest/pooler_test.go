@@ -18,7 +18,7 @@ func TestTxBehindPgBouncer(t *testing.T) {
 		lock := lockOf(t, c, "a")
 		wants(t, "Tx", g.Tx(t.Context(), db, lock, func(tx *sql.Tx) error {
 			if ms := number(t, tx, idleTimeoutSQL); ms != 10000 {
-				t.Errorf("the transaction may be idle for %d ms", ms)
+				t.Errorf("idle timeout = %d ms, want 10000", ms)
 			}
 			return nil
 		}), nil)

@@ -131,7 +131,7 @@ func (p *proof) write(t *testing.T, writer, mine int, rnd *rand.Rand) {
 		case errors.Is(err, distlock.ErrStaleFence):
 			p.count(p.stale, level.String())
 		default:
-			t.Errorf("writer %d with fence %d at %v: %v", writer, fence, level, err)
+			t.Errorf("writer %d with token %d at %v: got %v, want nil or ErrStaleFence", writer, fence, level, err)
 			return
 		}
 	}
@@ -198,7 +198,7 @@ func (p *proof) check(t *testing.T, total int) {
 	ask := func(query string) (n int) {
 		t.Helper()
 		if err := p.db.QueryRowContext(t.Context(), query).Scan(&n); err != nil {
-			t.Fatalf("%s: %v", query, err)
+			t.Fatalf("%s: got %v, want nil", query, err)
 		}
 		return n
 	}

@@ -78,7 +78,7 @@ func TestOldSnapshotsDoNotHideTheFloor(t *testing.T) {
 				wants(t, "the newer holder", admitted(db, g, level, 34, "k"), nil)
 				prune(t, db, g, 0, 1)
 				if err := g.Admit(t.Context(), late, "k", 33); !errors.Is(err, distlock.ErrStaleFence) && retryReason(err) == "" {
-					t.Errorf("%v, migrated %t: the late holder gets %v", level, migrated, err)
+					t.Errorf("%v, migrated %t: the late holder got %v, want ErrStaleFence or a retryable error", level, migrated, err)
 				}
 				late.Rollback()
 			}
@@ -194,7 +194,7 @@ func BenchmarkPrune(b *testing.B) {
 					"SELECT "+fmt.Sprintf(key, "1000 * a.n + b.n")+", a.n, 1 FROM s a, s b")
 				b.StartTimer()
 				if n, err := g.Prune(b.Context(), db, 0); n != 1_000_000 || err != nil {
-					b.Fatalf("Prune removed %d rows, %v", n, err)
+					b.Fatalf("Prune() = %d, %v, want 1, nil", n, err)
 				}
 			}
 		})

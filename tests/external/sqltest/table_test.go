@@ -133,7 +133,7 @@ func TestFenceAsArgument(t *testing.T) {
 			var back distlock.Fence
 			err := db.QueryRowContext(t.Context(), d.args("SELECT fence, fence FROM "+table+" WHERE fence <= ? AND fence >= ?"), f, f).Scan(&n, &back)
 			if err != nil || n != int64(f) || back != f {
-				t.Errorf("%d comes back as %d, %d, %v", f, n, back, err)
+				t.Errorf("got int64 %d, Fence %d and error %v, want %d for both", n, back, err, f)
 			}
 		}
 	})
@@ -175,7 +175,7 @@ func TestStaleIfNone(t *testing.T) {
 		}
 		_, err := db.ExecContext(t.Context(), "UPDATE no_such_table SET fence = 1")
 		if err == nil || distlock.StaleIfNone(nil, err) != err {
-			t.Errorf("an error becomes %v", distlock.StaleIfNone(nil, err))
+			t.Errorf("StaleIfNone() = %v, want the statement's error unchanged", distlock.StaleIfNone(nil, err))
 		}
 	})
 }

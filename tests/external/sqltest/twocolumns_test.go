@@ -158,7 +158,7 @@ func TestErrorsGiveTheMissingColumns(t *testing.T) {
 				wants(t, name+" after the migration", call(g), nil)
 			}
 			if err := call(d.withSchema(t, db)); err == nil || strings.Contains(err.Error(), "ALTER") {
-				t.Errorf("%s without a table: %v", name, err)
+				t.Errorf("%s without a table: got %v, want an error that does not suggest ALTER", name, err)
 			}
 		}
 	})
@@ -252,7 +252,7 @@ func TestOldSnapshotsDoNotHideTheFloorFromTheTrigger(t *testing.T) {
 			wants(t, "the newer holder", admitted(db, g, level, fence, "k"), nil)
 			prune(t, db, g, 0, 1)
 			if err := oldAdmit(late, g, "k", fence-1); !errors.Is(err, distlock.ErrStaleFence) && retryReason(err) == "" {
-				t.Errorf("%v: the late holder gets %v", level, err)
+				t.Errorf("%v: the late holder got %v, want ErrStaleFence or a retryable error", level, err)
 			}
 			late.Rollback()
 		}

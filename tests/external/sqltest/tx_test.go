@@ -198,7 +198,7 @@ func only(t *testing.T, dialect distlock.Dialect, test func(t *testing.T, d data
 func number(t *testing.T, db distlock.SQLTx, query string) (n int64) {
 	t.Helper()
 	if err := db.QueryRowContext(t.Context(), query).Scan(&n); err != nil {
-		t.Fatalf("%s: %v", query, err)
+		t.Fatalf("%s: got %v, want nil", query, err)
 	}
 	return n
 }
@@ -216,7 +216,7 @@ func TestTxCommitsNothingAfterAnEarlyEnd(t *testing.T) {
 				return nil
 			})
 			if n := number(t, db, "SELECT SUM(n) FROM "+stock); n != 0 || !strings.Contains(fmt.Sprint(err), "ended early") {
-				t.Errorf("%s: %d rows are written, and Tx returns %v", end, n, err)
+				t.Errorf("%s: got %d rows written and %v, want 0 and an \"ended early\" error", end, n, err)
 			}
 		}
 	})
@@ -261,7 +261,7 @@ func TestTxCleansUp(t *testing.T) {
 		}
 		wants(t, "Tx", g.Tx(t.Context(), db, l, nothing), nil)
 		if sum, after := number(t, db, "SELECT SUM(n) FROM "+stock), number(t, db, settings); sum != 0 || after != before {
-			t.Errorf("%d rows are written; the settings were %d and are %d", sum, before, after)
+			t.Errorf("got %d rows written and settings %d, want 0 and %d", sum, after, before)
 		}
 	})
 }

@@ -68,7 +68,7 @@ func acquire(t *testing.T, c *distlock.Cluster, key string) *distlock.Lock {
 	defer cancel()
 	lock, err := c.Lock(ctx, key)
 	if err != nil {
-		t.Fatalf("Lock of %q: %v", key, err)
+		t.Fatalf("Lock(%q) = %v, want nil", key, err)
 	}
 	return lock
 }

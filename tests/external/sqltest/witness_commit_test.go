@@ -24,7 +24,7 @@ func rewrite(t *testing.T, w distlock.Witness) (risk string, err error) {
 	wants(t, "Load", err, nil)
 	_, swapped, err := w.Swap(ctx, "g", version, []byte("{}"))
 	if swapped != (err == nil) {
-		t.Errorf("Swap = %v, %v", swapped, err)
+		t.Errorf("Swap() = %v, %v, want either true or an error", swapped, err)
 	}
 	return risk, err
 }
@@ -160,7 +160,7 @@ func TestWitnessOnSemisynchronousReplication(t *testing.T) {
 			p.set(t, p.primary, "source_wait_no_replica = "+waits)
 			exec(t, p.replica, "STOP REPLICA")
 			if _, err := rewrite(t, w); !strings.Contains(fmt.Sprint(err), "has lost its semisynchronous replica") {
-				t.Errorf("a write that no replica has returns %v", err)
+				t.Errorf("unreplicated write: got %v, want an error about the lost replica", err)
 			}
 			p.attach(t)
 			eventually(t, "writes succeed again", func() bool {

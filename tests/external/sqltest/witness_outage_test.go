@@ -268,7 +268,7 @@ func TestOnlyACancelAcknowledgesAnUnreplicatedSwap(t *testing.T) {
 				}
 				exec(t, local.DB, fmt.Sprintf("SELECT %s(%d)", function, pid))
 				if err := <-result; (err == nil) != acknowledges {
-					t.Errorf("Swap returns %v", err)
+					t.Errorf("Swap() = %v, want success: %t", err, acknowledges)
 				}
 				eventually(t, "the swap is visible", func() bool {
 					_, next, err := local.Load(t.Context(), "g")

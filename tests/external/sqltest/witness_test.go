@@ -80,7 +80,7 @@ func swap(t testing.TB, w distlock.Witness, version string) string {
 	t.Helper()
 	next, swapped, err := w.Swap(t.Context(), "g", version, []byte("{}"))
 	if err != nil || !swapped {
-		t.Fatalf("Swap of version %q = %v, %v", version, swapped, err)
+		t.Fatalf("Swap(%q) = %v, %v, want true, nil", version, swapped, err)
 	}
 	return next
 }
@@ -127,13 +127,13 @@ func TestWitnessVersionsDoNotRepeatAfterADeletion(t *testing.T) {
 			refusesOld := func() {
 				for _, version := range old {
 					if _, swapped, err := w.Swap(t.Context(), "g", version, []byte("{}")); swapped || err != nil {
-						t.Errorf("after %q, Swap of an old version = %v, %v", deletion, swapped, err)
+						t.Errorf("after %q, Swap of an old version = %v, %v, want false, nil", deletion, swapped, err)
 					}
 				}
 			}
 			refusesOld()
 			if record, version, err := w.Load(t.Context(), "g"); record != nil || version != "" || err != nil {
-				t.Errorf("after %q, Load = %q, %q, %v", deletion, record, version, err)
+				t.Errorf("after %q, Load() = %q, %q, %v, want no record", deletion, record, version, err)
 			}
 			next := swap(t, w, "")
 			refusesOld()
@@ -226,7 +226,7 @@ func TestWitnessWithAWrongDialectOrTable(t *testing.T) {
 			wrong := w
 			wrong.Dialect = other
 			if _, _, err := wrong.Load(t.Context(), "g"); err == nil || !strings.Contains(err.Error(), fmt.Sprintf("Dialect %q", other)) {
-				t.Errorf("Load with the Dialect %q: %v", other, err)
+				t.Errorf("Load() with Dialect %q = %v, want an error that names the dialect", other, err)
 			}
 		}
 		w.Table = d.guard(t, w.DB).Table
