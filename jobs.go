@@ -271,6 +271,10 @@ func (o *lockOptions) checkForJob(errs *input.Errors) {
 	}
 }
 
+func init() {
+	jobs.RunnerOf = func(l jobs.Lock) *jobs.Runner { return l.(*Lock).cluster.jobs }
+}
+
 // lockForJob is Lock for a request that is already validated.
 func (c *Cluster) lockForJob(ctx context.Context, r session.Request) (_ jobs.Lock, err error) {
 	if !r.Unmeasured {

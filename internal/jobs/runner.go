@@ -71,6 +71,7 @@ type Runner struct {
 	Force   func(ctx context.Context, key string) error
 
 	sharded   sync.Map // the keys of the running calls of Shards
+	running   sync.Map // from the Lock of each run to its context.CancelCauseFunc
 	spreader  spreader
 	restoring atomic.Int64 // entries; see IsRestoring
 

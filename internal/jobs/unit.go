@@ -144,8 +144,8 @@ func (o outcome) failure() error {
 //
 // If job runs on after l is lost, run calls abandon, unless that is nil. abandon runs beside job,
 // but nothing else uses u meanwhile, and run waits for it.
-func (u *unit) run(ctx context.Context, l Lock, tick time.Time, job func(context.Context) error, abandon func()) (o outcome, err error) {
-	ctx, cancel := context.WithCancelCause(ctx)
+func (u *unit) run(parent context.Context, l Lock, tick time.Time, job func(context.Context) error, abandon func()) (o outcome, err error) {
+	ctx, cancel := context.WithCancelCause(parent)
 	defer cancel(nil)
 	u.Current = Run{Process: u.Name, Tick: tick, Started: u.wall()}
 	u.cancelledByCaller = false
@@ -179,7 +179,13 @@ func (u *unit) run(ctx context.Context, l Lock, tick time.Time, job func(context
 			_ = u.save(l.Context(ctx))
 		}
 	}()
+	u.running.Store(l, cancel)
+	defer u.running.Delete(l)
 	err = u.call(ctx, u.lockKey, job)
+	var rejected *rejectedError
+	if errors.As(context.Cause(ctx), &rejected) { // a failure, not a request to stop
+		return outcome{err: rejected.with(err), cause: u.cause(parent), ended: parent.Err(), called: true}, nil
+	}
 	return outcome{err: err, cause: u.cause(ctx), ended: ctx.Err(), called: true}, nil
 }
 
