@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/godistlock/distlock/internal/jobs"
 	"github.com/godistlock/distlock/internal/sqlfence"
 )
 
@@ -191,6 +192,9 @@ func StaleIfNone(res sql.Result, err error) error {
 // dashboard, as with [Cluster.Do]. If the connection breaks or ctx is done during the commit, the
 // outcome is unknown.
 //
+// If the lock belongs to a job, a rejected token also cancels and fails that run, so that the next
+// run gets a new token; see [Cluster.RunSingleton].
+//
 // Tx sets a 10-second idle timeout so that a paused holder cannot block its successors; fn must not
 // wait that long on another service. The timeout requires PostgreSQL, MariaDB 10.3 or MySQL 8.0.
 // SQLite has none, so a paused writer blocks all others.
@@ -217,10 +221,13 @@ func (g SQLGuard) Tx(ctx context.Context, db *sql.DB, lock *Lock, fn func(tx *sq
 	case lock.Mode() != Exclusive:
 		return fmt.Errorf("%w lock on %q: a guard accepts only the newest holder; acquire an exclusive lock", ErrInvalid, lock.Key())
 	}
+	var admitErr error
+	defer func() { jobs.CancelIfRejected(lock, admitErr) }() // after the rollback
 	return table.RunTx(ctx, db, func(tx *sql.Tx) error {
-		if err := table.AdmitManaged(ctx, sqlfence.Standard(tx), lock.Keys(), int64(lock.Fence())); err != nil {
-			lock.grant.NoteError(err)
-			return err
+		admitErr = table.AdmitManaged(ctx, sqlfence.Standard(tx), lock.Keys(), int64(lock.Fence()))
+		if admitErr != nil {
+			lock.grant.NoteError(admitErr)
+			return admitErr
 		}
 		return fn(tx)
 	})

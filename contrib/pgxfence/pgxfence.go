@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/jobs"
 	"github.com/godistlock/distlock/internal/sqlfence"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -51,6 +52,9 @@ type DB interface {
 // If a newer holder has used the guard, nothing is written and the error matches
 // distlock.ErrStaleFence. If the connection breaks or ctx is done during the commit, the outcome is
 // unknown.
+//
+// If the lock belongs to a job, a rejected token also cancels and fails that run, so that the next
+// run gets a new token; see [distlock.Cluster.RunSingleton].
 func (g Guard) Tx(ctx context.Context, db DB, lock *distlock.Lock, fn func(tx pgx.Tx) error) error {
 	table, err := sqlfence.NewTable(sqlfence.Postgres, g.Table)
 	switch {
@@ -64,10 +68,13 @@ func (g Guard) Tx(ctx context.Context, db DB, lock *distlock.Lock, fn func(tx pg
 		return fmt.Errorf("%w lock on %q: a guard accepts only the newest holder; acquire an exclusive lock",
 			distlock.ErrInvalid, lock.Key())
 	}
+	var admitErr error
+	defer func() { jobs.CancelIfRejected(lock, admitErr) }() // after the rollback
 	return table.RetryTx(ctx, func() error {
 		return pgx.BeginTxFunc(ctx, db, g.Options, func(tx pgx.Tx) error {
-			if err := table.AdmitManaged(ctx, nativeTx{tx}, lock.Keys(), int64(lock.Fence())); err != nil {
-				return err
+			admitErr = table.AdmitManaged(ctx, nativeTx{tx}, lock.Keys(), int64(lock.Fence()))
+			if admitErr != nil {
+				return admitErr
 			}
 			return fn(tx)
 		})
