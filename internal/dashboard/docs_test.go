@@ -20,10 +20,10 @@ import (
 	"github.com/godistlock/distlock/internal/dashboard"
 )
 
-// The test runs each example of README.md against a cluster. Before the examples of reform, the
+// The test runs each example of http.md against a cluster. Before the examples of reform, the
 // cluster loses its majority, and all earlier requests must still return within a second.
 func TestDocumentedAnswersAreReal(t *testing.T) {
-	doc, err := os.ReadFile("README.md")
+	doc, err := os.ReadFile("../../docs/monitoring/http.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +48,7 @@ func TestDocumentedAnswersAreReal(t *testing.T) {
 			}
 			want := "^" + strings.ReplaceAll(regexp.QuoteMeta(normalize(example[2])), "…", ".*") + "$"
 			if got := run(example[1]); !regexp.MustCompile(want).MatchString(normalize(got)) {
-				t.Errorf("curl %s answers:\n%s\nREADME.md says:\n%s", example[1], got, example[2])
+				t.Errorf("curl %s answers:\n%s\nhttp.md says:\n%s", example[1], got, example[2])
 			}
 			time.Sleep(100 * time.Millisecond)
 		}

@@ -18,7 +18,7 @@ func leaderMetrics() []Metric {
 }
 
 func TestDocumentListsAllMetrics(t *testing.T) {
-	page, err := os.ReadFile("README.md")
+	page, err := os.ReadFile("../../docs/monitoring/metrics.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +34,7 @@ func TestDocumentListsAllMetrics(t *testing.T) {
 	}
 	want = slices.Compact(want)
 	if got := regexp.MustCompile("(?m)^\\| `distlock_.*\\|").FindAllString(string(page), -1); !slices.Equal(got, want) {
-		t.Errorf("the table in README.md must be:\n%s", strings.Join(want, "\n"))
+		t.Errorf("the table in docs/monitoring/metrics.md must be:\n%s", strings.Join(want, "\n"))
 	}
 }
 

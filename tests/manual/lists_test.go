@@ -25,7 +25,7 @@ func TestCopiedListsAreComplete(t *testing.T) {
 	for _, list := range []struct{ page, sources, entry string }{
 		{"docs/reference.md", `^options\.go$`, `(?m)^\t([A-Z]\w+) [^=]`},
 		{"docs/reference.md", `^env\.go$`, `"DISTLOCK_(\w+)"`},
-		{"internal/dashboard/README.md", `^internal/dashboard/diagnose/[a-z]+\.go$`, `(?:\bID: +|\badd\(|\bJob\w+ += )"([a-z-]+)"`},
+		{"docs/monitoring/http.md", `^internal/dashboard/diagnose/[a-z]+\.go$`, `(?:\bID: +|\badd\(|\bJob\w+ += )"([a-z-]+)"`},
 	} {
 		page := read(t, list.page)
 		count := 0

@@ -29,7 +29,7 @@ func TestQuotedNamesAndMessagesExist(t *testing.T) {
 	for _, word := range regexp.MustCompile(`\w+`).FindAllString(product.String(), -1) {
 		words[word] = true
 	}
-	for _, metric := range quotation.FindAllStringSubmatch(read(t, "internal/metrics/README.md"), -1) {
+	for _, metric := range quotation.FindAllStringSubmatch(read(t, "docs/monitoring/metrics.md"), -1) {
 		words[metric[1]] = true // the code joins their parts, and its own test checks this list
 	}
 	names, phrases := 0, 0
