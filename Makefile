@@ -121,12 +121,12 @@ bench-scale:
 			$(LONG) -v -run '^TestLongFleetScales$$' ./tests/simulation; \
 	done
 
-## Test the recipes in tests/external/recipes for sqlc, GORM, ent, MongoDB, DynamoDB,
-## Spanner and Kafka. CI does not build them.
+## Test examples/recipes, including MongoDB, DynamoDB, Spanner and Kafka, whose SDKs
+## are too large for CI.
 recipes:
-	go -C tests/external/recipes/ent run generate.go
-	CGO_ENABLED=0 go -C tests/external/recipes/pgx run github.com/sqlc-dev/sqlc/cmd/sqlc@v1.31.1 generate
-	.ci/databases postgres -- tests/external/recipes/servers go -C tests/external test -v -count=1 -p 1 ./recipes/...
+	.ci/run recipes sql-recipes
+	go -C examples/recipes/clientgo test -count=1 .
+	examples/recipes/internal/servers go -C examples/recipes test -v -count=1 -p 1 ./dynamodb ./kafka ./mongodb ./spanner
 
 ### Measurements
 

@@ -29,7 +29,7 @@ func TestLongBrokenBlocksDoNotCompile(t *testing.T) {
 		"an unknown name":     "cluster.Lock(ctx, key)\n",
 	} {
 		if err := compile(t, ".", block{"page.md", 1, "go", code}); err == nil || !strings.Contains(err.Error(), "page.md:") {
-			t.Errorf("%s compiles: %v", what, err)
+			t.Errorf("compiling %s: got %v, want an error in page.md", what, err)
 		}
 	}
 }

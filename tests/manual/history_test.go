@@ -111,7 +111,7 @@ func TestHistoryIsFound(t *testing.T) {
 		"package p\n// F waits for the release.\nfunc F() {}":        false,
 	} {
 		if got := slices.ContainsFunc(publicComments(t, source), history.MatchString); got != want {
-			t.Errorf("%q: got %v", source, got)
+			t.Errorf("%q mentions an old release: got %v, want %v", source, got, want)
 		}
 	}
 }

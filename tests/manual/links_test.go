@@ -72,6 +72,44 @@ func TestLinksResolve(t *testing.T) {
 	}
 }
 
+var (
+	contributorPage = regexp.MustCompile(`^(CONTRIBUTING\.md$|(docs/contributing|tests|internal)/)`)
+	privateDir      = regexp.MustCompile(`(^|/)(tests|internal)(/|$)`)
+	sourceURL       = regexp.MustCompile(`https://` + module + `/(?:blob|tree)/[^/]+/([\w./-]+)`)
+)
+
+// Code to copy belongs in examples, and reference material belongs in docs.
+func TestUserPagesDoNotLinkIntoTestsOrInternal(t *testing.T) {
+	t.Parallel()
+	for _, file := range files(t, `\.(md|go)$`) {
+		if contributorPage.MatchString(file) {
+			continue
+		}
+		for _, target := range linkedPaths(file, read(t, file)) {
+			if privateDir.MatchString(target) {
+				t.Errorf("%s links to %s, want a target outside the tests and internal directories", file, target)
+			}
+		}
+	}
+}
+
+// linkedPaths returns the repository paths that a page or a Go file links to.
+func linkedPaths(file, text string) (paths []string) {
+	for _, m := range sourceURL.FindAllStringSubmatch(text, -1) {
+		paths = append(paths, m[1])
+	}
+	if path.Ext(file) != ".md" {
+		return paths
+	}
+	_, prose := split(file, text)
+	for _, m := range link.FindAllStringSubmatch(prose, -1) {
+		if target, _, _ := strings.Cut(m[1], "#"); !strings.HasPrefix(target, "https://") {
+			paths = append(paths, path.Join(path.Dir(file), target))
+		}
+	}
+	return paths
+}
+
 // Comments, messages, scripts and manifests name pages by their path in the repository, and may
 // quote a heading before it.
 func TestPagesThatTheCodeNamesExist(t *testing.T) {
@@ -111,7 +149,7 @@ func TestBrokenLinksAreFound(t *testing.T) {
 		"two.md": false, "#twice-2": false, "#comment": false, "../two.md#twice": false, "../../two.md": false,
 	} {
 		if err := resolve(tree, "a/one.md", target); (err == nil) != want {
-			t.Errorf("%s: got %v", target, err)
+			t.Errorf("resolve(%q) = %v, want success: %v", target, err, want)
 		}
 	}
 }

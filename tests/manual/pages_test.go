@@ -89,6 +89,6 @@ func TestSplit(t *testing.T) {
 	blocks, prose := split("p.md", "a\n```go\nx\n```\n1. b\n   ```sh\n   # y\n   ```\n")
 	if len(blocks) != 2 || blocks[0] != (block{"p.md", 3, "go", "x\n"}) ||
 		blocks[1] != (block{"p.md", 7, "sh", "# y\n"}) || prose != "a\n1. b\n" {
-		t.Errorf("got %+v and %q", blocks, prose)
+		t.Errorf("split() = %+v, %q; want a go block at line 3, an sh block at line 7, and two lines of prose", blocks, prose)
 	}
 }

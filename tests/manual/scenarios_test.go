@@ -16,6 +16,9 @@ import (
 var withoutScenario = map[string]string{
 	"docs/testing.md":        "it shows tests, which distlocktest runs",
 	"examples/demo/locks.go": "it is a show with faults of its own, and no code to copy",
+
+	"examples/recipes/internal/recipetest/paused.go":     "it is a test helper",
+	"examples/recipes/internal/recipetest/recipetest.go": "it is a test helper",
 }
 
 // lockCall matches the functions and methods that make a piece of code a recipe.

@@ -5,23 +5,10 @@ import (
 	"testing"
 	"time"
 
-	"k8s.io/client-go/tools/leaderelection"
 	"k8s.io/klog/v2"
 
 	"github.com/godistlock/distlock/internal/harness/scenario"
 )
-
-func TestScenariosOfElectionLock(t *testing.T) {
-	scenario.Run(t, func(_ *testing.T, s *scenario.Scenario) {
-		s.Singleton(func(ctx context.Context, p *scenario.Pod, job scenario.Func) error {
-			lock := &electionLock{cluster: p.Cluster, key: "controller", identity: p.Name, cooldown: recommended}
-			election := newElection(lock, job)
-			election.ReleaseOnCancel = true
-			restartUntilDone(ctx, func(ctx context.Context) { leaderelection.RunOrDie(ctx, election) })
-			return nil
-		})
-	})
-}
 
 func TestScenariosOfLeadWithBoth(t *testing.T) {
 	scenario.Run(t, func(_ *testing.T, s *scenario.Scenario) {

@@ -1,0 +1,3 @@
+package clientgo
+
+import _ "github.com/godistlock/distlock/internal/harness/fatalpanics"

@@ -1,0 +1,34 @@
+// Package gocron runs a gocron scheduler in every process, while each tick runs in only one.
+//
+// With gocronlock.NewLocker, a job starts only if it isn't already running and no other process has
+// started it within a minimum gap. See NewLocker for how to choose the gap. To run all jobs in the
+// same process, use gocronlock.NewElector instead; a failover can then skip or repeat a tick.
+//
+// # Long jobs
+//
+// gocron doesn't cancel a job whose process loses its lock. The gap is a Detached lock, so it
+// outlasts a pause or a partition, but a job that is still running at its next tick can then
+// overlap with that run. If a job can take that long, use Cluster.RunCron, which cancels it, or
+// have the job acquire a Detached lock of its own.
+package gocron
+
+import (
+	"time"
+
+	"github.com/go-co-op/gocron/v2"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/contrib/gocronlock"
+)
+
+// NewScheduler returns a scheduler that calls report every hour. Call its Shutdown method before
+// Cluster.Leave.
+func NewScheduler(cluster *distlock.Cluster, report func()) (gocron.Scheduler, error) {
+	locker := gocronlock.NewLocker(cluster, 48*time.Minute)
+	scheduler, err := gocron.NewScheduler(gocron.WithDistributedLocker(locker))
+	if err != nil {
+		return nil, err
+	}
+	_, err = scheduler.NewJob(gocron.CronJob("0 * * * *", false), gocron.NewTask(report), gocron.WithName("report"))
+	return scheduler, err
+}

@@ -1,0 +1,44 @@
+// Package migrations runs schema migrations in one process at a time. The first process applies
+// them; the others wait for it and then find nothing left to do.
+//
+// Migrate after distlock.Join. Joining can involve waiting for a takeover, so if your service must
+// answer health checks in the meantime, use distlock.Start and serve them while you migrate.
+//
+// Fencing tokens can't protect a schema, so keep your migration tool's own lock if it has one.
+package migrations
+
+import (
+	"context"
+	"time"
+
+	"github.com/godistlock/distlock"
+)
+
+const (
+	key = "migrations"
+
+	// limit overrides any short Wait or TTL in Config.Defaults. It must exceed your longest migration.
+	limit = 24 * time.Hour
+)
+
+// Run calls up while holding the migration lock, and cancels up's context if the lock is lost. Use
+// it only if that really stops the migration. Otherwise, use [RunDetached].
+func Run(ctx context.Context, cluster *distlock.Cluster, up func(context.Context) error) error {
+	return cluster.Do(ctx, key, func(ctx context.Context, _ distlock.Fence) error {
+		return up(ctx)
+	}, distlock.Wait(limit), distlock.TTL(limit))
+}
+
+// RunDetached is [Run] for migrations that can't be cancelled, either because the tool takes no
+// context or because the database keeps executing a statement after its client disconnects.
+//
+// The key stays locked until up returns or expiry elapses, even if this process is paused or
+// partitioned. A crash blocks the other processes until the lock expires.
+//
+// Choose expiry so that your longest migration fits into four fifths of it. If up takes longer, or
+// the process loses its session, the error matches distlock.ErrNotHeld even if up succeeded.
+func RunDetached(ctx context.Context, cluster *distlock.Cluster, expiry time.Duration, up func() error) error {
+	return cluster.Do(ctx, key, func(context.Context, distlock.Fence) error {
+		return up()
+	}, distlock.Wait(limit), distlock.Detached(expiry))
+}

@@ -1,0 +1,25 @@
+package migrations
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock/internal/harness/scenario"
+)
+
+func TestScenariosOfRun(t *testing.T) {
+	scenario.Run(t, func(_ *testing.T, s *scenario.Scenario) {
+		s.Key = "migrations"
+		s.Once(0, func(ctx context.Context, p *scenario.Pod, up scenario.Func) error { return Run(ctx, p.Cluster, up) })
+	})
+}
+
+func TestScenariosOfRunDetached(t *testing.T) {
+	scenario.Run(t, func(_ *testing.T, s *scenario.Scenario) {
+		s.Key = key
+		s.Once(time.Minute, func(ctx context.Context, p *scenario.Pod, up scenario.Func) error {
+			return RunDetached(ctx, p.Cluster, time.Minute, func() error { return up(ctx) })
+		})
+	})
+}

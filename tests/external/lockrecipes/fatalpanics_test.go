@@ -1,3 +1,0 @@
-package lockrecipes
-
-import _ "github.com/godistlock/distlock/internal/harness/fatalpanics"
