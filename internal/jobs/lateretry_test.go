@@ -151,3 +151,16 @@ func TestLateRetryDoesNotRunInTheNextCluster(t *testing.T) {
 		f.wantFinding("job-failing", "its result is not known")
 	})
 }
+
+func TestLateRetryRunsAfterAnEarlierPause(t *testing.T) {
+	withFleet(t, 3, func(f *fleet) {
+		f.job = retryWhenCancelled(0)
+		stop := f.runCron(0, atThree)
+		f.must(f.Member(0).PauseJob(f.t.Context(), key))
+		f.must(f.Member(0).ResumeJob(f.t.Context(), key))
+		stop()
+		f.loseSession(func() {})
+		f.wantTicks(at(3, 0), at(3, 0))
+		f.wantNoFinding("job-failing")
+	})
+}

@@ -290,3 +290,14 @@ func TestJobThatIsPausedAndThenRemovedRaisesNoFinding(t *testing.T) {
 		f.wantNoFinding("job-missed")
 	})
 }
+
+func TestTickRunsAfterTwoTakeoversWithoutItsProcess(t *testing.T) {
+	withWitness(t, 1, func(f *fleet) {
+		f.runCron(0, atThree)
+		f.crash(time.Minute)
+		f.crash(time.Minute)
+		f.Skip(3 * time.Hour)
+		f.runCron(0, atThree)
+		f.wantTicks(at(3, 0))
+	})
+}
