@@ -24,13 +24,12 @@ import (
 // rounds is how many characters of the token the smallest group shares. Each has 32 values.
 const rounds = 2
 
-// A job that returns early restarts after firstPause. The pause doubles, up to maxPause, if the
-// last early return in this process was less than pauseMemory ago. distlock.Cluster.RunSingleton
-// promises these values.
+// A job that returns early restarts after firstPause. The backoff doubles, up to maxPause, with
+// each further early return in the same process, until a healthy run in any process resets it.
+// distlock.Cluster.RunSingleton promises these values.
 const (
-	firstPause  = time.Second
-	maxPause    = time.Minute
-	pauseMemory = 10 * time.Minute
+	firstPause = time.Second
+	maxPause   = time.Minute
 
 	// steadyAfter is how long a job must run until earlier deaths, and earlier failures of a
 	// singleton or shard, count no more.
@@ -39,13 +38,16 @@ const (
 
 var errReturned = errors.New("the job returned before it was cancelled")
 
+// backoff returns firstPause, doubled so many times, up to maxPause.
+func backoff(doublings int) time.Duration { return min(firstPause<<min(doublings, 16), maxPause) }
+
 // deathPause returns the pause after so many consecutive deaths of a job's processes. It grows
 // faster than that after an early return, because each death may cost the cluster a voter.
 func deathPause(deaths int) time.Duration {
 	if deaths < 1 {
 		return 0
 	}
-	return min(firstPause<<(2*min(deaths-1, 8)), maxPause)
+	return backoff(2 * (deaths - 1))
 }
 
 // singleton is one call of Singleton.
@@ -150,18 +152,14 @@ func (r record) before(self string) string {
 
 // restarting returns the runFunc of a job that should run until it is cancelled.
 func (u *unit) restarting(job func(context.Context) error) runFunc {
-	var pause time.Duration
-	var failed time.Time
+	earlyReturns := 0 // in this process
 	return func(ctx context.Context, l Lock) (time.Duration, error) {
 		o, err := u.runUnpaused(ctx, l, job)
 		if err != nil || o.cause != nil || !o.called {
 			return 0, err
 		}
-		pause = min(2*pause, maxPause)
-		if time.Since(failed) >= pauseMemory {
-			pause = firstPause
-		}
-		failed = time.Now()
+		earlyReturns = min(earlyReturns+1, u.Failures) // a healthy run has reset Failures
+		pause := backoff(earlyReturns - 1)
 		u.Logger.Warn("job returned early, restarting: repair the cause in the error; if that is nil, make the job wait for its context",
 			"key", u.lockKey, "error", o.err, "pause", pause)
 		return pause, nil

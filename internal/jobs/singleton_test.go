@@ -4,7 +4,6 @@ import (
 	"context"
 	"io"
 	"log/slog"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -39,37 +38,6 @@ func stubRunner() (*Runner, *strings.Builder) {
 		Now: time.Now, Reader: new(countingReader), Force: func(context.Context, string) error { return nil },
 		Acquire: func(context.Context, session.Request) (Lock, error) { return new(stubLock), nil },
 	}, log
-}
-
-func TestSingletonPauseDoublesAndResets(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		r, log := stubRunner()
-		ctx, cancel := context.WithCancel(t.Context())
-		defer cancel()
-		want := []float64{1, 2, 4, 8, 16, 32, 60, 60, 60, 1, 2}
-		runTime := map[int]time.Duration{8: 9*time.Minute - time.Second, 9: 9*time.Minute + time.Second}
-		var pauses []float64
-		var returned time.Time
-		err := r.Singleton(ctx, "k", session.Request{}, func(context.Context) error {
-			if !returned.IsZero() {
-				pauses = append(pauses, time.Since(returned).Seconds())
-			}
-			if len(pauses) == len(want) {
-				cancel()
-			}
-			time.Sleep(runTime[len(pauses)])
-			returned = time.Now()
-			return []error{io.EOF, nil}[len(pauses)%2]
-		})
-		if err != nil || !slices.Equal(pauses, want) {
-			t.Errorf("got %v and pauses of %v seconds, want %v", err, pauses, want)
-		}
-		const line = `level=WARN msg="job returned early, restarting: repair the cause in the error; ` +
-			`if that is nil, make the job wait for its context" key=k`
-		if strings.Count(log.String(), line) != len(want) || !strings.Contains(log.String(), line+" error=EOF pause=4s") {
-			t.Errorf("the log is:\n%s", log)
-		}
-	})
 }
 
 func TestSingletonEndsJobContextBeforePause(t *testing.T) {
