@@ -246,7 +246,7 @@ func (c *cron) runDue(ctx context.Context, l Lock) error {
 	defer endWarning()
 	// A job that hangs cannot be stopped, but without its lock it must not hold up the later ticks.
 	abandoned := false
-	abandon := func() {
+	abandon := func(context.Context) {
 		abandoned = true
 		endWarning()
 		c.finish(errors.New(lostText))

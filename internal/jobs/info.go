@@ -24,7 +24,7 @@ type Info struct {
 	Kind       Kind
 	Shards     int       // 0 for other kinds
 	Running    []string  // the processes that run the job now, sorted, each once
-	Runs       int       // the runs in progress: at most 1, or Shards
+	Runs       int       // the runs in progress, except hung ones: at most 1, or Shards
 	Since      time.Time // start of the oldest run in progress
 	HasProcess bool      // some process runs the job or waits to run it
 	Paused     bool
@@ -86,14 +86,14 @@ func (r record) info(key string, now time.Time) Info {
 		case e.Kind != info.Kind || e.Shards != info.Shards: // an earlier version of the program
 		case strings.HasPrefix(e.part, statePart) && !seen[unit]:
 			seen[unit] = true
-			info.add(e, now, liveOwners[e.Owner])
+			info.add(e, now, liveOwners[e.Owner], r.hangOf(e, info.lockKey(unit), now))
 		}
 	}
 	slices.Sort(info.Running)
 	info.Running = slices.Compact(info.Running)
 	if info.Kind != Cron {
 		old := func(e entry) bool { return now.Sub(e.written()) > blockedAfter }
-		shouldStart := info.Runs == 0 && !info.Paused
+		shouldStart := len(info.Running) == 0 && !info.Paused
 		unchangedForLong := old(r.latest(statePart)) && old(r.latest(resumedPart))
 		waitsForLong := func(e entry) bool { return !e.grant.Detached && old(e) }
 		info.Blocked = shouldStart && unchangedForLong && slices.ContainsFunc(r, waitsForLong)
@@ -115,8 +115,16 @@ func (r record) info(key string, now time.Time) Info {
 	return info
 }
 
-// add includes the state of one unit.
-func (info *Info) add(e entry, now time.Time, alive bool) {
+// lockKey returns the key under which a unit of the job runs.
+func (info *Info) lockKey(unit string) string {
+	if info.Kind == Shards {
+		return info.Key + "/" + unit
+	}
+	return info.Key
+}
+
+// add includes the state of one unit. hung is nil unless its run should have returned.
+func (info *Info) add(e entry, now time.Time, alive bool, hung *hang) {
 	s := e.state
 	hasFailedOver := false
 	switch run := s.Current; {
@@ -125,10 +133,15 @@ func (info *Info) add(e entry, now time.Time, alive bool) {
 		s, _ = e.stateForNextHolder(now, alive)
 	default:
 		info.Running = append(info.Running, run.Process)
-		info.Runs++
 		if info.Since.IsZero() || run.Started.Before(info.Since) {
 			info.Since = run.Started
 		}
+		if hung != nil {
+			s.end(e.Kind, hung.since, hung.text)
+			s.Last.Err = hung.text // end truncates it, and operators need the whole key
+			break
+		}
+		info.Runs++
 		if e.Kind != Cron && now.Sub(run.Started) >= steadyAfter {
 			s.Failures = 0
 		}

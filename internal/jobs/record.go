@@ -105,6 +105,8 @@ type state struct {
 	Deaths    int       `json:"deaths,omitempty"`    // consecutive short runs whose process died
 	NotBefore time.Time `json:"not_before,omitzero"` // the end of the pause after a death
 
+	CancelledBy string `json:"cancelled_by,omitempty"` // set with Stopping; see canceller
+
 	cancelledByCaller bool // the caller has cancelled the job; not stored
 
 	// Only for cron jobs.
@@ -281,6 +283,7 @@ func (s *state) end(kind Kind, now time.Time, failure string) {
 	s.Last = s.Current
 	s.Current = Run{}
 	s.Stopping = false
+	s.CancelledBy = ""
 	s.Panicked = time.Time{}
 	s.Last.Ended = now
 	s.Last.Err = failure

@@ -32,6 +32,7 @@ func TestLargestEntryFitsALockAndKeepsItsKey(t *testing.T) {
 	s.end(Cron, now, strings.Repeat("\x00", 1<<20))
 	s.Current = run
 	s.Panicked = now
+	s.Stopping, s.CancelledBy = true, "a rejected fencing token"
 	for _, key := range []string{"a/b%", "\xff", strings.Repeat("\xfe", wire.MaxKey)} {
 		st := new(Runner).store(key, Cron, 0)
 		request, err := st.describe(entry{state: s}, session.Request{})

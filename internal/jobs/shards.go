@@ -360,7 +360,7 @@ func (b *balancer) start(ctx context.Context, shard int) *worker {
 		run := u.restarting(func(ctx context.Context) (err error) {
 			own(func() { err = b.job(ctx, shard) })
 			return err
-		})
+		}, nil) // the balancer replaces a worker that outlives its lock
 		err := b.runLocked(ctx, key, b.request, func(ctx context.Context, l Lock) (time.Duration, error) {
 			w.lock.Store(&l)
 			w.inRun.Store(true)

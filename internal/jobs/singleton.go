@@ -66,7 +66,7 @@ func (r *Runner) Singleton(ctx context.Context, key string, request session.Requ
 	}
 	s := &singleton{listener: listener{store: st}, request: request, rank: r.rank()}
 	defer s.endCall()
-	run := s.unit(key, 0, &s.listener).restarting(job)
+	run := s.unit(key, 0, &s.listener).restarting(job, s.reportLostLock)
 	return r.untilLeaving(ctx, func(ctx context.Context) error {
 		defer s.registration.end(ctx)
 		defer s.close(ctx)
@@ -151,10 +151,10 @@ func (r record) before(self string) string {
 }
 
 // restarting returns the runFunc of a job that should run until it is cancelled.
-func (u *unit) restarting(job func(context.Context) error) runFunc {
+func (u *unit) restarting(job func(context.Context) error, abandon abandonFunc) runFunc {
 	earlyReturns := 0 // in this process
 	return func(ctx context.Context, l Lock) (time.Duration, error) {
-		o, err := u.runUnpaused(ctx, l, job)
+		o, err := u.runUnpaused(ctx, l, job, abandon)
 		if err != nil || o.cause != nil || !o.called {
 			return 0, err
 		}
@@ -168,7 +168,7 @@ func (u *unit) restarting(job func(context.Context) error) runFunc {
 
 // runUnpaused runs job until it ends for another reason than a pause. The key stays locked during a
 // pause, so the job resumes in the same process.
-func (u *unit) runUnpaused(ctx context.Context, l Lock, job func(context.Context) error) (o outcome, err error) {
+func (u *unit) runUnpaused(ctx context.Context, l Lock, job func(context.Context) error, abandon abandonFunc) (o outcome, err error) {
 	for first := true; ; first = false {
 		rec, err := u.readEntries(ctx)
 		if err != nil {
@@ -188,7 +188,7 @@ func (u *unit) runUnpaused(ctx context.Context, l Lock, job func(context.Context
 		if err := u.awaitRecovery(ctx); err != nil {
 			return o, err
 		}
-		o, err = u.run(ctx, l, time.Time{}, job, nil)
+		o, err = u.run(ctx, l, time.Time{}, job, abandon)
 		switch {
 		case !o.called:
 		case o.cause == nil:

@@ -139,12 +139,15 @@ func (o outcome) failure() error {
 	return o.err
 }
 
+// abandonFunc runs beside a job that has lost its lock. Nothing else uses the unit meanwhile. Its
+// context is cancelled when the job returns, and the run then waits for it.
+type abandonFunc func(context.Context)
+
 // run records the start of a run, and calls job unless it is cancelled by then. The caller ends the
 // run and saves the state.
 //
-// If job runs on after l is lost, run calls abandon, unless that is nil. abandon runs beside job,
-// but nothing else uses u meanwhile, and run waits for it.
-func (u *unit) run(parent context.Context, l Lock, tick time.Time, job func(context.Context) error, abandon func()) (o outcome, err error) {
+// If job runs on after l is lost, run calls abandon, unless that is nil.
+func (u *unit) run(parent context.Context, l Lock, tick time.Time, job func(context.Context) error, abandon abandonFunc) (o outcome, err error) {
 	ctx, cancel := context.WithCancelCause(parent)
 	defer cancel(nil)
 	u.Current = Run{Process: u.Name, Tick: tick, Started: u.wall()}
@@ -161,15 +164,15 @@ func (u *unit) run(parent context.Context, l Lock, tick time.Time, job func(cont
 
 	var maintainer base.WaitGroup
 	running, end := context.WithCancel(l.Context(context.WithoutCancel(ctx)))
-	returned := make(chan struct{})
+	inJob, returned := context.WithCancel(context.Background())
 	u.Spawner.GoIn(&maintainer, func() {
 		u.maintainRecord(ctx, running, cancel)
-		if abandon != nil && outlivesLock(l, returned) {
-			abandon()
+		if abandon != nil && outlivesLock(l, inJob.Done()) {
+			abandon(inJob)
 		}
 	})
 	defer func() {
-		close(returned)
+		returned()
 		end()
 		maintainer.Wait()
 		if !o.called { // job panicked or called runtime.Goexit
@@ -238,6 +241,7 @@ func (u *unit) maintainRecord(ctx, running context.Context, cancel context.Cance
 	sleep(running, stoppingDelay)
 	if running.Err() == nil {
 		u.Stopping = true
+		u.CancelledBy = canceller(context.Cause(ctx))
 		_ = u.save(running)
 	}
 }

@@ -93,9 +93,12 @@ func (j Job) Result() string {
 	return "recovered"
 }
 
+// hasOpenRun reports whether a run of j has not returned. Runs leaves out a run that hangs.
+func (j Job) hasOpenRun() bool { return j.Runs > 0 || len(j.Running) > 0 }
+
 // hasRunSince reports whether a run of j is in progress, or has started after t.
 func (j Job) hasRunSince(t time.Time) bool {
-	return j.Runs > 0 || j.Last.Process != "" && j.Last.Started.After(t)
+	return j.hasOpenRun() || j.Last.Process != "" && j.Last.Started.After(t)
 }
 
 // JobRun is a run that has ended. Process is empty if the run may never have started, or if a
@@ -211,7 +214,7 @@ func (v *Facts) failingJob(j Job) Finding {
 		help += " " + startOrPause
 	case !j.Retry.IsZero():
 		help += " The tick runs again in " + Age(j.Retry.Sub(v.At)) + "."
-	case j.Kind == "cron" && j.Runs == 0 && !j.Triggered:
+	case j.Kind == "cron" && !j.hasOpenRun() && !j.Triggered:
 		help += " To run it before its next tick, trigger it."
 	}
 	return Finding{Help: help, Text: fmt.Sprintf("failed%s%s %s ago: %s", times, place, Age(v.At.Sub(j.Last.Ended)), j.Last.Error)}
@@ -246,7 +249,7 @@ func (v *Facts) missedTick(j Job) Finding {
 	switch {
 	case j.Unattended:
 		f.Help = startOrPause
-	case j.Missed.Equal(j.Next) && j.Runs > 0:
+	case j.Missed.Equal(j.Next) && j.hasOpenRun():
 		f.Help = "A run on " + advice.Names(j.Running) + " has lasted " + Age(v.At.Sub(j.Since)) + ". If it hangs, restart that process."
 	case j.Missed.Equal(j.Next):
 		f.Help = "Check the logs and the clocks of the processes, and whether a lock holds the job's key."
