@@ -20,7 +20,7 @@ import (
 // The values of Run.Err in a restored state.
 const (
 	unfinishedText = "the previous cluster has ended during the run, so its result is not known"
-	noDetailsText  = "the run has failed in the previous cluster, and the witness had no room for its error"
+	noDetailsText  = "a run did not succeed before the cluster restarted; see the logs for details"
 )
 
 // Restore writes the result of Save into the records of a new cluster. It returns the keys of the
@@ -105,8 +105,11 @@ func (j *savedJob) state() state {
 		From: j.From, Inherited: j.Inherited, Planned: j.Next, Next: j.Next, Retry: j.Retry,
 		Failures: j.Failures, Missed: j.Missed, Last: j.Last,
 	}
-	if s.Failures > 0 && s.Last.Err == "" {
-		s.Last = Run{Started: j.written(), Ended: j.written(), Err: noDetailsText}
+	if s.Failures > 0 && s.Last.Ended.IsZero() {
+		s.Last = Run{Started: j.written(), Ended: j.written()}
+	}
+	if !s.Last.Ended.IsZero() {
+		s.Last.Err = cmp.Or(s.Last.Err, noDetailsText)
 	}
 	return s
 }

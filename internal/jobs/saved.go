@@ -1,15 +1,12 @@
 package jobs
 
 import (
-	"cmp"
-	"encoding/json"
 	"fmt"
 	"log/slog"
 	"maps"
 	"math"
 	"net/url"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/godistlock/distlock/raftfsm"
@@ -20,16 +17,7 @@ import (
 // attention. It does so at a clean end (Save), and with each beat (tracker.go). The next cluster
 // restores the state (restore.go).
 
-const (
-	// MaxSaved is the most bytes that Save returns, which is half of a witness's record. If the jobs
-	// need more, the texts of their errors are left out first, and pauses last (see pack).
-	MaxSaved = 8 << 10
-	// nearlyFull is the room below which the first job that does not fit ends the search for
-	// smaller ones. Otherwise each beat could encode thousands of jobs for the last few bytes.
-	nearlyFull = 256
-
-	maxLogged = 20 // keys in one list of a warning
-)
+const maxLogged = 20 // keys in one list of a warning
 
 // savedJob is what outlasts the cluster of one job. Later releases read it, so a field keeps its
 // meaning. Earlier ones ignore the fields from Inherited on.
@@ -50,8 +38,8 @@ type savedJob struct {
 	Failures  int       `json:"failures,omitempty"`
 	Missed    time.Time `json:"missed,omitzero"`
 	Running   time.Time `json:"running,omitzero"` // the tick of a run that has no end
-	// Last has the details of that run, or else those of a last run with an error. It is left
-	// out if the room is needed for other jobs.
+	// Last has the details of that run, or else those of a last run with an error. Its Err is one
+	// of ownTexts or empty, unless an earlier release wrote it.
 	Last Run `json:"last,omitzero"`
 }
 
@@ -119,47 +107,6 @@ func AtRisk(v *raftfsm.View, now time.Time) Loss { return lossOf(worthSaving(v, 
 func Save(v *raftfsm.View, now time.Time) (data []byte, lost Loss) {
 	data, omitted := pack(worthSaving(v, now))
 	return data, lossOf(omitted...)
-}
-
-// pack encodes as many of the jobs as fit, the most important first. It reorders all.
-func pack(all []*savedJob) (data []byte, omitted []*savedJob) {
-	slices.SortFunc(all, func(a, b *savedJob) int {
-		if order := cmp.Compare(b.importance(), a.importance()); order != 0 {
-			return order
-		}
-		return strings.Compare(a.Key, b.Key)
-	})
-	data, omitted = fill(all, func(j savedJob) savedJob { return j })
-	if len(omitted) == 0 {
-		return data, nil
-	}
-	// One outage can make all jobs fail, and their errors must not displace them just then.
-	return fill(all, func(j savedJob) savedJob {
-		j.Last = Run{}
-		return j
-	})
-}
-
-// fill encodes the form of each job that fits, in the order of all.
-func fill(all []*savedJob, form func(savedJob) savedJob) (data []byte, omitted []*savedJob) {
-	for i, j := range all {
-		room := MaxSaved - len(data) - len("[]")
-		item, err := json.Marshal(form(*j))
-		if err == nil && len(item) <= room {
-			data = append(append(data, ','), item...)
-			continue
-		}
-		if room < nearlyFull {
-			omitted = append(omitted, all[i:]...)
-			break
-		}
-		omitted = append(omitted, j)
-	}
-	if data == nil {
-		return nil, omitted
-	}
-	data[0] = '['
-	return append(data, ']'), omitted
 }
 
 // worthSaving returns the jobs of v that have a state to save, in the order of their keys.
@@ -247,5 +194,14 @@ func (j *savedJob) setResults(s state) {
 		j.Last = s.Current
 	case s.Last.Err != "" && j.needsAttention():
 		j.Last = s.Last
+		if !slices.Contains(ownTexts, j.Last.Err) {
+			j.Last.Err = ""
+		}
 	}
+}
+
+// ownTexts are the only errors that may go into the witness. An application's error can contain
+// secrets, and the witness stores plain text outside the cluster.
+var ownTexts = []string{
+	diedText, lostText, panickedText, unfinishedText, unrecordedText, unknownTickText, unknownRetryText, unknownTriggerText,
 }

@@ -37,21 +37,47 @@ func TestPackPrefersPausesAndThenRareTicks(t *testing.T) {
 	}
 }
 
-func TestErrorsMakeRoomForJobs(t *testing.T) {
-	for jobs, wantError := range map[int]bool{5: true, 60: false} {
-		var all []*savedJob
-		for i := range jobs {
-			failed := Run{Process: "shop-1", Err: strings.Repeat("e", maxError)}
-			all = append(all, &savedJob{Key: fmt.Sprint("cron-", i), Kind: Cron, From: midnight, Next: midnight, Failures: 1, Last: failed})
+func TestPackKeepsEachFailureAndAsManyRetriesAsFit(t *testing.T) {
+	unpack := func(all []*savedJob) (kept []savedJob, room int) {
+		data, _ := pack(all)
+		if err := json.Unmarshal(data, &kept); err != nil || len(data) > MaxSaved {
+			t.Fatalf("got %d bytes and %v, want valid JSON of at most %d", len(data), err, MaxSaved)
 		}
-		data, omitted := pack(all)
-		var kept []savedJob
-		if err := json.Unmarshal(data, &kept); err != nil || len(omitted) > 0 {
-			t.Fatalf("%d of %d jobs are omitted: %v", len(omitted), jobs, err)
+		return kept, MaxSaved - len(data)
+	}
+	const retryBytes = len(`,"retry":{"tick":"2026-12-17T03:00:00Z","at":"2026-12-18T01:00:00Z"}`)
+	for _, ticks := range []time.Time{midnight, {}} {
+		for _, count := range []int{1, 50, 70, 500} {
+			var all []*savedJob
+			for i := range count {
+				all = append(all, &savedJob{Key: fmt.Sprint(i), Kind: Cron, From: ticks, Next: ticks})
+			}
+			healthy, _ := unpack(all)
+			for _, j := range all {
+				j.Failures, j.Retry = 1000, retry{Tick: midnight, At: midnight}
+				j.Last = Run{Process: "shop-1", Started: midnight, Ended: midnight}
+			}
+			failing, room := unpack(all)
+			if len(failing) != len(healthy) {
+				t.Errorf("got %d of %d failing jobs, want the %d that fit while healthy", len(failing), count, len(healthy))
+			}
+			for _, j := range failing {
+				if s := j.state(); s.Failures == 0 || s.Last.Err == "" {
+					t.Fatalf("one of %d jobs is restored as %+v, want a failure", count, s)
+				}
+				if j.Retry.At.IsZero() && room >= retryBytes {
+					t.Fatalf("one of %d jobs lost its retry with %d bytes left, want fewer than %d", count, room, retryBytes)
+				}
+			}
 		}
-		restored := kept[0].entries()[unitPart(0)]
-		if restored.Failures != 1 || restored.Last.Err == "" || (restored.Last.Err != noDetailsText) != wantError {
-			t.Errorf("one of %d jobs is restored as %+v", jobs, restored.state)
+	}
+}
+
+func TestDetailThatDoesNotFitShowsAsAFailure(t *testing.T) {
+	for _, j := range []savedJob{{Trigger: true}, {Retry: retry{At: midnight}}, {Missed: midnight}, {Running: midnight}} {
+		j.Kind = Cron
+		if got := string(j.encode(withFailure)); !strings.HasSuffix(got, `"written":0,"failures":1}`) {
+			t.Errorf("%+v is saved as %s, want only a failure", j, got)
 		}
 	}
 }

@@ -225,7 +225,7 @@ func TestRestartDoesNotTurnAJobGreen(t *testing.T) {
 				restart(f, time.Minute)
 				f.runCron(0, atThree)
 				f.wantTicks(at(27, 0))
-				f.wantLast(at(27, 0), "EOF")
+				f.wantLast(at(27, 0), "did not succeed")
 				f.wantJobMetric("failures", 1)
 				f.wantJobMetric("tick_missed", 1)
 			})
@@ -243,7 +243,7 @@ func TestFailureOfAPausedJobOutlastsARestart(t *testing.T) {
 		f.runCron(0, atThree)
 		f.wantNoFinding("job-failing")
 		f.must(f.Member(0).ResumeJob(f.t.Context(), key))
-		f.wantFinding("job-failing", "EOF")
+		f.wantFinding("job-failing", "see the logs for details Check the log of m0")
 		f.wantRuns(1)
 	})
 }
@@ -256,7 +256,7 @@ func TestFailureOfAManualJobOutlastsARestart(t *testing.T) {
 		time.Sleep(moment)
 		f.restartCleanly(0)
 		f.runCron(0, distlock.Manual())
-		f.wantFinding("job-failing", "EOF")
+		f.wantFinding("job-failing", "see the logs for details Check the log of m0")
 	})
 }
 
