@@ -35,9 +35,12 @@ const (
 	withLastRun
 )
 
-// encode returns j as JSON. If level leaves out a retry, a trigger, a miss or an open run, the job
-// shows a failure instead.
+// encode returns j as JSON, or nil if it has nothing to save at level. If level leaves out a retry,
+// a trigger, a miss or an open run, the job shows a failure instead.
 func (j *savedJob) encode(level detail) []byte {
+	if j.hasOnlyDeaths() && level < withResults {
+		return nil
+	}
 	form := savedJob{
 		Key: j.Key, Kind: j.Kind, Shards: j.Shards, Written: j.Written, Paused: j.Paused,
 		From: j.From, Next: j.Next, Inherited: j.Inherited,
@@ -51,6 +54,7 @@ func (j *savedJob) encode(level detail) []byte {
 	}
 	if level >= withResults {
 		form.Failures, form.Missed, form.Running = j.Failures, j.Missed, j.Running
+		form.Deaths = j.Deaths
 	}
 	if level >= withLastRun {
 		form.Last = j.Last
@@ -69,7 +73,13 @@ func cost(item []byte) int {
 
 // pack encodes as many of the jobs as fit, the most important first. It reorders all.
 func pack(all []*savedJob) (data []byte, omitted []*savedJob) {
-	kept, omitted := selectJobs(all)
+	slices.SortFunc(all, byImportance)
+	kept, omitted := selectJobs(slices.DeleteFunc(slices.Clone(all), (*savedJob).hasOnlyDeaths))
+	for _, j := range all {
+		if j.hasOnlyDeaths() && len(kept) < MaxSaved/minHealthy { // no more can fit
+			kept = append(kept, j)
+		}
+	}
 	items := make([][]byte, len(kept))
 	room := MaxSaved - len("[")
 	for level := withFailure; level <= withLastRun; level++ {
@@ -88,14 +98,15 @@ func pack(all []*savedJob) (data []byte, omitted []*savedJob) {
 	return slices.Concat([]byte("["), bytes.Join(items, []byte(",")), []byte("]")), omitted
 }
 
-// selectJobs returns the jobs that fit into maxHealthy, the most important first. It reorders all.
+func byImportance(a, b *savedJob) int {
+	if order := cmp.Compare(b.importance(), a.importance()); order != 0 {
+		return order
+	}
+	return strings.Compare(a.Key, b.Key)
+}
+
+// selectJobs returns the jobs that fit into maxHealthy, in the order of all.
 func selectJobs(all []*savedJob) (kept, omitted []*savedJob) {
-	slices.SortFunc(all, func(a, b *savedJob) int {
-		if order := cmp.Compare(b.importance(), a.importance()); order != 0 {
-			return order
-		}
-		return strings.Compare(a.Key, b.Key)
-	})
 	room := maxHealthy - len("[")
 	for i, j := range all {
 		switch size := max(cost(j.encode(asIfHealthy)), minHealthy); {

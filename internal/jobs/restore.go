@@ -93,6 +93,9 @@ func (j *savedJob) entries() map[string]entry {
 	if !j.Paused || j.needsAttention() {
 		entries[unitPart(0)] = entry{Written: j.written(), state: j.state()}
 	}
+	for unit, deaths := range j.Deaths {
+		entries[unitPart(unit)] = entry{Written: j.written(), state: j.stateAfterDeaths(deaths)}
+	}
 	if j.Trigger {
 		entries[triggerPart] = entry{Written: j.written()}
 	}

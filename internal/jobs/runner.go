@@ -69,6 +69,8 @@ type Runner struct {
 	Reader  Reader
 	Acquire func(context.Context, session.Request) (Lock, error)
 	Force   func(ctx context.Context, key string) error
+	// BeatWanted asks for an early heartbeat of the witness. It is nil without one.
+	BeatWanted chan struct{}
 
 	sharded   sync.Map // the keys of the running calls of Shards
 	running   sync.Map // from the Lock of each run to its context.CancelCauseFunc

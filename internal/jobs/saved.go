@@ -41,6 +41,9 @@ type savedJob struct {
 	// Last has the details of that run, or else those of a last run with an error. Its Err is one
 	// of ownTexts or empty, unless an earlier release wrote it.
 	Last Run `json:"last,omitzero"`
+
+	Deaths      map[int]int `json:"deaths,omitempty"` // by unit; see crashloop.go
+	takenOverAt time.Time   // when their backoff begins; not stored
 }
 
 func (j *savedJob) written() time.Time { return time.Unix(j.Written, 0).UTC() }
@@ -113,7 +116,8 @@ func Save(v *raftfsm.View, now time.Time) (data []byte, lost Loss) {
 func worthSaving(v *raftfsm.View, now time.Time) (all []*savedJob) {
 	records := parseRecords(recordGrants(v))
 	for _, key := range slices.Sorted(maps.Keys(records)) {
-		if j := records[key].saved(key, lastMarked(v, key, now), now); j != nil {
+		if j := records[key].saved(key, lastMarked(v, key, now), now); j != nil && !j.hasOnlyDeaths() {
+			j.Deaths = nil // a clean end shows that the job is not crashing its processes
 			all = append(all, j)
 		}
 	}
@@ -145,11 +149,15 @@ func (r record) saved(key string, marked, now time.Time) *savedJob {
 		}
 		return j
 	}
+	j.Written = s.written().Unix()
+	j.setDeaths(r, now)
 	if !isCron {
-		return nil
+		if j.Deaths == nil {
+			return nil
+		}
+		return j
 	}
 	s.missUnrecorded(marked, now)
-	j.Written = s.written().Unix()
 	j.Trigger = r.isTriggered(now)
 	j.From = latest(s.From, marked)
 	j.Inherited = s.Inherited

@@ -31,6 +31,7 @@ func (s store) takeOver(j *savedJob, now time.Time) {
 			"key", s.key)
 		return
 	}
+	s.backOffAfterTakeover(j, now)
 	isDue := func(t time.Time) bool { return !t.IsZero() && !t.After(now) }
 	if isDue(j.Retry.At) {
 		s.failSaved(j, unknownRun(j.Retry.Tick, now, unknownRetryText))

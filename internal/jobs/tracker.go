@@ -40,6 +40,9 @@ type trackedJob struct {
 	round    uint64 // the last one in which the job existed
 }
 
+// hasDeaths reports whether j has recent deaths, which expire without a write.
+func (j *trackedJob) hasDeaths() bool { return j.saved != nil && j.saved.Deaths != nil }
+
 // Update returns the summary of the jobs in v. It decodes only those that have changed since the
 // last call.
 func (t *Tracker) Update(v *raftfsm.View, now time.Time) Summary {
@@ -51,7 +54,7 @@ func (t *Tracker) Update(v *raftfsm.View, now time.Time) Summary {
 	existing, hasChanged := 0, false
 	eachRecordKeys(v, func(prefix string, keys []string) {
 		j := t.jobs[prefix]
-		if j == nil || !slices.Equal(j.keys, keys) {
+		if j == nil || !slices.Equal(j.keys, keys) || j.hasDeaths() {
 			j = x.track(prefix, keys, now)
 			t.jobs[prefix] = j
 			hasChanged = true
@@ -70,16 +73,15 @@ func (t *Tracker) Update(v *raftfsm.View, now time.Time) Summary {
 }
 
 // eachRecordKeys calls f for each record in v, with the keys of the entries that decide what is
-// saved: those of operators, and the state of the first unit. f must not keep keys.
+// saved: those of operators, and the states. f must not keep keys.
 func eachRecordKeys(v *raftfsm.View, f func(prefix string, keys []string)) {
-	firstUnit := unitPart(0)
 	var (
 		current string
 		keys    []string
 	)
 	v.EachKey(Prefix, "", func(k raftfsm.KeyCounts) bool {
 		prefix, part := splitKey(k.Key)
-		decides := strings.HasPrefix(part, controlPart) || strings.HasPrefix(part, firstUnit)
+		decides := strings.HasPrefix(part, controlPart) || strings.HasPrefix(part, statePart)
 		if !decides || k.Holders == 0 {
 			return true
 		}
@@ -105,7 +107,7 @@ func (x *excerpt) track(prefix string, keys []string, now time.Time) *trackedJob
 	}
 	x.entries.sort()
 	tracked.saved = x.entries.saved(x.key, lastMarked(x.view, x.key, now), now)
-	tracked.hasState = tracked.saved != nil || x.entries.latest(statePart).Kind == Cron
+	tracked.hasState = tracked.saved != nil && tracked.saved.Paused || x.entries.latest(statePart).Kind == Cron
 	return tracked
 }
 

@@ -114,6 +114,7 @@ func (u *unit) awaitRecovery(ctx context.Context) error {
 		if err := u.save(ctx); err != nil {
 			return err
 		}
+		base.Wake(u.BeatWanted) // see crashloop.go
 		sleep(ctx, left)
 	}
 	u.NotBefore = time.Time{}

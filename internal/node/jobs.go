@@ -15,7 +15,13 @@ import (
 )
 
 // AttachJobs gives the node the runner of its process, which needs the session.
-func (n *Node) AttachJobs(r *jobs.Runner) { n.jobs.Store(r) }
+func (n *Node) AttachJobs(r *jobs.Runner) {
+	if n.Witness.IsConfigured() {
+		r.BeatWanted = make(chan struct{}, 1)
+		n.Go(func() { n.Witness.RequestBeats(r.BeatWanted) })
+	}
+	n.jobs.Store(r)
+}
 
 // Jobs returns the runner that lists and controls jobs, or nil before AttachJobs.
 func (n *Node) Jobs() *jobs.Runner { return n.jobs.Load() }

@@ -1,11 +1,13 @@
 package witnessio
 
 import (
+	"context"
 	"time"
 
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
 	"github.com/godistlock/distlock/internal/jobs"
 	"github.com/godistlock/distlock/internal/leader"
+	"github.com/godistlock/distlock/internal/wire"
 )
 
 // Each beat carries the state of the jobs. A new leader must decode all of them for that, and so
@@ -66,6 +68,22 @@ func (r *jobReader) read(spawn func(func()) bool, update func() jobs.Summary) wi
 func (r *jobReader) keep(s jobs.Summary) {
 	r.result = nil
 	r.last = witness.Jobs{HasState: s.HasState, Data: s.Data, Omitted: s.Omitted}
+}
+
+// RequestBeats asks the leader for an early heartbeat each time wanted delivers, so that the record
+// gets the state of the jobs. It blocks until the node stops.
+func (w *Witness) RequestBeats(wanted <-chan struct{}) {
+	for {
+		select {
+		case <-wanted:
+		case <-w.ctx.Done():
+			return
+		}
+		ctx, cancel := context.WithTimeout(w.ctx, maxBeatWait)
+		// After an error, the state waits for the next regular heartbeat.
+		_, _ = w.node.AskLeader(ctx, wire.CallLease, encodeLeaseRequest(true, w.settings().Server))
+		cancel()
+	}
 }
 
 // forgetJobs frees what the leader has read in term, which has ended.
