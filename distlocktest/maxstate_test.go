@@ -98,6 +98,23 @@ func TestJobsGoOnAtMaxState(t *testing.T) {
 	})
 }
 
+func TestRefusalSaysWhetherJobsFillMaxState(t *testing.T) {
+	for count, want := range map[int]bool{1: false, 200: true} {
+		synctest.Test(t, func(t *testing.T) {
+			m := distlocktest.New(t, 1, func(_ int, cfg *distlock.Config) { cfg.MaxState = 1 << 20 }).Member(0)
+			for i := range count {
+				go m.RunCron(t.Context(), fmt.Sprint("tenant-", i), distlock.Every(time.Hour), func(context.Context, time.Time) error { return nil })
+			}
+			time.Sleep(time.Second)
+			_, err := fillState(t, m, "k", 100)
+			wantErr(t, err, distlock.ErrLimit)
+			if got := strings.Contains(fmt.Sprint(err), "RunShards"); got != want {
+				t.Errorf("with %d jobs, %q mentions RunShards: got %t, want %t", count, err, got, want)
+			}
+		})
+	}
+}
+
 // Each waiting request is sent again to the next leader, whose state has it already.
 func TestResentWaitersLeaveRoomForNewLocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -3,6 +3,7 @@ package leader
 import (
 	"fmt"
 	"math"
+	"strings"
 	"sync"
 	"time"
 
@@ -23,6 +24,11 @@ import (
 const (
 	reservePercent = 10 // of a limit
 	warningPercent = 80 // of a limit; the dashboard and the alert warn at the same share
+
+	// notableJobPercent is the share of the locks' memory from which a refusal blames the jobs.
+	notableJobPercent = 25
+	// jobShareFor is how long that share is cached, because computing it visits every request.
+	jobShareFor = 10 * time.Second
 )
 
 // MemoryLimit is the Config.MaxState of a voter or standby, in bytes.
@@ -145,12 +151,42 @@ func (t *Term) refuseForMemory(o *wire.Op, room memoryRoom) wire.Outcome {
 	if o.Detaches() {
 		problem = "a Detached lock may not use the last tenth of"
 	}
+	remedy := "hold fewer at a time"
+	if percent := t.jobShare.get(t.View); percent >= notableJobPercent {
+		remedy = fmt.Sprintf("jobs account for %d%% of the usage, which grows with every process that registers them: "+
+			"replace per-tenant jobs with RunShards", percent)
+	}
 	text := fmt.Sprintf("%s the %d MiB that locks may take in %q (Config.MaxState); "+
-		"hold fewer at a time, or raise MaxState, which by default follows the free memory", problem, mebibytes(room.Limit), room.Member)
+		"%s, or raise MaxState, which by default follows the free memory", problem, mebibytes(room.Limit), room.Member, remedy)
 	if t.memoryWarnings.Due(time.Now(), problem) {
 		t.logger.Warn("new locks are refused for lack of memory", "member", room.Member, "reason", text)
 	}
 	return refusal(o.Seq, text)
+}
+
+// jobShare caches the percentage of the locks' memory that the records of jobs take.
+type jobShare struct {
+	mu      sync.Mutex // guards the fields below
+	percent int64
+	readAt  time.Time
+}
+
+func (s *jobShare) get(view func() *raftfsm.View) int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if time.Since(s.readAt) < jobShareFor {
+		return s.percent
+	}
+	var ofJobs, total int64
+	view().EachRequestSize(func(key string, bytes int64) bool {
+		total += bytes
+		if strings.HasPrefix(key, wire.RecordPrefix) {
+			ofJobs += bytes
+		}
+		return true
+	})
+	s.percent, s.readAt = 100*ofJobs/max(total, 1), time.Now()
+	return s.percent
 }
 
 // mebibytes converts bytes to the nearest number of MiB.

@@ -60,6 +60,7 @@ type Term struct {
 	MemoryLimits   func() []MemoryLimit
 	IsOfJob        func(*raftfsm.View, *wire.Op) bool
 	limitCache     limitCache
+	jobShare       jobShare
 	memoryWarnings base.KeyedRepeats // see memory.go
 
 	Began    time.Time
