@@ -16,7 +16,7 @@ import (
 
 func TestJobsThatFailTogetherKeepTheirFailures(t *testing.T) {
 	for _, restart := range []func(*fleet, time.Duration){(*fleet).crash, (*fleet).restartCleanly} {
-		for count, wantRetries := range map[int]int32{50: 50, 70: 15} {
+		for count, wantRetries := range map[int]int32{50: 50, 65: 30} {
 			withWitness(t, 1, func(f *fleet) {
 				var runs atomic.Int32
 				runAll := func() {
