@@ -12,38 +12,45 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// RunSingleton runs job in one process of the cluster at a time, and in another one when that
-// process leaves or fails. This is also called leader election. Every process that may run job
-// calls RunSingleton with the same key. A job that runs stays where it is. When it moves, it goes
-// to the process that started last, so a rolling update moves it at most twice.
+// RunSingleton runs job in one process at a time, and fails over when that process leaves or
+// crashes. This is also known as leader election. Call it with the same key in every process that
+// may run job. A running job stays where it is. It fails over to the newest process, so a rolling
+// update moves it at most twice.
 //
-// RunSingleton blocks until ctx ends or Leave is called, and job has returned. It then returns nil.
-// It returns an error only if a retry cannot help: ErrInvalid, ErrLimit, ErrDeadlock or ErrClosed.
-// A process runs at most 50,000 jobs of all kinds; a further call returns ErrLimit at once.
+// RunSingleton blocks until ctx is done or Leave is called, waits for job to return, and returns
+// nil. It returns an error only if retrying cannot help: ErrInvalid, ErrLimit, ErrDeadlock or
+// ErrClosed. Each job uses about 2.7 kB of Config.MaxState per process that registers it, so use
+// RunShards for per-tenant work. Beyond 50,000 jobs of all kinds in one process, calls immediately
+// return ErrLimit.
 //
-// job runs on the caller's goroutine and should run until its context ends. context.Cause then
-// returns the reason: ErrLeaving, the cause of ctx, the error of Lock.Err if the lock was lost, or
-// an error that names PauseJob's pause.
+// job runs on the caller's goroutine and should run until its context is cancelled. context.Cause
+// reports why: ErrLeaving, the cause of ctx, Lock.Err if the lock was lost, ErrStaleFence, or an
+// error saying that the job is paused.
 //
-// The next process starts job as soon as this one has returned. During Leave, job has until the
-// deadline of Leave's context. To finish its work, job can use context.WithoutCancel(ctx), also to
-// take locks.
+// The next process starts job as soon as this one returns. During Leave, job has until Leave's
+// deadline, and can use context.WithoutCancel(ctx) to finish its work or acquire locks. A job that
+// has not returned two minutes after cancellation shows as failed. It keeps its lock, so no second
+// copy starts until you restart its process or force-unlock the key.
 //
-// If the lock was lost, the next process does not wait for job. To reject late writes, pass the
-// fence in job's context (see FenceFrom) to the storage that job writes to.
+// If the lock is lost, the next process does not wait for job. To reject late writes, pass job's
+// fencing token (see FenceFrom) to your storage. If SQLGuard.Tx or pgxfence's Tx rejects that
+// token, for example after Prune, the run is cancelled and fails, and job restarts with a new
+// token.
 //
-// If job returns before its context ends, with or without an error, it is started again after a
-// pause. The processes take turns at that. The pause is one second. It doubles, up to one minute,
-// each time this happens in the same process within ten minutes. Errors are logged, and Jobs shows
-// the last one. When job returns, its context ends, so that goroutines started by job stop too. To
-// do work once, use Do.
+// If job returns early, with or without an error, the processes take turns restarting it. The
+// backoff starts at one second and doubles with each early return in the same process, up to one
+// minute. A run that lasts a minute resets it. Errors are logged, and Jobs shows the latest. When
+// job returns, its context is cancelled, to stop any goroutines it started. For one-off work, use
+// Do.
 //
-// A panic in job reaches the caller. The key stays locked for ten seconds or, if the process
-// crashes, until its session ends. If a session ends while job runs, the next process waits for one
-// second. After further runs that end so within a minute, it waits for 4, 16 and then 60 seconds.
-// So a faulty job does not crash all processes at once.
+// A panic in job propagates to the caller. The key stays locked for ten seconds or, if the process
+// crashes, until its session expires. If a session is lost during a run, the next process waits one
+// second. If further runs die within a minute of starting, it waits 4, 16 and then 60 seconds, so
+// that a faulty job cannot crash every process at once. With a Witness, this backoff survives
+// takeovers. It only begins with a crash that the cluster survives, which in memory needs three
+// voters.
 //
-// The options Value, Caller and Cooldown are allowed; others are ErrInvalid.
+// Options other than Value, Caller and Cooldown return ErrInvalid.
 func (c *Cluster) RunSingleton(ctx context.Context, key string, job func(ctx context.Context) error, opts ...LockOption) error {
 	request, err := c.jobRequest(nil, key, 0, job != nil, opts)
 	if err != nil {
@@ -52,39 +59,41 @@ func (c *Cluster) RunSingleton(ctx context.Context, key string, job func(ctx con
 	return c.jobs.Singleton(ctx, key, request, job)
 }
 
-// RunCron runs job in one process of the cluster each time s is due. All processes call RunCron
-// with the same key and schedule, and take turns. RunCron blocks, returns, handles panics and
-// accepts options like RunSingleton. It also returns nil when s has no next time, unless s is
-// Manual. key is locked only during a run, so Do with the same key never overlaps one. The crash of
-// an idle process whose turn it is can delay a tick by SessionTTL.
+// RunCron runs job in one process each time s is due. All processes call it with the same key and
+// schedule, and take turns. Blocking, errors, panics and options are as in RunSingleton. RunCron
+// also returns nil when s has no next time, unless s is Manual. key is locked only during a run, so
+// Do on the same key never overlaps one. If the process that is next in turn crashes while idle, a
+// tick can be delayed by SessionTTL.
 //
-// Call RunCron once for each key; AnyOf combines schedules. If the calls have different schedules,
-// for example because of time.Local, ticks can run twice or not at all. The log and the dashboard
-// then name the processes.
+// Call RunCron once per key, and use AnyOf to combine schedules. If the schedules differ, for
+// example because of time.Local, ticks can run twice or not at all. The log and the dashboard name
+// the processes that disagree.
 //
-// tick is the time, in UTC, at which the run was due. A finished tick does not run again in another
-// process, however short job is, if the clocks differ by less than ten minutes and the cluster
-// keeps its state. Runs overlap only if a lock is lost; see RunSingleton.
+// tick is the scheduled time of the run, in UTC. However short job is, a finished tick does not run
+// again, provided that clock skew is under ten minutes and the cluster keeps its state. An
+// interrupted tick can, so make job idempotent. Runs overlap only if a lock is lost; see
+// RunSingleton.
 //
-// Ticks are missed if a run takes too long, a process crashes, a clock is behind by more than the
-// interval, or the cluster has no majority. RunCron then runs job once, for the latest missed tick.
-// A job that must not run late compares tick with the clock. Missed ticks are not run if they were
-// due before the first call, during a pause, or before the cluster lost its state (see PauseJob),
-// or if no process has called RunCron for 30 days. After a change of s, no tick from before the
-// call runs. If s is an interval that counts from its argument, the first tick is a multiple of it,
-// as with Every.
+// Ticks are missed if a run takes too long, a process crashes, a clock lags by more than the
+// interval, or the cluster loses quorum. RunCron then runs job once, for the latest missed tick, so
+// a job that must not run late should compare tick with the clock. It does not catch up on ticks
+// from before the job was first registered, which can take seconds if thousands start together. Nor
+// does it catch up after a pause, after the cluster loses its state (see PauseJob), or after 30
+// days without a RunCron call. If s has changed, ticks from before the call are skipped. If s adds
+// a fixed interval to its argument, the first tick is a multiple of that interval, as with Every.
 //
-// If the cluster cannot know whether a tick has run, it does not run the tick, and Jobs shows an
-// error for it. That applies after a takeover to each tick, retry and trigger that was running at
-// the last beat of the Witness, or has come due since. For that, the clocks must differ by less
-// than the takeover lasts, which is at least SessionTTL.
+// If the cluster cannot tell whether a tick ran, it skips the tick and Jobs shows an error. After a
+// takeover, this applies to every tick, retry and trigger that was running at the last Witness
+// heartbeat or has come due since. It requires less clock skew than the duration of the takeover,
+// which is at least SessionTTL.
 //
-// job is cancelled as in RunSingleton. If it then returns an error and still has its lock, the
-// process that started last runs the same tick again at once. So a run starts over at most twice in
-// a rolling update. In all other cases the tick is finished: errors are logged, shown by Jobs and
-// not retried without RetryAfter, and a run that ended in a crash is not repeated, because job may
-// have caused it. So job should process everything since its last success, not only the work of one
-// tick. If a run hangs, ForceUnlock of key lets the other processes run the later ticks.
+// job is cancelled as in RunSingleton. If a shutdown or ctx interrupts it, and it returns an error
+// while still holding its lock, the newest process immediately reruns the tick. A rolling update
+// therefore restarts a run at most twice. Otherwise the tick is finished. Errors, including a
+// rejected fencing token, are logged and shown by Jobs, and retried only with RetryAfter. A run
+// that crashed is not repeated, because job may have caused the crash. job should therefore process
+// everything since its last success. If a run hangs, force-unlock key so that other processes can
+// run later ticks.
 func (c *Cluster) RunCron(ctx context.Context, key string, s Schedule, job func(ctx context.Context, tick time.Time) error, opts ...LockOption) error {
 	request, err := c.jobRequest(checkSchedule(s), key, jobs.MarkerSuffix, job != nil, opts)
 	if err != nil {
@@ -93,21 +102,21 @@ func (c *Cluster) RunCron(ctx context.Context, key string, s Schedule, job func(
 	return c.jobs.Cron(ctx, key, request, jobs.Schedule{Next: s.Next, Manual: isManual(s)}, job)
 }
 
-// RetryAfter wraps the error of a cron job, so that the same tick runs again after d, in any
-// process, unless a later tick is due first. The run counts as failed. errors.Is and errors.As see
-// err, and the job may wrap the result further. If err is nil, RetryAfter returns nil.
+// RetryAfter wraps a cron job's error so that the same tick is retried after d, in any process,
+// unless a later tick comes due first. The run counts as failed. errors.Is and errors.As see err,
+// and the job may wrap the result further. If err is nil, RetryAfter returns nil.
 //
-// A d of less than 100 ms counts as 100 ms. The number of retries has no limit, so a job without
-// later ticks should compare tick with the clock, and give up. A retry that is due during a pause
-// is dropped. RetryAfter has no effect on a job of RunSingleton or RunShards.
+// The minimum delay is 100 ms. Retries are unlimited, so a job without later ticks should compare
+// tick with the clock and eventually give up. A retry that comes due while the job is paused is
+// dropped. RetryAfter has no effect in RunSingleton or RunShards.
 //
-// RetryAfter also counts if the process has lost its session, as in an outage of the Witness. The
-// process then stores the retry when it has a session again. The tick stays failed if a later run
-// has begun by then, the job was paused, RunCron has returned, or a new cluster has taken over.
+// RetryAfter works even if the fencing token was rejected or the session was lost, as in a Witness
+// outage. The process stores the retry once it has a session again. The tick stays failed if by
+// then a later run has started, the job was paused, RunCron has returned, or a new cluster has
+// taken over.
 //
-// RetryAfter has no effect on a run that was cancelled for another reason, such as PauseJob or
-// ForceUnlock. A process that is cut off never learns of a ForceUnlock, so only PauseJob stops its
-// retry.
+// It has no effect on a run cancelled for another reason, such as PauseJob or ForceUnlock. A
+// partitioned process never learns of a ForceUnlock, so only PauseJob stops its retry.
 func RetryAfter(d time.Duration, err error) error {
 	if err == nil {
 		return nil
@@ -115,23 +124,22 @@ func RetryAfter(d time.Duration, err error) error {
 	return &jobs.RetryError{Delay: d, Err: err}
 }
 
-// RunShards runs job for each shard from 0 to n-1 and spreads the shards over the processes that
-// call RunShards with the same key, so that their numbers of shards differ by at most one. The
-// same holds for the sum over all keys that the same processes run. RunShards blocks, returns and
-// accepts options like RunSingleton.
+// RunShards runs job for each shard from 0 to n-1, balanced across the processes that call it with
+// the same key. Their shard counts differ by at most one, both per key and in total over all keys
+// that the same processes run. Blocking, errors and options are as in RunSingleton.
 //
-// When a process leaves, each of its shards moves as soon as that shard's job has returned. When a
-// process crashes, its shards move after its session has expired. A new process gets its share
-// after about a second. All other shards stay where they are, unless that sum needs a move.
+// When a process leaves, each of its shards moves as soon as its job returns. After a crash, the
+// shards move when the session expires. A new process gets its share after about a second. Other
+// shards move only to balance the total.
 //
-// job is cancelled as in RunSingleton, with the cause ErrMoved if its shard moves to another
-// process. If it returns earlier, it is started again after the pause of RunSingleton. Each job has
-// its own goroutine, so a panic ends the program. If a lock was lost, the next job of that shard
-// does not wait for the old one, even in the same process.
+// job is cancelled as in RunSingleton, or with ErrMoved when its shard moves. If it returns early,
+// it restarts in the same process with RunSingleton's backoff, so an unhealthy process should
+// cancel ctx. Each job has its own goroutine, so a panic crashes the program. If a shard's lock is
+// lost, its next run does not wait for the old one, even in the same process.
 //
-// Shard 7 of "orders" is the lock "orders/7": Holders returns the process that runs it. n is at
-// most 1024 and the same in all processes. A process with another n waits until those with the old
-// n have stopped.
+// Shard 7 of "orders" holds the lock "orders/7", so Holders tells you where it runs. n is at most
+// 1024 and must be the same everywhere. A process with a new n waits until those with the old n
+// have stopped.
 func (c *Cluster) RunShards(ctx context.Context, key string, n int, job func(ctx context.Context, shard int) error, opts ...LockOption) error {
 	var errs input.Errors
 	if n < 1 {
@@ -146,7 +154,7 @@ func (c *Cluster) RunShards(ctx context.Context, key string, n int, job func(ctx
 	return c.jobs.Shards(ctx, key, n, request, job)
 }
 
-// JobKind says which method runs a job.
+// JobKind identifies the method that runs a job.
 type JobKind string
 
 const (
@@ -155,21 +163,21 @@ const (
 	JobShards    JobKind = "shards"    // RunShards
 )
 
-// JobInfo describes a job. For RunShards, it sums up all shards.
+// JobInfo describes a job. For RunShards, it summarizes all shards.
 type JobInfo struct {
 	Key     string
 	Kind    JobKind
-	Running []string  // the processes that run it now, sorted
+	Running []string  // the processes currently running it, sorted
 	Paused  bool      // see PauseJob
 	Next    time.Time // the next tick of a cron job; zero if it is paused or has none
-	Last    JobRun    // zero if it has never ended; of shards, a failing one comes first
-	LastOK  time.Time // when the last run without an error ended; zero if there is none
+	Last    JobRun    // zero until a run finishes; a failing shard takes precedence
+	LastOK  time.Time // when the last successful run finished, or zero
 }
 
-// JobRun describes a call of a job that has ended. Its times are in UTC.
+// JobRun describes a finished run, or one that hangs after cancellation. Its times are in UTC.
 //
-// A JobRun with an Err and without a Process stands for a run that may never have started, or for a
-// failure whose details a restart has lost. Started and Ended then say when that was recorded.
+// If Err is set and Process is empty, the run may never have started, or its details were lost in a
+// restart. Started and Ended are then the time when that was recorded.
 type JobRun struct {
 	Process string
 	// Tick is zero unless the job is a cron job. If Process died, Ended is when that was noticed.
@@ -177,14 +185,13 @@ type JobRun struct {
 	Err                  string // the first 256 bytes of the error; "" if the run did not fail
 }
 
-// Jobs lists the jobs of the whole cluster, in the order of their keys. A job stays in the list for
-// 30 days after its last process has stopped. A singleton or shards whose ctx has ended in all
-// processes, without a failure, stay for three minutes. Jobs blocks until the leader has answered
-// or ctx ends.
+// Jobs lists all jobs in the cluster, sorted by key. A job stays listed for 30 days after its last
+// process stops. A singleton or sharded job whose ctx was cancelled in every process, without a
+// failure, stays for three minutes. Jobs blocks until the leader responds or ctx is done.
 //
-// The cluster keeps what it knows about jobs in locks whose keys begin with "distlock.job/". Locks
-// and Watch show them only for a prefix that begins so. Stats counts them only in its totals, like
-// all locks of a job except those under which it runs.
+// Job state is stored in locks under "distlock.job/". Locks and Watch hide them unless your prefix
+// starts with that string. Stats counts them only in its totals, like all of a job's locks except
+// those it runs under.
 func (c *Cluster) Jobs(ctx context.Context) ([]JobInfo, error) {
 	if err := c.usable(); err != nil {
 		return nil, err
@@ -199,42 +206,43 @@ func (c *Cluster) Jobs(ctx context.Context) ([]JobInfo, error) {
 	return infos, err
 }
 
-// TriggerJob runs a cron job once now, in one process and never beside another run. It returns when
-// the request is committed, and does not wait for the run. Requests that wait together cause one
-// run. Its tick is the time at which it starts, and the schedule's ticks stay as they are.
+// TriggerJob runs a cron job once now, in one process and never concurrently with another run. It
+// returns once the request is committed, without waiting for the run. Pending requests are
+// coalesced. The run's tick is its start time, and the schedule is unaffected.
 //
-// A request outlasts a restart of the job's processes. If the job has no process for ten minutes,
-// the request is dropped with a warning in the log.
+// A request survives a restart of the job's processes. If the job has no process for ten minutes,
+// the request is dropped and a warning is logged.
 //
-// The error matches ErrInvalid if Jobs does not list key, if the job is paused or of another kind,
-// or if no process can run it. TriggerJob, PauseJob and ResumeJob wait for a job that this process
-// is starting, so they may follow "go c.RunCron(…)" directly. If ctx ends first, the outcome is
-// unknown.
+// The error matches ErrInvalid if Jobs does not list key, the job is paused or is not a cron job,
+// or no process can run it. TriggerJob, PauseJob and ResumeJob wait for a job that this process is
+// starting, so you can call them right after "go c.RunCron(…)". If ctx is done first, the outcome
+// is unknown.
 func (c *Cluster) TriggerJob(ctx context.Context, key string) error {
 	return c.controlJob(ctx, key, (*jobs.Runner).Trigger)
 }
 
-// PauseJob cancels the job and keeps it from starting in any process, also after restarts, until
-// ResumeJob. Paused ticks are not made up. PauseJob does not wait until the job has returned; Jobs
-// shows that. The pause lasts as long as the cluster keeps its state, and ends if no process has
-// called the job's Run method for 30 days.
+// PauseJob cancels the job and prevents it from starting in any process, even after restarts, until
+// ResumeJob. Ticks during the pause are skipped. PauseJob does not wait for the job to return; use
+// Jobs to check. The pause lasts as long as the cluster keeps its state, and expires if no process
+// calls the job's Run method for 30 days.
 //
-// A cluster keeps pauses and last ticks through a restart of all processes if it has a DataDir or a
-// Witness. The Witness gets them with each beat, and when the last process calls Leave. So after a
-// takeover, a PauseJob or ResumeJob since the last beat is undone, and the log warns of each pause
-// that is restored. Without either, the log warns that pauses and ticks are lost.
+// Pauses and last ticks survive a full restart with a DataDir or a Witness. Without either, the log
+// warns that they are lost. The Witness saves them with each heartbeat and when the last process
+// calls Leave. A takeover can therefore undo a PauseJob, ResumeJob or TriggerJob since the last
+// heartbeat, and logs a warning for each pause it restores.
 //
-// The Witness does not keep the time of the last success. In a stop of all processes, stop those
-// with Config.NoVote first if they run jobs or hold locks. Otherwise the stop counts as a crash.
+// The Witness stores neither your error messages nor the time of the last success. In a full
+// shutdown, stop Config.NoVote processes first if they run jobs or hold locks. Otherwise the
+// shutdown counts as a crash.
 //
-// The error matches ErrInvalid if Jobs does not list key. If ctx ends first, the outcome is
+// The error matches ErrInvalid if Jobs does not list key. If ctx is done first, the outcome is
 // unknown; call PauseJob again.
 func (c *Cluster) PauseJob(ctx context.Context, key string) error {
 	return c.controlJob(ctx, key, (*jobs.Runner).Pause)
 }
 
-// ResumeJob ends the pause of PauseJob. A cron job continues with its next tick. ResumeJob returns
-// nil for a job that is not paused, and otherwise the errors of PauseJob.
+// ResumeJob undoes PauseJob. A cron job continues with its next tick. Resuming a job that is not
+// paused returns nil. Errors are as in PauseJob.
 func (c *Cluster) ResumeJob(ctx context.Context, key string) error {
 	return c.controlJob(ctx, key, (*jobs.Runner).Resume)
 }

@@ -8,19 +8,19 @@ import (
 	"github.com/godistlock/distlock/internal/jobs"
 )
 
-// Schedule tells RunCron when a job is due. Every, Daily, AnyOf and Manual return a Schedule, and
-// so do the parsers of github.com/robfig/cron/v3 and github.com/hashicorp/cronexpr. With CRON_TZ,
-// the former skips or repeats a time when clocks change.
+// Schedule tells RunCron when a job is due. Use Every, Daily, AnyOf or Manual, or a parser from
+// github.com/robfig/cron/v3 or github.com/hashicorp/cronexpr. With CRON_TZ, robfig/cron skips or
+// repeats a time at daylight saving transitions.
 //
-// For a random delay, keep the ticks fixed and let the job wait. Otherwise all processes follow the
-// first delay that one of them has drawn.
+// To add jitter, keep the ticks fixed and sleep in the job. With a random schedule, all processes
+// follow whichever delay was drawn first.
 type Schedule interface {
-	// Next returns the first time after t at which the job is due, or the zero time if there is
-	// none. t is in UTC, so a schedule without a time zone means UTC in every process. One call of
-	// RunCron never calls Next concurrently, but two calls that share a Schedule can.
+	// Next returns the first due time after t, or the zero time if there is none. t is in UTC, so a
+	// schedule without a time zone uses UTC in every process. One RunCron call never calls Next
+	// concurrently, but two that share a Schedule can.
 	//
-	// Next should give the same answer to the same t, in all processes. RunCron compares their
-	// answers for times up to a year ahead, and warns if they differ.
+	// Next should be deterministic across processes. RunCron compares their results up to a year
+	// ahead, and logs a warning if they differ.
 	Next(t time.Time) time.Time
 }
 
@@ -34,10 +34,10 @@ func (e every) Next(t time.Time) time.Time { return t.Truncate(time.Duration(e))
 
 const minEvery = time.Second
 
-// Daily returns a Schedule that is due once each day at that time in loc, also on the two days when
-// clocks change. A time that the clocks skip is due at the moment of the change, and one that they
-// show twice is due the first time. RunCron returns ErrInvalid if hour is not 0 to 23, minute is
-// not 0 to 59, or loc is nil.
+// Daily returns a Schedule that is due once a day at the given time in loc, even across daylight
+// saving transitions. A skipped time is due at the transition, and a repeated time at its first
+// occurrence. RunCron returns ErrInvalid if hour is not 0 to 23, minute is not 0 to 59, or loc is
+// nil.
 func Daily(hour, minute int, loc *time.Location) Schedule { return daily{hour, minute, loc} }
 
 type daily struct {
@@ -65,7 +65,7 @@ func (d daily) check() (errs input.Errors) {
 	return errs
 }
 
-// Manual returns a Schedule that is never due. RunCron keeps running with it, and the job runs when
+// Manual returns a Schedule that is never due. RunCron keeps blocking, and runs the job only when
 // TriggerJob is called.
 func Manual() Schedule { return manual{} }
 
@@ -73,12 +73,12 @@ type manual struct{}
 
 func (manual) Next(time.Time) time.Time { return time.Time{} }
 
-// AnyOf returns a Schedule that is due whenever one of the schedules is. A time that several of
-// them share is one tick. If one of them is Manual, RunCron keeps running after the last tick.
-// RunCron returns ErrInvalid if there is no schedule, or if one of them is invalid.
+// AnyOf returns a Schedule that is due whenever any of schedules is. Times that coincide count as
+// one tick. If one schedule is Manual, RunCron keeps blocking after the last tick. RunCron returns
+// ErrInvalid if schedules is empty or contains an invalid one.
 //
-// A schedule that counts an interval from its argument counts from the latest tick of any of them.
-// Use Every in its place.
+// A schedule that adds an interval to its argument counts from the latest tick of any of them, so
+// use Every instead.
 func AnyOf(schedules ...Schedule) Schedule { return &anyOf{slices.Clone(schedules)} }
 
 // anyOf is used as a pointer, so that callers can compare any two Schedules of this package.

@@ -1,27 +1,28 @@
-// Package jobs decides which process runs a piece of work that must run only once at a time: a
-// singleton, a tick of a cron job, or a shard.
+// Package jobs decides which process runs work that needs mutual exclusion: a singleton, a cron
+// tick or a shard.
 //
-// All three share one idea. Processes wait in the queue of a key. The holder runs the job until the
-// job is cancelled, and unlocks the key only after the job has returned (runLocked). These are
-// ordinary locks, so the state machine knows nothing about jobs.
+// All three work the same way. Processes queue for a key. The holder runs the job until it is
+// cancelled, and unlocks only after it returns (runLocked). These are ordinary locks, so the state
+// machine knows nothing about jobs.
 //
-//   - A singleton (singleton.go) keeps its key during the pause after an early return. So the whole
-//     cluster starts a failing job once per pause. The newest process gets the key next.
-//   - The processes of a cron job (cron.go) take turns, and lock its key only for a run. A detached
-//     lock tells the next one where to continue. They compare their schedules (profile.go).
-//   - Each process computes its own share of the shards (shards.go), and runs a singleton for each.
-//     Plans that disagree cause a wait, never an overlap. spread.go evens out several keys.
+//   - A singleton (singleton.go) holds its key while it backs off, which rate-limits restarts
+//     across the cluster. The newest process acquires the key next.
+//   - Cron processes (cron.go) take turns, and lock the key only during a run. A detached lock
+//     tells the next one where to continue. They compare schedules (profile.go).
+//   - Each process computes its own share of the shards (shards.go) and runs a singleton for each.
+//     Conflicting plans cause a wait, never an overlap. spread.go balances across keys.
 //
-// Each job has a record, which is made of locks too (record.go). The holder writes the start and
-// the end of each run (unit.go). So the next holder sees whether the last one died in a run, and
-// waits. Operators write pauses and triggers (control.go), and then notify the processes that have
-// subscribed to the record (listener.go). A process that has lost its session asks for the retry of
-// its run in the same way (lateretry.go).
+// Each job has a record, also made of locks (record.go). The holder records when each run starts
+// and finishes (unit.go), so its successor can detect a crash and back off. Operators write pauses
+// and triggers (control.go), then notify the record's subscribers (listener.go). A process that
+// lost its session requests a retry the same way (lateretry.go). A run also fails if its token is
+// rejected (rejection.go) or it ignores cancellation (hung.go).
 //
-// The witness carries the records over to the next cluster (saved.go, restore.go). After a failure
-// they may be out of date, so the next cluster reports what it cannot know (takeover.go).
+// The witness carries records over to the next cluster (saved.go, pack.go, restore.go), including
+// crash backoffs (crashloop.go). They may be stale after a failure, so the next cluster reports
+// runs with an unknown outcome (takeover.go).
 //
-// The processes of a sharded job find each other in the roster of its key (roster.go). view.go
-// reads the records for the dashboard and the metrics. FollowHolders (holders.go) implements
+// Sharded processes discover each other through their key's roster (roster.go). view.go reads
+// records for the dashboard and metrics. FollowHolders (holders.go) implements
 // distlock.Cluster.WatchHolders.
 package jobs
