@@ -83,7 +83,7 @@ func writeTrigger(ctx context.Context, s store, rec record) error {
 		return fmt.Errorf("%w request: the job is paused; resume it first", base.ErrInvalid)
 	case !rec.hasProcess():
 		return fmt.Errorf("%w request: no process can run the job; start one that calls RunCron, "+
-			"with the schedule Manual if the job has no ticks", base.ErrInvalid)
+			"with a Manual schedule if the job has no ticks", base.ErrInvalid)
 	}
 	return s.replace(ctx, triggerPart, rec.all(triggerPart))
 }

@@ -82,7 +82,7 @@ func (r *Runner) Cron(ctx context.Context, key string, request session.Request, 
 	})
 	if errors.Is(err, errNoNextTick) {
 		if c.Never {
-			r.Logger.Warn("cron job stopped: its schedule is never due; correct the schedule, or use Manual if the job only runs by hand",
+			r.Logger.Warn("cron job stopped: its schedule is never due; fix the schedule, or use Manual if the job only runs on demand",
 				"key", key)
 		}
 		return nil

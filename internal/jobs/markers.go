@@ -50,7 +50,7 @@ func (c *cron) markers(ctx context.Context) (ticks []time.Time, err error) {
 			ticks = append(ticks, tick)
 		case c.skipped.Due(time.Now()):
 			c.Logger.Warn("cron tick from the future ignored: check the clocks of all processes, because ticks can run twice; "+
-				"if a clock was ahead, force this key, or its tick will count as done", "key", l.Key)
+				"if a clock was ahead, force-unlock this key, or its tick will count as done", "key", l.Key)
 		}
 	}
 	slices.SortFunc(ticks, time.Time.Compare)
@@ -97,8 +97,8 @@ func (s *state) missUnrecorded(marked, now time.Time) (isMissed bool) {
 func (c *cron) reportUnrecorded(now time.Time) {
 	if len(c.marked) > 0 && c.missUnrecorded(c.marked[len(c.marked)-1], now) {
 		c.countMissed()
-		c.Logger.Warn("cron ticks missed: a process has claimed one, and has recorded no run; "+
-			"check its work, and trigger the job if that is not done", "key", c.key, "missing", c.Missed)
+		c.Logger.Warn("cron ticks missed: a process claimed a tick but recorded no run; "+
+			"trigger the job if its work is incomplete", "key", c.key, "missing", c.Missed)
 	}
 }
 

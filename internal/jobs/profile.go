@@ -152,7 +152,7 @@ func (c *cron) register(ctx context.Context) error {
 			c.registration.describe(entry{Rank: c.rank(), Schedule: current})
 			if current.Random {
 				c.Logger.Warn("cron schedules differ: Next is random, so a tick may run twice or not at all; "+
-					"use fixed ticks, and let the job itself wait for a random time", "key", c.key)
+					"use fixed ticks, and add jitter inside the job", "key", c.key)
 			}
 		}
 	}
@@ -206,7 +206,7 @@ func (c *cron) registrationOf(ctx context.Context, owner string) (*entry, error)
 
 func (c *cron) warnOfOtherSchedule(other entry) {
 	if c.differed.Due(time.Now()) {
-		c.Logger.Warn("cron schedules differ: another call of this job has other ticks, so a tick may run twice or not at all; "+
+		c.Logger.Warn("cron schedules differ: another RunCron call has different ticks, so a tick may run twice or not at all; "+
 			"unless an update is changing the schedule, give all calls the same schedule and time zone", "key", c.key,
 			"member", other.grant.Member, "tick", c.next(c.wall()).UTC())
 	}

@@ -80,7 +80,7 @@ func (s store) failSaved(j *savedJob, run Run) {
 	j.Last = run
 	j.Failures++
 	s.count(Cron, true)
-	s.Logger.Warn("job failed: the outcome of a run is unknown; check its work, and trigger the job if that is not done",
+	s.Logger.Warn("job failed: the outcome of a run is unknown; trigger the job if its work is incomplete",
 		"key", s.key, "tick", run.Tick, "error", run.Err)
 }
 

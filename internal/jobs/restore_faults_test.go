@@ -50,7 +50,7 @@ func withRestoreHook(t *testing.T, how string, test func(f *fleet, restart func(
 			hit := make(chan int, 1)
 			h := func(i int, record string) {
 				time.Sleep(time.Millisecond)
-				restored := strings.Contains(f.warnings.String(), "since the last beat of the witness")
+				restored := strings.Contains(f.warnings.String(), "since the last witness heartbeat")
 				if how == "clean" {
 					restored = strings.Contains(record, "recentJobs")
 				}

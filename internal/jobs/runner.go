@@ -92,7 +92,7 @@ func (r *Runner) admit(key string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.calls >= MaxCalls {
-		return fmt.Errorf("job %q: %w: %d jobs in one process (MaxCalls); let one job do the work of several, "+
+		return fmt.Errorf("job %q: %w: %d jobs in one process (MaxCalls); combine them into fewer jobs, "+
 			"for example with RunShards", key, base.ErrLimit, MaxCalls)
 	}
 	r.calls++
@@ -217,7 +217,7 @@ func (r *Runner) lock(ctx context.Context, key string, request session.Request) 
 			return l, err
 		}
 		if repeats.Due(time.Now()) {
-			r.Logger.Warn("job delayed: its lock request is retried; if this repeats, make room below the limit that the error names",
+			r.Logger.Warn("job delayed: its lock request is retried; if this persists, reduce usage of the limit named in the error",
 				"key", key, "error", err)
 		}
 		sleep(ctx, retryPause)
@@ -327,8 +327,8 @@ func (r *Runner) logSlowStop(key string, cause error, returned <-chan struct{}) 
 		case <-returned:
 			return
 		case <-time.After(wait):
-			r.Logger.Warn("job still running after cancellation: the next process waits for it, or runs it too if the lock was lost; "+
-				"restart this process if the job hangs, and pass the job's context to each call that blocks",
+			r.Logger.Warn("job still running after cancellation: the next process waits for it, or runs concurrently if the lock was lost; "+
+				"restart this process if the job hangs, and pass the job's context to every blocking call",
 				"key", key, "cause", cause)
 		}
 	}
@@ -337,7 +337,7 @@ func (r *Runner) logSlowStop(key string, cause error, returned <-chan struct{}) 
 // logFailure logs the error of a job, unless that error only reports its cancellation.
 func (r *Runner) logFailure(key string, o outcome) {
 	if err := o.failure(); err != nil {
-		r.Logger.Warn("job failed: repair the cause in the error; a failed cron tick is retried only with RetryAfter",
+		r.Logger.Warn("job failed: to retry a failed cron tick, wrap its error in RetryAfter",
 			"key", key, "error", err)
 	}
 }

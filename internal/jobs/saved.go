@@ -86,11 +86,11 @@ const RecordFull = "the record of the witness is full"
 // Log warns of l, unless it is empty.
 func (l Loss) Log(logger *slog.Logger, reason string) {
 	if len(l.Paused) > 0 {
-		logger.Warn("job state lost: these paused jobs start again; pause them again as soon as a cluster runs",
+		logger.Warn("job state lost: these paused jobs start again; pause them again once the cluster is back",
 			"key", shortened(l.Paused), "reason", reason)
 	}
 	if len(l.Cron) > 0 {
-		logger.Warn("job state lost: these cron jobs make up no missed tick; trigger those that were due while no process ran",
+		logger.Warn("job state lost: these cron jobs won't catch up on missed ticks; trigger those that were due during the downtime",
 			"key", shortened(l.Cron), "reason", reason)
 	}
 }

@@ -90,7 +90,7 @@ func (s *sharding) lockCount(ctx context.Context) (Lock, error) {
 		}
 		if repeats.Due(time.Now()) {
 			s.Logger.Warn("shards wait: other processes use another number of shards; "+
-				"finish or roll back the update that changes that number", "key", s.key,
+				"finish or roll back the deployment that changes the shard count", "key", s.key,
 				"reason", fmt.Sprintf("this process uses %d, and starts when the others have stopped", s.n))
 		}
 	}

@@ -160,7 +160,7 @@ func (u *unit) restarting(job func(context.Context) error, abandon abandonFunc) 
 		}
 		earlyReturns = min(earlyReturns+1, u.Failures) // a healthy run has reset Failures
 		pause := backoff(earlyReturns - 1)
-		u.Logger.Warn("job returned early, restarting: repair the cause in the error; if that is nil, make the job wait for its context",
+		u.Logger.Warn("job returned early, restarting: make sure that the job runs until its context is cancelled",
 			"key", u.lockKey, "error", o.err, "pause", pause)
 		return pause, nil
 	}

@@ -68,8 +68,8 @@ func TestSingletonWarnsAboutSlowStop(t *testing.T) {
 				return ctx.Err()
 			})
 			time.Sleep(time.Hour)
-			const line = `level=WARN msg="job still running after cancellation: the next process waits for it, or runs it too if the lock was lost; ` +
-				`restart this process if the job hangs, and pass the job's context to each call that blocks" key=k cause=EOF`
+			const line = `level=WARN msg="job still running after cancellation: the next process waits for it, or runs concurrently if the lock was lost; ` +
+				`restart this process if the job hangs, and pass the job's context to every blocking call" key=k cause=EOF`
 			if err != nil || strings.Count(log.String(), line) != want || strings.Count(log.String(), "\n") != want {
 				t.Errorf("a stop of %d s returned %v; want %d warnings in the log:\n%s", seconds, err, want, log)
 			}

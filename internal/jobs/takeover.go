@@ -47,8 +47,8 @@ func (s store) takeOver(j *savedJob, now time.Time) {
 			j.Last = unknownRun(j.Next, now, unknownTickText)
 		}
 		s.countMissed()
-		s.Logger.Warn("cron ticks missed: the previous cluster has failed, so they may not have run; "+
-			"check their work, and trigger the job if that is not done", "key", s.key, "missing", j.Next)
+		s.Logger.Warn("cron ticks missed: the previous cluster failed, so they may not have run; "+
+			"trigger the job if their work is incomplete", "key", s.key, "missing", j.Next)
 	}
 	if from := j.from(); !from.IsZero() {
 		j.Inherited = inherited{From: from, Until: now}

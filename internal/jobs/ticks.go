@@ -182,7 +182,7 @@ func (c *cron) miss(first, tick time.Time) {
 		c.Logger.Warn("cron ticks missed: the schedule has changed since; trigger the job if their work is still needed",
 			"key", c.key, "missing", first)
 	} else {
-		c.Logger.Warn("cron ticks missed: only the latest one runs; if this repeats, look for long runs, crashes or a wrong clock",
+		c.Logger.Warn("cron ticks missed: only the latest one runs; if this persists, check for long runs, crashes or clock skew",
 			"key", c.key, "missing", first, "tick", tick)
 	}
 }

@@ -73,7 +73,7 @@ func (u *unit) load(rec record) {
 	}
 	if died && !u.NotBefore.IsZero() {
 		u.Logger.Warn("job delayed: its process died during the last run; "+
-			"look there for a panic or an out-of-memory kill, and pause the job if it is the cause", "key", u.lockKey,
+			"check that process for a panic or an OOM kill, and pause the job if it is the cause", "key", u.lockKey,
 			"member", u.Last.Process, "pause", deathPause(u.Deaths))
 	}
 }

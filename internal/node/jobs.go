@@ -73,7 +73,7 @@ func (n *Node) RestoreJobs(ctx context.Context, term *leader.Term, r witness.Rec
 	}
 	if !pollUntil(ctx, areRequested) {
 		n.Config.Logger.Warn("job state delayed: paused jobs may run until it is restored; "+
-			"the restore goes on by itself, but check whether such a job has run", "took", restoreTimeout)
+			"the restore continues automatically, but check whether any of them ran", "took", restoreTimeout)
 	}
 }
 
@@ -113,21 +113,21 @@ func (n *Node) warnOfLostJobs(r witness.Record) {
 	const unclean = "the previous cluster has not ended cleanly"
 	switch {
 	case r.RecentJobs != nil:
-		n.Config.Logger.Warn("job state lost: a pause or a trigger since the last beat of the witness has no effect; "+
+		n.Config.Logger.Warn("job state lost: pauses, resumes and triggers since the last witness heartbeat were not saved; "+
 			"repeat those from just before the failure", "reason", unclean)
 	case r.UnsavedJobs:
 		n.warnOfAllJobs(unclean)
 	}
 	if r.OmittedJobs > 0 {
 		reason := fmt.Sprintf("%s, and has left out %d of them", jobs.RecordFull, r.OmittedJobs)
-		n.Config.Logger.Warn("job state lost: some jobs begin anew, and report no missed tick; "+
-			"trigger those that were due while no process ran; a DataDir keeps all jobs", "reason", reason)
+		n.Config.Logger.Warn("job state lost: some jobs have no history and won't report missed ticks; "+
+			"trigger those that were due during the downtime; a DataDir keeps all jobs", "reason", reason)
 	}
 }
 
 func (n *Node) warnOfAllJobs(reason string) {
 	n.Config.Logger.Warn("job state lost: paused jobs start again, and missed ticks are not made up; "+
-		"pause those jobs again, and trigger those that were due while no process ran", "reason", reason)
+		"pause those jobs again, and trigger those that were due during the downtime", "reason", reason)
 }
 
 // pollUntil waits until isDone returns true. It returns false if ctx ends first.
