@@ -109,6 +109,8 @@ var faults = []fault{
 	{"lost-session-drops-the-retry", "internal/jobs/lateretry.go", "func (c *cron) acceptLateRetries() {",
 		"func (c *cron) acceptLateRetries() { if PLANTED { return };"},
 	{"takeover-hides-the-miss", "internal/jobs/takeover.go", "if isDue(j.Next) {", "if isDue(j.Next) && !PLANTED {"},
+	{"takeover-resets-the-backoff", "internal/jobs/crashloop.go", "deaths > 0 {", "deaths > 0 && !PLANTED {"},
+	{"hung-job-stays-green", "internal/jobs/info.go", "if hung != nil {", "if hung != nil && !PLANTED {"},
 
 	// Fences
 	{"fences-follow-a-short-step", "internal/leader/fenceclock.go", "if c.trusted.Before(origin) {", "if c.trusted.Before(origin) && !PLANTED {"},

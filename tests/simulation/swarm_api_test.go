@@ -89,7 +89,7 @@ func TestASweepDrawsEachFocusAndStep(t *testing.T) {
 		onIncidents, onIncidentsWithAWitness, onOperations, onOverlappingFaults, onClocksThatGoBack,
 		onKubernetes, onALongTimeout, onADatabase, onFixedMachines,
 		onOutages, onRestartsInPlace, onCopies, onAddingTheWitness, onClockSteps, onRemovingDirectories,
-		onBursts, onTimers, onMovingVotes, onALowerTimeout, onOneVoter, onTicks, onRetries, onMovingJobs,
+		onBursts, onTimers, onMovingVotes, onALowerTimeout, onOneVoter, onTicks, onRetries, onMovingJobs, onFaultyJobs,
 	} {
 		if !focuses[focus.name] {
 			t.Errorf("no plan has the focus on %s", focus.name)

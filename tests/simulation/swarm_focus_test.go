@@ -192,6 +192,9 @@ func drawFocus(seed uint64, rng, extra *rand.Rand) swarmFocus {
 	if own := rand.New(rand.NewPCG(seed, 5)); oneIn(own, 12) {
 		return oneOf(own, onTicks, onTicks, onRetries, onMovingJobs)
 	}
+	if own := rand.New(rand.NewPCG(seed, 11)); oneIn(own, 50) {
+		return onFaultyJobs
+	}
 	if own := rand.New(rand.NewPCG(seed, 3)); oneIn(own, 9) {
 		return oneOf(own, onIncidents, onIncidents, onIncidents, onIncidentsWithAWitness, onIncidentsWithAWitness,
 			onOperations, onOperations, onOverlappingFaults, onClocksThatGoBack)

@@ -117,9 +117,14 @@ const longerThanAnyRun = 1000 * time.Hour
 func (p *swarmProcess) work(ctx context.Context, job swarmJob, d time.Duration) error {
 	p.ownRuns.Add(1)
 	defer p.ownRuns.Add(-1)
+	if p.isFaulty(ctx) {
+		p.faultyRuns.Add(1)
+		defer p.faultyRuns.Add(-1)
+	}
 	if sleepWithin(ctx, d) {
 		return nil
 	}
+	p.hang()
 	if !p.instance.Stopped() { // a killed process needs no time
 		time.Sleep(job.stopsIn)
 	}

@@ -41,6 +41,7 @@ import (
 //	swarm_requests_test.go    how it makes a request, and which errors it accepts
 //	swarm_jobs_test.go        its jobs, and the check of even shards
 //	swarm_cron_test.go        its cron jobs, and the faults that aim at their ticks
+//	swarm_faultyjobs_test.go  jobs that hang, or kill their process
 //	swarm_api_test.go         the calls, options and settings that no plan has
 //	swarm_checks_test.go      the checks of safety
 //	swarm_record_test.go      those of the witness's record
@@ -60,7 +61,7 @@ func TestVirtualSwarm(t *testing.T) {
 // Few seeds of the swarm have one of these focuses, so each also has runs of its own.
 func TestVirtualJobsUnderFaults(t *testing.T) {
 	t.Parallel()
-	for name, focus := range map[string]swarmFocus{"ticks": onTicks, "retries": onRetries, "moves": onMovingJobs} {
+	for name, focus := range map[string]swarmFocus{"ticks": onTicks, "retries": onRetries, "moves": onMovingJobs, "faulty": onFaultyJobs} {
 		t.Run(name, func(t *testing.T) {
 			virtual(t, 4, func(w *world) { playSwarm(w, drawPlanWith(focus, w.seed)) })
 		})

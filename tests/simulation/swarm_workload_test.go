@@ -73,6 +73,7 @@ type swarmWorkload struct {
 	shardStarts atomic.Int32                    // calls of the job with shards
 	ticks       atomic.Int32                    // calls of the frequent cron job
 	freshKeys   atomic.Int32                    // how many freshKey has returned
+	hangs       atomic.Int32                    // cancelled jobs hang while it is above zero
 }
 
 func newSwarmWorkload(s *swarm) *swarmWorkload {
@@ -89,9 +90,10 @@ type swarmProcess struct {
 	c        *distlock.Cluster
 	wanted   context.Context // ends when the process is to stop
 
-	jobFences sync.Map     // of the singletons and shards that it has run
-	ownRuns   atomic.Int32 // its runs in progress, of all jobs
-	ownShards atomic.Int32 // those of them that are shards
+	jobFences  sync.Map     // of the singletons and shards that it has run
+	ownRuns    atomic.Int32 // its runs in progress, of all jobs
+	ownShards  atomic.Int32 // those of them that are shards
+	faultyRuns atomic.Int32 // those of them for which isFaulty holds
 }
 
 // follow runs the application in each process of h, until h is gone or the run ends.
