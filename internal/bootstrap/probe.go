@@ -24,6 +24,7 @@ type Prober struct {
 	// The last survey leaves these for the operator. No decision reads them.
 	candidates atomic.Pointer[[]gossip.Member] // see SilentCandidates
 	unproven   atomic.Pointer[[]gossip.Member] // see NeededByReform
+	newerLog   atomic.Pointer[LogState]        // see NewestVoters
 	mapped     IDSet                           // see IsMapped
 }
 

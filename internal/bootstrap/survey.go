@@ -91,7 +91,8 @@ func (pr *Prober) anyVoter(cluster wire.UUID) []gossip.Member {
 // probeVoters begins a survey with the voters of cluster. It also returns the other members. If a
 // voter has a newer Raft configuration than this process, probeVoters starts again with that.
 func (pr *Prober) probeVoters(cluster wire.UUID, before []gossip.Member) (survey, []gossip.Member) {
-	for log := pr.LogState(); ; {
+	own := pr.LogState()
+	for log := own; ; {
 		voters, others := pr.splitMembers(log.Roles, cluster, before)
 		s := survey{members: make(map[wire.UUID]gossip.Member), Survey: rules.Survey{
 			Cluster: cluster, RunsRaft: pr.raft.Runs(), HasDataDir: pr.cfg.Dir != "", Witnessed: pr.raft.Witnessed(),
@@ -104,6 +105,7 @@ func (pr *Prober) probeVoters(cluster wire.UUID, before []gossip.Member) (survey
 		newest := pr.newestLog(log, s.membersFor(s.Running()))
 		if maps.Equal(newest.Roles, log.Roles) {
 			s.InUse = pr.heldLocks.inUse() // the handshakes have reported that
+			pr.keepNewerLog(own, log)
 			return s, others
 		}
 		log = newest
@@ -225,6 +227,36 @@ func (pr *Prober) keepForOperator(s survey) {
 	}
 }
 
+// keepNewerLog stores newest for NewestVoters, if the configuration in own is outdated.
+func (pr *Prober) keepNewerLog(own, newest LogState) {
+	if len(own.Roles) == 0 || maps.Equal(own.Roles, newest.Roles) {
+		pr.newerLog.Store(nil)
+		return
+	}
+	pr.newerLog.Store(&newest)
+}
+
+// NewestVoters is like Voters.Others, but uses the newest configuration that the last survey found,
+// as Reform does. A voter that was shut down first has missed the later changes. By its own log, a
+// majority may be running although all the votes belong to a missing process.
+func (pr *Prober) NewestVoters() (others []gossip.Member, all int) {
+	log := pr.newerLog.Load()
+	if log == nil {
+		return pr.voters.Others()
+	}
+	var servers []wire.UUID
+	for server, role := range log.Roles {
+		if role != planner.Voter {
+			continue
+		}
+		all++
+		if server != pr.identity.ServerID() {
+			servers = append(servers, server)
+		}
+	}
+	return pr.voters.LatestInstances(servers), all
+}
+
 // addNeededByReform adds silent addresses to NeededByReform, with the address in place of the name.
 func (pr *Prober) addNeededByReform(addrs []string) {
 	all := pr.NeededByReform()
@@ -240,6 +272,7 @@ func (pr *Prober) addNeededByReform(addrs []string) {
 func (pr *Prober) discardSurvey() {
 	pr.candidates.Store(nil)
 	pr.unproven.Store(nil)
+	pr.newerLog.Store(nil)
 }
 
 // SilentCandidates returns the processes that block the recovery although they are not known as

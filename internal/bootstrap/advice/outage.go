@@ -130,6 +130,8 @@ func (p Process) nextStep(o Outage) string {
 		return "the voters answer this process, but do not elect a leader: check the network between them"
 	case all(func(m Missing) bool { return m.DiskHangs }):
 		return "repair the disks of the missing voters"
+	case o.Answering > o.Voters/2: // Reform would refuse
+		return "start or reconnect the missing voters, and check the network between the others"
 	case o.Durable && all(func(m Missing) bool { return m.Restarted }):
 		return "the missing voters run again, but with empty data directories; restart them with the old ones; if those are lost for good, " + reform
 	case slices.ContainsFunc(missing, func(m Missing) bool { return m.Mapped }):

@@ -70,7 +70,8 @@ func (b *Backend) ConfirmGone(ctx context.Context, operator string, gone []strin
 	}
 	switch {
 	case len(o.Gone) == 0:
-		return fmt.Errorf("%w: nothing is listed as gone; the list appears after a wait of %s for missing processes, but not on an isolated client or standby",
+		return fmt.Errorf("%w: nothing is listed as gone; the list appears after a wait of %s for missing processes, "+
+			"but not on an isolated client or standby, whose dashboard says what to do instead",
 			diagnose.ErrConflict, diagnose.Age(advice.GoneAfter))
 	case !slices.Equal(gone, o.Gone):
 		return fmt.Errorf("%w: confirm exactly these names: %s", diagnose.ErrConflict, strings.Join(o.Gone, ", "))

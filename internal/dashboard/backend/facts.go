@@ -224,6 +224,7 @@ func (b *Backend) localFacts(probed advice.Outage) diagnose.Facts {
 	v := diagnose.Facts{
 		LeaderLost: b.leaderLost(), LocksEnd: b.bootstrap.sessionDeadline(), Durable: probed.Durable,
 		Missing: probed.Missing, Advice: probed.Advice, Alone: probed.Alone, ShutOut: probed.Rejected, Unaccounted: probed.Unaccounted,
+		NoVoters: probed.Voters == 0 && b.bootstrap.isOpen(),
 	}
 	v.At = time.Now()
 	v.Voters = votersOf(probed.Voters, probed.Answering)

@@ -87,7 +87,7 @@ func (b *Backend) someOthers() (some []gossip.Member) {
 // probeVoters describes the outage, with advice. It does not rely on gossip, which takes seconds to
 // notice that a process is dead.
 func (b *Backend) probeVoters(ctx context.Context) advice.Outage {
-	others, all := b.bootstrap.Voters.Others()
+	others, all := b.bootstrap.Prober.NewestVoters()
 	answering := b.probe(ctx, others)
 	if b.bootstrap.LocalRaft.DiskHangs() && b.isVoter() {
 		others = append(others, gossip.Member{Meta: b.meta(), State: gossip.Alive})
@@ -99,7 +99,7 @@ func (b *Backend) probeVoters(ctx context.Context) advice.Outage {
 
 // outageByGossip describes the outage without a probe, and without advice.
 func (b *Backend) outageByGossip() advice.Outage {
-	others, all := b.bootstrap.Voters.Others()
+	others, all := b.bootstrap.Prober.NewestVoters()
 	return b.outageOf(others, all, gossip.IsLive)
 }
 

@@ -15,6 +15,7 @@ type Facts struct {
 	Failure    string    `json:"-"` // the error that has stopped it, if any
 	Alone      bool      `json:"-"` // no other process answers the serving process
 	ShutOut    bool      `json:"-"` // running processes reject the serving process; Advice says why
+	NoVoters   bool      `json:"-"` // the serving process has a cluster, but does not know its voters
 	NoSession  bool      `json:"-"` // the serving process has had no session in its cluster yet
 	LeaderLost time.Time `json:"-"` // zero if the serving process knows a leader
 	LocksEnd   time.Time `json:"-"` // when held locks end without a leader

@@ -69,14 +69,27 @@ func (v *Facts) noMajority() {
 	switch {
 	case v.takesOver():
 		gone = nil
-	case alone && v.Voters.Answering == 0:
-		f.Help += " " + v.reformRisk()
+	case alone && v.Voters.Answering == 0, v.NoVoters && len(gone) == 0 && !v.ShutOut:
+		if v.At.Sub(f.Since) >= advice.GoneAfter {
+			f.Help += " " + v.reformElsewhere() + " " + v.reformRisk()
+		}
 		gone = nil
 	case v.Voters.Answering >= v.Voters.Needed:
 		gone = nil
 	}
 	v.alarm(headline, f)
 	v.offerReform(f.Since, append(gone, v.Unaccounted...))
+}
+
+// reformElsewhere says where Reform works, for a process that reaches no voter and is not one
+// itself. Such a process is most likely partitioned from a healthy cluster, so its dashboard does
+// not offer Reform.
+func (v *Facts) reformElsewhere() string {
+	text := v.From + " reaches no voter, so its dashboard does not offer Reform: use that of a surviving voter. If there is none, "
+	if v.Durable {
+		return text + "list every missing process in a file named reform in the DataDir of " + v.From + ", one per line, or pass their names to Cluster.Reform."
+	}
+	return text + "stop all processes and start them again."
 }
 
 // offerReform adds the finding "gone", if the processes in gone have been missing for long enough.
