@@ -79,6 +79,7 @@ type Driver struct {
 	storedAt          time.Time
 	nameProbedAt      time.Time // when a process with the same name was last probed
 	duplicateProbedAt time.Time // when a process with the same identity was last probed
+	votersComparedIn  wire.UUID // the last cluster that compareVoters has checked
 
 	// See driver_raft.go.
 	replica            *replica.Replica  // nil while this process runs no Raft
@@ -219,6 +220,7 @@ func (dr *Driver) tick() time.Duration {
 	dr.checkRole()
 	dr.checkDuplicate()
 	dr.ttl.warnOfDifference()
+	dr.compareVoters()
 	dr.peers.NoteAddresses()
 	dr.ttl.updateLongest()
 	dr.storeAddresses()
@@ -349,20 +351,24 @@ func (dr *Driver) step(ev protocol.Input) (acted bool) {
 	if dr.machine.Cluster() != was || dr.machine.Open() != wasOpen {
 		dr.identity.SetCluster(dr.machine.Cluster(), dr.machine.Open())
 	}
-	if dr.machine.Open() && !wasOpen {
-		dr.compareVoters()
-	}
 	return acted
 }
 
-// compareVoters logs a warning if Config.Voters differs from the committed value, which takes
-// precedence.
+// compareVoters warns, once per cluster, if Config.Voters differs from the committed value, which
+// takes precedence. A process learns that value only when its replica has applied the log, which
+// can be long after it has joined.
 func (dr *Driver) compareVoters() {
-	if dr.replica == nil {
+	if dr.replica == nil || dr.votersComparedIn == dr.machine.Cluster() {
 		return
 	}
-	if committed := dr.replica.FSM.View().Voters(); committed > 0 && committed != dr.cfg.Voters {
-		dr.cfg.Logger.Warn("Config.Voters differs from the cluster's value, which counts; set the same value on all processes",
+	committed := dr.replica.FSM.View().Voters()
+	if committed == 0 {
+		return
+	}
+	dr.votersComparedIn = dr.machine.Cluster()
+	if committed != dr.cfg.Voters {
+		dr.cfg.Logger.Warn("Config.Voters differs from the cluster's value, which counts; set the same value on all processes; "+
+			`to change the cluster's value, see "Changing the number of voters" in docs/upgrading.md`,
 			"reason", fmt.Sprintf("%d here, %d in the cluster", dr.cfg.Voters, committed))
 	}
 }

@@ -308,7 +308,7 @@ func (v *Facts) fewVoters() {
 	}
 	switch {
 	case n >= v.WantedVoters:
-		f.Help = "Start all processes anew with Voters 3, and run at least three."
+		f.Help = `Run at least three processes with Voters 3: see "Changing the number of voters" in docs/upgrading.md.`
 	case v.Candidate != "":
 		f.Help = v.Candidate + " can become a voter."
 	case len(missing) > 0:

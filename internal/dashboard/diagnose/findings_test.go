@@ -125,7 +125,8 @@ func TestFindings(t *testing.T) {
 			v.Candidate = "b"
 			v.Setup = &Setup{}
 		},
-			fragile + "1 of 1 voters. If one fails, no locks can be granted. | Start all processes anew with Voters 3, and run at least three."},
+			fragile + "1 of 1 voters. If one fails, no locks can be granted. | " +
+				`Run at least three processes with Voters 3: see "Changing the number of voters" in docs/upgrading.md.`},
 		"the third voter is on its way": {func(v *Facts) {
 			v.Voters = Voters{All: 2, Answering: 2, Needed: 2}
 			v.VotersSince = now
