@@ -19,7 +19,7 @@ func (c *Cluster) Status() Status {
 		}
 		s.Members = append(s.Members, member)
 	}
-	for _, m := range c.node.Gossip.ForeignMembersSinceOpening() {
+	for _, m := range c.node.Dashboard.Conflicts() {
 		s.Conflicts = append(s.Conflicts, Member{Name: m.Name, Addr: m.Addr, Role: roleOf(m), Leader: m.Leader, State: State(m.State)})
 	}
 	for _, x := range c.node.Mux().RejectedPeers() {
@@ -84,8 +84,9 @@ type Status struct {
 	Ready   bool   // this process can take locks now; /readyz also waits for a stable role
 	Reason  string // why Ready is false, and what to do; "" if Ready is true
 	Members []Member
-	// Conflicts are the processes of another running cluster of this Group that were seen in the last
-	// minutes. One of the two clusters ends by itself once both have a leader and reach each other.
+	// Conflicts lists up to eight processes that belong to another cluster of this Group and answered
+	// a recent probe. One of the two clusters dissolves automatically once both have a leader and can
+	// reach each other.
 	Conflicts []Member
 
 	// Rejected are the peers whose connections were rejected in the last minutes; at most 128.

@@ -185,3 +185,45 @@ func TestVirtualASuccessorIsNoConflict(t *testing.T) {
 		}
 	})
 }
+
+// After a takeover, gossip may pass on the dead voters as live members of the old cluster.
+func TestVirtualDeadVotersAreNoConflictAfterATakeover(t *testing.T) {
+	withWitnessSeeds(t, 14, func(w witnessed) {
+		defaultTTL := func(m *member) { m.cfg.SessionTTL = fixture.DefaultSessionTTL }
+		w.run(time.Minute, w.pods(6, defaultTTL, hearsThatAllAreGone)...)
+		w.awaitRoles(time.Minute, 3, 2, 1)
+		time.Sleep(10 * time.Second)
+		for _, m := range w.withRole(distlock.Voter) {
+			m.crash()
+		}
+		time.Sleep(3 * time.Second)
+		w.run(time.Minute, w.pods(3, defaultTTL, hearsThatAllAreGone)...)
+		time.Sleep(time.Minute)
+		for _, m := range w.running() {
+			if n := len(m.ownNode().Gossip.ForeignMembersSinceOpening()); n > 0 {
+				w.t.Logf("%s: gossip lists %d dead processes as another cluster", m.cfg.Name, n)
+			}
+			if got := m.cluster().Status().Conflicts; len(got) > 0 {
+				w.errorf("%s: Conflicts = %+v, want none", m.cfg.Name, got)
+			}
+		}
+	})
+}
+
+func TestVirtualStatusListsAConflictOnlyWhileItsProcessRuns(t *testing.T) {
+	virtual(t, 1, func(w *world) {
+		w.add(2, func(m *member) { m.cfg.Expect = 1 })
+		kept, other := w.members[0], w.members[1]
+		w.net.Isolate(kept.ip)
+		w.start()
+		kept.lock("k")
+		other.lock("k")
+		w.net.HealAll()
+		kept.awaitOverview(2*time.Minute, "two-clusters: m1 forms")
+		if got := kept.cluster().Status().Conflicts; len(got) != 1 || got[0].Name != "m1" {
+			w.errorf("Conflicts = %+v, want m1, as on the dashboard", got)
+		}
+		other.crash()
+		w.within(10*time.Second, "Status drops the dead process", func() bool { return len(kept.cluster().Status().Conflicts) == 0 })
+	})
+}

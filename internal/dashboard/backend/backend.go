@@ -99,6 +99,7 @@ type Backend struct {
 	reforming      atomic.Bool
 	setup          atomic.Pointer[diagnose.Setup]        // the last result of watchSetup
 	undialable     atomic.Pointer[[]diagnose.Undialable] // the last result of WatchDials
+	conflicts      atomic.Pointer[conflictCheck]         // the last result of probeForeignMembers
 
 	// Calls counts the calls that this process has answered, and Builds how often it has collected the
 	// facts as the leader. Tests read them.

@@ -104,16 +104,16 @@ func (a bootstrapParts) dial(ctx context.Context, limit time.Duration, members [
 	return a.Prober.Ask(ctx, bootstrap.Question{Limit: limit}, bootstrap.TargetsOf(members...)...)
 }
 
-// stillInTheirClusters returns the names of those members that answer within limit, from the
-// cluster in which gossip has seen them.
-func (a bootstrapParts) stillInTheirClusters(ctx context.Context, limit time.Duration, members []gossip.Member) (names []string) {
+// stillInTheirClusters returns those members that answer within limit, from the cluster in which
+// gossip has seen them.
+func (a bootstrapParts) stillInTheirClusters(ctx context.Context, limit time.Duration, members []gossip.Member) (confirmed []gossip.Member) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	question := bootstrap.Question{Limit: limit, AsOutsider: true}
 	for i, answer := range a.Prober.Ask(ctx, question, bootstrap.TargetsOf(members...)...) {
 		if answer.Process().Cluster == members[i].Cluster {
-			names = append(names, members[i].Name)
+			confirmed = append(confirmed, members[i])
 		}
 	}
-	return names
+	return confirmed
 }

@@ -43,11 +43,12 @@ type dialCheck struct {
 	log       base.Repeats
 }
 
-// WatchDials looks for voters that run, but that this process cannot dial. It returns when the node
-// stops.
+// WatchDials looks for voters that run, but that this process cannot dial, and for processes of
+// another cluster. It returns when the node stops.
 func (b *Backend) WatchDials() {
 	c := dialCheck{Backend: b, reachedAt: make(map[wire.UUID]time.Time)}
 	for base.Sleep(b.ctx, dialCheckEvery+time.Until(base.NextTick(base.RefreshInterval)), nil) == nil {
+		b.refreshConflicts()
 		undialable := c.check()
 		b.undialable.Store(&undialable)
 		if len(undialable) > 0 && c.log.Due(time.Now()) {
