@@ -81,6 +81,7 @@ func (b *Backend) termFacts(term *leader.Term, committed uint64, members []membe
 	if v.Voters.All < v.WantedVoters {
 		v.Candidate = b.membership.NextVoter(term)
 		v.FormerVoters = withoutRunning(b.history.formerVoters(), members)
+		v.MeantAlone = b.cfg.Setup.MeantAlone && b.peers.Gossip.Size() <= 1
 	}
 	b.moveToWall(&v)
 	return v, followers

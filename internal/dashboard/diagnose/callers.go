@@ -1,6 +1,7 @@
 package diagnose
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"slices"
@@ -30,6 +31,10 @@ const (
 
 	minCrowded = 3               // a restarted candidate can meet its own name once or twice
 	watchedFor = 2 * time.Minute // bridges a change of the holder, or of the leader
+
+	// latestLag is the age of the oldest call in Reports.Latest: that covers 15 s of reports, and a
+	// process reports every 5 s.
+	latestLag = 20 * time.Second
 
 	maxWorstKeys = 10
 )
@@ -202,6 +207,9 @@ func (v *Facts) failing(c *wire.Tally) {
 		headline = "Some lock calls failed in the last minute"
 	}
 	help := hotKeyHelp
+	if name := v.failedHolder(c, &latest); name != "" {
+		help = name + " failed while holding locks. Callers have to wait for such keys until the holder's session expires, which takes up to SessionTTL."
+	}
 	if n := len(v.stuckKeys()); n > 0 { // those findings have the help
 		headline += ", and " + stuckText(n)
 		help = ""
@@ -222,6 +230,26 @@ func (v *Facts) failing(c *wire.Tally) {
 		headline += ", and no locks are granted yet"
 	}
 	v.add(level, headline+".", f)
+}
+
+// failedHolder returns the name of a process whose failure explains why calls gave up in the last
+// minute, or "". Calls that still give up well after its session has expired have another cause.
+func (v *Facts) failedHolder(minute, latest *wire.Tally) string {
+	for _, k := range v.Reports.Hour {
+		timedOut := slices.ContainsFunc(minute.Keys, func(c wire.KeyCalls) bool { return c.GaveUp > 0 && bytes.Equal(c.Key, k.Key) })
+		isDown := slices.ContainsFunc(v.Members, func(m Member) bool { return m.Name == k.Holder.Member && m.State != Alive })
+		if timedOut && isDown {
+			return k.Holder.Member
+		}
+	}
+	explainsFor := latestLag
+	if latest.GaveUp == 0 {
+		explainsFor += time.Minute
+	}
+	if n := len(v.Expired); n > 0 && v.At.Sub(v.Expired[n-1].At) < explainsFor {
+		return v.Expired[n-1].Member
+	}
+	return ""
 }
 
 const (

@@ -59,3 +59,16 @@ func TestFindingsAboutCallers(t *testing.T) {
 		}
 	}
 }
+
+func TestAnEarlierCrashDoesNotHideAHotKey(t *testing.T) {
+	now := time.Date(2026, 12, 17, 14, 2, 11, 0, time.UTC)
+	calls := wire.Tally{All: 20, GaveUp: 10}
+	o := Diagnose(Facts{
+		Overview: Overview{At: now, Proven: true},
+		Reports:  &Reports{Minute: calls, Latest: &calls},
+		Expired:  []Note{{At: now.Add(-30 * time.Second), Member: "a"}},
+	})
+	if got := o.Findings[0].Help; got != hotKeyHelp {
+		t.Errorf("help = %q, want %q", got, hotKeyHelp)
+	}
+}

@@ -64,6 +64,7 @@ type Facts struct {
 	VotersSince  time.Time // when the number of voters last changed
 	Candidate    string    // a process that can become a voter
 	FormerVoters []string  `json:",omitempty"` // those that no longer run, the latest first
+	MeantAlone   bool      `json:",omitempty"` // the leader is the only process, and has Expect 1
 }
 
 // Disk describes the disk of a voter or standby.

@@ -318,7 +318,9 @@ func (v *Facts) fewVoters() {
 	}
 	growsSoon := !lasts && v.Candidate != "" && n < v.WantedVoters
 	isDeployed := v.Setup != nil && !v.Setup.Loopback
+	expectsOthers := len(missing) > 0 || isDeployed && !v.Setup.RunsAlone()
 	switch {
+	case v.MeantAlone && !expectsOthers:
 	case isDeployed && n < 3 && !growsSoon:
 		f.Text += " If one fails, " + outage(v.takesOver())
 		if v.takesOver() {
