@@ -166,7 +166,8 @@ func (ch *voteChecker) checkDeadServers(mustEnd func(time.Duration, string)) {
 }
 
 // outliveAnyMachine reports whether most voters would outlive any one machine. A voter that was
-// dropped for its silence still counts, because no run lasts for the ten minutes that end this.
+// dropped for its silence still counts until another process takes its vote, because no run lasts
+// for the ten minutes that also end this. docs/guarantees.md does not promise that much.
 func (ch *voteChecker) outliveAnyMachine() bool {
 	voters, mostOnOne, byMachine := len(ch.voters), 0, map[string]int{}
 	for _, v := range ch.voters {
