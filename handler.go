@@ -17,27 +17,27 @@ import (
 //	r.Mount("/debug/locks", cluster.Handler())               // chi
 //	r.Any("/debug/locks/*any", gin.WrapH(cluster.Handler())) // gin
 //
-// That path shows the whole cluster: as a page in a browser, and as text in curl. Below it are:
+// The mount path shows the whole cluster, as HTML in a browser and as plain text in curl. These
+// endpoints are served below it:
 //
-//   - overview, keys and jobs, the data of the page.
-//   - metrics, in the Prometheus text format.
-//   - status, which is Status as JSON.
-//   - livez, which is 200 until the Cluster has stopped.
-//   - readyz, which is 200 if this process can take locks and its role is not about to change.
-//     Otherwise the answer names the reason. It fails as soon as LeaveWhenDone begins the stop.
-//   - startupz, which is 200 once this process has been ready, or has found that the locks are down
-//     for all processes. In a rolling update, wait for it before you stop the next process. So a
-//     process that cannot join holds the update back, but an outage of the locks does not keep the
-//     application down. After that, it fails only when the process stops. A wrong port in Peers
-//     looks like such an outage, so check readyz when you change it.
-//   - unlock, reform, trigger, pause and resume, which need Config.Operator, and login, with which
-//     the page asks for its credentials.
+//   - overview, keys and jobs return the dashboard's data.
+//   - metrics returns metrics in the Prometheus text format.
+//   - status returns Status as JSON.
+//   - livez returns 200 until the Cluster has stopped.
+//   - readyz returns 200 if this process can acquire locks and its role is not about to change, and
+//     otherwise explains why not. It fails as soon as LeaveWhenDone starts shutting down.
+//   - startupz returns 200 once this process has been ready, or has found that locks are down for
+//     all processes. From then on, it fails only on shutdown. Gate rolling updates on it: a process
+//     that cannot join stalls the update, but a lock outage does not keep the application down. A
+//     wrong port in Peers looks like such an outage, so check readyz when you change the port.
+//   - unlock, reform, trigger, pause and resume require Config.Operator. The dashboard uses login
+//     to prompt for credentials.
 //
-// If the router passes on only the path itself, name the endpoint in a parameter, as the page does:
-// /debug/locks?endpoint=metrics.
+// If your router forwards only the mount path, pass the endpoint as a query parameter, as the
+// dashboard does: /debug/locks?endpoint=metrics.
 //
-// No request blocks for more than a second. The [HTTP reference] describes them all. The handler
-// shows keys, addresses and lines of code to every client, so restrict it with your own middleware.
+// No request blocks for more than a second. See the [HTTP reference] for details. The handler
+// exposes keys, addresses and source locations to any client, so protect it with middleware.
 //
 // [HTTP reference]: https://github.com/godistlock/distlock/blob/main/internal/dashboard/README.md
 func (c *Cluster) Handler() http.Handler {

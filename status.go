@@ -79,9 +79,9 @@ func (c *Cluster) roleStable(ctx context.Context) error {
 type Status struct {
 	Name, Addr string
 	Role       Role
-	// Leader is the leader of the Raft group, or "". For your application, see RunSingleton.
+	// Leader is the Raft leader, or "". To elect a leader in your application, use RunSingleton.
 	Leader  string
-	Ready   bool   // this process can take locks now; /readyz also waits for a stable role
+	Ready   bool   // this process can acquire locks; /readyz also waits for a stable role
 	Reason  string // why Ready is false, and what to do; "" if Ready is true
 	Members []Member
 	// Conflicts lists up to eight processes that belong to another cluster of this Group and answered
@@ -89,7 +89,7 @@ type Status struct {
 	// reach each other.
 	Conflicts []Member
 
-	// Rejected are the peers whose connections were rejected in the last minutes; at most 128.
+	// Rejected lists up to 128 peers whose connections were rejected in the last few minutes.
 	Rejected []RejectedPeer
 	// Strangers has the same entries as Rejected.
 	//
@@ -97,15 +97,15 @@ type Status struct {
 	Strangers []Stranger
 }
 
-// RejectedPeer is a process whose connection was rejected, by this process or by the other one. The
-// two differ in Group, cluster, Secret or protocol version, or the certificate has another name.
-// The log reports it too, once a minute.
+// RejectedPeer is a process whose connection was rejected, by either side, because of a mismatched
+// Group, cluster, Secret, protocol version or certificate name. Rejections are also logged once a
+// minute.
 type RejectedPeer struct {
-	Addr     string // host:port if this process dialed the other one, else only its host
-	Name     string // as the other process reports it; "" if unknown
+	Addr     string // host:port if this process dialed the peer, otherwise just the host
+	Name     string // as reported by the peer; "" if unknown
 	Reason   string // "group", "cluster", "secret", "version", "identity" or "noise" (other protocol)
 	Text     string // describes the problem and how to fix it
-	Incoming bool   // the other process dialed this one
+	Incoming bool   // the peer dialed this process
 	Last     time.Time
 }
 
@@ -114,7 +114,7 @@ type RejectedPeer struct {
 // Deprecated: Use RejectedPeer, which has the same fields.
 type Stranger RejectedPeer
 
-// Member is a process of the cluster, as this process sees it.
+// Member is a process in the cluster, as seen by this process.
 type Member struct {
 	Name, Addr string
 	Role       Role
@@ -122,16 +122,16 @@ type Member struct {
 	State      State
 }
 
-// Role is the function of a process in the Raft group.
+// Role is the part a process plays in the Raft group.
 type Role string
 
 const (
-	Voter   Role = "voter"   // votes in elections and counts for the quorum
-	Standby Role = "standby" // follows the log, ready to become a voter
-	Client  Role = "client"  // takes locks and holds no Raft state
+	Voter   Role = "voter"   // votes in elections and counts toward the quorum
+	Standby Role = "standby" // replicates the log, ready to become a voter
+	Client  Role = "client"  // acquires locks but stores no Raft state
 )
 
-// State is the health of a process according to gossip. It is a hint and never ends a session.
+// State is a process's health according to gossip. It is advisory and never expires a session.
 type State string
 
 const (
@@ -141,17 +141,17 @@ const (
 	Left    State = "left"
 )
 
-// LockInfo describes a key that is held, is waited for, or is in its cooldown. A key in its
-// cooldown has no Holders.
+// LockInfo describes a key that is held, has waiters, or is in cooldown. A key in cooldown has no
+// Holders.
 type LockInfo struct {
 	Key     string
 	Mode    Mode
-	Limit   int // of a semaphore, else 0; if the holders differ, that of the youngest
+	Limit   int // the semaphore's limit, or 0; the newest holder's if they disagree
 	Holders []Holder
-	Waiters []Waiter // in the order in which they will be served
+	Waiters []Waiter // in the order they will be served
 }
 
-// Mode is how a key is in use.
+// Mode is how a key is locked.
 type Mode string
 
 const (
@@ -168,32 +168,32 @@ type Holder struct {
 	Since    time.Time // the leader's wall clock at the grant; for display only
 	Detached bool
 	Value    []byte
-	Caller   string // file and line of the lock call, if it had the option Caller
+	Caller   string // file and line of the lock call, if it used the Caller option
 
-	// ExpiresIn is about how long a grant with TTL or Detached still lasts, for display and for a
-	// Retry-After header. It does not include the Cooldown. Zero means unknown, as for other grants
-	// and if the leader is too old to tell.
+	// ExpiresIn is the approximate time left on a TTL or Detached lock, excluding any Cooldown. Use it
+	// for display or a Retry-After header. It is zero if unknown: for other locks, or if the leader's
+	// version does not report it.
 	//
-	// For a Detached lock, each Extend counts. A TTL counts from Since, because only the holder's
-	// process knows that Lock.Extend or Adopt has restarted it. So ExpiresIn is zero once that first
-	// TTL has passed.
+	// For a Detached lock, it reflects every Extend. A TTL is measured from Since, because only the
+	// holder knows when Lock.Extend or Adopt resets it, so ExpiresIn is zero once the initial TTL has
+	// elapsed.
 	ExpiresIn time.Duration
 }
 
-// Waiter describes a request that waits for a key.
+// Waiter describes a request that is waiting for a key.
 type Waiter struct {
 	Member string
 	Since  time.Time
 }
 
-// Stats holds the counters of the whole cluster.
+// Stats holds cluster-wide counters.
 type Stats struct {
-	Keys, Holders, Waiters, Sessions int    // current numbers
+	Keys, Holders, Waiters, Sessions int    // current counts
 	Grants, Releases, Expirations    uint64 // totals since bootstrap
 	LastFence                        Fence
 }
 
-// Event describes one change of a key. See Cluster.Watch.
+// Event describes a change to a key. See Cluster.Watch.
 type Event struct {
 	Type   EventType
 	Index  uint64 // commit order
