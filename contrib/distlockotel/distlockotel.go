@@ -1,4 +1,4 @@
-// Package distlockotel reports the locks and metrics of a [distlock.Cluster] to OpenTelemetry:
+// Package distlockotel instruments a [distlock.Cluster] with OpenTelemetry traces and metrics:
 //
 //	stop, err := distlockotel.Instrument(cluster)
 //	if err != nil {
@@ -8,32 +8,32 @@
 //
 // # Spans
 //
-// Each lock call becomes a span "distlock wait", and each grant a span "distlock hold". Both are
-// children of the span in the call's context. They are created when they end, so a lock that is
-// still held has no hold span. A failed call or a lost lock sets the error status. The attributes
-// are:
+// Every lock call produces a "distlock wait" span and every grant a "distlock hold" span, both
+// children of the span in the call's context. Spans are recorded on completion, so a lock that is
+// still held has no hold span yet. A failed call or a lost lock sets the error status. The
+// attributes are:
 //
 //   - distlock.group: the cluster's group.
-//   - distlock.key: the key. For LockAll, the first 16 keys with commas between them.
+//   - distlock.key: the key, or for LockAll the first 16 keys, comma-separated.
 //   - distlock.mode: the lock's [distlock.Mode].
-//   - distlock.fence: the fence, if the lock was granted.
-//   - distlock.behind: the process that blocked the call, if there was one.
+//   - distlock.fence: the fencing token, if the lock was granted.
+//   - distlock.behind: the process that blocked the call, if any.
 //
 // # Metrics
 //
-// The metrics are those of [distlock.Cluster.Metrics]. Names have dots and no suffix:
-// distlock_lock_wait_seconds becomes distlock.lock.wait with the unit "s". OpenTelemetry's
-// Prometheus exporter restores the original names.
+// Everything in [distlock.Cluster.Metrics] is exported under a dotted name with no suffix:
+// distlock_lock_wait_seconds becomes distlock.lock.wait with unit "s". OpenTelemetry's Prometheus
+// exporter restores the original names.
 //
-// The counters distlock.cluster.grants, .releases and .expirations count only what has happened
-// while this process was the leader, and stay when another one leads. So their sum over all
-// processes is right with both delta and cumulative temporality. Each voter reports all takeovers
-// of the witness's record, so do not add up the deltas of distlock.witness.takeovers.
+// The distlock.cluster.grants, .releases and .expirations counters advance only while this process
+// is the leader, and keep their values afterwards. You can therefore sum them across processes with
+// either delta or cumulative temporality. Don't sum the deltas of distlock.witness.takeovers,
+// because every voter reports every takeover in the witness record.
 //
-// The histograms of waits and holds appear with their first value. The library measures the other
-// histograms itself, and OpenTelemetry has no instrument that reads a histogram. So each of them
-// becomes three gauges, such as distlock.cluster.commit.seconds.bucket, .sum and .count. In
-// Prometheus these gauges have the same series as the histogram.
+// The wait and hold histograms appear after their first observation. The library aggregates the
+// other histograms itself, and since OpenTelemetry has no observable histogram, each is exported as
+// three gauges, such as distlock.cluster.commit.seconds.bucket, .sum and .count. In Prometheus,
+// these yield the same series as the histogram would.
 package distlockotel
 
 import (
@@ -57,15 +57,15 @@ type providers struct {
 	meters  metric.MeterProvider
 }
 
-// WithTracerProvider sends the spans to p. If p is nil, Instrument uses the global provider.
+// WithTracerProvider sends spans to p. If p is nil, the global provider is used.
 func WithTracerProvider(p trace.TracerProvider) Option { return func(to *providers) { to.tracers = p } }
 
-// WithMeterProvider sends the metrics to p. If p is nil, Instrument uses the global provider.
+// WithMeterProvider sends metrics to p. If p is nil, the global provider is used.
 func WithMeterProvider(p metric.MeterProvider) Option { return func(to *providers) { to.meters = p } }
 
-// Instrument reports spans and metrics of cluster until stop is called, by default to the global
-// providers. It does not block and starts no goroutine. It fails if the meter rejects an instrument
-// or the callback. stop may be called more than once.
+// Instrument exports spans and metrics for cluster until stop is called, using the global providers
+// by default. It does not block or start any goroutines. It returns an error if the meter rejects
+// an instrument or the callback. The stop function is idempotent.
 func Instrument(cluster *distlock.Cluster, options ...Option) (stop func(), err error) {
 	var to providers
 	for _, option := range options {

@@ -29,7 +29,7 @@ func registerCallback(meter metric.Meter, cluster *distlock.Cluster) (metric.Reg
 	var all []metric.Observable
 	for _, m := range catalog.All() {
 		if catalog.OwnShares()[m.Name] != "" {
-			m.Help = "The share of this process in a counter of the cluster: the number while it was the leader."
+			m.Help = "This process's share of a cluster-wide counter, accumulated while it was the leader."
 		}
 		for _, name := range seriesNames(m) {
 			instrument, err := newInstrument(meter, name, m)

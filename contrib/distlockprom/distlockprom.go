@@ -1,9 +1,9 @@
-// Package distlockprom adds the metrics of a [distlock.Cluster] to a Prometheus registry:
+// Package distlockprom exposes [distlock.Cluster] metrics through a Prometheus registry:
 //
 //	prometheus.MustRegister(distlockprom.NewCollector(cluster))
 //
-// A program without a registry does not need this package: [distlock.Cluster.Handler] serves the
-// same metrics. Do not scrape both, because sums would count each process twice.
+// You only need this package if you already have a registry, since [distlock.Cluster.Handler]
+// serves the same metrics. Don't scrape both, or sums will count every process twice.
 package distlockprom
 
 import (
@@ -12,11 +12,11 @@ import (
 	"github.com/godistlock/distlock"
 )
 
-// NewCollector returns a collector for [distlock.Cluster.Metrics]. A scrape reads only local values
-// and never blocks. Clusters with different groups or member names can share a registry.
+// NewCollector returns a collector for [distlock.Cluster.Metrics]. Scrapes read only local state
+// and never block. Clusters can share a registry if their groups or member names differ.
 //
-// The collector is unchecked, because its metrics change with the role of the process. A registry
-// cannot unregister such a collector. If the process joins again, use a new registry.
+// The set of metrics depends on the process's role, so the collector is unchecked and cannot be
+// unregistered. Use a new registry if you call Join again.
 func NewCollector(cluster *distlock.Cluster) prometheus.Collector { return collector{cluster} }
 
 type collector struct{ cluster *distlock.Cluster }

@@ -1,8 +1,8 @@
-// Package gocronlock runs each job of github.com/go-co-op/gocron/v2 in only one of several
-// processes.
+// Package gocronlock coordinates github.com/go-co-op/gocron/v2 schedulers so that each job runs in
+// only one process.
 //
-// With an Elector, one process runs all jobs. With NewLocker, the processes compete for each job.
-// A program that does not need gocron can call distlock.Cluster.RunCron instead.
+// Use an Elector to run all jobs in a single process, or NewLocker to have processes compete for
+// each job. If you don't need gocron, use distlock.Cluster.RunCron instead.
 package gocronlock
 
 import (
@@ -29,13 +29,13 @@ const (
 	maxElection = 10 * maxSessionTTL
 )
 
-// Elector lets the schedulers of one process run their jobs. If that process leaves or crashes,
-// another one takes over. Pass it to gocron.WithDistributedElector. Call the scheduler's Shutdown
-// before Cluster.Leave, because running jobs are not cancelled.
+// Elector elects one process to run all scheduled jobs, and fails over to another if that process
+// leaves or crashes. Pass it to gocron.WithDistributedElector. Running jobs are not cancelled, so
+// call the scheduler's Shutdown before Cluster.Leave.
 //
-// An Elector does not record the runs. So a tick is missed if it is due between a crash of the
-// leader and the next election, and a process that starts during a takeover can repeat its first
-// tick. If that matters, use NewLocker.
+// An Elector keeps no run history. A tick that falls between a leader crash and the next election
+// is missed, and a process that starts during a takeover may repeat its first tick. Use NewLocker
+// if that matters.
 type Elector struct {
 	cluster *distlock.Cluster
 	key     string
@@ -50,7 +50,7 @@ func NewElector(c *distlock.Cluster, key string) *Elector {
 	return &Elector{cluster: c, key: key, waited: new(sync.Map)}
 }
 
-// Run takes part in the election. It blocks and returns like Cluster.RunSingleton.
+// Run campaigns for leadership. It blocks and returns in the same way as Cluster.RunSingleton.
 func (e *Elector) Run(ctx context.Context) error {
 	e.running.Store(true)
 	return e.cluster.RunSingleton(ctx, e.key, func(ctx context.Context) error {
@@ -60,9 +60,9 @@ func (e *Elector) Run(ctx context.Context) error {
 	})
 }
 
-// IsLeader returns nil if this process is the leader, and an error if not. Until this process has
-// seen the first leader, the first call for each job waits for it. Otherwise a run that is due at
-// the start would be left out in every process. Later calls do not block.
+// IsLeader returns nil if this process is the leader and an error otherwise. If this process has
+// not seen a leader yet, each job's first call waits for the election, so that a run due at startup
+// isn't skipped everywhere. Subsequent calls do not block.
 func (e *Elector) IsLeader(ctx context.Context) error {
 	if e.term.Load() == nil && !e.elected.Load() {
 		if _, waited := e.waited.LoadOrStore(jobOf(ctx), true); !waited {

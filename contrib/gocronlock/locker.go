@@ -16,23 +16,24 @@ import (
 // that of their function. Only one thing is certain: a scheduler asks once for each run. So the
 // process that has started a name keeps it for minGap, and runs everything that it asks for.
 
-// NewLocker returns a Locker that lets a job start if it is not running, and no other process has
-// started a job of that name within the last minGap. Use about four fifths of the job's interval.
-// Jobs with longer intervals need their own Locker, set with gocron.WithDistributedJobLocker.
+// NewLocker returns a Locker that allows a job to start unless it is already running or another
+// process started a job with the same name within the last minGap. Set minGap to about 80% of the
+// job's interval. Give jobs with longer intervals their own Locker, using
+// gocron.WithDistributedJobLocker.
 //
-// The process that has started a job also runs its next ticks within minGap, and the other jobs of
-// that name. So a job with a shorter interval runs at each tick, and so do jobs without a name that
-// share a function. If that process stops, such a job can miss one tick before another takes over,
-// or two if it shares its name.
+// Jobs are sticky: the process that starts one also runs any further ticks within minGap, and any
+// other jobs with that name. Jobs with shorter intervals therefore still run on every tick, as do
+// unnamed jobs that share a function. If the process stops, these jobs may miss one tick before
+// failing over, or two if they share a name.
 //
-// The keys are the job's name (see gocron.WithName), and that name followed by "@gocron" or
-// "@gocron/edit". minGap is more than zero and at most 30 days; otherwise no job starts. A Wait or
-// TTL in Config.Defaults does not apply.
+// The lock keys are the job's name (see gocron.WithName), alone and with the suffixes "@gocron" and
+// "@gocron/edit". minGap must be positive and at most 30 days, or no job will start. Wait and TTL
+// in Config.Defaults are ignored.
 //
-// While the cluster grants no locks, because it has no leader, is new or is full, a run waits for
-// half of minGap and is then skipped. gocron reports the reason for a skipped run only to the
-// listener gocron.AfterLockError. The reason matches distlock.ErrHeld if the job has been started
-// or still runs; report any other. An attempt that is refused because the job still runs also
+// If the cluster cannot grant locks because it is leaderless, new or full, a run is skipped after
+// waiting minGap/2. gocron reports why a run was skipped only to the gocron.AfterLockError
+// listener. The error matches distlock.ErrHeld if the job was already started or is still running;
+// you should report any other error. An attempt rejected because the job is still running also
 // counts as a start.
 func NewLocker(c *distlock.Cluster, minGap time.Duration) gocron.Locker {
 	return &locker{cluster: c, minGap: minGap, names: map[string]*name{}}
@@ -115,10 +116,10 @@ const (
 
 func (l *locker) Lock(ctx context.Context, key string) (gocron.Lock, error) {
 	if l.minGap <= 0 {
-		return nil, fmt.Errorf("gocronlock: %w minGap %v: it must be more than zero", distlock.ErrInvalid, l.minGap)
+		return nil, fmt.Errorf("gocronlock: %w minGap %v: must be positive", distlock.ErrInvalid, l.minGap)
 	}
 	if l.minGap > longest || len(key) > maxName { // no retry would help
-		return nil, fmt.Errorf("gocronlock: %w: minGap %v and a name of %d bytes; at most 30 days and %d bytes",
+		return nil, fmt.Errorf("gocronlock: %w: minGap is %v and the name is %d bytes; the limits are 30 days and %d bytes",
 			distlock.ErrLimit, l.minGap, len(key), maxName)
 	}
 	j := l.job(ctx, key)
@@ -160,7 +161,7 @@ func (l *locker) start(ctx context.Context, j *job, asked time.Time) (gocron.Loc
 		return nil, err
 	}
 	if j.busy {
-		return nil, fmt.Errorf("gocronlock: job %q still runs: %w", j.key, distlock.ErrHeld)
+		return nil, fmt.Errorf("gocronlock: job %q is still running: %w", j.key, distlock.ErrHeld)
 	}
 	if j.lock == nil || j.lock.Err() != nil {
 		lock, err := l.cluster.TryLock(ctx, j.key, distlock.Wait(longest), distlock.TTL(longest))
@@ -196,7 +197,7 @@ func (l *locker) beginGap(ctx context.Context, j *job, asked time.Time) error {
 				if newTick || j.refusals == 0 {
 					j.refusals++
 				}
-				return fmt.Errorf("gocronlock: another process has started job %q within %v: %w", j.key, l.minGap, distlock.ErrHeld)
+				return fmt.Errorf("gocronlock: another process started job %q within the last %v: %w", j.key, l.minGap, distlock.ErrHeld)
 			}
 			if err := l.cluster.ForceUnlock(ctx, key); err != nil && !errors.Is(err, distlock.ErrNotHeld) {
 				return err

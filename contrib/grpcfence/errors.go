@@ -10,11 +10,11 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Domain is the domain of the google.rpc.ErrorInfo in a rejection. It distinguishes a rejection
-// from a handler's own error with the same code.
+// Domain is the google.rpc.ErrorInfo domain attached to rejections. It distinguishes them from
+// handler errors with the same status code.
 const Domain = "github.com/godistlock/distlock"
 
-// Reasons of that ErrorInfo.
+// Values of ErrorInfo.Reason in a rejection.
 const (
 	ReasonMissing   = "FENCE_MISSING"
 	ReasonMalformed = "FENCE_MALFORMED"
@@ -22,8 +22,8 @@ const (
 	ReasonUnchecked = "FENCE_UNCHECKED"
 )
 
-// ErrMissing means that a call had no fence although the server requires one. Either the call did
-// not use a lock's context, or the client has no interceptor.
+// ErrMissing indicates that a call lacked a required fencing token. Either it was not made with a
+// lock's context, or the client interceptor is not installed.
 var ErrMissing = errors.New("a fence is required")
 
 // kind is a kind of rejection.
@@ -56,9 +56,9 @@ func refusal(k kind, message string) error {
 	return s.Err()
 }
 
-// Error wraps a rejection by RequireFence, so that it matches distlock.ErrStaleFence, ErrMissing or
-// distlock.ErrInvalid. The result still matches err and keeps its gRPC status. Error returns nil
-// and other errors unchanged.
+// Error wraps a RequireFence rejection so that it matches distlock.ErrStaleFence, ErrMissing or
+// distlock.ErrInvalid. The result still matches err and keeps its gRPC status. Any other error,
+// including nil, is returned unchanged.
 func Error(err error) error {
 	if err == nil {
 		return nil

@@ -14,8 +14,8 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 )
 
-// The server requires a fence, and the client calls it under a lock. The example borrows gRPC's
-// health service. A real server would exempt that service: Except("/grpc.health.v1.Health/").
+// The server requires a fencing token, and the client calls it while holding a lock. gRPC's health
+// service is only a stand-in; a real server would exempt it with Except("/grpc.health.v1.Health/").
 func Example() {
 	ctx := context.Background()
 	unary, stream := grpcfence.RequireFence(distlock.NewGuard(), func(_ context.Context, _ string, req any) string {
@@ -55,7 +55,7 @@ func Example() {
 	for range 2 {
 		if err := cluster.Do(ctx, "sku-42", func(held context.Context, _ distlock.Fence) error {
 			if late == nil {
-				late = context.WithoutCancel(held) // simulates a holder that is paused until its lock ends
+				late = context.WithoutCancel(held) // simulate a holder that is paused until its lock is gone
 			}
 			return call(held)
 		}); err != nil {

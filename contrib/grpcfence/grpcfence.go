@@ -1,5 +1,5 @@
-// Package grpcfence carries distlock's fences over gRPC. Client interceptors add the fence of the
-// call's lock. Server interceptors reject the calls that a distlock.Guard does not admit.
+// Package grpcfence propagates fencing tokens over gRPC. Client interceptors attach the current
+// lock's token to each call, and server interceptors check it against a distlock.Guard.
 //
 //	conn, err := grpc.NewClient(target, …,
 //		grpc.WithUnaryInterceptor(grpcfence.UnaryClient),
@@ -10,22 +10,22 @@
 //		grpc.ChainUnaryInterceptor(authenticate, unary),
 //		grpc.ChainStreamInterceptor(authenticateStream, stream))
 //
-// See distlock.Guard for the limits of a guard. If a write depends on a read, send the fence with
-// the read too. Authenticate clients first: a client can lock out others with a large fence.
+// See distlock.Guard for a guard's limitations. If a write depends on a read, send the token with
+// both. Authenticate clients first, because one that sends a very high token locks out the others.
 //
-// Make each call with the context of Do or Lock.Context. A client detects a stale fence with
+// Make every call with the context from Do or Lock.Context. Clients can detect a stale token with
 // errors.Is(grpcfence.Error(err), distlock.ErrStaleFence).
 //
-// A stream can outlive its lock. The server checks each received message and the end of the stream,
-// but does not undo earlier messages, and does not check those that it sends. With StoredGuard,
-// each check costs a call to the store. Hold no mutex or transaction during Recv, or a paused
-// client blocks newer holders. To write all messages or none, receive until io.EOF, and only then
-// write.
+// A stream can outlive its lock, so the server rechecks the token on every incoming message and at
+// EOF. It does not roll back earlier messages or check outgoing ones. With StoredGuard, each check
+// is a call to the store. Don't hold a mutex or transaction across Recv, or a paused client will
+// block newer holders. For all-or-nothing writes, receive until io.EOF before writing anything.
 //
-// If you call Admit yourself, do not return its Unavailable after a first write: a client may
-// replay the stream.
+// If you call Admit yourself, don't return its Unavailable error once you have written something,
+// because the client may replay the stream.
 //
-// A handler can be paused too, between the check and its write. So pass FenceOf on to the database.
+// A handler can also stall between the check and its write, so pass the token from FenceOf on to
+// the database.
 package grpcfence
 
 import (
@@ -37,7 +37,7 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// FenceKey is the metadata key of a call's fence, a bare decimal number as in distlock.FenceHeader.
+// FenceKey is the metadata key for the fencing token, in plain decimal like distlock.FenceHeader.
 const FenceKey = "distlock-fence"
 
 var (
@@ -45,17 +45,17 @@ var (
 	_ grpc.StreamClientInterceptor = StreamClient
 )
 
-// UnaryClient adds the fence of the call's context (see distlock.FenceFrom) to its metadata. It
-// adds nothing if the metadata already has a fence, or the context has none. A retry by gRPC has
-// the same fence and is admitted again.
+// UnaryClient copies the fencing token from ctx (see distlock.FenceFrom) into the outgoing
+// metadata. It does nothing if ctx has no token or the metadata already has one. gRPC retries carry
+// the same token and are admitted again.
 func UnaryClient(
 	ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption,
 ) error {
 	return invoke(withFence(ctx), method, req, reply, conn, opts...)
 }
 
-// StreamClient is UnaryClient for streams. It sends the fence once, when the stream opens. A stream
-// that uses a lock's context ends with the lock.
+// StreamClient is like UnaryClient, but for streams. It sends the token once, when the stream
+// opens. A stream that uses a lock's context is cancelled when the lock is released or lost.
 func StreamClient(
 	ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption,
 ) (grpc.ClientStream, error) {

@@ -13,35 +13,35 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Key returns the lock key that a call accesses. It must derive the key from the accessed resource,
-// and not trust other data from the client. An empty key is rejected.
+// Key returns the lock key for a call. It must derive the key from the resource being accessed
+// rather than trust other client input. An empty key is rejected.
 //
-// method is the full name, such as "/shop.Stock/Deduct". req is the request message and must not be
-// changed. It is nil for client-streaming and bidirectional calls.
+// method is the full method name, such as "/shop.Stock/Deduct". req is the request message, which
+// must not be modified, or nil for client-streaming and bidirectional calls.
 type Key func(ctx context.Context, method string, req any) string
 
-// RequireFence returns server interceptors that accept a call if g admits its fence for its key:
+// RequireFence returns server interceptors that accept a call only if g admits its fencing token:
 //
-//   - A unary call is checked before its handler starts.
-//   - So is a server-streaming call, because generated code first receives the request. The handler
-//     of a handwritten grpc.ServiceDesc must call RecvMsg before it does anything else.
-//   - A client-streaming or bidirectional call can outlive its lock. It is checked before its
-//     handler starts, and before the handler receives each message and io.EOF. Its key must follow
-//     from the context and the method. If the key is in the messages, use Except for the method,
-//     and call Admit in the handler for each message and after io.EOF.
+//   - Unary calls are checked before the handler runs.
+//   - So are server-streaming calls, because generated code receives the request first. With a
+//     handwritten grpc.ServiceDesc, the handler must call RecvMsg before doing anything else.
+//   - Client-streaming and bidirectional calls can outlive their lock, so they are checked before
+//     the handler runs and again before each message or io.EOF is delivered. The key must be
+//     derivable from the context and method. If it is in the messages, exempt the method with
+//     Except and call Admit in the handler after each message and after io.EOF.
 //
-// A rejection has one of the codes below, and a google.rpc.ErrorInfo with Domain and a reason.
-// Clients can decode it with Error.
+// Rejections carry one of the following codes, plus a google.rpc.ErrorInfo with Domain and a
+// reason. Clients can decode them with Error.
 //
-//   - FailedPrecondition: the fence is missing. The client must take a lock before it retries.
-//   - InvalidArgument: the fence is malformed or repeated, or the key is invalid.
-//   - Aborted: the fence is stale. gRPC defines this code for "sequencer check failures". The
-//     client must take the lock again and restart its work.
-//   - Unavailable: g failed, and the client may retry. After the handler has received a message of
-//     a stream, the code is Internal, because a retry would deliver that message again.
+//   - FailedPrecondition: the token is missing. The client must acquire a lock before retrying.
+//   - InvalidArgument: the token is malformed or appears more than once, or the key is invalid.
+//   - Aborted: the token is stale (gRPC defines this code for "sequencer check failures"). The
+//     client must reacquire the lock and restart its work.
+//   - Unavailable: g failed, and the client may retry. Once a stream has delivered a message to the
+//     handler, the code is Internal instead, because a retry would redeliver it.
 //
-// As with distlock.RequireFence, an admitted handler may still run when a newer call is admitted.
-// RequireFence panics if g or key is nil.
+// As with distlock.RequireFence, an earlier handler may still be running when a newer call is
+// admitted. RequireFence panics if g or key is nil.
 func RequireFence(g distlock.Guard, key Key, opts ...Option) (grpc.UnaryServerInterceptor, grpc.StreamServerInterceptor) {
 	if g == nil || key == nil {
 		panic("grpcfence: RequireFence needs a guard and a key") // fail now, not in the first call
@@ -56,8 +56,8 @@ func RequireFence(g distlock.Guard, key Key, opts ...Option) (grpc.UnaryServerIn
 // Option configures RequireFence.
 type Option func(*server)
 
-// Except exempts methods from the check. A name is a method ("/shop.Stock/Watch") or a whole
-// service ("/grpc.health.v1.Health/"). All other methods need a fence, even unknown ones.
+// Except exempts methods ("/shop.Stock/Watch") or entire services ("/grpc.health.v1.Health/") from
+// the check. Every other method, even an unknown one, requires a fencing token.
 func Except(methods ...string) Option {
 	return func(s *server) {
 		for _, m := range methods {
@@ -150,8 +150,8 @@ func (s *guardedStream) RecvMsg(m any) error {
 	return end
 }
 
-// FenceOf returns the fence of an incoming call. ok reports whether FenceKey is present. If the
-// fence is malformed or repeated, the error matches distlock.ErrInvalid.
+// FenceOf returns an incoming call's fencing token and reports whether FenceKey is present. The
+// error matches distlock.ErrInvalid if the token is malformed or appears more than once.
 func FenceOf(ctx context.Context) (fence distlock.Fence, ok bool, err error) {
 	switch values := metadata.ValueFromIncomingContext(ctx, FenceKey); len(values) {
 	case 0:
@@ -164,8 +164,8 @@ func FenceOf(ctx context.Context) (fence distlock.Fence, ok bool, err error) {
 	}
 }
 
-// Admit returns nil if g admits the call's fence for key, and otherwise a status error for the
-// handler to return. Use it in handlers that access several keys or learn their key late.
+// Admit returns nil if g admits the call's fencing token for key, or else a status error for the
+// handler to return. Use it in handlers that access multiple keys or don't know the key up front.
 func Admit(ctx context.Context, g distlock.Guard, key string) error {
 	fence, err := require(ctx)
 	if err != nil {

@@ -40,7 +40,7 @@ func TestStrangeAnswersAreErrors(t *testing.T) {
 		want     string
 		requests int32
 	}{
-		"page of a proxy":     {200, nil, "<html>", "decoding the answer", 1},
+		"page of a proxy":     {200, nil, "<html>", "decoding the response", 1},
 		"no Lease":            {200, nil, "{}", "no UID", 1},
 		"cut off":             {200, http.Header{"Content-Length": {"1000"}}, leaseAnswer, "unexpected EOF", 1},
 		"too long":            {200, nil, leaseAnswer + strings.Repeat(" ", 16<<20), "longer than", 1},

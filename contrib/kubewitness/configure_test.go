@@ -96,7 +96,7 @@ func TestConfigureLeavesOneTestProcessAlone(t *testing.T) {
 // The pod of a CI job has no secret, and often no token.
 func TestAdviceOfConfigureLetsATestProcessLock(t *testing.T) {
 	pod := kube.Environment{Host: "127.0.0.1", Port: "1", Dir: t.TempDir()}
-	wantError(t, kube.Configure(new(distlock.Config), pod), "Bind to 127.0.0.1:0 and Expect to 1", "each grant the same locks")
+	wantError(t, kube.Configure(new(distlock.Config), pod), "Bind to 127.0.0.1:0 and Expect to 1", "all grant the same locks")
 
 	cfg := distlock.Config{Bind: "127.0.0.1:0", Expect: 1}
 	if err := kube.Configure(&cfg, pod); err != nil {

@@ -1,18 +1,19 @@
-// Package kubewitness sets a cluster up for Kubernetes. A Lease is its [distlock.Witness], so a
-// Deployment of any size recovers by itself from any loss of pods. The API server is its
-// [distlock.Platform], so a recovery need not wait for pods that are known to have ended.
+// Package kubewitness configures a cluster for Kubernetes. It uses a Lease as the
+// [distlock.Witness], so a Deployment of any size recovers automatically no matter how many pods it
+// loses. It uses the API server as the [distlock.Platform], so recovery doesn't wait for pods that
+// are known to have terminated.
 //
 //	cfg := distlock.Config{Group: "shop", Secret: secret}
 //	err := kubewitness.Configure(&cfg)
 //	…
-//	cluster, err := distlock.Start(cfg)
+//	cluster, err := distlock.Join(cfg) // or Start, to answer probes while joining
 //
-// This package imports client-go, which is large. Unless you need [New], call Configure of
-// [github.com/godistlock/distlock/contrib/kubewitness/incluster], which does the same without it.
+// This package pulls in client-go, a large dependency. Unless you need [New], use the equivalent
+// Configure in [github.com/godistlock/distlock/contrib/kubewitness/incluster], which avoids it.
 //
-// The Lease has the name of the Group, so each application in a namespace needs a Group of its own.
-// The first process creates the Lease. Do not put it into your manifests, and do not delete it
-// while a process runs. The service account needs these rules:
+// The Lease is named after the Group, so each application in a namespace needs its own Group. The
+// first process creates the Lease; don't add it to your manifests or delete it while any process is
+// running. The ServiceAccount needs these RBAC rules:
 //
 //	rules:
 //	- apiGroups: [coordination.k8s.io]
@@ -26,14 +27,14 @@
 //	  resources: [pods]
 //	  verbs: [get] # only for the Platform
 //
-// A Group that is no valid object name, such as "My Shop", gets the name "group-my-shop-" and its
-// SHA-256 in hex. Each error has the name. The record is in the annotation distlock/record. Each
-// write also sets the label velero.io/exclude-from-backup=true, because a restored record is old,
-// and a copy in another namespace names the processes of the original. Exclude the Lease from other
-// kinds of backup yourself. Other annotations and labels stay as they are. The package logs
-// nothing.
+// A Group that is not a valid object name, such as "My Shop", becomes "group-my-shop-" followed by
+// its hex SHA-256. Errors include the Lease name. The record is stored in the distlock/record
+// annotation. Every write also sets the label velero.io/exclude-from-backup=true, because a
+// restored record is stale and a copy in another namespace points to the original processes. If you
+// use other backup tools, exclude the Lease there too. Other annotations and labels are preserved.
+// This package does not log.
 //
-// [On Kubernetes] has the steps of the setup, the program to copy and the manifests.
+// See [On Kubernetes] for setup instructions, an example program and manifests.
 //
 // [On Kubernetes]: https://github.com/godistlock/distlock/blob/main/docs/kubernetes.md
 package kubewitness
@@ -50,23 +51,23 @@ import (
 	"github.com/godistlock/distlock/contrib/kubewitness/internal/kube"
 )
 
-// Configure is [incluster.Configure]: it fills the fields of cfg that are empty with the
-// recommended setup for this pod, and changes nothing outside Kubernetes. A program that imports
-// only that package does not contain client-go.
+// Configure calls [incluster.Configure], which fills in the unset fields of cfg with the
+// recommended settings for this pod and is a no-op outside Kubernetes. Import that package instead
+// to keep client-go out of your binary.
 func Configure(cfg *distlock.Config) error { return incluster.Configure(cfg) }
 
-// New returns a witness that keeps its records in leases, such as
-// clientset.CoordinationV1().Leases(namespace). In a pod, prefer [Configure].
+// New returns a witness backed by leases, typically clientset.CoordinationV1().Leases(namespace).
+// In a pod, prefer [Configure].
 //
-// Give the witness a client of its own. A client has one rate limiter, by default for 5 calls a
-// second. If the application uses them up, the witness waits too, and the cluster pauses.
+// Give the witness a dedicated client. Each client has a single rate limiter (5 QPS by default),
+// and if your application exhausts it, the witness is throttled too and the cluster stalls.
 func New(leases typed.LeaseInterface) distlock.Witness { return kube.NewWitness(clientGo{leases}) }
 
-// InCluster returns a witness that uses the pod's service account and namespace. It calls no
-// server. It fails outside a pod, and in a pod without the token of its service account. The
-// witness reads the token and the CA for each call, so it follows their rotation.
+// InCluster returns a witness that uses the pod's ServiceAccount and namespace. It makes no API
+// calls, but fails outside a pod or if no ServiceAccount token is mounted. The witness rereads the
+// token and CA on every call, so it picks up rotations.
 //
-// [Configure] sets this witness, and the rest of the recommended setup.
+// [Configure] sets this witness along with the other recommended settings.
 func InCluster() (distlock.Witness, error) { return inCluster(kube.OwnEnvironment()) }
 
 // inCluster calls through client-go, because callers may test for its errors. It does not use

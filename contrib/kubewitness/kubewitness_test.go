@@ -366,7 +366,7 @@ func tokenRotation(t *testing.T, n namespace) {
 	m.write(t, "token", n.newToken("other"))
 	wantError(t, loadError(t.Context(), w), n.name+":other")
 	m.write(t, "token", "expired")
-	wantError(t, loadError(t.Context(), w), "rejects the token")
+	wantError(t, loadError(t.Context(), w), "rejected the token")
 	os.Remove(filepath.Join(m.dir, "token"))
 	wantError(t, swapError(t.Context(), w, version), filepath.Join(m.dir, "token"))
 	m.write(t, "token", n.newToken("shop"))

@@ -122,10 +122,10 @@ func TestSelfNamesWhatIsMissing(t *testing.T) {
 		reply reply
 		want  string
 	}{
-		{thePod, failure(http.StatusForbidden, "pods", "shop-1"), "a Role with get on pods"},
+		{thePod, failure(http.StatusForbidden, "pods", "shop-1"), "a Role that allows get on pods"},
 		{thePod, failure(http.StatusNotFound, "pods", "shop-1"), "does not exist"},
-		{thePod, podReply("other", ""), "the token names pod-uid"},
-		{thePod, podReply("pod-uid", `"phase": "Failed"`), "has the phase Failed"},
+		{thePod, podReply("other", ""), "the token is bound to pod-uid"},
+		{thePod, podReply("pod-uid", `"phase": "Failed"`), "is in phase Failed"},
 		{theLease, failure(http.StatusForbidden, "leases", "shop"), `get and patch on the Lease "shop"`},
 		{theLease, failure(http.StatusNotFound, "leases", "shop"), "clear Config.Platform"},
 		{theLease, reply{http.StatusOK, "{}"}, "no UID"},
@@ -139,7 +139,7 @@ func TestSelfNamesWhatIsMissing(t *testing.T) {
 	for _, token := range []string{"opaque", "a.!.c", "a.e30.c"} {
 		m.write(t, "token", token)
 		_, _, err := m.platform(t).Self(t.Context())
-		wantError(t, err, "names no pod")
+		wantError(t, err, "not bound to a pod")
 	}
 }
 

@@ -263,7 +263,7 @@ func TestServerAcceptsTheManifests(t *testing.T) {
 			continue // no complete object; tests/kube applies it
 		}
 		if err := s.newNamespace(t, restricted).apply(read(t, file)); err != nil {
-			t.Errorf("%s: %v", file, err)
+			t.Errorf("applying %s: got %v, want nil", file, err)
 		}
 	}
 	for _, c := range []struct{ old, broken, fault string }{

@@ -1,71 +1,71 @@
-// Package redisfence makes Redis (5 or later) and Valkey reject the late writes of a holder that
-// has lost its lock. One Lua script checks the fence and writes, so no other write comes between:
+// Package redisfence makes Redis (5 or later) and Valkey reject writes from a holder that has lost
+// its lock. A single Lua script checks the fencing token and performs the write atomically:
 //
-//	fenced := redisfence.New(client) // a client of github.com/redis/go-redis/v9
+//	fenced := redisfence.New(client) // client is from github.com/redis/go-redis/v9
 //
 //	err = cluster.Do(ctx, "sku-42", func(ctx context.Context, fence distlock.Fence) error {
 //		return fenced.Set(ctx, "stock:sku-42", fence, 54) // may return distlock.ErrStaleFence
 //	})
 //
-// Use [NewScript] and [Redis.Run] for other commands. Every write must go through this package, and
-// so must every read on which a write depends. In a Redis Cluster, the keys of one script need a
-// common hash tag, as they do without fences.
+// Use [NewScript] and [Redis.Run] for other commands. All writes, and any reads they depend on,
+// must go through this package. As usual in Redis Cluster, a script's keys must share a hash tag.
 //
-// While a slot migrates, calls take longer, and fail with TRYAGAIN unless all their keys are on one
-// node. A key with a "}" but no hash tag costs two more round trips. A paused holder never blocks a
-// newer one.
+// During slot migration, calls are slower and fail with TRYAGAIN unless all their keys are on the
+// same node. A key that contains "}" but has no hash tag costs two extra round trips. A paused
+// holder never blocks a newer one.
 //
-// The package stores fences under "fence:{*", and rejects your keys with that prefix. Never delete
-// the keys that end in ":slot" or ":slot:used".
+// Tokens are stored under "fence:{*", so application keys with that prefix are rejected. Never
+// delete the keys ending in ":slot" or ":slot:used".
 //
 // # Expiry
 //
-// By default fences stay forever. With [Retention], a fence expires when its key is not used for
-// that long. Fences are grouped by the 16,384 slots of Redis Cluster, also on a single server. Each
-// admitted call removes up to 8 expired fences from its slot. Each slot keeps its greatest removed
-// fence as a floor, and a key without a fence rejects fences below that floor. Keys share floors,
-// so use Retention only if all fences in a database come from one distlock cluster and from clients
-// that you trust.
+// By default, tokens are kept forever. With [Retention], a token expires once its key has been idle
+// for that long. Tokens are grouped into the 16,384 Redis Cluster slots, even on a standalone
+// server, and each admitted call prunes up to 8 expired tokens from its slot. The highest pruned
+// token becomes the slot's floor, and keys with no stored token reject anything below it. Because
+// keys share floors, use Retention only if all tokens in the database come from one distlock
+// cluster and from trusted clients.
 //
-// # Limits
+// # Limitations
 //
-// Redis can lose fences in a failover, in a crash, and under an allkeys-* eviction policy. It then
-// admits an old fence until a newer one arrives. A single server with "appendonly yes" and
-// "appendfsync always" avoids the first two. The volatile-* policies are safe: fences have no TTL.
+// Redis can lose tokens in a failover, in a crash or under an allkeys-* eviction policy, and will
+// then accept a stale token until it sees a newer one. A standalone server with "appendonly yes"
+// and "appendfsync always" avoids the first two. The volatile-* policies are safe because tokens
+// have no TTL.
 //
-// # Resends
+// # Retries
 //
-// go-redis resends a command that got no reply, and its cluster client does so even with MaxRetries
-// -1. So Run and Set leave a receipt in Redis. The second copy changes nothing and returns the
-// first result or failure, also if a newer holder has written since.
+// go-redis retries commands that get no reply, and its cluster client does so even with MaxRetries
+// set to -1. To make retries idempotent, Run and Set store a receipt in Redis. A duplicate changes
+// nothing and returns the original result or failure, even if a newer holder has written since.
 //
-//   - A receipt lasts at least 10 minutes. A copy that arrives later can run again.
-//   - A new call of Run after an error is not a copy. Read first to learn whether the script ran.
-//   - A slot holds one receipt for each process, or as many as the process ran calls for that slot
-//     at once. Each call removes up to 8 expired receipts from its slot.
-//   - Machines that are cloned from one memory snapshot start with the same receipts. Calls of a
-//     clone can fail with an unknown outcome; its next calls use new receipts.
+//   - Receipts are kept for at least 10 minutes. A duplicate that arrives later may run again.
+//   - Calling Run again after an error is not deduplicated. Read first to see if the script ran.
+//   - Each slot holds one receipt per process, or one per concurrent call if the process's calls to
+//     that slot overlap. Each call prunes up to 8 expired receipts from its slot.
+//   - Machines cloned from one memory snapshot initially share receipts, so a clone's calls may
+//     fail with an unknown outcome. Subsequent calls use new receipts.
 //
 // # ACLs
 //
-// Allow reading and writing your keys, "fence:{*", and key+":fence" for each guarded key that has a
-// "}". The package uses EVAL, EVALSHA, TIME, GET, SET, TYPE, PTTL, HGET, HMGET, HSET, HDEL, ZADD,
-// ZRANGEBYSCORE and ZREM. Without HDEL, ZRANGEBYSCORE and ZREM, expired receipts stay.
+// Grant read and write access to your keys, to "fence:{*", and to key+":fence" for any guarded key
+// containing "}". The package uses EVAL, EVALSHA, TIME, GET, SET, TYPE, PTTL, HGET, HMGET, HSET,
+// HDEL, ZADD, ZRANGEBYSCORE and ZREM. Pruning receipts requires HDEL, ZRANGEBYSCORE and ZREM.
 //
-// Calls also work without access to legacy keys. Each then takes one more round trip, and one for
-// each guarded key, and ACL LOG names the refused key. A legacy key that the user may only read is
-// still checked, except while its slot migrates. If the user may see that it exists but may not
-// read it, the call fails and names the key.
+// Access to legacy keys is optional. Without it, each call takes an extra round trip plus one per
+// guarded key, and the denied key shows up in ACL LOG. A read-only legacy key is still checked,
+// except during slot migration. If the Redis user can see that the key exists but cannot read it,
+// the call fails with an error identifying the key.
 //
 // # Legacy keys
 //
-// A legacy key is a string that holds one fence: "fence:{"+key+"}", or key+":fence" if the key has
-// a "}". Every call checks and raises that string if it exists, but never creates or deletes it. If
-// your server has such keys, see
+// A legacy key is a string holding a single token, named "fence:{"+key+"}", or key+":fence" if key
+// contains "}". Every call checks and advances an existing legacy key, but never creates or deletes
+// one. If your server has any, see
 // https://github.com/godistlock/distlock/blob/main/cmd/distlock-convert/README.md#redis-fences.
 //
-// A key of your own with such a name is ignored if it is not a plain number from 1 to 2^53-1, if it
-// has a fence of its own, or if the call names it among its keys. A number is never overwritten if
-// it has a TTL, or if it is below 10^14 and the fence is not. Any other number looks like a fence,
-// so rename that key.
+// An application key that happens to have such a name is ignored if it is not a plain number from 1
+// to 2^53-1, has its own token, or is one of the call's keys. A number is never overwritten if it
+// has a TTL, or if it is below 10^14 and the token is not. Any other number is indistinguishable
+// from a token, so rename that key.
 package redisfence

@@ -35,7 +35,7 @@ func ExampleRedis_Run() {
 	fmt.Println(err)
 }
 
-// An HTTP server keeps its fences in Redis, so that they survive its restart.
+// This HTTP server stores fencing tokens in Redis so that they survive a restart.
 func ExampleRedis_Raise() {
 	guard := distlock.StoredGuard(redisfence.New(client))
 	http.Handle("/stock/", distlock.RequireFence(guard, nil, http.NotFoundHandler()))

@@ -20,6 +20,6 @@ func TestScriptsRunWithoutSHA1(t *testing.T) {
 	again := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
 	again.Env = append(os.Environ(), "GODEBUG=fips140=only") // a program reads it only at its start
 	if out, err := again.CombinedOutput(); err != nil {
-		t.Errorf("%v\n%s", err, out)
+		t.Errorf("rerun in FIPS mode: got %v, want success\n%s", err, out)
 	}
 }

@@ -15,10 +15,10 @@ const (
 	slots    = 16384     // in a Redis Cluster
 )
 
-// FenceKey returns the name of the hash that stores the fences of key's Redis Cluster slot. The
-// hash is in that slot too. Its field ":"+key holds the fence of key, and its field "floor" holds
-// the greatest removed fence. The sorted set FenceKey(key)+":used" holds the times of last use.
-// Entries that begin with "call:" are the receipts by which Redis recognizes a resent call.
+// FenceKey returns the name of the hash that stores the fencing tokens for key's Redis Cluster
+// slot. The hash lives in the same slot. Field ":"+key holds the key's token, and field "floor" the
+// highest pruned token. The sorted set FenceKey(key)+":used" tracks last-use times. Entries
+// prefixed with "call:" are receipts, which are used to deduplicate retries.
 //
 // Both names begin with "fence:{". Run, Set and Raise reject keys with that prefix.
 func FenceKey(key string) string {
@@ -39,7 +39,7 @@ func withFenceKeys(keys []string, guarded int) ([]string, error) {
 	all := slices.Clone(keys)
 	for _, key := range keys[:guarded] {
 		if key == "" {
-			return nil, fmt.Errorf("%w key: it is empty", distlock.ErrInvalid)
+			return nil, fmt.Errorf("%w key: must not be empty", distlock.ErrInvalid)
 		}
 		fences := FenceKey(key)
 		all = append(all, fences, fences+":used")

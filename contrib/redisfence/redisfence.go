@@ -13,8 +13,8 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 )
 
-// Client is the part of a Redis client that this package uses. The clients of go-redis v9 implement
-// it with R = *redis.Cmd. Do not pass a pipeline: its replies arrive too late.
+// Client is the subset of a Redis client that this package needs. go-redis v9 clients implement it
+// with R = *redis.Cmd. Don't pass a pipeline, because its replies are deferred.
 type Client[R Reply] interface {
 	Eval(ctx context.Context, script string, keys []string, args ...any) R
 	EvalSha(ctx context.Context, sha1 string, keys []string, args ...any) R
@@ -23,8 +23,8 @@ type Client[R Reply] interface {
 // Reply is the result of a call to a Client.
 type Reply interface{ Result() (any, error) }
 
-// Redis runs fenced writes on a server or a Redis Cluster. It is safe for concurrent use if its
-// client is.
+// Redis performs fenced writes against a standalone server or Redis Cluster. It is safe for
+// concurrent use if the underlying client is.
 type Redis struct {
 	eval, evalSHA func(ctx context.Context, script string, keys []string, args []any) (any, error)
 	retention     time.Duration
@@ -35,12 +35,12 @@ var _ distlock.FenceStore = (*Redis)(nil)
 // Option configures New.
 type Option func(*Redis)
 
-// Retention sets how long Redis keeps the fence of a key after its last use. Without this option,
-// or if d is zero or negative, this client removes no fences.
+// Retention sets how long Redis keeps a key's fencing token after the key was last used. By
+// default, or if d <= 0, this client never prunes tokens.
 //
-// No value of d lets a late write through. But a holder that has held its lock for longer than d,
-// and has not used the key during the last d, may get distlock.ErrStaleFence and must lock again.
-// Give all clients of a database the same value: the shortest one applies to all keys.
+// Stale writes are rejected regardless of d. However, a caller that holds its lock for longer than
+// d without using the key may get distlock.ErrStaleFence and have to reacquire the lock. Use the
+// same value for all clients of a database, since the shortest applies to every key.
 func Retention(d time.Duration) Option { return func(r *Redis) { r.retention = d } }
 
 // New returns a Redis that uses client. The caller remains responsible for closing client.
@@ -59,16 +59,16 @@ func New[R Reply](client Client[R], opts ...Option) *Redis {
 	return r
 }
 
-// Run checks fence for the guarded keys of s, stores it and runs s, in one atomic step. It returns
-// the script's result. The client decides how long Run blocks and what happens when ctx ends.
+// Run atomically checks fence against the script's guarded keys, stores it and runs s, returning
+// the script's result. Timeouts and cancellation are up to the client.
 //
-// If fence is stale for any guarded key, Run changes nothing and the error matches
-// distlock.ErrStaleFence. Invalid arguments match distlock.ErrInvalid. Other errors come from the
-// client, such as redis.Nil for a script without a result. After a network error the outcome is
-// unknown.
+// If fence is stale for any guarded key, Run changes nothing and returns an error matching
+// distlock.ErrStaleFence. Invalid arguments yield distlock.ErrInvalid. All other errors come from
+// the client, such as redis.Nil when the script returns nothing. After a network error, the outcome
+// is unknown.
 //
-// If the client resends the call within 10 minutes, s runs once and Run returns its first result.
-// Redis keeps a copy of the result for that purpose, so prefer small results.
+// If the client retries within 10 minutes, s runs only once and Run returns the original result.
+// This requires storing the result in Redis, so keep results small.
 func (r *Redis) Run(ctx context.Context, s *Script, fence distlock.Fence, keys []string, args ...any) (any, error) {
 	c, err := newCall(s, fence, keys, args)
 	if err != nil {
@@ -79,7 +79,7 @@ func (r *Redis) Run(ctx context.Context, s *Script, fence distlock.Fence, keys [
 	answer, err := r.admit(ctx, c)
 	if isReply(err, overtaken) {
 		lanes.forget()
-		return nil, fmt.Errorf("key %q: the outcome is unknown: a clone of this process has replaced the call's receipt: %w", keys[0], err)
+		return nil, fmt.Errorf("key %q: the outcome is unknown: a clone of this process overwrote the call's receipt: %w", keys[0], err)
 	}
 	lanes.release(home, c.ticket)
 	return answer, err
@@ -170,14 +170,14 @@ func (e staleError) Error() string {
 	return fmt.Sprintf("key %q: %v: fence %d is below %d, %s", e.key, distlock.ErrStaleFence, e.fence, e.least, source)
 }
 
-// Set sets key to value unless fence is stale. The client encodes value. Errors are those of Run.
+// Set sets key to value unless fence is stale. The client encodes value. See Run for errors.
 func (r *Redis) Set(ctx context.Context, key string, fence distlock.Fence, value any) error {
 	_, err := r.Run(ctx, setScript, fence, []string{key}, value)
 	return err
 }
 
-// Raise implements distlock.FenceStore with the same fences that Run checks. If fence is stale,
-// Raise returns the smallest fence that key admits, and no error.
+// Raise implements distlock.FenceStore using the same tokens as Run. If fence is stale, it returns
+// the lowest token that would be admitted for key and a nil error.
 func (r *Redis) Raise(ctx context.Context, key string, fence distlock.Fence) (distlock.Fence, error) {
 	c, err := newCall(raiseScript, fence, []string{key}, nil)
 	if err == nil {
@@ -202,7 +202,7 @@ func (r *Redis) run(ctx context.Context, s *Script, keys []string, args []any) (
 		answer, err = r.eval(ctx, s.source, keys, args)
 	}
 	if answer == nil && err == nil {
-		return nil, fmt.Errorf("%w client: it has not answered yet, as pipelines do", distlock.ErrInvalid)
+		return nil, fmt.Errorf("%w client: no reply yet; pipelines are not supported", distlock.ErrInvalid)
 	}
 	return answer, err
 }
@@ -214,7 +214,7 @@ func isReply(err error, code string) bool { return err != nil && strings.HasPref
 func checkFence(fence distlock.Fence) error {
 	const most = 1<<53 - 1
 	if fence == 0 || fence > most {
-		return fmt.Errorf("%w fence %d: it must be from 1 to %d", distlock.ErrInvalid, fence, uint64(most))
+		return fmt.Errorf("%w fence %d: must be between 1 and %d", distlock.ErrInvalid, fence, uint64(most))
 	}
 	return nil
 }

@@ -83,7 +83,7 @@ func TestAnswers(t *testing.T) {
 		value, err := c.call(New(f))
 		failed := c.err != nil || c.says != ""
 		if value != c.value || (err != nil) != failed || !errors.Is(err, c.err) && c.err != nil || failed && !strings.Contains(err.Error(), c.says) {
-			t.Errorf("%s: %v, %v", name, value, err)
+			t.Errorf("%s: got %v, %v; want %v, sentinel %v and error text %q", name, value, err, c.value, c.err, c.says)
 		}
 		if c.calls != nil && !slices.Equal(f.calls, c.calls) {
 			t.Errorf("%s: sent %q, want %q", name, f.calls, c.calls)
@@ -150,14 +150,14 @@ func TestFenceKeysAreNotData(t *testing.T) {
 		r := New(&client{})
 		for _, keys := range [][]string{{FenceKey(key)}, {"other", FenceKey(key) + ":used"}} {
 			if _, err := r.Run(t.Context(), setScript, 5, keys, "late"); !errors.Is(err, distlock.ErrInvalid) {
-				t.Errorf("%q: %v", keys, err)
+				t.Errorf("Run(%q) = %v, want ErrInvalid", keys, err)
 			}
 		}
 	}
 	for _, key := range []string{"fence:stock", "x:fence", ":fence", "fences"} {
 		r := New(&client{replies: []reply{{value: "OK"}}})
 		if _, err := r.Run(t.Context(), setScript, 5, []string{key}, "1"); err != nil {
-			t.Errorf("%q: %v", key, err)
+			t.Errorf("Run(%q) = %v, want nil", key, err)
 		}
 	}
 }

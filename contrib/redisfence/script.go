@@ -8,18 +8,18 @@ import (
 	"strings"
 )
 
-// Script is a Lua script that checks a fence before it runs. Create it once and reuse it.
+// Script is a Lua script guarded by a fencing token check. Create it once and reuse it.
 type Script struct {
 	source  string
 	sha     string // "" in FIPS 140 mode, which may forbid SHA-1
 	guarded int
 }
 
-// NewScript returns a script that runs body only if its first guarded keys all admit the fence.
-// Further keys are not checked. The body sees KEYS and ARGV as the caller passed them to Run, and
-// must not begin with a shebang (#!lua).
+// NewScript returns a script that runs body only if every key in keys[:guarded] admits the fencing
+// token. The remaining keys are not checked. The body sees KEYS and ARGV exactly as passed to Run,
+// and must not start with a shebang (#!lua).
 //
-// Redis does not roll back: if the body fails, its earlier writes and the new fences remain.
+// Redis has no rollback, so if the body fails, its earlier writes and the new tokens persist.
 func NewScript(guarded int, body string) *Script {
 	// The check takes no line of its own, so that errors have the line numbers of body. The body is
 	// an argument, so that it sees none of the check's variables.

@@ -1,6 +1,6 @@
-// Package s3fence makes an object store reject the late writes of a holder that has lost its lock.
-// It uses conditional writes, such as If-Match and If-None-Match in S3. It is meant for small
-// objects that are updated in place, such as states, manifests and pointers.
+// Package s3fence makes an object store reject writes from a holder that has lost its lock, using
+// conditional writes such as S3's If-Match and If-None-Match. It is designed for small objects that
+// are updated in place, such as state files, manifests and pointers.
 //
 //	err = cluster.Do(ctx, "tenant-7", func(ctx context.Context, fence distlock.Fence) error {
 //		return s3fence.Update(ctx, bucket, "tenant-7.json", fence, func(old []byte) ([]byte, error) {
@@ -10,30 +10,30 @@
 //
 // # How it works
 //
-// An object begins with a line that has the fence of its writer and the nonces of the latest
-// writes:
+// Each object starts with a header line containing the writer's fencing token and the nonces of
+// recent writes:
 //
 //	distlock-fence 1795400835142333 KT5PMYVBEDFCJD7JPEJPWG5W2Q
 //
-// A write first reads this line, and fails with distlock.ErrStaleFence if the stored fence is
-// greater. Then it writes on the condition that the ETag has not changed. Every write changes the
-// ETag, so a holder that was paused between the two steps cannot overwrite a newer one. If the
-// condition fails, the write starts again, as long as the object changes and ctx has not ended.
+// A write first reads the header and fails with distlock.ErrStaleFence if the stored token is
+// higher. It then uploads the object, conditional on the ETag. Since every write changes the ETag,
+// a holder that stalls between the two steps cannot overwrite a newer holder's data. On a conflict,
+// the write is retried for as long as the object keeps changing and ctx is not done.
 //
-// The fence is not in the metadata, because an S3 ETag covers only the content. A newer holder that
-// writes or restores the same content would keep the ETag. A late write would then succeed and
-// lower the fence. The nonce gives each write a different ETag. It also lets a write recognize its
-// own first copy after the client has resent it, which counts as success.
+// The token can't go in the metadata, because S3 ETags cover only the content. If a newer holder
+// wrote or restored identical content, the ETag would still match, and a stale write would succeed
+// and roll the token back. The nonce makes every ETag unique. It also lets a write that the client
+// retried detect that its first attempt succeeded.
 //
-// An object loses its fence if other code overwrites or deletes it, or a lifecycle rule does. So
-// instead of deleting it, call Put with empty content. Readers use Get, or skip the first line.
+// The token is lost if other code or a lifecycle rule overwrites or deletes the object, so call Put
+// with empty content instead of deleting. Readers should use Get or skip the first line.
 //
-// Get shows no fence, so Get followed by Put can lose an update. If you need the content outside
-// Update, first write it back unchanged with Update; that creates an empty object if none exists.
-// Do the same before a slow function, which otherwise starts again whenever an old holder writes.
+// Get is not fenced, so Get followed by Put can lose an update. If you need the content outside
+// Update, first claim the object with a no-op Update, which creates an empty object if necessary.
+// Do the same before a slow update, or it will restart whenever a previous holder writes.
 //
-// Each write downloads and uploads the whole object. If data is large or must be served unchanged,
-// write it under a new, unique name without a condition. Then use Update on a small object that
+// Every write downloads and uploads the entire object. For data that is large or must be served
+// verbatim, upload it unconditionally under a new, unique name, then Update a small object that
 // points to it.
 //
 // # A Bucket for aws-sdk-go-v2
@@ -65,7 +65,7 @@
 //			in.IfMatch = &etag
 //		}
 //		_, err := b.client.PutObject(ctx, in)
-//		var refused *awshttp.ResponseError // of github.com/aws/aws-sdk-go-v2/aws/transport/http
+//		var refused *awshttp.ResponseError // from github.com/aws/aws-sdk-go-v2/aws/transport/http
 //		if errors.As(err, &refused) &&
 //			(refused.HTTPStatusCode() == 412 || refused.HTTPStatusCode() == 409) {
 //			return s3fence.ErrChanged
@@ -73,13 +73,13 @@
 //		return err
 //	}
 //
-// Some S3-compatible stores silently ignore conditions. Others, such as SeaweedFS 4.09, accept
-// several concurrent writes with the same condition. So call Verify once at startup.
-// Some versions of Ceph RGW and DigitalOcean Spaces return an ETag in quotes, but accept it only
-// without them. Verify reports that too. For such a store, let Put send strings.Trim(etag, `"`).
+// Call Verify once at startup. Some S3-compatible stores silently ignore preconditions, and others,
+// such as SeaweedFS 4.09, accept multiple concurrent writes with the same precondition. Verify also
+// detects versions of Ceph RGW and DigitalOcean Spaces that return quoted ETags but only accept
+// unquoted ones. For those, have Put send strings.Trim(etag, `"`).
 //
-// In Google Cloud Storage, use the object's generation as the ETag, with the condition
-// x-goog-if-generation-match (0 means that the object must not exist). In Azure Blob Storage, use
-// the ETag with If-Match and If-None-Match: *. Both values change with every write, so in these
-// stores a fence in the metadata would work too.
+// For Google Cloud Storage, use the object's generation as the ETag and send it in
+// x-goog-if-generation-match (0 means the object must not exist). For Azure Blob Storage, use the
+// ETag with If-Match and If-None-Match: *. Both values change on every write, so these stores could
+// also keep the token in metadata.
 package s3fence

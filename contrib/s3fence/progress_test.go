@@ -63,7 +63,7 @@ func TestRetriesWithoutProgressEnd(t *testing.T) {
 			appendText(t, b, "A")
 			for _, err := range []error{Put(ctx, c.store(b), "k", 7, nil), Verify(ctx, c.store(b), "k")} {
 				if !errors.Is(err, distlock.ErrInvalid) || !strings.Contains(err.Error(), c.says) {
-					t.Errorf("%s: %v", name, err)
+					t.Errorf("%s: got %v, want ErrInvalid containing %q", name, err, c.says)
 				}
 			}
 			want(t, b, "k", "A", 7)
@@ -84,7 +84,7 @@ func TestVerifyEndsIfTheObjectNeverAppears(t *testing.T) {
 			return nil, ""
 		}}, "k")
 		if !errors.Is(err, distlock.ErrInvalid) {
-			t.Error(err)
+			t.Errorf("got %v, want ErrInvalid", err)
 		}
 	})
 }

@@ -35,7 +35,7 @@ func (r *retries) wait(ctx context.Context, body []byte, etag string) error {
 	}
 	r.stalls++
 	if r.stalls == maxStalls {
-		return fmt.Errorf("%w bucket: %d attempts failed although the object did not change: %s", distlock.ErrInvalid, maxStalls, stallCause(etag))
+		return fmt.Errorf("%w bucket: %d attempts failed even though the object did not change: %s", distlock.ErrInvalid, maxStalls, stallCause(etag))
 	}
 	backoff := time.NewTimer(rand.N(min(time.Second, 5*time.Millisecond<<min(r.attempts, 8))))
 	defer backoff.Stop()

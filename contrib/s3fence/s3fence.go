@@ -14,37 +14,37 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 )
 
-// Bucket is the part of an object store that this package uses. The package documentation shows an
-// implementation for aws-sdk-go-v2. A Bucket must be safe for concurrent use.
+// Bucket is the subset of an object store that this package needs. Implementations must be safe for
+// concurrent use. See the package documentation for one based on aws-sdk-go-v2.
 type Bucket interface {
-	// Get returns a whole object and its ETag, or the ETag "" if the object does not exist. It must
-	// not read from a cache.
+	// Get returns an entire object and its ETag, or an empty ETag if the object does not exist. It
+	// must not read from a cache.
 	Get(ctx context.Context, key string) (body []byte, etag string, err error)
-	// Put stores an object if its ETag is still etag. If etag is "", the object must not exist. Put
-	// returns ErrChanged if the condition fails (412) or a concurrent write conflicts (409). After any
-	// other error the outcome is unknown.
+	// Put stores an object if its ETag still matches etag. An empty etag means the object must not
+	// exist. Put returns ErrChanged on a failed precondition (412) or a write conflict (409). After
+	// any other error, the outcome is unknown.
 	Put(ctx context.Context, key string, body []byte, etag string) error
 }
 
 // ErrChanged is returned by Bucket.Put if the object has changed.
 var ErrChanged = errors.New("the object has changed meanwhile")
 
-// Update reads the object key, passes its content to change (nil if there is no object), and stores
-// the result. It starts again if another write came between, so change may run several times. It
-// blocks until the object is stored, an error occurs, or ctx ends.
+// Update reads the object at key, passes its content to change (nil if it does not exist), and
+// stores the result. It retries on conflict, so change may be called more than once. It blocks
+// until the object is stored, an error occurs or ctx is done.
 //
-// If the object has a greater fence, Update writes nothing and the error matches
-// distlock.ErrStaleFence. An error of change is returned as it is. After an error of the bucket or
-// of ctx, the outcome is unknown. If the store refuses 16 writes although the object stays the
-// same, which takes up to 9 seconds, the error matches distlock.ErrInvalid.
+// If the object has a higher fencing token, Update writes nothing and returns an error matching
+// distlock.ErrStaleFence. Errors from change are returned as is. After a bucket or context error,
+// the outcome is unknown. If the store rejects 16 writes without the object changing, which takes
+// up to 9 seconds, the error matches distlock.ErrInvalid.
 //
-// A client may resend a write that was stored already. Update recognizes that only within the next
-// 15 writes. Later it applies change again, or returns ErrStaleFence although its write was stored.
-// So turn resends off if several goroutines of one holder update the same object.
+// A client may retry a write that already succeeded. Update detects this only within the next 15
+// writes. Beyond that, it reapplies change or returns ErrStaleFence even though the write was
+// stored. Disable client retries if one holder updates the same object from multiple goroutines.
 func Update(ctx context.Context, b Bucket, key string, fence distlock.Fence, change func(old []byte) ([]byte, error)) error {
 	const most = 1<<53 - 1
 	if fence == 0 || fence > most {
-		return fmt.Errorf("%w fence %d: it must be from 1 to %d", distlock.ErrInvalid, fence, uint64(most))
+		return fmt.Errorf("%w fence %d: must be between 1 and %d", distlock.ErrInvalid, fence, uint64(most))
 	}
 	nonce := rand.Text()
 	var content []byte // the result of change for the object with the ETag source
@@ -88,12 +88,12 @@ func Update(ctx context.Context, b Bucket, key string, fence distlock.Fence, cha
 	}
 }
 
-// Put replaces the content of the object key. It blocks and fails as Update does.
+// Put replaces the content of the object at key. See Update for blocking and errors.
 func Put(ctx context.Context, b Bucket, key string, fence distlock.Fence, content []byte) error {
 	return Update(ctx, b, key, fence, func([]byte) ([]byte, error) { return content, nil })
 }
 
-// Get returns the content and the fence of an object, or nil and 0 if it does not exist.
+// Get returns an object's content and fencing token, or nil and 0 if it does not exist.
 func Get(ctx context.Context, b Bucket, key string) ([]byte, distlock.Fence, error) {
 	body, etag, err := b.Get(ctx, key)
 	if err != nil || etag == "" {
@@ -129,5 +129,5 @@ func decode(body []byte) (object, error) {
 			return object{distlock.Fence(fence), strings.Split(words[2], ","), content}, nil
 		}
 	}
-	return object{}, fmt.Errorf("%w object: its first line has no fence, so it was written by something else", distlock.ErrInvalid)
+	return object{}, fmt.Errorf("%w object: no fencing token on its first line; it was not written by s3fence", distlock.ErrInvalid)
 }

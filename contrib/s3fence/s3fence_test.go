@@ -106,7 +106,7 @@ func TestPausedHolderIsRejectedDespiteEqualContent(t *testing.T) {
 			}
 		}
 		if err := put(5, "late"); !errors.Is(err, distlock.ErrStaleFence) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want ErrStaleFence", name, err)
 		}
 		want(t, b, "a", newer[len(newer)-1], 7)
 	}
@@ -120,7 +120,7 @@ func TestCreationIsConditional(t *testing.T) {
 		}
 	}
 	if err := Put(t.Context(), b, "a", 5, []byte("late")); !errors.Is(err, distlock.ErrStaleFence) {
-		t.Error(err)
+		t.Errorf("Put() = %v, want ErrStaleFence", err)
 	}
 	want(t, b, "a", "newer", 7)
 }
@@ -176,7 +176,7 @@ func TestErrorsAreReturned(t *testing.T) {
 		b.objects["a"] = body
 		_, _, err := Get(t.Context(), b, "a")
 		if err2 := Put(t.Context(), b, "a", 5, nil); !errors.Is(err, distlock.ErrInvalid) || !errors.Is(err2, distlock.ErrInvalid) || b.objects["a"] != body {
-			t.Errorf("%q: %v, %v", body, err, err2)
+			t.Errorf("Get() = %v, Put() = %v, object %q; want ErrInvalid from both and object %q", err, err2, b.objects["a"], body)
 		}
 	}
 }

@@ -21,14 +21,14 @@ const (
 	raceTime = 2 * time.Second
 )
 
-// Verify returns an error unless the store rejects a write whose condition fails, also among
-// concurrent writes. It writes to key, which must have no other use. Many processes may call it at
-// once. If the error matches distlock.ErrInvalid, the store or b.Put ignores conditions, does not
-// apply them atomically, or refuses correct ones, and fencing cannot work.
+// Verify checks that the store enforces write preconditions, even under concurrency. It writes to
+// key, which must be reserved for this purpose, and may be called by many processes simultaneously.
+// An error matching distlock.ErrInvalid means that fencing cannot work: the store or b.Put ignores
+// preconditions, does not apply them atomically, or rejects valid ones.
 //
-// Verify makes up to about 90 requests, three at a time, which can take some seconds. It can miss a
-// fault that is rare, or that needs two servers of the store. It races the creation of an object
-// only if key is new.
+// Verify makes up to about 90 requests, three at a time, and can take several seconds. It may miss
+// bugs that are rare or only show up across storage servers. Concurrent creation is tested only if
+// key does not exist yet.
 func Verify(ctx context.Context, b Bucket, key string) error {
 	p := probe{b, key}
 	if err := p.checkConditions(ctx); err != nil {
@@ -77,7 +77,7 @@ func (p probe) checkConditions(ctx context.Context) error {
 		default:
 			for _, outdated := range []string{etag, ""} {
 				if err := p.write(ctx, outdated); err == nil {
-					return fmt.Errorf("%w bucket: it ignores the condition of a write with the outdated ETag %q", distlock.ErrInvalid, outdated)
+					return fmt.Errorf("%w bucket: the store ignores preconditions: it accepted a write with outdated ETag %q", distlock.ErrInvalid, outdated)
 				} else if !errors.Is(err, ErrChanged) {
 					return err
 				}
@@ -117,6 +117,6 @@ func (p probe) race(ctx context.Context, etag string) error {
 	case 1:
 		return nil
 	}
-	return fmt.Errorf("%w bucket: it has accepted %d concurrent writes with the ETag %#q, "+
-		"so it ignores the condition of a write, or does not apply it atomically", distlock.ErrInvalid, accepted, etag)
+	return fmt.Errorf("%w bucket: the store accepted %d concurrent writes with ETag %#q, "+
+		"so it ignores preconditions or does not apply them atomically", distlock.ErrInvalid, accepted, etag)
 }

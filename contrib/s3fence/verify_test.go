@@ -41,7 +41,7 @@ func TestVerifyRefusesConditionsThatAreNotAtomic(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			err := Verify(t.Context(), twoSteps(isSlow), "k")
 			if !errors.Is(err, distlock.ErrInvalid) || !strings.Contains(err.Error(), "atomically") {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("%s: Verify() = %v, want ErrInvalid containing %q", name, err, "atomically")
 			}
 		})
 	}

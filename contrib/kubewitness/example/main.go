@@ -1,15 +1,15 @@
-// This program is the shop that the manifests for Kubernetes run. It is [examples/service] with a
-// call of [incluster.Configure], and with flags. For your own service, copy examples/service and
-// add that call, because the recommended setup needs no flags.
+// This program is the shop deployed by the Kubernetes manifests. It is [examples/service] plus
+// flags and a call to [incluster.Configure]. The recommended setup doesn't need the flags, so for
+// your own service, copy examples/service and add that call.
 //
-// The settings come from the environment: those of [distlock.ConfigFromEnv], and these:
+// It reads these environment variables in addition to the ones in [distlock.ConfigFromEnv]:
 //
 //	SHOP_HTTP=:8080
 //	SHOP_ADMIN=:8090
 //	SHOP_ADMIN_PASSWORD=…
 //
-// SHOP_ADMIN serves /startupz, /livez, /readyz, /metrics and the dashboard. Customers must not
-// reach it.
+// SHOP_ADMIN serves /startupz, /livez, /readyz, /metrics and the dashboard. Don't expose it to
+// customers.
 //
 // [examples/service]: https://github.com/godistlock/distlock/tree/main/examples/service
 package main
@@ -31,7 +31,7 @@ import (
 	"github.com/godistlock/distlock/contrib/kubewitness/incluster"
 )
 
-// leaveTime is the time for the jobs to return, and for the process to hand over its vote.
+// leaveTime allows jobs to return and the process to hand off its vote.
 const leaveTime = 15 * time.Second
 
 func main() {
@@ -41,30 +41,30 @@ func main() {
 	}
 	shop := &http.Server{Addr: cmp.Or(os.Getenv("SHOP_HTTP"), "127.0.0.1:8081")}
 	admin := &http.Server{Addr: cmp.Or(os.Getenv("SHOP_ADMIN"), "127.0.0.1:8091")}
-	grace := 10 * time.Second // for running orders; with leaveTime, it fits into Kubernetes' 30 s
+	grace := 10 * time.Second // to drain orders; grace+leaveTime fits in Kubernetes' 30 s
 	applyFlags(&cfg, shop, admin, &grace)
 
-	cfg.Operator = operator // decides who may act on the dashboard
+	cfg.Operator = operator // authorizes dashboard actions
 	if err := incluster.Configure(&cfg); err != nil {
 		log.Fatal(err)
 	}
 	keepPeersOfFlags(&cfg)
 	signalled, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	context.AfterFunc(signalled, stop)  // a second signal ends the process at once
-	cluster, err := distlock.Start(cfg) // joins in the background; the startupProbe waits for that
+	context.AfterFunc(signalled, stop)  // a second signal exits immediately
+	cluster, err := distlock.Start(cfg) // unlike Join, lets us answer probes while joining
 	if err != nil {
 		log.Fatal(err)
 	}
 
 	shop.Handler = routes(cluster)
 	admin.Handler = cluster.Handler()
-	ctx, fail := context.WithCancelCause(signalled) // a part that ends stops the service
+	ctx, fail := context.WithCancelCause(signalled) // shut down if any component exits
 	go func() { fail(shop.ListenAndServe()) }()
 	go func() { fail(admin.ListenAndServe()) }()
 	go func() { fail(cluster.RunSingleton(ctx, "mailer", sendMail)) }()
 	go func() { fail(cluster.RunCron(ctx, "report", distlock.Daily(3, 0, time.UTC), writeReport)) }()
 
-	// Running orders finish first. Then the process waits for its jobs, and leaves.
+	// Drain in-flight orders, wait for the jobs, then leave the cluster.
 	err = cluster.LeaveWhenDone(ctx, grace+leaveTime, shop.Shutdown)
 	partFailed := signalled.Err() == nil
 	if err != nil || partFailed {
@@ -72,20 +72,20 @@ func main() {
 	}
 }
 
-// operator accepts any name with the password in SHOP_ADMIN_PASSWORD, and nobody if that is empty.
+// operator accepts any username with SHOP_ADMIN_PASSWORD. If that is empty, it rejects everyone.
 func operator(r *http.Request) (string, error) {
 	name, password, _ := r.BasicAuth()
 	want := os.Getenv("SHOP_ADMIN_PASSWORD")
 	matches := subtle.ConstantTimeCompare([]byte(password), []byte(want)) == 1
 	if want == "" || !matches {
-		return "", errors.New("give your name, and the password in SHOP_ADMIN_PASSWORD of the service")
+		return "", errors.New("enter your name and the service's SHOP_ADMIN_PASSWORD")
 	}
 	return name, nil
 }
 
-// routes returns what customers reach. The pod stays in its Service while the cluster has no
-// leader, so each order limits its wait. A deadline in place of Wait would interrupt the sales of a
-// hot key, because each would get the lock when its time is almost up.
+// routes returns the public handler. The pod keeps receiving traffic while the cluster has no
+// leader, so each order bounds its wait. It uses Wait rather than a deadline, because under
+// contention every order would acquire the lock just before its deadline and be interrupted.
 func routes(locks distlock.Locker) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /order", func(w http.ResponseWriter, r *http.Request) {
@@ -104,7 +104,7 @@ func routes(locks distlock.Locker) http.Handler {
 	return mux
 }
 
-// sendMail runs in one pod at a time, until its context ends.
+// sendMail runs in one pod at a time, until its context is cancelled.
 func sendMail(ctx context.Context) error {
 	log.Print("this process sends the mail")
 	<-ctx.Done()
@@ -112,7 +112,8 @@ func sendMail(ctx context.Context) error {
 	return nil
 }
 
-// writeReport runs once each night, in one pod. The tick of a triggered run is its start.
+// writeReport runs nightly in one pod. An interrupted tick can rerun, so it should be idempotent.
+// For a manually triggered run, tick is the start time.
 func writeReport(_ context.Context, tick time.Time) error {
 	log.Print("this process writes the report of ", tick.Format(time.DateOnly))
 	return nil

@@ -1,14 +1,13 @@
-// Package incluster sets a cluster up for Kubernetes. It calls the API server with the standard
-// library, so the program does not contain client-go.
+// Package incluster configures a cluster for Kubernetes. It talks to the API server using the
+// standard library, which keeps client-go out of your binary.
 //
 //	cfg := distlock.Config{Group: "shop", Secret: secret}
 //	err := incluster.Configure(&cfg)
 //	…
-//	cluster, err := distlock.Start(cfg)
+//	cluster, err := distlock.Join(cfg) // or Start, to answer probes while joining
 //
-// [github.com/godistlock/distlock/contrib/kubewitness] describes the Lease, and the rules that the
-// service account needs. Both packages write the same Lease, so a rolling update can change from
-// one to the other.
+// See [github.com/godistlock/distlock/contrib/kubewitness] for the Lease and the required RBAC
+// rules. Both packages write the same Lease, so you can switch between them in a rolling update.
 package incluster
 
 import (
@@ -16,29 +15,30 @@ import (
 	"github.com/godistlock/distlock/contrib/kubewitness/internal/kube"
 )
 
-// Configure fills the fields of cfg that are empty with the recommended setup for this pod:
+// Configure fills in the unset fields of cfg with the recommended settings for this pod:
 //
-//	Witness   the Lease with the name of the Group
-//	Platform  the API server, which knows whether a pod or its container has ended
+//	Witness   the Lease named after the Group
+//	Platform  the API server, which knows whether a pod or its container has terminated
 //	Bind      :7950
-//	Peers     the headless Service GROUP-locks, with the port of Bind; not if Discover is set
-//	Zone      the name of the node, from Kubernetes 1.30 on
+//	Peers     the headless Service GROUP-locks, on the Bind port, unless Discover is set
+//	Zone      the node name (Kubernetes 1.30 and later)
 //
-// Unless you set Zone, the voters spread first over the zones in the pods' label
-// topology.kubernetes.io/zone, which the Platform reads. Kubernetes sets that label from 1.35 on.
+// Unless you set Zone, voters are spread first by the topology.kubernetes.io/zone pod label, which
+// the Platform reads. Kubernetes 1.35 and later set this label automatically.
 //
-// Set Group first. To do without one of these fields, clear it afterwards. The Platform needs the
-// Lease, so clear it if your Witness has another store.
+// Set Group before calling Configure. To opt out of a field, clear it afterwards. Platform depends
+// on the Lease, so clear it if your Witness uses a different store.
 //
-// Outside Kubernetes, Configure changes nothing, so the same main runs on a laptop. In a pod it
-// never falls back silently, because each pod would then be a cluster of its own: it returns an
-// error, and leaves cfg unchanged. It calls no server, so the cluster logs a missing right later.
+// Outside Kubernetes, Configure is a no-op, so the same program runs on a laptop. If it fails in a
+// pod, it returns an error and leaves cfg unchanged, since a silent fallback would make each pod
+// its own cluster. It makes no API calls, so missing RBAC permissions show up later in the log.
 //
-// Configure also changes nothing if cfg has both a Bind on loopback and Expect 1. That is for one
-// test process in a pod, as in a CI job. Replicas with these settings would each grant the same
-// locks.
+// Configure is also a no-op if Bind is a loopback address and Expect is 1. This is meant for a
+// single test process in a pod, such as a CI job. Replicas configured this way would all grant the
+// same locks.
 //
-// The Platform takes a pod for ended if it does not exist, or has the phase Failed or Succeeded. So
-// no person or controller may delete a pod that may still run by force, or delete its Node, until
-// the node has been cut off for three minutes. [distlock.Platform] says what to check.
+// The Platform considers a pod terminated if it does not exist or its phase is Failed or Succeeded.
+// If a pod might still be running, operators and controllers must not force-delete it or delete its
+// Node until the node has been unreachable for three minutes. See [distlock.Platform] for what to
+// check.
 func Configure(cfg *distlock.Config) error { return kube.Configure(cfg, kube.OwnEnvironment()) }

@@ -54,7 +54,7 @@ func OpenAccount(e Environment) (Account, error) {
 	addr := net.JoinHostPort(e.Host, e.Port)
 	server, err := url.Parse("https://" + addr)
 	if err != nil || server.Host != addr {
-		return Account{}, fmt.Errorf("kubewitness: KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT give the invalid address %q", addr)
+		return Account{}, fmt.Errorf("kubewitness: invalid address %q in KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT", addr)
 	}
 	tokenFile, caFile := filepath.Join(e.Dir, "token"), filepath.Join(e.Dir, "ca.crt")
 	token, tokenErr := readLine(tokenFile)

@@ -38,7 +38,7 @@ type object struct {
 
 func leaseOf(group string) object {
 	name := leaseName(group)
-	rights := fmt.Sprintf("create on leases in coordination.k8s.io, and with get and patch on the Lease %q", name)
+	rights := fmt.Sprintf("create on leases in coordination.k8s.io, plus get and patch on the Lease %q", name)
 	return object{kind: "Lease", resource: "leases", name: name, rights: rights}
 }
 
@@ -67,7 +67,7 @@ func (c *call) outcome(lease Metadata, err error) (next string, swapped bool, _ 
 	case statusOf(err).Code != http.StatusConflict && !c.isMissing(err):
 		return "", false, c.explain(err)
 	case c.sent.Load() > 1:
-		return "", false, c.explain(fmt.Errorf("the request was repeated, and may conflict with its own first attempt: %w", err))
+		return "", false, c.explain(fmt.Errorf("the request was retried and may conflict with its own first attempt: %w", err))
 	}
 	return "", false, nil
 }
@@ -84,11 +84,11 @@ func (c *call) explain(err error) error {
 	var hint string
 	switch {
 	case statusOf(err).Code == http.StatusForbidden:
-		hint = "; check that a RoleBinding gives the service account a Role with " + c.rights
+		hint = "; check RBAC: the ServiceAccount needs a RoleBinding to a Role that allows " + c.rights
 	case statusOf(err).Code == http.StatusUnauthorized:
-		hint = "; the API server rejects the token"
+		hint = "; the API server rejected the token"
 	case errors.Is(err, context.DeadlineExceeded) && c.answered.Load() > 0:
-		hint = "; the API server is slow, or has asked to try again later (status 429 or 5xx)"
+		hint = "; the API server is slow or asked to try again later (status 429 or 5xx)"
 	case errors.Is(err, context.DeadlineExceeded) && c.sent.Load() == 0:
 		hint = "; no request was sent: check that NetworkPolicies allow egress to the API server"
 	}

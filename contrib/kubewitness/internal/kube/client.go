@@ -66,7 +66,7 @@ func (c client) callLease(ctx context.Context, r request) (Metadata, error) {
 		return Metadata{}, err
 	}
 	if lease.UID == "" { // the status 200 of a proxy must not count as a write
-		return Metadata{}, errors.New("the answer has no UID")
+		return Metadata{}, errors.New("the response has no UID")
 	}
 	return lease.Metadata, nil
 }
@@ -116,10 +116,10 @@ func (c client) send(ctx context.Context, r request) (answer, error) {
 	defer response.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(response.Body, maxAnswer+1))
 	if err != nil {
-		return answer{}, fmt.Errorf("reading the answer: %w", err)
+		return answer{}, fmt.Errorf("reading the response: %w", err)
 	}
 	if len(body) > maxAnswer {
-		return answer{}, fmt.Errorf("the answer is longer than %d bytes", maxAnswer)
+		return answer{}, fmt.Errorf("the response is longer than %d bytes", maxAnswer)
 	}
 	return answer{code: response.StatusCode, header: response.Header, body: body}, nil
 }
@@ -138,7 +138,7 @@ func (a answer) decode(result any) error {
 		return a.refusal()
 	}
 	if err := json.Unmarshal(a.body, result); err != nil {
-		return fmt.Errorf("decoding the answer: %w", err)
+		return fmt.Errorf("decoding the response: %w", err)
 	}
 	return nil
 }

@@ -25,8 +25,8 @@ func Configure(cfg *distlock.Config, e Environment) error {
 		return nil
 	}
 	if err := configurePod(cfg, e); err != nil {
-		return fmt.Errorf("%w; for one test process, set Bind to 127.0.0.1:0 and Expect to 1 (DISTLOCK_BIND, DISTLOCK_EXPECT), "+
-			"but replicas would then each grant the same locks", err)
+		return fmt.Errorf("%w; to run a single test process, set Bind to 127.0.0.1:0 and Expect to 1 (DISTLOCK_BIND, DISTLOCK_EXPECT), "+
+			"but never for replicas, which would all grant the same locks", err)
 	}
 	return nil
 }
@@ -51,7 +51,7 @@ func configurePod(cfg *distlock.Config, e Environment) error {
 	if !hasPeers && cfg.Discover == nil {
 		service := group + "-locks"
 		if len(service) > maxService || !isLabel(service) {
-			return fmt.Errorf("kubewitness: no Service can have the name %q; set Config.Peers to your headless Service", service)
+			return fmt.Errorf("kubewitness: %q is not a valid Service name; set Config.Peers to your headless Service", service)
 		}
 		cfg.Peers = []string{net.JoinHostPort(service+"."+a.Namespace+".svc", peerPort(cfg.Bind))}
 	}

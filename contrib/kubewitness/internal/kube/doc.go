@@ -1,6 +1,6 @@
 // Package kube implements the witness, the platform and Configure for kubewitness and incluster.
 //
-// client-go registers all API groups when a program starts, so the linker cannot drop them. This
-// package therefore imports no module of Kubernetes, and has a small client of its own. Its tests
-// import none either. Those that need a server are in kubewitness, where they cover both clients.
+// client-go registers every API group at init time, which keeps the linker from dropping them. This
+// package and its tests therefore avoid Kubernetes modules in favor of a small built-in client.
+// Tests that need a server live in kubewitness, where they cover both clients.
 package kube

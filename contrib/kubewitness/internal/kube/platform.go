@@ -41,16 +41,16 @@ func newPlatform(a Account, group string) *platform {
 func (p *platform) Self(ctx context.Context) (id, machine string, err error) {
 	self := p.self
 	if self.podName == "" || self.pod == "" {
-		return "", "", errors.New("kubewitness: the token names no pod; use that of automountServiceAccountToken, not one from a Secret")
+		return "", "", errors.New("kubewitness: the token is not bound to a pod; use automountServiceAccountToken instead of a token from a Secret")
 	}
 	pod, err := p.readPod(ctx, self.podName)
 	switch {
 	case err != nil:
 		return "", "", err
 	case pod.UID != self.pod:
-		return "", "", fmt.Errorf("kubewitness: the Pod %q has the UID %s, but the token names %s", self.podName, pod.UID, self.pod)
+		return "", "", fmt.Errorf("kubewitness: Pod %q has UID %s, but the token is bound to %s", self.podName, pod.UID, self.pod)
 	case pod.Status.isTerminal():
-		return "", "", fmt.Errorf("kubewitness: the Pod %q has the phase %s, although this process runs", self.podName, pod.Status.Phase)
+		return "", "", fmt.Errorf("kubewitness: Pod %q is in phase %s even though this process is running", self.podName, pod.Status.Phase)
 	case pod.Spec.NodeName == "":
 		return "", "", fmt.Errorf("kubewitness: the Pod %q has no node", self.podName)
 	}
@@ -106,7 +106,7 @@ func (p *platform) readPod(ctx context.Context, name string) (*podObject, error)
 	case err != nil:
 		return nil, c.explain(err)
 	case pod.Name != name || pod.UID == "":
-		return nil, c.explain(errors.New("the answer is not that Pod"))
+		return nil, c.explain(errors.New("the response is not the requested Pod"))
 	}
 	return pod, nil
 }

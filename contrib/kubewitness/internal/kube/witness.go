@@ -53,7 +53,7 @@ func (w witness) Load(ctx context.Context, group string) ([]byte, string, error)
 
 func (w witness) Swap(ctx context.Context, group, version string, record []byte) (string, bool, error) {
 	if !utf8.Valid(record) {
-		return "", false, errors.New("kubewitness: the record is not UTF-8, which an annotation must be")
+		return "", false, errors.New("kubewitness: the record must be valid UTF-8 to be stored in an annotation")
 	}
 	meta := Metadata{
 		Annotations: map[string]string{recordKey: string(record)},
