@@ -1,45 +1,44 @@
-// Command distlock-convert converts the DataDirs of a stopped cluster from the bbolt format, which
-// the library does not open:
+// Command distlock-convert migrates a stopped cluster's DataDirs from the bbolt format, which the
+// library cannot open:
 //
 //	distlock-convert -out NEW_DIR OLD_DIR...
 //
-// It writes one new DataDir for each old one, and changes no old one; read-only copies are enough.
-// NEW_DIR must be absent or empty, and no mount point. It also gets the report, as converted.txt.
-// The [README] has the steps. In a checkout, run "go -C cmd/distlock-convert run ." with absolute
-// paths.
+// It writes a new DataDir for each old one and never modifies the originals, so read-only copies
+// work. NEW_DIR must be empty or nonexistent, and must not be a mount point. A report is saved
+// there as converted.txt. See the [README] for the full procedure. From a checkout, run "go -C
+// cmd/distlock-convert run ." with absolute paths.
 //
-// # What is carried
+// # What is preserved
 //
-//   - A detached lock stays held, with its keys, mode, weight, value, fence, cooldown and handle.
-//   - A key in its cooldown stays blocked.
-//   - The remaining time of either continues from the last value in the log. The time without a
-//     cluster does not count.
-//   - A lock that a process held when it stopped ends as if its session had expired.
-//   - A waiting request is dropped.
-//   - Every new fence is greater than every old one.
+//   - Detached locks keep their keys, mode, weight, value, fencing token, cooldown and handle.
+//   - Keys in cooldown stay blocked.
+//   - Both resume with the remaining time last recorded in the log. Downtime does not count.
+//   - Other locks held at shutdown are released as if their session had expired.
+//   - Waiting requests are dropped.
+//   - New fencing tokens are higher than all old ones.
 //
-// # Refusals and interruptions
+// # Errors and interruptions
 //
-// The converter writes nothing, and exits with status 1, if its error says:
+// On any of these errors, the converter writes nothing and exits with status 1:
 //
-//   - "a running process uses the directory": stop the process. The converter cannot see a process
-//     on another machine, or one whose directory you copied.
-//   - "the directories of 1 of 3 voters": add those that it lists. Only a majority is sure to have
-//     every lock. Without one, start all processes with empty directories; all locks are lost then.
-//   - "belong to different clusters": leave out the directory of the other cluster.
-//   - "the same directory, or copies of one": name each directory once.
-//   - "is damaged", or that a file is missing: copy the directory again, or leave it out. Start its
-//     process with an empty directory after the others have a leader.
+//   - "in use by a running process": stop the process. The converter cannot detect one that runs on
+//     another machine or whose directory you copied.
+//   - "directories for 1 of 3 voters": add the ones listed. Only a majority is guaranteed to have
+//     every lock. Failing that, start all processes with empty directories, which loses all locks.
+//   - "belong to different clusters": omit the other cluster's directory.
+//   - "the same directory, or copies of one": pass each directory only once.
+//   - "is damaged", or a missing file: copy the directory again. Alternatively, omit it and start
+//     its process with an empty directory once the others have elected a leader.
 //
-// After an interruption, run the same command again. The converter writes to NEW_DIR.unfinished-…
-// and renames that at the end, so NEW_DIR is complete if it exists. Each conversion makes a cluster
-// with a new ID, so directories from different conversions do not work together.
+// If the converter is interrupted, rerun the same command. It writes to NEW_DIR.unfinished-… and
+// renames it when done, so NEW_DIR is never partially written. Each conversion generates a new
+// cluster ID, so you can't mix directories from different conversions.
 //
 // # How it works
 //
-// The converter holds a Raft election on paper. If a log is at least as new as those of a majority
-// of its voters, it has every committed entry. The converter replays that log and lets all sessions
-// expire. Each server's new directory gets the result as a snapshot.
+// The converter simulates a Raft election: a log that is at least as up to date as a majority of
+// its voters' logs contains every committed entry. It replays that log, expires all sessions and
+// writes the result to each server's new directory as a snapshot.
 //
 // [README]: https://github.com/godistlock/distlock/blob/main/cmd/distlock-convert/README.md
 package main
@@ -54,10 +53,10 @@ import (
 
 const usage = `usage: distlock-convert -out NEW_DIR OLD_DIR...
 
-Converts the DataDirs of a cluster that an earlier release wrote. Stop all processes first, and name
-the directories of all of them, or at least those of a majority of the voters. The new directories
-are NEW_DIR/1, NEW_DIR/2 and so on, in the order of the arguments. The old ones do not change.
-The flag -out must come before them.
+Converts DataDirs written by an earlier release. Stop all processes first, then pass all their
+directories, or at least enough to cover a majority of the voters. The results are written to
+NEW_DIR/1, NEW_DIR/2 and so on, in argument order, and the old directories are not modified.
+The -out flag must come first.
 `
 
 func main() {
@@ -99,7 +98,7 @@ func convert(out string, paths []string, step func()) (report string, err error)
 		defer unlock()
 		d, err := readOld(path)
 		if err != nil {
-			return "", fmt.Errorf("%q: %w; leave this directory out if the others are a majority of the voters", path, err)
+			return "", fmt.Errorf("%q: %w; you can omit this directory if the others make up a majority of the voters", path, err)
 		}
 		dirs = append(dirs, d)
 	}

@@ -116,7 +116,7 @@ func TestSecondRunKeepsTheOutput(t *testing.T) {
 	if status, text := command(out, dirs...); status != 0 || text != report {
 		t.Errorf("the same command: exit status %d: %s", status, text)
 	}
-	if status, text := command(out, dirs[1:]...); status != 1 || !strings.Contains(text, "-out must name") {
+	if status, text := command(out, dirs[1:]...); status != 1 || !strings.Contains(text, "-out must be a new or empty directory") {
 		t.Errorf("other directories: exit status %d: %s", status, text)
 	}
 	if describe(t, out) != before {
@@ -151,7 +151,7 @@ func TestWrongDirectoriesAreRefused(t *testing.T) {
 	checkRefused(t, "the same directory", a, a)
 	checkRefused(t, "the same directory", a, copyOf(t, "replaced", "a")[0])
 	checkRefused(t, "different clusters", a, b, copyOf(t, "crashed", "client")[0])
-	checkRefused(t, "today's format", a, b, converted(t, a, b)+"/1")
+	checkRefused(t, "already in the current format", a, b, converted(t, a, b)+"/1")
 	checkRefused(t, "identity", a, b, t.TempDir())
 	checkRefused(t, "absent", a, b, filepath.Join(a, "absent"))
 }
@@ -172,8 +172,8 @@ func TestWrongOutputIsRefused(t *testing.T) {
 	check(t, os.WriteFile(file, nil, 0o600))
 	before := describe(t, append(dirs, file)...)
 	for out, want := range map[string]string{
-		dirs[0]:                    "-out must name",
-		file:                       "-out must name",
+		dirs[0]:                    "-out must be a new or empty directory",
+		file:                       "-out must be a new or empty directory",
 		dirs[1] + "/snapshots/new": "inside the old directory",
 		t.TempDir() + "/a/b":       "parent directory",
 	} {

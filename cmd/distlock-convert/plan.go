@@ -31,7 +31,7 @@ type plan struct {
 func makePlan(dirs []*oldDir) (*plan, error) {
 	newest := slices.MaxFunc(dirs, func(a, b *oldDir) int { return a.last.compare(b.last) })
 	if newest.last.index == 0 {
-		return nil, errors.New("no directory has a log; name the directories of the voters")
+		return nil, errors.New("no directory has a log; pass the voters' directories")
 	}
 	if err := checkOneCluster(dirs, newest); err != nil {
 		return nil, err
@@ -50,13 +50,13 @@ func makePlan(dirs []*oldDir) (*plan, error) {
 	case err != nil:
 		return nil, fmt.Errorf("%q: %w", newest.path, err)
 	case state.Cluster() == [16]byte{}:
-		return nil, errors.New("the cluster has never opened, so it has no locks; start its processes with empty directories")
+		return nil, errors.New("the cluster never opened, so it has no locks; start its processes with empty directories")
 	case state.Cluster() != newest.id.Cluster:
 		return nil, fmt.Errorf("%q: its identity and its state belong to different clusters", newest.path)
 	}
 	p.snapshot = state.Snapshot(p.cluster, p.conf)
 	if err := raftfsm.New().Restore(io.NopCloser(bytes.NewReader(p.snapshot))); err != nil {
-		return nil, fmt.Errorf("the library does not accept the converted state: %w", err)
+		return nil, fmt.Errorf("the library rejected the converted state: %w", err)
 	}
 	p.report = fmt.Sprintf("Converted the old cluster %s up to entry %d of term %d; %s\n",
 		newest.id.Cluster, newest.last.index, newest.last.term, state.Summary())
@@ -74,7 +74,7 @@ func checkOneCluster(dirs []*oldDir, newest *oldDir) error {
 			return fmt.Errorf("%q and %q belong to different clusters; convert one cluster at a time", newest.path, d.path)
 		}
 		if other, twice := seen[d.server()]; twice {
-			return fmt.Errorf("%q and %q are the same directory, or copies of one; name each directory once, in its newest state", other, d.path)
+			return fmt.Errorf("%q and %q are the same directory, or copies of one; pass only the newest copy of each directory", other, d.path)
 		}
 		seen[d.server()] = d.path
 	}
@@ -99,7 +99,7 @@ func checkMajority(dirs []*oldDir, newest *oldDir) error {
 	if given > len(missing) {
 		return nil
 	}
-	return fmt.Errorf("these are the directories of %d of %d voters, and only a majority is sure to have every lock; missing: %s",
+	return fmt.Errorf("got directories for %d of %d voters, but only a majority is guaranteed to have every lock; missing: %s",
 		given, given+len(missing), strings.Join(missing, ", "))
 }
 

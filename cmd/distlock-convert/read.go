@@ -40,7 +40,7 @@ func (p position) compare(q position) int {
 
 func (d *oldDir) server() raft.ServerID { return raft.ServerID(d.id.Server.String()) }
 
-var errInUse = errors.New("a running process uses the directory; stop all processes of the cluster first")
+var errInUse = errors.New("the directory is in use by a running process; stop all processes in the cluster first")
 
 // lockOld keeps processes out of dir until unlock is called. It needs no permission to write.
 func lockOld(dir string) (unlock func(), err error) {
@@ -66,10 +66,10 @@ func readOld(path string) (*oldDir, error) {
 	id, err := raftlog.ReadIdentity(path)
 	if err != nil {
 		if _, current, _ := store.LoadIdentity(path); current {
-			return nil, errors.New("it has today's format already")
+			return nil, errors.New("already in the current format")
 		}
 		if errors.Is(err, fs.ErrNotExist) {
-			return nil, fmt.Errorf("it is no DataDir, or an incomplete copy of one: %w", err)
+			return nil, fmt.Errorf("not a DataDir, or an incomplete copy: %w", err)
 		}
 		return nil, err
 	}

@@ -34,7 +34,7 @@ func (p *plan) write(out string, step func()) error {
 	// An earlier run may have been interrupted after its rename. Its output may be in use by now.
 	if earlier, _ := os.ReadFile(filepath.Join(out, reportFile)); string(earlier) != p.report {
 		if err := removeIfEmpty(out); err != nil {
-			return fmt.Errorf("-out must name a new or an empty directory that is no mount point, and %q is not one: %w", out, err)
+			return fmt.Errorf("-out must be a new or empty directory and not a mount point; cannot use %q: %w", out, err)
 		}
 		temporary, err := os.MkdirTemp(parent, prefix)
 		if err != nil {
@@ -70,7 +70,7 @@ func (p *plan) locate(out string) (parent, name string, err error) {
 	for at := parent; at != filepath.Dir(at); at = filepath.Dir(at) {
 		for _, d := range p.dirs {
 			if sameFile(at, d.path) {
-				return "", "", fmt.Errorf("-out %q is inside the old directory %q; name a directory outside it", out, d.path)
+				return "", "", fmt.Errorf("-out %q is inside the old directory %q; choose a different location", out, d.path)
 			}
 		}
 	}

@@ -54,7 +54,7 @@ func controlJob(done string) func(*call) error {
 	return func(c *call) error {
 		key := unquote(c.args[0])
 		if key == "" {
-			return usageError("%s needs the key of a job, as jobs prints it", c.name)
+			return usageError("%s requires a job key, as listed by \"distlock jobs\"", c.name)
 		}
 		// The action's status 404 alone would not tell a wrong key from a wrong URL or an old version.
 		if _, err := c.read("jobs", nil, new(diagnose.JobPage)); err != nil {
@@ -68,7 +68,7 @@ func (c *call) unlock() error {
 	key := unquote(c.args[0])
 	fence, err := strconv.ParseUint(c.args[1], 10, 64)
 	if err != nil || fence == 0 || key == "" {
-		return usageError("unlock needs a key and a fence, as ls prints them")
+		return usageError("unlock requires a key and a fencing token, as listed by \"distlock ls\"")
 	}
 	var page diagnose.KeyPage
 	if _, err := c.read("keys", url.Values{"prefix": {key}, "limit": {"1"}}, &page); err != nil {
@@ -76,15 +76,15 @@ func (c *call) unlock() error {
 	}
 	dashboard.WriteText(c.dialog(), page)
 	if !slices.ContainsFunc(page.Keys, func(k diagnose.Key) bool { return mayHold(k, key, fence) }) {
-		return errors.New("no grant has this key and fence")
+		return errors.New("no grant matches this key and fencing token")
 	}
-	fmt.Fprintln(c.dialog(), "Forcing cancels the holder's context, but does not wait for its code.\n"+
-		"A holder that is paused or ignores its context may still write; only a fence check rejects such a write.")
-	if !c.confirmed(fmt.Sprintf("Force %q with fence %d?", key, fence)) {
-		return errors.New("not confirmed; nothing was changed. In a script, give --yes")
+	fmt.Fprintln(c.dialog(), "Force-unlocking cancels the holder's context but does not wait for its code to return.\n"+
+		"A holder that is paused or ignores its context may still write; only fencing prevents that.")
+	if !c.confirmed(fmt.Sprintf("Force-unlock %q with fence %d?", key, fence)) {
+		return errors.New("not confirmed; nothing was changed. In a script, pass --yes")
 	}
 	return c.act(url.Values{"key": {key}, "fence": {fmt.Sprint(fence)}},
-		"Forced. The key is free once the holder's process is told, or its session expires. Its code may still run.")
+		"Force-unlocked. The key is freed once the holder is notified or its session expires. Its code may still be running.")
 }
 
 // mayHold reports whether k is key, and has a holder with fence or holders that are not listed.
@@ -106,27 +106,27 @@ func (c *call) reform() error {
 		line("  " + strings.TrimSpace(f.Text+" "+f.Help))
 	}
 	if len(o.Gone) == 0 {
-		return fmt.Errorf("nothing to reform: %s lists no process as gone; it does so only after it has waited for half a minute", cell(o.From))
+		return fmt.Errorf("nothing to reform: %s reports no missing processes; it waits 30 seconds before reporting one", cell(o.From))
 	}
-	line("Reform ends any held locks, and starts a new cluster without:")
+	line("Reform discards all held locks and starts a new cluster without:")
 	for _, name := range o.Gone {
 		line("  " + name)
 	}
-	line("If one of them still runs, two processes may hold the same lock.")
+	line("If any of them is still running, two processes may hold the same lock.")
 	if !o.CanReform {
-		return fail(exitForbidden, "you are no operator: the application must set Config.Operator, and it must accept "+
+		return fail(exitForbidden, "not authorized as an operator: the application must set a Config.Operator that accepts "+
 			"the credentials in DISTLOCK_AUTHORIZATION or URL; nothing was changed")
 	}
 	names := c.args
 	if len(names) == 0 {
 		names = o.Gone
-		if !c.confirmed("Have all of them stopped for good?") {
-			return errors.New("not confirmed; nothing was changed. In a script, give the names as arguments, or --yes")
+		if !c.confirmed("Have they all been shut down permanently?") {
+			return errors.New("not confirmed; nothing was changed. In a script, pass the names as arguments or use --yes")
 		}
 	}
-	err = c.act(url.Values{"gone": names}, "Reformed. The new cluster grants locks after its grace period.")
+	err = c.act(url.Values{"gone": names}, "Reformed. The new cluster will grant locks after its grace period.")
 	if exitCode(err) == exitUnknown {
-		return fmt.Errorf("%w; \"distlock top\" and the log of %s show the outcome", err, cell(o.From))
+		return fmt.Errorf("%w; check \"distlock top\" or the log on %s for the outcome", err, cell(o.From))
 	}
 	return err
 }

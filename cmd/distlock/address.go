@@ -48,12 +48,12 @@ func parseURL(address string) (*url.URL, error) {
 	// anna:12/x@shop, and send the rest of the password there.
 	credentials := address[len(prefix):max(len(prefix), strings.LastIndexByte(address, '@'))]
 	if strings.Contains(credentials, ":") && strings.ContainsAny(credentials, "/?#") {
-		return nil, fail(exitWrongURL, "URL has /, ? or # before an @, so its host is not clear; "+
-			"write %%2F, %%3F and %%23 in a password, and %%40 for an @ in the path")
+		return nil, fail(exitWrongURL, "URL has /, ? or # before an @, which makes the host ambiguous; "+
+			"use %%2F, %%3F and %%23 in a password, and %%40 for an @ in the path")
 	}
 	base, err := url.Parse(address)
 	if err != nil || base.Host == "" {
-		return nil, fail(exitWrongURL, "URL is malformed, for example by a special character that is not escaped; %s", checkURL)
+		return nil, fail(exitWrongURL, "URL is malformed, possibly due to an unescaped special character; %s", checkURL)
 	}
 	return base, nil
 }

@@ -74,7 +74,7 @@ func TestPasswordIsNeverShownOrDialed(t *testing.T) {
 		"top anna:hush@", "anna:hush@HOST top", "top --url=anna:hush@HOST", "top -uanna:hush HOST", "top --password=hush HOST",
 	} {
 		if out, err := try(args, host); err == nil || strings.Contains(fmt.Sprint(out, err), "hush") {
-			t.Errorf("%s: %s%v", args, out, err)
+			t.Errorf("%s: got output %q and error %v, want an error and no password in either", args, out, err)
 		}
 	}
 	if _, err := try("top anna:a/b@HOST", host); !strings.Contains(fmt.Sprint(err), "%2F") {

@@ -25,7 +25,7 @@ const (
 
 	maxAnswer = 256 << 20 // bytes; a wrong URL may lead to an endless answer
 	maxReason = 1000      // bytes of an error that are shown
-	checkURL  = "check that URL is the address of the dashboard"
+	checkURL  = "check that URL points to the dashboard"
 )
 
 // A client calls the JSON endpoints of a dashboard.
@@ -66,7 +66,7 @@ func (c *client) read(name string, params url.Values, page any) (raw []byte, err
 	case noDashboard != nil:
 		return nil, noDashboard
 	case exitCode(err) == exitWrongURL:
-		return nil, fail(exitFailure, "%s does not serve %q, perhaps because it runs an older version: %w", wire.Printable(o.From), name, err)
+		return nil, fail(exitFailure, "%s does not serve %q and may be running an older version: %w", wire.Printable(o.From), name, err)
 	case exitCode(err) == exitNoMajority && stopped(o):
 		return nil, granting(o)
 	}
@@ -97,7 +97,7 @@ func (c *client) get(name string, params url.Values, field string, page any) ([]
 	}
 	var fields map[string]json.RawMessage
 	if json.Unmarshal(a.body, &fields) != nil || fields[field] == nil || json.Unmarshal(a.body, page) != nil {
-		return nil, fail(exitWrongURL, "the answer is no %s of a dashboard", name)
+		return nil, fail(exitWrongURL, "the response is not from a dashboard's %s endpoint", name)
 	}
 	return a.body, nil
 }
@@ -116,7 +116,7 @@ func (c *client) post(name string, form url.Values) error {
 	case a.status == http.StatusAccepted:
 		return a.failure(exitUnknown)
 	case a.status < http.StatusMultipleChoices, a.status >= http.StatusInternalServerError && a.status != http.StatusServiceUnavailable:
-		return fail(exitUnknown, "the answer does not come from the dashboard, so the outcome is unknown: %w", a.failure(exitUnknown))
+		return fail(exitUnknown, "the response did not come from the dashboard, so the outcome is unknown: %w", a.failure(exitUnknown))
 	}
 	return a.failure(exitFailure)
 }
@@ -173,7 +173,7 @@ func (c *client) send(method, name string, params, form url.Values) (answer, err
 	defer response.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(response.Body, maxAnswer))
 	if err != nil {
-		return answer{}, fmt.Errorf("reading the answer: %w", err)
+		return answer{}, fmt.Errorf("reading the response: %w", err)
 	}
 	return answer{response.StatusCode, body}, nil
 }

@@ -147,7 +147,7 @@ func TestMembersBeyondTheOverview(t *testing.T) {
 	out, err := try("members HOST", server.URL)
 	const want = "NAME ADDRESS ROLE STATE BEHIND a - leader - 0 paused - voter - - b - client - 0 c? - client - 0"
 	if err != nil || strings.Join(strings.Fields(out), " ") != want {
-		t.Errorf("%v\n%s", err, out)
+		t.Errorf("got error %v and output:\n%s\nwant nil and the fields %q", err, out, want)
 	}
 }
 
@@ -157,7 +157,7 @@ func TestHelp(t *testing.T) {
 		"run --help": runUsage, "run k -h": runUsage, "help run": runUsage,
 	} {
 		if out, err := try(args, "%"); err != nil || out != want {
-			t.Errorf("%s: %v\n%s", args, err, out)
+			t.Errorf("%s: got error %v and output:\n%s\nwant nil and:\n%s", args, err, out, want)
 		}
 	}
 	for name := range commands {

@@ -40,7 +40,7 @@ func (t *task) execute() (outcome, error) {
 	adoptOrphans()
 	process, link, err := t.startSupervisor()
 	if err != nil {
-		return outcome{}, fail(exitCannotRun, "cannot start the supervisor of the command: %w", err)
+		return outcome{}, fail(exitCannotRun, "cannot start the command's supervisor: %w", err)
 	}
 	defer link.Close()
 	// A stopped process would lose the lock. The command does not inherit this any more.
@@ -50,7 +50,7 @@ func (t *task) execute() (outcome, error) {
 	if result == nil {
 		(&family{group: group}).kill()
 		openTerminal(unix.Getpgrp()).giveBack()
-		return outcome{Lost: true}, fmt.Errorf("its supervisor has ended: %v", ended)
+		return outcome{Lost: true}, fmt.Errorf("its supervisor exited: %v", ended)
 	}
 	return *result, nil
 }
@@ -150,7 +150,7 @@ func receive[T any](d *json.Decoder) <-chan T {
 // startError explains why path did not start.
 func startError(path string, err error) string {
 	if errors.Is(err, unix.ENOEXEC) {
-		return fmt.Sprintf("cannot start %q: %v; a script needs a first line such as #!/bin/sh", path, err)
+		return fmt.Sprintf("cannot start %q: %v; scripts need a shebang line such as #!/bin/sh", path, err)
 	}
 	return fmt.Sprintf("cannot start %q: %v", path, err)
 }

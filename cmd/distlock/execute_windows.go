@@ -23,7 +23,7 @@ var (
 func findProgram(name string) (string, error) {
 	path, err := exec.LookPath(name)
 	if extension := strings.ToLower(filepath.Ext(strings.TrimRight(path, ". "))); extension == ".bat" || extension == ".cmd" {
-		return "", fmt.Errorf("%q is a batch file, whose arguments cmd.exe would interpret; if you want that, run cmd /c", path)
+		return "", fmt.Errorf("%q is a batch file, so cmd.exe would interpret its arguments; use cmd /c to run it anyway", path)
 	}
 	return path, err
 }
@@ -73,7 +73,7 @@ func (t *task) execute() (outcome, error) {
 		result.Lost = true
 	}
 	if err := windows.TerminateJobObject(job, exitLost); err != nil { // closing the job ends them too
-		return outcome{}, fail(exitLost, "cannot end the processes of the command: %w", err)
+		return outcome{}, fail(exitLost, "cannot terminate the command's processes: %w", err)
 	}
 	<-ended
 	awaitEmpty(job, nil, nil)

@@ -125,7 +125,7 @@ func (f *family) kill() {
 		}
 		f.signalAll(unix.SIGKILL)
 		if pause < signalTime && 2*pause >= signalTime {
-			say("waiting for processes of the command that SIGKILL has not ended; they may belong to another user")
+			say("waiting for child processes that survived SIGKILL; they may belong to another user")
 		}
 		<-time.After(pause)
 	}

@@ -1,5 +1,5 @@
-// Distlock runs a command under a lock of a cluster. It also shows and operates a cluster, through
-// the HTTP endpoints of any process. "distlock --help" lists the commands.
+// Distlock runs a command while holding a distributed lock. It can also inspect and manage a
+// cluster through any member's HTTP endpoints. Run "distlock --help" for usage.
 package main
 
 import (
@@ -16,35 +16,35 @@ import (
 
 const usage = `usage:
   distlock run KEY -- COMMAND [ARG...]  run COMMAND under a lock; see "distlock run --help"
-  distlock top URL                      show findings and waiting keys; 0 if locks are granted
+  distlock top URL                      show findings and contention; exit 0 if granting locks
   distlock ls URL [PREFIX [AFTER]]      list up to 1,000 keys in use
-  distlock members URL                  list the processes
-  distlock jobs URL                     list the jobs
-  distlock trigger URL KEY              run a cron job once now
-  distlock pause URL KEY                cancel a job, and keep it from starting
-  distlock resume URL KEY               let a paused job start again
-  distlock unlock URL KEY FENCE         force a lock, after a confirmation
-  distlock reform URL [NAME...]         confirm that the missing processes are gone for good;
-                                        asks unless you give all their names
-  distlock version                      show the version of this program
+  distlock members URL                  list cluster members
+  distlock jobs URL                     list jobs
+  distlock trigger URL KEY              run a cron job once, immediately
+  distlock pause URL KEY                cancel a job and prevent it from starting
+  distlock resume URL KEY               resume a paused job
+  distlock unlock URL KEY FENCE         force-unlock a key, after confirmation
+  distlock reform URL [NAME...]         declare the missing processes permanently gone;
+                                        prompts unless you list them all
+  distlock version                      print the CLI version
 
-Options, before URL:
+Options (before URL):
   --json        print JSON; implies --exit-codes
-  --yes, -y     do not ask for a confirmation
-  --exit-codes  give top, ls and unlock the codes below; without it they fail with 1
-  --            end the options, for a KEY that begins with a dash
+  --yes, -y     skip confirmation prompts
+  --exit-codes  make top, ls and unlock fail with the codes below instead of 1
+  --            stop parsing options, in case KEY starts with a dash
 
-URL is the address of the dashboard, for example http://shop-2:8080/debug/locks/.
-With DISTLOCK_URL set, leave URL out. Then quote a PREFIX that looks like an address.
-KEY and PREFIX may be in double quotes with escapes, as ls prints them.
-DISTLOCK_AUTHORIZATION sets the Authorization header. URL may also contain user:password@
-In a password, write %2F, %3F, %23 and %25 for /, ?, # and %.
-Without a leader, ls and jobs show what the process last knew, and fail.
+URL is the dashboard address, such as http://shop-2:8090/debug/locks/.
+If DISTLOCK_URL is set, omit URL and quote any PREFIX that looks like an address.
+KEY and PREFIX accept the double-quoted, escaped form that ls prints.
+DISTLOCK_AUTHORIZATION sets the Authorization header, or you can put user:password@ in URL.
+In the password, encode /, ?, # and % as %2F, %3F, %23 and %25.
+If there is no leader, ls and jobs print the process's last known state and fail.
 
 Exit codes:
-  64  wrong arguments            76  the outcome of the action is unknown
+  64  invalid arguments          76  outcome unknown
   68  no dashboard at URL        77  not authorized
-  75  no majority                 1  any other failure
+  75  no quorum                   1  any other failure
 `
 
 // Exit codes. Those from 64 are the nearest of sysexits.h, which flock(1) uses too.
@@ -119,8 +119,8 @@ var commands = map[string]command{
 	"unlock":  {(*call).unlock, 2, 2, true},
 	"members": {(*call).members, 0, 0, false},
 	"jobs":    {(*call).jobs, 0, 0, false},
-	"trigger": {controlJob("Triggered. The job runs once, as soon as no other run is active."), 1, 1, false},
-	"pause":   {controlJob("Paused. The job is cancelled, and starts in no process until it is resumed."), 1, 1, false},
+	"trigger": {controlJob("Triggered. The job will run once, as soon as no other run is active."), 1, 1, false},
+	"pause":   {controlJob("Paused. The job is cancelled and will not start anywhere until it is resumed."), 1, 1, false},
 	"resume":  {controlJob("Resumed."), 1, 1, false},
 	"reform":  {(*call).reform, 0, -1, false},
 }
@@ -170,7 +170,7 @@ func (c *call) dispatch(words []string) (err error) {
 	case c.version || c.name == "version" && len(words) == 0:
 		return c.printVersion()
 	case c.name == "":
-		return usageError("name a command")
+		return usageError("no command specified")
 	case c.name == "run":
 		return usageError("run must be the first argument")
 	case !known && c.name != "version":
@@ -186,7 +186,7 @@ func (c *call) dispatch(words []string) (err error) {
 	tooMany := cmd.most >= 0 && len(c.args) > cmd.most
 	switch {
 	case known && address == "":
-		return usageError("%s needs URL; give it as the first argument, or set DISTLOCK_URL", c.name)
+		return usageError("%s requires a URL; pass it as the first argument or set DISTLOCK_URL", c.name)
 	case !known || len(c.args) < cmd.least || tooMany:
 		return usageError("wrong number of arguments for %s", c.name)
 	}

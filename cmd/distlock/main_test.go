@@ -53,22 +53,22 @@ func TestCommands(t *testing.T) {
 		{"unlock URL a&b 5", "", "no grant"},
 		{"unlock URL free 7", "", "no grant"},
 		{"unlock URL crowd 5", "", "not confirmed"},
-		{`unlock URL "\x00\xff\n" 7`, "", `Force "\x00\xff\n" with`},
+		{`unlock URL "\x00\xff\n" 7`, "", `Force-unlock "\x00\xff\n" with`},
 		{"unlock URL a&b 7", "", "not confirmed"},
 		{"unlock URL a&b 7", "n\n", "not confirmed"},
 		{"ls URL -x", "", "-x|"},
 		{"ls URL --json", "", "--json|"},
 		{"ls --json URL -- -x", "", `"key":"-x|"`},
-		{"unlock URL --yes 7", "", `Force "--yes" with`},
+		{"unlock URL --yes 7", "", `Force-unlock "--yes" with`},
 		{"unlock --yes URL a&b 6", "", "409 Conflict"},
 		{"unlock URL a&b 6 -y", "", "409 Conflict"},
 		{"unlock URL a&b 6", "y\n", "409 Conflict"},
-		{"unlock URL a&b 7", "y\r\n", "Forced."},
+		{"unlock URL a&b 7", "y\r\n", "Force-unlocked."},
 	} {
 		var out strings.Builder
 		args := strings.Fields(strings.ReplaceAll(c.args, "URL", server.Listener.Addr().String()+"/debug/locks"))
 		err := run(args, strings.NewReader(c.input), &out)
-		if got := fmt.Sprint(&out, err); !strings.Contains(got, c.want) || forced.Load() != (c.want == "Forced.") {
+		if got := fmt.Sprint(&out, err); !strings.Contains(got, c.want) || forced.Load() != (c.want == "Force-unlocked.") {
 			t.Errorf("%s with input %q: %s, forced %v; want %q", c.args, c.input, got, forced.Load(), c.want)
 		}
 	}
@@ -86,7 +86,7 @@ func TestTopFailsUnlessLocksAreGranted(t *testing.T) {
 	} {
 		server := httptest.NewServer(&dashboard.Handler{Overview: func(context.Context) diagnose.Overview { return diagnose.Diagnose(v) }})
 		if err := run([]string{"top", server.URL}, nil, io.Discard); (err == nil) != strings.HasPrefix(name, "granted") {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got error %v, want nil if and only if locks are granted", name, err)
 		}
 		server.Close()
 	}
@@ -109,17 +109,17 @@ func TestReform(t *testing.T) {
 		{args: "reform --yes URL", sent: all},
 		{args: "reform URL a&b 10.0.0.3:7950", sent: "a&b 10.0.0.3:7950"},
 		{args: "reform URL -yes a&b", result: diagnose.ErrConflict, sent: "a&b", want: "409 Conflict"},
-		{args: "reform URL", want: "give the names as arguments, or --yes"},
+		{args: "reform URL", want: "pass the names as arguments or use --yes"},
 		{args: "reform URL", input: "n\n", want: "not confirmed"},
-		{args: "reform URL -yes", result: diagnose.ErrPending, sent: all, want: `not known yet; "distlock top" and the log of shop-2`},
-		{args: "reform URL -yes", noOperator: true, want: "must set Config.Operator"},
+		{args: "reform URL -yes", result: diagnose.ErrPending, sent: all, want: `not known yet; check "distlock top" or the log on shop-2`},
+		{args: "reform URL -yes", noOperator: true, want: "must set a Config.Operator"},
 		{args: "reform URL -yes", healthy: true, want: "nothing to reform: shop-2"},
 		{args: "reform URL a&b", healthy: true, want: "nothing to reform"},
 		{args: "reform -yes", want: "usage"},
-		{args: "reform URL/%zz -yes", want: "check that URL is"},
-		{args: "reform HOST/missing -yes", want: "address of the dashboard: 404"},
-		{args: "reform HOST/login -yes", want: "no overview"},
-		{args: "reform HOST/api -yes", want: "no overview"},
+		{args: "reform URL/%zz -yes", want: "check that URL points"},
+		{args: "reform HOST/missing -yes", want: "points to the dashboard: 404"},
+		{args: "reform HOST/login -yes", want: "not from a dashboard's overview endpoint"},
+		{args: "reform HOST/api -yes", want: "not from a dashboard's overview endpoint"},
 		{args: "reform HOST/proxy -yes", want: "outcome is unknown"},
 	} {
 		sent := make(chan string, 1)
@@ -153,7 +153,7 @@ func TestReform(t *testing.T) {
 		if got := <-sent; got != c.sent || (err == nil) != (c.want == "") || !strings.Contains(fmt.Sprint(err), c.want) {
 			t.Errorf("%+v: sent %q, error %v", c, got, err)
 		}
-		shown := strings.Contains(out.String(), "  10.0.0.3:7950\n  a&b\nIf one of them still runs")
+		shown := strings.Contains(out.String(), "  10.0.0.3:7950\n  a&b\nIf any of them is still running")
 		if c.sent != "" && !shown || strings.Contains(out.String(), "Reformed.") != (err == nil) {
 			t.Errorf("%+v: the output is\n%s", c, &out)
 		}

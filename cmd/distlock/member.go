@@ -51,8 +51,8 @@ func startMember(o runOptions) (*member, error) {
 		return nil, &exitError{exitSettings, err}
 	}
 	if len(cfg.Peers) == 0 { // a default could lead to another cluster, whose lock protects nothing
-		return nil, fail(exitSettings, "DISTLOCK_PEERS is not set; name processes of the cluster, as in shop-1:7950,shop-2:7950, "+
-			"also if they find each other through a witness")
+		return nil, fail(exitSettings, "DISTLOCK_PEERS is not set; list some cluster members, such as shop-1:7950,shop-2:7950, "+
+			"even if they discover each other through a witness")
 	}
 	m := &member{joinTimeout: defaultJoinTimeout}
 	if o.wait > 0 && !o.try {
@@ -158,7 +158,7 @@ func joinFailure(err error, s distlock.Status) error {
 	case len(s.Rejected) > 0:
 		return fail(exitSettings, "cannot join through %s: %s", s.Rejected[0].Addr, s.Rejected[0].Text)
 	}
-	return fail(exitNoMajority, "cannot join: no process in DISTLOCK_PEERS answers; --verbose shows each address")
+	return fail(exitNoMajority, "cannot join: no process in DISTLOCK_PEERS is reachable; use --verbose to see each address")
 }
 
 // leastLimit is the shortest time limit of a Detached lock under which a command runs. With a

@@ -34,7 +34,7 @@ func parseOptions(args []string) (o options, words []string, err error) {
 	if beginsWithURL && commands[args[0]].plain && len(args)-2 <= commands[args[0]].most {
 		for _, word := range args[2:] {
 			if o.field(word) != nil {
-				say("%s counts as an argument here; an option goes before URL", word)
+				say("treating %s as an argument; options must come before URL", word)
 			}
 		}
 		return o, args, nil
@@ -80,7 +80,7 @@ func parseRun(args []string) (runOptions, error) {
 		case len(args) > 0 && args[0] == "--":
 			args = args[1:]
 		default: // otherwise "run -- echo hello" would lock echo and run hello
-			err = errors.New("KEY is missing before --; for a KEY that begins with a dash, write: -- KEY -- COMMAND")
+			err = errors.New("KEY is missing before --; if KEY starts with a dash, use: -- KEY -- COMMAND")
 		}
 	}
 	switch o.command = args; {
@@ -88,7 +88,7 @@ func parseRun(args []string) (runOptions, error) {
 	case o.key == "":
 		err = errors.New("KEY is missing or empty")
 	case len(o.key) > wire.MaxKey:
-		err = fmt.Errorf("KEY has %d bytes; at most %d: use a hash of it", len(o.key), wire.MaxKey)
+		err = fmt.Errorf("KEY is %d bytes, but the limit is %d; use a hash instead", len(o.key), wire.MaxKey)
 	case len(args) == 0:
 		err = errors.New("COMMAND is missing")
 	}
@@ -116,7 +116,7 @@ func (o *runOptions) read(args []string) (rest []string, ended bool, err error) 
 		set, takesValue := o.option(name)
 		switch {
 		case name == "-c" || name == "--command":
-			return nil, false, errors.New("there is no option -c, because no shell is used; write: -- sh -c SCRIPT")
+			return nil, false, errors.New("-c is not supported because COMMAND runs without a shell; use: -- sh -c SCRIPT")
 		case set == nil:
 			return nil, false, fmt.Errorf("unknown option %q", name)
 		case takesValue && !attached && len(args) == 0:
@@ -182,7 +182,7 @@ func parseTime(text string) (time.Duration, error) {
 		d, err = time.ParseDuration(text + "s")
 	}
 	if err != nil || d < 0 || d > maxTime {
-		return 0, fmt.Errorf("it must be a time from 0 to %d days, such as 2.5 (seconds) or 10m", maxTime/day)
+		return 0, fmt.Errorf("must be a duration from 0 to %d days, such as 2.5 (seconds) or 10m", maxTime/day)
 	}
 	return d, nil
 }
@@ -190,7 +190,7 @@ func parseTime(text string) (time.Duration, error) {
 func parseNumber(text string, most int) (int, error) {
 	n, err := strconv.Atoi(text)
 	if err != nil || n < 0 || n > most {
-		return 0, fmt.Errorf("it must be a number from 0 to %d", most)
+		return 0, fmt.Errorf("must be a number from 0 to %d", most)
 	}
 	return n, nil
 }

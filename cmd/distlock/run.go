@@ -25,44 +25,44 @@ const runUsage = `usage:
   distlock run [OPTION...] KEY -- COMMAND [ARG...]
 
 Joins a cluster as a client, locks KEY, runs COMMAND without a shell, and unlocks KEY.
-COMMAND finds the key in DISTLOCK_KEY and the fence in DISTLOCK_FENCE, and receives the signals. It
-gets the whole environment, including DISTLOCK_SECRET.
+COMMAND gets the key in DISTLOCK_KEY and the fencing token in DISTLOCK_FENCE. It inherits the
+entire environment, including DISTLOCK_SECRET.
 
 Options:
   -n, --nonblock                 fail if KEY is held
-  -w, --timeout SECONDS          wait at most that long, such as 2.5 or 10m; 0 means -n
-  -s, --shared                   take a shared lock
-  -x, --exclusive                take an exclusive lock (default)
-  -E, --conflict-exit-code CODE  the exit code if -n or -w gives up (default 1)
-  --at-least SECONDS             keep KEY for that long after COMMAND's start, also after the exit
-  --kill-after SECONDS           the time from SIGTERM to SIGKILL (default a tenth of SessionTTL)
-  --port PORT                    listen on this port, for TCP and UDP (default a free one)
-  --verbose                      report joining, waiting and giving up
+  -w, --timeout SECONDS          maximum time to wait, such as 2.5 or 10m; 0 means -n
+  -s, --shared                   acquire a shared lock
+  -x, --exclusive                acquire an exclusive lock (default)
+  -E, --conflict-exit-code CODE  exit code when -n or -w gives up (default 1)
+  --at-least SECONDS             hold KEY this long after COMMAND starts, even if it exits sooner
+  --kill-after SECONDS           delay between SIGTERM and SIGKILL (default SessionTTL/10)
+  --port PORT                    TCP and UDP port to listen on (default any free port)
+  --verbose                      log when joining, waiting and giving up
 
-With -n and --at-least, the same crontab line on several machines runs COMMAND once. Choose a time
-above the difference of their clocks, and some seconds below the interval: KEY may stay locked a
-fifth of SessionTTL longer, and twice SessionTTL longer if run is killed.
+Combine -n and --at-least to run COMMAND once when several machines share a crontab entry. Pick a
+duration longer than their clock skew and several seconds shorter than the interval, because KEY
+may stay locked for an extra SessionTTL/5, or an extra 2*SessionTTL if distlock is killed.
 
-SIGTERM, SIGINT and SIGQUIT go to COMMAND and its children, and the lock lasts until all of them
-have ended. SIGHUP, SIGUSR1, SIGUSR2 and SIGWINCH go to COMMAND alone. A signal that the second
-process of run gets too, as from systemd, counts as sent to all processes and is not repeated. So
-in a systemd unit, stop run with systemctl, and set SuccessExitStatus=143.
+SIGTERM, SIGINT and SIGQUIT are forwarded to COMMAND and its children, and the lock is held until
+they all exit. SIGHUP, SIGUSR1, SIGUSR2 and SIGWINCH go only to COMMAND. A signal that also hits
+distlock's supervisor process, as systemd's do, is assumed to have reached every process and is not
+forwarded. Under systemd, stop the unit with systemctl and set SuccessExitStatus=143.
 
-If the lock is lost, or distlock is killed or paused, COMMAND and its children get SIGTERM and
-then SIGKILL. So do processes that COMMAND leaves behind. Ctrl-Z does not suspend COMMAND.
+If the lock is lost, or distlock is killed or paused, COMMAND and its children get SIGTERM followed
+by SIGKILL, as do any processes that COMMAND leaves behind. Ctrl-Z does not suspend COMMAND.
 
-The settings are those of ConfigFromEnv. DISTLOCK_PEERS is required; most clusters also need
-DISTLOCK_GROUP, and DISTLOCK_SECRET or DISTLOCK_SECRET_FILE. The environment of a service works:
-run takes its own name and port, never votes, and uses no data directory. Joining may take
-DISTLOCK_JOIN_TIMEOUT: by default 30 s, or the time of -w but at least 5 s.
+Configuration comes from ConfigFromEnv. DISTLOCK_PEERS is required, and most clusters also need
+DISTLOCK_GROUP and either DISTLOCK_SECRET or DISTLOCK_SECRET_FILE. You can reuse your service's
+environment: the CLI picks its own name and port, never votes and has no data directory.
+DISTLOCK_JOIN_TIMEOUT limits the time to join. It defaults to -w (minimum 5 s), or else 30 s.
 
-run cannot read a witness. For a cluster that has only a witness, set DISTLOCK_PEERS for run alone:
-to a DNS name of its processes with their port, or to some addresses from "distlock members".
+The CLI cannot read a witness. If your cluster relies on one for discovery, set DISTLOCK_PEERS just
+for the CLI, using the members' DNS name and port or a few addresses from "distlock members".
 
-The exit code is that of COMMAND, or 128 plus the signal that ended it, or:
+Exits with COMMAND's status, 128+N if it was killed by signal N, or:
    1  KEY is held (see -E)       74  the lock was lost
-  64  wrong arguments            75  no majority, a grace period, or a full cluster
-  69  COMMAND cannot start       78  wrong settings
+  64  invalid arguments          75  no quorum, grace period or cluster full
+  69  COMMAND cannot start       78  invalid configuration
 `
 
 // supervisorCommand is the first argument with which run starts its second process.
@@ -174,10 +174,10 @@ func (t *task) lockAndExecute(o runOptions) (_ outcome, err error) {
 	result, err := t.execute()
 	switch {
 	case result.Lost:
-		return outcome{}, fail(exitLost, "the command was stopped, because the lock %q was lost: %w", o.key,
+		return outcome{}, fail(exitLost, "the command was stopped because the lock %q was lost: %w", o.key,
 			cmp.Or(t.lock.Err(), err, errors.New("its lease was not renewed in time")))
 	case result.Leftovers:
-		say("the command has left processes behind; they were stopped, because the lock ends")
+		say("the command left processes behind; they were stopped before releasing the lock")
 	}
 	return result, err
 }

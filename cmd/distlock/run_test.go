@@ -42,7 +42,7 @@ func TestParseRun(t *testing.T) {
 		"": "KEY is missing", "-- echo hello": "KEY is missing", "k": "COMMAND is missing", "k --": "COMMAND is missing",
 		"-w": "needs a value", "-w k c": `-w "k"`, "-w -1 k c": `-w "-1"`, "-w NaN k c": "NaN", "-w 99999999999 k c": "28 days",
 		"--at-least 1d k c": "--at-least", "-E 256 k c": "0 to 255", "--port x k c": "0 to 65535", "-z k c": `unknown option "-z"`, "--shared=no k c": "takes no value",
-		"-n- k c": "takes no value", "k -c true": "no shell",
+		"-n- k c": "takes no value", "k -c true": "without a shell",
 	} {
 		if _, err := parseRun(strings.Fields(args)); exitCode(err) != exitUsage || !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: %v; want %q", args, err, want)
@@ -81,7 +81,7 @@ func TestClientTakesNothingFromTheService(t *testing.T) {
 		service := distlock.Config{Name: strings.Repeat("𝄞", 32), DataDir: "/data", Peers: strings.Fields(c.peers), Bind: c.bind, Advertise: c.advertise}
 		got := asClient(service, 99)
 		if got.Bind+" "+got.Advertise != c.want || !got.NoVote || got.DataDir != "" || got.Name == service.Name || len(got.Name) > 128 {
-			t.Errorf("%+v: %v", c, got)
+			t.Errorf("%+v: asClient() = %v, want addresses %q, NoVote, no DataDir and a new name of at most 128 bytes", c, got, c.want)
 		}
 	}
 }
