@@ -18,9 +18,9 @@ const (
 	racingRounds = 5
 )
 
-// CheckWitness tests that w keeps the contract of distlock.Witness. It leaves about 20 records
-// behind, in groups whose names contain "distlocktest" and a random part. It runs subtests, so it
-// does not work in a synctest bubble.
+// CheckWitness tests that w satisfies the distlock.Witness contract. It leaves about 20 records
+// behind, under randomized group names containing "distlocktest". It runs subtests, so it cannot be
+// used in a synctest bubble.
 func CheckWitness(t *testing.T, w distlock.Witness) {
 	t.Helper()
 	id := "distlocktest-" + strings.ToLower(rand.Text()[:10])
@@ -73,7 +73,7 @@ func (c witnessCheck) versions(group string) {
 	for _, record := range []string{`{"beat":1}`, `{"beat":2}`, `{"beat":2}`, `{"beat":1}`} {
 		version = c.store(group, version, record)
 		if seen[version] {
-			c.t.Fatalf("Swap has returned the version %q twice", version)
+			c.t.Fatalf("Swap returned version %q twice; want a new version every time", version)
 		}
 		for old := range seen {
 			c.refuses(group, old)
@@ -100,7 +100,7 @@ func (c witnessCheck) race(group string) {
 				mu.Lock()
 				defer mu.Unlock()
 				if err != nil {
-					c.t.Errorf("a Swap beside others has failed: %v", err)
+					c.t.Errorf("concurrent Swap failed: %v", err)
 				} else if swapped {
 					won[record] = next
 				}
@@ -109,7 +109,7 @@ func (c witnessCheck) race(group string) {
 		close(start)
 		wg.Wait()
 		if len(won) != 1 {
-			c.t.Fatalf("%d of %d concurrent swaps of the version %q have succeeded; want 1", len(won), racers, version)
+			c.t.Fatalf("%d of %d concurrent swaps of version %q succeeded; want 1", len(won), racers, version)
 		}
 		for record, next := range won {
 			c.holds(group, next, record)
@@ -147,9 +147,9 @@ func (c witnessCheck) endedContext(group string) {
 	ctx, cancel := context.WithCancel(c.t.Context())
 	cancel()
 	if _, _, err := c.w.Load(ctx, group); err == nil {
-		c.t.Error("Load with a context that has ended returns no error")
+		c.t.Error("Load with a cancelled context succeeded; want an error")
 	}
 	if _, _, err := c.w.Swap(ctx, group, "", []byte("{}")); err == nil {
-		c.t.Error("Swap with a context that has ended returns no error")
+		c.t.Error("Swap with a cancelled context succeeded; want an error")
 	}
 }

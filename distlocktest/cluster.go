@@ -19,9 +19,9 @@ import (
 
 const port = ":7950"
 
-// Cluster is a set of processes on a simulated network. Process 0 is named m0 and has the address
-// 10.0.0.1:7950, and so on. The methods are safe for concurrent use. They fail the test if an index
-// is out of range, or if they wait for more than two minutes.
+// Cluster is a set of processes on a simulated network. Process 0 is named m0 and listens on
+// 10.0.0.1:7950, and so on. All methods are safe for concurrent use, and fail the test if an index
+// is out of range or they block for more than two minutes.
 type Cluster struct {
 	harness
 	net     *simnet.Net
@@ -34,10 +34,10 @@ type Cluster struct {
 	cut       []string       // the hosts in all calls of Cut since the last Heal
 }
 
-// New starts n processes in memory and returns when all can take locks and the voters are complete.
-// They stop with the test. change may modify the Config of process i. SessionTTL is 2s, or 10s in a
-// synctest bubble. New waits that long, because every new cluster has a grace period; in a bubble
-// that costs only milliseconds. Call New in the bubble that uses the cluster.
+// New starts n in-memory processes and blocks until they can all acquire locks and every voter is
+// in place. They shut down when the test finishes. Use change to customize the Config of process i.
+// SessionTTL is 2s, or 10s in a synctest bubble, and New waits that long for the cluster's initial
+// grace period (only milliseconds in a bubble). Call New inside the bubble that uses the cluster.
 func New(t testing.TB, n int, change ...func(i int, c *distlock.Config)) *Cluster {
 	t.Helper()
 	if n < 1 {
@@ -140,7 +140,7 @@ func (c *Cluster) stop() {
 	defer c.mu.Unlock()
 	for _, reason := range c.reasons {
 		if err := reason(); errors.Is(err, base.ErrPanic) {
-			c.t.Errorf("distlocktest: a process has stopped: %v", err)
+			c.t.Errorf("distlocktest: a process stopped: %v", err)
 		}
 	}
 }
@@ -163,48 +163,48 @@ func (c *Cluster) process(i int) *process {
 	c.t.Helper()
 	all := c.all()
 	if i < 0 || i >= len(all) {
-		c.t.Fatalf("distlocktest: there is no process %d; the indexes are 0 to %d", i, len(all)-1)
+		c.t.Fatalf("distlocktest: there is no process %d; valid indexes are 0 to %d", i, len(all)-1)
 	}
 	return all[i]
 }
 
-// Member returns the current Cluster of process i. Between Kill and Start, that Cluster is closed.
+// Member returns the current Cluster for process i. It is closed between Kill and Start.
 func (c *Cluster) Member(i int) *distlock.Cluster {
 	c.t.Helper()
 	return c.process(i).cluster.Load()
 }
 
-// Leader waits for a leader and returns its index. A process that is paused, or disconnected from
-// the majority, does not count.
+// Leader waits for a leader and returns its index. It ignores processes that are paused or
+// partitioned from the majority.
 func (c *Cluster) Leader() int {
 	c.t.Helper()
 	var leader int
 	c.await(func() error {
 		leader = slices.IndexFunc(c.all(), (*process).leads)
 		if leader < 0 {
-			return errors.New("there is no leader; a majority of the voters must run and be connected")
+			return errors.New("there is no leader; a majority of the voters must be running and connected")
 		}
 		return nil
 	})
 	return leader
 }
 
-// Kill stops process i like SIGKILL. Its own locks report ErrClosed. The other processes get the
-// keys after SessionTTL, or when process i starts again. They need a majority of the voters for
-// that: two of three.
+// Kill simulates sending SIGKILL to process i, whose locks then report ErrClosed. Its keys are
+// freed within SessionTTL, or as soon as it restarts, provided the cluster has a quorum (two of
+// three voters).
 func (c *Cluster) Kill(i int) {
 	c.t.Helper()
 	c.note("Kill(%d)", i)
 	c.process(i).kill()
 }
 
-// Start starts process i again, with the same name. If the process still runs, Start kills it
-// first. Start blocks until the process is ready, like /readyz: it can take locks and has its role,
-// and another process may fail next. While the test keeps another process that may vote killed,
-// paused or cut off, Start does not wait for the last of these.
+// Start restarts process i under the same name, killing it first if necessary. It blocks until
+// /readyz would pass: the process can acquire locks, its role is settled, and the cluster can
+// tolerate another failure. The last condition is waived while any other potential voter is killed,
+// paused or partitioned.
 //
-// Like distlock.Join, Start needs a majority, and fails the test after Config.JoinTimeout. So after
-// you have killed most voters, start them concurrently, unless they have a Config.Witness.
+// Like distlock.Join, Start needs a quorum, and it fails the test after Config.JoinTimeout. If you
+// killed a majority of the voters and there is no Config.Witness, restart them concurrently.
 func (c *Cluster) Start(i int) *distlock.Cluster {
 	c.t.Helper()
 	c.note("Start(%d)", i)
@@ -214,19 +214,19 @@ func (c *Cluster) Start(i int) *distlock.Cluster {
 	return p.cluster.Load()
 }
 
-// Pause stops network and clock of process i, not its goroutines. Others get its locks, while
-// process i still sees them as held. That takes SessionTTL; Pause itself does not block. The others
-// need a majority of the voters for that: two of three.
+// Pause freezes the network and clock of process i, but not its goroutines, and returns
+// immediately. Within SessionTTL, other processes can acquire its locks while it still believes it
+// holds them, provided they have a quorum (two of three voters).
 //
-// Unlock and the end of Do block during the pause, so call Resume first.
+// Unlock and Do cannot return while the process is paused, so call Resume first.
 func (c *Cluster) Pause(i int) {
 	c.t.Helper()
 	c.note("Pause(%d)", i)
 	c.process(i).host.Pause()
 }
 
-// Resume ends Pause. Process i then learns that its locks are lost. A pause of less than 0.8
-// SessionTTL may leave them held, as in production.
+// Resume unpauses process i, which then discovers that it has lost its locks. As in production,
+// locks may survive a pause shorter than 80% of SessionTTL.
 func (c *Cluster) Resume(i int) {
 	c.t.Helper()
 	c.note("Resume(%d)", i)
@@ -235,8 +235,8 @@ func (c *Cluster) Resume(i int) {
 	p.checkDeadlines()
 }
 
-// Suspend moves the clock of process i by d at once, as if its machine had slept. Its locks are
-// lost. A d of less than 0.8 SessionTTL may leave them held, as in production.
+// Suspend jumps the clock of process i forward by d, as if its machine had slept, and it loses its
+// locks. As in production, they may survive if d is less than 80% of SessionTTL.
 func (c *Cluster) Suspend(i int, d time.Duration) {
 	c.t.Helper()
 	if d < 0 {
@@ -248,16 +248,16 @@ func (c *Cluster) Suspend(i int, d time.Duration) {
 	p.checkDeadlines()
 }
 
-// Skip moves the wall clock of all processes forward by d, so that a nightly job is tested in
-// milliseconds. Only schedules and the displayed times follow that clock. Sessions, TTL, Detached,
-// Cooldown and package time do not, and no lock is lost. If several ticks of a job lie within d,
-// only the last one runs, as after an outage. To run each, skip one interval at a time. Now tells a
-// job how late it is.
+// Skip advances every process's wall clock by d, so you can test a nightly job in milliseconds. It
+// affects only schedules and displayed times, not sessions, TTL, Detached, Cooldown or package
+// time, and no locks are lost. If d spans several ticks of a job, only the last one runs, just as
+// after an outage. To run them all, skip one interval at a time. A job can use Now to see how late
+// it is.
 //
-// Skip waits a moment before the jump, so that a RunCron that has just been started sees the old
-// time, and after it, so that a short run has ended. In a synctest bubble that is reliable.
-// In real time, wait for the job's effect yourself. The fences follow that clock ten minutes later,
-// so another run of the tests may begin with smaller ones.
+// Skip waits briefly before the jump, so that a newly started RunCron sees the old time, and again
+// afterwards to let short runs finish. This is reliable in a synctest bubble; in real time, wait
+// for the job's effect yourself. Fencing tokens catch up with the new time ten minutes later, so
+// the next test run may start with lower ones.
 func (c *Cluster) Skip(d time.Duration) {
 	c.t.Helper()
 	if d < 0 {
@@ -277,12 +277,12 @@ func (c *Cluster) Skip(d time.Duration) {
 // skipPause is enough for the commits with which a job begins or ends a run.
 const skipPause = 250 * time.Millisecond
 
-// Now returns the wall clock of all processes: time.Now plus all calls of Skip. Ticks are times of
-// that clock. So give Now to a job in place of time.Now, to test what it does when it runs late.
+// Now returns the cluster's wall clock, which is time.Now plus all the time skipped. Ticks use this
+// clock, so give a job Now instead of time.Now to test how it behaves when it runs late.
 func (c *Cluster) Now() time.Time { return time.Now().Add(time.Duration(c.skipped.Load())) }
 
-// Cut disconnects these processes from all others. Earlier cuts remain. They still reach their
-// Config.Witness.
+// Cut partitions the given processes from the rest of the cluster. It does not disconnect them from
+// each other or from their Config.Witness. Earlier partitions stay in effect.
 func (c *Cluster) Cut(group ...int) {
 	c.t.Helper()
 	c.note("Cut(%v)", group)
@@ -296,7 +296,7 @@ func (c *Cluster) Cut(group ...int) {
 	c.net.Partition(hosts)
 }
 
-// Heal removes all cuts. It does not wait until the processes have reconnected.
+// Heal removes all partitions. It does not wait for processes to reconnect.
 func (c *Cluster) Heal() {
 	c.note("Heal()")
 	c.mu.Lock()
@@ -305,11 +305,11 @@ func (c *Cluster) Heal() {
 	c.net.HealAll()
 }
 
-// Config returns a Config for code that calls distlock.Join or distlock.Start itself. It has NoVote
-// set, and the cluster-wide settings of process 0. Do not change its addresses.
+// Config returns a Config for code that calls distlock.Join or distlock.Start itself. It sets
+// NoVote and copies the cluster-wide settings from process 0. Don't change its addresses.
 //
-// Each call adds a process with the next index: after New(t, 3), Pause(3) pauses the first one.
-// Member returns nil for that index until that call has returned. The process stops with the test.
+// Each call adds a process at the next index, so the first one after New(t, 3) is process 3. Member
+// returns nil for it until Join or Start returns. It shuts down when the test finishes.
 func (c *Cluster) Config(name string) distlock.Config {
 	first := c.process(0).config
 	return c.add(distlock.Config{

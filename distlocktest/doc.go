@@ -1,23 +1,22 @@
-// Package distlocktest tests what your code does when a lock is busy, lost or unavailable.
+// Package distlocktest helps you test how your code handles contention, lost locks and outages.
 //
-// [NewLocker] returns a distlock.Locker for unit tests. [New] starts a whole cluster, whose
-// processes a test can kill, pause and disconnect. Both run the real lock code in memory. They open
-// no port, write no file, and stop with the test.
+// [NewLocker] returns a distlock.Locker for unit tests, and [New] starts a full cluster whose
+// processes you can kill, pause and partition. Both run the real locking code in memory, without
+// ports or files, and clean up when the test finishes.
 //
-// Both work in real time and in a [testing/synctest] bubble, where a timeout of many seconds passes
-// in milliseconds. Under the race detector they set GOMAXPROCS to 1 while a bubble uses them,
-// because more processors can crash the Go runtime there (golang/go issue 78156).
+// They work in real time or in a [testing/synctest] bubble, where long timeouts elapse in
+// milliseconds. When used in a bubble under the race detector, they temporarily set GOMAXPROCS to 1
+// to avoid a Go runtime crash (golang/go issue 78156).
 //
-// A virtual hour of a whole cluster takes seconds, so test a nightly job with [Cluster.Skip].
+// Simulating a full cluster for an hour takes seconds, so use [Cluster.Skip] to test nightly jobs.
 //
-// Fences rise from one test to the next, also in bubbles. So tests that run one after the other can
-// share a database with a guard. The next run of the tests begins at the system's clock. That is
-// above all earlier fences, unless a takeover through a witness has moved them ahead, by up to two
-// WitnessTimeout each time.
+// Fencing tokens keep increasing across tests, even in bubbles, so sequential tests can share a
+// guarded database. Each test run starts its tokens from the system clock. That puts them above all
+// earlier tokens, unless witness takeovers pushed those ahead (by up to twice WitnessTimeout each).
 //
-// [NewWitness] returns a distlock.Witness in memory that a test can break. [CheckWitness] tests
-// your own implementation of that interface.
+// [NewWitness] returns an in-memory distlock.Witness with fault injection, and [CheckWitness] is a
+// conformance test for your own implementation.
 //
-// Warnings and errors of the library go to the test's output. A failed test also gets the latest
-// 4,000 records of all levels.
+// The library's warnings and errors go to the test output. A failing test also prints the last
+// 4,000 log records at all levels.
 package distlocktest

@@ -69,7 +69,7 @@ func TestAReadSeesTheReleaseOfADoWhoseContextHasEnded(t *testing.T) {
 			m := c.Member(i % 3)
 			wantErr(t, m.Do(within(t, 100*time.Millisecond), "k", untilJustBefore), nil)
 			if holders, err := m.Holders(t.Context(), "k"); err != nil || len(holders) > 0 {
-				t.Fatal(holders, err)
+				t.Fatalf("Holders() = %v, %v; want no holders and no error", holders, err)
 			}
 		}
 	})

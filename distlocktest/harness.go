@@ -35,7 +35,7 @@ func newHarness(t testing.TB) harness {
 	t.Cleanup(func() {
 		h.log.CopyWarnings(nil) // a write after the end of the test would panic
 		if t.Failed() {
-			fmt.Fprintf(t.Output(), "distlocktest: the log of all processes:\n%s", h.log)
+			fmt.Fprintf(t.Output(), "distlocktest: logs from all processes:\n%s", h.log)
 		}
 	})
 	return h

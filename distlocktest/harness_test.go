@@ -137,7 +137,7 @@ func TestTheKitAddsNoDependencyAndNoFlag(t *testing.T) {
 func benchmark(b *testing.B, test func(testing.TB)) {
 	for b.Loop() {
 		if r := record(b, test); r.Failed() {
-			b.Fatal(r.failure)
+			b.Fatalf("got failure %v, want the test to pass", r.failure)
 		}
 	}
 }

@@ -14,9 +14,8 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Locker implements [distlock.Locker] with the methods Lock, TryLock, LockAll and Do. Its other
-// methods inject faults, which are in effect when the method returns. It is safe for concurrent
-// use.
+// Locker implements [distlock.Locker] (Lock, TryLock, LockAll and Do) and adds methods that inject
+// faults. Each fault takes effect before its method returns. A Locker is safe for concurrent use.
 type Locker struct {
 	locker
 	harness
@@ -35,11 +34,12 @@ type client struct {
 	sessions *session.Manager
 }
 
-// NewLocker returns a distlock.Locker for unit tests: the real lock table and session code, without
-// network and Raft. Order, fences, kinds of locks, deadlocks and errors are those of a cluster.
+// NewLocker returns a distlock.Locker for unit tests. It runs the real lock table and session code
+// without networking or Raft, so ordering, fencing tokens, lock types, deadlocks and errors all
+// behave as in a cluster.
 //
-// The Locker stops with the test. SessionTTL is 2s, or 10s in a synctest bubble. Call NewLocker in
-// the bubble that uses the Locker. Errors and the log call the Locker m0, and Other m1.
+// The Locker shuts down when the test finishes. SessionTTL is 2s, or 10s in a synctest bubble. Call
+// NewLocker inside the bubble that uses it. In errors and logs, the Locker is m0 and Other is m1.
 func NewLocker(t testing.TB) *Locker {
 	t.Helper()
 	l := &Locker{harness: newHarness(t)}
@@ -75,34 +75,34 @@ func (l *Locker) newClient(i int) *client {
 	return c
 }
 
-// Other returns another process that can hold a lock. Each call returns the same process. Lose and
-// Pause do not affect it.
+// Other returns a second process that competes for the same locks. It always returns the same
+// process, which is unaffected by Lose and Pause.
 func (l *Locker) Other() distlock.Locker { return l.other }
 
-// Held returns the keys that the tested code holds. They are sorted and distinct. A lock counts
-// until its Done is closed, so also during Pause.
+// Held returns the keys held by the code under test, sorted and deduplicated. A lock counts as held
+// until its Done channel is closed, even during Pause.
 func (l *Locker) Held() []string { return l.own.sessions.HeldKeys() }
 
-// Lose ends the session: every lock ends with ErrSessionLost, and new calls work.
+// Lose expires the session. All held locks are lost with ErrSessionLost, but new calls still work.
 func (l *Locker) Lose() {
 	l.inject("Lose", func() { l.own.conn.EndSession(l.own.sessions.Session()) })
 }
 
-// Cut removes the leader: waits end with their context and ErrNoQuorum. Held locks end with
-// ErrSessionLost within 0.8 SessionTTL. Both also apply to Other.
+// Cut simulates quorum loss, for Other as well. Calls block until their context is done and fail
+// with ErrNoQuorum. Held locks are lost with ErrSessionLost within 80% of SessionTTL.
 func (l *Locker) Cut() { l.inject("Cut", l.leader.Depose) }
 
-// Heal ends Cut.
+// Heal undoes Cut.
 func (l *Locker) Heal() { l.inject("Heal", l.leader.Elect) }
 
-// Pause works as in Cluster: it stops network and clock of the Locker, not its goroutines. Other
-// gets its locks within SessionTTL, while the Locker still sees them as held.
+// Pause freezes the Locker's network and clock, but not its goroutines, like [Cluster.Pause].
+// Within SessionTTL, Other can acquire its locks while the Locker still believes it holds them.
 //
-// Unlock and the end of Do block during the pause, so call Resume first.
+// Unlock and Do cannot return while the Locker is paused, so call Resume first.
 func (l *Locker) Pause() { l.inject("Pause", l.own.clock.Stop) }
 
-// Resume works as in Cluster: it ends Pause, and the Locker then learns that its locks are lost. A
-// pause of less than 0.8 SessionTTL may leave them held, as in production.
+// Resume unpauses the Locker, which then discovers that it has lost its locks. As in production,
+// locks may survive a pause shorter than 80% of SessionTTL.
 func (l *Locker) Resume() { l.inject("Resume", l.own.clock.Resume) }
 
 // inject calls change. It then connects exactly those processes that run and have a leader, and

@@ -49,7 +49,7 @@ func (p *process) launch(
 	ctx context.Context, cfg distlock.Config, open func(context.Context, distlock.Config, node.Environment) (*distlock.Cluster, error),
 ) (*distlock.Cluster, error) {
 	if p.running() != nil {
-		return nil, errors.New("distlocktest: the process of this Config still runs; call Config once for each process")
+		return nil, errors.New("distlocktest: this Config is in use by a running process; call Config once for each process")
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -136,7 +136,7 @@ func (p *process) settled(spare bool) error {
 	c := p.cluster.Load()
 	s := c.Status()
 	if !s.Ready {
-		return fmt.Errorf("%s cannot take locks: %s", s.Name, s.Reason)
+		return fmt.Errorf("%s cannot acquire locks: %s", s.Name, s.Reason)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 	defer cancel()
@@ -147,7 +147,7 @@ func (p *process) settled(spare bool) error {
 	case role.IsChanging():
 		return fmt.Errorf("the role of %s is not settled: %s", s.Name, role.Pending)
 	case role.HasRisk():
-		return fmt.Errorf("no process may stop yet: %s", role.Risk)
+		return fmt.Errorf("the cluster cannot tolerate a failure yet: %s", role.Risk)
 	case (role.Suffrage == planner.Voter) != (s.Role == distlock.Voter):
 		return fmt.Errorf("%s does not know its role yet", s.Name)
 	}

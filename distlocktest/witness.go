@@ -13,11 +13,11 @@ var (
 	errReplyLost   = errors.New("distlocktest: the reply of the witness was lost")
 )
 
-// Witness is a distlock.Witness in memory. A test can make it fail, hang or lose replies. It works
-// in real time and in a synctest bubble, and is safe for concurrent use.
+// Witness is an in-memory distlock.Witness that can be made to fail, hang or drop replies. It works
+// in real time or in a synctest bubble, and is safe for concurrent use.
 //
-// A fault that lasts for Config.WitnessTimeout pauses the cluster. Its holders lose their locks
-// within one more SessionTTL.
+// If a fault lasts for Config.WitnessTimeout, the cluster pauses, and holders lose their locks
+// within another SessionTTL.
 type Witness struct {
 	mu       sync.Mutex // guards the fields below
 	records  map[string]witnessRecord
@@ -41,20 +41,20 @@ const (
 	losingReplies
 )
 
-// NewWitness returns a Witness without records. Set it as Config.Witness of all processes.
+// NewWitness returns an empty Witness. Use it as Config.Witness in every process.
 func NewWitness() *Witness { return &Witness{records: make(map[string]witnessRecord)} }
 
-// Fail makes all calls return an error at once, until Heal.
+// Fail makes every call fail immediately until Heal is called.
 func (w *Witness) Fail() { w.set(failing) }
 
-// Hang makes all calls block until their context ends, or until Heal.
+// Hang makes every call block until its context is done or Heal is called.
 func (w *Witness) Hang() { w.set(hanging) }
 
-// LoseReplies makes Swap take effect and then return an error, until Heal. Load works. A cluster
-// takes this as an outage, because only an acknowledged Swap lets it grant locks.
+// LoseReplies makes Swap take effect but return an error until Heal is called. Load is unaffected.
+// The cluster treats this as an outage, because it needs an acknowledged Swap to grant locks.
 func (w *Witness) LoseReplies() { w.set(losingReplies) }
 
-// Heal ends the effect of Fail, Hang and LoseReplies.
+// Heal undoes Fail, Hang and LoseReplies.
 func (w *Witness) Heal() { w.set(working) }
 
 func (w *Witness) set(f witnessFault) {
@@ -67,7 +67,7 @@ func (w *Witness) set(f witnessFault) {
 	w.changed = nil
 }
 
-// Calls returns how many calls of Load and Swap have begun.
+// Calls returns the number of Load and Swap calls started so far.
 func (w *Witness) Calls() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
