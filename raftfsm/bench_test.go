@@ -24,7 +24,7 @@ func opened(t testing.TB, sessions int) (*FSM, uint64) {
 	}
 	res := submit(f, 1, cmds...)
 	if res.Err != nil || len(res.Created) != sessions {
-		t.Fatalf("%+v", res)
+		t.Fatalf("got %+v, want %d sessions created and no error", res, sessions)
 	}
 	return f, 1
 }
@@ -79,7 +79,7 @@ func BenchmarkPair(b *testing.B) {
 			}
 			b.StopTimer()
 			if c := f.View().Counters(); int(c.Grants) < max(b.N-sessions*perSession, 1) {
-				b.Fatalf("%+v", c)
+				b.Fatalf("got %+v, want at least %d grants", c, max(b.N-sessions*perSession, 1))
 			}
 		})
 	}

@@ -11,8 +11,8 @@ import (
 // removed members of the Raft configuration.
 const MaxBindings = 64
 
-// Binding ties a server to a name while the server is in the Raft configuration. A certificate
-// proves only a name, so without the binding a process could use the UUID of another server.
+// Binding ties a server to a name for as long as it is in the Raft configuration. Certificates only
+// authenticate names, so without a binding one process could claim another server's UUID.
 type Binding struct {
 	Server wire.UUID
 	Name   string

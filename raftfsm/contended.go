@@ -35,7 +35,7 @@ const contendedListed = 3
 // GaveUp counts the requests that gave up since this member started or restored a snapshot.
 func (v *View) GaveUp() uint64 { return v.s.gaveUp }
 
-// MostRequests returns the greatest number of requests that one live session has in use.
+// MostRequests returns the highest number of active requests in any live session.
 func (v *View) MostRequests() (most int) {
 	v.s.sessions.Ascend(func(ses *session) bool {
 		most = max(most, int(ses.requests))
@@ -44,14 +44,14 @@ func (v *View) MostRequests() (most int) {
 	return most
 }
 
-// Summary describes a key in use. Its LockInfo has only the first holders and waiters.
+// Summary describes a key in use. Its LockInfo lists only the first few holders and waiters.
 type Summary struct {
 	LockInfo
 	MoreHolders int // holders that are not listed; may include cooldowns
 	AllWaiters  int // includes the listed waiters
 	GaveUp      int // requests that gave up behind the oldest holder; at most 65,535
-	// BlockedSince is GrantInfo.Since of the oldest holder, or of a semaphore's youngest holder. It
-	// is 0 without a holder.
+	// BlockedSince is the GrantInfo.Since of the oldest holder (the newest, for a semaphore), or 0 if
+	// there is no holder.
 	BlockedSince int64
 }
 
@@ -80,16 +80,16 @@ func (v *View) youngestSince(l *lock) (since int64) {
 	return since
 }
 
-// EachSummary calls f for the keys that Locks selects, until f returns false. Each Summary has at
-// most listed holders and as many waiters. listed must be positive.
+// EachSummary calls f for each key that Locks would select, until f returns false. The holder and
+// waiter lists are each capped at listed, which must be positive.
 func (v *View) EachSummary(prefix, after string, listed int, f func(Summary) bool) {
 	v.eachLock(prefix, after, func(l *lock) bool { return f(v.summary(l, listed)) })
 }
 
-// Contended returns up to limit keys at which requests wait or gave up. They are sorted by the
-// requests that gave up (fewer than 3 count as 0), then by waiters. Contended visits at most look
-// waiters and as many of their keys, and partial reports whether there are more. Its cost does not
-// depend on the number of held keys.
+// Contended returns up to limit keys with waiting or abandoned requests, sorted by abandoned
+// requests (fewer than 3 count as 0) and then by waiters. It scans at most look waiters and look
+// keys, and partial reports whether the scan was cut short. Its cost is independent of the number
+// of held keys.
 func (v *View) Contended(limit, look int) (keys []Summary, partial bool) {
 	// The candidates are the first keys by either count, because a lookup of every key would take too
 	// long.

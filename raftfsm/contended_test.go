@@ -85,7 +85,7 @@ func TestTheCounterOfAKeySaturates(t *testing.T) {
 		f.m.countGaveUp("a")
 	}
 	if got := showContended(f.View(), 9, 9); got != "a:65535/0 false" {
-		t.Error(got)
+		t.Errorf("contended keys = %q, want %q", got, "a:65535/0 false")
 	}
 }
 

@@ -132,12 +132,12 @@ func (m *machine) describeCycle(edges []Edge) string {
 	return string(append(p, ", which waits for this request"...))
 }
 
-// LastTicket returns the most recent ticket. Requests that begin to wait later get greater tickets.
+// LastTicket returns the most recent ticket. Tickets increase in the order requests start waiting.
 func (v *View) LastTicket() uint64 { return v.s.lastTicket }
 
-// Deadlock searches for a cycle, starting from the nested requests with a ticket up to last. The
-// parameter steps is an approximate budget. The result whole reports whether the budget was enough
-// to find a cycle or to complete the search.
+// Deadlock searches for a cycle, starting from nested requests with tickets up to last. The search
+// is limited to roughly the given number of steps, and whole reports whether that was enough to
+// find a cycle or rule one out.
 func (v *View) Deadlock(last uint64, steps int) (cycle []Edge, whole bool) {
 	s := &search{
 		s: &v.s, steps: steps, seen: btree.NewG(treeDegree, byMark), released: btree.NewG(treeDegree, byMark),

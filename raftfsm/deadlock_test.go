@@ -101,7 +101,7 @@ func (w *threads) granted(o Routed) {
 func (w *threads) refused(o Routed) {
 	r := w.waiter(o)
 	if o.Code != wire.CodeDeadlock {
-		w.t.Fatalf("%s: %+v", w.what, o)
+		w.t.Fatalf("%s: got %+v, want CodeDeadlock", w.what, o)
 	}
 	if w.isEventuallyGranted(r) {
 		w.t.Fatalf("%s: request %d of session %d for %q would have been granted some time: %s\n%s", w.what, r.seq, o.Session, r.options.Keys, o.Text, w.show())
@@ -206,7 +206,7 @@ func (w *threads) actAsLeader() bool {
 	w.index++
 	res := w.m.apply(w.index, 1, Entry{Version: Version, Commands: []Command{c}})
 	if res.Replies[0].Code != wire.CodeOK {
-		w.t.Fatalf("%s: %+v: %+v\n%s", w.what, c, res.Replies[0], w.show())
+		w.t.Fatalf("%s: reply to %+v = %+v, want CodeOK\n%s", w.what, c, res.Replies[0], w.show())
 	}
 	w.handle(res)
 	return true

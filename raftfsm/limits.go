@@ -2,24 +2,24 @@ package raftfsm
 
 import "github.com/godistlock/distlock/internal/wire"
 
-// Bounds on the size of the state. They are part of applying an entry, so they must be the same on
-// every member. A new session or request beyond one of them gets wire.CodeLimit. Only a multi-key
-// request that moves over from the queue of another key may exceed MaxWaiters.
+// Limits on the size of the state. They affect how entries are applied, so they must be identical
+// on every member. A new session or request that would exceed one fails with wire.CodeLimit, except
+// that a multi-key request moving from another key's queue may exceed MaxWaiters.
 const (
 	MaxSessions = 100_000 // live sessions
-	MaxRequests = 1 << 20 // requests in use per session; the same number of failures is stored on top
+	MaxRequests = 1 << 20 // active requests per session, plus as many stored failures
 	MaxGaps     = 65_536  // ranges of sequence numbers that a session has skipped
-	MaxWaiters  = 100_000 // waiters of one key
+	MaxWaiters  = 100_000 // waiters per key
 	MaxExpect   = 65_536  // processes that bootstrap a cluster
 	MaxVoters   = 7       // voters that a cluster can be configured for
 	MaxDead     = 128     // servers that are remembered as proven dead
 
-	MaxPredecessors  = wire.MaxPredecessors // remembered clusters that the founders have given up
-	MaxSkippedRanges = 64                   // remembered ranges of skipped fences
+	MaxPredecessors  = wire.MaxPredecessors // remembered clusters that the founders abandoned
+	MaxSkippedRanges = 64                   // remembered ranges of skipped fencing tokens
 )
 
-// MaxFence is the greatest fence. A float64 (so a JSON number) and a signed 64-bit column hold it
-// exactly.
+// MaxFence is the highest fencing token. It fits losslessly in a float64 (and thus a JSON number)
+// or a signed 64-bit column.
 const MaxFence = wire.MaxFence
 
 const (

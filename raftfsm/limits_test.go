@@ -12,7 +12,7 @@ import (
 func refusedWith(t *testing.T, res *Result, seq uint64, text string) {
 	t.Helper()
 	if res.Err != nil || len(res.Outcomes) == 0 {
-		t.Fatalf("%+v", res)
+		t.Fatalf("got %+v, want an outcome and no error", res)
 	}
 	o := res.Outcomes[len(res.Outcomes)-1]
 	if o.Kind != wire.OutFailed || o.Code != wire.CodeLimit || o.Seq != seq || !strings.Contains(o.Text, text) {
@@ -45,7 +45,7 @@ func TestMaxWaiters(t *testing.T) {
 	// The failure is stored: a resend fails too, although the queue has room now.
 	refusedWith(t, opsIn(t, f, &index, []wire.Op{finish(2), acquire(last, "a")}), last, "MaxWaiters")
 	if c := f.View().Counters(); c.Waiters != MaxWaiters-1 {
-		t.Errorf("%+v", c)
+		t.Errorf("got %+v, want %d waiters", c, MaxWaiters-1)
 	}
 	if res := opsIn(t, f, &index, []wire.Op{finish(1)}); len(res.Outcomes) != 2 || res.Outcomes[1].Seq != 3 {
 		t.Errorf("after the end of the first: %+v", res.Outcomes)
@@ -65,12 +65,12 @@ func TestMaxGaps(t *testing.T) {
 		t.Error("granted without a trace of its number")
 	}
 	if g, err := restoreOf(snapshotOf(t, f.View())); err != nil || dump(g.View()) != dump(f.View()) {
-		t.Error(err)
+		t.Errorf("restore: got an error (%v) or a different state, want the original state", err)
 	}
 	// A request that fills a gap makes room for another gap.
 	res := opsIn(t, f, &index, []wire.Op{acquire(1, "a"), acquire(refused, "b")})
 	if len(res.Outcomes) != 2 || res.Outcomes[1].Kind != wire.OutGranted {
-		t.Errorf("%+v", res.Outcomes)
+		t.Errorf("got outcomes %+v, want two, the second a grant", res.Outcomes)
 	}
 	index++
 	for res := submit(f, index, Close{Session: 1}); res.HasBacklog; {
@@ -93,7 +93,7 @@ func TestMaxGapsInTheMiddle(t *testing.T) {
 	refusedWith(t, opsIn(t, f, &index, []wire.Op{acquire(2, "a")}), 2, "MaxGaps")
 	for _, seq := range []uint64{1, 3, 2} { // the gap can still be filled from its ends
 		if res := opsIn(t, f, &index, []wire.Op{acquire(seq, fmt.Sprint(seq))}); res.Outcomes[0].Kind != wire.OutGranted {
-			t.Errorf("%d: %+v", seq, res.Outcomes)
+			t.Errorf("request %d: got %+v, want a grant", seq, res.Outcomes)
 		}
 	}
 }
@@ -104,7 +104,7 @@ func TestMaxRequests(t *testing.T) {
 	count := func(n uint32) { f.m.mutableSession(f.m.session(1)).requests = n }
 	count(MaxRequests - 1)
 	if res := opsIn(t, f, &index, []wire.Op{acquire(1, "a")}); res.Outcomes[0].Kind != wire.OutGranted {
-		t.Errorf("%+v", res.Outcomes)
+		t.Errorf("got %+v, want a grant", res.Outcomes)
 	}
 	refusedWith(t, opsIn(t, f, &index, []wire.Op{acquire(2, "b")}), 2, "1048576 requests of one session (MaxRequests)")
 	refusedWith(t, opsIn(t, f, &index, []wire.Op{{Kind: wire.OpForce, Seq: 3, Key: "a"}}), 3, "MaxRequests")
@@ -115,7 +115,7 @@ func TestMaxRequests(t *testing.T) {
 	count(MaxRequests / 2)
 	// The last rejection was not stored, so the resend counts as a new request.
 	if res := opsIn(t, f, &index, []wire.Op{acquire(4, "b")}); res.Outcomes[0].Kind != wire.OutGranted {
-		t.Errorf("%+v", res.Outcomes)
+		t.Errorf("got %+v, want a grant", res.Outcomes)
 	}
 }
 
@@ -131,7 +131,7 @@ func TestMaxDead(t *testing.T) {
 	}
 	dead := f.View().Dead()
 	if len(dead) != MaxDead || dead[0] != id("s4") || dead[MaxDead-1] != id(fmt.Sprint("s", MaxDead+3)) {
-		t.Errorf("%d: %v", len(dead), dead)
+		t.Errorf("Dead() = %v (%d servers), want the %d from s4 to s%d", dead, len(dead), MaxDead, MaxDead+3)
 	}
 }
 
@@ -144,14 +144,14 @@ func TestFencesNeverExceedMaxFence(t *testing.T) {
 	opsIn(t, f, &index, []wire.Op{acquire(2, "b")})                      // waits
 	submit(f, index+1, Ops{Session: 2, Ops: []wire.Op{acquire(9, "c")}}) // takes the last fence
 	if f.m.fence != fenceEnd-1 {
-		t.Fatal(f.m.fence)
+		t.Fatalf("last fence = %d, want %d", f.m.fence, uint64(fenceEnd-1))
 	}
 	index++
 	refusedWith(t, opsIn(t, f, &index, []wire.Op{acquire(1, "a")}), 1, "2^53")
 	res := submit(f, index+1, Ops{Session: 2, Ops: []wire.Op{finish(9), finish(1)}})
 	refusedWith(t, res, 2, "2^53")
 	if c := f.View().Counters(); c.Keys != 0 || c.LastFence != fenceEnd-1 {
-		t.Errorf("%+v", c)
+		t.Errorf("got %+v, want no keys and LastFence %d", c, uint64(fenceEnd-1))
 	}
 	if _, err := restoreOf(snapshotOf(t, f.View())); err != nil {
 		t.Error(err)
@@ -177,7 +177,7 @@ func TestFirstFenceIsAboveFounderClocks(t *testing.T) {
 		}
 		cmds = append(cmds, Create{wire.CreateSession{Nonce: id("n"), Name: "n", Instance: id("n")}}, Ops{Session: 1, Ops: []wire.Op{acquire(1, "a")}})
 		if res := submit(f, 1, cmds...); !res.Opened || len(res.Outcomes) != 1 || res.Outcomes[0].Fence != c.want {
-			t.Errorf("%v: %+v", c.clocks, res)
+			t.Errorf("clocks %v: got %+v, want Opened and one outcome with fence %d", c.clocks, res, c.want)
 		}
 	}
 }
@@ -189,13 +189,13 @@ func TestInvalidBootstrapCommandsAreRejected(t *testing.T) {
 	} {
 		f := New()
 		if res := submit(f, 1, c); res.Err != nil || res.Replies[0].Code != wire.CodeInvalid || !f.View().Cluster().IsZero() {
-			t.Errorf("%+v: %+v", c, res)
+			t.Errorf("%+v: got %+v, want CodeInvalid and an uninitialized cluster", c, res)
 		}
 	}
 	for _, c := range []InitCluster{{Cluster: id("C"), Expect: MaxExpect + 1, Voters: 1}, {Cluster: id("C"), Expect: 1, Voters: MaxVoters + 1}, {Cluster: id("C"), Expect: -1, Voters: 1}} {
 		f := New()
 		if res := submit(f, 1, c); res.Err == nil {
-			t.Errorf("%+v: %+v", c, res)
+			t.Errorf("%+v: got %+v, want an error", c, res)
 		}
 	}
 	f := New()
@@ -221,7 +221,7 @@ func TestTextsFit(t *testing.T) {
 	}
 	o := res.Outcomes[1]
 	if o.Code != wire.CodeHeld || len(o.Text) > wire.MaxText || !strings.HasSuffix(o.Text, "0 waiting") {
-		t.Errorf("%+v", o)
+		t.Errorf("got %+v, want CodeHeld with at most %d bytes of text ending in %q", o, wire.MaxText, "0 waiting")
 	}
 }
 

@@ -103,8 +103,8 @@ func (s *state) holderMemory() int64 {
 	return int64(s.requests.Len())*heldRequestBytes + s.tally.extras*heldExtrasBytes
 }
 
-// MemoryIn estimates the bytes of live heap that the locks take in the named member, if that has a
-// replica. The member's own requests count on top, each with the average size.
+// MemoryIn estimates the live heap, in bytes, that locks use on the named member, assuming it has a
+// replica. The member's own requests are added at the average request size.
 func (f *FSM) MemoryIn(member string) int64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -115,24 +115,24 @@ func (f *FSM) MemoryIn(member string) int64 {
 	return n
 }
 
-// AttachedMemory returns the most bytes of MemoryIn that belong to requests other than detached
-// grants.
+// AttachedMemory returns an upper bound on the bytes in MemoryIn used by requests other than
+// detached grants.
 func (f *FSM) AttachedMemory() int64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.m.tally.attached.memory(f.m.durable)
 }
 
-// EachRequestSize calls f with one key of each request, and the most bytes that the request can
-// take, until f returns false.
+// EachRequestSize calls f for each request, passing one of its keys and its maximum size in bytes,
+// until f returns false.
 func (v *View) EachRequestSize(f func(key string, bytes int64) bool) {
 	v.s.requests.Ascend(func(r *request) bool { return f(r.key, r.footprint().memory(v.s.durable)) })
 }
 
-// MemoryOf is Size.MemoryOf for a cluster in memory, where requests take the most.
+// MemoryOf is like Size.MemoryOf, but assumes an in-memory cluster, where requests cost the most.
 func MemoryOf(ops []wire.Op) int64 { return Size{}.MemoryOf(ops) }
 
-// MemoryOf returns the most by which ops raise s.Memory, if all their requests are new.
+// MemoryOf returns an upper bound on how much ops add to s.Memory, assuming all requests are new.
 func (s Size) MemoryOf(ops []wire.Op) (n int64) {
 	for i := range ops {
 		switch o := &ops[i]; o.Kind {

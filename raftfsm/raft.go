@@ -13,9 +13,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// ErrBroken is the error of every result after a panic in this package. The state may be
-// inconsistent, so the FSM applies no more entries and takes no snapshots. A View then shows only
-// cluster-wide values, such as the cluster ID. The process must leave the cluster.
+// ErrBroken is reported in every result after a panic in this package. Since the state may be
+// inconsistent, the FSM stops applying entries and taking snapshots, and views show only
+// cluster-wide values such as the cluster ID. The process must leave the cluster.
 var ErrBroken = errors.New("the lock state machine is broken")
 
 // FSM adapts the state machine to hashicorp/raft. Apply and ApplyBatch return *Result values.
@@ -48,7 +48,7 @@ var (
 	_ raft.FSMSnapshot = (*snapshot)(nil)
 )
 
-// New returns the state machine of a cluster before bootstrap.
+// New returns the state machine for a cluster that has not been bootstrapped.
 func New() *FSM {
 	f := &FSM{m: newMachine(), reader: wire.NewStrictReader(nil), maxVersion: Version}
 	f.saved.Store(&savedSize{})
@@ -60,8 +60,8 @@ func New() *FSM {
 // later entries of the same batch. Call OnResult before raft starts.
 func (f *FSM) OnResult(observe func(*Result)) { f.observe = observe }
 
-// SetMaxFormat makes f accept entries and snapshots up to version, which have the layout of
-// Version. Tests use it for a version that does not exist yet. Call it before raft starts.
+// SetMaxFormat makes f accept entries and snapshots up to version, assuming the same layout as
+// Version. Tests use it to simulate a future version. Call it before raft starts.
 func (f *FSM) SetMaxFormat(version uint64) { f.maxVersion = version }
 
 // Watch enables or disables Result.Events, starting with the next entry.
@@ -72,12 +72,12 @@ func (f *FSM) Watch(on bool) {
 }
 
 // OnRestore registers a callback that runs on the applying goroutine after each Restore. A nil
-// error means that the snapshot has replaced the state; the callback of OnResult does not see this.
-// After an error the state is unchanged, and the process must leave the cluster: raft only logs the
-// error, and the process could never catch up. Call OnRestore before raft starts.
+// error means that the snapshot replaced the state, which OnResult does not report. Otherwise the
+// state is unchanged and the process must leave the cluster, because raft only logs the error and
+// the process would never catch up. Call OnRestore before raft starts.
 func (f *FSM) OnRestore(restored func(error)) { f.restored = restored }
 
-// View returns the state after the last batch, from any goroutine, in constant time.
+// View returns the state as of the last batch, in constant time. It is safe for concurrent use.
 func (f *FSM) View() *View {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -87,8 +87,8 @@ func (f *FSM) View() *View {
 	return f.view
 }
 
-// Session looks up a live session in the current state. It is cheaper than taking a View for each
-// entry, because a View makes later entries copy the items that they change.
+// Session looks up a live session in the current state. It is cheaper than taking a View per entry,
+// which forces later entries to copy on write.
 func (f *FSM) Session(id uint64) (SessionInfo, bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -98,8 +98,8 @@ func (f *FSM) Session(id uint64) (SessionInfo, bool) {
 	return SessionInfo{}, false
 }
 
-// SessionTTL returns the cluster's SessionTTL, and the time without a renewal after which the
-// leader may expire a session: see SetTTL. Both are 0 before bootstrap.
+// SessionTTL returns the cluster's SessionTTL and how long a session can go unrenewed before the
+// leader may expire it (see SetTTL). Both are 0 before bootstrap.
 func (f *FSM) SessionTTL() (ttl, expiry time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -107,7 +107,7 @@ func (f *FSM) SessionTTL() (ttl, expiry time.Duration) {
 	return ms(f.m.ttl), ms(max(f.m.ttl, f.m.previousTTL))
 }
 
-// LeaseNeed is what the lease of a witness has to cover.
+// LeaseNeed describes what a witness lease must cover.
 type LeaseNeed struct {
 	Cluster       wire.UUID
 	LastFence     uint64
@@ -115,8 +115,8 @@ type LeaseNeed struct {
 	InGracePeriod bool
 }
 
-// NeedsLease reports whether the leader of the current state needs a lease, and for what. It is
-// cheaper than taking a View for each entry.
+// NeedsLease reports whether the leader currently needs a lease, and what it must cover. It is
+// cheaper than taking a View per entry.
 func (f *FSM) NeedsLease() (LeaseNeed, bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -124,15 +124,14 @@ func (f *FSM) NeedsLease() (LeaseNeed, bool) {
 	return LeaseNeed{m.cluster, m.fence, time.Duration(m.ttl) * time.Millisecond, m.gracePeriod}, m.witnessed && !m.cluster.IsZero()
 }
 
-// Bindings returns the bindings after the last batch or restore. It takes no lock, because every
-// stream calls it often. If the pointer is unchanged, so are the bindings.
+// Bindings returns the bindings as of the last batch or restore. It is lock-free because every
+// stream calls it frequently. If the pointer is unchanged, so are the bindings.
 func (f *FSM) Bindings() *Bindings { return f.bindings.Load() }
 
 // Apply applies one entry.
 func (f *FSM) Apply(l *raft.Log) any { return f.ApplyBatch([]*raft.Log{l})[0] }
 
-// ApplyBatch applies entries in order. Raft also passes configuration entries. They change nothing,
-// and their result is nil.
+// ApplyBatch applies entries in order. Raft configuration entries are ignored and yield nil.
 func (f *FSM) ApplyBatch(logs []*raft.Log) []any {
 	answers := make([]any, len(logs))
 	f.applyAll(logs, answers)

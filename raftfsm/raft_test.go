@@ -97,10 +97,10 @@ func TestUnreadableEntriesFailAndChangeNothing(t *testing.T) {
 		before := snapshotOf(t, f.View())
 		res := f.Apply(&raft.Log{Type: raft.LogCommand, Index: index + 1, Term: 1, Data: c.data}).(*Result)
 		if !errors.Is(res.Err, c.want) || !strings.Contains(fmt.Sprint(res.Err), c.text) {
-			t.Errorf("%s: %v", c.name, res.Err)
+			t.Errorf("%s: got %v, want %v containing %q", c.name, res.Err, c.want, c.text)
 		}
 		if res.Index != index+1 || len(res.Replies)+len(res.Outcomes)+len(res.Ended) > 0 {
-			t.Errorf("%s: %+v", c.name, res)
+			t.Errorf("%s: got %+v, want an empty result at index %d", c.name, res, index+1)
 		}
 		if !bytes.Equal(before, snapshotOf(t, f.View())) {
 			t.Errorf("%s changed the state", c.name)
@@ -142,11 +142,11 @@ func TestPanicBreaksOnlyTheFSM(t *testing.T) {
 func TestSessionFindsOnlyLiveSessions(t *testing.T) {
 	f, index := opened(t, 2)
 	if ses, ok := f.Session(2); !ok || ses.Name != "p2" || ses.Renewed != index {
-		t.Errorf("%+v %v", ses, ok)
+		t.Errorf("Session(2) = %+v, %v; want p2, renewed at index %d", ses, ok, index)
 	}
 	submit(f, index+1, Close{Session: 2})
 	if ses, ok := f.Session(2); ok {
-		t.Errorf("%+v", ses)
+		t.Errorf("Session(2) = %+v after Close, want none", ses)
 	}
 }
 
@@ -193,7 +193,7 @@ func TestStateSurvivesRaftRestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	if res := apply(r, Ops{Session: 1, Ops: []wire.Op{acquire(1, "a")}}); len(res.Outcomes) != 1 || res.Outcomes[0].Fence != 6 {
-		t.Fatalf("%+v", res)
+		t.Fatalf("got %+v, want one outcome with fence 6", res)
 	}
 	if err := r.Snapshot().Error(); err != nil {
 		t.Fatal(err)

@@ -7,25 +7,25 @@ import (
 // Result is the output of applying one entry. It must not be modified.
 type Result struct {
 	Index, Term uint64
-	// Err is the reason why the entry could not be applied. The state is then unchanged, and the
+	// Err reports why the entry could not be applied. If it is non-nil, the state is unchanged and the
 	// fields below are empty.
 	Err        error
-	Replies    []Reply  // one for each command
+	Replies    []Reply  // one per command
 	Outcomes   []Routed // in order of occurrence; none for a session that had ended by then
-	Created    []uint64 // sessions that were created, or renewed by a resent Create
-	Ended      []uint64 // sessions that have ended
-	Notices    []Notice // why sessions have ended, and which locks were forced
+	Created    []uint64 // sessions that were created, or renewed by a retried Create
+	Ended      []uint64 // sessions that were closed, expired or proven dead
+	Notices    []Notice // why sessions ended, and which keys were force-unlocked
 	Armed      []Timer  // timers that were started or restarted
-	Disarmed   []uint64 // fences of the timers that were stopped
+	Disarmed   []uint64 // fencing tokens of the timers that were stopped
 	Wall       int64    // µs since 1970 on the leader's wall clock
 	Events     []Event  // in order of occurrence; empty unless enabled by FSM.Watch
 	HasBacklog bool     // work remains, so the leader must commit another entry
-	// Opened is true if this entry confirmed the last founder. Sessions are possible from now on, and
-	// so are grants unless View.InGracePeriod is true.
+	// Opened reports whether this entry confirmed the last founder. From then on, the cluster accepts
+	// sessions and, unless View.InGracePeriod is true, grants locks.
 	Opened bool
-	// Ignored lists the resent lock requests that had already finished. They have no outcome.
+	// Ignored lists retries of lock requests that had already finished. They have no outcome.
 	Ignored []wire.Origin
-	// Revoked lists the fences of the revoked grants that have ended.
+	// Revoked lists the fencing tokens of grants whose revocation has completed.
 	Revoked []uint64
 }
 
@@ -34,30 +34,30 @@ type NoticeKind uint8
 
 const (
 	SessionClosed  NoticeKind = iota + 1 // the process closed its session
-	SessionExpired                       // its time ran out, at the leader or in the process
+	SessionExpired                       // the session timed out, on the leader or in the process
 	SessionDead                          // a later instance proved that the process is dead
 	LockForced
 )
 
-// MaxCounted bounds Notice.Locks, and so the work of counting.
+// MaxCounted caps Notice.Locks to keep counting cheap.
 const MaxCounted = 10_000
 
 // Notice describes a change that matters to an operator.
 type Notice struct {
 	Kind    NoticeKind
-	Member  string // the process of the session, or of the oldest forced grant
-	Locks   int    // as View.HeldBy, just before the session ends
-	Key, By string // LockForced: the key, and the process that forced it
+	Member  string // owner of the session, or of the oldest force-unlocked grant
+	Locks   int    // View.HeldBy just before the session ended
+	Key, By string // for LockForced: the key and the process that force-unlocked it
 }
 
-// Reply answers one command.
+// Reply is the response to a command.
 type Reply struct {
 	Code    wire.Code
 	Session uint64 // for Create: the new session, or the existing session with that name
 	Text    string // human-readable explanation
 }
 
-// Routed is an outcome and the session that it is meant for.
+// Routed is an outcome addressed to a session.
 type Routed struct {
 	Session uint64
 	wire.Outcome
@@ -77,10 +77,10 @@ const (
 	evDetached  EventType = wire.EventDetached
 )
 
-// Event describes one change of a key.
+// Event describes a change to a key.
 type Event struct {
 	Type   EventType
 	Key    string
 	Member string // the process that owns the request; "" for a detached grant
-	Fence  uint64 // fence of the grant; 0 for a waiter
+	Fence  uint64 // the grant's fencing token; 0 for a waiter
 }

@@ -54,8 +54,8 @@ func (s *state) shownLimit(l *lock) (limit uint32) {
 	return limit
 }
 
-// NeedsLimitsVersion reports whether a request for key with limit would now fail, and would not
-// with LimitsVersion. It is cheaper than taking a View.
+// NeedsLimitsVersion reports whether a request for key with the given limit would fail now but be
+// accepted under LimitsVersion. It is cheaper than taking a View.
 func (f *FSM) NeedsLimitsVersion(key string, limit uint32) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()

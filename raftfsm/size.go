@@ -8,11 +8,11 @@ import (
 
 // Size describes how large the state is.
 type Size struct {
-	Waiting  int   // requests that wait
+	Waiting  int   // waiting requests
 	Requests int   // all live requests
 	Bytes    int64 // size of a snapshot taken now, estimated from the last snapshot
 	Saved    int64 // size of the last snapshot in bytes
-	Memory   int64 // the most that FSM.MemoryIn can return for any member
+	Memory   int64 // upper bound on FSM.MemoryIn for any member
 	Durable  bool  // the replicas keep their snapshots on disk
 }
 
@@ -62,13 +62,13 @@ func (f *FSM) Size() Size {
 	}
 }
 
-// NeedsLeader reports whether the leader must monitor any requests: due requests, or nested
-// requests, which may be in a deadlock. It takes no View.
+// NeedsLeader reports whether the leader has any requests to monitor, either due requests or nested
+// ones that might be deadlocked. It does not take a View.
 func (f *FSM) NeedsLeader() bool { return f.needsLeader.Load() }
 
 // Adds reports whether applying o now would add a request to the state, and whether that request
-// may wait. Both results are false for a resend. They are also false for an operation on an
-// existing request or grant, which is always allowed.
+// might wait. Both results are false for retries and for operations on an existing request or
+// grant, which are always allowed.
 func (f *FSM) Adds(session uint64, o *wire.Op) (request, waiter bool) {
 	var keys []string
 	switch {

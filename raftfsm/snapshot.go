@@ -23,7 +23,7 @@ const (
 	headerMax     = 4 << 20   // maximum bytes in the header, which lists founders and dead servers
 )
 
-// ErrSnapshot is matched when a snapshot is truncated, corrupt or inconsistent.
+// ErrSnapshot indicates that a snapshot is truncated, corrupt or inconsistent.
 var ErrSnapshot = errors.New("bad snapshot")
 
 func crcTable() *crc64.Table { return crc64.MakeTable(crc64.ECMA) } // cached by package crc64

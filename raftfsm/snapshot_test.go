@@ -39,7 +39,7 @@ func plainLocks(t testing.TB) *FSM {
 	next.Instance = id("i5")
 	next.Proof.Started = 2
 	if res := submit(f, index+2, Create{create}, Create{next}); len(f.View().Dead()) != 1 {
-		t.Fatalf("%+v", res)
+		t.Fatalf("Dead() = %v after %+v, want one server", f.View().Dead(), res)
 	}
 	return f
 }
@@ -197,7 +197,7 @@ func TestFormatStays(t *testing.T) {
 		snapshot := snapshotOf(t, f.View())
 		golden(t, "entry"+suffix, entry)
 		if e, err := DecodeEntry(entry); err != nil || !bytes.Equal(e.Encode(), entry) {
-			t.Errorf("%+v, %v", e, err)
+			t.Errorf("DecodeEntry() = %+v, %v; want an entry that encodes to the same bytes", e, err)
 		}
 		golden(t, "snapshot"+suffix, snapshot)
 		if g, err := restoreOf(snapshot); err != nil || g.View().Format() != version || g.View().Witnessed() != f.m.witnessed {
@@ -238,7 +238,7 @@ func TestRestoreGivesTheSameBytes(t *testing.T) {
 		want := snapshotOf(t, f.View())
 		g, err := restoreOf(want)
 		if err != nil {
-			t.Fatal(name, err)
+			t.Fatalf("restoring %s: got %v, want nil", name, err)
 		}
 		if a, b := derivedState(f), derivedState(g); a != b {
 			t.Errorf("%s, derived state:\n%s\nafter a restore:\n%s", name, a, b)
@@ -376,7 +376,7 @@ func TestOversizedBlockIsRejected(t *testing.T) {
 		t.Error(err)
 	}
 	if err := block(blockMax + 1).block(blockMax); !errors.Is(err, ErrSnapshot) {
-		t.Error(err)
+		t.Errorf("oversized block: got %v, want ErrSnapshot", err)
 	}
 }
 
@@ -390,7 +390,7 @@ func TestLargestItemsFitInABlock(t *testing.T) {
 		}},
 		Ops{Session: 1, Ops: []wire.Op{acquire(wire.MaxSeq, long(wire.MaxKey)), {Kind: wire.OpAcquire, Seq: 1, Key: long(wire.MaxKey), Try: true}}})
 	if res.Err != nil || len(res.Outcomes) != 2 {
-		t.Fatalf("%+v", res)
+		t.Fatalf("got %+v, want two outcomes and no error", res)
 	}
 	w := wire.NewWriter()
 	f.m.sessions.Ascend(func(ses *session) bool { ses.encode(w); return true })
@@ -542,7 +542,7 @@ func TestInconsistentSnapshotsAreRejected(t *testing.T) {
 	} {
 		_, err := restoreOf(snapshotWith(t, c.change))
 		if !errors.Is(err, ErrSnapshot) || !strings.Contains(err.Error(), c.text) {
-			t.Errorf("%s: %v", c.what, err)
+			t.Errorf("%s: got %v, want ErrSnapshot containing %q", c.what, err, c.text)
 		}
 	}
 }
@@ -594,7 +594,7 @@ func TestLaterSnapshotVersionIsRejected(t *testing.T) {
 	}
 	p[at] = Version + 1
 	if _, err := restoreOf(withValidChecksum(p)); !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "snapshot of version 4") {
-		t.Error(err)
+		t.Errorf("got %v, want ErrVersion for a snapshot of version 4", err)
 	}
 }
 
@@ -667,6 +667,6 @@ func TestConcurrentAppliesDoNotChangeASnapshot(t *testing.T) {
 	readers.Wait()
 	g, err := restoreOf(want)
 	if err != nil || g.View().Counters().Holders != 5000 {
-		t.Fatal(err, g.View().Counters())
+		t.Fatalf("restore: got %+v, %v; want 5000 holders and no error", g.View().Counters(), err)
 	}
 }

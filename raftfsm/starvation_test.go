@@ -151,7 +151,7 @@ func (s *starvation) handle(t *testing.T, o Routed) {
 			c.until = s.round + 1 + s.rng.IntN(3)
 		case wire.OutFailed:
 			if o.Code != wire.CodeDeadlock {
-				t.Fatalf("%+v", o)
+				t.Fatalf("got failure %+v, want CodeDeadlock", o)
 			}
 			c.timeout = 1 // the caller releases all its locks in the next round
 		}

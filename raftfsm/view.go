@@ -9,7 +9,7 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// View is an immutable copy of the state after one entry. It is safe for concurrent use.
+// View is an immutable copy of the state as of some entry. It is safe for concurrent use.
 type View struct{ s state }
 
 // SessionInfo describes a live session.
@@ -18,13 +18,13 @@ type SessionInfo struct {
 	Name     string
 	Server   wire.UUID
 	Instance wire.UUID
-	Boot     string // identifies the running kernel of its process; "" if unknown
-	Renewed  uint64 // index of the last entry that created it or resent its Create; see Expire
-	Requests int    // requests in use
-	Revoked  int    // grants that it must confirm
+	Boot     string // identifies the kernel boot the process is running under; "" if unknown
+	Renewed  uint64 // index of the latest Create entry, including retries; see Expire
+	Requests int    // active requests
+	Revoked  int    // revocations it has yet to acknowledge
 }
 
-// GrantInfo is a grant of a key.
+// GrantInfo describes a grant on a key.
 type GrantInfo struct {
 	Key      string
 	Session  uint64 // 0 if the grant has outlived its session
@@ -33,19 +33,19 @@ type GrantInfo struct {
 	Since    int64  // µs since 1970
 	Member   string // name of the session's process; "" if detached
 	Mode     wire.Mode
-	Weight   uint32 // units of a semaphore
+	Weight   uint32 // semaphore units
 	Revoked  bool
 	Detached bool
 	Value    []byte
-	Where    string // location of the call in the holder's code
+	Where    string // call site in the holder's code
 	TTL      int64  // ms, as requested; 0 for none
-	// Left is about how many ms the grant still lasts; 0 if that is not known. A View has no clock, so
-	// it sets Left only for a detached grant. See LeftAt.
+	// Left is the approximate time remaining in ms, or 0 if unknown. A View has no clock, so it sets
+	// Left only for detached grants. See LeftAt.
 	Left int64
 }
 
-// LeftAt is Left, also for a grant with a TTL. wall is the leader's clock, in µs since 1970. The
-// result is 0 once that TTL has passed, because only the holder knows how far it has extended it.
+// LeftAt is like Left, but also covers grants with a TTL. wall is the leader's clock in µs since
+// 1970. It returns 0 once the TTL has elapsed, because only the holder knows about extensions.
 func (g GrantInfo) LeftAt(wall int64) int64 {
 	if g.Detached || g.TTL == 0 {
 		return g.Left
@@ -54,7 +54,7 @@ func (g GrantInfo) LeftAt(wall int64) int64 {
 	return max(0, g.TTL-age)
 }
 
-// WaiterInfo is a request in a key's queue.
+// WaiterInfo describes a request in a key's queue.
 type WaiterInfo struct {
 	Session uint64
 	Seq     uint64
@@ -62,12 +62,12 @@ type WaiterInfo struct {
 	Member  string
 }
 
-// LockInfo is a key in use.
+// LockInfo describes a key in use.
 type LockInfo struct {
 	Key     string
 	Mode    wire.Mode    // mode of the holders, or of the first waiter if there is no holder
-	Limit   uint32       // of the youngest holder, else of a cooldown or waiter; 0 for a lock
-	Holders []GrantInfo  // by fence; empty in the grace period or if only a cooldown has the key
+	Limit   uint32       // from the newest holder, or else a cooldown or waiter; 0 for a lock
+	Holders []GrantInfo  // in token order; empty in the grace period or if only a cooldown remains
 	Waiters []WaiterInfo // in the order in which they will be served
 }
 
@@ -75,10 +75,10 @@ type LockInfo struct {
 type Counters struct {
 	// These are current counts. Keys counts the keys in use. Holders counts a grant once per key.
 	Keys, Holders, Waiters, Sessions int
-	// Grants is the number of grants since bootstrap. A grant of several keys counts as one grant.
+	// Grants is the number of grants since bootstrap. A multi-key grant counts once.
 	Grants uint64
-	// Releases counts the grants that ended by a finish, a confirmed revocation, a closed session or a
-	// handle.
+	// Releases counts grants released by a finish operation, an acknowledged revocation, a session
+	// close or a handle.
 	Releases uint64
 	// Expirations counts the grants that timed out, or whose session expired or was proven dead.
 	Expirations uint64
@@ -100,33 +100,33 @@ func (v *View) InGracePeriod() bool { return v.s.gracePeriod }
 // Durable reports whether the voters keep their logs on disk.
 func (v *View) Durable() bool { return v.s.durable }
 
-// Witnessed reports whether a leader needs the lease of a witness.
+// Witnessed reports whether leaders need a witness lease.
 func (v *View) Witnessed() bool { return v.s.witnessed }
 
-// Bootstrapped returns when the cluster opened, in µs since 1970, by the latest clock of a founder.
+// Bootstrapped returns when the cluster opened, in µs since 1970, using the highest founder clock.
 func (v *View) Bootstrapped() int64 { return v.s.clock }
 
-// Predecessors lists up to MaxPredecessors open clusters that the founders gave up, latest last.
+// Predecessors lists up to MaxPredecessors open clusters that the founders abandoned, oldest first.
 func (v *View) Predecessors() []wire.UUID { return slices.Clone(v.s.predecessors) }
 
-// SkippedFence reports whether RaiseFences has skipped fence, so that no grant has it. Only the
-// latest MaxSkippedRanges ranges are known.
+// SkippedFence reports whether RaiseFences skipped over fence, meaning it was never issued. Only
+// the last MaxSkippedRanges ranges are remembered.
 func (v *View) SkippedFence(fence uint64) bool {
 	return slices.ContainsFunc(v.s.skipped, func(l skippedRange) bool { return l.from < fence && fence <= l.to })
 }
 
-// Dead lists up to MaxDead servers that were proven dead, latest last. It omits servers that have
-// created a session since.
+// Dead lists up to MaxDead servers that were proven dead, oldest first. It omits any that have
+// since created a session.
 func (v *View) Dead() []wire.UUID { return slices.Clone(v.s.dead) }
 
-// Dissolved reports whether Dissolve or Retire has ended the cluster.
+// Dissolved reports whether the cluster was shut down by Dissolve or Retire.
 func (v *View) Dissolved() bool { return v.s.clusterEnded }
 
 // HasConfirmed reports whether server has confirmed as a founder. It is false once the cluster is
 // open.
 func (v *View) HasConfirmed(server wire.UUID) bool { return slices.Contains(v.s.founders, server) }
 
-// Confirmed counts the servers that have confirmed, until the cluster opens.
+// Confirmed returns the number of confirmed founders while the cluster is waiting to open.
 func (v *View) Confirmed() int { return len(v.s.founders) }
 
 // Counters returns the counters in constant time.
@@ -146,7 +146,7 @@ func (v *View) Session(id uint64) (SessionInfo, bool) {
 	return ses.info(), true
 }
 
-// HeldBy counts the grants of a session that end with it, except the records of jobs.
+// HeldBy counts the grants tied to a session's lifetime, excluding job records.
 func (v *View) HeldBy(session uint64) int { return v.s.heldBy(session, MaxRequests) }
 
 // heldBy is like View.HeldBy, but stops counting at limit.
@@ -183,8 +183,8 @@ func (v *View) Sessions() []SessionInfo {
 	return all
 }
 
-// Proof returns where the process of server runs. It is zero if that process has no session. Proof
-// visits all sessions.
+// Proof returns where server's process is running, or the zero value if it has no session. It scans
+// all sessions.
 func (v *View) Proof(server wire.UUID) (proof wire.Proof) {
 	v.s.sessions.Ascend(func(ses *session) bool {
 		if ses.owner.Server == server {
@@ -202,7 +202,7 @@ func (ses *session) info() SessionInfo {
 	}
 }
 
-// Grant looks up the grant of key with the given fence. Fence 0 selects the oldest grant.
+// Grant looks up the grant on key with the given fencing token, or the oldest if fence is 0.
 func (v *View) Grant(key string, fence uint64) (info GrantInfo, ok bool) {
 	l, found := v.s.locks.Get(&lock{key: key})
 	if !found {
@@ -238,7 +238,7 @@ func (v *View) grant(key string, h *request) GrantInfo {
 	return g
 }
 
-// Format returns the greatest version of the log's format that an applied entry has.
+// Format returns the highest log format version among the applied entries.
 func (v *View) Format() uint64 { return v.s.format }
 
 // Timers lists the running timers with their last committed remaining times.
@@ -270,8 +270,8 @@ func (v *View) Revoked(id uint64) []wire.Outcome {
 	return outs
 }
 
-// Locks lists up to limit keys in use, in byte order, each with all its waiters. It selects the
-// keys that begin with prefix and are greater than after.
+// Locks lists up to limit keys in use that start with prefix and sort later than after. They are
+// returned in byte order, with all their waiters.
 func (v *View) Locks(prefix, after string, limit int) (all []LockInfo) {
 	if limit > 0 {
 		v.eachLock(prefix, after, func(l *lock) bool {
@@ -282,9 +282,9 @@ func (v *View) Locks(prefix, after string, limit int) (all []LockInfo) {
 	return all
 }
 
-// EachLock calls f for key if it is in use. With prefix it does so for all keys that begin with
-// key, in byte order, until f returns false. Each LockInfo has the first holders and waiters of its
-// key, at most listed of each. listed must be positive.
+// EachLock calls f for key if it is in use. If prefix is true, it visits every key with that prefix
+// in byte order, until f returns false. The holder and waiter lists are each truncated to listed,
+// which must be positive.
 func (v *View) EachLock(key string, prefix bool, listed int, f func(LockInfo) bool) {
 	if prefix {
 		v.eachLock(key, "", func(l *lock) bool { return f(v.lockInfo(l, listed)) })
@@ -351,8 +351,8 @@ func (s *state) eachWaiter(key string, f func(*request) bool) {
 	visitSinglesBefore(youngest)
 }
 
-// EachInLine calls f for a grant with its number of keys, unless the grant has ended. If f returns
-// true, EachInLine continues with the waiters of each key, by age, until f returns false for one.
+// EachInLine calls f with a grant and its key count, if the grant still exists. If f returns true,
+// it goes on to visit each key's waiters, oldest first, until f returns false.
 func (v *View) EachInLine(grant wire.Origin, f func(r wire.Origin, keys int) bool) {
 	g := v.s.at(indexEntry{session: grant.Session, seq: grant.Seq})
 	if g == nil || g.state != granted {
@@ -369,11 +369,11 @@ func (v *View) EachInLine(grant wire.Origin, f func(r wire.Origin, keys int) boo
 // Bindings returns the bindings of servers to names.
 func (v *View) Bindings() *Bindings { return v.s.bindings }
 
-// Due identifies a due request (see queue.go). Moves identifies its current privilege and
-// determines how long that lasts.
+// Due identifies a due request (see queue.go). Moves identifies its current period of priority and
+// determines how long it lasts.
 type Due struct{ Session, Seq, Moves uint64 }
 
-// Turn returns how often the request has been due, including this time.
+// Turn returns how many times the request has been due, including this one.
 func (d Due) Turn() int { return int(d.Moves / movesToDue) }
 
 // Due lists the requests that are due.
@@ -384,8 +384,8 @@ func (v *View) Due() (all []Due) {
 	return all
 }
 
-// EachHolder calls f for the grants of key, the oldest first, until f returns false. With prefix it
-// does so for all keys that begin with key, in byte order.
+// EachHolder calls f for each grant on key, oldest first, until f returns false. If prefix is true,
+// it visits every key with that prefix in byte order.
 func (v *View) EachHolder(key string, prefix bool, f func(GrantInfo) bool) {
 	v.s.locks.AscendGreaterOrEqual(&lock{key: key}, func(l *lock) bool {
 		more := l.key == key || prefix && strings.HasPrefix(l.key, key)

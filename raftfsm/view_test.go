@@ -49,45 +49,45 @@ func TestViewReportsTheState(t *testing.T) {
 		Ops{Session: 2, Ops: []wire.Op{acquire(1, "a"), {Kind: wire.OpForce, Seq: 2, Key: "a"}}})
 	v := f.View()
 	if v.Index() != index+1 || v.Term() != 1 || v.Cluster() != id("C") || v.Expect() != 1 || v.Voters() != 3 || !v.Open() || v.InGracePeriod() || v.Dissolved() {
-		t.Errorf("%+v", v.s)
+		t.Errorf("got %+v, want cluster C open and granting at index %d, term 1, with Expect 1 and 3 voters", v.s, index+1)
 	}
 	const fence = 1_700_000_000_000_001
 	since := int64(index+1) * 1000
 	grant := GrantInfo{Key: "a", Session: 1, Seq: 1, Fence: fence, Since: since, Member: "p1", Revoked: true}
 	if got, ok := v.Grant("a", 0); !ok || !reflect.DeepEqual(got, grant) {
-		t.Errorf("%+v %v", got, ok)
+		t.Errorf("Grant(a) = %+v, %v; want %+v, true", got, ok, grant)
 	}
 	if got, ok := v.Grant("z", 0); ok {
-		t.Errorf("%+v", got)
+		t.Errorf("Grant(z) = %+v, want none", got)
 	}
 	want := []LockInfo{
 		{Key: "a", Holders: []GrantInfo{grant}, Waiters: []WaiterInfo{{Session: 2, Seq: 1, Since: since, Member: "p2"}}},
 		{Key: "b", Holders: []GrantInfo{{Key: "b", Session: 1, Seq: 2, Fence: fence + 1, Since: since, Member: "p1"}}},
 	}
 	if got := v.Locks("", "", 10); !reflect.DeepEqual(got, want) {
-		t.Errorf("%+v", got)
+		t.Errorf("Locks() = %+v, want %+v", got, want)
 	}
 	if got := v.Revoked(1); len(got) != 1 || got[0] != (wire.Outcome{Kind: wire.OutRevoked, Seq: 1, Fence: fence, Since: since, Code: wire.CodeForced}) {
-		t.Errorf("%+v", got)
+		t.Errorf("Revoked(1) = %+v, want one forced revocation of request 1 with fence %d, since %d", got, uint64(fence), since)
 	}
 	if got := append(v.Revoked(2), v.Revoked(9)...); got != nil {
-		t.Errorf("%+v", got)
+		t.Errorf("Revoked(2) and Revoked(9) = %+v, want none", got)
 	}
 	one := SessionInfo{ID: 1, Name: "p1", Server: id("p1"), Instance: id("p1"), Renewed: index, Requests: 2, Revoked: 1}
 	if got, ok := v.SessionNamed("p1"); !ok || got != one {
-		t.Errorf("%+v %v", got, ok)
+		t.Errorf("SessionNamed(p1) = %+v, %v; want %+v, true", got, ok, one)
 	}
 	if got, ok := v.Session(1); !ok || got != one {
-		t.Errorf("%+v %v", got, ok)
+		t.Errorf("Session(1) = %+v, %v; want %+v, true", got, ok, one)
 	}
 	if got := v.Sessions(); len(got) != 2 || got[0] != one {
-		t.Errorf("%+v", got)
+		t.Errorf("Sessions() = %+v, want two, starting with %+v", got, one)
 	}
 	if _, ok := v.SessionNamed("p3"); ok {
 		t.Error("p3 has no session")
 	}
 	if got, want := v.Counters(), (Counters{Keys: 2, Holders: 2, Waiters: 1, Sessions: 2, Grants: 2, LastFence: fence + 1}); got != want {
-		t.Errorf("%+v", got)
+		t.Errorf("Counters() = %+v, want %+v", got, want)
 	}
 	if f.View() != v {
 		t.Error("another View of the same state")
@@ -101,7 +101,7 @@ func TestEndedClusterNeverOpens(t *testing.T) {
 	submit(f, 1, Dissolve{Cluster: id("C")}, InitCluster{Cluster: id("C"), Expect: 2, Voters: 3, TTL: 10_000}, confirm("s1"), Dissolve{Cluster: id("D")})
 	v := f.View()
 	if v.Dissolved() || v.Confirmed() != 1 || !v.HasConfirmed(id("s1")) || v.HasConfirmed(id("s2")) {
-		t.Errorf("%+v", v.s)
+		t.Errorf("got %+v, want an undissolved cluster confirmed only by s1", v.s)
 	}
 	res := submit(f, 2, Dissolve{Cluster: id("C")}, confirm("s2"), Create{wire.CreateSession{Nonce: id("n"), Name: "n", Instance: id("n")}})
 	codes := fmt.Sprint(res.Replies[0].Code, res.Replies[1].Code, res.Replies[2].Code)
@@ -109,7 +109,7 @@ func TestEndedClusterNeverOpens(t *testing.T) {
 		t.Errorf("%+v, open %v", res, f.View().Open())
 	}
 	if g, err := restoreOf(snapshotOf(t, f.View())); err != nil || !g.View().Dissolved() {
-		t.Error(err)
+		t.Errorf("restore: got an error (%v) or a live cluster, want a dissolved cluster", err)
 	}
 	g, index := opened(t, 0)
 	if res := submit(g, index+1, Dissolve{Cluster: id("C")}); res.Replies[0].Code != wire.CodeStale || g.View().Dissolved() {
@@ -136,7 +136,7 @@ func TestEndedClusterGrantsNothing(t *testing.T) {
 	}
 	index++
 	if res := submit(f, index, Retire{Term: 1}); res.Replies[0].Code != wire.CodeOK || !f.View().Dissolved() {
-		t.Errorf("%+v", res)
+		t.Errorf("Retire: got %+v, want CodeOK and a dissolved cluster", res)
 	}
 	g, err := restoreOf(snapshotOf(t, f.View()))
 	if err != nil {
