@@ -20,7 +20,7 @@ func (s *show) tick(ctx context.Context) (stop func()) {
 	if s.screen.live {
 		period = framePeriod
 	} else {
-		s.screen.say("   time  leader    orders     /s  handoffs  stock  newest fence")
+		s.screen.say("   time  leader    orders     /s  handoffs  stock  latest token")
 	}
 	go func() { // ended by stop
 		defer close(ended)
@@ -66,7 +66,7 @@ func (s *show) frame(now, began time.Time, rate *meter) {
 	s.screen.show(append(lines,
 		s.screen.faint(fmt.Sprintf("   %s served, %d/s, %s between shops; %d on the shelf",
 			plural(b.sold, "order"), perSecond, plural(b.handoffs, "handoff"), b.units)),
-		s.screen.faint(fmt.Sprintf("   newest fence %d, %s refused", b.greatest, plural(b.rejected, "stale write"))))...)
+		s.screen.faint(fmt.Sprintf("   latest token %d, %s rejected", b.greatest, plural(b.rejected, "stale write"))))...)
 }
 
 // memberLine formats m's line of the panel. The caller holds mu.
@@ -81,7 +81,7 @@ func (s *show) memberLine(m *member, leads bool, most int) string {
 	case !m.joined:
 		state = s.screen.faint("joining ")
 	case leads:
-		state = s.screen.good("leads   ")
+		state = s.screen.good("leader  ")
 	}
 	return fmt.Sprintf("   %-7s %s %8s  %s", m.name, state, commas(m.orders), strings.Repeat("#", m.orders*bar/most))
 }

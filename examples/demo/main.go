@@ -1,14 +1,13 @@
-// Demo shows GoDistLock with three processes of an online shop that sell one product. The shop
-// oversells without locks and sells correctly with locks. The demo then kills the leader and
-// pauses a holder. At last it runs shops with a witness (witness.go), kills two of three, and
-// starts others under new names. Its last line has the result:
+// Demo runs three replicas of an online shop that sell a single product. They oversell without
+// locks and stop overselling with them. The demo then kills the leader and pauses a lock holder.
+// Finally, it switches to shops with a witness (witness.go), kills two of the three and starts
+// replacements under new names. The last line of output is the result:
 //
 //	go run ./examples/demo
 //
-// Each shop is a child process that runs this program. The parent controls a shop with lines of
-// JSON on standard input and output (message.go). Shops talk to each other only through the library
-// (locks.go). The demo prints the address of the dashboard (dashboard.go). Use -duration 10m to
-// watch it for longer.
+// Each shop is a child process running this program, controlled by newline-delimited JSON over
+// stdin and stdout (message.go). Shops talk to each other only through the library (locks.go). The
+// demo prints a dashboard URL (dashboard.go); pass -duration 10m for more time to explore it.
 package main
 
 import (
@@ -42,22 +41,22 @@ func parse(args []string, usage io.Writer) (options, error) {
 	var o options
 	flags := flag.NewFlagSet("demo", flag.ContinueOnError)
 	flags.SetOutput(usage)
-	flags.IntVar(&o.n, "n", 3, "shops, 3 to 9; each is a process")
-	flags.BoolVar(&o.memory, "memory", false, "keep the cluster's log in memory, not on disk; shops with a witness always do")
-	flags.DurationVar(&o.duration, "duration", 30*time.Second, "approximate run time; the kills and the pause may extend it")
+	flags.IntVar(&o.n, "n", 3, "number of shop processes (3 to 9)")
+	flags.BoolVar(&o.memory, "memory", false, "keep the Raft log in memory instead of on disk; shops with a witness always do")
+	flags.DurationVar(&o.duration, "duration", 30*time.Second, "approximate run time; injected failures may extend it")
 	flags.Uint64Var(&o.seed, "seed", 0, "random seed for the customers; 0 picks one")
-	flags.BoolVar(&o.keep, "keep", false, "leave the folder with logs and data")
+	flags.BoolVar(&o.keep, "keep", false, "keep the log and data directory on exit")
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
 	var err error
 	switch {
 	case flags.NArg() > 0:
-		err = fmt.Errorf("unexpected %q", flags.Arg(0))
+		err = fmt.Errorf("unexpected argument %q", flags.Arg(0))
 	case o.n < 3 || o.n > 9:
 		err = fmt.Errorf("-n %d: fewer than 3 shops lose their quorum when the leader is killed, and more than 9 are hard to watch", o.n)
 	case o.duration <= 0:
-		err = fmt.Errorf("-duration %v: it must be above 0", o.duration)
+		err = fmt.Errorf("-duration %v: must be positive", o.duration)
 	}
 	if err != nil {
 		fmt.Fprintln(usage, err)
@@ -75,7 +74,7 @@ func runParent(opts options, screen *screen) (code int) {
 
 	folder, err := os.MkdirTemp("", "distlock-demo-")
 	if err != nil {
-		screen.say("%s the demo needs a folder for its data: %v", screen.bad("BROKEN"), err)
+		screen.say("%s cannot create a data directory: %v", screen.bad("BROKEN"), err)
 		return 1
 	}
 	s := newShow(opts, screen, folder, launch)

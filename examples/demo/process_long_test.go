@@ -69,7 +69,7 @@ func (r *running) until(t *testing.T, text string) {
 
 func (r *running) output() string { return strings.Join(r.seen, "\n") }
 
-var shopLine = regexp.MustCompile(`(?:is process|started again \(pid) (\d+)(?:\)| on (\S+))`)
+var shopLine = regexp.MustCompile(`(?:is process|restarted \(pid) (\d+)(?:\)| on (\S+))`)
 
 // leftNothing waits until no process, port or folder of the demo remains. After the demo was
 // killed, the shops need some time to exit.
@@ -158,7 +158,7 @@ func TestLongDemo(t *testing.T) {
 	r := startDemo(t, "-duration", "5s", "-seed", "5")
 	r.until(t, "Dashboard: http://127.0.0.1:")
 	page := strings.TrimPrefix(r.seen[len(r.seen)-1], "Dashboard: ")
-	for _, step := range []string{"Without locks", "SIGKILL to the leader", "It holds fence", "Others start under new names"} {
+	for _, step := range []string{"Without locks", "SIGKILL the leader", "It holds token", "Replacements start under new names"} {
 		r.until(t, step)
 		answer, err := http.Get(page + "status")
 		if err != nil || answer.StatusCode != http.StatusOK {
@@ -166,7 +166,7 @@ func TestLongDemo(t *testing.T) {
 		}
 		answer.Body.Close()
 	}
-	r.until(t, "Sales went on by themselves")
+	r.until(t, "Sales resumed automatically")
 	r.until(t, "")
 	code := r.exitCode(t)
 	last := r.seen[len(r.seen)-1]
@@ -181,7 +181,7 @@ func TestLongDemo(t *testing.T) {
 
 func TestLongDemoInterrupted(t *testing.T) {
 	r := startDemo(t, "-memory")
-	r.until(t, "newest fence")
+	r.until(t, "latest token")
 	if err := r.cmd.Process.Signal(os.Interrupt); err != nil {
 		t.Fatal(err)
 	}
@@ -195,7 +195,7 @@ func TestLongDemoInterrupted(t *testing.T) {
 // Even a paused shop exits when its parent is killed.
 func TestLongDemoParentKilled(t *testing.T) {
 	r := startDemo(t, "-duration", "1s")
-	r.until(t, "It holds fence")
+	r.until(t, "It holds token")
 	if err := r.cmd.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}

@@ -20,7 +20,7 @@ func TestScreenWithoutTerminal(t *testing.T) {
 	s.say("%s %s", s.good("c"), s.faint("d"))
 	got, err := os.ReadFile(f.Name())
 	if err != nil || string(got) != "a b\nc d\n" {
-		t.Errorf("%q, %v", got, err)
+		t.Errorf("got output %q, %v; want %q, nil", got, err, "a b\nc d\n")
 	}
 }
 
@@ -37,14 +37,14 @@ func TestScreenNoColour(t *testing.T) {
 	}
 	s.colour = true
 	if got := s.good("a"); got != "\x1b[1;32ma\x1b[0m" {
-		t.Errorf("%q", got)
+		t.Errorf("good(a) = %q, want it in bold green", got)
 	}
 }
 
 func TestCommas(t *testing.T) {
 	for n, want := range map[int]string{0: "0", 999: "999", 1000: "1,000", 1234567: "1,234,567", -12: "-12", -123: "-123", -1234: "-1,234"} {
 		if got := commas(n); got != want {
-			t.Errorf("%d: %q", n, got)
+			t.Errorf("commas(%d) = %q, want %q", n, got, want)
 		}
 	}
 }

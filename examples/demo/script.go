@@ -26,11 +26,11 @@ func (s *show) run(ctx context.Context) (failover time.Duration, err error) {
 	defer cancel()
 	at := func(share float64) time.Time { return began.Add(time.Duration(share * float64(s.opts.duration))) }
 
-	s.screen.say("GoDistLock demo: %d processes of an online shop sell one product, %s.", s.opts.n, product)
-	s.screen.say("Its lock lives inside the shops: no lock server runs. Seed %d.", s.opts.seed)
+	s.screen.say("GoDistLock demo: %d replicas of an online shop sell one product, %s.", s.opts.n, product)
+	s.screen.say("The shops manage the lock themselves, with no lock server. Seed %d.", s.opts.seed)
 	s.screen.say("Dashboard: %s", s.screen.bold(s.page))
 	if s.opts.keep {
-		s.screen.say("Logs and data stay in %s", s.folder)
+		s.screen.say("Keeping logs and data in %s", s.folder)
 	}
 	if err := s.open(); err != nil {
 		return 0, err
@@ -77,7 +77,7 @@ func (s *show) heading(text string) {
 
 // withoutLocks lets all shops sell without locks, and expects them to oversell.
 func (s *show) withoutLocks(ctx context.Context) error {
-	s.heading("1. Without locks: check the stock, think, deduct")
+	s.heading("1. Without locks: check the stock, wait, deduct")
 	s.mu.Lock()
 	s.stock.restart(delivery)
 	s.mu.Unlock()
@@ -103,7 +103,7 @@ func (s *show) withoutLocks(ctx context.Context) error {
 
 // form waits until all shops have joined.
 func (s *show) form(ctx context.Context, began time.Time) error {
-	s.heading("2. With locks: Lock, check, think, deduct with the lock's fence, Unlock")
+	s.heading("2. With locks: Lock, check, wait, deduct with the fencing token, Unlock")
 	if err := s.until(ctx, joinTime, "all shops join", func() bool {
 		return s.leader() != nil && s.all(func(m *member) bool { return m.joined })
 	}); err != nil {
@@ -115,7 +115,7 @@ func (s *show) form(ctx context.Context, began time.Time) error {
 	if s.opts.memory {
 		where = "logs in memory"
 	}
-	s.screen.say("   Cluster formed after %.1f s, %s, %s leads.", time.Since(began).Seconds(), where, s.leader().name)
+	s.screen.say("   Cluster formed after %.1f s, %s. %s is the leader.", time.Since(began).Seconds(), where, s.leader().name)
 	s.introduce(s.members)
 	return nil
 }
@@ -154,7 +154,7 @@ func (s *show) killLeader(ctx context.Context) (failover time.Duration, err erro
 	l := victim.instance
 	s.longest = 0
 	s.mu.Unlock()
-	s.heading(fmt.Sprintf("3. SIGKILL to the leader, %s (pid %d), in the middle of its orders", victim.name, l.proc.Pid()))
+	s.heading(fmt.Sprintf("3. SIGKILL the leader, %s (pid %d), with orders in flight", victim.name, l.proc.Pid()))
 
 	killed := time.Now()
 	if err := l.proc.Kill(); err != nil {
@@ -167,7 +167,7 @@ func (s *show) killLeader(ctx context.Context) (failover time.Duration, err erro
 		}
 	}
 	var first *member
-	if err := s.until(ctx, grantTime, "a lock is granted after the leader's death", func() bool {
+	if err := s.until(ctx, grantTime, "a lock is granted after the leader is killed", func() bool {
 		for _, m := range s.members {
 			if m.probed > 0 {
 				first = m
@@ -197,7 +197,7 @@ func (s *show) killLeader(ctx context.Context) (failover time.Duration, err erro
 	if err := s.until(ctx, joinTime, victim.name+" comes back", func() bool { return victim.joined }); err != nil {
 		return 0, err
 	}
-	s.screen.say("   %s leads now. %s was started again (pid %d) and back in %d ms.", leads, victim.name, victim.proc.Pid(),
+	s.screen.say("   %s is now leader. %s restarted (pid %d), rejoined in %d ms.", leads, victim.name, victim.proc.Pid(),
 		time.Since(back).Milliseconds())
 	s.sell(victim, useLocks)
 	served := s.served(victim)
@@ -207,8 +207,8 @@ func (s *show) killLeader(ctx context.Context) (failover time.Duration, err erro
 	s.mu.Lock()
 	longest := s.longest
 	s.mu.Unlock()
-	s.screen.say("   Sales of %s stopped for %.1f s: for the election, then until the dead", product, longest.Seconds())
-	s.screen.say("   shop's session ended (after %v, or at its restart) and left the queue.", sessionTTL)
+	s.screen.say("   Sales of %s stalled for %.1f s, waiting for the election and for the", product, longest.Seconds())
+	s.screen.say("   dead shop's session to leave the queue (within %v, or on restart).", sessionTTL)
 	return failover, nil
 }
 
@@ -222,7 +222,7 @@ func (s *show) pauseHolder(ctx context.Context) error {
 	s.mu.Lock()
 	victim := s.follower()
 	s.mu.Unlock()
-	s.heading(fmt.Sprintf("4. SIGSTOP to a holder, %s, between its check and its write", victim.name))
+	s.heading(fmt.Sprintf("4. SIGSTOP a lock holder, %s, between its check and its write", victim.name))
 	s.tell(victim, message{Verb: verbHesitate})
 	if err := s.until(ctx, grantTime, victim.name+" gets the lock", func() bool { return victim.hesitating != nil }); err != nil {
 		return err
@@ -236,7 +236,7 @@ func (s *show) pauseHolder(ctx context.Context) error {
 	if err := proc.Pause(); err != nil {
 		return fmt.Errorf("pause %s: %w", victim.name, err)
 	}
-	s.screen.say("   It holds fence %d and is about to write a stock of %d.", held.Fence, held.Units-1)
+	s.screen.say("   It holds token %d and is about to set the stock to %d.", held.Fence, held.Units-1)
 
 	var next writer
 	var fence uint64
@@ -247,7 +247,7 @@ func (s *show) pauseHolder(ctx context.Context) error {
 	}); err != nil {
 		return err
 	}
-	s.screen.say("   %.1f s later %s got the lock, and wrote with fence %d.", time.Since(paused).Seconds(), next.shop, fence)
+	s.screen.say("   %.1f s later %s acquired the lock and wrote with token %d.", time.Since(paused).Seconds(), next.shop, fence)
 
 	// Sending verbGoOn only now guarantees that the write is late.
 	s.tell(victim, message{Verb: verbGoOn})
@@ -258,7 +258,7 @@ func (s *show) pauseHolder(ctx context.Context) error {
 	victim.paused = false
 	s.mu.Unlock()
 	var late staleWrite
-	if err := s.until(ctx, grantTime, "the late write comes and is rejected", func() bool {
+	if err := s.until(ctx, grantTime, "the stale write is rejected", func() bool {
 		for _, late = range s.stale {
 			if late.fence == held.Fence {
 				return true
@@ -268,8 +268,8 @@ func (s *show) pauseHolder(ctx context.Context) error {
 	}); err != nil {
 		return err
 	}
-	s.screen.say("   SIGCONT: %s wakes and writes with its old fence %d.", victim.name, late.fence)
-	s.screen.say("   %s: the stock has seen fence %d.", s.screen.good("Rejected"), late.greatest)
+	s.screen.say("   SIGCONT: %s resumes and writes with stale token %d.", victim.name, late.fence)
+	s.screen.say("   %s: the database has already seen token %d.", s.screen.good("Rejected"), late.greatest)
 	served := s.served(victim)
 	return s.until(ctx, grantTime, victim.name+" sells again", func() bool { return victim.orders > served })
 }
@@ -277,8 +277,8 @@ func (s *show) pauseHolder(ctx context.Context) error {
 // deploy replaces all shops with ones that run as in a Kubernetes Deployment. A witness never takes
 // over a cluster with disks, so the shops of the earlier steps cannot show the next step.
 func (s *show) deploy(ctx context.Context) error {
-	s.heading("5. New shops as in a Deployment: no disks, no list of peers, but a witness")
-	s.screen.say("   The witness is one small record beside the stock. Lock calls never use it.")
+	s.heading("5. Redeploy like a Kubernetes Deployment: no disks or peer list, just a witness")
+	s.screen.say("   The witness is one small record in the database. Lock calls never touch it.")
 	fresh, err := s.newMembers(s.opts.n, byWitness)
 	if err != nil {
 		return err
@@ -318,7 +318,7 @@ func (s *show) killMajority(ctx context.Context) error {
 	}
 	s.longest = 0
 	s.mu.Unlock()
-	s.heading(fmt.Sprintf("6. SIGKILL to %d of %d shops, all but %s. Others start under new names", len(victims), s.opts.n, survivor.name))
+	s.heading(fmt.Sprintf("6. SIGKILL %d of %d shops, leaving %s. Replacements start under new names", len(victims), s.opts.n, survivor.name))
 	for _, m := range victims {
 		if err := m.proc.Kill(); err != nil {
 			return fmt.Errorf("kill %s: %w", m.name, err)
@@ -341,10 +341,10 @@ func (s *show) killMajority(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.record.takeovers() <= takeovers {
-		return errors.New("the shops sell again, but the witness has recorded no takeover")
+		return errors.New("sales resumed, but the witness did not record a takeover")
 	}
-	s.screen.say("   The record stayed unchanged for %v, and a new cluster took it over.", witnessTimeout)
-	s.screen.say("   %s after %.1f s, with fence %d.", s.screen.good("Sales went on by themselves"), s.longest.Seconds(), s.stock.greatest)
+	s.screen.say("   The record was not updated for %v, so a new cluster took over.", witnessTimeout)
+	s.screen.say("   %s after %.1f s, with token %d.", s.screen.good("Sales resumed automatically"), s.longest.Seconds(), s.stock.greatest)
 	return nil
 }
 
@@ -376,12 +376,12 @@ func (s *show) closeShops(ctx context.Context, ticking func()) error {
 	defer s.mu.Unlock()
 	b := s.stock
 	s.heading("Totals")
-	s.screen.say("   %s delivered, %s sold, %s left: %d too many.", commas(b.delivered), commas(b.sold), commas(b.units), b.oversold())
+	s.screen.say("   %s delivered, %s sold, %s left: %d oversold.", commas(b.delivered), commas(b.sold), commas(b.units), b.oversold())
 	if b.oversold() != 0 {
 		return fmt.Errorf("the totals do not match: %d delivered, %d sold, %d left", b.delivered, b.sold, b.units)
 	}
 	if b.handoffs == 0 {
-		return fmt.Errorf("the lock never went from one process to another in %s", plural(b.sold, "order"))
+		return fmt.Errorf("the lock never changed hands in %s", plural(b.sold, "order"))
 	}
 	return nil
 }

@@ -36,7 +36,7 @@ func lastLine(output string) string {
 func TestShowSucceedsWithCorrectCluster(t *testing.T) {
 	c := newFakeCluster()
 	out, code, folder := play(t, c, c.launch)
-	rejected, pause := " rejected=1 ", []string{"SIGSTOP to a holder, shop-", "Rejected"}
+	rejected, pause := " rejected=1 ", []string{"SIGSTOP a lock holder, shop-", "Rejected"}
 	if !subprocess.CanPause {
 		rejected, pause = " rejected=0 ", []string{"skipped, this system can't pause a process"}
 	}
@@ -45,8 +45,8 @@ func TestShowSucceedsWithCorrectCluster(t *testing.T) {
 		!strings.Contains(last, rejected) || !strings.HasSuffix(last, " seed=7") {
 		t.Fatalf("code %d, output:\n%s", code, out)
 	}
-	for _, want := range append(pause, "OVERSOLD by", "leads", "SIGKILL to the leader, shop-1", "Next grant after",
-		"SIGKILL to 2 of 3 shops, all but shop-5", "shop-8 is process", "Sales went on by themselves", "0 too many") {
+	for _, want := range append(pause, "OVERSOLD by", "is the leader", "SIGKILL the leader, shop-1", "Next grant after",
+		"SIGKILL 2 of 3 shops, leaving shop-5", "shop-8 is process", "Sales resumed automatically", "0 oversold") {
 		if !strings.Contains(out, want) {
 			t.Errorf("no %q in the output:\n%s", want, out)
 		}
@@ -75,9 +75,9 @@ func TestShowDetectsFaultyCluster(t *testing.T) {
 	}{
 		{"a lock granted twice", func(c *fakeCluster) { c.twice = true }, "but it was"},
 		{"a fence given twice", func(c *fakeCluster) { c.sameFence = true }, "was given to"},
-		{"no grant after the leader's death", func(c *fakeCluster) { c.lostQuorum = true }, "a lock is granted after the leader's death: not observed"},
+		{"no grant after the leader's death", func(c *fakeCluster) { c.lostQuorum = true }, "a lock is granted after the leader is killed: not observed"},
 		{"a paused holder keeps its lock", func(c *fakeCluster) { c.neverExpire = true }, "another shop gets the paused shop's lock: not observed"},
-		{"grants without a takeover", func(c *fakeCluster) { c.noTakeover = true }, "the witness has recorded no takeover"},
+		{"grants without a takeover", func(c *fakeCluster) { c.noTakeover = true }, "the witness did not record a takeover"},
 		{"fences fall in a takeover", func(c *fakeCluster) { c.forgetFence = true }, "the new shops sell: not observed"},
 		{"nobody can join", func(c *fakeCluster) { c.mayNotJoin = true }, "join: no quorum: nobody was seen"},
 	} {

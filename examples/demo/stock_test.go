@@ -37,7 +37,7 @@ func TestStockRefusesStaleFence(t *testing.T) {
 		t.Error("a fence below the greatest was admitted")
 	}
 	if s.units != 8 || s.sold != 2 || s.rejected != 1 || s.handoffs != 1 || s.oversold() != 0 || len(s.faults) > 0 {
-		t.Errorf("%+v", s)
+		t.Errorf("got %+v, want 8 units, 2 sold, 1 rejected, 1 handoff, none oversold and no faults", s)
 	}
 	s.restart(50)
 	if s.write(two, 49, -1, 100) {
@@ -52,7 +52,7 @@ func TestStockOneGrantMayWriteTwice(t *testing.T) {
 		t.Fatal("refused")
 	}
 	if len(s.faults) > 0 || s.delivered != 100 || s.sold != 1 || s.units != 99 || s.oversold() != 0 {
-		t.Errorf("%+v", s)
+		t.Errorf("got %+v, want 100 delivered, 1 sold, 99 units, none oversold and no faults", s)
 	}
 }
 

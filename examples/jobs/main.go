@@ -1,10 +1,10 @@
-// Jobs starts three processes that share a singleton, a cron job and 12 shards. It kills one
-// process, updates all of them, and prints a row whenever the work moves:
+// Jobs runs three processes that share a singleton, a cron job and 12 shards. It kills one of them,
+// performs a rolling update, and prints a row whenever work moves:
 //
 //	go run ./examples/jobs
 //
-// The last line starts with OK or BROKEN. The flag -v adds the library's log. worker.go has the
-// code that a service needs; the other files start and check the processes.
+// The last line starts with OK or BROKEN. Pass -v to see the library's logs. The code your service
+// needs is in worker.go; the other files launch and check the processes.
 package main
 
 import (
@@ -28,7 +28,7 @@ func main() {
 	if args := os.Args[1:]; len(args) > 3 && args[0] == workerMode {
 		os.Exit(runWorker(args[1], args[2], args[3:]))
 	}
-	verbose := flag.Bool("v", false, "print the log of the processes")
+	verbose := flag.Bool("v", false, "print each process's logs")
 	flag.Parse()
 	os.Exit(runParent(*verbose))
 }

@@ -18,8 +18,8 @@ type script struct {
 }
 
 func (s *script) run(ctx context.Context) error {
-	fmt.Printf("The processes a, b and c share a singleton, %d shards and a cron job every %v.\n", shardCount, cronPeriod)
-	fmt.Println("A letter is the process that runs a job. A dot is a job that does not run.")
+	fmt.Printf("Processes a, b and c share a singleton, %d shards and a cron job every %v.\n", shardCount, cronPeriod)
+	fmt.Println("Letters show which process is running each job; a dot means it isn't running.")
 	for _, step := range []func(context.Context) error{s.startAll, s.killOne, s.restart, s.updateAll} {
 		if err := step(ctx); err != nil {
 			return err
@@ -57,14 +57,14 @@ func (s *script) killOne(ctx context.Context) error {
 }
 
 func (s *script) restart(ctx context.Context) error {
-	s.view.heading(fmt.Sprintf("3. Start %s again: only its share of the shards moves", s.victim))
+	s.view.heading(fmt.Sprintf("3. Restart %s: only its share of the shards moves", s.victim))
 	return s.change(ctx, s.victim, len(names), s.fleet.start)
 }
 
 func (s *script) updateAll(ctx context.Context) error {
-	s.view.heading("4. Rolling update: each process calls Leave, and its jobs move at once")
+	s.view.heading("4. Rolling update: each process calls Leave, and its jobs move immediately")
 	for _, name := range names {
-		fmt.Printf("          -- %s leaves and starts again\n", name)
+		fmt.Printf("          -- %s leaves and restarts\n", name)
 		if err := s.change(ctx, name, len(names)-1, s.fleet.leave); err != nil {
 			return err
 		}

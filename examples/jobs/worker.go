@@ -21,11 +21,11 @@ const (
 
 	shardCount = 12
 	cronPeriod = 2 * time.Second
-	sessionTTL = 4 * time.Second  // a killed process keeps its jobs for this long
+	sessionTTL = 4 * time.Second  // a killed process's jobs move within this time
 	leaveTime  = 10 * time.Second // for Leave
 
-	// stopTime is how long a job continues after it is cancelled. If the next process started the
-	// job during this time, the checker would see an overlap.
+	// stopTime is how long a job keeps running after it is cancelled. If another process started the
+	// job in that window, the checker would report an overlap.
 	stopTime = 100 * time.Millisecond
 )
 
@@ -37,7 +37,7 @@ type worker struct {
 	events io.Writer
 }
 
-// serve joins the cluster, and runs the jobs.
+// serve joins the cluster and runs the jobs.
 func (w worker) serve(stop context.Context, bind string, peers []string) error {
 	cluster, err := distlock.JoinContext(stop, distlock.Config{
 		Name: w.name, Bind: bind, Peers: peers, SessionTTL: sessionTTL, Logger: slog.Default(),
@@ -49,9 +49,9 @@ func (w worker) serve(stop context.Context, bind string, peers []string) error {
 	return w.runJobs(stop, cluster)
 }
 
-// runJobs runs the jobs until stop ends, and then leaves the cluster.
+// runJobs runs the jobs until stop is cancelled, then leaves the cluster.
 func (w worker) runJobs(stop context.Context, cluster *distlock.Cluster) error {
-	// Every process makes the same three calls. Leave ends them, and a call that fails ends stop.
+	// Every process makes the same three calls. Leave stops them, and any failure cancels stop.
 	stop, fail := context.WithCancel(stop)
 	defer fail()
 	ctx := context.Background()
@@ -70,13 +70,14 @@ func (w worker) sendMail(ctx context.Context) error { return w.work(ctx, singlet
 
 func (w worker) consume(ctx context.Context, shard int) error { return w.work(ctx, shardKey(shard)) }
 
-// writeReport returns at once. A plain lock would let every process run such a short job.
+// writeReport returns immediately, so with a plain lock every process would get to run it. A real
+// job should be idempotent, because an interrupted tick can rerun.
 func (w worker) writeReport(_ context.Context, tick time.Time) error {
 	w.report(event{Kind: ticked, Tick: tick})
 	return nil
 }
 
-// work stands for a job that runs until it is cancelled.
+// work simulates a job that runs until it is cancelled.
 func (w worker) work(ctx context.Context, key string) error {
 	fence, _ := distlock.FenceFrom(ctx)
 	w.report(event{Kind: started, Key: key, Fence: uint64(fence)})
@@ -86,8 +87,8 @@ func (w worker) work(ctx context.Context, key string) error {
 	return nil
 }
 
-// reportReady tells the parent when this process can take locks. A real update waits for /readyz,
-// which takes a few seconds longer.
+// reportReady tells the parent when this process can acquire locks. A real rollout waits for
+// /readyz, which takes a few seconds longer.
 func (w worker) reportReady(ctx context.Context, cluster *distlock.Cluster) {
 	for ctx.Err() == nil && cluster.Err() == nil {
 		if cluster.Status().Ready {
@@ -103,13 +104,13 @@ func (w worker) report(e event) {
 	e.send(w.events)
 }
 
-// runWorker is the main function of a child process. A line on standard input replaces SIGTERM,
-// which Windows cannot send. The input ends when the parent dies, and the child then exits at once.
+// runWorker is the entry point of a child process. A line on stdin stands in for SIGTERM, which
+// Windows cannot send. If the parent dies, stdin closes and the child exits immediately.
 func runWorker(name, bind string, peers []string) (exitCode int) {
 	signal.Ignore(os.Interrupt) // the parent handles Ctrl-C
 	stop, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	go func() { // ends with the process
+	go func() { // runs until the process exits
 		for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 			cancel()
 		}
