@@ -39,7 +39,7 @@ import (
 // No request blocks for more than a second. See the [HTTP reference] for details. The handler
 // exposes keys, addresses and source locations to any client, so protect it with middleware.
 //
-// [HTTP reference]: https://github.com/godistlock/distlock/blob/main/internal/dashboard/README.md
+// [HTTP reference]: https://github.com/godistlock/distlock/blob/main/docs/monitoring/http.md
 func (c *Cluster) Handler() http.Handler {
 	c.makeHandler.Do(func() { c.handler = c.newHandler() })
 	return c.handler

@@ -118,9 +118,10 @@ type Config struct {
 	// is a static list of n processes, use at least n - 1, or n if n is 2 or Voters is 1. Never set it
 	// higher than the number of processes you start.
 	Expect int
-	// Voters is the number of Raft voters: 1, 3, 5 or 7. The default is 3. It must be the same on all
-	// processes: the cluster keeps the value it was bootstrapped with, and mismatches are logged.
-	// Additional processes acquire locks without voting.
+	// Voters is the number of Raft voters: 1, 3, 5 or 7. The default is 3, and all processes must use
+	// the same value. Additional processes acquire locks without voting. A cluster keeps the value it
+	// was created with, and a voter or standby with a different one logs a warning. To change it, see
+	// https://github.com/godistlock/distlock/blob/main/docs/upgrading.md#changing-the-number-of-voters.
 	Voters int
 	// NoVote prevents this process from ever becoming a voter. It may differ between processes.
 	NoVote bool

@@ -16,14 +16,14 @@ import (
 
 func TestLateWriteIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ctx, stock := t.Context(), distlock.NewGuard() // the guard stands for your database
+		ctx, stock := t.Context(), distlock.NewGuard() // stands in for your database
 		c := distlocktest.New(t, 3)
 		first, _ := c.Member(0).Lock(ctx, "sku-42")
 		c.Pause(0)                                   // like a long GC pause
 		second, _ := c.Member(1).Lock(ctx, "sku-42") // waits seconds of virtual time
 		stock.Admit(ctx, "sku-42", second.Fence())   // the new holder writes
 		if err := stock.Admit(ctx, "sku-42", first.Fence()); !errors.Is(err, distlock.ErrStaleFence) {
-			t.Fatal("old fence accepted")
+			t.Fatal("stale token accepted")
 		}
 	})
 }
@@ -31,12 +31,12 @@ func TestLateWriteIsRejected(t *testing.T) {
 func TestWorkStopsWhenTheLockIsLost(t *testing.T) {
 	locker := distlocktest.NewLocker(t)
 	err := locker.Do(t.Context(), "report", func(ctx context.Context, _ distlock.Fence) error {
-		locker.Lose() // in your test, call this from a fake of the database
+		locker.Lose() // in your test, call this from a fake database
 		<-ctx.Done()
 		return ctx.Err()
 	})
 	if !errors.Is(err, distlock.ErrSessionLost) || len(locker.Held()) > 0 {
-		t.Fatalf("got %v, still holding %q", err, locker.Held())
+		t.Fatalf("got %v with %q held, want ErrSessionLost and no locks", err, locker.Held())
 	}
 }
 
@@ -49,7 +49,7 @@ func TestNoWorkIsSkippedInATakeover(t *testing.T) {
 		for began, done := time.Now(), false; !done; time.Sleep(time.Second) {
 			_, err := c.Member(2).TryLock(t.Context(), "import", distlock.Wait(time.Second)) // your code
 			if errors.Is(err, distlock.ErrBusy) || time.Since(began) > time.Minute {
-				t.Fatal("the import is skipped, or never runs:", err)
+				t.Fatal("the import was skipped or never ran:", err)
 			}
 			done = err == nil
 		}
@@ -63,7 +63,7 @@ func TestReportRunsEachNight(t *testing.T) {
 		go c.Member(0).RunCron(t.Context(), "report", distlock.Daily(3, 0, time.UTC), report)
 		c.Skip(24 * time.Hour)
 		if len(ticks) != 1 {
-			t.Fatalf("%d runs in a day", len(ticks))
+			t.Fatalf("got %d runs in a day, want 1", len(ticks))
 		}
 	})
 }

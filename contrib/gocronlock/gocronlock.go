@@ -36,6 +36,8 @@ const (
 // An Elector keeps no run history. A tick that falls between a leader crash and the next election
 // is missed, and a process that starts during a takeover may repeat its first tick. Use NewLocker
 // if that matters.
+//
+// A job that is running when its process loses leadership can overlap with the new leader's runs.
 type Elector struct {
 	cluster *distlock.Cluster
 	key     string

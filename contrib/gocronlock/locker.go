@@ -35,6 +35,10 @@ import (
 // listener. The error matches distlock.ErrHeld if the job was already started or is still running;
 // you should report any other error. An attempt rejected because the job is still running also
 // counts as a start.
+//
+// gocron doesn't cancel a job whose process loses its lock, for example in a partition. If that job
+// is still running at its next tick, the two runs can overlap. Use Cluster.RunCron for such a job,
+// or have it acquire a Detached lock of its own.
 func NewLocker(c *distlock.Cluster, minGap time.Duration) gocron.Locker {
 	return &locker{cluster: c, minGap: minGap, names: map[string]*name{}}
 }
