@@ -106,7 +106,7 @@ func (c *call) reform() error {
 		line("  " + strings.TrimSpace(f.Text+" "+f.Help))
 	}
 	if len(o.Gone) == 0 {
-		return fmt.Errorf("nothing to reform: %s reports no missing processes; it waits 30 seconds before reporting one", cell(o.From))
+		return fmt.Errorf("nothing to reform: %s reports no missing processes; follow the advice above, or retry after 30 seconds without a leader", cell(o.From))
 	}
 	line("Reform discards all held locks and starts a new cluster without:")
 	for _, name := range o.Gone {
