@@ -88,9 +88,9 @@ func (w Witness) call(ctx context.Context, db *sql.DB, group string, statement f
 	t := w.table
 	switch {
 	case db == nil:
-		return fmt.Errorf("%w SQLWitness.DB: the database is nil", base.ErrInvalid)
+		return fmt.Errorf("%w SQLWitness.DB: there is no database (nil)", base.ErrInvalid)
 	case len(group) > wire.MaxGroup: // MySQL could cut it off
-		return fmt.Errorf("%w group %.200q: it is %d bytes long, but the maximum is %d", base.ErrInvalid, group, len(group), wire.MaxGroup)
+		return fmt.Errorf("%w group %.200q: it has %d bytes; use at most %d", base.ErrInvalid, group, len(group), wire.MaxGroup)
 	}
 	if t.dialect != SQLite { // it has no connection that can hang
 		if err := awaitRoom(ctx, db); err != nil {
