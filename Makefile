@@ -10,7 +10,7 @@ help:
 	@awk -F : '/^## / { text[n++] = substr($$0, 4) } /^### / { print "\n" substr($$0, 5) } \
 		/^[a-z-]+:/ { for (i = 0; i < n; i++) printf "  %-14s %s\n", (i ? "" : $$1), text[i]; n = 0 }' $(MAKEFILE_LIST)
 
-### The tiers of CI (".ci/run --list all" names the single steps)
+### CI tiers (".ci/run --list all" lists the individual steps)
 
 ## Run the short tier: go test ./...
 test:
@@ -28,18 +28,18 @@ long:
 lint:
 	.ci/run format vet-all lint
 
-## Test the adapters, the alert rules, the manifests, and fences on real servers.
+## Test the adapters, alert rules, manifests and fencing guards on real servers.
 ## Then run what is too slow for CI: MySQL, S3, systemd (root), 386 and arm64.
 external:
 	.ci/run apiserver external
 	.ci/external mysql s3 systemd 386 arm64
 
-## Check that the programs and the data of each release work with this code.
-## The mixed clusters with v0.1.0 to v0.3.0 need ".ci/run compat-old".
+## Check that programs and data from every release work with this code.
+## For mixed clusters with v0.1.0 to v0.3.0, use ".ci/run compat-old".
 compat:
 	.ci/run api compat
 
-## Verify the rules that keep one cluster, with the model checker spin.
+## Verify the rules that prevent split brain with the Spin model checker.
 model:
 	.ci/run model
 
@@ -47,52 +47,52 @@ model:
 ci:
 	.ci/run
 
-### Larger runs than those of CI (minutes to hours)
+### Larger runs than CI's (minutes to hours)
 
 ## Run each fuzz target for FUZZTIME, a duration or a number of inputs (4000x).
 fuzz:
 	STEP_LIMIT=0 FUZZTIME=$${FUZZTIME:-10m} .ci/run fuzz
 
-## Run the simulations with one seed after the other, on all cores, for TIME (10m).
-## RUN selects them by an expression, SEED is the first seed, and SEEDS limits the
-## seeds of each. COVER names a file for the coverage, OVERLAY a file for go build.
+## Run the simulations with successive seeds on all cores for TIME (10m). RUN is a
+## regexp that selects them, SEED is the first seed, and SEEDS caps the seeds for each.
+## COVER names a coverage profile to write, and OVERLAY an overlay for go build.
 sweep:
 	go run ./tests/replay sweep -time $(or $(TIME),$(if $(SEEDS),0,10m)) -seed $(or $(SEED),1) -seeds $(or $(SEEDS),0) \
 		-run '$(value RUN)' $(if $(COVER),-cover '$(COVER)') $(if $(OVERLAY),-overlay '$(OVERLAY)')
 
-## Run the random tests of the other packages with DISTLOCK_SEEDS seeds each, from
-## DISTLOCK_SEED on.
+## Run the other packages' randomized tests with DISTLOCK_SEEDS seeds each, starting
+## at DISTLOCK_SEED.
 sweep-packages:
 	DISTLOCK_SEEDS=$${DISTLOCK_SEEDS:-100} $(LONG) -run '^TestLong' $$(go list -tags long ./... | grep -v /tests/simulation$$)
 
-## Plant faults in the library, and check that the swarm or the table of pairs finds each
-## within SEEDS seeds. FAULTS is a regular expression that chooses some by name.
+## Plant bugs in the library and check that the swarm or the pairs test catches each
+## within SEEDS seeds. FAULTS is a regexp that selects bugs by name.
 planted:
 	go run ./tests/replay planted -run '$(value FAULTS)' -seeds $(or $(SEEDS),2500)
 
-## Change each condition of bootstrap's deciding packages, and print the changes that
-## their tests miss.
+## Mutate each condition in bootstrap's decision packages and print the mutants that
+## survive their tests.
 mutants:
 	.ci/mutants
 
 ## Kill, pause, update and partition real processes for many rounds, and check the
-## times of failover and recovery. Needs an idle machine.
+## failover and recovery times. Needs an idle machine.
 chaos:
 	DISTLOCK_CHAOS=1 DISTLOCK_NO_ELECTIONS=$${DISTLOCK_NO_ELECTIONS:-10m} $(LONG) -v ./tests/process
 
-## Play rollouts and failures under real kubelets (Debian, root, cgroup v1). RUN
-## selects scenarios by an expression. LOGS names a directory that keeps the logs.
+## Test rollouts and failures under real kubelets (Debian, root, cgroup v1). RUN is a
+## regexp that selects scenarios. LOGS names a directory to save the logs in.
 kube:
 	DISTLOCK_KUBE_LOGS='$(LOGS)' tests/kube/run '$(value RUN)'
 
-## Send malformed payloads to a cluster under load. Then measure what floods of
-## connections cost three real members (Linux). Needs an idle machine.
+## Send malformed payloads to a cluster under load, then measure the impact of
+## connection floods on three real members (Linux). Needs an idle machine.
 flood:
 	DISTLOCK_HOSTILE_INPUT=$${DISTLOCK_HOSTILE_INPUT:-100000} $(LONG) -v -run '^TestLongHostileInput$$' ./tests/cluster
 	DISTLOCK_FLOOD=$${DISTLOCK_FLOOD:-10s} $(LONG) -v -run '^TestFlood$$' ./tests/process
 
 ## Inject failed writes, full disks, flipped bits and power losses into the store.
-## Then cut the power of a cluster's ext4 images under load (Linux, root).
+## Then cut power to a cluster's ext4 images under load (Linux, root).
 faults:
 	DISTLOCK_SEEDS=$${DISTLOCK_SEEDS:-10000} $(LONG) -run '^TestLong' ./internal/replica/store/...
 	DISTLOCK_POWER_LOSS=$${DISTLOCK_POWER_LOSS:-500} $(LONG) -v -run '^TestLongPowerLoss$$' ./tests/cluster
@@ -112,7 +112,7 @@ bench-fleet:
 	$(LONG) -run '^$$' -bench '^BenchmarkFleetFailover$$' -benchtime 1x ./tests/cluster
 
 ## Start, update and fail over fleets of SIZES members with a Secret in virtual time,
-## and print the leader's costs for each member. The profiles stay in bin/profiles.
+## and print the leader's cost per member. Profiles are saved in bin/profiles.
 ## 3,000 members need 12 GiB of memory.
 bench-scale:
 	mkdir -p bin/profiles
@@ -130,19 +130,19 @@ recipes:
 
 ### Measurements
 
-## Measure the failover and the memory of a held lock, then run the Go benchmarks.
+## Measure failover time and memory per held lock, then run the Go benchmarks.
 ## BENCH passes flags, for example BENCH='-parts failover'.
 bench:
 	go -C bench run . $(BENCH)
 	go test -run '^$$' -bench . -benchmem ./...
 
-## Measure what the library costs its host, at a usual size and at ten times that.
+## Measure the library's overhead at a typical size and at ten times that.
 bench-costs:
 	$(LONG) -p 1 -run '^$$' -bench '^BenchmarkCost' -benchtime 1x ./distlocktest ./tests/cluster
 	$(LONG) -p 1 -v -run '^TestVirtualCostOf|^TestLeaderWithoutDescriptors' ./distlocktest ./tests/simulation ./tests/process
 
 ## Compare this library with etcd, Redis and PostgreSQL (Linux; root for the delayed
-## links). REF adds the library of other commits. BENCH passes flags: see BENCH=-help.
+## links). REF adds other commits to compare. BENCH passes flags: see BENCH=-help.
 bench-peers:
 	bench/peers/run $(BENCH)
 
@@ -150,7 +150,7 @@ bench-peers:
 bench-overload:
 	go -C bench run . -parts overload $(BENCH)
 
-## Measure what the library and its setup for Kubernetes add to a binary.
+## Measure how much the library and its Kubernetes setup add to a binary.
 bench-size:
 	bench/size/run
 
@@ -163,18 +163,18 @@ fencing-cost:
 
 ### Releases (docs/contributing/releasing.md)
 
-## Renew the pictures of the dashboard in docs. Needs Node.js 20, and Debian's
+## Regenerate the dashboard screenshots in docs. Needs Node.js 20 and Debian's
 ## chromium, fonts-inter and pngquant.
 screenshots:
 	cd tests/browser && npm ci --ignore-scripts && node pictures.js
 	pngquant --force --strip --nofs --speed 1 --ext .png docs/dashboard-healthy.png docs/dashboard-stuck.png
 
-## Pin the published modules to the library of the last commit, and run go mod tidy
+## Pin the published modules to the library at the latest commit and run go mod tidy
 ## in them.
 tidy:
 	.ci/release tidy
 
-## Pin the modules to VERSION, run .ci/run all or only its STEPS, and tag the modules
+## Pin the modules to VERSION, run .ci/run all (or just STEPS), and tag the modules
 ## with that version. Never pushes.
 release:
 	@.ci/release tag "$(VERSION)" $(STEPS)
