@@ -19,7 +19,7 @@ import (
 	"github.com/godistlock/distlock/distlocktest"
 )
 
-// join starts a cluster of one process for the examples. A real cluster sets Peers.
+// join starts a single-process cluster for the examples. A real cluster sets Peers.
 func join() *distlock.Cluster {
 	cluster, err := distlock.Join(distlock.Config{Bind: "127.0.0.1:0"})
 	if err != nil {
@@ -42,7 +42,7 @@ func ExampleStart() {
 	}
 	defer cluster.Close()
 
-	// The dashboard and the probes work from now on, and say what the process waits for.
+	// The dashboard and probes work right away and report what the process is waiting for.
 	server := httptest.NewServer(cluster.Handler())
 	defer server.Close()
 
@@ -56,7 +56,7 @@ func ExampleStart() {
 }
 
 func ExampleConfigFromEnv() {
-	os.Setenv("DISTLOCK_PEERS", "shop-1:7950, shop-2:7950, shop-3:7950") // the deployment does this
+	os.Setenv("DISTLOCK_PEERS", "shop-1:7950, shop-2:7950, shop-3:7950") // set by your deployment
 	defer os.Unsetenv("DISTLOCK_PEERS")
 
 	cfg, err := distlock.ConfigFromEnv()
@@ -73,7 +73,7 @@ func ExampleCluster_Leave() {
 	go cluster.RunSingleton(ctx, "mailer", func(ctx context.Context) error {
 		close(running)
 		<-ctx.Done()
-		fmt.Println("the job stops:", errors.Is(context.Cause(ctx), distlock.ErrLeaving))
+		fmt.Println("job stopped:", errors.Is(context.Cause(ctx), distlock.ErrLeaving))
 		return nil
 	})
 	<-running
@@ -82,7 +82,7 @@ func ExampleCluster_Leave() {
 	defer cancel()
 	fmt.Println(cluster.Leave(ctx))
 	// Output:
-	// the job stops: true
+	// job stopped: true
 	// <nil>
 }
 
@@ -92,7 +92,7 @@ func ExampleCluster_LeaveWhenDone() {
 	server := &http.Server{Addr: "127.0.0.1:0"}
 	go server.ListenAndServe()
 
-	stop() // stands for the signal
+	stop() // simulates the signal
 	fmt.Println(cluster.LeaveWhenDone(ctx, 25*time.Second, server.Shutdown))
 	// Output: <nil>
 }
@@ -102,7 +102,7 @@ func ExampleCluster_Handler() {
 	defer cluster.Close()
 	mux := http.NewServeMux()
 	mux.Handle("/debug/locks/", cluster.Handler())
-	server := httptest.NewServer(mux) // only operators and probes may reach this server
+	server := httptest.NewServer(mux) // expose this only to operators and probes
 	defer server.Close()
 
 	for _, path := range []string{"/debug/locks/", "/debug/locks/livez", "/debug/locks/metrics"} {
@@ -119,7 +119,7 @@ func ExampleCluster_Handler() {
 	// /debug/locks/metrics 200 OK
 }
 
-// Wait limits the wait for the key, but not the work under the lock.
+// Wait bounds the time to acquire the lock, not the time it is held.
 func ExampleWait() {
 	ctx, cluster := context.Background(), join()
 	defer cluster.Close()
@@ -132,8 +132,8 @@ func ExampleWait() {
 	// Output: true
 }
 
-// A service that receives a fence asks the cluster whether its sender still holds the key. The lock
-// can end just after the answer, so prefer a guard that checks and writes in one step.
+// A service that receives a fencing token can ask whether the sender still holds the key. The lock
+// may be lost right after the check, so prefer a guard that checks and writes atomically.
 func ExampleCluster_CheckFence() {
 	ctx, cluster := context.Background(), join()
 	defer cluster.Close()
@@ -190,7 +190,7 @@ func ExampleCluster_Do() {
 	ctx, cluster := context.Background(), join()
 	defer cluster.Close()
 	err := cluster.Do(ctx, "sku-42", func(ctx context.Context, fence distlock.Fence) error {
-		carried, _ := distlock.FenceFrom(ctx) // ctx ends when the lock is lost, and carries the fence
+		carried, _ := distlock.FenceFrom(ctx) // ctx has the token and is cancelled if the lock is lost
 		fmt.Println(carried == fence)
 		return nil
 	})
@@ -203,7 +203,7 @@ func ExampleCluster_Do() {
 func ExampleCluster_LockAll() {
 	ctx, cluster := context.Background(), join()
 	defer cluster.Close()
-	// The order of the keys does not matter: two LockAll calls never deadlock.
+	// Key order doesn't matter: two LockAll calls never deadlock.
 	transfer := must(cluster.LockAll(ctx, []string{"account-2", "account-1"}))
 	defer transfer.Unlock(ctx)
 	fmt.Println(transfer.Keys())
@@ -215,7 +215,7 @@ func ExampleShared() {
 	defer cluster.Close()
 	defer must(cluster.Lock(ctx, "catalogue", distlock.Shared())).Unlock(ctx)
 	defer must(cluster.Lock(ctx, "catalogue", distlock.Shared())).Unlock(ctx) // readers share the key
-	// A writer needs it alone.
+	// A writer needs exclusive access.
 	_, err := cluster.TryLock(ctx, "catalogue")
 	fmt.Println(errors.Is(err, distlock.ErrBusy))
 	// Output: true
@@ -251,8 +251,8 @@ func ExampleLock_Extend() {
 	// <nil>
 }
 
-// A detached lock outlives its process. One process takes it when a payment starts, and any process
-// releases it when the payment ends.
+// A detached lock outlives its process. One process acquires it when a payment starts, and any
+// process can release it when the payment completes.
 func ExampleDetached() {
 	ctx, cluster := context.Background(), join()
 	defer cluster.Close()
@@ -277,7 +277,7 @@ func ExampleCluster_Adopt() {
 func ExampleCooldown() {
 	ctx, cluster := context.Background(), join()
 	defer cluster.Close()
-	must(cluster.Lock(ctx, "printer", distlock.Cooldown(time.Minute))) // printers check no fences
+	must(cluster.Lock(ctx, "printer", distlock.Cooldown(time.Minute))) // printers can't be fenced
 	fmt.Println(cluster.ForceUnlock(ctx, "printer"))
 	_, err := cluster.TryLock(ctx, "printer") // the old holder may still be printing
 	fmt.Println(errors.Is(err, distlock.ErrBusy))
@@ -308,7 +308,7 @@ func ExampleLock_Downgrade() {
 	ctx, cluster := context.Background(), join()
 	defer cluster.Close()
 	lock := must(cluster.Lock(ctx, "config")) // to write
-	fmt.Println(lock.Downgrade(ctx))          // readers may enter; no writer came in between
+	fmt.Println(lock.Downgrade(ctx))          // admits readers, with no writer in between
 	defer must(cluster.Lock(ctx, "config", distlock.Shared())).Unlock(ctx)
 	fmt.Println(lock.Unlock(ctx))
 	// Output:
@@ -355,14 +355,14 @@ func ExampleCluster_RunSingleton() {
 	cluster := join()
 	defer cluster.Close()
 	err := cluster.RunSingleton(ctx, "mailer", func(ctx context.Context) error {
-		fmt.Println("this process sends the mail")
+		fmt.Println("sending mail")
 		stop()       // ends the example; a service calls Leave on SIGTERM
-		<-ctx.Done() // a job works until its context ends
+		<-ctx.Done() // a job runs until its context is cancelled
 		return ctx.Err()
 	})
 	fmt.Println(err)
 	// Output:
-	// this process sends the mail
+	// sending mail
 	// <nil>
 }
 
@@ -373,7 +373,7 @@ func ExampleCluster_RunCron() {
 	cluster := join()
 	defer cluster.Close()
 	err := cluster.RunCron(ctx, "report", distlock.Every(time.Second), func(ctx context.Context, tick time.Time) error {
-		fmt.Println(tick.Location(), tick.Nanosecond()) // the time at which the run was due
+		fmt.Println(tick.Location(), tick.Nanosecond()) // the run's scheduled time
 		stop()                                          // ends the example
 		return nil
 	})
@@ -404,7 +404,7 @@ func ExampleCluster_RunShards() {
 		if running.Add(1) == 3 {
 			stop() // ends the example
 		}
-		<-ctx.Done() // also ends when the shard moves to another process
+		<-ctx.Done() // also cancelled if the shard moves to another process
 		return nil
 	})
 	if err != nil {
@@ -446,7 +446,7 @@ func ExampleCluster_WatchHolders() {
 	// 0 holders
 }
 
-// A deployment tool keeps the file up to date. Each search for peers reads it again.
+// A deployment tool keeps the file up to date, and every peer lookup rereads it.
 func ExamplePeersFile() {
 	dir, err := os.MkdirTemp("", "peers")
 	if err != nil {
@@ -472,8 +472,8 @@ func ExampleCluster_Stats() {
 	// Output: 1 1 1 <nil>
 }
 
-// The order is written only if the guard has seen no newer fence. The check and the write are one
-// transaction.
+// The order is written only if the guard hasn't seen a newer fencing token. The check and the write
+// share a transaction.
 func ExampleSQLGuard() {
 	// Create the guard's table with guard.CreateTable, or with guard.TableSQL in a migration.
 	guard := distlock.SQLGuard{Dialect: distlock.Postgres}

@@ -10,8 +10,8 @@
 // Then order from any process: curl -X POST 127.0.0.1:8081/order. You can stop any one process with
 // Ctrl-C.
 //
-// The variables of distlock.ConfigFromEnv give the defaults of the flags. examples/service is a
-// shorter program without flags.
+// Flag defaults come from distlock.ConfigFromEnv. See examples/service for a shorter program
+// without flags.
 //
 // To run the shop in containers, see examples/kubernetes and examples/compose.
 package main
@@ -43,21 +43,21 @@ func run(order func(distlock.Locker) http.Handler) {
 	if err != nil {
 		log.Fatal(err)
 	}
-	// The secret is not a flag, because the process list shows flags to every user. It keeps a final
-	// line end, because shops of an earlier release do that.
+	// The secret isn't a flag because any user can see flags in the process list. A trailing newline
+	// is preserved for compatibility with shops running an earlier release.
 	cfg.Secret = cmp.Or(os.Getenv("DISTLOCK_SECRET"), cfg.Secret)
-	flag.StringVar(&cfg.Name, "name", cfg.Name, "this shop's name in the cluster (default: host name and port)")
-	flag.StringVar(&cfg.Zone, "zone", cfg.Zone, "this shop's zone; the voters spread over the zones")
-	flag.StringVar(&cfg.Bind, "bind", cmp.Or(cfg.Bind, "127.0.0.1:7951"), "the locks' address, TCP and UDP")
+	flag.StringVar(&cfg.Name, "name", cfg.Name, "this shop's name in the cluster (default: hostname and port)")
+	flag.StringVar(&cfg.Zone, "zone", cfg.Zone, "this shop's zone; voters are spread across zones")
+	flag.StringVar(&cfg.Bind, "bind", cmp.Or(cfg.Bind, "127.0.0.1:7951"), "TCP and UDP listen address for cluster traffic")
 	flag.StringVar(&cfg.DataDir, "data", cfg.DataDir, "directory for the lock log (default: in memory)")
-	flag.IntVar(&cfg.Expect, "expect", cfg.Expect, "shops that must find each other before the first cluster forms; 0: 3, or 1 without peers")
-	flag.BoolVar(&cfg.Insecure, "insecure", cfg.Insecure, "allow a -bind that other machines can reach without DISTLOCK_SECRET, so without authentication")
+	flag.IntVar(&cfg.Expect, "expect", cfg.Expect, "number of shops required to bootstrap the cluster; 0 means 3, or 1 without peers")
+	flag.BoolVar(&cfg.Insecure, "insecure", cfg.Insecure, "allow an externally reachable -bind without DISTLOCK_SECRET (no authentication)")
 	flag.DurationVar(&cfg.JoinTimeout, "join", cmp.Or(cfg.JoinTimeout, defaultJoin), "how long to wait for the other shops")
-	peers := flag.String("peers", "", "comma-separated -bind addresses of the other shops, or DNS names for them (default: run alone)")
-	web := flag.String("http", "127.0.0.1:8081", "the shop's address, which also answers /startupz, /livez and /readyz")
-	status := flag.String("status", "127.0.0.1:0", "the address of /startupz, /livez, /readyz and /status, which customers must not reach; port 0: a free one")
-	grace := flag.Duration("grace", 20*time.Second, "how long requests may run after SIGTERM; leaving takes up to 15s more")
-	check := flag.String("check", "", "only get this URL, and fail unless the answer is 200: a health check where there is no curl")
+	peers := flag.String("peers", "", "comma-separated -bind addresses or DNS names of the other shops (default: standalone)")
+	web := flag.String("http", "127.0.0.1:8081", "listen address for the shop; also serves /startupz, /livez and /readyz")
+	status := flag.String("status", "127.0.0.1:0", "private listen address for /startupz, /livez, /readyz and /status; port 0 picks a free port")
+	grace := flag.Duration("grace", 20*time.Second, "time to drain in-flight requests on SIGTERM; shutdown takes up to 15s longer")
+	check := flag.String("check", "", "fetch this URL and exit, failing unless it returns 200 (a health check for images without curl)")
 	flag.Parse()
 	if flag.NArg() > 0 {
 		// Parsing stopped at this argument. A shop that missed -peers would form a separate cluster.
@@ -74,12 +74,12 @@ func run(order func(distlock.Locker) http.Handler) {
 	}
 
 	signalled, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	context.AfterFunc(signalled, stop) // a second signal ends the process at once
+	context.AfterFunc(signalled, stop) // a second signal exits immediately
 	listener, err := net.Listen("tcp", *status)
 	if err != nil {
 		log.Fatal(err)
 	}
-	locker, err := distlock.Start(cfg) // the shop serves while it joins
+	locker, err := distlock.Start(cfg) // joins in the background
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -90,7 +90,7 @@ func run(order func(distlock.Locker) http.Handler) {
 	}
 	health := &http.Server{Handler: locker.Handler()}
 	shop := &http.Server{Addr: *web, Handler: mux}
-	ctx, fail := context.WithCancelCause(signalled) // a part that ends stops the shop
+	ctx, fail := context.WithCancelCause(signalled) // shut down if either server exits
 	go func() { fail(health.Serve(listener)) }()
 	go func() { fail(shop.ListenAndServe()) }()
 	joinErr := awaitCluster(ctx, locker, cmp.Or(cfg.JoinTimeout, defaultJoin))
@@ -99,9 +99,9 @@ func run(order func(distlock.Locker) http.Handler) {
 	} else {
 		log.Printf("shop %s on http://%s, locks on %s, status on http://%s/status", locker.Status().Name, *web, locker.Status().Addr, listener.Addr())
 	}
-	// The order matters. First /readyz stops answering, so load balancers avoid this process. Then the
-	// shop stops accepting requests; running requests finish and can still use locks. Finally the
-	// process leaves the cluster.
+	// Order matters here. First close /readyz so that load balancers stop sending traffic. Then stop
+	// accepting requests and drain those in flight, which can still use locks. Finally, leave the
+	// cluster.
 	err = locker.LeaveWhenDone(ctx, *grace+15*time.Second, func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, *grace)
 		defer cancel()
@@ -118,8 +118,8 @@ func run(order func(distlock.Locker) http.Handler) {
 	}
 }
 
-// awaitCluster waits for the other shops. Like Join, it accepts a new cluster whose grace period
-// outlasts limit.
+// awaitCluster waits for the other shops. Like Join, it succeeds even if a new cluster is still in
+// its grace period after limit.
 func awaitCluster(ctx context.Context, locker *distlock.Cluster, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -155,7 +155,7 @@ func (w *silentFailure) Write(p []byte) (int, error) {
 	return w.ResponseWriter.Write(p)
 }
 
-// order sells one item. The lock keeps all other processes from selling at the same time.
+// order sells one item. The lock ensures that only one process sells at a time.
 func order(locker distlock.Locker) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ctx := r.Context()

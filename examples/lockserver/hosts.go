@@ -10,9 +10,9 @@ import (
 	"strings"
 )
 
-// checkHost guards next against DNS rebinding: a web page lets its own name resolve to this server,
-// and then counts as the same origin. Only the header Host shows that. Programs on other machines,
-// such as Prometheus, may use any name. They send no Origin, which a browser adds to each action.
+// checkHost protects next from DNS rebinding, where a web page points its own domain at this server
+// to pass the same-origin check. Only the Host header reveals this. Remote programs such as
+// Prometheus may use any name: unlike a browser performing an action, they send no Origin.
 func checkHost(names []string, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		local, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
@@ -36,7 +36,7 @@ func isOwnHost(host string, names []string) bool {
 	return slices.ContainsFunc(names, func(name string) bool { return hostOf(name) == host })
 }
 
-// hostOf returns addr in lower case, without a port or a final dot.
+// hostOf returns addr in lowercase, without a port or trailing dot.
 func hostOf(addr string) string {
 	host := (&url.URL{Host: strings.TrimSpace(addr)}).Hostname()
 	return strings.ToLower(strings.TrimSuffix(host, "."))

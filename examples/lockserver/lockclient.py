@@ -5,7 +5,7 @@ import threading
 import time
 import urllib.parse
 
-TIMEOUT = 2  # seconds without a heartbeat after which the lock counts as lost
+TIMEOUT = 2  # seconds without a heartbeat before the lock is considered lost
 
 
 class LockError(Exception):
@@ -14,7 +14,7 @@ class LockError(Exception):
 
 @contextlib.contextmanager
 def lock(key, server="127.0.0.1:7960", wait=math.inf):
-    """Hold key during the block. Yield the fence, and an Event that is set when the lock ends."""
+    """Hold key for the block. Yield the fencing token and an Event set on loss or release."""
     deadline, lost = time.monotonic() + wait, threading.Event()
     with contextlib.ExitStack() as stack:
         with _as_lock_error():
@@ -40,7 +40,7 @@ def lock(key, server="127.0.0.1:7960", wait=math.inf):
         lost.set()
         with _as_lock_error(), _request(server, "DELETE", key=key, fence=fence) as answer:
             if was_lost or answer.status != 204:
-                raise LockError(f"the lock of {key!r} was lost")
+                raise LockError(f"the lock on {key!r} was lost")
 
     threading.Thread(target=watch, daemon=True).start()
     try:
@@ -64,4 +64,4 @@ def _as_lock_error():
     try:
         yield
     except (OSError, http.client.HTTPException) as error:
-        raise LockError(f"the lock server does not answer: {error}") from error
+        raise LockError(f"the lock server is not responding: {error}") from error

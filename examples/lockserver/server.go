@@ -14,36 +14,36 @@ import (
 )
 
 const (
-	heartbeat     = 500 * time.Millisecond // between two lines of a response
-	clientTimeout = 4 * heartbeat          // a client gives its lock up after this time without a line
+	heartbeat     = 500 * time.Millisecond // interval between response lines
+	clientTimeout = 4 * heartbeat          // a client gives up its lock after this long without one
 )
 
 // server holds locks for its clients.
 //
-// A client learns only after clientTimeout that its server is silent, and then needs time to stop
-// its work. So a key stays locked for delay unless the client itself says that it is done. The
-// server waits that long after a broken request, and Cooldown does so if the server loses the lock.
+// A client needs clientTimeout to detect an unresponsive server, plus time to stop its work, so a
+// key stays locked for delay unless the client releases it explicitly. The server enforces the
+// delay if the connection drops, and Cooldown enforces it if the server loses the lock.
 type server struct {
 	locks distlock.Locker
 	delay time.Duration
-	hosts []string // the names by which clients may call this server
+	hosts []string // hostnames that clients may use for this server
 	held  sync.Map // *distlock.Lock by grant
 }
 
-// grant names a lock as the client does.
+// grant is how a client identifies a lock.
 type grant struct{ key, fence string }
 
-// routes returns the routes of the protocol. dashboard serves all other paths.
+// routes returns the protocol's handler. All other paths go to dashboard.
 func (s *server) routes(dashboard http.Handler) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /lock", s.lock)
 	mux.HandleFunc("DELETE /lock", s.unlock)
 	mux.Handle("/", dashboard)
-	// A web page can also reach loopback.
+	// Even on loopback, web pages can reach us.
 	return checkHost(s.hosts, http.NewCrossOriginProtection().Handler(mux))
 }
 
-// lock waits for a key, and holds it until the request or the lock ends.
+// lock acquires a key and holds it until the request is cancelled or the lock is released or lost.
 func (s *server) lock(w http.ResponseWriter, r *http.Request) {
 	key := r.URL.Query().Get("key")
 	if key == "" {
@@ -58,7 +58,7 @@ func (s *server) lock(w http.ResponseWriter, r *http.Request) {
 	_ = send(w, "ended "+strconv.Quote(err.Error())) // the client may be gone
 }
 
-// await takes key, and sends heartbeats meanwhile.
+// await acquires key, sending heartbeats while it waits.
 func (s *server) await(ctx context.Context, w http.ResponseWriter, key string) (*distlock.Lock, error) {
 	ctx, stop := context.WithCancel(ctx)
 	var beating sync.WaitGroup
@@ -72,7 +72,7 @@ func (s *server) await(ctx context.Context, w http.ResponseWriter, key string) (
 	return s.locks.Lock(ctx, key, distlock.Cooldown(s.delay))
 }
 
-// hold sends heartbeats while lock is held and the request is open. It returns why lock has ended.
+// hold sends heartbeats while lock is held and the request is open. It returns why the lock ended.
 func (s *server) hold(request context.Context, w http.ResponseWriter, lock *distlock.Lock) error {
 	name := grant{lock.Key(), strconv.FormatUint(uint64(lock.Fence()), 10)}
 	s.held.Store(name, lock)
@@ -82,7 +82,7 @@ func (s *server) hold(request context.Context, w http.ResponseWriter, lock *dist
 	}()
 
 	open := lock.Context(request)
-	// Err reads the clock, so the server sends no heartbeat for a lock that it lost in a pause.
+	// Err checks the clock, so we never send a heartbeat for a lock that expired during a pause.
 	for lock.Err() == nil && send(w, "held "+name.fence) == nil && sleep(open, heartbeat) == nil {
 	}
 
@@ -90,11 +90,11 @@ func (s *server) hold(request context.Context, w http.ResponseWriter, lock *dist
 	if sleep(held, s.delay) != nil {
 		return context.Cause(held) // an Unlock would skip the Cooldown
 	}
-	log.Printf("releasing %q, because its client has gone", name.key)
+	log.Printf("releasing %q because its client disconnected", name.key)
 	return errors.Join(distlock.ErrUnlocked, lock.Unlock(context.WithoutCancel(request)))
 }
 
-// unlock releases a lock without the delay. The fence makes a repeated request harmless.
+// unlock releases a lock without the delay. The fencing token makes retries safe.
 func (s *server) unlock(w http.ResponseWriter, r *http.Request) {
 	lock, ok := s.held.LoadAndDelete(grant{r.URL.Query().Get("key"), r.URL.Query().Get("fence")})
 	if !ok {
@@ -108,7 +108,7 @@ func (s *server) unlock(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(http.StatusNoContent)
 }
 
-// send writes one line to the client at once.
+// send writes one line to the client and flushes it.
 func send(w http.ResponseWriter, line string) error {
 	response := http.NewResponseController(w)
 	if err := response.SetWriteDeadline(time.Now().Add(clientTimeout)); err != nil {
@@ -120,7 +120,7 @@ func send(w http.ResponseWriter, line string) error {
 	return response.Flush()
 }
 
-// sleep waits for d. It fails if ctx has ended.
+// sleep waits for d, or returns an error if ctx is done.
 func sleep(ctx context.Context, d time.Duration) error {
 	select {
 	case <-time.After(d):

@@ -1,11 +1,11 @@
-// This example is the whole main function of a service in production: an HTTP server, probes, the
-// dashboard, two jobs and a graceful stop. Copy it, and replace the functions below main.
+// This example is a complete production main, with an HTTP server, probes, the dashboard, two jobs
+// and graceful shutdown. Copy it and replace the functions below main.
 //
 //	go run ./examples/service
 //	curl -X POST 127.0.0.1:8080/order
 //	curl 127.0.0.1:8090/
 //
-// Without settings it runs alone. On each of three machines, set:
+// By default it runs standalone. For a cluster, set these on each of three machines:
 //
 //	DISTLOCK_BIND=:7950
 //	DISTLOCK_PEERS=shop-1:7950,shop-2:7950,shop-3:7950
@@ -14,8 +14,8 @@
 //	SHOP_ADMIN=:8090
 //	SHOP_ADMIN_PASSWORD=…
 //
-// SHOP_ADMIN serves /startupz, /livez, /readyz, /metrics and the dashboard. Customers must not
-// reach it. [distlock.ConfigFromEnv] lists the other variables. [On Kubernetes], add one call.
+// SHOP_ADMIN serves /startupz, /livez, /readyz, /metrics and the dashboard, so keep it private. See
+// [distlock.ConfigFromEnv] for the other variables. [On Kubernetes], you need one more call.
 //
 // [On Kubernetes]: https://github.com/godistlock/distlock/blob/main/docs/kubernetes.md
 package main
@@ -41,68 +41,68 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	cfg.Operator = operator // decides who may act on the dashboard
+	cfg.Operator = operator // authorizes dashboard actions
 	signalled, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	context.AfterFunc(signalled, stop)  // a second signal ends the process at once
-	cluster, err := distlock.Start(cfg) // joins in the background; /readyz says when it is done
+	context.AfterFunc(signalled, stop)  // a second signal exits immediately
+	cluster, err := distlock.Start(cfg) // joins in the background; /readyz reports when done
 	if err != nil {
 		log.Fatal(err)
 	}
 	shop := &http.Server{Addr: cmp.Or(os.Getenv("SHOP_HTTP"), "127.0.0.1:8080"), Handler: routes(cluster)}
 	admin := &http.Server{Addr: cmp.Or(os.Getenv("SHOP_ADMIN"), "127.0.0.1:8090"), Handler: cluster.Handler()}
-	ctx, fail := context.WithCancelCause(signalled) // a part that ends stops the service
+	ctx, fail := context.WithCancelCause(signalled) // shut down if any component exits
 	go func() { fail(shop.ListenAndServe()) }()
 	go func() { fail(admin.ListenAndServe()) }()
 	go func() { fail(cluster.RunSingleton(ctx, "mailer", sendMail)) }()
 	go func() { fail(cluster.RunCron(ctx, "report", distlock.Daily(3, 0, time.UTC), writeReport)) }()
-	// Running orders finish first. Then the process waits for its jobs, and leaves.
+	// Drain in-flight orders, wait for the jobs, then leave the cluster.
 	if err := cluster.LeaveWhenDone(ctx, 25*time.Second, shop.Shutdown); err != nil || signalled.Err() == nil {
 		log.Fatal(errors.Join(context.Cause(ctx), err))
 	}
 }
 
-// operator accepts any name with the password in SHOP_ADMIN_PASSWORD, and nobody if that is empty.
+// operator accepts any username with SHOP_ADMIN_PASSWORD. If that is empty, it rejects everyone.
 func operator(r *http.Request) (string, error) {
 	name, password, _ := r.BasicAuth()
 	want := os.Getenv("SHOP_ADMIN_PASSWORD")
 	matches := subtle.ConstantTimeCompare([]byte(password), []byte(want)) == 1
 	if want == "" || !matches {
-		return "", errors.New("give your name, and the password in SHOP_ADMIN_PASSWORD of the service")
+		return "", errors.New("enter your name and the service's SHOP_ADMIN_PASSWORD")
 	}
 	return name, nil
 }
 
-// routes returns what customers reach. The lock keeps all other orders from selling at that time.
-// Wait limits only the wait for the key. A deadline in its place would interrupt the sales of a hot
-// key, because each would get the lock when its time is almost up.
+// routes returns the public handler, which sells to one customer at a time. Wait bounds only the
+// time to acquire the lock. With a deadline instead, orders for a contended key would acquire it
+// just before timing out and be interrupted.
 func routes(locks distlock.Locker) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /order", func(w http.ResponseWriter, r *http.Request) {
 		var sold distlock.Fence
-		err := locks.Do(r.Context(), "sku-42", func(_ context.Context, fence distlock.Fence) error {
-			sold = fence // check the stock and deduct here, in distlock.SQLGuard.Tx
+		err := locks.Do(r.Context(), "sku-42", func(ctx context.Context, fence distlock.Fence) error {
+			sold = fence // Sell here in SQLGuard.Tx, using ctx: it is cancelled if the lock is lost.
 			return nil
 		}, distlock.Wait(5*time.Second))
 		if err != nil {
-			log.Print(err) // The error has host names, so do not send it to the client.
+			log.Print(err) // The error contains host names, so don't send it to the client.
 			http.Error(w, "try again later", http.StatusServiceUnavailable)
 			return
 		}
-		fmt.Fprintf(w, "sold under fence %d\n", sold) // only now: Do also fails if the lock was lost
+		fmt.Fprintf(w, "sold under fence %d\n", sold) // not earlier: Do fails if the lock was lost
 	})
 	return mux
 }
 
-// sendMail runs in one process at a time, until its context ends.
+// sendMail runs in one process at a time, until its context is cancelled.
 func sendMail(ctx context.Context) error {
-	log.Print("this process sends the mail")
+	log.Print("mailer started")
 	<-ctx.Done()
-	log.Print("this process stops sending mail: ", context.Cause(ctx))
+	log.Print("mailer stopped: ", context.Cause(ctx))
 	return nil
 }
 
-// writeReport runs once each night, in one process. The tick of a triggered run is its start.
+// writeReport runs nightly in one process. For a manually triggered run, tick is the start time.
 func writeReport(_ context.Context, tick time.Time) error {
-	log.Print("this process writes the report of ", tick.Format(time.DateOnly))
+	log.Print("writing the report for ", tick.Format(time.DateOnly))
 	return nil
 }

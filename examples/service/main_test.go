@@ -79,7 +79,7 @@ func (s *service) await(t *testing.T, what string, done func() bool) {
 	}
 }
 
-// awaitAnswer repeats a request until the answer has the status code, and contains text.
+// awaitAnswer retries a request until the response has the given status code and contains text.
 func (s *service) awaitAnswer(t *testing.T, method, url string, code int, text string) {
 	t.Helper()
 	s.await(t, method+" "+url+": "+text, func() bool {
@@ -94,7 +94,7 @@ func (s *service) awaitAnswer(t *testing.T, method, url string, code int, text s
 	})
 }
 
-func (s *service) sendsMail() bool { return strings.Contains(s.log.String(), "sends the mail") }
+func (s *service) sendsMail() bool { return strings.Contains(s.log.String(), "mailer started") }
 
 func (s *service) terminate(t *testing.T) {
 	t.Helper()
@@ -117,7 +117,7 @@ func TestServesAndStops(t *testing.T) {
 	s.awaitAnswer(t, "POST", "anna:wrong@"+s.admin+"/login", 401, "")
 	s.awaitAnswer(t, "GET", "anna:pw@"+s.admin+"/keys", 200, `"can_force":true`)
 	s.terminate(t)
-	if log := s.log.String(); !strings.Contains(log, "stops sending mail") || !strings.Contains(log, "INFO left") {
+	if log := s.log.String(); !strings.Contains(log, "mailer stopped") || !strings.Contains(log, "INFO left") {
 		t.Errorf("the job has not returned, or the process has not left:\n%s", log)
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/godistlock/distlock/internal/harness/scenario"
 )
 
-// These tests also stand for contrib/kubewitness/example. tests/manual checks that its handler
+// These tests also cover contrib/kubewitness/example. tests/manual checks that its handler
 // equals this one, and that the two go statements below equal those of both programs.
 
 func TestLongScenariosOfRoutes(t *testing.T) {

@@ -23,7 +23,7 @@ import (
 // long.
 const sessionTTL = 2 * time.Second
 
-// A shop prints the say lines on standard output and reads the tell lines from standard input.
+// A shop prints the say* lines to standard output and reads the tell* lines from standard input.
 const (
 	sayServing      = "serving on "                 // followed by the address
 	sayPaused       = "paused here, holding fence " // followed by the fence
@@ -31,7 +31,7 @@ const (
 	tellPause       = "pause"                       // pause the next order between read and write
 	tellGoOn        = "go on"                       // resume the paused order
 	childMode       = "shop"                        // the first argument of a shop process
-	shutdownTimeout = 20 * time.Second              // for running orders and Leave
+	shutdownTimeout = 20 * time.Second              // for in-flight orders and Leave
 )
 
 // start is a shop's configuration, sent as JSON in the first input line. Flags would expose a
@@ -56,7 +56,7 @@ func runShop(in io.Reader, out io.Writer) (code int) {
 	if err == nil {
 		ctx, end := context.WithCancel(context.Background())
 		defer end()
-		go func() { // ends with the input or with the process
+		go func() { // runs until EOF or process exit
 			defer end()
 			for lines.Scan() {
 				f.handle(lines.Text())
@@ -71,8 +71,8 @@ func runShop(in io.Reader, out io.Writer) (code int) {
 	return 0
 }
 
-// serve joins the cluster, takes orders until ctx ends, and then shuts down: first HTTP, then the
-// locks.
+// serve joins the cluster and takes orders until ctx is cancelled. It then shuts down the HTTP
+// server and leaves the cluster.
 func (s start) serve(ctx context.Context, f *fault) (err error) {
 	db, err := s.Ledger.open()
 	if err != nil {
@@ -84,7 +84,7 @@ func (s start) serve(ctx context.Context, f *fault) (err error) {
 	mux.HandleFunc("POST /orders/{sku}", shop.order)
 	var cluster *distlock.Cluster
 	if s.Mode != none {
-		// The witness has a pool of its own, so that orders cannot take all its connections.
+		// Give the witness its own pool so that orders can't starve it of connections.
 		pool, err := s.Ledger.open()
 		if err != nil {
 			return err
@@ -94,7 +94,7 @@ func (s start) serve(ctx context.Context, f *fault) (err error) {
 			return err
 		}
 		shop.locks = cluster
-		// Customers reach this listener, so it must not serve the dashboard with its keys.
+		// This listener is public, so it must not serve the dashboard, which reveals keys.
 		for _, path := range []string{"/startupz", "/livez", "/readyz", "/status"} {
 			mux.Handle(path, cluster.Handler())
 		}
@@ -106,7 +106,7 @@ func (s start) serve(ctx context.Context, f *fault) (err error) {
 	server := &http.Server{Handler: mux}
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	go func() { fail(server.Serve(listener)) }() // ended by Shutdown
+	go func() { fail(server.Serve(listener)) }() // returns on Shutdown
 	f.say(sayServing+"%s", listener.Addr())
 	if cluster != nil {
 		err = cluster.LeaveWhenDone(ctx, shutdownTimeout, server.Shutdown)
@@ -127,7 +127,7 @@ func (s start) config(pool *sql.DB) distlock.Config {
 	c := distlock.Config{
 		Name: s.Name, Bind: "127.0.0.1:0", SessionTTL: sessionTTL, JoinTimeout: stepTimeout,
 		Witness: distlock.SQLWitness{DB: pool, Dialect: s.Ledger.Database},
-		Expect:  1, // the first shop runs alone on loopback for a moment, which needs no warning
+		Expect:  1, // don't warn when the first shop briefly runs alone on loopback
 	}
 	if s.Logged {
 		c.Logger = slog.New(slog.NewTextHandler(os.Stderr, nil)).With("shop", s.Name)

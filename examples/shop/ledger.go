@@ -21,10 +21,10 @@ const (
 	product   = "sku-42"
 	delivered = 1_000_000 // initial stock; more than any run sells
 
-	schemaPrefix = "distlock_shop_" // followed by the ID of the process that made the schema
+	schemaPrefix = "distlock_shop_" // followed by the creator's PID
 )
 
-// ledger is the location of the stock and the orders of one run.
+// ledger describes where a run stores its stock and orders.
 type ledger struct {
 	Database distlock.Dialect
 	DSN      string // PostgreSQL only
@@ -52,14 +52,14 @@ func (b ledger) open() (*sql.DB, error) {
 		config.RuntimeParams["search_path"] = `"` + b.Schema + `"`
 		return stdlib.OpenDB(*config), nil
 	}
-	// WAL lets other processes read while one writes. A transaction takes the write lock when it
-	// begins. If it began as a reader, a concurrent write would make it fail with
-	// SQLITE_BUSY_SNAPSHOT, and waiting would not help.
+	// WAL lets other processes read while one writes. Transactions acquire the write lock up front: if
+	// one began as a reader, a concurrent write would make it fail with SQLITE_BUSY_SNAPSHOT, and
+	// waiting wouldn't help.
 	settings := url.Values{"_pragma": {"busy_timeout(5000)", "journal_mode(WAL)"}, "_txlock": {"immediate"}}
 	return sql.Open("sqlite", b.File+"?"+settings.Encode())
 }
 
-// create creates the tables. drop cleans up, also after create failed halfway.
+// create creates the tables. Call drop to clean up, even if create fails partway.
 func (b ledger) create(ctx context.Context, db *sql.DB) error {
 	number := "INTEGER PRIMARY KEY AUTOINCREMENT"
 	if b.Database == distlock.Postgres {
@@ -96,11 +96,11 @@ func (b ledger) drop(ctx context.Context, db *sql.DB) error {
 type result struct {
 	orders   int64
 	oversold int64 // orders minus the items removed from the stock
-	// stale counts orders whose fence is below the fence of an earlier order. Without locks, it counts
-	// orders that overwrote a different stock than they had read.
+	// stale counts orders with a lower fencing token than an earlier order. Without locks, it counts
+	// orders whose stock changed between the read and the write.
 	stale       int64
-	rejected    int64 // writes that the guard rejected because it had a greater fence
-	misrejected int64 // writes that the guard rejected without having a greater fence
+	rejected    int64 // writes rejected because the guard had seen a higher token
+	misrejected int64 // writes rejected even though it hadn't
 }
 
 // attempted returns the number of stale writes, applied or rejected.
@@ -123,8 +123,8 @@ func (b ledger) count(ctx context.Context, db *sql.DB, m mode) (r result, err er
 	return r, err
 }
 
-// retryWhileBusy retries while SQLite is busy because another process writes. PostgreSQL blocks
-// instead, and needs no retry.
+// retryWhileBusy retries while another process holds SQLite's write lock. PostgreSQL blocks
+// instead, so it needs no retries.
 func retryWhileBusy(ctx context.Context, try func() error) error {
 	for {
 		err := try()

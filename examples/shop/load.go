@@ -11,11 +11,11 @@ import (
 )
 
 const (
-	customers   = 4                // per shop; each has one order at a time
+	customers   = 4                // per shop; each places one order at a time
 	stepTimeout = 60 * time.Second // bounds every wait
 )
 
-// play lets three shops sell in mode m with a new ledger, and returns the counts.
+// play runs three shops in mode m against a new ledger and returns the counts.
 func play(ctx context.Context, o options, b ledger, m mode, out io.Writer) (r result, err error) {
 	db, err := b.open()
 	if err != nil {
@@ -45,10 +45,10 @@ func play(ctx context.Context, o options, b ledger, m mode, out io.Writer) (r re
 	return b.count(ctx, db, m)
 }
 
-// sell lets customers order from all shops while meanwhile runs, and then for o.duration. It waits
-// for running orders.
+// sell sends orders to all shops until meanwhile returns and for o.duration after that, then waits
+// for in-flight orders.
 func sell(ctx context.Context, o options, shops []*process, meanwhile func(context.Context) error) error {
-	ctx, fail := context.WithCancelCause(ctx) // the first failure ends all
+	ctx, fail := context.WithCancelCause(ctx) // the first failure cancels the rest
 	defer fail(nil)
 	enough := make(chan struct{})
 	client := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: customers}, Timeout: 2 * stepTimeout}
@@ -56,7 +56,7 @@ func sell(ctx context.Context, o options, shops []*process, meanwhile func(conte
 	var wg sync.WaitGroup
 	for _, p := range shops {
 		for range customers {
-			wg.Go(func() { // ended by enough, or with ctx
+			wg.Go(func() { // runs until enough or ctx stops it
 				for ctx.Err() == nil {
 					select {
 					case <-enough:

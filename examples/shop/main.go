@@ -1,7 +1,7 @@
 // Shop is a realistic service with three processes and one database. An order is an HTTP request
 // that reads the stock, waits and writes the remaining stock. The program runs without locks, with
-// locks, and with locks whose fences the database checks. It pauses a holder in the middle of an
-// order and prints the results as a table:
+// locks, and with locks plus fencing tokens checked by the database. It pauses a holder mid-order
+// and prints the results as a table:
 //
 //	go run .
 //	go run . -database postgres -dsn postgres://localhost/test
@@ -48,7 +48,7 @@ func main() {
 		os.Exit(2)
 	}
 	ctx, release := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	context.AfterFunc(ctx, release) // a second Ctrl-C ends this process at once, and with it the shops
+	context.AfterFunc(ctx, release) // a second Ctrl-C immediately kills this process and its shops
 	if err := run(ctx, o, os.Stdout); err != nil {
 		fmt.Println("FAILED:", err)
 		os.Exit(1)
@@ -61,14 +61,14 @@ func parse(args []string, usage io.Writer) (o options, err error) {
 	flags := flag.NewFlagSet("shop", flag.ContinueOnError)
 	flags.SetOutput(usage)
 	which := flags.String("mode", "all", "none, locks, fences or all")
-	database := flags.String("database", string(distlock.SQLite), "sqlite, which needs nothing, or postgres")
+	database := flags.String("database", string(distlock.SQLite), "sqlite (no setup required) or postgres")
 	flags.StringVar(&o.dsn, "dsn", os.Getenv("SHOP_DSN"), "PostgreSQL DSN; each run uses its own schema (set SHOP_DSN instead to keep it out of the process list)")
 	flags.DurationVar(&o.duration, "duration", 5*time.Second, "how long to take orders in each mode, in addition to the pauses")
 	faultDefault := "off"
 	if subprocess.CanPause {
 		faultDefault = "on"
 	}
-	pauses := flags.String("fault", faultDefault, "how often to pause a holder in the modes that have one: on (once a follower, once the leader), off, or a number")
+	pauses := flags.String("fault", faultDefault, "how many times to pause a holder in the modes with locks: on (a follower, then the leader), off, or a number")
 	flags.BoolVar(&o.verbose, "v", false, "show the shops' logs on standard error")
 	if err := flags.Parse(args); err != nil {
 		return o, err
@@ -78,11 +78,11 @@ func parse(args []string, usage io.Writer) (o options, err error) {
 		case flags.NArg() > 0:
 			err = fmt.Errorf("unexpected %q", flags.Arg(0))
 		case o.duration <= 0:
-			err = fmt.Errorf("-duration %v: it must be above 0", o.duration)
+			err = fmt.Errorf("-duration %v: must be positive", o.duration)
 		case o.database != distlock.SQLite && o.database != distlock.Postgres:
-			err = fmt.Errorf("-database %s: it must be sqlite or postgres", o.database)
+			err = fmt.Errorf("-database %s: must be sqlite or postgres", o.database)
 		case o.database == distlock.Postgres && o.dsn == "":
-			err = errors.New("-database postgres: it needs a -dsn, such as postgres://localhost/test")
+			err = errors.New("-database postgres: requires -dsn, such as postgres://localhost/test")
 		}
 	}
 	for _, m := range []mode{none, locks, fences} {
@@ -91,7 +91,7 @@ func parse(args []string, usage io.Writer) (o options, err error) {
 		}
 	}
 	if err == nil && len(o.modes) == 0 {
-		err = fmt.Errorf("-mode %s: it must be none, locks, fences or all", *which)
+		err = fmt.Errorf("-mode %s: must be none, locks, fences or all", *which)
 	}
 	if err != nil {
 		fmt.Fprintln(usage, err)
@@ -107,23 +107,23 @@ func parsePauses(text string) (n int, err error) {
 		n = 2
 	default:
 		if n, err = strconv.Atoi(text); err != nil || n < 0 {
-			return 0, fmt.Errorf("-fault %s: it must be on, off or a number", text)
+			return 0, fmt.Errorf("-fault %s: must be on, off or a number", text)
 		}
 	}
 	if n > 0 && !subprocess.CanPause {
-		return 0, fmt.Errorf("-fault %s: it isn't available here, as this system has no signal that pauses a process", text)
+		return 0, fmt.Errorf("-fault %s: this platform has no signal for pausing a process", text)
 	}
 	return n, nil
 }
 
-// run plays each mode and prints the table. Any unexpected result is an error.
+// run runs each mode and prints the table. Any unexpected result is an error.
 func run(ctx context.Context, o options, out io.Writer) (err error) {
 	folder, err := os.MkdirTemp("", "distlock-shop-")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(folder)
-	fmt.Fprintf(out, "3 shops sell %s over %s: %v and %d pauses per mode\n", product, o.database, o.duration, o.pauses)
+	fmt.Fprintf(out, "3 shops selling %s on %s: %v and %d pauses per mode\n", product, o.database, o.duration, o.pauses)
 	var results []result
 	for _, m := range o.modes {
 		r, rerr := play(ctx, o, newLedger(o, folder, m), m, out)
@@ -158,15 +158,15 @@ func (r result) check(m mode, pauses int) error {
 	case r.attempted() < int64(pauses):
 		return proves(fmt.Sprintf("%d stale writes after %d pauses", r.attempted(), pauses))
 	case m == locks && pauses > 0 && r.oversold <= 0:
-		return proves("stale writes, and nothing was oversold")
+		return proves("stale writes, but nothing was oversold")
 	case m == locks:
 		return nil
 	case r.stale != 0:
 		return fmt.Errorf("mode %s: %d stale writes were accepted", m, r.stale)
 	case r.oversold != 0:
-		return fmt.Errorf("mode %s: %d too many sold", m, r.oversold)
+		return fmt.Errorf("mode %s: oversold by %d", m, r.oversold)
 	case r.misrejected != 0:
-		return fmt.Errorf("mode %s: %d writes were refused that were not stale", m, r.misrejected)
+		return fmt.Errorf("mode %s: %d valid writes were rejected", m, r.misrejected)
 	}
 	return nil
 }

@@ -32,10 +32,10 @@ func pauseHolders(ctx context.Context, n int, shops []*process, db *sql.DB, out 
 	return nil
 }
 
-// awaitVoters waits until all shops vote. The first shop starts the cluster alone, and a pause of
-// the only voter would end that cluster.
+// awaitVoters waits until all shops are voters. The first shop bootstraps the cluster alone, and
+// the cluster wouldn't survive a pause of its only voter.
 func awaitVoters(ctx context.Context, shops []*process) error {
-	return until(ctx, "all shops vote", func() (bool, error) {
+	return until(ctx, "all shops are voters", func() (bool, error) {
 		for _, p := range shops {
 			if s, err := p.status(ctx); err != nil || s.Role != distlock.Voter || !s.Ready {
 				return false, err
@@ -48,7 +48,7 @@ func awaitVoters(ctx context.Context, shops []*process) error {
 // holder waits until an order reaches the pause point: on the leader if leads is set, otherwise on
 // a follower.
 func holder(ctx context.Context, leads bool, shops []*process) (p *process, fence int64, err error) {
-	err = until(ctx, "a holder is where it can be paused", func() (found bool, err error) {
+	err = until(ctx, "a holder reaches the pause point", func() (found bool, err error) {
 		if p, err = shopWithRole(ctx, leads, shops); p == nil || err != nil {
 			return false, err
 		}
@@ -101,8 +101,8 @@ func (p *process) status(ctx context.Context) (s distlock.Status, err error) {
 	return s, err
 }
 
-// pauseOutsideWrite pauses p while this process has a transaction. In SQLite that is the write
-// lock. A leader that was paused in its write of the witness would block all other writers.
+// pauseOutsideWrite pauses p from inside a transaction, which in SQLite holds the write lock.
+// Otherwise a leader could be paused while writing to the witness and block all other writers.
 func (p *process) pauseOutsideWrite(ctx context.Context, db *sql.DB) error {
 	return retryWhileBusy(ctx, func() error {
 		tx, err := db.BeginTx(ctx, nil)
@@ -113,15 +113,15 @@ func (p *process) pauseOutsideWrite(ctx context.Context, db *sql.DB) error {
 	})
 }
 
-// pauseHolder stops a holder that waits between its read and its write, until another process has
-// taken the lock and written. It then resumes the holder and waits for the late write.
+// pauseHolder suspends a holder between its read and its write until another process has acquired
+// the lock and written. It then resumes the holder and waits for the late write.
 func pauseHolder(ctx context.Context, p *process, leads bool, fence int64, db *sql.DB, out io.Writer) error {
 	if err := p.pauseOutsideWrite(ctx, db); err != nil {
 		return fmt.Errorf("pause %s: %w", p.name, err)
 	}
 	stopped := time.Now()
-	does := map[bool]string{false: "follows", true: "leads"}[leads]
-	fmt.Fprintf(out, "%s, which %s, is paused with fence %d between its read and its write\n", p.name, does, fence)
+	role := map[bool]string{false: "follower", true: "leader"}[leads]
+	fmt.Fprintf(out, "%s (%s) is paused with fence %d between its read and its write\n", p.name, role, fence)
 	if err := until(ctx, "another shop writes", func() (bool, error) {
 		return exists(ctx, db, `SELECT 1 FROM orders WHERE fence > $1`, fence)
 	}); err != nil {
@@ -134,7 +134,7 @@ func pauseHolder(ctx context.Context, p *process, leads bool, fence int64, db *s
 		return fmt.Errorf("wake %s: %w", p.name, err)
 	}
 	var applied, refused bool
-	if err := until(ctx, "the late write comes", func() (bool, error) {
+	if err := until(ctx, "the late write arrives", func() (bool, error) {
 		var aerr, rerr error
 		applied, aerr = exists(ctx, db, `SELECT 1 FROM orders WHERE fence = $1`, fence)
 		refused, rerr = exists(ctx, db, `SELECT 1 FROM refused WHERE fence = $1`, fence)
@@ -146,7 +146,7 @@ func pauseHolder(ctx context.Context, p *process, leads bool, fence int64, db *s
 	if applied {
 		became = "applied"
 	}
-	fmt.Fprintf(out, "   %.1f s later another shop had sold; the holder resumed, and its late write was %s\n", passed.Seconds(), became)
+	fmt.Fprintf(out, "   another shop made a sale %.1f s later; the holder resumed, and its late write was %s\n", passed.Seconds(), became)
 	return until(ctx, p.name+" sells again", func() (bool, error) {
 		return exists(ctx, db, `SELECT 1 FROM orders WHERE shop = $1 AND fence > $2`, p.name, fence)
 	})
@@ -159,7 +159,7 @@ func exists(ctx context.Context, db *sql.DB, query string, args ...any) (yes boo
 
 // until polls until yes returns true or an error, for at most stepTimeout.
 func until(ctx context.Context, what string, yes func() (bool, error)) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, stepTimeout, fmt.Errorf("not within %v: %s", stepTimeout, what))
+	ctx, cancel := context.WithTimeoutCause(ctx, stepTimeout, fmt.Errorf("timed out after %v waiting until %s", stepTimeout, what))
 	defer cancel()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()

@@ -14,7 +14,7 @@ import (
 	"github.com/godistlock/distlock/internal/sim/subprocess"
 )
 
-// process is the parent's handle of a shop process.
+// process is the parent's handle to a shop process.
 type process struct {
 	*subprocess.Child
 	name  string
@@ -22,7 +22,7 @@ type process struct {
 	lines chan string // its output; closed when it has exited
 }
 
-// open starts a shop for each name and waits until all of them serve. It returns the started shops
+// open starts a shop for each name and waits until all are serving. It returns the started shops
 // even on error.
 func open(ctx context.Context, o options, b ledger, m mode, names ...string) (shops []*process, err error) {
 	for _, name := range names {
@@ -53,7 +53,7 @@ func launch(s start) (*process, error) {
 		return nil, err
 	}
 	p := &process{Child: c, name: s.Name, lines: make(chan string, 16)}
-	go func() { // ends when the shop exits; finish drains the unread lines
+	go func() { // runs until the shop exits; finish drains the unread lines
 		defer close(p.lines)
 		for output := bufio.NewScanner(p.Out); output.Scan(); {
 			p.lines <- output.Text()
@@ -71,14 +71,14 @@ func (p *process) tell(line string) error {
 
 // expect waits for the shop's next line, which must begin with prefix, and returns the rest.
 func (p *process) expect(ctx context.Context, prefix string) (rest string, err error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, stepTimeout, fmt.Errorf("%s did not say %q within %v", p.name, prefix, stepTimeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, stepTimeout, fmt.Errorf("%s did not print %q within %v", p.name, prefix, stepTimeout))
 	defer cancel()
 	select {
 	case line, ok := <-p.lines:
 		rest, found := strings.CutPrefix(line, prefix)
 		switch {
 		case !ok:
-			return "", fmt.Errorf("%s has ended", p.name)
+			return "", fmt.Errorf("%s exited", p.name)
 		case !found:
 			return "", fmt.Errorf("%s: %s", p.name, line)
 		}
@@ -101,7 +101,7 @@ func closeAll(shops []*process) error {
 	return errors.Join(errs...)
 }
 
-// finish waits for the exit of a shop whose input is closed. Unread output counts as an error.
+// finish waits for a shop to exit after its input is closed. Unread output is an error.
 func (p *process) finish() error {
 	late := time.AfterFunc(shutdownTimeout+10*time.Second, func() { _ = p.Kill() })
 	defer late.Stop()

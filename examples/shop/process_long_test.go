@@ -143,7 +143,7 @@ func TestLongShop(t *testing.T) {
 				n.oversold > 0 && n.attempted > 0 && n.rejected == 0 &&
 				l.oversold > 0 && l.attempted >= 2 && l.rejected == 0 &&
 				f.orders > 0 && f.oversold == 0 && f.attempted >= 2 && f.rejected == f.attempted
-			for text, times := range map[string]int{"which follows": 2, "which leads": 2, "late write was applied": 2, "late write was rejected": 2} {
+			for text, times := range map[string]int{"(follower)": 2, "(leader)": 2, "late write was applied": 2, "late write was rejected": 2} {
 				ok = ok && strings.Count(said, text) == times
 			}
 			if !ok {

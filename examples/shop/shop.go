@@ -12,13 +12,13 @@ import (
 	"github.com/godistlock/distlock"
 )
 
-// mode selects the protection against concurrent orders for one product.
+// mode selects how a product is protected from concurrent orders.
 type mode string
 
 const (
 	none   mode = "none"   // nothing
 	locks  mode = "locks"  // a lock
-	fences mode = "fences" // a lock, whose fence the database checks
+	fences mode = "fences" // a lock, plus a fencing token checked by the database
 )
 
 // shop is the service. All its processes sell from the same database.
@@ -31,12 +31,12 @@ type shop struct {
 	fault *fault
 }
 
-// order sells one item. It reads the stock, waits (for a payment, for example) and writes the
-// remaining stock. Only the lock keeps another order from doing the same meanwhile.
+// order sells one item. It reads the stock, waits (for a payment, say) and writes the remaining
+// stock. Only the lock prevents concurrent orders from interleaving.
 //
-// A real service works under lock.Context(ctx), which ends when the lock is lost. That makes late
-// writes rare but not impossible: a paused process may write before it notices the loss. This
-// example omits lock.Context to show how the fence rejects such a write.
+// A real service would use lock.Context(ctx), which is cancelled if the lock is lost. That makes
+// late writes rare but not impossible, since a paused process may write before it notices. This
+// example omits lock.Context to show the guard rejecting such a write.
 func (s *shop) order(w http.ResponseWriter, r *http.Request) {
 	ctx := r.Context()
 	// The sku column compares byte for byte, so each row has exactly one key. With a collation that
@@ -86,16 +86,16 @@ func (s *shop) refuse(w http.ResponseWriter, r *http.Request, sku string, fence 
 	s.fail(w, err, http.StatusConflict) // the customer may try again
 }
 
-// fail logs why an order has failed. The customer gets a plain message, because err may name other
+// fail logs why an order failed. The customer gets a generic message, because err may name other
 // processes or the database.
 func (s *shop) fail(w http.ResponseWriter, err error, status int) {
-	log.Printf("%s refuses an order: %v", s.name, err)
+	log.Printf("%s rejected an order: %v", s.name, err)
 	http.Error(w, "try again later", status)
 }
 
-// admit records the fence before the stock is read. From then on, the database rejects writes of
-// earlier holders. Without this step, an earlier holder could write after the read, and this order
-// would overwrite that write.
+// admit records the fencing token before the stock is read, so that the database rejects any
+// further writes from earlier holders. Otherwise one of them could write after our read, and this
+// order would overwrite its update.
 func (s *shop) admit(ctx context.Context, sku string, fence distlock.Fence) error {
 	return s.inTx(ctx, func(tx *sql.Tx) error { return s.guard.Admit(ctx, tx, sku, fence) })
 }
@@ -107,8 +107,8 @@ func (s *shop) stock(ctx context.Context, sku string) (n int64, err error) {
 	return n, err
 }
 
-// sell writes the reduced stock and the order. It checks the fence again in the same transaction,
-// so the check stays valid until the commit.
+// sell writes the reduced stock and the order. It rechecks the token in the same transaction, so
+// the check holds until the commit.
 func (s *shop) sell(ctx context.Context, sku string, read int64, fence distlock.Fence) error {
 	return s.inTx(ctx, func(tx *sql.Tx) error {
 		if s.mode == fences {
@@ -124,7 +124,7 @@ func (s *shop) sell(ctx context.Context, sku string, read int64, fence distlock.
 	})
 }
 
-// noteRefused records a rejected write and the current fence for the final table.
+// noteRefused records a rejected write and the current token for the final table.
 func (s *shop) noteRefused(ctx context.Context, sku string, fence distlock.Fence) {
 	err := s.inTx(ctx, func(tx *sql.Tx) error {
 		_, err := tx.ExecContext(ctx, `INSERT INTO refused (sku, shop, fence, newest)
@@ -132,7 +132,7 @@ func (s *shop) noteRefused(ctx context.Context, sku string, fence distlock.Fence
 		return err
 	})
 	if err != nil {
-		s.fault.say(sayFailed+"a refused write was not noted: %v", err)
+		s.fault.say(sayFailed+"recording a rejected write: %v", err)
 	}
 }
 
@@ -143,7 +143,7 @@ func (s *shop) inTx(ctx context.Context, write func(*sql.Tx) error) error {
 		if err != nil {
 			return err
 		}
-		defer func() { _ = tx.Rollback() }() // does nothing after a Commit
+		defer func() { _ = tx.Rollback() }()      // no-op after Commit
 		if s.guard.Dialect == distlock.Postgres { // a hung holder must not block its successor
 			if _, err := tx.ExecContext(ctx, `SET LOCAL idle_in_transaction_session_timeout = '10s'`); err != nil {
 				return err
@@ -156,7 +156,7 @@ func (s *shop) inTx(ctx context.Context, write func(*sql.Tx) error) error {
 	})
 }
 
-// think simulates the work between the read of the stock and the sale.
+// think simulates the work between reading the stock and making the sale.
 func think(ctx context.Context) {
 	t := time.NewTimer(10 * time.Millisecond)
 	defer t.Stop()

@@ -118,14 +118,14 @@ func TestCheckRejectsWrongOrEmptyRuns(t *testing.T) {
 		{locks, 0, result{orders: 9}, ""},
 		{locks, 0, result{orders: 9, oversold: 1, stale: 1}, ""}, // the machine itself paused a shop
 		{locks, 1, result{orders: 9}, "0 stale writes after 1 pauses: the run proves nothing"},
-		{locks, 1, result{orders: 9, stale: 1}, "stale writes, and nothing was oversold: the run proves nothing"},
+		{locks, 1, result{orders: 9, stale: 1}, "stale writes, but nothing was oversold: the run proves nothing"},
 		{locks, 1, result{orders: 9, oversold: 1, stale: 1}, ""},
 		{fences, 0, result{orders: 9}, ""},
-		{fences, 0, result{orders: 9, oversold: 1}, "1 too many sold"},
+		{fences, 0, result{orders: 9, oversold: 1}, "oversold by 1"},
 		{fences, 2, result{orders: 9, rejected: 1}, "1 stale writes after 2 pauses: the run proves nothing"},
-		{fences, 2, result{orders: 9, rejected: 2, oversold: 3}, "3 too many sold"},
+		{fences, 2, result{orders: 9, rejected: 2, oversold: 3}, "oversold by 3"},
 		{fences, 2, result{orders: 9, rejected: 1, stale: 1, oversold: 3}, "1 stale writes were accepted"},
-		{fences, 1, result{orders: 9, rejected: 1, misrejected: 1}, "1 writes were refused that were not stale"},
+		{fences, 1, result{orders: 9, rejected: 1, misrejected: 1}, "1 valid writes were rejected"},
 		{fences, 2, result{orders: 9, rejected: 3}, ""},
 	} {
 		got := fmt.Sprint(test.result.check(test.mode, test.pauses))
@@ -142,12 +142,12 @@ func TestCheckRejectsWrongOrEmptyRuns(t *testing.T) {
 func TestFlags(t *testing.T) {
 	t.Setenv("SHOP_DSN", "")
 	for args, want := range map[string]string{
-		"-mode some":             "-mode some: it must be none, locks, fences or all",
-		"-database oracle":       "-database oracle: it must be sqlite or postgres",
-		"-database postgres":     "-database postgres: it needs a -dsn",
-		"-duration 0s":           "-duration 0s: it must be above 0",
-		"-fault sometimes":       "-fault sometimes: it must be on, off or a number",
-		"-fault -1":              "-fault -1: it must be on, off or a number",
+		"-mode some":             "-mode some: must be none, locks, fences or all",
+		"-database oracle":       "-database oracle: must be sqlite or postgres",
+		"-database postgres":     "-database postgres: requires -dsn",
+		"-duration 0s":           "-duration 0s: must be positive",
+		"-fault sometimes":       "-fault sometimes: must be on, off or a number",
+		"-fault -1":              "-fault -1: must be on, off or a number",
 		"-mode locks now":        `unexpected "now"`,
 		"-fault 3 -mode surplus": "-mode surplus",
 	} {

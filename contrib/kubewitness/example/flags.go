@@ -15,8 +15,8 @@ import (
 // applyFlags lets flags override the environment, for manifests that pass flags. The manifests in
 // examples/kubernetes pass none to this program.
 func applyFlags(cfg *distlock.Config, shop, admin *http.Server, grace *time.Duration) {
-	// The secret is not a flag, because the process list shows flags to every user. It keeps a final
-	// line end, because the shops of examples/http do that.
+	// The secret isn't a flag because any user can see flags in the process list. A trailing newline
+	// is preserved for compatibility with examples/http.
 	cfg.Secret = cmp.Or(os.Getenv("DISTLOCK_SECRET"), cfg.Secret)
 	flag.StringVar(&cfg.Name, "name", cfg.Name, "this shop's name in the cluster (default: hostname and port)")
 	flag.StringVar(&cfg.Group, "group", cmp.Or(cfg.Group, "distlock"), "name of the cluster and its Lease")
@@ -37,8 +37,8 @@ func applyFlags(cfg *distlock.Config, shop, admin *http.Server, grace *time.Dura
 	}
 }
 
-// keepPeersOfFlags undoes the default of Configure for a manifest that sets the address and names
-// no peers. Such a manifest has no headless Service, and a first start would wait for one.
+// keepPeersOfFlags clears Configure's default peers if the manifest sets a bind address but no
+// peers. Such a manifest has no headless Service, so the first startup would hang waiting for it.
 func keepPeersOfFlags(cfg *distlock.Config) {
 	setsAddress := flag.Lookup("bind").DefValue != "" // from the environment
 	flag.Visit(func(f *flag.Flag) { setsAddress = setsAddress || f.Name == "bind" })

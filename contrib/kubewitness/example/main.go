@@ -90,31 +90,31 @@ func routes(locks distlock.Locker) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /order", func(w http.ResponseWriter, r *http.Request) {
 		var sold distlock.Fence
-		err := locks.Do(r.Context(), "sku-42", func(_ context.Context, fence distlock.Fence) error {
-			sold = fence // check the stock and deduct here, in distlock.SQLGuard.Tx
+		err := locks.Do(r.Context(), "sku-42", func(ctx context.Context, fence distlock.Fence) error {
+			sold = fence // Sell here in SQLGuard.Tx, using ctx: it is cancelled if the lock is lost.
 			return nil
 		}, distlock.Wait(5*time.Second))
 		if err != nil {
-			log.Print(err) // The error has host names, so do not send it to the client.
+			log.Print(err) // The error contains host names, so don't send it to the client.
 			http.Error(w, "try again later", http.StatusServiceUnavailable)
 			return
 		}
-		fmt.Fprintf(w, "sold under fence %d\n", sold) // only now: Do also fails if the lock was lost
+		fmt.Fprintf(w, "sold under fence %d\n", sold) // not earlier: Do fails if the lock was lost
 	})
 	return mux
 }
 
 // sendMail runs in one pod at a time, until its context is cancelled.
 func sendMail(ctx context.Context) error {
-	log.Print("this process sends the mail")
+	log.Print("mailer started")
 	<-ctx.Done()
-	log.Print("this process stops sending mail: ", context.Cause(ctx))
+	log.Print("mailer stopped: ", context.Cause(ctx))
 	return nil
 }
 
 // writeReport runs nightly in one pod. An interrupted tick can rerun, so it should be idempotent.
 // For a manually triggered run, tick is the start time.
 func writeReport(_ context.Context, tick time.Time) error {
-	log.Print("this process writes the report of ", tick.Format(time.DateOnly))
+	log.Print("writing the report for ", tick.Format(time.DateOnly))
 	return nil
 }
