@@ -1,0 +1,58 @@
+package compat
+
+import (
+	"strings"
+	"syscall"
+	"testing"
+)
+
+// savesFailures reports whether the heartbeats and the clean end of tr save failed jobs.
+func (tr *tree) savesFailures() bool { return tr.has("internal/jobs/takeover.go") }
+
+func TestFailureAndRetrySurviveARestartIntoTheOtherBuild(t *testing.T) {
+	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
+		for _, builds := range [][2]*tree{{release, working}, {working, release}} {
+			from, to := builds[0], builds[1]
+			w := serveWitness(t)
+			m := startCluster(t, from, 1, setup{ttl: updateTTL, witness: w})[0]
+			retry := newPendingRetry(m, "export")
+			m.cmd.Process.Signal(syscall.SIGTERM)
+			m.awaitEnd()
+			hasText := strings.Contains(string(w.load()), "out of ink")
+			if from == working && hasText {
+				t.Errorf("got the record %s, want no error text", w.load())
+			}
+			start(t, to, m)
+			if got := m.jobs(retry.Key); len(got) != 1 || got[0].Last.Err == "" || hasText && got[0].Last.Err != "out of ink" {
+				t.Errorf("%s after %s: got %+v, want the saved failure", to.name, from.name, got)
+			}
+			retry.use(m)
+		}
+	}, (*tree).savesFailures)
+}
+
+// takeOverCrashLoop returns the jobs that build restores from a record with deaths.
+func takeOverCrashLoop(t *testing.T, build *tree) []jobInfo {
+	w := serveWitness(t)
+	w.put(withYoungJobs(storedRecords()["running-with-deaths"]))
+	m := newMembers(t, "member-", 1, setup{ttl: shortTTL, witness: w})[0]
+	m.args = append(m.args, "-peers", "", "-expect", "0")
+	start(t, build, m)
+	return m.jobs("")
+}
+
+func TestDeathsOfAStoredRecordAreRestored(t *testing.T) {
+	t.Parallel()
+	got := takeOverCrashLoop(t, working)
+	if len(got) != 3 || got[0].Last.Err == "" || !strings.Contains(got[1].Last.Err, "died") || !strings.Contains(got[2].Last.Err, "died") {
+		t.Errorf("got %+v, want a failed cron job and two jobs whose process died", got)
+	}
+}
+
+func TestReleaseIgnoresSavedDeaths(t *testing.T) {
+	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
+		if got := takeOverCrashLoop(t, release); len(got) != 3 || got[0].Last.Err == "" || got[1].Paused || got[2].Paused {
+			t.Errorf("got %+v, want a failed cron job and two jobs that can run", got)
+		}
+	}, (*tree).savesFailures)
+}
