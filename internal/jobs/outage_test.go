@@ -16,7 +16,8 @@ import (
 
 func TestJobsThatFailTogetherKeepTheirFailures(t *testing.T) {
 	for _, restart := range []func(*fleet, time.Duration){(*fleet).crash, (*fleet).restartCleanly} {
-		for count, wantRetries := range map[int]int32{50: 50, 65: 30} {
+		// 65 failing jobs leave 2,189 bytes, and a retry takes up to 78.
+		for count, wantRetries := range map[int]int32{50: 50, 65: 28} {
 			withWitness(t, 1, func(f *fleet) {
 				var runs atomic.Int32
 				runAll := func() {
